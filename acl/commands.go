@@ -3,7 +3,6 @@ package acl
 import (
 	_ "embed" // for the list of commands
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -52,8 +51,7 @@ var categoryNames = [...]string{
 const noAuth = "noauth"
 
 // commandList has a line for each command of Redis 6 to 8, of Valkey 7 to 9, of their Sentinels and
-// of Holdfast: its name and its categories. A line that an earlier release lacked ends with the first
-// apply level at which all nodes have it.
+// of Holdfast: its name and its categories.
 //
 //go:embed commands.txt
 var commandList string
@@ -104,7 +102,6 @@ type known struct {
 	categories uint32     // bits, by place in categoryNames
 	parent     Command    // of a subcommand
 	container  bool       // it has subcommands
-	level      int        // the first apply level at which rules can name it
 	reach      commandSet // what a rule about it changes: itself and its subcommands
 }
 
@@ -127,10 +124,6 @@ func readCommands(text string) *commands {
 		for _, word := range words[1:] {
 			if word == noAuth {
 				c.open.add(number)
-				continue
-			}
-			if level, err := strconv.Atoi(word); err == nil {
-				k.level = level
 				continue
 			}
 			k.categories |= 1 << categoryIndex(word)

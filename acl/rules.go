@@ -82,20 +82,6 @@ func AllChannels(rules []string) []string {
 	return all
 }
 
-// Level is the first apply level at which all nodes know the commands that the rules name. Below it an
-// older node refuses the rules.
-func Level(rules []string) int {
-	level := 0
-	for _, r := range rules {
-		for rule := range strings.FieldsFuncSeq(strings.Trim(r, "()"), isSpace) {
-			if rule[0] == '+' || rule[0] == '-' {
-				level = max(level, catalogue.list[Lookup(strings.ToLower(rule[1:]))].level)
-			}
-		}
-	}
-	return level
-}
-
 func opens(rule string) bool { return strings.HasPrefix(rule, "(") && !strings.HasSuffix(rule, ")") }
 
 // apply carries out a rule that is about the user, or about the root selector.

@@ -15,7 +15,7 @@ import (
 // BitmapSpecs are the commands of redis.io/commands/?group=bitmap. Bit 0 is the highest of the
 // first byte.
 func BitmapSpecs() []*Spec {
-	return collections("bitmap", slices.Concat(bitSpecs(), bitFieldSpecs())...)
+	return grouped("bitmap", slices.Concat(bitSpecs(), bitFieldSpecs())...)
 }
 
 func bitSpecs() []*Spec {
@@ -47,7 +47,7 @@ func bitSpecs() []*Spec {
 			Keys:    []Keys{{Flags: KeyOW | KeyUpdate, First: 2, Step: 1}, {Flags: KeyRO | KeyAccess, First: 3, Last: -1, Step: 1}},
 			Summary: "Combines strings bit by bit with AND, OR, XOR, NOT, DIFF, DIFF1, ANDOR or ONE, and keeps the result.",
 			Syntax:  "operation destkey key [key ...]",
-			Do:      Writes(parseBitwise, combineBits).since(earlyBitwise),
+			Do:      Writes(parseBitwise, combineBits),
 		},
 	}
 }
@@ -258,7 +258,6 @@ type bitwiseOp struct {
 	combine func(dst, b []byte) // dst is not shorter than b
 	last    func(dst, b []byte) // instead of combine, for the last key; nil for combine
 	one     bool                // keep the bits that one string has
-	newer   bool                // since LevelImports
 }
 
 func parseBitwise(args [][]byte) (bitwiseOp, error) {
@@ -277,9 +276,9 @@ func parseBitwise(args [][]byte) (bitwiseOp, error) {
 			return bitwiseOp{}, resp.ErrBitNot
 		}
 	case "one":
-		op.one, op.newer = true, true
+		op.one = true
 	case "diff", "diff1", "andor":
-		op.combine, op.newer = diffBits, true
+		op.combine = diffBits
 		if len(op.keys) < 2 {
 			return op, resp.BitKeys(strings.ToUpper(kind))
 		}
@@ -294,14 +293,6 @@ func parseBitwise(args [][]byte) (bitwiseOp, error) {
 		return bitwiseOp{}, resp.ErrSyntax
 	}
 	return op, nil
-}
-
-func earlyBitwise(args [][]byte) error {
-	op, err := parseBitwise(args)
-	if op.newer {
-		return resp.ErrSyntax
-	}
-	return err
 }
 
 func andBits(dst, b []byte) {

@@ -72,20 +72,8 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 	return c.run(r, nil, o)
 }
 
-// early returns why a release before LevelImports would refuse the call. All nodes refuse it while there may
-// be one.
-func (c *Call) early(level int) error {
-	if c.Spec.Do.early == nil || level >= LevelImports {
-		return nil
-	}
-	return c.Spec.Do.early(c.Args)
-}
-
 // run runs the body of the command. tx is nil for a read, otherwise r belongs to it.
 func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
-	if err := c.early(r.Level()); err != nil {
-		return resp.Err(err)
-	}
 	switch do := &c.Spec.Do; {
 	case do.Script != nil:
 		return do.Script(newWithin(c, r, tx, o), c.Args)
@@ -118,8 +106,8 @@ func (c *Call) ReadFrozen(f *store.Frozen, o Observer) (reply resp.Value) {
 	return c.Spec.Do.Frozen(f, c.DB, c.Args)
 }
 
-// Write runs a command of the log. If it panics or costs too much, its changes are undone. Entries
-// of old releases are not bounded, and their transactions contain reads.
+// Write runs a command of the log. If it panics or costs too much, its changes are undone.
+// bounded is false only outside the log, for data that a Redis has already accepted.
 func (c *Call) Write(tx *store.Tx, bounded bool, o Observer) (reply resp.Value) {
 	if c.DB >= tx.Databases() {
 		return resp.Err(resp.ErrDBIndex)

@@ -6,18 +6,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// LevelValues is the first apply level at which keys hold hashes, lists, sets and sorted sets.
-const LevelValues = 6
-
-// collections sets the group that the specs have in common, and the level from which on the log can
-// have them.
-func collections(group string, specs ...*Spec) []*Spec {
-	for _, s := range grouped(group, specs...) {
-		s.Level = LevelValues
-	}
-	return specs
-}
-
 // What commands pay for elements of collections: see store.Work.
 const (
 	changeWork = 2000 // an element that is written, or looked for and removed, by itself

@@ -18,12 +18,12 @@ func (x *scripting) callSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "fcall", Arity: -3, Flags: scriptFlags | FlagMayReplicate, Keys: scriptKeys(KeyRW | KeyAccess | KeyUpdate),
-			Since: "7.0.0", Level: LevelScripts, Complexity: complexity, Summary: "Calls a function.", Syntax: syntax,
+			Since: "7.0.0", Complexity: complexity, Summary: "Calls a function.", Syntax: syntax,
 			Do: scripts(RouteReplicated, parseFunctionCall, x.callFunction),
 		},
 		{
 			Name: "fcall_ro", Arity: -3, Flags: scriptFlags, Keys: scriptKeys(KeyRO | KeyAccess),
-			Since: "7.0.0", Level: LevelScripts, Complexity: complexity, Summary: "Calls a function that only reads.", Syntax: syntax,
+			Since: "7.0.0", Complexity: complexity, Summary: "Calls a function that only reads.", Syntax: syntax,
 			Do: scripts(RouteRead, parseFunctionCall, x.callFunction),
 		},
 	}
@@ -37,7 +37,7 @@ func (x *scripting) functionSpecs() []*Spec {
 	writes := func(name string, arity int, flags Flags, summary, syntax string, do Handler) *Spec {
 		return &Spec{
 			Name: name, Arity: arity, Flags: flags | FlagNoScript, Since: "7.0.0", Complexity: "O(N) in the number of functions",
-			Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"}, Level: LevelScripts,
+			Tips:    []string{"request_policy:all_shards", "response_policy:all_succeeded"},
 			Summary: summary, Syntax: syntax, Do: do,
 		}
 	}
@@ -66,7 +66,7 @@ func (x *scripting) functionSpecs() []*Spec {
 			Writes(parseFunctionLoad, x.loadLibrary)),
 		writes("restore", -3, FlagDenyOOM, "Keeps the libraries that FUNCTION DUMP has returned here or in Redis.",
 			"serialized-value [FLUSH | APPEND | REPLACE]",
-			Writes(parseFunctionRestore, x.restoreFunctions).since(earlyPayload(parseFunctionRestore, 2))),
+			Writes(parseFunctionRestore, x.restoreFunctions)),
 		stats,
 	}
 	return []*Spec{functions}
@@ -88,7 +88,7 @@ func (x *scripting) callFunction(in *Within, c scriptCall) resp.Value {
 		return resp.Err(resp.ErrNoFunction)
 	}
 	code, _ := in.Scripts().Get(store.ScriptLibrary, library)
-	l, err := x.engine.Library(code, earlyScriptWork) // it may have been loaded then
+	l, err := x.engine.Library(code, scriptWork)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -175,10 +175,9 @@ func (x *scripting) keepLibraries(tx *store.Tx, op librariesOp, known resp.Namin
 
 func (x *scripting) keepLibrary(tx *store.Tx, code string, replace bool, known resp.Naming) (name string, err error) {
 	tx.Spend(compileWork * int64(len(code)))
-	most := mostScriptWork(tx.Level())
-	l, err := x.engine.Library(code, most)
+	l, err := x.engine.Library(code, scriptWork)
 	if errors.Is(err, script.ErrWork) {
-		tx.Spend(most)
+		tx.Spend(scriptWork)
 		return "", resp.ErrScriptWork
 	}
 	if l != nil {
@@ -259,7 +258,7 @@ func (x *scripting) listFunctions(kept *store.Scripts, m matcher, op functionLis
 		if op.pattern != nil && !glob.MatchFoldWithin(&m.left, m.pattern, name) {
 			continue
 		}
-		l, err := x.engine.Library(code, earlyScriptWork)
+		l, err := x.engine.Library(code, scriptWork)
 		if err != nil {
 			return resp.Err(err)
 		}

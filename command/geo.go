@@ -14,7 +14,7 @@ import (
 // GeoSpecs are the commands of redis.io/commands/?group=geo. They keep positions in sorted sets:
 // the score of a member is the code of its position.
 func GeoSpecs() []*Spec {
-	return collections("geo", slices.Concat(positionSpecs(), geoSearchSpecs())...)
+	return grouped("geo", slices.Concat(positionSpecs(), geoSearchSpecs())...)
 }
 
 // positionSpecs are the commands about members that they name.

@@ -10,7 +10,7 @@ import (
 
 // HashSpecs are the commands of redis.io/commands/?group=hash.
 func HashSpecs() []*Spec {
-	return collections("hash", slices.Concat(
+	return grouped("hash", slices.Concat(
 		hashWrites(), hashCounters(), hashReads(), hashSearches(), fieldLifeSpecs(), fieldExpireSpecs(), fieldTakeSpecs(),
 	)...)
 }

@@ -8,7 +8,7 @@ import (
 
 // HyperLogLogSpecs are the commands of redis.io/commands/?group=hyperloglog.
 func HyperLogLogSpecs() []*Spec {
-	return collections("hyperloglog", []*Spec{
+	return grouped("hyperloglog", []*Spec{
 		{
 			Name: "pfadd", Arity: -2, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "2.8.9",
 			Complexity: "O(N) in the number of elements",

@@ -9,9 +9,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// LevelImports is the first apply level at which a cluster can follow a Redis.
-const LevelImports = 8
-
 // Effect is a command that a Redis has carried out, as it passes it on to its replicas.
 type Effect struct {
 	DB   int // selected there
@@ -38,7 +35,7 @@ const (
 func importSpecs() []*Spec {
 	spec := func(name string, arity int, summary, syntax string, run func(in *Within, args [][]byte) resp.Value) *Spec {
 		return &Spec{
-			Name: name, Arity: arity, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0", Level: LevelImports,
+			Name: name, Arity: arity, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0",
 			Summary: summary, Complexity: "That of the commands together", Syntax: syntax,
 			Do: Handler{Route: RouteReplicated, Check: func([][]byte) error { return nil }, Script: run},
 		}
@@ -195,7 +192,7 @@ func (w *Within) effect(e *Effect) error {
 	}
 	spec, err := w.outer.Spec.table.Lookup(e.Args)
 	switch {
-	case spec == nil || spec.Level > w.level: // other nodes may not know it
+	case spec == nil || spec.Level > w.Level(): // other nodes may not know it
 		return resp.ImportUnknown.Of(string(e.Args[0]))
 	case err != nil:
 		return err

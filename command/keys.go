@@ -9,10 +9,10 @@ import (
 
 // DataSpecs are all commands that read or change keys. ofMemory are further subcommands of MEMORY.
 func DataSpecs(ofMemory ...*Spec) []*Spec {
-	return slices.Concat(
+	return withTestLevel(slices.Concat(
 		StringSpecs(), KeySpecs(ofMemory...), HashSpecs(), ListSpecs(), SetSpecs(), SortedSetSpecs(), GeoSpecs(), BitmapSpecs(),
 		HyperLogLogSpecs(), SortSpecs(), ScriptSpecs(),
-	)
+	))
 }
 
 // KeySpecs are the commands of redis.io/commands/?group=generic that this release has, and those of

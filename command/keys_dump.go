@@ -16,16 +16,15 @@ func dumpSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "dump", Arity: 2, Keys: oneKey(KeyRO | KeyAccess), Since: "2.6.0", Tips: varying(), Complexity: "O(N) in the size of the value",
-			Level:   LevelValues,
 			Summary: "Returns the value at a key in a form that RESTORE reads, also that of Redis.", Syntax: "key",
 			Do: Reads(parseKey, dump),
 		},
 		{
 			Name: "restore", Arity: -4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0",
-			Complexity: "O(N) in the size of the value", Level: LevelValues,
-			Summary: "Gives a key the value that DUMP has returned here or in Redis.",
-			Syntax:  "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-			Do:      restoreHandler(),
+			Complexity: "O(N) in the size of the value",
+			Summary:    "Gives a key the value that DUMP has returned here or in Redis.",
+			Syntax:     "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+			Do:         restoreHandler(),
 		},
 	}
 }
@@ -90,25 +89,11 @@ type restoreOp struct {
 	frequency    int64 // of accesses, as OBJECT FREQ shows it
 }
 
-// earlierPayloads is the newest version of payloads that the releases before LevelImports take.
-const earlierPayloads = 13
-
-// earlyPayload is the early check of a command that takes a payload as argument at.
-func earlyPayload[T any](parse func(args [][]byte) (T, error), at int) func(args [][]byte) error {
-	return func(args [][]byte) error {
-		_, err := parse(args)
-		if err == nil && rdb.Version(args[at]) > earlierPayloads {
-			return resp.ErrPayload
-		}
-		return err
-	}
-}
-
 // longPayload is the size from which RESTORE may take milliseconds.
 const longPayload = 32 << 10
 
 func restoreHandler() Handler {
-	h := Writes(parseRestore, restore).since(earlyPayload(parseRestore, 3))
+	h := Writes(parseRestore, restore)
 	h.Heavy = func(args [][]byte) bool { return len(args[3]) > longPayload }
 	return h
 }

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/store"
@@ -83,93 +82,32 @@ func TestSmallPayloadsMakeNoLargeValues(t *testing.T) {
 	}
 }
 
-// Payloads of Redis 8.8 are taken as soon as no node of the cluster refuses them.
-func TestNewPayloadsNeedTheirLevel(t *testing.T) {
+// Payloads of Redis 8.8 are accepted.
+func TestNewestPayloadsAreAccepted(t *testing.T) {
 	m := newMemory(t, 2)
 	library := "#!lua name=l\nredis.register_function('f', function() return 1 end)"
 	value := string(versioned([]byte("\x00\x05hello"), 14))
 	functions := string(versioned(append([]byte{245, 0x40, byte(len(library))}, library...), 14))
-	for _, c := range []struct {
-		level int
-		want  string
-	}{
-		{command.LevelImports - 1, "-" + string(resp.ErrPayload)},
-		{command.LevelImports, "+OK"},
-	} {
-		m.setLevel(c.level)
-		for _, args := range [][]string{{"RESTORE", "k", "0", value}, {"FUNCTION", "RESTORE", functions}} {
-			if got := ask(t, m, args...).String(); got != c.want {
-				t.Errorf("%s at level %d is answered %s, want %s", args[0], c.level, got, c.want)
-			}
+	for _, args := range [][]string{{"RESTORE", "k", "0", value}, {"FUNCTION", "RESTORE", functions}} {
+		if got := ask(t, m, args...).String(); got != "+OK" {
+			t.Errorf("%s is answered %s", args[0], got)
 		}
 	}
 }
 
-// An older node calls these a syntax error, also in a transaction or a script of the log.
-func TestNewOperationsNeedTheirLevel(t *testing.T) {
-	m := newMemory(t, 2)
-	ask(t, m, "ZADD", "a", "5", "x")
-	ask(t, m, "SET", "s", "x")
-	for _, c := range []struct {
-		level int
-		want  string
-	}{
-		{command.LevelImports - 1, "-" + string(resp.ErrSyntax)},
-		{command.LevelImports, ":1"},
-	} {
-		m.setLevel(c.level)
-		for _, args := range [][]string{
-			{"ZUNIONSTORE", "to", "1", "a", "AGGREGATE", "COUNT"},
-			{"ZUNIONSTORE", "to", "1", "a", "AGGREGATE", "COUNT", "AGGREGATE", "MAX"},
-			{"BITOP", "ONE", "to", "s"},
-			{"BITOP", "DIFF", "to", "s", "none"},
-		} {
-			if got := ask(t, m, args...).String(); got != c.want {
-				t.Errorf("%q at level %d is answered %s, want %s", args, c.level, got, c.want)
-			}
-		}
-		for _, args := range [][]string{
-			{"ZINTERSTORE", "to", "1", "a", "AGGREGATE", "COUNT"},
-			{"ZUNION", "1", "a", "AGGREGATE", "COUNT", "WEIGHTS", "x"},
-			{"BITOP", "ANDOR", "to", "s"},
-			{"RESTORE", "new", "0", string(versioned([]byte("\x00\x05hello"), 14))},
-		} {
-			used := versions(t, m, args...) - versions(t, m, "SET", "k") // which has too few arguments
-			if accepted := c.level == command.LevelImports && args[0] != "BITOP" && args[0] != "ZUNION"; (used > 0) != accepted {
-				t.Errorf("%q at level %d: a script uses %d versions for it", args, c.level, used)
-			}
-		}
-	}
-}
-
-// A script can go on after one answer and not after the other, so all nodes give that of an older one.
-func TestNewAnswersNeedTheirLevel(t *testing.T) {
+// LPOS rejects a rank that cannot be negated, and ZADD NX INCR ignores an existing member even if
+// the sum would be NaN.
+func TestExtremeRankAndScore(t *testing.T) {
 	m := newMemory(t, 2)
 	ask(t, m, "ZADD", "z", "inf", "x")
 	ask(t, m, "RPUSH", "l", "x")
-	for _, c := range []struct {
-		level          int
-		position, incr string
-	}{
-		{command.LevelImports - 1, ":0", "-" + string(resp.ErrScoreNaN)},
-		{command.LevelImports, "-" + string(resp.ErrCountRange), "$null"},
-	} {
-		m.setLevel(c.level)
-		if got := ask(t, m, "LPOS", "l", "x", "RANK", "-9223372036854775808").String(); got != c.position {
-			t.Errorf("LPOS at level %d is answered %s, want %s", c.level, got, c.position)
-		}
-		if got := ask(t, m, "ZADD", "z", "NX", "INCR", "-inf", "x").String(); got != c.incr {
-			t.Errorf("ZADD at level %d is answered %s, want %s", c.level, got, c.incr)
-		}
+	got := ask(t, m, "LPOS", "l", "x", "RANK", "-9223372036854775808").String()
+	if want := "-" + string(resp.ErrCountRange); got != want {
+		t.Errorf("LPOS is answered %s, want %s", got, want)
 	}
-}
-
-// versions is how many versions a script uses that calls a command.
-func versions(t *testing.T, m *memory, args ...string) uint64 {
-	t.Helper()
-	before := systemOf(m).Ops
-	ask(t, m, append([]string{"EVAL", "redis.pcall(unpack(ARGV))", "0"}, args...)...)
-	return systemOf(m).Ops - before
+	if got := ask(t, m, "ZADD", "z", "NX", "INCR", "-inf", "x").String(); got != "$null" {
+		t.Errorf("ZADD is answered %s, want null", got)
+	}
 }
 
 func systemOf(m *memory) (s store.System) {

@@ -18,7 +18,7 @@ func SortSpecs() []*Spec {
 	source := Keys{Flags: KeyRO | KeyAccess, First: 1, Step: 1}
 	derived := Keys{Flags: KeyRO | KeyAccess, Search: sortOption("by", "get"), Derived: true}
 	target := Keys{Flags: KeyOW | KeyUpdate, Search: sortOption("store")}
-	return collections("generic",
+	return grouped("generic",
 		&Spec{
 			Name: "sort", Arity: -2, Flags: FlagDenyOOM | FlagMovableKeys, Keys: []Keys{source, derived, target}, Since: "1.0.0",
 			Complexity: complexity, Summary: "Sorts the elements of a list, a set or a sorted set.",

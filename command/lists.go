@@ -13,7 +13,7 @@ import (
 
 // ListSpecs are the commands of redis.io/commands/?group=list.
 func ListSpecs() []*Spec {
-	return collections("list", slices.Concat(listEndSpecs(), listReads(), listWrites(), waitingListSpecs())...)
+	return grouped("list", slices.Concat(listEndSpecs(), listReads(), listWrites(), waitingListSpecs())...)
 }
 
 func listReads() []*Spec {
@@ -304,7 +304,7 @@ func (op *lposOp) option(name, number []byte) (err error) {
 }
 
 func lpos(r *store.Reader, op lposOp) resp.Value {
-	if op.rank == math.MinInt64 && r.Level() >= LevelImports { // it has no positive twin; earlier releases take it
+	if op.rank == math.MinInt64 { // it has no positive twin
 		return resp.Err(resp.ErrCountRange)
 	}
 	e, err := find(r, op.key, store.TypeList)

@@ -9,7 +9,7 @@ import (
 // them in one order. See Spec.Publishes for their replies.
 func PublishSpecs() []*Spec {
 	const flags = FlagPubSub | FlagLoading | FlagStale | FlagFast | FlagMayReplicate
-	return collections("pubsub", []*Spec{
+	return grouped("pubsub", []*Spec{
 		{
 			Name: "publish", Arity: 3, Flags: flags, Channels: OneChannel, Since: "2.0.0",
 			Complexity: "O(N+M) in the numbers of the channel's subscribers and of all patterns",

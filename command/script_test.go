@@ -130,7 +130,7 @@ func newStore() *store.Store {
 	s := store.New(limits.Databases)
 	s.Update(1, 1, func(tx *store.Tx) {
 		tx.Begin(0)
-		tx.ChangeSystem(func(sys *store.System) { sys.Settings, sys.Level = limits, command.LevelImports })
+		tx.ChangeSystem(func(sys *store.System) { sys.Settings = limits })
 	})
 	return s
 }
@@ -155,11 +155,6 @@ var (
 func newMemory(tb testing.TB, proto int) *memory {
 	tb.Helper()
 	return &memory{table: dataTable(tb), store: newStore(), proto: proto, now: 1_800_000_000_000, db: map[string]int{}}
-}
-
-// setLevel changes the apply level.
-func (m *memory) setLevel(level int) {
-	m.update(func(tx *store.Tx) { tx.ChangeSystem(func(s *store.System) { s.Level = level }) })
 }
 
 // Do runs a command as a confirmed read or as an applied write.

@@ -9,10 +9,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// LevelScripts is the first apply level at which the log has scripts, and removals of keys because
-// memory is short.
-const LevelScripts = 7
-
 // RedisVersion is the Redis whose behaviour clients and scripts are offered. Scripts see it, so
 // another one needs a new apply level.
 const RedisVersion = "7.2.4"
@@ -41,7 +37,7 @@ func (x *scripting) runSpecs() []*Spec {
 	spec := func(name, since, syntax, summary string, parse func(args [][]byte) (scriptCall, error), run runsScript) *Spec {
 		return &Spec{
 			Name: name, Arity: -3, Flags: scriptFlags | FlagMayReplicate, Keys: scriptKeys(KeyRW | KeyAccess | KeyUpdate),
-			Since: since, Level: LevelScripts, Complexity: "Depends on the script that is executed.",
+			Since: since, Complexity: "Depends on the script that is executed.",
 			Summary: summary, Syntax: syntax, Do: scripts(RouteReplicated, parse, run),
 		}
 	}
@@ -159,7 +155,7 @@ func (x *scripting) compile(kept *store.Scripts, goOn func() bool) {
 		case store.ScriptLoaded, store.ScriptRecent:
 			_, _ = x.engine.Compile(s.Name, s.Text) // its caller gets the error
 		case store.ScriptLibrary:
-			_, _ = x.engine.Library(s.Text, earlyScriptWork)
+			_, _ = x.engine.Library(s.Text, scriptWork)
 		default: // functions are in their libraries
 		}
 	}

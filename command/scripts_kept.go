@@ -31,7 +31,7 @@ func (x *scripting) keepSpecs() []*Spec {
 			Summary: "Says which scripts are known.", Syntax: "sha1 [sha1 ...]", Do: exists,
 		},
 		{
-			Name: "flush", Arity: -2, Flags: FlagNoScript, Since: "2.6.0", Complexity: "O(1)", Tips: everyNode(), Level: LevelScripts,
+			Name: "flush", Arity: -2, Flags: FlagNoScript, Since: "2.6.0", Complexity: "O(1)", Tips: everyNode(),
 			Summary: "Forgets all scripts.", Syntax: "[ASYNC | SYNC]",
 			Do: Replicates(parseFlushMode(resp.ErrScriptFlush), func(tx *store.Tx, _ none) resp.Value {
 				tx.DropScripts(store.ScriptLoaded, store.ScriptRecent)
@@ -42,7 +42,7 @@ func (x *scripting) keepSpecs() []*Spec {
 		killSpec("2.6.0", "Stops the script that runs. There never is one that takes long."),
 		{
 			Name: "load", Arity: 3, Flags: FlagNoScript | FlagStale, Since: "2.6.0", Complexity: "O(N) in the length of the script",
-			Tips: everyNode(), Level: LevelScripts, Summary: "Keeps a script for EVALSHA.", Syntax: "script",
+			Tips: everyNode(), Summary: "Keeps a script for EVALSHA.", Syntax: "script",
 			Do: Replicates(parseSubKey, x.load),
 		},
 	}

@@ -10,7 +10,7 @@ import (
 
 // SetSpecs are the commands of redis.io/commands/?group=set.
 func SetSpecs() []*Spec {
-	return collections("set", slices.Concat(setWrites(), setReads(), setMerges(), setDraws())...)
+	return grouped("set", slices.Concat(setWrites(), setReads(), setMerges(), setDraws())...)
 }
 
 func setWrites() []*Spec {

@@ -11,7 +11,7 @@ import (
 
 // SortedSetSpecs are the commands of redis.io/commands/?group=sorted-set.
 func SortedSetSpecs() []*Spec {
-	return collections("sorted-set", slices.Concat(memberWrites(), memberReads(), rangeReads(), rangeWrites(), memberPops(), memberSearches(), combinations(), waitingMemberSpecs())...)
+	return grouped("sorted-set", slices.Concat(memberWrites(), memberReads(), rangeReads(), rangeWrites(), memberPops(), memberSearches(), combinations(), waitingMemberSpecs())...)
 }
 
 // memberWrites are the commands that change members that they name.
@@ -170,7 +170,7 @@ func zincr(tx *store.Tx, e *store.Entry, op *zaddOp) resp.Value {
 	old, found := z.Score(m.Name)
 	m.Score += old
 	switch {
-	case found && op.nx && tx.Level() >= LevelImports: // even if there is no sum
+	case found && op.nx: // even if there is no sum
 		return resp.Null
 	case math.IsNaN(m.Score):
 		return resp.Err(resp.ErrScoreNaN)

@@ -26,7 +26,7 @@ func combinations() []*Spec {
 		s.Name, s.Arity, s.Flags, s.Keys = name, -3, FlagMovableKeys, []Keys{from(1)}
 		s.Syntax = "numkeys key [key ...]" + s.Syntax
 		f.command = name
-		s.Do = Reads(f.parse, combineRead).since(f.early)
+		s.Do = Reads(f.parse, combineRead)
 		return &s
 	}
 	write := func(name string, f combineForm, s Spec) *Spec {
@@ -34,7 +34,7 @@ func combinations() []*Spec {
 		s.Name, s.Arity, s.Flags = name, -4, FlagDenyOOM|FlagMovableKeys
 		s.Keys = []Keys{{Flags: KeyOW | KeyUpdate, First: 1, Step: 1}, from(2)}
 		s.Syntax = "destination numkeys key [key ...]" + s.Syntax
-		s.Do = Writes(f.parse, combineStore(name)).since(f.early)
+		s.Do = Writes(f.parse, combineStore(name))
 		return &s
 	}
 	unions, inters := combineForm{combination: unite, weighted: true}, combineForm{combination: intersect, weighted: true}
@@ -80,7 +80,6 @@ type combineOp struct {
 	weights     []float64 // of the keys; nil if all are 1
 	aggregate   aggregate // what becomes of the scores that a member has in several sets
 	counted     bool      // each score counts as 1
-	newer       bool      // since LevelImports: COUNT was named, even if another AGGREGATE follows
 	withScores  bool
 	limit       int64 // of ZINTERCARD: counting ends there; 0 for none
 }
@@ -125,14 +124,6 @@ func (f combineForm) parse(args [][]byte) (combineOp, error) {
 	return op, nil
 }
 
-func (f combineForm) early(args [][]byte) error {
-	op, err := f.parse(args)
-	if op.newer {
-		return resp.ErrSyntax
-	}
-	return err
-}
-
 // option reads the first of the options and returns how many words it has.
 func (f combineForm) option(op *combineOp, options [][]byte) (taken int, err error) {
 	switch word := options[0]; {
@@ -147,7 +138,7 @@ func (f combineForm) option(op *combineOp, options [][]byte) (taken int, err err
 		return 1 + len(op.keys), nil
 	case f.weighted && is(word, "aggregate") && len(options) > 1:
 		if op.counted = is(options[1], "count"); op.counted {
-			op.aggregate, op.newer = addScores, true
+			op.aggregate = addScores
 			return 2, nil
 		}
 		op.aggregate, err = parseAggregate(options[1])

@@ -139,8 +139,8 @@ type Spec struct {
 	// can be.
 	Secret func(args [][]byte, i int) bool
 
-	// Level is the apply level from which on the log can have the command; 0 for any. Scripts in the log call
-	// reads, too, so each new command has one.
+	// Level is the apply level that introduced the command, or 0 if it has always existed. Below
+	// that level the command is refused, also in scripts, because some nodes may not know it.
 	Level int
 
 	table  *Table           // set by Join
@@ -190,19 +190,11 @@ type Handler struct {
 	// InScript answers when a script calls a Local command. It may select another database. Without it
 	// scripts cannot call the command.
 	InScript func(r *store.Reader, args [][]byte) resp.Value
-	// early is Check as it was before LevelImports. It is nil if the command has refused the same since then.
-	early func(args [][]byte) error
 	// compile is for Table.CompileScripts. EVAL has it.
 	compile func(kept *store.Scripts, goOn func() bool)
 }
 
-// since returns h with an early check.
-func (h Handler) since(early func(args [][]byte) error) Handler {
-	h.early = early
-	return h
-}
-
-// Logged reports whether the command can be in the log, from LevelWork on.
+// Logged reports whether the command can be in the log.
 func (h *Handler) Logged() bool { return h.Apply != nil || h.Script != nil && h.Route != RouteRead }
 
 // Reads is a handler of route Read. parse is pure, and run answers what it parsed.

@@ -9,10 +9,10 @@ import (
 func lcsSpecs() []*Spec {
 	return []*Spec{{
 		Name: "lcs", Arity: -3, Keys: []Keys{{Flags: KeyRO | KeyAccess, First: 1, Last: 1, Step: 1}}, Since: "7.0.0",
-		Complexity: "O(N*M) in the lengths of the strings", Level: LevelValues,
-		Summary: "Finds the longest string whose bytes are in both strings in the same order.",
-		Syntax:  "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]",
-		Do:      Reads(parseLCS, commonSubsequence),
+		Complexity: "O(N*M) in the lengths of the strings",
+		Summary:    "Finds the longest string whose bytes are in both strings in the same order.",
+		Syntax:     "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]",
+		Do:         Reads(parseLCS, commonSubsequence),
 	}}
 }
 

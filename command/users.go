@@ -12,15 +12,12 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// LevelUsers is the first apply level at which the cluster keeps users.
-const LevelUsers = 5
-
 // userSpec is the frame of a command that changes users. They belong to the container ACL, and their
 // arguments begin behind both words.
 func userSpec(name, syntax, summary, complexity string, do Handler) *Spec {
 	return &Spec{
 		Name: name, Arity: -3, Flags: FlagAdmin | FlagNoScript | FlagLoading | FlagStale, Group: "server", Since: "6.0.0",
-		Syntax: syntax, Summary: summary, Complexity: complexity, Level: LevelUsers, Do: do,
+		Syntax: syntax, Summary: summary, Complexity: complexity, Do: do,
 	}
 }
 
@@ -100,8 +97,8 @@ func parseSetUser(args [][]byte) (userRules, error) {
 }
 
 func setUser(tx *store.Tx, op userRules) resp.Value {
-	if !tx.KeepsUsers() || acl.Level(op.rules) > tx.Level() {
-		return resp.Err(resp.ErrLevel)
+	if !tx.KeepsUsers() {
+		return resp.Err(resp.ErrLoading)
 	}
 	u := tx.User(op.name)
 	if u == nil {
@@ -140,7 +137,7 @@ func parseDelUser(args [][]byte) (names []string, err error) {
 
 func delUser(tx *store.Tx, names []string) resp.Value {
 	if !tx.KeepsUsers() {
-		return resp.Err(resp.ErrLevel)
+		return resp.Err(resp.ErrLoading)
 	}
 	var records []store.SharedChange
 	seen := map[string]bool{}
@@ -171,7 +168,7 @@ const shareUsersName = "shareusers"
 // InternalSpecs are the operations of the server itself that travel like commands.
 func InternalSpecs() []*Spec {
 	return append(importSpecs(), &Spec{
-		Name: shareUsersName, Arity: -2, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0", Level: LevelUsers,
+		Name: shareUsersName, Arity: -2, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0",
 		Summary: "Gives the cluster the users of a file.", Complexity: "O(N) in the number of users",
 		Syntax: "<MISSING | ONLY> [name count rule [rule ...]]", Do: Replicates(parseShareUsers, shareUsers),
 	})
@@ -193,7 +190,6 @@ func ShareUsers(mode string, users []*acl.User) []string {
 type sharedUsers struct {
 	only  bool
 	users []*acl.User
-	level int // the first apply level at which all nodes know what their rules name
 }
 
 func parseShareUsers(args [][]byte) (op sharedUsers, err error) {
@@ -217,15 +213,12 @@ func parseShareUsers(args [][]byte) (op sharedUsers, err error) {
 		if err != nil {
 			return op, err
 		}
-		op.users, op.level, rest = append(op.users, u), max(op.level, acl.Level(rules.rules)), rest[2+n:]
+		op.users, rest = append(op.users, u), rest[2+n:]
 	}
 	return op, nil
 }
 
 func shareUsers(tx *store.Tx, op sharedUsers) resp.Value {
-	if op.level > tx.Level() {
-		return resp.Err(resp.ErrLevel)
-	}
 	var records []store.SharedChange
 	shared, given := tx.System().Shared, map[string]bool{}
 	if op.only {

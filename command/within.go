@@ -12,21 +12,11 @@ import (
 // What scripts may cost. Some of their instructions take several nanoseconds for a unit of work, so the
 // slowest scripts take some 150 ms.
 const (
-	// scriptWork is what a script may cost, its commands included. earlyScriptWork is the same before
-	// LevelImports.
-	scriptWork      = store.MaxWork / 5
-	earlyScriptWork = store.MaxWork / 2
-	// scriptCallWork is what each command of a script costs besides its own work, from LevelImports on.
+	// scriptWork is what a script may cost, its commands included.
+	scriptWork = store.MaxWork / 5
+	// scriptCallWork is what each command of a script costs besides its own work.
 	scriptCallWork = 500
 )
-
-// mostScriptWork is what a script may cost at the level of the cluster.
-func mostScriptWork(level int) int64 {
-	if level >= LevelImports {
-		return scriptWork
-	}
-	return earlyScriptWork
-}
 
 // Within runs the commands that a script calls. All of them pass Call. It is valid while the script
 // runs.
@@ -37,7 +27,6 @@ type Within struct {
 	inner    Call      // the present one of the script; here so that it need not be allocated
 	observer Observer
 	db       int   // that the script has selected
-	level    int   // of the cluster
 	wrote    bool  // the script has called a command that writes
 	readOnly bool  // it cannot call such commands
 	allowOOM bool  // it may call any command if memory is short
@@ -50,7 +39,7 @@ type Within struct {
 var _ script.Host = (*Within)(nil)
 
 func newWithin(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Within {
-	w := &Within{Reader: r, tx: tx, outer: c, observer: o, db: c.DB, level: max(r.Level(), LevelScripts)}
+	w := &Within{Reader: r, tx: tx, outer: c, observer: o, db: c.DB}
 	if c.Clustered {
 		w.slot, _ = c.Spec.Slot(c.Args) // the node of the client has refused keys of several slots
 	}
@@ -68,11 +57,7 @@ func (w *Within) Call(args [][]byte) resp.Value {
 	if err := w.find(c); err != nil {
 		return resp.Err(err)
 	}
-	err := c.early(w.level)
-	if err == nil {
-		err = c.Spec.Do.Check(args)
-	}
-	if err != nil {
+	if err := c.Spec.Do.Check(args); err != nil {
 		return resp.Err(err) // before the command gets a version: the nodes must agree on those to come
 	}
 	w.Spend(c.Spec.Work(args))
@@ -110,7 +95,7 @@ func (w *Within) carryOut(c *Call) resp.Value {
 func (w *Within) find(c *Call) error {
 	spec, err := w.outer.Spec.table.Lookup(c.Args)
 	switch {
-	case spec == nil || spec.Level > w.level:
+	case spec == nil || spec.Level > w.Level():
 		return resp.ErrScriptUnknown
 	case err != nil:
 		return resp.ErrScriptArity
@@ -185,7 +170,7 @@ func (w *Within) permit(c *Call) error {
 // Permits reports whether the script's user may call a command, and whether there is such a command.
 func (w *Within) Permits(args [][]byte) (permitted, known bool) {
 	spec, err := w.outer.Spec.table.Lookup(args)
-	if err != nil || spec.Level > w.level {
+	if err != nil || spec.Level > w.Level() {
 		return false, false
 	}
 	w.Spend(spec.Work(args))
@@ -216,12 +201,10 @@ func (w *Within) accept(f script.Flags) error {
 	return nil
 }
 
-// bounded runs a script that may cost mostScriptWork. One that costs more leaves no effect.
+// bounded runs a script that may cost scriptWork. One that costs more leaves no effect.
 func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
-	if w.level >= LevelImports {
-		w.callWork = scriptCallWork
-	}
-	rest := max(w.Left()-mostScriptWork(w.level), 0)
+	w.callWork = scriptCallWork
+	rest := max(w.Left()-scriptWork, 0)
 	w.Spend(rest)
 	defer func() { w.Spend(-rest) }()
 	reply, err := run()

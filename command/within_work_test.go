@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/resp"
 )
 
@@ -47,7 +46,6 @@ func TestNoScriptRunsForLong(t *testing.T) {
 		most = time.Second // on a busy machine
 	}
 	m := newMemory(t, 2)
-	m.setLevel(command.LevelImports)
 	for name, text := range slowest {
 		t.Run(name, func(t *testing.T) {
 			runtime.LockOSThread()
@@ -73,7 +71,6 @@ func TestNoScriptRunsForLong(t *testing.T) {
 // one that moves 1,000 delayed jobs of a queue, as Bull does when many are due.
 func TestLongScriptsHaveRoom(t *testing.T) {
 	m := newMemory(t, 2)
-	m.setLevel(command.LevelImports)
 	for range 10 {
 		ask(t, m, "EVAL", `for i = 1, 1000 do redis.call('set', 'k' .. redis.call('incr', 'n'), i) end`, "0")
 	}

@@ -136,7 +136,7 @@ func manySubscribersHearInTime(t testing.TB) {
 	const crowd, deaf = 5000, 50
 	c := start(t, testkit.ClusterOptions{})
 	at := c.WaitWhole(formLimit)
-	levelReached(t, c.Nodes)
+	awaitHealthRecord(t)
 	old, n := c.Nodes[at], c.Nodes[(at+1)%3]
 	heard := make(chan time.Duration, crowd)
 	var wg sync.WaitGroup

@@ -3,14 +3,12 @@ package integration_test
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/raftfsm"
 )
 
 // recorder records what a Sentinel port publishes on all channels.
@@ -150,7 +148,7 @@ func eventsReportWhatHappens(t testing.TB) {
 	c := start(t, testkit.ClusterOptions{})
 	at := c.WaitMaster(formLimit)
 	m, r, x := c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
-	levelReached(t, c.Nodes)
+	awaitHealthRecord(t)
 	onM, onX := record(t, m), record(t, x)
 
 	was := marks(onM, onX)
@@ -216,17 +214,10 @@ func handsOver(t testing.TB, c *testkit.Cluster, from *testkit.Node, on ...*reco
 	return to
 }
 
-// levelReached waits until the master has recorded the health of the nodes.
-func levelReached(t testing.TB, nodes []*testkit.Node) {
+// awaitHealthRecord gives a new master time to record the health of the nodes, which no command
+// shows while all nodes are up.
+func awaitHealthRecord(t testing.TB) {
 	t.Helper()
-	testkit.Eventually(t, formLimit, "health is recorded", func() error {
-		for _, n := range nodes {
-			if got, err := strconv.Atoi(level(t, n)); err != nil || got < raftfsm.LevelHealth {
-				return fmt.Errorf("%s has level %d: %w", n.ID, got, err)
-			}
-		}
-		return nil
-	})
 	testkit.Pause(t.Context(), 500*time.Millisecond)
 }
 

@@ -406,7 +406,7 @@ const claimBound = 500 * time.Millisecond
 // accept writes, and +switch-master comes only when the new master accepts writes.
 func TestOneMasterAtATime(t *testing.T) {
 	c := start(t, testkit.ClusterOptions{Tags: []string{"faults"}})
-	levelReached(t, c.Nodes)
+	awaitHealthRecord(t)
 	w := watch(t, c.Nodes)
 	rounds := pick(1, 8)
 	enough := rounds * len(disturbances())

@@ -125,7 +125,7 @@ func boltContents(path string) ([]byte, error) {
 // newerIdentity increments the format of the directory.
 func newerIdentity(t testing.TB, dir string) {
 	t.Helper()
-	editJSON(t, filepath.Join(dir, "node.json"), func(fields map[string]any) { fields["format"] = 2 })
+	editJSON(t, filepath.Join(dir, "node.json"), func(fields map[string]any) { fields["format"] = 99 })
 }
 
 // newerSnapshot increments the format of the last snapshot.
@@ -137,10 +137,10 @@ func newerSnapshot(t testing.TB, dir string) {
 	}
 	path := slices.Max(found)
 	stream, err := os.ReadFile(path)
-	if err != nil || !bytes.HasPrefix(stream, []byte("HOLDFAST\x01")) {
+	if err != nil || !bytes.HasPrefix(stream, []byte("HOLDFAST\x02")) {
 		t.Fatalf("%s is no snapshot of this release: %v", path, err)
 	}
-	stream[8] = 2
+	stream[8]++
 	if err := os.WriteFile(path, stream, 0o600); err != nil {
 		t.Fatal(err)
 	}

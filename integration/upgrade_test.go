@@ -8,11 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/resp"
 )
-
-// levelOne is a commit of this repository whose release supports apply level 1 only.
-const levelOne = "f0d99908b68480a75620fd300fdc2088f0c3aa06"
 
 // level returns the cluster's apply level on a node.
 func level(t testing.TB, n *testkit.Node) string {
@@ -20,21 +17,35 @@ func level(t testing.TB, n *testkit.Node) string {
 	return testkit.ParseInfo(string(asked(t, n, "INFO", "raft").Text))["raft_apply_level"]
 }
 
-// asksForTheNew has clients use a node whose release the other nodes do not have yet. New commands are
-// refused, and no others with them. What applications set when they start is accepted.
-func asksForTheNew(t testing.TB, n *testkit.Node) {
+// checkLevelOneRules checks that an upgraded node still follows the rules of level 1. It refuses
+// the new command, and only that one, also in transactions and scripts.
+func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 	t.Helper()
-	testkit.MustDial(t, n.Addr()).MustDo(t, "CONFIG", "SET", "notify-keyspace-events", "Ex")
-	testkit.Eventually(t, formLimit, "only new commands are refused", func() error { // the master may change meanwhile
+	refused := "-" + string(resp.ErrLevel)
+	steps := []struct{ command, reply string }{
+		{"SET rule a", "+OK"},
+		{"NEWAPPEND rule x", refused},
+		{"APPEND rule b", ":2"},
+		{"MULTI", "+OK"},
+		{"NEWAPPEND rule x", refused},
+		{"EXEC", "-EXECABORT"},
+		{"EVAL return(redis.pcall('newappend','rule','x')) 0", "-" + string(resp.ErrScriptUnknown)},
+		{"GET rule", `$"ab"`},
+	}
+	var pipeline [][]string
+	for _, s := range steps {
+		pipeline = append(pipeline, strings.Fields(s.command))
+	}
+	testkit.Eventually(t, formLimit, "level 1 is in force", func() error { // the master may change
 		c, err := testkit.Dial(n.Addr(), formLimit)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		replies, err := c.Pipeline([]string{"GET", "none"}, []string{"HGET", "h", "f"}, []string{"HSET", "h", "f", "v"}, []string{"GET", "none"})
+		replies, err := c.Pipeline(pipeline...)
 		for i, r := range replies {
-			refused := strings.HasPrefix(r.String(), "-")
-			err = errors.Join(err, testkit.Check(refused == (i == 1 || i == 2), "reply %d is %s", i, r))
+			ok := strings.HasPrefix(r.String(), steps[i].reply)
+			err = errors.Join(err, testkit.Check(ok, "%s answers %s", steps[i].command, r))
 		}
 		return err
 	})
@@ -43,13 +54,13 @@ func asksForTheNew(t testing.TB, n *testkit.Node) {
 // P1, P6: nodes of an earlier release are upgraded one after the other under load, and no
 // acknowledged write is lost. As long as an old node is left, it can read all entries. Then the
 // apply level is raised. A node that is downgraded afterwards stops before it applies an entry, and
-// the others go on.
+// the others go on. The tag level2 builds the newer release.
 func TestRollingUpgrade(t *testing.T) {
 	besideOthers(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	earlier, now := testkit.BinaryAt(t, levelOne), testkit.Binary(t)
+	earlier, now := testkit.Binary(t), testkit.Binary(t, "level2")
 	c := start(t, testkit.ClusterOptions{Path: earlier})
 	ws := startWriters(t, c, 4, "upgrade")
 	lead := c.WaitWhole(formLimit)
@@ -67,12 +78,12 @@ func TestRollingUpgrade(t *testing.T) {
 			if got := level(t, n); got != "1" {
 				t.Fatalf("after %d of 3 nodes the level is %s", k+1, got)
 			}
-			asksForTheNew(t, n)
+			checkLevelOneRules(t, n)
 		}
 	}
 	testkit.Eventually(t, formLimit, "the level is raised everywhere", func() error {
 		for _, n := range c.Nodes {
-			if got := level(t, n); got != fmt.Sprint(raftfsm.Level) {
+			if got := level(t, n); got != "2" {
 				return fmt.Errorf("%s has %s", n.ID, got)
 			}
 		}
@@ -80,14 +91,12 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 	ws.end()
 	ws.verify(t, insist(t, c))
-	testkit.Eventually(t, formLimit, "what was set during the upgrade is in force", func() error {
-		for _, n := range c.Nodes {
-			if r := asked(t, n, "CONFIG", "GET", "notify-keyspace-events"); len(r.Elems) != 2 || string(r.Elems[1].Text) != "xE" {
-				return fmt.Errorf("%s shows %v", n.ID, r)
-			}
-		}
-		return nil
-	})
+	client := insist(t, c)
+	client.MustDo(t, "APPEND", "rule", "c")
+	client.MustDo(t, "NEWAPPEND", "rule", "d")
+	if got := string(client.MustDo(t, "GET", "rule").Text); got != "abCd" {
+		t.Errorf("at level 2 the value is %q, want abCd", got)
+	}
 	waitEqual(t, c, "raft_applied_index", "raft_digest")
 
 	back := c.Nodes[(c.WaitWhole(formLimit)+1)%3]
@@ -101,7 +110,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	insist(t, c).MustDo(t, "SET", "after", "v")
 	back.Use(now)
-	back.Start()
+	back.Start() // it replays the entries of level 1 by the rules of level 1
 	c.WaitWhole(formLimit)
 	waitEqual(t, c, "raft_applied_index", "raft_digest")
 }

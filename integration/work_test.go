@@ -2,13 +2,11 @@ package integration_test
 
 import (
 	"errors"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/raftfsm"
 )
 
 // P7, P8: small requests that are much work neither delay other clients nor cause an election: a
@@ -17,10 +15,6 @@ import (
 func TestSmallRequestsThatAreMuchWorkHarmNobody(t *testing.T) {
 	bound := pick(2*time.Second, 500*time.Millisecond) // it was 15 s before work was bounded
 	besideProbe(t, func(t testing.TB, c *testkit.Cluster, p *probe) {
-		testkit.Eventually(t, formLimit, "work is counted", func() error {
-			got, err := strconv.Atoi(level(t, c.Nodes[0]))
-			return errors.Join(err, testkit.Check(got >= raftfsm.LevelWork, "level %d", got))
-		})
 		fill(t, c, "key:", 50_000)
 		at := c.WaitWhole(formLimit)
 		m := testkit.MustDial(t, c.Nodes[at].Addr())

@@ -5,7 +5,6 @@ import (
 	"maps"
 
 	"github.com/holdfast/holdfast/cluster"
-	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -70,9 +69,6 @@ func (r *recorder) healthAtElection() map[string]store.Health {
 // recordHealth commits the health of the nodes if it differs from the record, and once in each
 // term: this entry shows the others at once that the establishing entry was committed.
 func (r *recorder) recordHealth(ctx context.Context, v *cluster.View) {
-	if r.n.fsm.Level() < raftfsm.LevelHealth {
-		return
-	}
 	now, last := r.healthNow(v, ""), r.n.records.health()
 	if r.term == v.Term && maps.Equal(now, last) {
 		return
@@ -96,9 +92,6 @@ func (r *recorder) recordHealth(ctx context.Context, v *cluster.View) {
 
 // unrecorded reports whether the health of a node differs from the record.
 func (r *recorder) unrecorded(v *cluster.View) bool {
-	if r.n.fsm.Level() < raftfsm.LevelHealth {
-		return false
-	}
 	recorded := r.n.records.health()
 	for _, id := range v.Voters {
 		if last, ok := recorded[id]; !ok || r.healthOf(v, id, last) != last {

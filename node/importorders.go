@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/bell"
 	"github.com/holdfast/holdfast/internal/rdb"
-	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/replica"
 	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/respserver"
@@ -31,9 +30,6 @@ func (m *imports) Barred() error { return command.Barred(m.n.state.Import(), m.n
 func (m *imports) Start(ctx context.Context, from respserver.ImportSource) (remark string, err error) {
 	if !m.n.roles.Role().Master {
 		return "", membership{m.n}.elsewhere("begin an import")
-	}
-	if m.n.fsm.Level() < raftfsm.LevelImports {
-		return "", resp.ErrLevel
 	}
 	if host, port, err := net.SplitHostPort(from.Addr); err != nil || host == "" || port == "" {
 		return "", errors.New("the address of the Redis must be HOST:PORT")

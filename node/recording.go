@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"sync/atomic"
 
 	"github.com/holdfast/holdfast/cluster"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -15,13 +14,10 @@ type recorder struct {
 	n    *Node
 	hint chan struct{} // there may be something to record
 	term uint64        // the last one in which this node has recorded the health of all; of run
-	// postponed is the value of notify-keyspace-events that a client has set here before all nodes knew
-	// the setting; nil for none.
-	postponed atomic.Pointer[string]
 }
 
 // needed reports whether there may be something to do on a node that is not the master.
-func (r *recorder) needed() bool { return r.n.state.Waiting() > 0 || r.postponed.Load() != nil }
+func (r *recorder) needed() bool { return r.n.state.Waiting() > 0 }
 
 // run records until ctx ends.
 func (r *recorder) run(ctx context.Context) error {
@@ -31,7 +27,6 @@ func (r *recorder) run(ctx context.Context) error {
 			return nil
 		case <-r.hint:
 		}
-		r.putPostponed(ctx)
 		n := r.n
 		v := n.raft.View()
 		if n.roles.Role().Master {
@@ -70,7 +65,7 @@ func (r *recorder) raiseLevel(ctx context.Context, v *cluster.View) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.bound())
 	defer cancel()
-	if n.raiseLevel(ctx, to) != nil {
+	if n.proposer.RaiseLevel(ctx, to) != nil {
 		return // another master does it, or this one at the next look
 	}
 	n.log.Info("apply level raised: releases that do not support it cannot take part any more", "level", to)

@@ -79,11 +79,8 @@ var errElsewhere = errors.New("only the master can change a setting of the whole
 // errAlone keeps CONFIG SET from changing one of two things and failing to change the other.
 var errAlone = errors.New("the password must be changed alone, without other settings of the whole cluster")
 
-// Directives that differ from other replicated ones.
-const (
-	requirePass  = "requirepass"            // the password of the user "default"
-	notifyEvents = "notify-keyspace-events" // earlier releases accept and ignore it
-)
+// requirePass is the directive that sets the password of the user "default".
+const requirePass = "requirepass"
 
 // submitSettings submits replicated settings, here or to the master. It returns nil once they are
 // in force on this node. The master gets the values of the list even if this node has them already:
@@ -96,11 +93,6 @@ func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []conf
 			return errAlone
 		}
 		return n.users.setPassword(ctx, list[i].Value)
-	}
-	if n.fsm.Level() < raftfsm.LevelValues {
-		if list = n.recorder.postpone(list); len(list) == 0 {
-			return nil
-		}
 	}
 	switch err := n.putSettings(ctx, list); {
 	case !errors.Is(err, errNotMaster):
@@ -131,60 +123,10 @@ func (n *Node) putSettings(ctx context.Context, list []config.Setting) error {
 	if err != nil {
 		return err
 	}
-	values := replicated(next)
-	if n.fsm.Level() < raftfsm.LevelValues {
-		values.NotifyEvents = ""
-	}
-	if err = n.proposer.PutSettings(ctx, values); errors.Is(err, raftfsm.ErrRefused) {
+	if err = n.proposer.PutSettings(ctx, replicated(next)); errors.Is(err, raftfsm.ErrRefused) {
 		return errNotMaster
 	}
 	return inDoubt(err)
-}
-
-// raiseLevel raises the cluster's apply level. Settings that came with the new level are taken from
-// this node's configuration, by the same entry: if the master were killed in between, no other would
-// make up for them. Other nodes may have other values: CONFIG SET decides.
-func (n *Node) raiseLevel(ctx context.Context, to int) error {
-	n.settling.Lock()
-	defer n.settling.Unlock()
-	sys := n.system.Load()
-	if sys == nil {
-		return errNotMaster // a master has applied its first entry
-	}
-	own, s, before := &n.settingsCheck.configured, sys.Settings, n.fsm.Level()
-	if before < raftfsm.LevelValues && to >= raftfsm.LevelValues {
-		s.NotifyEvents = own.NotifyEvents
-	}
-	if before < raftfsm.LevelScripts && to >= raftfsm.LevelScripts {
-		s.MaxMemory, s.Policy = own.MaxMemory, own.Policy
-	}
-	return n.proposer.RaiseLevel(ctx, to, s)
-}
-
-// postpone takes notify-keyspace-events out of a list of settings, and keeps its value until all
-// nodes know the setting. Applications that set it do not start if that fails.
-func (r *recorder) postpone(list []config.Setting) []config.Setting {
-	i := slices.IndexFunc(list, func(s config.Setting) bool { return s.Name == notifyEvents })
-	if i < 0 {
-		return list
-	}
-	events := list[i].Value
-	r.postponed.Store(&events)
-	r.n.log.Warn("the new value of notify-keyspace-events takes effect once all nodes have this release")
-	return slices.Delete(slices.Clone(list), i, i+1)
-}
-
-// putPostponed gives the cluster the setting that was postponed, once it can have it.
-func (r *recorder) putPostponed(ctx context.Context) {
-	events := r.postponed.Load()
-	if events == nil || r.n.fsm.Level() < raftfsm.LevelValues {
-		return
-	}
-	list := []config.Setting{{Name: notifyEvents, Value: *events}}
-	next, err := r.n.settings.Preview(list)
-	if err == nil && r.n.submitSettings(ctx, next, list) == nil { // otherwise again at the next look
-		r.postponed.CompareAndSwap(events, nil)
-	}
 }
 
 // inDoubt is the error that clients get if err is not nil. Unless it is meant for them the change

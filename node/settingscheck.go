@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfast/holdfast/cluster"
 	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -94,9 +93,6 @@ func (s *settingsCheck) overridden() bool {
 	}
 	configured := s.configured
 	configured.NotifyEvents = sys.Settings.NotifyEvents
-	if sys.Level < raftfsm.LevelScripts { // the cluster cannot have them yet
-		configured.MaxMemory, configured.Policy = sys.Settings.MaxMemory, sys.Settings.Policy
-	}
 	return sys.Settings != configured
 }
 

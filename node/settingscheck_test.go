@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/cluster"
-	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/config"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
@@ -118,7 +117,7 @@ func TestPolicyOfTheClusterIsWarnedOf(t *testing.T) {
 		}
 		s := check.configured
 		s.MaxMemory, s.Policy = 1<<20, policy
-		system.Store(&store.System{Settings: s, Level: command.LevelImports})
+		system.Store(&store.System{Settings: s})
 		check.compare(&cluster.View{Ready: true})
 		check.compare(&cluster.View{Ready: true})
 		if got := strings.Count(log.String(), "users whose sessions are among them are logged out"); got != 0 != warned || got > 1 {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/clock"
-	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/status"
@@ -43,8 +42,6 @@ func (s standby) Follow(ctx context.Context, from []string, discard bool) error 
 	switch {
 	case !s.n.roles.Role().Master:
 		return membership{s.n}.elsewhere("begin to follow a cluster")
-	case s.n.fsm.Level() < raftfsm.LevelImports:
-		return resp.ErrLevel
 	case !s.starting.TryLock():
 		return errors.New("this is being done already")
 	}
@@ -156,8 +153,6 @@ func (s standby) Fence(ctx context.Context, o respserver.FenceOrder) error {
 	switch {
 	case !s.n.roles.Role().Master:
 		return membership{s.n}.elsewhere("change the fence")
-	case s.n.fsm.Level() < raftfsm.LevelImports:
-		return resp.ErrLevel
 	case s.n.state.Import().Follows():
 		return errors.New("this cluster follows another one, and takes no writes")
 	}

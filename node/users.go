@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/config"
 	"github.com/holdfast/holdfast/internal/bell"
 	"github.com/holdfast/holdfast/internal/durable"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -25,8 +24,6 @@ import (
 //
 //   - The first master of a new cluster puts its users into the log before anybody is served.
 //   - Then the other nodes add users of whom the cluster has never heard.
-//   - A cluster of an earlier release has no users. Those of each node's configuration are in force
-//     there until all nodes know of users; then the master puts its own into the log.
 type users struct {
 	n        *Node
 	table    *command.Table
@@ -67,14 +64,8 @@ func (u *users) Users() *acl.Users {
 func (u *users) kept() bool { return u.n.state.Users() != nil }
 
 // awaited reports whether nobody may be served yet, because the cluster is new and its first master
-// has not put its users into the log. In a cluster of an earlier release the nodes are recorded.
-func (u *users) awaited() bool {
-	if u.kept() {
-		return false
-	}
-	sys := u.n.system.Load()
-	return sys == nil || len(sys.Members) == 0
-}
+// has not put its users into the log.
+func (u *users) awaited() bool { return !u.kept() }
 
 // found begins a new cluster with the users of this node, its first master. In another cluster it
 // does nothing.
@@ -83,7 +74,7 @@ func (u *users) found(ctx context.Context) error {
 		return nil
 	}
 	if u.n.fsm.Level() < raftfsm.Level {
-		if err := u.n.raiseLevel(ctx, raftfsm.Level); err != nil {
+		if err := u.n.proposer.RaiseLevel(ctx, raftfsm.Level); err != nil {
 			return err
 		}
 	}
@@ -121,15 +112,12 @@ func (u *users) run(ctx context.Context) error {
 
 // merge gives the cluster the users that it lacks, and reports whether that is over.
 func (u *users) merge(ctx context.Context) bool {
-	if !u.kept() && (u.n.fsm.Level() < raftfsm.LevelUsers || !u.n.roles.Role().Master) {
-		return false // the master of a cluster of an earlier release begins
+	if u.awaited() {
+		return false
 	}
 	args := u.missing()
-	if u.kept() && len(args) == len(command.ShareUsers(command.UsersMissing, nil)) {
+	if len(args) == len(command.ShareUsers(command.UsersMissing, nil)) {
 		return true
-	}
-	if acl.Level(args) > u.n.fsm.Level() {
-		return false // older nodes would refuse them
 	}
 	err := u.change(ctx, args)
 	if coded, ok := errors.AsType[resp.Error](err); ok && coded != resp.ErrInDoubt {
@@ -193,18 +181,7 @@ func (u *users) unfiled() (names []string) {
 
 // setPassword changes the password of "default", which may be empty for none.
 func (u *users) setPassword(ctx context.Context, password string) error {
-	rules := passwordRules(password)
-	if u.kept() {
-		return u.change(ctx, append([]string{"acl", "setuser", acl.DefaultName}, rules...))
-	}
-	own := u.filed.Load()
-	next, err := own.Find(acl.DefaultName).With(rules...)
-	if err != nil {
-		return err
-	}
-	u.filed.Store(own.With(next).Interim())
-	u.n.settings.Adopt(func(c *config.Config) { c.RequirePass = password })
-	return nil
+	return u.change(ctx, append([]string{"acl", "setuser", acl.DefaultName}, passwordRules(password)...))
 }
 
 // change has the master carry out a command about users. It returns nil once the result is in force

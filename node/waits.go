@@ -10,14 +10,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// waitingProcess is this process in the names of calls that wait, 0 while a release in the cluster
-// does not know such calls.
-func (n *Node) waitingProcess() uint64 {
-	if n.fsm.Level() < raftfsm.LevelValues {
-		return 0
-	}
-	return n.raft.View().Process
-}
+// waitingProcess is this process in the names of calls that wait.
+func (n *Node) waitingProcess() uint64 { return n.raft.View().Process }
 
 // endWait has the master end a call that waits for a client of this node.
 func (n *Node) endWait(ctx context.Context, id store.WaitID) error {
@@ -30,7 +24,7 @@ func (n *Node) endWait(ctx context.Context, id store.WaitID) error {
 func (n *Node) endWaitHere(ctx context.Context, process, seq string) error {
 	p, err := strconv.ParseUint(process, 10, 64)
 	s, err2 := strconv.ParseUint(seq, 10, 64)
-	if err != nil || err2 != nil || p == 0 || s == 0 || n.fsm.Level() < raftfsm.LevelValues {
+	if err != nil || err2 != nil || p == 0 || s == 0 {
 		return errOrder
 	}
 	err = n.proposer.EndWaits(ctx, store.WaitID{Process: p, Seq: s})

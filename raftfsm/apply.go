@@ -24,7 +24,7 @@ type applier struct {
 	read   *command.Call         // of view
 	reply  resp.Value            // of either
 	level  int                   // of the entry being applied
-	work   int64                 // that its units have cost so far; 0 below LevelWork
+	work   int64                 // that its units have cost so far
 	warmer func(r *store.Reader) // prefetches keys
 	keys   [][]byte              // of warmer; reused
 	counts struct{ commands, reads, expired, evicted uint64 }
@@ -41,9 +41,7 @@ func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic
 			a.witness.begin(tx)
 		}
 		a.reply = a.runUnit(tx, a.unit)
-		if a.level >= LevelWork {
-			a.work += store.MaxWork - tx.Left()
-		}
+		a.work += store.MaxWork - tx.Left()
 	}
 	a.view = func(r *store.Reader) { a.reply = a.runRead(r, a.read) }
 	a.warmer = func(r *store.Reader) { r.Warm(a.keys) }
@@ -165,7 +163,7 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 	switch u.kind {
 	case unitCommand:
 		a.counts.commands++
-		return a.write(tx, &u.cmd, a.level >= LevelWork)
+		return a.write(tx, &u.cmd)
 	case unitWait:
 		a.counts.commands++
 		return a.wait(tx, u)
@@ -181,7 +179,7 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 		a.establish(tx, u.establish)
 	case unitMember:
 		a.member(tx, u.member)
-	case unitSettings, unitAllSettings, unitWholeSettings:
+	case unitSettings:
 		a.settings(tx, u)
 	case unitLevel:
 		tx.Begin(0)
@@ -194,8 +192,8 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 }
 
 // write runs a command.
-func (a *applier) write(tx *store.Tx, c *command.Call, bounded bool) resp.Value {
-	reply := c.Write(tx, bounded, a)
+func (a *applier) write(tx *store.Tx, c *command.Call) resp.Value {
+	reply := c.Write(tx, true, a)
 	if a.witness != nil {
 		a.witness.ran(c)
 	}
@@ -225,7 +223,7 @@ func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
 	if x.whole == nil {
 		replies := make([]resp.Value, len(x.queue))
 		for i := range x.queue {
-			replies[i] = a.write(tx, &x.queue[i], a.level >= LevelWork)
+			replies[i] = a.write(tx, &x.queue[i])
 		}
 		return resp.Array(replies...)
 	}
@@ -233,10 +231,10 @@ func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
 	beside, next := tx.Beside(), 0
 	for i := range x.whole.Queue {
 		left := tx.Left() + beside.Left()
-		if c := &x.whole.Queue[i]; !carries(c, LevelWork) {
+		if c := &x.whole.Queue[i]; !carries(c) {
 			replies[i] = a.runRead(beside, c)
 		} else {
-			replies[i] = a.write(tx, &x.queue[next], true)
+			replies[i] = a.write(tx, &x.queue[next])
 			next++
 		}
 		a.Ran(x.whole, i, left-tx.Left()-beside.Left())
@@ -283,12 +281,6 @@ func (a *applier) settings(tx *store.Tx, u *unit) {
 		before := s.Settings
 		s.Settings = u.settings
 		s.Settings.Databases = before.Databases // fixed at formation
-		if u.kind == unitSettings {
-			s.Settings.NotifyEvents = before.NotifyEvents
-		}
-		if u.kind != unitWholeSettings {
-			s.Settings.MaxMemory, s.Settings.Policy = before.MaxMemory, before.Policy
-		}
 	})
 }
 

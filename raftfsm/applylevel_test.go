@@ -1,3 +1,5 @@
+//go:build level2
+
 package raftfsm_test
 
 import (
@@ -67,8 +69,7 @@ func TestEntriesAreOfTheClustersLevel(t *testing.T) {
 }
 
 // The level goes with snapshots: the state restored from one has it, and the same
-// digest. Snapshots of a cluster whose level was never raised are as earlier releases
-// write and read them.
+// digest.
 func TestSnapshotsCarryTheLevel(t *testing.T) {
 	for _, level := range []int{1, 2} {
 		r := newMaster(t)

@@ -164,7 +164,7 @@ func TestSealedDamageGivesTheStateOrNone(t *testing.T) {
 			same++
 		case err == nil:
 			t.Errorf("%s: a state with another digest was taken", what)
-		case !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream):
+		case !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) && !errors.Is(err, ErrObsolete):
 			t.Errorf("%s: %v", what, err)
 		}
 	}

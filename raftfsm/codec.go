@@ -36,7 +36,10 @@ const maxDatabases = 1 << 16
 func appendSettings(dst []byte, s store.Settings) []byte {
 	dst = appendInt(dst, s.Databases)
 	dst = appendInt(dst, s.MaxEntryBytes)
-	return appendInt(dst, s.MaxBulkBytes)
+	dst = appendInt(dst, s.MaxBulkBytes)
+	dst = fields.AppendBytes(dst, s.NotifyEvents)
+	dst = appendInt(dst, s.MaxMemory)
+	return fields.AppendBytes(dst, s.Policy)
 }
 
 func (d *decoder) settings() store.Settings {
@@ -44,25 +47,10 @@ func (d *decoder) settings() store.Settings {
 		Databases:     d.db(),
 		MaxEntryBytes: d.Int64(),
 		MaxBulkBytes:  d.Int64(),
+		NotifyEvents:  d.Text(),
+		MaxMemory:     d.Int64(),
+		Policy:        d.Text(),
 	}
-}
-
-// appendWholeSettings appends the settings with those that came later.
-func appendWholeSettings(dst []byte, s store.Settings) []byte {
-	dst = fields.AppendBytes(appendSettings(dst, s), s.NotifyEvents)
-	return fields.AppendBytes(appendInt(dst, s.MaxMemory), s.Policy)
-}
-
-// settingsOf reads the settings of a unit.
-func (d *decoder) settingsOf(kind unitKind) store.Settings {
-	s := d.settings()
-	if kind != unitSettings {
-		s.NotifyEvents = d.Text()
-	}
-	if kind == unitWholeSettings {
-		s.MaxMemory, s.Policy = d.Int64(), d.Text()
-	}
-	return s
 }
 
 func (d *decoder) victims() []store.Victim {

@@ -41,13 +41,11 @@ hpexpire %h %n fields 2 %n %n|hpersist %h fields 1 %n|hgetdel %h fields 1 %n
 hgetall %h|lpop %l|smembers %s|zrange %z 0 -1|hlen %h
 get %k|mget %k %k|strlen %k|getrange %k 0 %n|exists %k|type %k|pttl %k|dbsize`, "\n")
 
-// phrase is a random command of the product as a request. The log of a cluster of
-// some level can have it.
-func phrase(tb testing.TB, table *command.Table, rnd *rand.Rand, now int64, level int) command.Request {
+// phrase is a random write command of the product as a request.
+func phrase(tb testing.TB, table *command.Table, rnd *rand.Rand, now int64) command.Request {
 	tb.Helper()
 	for {
-		r := anyPhrase(tb, table, rnd, now)
-		if r.Spec.Level <= level && (level < raftfsm.LevelWork || r.Spec.Do.Route != command.RouteRead) {
+		if r := anyPhrase(tb, table, rnd, now); r.Spec.Do.Route != command.RouteRead {
 			return r
 		}
 	}
@@ -109,35 +107,19 @@ func newProduct(tb testing.TB, table *command.Table) *rig {
 // node whose entries are overwritten once applied, a node that restores a
 // snapshot in between, and a node that does neither hold the same bytes.
 func TestProductCommandsCopyWhatTheyKeep(t *testing.T) {
-	for _, level := range []int{1, raftfsm.Level} {
-		t.Run(fmt.Sprint(level), func(t *testing.T) { copiesWhatItKeeps(t, level) })
-	}
-}
-
-func copiesWhatItKeeps(t *testing.T, level int) {
-	t.Helper()
 	table := product(t)
 	seed := uint64(time.Now().UnixNano()) // a seed, no clock
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	plain, scribbled, restored := newProduct(t, table), newProduct(t, table), newProduct(t, table)
 	now := int64(wall)
-	if level > 1 {
-		for _, r := range []*rig{plain, scribbled, restored} {
-			r.apply(1, raftfsm.LevelEntry(uint64(level), now))
-		}
-	}
 	for index := uint64(2); index <= 600; index++ {
 		now += rnd.Int64N(60)
 		var reqs []command.Request
 		for range 1 + rnd.IntN(5) {
-			q := phrase(t, table, rnd, now, level)
-			if q.Spec.Do.Route == command.RouteRead {
-				q = transaction(nil, q) // in the log, reads are in transactions only
-			}
-			reqs = append(reqs, q)
+			reqs = append(reqs, phrase(t, table, rnd, now))
 		}
-		data := raftfsm.EntryAt(uint64(level), now, index, reqs...)
+		data := raftfsm.Entry(now, index, reqs...)
 		for _, r := range []*rig{plain, restored} {
 			if err := r.fsm.Apply(&raft.Log{Index: index, Term: 1, Data: data}); err != nil {
 				t.Fatal(err)
@@ -197,11 +179,6 @@ func TestProductRepliesDoNotAliasTheEntry(t *testing.T) {
 	other := newProduct(t, table)
 	other.run()
 	other.establish(1)
-	for _, to := range []*rig{r, other} {
-		if err := to.prop.RaiseLevel(t.Context(), raftfsm.Level); err != nil {
-			t.Fatal(err)
-		}
-	}
 	for range 300 {
 		var a, b []command.Request
 		for range 4 {

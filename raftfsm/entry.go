@@ -12,72 +12,33 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Level is the apply level of this release: the highest one whose entries it applies. Any change of
-// what an entry does, and any new kind of unit, needs a new level. Entries are written at the level
-// of the cluster. An entry raises that level once every node knows the higher one.
-//
-//	1  the first release
-//	2  the cluster's level itself is replicated
-//	3  masters record the health of the nodes
-//	4  transactions carry no reads, the cost of units is counted, and removals of other keys
-//	   do not change the version of a watched key that is absent (store/watch.go)
-//	5  the cluster can keep users; commands carry the name of theirs and are checked
-//	6  values of all types; removals at deadlines may be of fields; messages to subscribers, and the
-//	   setting that says which events they get; calls that
-//	   wait for elements
-//	7  scripts, and removals of keys because memory is short
-//	8  the cluster can follow a Redis whose data it takes over; scripts may cost less
-const Level = LevelImports
+// Level is the apply level of this release: the highest one whose entries it applies. After the
+// first release, any change to the result of an entry, and any new kind of unit, needs a new level.
+// Entries are written at the level of the cluster, which an entry raises once every node supports
+// the higher one.
+const Level = command.Level
 
 // firstLevel is the level of a cluster that was never raised.
 const firstLevel = 1
 
-// levelReplicated is the first level that has unitLevel.
-const levelReplicated = 2
-
-// LevelHealth is the first level that has records of health.
-const LevelHealth = 3
-
-// LevelWork is the first level at which transactions in the log contain no reads, and the work of
-// units is bounded.
-const LevelWork = 4
-
-// LevelUsers is the first level that has users, and the names of users in entries.
-const LevelUsers = command.LevelUsers
-
-// LevelValues is the first level that has hashes, lists, sets and sorted sets.
-const LevelValues = command.LevelValues
-
-// LevelScripts is the first level that has scripts, and removals because memory is short.
-const LevelScripts = command.LevelScripts
-
-// LevelImports is the first level at which the cluster can follow a Redis.
-const LevelImports = command.LevelImports
-
 // entryFormat is the version of the encoding, the first byte of every entry.
-const entryFormat = 1
+const entryFormat = 2
 
 // unitKind is what a unit of an entry is. The numbers are part of the format.
 type unitKind byte
 
 const (
-	unitCommand   unitKind = 1 // one command
-	unitExec      unitKind = 2 // a transaction; from level 4 on without its reads
-	unitTick      unitKind = 3 // due keys to remove
-	unitEstablish unitKind = 4 // the first entry of a term
-	unitMember    unitKind = 5 // a node's addresses
-	unitSettings  unitKind = 6 // replicated settings
-	unitLevel     unitKind = 7 // raises the cluster's level to that of the entry; from level 2
-	unitHealth    unitKind = 8 // the health of all nodes; from level 3
-	// unitAllSettings are the replicated settings with notify-keyspace-events, which unitSettings
-	// lacks; from level 6.
-	unitAllSettings unitKind = 9
-	unitWait        unitKind = 10 // one command that waits if it finds nothing; from level 6
-	unitEndWaits    unitKind = 11 // ends calls that wait; from level 6
-	// unitWholeSettings are the replicated settings with maxmemory and maxmemory-policy, which
-	// unitAllSettings lacks; from level 7.
-	unitWholeSettings unitKind = 12
-	unitEviction      unitKind = 13 // keys to remove because memory is short; from level 7
+	unitCommand   unitKind = 1  // one command
+	unitExec      unitKind = 2  // a transaction without its reads
+	unitTick      unitKind = 3  // due keys to remove
+	unitEstablish unitKind = 4  // the first entry of a term
+	unitMember    unitKind = 5  // a node's addresses
+	unitSettings  unitKind = 6  // replicated settings
+	unitLevel     unitKind = 7  // raises the cluster's level to that of the entry
+	unitHealth    unitKind = 8  // the health of all nodes
+	unitEviction  unitKind = 9  // keys to remove because memory is short
+	unitWait      unitKind = 10 // one command that waits if it finds nothing
+	unitEndWaits  unitKind = 11 // ends calls that wait
 )
 
 // Errors that stop a node before it applies an entry.
@@ -86,6 +47,9 @@ var (
 	ErrNewerEntry = errors.New("raftfsm: log entry needs a newer release")
 	// ErrBadEntry is an entry that no release has written.
 	ErrBadEntry = errors.New("raftfsm: damaged log entry")
+	// ErrObsolete is a log entry or snapshot in a format that was dropped before the first release.
+	ErrObsolete = errors.New("raftfsm: written by a pre-release version of Holdfast whose format " +
+		"is no longer supported; export the data with that version and load it into a new cluster")
 )
 
 // proposalID names a proposal: the process that made it, by a random number, and its place among
@@ -99,7 +63,7 @@ type entryHead struct {
 	stamp    int64 // cluster time, ms
 	seed     uint64
 	proposal proposalID
-	users    []string // who calls the commands of the entry; from LevelUsers on
+	users    []string // who calls the commands of the entry
 	short    bool     // memory is short: see command.Call.Short
 }
 
@@ -146,15 +110,15 @@ const headSize = 1 + 5*binary.MaxVarintLen64 + 16 + 2*sizeOfNumber
 
 // SizeOf is the size in bytes of a log entry that carries r alone, which max-entry-bytes limits. It
 // is at most a hundred bytes too high. It is pure and costs a few nanoseconds for each argument. A
-// read is not in the entry, so its size is that of an empty one. The reads of a transaction count
-// at every level.
-func SizeOf(r *command.Request) int { return headSize + len(r.User) + unitSize(r, firstLevel) }
+// read is not in the entry, so its size is that of an empty one. The reads of a transaction count,
+// although the entry omits them.
+func SizeOf(r *command.Request) int { return headSize + len(r.User) + unitSize(r) }
 
-// unitSize is the exact size of r in an entry of some level, 0 for a read.
-func unitSize(r *command.Request, level uint64) int {
+// unitSize is the size of r in an entry, 0 for a read. The reads of a transaction are included.
+func unitSize(r *command.Request) int {
 	switch {
 	case r.Exec != nil:
-		return 1 + execSize(r.Exec, level)
+		return 1 + execSize(r.Exec)
 	case r.Spec.Do.Route == command.RouteRead:
 		return 0
 	case r.MayWait():
@@ -176,32 +140,28 @@ func callSize(c *command.Call) int {
 	return size
 }
 
-// carries reports whether a command of a transaction is in the entry at some level.
-func carries(q *command.Call, level uint64) bool {
-	return level < LevelWork || q.Spec.Do.Route != command.RouteRead
-}
+// carries reports whether a command of a transaction is in the entry.
+func carries(q *command.Call) bool { return q.Spec.Do.Route != command.RouteRead }
 
-// carried is how many commands of a transaction are in the entry at some level.
-func carried(x *command.Exec, level uint64) (n int) {
+// carried is how many commands of a transaction are in the entry.
+func carried(x *command.Exec) (n int) {
 	for i := range x.Queue {
-		if carries(&x.Queue[i], level) {
+		if carries(&x.Queue[i]) {
 			n++
 		}
 	}
 	return n
 }
 
-func execSize(x *command.Exec, level uint64) int {
+func execSize(x *command.Exec) int {
 	size := fields.Len(uint64(len(x.Watch)))
 	for i := range x.Watch {
 		w := &x.Watch[i]
 		size += fields.Len(uint64(w.DB)) + fields.BytesLen(len(w.Key)) + fields.Len(w.Version)
 	}
-	size += fields.Len(uint64(carried(x, level)))
+	size += fields.Len(uint64(len(x.Queue)))
 	for i := range x.Queue {
-		if q := &x.Queue[i]; carries(q, level) {
-			size += callSize(q)
-		}
+		size += callSize(&x.Queue[i])
 	}
 	return size
 }
@@ -214,11 +174,9 @@ func appendHead(dst []byte, h entryHead, units int) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, h.seed)
 	dst = binary.LittleEndian.AppendUint64(dst, h.proposal.process)
 	dst = binary.AppendUvarint(dst, h.proposal.seq)
-	if h.level >= LevelUsers {
-		dst = binary.AppendUvarint(dst, uint64(len(h.users)))
-		for _, name := range h.users {
-			dst = fields.AppendBytes(dst, name)
-		}
+	dst = binary.AppendUvarint(dst, uint64(len(h.users)))
+	for _, name := range h.users {
+		dst = fields.AppendBytes(dst, name)
 	}
 	return binary.AppendUvarint(dst, uint64(units))
 }
@@ -226,7 +184,6 @@ func appendHead(dst []byte, h entryHead, units int) []byte {
 // appendRequest appends r, which must not be a read, as one unit of an entry with this head. The
 // names of its users must be there.
 func appendRequest(dst []byte, r *command.Request, h *entryHead) []byte {
-	level := h.level
 	if r.MayWait() {
 		return appendCall(appendWait(dst, unitWait, r.Wait), &r.Call, h)
 	}
@@ -236,24 +193,20 @@ func appendRequest(dst []byte, r *command.Request, h *entryHead) []byte {
 	}
 	dst = append(dst, byte(unitExec))
 	dst = appendWatch(dst, r.Exec.Watch)
-	dst = binary.AppendUvarint(dst, uint64(carried(r.Exec, level)))
+	dst = binary.AppendUvarint(dst, uint64(carried(r.Exec)))
 	for i := range r.Exec.Queue {
-		if q := &r.Exec.Queue[i]; carries(q, level) {
+		if q := &r.Exec.Queue[i]; carries(q) {
 			dst = appendCall(dst, q, h)
 		}
 	}
 	return dst
 }
 
-// noUser is in the place of a user's number if the server itself calls the command. It is also there
-// below LevelUsers.
+// noUser is in the place of a user's number if the server itself calls the command.
 const noUser = 0
 
 // addUsers adds the names of users of r that the entry does not have yet.
 func (h *entryHead) addUsers(r *command.Request) {
-	if h.level < LevelUsers {
-		return
-	}
 	h.addUser(r.User)
 	if r.Exec != nil {
 		for i := range r.Exec.Queue {
@@ -285,20 +238,17 @@ const (
 )
 
 // appendCall appends a command. Its first word is not in the log: the decoder takes
-// that of the canonical name, so that apply cannot depend on how a client spelled it. From
-// LevelScripts on the last bits of the user's number are Short and Clustered.
+// that of the canonical name, so that apply cannot depend on how a client spelled it. The
+// last bits of the user's number are Short and Clustered.
 func appendCall(dst []byte, c *command.Call, h *entryHead) []byte {
 	dst = fields.AppendBytes(dst, c.Spec.FullName())
 	dst = appendInt(dst, c.DB)
-	user := numberOf(c.User, h.users)
-	if h.level >= LevelScripts {
-		user <<= 2
-		if c.Short || h.short && c.Spec.Do.Script != nil {
-			user |= callShort
-		}
-		if c.Clustered {
-			user |= callClustered
-		}
+	user := numberOf(c.User, h.users) << 2
+	if c.Short || h.short && c.Spec.Do.Script != nil {
+		user |= callShort
+	}
+	if c.Clustered {
+		user |= callClustered
 	}
 	dst = binary.AppendUvarint(dst, user)
 	dst = binary.AppendUvarint(dst, uint64(len(c.Args)-1))
@@ -372,7 +322,6 @@ type entryDecoder struct {
 	names   map[string]known  // names seen, so that a lookup costs no allocation
 	users   map[string]string // the same for names of users
 	callers []string          // the users of the entry
-	level   uint64            // of the entry
 	units   []unit
 	args    [][]byte // arena of all argument lists
 }
@@ -399,16 +348,13 @@ func (x *entryDecoder) decode(data []byte) (entryHead, []unit, error) {
 	if err != nil {
 		return entryHead{}, nil, err
 	}
-	x.level = level
 	h := entryHead{level: level, stamp: d.Int64(), seed: d.Fixed64()}
 	h.proposal = proposalID{process: d.Fixed64(), seq: d.Uvarint()}
 	if h.stamp < 0 {
 		d.Fail()
 	}
-	if h.level >= LevelUsers {
-		x.readUsers(&d)
-		h.users = x.callers
-	}
+	x.readUsers(&d)
+	h.users = x.callers
 	for range d.Count() {
 		u, err := x.unit(&d)
 		if err != nil {
@@ -453,32 +399,23 @@ func (x *entryDecoder) readUsers(d *decoder) {
 	}
 }
 
-// allowed reports whether an entry of some level can have such a unit.
+// allowed reports whether an entry of the given level can contain the unit.
 func (u *unit) allowed(level uint64) bool {
+	refused := func(c command.Call) bool { return !c.Spec.Do.Logged() || c.Spec.Level > int(level) }
 	switch u.kind {
-	case unitLevel:
-		return level >= levelReplicated
-	case unitHealth:
-		return level >= LevelHealth
 	case unitWait:
-		return u.cmd.Spec.Do.Wait != nil && u.cmd.Spec.Level <= int(level)
-	case unitAllSettings, unitEndWaits:
-		return level >= LevelValues
-	case unitWholeSettings, unitEviction:
-		return level >= LevelScripts
+		return u.cmd.Spec.Do.Wait != nil && !refused(u.cmd)
 	case unitCommand:
-		return (level < LevelWork || u.cmd.Spec.Do.Logged()) && u.cmd.Spec.Level <= int(level)
+		return !refused(u.cmd)
 	case unitExec:
-		return !slices.ContainsFunc(u.queue, func(q command.Call) bool {
-			return level >= LevelWork && !q.Spec.Do.Logged() || q.Spec.Level > int(level)
-		})
-	case unitTick, unitEstablish, unitMember, unitSettings:
+		return !slices.ContainsFunc(u.queue, refused)
+	default:
+		return true
 	}
-	return true
 }
 
 // CheckEntry returns why this release cannot apply an entry of the log, as far as its first bytes
-// show it: nil, or an error that wraps ErrNewerEntry or ErrBadEntry. It is pure.
+// show it: nil, or an error that wraps ErrNewerEntry, ErrObsolete or ErrBadEntry. It is pure.
 func CheckEntry(data []byte) error {
 	d := decode(data)
 	_, err := d.release()
@@ -487,7 +424,12 @@ func CheckEntry(data []byte) error {
 
 // release reads the beginning of an entry, which says what releases can read the rest.
 func (d *decoder) release() (level uint64, err error) {
-	if format := d.Byte(); !d.Bad && format != entryFormat {
+	switch format := d.Byte(); {
+	case d.Bad || format == 0:
+		return 0, ErrBadEntry
+	case format < entryFormat:
+		return 0, ErrObsolete
+	case format > entryFormat:
 		return 0, fmt.Errorf("%w: format %d, this one reads %d", ErrNewerEntry, format, entryFormat)
 	}
 	level = d.Uvarint()
@@ -532,8 +474,8 @@ func (x *entryDecoder) unit(d *decoder) (unit, error) {
 		u.establish.settings = d.settings()
 	case unitMember:
 		u.member = d.member()
-	case unitSettings, unitAllSettings, unitWholeSettings:
-		u.settings = d.settingsOf(u.kind)
+	case unitSettings:
+		u.settings = d.settings()
 	case unitEviction:
 		u.evictees = d.evictees()
 	case unitLevel:
@@ -587,10 +529,8 @@ func (x *entryDecoder) call(d *decoder) (command.Call, error) {
 	name := d.Bytes()
 	c := command.Call{DB: d.db()}
 	user, n := d.Uvarint(), d.Count()
-	if x.level >= LevelScripts {
-		c.Short, c.Clustered = user&callShort != 0, user&callClustered != 0
-		user >>= 2
-	}
+	c.Short, c.Clustered = user&callShort != 0, user&callClustered != 0
+	user >>= 2
 	if d.Bad || user > uint64(len(x.callers)) {
 		return c, ErrBadEntry
 	}

@@ -3,12 +3,10 @@ package raftfsm
 import (
 	"bytes"
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/internal/fields"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -38,25 +36,15 @@ func sampleRequests() []command.Request {
 }
 
 // sampleEntry is an entry with a unit of every kind.
-func sampleEntry() []byte { return sampleEntryAt(LevelHealth) }
-
-// sampleEntryAt is an entry of some level, with users if the level has them.
-func sampleEntryAt(level uint64) []byte {
-	reqs := sampleRequests()
-	h := entryHead{level: level, stamp: 1_700_000_000_000, seed: 1 << 63, proposal: proposalID{process: 7, seq: 300}}
-	if level >= LevelUsers {
-		reqs = slices.DeleteFunc(reqs, func(r command.Request) bool { return r.Exec != nil && len(r.Exec.Queue) > 0 }) // it has a read
-		reqs[0].User, reqs[1].User, reqs[2].User = "app", "admin", "app"
-	}
-	own := 6 // units that are no requests
-	if level >= LevelValues {
-		reqs = append(reqs, command.Request{Call: command.Call{Spec: SpecTake, DB: 1, User: "app", Args: words("take", "k")}, Wait: store.WaitID{Process: 7, Seq: 1 << 40}})
-		own += 2
-	}
-	if level >= LevelScripts {
-		own += 2
-		reqs[0].Short, reqs[1].Clustered = true, true
-	}
+func sampleEntry() []byte {
+	const own = 8 // units that are no requests
+	h := entryHead{level: Level, stamp: 1_700_000_000_000, seed: 1 << 63, proposal: proposalID{process: 7, seq: 300}}
+	reqs := append(sampleRequests(), command.Request{
+		Call: command.Call{Spec: SpecTake, DB: 1, User: "app", Args: words("take", "k")},
+		Wait: store.WaitID{Process: 7, Seq: 1 << 40},
+	})
+	reqs[0].User, reqs[1].User, reqs[2].User = "app", "admin", "app"
+	reqs[0].Short, reqs[1].Clustered = true, true
 	for i := range reqs {
 		h.addUsers(&reqs[i])
 	}
@@ -66,19 +54,13 @@ func sampleEntryAt(level uint64) []byte {
 		node: "n1", clusterID: "c", hashSeed: [2]uint64{1, 2}, settings: store.Settings{Databases: 16, MaxEntryBytes: 1},
 	})
 	data = appendMember(append(data, byte(unitMember)), store.Member{ID: "n1", DataPort: 6379, SentinelPort: -1, Level: 1})
-	data = appendSettings(append(data, byte(unitSettings)), store.Settings{MaxBulkBytes: 512 << 20})
+	data = appendSettings(append(data, byte(unitSettings)), store.Settings{
+		MaxBulkBytes: 512 << 20, NotifyEvents: "K", MaxMemory: 1 << 40, Policy: "allkeys-lru",
+	})
 	data = append(data, byte(unitLevel))
-	if level >= LevelValues {
-		data = appendWait(data, unitEndWaits, store.WaitID{Process: 1 << 63})
-	}
+	data = appendWait(data, unitEndWaits, store.WaitID{Process: 1 << 63})
 	data = appendHealth(append(data, byte(unitHealth)), map[string]store.Health{"n2": {Down: true, Deposed: true, Process: 1 << 63}, "n1": {Process: 7}, "": {Down: true}})
-	if level >= LevelValues {
-		data = fields.AppendBytes(appendSettings(append(data, byte(unitAllSettings)), store.Settings{Databases: 2}), "gxE")
-	}
-	if level >= LevelScripts {
-		data = appendWholeSettings(append(data, byte(unitWholeSettings)), store.Settings{NotifyEvents: "K", MaxMemory: 1 << 40, Policy: "allkeys-lru"})
-		data = appendEviction(data, []store.Evictee{{DB: 3, Hash: 1 << 63, Version: 300}, {}})
-	}
+	data = appendEviction(data, []store.Evictee{{DB: 3, Hash: 1 << 63, Version: 300}, {}})
 	for i := range reqs {
 		data = appendRequest(data, &reqs[i], &h)
 	}
@@ -106,10 +88,6 @@ func encodeUnits(h entryHead, units []unit) []byte {
 			dst = appendMember(append(dst, byte(unitMember)), u.member)
 		case unitSettings:
 			dst = appendSettings(append(dst, byte(unitSettings)), u.settings)
-		case unitAllSettings:
-			dst = fields.AppendBytes(appendSettings(append(dst, byte(unitAllSettings)), u.settings), u.settings.NotifyEvents)
-		case unitWholeSettings:
-			dst = appendWholeSettings(append(dst, byte(unitWholeSettings)), u.settings)
 		case unitEviction:
 			dst = appendEviction(dst, u.evictees)
 		case unitLevel:
@@ -128,8 +106,8 @@ func encodeUnits(h entryHead, units []unit) []byte {
 // Property: encoding what was decoded gives the same bytes.
 func TestEntryRoundTrip(t *testing.T) {
 	x := newEntryDecoder(Lookup)
-	for _, level := range []uint64{LevelHealth, LevelScripts, LevelValues, LevelUsers, LevelUsers, LevelHealth} { // also in used memory
-		data := sampleEntryAt(level)
+	for range 2 { // also in used memory
+		data := sampleEntry()
 		h, units, err := x.decode(data)
 		if err != nil {
 			t.Fatal(err)
@@ -149,12 +127,12 @@ func TestSizeOfBoundsTheEntry(t *testing.T) {
 		r.User = strings.Repeat("u", 10*i)
 		h := entryHead{level: Level, stamp: 1 << 62, seed: 1, proposal: proposalID{1, 1 << 63}}
 		h.addUsers(&r)
-		data := appendRequest(appendHead(nil, h, 1024), &r, &entryHead{level: firstLevel, users: h.users})
+		data := appendRequest(appendHead(nil, h, 1024), &r, &h)
 		if size := SizeOf(&r); size < len(data) || size > len(data)+100 {
 			t.Errorf("request %d: size %d, encoded %d", i, size, len(data))
 		}
-		if n := len(appendRequest(nil, &r, &entryHead{level: firstLevel})); n != unitSize(&r, firstLevel) {
-			t.Errorf("request %d: unit size %d, encoded %d", i, unitSize(&r, firstLevel), n)
+		if n := len(appendRequest(nil, &r, &entryHead{level: firstLevel})); n > unitSize(&r) || r.Exec == nil && n != unitSize(&r) {
+			t.Errorf("request %d: unit size %d, encoded %d", i, unitSize(&r), n)
 		}
 	}
 }
@@ -241,7 +219,6 @@ func TestReleaseForgetsTheEntry(t *testing.T) {
 
 func FuzzEntry(f *testing.F) {
 	f.Add(sampleEntry())
-	f.Add(sampleEntryAt(LevelValues))
 	for _, r := range sampleRequests() {
 		f.Add(Entry(1000, 1, r))
 	}
@@ -251,7 +228,7 @@ func FuzzEntry(f *testing.F) {
 		x := newEntryDecoder(Lookup)
 		h, units, err := x.decode(data)
 		if err != nil {
-			if !errors.Is(err, ErrBadEntry) && !errors.Is(err, ErrNewerEntry) {
+			if !errors.Is(err, ErrBadEntry) && !errors.Is(err, ErrNewerEntry) && !errors.Is(err, ErrObsolete) {
 				t.Fatal(err)
 			}
 			return

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,7 +13,6 @@ import (
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -21,9 +21,6 @@ func newLimited(t *testing.T, policy string, most int64) *rig {
 	t.Helper()
 	r := newMaster(t)
 	r.loop.Keep()
-	if err := r.prop.RaiseLevel(t.Context(), raftfsm.LevelScripts); err != nil {
-		t.Fatal(err)
-	}
 	r.limit(policy, most)
 	return r
 }
@@ -180,11 +177,11 @@ func TestEvictionsAreNeverLeftOut(t *testing.T) {
 	s := settings
 	s.MaxMemory, s.Policy = 1, "allkeys-lru"
 	entry(1, raftfsm.EstablishEntry(wall, "c1", settings))
-	entry(2, raftfsm.LevelEntry(raftfsm.LevelScripts, wall))
+	entry(2, raftfsm.Entry(wall, 1))
 	r.store.Update(wall, 1, func(tx *store.Tx) {
 		tx.ChangeSystem(func(sys *store.System) { sys.Settings = s })
 	})
-	entry(3, raftfsm.EntryAt(raftfsm.LevelScripts, wall, 1, set("evicted", "v")))
+	entry(3, raftfsm.Entry(wall, 1, set("evicted", "v")))
 	chosen, _ := store.NewEvictor(r.store, 1).Choose(wall, 1, 1, 1)
 	var reqs []command.Request
 	var victims []store.Victim
@@ -192,8 +189,12 @@ func TestEvictionsAreNeverLeftOut(t *testing.T) {
 		reqs = append(reqs, setUntil(fmt.Sprint(i), wall+1))
 		victims = append(victims, store.Victim{Key: fmt.Sprint(i), Deadline: wall + 1})
 	}
-	entry(4, raftfsm.Entry(wall, 1, reqs...))
-	entry(5, raftfsm.SweepEntry(wall+1, victims, chosen...))
+	index := uint64(4)
+	for chunk := range slices.Chunk(reqs, 10_000) {
+		entry(index, raftfsm.Entry(wall, 1, chunk...))
+		index++
+	}
+	entry(index, raftfsm.SweepEntry(wall+1, victims, chosen...))
 	if n := r.fsm.Stats(); n.Expired != due || n.Evicted != 1 {
 		t.Errorf("%d keys have expired, and %d are evicted", n.Expired, n.Evicted)
 	}
@@ -222,37 +223,13 @@ func TestIdleMastersEvict(t *testing.T) {
 	}
 }
 
-// Below its level a cluster has no maxmemory, and keeps it when an older setting changes.
-func TestMaxmemoryNeedsItsLevel(t *testing.T) {
-	r := newMaster(t)
-	s := settings
-	s.MaxMemory = 1
-	if err := r.prop.PutSettings(t.Context(), s); err != resp.ErrLevel { //nolint:errorlint // it is handed on as it is
-		t.Errorf("at the first level: %v", err)
-	}
-	r = newLimited(t, "allkeys-lru", 1000)
-	twin := newFSM(t)
+// Snapshots contain maxmemory and its policy.
+func TestSnapshotsCarryMaxmemory(t *testing.T) {
+	r, twin := newLimited(t, "allkeys-lru", 1000), newFSM(t)
 	if err := twin.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
 	if got := twin.settled; got.MaxMemory != 1000 || got.Policy != "allkeys-lru" || twin.fsm.Digest() != r.fsm.Digest() {
 		t.Errorf("a snapshot has %+v", got)
-	}
-	r = newMaster(t)
-	r.loop.Keep()
-	if err := r.prop.RaiseLevel(t.Context(), raftfsm.LevelScripts, s); err != nil || r.settled.MaxMemory != 1 || len(r.loop.Log()) != 1 {
-		t.Errorf("with the level that it needs: %v, %+v, %d entries", err, r.settled, len(r.loop.Log()))
-	}
-	r.alone(func() {
-		if err := r.apply(50, raftfsm.SettingsEntry(settings)); err != nil {
-			t.Fatal(err)
-		}
-	})
-	if r.settled.MaxMemory != 1 {
-		t.Errorf("after an entry of an earlier release: %+v", r.settled)
-	}
-	eviction := raftfsm.EvictionEntry(6, wall, store.Evictee{})
-	if err, stopped := newFSM(t).apply(1, eviction).(error); !stopped {
-		t.Errorf("an eviction at level 6 gives %v", err)
 	}
 }

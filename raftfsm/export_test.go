@@ -22,7 +22,7 @@ var (
 	SpecBoom   = write("boom", applyBoom)     // BOOM key: sets it, then panics
 	SpecSub    = container("config", write("put", applySet))
 	SpecFields = write("fields", applyFields) // FIELDS key deadline name …: sets fields with a deadline
-	SpecTake   = &command.Spec{Name: "take", Level: LevelValues, Do: command.Handler{Route: command.RouteWrite, Apply: applyDel, Wait: waitForNothing}}
+	SpecTake   = &command.Spec{Name: "take", Do: command.Handler{Route: command.RouteWrite, Apply: applyDel, Wait: waitForNothing}}
 	SpecGet    = &command.Spec{Name: "get", Do: command.Handler{Route: command.RouteRead, Read: readGet}}
 	SpecLen    = &command.Spec{Name: "dbsize", Do: command.Handler{Route: command.RouteRead, Read: readLen}}
 	SpecBad    = &command.Spec{Name: "badread", Do: command.Handler{Route: command.RouteRead, Read: readBoom}}
@@ -126,12 +126,7 @@ func readBoom(_ *store.Reader, args [][]byte) resp.Value {
 // Entry encodes one entry of plain requests, as a Proposer of another process
 // would have.
 func Entry(stamp int64, seed uint64, reqs ...command.Request) []byte {
-	return EntryAt(1, stamp, seed, reqs...)
-}
-
-// EntryAt is Entry of some level.
-func EntryAt(level uint64, stamp int64, seed uint64, reqs ...command.Request) []byte {
-	h := entryHead{level: level, stamp: stamp, seed: seed}
+	h := entryHead{level: 1, stamp: stamp, seed: seed}
 	for i := range reqs {
 		h.addUsers(&reqs[i])
 	}
@@ -147,19 +142,9 @@ func TickEntry(stamp int64, victims ...store.Victim) []byte {
 	return appendTick(appendHead(nil, entryHead{level: 1, stamp: stamp}, 1), victims)
 }
 
-// EvictionEntry encodes an entry of some level that evicts keys.
-func EvictionEntry(level uint64, stamp int64, keys ...store.Evictee) []byte {
-	return appendEviction(appendHead(nil, entryHead{level: level, stamp: stamp}, 1), keys)
-}
-
 // SweepEntry encodes an entry that removes due keys and evicts others.
 func SweepEntry(stamp int64, victims []store.Victim, keys ...store.Evictee) []byte {
-	return appendEviction(appendTick(appendHead(nil, entryHead{level: LevelScripts, stamp: stamp}, 2), victims), keys)
-}
-
-// SettingsEntry encodes an entry with settings as releases below LevelValues write them.
-func SettingsEntry(s store.Settings) []byte {
-	return appendSettings(append(appendHead(nil, entryHead{level: LevelHealth}, 1), byte(unitSettings)), s)
+	return appendEviction(appendTick(appendHead(nil, entryHead{level: 1, stamp: stamp}, 2), victims), keys)
 }
 
 // EstablishEntry encodes an establishing entry.
@@ -192,11 +177,6 @@ func Passes(c *Checkpoints, before, index uint64, used int64) bool {
 	return c.passes(before, index, func() int64 { return used })
 }
 
-// LevelEntry encodes an entry that raises the cluster's level to that of the entry.
-func LevelEntry(level uint64, stamp int64) []byte {
-	return append(appendHead(nil, entryHead{level: level, stamp: stamp}, 1), byte(unitLevel))
-}
-
 // LevelOf is the level an entry is of.
 func LevelOf(entry []byte) uint64 {
 	d := decode(entry)
@@ -204,15 +184,10 @@ func LevelOf(entry []byte) uint64 {
 	return level
 }
 
-// HealthEntry encodes an entry that records health.
-func HealthEntry(level uint64, stamp int64, health map[string]store.Health) []byte {
-	return appendHealth(append(appendHead(nil, entryHead{level: level, stamp: stamp}, 1), byte(unitHealth)), health)
-}
-
-// EntryOf encodes an entry of some level whose request is encoded as the first level
-// has it.
-func EntryOf(level uint64, r command.Request) []byte {
-	return appendRequest(appendHead(nil, entryHead{level: level, stamp: 1}, 1), &r, &entryHead{level: firstLevel})
+// ExecEntry encodes an entry with a transaction of one command, even if the command is a read.
+func ExecEntry(c command.Call) []byte {
+	h := entryHead{level: 1, stamp: 1}
+	return appendCall(append(appendHead(nil, h, 1), byte(unitExec), 0, 1), &c, &h)
 }
 
 // Export reads a snapshot stream from r, verifies it, and writes its keys to w as RESP commands: an

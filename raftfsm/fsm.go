@@ -204,7 +204,7 @@ func (f *FSM) run(h *entryHead, units []unit, p *proposal, u *Update) {
 		if next%warmUnits == 0 {
 			f.applier.warm(units[next:min(next+warmUnits, len(units))], f.stamp)
 		}
-		if whole != nil && h.level >= LevelWork {
+		if whole != nil {
 			units[next].whole = whole
 		}
 		reply := f.step(&units[next], h.seed+uint64(next), u)
@@ -263,7 +263,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	case unitEstablish:
 		u.Establishing, u.SystemChanged = true, true
 		u.Master = x.establish.node
-	case unitMember, unitSettings, unitAllSettings, unitWholeSettings, unitLevel, unitHealth:
+	case unitMember, unitSettings, unitLevel, unitHealth:
 		u.SystemChanged = true
 	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction:
 	}
@@ -281,7 +281,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 		f.resize()
 	case unitLevel:
 		f.level.Store(uint64(f.applier.level))
-	case unitSettings, unitAllSettings, unitWholeSettings:
+	case unitSettings:
 		sys := f.system()
 		f.settle(&sys)
 	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitMember, unitHealth:

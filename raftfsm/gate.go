@@ -6,8 +6,6 @@ import (
 
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/bell"
-	"github.com/holdfast/holdfast/internal/fields"
-	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -150,55 +148,24 @@ func (p *Proposer) PutMember(ctx context.Context, m store.Member) error {
 }
 
 // PutSettings changes the replicated settings, all but the number of databases, and returns
-// nil once that is applied here. They must be valid. If the cluster's apply level is too low for one
-// of them, the error is resp.ErrLevel.
+// nil once that is applied here. They must be valid.
 func (p *Proposer) PutSettings(ctx context.Context, s store.Settings) error {
-	unit, err := settingsUnit(s, p.cfg.FSM.Level())
-	if err != nil {
-		return err
-	}
-	return p.put(ctx, unit)
+	return p.put(ctx, appendSettings([]byte{byte(unitSettings)}, s))
 }
 
-// settingsUnit encodes settings for a cluster of some level.
-func settingsUnit(s store.Settings, level int) ([]byte, error) {
-	switch {
-	case level >= LevelScripts:
-		return appendWholeSettings([]byte{byte(unitWholeSettings)}, s), nil
-	case s.MaxMemory != 0 || s.Policy != "":
-		return nil, resp.ErrLevel
-	case level >= LevelValues:
-		return fields.AppendBytes(appendSettings([]byte{byte(unitAllSettings)}, s), s.NotifyEvents), nil
-	case s.NotifyEvents != "":
-		return nil, resp.ErrLevel
-	}
-	return appendSettings([]byte{byte(unitSettings)}, s), nil
-}
-
-// PutHealth records the health of all nodes, and returns nil once that is applied here. The
-// cluster's apply level must be LevelHealth at least.
+// PutHealth records the health of all nodes, and returns nil once that is applied here.
 func (p *Proposer) PutHealth(ctx context.Context, health map[string]store.Health) error {
-	if level := p.cfg.FSM.Level(); level < LevelHealth {
-		return fmt.Errorf("apply level %d has no records of health", level)
-	}
 	return p.put(ctx, appendHealth([]byte{byte(unitHealth)}, health))
 }
 
 // RaiseLevel raises the cluster's apply level, and returns nil once that is applied here. Every
-// node must know the level: one that does not stops before it applies the entry. settings, if given,
-// are those of the cluster from the same entry on, and may need the new level.
-func (p *Proposer) RaiseLevel(ctx context.Context, level int, settings ...store.Settings) error {
+// node must know the level: one that does not stops before it applies the entry.
+func (p *Proposer) RaiseLevel(ctx context.Context, level int) error {
 	if level > Level || level <= p.cfg.FSM.Level() {
 		return fmt.Errorf("apply level %d is not between %d and %d", level, p.cfg.FSM.Level()+1, Level)
 	}
 	x := newOp(unitLevel)
 	x.unit, x.level = []byte{byte(unitLevel)}, uint64(level)
-	for _, s := range settings {
-		var err error
-		if x.also, err = settingsUnit(s, level); err != nil {
-			return err
-		}
-	}
 	return p.carryOut(ctx, x)
 }
 
@@ -211,7 +178,7 @@ func (p *Proposer) put(ctx context.Context, unit []byte) error {
 
 // carryOut has an encoded operation applied.
 func (p *Proposer) carryOut(ctx context.Context, x *op) error {
-	x.size = len(x.unit) + len(x.also)
+	x.size = len(x.unit)
 	p.mu.Lock()
 	if !p.takesLocked() {
 		p.mu.Unlock()

@@ -81,7 +81,7 @@ func TestHostileNumbersInEntries(t *testing.T) {
 			t.Errorf("%s: taken for another entry", what)
 		case err == nil:
 			accepted++
-		case !errors.Is(err, ErrBadEntry) && !errors.Is(err, ErrNewerEntry):
+		case !errors.Is(err, ErrBadEntry) && !errors.Is(err, ErrNewerEntry) && !errors.Is(err, ErrObsolete):
 			t.Errorf("%s: %v", what, err)
 		}
 	})

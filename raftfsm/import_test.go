@@ -36,9 +36,6 @@ func newImportRig(t *testing.T) *importRig {
 		t.Fatal(err)
 	}
 	r := &importRig{newCounting(t, table), table}
-	if err := r.prop.RaiseLevel(t.Context(), raftfsm.LevelImports); err != nil {
-		t.Fatal(err)
-	}
 	r.begin()
 	return r
 }

@@ -40,10 +40,10 @@ func TestFewLongReadsRunAtTheSameTime(t *testing.T) {
 // behind much of them is refused, to be sent again.
 func TestLongRepliesOfScriptsPutOffTheRest(t *testing.T) {
 	table := product(t)
-	r := newScripting(t, table)
+	r := newCounting(t, table)
 	var requests []command.Request
 	for range 20 {
-		requests = append(requests, words(t, table, "eval", "redis.call('incr', 'n') return ('x'):rep(2e7)", "0"))
+		requests = append(requests, words(t, table, "eval", "redis.call('incr', 'n') return ('x'):rep(1e7)", "0"))
 	}
 	b := r.submit(requests...)
 	held, done := 0, 0

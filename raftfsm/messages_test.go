@@ -2,26 +2,12 @@ package raftfsm_test
 
 import (
 	"bytes"
-	"errors"
 	"slices"
 	"testing"
 
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/resp"
-	"github.com/holdfast/holdfast/store"
 )
-
-// raised is a master of a cluster at the level of this release.
-func raised(t *testing.T, r *rig) *rig {
-	t.Helper()
-	r.run()
-	r.establish(1)
-	if err := r.prop.RaiseLevel(t.Context(), raftfsm.Level); err != nil {
-		t.Fatal(err)
-	}
-	return r
-}
 
 // Messages come at their places among the changes, with numbers that grow. They are in no snapshot.
 func TestMessagesAreNoPartOfTheState(t *testing.T) {
@@ -29,7 +15,9 @@ func TestMessagesAreNoPartOfTheState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := raised(t, newFSMWith(t, table.ByName))
+	r := newFSMWith(t, table.ByName)
+	r.run()
+	r.establish(1)
 	r.watch.mu.Lock()
 	r.watch.watching = true
 	r.watch.mu.Unlock()
@@ -46,17 +34,12 @@ func TestMessagesAreNoPartOfTheState(t *testing.T) {
 	}
 }
 
-// notify-keyspace-events needs its apply level. From then on it is replicated, in force behind the
-// entry that changes it, and part of snapshots. Settings that an earlier release has written leave
-// it alone.
+// notify-keyspace-events is replicated, in force after the entry that changes it, and part of
+// snapshots.
 func TestEventsAreAReplicatedSetting(t *testing.T) {
 	chosen := settings
 	chosen.NotifyEvents = "gxE"
 	r := newMaster(t)
-	if err := r.prop.PutSettings(t.Context(), chosen); !errors.Is(err, resp.ErrLevel) {
-		t.Errorf("at the first level: %v", err)
-	}
-	r = raised(t, newFSM(t))
 	if err := r.prop.PutSettings(t.Context(), chosen); err != nil || r.settled != chosen {
 		t.Fatalf("%v, reported are %+v", err, r.settled)
 	}
@@ -67,11 +50,6 @@ func TestEventsAreAReplicatedSetting(t *testing.T) {
 	if other.fsm.Digest() != r.fsm.Digest() || other.settled != chosen {
 		t.Errorf("a restored node has %+v", other.settled)
 	}
-	last := r.fsm.Applied()
-	other.apply(last+1, raftfsm.SettingsEntry(store.Settings{MaxEntryBytes: 7}))
-	if other.settled != (store.Settings{Databases: 16, MaxEntryBytes: 7, NotifyEvents: "gxE"}) {
-		t.Errorf("after an old entry the settings are %+v", other.settled)
-	}
 }
 
 // Backups get entries without the contents of messages. These lead to the same state.
@@ -81,7 +59,7 @@ func TestEntriesWithoutMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	call := func(words ...string) command.Request { return req(table.ByName(words[0]), words[1:]...) }
-	entry := raftfsm.EntryAt(raftfsm.LevelScripts, wall, 1, call("set", "a", "kept"), call("publish", "news", "hidden"),
+	entry := raftfsm.Entry(wall, 1, call("set", "a", "kept"), call("publish", "news", "hidden"),
 		transaction(nil, call("spublish", "news", "hidden"), call("set", "b", "publish")))
 	blank, err := raftfsm.NewBlanker(table.ByName).Blank(entry)
 	if err != nil || len(blank) != len(entry) || bytes.Contains(blank, []byte("hidden")) || !bytes.Contains(blank, []byte("kept")) {

@@ -104,7 +104,7 @@ func cut(t part, room int, must bool) (head part, size int) {
 		most = min(most, t.most)
 	}
 	for i := t.from; i < t.to; i++ {
-		n := unitSize(&t.batch.Requests[i], firstLevel)
+		n := unitSize(&t.batch.Requests[i])
 		bound := must && i == t.from
 		if !bound && (size+n > room || i-t.from >= most) {
 			t.to = i
@@ -121,7 +121,7 @@ func cut(t part, room int, must bool) (head part, size int) {
 func (t *part) measure() (sum, largest int) {
 	for i := t.from; i < t.to; i++ {
 		r := &t.batch.Requests[i]
-		n := unitSize(r, firstLevel)
+		n := unitSize(r)
 		sum, largest = sum+n, max(largest, n)
 		if r.Heavy() && (t.most == 0 || i-t.from < t.most) {
 			t.most = i - t.from + 1

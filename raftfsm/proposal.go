@@ -64,7 +64,6 @@ type op struct {
 	kind    unitKind
 	victims []store.Victim // of a tick
 	unit    []byte         // of a member, settings or a level, encoded
-	also    []byte         // another unit that must be in the same entry; nil for none
 	size    int            // encoded, at most; of the establishing entry, which travels alone, 0
 	term    uint64         // of the establishing entry: the term that it begins
 	level   uint64         // that the cluster has from this entry on; 0 to leave it

@@ -63,7 +63,7 @@ type ProposerConfig struct {
 	HashSeed  [2]uint64
 	Settings  store.Settings
 	// Health, if set, is the health of all nodes as this one sees it when it becomes master. The
-	// establishing entry records it, from LevelHealth on. It must not block.
+	// establishing entry records it. It must not block.
 	Health func() map[string]store.Health
 	// Short, if set, reports whether memory is short, so that scripts must not add data. It must be cheap.
 	Short     func() bool
@@ -308,7 +308,7 @@ func (p *Proposer) encode(f *proposal, keys []store.Evictee) []byte {
 	units, size := f.opUnits, headSize+len(own)
 	f.eachUnit(func(r *command.Request) {
 		units++
-		size += unitSize(r, h.level)
+		size += unitSize(r)
 		h.addUsers(r)
 	})
 	for _, name := range h.users {
@@ -361,16 +361,12 @@ func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
 			data = appendEstablish(data, establishment{
 				node: p.cfg.NodeID, clusterID: p.cfg.ClusterID(), hashSeed: p.cfg.HashSeed, settings: p.cfg.Settings,
 			})
-			if p.cfg.Health != nil && p.cfg.FSM.Level() >= LevelHealth {
+			if p.cfg.Health != nil {
 				data = appendHealth(append(data, byte(unitHealth)), p.cfg.Health())
 				units++
 			}
 		default:
 			data = append(data, x.unit...)
-			if len(x.also) > 0 {
-				data = append(data, x.also...)
-				units++
-			}
 		}
 		units++
 	}

@@ -43,7 +43,7 @@ func (l *recorded) add(stamp int64, change func(state map[string]int64), reqs ..
 		}
 	}
 	index := uint64(len(l.entries) + 1)
-	data := raftfsm.EntryAt(raftfsm.LevelScripts, stamp, index, reqs...)
+	data := raftfsm.Entry(stamp, index, reqs...)
 	l.entries = append(l.entries, &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: data})
 	l.stamps, l.states = append(l.stamps, stamp), append(l.states, state)
 }

@@ -11,16 +11,6 @@ import (
 	"github.com/holdfast/holdfast/script"
 )
 
-// newScripting is a master with the product's commands, in a cluster that has scripts.
-func newScripting(t *testing.T, table *command.Table) *rig {
-	t.Helper()
-	r := newCounting(t, table)
-	if err := r.prop.RaiseLevel(t.Context(), raftfsm.LevelScripts); err != nil {
-		t.Fatal(err)
-	}
-	return r
-}
-
 // words is a command as a request, from its words.
 func words(t testing.TB, table *command.Table, args ...string) command.Request {
 	t.Helper()
@@ -56,7 +46,7 @@ var hostile = map[string]string{
 func TestHostileScriptsStopAndLeaveNothing(t *testing.T) {
 	testkit.NoRace(t)
 	table := product(t)
-	r := newScripting(t, table)
+	r := newCounting(t, table)
 	r.submit(words(t, table, "set", "n", "1"))
 	for name, text := range hostile {
 		t.Run(name, func(t *testing.T) {
@@ -70,26 +60,11 @@ func TestHostileScriptsStopAndLeaveNothing(t *testing.T) {
 	r.replay(table)
 }
 
-// P6, P7: what a script may cost belongs to the apply level. So one that ran before an upgrade does the same
-// when the log is applied again.
-func TestLimitsOfScriptsBelongToTheLevel(t *testing.T) {
-	testkit.NoRace(t)
-	table := product(t)
-	r := newScripting(t, table)
-	const text = "redis.call('incr', 'n') for i = 1, 8e6 do end return 1"
-	wantEndings(t, r.submit(words(t, table, "eval", text, "0")), ":1\r\n")
-	if err := r.prop.RaiseLevel(t.Context(), raftfsm.Level); err != nil {
-		t.Fatal(err)
-	}
-	wantEndings(t, r.submit(words(t, table, "eval", text, "0")), "-"+string(resp.ErrScriptWork)+"\r\n")
-	r.replay(table)
-}
-
 // P6: a script does the same on all nodes, and also on one that has begun with a snapshot. That one
 // knows the script.
 func TestScriptsDoTheSameEverywhere(t *testing.T) {
 	table := product(t)
-	r := newScripting(t, table)
+	r := newCounting(t, table)
 	const text = `local t = {} for i = 1, 20 do t[tostring(math.random(1e9))] = i end
 		for k, v in pairs(t) do redis.call('rpush', KEYS[1], k, v, tostring({}), redis.call('randomkey') or '') end
 		return redis.call('llen', KEYS[1])`
@@ -109,7 +84,7 @@ func TestScriptsDoTheSameEverywhere(t *testing.T) {
 // P1: whatever the names of a library and its functions are, snapshots can be read.
 func TestLibrariesWithLongNamesAreInSnapshots(t *testing.T) {
 	table := product(t)
-	r := newScripting(t, table)
+	r := newCounting(t, table)
 	name := strings.Repeat("n", 100_000)
 	code := "#!lua name=" + name + "\nredis.register_function(('f'):rep(100000), function() return 3 end)"
 	wantEndings(t, r.submit(words(t, table, "function", "load", code)), "$100000\r\n"+name+"\r\n")
@@ -122,7 +97,7 @@ func TestLibrariesWithLongNamesAreInSnapshots(t *testing.T) {
 // A script in a transaction is one of its commands: what others did stands, whatever becomes of it.
 func TestScriptsInTransactions(t *testing.T) {
 	table := product(t)
-	r := newScripting(t, table)
+	r := newCounting(t, table)
 	b := r.submit(transaction(nil, words(t, table, "set", "a", "1"), words(t, table, "eval", "redis.call('incr','a') while true do end", "0"),
 		words(t, table, "eval", "return redis.call('incr', 'a')", "0"), words(t, table, "eval_ro", "return redis.call('get', 'a')", "0")))
 	wantEndings(t, b, "*4\r\n"+ok+"-"+string(resp.ErrScriptWork)+"\r\n:2\r\n$1\r\n2\r\n")
@@ -138,9 +113,6 @@ func TestScriptsAddNothingWhileMemoryIsShort(t *testing.T) {
 	r.run(func(c *raftfsm.ProposerConfig) { c.Short = func() bool { return short } })
 	r.loop.Keep()
 	r.establish(1)
-	if err := r.prop.RaiseLevel(t.Context(), raftfsm.LevelScripts); err != nil {
-		t.Fatal(err)
-	}
 	const adds = "return redis.pcall('set', 'k', 'v')"
 	short = true
 	b := r.submit(words(t, table, "eval", adds, "0"), words(t, table, "eval", "redis.call('del', 'k') "+adds, "0"),
@@ -154,7 +126,7 @@ func TestScriptsAddNothingWhileMemoryIsShort(t *testing.T) {
 // P6: how a node accounts for the scripts of its clients changes nothing that they do, even if it panics.
 func TestAccountingUndoesNoScript(t *testing.T) {
 	table := product(t)
-	r := newScripting(t, table)
+	r := newCounting(t, table)
 	r.called = func() { panic("a defect") }
 	b := batch(words(t, table, "eval", "redis.call('set', 'a', '1') return redis.call('incr', 'a')", "0"))
 	b.Origin = 1

@@ -16,7 +16,7 @@ import (
 //	magic, format version
 //	block H: cluster id, incarnation, index, term, level, clock, databases
 //	block S: the system state
-//	block R: the shared records, from LevelUsers on
+//	block R: the shared records
 //	blocks L: the scripts and functions
 //	blocks W: the calls that wait
 //	blocks V: side state of each database (epoch, removals)
@@ -34,7 +34,7 @@ import (
 // commands alone are an append-only file that Redis can load, from 7.4 on if fields have deadlines.
 const (
 	streamMagic  = "HOLDFAST"
-	streamFormat = 1
+	streamFormat = 2
 
 	blockHead   = 9       // kind, length, CRC
 	maxPayload  = 1 << 20 // bytes in a block, its head included when written
@@ -157,10 +157,8 @@ func writeStream(w io.Writer, h streamHead, f *store.Frozen) (int64, error) {
 	b.begin(blockHeader)
 	b.write(encodeStreamHead(h))
 	b.begin(blockSystem)
-	b.write(encodeSystem(f.System(), h.level))
-	if h.level >= LevelUsers {
-		writeShared(b, f.System().Shared)
-	}
+	b.write(encodeSystem(f.System()))
+	writeShared(b, f.System().Shared)
 	writeScripts(b, f.System().Scripts)
 	writeWaiters(b, f.Waiters())
 	b.begin(blockSide)
@@ -182,17 +180,16 @@ func writeStream(w io.Writer, h streamHead, f *store.Frozen) (int64, error) {
 	return b.bytes, b.err
 }
 
-// writeShared writes 0 if the cluster has not begun to keep users. Otherwise it writes the shared
-// records: their number plus 1, and for each
+// writeShared writes nothing if the cluster has not begun to keep users. Otherwise it writes the
+// shared records: their number, and for each
 //
 //	kind, deleted, version, name, contents
 func writeShared(b *blockWriter, list *store.SharedRecords) {
 	b.begin(blockShared)
 	if list == nil {
-		b.write([]byte{0})
 		return
 	}
-	rec := binary.AppendUvarint(nil, uint64(list.Len())+1)
+	rec := binary.AppendUvarint(nil, uint64(list.Len()))
 	for id, r := range list.All() {
 		var deleted byte
 		if r.Deleted {
@@ -243,10 +240,8 @@ func encodeStreamHead(h streamHead) []byte {
 	return appendInt(dst, h.databases)
 }
 
-// encodeSystem encodes the system state, with the members in the order of their ids. From
-// LevelHealth on their health follows, from LevelValues on notify-keyspace-events, from LevelScripts on
-// maxmemory and its policy, and from LevelImports on the import and the fence.
-func encodeSystem(sys store.System, level uint64) []byte {
+// encodeSystem encodes the system state, with the members in the order of their ids.
+func encodeSystem(sys store.System) []byte {
 	dst := fields.AppendBytes(nil, sys.ClusterID)
 	dst = binary.LittleEndian.AppendUint64(dst, sys.HashSeed[0])
 	dst = binary.LittleEndian.AppendUint64(dst, sys.HashSeed[1])
@@ -263,19 +258,8 @@ func encodeSystem(sys store.System, level uint64) []byte {
 		dst = fields.AppendBytes(dst, id)
 		dst = appendMember(dst, sys.Members[id])
 	}
-	if level >= LevelHealth {
-		dst = appendHealth(dst, sys.Health)
-	}
-	if level >= LevelValues {
-		dst = fields.AppendBytes(dst, sys.Settings.NotifyEvents)
-	}
-	if level >= LevelScripts {
-		dst = fields.AppendBytes(appendInt(dst, sys.Settings.MaxMemory), sys.Settings.Policy)
-	}
-	if level >= LevelImports {
-		dst = fields.AppendBytes(fields.AppendBytes(dst, sys.Import.Encode()), sys.Fence.Encode())
-	}
-	return dst
+	dst = appendHealth(dst, sys.Health)
+	return fields.AppendBytes(fields.AppendBytes(dst, sys.Import.Encode()), sys.Fence.Encode())
 }
 
 func appendSide(dst []byte, db int, s store.Side) []byte {

@@ -37,7 +37,10 @@ func openStream(r io.Reader) (*blockReader, error) {
 	if string(magic[:len(streamMagic)]) != streamMagic {
 		return nil, fmt.Errorf("%w: it does not begin as one", ErrBadStream)
 	}
-	if format := magic[len(streamMagic)]; format != streamFormat {
+	switch format := magic[len(streamMagic)]; {
+	case format < streamFormat:
+		return nil, ErrObsolete
+	case format > streamFormat:
 		return nil, fmt.Errorf("%w: format %d, this one reads %d", ErrNewerStream, format, streamFormat)
 	}
 	b := &blockReader{r: r}
@@ -194,8 +197,8 @@ func readStream(r io.Reader, v visitor) error {
 	}
 	steps := []func() error{
 		func() error { return call(v.head, h) },
-		func() error { return b.readSystem(h.level, system) },
-		func() error { return b.readShared(h.level, v.shared) },
+		func() error { return b.readSystem(system) },
+		func() error { return b.readShared(v.shared) },
 		func() error { return b.readScripts(v.scripts) },
 		func() error { return b.readWaiters(h.databases, &v) },
 		func() error { return b.readSides(h.databases, v.side) },
@@ -246,7 +249,7 @@ func (b *blockReader) readHead() (streamHead, error) {
 	return h, d.close(blockHeader)
 }
 
-func (b *blockReader) readSystem(level uint64, visit func(sys store.System) error) error {
+func (b *blockReader) readSystem(visit func(sys store.System) error) error {
 	d, err := b.whole(blockSystem)
 	if err != nil {
 		return err
@@ -266,22 +269,12 @@ func (b *blockReader) readSystem(level uint64, visit func(sys store.System) erro
 		id := d.Text()
 		sys.Members[id] = d.member()
 	}
-	if level >= LevelHealth {
-		sys.Health = d.health()
+	sys.Health = d.health()
+	if sys.Import, err = store.ParseImport(d.Text()); err != nil {
+		d.Fail()
 	}
-	if level >= LevelValues {
-		sys.Settings.NotifyEvents = d.Text()
-	}
-	if level >= LevelScripts {
-		sys.Settings.MaxMemory, sys.Settings.Policy = d.Int64(), d.Text()
-	}
-	if level >= LevelImports {
-		if sys.Import, err = store.ParseImport(d.Text()); err != nil {
-			d.Fail()
-		}
-		if sys.Fence, err = store.ParseFence(d.Text()); err != nil {
-			d.Fail()
-		}
+	if sys.Fence, err = store.ParseFence(d.Text()); err != nil {
+		d.Fail()
 	}
 	if err := d.close(blockSystem); err != nil {
 		return err
@@ -290,21 +283,16 @@ func (b *blockReader) readSystem(level uint64, visit func(sys store.System) erro
 }
 
 // readShared reads the shared records.
-func (b *blockReader) readShared(level uint64, visit func(list iter.Seq2[store.SharedID, store.Shared]) error) error {
-	if level < LevelUsers {
-		return nil
-	}
-	if ok, err := b.more(blockShared); err != nil {
+func (b *blockReader) readShared(visit func(list iter.Seq2[store.SharedID, store.Shared]) error) error {
+	if ok, err := b.more(blockShared); err != nil || !ok {
 		return err
-	} else if !ok {
-		return fmt.Errorf("%w: the shared records are missing", ErrBadStream)
 	}
-	n, err := b.uvarint(2*store.MaxShared + 1)
-	if err != nil || n == 0 {
+	n, err := b.uvarint(2 * store.MaxShared)
+	if err != nil {
 		return err
 	}
 	list := map[store.SharedID]store.Shared{}
-	for range n - 1 {
+	for range n {
 		id, rec, err := b.readSharedRecord()
 		if err != nil {
 			return err

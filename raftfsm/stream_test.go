@@ -121,7 +121,8 @@ func forge(blocks ...any) []byte {
 // and a length never leads to more memory than the stream has bytes.
 func TestForgedStreamIsRefused(t *testing.T) {
 	head := encodeStreamHead(streamHead{level: 1, databases: 1})
-	system := encodeSystem(store.System{}, 1)
+	system := encodeSystem(store.System{})
+	members := len(system) - 4 // its count, before those of health, import and fence
 	side := appendSide(nil, 0, store.Side{})
 	end := encodeTrailer([]uint64{0}, 0)
 	one := encodeTrailer([]uint64{1}, 0)
@@ -171,13 +172,13 @@ func TestForgedStreamIsRefused(t *testing.T) {
 		"key's end":     forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("HSET k f v", "PEXPIREAT k -5"), blockTrailer, one),
 		"bad deadline":  forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$2\r\n-1\r\n"), blockTrailer, one),
 		"huge record":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, []byte{recordKey, 1, 0xff, 0xff, 0xff, 0xff, 3}, blockTrailer, one),
-		"many members":  forge(blockHeader, head, blockSystem, append(system[:len(system)-1:len(system)-1], 0xff, 0xff, 3), blockSide, side, blockTrailer, end),
+		"many members":  forge(blockHeader, head, blockSystem, append(system[:members:members], 0xff, 0xff, 3), blockSide, side, blockTrailer, end),
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		err := readStream(bytes.NewReader(stream), visitor{})
 		runtime.ReadMemStats(&after)
-		if !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) {
+		if !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) && !errors.Is(err, ErrObsolete) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if used := after.TotalAlloc - before.TotalAlloc; used > 4<<20 {
@@ -230,7 +231,7 @@ func FuzzStream(f *testing.F) {
 	f.Add(StreamOfLevel(2))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		err := readStream(bytes.NewReader(data), visitor{})
-		if err != nil && !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) {
+		if err != nil && !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) && !errors.Is(err, ErrObsolete) {
 			t.Fatal(err)
 		}
 	})
@@ -239,7 +240,7 @@ func FuzzStream(f *testing.F) {
 // FuzzStreamContents fuzzes what stands under right checksums.
 func FuzzStreamContents(f *testing.F) {
 	head := encodeStreamHead(streamHead{level: 1, databases: 2})
-	f.Add(head, encodeSystem(store.System{}, 1), appendSide(appendSide(nil, 0, store.Side{}), 1, store.Side{Removals: []uint64{0, 5}}),
+	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.Side{}), 1, store.Side{Removals: []uint64{0, 5}}),
 		append([]byte{recordSelect, 0, 23}, "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"...), encodeTrailer([]uint64{0, 0}, 1))
 	var data []byte
 	for i, line := range []string{
@@ -249,11 +250,11 @@ func FuzzStreamContents(f *testing.F) {
 		data = append(data, appendInt([]byte{[]byte{recordSelect, recordKey, recordMore, recordKey, recordMore, recordKey, recordKey, recordMore}[i], 1}, len(cmd))...)
 		data = append(data, cmd...)
 	}
-	f.Add(head, encodeSystem(store.System{}, 1), appendSide(appendSide(nil, 0, store.Side{}), 1, store.Side{}), data, encodeTrailer([]uint64{4, 0}, 1))
+	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.Side{}), 1, store.Side{}), data, encodeTrailer([]uint64{4, 0}, 1))
 	f.Fuzz(func(t *testing.T, head, system, side, data, end []byte) {
 		stream := forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data, blockTrailer, end)
 		err := readStream(bytes.NewReader(stream), visitor{})
-		if err != nil && !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) {
+		if err != nil && !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) && !errors.Is(err, ErrObsolete) {
 			t.Fatal(err)
 		}
 	})

@@ -175,7 +175,7 @@ func TestKeyGoneToARidingReadStaysGone(t *testing.T) {
 		if got := node.value("k"); got != null {
 			t.Errorf("%s: shows %q", name, got)
 		}
-		node.apply(next, raftfsm.Entry(wall, 1, req(raftfsm.SpecExpire, "k", fmt.Sprint(end+1_000_000)), get("k")))
+		node.apply(next, raftfsm.Entry(wall, 1, req(raftfsm.SpecExpire, "k", fmt.Sprint(end+1_000_000))))
 		if got, n := node.value("k"), node.removals()["k"]; got != null || n != 1 {
 			t.Errorf("%s: %q, and %d removals, after a command that prolongs it", name, got, n)
 		}

@@ -73,10 +73,9 @@ func someChapters(rnd *rand.Rand, chapters int) []chapter {
 	return out
 }
 
-// story is what clients ask of a cluster of some level.
+// story is what clients ask of a cluster.
 type story struct {
 	lookup   func(name string) *command.Spec
-	level    int
 	chapters []chapter
 }
 
@@ -84,7 +83,7 @@ type story struct {
 func drawnStory(tb testing.TB, seed uint64, chapters int) story {
 	tb.Helper()
 	table, d := productTable(tb), drawn.New(seed)
-	s := story{lookup: table.ByName, level: raftfsm.Level}
+	s := story{lookup: table.ByName}
 	for range chapters {
 		c := chapter{after: time.Duration(d.IntN(400)) * time.Millisecond}
 		for range 1 + d.IntN(40) {
@@ -136,11 +135,6 @@ func (s *story) play(t *testing.T, cut func(reqs []command.Request) [][]command.
 	r.run()
 	r.establish(1)
 	r.loop.Keep()
-	if s.level > r.fsm.Level() {
-		if err := r.prop.RaiseLevel(t.Context(), s.level); err != nil {
-			t.Fatal(err)
-		}
-	}
 	before := 0
 	for _, c := range s.chapters {
 		r.clock.Advance(c.after)
@@ -180,7 +174,7 @@ func TestTwinsAgree(t *testing.T) {
 	t.Logf("seed %d", seed)
 	for round := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, round))
-		s := story{lookup: raftfsm.Lookup, level: []int{1, raftfsm.Level}[round%2]}
+		s := story{lookup: raftfsm.Lookup}
 		if round%4 == 3 {
 			s = drawnStory(t, rnd.Uint64(), 30)
 		} else {

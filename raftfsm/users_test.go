@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/resp"
 )
 
 // usersRig is a master whose cluster keeps users, with the commands of the product.
@@ -28,15 +28,12 @@ func newUsersRig(t testing.TB) *usersRig {
 	r := &usersRig{newFSMWith(t, table.ByName), table}
 	r.run()
 	r.establish(1)
-	if err := r.prop.RaiseLevel(t.Context(), raftfsm.LevelUsers); err != nil {
-		t.Fatal(err)
-	}
 	wantEndings(t, r.submit(r.as("default", "ACL SETUSER app on"), r.as("", "ACL DELUSER app"), r.share(command.UsersMissing)), tooEarly, tooEarly, ok)
 	return r
 }
 
 // tooEarly is the answer while the cluster keeps no users.
-const tooEarly = "-ERR this needs a newer release on all nodes of the cluster\r\n"
+const tooEarly = "-" + string(resp.ErrLoading) + "\r\n"
 
 // share is the operation that gives the cluster these users.
 func (r *usersRig) share(mode string, users ...*acl.User) command.Request {
@@ -157,46 +154,6 @@ func TestUsersOfFiles(t *testing.T) {
 	if got := names(); got != "b=on default=on" {
 		t.Errorf("a file has brought users back: %s", got)
 	}
-}
-
-// P5: until the cluster's apply level has users, commands that change them are refused before the
-// log: earlier releases could not apply them.
-func TestUsersNeedTheirLevel(t *testing.T) {
-	table, err := command.Join([]*command.Spec{{Name: "acl", Arity: -2, Sub: []*command.Spec{command.ACLSetUser()}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &usersRig{newFSMWith(t, table.ByName), table}
-	r.run()
-	r.establish(1)
-	wantEndings(t, r.submit(r.as("default", "ACL SETUSER app on")), "refused "+tooEarly)
-	wantEndings(t, r.submit(transaction(nil, r.as("default", "ACL SETUSER app on"))), "refused "+tooEarly)
-	if r.store.Users() != nil {
-		t.Error("there are users")
-	}
-}
-
-// P5, P6: older nodes refuse rules about commands that they do not know, so all nodes do until there is no
-// older one.
-func TestRulesAboutNewCommandsNeedTheirLevel(t *testing.T) {
-	r := newUsersRig(t)
-	standby, err := acl.New("dc").With("on", "+info", "+standby")
-	if err != nil {
-		t.Fatal(err)
-	}
-	all := func() *command.Batch {
-		return r.submit(
-			r.as("", "ACL SETUSER a +standby"), r.as("", "ACL SETUSER a +@all -STANDBY|fence -@all"), r.as("", "ACL SETUSER a (+get +import)"),
-			r.as("", "ACL SETUSER a (+raft|read ~*)"), r.share(command.UsersMissing, standby),
-		)
-	}
-	wantEndings(t, r.submit(r.share(command.UsersMissing)), ok)
-	wantEndings(t, all(), tooEarly, tooEarly, tooEarly, tooEarly, tooEarly)
-	wantEndings(t, r.submit(r.as("", "ACL SETUSER b +raft +@admin ~+standby")), ok)
-	if err := r.prop.RaiseLevel(t.Context(), command.LevelImports); err != nil {
-		t.Fatal(err)
-	}
-	wantEndings(t, all(), ok, ok, ok, ok, ok)
 }
 
 // BenchmarkManyUsers is a file of 10,000 users, which is the most, that becomes that of the cluster.

@@ -25,7 +25,7 @@ type endedWait struct {
 
 // wait runs a call, and has it wait if it finds nothing. Then there is no reply yet.
 func (a *applier) wait(tx *store.Tx, u *unit) resp.Value {
-	reply := a.write(tx, &u.cmd, true)
+	reply := a.write(tx, &u.cmd)
 	if reply.Kind() != resp.KindNull && reply.Kind() != resp.KindNullArray {
 		return reply
 	}
@@ -85,7 +85,7 @@ func (a *applier) serveNext(tx *store.Tx, p store.Place) bool {
 	}
 	c := command.Call{Spec: a.lookup(w.Command), DB: w.DB, User: w.User}
 	c.Args = c.Spec.Do.Wait(w.Args).Alone([]byte(p.Key))
-	reply := a.write(tx, &c, true)
+	reply := a.write(tx, &c)
 	tx.EndWait(w.ID)
 	a.ended = append(a.ended, endedWait{id: w.ID, outcome: command.Replied, reply: reply})
 	return true

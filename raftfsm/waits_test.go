@@ -65,9 +65,6 @@ func newWaitRig(tb testing.TB) *waitRig {
 	r.run()
 	r.loop.Keep()
 	r.establish(1)
-	if err := r.prop.RaiseLevel(tb.Context(), raftfsm.LevelValues); err != nil {
-		tb.Fatal(err)
-	}
 	return r
 }
 

@@ -28,9 +28,6 @@ func newCounting(t *testing.T, table *command.Table) *rig {
 	r.run()
 	r.loop.Keep()
 	r.establish(1)
-	if err := r.prop.RaiseLevel(t.Context(), raftfsm.LevelWork); err != nil {
-		t.Fatal(err)
-	}
 	return r
 }
 
@@ -125,9 +122,6 @@ func TestTransactionsMeanTheSameWithoutTheirReads(t *testing.T) {
 // Property: a panic in a read between the writes of a transaction concerns its reply only.
 func TestPanicInAReadSparesTheWritesAfterIt(t *testing.T) {
 	r := newMaster(t)
-	if err := r.prop.RaiseLevel(t.Context(), raftfsm.LevelWork); err != nil {
-		t.Fatal(err)
-	}
 	b := r.submit(transaction(nil, set("a", "1"), req(raftfsm.SpecBad), incr("a")))
 	wantEndings(t, b, "*3\r\n"+ok+"-"+string(resp.ErrInternal)+"\r\n:2\r\n")
 }
@@ -300,11 +294,11 @@ func TestWhatAnEntryLeftIsRefusedWithTheLeadership(t *testing.T) {
 	}
 }
 
-// Property: an entry that counts work has no place for reads.
-func TestEntriesThatCountWorkHaveNoReads(t *testing.T) {
-	for _, q := range []command.Request{get("k"), transaction(nil, get("k"))} {
+// Property: an entry has no place for reads.
+func TestEntriesHaveNoReads(t *testing.T) {
+	for _, entry := range [][]byte{raftfsm.Entry(1, 1, get("k")), raftfsm.ExecEntry(get("k").Call)} {
 		r := newFSM(t)
-		if r.apply(1, raftfsm.EntryOf(raftfsm.LevelWork, q)) == nil {
+		if r.apply(1, entry) == nil {
 			t.Error("a read was applied")
 		}
 	}

@@ -34,36 +34,34 @@ func faultySpecs() []*command.Spec {
 // logged, and nothing else is concerned.
 func TestReadsThatPanicAreAnswered(t *testing.T) {
 	const internal = "!ERR internal error"
-	for _, level := range []int{1, raftfsm.Level} {
-		var log logBuffer
-		w := startWholeAt(t, level, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
-			c.Log = slog.New(slog.NewTextHandler(&log, nil))
-		})
-		p := w.dial(t)
-		p.want("SET k v", "OK")
-		p.want("FAULTY k", internal)
-		p.send("GET k", "FAULTY k", "GET k", "FAULTYALL", "GET k")
-		p.wantAll("v", internal, "v", internal, "v")
-		p.send("SET k w", "FAULTY k", "GET k")
-		p.wantAll("OK", internal, "w")
-		p.send("MULTI", "GET k", "FAULTY k", "EXEC")
-		p.wantAll("OK", "QUEUED", "QUEUED", "[w "+internal+"]")
-		p.send("MULTI", "SET k x", "FAULTY k", "GET k", "EXEC")
-		p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "[OK "+internal+" x]")
-		for i := range 11 {
-			line := "MSET"
-			for n := range 100 {
-				line += fmt.Sprintf(" key:%d:%d v", i, n)
-			}
-			p.want(line, "OK")
+	var log logBuffer
+	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
+		c.Log = slog.New(slog.NewTextHandler(&log, nil))
+	})
+	p := w.dial(t)
+	p.want("SET k v", "OK")
+	p.want("FAULTY k", internal)
+	p.send("GET k", "FAULTY k", "GET k", "FAULTYALL", "GET k")
+	p.wantAll("v", internal, "v", internal, "v")
+	p.send("SET k w", "FAULTY k", "GET k")
+	p.wantAll("OK", internal, "w")
+	p.send("MULTI", "GET k", "FAULTY k", "EXEC")
+	p.wantAll("OK", "QUEUED", "QUEUED", "[w "+internal+"]")
+	p.send("MULTI", "SET k x", "FAULTY k", "GET k", "EXEC")
+	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "[OK "+internal+" x]")
+	for i := range 11 {
+		line := "MSET"
+		for n := range 100 {
+			line += fmt.Sprintf(" key:%d:%d v", i, n)
 		}
-		p.want("FAULTYALL", internal)
-		p.want("GET k", "x")
-		if text := log.text(); strings.Count(text, "panic_test.go:") != 5 {
-			t.Errorf("level %d: five reads have panicked outside of the log: %s", level, text)
-		}
-		if in := w.fsm.Stats().Panics; in != 2 {
-			t.Errorf("level %d: %d reads have panicked beside entries, want 2", level, in)
-		}
+		p.want(line, "OK")
+	}
+	p.want("FAULTYALL", internal)
+	p.want("GET k", "x")
+	if text := log.text(); strings.Count(text, "panic_test.go:") != 5 {
+		t.Errorf("five reads have panicked outside of the log: %s", text)
+	}
+	if in := w.fsm.Stats().Panics; in != 2 {
+		t.Errorf("%d reads have panicked beside entries, want 2", in)
 	}
 }

@@ -26,8 +26,7 @@ type Waits struct {
 
 // WaitsConfig is what Waits are built of. Both functions are required.
 type WaitsConfig struct {
-	// Process is the random number of this process, or 0 as long as the log can have no calls that
-	// wait.
+	// Process is the random number of this process. It is never 0.
 	Process func() uint64
 	// End has the log end a call that waits. The call may have ended before. After an error it may
 	// wait still.
@@ -57,12 +56,9 @@ type ending struct {
 	reply   resp.Value
 }
 
-// begin registers a call that may wait. It returns nil if the log does not know such calls yet.
+// begin registers a call that may wait.
 func (w *Waits) begin(rouse func()) *wait {
 	process := w.cfg.Process()
-	if process == 0 {
-		return nil
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.last++

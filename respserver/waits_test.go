@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -219,31 +218,6 @@ func TestPermissionIsCheckedWhenAClientIsServed(t *testing.T) {
 	q.want("RPUSH k x", ":1")
 	p.wantAll("!NOPERM this user has no permissions to run the 'blpop' command")
 	q.want("LPOP k", "x")
-}
-
-// A cluster with a release that knows no such calls refuses them.
-func TestWaitingNeedsTheApplyLevel(t *testing.T) {
-	w := startWholeAt(t, command.LevelValues-1)
-	w.dial(t).want("BLPOP k 0", "!ERR this needs a newer release on all nodes of the cluster")
-}
-
-// Commands that an earlier release in the cluster does not know are refused, and none around them.
-func TestLaterCommandsAreRefusedAlone(t *testing.T) {
-	p := startWholeAt(t, command.LevelValues-1).dial(t)
-	const refused = "!ERR this needs a newer release on all nodes of the cluster"
-	p.send("SET a 1")
-	p.send("HSET h f v")
-	p.send("HGET h f")
-	p.send("INCR a")
-	p.wantAll("OK", refused, refused, ":2")
-	p.want("HGET h f", refused)
-	p.want("MULTI", "OK")
-	p.want("SET a 5", "QUEUED")
-	p.want("SADD s x", refused)
-	if got := p.do("EXEC"); !strings.HasPrefix(got, "!EXECABORT") {
-		t.Errorf("EXEC answers %s", got)
-	}
-	p.want("GET a", "2")
 }
 
 // Many clients wait and leave at once, and every element goes to one of them.

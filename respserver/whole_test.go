@@ -73,12 +73,6 @@ func wholeTable(tb testing.TB) *command.Table {
 // startWhole serves the master of term 1.
 func startWhole(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.ProposerConfig)) *whole {
 	tb.Helper()
-	return startWholeAt(tb, raftfsm.Level, changes...)
-}
-
-// startWholeAt is startWhole in a cluster with the given apply level.
-func startWholeAt(tb testing.TB, level int, changes ...func(*respserver.Config, *raftfsm.ProposerConfig)) *whole {
-	tb.Helper()
 	table := wholeTable(tb)
 	quiet := slog.New(slog.DiscardHandler)
 	hub := pubsub.NewHub(pubsub.Limits{})
@@ -102,9 +96,7 @@ func startWholeAt(tb testing.TB, level int, changes ...func(*respserver.Config, 
 	n := newFakeNode()
 	cfg := baseConfig(n)
 	cfg.Tracking, cfg.Hub, cfg.Messages, cfg.Waits = w.tracked, hub, w.feed, w.waits
-	if level >= command.LevelUsers {
-		cfg.Users = w
-	}
+	cfg.Users = w
 	settings := store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20}
 	prop := raftfsm.ProposerConfig{
 		FSM: w.fsm, Applier: w.loop, Log: quiet, NodeID: "n1", ClusterID: func() string { return "c1" },
@@ -125,14 +117,7 @@ func startWholeAt(tb testing.TB, level int, changes ...func(*respserver.Config, 
 	cfg.Table, cfg.Submit, cfg.Confirm, cfg.Roles, cfg.Data = table, w.proposer, w, w, wholeState{w.fsm, w.proposer}
 	cfg.Level, cfg.SizeOf, cfg.Tuning.MaxEntryBytes = w.fsm.Level, raftfsm.SizeOf, int(settings.MaxEntryBytes)
 	w.establish(tb)
-	if level > 1 {
-		if err := w.proposer.RaiseLevel(ctx, level); err != nil {
-			tb.Fatal(err)
-		}
-	}
-	if level >= command.LevelUsers {
-		w.keepUsers(tb, table)
-	}
+	w.keepUsers(tb, table)
 	w.rig = serve(tb, n, cfg)
 	return w
 }

@@ -30,9 +30,8 @@ type keyspace struct {
 	// contains, so it is the same after a restore.
 	youngest uint64
 
-	// removals has, by shard, the youngest version of a removed key (below levelAbsent: the
-	// version of the last removal); nil until there was one. While a freeze shares it, it is
-	// copied before a change.
+	// removals has, by shard, the youngest version of a removed key; nil until there was one.
+	// While a freeze shares it, it is copied before a change.
 	removals       []uint64
 	removalsShared bool
 	removalsDigest uint64 // the sum over the shards

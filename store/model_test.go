@@ -111,7 +111,7 @@ func newPair(t *testing.T, seed uint64, keys int) *pair {
 		model: newModel(), now: 1_700_000_000_000, keys: keys,
 	}
 	p.store.Update(p.now, 0, func(tx *store.Tx) {
-		tx.ChangeSystem(func(s *store.System) { s.HashSeed, s.Level = [2]uint64{seed, 77}, int(seed%2)*4 })
+		tx.ChangeSystem(func(s *store.System) { s.HashSeed = [2]uint64{seed, 77} })
 	})
 	return p
 }

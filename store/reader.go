@@ -85,7 +85,7 @@ func (r *Reader) Random64() uint64 {
 func (r *Reader) System() System { return r.store.sys }
 
 // Level is the apply level of the cluster.
-func (r *Reader) Level() int { return r.store.sys.Level }
+func (r *Reader) Level() int { return max(r.store.sys.Level, 1) }
 
 // keys is the keyspace of the selected database.
 func (r *Reader) keys() *keyspace { return r.store.dbs[r.db].keys }

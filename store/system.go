@@ -23,7 +23,7 @@ type System struct {
 	// Health is the state of the nodes as Sentinel clients see it, by node id. It is empty
 	// until a master has recorded it.
 	Health map[string]Health
-	// Shared are the shared records. They are nil until the cluster's apply level has them.
+	// Shared are the shared records. They are nil until the first master has added its users.
 	Shared *SharedRecords
 	// Users follow from the shared records, and are nil with them.
 	Users *acl.Users
@@ -87,19 +87,11 @@ func (s *System) digest(seed uint64) uint64 {
 	for _, n := range []uint64{
 		s.HashSeed[0], s.HashSeed[1], uint64(s.Stamp), s.Ops, uint64(s.Settings.Databases),
 		uint64(s.Settings.MaxEntryBytes), uint64(s.Settings.MaxBulkBytes),
+		uint64(s.Settings.MaxMemory), uint64(s.Level),
 	} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
-	if s.Level != 0 { // the first release had no levels
-		b = binary.LittleEndian.AppendUint64(b, uint64(s.Level))
-	}
-	if events := s.Settings.NotifyEvents; events != "" { // a setting that came later
-		b = appendString(b, events)
-	}
-	if s.Settings.MaxMemory != 0 || s.Settings.Policy != "" {
-		b = binary.LittleEndian.AppendUint64(append(b, "maxmemory"...), uint64(s.Settings.MaxMemory))
-		b = appendString(b, s.Settings.Policy)
-	}
+	b = appendString(appendString(b, s.Settings.NotifyEvents), s.Settings.Policy)
 	sum := xxh3.HashSeed(b, seed)
 	for id, m := range s.Members {
 		b = appendString(b[:0], id)

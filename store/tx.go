@@ -87,7 +87,7 @@ func (tx *Tx) Set(key []byte, v Value, deadline int64) *Entry {
 		}
 		return nil
 	}
-	tx.work += v.price(tx.store.sys.Level)
+	tx.work += v.price()
 	st := state{value: v, sum: v.sum(tx.store.seeds.value), deadline: deadline, version: tx.version()}
 	if e == nil {
 		e = &Entry{hash: hash, key: string(key), state: st}
@@ -119,7 +119,7 @@ func (tx *Tx) Replace(e *Entry, v Value) {
 		tx.remove(e)
 		return
 	}
-	tx.work += v.price(tx.store.sys.Level)
+	tx.work += v.price()
 	st := e.state
 	st.value, st.sum, st.version = v, v.sum(tx.store.seeds.value), tx.version()
 	tx.assign(e, st)
@@ -169,10 +169,8 @@ func (tx *Tx) Flush(db int) {
 	if tx.records && old.keys.len > 0 {
 		tx.changes = append(tx.changes, Change{Kind: ChangedAll, DB: db})
 	}
-	epoch := tx.version()
-	if tx.store.precise() {
-		epoch = max(old.epoch, old.keys.youngest)
-	}
+	tx.version()
+	epoch := max(old.epoch, old.keys.youngest)
 	*tx.store.total -= old.keys.bytes
 	*old = database{keys: newKeyspace(tx.store.total), epoch: epoch}
 	tx.last = nil
@@ -331,12 +329,10 @@ func (tx *Tx) remove(e *Entry) {
 	tx.store.forget(e)
 	keys, shard := e.home, shardOf(e.hash)
 	tx.work += removeWork
-	before, removal := keys.removal(shard), tx.version()
-	if tx.store.precise() {
-		removal = max(before, e.version)
-	}
+	tx.version()
+	before := keys.removal(shard)
 	tx.undo.add(change{kind: removed, entry: e, keys: keys, removal: before})
 	keys.unlink(e)
-	keys.setRemoval(shard, removal)
+	keys.setRemoval(shard, max(before, e.version))
 	tx.last = e
 }

@@ -95,13 +95,10 @@ func (v *Value) treeMemory() int64 {
 	return b.Size()
 }
 
-// price is the work of storing the value at an apply level. Most of a tree is in memory already.
-func (v Value) price(level int) int64 {
-	switch {
-	case v.tree == nil:
+// price is the work of storing the value. Most of a tree is in memory already.
+func (v Value) price() int64 {
+	if v.tree == nil {
 		return int64(v.size)
-	case level < levelTrees:
-		return earlyTreeWork
 	}
 	return treeWork
 }

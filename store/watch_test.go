@@ -40,7 +40,6 @@ func TestAbsentKeyChangesByItselfOnly(t *testing.T) {
 	for _, tt := range tests {
 		s := store.New(2)
 		command(s, func(tx *store.Tx) {
-			tx.ChangeSystem(func(sys *store.System) { sys.Level = 4 })
 			for i := range older {
 				tx.Set(fmt.Append(nil, i), text("v"), 0)
 			}

@@ -10,10 +10,8 @@ const (
 	KeyWork  = 1 << 10
 	LookWork = 100
 
-	// treeWork is for the blocks and nodes that a change of a large collection copies. Before
-	// levelTrees it was earlyTreeWork, and scripts could move only some hundred jobs of a queue.
-	treeWork      = 4 << 10
-	earlyTreeWork = 16 << 10
+	// treeWork is for the blocks and nodes that a change of a large collection copies.
+	treeWork = 4 << 10
 
 	fieldWork    = 20        // for each field of a hash that loses most to their deadlines
 	dueWork      = 1000      // for each that is lost, if these are few
@@ -22,9 +20,6 @@ const (
 	tableWork    = 256 << 10 // for the new tables of a flushed database
 	databaseWork = 64        // for keeping a database for Undo
 )
-
-// levelTrees is the apply level from which on treeWork is the price.
-const levelTrees = 8
 
 // Spend adds to the work of the present command or transaction. Storing a string and Scan add
 // theirs by themselves.

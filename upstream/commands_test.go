@@ -38,7 +38,6 @@ func newSide(tb testing.TB) *side {
 		tx.ChangeSystem(func(sys *store.System) {
 			sys.HashSeed = [2]uint64{7, 9}
 			sys.Settings = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20}
-			sys.Level = 100
 		})
 	})
 	return s

@@ -64,10 +64,6 @@ func checksum(b []byte) uint64 { return ^crc64.Update(^uint64(0), jones, b) }
 // Check checks the end of a payload.
 func Check(payload []byte) error { return check(payload, 1) }
 
-// Version is the version of the format in a payload that Check has accepted.
-func Version(payload []byte) int {
-	return int(binary.LittleEndian.Uint16(payload[len(payload)-footer:]))
-}
 
 // check is Check for a payload of at least so many bytes before the end.
 func check(payload []byte, least int) error {

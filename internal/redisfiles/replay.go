@@ -100,7 +100,7 @@ func replayedParts(ctx context.Context, parts []part) (*Data, error) {
 		tx.Begin(0)
 		tx.ChangeSystem(func(s *store.System) {
 			s.Settings = store.Settings{Databases: databases, MaxEntryBytes: mostValue, MaxBulkBytes: mostValue}
-			s.Level = math.MaxInt // no other node may have an older release
+			s.Level = math.MaxInt // no other node takes part, so every command is available
 		})
 	})
 	for _, f := range parts {
