@@ -279,11 +279,12 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	switch x.kind {
 	case unitEstablish:
 		f.resize()
-	case unitLevel:
-		f.level.Store(uint64(f.applier.level))
+		fallthrough // the first one brings the cluster's settings
 	case unitSettings:
 		sys := f.system()
 		f.settle(&sys)
+	case unitLevel:
+		f.level.Store(uint64(f.applier.level))
 	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitMember, unitHealth:
 	}
 	return reply
