@@ -133,7 +133,7 @@ func loadPair(prefix, certFile, keyFile, password string, sum io.Writer) (pair, 
 		return pair{}, fmt.Errorf("%scert-file %s with %skey-file %s: %w", prefix, certFile, prefix, keyFile, err)
 	}
 	if key, ok := made.PrivateKey.(crypto.Signer); ok {
-		made.PrivateKey = patientKey{key}
+		made.PrivateKey = throttle(key)
 	}
 	return pair{made, certFile}, nil
 }

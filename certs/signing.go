@@ -2,7 +2,6 @@ package certs
 
 import (
 	"crypto"
-	"errors"
 	"io"
 	"runtime"
 )
@@ -14,7 +13,14 @@ var signing = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1))
 // patientKey is a private key that waits for its turn.
 type patientKey struct{ crypto.Signer }
 
-var _ crypto.Decrypter = patientKey{}
+// throttle returns a key whose operations wait for a free signing slot. The result implements
+// crypto.Decrypter only if key does: TLS 1.2 rejects a Decrypter that is not an RSA key.
+func throttle(key crypto.Signer) crypto.Signer {
+	if d, ok := key.(crypto.Decrypter); ok {
+		return decryptingKey{patientKey{key}, d}
+	}
+	return patientKey{key}
+}
 
 // Sign signs a digest.
 func (k patientKey) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
@@ -23,15 +29,15 @@ func (k patientKey) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts
 	return k.Signer.Sign(random, digest, opts)
 }
 
-var errNoDecrypter = errors.New("the key cannot decrypt")
+// decryptingKey is a throttled RSA key.
+type decryptingKey struct {
+	patientKey
+	decrypter crypto.Decrypter
+}
 
 // Decrypt is for the old suites of TLS 1.2 without forward secrecy.
-func (k patientKey) Decrypt(random io.Reader, text []byte, opts crypto.DecrypterOpts) ([]byte, error) {
-	d, ok := k.Signer.(crypto.Decrypter)
-	if !ok {
-		return nil, errNoDecrypter
-	}
+func (k decryptingKey) Decrypt(random io.Reader, text []byte, opts crypto.DecrypterOpts) ([]byte, error) {
 	signing <- struct{}{}
 	defer func() { <-signing }()
-	return d.Decrypt(random, text, opts)
+	return k.decrypter.Decrypt(random, text, opts)
 }

@@ -14,6 +14,7 @@ look() {
 	lacks redis-server && need+=(redis-server)
 	lacks redis-cli && need+=(redis-tools)
 	lacks redis-sentinel && need+=(redis-sentinel)
+	lacks openssl && need+=(openssl)
 	lacks strace && need+=(strace)
 	lacks gcc && need+=(gcc libc6-dev) # for the race detector
 	lacks ip && need+=(iproute2)       # for tests with their own network

@@ -102,7 +102,7 @@ func (n *Node) listen(cfg *Config) error {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}
-	places := listen.NewHandshakes()
+	places := listen.NewHandshakes(handshakeLimit(fileLimit()))
 	for _, list := range [][]net.Listener{s.dataTLS, s.clusterTLS} {
 		for i, l := range list {
 			list[i] = listen.NewSecure(l, n.certs.data.Clients, places, n.log)

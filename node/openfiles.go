@@ -7,18 +7,26 @@ import (
 	"github.com/holdfast/holdfast/internal/listen"
 )
 
-// ownFiles is how many open files the node needs itself: for the log and snapshots, for the
-// connections of other nodes and of the metrics port, and for clients that begin TLS.
-const ownFiles = 768 + listen.MaxHandshakes
+// ownFiles is how many open files the node needs itself: for the log and snapshots, and for the
+// connections of other nodes and of the metrics port.
+const ownFiles = 768
 
-// clientFiles is how many of the files that this process may open are left to clients.
-func clientFiles() int {
+// fileLimit returns how many files this process may open.
+func fileLimit() int {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil || limit.Cur > math.MaxInt32 {
 		return math.MaxInt32
 	}
-	all := int(limit.Cur) // checked above
-	return all - min(ownFiles, all/2)
+	return int(limit.Cur) // checked above
+}
+
+// handshakeLimit returns how many concurrent TLS handshakes a process with this file limit allows.
+func handshakeLimit(files int) int { return max(1, min(listen.MaxHandshakes, files/8)) }
+
+// clientFiles is how many of the files that this process may open are left to clients.
+func clientFiles() int {
+	all := fileLimit()
+	return all - min(ownFiles+handshakeLimit(all), all/2)
 }
 
 // share is how many clients each port may serve, so that together they need no more than the given

@@ -15,8 +15,12 @@ import (
 )
 
 const (
-	// MaxHandshakes is how many may be under way at once, on all listeners that share the places.
-	MaxHandshakes = 128
+	// MaxHandshakes is the upper limit for NewHandshakes. Together with maxHandshakeBytes it bounds
+	// the memory that anonymous peers can hold.
+	MaxHandshakes = 1024
+	// maxHandshakeBytes is how much a client may send during its handshake. A hello and a chain of
+	// four RSA-4096 certificates take about 9 KiB; crypto/tls alone would buffer over 256 KiB.
+	maxHandshakeBytes = 24 << 10
 	// shakeBound is how long a handshake may take. When all places are taken, one that has taken
 	// shakeGrace ends in favour of the next, and one in which the client has said nothing after
 	// silentGrace.
@@ -48,6 +52,8 @@ type Secure struct {
 // Handshakes are the places for handshakes that are under way. A process has few descriptors left
 // for connections that it does not know yet, so its listeners share them.
 type Handshakes struct {
+	limit int
+
 	mu struct {
 		sync.Mutex
 		shaking []*handshake // the oldest first
@@ -55,8 +61,11 @@ type Handshakes struct {
 	left chan struct{} // holds one token after a handshake has ended
 }
 
-// NewHandshakes returns free places.
-func NewHandshakes() *Handshakes { return &Handshakes{left: make(chan struct{}, 1)} }
+// NewHandshakes returns a pool that allows limit concurrent handshakes, from 1 to MaxHandshakes.
+// Stalled handshakes delay other clients only while they fill the pool.
+func NewHandshakes(limit int) *Handshakes {
+	return &Handshakes{limit: limit, left: make(chan struct{}, 1)}
+}
 
 // accepted is a result of Accept.
 type accepted struct {
@@ -74,7 +83,7 @@ type handshake struct {
 // silent reports whether the client has sent nothing yet.
 func (h *handshake) silent() bool {
 	w, ok := h.Conn.(*Wire)
-	return ok && !w.spoke.Load()
+	return ok && w.received.Load() == 0
 }
 
 // NewSecure adds TLS to a listener, and takes it over. config is called for each connection.
@@ -166,7 +175,7 @@ func (p *Handshakes) room(next *handshake) (wait time.Duration) {
 	now := clock.Mono()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.mu.shaking) >= MaxHandshakes {
+	if len(p.mu.shaking) >= p.limit {
 		wait = shakeGrace
 		for i, h := range p.mu.shaking {
 			grace := shakeGrace

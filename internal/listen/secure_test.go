@@ -17,6 +17,9 @@ import (
 // limit bounds everything that takes milliseconds on an idle machine.
 const limit = 20 * time.Second
 
+// poolSize is the handshake limit of the listeners in these tests.
+const poolSize = 128
+
 // secured is a listener with TLS that ends with the test, and the configuration of its clients.
 func secured(t *testing.T) (*Secure, *tls.Config) {
 	t.Helper()
@@ -26,7 +29,7 @@ func secured(t *testing.T) (*Secure, *tls.Config) {
 		t.Fatal(err)
 	}
 	server := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
-	l := NewSecure(open(t), func() *tls.Config { return server }, NewHandshakes(), slog.New(slog.DiscardHandler))
+	l := NewSecure(open(t), func() *tls.Config { return server }, NewHandshakes(poolSize), slog.New(slog.DiscardHandler))
 	t.Cleanup(func() { _ = l.Close() })
 	return l, ca.Client(t)
 }
@@ -70,7 +73,7 @@ func TestSilentClientsKeepNobodyOut(t *testing.T) {
 			served <- conn
 		}
 	}()
-	silent := make([]net.Conn, MaxHandshakes)
+	silent := make([]net.Conn, poolSize)
 	for i := range silent {
 		silent[i] = dial(t, l)
 	}
@@ -86,8 +89,33 @@ func TestSilentClientsKeepNobodyOut(t *testing.T) {
 			gone++
 		}
 	}
-	if gone == 0 || gone > MaxHandshakes/2 {
+	if gone == 0 || gone > poolSize/2 {
 		t.Errorf("%d of %d silent clients had to go", gone, len(silent))
+	}
+}
+
+// P7: a client cannot make the server buffer a handshake message of the size that crypto/tls allows.
+func TestOversizedHandshakeIsRejected(t *testing.T) {
+	l := open(t)
+	client := dial(t, l)
+	conn, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	w, err := newWire(conn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Two full records of a ClientHello that announces 65,535 bytes.
+	record := append([]byte{22, 3, 1, 0x40, 0, 1, 0, 0xff, 0xff}, make([]byte, 16<<10-4)...)
+	go func() {
+		_, _ = client.Write(bytes.Repeat(record, 2))
+		_ = client.Close()
+	}()
+	err = tls.Server(w, &tls.Config{MinVersion: tls.VersionTLS12}).HandshakeContext(t.Context())
+	if !errors.Is(err, errLongHandshake) {
+		t.Errorf("got %v, want %v", err, errLongHandshake)
 	}
 }
 

@@ -2,6 +2,7 @@ package listen
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -16,11 +17,12 @@ import (
 type Wire struct {
 	net.Conn
 	socket *quiet.Socket
-	spoke  atomic.Bool // something was read
+
+	established atomic.Bool  // the handshake is complete
+	received    atomic.Int64 // bytes read during the handshake
 
 	mu struct {
 		sync.Mutex
-		waits    bool   // Write waits for the kernel, as during the handshake
 		left     []byte // written, and not taken by the kernel yet
 		flushing bool   // Flush writes what was left before
 	}
@@ -30,7 +32,10 @@ type Wire struct {
 // itself come on top.
 const maxLeft = 64 << 10
 
-var errOverrun = errors.New("the client does not read what it asks for")
+var (
+	errOverrun       = errors.New("the client does not read what it asks for")
+	errLongHandshake = fmt.Errorf("client handshake exceeds %d bytes", maxHandshakeBytes)
+)
 
 // newWire returns a Wire whose writes wait until hold is called.
 func newWire(conn net.Conn) (*Wire, error) {
@@ -42,27 +47,26 @@ func newWire(conn net.Conn) (*Wire, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Wire{Conn: conn, socket: socket}
-	w.mu.waits = true
-	return w, nil
+	return &Wire{Conn: conn, socket: socket}, nil
 }
 
-// hold ends the time in which writes wait.
-func (w *Wire) hold() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.mu.waits = false
-}
+// hold marks the end of the handshake: writes no longer block, and reads are no longer limited.
+func (w *Wire) hold() { w.established.Store(true) }
 
 // NetConn is the socket.
 func (w *Wire) NetConn() net.Conn { return w.Conn }
 
 // Read waits for bytes of the client.
 func (w *Wire) Read(p []byte) (int, error) {
-	n, err := w.socket.Read(p)
-	if n > 0 && !w.spoke.Load() {
-		w.spoke.Store(true)
+	if w.established.Load() {
+		return w.socket.Read(p)
 	}
+	left := maxHandshakeBytes - int(w.received.Load())
+	if left == 0 {
+		return 0, errLongHandshake
+	}
+	n, err := w.socket.Read(p[:min(len(p), left)])
+	w.received.Add(int64(n))
 	return n, err
 }
 
@@ -70,7 +74,7 @@ func (w *Wire) Read(p []byte) (int, error) {
 func (w *Wire) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.mu.waits {
+	if !w.established.Load() {
 		return w.socket.Write(p)
 	}
 	n := 0
