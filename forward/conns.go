@@ -44,8 +44,8 @@ func (l *conns) keep(id string, c *Conn) *Conn {
 }
 
 // retire has later questions go over new connections, and waits until the old ones have closed, each
-// after its last answer or after bound.
-func (l *conns) retire(bound time.Duration) {
+// after its last answer or after bound. It calls replace for each node before closing its connection.
+func (l *conns) retire(bound time.Duration, replace func(id string)) {
 	l.mu.Lock()
 	old := l.open
 	if !l.closed {
@@ -53,8 +53,13 @@ func (l *conns) retire(bound time.Duration) {
 	}
 	l.mu.Unlock()
 	var wg sync.WaitGroup
-	for _, c := range old {
-		wg.Go(func() { c.Retire(bound) })
+	for id, c := range old {
+		wg.Go(func() {
+			if !c.Broken() {
+				replace(id)
+			}
+			c.Retire(bound)
+		})
 	}
 	wg.Wait()
 }

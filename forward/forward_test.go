@@ -132,7 +132,8 @@ func connect(tb testing.TB) *rig {
 		return resp.Bulk(r.Args[len(r.Args)-1])
 	}}}
 	server := forward.NewServer(forward.Config{
-		Master: r.master, Table: table(tb),
+		Disconnected: func(string) {},
+		Master:       r.master, Table: table(tb),
 		Databases: func() int { return 16 }, Named: func() bool { return true },
 		Answered: func() uint64 { return 42 },
 		Acked:    func(index uint64) int64 { return int64(index) + 1 },
@@ -417,7 +418,8 @@ func TestRepliesThatDoNotFit(t *testing.T) {
 func served(t *testing.T, m *fakeMaster) (near net.Conn, done <-chan struct{}) {
 	t.Helper()
 	server := forward.NewServer(forward.Config{
-		Master: m, Table: table(t), Databases: func() int { return 16 }, Named: func() bool { return true },
+		Disconnected: func(string) {},
+		Master:       m, Table: table(t), Databases: func() int { return 16 }, Named: func() bool { return true },
 		Answered: func() uint64 { return 0 }, Log: slog.New(slog.DiscardHandler),
 	})
 	near, far := net.Pipe()

@@ -345,7 +345,17 @@ func (r *Relay) Connect(ctx context.Context, id string) *Conn {
 
 // Renew replaces the connections to the other nodes, and returns when the old ones are closed. No
 // command fails by this, if its answer comes within a second.
-func (r *Relay) Renew() { r.conns.retire(renewBound) }
+func (r *Relay) Renew() { r.conns.retire(renewBound, r.reconnect) }
+
+// reconnect opens a connection to a node and waits until that node serves it. A master unblocks the
+// clients of a node that has no connection left, so the old one must not close earlier.
+func (r *Relay) reconnect(id string) {
+	ctx, cancel := context.WithTimeout(r.ctx, renewBound)
+	defer cancel()
+	if conn := r.Connect(ctx, id); conn != nil {
+		_, _ = conn.Acked(ctx, 0) // only the round trip matters
+	}
+}
 
 // Disconnect closes the connection to a node that no longer answers pings, if there is one.
 // What was sent on it is in doubt at once: the network would report the loss only after

@@ -172,7 +172,9 @@ func newRelayRig(tb testing.TB) *relayRig {
 			near, there := net.Pipe()
 			r.conns.Store(id, there)
 			server := NewServer(Config{
-				Master: f, Table: stringTable(tb), Databases: func() int { return 16 }, Named: func() bool { return true },
+				Disconnected: func(string) {},
+				Acked:        func(uint64) int64 { return 0 },
+				Master:       f, Table: stringTable(tb), Databases: func() int { return 16 }, Named: func() bool { return true },
 				Answered: func() uint64 { return 77 }, Log: slog.New(slog.DiscardHandler),
 			})
 			go server.Serve(there, "n1") //nolint:contextcheck // it ends with the connection
@@ -328,7 +330,7 @@ func TestRenewLosesNoAnswer(t *testing.T) {
 	renewed := make(chan struct{})
 	go func() {
 		defer close(renewed)
-		r.Relay.conns.retire(soon)
+		r.Relay.conns.retire(soon, r.reconnect)
 	}()
 	testkit.Eventually(t, soon, "there is a new connection", func() error {
 		return testkit.Check(r.Connect(t.Context(), "n2") != old, "there is none")

@@ -49,14 +49,36 @@ type Config struct {
 	// Order carries out an order, and returns a log index that covers it. Its errors are like those
 	// of HandOver.
 	Order func(ctx context.Context, words []string) (uint64, error)
-	Log   *slog.Logger
+	// Disconnected is called when the last connection from a node has closed, and again once the
+	// requests from that connection have finished. It may block.
+	Disconnected func(peer string)
+	Log          *slog.Logger
 }
 
 // Server answers other nodes. It is safe for concurrent use.
-type Server struct{ cfg Config }
+type Server struct {
+	cfg Config
+
+	mu struct {
+		sync.Mutex
+		conns map[string]int // open connections by peer
+	}
+}
 
 // NewServer returns a server.
-func NewServer(cfg Config) *Server { return &Server{cfg} }
+func NewServer(cfg Config) *Server {
+	s := &Server{cfg: cfg}
+	s.mu.conns = map[string]int{}
+	return s
+}
+
+// addConns adds delta to the number of open connections from peer and returns the result.
+func (s *Server) addConns(peer string, delta int) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.conns[peer] += delta
+	return s.mu.conns[peer]
+}
 
 const (
 	// maxOpen and maxOpenBytes bound the questions of one connection that are not answered yet. No
@@ -73,10 +95,17 @@ func (s *Server) Serve(conn net.Conn, peer string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &peerConn{srv: s, out: bounded{conn, writeBound}, ctx: ctx}
 	p.mu.room.L = &p.mu
+	s.addConns(peer, 1)
 	err := p.read(bufio.NewReader(conn))
+	if s.addConns(peer, -1) == 0 {
+		s.cfg.Disconnected(peer) // first, because it races with the next push
+	}
 	_ = conn.Close() // the other node does not read the answers any more
 	cancel()
 	p.wg.Wait()
+	if s.addConns(peer, 0) == 0 {
+		s.cfg.Disconnected(peer) // a request in flight may have blocked since
+	}
 	if errors.Is(err, errFrame) || errors.Is(err, errUnit) {
 		s.cfg.Log.Warn("malformed request from another node", "node", peer)
 	}

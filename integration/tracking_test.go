@@ -140,6 +140,34 @@ func cachesOnAllNodes(always, t testing.TB, mode string) {
 	}
 }
 
+// P2: a forwarding replica that is cut off cannot send invalidations, so it closes its tracking
+// clients and the connections they redirect to. Other subscribers stay connected.
+func TestCutOffForwardingReplicaClosesTrackingClients(t *testing.T) {
+	besideOthers(t)
+	c := start(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
+	testkit.Tries(t, 3, func(t testing.TB) { // an unexpected election closes clients too
+		at := c.WaitWhole(formLimit)
+		replica := c.Nodes[(at+1)%3]
+		caching := dialCaching(t, replica.Addr())
+		caching.MustDo(t, "GET", "session")
+		redirected, target := testkit.MustDial(t, replica.Addr()), testkit.MustDial(t, replica.Addr())
+		id := target.MustDo(t, "CLIENT", "ID").Int()
+		target.MustDo(t, "SUBSCRIBE", "__redis__:invalidate")
+		redirected.MustDo(t, "CLIENT", "TRACKING", "ON", "REDIRECT", fmt.Sprint(id))
+		subscriber := testkit.MustDial(t, replica.Addr())
+		subscriber.MustDo(t, "SUBSCRIBE", "news")
+
+		inject(t, replica, map[string]any{"cut": []string{c.Nodes[at].ID, c.Nodes[(at+2)%3].ID}})
+		defer inject(t, replica, nil)
+		for name, client := range map[string]*testkit.Client{"RESP3": caching.Client, "redirected": redirected, "target": target} {
+			if err := client.Closed(10 * time.Second); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		subscriber.MustDo(t, "PING")
+	})
+}
+
 // writeAtRandom changes keys on the master.
 func writeAtRandom(t testing.TB, c *testkit.Cluster, rnd *rand.Rand, n, keys int) {
 	t.Helper()

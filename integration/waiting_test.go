@@ -36,8 +36,7 @@ func waits(t testing.TB, n *testkit.Node, args ...string) *testkit.Client {
 	return c
 }
 
-// Clients wait at all nodes in one queue: the first one is served first. The clients of a node that
-// has died take nothing.
+// Clients wait at all nodes in one queue: the first one is served first.
 func TestClientsOfAllNodesWaitInOneQueue(t *testing.T) {
 	besideOthers(t)
 	c := start(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -60,13 +59,47 @@ func TestClientsOfAllNodesWaitInOneQueue(t *testing.T) {
 	if r := slow.MustDo(t, "BLPOP", queues[0], "0.3"); r.Elems != nil || testkit.Now()-began < 300*time.Millisecond {
 		t.Errorf("after %v: %s", testkit.Now()-began, r)
 	}
-	for range 5 {
-		waits(t, replica, "BLPOP", queues[0], "0")
-	}
-	replica.Kill9()
-	testkit.Eventually(t, formLimit, "an element stays", func() error {
-		producer.MustDo(t, "RPUSH", queues[0], "x")
-		return testkit.Check(producer.MustDo(t, "EXISTS", queues[0]).Int() == 1, "it was taken for a client that is gone")
+}
+
+// Jobs pushed after a forwarding replica was killed do not go to the workers that were blocked on it.
+// The first push races with the master noticing the closed connection, as it does in Redis.
+func TestWorkersOfAKilledReplicaTakeNoJobs(t *testing.T) {
+	besideOthers(t)
+	testkit.Tries(t, 3, func(t testing.TB) {
+		const workers = 20
+		c := start(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+		at := c.WaitWhole(formLimit)
+		producer, replica := testkit.MustDial(t, c.Nodes[at].Addr()), c.Nodes[(at+1)%3]
+		for range workers {
+			waits(t, replica, "BRPOP", queues[0], "0")
+		}
+		survivor := waits(t, c.Nodes[(at+2)%3], "BRPOP", queues[0], "0")
+		replica.Kill9()
+		for i := range workers + 1 {
+			producer.MustDo(t, "LPUSH", queues[0], strconv.Itoa(i))
+		}
+		if n := producer.MustDo(t, "LLEN", queues[0]).Int(); n != workers {
+			t.Errorf("%d jobs are left, want %d", n, workers)
+		}
+		if r, err := survivor.Read(); err != nil || len(r.Elems) != 2 {
+			t.Errorf("the worker on the other replica got %s, %v", r, err)
+		}
+	})
+}
+
+// Changing the cluster secret replaces the connections between nodes. Workers stay blocked.
+func TestWorkersStayBlockedThroughASecretChange(t *testing.T) {
+	besideOthers(t)
+	testkit.Tries(t, 3, func(t testing.TB) { // an unexpected election unblocks them
+		c := start(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+		at := c.WaitWhole(formLimit)
+		producer := testkit.MustDial(t, c.Nodes[at].Addr())
+		worker := waits(t, c.Nodes[(at+1)%3], "BRPOP", queues[0], "0")
+		producer.MustDo(t, "RAFT", "SECRET", "another-secret-for-this-test")
+		producer.MustDo(t, "LPUSH", queues[0], "job")
+		if r, err := worker.Read(); err != nil || len(r.Elems) != 2 {
+			t.Errorf("the worker got %s, %v", r, err)
+		}
 	})
 }
 

@@ -36,17 +36,18 @@ func (n *Node) openRelay(table *command.Table) error {
 		DialBound:   n.masterBound(),
 	})
 	server := forward.NewServer(forward.Config{
-		Master:      here,
-		Table:       table,
-		Databases:   func() int { return n.settings.Config().Databases },
-		Named:       n.users.kept,
-		Answered:    n.fsm.Answered,
-		Acked:       n.replication.acked,
-		Conceal:     n.raft.Conceal,
-		HoldAnswers: n.roles.holdAnswers,
-		HandOver:    func(to string) error { return n.handovers.request(to, n.bound()) },
-		Order:       n.order,
-		Log:         n.log,
+		Master:       here,
+		Table:        table,
+		Databases:    func() int { return n.settings.Config().Databases },
+		Named:        n.users.kept,
+		Answered:     n.fsm.Answered,
+		Acked:        n.replication.acked,
+		Conceal:      n.raft.Conceal,
+		HoldAnswers:  n.roles.holdAnswers,
+		HandOver:     func(to string) error { return n.handovers.request(to, n.bound()) },
+		Order:        n.order,
+		Disconnected: n.endWaitsOf,
+		Log:          n.log,
 	})
 	return n.raft.Handle(forwardKind, server.Serve)
 }

@@ -45,6 +45,18 @@ type situation struct {
 	role respserver.Role
 }
 
+// cutOff reports whether this replica may be missing the master's writes: the last known master
+// does not answer pings, or no master has been known for longer than window.
+func (s *situation) cutOff(now, window time.Duration) bool {
+	if s.Master() {
+		return false
+	}
+	if p := s.view.Peer(s.LastMaster); p != nil && !p.Contact {
+		return true
+	}
+	return s.MasterlessSince != 0 && now-s.MasterlessSince > window
+}
+
 func (r *roles) init(n *Node) {
 	r.n = n
 	r.gate = func() uint64 {
@@ -166,6 +178,9 @@ func (r *roles) follow(v cluster.View) {
 	n, last := r.n, r.shown.Load()
 	_ = r.next(r.observe(&v), v) // it is never refused
 	n.loseSilent(&v)
+	if r.forwards() && n.tracked.Watching() && r.shown.Load().cutOff(n.clock.Boot(), n.masterBound()) {
+		n.data.CloseCaching() // on every refresh, because clients may enable tracking meanwhile
+	}
 	r.followQuorum(last.view.Quorum, v.Quorum)
 	n.settingsCheck.compare(&v)
 	r.absence.look(&v, n.clock.Boot(), n.delays)

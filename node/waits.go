@@ -34,6 +34,22 @@ func (n *Node) endWaitHere(ctx context.Context, process, seq string) error {
 	return inDoubt(err)
 }
 
+// endWaitsOf ends the blocked calls of a peer whose forwarding connection has closed. Its clients
+// are probably gone, and elements popped for them would be lost. If the peer is alive, it closes
+// their connections.
+func (n *Node) endWaitsOf(peer string) {
+	v := n.raft.View()
+	p := v.Peer(peer)
+	if p == nil || p.Process == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), n.masterBound())
+	defer cancel()
+	// An error needs no retry: a new master starts without blocked calls, and recorder.endWaits
+	// covers a peer that stays silent.
+	_ = n.proposer.EndWaits(ctx, store.WaitID{Process: p.Process})
+}
+
 // endWaits ends calls that wait for nobody: they would take elements that nobody gets. Each node
 // looks for its own, which are left if a client has gone and the log could not say so in time. The
 // master also ends those of processes that are gone.

@@ -189,6 +189,16 @@ func (s *Server) CloseTracking() {
 	}
 }
 
+// CloseCaching closes the clients that receive invalidations, so that they drop their caches.
+// Unlike CloseTracking it leaves other subscribers connected.
+func (s *Server) CloseCaching() {
+	for _, c := range s.clients() {
+		if c.pushes.inbox.Load() != nil {
+			c.life.closeAfterReply()
+		}
+	}
+}
+
 // Changes reports to a table of tracked keys what the log has changed. It is for one goroutine,
 // except Watching.
 type Changes struct {
