@@ -217,7 +217,7 @@ func (c *compaction) make(r *raft.Raft, done func(error)) {
 	began := clock.Mono()
 	grown, worked := c.store.logs.Stats().SinceSnapshot, c.cfg.Log.Work()
 	scarce := c.space.scarce.Load()
-	c.setTrailing(r, scarce)
+	c.setTrailing(scarce)
 	c.background(snapshotBound, func() error { return r.Snapshot().Error() }, func(err error) {
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			err = nil
@@ -242,7 +242,7 @@ func (c *compaction) make(r *raft.Raft, done func(error)) {
 // setTrailing sets how many entries raft keeps behind the next snapshot. They are about
 // TrailingBytes, or a part of that if space is scarce, if they are as large as those since the last
 // snapshot.
-func (c *compaction) setTrailing(r *raft.Raft, scarce bool) {
+func (c *compaction) setTrailing(scarce bool) {
 	trailing := c.cfg.Log.TrailingBytes
 	if scarce {
 		trailing /= scarceShare
@@ -253,9 +253,7 @@ func (c *compaction) setTrailing(r *raft.Raft, scarce bool) {
 	if entries, size := now.Entries-before.Entries, now.Bytes-before.Bytes; entries > 0 && size > 0 {
 		keep = trailing / max(1, int64(size/entries))
 	}
-	rc := r.ReloadableConfig()
-	rc.TrailingLogs = uint64(min(max(keep, minTrailing), maxTrailing))
-	if err := r.ReloadConfig(rc); err != nil {
-		c.log.Warn("cannot set how much log is kept", "err", err)
-	}
+	c.leader.reconfigure(func(rc *raft.ReloadableConfig) {
+		rc.TrailingLogs = uint64(min(max(keep, minTrailing), maxTrailing))
+	})
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -14,6 +15,23 @@ type leadership struct {
 	highest atomic.Uint64             // term that any other node was seen in
 	stalled atomic.Bool               // an append to the log hangs
 	gaveUp  atomic.Uint64             // the last term whose leadership this node has given up, see delivery
+
+	reloading sync.Mutex // serializes reconfigure
+}
+
+// reconfigure changes raft's reloadable configuration. It does nothing before raft runs.
+func (l *leadership) reconfigure(change func(c *raft.ReloadableConfig)) {
+	r := l.raftNode()
+	if r == nil {
+		return
+	}
+	l.reloading.Lock()
+	defer l.reloading.Unlock()
+	c := r.ReloadableConfig()
+	change(&c)
+	if err := r.ReloadConfig(c); err != nil {
+		l.log.Warn("cannot change raft's configuration", "err", err)
+	}
 }
 
 // raftNode is raft, or nil until the cluster is formed.

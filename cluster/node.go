@@ -40,11 +40,12 @@ type Node struct {
 	delivery   *delivery
 	elders     elders
 
-	confirm *confirmer
-	lease   *lease
-	pledge  *pledge
-	views   *views
-	naming  naming
+	confirm  *confirmer
+	lease    *lease
+	pledge   *pledge
+	election *electionTimer
+	views    *views
+	naming   naming
 
 	life life
 }
@@ -79,10 +80,12 @@ func Open(cfg Config) (*Node, error) {
 // open opens the directory and the raft port, and connects the parts of the node.
 func (n *Node) open() error {
 	n.pledge = &pledge{host: n.host, store: n.store, leader: n.leadership}
+	n.election = &electionTimer{host: n.host, leader: n.leadership, disk: &diskLatency{host: n.host}}
 	if err := n.store.open(n.logConfig(), n.pledge.recall); err != nil {
 		return err
 	}
 	n.store.stable.MayVote = func(term uint64, candidate string) error { return n.pledge.mayVote(vote{term, candidate}) }
+	n.store.stable.Synced = n.election.disk.voteSynced
 	n.space = openSpace(n.host)
 	n.compaction = &compaction{host: n.host, store: n.store, space: n.space, leader: n.leadership}
 	if err := n.compaction.keepPast(); err != nil {
@@ -146,11 +149,11 @@ func (n *Node) listen() (err error) {
 func (n *Node) logConfig() *raftlog.Config {
 	c := &raftlog.Config{
 		MaxBytes:      n.cfg.Log.MaxEntryBytes,
-		SlowAfter:     n.cfg.ElectionTimeout / 4,
+		SlowAfter:     n.election.disk.threshold(),
 		Clock:         n.cfg.Clock,
 		Fail:          n.fail,
 		Check:         n.cfg.Log.Check,
-		Appended:      n.cfg.Observe.StoreLogs,
+		Appended:      n.election.disk.appended,
 		Slow:          n.warnSlow,
 		Configuration: func(index uint64, c raft.Configuration) { n.roster.configured(index, c) },
 		Cut:           func(first uint64) { n.roster.cut(first) },

@@ -46,18 +46,11 @@ type pledge struct {
 	}
 }
 
-// keyElection is the key in the stable store of the longest election timeout, in ms, for which
-// this node may have given its pledge.
-const keyElection = "ElectionTimeout"
-
 // recall prepares the pledge when this process begins to use the data directory. The process that
 // used it before has ended by then.
 func (p *pledge) recall() error {
 	p.opened = clock.Mono()
-	before, err := p.store.stable.GetUint64([]byte(keyElection))
-	if err != nil {
-		return fmt.Errorf("term and vote: %w", err)
-	}
+	before := p.store.stable.LeasePromise()
 	own := uint64(p.cfg.ElectionTimeout.Milliseconds()) // of a setting
 	first := max(p.cfg.ElectionTimeout, time.Duration(min(before, uint64(time.Hour.Milliseconds())))*time.Millisecond)
 	p.mu.Lock()
@@ -66,7 +59,7 @@ func (p *pledge) recall() error {
 	if before >= own {
 		return nil // the first vote replaces a longer one
 	}
-	if err := p.store.stable.SetUint64([]byte(keyElection), own); err != nil {
+	if err := p.store.stable.SetLeasePromise(own); err != nil {
 		return fmt.Errorf("term and vote: %w", err)
 	}
 	return nil
@@ -94,7 +87,7 @@ func (p *pledge) mayVote(v vote) error {
 	if !p.forgets(p.cfg.ElectionTimeout) {
 		return nil
 	}
-	return p.store.stable.SetUint64([]byte(keyElection), uint64(p.cfg.ElectionTimeout.Milliseconds())) // of a setting
+	return p.store.stable.SetLeasePromise(uint64(p.cfg.ElectionTimeout.Milliseconds())) // of a setting
 }
 
 // forbids reports whether this node must not vote at now, by clock.Mono. Its last contact with a

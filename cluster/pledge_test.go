@@ -140,7 +140,7 @@ func TestNewElectionTimeoutDoesNotShortenPledges(t *testing.T) {
 		if !n.pledge.forgets(n.cfg.ElectionTimeout) || n.pledge.forgets(n.cfg.ElectionTimeout) {
 			t.Error("the longer time is not forgotten once")
 		}
-		must(t, n.store.stable.SetUint64([]byte(keyElection), 100)) // as mayVote does
+		must(t, n.store.stable.SetLeasePromise(100)) // as mayVote does
 	})
 	reopened(t, dir, 100*ms, first(100*ms))
 }

@@ -31,6 +31,9 @@ type DiskStats struct {
 	Free    int64 // bytes beside the reserve; 0 if space is not watched
 	Low     bool
 	Reserve bool // the reserve is there
+	// SlowSync is how long a sync takes if the last few all took more than a quarter of the election
+	// timeout, and 0 otherwise.
+	SlowSync time.Duration
 }
 
 // RoundStats are about rounds of term probes.
@@ -55,7 +58,7 @@ func (n *Node) Stats() Stats {
 	}
 	s.Elections, s.Lost = n.views.elections.Load(), n.delivery.failures.Load()
 	s.Log = LogStats{n.store.logs.Stats(), n.store.logs.Slowest()}
-	s.Disk = DiskStats{max(0, n.space.beside.Load()), n.space.short() >= low, n.space.have.Load()}
+	s.Disk = DiskStats{max(0, n.space.beside.Load()), n.space.short() >= low, n.space.have.Load(), n.election.disk.slowSync()}
 	s.Rounds = n.confirm.figures()
 	s.Lease = n.lease.figures()
 	s.Lease.Withheld = n.pledge.withheld.Load()

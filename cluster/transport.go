@@ -118,6 +118,7 @@ type transport struct {
 	commits  *commits
 	lease    *lease
 	pledge   *pledge
+	election *electionTimer
 	elected  *atomic.Uint64 // the last term in which this node was a candidate because of a handover
 }
 
@@ -148,6 +149,7 @@ func newTransport(n *Node) *transport {
 		commits:  n.commits,
 		lease:    n.lease,
 		pledge:   n.pledge,
+		election: n.election,
 		elected:  &n.views.transferred,
 	}
 }
@@ -172,8 +174,8 @@ func (t *transport) Consumer() <-chan raft.RPC {
 					rpc.Respond(&raft.AppendEntriesResponse{}, err)
 					continue
 				}
-				if a, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-					t.skipReplaced(a)
+				if t.intercept(rpc) {
+					continue
 				}
 				select {
 				case checked <- rpc:
@@ -187,6 +189,24 @@ func (t *transport) Consumer() <-chan raft.RPC {
 		}
 	})
 	return checked
+}
+
+// intercept prepares raft for a request, and reports whether it has answered the request itself.
+func (t *transport) intercept(rpc raft.RPC) (answered bool) {
+	switch request := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		t.skipReplaced(request)
+	case *raft.TimeoutNowRequest: // starts a campaign without a pre-vote
+		t.election.extend()
+	case *raft.RequestPreVoteRequest:
+		// This node is storing a term or vote, so an election is in progress. raft would grant the
+		// pre-vote after the sync, and the second candidate would split the vote.
+		if t.store.stable.Writing() {
+			rpc.Respond(&raft.RequestPreVoteResponse{Term: request.Term}, nil)
+			return true
+		}
+	}
+	return false
 }
 
 func checkRequest(command any) error {
@@ -386,6 +406,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 
 // RequestVote asks for a vote.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	t.election.campaigning(args.Term)
 	if args.LeadershipTransfer {
 		t.elected.Store(args.Term) // before this node can win
 	}
@@ -427,7 +448,11 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	if t.delivery.abstains(clock.Mono()) {
 		return errAbstains
 	}
-	return insist(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
+	err := insist(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
+	if err == nil && resp.Granted {
+		t.election.extend()
+	}
+	return err
 }
 
 // insist repeats a request that fails at once. The pooled connections to a node that was restarted

@@ -62,6 +62,7 @@ func (n *Node) eachBeat(ctx context.Context) {
 		return
 	}
 	n.probes.ping()
+	n.election.resetIfLed(r)
 	for _, p := range n.roster.others() {
 		p.link.stale(int(max(4*n.window(), 2*time.Second) / n.pingEvery()))
 	}
@@ -75,5 +76,5 @@ func (n *Node) eachBeat(ctx context.Context) {
 // and after a few slow ones in a row the other nodes think that this one is gone.
 func (n *Node) warnSlow(took time.Duration) {
 	n.logRepeated("slow", slog.LevelWarn, "appends to the log take long for this election timeout; use a faster disk or a longer timeout",
-		"took", took, "election_timeout", n.cfg.ElectionTimeout)
+		"dir", n.cfg.Dir, "took", took, "election_timeout", n.cfg.ElectionTimeout)
 }

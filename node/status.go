@@ -243,6 +243,7 @@ func (r *reporter) own() *ownStatus {
 	s := &ownStatus{Masters: r.changes(), Node: status.Node{
 		Ready: v.Ready, Applied: n.fsm.Applied(), Low: disk.Low, Blocked: v.Blocked, Differs: n.audit.Stats().Differs,
 	}}
+	s.Node.SlowSync = disk.SlowSync.Milliseconds()
 	if disk.Free > 0 || disk.Low {
 		s.Node.Free = &disk.Free
 	}

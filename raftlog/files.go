@@ -21,7 +21,7 @@ const (
 // leftovers match what a killed process can leave and nobody reads any more, beside unfinished
 // snapshots. Package walfs removes the segment that was being prepared.
 var leftovers = []string{
-	"*" + unfinishedSuffix, // bolt's files
+	"*" + unfinishedSuffix, // bolt's file and the stable file
 	snapshotDir + "/*/*" + unfinishedSuffix,
 	walDir + "/" + copyDir,
 }

@@ -158,9 +158,7 @@ func copyStable(fresh, dir string, to, from *seal.Key) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, next.Close()) }()
-	var v vote
-	v.term, v.candidate = old.Vote()
-	return errors.Join(next.values.Set([]byte(keyVote), appendVote(v)), next.values.SetUint64([]byte(keyTerm), old.Term()))
+	return next.update(func(h *hardState) { *h = old.state() })
 }
 
 // copyLog copies the entries of the log, if there is one.

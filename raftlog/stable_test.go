@@ -1,9 +1,13 @@
 package raftlog
 
 import (
+	"errors"
+	"hash/crc32"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 func mustStable(t *testing.T, dir string) *Stable {
@@ -83,26 +87,39 @@ func TestVoteAheadOfTermRefusesToOpen(t *testing.T) {
 	}
 }
 
-// Other keys are kept, absent ones read as raft wants them.
-func TestStableStoreKeepsOtherKeys(t *testing.T) {
-	s := mustStable(t, t.TempDir())
+// An election costs one sync for the term and one for the vote, and storing the same value again
+// costs none. Neither overwrites the lease promise.
+func TestTermAndVoteCostOneSyncEach(t *testing.T) {
+	dir := t.TempDir()
+	s := mustStable(t, dir)
+	must(t, s.SetLeasePromise(250))
+	syncs := 0
+	s.Synced = func(time.Duration) { syncs++ }
+	for range 2 {
+		must(t, s.SetUint64([]byte(keyTerm), 3))
+		must(t, s.SetUint64([]byte(keyVoteTerm), 3))
+		must(t, s.Set([]byte(keyVoteCandidate), []byte("n1")))
+	}
+	if syncs != 2 {
+		t.Errorf("%d syncs, want 2", syncs)
+	}
+	must(t, s.Close())
+	s = mustStable(t, dir)
 	defer s.Close()
-	must(t, s.Set([]byte("a"), []byte("b")))
-	must(t, s.SetUint64([]byte("n"), 8))
-	if v, err := s.Get([]byte("a")); err != nil || string(v) != "b" {
-		t.Errorf("a is %q, %v", v, err)
+	if got, want := s.state(), (hardState{3, vote{3, "n1"}, 250}); got != want {
+		t.Errorf("got %v, want %v", got, want)
 	}
-	if v, err := s.GetUint64([]byte("n")); err != nil || v != 8 {
-		t.Errorf("n is %d, %v", v, err)
-	}
-	if v, err := s.Get([]byte("none")); err != nil || len(v) != 0 {
-		t.Errorf("none is %q, %v", v, err)
-	}
-	if v, err := s.GetUint64([]byte("none")); err != nil || v != 0 {
-		t.Errorf("none is %d, %v", v, err)
-	}
-	if term, cand := s.read(t); term != 0 || cand != "" {
-		t.Errorf("vote is %d for %q", term, cand)
+}
+
+// P1: a truncated file is not mistaken for that of a node that has never voted.
+func TestTruncatedStableFileIsRefused(t *testing.T) {
+	dir := t.TempDir()
+	must(t, mustStable(t, dir).Close())
+	for _, size := range []int64{hardStateBytes, crc32.Size, 0} {
+		must(t, os.Truncate(filepath.Join(dir, stableFile), size))
+		if _, err := OpenStable(dir, nil, func(error) {}); !errors.Is(err, ErrDamaged) {
+			t.Errorf("%d bytes: got %v", size, err)
+		}
 	}
 }
 
@@ -139,12 +156,12 @@ func TestNothingIsStoredAfterAFailure(t *testing.T) {
 	if s.SetUint64([]byte(keyTerm), 3) == nil {
 		t.Fatal("a write to a closed file succeeded")
 	}
-	back, err := openBolt(filepath.Join(dir, stableFile))
+	back, err := openRecordFile(filepath.Join(dir, stableFile), nil)
 	must(t, err)
-	s.values = signedValues{back, nil}
+	s.mu.file = back
 	defer s.Close()
 	must(t, s.SetUint64([]byte(keyVoteTerm), 2)) // is only remembered
-	if s.Set([]byte(keyVoteCandidate), []byte("n1")) == nil || s.SetUint64([]byte(keyTerm), 3) == nil || s.Set([]byte("a"), []byte("b")) == nil {
+	if s.Set([]byte(keyVoteCandidate), []byte("n1")) == nil || s.SetUint64([]byte(keyTerm), 3) == nil || s.SetLeasePromise(1) == nil {
 		t.Error("a write succeeded after a failure")
 	}
 	if term, cand := s.read(t); term != 0 || cand != "" {

@@ -135,11 +135,9 @@ func changeVote(t *testing.T, key *seal.Key) {
 			return
 		}
 		defer s.Close()
-		if s.mu.term != 8 || s.mu.vote != (vote{8, "n3"}) {
-			t.Errorf("%s: term %d, vote %v", change, s.mu.term, s.mu.vote)
-		}
+		t.Errorf("%s: accepted as %v", change, s.state())
 	})
-	if refused < 100 {
+	if refused < 8 {
 		t.Errorf("%d changes were refused", refused)
 	}
 }

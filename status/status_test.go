@@ -72,6 +72,13 @@ func TestEachSituationHasItsAdvice(t *testing.T) {
 			"no end of elections", 3, func(c *status.Cluster) { c.Master, c.Gone = "", 90_000 },
 			status.NoService, "NO MASTER for 90 s, although 3 of 3 nodes answer. The end of each node's log says why none becomes master. Nothing acknowledged is lost.",
 		},
+		{
+			"an election on slow disks", 3, func(c *status.Cluster) {
+				c.Master, c.Gone, c.Nodes[0].SlowSync, c.Nodes[2].SlowSync = "", 6000, 500, 480
+			},
+			status.NoService, "NO MASTER for 6 s. Slow disk: a sync takes 500 ms on n1 and 480 ms on n3. Use a faster disk, ",
+		},
+		{"a slow disk", 3, func(c *status.Cluster) { c.Nodes[1].SlowSync = 100 }, status.Degraded, "Slow disk: a sync takes 100 ms on n2. "},
 		{"large packets are lost", 3, func(c *status.Cluster) { c.Nodes[2].Blocked = true }, status.NoService, "WRITES STAND STILL: "},
 		{
 			"disk full", 3, func(c *status.Cluster) {

@@ -44,6 +44,7 @@ var situations = []struct {
 	{NoService, "no-master", unformed},
 	{NoService, "a-certificate-ends", refused(noMajority)},
 	{NoService, "no-master", noMajority},
+	{NoService, "slow-disk", slowElection},
 	{NoService, "no-master", noMaster},
 	{NoService, "the-network-loses-large-packets", blocked},
 	{NoService, "take-over-from-a-running-redis", aborted},
@@ -61,6 +62,7 @@ var situations = []struct {
 	{Degraded, "a-node-is-down", silent},
 	{Degraded, "a-replica-is-behind", catchingUp},
 	{Degraded, "the-disk-fills", lowDisk},
+	{Degraded, "slow-disk", slowDisk},
 	{Degraded, "a-clock-is-wrong", clockOff},
 	{Degraded, "a-certificate-ends", certificateEnds},
 	{Degraded, "no-backup-can-be-saved", oldBackup},
@@ -246,6 +248,29 @@ func lowDisk(c *Cluster) string {
 		return ""
 	}
 	return sentence(c.shortDisks()) + ". Free space there, or enlarge the disk, before writes are refused."
+}
+
+// slowDisk names the nodes whose disks are too slow for the election timeout.
+func slowDisk(c *Cluster) string {
+	var parts []string
+	for i := range c.Nodes {
+		if n := &c.Nodes[i]; n.SlowSync > 0 {
+			parts = append(parts, fmt.Sprintf("%d ms on %s", n.SlowSync, n.ID))
+		}
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return "Slow disk: a sync takes " + list(parts, "and") + ". Use a faster disk, or raise election-timeout to four times the sync time."
+}
+
+// slowElection reports slow disks as the likely reason why there is no master.
+func slowElection(c *Cluster) string {
+	advice := slowDisk(c)
+	if c.Master != "" || advice == "" {
+		return ""
+	}
+	return fmt.Sprintf("NO MASTER%s. %s Nothing acknowledged is lost.", since(c.Gone), advice)
 }
 
 // clocksAgree: a majority of the clocks shows another time than the cluster, which will follow them.

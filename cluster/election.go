@@ -1,0 +1,75 @@
+package cluster
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// electionSyncs is how many syncs an election waits for at most: term and vote on the candidate,
+	// then on a voter.
+	electionSyncs = 4
+	// maxBackoff limits a candidate's wait for votes to election-timeout << maxBackoff.
+	maxBackoff = 5
+)
+
+// electionTimer sets how long a candidate waits for votes. With a fixed timeout, slow disks make
+// every election expire before its votes are stored. Failure detection (raft's HeartbeatTimeout) and
+// leases do not depend on it, and neither does safety. It is safe for concurrent use.
+type electionTimer struct {
+	*host
+	leader *leadership
+	disk   *diskLatency
+
+	mu struct {
+		sync.Mutex
+		term      uint64 // of this node's last campaign
+		campaigns int    // since a leader was last known
+	}
+}
+
+// voteTimeout returns how long to wait for votes, given the duration of a sync and the number of
+// failed campaigns.
+func voteTimeout(base, sync time.Duration, failed int) time.Duration {
+	return min((base+electionSyncs*sync)<<min(failed, maxBackoff), base<<maxBackoff)
+}
+
+// extend sets the timeout for a campaign that is about to begin. It is not called before a pre-vote
+// is granted, so a node that cannot win keeps asking at the normal rate.
+func (e *electionTimer) extend() {
+	base := e.cfg.ElectionTimeout
+	e.mu.Lock()
+	timeout := voteTimeout(base, e.disk.lastVoteSync(), e.mu.campaigns)
+	e.mu.Unlock()
+	// A candidate rereads ElectionTimeout only when HeartbeatTimeout decreases.
+	e.leader.reconfigure(func(c *raft.ReloadableConfig) {
+		c.HeartbeatTimeout, c.ElectionTimeout = base+1, max(timeout, base+1)
+	})
+	e.leader.reconfigure(func(c *raft.ReloadableConfig) { c.HeartbeatTimeout = base })
+}
+
+// campaigning records that this node requests votes in term.
+func (e *electionTimer) campaigning(term uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if term > e.mu.term {
+		e.mu.term = term
+		e.mu.campaigns++
+	}
+}
+
+// resetIfLed restores the configured timeout once raft knows a leader.
+func (e *electionTimer) resetIfLed(r *raft.Raft) {
+	base := e.cfg.ElectionTimeout
+	if _, id := r.LeaderWithID(); id == "" {
+		return
+	}
+	e.mu.Lock()
+	e.mu.campaigns = 0
+	e.mu.Unlock()
+	if r.ReloadableConfig().ElectionTimeout != base {
+		e.leader.reconfigure(func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = base, base })
+	}
+}

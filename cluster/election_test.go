@@ -1,0 +1,45 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+)
+
+// A candidate allows for the syncs of an election, and doubles its wait after each failure up to a
+// limit.
+func TestVoteTimeoutBacksOff(t *testing.T) {
+	const ms = time.Millisecond
+	for _, tc := range []struct {
+		sync   time.Duration
+		failed int
+		want   time.Duration
+	}{
+		{0, 0, 250 * ms},
+		{0, 1, 500 * ms},
+		{0, 1000, 8000 * ms},
+		{100 * ms, 0, 650 * ms},
+		{100 * ms, 2, 2600 * ms},
+		{time.Hour, 3, 8000 * ms},
+	} {
+		if got := voteTimeout(250*ms, tc.sync, tc.failed); got != tc.want {
+			t.Errorf("sync %v, %d failed: got %v, want %v", tc.sync, tc.failed, got, tc.want)
+		}
+	}
+}
+
+// One slow sync does not make a disk slow, and a fast one or a long pause clears the state.
+func TestOnlyRecentConsecutiveSlowSyncsCount(t *testing.T) {
+	const threshold, slow = 60 * time.Millisecond, 100 * time.Millisecond
+	var run slowRun
+	for i, step := range []struct{ took, want time.Duration }{
+		{slow, 0}, {slow, slow}, {threshold, 0}, {slow, 0}, {2 * slow, 2 * slow},
+	} {
+		run.add(step.took, threshold, 0)
+		if got := run.latency(2, 0); got != step.want {
+			t.Errorf("step %d: got %v, want %v", i, got, step.want)
+		}
+	}
+	if got := run.latency(2, slowDiskExpiry+1); got != 0 {
+		t.Errorf("after the expiry: got %v", got)
+	}
+}
