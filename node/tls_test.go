@@ -95,6 +95,7 @@ func TestOpenSSLWithEveryKeyTypeVersionAndPort(t *testing.T) {
 		{"Ed25519", "ed25519", modern}, // not defined before TLS 1.2
 	} {
 		t.Run(key.name, func(t *testing.T) {
+			t.Parallel()
 			dir := selfSigned(t, key.newKey)
 			ports := openTLSNode(t, dir, "tls-protocols", "TLSv1 TLSv1.1 TLSv1.2 TLSv1.3")
 			for _, p := range ports {
