@@ -123,7 +123,7 @@ func byteArgs(args []string) [][]byte {
 }
 
 // limits are the settings of the stores under test.
-var limits = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20}
+var limits = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, ScriptTimeLimitMilli: 21}
 
 // newStore is a store with the usual settings.
 func newStore() *store.Store {

@@ -12,7 +12,7 @@ import (
 // What scripts may cost. Some of their instructions take several nanoseconds for a unit of work, so the
 // slowest scripts take some 150 ms.
 const (
-	// scriptWork is what a script may cost, its commands included.
+	// scriptWork is what the code of a library may cost when it is loaded.
 	scriptWork = store.MaxWork / 5
 	// scriptCallWork is what each command of a script costs besides its own work.
 	scriptCallWork = 500
@@ -201,12 +201,14 @@ func (w *Within) accept(f script.Flags) error {
 	return nil
 }
 
-// bounded runs a script that may cost scriptWork. One that costs more leaves no effect.
+// bounded runs a script within script-time-limit. One that exceeds it leaves no effect.
 func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
 	w.callWork = scriptCallWork
-	rest := max(w.Left()-scriptWork, 0)
+	const workPerMilli = 1_000_000
+	// A negative rest lends the script more than a command may cost.
+	rest := w.Left() - w.System().Settings.ScriptMilli()*workPerMilli
 	w.Spend(rest)
-	defer func() { w.Spend(-rest) }()
+	defer func() { w.Spend(min(-rest, w.Left())) }()
 	reply, err := run()
 	if err == nil {
 		return reply

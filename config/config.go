@@ -41,6 +41,10 @@ type Config struct {
 	LFUDecayTime     int   // minutes, 0 for never
 	MemoryLimit      int64 // bytes of the process, 0 for none, or LimitOfMachine
 
+	// Scripts and functions.
+	ScriptTimeLimit   int   // nominal ms
+	ScriptMemoryLimit int64 // bytes
+
 	// Clients of Redis Cluster.
 	ClusterEnabled                          bool // the data port serves only them
 	ClusterClientPort, ClusterClientTLSPort int  // ports of their own, 0 for none

@@ -96,7 +96,7 @@ const (
 // directives is the table. Order is that of the documents.
 var directives = slices.Concat(
 	networkDirectives, userDirectives, transportDirectives, clientDirectives, memoryDirectives, sentinelDirectives, shardDirectives, clusterDirectives, backupDirectives,
-	watchingDirectives, redisDirectives, processDirectives,
+	scriptDirectives, watchingDirectives, redisDirectives, processDirectives,
 )
 
 var networkDirectives = []Directive{

@@ -156,7 +156,8 @@ func TestDirectivesOfTheRelease(t *testing.T) {
 		tls-client-cert-file tls-client-key-file tls-client-key-file-pass
 		cluster-client-port cluster-client-tls-port cluster-enabled cluster-announce-ip cluster-announce-port cluster-announce-tls-port
 		cluster-announce-hostname cluster-preferred-endpoint-type
-		maxmemory maxmemory-policy maxmemory-samples lfu-log-factor lfu-decay-time memory-limit`
+		maxmemory maxmemory-policy maxmemory-samples lfu-log-factor lfu-decay-time memory-limit
+		script-time-limit script-memory-limit`
 	missing := map[string]bool{}
 	for name := range strings.FieldsSeq(names) {
 		missing[name] = true

@@ -12,5 +12,5 @@ func Check(c *config.Config) error {
 	_, data := dataUsers(c)
 	_, sentinel := sentinelUsers(c)
 	_, backups := backupWriter(c)
-	return errors.Join(data, sentinel, checkCertificates(c), backups)
+	return errors.Join(data, sentinel, checkCertificates(c), backups, c.CheckScriptMemory(machineMemory()))
 }

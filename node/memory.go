@@ -37,7 +37,7 @@ type memory struct {
 
 func newMemory(log *slog.Logger, settings *config.Settings, state *store.Store, ownsProcess bool) *memory {
 	m := &memory{
-		log: log, settings: settings, state: state, machine: heap.Limit(os.DirFS("/")), beat: make(chan struct{}, 1),
+		log: log, settings: settings, state: state, machine: machineMemory(), beat: make(chan struct{}, 1),
 		meter: heap.NewMeter(),
 	}
 	if ownsProcess {
@@ -46,6 +46,9 @@ func newMemory(log *slog.Logger, settings *config.Settings, state *store.Store, 
 	m.look()
 	return m
 }
+
+// machineMemory returns the memory limit of the process's control group, or 0 if there is none.
+func machineMemory() int64 { return heap.Limit(os.DirFS("/")) }
 
 const (
 	// memoryBeats is how many beats lie between two looks, for a quarter of a second.
@@ -76,10 +79,7 @@ func (m *memory) run(ctx context.Context) error {
 // look measures what the process needs, and says how much keys and values may take until the next
 // look. Garbage does not count: the runtime frees it before the limit is reached.
 func (m *memory) look() {
-	limit := m.settings.Config().MemoryLimit
-	if limit == config.LimitOfMachine {
-		limit = m.machine
-	}
+	limit := m.settings.Config().EffectiveMemoryLimit(m.machine)
 	m.limit.Store(limit)
 	inUse, data := m.inUse()
 	if m.pacer != nil {

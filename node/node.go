@@ -154,7 +154,10 @@ func (n *Node) build(cfg *Config) error {
 	n.buildParts(c)
 	n.memory = newMemory(n.log, n.settings, n.state, cfg.OwnsProcess)
 	n.memory.others = func() bool { return n.roles.shown.Load().view.Crowded }
-	var err error
+	err := c.CheckScriptMemory(n.memory.machine)
+	if err != nil {
+		return err
+	}
 	if n.certs, err = openCertificates(n.settings, n.clock, n.log); err != nil {
 		return err
 	}

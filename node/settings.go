@@ -32,6 +32,9 @@ func (c configCommand) Set(ctx context.Context, list []config.Setting) error {
 		err = checkTLS(next, list, c.n.log)
 	}
 	if err == nil {
+		err = c.n.checkScriptMemory(next)
+	}
+	if err == nil {
 		err = c.Settings.Set(ctx, list)
 	}
 	if evicts := func(s config.Setting) bool { return strings.HasPrefix(s.Name, "maxmemory") }; err == nil && slices.ContainsFunc(list, evicts) {
@@ -48,6 +51,19 @@ func (c configCommand) Set(ctx context.Context, list []config.Setting) error {
 	return err
 }
 
+// checkScriptMemory refuses a change that makes script-memory-limit too large for this node.
+// Changes of other settings are accepted even if the cluster's value is too large already.
+func (n *Node) checkScriptMemory(next *config.Config) error {
+	now := n.settings.Config()
+	if next.ScriptMemoryLimit <= now.ScriptMemoryLimit && next.MemoryLimit == now.MemoryLimit {
+		return nil
+	}
+	if err := next.CheckScriptMemory(n.memory.machine); err != nil {
+		return resp.Error("ERR CONFIG SET failed - " + err.Error())
+	}
+	return nil
+}
+
 // replicated are the settings in c that are the same on all nodes.
 func replicated(c *config.Config) store.Settings {
 	return store.Settings{
@@ -57,6 +73,9 @@ func replicated(c *config.Config) store.Settings {
 		NotifyEvents:  c.NotifyEvents,
 		MaxMemory:     c.MaxMemory,
 		Policy:        strings.TrimPrefix(c.MaxMemoryPolicy, config.NoEviction),
+
+		ScriptTimeLimitMilli: int64(c.ScriptTimeLimit),
+		ScriptMemoryBytes:    c.ScriptMemoryLimit,
 	}
 }
 
@@ -70,6 +89,7 @@ func adopt(settings *config.Settings, s store.Settings) {
 		c.Databases, c.MaxEntryBytes, c.ProtoMaxBulkLen = s.Databases, s.MaxEntryBytes, s.MaxBulkBytes
 		c.NotifyEvents = s.NotifyEvents
 		c.MaxMemory, c.MaxMemoryPolicy = s.MaxMemory, cmp.Or(s.Policy, config.NoEviction)
+		c.ScriptTimeLimit, c.ScriptMemoryLimit = int(s.ScriptMilli()), s.ScriptMemory()
 	})
 }
 
@@ -120,6 +140,9 @@ func (n *Node) putSettings(ctx context.Context, list []config.Setting) error {
 	n.settling.Lock()
 	defer n.settling.Unlock()
 	next, err := n.settings.Preview(list)
+	if err == nil {
+		err = n.checkScriptMemory(next)
+	}
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ import (
 // wall is where the fake clock of the tests begins, ms.
 const wall = 1_700_000_000_000
 
-var settings = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20}
+var settings = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, ScriptTimeLimitMilli: 21}
 
 // rig is a state machine, a Proposer and a raft of one node.
 type rig struct {

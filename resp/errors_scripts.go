@@ -63,8 +63,10 @@ func (n Naming) Of(word string) Error {
 
 // Errors of our own about scripts.
 const (
-	// ErrScriptWork ends a script that never ends, or costs too much. Its effects are undone.
-	ErrScriptWork = Error("ERR The script took too much work and was stopped. Everything that it did was undone.")
+	// ErrScriptWork is the reply to a script that was aborted because it took too long.
+	ErrScriptWork = Error("ERR Script exceeded script-time-limit and was rolled back")
+	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
+	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
 	// ErrScriptDebug refuses SCRIPT DEBUG.
 	ErrScriptDebug = Error("ERR Scripts cannot be debugged here: every node runs them. Use a redis-server for that.")
 	// ErrScriptRoom refuses libraries of functions.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"maps"
 
@@ -54,7 +55,23 @@ type Settings struct {
 	// beyond it: a word of maxmemory-policy, or "" for noeviction.
 	MaxMemory int64
 	Policy    string
+	// ScriptTimeLimitMilli is script-time-limit in nominal milliseconds, and ScriptMemoryBytes is
+	// script-memory-limit. Zero stands for the default: use ScriptMilli and ScriptMemory.
+	ScriptTimeLimitMilli int64
+	ScriptMemoryBytes    int64
 }
+
+// Defaults of the script limits.
+const (
+	defaultScriptMilli  = 1000
+	defaultScriptMemory = 64 << 20
+)
+
+// ScriptMilli returns the time limit of a script in nominal milliseconds.
+func (s Settings) ScriptMilli() int64 { return cmp.Or(s.ScriptTimeLimitMilli, defaultScriptMilli) }
+
+// ScriptMemory returns the memory limit of a script in bytes.
+func (s Settings) ScriptMemory() int64 { return cmp.Or(s.ScriptMemoryBytes, defaultScriptMemory) }
 
 // Member is what clients can learn about a node.
 type Member struct {
@@ -88,6 +105,7 @@ func (s *System) digest(seed uint64) uint64 {
 		s.HashSeed[0], s.HashSeed[1], uint64(s.Stamp), s.Ops, uint64(s.Settings.Databases),
 		uint64(s.Settings.MaxEntryBytes), uint64(s.Settings.MaxBulkBytes),
 		uint64(s.Settings.MaxMemory), uint64(s.Level),
+		uint64(s.Settings.ScriptTimeLimitMilli), uint64(s.Settings.ScriptMemoryBytes),
 	} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}

@@ -14,6 +14,7 @@ var (
 	shards     = &Reason{Meaningless, "they concern the bus and the shards of Redis Cluster; here the nodes replicate through Raft, and there is one shard"}
 	goTLS      = &Reason{Meaningless, "Go's TLS decides this itself"}
 	reloads    = &Reason{Exceeded, "certificates are read again when their files change"}
+	neverBusy  = &Reason{Meaningless, "clients wait for a script instead of getting BUSY, and script-time-limit aborts it"}
 	notYet     = &Reason{NotYet, "what they ask for is not built yet"}
 )
 
@@ -284,7 +285,8 @@ var directives = []Directive{
 	{Name: "tls-session-cache-timeout", Default: "300", Takes: Number, Why: goTLS},
 	{Name: "tls-session-caching", Default: "yes", Takes: YesNo, Why: goTLS},
 
-	{Name: "busy-reply-threshold", Alias: "lua-time-limit", Default: "5000", Takes: Number, Why: notYet},
+	{Name: "busy-reply-threshold", Alias: "lua-time-limit", Default: "5000", Takes: Number, Why: neverBusy},
+
 	{Name: "commandlog-execution-slower-than", Default: "10000", Takes: Signed, Why: notYet, Hidden: true},
 	{Name: "commandlog-large-reply-max-len", Default: "128", Takes: Number, Why: notYet, Hidden: true},
 	{Name: "commandlog-large-request-max-len", Default: "128", Takes: Number, Why: notYet, Hidden: true},

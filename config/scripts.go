@@ -1,0 +1,57 @@
+package config
+
+import "fmt"
+
+const groupScripts = "Scripts and functions"
+
+// Bounds of the script limits.
+const (
+	maxScriptMilli      = 60_000
+	minScriptMemory     = 8 * mib
+	defaultScriptMemory = 64 * mib
+	maxScriptMemory     = 1 << 40
+	// scriptMemoryShare is the divisor of memory-limit that a raised script-memory-limit must fit.
+	scriptMemoryShare = 4
+)
+
+var scriptDirectives = []Directive{
+	{
+		Name: "script-time-limit", Group: groupScripts, Default: "1000",
+		Mutable: true, Replicated: true,
+		Short: "Nominal milliseconds after which a script is aborted and rolled back.",
+		Long: "Work is counted, not timed, so that all nodes abort a script at the same " +
+			"instruction; the real time depends on the machine. Other clients wait while a " +
+			"script runs. `busy-reply-threshold` and `lua-time-limit` neither lower nor raise " +
+			"this limit. See [scripts.md](scripts.md).",
+		kind: integers(func(c *Config) *int { return &c.ScriptTimeLimit }, 1, maxScriptMilli),
+	},
+	{
+		Name: "script-memory-limit", Group: groupScripts, Default: "64mb",
+		Mutable: true, Replicated: true,
+		Short: "Memory that a script may use before it is aborted and rolled back.",
+		Long: "At least 8mb. A value above the default is refused if it exceeds a quarter of " +
+			"the node's `memory-limit`.",
+		kind: memories(func(c *Config) *int64 { return &c.ScriptMemoryLimit },
+			minScriptMemory, maxScriptMemory),
+	},
+}
+
+// EffectiveMemoryLimit returns memory-limit in bytes, or 0 if there is none. machine is the limit
+// of the process's control group, which `auto` stands for.
+func (c *Config) EffectiveMemoryLimit(machine int64) int64 {
+	if c.MemoryLimit == LimitOfMachine {
+		return machine
+	}
+	return c.MemoryLimit
+}
+
+// CheckScriptMemory returns an error if script-memory-limit has been raised to more than a quarter
+// of EffectiveMemoryLimit(machine).
+func (c *Config) CheckScriptMemory(machine int64) error {
+	limit := c.EffectiveMemoryLimit(machine)
+	if limit == 0 || c.ScriptMemoryLimit <= max(defaultScriptMemory, limit/scriptMemoryShare) {
+		return nil
+	}
+	return fmt.Errorf("script-memory-limit (%d bytes) exceeds a quarter of memory-limit "+
+		"(%d bytes); lower script-memory-limit or raise memory-limit", c.ScriptMemoryLimit, limit)
+}
