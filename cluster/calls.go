@@ -24,7 +24,7 @@ const kindCall = "call"
 type call struct {
 	cluster string
 	master  bool   // the caller is the confirmed master
-	seat    string // the member at whose address the called node was found
+	seat    string // the member at whose address the called node was found; anyNode in an invitation
 	members []Peer // the others, the caller included
 }
 
@@ -58,6 +58,9 @@ func parseCall(b []byte) (call, error) {
 	}
 	return c, nil
 }
+
+// invites reports whether the call comes from Node.Invite.
+func (c *call) invites() bool { return c.seat == anyNode }
 
 func (c *call) addrs() (list []string) {
 	for _, p := range c.members {
@@ -109,17 +112,30 @@ func (s *calls) call(ctx context.Context, p *peer, id string) (state, error) {
 	if err := s.hooks.cut(p.id); err != nil {
 		return state{}, err
 	}
-	conn, _, err := s.net.connect(ctx, p.address(), id, kindCall)
+	return s.callAt(ctx, p.address(), id, p.id)
+}
+
+// Invite asks the empty node with the given raft address to join this node's cluster instead of
+// bootstrapping or joining a new one. A node that already belongs to a cluster ignores the
+// invitation. A nil error means that it was delivered.
+func (n *Node) Invite(ctx context.Context, addr string) error {
+	_, err := n.calls.callAt(ctx, addr, anyNode, anyNode)
+	return err
+}
+
+// callAt sends a call about a seat to the node with the given id, or anyNode, at addr.
+func (s *calls) callAt(ctx context.Context, addr, id, seat string) (state, error) {
+	conn, _, err := s.net.connect(ctx, addr, id, kindCall)
 	if err != nil {
 		return state{}, err
 	}
-	c := call{cluster: s.net.store.clusterID(), master: s.master(), seat: p.id}
+	c := call{cluster: s.net.store.clusterID(), master: s.master(), seat: seat}
 	for _, m := range s.roster.members() {
 		addr := m.Addr
 		if m.ID == s.cfg.NodeID {
 			addr = s.announced()
 		}
-		if m.ID != p.id && validAddr(addr) {
+		if m.ID != seat && validAddr(addr) {
 			c.members = append(c.members, Peer{m.ID, addr})
 		}
 	}
@@ -142,10 +158,10 @@ func (f *formation) called(by string, c *call) {
 	case id.Stage == stageEmpty:
 		old := f.caller.Swap(c)
 		// A member with this node's own id is this node, which was just added.
-		if (old == nil || old.cluster != c.cluster) && c.seat != f.cfg.NodeID {
+		if (old == nil || old.cluster != c.cluster) && c.seat != f.cfg.NodeID && !c.invites() {
 			f.log.Warn("this node's data directory is empty, and a cluster has a member at its address", "cluster", c.cluster, "member", c.seat, "caller", by)
 		}
-	case id.Stage != stageFormed || id.Joined > 0:
+	case id.Stage != stageFormed || id.Joined > 0 || c.invites():
 	case c.master || c.cluster == id.Rival:
 		f.rival.Store(c)
 	default:

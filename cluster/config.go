@@ -80,6 +80,9 @@ type Place struct {
 	Addrs   []string // host:port of raft ports
 	Cluster string   // the id of the cluster there, "" if there is none yet or it is not known
 	Wait    string   // what this node waits for until the cluster adds it; "" for just that
+	// Bootstrap says that there is no cluster to join because this node was told to start one. It
+	// then behaves as with Config.Together.
+	Bootstrap bool
 }
 
 // LogConfig says how the log is kept. Zero values stand for the defaults.

@@ -83,6 +83,8 @@ type formation struct {
 	rival   atomic.Pointer[call]   // a call for this node, which has formed a cluster of its own; nil if there was none
 	foreign foreign
 
+	promoted bool // Config.Find last returned Place.Bootstrap; owned by the goroutine of run
+
 	missingSince time.Duration // clock.Mono since when a committed configuration lacks this node; 0 if none does
 }
 
@@ -155,7 +157,7 @@ func (f *formation) run(ctx context.Context) error {
 // step takes the next step toward a cluster, if the other nodes allow one.
 func (f *formation) step(ctx context.Context) error {
 	switch {
-	case f.cfg.joins():
+	case f.cfg.joins() && f.store.identity.Load().Stage == stageEmpty:
 		return f.enter(ctx)
 	case !f.cfg.listed():
 		return f.begin(ctx)
@@ -267,7 +269,9 @@ func (f *formation) advance(s stage, cluster string) error {
 	}
 	err := f.store.update(func(id *identity) {
 		id.Stage, id.ClusterID, id.Peers = s, cluster, peers
-		id.Together = id.Together || s == stageReady && f.cfg.Together
+		if s == stageReady {
+			id.Together, id.Promoted = f.needsSecond(), f.promoted
+		}
 	})
 	switch {
 	case err != nil:

@@ -72,15 +72,21 @@ func (a *askers) present(while time.Duration) string {
 	return ""
 }
 
+// needsSecond reports whether this node may bootstrap a cluster only with a second empty node.
+func (f *formation) needsSecond() bool { return f.cfg.Together || f.promoted }
+
 // begin takes the next step of a node without a list of others.
 func (f *formation) begin(ctx context.Context) error {
 	id := f.store.identity.Load()
 	if c := f.caller.Load(); c != nil && id.Stage == stageEmpty {
+		if c.invites() {
+			return f.join(ctx, c.addrs(), "cluster "+c.cluster+" has invited this node")
+		}
 		return f.join(ctx, c.addrs(), fmt.Sprintf("cluster %s has a member at this node's address, and this node's data directory is empty: "+
 			"the master must first remove that member and add this node", c.cluster))
 	}
 	o := outlook{
-		stage: id.Stage, together: f.cfg.Together, open: !f.net.closed(),
+		stage: id.Stage, together: f.needsSecond(), open: !f.net.closed(),
 		listened: clock.Mono() - f.since, enough: f.listenFor(), second: f.net.askers.present(patience),
 	}
 	next, wait := found(&o)
@@ -104,6 +110,12 @@ func (f *formation) enter(ctx context.Context) error {
 		return f.join(ctx, f.cfg.Join, "")
 	}
 	place, err := f.cfg.Find(ctx)
+	if place.Bootstrap && !f.promoted {
+		f.since = clock.Mono() // existing members may learn this node's address only now
+	}
+	if f.promoted = place.Bootstrap; f.promoted {
+		return f.begin(ctx)
+	}
 	addrs := place.Addrs
 	// If members of a cluster count on a node here, they know more than the settings: those may name a
 	// node that is gone, or one that has lost its disk as well.
@@ -139,3 +151,7 @@ func (f *formation) compare(ctx context.Context) {
 func (r *roster) founding() bool {
 	return r.store.identity.Load().Together && r.quorum.Load().latest().voters < 2
 }
+
+// Bootstrapping reports whether this node has created a cluster that has never served clients
+// because it still waits for its second voter.
+func (n *Node) Bootstrapping() bool { return n.raftNode() != nil && n.roster.founding() }

@@ -60,6 +60,9 @@ type identity struct {
 	// Together says that this node has formed its cluster for two nodes or more, and that it serves
 	// nobody before a second one has a vote. See founding.go.
 	Together bool `json:"together,omitempty"`
+	// Promoted says that the node bootstrapped its cluster on request (Place.Bootstrap), so it starts
+	// although its configuration still tells it to join one.
+	Promoted bool `json:"promoted,omitempty"`
 	// Rival is the cluster whose master has found this node in the place of a member, after this node
 	// had formed a cluster of its own. See formation.yields.
 	Rival string `json:"rival,omitempty"`
@@ -183,6 +186,7 @@ func StoredID(dir string) string {
 }
 
 func (id *identity) check(path string, c *Config) error {
+	joins := len(c.Join) > 0 || c.Find != nil && !id.Promoted
 	switch {
 	case id.NodeID != c.NodeID:
 		return fmt.Errorf("%s belongs to node %s, not to %s", path, id.NodeID, c.NodeID)
@@ -191,9 +195,9 @@ func (id *identity) check(path string, c *Config) error {
 	case id.Stage != stageEmpty && id.Stage != stageReady && !id.entered(),
 		(id.Stage == stageEmpty) != (id.ClusterID == ""):
 		return fmt.Errorf("%s is damaged: stage %q with cluster id %q", path, id.Stage, id.ClusterID)
-	case id.Stage == stageReady && c.joins():
+	case id.Stage == stageReady && joins:
 		return fmt.Errorf("%s: this node has begun to form a cluster of its own; to join another one empty the directory", path)
-	case id.Stage == stageFormed && id.Joined == 0 && len(id.Peers) == 1 && c.joins():
+	case id.Stage == stageFormed && id.Joined == 0 && len(id.Peers) == 1 && joins:
 		return fmt.Errorf("%s belongs to a cluster of one node, which has data of its own: nothing was changed; "+
 			"to keep that data, start the node without join and replicaof; to join another cluster, empty the directory", path)
 	case id.Stage == stageReady && (c.listed() || len(id.Peers) > 1) && !slices.Equal(id.Peers, c.sortedPeers()):

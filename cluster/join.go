@@ -27,11 +27,11 @@ import (
 // join asks the nodes at addrs to add this empty one. If they do not, the View shows wait and why.
 func (f *formation) join(ctx context.Context, addrs []string, wait string) error {
 	question := []byte{askEnter, 0}
-	if f.cfg.joins() {
+	caller := f.caller.Load()
+	if f.cfg.joins() || caller != nil && caller.invites() {
 		question[1] = 1
 	}
 	question = appendText(question, f.store.identity.Load().Claim)
-	caller := f.caller.Load()
 	if caller != nil {
 		question = appendText(question, caller.seat)
 	}

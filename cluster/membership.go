@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"regexp"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -143,7 +146,38 @@ func (m *Membership) seat(ctx context.Context, said *hello, hint string) string 
 			return old.ID
 		}
 	}
+	return m.predecessor(members, said)
+}
+
+// generatedID matches a node id that was generated from a host name and a run id.
+var generatedID = regexp.MustCompile(`^(.+)-[0-9a-f]{8}$`)
+
+// idHost returns the host name in a generated node id, or "" for any other id.
+func idHost(id string) string {
+	if match := generatedID.FindStringSubmatch(id); match != nil {
+		return match[1]
+	}
 	return ""
+}
+
+// predecessor returns the unreachable voter that has the host name and raft port of an empty node,
+// or "". A recreated pod keeps only these, and each dead voter left behind would count against the
+// majority. A host name that several members share identifies none of them.
+func (m *Membership) predecessor(members []Member, said *hello) string {
+	host := idHost(said.from)
+	same := slices.DeleteFunc(slices.Clone(members), func(old Member) bool {
+		return idHost(old.ID) != host
+	})
+	if host == "" || len(same) != 1 || !same[0].Voter {
+		return ""
+	}
+	_, oldPort, _ := net.SplitHostPort(same[0].Addr)
+	_, newPort, _ := net.SplitHostPort(said.announce)
+	p := m.roster.peer(same[0].ID)
+	if p == nil || oldPort != newPort || p.contact(m.cfg.Clock.Boot(), m.window()) {
+		return ""
+	}
+	return p.id
 }
 
 // readmit adds a node that has proved to be empty. If it had a seat, that member's disk is gone, and

@@ -32,6 +32,7 @@ type Node struct {
 	roster     *roster
 	net        *network
 	form       *formation
+	calls      *calls
 	membership *Membership
 	change     *secretChange
 	probes     *probes
@@ -108,8 +109,8 @@ func (n *Node) open() error {
 		host: n.host, net: n.net, confirm: n.confirm, views: n.views, pledge: n.pledge, seed: maphash.MakeSeed(),
 		inform: func(ctx context.Context, p *peer) { n.trans.inform(ctx, p) }, stops: map[*peer]context.CancelFunc{},
 	}
-	calls := &calls{host: n.host, net: n.net, roster: n.roster, form: n.form, master: func() bool { return n.View().Leader == n.cfg.NodeID }}
-	n.membership.call, n.probes.stranger = calls.call, calls.stranger
+	n.calls = &calls{host: n.host, net: n.net, roster: n.roster, form: n.form, master: func() bool { return n.View().Leader == n.cfg.NodeID }}
+	n.membership.call, n.probes.stranger = n.calls.call, n.calls.stranger
 	answers := &answers{n.membership, func() string { return n.View().Leader }}
 	n.net.handlers = map[string]func(*session){
 		kindForm:   n.net.answering(n.form.answer),
@@ -118,7 +119,7 @@ func (n *Node) open() error {
 		kindMember: n.net.answering(answers.reply),
 		kindYield:  n.pledge.serveYield,
 		kindSecret: n.change.serve,
-		kindCall:   n.net.answering(calls.answer),
+		kindCall:   n.net.answering(n.calls.answer),
 
 		kindEntries: n.serveEntries,
 	}

@@ -18,7 +18,8 @@ import (
 // loneNode is the id of a node that was given none and is not to meet any others.
 const loneNode = "n1"
 
-// drawnHost is how much of the host's name a drawn id has at most.
+// drawnHost is how much of the host's name a drawn id has at most. The end is kept, because the
+// pods of a StatefulSet differ there.
 const drawnHost = 40
 
 // nodeID is the id of the node that the directives describe. One that was given no id has the one in
@@ -53,7 +54,7 @@ func drawnID(host, run string) string {
 		}
 		return -1
 	}, host)
-	return cmp.Or(host[:min(len(host), drawnHost)], "node") + "-" + run[:8]
+	return cmp.Or(host[max(0, len(host)-drawnHost):], "node") + "-" + run[:8]
 }
 
 // together reports whether an empty node must not form a cluster alone. Its sentinel.conf says that

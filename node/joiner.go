@@ -53,34 +53,97 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 	if known && v.Leader != v.Self && at.DataHost == host && at.DataPort == port {
 		return true, nil
 	}
-	if err := n.mayLeave(); err != nil {
-		return false, err
-	}
 	next := n.directives()
 	next.ReplicaOf = host + " " + strconv.Itoa(port)
+	f := newFinder(next, n.certs.dialer(next))
+	if err := n.mayLeave(); err != nil {
+		if v.Cluster != "" && len(v.Members) > 1 {
+			return j.followAsMember(ctx, f, err)
+		}
+		return false, err
+	}
 	if err := next.Validate(); err != nil {
 		return false, err
 	}
 	if next.ClusterSecret == "" && nodePassword(next) == "" {
 		return false, errors.New("the nodes need something by which they know each other: set masterauth or cluster-secret, to the same value on all")
 	}
-	f := newFinder(next, n.certs.dialer(next))
 	if _, err := f.find(ctx); err != nil {
 		return false, fmt.Errorf("nothing was changed: %w", err)
 	}
-	n.stopping.restart(next)
+	if !n.retarget(next.ReplicaOf) {
+		n.stopping.restart(next)
+	}
 	return false, nil
 }
 
-// Lead explains what REPLICAOF NO ONE does not do.
+// followAsMember handles REPLICAOF on a member of a cluster with several nodes, which never leaves
+// it. An empty target may be a wiped member that a Kubernetes operator has just promoted, so it is
+// invited into this cluster before it can bootstrap another one. Other targets yield refusal.
+func (j joiner) followAsMember(ctx context.Context, f *finder, refusal error) (bool, error) {
+	place, err := f.find(ctx)
+	v := j.n.raft.View()
+	switch {
+	case err != nil:
+	case place.Cluster == v.Cluster && v.Leader != v.Self:
+		return true, nil
+	case place.Cluster == "" && j.n.raft.Invite(ctx, place.Addrs[0]) == nil:
+		return false, fmt.Errorf("this node stays in its cluster: the node at %s port %s is empty "+
+			"and was invited to join this cluster instead", f.host, f.port)
+	}
+	return false, refusal
+}
+
+// retarget changes replicaof on a node that was started with it and has no cluster yet, and reports
+// whether this is such a node. An empty target makes the node bootstrap a cluster.
+func (n *Node) retarget(target string) bool {
+	if n.replicaOf == "" || n.raft.View().Cluster != "" {
+		return false
+	}
+	n.settings.Adopt(func(c *config.Config) { c.ReplicaOf = target })
+	n.log.Info("REPLICAOF received", "replicaof", cmp.Or(target, "no one"))
+	n.roles.look()
+	return true
+}
+
+// findCluster implements cluster.Config.Find with the current value of replicaof.
+func (n *Node) findCluster(ctx context.Context) (cluster.Place, error) {
+	c := n.settings.Config()
+	if c.ReplicaOf == "" {
+		return cluster.Place{Bootstrap: true}, nil
+	}
+	return newFinder(c, n.certs.dialer(c)).find(ctx)
+}
+
+// splitReplicaOf parses a value of replicaof. It returns "" and 0 for an empty one.
+func splitReplicaOf(value string) (host string, port int) {
+	host, digits, _ := strings.Cut(value, " ")
+	port, _ = strconv.Atoi(digits)
+	return host, port
+}
+
+// operatorManaged reports whether the node was started as its own replica, which is how Kubernetes
+// operators start every pod.
+func (n *Node) operatorManaged() bool {
+	host, port := splitReplicaOf(n.replicaOf)
+	c := n.settings.Config()
+	return isLocal(host) && (port == c.Port || port == c.TLS.Port)
+}
+
+// Lead handles REPLICAOF NO ONE. An empty node may be a wiped member, so it accepts writes only
+// after a second empty node has joined it. See docs/adr/0057-operator-bootstrap.md.
 func (j joiner) Lead() error {
-	switch v := j.n.raft.View(); {
-	case v.Leader == v.Self:
+	n := j.n
+	switch v := n.raft.View(); {
+	case v.Leader == v.Self, n.retarget(""), n.raft.Bootstrapping():
 		return nil
-	case v.Cluster == "" && j.n.settings.Config().ReplicaOf != "":
-		return errors.New("this node belongs to no cluster yet, and RAFT STATUS says what it waits for; to have it begin one, start it without replicaof")
 	case v.Cluster == "":
 		return errors.New("this node belongs to no cluster yet, and RAFT STATUS says what it waits for")
+	case v.Leader == "" && n.operatorManaged():
+		// After an error the operator would promote the next pod, which may be a wiped one. After OK
+		// it points the other pods at this one, which has the data.
+		n.log.Warn("REPLICAOF NO ONE cannot promote a member: only a majority elects the master")
+		return nil
 	}
 	return errors.New("this node stays a replica in its cluster: FAILOVER on the master makes another node master, and RAFT REMOVE takes a node out")
 }
@@ -99,7 +162,7 @@ func (n *Node) mayLeave() error {
 		return fmt.Errorf("this node belongs to a cluster with %d others, and nothing was changed; to move it, take it out with RAFT REMOVE on the master, "+
 			"and start it with an empty data directory and replicaof", others)
 	}
-	if v.Cluster != "" && !v.Ready {
+	if v.Cluster != "" && !v.Ready && !n.raft.Bootstrapping() {
 		return errors.New("this node has not read all of its data since its start, and nothing was changed; try again when RAFT STATUS shows that it is ready")
 	}
 	for _, db := range n.state.Stats(0).Databases {
@@ -136,12 +199,9 @@ type finder struct {
 	takeOver   string // the command for the case that a Redis answers there
 }
 
-// newFinder returns nil if there is no replicaof. dial connects to data ports.
+// newFinder returns a finder for replicaof, which must be set. dial connects to data ports.
 func newFinder(c *config.Config, dial dialFunc) *finder {
-	host, port, ok := strings.Cut(c.ReplicaOf, " ")
-	if !ok {
-		return nil
-	}
+	host, port, _ := strings.Cut(c.ReplicaOf, " ")
 	return &finder{
 		seeker: seeker{dial: dial, user: c.MasterUser, password: c.MasterAuth},
 		dir:    c.Dir, host: host, port: port,
@@ -169,7 +229,8 @@ func (f *finder) find(ctx context.Context) (cluster.Place, error) {
 	case who.kind == kindSentinel:
 		return cluster.Place{}, fmt.Errorf("replicaof names a Sentinel port, at %s: name the data port of a node", at)
 	case who.RunID == self:
-		return cluster.Place{}, fmt.Errorf("replicaof names this node itself, at %s", at)
+		return cluster.Place{}, fmt.Errorf("replicaof names this node itself, at %s: send "+
+			"REPLICAOF NO ONE to one node and REPLICAOF HOST PORT to the others", at)
 	case who.Addr == "":
 		return cluster.Place{}, fmt.Errorf("the node at %s has no raft port: it needs cluster-secret, masterauth or requirepass", at)
 	}
@@ -179,7 +240,7 @@ func (f *finder) find(ctx context.Context) (cluster.Place, error) {
 	case who.Follows == "":
 		place.Wait = "the node at " + at + " forms its cluster first"
 	default:
-		place.Wait = fmt.Sprintf("the node at %s has no cluster either, and waits for the one at %s: one of the nodes must start without replicaof", at, who.Follows)
+		place.Wait = fmt.Sprintf("the node at %s has no cluster either, and waits for the one at %s: one of the nodes must start without replicaof, or receive REPLICAOF NO ONE", at, who.Follows)
 	}
 	return place, nil
 }

@@ -39,8 +39,10 @@ type Node struct {
 	version  string
 	settings *config.Settings
 	givenID  string // node-id as it was given, "" if the node has chosen its id
-	clock    clock.Clock
-	started  time.Duration // by clock.Boot
+	// replicaOf is replicaof as it was at startup; REPLICAOF changes the directive in settings.
+	replicaOf string
+	clock     clock.Clock
+	started   time.Duration // by clock.Boot
 
 	roles     roles
 	handovers handovers
@@ -124,11 +126,12 @@ func open(cfg *Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		log:      cfg.logger(),
-		version:  cfg.Version,
-		settings: config.NewSettings(c),
-		givenID:  given,
-		clock:    cmp.Or[clock.Clock](cfg.clock, clock.System{}),
+		log:       cfg.logger(),
+		version:   cfg.Version,
+		settings:  config.NewSettings(c),
+		givenID:   given,
+		replicaOf: c.ReplicaOf,
+		clock:     cmp.Or[clock.Clock](cfg.clock, clock.System{}),
 	}
 	n.delays = latency.NewEvents(func() int64 { return n.clock.WallMilli() / 1000 })
 	n.timings = newTimings(n.delays)

@@ -84,6 +84,9 @@ func (r *roles) situation(state mastership.State, v cluster.View) *situation {
 	}
 	s.role = roleOf(&s.State, &s.view, master, r.forwards(), r.n.clock.Boot())
 	s.role.Loading = s.role.Loading || r.n.users.awaited()
+	if v.Cluster == "" { // Kubernetes operators recognize a first start by master_host:127.0.0.1
+		s.role.MasterHost, s.role.MasterPort = splitReplicaOf(r.n.settings.Config().ReplicaOf)
+	}
 	return s
 }
 

@@ -135,8 +135,8 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 		bell.Hint(n.memory.beat)
 	}
 	c.Observe.Seen = func() { bell.Hint(n.announcer.hint) }
-	if f := newFinder(cfg, n.certs.dialer(cfg)); f != nil {
-		c.Find = f.find
+	if cfg.ReplicaOf != "" {
+		c.Find = n.findCluster
 	}
 	for _, p := range cfg.Peers {
 		c.Peers = append(c.Peers, cluster.Peer(p))

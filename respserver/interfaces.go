@@ -198,11 +198,12 @@ type Joiner interface {
 	// Contact is how other nodes find this one. It is cheap.
 	Contact() Contact
 	// Follow has this node join the cluster whose node answers on a data port. It does so only if
-	// that loses no data. When it returns nil the node is about to close its clients and to start
-	// anew. already says that the node follows the one there, and nothing was to be done. The client
+	// that loses no data. When it returns nil the node may be about to close its clients and to
+	// restart. already says that both nodes are in the same cluster, so nothing was done. The client
 	// gets "ERR " and the text of an error.
 	Follow(ctx context.Context, host string, port int) (already bool, err error)
-	// Lead returns nil if this node is the master, or else why it does not become one.
+	// Lead handles REPLICAOF NO ONE. It returns nil if this node is the master or waits for the other
+	// nodes that it needs to become one, and otherwise the reason why it stays a replica.
 	Lead() error
 }
 

@@ -192,6 +192,12 @@ func (c *Cluster) peers() string {
 	return strings.Join(list, ",")
 }
 
+// Move gives the host of a node on a Network a new address.
+func (c *Cluster) Move(i int) {
+	c.opts.Network.Move(i)
+	c.Nodes[i].host = c.host(i)
+}
+
 // Secret is the cluster's secret.
 func (c *Cluster) Secret() string { return c.secret }
 

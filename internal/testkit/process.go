@@ -33,6 +33,8 @@ type Process struct {
 	root string // its root directory, empty for the test's own
 	log  string // path of the output file
 
+	hostname string // empty for this machine's
+
 	cmd  *exec.Cmd
 	done chan struct{} // closed when cmd has ended
 	err  error         // of Wait; read it after done
@@ -69,6 +71,9 @@ func NewProcess(tb testing.TB, c Command) *Process {
 // Use sets the executable for later starts.
 func (p *Process) Use(path string) { p.path = path }
 
+// SetHostname makes the next starts run under their own host name. It needs a Sandbox.
+func (p *Process) SetHostname(name string) { p.hostname = name }
+
 // Start starts the process; its output is appended to its log.
 func (p *Process) Start() {
 	p.tb.Helper()
@@ -92,6 +97,11 @@ func (p *Process) TryStart() error {
 	}
 	// If the test process is killed, its children are killed as well.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Chroot: p.root}
+	if p.hostname != "" {
+		cmd.SysProcAttr.Cloneflags = syscall.CLONE_NEWUTS
+		cmd.Path = "/bin/sh"
+		cmd.Args = append([]string{"sh", "-c", `hostname "$0" && exec "$@"`, p.hostname}, cmd.Args...)
+	}
 	start := cmd.Start
 	if p.host != nil {
 		start = func() error { return p.host.Do(cmd.Start) }
