@@ -65,6 +65,14 @@ func join(rules []string) ([]string, error) {
 	return joined, nil
 }
 
+// MentionsChannels reports whether any rule grants or revokes channels, within a selector or not.
+func MentionsChannels(rules []string) bool {
+	return slices.ContainsFunc(rules, func(rule string) bool {
+		rule = strings.Trim(rule, "()")
+		return strings.HasPrefix(rule, "&") || equalRule(rule, "allchannels", "resetchannels")
+	})
+}
+
 // AllChannels are the rules of a user under acl-pubsub-default allchannels: what they make anew may use
 // all channels until they say otherwise.
 func AllChannels(rules []string) []string {

@@ -159,17 +159,15 @@ func openKeyring(s *storage) (*keyring, error) {
 			return k, err
 		}
 	}
+	if err := s.cfg.checkSecret(id); err != nil {
+		return nil, err
+	}
 	secret := s.cfg.Secret
 	if secret == "" && s.cfg.Password != "" {
 		secret = DeriveSecret(s.cfg.Password)
 	}
-	switch {
-	case len(secret) > maxSecret:
-		return nil, fmt.Errorf("the secret between nodes has %d bytes, at most %d are possible", len(secret), maxSecret)
-	case secret != "":
+	if secret != "" {
 		return k, k.replace(ring{Format: ringFormat, Secrets: [][]byte{[]byte(secret)}})
-	case s.cfg.listed() || s.cfg.joins() || s.cfg.Together || len(id.Peers) > 1:
-		return nil, errSecret
 	}
 	k.use(ring{})
 	return k, nil

@@ -46,6 +46,9 @@ func Args(args []string) (files []string, flags []Setting, err error) {
 // takesWords reports whether there is a directive of this name, and whether redis-server takes
 // several words for it.
 func takesWords(name string) (many, known bool) {
+	if lower := strings.ToLower(name); lower == includeWord || lower == loadModule {
+		return lower == loadModule, true
+	}
 	theirs, ok := redisconf.Find(name)
 	if d := find(name); d != nil {
 		return ok && d.kind.multi() || d.Name == "user" || d.Name == "rename-command", true

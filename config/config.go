@@ -123,6 +123,8 @@ type Config struct {
 	// Verbosity, if not nil, is the level of the process's logger, which Settings changes with
 	// loglevel. It is no directive: the builder of the logger sets it.
 	Verbosity *slog.LevelVar
+	// ACLPubSubDefaultSet says that a source sets acl-pubsub-default, even if to its default.
+	ACLPubSubDefaultSet bool
 	// Warnings are remarks about accepted values, for the log at start.
 	Warnings []string
 	// Unused are the accepted directives without an effect, for the log at start.

@@ -86,7 +86,11 @@ const foreignText = `
 A node accepts every directive of Redis 6 to 8, Valkey 7 to 9 and their Sentinels, so that it starts with files written for them. Those below change
 nothing, for the reason above each list. The log at start names the ones that a file sets. CONFIG GET shows them, and CONFIG SET accepts them. Of what is
 not built yet, such as ` + "`syslog-enabled`" + `, CONFIG GET shows the value that the node acts by, and the log warns.
-With ` + "`loadmodule`" + ` a node does not start.
+A ` + "`loadmodule`" + ` line for a module that is bundled with Redis 8 (redisbloom.so,
+redisearch.so, redistimeseries.so, rejson.so) is ignored with a warning, and the module's commands
+are unknown. With any other module a node does not start.
+
+` + "`--include FILE`" + ` reads a file at the position of the flag, as in Redis.
 `
 
 type reason struct {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -57,6 +58,31 @@ func (l *loader) foreign(f *redisconf.Directive, words []string) (becomes string
 	l.c.setForeign(f.Name, value)
 	l.unused = append(l.unused, unused{f.Name, f.Why})
 	return label(f.Why), nil
+}
+
+// Lines of redis.conf that set no value.
+const (
+	includeWord = "include"
+	loadModule  = "loadmodule"
+)
+
+// bundledModules are the modules that the default redis.conf of Redis 8 loads.
+var bundledModules = []string{"redisbloom.so", "redisearch.so", "redistimeseries.so", "rejson.so"}
+
+// module accepts a loadmodule line for a bundled module, which says nothing about what applications
+// use. Any other module was loaded on purpose, so it is refused.
+func (l *loader) module(words []string) (becomes string, err error) {
+	if len(words) == 0 {
+		return "", fmt.Errorf("%s: %w", loadModule, errCount)
+	}
+	name := filepath.Base(words[0])
+	if !slices.Contains(bundledModules, name) {
+		return "", errors.New("loadmodule: Holdfast cannot load modules; " +
+			"remove the line if no application uses the module's commands")
+	}
+	const why = "Holdfast cannot load modules, so the commands of this module are unknown"
+	l.c.Warnings = append(l.c.Warnings, "loadmodule "+name+" is ignored: "+why)
+	return "no effect: " + why, nil
 }
 
 // label is a reason in a table.

@@ -167,6 +167,54 @@ func TestIncludes(t *testing.T) {
 	wantError(t, err, "/data/more/b.conf:1: include: open /data/gone.conf")
 }
 
+// --include reads files at the position of the flag, relative to a dir that was set before it.
+func TestIncludeFlag(t *testing.T) {
+	load := func(args ...string) (*config.Config, error) {
+		src := files(map[string]string{
+			"holdfast.conf": "port 1\n", "a.conf": "port 2\ntimeout 2\n", "bad.conf": "\nnosuch 1",
+			"/data/b.conf": "port 3\nlogfile b.log\n", "s.conf": "sentinel-config x.conf\n",
+		})
+		var err error
+		if _, src.Flags, err = config.Args(args); err != nil {
+			t.Fatal(err)
+		}
+		return config.Load(src)
+	}
+	for args, port := range map[string]int{
+		"--include a.conf": 2, "--port 9 --include a.conf": 2, "--include a.conf --port 9": 9,
+		"--include a.conf --include /data/*.conf": 3,
+	} {
+		if c, err := load(strings.Fields(args)...); err != nil || c.Port != port {
+			t.Errorf("%s: got %+v, %v, want port %d", args, c, err, port)
+		}
+	}
+	if c, err := load("--dir", "/data", "--include", "b.conf"); err != nil || c.LogFile != "/data/b.log" {
+		t.Errorf("relative to dir: got %+v, %v", c, err)
+	}
+	for file, want := range map[string]string{
+		"gone.conf": "flag --include: include: open gone.conf",
+		"bad.conf":  "bad.conf:2: unknown directive 'nosuch'",
+		"s.conf":    "set sentinel-config in the main file",
+	} {
+		_, err := load("--include", file)
+		wantError(t, err, want)
+	}
+}
+
+// The modules that are bundled with Redis 8 are ignored with one warning each.
+func TestBundledModulesAreIgnored(t *testing.T) {
+	src := files(map[string]string{"holdfast.conf": "loadmodule ./modules/redisbloom/redisbloom.so\n" +
+		"loadmodule /usr/lib/redis/modules/rejson.so\nLOADMODULE redistimeseries.so\n"})
+	var err error
+	_, src.Flags, err = config.Args([]string{"--loadmodule", "/m/redisearch.so", "TIMEOUT", "5"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := mustLoad(t, src).Warnings; len(got) != 4 || !strings.Contains(got[3], "redisearch.so") {
+		t.Errorf("got warnings %q, want one per module", got)
+	}
+}
+
 // The raft port follows from the port of the data, unless it is given.
 func TestRaftPortFollowsTheDataPort(t *testing.T) {
 	for text, want := range map[string]int{

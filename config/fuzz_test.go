@@ -87,6 +87,7 @@ func FuzzFile(f *testing.F) {
 		}
 		c.Warnings, again.Warnings = nil, nil
 		c.Unused, again.Unused = nil, nil
+		c.ACLPubSubDefaultSet = true // the dump sets every directive
 		if !reflect.DeepEqual(c, again) {
 			t.Fatalf("got %+v\nwant %+v", again, c)
 		}

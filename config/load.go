@@ -100,21 +100,55 @@ func (l *loader) load() error {
 	l.chooseMaster()
 	l.followDataPort()
 	l.c.settle()
+	l.c.ACLPubSubDefaultSet = l.given["acl-pubsub-default"]
 	l.c.Unused = grouped(l.unused)
 	return nil
 }
 
 // readFile gives each line of a file to put.
 func (l *loader) readFile(path string, put func(line redisconf.Line) (becomes string, err error)) error {
-	files := redisconf.Files{Read: l.src.ReadFile, Glob: l.src.Glob}
-	if files.Read == nil {
-		return errors.New("the program that starts the node reads no files")
-	}
-	lines, err := files.Lines(path)
+	lines, err := l.files().Lines(path)
 	if err != nil {
 		return err
 	}
-	before, dir := l.given, ""
+	l.putLines(lines, "", put)
+	return nil
+}
+
+// files returns the reader of configuration files.
+func (l *loader) files() redisconf.Files {
+	files := redisconf.Files{Read: l.src.ReadFile, Glob: l.src.Glob}
+	if files.Read == nil {
+		files.Read = func(string) ([]byte, error) {
+			return nil, errors.New("the program that starts the node reads no files")
+		}
+	}
+	return files
+}
+
+// include reads the files that --include names. As in Redis, their lines take the place of the
+// flag, and relative paths start at dir if it was set before.
+func (l *loader) include(pattern string) error {
+	dir, sentinel := "", l.c.SentinelConfig
+	if l.given["dir"] {
+		dir = l.c.Dir
+	}
+	lines, err := l.files().Include(pattern, dir)
+	if err != nil {
+		return err
+	}
+	l.putLines(lines, dir, l.mainLine)
+	if l.c.SentinelConfig != sentinel { // that file is read before the flags
+		return errors.New("set sentinel-config in the main file or with its own flag")
+	}
+	return nil
+}
+
+// putLines passes each line to put. Relative paths in them start at dir, unless a line sets another.
+func (l *loader) putLines(
+	lines []redisconf.Line, dir string, put func(line redisconf.Line) (becomes string, err error),
+) {
+	before := l.given
 	l.given = map[string]bool{}
 	for _, line := range lines {
 		becomes, err := "", line.Err
@@ -135,7 +169,6 @@ func (l *loader) readFile(path string, put func(line redisconf.Line) (becomes st
 	for name := range before {
 		l.given[name] = true
 	}
-	return nil
 }
 
 // nameOf is the name of the directive in a line, "?" if it may be part of a misplaced secret.
@@ -168,6 +201,9 @@ func (l *loader) mainLine(line redisconf.Line) (becomes string, err error) {
 	if d := find(name); d != nil {
 		return "", l.put(d, words)
 	}
+	if name == loadModule {
+		return l.module(words)
+	}
 	f, ok := redisconf.Find(name)
 	if !ok {
 		return "", Unknown(name)
@@ -192,21 +228,36 @@ type given struct {
 
 // read reads one value from the environment or the command line.
 func (l *loader) read(s given) {
-	var err error
-	if d := find(s.Name); d != nil {
-		l.given[d.Name] = true
-		err = d.assign(l.c, s.Value)
-	} else if f, ok := redisconf.Find(s.Name); ok {
-		var words []string
-		if words, err = valueWords(f, s.Value); err == nil {
-			_, err = l.foreign(f, words)
-		}
-	} else {
-		err = Unknown(s.Name)
-	}
-	if err != nil {
+	if err := l.assign(s.Setting); err != nil {
 		l.errs = append(l.errs, fmt.Errorf("%s: %w", s.place, err))
 	}
+}
+
+// assign applies a setting whose value is a single string.
+func (l *loader) assign(s Setting) error {
+	if d := find(s.Name); d != nil {
+		l.given[d.Name] = true
+		return d.assign(l.c, s.Value)
+	}
+	switch strings.ToLower(s.Name) {
+	case includeWord:
+		return l.include(s.Value)
+	case loadModule:
+		words, err := redisconf.Split(s.Value)
+		if err == nil {
+			_, err = l.module(words)
+		}
+		return err
+	}
+	f, ok := redisconf.Find(s.Name)
+	if !ok {
+		return Unknown(s.Name)
+	}
+	words, err := valueWords(f, s.Value)
+	if err == nil {
+		_, err = l.foreign(f, words)
+	}
+	return err
 }
 
 // followDataPort derives raft-port from the data port, unless it is given.

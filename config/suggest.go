@@ -24,8 +24,7 @@ func Unknown(name string) error {
 
 // elsewhere are words of Redis that are no directive in this place.
 var elsewhere = map[string]string{
-	"include":    "only a file can include others",
-	"loadmodule": "Holdfast cannot load modules",
+	loadModule:   "Holdfast cannot load modules",
 	"role":       "roles are not built yet; give their rules to each user",
 	sentinelWord: "this line belongs into the file that sentinel-config names",
 }

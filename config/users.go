@@ -35,7 +35,9 @@ var userDirectives = []Directive{
 	{
 		Name: "acl-pubsub-default", Group: groupUsers, Default: ResetChannels, Mutable: true,
 		Short: "Whether a new user may use all channels or none.",
-		kind:  choices(func(c *Config) *string { return &c.ACLPubSubDefault }, ResetChannels, AllChannels),
+		Long: "Redis 6 granted all channels. Unless this directive is set, the node warns about " +
+			"configured users whose rules do not mention channels.",
+		kind: choices(func(c *Config) *string { return &c.ACLPubSubDefault }, ResetChannels, AllChannels),
 	},
 	{
 		Name: "sentinel-acl-user", Group: groupUsers, Secret: true, Hidden: true,

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -26,14 +27,8 @@ const drawnHost = 40
 // its directory, or else a new one: the name of the machine, and the beginning of the run id. A node
 // that has lost its directory so gets another id.
 func nodeID(c *config.Config) (string, error) {
-	if c.NodeID != "" || len(c.Peers) > 0 {
-		return c.NodeID, nil
-	}
-	if id := cluster.StoredID(c.Dir); id != "" {
-		return id, nil
-	}
-	if len(c.Join) == 0 && c.ReplicaOf == "" && !together(c) {
-		return loneNode, nil
+	if id, err := fixedNodeID(c); id != "" || err != nil {
+		return id, err
 	}
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return "", fmt.Errorf("data directory: %w", err)
@@ -44,6 +39,24 @@ func nodeID(c *config.Config) (string, error) {
 	}
 	host, _ := os.Hostname() // an id needs none
 	return drawnID(host, run), nil
+}
+
+var errRedisClusterFiles = errors.New("cluster-enabled is set, but nothing names the other " +
+	"nodes: Holdfast does not read nodes.conf, so each node of a Redis Cluster would start a " +
+	"separate writable cluster. Holdfast keeps all slots in one shard. Set peers and node-id on " +
+	"every node, or node-id on the first node and replicaof on the others; a single node needs " +
+	"only node-id. Then import the data of each old primary with \"holdfast import --from-file\"")
+
+// fixedNodeID returns the id that the directives or the data directory determine, or "" if the node
+// must generate one. It changes nothing.
+func fixedNodeID(c *config.Config) (string, error) {
+	switch id := cmp.Or(c.NodeID, cluster.StoredID(c.Dir)); {
+	case id != "" || len(c.Join) > 0 || c.ReplicaOf != "" || together(c):
+		return id, nil
+	case c.ClusterEnabled:
+		return "", errRedisClusterFiles
+	}
+	return loneNode, nil
 }
 
 func drawnID(host, run string) string {

@@ -68,17 +68,18 @@ func (s *sockets) all() []net.Listener {
 	return list
 }
 
-// listen opens everything that clients reach, and puts the ports into the directives.
-func (n *Node) listen(cfg *Config) error {
-	c := n.settings.Config()
-	s := &n.sockets
-	ports := []struct {
-		name  string
-		addrs []config.BindAddress
-		port  int
-		end   Endpoint
-		open  *[]net.Listener
-	}{
+// clientPort is a TCP port for clients, and the field of sockets that holds its listeners.
+type clientPort struct {
+	name  string
+	addrs []config.BindAddress
+	port  int
+	end   Endpoint
+	open  *[]net.Listener
+}
+
+// ports lists all TCP ports for clients, including disabled ones.
+func (s *sockets) ports(c *config.Config, cfg *Config) []clientPort {
+	return []clientPort{
 		{"data port", c.BindAddresses(), c.Port, cfg.Data, &s.data},
 		{"sentinel port", c.SentinelBindAddresses(), c.SentinelPort, cfg.Sentinel, &s.sentinel},
 		{"metrics port", c.BindAddresses(), c.MetricsPort, cfg.Metrics, &s.metrics},
@@ -87,7 +88,13 @@ func (n *Node) listen(cfg *Config) error {
 		{"cluster-client-port", c.BindAddresses(), c.ClusterClientPort, Endpoint{}, &s.cluster},
 		{"cluster-client-tls-port", c.BindAddresses(), c.ClusterClientTLSPort, Endpoint{}, &s.clusterTLS},
 	}
-	for _, p := range ports {
+}
+
+// listen opens everything that clients reach, and puts the ports into the directives.
+func (n *Node) listen(cfg *Config) error {
+	c := n.settings.Config()
+	s := &n.sockets
+	for _, p := range s.ports(c, cfg) {
 		var err error
 		*p.open, err = p.end.listen(p.addrs, p.port)
 		if p.open == &s.metrics && p.port == config.Default().MetricsPort && errors.Is(err, syscall.EADDRINUSE) {

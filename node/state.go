@@ -91,39 +91,46 @@ func (n *Node) clusterID() string {
 	return cluster.BaseID(n.raft.View().Cluster)
 }
 
-func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
+// bootstrapConfig returns the part of the cluster configuration that decides whether a node may
+// start. It does not use the node's state, so Check can call it without opening one.
+func (n *Node) bootstrapConfig(cfg *config.Config) cluster.Config {
 	c := cluster.Config{
 		NodeID:            cfg.NodeID,
 		Dir:               cfg.Dir,
 		EncryptionKeyFile: cfg.EncryptionKeyFile,
-		Listen: func() ([]net.Listener, error) {
-			return listen.Port(context.Background(), cfg.BindAddresses(), cfg.RaftPort)
-		},
-		Announce:        raftAnnounce(cfg),
-		Together:        together(cfg),
-		Join:            cfg.Join,
-		Secret:          cfg.ClusterSecret,
-		Password:        nodePassword(cfg),
-		ElectionTimeout: cfg.ElectionTimeout,
-		Lease:           cfg.ReadMode == config.ReadLease,
-		Log: cluster.LogConfig{
-			Store:         cfg.LogStore,
-			Keep:          cfg.LogKeep,
-			Times:         storedTimes{},
-			MaxEntryBytes: mostEntryBytes, // the cluster's setting may be any below
-			Check:         raftfsm.CheckEntry,
-			DatasetBytes:  n.state.Used, // the pings to other nodes wait for it
-			Work:          func() uint64 { return n.fsm.Stats().Work },
-		},
-		Space:   cluster.SpaceConfig{Mark: lowDisk, Reserve: diskReserve},
-		FSM:     n.fsm,
-		Source:  source{n},
-		Clock:   n.clock,
-		Logger:  n.log,
-		Observe: n.timings.observe(n.snapshots.made),
-		Renew:   func() { n.relay.Renew() },
-		Flip:    flip(n.state),
+		Announce:          raftAnnounce(cfg),
+		Together:          together(cfg),
+		Join:              cfg.Join,
+		Secret:            cfg.ClusterSecret,
+		Password:          nodePassword(cfg),
+		ElectionTimeout:   cfg.ElectionTimeout,
+		Log:               cluster.LogConfig{Store: cfg.LogStore},
 	}
+	if cfg.ReplicaOf != "" {
+		c.Find = n.findCluster
+	}
+	for _, p := range cfg.Peers {
+		c.Peers = append(c.Peers, cluster.Peer(p))
+	}
+	return c
+}
+
+func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
+	c := n.bootstrapConfig(cfg)
+	c.Listen = func() ([]net.Listener, error) {
+		return listen.Port(context.Background(), cfg.BindAddresses(), cfg.RaftPort)
+	}
+	c.Lease = cfg.ReadMode == config.ReadLease
+	c.Log.Keep, c.Log.Times = cfg.LogKeep, storedTimes{}
+	c.Log.MaxEntryBytes = mostEntryBytes // the cluster's setting may be any below
+	c.Log.Check = raftfsm.CheckEntry
+	c.Log.DatasetBytes = n.state.Used // the pings to other nodes wait for it
+	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
+	c.Space = cluster.SpaceConfig{Mark: lowDisk, Reserve: diskReserve}
+	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, source{n}, n.clock, n.log
+	c.Observe = n.timings.observe(n.snapshots.made)
+	c.Renew = func() { n.relay.Renew() }
+	c.Flip = flip(n.state)
 	if cfg.NodesUseTLS() {
 		c.TLS = n.certs.data
 	}
@@ -135,12 +142,6 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 		bell.Hint(n.memory.beat)
 	}
 	c.Observe.Seen = func() { bell.Hint(n.announcer.hint) }
-	if cfg.ReplicaOf != "" {
-		c.Find = n.findCluster
-	}
-	for _, p := range cfg.Peers {
-		c.Peers = append(c.Peers, cluster.Peer(p))
-	}
 	return c
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/config"
@@ -27,6 +28,44 @@ func sentinelUsers(c *config.Config) (portUsers, error) {
 		return nil, fmt.Errorf("sentinel port: %w", err)
 	}
 	return list, nil
+}
+
+// channelWarnings names the configured users that had all channels in Redis 6 and have none here.
+func channelWarnings(c *config.Config) (warnings []string) {
+	warn := func(port string, names []string, remedy string) {
+		if len(names) > 0 {
+			warnings = append(warnings, fmt.Sprintf("these users of the %s port have no channel "+
+				"permissions and cannot use pub/sub, although Redis 6 granted them all channels: "+
+				"%s; %s", port, strings.Join(names, ", "), remedy))
+		}
+	}
+	const addRule = "add &* or resetchannels to their rules"
+	if !c.ACLPubSubDefaultSet && c.ACLPubSubDefault != config.AllChannels {
+		warn("data", withoutChannelRules(c.Users, c.ACLFile), addRule+", or set acl-pubsub-default")
+	}
+	warn("Sentinel", withoutChannelRules(c.SentinelUsers, c.SentinelACLFile), addRule)
+	return warnings
+}
+
+// withoutChannelRules returns the names of the enabled users whose rules do not mention channels.
+// It takes the same sources as readUsers, which reports any errors in them.
+func withoutChannelRules(lines [][]string, path string) (names []string) {
+	if path != "" {
+		text, _ := os.ReadFile(path) //nolint:gosec // the operator's file
+		lines = nil
+		for line := range strings.Lines(string(text)) {
+			if words := strings.Fields(line); len(words) > 1 {
+				lines = append(lines, words[1:])
+			}
+		}
+	}
+	for _, words := range lines {
+		u, err := acl.ParseLine(append([]string{"user"}, words...), false)
+		if err == nil && u.On() && !acl.MentionsChannels(words[1:]) {
+			names = append(names, u.Name())
+		}
+	}
+	return names
 }
 
 // readUsers reads users from lines (names with their rules), or from a file if path is not empty.

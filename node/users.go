@@ -48,8 +48,13 @@ func (u *users) open(n *Node, table *command.Table) error {
 		return err
 	}
 	u.filed.Store(data.with(c.RequirePass).Interim())
-	u.sentinel, err = sentinelUsers(c)
-	return err
+	if u.sentinel, err = sentinelUsers(c); err != nil {
+		return err
+	}
+	for _, warning := range channelWarnings(c) {
+		n.log.Warn(warning)
+	}
+	return nil
 }
 
 // Users are the users in force on this node.

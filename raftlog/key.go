@@ -43,6 +43,16 @@ var errPlain = errors.New(`the files are not encrypted, but encryption-key-file 
 // is the operator's key, nil for none. If there are no files yet and master is given, OpenKey draws
 // the key and stores it. Otherwise it changes nothing.
 func OpenKey(dir string, master *seal.Key) (*seal.Key, error) {
+	key, err := StoredKey(dir, master)
+	if key != nil || master == nil || err != nil {
+		return key, err
+	}
+	key = seal.NewKey()
+	return key, writeKey(dir, master, key)
+}
+
+// StoredKey is OpenKey without changes to the directory: it returns nil if there are no files yet.
+func StoredKey(dir string, master *seal.Key) (*seal.Key, error) {
 	w, err := readKey(dir)
 	switch {
 	case err != nil:
@@ -55,7 +65,7 @@ func OpenKey(dir string, master *seal.Key) (*seal.Key, error) {
 		return nil, nil //nolint:nilnil // plain text has no key
 	}
 	entries, err := os.ReadDir(dir)
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	for _, e := range entries {
@@ -63,8 +73,7 @@ func OpenKey(dir string, master *seal.Key) (*seal.Key, error) {
 			return nil, fmt.Errorf("%s: %w", dir, errPlain)
 		}
 	}
-	key := seal.NewKey()
-	return key, writeKey(dir, master, key)
+	return nil, nil //nolint:nilnil // no key was drawn yet
 }
 
 // readKey reads the encrypted key, nil if there is none.

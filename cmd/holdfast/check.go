@@ -28,7 +28,9 @@ func (p program) checkConfig(args []string) int {
 	}
 	_ = table.Flush()
 	if err == nil {
-		err = node.Check(cfg)
+		var warnings []string
+		warnings, err = node.Check(cfg)
+		cfg.Warnings = append(cfg.Warnings, warnings...)
 	}
 	if err != nil {
 		fmt.Fprintf(p.stderr, "holdfast: a node does not start with this:\n%v\n", err)

@@ -59,7 +59,7 @@ var layers = []map[string]node{
 				"github.com/hashicorp/go-hclog", "go.etcd.io/bbolt", "golang.org/x/sys",
 			},
 		},
-		"internal/listen": {own: []string{"config", "internal/clock", "internal/quiet"}},
+		"internal/listen": {own: []string{"config", "internal/clock", "internal/durable", "internal/quiet"}},
 		"certs":           {own: []string{"config", "internal/clock"}},
 	},
 	{

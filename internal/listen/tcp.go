@@ -38,6 +38,23 @@ func Port(ctx context.Context, addrs []config.BindAddress, port int) ([]net.List
 	return open, nil
 }
 
+// CheckPort returns the error that Port would return if the port were not in use. It binds the port
+// itself only if that needs a privilege.
+func CheckPort(ctx context.Context, addrs []config.BindAddress, port int) error {
+	const firstUnprivileged = 1024
+	open, err := AnyPort(ctx, addrs)
+	Close(open)
+	if err != nil || port >= firstUnprivileged {
+		return err
+	}
+	open, err = Port(ctx, addrs, port)
+	Close(open)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return nil
+	}
+	return err
+}
+
 // AnyPort listens on one port that is free on every address.
 func AnyPort(ctx context.Context, addrs []config.BindAddress) (open []net.Listener, err error) {
 	const tries = 16 // a port that is free on one address may be taken on another

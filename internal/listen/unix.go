@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/durable"
 )
 
 const (
@@ -50,6 +51,35 @@ func Unix(path string, perm fs.FileMode) (net.Listener, error) {
 	return &unixListener{Listener: l, path: path, made: made}, nil
 }
 
+// CheckUnix returns the error that Unix would return if no other process listened on the socket and
+// the directory dataDir existed. It changes nothing.
+func CheckUnix(path, dataDir string) error {
+	if len(path) >= len(syscall.RawSockaddrUnix{}.Path) {
+		return fmt.Errorf("%s is too long for a socket", path)
+	}
+	if exists, err := isSocket(path); exists || err != nil {
+		return err
+	}
+	if filepath.Dir(path) == filepath.Clean(dataDir) {
+		return nil
+	}
+	return durable.CheckFile(path)
+}
+
+// isSocket reports whether a socket exists at path. A file of another type is an error.
+func isSocket(path string) (bool, error) {
+	info, err := os.Lstat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return false, nil
+	case err != nil:
+		return false, err
+	case info.Mode().Type() != fs.ModeSocket:
+		return false, fmt.Errorf("%s is there and is no socket", path)
+	}
+	return true, nil
+}
+
 // restrict sets the permissions of a socket before it has a name.
 func restrict(c syscall.RawConn, perm fs.FileMode) error {
 	if perm == 0 {
@@ -82,14 +112,8 @@ func lockDir(dir string) (unlock func(), err error) {
 
 // removeStale removes a socket that a process left behind when it ended.
 func removeStale(path string) error {
-	info, err := os.Lstat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
+	if exists, err := isSocket(path); !exists {
 		return err
-	case info.Mode().Type() != fs.ModeSocket:
-		return fmt.Errorf("%s is there and is no socket", path)
 	}
 	d := net.Dialer{Timeout: dialBound}
 	conn, err := d.DialContext(context.Background(), "unix", path)

@@ -50,6 +50,16 @@ func (f Files) Lines(path string) ([]Line, error) {
 	return r.lines, nil
 }
 
+// Include returns the settings of the files that an include outside any file names. The pattern may
+// contain wildcards, and is relative to dir unless that is empty.
+func (f Files) Include(pattern, dir string) ([]Line, error) {
+	r := reader{files: f, dir: dir}
+	if err := r.include([]string{pattern}, 0); err != nil {
+		return nil, err
+	}
+	return r.lines, nil
+}
+
 // reader collects lines.
 type reader struct {
 	files Files
