@@ -6,7 +6,11 @@
 // A call is permitted if one selector permits all of it: the command, the keys and the channels.
 package acl
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/glob"
+)
 
 // DefaultName is the user of connections that have not logged in.
 const DefaultName = "default"
@@ -62,8 +66,9 @@ func (u *User) Check(c *Call) (d Denial, at int) {
 		return Permitted, 0
 	}
 	d = DeniedCommand
+	work := glob.Work(checkWork)
 	for i := range u.selectors {
-		got, place := u.selectors[i].check(c)
+		got, place := u.selectors[i].check(&work, c)
 		if got == Permitted {
 			return Permitted, 0
 		}
@@ -92,10 +97,11 @@ func (u *User) Sees(key string) (sees bool, looked int) {
 			return true, looked
 		}
 	}
+	work := glob.Work(checkWork)
 	for i := range u.selectors {
 		for _, k := range u.selectors[i].keys {
 			looked++
-			if matches(k.pattern, key) {
+			if matches(&work, k.pattern, key) {
 				return true, looked
 			}
 		}
@@ -105,8 +111,9 @@ func (u *User) Sees(key string) (sees bool, looked int) {
 
 // Hears reports whether u may be subscribed to a channel, or to a pattern of channels.
 func (u *User) Hears(channel string, pattern bool) bool {
+	work := glob.Work(checkWork)
 	for i := range u.selectors {
-		if s := &u.selectors[i]; s.allChannels || s.permitsChannel([]byte(channel), pattern) {
+		if s := &u.selectors[i]; s.allChannels || s.permitsChannel(&work, []byte(channel), pattern) {
 			return true
 		}
 	}

@@ -3,6 +3,7 @@ package acl_test
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -374,5 +375,20 @@ func BenchmarkCheck(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// P7. All patterns of a user share one bound per check, beyond which access is denied.
+func TestPatternsShareABound(t *testing.T) {
+	var rules []string
+	for i := range 100 {
+		rules = append(rules, "~*:"+strconv.Itoa(i))
+	}
+	u := user(t, append(rules, "+get")...)
+	for size, want := range map[int]acl.Denial{1 << 10: acl.Permitted, 1 << 20: acl.DeniedKey} {
+		name := strings.Repeat("k", size) + ":99"
+		if got, _ := u.Check(call("get", key(name, acl.Read))); got != want {
+			t.Errorf("a key of %d bytes: got %v, want %v", size, got, want)
+		}
 	}
 }

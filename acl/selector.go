@@ -47,13 +47,13 @@ func sameWords(a, b []string) bool {
 }
 
 // check is User.Check for one selector.
-func (s *selector) check(c *Call) (d Denial, at int) {
+func (s *selector) check(work *glob.Work, c *Call) (d Denial, at int) {
 	if !s.commands.has(c.Command) && !s.permitsFirstArg(c) {
 		return DeniedCommand, 0
 	}
 	if !s.allKeys {
 		for i := range c.Keys {
-			if !s.permitsKey(&c.Keys[i]) {
+			if !s.permitsKey(work, &c.Keys[i]) {
 				return DeniedKey, i
 			}
 		}
@@ -63,7 +63,7 @@ func (s *selector) check(c *Call) (d Denial, at int) {
 	}
 	if !s.allChannels {
 		for i, channel := range c.Channels {
-			if !s.permitsChannel(channel, c.Patterns) {
+			if !s.permitsChannel(work, channel, c.Patterns) {
 				return DeniedChannel, i
 			}
 		}
@@ -80,9 +80,9 @@ func (s *selector) permitsFirstArg(c *Call) bool {
 	})
 }
 
-func (s *selector) permitsKey(k *Key) bool {
+func (s *selector) permitsKey(work *glob.Work, k *Key) bool {
 	for i := range s.keys {
-		if p := &s.keys[i]; p.use&k.Use == k.Use && matches(p.pattern, k.Name) {
+		if p := &s.keys[i]; p.use&k.Use == k.Use && matches(work, p.pattern, k.Name) {
 			return true
 		}
 	}
@@ -96,9 +96,9 @@ func (s *selector) permitsAllKeys(use Use) bool {
 
 // permitsChannel: a pattern could match more than the user may read, so it must be the same as one of
 // the user's.
-func (s *selector) permitsChannel(name []byte, pattern bool) bool {
+func (s *selector) permitsChannel(work *glob.Work, name []byte, pattern bool) bool {
 	for _, p := range s.channels {
-		if pattern && p == string(name) || !pattern && matches(p, name) {
+		if pattern && p == string(name) || !pattern && matches(work, p, name) {
 			return true
 		}
 	}
@@ -112,9 +112,17 @@ const (
 	workPerByte = 32
 )
 
-func matches[T glob.Text](pattern string, name T) bool {
-	work := glob.Work(workMin + workPerByte*len(name))
-	return glob.MatchWithin(&work, pattern, name)
+// checkWork bounds the matching of all patterns of a user in one permission check, to about 0.2 s.
+// Checks also run while the log is applied. Once it is spent no pattern matches, so access is denied.
+const checkWork = 1 << 26
+
+// matches matches one pattern, and subtracts the work from the total of its check.
+func matches[T glob.Text](total *glob.Work, pattern string, name T) bool {
+	granted := min(*total, glob.Work(workMin+workPerByte*len(name)))
+	left := granted
+	matched := glob.MatchWithin(&left, pattern, name)
+	*total -= granted - left
+	return matched
 }
 
 // Selector is a selector in words: as ACL GETUSER shows it.

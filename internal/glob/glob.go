@@ -66,7 +66,12 @@ func match[P, S Text](pattern P, s S, fold func(byte) byte, work *Work) bool {
 		retry++
 		at, i = retryAt, retry
 	}
-	return *work > 0 && skipStars(pattern, at) == len(pattern)
+	if *work <= 0 {
+		return false
+	}
+	end := skipStars(pattern, at)
+	*work -= Work(end - at)
+	return end == len(pattern)
 }
 
 func skipStars[P Text](pattern P, at int) int {

@@ -268,3 +268,12 @@ func TestWorkBoundsMatching(t *testing.T) {
 		}
 	}
 }
+
+// Stars that remain after the subject has ended count as work.
+func TestTrailingStarsAreCharged(t *testing.T) {
+	const stars = 1000
+	work := glob.Work(2 * stars)
+	if !glob.MatchWithin(&work, "a"+strings.Repeat("*", stars), "a") || work > stars {
+		t.Errorf("got %d work left, want a match and at most %d", work, stars)
+	}
+}
