@@ -59,12 +59,13 @@ func listReply(t *Table, options [][]byte) resp.Value {
 	if len(options) != 3 || !is(options[0], "filterby") {
 		return resp.Err(resp.ErrSyntax)
 	}
+	const commandListWork = 1 << 20 // a few milliseconds: the Sentinel port often has no password
 	switch kind, arg := options[1], options[2]; {
 	case is(kind, "aclcat"):
 		category := string(arg)
 		return t.list(func(s *Spec) bool { return s.acl.In(category) })
 	case is(kind, "pattern"):
-		m := matcher{pattern: arg, left: matchWork}
+		m := matcher{pattern: arg, left: commandListWork}
 		return m.reply(t.list(func(s *Spec) bool { return glob.MatchFoldWithin(&m.left, m.pattern, s.FullName()) }))
 	case is(kind, "module"):
 		return resp.Array() // there are none

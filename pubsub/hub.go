@@ -65,16 +65,19 @@ type Hub struct {
 	mu     sync.Mutex // guards the fields below, and the subscribers' fields that say so
 	limits Limits
 	topics [Kinds]map[string]*topic
-	total  int64     // memory of all subscribers, in bytes
-	round  uint64    // counts the messages
-	order  list.List // the topics of patterns, by their first subscription: the order of delivery
+	total  int64 // memory of all subscribers, in bytes
+
+	patterns patternIndex
+	messages uint64 // how many were matched against patterns
+	budget   bucket // for the patterns of all subscribers together
 }
 
 // topic is something that has subscribers.
 type topic struct {
 	name    string
 	members map[*Subscriber]struct{}
-	place   *list.Element // of a pattern, in the order of delivery
+	place   *list.Element // of a pattern, in its group of the index
+	order   uint64        // of a pattern, in the order of delivery
 }
 
 // nameOverhead is about the memory of a subscription beside its name, in bytes.
@@ -83,21 +86,10 @@ const nameOverhead = 300
 // cost is the memory that a subscription to a topic of that name takes, in bytes.
 func cost(name string) int64 { return nameOverhead + int64(len(name)) }
 
-// Matching a pattern against the name of a channel is bounded, in all and for each byte of the
-// name.
-const (
-	// The bound for one pattern. No useful pattern needs as much. All patterns of a subscriber
-	// together may take twice as much.
-	matchWork    = 1 << 16
-	matchPerByte = 64
-	// Patterns that take less than this are not counted.
-	easyWork    = 32
-	easyPerByte = 4
-)
-
 // NewHub returns a hub without subscribers.
 func NewHub(limits Limits) *Hub {
-	h := &Hub{limits: limits}
+	h := &Hub{limits: limits, budget: newBucket(hubScale)}
+	h.patterns.groups = map[string]*list.List{}
 	for k := range h.topics {
 		h.topics[k] = map[string]*topic{}
 	}
@@ -137,24 +129,25 @@ func everybody(Audience) bool { return true }
 func (h *Hub) publish(to Kind, channel string, payload []byte, among func(a Audience) bool) (receivers int) {
 	var overflown []*Subscriber
 	h.mu.Lock()
-	deliver := func(t *topic, m Message) {
-		for s := range t.members {
-			if !among(s.audience) {
-				continue
-			}
-			receivers++
-			if !s.enqueueLocked(m) {
-				overflown = append(overflown, s)
-			}
+	deliver := func(s *Subscriber, m Message) {
+		if !among(s.audience) {
+			return
+		}
+		receivers++
+		if !s.enqueueLocked(m) {
+			overflown = append(overflown, s)
 		}
 	}
 	if t := h.topics[to][channel]; t != nil {
-		deliver(t, Message{Kind: to, Channel: channel, Payload: payload})
+		for s := range t.members {
+			deliver(s, Message{Kind: to, Channel: channel, Payload: payload})
+		}
 	}
 	if to == ToChannel {
-		overflown = append(overflown, h.matchLocked(channel, func(t *topic) {
-			deliver(t, Message{Kind: ToPattern, Pattern: t.name, Channel: channel, Payload: payload})
-		})...)
+		exhausted := h.matchLocked(channel, func(s *Subscriber, pattern string) {
+			deliver(s, Message{Kind: ToPattern, Pattern: pattern, Channel: channel, Payload: payload})
+		})
+		overflown = append(overflown, exhausted...)
 	}
 	overflown = slices.DeleteFunc(overflown, func(s *Subscriber) bool { return !s.closeLocked() })
 	h.mu.Unlock()
@@ -162,56 +155,6 @@ func (h *Hub) publish(to Kind, channel string, payload []byte, among func(a Audi
 		s.overflown()
 	}
 	return receivers
-}
-
-// matchLocked calls matched with each pattern that matches a channel, and returns the subscribers
-// whose patterns took too long.
-func (h *Hub) matchLocked(channel string, matched func(t *topic)) (slow []*Subscriber) {
-	h.round++
-	most, easy := glob.Work(matchWork+matchPerByte*len(channel)), glob.Work(easyWork+easyPerByte*len(channel))
-	for e := h.order.Front(); e != nil; e = e.Next() {
-		t := e.Value.(*topic)
-		if len(slow) > 0 && h.exhaustedLocked(t) {
-			continue
-		}
-		work := most
-		if glob.MatchWithin(&work, t.name, channel) {
-			matched(t)
-		}
-		if spent := most - work; spent > easy {
-			slow = append(slow, h.chargeLocked(t, spent, 2*most)...)
-		}
-	}
-	return slow
-}
-
-// chargeLocked charges the cost of matching a pattern to each of its subscribers, and returns
-// those that have exceeded the bound for one message.
-func (h *Hub) chargeLocked(t *topic, spent, most glob.Work) (over []*Subscriber) {
-	for s := range t.members {
-		if s.round != h.round {
-			s.round, s.left = h.round, most
-		}
-		s.left -= spent
-		if 2*spent >= most { // this pattern alone was too hard
-			s.left = 0
-		}
-		if s.left <= 0 {
-			over = append(over, s)
-		}
-	}
-	return over
-}
-
-// exhaustedLocked reports whether all subscribers of a pattern have exceeded the bound for
-// matching. They will be closed, so the pattern need not be matched.
-func (h *Hub) exhaustedLocked(t *topic) bool {
-	for s := range t.members {
-		if s.round != h.round || s.left > 0 {
-			return false
-		}
-	}
-	return true
 }
 
 // crowdedLocked reports whether a subscriber that needs more bytes would exceed Limits.Total.
@@ -278,7 +221,7 @@ func (h *Hub) joinLocked(s *Subscriber, k Kind, name string) *topic {
 		t = &topic{name: strings.Clone(name), members: map[*Subscriber]struct{}{}}
 		h.topics[k][t.name] = t
 		if k == ToPattern {
-			t.place = h.order.PushBack(t)
+			h.patterns.add(t)
 		}
 		h.active.Store(true)
 	}
@@ -295,7 +238,7 @@ func (h *Hub) leaveLocked(s *Subscriber, k Kind, name string) {
 	}
 	delete(h.topics[k], name)
 	if t.place != nil {
-		h.order.Remove(t.place)
+		h.patterns.remove(t)
 	}
 	h.active.Store(slices.ContainsFunc(h.topics[:], func(left map[string]*topic) bool { return len(left) > 0 }))
 }

@@ -3,6 +3,7 @@ package pubsub
 import (
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/holdfast/holdfast/internal/bell"
 	"github.com/holdfast/holdfast/internal/glob"
@@ -19,14 +20,16 @@ type Subscriber struct {
 	overflow func()
 	ready    chan struct{} // holds a token while messages may wait; closed with the subscriber
 
+	exhausted atomic.Bool // see Exhausted
+
 	// Guarded by the hub's lock.
 	topics [Kinds]map[string]struct{} // a map is nil before the first subscription of its kind
 	names  int64                      // memory of these
 	queue  []Message
 	bytes  int64
 	closed bool
-	round  uint64    // the message to which left applies
-	left   glob.Work // what matching its patterns may still cost
+	budget bucket    // for matching its patterns
+	base   glob.Work // what is left of its base allowance for the current message
 }
 
 // Audience is a part of the subscribers. Clients that use TLS are told other ports than the rest.
@@ -42,8 +45,13 @@ const (
 // hub closes it and calls overflow once, unless that is nil. overflow must not block: a publisher may
 // call it. The caller must close the subscriber.
 func (h *Hub) Subscriber(a Audience, overflow func()) *Subscriber {
-	return &Subscriber{hub: h, audience: a, overflow: overflow, ready: make(chan struct{}, 1)}
+	return &Subscriber{
+		hub: h, audience: a, overflow: overflow, ready: make(chan struct{}, 1), budget: newBucket(1),
+	}
 }
+
+// Exhausted reports whether the hub closed s because its patterns took too long to match.
+func (s *Subscriber) Exhausted() bool { return s.exhausted.Load() }
 
 // Join adds a subscription, unless there is one. A subscriber that is closed gets none.
 func (s *Subscriber) Join(k Kind, name string) {

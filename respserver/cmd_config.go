@@ -26,6 +26,15 @@ func configSpec() *command.Spec {
 }
 
 func configGet(conn command.Conn, args [][]byte) resp.Value {
+	// Each pattern is matched against every directive. Naming all of them takes about 10 KiB.
+	const maxPatterns, maxPatternBytes = 1024, 16 << 10
+	size := 0
+	for _, pattern := range args[2:] {
+		size += len(pattern)
+	}
+	if len(args[2:]) > maxPatterns || size > maxPatternBytes {
+		return resp.Err(resp.ErrConfigPatterns)
+	}
 	s := conn.(*client).srv
 	seen := make(map[string]bool)
 	var pairs []resp.Value

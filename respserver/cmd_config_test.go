@@ -2,9 +2,11 @@ package respserver_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
 
@@ -49,4 +51,13 @@ func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.wantAll("OK")
+}
+
+// P7. CONFIG GET refuses patterns that would take long to match against all directives.
+func TestConfigGetBoundsItsPatterns(t *testing.T) {
+	p := start(t).dial(t)
+	refusal := "!" + string(resp.ErrConfigPatterns)
+	p.want("CONFIG GET"+strings.Repeat(" x", 1024), "[]")
+	p.want("CONFIG GET"+strings.Repeat(" x", 1025), refusal)
+	p.want("CONFIG GET *["+strings.Repeat("x", 16<<10), refusal)
 }

@@ -24,13 +24,25 @@ var topicKinds = [pubsub.Kinds]topicKind{
 // empties it.
 func (p *pushes) subscriber(audience pubsub.Audience) *pubsub.Subscriber {
 	if p.sub == nil {
-		s := p.srv.cfg.Hub.Subscriber(audience, p.replies.closeSlow)
+		var s *pubsub.Subscriber
+		s = p.srv.cfg.Hub.Subscriber(audience, func() { p.overflowed(s) })
 		var spare []pubsub.Message
 		p.start(s.Ready(), func() { spare = p.deliver(s, spare) })
 		p.sub = s
 		p.card.topics.Store(s)
 	}
 	return p.sub
+}
+
+// overflowed ends the connection of a subscriber that the hub has closed. It is safe for concurrent
+// use.
+func (p *pushes) overflowed(s *pubsub.Subscriber) {
+	if s.Exhausted() && p.srv.bounds.patterns.due(p.srv.tick.Load()) {
+		p.srv.cfg.Log.Warn("closing a subscriber whose patterns take too long to match; "+
+			"use fewer patterns, or start them with a literal prefix",
+			"client", p.id, "user", p.card.login.Load().name)
+	}
+	p.replies.closeSlow()
 }
 
 // deliver encodes the messages that wait, before what is answered later. If the client's user may

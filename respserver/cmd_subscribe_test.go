@@ -2,6 +2,7 @@ package respserver_test
 
 import (
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 
@@ -136,6 +137,26 @@ func TestSlowSubscriberIsClosed(t *testing.T) {
 	quick.wantAll("[message b hello]")
 	if st := r.Stats(); st.TooSlow == 0 || st.PubSub != 1 {
 		t.Errorf("%+v", st)
+	}
+}
+
+// P7. A subscriber whose pattern is too expensive is disconnected, the log says why, and the others
+// get the message.
+func TestExpensiveSubscriberIsClosed(t *testing.T) {
+	var log strings.Builder // written by Publish, on this goroutine
+	r, hub := sentinelRig(t, func(c *respserver.Config) {
+		c.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	})
+	bad, good := r.dial(t), r.dial(t)
+	pattern := "*[" + strings.Repeat("b", 8000) + "]"
+	bad.want("PSUBSCRIBE "+pattern, "[psubscribe "+pattern+" :1]")
+	good.want("PSUBSCRIBE *", "[psubscribe * :1]")
+	channel := strings.Repeat("a", 8000)
+	hub.Publish(channel, []byte("hello"))
+	good.wantAll("[pmessage * " + channel + " hello]")
+	eventually(t, "the expensive subscriber is closed", func() bool { return r.Stats().Connected == 1 })
+	if got := log.String(); !strings.Contains(got, "patterns take too long") {
+		t.Errorf("got log %q, want the reason", got)
 	}
 }
 

@@ -34,8 +34,8 @@ type bounds struct {
 	requests atomic.Int64 // memory of what they have sent and was not carried out
 	freeing  sync.Mutex   // held by freeRequests
 
-	http, memory, crowded alarm
-	purge                 alarm // for MEMORY PURGE
+	http, memory, crowded, patterns alarm
+	purge                           alarm // for MEMORY PURGE
 }
 
 // freeRequests closes clients until requests take a little less memory than they may: first those

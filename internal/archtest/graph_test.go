@@ -33,7 +33,7 @@ var layers = []map[string]node{
 	{
 		"acl":              {own: []string{"internal/glob"}},
 		"resp":             {own: []string{"internal/decimal"}, third: []string{"github.com/tidwall/redcon"}},
-		"pubsub":           {own: []string{"internal/bell", "internal/glob"}},
+		"pubsub":           {own: []string{"internal/bell", "internal/clock", "internal/glob"}},
 		"tracking":         {own: []string{"internal/bell"}},
 		"latency":          {own: []string{"internal/clock"}},
 		"config":           {own: []string{"internal/decimal", "internal/glob", "internal/redisconf"}},
