@@ -3,6 +3,7 @@ package command
 import (
 	"time"
 
+	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/store"
 )
@@ -40,6 +41,9 @@ type Observer interface {
 	// Called is called after a command that a script has called. work is as in Ran. Nothing may be kept
 	// of c.
 	Called(c *Call, reply resp.Value, work int64)
+	// Denied is called when a script calls a command that its user may not run. why and object are
+	// the results of Spec.Denies. Nothing may be kept of c and object.
+	Denied(c *Call, why acl.Denial, object []byte)
 }
 
 // Unobserved is an Observer for calls that nobody accounts for.
@@ -53,6 +57,9 @@ func (Unobserved) Ran(*Exec, int, int64) {}
 
 // Called does nothing.
 func (Unobserved) Called(*Call, resp.Value, int64) {}
+
+// Denied does nothing.
+func (Unobserved) Denied(*Call, acl.Denial, []byte) {}
 
 // Read runs a read. What the reads cost that share r, those of a transaction, is bounded together.
 func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {

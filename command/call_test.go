@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/crash"
 	"github.com/holdfast/holdfast/resp"
@@ -23,6 +24,8 @@ func (w *witness) Ran(x *command.Exec, i int, work int64) {
 }
 
 func (w *witness) Called(*command.Call, resp.Value, int64) {}
+
+func (w *witness) Denied(*command.Call, acl.Denial, []byte) {}
 
 func panics(args [][]byte) resp.Value { return resp.Bulk(args[len(args)]) }
 

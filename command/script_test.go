@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/script"
@@ -222,6 +223,8 @@ func (m *memory) Ran(*command.Exec, int, int64) {}
 
 // Called is for scripts.
 func (m *memory) Called(*command.Call, resp.Value, int64) {}
+
+func (m *memory) Denied(*command.Call, acl.Denial, []byte) {}
 
 func (m *memory) update(fn func(tx *store.Tx)) {
 	for _, e := range m.store.Update(m.now, uint64(m.now), fn) {

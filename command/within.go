@@ -103,7 +103,7 @@ func (w *Within) find(c *Call) error {
 		return resp.ErrScriptCommand
 	}
 	c.Spec = spec
-	if err := w.permit(c); err != nil {
+	if err := w.permit(c, w.observer); err != nil {
 		return err
 	}
 	writes := spec.IsWrite() || spec.Has(FlagMayReplicate)
@@ -149,13 +149,17 @@ func (w *Within) stay(c *Call) error {
 	return nil
 }
 
-// permit returns why the script's user may not make a call.
-func (w *Within) permit(c *Call) error {
+// permit returns why the script's user may not make a call, and reports that denial to o.
+func (w *Within) permit(c *Call, o Observer) error {
 	u := w.User(c.User)
 	if c.User == "" || !w.KeepsUsers() {
 		return nil
 	}
-	switch denial, _ := c.Spec.Denies(u, c.Args); denial {
+	denial, object := c.Spec.Denies(u, c.Args)
+	if denial != acl.Permitted {
+		o.Denied(c, denial, object)
+	}
+	switch denial {
 	case acl.Permitted:
 		return nil
 	case acl.DeniedKey, acl.DeniedAllKeys:
@@ -174,7 +178,7 @@ func (w *Within) Permits(args [][]byte) (permitted, known bool) {
 		return false, false
 	}
 	w.Spend(spec.Work(args))
-	return w.permit(&Call{Spec: spec, Args: args, User: w.outer.User}) == nil, true
+	return w.permit(&Call{Spec: spec, Args: args, User: w.outer.User}, Unobserved{}) == nil, true
 }
 
 // accept takes over what a script has declared, and returns why it cannot run here.

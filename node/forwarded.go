@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/cluster"
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/forward"
@@ -28,6 +29,8 @@ type forwarded struct {
 	role     func() respserver.Role
 	serving  func() uint64 // the term in which this node serves as master, 0 if it does not
 	noMemory func() error  // why a master takes no data, nil if it does
+
+	denied func(origin int64, c *command.Call, why acl.Denial, object []byte) // see Denied
 }
 
 var _ forward.Master = (*forwarded)(nil)
@@ -144,6 +147,11 @@ func (f *forwarded) Ran(*command.Exec, int, int64) {}
 
 // Called does nothing, for the same reason.
 func (f *forwarded) Called(*command.Call, resp.Value, int64) {}
+
+// Denied records an ACL denial inside a forwarded script, which only this node sees.
+func (f *forwarded) Denied(c *command.Call, why acl.Denial, object []byte) {
+	f.denied(0, c, why, object)
+}
 
 // expireRounds is how often a read is repeated because it has met due keys.
 const expireRounds = 16

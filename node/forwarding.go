@@ -19,7 +19,7 @@ const forwardKind = "forward1"
 func (n *Node) openRelay(table *command.Table) error {
 	here := &forwarded{
 		log: n.log, raft: n.raft, fsm: n.fsm, proposer: n.proposer, role: n.roles.Role, serving: n.roles.servingTerm,
-		noMemory: n.memory.refusal,
+		noMemory: n.memory.refusal, denied: n.deniedInScript,
 	}
 	n.relay = forward.NewRelay(forward.RelayConfig{
 		Self:        n.settings.Config().NodeID,

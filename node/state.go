@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/audit"
 	"github.com/holdfast/holdfast/cluster"
 	"github.com/holdfast/holdfast/command"
@@ -35,6 +36,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 		Called: func(by int64, c *command.Call, reply resp.Value, work int64) {
 			n.data.CalledByScript(by, c, reply, work)
 		},
+		Denied:    n.deniedInScript,
 		Fatal:     n.stopping.fail,
 		Restoring: n.restoring,
 		ClusterID: n.clusterID,
@@ -81,6 +83,11 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 		Samples:   func() int { return n.settings.Config().MaxMemorySamples },
 	})
 	return nil
+}
+
+// deniedInScript passes an ACL denial to the data port, which is built after its callers.
+func (n *Node) deniedInScript(origin int64, c *command.Call, why acl.Denial, object []byte) {
+	n.data.DeniedInScript(origin, c, why, object)
 }
 
 // clusterID is the id that the cluster got when it was formed, "" before that.

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/latency"
 	"github.com/holdfast/holdfast/resp"
@@ -17,6 +18,8 @@ type applier struct {
 	lookup  func(name string) *command.Spec
 	onPanic func(c *command.Call)
 	onCall  func(c *command.Call, reply resp.Value, work int64) // by a script
+	// onDenied is set only while the requests of an entry that this node proposed are applied.
+	onDenied func(c *command.Call, why acl.Denial, object []byte)
 
 	update func(tx *store.Tx)    // applies unit
 	view   func(r *store.Reader) // runs read
@@ -62,6 +65,13 @@ func (a *applier) Called(c *command.Call, reply resp.Value, work int64) {
 		a.witness.ran(c)
 	}
 	a.onCall(c, reply, work)
+}
+
+// Denied is called when a script calls a command that its user may not run.
+func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
+	if a.onDenied != nil {
+		a.onDenied(c, why, object)
+	}
 }
 
 // entryWork is the work after which the rest of an entry is left out: 16,000 keys, or one large

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/clock"
 	"github.com/holdfast/holdfast/internal/crash"
@@ -78,6 +79,9 @@ type Config struct {
 	// the FSM's goroutine, under the store's lock. reader is the connection if its client keeps what the
 	// script reads, otherwise 0. It must be quick, and may be nil.
 	Called func(reader int64, c *command.Call, reply resp.Value, work int64)
+	// Denied gets the ACL denials of scripts in the entries that this node proposed, under the same
+	// conditions as Called. origin is the connection, or 0 if another node forwarded the script.
+	Denied func(origin int64, c *command.Call, why acl.Denial, object []byte)
 	// Fatal is called once, on the FSM's goroutine, with the reason why this node can apply no
 	// further entry. The node must stop.
 	Fatal func(err error)
@@ -106,16 +110,17 @@ type FSM struct {
 	long    chan struct{} // has an element for each ViewLong that runs
 
 	// The rest belongs to raft's FSM goroutine.
-	decoder *entryDecoder
-	applier *applier
-	stamp   int64  // largest applied, equal to the store's
-	index   uint64 // of the entry being applied
-	term    uint64 // of the last applied entry
-	origin  int64  // of the request being carried out
-	reader  int64  // the same if that request is Cached, otherwise 0
-	suspect bool   // a command of the entry being applied has panicked
-	due     bool   // a read beside the entry has met a key whose removal is not committed
-	halted  error  // why no entry is applied any more
+	decoder  *entryDecoder
+	applier  *applier
+	stamp    int64                                                // largest applied, equal to the store's
+	index    uint64                                               // of the entry being applied
+	term     uint64                                               // of the last applied entry
+	origin   int64                                                // of the request being carried out
+	onDenied func(c *command.Call, why acl.Denial, object []byte) // denied, bound once; or nil
+	reader   int64                                                // the same if that request is Cached, otherwise 0
+	suspect  bool                                                 // a command of the entry being applied has panicked
+	due      bool                                                 // a read beside the entry has met a key whose removal is not committed
+	halted   error                                                // why no entry is applied any more
 }
 
 var _ raft.FSM = (*FSM)(nil)
@@ -132,6 +137,9 @@ func New(cfg Config) *FSM {
 	f.applier = newApplier(cfg.Store, cfg.Lookup, f.panicked)
 	if cfg.Called != nil {
 		f.applier.onCall = f.called
+	}
+	if cfg.Denied != nil {
+		f.onDenied = f.denied
 	}
 	sys := f.system()
 	f.level.Store(levelOf(&sys))
@@ -229,7 +237,7 @@ func (f *FSM) run(h *entryHead, units []unit, p *proposal, u *Update) {
 // deliver applies the requests of one part and ends each. If the entry has cost too much before,
 // the part ends with what was applied.
 func (f *FSM) deliver(t *part, step func(whole *command.Exec) resp.Value) {
-	f.origin = t.batch.Origin
+	f.origin, f.applier.onDenied = t.batch.Origin, f.onDenied
 	for i := t.from; i < t.to; i++ {
 		if f.applier.full() {
 			t.to, t.stopped = i, true
@@ -254,7 +262,7 @@ func (f *FSM) deliver(t *part, step func(whole *command.Exec) resp.Value) {
 			t.batch.End(i, outcome, reply)
 		}
 	}
-	f.origin = 0
+	f.origin, f.applier.onDenied = 0, nil
 }
 
 // step applies one unit.
@@ -359,13 +367,22 @@ func (f *FSM) called(c *command.Call, reply resp.Value, work int64) {
 	if f.origin == 0 {
 		return
 	}
-	defer func() {
-		if recover() != nil {
-			f.stats.panics.Add(1)
-			f.cfg.Log.Error("accounting for a command of a script panicked", "cmd", c.Spec.FullName(), "place", crash.Place())
-		}
-	}()
+	defer f.recoverAccounting(c)
 	f.cfg.Called(f.reader, c, reply, work)
+}
+
+// denied passes on an ACL denial inside a script. As in called, a panic must not affect the script.
+func (f *FSM) denied(c *command.Call, why acl.Denial, object []byte) {
+	defer f.recoverAccounting(c)
+	f.cfg.Denied(f.origin, c, why, object)
+}
+
+// recoverAccounting logs a panic in the accounting for a script's command. It must be deferred.
+func (f *FSM) recoverAccounting(c *command.Call) {
+	if recover() != nil {
+		f.stats.panics.Add(1)
+		f.cfg.Log.Error("accounting for a command of a script panicked", "cmd", c.Spec.FullName(), "place", crash.Place())
+	}
 }
 
 // panicked counts and logs a panic in a command, without its arguments.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast/holdfast/acl"
+	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/resp"
 )
 
@@ -47,7 +48,8 @@ type refusedAccess struct {
 // accessLog remembers refused commands and logins for ACL LOG. It contains no values, and of long
 // keys only the beginning. It is safe for concurrent use.
 type accessLog struct {
-	counts [accessReasons]atomic.Int64 // since the start
+	counts    [accessReasons]atomic.Int64       // since the start
+	described atomic.Pointer[clientDescription] // the last client whose script was denied
 
 	mu struct {
 		sync.Mutex
@@ -77,26 +79,46 @@ const (
 	accessSearched = 10
 )
 
-// note adds a refusal of c.
+// scriptContext is the context in ACL LOG of denials inside scripts and functions.
+const scriptContext = "lua"
+
+// DeniedInScript records in ACL LOG and its counters that a script called a command that its user
+// may not run. origin is the id of the script's client, or 0 if another node forwarded the script.
+// It is safe for concurrent use.
+func (s *Server) DeniedInScript(origin int64, c *command.Call, why acl.Denial, object []byte) {
+	if why == acl.DeniedCommand {
+		object = []byte(c.Spec.FullName())
+	}
+	refusal := refusedAccess{reason: reasonOf(why), object: object, user: c.User, known: true}
+	s.access.add(s, s.client(origin), scriptContext, &refusal)
+}
+
+// note adds a refusal of c. It must be called on the goroutine of c.
 func (l *accessLog) note(c *client, a *refusedAccess) {
+	context := "toplevel"
+	if c.tx != nil || c.inExec() {
+		context = "multi"
+	}
+	l.add(c.srv, c, context, a)
+}
+
+// add counts and logs a refusal. c is nil if the client is not connected to this node.
+func (l *accessLog) add(s *Server, c *client, context string, a *refusedAccess) {
 	l.counts[a.reason].Add(1)
-	most := c.srv.tuning().AccessLog
+	most := s.tuning().AccessLog
 	if most <= 0 {
 		return
 	}
-	kind := accessKind{reason: a.reason, context: "toplevel", object: string(a.object), user: a.user}
-	if c.tx != nil || c.inExec() {
-		kind.context = "multi"
-	}
+	object := a.object
 	if a.reason == deniedKey || a.reason == deniedChannel {
-		kind.object = string(resp.Beginning(a.object))
+		object = resp.Beginning(object)
 	}
+	kind := accessKind{reason: a.reason, context: context, object: string(object), user: a.user}
 	if !a.known {
 		kind.user = string(resp.Beginning([]byte(a.user))) // it may be a password in the wrong place
 	}
-	var info strings.Builder
-	describe(&info, c, c.card.read().usage, 0)
-	now := c.srv.cfg.Clock.WallMilli()
+	now := s.cfg.Clock.WallMilli()
+	info := l.describe(c, context, now)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -107,10 +129,34 @@ func (l *accessLog) note(c *client, a *refusedAccess) {
 	}
 	l.mu.entries.MoveToFront(place)
 	e := place.Value.(*accessEntry) //nolint:forcetypeassert // the list has nothing else
-	e.count, e.updated, e.client = e.count+1, now, strings.TrimSuffix(info.String(), "\n")
+	e.count, e.updated, e.client = e.count+1, now, info
 	for l.mu.entries.Len() > most {
 		l.mu.entries.Remove(l.mu.entries.Back())
 	}
+}
+
+// clientDescription is a line of CLIENT LIST, made at an instant in ms.
+type clientDescription struct {
+	id, at int64
+	text   string
+}
+
+// describe returns the client-info of a refusal. A script can be denied a million times while others
+// wait for it, so its client is described once per millisecond.
+func (l *accessLog) describe(c *client, context string, now int64) string {
+	if c == nil {
+		return ""
+	}
+	if last := l.described.Load(); context == scriptContext && last != nil && last.id == c.id && last.at == now {
+		return last.text
+	}
+	var info strings.Builder
+	describe(&info, c, c.card.read().usage, 0)
+	d := &clientDescription{c.id, now, strings.TrimSuffix(info.String(), "\n")}
+	if context == scriptContext {
+		l.described.Store(d)
+	}
+	return d.text
 }
 
 // findLocked returns the entry to which such a refusal belongs, or nil.

@@ -3,6 +3,7 @@ package respserver
 import (
 	"time"
 
+	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/latency"
 	"github.com/holdfast/holdfast/resp"
@@ -206,6 +207,11 @@ func (g *segment) Panicked(c *command.Call) { g.srv.panicked(c) }
 // Called accounts for a command that a script among the reads has called.
 func (g *segment) Called(c *command.Call, reply resp.Value, work int64) {
 	g.srv.CalledByScript(g.reader, c, reply, work)
+}
+
+// Denied records an ACL denial inside a script among the reads.
+func (g *segment) Denied(c *command.Call, why acl.Denial, object []byte) {
+	g.srv.DeniedInScript(g.id, c, why, object)
 }
 
 // Ran measures a read of a transaction.
