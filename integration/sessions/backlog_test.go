@@ -1,0 +1,107 @@
+package sessions_test
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// backlogServer is a master that is found through Sentinels.
+type backlogServer struct {
+	addr      string
+	sentinels []string
+}
+
+// onBacklogServers runs a test against three nodes with default settings. The full form also runs
+// it against Redis, which shows that the test itself is right.
+func onBacklogServers(t *testing.T, test func(t *testing.T, s backlogServer)) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	t.Run("holdfast", func(t *testing.T) {
+		c := testkit.StartCluster(t, testkit.ClusterOptions{})
+		test(t, backlogServer{c.Nodes[c.WaitMaster(formLimit)].Addr(), c.Sentinels()})
+	})
+	if os.Getenv("HOLDFAST_FULL") == "" {
+		return
+	}
+	t.Run("redis", func(t *testing.T) {
+		master := testkit.StartRedis(t)
+		sentinel := testkit.StartSentinel(t, master, testkit.MasterName)
+		test(t, backlogServer{master.Addr(), []string{sentinel.Addr()}})
+	})
+}
+
+// output runs a program against the server and returns its standard output. It may be called from
+// any goroutine.
+func (s backlogServer) output(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Stderr = &stderr
+	cmd.Env = append(os.Environ(), "SENTINELS="+strings.Join(s.sentinels, ","),
+		"MASTER_NAME="+testkit.MasterName, "DB=0", "LIFETIME=60")
+	out, err := cmd.Output()
+	if err != nil {
+		t.Errorf("%s %v: %v\n%s", program, args, err, &stderr)
+	}
+	return string(out)
+}
+
+// want checks the integer reply to a command.
+func (s backlogServer) want(t *testing.T, want int, args ...string) {
+	t.Helper()
+	c := testkit.MustDial(t, s.addr)
+	if got := c.MustDo(t, args...).Int(); got != int64(want) {
+		t.Fatalf("%v: got %d, want %d", args, got, want)
+	}
+}
+
+// Laravel's workers drain a queue with 10,000 due jobs, which one script moves all at once, and
+// run each job exactly once.
+func TestLaravelDrainsDueJobs(t *testing.T) {
+	const jobs, program = 10_000, "php/laravel_queue.php"
+	onBacklogServers(t, func(t *testing.T, s backlogServer) {
+		t.Helper()
+		s.output(t, "php", program, "dispatch", strconv.Itoa(jobs))
+		s.want(t, jobs, "ZCOUNT", "queues:default:delayed", "0", strconv.FormatInt(time.Now().Unix(), 10))
+		outputs := make([]string, 2*workers)
+		var working sync.WaitGroup
+		for i := range outputs {
+			working.Go(func() { outputs[i] = s.output(t, "php", program, "work") })
+		}
+		working.Wait()
+		runs := map[string]int{}
+		for number := range strings.FieldsSeq(strings.Join(outputs, "")) {
+			runs[number]++
+		}
+		for number := range jobs {
+			if got := runs[strconv.Itoa(number)]; got != 1 {
+				t.Fatalf("job %d ran %d times, want once", number, got)
+			}
+		}
+		s.want(t, 0, "DBSIZE")
+	})
+}
+
+// Bull's clean removes 5,000 jobs with one script.
+func TestBullCleansABacklog(t *testing.T) {
+	const jobs = "5000"
+	onBacklogServers(t, func(t *testing.T, s backlogServer) {
+		t.Helper()
+		testkit.InstallNode(t, "node")
+		if got := s.output(t, "node", "node/bull_clean.js", jobs); got != jobs+" 0\n" {
+			t.Errorf("removed and remaining jobs: got %q, want %s and 0", got, jobs)
+		}
+	})
+}
