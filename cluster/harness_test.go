@@ -26,6 +26,8 @@ import (
 
 // machine is a state machine: a map, and the term of the last establishing entry.
 type machine struct {
+	restores atomic.Int64
+
 	established, applied atomic.Uint64
 	crowded              atomic.Bool
 	hint                 func()
@@ -78,6 +80,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.data = i.Data
+	m.restores.Add(1)
 	m.applied.Store(i.Applied)
 	m.established.Store(i.Established)
 	return nil

@@ -9,32 +9,32 @@ import (
 // completeInstall completes the installation of a leader's snapshot. raft first renames the
 // snapshot and last removes the older log. If the node was killed in between, the log ends too
 // early for the next entries, or has other entries than the leader's log, and raft would start with
-// it and fail.
-func (s *storage) completeInstall() error {
+// it and fail. restored reports whether the state machine now holds the newest snapshot.
+func (s *storage) completeInstall() (restored bool, err error) {
 	list, err := s.snaps.List()
 	if err != nil || len(list) == 0 {
-		return err
+		return false, err
 	}
 	newest := list[0]
 	last, err := s.logs.LastIndex()
 	if err != nil {
-		return err
+		return false, err
 	}
 	if last == 0 && len(list) > 1 {
 		// If this snapshot were damaged raft would use the earlier one, without the entries between
 		// them, which this node has acknowledged.
-		return s.restore(newest.ID)
+		return true, s.restore(newest.ID)
 	}
 	old, err := s.logs.Outdated(newest)
 	if err != nil || !old {
-		return err
+		return false, err
 	}
 	s.log.Info("completing the installation of a snapshot, which was interrupted", "snapshot", newest.ID)
 	if err := s.restore(newest.ID); err != nil {
 		s.log.Warn("cannot restore the snapshot; using the log and the previous snapshot", "err", err)
-		return nil
+		return false, nil
 	}
-	return s.logs.Clear()
+	return true, s.logs.Clear()
 }
 
 // removeDamaged removes the snapshots that raft could not begin with, of those that were there at the

@@ -36,7 +36,8 @@ func raftConfig(h *host) *raft.Config {
 
 // startRaft opens raft on the stores and lets other nodes reach it.
 func (n *Node) startRaft() error {
-	if err := n.store.completeInstall(); err != nil {
+	restored, err := n.store.completeInstall()
+	if err != nil {
 		return fmt.Errorf("state at the start: %w", err)
 	}
 	var trans raft.Transport
@@ -51,7 +52,7 @@ func (n *Node) startRaft() error {
 	if err != nil {
 		return fmt.Errorf("snapshots: %w", err)
 	}
-	r, err := n.newRaft(trans)
+	r, err := n.newRaft(trans, restored)
 	if err != nil {
 		if c, ok := trans.(raft.WithClose); ok {
 			err = errors.Join(err, c.Close())
@@ -84,8 +85,8 @@ func (n *Node) startRaft() error {
 }
 
 // newRaft starts raft. Damage in the log makes raft panic while it starts; newRaft returns that as
-// an error.
-func (n *Node) newRaft(trans raft.Transport) (r *raft.Raft, err error) {
+// an error. restored says that the state machine already holds the newest snapshot.
+func (n *Node) newRaft(trans raft.Transport, restored bool) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("raft cannot start: %v", p)
@@ -95,7 +96,9 @@ func (n *Node) newRaft(trans raft.Transport) (r *raft.Raft, err error) {
 	if !n.net.closed() {
 		fsm = committedFSM{fsm, n.leadership, n.commits}
 	}
-	r, err = raft.NewRaft(raftConfig(n.host), fsm, n.store.logs, n.store.stable, n.store.snaps, trans)
+	conf := raftConfig(n.host)
+	conf.NoSnapshotRestoreOnStart = restored
+	r, err = raft.NewRaft(conf, fsm, n.store.logs, n.store.stable, n.store.snaps, trans)
 	if err != nil {
 		return nil, fmt.Errorf("raft cannot start: %w", err)
 	}

@@ -129,6 +129,16 @@ func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
 			}
 			old := c.leader().node.View().Cluster
 			c.close()
+			for i, dir := range dirs { // without a leader, which would send its snapshot again
+				m.cfg.Dir = dir + "-alone"
+				duplicate(t, dir, m.cfg.Dir)
+				c.start(m.id)
+				eventually(t, "raft has started", func() bool { return m.node.Stats().Term > 0 })
+				if n := m.fsm.restores.Load(); n > 1 {
+					t.Errorf("state %d: %d restores in one start", i, n)
+				}
+				c.kill(m.id)
+			}
 			i := slices.IndexFunc(dirs, installed)
 			if i < 0 {
 				t.Fatal("no snapshot was installed")

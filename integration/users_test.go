@@ -142,4 +142,3 @@ func TestUsersSurvive(t *testing.T) {
 		has(n)
 	}
 }
-

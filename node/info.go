@@ -146,7 +146,7 @@ var (
 // Ready returns nil if this node can serve clients.
 func (n *Node) Ready(context.Context) error {
 	switch v := n.raft.View(); {
-	case !v.Ready, n.users.awaited():
+	case !v.Ready, n.users.awaited(), n.state.Unloaded():
 		return errNotReady
 	case v.Leader == "":
 		return errors.New(n.status.seen(&v).Judge().Advice)

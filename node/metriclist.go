@@ -19,7 +19,7 @@ var metrics = []metric{
 	{"redis_process_id", "The process id.", gauge, func(*sample) float64 { return float64(os.Getpid()) }},
 	{"redis_cpu_sys_seconds_total", "Processor time of the process in the kernel.", counter, func(*sample) float64 { sys, _ := processor(); return sys }},
 	{"redis_cpu_user_seconds_total", "Processor time of the process outside the kernel.", counter, func(*sample) float64 { _, user := processor(); return user }},
-	{"redis_loading_dump_file", "1 while the state has not caught up since the start.", gauge, func(s *sample) float64 { return number(s.role.Loading) }},
+	{"redis_loading_dump_file", "1 while the state has not caught up since the start, or a snapshot is being installed.", gauge, func(s *sample) float64 { return number(s.role.Loading) }},
 	{"redis_sentinel_masters", "Names under which the Sentinel port shows the master.", gauge, func(s *sample) float64 { return float64(len(s.node.settings.Config().MasterNames)) }},
 	{"redis_expired_keys_total", "Keys removed because their deadline had come.", counter, func(s *sample) float64 { return float64(s.fsm.Expired) }},
 	{"redis_evicted_keys_total", "Keys removed because memory was short, as maxmemory-policy says.", counter, func(s *sample) float64 { return float64(s.fsm.Evicted) }},

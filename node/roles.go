@@ -93,8 +93,12 @@ func (r *roles) situation(state mastership.State, v cluster.View) *situation {
 // forwards reports whether this node, as a replica, forwards clients' commands to the master.
 func (r *roles) forwards() bool { return r.n.settings.Config().ReplicaMode == config.ReplicaForward }
 
-// Role is the present role. It is one atomic load.
-func (r *roles) Role() respserver.Role { return r.shown.Load().role }
+// Role is the present role. It is two atomic loads.
+func (r *roles) Role() respserver.Role {
+	role := r.shown.Load().role
+	role.Loading = role.Loading || r.n.state.Unloaded()
+	return role
+}
 
 // quorum reports whether this node has contact with a majority.
 func (r *roles) quorum() bool { return r.shown.Load().view.Quorum }

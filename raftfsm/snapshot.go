@@ -6,10 +6,13 @@ import (
 	"io"
 	"iter"
 	"log/slog"
+	"runtime"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/clock"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -65,23 +68,23 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 // Release ends the frozen view.
 func (s *snapshot) Release() { s.frozen.Release() }
 
-// Restore replaces the present state by the one that r holds. That one is built aside and verified
-// first: after an error nothing has changed. A state older than the present one is refused. One of
-// a newer release stops the node, like an entry of such a release.
+// Restore replaces the present state by the one that r holds. That one is verified first: a damaged
+// snapshot, or one older than the present state, is refused and changes nothing. One of a newer
+// release stops the node, like an entry of such a release.
+//
+// If r can be reopened, as snapshot files can, the present keys are dropped between verifying and
+// loading, so that memory never holds two data sets. An error after that point stops the node.
 func (f *FSM) Restore(r io.ReadCloser) error {
 	if f.halted != nil {
 		return errors.Join(f.halted, r.Close())
 	}
-	h, built, err := f.rebuild(r)
+	h, built, err := f.load(r)
 	if err = errors.Join(err, r.Close()); err != nil {
 		err = fmt.Errorf("restoring a snapshot: %w", err)
-		if errors.Is(err, ErrNewerStream) {
-			return f.halt(err) // raft would go on with the snapshot before it
+		if errors.Is(err, ErrNewerStream) || f.cfg.Store.Unloaded() {
+			return f.halt(err) // raft would go on with the state before it
 		}
 		return err
-	}
-	if f.cfg.Restoring != nil {
-		f.cfg.Restoring()
 	}
 	f.cfg.Store.Replace(built)
 	if f.cfg.Waits != nil {
@@ -101,12 +104,75 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// rebuild reads a stream into a new store.
-func (f *FSM) rebuild(r io.Reader) (streamHead, *store.Store, error) {
+// reopener is a snapshot that can be read a second time.
+type reopener interface {
+	Reopen() (io.ReadCloser, error)
+}
+
+// load builds the state of a snapshot, and calls Restoring once the snapshot is known to be good.
+func (f *FSM) load(r io.ReadCloser) (streamHead, *store.Store, error) {
+	source := r
+	if w, ok := r.(raft.ReadCloserWrapper); ok {
+		source = w.WrappedReadCloser()
+	}
+	file, twoPasses := source.(reopener)
+	twoPasses = twoPasses && f.cfg.Store.Used() > 0
+	h, built, err := f.rebuild(r, twoPasses)
+	if err != nil {
+		return h, nil, err
+	}
+	if f.cfg.Restoring != nil {
+		f.cfg.Restoring()
+	}
+	if !twoPasses {
+		return h, built, nil
+	}
+	again, err := file.Reopen()
+	if err != nil {
+		return h, nil, err
+	}
+	defer again.Close()
+	f.cfg.Log.Info("snapshot verified; dropping the old keys to load it", "index", h.index)
+	f.unload()
+	return f.rebuild(again, false)
+}
+
+const (
+	// maxVerifiedValue is the size, in bytes of its elements, of the largest collection that is built
+	// just to verify a snapshot. With a larger one the digest is compared only during the load.
+	maxVerifiedValue = 16 << 20
+	// unpinTimeout limits the wait for frozen views of the old keys, such as a snapshot that this node
+	// is still writing.
+	unpinTimeout = 30 * time.Second
+	unpinPoll    = 10 * time.Millisecond
+)
+
+// unload drops the keys and waits until their memory is free.
+func (f *FSM) unload() {
+	poll := time.NewTicker(unpinPoll)
+	defer poll.Stop()
+	deadline := clock.Mono() + unpinTimeout
+	for pinned := f.cfg.Store.Unload(); pinned(); <-poll.C {
+		if clock.Mono() > deadline {
+			f.cfg.Log.Warn("the old keys are still being read; loading the snapshot needs extra memory")
+			break
+		}
+	}
+	runtime.GC()
+}
+
+// rebuild reads a stream into a new store. With verifyOnly the keys are checked but not kept.
+func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (streamHead, *store.Store, error) {
 	var head streamHead
 	var built *store.Store
+	load, skipped := (*store.Store).LoadRecord, false
+	var oversized func()
+	if verifyOnly {
+		load, oversized = (*store.Store).SumRecord, func() { skipped = true }
+	}
 	err := readStream(r, visitor{
-		lookup: f.cfg.Lookup,
+		oversized: oversized,
+		lookup:    f.cfg.Lookup,
 		head: func(h streamHead) error {
 			head = h
 			return f.admit(h)
@@ -145,11 +211,11 @@ func (f *FSM) rebuild(r io.Reader) (streamHead, *store.Store, error) {
 			return nil
 		},
 		key: func(rec store.Record) error {
-			built.LoadRecord(rec)
+			load(built, rec)
 			return nil
 		},
 		trailer: func(digest uint64) error {
-			if built.Digest() != digest {
+			if !skipped && built.Digest() != digest {
 				return fmt.Errorf("%w: the state's digest is not the writer's", ErrBadStream)
 			}
 			return nil

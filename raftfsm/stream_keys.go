@@ -143,7 +143,10 @@ func (w *keyWriter) hash(h collection.Hash) {
 type keyReader struct {
 	seed uint64 // of the values
 	done func(rec store.Record) error
+	// oversized is visitor.oversized.
+	oversized func()
 
+	size int // of the current key's commands; counted only with oversized
 	rec  store.Record
 	open bool // rec is not complete until another key begins
 	typ  store.Type
@@ -161,6 +164,7 @@ func (k *keyReader) begin(db int, version uint64, words [][]byte) error {
 	if len(words) < 3 {
 		return fmt.Errorf("%w: a key without a value", ErrBadStream)
 	}
+	k.size = 0
 	k.open, k.rec = true, store.Record{DB: db, Key: string(words[1]), Version: version}
 	var empty collection.Body
 	switch name := string(words[0]); name {
@@ -195,6 +199,9 @@ func (k *keyReader) parseSet(words [][]byte) (err error) {
 
 // more adds a further command of the key.
 func (k *keyReader) more(words [][]byte) (err error) {
+	if k.skips(words) {
+		return nil
+	}
 	if !k.open || k.typ == store.TypeString || len(words) < 3 || string(words[1]) != k.rec.Key {
 		return fmt.Errorf("%w: a part of no key", ErrBadStream)
 	}
@@ -227,6 +234,22 @@ func (k *keyReader) more(words [][]byte) (err error) {
 		return fmt.Errorf("%w: a part of a key does not make sense", ErrBadStream)
 	}
 	return nil
+}
+
+// skips counts a command, and reports whether the key is abandoned because it is oversized.
+func (k *keyReader) skips(words [][]byte) bool {
+	if k.oversized == nil {
+		return false
+	}
+	for _, word := range words {
+		k.size += len(word)
+	}
+	if k.size <= maxVerifiedValue {
+		return false
+	}
+	*k = keyReader{seed: k.seed, done: k.done, oversized: k.oversized, size: k.size}
+	k.oversized()
+	return true
 }
 
 func (k *keyReader) fieldDeadline(args [][]byte) bool {

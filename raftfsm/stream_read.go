@@ -175,6 +175,9 @@ type visitor struct {
 	// gets the key that the command sets, if it is not a SELECT.
 	command func(cmd []byte) error
 	key     func(rec store.Record) error
+	// oversized, if set, is called instead of key for a collection whose elements exceed
+	// maxVerifiedValue. It may be called more than once for a key.
+	oversized func()
 	// trailer gets the digest at the end.
 	trailer func(digest uint64) error
 }
@@ -418,7 +421,7 @@ func (b *blockReader) readSide(db int) (store.Side, error) {
 // readData reads the keys and counts them by database. seed is that of their values.
 func (b *blockReader) readData(counts []uint64, seed uint64, v *visitor) error {
 	db := -1
-	keys := keyReader{seed: seed, done: v.key}
+	keys := keyReader{seed: seed, done: v.key, oversized: v.oversized}
 	var room [mostWords + 4][]byte
 	for {
 		ok, err := b.more(blockData)

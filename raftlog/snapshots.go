@@ -118,19 +118,23 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err != nil {
 		return nil, nil, errors.Join(err, s.ended(id))
 	}
-	from = &reader{ReadCloser: from, end: sync.OnceValue(func() error { return s.ended(id) })}
-	if s.key == nil {
-		return m, from, nil
+	if s.key != nil {
+		m.Size = seal.PlainSize(m.Size) // raft sends so many bytes
+		from = s.plain(m, from)
 	}
-	m.Size = seal.PlainSize(m.Size) // raft sends so many bytes
-	return m, s.plain(m, from), nil
+	return m, &reader{ReadCloser: from, store: s, meta: m, end: sync.OnceValue(func() error { return s.ended(id) })}, nil
 }
 
 // reader reads a snapshot.
 type reader struct {
 	io.ReadCloser
-	end func() error // has an effect once
+	store *Snapshots
+	meta  *raft.SnapshotMeta
+	end   func() error // has an effect once
 }
+
+// Reopen returns a second reader of the same snapshot, from its beginning. The caller closes it.
+func (r *reader) Reopen() (io.ReadCloser, error) { return r.store.Peek(r.meta) }
 
 // Close ends the reading. raft calls it after a state machine has; that is an error and changes nothing.
 func (r *reader) Close() error { return errors.Join(r.ReadCloser.Close(), r.end()) }

@@ -59,6 +59,9 @@ func getKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 		if most = min(most, int64(counts[slot])); most > 0 {
 			f := c.srv.cfg.Data.Freeze()
 			defer f.Release()
+			if f.Unloaded() {
+				return errLoadingReply
+			}
 			f.User(c.User())
 			eachKey(f, func(key string) error {
 				if command.SlotOf([]byte(key)) == int(slot) && f.Shows(key) {
@@ -113,13 +116,19 @@ func (l *localState) lookThrough(fn func(counts []int) resp.Value) resp.Value {
 	if s.keys == nil || s.index < index {
 		s.index, s.keys = index, countKeys(l.srv.cfg.Data)
 	}
+	if s.keys == nil {
+		return errLoadingReply
+	}
 	return fn(s.keys)
 }
 
-// countKeys is how many keys database 0 has in each slot.
+// countKeys is how many keys database 0 has in each slot, nil while the keys are unloaded.
 func countKeys(d Data) []int {
 	f := d.Freeze()
 	defer f.Release()
+	if f.Unloaded() {
+		return nil
+	}
 	counts := make([]int, command.Slots)
 	eachKey(f, func(key string) error {
 		counts[command.SlotOf([]byte(key))]++

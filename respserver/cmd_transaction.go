@@ -101,6 +101,9 @@ func watch(conn command.Conn, args [][]byte) resp.Value {
 	} else {
 		known = c.state.fresh() && c.state.view(c.sess.db, c.now.long(), func(r *store.Reader) {
 			versions = versions[:0]
+			if r.Unloaded() {
+				return
+			}
 			for _, k := range names {
 				r.Peek(k)
 				versions = append(versions, r.Version(k))

@@ -18,7 +18,7 @@ type Role struct {
 	// Master: this node is the established leader, as far as it knows. Clients see that only after
 	// a confirmation.
 	Master bool
-	// Loading: the state has not caught up since the start.
+	// Loading: the state has not caught up since the start, or a snapshot is being installed.
 	Loading bool
 	// MasterHost and MasterPort are where the master serves clients; empty and 0 if unknown.
 	// MasterTLSPort is for those that use TLS, 0 for the same.

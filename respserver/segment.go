@@ -120,6 +120,7 @@ const (
 var (
 	errInDoubtReply    = resp.Err(resp.ErrInDoubt)
 	errMasterDownReply = resp.Err(resp.ErrMasterDown)
+	errLoadingReply    = resp.Err(resp.ErrLoading)
 )
 
 // add appends a step that has yet to be carried out.
@@ -175,6 +176,10 @@ func (g *segment) chunk(from int) int {
 // the same steps.
 func (g *segment) run(r *store.Reader) {
 	g.running, g.measured = g.laps.Begin(), 0
+	if r.Unloaded() { // since the pipeline began
+		g.fail(g.from, g.to, errLoadingReply)
+		return
+	}
 	if g.to-g.from >= warmFrom {
 		g.warm(r)
 	}
@@ -240,7 +245,11 @@ func (g *segment) runFrozen() {
 	for i := g.from; i < g.to; i++ {
 		if s := &g.steps[i]; s.kind == stepFrozen {
 			f := g.srv.cfg.Data.Freeze()
-			s.reply = s.ReadFrozen(f, g)
+			if f.Unloaded() {
+				g.fail(i, i+1, errLoadingReply)
+			} else {
+				s.reply = s.ReadFrozen(f, g)
+			}
 			f.Release()
 		}
 	}

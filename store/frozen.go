@@ -71,6 +71,8 @@ type Frozen struct {
 	waiters []*Waiter
 	parts   []*frozenPart // by database
 	user    *acl.User     // the last result of User
+
+	unloaded bool
 }
 
 // frozenPart is the view of one database. The store's lock guards the fields from next on:
@@ -129,6 +131,7 @@ func (s *Store) Freeze() *Frozen {
 func (s *Store) freeze() *Frozen {
 	s.freezes++
 	f := &Frozen{store: s, system: s.sys, seeds: s.seeds, digest: s.digestLocked(), now: s.sys.Stamp, waiters: s.waiters.list(), parts: make([]*frozenPart, len(s.dbs))}
+	f.unloaded = s.Unloaded()
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
 		f.parts[i] = &frozenPart{

@@ -31,6 +31,7 @@ type Store struct {
 	readers  sync.Pool
 	draws    atomic.Uint64 // calls of Random64 inside View
 	waiting  atomic.Int64  // the number of waiters
+	unloaded atomic.Bool   // see Unload; changed under mu
 	users    atomic.Pointer[acl.Users]
 	imported atomic.Pointer[Import]
 	fenced   atomic.Pointer[Fence]
@@ -200,6 +201,7 @@ func (s *Store) Replace(built *Store) {
 		j.Lost()
 	}
 	s.content = built.content
+	s.unloaded.Store(false)
 	s.freezes = max(s.freezes, built.freezes) // the numbers of freezes only grow
 	built.content = content{}
 	s.countWaiters()

@@ -63,6 +63,9 @@ type Conn interface {
 	Close()
 }
 
+// errUnloaded ends a connection whose full sync would lack the keys. The replica retries.
+var errUnloaded = errors.New("this node is installing a snapshot")
+
 // Serve serves a server on its connection until that ends or ctx does. An error of type resp.Error was
 // sent there.
 func (u *Upstream) Serve(ctx context.Context, conn Conn, r *Request) error {
@@ -76,16 +79,7 @@ func (u *Upstream) Serve(ctx context.Context, conn Conn, r *Request) error {
 	watch := newWatch(conn, cancel)
 	defer watch.end()
 	if r.Once {
-		view := u.cfg.Store.Freeze()
-		defer view.Release()
-		if !r.Plain {
-			if _, err := fmt.Fprintf(watch, "+FULLRESYNC %s 0\r\n", randomHex()); err != nil {
-				return err
-			}
-		}
-		_, err := u.sendAll(watch, view, r)
-		u.cfg.Log.Info("sent all keys as a file", "addr", r.Addr, "err", err)
-		return err
+		return u.sendFile(watch, r)
 	}
 	s := u.use(r.Lives)
 	if s == nil {
@@ -119,6 +113,23 @@ func (u *Upstream) Serve(ctx context.Context, conn Conn, r *Request) error {
 		out = watch // it says nothing, so what it reads is the only sign of life
 	}
 	return s.send(ctx, out, f)
+}
+
+// sendFile sends all keys once, without the changes that follow.
+func (u *Upstream) sendFile(watch *watch, r *Request) error {
+	view := u.cfg.Store.Freeze()
+	defer view.Release()
+	if view.Unloaded() {
+		return errUnloaded
+	}
+	if !r.Plain {
+		if _, err := fmt.Fprintf(watch, "+FULLRESYNC %s 0\r\n", randomHex()); err != nil {
+			return err
+		}
+	}
+	_, err := u.sendAll(watch, view, r)
+	u.cfg.Log.Info("sent all keys as a file", "addr", r.Addr, "err", err)
+	return err
 }
 
 // resume has a server go on where it was, if that is still in the backlog.
@@ -159,6 +170,9 @@ func (u *Upstream) copy(to *watch, s *stream, f *follower, r *Request) error {
 		u.cfg.Store.EndRecord(s) // run may have ended before
 		return context.Canceled
 	case offset := <-begun:
+		if view.Unloaded() {
+			return errUnloaded
+		}
 		u.copies.Add(1)
 		f.hear(offset)
 		part := ""
