@@ -1,0 +1,126 @@
+package clock
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// Pausable is a monotonic clock that can be paused, for timeouts that must not count expected
+// delays. The zero value is a running clock. Timers of a nil *Pausable use real time. It is safe
+// for concurrent use.
+type Pausable struct {
+	mu     sync.Mutex
+	holds  int           // calls of Pause without a matching Resume
+	since  time.Duration // Mono at the start of the current pause
+	paused time.Duration // total length of earlier pauses
+}
+
+// Pause stops the clock until Resume has been called as often as Pause.
+func (p *Pausable) Pause() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.holds++; p.holds == 1 {
+		p.since = Mono()
+	}
+}
+
+// Resume undoes one call of Pause.
+func (p *Pausable) Resume() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.holds--; p.holds == 0 {
+		p.paused += Mono() - p.since
+	}
+}
+
+// Now returns Mono minus the time for which the clock has been paused.
+func (p *Pausable) Now() time.Duration {
+	if p == nil {
+		return Mono()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.holds > 0 {
+		return p.since - p.paused
+	}
+	return Mono() - p.paused
+}
+
+// minRecheck keeps a timer that was paused just before its deadline from spinning.
+const minRecheck = 10 * time.Millisecond
+
+// Timer is a timer on a Pausable clock. It is safe for concurrent use.
+type Timer struct {
+	clock *Pausable
+	fn    func()
+
+	mu       sync.Mutex
+	timer    *time.Timer
+	deadline time.Duration // by clock.Now
+	armed    bool
+}
+
+// AfterFunc calls fn in its own goroutine once the clock has advanced by d.
+func (p *Pausable) AfterFunc(d time.Duration, fn func()) *Timer {
+	t := &Timer{clock: p, fn: fn, deadline: p.Now() + d, armed: true}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.timer = time.AfterFunc(d, t.check)
+	return t
+}
+
+// check fires the timer if its deadline has passed, and otherwise waits for the remaining time.
+func (t *Timer) check() {
+	t.mu.Lock()
+	left := t.deadline - t.clock.Now()
+	fire := t.armed && left <= 0
+	if fire {
+		t.armed = false
+	} else if t.armed {
+		t.timer.Reset(max(left, minRecheck))
+	}
+	t.mu.Unlock()
+	if fire {
+		t.fn()
+	}
+}
+
+// Reset makes the timer fire once the clock has advanced by d, even if it has fired before.
+func (t *Timer) Reset(d time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.deadline, t.armed = t.clock.Now()+d, true
+	t.timer.Reset(d)
+}
+
+// Stop prevents the timer from firing. It does not wait for a function that has started.
+func (t *Timer) Stop() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.armed = false
+	t.timer.Stop()
+}
+
+// WithTimeout is context.WithTimeout on this clock. The context reports no Deadline of its own,
+// because a pause would move it.
+func (p *Pausable) WithTimeout(
+	parent context.Context, d time.Duration,
+) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	t := p.AfterFunc(d, func() { cancel(context.DeadlineExceeded) })
+	return timeoutContext{ctx}, func() {
+		t.Stop()
+		cancel(nil)
+	}
+}
+
+// timeoutContext reports a timeout as context.DeadlineExceeded instead of context.Canceled.
+type timeoutContext struct{ context.Context }
+
+func (c timeoutContext) Err() error {
+	if context.Cause(c.Context) == context.DeadlineExceeded { //nolint:errorlint // never wrapped
+		return context.DeadlineExceeded
+	}
+	return c.Context.Err()
+}
