@@ -59,7 +59,7 @@ func (x *scripting) functionSpecs() []*Spec {
 				return resp.OK
 			})),
 		HelpSpec(functions, "7.0.0"),
-		killSpec("7.0.0", "Stops the function that runs. There never is one that takes long."),
+		killSpec("7.0.0", "Always answers NOTBUSY: only script-time-limit stops a function."),
 		reads("list", -2, []string{"nondeterministic_output_order"}, "Describes the libraries.", "[LIBRARYNAME library-name-pattern] [WITHCODE]",
 			x.functionList()),
 		writes("load", -3, FlagDenyOOM, "Keeps a library of functions.", "[REPLACE] function-code",

@@ -67,7 +67,9 @@ func (r *Request) Heavy() bool {
 		return r.Spec.Do.Route != RouteRead && r.Spec.Do.Heavy != nil && r.Spec.Do.Heavy(r.Args)
 	}
 	return slices.ContainsFunc(r.Exec.Queue, func(q Call) bool {
-		return q.Spec.Do.Heavy != nil && q.Spec.Do.Heavy(q.Args)
+		// Only the master runs a read-only script, so its work cannot end the entry.
+		readScript := q.RunsScript() && q.Spec.Do.Route == RouteRead
+		return readScript || q.Spec.Do.Heavy != nil && q.Spec.Do.Heavy(q.Args)
 	})
 }
 

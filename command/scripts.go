@@ -49,10 +49,12 @@ func (x *scripting) runSpecs() []*Spec {
 	}
 	eval := spec("eval", "2.6.0", byText, "Runs a script.", parseScriptCall, x.eval)
 	eval.Do.compile = x.compile
+	evalRO := reads(spec("eval_ro", "7.0.0", byText, "Runs a script that only reads.", parseScriptCall, x.eval))
+	eval.Do.scriptText, evalRO.Do.scriptText = true, true
 	return []*Spec{
 		eval,
 		spec("evalsha", "2.6.0", byName, "Runs a script that is known, by its SHA-1.", parseShaCall, x.evalSha),
-		reads(spec("eval_ro", "7.0.0", byText, "Runs a script that only reads.", parseScriptCall, x.eval)),
+		evalRO,
 		reads(spec("evalsha_ro", "7.0.0", byName, "Runs a script that is known and only reads, by its SHA-1.", parseShaCall, x.evalSha)),
 	}
 }
@@ -67,7 +69,7 @@ func scripts(route Route, parse func(args [][]byte) (scriptCall, error), run run
 		if err != nil {
 			return resp.Err(err)
 		}
-		return run(in, c)
+		return in.monitored(run, c)
 	}}
 }
 

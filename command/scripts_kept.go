@@ -39,7 +39,7 @@ func (x *scripting) keepSpecs() []*Spec {
 			}),
 		},
 		HelpSpec(scripts, "5.0.0"),
-		killSpec("2.6.0", "Stops the script that runs. There never is one that takes long."),
+		killSpec("2.6.0", "Always answers NOTBUSY: only script-time-limit stops a script."),
 		{
 			Name: "load", Arity: 3, Flags: FlagNoScript | FlagStale, Since: "2.6.0", Complexity: "O(N) in the length of the script",
 			Tips: everyNode(), Summary: "Keeps a script for EVALSHA.", Syntax: "script",
@@ -49,8 +49,8 @@ func (x *scripting) keepSpecs() []*Spec {
 	return []*Spec{scripts}
 }
 
-// killSpec is the subcommand KILL of SCRIPT and of FUNCTION. No other command runs while a script does,
-// so there is nothing to stop.
+// killSpec is the subcommand KILL of SCRIPT and of FUNCTION. It stops nothing, because all
+// nodes would have to stop the script at the same instruction.
 func killSpec(since, summary string) *Spec {
 	return &Spec{
 		Name: "kill", Arity: 2, Flags: FlagNoScript | FlagAllowBusy, Since: since, Complexity: "O(1)",

@@ -182,6 +182,8 @@ type Handler struct {
 	Apply func(tx *store.Tx, args [][]byte) resp.Value
 	// Script runs a script, whose commands in carries out. It is set instead of Read or Apply.
 	Script func(in *Within, args [][]byte) resp.Value
+	// scriptText says that the first argument is the text of the script, not its name.
+	scriptText bool
 	// Wait describes what a call waits for that Apply has answered with null. It is nil for commands
 	// that never wait.
 	Wait func(args [][]byte) Wait

@@ -20,6 +20,8 @@ type Table struct {
 	top    map[string]*Spec // what a client can call, by the first word
 	full   map[string]*Spec // everything, by canonical name
 	sorted []*Spec          // what is in top, by name
+
+	monitor ScriptMonitor // nil for none
 }
 
 // Join makes a table of lists of specs, which it owns from then on: each list

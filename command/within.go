@@ -34,6 +34,8 @@ type Within struct {
 	anySlot  bool  // each command of such a client may have another one
 	callWork int64 // what each command costs besides its own work
 	words    int32 // of the commands so far
+
+	abort resp.Error // why the script was aborted, for the ScriptMonitor
 }
 
 var _ script.Host = (*Within)(nil)
@@ -221,5 +223,6 @@ func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
 	if w.tx != nil {
 		w.tx.Undo()
 	}
-	return resp.Err(resp.ErrScriptWork)
+	w.abort = resp.ErrScriptWork
+	return resp.Err(w.abort)
 }

@@ -67,6 +67,9 @@ const (
 	ErrScriptWork = Error("ERR Script exceeded script-time-limit and was rolled back")
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
+	// ErrScriptThrottled refuses a script that was aborted recently, with the rest of its batch.
+	// The client's node retries them, so a client sees this only if its connection is closing.
+	ErrScriptThrottled = Error("TRYAGAIN Not executed: waiting for a recently aborted script")
 	// ErrScriptDebug refuses SCRIPT DEBUG.
 	ErrScriptDebug = Error("ERR Scripts cannot be debugged here: every node runs them. Use a redis-server for that.")
 	// ErrScriptRoom refuses libraries of functions.
