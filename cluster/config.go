@@ -55,9 +55,12 @@ type Config struct {
 	Space           SpaceConfig
 	FSM             raft.FSM
 	Source          Source
-	Clock           clock.Clock // nil for the machine's
-	Logger          *slog.Logger
-	Observe         Observe
+	// ScriptRunning reports whether a script is running on this node, so that the state machine
+	// may be blocked without being faulty. It must be cheap, and may be nil.
+	ScriptRunning func() bool
+	Clock         clock.Clock // nil for the machine's
+	Logger        *slog.Logger
+	Observe       Observe
 
 	// Listen opens the sockets for other nodes; nil for TCP at Bind. With an error it may return
 	// the sockets that it has opened.
@@ -168,6 +171,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Log.Work == nil {
 		c.Log.Work = func() uint64 { return 0 }
+	}
+	if c.ScriptRunning == nil {
+		c.ScriptRunning = func() bool { return false }
 	}
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext

@@ -34,8 +34,10 @@ type heartbeat struct {
 }
 
 // patience reports whether a peer need not have answered yet that has applied the log up to an index.
-func (h *heartbeat) patience(now time.Duration, applied uint64) bool {
-	if applied > h.applied {
+// A running script counts as progress: it blocks the peer's raft loop once the queue of its state
+// machine is full.
+func (h *heartbeat) patience(now time.Duration, applied uint64, script bool) bool {
+	if applied > h.applied || script {
 		h.applied, h.since = applied, now
 	}
 	return now-h.since < busyLimit
@@ -57,7 +59,8 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 			return errClosed
 		case <-late.C:
 			rep, asked := p.last()
-			if asked > began && rep.term == args.Term && h.patience(clock.Mono(), rep.applied) {
+			answered := asked > began && rep.term == args.Term
+			if answered && h.patience(clock.Mono(), rep.applied, rep.more.script) {
 				*resp = raft.AppendEntriesResponse{} // it confirms nothing
 				return nil
 			}

@@ -115,7 +115,7 @@ func (h *host) background(bound time.Duration, f func() error, done func(error))
 // shutdownBound is how long a part may take to stop. A hanging disk can keep it for ever.
 const shutdownBound = 5 * time.Second
 
-// within waits for f, but no longer than shutdownBound.
+// within waits for f, but no longer than shutdownBound, unless a script is still running.
 func (h *host) within(what string, f func()) error {
 	done := make(chan struct{})
 	h.left.Add(1)
@@ -126,11 +126,16 @@ func (h *host) within(what string, f func()) error {
 	}()
 	t := time.NewTimer(shutdownBound)
 	defer t.Stop()
-	select {
-	case <-done:
-		return nil
-	case <-t.C:
-		return fmt.Errorf("%s did not end within %v", what, shutdownBound)
+	for {
+		select {
+		case <-done:
+			return nil
+		case <-t.C:
+		}
+		if !h.cfg.ScriptRunning() {
+			return fmt.Errorf("%s did not end within %v", what, shutdownBound)
+		}
+		t.Reset(shutdownBound)
 	}
 }
 

@@ -133,7 +133,7 @@ func (s *probes) report(has uint64) report {
 	r.more.full, r.more.short = short >= full, s.cfg.Source.Crowded()
 	r.instant, r.more.timed = s.cfg.Source.Time()
 	r.more.wall = s.cfg.Clock.WallMilli()
-	r.more.keeps = true
+	r.more.keeps, r.more.script = true, s.cfg.ScriptRunning()
 	now := s.cfg.Clock.Boot()
 	if term := s.views.namedTerm(now); term != 0 {
 		if age, confirmed := s.confirm.age(term, now); confirmed {

@@ -67,6 +67,8 @@ type addition struct {
 	keeps bool  // the node keeps the pledge that leases need
 	full  bool  // its disk is not only low, but full
 	short bool  // it is short of memory
+
+	script bool // it is running a script, which may block its state machine
 }
 
 func (a *addition) append(b []byte) []byte {
@@ -85,6 +87,9 @@ func (a *addition) append(b []byte) []byte {
 	if a.short {
 		flags |= moreShort
 	}
+	if a.script {
+		flags |= moreScript
+	}
 	return append(b, flags)
 }
 
@@ -102,7 +107,7 @@ func readAddition(rd *bufio.Reader) (addition, error) {
 	a := addition{wall: int64(f.uint64())} // its bits
 	flags := f.byte()
 	a.timed, a.keeps, a.full = flags&moreTimed != 0, flags&moreKeeps != 0, flags&moreFull != 0
-	a.short = flags&moreShort != 0
+	a.short, a.script = flags&moreShort != 0, flags&moreScript != 0
 	if f.bad {
 		return addition{}, errFrame
 	}
@@ -121,10 +126,11 @@ const (
 
 // The flags of an addition. Earlier releases look only at the first one.
 const (
-	moreTimed = 1
-	moreKeeps = 2
-	moreFull  = 4
-	moreShort = 8
+	moreTimed  = 1
+	moreKeeps  = 2
+	moreFull   = 4
+	moreShort  = 8
+	moreScript = 16
 )
 
 // noAge stands for a node that has never confirmed its term.

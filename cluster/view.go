@@ -66,6 +66,7 @@ type PeerView struct {
 	Info    []byte        // its Source.Info; not to be changed
 	Term    uint64
 	Applied uint64 // index its state machine had reached
+	Script  bool   // it was running a script
 	Acked   uint64 // index up to which it has acknowledged this node's log, 0 unless this node leads
 }
 
@@ -220,6 +221,7 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 			ID: p.id, Addr: p.announced(), Voter: slices.Contains(v.Voters, p.id),
 			Contact: p.contact(now, s.window()), Linked: p.link.up(), Age: now - cmp.Or(asked, s.started), Process: p.process(),
 			DiskLow: rep.low, Info: rep.info, Term: rep.term, Applied: rep.applied, Acked: acked,
+			Script: rep.more.script,
 		})
 	}
 	return list
