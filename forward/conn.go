@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/bell"
+	"github.com/holdfast/holdfast/internal/clock"
 	"github.com/holdfast/holdfast/internal/fields"
 	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/store"
@@ -38,10 +38,11 @@ const (
 // Conn sends questions to another node over one connection, in the order in which they are asked,
 // and without waiting for answers in between. All methods are safe for concurrent use.
 type Conn struct {
-	conn net.Conn
-	wake chan struct{}
-	wg   sync.WaitGroup
-	dead atomic.Bool
+	conn     net.Conn
+	timeouts *clock.Pausable
+	wake     chan struct{}
+	wg       sync.WaitGroup
+	dead     atomic.Bool
 
 	mu struct {
 		sync.Mutex
@@ -49,6 +50,7 @@ type Conn struct {
 		id      uint64
 		queue   []*question          // not sent
 		sent    map[uint64]*question // not answered
+		bytes   int                  // of the questions in sent
 		answers uint64               // so far
 		writing bool                 // a question has left the queue and may not be among the sent ones yet
 		settled chan struct{}        // closed when no question is left; nil unless Retire waits for that
@@ -60,15 +62,17 @@ type question struct {
 	kind    byte
 	encode  func(dst []byte) []byte
 	id      uint64
+	size    int    // encoded; set before it is sent
 	answers uint64 // of the Conn when it was sent; guarded by its lock
 	done    chan struct{}
 	answer  frame
 	err     error
 }
 
-// NewConn takes conn over. Close it.
-func NewConn(conn net.Conn) *Conn {
-	c := &Conn{conn: conn, wake: make(chan struct{}, 1)}
+// NewConn takes conn over. Close it. timeouts is the clock that limits the wait for the results of
+// commands; nil for real time.
+func NewConn(conn net.Conn, timeouts *clock.Pausable) *Conn {
+	c := &Conn{conn: conn, timeouts: timeouts, wake: make(chan struct{}, 1)}
 	c.mu.sent = map[uint64]*question{}
 	c.wg.Go(c.write)
 	c.wg.Go(c.read)
@@ -178,6 +182,7 @@ func (c *Conn) sending(x *question) bool {
 		return false
 	}
 	c.mu.sent[x.id], x.answers = x, c.mu.answers
+	c.mu.bytes += x.size
 	return true
 }
 
@@ -218,19 +223,37 @@ func (c *Conn) write() {
 // post sends an encoded question, which has room for its head in front. It returns false if the
 // connection has ended. A question that is too large is refused here: the other node would close
 // the connection, and with it end all other questions.
-func (c *Conn) post(w io.Writer, x *question, buf []byte) bool {
-	size := len(buf) - headLen
+func (c *Conn) post(w *bufio.Writer, x *question, buf []byte) bool {
+	x.size = len(buf) - headLen
 	switch {
-	case size > maxQuestion:
+	case x.size > maxQuestion:
 		x.end(frame{}, resp.ErrRequestTooBig)
 		return true
-	case !c.sending(x):
+	case !c.awaitRoom(w, x.size), !c.sending(x):
 		x.end(frame{}, ErrRefused)
 		return false
 	}
-	appendHead(buf[:0], x.kind, x.id, size)
+	appendHead(buf[:0], x.kind, x.id, x.size)
 	_, err := w.Write(buf)
 	return err == nil
+}
+
+// awaitRoom waits until the other node will read a question of size bytes. Sending it earlier would
+// stall the connection while a long script delays the answers, and a stalled connection is closed.
+// It returns false if the connection has ended.
+func (c *Conn) awaitRoom(w *bufio.Writer, size int) bool {
+	for {
+		c.mu.Lock()
+		room := hasRoom(len(c.mu.sent), c.mu.bytes, size)
+		c.mu.Unlock()
+		if room {
+			return true
+		}
+		if w.Flush() != nil {
+			return false
+		}
+		<-c.wake
+	}
 }
 
 // bounded closes a connection whose other end does not read. Each piece of a large frame has the
@@ -265,6 +288,12 @@ func (c *Conn) read() {
 		c.mu.Lock()
 		x := c.mu.sent[f.id]
 		delete(c.mu.sent, f.id)
+		if x != nil {
+			c.mu.bytes -= x.size
+		}
+		if c.mu.writing { // awaitRoom may be waiting
+			bell.Hint(c.wake)
+		}
 		c.mu.answers++
 		c.settleLocked()
 		c.mu.Unlock()
@@ -409,7 +438,7 @@ func (c *Conn) Send(b *command.Batch, from int, named bool) *Part {
 // had reached by then. If none of them was or will be executed, the error is ErrRefused or of type
 // resp.Error; otherwise it is ErrUnknown. The time to wait is bounded.
 func (p *Part) Wait(c *Conn) (index uint64, list []Ending, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), answerBound)
+	ctx, cancel := c.timeouts.WithTimeout(context.Background(), answerBound)
 	defer cancel()
 	body, err := p.call.wait(ctx, answerEndings)
 	if err == nil {

@@ -88,7 +88,7 @@ func (d *delivery) onlyReads() bool {
 // lags too far behind, the client has its answer first.
 func (d *delivery) await(index uint64) {
 	if d.shares {
-		ctx, cancel := context.WithTimeout(d.relay.ctx, masterBound)
+		ctx, cancel := d.relay.cfg.Timeouts.WithTimeout(d.relay.ctx, masterBound)
 		defer cancel()
 		_ = d.relay.cfg.Applied(ctx, index)
 	}
@@ -140,7 +140,7 @@ func (d *delivery) take(list []Ending) {
 			d.pause()
 			return
 		}
-		if e.Outcome == command.Refused && string(e.Reply.Bytes()) == string(resp.ErrPutOff) {
+		if e.Outcome == command.Refused && resubmitted(resp.Error(e.Reply.Bytes())) {
 			d.end(d.all, e.Outcome, e.Reply) // with what is not sent yet: it must not come before
 			return
 		}
@@ -151,6 +151,11 @@ func (d *delivery) take(list []Ending) {
 	if doubt {
 		d.refuse()
 	}
+}
+
+// resubmitted reports whether the client's connection submits a request again after this refusal.
+func resubmitted(why resp.Error) bool {
+	return why == resp.ErrPutOff || why == resp.ErrScriptThrottled
 }
 
 // notMaster reports whether all requests were refused because the node is not the master.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/forward"
+	"github.com/holdfast/holdfast/internal/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/store"
@@ -104,6 +105,7 @@ type rig struct {
 	*forward.Conn
 	master    *fakeMaster
 	far       net.Conn // the server's end
+	timeouts  clock.Pausable
 	concealed []bool
 	held      []uint64
 	asked     []string // HandOver
@@ -158,7 +160,7 @@ func connect(tb testing.TB) *rig {
 		defer close(done)
 		server.Serve(far, "n2")
 	}()
-	r.Conn = forward.NewConn(near)
+	r.Conn = forward.NewConn(near, &r.timeouts)
 	tb.Cleanup(func() {
 		r.master.release()
 		r.Close()
@@ -538,7 +540,7 @@ func TestHostileAnswersEndTheConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			near, far := net.Pipe()
-			c := forward.NewConn(near)
+			c := forward.NewConn(near, nil)
 			p := c.Send(batch(call(t, "SET a 1")), 0, true)
 			buf := make([]byte, 1024)
 			if _, err := far.Read(buf); err != nil {

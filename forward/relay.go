@@ -53,7 +53,8 @@ type RelayConfig struct {
 	Master      func() string                                 // id of the master, "" while it is unknown
 	HandingOver func() bool                                   // this node hands over its leadership, or has just done so
 	Dial        func(ctx context.Context, id string) (net.Conn, error)
-	DialBound   time.Duration // a master that cannot be reached within it will soon be replaced
+	DialBound   time.Duration   // a master that cannot be reached within it will soon be replaced
+	Timeouts    *clock.Pausable // limits the waits for a state machine; nil for real time
 }
 
 // Relay takes the commands of the data port's clients to where they are carried out. On the
@@ -298,7 +299,7 @@ func (r *Relay) Order(ctx context.Context, here func(ctx context.Context, words 
 
 // persist repeats an attempt, which must be harmless to repeat, until it succeeds.
 func (r *Relay) persist(ctx context.Context, try func(ctx context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, masterBound)
+	ctx, cancel := r.cfg.Timeouts.WithTimeout(ctx, masterBound)
 	defer cancel()
 	defer context.AfterFunc(r.ctx, cancel)() //nolint:contextcheck // the Relay's end ends it, too
 	for {
@@ -340,7 +341,7 @@ func (r *Relay) Connect(ctx context.Context, id string) *Conn {
 	if err != nil {
 		return nil
 	}
-	return r.conns.keep(id, NewConn(raw))
+	return r.conns.keep(id, NewConn(raw, r.cfg.Timeouts))
 }
 
 // Renew replaces the connections to the other nodes, and returns when the old ones are closed. No

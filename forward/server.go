@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/clock"
 	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/store"
 )
@@ -53,6 +54,8 @@ type Config struct {
 	// requests from that connection have finished. It may block.
 	Disconnected func(peer string)
 	Log          *slog.Logger
+	// Timeouts is the clock that limits the time to answer a question; nil for real time.
+	Timeouts *clock.Pausable
 }
 
 // Server answers other nodes. It is safe for concurrent use.
@@ -126,11 +129,16 @@ type peerConn struct {
 	}
 }
 
+// hasRoom reports whether a question of n bytes may join the open ones, which total openBytes.
+func hasRoom(open, openBytes, n int) bool {
+	return open == 0 || open < maxOpen && openBytes+n <= maxOpenBytes
+}
+
 // enter waits until there is room for a question of n bytes.
 func (p *peerConn) enter(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for p.mu.open > 0 && (p.mu.open >= maxOpen || p.mu.bytes+n > maxOpenBytes) {
+	for !hasRoom(p.mu.open, p.mu.bytes, n) {
 		p.mu.room.Wait()
 	}
 	p.mu.open++
@@ -240,7 +248,7 @@ func (p *peerConn) versions(d *decoder) (finish func() answer, err error) {
 		return nil, err
 	}
 	return func() answer {
-		ctx, cancel := context.WithTimeout(p.ctx, questionBound)
+		ctx, cancel := p.srv.cfg.Timeouts.WithTimeout(p.ctx, questionBound)
 		defer cancel()
 		list, err := p.srv.cfg.Master.Versions(ctx, db, keys)
 		if err != nil {
@@ -257,7 +265,7 @@ func (p *peerConn) versions(d *decoder) (finish func() answer, err error) {
 // number answers with the result of get.
 func (p *peerConn) number(bound time.Duration, get func(ctx context.Context) (uint64, error)) func() answer {
 	return func() answer {
-		ctx, cancel := context.WithTimeout(p.ctx, bound)
+		ctx, cancel := p.srv.cfg.Timeouts.WithTimeout(p.ctx, bound)
 		defer cancel()
 		n, err := get(ctx)
 		if known, ok := errors.AsType[resp.Error](err); ok {
