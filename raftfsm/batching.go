@@ -87,6 +87,7 @@ type partQueue struct {
 type queued struct {
 	part
 	size int
+	rank int // scratch of giveTurnLocked
 }
 
 // push adds a part behind those of its kind.
@@ -102,7 +103,7 @@ func (q *partQueue) insert(at int, t part, size int) {
 	if t.most > 0 {
 		q.heavy++
 	}
-	q.parts = slices.Insert(q.parts, at, queued{t, size})
+	q.parts = slices.Insert(q.parts, at, queued{part: t, size: size})
 	q.bytes += size
 }
 

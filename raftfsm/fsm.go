@@ -225,7 +225,7 @@ func (f *FSM) run(h *entryHead, units []unit, p *proposal, u *Update) {
 		}
 		f.applier.laps.Begin()
 		for i := range p.parts {
-			f.deliver(&p.parts[i], step)
+			f.deliver(p, &p.parts[i], step)
 		}
 	}
 	// Other nodes do not know opUnits. So they, too, leave out nothing but requests.
@@ -236,7 +236,7 @@ func (f *FSM) run(h *entryHead, units []unit, p *proposal, u *Update) {
 
 // deliver applies the requests of one part and ends each. If the entry has cost too much before,
 // the part ends with what was applied.
-func (f *FSM) deliver(t *part, step func(whole *command.Exec) resp.Value) {
+func (f *FSM) deliver(p *proposal, t *part, step func(whole *command.Exec) resp.Value) {
 	f.origin, f.applier.onDenied = t.batch.Origin, f.onDenied
 	for i := t.from; i < t.to; i++ {
 		if f.applier.full() {
@@ -256,6 +256,9 @@ func (f *FSM) deliver(t *part, step func(whole *command.Exec) resp.Value) {
 			reply, outcome := step(r.Exec), command.Replied
 			r.Ran = f.applier.laps.End(f.applier.work - before)
 			t.held += made(r, reply)
+			if f.applier.full() {
+				p.expensive = kindOf(r)
+			}
 			if reply.Kind() == resp.KindNone {
 				outcome = command.Waiting
 			}

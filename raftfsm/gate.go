@@ -96,6 +96,7 @@ type leftovers struct {
 // shutLocked shuts the gate and returns what waited for it.
 func (p *Proposer) shutLocked() leftovers {
 	p.mu.open, p.mu.evict, p.mu.behind = false, false, false
+	p.mu.turns = turns{}
 	p.mu.era++
 	p.resumeLocked()
 	p.cfg.FSM.time.leading.Store(false)

@@ -13,12 +13,13 @@ import (
 // fillLocked puts what is waiting into f. There are few operations, and they come first, so that
 // neither they nor requests wait for the other. Where both have no room they take turns.
 func (p *Proposer) fillLocked(f *proposal) {
-	if p.mu.behind && p.mu.pause == nil { // see evict; a pause waits for the requests
+	if p.mu.behind && p.mu.pause == nil || p.awaitsTurnLocked() { // see evict; a pause waits for the requests
 		f.ops, _ = p.takeOpsLocked(maxOpBytes, true)
 		return
 	}
 	first := p.mu.requestsFirst
 	p.mu.requestsFirst = false
+	f.turn = p.mu.turns.owed > 0
 	var size int
 	if first {
 		f.parts, size = p.takePartsLocked(maxBytes, true)
@@ -59,7 +60,9 @@ func (p *Proposer) takeOpsLocked(room int, must bool) (ops []*op, size int) {
 // a piece at a time.
 func (p *Proposer) takePartsLocked(room int, must bool) (parts []part, size int) {
 	light := p.mu.queue.light()
-	if p.mu.queue.heavy > 0 && (p.mu.heavyNext || len(light) == 0) {
+	if owed := p.mu.turns.owed; owed > 0 {
+		light, p.mu.turns.owed = light[:min(owed, len(light))], 0
+	} else if p.mu.queue.heavy > 0 && (p.mu.heavyNext || len(light) == 0) {
 		parts, size = p.takePieceLocked(len(light), room, must)
 		p.mu.heavyNext = len(parts) == 0
 		return parts, size

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/clock"
 	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/store"
 )
@@ -88,7 +89,11 @@ type proposal struct {
 	late    bool          // it was given up because its time was over; belongs to who gives it up
 	sent    bool          // guarded by the Proposer's lock
 	era     uint64        // the Proposer's era in which it was built
-	timer   *time.Timer   // ends it in doubt; set when sent, guarded by the Proposer's lock
+	timer   *clock.Timer  // ends it in doubt; set when sent, guarded by the Proposer's lock
+
+	claimedAt time.Duration // clock.Mono when the FSM began to apply it; guarded like timer
+	expensive *requestKind  // of the request that exhausted the entry's work budget, if any
+	turn      bool          // it has the parts that were owed a turn; guarded like timer
 }
 
 const (
@@ -144,6 +149,8 @@ func (t *part) rest() part {
 	}
 	return rest
 }
+
+var throttledReply = resp.Err(resp.ErrScriptThrottled)
 
 func endingReply(o command.Outcome) resp.Value {
 	if o == command.InDoubt {

@@ -53,6 +53,11 @@ type ProposerConfig struct {
 	// Timeout is how long a proposal may take. Then its outcome is unknown: raft's futures may
 	// never resolve. 5 s if zero.
 	Timeout time.Duration
+	// Timeouts is the clock on which Timeout is measured; nil for real time.
+	Timeouts *clock.Pausable
+	// Throttled, if set, reports whether a call must not run yet. Its batch is then refused with
+	// resp.ErrScriptThrottled, as far as it has not run. It must be cheap.
+	Throttled func(c *command.Call) bool
 	// Alone, if set, reports whether no other node can become master. Then a proposal has no time
 	// limit: it waits for as long as the disk takes.
 	Alone func() bool
@@ -104,6 +109,7 @@ type Proposer struct {
 
 		requestsFirst bool // the last entry had no room for the request that was next
 		heavyNext     bool // it is the turn of the requests that are much work
+		turns         turns
 
 		evict  bool // an entry is due even if all it does is to evict keys
 		behind bool // evict, and requests wait for that
@@ -146,6 +152,10 @@ func (p *Proposer) Submit(b *command.Batch) {
 	if err := p.admit(b, largest); err != nil {
 		p.stats.refused.Add(uint64(all.to))
 		all.end(command.Refused, resp.Err(err))
+		return
+	}
+	if p.throttled(&all) {
+		all.end(command.Refused, throttledReply)
 		return
 	}
 	p.mu.Lock()
@@ -238,7 +248,7 @@ func (p *Proposer) readyLocked() bool {
 			return false
 		}
 	}
-	return p.mu.batching.ready(&p.mu.queue, len(p.mu.flying))
+	return !p.awaitsTurnLocked() && p.mu.batching.ready(&p.mu.queue, len(p.mu.flying))
 }
 
 // next makes a proposal of what is waiting. It returns nil if nothing can be sent now.
@@ -266,6 +276,7 @@ func (p *Proposer) next() *proposal {
 // propose hands a proposal to raft, and starts a goroutine that waits for its ending.
 func (p *Proposer) propose(f *proposal) {
 	p.dropGone(f)
+	p.dropThrottled(f)
 	keys := p.evict(f)
 	if len(f.ops)+len(f.parts)+len(keys) == 0 {
 		p.mu.Lock()
@@ -388,7 +399,7 @@ func (p *Proposer) launch(f *proposal) bool {
 		return false
 	}
 	f.sent, f.since = true, clock.Mono()
-	f.timer = time.AfterFunc(p.cfg.Timeout, func() { p.overdue(f) })
+	f.timer = p.cfg.Timeouts.AfterFunc(p.cfg.Timeout, func() { p.overdue(f) })
 	return true
 }
 
@@ -496,7 +507,7 @@ func (p *Proposer) refuse(t part) {
 // claimed is called by the FSM before it applies a proposal.
 func (p *Proposer) claimed(f *proposal) {
 	p.mu.Lock()
-	f.beside = len(p.mu.queue.parts)
+	f.beside, f.claimedAt = len(p.mu.queue.parts), clock.Mono()
 	p.mu.Unlock()
 }
 
@@ -528,12 +539,12 @@ func (p *Proposer) applied(f *proposal) {
 		size, _ := rest.measure()
 		if rest.most == 0 && f.parts[i].stopped {
 			p.mu.queue.insert(waiting, rest, size)
-			p.mu.heavyNext = false
 			waiting++
 			continue
 		}
 		p.mu.queue.push(rest, size)
 	}
+	p.giveTurnLocked(f)
 	p.mu.Unlock()
 	for _, t := range refused {
 		p.refuse(t)

@@ -1,0 +1,125 @@
+package raftfsm
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/clock"
+)
+
+// The cost of a request is often known only after it has run. An entry ends with the request that
+// exhausts its work budget. The Proposer then reorders the queue, so that other clients go before
+// the requests that are likely to be expensive as well. See docs/adr/0059-long-scripts.md.
+
+// slowApply is how long an entry may be applied before it is assumed to be expensive.
+const slowApply = 10 * time.Millisecond
+
+// turns is the Proposer's state for scheduling around expensive requests. It is guarded by the
+// Proposer's lock.
+type turns struct {
+	congested bool // the last entry, not counting a turn, exhausted its work budget
+	owed      int  // parts at the head of the queue that get the next entry to themselves
+}
+
+// requestKind identifies requests that are likely to have a similar cost.
+type requestKind struct {
+	spec   *command.Spec
+	script string // text, SHA-1 or function name, if spec runs scripts
+}
+
+// kindOf returns the kind of r. A transaction has the kind of its first script, if there is one.
+func kindOf(r *command.Request) *requestKind {
+	k := &requestKind{spec: r.Spec}
+	r.Any(func(c *command.Call) bool {
+		if c.RunsScript() {
+			k.spec, k.script = c.Spec, string(c.Args[1])
+		}
+		return c.RunsScript()
+	})
+	return k
+}
+
+// Ranks of queued parts after an expensive request, in the order in which they run.
+const (
+	rankUnrelated = iota
+	rankOtherScript
+	rankSameKind
+)
+
+// rank returns the rank of t after an expensive request of kind k.
+func (k *requestKind) rank(t *part) int {
+	rank, isScript := rankUnrelated, k.spec.Do.Script != nil
+	same := func(c *command.Call) bool {
+		if !isScript || !c.RunsScript() {
+			return false
+		}
+		rank = rankOtherScript
+		return string(c.Args[1]) == k.script
+	}
+	for i := t.from; i < t.to; i++ {
+		if r := &t.batch.Requests[i]; !isScript && r.Spec == k.spec || r.Any(same) {
+			return rankSameKind
+		}
+	}
+	return rank
+}
+
+// giveTurnLocked reorders the queue after f was applied, if f ended with an expensive request.
+func (p *Proposer) giveTurnLocked(f *proposal) {
+	if f.expensive == nil {
+		if len(f.parts) > 0 && !f.turn {
+			p.mu.turns.congested = false
+		}
+		return
+	}
+	light, unrelated := p.mu.queue.light(), 0
+	for i := range light {
+		if light[i].rank = f.expensive.rank(&light[i].part); light[i].rank == rankUnrelated {
+			unrelated++
+		}
+	}
+	slices.SortStableFunc(light, func(a, b queued) int { return cmp.Compare(a.rank, b.rank) })
+	p.mu.turns = turns{congested: true}
+	// Otherwise the next entry starts with these parts anyway. A turn that proved expensive earns
+	// no further turn, so that the heavy parts cannot starve.
+	if p.mu.queue.heavy > 0 && p.mu.heavyNext && !f.turn {
+		p.mu.turns.owed = unrelated
+	}
+}
+
+// awaitsTurnLocked reports whether queued requests must wait for the entry in flight, because it
+// may be expensive. A second entry would fix their order before giveTurnLocked can change it.
+func (p *Proposer) awaitsTurnLocked() bool {
+	return slices.ContainsFunc(p.mu.flying, func(f *proposal) bool {
+		slow := f.claimedAt != 0 && clock.Mono()-f.claimedAt > slowApply
+		return len(f.parts) > 0 && (p.mu.turns.congested || slow)
+	})
+}
+
+// throttled reports whether t contains a script that must not run yet.
+func (p *Proposer) throttled(t *part) bool {
+	if p.cfg.Throttled == nil {
+		return false
+	}
+	for i := t.from; i < t.to; i++ {
+		if t.batch.Requests[i].Any(p.cfg.Throttled) {
+			return true
+		}
+	}
+	return false
+}
+
+// dropThrottled refuses the parts of f whose script was aborted while they were queued, together
+// with the rest of their batches. f was not sent yet.
+func (p *Proposer) dropThrottled(f *proposal) {
+	f.parts = slices.DeleteFunc(f.parts, func(t part) bool {
+		if !p.throttled(&t) {
+			return false
+		}
+		t.to = t.all
+		t.end(command.Refused, throttledReply)
+		return true
+	})
+}

@@ -1,0 +1,134 @@
+package raftfsm_test
+
+import (
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/resp"
+)
+
+// endlessScript calls one command, which the rig reports, and then exceeds its time limit.
+const endlessScript = "redis.call('get', 'k') while true do end"
+
+// newWithShortScripts returns a master on which endlessScript exhausts the budget of an entry.
+func newWithShortScripts(t *testing.T, table *command.Table, change ...func(*raftfsm.ProposerConfig)) *rig {
+	t.Helper()
+	r := newProduct(t, table)
+	r.run(append(change, func(c *raftfsm.ProposerConfig) { c.Settings.ScriptTimeLimitMilli = 20 })...)
+	r.establish(1)
+	return r
+}
+
+// fromClient submits requests as a client of this node, without waiting.
+func (r *rig) fromClient(requests ...command.Request) *command.Batch {
+	b := batch(requests...)
+	b.Origin = 1
+	r.prop.Submit(b)
+	return b
+}
+
+// P7: a cheap request that arrives during an expensive script runs before the next expensive one,
+// although those were queued earlier.
+func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
+	testkit.NoRace(t)
+	table := product(t)
+	const runs = 8
+	set, cheapScript := words(t, table, "set", "k", "v"), words(t, table, "eval", "return 1", "0")
+	same := func(int) command.Request { return words(t, table, "eval", endlessScript, "0") }
+	distinct := func(i int) command.Request {
+		return words(t, table, "eval", endlessScript+" --"+strconv.Itoa(i), "0")
+	}
+	for name, c := range map[string]struct {
+		expensive func(i int) command.Request
+		pipelined int // of the runs; the others have a connection each
+		cheap     command.Request
+	}{
+		"many connections":      {same, 0, set},
+		"distinct scripts":      {distinct, 0, set},
+		"a cheap script":        {same, 0, cheapScript},
+		"a pipeline among them": {distinct, runs / 2, set},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newWithShortScripts(t, table)
+			queued := make(chan *command.Batch, runs)
+			var cheap *command.Batch
+			ran := 0
+			r.called = func() { // on the state machine's goroutine, at the start of each script
+				if ran++; ran == 1 {
+					var pipeline []command.Request
+					for i := range c.pipelined {
+						pipeline = append(pipeline, c.expensive(runs+i))
+					}
+					if len(pipeline) > 0 {
+						queued <- r.fromClient(pipeline...)
+					}
+					for i := 1 + c.pipelined; i < runs; i++ {
+						queued <- r.fromClient(c.expensive(i))
+					}
+					close(queued)
+				} else if len(cheap.Done()) == 0 {
+					t.Errorf("script %d runs before the request that arrived during the previous one", ran)
+				}
+				cheap = r.fromClient(c.cheap)
+			}
+			waitDone(t, r.fromClient(c.expensive(0)))
+			for b := range queued {
+				waitDone(t, b)
+			}
+			if ran != runs {
+				t.Errorf("%d scripts ran, want %d", ran, runs)
+			}
+		})
+	}
+}
+
+// Calls that were queued when their script was aborted are refused with the rest of their batch,
+// and so are later ones. Other requests go on.
+func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
+	testkit.NoRace(t)
+	table := product(t)
+	var aborted atomic.Bool
+	r := newWithShortScripts(t, table, func(c *raftfsm.ProposerConfig) {
+		c.Throttled = func(c *command.Call) bool { return c.RunsScript() && aborted.Load() }
+	})
+	eval, incr := words(t, table, "eval", endlessScript, "0"), words(t, table, "incr", "n")
+	var retry, other *command.Batch
+	r.called = func() {
+		retry, other = r.fromClient(eval, incr), r.fromClient(incr)
+		aborted.Store(true)
+	}
+	pipeline := r.fromClient(eval, eval)
+	waitDone(t, pipeline)
+	waitDone(t, retry)
+	waitDone(t, other)
+	wantEndings(t, other, ":1\r\n")
+	for _, got := range [][]command.Request{pipeline.Requests[1:], retry.Requests, r.submit(eval).Requests} {
+		for _, q := range got {
+			if q.Outcome != command.Refused || resp.Error(q.Reply.Bytes()) != resp.ErrScriptThrottled {
+				t.Errorf("%s ended with %q", q.Spec.Name, text(q.Reply))
+			}
+		}
+	}
+}
+
+// A proposal does not time out while the clock of timeouts is paused.
+func TestProposalsWaitWhileTimeoutsArePaused(t *testing.T) {
+	const timeout = 10 * time.Millisecond
+	var timeouts clock.Pausable
+	timeouts.Pause()
+	r := newMaster(t, func(c *raftfsm.ProposerConfig) { c.Timeout, c.Timeouts = timeout, &timeouts })
+	r.loop.SetDelay(10 * timeout)
+	wantEndings(t, r.submit(incr("n")), ":1\r\n")
+
+	timeouts.Resume()
+	r.loop.Hold()
+	if got := r.submit(incr("n")).Requests[0].Outcome; got != command.InDoubt {
+		t.Errorf("got outcome %d after the pause, want InDoubt", got)
+	}
+}
