@@ -70,7 +70,7 @@ func configSet(conn command.Conn, args [][]byte) resp.Value {
 // ask carries out a change that may need the master, in the name of the client's user. It waits until
 // the client has gone.
 func (c *client) ask(change func(ctx context.Context) error) resp.Value {
-	c.life.waits.Store(c.srv.tick.Load())
+	c.life.waits.Store(c.srv.waitTick.Load())
 	defer c.life.waits.Store(0)
 	ctx, stop := c.life.untilGone()
 	defer stop()

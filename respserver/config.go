@@ -96,6 +96,10 @@ type Config struct {
 	// waiting before it is given up and closed. It is a second line: both have
 	// bounds of their own, which should be shorter. 0 means 15 s.
 	CommandBound time.Duration
+	// Timeouts is the clock of CommandBound and of the other waits for the log; nil for real time.
+	Timeouts *clock.Pausable
+	// Throttled, if set, reports whether a read must not run yet. The connection retries it.
+	Throttled func(c *command.Call) bool
 	// WriteBound is how long a client may leave replies unread, not taking a
 	// single byte, before it is closed. 0 means 60 s.
 	WriteBound time.Duration

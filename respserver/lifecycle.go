@@ -25,7 +25,7 @@ type lifecycle struct {
 	bits      atomic.Uint32
 	since     atomic.Int64 // the tick at which it last became idle or busy, or sent something
 	pipelines atomic.Int64 // that were begun
-	waits     atomic.Int64 // the tick since which it waits for the log or a confirmation, or 0
+	waits     atomic.Int64 // the waitTick since which it waits for the log or a confirmation, or 0
 	ctx       context.Context
 	cancel    context.CancelFunc
 	wake      chan wakeup // to a blocked command

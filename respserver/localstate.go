@@ -49,7 +49,7 @@ func (l *localState) look(db int, long bool, fn func(r *store.Reader)) []store.V
 // wait reports whether ask succeeds, which waits for the log or another node. If that takes too
 // long the housekeeping ends the wait, and the connection ends.
 func (l *localState) wait(ask func(ctx context.Context) error) bool {
-	l.life.waits.Store(l.srv.tick.Load())
+	l.life.waits.Store(l.srv.waitTick.Load())
 	err := ask(l.life.ctx)
 	l.life.waits.Store(0)
 	if err != nil && l.life.ctx.Err() != nil {

@@ -189,7 +189,7 @@ func (g *segment) run(r *store.Reader) {
 			g.reader = g.id
 		}
 		switch {
-		case s.kind == stepAnswered:
+		case s.kind == stepAnswered, g.refuseThrottled(s):
 			continue
 		case s.kind == stepExec:
 			s.reply = s.tx.exec.Read(r, g)
@@ -271,7 +271,7 @@ func (g *segment) submit(from int) {
 		}
 	}
 	life := g.state.life
-	life.waits.Store(g.srv.tick.Load())
+	life.waits.Store(g.srv.waitTick.Load())
 	defer life.waits.Store(0)
 	g.srv.cfg.Submit.Submit(b)
 	select {
@@ -311,7 +311,7 @@ func (g *segment) crowdedOut(from int) int {
 		if s.kind == stepAnswered || !s.void || !s.reply.IsError() {
 			continue
 		}
-		if why := resp.Error(s.reply.Bytes()); why == resp.ErrPutOff || why == resp.ErrReplyTooBig && g.log == 0 {
+		if why := resp.Error(s.reply.Bytes()); s.throttled() || why == resp.ErrPutOff || why == resp.ErrReplyTooBig && g.log == 0 {
 			return i
 		}
 	}
@@ -376,11 +376,12 @@ func (c *client) settleLog() {
 	g := &c.seg
 	for from, to := 0, 0; to < len(g.steps) && (from == 0 || c.replies.failed == nil); from = to {
 		g.submit(from)
+		retried := c.retryThrottled(from, func() { g.submit(from) })
 		if s := &g.steps[from]; s.wait != nil {
 			c.await(s)
 		}
 		to = len(g.steps)
-		if !c.seg.lost {
+		if !c.seg.lost && retried {
 			to = g.crowdedOut(from)
 		}
 		c.encode(from, to)
@@ -402,12 +403,22 @@ func (c *client) settleReads() {
 	}
 	for g.to = 0; g.to < len(g.steps) && c.replies.failed == nil; {
 		g.from, g.to = g.to, g.chunk(g.to)
-		if s := &g.steps[g.from]; c.state.view(s.DB, s.long(), g.view) {
-			g.runFrozen()
-		} else {
-			g.fail(g.from, g.to, errMasterDownReply)
+		c.readChunk()
+		if !c.retryThrottled(g.from, c.readChunk) {
+			g.to = len(g.steps)
+			g.fail(g.from, g.to, errThrottledReply)
 		}
 		c.encode(g.from, g.to)
+	}
+}
+
+// readChunk runs the reads among steps[from:to], which share a view.
+func (c *client) readChunk() {
+	g := &c.seg
+	if s := &g.steps[g.from]; c.state.view(s.DB, s.long(), g.view) {
+		g.runFrozen()
+	} else {
+		g.fail(g.from, g.to, errMasterDownReply)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/clock"
 	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -328,6 +329,23 @@ func TestCommandsOfALoneMasterWait(t *testing.T) {
 	const bound = 100 * time.Millisecond
 	r := start(t, func(c *respserver.Config) { c.CommandBound, c.Tuning.Timeout = bound, 2*bound })
 	r.node.setRole(respserver.Role{Master: true, Alone: true})
+	p := r.dial(t)
+	r.node.setHold(true)
+	p.send("SET a 1")
+	r.node.awaitHeld(t)
+	r.dial(t).wantClosed() // it has been idle for longer than the bound
+	r.node.release(command.Pending)
+	p.wantAll("OK")
+}
+
+// A command is not given up while the clock of timeouts is paused.
+func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
+	const bound = 100 * time.Millisecond
+	var timeouts clock.Pausable
+	timeouts.Pause()
+	r := start(t, func(c *respserver.Config) {
+		c.CommandBound, c.Tuning.Timeout, c.Timeouts = bound, 4*bound, &timeouts
+	})
 	p := r.dial(t)
 	r.node.setHold(true)
 	p.send("SET a 1")

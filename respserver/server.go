@@ -33,6 +33,7 @@ type Server struct {
 	names    names // nil if no command is renamed
 	tune     atomic.Pointer[Tuning]
 	tick     atomic.Int64 // counts the rounds of housekeep
+	waitTick atomic.Int64 // like tick, but by Config.Timeouts
 	outputs  outputs
 	counters counters
 	tallies  []tally
@@ -79,6 +80,7 @@ func New(cfg Config) *Server {
 		s.tracking = tracking.New(tracking.Limits{})
 	}
 	s.tick.Store(1)
+	s.waitTick.Store(1)
 	s.Tune(cfg.Tuning)
 	return s
 }
@@ -164,7 +166,7 @@ func (s *Server) leave() {
 	for _, c := range s.clients() {
 		c.life.closeAfterReply()
 	}
-	t := time.AfterFunc(stopBound, func() {
+	t := s.cfg.Timeouts.AfterFunc(stopBound, func() {
 		for _, c := range s.clients() {
 			c.life.close()
 		}
@@ -308,6 +310,7 @@ func (s *Server) housekeep(ctx context.Context) {
 	defer t.Stop()
 	var all []*client
 	known := s.users()
+	counted := s.cfg.Timeouts.Now() // the time that waitTick covers
 	for quiet := 0; ; quiet++ {
 		if quiet > quietTicks {
 			t.Stop()
@@ -324,6 +327,10 @@ func (s *Server) housekeep(ctx context.Context) {
 		case <-t.C:
 		}
 		tick := s.tick.Add(1)
+		if now := s.cfg.Timeouts.Now(); now-counted >= tickPeriod {
+			s.waitTick.Add(1)
+			counted = now - (now-counted)%tickPeriod
+		}
 		tuning := s.tuning()
 		s.counters.sample(tick, s.outputs.sent.Load())
 		all = s.appendClients(all[:0])
@@ -343,7 +350,8 @@ func (s *Server) housekeep(ctx context.Context) {
 
 // check applies the time limits to one connection.
 func (s *Server) check(c *client, tick int64, t *Tuning) {
-	if c.life.waitsFor(tick) > ticks(s.cfg.CommandBound) && !s.cfg.Roles.Role().Alone {
+	waited := c.life.waitsFor(s.waitTick.Load())
+	if waited > ticks(s.cfg.CommandBound) && !s.cfg.Roles.Role().Alone {
 		s.cfg.Log.Warn("giving up a command: no answer from the log or the cluster in time", "client", c.id)
 		c.life.cancel()
 	}

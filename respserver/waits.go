@@ -31,6 +31,8 @@ type WaitsConfig struct {
 	// End has the log end a call that waits. The call may have ended before. After an error it may
 	// wait still.
 	End func(ctx context.Context, id store.WaitID) error
+	// Timeouts is the clock that limits the attempts to end a call; nil for real time.
+	Timeouts *clock.Pausable
 }
 
 // NewWaits returns an empty list.
@@ -132,7 +134,7 @@ func (x *wait) end(e ending) {
 
 // leave has the log end a call. It tries again until that succeeds, or until the call has ended.
 func (w *Waits) leave(x *wait) {
-	ctx, cancel := context.WithTimeout(context.Background(), leaveBound)
+	ctx, cancel := w.cfg.Timeouts.WithTimeout(context.Background(), leaveBound)
 	defer cancel()
 	w.mu.Lock()
 	if w.mu.open[x.id] != nil {
@@ -229,11 +231,11 @@ func (c *client) sleep(x *wait, timeout time.Duration) (e ending, why wakeup) {
 		why = wakeGone
 	}
 	c.srv.endWait(x)
-	bound := time.NewTimer(leaveBound)
-	defer bound.Stop()
+	bound, cancel := c.srv.cfg.Timeouts.WithTimeout(context.Background(), leaveBound)
+	defer cancel()
 	select {
 	case e = <-x.ended: // an element may have come first
-	case <-bound.C:
+	case <-bound.Done():
 		e.outcome = command.InDoubt
 	}
 	return e, why
