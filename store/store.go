@@ -30,6 +30,7 @@ type Store struct {
 	tx       Tx            // the only one, reused; guarded by mu
 	readers  sync.Pool
 	draws    atomic.Uint64 // calls of Random64 inside View
+	ops      atomic.Uint64 // see Ops
 	waiting  atomic.Int64  // the number of waiters
 	unloaded atomic.Bool   // see Unload; changed under mu
 	users    atomic.Pointer[acl.Users]

@@ -97,7 +97,12 @@ func (s *Store) showSystem() {
 	if now := s.sys.Fence; s.fenced.Load() != now {
 		s.fenced.Store(now)
 	}
+	s.ops.Store(s.sys.Ops)
 }
+
+// Ops returns System.Ops as of the last completed Update, without taking the lock. Journals have
+// received all changes up to that operation.
+func (s *Store) Ops() uint64 { return s.ops.Load() }
 
 // User is the user with this name, nil if there is none. Repeated for one user it costs a few
 // nanoseconds.

@@ -127,8 +127,7 @@ func (u *Upstream) Status() (list []Status) {
 	streams := slices.Clone(u.mu.streams)
 	u.mu.Unlock()
 	now := clock.Mono()
-	op := uint64(0)
-	u.cfg.Store.View(0, 0, func(r *store.Reader) { op = r.System().Ops })
+	op := u.cfg.Store.Ops() // without the lock, which a long script may hold
 	for _, s := range streams {
 		offset, ok := s.settled()
 		if !ok {
