@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast/holdfast/adminhttp"
 	"github.com/holdfast/holdfast/config"
 	"github.com/holdfast/holdfast/internal/clock"
-	"github.com/holdfast/holdfast/store"
 )
 
 // Config is what Open makes a node from. The zero Config is a cluster of one with the
@@ -167,7 +166,7 @@ func (i *Instance) Leader(ctx context.Context) error { return i.node.Leader(ctx)
 func (i *Instance) Majority() bool { return i.node.raft.View().Quorum }
 
 // Alive returns nil if the node has looked at its cluster within the given time. It waits until
-// the state can be read. The node may still be without a master.
+// the state can be read, unless a long script holds it. The node may still be without a master.
 func (i *Instance) Alive(within time.Duration) error { return i.node.alive(within) }
 
 // Dial connects to the data port without any network. It needs none of the node's listeners.
@@ -212,6 +211,6 @@ func (n *Node) alive(within time.Duration) error {
 	if last := n.roles.looked.Load(); n.clock.Boot()-time.Duration(last) > within {
 		return errStuck
 	}
-	n.state.View(0, 0, func(*store.Reader) {}) // waits for the lock of the state
+	n.storeFigures() // waits for the lock of the state
 	return nil
 }

@@ -45,7 +45,7 @@ func (s *handovers) begin(to string, bound time.Duration) (moved <-chan error, e
 	}
 	outcome := make(chan error, 1)
 	s.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), bound)
+		ctx, cancel := s.n.withTimeout(context.Background(), bound)
 		defer cancel()
 		if err := s.handOver(ctx, mastership.Begin{To: to}, outcome); err != nil {
 			s.n.log.Info("no handover", "to", to, "reason", err)
@@ -123,7 +123,7 @@ func (s *handovers) leave() {
 	if n.stopping.now.Load() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), n.settings.Config().HandoverHold+n.masterBound())
+	ctx, cancel := n.withTimeout(context.Background(), n.settings.Config().HandoverHold+n.masterBound())
 	defer cancel()
 	if n.roles.shown.Load().Handover.Step == mastership.Preparing {
 		_, _ = n.roles.report(mastership.Abort{}) // if it is too late for that, the handover is awaited below

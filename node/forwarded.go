@@ -29,6 +29,7 @@ type forwarded struct {
 	role     func() respserver.Role
 	serving  func() uint64 // the term in which this node serves as master, 0 if it does not
 	noMemory func() error  // why a master takes no data, nil if it does
+	monitor  *scriptMonitor
 
 	denied func(origin int64, c *command.Call, why acl.Denial, object []byte) // see Denied
 }
@@ -96,7 +97,7 @@ func changes(r *command.Request) bool {
 
 // read answers reads, if this node is confirmed as master.
 func (f *forwarded) read(b *command.Batch) {
-	ctx, cancel := context.WithTimeout(context.Background(), forwardedBound)
+	ctx, cancel := f.monitor.timeouts.WithTimeout(context.Background(), forwardedBound)
 	defer cancel()
 	confirmed := f.raft.Confirm(ctx) == nil
 	for i, n := 0, len(b.Requests); i < n; i++ {
@@ -105,6 +106,12 @@ func (f *forwarded) read(b *command.Batch) {
 			continue
 		}
 		reply, err := f.answer(ctx, &b.Requests[i])
+		if errors.Is(err, resp.ErrScriptThrottled) { // later reads must not overtake it
+			for ; i < n; i++ {
+				b.End(i, command.Refused, resp.Err(err))
+			}
+			return
+		}
 		if err != nil {
 			b.End(i, command.Refused, resp.Err(resp.ErrMasterDown))
 			continue
@@ -115,12 +122,15 @@ func (f *forwarded) read(b *command.Batch) {
 
 // answer runs one read.
 func (f *forwarded) answer(ctx context.Context, q *command.Request) (reply resp.Value, err error) {
-	freeze := false
+	var freeze, throttled bool
 	look := f.fsm.View
 	if command.Long(&q.Call, q.Exec) {
 		look = f.fsm.ViewLong
 	}
 	err = f.view(ctx, q.DB, look, func(r *store.Reader) {
+		if throttled = q.Any(f.monitor.throttled); throttled {
+			return
+		}
 		if q.Exec != nil {
 			reply = q.Exec.Read(r, f)
 			return
@@ -129,6 +139,9 @@ func (f *forwarded) answer(ctx context.Context, q *command.Request) (reply resp.
 			reply = q.Read(r, f)
 		}
 	})
+	if throttled && !reply.IsError() { // otherwise it was aborted, and met due keys
+		return resp.None, resp.ErrScriptThrottled
+	}
 	if err == nil && freeze {
 		frozen := f.fsm.Freeze()
 		defer frozen.Release()

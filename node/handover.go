@@ -65,7 +65,7 @@ func (h *handover) carryOut(ctx context.Context, s mastership.State) error {
 	for s.Handover.Step != mastership.NoHandover {
 		step := s.Handover.Step
 		if step == mastership.Pausing { // clients wait from here on
-			limited, cancel := context.WithTimeout(ctx, h.n.settings.Config().HandoverHold+h.n.masterBound())
+			limited, cancel := h.n.withTimeout(ctx, h.n.settings.Config().HandoverHold+h.n.masterBound())
 			defer cancel()
 			ctx = limited
 		}

@@ -73,7 +73,7 @@ func (r *recorder) recordHealth(ctx context.Context, v *cluster.View) {
 	if r.term == v.Term && maps.Equal(now, last) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.n.bound())
+	ctx, cancel := r.n.withTimeout(ctx, r.n.bound())
 	defer cancel()
 	if r.n.proposer.PutHealth(ctx, now) != nil {
 		return // another master does it, or this one later

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/sentinelapi"
+	"github.com/holdfast/holdfast/store"
 )
 
 var _ respserver.InfoSource = (*Node)(nil)
@@ -20,12 +21,13 @@ var _ respserver.InfoSource = (*Node)(nil)
 // Info is what INFO on the data port shows of this node.
 func (n *Node) Info() respserver.Info {
 	v, stats, c := n.raft.View(), n.fsm.Stats(), n.settings.Config()
+	figures := n.storeFigures()
 	info := respserver.Info{
-		Store:   n.state.Stats(n.fsm.Instant()),
+		Store:   figures.stats,
 		Expired: int64(stats.Expired),
 		Evicted: int64(stats.Evicted),
 		Memory:  respserver.Memory{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: n.memory.limit.Load()},
-		Raft:    raftLines(&v, n.fsm, n.announcer.self.Level),
+		Raft:    raftLines(&v, n.fsm, figures.digest, n.announcer.self.Level),
 		TLS:     n.certs.info(),
 	}
 	if n.settingsCheck.overridden() {
@@ -37,8 +39,21 @@ func (n *Node) Info() respserver.Info {
 	return info
 }
 
+// storeFigures are the figures that are read under the store's lock.
+type storeFigures struct {
+	stats  store.Stats
+	digest uint64
+}
+
+// storeFigures returns the current figures, or the last known ones during a long script.
+func (n *Node) storeFigures() storeFigures {
+	return n.figures.get(&n.monitor, func() storeFigures {
+		return storeFigures{n.state.Stats(n.fsm.Instant()), n.fsm.Digest()}
+	})
+}
+
 // raftLines are the lines of "# Raft". supported is the highest apply level of this release.
-func raftLines(v *cluster.View, fsm *raftfsm.FSM, supported int) []respserver.Pair {
+func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) []respserver.Pair {
 	role := "follower"
 	if v.RaftLeader {
 		role = "leader"
@@ -53,7 +68,7 @@ func raftLines(v *cluster.View, fsm *raftfsm.FSM, supported int) []respserver.Pa
 		{Name: "raft_ready", Value: yesNo(v.Ready)},
 		{Name: "raft_quorum", Value: yesNo(v.Quorum)},
 		{Name: "raft_applied_index", Value: strconv.FormatUint(fsm.Applied(), 10)},
-		{Name: "raft_digest", Value: strconv.FormatUint(fsm.Digest(), 16)},
+		{Name: "raft_digest", Value: strconv.FormatUint(digest, 16)},
 		{Name: "raft_apply_level", Value: strconv.Itoa(fsm.Level())},
 		{Name: "raft_apply_level_spoken", Value: strconv.Itoa(supported)},
 		{Name: "raft_voters", Value: strconv.Itoa(len(v.Voters))},

@@ -90,6 +90,8 @@ var metrics = []metric{
 	{"holdfast_commands_applied_total", "Commands this node has applied since its start, those of transactions included.", counter, func(s *sample) float64 { return float64(s.fsm.Commands) }},
 	{"holdfast_riding_reads_total", "Reads answered beside an entry of the log.", counter, func(s *sample) float64 { return float64(s.fsm.Reads) }},
 	{"holdfast_apply_panics_total", "Commands that panicked and were undone. Anything but 0 is a defect.", counter, func(s *sample) float64 { return float64(s.fsm.Panics) }},
+	{"holdfast_script_time_aborts_total", "Scripts that exceeded script-time-limit. The master counts those in the log, and each node its own reads.", counter, func(s *sample) float64 { return float64(s.node.monitor.timeAborts.Load()) }},
+	{"holdfast_script_memory_aborts_total", "Scripts that exceeded script-memory-limit, counted in the same way.", counter, func(s *sample) float64 { return float64(s.node.monitor.memoryAborts.Load()) }},
 	{"holdfast_digest_checkpoints_total", "Checkpoints at which this node has computed the digest of its state.", counter, func(s *sample) float64 { return float64(s.digests.Checkpoints) }},
 	{"holdfast_digest_checkpoint_index", "Log index of the last of these checkpoints.", gauge, func(s *sample) float64 { return float64(s.digests.Index) }},
 	{"holdfast_digest_agreed_index", "Log index of the last checkpoint at which most nodes had the same digest as this one.", gauge, func(s *sample) float64 { return float64(s.digests.Agreed) }},

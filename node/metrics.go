@@ -44,7 +44,7 @@ func (n *Node) sample() *sample {
 		fsm:      n.fsm.Stats(),
 		applied:  n.fsm.Applied(),
 		proposer: n.proposer.Stats(),
-		store:    n.state.Stats(n.fsm.Instant()),
+		store:    n.storeFigures().stats,
 		sentinel: n.sentinel.Stats(),
 		saves:    n.snapshots.Status(),
 		uptime:   (n.clock.Boot() - n.started).Seconds(),

@@ -68,6 +68,8 @@ type core struct {
 	audit       *audit.Auditor
 	snapshots   *snapshots
 	scripts     scripts
+	monitor     scriptMonitor
+	figures     bypassable[storeFigures]
 	wallClocks  *wallClocks
 	announcer   *announcer
 	records     *records
@@ -157,10 +159,7 @@ func (n *Node) build(cfg *Config) error {
 	n.buildParts(c)
 	n.memory = newMemory(n.log, n.settings, n.state, cfg.OwnsProcess)
 	n.memory.others = func() bool { return n.roles.shown.Load().view.Crowded }
-	err := c.CheckScriptMemory(n.memory.machine)
-	if err != nil {
-		return err
-	}
+	var err error
 	if n.certs, err = openCertificates(n.settings, n.clock, n.log); err != nil {
 		return err
 	}
@@ -169,11 +168,10 @@ func (n *Node) build(cfg *Config) error {
 	if err != nil {
 		return fmt.Errorf("command table: %w", err)
 	}
-	if err := errors.Join(n.users.open(n, table), n.backups.open(n, table)); err != nil {
+	if err := errors.Join(n.users.open(n, table), n.backups.open(n, table), n.openScripts(table)); err != nil {
 		return err
 	}
 	n.imports.open(n, table)
-	n.scripts = scripts{n: n, table: table, restored: make(chan struct{}, 1)}
 	n.roles.init(n)
 	if err := n.openState(c, cfg.Raft, table); err != nil {
 		return err
@@ -215,7 +213,9 @@ func (n *Node) buildParts(c *config.Config) {
 		}
 	})
 	n.tracked = tracking.New(tracking.Limits{})
-	n.waits = respserver.NewWaits(respserver.WaitsConfig{Process: n.waitingProcess, End: n.endWait})
+	n.waits = respserver.NewWaits(respserver.WaitsConfig{
+		Process: n.waitingProcess, End: n.endWait, Timeouts: &n.monitor.timeouts,
+	})
 	n.files = clientFiles()
 	n.stopping = newStopping(n.log)
 	n.announcer = newAnnouncer(n.log, n.settings)
@@ -252,6 +252,14 @@ func (n *Node) close() error {
 func (n *Node) bound() time.Duration {
 	const elections = 20
 	return elections * n.settings.Config().ElectionTimeout
+}
+
+// withTimeout is context.WithTimeout for a wait that depends on a state machine. Time in which a
+// script runs on any node does not count.
+func (n *Node) withTimeout(
+	ctx context.Context, d time.Duration,
+) (context.Context, context.CancelFunc) {
+	return n.monitor.timeouts.WithTimeout(ctx, d)
 }
 
 // masterBound is how long a node may be named as master after its last confirmation: two election

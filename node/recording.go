@@ -42,7 +42,7 @@ func (r *recorder) run(ctx context.Context) error {
 // recordMembers puts records into the log that differ from those there.
 func (r *recorder) recordMembers(ctx context.Context, v *cluster.View) {
 	n := r.n
-	ctx, cancel := context.WithTimeout(ctx, n.bound())
+	ctx, cancel := n.withTimeout(ctx, n.bound())
 	defer cancel()
 	for _, id := range v.Voters {
 		m, ok := n.records.of(v, id)
@@ -63,7 +63,7 @@ func (r *recorder) raiseLevel(ctx context.Context, v *cluster.View) {
 	if to <= n.fsm.Level() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, n.bound())
+	ctx, cancel := n.withTimeout(ctx, n.bound())
 	defer cancel()
 	if n.proposer.RaiseLevel(ctx, to) != nil {
 		return // another master does it, or this one at the next look

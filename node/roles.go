@@ -135,6 +135,7 @@ func (r *roles) run(ctx context.Context) error {
 	alone := time.NewTimer(patience)
 	defer alone.Stop()
 	defer close(r.ended)
+	defer r.n.monitor.setRemote(false)
 	defer r.n.proposer.StepDown() // what was not sent is refused, the rest is in doubt
 	r.follow(r.n.raft.View())
 	for beats := 1; ; {
@@ -188,6 +189,9 @@ func (r *roles) follow(v cluster.View) {
 	if r.forwards() && n.tracked.Watching() && r.shown.Load().cutOff(n.clock.Boot(), n.masterBound()) {
 		n.data.CloseCaching() // on every refresh, because clients may enable tracking meanwhile
 	}
+	n.monitor.setRemote(slices.ContainsFunc(v.Peers, func(p cluster.PeerView) bool {
+		return p.Contact && p.Script
+	}))
 	r.followQuorum(last.view.Quorum, v.Quorum)
 	n.settingsCheck.compare(&v)
 	r.absence.look(&v, n.clock.Boot(), n.delays)
@@ -346,7 +350,7 @@ func (r *roles) keepEstablished(ctx context.Context) error {
 
 // establish opens the Proposer for a term, if this node still leads it.
 func (r *roles) establish(ctx context.Context, term uint64) {
-	ctx, cancel := context.WithTimeout(ctx, r.n.bound())
+	ctx, cancel := r.n.withTimeout(ctx, r.n.bound())
 	defer cancel()
 	if r.n.wallClocks.await(ctx, r.n.settings.Config().ElectionTimeout) && r.leads(term) {
 		err := r.n.proposer.Establish(ctx, term)

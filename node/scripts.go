@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/config"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -13,6 +14,25 @@ type scripts struct {
 	n        *Node
 	table    *command.Table
 	restored chan struct{} // a snapshot was restored
+}
+
+// openScripts checks the script limits and starts monitoring the scripts of table.
+func (n *Node) openScripts(table *command.Table) error {
+	n.scripts = scripts{n: n, table: table, restored: make(chan struct{}, 1)}
+	n.monitor.log, n.monitor.master = n.log, func() bool { return n.roles.Role().Master }
+	table.MonitorScripts(&n.monitor)
+	return n.settings.Config().CheckScriptMemory(n.memory.machine)
+}
+
+// followScriptLimits reacts to a change of the cluster's script limits.
+func (n *Node) followScriptLimits(old, now *config.Config) {
+	if old.ScriptTimeLimit == now.ScriptTimeLimit && old.ScriptMemoryLimit == now.ScriptMemoryLimit {
+		return
+	}
+	n.monitor.unthrottle()
+	if err := now.CheckScriptMemory(n.memory.machine); err != nil { // the master has more memory
+		n.log.Warn("a script can exhaust this node's memory", "err", err)
+	}
 }
 
 // compileBound is how long scripts are compiled after a snapshot. All that a cluster can know take a

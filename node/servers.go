@@ -143,6 +143,8 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 		Outage:      n.status.outage,
 		NoMemory:    n.memory.refusal,
 		Level:       n.fsm.Level,
+		Timeouts:    &n.monitor.timeouts,
+		Throttled:   n.monitor.throttled,
 		SizeOf:      raftfsm.SizeOf,
 		Clock:       n.clock,
 		Log:         n.log,

@@ -106,7 +106,7 @@ const requirePass = "requirepass"
 // in force on this node. The master gets the values of the list even if this node has them already:
 // it may have others, which this node has yet to apply.
 func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []config.Setting) error {
-	ctx, cancel := context.WithTimeout(ctx, n.bound())
+	ctx, cancel := n.withTimeout(ctx, n.bound())
 	defer cancel()
 	if i := slices.IndexFunc(list, func(s config.Setting) bool { return s.Name == requirePass }); i >= 0 {
 		if len(list) > 1 {

@@ -77,6 +77,8 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 		NodeID:    cfg.NodeID,
 		ClusterID: n.clusterID,
 		Settings:  replicated(cfg),
+		Timeouts:  &n.monitor.timeouts,
+		Throttled: n.monitor.throttled,
 		Alone:     func() bool { return n.roles.Role().Alone },
 		Health:    n.recorder.healthAtElection,
 		Short:     func() bool { return n.roles.Role().DiskShort || n.memory.refusal() != nil },
@@ -138,6 +140,7 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	c.Observe = n.timings.observe(n.snapshots.made)
 	c.Renew = func() { n.relay.Renew() }
 	c.Flip = flip(n.state)
+	c.ScriptRunning = n.monitor.running
 	if cfg.NodesUseTLS() {
 		c.TLS = n.certs.data
 	}
@@ -204,7 +207,9 @@ func (n *Node) Applied(u raftfsm.Update) {
 	var sys store.System
 	n.fsm.View(0, func(r *store.Reader) { sys = r.System() })
 	n.system.Store(&sys)
+	before := n.settings.Config()
 	adopt(n.settings, sys.Settings)
+	n.followScriptLimits(before, n.settings.Config())
 	n.events.applied(&u, &sys)
 	n.roles.look()
 }

@@ -44,7 +44,7 @@ func (r *reporter) run(ctx context.Context) error {
 	n := r.n
 	for {
 		commands, took := n.data.Served()
-		r.trend.add(served{n.clock.Boot(), commands, took, n.fsm.Stats().Commands}, n.state.Stats(0))
+		r.trend.add(served{n.clock.Boot(), commands, took, n.fsm.Stats().Commands}, n.storeFigures().stats)
 		if !clock.Pause(ctx, trendEvery) {
 			return nil
 		}

@@ -192,7 +192,7 @@ func (u *users) setPassword(ctx context.Context, password string) error {
 // change has the master carry out a command about users. It returns nil once the result is in force
 // on this node, too.
 func (u *users) change(ctx context.Context, args []string) error {
-	ctx, cancel := context.WithTimeout(ctx, u.n.bound())
+	ctx, cancel := u.n.withTimeout(ctx, u.n.bound())
 	defer cancel()
 	if err := u.execute(ctx, args); !errors.Is(err, errNotMaster) {
 		return err
