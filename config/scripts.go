@@ -22,7 +22,7 @@ var scriptDirectives = []Directive{
 		Long: "Work is counted, not timed, so that all nodes abort a script at the same " +
 			"instruction; the real time depends on the machine. Other clients wait while a " +
 			"script runs. `busy-reply-threshold` and `lua-time-limit` neither lower nor raise " +
-			"this limit. See [scripts.md](scripts.md).",
+			"this limit. See [scripts.md](scripts.md#time-limit).",
 		kind: integers(func(c *Config) *int { return &c.ScriptTimeLimit }, 1, maxScriptMilli),
 	},
 	{

@@ -146,6 +146,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} will soon refuse connections."
           runbook: docs/runbook.md#clients-cannot-connect
+      - alert: HoldfastScriptAborted
+        expr: increase(holdfast_script_time_aborts_total[10m]) > 0 or increase(holdfast_script_memory_aborts_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A script exceeded its limit on {{ $labels.instance }} and was rolled back.
+          runbook: docs/runbook.md#script-aborted
 
       # Damage, and what leads to it
       - alert: HoldfastDigestsDiffer

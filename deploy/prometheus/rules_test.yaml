@@ -48,6 +48,8 @@ tests:
       - {series: 'holdfast_digest_differs{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'holdfast_apply_panics_total{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'holdfast_client_panics_total{job="holdfast", instance="b"}', values: '0x121'}
+      - {series: 'holdfast_script_time_aborts_total{job="holdfast", instance="b"}', values: '3x121'}
+      - {series: 'holdfast_script_memory_aborts_total{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'holdfast_clock_skew_seconds{job="holdfast", instance="b"}', values: '-0.4x121'}
       - {series: 'holdfast_clock_agreement{job="holdfast", instance="b"}', values: '1x121'}
       - {series: 'holdfast_clock_steps_total{job="holdfast", instance="b"}', values: '0x121'}
@@ -452,6 +454,24 @@ tests:
             exp_annotations:
               summary: "The nodes have different data. Memory or the state of one is damaged."
               runbook: docs/runbook.md#digests-differ
+
+  - name: Scripts exceed the time limit on one node and the memory limit on another.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_script_time_aborts_total{job="holdfast", instance="a"}', values: '0x4 1x4'}
+      - {series: 'holdfast_script_memory_aborts_total{job="holdfast", instance="b"}', values: '0x4 1x4'}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: HoldfastScriptAborted
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: "A script exceeded its limit on a and was rolled back."
+              runbook: docs/runbook.md#script-aborted
+          - exp_labels: {severity: warning, job: holdfast, instance: b}
+            exp_annotations:
+              summary: "A script exceeded its limit on b and was rolled back."
+              runbook: docs/runbook.md#script-aborted
 
   - name: A command has panicked.
     interval: 1m
