@@ -19,18 +19,23 @@ type backlogServer struct {
 	sentinels []string
 }
 
-// onBacklogServers runs a test against three nodes with default settings. The full form also runs
-// it against Redis, which shows that the test itself is right.
+// onBacklogServers runs a test against one node with default settings. The full form uses three
+// nodes, and also runs the test against Redis, which shows that the test itself is right.
 func onBacklogServers(t *testing.T, test func(t *testing.T, s backlogServer)) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
+	full := os.Getenv("HOLDFAST_FULL") != ""
 	t.Run("holdfast", func(t *testing.T) {
-		c := testkit.StartCluster(t, testkit.ClusterOptions{})
+		opts := testkit.ClusterOptions{Size: 1}
+		if full {
+			opts.Size = 3
+		}
+		c := testkit.StartCluster(t, opts)
 		test(t, backlogServer{c.Nodes[c.WaitMaster(formLimit)].Addr(), c.Sentinels()})
 	})
-	if os.Getenv("HOLDFAST_FULL") == "" {
+	if !full {
 		return
 	}
 	t.Run("redis", func(t *testing.T) {
