@@ -44,7 +44,8 @@ func (l *conns) keep(id string, c *Conn) *Conn {
 }
 
 // retire has later questions go over new connections, and waits until the old ones have closed, each
-// after its last answer or after bound. It calls replace for each node before closing its connection.
+// after its last answer or after bound. It calls replace for each node before closing its
+// connection.
 func (l *conns) retire(bound time.Duration, replace func(id string)) {
 	l.mu.Lock()
 	old := l.open

@@ -138,11 +138,12 @@ func (f *FSM) load(r io.ReadCloser) (streamHead, *store.Store, error) {
 }
 
 const (
-	// maxVerifiedValue is the size, in bytes of its elements, of the largest collection that is built
-	// just to verify a snapshot. With a larger one the digest is compared only during the load.
+	// maxVerifiedValue is the size, in bytes of its elements, of the largest collection that is
+	// built just to verify a snapshot. With a larger one the digest is compared only during the
+	// load.
 	maxVerifiedValue = 16 << 20
-	// unpinTimeout limits the wait for frozen views of the old keys, such as a snapshot that this node
-	// is still writing.
+	// unpinTimeout limits the wait for frozen views of the old keys, such as a snapshot that this
+	// node is still writing.
 	unpinTimeout = 30 * time.Second
 	unpinPoll    = 10 * time.Millisecond
 )

@@ -43,7 +43,8 @@ type Node struct {
 	Clock *int64 `json:"clock-ahead-ms"`     // its wall clock minus cluster time; nil if not known
 	Cert  *int64 `json:"certificate-ends-s"` // until the first of its certificates ends; nil if not known or without TLS
 
-	// SlowSync is how long a sync takes, in ms, if the disk is too slow for election-timeout; otherwise 0.
+	// SlowSync is how long a sync takes, in ms, if the disk is too slow for election-timeout;
+	// otherwise 0.
 	SlowSync int64 `json:"slow-sync-ms"`
 
 	// Past is for how long every state of the node can be made again from its files; nil if not known.

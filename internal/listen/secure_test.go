@@ -56,6 +56,23 @@ func dial(t *testing.T, l net.Listener) net.Conn {
 	return conn
 }
 
+// wirePair returns both ends of a connection.
+func wirePair(t *testing.T) (net.Conn, *Wire) {
+	t.Helper()
+	l := open(t)
+	client := dial(t, l)
+	conn, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	w, err := newWire(conn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return client, w
+}
+
 // closedWithin reports whether the other side closes a connection on which it says nothing.
 func closedWithin(conn net.Conn, d time.Duration) bool {
 	_ = conn.SetReadDeadline(time.Now().Add(d))
@@ -94,26 +111,17 @@ func TestSilentClientsKeepNobodyOut(t *testing.T) {
 	}
 }
 
-// P7: a client cannot make the server buffer a handshake message of the size that crypto/tls allows.
+// P7: a client cannot make the server buffer a handshake message of the size that crypto/tls
+// allows.
 func TestOversizedHandshakeIsRejected(t *testing.T) {
-	l := open(t)
-	client := dial(t, l)
-	conn, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	w, err := newWire(conn)
-	if err != nil {
-		t.Fatal(err)
-	}
+	client, w := wirePair(t)
 	// Two full records of a ClientHello that announces 65,535 bytes.
 	record := append([]byte{22, 3, 1, 0x40, 0, 1, 0, 0xff, 0xff}, make([]byte, 16<<10-4)...)
 	go func() {
 		_, _ = client.Write(bytes.Repeat(record, 2))
 		_ = client.Close()
 	}()
-	err = tls.Server(w, &tls.Config{MinVersion: tls.VersionTLS12}).HandshakeContext(t.Context())
+	err := tls.Server(w, &tls.Config{MinVersion: tls.VersionTLS12}).HandshakeContext(t.Context())
 	if !errors.Is(err, errLongHandshake) {
 		t.Errorf("got %v, want %v", err, errLongHandshake)
 	}
@@ -148,17 +156,7 @@ func TestClosingEndsHandshakes(t *testing.T) {
 
 // A Wire takes every write at once, and loses and reorders nothing when the client reads late.
 func TestWireKeepsWhatTheClientDoesNotRead(t *testing.T) {
-	l := open(t)
-	client := dial(t, l)
-	conn, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	w, err := newWire(conn)
-	if err != nil {
-		t.Fatal(err)
-	}
+	client, w := wirePair(t)
 	w.hold()
 	var sent []byte
 	write := func(piece []byte) {
