@@ -179,7 +179,7 @@ func (c *compaction) makeIf(r *raft.Raft, noSpace error) {
 		c.ended(noSpace)
 		return
 	}
-	c.make(r, func(error) {})
+	c.make(r, maxTrailing, func(error) {})
 }
 
 // Snapshot makes a snapshot and cuts the log behind it. If there is nothing new since the last one,
@@ -201,7 +201,10 @@ func (c *compaction) request(ctx context.Context) error {
 		return errBusy
 	}
 	done := make(chan error, 1)
-	c.make(r, func(err error) { done <- err })
+	// Cutting at least the first entry makes an empty node begin with this snapshot. That is how an
+	// operator gets a rebuilt node past an entry that crashes it.
+	limit := int64(min(r.AppliedIndex(), maxTrailing)) - 1
+	c.make(r, limit, func(err error) { done <- err })
 	select {
 	case err := <-done:
 		return err
@@ -212,12 +215,13 @@ func (c *compaction) request(ctx context.Context) error {
 	}
 }
 
-// make makes a snapshot in the background. begin has returned true.
-func (c *compaction) make(r *raft.Raft, done func(error)) {
+// make makes a snapshot in the background, and keeps at most limit entries before it. begin has
+// returned true.
+func (c *compaction) make(r *raft.Raft, limit int64, done func(error)) {
 	began := clock.Mono()
 	grown, worked := c.store.logs.Stats().SinceSnapshot, c.cfg.Log.Work()
 	scarce := c.space.scarce.Load()
-	c.setTrailing(scarce)
+	c.setTrailing(scarce, limit)
 	c.background(snapshotBound, func() error { return r.Snapshot().Error() }, func(err error) {
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			err = nil
@@ -242,7 +246,7 @@ func (c *compaction) make(r *raft.Raft, done func(error)) {
 // setTrailing sets how many entries raft keeps behind the next snapshot. They are about
 // TrailingBytes, or a part of that if space is scarce, if they are as large as those since the last
 // snapshot.
-func (c *compaction) setTrailing(scarce bool) {
+func (c *compaction) setTrailing(scarce bool, limit int64) {
 	trailing := c.cfg.Log.TrailingBytes
 	if scarce {
 		trailing /= scarceShare
@@ -254,6 +258,6 @@ func (c *compaction) setTrailing(scarce bool) {
 		keep = trailing / max(1, int64(size/entries))
 	}
 	c.leader.reconfigure(func(rc *raft.ReloadableConfig) {
-		rc.TrailingLogs = uint64(min(max(keep, minTrailing), maxTrailing))
+		rc.TrailingLogs = uint64(max(min(keep, limit), minTrailing))
 	})
 }

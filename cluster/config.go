@@ -73,9 +73,21 @@ type Config struct {
 	// secret to others from now on; the nodes close connections with the old one when all members have
 	// returned from Renew. It takes a second at most. Nil for nothing.
 	Renew func()
+	// Gossip is exchanged whenever two nodes of the cluster connect; nil for nothing.
+	Gossip Gossip
 	// Flip damages one value of a database, only in builds with the tag "faults"; nil if that is
 	// not possible.
 	Flip func(db int, key []byte) bool
+}
+
+// Gossip is what every node must know before it exchanges anything else with another node, even
+// log entries. It travels in the handshake. Its methods are safe for concurrent use.
+type Gossip interface {
+	// Local returns what this node knows, in at most 2 KiB.
+	Local() []byte
+	// Merge takes what an authenticated node of the same cluster knows, and reports whether any of
+	// it was new. An error refuses the connection.
+	Merge(remote []byte) (changed bool, err error)
 }
 
 // Place is where a cluster is entered.

@@ -26,7 +26,7 @@ import (
 // the same one. Bytes after the handshake carry no proof, and only TLS below encrypts them.
 
 const (
-	handshakeVersion = 1
+	handshakeVersion = 2
 	handshakeTimeout = 2 * time.Second
 	nonceSize        = 32
 	anyNode          = "-" // any node that answers at an address; only to ask about membership
@@ -45,6 +45,7 @@ type hello struct {
 	election time.Duration
 	instance [16]byte // drawn by each process, to distinguish two with one id
 	nonce    [nonceSize]byte
+	gossip   []byte // see Gossip
 
 	key []byte // that both sides have proved; not sent
 }
@@ -57,7 +58,9 @@ func (h *hello) encode() []byte {
 	}
 	b = binary.BigEndian.AppendUint32(b, uint32(h.election.Milliseconds())) // bounded by check
 	b = append(b, h.instance[:]...)
-	return append(b, h.nonce[:]...)
+	b = append(b, h.nonce[:]...)
+	b = binary.BigEndian.AppendUint16(b, uint16(len(h.gossip))) // bounded by maxFrame
+	return append(b, h.gossip...)
 }
 
 var errVersion = errors.New("the other node speaks another version of the node protocol")
@@ -74,6 +77,7 @@ func parseHello(b []byte) (hello, error) {
 	h.election = time.Duration(f.uint32()) * time.Millisecond
 	copy(h.instance[:], f.take(len(h.instance)))
 	copy(h.nonce[:], f.take(len(h.nonce)))
+	h.gossip = append(h.gossip, f.take(min(int(f.uint16()), maxFrame))...)
 	if !f.done() || len(h.kind) > maxKind || !validID(h.from) || !validID(h.to) || len(h.cluster) > maxCluster {
 		return hello{}, errFrame
 	}

@@ -127,9 +127,11 @@ func (d *directory) complete() error {
 		durable.SyncTree(d.raft()))
 }
 
-// ownFiles are the names of what a node makes in its data directory. run-id is package node's.
+// ownFiles are the names of what a node makes in its data directory. The last three belong to
+// packages node and applyguard.
 var ownFiles = map[string]bool{
-	lockFile: true, identityFile: true, secretFile: true, raftDir: true, reserveFile: true, shortageFile: true, "run-id": true,
+	lockFile: true, identityFile: true, secretFile: true, raftDir: true, reserveFile: true, shortageFile: true,
+	"run-id": true, "apply-marker": true, "skipped.json": true,
 }
 
 // restrict takes all permissions of the group and of others from the node's files, which earlier

@@ -119,6 +119,9 @@ func (n *network) receive(raw net.Conn) {
 	conn := n.secureIn(&acceptedConn{raw, n.listener})
 	said, err := shakeIn(conn, n.secrets.keys.Load().accepted, n.hello(), n.judge)
 	n.listener.endHandshake(raw)
+	if err == nil {
+		err = n.mergeGossip(&said)
+	}
 	if err != nil {
 		n.logRefusal(conn, &said, err)
 		closeConn(conn)
@@ -172,13 +175,30 @@ func hostOf(addr string) string {
 
 // hello is what this node says of itself.
 func (n *network) hello() hello {
-	return hello{
+	h := hello{
 		from:     n.cfg.NodeID,
 		cluster:  n.store.clusterID(),
 		announce: n.announced(),
 		election: n.cfg.ElectionTimeout,
 		instance: n.instance,
 	}
+	if n.cfg.Gossip != nil {
+		h.gossip = n.cfg.Gossip.Local()
+	}
+	return h
+}
+
+// mergeGossip takes the gossip of an authenticated node. If it is new, the other nodes are made to
+// reconnect, so that they hear it too.
+func (n *network) mergeGossip(said *hello) error {
+	if n.cfg.Gossip == nil || said.cluster == "" || said.cluster != n.store.clusterID() {
+		return nil
+	}
+	changed, err := n.cfg.Gossip.Merge(said.gossip)
+	if changed && !n.closed() {
+		n.listener.closeOthers(func([]byte) bool { return false })
+	}
+	return err
 }
 
 // judge decides about a dialer that knows the secret.
@@ -249,6 +269,8 @@ func (n *network) connectWith(ctx context.Context, key []byte, addr string, to h
 	if err == nil {
 		if v := compare(said.cluster, n.store.clusterID(), to.kind); v != accepted { // as the other node judges
 			err = &refusal{verdict: v, proved: true, cluster: said.cluster}
+		} else {
+			err = n.mergeGossip(&said)
 		}
 	}
 	if err != nil {

@@ -61,7 +61,7 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	earlier, now := testkit.Binary(t), testkit.Binary(t, "level2")
-	c := start(t, testkit.ClusterOptions{Path: earlier})
+	c := start(t, testkit.ClusterOptions{Path: earlier, Args: []string{"--replica-mode", "forward"}})
 	ws := startWriters(t, c, 4, "upgrade")
 	lead := c.WaitWhole(formLimit)
 	order := []int{(lead + 1) % 3, (lead + 2) % 3, lead}

@@ -17,13 +17,14 @@ import (
 	"github.com/holdfast/holdfast/backup"
 	"github.com/holdfast/holdfast/cluster"
 	"github.com/holdfast/holdfast/config"
+	"github.com/holdfast/holdfast/internal/applyguard"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
 // logSource is the log of a node, for backups. It is for one goroutine.
 type logSource struct {
 	last     func() uint64
-	entry    func(index uint64, into *raft.Log) error
+	entry    readEntry
 	state    func(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error) // nil if there is none
 	past     func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error)                    // nil if there is none
 	messages *raftfsm.Blanker
@@ -109,10 +110,18 @@ func SaveBackup(ctx context.Context, cfg *config.Config, log *slog.Logger, w *ba
 	if err != nil {
 		return err
 	}
+	record, err := applyguard.Read(cfg.Dir)
+	if err != nil {
+		return err
+	}
+	if record.Fatal() {
+		last = min(last, record.Suspect.Index()-1)
+		log.Warn("backup ends before a request that has crashed the node twice", "request", record.Suspect.String())
+	}
 	w.Cluster, w.Copied = h.Cluster, true
 	_, err = w.Save(ctx, &logSource{
 		last:  func() uint64 { return last },
-		entry: h.Entry,
+		entry: withSkips(h.Entry, record.Skipped, table),
 		state: func(context.Context, bool) (*raft.SnapshotMeta, io.ReadCloser, error) {
 			return h.Snapshots().OpenNewest()
 		},

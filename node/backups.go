@@ -74,9 +74,18 @@ func backupWriter(c *config.Config) (w backup.Writer, err error) {
 	return w, nil
 }
 
-// logSource is the log of this node.
+// logSource is the log of this node, as far as it has been applied. A later entry may contain a
+// fatal request that is yet to be skipped.
 func (n *Node) logSource(table *command.Table) *logSource {
-	return &logSource{last: n.raft.Committed, entry: n.raft.Entry, state: n.raft.State, past: n.raft.Past, messages: raftfsm.NewBlanker(table.ByName)}
+	return &logSource{
+		last: func() uint64 {
+			return min(n.raft.Committed(), max(n.fsm.Applied(), n.raft.Stats().SnapshotIndex))
+		},
+		entry:    withSkips(n.raft.Entry, n.fatal.Skipped, table),
+		state:    n.raft.State,
+		past:     n.raft.Past,
+		messages: raftfsm.NewBlanker(table.ByName),
+	}
 }
 
 // look is called when the role of the node may have changed, and with each beat.

@@ -76,6 +76,7 @@ type core struct {
 	users       users
 	imports     imports
 	backups     backups
+	fatal       fatalRequests
 	past        pastParts
 	replication replication
 	upstream    *upstream.Upstream // serves replicas of Redis
@@ -245,7 +246,11 @@ func (n *Node) close() error {
 	if n.raft == nil {
 		return nil
 	}
-	return errors.Join(n.past.close(), n.raft.Close())
+	err := errors.Join(n.past.close(), n.raft.Close())
+	if err != nil || n.fatal.Guard == nil { // the state machine may still be running
+		return err
+	}
+	return n.fatal.Close()
 }
 
 // bound is how long this node waits for the log on its own behalf.
@@ -274,6 +279,7 @@ func (n *Node) run(ctx context.Context) error {
 	defer stop()
 	inner := newGroup(context.WithoutCancel(ctx), stop)
 	inner.start("raft", n.raft.Run)
+	inner.start("fatal requests", n.fatal.run)
 	inner.start("proposer", n.proposer.Run)
 	inner.start("messages", n.messages.Run)
 	inner.start("ticks", func(ctx context.Context) error { return n.proposer.RunTicks(ctx, n.ticking) })

@@ -16,7 +16,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/cluster"
+	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/config"
+	"github.com/holdfast/holdfast/internal/applyguard"
 	"github.com/holdfast/holdfast/internal/clock"
 	"github.com/holdfast/holdfast/internal/durable"
 	"github.com/holdfast/holdfast/internal/glob"
@@ -39,10 +41,13 @@ type Past struct {
 	Removed []string
 	// Shift adds the time since At to all deadlines.
 	Shift bool
+	// IgnoreLater leaves the log after At unexecuted, so that removals since then are not known.
+	IgnoreLater bool
 	// Into is set if the keys are for a cluster that runs.
 	Into *Running
 
-	unseen bool // there are later backups, which do not continue the one that is used
+	stopAt uint64 // see raftfsm.Wanted
+	unseen bool   // there are later backups, which do not continue the one that is used
 }
 
 // Running is what matters of a cluster that runs.
@@ -139,7 +144,7 @@ type history interface {
 }
 
 // open opens the files of a node, or backups.
-func (p *Past) open(ctx context.Context, cfg *config.Config, log *slog.Logger) (history, error) {
+func (p *Past) open(ctx context.Context, cfg *config.Config, log *slog.Logger, table *command.Table) (history, error) {
 	h, err := cluster.OpenHistory(p.Dir, cfg.EncryptionKeyFile, log)
 	switch {
 	case errors.Is(err, cluster.ErrNoNode):
@@ -147,7 +152,12 @@ func (p *Past) open(ctx context.Context, cfg *config.Config, log *slog.Logger) (
 	case err != nil:
 		return nil, err
 	}
-	return pastNode{h}, nil
+	record, err := applyguard.Read(p.Dir)
+	if err != nil {
+		return nil, errors.Join(err, h.Close())
+	}
+	p.stopAt = record.Suspect.Index()
+	return pastNode{h, record, table}, nil
 }
 
 // replay follows the log of the past. The history must be closed if there is no error.
@@ -160,7 +170,7 @@ func replay(ctx context.Context, cfg *config.Config, log *slog.Logger, p *Past) 
 	if err != nil {
 		return nil, nil, err
 	}
-	if h, err = p.open(ctx, cfg, log); err != nil {
+	if h, err = p.open(ctx, cfg, log, table); err != nil {
 		return nil, nil, err
 	}
 	r = raftfsm.NewReplay(table.ByName, log, p.wanted(now))
@@ -176,7 +186,10 @@ func replay(ctx context.Context, cfg *config.Config, log *slog.Logger, p *Past) 
 
 // wanted is what a replay must know. now is this machine's time, ms.
 func (p *Past) wanted(now int64) raftfsm.Wanted {
-	w := raftfsm.Wanted{At: p.At.UnixMilli(), Key: p.wants, Stays: p.staysRemoved}
+	w := raftfsm.Wanted{At: p.At.UnixMilli(), Key: p.wants, Stays: p.staysRemoved, StopAt: p.stopAt}
+	if p.IgnoreLater {
+		w.StopAt = 1
+	}
 	if p.Into != nil {
 		now = p.Into.Now.UnixMilli()
 		w.Now, w.Missing = now, !p.Into.All
@@ -188,7 +201,22 @@ func (p *Past) wanted(now int64) raftfsm.Wanted {
 }
 
 // pastNode are the files of a node that does not run.
-type pastNode struct{ *cluster.History }
+type pastNode struct {
+	*cluster.History
+	record *applyguard.Record
+	table  *command.Table
+}
+
+// Each calls fn with the entries from index first on, in which skipped requests are marked.
+func (h pastNode) Each(first uint64, fn func(e *raft.Log) error) error {
+	return h.History.Each(first, func(e *raft.Log) (err error) {
+		e.Data, err = raftfsm.MarkSkipped(h.table.ByName, e.Data, h.record.Skipped(e.Term, e.Index))
+		if err != nil {
+			return err
+		}
+		return fn(e)
+	})
+}
 
 func (h pastNode) id() string { return h.Cluster }
 
@@ -327,6 +355,14 @@ func (p *Past) report(r *raftfsm.Replay, keys int64) string {
 func (p *Past) removals(r *raftfsm.Replay) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "The log ends at %s.\n", instant(r.End()))
+	if n := r.Ignored(); n > 0 {
+		why := "the node crashed on the first of them"
+		if p.IgnoreLater {
+			why = "of --ignore-later"
+		}
+		fmt.Fprintf(&b, "%s later log entries were not executed because %s.\n"+
+			"Logouts and password changes in those entries are not taken into account.\n", thousands(n), why)
+	}
 	if p.unseen {
 		b.WriteString("There are later backups, but not of all the time until then. So what has removed keys later, such as\n" +
 			"logouts, is not known here, and neither are passwords that were changed later.\n")

@@ -140,6 +140,7 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 		Shutdown:    n.stopping.shutdown,
 		Failover:    n.handovers.command,
 		Status:      n.status.json,
+		Skip:        n.fatal.skip,
 		Outage:      n.status.outage,
 		NoMemory:    n.memory.refusal,
 		Level:       n.fsm.Level,

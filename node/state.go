@@ -24,12 +24,14 @@ import (
 // openState builds the state machine, the raft node and the Proposer. own are the listeners for
 // the other nodes, nil for raft-port.
 func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.Table) error {
+	n.fatal = fatalRequests{lookup: table.ByName, log: n.log, stop: n.stopping.fail}
 	n.fsm = raftfsm.New(raftfsm.Config{
 		Store:  n.state,
 		Lookup: table.ByName,
 		Clock:  n.clock,
 		Log:    n.log,
 		Sink:   n,
+		Guard:  &n.fatal,
 		Watch:  []raftfsm.Watcher{respserver.NewChanges(n.tracked), n.messages},
 		Settle: func(s store.Settings) { n.messages.Select(s.NotifyEvents) },
 		Waits:  n.waits,
@@ -61,6 +63,9 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 	var err error
 	if n.raft, err = cluster.Open(c); err != nil {
 		return fmt.Errorf("open cluster node: %w", err)
+	}
+	if err := n.fatal.open(n.raft, cfg.Dir); err != nil {
+		return err
 	}
 	n.announcer.seen = n.raft.Announced
 	n.snapshots.raft, n.wallClocks.raft, n.stopping.save = n.raft, n.raft, n.snapshots.Save
@@ -137,7 +142,11 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
 	c.Space = cluster.SpaceConfig{Mark: lowDisk, Reserve: diskReserve}
 	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, source{n}, n.clock, n.log
-	c.Observe = n.timings.observe(n.snapshots.made)
+	c.Observe = n.timings.observe(func(took time.Duration, err error) {
+		n.fatal.snapshotTaken()
+		n.snapshots.made(took, err)
+	})
+	c.Gossip = &n.fatal
 	c.Renew = func() { n.relay.Renew() }
 	c.Flip = flip(n.state)
 	c.ScriptRunning = n.monitor.running
@@ -197,6 +206,7 @@ var _ raftfsm.Sink = (*Node)(nil)
 // Applied is called after each applied entry, on the state machine's goroutine. What the entry has
 // changed is in force when those who wait for the entry learn that it was applied.
 func (n *Node) Applied(u raftfsm.Update) {
+	n.fatal.Reached(u.Term, u.Index)
 	if u.Restored {
 		n.closeTracking() // clients that came after restoring
 		bell.Hint(n.scripts.restored)

@@ -242,6 +242,7 @@ func (r *reporter) own() *ownStatus {
 	v, disk := n.raft.View(), n.raft.Stats().Disk
 	s := &ownStatus{Masters: r.changes(), Node: status.Node{
 		Ready: v.Ready && !n.state.Unloaded(), Applied: n.fsm.Applied(), Low: disk.Low, Blocked: v.Blocked, Differs: n.audit.Stats().Differs,
+		Paused: n.fatal.pausedBefore(),
 	}}
 	s.Node.SlowSync = disk.SlowSync.Milliseconds()
 	if disk.Free > 0 || disk.Low {

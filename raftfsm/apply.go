@@ -96,7 +96,7 @@ func (a *applier) warm(units []unit, stamp int64) {
 	a.keys = a.keys[:0]
 	for i := range units {
 		u := &units[i]
-		if u.kind != unitCommand || u.cmd.DB != units[0].cmd.DB {
+		if u.kind != unitCommand || u.skipped || u.cmd.DB != units[0].cmd.DB {
 			continue
 		}
 		if key := u.cmd.Spec.FirstKey(u.cmd.Args); key != nil {
@@ -204,6 +204,7 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 // write runs a command.
 func (a *applier) write(tx *store.Tx, c *command.Call) resp.Value {
 	reply := c.Write(tx, true, a)
+	crashFault(c)
 	if a.witness != nil {
 		a.witness.ran(c)
 	}

@@ -92,8 +92,10 @@ type rare struct {
 
 // unit is one decoded unit. Its bytes alias the entry.
 type unit struct {
-	kind unitKind
-	cmd  command.Call // of unitCommand and unitWait
+	kind    unitKind
+	skipped bool         // see unitSkipped
+	offset  int32        // of the unit's first byte in the entry
+	cmd     command.Call // of unitCommand and unitWait
 	*rare
 }
 
@@ -356,11 +358,13 @@ func (x *entryDecoder) decode(data []byte) (entryHead, []unit, error) {
 	x.readUsers(&d)
 	h.users = x.callers
 	for range d.Count() {
+		offset := len(data) - len(d.Rest)
 		u, err := x.unit(&d)
+		u.offset = int32(offset)
 		if err != nil {
 			return entryHead{}, nil, err
 		}
-		if !u.allowed(h.level) {
+		if !u.allowed(h.level) || u.skipped && !u.isRequest() {
 			return entryHead{}, nil, ErrBadEntry
 		}
 		x.units = append(x.units, u)
@@ -453,7 +457,8 @@ func (x *entryDecoder) release() {
 }
 
 func (x *entryDecoder) unit(d *decoder) (unit, error) {
-	u := unit{kind: unitKind(d.Byte())}
+	kind := unitKind(d.Byte())
+	u := unit{kind: kind &^ unitSkipped, skipped: kind&unitSkipped != 0}
 	if d.Bad {
 		return u, ErrBadEntry
 	}

@@ -72,6 +72,7 @@ func sampleEntry() []byte {
 func encodeUnits(h entryHead, units []unit) []byte {
 	dst := appendHead(nil, h, len(units))
 	for i := range units {
+		at := len(dst)
 		switch u := &units[i]; u.kind {
 		case unitCommand:
 			dst = appendCall(append(dst, byte(unitCommand)), &u.cmd, &h)
@@ -99,6 +100,9 @@ func encodeUnits(h entryHead, units []unit) []byte {
 			dst = appendWait(dst, unitEndWaits, u.wait)
 		case unitHealth:
 			dst = appendHealth(append(dst, byte(unitHealth)), u.health)
+		}
+		if units[i].skipped {
+			dst[at] |= byte(unitSkipped)
 		}
 	}
 	return dst

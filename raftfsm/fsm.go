@@ -95,6 +95,7 @@ type Config struct {
 	Clocks func() Clocks
 	// Checkpoints are where the state is compared with that of other nodes.
 	Checkpoints Checkpoints
+	Guard       Guard // may be nil
 }
 
 // FSM is the state machine. Raft calls Apply, Snapshot and Restore on one goroutine. All other
@@ -127,6 +128,9 @@ var _ raft.FSM = (*FSM)(nil)
 
 // New returns an FSM for the store, which may have a state already.
 func New(cfg Config) *FSM {
+	if cfg.Guard == nil {
+		cfg.Guard = noGuard{}
+	}
 	f := &FSM{
 		cfg:     cfg,
 		flights: newFlights(),
@@ -170,7 +174,12 @@ func (f *FSM) Apply(l *raft.Log) any {
 	if f.halted != nil {
 		return f.halted
 	}
-	head, units, err := f.decoder.decode(l.Data)
+	data, err := f.cfg.Guard.Admit(l)
+	if err != nil {
+		f.halted = err // the node is stopping
+		return err
+	}
+	head, units, err := f.decoder.decode(data)
 	if err != nil {
 		return f.halt(fmt.Errorf("log entry %d: %w", l.Index, err))
 	}
@@ -215,7 +224,9 @@ func (f *FSM) run(h *entryHead, units []unit, p *proposal, u *Update) {
 		if whole != nil {
 			units[next].whole = whole
 		}
+		f.cfg.Guard.Executing(next)
 		reply := f.step(&units[next], h.seed+uint64(next), u)
+		f.cfg.Guard.Executed()
 		next++
 		return reply
 	}
@@ -270,6 +281,10 @@ func (f *FSM) deliver(p *proposal, t *part, step func(whole *command.Exec) resp.
 
 // step applies one unit.
 func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
+	if x.skipped {
+		f.cfg.Store.Update(f.stamp, seed, func(*store.Tx) {}) // the stamp still counts
+		return resp.Err(resp.ErrSkipped)
+	}
 	switch x.kind {
 	case unitEstablish:
 		u.Establishing, u.SystemChanged = true, true

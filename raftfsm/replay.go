@@ -28,6 +28,7 @@ type Replay struct {
 	then        *store.Frozen // the state at want.At; nil before an entry that is later
 	index, term uint64        // of the last entry
 
+	ignored int64 // entries that Wanted.StopAt has left out
 	present int64 // keys that Wanted.Missing has left out
 
 	keys  []int // by database, before the present Update
@@ -49,6 +50,9 @@ type Wanted struct {
 	// Now leaves out the keys whose deadlines have passed by then, ms, with Later added. 0 leaves out
 	// none.
 	Now int64
+	// StopAt is the index of an entry that may kill the process; 0 for none. It and its successors
+	// are executed only as far as the state at At needs them.
+	StopAt uint64
 }
 
 type removalKind struct{ user, cmd string }
@@ -135,6 +139,10 @@ func (r *Replay) Apply(e *raft.Log) error {
 			r.freeze()
 		}
 	}
+	if r.then != nil && r.want.StopAt != 0 && e.Index >= r.want.StopAt {
+		r.ignored++
+		return nil
+	}
 	if err, failed := r.fsm.Apply(e).(error); failed {
 		return err
 	}
@@ -153,6 +161,9 @@ func (r *Replay) Digest() uint64 { return r.fsm.Digest() }
 
 // End is the cluster time, ms, of the last entry.
 func (r *Replay) End() int64 { return r.fsm.stamp }
+
+// Ignored is the number of entries at the end of the log that Wanted.StopAt has left out.
+func (r *Replay) Ignored() int64 { return r.ignored }
 
 // lengths appends the number of keys of each database.
 func (r *Replay) lengths(list []int) []int {

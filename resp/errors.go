@@ -269,6 +269,8 @@ const (
 	ErrLate = Error("INDOUBT no majority has confirmed the command in time; it may or may not have been executed")
 	// ErrInternal answers a command that panicked. All its changes were undone.
 	ErrInternal = Error("ERR internal error")
+	// ErrSkipped is the result of a request that an operator has skipped with RAFT SKIP.
+	ErrSkipped = Error("ERR the request crashed the server and was skipped")
 	// ErrEntryTooBig refuses a command whose log entry would exceed max-entry-bytes.
 	ErrEntryTooBig = Error("ERR command exceeds max-entry-bytes")
 	// ErrDisk refuses a write because this node, or too many of the others, have little disk

@@ -47,6 +47,7 @@ func raftSpec() *command.Spec {
 			sub("promote", 3, "id", "Gives a node that keeps up a vote.", changing(PromoteMember)),
 			sub("transfer", -2, "[id]", "Hands the role of the master over to another node.", raftTransfer),
 			sub("read", -3, "<index | STATE offset>", "Returns a part of the log, or of a new snapshot, for a backup.", raftRead),
+			sub("skip", -3, "request [WITHOUT id [id ...]]", "Skips a request that crashes all nodes.", raftSkip),
 			secret, snapshot, digest,
 		},
 	}
@@ -144,6 +145,24 @@ func raftTransfer(conn command.Conn, args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	return outcome(c.life.ctx, c, c.srv.cfg.Members.Transfer(c.life.ctx, id))
+}
+
+// raftSkip makes all nodes skip a request in the log.
+func raftSkip(conn command.Conn, args [][]byte) resp.Value {
+	c := conn.(*client)
+	if c.srv.cfg.Skip == nil {
+		return resp.Err(resp.ErrInternal)
+	}
+	var without []string
+	if len(args) > 3 {
+		if len(args) == 4 || !strings.EqualFold(string(args[3]), "without") {
+			return resp.Err(resp.ErrSyntax)
+		}
+		for _, id := range args[4:] {
+			without = append(without, string(id))
+		}
+	}
+	return outcome(c.life.ctx, c, c.srv.cfg.Skip(c.life.ctx, string(args[2]), without))
 }
 
 // raftSecret changes the secret between the nodes.

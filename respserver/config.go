@@ -78,6 +78,8 @@ type Config struct {
 
 	// Status is what RAFT STATUS JSON answers. It may ask the other nodes, which takes a moment.
 	Status func(ctx context.Context) []byte
+	// Skip implements RAFT SKIP. without are the members that need not answer. It may be nil.
+	Skip func(ctx context.Context, request string, without []string) error
 	// Outage is why no master is known, "" if one is. Errors that follow from that say it. It may be called
 	// for every command; nil gives no reasons.
 	Outage func() string

@@ -57,6 +57,8 @@ type Node struct {
 	Refuses string `json:"refuses"` // what it refuses as master, one of those below; "" for nothing
 	Blocked bool   `json:"blocked"` // as leader it gets entries to no majority, although small messages arrive
 	Differs bool   `json:"differs"` // it has found a node with another digest
+	// Paused is the ID of a request that has crashed the node twice, and before which it is paused.
+	Paused string `json:"paused-before,omitempty"`
 
 	Standbys []Copy `json:"standbys"` // other clusters that follow this node
 }

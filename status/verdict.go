@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -42,6 +43,7 @@ var situations = []struct {
 	advise  func(c *Cluster) string
 }{
 	{NoService, "no-master", unformed},
+	{NoService, "crash-loop", fatalRequest},
 	{NoService, "a-certificate-ends", refused(noMajority)},
 	{NoService, "no-master", noMajority},
 	{NoService, "slow-disk", slowElection},
@@ -52,6 +54,7 @@ var situations = []struct {
 	{NoService, "the-disk-fills", refusingForDisk},
 	{NoService, "memory-is-short", refusingForMemory},
 	{Degraded, "digests-differ", damaged},
+	{Degraded, "crash-loop", paused},
 	{Degraded, "the-other-data-centre", unheard},
 	{Degraded, "take-over-from-a-running-redis", unreached},
 	{Degraded, "the-other-data-centre", stopped},
@@ -202,6 +205,29 @@ func (c *Cluster) shortDisks() string {
 		return "too little disk space is left on most nodes"
 	}
 	return list(parts, "and")
+}
+
+// fatalRequest is paused for a cluster without a master.
+func fatalRequest(c *Cluster) string {
+	if c.Master != "" {
+		return ""
+	}
+	return paused(c)
+}
+
+// paused names the nodes that have crashed twice on the same request.
+func paused(c *Cluster) string {
+	i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Paused != "" })
+	if i < 0 {
+		return ""
+	}
+	request := c.Nodes[i].Paused
+	ids := c.which(func(n *Node) bool { return n.Paused == request })
+	remedy := "If it crashes all nodes, send RAFT SKIP " + request + " to one of them."
+	if c.Master != "" {
+		remedy = "The master has applied it, so rebuild the paused node."
+	}
+	return fmt.Sprintf("Request %s has crashed %s twice. %s", request, strings.Join(ids, ", "), remedy)
 }
 
 func damaged(c *Cluster) string {

@@ -34,6 +34,8 @@ restore then writes nothing before --keep-removed says what is to be taken back.
   --with-system          restore also takes users, settings and scripts from TIME, not the latest ones
   --with-present         to a running cluster: also keys that DIR still has at its end, for a copy that is
                          older than the mistake. Sessions that have ended since then come back, too
+  --ignore-later         do not execute the log after TIME, in case a request there crashes the program.
+                         Removals since TIME are then unknown. Not with --server
   --encryption-key-file  the key, if the files of the node are encrypted
   --identity FILE        the age key, if the backups are encrypted
   --cluster ID           the cluster, if there are backups of several
@@ -89,12 +91,12 @@ func (p program) past(name string, args []string, at string,
 	if past.Shift, err = shifts(deadlines); err != nil {
 		return p.wrongPast(name, err.Error())
 	}
-	const system = "--with-system"
-	rest := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == system })
-	return p.withConfig(rest, func(cfg *config.Config) int {
+	past.IgnoreLater, args = cutFlag(args, "--ignore-later")
+	withSystem, args := cutFlag(args, "--with-system")
+	return p.withConfig(args, func(cfg *config.Config) int {
 		logger := p.warnings()
 		yieldMemory()
-		report, err := do(cfg, logger, past, len(rest) < len(args))
+		report, err := do(cfg, logger, past, withSystem)
 		fmt.Fprint(reports, report)
 		if err != nil {
 			fmt.Fprintf(p.stderr, "holdfast: %s: %v\n", name, err)

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/holdfast/holdfast/config"
@@ -32,6 +33,12 @@ func cutOption(args []string, name string) (value string, rest []string) {
 		value = values[len(values)-1]
 	}
 	return value, rest
+}
+
+// cutFlag removes an option without a value from the arguments, and reports whether it was there.
+func cutFlag(args []string, name string) (given bool, rest []string) {
+	rest = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == name })
+	return len(rest) < len(args), rest
 }
 
 // cutOptions is cutOption for an option that may be repeated.

@@ -63,8 +63,9 @@ var layers = []map[string]node{
 		"certs":           {own: []string{"config", "internal/clock"}},
 	},
 	{
-		"script": {own: []string{"lua", "resp"}},
-		"store":  {own: []string{"acl", "collection", "ttl", "internal/fields"}, third: []string{"github.com/dchest/siphash", "github.com/zeebo/xxh3"}},
+		"internal/applyguard": {own: []string{"internal/bell", "internal/durable", "raftlog"}, third: []string{"golang.org/x/sys"}},
+		"script":              {own: []string{"lua", "resp"}},
+		"store":               {own: []string{"acl", "collection", "ttl", "internal/fields"}, third: []string{"github.com/dchest/siphash", "github.com/zeebo/xxh3"}},
 	},
 	{
 		"command":  {own: []string{"acl", "collection", "script", "store", "resp", "internal/decimal", "internal/geohash", "internal/glob", "internal/hyperloglog", "internal/lcs", "internal/rdb"}},
@@ -102,7 +103,7 @@ var layers = []map[string]node{
 	{
 		"node": {
 			own: []string{
-				"acl", "adminhttp", "audit", "backup", "certs", "cluster", "clusterapi", "command", "config", "forward", "internal/bell", "internal/clock", "internal/crash", "internal/durable", "internal/glob", "internal/heap", "internal/listen", "internal/rdb",
+				"acl", "adminhttp", "audit", "backup", "certs", "cluster", "clusterapi", "command", "config", "forward", "internal/applyguard", "internal/bell", "internal/clock", "internal/crash", "internal/durable", "internal/glob", "internal/heap", "internal/listen", "internal/rdb",
 				"latency", "mastership", "notify", "pubsub", "raftfsm", "replica", "resp", "respserver", "sentinelapi", "status", "store", "tracking", "upstream",
 			},
 			third: []string{"github.com/hashicorp/raft", "github.com/prometheus/client_golang"},

@@ -64,7 +64,6 @@ func checksum(b []byte) uint64 { return ^crc64.Update(^uint64(0), jones, b) }
 // Check checks the end of a payload.
 func Check(payload []byte) error { return check(payload, 1) }
 
-
 // check is Check for a payload of at least so many bytes before the end.
 func check(payload []byte, least int) error {
 	body := len(payload) - footer

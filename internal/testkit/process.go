@@ -74,6 +74,9 @@ func (p *Process) Use(path string) { p.path = path }
 // SetHostname makes the next starts run under their own host name. It needs a Sandbox.
 func (p *Process) SetHostname(name string) { p.hostname = name }
 
+// Setenv sets an environment variable from the next start on.
+func (p *Process) Setenv(name, value string) { p.env = append(slices.Clip(p.env), name+"="+value) }
+
 // Start starts the process; its output is appended to its log.
 func (p *Process) Start() {
 	p.tb.Helper()

@@ -1,0 +1,21 @@
+//go:build faults
+
+package raftfsm
+
+import (
+	"os"
+	"syscall"
+
+	"github.com/holdfast/holdfast/command"
+)
+
+// faultKey is the key on which a write kills this process; "" for none.
+var faultKey = os.Getenv("FAULT_CRASH_KEY")
+
+// crashFault kills the process in the middle of a request, as the OOM killer would.
+func crashFault(c *command.Call) {
+	if faultKey != "" && string(c.Spec.FirstKey(c.Args)) == faultKey {
+		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // cannot fail for the own process
+		select {}
+	}
+}

@@ -1,0 +1,8 @@
+//go:build !faults
+
+package raftfsm
+
+import "github.com/holdfast/holdfast/command"
+
+// crashFault does nothing in release builds.
+func crashFault(*command.Call) {}

@@ -1,0 +1,85 @@
+package raftfsm
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/command"
+)
+
+// Guard watches the state machine for requests that kill the process. It is called on the FSM's
+// goroutine.
+type Guard interface {
+	// Admit is called before an entry is applied, and may block. It returns the data to apply in
+	// place of l.Data. After an error the FSM applies nothing any more.
+	Admit(l *raft.Log) ([]byte, error)
+	// Executing and Executed bracket each unit of the entry. Units are numbered from 0.
+	Executing(unit int)
+	Executed()
+}
+
+type noGuard struct{}
+
+// Admit admits every entry unchanged.
+func (noGuard) Admit(l *raft.Log) ([]byte, error) { return l.Data, nil }
+
+// Executing does nothing.
+func (noGuard) Executing(int) {}
+
+// Executed does nothing.
+func (noGuard) Executed() {}
+
+// unitSkipped is set in the kind of a request that must not be executed. It is never in Raft's log:
+// MarkSkipped sets it on the way to the state machine and to backups.
+const unitSkipped unitKind = 0x80
+
+// MarkSkipped returns the entry with the given requests marked, so that applying them has no
+// effect. data is not modified, and is returned if there are no units.
+func MarkSkipped(lookup func(name string) *command.Spec, data []byte, units []int) ([]byte, error) {
+	if len(units) == 0 {
+		return data, nil
+	}
+	_, all, err := newEntryDecoder(lookup).decode(data)
+	if err != nil {
+		return nil, err
+	}
+	data = bytes.Clone(data)
+	for _, i := range units {
+		if i >= len(all) || !all[i].isRequest() {
+			return nil, fmt.Errorf("%w: unit %d is to be skipped, but is no request", ErrBadEntry, i)
+		}
+		data[all[i].offset] |= byte(unitSkipped)
+	}
+	return data, nil
+}
+
+// RequestInfo describes a request in the log without its keys and values.
+type RequestInfo struct {
+	Command string // for a transaction "exec", followed by the distinct commands in it
+	User    string // "" for the server itself
+}
+
+// DescribeRequest describes a unit of an entry. It returns false if the unit is not a client's
+// request, but an operation of the server, or if it does not exist.
+func DescribeRequest(lookup func(name string) *command.Spec, data []byte, unit int) (RequestInfo, bool) {
+	_, all, err := newEntryDecoder(lookup).decode(data)
+	if err != nil || unit >= len(all) || !all[unit].isRequest() {
+		return RequestInfo{}, false
+	}
+	u := &all[unit]
+	if u.kind != unitExec {
+		return RequestInfo{u.cmd.Spec.FullName(), u.cmd.User}, true
+	}
+	names, user := []string{"exec"}, ""
+	for i := range u.queue {
+		if name := u.queue[i].Spec.FullName(); !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+		user = u.queue[i].User
+	}
+	return RequestInfo{strings.Join(names, " "), user}, true
+}
