@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"strconv"
+	"strings"
 
 	"github.com/holdfast/holdfast/internal/decimal"
 	"github.com/holdfast/holdfast/resp"
@@ -116,7 +117,7 @@ func importSet(in *Within, args [][]byte) resp.Value {
 		in.setFence(&store.Fence{})
 	case now.IsStandby() && now.Follows() && (next == nil || next.Phase == store.ImportAborted):
 		// The keys grow old from now on. Applications that still write here must not notice that by losses.
-		in.setFence(&store.Fence{Where: cmp.Or(now.Sentinel, now.Source), Cluster: now.Cluster, Mark: now.Mark, At: now.Complete, Ahead: now.Ahead, Moves: now.Moves})
+		in.setFence(&store.Fence{Where: cmp.Or(strings.Join(now.Sentinel, " "), now.Source), Cluster: now.Cluster, Mark: now.Mark, At: now.Complete, Ahead: now.Ahead, Moves: now.Moves})
 	}
 	switch {
 	case next == nil:

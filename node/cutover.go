@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -103,9 +104,9 @@ type cutover struct{ *imports }
 // noteFences has the log say that a cut-over begins, and which servers will refuse writes.
 func (m cutover) noteFences(ctx context.Context, old []oldServer) error {
 	return m.change(ctx, func(now *store.Import) error {
-		list := parseFences(now.Fence)
+		list := slices.Clone(now.Fence)
 		for _, s := range old {
-			if !isFenced(now, s.before.addr) { // otherwise it is still as an earlier cut-over has left it
+			if !isFenced(now, s.before.Addr) { // otherwise it is still as an earlier cut-over has left it
 				list = append(list, s.before)
 			}
 		}
@@ -119,7 +120,7 @@ func beginCut(now *store.Import, list []fence) error {
 	if now.Phase != store.ImportFollowing {
 		return errIncomplete
 	}
-	now.Phase, now.Fence = store.ImportFenced, formatFences(list)
+	now.Phase, now.Fence = store.ImportFenced, list
 	return nil
 }
 
@@ -210,7 +211,7 @@ func (m cutover) take(ctx context.Context, old []oldServer) error {
 	ctx, cancel := context.WithTimeout(ctx, cutBound)
 	defer cancel()
 	for _, s := range old[1:] {
-		if _, err := setFence(ctx, s.Client, s.before.closed()); err != nil {
+		if _, err := setFence(ctx, s.Client, closedFence(s.before.Addr)); err != nil {
 			return err
 		}
 	}
@@ -221,7 +222,7 @@ func (m cutover) take(ctx context.Context, old []oldServer) error {
 	if _, err := m.awaitAll(ctx, c.Client); err != nil { // before the fence, so that clients see no error if there is much
 		return err
 	}
-	if _, err := setFence(ctx, c.Client, c.before.closed()); err != nil {
+	if _, err := setFence(ctx, c.Client, closedFence(c.before.Addr)); err != nil {
 		return err
 	}
 	if _, err := m.awaitAll(ctx, c.Client); err != nil {
@@ -287,16 +288,16 @@ func (m *imports) release(ctx context.Context, now *store.Import) error {
 	if err := m.inform(ctx, now); err != nil { // also if the Redis has ended: no old replica may become master
 		return err
 	}
-	for _, f := range parseFences(now.Fence) {
-		if f.cluster() != "" { // it belongs to an earlier standby
+	for _, f := range now.Fence {
+		if f.Cluster != "" { // it belongs to an earlier standby
 			continue
 		}
-		switch err := m.retire(ctx, f.addr); {
+		switch err := m.retire(ctx, f.Addr); {
 		case err == nil:
-		case f.addr == now.Source || now.Way == store.ImportCluster:
-			return fmt.Errorf("the old Redis at %s: %w", f.addr, err)
+		case f.Addr == now.Source || now.Way == store.ImportCluster:
+			return fmt.Errorf("the old Redis at %s: %w", f.Addr, err)
 		default:
-			m.n.log.Warn("an old replica may still serve reads: stop it", "addr", f.addr, "err", err)
+			m.n.log.Warn("an old replica may still serve reads: stop it", "addr", f.Addr, "err", err)
 		}
 	}
 	return m.finish(ctx, now)
@@ -309,7 +310,7 @@ func (o otherServers) retire(ctx context.Context, addr string) error {
 		return err
 	}
 	defer c.Close()
-	kept, err := setFence(ctx, c, fence{addr: addr}.closed())
+	kept, err := setFence(ctx, c, closedFence(addr))
 	if err != nil {
 		return err
 	}

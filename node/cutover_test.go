@@ -23,7 +23,7 @@ func TestSentinelsOfADeadRedisLeadToTheCluster(t *testing.T) {
 	sentinel := testkit.StartSentinel(t, old, name)
 	i := opened(t, Config{Directives: local(t), Data: AnyPort(), Sentinel: AnyPort(), Metrics: Nowhere()})
 	old.Kill9()
-	taken := &store.Import{Phase: store.ImportTaken, Source: old.Addr(), Sentinel: sentinel.Addr(), Name: name}
+	taken := &store.Import{Phase: store.ImportTaken, Source: old.Addr(), Sentinel: []string{sentinel.Addr()}, Name: name}
 	// A former master has died before the Sentinel forgot the old servers.
 	m, v := &i.node.imports, i.node.raft.View()
 	self, _ := i.node.records.of(&v, v.Self)
@@ -71,7 +71,7 @@ func TestARedisThatNeverReturnsIsForgotten(t *testing.T) {
 	t.Parallel()
 	i, gone := newImporting(t), testkit.Loopback(testkit.Ports(t))
 	err := i.node.imports.replace(t.Context(), func(*store.Import) (*store.Import, error) {
-		return &store.Import{Phase: store.ImportTaken, Source: gone, Fence: formatFences([]fence{{gone, "0", "10"}})}, nil
+		return &store.Import{Phase: store.ImportTaken, Source: gone, Fence: []fence{{Addr: gone, Replicas: "0", Lag: "10"}}}, nil
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestOldClientsAreClosedOnce(t *testing.T) {
 	i.wait("following")
 	m := &i.node.imports
 	if err := m.change(t.Context(), func(now *store.Import) error {
-		now.Phase, now.Fence = store.ImportTaken, formatFences([]fence{{old.Addr(), "0", "10"}})
+		now.Phase, now.Fence = store.ImportTaken, []fence{{Addr: old.Addr(), Replicas: "0", Lag: "10"}}
 		return nil
 	}); err != nil {
 		t.Fatal(err)

@@ -22,8 +22,8 @@ func TestPromotionsDoNotWaitForAClusterThatIsGone(t *testing.T) {
 	gone, first, second := neighbour(t), neighbour(t), neighbour(t)
 	second.follow(t, gone)
 	second.leave(t)
-	left := fence{testkit.Loopback(testkit.Ports(t)), "0", ofCluster + gone.n.clusterID()}
-	second.alter(t, func(now *store.Import) { now.Fence = formatFences([]fence{left}) })
+	left := fence{Addr: testkit.Loopback(testkit.Ports(t)), Cluster: gone.n.clusterID()}
+	second.alter(t, func(now *store.Import) { now.Fence = []fence{left} })
 	gone.app.MustDo(t, "STANDBY", "FENCE", second.addr, "CLUSTER", second.n.clusterID(), "AFTER", "0")
 	if _, err := second.Stop(t.Context()); err != nil {
 		t.Fatal(err)
@@ -31,12 +31,12 @@ func TestPromotionsDoNotWaitForAClusterThatIsGone(t *testing.T) {
 	second.follow(t, first)
 	second.promote(t)
 	second.app.MustDo(t, "SET", "k", "v")
-	if said := second.app.MustDo(t, "STANDBY", "STATUS").String(); !strings.Contains(said, "at "+left.addr+", send STANDBY UNFENCE") {
+	if said := second.app.MustDo(t, "STANDBY", "STATUS").String(); !strings.Contains(said, "at "+left.Addr+", send STANDBY UNFENCE") {
 		t.Errorf("the status does not say what to do about the first source: %s", said)
 	}
 	gone.refuses(t, second.addr)
-	left.addr = gone.addr
-	second.alter(t, func(now *store.Import) { now.Fence = formatFences([]fence{left}) })
+	left.Addr = gone.addr
+	second.alter(t, func(now *store.Import) { now.Fence = []fence{left} })
 	testkit.Eventually(t, soon, "the first source takes writes", func() error {
 		_, err := gone.app.Do("SET", "k", "own")
 		return err
@@ -67,7 +67,7 @@ func TestClocksOfDataCentresMayDiffer(t *testing.T) {
 	if err := second.alone(t.Context(), errSilent, say); err != nil {
 		t.Fatal(err)
 	}
-	second.alter(t, func(now *store.Import) { now.Sentinel = first.addr })
+	second.alter(t, func(now *store.Import) { now.Sentinel = []string{first.addr} })
 	second.told(t)
 	if f := first.n.state.Fence(); !f.Forked || f.At == 0 || f.At > cut {
 		t.Errorf("the connection ended at %d, and the fence of the source is %+v", cut, f)
@@ -135,13 +135,13 @@ func TestClustersHearOfPromotionsHoursLater(t *testing.T) {
 	if moves := third.n.state.Import().Moves; moves != 2 {
 		t.Errorf("the sessions have moved %d times, want 2", moves)
 	}
-	third.alter(t, func(now *store.Import) { now.Unaware = "" }) // it tells the second one, and that tells the first
+	third.alter(t, func(now *store.Import) { now.Unaware = nil }) // it tells the second one, and that tells the first
 	third.disconnect()
 	third.told(t)
 	if err := second.Follow(t.Context(), []string{third.addr}, true); err == nil || !strings.Contains(err.Error(), "STANDBY STOP") {
 		t.Errorf("it follows the third cluster, and forgets the first: %v", err)
 	}
-	second.alter(t, func(now *store.Import) { now.Sentinel = first.addr })
+	second.alter(t, func(now *store.Import) { now.Sentinel = []string{first.addr} })
 	second.told(t)
 	first.refuses(t, third.addr)
 }
@@ -158,10 +158,12 @@ func TestStandbysTellTheSourceOfALostSource(t *testing.T) {
 	third.follow(t, second)
 	third.leave(t)
 	third.seize(t)
-	third.alter(t, func(now *store.Import) { now.Unaware = strings.ReplaceAll(now.Unaware, unreached, first.addr) }) // it returns
+	third.alter(t, func(now *store.Import) {
+		now.Unaware = parseUnaware(strings.ReplaceAll(formatUnaware(now.Unaware), strings.Join(unreached, ","), first.addr), 0)
+	}) // it returns
 	testkit.Eventually(t, soon, "the first cluster has heard", func() error {
 		now := third.n.state.Import()
-		return testkit.Check(now.Unaware == "", "%+v", now)
+		return testkit.Check(len(now.Unaware) == 0, "%+v", now)
 	})
 	first.refuses(t, third.addr)
 	if now := third.n.state.Import(); now.Phase != store.ImportTaken {
@@ -185,12 +187,14 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 		move[0].refuses(t, move[1].addr)
 		move[0].follow(t, move[1])
 	}
-	second.alter(t, func(now *store.Import) { now.Unaware = strings.ReplaceAll(now.Unaware, unreached, first.addr) }) // it returns
+	second.alter(t, func(now *store.Import) {
+		now.Unaware = parseUnaware(strings.ReplaceAll(formatUnaware(now.Unaware), strings.Join(unreached, ","), first.addr), 0)
+	}) // it returns
 	second.told(t)
 	first.refuses(t, second.addr)
 
 	// Then the second one is lost, and the first takes over again. The third may hear of it late, and tells what was before.
-	before := unaware{first.n.clusterID(), first.addr, second.n.state.Import().Complete}
+	before := unaware{ID: first.n.clusterID(), Nodes: []string{first.addr}, Since: second.n.state.Import().Complete}
 	fence := &store.Fence{Where: second.addr, Cluster: second.n.clusterID(), Moves: second.n.state.Import().Moves}
 	first.lose(t)
 	if err := first.Promote(t.Context(), respserver.Promotion{Since: first.n.state.Fence().At}); err != nil {
@@ -228,7 +232,7 @@ func TestAddressesOfADataCentreAreAskedAtOnce(t *testing.T) {
 				_, _ = io.Copy(io.Discard, c)
 			}()
 		}
-		if _, err := asks.find(t.Context(), strings.Join(addrs, " "), ""); strings.Count(err.Error(), "together") != nodes {
+		if _, err := asks.find(t.Context(), addrs, ""); strings.Count(err.Error(), "together") != nodes {
 			t.Errorf("not all were asked at once: %v", err)
 		}
 	})

@@ -27,63 +27,43 @@ const (
 	fenceLag      = "min-slaves-max-lag"
 )
 
-// fence is a server of the old installation, and its settings before the cut-over. For another cluster, which
-// has a fence of its own, replicas is the number of that before, and lag is ofCluster with its id.
-type fence struct{ addr, replicas, lag string }
+// fence is a server that may refuse writes, and its settings before the cut-over.
+type fence = store.FencedServer
 
-const ofCluster = "cluster="
-
-// fenceOf is the fence of another cluster, as it is now. Its addresses are several, with commas between them: the
-// master may be another one when that cluster is to take writes again.
+// fenceOf is the fence of another cluster, as it is now.
 func fenceOf(c *otherCluster) fence {
-	return fence{someNodes(c.nodes), c.after(), ofCluster + c.id}
+	return fence{Addr: strings.Join(someNodes(c.nodes), ","), Cluster: c.id, Number: c.fence}
 }
 
-// someNodes are the last of a list of addresses with spaces between them. They get commas.
-func someNodes(list string) string {
+// someNodes are the last few of a list of addresses.
+func someNodes(nodes []string) []string {
 	const most = 5
-	nodes := strings.Fields(list)
-	return strings.Join(nodes[max(0, len(nodes)-most):], ",")
-}
-
-// cluster is the id of the other cluster, "" for a Redis.
-func (f fence) cluster() string {
-	_, id, _ := strings.Cut(f.lag, ofCluster)
-	return id
+	return nodes[max(0, len(nodes)-most):]
 }
 
 // remedy is what an operator sends to the server, so that it takes writes again.
-func (f fence) remedy() string {
-	if f.cluster() != "" {
+func remedy(f fence) string {
+	if f.Cluster != "" {
 		return "STANDBY UNFENCE"
 	}
-	return "CONFIG SET " + fenceReplicas + " " + f.replicas
+	return "CONFIG SET " + fenceReplicas + " " + f.Replicas
 }
 
-// closed are the settings with which a server refuses writes. No Redis has so many replicas.
-func (f fence) closed() fence { return fence{f.addr, "1000", "10"} }
+// closedReplicas is the min-slaves-to-write with which a Redis refuses writes: none has so many.
+const closedReplicas = "1000"
 
-// parseFences reads store.Import.Fence.
-func parseFences(text string) (list []fence) {
-	for f := range slices.Chunk(strings.Fields(text), 3) {
-		if len(f) == 3 {
-			list = append(list, fence{f[0], f[1], f[2]})
-		}
-	}
-	return list
-}
+// closedFence are the settings with which a Redis refuses writes.
+func closedFence(addr string) fence { return fence{Addr: addr, Replicas: closedReplicas, Lag: "10"} }
 
-func formatFences(list []fence) string {
-	words := make([]string, 0, 3*len(list))
-	for _, f := range list {
-		words = append(words, f.addr, f.replicas, f.lag)
-	}
-	return strings.Join(words, " ")
+// without returns a copy of list without the elements for which drop is true. The slices of a
+// store.Import must not be changed in place.
+func without[T any](list []T, drop func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(list), drop)
 }
 
 // isFenced reports whether a server may refuse writes because of a cut-over.
 func isFenced(now *store.Import, addr string) bool {
-	return slices.ContainsFunc(parseFences(now.Fence), func(f fence) bool { return f.addr == addr })
+	return slices.ContainsFunc(now.Fence, func(f fence) bool { return f.Addr == addr })
 }
 
 // isOpen reports whether servers that may refuse writes are to take them again. During a cut-over that is
@@ -98,50 +78,50 @@ func openFences(now *store.Import) []fence {
 	case now == nil:
 		return nil
 	case now.Phase == store.ImportTaken, now.Phase == store.ImportDone:
-		return leftFences(parseFences(now.Fence), now.Cluster)
+		return leftFences(now.Fence, now.Cluster)
 	}
-	return parseFences(now.Fence)
+	return now.Fence
 }
 
 // leftFences are those of a list that do not belong to a cluster, or to a Redis if that is "". Earlier cut-overs there
 // have failed, and they could not be reached since. They hold nothing up.
 func leftFences(list []fence, cluster string) []fence {
-	return slices.DeleteFunc(list, func(f fence) bool { return f.cluster() == cluster })
+	return without(list, func(f fence) bool { return f.Cluster == cluster })
 }
 
 // mayRefuse reports whether the present source may refuse writes because of a cut-over that has not ended.
 func mayRefuse(now *store.Import) bool {
-	return now.Phase == store.ImportFenced || slices.ContainsFunc(parseFences(now.Fence), func(f fence) bool { return f.cluster() == now.Cluster })
+	return now.Phase == store.ImportFenced || slices.ContainsFunc(now.Fence, func(f fence) bool { return f.Cluster == now.Cluster })
 }
 
 // remedies say how an operator has servers take writes again.
 func remedies(list []fence) string {
 	words := make([]string, len(list))
 	for i, f := range list {
-		words[i] = fmt.Sprintf("at %s, send %s", f.addr, f.remedy())
+		words[i] = fmt.Sprintf("at %s, send %s", f.Addr, remedy(f))
 	}
 	return strings.Join(words, "; ")
 }
 
 // readFence is how a server is set now.
 func readFence(ctx context.Context, c *replica.Client, addr string) (f fence, err error) {
-	f.addr = addr
-	if f.replicas, err = c.Setting(ctx, fenceReplicas); err != nil {
+	f.Addr = addr
+	if f.Replicas, err = c.Setting(ctx, fenceReplicas); err != nil {
 		return f, err
 	}
-	f.lag, err = c.Setting(ctx, fenceLag)
-	if f.replicas == f.closed().replicas { // a cluster that exists no more has left it so
-		f.replicas = "0"
+	f.Lag, err = c.Setting(ctx, fenceLag)
+	if f.Replicas == closedReplicas { // a cluster that exists no more has left it so
+		f.Replicas = "0"
 	}
 	return f, err
 }
 
 // setFence sets a server as f says. kept is an error if the server forgets that when it is restarted.
 func setFence(ctx context.Context, c *replica.Client, f fence) (kept, err error) {
-	if _, err := c.Do(ctx, "CONFIG", "SET", fenceLag, f.lag); err != nil { // 0 would switch the other one off
+	if _, err := c.Do(ctx, "CONFIG", "SET", fenceLag, f.Lag); err != nil { // 0 would switch the other one off
 		return nil, err
 	}
-	if _, err := c.Do(ctx, "CONFIG", "SET", fenceReplicas, f.replicas); err != nil {
+	if _, err := c.Do(ctx, "CONFIG", "SET", fenceReplicas, f.Replicas); err != nil {
 		return nil, err
 	}
 	_, kept = c.Do(ctx, "CONFIG", "REWRITE")
@@ -240,7 +220,7 @@ func (m *imports) unfence(ctx context.Context) error {
 	case now.Phase == store.ImportTaken, now.Phase == store.ImportDone:
 		return errTaken
 	}
-	return m.free(ctx, slices.DeleteFunc(parseFences(now.Fence), func(f fence) bool { return f.cluster() != now.Cluster }))
+	return m.free(ctx, without(now.Fence, func(f fence) bool { return f.Cluster != now.Cluster }))
 }
 
 // free has servers take writes again.
@@ -248,7 +228,7 @@ func (m *imports) free(ctx context.Context, list []fence) error {
 	var errs []error
 	for _, f := range list {
 		if err := m.freeOne(ctx, f); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", f.addr, err))
+			errs = append(errs, fmt.Errorf("%s: %w", f.Addr, err))
 		}
 	}
 	return errors.Join(errs...)
@@ -259,7 +239,7 @@ func (m *imports) freeOne(ctx context.Context, f fence) error {
 	ctx, cancel := context.WithTimeout(ctx, adminBound)
 	defer cancel()
 	open := m.reopen
-	if f.cluster() != "" {
+	if f.Cluster != "" {
 		open = standby{m}.reopen
 	}
 	if err := open(ctx, f); err != nil {
@@ -270,7 +250,7 @@ func (m *imports) freeOne(ctx context.Context, f fence) error {
 			return nil, errImportEnded
 		}
 		next := *now
-		next.Fence = formatFences(slices.DeleteFunc(parseFences(now.Fence), func(other fence) bool { return other == f }))
+		next.Fence = without(now.Fence, func(other fence) bool { return other == f })
 		if next.IsOver() {
 			return nil, nil //nolint:nilnil // no import is a value of its own
 		}
@@ -280,7 +260,7 @@ func (m *imports) freeOne(ctx context.Context, f fence) error {
 
 // reopen has a Redis take writes as before.
 func (m *imports) reopen(ctx context.Context, f fence) error {
-	c, err := m.hold(ctx, f.addr)
+	c, err := m.hold(ctx, f.Addr)
 	if err != nil {
 		return err
 	}

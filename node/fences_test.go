@@ -18,7 +18,7 @@ import (
 // that it had before. It is dead at that moment, and starts later with the settings of the cut-over in its
 // file.
 func TestFencesAreTakenBackLater(t *testing.T) {
-	old := testkit.StartRedis(t, "--"+fenceReplicas, fence{}.closed().replicas) // as CONFIG REWRITE has left it
+	old := testkit.StartRedis(t, "--"+fenceReplicas, closedReplicas) // as CONFIG REWRITE has left it
 	i := opened(t, Config{Directives: local(t), Data: AnyPort(), Sentinel: Nowhere(), Metrics: Nowhere()})
 	m, here := &i.node.imports, testkit.MustDial(t, i.DataAddr().String())
 	phase := func() string { return string(here.MustDo(t, "IMPORT", "STATUS").Map()["phase"].Text) }
@@ -50,7 +50,7 @@ func TestFencesAreTakenBackLater(t *testing.T) {
 			wait("following")
 			old.Kill9()
 			err := m.change(t.Context(), func(now *store.Import) error {
-				now.Phase, now.Fence = store.ImportFenced, formatFences([]fence{{old.Addr(), "0", "7"}})
+				now.Phase, now.Fence = store.ImportFenced, []fence{{Addr: old.Addr(), Replicas: "0", Lag: "7"}}
 				return nil
 			})
 			if err != nil {
@@ -89,7 +89,7 @@ func TestARedisThatIsGoneIsForgotten(t *testing.T) {
 	here := testkit.MustDial(t, i.DataAddr().String())
 	gone := testkit.Loopback(testkit.Ports(t))
 	err := i.node.imports.replace(t.Context(), func(*store.Import) (*store.Import, error) {
-		return &store.Import{Phase: store.ImportAborted, Source: gone, Fence: gone + " 1 10"}, nil
+		return &store.Import{Phase: store.ImportAborted, Source: gone, Fence: []fence{{Addr: gone, Replicas: "1", Lag: "10"}}}, nil
 	})
 	if err != nil {
 		t.Fatal(err)

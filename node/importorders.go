@@ -61,7 +61,7 @@ func (m *imports) begin(ctx context.Context, next *store.Import) error {
 		if now != nil && now.Phase < store.ImportDone {
 			return nil, errors.New("another import has begun")
 		}
-		next.Fence = formatFences(openFences(now))
+		next.Fence = openFences(now)
 		return next, nil
 	})
 	if err == nil {
@@ -322,7 +322,7 @@ func (m *imports) abort(ctx context.Context) (remark string, err error) {
 // forget ends what an aborted import has left: servers that cannot be reached are given up, and clients can write
 // here, where nothing of the Redis is.
 func (m *imports) forget(ctx context.Context, now *store.Import) (remark string, err error) {
-	return remedies(parseFences(now.Fence)), m.replace(ctx, func(now *store.Import) (*store.Import, error) {
+	return remedies(now.Fence), m.replace(ctx, func(now *store.Import) (*store.Import, error) {
 		if now != nil && now.Phase != store.ImportAborted {
 			return nil, errors.New("another import has begun")
 		}
@@ -384,7 +384,7 @@ func (m *imports) Status(ctx context.Context) []respserver.Pair {
 	if open := openFences(now); len(open) > 0 {
 		var addrs []string
 		for _, f := range open {
-			addrs = append(addrs, f.addr)
+			addrs = append(addrs, f.Addr)
 		}
 		list = append(list, respserver.Pair{Name: "refuse-writes", Value: strings.Join(addrs, " ")})
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -259,7 +260,7 @@ func (m *imports) present(ctx context.Context) (*store.Import, error) {
 		return now, nil
 	}
 	source, nodes, err := m.whereabouts(ctx, now)
-	if err != nil || source == now.Source && nodes == now.Sentinel {
+	if err != nil || source == now.Source && slices.Equal(nodes, now.Sentinel) {
 		return now, err
 	}
 	err = m.change(ctx, func(now *store.Import) error { now.Source, now.Sentinel = source, nodes; return nil })
@@ -267,18 +268,18 @@ func (m *imports) present(ctx context.Context) (*store.Import, error) {
 }
 
 // whereabouts is the address of the present master, and addresses that lead there.
-func (m *imports) whereabouts(ctx context.Context, now *store.Import) (source, nodes string, err error) {
+func (m *imports) whereabouts(ctx context.Context, now *store.Import) (source string, nodes []string, err error) {
 	if !now.IsStandby() {
 		source, err = m.locate(ctx, now)
 		return source, now.Sentinel, err
 	}
 	other, err := m.find(ctx, now.Sentinel, now.Cluster)
 	if err != nil {
-		return "", "", fmt.Errorf("no master answers: %w", err)
+		return "", nil, fmt.Errorf("no master answers: %w", err)
 	}
 	defer other.Close()
 	if other.lacks(now) {
-		return "", "", errRecovered
+		return "", nil, errRecovered
 	}
 	return other.addr, other.nodes, standby{m}.current(ctx, other)
 }
@@ -316,7 +317,7 @@ func (m *imports) date(ctx context.Context, source string) error {
 				return errImportEnded
 			}
 			now.Complete, now.Mark, now.Moves, now.Ahead = max(now.Complete, at), end.Mark, other.moves, max(0, other.least)
-			now.Unaware = formatUnaware(other.tells)
+			now.Unaware = other.tells
 			return nil
 		}); err != nil {
 			return err

@@ -81,7 +81,7 @@ func masterAt(ctx context.Context, c *replica.Client, name string) (string, erro
 
 // replicas are the servers that the old Sentinels could make the master.
 func (o otherServers) replicas(ctx context.Context, now *store.Import) (list []string, err error) {
-	for addr := range strings.FieldsSeq(now.Sentinel) {
+	for _, addr := range now.Sentinel {
 		if list, err = o.replicasAt(ctx, addr, now.Name); err == nil {
 			return list, nil
 		}
@@ -112,7 +112,7 @@ func (o otherServers) locate(ctx context.Context, now *store.Import) (string, er
 	if now.Name == "" && now.Way != store.ImportCluster {
 		return o.masterBehind(ctx, now.Source)
 	}
-	for addr := range strings.FieldsSeq(now.Sentinel) {
+	for _, addr := range now.Sentinel {
 		ctx, cancel := context.WithTimeout(ctx, sentinelBound)
 		master, _, err := o.discover(ctx, addr, now.Name)
 		cancel()
@@ -173,7 +173,7 @@ func (m *imports) inform(ctx context.Context, now *store.Import) error {
 		return errors.New("this node does not know yet where clients reach it")
 	}
 	var errs []error
-	for addr := range strings.FieldsSeq(now.Sentinel) {
+	for _, addr := range now.Sentinel {
 		errs = append(errs, m.informOne(ctx, addr, now, &self.Member))
 	}
 	return errors.Join(errs...)
@@ -289,7 +289,7 @@ func (o otherServers) startSource(ctx context.Context, from respserver.ImportSou
 		return nil, fmt.Errorf("nothing was changed: the Sentinel at %s does not help: %w", from.Addr, err)
 	}
 	slices.Sort(all[1:])
-	next.Source, next.Sentinel, next.Name = master, strings.Join(all, " "), from.Name
+	next.Source, next.Sentinel, next.Name = master, all, from.Name
 	if len(next.Encode()) > store.MaxImportText/2 {
 		return nil, errors.New("nothing was changed: there are too many Sentinels")
 	}

@@ -30,8 +30,8 @@ func (o otherServers) server(addr string) *replica.Server {
 // otherCluster is another cluster, as its master sees it, and a connection to that master.
 type otherCluster struct {
 	*replica.Client
-	addr  string // of the master
-	nodes string // addresses that lead there, with spaces between them
+	addr  string   // of the master
+	nodes []string // addresses that lead there
 	otherState
 }
 
@@ -66,14 +66,14 @@ var (
 		"STANDBY PROMOTE has this one take over with them. To give them up, send STANDBY STOP and STANDBY START")
 )
 
-// find connects to the master of the cluster to which addresses lead, with spaces between them. They may be
+// find connects to the master of the cluster to which addresses lead. They may be
 // data ports or Sentinel ports. id is that of the cluster, or "" for any. The caller closes the connection.
 //
 // All are asked at once: the addresses of a data centre that is lost do not even refuse a connection.
-func (o otherServers) find(ctx context.Context, known, id string) (*otherCluster, error) {
+func (o otherServers) find(ctx context.Context, known []string, id string) (*otherCluster, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	list := strings.Fields(known)
+	list := slices.Clone(known)
 	var first struct {
 		sync.Mutex
 		other    *otherCluster
@@ -107,7 +107,7 @@ func (o otherServers) find(ctx context.Context, known, id string) (*otherCluster
 			list = append(list, node)
 		}
 	}
-	other.nodes = strings.Join(list[max(0, len(list)-mostNodes):], " ")
+	other.nodes = list[max(0, len(list)-mostNodes):]
 	return other, nil
 }
 
@@ -252,7 +252,7 @@ func (s standby) isHere(ctx context.Context, other *otherCluster) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, findBound)
 	defer cancel()
-	c, err := s.find(ctx, other.where, s.n.clusterID())
+	c, err := s.find(ctx, strings.Fields(other.where), s.n.clusterID())
 	if err != nil {
 		return false
 	}

@@ -98,8 +98,8 @@ func (s standby) byPlan(ctx context.Context, say respserver.Promotion) error {
 		order, fences = append(order, "FORKED", "SINCE", other.there(s.n.fsm.Instant())), nil
 	}
 	err = s.change(ctx, func(now *store.Import) error {
-		now.Unaware = formatUnaware(other.tells)
-		return beginCut(now, slices.Concat(fences, leftFences(parseFences(now.Fence), now.Cluster)))
+		now.Unaware = other.tells
+		return beginCut(now, slices.Concat(fences, leftFences(now.Fence, now.Cluster)))
 	})
 	var mark string
 	if err == nil {
@@ -196,8 +196,8 @@ func (s standby) takeOver(ctx context.Context, c *replica.Client, order []string
 func take(now *store.Import) {
 	now.Phase = store.ImportTaken
 	now.Moves++
-	earlier := parseUnaware(now.Unaware, 0) // these must refuse writes, also if a promotion from there has failed
-	now.Fence = formatFences(slices.DeleteFunc(parseFences(now.Fence), func(f fence) bool { return isUnaware(earlier, f.cluster()) }))
+	earlier := now.Unaware // these must refuse writes, also if a promotion from there has failed
+	now.Fence = without(now.Fence, func(f fence) bool { return isUnaware(earlier, f.Cluster) })
 }
 
 // here are the data ports of this cluster, as STANDBY FENCE takes them.
@@ -264,7 +264,7 @@ func (s standby) reclaim(ctx context.Context, f *store.Fence, say respserver.Pro
 	soon, cancel := context.WithTimeout(ctx, silentFor)
 	defer cancel()
 	for {
-		other, err := s.find(ctx, f.Where, f.Cluster)
+		other, err := s.find(ctx, strings.Fields(f.Where), f.Cluster)
 		if err == nil {
 			_ = other.Close()
 			return errors.New("the cluster that has the sessions answers: make this one its standby first (STANDBY START)")
@@ -278,11 +278,11 @@ func (s standby) reclaim(ctx context.Context, f *store.Fence, say respserver.Pro
 	}
 	where, _, _ := strings.Cut(f.Where, " ")
 	err := s.replace(context.WithoutCancel(ctx), func(now *store.Import) (*store.Import, error) {
-		earlier := slices.DeleteFunc(unawareOf(now), func(u unaware) bool { return u.id == f.Cluster })
+		earlier := without(unawareOf(now), func(u unaware) bool { return u.ID == f.Cluster })
 		return &store.Import{
-			Phase: store.ImportTaken, Way: store.ImportStandby, Source: where, Sentinel: f.Where, Cluster: f.Cluster, Complete: f.At, Forked: true,
-			Moves: f.Moves + 1, Fence: formatFences(leftFences(openFences(now), f.Cluster)),
-			Unaware: formatUnaware(earlier),
+			Phase: store.ImportTaken, Way: store.ImportStandby, Source: where, Sentinel: strings.Fields(f.Where), Cluster: f.Cluster, Complete: f.At, Forked: true,
+			Moves: f.Moves + 1, Fence: leftFences(openFences(now), f.Cluster),
+			Unaware: latestUnaware(earlier),
 		}, nil
 	})
 	if err == nil && s.n.state.Fence().Stands() {
@@ -294,18 +294,17 @@ func (s standby) reclaim(ctx context.Context, f *store.Fence, say respserver.Pro
 // reopen has the other cluster take writes again, after a promotion that has failed. If somebody else has
 // changed its fence since, that stays.
 func (s standby) reopen(ctx context.Context, f fence) error {
-	nodes := strings.ReplaceAll(f.addr, ",", " ")
-	if now := s.n.state.Import(); now != nil && now.Cluster == f.cluster() {
-		nodes += " " + now.Sentinel
+	nodes := strings.Split(f.Addr, ",")
+	if now := s.n.state.Import(); now != nil && now.Cluster == f.Cluster {
+		nodes = append(nodes, now.Sentinel...)
 	}
-	other, err := s.find(ctx, nodes, f.cluster())
+	other, err := s.find(ctx, nodes, f.Cluster)
 	if err != nil {
 		return err
 	}
 	defer other.Close()
-	before, err := strconv.ParseUint(f.replicas, 10, 64)
-	if err != nil || other.fence > before && (other.fence > before+1 || other.forked || !s.isHere(ctx, other)) {
-		return err
+	if other.fence > f.Number && (other.fence > f.Number+1 || other.forked || !s.isHere(ctx, other)) {
+		return nil
 	}
 	_, err = other.Do(ctx, "STANDBY", "UNFENCE", "AFTER", other.after()) // a fence on its way is late now
 	return err
@@ -317,10 +316,10 @@ func (s standby) tell(ctx context.Context, now *store.Import) error {
 	fence := s.n.state.Fence()
 	if !fence.Stands() || fence.Cluster != "" { // otherwise an operator knows where the sessions are
 		err := s.tellEarlier(ctx, now, fence)
-		if now.Sentinel != "" { // otherwise it has heard
+		if len(now.Sentinel) > 0 { // otherwise it has heard
 			source := s.tellSource(ctx, now, fence)
 			if source == nil && err != nil {
-				source = s.noteHeard(ctx, now, func(next *store.Import) { next.Sentinel = "" })
+				source = s.noteHeard(ctx, now, func(next *store.Import) { next.Sentinel = nil })
 			}
 			err = cmp.Or(source, err)
 		}
@@ -334,7 +333,7 @@ func (s standby) tell(ctx context.Context, now *store.Import) error {
 
 func (s standby) tellSource(ctx context.Context, now *store.Import, fence *store.Fence) error {
 	if fence.Stands() {
-		return s.passOn(ctx, unaware{now.Cluster, now.Sentinel, now.Complete}, fence)
+		return s.passOn(ctx, unaware{ID: now.Cluster, Nodes: now.Sentinel, Since: now.Complete}, fence)
 	}
 	other, err := s.find(ctx, now.Sentinel, now.Cluster)
 	if err != nil {
@@ -350,10 +349,10 @@ func unreached(err error) error {
 
 // passOn has a cluster refuse writes that knows nothing of the one that has the sessions by now. f says which one that is.
 func (s standby) passOn(ctx context.Context, u unaware, f *store.Fence) error {
-	if u.id == f.Cluster { // the sessions are there again
+	if u.ID == f.Cluster { // the sessions are there again
 		return nil
 	}
-	other, err := s.find(ctx, strings.ReplaceAll(u.nodes, ",", " "), u.id)
+	other, err := s.find(ctx, u.Nodes, u.ID)
 	if err != nil {
 		return unreached(err)
 	}
@@ -362,7 +361,7 @@ func (s standby) passOn(ctx context.Context, u unaware, f *store.Fence) error {
 		return nil
 	}
 	_, err = other.Do(ctx, "STANDBY", "FENCE", strings.ReplaceAll(f.Where, " ", ","), "CLUSTER", f.Cluster, "AFTER", other.after(),
-		"MOVES", strconv.FormatUint(f.Moves, 10), "FORKED", "SINCE", other.there(u.since))
+		"MOVES", strconv.FormatUint(f.Moves, 10), "FORKED", "SINCE", other.there(u.Since))
 	return err
 }
 
@@ -383,7 +382,7 @@ func (s standby) close(ctx context.Context, other *otherCluster, now *store.Impo
 	case s.n.state.Fence().Stands():
 		return nil
 	case isUnaware(other.tells, s.n.clusterID()) && other.moves > now.Moves: // it has taken over since, and perhaps cannot say so
-		return s.Fence(ctx, respserver.FenceOrder{Where: strings.Fields(other.nodes), Cluster: other.id, Forked: true, Since: now.Complete})
+		return s.Fence(ctx, respserver.FenceOrder{Where: other.nodes, Cluster: other.id, Forked: true, Since: now.Complete})
 	case !now.Forked && other.where != "" && !other.forked:
 		return nil // it has refused writes since the promotion
 	}

@@ -45,7 +45,7 @@ func TestAFailedPromotionLeavesTheFenceOfAnother(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = failed.change(t.Context(), func(now *store.Import) error {
-		now.Phase, now.Fence = store.ImportFenced, formatFences([]fence{{addr[0], "0", ofCluster + now.Cluster}})
+		now.Phase, now.Fence = store.ImportFenced, []fence{{Addr: addr[0], Cluster: now.Cluster}}
 		return nil
 	})
 	if err != nil {
@@ -96,7 +96,7 @@ func TestTheLastPromotionStands(t *testing.T) {
 	second.promote(t)
 	second.told(t)
 	second.alter(t, func(now *store.Import) {
-		now.Phase, now.Forked, now.Sentinel = store.ImportTaken, true, testkit.Loopback(testkit.Ports(t))
+		now.Phase, now.Forked, now.Sentinel = store.ImportTaken, true, []string{testkit.Loopback(testkit.Ports(t))}
 	})
 	first.lose(t)
 	if err := first.Promote(t.Context(), respserver.Promotion{Since: first.n.state.Fence().At}); err != nil {
@@ -107,10 +107,10 @@ func TestTheLastPromotionStands(t *testing.T) {
 		t.Errorf("everybody seems to have heard of the second promotion: %v", err)
 	}
 	first.app.MustDo(t, "SET", "k", "first")
-	second.alter(t, func(now *store.Import) { now.Sentinel = first.addr })
+	second.alter(t, func(now *store.Import) { now.Sentinel = []string{first.addr} })
 	second.told(t)
 	second.refuses(t, first.addr) // although the first one does not reach it
-	first.alter(t, func(now *store.Import) { now.Sentinel = second.addr })
+	first.alter(t, func(now *store.Import) { now.Sentinel = []string{second.addr} })
 	first.told(t)
 	first.app.MustDo(t, "SET", "k", "last")
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -52,7 +53,7 @@ func (m *imports) seize(ctx context.Context, now *store.Import) error {
 			return errTaken
 		}
 		if !isFenced(now, now.Source) {
-			now.Fence = formatFences(append(parseFences(now.Fence), fence{now.Source, "0", "10"}))
+			now.Fence = append(slices.Clip(now.Fence), fence{Addr: now.Source, Replicas: "0", Lag: "10"})
 		}
 		now.Phase = store.ImportTaken
 		return nil
@@ -127,7 +128,7 @@ func (m *imports) cutScanned(ctx context.Context, now *store.Import, stopped boo
 		return m.endCutover(ctx, err)
 	}
 	for _, s := range old {
-		if _, err := setFence(soon, s.Client, s.before.closed()); err != nil {
+		if _, err := setFence(soon, s.Client, closedFence(s.before.Addr)); err != nil {
 			return m.endCutover(ctx, err)
 		}
 	}

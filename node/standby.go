@@ -64,10 +64,10 @@ func (s standby) Follow(ctx context.Context, from []string, discard bool) error 
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	defer other.Close()
-	if slices.ContainsFunc(tells, func(u unaware) bool { return !isUnaware(other.tells, u.id) }) {
+	if slices.ContainsFunc(tells, func(u unaware) bool { return !isUnaware(other.tells, u.ID) }) {
 		return errors.New(untold(now))
 	}
-	next := &store.Import{Phase: store.ImportCopying, Way: store.ImportStandby, Source: other.addr, Sentinel: other.nodes, Cluster: other.id, Moves: other.moves, Ahead: max(0, other.least), Unaware: formatUnaware(other.tells)}
+	next := &store.Import{Phase: store.ImportCopying, Way: store.ImportStandby, Source: other.addr, Sentinel: other.nodes, Cluster: other.id, Moves: other.moves, Ahead: max(0, other.least), Unaware: other.tells}
 	switch {
 	case !full:
 	case fence.Cluster == other.id: // it has all that is here, or an operator gives the rest up
@@ -90,7 +90,7 @@ func (s standby) source(ctx context.Context, from string) (*otherCluster, error)
 	wait, cancel := context.WithTimeout(ctx, heardBound)
 	defer cancel()
 	for {
-		other, err := s.find(ctx, from, "")
+		other, err := s.find(ctx, strings.Fields(from), "")
 		if err != nil {
 			return nil, fmt.Errorf("no address leads to a master: %w", err)
 		}

@@ -35,7 +35,7 @@ func TestOtherClustersAreOpenedAfterAPromotionThatHasFailed(t *testing.T) {
 	}
 	follows := func() error {
 		now := other.node.state.Import()
-		return testkit.Check(now.Phase == store.ImportFollowing && now.Fence == "", "%+v", now)
+		return testkit.Check(now.Phase == store.ImportFollowing && len(now.Fence) == 0, "%+v", now)
 	}
 	testkit.Eventually(t, soon, "the standby follows", follows)
 
@@ -44,7 +44,7 @@ func TestOtherClustersAreOpenedAfterAPromotionThatHasFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = s.change(t.Context(), func(now *store.Import) error {
-		now.Phase, now.Fence = store.ImportFenced, formatFences([]fence{{source.DataAddr().String(), "0", ofCluster + now.Cluster}})
+		now.Phase, now.Fence = store.ImportFenced, []fence{{Addr: source.DataAddr().String(), Cluster: now.Cluster}}
 		return nil
 	})
 	if err != nil {
@@ -144,7 +144,7 @@ func isAbout(at, other int64) bool { return at-other < 1000 && other-at < soon.M
 // leave has the cluster follow nobody, and tell nobody of a promotion, until it is sent back to the other one.
 func (d *dataCentre) leave(t *testing.T) {
 	t.Helper()
-	d.alter(t, func(now *store.Import) { now.Sentinel = testkit.Loopback(testkit.Ports(t)) })
+	d.alter(t, func(now *store.Import) { now.Sentinel = []string{testkit.Loopback(testkit.Ports(t))} })
 	d.disconnect()
 }
 
@@ -188,7 +188,7 @@ func TestClustersAreFollowedWhenTheyTellNobody(t *testing.T) {
 	second.promote(t)
 	nodes := second.n.state.Import().Sentinel
 	second.alter(t, func(now *store.Import) {
-		now.Phase, now.Sentinel = store.ImportTaken, testkit.Loopback(testkit.Ports(t))
+		now.Phase, now.Sentinel = store.ImportTaken, []string{testkit.Loopback(testkit.Ports(t))}
 	})
 	soon, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -247,7 +247,7 @@ func TestFencedClustersTakeOverAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.app.MustDo(t, "SET", "k", "w")
-	first.alter(t, func(now *store.Import) { now.Sentinel = second.addr }) // it returns
+	first.alter(t, func(now *store.Import) { now.Sentinel = []string{second.addr} }) // it returns
 	testkit.Eventually(t, soon, "the other cluster hears of it", func() error {
 		now := first.n.state.Import()
 		return testkit.Check(now.Phase == store.ImportDone, "%+v", now)
@@ -279,7 +279,7 @@ func TestStandbysDoNotFollowAnEmptiedCluster(t *testing.T) {
 	first.app.MustDo(t, "SET", "k", "v")
 	second.follow(t, first)
 	emptied := neighbour(t)
-	second.alter(t, func(now *store.Import) { now.Source, now.Sentinel = emptied.addr, emptied.addr })
+	second.alter(t, func(now *store.Import) { now.Source, now.Sentinel = emptied.addr, []string{emptied.addr} })
 	second.disconnect()
 	testkit.Eventually(t, soon, "it says why it does not follow", func() error {
 		said := second.app.MustDo(t, "STANDBY", "STATUS").String()
@@ -329,7 +329,7 @@ func TestStandbysCopyWhatHasChanged(t *testing.T) {
 		c.before()
 		nodes := second.n.state.Import().Sentinel
 		second.alter(t, func(now *store.Import) {
-			now.History, now.Sentinel = "that of another node", testkit.Loopback(testkit.Ports(t))
+			now.History, now.Sentinel = "that of another node", []string{testkit.Loopback(testkit.Ports(t))}
 		})
 		second.disconnect()
 		first.app.MustDo(t, "SET", "k1", c.name)

@@ -13,11 +13,7 @@ import (
 // unaware is a cluster from which the sessions have moved while it could not be reached. It takes writes when it
 // returns, until it hears of that from the cluster that has taken over. If that one is lost, too, its standby tells
 // both: it has learned before who has not heard.
-type unaware struct {
-	id    string
-	nodes string // some of its addresses, with commas between them
-	since int64  // it may lack what was written to the sessions since then, ms of cluster time
-}
+type unaware = store.UnawareCluster
 
 const (
 	// mostUnaware is how many clusters are remembered, the latest first.
@@ -26,7 +22,7 @@ const (
 	mostUnawareText = 5 << 10
 )
 
-// parseUnaware reads store.Import.Unaware, or what another cluster says. ahead is by how much cluster time here is
+// parseUnaware reads what another cluster says. ahead is by how much cluster time here is
 // ahead of that in the text, ms.
 func parseUnaware(text string, ahead int64) (list []unaware) {
 	if len(text) > mostUnawareText {
@@ -37,23 +33,26 @@ func parseUnaware(text string, ahead int64) (list []unaware) {
 			break
 		}
 		if at, err := time.Parse(time.RFC3339, f[2]); err == nil {
-			list = append(list, unaware{f[0], f[1], at.UnixMilli() + ahead})
+			list = append(list, unaware{ID: f[0], Nodes: strings.Split(f[1], ","), Since: at.UnixMilli() + ahead})
 		}
 	}
-	return list
+	return latestUnaware(list)
 }
+
+// latestUnaware are the clusters of a list that are remembered.
+func latestUnaware(list []unaware) []unaware { return list[:min(len(list), mostUnaware)] }
 
 func formatUnaware(list []unaware) string {
 	var words []string
-	for _, u := range list[:min(len(list), mostUnaware)] {
-		words = append(words, u.id, u.nodes, instant(u.since))
+	for _, u := range latestUnaware(list) {
+		words = append(words, u.ID, strings.Join(u.Nodes, ","), instant(u.Since))
 	}
 	return strings.Join(words, " ")
 }
 
 // isUnaware reports whether a cluster is in a list.
 func isUnaware(list []unaware, id string) bool {
-	return slices.ContainsFunc(list, func(u unaware) bool { return u.id == id })
+	return slices.ContainsFunc(list, func(u unaware) bool { return u.ID == id })
 }
 
 // unawareOf are the clusters that this one has to tell that it has taken over, none if it has not.
@@ -61,9 +60,9 @@ func unawareOf(now *store.Import) []unaware {
 	if !now.IsStandby() || now.Phase != store.ImportTaken {
 		return nil
 	}
-	list := parseUnaware(now.Unaware, 0)
-	if now.Sentinel != "" {
-		list = append([]unaware{{now.Cluster, someNodes(now.Sentinel), now.Complete}}, list...)
+	list := now.Unaware
+	if len(now.Sentinel) > 0 {
+		list = append([]unaware{{ID: now.Cluster, Nodes: someNodes(now.Sentinel), Since: now.Complete}}, list...)
 	}
 	return list
 }
@@ -71,11 +70,11 @@ func unawareOf(now *store.Import) []unaware {
 // unawareAt are addresses of these clusters, for people.
 func unawareAt(now *store.Import) string {
 	var at []string
-	if now.Sentinel != "" {
+	if len(now.Sentinel) > 0 {
 		at = append(at, now.Source)
 	}
-	for _, u := range parseUnaware(now.Unaware, 0) {
-		at = append(at, strings.Split(u.nodes, ",")...)
+	for _, u := range now.Unaware {
+		at = append(at, u.Nodes...)
 	}
 	return strings.Join(at, ", ")
 }
@@ -86,11 +85,11 @@ func (s standby) tellEarlier(ctx context.Context, now *store.Import, fence *stor
 		fence = &store.Fence{Where: strings.ReplaceAll(s.here(), ",", " "), Cluster: s.n.clusterID(), Moves: now.Moves}
 	}
 	var errs []error
-	for _, u := range parseUnaware(now.Unaware, 0) {
+	for _, u := range now.Unaware {
 		err := s.passOn(ctx, u, fence)
 		if err == nil {
 			err = s.noteHeard(ctx, now, func(next *store.Import) {
-				next.Unaware = formatUnaware(slices.DeleteFunc(parseUnaware(next.Unaware, 0), func(other unaware) bool { return other == u }))
+				next.Unaware = without(next.Unaware, func(other unaware) bool { return other.ID == u.ID && other.Since == u.Since })
 			})
 		}
 		errs = append(errs, err)

@@ -8,7 +8,7 @@ import (
 )
 
 // Import is the Redis whose data the cluster takes over, and how far that has come. It never changes:
-// each change makes another one.
+// each change makes another one, and replaces a slice instead of writing to it.
 type Import struct {
 	// Change grows by one with each change. A change names the one before it, so that it is made once
 	// or not at all, whatever becomes of the entry that has it.
@@ -16,11 +16,12 @@ type Import struct {
 	Phase  ImportPhase
 	Way    ImportWay
 	Source string // host:port of the Redis that has the role of the master
-	// Sentinel has the addresses of the old Sentinels, with spaces between them, and Name is how they call
+	// Sentinel has the addresses of the old Sentinels, and Name is how they call
 	// the master. Both are empty if the operator has named Source. For a standby Sentinel has the addresses
 	// of nodes of the other cluster. When this one has taken over, and the other one has heard of it, there are none.
-	Sentinel, Name string
-	Cluster        string // the id of the cluster to which Source belongs, for a standby
+	Sentinel []string
+	Name     string
+	Cluster  string // the id of the cluster to which Source belongs, for a standby
 	// History and Offset are the identity of the stream that Source sends, and the number of bytes of it
 	// that the keys contain. DB is the database that was selected there.
 	History string
@@ -38,17 +39,33 @@ type Import struct {
 	// Ahead is how far cluster time here was ahead of that in the cluster of Source, ms: deadlines that were made there
 	// come so much earlier here. It is 0 if it was behind.
 	Ahead int64
-	// Fence has the servers of the old installation that may refuse writes because of a cut-over. For each
-	// there are the address and the former values of min-slaves-to-write and min-slaves-max-lag, all
-	// with spaces between them. Unless the cluster takes over, these must be set there again. For a cluster
-	// there are the address, the number of its fence before, and "cluster=" with its id.
-	Fence   string
+	// Fence has the servers of the old installation that may refuse writes because of a cut-over. Unless the
+	// cluster takes over, they must be made to accept writes again.
+	Fence   []FencedServer
 	Problem string // why the import has stopped
 	// Unaware has other clusters whose sessions have moved while they could not be reached, and which have not heard of
-	// that: of each its id, addresses with commas between them, and an instant since when it may lack writes, all with
-	// spaces between them. A standby knows from Source whom that has to tell, and tells them when it has taken over.
-	Unaware string
+	// that. A standby knows from Source whom that has to tell, and tells them when it has taken over.
+	Unaware []UnawareCluster
 	Forked  bool // a standby has taken over although Source may still take writes
+}
+
+// FencedServer is a Redis or another cluster that may refuse writes, with its state before that.
+type FencedServer struct {
+	// Addr is the address of a Redis, or a comma-separated list of addresses of a cluster, whose
+	// master may change.
+	Addr string
+	// Replicas and Lag are the former min-slaves-to-write and min-slaves-max-lag of a Redis.
+	Replicas, Lag string
+	Cluster       string // the ID of a cluster; "" for a Redis
+	Number        uint64 // of the cluster's former fence
+}
+
+// UnawareCluster is a cluster whose sessions moved away while it was unreachable. It accepts writes
+// when it returns, until it is told.
+type UnawareCluster struct {
+	ID    string
+	Nodes []string // some of its addresses
+	Since int64    // it may lack the writes after this cluster time, ms
 }
 
 // ImportWay is how the keys come here. The numbers are part of the format of the log.
@@ -82,7 +99,7 @@ func (i *Import) Follows() bool { return i != nil && i.Phase < ImportTaken }
 
 // IsOver reports whether nothing is left to do after an import has been aborted. If there was a Redis, that has the
 // sessions, and applications may lead here already: clients cannot write before an operator says so.
-func (i *Import) IsOver() bool { return i.Phase == ImportAborted && i.Fence == "" && i.IsStandby() }
+func (i *Import) IsOver() bool { return i.Phase == ImportAborted && len(i.Fence) == 0 && i.IsStandby() }
 
 // Reclaims reports whether a fenced cluster takes over from the one that has its sessions. Nil does not.
 func (i *Import) Reclaims(f *Fence) bool {
@@ -95,7 +112,7 @@ func (i *Import) Streams() bool { return i.Way == ImportStream || i.Way == Impor
 // IsStandby reports whether the cluster is the standby of another one, or was that last. Nil is none.
 func (i *Import) IsStandby() bool { return i != nil && i.Way == ImportStandby }
 
-// MaxImportText bounds the texts of an Import together. Its numbers grow with every step and do not
+// MaxImportText bounds the encoded texts and lists of an Import. Its other numbers grow with every step and do not
 // count: what was accepted once must always be readable, or no snapshot could be restored.
 const MaxImportText = 16 << 10
 
@@ -111,10 +128,38 @@ func (i *Import) Encode() string {
 	for _, n := range []int64{i.Offset, int64(i.DB), i.Keys, i.Complete, i.Ahead} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
-	for _, text := range []string{i.Source, i.Sentinel, i.Name, i.Cluster, i.History, i.Mark, i.Fence, i.Problem, i.Unaware} {
+	for _, text := range []string{i.Source, i.Name, i.Cluster, i.History, i.Mark, i.Problem} {
 		b = fields.AppendBytes(b, text)
 	}
+	b = appendTexts(b, i.Sentinel)
+	b = binary.AppendUvarint(b, uint64(len(i.Fence)))
+	for _, f := range i.Fence {
+		for _, text := range []string{f.Addr, f.Replicas, f.Lag, f.Cluster} {
+			b = fields.AppendBytes(b, text)
+		}
+		b = binary.AppendUvarint(b, f.Number)
+	}
+	b = binary.AppendUvarint(b, uint64(len(i.Unaware)))
+	for _, u := range i.Unaware {
+		b = binary.AppendUvarint(appendTexts(fields.AppendBytes(b, u.ID), u.Nodes), uint64(u.Since))
+	}
 	return string(b)
+}
+
+func appendTexts(b []byte, list []string) []byte {
+	b = binary.AppendUvarint(b, uint64(len(list)))
+	for _, text := range list {
+		b = fields.AppendBytes(b, text)
+	}
+	return b
+}
+
+// readList reads a count and so many elements.
+func readList[T any](r *fields.Reader, element func() T) (list []T) {
+	for n := r.Count(); n > 0 && !r.Bad; n-- {
+		list = append(list, element())
+	}
+	return list
 }
 
 // ParseImport reads what Encode has returned.
@@ -125,12 +170,20 @@ func ParseImport(text string) (*Import, error) {
 	r := fields.Reader{Rest: []byte(text)}
 	i := &Import{Change: r.Uvarint(), Moves: r.Uvarint(), Phase: ImportPhase(r.Uvarint()), Way: ImportWay(r.Uvarint()), Forked: r.Byte() == 1}
 	i.Offset, i.DB, i.Keys, i.Complete, i.Ahead = r.Int64(), int(r.Uvarint()), r.Int64(), r.Int64(), r.Int64()
-	size := 0
-	for _, field := range []*string{&i.Source, &i.Sentinel, &i.Name, &i.Cluster, &i.History, &i.Mark, &i.Fence, &i.Problem, &i.Unaware} {
-		*field = r.Text()
-		size += len(*field)
+	if len(r.Rest) > MaxImportText {
+		return nil, errImport
 	}
-	if !r.Done() || size > MaxImportText || i.Phase < ImportCopying || i.Phase > ImportAborted || i.Way > ImportStandby ||
+	for _, field := range []*string{&i.Source, &i.Name, &i.Cluster, &i.History, &i.Mark, &i.Problem} {
+		*field = r.Text()
+	}
+	i.Sentinel = readList(&r, r.Text)
+	i.Fence = readList(&r, func() FencedServer {
+		return FencedServer{r.Text(), r.Text(), r.Text(), r.Text(), r.Uvarint()}
+	})
+	i.Unaware = readList(&r, func() UnawareCluster {
+		return UnawareCluster{r.Text(), readList(&r, r.Text), int64(r.Uvarint())}
+	})
+	if !r.Done() || i.Phase < ImportCopying || i.Phase > ImportAborted || i.Way > ImportStandby ||
 		i.Offset < 0 || i.DB < 0 || i.Keys < 0 || i.Complete < 0 || i.Ahead < 0 || i.Encode() != text {
 		return nil, errImport
 	}

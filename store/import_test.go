@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"math"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -11,17 +12,37 @@ import (
 // P1: the numbers of an import grow after its texts were accepted. A snapshot with it must be readable
 // nevertheless, or no node could start again.
 func TestGrownImportsCanBeRead(t *testing.T) {
-	i := store.Import{Phase: store.ImportStopped, Source: "old:6379", Problem: strings.Repeat("x", store.MaxImportText-8)}
+	i := store.Import{Phase: store.ImportStopped, Source: "old:6379", Problem: strings.Repeat("x", store.MaxImportText-18)}
 	if _, err := store.ParseImport(i.Encode()); err != nil {
 		t.Fatal(err)
 	}
 	i.Change, i.Offset, i.DB, i.Keys = math.MaxUint64, math.MaxInt64, math.MaxInt32, math.MaxInt64
 	i.Complete, i.Ahead = math.MaxInt64, math.MaxInt64
-	if got, err := store.ParseImport(i.Encode()); err != nil || *got != i {
+	if got, err := store.ParseImport(i.Encode()); err != nil || !reflect.DeepEqual(*got, i) {
 		t.Errorf("got %v, %v", got, err)
 	}
 	i.Problem += "x"
 	if _, err := store.ParseImport(i.Encode()); err == nil {
 		t.Error("longer texts are accepted")
+	}
+}
+
+// The lists of an import survive encoding, whatever their texts contain.
+func TestImportListsRoundTrip(t *testing.T) {
+	i := store.Import{
+		Phase: store.ImportFenced, Sentinel: []string{"a:1", "with space"},
+		Fence: []store.FencedServer{
+			{Addr: "b:1", Replicas: "0", Lag: ""}, {Addr: "c:1,d:1", Cluster: "C", Number: 300},
+		},
+		Unaware: []store.UnawareCluster{{ID: "D", Nodes: []string{"e:1", "f:1"}, Since: 1 << 40}},
+	}
+	text := i.Encode()
+	if got, err := store.ParseImport(text); err != nil || !reflect.DeepEqual(*got, i) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	for n := 1; n < len(text); n++ {
+		if _, err := store.ParseImport(text[:n]); err == nil {
+			t.Errorf("the first %d bytes are accepted", n)
+		}
 	}
 }
