@@ -111,7 +111,7 @@ type description struct {
 	Streams int `json:"streams"`
 }
 
-const format = 1
+const format = 2
 
 // State checks the description of the state, and returns its contents. The caller closes them.
 func (p *Past) State(ctx context.Context) (io.ReadCloser, error) {
@@ -122,6 +122,10 @@ func (p *Past) State(ctx context.Context) (io.ReadCloser, error) {
 		var d description
 		if err := json.Unmarshal(payload, &d); err != nil {
 			return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, p.state.name(), err)
+		}
+		if d.Format < format {
+			return nil, fmt.Errorf("the backup was written by a pre-release version of Holdfast (%s) whose format "+
+				"is no longer supported; export it with that version", d.Release)
 		}
 		if d.Format != format || d.Streams != 1 {
 			return nil, fmt.Errorf("the backup needs a newer release: %s has written it", d.Release)

@@ -71,30 +71,9 @@ func (c *change) addNonvoter(ctx context.Context, id, addr string) error {
 			return fmt.Errorf("%s is the address of %s", addr, m.ID)
 		}
 	}
-	if err := c.allUnderstand(ctx); err != nil {
-		return err
-	}
 	return c.commit(ctx, "add", id, func(r *raft.Raft) raft.IndexFuture {
 		return r.AddNonvoter(raft.ServerID(id), raft.ServerAddress(addr), c.index, changeBound)
 	})
-}
-
-// allUnderstand refuses the change while a member in contact runs a release whose nodes know only
-// the nodes of their list.
-func (c *change) allUnderstand(ctx context.Context) error {
-	for _, m := range c.members {
-		if m.ID == c.cfg.NodeID || !c.live(m.ID) {
-			continue
-		}
-		f, err := c.net.ask(ctx, c.roster.peer(m.ID).address(), m.ID, []byte{askSpeaks})
-		if err == nil && f.byte() != sayOK {
-			err = errFrame
-		}
-		if err != nil {
-			return fmt.Errorf("%s does not say that it can work with new members; does it run this release? (%w)", m.ID, err)
-		}
-	}
-	return nil
 }
 
 // promote commits a vote for a member that has caught up and would not start without its files. One

@@ -60,8 +60,8 @@ func (p *peer) showed(s sighting, fresh time.Duration) {
 // reportedTime uses what a report, asked for at asked, says about the time.
 func (s *probes) reportedTime(p *peer, r *report, asked, now time.Duration) {
 	took, fresh := now-asked, s.cfg.ElectionTimeout
-	if r.more.wall != 0 && took < fresh {
-		wall := time.Duration(r.more.wall) * time.Millisecond // at half of took, give or take as much
+	if r.wall != 0 && took < fresh {
+		wall := time.Duration(r.wall) * time.Millisecond // at half of took, give or take as much
 		p.showed(sighting{wall: wall - asked - took/2, asked: asked, took: took}, fresh)
 	}
 	to := &s.cfg.Observe
@@ -70,7 +70,7 @@ func (s *probes) reportedTime(p *peer, r *report, asked, now time.Duration) {
 		if to.MasterTime != nil && r.age < s.window() && r.term >= s.net.leader.highest.Load() {
 			to.MasterTime(r.instant, asked)
 		}
-	case r.more.timed && to.VouchedTime != nil && took < fresh:
+	case r.timed && to.VouchedTime != nil && took < fresh:
 		to.VouchedTime(r.instant, asked)
 	}
 }

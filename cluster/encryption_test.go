@@ -134,7 +134,7 @@ func TestNodeRefusesWrongKey(t *testing.T) {
 	}
 }
 
-// Files that earlier releases have made for the group are for their owner after a start. Files of
+// Files that the group can read are for their owner after a start. Files of
 // others stay as they are, and so does a directory with such files.
 func TestStartRestrictsOwnFiles(t *testing.T) {
 	t.Parallel()

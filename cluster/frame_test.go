@@ -3,6 +3,7 @@ package cluster
 import (
 	"bufio"
 	"bytes"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -34,7 +35,8 @@ func TestFramesAreBounded(t *testing.T) {
 // that they never look younger.
 func TestReportsComeBack(t *testing.T) {
 	for _, r := range []report{
-		{term: 8, low: true, election: time.Second},
+		{term: 8, low: true, full: true, election: time.Second, wall: latestWall},
+		{term: 8, short: true, timed: true, script: true},
 		{term: 7, election: time.Second, applied: 9, instant: -5, hash: 11},
 		{term: 1 << 60, master: true, age: 1500 * time.Microsecond, election: 250 * time.Millisecond, info: []byte("record"), hash: 1},
 	} {
@@ -46,51 +48,20 @@ func TestReportsComeBack(t *testing.T) {
 			t.Errorf("age %v became %v", r.age, got.age)
 		}
 		got.age = r.age
-		if got.term != r.term || got.master != r.master || got.low != r.low || got.applied != r.applied || got.instant != r.instant ||
-			got.election != r.election || got.hash != r.hash || !bytes.Equal(got.info, r.info) {
+		if !reflect.DeepEqual(got, r) {
 			t.Errorf("%+v became %+v", r, got)
 		}
 	}
 }
 
-// Additions to reports come back as they were sent. What a later release adds at the
-// end is skipped, one that is cut off is refused, and a clock beyond reason is none.
-func TestAdditionsComeBack(t *testing.T) {
-	read := func(b []byte) (addition, int, error) {
-		rd := bufio.NewReader(bytes.NewReader(b))
-		a, err := readAddition(rd)
-		return a, rd.Buffered(), err
-	}
-	for _, a := range []addition{{}, {wall: 1_800_000_000_000}, {wall: latestWall, timed: true}} {
-		if got, rest, err := read(a.append(nil)); got != a || rest != 0 || err != nil {
-			t.Errorf("%+v became %+v, %d bytes left, %v", a, got, rest, err)
-		}
-	}
-	a := addition{wall: 5, timed: true}
-	later := append(a.append(nil), 1, 2, 3)
-	later[0] += 3
-	if got, rest, err := read(append(later, 'p')); got != a || rest != 1 || err != nil {
-		t.Errorf("a longer one became %+v, %d bytes left, %v", got, rest, err)
-	}
-	for n := range moreLen {
-		short := append([]byte{byte(n)}, a.append(nil)[1:]...)
-		if _, _, err := read(short); err == nil {
-			t.Errorf("one of %d bytes was taken", n)
-		}
-	}
+// A wall clock beyond reason counts as unknown.
+func TestAbsurdWallClocksAreDropped(t *testing.T) {
 	for _, wall := range []int64{-1, latestWall + 1, 1<<63 - 1} {
-		a := addition{wall: wall, timed: true}
-		if got, _, err := read(a.append(nil)); err != nil || got.wall != 0 || !got.timed {
+		r := report{wall: wall, timed: true}
+		got, err := readReport(bufio.NewReader(bytes.NewReader(r.append(nil))))
+		if err != nil || got.wall != 0 || !got.timed {
 			t.Errorf("a wall clock at %d became %+v, %v", wall, got, err)
 		}
-	}
-}
-
-// Earlier releases know a master by flags of 1: a master never says anything else.
-func TestMasterWithLowDiskStaysMasterForEarlierReleases(t *testing.T) {
-	r := report{term: 7, master: true, low: true}
-	if flags := r.append(nil)[8]; flags != 1 {
-		t.Errorf("flags %d", flags)
 	}
 }
 
@@ -99,18 +70,14 @@ func TestMasterWithLowDiskStaysMasterForEarlierReleases(t *testing.T) {
 func FuzzReport(f *testing.F) {
 	r := report{term: 7, master: true, info: []byte("record")}
 	f.Add(r.append(nil))
-	f.Add(r.more.append(r.append(nil)))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		rd := bufio.NewReader(bytes.NewReader(b))
 		got, err := readReport(rd)
 		if err == nil && len(got.info) > MaxInfo {
 			t.Errorf("a record of %d bytes", len(got.info))
 		}
-		if err != nil {
-			return
-		}
-		if more, err := readAddition(rd); err == nil && (more.wall < 0 || more.wall > latestWall) {
-			t.Errorf("a wall clock at %d", more.wall)
+		if got.wall < 0 || got.wall > latestWall {
+			t.Errorf("a wall clock at %d", got.wall)
 		}
 	})
 }

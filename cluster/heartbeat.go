@@ -60,7 +60,7 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 		case <-late.C:
 			rep, asked := p.last()
 			answered := asked > began && rep.term == args.Term
-			if answered && h.patience(clock.Mono(), rep.applied, rep.more.script) {
+			if answered && h.patience(clock.Mono(), rep.applied, rep.script) {
 				*resp = raft.AppendEntriesResponse{} // it confirms nothing
 				return nil
 			}

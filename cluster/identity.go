@@ -23,9 +23,8 @@ const (
 	raftDir      = "raft"
 )
 
-// formatVersion is the format of the data directory. A directory with a higher version was written
-// by a newer release, and is not touched.
-const formatVersion = 1
+// formatVersion is the format of the data directory. A directory with another version is refused.
+const formatVersion = 2
 
 // stage is how far a node has come in forming a cluster. It only rises.
 type stage string
@@ -134,8 +133,8 @@ var ownFiles = map[string]bool{
 	"run-id": true, "apply-marker": true, "skipped.json": true,
 }
 
-// restrict takes all permissions of the group and of others from the node's files, which earlier
-// releases have given. It leaves other files in the directory alone, and with them the directory.
+// restrict takes all permissions of the group and of others from the node's files, which a copy
+// of the directory may have. It leaves other files in the directory alone, and with them the directory.
 func (d *directory) restrict() (changed bool, err error) {
 	entries, err := os.ReadDir(d.path)
 	alone := true

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -197,8 +196,7 @@ func (l *lease) unpledged(q *quorum) string {
 }
 
 // yield gives up the lease of the term this node leads, for good, and informs p. It must be called
-// before p is asked to stand for election. A node of a release without leases does not understand
-// the message, and need not.
+// before p is asked to stand for election.
 func (l *lease) yield(p *peer) error {
 	term, ok := l.leader.electedIn()
 	if !ok {
@@ -208,10 +206,6 @@ func (l *lease) yield(p *peer) error {
 	ctx, cancel := context.WithTimeout(l.ctx, l.window())
 	defer cancel()
 	c, err := l.net.dial(ctx, p, kindYield)
-	var r *refusal
-	if errors.As(err, &r) && r.verdict == unknownKind && r.proved {
-		return nil
-	}
 	if err != nil {
 		return err
 	}

@@ -192,7 +192,7 @@ func leaser(t *testing.T) *Node {
 	n, _ := viewer(t)
 	n.lease.length = leaseLength(n.cfg.ElectionTimeout)
 	for i, id := range []string{"n2", "n3"} {
-		n.roster.peer(id).pledges(pledged{process: [16]byte{byte(i + 1)}, keeps: true, election: n.cfg.ElectionTimeout})
+		n.roster.peer(id).pledges(pledged{process: [16]byte{byte(i + 1)}, election: n.cfg.ElectionTimeout})
 		n.roster.peer(id).answersRaft([16]byte{byte(i + 1)})
 	}
 	return n
@@ -215,18 +215,17 @@ func TestAcknowledgementsOfUnknownProcessesDoNotCount(t *testing.T) {
 		t.Fatal("no lease although all is well")
 	}
 	if renewed(leaser(t), func(p *peer) {
-		p.pledges(pledged{process: [16]byte{9}, keeps: true, election: 100 * ms})
+		p.pledges(pledged{process: [16]byte{9}, election: 100 * ms})
 		p.answersRaft([16]byte{9})
 	}) {
 		t.Error("an answer counts although the process was replaced meanwhile")
 	}
-	fine := pledged{process: [16]byte{1}, keeps: true, election: 100 * ms}
-	other, old, slow := fine, fine, fine
-	other.process, old.keeps, slow.election = [16]byte{9}, false, 101*ms
+	fine := pledged{process: [16]byte{1}, election: 100 * ms}
+	other, slow := fine, fine
+	other.process, slow.election = [16]byte{9}, 101*ms
 	for name, f := range map[string]func(n2 *peer){
 		"another process answers raft":         func(p *peer) { p.answersRaft(other.process) },
 		"another process has reported":         func(p *peer) { p.pledges(other) },
-		"it is of an earlier release":          func(p *peer) { p.pledges(old) },
 		"it has another election timeout":      func(p *peer) { p.pledges(slow) },
 		"raft has not been connected to it":    func(p *peer) { p.answersRaft([16]byte{}) },
 		"it has neither reported nor answered": func(p *peer) { p.pledges(pledged{}); p.answersRaft([16]byte{}) },
@@ -247,10 +246,9 @@ func TestAcknowledgementsOfUnknownProcessesDoNotCount(t *testing.T) {
 // The lease is off while any voter is known to keep other rules, or nothing is known of it.
 func TestLeaseNeedsEveryVoterToKeepTheRules(t *testing.T) {
 	for want, reported := range map[string]pledged{
-		"n3 has not answered yet":                 {},
-		"n3 is of a release that knows no leases": {process: [16]byte{1}, election: 100 * ms},
-		"n3 has an election timeout of 250ms":     {process: [16]byte{1}, keeps: true, election: 250 * ms},
-		"":                                        {process: [16]byte{1}, keeps: true, election: 100 * ms},
+		"n3 has not answered yet":             {},
+		"n3 has an election timeout of 250ms": {process: [16]byte{1}, election: 250 * ms},
+		"":                                    {process: [16]byte{1}, election: 100 * ms},
 	} {
 		n := leaser(t)
 		n.roster.peer("n3").pledges(reported)
@@ -271,24 +269,14 @@ func TestLeaseNeedsEveryVoterToKeepTheRules(t *testing.T) {
 	}
 }
 
-// Answers to pings report whether the process at the other end keeps the pledge. Those of earlier
-// releases say nothing of it.
+// Answers to pings report the election timeout for which the other process keeps the pledge.
 func TestPingsCarryPledges(t *testing.T) {
 	l, c := link1(t)
-	for _, said := range []struct {
-		kind  byte
-		keeps bool
-		want  string
-	}{
-		{sayMore, true, ""},
-		{sayMore, false, "is of a release that knows no leases"},
-		{sayMore, true, ""},
-		{sayPing, true, "is of a release that knows no leases"},
-	} {
+	for election, want := range map[time.Duration]string{100 * ms: "", 250 * ms: "has an election timeout of 250ms"} {
 		l.ping(c.Boot())
-		answer(t, l, said.kind, &report{election: 100 * ms, more: addition{wall: 1, timed: true, keeps: said.keeps}})
-		if got := l.peer.unpledged(100 * ms); got != said.want {
-			t.Errorf("%+v: %q", said, got)
+		answer(t, l, &report{election: election})
+		if got := l.peer.unpledged(100 * ms); got != want {
+			t.Errorf("%v: got %q, want %q", election, got, want)
 		}
 	}
 }

@@ -36,9 +36,7 @@ type ping struct {
 }
 
 func (s *probes) newLink(p *peer) *link {
-	l := &link{probes: s, peer: p, again: make(chan struct{}, 1)}
-	l.mu.nonce = moreBit
-	return l
+	return &link{probes: s, peer: p, again: make(chan struct{}, 1)}
 }
 
 func (l *link) up() bool { return l.conn.Load() != nil }
@@ -134,11 +132,8 @@ func (l *link) read(c *session) error {
 			if l.probes.hooks.cut(l.peer.id) == nil {
 				l.probes.confirm.answered(l, nonce, binary.BigEndian.Uint64(term[:]))
 			}
-		case sayPing, sayMore:
+		case sayPing:
 			rep, err := readReport(r)
-			if err == nil && head[0] == sayMore {
-				rep.more, err = readAddition(r)
-			}
 			if err != nil {
 				return err
 			}
@@ -152,7 +147,7 @@ func (l *link) read(c *session) error {
 func (l *link) answered(c *session, nonce uint64, r *report) {
 	if asked, ok := l.asked(nonce); ok && l.probes.hooks.cut(l.peer.id) == nil {
 		l.peer.sighted(c.said.instance, l.probes.cfg.Clock.Boot())
-		l.peer.pledges(pledged{c.said.instance, r.more.keeps, r.election})
+		l.peer.pledges(pledged{c.said.instance, r.election})
 		l.probes.reported(l.peer, r, nonce, asked)
 	}
 }

@@ -57,45 +57,14 @@ func link1(t *testing.T) (*link, *clock.Fake) {
 }
 
 // answer is what comes of the last question of a link when it is answered as the
-// report says, with an addition or without.
-func answer(t *testing.T, l *link, kind byte, r *report) {
+// report says.
+func answer(t *testing.T, l *link, r *report) {
 	t.Helper()
-	frame := binary.BigEndian.AppendUint64([]byte{kind}, l.mu.nonce)
+	frame := binary.BigEndian.AppendUint64([]byte{sayPing}, l.mu.nonce)
 	frame = r.append(frame)
-	if kind == sayMore {
-		frame = r.more.append(frame)
-	}
 	c := &session{Conn: script{r: bytes.NewReader(frame)}, peer: l.peer, said: hello{instance: [16]byte{1}}}
 	if err := l.read(c); !errors.Is(err, io.EOF) {
 		t.Fatalf("the answer is not taken: %v", err)
-	}
-}
-
-// P3: nodes of the release that knew no additions are asked and answered as they
-// expect: they repeat nonces as they are, and set the highest bit in none.
-func TestPingsWorkWithNodesThatKnowNoAdditions(t *testing.T) {
-	l, c := link1(t)
-	l.ping(c.Boot())
-	answer(t, l, sayPing, &report{term: 7, election: 100 * time.Millisecond})
-	if rep, asked := l.peer.last(); rep.term != 7 || asked == 0 {
-		t.Errorf("an answer without addition: %+v, asked %v", rep, asked)
-	}
-	if _, known := l.peer.wallOf(c.Boot(), time.Hour); known {
-		t.Error("a clock that was not reported")
-	}
-	r := report{term: 7, more: addition{wall: 5}}
-	for _, nonce := range []uint64{3, 3 | moreBit} {
-		b := appendAnswer(nil, binary.BigEndian.AppendUint64(nil, nonce), &r)
-		want := byte(sayPing)
-		if nonce&moreBit != 0 {
-			want = sayMore
-		}
-		if b[0] != want || binary.BigEndian.Uint64(b[1:]) != nonce {
-			t.Errorf("nonce %x is answered with %q and nonce %x", nonce, b[0], b[1:9])
-		}
-		if old := pingSays; want == sayPing && len(b) != old {
-			t.Errorf("an answer of %d bytes to one who expects %d", len(b), old)
-		}
 	}
 }
 
@@ -107,9 +76,9 @@ func TestWallClocksOfOtherNodes(t *testing.T) {
 		t.Helper()
 		l.ping(c.Boot())
 		c.Advance(took / 2)
-		r := report{election: 100 * time.Millisecond, more: addition{wall: 1_000_000 + c.Boot().Milliseconds() + ahead}}
+		r := report{election: 100 * time.Millisecond, wall: 1_000_000 + c.Boot().Milliseconds() + ahead}
 		c.Advance(took - took/2)
-		answer(t, l, sayMore, &r)
+		answer(t, l, &r)
 	}
 	want := func(what string, want time.Duration, heard bool) {
 		t.Helper()
@@ -143,13 +112,13 @@ func TestWhoseTimeCounts(t *testing.T) {
 	l.probes.cfg.Observe.VouchedTime = func(ms int64, _ time.Duration) { vouched = append(vouched, ms) }
 	for i, r := range []report{
 		{master: true, instant: 1},
-		{master: true, age: time.Second, instant: 2, more: addition{timed: true}},
-		{instant: 3, more: addition{timed: true}},
+		{master: true, age: time.Second, instant: 2, timed: true},
+		{instant: 3, timed: true},
 		{instant: 4},
 	} {
 		r.election = 100 * time.Millisecond
 		l.ping(c.Boot() + time.Duration(i+1))
-		answer(t, l, sayMore, &r)
+		answer(t, l, &r)
 	}
 	if !slices.Equal(master, []int64{1}) || !slices.Equal(vouched, []int64{3}) {
 		t.Errorf("the master's %v, others' %v", master, vouched)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast/holdfast/cluster"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/raftlog"
 )
 
 // Open refuses what cannot work, and says what it is.
@@ -64,7 +65,9 @@ func TestOpenRefuses(t *testing.T) {
 	refuse("too big", "largest entry", func(c *cluster.Config) { c.Log.MaxEntryBytes = 1 << 30 })
 	edit(t, dir, func(id map[string]any) { id["format"] = 99 })
 	refuse("newer format", "newer release", func(*cluster.Config) {})
-	edit(t, dir, func(id map[string]any) { id["format"] = 1; id["stage"] = "half" })
+	edit(t, dir, func(id map[string]any) { id["format"] = 1 })
+	refuse("obsolete format", "pre-release version", func(*cluster.Config) {})
+	edit(t, dir, func(id map[string]any) { id["format"] = 2; id["stage"] = "half" })
 	refuse("damaged", "damaged", func(*cluster.Config) {})
 	edit(t, dir, func(id map[string]any) { id["stage"] = "formed" })
 	move := func(from, to string) {
@@ -288,11 +291,8 @@ func edit(t *testing.T, dir string, change func(map[string]any)) {
 		t.Fatal(err)
 	}
 	change(id)
-	text, err = json.Marshal(id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, text, 0o600); err != nil {
+	delete(id, "sum")
+	if err := raftlog.WriteObject(path, id); err != nil {
 		t.Fatal(err)
 	}
 }

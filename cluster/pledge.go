@@ -23,9 +23,8 @@ import (
 //     not vote for an election timeout, or for its predecessor's if that was longer.
 //   - In a handover of the leadership the pledge does not count. The leader first gives up its
 //     lease for the rest of its term and says so to the successor. Only then it asks the successor
-//     to stand for election. A leader of a release without leases has none to give up; its answers
-//     to pings show that. The successor marks its requests for votes (LeadershipTransfer) only in
-//     the very next term. So a TimeoutNow that arrives late does not end a later leader's lease.
+//     to stand for election. The successor marks its requests for votes (LeadershipTransfer) only
+//     in the very next term. So a TimeoutNow that arrives late does not end a later leader's lease.
 //
 // Time is measured by the monotonic clock. If the machine is suspended, pledges last longer.
 
@@ -167,7 +166,6 @@ func (p *pledge) serveYield(c *session) {
 // pledged is what a peer has reported about its pledge.
 type pledged struct {
 	process  [16]byte // that has reported it; zero if none has
-	keeps    bool     // it keeps the pledge
 	election time.Duration
 }
 
@@ -179,8 +177,6 @@ func (p *peer) unpledged(election time.Duration) string {
 	switch last := &p.mu.pledged; {
 	case last.process == [16]byte{}:
 		return "has not answered yet"
-	case !last.keeps:
-		return "is of a release that knows no leases"
 	case last.election.Milliseconds() != election.Milliseconds():
 		return fmt.Sprintf("has an election timeout of %v", last.election)
 	}
@@ -193,7 +189,7 @@ func (p *peer) pledgedProcess(election time.Duration) [16]byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last := &p.mu.pledged
-	if !last.keeps || last.process != p.mu.raft || last.election.Milliseconds() != election.Milliseconds() {
+	if last.process != p.mu.raft || last.election.Milliseconds() != election.Milliseconds() {
 		return [16]byte{}
 	}
 	return last.process

@@ -70,9 +70,6 @@ func (s *probes) reported(p *peer, r *report, nonce uint64, asked time.Duration)
 	known, heard := p.last()
 	p.reported(*r, nonce, asked)
 	s.net.leader.sawTerm(r.term)
-	if r.master && !r.more.keeps {
-		s.pledge.heard(r.term) // it has no lease to give up before a handover
-	}
 	s.reportedTime(p, r, asked, now)
 	if heard == 0 || r.info != nil || r.term != known.term || r.master != known.master || r.lack() != known.lack() || !s.views.settled() {
 		s.look()
@@ -87,7 +84,7 @@ func (s *probes) serve(c *session) {
 	defer c.peer.disconnected(c.said.instance)
 	r := bufio.NewReader(c.Conn)
 	var head [1 + nonceLen]byte
-	out := make([]byte, 0, pingSays+MaxInfo+1+moreLen)
+	out := make([]byte, 0, pingSays+MaxInfo)
 	for {
 		if _, err := io.ReadFull(r, head[:]); err != nil {
 			return
@@ -130,14 +127,14 @@ func (s *probes) report(has uint64) report {
 		applied:  s.cfg.Source.Applied(),
 		low:      short >= low,
 	}
-	r.more.full, r.more.short = short >= full, s.cfg.Source.Crowded()
-	r.instant, r.more.timed = s.cfg.Source.Time()
-	r.more.wall = s.cfg.Clock.WallMilli()
-	r.more.keeps, r.more.script = true, s.cfg.ScriptRunning()
+	r.full, r.short = short >= full, s.cfg.Source.Crowded()
+	r.instant, r.timed = s.cfg.Source.Time()
+	r.wall, r.script = s.cfg.Clock.WallMilli(), s.cfg.ScriptRunning()
 	now := s.cfg.Clock.Boot()
 	if term := s.views.namedTerm(now); term != 0 {
 		if age, confirmed := s.confirm.age(term, now); confirmed {
 			r.term, r.master, r.age = term, true, age
+			r.low = false // a master deals with its own disk
 		}
 	}
 	info := s.cfg.Source.Info()

@@ -20,7 +20,7 @@ const (
 	askEnter  = 'E' // see entering; the seat may be left out
 	askVote   = 'V'
 	askMember = 'M'
-	askSpeaks = 'S' // whether the node understands these questions
+	askSpeaks = 'S' // whether the node answers
 )
 
 // The answers.

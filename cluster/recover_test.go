@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -107,16 +106,8 @@ func TestRecoveredNodeWaitsForNobody(t *testing.T) {
 	old := m.node.View().Cluster
 	c.kill("n1")
 	c.kill("n2")
-	path := filepath.Join(m.cfg.Dir, "node.json")
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
 	// As if it had been killed before it stored that the second node has a vote.
-	text = regexp.MustCompile(`,\s*"sum": "\w+"`).ReplaceAll(text, []byte(`, "together": true`))
-	if err := os.WriteFile(path, text, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	edit(t, m.cfg.Dir, func(id map[string]any) { id["together"] = true })
 	if _, err := cluster.Recover(m.cfg, old); err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,6 @@ type secretChange struct {
 // storedRing is a ring that a process has stored.
 type storedRing struct {
 	term, step, process uint64
-	unable              bool // its release does not know rings
 }
 
 const (
@@ -74,7 +73,7 @@ func (s *secretChange) missing() (ids []string) {
 			continue
 		}
 		has := s.stored[m.ID]
-		if p == nil || has.process == 0 || has.process != p.process() || !has.unable && (has.term != now.Term || has.step != now.Step) {
+		if p == nil || has.process == 0 || has.process != p.process() || has.term != now.Term || has.step != now.Step {
 			ids = append(ids, m.ID)
 		}
 	}
@@ -136,7 +135,7 @@ func (s *secretChange) step(ctx context.Context) error {
 		if len(s.missing()) > 0 || !old.changing() {
 			return *old, nil // there is a new member, or a later ring
 		}
-		return old.advanced(term), s.able()
+		return old.advanced(term), nil
 	})
 }
 
@@ -213,20 +212,8 @@ func (s *secretChange) begin(ctx context.Context, secret []byte) error {
 		case old.changing():
 			return next, fmt.Errorf("the secret is being changed already: that waits for %s", strings.Join(s.missing(), ", "))
 		}
-		return old.replacing(secret, term, len(s.membership.roster.members()) < 2), s.able()
+		return old.replacing(secret, term, len(s.membership.roster.members()) < 2), nil
 	})
-}
-
-// able refuses a change while a member runs a release that does not know rings.
-func (s *secretChange) able() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, m := range s.membership.roster.members() {
-		if s.stored[m.ID].unable {
-			return fmt.Errorf("%s runs a release that cannot change the secret", m.ID)
-		}
-	}
-	return nil
 }
 
 // send has a member store this node's ring. If the member has a later one, this node takes that.
@@ -242,10 +229,6 @@ func (s *secretChange) send(ctx context.Context, id string) error {
 	}
 	conn, said, err := s.net.connect(ctx, p.address(), id, kindSecret)
 	process := process{instance: said.instance}.number()
-	if r := (*refusal)(nil); errors.As(err, &r) && r.proved && r.verdict == unknownKind {
-		s.note(id, storedRing{process: p.process(), unable: true})
-		return nil
-	}
 	if err != nil {
 		return err
 	}

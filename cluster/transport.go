@@ -242,7 +242,7 @@ func beginAt(a *raft.AppendEntriesRequest, first uint64) {
 		return
 	}
 	last := a.PrevLogEntry + uint64(len(a.Entries))
-	a.LeaderCommitIndex = min(a.LeaderCommitIndex, last) // leaders of earlier releases do not see to that
+	a.LeaderCommitIndex = min(a.LeaderCommitIndex, last) // the rest of the log was not compared
 	a.Entries = a.Entries[min(first-1, last)-a.PrevLogEntry:]
 	a.PrevLogEntry, a.PrevLogTerm = 0, 0
 }

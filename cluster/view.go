@@ -185,7 +185,7 @@ func (s *views) observe(now time.Duration) *View {
 	v.Peers = s.peers(v, now)
 	lack := s.shortage(now)
 	v.DiskLow, v.DiskShort, v.DiskFull = s.space.short() >= low, lack >= low, lack >= full
-	v.Crowded = s.blocked(now, func(r *report) bool { return r.more.short })
+	v.Crowded = s.blocked(now, func(r *report) bool { return r.short })
 	v.TermAge = now - s.termSince
 	if term, ok := s.leader.leading(); ok && term == v.Term {
 		v.IsLeader = v.Quorum
@@ -221,7 +221,7 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 			ID: p.id, Addr: p.announced(), Voter: slices.Contains(v.Voters, p.id),
 			Contact: p.contact(now, s.window()), Linked: p.link.up(), Age: now - cmp.Or(asked, s.started), Process: p.process(),
 			DiskLow: rep.low, Info: rep.info, Term: rep.term, Applied: rep.applied, Acked: acked,
-			Script: rep.more.script,
+			Script: rep.script,
 		})
 	}
 	return list

@@ -421,13 +421,13 @@ type Part struct {
 }
 
 // Send queues the requests of b from number from on, as many as one frame takes. It reads them
-// until the part has ended. named says that the other node must know the user of each.
-func (c *Conn) Send(b *command.Batch, from int, named bool) *Part {
+// until the part has ended.
+func (c *Conn) Send(b *command.Batch, from int) *Part {
 	p := &Part{From: from, To: cut(b.Requests, from)}
 	p.call = c.ask(askUnits, func(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, uint64(p.To-p.From))
 		for i := p.From; i < p.To; i++ {
-			dst = appendUnit(dst, &b.Requests[i], named)
+			dst = appendUnit(dst, &b.Requests[i])
 		}
 		return dst
 	})

@@ -119,7 +119,7 @@ func (d *delivery) send() bool {
 		d.refuse()
 		return false
 	}
-	d.conn, d.part = conn, conn.Send(d.batch, d.from, r.cfg.Named())
+	d.conn, d.part = conn, conn.Send(d.batch, d.from)
 	return true
 }
 

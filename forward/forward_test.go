@@ -136,9 +136,9 @@ func connect(tb testing.TB) *rig {
 	server := forward.NewServer(forward.Config{
 		Disconnected: func(string) {},
 		Master:       r.master, Table: table(tb),
-		Databases: func() int { return 16 }, Named: func() bool { return true },
-		Answered: func() uint64 { return 42 },
-		Acked:    func(index uint64) int64 { return int64(index) + 1 },
+		Databases: func() int { return 16 },
+		Answered:  func() uint64 { return 42 },
+		Acked:     func(index uint64) int64 { return int64(index) + 1 },
 		HandOver: func(target string) error {
 			r.asked = append(r.asked, target)
 			return resp.ErrFailoverBusy
@@ -198,7 +198,7 @@ func TestUnitsAndRepliesTravel(t *testing.T) {
 		Watch: []command.Watched{{DB: 2, Key: []byte("w"), Version: 1 << 60}},
 		Queue: []command.Call{{Spec: queued.Spec, DB: 5, Args: queued.Args}},
 	}})
-	p := r.Send(b, 0, true)
+	p := r.Send(b, 0)
 	index, list, err := p.Wait(r.Conn)
 	if err != nil || index != 42 || len(list) != 3 || p.To != 3 {
 		t.Fatalf("index %d, %v, %v, to %d", index, list, err, p.To)
@@ -228,7 +228,7 @@ func TestBatchesAreCut(t *testing.T) {
 	b := batch(call(t, "SET a 1"), big, call(t, "SET b 1"))
 	var parts []int
 	for from := 0; from < len(b.Requests); {
-		p := r.Send(b, from, true)
+		p := r.Send(b, from)
 		_, list, err := p.Wait(r.Conn)
 		if err != nil || len(list) != p.To-p.From {
 			t.Fatalf("%d endings, %v", len(list), err)
@@ -246,7 +246,7 @@ func TestOutcomesTravel(t *testing.T) {
 	for _, o := range []command.Outcome{command.Refused, command.InDoubt} {
 		r := connect(t)
 		r.master.outcome = o
-		if _, list, err := r.Send(batch(call(t, "SET a 1")), 0, true).Wait(r.Conn); err != nil || list[0].Outcome != o {
+		if _, list, err := r.Send(batch(call(t, "SET a 1")), 0).Wait(r.Conn); err != nil || list[0].Outcome != o {
 			t.Errorf("%v, %v, want outcome %d", list, err, o)
 		}
 	}
@@ -256,7 +256,7 @@ func TestOutcomesTravel(t *testing.T) {
 func TestBrokenConnectionLeavesWhatWasSentInDoubt(t *testing.T) {
 	r := connect(t)
 	r.master.hold = true
-	p := r.Send(batch(call(t, "SET a 1")), 0, true)
+	p := r.Send(batch(call(t, "SET a 1")), 0)
 	testkit.Eventually(t, 10*time.Second, "the batch arrives", func() error {
 		return testkit.Check(r.master.seen() == 1, "%d batches", r.master.seen())
 	})
@@ -267,7 +267,7 @@ func TestBrokenConnectionLeavesWhatWasSentInDoubt(t *testing.T) {
 	if !r.Broken() {
 		t.Error("the connection does not know that it is broken")
 	}
-	if _, _, err := r.Send(batch(call(t, "SET a 1")), 0, true).Wait(r.Conn); !errors.Is(err, forward.ErrRefused) {
+	if _, _, err := r.Send(batch(call(t, "SET a 1")), 0).Wait(r.Conn); !errors.Is(err, forward.ErrRefused) {
 		t.Errorf("not sent: %v", err)
 	}
 	if _, err := r.Index(t.Context()); !errors.Is(err, forward.ErrRefused) {
@@ -281,7 +281,7 @@ func TestSlowAnswersHarmNobodyElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := connect(t)
 		r.master.hold = true
-		slow := r.Send(batch(call(t, "SET a 1")), 0, true)
+		slow := r.Send(batch(call(t, "SET a 1")), 0)
 		synctest.Wait()
 		if n, err := r.Acked(t.Context(), 1); n != 2 || err != nil {
 			t.Errorf("another one: %d, %v", n, err)
@@ -293,7 +293,7 @@ func TestSlowAnswersHarmNobodyElse(t *testing.T) {
 			t.Error("the connection has ended")
 		}
 		r.master.release() // the late answer is nobody's
-		if _, list, err := r.Send(batch(call(t, "SET b 1")), 0, true).Wait(r.Conn); err != nil || list[0].Outcome != command.Replied {
+		if _, list, err := r.Send(batch(call(t, "SET b 1")), 0).Wait(r.Conn); err != nil || list[0].Outcome != command.Replied {
 			t.Errorf("the next one: %v, %v", list, err)
 		}
 	})
@@ -304,7 +304,7 @@ func TestDeafConnectionsAreGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := connect(t)
 		r.master.hold = true
-		if _, _, err := r.Send(batch(call(t, "SET a 1")), 0, true).Wait(r.Conn); !errors.Is(err, forward.ErrUnknown) || !r.Broken() {
+		if _, _, err := r.Send(batch(call(t, "SET a 1")), 0).Wait(r.Conn); !errors.Is(err, forward.ErrUnknown) || !r.Broken() {
 			t.Errorf("%v, broken: %v", err, r.Broken())
 		}
 	})
@@ -364,13 +364,13 @@ func TestUnitsAreCheckedAgain(t *testing.T) {
 			b := batch(call(t, "SET a 1"), call(t, "SET a 1"))
 			spoil(&b.Requests[1])
 			var known resp.Error
-			if _, _, err := r.Send(b, 0, true).Wait(r.Conn); !errors.As(err, &known) {
+			if _, _, err := r.Send(b, 0).Wait(r.Conn); !errors.As(err, &known) {
 				t.Errorf("got %v", err)
 			}
 			if r.master.seen() != 0 {
 				t.Error("something was carried out")
 			}
-			if _, _, err := r.Send(batch(call(t, "SET a 1")), 0, true).Wait(r.Conn); err != nil {
+			if _, _, err := r.Send(batch(call(t, "SET a 1")), 0).Wait(r.Conn); err != nil {
 				t.Errorf("the connection is of no use any more: %v", err)
 			}
 		})
@@ -382,12 +382,9 @@ func TestUnitsAreCheckedAgain(t *testing.T) {
 // itself.
 func TestUnitsNameTheirUsers(t *testing.T) {
 	r := connect(t)
-	if _, _, err := r.Send(batch(call(t, "SET a 1")), 0, false).Wait(r.Conn); !errors.Is(err, forward.ErrRefused) {
-		t.Errorf("without a user: %v", err)
-	}
 	nobody := call(t, "SET a 1")
 	nobody.User = ""
-	if _, _, err := r.Send(batch(nobody), 0, true).Wait(r.Conn); !errors.Is(err, forward.ErrUnknown) || !r.Broken() {
+	if _, _, err := r.Send(batch(nobody), 0).Wait(r.Conn); !errors.Is(err, forward.ErrUnknown) || !r.Broken() {
 		t.Errorf("as the server itself: %v", err)
 	}
 	if r.master.seen() != 0 {
@@ -401,7 +398,7 @@ func TestRepliesThatDoNotFit(t *testing.T) {
 		r := connect(t)
 		huge := make([]byte, 70<<20)
 		r.master.reply = func(*command.Request) resp.Value { return resp.Bulk(huge) }
-		_, list, err := r.Send(batch(call(t, "SET a 1"), call(t, "GET a"), call(t, "SET b 1")), 0, true).Wait(r.Conn)
+		_, list, err := r.Send(batch(call(t, "SET a 1"), call(t, "GET a"), call(t, "SET b 1")), 0).Wait(r.Conn)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -421,7 +418,7 @@ func served(t *testing.T, m *fakeMaster) (near net.Conn, done <-chan struct{}) {
 	t.Helper()
 	server := forward.NewServer(forward.Config{
 		Disconnected: func(string) {},
-		Master:       m, Table: table(t), Databases: func() int { return 16 }, Named: func() bool { return true },
+		Master:       m, Table: table(t), Databases: func() int { return 16 },
 		Answered: func() uint64 { return 0 }, Log: slog.New(slog.DiscardHandler),
 	})
 	near, far := net.Pipe()
@@ -442,7 +439,7 @@ func TestLargeAnswersAreNotCopiedBeforeTheirTurn(t *testing.T) {
 	near, done := served(t, m)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	body := string(rune(units)) + strings.Repeat("\x02\x03app\x00\x02\x03get\x01k", units)
+	body := string(rune(units)) + strings.Repeat("\x00\x03app\x00\x02\x03get\x01k", units)
 	question := append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), 'U', 0, 0, 0, 0, 0, 0, 0, 1)
 	for range questions {
 		if _, err := near.Write(append(question, body...)); err != nil {
@@ -465,7 +462,7 @@ func TestLargeAnswersAreNotCopiedBeforeTheirTurn(t *testing.T) {
 func TestCommandsThatDoNotFit(t *testing.T) {
 	r := connect(t)
 	r.master.hold = true
-	first := r.Send(batch(call(t, "SET a 1")), 0, true)
+	first := r.Send(batch(call(t, "SET a 1")), 0)
 	testkit.Eventually(t, 10*time.Second, "the batch arrives", func() error {
 		return testkit.Check(r.master.seen() == 1, "%d batches", r.master.seen())
 	})
@@ -474,7 +471,7 @@ func TestCommandsThatDoNotFit(t *testing.T) {
 	for range 65 {
 		huge.Args = append(huge.Args, key)
 	}
-	if _, _, err := r.Send(batch(huge), 0, true).Wait(r.Conn); !errors.Is(err, resp.ErrRequestTooBig) {
+	if _, _, err := r.Send(batch(huge), 0).Wait(r.Conn); !errors.Is(err, resp.ErrRequestTooBig) {
 		t.Errorf("the large one: %v", err)
 	}
 	r.master.release()
@@ -493,7 +490,7 @@ func TestHostileFramesEndTheConnection(t *testing.T) {
 		b := binary.BigEndian.AppendUint32(nil, uint32(len(body)))
 		return append(binary.BigEndian.AppendUint64(append(b, kind), 1), body...)
 	}
-	const unit = "\x01\x02\x03app" // the first of one, which is a call by app
+	const unit = "\x01\x00\x03app" // the first of one, which is a call by app
 	for name, bytes := range map[string][]byte{
 		"a huge frame":         append(binary.BigEndian.AppendUint32(nil, 1<<31), make([]byte, 9)...),
 		"an unknown kind":      frame('?', ""),
@@ -503,7 +500,7 @@ func TestHostileFramesEndTheConnection(t *testing.T) {
 		"a call without words": frame('U', unit+"\x00\x00"),
 		"a local command":      frame('U', unit+"\x00\x01\x04exec"),
 		"more than was said":   frame('U', unit+"\x00\x02\x03get\x01k!"),
-		"endless watches":      frame('U', "\x01\x03\x03app\xff\xff\xff\xff\x0f"),
+		"endless watches":      frame('U', "\x01\x01\x03app\xff\xff\xff\xff\x0f"),
 		"victims cut short":    frame('X', "\x05\x00\x01k\x02"),
 		"an index cut short":   frame('A', "\x80"),
 		"keys cut short":       frame('K', "\x00\x09"),
@@ -541,7 +538,7 @@ func TestHostileAnswersEndTheConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			near, far := net.Pipe()
 			c := forward.NewConn(near, nil)
-			p := c.Send(batch(call(t, "SET a 1")), 0, true)
+			p := c.Send(batch(call(t, "SET a 1")), 0)
 			buf := make([]byte, 1024)
 			if _, err := far.Read(buf); err != nil {
 				t.Fatal(err)

@@ -48,7 +48,6 @@ type RelayConfig struct {
 	// Versions are the versions of keys for WATCH.
 	Versions func(ctx context.Context, db int, keys [][]byte) ([]uint64, error)
 
-	Named       func() bool                                   // all nodes know users: commands carry the names of theirs
 	Applied     func(ctx context.Context, index uint64) error // waits until this node's state has reached index
 	Master      func() string                                 // id of the master, "" while it is unknown
 	HandingOver func() bool                                   // this node hands over its leadership, or has just done so
@@ -183,7 +182,7 @@ func (r *Relay) sendLocked(b *command.Batch) {
 	r.stats.forwarded.Add(1)
 	if id := r.cfg.Master(); id != r.cfg.Self {
 		if d.conn = r.conns.ready(id); d.conn != nil {
-			d.part = d.conn.Send(b, 0, r.cfg.Named()) // under the lock: batches stay in order
+			d.part = d.conn.Send(b, 0) // under the lock: batches stay in order
 		}
 	}
 	r.wg.Go(d.run)

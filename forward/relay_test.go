@@ -151,7 +151,6 @@ func newRelayRig(tb testing.TB) *relayRig {
 		},
 		Expire:  func(context.Context, []store.Victim) error { return errElsewhere },
 		Confirm: func(context.Context) error { return errElsewhere },
-		Named:   func() bool { return true },
 		Applied: func(_ context.Context, index uint64) error {
 			r.waited.Store(index)
 			return nil
@@ -174,7 +173,7 @@ func newRelayRig(tb testing.TB) *relayRig {
 			server := NewServer(Config{
 				Disconnected: func(string) {},
 				Acked:        func(uint64) int64 { return 0 },
-				Master:       f, Table: stringTable(tb), Databases: func() int { return 16 }, Named: func() bool { return true },
+				Master:       f, Table: stringTable(tb), Databases: func() int { return 16 },
 				Answered: func() uint64 { return 77 }, Log: slog.New(slog.DiscardHandler),
 			})
 			go server.Serve(there, "n1") //nolint:contextcheck // it ends with the connection

@@ -37,7 +37,6 @@ type Config struct {
 	Master    Master
 	Table     *command.Table
 	Databases func() int               // how many there are
-	Named     func() bool              // the cluster has users: a unit without one is refused
 	Answered  func() uint64            // a log index that covers what this node has answered
 	Acked     func(index uint64) int64 // how many replicas have the log up to index
 	// HandOver begins to hand over the leadership, to the target if that is not empty. An error of
@@ -184,7 +183,7 @@ type answer struct {
 func (p *peerConn) begin(f *frame) (finish func() answer, err error) {
 	m := p.srv.cfg.Master
 	d := decode(f.body)
-	d.table, d.databases, d.named = p.srv.cfg.Table, p.srv.cfg.Databases(), p.srv.cfg.Named()
+	d.table, d.databases = p.srv.cfg.Table, p.srv.cfg.Databases()
 	switch f.kind {
 	case askUnits:
 		return p.units(&d)
@@ -223,9 +222,6 @@ func (p *peerConn) units(d *decoder) (finish func() answer, err error) {
 	b, err := d.units()
 	if known, ok := errors.AsType[resp.Error](err); ok {
 		return func() answer { return answer{kind: answerError, body: []byte(known)} }, nil
-	}
-	if errors.Is(err, errUnnamed) { // the sender has not applied as much of the log yet, and will send it again
-		return func() answer { return answer{kind: answerRefused} }, nil
 	}
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ import (
 //	keys     database count key…
 //	units    count unit…
 //	         8 more if a script in it runs for a client of Redis Cluster
-//	unit     0 call | 1 watches calls | 2 user call | 3 user watches calls | 4 wait call | 6 user wait call
+//	unit     0 user call | 1 user watches calls | 4 user wait call
 //	wait     process number
 //	call     database words
 //	watches  count (database key version)…
@@ -31,14 +31,9 @@ import (
 const (
 	unitCall = 0
 	unitExec = 1
-	// unitNamed is added if the name of the user comes first. That is so in all units once the cluster
-	// has users. Earlier releases know no such units.
-	unitNamed = 2
-	// unitWait is added if the call may wait, under the name that comes next. Only clusters whose
-	// apply level has such calls have these units.
+	// unitWait is added if the call may wait, under the name that comes next.
 	unitWait = 4
-	// unitClustered is added if a script runs for a client of Redis Cluster. Only clusters whose apply
-	// level has scripts have these units.
+	// unitClustered is added if a script runs for a client of Redis Cluster.
 	unitClustered = 8
 )
 
@@ -53,8 +48,8 @@ func clustered(r *command.Request) bool {
 	return r.Any(func(c *command.Call) bool { return c.Clustered })
 }
 
-// appendUnit appends a request, with its user if named.
-func appendUnit(dst []byte, r *command.Request, named bool) []byte {
+// appendUnit appends a request, with its user.
+func appendUnit(dst []byte, r *command.Request) []byte {
 	kind := byte(unitCall)
 	if r.Exec != nil {
 		kind = unitExec
@@ -66,11 +61,7 @@ func appendUnit(dst []byte, r *command.Request, named bool) []byte {
 	if waits {
 		kind += unitWait
 	}
-	if named {
-		dst = fields.AppendBytes(append(dst, kind+unitNamed), r.User)
-	} else {
-		dst = append(dst, kind)
-	}
+	dst = fields.AppendBytes(append(dst, kind), r.User)
 	if waits {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, r.Wait.Process), r.Wait.Seq)
 	}
@@ -144,7 +135,6 @@ type decoder struct {
 	why       error // what is wrong, if it is more than errUnit says
 	table     *command.Table
 	databases int
-	named     bool // each unit must name its user
 	clustered bool // scripts of the unit run for a client of Redis Cluster
 }
 
@@ -203,21 +193,13 @@ func (d *decoder) units() (*command.Batch, error) {
 	return b, nil
 }
 
-// errUnnamed says that a unit does not name its user, and that it must.
-var errUnnamed = errors.New("a unit without a user")
-
 func (d *decoder) unit() (r command.Request) {
-	kind, user := d.Uvarint(), ""
+	kind, user := d.Uvarint(), d.Text()
 	waits := kind&unitWait != 0
 	d.clustered = kind&unitClustered != 0
 	kind &^= unitWait | unitClustered
-	if kind&unitNamed != 0 {
-		kind &^= unitNamed
-		if user = d.Text(); user == "" || len(user) > acl.MaxName {
-			d.Fail() // only the server itself has no name, and it sends orders
-		}
-	} else if d.named {
-		d.refuse(errUnnamed)
+	if user == "" || len(user) > acl.MaxName {
+		d.Fail() // only the server itself has no name, and it sends orders
 	}
 	if waits {
 		r.Wait = store.WaitID{Process: d.Uvarint(), Seq: d.Uvarint()}

@@ -15,17 +15,15 @@ func TestWaitsTravel(t *testing.T) {
 	id := store.WaitID{Process: 1 << 63, Seq: 300}
 	pop := call(t, "BLPOP k 0")
 	pop.Wait = id
-	for _, named := range []bool{true, false} {
-		if _, list, err := r.Send(batch(pop), 0, named).Wait(r.Conn); named && (err != nil || list[0].Outcome != command.Waiting) {
-			t.Errorf("%v, %v", list, err)
-		}
+	if _, list, err := r.Send(batch(pop), 0).Wait(r.Conn); err != nil || list[0].Outcome != command.Waiting {
+		t.Errorf("%v, %v", list, err)
 	}
 	if got := r.master.batches[0].Requests[0]; got.Wait != id || got.User != "app" || len(got.Args) != 3 {
 		t.Errorf("arrived %+v", got)
 	}
 	wrong := call(t, "SET a 1")
 	wrong.Wait = id
-	if _, _, err := r.Send(batch(wrong), 0, true).Wait(r.Conn); err == nil || r.master.seen() != 1 {
+	if _, _, err := r.Send(batch(wrong), 0).Wait(r.Conn); err == nil || r.master.seen() != 1 {
 		t.Errorf("SET waits: %v", err)
 	}
 }

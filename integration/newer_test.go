@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc64"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/raftlog"
 )
 
 // P1, P7: a node refuses a data directory to which a newer release has written (its identity, a
@@ -30,6 +32,7 @@ func TestNewerDataDirectoryIsRefused(t *testing.T) {
 		says   string
 	}{
 		"identity": {newerIdentity, "written by a newer release"},
+		"obsolete": {obsoleteIdentity, "written by a pre-release version"},
 		"snapshot": {newerSnapshot, "needs a newer release"},
 		"entry":    {newerEntry, "needs a newer release"},
 	} {
@@ -56,9 +59,13 @@ func TestNewerDataDirectoryIsRefused(t *testing.T) {
 	}
 }
 
-// compareContents fails the test if any file was changed, removed or added.
+// compareContents fails the test if any file was changed, removed or added. The apply marker does
+// not count: every start updates it.
 func compareContents(t testing.TB, before, after map[string]string) {
 	t.Helper()
+	for _, files := range []map[string]string{before, after} {
+		maps.DeleteFunc(files, func(path, _ string) bool { return filepath.Base(path) == "apply-marker" })
+	}
 	if len(before) < 4 {
 		t.Fatalf("only %d things compared: %v", len(before), before)
 	}
@@ -128,6 +135,12 @@ func newerIdentity(t testing.TB, dir string) {
 	editJSON(t, filepath.Join(dir, "node.json"), func(fields map[string]any) { fields["format"] = 99 })
 }
 
+// obsoleteIdentity gives the directory the format that was dropped before the first release.
+func obsoleteIdentity(t testing.TB, dir string) {
+	t.Helper()
+	editJSON(t, filepath.Join(dir, "node.json"), func(fields map[string]any) { fields["format"] = 1 })
+}
+
 // newerSnapshot increments the format of the last snapshot.
 func newerSnapshot(t testing.TB, dir string) {
 	t.Helper()
@@ -163,8 +176,9 @@ func newerEntry(t testing.TB, dir string) {
 		t.Fatalf("the last entry is not of this release: %v, %v", entry.Type, err)
 	}
 	entry.Index++
-	entry.Extensions = nil // its checksum
 	entry.Data[1] = raftfsm.Level + 1
+	entry.Extensions = nil
+	raftlog.Sign([]*raft.Log{&entry})
 	if err := log.StoreLog(&entry); err != nil {
 		t.Fatal(err)
 	}

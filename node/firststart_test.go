@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast/holdfast/config"
 	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/raftlog"
 )
 
 // A node that was given no id draws one, and keeps it whatever its settings say later. Only a node
@@ -36,7 +37,7 @@ func TestNodeKeepsTheIDItHasDrawn(t *testing.T) {
 	if drawn == "n1" || id(joins) != drawn {
 		t.Errorf("it drew %s, then %s", drawn, id(joins))
 	}
-	if err := os.WriteFile(filepath.Join(dir, "node.json"), []byte(`{"format":1,"node_id":"`+drawn+`"}`), 0o600); err != nil {
+	if err := raftlog.WriteObject(filepath.Join(dir, "node.json"), map[string]any{"format": 2, "node_id": drawn}); err != nil {
 		t.Fatal(err)
 	}
 	if got := id(lone); got != drawn {

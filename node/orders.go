@@ -91,7 +91,7 @@ func (n *Node) orderedSettings(ctx context.Context, words []string) error {
 // again only if nothing was done. If the order is for a client, the master checks whether the user may
 // still do that. A node that starts may not even know the password.
 func (n *Node) orderMaster(ctx context.Context, words ...string) (index uint64, err error) {
-	if by, known := respserver.CallerOf(ctx); known && n.users.kept() {
+	if by, known := respserver.CallerOf(ctx); known {
 		if n.roles.Role().Loading {
 			return 0, resp.ErrLoading
 		}

@@ -89,7 +89,7 @@ func (p *place) servesAt(host string, port int) bool {
 // sent is the form in which nodes send their records. Releases ignore what they do not know.
 type sent struct {
 	place
-	Priority *int              `json:",omitempty"` // replica-priority; releases before it send none
+	Priority int               // replica-priority
 	Hashes   map[string]string `json:",omitempty"` // of the common settings; see settingsCheck
 	Took     *status.Change    `json:",omitempty"` // how it became master last
 }
@@ -109,7 +109,7 @@ const defaultPriority = 100
 
 // encode is this node's record as it sends it.
 func (r *records) encode(hashes map[string]string) []byte {
-	text, err := json.Marshal(sent{r.here(), &r.settings.Config().ReplicaPriority, hashes, r.took.Load()})
+	text, err := json.Marshal(sent{r.here(), r.settings.Config().ReplicaPriority, hashes, r.took.Load()})
 	if err != nil {
 		panic(fmt.Sprintf("node: own record: %v", err)) //nolint:forbidigo // plain strings and numbers always encode
 	}
@@ -137,9 +137,7 @@ func parseRecord(id string, text []byte) *record {
 		return r
 	}
 	r.place, r.hashes, r.took, r.valid = s.place, s.Hashes, s.Took, true
-	if s.Priority != nil {
-		r.priority = max(*s.Priority, 0)
-	}
+	r.priority = max(s.Priority, 0)
 	return r
 }
 

@@ -73,7 +73,7 @@ func hashCommon(c *config.Config, secret string) map[string]string {
 }
 
 // ofSecret is the name of the hash that depends on the secret alone. Nodes may have different secrets
-// while it changes; then their hashes cannot be compared. Earlier releases do not send it.
+// while it changes; then their hashes cannot be compared.
 const ofSecret = ""
 
 // differing are the settings of which another node has another value, in order.
@@ -139,8 +139,7 @@ func (s *settingsCheck) differences(v *cluster.View, last map[string][]string) m
 	for i := range v.Peers {
 		p := &v.Peers[i]
 		theirs := s.records.from(p).hashes
-		secret, known := theirs[ofSecret]
-		compares := p.Contact && (!known || secret == ours[ofSecret])
+		compares := p.Contact && theirs[ofSecret] == ours[ofSecret]
 		for name, own := range ours {
 			differs := slices.Contains(last[name], p.ID)
 			if hash, sent := theirs[name]; compares && name != ofSecret {

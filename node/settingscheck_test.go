@@ -47,7 +47,7 @@ func TestDifferentPasswordsAreNoticed(t *testing.T) {
 	}
 }
 
-// What is not known is no difference, and no agreement either: a node of an earlier release
+// What is not known is no difference, and no agreement either: a node without a secret
 // reports nothing, and one that does not answer may have been changed meanwhile.
 func TestSettingsThatAreNotReported(t *testing.T) {
 	with := func(password string) *config.Config {
@@ -70,8 +70,6 @@ func TestSettingsThatAreNotReported(t *testing.T) {
 		contact bool
 		want    string
 	}{
-		{"an earlier release", report(nil), true, ""},
-		{"the last release without users", report(map[string]string{"sentinel-requirepass": "a3ab5cc5d9ffa74a"}), true, ""},
 		{"no secret", report(hashCommon(with("b"), "")), true, ""},
 		{"another password", report(hashCommon(with("b"), "s")), true, "sentinel-requirepass"},
 		{"no answer", report(hashCommon(with("a"), "s")), false, "sentinel-requirepass"},

@@ -298,8 +298,7 @@ func (r *reporter) serve(conn net.Conn, _ string) {
 	_ = json.NewEncoder(conn).Encode(r.own()) // it fails if the other node has gone
 }
 
-// ask asks another node how it is. It returns nil if there is no answer in time, as from earlier
-// releases.
+// ask asks another node how it is. It returns nil if there is no answer in time.
 func (r *reporter) ask(ctx context.Context, id string) *ownStatus {
 	conn, err := r.n.raft.Dial(ctx, id, statusKind)
 	if err != nil {

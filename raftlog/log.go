@@ -210,7 +210,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		return errBroken
 	}
 	for _, e := range entries {
-		if err := Check(e, e.Index); err != nil { // it was intact when it arrived
+		if err := checkSigned(e); err != nil { // it was intact when it arrived
 			return l.fail(fmt.Errorf("append entry %d to the log: %w", e.Index, err))
 		}
 		if n := int64(len(e.Data)); n > l.cfg.MaxBytes+entryOverhead {

@@ -28,7 +28,7 @@ func WriteObject(path string, v any) error {
 }
 
 // ReadObject reads into v what WriteObject has written. latest is the latest format that this release
-// knows; later ones are refused. If there is no file, the error is fs.ErrNotExist.
+// knows; others are refused. If there is no file, the error is fs.ErrNotExist.
 func ReadObject(path string, latest int, v any) error {
 	text, err := os.ReadFile(path) //nolint:gosec // in our own directory
 	if err != nil {
@@ -59,13 +59,16 @@ func parseObject(text []byte, latest int, v any) error {
 	return nil
 }
 
-// CheckFormat refuses the formats of later releases.
+// CheckFormat refuses every format but the latest.
 func CheckFormat(format, latest int) error {
 	switch {
 	case format > latest:
 		return fmt.Errorf("format %d was written by a newer release; this one knows %d", format, latest)
 	case format < 1:
 		return fmt.Errorf("%w: format %d", ErrDamaged, format)
+	case format < latest:
+		return fmt.Errorf("format %d was written by a pre-release version of Holdfast and is no longer supported; "+
+			"export the data with that version and load it into a new cluster, or start with an empty directory", format)
 	}
 	return nil
 }
@@ -77,13 +80,13 @@ func signObject(text []byte) []byte {
 	return fmt.Appendf(text, `%s%08x"`+"\n}\n", sumMember, crc32.Checksum(text, castagnoli))
 }
 
-// checkObject compares an object with its checksum. Objects of earlier releases have none.
+// checkObject compares an object with its checksum.
 func checkObject(text []byte) error {
 	at := bytes.LastIndex(text, []byte(sumMember))
-	if at < 0 || bytes.HasPrefix(text[at+len(sumMember):], fmt.Appendf(nil, "%08x", crc32.Checksum(text[:at], castagnoli))) {
+	if at >= 0 && bytes.HasPrefix(text[at+len(sumMember):], fmt.Appendf(nil, "%08x", crc32.Checksum(text[:at], castagnoli))) {
 		return nil
 	}
-	return fmt.Errorf("%w: the checksum does not match; if the text was changed on purpose, take out %q", ErrDamaged, `"sum"`)
+	return fmt.Errorf("%w: the checksum is missing or does not match", ErrDamaged)
 }
 
 // signDescription adds a checksum to the description of the snapshot in dir, if it has none.
@@ -101,8 +104,11 @@ func checkDescriptions(dir string) error {
 	names, err := fs.Glob(os.DirFS(dir), "*/"+descriptionFile)
 	for _, name := range names {
 		path := filepath.Join(dir, name)
-		text, bad := os.ReadFile(path) //nolint:gosec // in our own directory
-		if bad = errors.Join(bad, checkObject(text)); bad != nil {
+		text, bad := os.ReadFile(path)                             //nolint:gosec // in our own directory
+		if bad == nil && bytes.Contains(text, []byte(sumMember)) { // raft writes it, and it is signed later
+			bad = checkObject(text)
+		}
+		if bad != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", path, bad))
 		}
 	}

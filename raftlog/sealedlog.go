@@ -17,8 +17,7 @@ type sealedLog struct {
 	buf []byte // for StoreLogs, which is not called concurrently
 }
 
-// sealedMark is in the place of an encrypted entry's checksum. Releases that know no encryption
-// take such an entry for damaged.
+// sealedMark is in the place of an encrypted entry's checksum.
 const sealedMark = "\x01"
 
 // keptBuffer limits what is kept in memory between two appends.

@@ -15,8 +15,6 @@ import (
 // the entry. The leader computes it when it appends the entry. A follower checks it before it
 // stores the entry, and every node checks it whenever it reads the entry. So an entry is not
 // applied, sent or served if a byte of it has changed in memory, on the network or on a disk.
-// Entries of earlier releases have no checksum. A single changed byte cannot remove a checksum: the
-// stores would not find the end of the entry.
 
 // sumSize is how many bytes a checksum takes.
 const sumSize = 4
@@ -45,14 +43,20 @@ func Check(e *raft.Log, index uint64) error {
 	switch {
 	case e.Index != index:
 		return fmt.Errorf("%w: entry %d is in its place", ErrDamaged, e.Index)
-	case len(e.Extensions) == 0:
-		return nil // of an earlier release
 	case string(e.Extensions) == sealedMark:
 		return fmt.Errorf("%w: the entry (term %d) is encrypted, but there is no %s", ErrDamaged, e.Term, keyFile)
 	case len(e.Extensions) != sumSize || binary.BigEndian.Uint32(e.Extensions) != sumOf(e):
 		return fmt.Errorf("%w: the checksum of the entry (term %d) does not match", ErrDamaged, e.Term)
 	}
 	return nil
+}
+
+// checkSigned checks an entry that is to be appended. The leader's own have no checksum yet.
+func checkSigned(e *raft.Log) error {
+	if len(e.Extensions) == 0 {
+		return nil
+	}
+	return Check(e, e.Index)
 }
 
 // Sign computes the checksums of entries that have none.

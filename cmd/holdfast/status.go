@@ -126,7 +126,7 @@ func (p program) ask(ctx context.Context, s *server, bound time.Duration) (*stat
 	defer conn.Close()
 	reply, err := conn.do(ctx, "RAFT", "STATUS", "JSON")
 	if refused, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(refused), "ERR ") {
-		return nil, fmt.Errorf("it is no node of Holdfast, or one of an earlier release: %w", refused)
+		return nil, fmt.Errorf("it is no node of Holdfast: %w", refused)
 	}
 	if err != nil {
 		return nil, err
