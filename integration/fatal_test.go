@@ -253,7 +253,15 @@ func TestSkipIsRefusedOnceApplied(t *testing.T) {
 		got := skipAsDocumented(t, c.Nodes[0], request, "WITHOUT", "n2")
 		return testkit.Check(strings.Contains(got, "n2 has applied the request"), "%s", got)
 	})
+	// The paused node usually wins the next election, and must then hand over.
+	for _, n := range c.Nodes[1:] {
+		n.Kill9()
+	}
+	c.Nodes[1].Start()
+	c.WaitMaster(formLimit)
+	c.Nodes[2].Start()
 	insist(t, c).MustDo(t, "RAFT", "SNAPSHOT")
+	t.Logf("the paused node has handed over %d times", c.Nodes[0].LogLines("handing over the leadership"))
 	rebuild(t, c.Nodes[0])
 	c.WaitWhole(formLimit)
 	waitEqual(t, c, "raft_applied_index", "raft_digest")

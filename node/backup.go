@@ -114,8 +114,8 @@ func SaveBackup(ctx context.Context, cfg *config.Config, log *slog.Logger, w *ba
 	if err != nil {
 		return err
 	}
-	if record.Fatal() {
-		last = min(last, record.Suspect.Index()-1)
+	if index := record.Blocked(); index != 0 && record.Fatal() {
+		last = min(last, index-1)
 		log.Warn("backup ends before a request that has crashed the node twice", "request", record.Suspect.String())
 	}
 	w.Cluster, w.Copied = h.Cluster, true

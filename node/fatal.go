@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast/holdfast/cluster"
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/applyguard"
+	"github.com/holdfast/holdfast/internal/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
@@ -61,11 +62,33 @@ func (f *fatalRequests) open(node *cluster.Node, dir string) (err error) {
 	return node.Handle(skipKind, f.serve)
 }
 
-// run ends a pause when the node stops, because Raft waits for the state machine.
+// run keeps a paused node from blocking the others. When ctx ends it ends the pause, because Raft
+// waits for the state machine.
 func (f *fatalRequests) run(ctx context.Context) error {
-	<-ctx.Done()
+	for clock.Pause(ctx, time.Second) {
+		if r, paused := f.Paused(); paused {
+			f.yieldLeadership(ctx, r)
+		}
+	}
 	f.Stop()
 	return nil
+}
+
+// yieldLeadership transfers the leadership to a node that has got past the request, if there is
+// one. A paused node can win an election, but cannot serve as master.
+func (f *fatalRequests) yieldLeadership(ctx context.Context, r applyguard.Request) {
+	v := f.raft.View()
+	for _, id := range v.Voters {
+		if p := v.Peer(id); v.RaftLeader && p != nil && p.Contact && p.Applied >= r.Index() {
+			limited, cancel := context.WithTimeout(ctx, skipTimeout)
+			err := f.raft.Transfer(limited, id)
+			cancel()
+			if err == nil {
+				return
+			}
+			f.log.Warn("paused node cannot transfer the leadership", "to", id, "err", err)
+		}
+	}
 }
 
 // snapshotTaken syncs the marker: from now on the node cannot undo what it has applied.

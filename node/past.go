@@ -156,7 +156,7 @@ func (p *Past) open(ctx context.Context, cfg *config.Config, log *slog.Logger, t
 	if err != nil {
 		return nil, errors.Join(err, h.Close())
 	}
-	p.stopAt = record.Suspect.Index()
+	p.stopAt = record.Blocked()
 	return pastNode{h, record, table}, nil
 }
 

@@ -147,6 +147,14 @@ func (r *Record) addProcess(last Request) {
 // Fatal reports whether the node has died at least twice on Suspect.
 func (r *Record) Fatal() bool { return r.Crashes >= 2 }
 
+// Blocked is the index of the entry on which the node has died without ever getting past it, or 0.
+func (r *Record) Blocked() uint64 {
+	if r.furthest.compare(r.Suspect) > 0 {
+		return 0
+	}
+	return r.Suspect.Index()
+}
+
 // Skipped returns the units of an entry that must not be executed.
 func (r *Record) Skipped(term, index uint64) (units []int) {
 	for _, s := range r.skipped {
