@@ -383,11 +383,11 @@ func TestSnapshotsOnDemand(t *testing.T) {
 
 // Only what a node says of itself counts as its record.
 func TestMemberRecordsAreChecked(t *testing.T) {
-	good := `{"ID":"n2","RunID":"` + strings.Repeat("a", 40) + `","DataHost":"h","DataPort":1}`
-	if r := parseRecord("n2", []byte(good)); !r.valid || r.place.DataHost != "h" || r.place.DataPort != 1 || r.priority != defaultPriority {
+	good := `{"ID":"n2","RunID":"` + strings.Repeat("a", 40) + `","DataHost":"h","DataPort":1,"Priority":7}`
+	if r := parseRecord("n2", []byte(good)); !r.valid || r.place.DataHost != "h" || r.place.DataPort != 1 || r.priority != 7 {
 		t.Errorf("got %+v", r)
 	}
-	if r := parseRecord("n2", []byte(strings.Replace(good, "{", `{"Priority":0,"later":{},`, 1))); !r.valid || r.priority != 0 || r.place.DataHost != "h" {
+	if r := parseRecord("n2", []byte(strings.Replace(good, "{", `{"later":{},`, 1))); !r.valid || r.priority != 7 || r.place.DataHost != "h" {
 		t.Errorf("got %+v", r)
 	}
 	for _, text := range []string{"", "{", "null", "[]", `{"ID":"n2"}`, strings.Replace(good, "n2", "n3", 1), strings.Replace(good, "aaa", "a", 1)} {

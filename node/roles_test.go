@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/cluster"
 	"github.com/holdfast/holdfast/forward"
 	"github.com/holdfast/holdfast/internal/clock"
@@ -37,6 +38,12 @@ func still(t *testing.T, directives ...string) *Node {
 		members[id] = store.Member{ID: id, RunID: strings.Repeat(id, 20), DataHost: "10.0.0." + itoa(i+1), DataPort: 6379, SentinelHost: "10.0.0." + itoa(i+1), SentinelPort: 26379}
 	}
 	n.system.Store(&store.System{Members: members, Settings: n.settingsCheck.configured})
+	n.state.Update(0, 0, func(tx *store.Tx) { // as the first master does
+		tx.Begin(0)
+		if err := tx.Share(store.UserRecord(acl.Default())); err != nil {
+			t.Error(err)
+		}
+	})
 	return n
 }
 
