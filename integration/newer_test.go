@@ -95,7 +95,7 @@ func contents(t testing.TB, dir string) map[string]string {
 			return err
 		}
 		var text []byte
-		if filepath.Ext(path) == ".db" {
+		if filepath.Ext(path) == ".db" && entry.Name() != "stable.db" { // the others are bolt files
 			text, err = boltContents(path)
 		} else {
 			text, err = os.ReadFile(path)

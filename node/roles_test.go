@@ -139,7 +139,7 @@ func TestMasterNeedsTheClustersAgreement(t *testing.T) {
 // A replica names the master for as long as a master may be named.
 func TestReplicaNamesTheMaster(t *testing.T) {
 	n := still(t)
-	v := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
+	v := cluster.View{Self: "n1", Cluster: "c1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	n.follow(v)
 	if r := n.roles.Role(); r.Master || r.Loading || r.MasterHost != "10.0.0.2" || r.MasterPort != 6379 || !r.LinkUp {
 		t.Errorf("got %+v", r)
