@@ -20,7 +20,7 @@ func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
 		defer time.AfterFunc(time.Minute, r.master.release).Stop()
 		set, parts := call(t, "SET a "+strings.Repeat("v", 100)), make([]*forward.Part, 6000)
 		for i := range parts {
-			parts[i] = r.Send(batch(set), 0, true)
+			parts[i] = r.Send(batch(set), 0)
 		}
 		for i, p := range parts {
 			if _, list, err := p.Wait(r.Conn); err != nil || list[0].Outcome != command.Replied {

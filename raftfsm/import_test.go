@@ -86,7 +86,7 @@ func TestStepsOfAnImportHappenOnce(t *testing.T) {
 	if err := twin.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	if twin.fsm.Digest() != r.fsm.Digest() || *twin.store.Import() != *r.store.Import() {
+	if twin.fsm.Digest() != r.fsm.Digest() || twin.store.Import().Encode() != r.store.Import().Encode() {
 		t.Error("a snapshot has another import")
 	}
 	r.replay(r.table)
