@@ -172,27 +172,55 @@ func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 	}
 }
 
+// startLongScript sends a script that sets the key "done" after about d, and returns its client
+// once the script is running.
+func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testkit.Client {
+	t.Helper()
+	client, other := patientClient(t, master), patientClient(t, master)
+	var loops string
+	spinFor(t, d, func(n string) {
+		client.MustDo(t, "EVAL", spinScript, "0", n)
+		loops = n
+	})
+	if err := client.Send("EVAL", "redis.call('incr', 'done') "+spinScript, "0", loops); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, formLimit, "a read waits for the script", func() error {
+		if err := other.Send("GET", "done"); err != nil || !other.Readable(300*time.Millisecond) {
+			return err
+		}
+		reply, _ := other.Read()
+		return fmt.Errorf("GET answers %v", reply)
+	})
+	return client
+}
+
+// P8: if the master is killed during a long script, the next master finishes the script and serves.
+// The killed node replays the script and rejoins.
+func TestFailoverWaitsForALongScript(t *testing.T) {
+	if !long() {
+		t.Skip("only in the long form")
+	}
+	c, nodes := scriptCluster(t, "--script-time-limit", "60000")
+	startLongScript(t, nodes[0], 7*time.Second)
+	nodes[0].Kill9()
+	next := c.Nodes[c.WaitMaster(scriptLimit)]
+	term := termOf(t, next)
+	if got := patientClient(t, next).MustDo(t, "GET", "done"); string(got.Text) != "1" {
+		t.Errorf("the script has run %s times", got)
+	}
+	nodes[0].Start()
+	c.WaitWhole(scriptLimit)
+	if termOf(t, next) != term || next.LogContains("were not committed") {
+		t.Errorf("the new master has not kept its term:\n%s", next.Tail(4000))
+	}
+}
+
 // P8: a master that is stopped during a long script answers it, hands over and exits cleanly.
 func TestStoppingMasterFinishesALongScript(t *testing.T) {
 	_, nodes := scriptCluster(t, "--script-time-limit", "60000", "--handover-hold", "250ms")
 	master := nodes[0]
-	client, other := patientClient(t, master), patientClient(t, master)
-	var loops string
-	spinFor(t, pick(2*time.Second, 10*time.Second), func(n string) {
-		client.MustDo(t, "EVAL", spinScript, "0", n)
-		loops = n
-	})
-
-	if err := client.Send("EVAL", spinScript, "0", loops); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Eventually(t, formLimit, "a read waits for the script", func() error {
-		if err := other.Send("GET", "k"); err != nil || !other.Readable(200*time.Millisecond) {
-			return err
-		}
-		reply, err := other.Read()
-		return fmt.Errorf("GET answers %v, %w", reply, err)
-	})
+	client := startLongScript(t, master, pick(2*time.Second, 10*time.Second))
 	if code := master.Term(scriptLimit); code != 0 || !master.LogContains("has handed over") {
 		t.Errorf("exit code %d, log:\n%s", code, master.Tail(2000))
 	}
@@ -252,5 +280,31 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 	lines := master.LogLines("script aborted", "user=default", "limit=script-time-limit")
 	if lines == 0 || lines >= aborts || nodes[1].LogContains("script aborted") {
 		t.Errorf("%d log lines for %d aborts, or a replica has logged one", lines, aborts)
+	}
+}
+
+// P5, P7: a throttled script is not executed during CLIENT PAUSE, nor after its client has gone.
+func TestThrottledScriptWaitsForItsClient(t *testing.T) {
+	besideOthers(t)
+	c := start(t, testkit.ClusterOptions{Size: 1, Args: []string{"--script-time-limit", "300"}})
+	n := c.Nodes[c.WaitMaster(formLimit)]
+	const text = "while ARGV[1] do end return redis.call('incr', 'n')"
+	admin, client := patientClient(t, n), patientClient(t, n)
+	testkit.Eventually(t, formLimit, "a call is throttled", func() error {
+		_, _ = admin.Do("EVAL", text, "0", "loop") // aborted
+		if err := client.Send("EVAL", text, "0"); err != nil || !client.Readable(100*time.Millisecond) {
+			return err
+		}
+		reply, _ := client.Read()
+		return fmt.Errorf("it answers %v", reply)
+	})
+	admin.MustDo(t, "CLIENT", "PAUSE", "60000", "WRITE")
+	admin.MustDo(t, "CONFIG", "SET", "script-time-limit", "301")
+	_ = client.Readable(time.Second) // several retries would fall into this time
+	if err := client.CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
+	if reply, _ := client.Read(); string(reply.Text) != string(resp.ErrScriptThrottled) {
+		t.Errorf("the throttled script answers %v", reply)
 	}
 }

@@ -53,7 +53,8 @@ func (c *client) retryThrottled(from int, attempt func()) bool {
 	return true
 }
 
-// backOff waits for d. It returns false if the connection is ending.
+// backOff waits for d, and then for the end of a CLIENT PAUSE that has begun meanwhile.
+// It returns false if the connection is ending.
 func (c *client) backOff(d time.Duration) bool {
 	woken, unblocked := c.life.block()
 	defer unblocked()
@@ -61,10 +62,12 @@ func (c *client) backOff(d time.Duration) bool {
 	defer t.Stop()
 	select {
 	case <-t.C:
-		return true
 	case why := <-woken:
-		return !why.ends()
+		if why.ends() {
+			return false
+		}
 	case <-c.life.ctx.Done():
 		return false
 	}
+	return c.srv.pausing.wait(c.seg.log > 0, woken, c.life.ctx.Done())
 }
