@@ -172,7 +172,7 @@ func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 	}
 }
 
-// startLongScript sends a script that sets the key "done" after about d, and returns its client
+// startLongScript sends a script that increments "done" and runs for about d, and returns its client
 // once the script is running.
 func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testkit.Client {
 	t.Helper()
@@ -274,7 +274,8 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 	}
 
 	_, metrics := fetch(t, master.MetricsURL()+"/metrics")
-	if want := fmt.Sprintf("\nholdfast_script_time_aborts_total %d\n", aborts); !strings.Contains(metrics, want) {
+	want := fmt.Sprintf("\nholdfast_script_time_aborts_total %d\n", aborts)
+	if !strings.Contains(metrics, want) {
 		t.Errorf("the metrics lack %q", want)
 	}
 	lines := master.LogLines("script aborted", "user=default", "limit=script-time-limit")

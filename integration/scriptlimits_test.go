@@ -12,7 +12,8 @@ import (
 // lua-time-limit does not change them, and script-memory-limit must fit memory-limit.
 func TestScriptLimitsAreReplicated(t *testing.T) {
 	besideOthers(t)
-	c := start(t, testkit.ClusterOptions{Args: []string{"--lua-time-limit", "1", "--memory-limit", "1gb"}})
+	args := []string{"--lua-time-limit", "1", "--memory-limit", "1gb"}
+	c := start(t, testkit.ClusterOptions{Args: args})
 	master := testkit.MustDial(t, c.Nodes[c.WaitWhole(formLimit)].Addr())
 	loop := []string{"EVAL", "for i = 1, 5e6 do end", "0"}
 	master.MustDo(t, loop...)

@@ -40,7 +40,8 @@ func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
 		}
 		var log bytes.Buffer
 		master := false
-		m := &scriptMonitor{log: slog.New(slog.NewTextHandler(&log, nil)), master: func() bool { return master }}
+		m := &scriptMonitor{log: slog.New(slog.NewTextHandler(&log, nil))}
+		m.master = func() bool { return master }
 		abort := func(runs int, why resp.Error) {
 			var started time.Duration
 			for range runs {

@@ -17,7 +17,9 @@ import (
 const endlessScript = "redis.call('get', 'k') while true do end"
 
 // newWithShortScripts returns a master on which endlessScript exhausts the budget of an entry.
-func newWithShortScripts(t *testing.T, table *command.Table, change ...func(*raftfsm.ProposerConfig)) *rig {
+func newWithShortScripts(
+	t *testing.T, table *command.Table, change ...func(*raftfsm.ProposerConfig),
+) *rig {
 	t.Helper()
 	r := newProduct(t, table)
 	r.run(append(change, func(c *raftfsm.ProposerConfig) { c.Settings.ScriptTimeLimitMilli = 20 })...)
@@ -108,7 +110,8 @@ func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
 	waitDone(t, retry)
 	waitDone(t, other)
 	wantEndings(t, other, ":1\r\n")
-	for _, got := range [][]command.Request{pipeline.Requests[1:], retry.Requests, r.submit(eval).Requests} {
+	later := r.submit(eval)
+	for _, got := range [][]command.Request{pipeline.Requests[1:], retry.Requests, later.Requests} {
 		for _, q := range got {
 			if q.Outcome != command.Refused || resp.Error(q.Reply.Bytes()) != resp.ErrScriptThrottled {
 				t.Errorf("%s ended with %q", q.Spec.Name, text(q.Reply))
