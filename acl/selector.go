@@ -113,7 +113,7 @@ const (
 )
 
 // checkWork bounds the matching of all patterns of a user in one permission check, to about 0.2 s.
-// Checks also run while the log is applied. Once it is spent no pattern matches, so access is denied.
+// Checks also run while the log is applied. Once it is spent, access is denied.
 const checkWork = 1 << 26
 
 // matches matches one pattern, and subtracts the work from the total of its check.

@@ -188,7 +188,8 @@ func TestIncludeFlag(t *testing.T) {
 			t.Errorf("%s: got %+v, %v, want port %d", args, c, err, port)
 		}
 	}
-	if c, err := load("--dir", "/data", "--include", "b.conf"); err != nil || c.LogFile != "/data/b.log" {
+	c, err := load("--dir", "/data", "--include", "b.conf")
+	if err != nil || c.LogFile != "/data/b.log" {
 		t.Errorf("relative to dir: got %+v, %v", c, err)
 	}
 	for file, want := range map[string]string{

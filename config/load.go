@@ -144,7 +144,7 @@ func (l *loader) include(pattern string) error {
 	return nil
 }
 
-// putLines passes each line to put. Relative paths in them start at dir, unless a line sets another.
+// putLines passes each line to put. Relative paths start at dir, unless a line sets another.
 func (l *loader) putLines(
 	lines []redisconf.Line, dir string, put func(line redisconf.Line) (becomes string, err error),
 ) {

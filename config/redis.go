@@ -38,7 +38,8 @@ var redisDirectives = []Directive{
 		Short: "Host and data port of a node whose cluster this node joins.",
 		Long: "It is for the first start of a node. The node waits until another one answers there, and sends nothing that changes a server: there may be a real Redis. " +
 			"Later starts ignore the directive, because the data directory says to which cluster the node belongs. " +
-			"A node that names itself waits for REPLICAOF; see [migration.md](migration.md#kubernetes-operators).",
+			"A node that names itself waits for REPLICAOF; see " +
+			"[migration.md](migration.md#kubernetes-operators).",
 		kind: hostPort{},
 	},
 }

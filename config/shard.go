@@ -28,7 +28,8 @@ var shardDirectives = []Directive{
 		Name: "cluster-enabled", Group: groupShard, Default: "no",
 		Short: "Make `port`, `tls-port` and `unixsocket` serve clients of Redis Cluster.",
 		Long: "It is for files of a Redis Cluster. Other clients then get MOVED from replicas, and have one database. " +
-			"A new node also needs `peers`, `join` or `replicaof`, or `node-id` if it is the first or only node.",
+			"A new node also needs `peers`, `join` or `replicaof`, or `node-id` " +
+			"if it is the first or only node.",
 		kind: flags(func(c *Config) *bool { return &c.ClusterEnabled }),
 	},
 	{

@@ -23,10 +23,12 @@ type startupCase struct {
 }
 
 var startupCases = map[string]startupCase{
-	"defaults":              {},
-	"replicaof, no secret":  {conf: "replicaof 192.0.2.1 6379", refusal: "set cluster-secret"},
-	"replicaof, password":   {conf: "replicaof 192.0.2.1 6379\nmasterauth pw"},
-	"peers, no secret":      {conf: "node-id a\npeers a=127.0.0.1:1,b=127.0.0.1:2", refusal: "set cluster-secret"},
+	"defaults":             {},
+	"replicaof, no secret": {conf: "replicaof 192.0.2.1 6379", refusal: "set cluster-secret"},
+	"replicaof, password":  {conf: "replicaof 192.0.2.1 6379\nmasterauth pw"},
+	"peers, no secret": {
+		conf: "node-id a\npeers a=127.0.0.1:1,b=127.0.0.1:2", refusal: "set cluster-secret",
+	},
 	"reserved node id":      {conf: "node-id -", refusal: "reserved"},
 	"missing key file":      {conf: "encryption-key-file @/key", refusal: "encryption key"},
 	"foreign bind address":  {conf: "bind 192.0.2.1", refusal: "cannot assign requested address"},
@@ -38,7 +40,9 @@ var startupCases = map[string]startupCase{
 	"damaged run id":        {files: map[string]string{"data/run-id": "x"}, refusal: "40 hex digits"},
 	"restart":               {before: "node-id a"},
 	"another node's dir":    {before: "node-id a", conf: "node-id b", refusal: "belongs to node a"},
-	"another log store":     {before: "node-id a", conf: "log-store boltdb", refusal: "cannot be opened as"},
+	"another log store": {
+		before: "node-id a", conf: "log-store boltdb", refusal: "cannot be opened as",
+	},
 	"data, then replicaof": {
 		before: "masterauth pw", conf: "masterauth pw\nreplicaof 192.0.2.1 6379",
 		refusal: "has data of its own",
@@ -47,8 +51,10 @@ var startupCases = map[string]startupCase{
 		before: "node-id a", conf: "encryption-key-file @/key", refusal: "not encrypted",
 		files: map[string]string{"key": strings.Repeat("5a", 32)},
 	},
-	"Redis 8 module":         {conf: "loadmodule /usr/lib/redis/modules/rejson.so"},
-	"Redis Cluster":          {conf: "cluster-enabled yes\nmasterauth pw", refusal: "separate writable cluster"},
+	"Redis 8 module": {conf: "loadmodule /usr/lib/redis/modules/rejson.so"},
+	"Redis Cluster": {
+		conf: "cluster-enabled yes\nmasterauth pw", refusal: "separate writable cluster",
+	},
 	"Redis Cluster, node-id": {conf: "cluster-enabled yes\nnode-id a"},
 	"Redis Cluster, restart": {before: "node-id a", conf: "cluster-enabled yes"},
 	"no channels":            {conf: "user web on >a ~* +@all\nuser old off", warning: ": web; "},
@@ -108,7 +114,8 @@ func (tc *startupCase) run(t *testing.T, port int) {
 	}
 	p := launch(tc.conf)
 	check := func() (string, error) {
-		out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "check-config", conf).CombinedOutput()
+		cmd := exec.CommandContext(t.Context(), testkit.Binary(t), "check-config", conf)
+		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
 	_, missing := os.Stat(data)

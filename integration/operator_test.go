@@ -106,8 +106,8 @@ func (p *pods) wantData(id string) {
 	}
 }
 
-// P1, P3: an operator's commands bootstrap one cluster, which survives a restart of all pods and the
-// replacement of one pod after another, even if the operator promotes the wiped pod.
+// P1, P3: an operator's commands bootstrap one cluster, which survives a restart of all pods and
+// the replacement of one pod after another, even if the operator promotes the wiped pod.
 func TestOperatorBootstrapsACluster(t *testing.T) {
 	besideOthers(t)
 	if !sandboxed(t) {

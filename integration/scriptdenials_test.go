@@ -10,12 +10,13 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// denyInScripts creates a restricted user on admin's server, and runs scripts at addr that are denied
-// in every way.
+// denyInScripts creates a restricted user on admin's server, and runs scripts at addr that are
+// denied in every way.
 func denyInScripts(t *testing.T, admin *testkit.Client, addr string) {
 	t.Helper()
 	admin.MustDo(t, "ACL", "LOG", "RESET")
-	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">pw", "~ok*", "&ok", "+@all", "-del", "-object|encoding")
+	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">pw",
+		"~ok*", "&ok", "+@all", "-del", "-object|encoding")
 	admin.MustDo(t, "FUNCTION", "LOAD", "REPLACE", "#!lua name=lib\n"+
 		"redis.register_function('f', function() return redis.call('get', 'fn') end)")
 	c := testkit.MustDial(t, addr)
@@ -45,7 +46,8 @@ func aclLog(t *testing.T, c *testkit.Client) (entries, clients []string) {
 	t.Helper()
 	for _, e := range c.MustDo(t, "ACL", "LOG", "100").Elems {
 		m := e.Map()
-		entries = append(entries, fmt.Sprint(m["count"], m["reason"], m["context"], m["object"], m["username"]))
+		entries = append(entries,
+			fmt.Sprint(m["count"], m["reason"], m["context"], m["object"], m["username"]))
 		clients = append(clients, string(m["client-info"].Text))
 	}
 	return entries, clients
@@ -79,7 +81,9 @@ func TestDenialsInScriptsAreLogged(t *testing.T) {
 		}
 	}
 	counters := regexp.MustCompile(`acl_access_denied_(cmd|key|channel):\d+`)
-	for n, want := range map[*testkit.Node]string{master: "cmd:8 key:8 channel:2", replica: "cmd:0 key:0 channel:0"} {
+	for n, want := range map[*testkit.Node]string{
+		master: "cmd:8 key:8 channel:2", replica: "cmd:0 key:0 channel:0",
+	} {
 		found := counters.FindAllString(string(asked(t, n, "INFO", "stats").Text), -1)
 		if got := strings.ReplaceAll(strings.Join(found, " "), "acl_access_denied_", ""); got != want {
 			t.Errorf("%s: got counters %q, want %q", n.ID, got, want)

@@ -20,7 +20,8 @@ func Check(c *config.Config) (warnings []string, err error) {
 	_, data := dataUsers(c)
 	_, sentinel := sentinelUsers(c)
 	_, backups := backupWriter(c)
-	err = errors.Join(data, sentinel, checkCertificates(c), backups, c.CheckScriptMemory(machineMemory()))
+	err = errors.Join(data, sentinel, checkCertificates(c), backups,
+		c.CheckScriptMemory(machineMemory()))
 	return channelWarnings(c), errors.Join(err, checkCluster(*c), checkListeners(c), checkLogFile(c))
 }
 

@@ -240,7 +240,9 @@ func (f *finder) find(ctx context.Context) (cluster.Place, error) {
 	case who.Follows == "":
 		place.Wait = "the node at " + at + " forms its cluster first"
 	default:
-		place.Wait = fmt.Sprintf("the node at %s has no cluster either, and waits for the one at %s: one of the nodes must start without replicaof, or receive REPLICAOF NO ONE", at, who.Follows)
+		place.Wait = fmt.Sprintf("the node at %s has no cluster either, and waits for "+
+			"the one at %s: one of the nodes must start without replicaof, "+
+			"or receive REPLICAOF NO ONE", at, who.Follows)
 	}
 	return place, nil
 }

@@ -114,7 +114,8 @@ type matcher struct {
 
 // refill credits a bucket with the time and the messages since its last refill.
 func (m *matcher) refill(b *bucket, scale glob.Work) {
-	earned := glob.Work((m.now-b.filled)/refillPeriod) + glob.Work(m.hub.messages-b.message)*messageWork
+	earned := glob.Work((m.now-b.filled)/refillPeriod) +
+		glob.Work(m.hub.messages-b.message)*messageWork
 	b.tokens = min(b.tokens+scale*earned, scale*burstWork)
 	b.tokens += scale * messagePerByte * glob.Work(len(m.channel))
 	b.filled, b.message = m.now, m.hub.messages
@@ -166,7 +167,9 @@ func (m *matcher) matches(t *topic) (matched bool) {
 // matchLocked calls deliver for each subscription whose pattern matches a channel, in the order in
 // which the patterns were first subscribed to. It returns the subscribers that exhausted their
 // budget. They may have missed this message, so the caller must close them.
-func (h *Hub) matchLocked(channel string, deliver func(s *Subscriber, pattern string)) []*Subscriber {
+func (h *Hub) matchLocked(
+	channel string, deliver func(s *Subscriber, pattern string),
+) []*Subscriber {
 	if len(h.patterns.groups) == 0 {
 		return nil
 	}

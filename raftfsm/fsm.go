@@ -111,17 +111,18 @@ type FSM struct {
 	long    chan struct{} // has an element for each ViewLong that runs
 
 	// The rest belongs to raft's FSM goroutine.
-	decoder  *entryDecoder
-	applier  *applier
-	stamp    int64                                                // largest applied, equal to the store's
-	index    uint64                                               // of the entry being applied
-	term     uint64                                               // of the last applied entry
-	origin   int64                                                // of the request being carried out
+	decoder *entryDecoder
+	applier *applier
+	stamp   int64  // largest applied, equal to the store's
+	index   uint64 // of the entry being applied
+	term    uint64 // of the last applied entry
+	origin  int64  // of the request being carried out
+	reader  int64  // the same if that request is Cached, otherwise 0
+	suspect bool   // a command of the entry being applied has panicked
+	due     bool   // a read beside the entry has met a key whose removal is not committed
+	halted  error  // why no entry is applied any more
+
 	onDenied func(c *command.Call, why acl.Denial, object []byte) // denied, bound once; or nil
-	reader   int64                                                // the same if that request is Cached, otherwise 0
-	suspect  bool                                                 // a command of the entry being applied has panicked
-	due      bool                                                 // a read beside the entry has met a key whose removal is not committed
-	halted   error                                                // why no entry is applied any more
 }
 
 var _ raft.FSM = (*FSM)(nil)

@@ -141,13 +141,14 @@ type clientDescription struct {
 	text   string
 }
 
-// describe returns the client-info of a refusal. A script can be denied a million times while others
-// wait for it, so its client is described once per millisecond.
+// describe returns the client-info of a refusal. A script can be denied a million times while
+// others wait for it, so its client is described once per millisecond.
 func (l *accessLog) describe(c *client, context string, now int64) string {
 	if c == nil {
 		return ""
 	}
-	if last := l.described.Load(); context == scriptContext && last != nil && last.id == c.id && last.at == now {
+	last := l.described.Load()
+	if context == scriptContext && last != nil && last.id == c.id && last.at == now {
 		return last.text
 	}
 	var info strings.Builder

@@ -222,7 +222,8 @@ func replicationSpecs() []*command.Spec {
 		"", "Tells another node where the raft port is.")
 	after := documented(serverSpec("psync", -3, syncing, "2.8.0", psync), "replicationid offset", "Sends a replica of Redis all changes from an offset on, or all keys first.")
 	sync := documented(serverSpec("sync", 1, syncing, "1.0.0", psync), "", "Sends a replica of Redis all keys, and then all changes.")
-	const syntax, summary = "<host port | NO ONE>", "Makes an empty node join the cluster of another node, or bootstrap one."
+	const syntax = "<host port | NO ONE>"
+	const summary = "Makes an empty node join the cluster of another node, or bootstrap one."
 	of := documented(serverSpec("replicaof", 3, flagsAdmin, "5.0.0", replicaOf), syntax, summary) // also while the node waits for a cluster
 	slave := documented(serverSpec("slaveof", 3, flagsAdmin, "1.0.0", replicaOf), syntax, summary)
 	slave.Deprecated, slave.ReplacedBy = "5.0.0", "`REPLICAOF`"

@@ -154,7 +154,7 @@ func TestExpensiveSubscriberIsClosed(t *testing.T) {
 	channel := strings.Repeat("a", 8000)
 	hub.Publish(channel, []byte("hello"))
 	good.wantAll("[pmessage * " + channel + " hello]")
-	eventually(t, "the expensive subscriber is closed", func() bool { return r.Stats().Connected == 1 })
+	eventually(t, "the subscriber is closed", func() bool { return r.Stats().Connected == 1 })
 	if got := log.String(); !strings.Contains(got, "patterns take too long") {
 		t.Errorf("got log %q, want the reason", got)
 	}

@@ -1,6 +1,6 @@
 <?php
 
-// Laravel's Redis queue. "dispatch N" queues the jobs 0 to N-1 as delayed jobs that are already due.
+// Laravel's Redis queue. "dispatch N" queues the jobs 0 to N-1 as delayed jobs that are due.
 // "work" runs Laravel's worker until the queue is empty, and prints the number of each job.
 
 declare(strict_types=1);
@@ -58,5 +58,6 @@ if ($argv[1] === 'dispatch') {
     }
     exit(0);
 }
-$worker = new Worker($capsule->getQueueManager(), new Dispatcher(), new ExitOnError(), fn () => false);
+$queues = $capsule->getQueueManager();
+$worker = new Worker($queues, new Dispatcher(), new ExitOnError(), fn () => false);
 exit($worker->daemon('default', 'default', new WorkerOptions(sleep: 0, stopWhenEmpty: true)));
