@@ -188,6 +188,9 @@ func (l *loader) merge() {
 			last = append(last, l.elems[i])
 		}
 	}
+	if l.t.top.alone() {
+		l.t.raise()
+	}
 	l.t.merge(&l.t.top, last)
 	l.t.settleTop()
 }
@@ -209,22 +212,40 @@ func (t *tree) merge(s *subtree, elems []loose) {
 				return !t.beginsBehind(&n.kids[i], elems[j].place, t.kind.name(elems[j].text))
 			})
 		}
-		t.merge(&n.kids[i], elems[from:])
-		elems = elems[:from]
-		if n.kids[i].n > 0 {
-			t.settle(n, i, i+1)
-		} else {
-			n.kids = slices.Delete(n.kids, i, i+1)
-			t.settle(n, i, i)
-		}
+		changed := t.mergeKid(n.kids[i], elems[from:])
+		n.kids, elems = slices.Replace(n.kids, i, i+1, changed...), elems[:from]
+		t.settle(n, i, i+len(changed))
 	}
 	s.count()
+}
+
+// mergeKid merges elements into a subtree and returns the nonempty subtrees that replace it. The block
+// of a single large element is not copied: the elements before and after it get blocks of their own.
+func (t *tree) mergeKid(kid subtree, elems []loose) []subtree {
+	parts := []subtree{kid}
+	if kid.alone() {
+		large, _ := first(kid.block)
+		at, found := slices.BinarySearchFunc(elems, large, func(e loose, large []byte) int {
+			return -t.compare(large, e.place, t.kind.name(e.text))
+		})
+		parts = make([]subtree, 3)
+		if !found {
+			parts[1] = kid
+		}
+		t.mergeBlock(&parts[0], elems[:at])
+		t.mergeBlock(&parts[2], elems[at:])
+	} else {
+		t.merge(&parts[0], elems)
+	}
+	return slices.DeleteFunc(parts, func(s subtree) bool { return s.n == 0 })
 }
 
 func (t *tree) mergeBlock(s *subtree, elems []loose) {
 	size := len(s.block)
 	for i := range elems {
-		size += (&element{elems[i].text}).packedSize()
+		if !elems[i].gone {
+			size += (&element{elems[i].text}).packedSize()
+		}
 	}
 	block := newBlock(size, 0)[:0]
 	n, rest := s.n, s.block

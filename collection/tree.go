@@ -117,7 +117,7 @@ func (s *subtree) changeBlock(from, to int, e *element) {
 	block := s.block
 	switch {
 	case !s.own:
-		block = newBlock(size, max(len(block)-size, 0)) // what is removed often comes back changed
+		block = newBlock(size, min(max(len(block)-size, 0), maxBytes)) // what is removed often comes back changed
 	case size > cap(block): // more changes are likely
 		block = newBlock(size, size/2)
 	case e != nil && e.overlaps(block):
