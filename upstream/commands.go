@@ -86,15 +86,11 @@ func (w *writer) change(c *store.Change) {
 	}
 }
 
-// move reports whether two changes have moved a large value to another key, and makes one command of
-// them.
-func (w *writer) move(a, b *store.Change) bool {
-	if a.Kind != store.ChangedKey || b.Kind != store.ChangedKey {
+// move reports whether two changes have removed a large value from one key and then given it to
+// another, and makes one command of them.
+func (w *writer) move(from, to *store.Change) bool {
+	if from.Kind != store.ChangedKey || to.Kind != store.ChangedKey {
 		return false
-	}
-	from, to := a, b
-	if from.After.Value.Type() != store.TypeNone {
-		from, to = b, a
 	}
 	value := &to.After
 	if from.After.Value.Type() != store.TypeNone || !from.Before.Value.Is(value.Value) || from.Before.Deadline != value.Deadline || weight(&value.Value) < treeBytes {
