@@ -111,7 +111,7 @@ func setBit(tx *store.Tx, op bitOp) resp.Value {
 	}
 	was, is := bitAt(old, op.offset), byte(resp.Flag(op.on).Int64())
 	if was != is || length > int64(len(old)) {
-		value := resized(old, length)
+		value := resized(tx, old, length)
 		putBit(value, op.offset, is)
 		setString(tx, op.key, value, store.KeepDeadline, "setbit")
 	}
@@ -344,7 +344,7 @@ func combineBits(tx *store.Tx, op bitwiseOp) resp.Value {
 		remove(tx, op.to)
 		return resp.Zero
 	}
-	result := resized(list[0], int64(length))
+	result := resized(tx, list[0], int64(length))
 	if op.one {
 		op.combine = oneBits(length)
 	}

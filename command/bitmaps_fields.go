@@ -216,7 +216,7 @@ func bitField(tx *store.Tx, op bitFieldOp) resp.Value {
 	if !fits(tx, length) {
 		return resp.Err(resp.ErrTooBig)
 	}
-	value, changed := resized(old, length), false
+	value, changed := resized(tx, old, length), false
 	replies := make([]resp.Value, len(op.fields))
 	for i := range op.fields {
 		f := &op.fields[i]

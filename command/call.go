@@ -19,8 +19,8 @@ type Call struct {
 	// User is the name of the user who calls it. The node that runs the command checks that this user
 	// may do so. Empty is the server itself, which may do everything.
 	User string
-	// Short says that memory was short at the node that proposed the call. Then scripts cannot call
-	// commands that may need more of it.
+	// Short says that memory was short at the node that proposed the call. Then commands that may
+	// need more of it are refused, also within a script.
 	Short bool
 	// Clustered says of a call that runs a script that its client uses Redis Cluster: the keys that the
 	// script touches must be in one slot.
@@ -63,8 +63,8 @@ func (Unobserved) Denied(*Call, acl.Denial, []byte) {}
 
 // Read runs a read. What the reads cost that share r, those of a transaction, is bounded together.
 func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
-	if err := c.admit(r); err != nil {
-		return resp.Err(err)
+	if c.DB >= r.Databases() {
+		return resp.Err(resp.ErrDBIndex)
 	}
 	defer func() {
 		if p := recover(); p != nil {
@@ -80,15 +80,32 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 }
 
 // run runs the body of the command. tx is nil for a read, otherwise r belongs to it.
+//
+// Every command passes here, and is charged for its arguments and for the data that it adds. The
+// store charges for keys and values. A command has to charge only for work that grows with something
+// else; the cost audit (audit_test.go) finds omissions.
 func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
+	before, used := r.Work(), r.Used()
+	if r.Spend(c.Spec.Work(c.Args)); r.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	var reply resp.Value
 	switch do := &c.Spec.Do; {
 	case do.Script != nil:
 		return do.Script(newWithin(c, r, tx, o), c.Args)
 	case do.Apply != nil:
-		return do.Apply(tx, c.Args)
+		reply = do.Apply(tx, c.Args)
+		// A copy of a value can share memory with the original, but not after a restart.
+		r.Spend(max(r.Used()-used-(r.Work()-before), 0))
+	case do.Read != nil:
+		reply = do.Read(r, c.Args)
 	default:
-		return do.Read(r, c.Args)
+		reply = do.InScript(r, c.Args)
 	}
+	if r.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	return reply.AtMost(r.Work() - before) // the rest is shared with the store
 }
 
 // WantsFrozen reports whether ReadFrozen must run the call instead of Read.
@@ -114,15 +131,9 @@ func (c *Call) ReadFrozen(f *store.Frozen, o Observer) (reply resp.Value) {
 }
 
 // Write runs a command of the log. If it panics or costs too much, its changes are undone.
-// bounded is false only outside the log, for data that a Redis has already accepted.
-func (c *Call) Write(tx *store.Tx, bounded bool, o Observer) (reply resp.Value) {
+func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 	if c.DB >= tx.Databases() {
 		return resp.Err(resp.ErrDBIndex)
-	}
-	if bounded {
-		if err := c.admit(&tx.Reader); err != nil {
-			return resp.Err(err)
-		}
 	}
 	tx.Begin(c.DB)
 	defer func() {
@@ -134,30 +145,33 @@ func (c *Call) Write(tx *store.Tx, bounded bool, o Observer) (reply resp.Value) 
 	if err := c.permit(tx.User(c.User), tx.KeepsUsers()); err != nil {
 		return resp.Err(err)
 	}
+	if err := c.Shortage(&tx.Reader); err != nil {
+		return resp.Err(err)
+	}
 	if c.User != "" && c.Spec.IsWrite() {
 		if err := Barred(tx.Import(), tx.Fence()); err != nil {
 			return resp.Err(err)
 		}
 	}
 	reply = c.run(&tx.Reader, tx, o)
-	if bounded && tx.Left() < 0 {
+	if tx.Left() < 0 {
 		tx.Undo()
 		return resp.Err(resp.ErrWork)
 	}
 	return reply
 }
 
-// admit refuses a call of a database that does not exist, and one that costs more than is left.
-func (c *Call) admit(r *store.Reader) error {
-	if c.DB >= r.Databases() {
-		return resp.ErrDBIndex
+// Shortage returns the error for a command that adds data although memory was short when it was
+// proposed, and nil for all others. The connection has checked this too, but possibly before the
+// commands ahead of it had taken the memory.
+func (c *Call) Shortage(r *store.Reader) error {
+	if !c.Short || !c.Spec.Has(FlagDenyOOM) {
+		return nil
 	}
-	work := c.Spec.Work(c.Args)
-	if work > r.Left() {
-		return resp.ErrWork
+	if limit := r.System().Settings.MaxMemory; limit > 0 && r.Used() > limit {
+		return resp.ErrOOM
 	}
-	r.Spend(work)
-	return nil
+	return resp.ErrMemoryLimit
 }
 
 // panicked reports a panic that is being recovered.
@@ -217,9 +231,9 @@ func (x *Exec) Read(r *store.Reader, o Observer) resp.Value {
 	}
 	replies := make([]resp.Value, len(x.Queue))
 	for i := range x.Queue {
-		left := r.Left()
+		before := r.Work()
 		replies[i] = x.Queue[i].Read(r, o)
-		o.Ran(x, i, left-r.Left())
+		o.Ran(x, i, r.Work()-before)
 	}
 	return resp.Array(replies...)
 }

@@ -47,7 +47,7 @@ func TestCallsSurviveAPanic(t *testing.T) {
 	f := st.Freeze()
 	got = append(got, r.ReadFrozen(f, &w))
 	f.Release()
-	st.Update(1, 1, func(tx *store.Tx) { got = append(got, wr.Write(tx, true, &w)) })
+	st.Update(1, 1, func(tx *store.Tx) { got = append(got, wr.Write(tx, &w)) })
 	for i, v := range got {
 		if !v.IsError() || string(v.Bytes()) != string(resp.ErrInternal) {
 			t.Errorf("call %d is answered with %q", i, v.Bytes())

@@ -23,6 +23,9 @@ func changesWork(e *store.Entry, n int) int64 {
 	if e != nil && e.Value().Len() > blockElements {
 		blocks = e.Value().Len()/(blockElements/2) + int(e.Size()/blockBytes)
 	}
+	if e != nil && e.Value().Len() == 1 { // a large element of a sorted set gets indexed
+		return manyWork*int64(n) + copyWork(int(e.Size()))
+	}
 	return manyWork*int64(n) + blockWork*int64(min(n, blocks))
 }
 

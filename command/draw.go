@@ -93,10 +93,9 @@ func draw(r *store.Reader, n int, count int64) (positions iter.Seq[int], drawn i
 		}, n, nil
 	}
 	times := max(count, -count)
-	if times > r.Left()/drawWork {
+	if r.Spend(min(times, store.MaxWork) * drawWork); r.Left() < 0 {
 		return nil, 0, resp.ErrWork
 	}
-	r.Spend(times * drawWork)
 	list := make([]int, 0, times)
 	if count < 0 {
 		for range times {

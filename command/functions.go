@@ -88,7 +88,7 @@ func (x *scripting) callFunction(in *Within, c scriptCall) resp.Value {
 		return resp.Err(resp.ErrNoFunction)
 	}
 	code, _ := in.Scripts().Get(store.ScriptLibrary, library)
-	l, err := x.engine.Library(code, scriptWork)
+	l, err := x.engine.Library(code)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -174,12 +174,10 @@ func (x *scripting) keepLibraries(tx *store.Tx, op librariesOp, known resp.Namin
 }
 
 func (x *scripting) keepLibrary(tx *store.Tx, code string, replace bool, known resp.Naming) (name string, err error) {
-	tx.Spend(compileWork * int64(len(code)))
-	l, err := x.engine.Library(code, scriptWork)
-	if errors.Is(err, script.ErrWork) {
-		tx.Spend(scriptWork)
-		return "", resp.ErrScriptWork
+	if tx.Spend(compileWork * int64(len(code))); tx.Left() < 0 {
+		return "", resp.ErrWork
 	}
+	l, err := x.engine.Library(code)
 	if l != nil {
 		tx.Spend(l.Work)
 	}
@@ -258,9 +256,12 @@ func (x *scripting) listFunctions(kept *store.Scripts, m matcher, op functionLis
 		if op.pattern != nil && !glob.MatchFoldWithin(&m.left, m.pattern, name) {
 			continue
 		}
-		l, err := x.engine.Library(code, scriptWork)
+		l, err := x.engine.Library(code)
 		if err != nil {
 			return resp.Err(err)
+		}
+		if m.reader != nil {
+			m.reader.Spend(int64(len(code)) + describeWork*int64(1+len(l.Functions)))
 		}
 		about := []field{{"library_name", name}, {"engine", engineName}, {"functions", describe(l.Functions)}}
 		if op.withCode {
@@ -270,6 +271,9 @@ func (x *scripting) listFunctions(kept *store.Scripts, m matcher, op functionLis
 	}
 	return m.reply(resp.Array(list...))
 }
+
+// describeWork is the price of describing a library or a function.
+const describeWork = 1000
 
 // engineName is how Redis names the only engine.
 const engineName = "LUA"
@@ -290,6 +294,7 @@ func describe(functions []script.Function) resp.Value {
 func dumpFunctions(r *store.Reader, _ none) resp.Value {
 	var codes []string
 	for _, code := range r.Scripts().All(store.ScriptLibrary) {
+		r.Spend(valueWork + int64(len(code)))
 		codes = append(codes, code)
 	}
 	return resp.Bulk(rdb.Functions(codes))

@@ -103,6 +103,7 @@ func changeFields(
 		if !found {
 			return missing
 		}
+		tx.Spend(copyWork(len(f.Value)))
 		return change(&c, name, f)
 	})
 	c.keep(e, op.key, event)

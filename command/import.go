@@ -205,16 +205,10 @@ func (w *Within) effect(e *Effect) error {
 	if err := spec.Do.Check(e.Args); err != nil {
 		return err
 	}
-	if w.Spend(spec.Work(e.Args)); w.Left() < 0 {
-		return resp.ErrWork
-	}
 	w.tx.Next(e.DB)
 	w.inner = Call{Spec: spec, DB: e.DB, Args: e.Args}
 	if reply := w.inner.run(w.Reader, w.tx, w.observer); reply.IsError() {
 		return resp.Error(reply.Bytes())
-	}
-	if w.Left() < 0 {
-		return resp.ErrWork
 	}
 	return nil
 }

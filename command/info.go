@@ -15,13 +15,14 @@ func (t *Table) info(names [][]byte) resp.Value {
 	for _, name := range names {
 		reply := resp.Null
 		if s := t.named(name); s != nil {
-			reply = s.info()
+			reply, _ = s.replies()
 		}
 		list = append(list, reply)
 	}
 	if len(names) == 0 {
 		for s := range t.All() {
-			list = append(list, s.info())
+			info, _ := s.replies()
+			list = append(list, info)
 		}
 	}
 	return resp.Array(list...)
@@ -89,7 +90,10 @@ func (k *Keys) info() resp.Value {
 // that are unknown are left out.
 func (t *Table) docs(names [][]byte) resp.Value {
 	var pairs []resp.Value
-	add := func(s *Spec) { pairs = append(pairs, resp.BulkString(s.FullName()), s.docs()) }
+	add := func(s *Spec) {
+		_, docs := s.replies()
+		pairs = append(pairs, resp.BulkString(s.FullName()), docs)
+	}
 	for _, name := range names {
 		if s := t.named(name); s != nil {
 			add(s)

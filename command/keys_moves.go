@@ -75,9 +75,7 @@ func (op *renameOp) carryOut(tx *store.Tx, e *store.Entry) {
 	if string(op.from) == string(op.to) {
 		return
 	}
-	value, deadline := e.Value(), e.Deadline()
-	tx.Delete(op.from)
-	tx.Set(op.to, value, deadline)
+	tx.Move(e, tx.DB(), op.to)
 	tx.Notify(store.ClassGeneric, "rename_from", op.from)
 	tx.Notify(store.ClassGeneric, "rename_to", op.to)
 }
@@ -176,15 +174,13 @@ func move(tx *store.Tx, op moveOp) resp.Value {
 	if e == nil {
 		return resp.Zero
 	}
-	value, deadline := e.Value(), e.Deadline()
 	tx.Use(there)
 	defer tx.Use(here)
 	if tx.Find(op.key) != nil {
 		return resp.Zero
 	}
-	tx.Set(op.key, value, deadline)
 	tx.Use(here)
-	tx.Delete(op.key)
+	tx.Move(e, there, op.key)
 	tx.Notify(store.ClassGeneric, "move_from", op.key)
 	tx.Use(there)
 	tx.Notify(store.ClassGeneric, "move_to", op.key)

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -53,17 +54,27 @@ func searching(h Handler) Handler {
 	return h
 }
 
+// nameWork is the price of adding a name to the reply of KEYS.
+const nameWork = 50
+
+// nameList is a reply with names of keys. It shares the names with the store.
+func nameList(names []string) resp.Value {
+	const stringBytes = 16
+	return resp.Made(resp.KindArray, len(names), mapped(slices.Values(names), resp.BulkString)).AtMost(stringBytes * int64(cap(names)))
+}
+
 func keys(r *store.Reader, pattern []byte) resp.Value {
-	var list []resp.Value
+	var list []string
 	m := matcher{pattern: pattern, left: matchWork, reader: r}
 	for cursor := uint64(0); ; {
 		cursor = r.Scan(cursor, keysPerStep, func(e *store.Entry) {
 			if m.matches(e.Key()) && r.Shows(e.Key()) {
-				list = append(list, resp.BulkString(e.Key()))
+				r.Spend(nameWork)
+				list = append(list, e.Key())
 			}
 		})
 		if cursor == 0 || m.tired() {
-			return m.reply(resp.Array(list...))
+			return m.reply(nameList(list))
 		}
 	}
 }
@@ -71,11 +82,11 @@ func keys(r *store.Reader, pattern []byte) resp.Value {
 // frozenKeys lists the keys of a frozen view that are not due at its instant.
 func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	now := f.Now()
-	var list []resp.Value
+	var list []string
 	m := matcher{pattern: pattern, left: matchWork}
 	err := f.Each(db, func(rec store.Record) error {
 		if rec.Live(now) && m.matches(rec.Key) && f.Shows(rec.Key) {
-			list = append(list, resp.BulkString(rec.Key))
+			list = append(list, rec.Key)
 		}
 		if m.tired() {
 			return resp.ErrPattern
@@ -85,7 +96,7 @@ func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	return resp.Array(list...)
+	return nameList(list)
 }
 
 // What matching a pattern may cost. Otherwise a long pattern and long keys could hold the lock for
@@ -110,7 +121,7 @@ func (m *matcher) matches(name string) bool {
 	before := m.left
 	matched := glob.MatchWithin(&m.left, m.pattern, name)
 	if m.reader != nil {
-		m.reader.Spend(int64(before - m.left))
+		m.reader.SpendTime(int64(before - m.left))
 	}
 	return matched
 }
@@ -221,6 +232,7 @@ func scan(r *store.Reader, op scanOp) resp.Value {
 	p := op.page(r)
 	next := r.Scan(op.cursor, op.count, func(e *store.Entry) {
 		if op.ofType(e) && (op.pattern == nil || p.matches(e.Key())) && r.Shows(e.Key()) {
+			r.Spend(valueWork + int64(len(e.Key())))
 			p.list = append(p.list, resp.BulkString(e.Key()))
 		}
 	})
@@ -239,8 +251,13 @@ func (op *scanOp) page(r *store.Reader) page {
 
 // has reports whether the call shows the element of that name.
 func (p *page) has(name []byte) bool {
-	p.reader.Spend(readWork)
-	return p.pattern == nil || p.matches(string(name))
+	if p.reader.Spend(readWork); p.pattern != nil {
+		if p.reader.Spend(copyWork(len(name))); !p.matches(string(name)) {
+			return false
+		}
+	}
+	p.reader.Spend(valueWork)
+	return true
 }
 
 // reply is the page with the cursor of the next one.

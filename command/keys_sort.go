@@ -357,6 +357,7 @@ func derived(r *store.Reader, pattern, element []byte) []byte {
 		r.Spend(int64(len(element)))
 		return element
 	}
+	r.Spend(copyWork(len(pattern)))
 	before, behind, ok := bytes.Cut(pattern, []byte("*"))
 	if !ok {
 		return nil

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"runtime"
 	"strconv"
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/script"
 	"github.com/holdfast/holdfast/store"
 )
@@ -45,13 +45,9 @@ func elementName(i int) []byte { return fmt.Appendf(nil, "%016x", i) }
 // quickest is the least processor time that fn takes in several attempts.
 func quickest(tb testing.TB, attempts int, fn func()) time.Duration {
 	tb.Helper()
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 	best := time.Hour
 	for range attempts {
-		began := threadTime(tb)
-		fn()
-		best = min(best, threadTime(tb)-began)
+		best = min(best, testkit.Measure(fn).CPU)
 	}
 	return best
 }

@@ -305,9 +305,9 @@ func lmove(tx *store.Tx, op lmoveOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	tx.Spend(2 * changeWork)
 	before, left := tx.List(source), tx.List(source)
 	item := op.take.item(&before)
+	tx.Spend(2*changeWork + copyWork(len(item)))
 	op.take.cut(&left, 1)
 	if source == target {
 		op.put.add(&left, item)

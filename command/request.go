@@ -73,18 +73,9 @@ func (r *Request) Heavy() bool {
 	})
 }
 
-// Long reports whether a call may take some milliseconds among the reads, whatever the data are: it runs
-// a script, or looks at many keys. Of an EXEC, x is the transaction.
-func Long(c *Call, x *Exec) bool {
-	if x != nil {
-		return slices.ContainsFunc(x.Queue, func(q Call) bool { return Long(&q, nil) })
-	}
-	do := &c.Spec.Do
-	return len(c.Args) > manyArgs || do.Script != nil || do.Heavy != nil && do.Heavy(c.Args)
-}
-
-// manyArgs is from how many arguments on a read of them takes long. Each may be a key.
-const manyArgs = 1000
+// MaxHeld is how much memory, in bytes, the replies of a batch may hold before its remaining requests
+// are refused with resp.ErrPutOff. The connection submits those again after it has sent the replies.
+const MaxHeld = 16 << 20
 
 // Batch is what one connection submits at once: the writes of a pipeline and the reads between
 // them, in order. A Batch has one submitter at a time, who may reuse it after Done delivered.

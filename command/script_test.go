@@ -190,7 +190,7 @@ func (m *memory) carryOut(spec *command.Spec, db int, args [][]byte) resp.Value 
 	}
 	var reply resp.Value
 	c := command.Call{Spec: spec, DB: db, Args: args}
-	m.update(func(tx *store.Tx) { reply = c.Write(tx, true, m) })
+	m.update(func(tx *store.Tx) { reply = c.Write(tx, m) })
 	if spec.Do.Wait != nil && reply.Kind() == resp.KindNull {
 		return resp.NullArray // the time is up
 	}

@@ -157,13 +157,16 @@ func (x *scripting) compile(kept *store.Scripts, goOn func() bool) {
 		case store.ScriptLoaded, store.ScriptRecent:
 			_, _ = x.engine.Compile(s.Name, s.Text) // its caller gets the error
 		case store.ScriptLibrary:
-			_, _ = x.engine.Library(s.Text, scriptWork)
+			_, _ = x.engine.Library(s.Text)
 		default: // functions are in their libraries
 		}
 	}
 }
 
 func (x *scripting) run(in *Within, name, text string, loaded bool, c scriptCall) resp.Value {
+	if in.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
 	s, err := x.engine.Compile(name, text)
 	if err != nil {
 		return resp.Err(err)

@@ -41,7 +41,7 @@ func BenchmarkRelease(b *testing.B) {
 					tx.Set(key, value, m.now+30_000)
 				})
 				m.store.Update(m.now, 1, func(tx *store.Tx) {
-					if reply := call.Write(tx, true, m); reply.Int64() != 1 {
+					if reply := call.Write(tx, m); reply.Int64() != 1 {
 						b.Fatalf("it answers %s", reply.Append(nil, 2))
 					}
 				})

@@ -77,7 +77,9 @@ func (x *scripting) load(tx *store.Tx, text []byte) resp.Value {
 	if _, loaded, _ := knownScript(tx.Scripts(), name); loaded {
 		return resp.BulkString(name)
 	}
-	tx.Spend(compileWork * int64(len(text)))
+	if tx.Spend(compileWork * int64(len(text))); tx.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
 	if _, err := x.engine.Compile(name, string(text)); err != nil {
 		return resp.Err(err)
 	}

@@ -23,8 +23,7 @@ type ScriptRun struct {
 	Call       *Call // valid only during ScriptEnded
 	Started    time.Duration
 	Replicated bool // every node runs the script; otherwise it is a read on this node
-	// Abort is resp.ErrScriptWork or resp.ErrScriptMemory if the script exceeded a limit, and
-	// otherwise empty.
+	// Abort is the reply to a script that exceeded a limit, and otherwise empty.
 	Abort resp.Error
 }
 

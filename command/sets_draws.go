@@ -68,14 +68,15 @@ func spop(tx *store.Tx, op popOp) resp.Value {
 // withoutAt is the set at e without the members at some positions.
 func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
 	s, gone := tx.Reader.Set(e), slices.Sorted(slices.Values(positions))
-	if work := changeWork * int64(len(gone)); work < mergeWork*int64(s.Len()) {
+	rebuildWork := mergeWork*int64(s.Len()) + copyWork(int(e.Size()))
+	if work := changeWork * int64(len(gone)); work < rebuildWork {
 		tx.Spend(work)
 		for _, i := range slices.Backward(gone) {
 			s.DeleteAt(i)
 		}
 		return s
 	}
-	tx.Spend(mergeWork * int64(s.Len()))
+	tx.Spend(rebuildWork)
 	rest, i := tx.Reader.Set(nil), 0
 	rest.Fill(func(yield func([]byte) bool) {
 		for member := range s.All() {

@@ -232,7 +232,11 @@ func (r run) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
 	}
 	z := tx.SortedSet(e)
 	z.DeleteRange(from, from+r.n)
-	keep(tx, e, key, store.TypeSortedSet, z.Body(), event)
+	rest := z.Body()
+	if 2*gone > all { // the index of the remaining members may have been rebuilt
+		tx.Spend(copyWork(int(rest.Size())))
+	}
+	keep(tx, e, key, store.TypeSortedSet, rest, event)
 }
 
 // zrangeStoreOp stores a range of members under another key.
@@ -260,7 +264,7 @@ func keepMembers(tx *store.Tx, key []byte, members iter.Seq[collection.Member], 
 	z := tx.SortedSet(nil)
 	z.Load(func(yield func(collection.Member) bool) {
 		for m := range members {
-			if tx.Spend(loadWork[rdb.SortedSet]); tx.Left() < 0 || !yield(m) {
+			if tx.Spend(loadWork[rdb.SortedSet] + 3*int64(len(m.Name))); tx.Left() < 0 || !yield(m) {
 				return // it will be undone
 			}
 		}

@@ -147,6 +147,9 @@ type Spec struct {
 	acl    acl.Command      // set by Join
 	parent *Spec            // set by Join
 	subs   map[string]*Spec // Sub by name, set by Join
+	// replies returns the command's part of COMMAND INFO and COMMAND DOCS. They are built once and
+	// shared, because a short request can ask for them thousands of times. Set by Join.
+	replies func() (info, docs resp.Value)
 }
 
 // Conn is what a Local handler may ask of its connection.

@@ -118,7 +118,7 @@ func setRange(tx *store.Tx, op setRangeOp) resp.Value {
 	if !fits(tx, length) {
 		return resp.Err(resp.ErrTooBig)
 	}
-	value := resized(old, length)
+	value := resized(tx, old, length)
 	copy(value[op.offset:], op.value)
 	setString(tx, op.key, value, store.KeepDeadline, "setrange")
 	return resp.Int(length)
@@ -126,7 +126,8 @@ func setRange(tx *store.Tx, op setRangeOp) resp.Value {
 
 // resized returns a copy of b of the given length, which is not below that of b. Go fills new
 // memory with zero bytes unless it is copied over as a whole: for long values that matters.
-func resized(b []byte, length int64) []byte {
+func resized(tx *store.Tx, b []byte, length int64) []byte {
+	tx.Spend(copyWork(int(length)))
 	if length == int64(len(b)) {
 		return bytes.Clone(b)
 	}

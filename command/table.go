@@ -7,6 +7,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/resp"
@@ -69,6 +70,7 @@ func (t *Table) register(s *Spec) []error {
 	}
 	t.full[name] = s
 	s.table = t
+	s.replies = sync.OnceValues(func() (info, docs resp.Value) { return s.info().AtMost(0), s.docs().AtMost(0) })
 	s.acl = acl.Lookup(name)
 	if err := s.validate(); err != nil {
 		faults = append(faults, fmt.Errorf("command %s: %w", name, err))

@@ -96,6 +96,9 @@ func parseSetUser(args [][]byte) (userRules, error) {
 	return op, err
 }
 
+// ruleWork is the price of parsing or rewriting an ACL rule.
+const ruleWork = 500
+
 func setUser(tx *store.Tx, op userRules) resp.Value {
 	if !tx.KeepsUsers() {
 		return resp.Err(resp.ErrLoading)
@@ -110,6 +113,9 @@ func setUser(tx *store.Tx, op userRules) resp.Value {
 	u, err := u.With(op.rules...)
 	if err != nil {
 		return resp.Err(err)
+	}
+	for _, rule := range slices.Concat(op.rules, u.Rules()) {
+		tx.Spend(ruleWork + int64(len(rule)))
 	}
 	return share(tx, store.UserRecord(u))
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/holdfast/holdfast/acl"
@@ -9,14 +10,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// What scripts may cost. Some of their instructions take several nanoseconds for a unit of work, so the
-// slowest scripts take some 150 ms.
-const (
-	// scriptWork is what the code of a library may cost when it is loaded.
-	scriptWork = store.MaxWork / 5
-	// scriptCallWork is what each command of a script costs besides its own work.
-	scriptCallWork = 500
-)
+// scriptCallWork is what each command of a script costs besides its own work.
+const scriptCallWork = 500
 
 // Within runs the commands that a script calls. All of them pass Call. It is valid while the script
 // runs.
@@ -32,7 +27,8 @@ type Within struct {
 	allowOOM bool  // it may call any command if memory is short
 	slot     int   // of the keys so far, if the client uses Redis Cluster
 	anySlot  bool  // each command of such a client may have another one
-	callWork int64 // what each command costs besides its own work
+	overrun  bool  // one of its commands has exceeded store.MaxWork
+	memory   int64 // its memory limit, in bytes
 	words    int32 // of the commands so far
 
 	abort resp.Error // why the script was aborted, for the ScriptMonitor
@@ -52,7 +48,7 @@ func newWithin(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Within {
 // command is refused, or fails. If the script's work is used up Left is below 0 afterwards, and the
 // script must be undone.
 func (w *Within) Call(args [][]byte) resp.Value {
-	w.Spend(w.callWork)
+	w.Spend(scriptCallWork)
 	w.inner = Call{DB: w.db, Args: args, User: w.outer.User, Before: w.words}
 	w.words += int32(len(args))
 	c := &w.inner
@@ -62,13 +58,11 @@ func (w *Within) Call(args [][]byte) resp.Value {
 	if err := c.Spec.Do.Check(args); err != nil {
 		return resp.Err(err) // before the command gets a version: the nodes must agree on those to come
 	}
-	w.Spend(c.Spec.Work(args))
-	if w.Left() < 0 {
-		return resp.Err(resp.ErrWork)
-	}
-	left := w.Left()
+	before := w.Work()
+	w.BeginCommand()
 	reply := w.carryOut(c)
-	w.observer.Called(c, reply, left-w.Left())
+	w.overrun = w.EndCommand()
+	w.observer.Called(c, reply, w.Work()-before)
 	return reply
 }
 
@@ -79,13 +73,9 @@ func (w *Within) carryOut(c *Call) resp.Value {
 	} else {
 		w.Use(w.db)
 	}
-	if c.Spec.Do.Route == RouteLocal {
-		reply := c.Spec.Do.InScript(w.Reader, c.Args)
-		w.db = w.DB()
-		return reply
-	}
 	w.wrote = w.wrote || c.Spec.IsWrite()
 	reply := c.run(w.Reader, w.tx, w.observer)
+	w.db = w.DB()
 	if c.Spec.Publishes() && !reply.IsError() {
 		return resp.Zero // how many have got the message depends on the node
 	}
@@ -207,22 +197,47 @@ func (w *Within) accept(f script.Flags) error {
 	return nil
 }
 
-// bounded runs a script within script-time-limit. One that exceeds it leaves no effect.
+// MemoryLeft returns the script's memory limit minus what its changes hold.
+func (w *Within) MemoryLeft() int64 {
+	switch {
+	case w.overrun:
+		return -1 // aborts the script
+	case w.tx == nil:
+		return w.memory
+	}
+	return w.memory - w.tx.Held()
+}
+
+// bounded runs a script within the limits of the cluster, and rolls it back if it exceeds one. The
+// scripts of a transaction share these limits.
 func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
-	w.callWork = scriptCallWork
+	var reply resp.Value
+	var err error
 	const workPerMilli = 1_000_000
-	// A negative rest lends the script more than a command may cost.
-	rest := w.Left() - w.System().Settings.ScriptMilli()*workPerMilli
-	w.Spend(rest)
-	defer func() { w.Spend(min(-rest, w.Left())) }()
-	reply, err := run()
+	settings := w.System().Settings
+	w.RunScript(settings.ScriptMilli()*workPerMilli, settings.ScriptMemory(), func(memory int64) (left int64) {
+		w.memory = memory
+		if reply, err = run(); err != nil {
+			return memory
+		}
+		return w.MemoryLeft() - reply.Memory()
+	})
 	if err == nil {
 		return reply
 	}
-	w.Spend(w.Left()) // it has used up its share, and no more
 	if w.tx != nil {
 		w.tx.Undo()
 	}
-	w.abort = resp.ErrScriptWork
+	switch {
+	case w.Trial():
+		w.Spend(store.MaxWork)
+		return resp.Err(resp.ErrWork) // it runs again with its full limits
+	case w.overrun:
+		w.abort = resp.ErrScriptCommandWork
+	case errors.Is(err, script.ErrMemory):
+		w.abort = resp.ErrScriptMemory
+	default:
+		w.abort = resp.ErrScriptWork
+	}
 	return resp.Err(w.abort)
 }

@@ -40,7 +40,7 @@ func TestScriptsHaveThePermissionsOfTheirUser(t *testing.T) {
 		}
 		c := command.Call{Spec: spec, Args: args, User: "u"}
 		var reply resp.Value
-		m.update(func(tx *store.Tx) { reply = c.Write(tx, true, m) })
+		m.update(func(tx *store.Tx) { reply = c.Write(tx, m) })
 		if got := string(reply.Bytes()); got != want {
 			t.Errorf("%s answers %q, want %q", text, got, want)
 		}

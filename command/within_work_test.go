@@ -1,91 +1,179 @@
 package command_test
 
 import (
-	"runtime"
+	"strconv"
+	"strings"
 	"testing"
-	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/store"
 )
 
-// slowest are scripts whose work takes the longest in relation to its price.
-var slowest = map[string]string{
-	"distances":        `redis.call('geoadd', 'g', 1, 2, 'a', 3, 4, 'b') while true do redis.call('geodist', 'g', 'a', 'b') end`,
-	"scores":           `for i = 1, 100 do redis.call('zadd', 'z', i + 0.123456789, i) end while true do redis.call('zrange', 'z', 0, -1, 'withscores') end`,
-	"fields":           `for i = 1, 100 do redis.call('hset', 'h', i, i) end while true do redis.call('hvals', 'h') end`,
-	"wrong commands":   `while true do redis.pcall('get') end`,
-	"unknown commands": `while true do redis.pcall('nosuch') end`,
-	"wrong values":     `while true do redis.pcall('getbit', 'b', 'x') end`,
-	"short hashes":     `while true do redis.sha1hex('') end`,
-	"keys that are equal": `local t, s = {[('x'):rep(78)] = 1}, ('x'):rep(77) local k = s .. 'x'
-		while true do local y = t[k] y = t[k] y = t[k] y = t[k] y = t[k] y = t[k] y = t[k] y = t[k] end`,
-	"fields of a table":    `local t = {a = 1} while true do t.a = 1 t.a = 2 t.a = 3 t.a = 4 t.a = 5 t.a = 6 end`,
-	"empty matches":        `local s = ('a'):rep(1000) while true do s:gsub('', '') end`,
-	"nothing":              `while true do end`,
-	"errors":               `while true do pcall(error, 'x') end`,
-	"keys far from others": `local t, x = {}, 1 for i = 0, 60000 do t[i + 0.5] = i end while true do x = (x * 1665 + 1) % 60000 local y = t[x + 0.5] end`,
-}
+// Scripts as job queues and session libraries ship them.
+const (
+	moveDueJobs = `local due = redis.call('zrangebyscore', 'delayed', '-inf', '+inf')
+		redis.call('zremrangebyrank', 'delayed', 0, #due - 1)
+		for at = 1, #due, 100 do redis.call('rpush', 'ready', unpack(due, at, math.min(at + 99, #due))) end
+		for _ = 1, #due do redis.call('rpush', 'notify', 1) end
+		return #due`
+	moveJobsOneByOne = `local due = redis.call('zrange', 'delayed', 0, -1)
+		for _, job in ipairs(due) do redis.call('zrem', 'delayed', job) redis.call('lpush', 'ready', job) end
+		return #due`
+	deleteByKeys = `local n = 0 for _, k in ipairs(redis.call('keys', ARGV[1])) do n = n + redis.call('del', k) end return n`
+	deleteByScan = `local n, cursor = 0, '0' repeat
+			local page = redis.call('scan', cursor, 'match', ARGV[1], 'count', 1000)
+			for _, k in ipairs(page[2]) do n = n + redis.call('del', k) end
+			cursor = page[1]
+		until cursor == '0' return n`
+)
 
-// threadTime is what the present thread has used so far.
-func threadTime(tb testing.TB) time.Duration {
+// withJobs returns a store with due jobs of 600 bytes in the sorted set "delayed".
+func withJobs(tb testing.TB, jobs int) *memory {
 	tb.Helper()
-	var u unix.Rusage
-	if err := unix.Getrusage(unix.RUSAGE_THREAD, &u); err != nil {
-		tb.Fatal(err)
+	m, args := newMemory(tb, 2), []string{"ZADD", "delayed"}
+	m.setScriptLimits(0, 0)
+	for i := range jobs {
+		args = append(args, "1", strings.Repeat("j", 590)+strconv.Itoa(1e9+i))
 	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	m.run("c", byteArgs(args))
+	return m
 }
 
-// P7: a script without end holds up the others for less than 200 ms, whatever it does.
-func TestNoScriptRunsForLong(t *testing.T) {
-	const tries = 5 // other programs slow the processor down, but not always
-	most := 200 * time.Millisecond
-	if testing.Short() {
-		most = time.Second // on a busy machine
+// withSessions returns a store with keys "sess:0" and so on.
+func withSessions(tb testing.TB, sessions int) *memory {
+	tb.Helper()
+	m := newMemory(tb, 2)
+	m.setScriptLimits(0, 0)
+	m.update(func(tx *store.Tx) {
+		for i := range sessions {
+			tx.Begin(0)
+			tx.Set([]byte("sess:"+strconv.Itoa(i)), store.StringValue([]byte("v")), 0)
+		}
+	})
+	return m
+}
+
+func (m *memory) evalInt(t *testing.T, want int64, text string, args ...string) {
+	t.Helper()
+	if reply := m.run("c", byteArgs(append([]string{"EVAL", text, "0"}, args...))); reply.Int64() != want {
+		t.Errorf("%.60s: got %s, want %d", text, reply.Append(nil, 2), want)
 	}
+}
+
+// setScriptLimits sets script-time-limit and script-memory-limit. Zero is the default.
+func (m *memory) setScriptLimits(milli, bytes int64) {
+	m.update(func(tx *store.Tx) {
+		tx.ChangeSystem(func(s *store.System) { s.Settings.ScriptTimeLimitMilli, s.Settings.ScriptMemoryBytes = milli, bytes })
+	})
+}
+
+func TestScriptsMoveManyJobsWithDefaultSettings(t *testing.T) {
+	const jobs = 20_000
+	withJobs(t, jobs).evalInt(t, jobs, moveDueJobs)
+	withJobs(t, jobs).evalInt(t, jobs, moveJobsOneByOne)
+}
+
+func TestScriptsDeleteByPatternInLargeDatabasesWithDefaultSettings(t *testing.T) {
+	m := withSessions(t, 500_000)
+	m.evalInt(t, 10, deleteByKeys, "sess:49999?")
+	m.evalInt(t, 10, deleteByScan, "sess:49998?")
+	m.evalInt(t, 100_000, deleteByKeys, "sess:1?????")
+}
+
+// P7: what a script adds to the store counts toward its memory limit, and so do its undo records and
+// events. Values that it replaces, and data that it only moves or changes a little, do not.
+func TestChangesCountTowardTheScriptMemoryLimit(t *testing.T) {
+	const limit = 8 << 20
+	m := withJobs(t, 3*limit/600)
+	m.setScriptLimits(10_000, limit)
+	m.run("c", byteArgs([]string{"SETRANGE", "string", "1000000", "x"}))
+	for text, exceeds := range map[string]bool{
+		`for i = 1, 20 do redis.call('setrange', i, 1e6, 'x') end`:                                       true,
+		`for i = 1, 20 do redis.call('copy', 'string', i) end`:                                           true,
+		`for i = 1, 20 do redis.call('setrange', 'k', 1e6, 'x') redis.call('del', 'k') end`:              true,
+		`for i = 1, 20 do redis.call('rpush', 'list', ('x'):rep(1e6)) end`:                               true,
+		`for i = 1, 1e6 do redis.call('incr', 'n') end`:                                                  true,
+		`for i = 1, 1e4 do redis.call('zadd', 'delayed', 1, ('j'):rep(590) .. 1e9 + i .. 'x') end`:       true,
+		`redis.call('copy', 'delayed', 'copy')`:                                                          true,
+		`for i = 1, 50 do redis.call('setrange', 'string', i, 'x') end`:                                  false,
+		`for i = 1, 1e4 do redis.call('hset', 'hash', i % 40, ('x'):rep(80)) end`:                        false,
+		`for i = 1, 50 do redis.call('rpush', 'l', ('x'):rep(1e6)) redis.call('ltrim', 'l', -2, -1) end`: false,
+		`redis.call('rename', 'delayed', 'x') redis.call('rename', 'x', 'delayed')`:                      false,
+		`for i = 1, 100 do redis.call('zadd', 'delayed', 2, i) end`:                                      false,
+	} {
+		before := m.store.Used()
+		reply := m.run("c", byteArgs([]string{"EVAL", text, "0"}))
+		if exceeded := string(reply.Bytes()) == string(resp.ErrScriptMemory); exceeded != exceeds || !exceeds && reply.IsError() {
+			t.Errorf("%s: got %s", text, reply.Append(nil, 2))
+		}
+		if exceeds && m.store.Used() != before {
+			t.Errorf("%s was not rolled back", text)
+		}
+	}
+}
+
+// P7: the scripts of a transaction share both limits, and a command within a script has the limit of
+// any other command.
+func TestScriptLimitsApplyToTheWholeRequest(t *testing.T) {
 	m := newMemory(t, 2)
-	for name, text := range slowest {
-		t.Run(name, func(t *testing.T) {
-			runtime.LockOSThread()
-			defer runtime.UnlockOSThread()
-			took := time.Hour
-			for i := 0; i < tries && took > most; i++ {
-				began := threadTime(t)
-				reply := m.run("c", byteArgs([]string{"EVAL", text, "0"}))
-				took = min(took, threadTime(t)-began)
-				if string(reply.Bytes()) != string(resp.ErrScriptWork) {
-					t.Fatalf("it answers %s", reply.Append(nil, 2))
+	m.setScriptLimits(200, 8<<20)
+	for text, want := range map[string]resp.Error{
+		`for i = 1, 1e7 do end`: resp.ErrScriptWork,
+		`return redis.call('setrange', redis.call('incr', 'n'), 1e6, 'x')`: resp.ErrScriptMemory,
+		`return ('x'):rep(1e6)`: resp.ErrScriptMemory,
+		`redis.call('sadd', 's', 1) return redis.pcall('srandmember', 's', -1e9)`: resp.ErrScriptCommandWork,
+	} {
+		var last, after resp.Value
+		m.update(func(tx *store.Tx) {
+			for range 10 {
+				c := command.Call{Spec: m.table.ByName("eval"), Args: byteArgs([]string{"EVAL", text, "0"})}
+				if last = c.Write(tx, m); last.IsError() {
+					break
 				}
 			}
-			t.Logf("it takes %v", took)
-			if took > most {
-				t.Errorf("that is more than %v", most)
-			}
+			after = (&command.Call{Spec: m.table.ByName("set"), Args: byteArgs([]string{"SET", "k", "v"})}).Write(tx, m)
 		})
+		if string(last.Bytes()) != string(want) || after.IsError() {
+			t.Errorf("%s: got %.80s, and then %s", text, last.Append(nil, 2), after.Append(nil, 2))
+		}
 	}
 }
 
-// Honest scripts have room: one that counts to a million, one that deletes 10,000 keys one by one, and
-// one that moves 1,000 delayed jobs of a queue, as Bull does when many are due.
-func TestLongScriptsHaveRoom(t *testing.T) {
-	m := newMemory(t, 2)
-	for range 10 {
-		ask(t, m, "EVAL", `for i = 1, 1000 do redis.call('set', 'k' .. redis.call('incr', 'n'), i) end`, "0")
-	}
-	ask(t, m, "EVAL", `for i = 1, 1000 do redis.call('zadd', 'delayed', i, i) redis.call('hset', 'job:' .. i, 'data', ('x'):rep(1000)) end`, "0")
-	for text, want := range map[string]int64{
-		`local s = 0 for i = 1, 1e6 do s = s + 1 end return s`:                                                  1e6,
-		`local n = 0 for _, k in ipairs(redis.call('keys', 'k*')) do n = n + redis.call('del', k) end return n`: 10_000,
-		`local jobs = redis.call('zrangebyscore', 'delayed', 0, 2000, 'limit', 0, 1000) redis.call('zrem', 'delayed', unpack(jobs))
-		for _, id in ipairs(jobs) do
-			redis.call('lrem', 'active', 0, id) redis.call('hget', 'job:' .. id, 'priority') redis.call('lpush', 'wait', id)
-			redis.call('hset', 'job:' .. id, 'delay', 0)
-		end return redis.call('llen', 'wait')`: 1000,
+// BenchmarkScriptCalibration reports the CPU time of typical scripts per nominal time, which should be
+// between 1/3 and 3.
+func BenchmarkScriptCalibration(b *testing.B) {
+	jobs, sessions := withJobs(b, 20_000), withSessions(b, 500_000)
+	for _, c := range []struct {
+		name, text string
+		*memory
+	}{
+		{"due jobs", moveDueJobs, jobs},
+		{"jobs one by one", moveJobsOneByOne, jobs},
+		{"keys", deleteByKeys, sessions},
+		{"scan", deleteByScan, sessions},
+		{"sessions", `for i = 1, 5e4 do redis.call('get', 'sess:' .. i) redis.call('set', 'sess:' .. i, 'v', 'ex', 60) end`, sessions},
+		{"rate limits", `for i = 1, 5e4 do redis.call('hincrby', 'h' .. i % 100, 'n', 1) redis.call('pexpire', 'h' .. i % 100, 9e4) end`, jobs},
+		{"json", `for i = 1, 5e4 do cjson.decode(cjson.encode({id = i, name = 'job', tags = {'a', 'b'}})) end`, jobs},
+		{"strings", `for i = 1, 1e5 do local s = ('%s:%d'):format('user', i):gsub(':', '-'):upper() end`, jobs},
+		{"arithmetic", `local s = 0 for i = 1, 1e7 do s = s + i % 7 end`, jobs},
 	} {
-		if reply := m.run("c", byteArgs([]string{"EVAL", text, "0"})); reply.Int64() != want {
-			t.Errorf("%s answers %s", text, reply.Append(nil, 2))
-		}
+		b.Run(c.name, func(b *testing.B) {
+			call := command.Call{Spec: c.table.ByName("eval"), Args: byteArgs([]string{"EVAL", c.text, "0", "sess:1234?"})}
+			var cpu, work int64
+			for b.Loop() {
+				c.update(func(tx *store.Tx) {
+					cpu += int64(testkit.Measure(func() { sink = call.Write(tx, c) }).CPU)
+					work += tx.Work()
+					tx.Undo()
+				})
+			}
+			if sink.IsError() {
+				b.Fatalf("%s", sink.Bytes())
+			}
+			b.ReportMetric(float64(cpu)/float64(work), "real/nominal")
+			b.ReportMetric(float64(work)/1e6/float64(b.N), "nominal-ms")
+		})
 	}
 }

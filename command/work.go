@@ -2,9 +2,24 @@ package command
 
 import "github.com/holdfast/holdfast/store"
 
-// Work is the least that a call costs, in the unit of store.MaxWork: a price for each key that it
-// names, and for one at least. More is added while it runs.
+// argumentWork is the price of an argument, excluding its bytes.
+const argumentWork = 8
+
+// copyWork is the price of copying, hashing or comparing n bytes.
+func copyWork(n int) int64 { return int64(n) / 2 }
+
+// Work returns the minimum cost of a call in the unit of store.Meter: a price for each argument and
+// its bytes, and for each key. More is charged while the command runs.
 func (s *Spec) Work(args [][]byte) int64 {
+	bytes := 0
+	for _, arg := range args {
+		bytes += len(arg)
+	}
+	return argumentWork*int64(len(args)) + int64(bytes) + s.keyWork(args)
+}
+
+// keyWork is the price of the keys that a call names, and of one at least.
+func (s *Spec) keyWork(args [][]byte) int64 {
 	keys, price := 0, int64(store.KeyWork)
 	if s.Do.Route == RouteRead || len(s.Keys) > 0 && s.Keys[0].Flags&KeyRM != 0 {
 		price = store.LookWork

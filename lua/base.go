@@ -237,7 +237,7 @@ func baseSelect(s *State, args []Value) ([]Value, error) {
 
 func baseType(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	return s.Return(String(a.Any(1).Kind().String())), a.Err
+	return s.Return(s.own(a.Any(1).Kind().String())), a.Err
 }
 
 func baseUnpack(s *State, args []Value) ([]Value, error) {
@@ -253,7 +253,7 @@ func baseUnpack(s *State, args []Value) ([]Value, error) {
 	case to-from+1+len(args) > MaxValues:
 		return nil, s.Errorf("too many results to unpack")
 	}
-	s.Spend(int64(to-from+1) * slotWork)
+	s.Spend(int64(to-from+1) * slotBytes)
 	s.results = s.results[:0]
 	for i := from; i <= to; i++ {
 		s.results = append(s.results, t.Index(i))
@@ -302,19 +302,19 @@ func (s *State) describeValue(v Value) Value {
 		return v
 	case KindNumber:
 		s.Spend(TextWork)
-		return String(NumberText(v.number))
+		return s.own(NumberText(v.number))
 	case KindNil:
-		return String("nil")
+		return s.own("nil")
 	case KindBoolean:
-		return String(strconv.FormatBool(v.Truth()))
+		return s.own(strconv.FormatBool(v.Truth()))
 	case KindUserdata:
 		if v.Equal(Null) {
-			return String("userdata: (nil)")
+			return s.own("userdata: (nil)")
 		}
 		fallthrough
 	default:
 		s.Spend(TextWork)
-		return String(fmt.Sprintf("%s: 0x%012x", v.Kind(), v.head.hash))
+		return s.own(fmt.Sprintf("%s: 0x%012x", v.Kind(), v.head.hash))
 	}
 }
 
@@ -335,7 +335,7 @@ func baseLoad(s *State, args []Value) ([]Value, error) {
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	var source strings.Builder
+	source := s.Buffer()
 	for {
 		results, err := s.Call(f)
 		if err != nil {
@@ -343,25 +343,25 @@ func baseLoad(s *State, args []Value) ([]Value, error) {
 		}
 		piece := first(results)
 		if piece.IsNil() || piece.IsString() && piece.Text() == "" {
-			return s.compile(name, source.String())
+			return s.compile(name, source.Value().Text())
 		}
 		text, ok := piece.ToText()
 		if !ok {
 			return s.Return(Value{}, errorValue(s.Errorf("reader function must return a string"))), nil
 		}
-		s.Spend(int64(len(text)) * 2)
-		source.WriteString(text)
+		source.Add(text)
 	}
 }
 
 func (s *State) compile(name, source string) ([]Value, error) {
 	s.Spend(int64(len(source)+leastSource) * sourceWork)
+	s.AddExternal(int64(len(source)+leastSource)*compiledBytes + int64(len(name)))
 	chunk, err := Compile(name, source)
 	if err != nil {
-		return s.Return(Value{}, errorValue(err)), nil
+		return s.Return(Value{}, s.own(err.Error())), nil
 	}
-	s.Spend(functionWork)
-	f := &function{head: head{KindFunction, s.identity()}, proto: chunk.main, globals: s.thread.globals}
+	s.Allocate(functionBytes)
+	f := &function{head: s.newHead(KindFunction), proto: chunk.main, globals: s.thread.globals}
 	return s.Return(Value{head: &f.head}), nil
 }
 

@@ -38,7 +38,7 @@ func benchmark(b *testing.B, source string, args ...string) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		s.Begin(budget)
+		s.Begin(budget, 64<<20)
 		keys, argv := s.NewTable(1, 0), s.NewTable(len(args), 0)
 		keys.SetIndex(1, lua.String("lock"))
 		for i, arg := range args {

@@ -7,48 +7,50 @@ const maxNested = 200
 
 var errNested = errors.New("C stack overflow") //nolint:staticcheck // as Lua says it
 
-// Run runs a source, whose global variables are in a table. It returns ErrWork if the budget is used
-// up, and an *Error if the script fails. The results are valid until the State is used again.
+// Run runs a source, whose global variables are in a table. It returns ErrWork or ErrMemory if a
+// limit is exceeded, and an *Error if the script fails. The results are valid until the State is
+// used again.
 func (s *State) Run(c *Chunk, globals *Table, args ...Value) ([]Value, error) {
 	s.main.globals = globals
-	s.program = function{head: head{KindFunction, s.identity()}, proto: c.main, globals: globals}
+	s.program = function{head: s.newHead(KindFunction), proto: c.main, globals: globals}
 	return s.RunFunction(Value{head: &s.program.head}, args...)
 }
 
 // RunFunction is Run for a function that an earlier run has returned or kept.
 func (s *State) RunFunction(f Value, args ...Value) (results []Value, err error) {
-	defer func() {
-		s.running = false
-		if r := recover(); r != nil {
-			if _, ok := r.(outOfWork); !ok {
-				panic(r) //nolint:forbidigo // a broken invariant
-			}
-			s.reset()
-			results, err = nil, ErrWork
-		}
-	}()
-	s.running = true
-	s.Spend(0) // the arguments may have cost too much
-	return s.Call(f, args...)
+	if exceeded := s.Protect(func() { results, err = s.Call(f, args...) }); exceeded != nil {
+		return nil, exceeded
+	}
+	return results, err
 }
 
 // Call calls a function from a Builtin. An error is an *Error. The results are valid until the next
 // call.
 func (s *State) Call(f Value, args ...Value) ([]Value, error) {
 	t := s.thread
-	at, depth := t.top, len(t.frames)
-	t.reserve(s, at, len(args)+1)
-	t.stack[at] = f
-	copy(t.stack[at+1:], args)
+	top, depth := t.top, len(t.frames)
+	at := t.push(s, top, f, args)
 	if err := s.invoke(t, at, len(args), -1, true); err != nil {
 		t.leave(at)
 		t.frames = t.frames[:depth]
-		t.top = at
+		t.top = top
 		return nil, s.raised(err)
 	}
 	results := t.stack[at:t.top:t.top]
-	t.top = at
+	t.top = top
 	return results, nil
+}
+
+// push stores a function and its arguments above slot top and returns the function's slot. A second
+// copy of the arguments goes below it: the callee may overwrite its own, while the caller in Go
+// still holds them, and memory accounting must find them.
+func (t *thread) push(s *State, top int, f Value, args []Value) (at int) {
+	at = top + len(args)
+	t.reserve(s, at, len(args)+1)
+	copy(t.stack[top:], args)
+	t.stack[at] = f
+	copy(t.stack[at+1:], t.stack[top:at])
+	return at
 }
 
 // invoke calls the function in slot at with the n arguments after it, and waits for its end. foreign
@@ -92,7 +94,9 @@ func (s *State) call(t *thread, at, n, wanted int) error {
 		return t.enter(s, at, n, wanted)
 	}
 	t.top = at + n + 1
+	buffered := s.memory.buffered
 	results, err := f.builtin(s, t.stack[at+1:t.top:t.top])
+	s.memory.buffered = buffered
 	if err != nil {
 		return s.raised(err)
 	}

@@ -34,17 +34,17 @@ func (s *State) join(values []Value) int {
 		n--
 		if values[n].IsNumber() {
 			s.Spend(TextWork)
-			values[n] = String(NumberText(values[n].number))
+			values[n] = s.own(NumberText(values[n].number))
 		}
 		size += len(values[n].text().bytes)
 	}
-	s.Spend(int64(size) + stringWork)
+	s.Allocate(int64(size) + stringBytes)
 	var b strings.Builder
 	b.Grow(size)
 	for _, v := range values[n:] {
 		b.WriteString(v.text().bytes)
 	}
-	values[n] = String(b.String())
+	values[n] = s.paid(b.String())
 	return n
 }
 

@@ -43,7 +43,7 @@ func (s *State) newCoroutine(args []Value) (*thread, error) {
 		a.Fail(1, "Lua function expected")
 		return nil, a.Err
 	}
-	s.Spend(threadWork)
+	s.Allocate(threadBytes + stackSlots*slotBytes)
 	co := newThread(s, s.thread.globals)
 	co.stack[0] = args[0]
 	return co, nil
@@ -75,10 +75,10 @@ func coroutineWrap(s *State, args []Value) ([]Value, error) {
 		}
 		v := errorValue(err)
 		if text, ok := v.ToText(); ok {
-			v = String(s.place(1) + text)
+			v = s.own(s.place(1) + text)
 		}
 		return nil, &Error{Value: v}
-	})), nil
+	}, Value{head: &co.head})), nil
 }
 
 func coroutineYield(s *State, args []Value) ([]Value, error) {
@@ -95,7 +95,7 @@ func coroutineStatus(s *State, args []Value) ([]Value, error) {
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	return s.Return(String(co.status.String())), nil
+	return s.Return(s.own(co.status.String())), nil
 }
 
 func coroutineRunning(s *State, _ []Value) ([]Value, error) {

@@ -5,8 +5,11 @@ import (
 	"fmt"
 )
 
-// ErrWork is what Run returns when a run has used up its budget.
-var ErrWork = errors.New("script has used up its budget")
+// Errors of a run that has exceeded a limit given to Begin.
+var (
+	ErrWork   = errors.New("script exceeded its work limit")
+	ErrMemory = errors.New("script exceeded its memory limit")
+)
 
 // Error is what a script raised, or what went wrong in it.
 type Error struct {
@@ -34,7 +37,7 @@ func (s *State) Errorf(format string, args ...any) error {
 // errorAt returns an error whose text begins with a place: level 1 is the caller of the present
 // Builtin, level 2 the caller of that function, and so on.
 func (s *State) errorAt(level int, message string) error {
-	return &Error{Value: String(s.place(level) + message)}
+	return &Error{Value: s.own(s.place(level) + message)}
 }
 
 // Arguments reads the arguments of a Builtin. The first that does not fit stays in Err, in Lua's

@@ -65,9 +65,7 @@ func (s *State) handle(method Value, args ...Value) (Value, error) {
 	if n := len(t.frames); n > 0 {
 		at = max(at, t.frames[n-1].base+t.frames[n-1].function.proto.registers)
 	}
-	t.reserve(s, at, len(args)+1)
-	t.stack[at] = method
-	copy(t.stack[at+1:], args)
+	at = t.push(s, at, method, args)
 	err := s.invoke(t, at, len(args), 1, false)
 	t.top = top
 	if err != nil {

@@ -144,9 +144,7 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // o
 				offset := i.wide()
 				if offset < 0 {
 					s.left -= int64(pc-from) * instructionWork
-					if s.left < 0 {
-						s.exhausted()
-					}
+					s.checkpoint()
 					from = pc + offset
 				}
 				pc += offset
@@ -239,9 +237,7 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // o
 				index.number = next
 				r[i.a()+3] = Value{&numberHead, next}
 				s.left -= int64(pc-from) * instructionWork
-				if s.left < 0 {
-					s.exhausted()
-				}
+				s.checkpoint()
 				pc += i.wide()
 				from = pc
 				continue
@@ -273,8 +269,6 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // o
 			return s.raise(err)
 		}
 		s.left -= int64(pc-from) * instructionWork
-		if s.left < 0 {
-			s.exhausted()
-		}
+		s.checkpoint()
 	}
 }

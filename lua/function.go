@@ -14,10 +14,17 @@ type function struct {
 	globals  *Table
 }
 
-// Func returns a function in Go as a value.
-func (s *State) Func(f Builtin) Value {
-	s.Spend(functionWork)
-	return Value{head: &(&function{head: head{KindFunction, s.identity()}, builtin: f}).head}
+// Func returns a function in Go as a value. captured are the values that f refers to, so that
+// their memory stays accounted for.
+func (s *State) Func(f Builtin, captured ...Value) Value {
+	s.Allocate(functionBytes + int64(len(captured))*variableBytes)
+	fn := &function{head: s.newHead(KindFunction), builtin: f}
+	for _, v := range captured {
+		c := &variable{own: v}
+		c.place = &c.own
+		fn.captured = append(fn.captured, c)
+	}
+	return Value{head: &fn.head}
 }
 
 // Return is for the results of a Builtin: it returns a copy of them that is valid until the next

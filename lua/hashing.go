@@ -176,12 +176,10 @@ func (c *census) array() (size, listed int) {
 // resize moves all entries to new parts of the given sizes.
 func (t *Table) resize(list, records int) {
 	array, nodes := t.array, t.nodes
-	if list > len(array) {
-		t.payer.Spend(int64(list) * slotWork)
+	if list != len(array) {
+		t.payer.Allocate(int64(list) * slotBytes)
 		t.array = make([]Value, list)
 		copy(t.array, array)
-	} else {
-		t.array = array[:list:list]
 	}
 	t.allocate(records)
 	for i := list; i < len(array); i++ {
@@ -201,7 +199,7 @@ func (t *Table) allocate(records int) {
 	t.nodes, t.free = nil, 0
 	if records > 0 {
 		size := 1 << bits.Len(uint(records-1))
-		t.payer.Spend(int64(size) * nodeWork)
+		t.payer.Allocate(int64(size) * nodeBytes)
 		t.nodes, t.free = make([]node, size), size
 	}
 }

@@ -20,10 +20,28 @@ func (s *State) Library(members ...Member) *Table {
 	return library
 }
 
-// Text returns a string that was made during a run, and charges for its bytes.
+// Text returns a string with a copy of text, and charges for it. Because of the copy, a substring
+// does not keep the whole of a large string in memory.
 func (s *State) Text(text string) Value {
-	s.Spend(stringWork + int64(len(text)))
-	return String(text)
+	s.Allocate(stringBytes + int64(len(text)))
+	return s.paid(strings.Clone(text))
+}
+
+// Bytes returns a string with a copy of b, and charges for it.
+func (s *State) Bytes(b []byte) Value {
+	s.Allocate(stringBytes + int64(len(b)))
+	return s.paid(string(b))
+}
+
+// own is Text without the copy, for a text that is not a substring.
+func (s *State) own(text string) Value {
+	s.Allocate(stringBytes + int64(len(text)))
+	return s.paid(text)
+}
+
+// paid returns a string of the run for which Allocate has been called.
+func (s *State) paid(bytes string) Value {
+	return Value{head: &(&text{head{kind: KindString, mark: s.memory.epoch}, bytes}).head}
 }
 
 // ToNumber is v.ToNumber, and charges for it.
@@ -61,20 +79,31 @@ func (s *State) Buffer() Buffer { return Buffer{state: s} }
 
 // Add appends text.
 func (b *Buffer) Add(text string) {
-	b.state.Spend(int64(len(text)))
+	b.reserve(len(text))
 	b.text.WriteString(text)
 }
 
 // AddBytes appends bytes, of which it keeps a copy.
 func (b *Buffer) AddBytes(bytes ...byte) {
-	b.state.Spend(int64(len(bytes)))
+	b.reserve(len(bytes))
 	b.text.Write(bytes)
+}
+
+// reserve makes room for n more bytes. They are charged twice because the capacity doubles.
+func (b *Buffer) reserve(n int) {
+	b.state.memory.buffered += 2 * int64(n)
+	b.state.Allocate(2 * int64(n))
+	b.text.Grow(n)
 }
 
 // Value returns the whole text as a string.
 func (b *Buffer) Value() Value {
-	b.state.Spend(stringWork)
-	return String(b.text.String())
+	b.state.Allocate(stringBytes)
+	text := b.text.String()
+	if b.text.Cap()-len(text) > len(text)/8+stringBytes/2 { // the spare capacity is not accounted for
+		text = strings.Clone(text)
+	}
+	return b.state.paid(text)
 }
 
 // cInt is n as an int of C, which has 32 bits: some functions of Lua 5.1 take no more of a number.

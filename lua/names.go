@@ -46,7 +46,7 @@ func (s *State) raise(err error) error {
 	if _, ok := errors.AsType[*Error](err); ok || errors.Is(err, errYield) {
 		return err
 	}
-	return s.raised(&Error{Value: String(s.place(1) + err.Error())})
+	return s.raised(&Error{Value: s.own(s.place(1) + err.Error())})
 }
 
 // raised completes an error of a Builtin.
@@ -56,10 +56,10 @@ func (s *State) raised(err error) error {
 	}
 	e, ok := errors.AsType[*Error](err)
 	if !ok {
-		e = &Error{Value: String(err.Error())}
+		e = &Error{Value: s.own(err.Error())}
 	}
 	if e.Source == "" {
-		s.Spend(errorWork + int64(len(e.Value.Text())))
+		s.Spend(errorWork)
 		e.Source, e.Line = "=[C]", -1
 		if f := s.caller(1); f != nil {
 			e.Source, e.Line = f.function.proto.source, f.line()

@@ -57,7 +57,7 @@ func newInterpreter(tb testing.TB, source string) *interpreter {
 
 // run runs the source with a text as ARGV[1].
 func (i *interpreter) run(program string, work int64) (string, error) {
-	i.state.Begin(work)
+	i.state.Begin(work, memoryLimit)
 	defer i.state.End()
 	args := i.state.NewTable(1, 0)
 	args.SetIndex(1, lua.String(program))
@@ -159,3 +159,6 @@ func libraries(s *lua.State) *lua.Table {
 	globals.Freeze()
 	return globals
 }
+
+// memoryLimit is the memory limit of test programs.
+const memoryLimit = 64 << 20

@@ -86,8 +86,8 @@ func (s *State) setList(t *thread, at int, i instruction) {
 
 // closure returns a nested function with the variables that it captures.
 func (s *State) closure(t *thread, outer *frame, p *prototype) Value {
-	s.Spend(functionWork + int64(len(p.captures))*slotWork)
-	f := &function{head: head{KindFunction, s.identity()}, proto: p, globals: outer.function.globals}
+	s.Allocate(functionBytes + int64(len(p.captures))*variableBytes)
+	f := &function{head: s.newHead(KindFunction), proto: p, globals: outer.function.globals}
 	if len(p.captures) > 0 {
 		f.captured = make([]*variable, len(p.captures))
 	}

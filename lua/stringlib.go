@@ -39,7 +39,7 @@ func stringByte(s *State, args []Value) ([]Value, error) {
 	if len(args)+to-from+1 > MaxValues {
 		return nil, s.Errorf("stack overflow (string slice too long)")
 	}
-	s.Spend(int64(to-from) * slotWork)
+	s.Allocate(int64(to-from) * slotBytes)
 	codes := make([]Value, 0, to-from+1)
 	for i := from; i <= to; i++ {
 		codes = append(codes, Number(float64(text[i-1])))
@@ -109,7 +109,7 @@ func changed(s *State, args []Value, at func(text string, i int) byte) ([]Value,
 	for i := range bytes {
 		bytes[i] = at(text, i)
 	}
-	return s.Return(s.Text(string(bytes))), nil
+	return s.Return(s.Bytes(bytes)), nil
 }
 
 func stringRep(s *State, args []Value) ([]Value, error) {
@@ -118,8 +118,8 @@ func stringRep(s *State, args []Value) ([]Value, error) {
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	s.Spend(stringWork + int64(len(text))*int64(times))
-	return s.Return(String(strings.Repeat(text, times))), nil
+	s.Allocate(stringBytes + int64(len(text))*int64(times))
+	return s.Return(s.paid(strings.Repeat(text, times))), nil
 }
 
 func stringSub(s *State, args []Value) ([]Value, error) {
@@ -205,7 +205,7 @@ func stringGmatch(s *State, args []Value) ([]Value, error) {
 		}
 		s.results = m.appendCaptures(s.results[:0], from, end)
 		return s.results, m.err
-	})), nil
+	}, a.Get(1), a.Get(2))), nil
 }
 
 func stringGsub(s *State, args []Value) ([]Value, error) {

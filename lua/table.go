@@ -39,10 +39,10 @@ var (
 // NewTable returns an empty table with room for a list of so many elements, and for so many other
 // entries. The order of pairs depends on both, as in Lua.
 func (s *State) NewTable(list, records int) *Table {
-	s.Spend(tableWork)
-	t := &Table{head: head{kind: KindTable, hash: s.identity()}, payer: s}
+	s.Allocate(tableBytes)
+	t := &Table{head: s.newHead(KindTable), payer: s}
 	if list > 0 {
-		s.Spend(int64(list) * slotWork)
+		s.Allocate(int64(list) * slotBytes)
 		t.array = make([]Value, list)
 	}
 	t.allocate(records)

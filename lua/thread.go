@@ -19,7 +19,7 @@ type thread struct {
 	// top is the first slot that is not in use, while a Builtin runs. Between two instructions it is
 	// the end of values whose number is not known to the code.
 	top     int
-	used    int // the slots from here on have not been used in this run
+	deepest int // the largest number of frames so far
 	status  status
 	depth   int     // of calls in Go when the coroutine was resumed
 	yielded []Value // the arguments of its yield, in the stack
@@ -40,26 +40,26 @@ type frame struct {
 
 // variable is a local variable that closures have captured.
 type variable struct {
-	place *Value // in the stack, or own once the variable's block has been left
-	own   Value
-	index int // in the stack
-	next  *variable
+	place  *Value // in the stack, or own once the variable's block has been left
+	own    Value
+	index  int     // in the stack
+	thread *thread // whose stack place points into; nil once the block has been left
+	next   *variable
 }
 
 var errOverflow = errors.New("stack overflow")
 
 func newThread(s *State, globals *Table) *thread {
-	return &thread{head: head{KindThread, s.identity()}, stack: make([]Value, stackSlots), globals: globals}
+	return &thread{head: s.newHead(KindThread), stack: make([]Value, stackSlots), globals: globals}
 }
 
 // reserve prepares the use of n slots from base on, and makes the stack have a whole window there.
 func (t *thread) reserve(s *State, base, n int) {
-	t.used = max(t.used, base+n)
 	if base+max(n, window) <= len(t.stack) {
 		return
 	}
 	size := max(2*len(t.stack), base+max(n, window))
-	s.Spend(int64(size-len(t.stack)) * slotWork)
+	s.Allocate(int64(size) * slotBytes)
 	stack := make([]Value, size)
 	copy(stack, t.stack)
 	t.stack = stack
@@ -73,6 +73,10 @@ func (t *thread) enter(s *State, at, n, wanted int) error {
 	f := t.stack[at].function()
 	if len(t.frames) >= maxFrames {
 		return errOverflow
+	}
+	if len(t.frames) == t.deepest {
+		t.deepest++
+		s.Allocate(frameBytes)
 	}
 	base := at + 1
 	t.reserve(s, base, n+f.proto.registers)
@@ -132,8 +136,7 @@ func (t *thread) capture(s *State, index int) *variable {
 	if v := *link; v != nil && v.index == index {
 		return v
 	}
-	s.Spend(variableWork)
-	*link = &variable{place: &t.stack[index], index: index, next: *link}
+	*link = &variable{place: &t.stack[index], index: index, thread: t, next: *link}
 	return *link
 }
 
@@ -141,7 +144,7 @@ func (t *thread) capture(s *State, index int) *variable {
 func (t *thread) leave(from int) {
 	for v := t.open; v != nil && v.index >= from; v = t.open {
 		t.open = v.next
-		v.own, v.next = *v.place, nil
+		v.own, v.thread, v.next = *v.place, nil, nil
 		v.place = &v.own
 	}
 }

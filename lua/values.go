@@ -37,6 +37,9 @@ type Value struct {
 // head is what every object begins with. Value.head points to it.
 type head struct {
 	kind Kind
+	// mark is the epoch of the last traversal that has counted the object. It is 0 for objects that
+	// do not belong to a run, such as constants and libraries, and these are never marked.
+	mark uint16
 	// hash places the object in tables. For a string it is the hash of its bytes, or 0 while that is
 	// not known. For other objects it is the number of the object's creation.
 	hash uint32
@@ -75,8 +78,8 @@ func Bool(b bool) Value {
 	return Value{head: &falseHead}
 }
 
-// String returns s as a value. It costs a script nothing. Code that makes the bytes during a run must
-// spend their number first.
+// String returns a constant string as a value. It is not accounted for: use State.Text for strings
+// that are computed during a run.
 func String(s string) Value {
 	return Value{head: &(&text{head{kind: KindString}, s}).head}
 }

@@ -100,9 +100,14 @@ func (f *forwarded) read(b *command.Batch) {
 	ctx, cancel := f.monitor.timeouts.WithTimeout(context.Background(), forwardedBound)
 	defer cancel()
 	confirmed := f.raft.Confirm(ctx) == nil
+	held := int64(0)
 	for i, n := 0, len(b.Requests); i < n; i++ {
 		if !confirmed {
 			b.End(i, command.Refused, resp.Err(resp.ErrReadOnly))
+			continue
+		}
+		if held > command.MaxHeld {
+			b.End(i, command.Refused, resp.Err(resp.ErrPutOff))
 			continue
 		}
 		reply, err := f.answer(ctx, &b.Requests[i])
@@ -116,22 +121,19 @@ func (f *forwarded) read(b *command.Batch) {
 			b.End(i, command.Refused, resp.Err(resp.ErrMasterDown))
 			continue
 		}
+		held += reply.Memory()
 		b.End(i, command.Replied, reply)
 	}
 }
 
 // answer runs one read.
 func (f *forwarded) answer(ctx context.Context, q *command.Request) (reply resp.Value, err error) {
-	var freeze, throttled bool
-	look := f.fsm.View
-	if command.Long(&q.Call, q.Exec) {
-		look = f.fsm.ViewLong
-	}
-	err = f.view(ctx, q.DB, look, func(r *store.Reader) {
+	var freeze, throttled, trial bool
+	err = f.view(ctx, q.DB, func(r *store.Reader) {
 		if throttled = q.Any(f.monitor.throttled); throttled {
 			return
 		}
-		if q.Exec != nil {
+		if trial = r.Trial(); q.Exec != nil {
 			reply = q.Exec.Read(r, f)
 			return
 		}
@@ -139,13 +141,11 @@ func (f *forwarded) answer(ctx context.Context, q *command.Request) (reply resp.
 			reply = q.Read(r, f)
 		}
 	})
-	if throttled && !reply.IsError() { // otherwise it was aborted, and met due keys
+	if throttled && (!reply.IsError() || trial) { // otherwise it was aborted, and met due keys
 		return resp.None, resp.ErrScriptThrottled
 	}
 	if err == nil && freeze {
-		frozen := f.fsm.Freeze()
-		defer frozen.Release()
-		reply = q.ReadFrozen(frozen, f)
+		f.fsm.ViewFrozen(func(frozen *store.Frozen) { reply = q.ReadFrozen(frozen, f) })
 	}
 	return reply, err
 }
@@ -169,10 +169,10 @@ func (f *forwarded) Denied(c *command.Call, why acl.Denial, object []byte) {
 // expireRounds is how often a read is repeated because it has met due keys.
 const expireRounds = 16
 
-// view has look run fn. If fn meets due keys, it has them removed and runs fn again.
-func (f *forwarded) view(ctx context.Context, db int, look func(int, func(*store.Reader)) []store.Victim, fn func(*store.Reader)) error {
+// view runs fn. If fn meets due keys, it has them removed and runs fn again.
+func (f *forwarded) view(ctx context.Context, db int, fn func(*store.Reader)) error {
 	for range expireRounds {
-		victims := look(db, fn)
+		victims := f.fsm.View(db, fn)
 		if len(victims) == 0 {
 			return nil
 		}
@@ -188,13 +188,7 @@ func (f *forwarded) Versions(ctx context.Context, db int, keys [][]byte) (list [
 	if err := f.raft.Confirm(ctx); err != nil {
 		return nil, err
 	}
-	err = f.view(ctx, db, f.fsm.ViewLong, func(r *store.Reader) {
-		list = list[:0]
-		for _, k := range keys {
-			r.Peek(k)
-			list = append(list, r.Version(k))
-		}
-	})
+	err = f.view(ctx, db, func(r *store.Reader) { list = r.Versions(keys) })
 	return list, err
 }
 

@@ -184,7 +184,7 @@ func (m repeater) runAside(a *aside, e *command.Effect, left *int64) resp.Error 
 	var reply resp.Value
 	a.Update(m.n.fsm.Instant(), 0, func(tx *store.Tx) {
 		tx.Spend(-*left)
-		reply = step.Write(tx, false, command.Unobserved{})
+		reply = step.Write(tx, command.Unobserved{})
 		*left = tx.Left() - store.MaxWork
 	})
 	if !reply.IsError() {

@@ -247,7 +247,7 @@ func (m *imports) refusesLibrary(code []byte) string {
 	}
 	var reply resp.Value
 	store.New(1).Update(1, 1, func(tx *store.Tx) {
-		reply = (&command.Call{Spec: spec, Args: args}).Write(tx, true, command.Unobserved{})
+		reply = (&command.Call{Spec: spec, Args: args}).Write(tx, command.Unobserved{})
 	})
 	if reply.IsError() {
 		return "library of functions that does not load: " + string(reply.Bytes())

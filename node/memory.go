@@ -114,7 +114,8 @@ func (m *memory) inUse() (all, data int64) {
 		m.cycle, m.then = need.Cycle, min(m.last, data)
 	}
 	m.last = data
-	return need.Live + need.Other + data - m.then, data
+	// Copies of a key share memory only until the next restart, so they count in full.
+	return max(need.Live+data-m.then, data) + need.Other, data
 }
 
 // refusal is why a master takes no data at this moment, nil if it does.

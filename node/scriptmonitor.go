@@ -75,8 +75,12 @@ func (m *scriptMonitor) ScriptEnded(run command.ScriptRun) {
 // aborted counts, throttles and logs an aborted script.
 func (m *scriptMonitor) aborted(run command.ScriptRun) {
 	limit, count := "script-time-limit", &m.timeAborts
-	if run.Abort == resp.ErrScriptMemory {
+	switch run.Abort {
+	case resp.ErrScriptMemory:
 		limit, count = "script-memory-limit", &m.memoryAborts
+	case resp.ErrScriptCommandWork:
+		limit = "work of one command"
+	default:
 	}
 	count.Add(1)
 	name, now := run.Call.ScriptName(), clock.Mono()

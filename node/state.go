@@ -86,7 +86,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 		Throttled: n.monitor.throttled,
 		Alone:     func() bool { return n.roles.Role().Alone },
 		Health:    n.recorder.healthAtElection,
-		Short:     func() bool { return n.roles.Role().DiskShort || n.memory.refusal() != nil },
+		Short:     func() (memory, disk bool) { return n.memory.refusal() != nil, n.roles.Role().DiskShort },
 		Samples:   func() int { return n.settings.Config().MaxMemorySamples },
 	})
 	return nil

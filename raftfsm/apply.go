@@ -44,7 +44,7 @@ func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic
 			a.witness.begin(tx)
 		}
 		a.reply = a.runUnit(tx, a.unit)
-		a.work += store.MaxWork - tx.Left()
+		a.work += tx.Work()
 	}
 	a.view = func(r *store.Reader) { a.reply = a.runRead(r, a.read) }
 	a.warmer = func(r *store.Reader) { r.Warm(a.keys) }
@@ -203,7 +203,7 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 
 // write runs a command.
 func (a *applier) write(tx *store.Tx, c *command.Call) resp.Value {
-	reply := c.Write(tx, true, a)
+	reply := c.Write(tx, a)
 	crashFault(c)
 	if a.witness != nil {
 		a.witness.ran(c)
@@ -230,6 +230,11 @@ func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
 			return resp.NullArray
 		}
 	}
+	for i := range x.queue {
+		if err := x.queue[i].Shortage(&tx.Reader); err != nil {
+			return resp.Err(resp.ExecAborted(err))
+		}
+	}
 	a.counts.commands += uint64(len(x.queue))
 	if x.whole == nil {
 		replies := make([]resp.Value, len(x.queue))
@@ -241,14 +246,14 @@ func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
 	replies := make([]resp.Value, len(x.whole.Queue))
 	beside, next := tx.Beside(), 0
 	for i := range x.whole.Queue {
-		left := tx.Left() + beside.Left()
+		before := tx.Work() + beside.Work()
 		if c := &x.whole.Queue[i]; !carries(c) {
 			replies[i] = a.runRead(beside, c)
 		} else {
 			replies[i] = a.write(tx, &x.queue[next])
 			next++
 		}
-		a.Ran(x.whole, i, left-tx.Left()-beside.Left())
+		a.Ran(x.whole, i, tx.Work()+beside.Work()-before)
 	}
 	return resp.Array(replies...)
 }

@@ -59,12 +59,12 @@ type proposalID struct{ process, seq uint64 }
 
 // entryHead is what all units of an entry share.
 type entryHead struct {
-	level    uint64
-	stamp    int64 // cluster time, ms
-	seed     uint64
-	proposal proposalID
-	users    []string // who calls the commands of the entry
-	short    bool     // memory is short: see command.Call.Short
+	level            uint64
+	stamp            int64 // cluster time, ms
+	seed             uint64
+	proposal         proposalID
+	users            []string // who calls the commands of the entry
+	noMemory, noDisk bool     // see ProposerConfig.Short
 }
 
 // establishment is the body of a term's first entry. Only the first one of a cluster sets more than
@@ -246,7 +246,7 @@ func appendCall(dst []byte, c *command.Call, h *entryHead) []byte {
 	dst = fields.AppendBytes(dst, c.Spec.FullName())
 	dst = appendInt(dst, c.DB)
 	user := numberOf(c.User, h.users) << 2
-	if c.Short || h.short && c.Spec.Do.Script != nil {
+	if c.Short || h.noMemory && c.User != "" || (h.noMemory || h.noDisk) && c.Spec.Do.Script != nil {
 		user |= callShort
 	}
 	if c.Clustered {

@@ -8,7 +8,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"sync"
 	"sync/atomic"
 
@@ -108,7 +107,8 @@ type FSM struct {
 	begun   atomic.Uint64 // the index of the entry that is being applied, or of the last one
 	level   atomic.Uint64 // of the cluster
 	stats   fsmStats
-	long    chan struct{} // has an element for each ViewLong that runs
+
+	expensiveRead, frozenRead sync.Mutex // see View and ViewFrozen
 
 	// The rest belongs to raft's FSM goroutine.
 	decoder *entryDecoder
@@ -137,7 +137,6 @@ func New(cfg Config) *FSM {
 		flights: newFlights(),
 		time:    newStamper(cfg.Clock),
 		decoder: newEntryDecoder(cfg.Lookup),
-		long:    make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 	f.applier = newApplier(cfg.Store, cfg.Lookup, f.panicked)
 	if cfg.Called != nil {
@@ -267,7 +266,7 @@ func (f *FSM) deliver(p *proposal, t *part, step func(whole *command.Exec) resp.
 			before := f.applier.work
 			reply, outcome := step(r.Exec), command.Replied
 			r.Ran = f.applier.laps.End(f.applier.work - before)
-			t.held += made(r, reply)
+			t.held += reply.Memory()
 			if f.applier.full() {
 				p.expensive = kindOf(r)
 			}
@@ -427,16 +426,27 @@ func (f *FSM) Instant() int64 { return f.time.instant() }
 
 // View runs fn with a handle for reading database db at the present instant, and returns the due
 // keys that fn met: see store.Store.View.
+//
+// Any number of cheap reads run concurrently, but expensive ones run one at a time, which bounds
+// their memory and how long a write waits for them. The cost of a read is not known in advance, so
+// fn first runs with a small budget, and runs again in its turn if it exceeds that.
 func (f *FSM) View(db int, fn func(r *store.Reader)) []store.Victim {
+	if victims, ok := f.cfg.Store.TryView(f.time.instant(), db, fn); ok {
+		return victims
+	}
+	f.expensiveRead.Lock()
+	defer f.expensiveRead.Unlock()
 	return f.cfg.Store.View(f.time.instant(), db, fn)
 }
 
-// ViewLong is View for reads that may take some milliseconds. A write waits for all reads that have begun
-// before it, so only as many of these run at the same time as there are processors.
-func (f *FSM) ViewLong(db int, fn func(r *store.Reader)) []store.Victim {
-	f.long <- struct{}{}
-	defer func() { <-f.long }()
-	return f.View(db, fn)
+// ViewFrozen runs fn with a view from Freeze. Calls run one at a time, because each may build a
+// reply that lists the whole database.
+func (f *FSM) ViewFrozen(fn func(view *store.Frozen)) {
+	f.frozenRead.Lock()
+	defer f.frozenRead.Unlock()
+	view := f.Freeze()
+	defer view.Release()
+	fn(view)
 }
 
 // Freeze returns a view of the present state, which the caller releases. Its instant is that of

@@ -12,14 +12,17 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P7: however many clients send reads that take long, a write waits for a few of them only.
-func TestFewLongReadsRunAtTheSameTime(t *testing.T) {
+// P7: however many clients send expensive reads, only one of them runs at a time.
+func TestExpensiveReadsRunOneAtATime(t *testing.T) {
 	r := newProduct(t, product(t))
 	var running, most atomic.Int64
 	var all sync.WaitGroup
 	for range 50 {
 		all.Go(func() {
-			r.fsm.ViewLong(0, func(*store.Reader) {
+			r.fsm.View(0, func(r *store.Reader) {
+				if r.Spend(store.MaxWork / 2); r.Left() < 0 {
+					return
+				}
 				now := running.Add(1)
 				for before := most.Load(); now > before && !most.CompareAndSwap(before, now); before = most.Load() {
 				}
@@ -31,8 +34,8 @@ func TestFewLongReadsRunAtTheSameTime(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if n := most.Load(); n > int64(runtime.GOMAXPROCS(0)) {
-		t.Errorf("%d long reads ran at the same time", n)
+	if n := most.Load(); n != 1 {
+		t.Errorf("%d expensive reads ran at the same time", n)
 	}
 }
 

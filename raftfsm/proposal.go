@@ -33,30 +33,8 @@ type part struct {
 	// stopped says that the entry had cost too much before all of the part was carried out. to is
 	// where it ends now.
 	stopped bool
-	// held is the memory of the replies that scripts have made for the batch so far. It is kept until
-	// the whole batch is done.
-	held int
-}
-
-// mostHeld is how much such replies may take before the rest of a batch is put off.
-const mostHeld = 16 << 20
-
-// made is the memory of a reply if a script has made it. Those of other commands show what is in the
-// state anyway.
-func made(r *command.Request, reply resp.Value) int {
-	if r.Any(func(c *command.Call) bool { return c.Spec.Do.Script != nil }) {
-		return memoryOf(reply)
-	}
-	return 0
-}
-
-func memoryOf(v resp.Value) int {
-	const itself = 64 // about
-	size := itself + len(v.Bytes())
-	for e := range v.All() {
-		size += memoryOf(e)
-	}
-	return size
+	// held is the memory of the replies to the batch so far, which is kept until the batch is done.
+	held int64
 }
 
 // op is an operation of the server itself: a tick, the establishing entry, a member, settings. Its

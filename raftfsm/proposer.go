@@ -70,8 +70,9 @@ type ProposerConfig struct {
 	// Health, if set, is the health of all nodes as this one sees it when it becomes master. The
 	// establishing entry records it. It must not block.
 	Health func() map[string]store.Health
-	// Short, if set, reports whether memory is short, so that scripts must not add data. It must be cheap.
-	Short     func() bool
+	// Short, if set, reports whether memory or disk space is short. Then scripts must not add data. If
+	// memory is short, no other command of a client may either. It must be cheap.
+	Short     func() (memory, disk bool)
 	TickEvery time.Duration // how long RunTicks waits at most; 100 ms if zero
 	Samples   func() int    // maxmemory-samples; 5 if it is nil
 }
@@ -309,7 +310,9 @@ func (p *Proposer) encode(f *proposal, keys []store.Evictee) []byte {
 	} else {
 		h.stamp = p.cfg.FSM.time.instant()
 	}
-	h.short = p.cfg.Short != nil && p.cfg.Short()
+	if p.cfg.Short != nil {
+		h.noMemory, h.noDisk = p.cfg.Short()
+	}
 	var own []byte
 	own, f.opUnits = p.encodeOps(f.ops)
 	if len(keys) > 0 {
@@ -532,7 +535,7 @@ func (p *Proposer) applied(f *proposal) {
 			refused = append(refused, rest)
 			continue
 		}
-		if rest.held > mostHeld {
+		if rest.held > command.MaxHeld {
 			putOff = append(putOff, rest)
 			continue
 		}

@@ -51,7 +51,9 @@ func TestHostileScriptsStopAndLeaveNothing(t *testing.T) {
 	for name, text := range hostile {
 		t.Run(name, func(t *testing.T) {
 			b := r.submit(words(t, table, "eval", "redis.call('set', 'left', 'behind') "+text, "0"))
-			wantEndings(t, b, "-"+string(resp.ErrScriptWork)+"\r\n")
+			if got := resp.Error(b.Requests[0].Reply.Bytes()); got != resp.ErrScriptWork && got != resp.ErrScriptMemory {
+				t.Errorf("the script answers %.100s", got)
+			}
 			if r.value("left") != null || r.value("n") != "1" {
 				t.Error("the script has left something behind")
 			}
@@ -99,7 +101,7 @@ func TestScriptsInTransactions(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
 	b := r.submit(transaction(nil, words(t, table, "set", "a", "1"), words(t, table, "eval", "redis.call('incr','a') while true do end", "0"),
-		words(t, table, "eval", "return redis.call('incr', 'a')", "0"), words(t, table, "eval_ro", "return redis.call('get', 'a')", "0")))
+		words(t, table, "incr", "a"), words(t, table, "eval_ro", "return redis.call('get', 'a')", "0")))
 	wantEndings(t, b, "*4\r\n"+ok+"-"+string(resp.ErrScriptWork)+"\r\n:2\r\n$1\r\n2\r\n")
 	r.replay(table)
 }
@@ -110,7 +112,7 @@ func TestScriptsAddNothingWhileMemoryIsShort(t *testing.T) {
 	table := product(t)
 	short := false
 	r := newProduct(t, table)
-	r.run(func(c *raftfsm.ProposerConfig) { c.Short = func() bool { return short } })
+	r.run(func(c *raftfsm.ProposerConfig) { c.Short = func() (memory, disk bool) { return short, false } })
 	r.loop.Keep()
 	r.establish(1)
 	const adds = "return redis.pcall('set', 'k', 'v')"
@@ -120,6 +122,28 @@ func TestScriptsAddNothingWhileMemoryIsShort(t *testing.T) {
 	wantEndings(t, b, "-"+string(resp.ErrOOM)+"\r\n", ok, "-"+string(resp.ErrScriptOOM)+"\r\n", ok)
 	short = false
 	wantEndings(t, r.submit(words(t, table, "eval", adds, "0")), ok)
+	r.replay(table)
+}
+
+// P7: a command that adds data is refused if memory has become short since its connection admitted
+// it. A transaction with such a command is refused as a whole.
+func TestCommandsAddNothingWhileMemoryIsShort(t *testing.T) {
+	table := product(t)
+	r := newProduct(t, table)
+	r.run(func(c *raftfsm.ProposerConfig) { c.Short = func() (memory, disk bool) { return true, false } })
+	r.loop.Keep()
+	r.establish(1)
+	asClient := func(line string) command.Request {
+		request := call(t, table, line)
+		request.User = "default"
+		return request
+	}
+	r.submit(call(t, table, "set kept 1"), call(t, table, "set deleted 1"))
+	b := r.submit(asClient("set k v"), asClient("del deleted"), transaction(nil, asClient("del kept"), asClient("set k v")))
+	wantEndings(t, b, "-"+string(resp.ErrMemoryLimit)+"\r\n", ":1\r\n", "-"+string(resp.ExecAborted(resp.ErrMemoryLimit))+"\r\n")
+	if r.value("k") != null || r.value("kept") != "1" {
+		t.Error("a refused command has changed a key")
+	}
 	r.replay(table)
 }
 

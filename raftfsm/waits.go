@@ -64,7 +64,7 @@ func (a *applier) serve(events []store.Event, stamp int64, seed uint64) (all []s
 						a.witness.begin(tx)
 					}
 					served = a.serveNext(tx, p)
-					a.work += store.MaxWork - tx.Left()
+					a.work += tx.Work()
 				})
 				if a.witness != nil {
 					a.witness.ended(taken)

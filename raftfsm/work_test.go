@@ -150,14 +150,14 @@ func TestTransactionsHaveABound(t *testing.T) {
 	r.replay(table)
 }
 
-// Property: P7. Commands that name more keys than one may are refused before they are run;
-// others in their transaction are not concerned.
+// Property: P7. Commands that name more keys than one may are refused before they are run,
+// and so are the writes after them in a transaction.
 func TestCommandsHaveABound(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
 	pairs := strings.Repeat(" k v", store.MaxWork/store.KeyWork+1)
 	b := r.submit(transaction(nil, calls(t, table, "set k 1", "mset"+pairs, "set b 1")...), call(t, table, "msetnx"+pairs), call(t, table, "get k"))
-	wantEndings(t, b, "*3\r\n"+ok+tooMuch+ok, tooMuch, "$1\r\n1\r\n")
+	wantEndings(t, b, "*3\r\n"+ok+tooMuch+tooMuch, tooMuch, "$1\r\n1\r\n")
 	r.replay(table)
 }
 

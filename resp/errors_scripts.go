@@ -29,6 +29,7 @@ const (
 	ErrLibraryTwice    = Error("ERR Invalid metadata value, name argument was given multiple times")
 	ErrLibraryNoName   = Error("ERR Library name was not given")
 	ErrLibraryName     = Error("ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one character long")
+	ErrLibraryLimit    = Error("ERR Error registering functions: the top-level code of the library uses too much time or memory")
 	ErrNoFunctions     = Error("ERR No functions registered")
 	ErrFunctionKeys    = Error("ERR Bad number of keys provided")
 	ErrNoFunction      = Error("ERR Function not found")
@@ -65,6 +66,9 @@ func (n Naming) Of(word string) Error {
 const (
 	// ErrScriptWork is the reply to a script that was aborted because it took too long.
 	ErrScriptWork = Error("ERR Script exceeded script-time-limit and was rolled back")
+	// ErrScriptCommandWork is the reply to a script that was aborted because one of its commands exceeded
+	// the limit that also applies outside of scripts.
+	ErrScriptCommandWork = Error("ERR Script called a command that is too much work and was rolled back")
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
 	// ErrScriptThrottled refuses a script that was aborted recently, with the rest of its batch.

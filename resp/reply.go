@@ -59,10 +59,9 @@ func (p *replyReader) value(depth int) (Value, error) {
 	case kind == '*' && n == -1:
 		return NullArray, nil
 	}
-	const valueSize = 48 // of an element, beside its text
 	size := int64(1)
 	if kind == '*' {
-		size = valueSize
+		size = valueBytes
 	}
 	if n < 0 || n > int64(p.left)/size {
 		return None, ErrMalformed

@@ -40,7 +40,9 @@ const (
 // aliases the bytes that it was made of, so these must not be changed.
 type Value struct {
 	kind Kind
-	num  int64     // KindInt; KindBool as 0 or 1; KindDouble as its bits
+	// num is the number of KindInt, KindBool (0 or 1) and KindDouble (its bits). For other kinds it is
+	// Memory minus the length of str.
+	num  int64
 	str  []byte    // KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted
 	many *elements // KindArray, KindSet, KindPush, KindMap
 }
@@ -54,15 +56,47 @@ type elements struct {
 }
 
 func aggregate(kind Kind, list []Value) Value {
-	return Value{kind: kind, many: &elements{list: list, n: len(list)}}
+	memory := valueBytes * int64(len(list))
+	for i := range list {
+		memory += list[i].Memory()
+	}
+	return Value{kind: kind, num: min(memory, unknownMemory), many: &elements{list: list, n: len(list)}}
+}
+
+const (
+	// valueBytes is the size of a Value in a list.
+	valueBytes = 48
+	// unknownMemory is the Memory of a reply that may hold any amount.
+	unknownMemory = 1 << 32
+)
+
+// Memory returns an upper bound of the bytes that stay allocated because of the reply. It takes
+// constant time. Bytes that the reply shares with the store or with other replies are included
+// unless AtMost has excluded them.
+func (v Value) Memory() int64 {
+	switch v.kind {
+	case KindInt, KindBool, KindDouble:
+		return 0
+	default:
+		return int64(len(v.str)) + v.num
+	}
+}
+
+// AtMost returns the same reply with a Memory of at most n bytes. It is for callers that know how
+// much was allocated to build the reply.
+func (v Value) AtMost(n int64) Value {
+	if v.Memory() > n {
+		v.num = max(n, 0) - int64(len(v.str))
+	}
+	return v
 }
 
 // Made is an array, a map, a set or pairs whose elements are made when the reply is encoded, and
 // again each time. So a long reply takes no memory before it is sent, and needs no lock if each
 // reads what never changes. each yields exactly n elements. In a map and in pairs, keys and values
-// alternate.
+// alternate. The Memory of the result is unknown, and therefore large.
 func Made(kind Kind, n int, each iter.Seq[Value]) Value {
-	return Value{kind: kind, many: &elements{made: each, n: n}}
+	return Value{kind: kind, num: unknownMemory, many: &elements{made: each, n: n}}
 }
 
 // Replies that never change.
@@ -153,8 +187,13 @@ func (v Value) Kind() Kind { return v.kind }
 // IsError reports whether the reply is an error.
 func (v Value) IsError() bool { return v.kind == KindError }
 
-// Int64 returns the number of an integer or boolean reply.
-func (v Value) Int64() int64 { return v.num }
+// Int64 returns the number of an integer or boolean reply, and 0 for other kinds.
+func (v Value) Int64() int64 {
+	if v.kind != KindInt && v.kind != KindBool {
+		return 0
+	}
+	return v.num
+}
 
 // Float64 returns the number of a double reply.
 func (v Value) Float64() float64 { return math.Float64frombits(uint64(v.num)) }

@@ -109,7 +109,7 @@ func (w *wireReader) value(depth int) Value {
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
 		v.str = w.text()
 	case KindArray, KindMap, KindSet, KindPairs, KindPush:
-		v.many = w.elements(depth)
+		v = aggregate(v.kind, w.elements(depth))
 	default:
 		return w.fail()
 	}
@@ -147,7 +147,7 @@ func (w *wireReader) text() []byte {
 	return s
 }
 
-func (w *wireReader) elements(depth int) *elements {
+func (w *wireReader) elements(depth int) []Value {
 	n := w.count()
 	list := make([]Value, 0, min(n, keptElements))
 	for range n {
@@ -157,7 +157,7 @@ func (w *wireReader) elements(depth int) *elements {
 		}
 		list = append(list, e)
 	}
-	return &elements{list: list, n: n}
+	return list
 }
 
 // keptElements is the largest list that is allocated before its elements were read: a value in

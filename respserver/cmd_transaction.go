@@ -99,16 +99,7 @@ func watch(conn command.Conn, args [][]byte) resp.Value {
 			return err
 		})
 	} else {
-		known = c.state.fresh() && c.state.view(c.sess.db, c.now.long(), func(r *store.Reader) {
-			versions = versions[:0]
-			if r.Unloaded() {
-				return
-			}
-			for _, k := range names {
-				r.Peek(k)
-				versions = append(versions, r.Version(k))
-			}
-		})
+		known = c.state.fresh() && c.state.view(c.sess.db, func(r *store.Reader) { versions = r.Versions(names) })
 	}
 	if !known || len(versions) != len(names) {
 		return errMasterDownReply

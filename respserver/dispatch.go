@@ -178,6 +178,10 @@ func (c *client) runLocal(s *step) {
 	c.replies.sendLate()
 }
 
+// maxLocalArgs limits the arguments of a Local command. These commands are not metered, and many of them
+// build a reply of a few hundred bytes for each argument.
+const maxLocalArgs = 128 << 10
+
 // local calls the body of a Local command. All of them are run here, also those of transactions. A
 // panic ends the connection: part of its state may have changed.
 func (c *client) local(s *step) resp.Value {
@@ -186,9 +190,12 @@ func (c *client) local(s *step) resp.Value {
 	c.now, c.idled = *s, 0
 	began := now()
 	var v resp.Value
-	if s.entry.cluster && !c.sock.cluster {
+	switch {
+	case s.entry.cluster && !c.sock.cluster:
 		v = resp.Err(resp.ErrNoCluster)
-	} else {
+	case len(s.Args) > maxLocalArgs:
+		v = resp.Err(resp.ErrWork)
+	default:
 		v = s.Spec.Do.Local(c, s.Args)
 	}
 	if c.now.entry != nil {

@@ -32,10 +32,10 @@ func (a *alarm) due(tick int64) bool {
 // bounds is what a server knows of all its clients together.
 type bounds struct {
 	requests atomic.Int64 // memory of what they have sent and was not carried out
-	freeing  sync.Mutex   // held by freeRequests
+	freeing  sync.Mutex   // held by freeRequests and evictStalled
 
-	http, memory, crowded, patterns alarm
-	purge                           alarm // for MEMORY PURGE
+	http, memory, unread, crowded, patterns alarm
+	purge                                   alarm // for MEMORY PURGE
 }
 
 // freeRequests closes clients until requests take a little less memory than they may: first those
@@ -69,6 +69,29 @@ func (s *Server) freeRequests() {
 	}
 	if s.bounds.memory.due(s.tick.Load()) {
 		s.cfg.Log.Warn("closing clients: their unfinished commands take too much memory", "bytes", total)
+	}
+}
+
+// evictStalled closes clients that do not read their replies until the memory that the rest hold is
+// within the budget, beginning with the client that has not read for the longest time. The last one
+// stays, so that a single reply of any size can be delivered.
+func (s *Server) evictStalled() {
+	s.bounds.freeing.Lock()
+	defer s.bounds.freeing.Unlock()
+	var stalled []candidate
+	for _, c := range s.clients() {
+		if c.out.stalled.own.Load() > 0 {
+			stalled = append(stalled, candidate{c, c.out.progress.Load()})
+		}
+	}
+	slices.SortFunc(stalled, byRank)
+	for ; len(stalled) > 1 && s.outputs.stalled.Load() > s.outputs.budget; stalled = stalled[1:] {
+		stalled[0].out.stalled.set(0)
+		stalled[0].life.close()
+		s.counters.evicted.Add(1)
+		if s.bounds.unread.due(s.tick.Load()) {
+			s.cfg.Log.Warn("closing clients: their unread replies use too much memory", "budget", s.outputs.budget)
+		}
 	}
 }
 
@@ -108,6 +131,8 @@ func inOrder(all []*client, judge func(c *client) (rank int64, may bool)) []cand
 			list = append(list, candidate{c, rank})
 		}
 	}
-	slices.SortFunc(list, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
+	slices.SortFunc(list, byRank)
 	return list
 }
+
+func byRank(a, b candidate) int { return cmp.Compare(a.rank, b.rank) }

@@ -3,7 +3,9 @@ package respserver_test
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/holdfast/holdfast/resp"
@@ -121,4 +123,19 @@ func TestIdleClientsOfAnOpenSentinelPortGiveWay(t *testing.T) {
 		r.dial(t).want("PING", "PONG")
 	}
 	sub.want("PING", "[pong ]")
+}
+
+// P7: the replies that wait for clients that do not read are bounded for all clients together, even
+// before they are encoded. A single client still receives a reply that exceeds the budget.
+func TestUnreadRepliesOfAllClientsAreBounded(t *testing.T) {
+	const budget, size, clients = 2 << 20, 12 << 20, 5
+	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
+	p := r.dial(t)
+	p.sendBytes(append(unfinished(size), "x\r\n"...))
+	p.wantAll("OK")
+	flood(t, r, clients, slices.Concat(encode("MULTI"), resp.AppendRequest(nil, "ECHO", strings.Repeat("x", size)), encode("EXEC")))
+	eventually(t, "all but one are closed", func() bool { return r.Stats().Evicted == clients-1 })
+	if got := p.do("GET a"); len(got) != size {
+		t.Errorf("a client that reads got %d bytes", len(got))
+	}
 }

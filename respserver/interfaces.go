@@ -35,10 +35,10 @@ type Passed interface {
 // Data is this node's state.
 type Data interface {
 	// View runs fn at the present read instant with database db selected, and returns the due keys
-	// that its reads met.
+	// that its reads met. It may call fn twice, and may wait for other expensive reads.
 	View(db int, fn func(r *store.Reader)) []store.Victim
-	// ViewLong is View for reads that may take some milliseconds. It may wait until others have ended.
-	ViewLong(db int, fn func(r *store.Reader)) []store.Victim
+	// ViewFrozen runs fn with a frozen view of the present state. It may wait for other such calls.
+	ViewFrozen(fn func(view *store.Frozen))
 	// Time is the present cluster time in ms, the wall clock's until it is known.
 	Time() int64
 	// Freeze is a view of the present state; the caller releases it.

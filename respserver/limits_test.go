@@ -369,21 +369,3 @@ func TestLabelsAreShort(t *testing.T) {
 	p.want("HELLO 2 SETNAME "+most+"x", tooLong)
 	p.want("CLIENT GETNAME", most)
 }
-
-// P7: writes wait for all reads that have begun. So reads of very many keys are among those of which few run at
-// the same time, and WATCH is one of them.
-func TestReadsOfManyKeysAreLong(t *testing.T) {
-	r := start(t)
-	p := r.dial(t)
-	many := strings.Repeat(" key", 2000)
-	for _, tt := range []struct {
-		line string
-		long int64
-	}{{"MGET a b", 0}, {"WATCH a", 0}, {"MGET" + many, 1}, {"WATCH" + many, 1}} {
-		before := r.node.long.Load()
-		p.do(tt.line)
-		if got := r.node.long.Load() - before; got != tt.long {
-			t.Errorf("%.10s…: %d long reads, want %d", tt.line, got, tt.long)
-		}
-	}
-}

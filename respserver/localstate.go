@@ -26,24 +26,17 @@ const expireRounds = 16
 
 // view runs fn, which reads, and reports whether its results may be shown. The removal of due keys
 // that fn has met must be committed before: a later master could still show them. fn then runs
-// again. long says that it may take some milliseconds.
-func (l *localState) view(db int, long bool, fn func(r *store.Reader)) bool {
-	victims := l.look(db, long, fn)
+// again.
+func (l *localState) view(db int, fn func(r *store.Reader)) bool {
+	victims := l.srv.cfg.Data.View(db, fn)
 	for round := 0; len(victims) > 0 && l.confirms(); round++ {
 		expire := func(ctx context.Context) error { return l.srv.cfg.Data.Expire(ctx, victims) }
 		if round == expireRounds || !l.wait(expire) {
 			return false
 		}
-		victims = l.look(db, long, fn)
+		victims = l.srv.cfg.Data.View(db, fn)
 	}
 	return true
-}
-
-func (l *localState) look(db int, long bool, fn func(r *store.Reader)) []store.Victim {
-	if long {
-		return l.srv.cfg.Data.ViewLong(db, fn)
-	}
-	return l.srv.cfg.Data.View(db, fn)
 }
 
 // wait reports whether ask succeeds, which waits for the log or another node. If that takes too

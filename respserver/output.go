@@ -30,10 +30,13 @@ const (
 type output struct {
 	sock *socket
 	buf  []byte
+	// unsent is the memory of the replies that the connection has built and not yet encoded.
+	unsent int64
 
 	direct   atomic.Bool   // the connection's own goroutine is in a write that may wait
 	writing  atomic.Bool   // the writing goroutine runs
 	pending  account       // bytes that it has not written
+	stalled  account       // the memory that the connection holds while flush waits; otherwise 0
 	progress atomic.Int64  // the server's tick when it last wrote a chunk
 	over     atomic.Int64  // the tick since which pending is above the soft limit, 0 if it is not
 	room     chan struct{} // holds one token after it wrote something or failed
@@ -51,7 +54,9 @@ type outputs struct {
 	tick    *atomic.Int64 // the server's
 	pending atomic.Int64  // bytes that wait for slow readers
 	sent    atomic.Int64  // bytes written
-	budget  int64         // of pending
+	stalled atomic.Int64  // memory of the connections whose flush waits
+	budget  int64         // of pending, and of stalled
+	evict   func()        // called when stalled exceeds the budget
 }
 
 // account is one client's part of a sum over all clients.
@@ -72,7 +77,7 @@ func (a *account) set(n int64) (grown int64) {
 
 func (o *output) init(sock *socket, all *outputs) {
 	o.sock, o.all = sock, all
-	o.pending.sum = &all.pending
+	o.pending.sum, o.stalled.sum = &all.pending, &all.stalled
 }
 
 // flush sends what was gathered, and keeps the buffer only if it is small. limit is that of the
@@ -115,7 +120,7 @@ func (o *output) sendNow() (n int, err error) {
 
 // enqueue hands the buffer to the writing goroutine and waits while too much is pending.
 func (o *output) enqueue(limit OutputLimit, most int64) error {
-	n := int64(len(o.buf))
+	n, held := int64(len(o.buf)), int64(cap(o.buf))+o.unsent
 	o.mu.Lock()
 	if err := o.mu.err; err != nil {
 		o.mu.Unlock()
@@ -137,14 +142,34 @@ func (o *output) enqueue(limit OutputLimit, most int64) error {
 	if limit.Hard > 0 && waiting > limit.Hard {
 		return errOutputLimit
 	}
-	for waiting > most || (total > o.all.budget && waiting > pendingAlways) {
+	if !o.full(waiting, total, most) {
+		return nil
+	}
+	return o.stall(held, most)
+}
+
+// full reports whether flush must wait, given the bytes pending for this client and for all.
+func (o *output) full(own, total, most int64) bool {
+	return own > most || total > o.all.budget && own > pendingAlways
+}
+
+// stall waits until the client has read enough. held is the memory that the connection keeps
+// meanwhile and that the budget of pending bytes therefore does not limit.
+func (o *output) stall(held, most int64) error {
+	o.stalled.set(held)
+	defer o.stalled.set(0)
+	if o.all.stalled.Load() > o.all.budget {
+		o.all.evict()
+	}
+	for {
 		<-o.room
 		if err := o.err(); err != nil {
 			return err
 		}
-		waiting, total = o.pending.add(0)
+		if own, total := o.pending.add(0); !o.full(own, total, most) {
+			return nil
+		}
 	}
-	return nil
 }
 
 // waiting is what the writing goroutine has not written, in pieces and bytes. It is safe for

@@ -45,7 +45,10 @@ func (r *replies) put(v resp.Value, shared bool) {
 			r.overflow()
 		}
 	}
+	others := r.out.unsent
+	r.out.unsent = max(others, v.Memory())
 	r.encode(v, shared)
+	r.out.unsent = others
 }
 
 // replySize is about what a reply takes on the wire.
@@ -114,10 +117,15 @@ func (r *replies) flush() error {
 
 // sendLate sends what must follow the reply of an EXEC.
 func (r *replies) sendLate() {
+	if len(r.late) == 0 {
+		return
+	}
+	others := r.out.unsent
+	r.out.unsent += resp.Array(r.late...).Memory()
 	for _, v := range r.late {
 		r.write(v, false)
 	}
-	r.late = nil
+	r.late, r.out.unsent = nil, others
 }
 
 // limit is the output limit of the client's class. It is safe for concurrent use.

@@ -32,7 +32,6 @@ type fakeNode struct {
 	role     atomic.Pointer[respserver.Role]
 	confirms atomic.Int64
 	views    atomic.Int64
-	long     atomic.Int64 // those of ViewLong
 	batches  atomic.Int64
 	expires  atomic.Int64
 	ready    chan struct{} // one token per batch that is held
@@ -145,9 +144,10 @@ func (n *fakeNode) View(db int, fn func(*store.Reader)) []store.Victim {
 	return n.store.View(n.clock.WallMilli(), db, fn)
 }
 
-func (n *fakeNode) ViewLong(db int, fn func(*store.Reader)) []store.Victim {
-	n.long.Add(1)
-	return n.View(db, fn)
+func (n *fakeNode) ViewFrozen(fn func(*store.Frozen)) {
+	view := n.Freeze()
+	defer view.Release()
+	fn(view)
 }
 
 func (n *fakeNode) Time() int64 { return n.clock.WallMilli() }

@@ -58,17 +58,6 @@ func (s *step) request() command.Request {
 // cached reports whether the client gets an invalidation when a key changes that the step reads.
 func (s *step) cached() bool { return s.tracked || s.tx != nil && s.tx.tracked }
 
-// long reports whether the step may take some milliseconds among the reads. Then it has a view of its own.
-func (s *step) long() bool {
-	switch {
-	case s.entry == nil:
-		return false
-	case s.tx != nil:
-		return command.Long(&s.Call, &s.tx.exec)
-	}
-	return command.Long(&s.Call, nil)
-}
-
 // segment gathers consecutive commands that are carried out together. If it has writes, its reads
 // are short, and run beside the log entry of the writes. The arguments of the steps belong to the
 // reader, which overwrites them after the pipeline.
@@ -184,7 +173,7 @@ func (g *segment) run(r *store.Reader) {
 		g.warm(r)
 	}
 	for i := g.from; i < g.to; i++ {
-		s, left := &g.steps[i], r.Left()
+		s, before := &g.steps[i], r.Work()
 		if g.reader = 0; s.cached() {
 			g.reader = g.id
 		}
@@ -199,7 +188,7 @@ func (g *segment) run(r *store.Reader) {
 		default:
 			s.reply = s.Read(r, g)
 		}
-		s.ran = g.laps.End(left - r.Left())
+		s.ran = g.laps.End(r.Work() - before)
 		g.measured += s.ran
 	}
 }
@@ -244,13 +233,13 @@ func (g *segment) warm(r *store.Reader) {
 func (g *segment) runFrozen() {
 	for i := g.from; i < g.to; i++ {
 		if s := &g.steps[i]; s.kind == stepFrozen {
-			f := g.srv.cfg.Data.Freeze()
-			if f.Unloaded() {
-				g.fail(i, i+1, errLoadingReply)
-			} else {
-				s.reply = s.ReadFrozen(f, g)
-			}
-			f.Release()
+			g.srv.cfg.Data.ViewFrozen(func(f *store.Frozen) {
+				if f.Unloaded() {
+					g.fail(i, i+1, errLoadingReply)
+				} else {
+					s.reply = s.ReadFrozen(f, g)
+				}
+			})
 		}
 	}
 }
@@ -415,7 +404,7 @@ func (c *client) settleReads() {
 // readChunk runs the reads among steps[from:to], which share a view.
 func (c *client) readChunk() {
 	g := &c.seg
-	if s := &g.steps[g.from]; c.state.view(s.DB, s.long(), g.view) {
+	if s := &g.steps[g.from]; c.state.view(s.DB, g.view) {
 		g.runFrozen()
 	} else {
 		g.fail(g.from, g.to, errMasterDownReply)
@@ -441,11 +430,20 @@ func (g *segment) share(n int, slowFrom time.Duration) (each time.Duration, slow
 	return together / time.Duration(n), slow
 }
 
+// replyMemory returns the memory that the replies of steps[from:to] hold.
+func (g *segment) replyMemory(from, to int) (bytes int64) {
+	for i := from; i < to; i++ {
+		bytes += g.steps[i].reply.Memory()
+	}
+	return bytes
+}
+
 // encode writes the replies of steps[from:to] and counts the commands. They share the time since
 // the last ones were encoded. What they have waited together is noted once, with the first of them.
 func (c *client) encode(from, to int) {
 	g := &c.seg
 	share, slow := g.share(min(g.log+g.reads, to-from), c.record.slowFrom)
+	c.out.unsent = g.replyMemory(from, to)
 	for i := from; i < to; i++ {
 		s := &g.steps[i]
 		if s.tx != nil {
@@ -474,6 +472,7 @@ func (c *client) encode(from, to int) {
 			c.replies.sendLate()
 		}
 	}
+	c.out.unsent = 0
 	c.record.endStreak()
 	if to-from < len(g.steps) {
 		clear(g.steps[from:to]) // the rest may take long

@@ -75,7 +75,7 @@ func New(cfg Config) *Server {
 	s.arrived = make(chan struct{}, 1)
 	s.census.turn = make(chan struct{}, 1)
 	s.tallies, s.monitors = newTallies(len(s.table.sorted)), newMonitors()
-	s.outputs.tick, s.outputs.budget = &s.tick, s.cfg.PendingBudget
+	s.outputs.tick, s.outputs.budget, s.outputs.evict = &s.tick, s.cfg.PendingBudget, s.evictStalled
 	if s.tracking = s.cfg.Tracking; s.tracking == nil {
 		s.tracking = tracking.New(tracking.Limits{})
 	}

@@ -139,23 +139,12 @@ func (c *client) finishExec(s *step, took time.Duration, slow *spent) resp.Value
 	if t.locals {
 		all = make([]resp.Value, len(t.queue))
 	}
-	settling := c.seg.settling
+	settling, room := c.seg.settling, int64(command.MaxHeld)
 	c.seg.settling = true // a Local command must not settle the segment of its own EXEC
 	for i := range t.queue {
 		q := &t.queue[i]
 		if q.Spec.Do.Route == command.RouteLocal {
-			late := len(c.replies.late)
-			// The user's rules may have changed since MULTI, and by the transaction itself.
-			if err := cmp.Or(refuseUnauthenticated(c, q.entry, q.Args), refusePermission(c, q.entry, q.Args)); err != nil {
-				all[i] = resp.Err(err)
-				c.record.count(q, all[i], 0)
-				continue
-			}
-			all[i] = c.local(&step{call: *q})
-			if !s.muted && all[i].Kind() == resp.KindNone && len(c.replies.late) > late {
-				all[i] = c.replies.late[late]
-				c.replies.late = slices.Delete(c.replies.late, late, late+1)
-			}
+			all[i] = c.localInExec(q, s.muted, &room)
 			continue
 		}
 		if len(replies) > 0 {
@@ -173,6 +162,32 @@ func (c *client) finishExec(s *step, took time.Duration, slow *spent) resp.Value
 	}
 	c.seg.settling = settling
 	return resp.Array(all...)
+}
+
+// localInExec runs a Local command of a transaction and returns its reply. room is the memory that
+// the replies of the remaining ones may hold; once it is used up, they are refused.
+func (c *client) localInExec(q *call, muted bool, room *int64) resp.Value {
+	// The user's rules may have changed since MULTI, and by the transaction itself.
+	err := cmp.Or(refuseUnauthenticated(c, q.entry, q.Args), refusePermission(c, q.entry, q.Args))
+	if err == nil && *room < 0 {
+		err = resp.ErrWork
+	}
+	if err != nil {
+		reply := resp.Err(err)
+		c.record.count(q, reply, 0)
+		return reply
+	}
+	late := len(c.replies.late)
+	reply := c.local(&step{call: *q})
+	*room -= reply.Memory()
+	for _, v := range c.replies.late[late:] {
+		*room -= v.Memory()
+	}
+	if !muted && reply.Kind() == resp.KindNone && len(c.replies.late) > late {
+		reply = c.replies.late[late]
+		c.replies.late = slices.Delete(c.replies.late, late, late+1)
+	}
+	return reply
 }
 
 // inExec reports whether the command that runs now is one of a transaction.

@@ -128,7 +128,7 @@ func (r *runner) words(args []lua.Value) (words [][]byte, problem string) {
 			r.state.Spend(lua.TextWork)
 			r.bytes = lua.AppendNumber(r.bytes, v.Number(), 17)
 		case lua.KindString:
-			r.state.Spend(int64(len(v.Text())))
+			r.state.Allocate(int64(len(v.Text())))
 			r.bytes = append(r.bytes, v.Text()...)
 		default:
 			return nil, "Lua redis lib command arguments must be strings or integers"
@@ -146,6 +146,7 @@ func (r *runner) words(args []lua.Value) (words [][]byte, problem string) {
 
 // failure is an error as scripts see it: a table. A text without a dash in front has no code yet.
 func (r *runner) failure(text string) lua.Value {
+	r.state.Spend(3 * int64(len(text))) // it is scanned and concatenated before it is copied
 	code := "ERR"
 	if rest, coded := strings.CutPrefix(text, "-"); coded {
 		text = rest
@@ -153,10 +154,8 @@ func (r *runner) failure(text string) lua.Value {
 			code, text = before, after
 		}
 	}
-	text = code + " " + strings.Trim(text, "\r\n")
-	r.state.Spend(int64(len(text)))
 	t := r.state.NewTable(0, 0)
-	t.SetField("err", lua.String(text))
+	t.SetField("err", r.state.Text(code+" "+strings.Trim(text, "\r\n")))
 	return lua.Of(t)
 }
 
@@ -186,7 +185,7 @@ func (r *runner) sha1hex(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	}
 	text, _ := args[0].ToText() // anything else counts as an empty text
 	r.state.Spend(int64(len(text)))
-	return r.state.Return(lua.String(SHA1(text))), nil
+	return r.state.Return(r.state.Text(SHA1(text))), nil
 }
 
 // log is redis.log. It checks its arguments and writes nothing: the message may hold keys and values,

@@ -1,28 +1,39 @@
 package script
 
 import (
-	"errors"
 	"sync"
 
+	"github.com/holdfast/holdfast/lua"
 	"github.com/holdfast/holdfast/resp"
 )
 
 // Host is the server as a script sees it.
 type Host interface {
+	Budget
 	// Call carries out a command. It does not keep the words.
 	Call(words [][]byte) resp.Value
 	// Permits reports whether the script's user may call a command, and whether there is such a command.
 	Permits(words [][]byte) (permitted, known bool)
-	// Spend takes from the work that the script may do, and Left is the rest of it. Call spends, too.
-	// Below 0 the script must end.
-	Spend(work int64)
-	Left() int64
 	// Random64 is the seed of the script's random numbers.
 	Random64() uint64
 }
 
-// ErrWork is what Run returns if a script has used up its work. Everything that it did must be undone.
-var ErrWork = errors.New("script: too much work")
+// Budget is what a script may still use. Commands that the script calls are charged to it too.
+type Budget interface {
+	// Spend charges work in nominal nanoseconds.
+	Spend(work int64)
+	// Left returns the remaining work. The script is aborted when it is negative.
+	Left() int64
+	// MemoryLeft returns the memory limit minus the bytes that the script's commands hold. The
+	// engine subtracts the memory of the script's values itself.
+	MemoryLeft() int64
+}
+
+// Errors of a script that has exceeded a limit. Its effects must be rolled back.
+var (
+	ErrWork   = lua.ErrWork
+	ErrMemory = lua.ErrMemory
+)
 
 // Engine compiles scripts and runs them. It is safe for concurrent use. What it keeps are copies:
 // nothing that a script returns depends on them.
@@ -45,14 +56,10 @@ func (e *Engine) Compile(name, text string) (*Script, error) {
 	return e.scripts.get(text, func() (*Script, error) { return compile(name, text) })
 }
 
-// Library returns a compiled library. Its code may cost some work while it registers the functions. The
-// error is ErrWork, or the one to answer.
-func (e *Engine) Library(code string, most int64) (*Library, error) {
-	l, err := e.libraries.get(code, func() (*Library, error) { return e.compileLibrary(code, most) })
-	if err == nil && l.Work > most { // it was compiled when more was allowed
-		return nil, ErrWork
-	}
-	return l, err
+// Library returns a compiled library. The error is the one to answer. If the library's code has run
+// and failed, the library is returned too, for its Work.
+func (e *Engine) Library(code string) (*Library, error) {
+	return e.libraries.get(code, func() (*Library, error) { return e.compileLibrary(code) })
 }
 
 // cache keeps what was compiled. It is safe for concurrent use.
@@ -91,14 +98,15 @@ func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {
 	return made, nil
 }
 
-// Run runs a script for a host. The only error is ErrWork. keys and args are not kept.
+// Run runs a script for a host. The error is ErrWork or ErrMemory. keys and args are not kept.
 func (e *Engine) Run(h Host, s *Script, keys, args [][]byte) (resp.Value, error) {
 	r := e.idle.Get().(*runner)
-	r.begin(h)
-	r.globals.Replace("KEYS", r.strings(keys))
-	r.globals.Replace("ARGV", r.strings(args))
-	results, err := r.state.Run(s.chunk, r.globals)
-	reply, err := r.end(results, err, s.name)
-	r.release()
+	var reply resp.Value
+	err := r.run(h, func() {
+		r.globals.Replace("KEYS", r.strings(keys))
+		r.globals.Replace("ARGV", r.strings(args))
+		results, err := r.state.Run(s.chunk, r.globals)
+		reply = r.result(results, err, s.name)
+	})
 	return reply, err
 }

@@ -132,7 +132,7 @@ func TestLibrariesKeepToTheBudget(t *testing.T) {
 				reply, err := engine.Run(h, s, nil, nil)
 				took := processorTime() - start
 				runtime.ReadMemStats(&after)
-				if !errors.Is(err, script.ErrWork) {
+				if !errors.Is(err, script.ErrWork) && !errors.Is(err, script.ErrMemory) {
 					t.Fatalf("ended with %s, %v", reply.Bytes(), err)
 				}
 				spent[i] = h.left

@@ -31,7 +31,7 @@ func TestNothingThatCanBeChangedOutlastsAScript(t *testing.T) {
 	if found := evaluate(t, engine, "return {(function() "+changeable+" end)()}"); len(found) != 1 || found[0] != "" {
 		t.Errorf("scripts can change %q", found)
 	}
-	l, err := engine.Library("#!lua name=l\nredis.register_function('f', function() "+changeable+" end)", 1<<30)
+	l, err := engine.Library("#!lua name=l\nredis.register_function('f', function() " + changeable + " end)")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestNothingThatCanBeChangedOutlastsAScript(t *testing.T) {
 func TestLibrariesCallTheServerByBothNames(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	for _, name := range []string{"redis", "server"} {
-		l, err := engine.Library("#!lua name=l\n"+name+".register_function('f', function() return 1 end)", 1<<30)
+		l, err := engine.Library("#!lua name=l\n" + name + ".register_function('f', function() return 1 end)")
 		if err != nil || len(l.Functions) != 1 {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -141,6 +141,7 @@ func (h *host) Call([][]byte) resp.Value                 { return h.reply }
 func (h *host) Permits([][]byte) (permitted, known bool) { return true, true }
 func (h *host) Spend(work int64)                         { h.left -= work }
 func (h *host) Random64() uint64                         { return 0 }
+func (h *host) MemoryLeft() int64                        { return 1 << 30 }
 func (h *host) Left() int64                              { return h.left }
 
 // evaluate runs a script that returns a list of strings.

@@ -86,6 +86,13 @@ func named(text string) bool {
 	return text != ""
 }
 
+// Limits of a library's top-level code, which registers its functions. They are constants because
+// a library that was accepted once must compile on every node at any later time.
+const (
+	maxLibraryWork  = 50_000_000 // nominal nanoseconds
+	maxLibraryBytes = 8 << 20
+)
+
 // loading is the Host of a library while its code registers functions. That code can call no command.
 type loading struct{ left int64 }
 
@@ -97,11 +104,12 @@ func (l *loading) Spend(work int64) { l.left -= work }
 
 func (l *loading) Left() int64 { return l.left }
 
+func (l *loading) MemoryLeft() int64 { return maxLibraryBytes }
+
 func (l *loading) Random64() uint64 { return 0 }
 
-// compileLibrary compiles a library and runs its code, which registers the functions, for at most some
-// work. The error is ErrWork, or the one to answer.
-func (e *Engine) compileLibrary(code string, most int64) (*Library, error) {
+// compileLibrary compiles a library and runs its code, which registers the functions.
+func (e *Engine) compileLibrary(code string) (*Library, error) {
 	name, body, err := cutLibrary(code)
 	if err != nil {
 		return nil, err
@@ -111,17 +119,16 @@ func (e *Engine) compileLibrary(code string, most int64) (*Library, error) {
 		return nil, fmt.Errorf("Error compiling function: %w", err) //nolint:staticcheck // as Redis says it
 	}
 	l := &Library{Name: name, chunk: chunk}
-	r := e.idle.Get().(*runner)
-	h := &loading{left: most}
-	r.begin(h)
-	err = r.register(l)
-	r.settle()
-	l.Functions, l.Work = r.registry.functions, most-h.left
-	r.release()
+	r, h := e.idle.Get().(*runner), &loading{left: maxLibraryWork}
+	exceeded := r.run(h, func() {
+		err = r.register(l)
+		l.Functions = r.registry.functions
+	})
+	l.Work = min(maxLibraryWork-h.left, maxLibraryWork)
 	raised, failed := errors.AsType[*lua.Error](err)
 	switch {
-	case h.left < 0:
-		return nil, ErrWork
+	case exceeded != nil:
+		return l, resp.ErrLibraryLimit
 	case failed:
 		return l, resp.Error("ERR Error registering functions: " + messageOf(raised))
 	case len(l.Functions) == 0:
@@ -146,24 +153,25 @@ func (r *runner) offer(api lua.Value) {
 	r.library.Replace("server", api)
 }
 
-// Call calls a function of a library for a host. The only error is ErrWork. The function finds the
-// library as its code leaves it: nothing lasts from one call to the next.
+// Call calls a function of a library for a host. The error is ErrWork or ErrMemory. The function
+// finds the library as its code leaves it: nothing lasts from one call to the next.
 func (e *Engine) Call(h Host, l *Library, f *Function, keys, args [][]byte) (resp.Value, error) {
 	r := e.idle.Get().(*runner)
-	r.begin(h)
-	err := r.register(l)
-	var results []lua.Value
-	if err == nil {
-		results, err = r.state.RunFunction(r.registry.bodies[f.Name], r.strings(keys), r.strings(args))
-	}
-	reply, err := r.end(results, err, f.Name)
-	r.release()
+	var reply resp.Value
+	err := r.run(h, func() {
+		err := r.register(l)
+		var results []lua.Value
+		if err == nil {
+			results, err = r.state.RunFunction(r.registry.bodies[f.Name], r.strings(keys), r.strings(args))
+		}
+		reply = r.result(results, err, f.Name)
+	})
 	return reply, err
 }
 
 // registerFunction is redis.register_function.
 func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
-	f, body, problem := readFunction(args)
+	f, body, problem := r.readFunction(args)
 	switch {
 	case problem != "":
 	case !named(f.Name):
@@ -174,6 +182,10 @@ func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, 
 	if problem != "" {
 		return nil, r.raise(problem)
 	}
+	const entryBytes = 256 // in both parts of the registry
+	r.state.AddExternal(entryBytes + int64(len(f.Name)+len(f.Description)))
+	r.state.Spend(int64(len(f.Name)))
+	r.state.Pin(body)
 	r.registry.functions = append(r.registry.functions, f)
 	r.registry.bodies[f.Name] = body
 	return nil, nil
@@ -181,11 +193,11 @@ func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, 
 
 // readFunction reads the arguments of redis.register_function: a name and a function, or a table with
 // names.
-func readFunction(args []lua.Value) (f Function, body lua.Value, problem string) {
+func (r *runner) readFunction(args []lua.Value) (f Function, body lua.Value, problem string) {
 	switch len(args) {
 	case 1:
 		if t := args[0].Table(); t != nil {
-			return readNamed(t)
+			return r.readNamed(t)
 		}
 		return f, body, "calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments)."
 	case 2:
@@ -201,9 +213,13 @@ func readFunction(args []lua.Value) (f Function, body lua.Value, problem string)
 	return f, body, "wrong number of arguments to redis.register_function"
 }
 
-func readNamed(t *lua.Table) (f Function, body lua.Value, problem string) {
+func (r *runner) readNamed(t *lua.Table) (f Function, body lua.Value, problem string) {
 	for key, value := range t.All() {
 		name, ok := key.ToText()
+		r.state.Spend(optionWork + int64(len(name)))
+		if flags := value.Table(); flags != nil {
+			r.state.Spend(optionWork * int64(flags.Len()))
+		}
 		switch {
 		case !ok:
 			problem = "named argument key given to redis.register_function is not a string"
@@ -258,8 +274,9 @@ func readFlags(t *lua.Table) (flags Flags, ok bool) {
 		if v.IsNil() {
 			return flags, true
 		}
+		const tooLong = 32 // for a flag
 		name, _ := v.ToText()
-		flag := flagOf(strings.ToLower(name))
+		flag := flagOf(strings.ToLower(name[:min(len(name), tooLong)]))
 		if flag == 0 {
 			return 0, false
 		}

@@ -10,10 +10,7 @@ import (
 )
 
 // text is a string of a script with a copy of b.
-func (r *runner) text(b []byte) lua.Value {
-	r.state.Spend(int64(len(b)))
-	return lua.String(string(b))
-}
+func (r *runner) text(b []byte) lua.Value { return r.state.Bytes(b) }
 
 // value is a reply as a script gets it. It depends on the protocol version that the script has
 // chosen.
@@ -97,12 +94,12 @@ func (r *runner) mapOf(v resp.Value) *lua.Table {
 
 // pairs is a list of lists of two.
 func (r *runner) pairs(v resp.Value) lua.Value {
-	t := r.room(v.Len() / 2)
+	t := r.newList(v.Len() / 2)
 	i := 0
 	var pair *lua.Table
 	for e := range v.All() {
 		if i%2 == 0 {
-			pair = r.room(2)
+			pair = r.newList(2)
 			t.SetIndex(i/2+1, lua.Of(pair))
 		}
 		pair.SetIndex(i%2+1, r.value(e))
@@ -112,7 +109,7 @@ func (r *runner) pairs(v resp.Value) lua.Value {
 }
 
 func (r *runner) list(v resp.Value) lua.Value {
-	t := r.room(v.Len())
+	t := r.newList(v.Len())
 	i := 0
 	for e := range v.All() {
 		i++
@@ -121,10 +118,10 @@ func (r *runner) list(v resp.Value) lua.Value {
 	return lua.Of(t)
 }
 
-// room is a table for a list of n elements. Its array is as long as if they had been added one by
+// newList is a table for a list of n elements. Its array is as long as if they had been added one by
 // one, as Redis does: the length of a list with holes depends on that. In RESP3 the list may have holes
 // from the beginning, so it begins empty.
-func (r *runner) room(n int) *lua.Table {
+func (r *runner) newList(n int) *lua.Table {
 	switch {
 	case r.proto == 3:
 		n = 0
@@ -134,9 +131,10 @@ func (r *runner) room(n int) *lua.Table {
 	return r.state.NewTable(n, 0)
 }
 
-// strings is a list of strings.
+// strings is the list of a script's keys or arguments.
 func (r *runner) strings(list [][]byte) lua.Value {
-	t := r.room(len(list))
+	t := r.newList(len(list))
+	r.state.Pin(lua.Of(t))
 	for i, b := range list {
 		t.SetIndex(i+1, r.text(b))
 	}
@@ -154,20 +152,25 @@ func (r *runner) record(name string, v lua.Value) lua.Value {
 // the reply must still fit the way between nodes.
 const maxDepth = resp.MaxDepth - 2
 
-// Prices of what a script returns, in the unit of lua.State.Spend.
+// Costs of converting what a script returns.
 const (
-	valueWork     = 100 // of any value
-	aggregateWork = 600 // of a table in addition
+	valueBytes    = 96  // any value, including the spare capacity of its array
+	aggregateWork = 600 // looking for the special fields of a table
 )
 
-// reply is what a client gets for a value that a script has returned. It is incomplete if the budget
-// is used up.
+// copied charges for a copy of text in the reply and returns text.
+func (r *runner) copied(text string) string {
+	r.state.Allocate(int64(len(text)))
+	return text
+}
+
+// reply is what a client gets for a value that a script has returned. A table can refer to the same
+// large value many times, so each copy is charged before it is made.
 func (r *runner) reply(v lua.Value, depth int) resp.Value {
-	r.state.Spend(valueWork)
+	r.state.Allocate(valueBytes)
 	switch v.Kind() {
 	case lua.KindString:
-		r.state.Spend(int64(len(v.Text())))
-		return resp.BulkString(v.Text())
+		return resp.BulkString(r.copied(v.Text()))
 	case lua.KindNumber:
 		return resp.Int(lua.Integer(v.Number()))
 	case lua.KindBoolean:
@@ -193,20 +196,20 @@ func (r *runner) reply(v lua.Value, depth int) resp.Value {
 func (r *runner) tableReply(t *lua.Table, depth int) resp.Value {
 	r.state.Spend(aggregateWork)
 	if v := t.Field("err"); v.IsString() {
-		return resp.Err(resp.Error(v.Text()))
+		return resp.Err(resp.Error(r.oneLine(v.Text())))
 	}
 	if v := t.Field("ok"); v.IsString() {
-		return resp.Simple(oneLine(v.Text()))
+		return resp.Simple(r.oneLine(v.Text()))
 	}
 	if v := t.Field("double"); v.IsNumber() {
 		return resp.Double(v.Number())
 	}
 	if v := t.Field("big_number"); v.IsString() {
-		return resp.BigNumber(oneLine(v.Text()))
+		return resp.BigNumber(r.oneLine(v.Text()))
 	}
 	if v := t.Field("verbatim_string").Table(); v != nil {
 		if format, text := v.Field("format"), v.Field("string"); format.IsString() && text.IsString() {
-			return resp.Formatted(format.Text(), text.Text())
+			return resp.Formatted(r.copied(format.Text()), r.copied(text.Text()))
 		}
 	}
 	if v := t.Field("map").Table(); v != nil {
@@ -216,7 +219,7 @@ func (r *runner) tableReply(t *lua.Table, depth int) resp.Value {
 		return resp.Set(r.entries(v, depth, false)...)
 	}
 	var list []resp.Value
-	for i := 1; r.state.Left() >= 0; i++ {
+	for i := 1; ; i++ {
 		v := t.Index(i)
 		if v.IsNil() {
 			break
@@ -232,14 +235,15 @@ func (r *runner) entries(t *lua.Table, depth int, values bool) (list []resp.Valu
 		if list = append(list, r.reply(key, depth+1)); values {
 			list = append(list, r.reply(value, depth+1))
 		}
-		if r.state.Left() < 0 {
-			break
-		}
 	}
 	return list
 }
 
-// oneLine is a text without line breaks, which would end the reply.
-func oneLine(s string) string {
-	return strings.NewReplacer("\r", " ", "\n", " ").Replace(s)
+// oneLine returns text with spaces instead of line breaks, which would end the reply. It charges
+// for that copy and for the one in the reply.
+func (r *runner) oneLine(text string) string {
+	r.state.Allocate(2 * int64(len(text)))
+	return lineBreaks.Replace(text)
 }
+
+var lineBreaks = strings.NewReplacer("\r", " ", "\n", " ")

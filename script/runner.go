@@ -24,6 +24,7 @@ type runner struct {
 	host  Host
 	proto int   // what the script has chosen by redis.setresp
 	told  int64 // what the state had left when the host last learnt of it
+	room  int64 // the host's MemoryLeft after the last command
 
 	bytes []byte   // of the words of the present command; reused
 	ends  []int    // where each word ends in bytes; reused
@@ -39,36 +40,38 @@ func newRunner(e *Engine) *runner {
 // keptBytes is the room for words that is kept from one command to the next.
 const keptBytes = 64 << 10
 
-// begin prepares for a run.
-func (r *runner) begin(h Host) {
-	r.host, r.proto, r.told = h, 2, h.Left()
-	r.state.Begin(r.told)
+// run calls fn within the limits of h and then returns the runner to the idle ones. The error is
+// ErrWork or ErrMemory. If the host panics, the runner is in an unknown state and is dropped.
+func (r *runner) run(h Host, fn func()) error {
+	r.host, r.proto, r.told, r.room = h, 2, h.Left(), h.MemoryLeft()
+	r.state.Begin(r.told, r.room)
 	r.state.Seed(uint32(h.Random64()))
 	r.json.reset()
-}
-
-// end makes the reply of a run. The only error is ErrWork.
-func (r *runner) end(results []lua.Value, err error, name string) (resp.Value, error) {
-	reply := resp.Null
-	if raised, ok := errors.AsType[*lua.Error](err); ok {
-		reply = uncaught(raised, name)
-	} else if len(results) > 0 {
-		reply = r.reply(results[0], 0)
-	}
+	err := r.state.Protect(fn)
 	r.settle()
-	if r.host.Left() < 0 {
-		return resp.None, ErrWork
-	}
-	return reply, nil
+	r.release()
+	return err
 }
 
-// release returns the runner to the idle ones. After a panic of the host that must not happen: then
-// nobody knows in which state it is.
+// result converts the outcome of a script to its reply.
+func (r *runner) result(results []lua.Value, err error, name string) resp.Value {
+	if raised, ok := errors.AsType[*lua.Error](err); ok {
+		return r.uncaught(raised, name)
+	}
+	if len(results) == 0 {
+		return resp.Null
+	}
+	return r.reply(results[0], 0)
+}
+
+// release drops all references to the values of the run.
 func (r *runner) release() {
 	r.host, r.registry = nil, registry{}
+	r.globals.Replace("KEYS", lua.Bool(false))
+	r.globals.Replace("ARGV", lua.Bool(false))
 	r.state.End()
 	if cap(r.bytes) > keptBytes {
-		r.bytes = nil
+		r.bytes, r.args = nil, nil
 	}
 	r.engine.idle.Put(r)
 }
@@ -76,11 +79,12 @@ func (r *runner) release() {
 // carryOut has the host carry out a command. Both count the work of the script together.
 func (r *runner) carryOut(words [][]byte) resp.Value {
 	r.settle()
-	before := r.host.Left()
 	reply := r.host.Call(words)
-	cost := before - r.host.Left()
-	r.told -= cost
-	r.state.Spend(cost) // ends the script if that was too much
+	cost, room := r.told-r.host.Left(), r.host.MemoryLeft()
+	held := r.room - room
+	r.told, r.room = r.told-cost, room
+	r.state.Spend(cost)
+	r.state.AddExternal(held)
 	return reply
 }
 
@@ -92,12 +96,12 @@ func (r *runner) settle() {
 }
 
 // uncaught is the reply after an error that the script has not caught.
-func uncaught(err *lua.Error, name string) resp.Value {
+func (r *runner) uncaught(err *lua.Error, name string) resp.Value {
 	text := messageOf(err)
 	if err.Line >= 0 {
 		text += " script: " + name + ", on " + err.Source + ":" + strconv.Itoa(err.Line) + "."
 	}
-	return resp.Err(resp.Error(text))
+	return resp.Err(resp.Error(r.oneLine(text)))
 }
 
 // messageOf is the text of an error, with a code in front.

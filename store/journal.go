@@ -72,13 +72,24 @@ func (tx *Tx) report() {
 	tx.changes = nil
 }
 
-// changed notes the change of a key for the journals.
-func (tx *Tx) changed(keys *keyspace, key string, before, after Content) {
+// changed notes the change of a key for the journals. Within a script, the changes of an entry are
+// merged into one.
+func (tx *Tx) changed(keys *keyspace, e *Entry, before, after Content) {
+	if at, ok := tx.held.journaled[e]; ok && after.Value.typ != TypeNone {
+		tx.changes[at].After = after
+		return
+	}
 	db := tx.db
 	if tx.store.dbs[db].keys != keys {
 		db = slices.IndexFunc(tx.store.dbs, func(d database) bool { return d.keys == keys })
 	}
-	tx.changes = append(tx.changes, Change{DB: db, Key: key, Before: before, After: after})
+	if tx.held.active {
+		if tx.held.journaled == nil {
+			tx.held.journaled = map[*Entry]int{}
+		}
+		tx.held.journaled[e] = len(tx.changes)
+	}
+	tx.changes = append(tx.changes, Change{DB: db, Key: e.key, Before: before, After: after})
 }
 
 func (st *state) content() Content { return Content{Value: st.value.clipped(), Deadline: st.deadline} }

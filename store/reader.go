@@ -13,11 +13,11 @@ const maxVictims = 1024
 // Reader reads the store. It is valid inside View or Update only. Keys that have expired at
 // Now are absent to it; inside Update a lookup removes such a key and records the event.
 type Reader struct {
+	Meter
 	store   *Store
 	tx      *Tx // that this one is part of; nil inside View
 	now     int64
 	db      int
-	work    int64    // see Spend
 	victims []Victim // expired keys that reads inside View have met
 	misses  []Event  // keys that they have not found; see OnMiss
 	unseen  bool     // see Unseen
@@ -137,6 +137,9 @@ func (s *Store) forget(e *Entry) {
 		place.Store(nil)
 	}
 }
+
+// Used returns the total size of all keys and values in bytes, including the changes so far.
+func (r *Reader) Used() int64 { return *r.store.total }
 
 // Hash is a handle of the hash at e, which is empty if e is nil. e must hold a hash. The handle may
 // outlive the lock.

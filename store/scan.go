@@ -51,7 +51,7 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 				return e.position()
 			}
 			seen, last = seen+1, e.position()
-			r.work += scanWork
+			r.SpendTime(scanWork)
 			if r.expired(e) {
 				e = r.meetDue(e)
 			}

@@ -90,19 +90,30 @@ func (s *Store) OnMiss(fn func(events []Event)) { s.missed = fn }
 // were absent to these reads, but their removal is not yet committed. It returns at most 1024,
 // and may return a key twice.
 func (s *Store) View(now int64, db int, fn func(r *Reader)) []Victim {
+	victims, _ := s.view(now, db, newMeter(), fn)
+	return victims
+}
+
+// TryView is View with a work limit of about two milliseconds. If fn exceeds it, ok is false and
+// the caller must discard what fn has computed.
+func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (victims []Victim, ok bool) {
+	return s.view(now, db, Meter{limit: trialWork, outer: trialWork, trial: true}, fn)
+}
+
+func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (victims []Victim, ok bool) {
 	r := s.readers.Get().(*Reader)
-	r.now, r.db, r.work, r.unseen = now, db, 0, false
+	r.Meter, r.now, r.db, r.unseen = m, now, db, false
 	s.mu.RLock()
 	defer func() {
 		s.mu.RUnlock()
-		if len(r.misses) > 0 {
+		if ok && len(r.misses) > 0 {
 			s.missed(r.misses)
 		}
 		r.victims, r.misses = nil, nil
 		s.readers.Put(r)
 	}()
 	fn(r)
-	return r.victims
+	return r.victims, !r.trial || r.Left() >= 0
 }
 
 // Update runs fn with a Tx at the stamp (ms, never below an earlier one) and with the seed of a

@@ -13,6 +13,7 @@ type Tx struct {
 	events []Event
 	last   *Entry // the entry changed last, which the next event is likely about
 	undo   undo
+	held   holdings
 	// records says that there are journals, which get changes.
 	records bool
 	changes []Change
@@ -20,7 +21,7 @@ type Tx struct {
 
 // open prepares tx for one Update.
 func (tx *Tx) open(now int64, seed uint64) {
-	tx.now, tx.rng, tx.work = now, seed, 0
+	tx.Meter, tx.now, tx.rng = newMeter(), now, seed
 	clear(tx.events) // free the keys
 	tx.events = tx.events[:0]
 	tx.records = len(tx.store.journals) > 0
@@ -34,7 +35,7 @@ const maxKeptEvents = 1024
 func (tx *Tx) close() {
 	tx.report()
 	tx.undo.reset()
-	tx.last = nil
+	tx.last, tx.held = nil, holdings{}
 	if cap(tx.events) > maxKeptEvents {
 		tx.events = nil
 	}
@@ -43,7 +44,7 @@ func (tx *Tx) close() {
 // start has Undo undo the changes from here on.
 func (tx *Tx) start(db int) {
 	tx.undo.reset()
-	tx.op, tx.db = 0, db
+	tx.op, tx.db, tx.held = 0, db, holdings{}
 	tx.undo.start = tx.Savepoint()
 }
 
@@ -57,7 +58,7 @@ func (tx *Tx) Begin(db int) {
 // Next starts a command within the present one, with database db selected. The changes that follow
 // have a version of their own. Undo undoes them together with those before.
 func (tx *Tx) Next(db int) {
-	tx.op, tx.db = 0, db
+	tx.op, tx.db, tx.held.active = 0, db, true
 	tx.version()
 }
 
@@ -74,6 +75,25 @@ func (tx *Tx) version() uint64 {
 // returns its entry. It copies key and owns v afterwards. With a deadline that has passed it
 // removes the key instead, without an event, and returns nil.
 func (tx *Tx) Set(key []byte, v Value, deadline int64) *Entry {
+	e := tx.set(key, v, deadline)
+	if e != nil {
+		tx.holdNew(e, v)
+	}
+	return e
+}
+
+// Move removes e and gives its value and deadline to key in database db, replacing what is there.
+// Unlike Delete and Set, it does not count the value as new memory.
+func (tx *Tx) Move(e *Entry, db int, key []byte) {
+	selected := tx.db
+	tx.remove(e)
+	tx.db = db
+	moved := tx.set(key, e.Value(), e.deadline)
+	delete(tx.held.values, moved)
+	tx.db = selected
+}
+
+func (tx *Tx) set(key []byte, v Value, deadline int64) *Entry {
 	hash := tx.store.seeds.hash(key)
 	e := tx.lookup(hash, key)
 	switch {
@@ -109,6 +129,7 @@ func (tx *Tx) Append(e *Entry, suffix []byte) {
 	st.value.room = uint32(cap(longer))
 	st.sum = st.value.extendedSum(e.sum, int(e.value.size), tx.store.seeds.value)
 	st.version = tx.version()
+	tx.holdNew(e, st.value)
 	tx.assign(e, st)
 }
 
@@ -119,6 +140,7 @@ func (tx *Tx) Replace(e *Entry, v Value) {
 		tx.remove(e)
 		return
 	}
+	tx.holdChanged(e, v)
 	tx.work += v.price()
 	st := e.state
 	st.value, st.sum, st.version = v, v.sum(tx.store.seeds.value), tx.version()
@@ -165,6 +187,7 @@ func (tx *Tx) Flush(db int) {
 	old := &tx.store.dbs[db]
 	if old.keys.len > 0 || old.keys.removalsDigest != 0 {
 		tx.work += tableWork
+		tx.held.bytes += tableWork
 	}
 	if tx.records && old.keys.len > 0 {
 		tx.changes = append(tx.changes, Change{Kind: ChangedAll, DB: db})
@@ -206,6 +229,7 @@ func (tx *Tx) keepDatabases() {
 	if tx.undo.keepDatabases(tx.store.dbs) {
 		tx.work += databaseWork * int64(len(tx.store.dbs))
 	}
+	tx.held.journaled = nil // later changes must stay after this one
 }
 
 // flushed records that any key of database db may have changed.
@@ -220,6 +244,7 @@ func (tx *Tx) Notify(class Class, name string, key []byte) {
 		text = tx.last.key
 	} else {
 		text = string(key)
+		tx.held.bytes += int64(len(key))
 	}
 	tx.events = append(tx.events, Event{Class: class, Name: name, DB: tx.db, Key: text})
 }
@@ -232,10 +257,12 @@ func (tx *Tx) Noted() int { return len(tx.events) }
 // later messages have higher ones.
 func (tx *Tx) Publish(class Class, channel, message []byte) (number uint64) {
 	tx.work += int64(len(channel) + len(message))
+	tx.held.bytes += recordBytes + int64(len(channel)+len(message))
 	number = tx.version()
-	tx.events = append(tx.events, Event{Class: class, Name: string(message), Key: string(channel), Number: number})
+	event := Event{Class: class, Name: string(message), Key: string(channel), Number: number}
+	tx.events = append(tx.events, event)
 	if tx.records {
-		tx.changes = append(tx.changes, Change{Kind: Published, Class: class, Key: string(channel), Text: string(message)})
+		tx.changes = append(tx.changes, Change{Kind: Published, Class: class, Key: event.Key, Text: event.Name})
 	}
 	return number
 }
@@ -298,8 +325,9 @@ func (tx *Tx) expire(db int, e *Entry) *Entry {
 // insert links a new entry.
 func (tx *Tx) insert(keys *keyspace, e *Entry) {
 	if tx.records {
-		tx.changed(keys, e.key, Content{}, e.content())
+		tx.changed(keys, e, Content{}, e.content())
 	}
+	tx.held.bytes += entryOverhead + int64(len(e.key))
 	tx.undo.add(change{kind: inserted, entry: e, keys: keys})
 	keys.link(e)
 	keys.arm(e, tx.store.sys.Stamp)
@@ -312,10 +340,12 @@ func (tx *Tx) insert(keys *keyspace, e *Entry) {
 // assign gives an entry another state.
 func (tx *Tx) assign(e *Entry, st state) {
 	if tx.records {
-		tx.changed(e.home, e.key, e.content(), st.content())
+		tx.changed(e.home, e, e.content(), st.content())
 	}
 	tx.store.forget(e)
-	tx.undo.add(change{kind: assigned, entry: e, keys: e.home, state: e.state})
+	if e.version <= tx.undo.ops { // otherwise a record since the last savepoint restores the entry
+		tx.undo.add(change{kind: assigned, entry: e, keys: e.home, state: e.state})
+	}
 	e.home.assign(e, st)
 	e.home.arm(e, tx.store.sys.Stamp)
 	tx.last = e
@@ -324,7 +354,7 @@ func (tx *Tx) assign(e *Entry, st state) {
 // remove removes an entry and records the removal in its shard.
 func (tx *Tx) remove(e *Entry) {
 	if tx.records {
-		tx.changed(e.home, e.key, e.content(), Content{})
+		tx.changed(e.home, e, e.content(), Content{})
 	}
 	tx.store.forget(e)
 	keys, shard := e.home, shardOf(e.hash)

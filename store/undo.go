@@ -9,7 +9,8 @@ type undo struct {
 	// The numbers of changes up to the last copy of the databases, and of the system. Between two
 	// savepoints one copy of each is enough.
 	databases, system int
-	last              int // the number of changes at the last savepoint
+	last              int    // the number of changes at the last savepoint
+	ops               uint64 // the operation counter at the last savepoint
 }
 
 // change is one change, of an entry as a rule.
@@ -95,7 +96,7 @@ type Savepoint struct {
 // Savepoint returns the present moment. It is valid until the command ends, or until UndoTo goes
 // back to an earlier one.
 func (tx *Tx) Savepoint() Savepoint {
-	tx.undo.last = len(tx.undo.changes)
+	tx.undo.last, tx.undo.ops, tx.held.journaled = len(tx.undo.changes), tx.store.sys.Ops, nil
 	return Savepoint{changes: tx.undo.last, events: len(tx.events), recorded: len(tx.changes), ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng}
 }
 
@@ -106,6 +107,7 @@ func (tx *Tx) UndoTo(p Savepoint) {
 		tx.takeBack(&u.changes[i])
 	}
 	u.cut(p.changes)
+	u.ops, tx.held.journaled = p.ops, nil
 	tx.store.sys.Ops, tx.op, tx.rng = p.ops, p.op, p.rng
 	clear(tx.events[p.events:])
 	tx.events = tx.events[:p.events]

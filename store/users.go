@@ -125,7 +125,7 @@ func (r *Reader) Shows(key string) bool {
 		return true
 	}
 	sees, looked := r.user.Sees(key)
-	r.Spend(int64(looked) * patternWork)
+	r.SpendTime(int64(looked) * patternWork)
 	return sees
 }
 

@@ -98,7 +98,7 @@ func (v *Value) treeMemory() int64 {
 // price is the work of storing the value. Most of a tree is in memory already.
 func (v Value) price() int64 {
 	if v.tree == nil {
-		return int64(v.size)
+		return int64(v.size) / 2
 	}
 	return treeWork
 }

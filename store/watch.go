@@ -12,6 +12,19 @@ func (r *Reader) Version(key []byte) uint64 {
 	return absent | r.store.sys.Ops
 }
 
+// Versions returns the Version of each key, or nil if that exceeds the work limit or the store is
+// unloaded.
+func (r *Reader) Versions(keys [][]byte) []uint64 {
+	if r.Spend(LookWork * int64(len(keys))); r.Left() < 0 || r.Unloaded() {
+		return nil
+	}
+	list := make([]uint64, len(keys))
+	for i, key := range keys {
+		list[i] = r.Version(key)
+	}
+	return list
+}
+
 // Unchanged reports whether the key is as it was when Version returned that version, and its
 // database was not swapped since. For an absent key it may report a change that was none: if
 // another key of its shard was written and removed since, or one of its database was written

@@ -1,13 +1,13 @@
 package store
 
-// Work is the cost of a command or a transaction. It follows from the state and the arguments
-// only, so it is the same on every node. The unit is the copying of a byte, and a million units
-// take about a millisecond. Everything else has a price in this unit.
+// Limits and prices of work: see Meter.
 const (
+	// trialWork is the limit within TryView.
+	trialWork = 2 << 20
 	// MaxWork is the limit for one command or transaction: 100 MiB, or 100,000 keys.
 	MaxWork = 100 << 20
 	// KeyWork is the price of setting a key, LookWork that of looking for one.
-	KeyWork  = 1 << 10
+	KeyWork  = 1000
 	LookWork = 100
 
 	// treeWork is for the blocks and nodes that a change of a large collection copies.
@@ -21,13 +21,6 @@ const (
 	databaseWork = 64        // for keeping a database for Undo
 )
 
-// Spend adds to the work of the present command or transaction. Storing a string and Scan add
-// theirs by themselves.
-func (r *Reader) Spend(work int64) { r.work += work }
-
-// Left is the work that the present command or transaction may still do. Below 0 it must end.
-func (r *Reader) Left() int64 { return MaxWork - r.work }
-
 // expiryWork is the price of removing from a hash the fields that are due.
 func expiryWork(before, after Value) int64 {
 	return min(fieldWork*int64(before.elements), dueWork*int64(before.elements-after.elements))
@@ -36,4 +29,6 @@ func expiryWork(before, after Value) int64 {
 // Beside returns a Reader that sees the changes so far and is valid as long as tx. It has no
 // effect on tx: it does not remove expired keys, its random numbers are this node's own, and its
 // work is counted apart.
-func (tx *Tx) Beside() *Reader { return &Reader{store: tx.store, now: tx.now, db: tx.db} }
+func (tx *Tx) Beside() *Reader {
+	return &Reader{Meter: newMeter(), store: tx.store, now: tx.now, db: tx.db}
+}

@@ -62,7 +62,7 @@ func (s *side) do(args [][]byte) error {
 	}
 	var reply resp.Value
 	s.Update(instant, 1, func(tx *store.Tx) {
-		reply = (&command.Call{Spec: spec, DB: s.db, Args: args}).Write(tx, true, command.Unobserved{})
+		reply = (&command.Call{Spec: spec, DB: s.db, Args: args}).Write(tx, command.Unobserved{})
 	})
 	if reply.IsError() {
 		return resp.Error(reply.Bytes())
@@ -169,6 +169,12 @@ func differs(t *testing.T, commands [][]string) string {
 
 // P1: whatever commands do, those made of their changes do the same.
 func TestCommandsOfRandomChangesDoTheSame(t *testing.T) {
+	searchForDifference(t, func(commands [][]string) string { return differs(t, commands) })
+}
+
+// searchForDifference calls differs with random commands, and reports the shortest that it finds.
+func searchForDifference(t *testing.T, differs func(commands [][]string) string) {
+	t.Helper()
 	rounds := 400
 	if testing.Short() {
 		rounds = 40
@@ -177,11 +183,40 @@ func TestCommandsOfRandomChangesDoTheSame(t *testing.T) {
 	d := dice.New(seed)
 	for range rounds {
 		commands := d.Commands(200)
-		if differs(t, commands) == "" {
+		if differs(commands) == "" {
 			continue
 		}
-		commands = dice.Shrink(commands, func(c [][]string) bool { return differs(t, c) != "" })
-		t.Fatalf("seed %d:\n%s%s", seed, dice.Text(commands), differs(t, commands))
+		commands = dice.Shrink(commands, func(c [][]string) bool { return differs(c) != "" })
+		t.Fatalf("seed %d:\n%s%s", seed, dice.Text(commands), differs(commands))
+	}
+}
+
+// P1: the same holds if one script makes all the changes, so that the journal merges those of a key.
+func TestCommandsOfMergedChangesDoTheSame(t *testing.T) {
+	const run = `local at = 1
+		while at <= #ARGV do redis.pcall(unpack(ARGV, at + 1, at + ARGV[at])) at = at + ARGV[at] + 1 end`
+	inScripts := func(commands [][]string) (scripts [][]string) {
+		for some := range slices.Chunk(commands, 25) {
+			script := []string{"EVAL", run, "0"}
+			for _, args := range some {
+				script = append(append(script, strconv.Itoa(len(args))), args...)
+			}
+			scripts = append(scripts, script)
+		}
+		return scripts
+	}
+	searchForDifference(t, func(commands [][]string) string { return differs(t, inScripts(commands)) })
+}
+
+// P7: the journal keeps no intermediate values of a key that a script changes many times.
+func TestChangesOfAScriptAreMerged(t *testing.T) {
+	s := newSide(t)
+	s.follow()
+	if err := s.do([][]byte{[]byte("EVAL"), []byte("for i = 1, 1000 do redis.call('rpush', 'l', i) end"), []byte("0")}); err != nil {
+		t.Fatal(err)
+	}
+	if changes := s.changes[0]; len(changes) != 1 || changes[0].After.Value.Len() != 1000 {
+		t.Errorf("the journal has %d changes", len(changes))
 	}
 }
 

@@ -307,7 +307,7 @@ func (p *replay) apply(args [][]byte) {
 		c := command.Call{Spec: spec, DB: p.db, Args: args}
 		p.store.Update(beginning, 0, func(tx *store.Tx) {
 			tx.Spend(-anyWork)
-			failed = c.Write(tx, false, command.Unobserved{}).IsError()
+			failed = c.Write(tx, command.Unobserved{}).IsError()
 		})
 	}
 	if failed {

@@ -1,0 +1,171 @@
+package lua
+
+// Memory accounting.
+//
+// A run is limited by the memory that it holds, not by what it has allocated over time, so that a
+// long loop can produce any amount of garbage. Go's garbage collector cannot provide that figure
+// because it must be identical on every machine. Instead, every allocation is added to an estimate.
+// Whenever the estimate has grown by a quarter of the free memory, the interpreter traverses the
+// reachable objects and replaces the estimate with their total size.
+//
+// The traversal runs only between instructions. A builtin that does not call back into Lua can
+// therefore keep the objects that it is building in Go variables.
+
+// Nominal object sizes in bytes. They are upper bounds for 64-bit platforms and do not depend on
+// the platform.
+const (
+	stringBytes   = 48  // a string, excluding its contents
+	tableBytes    = 128 // a table, excluding its array and hash parts
+	slotBytes     = 16  // a slot of a stack or of a table's array part
+	nodeBytes     = 64  // a node of a table's hash part
+	functionBytes = 96  // a function, excluding its captured variables
+	variableBytes = 64  // a captured variable
+	threadBytes   = 256 // a coroutine, excluding its stack and call frames
+	frameBytes    = 128 // a call frame, including the spare capacity of the frame list
+	compiledBytes = 32  // compiled code, per byte of source
+)
+
+// memory is the memory account of a run, in bytes.
+type memory struct {
+	limit int64
+	used  int64 // the size found by the last traversal, plus all allocations since
+	// untilTraversal is how much may be allocated before the next traversal.
+	untilTraversal int64
+	// external is the part of used that no traversal can find: see State.AddExternal.
+	external int64
+	// buffered is the part of used that the Buffers of running builtins hold.
+	buffered int64
+	roots    []Value // see State.Pin
+	// epoch is the mark of the last traversal. It is 0 before the first run, and never afterward.
+	epoch    uint16
+	exceeded bool
+}
+
+// schedule sets when the next traversal runs.
+func (m *memory) schedule() { m.untilTraversal = max((m.limit-m.used)/4, m.limit/32) }
+
+// Allocate charges the work and the memory of n bytes that the caller is about to allocate. Like
+// Spend, it aborts the run if a limit is exceeded.
+func (s *State) Allocate(n int64) {
+	s.grow(n)
+	s.Spend(n)
+}
+
+// AddExternal accounts for n bytes that the run holds outside of Lua values. They stay counted
+// until the run ends or a call with a negative n releases them. Like Spend, it aborts the run if
+// a limit is exceeded.
+func (s *State) AddExternal(n int64) {
+	s.memory.external += n
+	s.grow(n)
+}
+
+// Pin keeps v counted until the run ends. It is required for values that outlive a builtin and
+// that only Go code or a frozen table refers to.
+func (s *State) Pin(v Value) {
+	s.AddExternal(2 * slotBytes)
+	s.memory.roots = append(s.memory.roots, v)
+}
+
+func (s *State) grow(n int64) {
+	m := &s.memory
+	m.used += n
+	m.untilTraversal -= n
+	if m.used > m.limit {
+		m.exceeded = true
+	}
+	if m.exceeded || s.left < 0 {
+		s.abort()
+	}
+}
+
+// checkpoint is called between instructions. It aborts the run if the work budget is exhausted,
+// and recomputes the memory in use if that is due.
+func (s *State) checkpoint() {
+	if s.left|s.memory.untilTraversal < 0 {
+		s.traverse()
+	}
+}
+
+// traverse replaces the memory estimate with the size of all reachable objects.
+func (s *State) traverse() {
+	s.Spend(0)
+	m := &s.memory
+	m.epoch = max(m.epoch+1, 1)
+	w := walker{epoch: m.epoch}
+	w.thread(s.main)
+	w.visit(Value{head: &s.thread.head})
+	w.visitAll(m.roots)
+	for len(w.pending) > 0 {
+		last := len(w.pending) - 1
+		h := w.pending[last]
+		w.pending = w.pending[:last]
+		w.expand(Value{head: h})
+	}
+	m.used = w.bytes + m.external + m.buffered
+	m.schedule()
+	s.left -= w.work
+	s.grow(0)
+}
+
+// walker adds up the sizes of reachable objects.
+type walker struct {
+	epoch       uint16
+	pending     []*head // marked objects whose references have not been visited
+	bytes, work int64
+}
+
+func (w *walker) visit(v Value) {
+	w.work += stepWork
+	h := v.head
+	if h == nil || h.mark == 0 || h.mark == w.epoch {
+		return
+	}
+	h.mark = w.epoch
+	w.work += markWork
+	if h.kind == KindString {
+		w.bytes += stringBytes + int64(len(v.text().bytes))
+		return
+	}
+	w.pending = append(w.pending, h)
+}
+
+func (w *walker) visitAll(values []Value) {
+	for _, v := range values {
+		w.visit(v)
+	}
+}
+
+// expand counts a table, function or coroutine and visits the values that it refers to.
+func (w *walker) expand(v Value) {
+	switch v.Kind() {
+	case KindTable:
+		t := v.table()
+		w.bytes += tableBytes + int64(len(t.array))*slotBytes + int64(len(t.nodes))*nodeBytes
+		w.visit(Of(t.meta))
+		w.visitAll(t.array)
+		for i := range t.nodes {
+			w.visit(t.nodes[i].key)
+			w.visit(t.nodes[i].value)
+		}
+	case KindFunction:
+		f := v.function()
+		w.bytes += functionBytes + int64(len(f.captured))*variableBytes
+		for _, c := range f.captured {
+			w.visit(*c.place)
+			if c.thread != nil {
+				w.visit(Value{head: &c.thread.head})
+			}
+		}
+	default:
+		w.thread(v.thread())
+	}
+}
+
+// thread includes the stack slots above the top, because they keep their values alive too.
+func (w *walker) thread(t *thread) {
+	w.bytes += threadBytes + int64(len(t.stack))*slotBytes + int64(t.deepest)*frameBytes
+	w.visitAll(t.stack)
+	for i := range t.frames {
+		w.visit(Value{head: &t.frames[i].function.head})
+	}
+}
