@@ -123,6 +123,7 @@ var testOnly = map[string]node{
 	},
 	"internal/testkit/authority": {},
 	"internal/testkit/decode":    {own: []string{"internal/decimal", "resp"}},
+	"internal/testkit/extreme":   {own: []string{"command"}},
 	"internal/testkit/dice":      {own: []string{"command", "internal/testkit", "internal/testkit/script"}},
 	"internal/testkit/loopback": {
 		own:   []string{"raftfsm", "command", "store", "resp", "internal/clock"},

@@ -1,0 +1,206 @@
+// Package extreme generates calls with extreme arguments from the syntax of a command, for the cost
+// audit. It knows no particular command, so a new command is covered as soon as it has a syntax.
+package extreme
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast/holdfast/command"
+)
+
+// several is enough repetitions for the batch path of a command, but so few that their charge does not
+// hide other costs.
+const several = 20
+
+// Generator generates calls. All fields except Values must be set.
+type Generator struct {
+	Huge int // the length of a huge argument in bytes
+	Many int // how often a repeatable argument is repeated
+	// Values has the ordinary values of arguments that need special ones, by argument name. The first
+	// is the default, and each of the others is tried in turn.
+	Values map[string][]string
+}
+
+// Calls returns calls of the command: an ordinary one for each form of its syntax, calls that repeat
+// each repeatable part, and calls with each extreme value for each argument. key is the value of all
+// key arguments. Many of the calls are invalid, which must be cheap too.
+func (g *Generator) Calls(spec *command.Spec, key string) (calls [][]string) {
+	args, _ := spec.Arguments() // Join has validated the syntax
+	name := strings.Split(spec.FullName(), "|")
+	repeated, varied := form{}, form{} // each argument is varied in the first form that has it
+	for _, f := range forms(args) {
+		plain := builder{Generator: g, form: f, key: key}
+		plain.addAll(args)
+		calls = append(calls, slices.Concat(name, plain.call()))
+		for _, a := range plain.repeatable {
+			if repeated[a] {
+				continue
+			}
+			repeated[a] = true
+			for _, times := range []int{several, g.Many} {
+				b := builder{Generator: g, form: f, key: key, repeat: a, times: times}
+				b.addAll(args)
+				calls = append(calls, slices.Concat(name, b.call()))
+			}
+		}
+		for i, w := range plain.words {
+			if w.arg == nil || varied[w.arg] {
+				continue
+			}
+			varied[w.arg] = true
+			for _, text := range g.extremes(w.arg) {
+				calls = append(calls, slices.Concat(name, slices.Replace(plain.call(), i, i+1, text)))
+			}
+		}
+	}
+	return calls
+}
+
+// form is the set of optional arguments and alternatives that a call uses.
+type form map[*command.Argument]bool
+
+// forms returns the minimal form, one form for each optional argument and alternative, and one with
+// all optional arguments.
+func forms(args []command.Argument) []form {
+	list, all := []form{{}}, form{}
+	var walk func(args []command.Argument, path []*command.Argument, alternatives bool)
+	walk = func(args []command.Argument, path []*command.Argument, alternatives bool) {
+		for i := range args {
+			a := &args[i]
+			inner := append(slices.Clip(path), a)
+			all[a] = true
+			if a.Optional && a.Type != "oneof" || alternatives {
+				f := form{}
+				for _, p := range inner {
+					f[p] = true
+				}
+				list = append(list, f)
+			}
+			walk(a.Args, inner, a.Type == "oneof")
+		}
+	}
+	walk(args, nil, false)
+	if len(list) > 2 {
+		list = append(list, all)
+	}
+	return list
+}
+
+// word is one argument of a call.
+type word struct {
+	text string
+	arg  *command.Argument // nil for a keyword
+}
+
+// builder builds the words of one form.
+type builder struct {
+	*Generator
+	form         form
+	key          string
+	repeat       *command.Argument // the argument to repeat, or nil
+	round, times int               // of the repetition
+	words        []word
+	repeatable   []*command.Argument
+}
+
+func (b *builder) addAll(args []command.Argument) {
+	for i := range args {
+		if a := &args[i]; !a.Optional || b.form[a] {
+			b.add(a)
+		}
+	}
+}
+
+func (b *builder) add(a *command.Argument) {
+	if a.Multiple {
+		b.repeatable = append(b.repeatable, a)
+	}
+	if a != b.repeat {
+		b.addOnce(a, true)
+		return
+	}
+	for b.round = 0; b.round < b.times; b.round++ {
+		b.addOnce(a, b.round == 0 || a.Tokens)
+	}
+	b.round = 0
+}
+
+func (b *builder) addOnce(a *command.Argument, withToken bool) {
+	if a.Token != "" && withToken {
+		b.words = append(b.words, word{text: a.Token})
+	}
+	switch a.Type {
+	case "pure-token":
+	case "block":
+		b.addAll(a.Args)
+	case "oneof":
+		chosen := 0
+		for i := len(a.Args) - 1; i >= 0; i-- {
+			if b.form[&a.Args[i]] {
+				chosen = i
+			}
+		}
+		b.add(&a.Args[chosen])
+	default:
+		b.words = append(b.words, word{text: b.ordinary(a), arg: a})
+	}
+}
+
+// ordinary returns the default value of an argument.
+func (b *builder) ordinary(a *command.Argument) string {
+	switch values := b.Values[a.Name]; {
+	case a.Type == "key":
+		return b.key
+	case len(values) > 0:
+		return values[0]
+	case a.Type == "unix-time":
+		return "40000000000"
+	case a.Type == "pattern":
+		return "*"
+	case a.Type == "string":
+		return strconv.Itoa(b.round)
+	}
+	return "1"
+}
+
+// call returns the texts of the words. An argument that counts the following ones gets their number.
+func (b *builder) call() []string {
+	call := make([]string, len(b.words))
+	for i, w := range b.words {
+		call[i] = w.text
+		if w.arg == nil || w.arg.Name != "numkeys" && w.arg.Name != "numfields" {
+			continue
+		}
+		n := 0
+		for _, next := range b.words[i+1:] {
+			if next.arg != nil && "num"+next.arg.Name+"s" == w.arg.Name {
+				n++
+			}
+		}
+		call[i] = strconv.Itoa(n)
+	}
+	return call
+}
+
+// HugeText is the huge value that Calls uses for strings and keys.
+func (g *Generator) HugeText() string { return strings.Repeat("h", g.Huge) }
+
+// extremes returns the values to try in place of an argument's default.
+func (g *Generator) extremes(a *command.Argument) []string {
+	var values []string
+	if special := g.Values[a.Name]; len(special) > 0 {
+		values = slices.Clone(special[1:])
+	}
+	switch a.Type {
+	case "key":
+		return []string{g.HugeText()}
+	case "string":
+		return append(values, g.HugeText())
+	case "pattern":
+		return append(values, g.HugeText(), "*"+g.HugeText(), "["+g.HugeText()+"]*", strings.Repeat("*h", 20)+"x")
+	}
+	large := strconv.Itoa(8 * g.Huge)
+	return append(values, "0", large, "-"+large, "1."+strings.Repeat("1", g.Huge))
+}
