@@ -76,7 +76,10 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 	}
 	r.Use(c.DB)
 	r.Unseen(c.Unseen)
-	return c.run(r, nil, o)
+	if reply = c.run(r, nil, o); r.Trial() && r.Left() < 0 {
+		return resp.None // it runs again with its full limits
+	}
+	return reply
 }
 
 // run runs the body of the command. tx is nil for a read, otherwise r belongs to it.

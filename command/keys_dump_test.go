@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/resp"
-	"github.com/holdfast/holdfast/store"
 )
 
 // Values go through DUMP and RESTORE from Redis to this store and back, and from this store to
@@ -108,11 +107,6 @@ func TestExtremeRankAndScore(t *testing.T) {
 	if got := ask(t, m, "ZADD", "z", "NX", "INCR", "-inf", "x").String(); got != "$null" {
 		t.Errorf("ZADD is answered %s, want null", got)
 	}
-}
-
-func systemOf(m *memory) (s store.System) {
-	m.store.View(m.now, 0, func(r *store.Reader) { s = r.System() })
-	return s
 }
 
 // footed is a payload with this body.

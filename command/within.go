@@ -230,8 +230,8 @@ func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
 	}
 	switch {
 	case w.Trial():
-		w.Spend(store.MaxWork)
-		return resp.Err(resp.ErrWork) // it runs again with its full limits
+		w.Spend(store.MaxWork) // it runs again, also if it has exceeded its memory limit
+		return resp.None
 	case w.overrun:
 		w.abort = resp.ErrScriptCommandWork
 	case errors.Is(err, script.ErrMemory):

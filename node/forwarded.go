@@ -128,12 +128,12 @@ func (f *forwarded) read(b *command.Batch) {
 
 // answer runs one read.
 func (f *forwarded) answer(ctx context.Context, q *command.Request) (reply resp.Value, err error) {
-	var freeze, throttled, trial bool
+	var freeze, throttled bool
 	err = f.view(ctx, q.DB, func(r *store.Reader) {
 		if throttled = q.Any(f.monitor.throttled); throttled {
 			return
 		}
-		if trial = r.Trial(); q.Exec != nil {
+		if q.Exec != nil {
 			reply = q.Exec.Read(r, f)
 			return
 		}
@@ -141,7 +141,7 @@ func (f *forwarded) answer(ctx context.Context, q *command.Request) (reply resp.
 			reply = q.Read(r, f)
 		}
 	})
-	if throttled && (!reply.IsError() || trial) { // otherwise it was aborted, and met due keys
+	if throttled && !reply.IsError() { // otherwise it was aborted, and met due keys
 		return resp.None, resp.ErrScriptThrottled
 	}
 	if err == nil && freeze {
