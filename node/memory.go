@@ -129,12 +129,16 @@ func (m *memory) refusal() error {
 	return nil
 }
 
-// budget bounds what the requests of all clients, or the replies to them, may take together. It is
-// part of memory-limit, but leaves room for the largest request.
-func (m *memory) budget() int64 {
-	const most, share = 512 << 20, 16
+// replyBudget bounds the replies that wait for slow clients. It applies separately to encoded replies
+// and to those that are not encoded yet, and is part of memory-limit.
+func (m *memory) replyBudget() int64 {
+	const minBytes, maxBytes, share = 16 << 20, 512 << 20, 16
 	if limit := m.limit.Load(); limit > 0 {
-		return min(most, max(mostEntryBytes, limit/share))
+		return min(maxBytes, max(minBytes, limit/share))
 	}
-	return most
+	return maxBytes
 }
+
+// budget bounds what the requests of all clients may take together. It is part of memory-limit, but
+// leaves room for the largest request.
+func (m *memory) budget() int64 { return max(mostEntryBytes, m.replyBudget()) }

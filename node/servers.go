@@ -83,7 +83,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 		Clock:    n.clock,
 		Log:      n.log,
 
-		PendingBudget: sentinelBudget,
+		PendingBudget: sentinelBudget / 4,
 		RequestBudget: sentinelBudget,
 	}
 	n.sentinel = respserver.New(port)
@@ -150,7 +150,7 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 		Clock:       n.clock,
 		Log:         n.log,
 
-		PendingBudget: n.memory.budget(),
+		PendingBudget: n.memory.replyBudget(),
 		RequestBudget: n.memory.budget(),
 	}
 }

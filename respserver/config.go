@@ -106,7 +106,8 @@ type Config struct {
 	// single byte, before it is closed. 0 means 60 s.
 	WriteBound time.Duration
 	// PendingBudget bounds the memory that replies to all slow readers
-	// together take before further ones wait. 0 means 512 MiB.
+	// together take before further ones wait. If the waiting connections hold as much
+	// again, those that have not read for the longest time are closed. 0 means 512 MiB.
 	PendingBudget int64
 	// RequestBudget bounds the memory that all clients together take by what they have
 	// sent and was not carried out: unfinished commands, transactions before EXEC, watched

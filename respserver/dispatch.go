@@ -178,9 +178,20 @@ func (c *client) runLocal(s *step) {
 	c.replies.sendLate()
 }
 
-// maxLocalArgs limits the arguments of a Local command. These commands are not metered, and many of them
-// build a reply of a few hundred bytes for each argument.
-const maxLocalArgs = 128 << 10
+// Local commands are not metered, so these limits bound the replies that they build.
+const (
+	// maxLocalArgs limits the arguments of a command whose reply grows with each of them.
+	maxLocalArgs = 16 << 10
+	// maxLocalReplies limits the memory of the replies to the Local commands of a transaction.
+	maxLocalReplies = 4 << 20
+)
+
+// collectsReplies reports whether a Local command may build a reply for each argument before it sends
+// any. WATCH has a single reply, and SUBSCRIBE and its relatives send theirs one by one, except in a
+// transaction.
+func (c *client) collectsReplies(s *command.Spec) bool {
+	return !s.Has(command.FlagQueueless) && (!s.Has(command.FlagSubscribed) || c.inExec())
+}
 
 // local calls the body of a Local command. All of them are run here, also those of transactions. A
 // panic ends the connection: part of its state may have changed.
@@ -193,7 +204,7 @@ func (c *client) local(s *step) resp.Value {
 	switch {
 	case s.entry.cluster && !c.sock.cluster:
 		v = resp.Err(resp.ErrNoCluster)
-	case len(s.Args) > maxLocalArgs:
+	case len(s.Args) > maxLocalArgs && c.collectsReplies(s.Spec):
 		v = resp.Err(resp.ErrWork)
 	default:
 		v = s.Spec.Do.Local(c, s.Args)

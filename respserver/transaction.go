@@ -139,7 +139,7 @@ func (c *client) finishExec(s *step, took time.Duration, slow *spent) resp.Value
 	if t.locals {
 		all = make([]resp.Value, len(t.queue))
 	}
-	settling, room := c.seg.settling, int64(command.MaxHeld)
+	settling, room := c.seg.settling, int64(maxLocalReplies)
 	c.seg.settling = true // a Local command must not settle the segment of its own EXEC
 	for i := range t.queue {
 		q := &t.queue[i]
