@@ -92,6 +92,7 @@ func (x *scripting) callFunction(in *Within, c scriptCall) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
+	in.Spend(cachedWork(l.Size()))
 	f := l.Find(name)
 	if f == nil { // letters that are in no name can have a lower case that is
 		return resp.Err(resp.ErrNoFunction)
@@ -261,7 +262,7 @@ func (x *scripting) listFunctions(kept *store.Scripts, m matcher, op functionLis
 			return resp.Err(err)
 		}
 		if m.reader != nil {
-			m.reader.Spend(int64(len(code)) + describeWork*int64(1+len(l.Functions)))
+			m.reader.Spend(int64(l.Size()) + describeWork*int64(1+len(l.Functions)))
 		}
 		about := []field{{"library_name", name}, {"engine", engineName}, {"functions", describe(l.Functions)}}
 		if op.withCode {

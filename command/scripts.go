@@ -22,9 +22,6 @@ func ScriptSpecs() []*Spec {
 // scripting has the bodies of the commands.
 type scripting struct{ engine *script.Engine }
 
-// The engine has room for twice the scripts of both kinds that the store keeps.
-const _ = uint(script.MaxKeptBytes - 2*2*store.MaxScriptBytes)
-
 // scriptFlags are the flags of all commands that run scripts.
 const scriptFlags = FlagNoScript | FlagStale | FlagSkipMonitor | FlagNoMandatoryKeys | FlagMovableKeys
 
@@ -106,6 +103,10 @@ func parseShaCall(args [][]byte) (scriptCall, error) {
 // compileWork is the price of compiling a byte of a script.
 const compileWork = 100
 
+// cachedWork is the price of using compiled code of some size. It limits how often a request can make
+// a node compile code again that its cache has dropped.
+func cachedWork(size int) int64 { return int64(size) / 2 }
+
 // eval runs a script by its text.
 func (x *scripting) eval(in *Within, c scriptCall) resp.Value {
 	name := script.SHA1(c.script)
@@ -126,7 +127,6 @@ func (x *scripting) evalSha(in *Within, c scriptCall) resp.Value {
 	if !known {
 		return resp.Err(resp.ErrNoScript)
 	}
-	in.Spend(int64(len(text))) // as for EVAL, though it may have to be compiled again
 	return x.run(in, name, text, loaded, c)
 }
 
@@ -171,6 +171,7 @@ func (x *scripting) run(in *Within, name, text string, loaded bool, c scriptCall
 	if err != nil {
 		return resp.Err(err)
 	}
+	in.Spend(cachedWork(s.Size()))
 	if in.tx != nil && !loaded {
 		in.tx.UseScript(name, text)
 	}

@@ -355,11 +355,11 @@ func baseLoad(s *State, args []Value) ([]Value, error) {
 
 func (s *State) compile(name, source string) ([]Value, error) {
 	s.Spend(int64(len(source)+leastSource) * sourceWork)
-	s.AddExternal(int64(len(source)+leastSource)*compiledBytes + int64(len(name)))
 	chunk, err := Compile(name, source)
 	if err != nil {
 		return s.Return(Value{}, s.own(err.Error())), nil
 	}
+	s.AddExternal(int64(chunk.Size() + len(name)))
 	s.Allocate(functionBytes)
 	f := &function{head: s.newHead(KindFunction), proto: chunk.main, globals: s.thread.globals}
 	return s.Return(Value{head: &f.head}), nil

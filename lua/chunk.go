@@ -11,6 +11,20 @@ const (
 // Chunk is a compiled source. It never changes, so all States may run it at the same time.
 type Chunk struct {
 	main *prototype
+	size int
+}
+
+// Size returns the nominal memory of the compiled code in bytes. It is the same on every machine.
+func (c *Chunk) Size() int { return c.size }
+
+// size is the nominal memory of a function and those nested in it, including spare capacity.
+func (p *prototype) size() int {
+	const prototypeBytes, instructionBytes, nameBytes = 256, 16, 64
+	size := prototypeBytes + instructionBytes*len(p.code) + nameBytes*(len(p.constants)+len(p.locals)+len(p.captures))
+	for _, nested := range p.nested {
+		size += nested.size()
+	}
+	return size
 }
 
 // Compile translates a source. The name is for error texts: after "@" comes that of a file, and any
@@ -37,7 +51,7 @@ func Compile(name, source string) (chunk *Chunk, err error) {
 		c.expected(symEOF)
 	}
 	b.end()
-	return &Chunk{b.proto}, nil
+	return &Chunk{b.proto, len(source) + b.proto.size()}, nil // the source stands for its strings
 }
 
 // compiler is what the functions of one source have in common.

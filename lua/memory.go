@@ -22,7 +22,6 @@ const (
 	variableBytes = 64  // a captured variable
 	threadBytes   = 256 // a coroutine, excluding its stack and call frames
 	frameBytes    = 128 // a call frame, including the spare capacity of the frame list
-	compiledBytes = 32  // compiled code, per byte of source
 )
 
 // memory is the memory account of a run, in bytes.

@@ -63,18 +63,16 @@ func (e *Engine) Library(code string) (*Library, error) {
 }
 
 // cache keeps what was compiled. It is safe for concurrent use.
-type cache[T any] struct {
+type cache[T interface{ Size() int }] struct {
 	mu    sync.Mutex
 	kept  map[string]T // by the texts; guarded by mu
-	bytes int          // of the texts; guarded by mu
+	bytes int          // of the texts and their code; guarded by mu
 }
 
-// Bounds of a cache. Beyond them it is emptied, and everything is compiled anew when it is used. Nobody
-// pays for that, so it must be rare: there is room for twice the texts that a cluster keeps.
-const (
-	MaxKeptBytes = 16 << 20
-	keptOverhead = 256 // of a text, about
-)
+// maxKeptBytes limits the memory of a cache. A full cache is emptied, and scripts are compiled again when
+// they are used. That is rare: there is room for all the scripts that a cluster keeps, unless their
+// code is unusually dense.
+const maxKeptBytes = 32 << 20
 
 func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {
 	c.mu.Lock()
@@ -89,8 +87,8 @@ func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	size := len(text) + keptOverhead
-	if c.kept == nil || c.bytes+size > MaxKeptBytes {
+	size := len(text) + made.Size()
+	if c.kept == nil || c.bytes+size > maxKeptBytes {
 		c.kept, c.bytes = map[string]T{}, 0
 	}
 	c.kept[text] = made

@@ -52,10 +52,10 @@ func TestLibrariesCallTheServerByBothNames(t *testing.T) {
 	}
 }
 
-// As many texts as a cluster keeps remain compiled, because nobody pays for compiling them again.
+// As many texts as a cluster keeps remain compiled.
 func TestKnownScriptsStayCompiled(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
-	const size, room = 1 << 19, script.MaxKeptBytes / 2
+	const size, room = 1 << 19, 8 << 20
 	var first []*script.Script
 	for round := range 2 {
 		for i := range room / size {

@@ -27,6 +27,16 @@ type Function struct {
 	hasName     bool
 }
 
+// Size returns the nominal memory of the compiled library in bytes.
+func (l *Library) Size() int {
+	const functionBytes = 64
+	size := l.chunk.Size()
+	for i := range l.Functions {
+		size += functionBytes + len(l.Functions[i].Name) + len(l.Functions[i].Description)
+	}
+	return size
+}
+
 // Find is the function with a name, in any case.
 func (l *Library) Find(name string) *Function {
 	for i := range l.Functions {

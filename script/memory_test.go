@@ -3,6 +3,8 @@ package script_test
 import (
 	"errors"
 	"runtime"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
@@ -118,4 +120,21 @@ func TestGarbageDoesNotCountTowardTheMemoryLimit(t *testing.T) {
 			}
 		})
 	}
+}
+
+// P7: the memory of compiled scripts is bounded, although dense code takes many times the size of its
+// source.
+func TestCompiledScriptsAreBounded(t *testing.T) {
+	testkit.NoRace(t)
+	engine, before := script.New(testkit.OracleVersion), liveHeap()
+	for i := range 24 {
+		code := "return " + strings.Repeat("a+", 125_000) + strconv.Itoa(i)
+		if _, err := engine.Compile(script.SHA1(code), code); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if grown := liveHeap() - before; grown > 40<<20 {
+		t.Errorf("the compiled scripts take %d MiB", grown>>20)
+	}
+	runtime.KeepAlive(engine)
 }

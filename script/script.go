@@ -52,6 +52,9 @@ type Script struct {
 	chunk *lua.Chunk
 }
 
+// Size returns the nominal memory of the compiled script in bytes.
+func (s *Script) Size() int { return s.chunk.Size() }
+
 // sourceName is how errors name the code of a script, and functionSource that of a library.
 const (
 	sourceName     = "@user_script"
