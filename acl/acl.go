@@ -38,6 +38,8 @@ type Call struct {
 	AllKeys  Use // what it may do with keys that its arguments do not name
 	Channels [][]byte
 	Patterns bool // Channels are patterns, which must be permitted literally
+	// Work is set by Check to the steps that matching the patterns has taken.
+	Work int64
 }
 
 // Denial says what of a call is not permitted.
@@ -69,6 +71,7 @@ func (u *User) Check(c *Call) (d Denial, at int) {
 	work := glob.Work(checkWork)
 	for i := range u.selectors {
 		got, place := u.selectors[i].check(&work, c)
+		c.Work = int64(checkWork - work)
 		if got == Permitted {
 			return Permitted, 0
 		}
@@ -89,24 +92,19 @@ func (u *User) Covers(prefix string) bool {
 	return false
 }
 
-// Sees reports whether u may learn the name of a key: one of the patterns is for that key. looked is how
-// many patterns were compared with it.
-func (u *User) Sees(key string) (sees bool, looked int) {
+// Sees reports whether u may learn the name of a key: one of the patterns is for that key. steps is the
+// work of matching them.
+func (u *User) Sees(key string) (sees bool, steps int64) {
 	for i := range u.selectors {
 		if u.selectors[i].allKeys {
-			return true, looked
+			return true, 0
 		}
 	}
 	work := glob.Work(checkWork)
-	for i := range u.selectors {
-		for _, k := range u.selectors[i].keys {
-			looked++
-			if matches(&work, k.pattern, key) {
-				return true, looked
-			}
-		}
+	for i := 0; i < len(u.selectors) && !sees; i++ {
+		sees = slices.ContainsFunc(u.selectors[i].keys, func(k keyPattern) bool { return matches(&work, k.pattern, key) })
 	}
-	return false, looked
+	return sees, int64(checkWork - work)
 }
 
 // Hears reports whether u may be subscribed to a channel, or to a pattern of channels.

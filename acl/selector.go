@@ -110,6 +110,8 @@ func (s *selector) permitsChannel(work *glob.Work, name []byte, pattern bool) bo
 const (
 	workMin     = 4096
 	workPerByte = 32
+	// workPerPattern is what trying a pattern costs besides its steps.
+	workPerPattern = 20
 )
 
 // checkWork bounds the matching of all patterns of a user in one permission check, to about 0.2 s.
@@ -121,7 +123,7 @@ func matches[T glob.Text](total *glob.Work, pattern string, name T) bool {
 	granted := min(*total, glob.Work(workMin+workPerByte*len(name)))
 	left := granted
 	matched := glob.MatchWithin(&left, pattern, name)
-	*total -= granted - left
+	*total -= workPerPattern + granted - left
 	return matched
 }
 

@@ -71,7 +71,7 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 			reply = c.panicked(o)
 		}
 	}()
-	if err := c.permit(r.User(c.User), r.KeepsUsers()); err != nil {
+	if err := c.permit(r.User(c.User), r.KeepsUsers(), &r.Meter); err != nil {
 		return resp.Err(err)
 	}
 	r.Use(c.DB)
@@ -127,7 +127,7 @@ func (c *Call) ReadFrozen(f *store.Frozen, o Observer) (reply resp.Value) {
 			reply = c.panicked(o)
 		}
 	}()
-	if err := c.permit(f.User(c.User), f.System().Users != nil); err != nil {
+	if err := c.permit(f.User(c.User), f.System().Users != nil, new(store.Meter)); err != nil {
 		return resp.Err(err)
 	}
 	return c.Spec.Do.Frozen(f, c.DB, c.Args)
@@ -145,7 +145,7 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 			reply = c.panicked(o)
 		}
 	}()
-	if err := c.permit(tx.User(c.User), tx.KeepsUsers()); err != nil {
+	if err := c.permit(tx.User(c.User), tx.KeepsUsers(), &tx.Meter); err != nil {
 		return resp.Err(err)
 	}
 	if err := c.Shortage(&tx.Reader); err != nil {

@@ -3,16 +3,21 @@ package command
 import (
 	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/store"
 )
 
 // permit returns why u, the user of the call, may not make it. kept says that the cluster keeps users:
 // until then nothing is checked. A user without restrictions costs a few nanoseconds. The caller
 // looks u up even for the server itself: what it reads from then shows it all keys.
-func (c *Call) permit(u *acl.User, kept bool) error {
+// Matching the user's patterns is charged to m.
+func (c *Call) permit(u *acl.User, kept bool, m *store.Meter) error {
 	if c.User == "" || !kept || u != nil && u.Permits(c.Spec.acl) {
 		return nil
 	}
-	return c.Spec.Permit(u, c.Args)
+	if m.Left() < 0 {
+		return resp.ErrWork
+	}
+	return c.Spec.Refusal(c.Spec.denies(u, c.Args, m))
 }
 
 // Permit returns nil if u may call the command with these arguments, which must have the right
@@ -40,6 +45,11 @@ func (s *Spec) Refusal(d acl.Denial, object []byte) error {
 // Denies returns what of a call u may not do, and the key, the channel or the option that is the
 // reason. It aliases args.
 func (s *Spec) Denies(u *acl.User, args [][]byte) (denial acl.Denial, object []byte) {
+	return s.denies(u, args, new(store.Meter))
+}
+
+// denies is Denies, and charges m for it.
+func (s *Spec) denies(u *acl.User, args [][]byte, m *store.Meter) (denial acl.Denial, object []byte) {
 	switch {
 	case u == nil:
 		return acl.DeniedCommand, nil
@@ -69,6 +79,7 @@ func (s *Spec) Denies(u *acl.User, args [][]byte) (denial acl.Denial, object []b
 		call.Channels = args[1:]
 	}
 	denial, at := u.Check(&call)
+	m.Spend(call.Work)
 	switch denial {
 	case acl.DeniedKey:
 		object = call.Keys[at].Name

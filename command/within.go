@@ -147,7 +147,7 @@ func (w *Within) permit(c *Call, o Observer) error {
 	if c.User == "" || !w.KeepsUsers() {
 		return nil
 	}
-	denial, object := c.Spec.Denies(u, c.Args)
+	denial, object := c.Spec.denies(u, c.Args, &w.Meter)
 	if denial != acl.Permitted {
 		o.Denied(c, denial, object)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast/holdfast/acl"
 	"github.com/holdfast/holdfast/command"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/resp"
@@ -174,6 +175,31 @@ func BenchmarkScriptCalibration(b *testing.B) {
 			}
 			b.ReportMetric(float64(cpu)/float64(work), "real/nominal")
 			b.ReportMetric(float64(work)/1e6/float64(b.N), "nominal-ms")
+		})
+	}
+}
+
+// P7: matching keys against the patterns of a user counts as work, also within a script.
+func TestPermissionChecksAreCharged(t *testing.T) {
+	m := newMemory(t, 2)
+	table, err := command.Join(command.DataSpecs(), command.InternalSpecs())
+	if err != nil {
+		t.Fatal(err)
+	}
+	rules := append(numbered(100, "~*:%d:*"), "~k*", "+@all", "on")
+	user, err := acl.New("app").With(rules...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	users := command.ShareUsers(command.UsersMissing, []*acl.User{user})
+	m.carryOut(table.ByName(users[0]), 0, byteArgs(users))
+	key := strings.Repeat("k", 10_000)
+	for _, args := range [][]string{{"del", key}, {"eval", "redis.call('del', ARGV[1])", "0", key}} {
+		m.update(func(tx *store.Tx) {
+			c := command.Call{Spec: table.ByName(args[0]), Args: byteArgs(args), User: "app"}
+			if reply := c.Write(tx, m); reply.IsError() || tx.Work() < 100*int64(len(key))/16 {
+				t.Errorf("%s: got %s for %d work", args[0], reply.Append(nil, 2), tx.Work())
+			}
 		})
 	}
 }

@@ -115,17 +115,14 @@ func (r *Reader) User(name string) *acl.User {
 	return r.user
 }
 
-// patternWork is the price of comparing a pattern with the name of a key.
-const patternWork = 50
-
 // Shows reports whether the user that User has found last may learn the name of a key. It is true if
 // there was none.
 func (r *Reader) Shows(key string) bool {
 	if r.user == nil {
 		return true
 	}
-	sees, looked := r.user.Sees(key)
-	r.SpendTime(int64(looked) * patternWork)
+	sees, steps := r.user.Sees(key)
+	r.SpendTime(steps)
 	return sees
 }
 
