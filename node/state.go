@@ -75,7 +75,12 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 	if err := errors.Join(n.raft.Handle(audit.Kind, n.audit.Serve), n.raft.Handle(statusKind, n.status.serve)); err != nil {
 		return errors.Join(err, n.raft.Close())
 	}
-	n.proposer = raftfsm.NewProposer(raftfsm.ProposerConfig{
+	n.proposer = n.newProposer(cfg)
+	return nil
+}
+
+func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
+	return raftfsm.NewProposer(raftfsm.ProposerConfig{
 		FSM:       n.fsm,
 		Applier:   n.raft,
 		Log:       n.log,
@@ -89,7 +94,6 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 		Short:     func() (memory, disk bool) { return n.memory.refusal() != nil, n.roles.Role().DiskShort },
 		Samples:   func() int { return n.settings.Config().MaxMemorySamples },
 	})
-	return nil
 }
 
 // deniedInScript passes an ACL denial to the data port, which is built after its callers.
