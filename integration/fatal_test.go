@@ -78,11 +78,12 @@ func superviseUntilPaused(t *testing.T, nodes ...*testkit.Node) string {
 // skipAsDocumented runs the runbook's redis-cli command against a node and returns the output.
 func skipAsDocumented(t *testing.T, n *testkit.Node, request string, more ...string) string {
 	t.Helper()
-	line := regexp.MustCompile(`redis-cli -h 10\.0\.0\.1 (RAFT SKIP) \S+\n`).FindStringSubmatch(docs.Runbook)
+	documented := regexp.MustCompile(`redis-cli -h 10\.0\.0\.1 (RAFT SKIP) \S+\n`)
+	line := documented.FindStringSubmatch(docs.Runbook)
 	if line == nil {
 		t.Fatal("the runbook lacks the command")
 	}
-	args := slices.Concat([]string{"-p", fmt.Sprint(n.Port)}, strings.Fields(line[1]), []string{request}, more)
+	args := append(strings.Fields(fmt.Sprint("-p ", n.Port, " ", line[1], " ", request)), more...)
 	out, err := exec.CommandContext(t.Context(), "redis-cli", args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("redis-cli: %v\n%s", err, out)
@@ -102,19 +103,23 @@ func runCrashing(t *testing.T, args ...string) (stdout []byte, stderr string, er
 }
 
 // checkExport compares the export of a data directory or a backup with the expected keys.
-func checkExport(t *testing.T, from string, at time.Time, want map[string]string, more ...string) error {
+func checkExport(
+	t *testing.T, from string, at time.Time, want map[string]string, more ...string,
+) error {
 	t.Helper()
-	args := append([]string{"export", "--dir", from, "--until", at.UTC().Format(time.RFC3339Nano)}, more...)
-	out, report, err := runCrashing(t, args...)
+	args := []string{"export", "--dir", from, "--until", at.UTC().Format(time.RFC3339Nano)}
+	out, report, err := runCrashing(t, append(args, more...)...)
 	got := testkit.Strings(out)
-	return testkit.Check(err == nil && maps.Equal(got, want), "export: %v, got %v, want %v\n%s", err, got, want, report)
+	return testkit.Check(err == nil && maps.Equal(got, want),
+		"export: %v, got %v, want %v\n%s", err, got, want, report)
 }
 
 // checkRestore restores a new node and compares its keys with the expected ones.
 func checkRestore(t *testing.T, from string, at time.Time, want map[string]string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "restored")
-	_, report, err := runCrashing(t, "restore", "--from", from, "--at", at.UTC().Format(time.RFC3339Nano), "--dir", dir)
+	_, report, err := runCrashing(t, "restore", "--from", from,
+		"--at", at.UTC().Format(time.RFC3339Nano), "--dir", dir)
 	if err != nil {
 		t.Fatalf("restore: %v\n%s", err, report)
 	}
@@ -129,7 +134,8 @@ var farFuture = time.Unix(4_000_000_000, 0)
 func checkSkipped(t *testing.T, c *testkit.Cluster) {
 	t.Helper()
 	c.WaitWhole(formLimit)
-	if got := insist(t, c).MustDo(t, "MGET", "before", crashKey, "after").String(); got != `*[$"1" $null $"1"]` {
+	got := insist(t, c).MustDo(t, "MGET", "before", crashKey, "after").String()
+	if got != `*[$"1" $null $"1"]` {
 		t.Errorf("the requests of the fatal entry have left %s", got)
 	}
 	waitEqual(t, c, "raft_applied_index", "raft_digest")
@@ -207,20 +213,26 @@ func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 	request := superviseUntilPaused(t, present...)
 
 	copied := testkit.MemoryDir(t)
-	if _, report, err := runCrashing(t, "backup", "save", copied, "--from", absent.DataDir); err != nil {
+	_, report, err := runCrashing(t, "backup", "save", copied, "--from", absent.DataDir)
+	if err != nil {
 		t.Fatalf("backup save: %v\n%s", err, report)
 	}
-	for _, err := range []error{checkExport(t, absent.DataDir, earlier, old), checkExport(t, copied, earlier, old, "--ignore-later")} {
+	for _, err := range []error{
+		checkExport(t, absent.DataDir, earlier, old),
+		checkExport(t, copied, earlier, old, "--ignore-later"),
+	} {
 		if err != nil {
 			t.Error(err)
 		}
 	}
 	checkRestore(t, absent.DataDir, earlier, old)
 
-	if got := skipAsDocumented(t, present[0], request); !strings.Contains(got, absent.ID+" does not answer") {
+	got := skipAsDocumented(t, present[0], request)
+	if !strings.Contains(got, absent.ID+" does not answer") {
 		t.Fatalf("with a node down RAFT SKIP answers %s", got)
 	}
-	if got := skipAsDocumented(t, present[0], request, "WITHOUT", absent.ID, present[1].ID); !strings.Contains(got, "majority") {
+	got = skipAsDocumented(t, present[0], request, "WITHOUT", absent.ID, present[1].ID)
+	if !strings.Contains(got, "majority") {
 		t.Fatalf("without a majority RAFT SKIP answers %s", got)
 	}
 	if got := skipAsDocumented(t, present[0], request, "WITHOUT", absent.ID); got != "OK" {
@@ -232,7 +244,9 @@ func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 	checkSkipped(t, c)
 
 	all := map[string]string{"old": "1", "before": "1", "after": "1", "new": "1"}
-	testkit.Eventually(t, formLimit, "the backup is complete", func() error { return checkExport(t, backups, farFuture, all) })
+	testkit.Eventually(t, formLimit, "the backup is complete", func() error {
+		return checkExport(t, backups, farFuture, all)
+	})
 	if _, report, err := runCrashing(t, "backup", "verify", backups); err != nil {
 		t.Errorf("backup verify: %v\n%s", err, report)
 	}
@@ -261,7 +275,6 @@ func TestSkipIsRefusedOnceApplied(t *testing.T) {
 	c.WaitMaster(formLimit)
 	c.Nodes[2].Start()
 	insist(t, c).MustDo(t, "RAFT", "SNAPSHOT")
-	t.Logf("the paused node has handed over %d times", c.Nodes[0].LogLines("handing over the leadership"))
 	rebuild(t, c.Nodes[0])
 	c.WaitWhole(formLimit)
 	waitEqual(t, c, "raft_applied_index", "raft_digest")
@@ -278,7 +291,7 @@ func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 	testkit.Eventually(t, formLimit, "n3 is master", func() error {
 		at := c.WaitMaster(formLimit)
 		if at != 2 {
-			_, _ = answerOf(c.Nodes[at], "RAFT", "TRANSFER", survivor.ID) // checked by the next attempt
+			_, _ = answerOf(c.Nodes[at], "RAFT", "TRANSFER", survivor.ID) // checked next time
 		}
 		return testkit.Check(at == 2, "the master is %s", c.Nodes[at].ID)
 	})
@@ -289,7 +302,8 @@ func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 		t.Fatalf("RAFT SKIP answers %s", got)
 	}
 	survivor.Start()
-	if code := survivor.WaitExit(formLimit); code == 0 || !survivor.LogContains("which the cluster has skipped") {
+	code := survivor.WaitExit(formLimit)
+	if code == 0 || !survivor.LogContains("which the cluster has skipped") {
 		t.Fatalf("it ended with code %d and\n%s", code, survivor.Tail(2000))
 	}
 	c.WaitMaster(formLimit)

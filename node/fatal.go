@@ -100,7 +100,9 @@ func (f *fatalRequests) snapshotTaken() {
 
 // Admit pauses before a fatal request, and marks the requests that the cluster has skipped.
 func (f *fatalRequests) Admit(l *raft.Log) ([]byte, error) {
-	skipped, err := f.Guard.Admit(l.Term, l.Index, func(r applyguard.Request) bool { return f.report(l, r) })
+	skipped, err := f.Guard.Admit(l.Term, l.Index, func(r applyguard.Request) bool {
+		return f.report(l, r)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -116,11 +118,12 @@ func (f *fatalRequests) report(l *raft.Log, r applyguard.Request) bool {
 	at, _ := raftfsm.EntryTime(l.Data) // the entry has been decoded before
 	info, ok := raftfsm.DescribeRequest(f.lookup, l.Data, r.Unit())
 	if !ok {
-		f.log.Error("node crashed twice on the same internal operation, which cannot be skipped; retrying",
+		f.log.Error("node crashed twice on the same internal operation; retrying",
 			"index", l.Index, "entry_time", instant(at))
 		return false
 	}
-	f.log.Error("node crashed twice on the same request and is paused before it; see holdfast runbook crash-loop",
+	f.log.Error("node crashed twice on the same request and is paused before it; "+
+		"see holdfast runbook crash-loop",
 		"request", r.String(), "index", l.Index, "cmd", info.Command, "user", info.User,
 		"entry_time", instant(at), "retry_in", fatalPause)
 	return true
@@ -142,7 +145,8 @@ func (f *fatalRequests) Merge(remote []byte) (changed bool, err error) {
 	for _, r := range applyguard.ParseDecisions(remote) {
 		added, err := f.decide(r)
 		if errors.Is(err, applyguard.ErrApplied) {
-			f.stop(fmt.Errorf("%w, which the cluster has skipped: empty its data directory and start it", err))
+			f.stop(fmt.Errorf("%w, which the cluster has skipped: "+
+				"empty its data directory and start it", err))
 		}
 		if err != nil {
 			return changed, err
@@ -188,7 +192,7 @@ func (f *fatalRequests) skip(ctx context.Context, id string, down []string) erro
 		_, err = f.decide(r)
 	}
 	if err != nil {
-		return fmt.Errorf("request not skipped, and nodes stay paused until RAFT SKIP succeeds: %w", err)
+		return fmt.Errorf("nodes stay paused until RAFT SKIP succeeds: %w", err)
 	}
 	// The handshake of each new connection carries the decision.
 	if err := f.round(ctx, &v, skipQuestion{r, false}, down); err != nil {
@@ -200,11 +204,12 @@ func (f *fatalRequests) skip(ctx context.Context, id string, down []string) erro
 // checkDown refuses a list of absent nodes without which the others are no majority.
 func checkDown(v *cluster.View, down []string) error {
 	for _, id := range down {
-		if id == v.Self || !slices.ContainsFunc(v.Members, func(m cluster.Member) bool { return m.ID == id }) {
+		member := slices.ContainsFunc(v.Members, func(m cluster.Member) bool { return m.ID == id })
+		if !member || id == v.Self {
 			return fmt.Errorf("WITHOUT takes the IDs of other members, and %.64q is not one", id)
 		}
 	}
-	present := slices.DeleteFunc(slices.Clone(v.Voters), func(id string) bool { return slices.Contains(down, id) })
+	present := without(v.Voters, func(id string) bool { return slices.Contains(down, id) })
 	if len(present) <= len(v.Voters)/2 {
 		return errors.New("request not skipped: a majority of the voters must agree")
 	}
@@ -213,7 +218,9 @@ func checkDown(v *cluster.View, down []string) error {
 
 // round asks all members in parallel. Those that are declared down need not answer, but it counts
 // if one of them says that it has applied the request.
-func (f *fatalRequests) round(ctx context.Context, v *cluster.View, q skipQuestion, down []string) error {
+func (f *fatalRequests) round(
+	ctx context.Context, v *cluster.View, q skipQuestion, down []string,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, skipTimeout)
 	defer cancel()
 	answers := make([]skipAnswer, len(v.Members))
@@ -232,7 +239,8 @@ func (f *fatalRequests) round(ctx context.Context, v *cluster.View, q skipQuesti
 	for i, m := range v.Members {
 		switch a := answers[i]; {
 		case a.Applied:
-			return fmt.Errorf("%s has applied the request: rebuild the nodes that crash instead", m.ID)
+			return fmt.Errorf("%s has applied the request: rebuild the nodes that crash instead",
+				m.ID)
 		case a.Refusal != "" && !slices.Contains(down, m.ID):
 			refusals = append(refusals, m.ID+" "+a.Refusal)
 		}
@@ -277,7 +285,9 @@ func (f *fatalRequests) answer(q skipQuestion) skipAnswer {
 type readEntry func(index uint64, into *raft.Log) error
 
 // withSkips returns a reader that marks the skipped requests in the entries of read.
-func withSkips(read readEntry, skipped func(term, index uint64) []int, table *command.Table) readEntry {
+func withSkips(
+	read readEntry, skipped func(term, index uint64) []int, table *command.Table,
+) readEntry {
 	return func(index uint64, e *raft.Log) error {
 		err := read(index, e)
 		if err == nil {

@@ -50,7 +50,7 @@ func MarkSkipped(lookup func(name string) *command.Spec, data []byte, units []in
 	data = bytes.Clone(data)
 	for _, i := range units {
 		if i >= len(all) || !all[i].isRequest() {
-			return nil, fmt.Errorf("%w: unit %d is to be skipped, but is no request", ErrBadEntry, i)
+			return nil, fmt.Errorf("%w: skipped unit %d is no request", ErrBadEntry, i)
 		}
 		data[all[i].offset] |= byte(unitSkipped)
 	}
@@ -65,7 +65,7 @@ type RequestInfo struct {
 
 // DescribeRequest describes a unit of an entry. It returns false if the unit is not a client's
 // request, but an operation of the server, or if it does not exist.
-func DescribeRequest(lookup func(name string) *command.Spec, data []byte, unit int) (RequestInfo, bool) {
+func DescribeRequest(lookup func(string) *command.Spec, data []byte, unit int) (RequestInfo, bool) {
 	_, all, err := newEntryDecoder(lookup).decode(data)
 	if err != nil || unit >= len(all) || !all[unit].isRequest() {
 		return RequestInfo{}, false

@@ -59,8 +59,9 @@ func Open(dir string, pause time.Duration) (*Guard, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", markerFile, err)
 	}
-	g := &Guard{dir: dir, pause: pause, mapping: mapping, wake: make(chan struct{}, 1), record: *record}
-	g.words = (*[markerWords]atomic.Uint64)(unsafe.Pointer(&mapping[0])) //nolint:gosec // page-aligned
+	g := &Guard{dir: dir, pause: pause, mapping: mapping, record: *record}
+	g.wake = make(chan struct{}, 1)
+	g.words = (*[markerWords]atomic.Uint64)(unsafe.Pointer(&mapping[0])) //nolint:gosec // aligned
 	g.storeRecord()
 	g.words[wordPos].Store(0)
 	g.words[wordTerm].Store(0)
@@ -78,7 +79,8 @@ func mapMarker(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	mapping, err := unix.Mmap(int(f.Fd()), 0, markerBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	const access = unix.PROT_READ | unix.PROT_WRITE
+	mapping, err := unix.Mmap(int(f.Fd()), 0, markerBytes, access, unix.MAP_SHARED)
 	return mapping, errors.Join(err, f.Close())
 }
 
@@ -106,7 +108,8 @@ func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([
 		g.mu.Unlock()
 		pause := fatal(suspect)
 		g.mu.Lock()
-		for pause && !g.stopped && g.record.Fatal() && (g.record.pinned || time.Now().Before(g.retryAt)) {
+		for pause && !g.stopped && g.record.Fatal() &&
+			(g.record.pinned || time.Now().Before(g.retryAt)) {
 			g.waitLocked()
 		}
 		g.retryAt = time.Time{}

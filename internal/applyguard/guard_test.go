@@ -119,7 +119,8 @@ func TestPinnedNodeWaitsForTheDecision(t *testing.T) {
 		if a := admit(g, r); !slices.Equal(a.skipped, []int{2}) || a.waited != 0 {
 			t.Errorf("after a restart: %+v", a)
 		}
-		if got := applyguard.ParseDecisions(g.Decisions()); !slices.Equal(got, []applyguard.Request{r}) {
+		got := applyguard.ParseDecisions(g.Decisions())
+		if !slices.Equal(got, []applyguard.Request{r}) {
 			t.Errorf("the decisions are %v", got)
 		}
 	})
@@ -150,7 +151,9 @@ func TestAppliedRequestIsNeverSkipped(t *testing.T) {
 }
 
 func TestMalformedRequestIDsAreRefused(t *testing.T) {
-	for _, id := range []string{"", "1", "1-2", "1-2-3-4", "1-0-0", "1-2-x", "1-2-32768", "1-281474976710657-0", "-1-2-3"} {
+	for _, id := range []string{
+		"", "1", "1-2", "1-2-3-4", "1-0-0", "1-2-x", "1-2-32768", "1-281474976710657-0", "-1-2-3",
+	} {
 		if r, err := applyguard.ParseRequest(id); err == nil {
 			t.Errorf("%q is parsed as %s", id, r)
 		}

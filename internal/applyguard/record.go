@@ -61,7 +61,7 @@ func ParseRequest(text string) (Request, error) {
 			return r, nil
 		}
 	}
-	return Request{}, errors.New("invalid request ID: copy it from the node's log, such as 7-1234-0")
+	return Request{}, errors.New("invalid request ID: copy it from the node's log")
 }
 
 // compare orders by term first, because "holdfast recover" can reuse indexes in a later term.
