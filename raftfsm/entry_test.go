@@ -102,7 +102,7 @@ func encodeUnits(h entryHead, units []unit) []byte {
 			dst = appendHealth(append(dst, byte(unitHealth)), u.health)
 		}
 		if units[i].skipped {
-			dst[at] |= byte(unitSkipped)
+			dst[at] |= unitSkipped
 		}
 	}
 	return dst

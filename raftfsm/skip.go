@@ -35,7 +35,7 @@ func (noGuard) Executed() {}
 
 // unitSkipped is set in the kind of a request that must not be executed. It is never in Raft's log:
 // MarkSkipped sets it on the way to the state machine and to backups.
-const unitSkipped unitKind = 0x80
+const unitSkipped = 0x80
 
 // MarkSkipped returns the entry with the given requests marked, so that applying them has no
 // effect. data is not modified, and is returned if there are no units.
@@ -52,7 +52,7 @@ func MarkSkipped(lookup func(name string) *command.Spec, data []byte, units []in
 		if i >= len(all) || !all[i].isRequest() {
 			return nil, fmt.Errorf("%w: skipped unit %d is no request", ErrBadEntry, i)
 		}
-		data[all[i].offset] |= byte(unitSkipped)
+		data[all[i].offset] |= unitSkipped
 	}
 	return data, nil
 }

@@ -42,9 +42,9 @@ type Guard struct {
 	wake    chan struct{}               // hints that a pause may be over
 
 	mu       sync.Mutex
-	record   Record    // guarded by mu, like the following
-	admitted Request   // the entry that was admitted last, without a unit
-	retryAt  time.Time // when the pause ends; zero unless the state machine is paused
+	record   Record      // guarded by mu, like the following
+	admitted Request     // the entry that was admitted last, without a unit
+	retry    *time.Timer // ends the pause; nil unless the state machine is paused
 	stopped  bool
 }
 
@@ -104,15 +104,14 @@ func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if suspect := g.record.Suspect; g.record.Fatal() && suspect.in(term, index) {
-		g.retryAt = time.Now().Add(g.pause)
+		g.retry = time.NewTimer(g.pause)
 		g.mu.Unlock()
 		pause := fatal(suspect)
 		g.mu.Lock()
-		for pause && !g.stopped && g.record.Fatal() &&
-			(g.record.pinned || time.Now().Before(g.retryAt)) {
-			g.waitLocked()
+		for pause && g.pausedLocked() {
+			pause = !g.waitLocked() || g.record.pinned
 		}
-		g.retryAt = time.Time{}
+		g.retry = nil
 		if g.stopped {
 			if !g.record.pinned { // a clean restart is how an operator asks for another attempt
 				g.words[wordCrashes].Store(min(g.record.Crashes, 1))
@@ -125,17 +124,16 @@ func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([
 	return g.record.Skipped(term, index), nil
 }
 
-// waitLocked waits, without the lock, until the pause may be over.
-func (g *Guard) waitLocked() {
-	var expired <-chan time.Time
-	if !g.record.pinned {
-		expired = time.After(time.Until(g.retryAt))
-	}
+// waitLocked waits, without the lock, for a hint or the end of the pause, and reports which it was.
+func (g *Guard) waitLocked() (expired bool) {
+	retry := g.retry.C
 	g.mu.Unlock()
 	defer g.mu.Lock()
 	select {
 	case <-g.wake:
-	case <-expired:
+		return false
+	case <-retry:
+		return true
 	}
 }
 
@@ -164,7 +162,7 @@ func (g *Guard) Paused() (r Request, paused bool) {
 	return g.record.Suspect, g.pausedLocked()
 }
 
-func (g *Guard) pausedLocked() bool { return !g.retryAt.IsZero() && g.record.Fatal() && !g.stopped }
+func (g *Guard) pausedLocked() bool { return g.retry != nil && g.record.Fatal() && !g.stopped }
 
 // Skipped returns the units of an entry that must not be executed.
 func (g *Guard) Skipped(term, index uint64) []int {
@@ -193,7 +191,7 @@ func (g *Guard) Prepare(r Request, pin bool) error {
 	case !g.pausedLocked() || g.record.Suspect != r:
 		return ErrNotPaused
 	}
-	g.retryAt = time.Now().Add(g.pause)
+	g.retry.Reset(g.pause)
 	if !pin {
 		return nil
 	}
