@@ -128,6 +128,9 @@ func TestNewerStreamIsRefused(t *testing.T) {
 	format[8]++
 	mustRefuse(t, newFSM(t), format, "format", raftfsm.ErrNewerStream)
 	mustRefuse(t, newFSM(t), raftfsm.StreamOfLevel(raftfsm.Level+1), "level", raftfsm.ErrNewerStream)
+	obsolete := raftfsm.StreamOfLevel(1)
+	obsolete[len("HOLDFAST")]--
+	mustRefuse(t, newFSM(t), obsolete, "obsolete format", raftfsm.ErrObsolete)
 }
 
 // Property: P7. A newer release's snapshot stops the node: raft would go on with the
