@@ -95,7 +95,7 @@ func newAudit(t *testing.T) *audit {
 		"function": {"f"}, "library-name": {"audit"}, "rule": {"on", "~" + huge, ">" + huge},
 		"function-code": {auditLibrary, auditLibrary + strings.Repeat(" local function f() a=a+a end", 100) + "--" + huge},
 	}
-	reference := append([]string{"MSET"}, numbered(auditMany, "reference:%d", "value")...)
+	reference := []string{"EVAL", "local s = 0 for i = 1, 1e5 do s = s + i % 7 end", "0"}
 	a.Auditor = testkit.NewAuditor(!testing.Short(), func() (testkit.Cost, int64) {
 		cost, work, _ := a.execute(reference, 1)
 		return cost, work

@@ -104,6 +104,8 @@ func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 const (
 	matchWork   = 1 << 26
 	matchPerKey = 1 << 12
+	// matchStepWork is the price of one step.
+	matchStepWork = 3
 )
 
 // matcher matches names against a pattern. Its work is bounded; after that, reply is an error.
@@ -121,7 +123,7 @@ func (m *matcher) matches(name string) bool {
 	before := m.left
 	matched := glob.MatchWithin(&m.left, m.pattern, name)
 	if m.reader != nil {
-		m.reader.SpendTime(int64(before - m.left))
+		m.reader.SpendTime(matchStepWork * int64(before-m.left))
 	}
 	return matched
 }

@@ -145,6 +145,7 @@ func delUser(tx *store.Tx, names []string) resp.Value {
 	if !tx.KeepsUsers() {
 		return resp.Err(resp.ErrLoading)
 	}
+	tx.Spend(store.LookWork * int64(len(names)))
 	var records []store.SharedChange
 	seen := map[string]bool{}
 	for _, name := range names {

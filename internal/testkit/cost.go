@@ -38,7 +38,7 @@ func Measure(fn func()) Cost {
 const (
 	bytesPerWork = 6
 	bytesSlack   = 48 << 10
-	cpuPerWork   = 12 // times the CPU time that the reference takes for the same work
+	cpuPerWork   = 10 // times the CPU time that the reference takes for the same work
 	cpuSlack     = 50_000
 )
 
