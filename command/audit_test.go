@@ -22,14 +22,22 @@ import (
 // package node the commands of a connection or server.
 
 const (
-	auditHuge     = 128 << 10 // bytes of a huge argument, value or element
-	auditMany     = 500       // repetitions of an argument; Lua's unpack handles 8,000 values
-	auditElements = 5000      // of a huge collection
-	auditRepeats  = 2         // executions within one transaction or script
+	auditMany     = 500  // repetitions of an argument; Lua's unpack handles 8,000 values
+	auditElements = 5000 // of a huge collection
+	auditRepeats  = 2    // executions within one transaction or script
 
 	auditLibrary = "#!lua name=audit\nredis.register_function{function_name='f', callback=function(k, a) return a end, flags={'no-writes'}}"
 	auditScript  = "return ARGV"
 )
+
+// auditHuge returns the size of a huge argument, value or element in bytes. CPU time needs larger ones
+// than allocations to stand out.
+func auditHuge() int {
+	if testing.Short() {
+		return 128 << 10
+	}
+	return 900 << 10
+}
 
 // P7: no command uses much more memory or CPU time than it is charged for, whether it runs alone, in
 // a transaction or in a script.
@@ -76,7 +84,7 @@ func newAudit(t *testing.T) *audit {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &audit{memory: newMemory(t, 2), generator: extreme.Generator{Huge: auditHuge, Many: auditMany}}
+	a := &audit{memory: newMemory(t, 2), generator: extreme.Generator{Huge: auditHuge(), Many: auditMany}}
 	a.table = table
 	a.setScriptLimits(100, 0)
 	a.load(t)
@@ -91,7 +99,7 @@ func newAudit(t *testing.T) *audit {
 		"width": {"10000"}, "height": {"10000"}, "encoding": {"u8"}, "operation": {"AND", "OR", "NOT", "ONE", "DIFF"},
 		"pattern": {"*", "#", "string:*", "hash:small->*"}, "type": {"string"}, "ttl": {"0"},
 		"serialized-value": payloads,
-		"script":           {auditScript, strings.Repeat("a=a+a ", auditHuge/6)}, "sha1": {script.SHA1(auditScript)},
+		"script":           {auditScript, strings.Repeat("a=a+a ", auditHuge()/6)}, "sha1": {script.SHA1(auditScript)},
 		"function": {"f"}, "library-name": {"audit"}, "rule": {"on", "~" + huge, ">" + huge},
 		"function-code": {auditLibrary, auditLibrary + strings.Repeat(" local function f() a=a+a end", 100) + "--" + huge},
 	}
@@ -140,10 +148,10 @@ func (a *audit) load(t *testing.T) {
 		fill(":one", hugeElement(""))
 		fill(":huge", slices.Concat(hugeElement(""), numbered(100, add[1:]...)[len(add)-1:], hugeElement("x"), hugeElement("y")))
 	}
-	a.do(t, "HSET", "hash:huge", huge, "1", "1", "1."+strings.Repeat("1", auditHuge))
+	a.do(t, "HSET", "hash:huge", huge, "1", "1", "1."+strings.Repeat("1", auditHuge()))
 	a.do(t, "COPY", "hash:many", "hash:expiring")
 	a.do(t, append([]string{"HEXPIRE", "hash:expiring", "1000", "FIELDS", "1000"}, numbered(1000, "%d")...)...)
-	a.do(t, "MSET", "string:small", "1", "string:huge", huge, "string:digits", "1."+strings.Repeat("1", auditHuge), huge, "1")
+	a.do(t, "MSET", "string:small", "1", "string:huge", huge, "string:digits", "1."+strings.Repeat("1", auditHuge()), huge, "1")
 	users := command.ShareUsers(command.UsersMissing, nil)
 	a.carryOut(a.table.ByName(users[0]), 0, byteArgs(users))
 	a.do(t, "SCRIPT", "LOAD", auditScript)

@@ -21,18 +21,19 @@ type applier struct {
 	// onDenied is set only while the requests of an entry that this node proposed are applied.
 	onDenied func(c *command.Call, why acl.Denial, object []byte)
 
-	update func(tx *store.Tx)    // applies unit
-	view   func(r *store.Reader) // runs read
-	unit   *unit                 // of update
-	read   *command.Call         // of view
-	reply  resp.Value            // of either
-	level  int                   // of the entry being applied
-	work   int64                 // that its units have cost so far
-	warmer func(r *store.Reader) // prefetches keys
-	keys   [][]byte              // of warmer; reused
-	counts struct{ commands, reads, expired, evicted uint64 }
-	ended  []endedWait  // by the present unit; reused
-	laps   latency.Laps // of the commands of an entry that this node has proposed
+	update   func(tx *store.Tx)    // applies unit
+	view     func(r *store.Reader) // runs read
+	unit     *unit                 // of update
+	read     *command.Call         // of view
+	reply    resp.Value            // of either
+	level    int                   // of the entry being applied
+	work     int64                 // that its units have cost so far
+	readWork int64                 // of the reads in its transactions, which only this node runs
+	warmer   func(r *store.Reader) // prefetches keys
+	keys     [][]byte              // of warmer; reused
+	counts   struct{ commands, reads, expired, evicted uint64 }
+	ended    []endedWait  // by the present unit; reused
+	laps     latency.Laps // of the commands of an entry that this node has proposed
 
 	witness *witness // nil except in a Replay
 }
@@ -78,8 +79,15 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 // value. Few entries reach it.
 const entryWork = 16 << 20
 
+// Reads in transactions cannot end an entry early, because the other nodes do not run them. Instead, once
+// they have used entryReadWork, each further transaction of the entry may use only minReadWork for reads.
+const (
+	entryReadWork = 2 * store.MaxWork
+	minReadWork   = 200_000
+)
+
 // begin prepares for an entry of a level, which is at most Level.
-func (a *applier) begin(level uint64) { a.level, a.work = int(level), 0 }
+func (a *applier) begin(level uint64) { a.level, a.work, a.readWork = int(level), 0, 0 }
 
 // full reports whether the rest of the entry must be left out. All nodes agree on that, and the
 // node that proposed the entry proposes the rest again.
@@ -244,7 +252,7 @@ func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
 		return resp.Array(replies...)
 	}
 	replies := make([]resp.Value, len(x.whole.Queue))
-	beside, next := tx.Beside(), 0
+	beside, next := tx.Beside(min(max(entryReadWork-a.readWork, minReadWork), store.MaxWork)), 0
 	for i := range x.whole.Queue {
 		before := tx.Work() + beside.Work()
 		if c := &x.whole.Queue[i]; !carries(c) {
@@ -255,6 +263,7 @@ func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
 		}
 		a.Ran(x.whole, i, tx.Work()+beside.Work()-before)
 	}
+	a.readWork += beside.Work()
 	return resp.Array(replies...)
 }
 

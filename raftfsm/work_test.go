@@ -188,6 +188,31 @@ func TestSlowCommandsOfFewWordsAreCounted(t *testing.T) {
 	}
 }
 
+// P7: the reads of all transactions in one entry are bounded together, but cheap ones are never refused.
+func TestReadsOfAnEntryHaveABound(t *testing.T) {
+	testkit.NoRace(t)
+	table := product(t)
+	r := newCounting(t, table)
+	r.submit(call(t, table, "setrange large 30000000 x"), call(t, table, "set small 1"))
+	var requests []command.Request
+	for range 20 {
+		requests = append(requests, transaction(nil, calls(t, table, "incr n", "get small", "bitcount large")...))
+	}
+	counted := 0
+	for _, q := range r.submit(requests...).Requests {
+		replies := q.Reply.Elems()
+		if replies[0].IsError() || replies[1].IsError() {
+			t.Fatalf("EXEC answers %.200s", text(q.Reply))
+		}
+		if !replies[2].IsError() {
+			counted++
+		}
+	}
+	if counted < 2 || counted > 7 {
+		t.Errorf("one entry has read 30 MB %d times", counted)
+	}
+}
+
 // Property: P7. Reads of a transaction have a bound of their own.
 func TestReadsInTransactionsHaveABound(t *testing.T) {
 	testkit.NoRace(t)

@@ -16,8 +16,8 @@ type Meter struct {
 	trial                   bool // see Store.TryView
 }
 
-// newMeter returns the meter of a request.
-func newMeter() Meter { return Meter{limit: MaxWork, outer: MaxWork} }
+// newMeter returns the meter of a request with a limit on work.
+func newMeter(limit int64) Meter { return Meter{limit: limit, outer: limit} }
 
 // Spend charges work. Call it before doing the work, and stop if Left is negative.
 func (m *Meter) Spend(work int64) { m.work += work }

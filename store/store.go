@@ -90,7 +90,7 @@ func (s *Store) OnMiss(fn func(events []Event)) { s.missed = fn }
 // were absent to these reads, but their removal is not yet committed. It returns at most 1024,
 // and may return a key twice.
 func (s *Store) View(now int64, db int, fn func(r *Reader)) []Victim {
-	victims, _ := s.view(now, db, newMeter(), fn)
+	victims, _ := s.view(now, db, newMeter(MaxWork), fn)
 	return victims
 }
 

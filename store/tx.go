@@ -21,7 +21,7 @@ type Tx struct {
 
 // open prepares tx for one Update.
 func (tx *Tx) open(now int64, seed uint64) {
-	tx.Meter, tx.now, tx.rng = newMeter(), now, seed
+	tx.Meter, tx.now, tx.rng = newMeter(MaxWork), now, seed
 	clear(tx.events) // free the keys
 	tx.events = tx.events[:0]
 	tx.records = len(tx.store.journals) > 0

@@ -28,7 +28,7 @@ func expiryWork(before, after Value) int64 {
 
 // Beside returns a Reader that sees the changes so far and is valid as long as tx. It has no
 // effect on tx: it does not remove expired keys, its random numbers are this node's own, and its
-// work is counted apart.
-func (tx *Tx) Beside() *Reader {
-	return &Reader{Meter: newMeter(), store: tx.store, now: tx.now, db: tx.db}
+// work is counted separately, up to limit.
+func (tx *Tx) Beside(limit int64) *Reader {
+	return &Reader{Meter: newMeter(limit), store: tx.store, now: tx.now, db: tx.db}
 }

@@ -92,7 +92,7 @@ func TestReadsBesideATransactionHaveNoEffect(t *testing.T) {
 		events := s.Update(10, 2, func(tx *store.Tx) {
 			tx.Begin(1)
 			tx.Set([]byte("k"), text("v"), 0)
-			if r := tx.Beside(); beside {
+			if r := tx.Beside(store.MaxWork); beside {
 				if r.DB() != 1 || get(r, "k") != "v" {
 					t.Error("what was changed is not seen")
 				}
