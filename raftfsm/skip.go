@@ -50,7 +50,7 @@ func MarkSkipped(lookup func(name string) *command.Spec, data []byte, units []in
 	data = bytes.Clone(data)
 	for _, i := range units {
 		if i >= len(all) || !all[i].isRequest() {
-			return nil, fmt.Errorf("%w: skipped unit %d is no request", ErrBadEntry, i)
+			return nil, fmt.Errorf("%w: skipped unit %d is not a request", ErrBadEntry, i)
 		}
 		data[all[i].offset] |= unitSkipped
 	}

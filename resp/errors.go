@@ -280,7 +280,7 @@ const (
 	// near their limits of memory. It has the code of ErrOOM.
 	ErrMemoryLimit = Error("OOM command not allowed when used memory > 'memory-limit'.")
 	// ErrConfigPatterns refuses a CONFIG GET whose patterns would take too long to match.
-	ErrConfigPatterns = Error("ERR CONFIG GET takes at most 1024 patterns with 16 KiB in total")
+	ErrConfigPatterns = Error("ERR CONFIG GET accepts at most 1024 patterns totaling 16 KiB")
 	// ErrPattern refuses a pattern whose matching would block other clients.
 	ErrPattern = Error("ERR the pattern takes too long to match names of this length")
 	// ErrWork refuses a command that would block other clients, alone or together with the

@@ -66,9 +66,9 @@ func (n Naming) Of(word string) Error {
 const (
 	// ErrScriptWork is the reply to a script that was aborted because it took too long.
 	ErrScriptWork = Error("ERR Script exceeded script-time-limit and was rolled back")
-	// ErrScriptCommandWork is the reply to a script that was aborted because one of its commands exceeded
-	// the limit that also applies outside of scripts.
-	ErrScriptCommandWork = Error("ERR Script called a command that is too much work and was rolled back")
+	// ErrScriptCommandWork is the reply to a script that was aborted because one of its commands
+	// exceeded the limit that also applies outside of scripts.
+	ErrScriptCommandWork = Error("ERR Script exceeded the work limit of a single command and was rolled back")
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
 	// ErrScriptThrottled refuses a script that was aborted recently, with the rest of its batch.

@@ -40,8 +40,8 @@ const (
 // aliases the bytes that it was made of, so these must not be changed.
 type Value struct {
 	kind Kind
-	// num is the number of KindInt, KindBool (0 or 1) and KindDouble (its bits). For other kinds it is
-	// Memory minus the length of str.
+	// num is the number of KindInt, KindBool (0 or 1) and KindDouble (its bits). For other kinds it
+	// is Memory minus the length of str.
 	num  int64
 	str  []byte    // KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted
 	many *elements // KindArray, KindSet, KindPush, KindMap

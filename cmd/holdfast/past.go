@@ -34,8 +34,8 @@ restore then writes nothing before --keep-removed says what is to be taken back.
   --with-system          restore also takes users, settings and scripts from TIME, not the latest ones
   --with-present         to a running cluster: also keys that DIR still has at its end, for a copy that is
                          older than the mistake. Sessions that have ended since then come back, too
-  --ignore-later         do not execute the log after TIME, in case a request there crashes the program.
-                         Removals since TIME are then unknown. Not with --server
+  --ignore-later         do not execute the log after TIME, in case a request in it crashes the
+                         program. Deletions after TIME are then unknown. Not with --server
   --encryption-key-file  the key, if the files of the node are encrypted
   --identity FILE        the age key, if the backups are encrypted
   --cluster ID           the cluster, if there are backups of several
