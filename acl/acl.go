@@ -92,8 +92,8 @@ func (u *User) Covers(prefix string) bool {
 	return false
 }
 
-// Sees reports whether u may learn the name of a key: one of the patterns is for that key. steps is the
-// work of matching them.
+// Sees reports whether u may learn the name of a key: one of the patterns is for that key. steps is
+// the work of matching them.
 func (u *User) Sees(key string) (sees bool, steps int64) {
 	for i := range u.selectors {
 		if u.selectors[i].allKeys {

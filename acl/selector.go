@@ -110,7 +110,7 @@ func (s *selector) permitsChannel(work *glob.Work, name []byte, pattern bool) bo
 const (
 	workMin     = 4096
 	workPerByte = 32
-	// workPerPattern is what trying a pattern costs besides its steps.
+	// workPerPattern is the fixed cost of trying a pattern.
 	workPerPattern = 20
 )
 

@@ -80,13 +80,13 @@ type Config struct {
 	Flip func(db int, key []byte) bool
 }
 
-// Gossip is what every node must know before it exchanges anything else with another node, even
-// log entries. It travels in the handshake. Its methods are safe for concurrent use.
+// Gossip is state that a node must receive before it exchanges anything else with a peer, even
+// log entries. It is sent in the handshake. Its methods are safe for concurrent use.
 type Gossip interface {
-	// Local returns what this node knows, in at most 2 KiB.
+	// Local returns this node's state, encoded in at most 2 KiB.
 	Local() []byte
-	// Merge takes what an authenticated node of the same cluster knows, and reports whether any of
-	// it was new. An error refuses the connection.
+	// Merge merges the state of an authenticated node of the same cluster, and reports whether any
+	// of it was new. An error refuses the connection.
 	Merge(remote []byte) (changed bool, err error)
 }
 
@@ -95,8 +95,8 @@ type Place struct {
 	Addrs   []string // host:port of raft ports
 	Cluster string   // the id of the cluster there, "" if there is none yet or it is not known
 	Wait    string   // what this node waits for until the cluster adds it; "" for just that
-	// Bootstrap says that there is no cluster to join because this node was told to start one. It
-	// then behaves as with Config.Together.
+	// Bootstrap says that there is no cluster to join because this node was told to start one. The
+	// node then behaves as with Config.Together.
 	Bootstrap bool
 }
 

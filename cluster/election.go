@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// electionSyncs is how many syncs an election waits for at most: term and vote on the candidate,
-	// then on a voter.
+	// electionSyncs is how many syncs an election waits for at most: term and vote on the
+	// candidate, then on a voter.
 	electionSyncs = 4
 	// maxBackoff limits a candidate's wait for votes to election-timeout << maxBackoff.
 	maxBackoff = 5

@@ -59,8 +59,8 @@ type identity struct {
 	// Together says that this node has formed its cluster for two nodes or more, and that it serves
 	// nobody before a second one has a vote. See founding.go.
 	Together bool `json:"together,omitempty"`
-	// Promoted says that the node bootstrapped its cluster on request (Place.Bootstrap), so it starts
-	// although its configuration still tells it to join one.
+	// Promoted says that the node bootstrapped its cluster on request (Place.Bootstrap), so it
+	// starts although its configuration still tells it to join one.
 	Promoted bool `json:"promoted,omitempty"`
 	// Rival is the cluster whose master has found this node in the place of a member, after this node
 	// had formed a cluster of its own. See formation.yields.
@@ -134,7 +134,8 @@ var ownFiles = map[string]bool{
 }
 
 // restrict takes all permissions of the group and of others from the node's files, which a copy
-// of the directory may have. It leaves other files in the directory alone, and with them the directory.
+// of the directory may have. It leaves other files in the directory alone, and with them the
+// directory.
 func (d *directory) restrict() (changed bool, err error) {
 	entries, err := os.ReadDir(d.path)
 	alone := true

@@ -188,8 +188,8 @@ func (n *network) hello() hello {
 	return h
 }
 
-// mergeGossip takes the gossip of an authenticated node. If it is new, the other nodes are made to
-// reconnect, so that they hear it too.
+// mergeGossip merges the gossip of an authenticated node. If it is new, the other nodes are made to
+// reconnect, so that they receive it too.
 func (n *network) mergeGossip(said *hello) error {
 	if n.cfg.Gossip == nil || said.cluster == "" || said.cluster != n.store.clusterID() {
 		return nil

@@ -113,7 +113,7 @@ func readReport(rd *bufio.Reader) (report, error) {
 	r.election = time.Duration(f.uint32()) * time.Millisecond
 	r.applied = f.uint64()
 	r.instant = int64(f.uint64())                                   // its bits
-	if wall := int64(f.uint64()); wall >= 0 && wall <= latestWall { // another clock is of no use
+	if wall := int64(f.uint64()); wall >= 0 && wall <= latestWall { // ignore an implausible clock
 		r.wall = wall
 	}
 	r.hash = f.uint64()

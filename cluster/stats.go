@@ -31,8 +31,8 @@ type DiskStats struct {
 	Free    int64 // bytes beside the reserve; 0 if space is not watched
 	Low     bool
 	Reserve bool // the reserve is there
-	// SlowSync is how long a sync takes if the last few all took more than a quarter of the election
-	// timeout, and 0 otherwise.
+	// SlowSync is how long a sync takes if the last few all took more than a quarter of the
+	// election timeout, and 0 otherwise.
 	SlowSync time.Duration
 }
 

@@ -219,8 +219,9 @@ func (t *tree) merge(s *subtree, elems []loose) {
 	s.count()
 }
 
-// mergeKid merges elements into a subtree and returns the nonempty subtrees that replace it. The block
-// of a single large element is not copied: the elements before and after it get blocks of their own.
+// mergeKid merges elements into a subtree and returns the nonempty subtrees that replace it. The
+// block of a single large element is not copied: the elements before and after it get blocks of
+// their own.
 func (t *tree) mergeKid(kid subtree, elems []loose) []subtree {
 	parts := []subtree{kid}
 	if kid.alone() {

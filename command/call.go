@@ -42,7 +42,7 @@ type Observer interface {
 	// of c.
 	Called(c *Call, reply resp.Value, work int64)
 	// Denied is called when a script calls a command that its user may not run. why and object are
-	// the results of Spec.Denies. Nothing may be kept of c and object.
+	// the results of Spec.Denies. It must not retain c or object.
 	Denied(c *Call, why acl.Denial, object []byte)
 }
 
@@ -85,8 +85,8 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 // run runs the body of the command. tx is nil for a read, otherwise r belongs to it.
 //
 // Every command passes here, and is charged for its arguments and for the data that it adds. The
-// store charges for keys and values. A command has to charge only for work that grows with something
-// else; the cost audit (audit_test.go) finds omissions.
+// store charges for keys and values. A command has to charge only for work that grows with
+// something else; the cost audit (audit_test.go) finds omissions.
 func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	before, used := r.Work(), r.Used()
 	if r.Spend(c.Spec.Work(c.Args)); r.Left() < 0 {

@@ -304,7 +304,7 @@ func (op *lposOp) option(name, number []byte) (err error) {
 }
 
 func lpos(r *store.Reader, op lposOp) resp.Value {
-	if op.rank == math.MinInt64 { // it has no positive twin
+	if op.rank == math.MinInt64 { // its negation overflows
 		return resp.Err(resp.ErrCountRange)
 	}
 	e, err := find(r, op.key, store.TypeList)

@@ -73,8 +73,9 @@ func (r *Request) Heavy() bool {
 	})
 }
 
-// MaxHeld is how much memory, in bytes, the replies of a batch may hold before its remaining requests
-// are refused with resp.ErrPutOff. The connection submits those again after it has sent the replies.
+// MaxHeld is how much memory, in bytes, the replies of a batch may hold before its remaining
+// requests are refused with resp.ErrPutOff. The connection submits those again after it has sent
+// the replies.
 const MaxHeld = 16 << 20
 
 // Batch is what one connection submits at once: the writes of a pipeline and the reads between

@@ -103,8 +103,8 @@ func parseShaCall(args [][]byte) (scriptCall, error) {
 // compileWork is the price of compiling a byte of a script.
 const compileWork = 100
 
-// cachedWork is the price of using compiled code of some size. It limits how often a request can make
-// a node compile code again that its cache has dropped.
+// cachedWork is the price of using compiled code of some size. It limits how often a request can
+// make a node compile code again that its cache has dropped.
 func cachedWork(size int) int64 { return int64(size) / 2 }
 
 // eval runs a script by its text.

@@ -18,7 +18,7 @@ func (s *Spec) Work(args [][]byte) int64 {
 	return argumentWork*int64(len(args)) + int64(bytes) + s.keyWork(args)
 }
 
-// keyWork is the price of the keys that a call names, and of one at least.
+// keyWork is the price of the keys that a call names, counting at least one key.
 func (s *Spec) keyWork(args [][]byte) int64 {
 	keys, price := 0, int64(store.KeyWork)
 	if s.Do.Route == RouteRead || len(s.Keys) > 0 && s.Keys[0].Flags&KeyRM != 0 {

@@ -51,7 +51,7 @@ var (
 // open opens the guard in the data directory, which node has locked.
 func (f *fatalRequests) open(node *cluster.Node, dir string) (err error) {
 	f.raft = node
-	if node.View().Cluster == "" { // what is there refers to the log of a former cluster
+	if node.View().Cluster == "" { // any record refers to a former cluster's log
 		if err := applyguard.Remove(dir); err != nil {
 			return err
 		}
@@ -74,7 +74,7 @@ func (f *fatalRequests) run(ctx context.Context) error {
 	return nil
 }
 
-// yieldLeadership transfers the leadership to a node that has got past the request, if there is
+// yieldLeadership transfers the leadership to a node that has applied the request, if there is
 // one. A paused node can win an election, but cannot serve as master.
 func (f *fatalRequests) yieldLeadership(ctx context.Context, r applyguard.Request) {
 	v := f.raft.View()

@@ -110,7 +110,7 @@ func readFence(ctx context.Context, c *replica.Client, addr string) (f fence, er
 		return f, err
 	}
 	f.Lag, err = c.Setting(ctx, fenceLag)
-	if f.Replicas == closedReplicas { // a cluster that exists no more has left it so
+	if f.Replicas == closedReplicas { // left by a cluster that no longer exists
 		f.Replicas = "0"
 	}
 	return f, err

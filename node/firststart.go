@@ -19,7 +19,7 @@ import (
 // loneNode is the id of a node that was given none and is not to meet any others.
 const loneNode = "n1"
 
-// drawnHost is how much of the host's name a drawn id has at most. The end is kept, because the
+// drawnHost is the maximum length of the host name in a generated id. The end is kept, because the
 // pods of a StatefulSet differ there.
 const drawnHost = 40
 

@@ -140,8 +140,8 @@ func (j joiner) Lead() error {
 	case v.Cluster == "":
 		return errors.New("this node belongs to no cluster yet, and RAFT STATUS says what it waits for")
 	case v.Leader == "" && n.operatorManaged():
-		// After an error the operator would promote the next pod, which may be a wiped one. After OK
-		// it points the other pods at this one, which has the data.
+		// After an error the operator would promote the next pod, which may be a wiped one. After
+		// OK it points the other pods at this one, which has the data.
 		n.log.Warn("REPLICAOF NO ONE cannot promote a member: only a majority elects the master")
 		return nil
 	}

@@ -129,8 +129,8 @@ func (m *memory) refusal() error {
 	return nil
 }
 
-// replyBudget bounds the replies that wait for slow clients. It applies separately to encoded replies
-// and to those that are not encoded yet, and is part of memory-limit.
+// replyBudget bounds the replies that wait for slow clients. It applies separately to encoded
+// replies and to those that are not encoded yet, and is part of memory-limit.
 func (m *memory) replyBudget() int64 {
 	const minBytes, maxBytes, share = 16 << 20, 512 << 20, 16
 	if limit := m.limit.Load(); limit > 0 {

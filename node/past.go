@@ -41,7 +41,7 @@ type Past struct {
 	Removed []string
 	// Shift adds the time since At to all deadlines.
 	Shift bool
-	// IgnoreLater leaves the log after At unexecuted, so that removals since then are not known.
+	// IgnoreLater leaves the log after At unexecuted, so later deletions are unknown.
 	IgnoreLater bool
 	// Into is set if the keys are for a cluster that runs.
 	Into *Running

@@ -156,8 +156,8 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 }
 
 // sentinelBudget bounds the memory for the requests of all clients of the Sentinel port, for their
-// subscriptions, and for what they want to track, in bytes each. Replies that they do not read get a
-// quarter of it. Often anybody can reach that port.
+// subscriptions, and for what they want to track, in bytes each. Replies that they do not read get
+// a quarter of it. Often anybody can reach that port.
 const sentinelBudget = 32 << 20
 
 // state is the state machine as the data port reads it.

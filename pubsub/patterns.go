@@ -20,19 +20,20 @@ const (
 	visitWork = 32
 
 	// For each message a subscriber may spend baseWork, plus basePerByte for each of the first
-	// baseBytes of the channel name, whatever other subscribers do. That covers an ordinary pattern.
+	// baseBytes of the channel name, whatever other subscribers do. That covers an ordinary
+	// pattern.
 	baseWork    = 256
 	basePerByte = 4
 	baseBytes   = 256
 
-	// Further work is taken from the subscriber's token bucket, which holds burstWork. It refills by
-	// one unit per refillPeriod, and with each message by messageWork and messagePerByte.
+	// Further work is taken from the subscriber's token bucket, which holds burstWork. It refills
+	// by one unit per refillPeriod, and with each message by messageWork and messagePerByte.
 	burstWork      = 1 << 23
 	refillPeriod   = 32 * time.Nanosecond
 	messageWork    = 4096
 	messagePerByte = 3
 
-	// The same work is taken from the hub's bucket, which is hubScale times as large and as fast. So
+	// The same work is taken from the hub's bucket, which is hubScale times the size and rate. So
 	// one subscriber cannot empty it, and many connections cannot multiply the delay.
 	hubScale = 4
 )

@@ -79,8 +79,9 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 // value. Few entries reach it.
 const entryWork = 16 << 20
 
-// Reads in transactions cannot end an entry early, because the other nodes do not run them. Instead, once
-// they have used entryReadWork, each further transaction of the entry may use only minReadWork for reads.
+// Reads in transactions cannot end an entry early, because the other nodes do not run them.
+// Instead, once they have used entryReadWork, each further transaction of the entry may use only
+// minReadWork for reads.
 const (
 	entryReadWork = 2 * store.MaxWork
 	minReadWork   = 200_000

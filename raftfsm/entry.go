@@ -204,7 +204,7 @@ func appendRequest(dst []byte, r *command.Request, h *entryHead) []byte {
 	return dst
 }
 
-// noUser is in the place of a user's number if the server itself calls the command.
+// noUser replaces the user's number if the server itself calls the command.
 const noUser = 0
 
 // addUsers adds the names of users of r that the entry does not have yet.

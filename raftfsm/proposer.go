@@ -70,8 +70,8 @@ type ProposerConfig struct {
 	// Health, if set, is the health of all nodes as this one sees it when it becomes master. The
 	// establishing entry records it. It must not block.
 	Health func() map[string]store.Health
-	// Short, if set, reports whether memory or disk space is short. Then scripts must not add data. If
-	// memory is short, no other command of a client may either. It must be cheap.
+	// Short, if set, reports whether memory or disk space is short. Then scripts must not add data.
+	// If memory is short, no other command of a client may either. It must be cheap.
 	Short     func() (memory, disk bool)
 	TickEvery time.Duration // how long RunTicks waits at most; 100 ms if zero
 	Samples   func() int    // maxmemory-samples; 5 if it is nil

@@ -68,11 +68,11 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 // Release ends the frozen view.
 func (s *snapshot) Release() { s.frozen.Release() }
 
-// Restore replaces the present state by the one that r holds. That one is verified first: a damaged
-// snapshot, or one older than the present state, is refused and changes nothing. One of a newer
+// Restore replaces the current state with the snapshot in r, which is verified first: a damaged
+// snapshot, or one older than the current state, is refused and changes nothing. One of a newer
 // release stops the node, like an entry of such a release.
 //
-// If r can be reopened, as snapshot files can, the present keys are dropped between verifying and
+// If r can be reopened, as snapshot files can, the current keys are dropped between verifying and
 // loading, so that memory never holds two data sets. An error after that point stops the node.
 func (f *FSM) Restore(r io.ReadCloser) error {
 	if f.halted != nil {

@@ -143,7 +143,7 @@ func (w *keyWriter) hash(h collection.Hash) {
 type keyReader struct {
 	seed uint64 // of the values
 	done func(rec store.Record) error
-	// oversized is visitor.oversized.
+	// oversized is the callback of the same name in visitor.
 	oversized func()
 
 	size int // of the current key's commands; counted only with oversized

@@ -73,7 +73,7 @@ func StoredKey(dir string, master *seal.Key) (*seal.Key, error) {
 			return nil, fmt.Errorf("%s: %w", dir, errPlain)
 		}
 	}
-	return nil, nil //nolint:nilnil // no key was drawn yet
+	return nil, nil //nolint:nilnil // no key has been generated yet
 }
 
 // readKey reads the encrypted key, nil if there is none.

@@ -17,7 +17,7 @@ type sealedLog struct {
 	buf []byte // for StoreLogs, which is not called concurrently
 }
 
-// sealedMark is in the place of an encrypted entry's checksum.
+// sealedMark replaces the checksum of an encrypted entry.
 const sealedMark = "\x01"
 
 // keptBuffer limits what is kept in memory between two appends.

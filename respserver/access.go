@@ -135,7 +135,7 @@ func (l *accessLog) add(s *Server, c *client, context string, a *refusedAccess) 
 	}
 }
 
-// clientDescription is a line of CLIENT LIST, made at an instant in ms.
+// clientDescription is a line of CLIENT LIST and the time, in ms, when it was built.
 type clientDescription struct {
 	id, at int64
 	text   string

@@ -186,9 +186,9 @@ const (
 	maxLocalReplies = 4 << 20
 )
 
-// collectsReplies reports whether a Local command may build a reply for each argument before it sends
-// any. WATCH has a single reply, and SUBSCRIBE and its relatives send theirs one by one, except in a
-// transaction.
+// collectsReplies reports whether a Local command may build a reply for each argument before it
+// sends any. WATCH has a single reply, and SUBSCRIBE and its relatives send theirs one by one,
+// except in a transaction.
 func (c *client) collectsReplies(s *command.Spec) bool {
 	return !s.Has(command.FlagQueueless) && (!s.Has(command.FlagSubscribed) || c.inExec())
 }

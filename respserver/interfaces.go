@@ -37,7 +37,7 @@ type Data interface {
 	// View runs fn at the present read instant with database db selected, and returns the due keys
 	// that its reads met. It may call fn twice, and may wait for other expensive reads.
 	View(db int, fn func(r *store.Reader)) []store.Victim
-	// ViewFrozen runs fn with a frozen view of the present state. It may wait for other such calls.
+	// ViewFrozen runs fn with a frozen view of the current state. It may wait for other such calls.
 	ViewFrozen(fn func(view *store.Frozen))
 	// Time is the present cluster time in ms, the wall clock's until it is known.
 	Time() int64
@@ -199,11 +199,11 @@ type Joiner interface {
 	Contact() Contact
 	// Follow has this node join the cluster whose node answers on a data port. It does so only if
 	// that loses no data. When it returns nil the node may be about to close its clients and to
-	// restart. already says that both nodes are in the same cluster, so nothing was done. The client
-	// gets "ERR " and the text of an error.
+	// restart. already says that both nodes are in the same cluster, so nothing was done. The
+	// client gets "ERR " and the text of an error.
 	Follow(ctx context.Context, host string, port int) (already bool, err error)
-	// Lead handles REPLICAOF NO ONE. It returns nil if this node is the master or waits for the other
-	// nodes that it needs to become one, and otherwise the reason why it stays a replica.
+	// Lead handles REPLICAOF NO ONE. It returns nil if this node is the master or waits for the
+	// other nodes that it needs to become one, and otherwise the reason why it stays a replica.
 	Lead() error
 }
 

@@ -106,8 +106,9 @@ func refusePermission(c *client, e *entry, args [][]byte) error {
 	return e.spec.Refusal(denial, object)
 }
 
-// refuseLoading: the state of this node has not caught up since its start, or is being replaced by a
-// snapshot. It may not know the cluster's users yet, so nobody who has logged in here may change them.
+// refuseLoading: the state of this node has not caught up since its start, or is being replaced by
+// a snapshot. It may not know the cluster's users yet, so nobody who has logged in here may change
+// them.
 func refuseLoading(c *client, _ *entry, _ [][]byte) error {
 	if !c.state.role.Loading {
 		return nil

@@ -69,9 +69,9 @@ type cache[T interface{ Size() int }] struct {
 	bytes int          // of the texts and their code; guarded by mu
 }
 
-// maxKeptBytes limits the memory of a cache. A full cache is emptied, and scripts are compiled again when
-// they are used. That is rare: there is room for all the scripts that a cluster keeps, unless their
-// code is unusually dense.
+// maxKeptBytes limits the memory of a cache. A full cache is emptied, and scripts are compiled
+// again when they are used. That is rare: there is room for all the scripts that a cluster keeps,
+// unless their code is unusually dense.
 const maxKeptBytes = 32 << 20
 
 func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {

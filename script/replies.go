@@ -118,9 +118,9 @@ func (r *runner) list(v resp.Value) lua.Value {
 	return lua.Of(t)
 }
 
-// newList is a table for a list of n elements. Its array is as long as if they had been added one by
-// one, as Redis does: the length of a list with holes depends on that. In RESP3 the list may have holes
-// from the beginning, so it begins empty.
+// newList is a table for a list of n elements. Its array is as long as if they had been added one
+// by one, as Redis does: the length of a list with holes depends on that. In RESP3 the list may
+// have holes from the beginning, so it begins empty.
 func (r *runner) newList(n int) *lua.Table {
 	switch {
 	case r.proto == 3:

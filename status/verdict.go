@@ -207,7 +207,7 @@ func (c *Cluster) shortDisks() string {
 	return list(parts, "and")
 }
 
-// fatalRequest is paused for a cluster without a master.
+// fatalRequest returns the advice of paused if the cluster has no master.
 func fatalRequest(c *Cluster) string {
 	if c.Master != "" {
 		return ""

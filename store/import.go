@@ -39,12 +39,13 @@ type Import struct {
 	// Ahead is how far cluster time here was ahead of that in the cluster of Source, ms: deadlines that were made there
 	// come so much earlier here. It is 0 if it was behind.
 	Ahead int64
-	// Fence has the servers of the old installation that may refuse writes because of a cut-over. Unless the
-	// cluster takes over, they must be made to accept writes again.
+	// Fence has the servers of the old installation that may refuse writes because of a cut-over.
+	// Unless the cluster takes over, they must be made to accept writes again.
 	Fence   []FencedServer
 	Problem string // why the import has stopped
 	// Unaware has other clusters whose sessions have moved while they could not be reached, and which have not heard of
-	// that. A standby knows from Source whom that has to tell, and tells them when it has taken over.
+	// that. A standby knows from Source whom that has to tell, and tells them when it has taken
+	// over.
 	Unaware []UnawareCluster
 	Forked  bool // a standby has taken over although Source may still take writes
 }
@@ -112,8 +113,9 @@ func (i *Import) Streams() bool { return i.Way == ImportStream || i.Way == Impor
 // IsStandby reports whether the cluster is the standby of another one, or was that last. Nil is none.
 func (i *Import) IsStandby() bool { return i != nil && i.Way == ImportStandby }
 
-// MaxImportText bounds the encoded texts and lists of an Import. Its other numbers grow with every step and do not
-// count: what was accepted once must always be readable, or no snapshot could be restored.
+// MaxImportText bounds the encoded texts and lists of an Import. Its other numbers grow with every
+// step and do not count: what was accepted once must always be readable, or no snapshot could be
+// restored.
 const MaxImportText = 16 << 10
 
 var errImport = errors.New("the record of an import is malformed")
@@ -154,7 +156,7 @@ func appendTexts(b []byte, list []string) []byte {
 	return b
 }
 
-// readList reads a count and so many elements.
+// readList reads a count and that many elements.
 func readList[T any](r *fields.Reader, element func() T) (list []T) {
 	for n := r.Count(); n > 0 && !r.Bad; n-- {
 		list = append(list, element())

@@ -60,7 +60,7 @@ func (s *Store) LoadRecord(rec Record) {
 }
 
 // SumRecord adds a key to the digest as LoadRecord would, without keeping it. Afterwards the store
-// is good for nothing but Digest.
+// may be used only for Digest.
 func (s *Store) SumRecord(rec Record) {
 	keys := s.dbs[rec.DB].keys
 	keys.digest += s.entryOf(&rec).digest()

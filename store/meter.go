@@ -1,8 +1,8 @@
 package store
 
-// Meter counts the work of a request: a command or a transaction. Work depends only on the state and
-// the arguments, so it is the same on every node. Its unit is a nominal nanosecond, and allocating
-// a byte costs about one unit, so a limit on work also limits memory.
+// Meter counts the work of a request: a command or a transaction. Work depends only on the state
+// and the arguments, so it is the same on every node. Its unit is a nominal nanosecond, and
+// allocating a byte costs about one unit, so a limit on work also limits memory.
 //
 // The commands of a request share MaxWork. Its scripts share a separate limit, within which each
 // command of a script may again use MaxWork.

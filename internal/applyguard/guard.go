@@ -22,7 +22,7 @@ import (
 	"github.com/holdfast/holdfast/raftlog"
 )
 
-// Reasons why a request cannot be skipped, or an entry not be applied.
+// Reasons why a request cannot be skipped, or an entry cannot be applied.
 var (
 	ErrApplied   = errors.New("has applied the request")
 	ErrNotPaused = errors.New("is not paused before the request")
@@ -39,7 +39,7 @@ type Guard struct {
 	pause   time.Duration
 	mapping []byte
 	words   *[markerWords]atomic.Uint64 // the same memory
-	wake    chan struct{}               // hints that a pause may be over
+	wake    chan struct{}               // signals that a pause may be over
 
 	mu       sync.Mutex
 	record   Record      // guarded by mu, like the following
@@ -124,7 +124,7 @@ func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([
 	return g.record.Skipped(term, index), nil
 }
 
-// waitLocked waits, without the lock, for a hint or the end of the pause, and reports which it was.
+// waitLocked releases the lock until a wakeup or the end of the pause, and reports which occurred.
 func (g *Guard) waitLocked() (expired bool) {
 	retry := g.retry.C
 	g.mu.Unlock()

@@ -89,7 +89,7 @@ const (
 // Record is what the data directory of a node says about the requests that the node has executed.
 type Record struct {
 	// Suspect is the request during which the process has died, Crashes times. Crashes is 0 if
-	// there is none, or if the node has got past the request since.
+	// there is none, or if the node has since applied the request.
 	Suspect Request
 	Crashes uint64
 

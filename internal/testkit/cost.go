@@ -10,8 +10,8 @@ import (
 
 // Cost is what a piece of code has used.
 type Cost struct {
-	// Bytes is what the process has allocated, including garbage. Small objects are counted in batches,
-	// so it can be off by some tens of kilobytes.
+	// Bytes is what the process has allocated, including garbage. Small objects are counted in
+	// batches, so it can be off by some tens of kilobytes.
 	Bytes int64
 	CPU   time.Duration // of the calling thread
 }
@@ -44,8 +44,8 @@ const (
 
 // Auditor compares what code has used with the work that it was charged.
 type Auditor struct {
-	// Reference is the CPU time in nanoseconds that a reference operation takes per unit of work in the
-	// same run. If it is 0, CPU time is not checked.
+	// Reference is the CPU time in nanoseconds that a reference operation takes per unit of work in
+	// the same run. If it is 0, CPU time is not checked.
 	Reference float64
 }
 

@@ -10,22 +10,22 @@ import (
 	"github.com/holdfast/holdfast/command"
 )
 
-// several is enough repetitions for the batch path of a command, but so few that their charge does not
-// hide other costs.
+// several is enough repetitions for the batch path of a command, but so few that their charge does
+// not hide other costs.
 const several = 20
 
 // Generator generates calls. All fields except Values must be set.
 type Generator struct {
 	Huge int // the length of a huge argument in bytes
 	Many int // how often a repeatable argument is repeated
-	// Values has the ordinary values of arguments that need special ones, by argument name. The first
-	// is the default, and each of the others is tried in turn.
+	// Values has the ordinary values of arguments that need special ones, by argument name. The
+	// first is the default, and each of the others is tried in turn.
 	Values map[string][]string
 }
 
-// Calls returns calls of the command: an ordinary one for each form of its syntax, calls that repeat
-// each repeatable part, and calls with each extreme value for each argument. key is the value of all
-// key arguments. Many of the calls are invalid, which must be cheap too.
+// Calls returns calls of the command: an ordinary one for each form of its syntax, calls that
+// repeat each repeatable part, and calls with each extreme value for each argument. key is the
+// value of all key arguments. Many of the calls are invalid, which must be cheap too.
 func (g *Generator) Calls(spec *command.Spec, key string) (calls [][]string) {
 	args, _ := spec.Arguments() // Join has validated the syntax
 	name := strings.Split(spec.FullName(), "|")
@@ -165,7 +165,8 @@ func (b *builder) ordinary(a *command.Argument) string {
 	return "1"
 }
 
-// call returns the texts of the words. An argument that counts the following ones gets their number.
+// call returns the texts of the words. An argument that counts the following ones gets their
+// number.
 func (b *builder) call() []string {
 	call := make([]string, len(b.words))
 	for i, w := range b.words {
