@@ -90,6 +90,7 @@ func (s *State) traverse() {
 	s.Spend(0)
 	m := &s.memory
 	m.epoch = max(m.epoch+1, 1)
+	clear(s.results[:cap(s.results)]) // they have been delivered
 	w := walker{epoch: m.epoch}
 	w.thread(s.main)
 	w.visit(Value{head: &s.thread.head})
@@ -160,8 +161,14 @@ func (w *walker) expand(v Value) {
 	}
 }
 
-// thread includes the stack slots above the top, because they keep their values alive too.
+// thread includes the stack slots above the top, because they keep their values alive too. Other
+// stale references are cleared, so that Go frees whatever is not counted.
 func (w *walker) thread(t *thread) {
+	for _, old := range t.outgrown {
+		clear(old)
+	}
+	t.outgrown = nil
+	clear(t.frames[len(t.frames):t.deepest])
 	w.bytes += threadBytes + int64(len(t.stack))*slotBytes + int64(t.deepest)*frameBytes
 	w.visitAll(t.stack)
 	for i := range t.frames {

@@ -69,7 +69,7 @@ func (s *State) End() {
 	s.reset()
 	t := s.main
 	if len(t.stack) > stackSlots || cap(t.frames) > keptFrames { // only few runs need that much
-		t.stack, t.frames, s.results = make([]Value, stackSlots), nil, nil
+		t.stack, t.outgrown, t.frames, s.results = make([]Value, stackSlots), nil, nil, nil
 	}
 	if cap(s.memory.roots) > keptFrames {
 		s.memory.roots = nil

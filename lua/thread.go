@@ -12,10 +12,12 @@ const (
 // thread is a coroutine, or the main program of a run.
 type thread struct {
 	head
-	stack   []Value // a function's registers begin at the base of its frame
-	frames  []frame
-	globals *Table    // of the functions that it loads
-	open    *variable // the captured variables that are still in the stack, last one first
+	stack  []Value // a function's registers begin at the base of its frame
+	frames []frame
+	// outgrown are earlier stacks, to which the arguments of builtins and of yield may still point.
+	outgrown [][]Value
+	globals  *Table    // of the functions that it loads
+	open     *variable // the captured variables that are still in the stack, last one first
 	// top is the first slot that is not in use, while a Builtin runs. Between two instructions it is
 	// the end of values whose number is not known to the code.
 	top     int
@@ -62,7 +64,7 @@ func (t *thread) reserve(s *State, base, n int) {
 	s.Allocate(int64(size) * slotBytes)
 	stack := make([]Value, size)
 	copy(stack, t.stack)
-	t.stack = stack
+	t.stack, t.outgrown = stack, append(t.outgrown, t.stack)
 	for v := t.open; v != nil; v = v.next {
 		v.place = &stack[v.index]
 	}

@@ -99,16 +99,28 @@ func TestScriptsCannotExceedTheMemoryLimit(t *testing.T) {
 	}
 }
 
-// Garbage does not count toward the limit, and neither do repeated references to one value.
+// Garbage does not count toward the limit, and neither do repeated references to one value. What is not
+// counted is really freed.
 func TestGarbageDoesNotCountTowardTheMemoryLimit(t *testing.T) {
 	testkit.NoRace(t)
 	const loop = `for i = 1, 5e5 do `
+	overwrite := "local x" + strings.Repeat(", x", 60) + " = 1" // stale slots of the stack
 	engine := script.New(testkit.OracleVersion)
 	for name, code := range map[string]string{
 		"strings":      `for i = 1, 30 do t[i % 3] = big() end`,
 		"substrings":   `for i = 1, 30 do t[i] = big():sub(1, 1) end`,
 		"shrunk array": `for i = 1, 20 do local u = {1} for j = 2, 4e4 do u[j] = j end for j = 2, 4e4 do u[j] = nil end u.x = 1 t[i] = u end big()`,
 		"references":   `local s = big() ` + loop + `t[i % 1000] = s .. '' == s and s if i > 50 then break end end`,
+		"popped frames": `local function closure() local s = big() return function() return #s end end
+			local function down(d) if d > 0 then down(d - 1) else local f = closure() f() f = nil ` + overwrite + ` end end
+			for d = 30, 1, -1 do down(d) end`,
+		"outgrown stacks": `local function deep(d) if d > 0 then deep(d - 1) end end
+			for i = 1, 30 do
+				t[i] = coroutine.wrap(function() local s = big() coroutine.yield(1) deep(200) s = nil ` + overwrite + ` end)
+				t[i]() t[i]()
+			end`,
+		"earlier results": `local function wipe() ` + overwrite + ` end
+			for k = 35, 6, -1 do t[k] = big() unpack(t, 1, k) t[k] = nil wipe() end`,
 		"tables":       loop + `t = {i} end`,
 		"rehashing":    loop + `t[-i] = 1 t[-i] = nil end`,
 		"within pcall": `assert(pcall(function() ` + loop + `t = {tostring(i)} end end))`,

@@ -70,16 +70,22 @@ func (r *runner) release() {
 	r.globals.Replace("KEYS", lua.Bool(false))
 	r.globals.Replace("ARGV", lua.Bool(false))
 	r.state.End()
+	r.trimWords()
+	r.engine.idle.Put(r)
+}
+
+// trimWords frees the memory of a large command.
+func (r *runner) trimWords() {
 	if cap(r.bytes) > keptBytes {
 		r.bytes, r.args = nil, nil
 	}
-	r.engine.idle.Put(r)
 }
 
 // carryOut has the host carry out a command. Both count the work of the script together.
 func (r *runner) carryOut(words [][]byte) resp.Value {
 	r.settle()
 	reply := r.host.Call(words)
+	r.trimWords()
 	cost, room := r.told-r.host.Left(), r.host.MemoryLeft()
 	held := r.room - room
 	r.told, r.room = r.told-cost, room
