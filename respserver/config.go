@@ -107,7 +107,7 @@ type Config struct {
 	WriteBound time.Duration
 	// PendingBudget bounds the memory that replies to all slow readers
 	// together take before further ones wait. If the waiting connections hold as much
-	// again, those that have not read for the longest time are closed. 0 means 512 MiB.
+	// again, some are closed: see evictStalled. 0 means 512 MiB.
 	PendingBudget int64
 	// RequestBudget bounds the memory that all clients together take by what they have
 	// sent and was not carried out: unfinished commands, transactions before EXEC, watched

@@ -73,19 +73,33 @@ func (s *Server) freeRequests() {
 }
 
 // evictStalled closes clients that do not read their replies until the memory that the rest hold is
-// within the budget, beginning with the client that has not read for the longest time. The last one
+// within the budget. Clients that have not read for a second go first, and among equals those that
+// hold the most. Clients that are reading may hold three times the budget. The last client always
 // stays, so that a single reply of any size can be delivered.
 func (s *Server) evictStalled() {
+	const readingFactor, idleRank = 3, -1 << 60
 	s.bounds.freeing.Lock()
 	defer s.bounds.freeing.Unlock()
 	var stalled []candidate
 	for _, c := range s.clients() {
-		if c.out.stalled.own.Load() > 0 {
-			stalled = append(stalled, candidate{c, c.out.progress.Load()})
+		rank := -c.out.stalled.own.Load()
+		if rank == 0 {
+			continue
 		}
+		if s.tick.Load()-c.out.progress.Load() > ticks(time.Second) {
+			rank += idleRank
+		}
+		stalled = append(stalled, candidate{c, rank})
 	}
 	slices.SortFunc(stalled, byRank)
-	for ; len(stalled) > 1 && s.outputs.stalled.Load() > s.outputs.budget; stalled = stalled[1:] {
+	for ; len(stalled) > 1; stalled = stalled[1:] {
+		budget := s.outputs.budget
+		if stalled[0].rank > idleRank {
+			budget *= readingFactor
+		}
+		if s.outputs.stalled.Load() <= budget {
+			return
+		}
 		stalled[0].out.stalled.set(0)
 		stalled[0].life.close()
 		s.counters.evicted.Add(1)

@@ -139,3 +139,19 @@ func TestUnreadRepliesOfAllClientsAreBounded(t *testing.T) {
 		t.Errorf("a client that reads got %d bytes", len(got))
 	}
 }
+
+// Values that are shared with the store do not count as memory of the clients that wait for them.
+func TestReadersOfALargeValueAreNotClosed(t *testing.T) {
+	const budget, size, clients = 4 << 20, 12 << 20, 6
+	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
+	p := r.dial(t)
+	p.sendBytes(append(unfinished(size), "x\r\n"...))
+	p.wantAll("OK")
+	readers := flood(t, r, clients, encode("GET a"))
+	eventually(t, "all replies are pending", func() bool { return r.Stats().Pending > (clients-1)*size/2 })
+	for _, p := range readers {
+		if got := len(p.read().Bytes()); got != size {
+			t.Fatalf("a client got %d bytes", got)
+		}
+	}
+}

@@ -120,7 +120,8 @@ func (o *output) sendNow() (n int, err error) {
 
 // enqueue hands the buffer to the writing goroutine and waits while too much is pending.
 func (o *output) enqueue(limit OutputLimit, most int64) error {
-	n, held := int64(len(o.buf)), int64(cap(o.buf))+o.unsent
+	// A larger buffer is a value that is passed without a copy. If a reply owns it, unsent has it.
+	n, held := int64(len(o.buf)), int64(min(cap(o.buf), 2*flushAt))+o.unsent
 	o.mu.Lock()
 	if err := o.mu.err; err != nil {
 		o.mu.Unlock()
