@@ -94,6 +94,8 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	}
 	var reply resp.Value
 	switch do := &c.Spec.Do; {
+	case do.Script != nil && r.Trial(): // its commands are reported, so it must not run twice
+		r.Spend(store.MaxWork)
 	case do.Script != nil:
 		return do.Script(newWithin(c, r, tx, o), c.Args)
 	case do.Apply != nil:

@@ -102,7 +102,7 @@ func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 // What matching a pattern may cost. Otherwise a long pattern and long keys could hold the lock for
 // long. A call may take a tenth of a second. Usual keys never need what each may cost.
 const (
-	matchWork   = 1 << 26
+	matchWork   = 1 << 24
 	matchPerKey = 1 << 12
 	// matchStepWork is the price of one step.
 	matchStepWork = 3

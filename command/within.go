@@ -215,12 +215,10 @@ func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
 	var err error
 	const workPerMilli = 1_000_000
 	settings := w.System().Settings
-	w.RunScript(settings.ScriptMilli()*workPerMilli, settings.ScriptMemory(), func(memory int64) (left int64) {
-		w.memory = memory
-		if reply, err = run(); err != nil {
-			return memory
-		}
-		return w.MemoryLeft() - reply.Memory()
+	w.RunScript(settings.ScriptMilli()*workPerMilli, func(earlierReplies int64) int64 {
+		w.memory = settings.ScriptMemory() - earlierReplies
+		reply, err = run()
+		return reply.Memory()
 	})
 	if err == nil {
 		return reply
@@ -229,9 +227,6 @@ func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
 		w.tx.Undo()
 	}
 	switch {
-	case w.Trial():
-		w.Spend(store.MaxWork) // it runs again, also if it has exceeded its memory limit
-		return resp.None
 	case w.overrun:
 		w.abort = resp.ErrScriptCommandWork
 	case errors.Is(err, script.ErrMemory):

@@ -142,6 +142,26 @@ func TestScriptLimitsApplyToTheWholeRequest(t *testing.T) {
 	}
 }
 
+// The memory that a script no longer holds is available to the next one, so that a transaction can add
+// many jobs with one script each. Changes at the ends of a large list hold little memory.
+func TestSmallChangesFitTheScriptMemoryLimit(t *testing.T) {
+	const addJob = `local id = redis.call('incr', 'id') redis.call('hset', id, 'data', ('x'):rep(100))
+		redis.call('lpush', 'wait', id) return redis.call('zadd', 'priority', 1, id)`
+	m := newMemory(t, 2)
+	m.setScriptLimits(0, 0)
+	m.update(func(tx *store.Tx) {
+		c := command.Call{Spec: m.table.ByName("eval"), Args: byteArgs([]string{"EVAL", addJob, "0"})}
+		for i := range 10_000 {
+			if reply := c.Write(tx, m); reply.IsError() {
+				t.Fatalf("job %d: %s", i, reply.Bytes())
+			}
+		}
+	})
+	m.evalInt(t, 0, `for i = 1, 2e4 do redis.call('rpush', 'wait', ('x'):rep(600)) end return 0`)
+	m.setScriptLimits(0, 8<<20)
+	m.evalInt(t, 0, `for i = 1, 15000 do redis.call('rpush', 'wait', i) redis.call('rpop', 'wait') end return 0`)
+}
+
 // BenchmarkScriptCalibration reports the CPU time of typical scripts per nominal time, which should be
 // between 1/3 and 3.
 func BenchmarkScriptCalibration(b *testing.B) {

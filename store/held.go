@@ -13,14 +13,14 @@ const (
 	trackedBytes = 128
 )
 
-// holdings is the memory account of a command that consists of other commands: see Tx.Next.
+// listEndWork is less than the work of adding or removing an element far from both ends of a list.
+const listEndWork = 10_000
+
+// holdings is the memory account of the scripts of one Update.
 type holdings struct {
-	active bool
-	bytes  int64
+	active bool  // the running command consists of other commands: see Tx.Next
+	bytes  int64 // of values, keys and messages
 	values map[*Entry]heldValue
-	// journaled has the position in Tx.changes of an entry's last change, so that the next change
-	// can be merged into it. Otherwise the journal would keep every intermediate value.
-	journaled map[*Entry]int
 }
 
 // heldValue splits the size of an entry's current value.
@@ -29,10 +29,16 @@ type heldValue struct {
 	shared int64 // still shared with the collection that Undo would restore
 }
 
-// Held returns the bytes that the changes since Begin hold. It counts from the first call of Next.
+// Held returns the bytes that the changes of this Update's scripts hold.
 func (tx *Tx) Held() int64 {
-	events := len(tx.events) - tx.undo.start.events
-	return tx.held.bytes + recordBytes*int64(len(tx.undo.changes)) + eventBytes*int64(events)
+	return tx.held.bytes + recordBytes*int64(len(tx.undo.changes)) + eventBytes*int64(len(tx.events))
+}
+
+// hold accounts for memory that stays allocated until the Update ends.
+func (tx *Tx) hold(bytes int) {
+	if tx.held.active {
+		tx.held.bytes += int64(bytes)
+	}
 }
 
 // holdNew accounts for a value of e that shares no memory with the previous one.
@@ -55,7 +61,11 @@ func (tx *Tx) holdChanged(e *Entry, v Value) {
 		if known, ok := tx.held.values[e]; ok {
 			shared = known.shared
 		}
-		shared = max(shared-max(before-v.memory(), 0)-(tx.work-tx.started), 0)
+		copied := tx.work - tx.started
+		if v.typ == TypeList && v.elements != e.value.elements && copied < listEndWork {
+			copied = 0 // the same blocks at the ends change again and again
+		}
+		shared = max(shared-max(before-v.memory(), 0)-copied, 0)
 	}
 	tx.held.set(e, heldValue{owned: max(v.memory()-shared, 0), shared: shared})
 }

@@ -72,10 +72,26 @@ func (tx *Tx) report() {
 	tx.changes = nil
 }
 
-// changed notes the change of a key for the journals. Within a script, the changes of an entry are
-// merged into one.
+// merges lets the changes that scripts make to an entry share one Change. Otherwise the journal would
+// keep every intermediate value in memory.
+type merges struct {
+	last        map[*Entry]int // the position in Tx.changes of an entry's last change
+	overwritten []overwritten  // for UndoTo
+}
+
+// overwritten is what Change.After was at a savepoint.
+type overwritten struct {
+	at    int
+	after Content
+}
+
+// changed notes the change of a key for the journals. e still has its previous state.
 func (tx *Tx) changed(keys *keyspace, e *Entry, before, after Content) {
-	if at, ok := tx.held.journaled[e]; ok && after.Value.typ != TypeNone {
+	m := &tx.merges
+	if at, ok := m.last[e]; ok && after.Value.typ != TypeNone {
+		if e.version <= tx.undo.ops {
+			m.overwritten = append(m.overwritten, overwritten{at, tx.changes[at].After})
+		}
 		tx.changes[at].After = after
 		return
 	}
@@ -84,12 +100,20 @@ func (tx *Tx) changed(keys *keyspace, e *Entry, before, after Content) {
 		db = slices.IndexFunc(tx.store.dbs, func(d database) bool { return d.keys == keys })
 	}
 	if tx.held.active {
-		if tx.held.journaled == nil {
-			tx.held.journaled = map[*Entry]int{}
+		if m.last == nil {
+			m.last = map[*Entry]int{}
 		}
-		tx.held.journaled[e] = len(tx.changes)
+		m.last[e] = len(tx.changes)
 	}
 	tx.changes = append(tx.changes, Change{DB: db, Key: e.key, Before: before, After: after})
+}
+
+// unmerge undoes all merges except the first n.
+func (tx *Tx) unmerge(n int) {
+	for _, o := range slices.Backward(tx.merges.overwritten[n:]) {
+		tx.changes[o.at].After = o.after
+	}
+	tx.merges = merges{overwritten: tx.merges.overwritten[:n]}
 }
 
 func (st *state) content() Content { return Content{Value: st.value.clipped(), Deadline: st.deadline} }

@@ -11,9 +11,9 @@ type Meter struct {
 	limit   int64 // the value of work at which the running command has to stop
 	outer   int64 // the same for the request, or for the running script
 	started int64 // the value of work when the running command of a script started
-	// scriptWork and scriptBytes are the work and the memory that finished scripts have used.
-	scriptWork, scriptBytes int64
-	trial                   bool // see Store.TryView
+	// scriptWork is the work of finished scripts, and scriptReplies the memory of their replies.
+	scriptWork, scriptReplies int64
+	trial                     bool // see Store.TryView
 }
 
 // newMeter returns the meter of a request with a limit on work.
@@ -36,26 +36,24 @@ func (m *Meter) Left() int64 { return m.limit - m.work }
 // work was refused.
 func (m *Meter) Work() int64 { return min(m.work, m.outer) }
 
-// Trial reports whether the request runs with a reduced limit and is repeated if it exceeds it. In
-// that case, exceeding the limit must not be reported. See Store.TryView.
+// Trial reports whether the request runs with a reduced limit and is repeated if it exceeds it.
+// See Store.TryView.
 func (m *Meter) Trial() bool { return m.trial }
 
-// RunScript calls run with Left set to the work limit for scripts, and passes it their memory limit
-// in bytes. Both are reduced by what earlier scripts of the request have used; run returns the
-// memory that is left after it. Its work does not count toward the request's other commands.
-func (m *Meter) RunScript(work, bytes int64, run func(bytes int64) (left int64)) {
-	if !m.trial {
-		left, start := m.Left(), m.work
-		m.outer = start + work - m.scriptWork
+// RunScript calls run with Left set to the work limit for scripts, minus the work of earlier scripts of
+// the request. Its work does not count toward the request's other commands. run is passed the memory
+// of the earlier scripts' replies, and returns that of its own, in bytes.
+func (m *Meter) RunScript(limit int64, run func(earlierReplies int64) (reply int64)) {
+	left, start := m.Left(), m.work
+	m.outer = start + limit - m.scriptWork
+	m.limit = m.outer
+	defer func() {
+		m.work = m.Work()
+		m.scriptWork += m.work - start
+		m.outer = m.work + left
 		m.limit = m.outer
-		defer func() {
-			m.work = m.Work()
-			m.scriptWork += m.work - start
-			m.outer = m.work + left
-			m.limit = m.outer
-		}()
-	}
-	m.scriptBytes = bytes - run(bytes-m.scriptBytes)
+	}()
+	m.scriptReplies += run(m.scriptReplies)
 }
 
 // BeginCommand limits a command of a script to MaxWork until EndCommand.

@@ -17,6 +17,7 @@ type Tx struct {
 	// records says that there are journals, which get changes.
 	records bool
 	changes []Change
+	merges  merges
 }
 
 // open prepares tx for one Update.
@@ -35,7 +36,7 @@ const maxKeptEvents = 1024
 func (tx *Tx) close() {
 	tx.report()
 	tx.undo.reset()
-	tx.last, tx.held = nil, holdings{}
+	tx.last, tx.held, tx.merges = nil, holdings{}, merges{}
 	if cap(tx.events) > maxKeptEvents {
 		tx.events = nil
 	}
@@ -44,7 +45,7 @@ func (tx *Tx) close() {
 // start has Undo undo the changes from here on.
 func (tx *Tx) start(db int) {
 	tx.undo.reset()
-	tx.op, tx.db, tx.held = 0, db, holdings{}
+	tx.op, tx.db, tx.held.active, tx.merges.overwritten = 0, db, false, nil
 	tx.undo.start = tx.Savepoint()
 }
 
@@ -122,7 +123,7 @@ func (tx *Tx) set(key []byte, v Value, deadline int64) *Entry {
 // Append appends a copy of suffix to the string of e, in amortized O(len(suffix)). e must hold a
 // string.
 func (tx *Tx) Append(e *Entry, suffix []byte) {
-	tx.work += int64(len(suffix))
+	tx.work += int64(len(suffix)) / 2
 	st := e.state
 	longer := append(e.value.withRoom(), suffix...)
 	st.value = StringValue(longer)
@@ -187,7 +188,7 @@ func (tx *Tx) Flush(db int) {
 	old := &tx.store.dbs[db]
 	if old.keys.len > 0 || old.keys.removalsDigest != 0 {
 		tx.work += tableWork
-		tx.held.bytes += tableWork
+		tx.hold(tableWork)
 	}
 	if tx.records && old.keys.len > 0 {
 		tx.changes = append(tx.changes, Change{Kind: ChangedAll, DB: db})
@@ -229,7 +230,8 @@ func (tx *Tx) keepDatabases() {
 	if tx.undo.keepDatabases(tx.store.dbs) {
 		tx.work += databaseWork * int64(len(tx.store.dbs))
 	}
-	tx.held.journaled = nil // later changes must stay after this one
+	// Later changes must stay after this one, so the journal keeps the current values too.
+	tx.merges.last, tx.held.values = nil, nil
 }
 
 // flushed records that any key of database db may have changed.
@@ -244,7 +246,7 @@ func (tx *Tx) Notify(class Class, name string, key []byte) {
 		text = tx.last.key
 	} else {
 		text = string(key)
-		tx.held.bytes += int64(len(key))
+		tx.hold(len(key))
 	}
 	tx.events = append(tx.events, Event{Class: class, Name: name, DB: tx.db, Key: text})
 }
@@ -257,7 +259,7 @@ func (tx *Tx) Noted() int { return len(tx.events) }
 // later messages have higher ones.
 func (tx *Tx) Publish(class Class, channel, message []byte) (number uint64) {
 	tx.work += int64(len(channel) + len(message))
-	tx.held.bytes += recordBytes + int64(len(channel)+len(message))
+	tx.hold(recordBytes + len(channel) + len(message))
 	number = tx.version()
 	event := Event{Class: class, Name: string(message), Key: string(channel), Number: number}
 	tx.events = append(tx.events, event)
@@ -327,7 +329,7 @@ func (tx *Tx) insert(keys *keyspace, e *Entry) {
 	if tx.records {
 		tx.changed(keys, e, Content{}, e.content())
 	}
-	tx.held.bytes += entryOverhead + int64(len(e.key))
+	tx.hold(entryOverhead + len(e.key))
 	tx.undo.add(change{kind: inserted, entry: e, keys: keys})
 	keys.link(e)
 	keys.arm(e, tx.store.sys.Stamp)

@@ -89,15 +89,19 @@ func (u *undo) cut(n int) {
 
 // Savepoint is a moment within a command. UndoTo goes back to it.
 type Savepoint struct {
-	changes, events, recorded int
-	ops, op, rng              uint64
+	changes, events, recorded, merged int
+	held                              int64
+	ops, op, rng                      uint64
 }
 
 // Savepoint returns the present moment. It is valid until the command ends, or until UndoTo goes
 // back to an earlier one.
 func (tx *Tx) Savepoint() Savepoint {
-	tx.undo.last, tx.undo.ops, tx.held.journaled = len(tx.undo.changes), tx.store.sys.Ops, nil
-	return Savepoint{changes: tx.undo.last, events: len(tx.events), recorded: len(tx.changes), ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng}
+	tx.undo.last, tx.undo.ops = len(tx.undo.changes), tx.store.sys.Ops
+	return Savepoint{
+		changes: tx.undo.last, events: len(tx.events), recorded: len(tx.changes), merged: len(tx.merges.overwritten),
+		held: tx.held.bytes, ops: tx.store.sys.Ops, op: tx.op, rng: tx.rng,
+	}
 }
 
 // UndoTo undoes every change and event since the savepoint.
@@ -107,7 +111,8 @@ func (tx *Tx) UndoTo(p Savepoint) {
 		tx.takeBack(&u.changes[i])
 	}
 	u.cut(p.changes)
-	u.ops, tx.held.journaled = p.ops, nil
+	u.ops, tx.held.bytes, tx.held.values = p.ops, p.held, nil
+	tx.unmerge(p.merged)
 	tx.store.sys.Ops, tx.op, tx.rng = p.ops, p.op, p.rng
 	clear(tx.events[p.events:])
 	tx.events = tx.events[:p.events]

@@ -31,7 +31,7 @@ func TestWorkIsTheSameAfterARestore(t *testing.T) {
 		fn    func(tx *store.Tx)
 		least int64
 	}{
-		"append": {func(tx *store.Tx) { tx.Append(tx.Find([]byte("key:1")), make([]byte, 5000)) }, 5000},
+		"append": {func(tx *store.Tx) { tx.Append(tx.Find([]byte("key:1")), make([]byte, 5000)) }, 2500},
 		"set":    {func(tx *store.Tx) { tx.Set([]byte("key:2"), store.StringValue(make([]byte, 7000)), 0) }, 3500},
 		"scan":   {func(tx *store.Tx) { tx.Scan(0, 50, func(*store.Entry) {}) }, 50 * store.LookWork},
 		"delete": {func(tx *store.Tx) { tx.Delete([]byte("key:3")) }, 1},

@@ -220,6 +220,22 @@ func TestChangesOfAScriptAreMerged(t *testing.T) {
 	}
 }
 
+// P1: changes are also merged across the scripts of a transaction, except those of a script that is
+// rolled back.
+func TestChangesOfAnAbortedScriptAreNotMerged(t *testing.T) {
+	s := newSide(t)
+	s.follow()
+	s.Update(instant, 1, func(tx *store.Tx) {
+		for _, text := range []string{"", "", " redis.call('incr', 'n') return ('x'):rep(1e9)"} {
+			args := [][]byte{[]byte("EVAL"), []byte("redis.call('incr', 'n')" + text), []byte("0")}
+			(&command.Call{Spec: s.table.ByName("eval"), Args: args}).Write(tx, command.Unobserved{})
+		}
+	})
+	if changes := s.changes[0]; len(changes) != 1 || string(changes[0].After.Value.Bytes()) != "2" {
+		t.Errorf("the journal has %d changes, the first one to %s", len(changes), changes[0].After.Value.Bytes())
+	}
+}
+
 // A small change of a large value is a short command.
 func TestSmallChangesAreShort(t *testing.T) {
 	const n = 5000
