@@ -298,21 +298,25 @@ type endings struct {
 	size  int // encoded, in bytes
 }
 
-// endingsOf are those of b, which is done. A reply that has no room in the frame is left out: a
-// read is then refused, and everything else is in doubt.
+// endingsOf are those of b, which is done. A reply that has no room is left out: a read is then
+// refused, and everything else is in doubt. The room is measured in the memory that the receiver needs
+// for the decoded replies, which is more than the frame.
 func endingsOf(index uint64, b *command.Batch) endings {
-	const rest = 256 // bytes that every request to come may need
+	const rest = 256      // bytes that every request to come may need
+	const valueBytes = 64 // of a decoded value, besides its text
+	room := int64(maxAnswer - rest*len(b.Requests))
 	e := endings{index: index, list: make([]Ending, len(b.Requests)), size: 2 * binary.MaxVarintLen64}
 	for i := range b.Requests {
 		r := &b.Requests[i]
 		x := Ending{r.Outcome, r.Reply}
-		size := x.Reply.WireSize()
-		if room := maxAnswer - e.size - rest*(len(b.Requests)-i); x.Outcome == command.Replied && size > room {
-			x = unfit(r)
-			size = x.Reply.WireSize()
+		room += rest
+		if size := x.Reply.Size(valueBytes, room); x.Outcome == command.Replied && size > room {
+			x, room = unfit(r), room-rest
+		} else {
+			room -= size
 		}
 		e.list[i] = x
-		e.size += 1 + size
+		e.size += 1 + x.Reply.WireSize()
 	}
 	e.size += len(e.appendHead(nil)) - 2*binary.MaxVarintLen64
 	return e

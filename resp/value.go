@@ -82,6 +82,21 @@ func (v Value) Memory() int64 {
 	}
 }
 
+// Size returns the bytes of all strings in the reply, plus overhead for the reply and each nested one.
+// Shared elements count each time that they occur. It stops counting once the size exceeds limit.
+func (v Value) Size(overhead, limit int64) int64 {
+	size := overhead + int64(len(v.str))
+	if v.Len() == 0 {
+		return size
+	}
+	for e := range v.All() {
+		if size += e.Size(overhead, limit-size); size > limit {
+			break
+		}
+	}
+	return size
+}
+
 // AtMost returns the same reply with a Memory of at most n bytes. It is for callers that know how
 // much was allocated to build the reply.
 func (v Value) AtMost(n int64) Value {

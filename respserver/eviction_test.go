@@ -155,3 +155,14 @@ func TestReadersOfALargeValueAreNotClosed(t *testing.T) {
 		}
 	}
 }
+
+// P7: a reply that repeats small, nested elements is encoded piece by piece as the client reads it.
+func TestNestedRepliesAreEncodedInPieces(t *testing.T) {
+	const budget = 1 << 20
+	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
+	flood(t, r, 1, encode("COMMAND DOCS"+strings.Repeat(" client", 10_000)))
+	eventually(t, "the reply is pending", func() bool { return r.Stats().Pending > budget/2 })
+	if pending := r.Stats().Pending; pending > 2*budget {
+		t.Errorf("%d bytes are pending", pending)
+	}
+}

@@ -33,6 +33,9 @@ func (r *replies) write(v resp.Value, muted bool) {
 // passAt is the size from which a value of the store is sent from where it is, without a copy.
 const passAt = 64 << 10
 
+// markBytes is about what a reply takes on the wire besides its text: the type, a digit, and line ends.
+const markBytes = 5
+
 // firstBuffer is how much of a reply Redis does not count for the output limits.
 const firstBuffer = 16 << 10
 
@@ -41,7 +44,8 @@ const firstBuffer = 16 << 10
 // values of the store; what came with a request is overwritten by the next.
 func (r *replies) put(v resp.Value, shared bool) {
 	if (len(v.Bytes()) > firstBuffer || v.Len() > 0) && r.failed == nil {
-		if hard := r.limit().Hard; hard > 0 && replySize(v) > max(hard, firstBuffer) {
+		hard := r.limit().Hard
+		if limit := max(hard, firstBuffer); hard > 0 && v.Size(markBytes, limit) > limit {
 			r.overflow()
 		}
 	}
@@ -49,16 +53,6 @@ func (r *replies) put(v resp.Value, shared bool) {
 	r.out.unsent = max(others, v.Memory())
 	r.encode(v, shared)
 	r.out.unsent = others
-}
-
-// replySize is about what a reply takes on the wire.
-func replySize(v resp.Value) int64 {
-	const mark = 5 // the type, a digit, and the ends of lines
-	size := int64(mark + len(v.Bytes()))
-	for e := range v.All() {
-		size += replySize(e)
-	}
-	return size
 }
 
 // encode encodes a reply or a part of it, and sends what was encoded if that is much. After an
@@ -70,7 +64,8 @@ func (r *replies) encode(v resp.Value, shared bool) {
 	switch {
 	case shared && v.Kind() == resp.KindBulk && len(v.Bytes()) >= passAt:
 		r.pass(v.Bytes())
-	case v.Len() > 0 && large(v):
+	case v.Len() > 0 && v.Size(markBytes, flushAt) > flushAt:
+		// The elements may be shared, so the whole encoding can be any multiple of their memory.
 		r.out.buf = v.AppendHead(r.out.buf, r.proto)
 		i := 0
 		for e := range v.All() {
@@ -149,17 +144,4 @@ func (r *replies) overflow() {
 func (r *replies) closeSlow() {
 	r.srv.counters.tooSlow.Add(1)
 	r.life.close()
-}
-
-// large reports whether a reply must be sent in parts. Its elements are shared with the store, but
-// encoded together they could take any multiple of that memory.
-func large(v resp.Value) bool {
-	size := 0
-	for e := range v.All() {
-		size += len(e.Bytes()) + e.Len()
-		if size > flushAt || large(e) {
-			return true
-		}
-	}
-	return false
 }

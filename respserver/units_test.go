@@ -89,26 +89,6 @@ func TestManyClientsAreCountedNowAndThen(t *testing.T) {
 	}
 }
 
-// Only what is more than a piece to send counts as large, however it is nested.
-func TestLarge(t *testing.T) {
-	big := resp.BulkString(string(make([]byte, flushAt)))
-	for _, test := range []struct {
-		v    resp.Value
-		want bool
-	}{
-		{resp.OK, false},
-		{big, false}, // nothing to cut it into
-		{resp.Array(big), false},
-		{resp.Array(big, resp.BulkString("x")), true},
-		{resp.Array(resp.Array(big, big)), true},
-		{resp.Array(make([]resp.Value, 100)...), false},
-	} {
-		if got := large(test.v); got != test.want {
-			t.Errorf("%d elements: %v", len(test.v.Elems()), got)
-		}
-	}
-}
-
 // Sizes are shown as Redis shows them.
 func TestHuman(t *testing.T) {
 	for n, want := range map[int64]string{

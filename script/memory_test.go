@@ -113,7 +113,7 @@ func TestGarbageDoesNotCountTowardTheMemoryLimit(t *testing.T) {
 		"references":   `local s = big() ` + loop + `t[i % 1000] = s .. '' == s and s if i > 50 then break end end`,
 		"popped frames": `local function closure() local s = big() return function() return #s end end
 			local function down(d) if d > 0 then down(d - 1) else local f = closure() f() f = nil ` + overwrite + ` end end
-			for d = 30, 1, -1 do down(d) end`,
+			for d = 90, 1, -3 do down(d) end`,
 		"outgrown stacks": `local function deep(d) if d > 0 then deep(d - 1) end end
 			for i = 1, 30 do
 				t[i] = coroutine.wrap(function() local s = big() coroutine.yield(1) deep(200) s = nil ` + overwrite + ` end)
