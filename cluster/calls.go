@@ -123,6 +123,12 @@ func (n *Node) Invite(ctx context.Context, addr string) error {
 	return err
 }
 
+// Announce tells the member with the given raft address where this node is. The member then dials
+// this node, which learns the member's address in turn. A nil error means that it was delivered.
+func (n *Node) Announce(ctx context.Context, addr string) error {
+	return n.Invite(ctx, addr) // a member ignores the invitation; the handshake has the address
+}
+
 // callAt sends a call about a seat to the node with the given id, or anyNode, at addr.
 func (s *calls) callAt(ctx context.Context, addr, id, seat string) (state, error) {
 	conn, _, err := s.net.connect(ctx, addr, id, kindCall)

@@ -147,6 +147,34 @@ func TestOperatorBootstrapsACluster(t *testing.T) {
 	p.wantData(id)
 }
 
+// The operator's commands reconnect pods that have all restarted with new IP addresses.
+func TestOperatorReconnectsMovedPods(t *testing.T) {
+	besideOthers(t)
+	if !sandboxed(t) {
+		return
+	}
+	p := startPods(t, 3)
+	p.promote(0, 1, 2)
+	id := waitGrown(t, p.Cluster)
+	insist(t, p.Cluster).MustDo(t, "SET", "k", "v")
+	for i, n := range p.Nodes {
+		n.Kill9()
+		p.Move(i)
+	}
+	for i := range p.Nodes {
+		p.start(i)
+	}
+	asked(t, p.Nodes[0], "SLAVEOF", "NO", "ONE")
+	if err := p.slaveOf(1, 0); err != nil {
+		t.Fatal(err)
+	}
+	// The operator points the remaining pod at whichever pod was elected.
+	if err := p.slaveOf(2, p.WaitMaster(formLimit)); err != nil {
+		t.Fatal(err)
+	}
+	p.wantData(id)
+}
+
 // P1, P3: two wiped pods do not replace a cluster whose last member is still there, whichever pod
 // the operator promotes.
 func TestOperatorCannotReplaceASurvivor(t *testing.T) {

@@ -83,6 +83,13 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 func (j joiner) followAsMember(ctx context.Context, f *finder, refusal error) (bool, error) {
 	place, err := f.find(ctx)
 	v := j.n.raft.View()
+	if err == nil && place.Cluster == v.Cluster {
+		// If all members have moved, this is the only way for them to find each other.
+		if err := j.n.raft.Announce(ctx, place.Addrs[0]); err != nil {
+			j.n.log.Warn("cannot reach the member that REPLICAOF names",
+				"addr", place.Addrs[0], "err", err)
+		}
+	}
 	switch {
 	case err != nil:
 	case place.Cluster == v.Cluster && v.Leader != v.Self:
