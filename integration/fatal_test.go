@@ -288,13 +288,7 @@ func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 	besideOthers(t)
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
 	survivor := c.Nodes[2]
-	testkit.Eventually(t, formLimit, "n3 is master", func() error {
-		at := c.WaitMaster(formLimit)
-		if at != 2 {
-			_, _ = answerOf(c.Nodes[at], "RAFT", "TRANSFER", survivor.ID) // checked next time
-		}
-		return testkit.Check(at == 2, "the master is %s", c.Nodes[at].ID)
-	})
+	makeMaster(t, c, 2)
 	sendFatal(t, survivor)
 	request := superviseUntilPaused(t, c.Nodes[:2]...)
 	survivor.Kill9()
@@ -309,6 +303,56 @@ func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 	c.WaitMaster(formLimit)
 	rebuild(t, survivor)
 	checkSkipped(t, c)
+}
+
+// If the request crashes most nodes, status names recover and RAFT SNAPSHOT. After both, a new node
+// on which the request would be fatal joins without executing it.
+func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
+	besideOthers(t)
+	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
+	survivor := c.Nodes[2]
+	makeMaster(t, c, 2)
+	sendFatal(t, survivor)
+	superviseUntilPaused(t, c.Nodes[:2]...)
+	testkit.Eventually(t, formLimit, "status names the remedy", func() error {
+		out, _, _ := runCrashing(t, "status", "--server", survivor.Addr())
+		return testkit.Check(bytes.Contains(out, []byte(`"holdfast recover" on n3`)), "%s", out)
+	})
+	for _, n := range c.Nodes {
+		n.Kill9()
+	}
+	args := []string{
+		"recover", "--node-id", survivor.ID, "--dir", survivor.DataDir, "--bind", "127.0.0.1",
+		"--raft-port", fmt.Sprint(survivor.RaftPort), "--join", "127.0.0.1:1",
+		"--cluster-secret", c.Secret(),
+	}
+	out, report, _ := runCrashing(t, args...) // fails, and shows how to consent
+	consent := regexp.MustCompile(`--accept-loss=\S+`).FindString(string(out) + report)
+	if _, report, err := runCrashing(t, append(args, consent)...); err != nil {
+		t.Fatalf("recover: %v\n%s", err, report)
+	}
+	survivor.Start()
+	insist(t, c).MustDo(t, "RAFT", "SNAPSHOT")
+	fresh := c.NewJoiner("n4", survivor)
+	fresh.Setenv(crashKeyVariable, crashKey)
+	fresh.Start()
+	waitVoters(t, survivor, fresh)
+	testkit.Eventually(t, formLimit, "the new node has the data", func() error {
+		r, err := answerOf(fresh, "GET", crashKey)
+		return testkit.Check(err == nil && string(r.Text) == crashValue, "got %v, %v", r, err)
+	})
+}
+
+// makeMaster transfers the leadership to the node with the given index.
+func makeMaster(t *testing.T, c *testkit.Cluster, i int) {
+	t.Helper()
+	testkit.Eventually(t, formLimit, c.Nodes[i].ID+" is master", func() error {
+		at := c.WaitMaster(formLimit)
+		if at != i {
+			_, _ = answerOf(c.Nodes[at], "RAFT", "TRANSFER", c.Nodes[i].ID) // checked next time
+		}
+		return testkit.Check(at == i, "the master is %s", c.Nodes[at].ID)
+	})
 }
 
 // A single node that was killed twice during an innocent request stops cleanly while it is paused,

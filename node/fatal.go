@@ -239,8 +239,7 @@ func (f *fatalRequests) round(
 	for i, m := range v.Members {
 		switch a := answers[i]; {
 		case a.Applied:
-			return fmt.Errorf("%s has applied the request: rebuild the nodes that crash instead",
-				m.ID)
+			return fmt.Errorf("%s has applied the request: see holdfast runbook crash-loop", m.ID)
 		case a.Refusal != "" && !slices.Contains(down, m.ID):
 			refusals = append(refusals, m.ID+" "+a.Refusal)
 		}

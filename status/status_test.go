@@ -254,3 +254,45 @@ func TestMergeKeepsTheReasons(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+// The remedy for a fatal request depends on which nodes have applied it, not on having a master.
+func TestRemedyForFatalRequest(t *testing.T) {
+	for _, tc := range []struct {
+		nodes string // p: paused, a: has applied the request, d: down
+		want  string
+		level status.Level // while there is a master
+	}{
+		{"ppp", "send RAFT SKIP 7-100-2", status.NoService},
+		{"ppd", "send RAFT SKIP 7-100-2", status.NoService},
+		{"paa", "rebuild the paused node", status.Degraded},
+		{"ppaaa", "rebuild the paused node", status.Degraded},
+		{"ppa", `"holdfast recover" on n3, start that node, and send it RAFT SN`, status.NoService},
+		{"pa", "are lost, even acknowledged ones", status.NoService},
+		{"pda", "Start any node that is down", status.Degraded},
+	} {
+		c := cluster(len(tc.nodes), func(c *status.Cluster) {
+			for i, state := range tc.nodes {
+				c.Nodes[i].Applied = 99
+				switch state {
+				case 'p':
+					c.Nodes[i].Paused = "7-100-2"
+				case 'a':
+					c.Nodes[i].Applied = 100
+				default:
+					lost(c, 5000, i+1)
+				}
+			}
+		})
+		if v := c.Judge(); v.Level != tc.level || !strings.Contains(v.Advice, tc.want) {
+			t.Errorf("%s: got %+v, want %q", tc.nodes, v, tc.want)
+		}
+		want := tc.want
+		if strings.HasPrefix(want, "rebuild") {
+			want = "NO MASTER" // a rebuild must wait for the election
+		}
+		c.Master = ""
+		if v := c.Judge(); v.Level != status.NoService || !strings.Contains(v.Advice, want) {
+			t.Errorf("%s without a master: got %+v, want %q", tc.nodes, v, want)
+		}
+	}
+}

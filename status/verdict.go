@@ -207,27 +207,67 @@ func (c *Cluster) shortDisks() string {
 	return list(parts, "and")
 }
 
-// fatalRequest returns the advice of paused if the cluster has no master.
+// fatalRequest returns the advice of paused if the request stops the service.
 func fatalRequest(c *Cluster) string {
-	if c.Master != "" {
-		return ""
+	_, _, needed := c.voters()
+	if c.pausesMajority() || c.Master == "" && c.votersPast(c.pausedBefore()) < needed {
+		return paused(c)
 	}
-	return paused(c)
+	return ""
 }
 
-// paused names the nodes that have crashed twice on the same request.
+// paused names the nodes that have crashed twice on the same request, and the remedy. Whether there
+// is a master does not decide that: paused nodes vote, and acknowledge entries for a while.
 func paused(c *Cluster) string {
-	i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Paused != "" })
-	if i < 0 {
+	request := c.pausedBefore()
+	if request == "" {
 		return ""
 	}
-	request := c.Nodes[i].Paused
 	ids := c.which(func(n *Node) bool { return n.Paused == request })
-	remedy := "If it crashes all nodes, send RAFT SKIP " + request + " to one of them."
-	if c.Master != "" {
-		remedy = "The master has applied it, so rebuild the paused node."
+	survivors := c.which(func(n *Node) bool { return n.hasApplied(request) })
+	var remedy string
+	switch _, _, needed := c.voters(); {
+	case len(survivors) == 0:
+		remedy = "If it crashes all nodes, send RAFT SKIP " + request + " to one of them."
+	case c.votersPast(request) >= needed:
+		remedy = "A majority has applied it, so rebuild the paused node."
+	case c.pausesMajority():
+		remedy = "It was applied by " + list(survivors, "and") + ", so it cannot be skipped, and " +
+			"too few nodes are left to rebuild the others. Stop all nodes, run \"holdfast " +
+			"recover\" on " + list(survivors, "or") + ", start that node, and send it " +
+			"RAFT SNAPSHOT before you add the others. Writes that its log lacks are lost, even " +
+			"acknowledged ones: read the runbook first."
+	default:
+		remedy = "It was applied by " + list(survivors, "and") + ", so it cannot be skipped. " +
+			"Start any node that is down, and wait until each has applied it or is paused."
 	}
 	return fmt.Sprintf("Request %s has crashed %s twice. %s", request, strings.Join(ids, ", "), remedy)
+}
+
+// pausedBefore returns the request before which a node is paused, or "" if none is.
+func (c *Cluster) pausedBefore() string {
+	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Paused != "" }); i >= 0 {
+		return c.Nodes[i].Paused
+	}
+	return ""
+}
+
+// pausesMajority reports whether every majority includes a paused node.
+func (c *Cluster) pausesMajority() bool {
+	all, _, needed := c.voters()
+	return all-len(c.which(func(n *Node) bool { return n.Votes && n.Paused != "" })) < needed
+}
+
+// votersPast counts the voters that answer and have applied a request.
+func (c *Cluster) votersPast(request string) int {
+	return len(c.which(func(n *Node) bool { return n.Votes && n.Answers && n.hasApplied(request) }))
+}
+
+// hasApplied reports whether the node has applied the log entry of a request, TERM-INDEX-UNIT.
+func (n *Node) hasApplied(request string) bool {
+	var term, index uint64
+	_, err := fmt.Sscanf(request, "%d-%d-", &term, &index)
+	return err == nil && n.Applied >= index
 }
 
 func damaged(c *Cluster) string {
