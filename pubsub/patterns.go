@@ -19,19 +19,17 @@ const (
 	// each delivery through a pattern.
 	visitWork = 32
 
-	// For each message a subscriber may spend baseWork, plus basePerByte for each of the first
-	// baseBytes of the channel name, whatever other subscribers do. That covers an ordinary
-	// pattern.
-	baseWork    = 256
-	basePerByte = 4
-	baseBytes   = 256
+	// For each message a subscriber may spend baseWork, plus basePerByte for each byte of the
+	// channel name, whatever others subscribe to or publish. That covers four ordinary patterns:
+	// one costs 2 per byte for most names, and up to 8 for a name that is made to almost match.
+	baseWork    = 512
+	basePerByte = 32
 
 	// Further work is taken from the subscriber's token bucket, which holds burstWork. It refills
-	// by one unit per refillPeriod, and with each message by messageWork and messagePerByte.
-	burstWork      = 1 << 23
-	refillPeriod   = 32 * time.Nanosecond
-	messageWork    = 4096
-	messagePerByte = 3
+	// by one unit per refillPeriod, and by messageWork with each message.
+	burstWork    = 1 << 23
+	refillPeriod = 32 * time.Nanosecond
+	messageWork  = 4096
 
 	// The same work is taken from the hub's bucket, which is hubScale times the size and rate. So
 	// one subscriber cannot empty it, and many connections cannot multiply the delay.
@@ -118,7 +116,6 @@ func (m *matcher) refill(b *bucket, scale glob.Work) {
 	earned := glob.Work((m.now-b.filled)/refillPeriod) +
 		glob.Work(m.hub.messages-b.message)*messageWork
 	b.tokens = min(b.tokens+scale*earned, scale*burstWork)
-	b.tokens += scale * messagePerByte * glob.Work(len(m.channel))
 	b.filled, b.message = m.now, m.hub.messages
 }
 
@@ -126,7 +123,7 @@ func (m *matcher) refill(b *bucket, scale glob.Work) {
 func (m *matcher) available(s *Subscriber) glob.Work {
 	if s.budget.message != m.hub.messages {
 		m.refill(&s.budget, 1)
-		s.base = baseWork + basePerByte*glob.Work(min(len(m.channel), baseBytes))
+		s.base = baseWork + basePerByte*glob.Work(len(m.channel))
 	}
 	return s.base + max(0, min(s.budget.tokens, m.hub.budget.tokens))
 }

@@ -91,6 +91,32 @@ func TestOrdinaryPatternsAreNeverClosed(t *testing.T) {
 	})
 }
 
+// P7. No channel name gets a subscriber with a few ordinary patterns closed, or makes it miss a
+// message, even while the shared budget is empty.
+func TestPublishersCannotCloseOrdinarySubscribers(t *testing.T) {
+	for _, filler := range []string{"x", ":create", "_", "7"} {
+		for _, size := range []int{0, 200, 1 << 20} {
+			synctest.Test(t, func(t *testing.T) {
+				hub := pubsub.NewHub(pubsub.Limits{})
+				for i := range 8 {
+					subscribe(hub, "*["+strings.Repeat("!", 1<<16)+"]%d", i, 1)
+				}
+				hub.Publish(strings.Repeat("x", 200), nil) // empties the shared budget
+				s := hub.Subscriber(pubsub.Plain, nil)
+				for _, pattern := range []string{"*:created", "*__:expired", "*[0-9]:*:x", "*:end"} {
+					s.Join(pubsub.ToPattern, pattern)
+				}
+				channel := strings.Repeat(filler, size/len(filler)) + ":end"
+				for range 3 {
+					check(t, fmt.Sprintf("receivers of %d bytes of %q", size, filler),
+						hub.Publish(channel, nil), 1)
+				}
+				check(t, "messages", len(s.Take(nil)), 3)
+			})
+		}
+	}
+}
+
 func BenchmarkPublishToPatterns(b *testing.B) {
 	for _, format := range []string{"user:%d:*", "*:user%d:*"} {
 		b.Run(format, func(b *testing.B) {
