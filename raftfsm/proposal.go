@@ -60,14 +60,17 @@ type proposal struct {
 	opUnits int  // units of the entry that belong to ops or evict keys; they come first
 	evicts  bool // it evicts keys; guarded by the Proposer's lock
 	parts   []part
-	state   atomic.Uint32
-	beside  int           // batches that were waiting when it was applied
-	since   time.Duration // clock.Mono when it was sent, guarded by the Proposer's lock
-	due     bool          // a read beside it has met a due key; set before it is applied
-	late    bool          // it was given up because its time was over; belongs to who gives it up
-	sent    bool          // guarded by the Proposer's lock
-	era     uint64        // the Proposer's era in which it was built
-	timer   *clock.Timer  // ends it in doubt; set when sent, guarded by the Proposer's lock
+	// hasRequests says that parts was not empty when the proposal was made. Unlike parts, it may be
+	// read under the Proposer's lock while the proposal is being sent.
+	hasRequests bool
+	state       atomic.Uint32
+	beside      int           // batches that were waiting when it was applied
+	since       time.Duration // clock.Mono when it was sent, guarded by the Proposer's lock
+	due         bool          // a read beside it has met a due key; set before it is applied
+	late        bool          // it was given up because its time was over; belongs to who gives it up
+	sent        bool          // guarded by the Proposer's lock
+	era         uint64        // the Proposer's era in which it was built
+	timer       *clock.Timer  // ends it in doubt; set when sent, guarded by the Proposer's lock
 
 	claimedAt time.Duration // clock.Mono when the FSM began to apply it; guarded like timer
 	expensive *requestKind  // of the request that exhausted the entry's work budget, if any

@@ -266,6 +266,7 @@ func (p *Proposer) next() *proposal {
 		p.mu.first = nil
 	} else {
 		p.fillLocked(f)
+		f.hasRequests = len(f.parts) > 0
 		p.mu.batching.end()
 	}
 	p.mu.seq++

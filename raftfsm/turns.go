@@ -94,7 +94,7 @@ func (p *Proposer) giveTurnLocked(f *proposal) {
 func (p *Proposer) awaitsTurnLocked() bool {
 	return slices.ContainsFunc(p.mu.flying, func(f *proposal) bool {
 		slow := f.claimedAt != 0 && clock.Mono()-f.claimedAt > slowApply
-		return len(f.parts) > 0 && (p.mu.turns.congested || slow)
+		return f.hasRequests && (p.mu.turns.congested || slow)
 	})
 }
 
