@@ -606,3 +606,19 @@ tests:
             exp_annotations:
               summary: "The nodes run different releases for more than an hour."
               runbook: docs/runbook.md#upgrade
+
+  - name: A script exceeds its memory limit once.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_script_time_aborts_total{job="holdfast", instance="a"}', values: '3x30'}
+      - {series: 'holdfast_script_memory_aborts_total{job="holdfast", instance="a"}', values: '0x5 1x24'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HoldfastScriptAborted, exp_alerts: []}
+      - eval_time: 8m
+        alertname: HoldfastScriptAborted
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: "A script exceeded its limit on a and was rolled back."
+              runbook: docs/runbook.md#script-aborted
+      - {eval_time: 20m, alertname: HoldfastScriptAborted, exp_alerts: []}
