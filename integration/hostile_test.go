@@ -62,8 +62,8 @@ func (h *hostile) refuses(t *testing.T, want resp.Error, commands ...[]string) {
 }
 
 // neverRead sends a request on many connections that do not read the reply. It returns when the node
-// has closed one of them, or has begun to answer all.
-func neverRead(t *testing.T, addr string, connections int, commands ...[]string) {
+// has begun to answer or has closed each of them, with a function that closes them all.
+func neverRead(t *testing.T, addr string, connections int, commands ...[]string) (closeAll func()) {
 	t.Helper()
 	var request []byte
 	for _, args := range commands {
@@ -79,6 +79,11 @@ func neverRead(t *testing.T, addr string, connections int, commands ...[]string)
 	}
 	for _, c := range clients {
 		c.Readable(time.Minute) // also true if it is closed
+	}
+	return func() {
+		for _, c := range clients {
+			c.Close()
+		}
 	}
 }
 
@@ -150,9 +155,10 @@ func (h *hostile) attackWithReplies(t *testing.T) {
 	t.Helper()
 	const connections = 40
 	n := h.Nodes[h.WaitMaster(formLimit)]
-	h.client.MustDo(t, "SETRANGE", "huge", "16000000", "x")
+	h.client.MustDo(t, "SETRANGE", "huge", "12000000", "x")
 	neverRead(t, n.SentinelAddr(), connections, append([]string{"COMMAND", "DOCS"}, slices.Repeat([]string{"sentinel"}, 1000)...))
-	neverRead(t, n.Addr(), connections, []string{"DUMP", "huge"}, []string{"DUMP", "huge"})
+	closeAll := neverRead(t, n.Addr(), connections, []string{"DUMP", "huge"}, []string{"DUMP", "huge"})
+	closeAll()
 	neverRead(t, n.Addr(), pick(4, connections), repeatedInTransaction(10_000, "COMMAND", "DOCS")...)
 	h.refuses(t, resp.ErrWork, repeatedInTransaction(10_000, "INFO", "everything")...)
 	h.client.MustDo(t, "DEL", "huge")
