@@ -155,12 +155,12 @@ func (h *hostile) attackWithReplies(t *testing.T) {
 	t.Helper()
 	const connections = 40
 	n := h.Nodes[h.WaitMaster(formLimit)]
+	h.refuses(t, resp.ErrWork, repeatedInTransaction(10_000, "INFO", "everything")...)
 	h.client.MustDo(t, "SETRANGE", "huge", "12000000", "x")
 	neverRead(t, n.SentinelAddr(), connections, append([]string{"COMMAND", "DOCS"}, slices.Repeat([]string{"sentinel"}, 1000)...))
 	closeAll := neverRead(t, n.Addr(), connections, []string{"DUMP", "huge"}, []string{"DUMP", "huge"})
 	closeAll()
 	neverRead(t, n.Addr(), pick(4, connections), repeatedInTransaction(10_000, "COMMAND", "DOCS")...)
-	h.refuses(t, resp.ErrWork, repeatedInTransaction(10_000, "INFO", "everything")...)
 	h.client.MustDo(t, "DEL", "huge")
 }
 
