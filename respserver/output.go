@@ -164,11 +164,9 @@ func (o *output) stall(held, most int64) error {
 	}
 	for {
 		<-o.room
-		if err := o.err(); err != nil {
+		own, total := o.pending.add(0) // before the error: abandon sets that first, then frees the bytes
+		if err := o.err(); err != nil || !o.full(own, total, most) {
 			return err
-		}
-		if own, total := o.pending.add(0); !o.full(own, total, most) {
-			return nil
 		}
 	}
 }
