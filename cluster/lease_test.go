@@ -269,7 +269,7 @@ func TestLeaseNeedsEveryVoterToKeepTheRules(t *testing.T) {
 	}
 }
 
-// Answers to pings report the election timeout for which the other process keeps the pledge.
+// Ping replies report the election timeout during which the peer promises not to vote.
 func TestPingsCarryPledges(t *testing.T) {
 	l, c := link1(t)
 	for election, want := range map[time.Duration]string{100 * ms: "", 250 * ms: "has an election timeout of 250ms"} {

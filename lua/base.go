@@ -354,7 +354,7 @@ func baseLoad(s *State, args []Value) ([]Value, error) {
 }
 
 func (s *State) compile(name, source string) ([]Value, error) {
-	s.Spend(int64(len(source)+leastSource) * sourceWork)
+	s.Spend(int64(len(source)+minSourceBytes) * sourceWork)
 	chunk, err := Compile(name, source)
 	if err != nil {
 		return s.Return(Value{}, s.own(err.Error())), nil

@@ -13,7 +13,7 @@ const (
 	hopWork         = 25   // for each table that an access is passed on to by metatables
 	countWork       = 4    // for each slot and node of a table that grows
 	sourceWork      = 100  // for each byte of a source that is compiled
-	leastSource     = 20   // bytes that the shortest source counts as
+	minSourceBytes  = 20   // added to the length of every source, as the fixed cost of compiling it
 	compareSpeed    = 16   // bytes that are compared for one unit
 )
 

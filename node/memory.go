@@ -141,4 +141,4 @@ func (m *memory) replyBudget() int64 {
 
 // budget bounds what the requests of all clients may take together. It is part of memory-limit, but
 // leaves room for the largest request.
-func (m *memory) budget() int64 { return max(mostEntryBytes, m.replyBudget()) }
+func (m *memory) budget() int64 { return max(maxEntryBytesLimit, m.replyBudget()) }

@@ -53,8 +53,8 @@ type otherState struct {
 const (
 	// findBound is for one address that may lead to the master of the other cluster.
 	findBound = 2 * time.Second
-	// mostNodes is how many addresses of the other cluster are remembered, and how many it hears of this one.
-	mostNodes = respserver.MostNodes
+	// maxNodes limits the addresses that are stored for the other cluster and that are sent to it.
+	maxNodes = respserver.MostNodes
 )
 
 var (
@@ -107,7 +107,7 @@ func (o otherServers) find(ctx context.Context, known []string, id string) (*oth
 			list = append(list, node)
 		}
 	}
-	other.nodes = list[max(0, len(list)-mostNodes):]
+	other.nodes = list[max(0, len(list)-maxNodes):]
 	return other, nil
 }
 

@@ -209,7 +209,7 @@ func (s standby) here() string {
 			list = append(list, addrOf(&member))
 		}
 	}
-	return strings.Join(list[:min(len(list), mostNodes)], ",")
+	return strings.Join(list[:min(len(list), maxNodes)], ",")
 }
 
 // consent returns an error unless an operator agrees that everything may be missing since the keys were complete.

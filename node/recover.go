@@ -47,7 +47,7 @@ func stoppedConfig(cfg *config.Config, log *slog.Logger) (c cluster.Config, err 
 	c = cluster.Config{
 		NodeID: id, Dir: cfg.Dir, Announce: cfg.AnnouncedRaft(), Secret: cfg.ClusterSecret, Password: nodePassword(cfg), Join: cfg.Join,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
-		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: mostEntryBytes, Check: raftfsm.CheckEntry},
+		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: maxEntryBytesLimit, Check: raftfsm.CheckEntry},
 		// Only to check that the snapshot can be restored.
 		FSM: raftfsm.New(raftfsm.Config{Store: store.New(cfg.Databases), Lookup: table.ByName, Clock: clock.System{}, Log: log}),
 	}

@@ -140,7 +140,7 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	}
 	c.Lease = cfg.ReadMode == config.ReadLease
 	c.Log.Keep, c.Log.Times = cfg.LogKeep, storedTimes{}
-	c.Log.MaxEntryBytes = mostEntryBytes // the cluster's setting may be any below
+	c.Log.MaxEntryBytes = maxEntryBytesLimit // the cluster's setting may be any below
 	c.Log.Check = raftfsm.CheckEntry
 	c.Log.DatasetBytes = n.state.Used // the pings to other nodes wait for it
 	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
@@ -173,8 +173,8 @@ const (
 	diskReserve = 128 << 20 // two segments of the log
 )
 
-// mostEntryBytes is the largest value of max-entry-bytes.
-const mostEntryBytes = 60 << 20
+// maxEntryBytesLimit is the largest value of max-entry-bytes.
+const maxEntryBytesLimit = 60 << 20
 
 // source is what the cluster asks of the node above it.
 type source struct{ n *Node }
