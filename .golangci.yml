@@ -125,7 +125,7 @@ linters:
     generated: lax
     presets: [std-error-handling]
     rules:
-      - {path: internal/clock/, linters: [forbidigo]}
+      - {path: internal/sys/clock/, linters: [forbidigo]}
       - {path: cmd/, linters: [forbidigo], text: fmt}
       - {path: _test\.go, linters: [errcheck, funlen, gocognit, gosec, noctx, unparam]}
       - {path: _test\.go, linters: [forbidigo], text: 'clock|panic|logger'}

@@ -18,8 +18,8 @@ UNIT = $$($(GO) list ./... | grep -v '/integration')
 # In these packages one goroutine does most of the work. The race detector finds nothing there, and
 # takes ten times as long. Where others work, too, only the long tests are left out (testkit.NoRace).
 SERIAL = collection|command|resp|script|tracking
-PLAIN = $$($(GO) list ./... | grep -E 'holdfast/($(SERIAL)|lua|raftfsm|store)$$')
-RACED = $$($(GO) list ./... | grep -vE 'holdfast/(integration.*|$(SERIAL))$$')
+PLAIN = $$($(GO) list ./... | grep -E '(holdfast|redis|internal)/($(SERIAL)|lua|raftfsm|store)$$')
+RACED = $$($(GO) list ./... | grep -vE '/integration|(redis|internal)/($(SERIAL))$$')
 # Packages whose tests regenerate documents when given -rewrite.
 DOCUMENTED = $$(grep -rl --include='*_test.go' --exclude-dir=node_modules 'flag.Bool("rewrite"' . | xargs -n1 dirname | sort -u)
 
@@ -72,9 +72,9 @@ test: deps ## everything; installs what the tests need
 	$(GO) vet -tags faults,level2 ./...
 	CGO_ENABLED=1 $(GO) test -race -pgo=off -short -p 4 -timeout 20m $(RACED) # more packages than processors: many wait for elections
 	$(GO) test -short $(PLAIN)
-	$(GO) test -short -run 'NewAddress|AnyStep|BigEntries' ./cluster # skipped above: raft has a race there, processes are started, or much is copied
+	$(GO) test -short -run 'NewAddress|AnyStep|BigEntries' ./internal/consensus/cluster # skipped above: raft has a race there, processes are started, or much is copied
 	$(GO) test -tags level2 -run Level ./raftfsm # raising the apply level needs a second one
-	$(GO) test -count=1 -run Redis ./lua ./acl # random scripts and rules, beside redis-server
+	$(GO) test -count=1 -run Redis ./internal/redis/lua ./internal/redis/acl # random scripts and rules, beside redis-server
 	$(MAKE) --no-print-directory fuzz FUZZTIME=1000x GUIDED= # a count: the fuzzer sometimes fails when a time ends
 	$(GO) test -count=1 -p 1 -parallel 4 -timeout 40m ./integration/... # one package at a time: they measure
 

@@ -15,7 +15,7 @@ import (
 	"text/template"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/pki"
+	"github.com/holdfast/holdfast/internal/security/pki"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/resp"
 )
 
 // limitedBinary returns a program that runs holdfast with a hard limit of 500 MiB on its memory.

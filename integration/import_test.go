@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/dice"
-	"github.com/holdfast/holdfast/resp"
 )
 
 // importing is "holdfast import" of the files at path to the cluster of a server.

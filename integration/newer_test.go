@@ -17,9 +17,9 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/raftlog"
 )
 
 // P1, P7: a node refuses a data directory to which a newer release has written (its identity, a

@@ -282,7 +282,7 @@ func TestSubscribersGetTheEventsOfAllCommands(t *testing.T) {
 	besideOthers(t)
 	c := start(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--notify-keyspace-events", "KEA"}})
 	addr := c.Nodes[c.WaitMaster(formLimit)].Addr()
-	for _, path := range script.Paths(t, "../command/testdata") {
+	for _, path := range script.Paths(t, "../internal/command/testdata") {
 		s, err := script.Parse(path)
 		if err != nil {
 			t.Fatal(err)

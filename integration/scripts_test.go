@@ -15,7 +15,7 @@ var rewrite = flag.Bool("rewrite", false, "take the replies of redis-server over
 // scripts returns the paths of all command scripts.
 func scripts(t testing.TB) []string {
 	t.Helper()
-	return script.Paths(t, "testdata", "../command/testdata")
+	return script.Paths(t, "testdata", "../internal/command/testdata")
 }
 
 // oracle starts a redis-server to compare with.
@@ -44,7 +44,7 @@ func TestScriptsOverSockets(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/holdfast/%d", s.Name, proto), func(t *testing.T) {
 				play(t, s, one.Nodes[0].Addr, script.Options{Proto: proto})
 			})
-			if strings.HasPrefix(path, "../command/") && pick(i, proto)%2 == proto%2 {
+			if strings.HasPrefix(path, "../internal/command/") && pick(i, proto)%2 == proto%2 {
 				t.Run(fmt.Sprintf("%s/master/%d", s.Name, proto), func(t *testing.T) {
 					play(t, s, func() string { return masterAddr(three) }, script.Options{Proto: proto})
 				})

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/resp"
 )
 
 // level returns the cluster's apply level on a node.

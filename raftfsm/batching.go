@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // An entry costs every node a sync, several messages and wake-ups, whatever it holds. So it is

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/holdfast/holdfast/internal/fields"
+	"github.com/holdfast/holdfast/internal/sys/fields"
 	"github.com/holdfast/holdfast/store"
 )
 

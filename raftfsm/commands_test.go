@@ -11,9 +11,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/store"
 )
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/holdfast/holdfast/acl"
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/internal/fields"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/sys/fields"
 	"github.com/holdfast/holdfast/store"
 )
 

@@ -6,7 +6,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
 )
 
 // faultKey is the key on which a write kills this process; "" for none.

@@ -2,7 +2,7 @@
 
 package raftfsm
 
-import "github.com/holdfast/holdfast/command"
+import "github.com/holdfast/holdfast/internal/command"
 
 // crashFault does nothing in release builds.
 func crashFault(*command.Call) {}

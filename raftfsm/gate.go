@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/internal/bell"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/store"
 )
 

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
 )
 
 // Blanker takes the contents of published messages out of log entries. It is for one goroutine.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/internal/bell"
-	"github.com/holdfast/holdfast/internal/clock"
-	"github.com/holdfast/holdfast/internal/fields"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/fields"
 	"github.com/holdfast/holdfast/store"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/collection"
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )

@@ -12,11 +12,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit/loopback"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/store"
 )
 

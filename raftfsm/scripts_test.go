@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/script"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/resp"
-	"github.com/holdfast/holdfast/script"
 )
 
 // words is a command as a request, from its words.

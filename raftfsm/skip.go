@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
 )
 
 // Guard watches the state machine for requests that kill the process. It is called on the FSM's

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // beat is how often the tests steer: in whole ms, as fake clocks go.

@@ -7,7 +7,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/holdfast/holdfast/internal/fields"
+	"github.com/holdfast/holdfast/internal/sys/fields"
 	"github.com/holdfast/holdfast/store"
 )
 

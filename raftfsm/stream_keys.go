@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/holdfast/holdfast/collection"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 )
 

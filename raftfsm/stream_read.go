@@ -10,7 +10,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/store"
 )
 

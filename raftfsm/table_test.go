@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
 )
 
 // Property: apply sees the canonical name as the first word, however the client

@@ -3,7 +3,7 @@ package raftfsm
 import (
 	"time"
 
-	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // clocks are the voters' wall clocks.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/testkit"
 	drawn "github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/raftfsm"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/collection"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/internal/fields"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/fields"
 	"github.com/holdfast/holdfast/store"
 )
 

@@ -1,7 +1,7 @@
 package raftfsm
 
 import (
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/store"
 )
 

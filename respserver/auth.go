@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast/holdfast/acl"
-	"github.com/holdfast/holdfast/internal/clock"
-	"github.com/holdfast/holdfast/pubsub"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // users are the present users of this port.

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/holdfast/holdfast/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
 // card is what other connections may see of a client, in CLIENT LIST for example.

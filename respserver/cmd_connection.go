@@ -3,9 +3,9 @@ package respserver
 import (
 	"strings"
 
-	"github.com/holdfast/holdfast/acl"
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 )
 

@@ -1,8 +1,8 @@
 package respserver
 
 import (
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // importSpec is IMPORT: commands that take over the data of a Redis.

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // infoSection is one section of INFO, written as "# Title" and lines of "name:value".

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast/holdfast/pubsub"
-	"github.com/holdfast/holdfast/upstream"
+	"github.com/holdfast/holdfast/internal/frontend/upstream"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
 // flag is a truth value as INFO shows it.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/pubsub"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // reached puts the number of subscribers of this node that have got a message in the place of the

@@ -3,8 +3,8 @@ package respserver
 import (
 	"strings"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // operatorSpec is the frame of a subcommand of our own for operators.

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
-	"github.com/holdfast/holdfast/upstream"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/upstream"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // The commands with which replicas of Redis talk to their master. Holdfast's nodes replicate on

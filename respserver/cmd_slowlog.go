@@ -3,8 +3,8 @@ package respserver
 import (
 	"math"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // slowShown is how many entries SLOWLOG GET returns unless it is told.

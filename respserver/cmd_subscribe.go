@@ -1,9 +1,9 @@
 package respserver
 
 import (
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/pubsub"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // topicKind is one of the ways to subscribe.

@@ -6,15 +6,15 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/holdfast/holdfast/acl"
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/internal/clock"
-	"github.com/holdfast/holdfast/latency"
-	"github.com/holdfast/holdfast/pubsub"
-	"github.com/holdfast/holdfast/resp"
-	"github.com/holdfast/holdfast/tracking"
-	"github.com/holdfast/holdfast/upstream"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/upstream"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/latency"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/tracking"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // Config is what a Server is built from. On the Sentinel port Submit, Confirm,

@@ -3,8 +3,8 @@ package respserver
 import (
 	"errors"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // handle decides what becomes of one command: it is refused, queued, run at once, or planned as a

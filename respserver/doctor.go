@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast/holdfast/latency"
+	"github.com/holdfast/holdfast/internal/redis/latency"
 )
 
 // Events that a node notes, beside those of commands.

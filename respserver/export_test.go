@@ -1,6 +1,6 @@
 package respserver
 
-import "github.com/holdfast/holdfast/acl"
+import "github.com/holdfast/holdfast/internal/redis/acl"
 
 // PortUsers are the users of a port that has only "default". Its password may be empty, for none.
 func PortUsers(password string) *acl.Users {

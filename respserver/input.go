@@ -1,6 +1,6 @@
 package respserver
 
-import "github.com/holdfast/holdfast/resp"
+import "github.com/holdfast/holdfast/internal/redis/resp"
 
 // input is what a client sends. Its memory is counted before more is read. Unless a comment says
 // otherwise, it belongs to the connection's goroutine.

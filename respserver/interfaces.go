@@ -3,9 +3,9 @@ package respserver
 import (
 	"context"
 
-	"github.com/holdfast/holdfast/acl"
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/config"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/store"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // The states of a connection, as bits.

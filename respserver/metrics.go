@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfast/holdfast/latency"
+	"github.com/holdfast/holdfast/internal/redis/latency"
 )
 
 // figures are what the metrics without labels show.

@@ -4,9 +4,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/pubsub"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // Commands are shown to MONITOR as messages on a channel of a hub that has no other one. So a client that

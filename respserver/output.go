@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/bell"
+	"github.com/holdfast/holdfast/internal/sys/bell"
 )
 
 // errOutputLimit closes a client for which too much waits.

@@ -3,9 +3,9 @@ package respserver
 import (
 	"sync/atomic"
 
-	"github.com/holdfast/holdfast/acl"
-	"github.com/holdfast/holdfast/pubsub"
-	"github.com/holdfast/holdfast/tracking"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/tracking"
 )
 
 // pushes sends a client what it gets without asking for it each time: messages of channels, the

@@ -3,8 +3,8 @@ package respserver
 import (
 	"time"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // recorder accounts for the commands of a client: in the counts of INFO, in SLOWLOG and LATENCY,

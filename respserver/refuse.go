@@ -3,9 +3,9 @@ package respserver
 import (
 	"cmp"
 
-	"github.com/holdfast/holdfast/acl"
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // refusal is one reason not to carry out a command. It returns nil or the error that answers the

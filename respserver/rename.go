@@ -3,9 +3,9 @@ package respserver
 import (
 	"strings"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // names are the names that clients use for renamed commands, in lower case, with the real ones. A

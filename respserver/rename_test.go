@@ -3,7 +3,7 @@ package respserver_test
 import (
 	"testing"
 
-	"github.com/holdfast/holdfast/config"
+	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/respserver"
 )
 

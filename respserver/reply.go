@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // replies encodes what a client is answered, and the messages that it gets, and sends them within

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // When this node hands over its mastership, its clients must connect to the new master. To lose no

@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit/decode"
-	"github.com/holdfast/holdfast/pubsub"
-	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )

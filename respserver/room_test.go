@@ -3,7 +3,7 @@ package respserver_test
 import (
 	"testing"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/respserver"
 )
 

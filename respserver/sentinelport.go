@@ -3,8 +3,8 @@ package respserver
 import (
 	"slices"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // SentinelPortSpecs are the commands of the Sentinel port except COMMAND, and SENTINEL, ROLE and

@@ -10,11 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/bell"
-	"github.com/holdfast/holdfast/internal/clock"
-	"github.com/holdfast/holdfast/pubsub"
-	"github.com/holdfast/holdfast/resp"
-	"github.com/holdfast/holdfast/tracking"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/tracking"
+	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // tickPeriod is how often the server checks the time limits of its connections, which are counted

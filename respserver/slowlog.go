@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // spent is where the time of a command went, from when it was planned to its reply.

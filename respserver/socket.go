@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfast/holdfast/internal/quiet"
+	"github.com/holdfast/holdfast/internal/sys/quiet"
 )
 
 // socket is the connection to a client. Everything that depends on what kind of connection that

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
 )
 
 // scrambled is a connection on top of another one. Like TLS it takes what has arrived from the

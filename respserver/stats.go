@@ -6,9 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/internal/crash"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/crash"
 )
 
 // counters are the counts of a server. CONFIG RESETSTAT sets them to 0.

@@ -3,7 +3,7 @@ package respserver
 import (
 	"sync/atomic"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
 )
 
 // entry is a command with the counters that INFO commandstats and the metrics show. CONFIG

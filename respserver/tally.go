@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast/holdfast/latency"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/latency"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // tally has the counts that nearly every command changes. A server has several, and each connection uses

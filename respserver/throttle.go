@@ -3,7 +3,7 @@ package respserver
 import (
 	"time"
 
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // A script that was aborted recently is refused with resp.ErrScriptThrottled by the node that would

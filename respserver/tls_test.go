@@ -6,7 +6,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/listen"
+	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 

@@ -3,10 +3,10 @@ package respserver
 import (
 	"slices"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/tracking"
 )
 
 // invalidateChannel is the channel on which clients in RESP2 get invalidations.

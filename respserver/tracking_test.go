@@ -8,8 +8,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
 

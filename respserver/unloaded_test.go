@@ -3,7 +3,7 @@ package respserver_test
 import (
 	"testing"
 
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // A pipeline that passed the LOADING check before the keys were dropped for a snapshot never reports

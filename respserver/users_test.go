@@ -13,11 +13,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast/holdfast/acl"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/decode"
 	"github.com/holdfast/holdfast/internal/testkit/script"
-	"github.com/holdfast/holdfast/pubsub"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 )

@@ -11,17 +11,17 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/acl"
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/notify"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/tracking"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit/loopback"
-	"github.com/holdfast/holdfast/notify"
-	"github.com/holdfast/holdfast/pubsub"
 	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
-	"github.com/holdfast/holdfast/tracking"
 )
 
 // whole is a server over the real state machine and the real way to the log, on

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // isMasterDown is the question of other Sentinels about the master at an address. It votes for

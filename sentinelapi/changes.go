@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/internal/glob"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/glob"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // changes are the subcommands that change which masters a real Sentinel watches, and how. Here the

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // Commands are the commands of the Sentinel port that show the cluster: SENTINEL

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // fields is the description of an instance: names and values as bulk strings. Some clients rely on

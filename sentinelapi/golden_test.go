@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/command"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit/decode"
-	"github.com/holdfast/holdfast/resp"
 	"github.com/holdfast/holdfast/sentinelapi"
 )
 

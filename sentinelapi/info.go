@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // InfoSection is the section "Sentinel" of INFO on the Sentinel port, including its heading. Lines

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast/holdfast/command"
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/internal/glob"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/glob"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // Param is a parameter of SENTINEL CONFIG and its value.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/holdfast/holdfast/collection"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/store"
 )
 

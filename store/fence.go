@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/holdfast/holdfast/internal/fields"
+	"github.com/holdfast/holdfast/internal/sys/fields"
 )
 
 // Fence keeps clients from writing to a cluster whose sessions are in another one. It never changes: each

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/holdfast/holdfast/internal/fields"
+	"github.com/holdfast/holdfast/internal/sys/fields"
 )
 
 // Import is the Redis whose data the cluster takes over, and how far that has come. It never changes:

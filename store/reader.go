@@ -3,8 +3,8 @@ package store
 import (
 	"strings"
 
-	"github.com/holdfast/holdfast/acl"
-	"github.com/holdfast/holdfast/collection"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
 // maxVictims bounds what one View reports: a few ticks' worth.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/acl"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/store"
 )
 

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/holdfast/holdfast/collection"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
 )

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/holdfast/holdfast/acl"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 )
 
 // Store holds the databases and the system state. Its lock is taken by View,

@@ -7,7 +7,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/holdfast/holdfast/acl"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 )
 
 // System is the replicated state beside the keys. Its maps are replaced, never changed in place,

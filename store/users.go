@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/holdfast/holdfast/acl"
+	"github.com/holdfast/holdfast/internal/redis/acl"
 )
 
 // UserRecord is the shared record of a user. Its contents are the rules that acl.User.Rules returns,

@@ -5,7 +5,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/holdfast/holdfast/collection"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
 // Type is the type of a value.

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/holdfast/holdfast/collection"
+	"github.com/holdfast/holdfast/internal/redis/collection"
 	"github.com/holdfast/holdfast/store"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast/holdfast/backup"
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/node"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/ops/backup"
 )
 
 const backupUsage = `Usage:

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/backup"
+	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 

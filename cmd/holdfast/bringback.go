@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/node"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // restoreInto writes keys of the past to a running cluster, as any client would.

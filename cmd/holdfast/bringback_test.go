@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/node"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // Keys go back to a running cluster over several connections. Each is counted once, whatever the server says

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast/holdfast/internal/clock"
-	"github.com/holdfast/holdfast/internal/pki"
+	"github.com/holdfast/holdfast/internal/security/pki"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/node"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/node"
 )
 
 // checkConfig says what becomes of each line of the files, and what kind of node they make. It

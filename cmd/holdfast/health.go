@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/holdfast/holdfast/config"
+	"github.com/holdfast/holdfast/internal/config"
 )
 
 // healthLimit bounds each question.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // hinted is an error of a connection, with what the operator can do about it.

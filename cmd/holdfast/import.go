@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast/holdfast/internal/clock"
-	"github.com/holdfast/holdfast/internal/rdb"
-	"github.com/holdfast/holdfast/internal/redisfiles"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/migrate/redisfiles"
+	"github.com/holdfast/holdfast/internal/redis/rdb"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 const importUsage = `Usage:

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // imported runs "holdfast import" and returns its exit code and all that it has written.

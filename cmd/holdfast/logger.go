@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"os"
 
-	"github.com/holdfast/holdfast/config"
+	"github.com/holdfast/holdfast/internal/config"
 )
 
 // newLogger returns the logger of the process. It writes text lines to standard error, or appends

@@ -9,7 +9,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/holdfast/holdfast/node"
+	"github.com/holdfast/holdfast/internal/node"
 )
 
 // version is set by the linker; see the Makefile.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/node"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/node"
 )
 
 const pastUsage = `Usage:

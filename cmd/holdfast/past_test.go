@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/node"
+	"github.com/holdfast/holdfast/internal/node"
 )
 
 // export and restore get what their arguments say. The keys are alone on the standard output.

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/node"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/node"
 )
 
 // Exit codes.

@@ -16,8 +16,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/node"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/node"
 )
 
 // outcome is the result of one run of the program.

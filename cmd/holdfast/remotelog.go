@@ -7,7 +7,7 @@ import (
 	"io"
 	"strconv"
 
-	"github.com/holdfast/holdfast/backup"
+	"github.com/holdfast/holdfast/internal/ops/backup"
 )
 
 // remoteLog is the log of a running node, which is read with RAFT READ.

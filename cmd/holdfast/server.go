@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast/holdfast/config"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // server is the running node that a subcommand speaks to. The flags are those of redis-cli, as far

@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast/holdfast/internal/pki"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/security/pki"
 )
 
 // answering serves connections of l with answers, and returns a function that returns the commands

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast/holdfast/internal/clock"
-	"github.com/holdfast/holdfast/resp"
-	"github.com/holdfast/holdfast/status"
+	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 const statusUsage = `Usage:

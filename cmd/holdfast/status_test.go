@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/resp"
-	"github.com/holdfast/holdfast/status"
+	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // statusServer is a server that answers c to the question for the status.

@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/clock"
-	"github.com/holdfast/holdfast/internal/rdb"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/rdb"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // writer writes records to the master of a cluster, also while another node becomes master.

@@ -10,78 +10,78 @@ type node struct {
 // lists deliberately, and never by an upward edge.
 var layers = []map[string]node{
 	{ // leaves
-		"internal/clock":       {third: []string{"golang.org/x/sys"}},
-		"internal/quiet":       {third: []string{"golang.org/x/sys"}},
-		"internal/bell":        {},
-		"internal/crash":       {},
-		"internal/decimal":     {},
-		"internal/elementary":  {},
-		"internal/fields":      {},
-		"internal/glob":        {},
-		"internal/heap":        {},
-		"internal/hyperloglog": {},
-		"internal/lcs":         {},
-		"internal/rdb":         {},
-		"internal/durable":     {},
-		"internal/seal":        {third: []string{"golang.org/x/crypto"}},
-		"internal/archtest":    {},
-		"internal/redisconf":   {},
-		"mastership":           {},
-		"status":               {},
-		"docs":                 {},
+		"internal/sys/clock":         {third: []string{"golang.org/x/sys"}},
+		"internal/sys/quiet":         {third: []string{"golang.org/x/sys"}},
+		"internal/sys/bell":          {},
+		"internal/sys/crash":         {},
+		"internal/redis/decimal":     {},
+		"internal/sys/elementary":    {},
+		"internal/sys/fields":        {},
+		"internal/redis/glob":        {},
+		"internal/sys/heap":          {},
+		"internal/redis/hyperloglog": {},
+		"internal/redis/lcs":         {},
+		"internal/redis/rdb":         {},
+		"internal/sys/durable":       {},
+		"internal/security/seal":     {third: []string{"golang.org/x/crypto"}},
+		"internal/archtest":          {},
+		"internal/redis/redisconf":   {},
+		"internal/ha/mastership":     {},
+		"internal/ha/status":         {},
+		"docs":                       {},
 	},
 	{
-		"acl":              {own: []string{"internal/glob"}},
-		"resp":             {own: []string{"internal/decimal"}, third: []string{"github.com/tidwall/redcon"}},
-		"pubsub":           {own: []string{"internal/bell", "internal/clock", "internal/glob"}},
-		"tracking":         {own: []string{"internal/bell"}},
-		"latency":          {own: []string{"internal/clock"}},
-		"config":           {own: []string{"internal/decimal", "internal/glob", "internal/redisconf"}},
-		"internal/pki":     {own: []string{"internal/durable"}},
-		"internal/geohash": {own: []string{"internal/elementary"}},
-		"lua":              {own: []string{"internal/elementary"}},
-		"internal/walfs": {
-			own:   []string{"internal/durable", "internal/quiet"},
+		"internal/redis/acl":      {own: []string{"internal/redis/glob"}},
+		"internal/redis/resp":     {own: []string{"internal/redis/decimal"}, third: []string{"github.com/tidwall/redcon"}},
+		"internal/redis/pubsub":   {own: []string{"internal/sys/bell", "internal/sys/clock", "internal/redis/glob"}},
+		"internal/redis/tracking": {own: []string{"internal/sys/bell"}},
+		"internal/redis/latency":  {own: []string{"internal/sys/clock"}},
+		"internal/config":         {own: []string{"internal/redis/decimal", "internal/redis/glob", "internal/redis/redisconf"}},
+		"internal/security/pki":   {own: []string{"internal/sys/durable"}},
+		"internal/redis/geohash":  {own: []string{"internal/sys/elementary"}},
+		"internal/redis/lua":      {own: []string{"internal/sys/elementary"}},
+		"internal/consensus/walfs": {
+			own:   []string{"internal/sys/durable", "internal/sys/quiet"},
 			third: []string{"golang.org/x/sys", "github.com/hashicorp/raft", "github.com/hashicorp/raft-wal"},
 		},
-		"backup": {
-			own:   []string{"internal/clock", "internal/durable", "internal/fields"},
+		"internal/ops/backup": {
+			own:   []string{"internal/sys/clock", "internal/sys/durable", "internal/sys/fields"},
 			third: []string{"filippo.io/age", "github.com/klauspost/compress", "github.com/minio/minio-go/v7"},
 		},
 	},
 	{
-		"ttl":        {},
-		"collection": {third: []string{"github.com/zeebo/xxh3"}},
-		"raftlog": {
-			own: []string{"internal/clock", "internal/durable", "internal/seal", "internal/walfs"},
+		"ttl":                       {},
+		"internal/redis/collection": {third: []string{"github.com/zeebo/xxh3"}},
+		"internal/consensus/raftlog": {
+			own: []string{"internal/sys/clock", "internal/sys/durable", "internal/security/seal", "internal/consensus/walfs"},
 			third: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb/v2", "github.com/hashicorp/raft-wal",
 				"github.com/hashicorp/go-hclog", "go.etcd.io/bbolt", "golang.org/x/sys",
 			},
 		},
-		"internal/listen": {own: []string{"config", "internal/clock", "internal/durable", "internal/quiet"}},
-		"certs":           {own: []string{"config", "internal/clock"}},
+		"internal/frontend/listen": {own: []string{"internal/config", "internal/sys/clock", "internal/sys/durable", "internal/sys/quiet"}},
+		"internal/security/certs":  {own: []string{"internal/config", "internal/sys/clock"}},
 	},
 	{
-		"internal/applyguard": {own: []string{"internal/bell", "internal/durable", "raftlog"}, third: []string{"golang.org/x/sys"}},
-		"script":              {own: []string{"lua", "resp"}},
-		"store":               {own: []string{"acl", "collection", "ttl", "internal/fields"}, third: []string{"github.com/dchest/siphash", "github.com/zeebo/xxh3"}},
+		"internal/consensus/applyguard": {own: []string{"internal/sys/bell", "internal/sys/durable", "internal/consensus/raftlog"}, third: []string{"golang.org/x/sys"}},
+		"internal/redis/script":         {own: []string{"internal/redis/lua", "internal/redis/resp"}},
+		"store":                         {own: []string{"internal/redis/acl", "internal/redis/collection", "ttl", "internal/sys/fields"}, third: []string{"github.com/dchest/siphash", "github.com/zeebo/xxh3"}},
 	},
 	{
-		"command":  {own: []string{"acl", "collection", "script", "store", "resp", "internal/decimal", "internal/geohash", "internal/glob", "internal/hyperloglog", "internal/lcs", "internal/rdb"}},
-		"notify":   {own: []string{"pubsub", "store", "internal/bell"}},
-		"upstream": {own: []string{"collection", "config", "resp", "store", "internal/bell", "internal/clock", "internal/decimal", "internal/rdb"}},
+		"internal/command":           {own: []string{"internal/redis/acl", "internal/redis/collection", "internal/redis/script", "store", "internal/redis/resp", "internal/redis/decimal", "internal/redis/geohash", "internal/redis/glob", "internal/redis/hyperloglog", "internal/redis/lcs", "internal/redis/rdb"}},
+		"internal/frontend/notify":   {own: []string{"internal/redis/pubsub", "store", "internal/sys/bell"}},
+		"internal/frontend/upstream": {own: []string{"internal/redis/collection", "internal/config", "internal/redis/resp", "store", "internal/sys/bell", "internal/sys/clock", "internal/redis/decimal", "internal/redis/rdb"}},
 	},
 	{
 		"raftfsm": {
-			own:   []string{"acl", "collection", "command", "latency", "resp", "store", "internal/bell", "internal/clock", "internal/crash", "internal/fields"},
+			own:   []string{"internal/redis/acl", "internal/redis/collection", "internal/command", "internal/redis/latency", "internal/redis/resp", "store", "internal/sys/bell", "internal/sys/clock", "internal/sys/crash", "internal/sys/fields"},
 			third: []string{"github.com/hashicorp/raft"},
 		},
-		"internal/redisfiles": {own: []string{"command", "internal/clock", "internal/rdb", "internal/redisconf", "resp", "store"}},
-		"forward":             {own: []string{"acl", "command", "resp", "store", "internal/bell", "internal/clock", "internal/fields"}},
-		"replica":             {own: []string{"command", "resp", "internal/decimal", "internal/rdb"}},
-		"cluster": {
-			own: []string{"internal/bell", "internal/clock", "internal/durable", "internal/quiet", "internal/seal", "raftlog"},
+		"internal/migrate/redisfiles": {own: []string{"internal/command", "internal/sys/clock", "internal/redis/rdb", "internal/redis/redisconf", "internal/redis/resp", "store"}},
+		"internal/ha/forward":         {own: []string{"internal/redis/acl", "internal/command", "internal/redis/resp", "store", "internal/sys/bell", "internal/sys/clock", "internal/sys/fields"}},
+		"internal/migrate/replica":    {own: []string{"internal/command", "internal/redis/resp", "internal/redis/decimal", "internal/redis/rdb"}},
+		"internal/consensus/cluster": {
+			own: []string{"internal/sys/bell", "internal/sys/clock", "internal/sys/durable", "internal/sys/quiet", "internal/security/seal", "internal/consensus/raftlog"},
 			third: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog",
 				"golang.org/x/crypto", "golang.org/x/sys",
@@ -90,51 +90,51 @@ var layers = []map[string]node{
 	},
 	{
 		"respserver": {
-			own:   []string{"acl", "command", "latency", "pubsub", "tracking", "upstream", "resp", "store", "config", "internal/bell", "internal/clock", "internal/crash", "internal/quiet"},
+			own:   []string{"internal/redis/acl", "internal/command", "internal/redis/latency", "internal/redis/pubsub", "internal/redis/tracking", "internal/frontend/upstream", "internal/redis/resp", "store", "internal/config", "internal/sys/bell", "internal/sys/clock", "internal/sys/crash", "internal/sys/quiet"},
 			third: []string{"github.com/prometheus/client_golang", "golang.org/x/sys"},
 		},
-		"clusterapi":  {own: []string{"command", "config", "resp"}},
-		"sentinelapi": {own: []string{"command", "config", "store", "pubsub", "resp", "internal/glob"}},
-		"adminhttp":   {third: []string{"github.com/prometheus/client_golang"}},
+		"internal/frontend/clusterapi": {own: []string{"internal/command", "internal/config", "internal/redis/resp"}},
+		"sentinelapi":                  {own: []string{"internal/command", "internal/config", "store", "internal/redis/pubsub", "internal/redis/resp", "internal/redis/glob"}},
+		"internal/ops/adminhttp":       {third: []string{"github.com/prometheus/client_golang"}},
 	},
 	{
-		"audit": {own: []string{"cluster", "respserver", "store", "internal/clock"}},
+		"internal/ha/audit": {own: []string{"internal/consensus/cluster", "respserver", "store", "internal/sys/clock"}},
 	},
 	{
-		"node": {
+		"internal/node": {
 			own: []string{
-				"acl", "adminhttp", "audit", "backup", "certs", "cluster", "clusterapi", "command", "config", "forward", "internal/applyguard", "internal/bell", "internal/clock", "internal/crash", "internal/durable", "internal/glob", "internal/heap", "internal/listen", "internal/rdb",
-				"latency", "mastership", "notify", "pubsub", "raftfsm", "replica", "resp", "respserver", "sentinelapi", "status", "store", "tracking", "upstream",
+				"internal/redis/acl", "internal/ops/adminhttp", "internal/ha/audit", "internal/ops/backup", "internal/security/certs", "internal/consensus/cluster", "internal/frontend/clusterapi", "internal/command", "internal/config", "internal/ha/forward", "internal/consensus/applyguard", "internal/sys/bell", "internal/sys/clock", "internal/sys/crash", "internal/sys/durable", "internal/redis/glob", "internal/sys/heap", "internal/frontend/listen", "internal/redis/rdb",
+				"internal/redis/latency", "internal/ha/mastership", "internal/frontend/notify", "internal/redis/pubsub", "raftfsm", "internal/migrate/replica", "internal/redis/resp", "respserver", "sentinelapi", "internal/ha/status", "store", "internal/redis/tracking", "internal/frontend/upstream",
 			},
 			third: []string{"github.com/hashicorp/raft", "github.com/prometheus/client_golang"},
 		},
 	},
 	{
-		"cmd/holdfast": {own: []string{"backup", "docs", "node", "config", "resp", "status", "internal/clock", "internal/pki", "internal/rdb", "internal/redisfiles"}, third: []string{"github.com/spf13/pflag", "golang.org/x/sys"}},
+		"cmd/holdfast": {own: []string{"internal/ops/backup", "docs", "internal/node", "internal/config", "internal/redis/resp", "internal/ha/status", "internal/sys/clock", "internal/security/pki", "internal/redis/rdb", "internal/migrate/redisfiles"}, third: []string{"github.com/spf13/pflag", "golang.org/x/sys"}},
 	},
 }
 
-// testOnly are packages that only tests import. They may use the layers below "node"; integration
+// testOnly are packages that only tests import. They may use the layers below "internal/node"; integration
 // may use all.
 var testOnly = map[string]node{
 	"internal/testkit": {
-		own:   []string{"raftfsm", "command", "store", "resp", "internal/clock"},
+		own:   []string{"raftfsm", "internal/command", "store", "internal/redis/resp", "internal/sys/clock"},
 		third: []string{"golang.org/x/sys"},
 	},
 	"internal/testkit/authority": {},
-	"internal/testkit/decode":    {own: []string{"internal/decimal", "resp"}},
-	"internal/testkit/extreme":   {own: []string{"command"}},
-	"internal/testkit/dice":      {own: []string{"command", "internal/testkit", "internal/testkit/script"}},
+	"internal/testkit/decode":    {own: []string{"internal/redis/decimal", "internal/redis/resp"}},
+	"internal/testkit/extreme":   {own: []string{"internal/command"}},
+	"internal/testkit/dice":      {own: []string{"internal/command", "internal/testkit", "internal/testkit/script"}},
 	"internal/testkit/loopback": {
-		own:   []string{"raftfsm", "command", "store", "resp", "internal/clock"},
+		own:   []string{"raftfsm", "internal/command", "store", "internal/redis/resp", "internal/sys/clock"},
 		third: []string{"github.com/hashicorp/raft"},
 	},
-	"internal/testkit/reference": {own: []string{"command", "internal/testkit", "internal/testkit/script"}},
+	"internal/testkit/reference": {own: []string{"internal/command", "internal/testkit", "internal/testkit/script"}},
 	"internal/testkit/script": {
-		own: []string{"internal/testkit", "resp"},
+		own: []string{"internal/testkit", "internal/redis/resp"},
 	},
 	"integration": {
-		own:   []string{"integration/bench/sessions", "node", "config", "internal/testkit", "internal/testkit/dice", "internal/clock", "internal/pki", "command", "resp", "store"},
+		own:   []string{"integration/bench/sessions", "internal/node", "internal/config", "internal/testkit", "internal/testkit/dice", "internal/sys/clock", "internal/security/pki", "internal/command", "internal/redis/resp", "store"},
 		third: []string{"github.com/redis/go-redis/v9", "github.com/redis/rueidis", "github.com/anishathalye/porcupine", "go.uber.org/goleak", "golang.org/x/sys"},
 	},
 	"integration/clients/go/story": {},
@@ -156,13 +156,13 @@ var testOnly = map[string]node{
 		third: []string{"github.com/HdrHistogram/hdrhistogram-go"},
 	},
 	"integration/bench": {
-		own:   []string{"integration/bench/sessions", "command", "store", "internal/testkit", "internal/testkit/authority"},
+		own:   []string{"integration/bench/sessions", "internal/command", "store", "internal/testkit", "internal/testkit/authority"},
 		third: []string{"github.com/HdrHistogram/hdrhistogram-go", "golang.org/x/sys"},
 	},
 }
 
 // core is the deterministic core: its results depend on the state and the log entry only.
-var core = []string{"acl", "resp", "collection", "store", "command", "ttl", "mastership", "lua", "script", "internal/elementary"}
+var core = []string{"internal/redis/acl", "internal/redis/resp", "internal/redis/collection", "store", "internal/command", "ttl", "internal/ha/mastership", "internal/redis/lua", "internal/redis/script", "internal/sys/elementary"}
 
 // forbiddenInCore are imports that would make results differ between nodes.
 var forbiddenInCore = []string{"net", "os", "math/rand", "math/rand/v2", "crypto/rand", "runtime", "syscall", "hash/maphash"}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/clock"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // pollEvery is the time between two checks of a condition.

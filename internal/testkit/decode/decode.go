@@ -7,8 +7,8 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/holdfast/holdfast/internal/decimal"
-	"github.com/holdfast/holdfast/resp"
+	"github.com/holdfast/holdfast/internal/redis/decimal"
+	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
 // maxDepth is how deep aggregates may be nested. Commands use a few levels only.

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/resp"
 )
 
 // Render returns a reply in the notation of scripts.

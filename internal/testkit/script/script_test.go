@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/resp"
 )
 
 // canned is a session with prepared replies, messages and events.

@@ -1,0 +1,273 @@
+package command_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/script"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/extreme"
+	"github.com/holdfast/holdfast/store"
+)
+
+// The cost audit runs every command that uses the store with huge arguments, huge values and huge
+// collections, and compares what it uses with the work that it is charged. The short form checks
+// allocated bytes; the long form also checks CPU time. Package script audits the Lua builtins, and
+// package node the commands of a connection or server.
+
+const (
+	auditMany     = 500  // repetitions of an argument; Lua's unpack handles 8,000 values
+	auditElements = 5000 // of a huge collection
+	auditRepeats  = 2    // executions within one transaction or script
+
+	auditLibrary = "#!lua name=audit\nredis.register_function{function_name='f', callback=function(k, a) return a end, flags={'no-writes'}}"
+	auditScript  = "return ARGV"
+)
+
+// auditHuge returns the size of a huge argument, value or element in bytes. CPU time needs larger ones
+// than allocations to stand out.
+func auditHuge() int {
+	if testing.Short() {
+		return 128 << 10
+	}
+	return 900 << 10
+}
+
+// P7: no command uses much more memory or CPU time than it is charged for, whether it runs alone, in
+// a transaction or in a script.
+func TestCostAudit(t *testing.T) {
+	a := newAudit(t)
+	for spec := range a.table.Each() {
+		if route := spec.Do.Route; route != 0 && route != command.RouteLocal {
+			t.Run(spec.FullName(), func(t *testing.T) { a.command(t, spec) })
+		}
+	}
+}
+
+type audit struct {
+	*memory
+	testkit.Auditor
+	generator extreme.Generator
+	fixtures  map[string]store.Value // by key
+	system    store.System
+}
+
+// fixtureKeys returns the keys that commands of a group are run on.
+func (a *audit) fixtureKeys(spec *command.Spec) []string {
+	keys := []string{"missing"}
+	if !spec.HasKeys() || spec.Group == "scripting" {
+		return keys
+	}
+	groups := map[string][]string{
+		"generic": {"string", "list", "set", "hash", "sorted-set"}, "server": {"string", "hash"}, "bitmap": {"string"},
+	}[spec.Group]
+	for key := range a.fixtures {
+		if group, _, _ := strings.Cut(key, ":"); group == spec.Group || slices.Contains(groups, group) {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+func newAudit(t *testing.T) *audit {
+	t.Helper()
+	table, err := command.Join(command.DataSpecs(), command.PublishSpecs(), command.InternalSpecs(), []*command.Spec{{
+		Name: "acl", Arity: -2, Sub: []*command.Spec{command.ACLSetUser(), command.ACLDelUser()},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := &audit{memory: newMemory(t, 2), generator: extreme.Generator{Huge: auditHuge(), Many: auditMany}}
+	a.table = table
+	a.setScriptLimits(100, 0)
+	a.load(t)
+	huge := a.generator.HugeText()
+	var payloads []string
+	for _, key := range []string{"string:small", "string:huge", "list:many", "hash:many", "set:many", "sorted-set:many"} {
+		payloads = append(payloads, string(a.do(t, "DUMP", key).Bytes()))
+	}
+	a.generator.Values = map[string][]string{
+		"start": {"0"}, "stop": {"-1"}, "end": {"-1"}, "cursor": {"0"}, "offset": {"0"}, "index": {"0", "-1"},
+		"min": {"-inf"}, "max": {"+inf"}, "radius": {"10000"},
+		"width": {"10000"}, "height": {"10000"}, "encoding": {"u8"}, "operation": {"AND", "OR", "NOT", "ONE", "DIFF"},
+		"pattern": {"*", "#", "string:*", "hash:small->*"}, "type": {"string"}, "ttl": {"0"},
+		"serialized-value": payloads,
+		"script":           {auditScript, strings.Repeat("a=a+a ", auditHuge()/6)}, "sha1": {script.SHA1(auditScript)},
+		"function": {"f"}, "library-name": {"audit"}, "rule": {"on", "~" + huge, ">" + huge},
+		"function-code": {auditLibrary, auditLibrary + strings.Repeat(" local function f() a=a+a end", 100) + "--" + huge},
+	}
+	reference := []string{"EVAL", "local s = 0 for i = 1, 1e5 do s = s + i % 7 end", "0"}
+	a.Auditor = testkit.NewAuditor(!testing.Short(), func() (testkit.Cost, int64) {
+		cost, work, _ := a.execute(reference, 1)
+		return cost, work
+	})
+	return a
+}
+
+// numbered repeats words n times, with the number of the repetition in place of %d.
+func numbered(n int, words ...string) (list []string) {
+	for i := range n {
+		for _, w := range words {
+			list = append(list, strings.ReplaceAll(w, "%d", strconv.Itoa(i)))
+		}
+	}
+	return list
+}
+
+func (a *audit) do(t *testing.T, args ...string) resp.Value {
+	t.Helper()
+	reply := a.run("audit", byteArgs(args))
+	if reply.IsError() {
+		t.Fatalf("%s: %s", abbreviated(args), reply.Bytes())
+	}
+	return reply
+}
+
+// load creates the fixtures: for each type a small value, one with huge elements, one with only a
+// huge element, and one with many elements. Their keys begin with the group of their commands.
+func (a *audit) load(t *testing.T) {
+	t.Helper()
+	huge := a.generator.HugeText()
+	for group, add := range map[string][]string{
+		"list": {"RPUSH", "%d"}, "set": {"SADD", "%d"}, "hash": {"HSET", "%d", "%d"},
+		"sorted-set": {"ZADD", "1", "%d"}, "geo": {"GEOADD", "1.%d", "1.%d", "%d"}, "hyperloglog": {"PFADD", "%d"},
+	} {
+		fill := func(key string, words []string) { a.do(t, append([]string{add[0], group + key}, words...)...) }
+		hugeElement := func(suffix string) []string {
+			return append(numbered(1, add[1:len(add)-1]...), huge+suffix)
+		}
+		fill(":small", numbered(3, add[1:]...))
+		fill(":many", numbered(auditElements, add[1:]...))
+		fill(":one", hugeElement(""))
+		fill(":huge", slices.Concat(hugeElement(""), numbered(100, add[1:]...)[len(add)-1:], hugeElement("x"), hugeElement("y")))
+	}
+	a.do(t, "HSET", "hash:huge", huge, "1", "1", "1."+strings.Repeat("1", auditHuge()))
+	a.do(t, "COPY", "hash:many", "hash:expiring")
+	a.do(t, append([]string{"HEXPIRE", "hash:expiring", "1000", "FIELDS", "1000"}, numbered(1000, "%d")...)...)
+	a.do(t, "MSET", "string:small", "1", "string:huge", huge, "string:digits", "1."+strings.Repeat("1", auditHuge()), huge, "1")
+	users := command.ShareUsers(command.UsersMissing, nil)
+	a.carryOut(a.table.ByName(users[0]), 0, byteArgs(users))
+	a.do(t, "SCRIPT", "LOAD", auditScript)
+	a.do(t, "FUNCTION", "LOAD", auditLibrary)
+	a.do(t, "FUNCTION", "LOAD", "#!lua name=huge\nredis.register_function('g', function() end) --"+huge)
+	a.fixtures = map[string]store.Value{}
+	a.store.View(a.now, 0, func(r *store.Reader) {
+		r.Scan(0, 1000, func(e *store.Entry) { a.fixtures[e.Key()] = e.Value() })
+		a.system = r.System()
+	})
+}
+
+// reset restores the fixtures. It also allocates the tables that a database needs only once.
+func (a *audit) reset() {
+	a.update(func(tx *store.Tx) {
+		missing := maps.Clone(a.fixtures)
+		for db := 1; db >= 0; db-- {
+			tx.Begin(db)
+			tx.Set([]byte("first"), store.StringValue(nil), 0)
+			tx.Scan(0, 1<<20, func(e *store.Entry) {
+				if v, ok := missing[e.Key()]; db == 0 && ok && v.Is(e.Value()) && e.Deadline() == 0 {
+					delete(missing, e.Key())
+				} else {
+					tx.Delete([]byte(e.Key()))
+				}
+			})
+			tx.Set([]byte("first"), store.StringValue(nil), a.now+1000)
+		}
+		for key, v := range missing {
+			tx.Set([]byte(key), v, 0)
+		}
+		tx.ChangeSystem(func(s *store.System) { *s = a.system })
+	})
+}
+
+// execute runs a command several times as one request, the way a transaction does.
+func (a *audit) execute(args []string, times int) (cost testkit.Cost, work int64, reply resp.Value) {
+	a.reset()
+	c := command.Call{Args: byteArgs(args)}
+	c.Spec, _ = a.table.Lookup(c.Args)
+	if slices.Contains(args, "append") {
+		// APPEND takes amortized constant time: only the first one reallocates the string.
+		a.run("audit", byteArgs([]string{"APPEND", args[len(args)-2], "x"}))
+	}
+	a.update(func(tx *store.Tx) {
+		cost = testkit.Measure(func() {
+			for i := range times {
+				var r resp.Value
+				if c.Spec.Do.Route == command.RouteRead {
+					r = c.Read(&tx.Reader, a)
+				} else {
+					r = c.Write(tx, a)
+				}
+				if i == 0 {
+					reply = r
+				}
+			}
+		})
+		work = tx.Work()
+	})
+	return cost, work, reply
+}
+
+func (a *audit) command(t *testing.T, spec *command.Spec) {
+	t.Helper()
+	const failuresShown = 3
+	succeeded, failures := false, 0
+	check := func(mode string, args []string, times int) {
+		var reply resp.Value
+		cost, work, covered := a.Check(func() (cost testkit.Cost, work int64) {
+			cost, work, reply = a.execute(args, times)
+			return cost, work
+		})
+		succeeded = succeeded || mode == "alone" && !reply.IsError()
+		if !covered {
+			if failures++; failures <= failuresShown {
+				t.Errorf("%s, %s: allocated %d bytes in %v, but was charged %d", abbreviated(args), mode, cost.Bytes, cost.CPU, work)
+			}
+		}
+	}
+	generator := a.generator
+	switch {
+	case strings.Contains(spec.Name, "lex"):
+		huge := "[" + generator.HugeText()
+		generator.Values = map[string][]string{"min": {"-", huge}, "max": {"+", huge}, "offset": {"0"}}
+	case spec.FullName() == "function|restore":
+		a.reset()
+		generator.Values = map[string][]string{"serialized-value": {string(a.do(t, "FUNCTION", "DUMP").Bytes())}}
+	}
+	loop := fmt.Sprintf("for i = 1, %d do redis.pcall(unpack(ARGV)) end", auditRepeats)
+	for _, key := range a.fixtureKeys(spec) {
+		for _, args := range generator.Calls(spec, key) {
+			if !spec.Accepts(len(args)) {
+				continue
+			}
+			if check("alone", args, 1); spec.Do.Check(byteArgs(args)) != nil {
+				continue // it is refused before it reaches the store
+			}
+			check("in a transaction", args, auditRepeats)
+			if spec.Scriptable() {
+				check("in a script", append([]string{"EVAL", loop, "0"}, args...), 1)
+			}
+		}
+	}
+	if !succeeded {
+		t.Error("the audit does not cover this command, because no generated call succeeds: add values for its arguments")
+	}
+}
+
+func abbreviated(args []string) string {
+	var words []string
+	for _, arg := range args[:min(len(args), 12)] {
+		if len(arg) > 30 {
+			arg = fmt.Sprintf("%.8q…(%d bytes)", arg, len(arg))
+		}
+		words = append(words, arg)
+	}
+	return fmt.Sprintf("%s (%d arguments)", strings.Join(words, " "), len(args))
+}

@@ -1,0 +1,367 @@
+package command
+
+import (
+	"encoding/binary"
+	"math"
+	"math/bits"
+	"slices"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/decimal"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// BitmapSpecs are the commands of redis.io/commands/?group=bitmap. Bit 0 is the highest of the
+// first byte.
+func BitmapSpecs() []*Spec {
+	return grouped("bitmap", slices.Concat(bitSpecs(), bitFieldSpecs())...)
+}
+
+func bitSpecs() []*Spec {
+	return []*Spec{
+		{
+			Name: "setbit", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "2.2.0",
+			Complexity: "O(N) in the length of the string",
+			Summary:    "Sets or clears a bit of the string at a key, filling with zero bytes up to it.", Syntax: "key offset value",
+			Do: growing(parseSetBit, setBit, func(op bitOp) int64 { return op.offset / 8 }),
+		},
+		{
+			Name: "getbit", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.2.0", Complexity: "O(1)",
+			Summary: "Returns a bit of the string at a key.", Syntax: "key offset",
+			Do: Reads(parseBit, getBit),
+		},
+		{
+			Name: "bitcount", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "2.6.0", Complexity: "O(N) in the number of bytes looked at",
+			Summary: "Counts the bits that are 1 in a string or a part of it.", Syntax: "key [start end [BYTE | BIT]]",
+			Do: Reads(parseBitCount, bitCount),
+		},
+		{
+			Name: "bitpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.7", Complexity: "O(N) in the number of bytes looked at",
+			Summary: "Returns the position of the first bit that is 1, or 0, in a string or a part of it.",
+			Syntax:  "key bit [start [end [BYTE | BIT]]]",
+			Do:      Reads(parseBitPos, bitPos),
+		},
+		{
+			Name: "bitop", Arity: -4, Flags: FlagDenyOOM, Since: "2.6.0", Complexity: "O(N) in the lengths of the strings",
+			Keys:    []Keys{{Flags: KeyOW | KeyUpdate, First: 2, Step: 1}, {Flags: KeyRO | KeyAccess, First: 3, Last: -1, Step: 1}},
+			Summary: "Combines strings bit by bit with AND, OR, XOR, NOT, DIFF, DIFF1, ANDOR or ONE, and keeps the result.",
+			Syntax:  "operation destkey key [key ...]",
+			Do:      Writes(parseBitwise, combineBits),
+		},
+	}
+}
+
+// bitOp is about one bit of the string at key.
+type bitOp struct {
+	key    []byte
+	offset int64
+	on     bool
+}
+
+// parseBitOffset refuses offsets beyond the longest string.
+func parseBitOffset(text []byte) (int64, error) {
+	n, ok := decimal.Parse(text)
+	if !ok || n < 0 || n >= 8*maxString {
+		return 0, resp.ErrBitOffset
+	}
+	return n, nil
+}
+
+func parseBit(args [][]byte) (bitOp, error) {
+	offset, err := parseBitOffset(args[2])
+	return bitOp{key: args[1], offset: offset}, err
+}
+
+func parseSetBit(args [][]byte) (bitOp, error) {
+	op, err := parseBit(args)
+	if err != nil {
+		return bitOp{}, err
+	}
+	value, ok := decimal.Parse(args[3])
+	if !ok || value&^1 != 0 {
+		return bitOp{}, resp.ErrBitValue
+	}
+	op.on = value == 1
+	return op, nil
+}
+
+// bitAt is bit i of b, which ends with any number of zeros.
+func bitAt(b []byte, i int64) byte {
+	if i/8 >= int64(len(b)) {
+		return 0
+	}
+	return b[i/8] >> (7 - i%8) & 1
+}
+
+// putBit sets bit i of b.
+func putBit(b []byte, i int64, bit byte) {
+	shift := 7 - i%8
+	b[i/8] = b[i/8]&^(1<<shift) | bit<<shift
+}
+
+func setBit(tx *store.Tx, op bitOp) resp.Value {
+	old, err := stringAt(&tx.Reader, op.key)
+	if err != nil {
+		return resp.Err(err)
+	}
+	length := max(int64(len(old)), op.offset/8+1)
+	if !fits(tx, length) {
+		return resp.Err(resp.ErrTooBig)
+	}
+	was, is := bitAt(old, op.offset), byte(resp.Flag(op.on).Int64())
+	if was != is || length > int64(len(old)) {
+		value := resized(tx, old, length)
+		putBit(value, op.offset, is)
+		setString(tx, op.key, value, store.KeepDeadline, "setbit")
+	}
+	return resp.Int(int64(was))
+}
+
+func getBit(r *store.Reader, op bitOp) resp.Value {
+	b, err := stringAt(r, op.key)
+	if err != nil {
+		return resp.Err(err)
+	}
+	return resp.Int(int64(bitAt(b, op.offset)))
+}
+
+// bitsOp looks for bits in a part of the string at key.
+type bitsOp struct {
+	rangeOp       // of units
+	unit    int64 // bits in each: 8 or 1
+	open    bool  // the call has no end
+	bit     byte  // what BITPOS looks for
+}
+
+// bits is the part in b: the bits [from, to).
+func (op *bitsOp) bits(b []byte) (from, to int64) {
+	from, to = op.within(int64(len(b)) * 8 / op.unit)
+	return from * op.unit, to * op.unit
+}
+
+// parseUnit reads the unit of positions.
+func parseUnit(word []byte) (int64, error) {
+	switch {
+	case is(word, "byte"):
+		return 8, nil
+	case is(word, "bit"):
+		return 1, nil
+	}
+	return 0, resp.ErrSyntax
+}
+
+func parseBitCount(args [][]byte) (bitsOp, error) {
+	op := bitsOp{rangeOp: rangeOp{key: args[1], end: -1}, unit: 8}
+	switch len(args) {
+	case 2:
+		return op, nil
+	case 4, 5:
+	default:
+		return bitsOp{}, resp.ErrSyntax
+	}
+	var err error
+	if op.rangeOp, err = parseRange(args); err == nil && len(args) == 5 {
+		op.unit, err = parseUnit(args[4])
+	}
+	return op, err
+}
+
+func bitCount(r *store.Reader, op bitsOp) resp.Value {
+	b, err := stringAt(r, op.key)
+	if err != nil {
+		return resp.Err(err)
+	}
+	from, to := op.bits(b)
+	if from == to || op.reversed() {
+		return resp.Zero
+	}
+	r.Spend((to - from) / 8)
+	n := 0
+	for ; from < to && from%8 != 0; from++ {
+		n += int(bitAt(b, from))
+	}
+	for ; from < to && to%8 != 0; to-- {
+		n += int(bitAt(b, to-1))
+	}
+	whole := b[from/8 : max(from, to)/8]
+	for ; len(whole) >= 8; whole = whole[8:] {
+		n += bits.OnesCount64(binary.LittleEndian.Uint64(whole))
+	}
+	for _, c := range whole {
+		n += bits.OnesCount8(c)
+	}
+	return resp.Int(int64(n))
+}
+
+func parseBitPos(args [][]byte) (bitsOp, error) {
+	op := bitsOp{rangeOp: rangeOp{key: args[1], end: -1}, unit: 8, open: len(args) < 5}
+	bit, err := resp.ParseInt(args[2])
+	switch {
+	case err != nil:
+		return bitsOp{}, err
+	case bit&^1 != 0:
+		return bitsOp{}, resp.ErrBitWanted
+	case len(args) > 6:
+		return bitsOp{}, resp.ErrSyntax
+	}
+	op.bit = byte(bit)
+	if len(args) > 3 {
+		if op.start, err = resp.ParseInt(args[3]); err != nil {
+			return bitsOp{}, err
+		}
+	}
+	if len(args) > 5 {
+		if op.unit, err = parseUnit(args[5]); err != nil {
+			return bitsOp{}, err
+		}
+	}
+	if len(args) > 4 {
+		op.end, err = resp.ParseInt(args[4])
+	}
+	return op, err
+}
+
+// bitPos answers -1 if the bit is not there. Without an end, a string goes on with zeros.
+func bitPos(r *store.Reader, op bitsOp) resp.Value {
+	e, err := findString(r, op.key)
+	if err != nil || e == nil {
+		return errOr(err, resp.Int(-int64(op.bit)))
+	}
+	b := e.Value().Bytes()
+	from, to := op.bits(b)
+	r.Spend((to - from) / 8)
+	none := uint64(0) // 64 bits without the one that is looked for
+	if op.bit == 0 {
+		none = math.MaxUint64
+	}
+	for i := from; i < to; {
+		switch {
+		case i%64 == 0 && i+64 <= to && binary.LittleEndian.Uint64(b[i/8:]) == none:
+			i += 64
+		case bitAt(b, i) == op.bit:
+			return resp.Int(i)
+		default:
+			i++
+		}
+	}
+	if op.open && op.bit == 0 && from < to {
+		return resp.Int(to)
+	}
+	return resp.Int(-1)
+}
+
+// bitwiseOp combines the strings at keys and keeps the result at to.
+type bitwiseOp struct {
+	to      []byte
+	keys    [][]byte
+	combine func(dst, b []byte) // dst is not shorter than b
+	last    func(dst, b []byte) // instead of combine, for the last key; nil for combine
+	one     bool                // keep the bits that one string has
+}
+
+func parseBitwise(args [][]byte) (bitwiseOp, error) {
+	op := bitwiseOp{to: args[2], keys: args[3:]}
+	var buf [maxName]byte
+	kind := string(fold(&buf, args[1]))
+	switch kind {
+	case "and":
+		op.combine = andBits
+	case "or":
+		op.combine = orBits
+	case "xor":
+		op.combine = xorBits
+	case "not":
+		if len(op.keys) > 1 {
+			return bitwiseOp{}, resp.ErrBitNot
+		}
+	case "one":
+		op.one = true
+	case "diff", "diff1", "andor":
+		op.combine = diffBits
+		if len(op.keys) < 2 {
+			return op, resp.BitKeys(strings.ToUpper(kind))
+		}
+		if kind != "diff" { // the first string comes last
+			op.keys = append(slices.Clone(op.keys[1:]), op.keys[0])
+			op.combine, op.last = orBits, diffBits
+		}
+		if kind == "andor" {
+			op.last = andBits
+		}
+	default:
+		return bitwiseOp{}, resp.ErrSyntax
+	}
+	return op, nil
+}
+
+func andBits(dst, b []byte) {
+	for i, c := range b {
+		dst[i] &= c
+	}
+	clear(dst[len(b):])
+}
+
+func orBits(dst, b []byte) {
+	for i, c := range b {
+		dst[i] |= c
+	}
+}
+
+func xorBits(dst, b []byte) {
+	for i, c := range b {
+		dst[i] ^= c
+	}
+}
+
+func diffBits(dst, b []byte) {
+	for i, c := range b {
+		dst[i] &^= c
+	}
+}
+
+// oneBits returns a function that leaves in dst, of the given length, the bits that one string has.
+func oneBits(length int) func(dst, b []byte) {
+	several := make([]byte, length)
+	return func(dst, b []byte) {
+		for i, c := range b {
+			several[i] |= dst[i] & c
+			dst[i] = (dst[i] | c) &^ several[i]
+		}
+	}
+}
+
+func combineBits(tx *store.Tx, op bitwiseOp) resp.Value {
+	list, length := make([][]byte, len(op.keys)), 0
+	for i, key := range op.keys {
+		var err error
+		if list[i], err = stringAt(&tx.Reader, key); err != nil {
+			return resp.Err(err)
+		}
+		length = max(length, len(list[i]))
+	}
+	if length == 0 {
+		remove(tx, op.to)
+		return resp.Zero
+	}
+	result := resized(tx, list[0], int64(length))
+	if op.one {
+		op.combine = oneBits(length)
+	}
+	if op.combine == nil {
+		for i := range result {
+			result[i] = ^result[i]
+		}
+	}
+	for i, b := range list[1:] {
+		if tx.Spend(int64(length)); tx.Left() < 0 {
+			break
+		}
+		if i == len(list)-2 && op.last != nil {
+			op.combine = op.last
+		}
+		op.combine(result, b)
+	}
+	setString(tx, op.to, result, 0, "set")
+	return resp.Int(int64(length))
+}

@@ -1,0 +1,270 @@
+package command
+
+import (
+	"math"
+
+	"github.com/holdfast/holdfast/internal/redis/decimal"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// bitFieldSpecs are the commands that use a string as numbers of any width.
+func bitFieldSpecs() []*Spec {
+	const perField = "O(N) in the number of operations"
+	return []*Spec{
+		{
+			Name: "bitfield", Arity: -2, Flags: FlagDenyOOM, Since: "3.2.0", Complexity: perField,
+			Keys:    []Keys{{Flags: KeyRW | KeyAccess | KeyUpdate | KeyVariableFlags, First: 1, Step: 1, Vary: bitFieldKeyFlags}},
+			Summary: "Reads, sets and increments numbers of any width in the string at a key.",
+			Syntax: "key [<GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] " +
+				"<SET encoding offset value | INCRBY encoding offset increment>> ...]",
+			Do: growing(parseBitField, bitField, func(op bitFieldOp) int64 { return op.length }),
+		},
+		{
+			Name: "bitfield_ro", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.0.0", Complexity: perField,
+			Summary: "Reads numbers of any width from the string at a key.", Syntax: "key [GET encoding offset [GET encoding offset ...]]",
+			Do: Reads(parseBitFieldRO, bitFieldRO),
+		},
+	}
+}
+
+// numberWork is the price of one operation of BITFIELD.
+const numberWork = 300
+
+// bitFieldOp is a series of operations on numbers in the string at key.
+type bitFieldOp struct {
+	key    []byte
+	fields []bitNumber
+	length int64 // bytes that the string needs; 0 if nothing is written
+}
+
+// bitNumber is an operation on one number in a string.
+type bitNumber struct {
+	offset int64 // of its first bit
+	value  int64 // to set, or to add
+	bits   uint8 // up to 64, or 63 without a sign
+	signed bool
+	do     fieldTask
+	flow   overflow
+}
+
+type fieldTask uint8
+
+const (
+	fieldGet fieldTask = iota
+	fieldSet
+	fieldAdd
+)
+
+// overflow is what happens to a number that is too large or too small.
+type overflow uint8
+
+const (
+	flowWrap overflow = iota // it loses its highest bits
+	flowSat                  // it becomes the largest or the smallest
+	flowFail                 // the number stays as it was
+)
+
+func bitFieldKeyFlags(args [][]byte) KeyFlags {
+	if op, err := parseBitField(args); err == nil && op.length == 0 {
+		return KeyRO | KeyAccess
+	}
+	return KeyRW | KeyAccess | KeyUpdate
+}
+
+func parseBitField(args [][]byte) (bitFieldOp, error) {
+	op, flow := bitFieldOp{key: args[1]}, flowWrap
+	for words := args[2:]; len(words) > 0; {
+		if is(words[0], "overflow") && len(words) > 1 {
+			switch {
+			case is(words[1], "wrap"):
+				flow = flowWrap
+			case is(words[1], "sat"):
+				flow = flowSat
+			case is(words[1], "fail"):
+				flow = flowFail
+			default:
+				return bitFieldOp{}, resp.ErrFieldFlow
+			}
+			words = words[2:]
+			continue
+		}
+		f, n, err := parseField(words)
+		if err != nil {
+			return bitFieldOp{}, err
+		}
+		f.flow = flow
+		op.fields = append(op.fields, f)
+		if f.do != fieldGet {
+			op.length = max(op.length, (f.offset+int64(f.bits)-1)/8+1)
+		}
+		words = words[n:]
+	}
+	return op, nil
+}
+
+// parseField reads the operation at the beginning of words, of which it has n.
+func parseField(words [][]byte) (f bitNumber, n int, err error) {
+	switch {
+	case is(words[0], "get") && len(words) > 2:
+		f.do, n = fieldGet, 3
+	case is(words[0], "set") && len(words) > 3:
+		f.do, n = fieldSet, 4
+	case is(words[0], "incrby") && len(words) > 3:
+		f.do, n = fieldAdd, 4
+	default:
+		return bitNumber{}, 0, resp.ErrSyntax
+	}
+	if err = f.parseType(words[1]); err != nil {
+		return bitNumber{}, 0, err
+	}
+	if err = f.parsePlace(words[2]); err == nil && f.do != fieldGet {
+		f.value, err = resp.ParseInt(words[3])
+	}
+	return f, n, err
+}
+
+// parseType reads a type such as u8 or i64.
+func (f *bitNumber) parseType(text []byte) error {
+	if len(text) == 0 || text[0] != 'i' && text[0] != 'u' {
+		return resp.ErrFieldType
+	}
+	f.signed = text[0] == 'i'
+	n, ok := decimal.Parse(text[1:])
+	if !ok || n < 1 || n > 64 || n == 64 && !f.signed {
+		return resp.ErrFieldType
+	}
+	f.bits = uint8(n)
+	return nil
+}
+
+// parsePlace reads an offset in bits or, after a #, in numbers of this width.
+func (f *bitNumber) parsePlace(text []byte) error {
+	width := int64(1)
+	if len(text) > 0 && text[0] == '#' {
+		text, width = text[1:], int64(f.bits)
+	}
+	n, err := parseBitOffset(text)
+	f.offset = n * width
+	if f.offset >= 8*maxString {
+		return resp.ErrBitOffset
+	}
+	return err
+}
+
+// cut is the number that the lowest bits of n are.
+func (f *bitNumber) cut(n uint64) int64 {
+	n <<= 64 - f.bits
+	if f.signed {
+		return int64(n) >> (64 - f.bits)
+	}
+	return int64(n >> (64 - f.bits))
+}
+
+func (f *bitNumber) read(b []byte) int64 {
+	n := uint64(0)
+	for i := range int64(f.bits) {
+		n = n<<1 | uint64(bitAt(b, f.offset+i))
+	}
+	return f.cut(n)
+}
+
+func (f *bitNumber) write(b []byte, n int64) {
+	for i := int64(f.bits) - 1; i >= 0; i-- {
+		putBit(b, f.offset+i, byte(n&1))
+		n >>= 1
+	}
+}
+
+// next is the number after old, and whether it is right: otherwise it was too large or too small.
+func (f *bitNumber) next(old int64) (n int64, right bool) {
+	high := f.cut(math.MaxUint64)
+	low := int64(0)
+	if f.signed {
+		low = f.cut(1 << (f.bits - 1))
+		high = -1 - low
+	}
+	n = f.value
+	above, below := n > high || !f.signed && n < 0, n < low
+	if f.do == fieldAdd {
+		n += old
+		above, below = f.value > 0 && (n < old || n > high), f.value < 0 && (n > old || n < low)
+	}
+	switch {
+	case !above && !below:
+		return n, true
+	case f.flow != flowSat:
+		return f.cut(uint64(n)), false
+	case above:
+		return high, false
+	}
+	return low, false
+}
+
+func bitField(tx *store.Tx, op bitFieldOp) resp.Value {
+	old, err := stringAt(&tx.Reader, op.key)
+	if err != nil {
+		return resp.Err(err)
+	}
+	if op.length == 0 {
+		return readFields(&tx.Reader, old, op.fields)
+	}
+	if tx.Spend(numberWork * int64(len(op.fields))); tx.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	length := max(int64(len(old)), op.length)
+	if !fits(tx, length) {
+		return resp.Err(resp.ErrTooBig)
+	}
+	value, changed := resized(tx, old, length), false
+	replies := make([]resp.Value, len(op.fields))
+	for i := range op.fields {
+		f := &op.fields[i]
+		was := f.read(value)
+		replies[i] = resp.Int(was)
+		if f.do == fieldGet {
+			continue
+		}
+		n, right := f.next(was)
+		if !right && f.flow == flowFail {
+			replies[i] = resp.Null
+			continue
+		}
+		f.write(value, n)
+		changed = changed || n != was || length > int64(len(old))
+		if f.do == fieldAdd {
+			replies[i] = resp.Int(n)
+		}
+	}
+	if changed {
+		setString(tx, op.key, value, store.KeepDeadline, "setbit")
+	}
+	return resp.Array(replies...)
+}
+
+func readFields(r *store.Reader, b []byte, fields []bitNumber) resp.Value {
+	if r.Spend(numberWork * int64(len(fields))); r.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	replies := make([]resp.Value, len(fields))
+	for i := range fields {
+		replies[i] = resp.Int(fields[i].read(b))
+	}
+	return resp.Array(replies...)
+}
+
+func parseBitFieldRO(args [][]byte) (bitFieldOp, error) {
+	op, err := parseBitField(args)
+	if err == nil && op.length > 0 {
+		err = resp.ErrFieldWrite
+	}
+	return op, err
+}
+
+func bitFieldRO(r *store.Reader, op bitFieldOp) resp.Value {
+	b, err := stringAt(r, op.key)
+	if err != nil {
+		return resp.Err(err)
+	}
+	return readFields(r, b, op.fields)
+}

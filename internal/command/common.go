@@ -1,0 +1,128 @@
+package command
+
+import (
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// grouped sets the group that the specs have in common.
+func grouped(group string, specs ...*Spec) []*Spec {
+	for _, s := range specs {
+		s.Group = group
+		for _, sub := range s.Sub {
+			sub.Group = group
+		}
+	}
+	return specs
+}
+
+// oneKey, everyKey and twoKeys are the usual places of keys: the first argument, all arguments, and
+// the first two with flags of their own.
+func oneKey(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 1, Step: 1}} }
+
+func everyKey(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 1, Last: -1, Step: 1}} }
+
+func twoKeys(first, second KeyFlags) []Keys {
+	return []Keys{{Flags: first, First: 1, Step: 1}, {Flags: second, First: 2, Step: 1}}
+}
+
+// Tips that several commands share.
+func perShard(response string) []string {
+	return []string{"request_policy:multi_shard", "response_policy:" + response}
+}
+
+func allShards(response string) []string {
+	return []string{"request_policy:all_shards", "response_policy:" + response}
+}
+
+func varying() []string { return []string{"nondeterministic_output"} }
+
+// none is the operation of a command without arguments.
+type none struct{}
+
+func parseNone([][]byte) (none, error) { return none{}, nil }
+
+// parseKey is the operation of a command whose only argument is a key.
+func parseKey(args [][]byte) ([]byte, error) { return args[1], nil }
+
+// parseSubKey is parseKey for a subcommand.
+func parseSubKey(args [][]byte) ([]byte, error) { return args[2], nil }
+
+// parseKeys is the operation of a command whose arguments are all keys.
+func parseKeys(args [][]byte) ([][]byte, error) { return args[1:], nil }
+
+// find is the entry of a key that must hold a value of type t; nil if there is none.
+func find(r *store.Reader, key []byte, t store.Type) (*store.Entry, error) {
+	e := r.Find(key)
+	if e != nil && e.Value().Type() != t {
+		return nil, resp.ErrWrongType
+	}
+	return e, nil
+}
+
+// findFirst finds the first of the keys that exists; e is nil if none does. A key of another type
+// before it is an error.
+func findFirst(r *store.Reader, keys [][]byte, t store.Type) (key []byte, e *store.Entry, err error) {
+	for _, key := range keys {
+		if e, err := find(r, key, t); e != nil || err != nil {
+			return key, e, err
+		}
+	}
+	return nil, nil, nil
+}
+
+// findString is find for a string.
+func findString(r *store.Reader, key []byte) (*store.Entry, error) {
+	return find(r, key, store.TypeString)
+}
+
+// stringAt are the bytes of the string at key, none if there is no key.
+func stringAt(r *store.Reader, key []byte) ([]byte, error) {
+	e, err := findString(r, key)
+	if err != nil || e == nil {
+		return nil, err
+	}
+	return e.Value().Bytes(), nil
+}
+
+// bulk is the string of e as a reply, null if e is nil.
+func bulk(e *store.Entry) resp.Value {
+	if e == nil {
+		return resp.Null
+	}
+	return bulkBytes(e.Value().Bytes())
+}
+
+// emptyBulk is a bulk string without bytes; resp.Bulk makes null of nil.
+var emptyBulk = resp.Bulk([]byte{})
+
+// bulkBytes is b as a bulk string, also if it is nil.
+func bulkBytes(b []byte) resp.Value {
+	if len(b) == 0 {
+		return emptyBulk
+	}
+	return resp.Bulk(b)
+}
+
+// setString gives key a string, which it owns, and records the event.
+func setString(tx *store.Tx, key, value []byte, deadline int64, event string) {
+	tx.Set(key, store.StringValue(value), deadline)
+	tx.Notify(store.ClassString, event, key)
+}
+
+// remove deletes key, records the event, and reports whether the key existed.
+func remove(tx *store.Tx, key []byte) bool {
+	if !tx.Delete(key) {
+		return false
+	}
+	tx.Notify(store.ClassGeneric, "del", key)
+	return true
+}
+
+// errOr is the error as a reply, or v if there is none.
+func errOr(err error, v resp.Value) resp.Value {
+	if err != nil {
+		return resp.Err(err)
+	}
+	return v
+}

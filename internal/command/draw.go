@@ -1,0 +1,117 @@
+package command
+
+import (
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// drawWork is the price of a random position.
+const drawWork = 200
+
+// drawOp is one call of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
+type drawOp struct {
+	key    []byte
+	single bool  // without a count: one element, or null
+	count  int64 // below 0 the elements may repeat
+	pairs  bool  // with what belongs to each element
+}
+
+// reply is what the call returns of a collection of n elements. at returns the name of the element
+// at a position, and what the call returns with it if that is wanted. Both must never change.
+func (op *drawOp) reply(r *store.Reader, n int, at func(i int) (name []byte, with resp.Value)) resp.Value {
+	if op.single {
+		if n == 0 {
+			return resp.Null
+		}
+		name, _ := at(int(r.Random64() % uint64(n)))
+		return bulkBytes(name)
+	}
+	positions, drawn, err := draw(r, n, op.count)
+	if err != nil {
+		return resp.Err(err)
+	}
+	kind := resp.KindArray
+	if op.pairs {
+		kind, drawn = resp.KindPairs, 2*drawn
+	}
+	return resp.Made(kind, drawn, func(yield func(resp.Value) bool) {
+		for i := range positions {
+			name, with := at(i)
+			if !yield(bulkBytes(name)) || op.pairs && !yield(with) {
+				return
+			}
+		}
+	})
+}
+
+// parseDraw reads a call. pairs is the word for more than names, empty if there is none.
+func parseDraw(pairs string) func(args [][]byte) (drawOp, error) {
+	return func(args [][]byte) (drawOp, error) {
+		op := drawOp{key: args[1], single: len(args) == 2}
+		if op.single {
+			return op, nil
+		}
+		n, err := resp.ParseInt(args[2])
+		switch {
+		case err != nil:
+			return drawOp{}, err
+		case n == math.MinInt64:
+			return drawOp{}, resp.ErrCountRange
+		}
+		op.count = n
+		if len(args) == 3 {
+			return op, nil
+		}
+		if len(args) > 4 || pairs == "" || !is(args[3], pairs) {
+			return drawOp{}, resp.ErrSyntax
+		}
+		op.pairs = true
+		if n < -maxPairs || n > maxPairs {
+			return drawOp{}, resp.ErrOutOfRange
+		}
+		return op, nil
+	}
+}
+
+// maxPairs is the largest count of pairs that Redis accepts.
+const maxPairs = 1<<62 - 1
+
+// draw draws count positions in a collection of n elements, all of them different, or -count that
+// may repeat. If there are no more than count it returns all in order, which costs nothing.
+func draw(r *store.Reader, n int, count int64) (positions iter.Seq[int], drawn int, err error) {
+	if n == 0 || count >= int64(n) {
+		return func(yield func(int) bool) {
+			for i := range n {
+				if !yield(i) {
+					return
+				}
+			}
+		}, n, nil
+	}
+	times := max(count, -count)
+	if r.Spend(min(times, store.MaxWork) * drawWork); r.Left() < 0 {
+		return nil, 0, resp.ErrWork
+	}
+	list := make([]int, 0, times)
+	if count < 0 {
+		for range times {
+			list = append(list, int(r.Random64()%uint64(n)))
+		}
+		return slices.Values(list), len(list), nil
+	}
+	// Floyd's algorithm: each subset is as likely as any other.
+	taken := make(map[int]struct{}, times)
+	for last := n - int(times); last < n; last++ {
+		i := int(r.Random64() % uint64(last+1))
+		if _, again := taken[i]; again {
+			i = last
+		}
+		taken[i] = struct{}{}
+		list = append(list, i)
+	}
+	return slices.Values(list), len(list), nil
+}

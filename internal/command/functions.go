@@ -1,0 +1,310 @@
+package command
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/glob"
+	"github.com/holdfast/holdfast/internal/redis/rdb"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/script"
+	"github.com/holdfast/holdfast/store"
+)
+
+// callSpecs are the commands that call functions.
+func (x *scripting) callSpecs() []*Spec {
+	const syntax = "function numkeys [key [key ...]] [arg [arg ...]]"
+	const complexity = "Depends on the function that is executed."
+	return []*Spec{
+		{
+			Name: "fcall", Arity: -3, Flags: scriptFlags | FlagMayReplicate, Keys: scriptKeys(KeyRW | KeyAccess | KeyUpdate),
+			Since: "7.0.0", Complexity: complexity, Summary: "Calls a function.", Syntax: syntax,
+			Do: scripts(RouteReplicated, parseFunctionCall, x.callFunction),
+		},
+		{
+			Name: "fcall_ro", Arity: -3, Flags: scriptFlags, Keys: scriptKeys(KeyRO | KeyAccess),
+			Since: "7.0.0", Complexity: complexity, Summary: "Calls a function that only reads.", Syntax: syntax,
+			Do: scripts(RouteRead, parseFunctionCall, x.callFunction),
+		},
+	}
+}
+
+// functionSpecs are the commands about libraries of functions.
+func (x *scripting) functionSpecs() []*Spec {
+	functions := &Spec{
+		Name: "function", Arity: -2, Since: "7.0.0", Complexity: "Depends on subcommand.", Summary: "Keeps functions.",
+	}
+	writes := func(name string, arity int, flags Flags, summary, syntax string, do Handler) *Spec {
+		return &Spec{
+			Name: name, Arity: arity, Flags: flags | FlagNoScript, Since: "7.0.0", Complexity: "O(N) in the number of functions",
+			Tips:    []string{"request_policy:all_shards", "response_policy:all_succeeded"},
+			Summary: summary, Syntax: syntax, Do: do,
+		}
+	}
+	reads := func(name string, arity int, tips []string, summary, syntax string, do Handler) *Spec {
+		return &Spec{
+			Name: name, Arity: arity, Flags: FlagNoScript | FlagUnmarked, Since: "7.0.0", Complexity: "O(N) in the number of functions",
+			Tips: tips, Summary: summary, Syntax: syntax, Do: do,
+		}
+	}
+	stats := reads("stats", 2, []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"},
+		"Counts the functions.", "", Reads(parseNone, functionStats))
+	stats.Flags |= FlagAllowBusy
+	functions.Sub = []*Spec{
+		writes("delete", 3, 0, "Deletes a library.", "library-name", Writes(parseSubKey, deleteLibrary)),
+		reads("dump", 2, nil, "Returns all libraries in a form that FUNCTION RESTORE reads, also that of Redis.", "", Reads(parseNone, dumpFunctions)),
+		writes("flush", -2, 0, "Deletes all libraries.", "[ASYNC | SYNC]",
+			Writes(parseFlushMode(resp.ErrFunctionFlush), func(tx *store.Tx, _ none) resp.Value {
+				tx.DropScripts(store.ScriptLibrary, store.ScriptFunction)
+				return resp.OK
+			})),
+		HelpSpec(functions, "7.0.0"),
+		killSpec("7.0.0", "Always answers NOTBUSY: only script-time-limit stops a function."),
+		reads("list", -2, []string{"nondeterministic_output_order"}, "Describes the libraries.", "[LIBRARYNAME library-name-pattern] [WITHCODE]",
+			x.functionList()),
+		writes("load", -3, FlagDenyOOM, "Keeps a library of functions.", "[REPLACE] function-code",
+			Writes(parseFunctionLoad, x.loadLibrary)),
+		writes("restore", -3, FlagDenyOOM, "Keeps the libraries that FUNCTION DUMP has returned here or in Redis.",
+			"serialized-value [FLUSH | APPEND | REPLACE]",
+			Writes(parseFunctionRestore, x.restoreFunctions)),
+		stats,
+	}
+	return []*Spec{functions}
+}
+
+func parseFunctionCall(args [][]byte) (scriptCall, error) {
+	c, err := parseScriptCall(args)
+	if errors.Is(err, resp.ErrNotInteger) {
+		err = resp.ErrFunctionKeys
+	}
+	return c, err
+}
+
+// callFunction calls a function.
+func (x *scripting) callFunction(in *Within, c scriptCall) resp.Value {
+	name := string(c.script)
+	library, known := in.Scripts().Get(store.ScriptFunction, strings.ToLower(name))
+	if !known {
+		return resp.Err(resp.ErrNoFunction)
+	}
+	code, _ := in.Scripts().Get(store.ScriptLibrary, library)
+	l, err := x.engine.Library(code)
+	if err != nil {
+		return resp.Err(err)
+	}
+	in.Spend(cachedWork(l.Size()))
+	f := l.Find(name)
+	if f == nil { // letters that are in no name can have a lower case that is
+		return resp.Err(resp.ErrNoFunction)
+	}
+	if err := in.accept(f.Flags); err != nil {
+		return resp.Err(err)
+	}
+	return in.bounded(func() (resp.Value, error) { return x.engine.Call(in, l, f, c.keys, c.args) })
+}
+
+// librariesOp is libraries to be kept.
+type librariesOp struct {
+	codes   []string
+	replace bool // those that are there
+	flush   bool // first delete all others
+}
+
+func parseFunctionLoad(args [][]byte) (op librariesOp, err error) {
+	for _, option := range args[2 : len(args)-1] {
+		if !is(option, "replace") {
+			return op, resp.FunctionOption.Of(string(option))
+		}
+		op.replace = true
+	}
+	op.codes = []string{string(args[len(args)-1])}
+	return op, nil
+}
+
+func (x *scripting) loadLibrary(tx *store.Tx, op librariesOp) resp.Value {
+	name, err := x.keepLibraries(tx, op, resp.LibraryKnown)
+	if err != nil {
+		return resp.Err(err)
+	}
+	return resp.BulkString(name)
+}
+
+func parseFunctionRestore(args [][]byte) (op librariesOp, err error) {
+	switch {
+	case len(args) > 4:
+		return op, resp.UnknownSubcommand("function", args[1])
+	case len(args) == 3 || is(args[3], "append"):
+	case is(args[3], "replace"):
+		op.replace = true
+	case is(args[3], "flush"):
+		op.flush = true
+	default:
+		return op, resp.ErrRestorePolicy
+	}
+	op.codes, err = rdb.ReadFunctions(args[2], store.MaxScriptBytes)
+	switch {
+	case errors.Is(err, rdb.ErrFooter):
+		return op, resp.ErrPayload
+	case err != nil:
+		return op, resp.ErrLibraryPayload
+	}
+	return op, nil
+}
+
+func (x *scripting) restoreFunctions(tx *store.Tx, op librariesOp) resp.Value {
+	if _, err := x.keepLibraries(tx, op, resp.LibraryKnownToo); err != nil {
+		return resp.Err(err)
+	}
+	return resp.OK
+}
+
+// keepLibraries keeps libraries, all or none, and returns the name of the last one. known is the error
+// about one that is there.
+func (x *scripting) keepLibraries(tx *store.Tx, op librariesOp, known resp.Naming) (name string, err error) {
+	before := tx.Savepoint()
+	if op.flush {
+		tx.DropScripts(store.ScriptLibrary, store.ScriptFunction)
+	}
+	for _, code := range op.codes {
+		if name, err = x.keepLibrary(tx, code, op.replace, known); err != nil {
+			tx.UndoTo(before)
+			return "", err
+		}
+	}
+	return name, nil
+}
+
+func (x *scripting) keepLibrary(tx *store.Tx, code string, replace bool, known resp.Naming) (name string, err error) {
+	if tx.Spend(compileWork * int64(len(code))); tx.Left() < 0 {
+		return "", resp.ErrWork
+	}
+	l, err := x.engine.Library(code)
+	if l != nil {
+		tx.Spend(l.Work)
+	}
+	if err != nil {
+		return "", err
+	}
+	if _, exists := tx.Scripts().Get(store.ScriptLibrary, l.Name); exists && !replace {
+		return "", known.Of(l.Name)
+	}
+	tx.DropLibrary(l.Name)
+	fits := tx.PutScript(store.ScriptLibrary, l.Name, code)
+	for i := range l.Functions {
+		f := l.Functions[i].Name
+		if _, exists := tx.Scripts().Get(store.ScriptFunction, strings.ToLower(f)); exists {
+			return "", resp.FunctionKnown.Of(f)
+		}
+		if tx.Left() < 0 {
+			return "", resp.ErrWork
+		}
+		fits = fits && tx.PutScript(store.ScriptFunction, strings.ToLower(f), l.Name)
+	}
+	if !fits {
+		return "", resp.ErrScriptRoom
+	}
+	return l.Name, nil
+}
+
+func deleteLibrary(tx *store.Tx, name []byte) resp.Value {
+	if !tx.DropLibrary(string(name)) {
+		return resp.Err(resp.ErrNoLibrary)
+	}
+	return resp.OK
+}
+
+// functionListOp says which libraries to list, and how.
+type functionListOp struct {
+	pattern  []byte // nil for all
+	withCode bool
+}
+
+func parseFunctionList(args [][]byte) (op functionListOp, err error) {
+	for i := 2; i < len(args); i++ {
+		switch {
+		case !op.withCode && is(args[i], "withcode"):
+			op.withCode = true
+		case op.pattern == nil && is(args[i], "libraryname"):
+			if i++; i == len(args) {
+				return op, resp.ErrLibraryPattern
+			}
+			op.pattern = args[i]
+		default:
+			return op, resp.FunctionListWords.Of(string(args[i]))
+		}
+	}
+	return op, nil
+}
+
+// functionList runs FUNCTION LIST. After a restart that has to compile the libraries, which takes long.
+func (x *scripting) functionList() Handler {
+	h := Reads(parseFunctionList, func(r *store.Reader, op functionListOp) resp.Value {
+		return x.listFunctions(r.Scripts(), matcher{pattern: op.pattern, left: matchWork, reader: r}, op)
+	})
+	h.Frozen = func(f *store.Frozen, _ int, args [][]byte) resp.Value {
+		op, err := parseFunctionList(args)
+		if err != nil {
+			return resp.Err(err)
+		}
+		return x.listFunctions(f.System().Scripts, matcher{pattern: op.pattern, left: matchWork}, op)
+	}
+	return h
+}
+
+func (x *scripting) listFunctions(kept *store.Scripts, m matcher, op functionListOp) resp.Value {
+	var list []resp.Value
+	for name, code := range kept.All(store.ScriptLibrary) {
+		if op.pattern != nil && !glob.MatchFoldWithin(&m.left, m.pattern, name) {
+			continue
+		}
+		l, err := x.engine.Library(code)
+		if err != nil {
+			return resp.Err(err)
+		}
+		if m.reader != nil {
+			m.reader.Spend(int64(l.Size()) + describeWork*int64(1+len(l.Functions)))
+		}
+		about := []field{{"library_name", name}, {"engine", engineName}, {"functions", describe(l.Functions)}}
+		if op.withCode {
+			about = append(about, field{"library_code", code})
+		}
+		list = append(list, fields(about...))
+	}
+	return m.reply(resp.Array(list...))
+}
+
+// describeWork is the price of describing a library or a function.
+const describeWork = 1000
+
+// engineName is how Redis names the only engine.
+const engineName = "LUA"
+
+func describe(functions []script.Function) resp.Value {
+	list := make([]resp.Value, len(functions))
+	for i := range functions {
+		f := &functions[i]
+		description := resp.Null
+		if f.Described {
+			description = resp.BulkString(f.Description)
+		}
+		list[i] = fields(field{"name", f.Name}, field{"description", description}, field{"flags", simpleSet(f.Flags.Names())})
+	}
+	return resp.Array(list...)
+}
+
+func dumpFunctions(r *store.Reader, _ none) resp.Value {
+	var codes []string
+	for _, code := range r.Scripts().All(store.ScriptLibrary) {
+		r.Spend(valueWork + int64(len(code)))
+		codes = append(codes, code)
+	}
+	return resp.Bulk(rdb.Functions(codes))
+}
+
+func functionStats(r *store.Reader, _ none) resp.Value {
+	counts := fields(
+		field{"libraries_count", int64(r.Scripts().Len(store.ScriptLibrary))},
+		field{"functions_count", int64(r.Scripts().Len(store.ScriptFunction))},
+	)
+	return fields(field{"running_script", resp.Null}, field{"engines", fields(field{engineName, counts})})
+}

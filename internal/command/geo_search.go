@@ -1,0 +1,392 @@
+package command
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/geohash"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// geoWork is the price of a position whose distance is measured. For a rectangle that is done twice
+// or more.
+const geoWork = 500
+
+// geoSearchSpecs are the commands that search for members near a position.
+func geoSearchSpecs() []*Spec {
+	const (
+		cost    = "O(N+log(M)) with N members around the area and M members in all"
+		unit    = " <M | KM | FT | MI>"
+		order   = " [ASC | DESC]"
+		count   = " [COUNT count [ANY]]"
+		with    = " [WITHCOORD] [WITHDIST] [WITHHASH]"
+		area    = "<FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius" + unit + " | BYBOX width height" + unit + ">"
+		circle  = "Returns the members within a distance of a position."
+		around  = "Returns the members within a distance of a member."
+		storing = " Or stores them."
+	)
+	read, result := oneKey(KeyRO|KeyAccess), KeyOW|KeyUpdate
+	stores := func(first int) []Keys {
+		return append(oneKey(KeyRO|KeyAccess), Keys{Flags: result, Keyword: "STORE", First: first, Step: 1},
+			Keys{Flags: result, Keyword: "STOREDIST", First: first, Step: 1})
+	}
+	old := func(s Spec, form geoForm, by string) *Spec {
+		s.Complexity, s.Deprecated, s.ReplacedBy = cost, "6.2.0", "`GEOSEARCH` with the "+by
+		s.Syntax += " radius" + unit + with + count + order
+		if form.store == noStore {
+			s.Do = Reads(form.parse, geoSearch)
+			return &s
+		}
+		s.Syntax += " [STORE key] [STOREDIST key]"
+		s.Flags, s.ReplacedBy = FlagDenyOOM|FlagMovableKeys, "`GEOSEARCH` and `GEOSEARCHSTORE` with the "+by
+		s.Do = Writes(form.parse, geoSearchStore("georadiusstore"))
+		return &s
+	}
+	const byRadius, byMember = "`BYRADIUS` argument", "`BYRADIUS` and `FROMMEMBER` arguments"
+	return []*Spec{
+		{
+			Name: "geosearch", Arity: -7, Keys: read, Since: "6.2.0", Complexity: cost,
+			Summary: "Returns the members in a circle or a rectangle.", Syntax: "key " + area + order + count + with,
+			Do: Reads(geoForm{area: true}.parse, geoSearch),
+		},
+		{
+			Name: "geosearchstore", Arity: -8, Flags: FlagDenyOOM, Keys: twoKeys(result, KeyRO|KeyAccess), Since: "6.2.0", Complexity: cost,
+			Summary: "Stores the members in a circle or a rectangle under another key.",
+			Syntax:  "destination source " + area + order + count + " [STOREDIST]",
+			Do: Writes(func(args [][]byte) (geoSearchOp, error) {
+				op, err := geoForm{area: true, store: alwaysStore}.parse(slices.Concat(args[:1], args[2:]))
+				op.destination = args[1]
+				return op, err
+			}, geoSearchStore("geosearchstore")),
+		},
+		old(Spec{
+			Name: "georadius", Arity: -6, Keys: stores(6), Since: "3.2.0", Summary: circle + storing, Syntax: "key longitude latitude",
+		}, geoForm{store: mayStore}, byRadius),
+		old(Spec{
+			Name: "georadius_ro", Arity: -6, Keys: read, Since: "3.2.10", Summary: circle, Syntax: "key longitude latitude",
+		}, geoForm{}, byRadius),
+		old(Spec{
+			Name: "georadiusbymember", Arity: -5, Keys: stores(5), Since: "3.2.0", Summary: around + storing, Syntax: "key member",
+		}, geoForm{member: true, store: mayStore}, byMember),
+		old(Spec{
+			Name: "georadiusbymember_ro", Arity: -5, Keys: read, Since: "3.2.10", Summary: around, Syntax: "key member",
+		}, geoForm{member: true}, byMember),
+	}
+}
+
+// geoForm is what the name of a command says about its arguments.
+type geoForm struct {
+	area   bool // options describe the area; otherwise it is a circle, which comes first
+	member bool // the centre of the circle is a member
+	store  storeMode
+}
+
+// storeMode says whether a search stores its results.
+type storeMode uint8
+
+const (
+	noStore     storeMode = iota
+	mayStore              // with the option STORE key or STOREDIST key
+	alwaysStore           // with the distances, if STOREDIST says so
+)
+
+// geoSearchOp searches for members near a position.
+type geoSearchOp struct {
+	key    []byte
+	area   geohash.Area
+	unit   float64 // of distances in the reply, metres
+	member []byte  // whose position is the centre, if around is set
+	// around and placed say that there is a centre, shaped that there are a form and a size.
+	around, placed, shaped bool
+
+	order order
+	count int64 // how many members are wanted, 0 for all
+	any   bool  // these need not be the nearest
+
+	withDist, withHash, withCoord bool
+
+	destination   []byte // where the members are stored; nil if they are returned
+	storeDistance bool   // their scores are their distances
+}
+
+// order is that of the members in a reply.
+type order uint8
+
+const (
+	anyOrder order = iota
+	nearestFirst
+	farthestFirst
+)
+
+// parse reads a call: the key, the circle unless options describe the area, and the options.
+func (f geoForm) parse(args [][]byte) (geoSearchOp, error) {
+	op := geoSearchOp{key: args[1], unit: 1}
+	options := args[2:]
+	if !f.area {
+		taken, err := op.circle(options, f.member)
+		if err != nil {
+			return op, err
+		}
+		options = options[taken:]
+	}
+	for len(options) > 0 {
+		taken, err := op.option(options)
+		if taken == 0 && err == nil && f.area {
+			taken, err = op.areaOption(options)
+		}
+		if taken == 0 && err == nil {
+			taken, err = op.storeOption(options, f.store)
+		}
+		if err != nil {
+			return op, err
+		}
+		options = options[taken:]
+	}
+	with := op.withDist || op.withHash || op.withCoord
+	switch {
+	case with && f.store == alwaysStore:
+		return op, resp.ErrGeoSearch
+	case with && op.destination != nil:
+		return op, resp.ErrGeoRadius
+	case !op.around && !op.placed:
+		return op, resp.NoCenter(args[0])
+	case !op.shaped:
+		return op, resp.NoArea(args[0])
+	case op.any && op.count == 0:
+		return op, resp.ErrAnyCount
+	}
+	if op.order == anyOrder && op.count > 0 && !op.any {
+		op.order = nearestFirst
+	}
+	return op, nil
+}
+
+// circle reads the centre and the radius, and returns how many words these are.
+func (op *geoSearchOp) circle(args [][]byte, member bool) (taken int, err error) {
+	if member {
+		op.member, op.around, taken = args[0], true, 1
+	} else {
+		op.area.Center, err = parsePoint(args[0], args[1])
+		op.placed, taken = true, 2
+	}
+	if err == nil {
+		err = op.radius(args[taken], args[taken+1])
+	}
+	return taken + 2, err
+}
+
+func (op *geoSearchOp) radius(length, unit []byte) (err error) {
+	radius, ok := parseDouble(length)
+	switch {
+	case !ok:
+		return resp.ErrRadius
+	case radius < 0:
+		return resp.ErrRadiusSign
+	}
+	op.unit, err = parseLengthUnit(unit)
+	op.area.Radius, op.shaped = radius*op.unit, true
+	return err
+}
+
+func (op *geoSearchOp) box(width, height, unit []byte) (err error) {
+	w, ok := parseDouble(width)
+	if !ok {
+		return resp.ErrWidth
+	}
+	h, ok := parseDouble(height)
+	switch {
+	case !ok:
+		return resp.ErrHeight
+	case w < 0 || h < 0:
+		return resp.ErrBoxSign
+	}
+	op.unit, err = parseLengthUnit(unit)
+	op.area.Width, op.area.Height, op.area.Box, op.shaped = w*op.unit, h*op.unit, true, true
+	return err
+}
+
+// option reads an option that all searches have, and returns how many words it has; 0 if it is
+// none.
+func (op *geoSearchOp) option(options [][]byte) (taken int, err error) {
+	switch word := options[0]; {
+	case is(word, "withdist"):
+		op.withDist = true
+	case is(word, "withhash"):
+		op.withHash = true
+	case is(word, "withcoord"):
+		op.withCoord = true
+	case is(word, "any"):
+		op.any = true
+	case is(word, "asc"):
+		op.order = nearestFirst
+	case is(word, "desc"):
+		op.order = farthestFirst
+	case is(word, "count") && len(options) > 1:
+		if op.count, err = resp.ParseInt(options[1]); err == nil && op.count <= 0 {
+			err = resp.ErrGeoCount
+		}
+		return 2, err
+	default:
+		return 0, nil
+	}
+	return 1, nil
+}
+
+// areaOption is option for those that describe the area.
+func (op *geoSearchOp) areaOption(options [][]byte) (taken int, err error) {
+	isBox := op.shaped && op.area.Box
+	switch word, left := options[0], len(options)-1; {
+	case is(word, "frommember") && left >= 1 && !op.placed:
+		op.member, op.around = options[1], true
+		return 2, nil
+	case is(word, "fromlonlat") && left >= 2 && !op.around:
+		op.area.Center, err = parsePoint(options[1], options[2])
+		op.placed = true
+		return 3, err
+	case is(word, "byradius") && left >= 2 && !isBox:
+		return 3, op.radius(options[1], options[2])
+	case is(word, "bybox") && left >= 3 && (!op.shaped || isBox):
+		return 4, op.box(options[1], options[2], options[3])
+	}
+	return 0, nil
+}
+
+// storeOption is option for those that say where the results are stored. Any other word is an
+// error, and so is a second key: the key specifications do not find it.
+func (op *geoSearchOp) storeOption(options [][]byte, mode storeMode) (taken int, err error) {
+	distances := is(options[0], "storedist")
+	switch {
+	case mode == alwaysStore && distances:
+		op.storeDistance = true
+		return 1, nil
+	case mode == mayStore && (distances || is(options[0], "store")) && len(options) > 1 && op.destination == nil:
+		op.destination, op.storeDistance = options[1], distances
+		return 2, nil
+	}
+	return 0, resp.ErrSyntax
+}
+
+// nearby is a member that a search has found.
+type nearby struct {
+	collection.Member
+	at       geohash.Point
+	distance float64 // from the centre, metres
+	order    int     // in which it was found
+}
+
+// search finds the members. Their names alias what never changes.
+func (op *geoSearchOp) search(r *store.Reader) ([]nearby, error) {
+	e, err := find(r, op.key, store.TypeSortedSet)
+	if err != nil || e == nil {
+		return nil, err
+	}
+	z := r.SortedSet(e)
+	if op.around {
+		score, found := z.Score(op.member)
+		if !found {
+			return nil, resp.ErrGeoMember
+		}
+		op.area.Center = pointOf(score)
+	}
+	found := op.within(r, &z)
+	if r.Left() < 0 {
+		return nil, resp.ErrWork
+	}
+	if op.order != anyOrder {
+		slices.SortFunc(found, func(a, b nearby) int {
+			switch {
+			case a.distance == b.distance:
+				return a.order - b.order
+			case op.order == farthestFirst:
+				return cmp.Compare(b.distance, a.distance)
+			}
+			return cmp.Compare(a.distance, b.distance)
+		})
+	}
+	if op.count > 0 && int64(len(found)) > op.count {
+		found = found[:op.count]
+	}
+	return found, nil
+}
+
+// within returns the members in the area.
+func (op *geoSearchOp) within(r *store.Reader, z *collection.SortedSet) (found []nearby) {
+	price := int64(geoWork)
+	if op.area.Box {
+		price *= 2
+	}
+	for _, codes := range op.area.Ranges() {
+		for m := range z.From(z.Search(float64(codes.From), nil)) {
+			if m.Score >= float64(codes.To) {
+				break
+			}
+			if r.Spend(price); r.Left() < 0 || op.any && int64(len(found)) == op.count {
+				return found
+			}
+			at := pointOf(m.Score)
+			if distance, inside := op.area.Distance(at); inside {
+				found = append(found, nearby{Member: m, at: at, distance: distance, order: len(found)})
+			}
+		}
+	}
+	return found
+}
+
+func geoSearch(r *store.Reader, op geoSearchOp) resp.Value {
+	found, err := op.search(r)
+	if err != nil {
+		return resp.Err(err)
+	}
+	return resp.Made(resp.KindArray, len(found), func(yield func(resp.Value) bool) {
+		for i := range found {
+			if !yield(op.reply(&found[i])) {
+				return
+			}
+		}
+	})
+}
+
+// reply is a member as a reply, with what else is wanted.
+func (op *geoSearchOp) reply(n *nearby) resp.Value {
+	name := bulkBytes(n.Name)
+	if !op.withDist && !op.withHash && !op.withCoord {
+		return name
+	}
+	parts := append(make([]resp.Value, 0, 4), name)
+	if op.withDist {
+		parts = append(parts, distance(n.distance/op.unit))
+	}
+	if op.withHash {
+		parts = append(parts, resp.Int(int64(n.Score)))
+	}
+	if op.withCoord {
+		parts = append(parts, coordinates(n.at))
+	}
+	return resp.Array(parts...)
+}
+
+// geoSearchStore stores the members if there is a destination, and otherwise returns them.
+func geoSearchStore(event string) func(tx *store.Tx, op geoSearchOp) resp.Value {
+	return func(tx *store.Tx, op geoSearchOp) resp.Value {
+		if op.destination == nil {
+			return geoSearch(&tx.Reader, op)
+		}
+		found, err := op.search(&tx.Reader)
+		if err != nil {
+			return resp.Err(err)
+		}
+		return keepMembers(tx, op.destination, func(yield func(collection.Member) bool) {
+			for i := range found {
+				m := found[i].Member
+				if op.storeDistance {
+					m.Score = found[i].distance / op.unit
+				}
+				if !yield(m) {
+					return
+				}
+			}
+		}, event)
+	}
+}

@@ -1,0 +1,197 @@
+package command
+
+import (
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// HashSpecs are the commands of redis.io/commands/?group=hash.
+func HashSpecs() []*Spec {
+	return grouped("hash", slices.Concat(
+		hashWrites(), hashCounters(), hashReads(), hashSearches(), fieldLifeSpecs(), fieldExpireSpecs(), fieldTakeSpecs(),
+	)...)
+}
+
+// perField is the complexity of commands that name fields.
+const perField = "O(N) in the number of fields"
+
+func hashWrites() []*Spec {
+	return []*Spec{
+		{
+			Name: "hset", Arity: -4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.0.0", Complexity: perField,
+			Summary: "Gives fields of a hash their values, creating it if missing.", Syntax: "key field value [field value ...]",
+			Do: Writes(parseFields("hset"), hset),
+		},
+		{
+			Name: "hmset", Arity: -4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.0.0", Complexity: perField,
+			Deprecated: "4.0.0", ReplacedBy: "`HSET` with multiple field-value pairs",
+			Summary: "Gives fields of a hash their values, creating it if missing.", Syntax: "key field value [field value ...]",
+			Do: Writes(parseFields("hmset"), func(tx *store.Tx, op fieldsOp) resp.Value {
+				if reply := hset(tx, op); reply.IsError() {
+					return reply
+				}
+				return resp.OK
+			}),
+		},
+		{
+			Name: "hsetnx", Arity: 4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "2.0.0", Complexity: "O(1)",
+			Summary: "Gives a field of a hash a value if it does not exist.", Syntax: "key field value",
+			Do: Writes(parseFields("hsetnx"), hsetnx),
+		},
+		{
+			Name: "hdel", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyDelete), Since: "2.0.0", Complexity: perField,
+			Summary: "Deletes fields of a hash, and the key with the last one.", Syntax: "key field [field ...]",
+			Do: Writes(parseNames, hdel),
+		},
+	}
+}
+
+func hashReads() []*Spec {
+	whole := func(s Spec, kind resp.Kind, names, values bool) *Spec {
+		s.Arity, s.Keys, s.Since, s.Syntax = 2, oneKey(KeyRO|KeyAccess), "2.0.0", "key"
+		s.Tips, s.Complexity = []string{"nondeterministic_output_order"}, "O(N) in the size of the hash"
+		s.Do = Reads(parseKey, wholeHash(kind, names, values))
+		return &s
+	}
+	return []*Spec{
+		{
+			Name: "hget", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.0.0", Complexity: "O(1)",
+			Summary: "Returns the value of a field of a hash.", Syntax: "key field",
+			Do: Reads(parseNames, ofField(valueOf)),
+		},
+		{
+			Name: "hmget", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.0.0", Complexity: perField,
+			Summary: "Returns the values of fields of a hash.", Syntax: "key field [field ...]",
+			Do: Reads(parseNames, hmget),
+		},
+		{
+			Name: "hexists", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "2.0.0", Complexity: "O(1)",
+			Summary: "Reports whether a hash has a field.", Syntax: "key field",
+			Do: Reads(parseNames, ofField(func(_ collection.Field, found bool) resp.Value { return resp.Flag(found) })),
+		},
+		{
+			Name: "hstrlen", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "3.2.0", Complexity: "O(1)",
+			Summary: "Returns the number of bytes of the value of a field.", Syntax: "key field",
+			Do: Reads(parseNames, ofField(func(f collection.Field, _ bool) resp.Value { return resp.Int(int64(len(f.Value))) })),
+		},
+		{
+			Name: "hlen", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "2.0.0", Complexity: "O(1)",
+			Summary: "Returns the number of fields of a hash.", Syntax: "key",
+			Do: Reads(parseKey, lengthOf(store.TypeHash)),
+		},
+		whole(Spec{Name: "hgetall", Summary: "Returns all fields of a hash with their values."}, resp.KindMap, true, true),
+		whole(Spec{Name: "hkeys", Summary: "Returns the names of all fields of a hash."}, resp.KindArray, true, false),
+		whole(Spec{Name: "hvals", Summary: "Returns the values of all fields of a hash."}, resp.KindArray, false, true),
+	}
+}
+
+// fieldsOp gives fields of the hash at key new values.
+type fieldsOp struct {
+	key   []byte
+	pairs [][]byte // field, value, field, value …
+}
+
+func parseFields(command string) func(args [][]byte) (fieldsOp, error) {
+	return func(args [][]byte) (fieldsOp, error) {
+		if len(args)%2 != 0 {
+			return fieldsOp{}, resp.Arity(command)
+		}
+		return fieldsOp{key: args[1], pairs: args[2:]}, nil
+	}
+}
+
+func hset(tx *store.Tx, op fieldsOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	if tx.Spend(changesWork(e, len(op.pairs)/2)); tx.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	h := tx.Hash(e)
+	added := h.SetAll(op.pairs)
+	keep(tx, e, op.key, store.TypeHash, h.Body(), "hset")
+	return resp.Int(int64(added))
+}
+
+func hdel(tx *store.Tx, op namesOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	if tx.Spend(changesWork(e, len(op.names))); tx.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	h := tx.Hash(e)
+	removed := h.DeleteAll(op.names)
+	if removed > 0 {
+		keep(tx, e, op.key, store.TypeHash, h.Body(), "hdel")
+	}
+	return resp.Int(int64(removed))
+}
+
+func hsetnx(tx *store.Tx, op fieldsOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	h := tx.Hash(e)
+	if _, found := h.Get(op.pairs[0]); found {
+		return resp.Zero
+	}
+	return hset(tx, op)
+}
+
+// ofField answers from one field of a hash. found is false if it does not exist.
+func ofField(answer func(f collection.Field, found bool) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
+	return func(r *store.Reader, op namesOp) resp.Value {
+		e, err := find(r, op.key, store.TypeHash)
+		if err != nil {
+			return resp.Err(err)
+		}
+		h := r.Hash(e)
+		return answer(h.Get(op.names[0]))
+	}
+}
+
+// valueOf is the value of a field, null if it does not exist.
+func valueOf(f collection.Field, found bool) resp.Value {
+	if !found {
+		return resp.Null
+	}
+	return bulkBytes(f.Value)
+}
+
+func hmget(r *store.Reader, op namesOp) resp.Value {
+	e, err := find(r, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	h := r.Hash(e)
+	return eachName(r, op.names, func(name []byte) resp.Value { return valueOf(h.Get(name)) })
+}
+
+// wholeHash answers the names or the values of all fields, or both.
+func wholeHash(kind resp.Kind, names, values bool) func(r *store.Reader, key []byte) resp.Value {
+	return func(r *store.Reader, key []byte) resp.Value {
+		e, err := find(r, key, store.TypeHash)
+		if err != nil {
+			return resp.Err(err)
+		}
+		h := r.Hash(e)
+		n := h.Len()
+		if names && values {
+			n *= 2
+		}
+		return resp.Made(kind, n, func(yield func(resp.Value) bool) {
+			for f := range h.All() {
+				if names && !yield(bulkBytes(f.Name)) || values && !yield(bulkBytes(f.Value)) {
+					return
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,100 @@
+package command
+
+import (
+	"math/big"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// hashCounters are the commands that treat values of fields as numbers.
+func hashCounters() []*Spec {
+	counter := func(s Spec, do Handler) *Spec {
+		s.Arity, s.Flags, s.Keys, s.Complexity = 4, FlagDenyOOM|FlagFast, oneKey(KeyRW|KeyAccess|KeyUpdate), "O(1)"
+		s.Do = do
+		return &s
+	}
+	return []*Spec{
+		counter(Spec{
+			Name: "hincrby", Since: "2.0.0", Syntax: "key field increment",
+			Summary: "Adds a number to the integer in a field of a hash; a missing field counts as 0.",
+		}, Writes(parseAddField, hincrby)),
+		counter(Spec{
+			Name: "hincrbyfloat", Since: "2.6.0", Syntax: "key field number",
+			Summary: "Adds a floating-point number to the one in a field of a hash; a missing field counts as 0.",
+		}, Writes(parseAddFieldFloat, hincrbyfloat)),
+	}
+}
+
+// addFieldOp adds to the integer in a field.
+type addFieldOp struct {
+	key, field []byte
+	by         int64
+}
+
+func parseAddField(args [][]byte) (addFieldOp, error) {
+	by, err := resp.ParseInt(args[3])
+	return addFieldOp{key: args[1], field: args[2], by: by}, err
+}
+
+func hincrby(tx *store.Tx, op addFieldOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	h := tx.Hash(e)
+	f, found := h.Get(op.field)
+	var n int64
+	if found {
+		if n, err = resp.ParseInt(f.Value); err != nil {
+			return resp.Err(resp.ErrHashInteger)
+		}
+	}
+	if n, err = sum(n, op.by); err != nil {
+		return resp.Err(err)
+	}
+	h.Set(collection.Field{Name: op.field, Value: intText(n), Deadline: f.Deadline})
+	keep(tx, e, op.key, store.TypeHash, h.Body(), "hincrby")
+	return resp.Int(n)
+}
+
+// addFieldFloatOp adds to the floating-point number in a field.
+type addFieldFloatOp struct {
+	key, field []byte
+	by         *big.Float
+}
+
+func parseAddFieldFloat(args [][]byte) (addFieldFloatOp, error) {
+	by, ok := parseFloat(args[3])
+	switch {
+	case !ok:
+		return addFieldFloatOp{}, resp.ErrNotFloat
+	case by.IsInf():
+		return addFieldFloatOp{}, resp.ErrInfinite
+	}
+	return addFieldFloatOp{key: args[1], field: args[2], by: by}, nil
+}
+
+func hincrbyfloat(tx *store.Tx, op addFieldFloatOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	h := tx.Hash(e)
+	f, found := h.Get(op.field)
+	n := new(big.Float)
+	if found {
+		var ok bool
+		if n, ok = keptFloat(tx, f.Value); !ok {
+			return resp.Err(resp.ErrHashFloat)
+		}
+	}
+	text, err := floatSum(tx, n, op.by)
+	if err != nil {
+		return resp.Err(err)
+	}
+	h.Set(collection.Field{Name: op.field, Value: text, Deadline: f.Deadline})
+	keep(tx, e, op.key, store.TypeHash, h.Body(), "hincrbyfloat")
+	return resp.Bulk(text)
+}

@@ -1,0 +1,273 @@
+package command
+
+import (
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/decimal"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// What the commands about the deadlines of fields reply for each field.
+const (
+	noField         = -2
+	noFieldDeadline = -1
+	fieldUnchanged  = 0 // a condition does not hold
+	fieldChanged    = 1
+	fieldRemoved    = 2 // the new deadline has passed
+)
+
+// maxFieldDeadline is the latest deadline of a field in Redis, ms.
+const maxFieldDeadline = 1<<46 - 1
+
+// fieldLifeSpecs are the commands that show how long fields last, and HPERSIST.
+func fieldLifeSpecs() []*Spec {
+	named := func(s Spec, do Handler) *Spec {
+		s.Arity, s.Since, s.Newer, s.Complexity, s.Syntax = -5, "7.4.0", true, perField, "key FIELDS numfields field [field ...]"
+		s.Flags, s.Do = FlagFast, do
+		return &s
+	}
+	life := func(s Spec, tips []string, u unit) *Spec {
+		s.Keys, s.Tips = oneKey(KeyRO|KeyAccess), tips
+		return named(s, Reads(parseFieldNames, func(r *store.Reader, op namesOp) resp.Value { return fieldLives(r, op, u) }))
+	}
+	return []*Spec{
+		life(Spec{Name: "httl", Summary: "Returns the seconds until the deadlines of fields."}, varying(), lifeSeconds),
+		life(Spec{Name: "hpttl", Summary: "Returns the milliseconds until the deadlines of fields."}, varying(), lifeMillis),
+		life(Spec{Name: "hexpiretime", Summary: "Returns the deadlines of fields in Unix seconds."}, nil, instantSeconds),
+		life(Spec{Name: "hpexpiretime", Summary: "Returns the deadlines of fields in Unix milliseconds."}, nil, instantMillis),
+		named(Spec{Name: "hpersist", Keys: oneKey(KeyRW | KeyUpdate), Summary: "Removes the deadlines of fields."},
+			Writes(parseFieldNames, hpersist)),
+	}
+}
+
+// parseFieldNames reads a call with FIELDS, a number and so many names behind the key.
+func parseFieldNames(args [][]byte) (namesOp, error) {
+	if !is(args[2], "fields") {
+		return namesOp{}, resp.ErrFieldsWord
+	}
+	n, err := parseFrom(1, args[3], resp.ErrFieldsCount)
+	if err == nil && n != int64(len(args)-4) {
+		err = resp.ErrFieldsMatch
+	}
+	return namesOp{key: args[1], names: args[4:]}, err
+}
+
+// fieldLives is how long fields last, or until when. Whole seconds are rounded up.
+func fieldLives(r *store.Reader, op namesOp, u unit) resp.Value {
+	e, err := find(r, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	h := r.Hash(e)
+	return eachName(r, op.names, func(name []byte) resp.Value {
+		f, found := h.Get(name)
+		switch {
+		case !found:
+			return resp.Int(noField)
+		case f.Deadline == 0:
+			return resp.Int(noFieldDeadline)
+		}
+		n := f.Deadline
+		if u.isLife() {
+			n -= r.Now()
+		}
+		if u.inSeconds() {
+			n = (n + 999) / 1000
+		}
+		return resp.Int(n)
+	})
+}
+
+func hpersist(tx *store.Tx, op namesOp) resp.Value {
+	return changeFields(tx, op, "hpersist", resp.Int(noField), func(c *fieldChange, name []byte, f collection.Field) resp.Value {
+		if f.Deadline == 0 {
+			return resp.Int(noFieldDeadline)
+		}
+		c.setDeadline(name, own(f.Value), 0)
+		return resp.Int(fieldChanged)
+	})
+}
+
+// changeFields answers what change returns for each of the fields that exist, and missing for the
+// others. Then it keeps what has changed. event is about new deadlines.
+func changeFields(
+	tx *store.Tx, op namesOp, event string, missing resp.Value, change func(c *fieldChange, name []byte, f collection.Field) resp.Value,
+) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	c := fieldChange{tx: tx, hash: tx.Hash(e)}
+	reply := eachName(&tx.Reader, op.names, func(name []byte) resp.Value {
+		f, found := c.hash.Get(name)
+		if !found {
+			return missing
+		}
+		tx.Spend(copyWork(len(f.Value)))
+		return change(&c, name, f)
+	})
+	c.keep(e, op.key, event)
+	return reply
+}
+
+// fieldChange changes the deadlines of fields.
+type fieldChange struct {
+	tx               *store.Tx
+	hash             collection.Hash
+	changed, removed bool
+}
+
+// setDeadline gives the field of that name and value a deadline, 0 for none, or removes it if the
+// deadline has passed. value must not alias the hash.
+func (c *fieldChange) setDeadline(name, value []byte, deadline int64) {
+	if deadline != 0 && c.tx.Passed(deadline) {
+		c.delete(name)
+		return
+	}
+	c.tx.Spend(changeWork + int64(len(value)))
+	c.hash.Set(collection.Field{Name: name, Value: value, Deadline: deadline})
+	c.changed = true
+}
+
+// delete removes the field of that name.
+func (c *fieldChange) delete(name []byte) {
+	c.tx.Spend(changeWork)
+	c.hash.Delete(name)
+	c.removed = true
+}
+
+// keep stores the hash if it has changed. event is about new deadlines.
+func (c *fieldChange) keep(e *store.Entry, key []byte, event string) {
+	switch {
+	case c.removed:
+		keep(c.tx, e, key, store.TypeHash, c.hash.Body(), "hdel")
+	case c.changed:
+		keep(c.tx, e, key, store.TypeHash, c.hash.Body(), event)
+	}
+}
+
+// fieldExpireSpecs are the commands that set the deadlines of fields.
+func fieldExpireSpecs() []*Spec {
+	expiring := func(s Spec, number string, u unit) *Spec {
+		s.Arity, s.Flags, s.Keys, s.Complexity = -6, FlagFast, oneKey(KeyRW|KeyUpdate), perField
+		s.Since, s.Newer, s.Syntax = "7.4.0", true, "key "+number+" [NX | XX | GT | LT] FIELDS numfields field [field ...]"
+		s.Do = Writes(parseFieldExpire(s.Name, u), hexpire)
+		return &s
+	}
+	return []*Spec{
+		expiring(Spec{Name: "hexpire", Summary: "Gives fields of a hash a life in seconds."}, "seconds", lifeSeconds),
+		expiring(Spec{Name: "hpexpire", Summary: "Gives fields of a hash a life in milliseconds."}, "milliseconds", lifeMillis),
+		expiring(Spec{Name: "hexpireat", Summary: "Gives fields of a hash a deadline in Unix seconds."}, "unix-time-seconds", instantSeconds),
+		expiring(Spec{Name: "hpexpireat", Summary: "Gives fields of a hash a deadline in Unix milliseconds."}, "unix-time-milliseconds", instantMillis),
+	}
+}
+
+// fieldExpireOp sets the deadlines of fields.
+type fieldExpireOp struct {
+	namesOp
+	until moment
+	flags expireFlags
+}
+
+func parseFieldExpire(command string, u unit) func(args [][]byte) (fieldExpireOp, error) {
+	return func(args [][]byte) (op fieldExpireOp, err error) {
+		op.key = args[1]
+		if op.until, err = parseFieldMoment(command, args[2], u); err != nil {
+			return op, err
+		}
+		op.names, err = parseFieldOptions(args[3:], 1, resp.ErrNumFields, func(args [][]byte) (taken int, err error) {
+			flag := expireFlag(args[0])
+			switch {
+			case flag == 0:
+				return 0, nil
+			case op.flags&^flag != 0:
+				return 0, resp.ErrConditions
+			}
+			op.flags = flag
+			return 1, nil
+		})
+		return op, err
+	}
+}
+
+// parseFieldMoment reads the number of a deadline for fields.
+func parseFieldMoment(command string, text []byte, u unit) (moment, error) {
+	if n, ok := decimal.Parse(text); ok && n < 0 {
+		return moment{}, resp.ErrPastExpire
+	}
+	return parseMoment(command, text, u, true)
+}
+
+// fieldDeadline is the moment as the deadline of fields; 0 without a moment.
+func (m *moment) fieldDeadline(now int64) (int64, error) {
+	deadline, err := m.deadline(now)
+	switch {
+	case err != nil || !m.given:
+		return 0, err
+	case deadline > maxFieldDeadline:
+		return 0, resp.ExpireTime(m.command)
+	}
+	return max(deadline, 1), nil
+}
+
+// parseFieldOptions reads options in any order and, among them, FIELDS with a number and so many
+// fields, each of width words. option takes the words of an option from the beginning of args and
+// returns how many, 0 for an unknown one. badNumber is the error for the number.
+func parseFieldOptions(
+	args [][]byte, width int, badNumber error, option func(args [][]byte) (taken int, err error),
+) (fields [][]byte, err error) {
+	for len(args) > 0 {
+		taken := 0
+		switch {
+		case !is(args[0], "fields"):
+			if taken, err = option(args); err == nil && taken == 0 {
+				err = resp.UnknownArgument(args[0])
+			}
+		case fields != nil:
+			err = resp.ErrFieldsTwice
+		default:
+			fields, err = parseFieldList(args[1:], width, badNumber)
+			taken = 2 + len(fields)
+		}
+		if err != nil {
+			return nil, err
+		}
+		args = args[taken:]
+	}
+	if fields == nil {
+		return nil, resp.ErrFieldsWord
+	}
+	return fields, nil
+}
+
+// parseFieldList reads a number and so many fields.
+func parseFieldList(args [][]byte, width int, badNumber error) ([][]byte, error) {
+	if len(args) == 0 {
+		return nil, resp.ErrArguments
+	}
+	n, err := parseFrom(1, args[0], badNumber)
+	switch {
+	case err != nil:
+		return nil, err
+	case n > int64((len(args)-1)/width):
+		return nil, resp.ErrArguments
+	}
+	return args[1 : 1+int(n)*width], nil
+}
+
+func hexpire(tx *store.Tx, op fieldExpireOp) resp.Value {
+	deadline, err := op.until.fieldDeadline(tx.Now())
+	if err != nil {
+		return resp.Err(err)
+	}
+	return changeFields(tx, op.namesOp, "hexpire", resp.Int(noField), func(c *fieldChange, name []byte, f collection.Field) resp.Value {
+		if !op.flags.allow(f.Deadline, deadline) {
+			return resp.Int(fieldUnchanged)
+		}
+		c.setDeadline(name, own(f.Value), deadline)
+		if tx.Passed(deadline) {
+			return resp.Int(fieldRemoved)
+		}
+		return resp.Int(fieldChanged)
+	})
+}

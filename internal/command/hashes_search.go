@@ -1,0 +1,56 @@
+package command
+
+import (
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// hashSearches are the commands that return some fields, whichever they are.
+func hashSearches() []*Spec {
+	return []*Spec{
+		{
+			Name: "hscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: varying(), Complexity: "O(COUNT) for a call",
+			Summary: "Lists some of the fields of a hash and a cursor to go on from.",
+			Syntax:  "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
+			Do:      Reads(parseElementScan("novalues"), hscan),
+		},
+		{
+			Name: "hrandfield", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Tips: varying(),
+			Complexity: "O(N) in the number of fields returned",
+			Summary:    "Returns random fields of a hash, with their values if wanted.", Syntax: "key [count [WITHVALUES]]",
+			Do: Reads(parseDraw("withvalues"), hrandfield),
+		},
+	}
+}
+
+func hscan(r *store.Reader, op scanOp) resp.Value {
+	e, err := find(r, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	h := r.Hash(e)
+	p := op.page(r)
+	next := h.Scan(op.cursor, op.count, func(f collection.Field) {
+		if !p.has(f.Name) {
+			return
+		}
+		p.list = append(p.list, bulkBytes(f.Name))
+		if !op.noValues {
+			p.list = append(p.list, bulkBytes(f.Value))
+		}
+	})
+	return p.reply(next)
+}
+
+func hrandfield(r *store.Reader, op drawOp) resp.Value {
+	e, err := find(r, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	h := r.Hash(e)
+	return op.reply(r, h.Len(), func(i int) ([]byte, resp.Value) {
+		f := h.At(i)
+		return f.Name, bulkBytes(f.Value)
+	})
+}

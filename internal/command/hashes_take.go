@@ -1,0 +1,170 @@
+package command
+
+import (
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// fieldTakeSpecs are the commands that read or set fields and change their deadlines, or delete
+// them.
+func fieldTakeSpecs() []*Spec {
+	const lives = "EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds"
+	return []*Spec{
+		{
+			Name: "hgetdel", Arity: -5, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "8.0.0", Newer: true,
+			Complexity: perField,
+			Summary:    "Returns the values of fields of a hash and deletes the fields.", Syntax: "key FIELDS numfields field [field ...]",
+			Do: Writes(parseFieldNames, hgetdel),
+		},
+		{
+			Name: "hgetex", Arity: -5, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "8.0.0", Newer: true,
+			Complexity: perField,
+			Summary:    "Returns the values of fields of a hash and gives the fields another deadline, or none.",
+			Syntax:     "key [" + lives + " | PERSIST] FIELDS numfields field [field ...]",
+			Do:         Writes(parseFieldGetEx, hgetex),
+		},
+		{
+			Name: "hsetex", Arity: -6, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "8.0.0", Newer: true,
+			Complexity: perField,
+			Summary:    "Gives fields of a hash their values and a deadline.",
+			Syntax:     "key [FNX | FXX] [" + lives + " | KEEPTTL] FIELDS numfields field value [field value ...]",
+			Do:         Writes(parseFieldSetEx, hsetex),
+		},
+	}
+}
+
+func hgetdel(tx *store.Tx, op namesOp) resp.Value {
+	return changeFields(tx, op, "", resp.Null, func(c *fieldChange, name []byte, f collection.Field) resp.Value {
+		value := own(f.Value)
+		c.delete(name)
+		return resp.Bulk(value)
+	})
+}
+
+// fieldLife is what HGETEX and HSETEX do with the deadlines of fields.
+type fieldLife struct {
+	until moment
+	stay  bool // PERSIST of HGETEX, KEEPTTL of HSETEX
+}
+
+// option reads EX, PX, EXAT, PXAT or the word for stay: see parseFieldOptions. twice is the error
+// for a second one.
+func (l *fieldLife) option(command string, args [][]byte, stay string, twice error) (taken int, err error) {
+	u := deadlineUnit(args[0])
+	switch {
+	case u == 0 && !is(args[0], stay):
+		return 0, nil
+	case l.stay || l.until.given:
+		return 0, twice
+	case u == 0:
+		l.stay = true
+		return 1, nil
+	case len(args) == 1:
+		return 0, resp.ErrNoExpireTime
+	}
+	l.until, err = parseFieldMoment(command, args[1], u)
+	return 2, err
+}
+
+// fieldGetExOp is one call of HGETEX.
+type fieldGetExOp struct {
+	namesOp
+	fieldLife
+}
+
+func parseFieldGetEx(args [][]byte) (op fieldGetExOp, err error) {
+	op.key = args[1]
+	op.names, err = parseFieldOptions(args[2:], 1, resp.ErrFieldsNumber, func(args [][]byte) (int, error) {
+		return op.option("hgetex", args, "persist", resp.ErrGetLives)
+	})
+	return op, err
+}
+
+func hgetex(tx *store.Tx, op fieldGetExOp) resp.Value {
+	deadline, err := op.until.fieldDeadline(tx.Now())
+	if err != nil {
+		return resp.Err(err)
+	}
+	if !op.until.given && !op.stay {
+		return hmget(&tx.Reader, op.namesOp)
+	}
+	event := "hexpire"
+	if op.stay {
+		event = "hpersist"
+	}
+	return changeFields(tx, op.namesOp, event, resp.Null, func(c *fieldChange, name []byte, f collection.Field) resp.Value {
+		value := own(f.Value)
+		if op.until.given || f.Deadline != 0 {
+			c.setDeadline(name, value, deadline)
+		}
+		return resp.Bulk(value)
+	})
+}
+
+// fieldSetExOp is one call of HSETEX.
+type fieldSetExOp struct {
+	fieldsOp
+	fieldLife
+	flags setFlags // setNew: if none of the fields exists; setExisting: if all do
+}
+
+func parseFieldSetEx(args [][]byte) (op fieldSetExOp, err error) {
+	op.key = args[1]
+	op.pairs, err = parseFieldOptions(args[2:], 2, resp.ErrFieldsNumber, func(args [][]byte) (int, error) {
+		fresh := is(args[0], "fnx")
+		switch {
+		case !fresh && !is(args[0], "fxx"):
+			return op.option("hsetex", args, "keepttl", resp.ErrSetLives)
+		case op.flags != 0:
+			return 0, resp.ErrFieldExists
+		case fresh:
+			op.flags = setNew
+		default:
+			op.flags = setExisting
+		}
+		return 1, nil
+	})
+	return op, err
+}
+
+func hsetex(tx *store.Tx, op fieldSetExOp) resp.Value {
+	deadline, err := op.until.fieldDeadline(tx.Now())
+	if err != nil {
+		return resp.Err(err)
+	}
+	e, err := find(&tx.Reader, op.key, store.TypeHash)
+	if err != nil {
+		return resp.Err(err)
+	}
+	c := fieldChange{tx: tx, hash: tx.Hash(e)}
+	if op.flags != 0 {
+		for pair := range slices.Chunk(op.pairs, 2) {
+			if tx.Spend(searchWork); tx.Left() < 0 {
+				return resp.Err(resp.ErrWork)
+			}
+			if _, found := c.hash.Get(pair[0]); found != (op.flags == setExisting) {
+				return resp.Zero
+			}
+		}
+	}
+	for pair := range slices.Chunk(op.pairs, 2) {
+		if tx.Left() < 0 {
+			break // it will be undone
+		}
+		if op.stay {
+			f, _ := c.hash.Get(pair[0])
+			deadline = f.Deadline
+		}
+		c.setDeadline(pair[0], pair[1], deadline)
+	}
+	if !op.until.given {
+		c.keep(e, op.key, "hset")
+		return resp.One
+	}
+	tx.Notify(store.ClassHash, "hset", op.key)
+	c.keep(e, op.key, "hexpire")
+	return resp.One
+}

@@ -1,0 +1,145 @@
+package command
+
+import (
+	"github.com/holdfast/holdfast/internal/redis/hyperloglog"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// HyperLogLogSpecs are the commands of redis.io/commands/?group=hyperloglog.
+func HyperLogLogSpecs() []*Spec {
+	return grouped("hyperloglog", []*Spec{
+		{
+			Name: "pfadd", Arity: -2, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "2.8.9",
+			Complexity: "O(N) in the number of elements",
+			Summary:    "Adds elements to a HyperLogLog, creating it if missing.", Syntax: "key [element ...]",
+			Do: Writes(parseNames, pfadd),
+		},
+		{
+			Name: "pfcount", Arity: -2, Flags: FlagMayReplicate, Keys: everyKey(KeyRW | KeyAccess), Since: "2.8.9",
+			Complexity: "O(N) in the number of keys, with a large constant",
+			Summary:    "Estimates how many different elements were added to HyperLogLogs.", Syntax: "key [key ...]",
+			Do: Reads(parseKeys, pfcount),
+		},
+		{
+			Name: "pfmerge", Arity: -2, Flags: FlagDenyOOM, Since: "2.8.9",
+			Keys:       []Keys{{Flags: KeyRW | KeyAccess | KeyInsert, First: 1, Step: 1}, {Flags: KeyRO | KeyAccess, First: 2, Last: -1, Step: 1}},
+			Complexity: "O(N) in the number of keys, with a large constant",
+			Summary:    "Adds the elements of HyperLogLogs to another one.", Syntax: "destkey sourcekey [sourcekey ...]",
+			Do: Writes(parseKeys, pfmerge),
+		},
+	}...)
+}
+
+// What a sketch costs: see store.Work.
+const (
+	sketchWork      = 40_000  // reading all registers
+	sketchMergeWork = 400_000 // changing them all
+	sketchAddWork   = 50      // adding an element, and 1 for each byte of a sparse sketch
+)
+
+// findSketch is the sketch at a key with its entry; both are nil if there is none.
+func findSketch(r *store.Reader, key []byte) (*store.Entry, *hyperloglog.Sketch, error) {
+	e, err := findString(r, key)
+	if e == nil || err != nil {
+		return nil, nil, err
+	}
+	s, ok := hyperloglog.Parse(e.Value().Bytes())
+	if !ok {
+		return nil, nil, resp.ErrNoSketch
+	}
+	return e, s, nil
+}
+
+// keepSketch gives a key a sketch that has changed.
+func keepSketch(tx *store.Tx, key []byte, s *hyperloglog.Sketch) {
+	setString(tx, key, own(s.Bytes()), store.KeepDeadline, "pfadd")
+}
+
+func pfadd(tx *store.Tx, op namesOp) resp.Value {
+	e, s, err := findSketch(&tx.Reader, op.key)
+	if err != nil {
+		return resp.Err(err)
+	}
+	changed := e == nil
+	if changed {
+		s = hyperloglog.New()
+	}
+	for _, element := range op.names {
+		price := int64(sketchAddWork)
+		if !s.Dense() {
+			price += int64(len(s.Bytes()))
+		}
+		if tx.Spend(price + int64(len(element))); tx.Left() < 0 {
+			return resp.Err(resp.ErrWork)
+		}
+		raised, err := s.Add(element)
+		if err != nil {
+			return resp.Err(resp.ErrBadSketch)
+		}
+		changed = changed || raised
+	}
+	if changed {
+		keepSketch(tx, op.key, s)
+	}
+	return resp.Flag(changed)
+}
+
+// unionOf is what is known about the elements of the sketches at those of the keys that exist.
+func unionOf(r *store.Reader, keys [][]byte) (*hyperloglog.Union, error) {
+	u := new(hyperloglog.Union)
+	for _, key := range keys {
+		if r.Spend(sketchWork); r.Left() < 0 {
+			return nil, resp.ErrWork
+		}
+		_, s, err := findSketch(r, key)
+		if err != nil {
+			return nil, err
+		}
+		if s != nil && u.Add(s) != nil {
+			return nil, resp.ErrBadSketch
+		}
+	}
+	return u, nil
+}
+
+// pfcount never changes a key. Redis notes the estimate for a single one in it.
+func pfcount(r *store.Reader, keys [][]byte) resp.Value {
+	if len(keys) > 1 {
+		u, err := unionOf(r, keys)
+		if err != nil {
+			return resp.Err(err)
+		}
+		return resp.Int(int64(u.Estimate()))
+	}
+	_, s, err := findSketch(r, keys[0])
+	if s == nil {
+		return errOr(err, resp.Zero)
+	}
+	r.Spend(sketchWork)
+	n, err := s.Estimate()
+	if err != nil {
+		return resp.Err(resp.ErrBadSketch)
+	}
+	return resp.Int(int64(n))
+}
+
+func pfmerge(tx *store.Tx, keys [][]byte) resp.Value {
+	u, err := unionOf(&tx.Reader, keys)
+	if err != nil {
+		return resp.Err(err)
+	}
+	_, s, err := findSketch(&tx.Reader, keys[0])
+	if err != nil {
+		return resp.Err(err)
+	}
+	if s == nil {
+		s = hyperloglog.New()
+	}
+	tx.Spend(sketchMergeWork)
+	if s.Merge(u) != nil {
+		return resp.Err(resp.ErrBadSketch)
+	}
+	keepSketch(tx, keys[0], s)
+	return resp.OK
+}

@@ -1,0 +1,214 @@
+package command
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/decimal"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// Effect is a command that a Redis has carried out, as it passes it on to its replicas.
+type Effect struct {
+	DB   int // selected there
+	Args [][]byte
+}
+
+// Progress is how far the keys of an import have come: see store.Import.
+type Progress struct {
+	Offset   int64
+	DB       int
+	Keys     int64
+	Complete int64
+}
+
+// Names of operations of the server itself.
+const (
+	importStepName = "importstep"
+	importSetName  = "importset"
+)
+
+// importSpecs are the operations about the data of other servers. Those that change an import carry out
+// effects and change the record of the import together, or do nothing. Their first argument is
+// store.Import.Change of the record before.
+func importSpecs() []*Spec {
+	spec := func(name string, arity int, summary, syntax string, run func(in *Within, args [][]byte) resp.Value) *Spec {
+		return &Spec{
+			Name: name, Arity: arity, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0",
+			Summary: summary, Complexity: "That of the commands together", Syntax: syntax,
+			Do: Handler{Route: RouteReplicated, Check: func([][]byte) error { return nil }, Script: run},
+		}
+	}
+	return []*Spec{
+		spec(importStepName, -6, "Carries out what a Redis has done, and notes how far that is.",
+			"change offset db keys complete [db count arg [arg ...] ...]", importStep),
+		spec(importSetName, -3, "Changes the record of an import.", "change record [db count arg [arg ...] ...]", importSet),
+		spec(fenceSetName, 3, "Changes the fence that keeps clients from writing.", "number record", fenceSet),
+	}
+}
+
+// ImportStep are the arguments of the operation that carries out effects and notes how far the import
+// has come with them.
+func ImportStep(change uint64, p Progress, effects ...Effect) [][]byte {
+	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
+	args := [][]byte{[]byte(importStepName), strconv.AppendUint(nil, change, 10), number(p.Offset), number(int64(p.DB)), number(p.Keys), number(p.Complete)}
+	return appendEffects(args, effects)
+}
+
+// ImportSet are the arguments of the operation that carries out effects and puts next in place of the
+// record. Change of next does not matter. Nil ends the import.
+func ImportSet(change uint64, next *store.Import, effects ...Effect) [][]byte {
+	args := [][]byte{[]byte(importSetName), strconv.AppendUint(nil, change, 10), []byte(next.Encode())}
+	return appendEffects(args, effects)
+}
+
+func appendEffects(args [][]byte, effects []Effect) [][]byte {
+	for i := range effects {
+		e := &effects[i]
+		args = append(args, strconv.AppendInt(nil, int64(e.DB), 10), strconv.AppendInt(nil, int64(len(e.Args)), 10))
+		args = append(args, e.Args...)
+	}
+	return args
+}
+
+func importStep(in *Within, args [][]byte) resp.Value {
+	now := in.Import()
+	var p [4]int64
+	for i := range p {
+		n, ok := decimal.Parse(args[2+i])
+		if !ok || n < 0 {
+			return resp.Err(resp.ErrSyntax)
+		}
+		p[i] = n
+	}
+	if !now.Follows() || !isChange(args[1], now) {
+		return resp.Err(resp.ErrImportMoved)
+	}
+	if err := in.carryOutAll(args[6:]); err != nil {
+		return resp.Err(err)
+	}
+	next := *now
+	next.Change++
+	next.Offset, next.DB, next.Keys, next.Complete = p[0], int(p[1]), p[2], p[3]
+	in.tx.SetImport(&next)
+	return resp.OK
+}
+
+func importSet(in *Within, args [][]byte) resp.Value {
+	now := in.Import()
+	next, err := store.ParseImport(string(args[2]))
+	if err != nil {
+		return resp.Err(err)
+	}
+	if !isChange(args[1], now) {
+		return resp.Err(resp.ErrImportMoved)
+	}
+	fenced := in.Fence().Stands() // the sessions are elsewhere, and the keys here are old
+	if !now.Follows() && next.Follows() && !fenced && in.hasData() {
+		return resp.Err(resp.ErrImportFull)
+	}
+	if err := in.carryOutAll(args[3:]); err != nil {
+		return resp.Err(err)
+	}
+	switch {
+	case fenced && (next.Follows() || next.Reclaims(in.Fence())):
+		in.setFence(&store.Fence{})
+	case now.IsStandby() && now.Follows() && (next == nil || next.Phase == store.ImportAborted):
+		// The keys grow old from now on. Applications that still write here must not notice that by losses.
+		in.setFence(&store.Fence{Where: cmp.Or(strings.Join(now.Sentinel, " "), now.Source), Cluster: now.Cluster, Mark: now.Mark, At: now.Complete, Ahead: now.Ahead, Moves: now.Moves})
+	}
+	switch {
+	case next == nil:
+	case now == nil: // higher than in any step of an earlier import that may still be on its way
+		next.Change = in.System().Ops
+	default:
+		next.Change = now.Change + 1
+	}
+	in.tx.SetImport(next)
+	return resp.OK
+}
+
+// isChange reports whether a step was made for the present record.
+func isChange(arg []byte, now *store.Import) bool {
+	change, err := strconv.ParseUint(string(arg), 10, 64)
+	return err == nil && (now == nil && change == 0 || now != nil && change == now.Change)
+}
+
+// hasData reports whether there are keys or functions.
+func (w *Within) hasData() bool {
+	for db := range w.Databases() {
+		if w.Use(db); w.Len() > 0 {
+			return true
+		}
+	}
+	return w.Scripts().Len(store.ScriptLibrary) > 0
+}
+
+// effectsWork is what the effects of an operation may cost together. The Redis has carried them out already, so
+// who sends them must find another way for those that cost more.
+const effectsWork = 2 * store.MaxWork
+
+// carryOutAll carries out effects. If one fails nothing of them is left.
+func (w *Within) carryOutAll(args [][]byte) error {
+	const more = effectsWork - store.MaxWork
+	w.Spend(-more)
+	defer func() { w.Spend(min(more, w.Left())) }() // the operation as a whole never costs too much
+	for len(args) > 0 {
+		e, rest, err := cutEffect(args)
+		if err == nil {
+			err = w.effect(&e)
+		}
+		if err != nil {
+			w.tx.Undo()
+			return err
+		}
+		args = rest
+	}
+	return nil
+}
+
+// cutEffect is the first of encoded effects.
+func cutEffect(args [][]byte) (e Effect, rest [][]byte, err error) {
+	if len(args) < 3 {
+		return e, nil, resp.ErrSyntax
+	}
+	db, ok := decimal.Parse(args[0])
+	n, also := decimal.Parse(args[1])
+	if !ok || !also || db < 0 || n < 1 || n > int64(len(args)-2) {
+		return e, nil, resp.ErrSyntax
+	}
+	return Effect{DB: int(min(db, maxEffectDB)), Args: args[2 : 2+n]}, args[2+n:], nil
+}
+
+// maxEffectDB is above the number of every database.
+const maxEffectDB = 1 << 20
+
+// effect carries out a command of a Redis, as the server itself. What only reads there does nothing:
+// Redis passes on PFCOUNT, for example, because it may change what the key remembers.
+func (w *Within) effect(e *Effect) error {
+	if e.DB >= w.Databases() {
+		return resp.ErrDBIndex
+	}
+	spec, err := w.outer.Spec.table.Lookup(e.Args)
+	switch {
+	case spec == nil || spec.Level > w.Level(): // other nodes may not know it
+		return resp.ImportUnknown.Of(string(e.Args[0]))
+	case err != nil:
+		return err
+	case !spec.Do.Logged():
+		return nil
+	case spec.Has(FlagAdmin): // no Redis passes these on, and they could make users here
+		return resp.ImportUnknown.Of(spec.FullName())
+	}
+	if err := spec.Do.Check(e.Args); err != nil {
+		return err
+	}
+	w.tx.Next(e.DB)
+	w.inner = Call{Spec: spec, DB: e.DB, Args: e.Args}
+	if reply := w.inner.run(w.Reader, w.tx, w.observer); reply.IsError() {
+		return resp.Error(reply.Bytes())
+	}
+	return nil
+}

@@ -1,0 +1,252 @@
+package command
+
+import (
+	"errors"
+	"iter"
+	"math"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/rdb"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// dumpSpecs are the commands that copy values between servers.
+func dumpSpecs() []*Spec {
+	return []*Spec{
+		{
+			Name: "dump", Arity: 2, Keys: oneKey(KeyRO | KeyAccess), Since: "2.6.0", Tips: varying(), Complexity: "O(N) in the size of the value",
+			Summary: "Returns the value at a key in a form that RESTORE reads, also that of Redis.", Syntax: "key",
+			Do: Reads(parseKey, dump),
+		},
+		{
+			Name: "restore", Arity: -4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0",
+			Complexity: "O(N) in the size of the value",
+			Summary:    "Gives a key the value that DUMP has returned here or in Redis.",
+			Syntax:     "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+			Do:         restoreHandler(),
+		},
+	}
+}
+
+// dumpKinds are the types as package rdb names them.
+var dumpKinds = [...]rdb.Kind{
+	store.TypeString: rdb.String, store.TypeHash: rdb.Hash, store.TypeList: rdb.List, store.TypeSet: rdb.Set,
+	store.TypeSortedSet: rdb.SortedSet,
+}
+
+func dump(r *store.Reader, key []byte) resp.Value {
+	e := r.Find(key)
+	if e == nil {
+		return resp.Null
+	}
+	v := e.Value()
+	if r.Spend(e.Size() + readWork*int64(v.Len())); r.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	return resp.Bulk(Payload(v, int(e.Size())))
+}
+
+// Payload is what DUMP returns for a value. room is about its size in bytes.
+func Payload(v store.Value, room int) []byte {
+	var hash collection.Hash
+	if v.Type() == store.TypeHash {
+		hash = collection.HashOf(v.Body(), 0)
+	}
+	w := rdb.NewWriter(dumpKinds[v.Type()], v.Len(), room, hash.Deadline())
+	switch v.Type() {
+	case store.TypeHash:
+		for f := range hash.All() {
+			w.Add(&rdb.Element{Name: f.Name, Value: f.Value, Deadline: f.Deadline})
+		}
+	case store.TypeList:
+		list := collection.ListOf(v.Body(), 0)
+		for item := range list.From(0) {
+			w.Add(&rdb.Element{Name: item})
+		}
+	case store.TypeSet:
+		set := collection.SetOf(v.Body(), 0)
+		for name := range set.All() {
+			w.Add(&rdb.Element{Name: name})
+		}
+	case store.TypeSortedSet:
+		set := collection.SortedSetOf(v.Body(), 0)
+		for m := range set.From(0) {
+			w.Add(&rdb.Element{Name: m.Name, Score: m.Score})
+		}
+	case store.TypeString, store.TypeNone:
+		w.Add(&rdb.Element{Name: v.Bytes()})
+	}
+	return w.Payload()
+}
+
+// restoreOp gives a key a value that was dumped.
+type restoreOp struct {
+	key, payload []byte
+	until        moment
+	replace      bool
+	idle         int64 // seconds since the last access
+	frequency    int64 // of accesses, as OBJECT FREQ shows it
+}
+
+// longPayload is the size from which RESTORE may take milliseconds.
+const longPayload = 32 << 10
+
+func restoreHandler() Handler {
+	h := Writes(parseRestore, restore)
+	h.Heavy = func(args [][]byte) bool { return len(args[3]) > longPayload }
+	return h
+}
+
+func parseRestore(args [][]byte) (op restoreOp, err error) {
+	op = restoreOp{key: args[1], payload: args[3]}
+	u := lifeMillis
+	hint := "" // IDLETIME or FREQ, of which only one may be given
+	for i := 4; i < len(args); i++ {
+		switch hasValue := i+1 < len(args); {
+		case is(args[i], "replace"):
+			op.replace = true
+		case is(args[i], "absttl"):
+			u = instantMillis
+		case is(args[i], "idletime") && hasValue && hint != "freq":
+			i++
+			hint = "idletime"
+			if op.idle, err = parseUpTo(math.MaxInt64, args[i], resp.ErrIdleTime); err != nil {
+				return restoreOp{}, err
+			}
+		case is(args[i], "freq") && hasValue && hint != "idletime":
+			i++
+			hint = "freq"
+			if op.frequency, err = parseUpTo(255, args[i], resp.ErrFrequency); err != nil {
+				return restoreOp{}, err
+			}
+		default:
+			return restoreOp{}, resp.ErrSyntax
+		}
+	}
+	n, err := parseUpTo(math.MaxInt64, args[2], resp.ErrTTL)
+	if err != nil {
+		return restoreOp{}, err
+	}
+	if n > 0 {
+		op.until = moment{milli: n, isLife: u.isLife(), given: true, command: "restore"}
+	}
+	if rdb.Check(op.payload) != nil {
+		return restoreOp{}, resp.ErrPayload
+	}
+	return op, nil
+}
+
+func restore(tx *store.Tx, op restoreOp) resp.Value {
+	deadline, err := op.until.deadline(tx.Now())
+	if err != nil {
+		return resp.Err(err)
+	}
+	if tx.Find(op.key) != nil && !op.replace {
+		return resp.Err(resp.ErrBusyKey)
+	}
+	v, err := restored(tx, op.payload)
+	if err != nil {
+		return resp.Err(err)
+	}
+	if deadline != 0 && tx.Passed(deadline) || v.Type() != store.TypeString && v.Len() == 0 {
+		remove(tx, op.key)
+		return resp.OK
+	}
+	e := tx.Set(op.key, v, deadline)
+	tx.Notify(store.ClassGeneric, "restore", op.key)
+	if op.idle > 0 {
+		e.SetAccessed(tx.Now() - min(op.idle, tx.Now()/1000)*1000)
+	}
+	if op.frequency > 0 {
+		e.SetFrequency(int(op.frequency))
+	}
+	return resp.OK
+}
+
+// restored is the value of a payload. It is an empty hash if all its fields are due. What is
+// compressed may take as much memory as a client could send at once.
+func restored(tx *store.Tx, payload []byte) (store.Value, error) {
+	room := min(tx.Left(), tx.System().Settings.MaxBulkBytes)
+	r, err := rdb.NewReader(payload, room)
+	if err != nil {
+		return store.Value{}, resp.ErrPayloadData
+	}
+	var fault error
+	v, unique := loaded(tx, r.Kind(), func(yield func(*rdb.Element) bool) {
+		for e := range r.Elements() {
+			size := int64(len(e.Name) + len(e.Value))
+			tx.Spend(loadWork[r.Kind()] + size)
+			switch {
+			case e.Deadline > maxFieldDeadline:
+				fault = resp.ErrPayloadData
+			case !fits(tx, size):
+				fault = resp.ErrTooBig
+			case tx.Left() < 0:
+				fault = resp.ErrWork
+			}
+			if fault != nil || !yield(e) {
+				return
+			}
+		}
+	})
+	tx.Spend(room - r.Room()) // whatever it was good for
+	switch {
+	case fault != nil:
+		return store.Value{}, fault
+	case errors.Is(r.Err(), rdb.ErrTooLarge):
+		return store.Value{}, resp.ErrTooBig
+	case r.Err() != nil || !unique:
+		return store.Value{}, resp.ErrPayloadData
+	}
+	return v, nil
+}
+
+// loadWork are the prices of an element of a new collection.
+var loadWork = [...]int64{rdb.String: 0, rdb.List: 100, rdb.Set: 250, rdb.SortedSet: 600, rdb.Hash: 250}
+
+// loaded is a new value of these elements. unique is false if two of a hash or a set have one name.
+func loaded(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v store.Value, unique bool) {
+	names := mapped(elements, func(e *rdb.Element) []byte { return e.Name })
+	switch kind {
+	case rdb.List:
+		list := tx.List(nil)
+		list.Fill(names)
+		return store.CollectionValue(store.TypeList, list.Body()), true
+	case rdb.Set:
+		set := tx.Reader.Set(nil)
+		unique = set.Load(names)
+		return store.CollectionValue(store.TypeSet, set.Body()), unique
+	case rdb.SortedSet:
+		set := tx.SortedSet(nil)
+		unique = set.Load(mapped(elements, func(e *rdb.Element) collection.Member {
+			return collection.Member{Name: e.Name, Score: e.Score}
+		}))
+		return store.CollectionValue(store.TypeSortedSet, set.Body()), unique
+	case rdb.Hash:
+		hash := tx.Hash(nil)
+		unique = hash.Load(mapped(elements, func(e *rdb.Element) collection.Field {
+			return collection.Field{Name: e.Name, Value: e.Value, Deadline: e.Deadline}
+		}))
+		if !tx.Import().Follows() {
+			hash.Expire(tx.Now())
+		}
+		return store.CollectionValue(store.TypeHash, hash.Body()), unique
+	case rdb.String:
+	}
+	for text := range names {
+		v = store.StringValue(own(text))
+	}
+	return v, true
+}
+
+// mapped is a sequence with fn applied to each element.
+func mapped[A, B any](seq iter.Seq[A], fn func(A) B) iter.Seq[B] {
+	return func(yield func(B) bool) {
+		for a := range seq {
+			if !yield(fn(a)) {
+				return
+			}
+		}
+	}
+}

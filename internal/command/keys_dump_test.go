@@ -1,0 +1,174 @@
+package command_test
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"hash/crc64"
+	"math/rand/v2"
+	"strconv"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// Values go through DUMP and RESTORE from Redis to this store and back, and from this store to
+// Redis, without a change: all types and sizes, in each of Redis's encodings.
+func TestValuesTravelBetweenRedisAndTheStore(t *testing.T) {
+	server := startOracle(t)
+	client := testkit.MustDial(t, server.Addr())
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	rnd := rand.New(rand.NewPCG(seed, 3))
+	for _, settings := range [][]string{
+		{"list-compress-depth", "0"},
+		{"list-compress-depth", "1", "list-max-listpack-size", "-1"},
+		{"rdbcompression", "no"},
+		{"hash-max-listpack-entries", "0", "zset-max-listpack-entries", "0", "set-max-intset-entries", "0"},
+	} {
+		client.MustDo(t, append([]string{"CONFIG", "SET"}, settings...)...)
+		for _, size := range []int{1, 5, 100, 700, 5000} {
+			for _, value := range []func(*rand.Rand, int) []string{hashOf, listOf, setOf, numbersOf, sortedSetOf, stringOf} {
+				args := value(rnd, size)
+				ours := newMemory(t, 2)
+				client.MustDo(t, "FLUSHALL")
+				client.MustDo(t, args...)
+				ask(t, ours, "RESTORE", "back", "0", string(client.MustDo(t, "DUMP", "k").Text))
+				ask(t, ours, args...)
+				for _, key := range []string{"k", "back"} {
+					if r := client.MustDo(t, "RESTORE", key+"2", "0", string(ask(t, ours, "DUMP", key).Text)); r.Err() != nil {
+						t.Fatal(r)
+					}
+				}
+				digests := client.MustDo(t, "DEBUG", "DIGEST-VALUE", "k", "k2", "back2").Strings()
+				if digests[0] != digests[1] || digests[0] != digests[2] {
+					t.Fatalf("%s of %d elements, with %q: the digests are %q", args[0], size, settings, digests)
+				}
+			}
+		}
+	}
+}
+
+// P7: a payload that stands for much more than its size is refused, and so is one with more
+// elements than a command may write.
+func TestSmallPayloadsMakeNoLargeValues(t *testing.T) {
+	m := newMemory(t, 2)
+	// Each item is a text of 264 a's for each 3 bytes.
+	const copies = 8000
+	packed := append([]byte{0, 'a'}, bytes.Repeat([]byte{0xe0, 0xff, 0x00}, copies)...)
+	size := 1 + 264*copies
+	item := []byte{0xc3, 0x80}
+	item = binary.BigEndian.AppendUint32(item, uint32(len(packed)))
+	item = binary.BigEndian.AppendUint32(append(item, 0x80), uint32(size))
+	item = append(item, packed...)
+	for items, want := range map[int]string{5: "+OK", 50: "-" + string(resp.ErrTooBig)} {
+		body := append([]byte{1, byte(items)}, bytes.Repeat(item, items)...)
+		if got := ask(t, m, "RESTORE", fmt.Sprint("list", items), "0", string(footed(body))).String(); got != want {
+			t.Errorf("%d bytes for %d are answered %s, want %s", len(body), items*size, got, want)
+		}
+	}
+	// What was unpacked in vain has its price, too: here a list of texts is expected.
+	if reply, work := workOf(t, m, "RESTORE", "hash", "0", string(footed(append([]byte{16}, item...)))); !reply.IsError() || work < int64(size) {
+		t.Errorf("damaged contents: work %d, want %d at least, %s", work, size, reply.Bytes())
+	}
+	body := binary.BigEndian.AppendUint32([]byte{2, 0x80}, 1<<20)
+	for i := range 1 << 20 {
+		body = binary.BigEndian.AppendUint32(append(body, 4), uint32(i))
+	}
+	if got, want := ask(t, m, "RESTORE", "set", "0", string(footed(body))).String(), "-"+string(resp.ErrWork); got != want {
+		t.Errorf("a set of a million members is answered %s, want %s", got, want)
+	}
+}
+
+// Payloads of Redis 8.8 are accepted.
+func TestNewestPayloadsAreAccepted(t *testing.T) {
+	m := newMemory(t, 2)
+	library := "#!lua name=l\nredis.register_function('f', function() return 1 end)"
+	value := string(versioned([]byte("\x00\x05hello"), 14))
+	functions := string(versioned(append([]byte{245, 0x40, byte(len(library))}, library...), 14))
+	for _, args := range [][]string{{"RESTORE", "k", "0", value}, {"FUNCTION", "RESTORE", functions}} {
+		if got := ask(t, m, args...).String(); got != "+OK" {
+			t.Errorf("%s is answered %s", args[0], got)
+		}
+	}
+}
+
+// LPOS rejects a rank that cannot be negated, and ZADD NX INCR ignores an existing member even if
+// the sum would be NaN.
+func TestExtremeRankAndScore(t *testing.T) {
+	m := newMemory(t, 2)
+	ask(t, m, "ZADD", "z", "inf", "x")
+	ask(t, m, "RPUSH", "l", "x")
+	got := ask(t, m, "LPOS", "l", "x", "RANK", "-9223372036854775808").String()
+	if want := "-" + string(resp.ErrCountRange); got != want {
+		t.Errorf("LPOS is answered %s, want %s", got, want)
+	}
+	if got := ask(t, m, "ZADD", "z", "NX", "INCR", "-inf", "x").String(); got != "$null" {
+		t.Errorf("ZADD is answered %s, want null", got)
+	}
+}
+
+// footed is a payload with this body.
+func footed(body []byte) []byte { return versioned(body, 9) }
+
+// versioned is a payload with this body and version.
+func versioned(body []byte, version byte) []byte {
+	body = append(body, version, 0)
+	sum := ^crc64.Update(^uint64(0), crc64.MakeTable(0x95ac9329ac4bc9b5), body)
+	return binary.LittleEndian.AppendUint64(body, sum)
+}
+
+// word draws a text: often a number, sometimes long, and then sometimes easy to compress.
+func word(rnd *rand.Rand) string {
+	switch rnd.IntN(10) {
+	case 0:
+		b := make([]byte, rnd.IntN(300))
+		for i := range b {
+			b[i] = byte(rnd.IntN(1 + rnd.IntN(256)))
+		}
+		return string(b)
+	case 1, 2, 3:
+		return strconv.FormatInt(int64(rnd.Uint64())>>rnd.IntN(64), 10)
+	}
+	return fmt.Sprint("w", rnd.IntN(10000))
+}
+
+func words(rnd *rand.Rand, n int, command ...string) []string {
+	for range n {
+		command = append(command, word(rnd))
+	}
+	return command
+}
+
+func hashOf(rnd *rand.Rand, n int) []string { return words(rnd, 2*n, "HSET", "k") }
+
+func listOf(rnd *rand.Rand, n int) []string { return words(rnd, n, "RPUSH", "k") }
+
+func setOf(rnd *rand.Rand, n int) []string { return words(rnd, n, "SADD", "k") }
+
+func numbersOf(rnd *rand.Rand, n int) []string {
+	args := []string{"SADD", "k"}
+	bits := 16 * (1 + rnd.IntN(3))
+	for range n {
+		args = append(args, strconv.FormatInt(int64(rnd.Uint64())>>(64-bits), 10))
+	}
+	return args
+}
+
+func sortedSetOf(rnd *rand.Rand, n int) []string {
+	args := []string{"ZADD", "k"}
+	for range n {
+		score := []string{"1", "-2.5", "inf", "-inf", strconv.FormatFloat(rnd.NormFloat64(), 'g', -1, 64), "1e300"}[rnd.IntN(6)]
+		args = append(args, score, word(rnd))
+	}
+	return args
+}
+
+func stringOf(rnd *rand.Rand, n int) []string {
+	text := ""
+	for range n {
+		text += word(rnd)
+	}
+	return []string{"SET", "k", text}
+}

@@ -1,0 +1,88 @@
+package command
+
+import (
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/decimal"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// The limits of Redis's compact encodings, as its default configuration has them.
+const (
+	embeddedMax      = 44  // bytes of a string that is kept beside its object header
+	packedWord       = 64  // bytes of an element in a listpack
+	packedFields     = 512 // fields of a hash in a listpack
+	packedMembers    = 128 // members of a sorted set in a listpack
+	packedIntegers   = 512 // members of a set that are all integers
+	encodingPacked   = "listpack"
+	encodingTable    = "hashtable"
+	encodingSkipList = "skiplist"
+)
+
+// encodingOf is the encoding that Redis 7.0 chooses for a new value with these contents. It does
+// not depend on how the value came about.
+func encodingOf(r *store.Reader, e *store.Entry) resp.Value {
+	v := e.Value()
+	r.Spend(readWork * int64(min(v.Len(), packedFields)))
+	name := ""
+	switch v.Type() {
+	case store.TypeString:
+		name = encodingOfString(v.Bytes())
+	case store.TypeHash:
+		name = encodingOfHash(r.Hash(e))
+	case store.TypeList:
+		name = "quicklist"
+	case store.TypeSet:
+		name = encodingOfSet(r.Set(e))
+	case store.TypeSortedSet:
+		name = encodingOfSortedSet(r.SortedSet(e))
+	case store.TypeNone:
+	}
+	return resp.BulkString(name)
+}
+
+func encodingOfString(b []byte) string {
+	if _, ok := decimal.Parse(b); ok {
+		return "int"
+	}
+	if len(b) <= embeddedMax {
+		return "embstr"
+	}
+	return "raw"
+}
+
+func encodingOfHash(h collection.Hash) string {
+	if h.Len() > packedFields {
+		return encodingTable
+	}
+	for f := range h.All() {
+		if len(f.Name) > packedWord || len(f.Value) > packedWord {
+			return encodingTable
+		}
+	}
+	return encodingPacked
+}
+
+func encodingOfSet(s collection.Set) string {
+	if s.Len() > packedIntegers {
+		return encodingTable
+	}
+	for name := range s.All() {
+		if _, ok := decimal.Parse(name); !ok {
+			return encodingTable
+		}
+	}
+	return "intset"
+}
+
+func encodingOfSortedSet(z collection.SortedSet) string {
+	if z.Len() > packedMembers {
+		return encodingSkipList
+	}
+	for m := range z.From(0) {
+		if len(m.Name) > packedWord {
+			return encodingSkipList
+		}
+	}
+	return encodingPacked
+}

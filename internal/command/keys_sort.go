@@ -1,0 +1,391 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// SortSpecs are SORT and SORT_RO.
+func SortSpecs() []*Spec {
+	const complexity = "O(N*log(N)) in the number of elements, O(N) if they are not sorted"
+	const syntax = "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]"
+	source := Keys{Flags: KeyRO | KeyAccess, First: 1, Step: 1}
+	derived := Keys{Flags: KeyRO | KeyAccess, Search: sortOption("by", "get"), Derived: true}
+	target := Keys{Flags: KeyOW | KeyUpdate, Search: sortOption("store")}
+	return grouped("generic",
+		&Spec{
+			Name: "sort", Arity: -2, Flags: FlagDenyOOM | FlagMovableKeys, Keys: []Keys{source, derived, target}, Since: "1.0.0",
+			Complexity: complexity, Summary: "Sorts the elements of a list, a set or a sorted set.",
+			Syntax: syntax + " [STORE destination]",
+			Do:     Writes(parseSort, sortInto), Clustered: sortClustered,
+		},
+		&Spec{
+			Name: "sort_ro", Arity: -2, Flags: FlagMovableKeys, Keys: []Keys{source, derived}, Since: "7.0.0",
+			Complexity: complexity, Summary: "Sorts the elements of a list, a set or a sorted set, and never keeps them.",
+			Syntax: syntax,
+			Do:     Reads(parseSortRead, sortRead), Clustered: sortClustered,
+		},
+	)
+}
+
+// sortValues is how many words belong to an option of SORT.
+func sortValues(option []byte) int {
+	switch {
+	case is(option, "limit"):
+		return 2
+	case is(option, "by"), is(option, "get"), is(option, "store"):
+		return 1
+	}
+	return 0
+}
+
+// sortOption finds the value of one of the options: the first pattern that is for more than one
+// key, or the last key to store to.
+func sortOption(options ...string) func(args [][]byte) int {
+	return func(args [][]byte) (found int) {
+		for i := 2; i < len(args); i += 1 + sortValues(args[i]) {
+			if i+1 == len(args) || !slices.ContainsFunc(options, func(option string) bool { return is(args[i], option) }) {
+				continue
+			}
+			switch {
+			case is(args[i], "store"):
+				found = i + 1
+			case is(args[i], "get") || bytes.IndexByte(args[i+1], '*') >= 0:
+				return i + 1
+			}
+		}
+		return found
+	}
+}
+
+// sortClustered refuses patterns, which may lead to keys of any slot.
+func sortClustered(args [][]byte) error {
+	switch pos := sortOption("by", "get")(args); {
+	case pos == 0:
+		return nil
+	case is(args[pos-1], "get"):
+		return resp.ErrClusterSortGet
+	}
+	return resp.ErrClusterSortBy
+}
+
+// sortOp is one call of SORT.
+type sortOp struct {
+	key           []byte
+	by            []byte   // what the elements are sorted by; nil for themselves
+	unsorted      bool     // they keep their order
+	gets          [][]byte // what is returned of each; none for itself
+	offset, count int64    // of the elements that are returned; a count below 0 is all
+	desc, alpha   bool
+	store         []byte // where the result is kept; nil if it is returned
+}
+
+func parseSort(args [][]byte) (sortOp, error) {
+	op := sortOp{key: args[1], count: -1}
+	for i := 2; i < len(args); {
+		option := args[i]
+		n := sortValues(option)
+		if i+n >= len(args) {
+			return sortOp{}, resp.ErrSyntax
+		}
+		if err := op.set(option, args[i+1:i+1+n]); err != nil {
+			return sortOp{}, err
+		}
+		i += 1 + n
+	}
+	return op, nil
+}
+
+// set sets one option.
+func (op *sortOp) set(option []byte, values [][]byte) error {
+	switch {
+	case is(option, "asc"):
+		op.desc = false
+	case is(option, "desc"):
+		op.desc = true
+	case is(option, "alpha"):
+		op.alpha = true
+	case is(option, "limit"):
+		var err, err2 error
+		op.offset, err = resp.ParseInt(values[0])
+		op.count, err2 = resp.ParseInt(values[1])
+		return cmp.Or(err, err2)
+	case is(option, "store"):
+		op.store = values[0]
+	case is(option, "get"):
+		op.gets = append(op.gets, values[0])
+	case is(option, "by"):
+		op.by = values[0]
+		op.unsorted = op.unsorted || bytes.IndexByte(op.by, '*') < 0
+	default:
+		return resp.ErrSyntax
+	}
+	return nil
+}
+
+func parseSortRead(args [][]byte) (sortOp, error) {
+	op, err := parseSort(args)
+	if err == nil && op.store != nil {
+		return sortOp{}, resp.ErrSyntax
+	}
+	return op, err
+}
+
+func sortRead(r *store.Reader, op sortOp) resp.Value {
+	list, err := op.result(r)
+	if err != nil {
+		return resp.Err(err)
+	}
+	return resp.Made(resp.KindArray, len(list), func(yield func(resp.Value) bool) {
+		for _, b := range list {
+			if !yield(resp.Bulk(b)) {
+				return
+			}
+		}
+	})
+}
+
+func sortInto(tx *store.Tx, op sortOp) resp.Value {
+	if op.store == nil {
+		return sortRead(&tx.Reader, op)
+	}
+	list, err := op.result(&tx.Reader)
+	if err != nil {
+		return resp.Err(err)
+	}
+	l := tx.List(nil)
+	l.Fill(slices.Values(list))
+	return keepResult(tx, op.store, store.TypeList, l.Body(), "sortstore")
+}
+
+// What SORT pays: see store.Work.
+const (
+	sortWork   = 300 // an element that is sorted
+	digitWork  = 15  // a byte that is read as part of a number
+	deriveWork = 600 // a key whose name is made of an element
+)
+
+// result is what the call returns or keeps. What is missing is nil.
+func (op *sortOp) result(r *store.Reader) ([][]byte, error) {
+	e := r.Find(op.key)
+	if e == nil {
+		return nil, nil
+	}
+	switch e.Value().Type() {
+	case store.TypeString, store.TypeHash, store.TypeNone:
+		return nil, resp.ErrWrongType
+	case store.TypeSet:
+		if op.unsorted && op.store != nil { // what is kept needs an order that does not depend on a hash
+			op.unsorted, op.alpha, op.by = false, true, nil
+		}
+	case store.TypeList, store.TypeSortedSet:
+	}
+	chosen, err := op.choose(r, e)
+	if err != nil || len(op.gets) == 0 {
+		return chosen, err
+	}
+	var values [][]byte
+	for _, element := range chosen {
+		for _, pattern := range op.gets {
+			r.Spend(valueWork)
+			if values = append(values, derived(r, pattern, element)); r.Left() < 0 {
+				return nil, resp.ErrWork
+			}
+		}
+	}
+	return values, nil
+}
+
+// choose returns the elements that LIMIT leaves, in the order that the call wants.
+func (op *sortOp) choose(r *store.Reader, e *store.Entry) ([][]byte, error) {
+	size := int64(e.Value().Len())
+	from := min(max(op.offset, 0), size)
+	to := size
+	if op.count >= 0 {
+		to = from + min(op.count, size-from)
+	}
+	if !op.unsorted {
+		all, err := op.sorted(r, e)
+		if err != nil {
+			return nil, err
+		}
+		return all[from:to], nil
+	}
+	if r.Spend(readWork * (to - from)); r.Left() < 0 {
+		return nil, resp.ErrWork
+	}
+	list := make([][]byte, 0, to-from)
+	if to > from {
+		for element := range op.elements(r, e, int(from)) {
+			if list = append(list, element); len(list) == cap(list) {
+				break
+			}
+		}
+	}
+	return list, nil
+}
+
+// elements are those of the value at e from a position on. If they are not sorted, DESC reverses
+// lists and sorted sets.
+func (op *sortOp) elements(r *store.Reader, e *store.Entry, from int) iter.Seq[[]byte] {
+	reversed := op.unsorted && op.desc
+	switch e.Value().Type() {
+	case store.TypeList:
+		l := r.List(e)
+		if reversed {
+			return l.Back(l.Len() - 1 - from)
+		}
+		return l.From(from)
+	case store.TypeSet:
+		s := r.Set(e)
+		return s.From(from)
+	default:
+	}
+	z := r.SortedSet(e)
+	members := z.From(from)
+	if reversed {
+		members = z.Back(z.Len() - 1 - from)
+	}
+	return func(yield func([]byte) bool) {
+		members(func(m collection.Member) bool { return yield(m.Name) })
+	}
+}
+
+// weighed is an element with what it is sorted by.
+type weighed struct {
+	element []byte
+	number  float64
+	text    []byte // nil if it is missing
+	place   int    // before it is sorted
+}
+
+// sorted are all elements of the value at e, sorted.
+func (op *sortOp) sorted(r *store.Reader, e *store.Entry) ([][]byte, error) {
+	if r.Spend(sortWork*int64(e.Value().Len()) + e.Size()); r.Left() < 0 {
+		return nil, resp.ErrWork
+	}
+	list := make([]weighed, 0, e.Value().Len())
+	numbers := true
+	for element := range op.elements(r, e, 0) {
+		w := weighed{element: element, text: element, place: len(list)}
+		if op.by != nil {
+			if w.text = derived(r, op.by, element); r.Left() < 0 {
+				return nil, resp.ErrWork
+			}
+		}
+		if !op.alpha && w.text != nil {
+			if r.Spend(digitWork * int64(len(w.text))); r.Left() < 0 {
+				return nil, resp.ErrWork
+			}
+			var ok bool
+			w.number, ok = sortNumber(w.text)
+			numbers = numbers && ok
+		}
+		list = append(list, w)
+	}
+	if !numbers {
+		return nil, resp.ErrWeights
+	}
+	return op.ordered(list), nil
+}
+
+// ordered are the elements in the order that the call wants.
+func (op *sortOp) ordered(list []weighed) [][]byte {
+	order, sign := compareNumbers, 1
+	if op.alpha {
+		order = compareTexts
+	}
+	if op.desc {
+		sign = -1
+	}
+	places := make([]*weighed, len(list)) // they move more quickly
+	for i := range list {
+		places[i] = &list[i]
+	}
+	slices.SortFunc(places, func(a, b *weighed) int {
+		if c := order(a, b); c != 0 {
+			return sign * c
+		}
+		return a.place - b.place
+	})
+	elements := make([][]byte, len(list))
+	for i, w := range places {
+		elements[i] = w.element
+	}
+	return elements
+}
+
+func compareNumbers(a, b *weighed) int {
+	if a.number != b.number {
+		return cmp.Compare(a.number, b.number)
+	}
+	return bytes.Compare(a.element, b.element)
+}
+
+// compareTexts puts elements whose text is missing first.
+func compareTexts(a, b *weighed) int {
+	switch {
+	case a.text == nil && b.text != nil:
+		return -1
+	case a.text != nil && b.text == nil:
+		return 1
+	}
+	return bytes.Compare(a.text, b.text)
+}
+
+// sortNumber reads a number as leniently as Redis does here: spaces may be before it, a zero byte
+// ends it, and no text is 0.
+func sortNumber(text []byte) (float64, bool) {
+	text, _, _ = bytes.Cut(text, []byte{0})
+	if len(text) == 0 {
+		return 0, true
+	}
+	return parseDouble(bytes.TrimLeft(text, " \t\n\v\f\r"))
+}
+
+// derived is the string at the key whose name is the pattern with the element in the place of its
+// first *, or that of a field: "user_*->name". It is nil if there is none. "#" is the element
+// itself.
+func derived(r *store.Reader, pattern, element []byte) []byte {
+	if string(pattern) == "#" {
+		r.Spend(int64(len(element)))
+		return element
+	}
+	r.Spend(copyWork(len(pattern)))
+	before, behind, ok := bytes.Cut(pattern, []byte("*"))
+	if !ok {
+		return nil
+	}
+	var field []byte
+	if at := bytes.Index(behind, []byte("->")); at >= 0 && at+2 < len(behind) {
+		behind, field = behind[:at], behind[at+2:]
+	}
+	key := slices.Concat(before, element, behind)
+	r.Spend(deriveWork + int64(len(key)))
+	e := r.Find(key)
+	var text []byte
+	switch {
+	case e != nil && field == nil && e.Value().Type() == store.TypeString:
+		text = e.Value().Bytes()
+	case e != nil && field != nil && e.Value().Type() == store.TypeHash:
+		h := r.Hash(e)
+		f, found := h.Get(field)
+		if !found {
+			return nil
+		}
+		text = f.Value
+	default:
+		return nil
+	}
+	if len(text) == 0 {
+		return []byte{}
+	}
+	r.Spend(int64(len(text)))
+	return text
+}

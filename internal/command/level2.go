@@ -1,0 +1,31 @@
+//go:build level2
+
+package command
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// Level is the highest apply level that this build supports. Level 2 exists only to test rolling
+// upgrades: the tag level2 turns the current code into a stand-in for the next release.
+const Level = 2
+
+// withTestLevel makes the two kinds of change that need a new level. It adds a command, NEWAPPEND,
+// and it changes the result of an existing one: APPEND converts its argument to upper case.
+func withTestLevel(specs []*Spec) []*Spec {
+	changed := specs[slices.IndexFunc(specs, func(s *Spec) bool { return s.Name == "append" })]
+	added := *changed
+	added.Name, added.Level = "newappend", Level
+	apply := changed.Do.Apply
+	changed.Do.Apply = func(tx *store.Tx, args [][]byte) resp.Value {
+		if tx.Level() >= Level {
+			args = [][]byte{args[0], args[1], bytes.ToUpper(args[2])}
+		}
+		return apply(tx, args)
+	}
+	return append(specs, &added)
+}

@@ -1,0 +1,334 @@
+package command
+
+import (
+	"bytes"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// ListSpecs are the commands of redis.io/commands/?group=list.
+func ListSpecs() []*Spec {
+	return grouped("list", slices.Concat(listEndSpecs(), listReads(), listWrites(), waitingListSpecs())...)
+}
+
+func listReads() []*Spec {
+	return []*Spec{
+		{
+			Name: "llen", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
+			Summary: "Returns the number of elements of a list.", Syntax: "key",
+			Do: Reads(parseKey, lengthOf(store.TypeList)),
+		},
+		{
+			Name: "lrange", Arity: 4, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(N) in the number of elements returned",
+			Summary: "Returns the elements of a list between two positions.", Syntax: "key start stop",
+			Do: Reads(parseRange, lrange),
+		},
+		{
+			Name: "lindex", Arity: 3, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(log N)",
+			Summary: "Returns the element at a position of a list.", Syntax: "key index",
+			Do: Reads(parseIndex, lindex),
+		},
+		{
+			Name: "lpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "6.0.6", Complexity: "O(N) in the number of elements looked at",
+			Summary: "Returns the positions of the elements of a list that equal one.",
+			Syntax:  "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
+			Do:      Reads(parseLPos, lpos),
+		},
+	}
+}
+
+func listWrites() []*Spec {
+	return []*Spec{
+		{
+			Name: "lset", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyUpdate), Since: "1.0.0", Complexity: "O(log N)",
+			Summary: "Replaces the element at a position of a list.", Syntax: "key index element",
+			Do: Writes(parseIndex, lset),
+		},
+		{
+			Name: "linsert", Arity: 5, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyInsert), Since: "2.2.0",
+			Complexity: "O(N) in the number of elements before the pivot",
+			Summary:    "Adds an element before or after the first one that equals the pivot.", Syntax: "key <BEFORE | AFTER> pivot element",
+			Do: Writes(parseLInsert, linsert),
+		},
+		{
+			Name: "lrem", Arity: 4, Keys: oneKey(KeyRW | KeyDelete), Since: "1.0.0", Complexity: "O(N) in the number of elements looked at",
+			Summary: "Removes elements that equal one, and the key with the last one.", Syntax: "key count element",
+			Do: Writes(parseIndex, lrem),
+		},
+		{
+			Name: "ltrim", Arity: 4, Keys: oneKey(KeyRW | KeyDelete), Since: "1.0.0", Complexity: "O(log N)",
+			Summary: "Removes the elements that are not between two positions, and the key with the last one.", Syntax: "key start stop",
+			Do: Writes(parseRange, ltrim),
+		},
+	}
+}
+
+// within makes positions of a range of n elements, [from, to), of the numbers of a command.
+// Negative numbers count from the end, and stop is part of the range.
+func within(start, stop int64, n int) (from, to int) {
+	last := int64(n) - 1
+	if start < 0 {
+		start = max(start+last+1, 0)
+	}
+	if stop < 0 {
+		stop += last + 1
+	}
+	stop = min(stop, last)
+	if start > stop {
+		return 0, 0
+	}
+	return int(start), int(stop + 1)
+}
+
+func lrange(r *store.Reader, op rangeOp) resp.Value {
+	e, err := find(r, op.key, store.TypeList)
+	if err != nil {
+		return resp.Err(err)
+	}
+	l := r.List(e)
+	from, to := within(op.start, op.end, l.Len())
+	return listed(l.From(from), to-from)
+}
+
+// indexOp is about one place of the list at key, or for LREM about the number of elements.
+type indexOp struct {
+	key   []byte
+	index int64
+	item  []byte // nil if the command has none
+}
+
+// parseIndex refuses a wrong number whether or not the key exists. Redis looks for the key first.
+func parseIndex(args [][]byte) (indexOp, error) {
+	index, err := resp.ParseInt(args[2])
+	op := indexOp{key: args[1], index: index}
+	if len(args) > 3 {
+		op.item = args[3]
+	}
+	return op, err
+}
+
+// in is the position in a list of n elements, and whether there is an element. A negative index
+// counts from the end.
+func (op *indexOp) in(n int) (i int, found bool) {
+	at := op.index
+	if at < 0 {
+		at += int64(n)
+	}
+	return int(at), at >= 0 && at < int64(n)
+}
+
+func lindex(r *store.Reader, op indexOp) resp.Value {
+	e, err := find(r, op.key, store.TypeList)
+	if err != nil {
+		return resp.Err(err)
+	}
+	l := r.List(e)
+	i, found := op.in(l.Len())
+	if !found {
+		return resp.Null
+	}
+	return bulkBytes(l.At(i))
+}
+
+func lset(tx *store.Tx, op indexOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeList)
+	if err != nil || e == nil {
+		return errOr(err, resp.Err(resp.ErrNoSuchKey))
+	}
+	l := tx.List(e)
+	i, found := op.in(l.Len())
+	if !found {
+		return resp.Err(resp.ErrIndex)
+	}
+	tx.Spend(changeWork)
+	l.Set(i, op.item)
+	keep(tx, e, op.key, store.TypeList, l.Body(), "lset")
+	return resp.OK
+}
+
+// linsertOp adds item to the list at key, beside the first one that equals pivot.
+type linsertOp struct {
+	key, pivot, item []byte
+	after            bool
+}
+
+func parseLInsert(args [][]byte) (linsertOp, error) {
+	op := linsertOp{key: args[1], pivot: args[3], item: args[4], after: is(args[2], "after")}
+	if !op.after && !is(args[2], "before") {
+		return linsertOp{}, resp.ErrSyntax
+	}
+	return op, nil
+}
+
+func linsert(tx *store.Tx, op linsertOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeList)
+	if err != nil || e == nil {
+		return errOr(err, resp.Zero)
+	}
+	l, at := tx.List(e), -1
+	for at = range equal(&tx.Reader, &l, op.pivot, firstEnd, l.Len()) {
+		break
+	}
+	if at < 0 {
+		return resp.Int(-1)
+	}
+	if op.after {
+		at++
+	}
+	tx.Spend(changeWork)
+	l.Insert(at, op.item)
+	keep(tx, e, op.key, store.TypeList, l.Body(), "linsert")
+	return resp.Int(int64(l.Len()))
+}
+
+// lrem removes the first op.index items that equal op.item; the last ones if it is negative, and
+// all if it is 0.
+func lrem(tx *store.Tx, op indexOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeList)
+	if err != nil || e == nil {
+		return errOr(err, resp.Zero)
+	}
+	l, from, most, removed := tx.List(e), 0, op.index, int64(0)
+	if most <= 0 {
+		most = math.MaxInt64
+	}
+	if left := op.index; left < 0 {
+		for from = range equal(&tx.Reader, &l, op.item, lastEnd, l.Len()) {
+			if left++; left == 0 {
+				break
+			}
+		}
+	}
+	l.DeleteFunc(from, func(item []byte) (gone, more bool) {
+		tx.Spend(readWork + int64(len(item))) // those that stay may be copied
+		gone = bytes.Equal(item, op.item)
+		if gone {
+			removed++
+		}
+		return gone, removed < most && tx.Left() >= 0
+	})
+	if removed > 0 {
+		keep(tx, e, op.key, store.TypeList, l.Body(), "lrem")
+	}
+	return resp.Int(removed)
+}
+
+func ltrim(tx *store.Tx, op rangeOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeList)
+	if err != nil || e == nil {
+		return errOr(err, resp.OK)
+	}
+	l := tx.List(e)
+	from, to := within(op.start, op.end, l.Len())
+	tx.Spend(2 * changeWork)
+	l.Delete(to, l.Len())
+	l.Delete(0, from)
+	keep(tx, e, op.key, store.TypeList, l.Body(), "ltrim")
+	return resp.OK
+}
+
+// equal are the positions of the items that equal one, among the first most from an end of the
+// list.
+func equal(r *store.Reader, l *collection.List, one []byte, from end, most int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		looked := 0
+		for item := range from.items(l) {
+			if looked == most || r.Left() < 0 {
+				return
+			}
+			r.Spend(readWork)
+			if len(item) == len(one) {
+				r.Spend(int64(len(item)))
+			}
+			at := looked
+			if from == lastEnd {
+				at = l.Len() - 1 - looked
+			}
+			if bytes.Equal(item, one) && !yield(at) {
+				return
+			}
+			looked++
+		}
+	}
+}
+
+// lposOp looks for the items of a list that equal one.
+type lposOp struct {
+	key, item []byte
+	from      end
+	rank      int64 // of the first match that counts, 1 for the first
+	many      bool  // the reply is an array
+	count     int64 // of matches to return, 0 for all
+	most      int64 // items to look at
+}
+
+func parseLPos(args [][]byte) (lposOp, error) {
+	op := lposOp{key: args[1], item: args[2], rank: 1, count: 1, most: math.MaxInt64}
+	for i := 3; i < len(args); i += 2 {
+		if i+1 == len(args) {
+			return lposOp{}, resp.ErrSyntax
+		}
+		if err := op.option(args[i], args[i+1]); err != nil {
+			return lposOp{}, err
+		}
+	}
+	return op, nil
+}
+
+func (op *lposOp) option(name, number []byte) (err error) {
+	switch {
+	case is(name, "rank"):
+		op.from = firstEnd
+		if op.rank, err = resp.ParseInt(number); op.rank < 0 {
+			op.from, op.rank = lastEnd, -op.rank
+		}
+		if err == nil && op.rank == 0 {
+			return resp.ErrRank
+		}
+	case is(name, "count"):
+		op.many = true
+		op.count, err = parseFrom(0, number, resp.ErrMinusCount)
+	case is(name, "maxlen"):
+		if op.most, err = parseFrom(0, number, resp.ErrMinusMaxLen); op.most == 0 {
+			op.most = math.MaxInt64
+		}
+	default:
+		return resp.ErrSyntax
+	}
+	return err
+}
+
+func lpos(r *store.Reader, op lposOp) resp.Value {
+	if op.rank == math.MinInt64 { // its negation overflows
+		return resp.Err(resp.ErrCountRange)
+	}
+	e, err := find(r, op.key, store.TypeList)
+	if err != nil {
+		return resp.Err(err)
+	}
+	l, found, rank := r.List(e), []resp.Value{}, int64(0)
+	for i := range equal(r, &l, op.item, op.from, int(min(op.most, int64(l.Len())))) {
+		if rank++; rank < op.rank {
+			continue
+		}
+		r.Spend(valueWork)
+		found = append(found, resp.Int(int64(i)))
+		if int64(len(found)) == op.count {
+			break
+		}
+	}
+	switch {
+	case r.Left() < 0:
+		return resp.Err(resp.ErrWork)
+	case op.many:
+		return resp.Array(found...)
+	case len(found) == 0:
+		return resp.Null
+	}
+	return found[0]
+}

@@ -1,0 +1,323 @@
+package command
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// listEndSpecs are the commands that add and take items at the ends of lists.
+func listEndSpecs() []*Spec {
+	push := func(name, since, summary string, at end, create bool) *Spec {
+		return &Spec{
+			Name: name, Arity: -3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: since,
+			Complexity: "O(N) in the number of elements", Summary: summary, Syntax: "key element [element ...]",
+			Do: Writes(parseNames, push(at, create)),
+		}
+	}
+	pop := func(name, summary string, from end) *Spec {
+		return &Spec{
+			Name: name, Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "1.0.0",
+			Complexity: "O(N) in the number of elements returned", Summary: summary, Syntax: "key [count]",
+			Do: Writes(parsePop(resp.Arity(name)), pop(from)),
+		}
+	}
+	moves := twoKeys(KeyRW|KeyAccess|KeyDelete, KeyRW|KeyInsert)
+	return []*Spec{
+		push("lpush", "1.0.0", "Adds elements to the left end of a list, creating it if missing.", firstEnd, true),
+		push("rpush", "1.0.0", "Adds elements to the right end of a list, creating it if missing.", lastEnd, true),
+		push("lpushx", "2.2.0", "Adds elements to the left end of a list that exists.", firstEnd, false),
+		push("rpushx", "2.2.0", "Adds elements to the right end of a list that exists.", lastEnd, false),
+		pop("lpop", "Takes elements from the left end of a list, and deletes the key with the last one.", firstEnd),
+		pop("rpop", "Takes elements from the right end of a list, and deletes the key with the last one.", lastEnd),
+		{
+			Name: "lmpop", Arity: -4, Flags: FlagMovableKeys, Since: "7.0.0", Complexity: "O(N+M) in the numbers of keys and of elements returned",
+			Keys:    []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 1, KeyNum: 1, Step: 1}},
+			Summary: "Takes elements from an end of the first list that exists.",
+			Syntax:  "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
+			Do:      Writes(func(args [][]byte) (mpopOp, error) { return parseMPop(args[1:], "left", "right") }, lmpop),
+		},
+		{
+			Name: "lmove", Arity: 5, Flags: FlagDenyOOM, Keys: moves, Since: "6.2.0", Complexity: "O(1)",
+			Summary: "Takes an element from an end of a list and adds it to an end of another, or of the same.",
+			Syntax:  "source destination <LEFT | RIGHT> <LEFT | RIGHT>",
+			Do:      Writes(parseLMove, lmove),
+		},
+		{
+			Name: "rpoplpush", Arity: 3, Flags: FlagDenyOOM, Keys: moves, Since: "1.2.0", Complexity: "O(1)",
+			Deprecated: "6.2.0", ReplacedBy: "`LMOVE` with the `RIGHT` and `LEFT` arguments",
+			Summary: "Takes the rightmost element of a list and adds it to the left end of another.", Syntax: "source destination",
+			Do: Writes(parseRPopLPush, lmove),
+		},
+	}
+}
+
+// end is an end of a sequence.
+type end uint8
+
+const (
+	firstEnd end = iota // the left end of a list, the lowest score of a sorted set
+	lastEnd             // the right end, the highest score
+)
+
+// parseEnd reads a word that is one of two, for the first end and for the last.
+func parseEnd(word []byte, first, last string) (end, error) {
+	switch {
+	case is(word, first):
+		return firstEnd, nil
+	case is(word, last):
+		return lastEnd, nil
+	}
+	return 0, resp.ErrSyntax
+}
+
+// pushed and popped are the names of the events at an end of a list.
+func (at end) pushed() string { return [...]string{"lpush", "rpush"}[at] }
+
+func (at end) popped() string { return [...]string{"lpop", "rpop"}[at] }
+
+// item is the item of a list at this end.
+func (at end) item(l *collection.List) []byte {
+	if at == firstEnd {
+		return l.At(0)
+	}
+	return l.At(l.Len() - 1)
+}
+
+// items are the items of a list from this end on.
+func (at end) items(l *collection.List) iter.Seq[[]byte] {
+	if at == firstEnd {
+		return l.From(0)
+	}
+	return l.Back(l.Len() - 1)
+}
+
+// pushedInOrder are the items of a new list to which these are added at this end, one after the
+// other.
+func (at end) pushedInOrder(items [][]byte) iter.Seq[[]byte] {
+	if at == lastEnd {
+		return slices.Values(items)
+	}
+	return func(yield func([]byte) bool) {
+		for _, item := range slices.Backward(items) {
+			if !yield(item) {
+				return
+			}
+		}
+	}
+}
+
+// add adds a copy of item at this end.
+func (at end) add(l *collection.List, item []byte) {
+	if at == firstEnd {
+		l.Insert(0, item)
+	} else {
+		l.Insert(l.Len(), item)
+	}
+}
+
+// cut removes n items at this end.
+func (at end) cut(l *collection.List, n int) {
+	if at == firstEnd {
+		l.Delete(0, n)
+	} else {
+		l.Delete(l.Len()-n, l.Len())
+	}
+}
+
+// pushWork is the price of an item at an end of a list.
+const pushWork = 400
+
+// push adds items to an end of a list, one after the other. If the list does not exist, create
+// decides.
+func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
+	return func(tx *store.Tx, op namesOp) resp.Value {
+		e, err := find(&tx.Reader, op.key, store.TypeList)
+		if err != nil || e == nil && !create {
+			return errOr(err, resp.Zero)
+		}
+		if tx.Spend(pushWork * int64(len(op.names))); tx.Left() < 0 {
+			return resp.Err(resp.ErrWork)
+		}
+		l := tx.List(e)
+		if e == nil {
+			l.Fill(at.pushedInOrder(op.names))
+		} else {
+			for _, item := range op.names {
+				at.add(&l, item)
+			}
+		}
+		keep(tx, e, op.key, store.TypeList, l.Body(), at.pushed())
+		return resp.Int(int64(l.Len()))
+	}
+}
+
+// popOp takes elements from the collection at key: one, or up to count as an array.
+type popOp struct {
+	key   []byte
+	many  bool
+	count int64
+}
+
+// parsePop reads key [count]. more is the error for more arguments.
+func parsePop(more error) func(args [][]byte) (popOp, error) {
+	return func(args [][]byte) (op popOp, err error) {
+		op = popOp{key: args[1], many: len(args) > 2, count: 1}
+		if len(args) > 3 {
+			return op, more
+		}
+		if op.many {
+			op.count, err = parseFrom(0, args[2], resp.ErrNotPositive)
+		}
+		return op, err
+	}
+}
+
+func pop(from end) func(tx *store.Tx, op popOp) resp.Value {
+	return func(tx *store.Tx, op popOp) resp.Value {
+		e, err := find(&tx.Reader, op.key, store.TypeList)
+		switch {
+		case err != nil:
+			return resp.Err(err)
+		case e == nil && op.many:
+			return resp.NullArray
+		case e == nil:
+			return resp.Null
+		case !op.many:
+			return popItem(tx, e, op.key, from)
+		case op.count == 0:
+			return resp.Empty
+		}
+		return popItems(tx, e, op.key, from, op.count)
+	}
+}
+
+// popItem removes the item at an end of the list at e and returns it.
+func popItem(tx *store.Tx, e *store.Entry, key []byte, from end) resp.Value {
+	before := from.take(tx, e, key, 1)
+	return bulkBytes(from.item(&before))
+}
+
+// popItems removes up to n items from an end of the list at e. It returns them as an array, the one
+// at the end first.
+func popItems(tx *store.Tx, e *store.Entry, key []byte, from end, n int64) resp.Value {
+	count := int(min(n, int64(e.Value().Len())))
+	before := from.take(tx, e, key, count)
+	return listed(from.items(&before), count)
+}
+
+// take removes n items at this end of the list at e, and returns the list as it was.
+func (at end) take(tx *store.Tx, e *store.Entry, key []byte, n int) collection.List {
+	before, l := tx.List(e), tx.List(e)
+	tx.Spend(changeWork)
+	at.cut(&l, n)
+	keep(tx, e, key, store.TypeList, l.Body(), at.popped())
+	return before
+}
+
+// listed are the first n of the items as an array. These must never change.
+func listed(items iter.Seq[[]byte], n int) resp.Value {
+	return resp.Made(resp.KindArray, n, func(yield func(resp.Value) bool) {
+		left := n
+		for item := range items {
+			if left == 0 || !yield(bulkBytes(item)) {
+				return
+			}
+			left--
+		}
+	})
+}
+
+// mpopOp takes up to count elements from an end of the first of several collections that exists.
+type mpopOp struct {
+	keys  [][]byte
+	from  end
+	count int64
+}
+
+// parseMPop reads numkeys key [key ...] end [COUNT count], where first and last are the words for
+// the ends.
+func parseMPop(args [][]byte, first, last string) (mpopOp, error) {
+	n, err := parseFrom(1, args[0], resp.ErrNumKeys)
+	if err != nil {
+		return mpopOp{}, err
+	}
+	if n >= int64(len(args)-1) {
+		return mpopOp{}, resp.ErrSyntax
+	}
+	op := mpopOp{keys: args[1 : n+1], count: 1}
+	if op.from, err = parseEnd(args[n+1], first, last); err != nil {
+		return mpopOp{}, err
+	}
+	switch options := args[n+2:]; {
+	case len(options) == 0:
+		return op, nil
+	case len(options) == 1 || !is(options[0], "count"):
+		return mpopOp{}, resp.ErrSyntax
+	default:
+		if op.count, err = parseFrom(1, options[1], resp.ErrCount); err != nil {
+			return mpopOp{}, err
+		}
+		if len(options) > 2 {
+			return mpopOp{}, resp.ErrSyntax
+		}
+		return op, nil
+	}
+}
+
+func lmpop(tx *store.Tx, op mpopOp) resp.Value {
+	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeList)
+	if err != nil || e == nil {
+		return errOr(err, resp.NullArray)
+	}
+	return resp.Array(resp.Bulk(own(key)), popItems(tx, e, key, op.from, op.count))
+}
+
+// lmoveOp takes an item from an end of one list and adds it to an end of another, or of the same.
+type lmoveOp struct {
+	from, to  []byte
+	take, put end
+}
+
+func parseLMove(args [][]byte) (lmoveOp, error) {
+	take, err := parseEnd(args[3], "left", "right")
+	if err != nil {
+		return lmoveOp{}, err
+	}
+	put, err := parseEnd(args[4], "left", "right")
+	return lmoveOp{from: args[1], to: args[2], take: take, put: put}, err
+}
+
+func parseRPopLPush(args [][]byte) (lmoveOp, error) {
+	return lmoveOp{from: args[1], to: args[2], take: lastEnd, put: firstEnd}, nil
+}
+
+// lmove returns the item, or null if there is none.
+func lmove(tx *store.Tx, op lmoveOp) resp.Value {
+	source, err := find(&tx.Reader, op.from, store.TypeList)
+	if err != nil || source == nil {
+		return errOr(err, resp.Null)
+	}
+	target, err := find(&tx.Reader, op.to, store.TypeList)
+	if err != nil {
+		return resp.Err(err)
+	}
+	before, left := tx.List(source), tx.List(source)
+	item := op.take.item(&before)
+	tx.Spend(2*changeWork + copyWork(len(item)))
+	op.take.cut(&left, 1)
+	if source == target {
+		op.put.add(&left, item)
+		keep(tx, source, op.to, store.TypeList, left.Body(), op.put.pushed())
+		tx.Notify(store.ClassList, op.take.popped(), op.from)
+		return bulkBytes(item)
+	}
+	l := tx.List(target)
+	op.put.add(&l, item)
+	keep(tx, target, op.to, store.TypeList, l.Body(), op.put.pushed())
+	keep(tx, source, op.from, store.TypeList, left.Body(), op.take.popped())
+	return bulkBytes(item)
+}

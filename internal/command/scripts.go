@@ -1,0 +1,182 @@
+package command
+
+import (
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/decimal"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/script"
+	"github.com/holdfast/holdfast/store"
+)
+
+// RedisVersion is the Redis whose behaviour clients and scripts are offered. Scripts see it, so
+// another one needs a new apply level.
+const RedisVersion = "7.2.4"
+
+// ScriptSpecs are the commands that run and keep scripts and functions.
+func ScriptSpecs() []*Spec {
+	x := &scripting{engine: script.New(RedisVersion)}
+	return grouped("scripting", slices.Concat(x.runSpecs(), x.keepSpecs(), x.callSpecs(), x.functionSpecs())...)
+}
+
+// scripting has the bodies of the commands.
+type scripting struct{ engine *script.Engine }
+
+// scriptFlags are the flags of all commands that run scripts.
+const scriptFlags = FlagNoScript | FlagStale | FlagSkipMonitor | FlagNoMandatoryKeys | FlagMovableKeys
+
+// scriptKeys is where the keys of such a command are.
+func scriptKeys(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 2, KeyNum: 1, Step: 1}} }
+
+// runSpecs are the commands that run scripts.
+func (x *scripting) runSpecs() []*Spec {
+	const byText, byName = "script numkeys [key [key ...]] [arg [arg ...]]", "sha1 numkeys [key [key ...]] [arg [arg ...]]"
+	spec := func(name, since, syntax, summary string, parse func(args [][]byte) (scriptCall, error), run runsScript) *Spec {
+		return &Spec{
+			Name: name, Arity: -3, Flags: scriptFlags | FlagMayReplicate, Keys: scriptKeys(KeyRW | KeyAccess | KeyUpdate),
+			Since: since, Complexity: "Depends on the script that is executed.",
+			Summary: summary, Syntax: syntax, Do: scripts(RouteReplicated, parse, run),
+		}
+	}
+	reads := func(s *Spec) *Spec {
+		s.Flags = scriptFlags
+		s.Keys = scriptKeys(KeyRO | KeyAccess)
+		s.Do.Route = RouteRead
+		return s
+	}
+	eval := spec("eval", "2.6.0", byText, "Runs a script.", parseScriptCall, x.eval)
+	eval.Do.compile = x.compile
+	evalRO := reads(spec("eval_ro", "7.0.0", byText, "Runs a script that only reads.", parseScriptCall, x.eval))
+	eval.Do.scriptText, evalRO.Do.scriptText = true, true
+	return []*Spec{
+		eval,
+		spec("evalsha", "2.6.0", byName, "Runs a script that is known, by its SHA-1.", parseShaCall, x.evalSha),
+		evalRO,
+		reads(spec("evalsha_ro", "7.0.0", byName, "Runs a script that is known and only reads, by its SHA-1.", parseShaCall, x.evalSha)),
+	}
+}
+
+// runsScript is the body of a command that runs a script.
+type runsScript func(in *Within, c scriptCall) resp.Value
+
+// scripts is a handler of a command that runs a script.
+func scripts(route Route, parse func(args [][]byte) (scriptCall, error), run runsScript) Handler {
+	return Handler{Route: route, Check: checkOf(parse), Script: func(in *Within, args [][]byte) resp.Value {
+		c, err := parse(args)
+		if err != nil {
+			return resp.Err(err)
+		}
+		return in.monitored(run, c)
+	}}
+}
+
+// scriptCall is a call of a script.
+type scriptCall struct {
+	script     []byte // its text, its SHA-1, or the name of a function
+	keys, args [][]byte
+}
+
+func parseScriptCall(args [][]byte) (scriptCall, error) {
+	n, ok := decimal.Parse(args[2])
+	rest := args[3:]
+	switch {
+	case !ok:
+		return scriptCall{}, resp.ErrNotInteger
+	case n > int64(len(rest)):
+		return scriptCall{}, resp.ErrManyKeys
+	case n < 0:
+		return scriptCall{}, resp.ErrKeysNegative
+	}
+	return scriptCall{script: args[1], keys: rest[:n], args: rest[n:]}, nil
+}
+
+// SHADigits is the length of a script's name, a SHA-1 in hex digits.
+const SHADigits = 40
+
+func parseShaCall(args [][]byte) (scriptCall, error) {
+	if len(args[1]) != SHADigits {
+		return scriptCall{}, resp.ErrNoScript
+	}
+	return parseScriptCall(args)
+}
+
+// compileWork is the price of compiling a byte of a script.
+const compileWork = 100
+
+// cachedWork is the price of using compiled code of some size. It limits how often a request can
+// make a node compile code again that its cache has dropped.
+func cachedWork(size int) int64 { return int64(size) / 2 }
+
+// eval runs a script by its text.
+func (x *scripting) eval(in *Within, c scriptCall) resp.Value {
+	name := script.SHA1(c.script)
+	in.Spend(int64(len(c.script)))
+	text, loaded, known := knownScript(in.Scripts(), name)
+	if !known {
+		in.Spend(compileWork * int64(len(c.script)))
+		text = string(c.script)
+	}
+	return x.run(in, name, text, loaded, c)
+}
+
+// evalSha runs a script by its SHA-1.
+func (x *scripting) evalSha(in *Within, c scriptCall) resp.Value {
+	var buf [maxName]byte
+	name := string(fold(&buf, c.script))
+	text, loaded, known := knownScript(in.Scripts(), name)
+	if !known {
+		return resp.Err(resp.ErrNoScript)
+	}
+	return x.run(in, name, text, loaded, c)
+}
+
+// knownScript is the text of a script by its SHA-1, and whether SCRIPT LOAD has brought it.
+func knownScript(s *store.Scripts, name string) (text string, loaded, known bool) {
+	if text, known = s.Get(store.ScriptLoaded, name); known {
+		return text, true, true
+	}
+	text, known = s.Get(store.ScriptRecent, name)
+	return text, false, known
+}
+
+// CompileScripts compiles the scripts and libraries of a state that was restored, while goOn is true. They
+// run without that, but then others wait until the first call of each has compiled it. It may take
+// seconds.
+func (t *Table) CompileScripts(kept *store.Scripts, goOn func() bool) {
+	if eval := t.ByName("eval"); eval != nil {
+		eval.Do.compile(kept, goOn)
+	}
+}
+
+func (x *scripting) compile(kept *store.Scripts, goOn func() bool) {
+	for s := range kept.Each() {
+		if !goOn() {
+			return
+		}
+		switch s.Kind {
+		case store.ScriptLoaded, store.ScriptRecent:
+			_, _ = x.engine.Compile(s.Name, s.Text) // its caller gets the error
+		case store.ScriptLibrary:
+			_, _ = x.engine.Library(s.Text)
+		default: // functions are in their libraries
+		}
+	}
+}
+
+func (x *scripting) run(in *Within, name, text string, loaded bool, c scriptCall) resp.Value {
+	if in.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	s, err := x.engine.Compile(name, text)
+	if err != nil {
+		return resp.Err(err)
+	}
+	in.Spend(cachedWork(s.Size()))
+	if in.tx != nil && !loaded {
+		in.tx.UseScript(name, text)
+	}
+	if err := in.accept(s.Flags); err != nil {
+		return resp.Err(err)
+	}
+	return in.bounded(func() (resp.Value, error) { return x.engine.Run(in, s, c.keys, c.args) })
+}

@@ -1,0 +1,54 @@
+package command
+
+import (
+	"strings"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/script"
+)
+
+// ScriptMonitor is notified of every script and function that runs, in the log or as a read. It
+// cannot influence the result. Its methods are called under the store's lock, possibly
+// concurrently, and must be fast.
+type ScriptMonitor interface {
+	// ScriptStarted returns the current time, which is passed back in ScriptRun.Started.
+	ScriptStarted() time.Duration
+	// ScriptEnded is called once for each call of ScriptStarted, even if the script panics.
+	ScriptEnded(run ScriptRun)
+}
+
+// ScriptRun describes a script that has ended.
+type ScriptRun struct {
+	Call       *Call // valid only during ScriptEnded
+	Started    time.Duration
+	Replicated bool // every node runs the script; otherwise it is a read on this node
+	// Abort is the reply to a script that exceeded a limit, and otherwise empty.
+	Abort resp.Error
+}
+
+// MonitorScripts reports the scripts of t's commands to m. Call it before t is used.
+func (t *Table) MonitorScripts(m ScriptMonitor) { t.monitor = m }
+
+// monitored runs a script and reports it to the table's ScriptMonitor.
+func (w *Within) monitored(run runsScript, c scriptCall) resp.Value {
+	if m := w.outer.Spec.table.monitor; m != nil {
+		started := m.ScriptStarted()
+		defer func() {
+			m.ScriptEnded(ScriptRun{w.outer, started, w.tx != nil, w.abort})
+		}()
+	}
+	return run(w, c)
+}
+
+// RunsScript reports whether the call runs a script or a function.
+func (c *Call) RunsScript() bool { return c.Spec.Do.Script != nil }
+
+// ScriptName returns the SHA-1 of the script or the name of the function that the call runs, in
+// lower case. RunsScript must be true.
+func (c *Call) ScriptName() string {
+	if c.Spec.Do.scriptText {
+		return script.SHA1(c.Args[1])
+	}
+	return strings.ToLower(string(c.Args[1]))
+}

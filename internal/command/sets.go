@@ -1,0 +1,146 @@
+package command
+
+import (
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// SetSpecs are the commands of redis.io/commands/?group=set.
+func SetSpecs() []*Spec {
+	return grouped("set", slices.Concat(setWrites(), setReads(), setMerges(), setDraws())...)
+}
+
+func setWrites() []*Spec {
+	const perMember = "O(N) in the number of members named"
+	return []*Spec{
+		{
+			Name: "sadd", Arity: -3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "1.0.0", Complexity: perMember,
+			Summary: "Adds members to a set, creating it if missing.", Syntax: "key member [member ...]",
+			Do: Writes(parseNames, changeMembers((*collection.Set).AddAll, "sadd")),
+		},
+		{
+			Name: "srem", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyDelete), Since: "1.0.0", Complexity: perMember,
+			Summary: "Removes members of a set, and the key with the last one.", Syntax: "key member [member ...]",
+			Do: Writes(parseNames, changeMembers((*collection.Set).DeleteAll, "srem")),
+		},
+		{
+			Name: "smove", Arity: 4, Flags: FlagFast, Keys: twoKeys(KeyRW|KeyAccess|KeyDelete, KeyRW|KeyInsert), Since: "1.0.0", Complexity: "O(1)",
+			Summary: "Moves a member from one set to another.", Syntax: "source destination member",
+			Do: Writes(parseSMove, smove),
+		},
+	}
+}
+
+func setReads() []*Spec {
+	return []*Spec{
+		{
+			Name: "smembers", Arity: 2, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(N) in the size of the set",
+			Tips:    []string{"nondeterministic_output_order"},
+			Summary: "Returns all members of a set.", Syntax: "key",
+			Do: Reads(parseKey, smembers),
+		},
+		{
+			Name: "sismember", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
+			Summary: "Says whether a set has a member.", Syntax: "key member",
+			Do: Reads(parseNames, sismember),
+		},
+		{
+			Name: "smismember", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Complexity: "O(N) in the number of members named",
+			Summary: "Says of each of several members whether a set has it.", Syntax: "key member [member ...]",
+			Do: Reads(parseNames, smismember),
+		},
+		{
+			Name: "scard", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
+			Summary: "Returns the number of members of a set.", Syntax: "key",
+			Do: Reads(parseKey, lengthOf(store.TypeSet)),
+		},
+	}
+}
+
+// changeMembers adds members or removes them, and answers how many.
+func changeMembers(change func(s *collection.Set, names [][]byte) int, event string) func(tx *store.Tx, op namesOp) resp.Value {
+	return func(tx *store.Tx, op namesOp) resp.Value {
+		e, err := find(&tx.Reader, op.key, store.TypeSet)
+		if err != nil {
+			return resp.Err(err)
+		}
+		if tx.Spend(changesWork(e, len(op.names))); tx.Left() < 0 {
+			return resp.Err(resp.ErrWork)
+		}
+		s := tx.Reader.Set(e)
+		changed := change(&s, op.names)
+		if changed > 0 {
+			keep(tx, e, op.key, store.TypeSet, s.Body(), event)
+		}
+		return resp.Int(int64(changed))
+	}
+}
+
+// smoveOp moves a member.
+type smoveOp struct{ from, to, member []byte }
+
+func parseSMove(args [][]byte) (smoveOp, error) {
+	return smoveOp{from: args[1], to: args[2], member: args[3]}, nil
+}
+
+func smove(tx *store.Tx, op smoveOp) resp.Value {
+	from, err := find(&tx.Reader, op.from, store.TypeSet)
+	if from == nil {
+		return errOr(err, resp.Zero)
+	}
+	to, err := find(&tx.Reader, op.to, store.TypeSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	source, target := tx.Reader.Set(from), tx.Reader.Set(to)
+	if from == to || !source.Has(op.member) {
+		return resp.Flag(source.Has(op.member))
+	}
+	tx.Spend(2 * changeWork)
+	source.Delete(op.member)
+	keep(tx, from, op.from, store.TypeSet, source.Body(), "srem")
+	if target.Add(op.member) {
+		keep(tx, to, op.to, store.TypeSet, target.Body(), "sadd")
+	}
+	return resp.One
+}
+
+func smembers(r *store.Reader, key []byte) resp.Value {
+	e, err := find(r, key, store.TypeSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	return wholeSet(r.Set(e))
+}
+
+// wholeSet answers all members of a set, which must never change.
+func wholeSet(s collection.Set) resp.Value {
+	return resp.Made(resp.KindSet, s.Len(), func(yield func(resp.Value) bool) {
+		for member := range s.All() {
+			if !yield(bulkBytes(member)) {
+				return
+			}
+		}
+	})
+}
+
+func sismember(r *store.Reader, op namesOp) resp.Value {
+	e, err := find(r, op.key, store.TypeSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	s := r.Set(e)
+	return resp.Flag(s.Has(op.names[0]))
+}
+
+func smismember(r *store.Reader, op namesOp) resp.Value {
+	e, err := find(r, op.key, store.TypeSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	s := r.Set(e)
+	return eachName(r, op.names, func(name []byte) resp.Value { return resp.Flag(s.Has(name)) })
+}

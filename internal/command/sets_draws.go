@@ -1,0 +1,116 @@
+package command
+
+import (
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// setDraws are the commands that return some members, whichever they are.
+func setDraws() []*Spec {
+	const perReturned = "O(N) in the number of members returned"
+	return []*Spec{
+		{
+			Name: "spop", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "1.0.0", Tips: varying(),
+			Complexity: perReturned,
+			Summary:    "Takes random members from a set, and deletes the key with the last one.", Syntax: "key [count]",
+			Do: Writes(parsePop(resp.ErrSyntax), spop),
+		},
+		{
+			Name: "srandmember", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Tips: varying(), Complexity: perReturned,
+			Summary: "Returns random members of a set.", Syntax: "key [count]",
+			Do: Reads(parseDraw(""), srandmember),
+		},
+		{
+			Name: "sscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: varying(), Complexity: "O(COUNT) for a call",
+			Summary: "Lists some of the members of a set and a cursor to go on from.", Syntax: "key cursor [MATCH pattern] [COUNT count]",
+			Do: Reads(parseElementScan(""), sscan),
+		},
+	}
+}
+
+func spop(tx *store.Tx, op popOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeSet)
+	switch {
+	case err != nil:
+		return resp.Err(err)
+	case e == nil && !op.many:
+		return resp.Null
+	case e == nil || op.count == 0:
+		return resp.Set()
+	}
+	before := tx.Reader.Set(e)
+	if op.count >= int64(before.Len()) && op.many {
+		keep(tx, e, op.key, store.TypeSet, collection.Body{}, "spop")
+		return wholeSet(before)
+	}
+	drawn, n, err := draw(&tx.Reader, before.Len(), op.count)
+	if err != nil {
+		return resp.Err(err)
+	}
+	positions := slices.Collect(drawn)
+	rest := withoutAt(tx, e, positions)
+	keep(tx, e, op.key, store.TypeSet, rest.Body(), "spop")
+	if !op.many {
+		return bulkBytes(before.At(positions[0]))
+	}
+	return resp.Made(resp.KindSet, n, func(yield func(resp.Value) bool) {
+		for _, i := range positions {
+			if !yield(bulkBytes(before.At(i))) {
+				return
+			}
+		}
+	})
+}
+
+// withoutAt is the set at e without the members at some positions.
+func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
+	s, gone := tx.Reader.Set(e), slices.Sorted(slices.Values(positions))
+	rebuildWork := mergeWork*int64(s.Len()) + copyWork(int(e.Size()))
+	if work := changeWork * int64(len(gone)); work < rebuildWork {
+		tx.Spend(work)
+		for _, i := range slices.Backward(gone) {
+			s.DeleteAt(i)
+		}
+		return s
+	}
+	tx.Spend(rebuildWork)
+	rest, i := tx.Reader.Set(nil), 0
+	rest.Fill(func(yield func([]byte) bool) {
+		for member := range s.All() {
+			if len(gone) > 0 && gone[0] == i {
+				gone = gone[1:]
+			} else if !yield(member) {
+				return
+			}
+			i++
+		}
+	})
+	return rest
+}
+
+func srandmember(r *store.Reader, op drawOp) resp.Value {
+	e, err := find(r, op.key, store.TypeSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	s := r.Set(e)
+	return op.reply(r, s.Len(), func(i int) ([]byte, resp.Value) { return s.At(i), resp.Null })
+}
+
+func sscan(r *store.Reader, op scanOp) resp.Value {
+	e, err := find(r, op.key, store.TypeSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	s := r.Set(e)
+	p := op.page(r)
+	next := s.Scan(op.cursor, op.count, func(member []byte) {
+		if p.has(member) {
+			p.list = append(p.list, bulkBytes(member))
+		}
+	})
+	return p.reply(next)
+}

@@ -1,0 +1,150 @@
+package command
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// setMerges are the unions, intersections and differences of sets.
+func setMerges() []*Spec {
+	const perMember, perKey = "O(N) in the number of all members", "O(N*M) in the size of the smallest set and the number of keys"
+	read := func(m setMerge, s Spec) *Spec {
+		s.Arity, s.Keys, s.Since, s.Syntax = -2, everyKey(KeyRO|KeyAccess), "1.0.0", "key [key ...]"
+		s.Tips = []string{"nondeterministic_output_order"}
+		s.Do = Reads(parseKeys, m.read)
+		return &s
+	}
+	write := func(m setMerge, s Spec, target KeyFlags) *Spec {
+		s.Arity, s.Flags, s.Since, s.Syntax = -3, FlagDenyOOM, "1.0.0", "destination key [key ...]"
+		s.Keys = []Keys{{Flags: target, First: 1, Step: 1}, {Flags: KeyRO | KeyAccess, First: 2, Last: -1, Step: 1}}
+		s.Do = Writes(parseKeys, m.write(s.Name))
+		return &s
+	}
+	return []*Spec{
+		read(union, Spec{Name: "sunion", Complexity: perMember, Summary: "Returns the members that any of several sets has."}),
+		read(intersection, Spec{Name: "sinter", Complexity: perKey, Summary: "Returns the members that all of several sets have."}),
+		read(difference, Spec{Name: "sdiff", Complexity: perMember, Summary: "Returns the members that only the first of several sets has."}),
+		write(union, Spec{Name: "sunionstore", Complexity: perMember, Summary: "Keeps the members that any of several sets has."}, KeyOW|KeyUpdate),
+		write(intersection, Spec{Name: "sinterstore", Complexity: perKey, Summary: "Keeps the members that all of several sets have."}, KeyRW|KeyUpdate),
+		write(difference, Spec{Name: "sdiffstore", Complexity: perMember, Summary: "Keeps the members that only the first of several sets has."}, KeyOW|KeyUpdate),
+		{
+			Name: "sintercard", Arity: -3, Flags: FlagMovableKeys, Since: "7.0.0", Complexity: perKey,
+			Keys:    []Keys{{Flags: KeyRO | KeyAccess, First: 1, KeyNum: 1, Step: 1}},
+			Summary: "Counts the members that all of several sets have.", Syntax: "numkeys key [key ...] [LIMIT limit]",
+			Do: Reads(parseInterCard, sintercard),
+		},
+	}
+}
+
+// setMerge is a way to make one set of several.
+type setMerge struct {
+	merge func(sets []collection.Set) iter.Seq[[]byte]
+	// within returns those of the sets that have all members of the result.
+	within func(sets []collection.Set) []collection.Set
+}
+
+var (
+	union        = setMerge{collection.Union, func(sets []collection.Set) []collection.Set { return sets }}
+	intersection = setMerge{collection.Intersection, func(sets []collection.Set) []collection.Set {
+		least := slices.MinFunc(sets, func(a, b collection.Set) int { return cmp.Compare(a.Len(), b.Len()) })
+		return []collection.Set{least}
+	}}
+	difference = setMerge{collection.Difference, func(sets []collection.Set) []collection.Set { return sets[:1] }}
+)
+
+// mergeWork is the price of a member that is merged: see store.Work.
+const mergeWork = 100
+
+// members are the members of the result for the sets at keys. The work is paid before.
+func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], error) {
+	sets := make([]collection.Set, len(keys))
+	for i, key := range keys {
+		e, err := find(r, key, store.TypeSet)
+		if err != nil {
+			return nil, err
+		}
+		sets[i] = r.Set(e)
+	}
+	most, size := int64(0), int64(0) // members of the result, and their bytes
+	for _, s := range m.within(sets) {
+		b := s.Body()
+		most += int64(b.Len)
+		size += b.Size()
+	}
+	r.Spend(size)
+	for i := range sets {
+		b := sets[i].Body()
+		r.Spend(min(mergeWork*int64(b.Len)+b.Size(), searchWork*most+size))
+	}
+	if r.Left() < 0 {
+		return nil, resp.ErrWork
+	}
+	return m.merge(sets), nil
+}
+
+func (m setMerge) read(r *store.Reader, keys [][]byte) resp.Value {
+	members, err := m.members(r, keys)
+	if err != nil {
+		return resp.Err(err)
+	}
+	s := r.Set(nil)
+	s.Fill(members)
+	return wholeSet(s)
+}
+
+func (m setMerge) write(event string) func(tx *store.Tx, keys [][]byte) resp.Value {
+	return func(tx *store.Tx, keys [][]byte) resp.Value {
+		members, err := m.members(&tx.Reader, keys[1:])
+		if err != nil {
+			return resp.Err(err)
+		}
+		s := tx.Reader.Set(nil)
+		s.Fill(members)
+		return keepResult(tx, keys[0], store.TypeSet, s.Body(), event)
+	}
+}
+
+// interCardOp counts the members of an intersection, up to a limit; 0 is none.
+type interCardOp struct {
+	keys  [][]byte
+	limit int64
+}
+
+func parseInterCard(args [][]byte) (interCardOp, error) {
+	n, err := parseFrom(1, args[1], resp.ErrNumKeys)
+	switch {
+	case err != nil:
+		return interCardOp{}, err
+	case n > int64(len(args)-2):
+		return interCardOp{}, resp.ErrManyKeys
+	}
+	op := interCardOp{keys: args[2 : n+2]}
+	for options := args[n+2:]; len(options) > 0; options = options[2:] {
+		if len(options) == 1 || !is(options[0], "limit") {
+			return interCardOp{}, resp.ErrSyntax
+		}
+		if op.limit, err = parseFrom(0, options[1], resp.ErrLimit); err != nil {
+			return interCardOp{}, err
+		}
+	}
+	return op, nil
+}
+
+func sintercard(r *store.Reader, op interCardOp) resp.Value {
+	members, err := intersection.members(r, op.keys)
+	if err != nil {
+		return resp.Err(err)
+	}
+	n := int64(0)
+	for range members {
+		if n++; n == op.limit {
+			break
+		}
+	}
+	return resp.Int(n)
+}

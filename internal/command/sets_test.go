@@ -1,0 +1,135 @@
+package command_test
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/internal/testkit/script"
+)
+
+// fill adds n elements that begin with a text, by a command such as "SADD key".
+func fill(t *testing.T, m *memory, command, text string, n int) {
+	t.Helper()
+	const atOnce = 10_000
+	for from := 0; from < n; from += atOnce {
+		args := strings.Fields(command)
+		for i := from; i < min(from+atOnce, n); i++ {
+			args = append(args, text+strconv.Itoa(i))
+		}
+		if r := ask(t, m, args...); r.Err() != nil {
+			t.Fatal(r.Err())
+		}
+	}
+}
+
+// P7. What takes too long is refused by its size, before it holds the lock. What looks alike and is
+// quick is not.
+func TestLongMergesAndSortsAreRefused(t *testing.T) {
+	const large = 300_000
+	m := newMemory(t, 2)
+	fill(t, m, "SADD large", "", large)
+	fill(t, m, "SADD small", "", 3)
+	ask(t, m, "SET", "value", strings.Repeat("v", 1<<20))
+	fill(t, m, "RPUSH short", "", 200)
+	ask(t, m, append([]string{"RPUSH", "same"}, slices.Repeat([]string{""}, 200)...)...)
+	refused := "-" + resp.ErrWork.Error()
+	for _, c := range []struct {
+		line string
+		done bool
+	}{
+		{"SUNION large large large large", false},
+		{"SUNIONSTORE to large large large large", false},
+		{"SUNIONSTORE to large large", true},
+		{"SINTERCARD 2 large large", true},
+		{"SINTER small large large large large", true},
+		{"SDIFF small large large large large", true},
+		{"SRANDMEMBER small -9223372036854775807", false},
+		{"SORT large", false},
+		{"SORT large BY nosort LIMIT 299990 5", true},
+		{"SPOP large 200000", true},
+		{"SORT short BY nosort GET # GET value*", true},
+		{"SORT same GET value*", false},
+		{"SORT short BY key:" + strings.Repeat("k", 1<<20) + "*", false},
+	} {
+		got := script.Render(ask(t, m, strings.Fields(c.line)...))
+		if done := got != refused; done != c.done || done && strings.HasPrefix(got, "-") {
+			t.Errorf("%.60s: %.100s, done %t", c.line, got, c.done)
+		}
+	}
+}
+
+// Each member is drawn by SPOP and SRANDMEMBER as often as any other, and never twice.
+func TestMembersAreDrawnFairly(t *testing.T) {
+	const members, rounds = 20, 3000
+	m := newMemory(t, 2)
+	drawn := map[string]int{}
+	for range rounds {
+		m.now++ // another seed
+		fill(t, m, "SADD set", "", members)
+		some := ask(t, m, "SPOP", "set", "3").Strings()
+		some = append(some, string(ask(t, m, "SPOP", "set").Text))
+		if left := ask(t, m, "SCARD", "set").Int(); left != members-4 || len(slices.Compact(slices.Sorted(slices.Values(some)))) != 4 {
+			t.Fatalf("%q were drawn, %d are left", some, left)
+		}
+		for _, name := range some {
+			drawn[name]++
+		}
+	}
+	for name, n := range drawn {
+		if want := rounds * 4 / members; n < want*3/4 || n > want*5/4 {
+			t.Errorf("%s was drawn %d times, not about %d", name, n, want)
+		}
+	}
+}
+
+// What SPOP returns is no member any more, and all others still are, whatever the sizes.
+func TestOnlyWhatIsPoppedIsGone(t *testing.T) {
+	for _, c := range []struct{ members, popped int }{{50, 3}, {5000, 1}, {5000, 40}, {5000, 4000}} {
+		m := newMemory(t, 2)
+		fill(t, m, "SADD set", "", c.members)
+		popped := ask(t, m, "SPOP", "set", strconv.Itoa(c.popped)).Strings()
+		left := ask(t, m, "SMEMBERS", "set").Strings()
+		all := slices.Sorted(slices.Values(slices.Concat(popped, left)))
+		if len(popped) != c.popped || len(slices.Compact(all)) != c.members {
+			t.Errorf("%d of %d: %d popped, %d left, %d in all", c.popped, c.members, len(popped), len(left), len(all))
+		}
+	}
+}
+
+// Sets and lists of many blocks answer as those of the real server.
+func TestLargeSetsAnswerAsRedis(t *testing.T) {
+	client := testkit.MustDial(t, startOracle(t).Addr())
+	ours := newMemory(t, 2)
+	seed := rand.Uint64()
+	rnd := rand.New(rand.NewPCG(seed, 3))
+	fixed := []string{
+		"SUNION a b c", "SINTER a b", "SINTER c a b", "SDIFF a b c", "SDIFF c a", "SINTERCARD 2 a b LIMIT 100", "SMEMBERS b",
+		"SUNIONSTORE d a b", "SDIFFSTORE c d a", "SINTERSTORE b b d", "SORT a LIMIT 50 100", "SORT d DESC STORE l", "SORT l BY nosort LIMIT 300 200", "SCARD d",
+	}
+	for range 30 {
+		lines := slices.Clone(fixed)
+		for _, key := range []string{"a", "b", "c"} {
+			for _, command := range []string{"SADD", "SREM"} {
+				args := []string{command, key}
+				for range 1 + rnd.IntN(600) {
+					args = append(args, strconv.Itoa(rnd.IntN(3000)))
+				}
+				lines = append(lines, strings.Join(args, " "))
+			}
+		}
+		rnd.Shuffle(len(lines), func(i, j int) { lines[i], lines[j] = lines[j], lines[i] })
+		for _, line := range lines {
+			args := strings.Fields(line)
+			got, want := ask(t, ours, args...), client.MustDo(t, args...)
+			if !dice.Agree(args, got, want) {
+				t.Fatalf("seed %d: %.80s: %d elements, want %d\n got %.300s\nwant %.300s", seed, line, len(got.Elems), len(want.Elems), got, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,270 @@
+package command
+
+import (
+	"math"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// SortedSetSpecs are the commands of redis.io/commands/?group=sorted-set.
+func SortedSetSpecs() []*Spec {
+	return grouped("sorted-set", slices.Concat(memberWrites(), memberReads(), rangeReads(), rangeWrites(), memberPops(), memberSearches(), combinations(), waitingMemberSpecs())...)
+}
+
+// memberWrites are the commands that change members that they name.
+func memberWrites() []*Spec {
+	return []*Spec{
+		{
+			Name: "zadd", Arity: -4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "1.2.0",
+			Complexity: "O(log(N)) for each member", Summary: "Gives members of a sorted set their scores, creating it if missing.",
+			Syntax: "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
+			Do:     Writes(parseZAdd, zadd),
+		},
+		{
+			Name: "zincrby", Arity: 4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.2.0",
+			Complexity: "O(log(N))", Summary: "Adds to the score of a member; a missing member counts as 0.", Syntax: "key increment member",
+			Do: Writes(parseZIncrBy, zadd),
+		},
+		{
+			Name: "zrem", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyDelete), Since: "1.2.0", Complexity: "O(log(N)) for each member",
+			Summary: "Removes members of a sorted set, and the key with the last one.", Syntax: "key member [member ...]",
+			Do: Writes(parseNames, zrem),
+		},
+	}
+}
+
+// memberReads are the commands that read members that they name.
+func memberReads() []*Spec {
+	rank := func(name, summary string, reverse bool) *Spec {
+		return &Spec{
+			Name: name, Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.0.0", Complexity: "O(log(N))",
+			Summary: summary, Syntax: "key member [WITHSCORE]",
+			Do: Reads(parseZRank(name), zrank(reverse)),
+		}
+	}
+	return []*Spec{
+		{
+			Name: "zscore", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "1.2.0", Complexity: "O(log(N))",
+			Summary: "Returns the score of a member of a sorted set.", Syntax: "key member",
+			Do: Reads(parseNames, zscore),
+		},
+		{
+			Name: "zmscore", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0",
+			Complexity: "O(log(N)) for each member", Summary: "Returns the scores of several members of a sorted set.", Syntax: "key member [member ...]",
+			Do: Reads(parseNames, zmscore),
+		},
+		{
+			Name: "zcard", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.2.0", Complexity: "O(1)",
+			Summary: "Returns the number of members of a sorted set.", Syntax: "key",
+			Do: Reads(parseKey, lengthOf(store.TypeSortedSet)),
+		},
+		rank("zrank", "Returns how many members of a sorted set stand before one.", false),
+		rank("zrevrank", "Returns how many members of a sorted set stand behind one.", true),
+	}
+}
+
+// zaddOp gives members of the sorted set at key scores, or adds to them.
+type zaddOp struct {
+	key []byte
+	// nx adds new members only, xx changes old ones only. gt and lt change a score only if it becomes
+	// greater or less.
+	nx, xx, gt, lt bool
+	changed        bool // the reply counts the members that changed, too
+	increment      bool // the only member's score is added to the one it has
+	members        []collection.Member
+}
+
+func parseZAdd(args [][]byte) (zaddOp, error) {
+	op := zaddOp{key: args[1]}
+	i := 2
+options:
+	for ; i < len(args); i++ {
+		switch arg := args[i]; {
+		case is(arg, "nx"):
+			op.nx = true
+		case is(arg, "xx"):
+			op.xx = true
+		case is(arg, "gt"):
+			op.gt = true
+		case is(arg, "lt"):
+			op.lt = true
+		case is(arg, "ch"):
+			op.changed = true
+		case is(arg, "incr"):
+			op.increment = true
+		default:
+			break options
+		}
+	}
+	pairs := args[i:]
+	switch {
+	case len(pairs) == 0 || len(pairs)%2 != 0:
+		return zaddOp{}, resp.ErrSyntax
+	case op.nx && op.xx:
+		return zaddOp{}, resp.ErrZAddExists
+	case op.gt && op.nx || op.lt && op.nx || op.gt && op.lt:
+		return zaddOp{}, resp.ErrZAddOrder
+	case op.increment && len(pairs) > 2:
+		return zaddOp{}, resp.ErrZAddPairs
+	}
+	op.members = make([]collection.Member, 0, len(pairs)/2)
+	for pair := range slices.Chunk(pairs, 2) {
+		score, ok := parseDouble(pair[0])
+		if !ok {
+			return zaddOp{}, resp.ErrNotFloat
+		}
+		op.members = append(op.members, collection.Member{Name: pair[1], Score: score})
+	}
+	return op, nil
+}
+
+func parseZIncrBy(args [][]byte) (zaddOp, error) {
+	by, ok := parseDouble(args[2])
+	if !ok {
+		return zaddOp{}, resp.ErrNotFloat
+	}
+	return zaddOp{key: args[1], increment: true, members: []collection.Member{{Name: args[3], Score: by}}}, nil
+}
+
+// permits reports whether a member may get a score. old is the one that it has if it is found.
+func (op *zaddOp) permits(score, old float64, found bool) bool {
+	if !found {
+		return !op.xx
+	}
+	return !op.nx && (!op.gt || score > old) && (!op.lt || score < old)
+}
+
+func zadd(tx *store.Tx, op zaddOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeSortedSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	if tx.Spend(changesWork(e, inBoth*len(op.members))); tx.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	if op.increment {
+		return zincr(tx, e, &op)
+	}
+	z := tx.SortedSet(e)
+	added, changed := z.SetAll(op.members, op.permits)
+	if added+changed > 0 {
+		keep(tx, e, op.key, store.TypeSortedSet, z.Body(), "zadd")
+	}
+	if op.changed {
+		added += changed
+	}
+	return resp.Int(int64(added))
+}
+
+// inBoth is how often a sorted set has each member: in the order of the scores, and in that of the
+// names.
+const inBoth = 2
+
+// zincr adds to the score of the only member of op and returns the new one, null if it is not
+// permitted.
+func zincr(tx *store.Tx, e *store.Entry, op *zaddOp) resp.Value {
+	z, m := tx.SortedSet(e), op.members[0]
+	old, found := z.Score(m.Name)
+	m.Score += old
+	switch {
+	case found && op.nx: // even if there is no sum
+		return resp.Null
+	case math.IsNaN(m.Score):
+		return resp.Err(resp.ErrScoreNaN)
+	case !op.permits(m.Score, old, found):
+		return resp.Null
+	case !found || m.Score != old:
+		z.Set(m)
+		keep(tx, e, op.key, store.TypeSortedSet, z.Body(), "zincr")
+	}
+	return resp.Double(m.Score + 0) // never -0
+}
+
+func zrem(tx *store.Tx, op namesOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeSortedSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	if tx.Spend(changesWork(e, inBoth*len(op.names))); tx.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	z := tx.SortedSet(e)
+	removed := z.DeleteAll(op.names)
+	if removed > 0 {
+		keep(tx, e, op.key, store.TypeSortedSet, z.Body(), "zrem")
+	}
+	return resp.Int(int64(removed))
+}
+
+func zscore(r *store.Reader, op namesOp) resp.Value {
+	e, err := find(r, op.key, store.TypeSortedSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	z := r.SortedSet(e)
+	return scoreOf(&z, op.names[0])
+}
+
+func zmscore(r *store.Reader, op namesOp) resp.Value {
+	e, err := find(r, op.key, store.TypeSortedSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	z := r.SortedSet(e)
+	return eachName(r, op.names, func(name []byte) resp.Value { return scoreOf(&z, name) })
+}
+
+// scoreOf is the score of a member as a reply, null if it is none.
+func scoreOf(z *collection.SortedSet, name []byte) resp.Value {
+	score, found := z.Score(name)
+	if !found {
+		return resp.Null
+	}
+	return resp.Double(score)
+}
+
+// zrankOp asks for the position of a member.
+type zrankOp struct {
+	key, name []byte
+	withScore bool
+}
+
+func parseZRank(command string) func(args [][]byte) (zrankOp, error) {
+	return func(args [][]byte) (zrankOp, error) {
+		op := zrankOp{key: args[1], name: args[2], withScore: len(args) > 3}
+		switch {
+		case len(args) > 4:
+			return op, resp.Arity(command)
+		case op.withScore && !is(args[3], "withscore"):
+			return op, resp.ErrSyntax
+		}
+		return op, nil
+	}
+}
+
+// zrank answers the position of a member, counted from the highest score if reverse is set.
+func zrank(reverse bool) func(r *store.Reader, op zrankOp) resp.Value {
+	return func(r *store.Reader, op zrankOp) resp.Value {
+		e, err := find(r, op.key, store.TypeSortedSet)
+		if err != nil {
+			return resp.Err(err)
+		}
+		z := r.SortedSet(e)
+		rank, found := z.Rank(op.name)
+		switch {
+		case !found && op.withScore:
+			return resp.NullArray
+		case !found:
+			return resp.Null
+		case reverse:
+			rank = z.Len() - 1 - rank
+		}
+		if op.withScore {
+			return resp.Array(resp.Int(int64(rank)), scoreOf(&z, op.name))
+		}
+		return resp.Int(int64(rank))
+	}
+}

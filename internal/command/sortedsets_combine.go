@@ -1,0 +1,391 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// combinations are the commands that make one sorted set of several.
+func combinations() []*Spec {
+	const (
+		weights   = " [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]"
+		union     = "O(N)+O(M*log(M)) with N members in all sets and M in the result"
+		inter     = "O(N*K)+O(M*log(M)) with N members in the smallest of K sets and M in the result"
+		diff      = "O(N*K)+O(M*log(M)) with N members in the first of K sets and M in the result"
+		plainSets = "Members of plain sets have the score 1."
+	)
+	from := func(first int) Keys { return Keys{Flags: KeyRO | KeyAccess, First: first, KeyNum: 1, Step: 1} }
+	read := func(name string, f combineForm, s Spec) *Spec {
+		s.Name, s.Arity, s.Flags, s.Keys = name, -3, FlagMovableKeys, []Keys{from(1)}
+		s.Syntax = "numkeys key [key ...]" + s.Syntax
+		f.command = name
+		s.Do = Reads(f.parse, combineRead)
+		return &s
+	}
+	write := func(name string, f combineForm, s Spec) *Spec {
+		f.command, f.store = name, true
+		s.Name, s.Arity, s.Flags = name, -4, FlagDenyOOM|FlagMovableKeys
+		s.Keys = []Keys{{Flags: KeyOW | KeyUpdate, First: 1, Step: 1}, from(2)}
+		s.Syntax = "destination numkeys key [key ...]" + s.Syntax
+		s.Do = Writes(f.parse, combineStore(name))
+		return &s
+	}
+	unions, inters := combineForm{combination: unite, weighted: true}, combineForm{combination: intersect, weighted: true}
+	diffs := combineForm{combination: subtract}
+	return []*Spec{
+		read("zunion", unions, Spec{
+			Since: "6.2.0", Complexity: union, Syntax: weights + " [WITHSCORES]",
+			Summary: "Returns the members that any of several sorted sets has. " + plainSets,
+		}),
+		read("zinter", inters, Spec{
+			Since: "6.2.0", Complexity: inter, Syntax: weights + " [WITHSCORES]",
+			Summary: "Returns the members that all of several sorted sets have. " + plainSets,
+		}),
+		read("zdiff", diffs, Spec{
+			Since: "6.2.0", Complexity: diff, Syntax: " [WITHSCORES]",
+			Summary: "Returns the members of a sorted set that no other of several has.",
+		}),
+		write("zunionstore", unions, Spec{
+			Since: "2.0.0", Complexity: union, Syntax: weights,
+			Summary: "Stores the members that any of several sorted sets has. " + plainSets,
+		}),
+		write("zinterstore", inters, Spec{
+			Since: "2.0.0", Complexity: inter, Syntax: weights,
+			Summary: "Stores the members that all of several sorted sets have. " + plainSets,
+		}),
+		write("zdiffstore", diffs, Spec{
+			Since: "6.2.0", Complexity: diff, Summary: "Stores the members of a sorted set that no other of several has.",
+		}),
+		{
+			Name: "zintercard", Arity: -3, Flags: FlagMovableKeys, Keys: []Keys{from(1)}, Since: "7.0.0",
+			Complexity: "O(N*K) with N members in the smallest of K sets", Summary: "Counts the members that all of several sorted sets have.",
+			Syntax: "numkeys key [key ...] [LIMIT limit]",
+			Do:     Reads(combineForm{command: "zintercard", count: true}.parse, zinterCard),
+		},
+	}
+}
+
+// combineOp makes one sorted set of several.
+type combineOp struct {
+	combination
+	destination []byte // where the result is stored; nil if it is returned
+	keys        [][]byte
+	weights     []float64 // of the keys; nil if all are 1
+	aggregate   aggregate // what becomes of the scores that a member has in several sets
+	counted     bool      // each score counts as 1
+	withScores  bool
+	limit       int64 // of ZINTERCARD: counting ends there; 0 for none
+}
+
+// combination is how the members are chosen. in begins with the smallest set, unless it is
+// subtract: then with the one from which others are subtracted.
+type combination func(r *store.Reader, in []source, a aggregate) []collection.Member
+
+// combineForm is what the name of a command says about its options.
+type combineForm struct {
+	command string
+	combination
+	weighted bool // scores can have weights
+	store    bool // the result is stored under the first key
+	count    bool // the members are only counted
+}
+
+// parse reads numkeys key [key ...] and the options behind them.
+func (f combineForm) parse(args [][]byte) (combineOp, error) {
+	op := combineOp{combination: f.combination, aggregate: addScores}
+	args = args[1:]
+	if f.store {
+		op.destination, args = args[0], args[1:]
+	}
+	n, err := resp.ParseInt(args[0])
+	switch {
+	case err != nil:
+		return op, err
+	case n < 1:
+		return op, resp.NoInputKey(f.command)
+	case n >= int64(len(args)):
+		return op, resp.ErrSyntax
+	}
+	op.keys = args[1 : n+1]
+	for options := args[n+1:]; len(options) > 0; {
+		taken, err := f.option(&op, options)
+		if err != nil {
+			return op, err
+		}
+		options = options[taken:]
+	}
+	return op, nil
+}
+
+// option reads the first of the options and returns how many words it has.
+func (f combineForm) option(op *combineOp, options [][]byte) (taken int, err error) {
+	switch word := options[0]; {
+	case f.weighted && is(word, "weights") && len(options) > len(op.keys):
+		op.weights = make([]float64, len(op.keys))
+		for i := range op.weights {
+			var ok bool
+			if op.weights[i], ok = parseDouble(options[i+1]); !ok {
+				return 0, resp.ErrWeight
+			}
+		}
+		return 1 + len(op.keys), nil
+	case f.weighted && is(word, "aggregate") && len(options) > 1:
+		if op.counted = is(options[1], "count"); op.counted {
+			op.aggregate = addScores
+			return 2, nil
+		}
+		op.aggregate, err = parseAggregate(options[1])
+		return 2, err
+	case !f.store && !f.count && is(word, "withscores"):
+		op.withScores = true
+		return 1, nil
+	case f.count && is(word, "limit") && len(options) > 1:
+		op.limit, err = parseFrom(0, options[1], resp.ErrLimit)
+		return 2, err
+	}
+	return 0, resp.ErrSyntax
+}
+
+// aggregate makes one score of two.
+type aggregate func(a, b float64) float64
+
+func parseAggregate(word []byte) (aggregate, error) {
+	switch {
+	case is(word, "sum"):
+		return addScores, nil
+	case is(word, "min"):
+		return func(a, b float64) float64 {
+			if b < a {
+				return b
+			}
+			return a
+		}, nil
+	case is(word, "max"):
+		return func(a, b float64) float64 {
+			if b > a {
+				return b
+			}
+			return a
+		}, nil
+	}
+	return nil, resp.ErrSyntax
+}
+
+// addScores adds two scores. Infinities with different signs cancel each other out, as in Redis.
+func addScores(a, b float64) float64 { return orZero(a + b) }
+
+func orZero(score float64) float64 {
+	if math.IsNaN(score) {
+		return 0
+	}
+	return score
+}
+
+// source is a sorted set that is combined with others, or a set: its members have the score 1. The
+// products of scores and weights are rounded before they are added, on every processor.
+type source struct {
+	n       int
+	sorted  collection.SortedSet // if plain is nil
+	plain   *collection.Set
+	weight  float64
+	counted bool // each score counts as 1
+}
+
+// sources finds the sets that op combines. A missing key is an empty one.
+func (op *combineOp) sources(r *store.Reader) ([]source, error) {
+	in := make([]source, len(op.keys))
+	for i, key := range op.keys {
+		in[i].weight, in[i].counted = 1, op.counted
+		if op.weights != nil {
+			in[i].weight = op.weights[i]
+		}
+		e := r.Find(key)
+		if e != nil && e.Value().Type() == store.TypeSet {
+			plain := r.Set(e)
+			in[i].plain, in[i].n = &plain, plain.Len()
+			continue
+		}
+		if e != nil && e.Value().Type() != store.TypeSortedSet {
+			return nil, resp.ErrWrongType
+		}
+		in[i].sorted = r.SortedSet(e)
+		in[i].n = in[i].sorted.Len()
+	}
+	return in, nil
+}
+
+// smallestFirst sorts sets by size. Redis adds scores in this order, on which the last digit
+// depends.
+func smallestFirst(in []source) {
+	slices.SortStableFunc(in, func(a, b source) int { return cmp.Compare(a.n, b.n) })
+}
+
+func (s *source) all() iter.Seq[collection.Member] {
+	if s.plain == nil {
+		return s.sorted.From(0)
+	}
+	return func(yield func(collection.Member) bool) {
+		for name := range s.plain.All() {
+			if !yield(collection.Member{Name: name, Score: 1}) {
+				return
+			}
+		}
+	}
+}
+
+// score is the weighted score of a member. It may be NaN.
+func (s *source) score(name []byte) (score float64, found bool) {
+	score = 1
+	if s.plain == nil {
+		score, found = s.sorted.Score(name)
+	} else {
+		found = s.plain.Has(name)
+	}
+	return s.weighted(score), found
+}
+
+// weighted is what a score in the set counts. It may be NaN.
+func (s *source) weighted(score float64) float64 {
+	if s.counted {
+		score = 1
+	}
+	return float64(s.weight * score)
+}
+
+// uniteWork is the price of a member that is put together with those of other sets.
+const uniteWork = 400
+
+// unite returns the members that any set has.
+func unite(r *store.Reader, in []source, a aggregate) []collection.Member {
+	smallestFirst(in)
+	var all []collection.Member
+	places := map[string]int{} // in all
+	for i := range in {
+		for m := range in[i].all() {
+			if r.Spend(uniteWork + int64(len(m.Name))); r.Left() < 0 {
+				return nil
+			}
+			score := orZero(in[i].weighted(m.Score))
+			if at, known := places[string(m.Name)]; known {
+				all[at].Score = a(all[at].Score, score)
+				continue
+			}
+			if len(in) > 1 {
+				places[string(m.Name)] = len(all)
+			}
+			all = append(all, collection.Member{Name: m.Name, Score: score})
+		}
+	}
+	return all
+}
+
+// intersect returns the members that all sets have.
+func intersect(r *store.Reader, in []source, a aggregate) []collection.Member {
+	var common []collection.Member
+	eachCommon(r, in, func(m collection.Member) bool {
+		score := orZero(in[0].weighted(m.Score))
+		for i := range in[1:] {
+			other, _ := in[i+1].score(m.Name)
+			score = a(score, other)
+		}
+		common = append(common, collection.Member{Name: m.Name, Score: score})
+		return true
+	})
+	return common
+}
+
+// eachCommon sorts the sets and calls fn with the members of the smallest that all others have,
+// until it returns false.
+func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool) {
+	smallestFirst(in)
+	for m := range in[0].all() {
+		if r.Spend((searchWork + int64(len(m.Name))) * int64(len(in))); r.Left() < 0 {
+			return
+		}
+		missing := func(s source) bool {
+			_, found := s.score(m.Name)
+			return !found
+		}
+		if !slices.ContainsFunc(in[1:], missing) && !fn(m) {
+			return
+		}
+	}
+}
+
+// subtract returns the members of the first set that no other has.
+func subtract(r *store.Reader, in []source, _ aggregate) []collection.Member {
+	var left []collection.Member
+	for m := range in[0].all() {
+		if r.Spend((searchWork + int64(len(m.Name))) * int64(len(in))); r.Left() < 0 {
+			return nil
+		}
+		has := func(s source) bool {
+			_, found := s.score(m.Name)
+			return found
+		}
+		if !slices.ContainsFunc(in[1:], has) {
+			left = append(left, m)
+		}
+	}
+	return left
+}
+
+// result is the combined members in no order. Their names alias what never changes.
+func (op *combineOp) result(r *store.Reader) ([]collection.Member, error) {
+	in, err := op.sources(r)
+	if err != nil {
+		return nil, err
+	}
+	members := op.combination(r, in, op.aggregate)
+	if r.Left() < 0 {
+		return nil, resp.ErrWork
+	}
+	return members, nil
+}
+
+func combineRead(r *store.Reader, op combineOp) resp.Value {
+	members, err := op.result(r)
+	if err != nil {
+		return resp.Err(err)
+	}
+	slices.SortFunc(members, func(a, b collection.Member) int {
+		return cmp.Or(cmp.Compare(a.Score, b.Score), bytes.Compare(a.Name, b.Name))
+	})
+	if op.withScores {
+		return memberPairs(resp.KindPairs, len(members), slices.Values(members))
+	}
+	return memberNames(len(members), slices.Values(members))
+}
+
+func combineStore(event string) func(tx *store.Tx, op combineOp) resp.Value {
+	return func(tx *store.Tx, op combineOp) resp.Value {
+		members, err := op.result(&tx.Reader)
+		if err != nil {
+			return resp.Err(err)
+		}
+		return keepMembers(tx, op.destination, slices.Values(members), event)
+	}
+}
+
+func zinterCard(r *store.Reader, op combineOp) resp.Value {
+	in, err := op.sources(r)
+	if err != nil {
+		return resp.Err(err)
+	}
+	n := int64(0)
+	eachCommon(r, in, func(collection.Member) bool {
+		n++
+		return n != op.limit
+	})
+	if r.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	return resp.Int(n)
+}

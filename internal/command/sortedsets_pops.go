@@ -1,0 +1,65 @@
+package command
+
+import (
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// memberPops are the commands that remove the members with the lowest or the highest scores.
+func memberPops() []*Spec {
+	pop := func(name, summary string, from end) *Spec {
+		return &Spec{
+			Name: name, Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "5.0.0",
+			Complexity: "O(log(N)+M) with M members removed", Summary: summary, Syntax: "key [count]",
+			Do: Writes(parsePop(resp.ErrSyntax), zpop(from)),
+		}
+	}
+	return []*Spec{
+		pop("zpopmin", "Removes and returns the members with the lowest scores.", firstEnd),
+		pop("zpopmax", "Removes and returns the members with the highest scores.", lastEnd),
+		{
+			Name: "zmpop", Arity: -4, Flags: FlagMovableKeys, Keys: []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 1, KeyNum: 1, Step: 1}},
+			Since: "7.0.0", Complexity: "O(K)+O(log(N)+M) with K keys and M members removed",
+			Summary: "Removes and returns the members with the lowest or the highest scores of the first sorted set that exists.",
+			Syntax:  "numkeys key [key ...] <MIN | MAX> [COUNT count]",
+			Do:      Writes(func(args [][]byte) (mpopOp, error) { return parseMPop(args[1:], "min", "max") }, zmpop),
+		},
+	}
+}
+
+// zpop removes members at an end of a sorted set. With a count each is returned with its score in
+// RESP3.
+func zpop(from end) func(tx *store.Tx, op popOp) resp.Value {
+	return func(tx *store.Tx, op popOp) resp.Value {
+		_, popped, err := popMembers(tx, mpopOp{keys: [][]byte{op.key}, from: from, count: op.count})
+		if err != nil {
+			return resp.Err(err)
+		}
+		kind := resp.KindArray
+		if op.many {
+			kind = resp.KindPairs
+		}
+		return memberPairs(kind, popped.n, popped.all())
+	}
+}
+
+func zmpop(tx *store.Tx, op mpopOp) resp.Value {
+	key, popped, err := popMembers(tx, op)
+	if err != nil || key == nil {
+		return errOr(err, resp.NullArray)
+	}
+	return resp.Array(resp.Bulk(own(key)), memberArrays(popped.n, popped.all()))
+}
+
+// popMembers carries out op. It returns the key that had members, nil if there is none, and those
+// that it has removed.
+func popMembers(tx *store.Tx, op mpopOp) (key []byte, popped run, err error) {
+	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeSortedSet)
+	if err != nil || e == nil {
+		return nil, run{}, err
+	}
+	whole := selection{from: lowest, to: highest, reverse: op.from == lastEnd, count: op.count}
+	popped = whole.members(tx.SortedSet(e))
+	popped.remove(tx, e, key, [...]string{"zpopmin", "zpopmax"}[op.from])
+	return key, popped, nil
+}

@@ -1,0 +1,273 @@
+package command
+
+import (
+	"iter"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+	"github.com/holdfast/holdfast/internal/redis/rdb"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// rangeReads are the commands that return or count a range of members.
+func rangeReads() []*Spec {
+	const (
+		perMember = "O(log(N)+M) with M members returned"
+		limit     = " [LIMIT offset count]"
+	)
+	read := func(name string, form rangeForm, s Spec) *Spec {
+		s.Name, s.Arity, s.Keys, s.Complexity, s.Do = name, -4, oneKey(KeyRO|KeyAccess), perMember, Reads(form.parse, zrange)
+		return &s
+	}
+	count := func(name string, kind rangeKind, s Spec) *Spec {
+		s.Name, s.Arity, s.Flags, s.Keys, s.Complexity = name, 4, FlagFast, oneKey(KeyRO|KeyAccess), "O(log(N))"
+		s.Syntax, s.Do = "key min max", Reads(rangeForm{kind: kind}.parse, zcount)
+		return &s
+	}
+	return []*Spec{
+		read("zrange", rangeForm{}, Spec{
+			Since: "1.2.0", TextBounds: true, Summary: "Returns the members of a sorted set in a range of ranks, scores or names.",
+			Syntax: "key start stop [BYSCORE | BYLEX] [REV]" + limit + " [WITHSCORES]",
+		}),
+		read("zrevrange", rangeForm{kind: rankRange, reverse: true}, Spec{
+			Since: "1.2.0", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` argument",
+			Summary: "Returns the members in a range of ranks that count from the highest score.", Syntax: "key start stop [WITHSCORES]",
+		}),
+		read("zrangebyscore", rangeForm{kind: scoreRange}, Spec{
+			Since: "1.0.5", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `BYSCORE` argument",
+			Summary: "Returns the members whose scores are in a range.", Syntax: "key min max [WITHSCORES]" + limit,
+		}),
+		read("zrevrangebyscore", rangeForm{kind: scoreRange, reverse: true}, Spec{
+			Since: "2.2.0", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` and `BYSCORE` arguments",
+			Summary: "Returns the members whose scores are in a range, the highest first.", Syntax: "key max min [WITHSCORES]" + limit,
+		}),
+		read("zrangebylex", rangeForm{kind: nameRange}, Spec{
+			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `BYLEX` argument", TextBounds: true,
+			Summary: "Returns the members in a range of names, if all have the same score.", Syntax: "key min max" + limit,
+		}),
+		read("zrevrangebylex", rangeForm{kind: nameRange, reverse: true}, Spec{
+			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` and `BYLEX` arguments", TextBounds: true,
+			Summary: "Returns the members in a range of names, the last first, if all have the same score.", Syntax: "key max min" + limit,
+		}),
+		count("zcount", scoreRange, Spec{Since: "2.0.0", Summary: "Counts the members whose scores are in a range."}),
+		count("zlexcount", nameRange, Spec{
+			Since: "2.8.9", TextBounds: true, Summary: "Counts the members in a range of names, if all have the same score.",
+		}),
+	}
+}
+
+// rangeWrites are the commands that remove or store a range of members.
+func rangeWrites() []*Spec {
+	remove := func(name string, kind rangeKind, s Spec) *Spec {
+		s.Name, s.Arity, s.Keys, s.Complexity = name, 4, oneKey(KeyRW|KeyDelete), "O(log(N)+M) with M members removed"
+		s.Do = Writes(rangeForm{kind: kind}.parse, removeRange(name))
+		return &s
+	}
+	return []*Spec{
+		remove("zremrangebyrank", rankRange, Spec{
+			Since: "2.0.0", Summary: "Removes the members in a range of ranks, and the key with the last one.", Syntax: "key start stop",
+		}),
+		remove("zremrangebyscore", scoreRange, Spec{
+			Since: "1.2.0", Summary: "Removes the members whose scores are in a range, and the key with the last one.", Syntax: "key min max",
+		}),
+		remove("zremrangebylex", nameRange, Spec{
+			Since: "2.8.9", TextBounds: true,
+			Summary: "Removes the members in a range of names, if all have the same score, and the key with the last one.", Syntax: "key min max",
+		}),
+		{
+			Name: "zrangestore", Arity: -5, Flags: FlagDenyOOM, Keys: twoKeys(KeyOW|KeyUpdate, KeyRO|KeyAccess), Since: "6.2.0",
+			Complexity: "O(log(N)+M) with M members stored", TextBounds: true,
+			Summary: "Stores the members of a sorted set in a range of ranks, scores or names under another key.",
+			Syntax:  "dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]",
+			Do:      Writes(parseZRangeStore, zrangeStore),
+		},
+	}
+}
+
+// rangeKind is what a range is of.
+type rangeKind uint8
+
+const (
+	anyRange   rangeKind = iota // the options say it, otherwise it is of ranks
+	rankRange                   // positions
+	scoreRange                  // scores
+	nameRange                   // names of members that have the same score
+)
+
+// cut reads one end of a range of the kind.
+func (k rangeKind) cut() parseCut {
+	switch k {
+	case scoreRange:
+		return cutAtScore
+	case nameRange:
+		return cutAtName
+	case anyRange, rankRange:
+	}
+	return cutAtRank
+}
+
+// rangeForm is what the name of a command says about its range.
+type rangeForm struct {
+	kind    rangeKind
+	reverse bool // the highest first
+	store   bool // the members are stored
+}
+
+// zrangeOp is about a range of members of the sorted set at key.
+type zrangeOp struct {
+	key []byte
+	selection
+	withScores bool
+}
+
+// parse reads a call: key, two ends, options.
+func (f rangeForm) parse(args [][]byte) (zrangeOp, error) {
+	op := zrangeOp{key: args[1], selection: selection{count: -1}}
+	free := f.kind == anyRange
+	for i := 4; i < len(args); i++ {
+		switch arg := args[i]; {
+		case !f.store && is(arg, "withscores"):
+			op.withScores = true
+		case is(arg, "limit") && i+2 < len(args):
+			var err error
+			if op.offset, err = resp.ParseInt(args[i+1]); err != nil {
+				return op, err
+			}
+			if op.count, err = resp.ParseInt(args[i+2]); err != nil {
+				return op, err
+			}
+			i += 2
+		case free && !f.reverse && is(arg, "rev"):
+			f.reverse = true
+		case f.kind == anyRange && is(arg, "byscore"):
+			f.kind = scoreRange
+		case f.kind == anyRange && is(arg, "bylex"):
+			f.kind = nameRange
+		default:
+			return op, resp.ErrSyntax
+		}
+	}
+	switch {
+	case f.kind <= rankRange && op.count != -1:
+		return op, resp.ErrRankLimit
+	case f.kind <= rankRange:
+		op.offset = 0 // as in Redis, LIMIT 5 -1 is no error and does nothing
+	case f.kind == nameRange && op.withScores:
+		return op, resp.ErrNamesScores
+	}
+	return op, op.between(args[2], args[3], f)
+}
+
+// between sets the two ends of the range. If it is reversed, the higher one comes first, except
+// that ranks count from the other end.
+func (s *selection) between(first, last []byte, f rangeForm) (err error) {
+	at := f.kind.cut()
+	s.reverse = f.reverse
+	mirror := f.reverse && f.kind <= rankRange
+	if f.reverse && !mirror {
+		first, last = last, first
+	}
+	if s.from, err = at(first, false); err != nil {
+		return err
+	}
+	if s.to, err = at(last, true); err != nil {
+		return err
+	}
+	if mirror {
+		s.from, s.to = mirrored(s.to), mirrored(s.from)
+	}
+	return nil
+}
+
+func zrange(r *store.Reader, op zrangeOp) resp.Value {
+	e, err := find(r, op.key, store.TypeSortedSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	found := op.members(r.SortedSet(e))
+	if op.withScores {
+		return memberPairs(resp.KindPairs, found.n, found.all())
+	}
+	return memberNames(found.n, found.all())
+}
+
+func zcount(r *store.Reader, op zrangeOp) resp.Value {
+	e, err := find(r, op.key, store.TypeSortedSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	return resp.Int(int64(op.members(r.SortedSet(e)).n))
+}
+
+// removeRange removes the members in a range.
+func removeRange(event string) func(tx *store.Tx, op zrangeOp) resp.Value {
+	return func(tx *store.Tx, op zrangeOp) resp.Value {
+		e, err := find(&tx.Reader, op.key, store.TypeSortedSet)
+		if err != nil {
+			return resp.Err(err)
+		}
+		found := op.members(tx.SortedSet(e))
+		found.remove(tx, e, op.key, event)
+		return resp.Int(int64(found.n))
+	}
+}
+
+// pruneWork is the price of a member of a sorted set from which many are removed.
+const pruneWork = 45
+
+// remove removes the members of the run from the sorted set at e, which the run is of. The run
+// stays as it is.
+func (r run) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
+	if r.n == 0 {
+		return
+	}
+	from := r.first
+	if r.reverse {
+		from -= r.n - 1
+	}
+	// What is cheapest is done: something about each that goes, each that stays, or every member.
+	all, gone := int64(r.set.Len()), int64(r.n)
+	if tx.Spend(min(changesWork(e, r.n), changeWork*(all-gone+1), pruneWork*all)); tx.Left() < 0 {
+		return // it will be undone
+	}
+	z := tx.SortedSet(e)
+	z.DeleteRange(from, from+r.n)
+	rest := z.Body()
+	if 2*gone > all { // the index of the remaining members may have been rebuilt
+		tx.Spend(copyWork(int(rest.Size())))
+	}
+	keep(tx, e, key, store.TypeSortedSet, rest, event)
+}
+
+// zrangeStoreOp stores a range of members under another key.
+type zrangeStoreOp struct {
+	destination []byte
+	zrangeOp
+}
+
+func parseZRangeStore(args [][]byte) (zrangeStoreOp, error) {
+	source, err := rangeForm{store: true}.parse(args[1:])
+	return zrangeStoreOp{destination: args[1], zrangeOp: source}, err
+}
+
+func zrangeStore(tx *store.Tx, op zrangeStoreOp) resp.Value {
+	e, err := find(&tx.Reader, op.key, store.TypeSortedSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	return keepMembers(tx, op.destination, op.members(tx.SortedSet(e)).all(), "zrangestore")
+}
+
+// keepMembers gives key a sorted set of the members, in place of whatever the key had: see
+// keepResult. No two members have one name.
+func keepMembers(tx *store.Tx, key []byte, members iter.Seq[collection.Member], event string) resp.Value {
+	z := tx.SortedSet(nil)
+	z.Load(func(yield func(collection.Member) bool) {
+		for m := range members {
+			if tx.Spend(loadWork[rdb.SortedSet] + 3*int64(len(m.Name))); tx.Left() < 0 || !yield(m) {
+				return // it will be undone
+			}
+		}
+	})
+	return keepResult(tx, key, store.TypeSortedSet, z.Body(), event)
+}

@@ -1,0 +1,124 @@
+package command
+
+import (
+	"math"
+	"math/big"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// counterSpecs are the commands that treat strings as numbers.
+func counterSpecs() []*Spec {
+	counter := func(s Spec, do Handler) *Spec {
+		s.Flags, s.Keys = FlagDenyOOM|FlagFast, oneKey(KeyRW|KeyAccess|KeyUpdate)
+		s.Complexity, s.Do = "O(1)", do
+		return &s
+	}
+	return []*Spec{
+		counter(Spec{
+			Name: "incr", Arity: 2, Since: "1.0.0", Syntax: "key",
+			Summary: "Adds one to the integer at a key; a missing key counts as 0.",
+		}, Writes(parseStep(1), add)),
+		counter(Spec{
+			Name: "decr", Arity: 2, Since: "1.0.0", Syntax: "key",
+			Summary: "Subtracts one from the integer at a key; a missing key counts as 0.",
+		}, Writes(parseStep(-1), add)),
+		counter(Spec{
+			Name: "incrby", Arity: 3, Since: "1.0.0", Syntax: "key increment",
+			Summary: "Adds a number to the integer at a key; a missing key counts as 0.",
+		}, Writes(parseIncrBy, add)),
+		counter(Spec{
+			Name: "decrby", Arity: 3, Since: "1.0.0", Syntax: "key decrement",
+			Summary: "Subtracts a number from the integer at a key; a missing key counts as 0.",
+		}, Writes(parseDecrBy, add)),
+		counter(Spec{
+			Name: "incrbyfloat", Arity: 3, Since: "2.6.0", Syntax: "key number",
+			Summary: "Adds a floating-point number to the one at a key; a missing key counts as 0.",
+		}, Writes(parseAddFloat, addFloat)),
+	}
+}
+
+// addOp adds to a counter.
+type addOp struct {
+	key []byte
+	by  int64
+}
+
+func parseStep(by int64) func(args [][]byte) (addOp, error) {
+	return func(args [][]byte) (addOp, error) { return addOp{key: args[1], by: by}, nil }
+}
+
+func parseIncrBy(args [][]byte) (addOp, error) {
+	by, err := resp.ParseInt(args[2])
+	return addOp{key: args[1], by: by}, err
+}
+
+func parseDecrBy(args [][]byte) (addOp, error) {
+	op, err := parseIncrBy(args)
+	if err == nil && op.by == math.MinInt64 {
+		err = resp.ErrDecrOverflow
+	}
+	op.by = -op.by
+	return op, err
+}
+
+func add(tx *store.Tx, op addOp) resp.Value {
+	e, err := findString(&tx.Reader, op.key)
+	if err != nil {
+		return resp.Err(err)
+	}
+	var n int64
+	if e != nil {
+		if n, err = resp.ParseInt(e.Value().Bytes()); err != nil {
+			return resp.Err(err)
+		}
+	}
+	if n, err = sum(n, op.by); err != nil {
+		return resp.Err(err)
+	}
+	setString(tx, op.key, intText(n), store.KeepDeadline, "incrby")
+	return resp.Int(n)
+}
+
+// sum is a + b if a number of 64 bits has room for it.
+func sum(a, b int64) (int64, error) {
+	if (b > 0 && a > math.MaxInt64-b) || (b < 0 && a < math.MinInt64-b) {
+		return 0, resp.ErrOverflow
+	}
+	return a + b, nil
+}
+
+// addFloatOp adds to a floating-point counter.
+type addFloatOp struct {
+	key []byte
+	by  *big.Float
+}
+
+func parseAddFloat(args [][]byte) (addFloatOp, error) {
+	by, ok := parseFloat(args[2])
+	if !ok {
+		return addFloatOp{}, resp.ErrNotFloat
+	}
+	return addFloatOp{key: args[1], by: by}, nil
+}
+
+func addFloat(tx *store.Tx, op addFloatOp) resp.Value {
+	e, err := findString(&tx.Reader, op.key)
+	if err != nil {
+		return resp.Err(err)
+	}
+	sum := new(big.Float)
+	if e != nil {
+		var ok bool
+		if sum, ok = keptFloat(tx, e.Value().Bytes()); !ok {
+			return resp.Err(resp.ErrNotFloat)
+		}
+	}
+	text, err := floatSum(tx, sum, op.by)
+	if err != nil {
+		return resp.Err(err)
+	}
+	setString(tx, op.key, text, store.KeepDeadline, "incrbyfloat")
+	return resp.Bulk(text)
+}

@@ -1,0 +1,119 @@
+package command
+
+import (
+	"github.com/holdfast/holdfast/internal/redis/lcs"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+func lcsSpecs() []*Spec {
+	return []*Spec{{
+		Name: "lcs", Arity: -3, Keys: []Keys{{Flags: KeyRO | KeyAccess, First: 1, Last: 1, Step: 1}}, Since: "7.0.0",
+		Complexity: "O(N*M) in the lengths of the strings",
+		Summary:    "Finds the longest string whose bytes are in both strings in the same order.",
+		Syntax:     "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]",
+		Do:         Reads(parseLCS, commonSubsequence),
+	}}
+}
+
+// lcsOp is one call of LCS.
+type lcsOp struct {
+	a, b       []byte // the keys
+	onlyLength bool
+	places     bool  // reply where the runs of the subsequence are
+	least      int64 // length of the runs to reply
+	lengths    bool  // of the runs, in addition
+}
+
+func parseLCS(args [][]byte) (lcsOp, error) {
+	op := lcsOp{a: args[1], b: args[2]}
+	for i := 3; i < len(args); i++ {
+		switch {
+		case is(args[i], "len"):
+			op.onlyLength = true
+		case is(args[i], "idx"):
+			op.places = true
+		case is(args[i], "withmatchlen"):
+			op.lengths = true
+		case is(args[i], "minmatchlen") && i+1 < len(args):
+			i++
+			var err error
+			if op.least, err = resp.ParseInt(args[i]); err != nil {
+				return lcsOp{}, err
+			}
+		default:
+			return lcsOp{}, resp.ErrSyntax
+		}
+	}
+	if op.onlyLength && op.places {
+		return lcsOp{}, resp.ErrLCSReply
+	}
+	return op, nil
+}
+
+const (
+	// lcsMost is the largest product of the lengths: that of Redis, which needs 4 bytes for each pair
+	// of bytes, and allows itself 512 MB. Here a pair takes a bit, and a row of the table a word or
+	// more.
+	lcsMost = 512 << 20 / 4
+
+	// What LCS pays: see store.Work.
+	lcsByte = 5 // a byte of a string
+	lcsWord = 4 // a word of the table
+	lcsKept = 8 // one that is kept, in addition
+)
+
+func commonSubsequence(r *store.Reader, op lcsOp) resp.Value {
+	a, errA := stringAt(r, op.a)
+	b, errB := stringAt(r, op.b)
+	if errA != nil || errB != nil {
+		return resp.Err(resp.ErrLCSType)
+	}
+	if int64(len(a)+1)*int64(len(b)+1) > lcsMost {
+		return resp.Err(resp.ErrLCSLong)
+	}
+	price := int64(lcsWord)
+	if !op.onlyLength {
+		price += lcsKept
+	}
+	if r.Spend(lcsByte*int64(len(a)+len(b)) + price*int64(lcs.Words(len(a), len(b)))); r.Left() < 0 {
+		return resp.Err(resp.ErrWork)
+	}
+	if op.onlyLength {
+		return resp.Int(int64(lcs.Length(a, b)))
+	}
+	runs := lcs.Common(a, b)
+	length := 0
+	for _, run := range runs {
+		length += run.Len
+	}
+	if op.places {
+		return resp.Map(resp.BulkString("matches"), op.matches(runs), resp.BulkString("len"), resp.Int(int64(length)))
+	}
+	text := make([]byte, length)
+	at := length
+	for _, run := range runs {
+		at -= run.Len
+		copy(text[at:], a[run.A:run.A+run.Len])
+	}
+	return resp.Bulk(text)
+}
+
+// matches shows where the runs are, by their first and last bytes.
+func (op *lcsOp) matches(runs []lcs.Run) resp.Value {
+	list := []resp.Value{}
+	for _, run := range runs {
+		if int64(run.Len) < op.least {
+			continue
+		}
+		part := func(from int) resp.Value {
+			return resp.Array(resp.Int(int64(from)), resp.Int(int64(from+run.Len-1)))
+		}
+		match := []resp.Value{part(run.A), part(run.B)}
+		if op.lengths {
+			match = append(match, resp.Int(int64(run.Len)))
+		}
+		list = append(list, resp.Array(match...))
+	}
+	return resp.Array(list...)
+}

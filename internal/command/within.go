@@ -1,0 +1,238 @@
+package command
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/script"
+	"github.com/holdfast/holdfast/store"
+)
+
+// scriptCallWork is what each command of a script costs besides its own work.
+const scriptCallWork = 500
+
+// Within runs the commands that a script calls. All of them pass Call. It is valid while the script
+// runs.
+type Within struct {
+	*store.Reader
+	tx       *store.Tx // nil if the script runs among the reads
+	outer    *Call     // the script's
+	inner    Call      // the present one of the script; here so that it need not be allocated
+	observer Observer
+	db       int   // that the script has selected
+	wrote    bool  // the script has called a command that writes
+	readOnly bool  // it cannot call such commands
+	allowOOM bool  // it may call any command if memory is short
+	slot     int   // of the keys so far, if the client uses Redis Cluster
+	anySlot  bool  // each command of such a client may have another one
+	overrun  bool  // one of its commands has exceeded store.MaxWork
+	memory   int64 // its memory limit, in bytes
+	words    int32 // of the commands so far
+
+	abort resp.Error // why the script was aborted, for the ScriptMonitor
+}
+
+var _ script.Host = (*Within)(nil)
+
+func newWithin(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Within {
+	w := &Within{Reader: r, tx: tx, outer: c, observer: o, db: c.DB}
+	if c.Clustered {
+		w.slot, _ = c.Spec.Slot(c.Args) // the node of the client has refused keys of several slots
+	}
+	return w
+}
+
+// Call carries out a command with the script's user and database. The reply is an error if the
+// command is refused, or fails. If the script's work is used up Left is below 0 afterwards, and the
+// script must be undone.
+func (w *Within) Call(args [][]byte) resp.Value {
+	w.Spend(scriptCallWork)
+	w.inner = Call{DB: w.db, Args: args, User: w.outer.User, Before: w.words}
+	w.words += int32(len(args))
+	c := &w.inner
+	if err := w.find(c); err != nil {
+		return resp.Err(err)
+	}
+	if err := c.Spec.Do.Check(args); err != nil {
+		return resp.Err(err) // before the command gets a version: the nodes must agree on those to come
+	}
+	before := w.Work()
+	w.BeginCommand()
+	reply := w.carryOut(c)
+	w.overrun = w.EndCommand()
+	w.observer.Called(c, reply, w.Work()-before)
+	return reply
+}
+
+// carryOut runs a command that is permitted.
+func (w *Within) carryOut(c *Call) resp.Value {
+	if w.tx != nil {
+		w.tx.Next(w.db)
+	} else {
+		w.Use(w.db)
+	}
+	w.wrote = w.wrote || c.Spec.IsWrite()
+	reply := c.run(w.Reader, w.tx, w.observer)
+	w.db = w.DB()
+	if c.Spec.Publishes() && !reply.IsError() {
+		return resp.Zero // how many have got the message depends on the node
+	}
+	return reply
+}
+
+// find sets the command that the arguments call, unless a script cannot call it. The refusals come in
+// the order of Redis.
+func (w *Within) find(c *Call) error {
+	spec, err := w.outer.Spec.table.Lookup(c.Args)
+	switch {
+	case spec == nil || spec.Level > w.Level():
+		return resp.ErrScriptUnknown
+	case err != nil:
+		return resp.ErrScriptArity
+	case !spec.Scriptable():
+		return resp.ErrScriptCommand
+	}
+	c.Spec = spec
+	if err := w.permit(c, w.observer); err != nil {
+		return err
+	}
+	writes := spec.IsWrite() || spec.Has(FlagMayReplicate)
+	switch {
+	case writes && w.readOnly:
+		return resp.ErrScriptWrites
+	case writes && w.tx == nil:
+		return resp.ErrReadOnly
+	case spec.IsWrite() && w.outer.User != "" && w.barred() != nil:
+		return w.barred()
+	case w.outer.Short && spec.Has(FlagDenyOOM) && !w.wrote && !w.allowOOM:
+		return resp.ErrOOM
+	case w.outer.Clustered:
+		return w.stay(c)
+	}
+	return nil
+}
+
+// Scriptable reports whether scripts can call the command, or one of its subcommands.
+func (s *Spec) Scriptable() bool {
+	if len(s.Sub) > 0 {
+		return slices.ContainsFunc(s.Sub, (*Spec).Scriptable)
+	}
+	return !s.Has(FlagNoScript) && !s.PerNode && (s.Do.Route != RouteLocal || s.Do.InScript != nil)
+}
+
+func (w *Within) barred() error { return Barred(w.Import(), w.Fence()) }
+
+// stay returns why a client of Redis Cluster may not have its script make a call.
+func (w *Within) stay(c *Call) error {
+	slot, err := c.Spec.Slot(c.Args)
+	if err != nil {
+		return resp.ErrScriptElsewhere
+	}
+	if !w.anySlot {
+		if w.slot, err = SameSlot(w.slot, slot); err != nil {
+			return resp.ErrScriptSlots
+		}
+	}
+	if c.Spec.Clustered != nil {
+		return c.Spec.Clustered(c.Args)
+	}
+	return nil
+}
+
+// permit returns why the script's user may not make a call, and reports that denial to o.
+func (w *Within) permit(c *Call, o Observer) error {
+	u := w.User(c.User)
+	if c.User == "" || !w.KeepsUsers() {
+		return nil
+	}
+	denial, object := c.Spec.denies(u, c.Args, &w.Meter)
+	if denial != acl.Permitted {
+		o.Denied(c, denial, object)
+	}
+	switch denial {
+	case acl.Permitted:
+		return nil
+	case acl.DeniedKey, acl.DeniedAllKeys:
+		return resp.ErrScriptKey
+	case acl.DeniedChannel:
+		return resp.ErrScriptChannel
+	case acl.DeniedCommand:
+	}
+	return resp.ErrScriptUser
+}
+
+// Permits reports whether the script's user may call a command, and whether there is such a command.
+func (w *Within) Permits(args [][]byte) (permitted, known bool) {
+	spec, err := w.outer.Spec.table.Lookup(args)
+	if err != nil || spec.Level > w.Level() {
+		return false, false
+	}
+	w.Spend(spec.Work(args))
+	return w.permit(&Call{Spec: spec, Args: args, User: w.outer.User}, Unobserved{}) == nil, true
+}
+
+// accept takes over what a script has declared, and returns why it cannot run here.
+func (w *Within) accept(f script.Flags) error {
+	reads := w.outer.Spec.Do.Route == RouteRead
+	w.readOnly = reads
+	w.anySlot = f&(script.Undeclared|script.AllowCrossSlotKeys) != 0
+	if f&script.Undeclared != 0 {
+		return nil
+	}
+	w.readOnly, w.allowOOM = f&script.NoWrites != 0, f&script.AllowOOM != 0
+	switch {
+	case w.outer.Clustered && f&script.NoCluster != 0:
+		return resp.ErrScriptNoCluster
+	case w.readOnly:
+		return nil
+	case reads:
+		return resp.ErrScriptNotRead
+	case w.tx == nil:
+		return resp.ErrScriptReplica
+	case w.outer.Short && !w.allowOOM:
+		return resp.ErrScriptOOM
+	}
+	return nil
+}
+
+// MemoryLeft returns the script's memory limit minus what its changes hold.
+func (w *Within) MemoryLeft() int64 {
+	switch {
+	case w.overrun:
+		return -1 // aborts the script
+	case w.tx == nil:
+		return w.memory
+	}
+	return w.memory - w.tx.Held()
+}
+
+// bounded runs a script within the limits of the cluster, and rolls it back if it exceeds one. The
+// scripts of a transaction share these limits.
+func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
+	var reply resp.Value
+	var err error
+	const workPerMilli = 1_000_000
+	settings := w.System().Settings
+	w.RunScript(settings.ScriptMilli()*workPerMilli, func(earlierReplies int64) int64 {
+		w.memory = settings.ScriptMemory() - earlierReplies
+		reply, err = run()
+		return reply.Memory()
+	})
+	if err == nil {
+		return reply
+	}
+	if w.tx != nil {
+		w.tx.Undo()
+	}
+	switch {
+	case w.overrun:
+		w.abort = resp.ErrScriptCommandWork
+	case errors.Is(err, script.ErrMemory):
+		w.abort = resp.ErrScriptMemory
+	default:
+		w.abort = resp.ErrScriptWork
+	}
+	return resp.Err(w.abort)
+}

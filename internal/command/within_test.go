@@ -1,0 +1,75 @@
+package command_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// A script may do what its user may do, whatever keys it declares, and learns that from acl_check_cmd.
+func TestScriptsHaveThePermissionsOfTheirUser(t *testing.T) {
+	m := newMemory(t, 2)
+	u, err := acl.New("u").With("on", "nopass", "~a*", "+@all", "-del")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.update(func(tx *store.Tx) {
+		tx.Begin(0)
+		if err := tx.Share(store.UserRecord(u)); err != nil {
+			t.Error(err)
+		}
+	})
+	ask(t, m, "SET", "a", "1")
+	for text, want := range map[string]string{
+		"return redis.call('set', 'a', '1')":          "OK",
+		"return redis.call('get', 'a')":               "1",
+		"return redis.pcall('get', 'b').err":          string(resp.ErrScriptKey),
+		"return redis.pcall('del', 'a').err":          string(resp.ErrScriptUser),
+		"return redis.pcall('mget', 'a', 'b').err":    string(resp.ErrScriptKey),
+		"return redis.acl_check_cmd('get', 'b')":      "",
+		"return redis.acl_check_cmd('get','a') and 1": "",
+	} {
+		args := byteArgs([]string{"EVAL", text, "0"})
+		spec, err := m.table.Lookup(args)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := command.Call{Spec: spec, Args: args, User: "u"}
+		var reply resp.Value
+		m.update(func(tx *store.Tx) { reply = c.Write(tx, m) })
+		if got := string(reply.Bytes()); got != want {
+			t.Errorf("%s answers %q, want %q", text, got, want)
+		}
+	}
+}
+
+// Names of functions are the same in either case, but only as far as they can be names.
+func TestFunctionsAreFoundInAnyCase(t *testing.T) {
+	m := newMemory(t, 2)
+	m.run("c1", byteArgs([]string{"FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('i', function() return 'found' end)"}))
+	for name, want := range map[string]string{"i": "found", "I": "found", "\u0130": string(resp.ErrNoFunction)} {
+		if reply := m.run("c1", byteArgs([]string{"FCALL", name, "0"})); string(reply.Bytes()) != want {
+			t.Errorf("FCALL %s answers %s, want %s", name, reply.Bytes(), want)
+		}
+	}
+}
+
+// A command in a script that is too much work ends the script, even if that would catch the error.
+func TestTooMuchWorkIsNotCaught(t *testing.T) {
+	m := newMemory(t, 2)
+	keys := strings.Repeat(" 'k',", 50) + " 'k'"
+	text := "redis.call('set', 'left', '1') while true do redis.pcall('mget'," + keys + ") end"
+	if reply := m.run("c1", byteArgs([]string{"EVAL", text, "0"})); string(reply.Bytes()) != string(resp.ErrScriptWork) {
+		t.Errorf("it answers %s", reply.Append(nil, 2))
+	}
+	if reply := m.run("c1", byteArgs([]string{"EXISTS", "left"})); reply.Int64() != 0 {
+		t.Error("the script has left something behind")
+	}
+	if reply := m.run("c1", byteArgs([]string{"EVAL_RO", "while true do end", "0"})); string(reply.Bytes()) != string(resp.ErrScriptWork) {
+		t.Errorf("EVAL_RO answers %s", reply.Append(nil, 2))
+	}
+}

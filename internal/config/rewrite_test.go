@@ -1,0 +1,147 @@
+package config_test
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/config"
+)
+
+// rewritten is the text of a configuration file after CONFIG SET with names and values in turn, and
+// CONFIG REWRITE.
+func rewritten(t *testing.T, text string, kept config.Kept, words ...string) string {
+	t.Helper()
+	c, err := fromFile(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := config.NewSettings(c)
+	if err := set(s, words...); err != nil {
+		t.Fatal(err)
+	}
+	return string(s.Rewrite([]byte(text), kept))
+}
+
+// CONFIG REWRITE changes the lines of what CONFIG SET has changed, and no others: comments and order
+// stay. A node with the new file has the new values.
+func TestRewriteKeepsCommentsAndOrder(t *testing.T) {
+	const before = `# of the team
+port 7000
+
+  # how long "clients may
+timeout 1
+slave-priority 5
+hz 10
+timeout 2
+client-output-buffer-limit normal 0 0 0
+client-output-buffer-limit pubsub 1mb 0 0
+maxclients 7`
+	const after = `# of the team
+port 7000
+
+  # how long "clients may
+replica-priority 6
+hz 50
+timeout 9
+client-output-buffer-limit normal 1048576 0 0 slave 268435456 67108864 60 pubsub 1048576 0 0
+maxclients 7
+# Written by CONFIG REWRITE
+masterauth "a \"b\""
+maxmemory-clients 1073741824
+`
+	got := rewritten(t, before, config.Kept{}, "timeout", "9", "replica-priority", "6", "hz", "50",
+		"client-output-buffer-limit", "normal 1mb 0 0", "masterauth", `a "b"`, "maxmemory-clients", "1gb")
+	if got != after {
+		t.Errorf("got\n%s\nwant\n%s", got, after)
+	}
+	c, err := fromFile(got)
+	if err != nil || c.Timeout.Seconds() != 9 || c.MasterAuth != `a "b"` || c.ReplicaPriority != 6 {
+		t.Errorf("the new file gives %+v, %v", c, err)
+	}
+	if again := rewritten(t, got, config.Kept{}, "timeout", "9"); again != after {
+		t.Errorf("the second time gives\n%s", again)
+	}
+}
+
+// Whatever CONFIG SET accepts, the new file has the same value, and nothing else. A relative path is the same
+// file as before, although dir stands in the file.
+func TestRewrittenFilesSayTheSame(t *testing.T) {
+	const before = "dir /data\n"
+	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	for _, known := range config.NewSettings(config.Default()).Get("*") {
+		for _, value := range []string{"7", "yes", "hostname", `a\ "b' #c`, "\"0\nport 1\" 2 3", "normal 1mb 1mb 5", "TLSv1.3", "tls/node.crt"} {
+			c, err := fromFile(before)
+			if err != nil {
+				t.Fatal(err)
+			}
+			s := config.NewSettings(c)
+			if set(s, known.Name, value) != nil {
+				continue
+			}
+			text := string(s.Rewrite([]byte(before), config.Kept{}))
+			c, err = fromFile(text)
+			if err != nil {
+				t.Errorf("%s %q makes a file that cannot be read: %v", known.Name, value, err)
+				continue
+			}
+			want, got := get(s, known.Name), get(config.NewSettings(c), known.Name)
+			if path, err := filepath.Abs(want); words(got) != words(want) && (got != path || err != nil) {
+				t.Errorf("%s %q becomes %q", known.Name, want, got)
+			}
+		}
+	}
+}
+
+// A line that a later include could overrule moves behind it.
+func TestRewrittenLinesWinOverIncludes(t *testing.T) {
+	src := files(map[string]string{"holdfast.conf": "timeout 1\ninclude a.conf\nport 5\n", "a.conf": "timeout 2\n"})
+	s := config.NewSettings(mustLoad(t, src))
+	if err := set(s, "timeout", "3"); err != nil {
+		t.Fatal(err)
+	}
+	const want = "include a.conf\nport 5\n# Written by CONFIG REWRITE\ntimeout 3\n"
+	if got := string(s.Rewrite([]byte("timeout 1\ninclude a.conf\nport 5\n"), config.Kept{})); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+// The users of the cluster take the place of those in the file, with hashes instead of passwords, and
+// the secret between nodes is added. With a file of users, users belong there.
+func TestRewriteKeepsWhatAnEmptyNodeNeeds(t *testing.T) {
+	const before = "requirepass s3cret\nuser old on >x\nuser App on >s3cret ~*\nmasterauth m\nhz 10\n"
+	kept := config.Kept{
+		Users:         [][]string{{"default", "on", "#0123", "~*", "&*", "+@all"}, {"App", "off", "-@all", "(~a", "+get)"}},
+		ClusterSecret: "4567",
+	}
+	const after = `user App off -@all (~a +get)
+masterauth m
+hz 50
+# Written by CONFIG REWRITE
+cluster-secret 4567
+user default on #0123 ~* &* +@all
+`
+	if got := rewritten(t, before, kept, "hz", "50"); got != after {
+		t.Errorf("got\n%s\nwant\n%s", got, after)
+	}
+	const filed = "aclfile /users\nrequirepass s3cret\n"
+	if got := rewritten(t, filed, config.Kept{Users: kept.Users}, "hz", "10"); got != filed+"# Written by CONFIG REWRITE\nhz 10\n" {
+		t.Errorf("with a file of users:\n%s", got)
+	}
+}
+
+// Changes about the Sentinel port go into the sentinel.conf if there is one, in its words.
+func TestRewriteOfASentinelFile(t *testing.T) {
+	const redis, sentinel = "port 1\n", "port 2\nsentinel Announce-IP 10.0.0.1 # no comment\nrequirepass a\n"
+	s := config.NewSettings(mustLoad(t, both(redis, "port 2\nsentinel Announce-IP 10.0.0.1\nrequirepass a\n")))
+	if err := set(s, "sentinel-announce-ip", "10.0.0.2", "sentinel-requirepass", "b", "sentinel-tls-protocols", "TLSv1.3"); err != nil {
+		t.Fatal(err)
+	}
+	if got := string(s.Rewrite([]byte(redis), config.Kept{})); got != redis {
+		t.Errorf("the redis.conf became\n%s", got)
+	}
+	const want = "port 2\nsentinel announce-ip 10.0.0.2\nrequirepass b\n# Written by CONFIG REWRITE\ntls-protocols TLSv1.3\n"
+	if got := string(s.RewriteSentinel([]byte(sentinel))); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}

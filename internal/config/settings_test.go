@@ -1,0 +1,291 @@
+package config_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/config"
+)
+
+// set is CONFIG SET with names and values in turn.
+func set(s *config.Settings, words ...string) error {
+	var list []config.Setting
+	for pair := range slices.Chunk(words, 2) {
+		list = append(list, config.Setting{Name: pair[0], Value: pair[1]})
+	}
+	return s.Set(context.Background(), list)
+}
+
+// get is the value CONFIG GET shows for a name, "<none>" if it shows nothing.
+func get(s *config.Settings, name string) string {
+	if got := s.Get(name); len(got) == 1 {
+		return got[0].Value
+	}
+	return "<none>"
+}
+
+// The errors of CONFIG SET are those redis-server 7.0.15 gives.
+func TestSetRefusesAsRedisDoes(t *testing.T) {
+	const about = "CONFIG SET failed (possibly related to argument '%s') - %s"
+	for _, c := range []struct {
+		words []string
+		want  string
+	}{
+		{[]string{"foo", "bar"}, "Unknown option or number of arguments for CONFIG SET - 'foo'"},
+		{[]string{"timeout", "10", "foo", "bar"}, "Unknown option or number of arguments for CONFIG SET - 'foo'"},
+		{[]string{"foo", "bar", "databases", "3"}, "Unknown option or number of arguments for CONFIG SET - 'foo'"},
+		{[]string{"databases", "3"}, fmt.Sprintf(about, "databases", "can't set immutable config")},
+		{[]string{"timeout", "x", "databases", "3"}, fmt.Sprintf(about, "databases", "can't set immutable config")},
+		{[]string{"timeout", "1", "TIMEOUT", "2"}, fmt.Sprintf(about, "TIMEOUT", "duplicate parameter")},
+		{[]string{"timeout", "abc"}, fmt.Sprintf(about, "timeout", "argument couldn't be parsed into an integer")},
+		{[]string{"timeout", "-1"}, fmt.Sprintf(about, "timeout", "argument must be between 0 and 2147483647 inclusive")},
+		{[]string{"loglevel", "foo"}, fmt.Sprintf(about, "loglevel", "argument(s) must be one of the following: debug, verbose, notice, warning, nothing")},
+		{[]string{"maxclients", "0"}, fmt.Sprintf(about, "maxclients", "argument must be between 1 and 4294967295 inclusive")},
+		{[]string{"client-output-buffer-limit", "pubsub 1mb 2mb"}, fmt.Sprintf(about, "client-output-buffer-limit", "Wrong number of arguments in buffer limit configuration.")},
+		{[]string{"protected-mode", "foo"}, fmt.Sprintf(about, "protected-mode", "argument must be 'yes' or 'no'")},
+		{[]string{"client-query-buffer-limit", "1.5mb"}, fmt.Sprintf(about, "client-query-buffer-limit", "argument must be a memory value")},
+		{[]string{"dir", "/tmp"}, fmt.Sprintf(about, "dir", "can't set protected config")},
+		{[]string{"dbfilename", "x"}, fmt.Sprintf(about, "dbfilename", "can't set protected config")},
+		{[]string{"io-threads", "4"}, fmt.Sprintf(about, "io-threads", "can't set immutable config")},
+		{[]string{"maxmemory", "much"}, fmt.Sprintf(about, "maxmemory", "argument must be a memory value")},
+		{[]string{"notify-keyspace-events", "?"}, fmt.Sprintf(about, "notify-keyspace-events", "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.")},
+		{[]string{"port", "6380"}, fmt.Sprintf(about, "port", "a new value takes a restart: write it into the configuration file")},
+		{[]string{"cluster-secret", "x"}, fmt.Sprintf(about, "cluster-secret", "can't set immutable config")},
+	} {
+		s := config.NewSettings(config.Default())
+		before := s.Config()
+		if err := set(s, c.words...); err == nil || err.Error() != c.want {
+			t.Errorf("%q: got %v, want %s", c.words, err, c.want)
+		}
+		if s.Config() != before {
+			t.Errorf("%q changed something", c.words)
+		}
+	}
+}
+
+// CONFIG SET makes all changes or none.
+func TestSetIsAllOrNothing(t *testing.T) {
+	s := config.NewSettings(config.Default())
+	before := s.Config()
+	if err := set(s, "maxclients", "5", "sentinel-requirepass", "p", "timeout", "x"); err == nil {
+		t.Fatal("a wrong value is accepted")
+	}
+	if s.Config() != before {
+		t.Error("a refused CONFIG SET replaced the configuration")
+	}
+	if err := set(s, "maxclients", "5", "Sentinel-RequirePass", "p", "timeout", "7", "hz", "10"); err != nil {
+		t.Fatal(err)
+	}
+	if c := s.Config(); c.MaxClients != 5 || c.SentinelRequirePass != "p" || c.Timeout != 7*time.Second {
+		t.Errorf("got %d %q %v", c.MaxClients, c.SentinelRequirePass, c.Timeout)
+	}
+	if before.MaxClients != 10000 || before.SentinelRequirePass != "" {
+		t.Error("a configuration that was given out has changed")
+	}
+}
+
+// CONFIG GET takes a name or a pattern in any case, and answers in the order of names.
+func TestGet(t *testing.T) {
+	s := config.NewSettings(config.Default())
+	for pattern, want := range map[string][]config.Setting{
+		"PoRt":              {{Name: "port", Value: "6379"}},
+		"TIME*":             {{Name: "timeout", Value: "0"}},
+		"[^c]*-announce-ip": {{Name: "replica-announce-ip"}, {Name: "sentinel-announce-ip"}, {Name: "slave-announce-ip"}},
+		"*-read-only":       {{Name: "replica-read-only", Value: "yes"}, {Name: "slave-read-only", Value: "yes"}},
+		"[a":                nil,
+		"nothing":           nil,
+	} {
+		if got := s.Get(pattern); !slices.Equal(got, want) {
+			t.Errorf("%q: got %q, want %q", pattern, got, want)
+		}
+	}
+	for name, want := range map[string]string{
+		"bind": "* -::*", "appendonly": "yes", "save": "", "maxmemory": "0", "maxmemory-policy": "noeviction",
+		"notify-keyspace-events": "", "proto-max-bulk-len": "33554432", "election-timeout": "250ms", "protected-mode": "yes",
+		"client-output-buffer-limit": "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60",
+	} {
+		if got := get(s, name); got != want {
+			t.Errorf("%s: got %q, want %q", name, got, want)
+		}
+	}
+}
+
+// The secret of the cluster is never shown. Passwords are shown as empty texts.
+func TestGetShowsNoSecret(t *testing.T) {
+	c := config.Default()
+	c.ClusterSecret, c.RequirePass, c.MasterAuth = "hidden", "hidden", "hidden"
+	s := config.NewSettings(c)
+	if got := get(s, "cluster-secret"); got != "<none>" {
+		t.Errorf("got %q", got)
+	}
+	for _, got := range s.Get("*") {
+		if got.Name == "cluster-secret" || got.Value == "hidden" {
+			t.Errorf("CONFIG GET * shows %q", got)
+		}
+	}
+	for _, name := range []string{"requirepass", "masterauth", "tls-key-file-pass"} {
+		if got := get(s, name); got != "" {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}
+
+// Whatever CONFIG GET shows of a directive that can be changed, CONFIG SET accepts.
+func TestGetAndSetSpeakTheSameLanguage(t *testing.T) {
+	s := config.NewSettings(config.Default())
+	s.OnSubmit(func(context.Context, *config.Config, []config.Setting) error { return nil })
+	before := s.Get("*")
+	for _, d := range config.Directives() {
+		if !d.Mutable {
+			continue
+		}
+		if err := set(s, d.Name, get(s, d.Name)); err != nil {
+			t.Errorf("%s: %v", d.Name, err)
+		}
+	}
+	if after := s.Get("*"); !slices.Equal(before, after) {
+		t.Errorf("got %q, want %q", after, before)
+	}
+}
+
+// Watchers see the new configuration, with no lock held, and the logger's level has moved by then.
+// A watcher that is overtaken by another change is called again: what it does last must follow from
+// the newest configuration.
+func TestWatchersSeeChanges(t *testing.T) {
+	c := config.Default()
+	c.Verbosity = new(slog.LevelVar)
+	s := config.NewSettings(c)
+	calls := 0
+	var timeout time.Duration
+	s.OnChange(func(now *config.Config) {
+		calls++
+		if now.LogLevel != "debug" || c.Verbosity.Level() != slog.LevelDebug {
+			t.Errorf("got %q, logger at %v", now.LogLevel, c.Verbosity.Level())
+		}
+		if calls == 1 { // would block for ever under a lock
+			if err := set(s, "timeout", "1"); err != nil {
+				t.Error(err)
+			}
+		}
+		timeout = now.Timeout
+	})
+	if err := set(s, "loglevel", "debug"); err != nil || calls != 3 || timeout != time.Second {
+		t.Errorf("%d calls, %v, the last with timeout %v; want 3", calls, err, timeout)
+	}
+	if err := set(s, "loglevel", "loud"); err == nil || calls != 3 {
+		t.Errorf("%d calls after a refused change, %v", calls, err)
+	}
+}
+
+// A replicated directive changes only with the cluster's consent, and only when its new value
+// comes out of the log.
+func TestReplicatedDirectives(t *testing.T) {
+	s := config.NewSettings(config.Default())
+	if err := set(s, "proto-max-bulk-len", "2mb"); err == nil {
+		t.Error("accepted without a cluster to ask")
+	}
+	no := errors.New("no majority")
+	s.OnSubmit(func(context.Context, *config.Config, []config.Setting) error { return no })
+	if err := set(s, "timeout", "3", "proto-max-bulk-len", "2mb"); !errors.Is(err, no) || s.Config().Timeout != 0 {
+		t.Errorf("got %v, timeout %v; want the cluster's refusal and no change", err, s.Config().Timeout)
+	}
+	var asked int64
+	var list []config.Setting
+	s.OnSubmit(func(_ context.Context, next *config.Config, all []config.Setting) error {
+		asked, list = next.ProtoMaxBulkLen, all
+		return nil
+	})
+	if err := set(s, "timeout", "3"); err != nil || asked != 0 {
+		t.Errorf("the cluster was asked about timeout: %v", err)
+	}
+	before := s.Config().ProtoMaxBulkLen
+	if err := set(s, "timeout", "4", "proto-max-bulk-len", "2mb"); err != nil || asked != 2<<20 || s.Config().Timeout != 4*time.Second {
+		t.Errorf("got %v, asked for %d, timeout %v", err, asked, s.Config().Timeout)
+	}
+	if got := s.Config().ProtoMaxBulkLen; got != before {
+		t.Errorf("CONFIG SET has stored %d by itself", got)
+	}
+	want := []config.Setting{{Name: "proto-max-bulk-len", Value: strconv.FormatInt(before, 10)}}
+	if err := set(s, "timeout", "4", "PROTO-max-bulk-len", want[0].Value); err != nil || !slices.Equal(list, want) {
+		t.Errorf("got %v, asked for %v; a value that is in force here may not be elsewhere", err, list)
+	}
+	err := set(s, "proto-max-bulk-len", "1gb")
+	wantError(t, err, "argument must be between 1048576 and 33554432 inclusive")
+}
+
+// What Set would make can be seen before, with its errors.
+func TestPreview(t *testing.T) {
+	s := config.NewSettings(config.Default())
+	before := s.Config()
+	next, err := s.Preview([]config.Setting{{Name: "timeout", Value: "7"}, {Name: "proto-max-bulk-len", Value: "2mb"}})
+	if err != nil || next.Timeout != 7*time.Second || s.Config() != before {
+		t.Fatalf("%+v, %v", next, err)
+	}
+	for name, want := range map[string]bool{"PROTO-MAX-BULK-LEN": true, "timeout": false, "nosuch": false} {
+		if got := config.IsReplicated(name); got != want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+	if _, err := s.Preview([]config.Setting{{Name: "timeout", Value: "x"}}); err == nil {
+		t.Error("a wrong value is previewed")
+	}
+}
+
+// Values decided elsewhere replace the node's own.
+func TestAdopt(t *testing.T) {
+	s := config.NewSettings(config.Default())
+	old := s.Config()
+	got := 0
+	s.OnChange(func(c *config.Config) { got = c.Databases })
+	s.Adopt(func(c *config.Config) { c.Databases = 4 })
+	if get(s, "databases") != "4" || got != 4 || old.Databases != 16 {
+		t.Errorf("%s, the watcher got %d, the old configuration has %d", get(s, "databases"), got, old.Databases)
+	}
+}
+
+// Changes made at the same time are all kept.
+func TestConcurrentChangesAreAllKept(t *testing.T) {
+	s := config.NewSettings(config.Default())
+	var wg sync.WaitGroup
+	for _, pair := range [][2]string{
+		{"timeout", "1"}, {"maxclients", "2"}, {"sentinel-announce-ip", "3"}, {"tcp-keepalive", "4"}, {"sentinel-requirepass", "5"},
+	} {
+		wg.Go(func() {
+			for range 200 {
+				if err := set(s, pair[0], pair[1]); err != nil {
+					t.Error(err)
+				}
+				_ = s.Get("*")
+			}
+		})
+	}
+	wg.Wait()
+	c := s.Config()
+	if c.Timeout != time.Second || c.MaxClients != 2 || c.SentinelAnnounceIP != "3" || c.TCPKeepAlive != 4*time.Second || c.SentinelRequirePass != "5" {
+		t.Errorf("a change was lost: %+v", c)
+	}
+}
+
+// CONFIG GET shows the letters of notify-keyspace-events in the order of Redis, whatever the order
+// in which they were given, and A for all that it stands for.
+func TestEventsAreShownAsByRedis(t *testing.T) {
+	s := config.NewSettings(config.Default())
+	s.OnSubmit(func(_ context.Context, next *config.Config, _ []config.Setting) error {
+		s.Adopt(func(c *config.Config) { c.NotifyEvents = next.NotifyEvents })
+		return nil
+	})
+	for given, want := range map[string]string{
+		"Egx": "gxE", "KEA": "AKE", "g$lshzxetd": "A", "Kg$lshz": "g$lshzK", "Anm": "Anm", "EKm": "KEm", "nE": "nE", "gg": "g", "oE": "E", "": "",
+	} {
+		if err := set(s, "notify-keyspace-events", given); err != nil || get(s, "notify-keyspace-events") != want {
+			t.Errorf("%q: got %q, %v, want %q", given, get(s, "notify-keyspace-events"), err, want)
+		}
+	}
+}

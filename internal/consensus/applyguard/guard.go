@@ -1,0 +1,265 @@
+// Package applyguard detects a request whose execution kills the process, pauses the state machine
+// before that request, and stores the cluster's decisions to skip such requests. It does not know
+// what log entries contain. See docs/adr/0053-fatal-requests.md.
+package applyguard
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
+	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/durable"
+)
+
+// Reasons why a request cannot be skipped, or an entry cannot be applied.
+var (
+	ErrApplied   = errors.New("has applied the request")
+	ErrNotPaused = errors.New("is not paused before the request")
+	ErrStopped   = errors.New("the node stopped while it was paused before a fatal request")
+)
+
+// Guard tracks the state machine of a running node. The position is written to a shared memory
+// mapping, which costs no system call and outlives a process that is killed.
+//
+// Admit, Executing, Executed and Reached are for the state machine's goroutine. The other methods
+// are safe for concurrent use.
+type Guard struct {
+	dir     string
+	pause   time.Duration
+	mapping []byte
+	words   *[markerWords]atomic.Uint64 // the same memory
+	wake    chan struct{}               // signals that a pause may be over
+
+	mu       sync.Mutex
+	record   Record      // guarded by mu, like the following
+	admitted Request     // the entry that was admitted last, without a unit
+	retry    *time.Timer // ends the pause; nil unless the state machine is paused
+	stopped  bool
+}
+
+// Open opens the record in a data directory, which the caller must have locked. pause is how long
+// the state machine waits for an operator before it tries a fatal request again.
+func Open(dir string, pause time.Duration) (*Guard, error) {
+	record, err := Read(dir)
+	if err != nil {
+		return nil, err
+	}
+	mapping, err := mapMarker(filepath.Join(dir, markerFile))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", markerFile, err)
+	}
+	g := &Guard{dir: dir, pause: pause, mapping: mapping, record: *record}
+	g.wake = make(chan struct{}, 1)
+	g.words = (*[markerWords]atomic.Uint64)(unsafe.Pointer(&mapping[0])) //nolint:gosec // aligned
+	g.storeRecord()
+	g.words[wordPos].Store(0)
+	g.words[wordTerm].Store(0)
+	return g, nil
+}
+
+func mapMarker(path string) ([]byte, error) {
+	// Writing allocates the block now; a store into a hole would raise SIGBUS on a full disk.
+	if info, err := os.Stat(path); err != nil || info.Size() != markerBytes {
+		if err := durable.WriteFile(path, make([]byte, markerBytes)); err != nil {
+			return nil, err
+		}
+	}
+	f, err := os.OpenFile(path, os.O_RDWR, 0) //nolint:gosec // in the data directory
+	if err != nil {
+		return nil, err
+	}
+	const access = unix.PROT_READ | unix.PROT_WRITE
+	mapping, err := unix.Mmap(int(f.Fd()), 0, markerBytes, access, unix.MAP_SHARED)
+	return mapping, errors.Join(err, f.Close())
+}
+
+func (g *Guard) storeRecord() {
+	r, pinned := &g.record, uint64(0)
+	if r.pinned {
+		pinned = 1
+	}
+	g.words[wordFurthestPos].Store(r.furthest.Pos)
+	g.words[wordFurthestTerm].Store(r.furthest.Term)
+	g.words[wordSuspectPos].Store(r.Suspect.Pos)
+	g.words[wordSuspectTerm].Store(r.Suspect.Term)
+	g.words[wordCrashes].Store(r.Crashes)
+	g.words[wordPinned].Store(pinned)
+}
+
+// Admit is called before an entry is applied, and returns the units to skip. If the entry contains
+// a request on which the node has died twice, Admit calls fatal. If that returns true, Admit blocks
+// until the request is skipped, the pause is over, or Stop is called, which yields ErrStopped.
+func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([]int, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if suspect := g.record.Suspect; g.record.Fatal() && suspect.in(term, index) {
+		g.retry = time.NewTimer(g.pause)
+		g.mu.Unlock()
+		pause := fatal(suspect)
+		g.mu.Lock()
+		for pause && g.pausedLocked() {
+			pause = !g.waitLocked() || g.record.pinned
+		}
+		g.retry = nil
+		if g.stopped {
+			if !g.record.pinned { // a clean restart is how an operator asks for another attempt
+				g.words[wordCrashes].Store(min(g.record.Crashes, 1))
+			}
+			return nil, ErrStopped
+		}
+	}
+	g.admitted = Request{term, index << indexShift}
+	g.advance(term, g.admitted.Pos-1)
+	return g.record.Skipped(term, index), nil
+}
+
+// waitLocked releases the lock until a wakeup or the end of the pause, and reports which occurred.
+func (g *Guard) waitLocked() (expired bool) {
+	retry := g.retry.C
+	g.mu.Unlock()
+	defer g.mu.Lock()
+	select {
+	case <-g.wake:
+		return false
+	case <-retry:
+		return true
+	}
+}
+
+// advance stores the position before the term: a crash in between must not overstate the progress.
+func (g *Guard) advance(term, pos uint64) {
+	g.words[wordPos].Store(pos)
+	g.words[wordTerm].Store(term)
+}
+
+// Executing records that a unit of the admitted entry begins.
+func (g *Guard) Executing(unit int) { g.words[wordPos].Store(g.admitted.Pos | uint64(unit)<<1) }
+
+// Executed records that the unit has finished.
+func (g *Guard) Executed() { g.words[wordPos].Add(unitDone) }
+
+// Reached records that an entry has been applied, or that a snapshot up to it has been restored.
+func (g *Guard) Reached(term, index uint64) { g.advance(term, index<<indexShift|entryDone) }
+
+// Sync makes the position durable.
+func (g *Guard) Sync() error { return durable.Sync(filepath.Join(g.dir, markerFile)) }
+
+// Paused returns the request before which the state machine is paused, if it is.
+func (g *Guard) Paused() (r Request, paused bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.record.Suspect, g.pausedLocked()
+}
+
+func (g *Guard) pausedLocked() bool { return g.retry != nil && g.record.Fatal() && !g.stopped }
+
+// Skipped returns the units of an entry that must not be executed.
+func (g *Guard) Skipped(term, index uint64) []int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.record.Skipped(term, index)
+}
+
+// appliedLocked reports whether this process or an earlier one has finished executing r.
+func (g *Guard) appliedLocked(r Request) bool {
+	now := Request{g.words[wordTerm].Load(), g.words[wordPos].Load()}
+	return now.compare(r) > 0 || g.record.furthest.compare(r) > 0
+}
+
+// Prepare returns nil if this node agrees to skip r, or has skipped it. It agrees only if it has
+// never applied r and is paused before it; otherwise the error is ErrApplied or ErrNotPaused.
+// Agreeing restarts the pause. With pin the pause lasts, also across restarts, until r is skipped.
+func (g *Guard) Prepare(r Request, pin bool) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case slices.Contains(g.record.skipped, r):
+		return nil
+	case g.appliedLocked(r):
+		return ErrApplied
+	case !g.pausedLocked() || g.record.Suspect != r:
+		return ErrNotPaused
+	}
+	g.retry.Reset(g.pause)
+	if !pin {
+		return nil
+	}
+	g.record.pinned = true
+	g.storeRecord()
+	return g.Sync()
+}
+
+// Skip durably stores the decision to skip r and reports whether it was new. The error wraps
+// ErrApplied if this node has applied r: its state then differs from that of the cluster. While
+// the entry of r is being applied, the outcome is open and the error wraps ErrNotPaused.
+func (g *Guard) Skip(r Request) (added bool, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	at, known := slices.BinarySearchFunc(g.record.skipped, r, Request.compare)
+	switch {
+	case known:
+		return false, nil
+	case g.appliedLocked(r):
+		return false, fmt.Errorf("this node %w %s", ErrApplied, r)
+	case r.in(g.admitted.Term, g.admitted.Index()):
+		return false, fmt.Errorf("this node %w %s", ErrNotPaused, r)
+	}
+	list := slices.Insert(slices.Clone(g.record.skipped), at, r)
+	err = raftlog.WriteObject(filepath.Join(g.dir, skippedFile), skippedObject{skippedFormat, list})
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", skippedFile, err)
+	}
+	g.record.skipped = list
+	if g.record.Suspect == r {
+		g.record.Suspect, g.record.Crashes, g.record.pinned = Request{}, 0, false
+		g.storeRecord()
+		bell.Hint(g.wake)
+	}
+	return true, nil
+}
+
+const (
+	requestBytes = 16
+	maxAnnounced = 128 // decisions, so that they fit into a handshake
+)
+
+// Decisions encodes the latest decisions for other nodes, in at most 2 KiB.
+func (g *Guard) Decisions() (b []byte) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	list := g.record.skipped
+	for _, r := range list[max(0, len(list)-maxAnnounced):] {
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, r.Term), r.Pos)
+	}
+	return b
+}
+
+// ParseDecisions decodes the result of Decisions.
+func ParseDecisions(b []byte) (list []Request) {
+	for ; len(b) >= requestBytes; b = b[requestBytes:] {
+		list = append(list, Request{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])})
+	}
+	return list
+}
+
+// Stop ends the current pause, and prevents any other.
+func (g *Guard) Stop() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.stopped = true
+	bell.Hint(g.wake)
+}
+
+// Close releases the mapping. No method may be running or be called afterwards.
+func (g *Guard) Close() error { return unix.Munmap(g.mapping) }

@@ -1,0 +1,407 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// An error of the log stops the node with a message, and the others still serve.
+func TestLogErrorStopsTheNode(t *testing.T) {
+	t.Parallel()
+	for _, who := range []string{"leader", "follower"} {
+		t.Run(who, func(t *testing.T) {
+			t.Parallel()
+			c := started(t, nil)
+			var broken atomic.Bool
+			l := c.leader()
+			victim := l
+			if who == "follower" {
+				victim = c.others(l)[0]
+			}
+			c.kill(victim.id)
+			victim = c.startBroken(victim.id, func() error {
+				if broken.Load() {
+					return syscall.EIO
+				}
+				return nil
+			})
+			if who == "leader" {
+				c.lead(victim)
+			} else {
+				c.eventually("it follows", func() bool { return victim.node.View().Ready })
+			}
+			broken.Store(true)
+			go victim.node.Apply([]byte("a=b"), time.Second)
+			for _, m := range c.others(victim) {
+				m.node.Apply([]byte("a=b"), time.Second)
+			}
+			victim.stopsWith(t, syscall.EIO)
+			c.kill(victim.id)
+			c.put("k", "v")
+		})
+	}
+}
+
+// A leader whose append hangs stops claiming and sending heartbeats, and another one
+// takes over.
+func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
+	t.Parallel()
+	c := started(t, nil)
+	l := c.leader()
+	c.kill(l.id)
+	hang := make(chan struct{})
+	var hanging atomic.Bool
+	m := c.startBroken(l.id, func() error {
+		if hanging.Load() {
+			<-hang
+		}
+		return nil
+	})
+	defer close(hang)
+	c.lead(m)
+	hanging.Store(true)
+	m.node.Apply([]byte("a=b"), time.Second)
+	rest := c.others(m)
+	c.eventually("it stops claiming", func() bool { return !m.node.View().IsLeader })
+	c.leaderAmong(rest[0].id, rest[1].id)
+	if err := confirm(m, testElection); err == nil {
+		t.Error("confirmed with a hanging disk")
+	}
+	hanging.Store(false)
+}
+
+// jumping is the machine's clock, moved forward by hand.
+type jumping struct {
+	clock.System
+	ahead *atomic.Int64 // ns
+}
+
+func (j jumping) Boot() time.Duration { return j.System.Boot() + time.Duration(j.ahead.Load()) }
+
+// A sole voter whose append hangs, still leads, however long it hangs: nobody could take
+// over. When the disk answers the write succeeds.
+func TestSoleVoterWaitsForItsDisk(t *testing.T) {
+	t.Parallel()
+	var ahead, beats atomic.Int64
+	var hanging atomic.Bool
+	hang := make(chan struct{})
+	end := sync.OnceFunc(func() { close(hang) })
+	m := single(t, func(cfg *cluster.Config) {
+		cfg.Clock = jumping{ahead: &ahead}
+		cfg.Observe.Beat = func() { beats.Add(1) }
+	}, func(n *cluster.Node) {
+		n.BreakLog(func() error {
+			if hanging.Load() {
+				<-hang
+			}
+			return nil
+		})
+	})
+	t.Cleanup(end) // before the node is stopped
+	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+	hanging.Store(true)
+	write := m.node.Apply([]byte("a=b"), 0)
+	eventually(t, "the append hangs", func() bool { return m.node.Stats().Log.Outstanding > 0 })
+	ahead.Store(int64(time.Hour))
+	looked := beats.Load()
+	eventually(t, "it looks at itself", func() bool { return beats.Load() > looked+2 })
+	if v := m.node.View(); !v.IsLeader || v.Leader != "solo" {
+		t.Errorf("leader %v, named %q", v.IsLeader, v.Leader)
+	}
+	if err := confirm(m, time.Second); err != nil {
+		t.Errorf("not confirmed: %v", err)
+	}
+	end()
+	if err := write.Error(); err != nil || m.fsm.get("a") != "b" {
+		t.Errorf("the write: %v", err)
+	}
+}
+
+// P1: entries reach the others before the leader's own disk has them, and none of them
+// is acknowledged before it does.
+func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
+	t.Parallel()
+	retry(t, nil, func(t testing.TB, c *trio) {
+		l := c.leader()
+		c.kill(l.id)
+		gate := make(chan struct{})
+		var gated atomic.Bool
+		m := c.startBroken(l.id, func() error {
+			if gated.Load() {
+				<-gate
+			}
+			return nil
+		})
+		open := sync.OnceFunc(func() { close(gate) })
+		defer open()
+		c.lead(m)
+		c.eventually("its log is quiet", func() bool {
+			s := m.node.Stats()
+			return s.Log.Outstanding == 0 && s.AppliedIndex == s.LastIndex
+		})
+		gated.Store(true)
+		before := m.node.Stats().CommitIndex
+		future := m.node.Apply([]byte("a=b"), time.Second)
+		for _, other := range c.others(m) {
+			c.eventually("another has it", func() bool { return other.node.Stats().LastIndex > before })
+		}
+		pause(50 * time.Millisecond) // both have long answered
+		if s := m.node.Stats(); s.CommitIndex != before || m.fsm.get("a") != "" {
+			t.Errorf("committed up to %d, before %d", s.CommitIndex, before)
+		}
+		open()
+		if err := future.Error(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// One follower is gone and the disk of the other one stalls for 200 ms once a
+// second: the leader stays, at the default election timeout.
+func TestStallingFollowerDoesNotCostTheLeadership(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
+	c := started(t, func(cfg *cluster.Config) { cfg.ElectionTimeout = 250 * time.Millisecond })
+	l := c.leader()
+	rest := c.others(l)
+	c.kill(rest[0].id)
+	var calls atomic.Int64
+	m := c.startBroken(rest[0].id, func() error {
+		if calls.Add(1)%20 == 0 { // the writes below come every 50 ms
+			pause(200 * time.Millisecond)
+		}
+		return nil
+	})
+	c.eventually("it follows", func() bool { return m.node.View().Ready })
+	c.kill(rest[1].id)
+	l = c.leader()
+	if l == m {
+		t.Skip("the slow node was elected")
+	}
+	term, before := l.node.Stats().Term, calls.Load()
+	for range 80 {
+		if err := l.node.Apply([]byte("k=v"), time.Second).Error(); err != nil {
+			t.Fatal(err)
+		}
+		pause(50 * time.Millisecond)
+	}
+	if got := l.node.Stats().Term; got != term || calls.Load()-before < 80 {
+		t.Errorf("term %d became %d after %d appends", term, got, calls.Load()-before)
+	}
+}
+
+// P8: the disks of both followers take two election timeouts for an entry, as they do if it is
+// large. The leader stays, and the entry is committed.
+func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
+	t.Parallel()
+	retry(t, nil, func(t testing.TB, c *trio) {
+		l := c.leader()
+		gate := make(chan struct{})
+		open := sync.OnceFunc(func() { close(gate) })
+		defer open()
+		var gated atomic.Bool
+		var waiting atomic.Int64
+		for _, m := range c.others(l) {
+			c.kill(m.id)
+			m := c.startBroken(m.id, func() error {
+				if gated.Load() {
+					waiting.Add(1)
+					<-gate
+				}
+				return nil
+			})
+			c.eventually("it follows", func() bool { return m.node.View().Ready })
+		}
+		term := l.node.Stats().Term
+		gated.Store(true)
+		write := l.node.Apply([]byte("a=b"), time.Second)
+		c.eventually("both write", func() bool { return waiting.Load() == 2 })
+		pause(2 * c.election)
+		if s := l.node.Stats(); s.Term != term || !l.node.View().IsLeader {
+			t.Fatalf("the leader of term %d is %s in term %d", term, l.node.View().State, s.Term)
+		}
+		open()
+		if err := write.Error(); err != nil || l.node.Stats().Term != term {
+			t.Errorf("in term %d, before %d: %v", l.node.Stats().Term, term, err)
+		}
+	})
+}
+
+// Snapshots are made when the log has grown by enough bytes, the log is cut, and a
+// node that was away gets the snapshot.
+func TestSnapshotsAreMadeByBytes(t *testing.T) {
+	t.Parallel()
+	var made atomic.Int64
+	c := started(t, func(cfg *cluster.Config) {
+		cfg.Log.SnapshotBytes, cfg.Log.TrailingBytes = 64<<10, 1
+		cfg.Observe.Snapshot = func(_ time.Duration, err error) {
+			if err == nil {
+				made.Add(1)
+			}
+		}
+	})
+	away := c.others(c.leader())[0]
+	c.kill(away.id)
+	const count = 100 // more than raft keeps
+	value := strings.Repeat("x", 4<<10)
+	l := c.leader()
+	for i := range count {
+		if err := l.node.Apply([]byte(fmt.Sprint("k", i, "=", value)), time.Second).Error(); err != nil {
+			c.put(fmt.Sprint("k", i), value)
+		}
+	}
+	c.eventually("a snapshot", func() bool { return made.Load() > 1 })
+	c.eventually("the counter starts again", func() bool { return l.node.Stats().Log.SinceSnapshot < 400<<10 })
+	m := c.start(away.id)
+	for i := range count {
+		c.sees(m, fmt.Sprint("k", i), value)
+	}
+	if s := l.node.Stats(); s.SnapshotIndex == 0 || s.Snapshots.Made == 0 {
+		t.Errorf("stats %+v", s)
+	}
+}
+
+// A short log of expensive commands would take every start long. So their work leads to a snapshot,
+// once.
+func TestSnapshotsAreMadeByWork(t *testing.T) {
+	t.Parallel()
+	var work atomic.Uint64
+	c := started(t, func(cfg *cluster.Config) { cfg.Log.Work = work.Load })
+	c.put("k", "v")
+	made := func() uint64 { return c.leader().node.Stats().Snapshots.Made }
+	work.Store(5_000_000_000)
+	c.put("k", "w")
+	if made() != 0 {
+		t.Error("five seconds of work lead to a snapshot")
+	}
+	work.Store(11_000_000_000)
+	c.eventually("a snapshot", func() bool { return made() == 1 })
+	work.Store(20_000_000_000)
+	c.put("k", "x")
+	if made() != 1 {
+		t.Error("work is counted again behind the snapshot")
+	}
+	work.Store(22_000_000_000)
+	c.eventually("another snapshot", func() bool { return made() == 2 })
+}
+
+// Snapshot makes one on demand, and again when there is nothing new.
+func TestSnapshotOnDemand(t *testing.T) {
+	t.Parallel()
+	m := single(t, nil)
+	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+	if err := m.node.Apply([]byte("k=v"), patience).Error(); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if err := m.node.Snapshot(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		pause(2 * time.Millisecond) // raft names snapshots of one index after the millisecond
+	}
+	m.stop()
+	<-m.ended
+	if err := m.node.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.start(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the value", func() bool { return m.fsm.get("k") == "v" })
+}
+
+// An entry over the limit is refused before raft sees it.
+func TestOversizedCommandIsRefused(t *testing.T) {
+	t.Parallel()
+	m := single(t, func(cfg *cluster.Config) { cfg.Log.MaxEntryBytes = 1 << 10 })
+	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+	if err := m.node.Apply(make([]byte, 1<<10+1), patience).Error(); !errors.Is(err, cluster.ErrTooLarge) {
+		t.Errorf("got %v", err)
+	}
+	if err := m.node.Apply(make([]byte, 1<<10), patience).Error(); err != nil {
+		t.Errorf("an entry of the limit: %v", err)
+	}
+}
+
+// A follower that is far behind gets big entries in requests of bounded size.
+func TestBigEntriesReachAFollowerThatWasAway(t *testing.T) {
+	t.Parallel()
+	if testkit.UnderRace {
+		t.Skip("the race detector takes long to copy so much; make test runs this without it")
+	}
+	const count, size = 4, 3 << 20 // more than one request
+	retry(t, nil, func(t testing.TB, c *trio) {
+		m := c.others(c.leader())[0]
+		c.kill(m.id)
+		value := strings.Repeat("x", size)
+		for i := range count {
+			c.put(fmt.Sprint("k", i), value)
+		}
+		m = c.start(m.id)
+		for i := range count {
+			c.sees(m, fmt.Sprint("k", i), value)
+		}
+	})
+}
+
+// P8: a follower accepts an append that its leader repeats, although a snapshot has replaced what comes before
+// it: the answer was lost because the disk took too long, for instance.
+func TestRepeatedAppendsFitBehindASnapshot(t *testing.T) {
+	t.Parallel()
+	tweak := func(cfg *cluster.Config) { cfg.Log.TrailingBytes = 1 }
+	retry(t, tweak, func(t testing.TB, c *trio) {
+		l := c.leader()
+		m := c.others(l)[0]
+		c.kill(m.id)
+		for i := range 20 {
+			c.put(fmt.Sprint("k", i), "v")
+		}
+		if err := l.node.Snapshot(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		begins := l.node.Stats().SnapshotIndex
+		m = c.start(m.id)
+		c.put("after", "v")
+		c.sees(m, "after", "v")
+		if got := m.node.Stats().SnapshotIndex; got != begins {
+			t.Fatalf("the follower has a snapshot of entry %d, not %d", got, begins)
+		}
+		for _, prev := range []uint64{begins, begins - 3} {
+			if accepted, err := l.node.Repeat(m.id, prev); !accepted || err != nil {
+				t.Errorf("the entries behind %d, with a log behind %d: accepted %v, %v", prev, begins, accepted, err)
+			}
+		}
+	})
+}
+
+// In a release the control file of faults does nothing.
+func TestReleaseIgnoresTheControlFile(t *testing.T) {
+	t.Parallel()
+	if cluster.Disturbable() {
+		t.Skip("built with the tag faults")
+	}
+	m := single(t, nil)
+	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+	if err := os.WriteFile(filepath.Join(m.cfg.Dir, "faults.json"), []byte(`{"store":"eio"}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pause(100 * time.Millisecond)
+	if err := m.node.Apply([]byte("a=b"), patience).Error(); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/sys/clock"
+)
+
+const (
+	// A disk is slow after this many consecutive slow syncs. An election makes two. Appends need a
+	// longer run, because a large entry is slow on any disk.
+	slowVoteRun   = 2
+	slowAppendRun = 5
+	// slowDiskExpiry is how long a disk counts as slow without another sync.
+	slowDiskExpiry = 5 * time.Minute
+)
+
+// diskLatency tracks how long syncs take on this node. It is safe for concurrent use.
+type diskLatency struct {
+	*host
+
+	mu struct {
+		sync.Mutex
+		votes, appends slowRun
+	}
+}
+
+// slowRun counts consecutive slow syncs of one file.
+type slowRun struct {
+	count int
+	last  time.Duration // duration of the last sync, slow or not
+	at    time.Duration // clock.Mono when it finished
+}
+
+func (r *slowRun) add(took, threshold, now time.Duration) {
+	r.count++
+	if took <= threshold {
+		r.count = 0
+	}
+	r.last, r.at = took, now
+}
+
+// latency returns the duration of the last sync if it is recent and ended a run of at least
+// minCount slow ones, and 0 otherwise.
+func (r *slowRun) latency(minCount int, now time.Duration) time.Duration {
+	if r.count < minCount || now-r.at > slowDiskExpiry {
+		return 0
+	}
+	return r.last
+}
+
+// threshold is the longest sync that is not slow.
+func (d *diskLatency) threshold() time.Duration { return d.cfg.ElectionTimeout / 4 }
+
+// voteSynced records a write of the term or vote.
+func (d *diskLatency) voteSynced(took time.Duration) {
+	d.mu.Lock()
+	d.mu.votes.add(took, d.threshold(), clock.Mono())
+	d.mu.Unlock()
+	if took > d.threshold() {
+		d.logRepeated("slow vote", slog.LevelWarn, "slow disk delays elections; use a faster disk or raise election-timeout",
+			"dir", d.cfg.Dir, "sync", took, "election_timeout", d.cfg.ElectionTimeout)
+	}
+}
+
+// appended records an append to the log.
+func (d *diskLatency) appended(took time.Duration) {
+	d.mu.Lock()
+	d.mu.appends.add(took, d.threshold(), clock.Mono())
+	d.mu.Unlock()
+	if observe := d.cfg.Observe.StoreLogs; observe != nil {
+		observe(took)
+	}
+}
+
+// lastVoteSync returns the duration of the last write of the term or vote, 0 if there was none.
+func (d *diskLatency) lastVoteSync() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.mu.votes.last
+}
+
+// slowSync returns how long a sync takes if the disk is slow, and 0 otherwise.
+func (d *diskLatency) slowSync() time.Duration {
+	now := clock.Mono()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return max(d.mu.votes.latency(slowVoteRun, now), d.mu.appends.latency(slowAppendRun, now))
+}

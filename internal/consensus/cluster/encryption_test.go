@@ -1,0 +1,203 @@
+package cluster_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// plainText is part of what the rounds of an order write, in the log and in snapshots.
+const plainText = "round"
+
+// mustKey makes the file of a key.
+func mustKey(t testing.TB, key string) (path string) {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), "key")
+	if err := os.WriteFile(path, []byte(strings.Repeat(key, 32)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// showing are the files below dir in which a text can be read.
+func showing(dir, text string) (list []string, err error) {
+	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		contents, err := os.ReadFile(path)
+		if bytes.Contains(contents, []byte(text)) {
+			list = append(list, path)
+		}
+		return err
+	})
+	return list, err
+}
+
+// P1, P7: a node with a key can be killed at any step. No file shows then what was written, and the
+// node comes back with all that was acknowledged.
+func TestEncryptedNodeShowsNothingAtAnyStep(t *testing.T) {
+	o := order{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Rounds: 1, Key: mustKey(t, "\x01")}
+	each(t, states(t, o, never), func(dir string) error { return comesBack(o, dir) })
+}
+
+// comesBack starts a node that was killed, and wants nothing to be readable before and after.
+func comesBack(o order, dir string) error {
+	o.Dir, o.Rounds = dir, 1                                  // in haste
+	acked, _ := os.ReadFile(filepath.Join(dir, progressFile)) // none before the first round
+	shown, err := showing(dir, plainText)
+	err = errors.Join(err, (&member{id: o.ID, cfg: o.config()}).serves(plainText, string(acked)))
+	after, bad := showing(dir, plainText)
+	if shown = append(shown, after...); len(shown) > 0 {
+		err = errors.Join(err, fmt.Errorf("%s is in %v", plainText, shown))
+	}
+	return errors.Join(err, bad)
+}
+
+// P1: "holdfast rekey" can be killed at any step, too. The node then starts with the key, or says
+// that the command must run again. After that no file shows what was written before.
+func TestRekeyComesBackFromAnyStep(t *testing.T) {
+	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
+		t.Run(store, func(t *testing.T) {
+			o := order{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Store: store, Rounds: 1}
+			m := &member{id: o.ID, cfg: o.config()}
+			if err := errors.Join(m.start(), m.round(1)); err != nil {
+				t.Fatal(err)
+			}
+			m.stop()
+			<-m.ended
+			if err := errors.Join(m.result, m.node.Close()); err != nil {
+				t.Fatal(err)
+			}
+			if shown, err := showing(o.Dir, plainText); err != nil || len(shown) < 2 {
+				t.Fatalf("in plain text it is only in %v, %v", shown, err)
+			}
+			o.Key, o.Rekey = mustKey(t, "\x01"), true
+			each(t, states(t, o, never), func(dir string) error {
+				o := o
+				o.Dir = dir
+				m := &member{id: o.ID, cfg: o.config()}
+				err := m.serves(plainText, "1")
+				if err != nil && strings.Contains(err.Error(), "holdfast rekey") {
+					if _, err = cluster.Rekey(m.cfg, ""); err == nil {
+						err = m.serves(plainText, "1")
+					}
+				}
+				shown, bad := showing(dir, plainText)
+				if len(shown) > 0 {
+					err = errors.Join(err, fmt.Errorf("%s is in %v", plainText, shown))
+				}
+				return errors.Join(err, bad)
+			})
+		})
+	}
+}
+
+// A key for a directory in plain text, and a wrong one, are refused at the start. Afterwards the
+// node starts as before.
+func TestNodeRefusesWrongKey(t *testing.T) {
+	t.Parallel()
+	m := single(t, func(cfg *cluster.Config) { cfg.EncryptionKeyFile = mustKey(t, "\x01") })
+	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+	if err := m.node.Apply([]byte("k=v"), patience).Error(); err != nil {
+		t.Fatal(err)
+	}
+	m.stop()
+	<-m.ended
+	if err := m.node.Close(); err != nil {
+		t.Fatal(err)
+	}
+	right := m.cfg.EncryptionKeyFile
+	for file, want := range map[string]string{
+		"":                               "set encryption-key-file",
+		mustKey(t, "\x02"):               "another key",
+		mustKey(t, "p"):                  "must be random",
+		filepath.Join(m.cfg.Dir, "gone"): "no such file",
+	} {
+		m.cfg.EncryptionKeyFile = file
+		if err := m.start(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+	m.cfg.EncryptionKeyFile = right
+	if err := m.serves("k", "v"); err != nil {
+		t.Error(err)
+	}
+}
+
+// Files that the group can read are for their owner after a start. Files of
+// others stay as they are, and so does a directory with such files.
+func TestStartRestrictsOwnFiles(t *testing.T) {
+	t.Parallel()
+	for _, foreign := range []bool{false, true} {
+		m := single(t, nil)
+		m.stop()
+		<-m.ended
+		if err := m.node.Close(); err != nil {
+			t.Fatal(err)
+		}
+		dump := filepath.Join(m.cfg.Dir, "dump.rdb")
+		if foreign {
+			if err := os.WriteFile(dump, nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		open := map[string]fs.FileMode{m.cfg.Dir: 0o750, filepath.Join(m.cfg.Dir, "raft"): 0o755, filepath.Join(m.cfg.Dir, "raft", "stable.db"): 0o640, dump: 0o644}
+		for path, mode := range open {
+			if err := os.Chmod(path, mode); err != nil && path != dump {
+				t.Fatal(err)
+			}
+		}
+		if err := m.start(); err != nil {
+			t.Fatal(err)
+		}
+		for path, mode := range open {
+			info, err := os.Stat(path)
+			if err != nil {
+				continue // there is no file of others
+			}
+			if kept := foreign && (path == dump || path == m.cfg.Dir); (info.Mode().Perm() == mode) != kept || !kept && info.Mode().Perm()&0o077 != 0 {
+				t.Errorf("foreign=%v: %s has %v", foreign, path, info.Mode())
+			}
+		}
+	}
+}
+
+// Nodes with different keys are one cluster: one that was away for long gets a snapshot of another.
+func TestSnapshotReachesNodeWithAnotherKey(t *testing.T) {
+	t.Parallel()
+	keys := map[string]string{"n1": mustKey(t, "\x01"), "n2": mustKey(t, "\x02"), "n3": mustKey(t, "\x03")}
+	c := started(t, func(cfg *cluster.Config) {
+		cfg.Log.Store, cfg.Log.TrailingBytes = cluster.LogStoreBolt, 1 // it gives no entry that was cut off
+		cfg.EncryptionKeyFile = keys[cfg.NodeID]
+	})
+	m := c.members["n3"]
+	c.put("k", "old")
+	c.sees(m, "k", "old")
+	c.kill(m.id)
+	l := c.leader()
+	for range 300 {
+		l.node.Apply([]byte("k=new"), time.Second)
+	}
+	c.put("last", "1")
+	for _, other := range c.live() {
+		c.sees(other, "last", "1")
+		if err := other.node.Snapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.start(m.id)
+	c.sees(m, "last", "1")
+	if !installed(m.cfg.Dir) {
+		t.Error("it got no snapshot")
+	}
+}

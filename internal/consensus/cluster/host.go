@@ -1,0 +1,143 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+)
+
+// host is what the parts of a node share: the configuration, the log, the goroutines, and the way
+// to stop the node. It is safe for concurrent use.
+type host struct {
+	cfg     Config
+	log     *slog.Logger
+	hclog   hclog.Logger // for raft and its stores
+	repeats repeats
+	hooks   hooks
+
+	hint chan struct{} // holds a request for a new view
+	beat bell.Bell     // rung every pingEvery
+	ctx  context.Context
+	stop context.CancelCauseFunc // the first cause is why the node stops
+	wg   sync.WaitGroup          // goroutines of the node and of its connections
+	left atomic.Int32            // what Run did not wait for any longer and has not ended
+
+	seenAt atomic.Pointer[string] // this node's address as connections show it; see announced
+}
+
+func newHost(cfg Config) *host {
+	h := &host{cfg: cfg, log: cfg.Logger, hclog: raftLogger(cfg.Logger), hint: make(chan struct{}, 1)}
+	h.ctx, h.stop = context.WithCancelCause(context.Background())
+	return h
+}
+
+// window is for how long an answer says something about the present: two election timeouts.
+func (h *host) window() time.Duration { return 2 * h.cfg.ElectionTimeout }
+
+// pingEvery is the time between two pings.
+func (h *host) pingEvery() time.Duration { return h.cfg.ElectionTimeout / 3 }
+
+func (h *host) look() { bell.Hint(h.hint) }
+
+// logRepeated logs a line unless one with the same key was logged a short while ago. The next line
+// says how many were left out.
+func (h *host) logRepeated(key string, level slog.Level, msg string, args ...any) {
+	h.logAdmitted(key, 0, level, msg, args)
+}
+
+// logAttempt logs a line about a failed attempt to connect. While the attempts go on, the one with the
+// same key comes back as rarely as any line, but it does: the reason may be another one by then.
+func (h *host) logAttempt(key string, level slog.Level, msg string, args ...any) {
+	h.logAdmitted(key, repeatPauseMax, level, msg, args)
+}
+
+func (h *host) logAdmitted(key string, least time.Duration, level slog.Level, msg string, args []any) {
+	left, ok := h.repeats.admits(key, least, clock.Mono())
+	if !ok {
+		return
+	}
+	if left > 0 {
+		args = append(args, "times_before", left)
+	}
+	if level >= slog.LevelWarn {
+		h.log.Warn(msg, args...)
+		return
+	}
+	h.log.Info(msg, args...)
+}
+
+// fail stops the node because of err, if it is not nil. The first error counts.
+func (h *host) fail(err error) {
+	if err == nil || h.ctx.Err() != nil {
+		return
+	}
+	h.log.Error("the node stops", "err", err)
+	h.stop(err)
+}
+
+// cause is why the node has stopped; nil if it was asked to.
+func (h *host) cause() error {
+	if err := context.Cause(h.ctx); !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
+}
+
+// background runs f in a goroutine and then calls done with its error, or with another one after
+// bound or when the node stops. A future of raft may never resolve; the goroutine that waits for it
+// stays then.
+func (h *host) background(bound time.Duration, f func() error, done func(error)) {
+	result := make(chan error, 1)
+	go func() { result <- f() }() // ends with f
+	h.wg.Go(func() {
+		t := time.NewTimer(bound)
+		defer t.Stop()
+		select {
+		case err := <-result:
+			done(err)
+		case <-t.C:
+			done(context.DeadlineExceeded)
+		case <-h.ctx.Done():
+			done(errClosed)
+		}
+	})
+}
+
+// shutdownBound is how long a part may take to stop. A hanging disk can keep it for ever.
+const shutdownBound = 5 * time.Second
+
+// within waits for f, but no longer than shutdownBound, unless a script is still running.
+func (h *host) within(what string, f func()) error {
+	done := make(chan struct{})
+	h.left.Add(1)
+	go func() { // ends with f; if that hangs, with the process
+		defer close(done)
+		defer h.left.Add(-1)
+		f()
+	}()
+	t := time.NewTimer(shutdownBound)
+	defer t.Stop()
+	for {
+		select {
+		case <-done:
+			return nil
+		case <-t.C:
+		}
+		if !h.cfg.ScriptRunning() {
+			return fmt.Errorf("%s did not end within %v", what, shutdownBound)
+		}
+		t.Reset(shutdownBound)
+	}
+}
+
+// errClosed is why an operation on a stopped node fails.
+var errClosed = errors.New("the node has stopped")

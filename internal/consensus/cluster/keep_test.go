@@ -1,0 +1,289 @@
+package cluster_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+)
+
+// stored reads the time of a machine, which is its key "time", in ms.
+type stored struct{}
+
+func (stored) Entry([]byte) (int64, error) { return 7, nil }
+
+func (stored) Snapshot(from io.Reader) (at int64, err error) {
+	var i image
+	if err := json.NewDecoder(from).Decode(&i); err != nil {
+		return 0, err
+	}
+	if text := i.Data["time"]; text != "" {
+		at, err = strconv.ParseInt(text, 10, 64)
+	}
+	return at, err
+}
+
+// Old snapshots and the log behind them are kept as long as the configuration says, over a restart,
+// and while there is space. A clock that jumps removes nothing.
+func TestThePastIsKept(t *testing.T) {
+	t.Parallel()
+	var d disk
+	now := time.Duration(0)
+	var dataset atomic.Int64
+	m := single(t, func(cfg *cluster.Config) {
+		d.watch(cfg)
+		cfg.Space.Volume = func() (cluster.Volume, error) { return cluster.Volume{Size: 200 * mark, Free: d.free.Load()}, nil }
+		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1
+		cfg.Log.DatasetBytes = dataset.Load
+	})
+	again := func() {
+		eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+	}
+	write := func(snapshots int, after time.Duration) {
+		t.Helper()
+		for i := range snapshots {
+			now += after
+			if err := m.node.Apply(fmt.Appendf(nil, "time=%d", now.Milliseconds()), patience).Error(); err != nil {
+				t.Fatal(err)
+			}
+			for j := range 20 { // more than raft keeps
+				if err := m.node.Apply(fmt.Appendf(nil, "k%d=%d", j, i), patience).Error(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := m.node.Snapshot(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	// kept stops the node, compares what there is, and starts it again.
+	kept := func(snapshots int, whole bool) {
+		t.Helper()
+		m.stop()
+		<-m.ended
+		_ = m.node.Close()
+		h, err := cluster.OpenHistory(m.cfg.Dir, "", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		list, err := h.Snapshots().List()
+		first := h.First()
+		if err != nil || len(list) != snapshots || (first == 1) != whole {
+			t.Errorf("there are %d snapshots and the log from %d on, %v; want %d, the whole log: %v", len(list), first, err, snapshots, whole)
+		}
+		if oldest := list[len(list)-1]; first > oldest.Index+1 {
+			t.Errorf("the log begins at %d, and the oldest snapshot ends at %d", first, oldest.Index)
+		}
+		if err := h.Close(); err != nil {
+			t.Error(err)
+		}
+		if err := m.start(); err != nil {
+			t.Fatal(err)
+		}
+		again()
+		oldest := list[len(list)-1].Index
+		for index, want := range map[uint64]uint64{1: oldest, oldest + 1: oldest, math.MaxUint64: list[0].Index} {
+			found, contents, err := m.node.Past(index)
+			switch {
+			case err != nil || (found == nil) != (whole && index == 1):
+				t.Errorf("before %d there is %+v, %v", index, found, err)
+			case found != nil:
+				if _, err := io.Copy(io.Discard, contents); found.Index != want || err != nil || contents.Close() != nil {
+					t.Errorf("before %d there is a snapshot of %d, %v, want %d", index, found.Index, err, want)
+				}
+			}
+		}
+	}
+	again()
+	const year = 365 * 24 * time.Hour
+	write(4, time.Minute)
+	kept(4, true)
+	write(1, year)
+	write(1, time.Minute)
+	write(1, year)
+	kept(7, true)
+	write(5, 13*time.Minute)
+	kept(7, false)
+	write(4, time.Minute)
+	dataset.Store(60 * mark) // the past must leave space for the next snapshot
+	write(1, time.Minute)
+	dataset.Store(0)
+	d.free.Store(40 * mark) // the past must not grow
+	kept(6, false)
+	write(1, time.Minute)
+	kept(3, false)
+	d.free.Store(3 * mark / 2) // and must go
+	eventually(t, "the past is gone", func() bool {
+		list, err := filepath.Glob(filepath.Join(m.cfg.Dir, "raft", "snapshots", "*"))
+		return err == nil && len(list) == 1
+	})
+}
+
+// A node starts from an older snapshot and the log behind it if newer ones are damaged, and after two
+// snapshots of one state.
+func TestOlderSnapshotsReplaceDamagedOnes(t *testing.T) {
+	t.Parallel()
+	m := single(t, func(cfg *cluster.Config) { cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1 })
+	ready := func() {
+		t.Helper()
+		eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+	}
+	snapshots := func() []string {
+		list, err := filepath.Glob(filepath.Join(m.cfg.Dir, "raft", "snapshots", "*"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return list // by their places in the log, as all numbers have two digits
+	}
+	ready()
+	if reach, known := m.node.Reach(); reach != 7 || !known {
+		t.Errorf("the past begins at %v, %v", reach, known)
+	}
+	for i := range 3 {
+		for j := range 20 { // more than raft keeps
+			if err := m.node.Apply(fmt.Appendf(nil, "k%d=%d", j, i), patience).Error(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := m.node.Snapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	pause(2 * time.Millisecond) // raft names snapshots of one index after the millisecond
+	if err := m.node.Snapshot(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	m.halt(t)
+	list := snapshots()
+	if len(list) != 4 {
+		t.Fatalf("there are %v", list)
+	}
+	if err := m.start(); err != nil {
+		t.Fatalf("after two snapshots of one state: %v", err)
+	}
+	ready()
+	m.halt(t)
+	for _, damaged := range list[1:] {
+		path := filepath.Join(damaged, "state.bin")
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text[len(text)/2] ^= 1
+		if err := os.WriteFile(path, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := m.start(); err != nil {
+		t.Fatalf("with damaged snapshots: %v", err)
+	}
+	ready()
+	if got := m.fsm.get("k19"); got != "2" {
+		t.Errorf("the last write is %q", got)
+	}
+	if left := snapshots(); !slices.Equal(left, list[:1]) {
+		t.Errorf("there are %v, want %v", left, list[:1])
+	}
+}
+
+// halt stops the node.
+func (m *member) halt(t *testing.T) {
+	t.Helper()
+	m.stop()
+	<-m.ended
+	if err := m.node.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// A node that was sent a snapshot reads the entries from before it in the logs of the others, for backups.
+func TestOldEntriesComeFromOthers(t *testing.T) {
+	t.Parallel()
+	c := started(t, func(cfg *cluster.Config) { cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1 })
+	m := c.members["n3"]
+	c.put("first", "v")
+	c.kill(m.id)
+	for i := range 20 { // more than raft keeps
+		c.put("k", strconv.Itoa(i))
+	}
+	for _, m := range c.live() {
+		if err := m.node.Snapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.start(m.id)
+	c.sees(m, "k", "19")
+	var e raft.Log
+	found := false
+	c.eventually("it knows what is committed", func() bool { return m.node.Committed() > 20 })
+	last := m.node.Committed()
+	for index := uint64(1); index <= last; index++ {
+		if err := m.node.Entry(index, &e); err != nil || e.Index != index {
+			t.Fatalf("entry %d is %d, %v", index, e.Index, err)
+		}
+		found = found || string(e.Data) == "first=v"
+	}
+	if !found {
+		t.Error("the first write is in no entry")
+	}
+	for _, other := range c.others(m) {
+		c.kill(other.id)
+	}
+	if err := m.node.Entry(1, &e); !errors.Is(err, raft.ErrLogNotFound) {
+		t.Errorf("the node has the entry itself: %v", err)
+	}
+}
+
+// A node starts although somebody has removed the oldest file of its log, which only the past needs.
+func TestRemovedFilesOfTheLogAreNotMissed(t *testing.T) {
+	t.Parallel()
+	m := single(t, func(cfg *cluster.Config) { cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1 })
+	ready := func() {
+		t.Helper()
+		eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+	}
+	files := func() []string {
+		list, err := filepath.Glob(filepath.Join(m.cfg.Dir, "raft", "wal", "*.wal"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return list // by their first entries
+	}
+	ready()
+	value := strings.Repeat("x", 4<<20)
+	for i := 0; len(files()) < 3; i++ {
+		if err := m.node.Apply(fmt.Appendf(nil, "k=%d %s", i, value), patience).Error(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := m.node.Apply([]byte("k=last"), patience).Error(); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.node.Snapshot(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	m.halt(t)
+	if err := os.Remove(files()[0]); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.start(); err != nil {
+		t.Fatal(err)
+	}
+	ready()
+	if got := m.fsm.get("k"); got != "last" {
+		t.Errorf("k is %.20q", got)
+	}
+}

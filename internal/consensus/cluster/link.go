@@ -1,0 +1,165 @@
+package cluster
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/sys/clock"
+)
+
+// link is this node's probe connection to a peer. It sends questions and receives answers. When the
+// connection breaks it is dialed again.
+type link struct {
+	probes *probes
+	peer   *peer
+	again  chan struct{} // the peer is up: dial at once
+
+	conn atomic.Pointer[session] // nil while there is none
+
+	mu struct {
+		sync.Mutex
+		pings [16]ping // by nonce
+		nonce uint64
+		since int // regular pings since the last answer on the present connection
+	}
+}
+
+// ping is a question that was sent.
+type ping struct {
+	nonce uint64
+	asked time.Duration
+}
+
+func (s *probes) newLink(p *peer) *link {
+	return &link{probes: s, peer: p, again: make(chan struct{}, 1)}
+}
+
+func (l *link) up() bool { return l.conn.Load() != nil }
+
+// send writes a frame, if the link is up. If the connection does not take it, it is closed.
+func (l *link) send(frame []byte) {
+	conn := l.conn.Load()
+	if conn == nil || l.probes.hooks.cut(l.peer.id) != nil {
+		return
+	}
+	if _, err := conn.Write(frame); err != nil {
+		closeConn(conn)
+	}
+}
+
+func (l *link) ping(now time.Duration) {
+	last, _ := l.peer.last()
+	l.mu.Lock()
+	l.mu.nonce++
+	nonce := l.mu.nonce
+	l.mu.pings[nonce%uint64(len(l.mu.pings))] = ping{nonce, now}
+	l.mu.Unlock()
+	frame := binary.BigEndian.AppendUint64([]byte{askPing}, nonce)
+	l.send(binary.BigEndian.AppendUint64(frame, last.hash))
+}
+
+// asked is when the ping with this nonce was sent, which was answered now.
+func (l *link) asked(nonce uint64) (time.Duration, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.since = 0
+	p := &l.mu.pings[nonce%uint64(len(l.mu.pings))]
+	if p.nonce != nonce || p.asked == 0 {
+		return 0, false
+	}
+	at := p.asked
+	*p = ping{}
+	return at, true
+}
+
+func (l *link) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		c, err := l.probes.net.dial(ctx, l.peer, kindProbe)
+		if err != nil {
+			l.probes.stranger(ctx, l.peer, err)
+			t := time.NewTimer(l.probes.cfg.ElectionTimeout / 2)
+			select {
+			case <-ctx.Done():
+			case <-t.C:
+			case <-l.again:
+				clock.Pause(ctx, 5*time.Millisecond) // let it finish starting
+			}
+			t.Stop()
+			continue
+		}
+		l.serve(ctx, c)
+	}
+}
+
+func (l *link) serve(ctx context.Context, c *session) {
+	stop := context.AfterFunc(ctx, func() { closeConn(c) })
+	l.mu.Lock()
+	l.mu.since = 0
+	l.mu.Unlock()
+	l.conn.Store(c)
+	l.ping(l.probes.cfg.Clock.Boot())
+	l.probes.confirm.connected(l)
+	err := l.read(c)
+	l.conn.Store(nil)
+	stop()
+	closeConn(c)
+	l.peer.disconnected(c.said.instance)
+	l.probes.look()
+	if ctx.Err() == nil {
+		l.probes.log.Debug("probe connection ended", "node", l.peer.id, "err", err)
+	}
+}
+
+func (l *link) read(c *session) error {
+	r := bufio.NewReader(c.Conn)
+	var head [1 + nonceLen]byte
+	for {
+		if _, err := io.ReadFull(r, head[:]); err != nil {
+			return err
+		}
+		nonce := binary.BigEndian.Uint64(head[1:])
+		switch head[0] {
+		case sayTerm:
+			var term [8]byte
+			if _, err := io.ReadFull(r, term[:]); err != nil {
+				return err
+			}
+			if l.probes.hooks.cut(l.peer.id) == nil {
+				l.probes.confirm.answered(l, nonce, binary.BigEndian.Uint64(term[:]))
+			}
+		case sayPing:
+			rep, err := readReport(r)
+			if err != nil {
+				return err
+			}
+			l.answered(c, nonce, &rep)
+		default:
+			return errFrame
+		}
+	}
+}
+
+func (l *link) answered(c *session, nonce uint64, r *report) {
+	if asked, ok := l.asked(nonce); ok && l.probes.hooks.cut(l.peer.id) == nil {
+		l.peer.sighted(c.said.instance, l.probes.cfg.Clock.Boot())
+		l.peer.pledges(pledged{c.said.instance, r.election})
+		l.probes.reported(l.peer, r, nonce, asked)
+	}
+}
+
+// stale closes the connection if there was no answer for so many calls, one with each regular ping.
+// A half-open connection does not stay.
+func (l *link) stale(limit int) {
+	l.mu.Lock()
+	l.mu.since++
+	deaf := l.mu.since > limit
+	l.mu.Unlock()
+	if conn := l.conn.Load(); conn != nil && deaf {
+		closeConn(conn)
+	}
+}

@@ -1,0 +1,21 @@
+package cluster
+
+import (
+	"net"
+
+	"github.com/holdfast/holdfast/internal/sys/quiet"
+)
+
+// quietConn is a connection between nodes that is read and written by system calls of which the Go
+// scheduler is not informed. It is safe for concurrent use, because different goroutines write
+// pings and answers to probes.
+type quietConn struct {
+	net.Conn
+	socket *quiet.Socket
+}
+
+// Read reads what has arrived, and waits for that.
+func (c *quietConn) Read(b []byte) (int, error) { return c.socket.Read(b) }
+
+// Write writes all of b.
+func (c *quietConn) Write(b []byte) (int, error) { return c.socket.Write(b) }

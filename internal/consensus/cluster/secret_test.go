@@ -1,0 +1,353 @@
+package cluster_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+)
+
+// agreeOn waits until all running nodes have only one secret.
+func (c *trio) agreeOn(secret string) {
+	c.t.Helper()
+	c.eventually("all nodes have the secret "+secret, func() bool {
+		for _, m := range c.live() {
+			if !slices.Equal(m.node.Secrets(), []string{secret}) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// changeSecret has the leader change the secret and returns the members that this waits for.
+func (c *trio) changeSecret(secret string) (waits []string) {
+	c.t.Helper()
+	c.eventually("the secret changes to "+secret, func() bool {
+		var err error
+		waits, err = c.leader().node.ChangeSecret(c.t.Context(), secret)
+		return err == nil
+	})
+	return waits
+}
+
+// wipe empties the directory of a node that does not run.
+func (m *member) wipe(t testing.TB) {
+	t.Helper()
+	if err := os.RemoveAll(m.cfg.Dir); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// P7: the secret changes while the nodes serve, without an election. Afterwards a node with a wiped
+// disk comes back with the new secret only.
+func TestSecretChangesWhileNodesRun(t *testing.T) {
+	t.Parallel()
+	retry(t, nil, func(t testing.TB, c *trio) {
+		l := c.leader()
+		term := l.node.View().Term
+		if waits := c.changeSecret("new"); len(waits) > 0 {
+			t.Fatalf("it waits for %v", waits)
+		}
+		c.agreeOn("new")
+		c.put("k", "v")
+		if v := l.node.View(); v.Term != term || !v.IsLeader {
+			t.Errorf("%s led term %d, and now there is %+v", l.id, term, v)
+		}
+		out := c.others(l)[0]
+		c.kill(out.id)
+		out.wipe(t)
+		c.start(out.id)
+		pause(4 * c.election)
+		if out.node.Formed() {
+			c.test.Error("the old secret was accepted after its end")
+		}
+		c.kill(out.id)
+		out.cfg.Secret = "new"
+		c.start(out.id)
+		c.sees(out, "k", "v")
+	})
+}
+
+// P7: who has begun a handshake with the old secret before it ends does not get in afterwards.
+func TestHandshakeOutlivesNoSecret(t *testing.T) {
+	t.Parallel()
+	c := started(t, nil)
+	c.put("k", "1")
+	l := c.leader()
+	half := func() func() error {
+		finish, err := cluster.HalfOpen(l.cfg.Bind, l.id, "open sesame")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return finish
+	}
+	if err := half()(); err != nil {
+		t.Errorf("before the change: %v", err)
+	}
+	finish := half()
+	c.changeSecret("new")
+	c.agreeOn("new")
+	if finish() == nil {
+		t.Error("the old secret was accepted after its end")
+	}
+}
+
+// A member that is down learns the new secret when it comes back. Until then both are valid.
+func TestAbsentMemberLearnsTheNewSecret(t *testing.T) {
+	t.Parallel()
+	c := started(t, nil)
+	c.put("k", "1")
+	out := c.others(c.leader())[0]
+	c.kill(out.id)
+	if waits := c.changeSecret("new"); !slices.Equal(waits, []string{out.id}) {
+		t.Errorf("it waits for %v", waits)
+	}
+	if _, err := c.leader().node.ChangeSecret(t.Context(), "third"); err == nil || !strings.Contains(err.Error(), "waits for "+out.id) {
+		t.Errorf("a second change: %v", err)
+	}
+	c.start(out.id)
+	c.agreeOn("new")
+	c.put("k", "2")
+	c.sees(out, "k", "2")
+}
+
+// Whenever the leader is killed during a change, the nodes go on serving, and have one secret in the
+// end.
+func TestSecretChangeSurvivesALostLeader(t *testing.T) {
+	t.Parallel()
+	for name, steps := range map[string]func(ctx context.Context, l *cluster.Node, a, b string) error{
+		"nobody else knows": func(ctx context.Context, l *cluster.Node, _, _ string) error { return l.BeginSecret(ctx, "new") },
+		"one member knows":  func(ctx context.Context, l *cluster.Node, a, _ string) error { return l.BeginSecret(ctx, "new", a) },
+		"all know":          func(ctx context.Context, l *cluster.Node, a, b string) error { return l.BeginSecret(ctx, "new", a, b) },
+		"the leader has the second step": func(ctx context.Context, l *cluster.Node, a, b string) error {
+			if err := l.BeginSecret(ctx, "new", a, b); err != nil {
+				return err
+			}
+			return l.StepSecret(ctx)
+		},
+		"only the leader has ended the old one": func(ctx context.Context, l *cluster.Node, a, b string) error {
+			if err := l.BeginSecret(ctx, "new", a, b); err != nil {
+				return err
+			}
+			if err := l.StepSecret(ctx, a, b); err != nil {
+				return err
+			}
+			return l.StepSecret(ctx)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			retry(t, nil, func(t testing.TB, c *trio) {
+				c.put("k", "0")
+				l := c.leader()
+				rest := c.others(l)
+				if err := steps(t.Context(), l.node, rest[0].id, rest[1].id); err != nil {
+					t.Fatal(err)
+				}
+				c.kill(l.id)
+				c.put("k", "1")
+				c.start(l.id)
+				c.put("k", "2")
+				c.sees(l, "k", "2")
+				c.eventually("one secret everywhere", func() bool {
+					first := l.node.Secrets()
+					return len(first) == 1 && slices.Equal(first, rest[0].node.Secrets()) && slices.Equal(first, rest[1].node.Secrets())
+				})
+			})
+		})
+	}
+}
+
+// P3: a leader that was cut off has begun a change that nobody else knows, and the next one makes
+// another. All nodes follow the later one.
+func TestTwoLeadersChangeTheSecret(t *testing.T) {
+	t.Parallel()
+	retry(t, nil, func(t testing.TB, c *trio) {
+		c.put("k", "0")
+		l := c.leader()
+		if err := l.node.BeginSecret(t.Context(), "of the old leader"); err != nil {
+			t.Fatal(err)
+		}
+		rest := c.others(l)
+		c.wires.isolate(l.id, rest[0].id, rest[1].id)
+		next := c.leaderAmong(rest[0].id, rest[1].id)
+		if _, err := l.node.ChangeSecret(t.Context(), "too late"); err == nil {
+			c.test.Error("a leader without a majority changes the secret")
+		}
+		c.eventually("the new leader changes the secret", func() bool {
+			_, err := next.node.ChangeSecret(t.Context(), "of the new leader")
+			return err == nil
+		})
+		c.wires.heal()
+		c.agreeOn("of the new leader")
+		c.put("k", "1")
+		c.sees(l, "k", "1")
+	})
+}
+
+// P7: a member that is away keeps the old secret valid until it is removed. The secret can then change
+// again and again, and the old disk of that member is worth nothing: it comes back as a new node.
+func TestRemovedMemberEndsTheOldSecret(t *testing.T) {
+	t.Parallel()
+	c := started(t, nil)
+	c.put("k", "1")
+	out := c.others(c.leader())[0]
+	c.kill(out.id)
+	if waits := c.changeSecret("second"); !slices.Equal(waits, []string{out.id}) {
+		t.Errorf("it waits for %v", waits)
+	}
+	c.change("removal", "is no member", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Remove(ctx, out.id) })
+	c.agreeOn("second")
+	c.changeSecret("third")
+	c.agreeOn("third")
+	c.start(out.id)
+	c.put("k", "2")
+	pause(4 * c.election)
+	if v := out.node.View(); v.Leader != "" || v.Quorum || out.fsm.get("k") == "2" {
+		t.Errorf("with the first secret it sees leader %q, quorum %v, k=%s", v.Leader, v.Quorum, out.fsm.get("k"))
+	}
+	c.kill(out.id)
+	out.wipe(t)
+	out.cfg.Secret, out.cfg.Join, out.cfg.Announce, out.cfg.Peers = "third", []string{c.leader().cfg.Bind}, out.cfg.Bind, nil
+	c.start(out.id)
+	c.sees(out, "k", "2")
+}
+
+// logText is a log that a test reads. It is safe for concurrent use.
+type logText struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (l *logText) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *logText) has(text string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return bytes.Contains(l.text.Bytes(), []byte(text))
+}
+
+// Without a secret the nodes make one of their password, once. An edited password changes nothing,
+// and the log says so.
+func TestSecretIsDerivedOnce(t *testing.T) {
+	t.Parallel()
+	log := new(logText)
+	password := "pass word"
+	c := started(t, func(cfg *cluster.Config) {
+		cfg.Secret, cfg.Password = "", password
+		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
+	})
+	c.put("k", "1")
+	c.agreeOn(cluster.DeriveSecret(password))
+	out := c.others(c.leader())[0]
+	c.kill(out.id)
+	password = "edited"
+	c.start(out.id)
+	c.put("k", "2")
+	c.sees(out, "k", "2")
+	c.eventually("a warning", func() bool { return log.has("RAFT SECRET on the master accepts it") })
+	if log.has("pass word") || log.has("=edited") || log.has(c.leader().node.Secret()) {
+		t.Error("the log has a secret")
+	}
+	if info, err := os.Stat(filepath.Join(out.cfg.Dir, "secret.json")); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("the file: %v, %v", info, err)
+	}
+}
+
+// Operators may also change the secret by restarting one node after the other with a new one. Both
+// are valid until it is made the cluster's.
+func TestSecretChangesByRestarts(t *testing.T) {
+	t.Parallel()
+	c := started(t, nil)
+	c.put("k", "formed")
+	for i, id := range slices.Clone(c.ids) {
+		c.kill(id)
+		c.members[id].cfg.Secret = "edited"
+		c.start(id)
+		c.put("k", id)
+		c.sees(c.members[id], "k", id)
+		if got := c.members[id].node.Secret(); got != "open sesame" {
+			t.Errorf("node %d proves %q", i, got)
+		}
+	}
+	if waits := c.changeSecret("edited"); len(waits) > 0 {
+		t.Errorf("it waits for %v", waits)
+	}
+	c.agreeOn("edited")
+}
+
+// A lone node needs no secret, and can be given one.
+func TestLoneNodeGetsASecret(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t, nil)
+	m := c.members["n1"]
+	m.cfg.Peers, m.cfg.Secret = nil, ""
+	c.start("n1")
+	c.eventually("it leads", func() bool { return confirm(m, time.Second) == nil })
+	if m.node.Secret() != "" {
+		t.Error("it has a secret")
+	}
+	if waits, err := m.node.ChangeSecret(t.Context(), "first"); err != nil || len(waits) > 0 {
+		t.Fatal(waits, err)
+	}
+	c.kill("n1")
+	c.start("n1")
+	if got := m.node.Secret(); got != "first" {
+		t.Errorf("it has %q", got)
+	}
+}
+
+// P7: in encrypted files nobody finds the secret, before and after a change. "holdfast rekey" keeps it.
+func TestSecretIsEncryptedWithTheFiles(t *testing.T) {
+	t.Parallel()
+	const first, second = "planted-first-secret", "planted-second-secret"
+	key := mustKey(t, "\x01")
+	m := single(t, func(cfg *cluster.Config) { cfg.Secret, cfg.Bind, cfg.EncryptionKeyFile = first, freeAddr(t), key })
+	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+	if _, err := m.node.ChangeSecret(t.Context(), second); err != nil {
+		t.Fatal(err)
+	}
+	end := func() {
+		t.Helper()
+		m.stop()
+		<-m.ended
+		if err := errors.Join(m.result, m.node.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	end()
+	for _, step := range []struct{ now, old string }{{key, ""}, {"", key}, {key, ""}} {
+		m.cfg.EncryptionKeyFile = step.now
+		if _, err := cluster.Rekey(m.cfg, step.old); err != nil {
+			t.Fatal(err)
+		}
+		for _, text := range []string{first, second} {
+			shown, err := showing(m.cfg.Dir, base64.StdEncoding.EncodeToString([]byte(text)))
+			if readable := text == second && step.now == ""; err != nil || len(shown) > 0 != readable {
+				t.Errorf("with key %q: %s is in %v, %v", step.now, text, shown, err)
+			}
+		}
+		if err := m.start(); err != nil {
+			t.Fatal(err)
+		}
+		if got := m.node.Secret(); got != second {
+			t.Errorf("with key %q the secret is %q", step.now, got)
+		}
+		end()
+	}
+}

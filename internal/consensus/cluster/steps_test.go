@@ -1,0 +1,347 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// P1: a node that is alone comes back from any step of its first start, of appends, of
+// a snapshot and of the cut of its log, with all that was acknowledged.
+func TestLoneNodeComesBackFromAnyStep(t *testing.T) {
+	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
+		if testing.Short() && store == cluster.LogStoreBolt {
+			continue
+		}
+		t.Run(store, func(t *testing.T) {
+			o := order{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Store: store, Rounds: 1}
+			each(t, states(t, o, never), func(dir string) error {
+				o := o
+				o.Dir = dir
+				acked, _ := os.ReadFile(filepath.Join(dir, progressFile)) // none before the first round
+				return (&member{id: o.ID, cfg: o.config()}).serves("round", string(acked))
+			})
+		})
+	}
+}
+
+func never() bool { return false }
+
+// each calls f for some directories at a time.
+func each(t *testing.T, dirs []string, f func(dir string) error) {
+	t.Helper()
+	if len(dirs) < 10 {
+		t.Fatalf("%d states", len(dirs))
+	}
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, 4)
+	for i, dir := range dirs {
+		wg.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			if err := f(dir); err != nil {
+				t.Errorf("state %d of %d: %v", i, len(dirs), err)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// serves starts a node that needs no other, and returns why it does not lead, take a write, or
+// have a value; want may be empty.
+func (m *member) serves(key, want string) (err error) {
+	if err := m.start(); err != nil {
+		return err
+	}
+	defer func() {
+		m.stop()
+		<-m.ended
+		err = errors.Join(err, m.result, m.node.Close())
+		if left := leftovers(m.cfg.Dir); len(left) > 0 {
+			err = errors.Join(err, fmt.Errorf("%v is left", left))
+		}
+	}()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for m.node.Confirm(ctx) != nil {
+		select {
+		case <-m.ended:
+			return errors.New("it has stopped")
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(time.Millisecond):
+		}
+	}
+	if got := m.fsm.get(key); want != "" && got != want {
+		return fmt.Errorf("%s is %q, want %q", key, got, want)
+	}
+	return m.node.Apply([]byte("k=v"), patience).Error()
+}
+
+// leftovers are what was never finished in a data directory.
+func leftovers(dir string) (list []string) {
+	for _, pattern := range []string{"*.tmp", "raft/*.tmp", "raft/*/*.tmp", "raft/wal/unsealed"} {
+		found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is right
+		list = append(list, found...)
+	}
+	return list
+}
+
+// P1: a follower comes back from any step of the installation of a snapshot, and the
+// cluster can be recovered from what it has. So can it from any step of a recovery.
+func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
+	t.Parallel()
+	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
+		if testing.Short() && store == cluster.LogStoreBolt {
+			continue
+		}
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			c, o := leftBehind(t, store)
+			dirs := states(t, o, func() bool {
+				return slices.ContainsFunc(c.live(), func(m *member) bool { return m.node.Acked(o.ID) >= m.fsm.Applied() })
+			})
+			if len(dirs) < 10 {
+				t.Fatalf("%d states", len(dirs))
+			}
+			m := c.members[o.ID]
+			for i, dir := range dirs {
+				copied := dir + "-started"
+				duplicate(t, dir, copied)
+				m.cfg.Dir = copied
+				c.start(m.id)
+				c.put("k", strconv.Itoa(i))
+				c.sees(m, "k", strconv.Itoa(i))
+				c.sees(m, "last", "1")
+				c.kill(m.id)
+			}
+			old := c.leader().node.View().Cluster
+			c.close()
+			for i, dir := range dirs { // without a leader, which would send its snapshot again
+				m.cfg.Dir = dir + "-alone"
+				duplicate(t, dir, m.cfg.Dir)
+				c.start(m.id)
+				eventually(t, "raft has started", func() bool { return m.node.Stats().Term > 0 })
+				if n := m.fsm.restores.Load(); n > 1 {
+					t.Errorf("state %d: %d restores in one start", i, n)
+				}
+				c.kill(m.id)
+			}
+			i := slices.IndexFunc(dirs, installed)
+			if i < 0 {
+				t.Fatal("no snapshot was installed")
+			}
+			o.Dir = dirs[i]
+			recoversNot(t, o, old)
+			recovers(t, o, old)
+		})
+	}
+}
+
+// installed reports whether a directory has a complete snapshot.
+func installed(dir string) bool {
+	whole, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*-*[0-9]")) // the pattern is right
+	return len(whole) > 0
+}
+
+// leftBehind starts a trio and stops its last node until only a snapshot can bring it
+// up to date. It returns what that node is started with.
+func leftBehind(t *testing.T, store string) (*trio, order) {
+	t.Helper()
+	c := started(t, func(cfg *cluster.Config) {
+		cfg.Log.Store, cfg.Log.TrailingBytes = cluster.LogStoreBolt, 1 // it gives no entry that was cut off
+		if cfg.NodeID == "n3" {
+			cfg.Log.Store = store
+		}
+	})
+	m := c.members["n3"]
+	c.put("k", "old")
+	c.sees(m, "k", "old")
+	c.kill(m.id)
+	l := c.leader()
+	for range 300 {
+		l.node.Apply([]byte("k=new"), time.Second)
+	}
+	c.put("last", "1")
+	for _, m := range c.live() {
+		c.sees(m, "last", "1")
+		if err := m.node.Snapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return c, order{ID: m.id, Dir: m.cfg.Dir, Bind: m.cfg.Bind, Store: store, Peers: m.cfg.Peers}
+}
+
+// recoversNot wants nothing to be changed where recovery could not succeed.
+func recoversNot(t *testing.T, o order, old string) {
+	t.Helper()
+	damaged := o.Dir + "-damaged"
+	duplicate(t, o.Dir, damaged)
+	if err := damageSnapshot(damaged); err != nil {
+		t.Fatal(err)
+	}
+	o.Dir = damaged
+	cfg, before := o.config(), look(t, damaged)["node.json"]
+	cfg.FSM = &machine{data: map[string]string{}}
+	if _, err := cluster.Recover(cfg, old); err == nil || !strings.Contains(err.Error(), "CRC mismatch") {
+		t.Errorf("from a damaged snapshot: %v", err)
+	}
+	if look(t, damaged)["node.json"] != before {
+		t.Error("a recovery that failed has changed the node's identity")
+	}
+}
+
+// recovers makes the node of o, of the cluster old, a cluster of its own, and wants the same from
+// any step of that.
+func recovers(t *testing.T, o order, old string) {
+	t.Helper()
+	o.Recover = old
+	each(t, states(t, o, never), func(dir string) error {
+		o := o
+		o.Dir, o.Rounds = dir, 1 // in haste
+		m := &member{id: o.ID, cfg: o.config()}
+		m.cfg.FSM = &machine{data: map[string]string{}}
+		m.cfg.Listen = func() ([]net.Listener, error) {
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			return []net.Listener{l}, err
+		}
+		id, err := os.ReadFile(filepath.Join(dir, "node.json"))
+		if err != nil {
+			return err
+		}
+		if strings.Contains(string(id), `"`+old+`"`) {
+			_, err = cluster.Recover(m.cfg, old)
+		}
+		if err != nil {
+			return err
+		}
+		return m.serves("last", "1")
+	})
+}
+
+// P1: a node whose latest snapshot is damaged does not use an earlier one if its log
+// does not lead from there to what it has acknowledged.
+func TestEarlierSnapshotNeedsTheLogBehindIt(t *testing.T) {
+	t.Parallel()
+	m := single(t, nil)
+	for i := range 2 {
+		eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
+		if err := errors.Join(m.node.Apply(fmt.Appendf(nil, "k=%d", i), patience).Error(), m.node.Snapshot(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m.stop()
+	<-m.ended
+	if err := errors.Join(m.node.Close(), cluster.EmptyLog(m.cfg.Dir), damageSnapshot(m.cfg.Dir)); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.start(); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-m.ended:
+	case <-time.After(patience):
+	}
+	if m.result == nil || !strings.Contains(m.result.Error(), "cannot be restored: CRC mismatch") {
+		t.Errorf("it has ended with %v, and k=%s", m.result, m.fsm.get("k"))
+	}
+}
+
+// damageSnapshot changes the latest snapshot of a node that does not run.
+func damageSnapshot(dir string) error {
+	files, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*", "state.bin")) // the pattern is right
+	if len(files) == 0 {
+		return errors.New("no snapshot")
+	}
+	return os.WriteFile(files[len(files)-1], []byte("{}"), 0o600)
+}
+
+// P1: a new node that was killed between the two writes with which it enters a cluster
+// asks again.
+func TestJoiningGoesOnAfterAnyStep(t *testing.T) {
+	t.Parallel()
+	c := started(t, nil)
+	c.put("k", "v")
+	m := c.join("n4", "n1")
+	o := order{ID: m.id, Dir: m.cfg.Dir, Bind: m.cfg.Bind, Join: m.cfg.Join}
+	identity := func(dir string) bool {
+		_, err := os.Stat(filepath.Join(dir, "node.json"))
+		return err == nil
+	}
+	dirs := states(t, o, func() bool { return identity(o.Dir) })
+	dirs = slices.DeleteFunc(dirs, identity)
+	m.cfg.Dir = dirs[len(dirs)-1]
+	c.start(m.id)
+	c.votes("n1", "n2", "n3", "n4")
+	c.sees(m, "k", "v")
+}
+
+// A node that was killed while it left its cluster serves when it is started again: in that cluster
+// with its data, or in a new one.
+func TestLeavingGoesOnAfterAnyStep(t *testing.T) {
+	t.Parallel()
+	m := single(t, nil)
+	eventually(t, "a write", func() bool { return m.node.Apply([]byte("k=v"), time.Second).Error() == nil })
+	m.stop()
+	<-m.ended
+	if err := m.node.Close(); err != nil {
+		t.Fatal(err)
+	}
+	dirs := states(t, order{ID: m.id, Dir: m.cfg.Dir, Leave: true}, never)
+	if left, _ := filepath.Glob(filepath.Join(dirs[len(dirs)-1], "*.json")); len(left) > 0 || cluster.StoredID(dirs[len(dirs)-1]) != "" {
+		t.Errorf("%v is left", left)
+	}
+	for i, dir := range dirs {
+		want := ""
+		if cluster.StoredID(dir) != "" {
+			want = "v"
+		}
+		cfg := m.cfg
+		cfg.Dir = dir
+		if err := (&member{id: m.id, cfg: cfg}).serves("k", want); err != nil {
+			t.Errorf("state %d of %d: %v", i, len(dirs), err)
+		}
+	}
+}
+
+// P1, P3: a first master that was killed between any two steps, while it formed its cluster with a
+// second node, goes on with that one.
+func TestFoundingGoesOnAfterAnyStep(t *testing.T) {
+	t.Parallel()
+	says := func(m *member, words string) func() bool {
+		return func() bool {
+			text, _ := os.ReadFile(filepath.Join(m.cfg.Dir, "node.json")) // there may be none yet
+			return strings.Contains(string(text), words)
+		}
+	}
+	for name, moment := range map[string]func(first, second *member) func() bool{
+		"ready":          func(first, _ *member) func() bool { return says(first, `"ready"`) },
+		"formed":         func(first, _ *member) func() bool { return says(first, `"formed"`) },
+		"second added":   func(_, second *member) func() bool { return says(second, `"joining"`) },
+		"second settled": func(_, second *member) func() bool { return says(second, `"formed"`) },
+		"second known":   func(first, _ *member) func() bool { return says(first, `"n2"`) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := grown(t, true, "n2")
+			first, second := c.members["n1"], c.start("n2")
+			states(t, order{ID: "n1", Dir: first.cfg.Dir, Bind: first.cfg.Bind, Together: true, Rounds: 1}, moment(first, second))
+			c.start("n1")
+			c.votes("n1", "n2")
+			c.put("k", "v")
+			c.sees(second, "k", "v")
+		})
+	}
+}

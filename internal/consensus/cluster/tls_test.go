@@ -1,0 +1,170 @@
+package cluster_test
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/security/certs"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/testkit/authority"
+)
+
+// certified are the certificates of a node, signed by an authority.
+func certified(tb testing.TB, ca *authority.Authority) *certs.Keeper {
+	tb.Helper()
+	dir := tb.TempDir()
+	ca.Write(tb, dir, authority.Want{Names: []string{"127.0.0.1"}})
+	use := certs.Use{Nodes: true, TLS: config.TLS{
+		CertFile: filepath.Join(dir, authority.CertFile), KeyFile: filepath.Join(dir, authority.KeyFile), CACertFile: filepath.Join(dir, authority.CAFile),
+	}}
+	k, err := certs.New("raft port", func() certs.Use { return use }, clock.System{}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return k
+}
+
+// tap keeps all bytes of the connections that pass through it. It is safe for concurrent use.
+type tap struct {
+	mu    sync.Mutex
+	bytes bytes.Buffer
+}
+
+func (t *tap) Write(p []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.bytes.Write(p)
+}
+
+// contains reports whether a text was among them.
+func (t *tap) contains(text string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return bytes.Contains(t.bytes.Bytes(), []byte(text))
+}
+
+type tapped struct {
+	net.Conn
+	tap *tap
+}
+
+func (c tapped) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	_, _ = c.tap.Write(p[:n])
+	return n, err
+}
+
+func (c tapped) Write(p []byte) (int, error) {
+	_, _ = c.tap.Write(p)
+	return c.Conn.Write(p)
+}
+
+// listen has everything that a node sends and receives on connections that it opens go to the tap.
+func (t *tap) listen(cfg *cluster.Config) {
+	dial := cfg.Dial
+	cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return tapped{conn, t}, nil
+	}
+}
+
+// P1, P7: with TLS the nodes are a cluster as without it, also after a kill, and nobody on the network
+// reads what they write.
+func TestNothingIsReadableBetweenNodesWithTLS(t *testing.T) {
+	t.Parallel()
+	const token = "4a1f-planted-token"
+	for _, secure := range []bool{true, false} {
+		ca, wire := authority.New(t), new(tap)
+		tweaked := map[string]bool{}
+		c := started(t, func(cfg *cluster.Config) {
+			if tweaked[cfg.NodeID] {
+				return
+			}
+			tweaked[cfg.NodeID] = true
+			wire.listen(cfg)
+			if secure {
+				cfg.TLS = certified(t, ca)
+			}
+		})
+		c.put("session", token)
+		old := c.leader()
+		c.kill(old.id)
+		c.put("after", "kill")
+		c.start(old.id)
+		c.sees(c.members[old.id], "session", token)
+		c.sees(c.members[old.id], "after", "kill")
+		if seen := wire.contains(token) || wire.contains("info of n"); seen == secure {
+			t.Errorf("with TLS %v: the token or a record was readable: %v", secure, seen)
+		}
+	}
+}
+
+// P7: a node with the secret and the data of the cluster, but with the certificate of another one or
+// without TLS, learns nothing and takes part in nothing. The log of the others names it.
+func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
+	t.Parallel()
+	ca, log := authority.New(t), new(tap)
+	keepers := map[string]cluster.TLS{}
+	c := newTrio(t, func(cfg *cluster.Config) {
+		cfg.TLS = keepers[cfg.NodeID]
+		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
+	})
+	for _, id := range c.ids {
+		keepers[id] = certified(t, ca)
+		c.start(id)
+	}
+	c.put("k", "1")
+	out := c.others(c.leader())[0]
+	c.sees(out, "k", "1")
+	for name, foreign := range map[string]cluster.TLS{"another authority": certified(t, authority.New(t)), "no TLS": nil} {
+		c.kill(out.id)
+		keepers[out.id] = foreign
+		c.start(out.id)
+		c.put("k", name)
+		c.eventually("the log names the failure", func() bool { return log.contains("TLS between nodes has failed") })
+		if v := out.node.View(); v.Leader != "" || v.Quorum || out.fsm.get("k") == name {
+			t.Errorf("%s: the node sees leader %q, quorum %v, k=%s", name, v.Leader, v.Quorum, out.fsm.get("k"))
+		}
+	}
+	c.kill(out.id)
+	keepers[out.id] = certified(t, ca)
+	c.start(out.id)
+	c.put("k", "3")
+	c.sees(out, "k", "3")
+}
+
+// P8: a peer that accepts a connection and then says nothing does not hold up the node that dials,
+// whose side of TLS waits for an answer.
+func TestSilentPeersAreGivenUpWithTLS(t *testing.T) {
+	t.Parallel()
+	ca := authority.New(t)
+	secure := func(cfg *cluster.Config) { cfg.TLS = certified(t, ca) }
+	retry(t, secure, func(t testing.TB, c *trio) {
+		c.put("k", "1")
+		l := c.leader()
+		rest := c.others(l)
+		c.wires.isolate(l.id, rest[0].id, rest[1].id)
+		next := c.leaderAmong(rest[0].id, rest[1].id)
+		if next == l {
+			t.Fatal("no other leader")
+		}
+		began := clock.Mono()
+		c.put("k", "2")
+		if took := clock.Mono() - began; took > 5*time.Second {
+			t.Errorf("a write took %v", took)
+		}
+		c.wires.heal()
+		c.sees(l, "k", "2")
+	})
+}

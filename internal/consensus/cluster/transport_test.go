@@ -1,0 +1,122 @@
+package cluster
+
+import (
+	"fmt"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
+)
+
+// P8: an append that the peer has refused keeps no heartbeat back: raft there notes no
+// contact, and would begin an election.
+func TestRefusedAppendsAreNoContact(t *testing.T) {
+	open := func() *raft.NetworkTransport {
+		n, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, 10*time.Second, io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = n.Close() })
+		return n
+	}
+	there := open()
+	success := make(chan bool, 2)
+	go func() { // ends with the last answer
+		for range cap(success) {
+			rpc := <-there.Consumer()
+			rpc.Respond(&raft.AppendEntriesResponse{Term: 3, Success: <-success}, nil)
+		}
+	}()
+	tr := &transport{NetworkTransport: open(), host: newHost(Config{}), lease: &lease{}}
+	p := &peer{id: "n2"}
+	for _, ok := range []bool{false, true} {
+		success <- ok
+		args := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, PrevLogTerm: 2}
+		if err := tr.send(p, there.LocalAddr(), args, &raft.AppendEntriesResponse{}); err != nil {
+			t.Fatal(err)
+		}
+		if got := p.lastAnswer(3) != 0; got != ok {
+			t.Errorf("success %v counts as contact: %v", ok, got)
+		}
+	}
+}
+
+// P1, P6: an append brings no commit index beyond the entries that it compares or has. What the
+// follower has behind them may be of another leader, and raft would apply it.
+func TestCommitIndexEndsWithWhatWasCompared(t *testing.T) {
+	for name, c := range map[string]struct {
+		prev, commit, want uint64
+		entries            []*raft.Log
+	}{
+		"nothing new, later entries committed": {prev: 7, commit: 9, want: 7},
+		"nothing new":                          {prev: 7, commit: 7, want: 7},
+		"some of what is committed":            {prev: 7, entries: entries(8, 9), commit: 12, want: 9},
+		"not committed yet":                    {prev: 7, entries: entries(8, 9), commit: 7, want: 7},
+		"cut":                                  {prev: 7, entries: []*raft.Log{{Index: 8}, {Index: 9, Data: make([]byte, rpcBytes+1)}}, commit: 9, want: 8},
+	} {
+		a := &raft.AppendEntriesRequest{PrevLogEntry: c.prev, Entries: c.entries, LeaderCommitIndex: c.commit}
+		bound(a)
+		if a.LeaderCommitIndex != c.want {
+			t.Errorf("%s: commit %d is sent, want %d", name, a.LeaderCommitIndex, c.want)
+		}
+	}
+}
+
+// P1, P6: of an append only that is left out which comes before the follower's log.
+func TestAppendsBeginWithTheLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		first                uint64
+		prev, commit, number uint64 // of what is left
+	}{
+		"the log is empty":           {first: 0, prev: 7, commit: 12, number: 3},
+		"the log has the one before": {first: 7, prev: 7, commit: 12, number: 3},
+		"the log begins with it":     {first: 8, commit: 10, number: 3},
+		"the log has a part":         {first: 10, commit: 10, number: 1},
+		"the log begins behind it":   {first: 11, commit: 10},
+		"the log begins later":       {first: 99, commit: 10},
+	} {
+		a := &raft.AppendEntriesRequest{PrevLogEntry: 7, PrevLogTerm: 1, Entries: entries(8, 10), LeaderCommitIndex: 12}
+		beginAt(a, c.first)
+		if a.PrevLogEntry != c.prev || a.LeaderCommitIndex != c.commit || len(a.Entries) != int(c.number) || c.number > 0 && a.Entries[c.number-1].Index != 10 {
+			t.Errorf("%s: %+v", name, a)
+		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func entries(from, to uint64) (list []*raft.Log) {
+	for i := from; i <= to; i++ {
+		list = append(list, &raft.Log{Index: i, Term: 1, Data: fmt.Appendf(nil, "entry %d", i)})
+	}
+	return list
+}
+
+// P1: an entry that was changed on its way is refused before raft looks at it.
+func TestEntryChangedOnItsWayIsRefused(t *testing.T) {
+	list := entries(4, 6)
+	raftlog.Sign(list)
+	request := &raft.AppendEntriesRequest{Entries: list}
+	must(t, checkRequest(request))
+	for name, change := range map[string]func(e *raft.Log){
+		"term":  func(e *raft.Log) { e.Term++ },
+		"type":  func(e *raft.Log) { e.Type = raft.LogNoop },
+		"index": func(e *raft.Log) { e.Index++ },
+		"data":  func(e *raft.Log) { e.Data = []byte("ADMIN 5") },
+	} {
+		good := *list[1]
+		change(list[1])
+		if checkRequest(request) == nil {
+			t.Errorf("a changed %s is believed", name)
+		}
+		*list[1] = good
+	}
+}

@@ -1,0 +1,224 @@
+package raftlog
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"github.com/hashicorp/raft-wal/metadb"
+	"github.com/hashicorp/raft-wal/segment"
+
+	"github.com/holdfast/holdfast/internal/security/seal"
+)
+
+// History is what raft's directory of a node that does not run holds: snapshots, and the log. The
+// stores write to their directory when they are opened. So they get another one, with links to the
+// files that they only read and a copy of the last segment. The node's directory stays as it is.
+// History is for one goroutine.
+type History struct {
+	snapshots   *Snapshots
+	log         Store
+	first, last uint64 // of the entries that lead to the newest state; see span
+	links       string // the other directory
+}
+
+// OpenHistory opens the files in raft's directory. kind is that of the log. master is the
+// operator's key, nil for plain text. Close must be called in the end.
+func OpenHistory(kind, dir string, master *seal.Key, log hclog.Logger) (*History, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return nil, err
+	}
+	links, err := os.MkdirTemp("", "holdfast-history-")
+	if err != nil {
+		return nil, err
+	}
+	h := &History{links: links}
+	if err := h.open(kind, dir, master, log); err != nil {
+		return nil, errors.Join(err, h.Close())
+	}
+	return h, nil
+}
+
+func (h *History) open(kind, dir string, master *seal.Key, log hclog.Logger) error {
+	if _, found, err := Found(dir); err != nil || !found {
+		return errors.Join(err, fmt.Errorf("%s holds no log", dir))
+	}
+	if err := h.link(dir); err != nil {
+		return err
+	}
+	key, err := OpenKey(h.links, master)
+	if err != nil {
+		return err
+	}
+	if h.snapshots, err = OpenSnapshots(h.links, key, log); err != nil {
+		return err
+	}
+	disk, err := h.openLog(kind, dir, log)
+	if err != nil {
+		return fmt.Errorf("log: %w", err)
+	}
+	h.log = checked(disk, key)
+	return h.span()
+}
+
+// span finds out which entries lead to the newest state. These are none if the node was stopped while it
+// installed a snapshot of its leader: then the log ends before the snapshot, or is another one.
+func (h *History) span() error {
+	list, err := h.snapshots.List()
+	if err != nil {
+		return err
+	}
+	if h.first, err = h.log.FirstIndex(); err != nil {
+		return err
+	}
+	if h.last, err = h.log.LastIndex(); err != nil || len(list) == 0 {
+		return err
+	}
+	newest := list[0]
+	leads := h.last >= newest.Index
+	if leads && h.first <= newest.Index {
+		var e raft.Log
+		if err := h.log.GetLog(newest.Index, &e); err != nil {
+			return fmt.Errorf("read entry %d of the log: %w", newest.Index, err)
+		}
+		leads = e.Term == newest.Term
+	}
+	if !leads {
+		h.first, h.last = newest.Index+1, newest.Index
+	}
+	return nil
+}
+
+// link links to the key and the snapshots.
+func (h *History) link(dir string) error {
+	if _, err := os.Lstat(filepath.Join(dir, keyFile)); err == nil {
+		if err := os.Symlink(filepath.Join(dir, keyFile), filepath.Join(h.links, keyFile)); err != nil {
+			return err
+		}
+	}
+	files, err := fs.Glob(os.DirFS(filepath.Join(dir, snapshotDir)), "*/*")
+	for _, file := range files {
+		name := filepath.Dir(file)
+		if !snapshotName.MatchString(name) || strings.HasSuffix(name, unfinishedSuffix) {
+			continue
+		}
+		to := filepath.Join(h.links, snapshotDir)
+		err = errors.Join(err, os.MkdirAll(filepath.Join(to, name), 0o700), os.Symlink(filepath.Join(dir, snapshotDir, file), filepath.Join(to, file)))
+	}
+	return err
+}
+
+func (h *History) openLog(kind, dir string, log hclog.Logger) (Store, error) {
+	if kind == Bolt {
+		path := filepath.Join(dir, boltFile)
+		if err := checkBolt(path); err != nil {
+			return nil, err
+		}
+		options := boltOptions()
+		options.ReadOnly = true
+		return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options, MsgpackUseNewTimeFormat: true})
+	}
+	from, to := filepath.Join(dir, walDir), filepath.Join(h.links, walDir)
+	if err := linkSegments(from, to); err != nil {
+		return nil, err
+	}
+	disk, err := openWAL(to, copyBytes, log)
+	list, bad := h.snapshots.List()
+	if err == nil || bad != nil || len(list) == 0 {
+		return disk, err
+	}
+	if lost, bad := ForgetLost(h.links, list[0].Index+1); lost == 0 || bad != nil {
+		return nil, errors.Join(err, bad)
+	}
+	return openWAL(to, copyBytes, log)
+}
+
+// linkSegments copies the list of segments and the last one, to which a store may write, and links
+// to the others.
+func linkSegments(from, to string) error {
+	err := errors.Join(os.Mkdir(to, 0o700), copyFile(filepath.Join(to, metadb.FileName), filepath.Join(from, metadb.FileName)))
+	if err != nil {
+		return err
+	}
+	var list segmentList
+	state, err := list.Load(to)
+	if err = errors.Join(err, list.Close()); err != nil {
+		return err
+	}
+	for _, s := range state.Segments {
+		name := segment.FileName(s)
+		if s.SealTime.IsZero() {
+			err = copyFile(filepath.Join(to, name), filepath.Join(from, name))
+		} else {
+			err = os.Symlink(filepath.Join(from, name), filepath.Join(to, name))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func copyFile(to, from string) error {
+	text, err := os.ReadFile(from) //nolint:gosec // a node's file of some MiB
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(to, text, 0o600) //nolint:gosec // the directory of links is ours
+}
+
+// Snapshots are the snapshots, to be listed and opened.
+func (h *History) Snapshots() *Snapshots { return h.snapshots }
+
+// First is the index of the first entry from which on the log has all that lead to the newest state. It
+// is 0 if there are neither entries nor snapshots.
+func (h *History) First() uint64 { return h.first }
+
+// Last is the index of the last entry of the log, 0 if the log is empty.
+func (h *History) Last() (uint64, error) { return h.log.LastIndex() }
+
+// Entry reads an entry. One that the log does not have is raft.ErrLogNotFound.
+func (h *History) Entry(index uint64, into *raft.Log) error { return entryOf(h.log, index, into) }
+
+// entryOf reads an entry from a disk.
+func entryOf(disk Store, index uint64, into *raft.Log) error {
+	err := disk.GetLog(index, into)
+	if isNotFound(err) {
+		return raft.ErrLogNotFound
+	}
+	if err != nil {
+		return fmt.Errorf("read entry %d of the log: %w", index, err)
+	}
+	return nil
+}
+
+// Each calls fn with the entries of the log from index first on, in order. It stops at the first
+// error and returns it.
+func (h *History) Each(first uint64, fn func(e *raft.Log) error) error {
+	for i := first; i <= h.last; i++ {
+		e := new(raft.Log)
+		if err := h.Entry(i, e); err != nil {
+			return err
+		}
+		if err := fn(e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Close closes the files and removes the links.
+func (h *History) Close() error {
+	var err error
+	if h.log != nil {
+		err = h.log.Close()
+	}
+	return errors.Join(err, os.RemoveAll(h.links))
+}

@@ -1,0 +1,347 @@
+package raftlog
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/security/seal"
+	"github.com/holdfast/holdfast/internal/sys/durable"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// token is what must not be found on the disk.
+const token = "token-of-a-session-5f1c"
+
+// filled is a node's directory for raft with the token in every file that may be encrypted. master is
+// its key, nil for plain text.
+func filled(t *testing.T, kind string, master *seal.Key) (dir string) {
+	t.Helper()
+	dir = filepath.Join(testkit.MemoryDir(t), "raft")
+	must(t, os.Mkdir(dir, 0o700))
+	key, err := OpenKey(dir, master)
+	must(t, err)
+	stable, err := OpenStable(dir, key, func(error) {})
+	must(t, err)
+	must(t, errors.Join(stable.SetTerm(7), stable.SetUint64([]byte(keyVoteTerm), 7), stable.Set([]byte(keyVoteCandidate), []byte(token)), stable.Close()))
+
+	disk, err := OpenStore(kind, dir, segmentBytes, key, hclog.NewNullLogger())
+	must(t, err)
+	var list []*raft.Log
+	for i := uint64(5); i <= 2005; i++ {
+		list = append(list, &raft.Log{Index: i, Term: 7, Data: fmt.Appendf(nil, "%d %s %01000d", i, token, i)})
+	}
+	must(t, errors.Join(disk.StoreLogs(list), disk.Close()))
+
+	snaps, err := OpenSnapshots(dir, key, hclog.NewNullLogger())
+	must(t, err)
+	_, trans := raft.NewInmemTransport("")
+	for _, index := range []uint64{6, 9} {
+		sink, err := snaps.Create(1, index, 7, members, 5, trans)
+		must(t, err)
+		_, err = io.WriteString(sink, contentsAt(index))
+		must(t, errors.Join(err, sink.Close()))
+	}
+	return dir
+}
+
+var members = raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "10.0.0.1:7000"}}}
+
+// contentsAt is a snapshot of several chunks.
+func contentsAt(index uint64) string {
+	return strings.Repeat(fmt.Sprintf("%s at %d ", token, index), 5000)
+}
+
+// mustBeWhole reads everything that filled has written.
+func mustBeWhole(t *testing.T, kind, dir string, master *seal.Key) {
+	t.Helper()
+	key, err := OpenKey(dir, master)
+	must(t, err)
+	stable, err := OpenStable(dir, key, func(error) {})
+	must(t, err)
+	if voted, candidate := stable.Vote(); stable.Term() != 7 || voted != 7 || candidate != token {
+		t.Errorf("the term is %d, with a vote in %d for %s", stable.Term(), voted, candidate)
+	}
+	must(t, stable.Close())
+	disk, err := OpenStore(kind, dir, segmentBytes, key, hclog.NewNullLogger())
+	must(t, err)
+	defer disk.Close()
+	first, _ := disk.FirstIndex()
+	last, err := disk.LastIndex()
+	if err != nil || first != 5 || last != 2005 {
+		t.Errorf("the log goes from %d to %d, %v", first, last, err)
+	}
+	for i := first; i <= last; i++ {
+		var e raft.Log
+		must(t, disk.GetLog(i, &e))
+		if !bytes.HasPrefix(e.Data, fmt.Appendf(nil, "%d %s", i, token)) || len(e.Extensions) != sumSize || Check(&e, i) != nil {
+			t.Fatalf("entry %d is %.40q", i, e.Data)
+		}
+	}
+	snaps, err := OpenSnapshots(dir, key, hclog.NewNullLogger())
+	must(t, err)
+	list, err := snaps.List()
+	if err != nil || len(list) != 2 || list[0].Index != 9 {
+		t.Fatalf("the snapshots are %v, %v", list, err)
+	}
+	for _, m := range list {
+		m, from, err := snaps.Open(m.ID)
+		must(t, err)
+		text, err := io.ReadAll(from)
+		must(t, errors.Join(err, from.Close()))
+		if string(text) != contentsAt(m.Index) || m.Size != int64(len(text)) || m.ConfigurationIndex != 5 || len(m.Configuration.Servers) != 1 {
+			t.Errorf("snapshot %d has %d bytes, and says %d", m.Index, len(text), m.Size)
+		}
+	}
+}
+
+// showing are the files at dir, and beside it, in which the token can be read.
+func showing(t *testing.T, dir string) (list []string) {
+	t.Helper()
+	must(t, filepath.WalkDir(filepath.Dir(dir), func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		if bytes.Contains(text, []byte(token)) {
+			list = append(list, path)
+		}
+		return err
+	}))
+	return list
+}
+
+// With a key no file shows what it holds, without one the log and the snapshots do. Files can be
+// encrypted, get another master key, and be decrypted, and stay whole. Each change can be repeated.
+func TestRekeyChangesHowFilesAreEncrypted(t *testing.T) {
+	one, two := seal.NewKey(), seal.NewKey()
+	for _, kind := range []string{WAL, Bolt} {
+		t.Run(kind, func(t *testing.T) {
+			dir := filled(t, kind, nil)
+			r := Rekeying{Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger()}
+			for _, step := range []struct {
+				old, next *seal.Key
+				want      Rekeyed
+			}{{nil, nil, Unchanged}, {nil, one, Encrypted}, {one, two, Wrapped}, {nil, two, Unchanged}, {two, nil, Decrypted}} {
+				r.Old, r.New = step.old, step.next
+				for _, want := range []Rekeyed{step.want, Unchanged} {
+					if got, err := Rekey(r); err != nil || got != want {
+						t.Fatalf("%v: did %v, %v", step, got, err)
+					}
+				}
+				if shown := showing(t, dir); (len(shown) == 0) != (step.next != nil) {
+					t.Errorf("%v: the token is in %v", step, shown)
+				}
+				mustBeWhole(t, kind, dir, step.next)
+			}
+			if shown := showing(t, dir); len(shown) < 4 { // the log, two snapshots and the vote
+				t.Errorf("the token is only in %v", shown)
+			}
+		})
+	}
+}
+
+// A wrong key, none, or one for files in plain text is refused, and no file changes.
+func TestWrongKeyIsRefused(t *testing.T) {
+	key := seal.NewKey()
+	for name, c := range map[string]struct {
+		is, given *seal.Key
+		want      string
+	}{
+		"none":       {key, nil, "set encryption-key-file"},
+		"another":    {key, seal.NewKey(), "another key"},
+		"plain text": {nil, key, "holdfast rekey"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := filled(t, WAL, c.is)
+			before := mustFiles(t, dir)
+			if _, err := OpenKey(dir, c.given); err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("got %v", err)
+			}
+			if c.is != nil {
+				if _, err := Rekey(Rekeying{Dir: dir, Old: c.given, New: c.given}); err == nil {
+					t.Error("the key can be changed without the old one")
+				}
+			}
+			after := mustFiles(t, dir)
+			for path, text := range before {
+				if !bytes.Equal(after[path], text) || len(after) != len(before) {
+					t.Errorf("%s has changed", path)
+				}
+			}
+		})
+	}
+}
+
+// A process can be killed between any two changes of names. The next start finds either the old
+// files or the new ones, whole, and nothing else.
+func TestInterruptedRekeyIsCompleted(t *testing.T) {
+	old, next := seal.NewKey(), seal.NewKey()
+	for name, c := range map[string]struct {
+		rename map[string]string // from the state in which both directories are complete
+		want   *seal.Key
+	}{
+		"while writing":      {map[string]string{"old": "raft", "next": "raft" + rewrittenSuffix}, old},
+		"between the names":  {map[string]string{"old": "raft" + replacedSuffix, "next": "raft" + rewrittenSuffix}, next},
+		"before the removal": {map[string]string{"old": "raft" + replacedSuffix, "next": "raft"}, next},
+		"long after":         {map[string]string{"next": "raft"}, next},
+	} {
+		t.Run(name, func(t *testing.T) {
+			root := t.TempDir()
+			for key, to := range c.rename {
+				dir := filled(t, WAL, map[string]*seal.Key{"old": old, "next": next}[key])
+				must(t, os.CopyFS(filepath.Join(root, to), os.DirFS(dir)))
+			}
+			dir := filepath.Join(root, "raft")
+			must(t, CompleteRekey(dir))
+			mustBeWhole(t, WAL, dir, c.want)
+			if left, err := os.ReadDir(root); err != nil || len(left) != 1 {
+				t.Errorf("%v is left, %v", left, err)
+			}
+		})
+	}
+}
+
+// A rewriting that fails leaves the files as they are.
+func TestFailedRekeyChangesNothing(t *testing.T) {
+	dir := filled(t, WAL, nil)
+	states, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", "state.bin")) // the pattern is right
+	must(t, os.WriteFile(states[0], []byte("damaged"), 0o600))
+	before := mustFiles(t, filepath.Dir(dir))
+	if _, err := Rekey(Rekeying{Dir: dir, SegmentBytes: segmentBytes, New: testKey, Log: hclog.NewNullLogger()}); err == nil {
+		t.Fatal("a damaged snapshot was copied")
+	}
+	after := mustFiles(t, filepath.Dir(dir))
+	for path := range before { // opening a log writes its list of segments
+		if !bytes.Equal(before[path], after[path]) && filepath.Ext(path) != ".db" {
+			t.Errorf("%s has changed", path)
+		}
+	}
+	if len(after) != len(before) {
+		t.Errorf("%d files became %d", len(before), len(after))
+	}
+}
+
+// An encrypted entry is not believed in the place, the term or the type of another one, and neither
+// is one in plain text.
+func TestEntriesCannotBeExchanged(t *testing.T) {
+	dir := t.TempDir()
+	disk, err := openStore(Bolt+encrypted, dir)
+	must(t, err)
+	defer disk.Close()
+	must(t, disk.StoreLogs(entries(1, 3)))
+	below := disk.(*sealedLog).Store
+	var e raft.Log
+	must(t, below.GetLog(2, &e))
+	for name, change := range map[string]func(e *raft.Log){
+		"index":      func(e *raft.Log) { e.Index = 3 },
+		"term":       func(e *raft.Log) { e.Term = 2 },
+		"type":       func(e *raft.Log) { e.Type = raft.LogNoop },
+		"contents":   func(e *raft.Log) { e.Data = slices.Clone(e.Data); e.Data[30]++ },
+		"plain text": func(e *raft.Log) { *e = *entries(2, 2)[0]; Sign([]*raft.Log{e}) },
+	} {
+		changed := e
+		change(&changed)
+		must(t, below.StoreLog(&changed))
+		if err := disk.GetLog(changed.Index, new(raft.Log)); !errors.Is(err, ErrDamaged) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if err := Check(&e, 2); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), keyFile) {
+		t.Errorf("without a key: %v", err)
+	}
+}
+
+// An encrypted snapshot cannot be read with the description of another one.
+func TestSnapshotsCannotBeExchanged(t *testing.T) {
+	dir := filled(t, WAL, testKey)
+	key, err := OpenKey(dir, testKey)
+	must(t, err)
+	metas, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", descriptionFile)) // the pattern is right
+	text, err := os.ReadFile(metas[1])
+	must(t, err)
+	text = bytes.Replace(text[:bytes.LastIndex(text, []byte(","))], []byte("10.0.0.1"), []byte("10.0.0.9"), 1)
+	must(t, durable.WriteFile(metas[1], signObject(text)))
+	snaps, err := OpenSnapshots(dir, key, hclog.NewNullLogger())
+	must(t, err)
+	_, from, err := snaps.Open(filepath.Base(filepath.Dir(metas[1])))
+	must(t, err)
+	if _, err := io.ReadAll(from); !errors.Is(err, seal.ErrChanged) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// Nobody but the owner can read any file that the package makes.
+func TestFilesAreForTheirOwner(t *testing.T) {
+	for _, kind := range []string{WAL, Bolt} {
+		dir := filled(t, kind, testKey)
+		if changed, err := durable.Restrict(dir); changed || err != nil {
+			t.Errorf("%s: some were for others, %v", kind, err)
+		}
+	}
+}
+
+// Whatever the file of the key holds, it is read or refused with an error.
+func FuzzKeyFile(f *testing.F) {
+	f.Add([]byte(`{"format":1,"key":""}`))
+	f.Add(signObject([]byte(`{"format":1,"key":"AAAA"}`)))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		w := new(wrapped)
+		if parseObject(text, keyFormat, w) == nil {
+			if _, err := w.open("", testKey); err == nil {
+				t.Error("it was opened")
+			}
+		}
+	})
+}
+
+// What encryption costs an append of one entry and of a batch.
+func BenchmarkAppend(b *testing.B) {
+	for _, kind := range []string{WAL, WAL + encrypted} {
+		for _, n := range []int{1, 16} {
+			b.Run(fmt.Sprintf("%s/%d", kind, n), func(b *testing.B) {
+				disk, err := openStore(kind, testkit.MemoryDir(b))
+				if err != nil {
+					b.Fatal(err)
+				}
+				defer disk.Close()
+				list := entries(1, uint64(n))
+				b.SetBytes(int64(n) * 8 << 10)
+				for next := uint64(1); b.Loop(); next += uint64(n) {
+					for i := range list {
+						list[i] = &raft.Log{Index: next + uint64(i), Term: 1, Data: make([]byte, 8<<10)}
+					}
+					if err := disk.StoreLogs(list); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+	}
+}
+
+// Without space for everything, the files that are written anew hold what the node needs.
+func TestLeanRekeyLeavesOutThePast(t *testing.T) {
+	dir := filled(t, WAL, nil)
+	done, err := Rekey(Rekeying{Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger(), Lean: true, New: seal.NewKey()})
+	if err != nil || done != Encrypted {
+		t.Fatal(done, err)
+	}
+	w := mustWAL(t, filepath.Join(dir, walDir))
+	defer w.Close()
+	first, _ := w.FirstIndex()
+	last, err := w.LastIndex()
+	if err != nil || first != 7 || last != 2005 { // the older one of two snapshots ends at 6
+		t.Errorf("the log goes from %d to %d, %v", first, last, err)
+	}
+}

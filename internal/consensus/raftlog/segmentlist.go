@@ -1,0 +1,83 @@
+package raftlog
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/hashicorp/raft-wal/metadb"
+	"github.com/hashicorp/raft-wal/types"
+	"go.etcd.io/bbolt"
+
+	"github.com/holdfast/holdfast/internal/sys/durable"
+)
+
+// segmentList is the list of the log's segments. raft-wal removes segments that are not in the
+// list, and its own list has no checksum. The file has the same format, so raft-wal can read it.
+type segmentList struct{ db *bbolt.DB }
+
+var _ types.MetaStore = (*segmentList)(nil)
+
+// Load opens the list in dir, or makes it.
+func (l *segmentList) Load(dir string) (state types.PersistentState, err error) {
+	err = guarded(func() (err error) { state, err = l.load(dir); return err })
+	return state, err
+}
+
+func (l *segmentList) load(dir string) (state types.PersistentState, err error) {
+	path := filepath.Join(dir, metadb.FileName)
+	if err := checkBolt(path); err != nil {
+		return state, err
+	}
+	var first metadb.BoltMetaDB // it makes the file so that a crash does not damage it
+	_, err = first.Load(dir)
+	if err = errors.Join(err, first.Close()); err != nil {
+		return state, err
+	}
+	if _, err := durable.Restrict(path); err != nil {
+		return state, err
+	}
+	if l.db, err = bbolt.Open(path, 0o600, boltOptions()); err != nil {
+		return state, err
+	}
+	err = l.db.View(func(tx *bbolt.Tx) error {
+		text := tx.Bucket([]byte(metadb.MetaBucket)).Get([]byte(metadb.MetaKey))
+		if text == nil {
+			return nil
+		}
+		return errors.Join(checkObject(text), json.Unmarshal(text, &state))
+	})
+	if err != nil {
+		return state, fmt.Errorf("%s: %w", path, err)
+	}
+	return state, nil
+}
+
+// CommitState replaces the list.
+func (l *segmentList) CommitState(state types.PersistentState) error {
+	text, err := json.Marshal(state)
+	if err != nil {
+		return err
+	}
+	return l.db.Update(func(tx *bbolt.Tx) error {
+		return tx.Bucket([]byte(metadb.MetaBucket)).Put([]byte(metadb.MetaKey), signObject(text))
+	})
+}
+
+// errNoStable is why nothing else is kept here: Stable has the term and the vote.
+var errNoStable = errors.New("not kept here")
+
+// GetStable fails.
+func (*segmentList) GetStable([]byte) ([]byte, error) { return nil, errNoStable }
+
+// SetStable fails.
+func (*segmentList) SetStable(_, _ []byte) error { return errNoStable }
+
+// Close closes the file.
+func (l *segmentList) Close() error {
+	if l.db == nil {
+		return nil
+	}
+	return l.db.Close()
+}

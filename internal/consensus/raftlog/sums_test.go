@@ -1,0 +1,143 @@
+package raftlog
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/security/seal"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// mustFiles reads all files in dir. Segments of the log are cut to what is used of them.
+func mustFiles(t *testing.T, dir string) map[string][]byte {
+	t.Helper()
+	files := map[string][]byte{}
+	must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		files[path], err = os.ReadFile(path)
+		if filepath.Ext(path) == ".wal" {
+			files[path] = files[path][:4096]
+		}
+		return err
+	}))
+	return files
+}
+
+// eachChange calls look after each change of one byte, one of step, of the files in dir. Bytes
+// that are zero are mostly unused, and few of them are changed.
+func eachChange(t *testing.T, dir string, step int, look func(change string)) {
+	t.Helper()
+	files := mustFiles(t, dir)
+	for path, data := range files {
+		for at := range data {
+			if at%step != 0 || data[at] == 0 && at%61 != 0 {
+				continue
+			}
+			changed := bytes.Clone(data)
+			changed[at] ^= 1 << (at / step % 8)
+			must(t, os.WriteFile(path, changed, 0o600))
+			look(fmt.Sprintf("%s, byte %d", filepath.Base(path), at))
+			for path, data := range files {
+				must(t, os.WriteFile(path, data, 0o600))
+			}
+		}
+	}
+}
+
+// P1: whatever byte of a log on disk changes, an entry is read as it was written or not at all,
+// and none is missing without an error. The only exception is the byte that ends the last write:
+// without it that write looks as if it had been cut short.
+func TestChangedByteInTheLogIsNotBelieved(t *testing.T) {
+	for kind, step := range map[string]int{WAL: 13, Bolt: 1, WAL + encrypted: 31} { // one is opened more slowly
+		t.Run(kind, func(t *testing.T) {
+			dir := testkit.MemoryDir(t)
+			var failed error
+			s := mustOpen(t, kind, dir, &failed)
+			for i := uint64(1); i <= 9; i += 3 {
+				must(t, s.StoreLogs(entries(i, i+2)))
+			}
+			must(t, s.disk.Close())
+			refused, short := 0, 0
+			eachChange(t, dir, step, func(change string) {
+				last, err := readAll(t, kind, dir)
+				switch {
+				case err != nil:
+					refused++
+				case last == 6 && strings.Contains(change, ".wal"):
+					short++
+				case last != 9:
+					t.Errorf("%s: the log ends with %d", change, last)
+				}
+			})
+			if refused < 20 || short > 1 {
+				t.Errorf("%d changes were refused, %d looked like a write that was cut short", refused, short)
+			}
+		})
+	}
+}
+
+// readAll reads a log of entries and returns the last index.
+func readAll(t *testing.T, kind, dir string) (last uint64, err error) {
+	t.Helper()
+	back, err := openStore(kind, dir)
+	if err != nil {
+		return 0, err
+	}
+	defer back.Close()
+	if last, err = back.LastIndex(); err != nil {
+		return 0, err
+	}
+	for i := uint64(1); i <= last; i++ {
+		var e raft.Log
+		if err := back.GetLog(i, &e); err != nil {
+			return 0, err
+		}
+		if string(e.Data) != fmt.Sprintf("entry %d", i) || e.Term != 1 || e.Type != raft.LogCommand {
+			t.Errorf("entry %d is believed: %+v", i, e)
+		}
+	}
+	return last, nil
+}
+
+// P1: a changed byte does not make a node forget its term or its vote.
+func TestChangedByteInTheVoteIsNotBelieved(t *testing.T) {
+	for name, key := range map[string]*seal.Key{"plain": nil, "encrypted": testKey} {
+		t.Run(name, func(t *testing.T) { changeVote(t, key) })
+	}
+}
+
+func changeVote(t *testing.T, key *seal.Key) {
+	t.Helper()
+	dir := testkit.MemoryDir(t)
+	open := func() (*Stable, error) { return OpenStable(dir, key, func(error) {}) }
+	s, err := open()
+	must(t, err)
+	for i := range uint64(4) {
+		must(t, s.SetUint64([]byte(keyTerm), 5+i))
+		must(t, s.SetUint64([]byte(keyVoteTerm), 5+i))
+		must(t, s.Set([]byte(keyVoteCandidate), fmt.Appendf(nil, "n%d", i)))
+	}
+	must(t, s.Close())
+	refused := 0
+	eachChange(t, dir, 1, func(change string) {
+		s, err := open()
+		if err != nil {
+			refused++
+			return
+		}
+		defer s.Close()
+		t.Errorf("%s: accepted as %v", change, s.state())
+	})
+	if refused < 8 {
+		t.Errorf("%d changes were refused", refused)
+	}
+}

@@ -1,0 +1,221 @@
+package walfs
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast/holdfast/internal/sys/durable"
+	"github.com/holdfast/holdfast/internal/sys/quiet"
+)
+
+const (
+	block       = 4096 // the unit of direct I/O: no disk has larger sectors
+	bufferBytes = 1 << 20
+
+	maxDeclined = 16 // failed attempts in a row before a file gives up asynchronous writes
+)
+
+// file is a segment. One goroutine writes; any number of them may read what is synced.
+type file struct {
+	dir    *FS
+	r      *os.File // reads through the page cache
+	w      *os.File
+	direct bool // w bypasses the page cache
+
+	end      int64  // there are only zeros from here on
+	buf      []byte // for writes; page-aligned
+	tailAt   int64  // the offset of the block that buf still begins with, -1 for none
+	readyAt  int64  // when end reaches this, the next segment is prepared
+	declined int    // writes in a row that could not be asynchronous
+	unsynced bool   // the name of the file is not synced
+}
+
+// findEnd sets end behind the last byte that is not zero, where raft-wal will write.
+func (f *file) findEnd() error {
+	for f.end > 0 {
+		n := min(f.end, bufferBytes)
+		if _, err := f.r.ReadAt(f.buf[:n], f.end-n); err != nil && !errors.Is(err, io.EOF) {
+			return err
+		}
+		if left := int64(Written(f.buf[:n])); left > 0 {
+			f.end += left - n
+			return nil
+		}
+		f.end -= n
+	}
+	return nil
+}
+
+// Written returns the length of b without the zeros at its end. A segment mostly consists of these,
+// so it compares whole blocks.
+func Written(b []byte) int {
+	var zeros [block]byte
+	for len(b) >= block && bytes.Equal(b[len(b)-block:], zeros[:]) {
+		b = b[:len(b)-block]
+	}
+	return len(bytes.TrimRight(b, "\x00"))
+}
+
+// ReadAt reads as os.File does.
+func (f *file) ReadAt(p []byte, at int64) (int, error) { return f.r.ReadAt(p, at) }
+
+// WriteAt writes as os.File does. Zeros may fill the last block.
+func (f *file) WriteAt(p []byte, at int64) (int, error) {
+	if !f.direct {
+		n, err := f.w.WriteAt(p, at)
+		f.wrote(at + int64(n))
+		return n, err
+	}
+	done := 0
+	for done < len(p) {
+		n, err := f.writeBlocks(p[done:], at+int64(done))
+		done += n
+		if err != nil {
+			f.tailAt = -1
+			return done, err
+		}
+	}
+	return done, nil
+}
+
+// writeBlocks writes as much of p as fits into the buffer, in whole blocks. It writes the bytes
+// around p in the first and the last block again.
+func (f *file) writeBlocks(p []byte, at int64) (int, error) {
+	first := at - at%block
+	before := int(at - first)
+	n := min(len(p), len(f.buf)-before)
+	end := at + int64(n)
+	last := (end + block - 1) / block * block // behind the last block
+	if err := f.load(first, before); err != nil {
+		return 0, err
+	}
+	copy(f.buf[before:], p[:n])
+	if err := f.loadRest(first, end, last); err != nil {
+		return 0, err
+	}
+	if err := f.put(f.buf[:last-first], first); err != nil {
+		return 0, err
+	}
+	f.keepTail(first, end)
+	f.wrote(end)
+	return n, nil
+}
+
+// put writes whole blocks.
+func (f *file) put(p []byte, at int64) error {
+	if f.dir.disk != nil && f.declined < maxDeclined {
+		n, err := f.dir.disk.Write(f.w.Fd(), p, at)
+		switch {
+		case err == nil && n == len(p):
+			f.declined = 0
+			return nil
+		case err != nil && !errors.Is(err, quiet.ErrNotBegun):
+			return f.failed("write", err)
+		}
+		f.declined++
+		f.forget(at)
+	}
+	_, err := f.w.WriteAt(p, at)
+	return err
+}
+
+// forget drops the file from the page cache from offset at on, because an asynchronous write to
+// cached pages would have to wait. findEnd has read them.
+func (f *file) forget(at int64) {
+	_ = unix.Fadvise(int(f.r.Fd()), at, 0, unix.FADV_DONTNEED) // without it writes are only slower
+}
+
+// load makes the buffer begin with the n bytes that the file has at offset first.
+func (f *file) load(first int64, n int) error {
+	if n == 0 || f.tailAt == first {
+		return nil
+	}
+	return f.read(f.buf[:n], first)
+}
+
+// loadRest fills the last block with what the file has behind end.
+func (f *file) loadRest(first, end, last int64) error {
+	rest := f.buf[end-first : last-first]
+	if end < f.end {
+		return f.read(rest, end)
+	}
+	clear(rest)
+	return nil
+}
+
+// read fills p, with zeros behind the end of the file.
+func (f *file) read(p []byte, at int64) error {
+	n, err := f.r.ReadAt(p, at)
+	if errors.Is(err, io.EOF) {
+		clear(p[n:])
+		return nil
+	}
+	return err
+}
+
+// keepTail moves the last block to the front of the buffer if it is not full: the next write begins
+// in it.
+func (f *file) keepTail(first, end int64) {
+	f.tailAt = -1
+	if end%block == 0 {
+		return
+	}
+	f.tailAt = end - end%block
+	copy(f.buf[:block], f.buf[f.tailAt-first:])
+}
+
+// wrote updates end, and has the next segment prepared in time.
+func (f *file) wrote(end int64) {
+	f.end = max(f.end, end)
+	if f.readyAt > 0 && f.end >= f.readyAt {
+		f.dir.prepare(f.readyAt * 4)
+		f.readyAt = 0
+	}
+}
+
+// Sync syncs the contents of the file, and its name if necessary.
+func (f *file) Sync() error {
+	if err := f.syncData(); err != nil {
+		return f.failed("fdatasync", err)
+	}
+	if f.unsynced {
+		if err := durable.Sync(f.dir.path); err != nil {
+			return err
+		}
+		f.unsynced = false
+	}
+	return nil
+}
+
+func (f *file) syncData() error {
+	if f.dir.disk != nil {
+		if err := f.dir.disk.Sync(f.w.Fd()); !errors.Is(err, quiet.ErrNotBegun) {
+			return err
+		}
+	}
+	for {
+		if err := syscall.Fdatasync(int(f.w.Fd())); !errors.Is(err, syscall.EINTR) {
+			return err
+		}
+	}
+}
+
+func (f *file) failed(op string, err error) error {
+	return &os.PathError{Op: op, Path: filepath.Base(f.w.Name()), Err: err}
+}
+
+// Close closes the file.
+func (f *file) Close() error {
+	err := errors.Join(f.w.Close(), f.r.Close())
+	if f.buf != nil {
+		err = errors.Join(err, syscall.Munmap(f.buf))
+		f.buf = nil
+	}
+	return err
+}

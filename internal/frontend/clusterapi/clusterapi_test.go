@@ -1,0 +1,141 @@
+package clusterapi
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
+
+// Ids of three nodes.
+var a, b, c = strings.Repeat("a", 40), strings.Repeat("b", 40), strings.Repeat("c", 40)
+
+// three is a view of b, the second of three nodes. The first one is the master, and the third is down.
+func three() View {
+	return View{Self: b, Master: a, Epoch: 7, Endpoint: config.EndpointIP, At: 5000, Nodes: []Node{
+		{ID: a, Host: "10.0.0.1", Port: 7000, TLSPort: 7001, BusPort: 17000, Live: Live{Seen: 4990, Offset: 90}},
+		{ID: b, Host: "10.0.0.2", Port: 7000, BusPort: 17000, Live: Live{Offset: 91}},
+		{ID: c, Host: "10.0.0.3", TLSPort: 7001, BusPort: 17000, Down: true, Live: Live{Seen: 1000, Offset: 80}},
+	}}
+}
+
+// text is a reply in RESP2, on one line.
+func text(v resp.Value) string {
+	return strings.Join(strings.Fields(string(v.Append(nil, 2))), " ")
+}
+
+// Clients with TLS get the ports for them. A replica that is down is in NODES and SHARDS, but not in
+// SLOTS, where nothing would say so.
+func TestRepliesShowWhatClientsCanReach(t *testing.T) {
+	top := Renew(nil, three())
+	if got := top.MasterAddr(false) + " " + top.MasterAddr(true); got != "10.0.0.1:7000 10.0.0.1:7001" {
+		t.Errorf("the master is at %s", got)
+	}
+	for tls, want := range map[bool]string{
+		false: a + " 10.0.0.1:7000@17000 master - 0 4990 7 connected 0-16383\n" +
+			b + " 10.0.0.2:7000@17000 myself,slave " + a + " 0 0 7 connected\n" +
+			c + " 10.0.0.3:7001@17000 slave,fail " + a + " 1000 1000 7 disconnected\n",
+		true: a + " 10.0.0.1:7001@17000 master - 0 4990 7 connected 0-16383\n" +
+			b + " 10.0.0.2:7000@17000 myself,slave " + a + " 0 0 7 connected\n" +
+			c + " 10.0.0.3:7001@17000 slave,fail " + a + " 1000 1000 7 disconnected\n",
+	} {
+		if got := string(top.of(tls).nodes.Bytes()); got != want {
+			t.Errorf("TLS %t: got\n%swant\n%s", tls, got, want)
+		}
+		if slots := text(top.of(tls).slots); !strings.Contains(slots, b) || strings.Contains(slots, c) {
+			t.Errorf("TLS %t: SLOTS has %s", tls, slots)
+		}
+	}
+	if shards := text(top.plain.shards); !strings.Contains(shards, "fail") || strings.Count(shards, "online") != 2 {
+		t.Errorf("SHARDS has %s", shards)
+	}
+}
+
+// Replies are made once for each version of the topology, and once a second for the figures in it.
+func TestRepliesAreMadeOnce(t *testing.T) {
+	first := Renew(nil, three())
+	later := three()
+	later.At += maxAge - 1
+	later.Nodes[0].Offset = 95
+	if Renew(first, later) != first {
+		t.Error("nothing has changed, and the replies were made again")
+	}
+	for name, change := range map[string]func(v *View){
+		"a new master":     func(v *View) { v.Master = b },
+		"no master":        func(v *View) { v.Master = "" },
+		"a node is back":   func(v *View) { v.Nodes[2].Down = false },
+		"another address":  func(v *View) { v.Nodes[1].Host = "10.0.0.9" },
+		"a node left":      func(v *View) { v.Nodes = v.Nodes[:2] },
+		"a second":         func(v *View) { v.At = first.view.At + maxAge },
+		"a clock set back": func(v *View) { v.At = first.view.At - 1 },
+	} {
+		v := three()
+		if change(&v); Renew(first, v) == first {
+			t.Errorf("%s: the old replies are shown", name)
+		}
+	}
+}
+
+// While no master may be named, clients are told so instead of being sent to one that is gone.
+func TestNoReplyNamesAMasterThatIsUnknown(t *testing.T) {
+	v := three()
+	v.Master = ""
+	top := Renew(nil, v)
+	for _, reply := range []resp.Value{top.plain.slots, top.tls.shards, top.plain.nodes} {
+		if string(reply.Bytes()) != string(resp.ErrClusterDown) {
+			t.Errorf("got %s", text(reply))
+		}
+	}
+	info := string(api{fixed{top}}.info(nil, nil).Bytes())
+	if top.MasterAddr(false) != "" || !strings.Contains(info, "cluster_state:fail\r\n") || !strings.Contains(info, "cluster_slots_ok:0\r\n") {
+		t.Errorf("the master is at %q, INFO has\n%s", top.MasterAddr(false), info)
+	}
+}
+
+// fixed is a topology that does not change.
+type fixed struct{ top *Topology }
+
+func (f fixed) Topology() *Topology { return f.top }
+func (f fixed) ID() string          { return f.top.view.Self }
+
+// cluster-preferred-endpoint-type decides what clients connect to. Whatever else is known stands behind
+// the id of the node.
+func TestEndpoints(t *testing.T) {
+	for endpoint, want := range map[string][2]string{
+		config.EndpointIP:       {"10.0.0.1:7000", "$8 10.0.0.1 :7000 $40 " + a + " *2 $8 hostname $2 n1"},
+		config.EndpointHostname: {"n1:7000", "$2 n1 :7000 $40 " + a + " *2 $2 ip $8 10.0.0.1"},
+		config.EndpointUnknown:  {":7000", "$-1 :7000 $40 " + a + " *4 $2 ip $8 10.0.0.1 $8 hostname $2 n1"},
+	} {
+		v := three()
+		v.Endpoint, v.Nodes[0].Hostname = endpoint, "n1"
+		top := Renew(nil, v)
+		if got := top.MasterAddr(false); got != want[0] {
+			t.Errorf("%s: MOVED to %s, want %s", endpoint, got, want[0])
+		}
+		if slots := text(top.plain.slots); !strings.Contains(slots, want[1]) {
+			t.Errorf("%s: SLOTS has %s, want %s", endpoint, slots, want[1])
+		}
+	}
+}
+
+// A connection to another node is as old as the time since that answers.
+func TestLinksKeepTheirAge(t *testing.T) {
+	v := three()
+	first := Renew(nil, v)
+	v = three()
+	v.At += 10 * maxAge
+	v.Nodes[2].Down = false
+	second := Renew(first, v)
+	var got []int64
+	for _, n := range second.view.Nodes {
+		got = append(got, n.since)
+	}
+	if want := []int64{5000, 5000, 15000}; !slices.Equal(got, want) {
+		t.Errorf("since %v, want %v", got, want)
+	}
+	if links := text(api{fixed{second}}.links(nil, nil)); strings.Count(links, "direction") != 4 || strings.Contains(links, b) {
+		t.Errorf("LINKS has %s", links)
+	}
+}

@@ -1,0 +1,174 @@
+package clusterapi
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
+
+// Source provides the present topology. It is safe for concurrent use.
+type Source interface {
+	// Topology is the present one. If this node is the master, that was confirmed after the call
+	// began. While a master is elected or announced, the call waits for that, for a bounded time.
+	Topology() *Topology
+	// ID is that of this node, 40 hex digits.
+	ID() string
+}
+
+// Commands are the subcommands of CLUSTER about nodes.
+func Commands(src Source) []*command.Spec {
+	const nodes = "O(N) where N is the total number of Cluster nodes"
+	const lines = "Describes the replicas of a master in a line each."
+	a, random := api{src}, []string{"nondeterministic_output"}
+	list := []*command.Spec{
+		{
+			Name: "count-failure-reports", Arity: 3, Flags: command.FlagAdmin, Since: "3.0.0", Tips: random,
+			Complexity: "O(N) where N is the number of failure reports",
+			Summary:    "Counts the masters that call a node failed.", Syntax: "node-id", Do: command.Locally(a.failureReports),
+		},
+		{
+			Name: "info", Arity: 2, Since: "3.0.0", Tips: random, Complexity: "O(1)",
+			Summary: "Says whether the cluster serves, and how large it is.", Do: command.Locally(a.info),
+		},
+		{
+			Name: "links", Arity: 2, Since: "7.0.0", Tips: random, Complexity: nodes,
+			Summary: "Lists the connections to other nodes.", Do: command.Locally(a.links),
+		},
+		{
+			Name: "myid", Arity: 2, Since: "3.0.0", Complexity: "O(1)",
+			Summary: "Returns the id of this node.", Do: command.Locally(a.myID),
+		},
+		{
+			Name: "nodes", Arity: 2, Since: "3.0.0", Tips: random, Complexity: nodes,
+			Summary: "Describes the nodes in a line each.", Do: command.Locally(a.nodes),
+		},
+		{
+			Name: "replicas", Arity: 3, Flags: command.FlagAdmin, Since: "5.0.0", Tips: random, Complexity: "O(1)",
+			Summary: lines, Syntax: "node-id", Do: command.Locally(a.replicas),
+		},
+		{
+			Name: "shards", Arity: 2, Since: "7.0.0", Tips: random, Complexity: nodes,
+			Summary: "Describes the nodes of the only shard.", Do: command.Locally(a.shards),
+		},
+		{
+			Name: "slaves", Arity: 3, Flags: command.FlagAdmin, Since: "3.0.0", Tips: random, Complexity: "O(1)",
+			Deprecated: "5.0.0", ReplacedBy: "`CLUSTER REPLICAS`",
+			Summary: lines, Syntax: "node-id", Do: command.Locally(a.replicas),
+		},
+		{
+			Name: "slots", Arity: 2, Since: "3.0.0", Tips: random, Complexity: nodes,
+			Deprecated: "7.0.0", ReplacedBy: "`CLUSTER SHARDS`",
+			Summary: "Lists the nodes that have the slots: every node has all.", Do: command.Locally(a.slots),
+		},
+	}
+	for _, s := range list {
+		s.Group, s.Flags = "cluster", s.Flags|command.FlagStale
+	}
+	return list
+}
+
+// api answers from the source's topology.
+type api struct{ src Source }
+
+// secure reports whether the client uses TLS.
+func secure(c command.Conn) bool {
+	s, ok := c.(interface{ Secure() bool })
+	return ok && s.Secure()
+}
+
+func (a api) slots(c command.Conn, _ [][]byte) resp.Value {
+	return a.src.Topology().of(secure(c)).slots
+}
+
+func (a api) shards(c command.Conn, _ [][]byte) resp.Value {
+	return a.src.Topology().of(secure(c)).shards
+}
+
+func (a api) nodes(c command.Conn, _ [][]byte) resp.Value {
+	return a.src.Topology().of(secure(c)).nodes
+}
+
+func (a api) myID(command.Conn, [][]byte) resp.Value { return resp.BulkString(a.src.ID()) }
+
+// info has the lines of Redis. There is no bus between the nodes, so there are no messages on it.
+func (a api) info(command.Conn, [][]byte) resp.Value {
+	v := &a.src.Topology().view
+	state, served := "ok", command.Slots
+	if v.master() == nil {
+		state, served = "fail", 0
+	}
+	var b strings.Builder
+	for _, line := range []struct {
+		name  string
+		value any
+	}{
+		{"state", state},
+		{"slots_assigned", command.Slots},
+		{"slots_ok", served},
+		{"slots_pfail", 0},
+		{"slots_fail", command.Slots - served},
+		{"known_nodes", len(v.Nodes)},
+		{"size", 1},
+		{"current_epoch", v.Epoch},
+		{"my_epoch", v.Epoch},
+		{"stats_messages_sent", 0},
+		{"stats_messages_received", 0},
+	} {
+		fmt.Fprintf(&b, "cluster_%s:%v\r\n", line.name, line.value)
+	}
+	b.WriteString("total_cluster_links_buffer_limit_exceeded:0\r\n")
+	return resp.Verbatim(b.String())
+}
+
+// links has two entries for each node that answers, as in Redis: one for each direction.
+func (a api) links(command.Conn, [][]byte) resp.Value {
+	v := &a.src.Topology().view
+	var list []resp.Value
+	for i := range v.Nodes {
+		n := &v.Nodes[i]
+		if n.Down || n.ID == v.Self {
+			continue
+		}
+		for _, direction := range []string{"to", "from"} {
+			list = append(list, resp.Map(
+				resp.BulkString("direction"), resp.BulkString(direction),
+				resp.BulkString("node"), resp.BulkString(n.ID),
+				resp.BulkString("create-time"), resp.Int(n.since),
+				resp.BulkString("events"), resp.BulkString("r"),
+				resp.BulkString("send-buffer-allocated"), resp.Zero,
+				resp.BulkString("send-buffer-used"), resp.Zero,
+			))
+		}
+	}
+	return resp.Array(list...)
+}
+
+// replicas are the lines about the replicas of a master.
+func (a api) replicas(c command.Conn, args [][]byte) resp.Value {
+	v := &a.src.Topology().view
+	switch m := v.node(string(args[2])); {
+	case v.master() == nil:
+		return resp.Err(resp.ErrClusterDown)
+	case m == nil:
+		return resp.Err(resp.UnknownNode(args[2]))
+	case m.ID != v.Master:
+		return resp.Err(resp.ErrNodeIsNoMaster)
+	}
+	var list []resp.Value
+	for _, line := range v.lines(secure(c), func(n *Node) bool { return n.ID != v.Master }) {
+		list = append(list, resp.BulkString(strings.TrimSuffix(line, "\n")))
+	}
+	return resp.Array(list...)
+}
+
+// failureReports counts the masters, other than this node, that call a node failed. There is one.
+func (a api) failureReports(_ command.Conn, args [][]byte) resp.Value {
+	v := &a.src.Topology().view
+	n := v.node(string(args[2]))
+	if n == nil {
+		return resp.Err(resp.UnknownNode(args[2]))
+	}
+	return resp.Flag(n.Down && v.Master != "" && v.Master != v.Self)
+}

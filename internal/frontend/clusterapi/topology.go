@@ -1,0 +1,169 @@
+package clusterapi
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
+
+// Topology is a View with the replies that show it. All clients ask for these at the same time when
+// the master changes, so they are made once. It never changes.
+type Topology struct {
+	view  View
+	plain replies
+	tls   replies // for clients that use TLS
+}
+
+// replies are those of one kind of clients. They are errors while no master may be named.
+type replies struct {
+	master               string // its address, "" if none may be named
+	slots, shards, nodes resp.Value
+}
+
+// maxAge is how long the live figures of a Topology are shown, ms.
+const maxAge = 1000
+
+// Renew is last if that still shows v, and a new Topology otherwise, which owns v.Nodes. last may be
+// nil.
+func Renew(last *Topology, v View) *Topology {
+	if last != nil && last.view.same(&v) && v.At-last.view.At < maxAge && v.At >= last.view.At {
+		return last
+	}
+	for i := range v.Nodes {
+		n := &v.Nodes[i]
+		n.since = v.At
+		if last == nil {
+			continue
+		}
+		if before := last.view.node(n.ID); before != nil && !before.Down {
+			n.since = before.since
+		}
+	}
+	return &Topology{view: v, plain: v.replies(false), tls: v.replies(true)}
+}
+
+// MasterAddr is where the master serves clients, host:port, "" if none may be named.
+func (t *Topology) MasterAddr(tls bool) string { return t.of(tls).master }
+
+func (t *Topology) of(tls bool) *replies {
+	if tls {
+		return &t.tls
+	}
+	return &t.plain
+}
+
+func (v *View) replies(tls bool) replies {
+	m := v.master()
+	if m == nil {
+		down := resp.Err(resp.ErrClusterDown)
+		return replies{slots: down, shards: down, nodes: down}
+	}
+	return replies{
+		master: address(v.endpoint(m), m.port(tls)),
+		slots:  v.slots(tls),
+		shards: v.shards(),
+		nodes:  resp.Verbatim(strings.Join(v.lines(tls, func(*Node) bool { return true }), "")),
+	}
+}
+
+// slots is the reply of CLUSTER SLOTS: one range, its master, and the replicas that answer.
+func (v *View) slots(tls bool) resp.Value {
+	row := []resp.Value{resp.Zero, resp.Int(command.Slots - 1)}
+	for _, n := range v.masterFirst() {
+		if n.ID == v.Master || !n.Down {
+			row = append(row, v.contact(n, tls))
+		}
+	}
+	return resp.Array(resp.Array(row...))
+}
+
+// contact is a node in CLUSTER SLOTS. Behind its id stands what else is known of its host.
+func (v *View) contact(n *Node, tls bool) resp.Value {
+	host := resp.BulkString(v.endpoint(n))
+	var more []resp.Value
+	if v.Endpoint != config.EndpointIP {
+		more = append(more, resp.BulkString("ip"), resp.BulkString(n.Host))
+	}
+	if v.Endpoint != config.EndpointHostname && n.Hostname != "" {
+		more = append(more, resp.BulkString("hostname"), resp.BulkString(n.Hostname))
+	}
+	if v.Endpoint == config.EndpointUnknown {
+		host = resp.Null
+	}
+	return resp.Array(host, resp.Int(int64(n.port(tls))), resp.BulkString(n.ID), resp.Map(more...))
+}
+
+// shards is the reply of CLUSTER SHARDS, which shows the ports of both kinds.
+func (v *View) shards() resp.Value {
+	var nodes []resp.Value
+	for _, n := range v.masterFirst() {
+		nodes = append(nodes, v.member(n))
+	}
+	return resp.Array(resp.Map(
+		resp.BulkString("slots"), resp.Array(resp.Zero, resp.Int(command.Slots-1)),
+		resp.BulkString("nodes"), resp.Array(nodes...),
+	))
+}
+
+// member is a node in CLUSTER SHARDS.
+func (v *View) member(n *Node) resp.Value {
+	fields := []resp.Value{resp.BulkString("id"), resp.BulkString(n.ID)}
+	add := func(name string, value resp.Value) { fields = append(fields, resp.BulkString(name), value) }
+	if n.Port != 0 {
+		add("port", resp.Int(int64(n.Port)))
+	}
+	if n.TLSPort != 0 {
+		add("tls-port", resp.Int(int64(n.TLSPort)))
+	}
+	add("ip", resp.BulkString(n.Host))
+	add("endpoint", resp.BulkString(v.endpoint(n)))
+	if n.Hostname != "" {
+		add("hostname", resp.BulkString(n.Hostname))
+	}
+	role, health := "replica", "online"
+	if n.ID == v.Master {
+		role = "master"
+	}
+	switch {
+	case n.Down:
+		health = "fail"
+	case n.Offset == 0:
+		health = "loading"
+	}
+	add("role", resp.BulkString(role))
+	add("replication-offset", resp.Int(int64(n.Offset)))
+	add("health", resp.BulkString(health))
+	return resp.Map(fields...)
+}
+
+// lines are those of CLUSTER NODES about some of the nodes.
+func (v *View) lines(tls bool, which func(n *Node) bool) (list []string) {
+	epoch := strconv.FormatUint(v.Epoch, 10)
+	for i := range v.Nodes {
+		n := &v.Nodes[i]
+		if !which(n) {
+			continue
+		}
+		at := address(n.Host, n.port(tls)) + "@" + strconv.Itoa(n.BusPort)
+		if n.Hostname != "" {
+			at += "," + n.Hostname
+		}
+		flags, master, slots := "slave", v.Master, ""
+		if n.ID == v.Master {
+			flags, master, slots = "master", "-", " 0-"+strconv.Itoa(command.Slots-1)
+		}
+		if n.ID == v.Self {
+			flags = "myself," + flags
+		}
+		pinged, link := "0", "connected"
+		seen := strconv.FormatInt(n.Seen, 10)
+		if n.Down {
+			flags, pinged, link = flags+",fail", seen, "disconnected"
+		}
+		list = append(list, strings.Join([]string{n.ID, at, flags, master, pinged, seen, epoch, link}, " ")+slots+"\n")
+	}
+	return list
+}

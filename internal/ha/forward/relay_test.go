@@ -1,0 +1,588 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/store"
+)
+
+// soon bounds everything that takes milliseconds on an idle machine.
+const soon = 20 * time.Second
+
+var errElsewhere = errors.New("this node is not the master")
+
+// stringTable is a table of commands.
+func stringTable(tb testing.TB) *command.Table {
+	tb.Helper()
+	t, err := command.Join(command.StringSpecs())
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return t
+}
+
+// words are the arguments of a command.
+func words(list ...string) [][]byte {
+	args := make([][]byte, len(list))
+	for i, w := range list {
+		args[i] = []byte(w)
+	}
+	return args
+}
+
+// call is a command with its arguments.
+func call(tb testing.TB, name string, args ...string) command.Call {
+	tb.Helper()
+	return command.Call{Spec: stringTable(tb).ByName(name), Args: words(append([]string{name}, args...)...), User: "app"}
+}
+
+// far is another node, as units reach it.
+type far struct {
+	mu      sync.Mutex
+	got     []string
+	outcome command.Outcome
+	index   uint64
+	pending []*command.Batch // never answered
+}
+
+// release ends what was never answered.
+func (f *far) release() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, b := range f.pending {
+		for i, n := 0, len(b.Requests); i < n; i++ {
+			b.End(i, command.Refused, resp.OK)
+		}
+	}
+}
+
+var _ Master = (*far)(nil)
+
+func (f *far) set(o command.Outcome) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.outcome = o
+}
+
+func (f *far) executed() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return append([]string(nil), f.got...)
+}
+
+func (f *far) Submit(b *command.Batch) {
+	b.Start()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.outcome == command.Pending {
+		f.pending = append(f.pending, b)
+		return
+	}
+	putOff := false // behind the key "long"
+	for i, n := 0, len(b.Requests); i < n; i++ {
+		if f.outcome == command.Refused || putOff {
+			why := resp.ErrReadOnly
+			if putOff {
+				why = resp.ErrPutOff
+			}
+			b.End(i, command.Refused, resp.Err(why))
+			continue
+		}
+		putOff = string(b.Requests[i].Args[1]) == "long"
+		f.got = append(f.got, string(b.Requests[i].Args[1]))
+		b.End(i, f.outcome, resp.OK)
+	}
+}
+
+func (f *far) Index(context.Context) (uint64, error) { return f.index, nil }
+func (f *far) Await(context.Context) (uint64, error) { return 1, nil }
+
+func (f *far) Expire(context.Context, []store.Victim) (uint64, error) { return f.index, nil }
+
+func (f *far) Versions(_ context.Context, _ int, keys [][]byte) ([]uint64, error) {
+	return make([]uint64, len(keys)), nil
+}
+
+// holds waits until there is something that is never answered: it is under way.
+func (f *far) holds(tb testing.TB) {
+	tb.Helper()
+	testkit.Eventually(tb, soon, "the other node has it", func() error {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return testkit.Check(len(f.pending) > 0, "it does not")
+	})
+}
+
+// relayRig is a relay of node n1 between its own Proposer and others.
+type relayRig struct {
+	*Relay
+	tb        testing.TB
+	nodes     map[string]*far
+	master    atomic.Pointer[string]
+	here      []string // what its own Proposer got
+	waited    atomic.Uint64
+	handsOver atomic.Bool
+	conns     sync.Map
+	deaf      sync.Map // ids of nodes that nothing reaches
+}
+
+func newRelayRig(tb testing.TB) *relayRig {
+	tb.Helper()
+	r := &relayRig{tb: tb, nodes: map[string]*far{"n2": {outcome: command.Replied}, "n3": {outcome: command.Replied}}}
+	r.follow("n2")
+	r.Relay = NewRelay(RelayConfig{
+		Self: "n1", DialBound: time.Second,
+		Submit: func(b *command.Batch) {
+			b.Start()
+			for i, n := 0, len(b.Requests); i < n; i++ {
+				r.here = append(r.here, string(b.Requests[i].Args[1]))
+				b.End(i, command.Replied, resp.OK)
+			}
+		},
+		Expire:  func(context.Context, []store.Victim) error { return errElsewhere },
+		Confirm: func(context.Context) error { return errElsewhere },
+		Applied: func(_ context.Context, index uint64) error {
+			r.waited.Store(index)
+			return nil
+		},
+		Acked:       func(uint64) int64 { return 2 },
+		Versions:    func(context.Context, int, [][]byte) ([]uint64, error) { return nil, errElsewhere },
+		Master:      func() string { return *r.master.Load() },
+		HandingOver: r.handsOver.Load,
+		Dial: func(ctx context.Context, id string) (net.Conn, error) {
+			if _, cut := r.deaf.Load(id); cut {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			f := r.nodes[id]
+			if f == nil {
+				return nil, errElsewhere
+			}
+			near, there := net.Pipe()
+			r.conns.Store(id, there)
+			server := NewServer(Config{
+				Disconnected: func(string) {},
+				Acked:        func(uint64) int64 { return 0 },
+				Master:       f, Table: stringTable(tb), Databases: func() int { return 16 },
+				Answered: func() uint64 { return 77 }, Log: slog.New(slog.DiscardHandler),
+			})
+			go server.Serve(there, "n1") //nolint:contextcheck // it ends with the connection
+			return near, nil
+		},
+	})
+	tb.Cleanup(func() {
+		for _, f := range r.nodes {
+			f.release()
+		}
+		r.Close()
+	})
+	return r
+}
+
+func (r *relayRig) follow(id string) { r.master.Store(&id) }
+
+// submit sends SETs of keys in one batch.
+func (r *relayRig) submit(keys ...string) *command.Batch {
+	r.tb.Helper()
+	b := r.setOf(keys...)
+	r.Submit(b)
+	return b
+}
+
+// setOf is a batch of SETs of keys.
+func (r *relayRig) setOf(keys ...string) *command.Batch {
+	r.tb.Helper()
+	b := command.NewBatch()
+	for _, k := range keys {
+		b.Requests = append(b.Requests, command.Request{Call: call(r.tb, "set", k, "v")})
+	}
+	return b
+}
+
+func (r *relayRig) wait(b *command.Batch) {
+	r.tb.Helper()
+	select {
+	case <-b.Done():
+	case <-time.After(soon):
+		r.tb.Fatal("a batch never ended")
+	}
+}
+
+func (r *relayRig) want(b *command.Batch, want ...command.Outcome) {
+	r.tb.Helper()
+	r.wait(b)
+	for i, o := range want {
+		if got := b.Requests[i].Outcome; got != o {
+			r.tb.Errorf("request %d ended with outcome %d, want %d", i, got, o)
+		}
+	}
+}
+
+// Parked commands take the next route, in order: here or to the master.
+func TestParkedCommandsTakeTheNextRoute(t *testing.T) {
+	for w, name := range map[Route]string{Here: "here", ToMaster: "remote"} {
+		t.Run(name, func(t *testing.T) {
+			r := newRelayRig(t)
+			r.SetRoute(ToMaster)
+			r.want(r.submit("warm"), command.Replied) // the connection is there
+			r.SetRoute(Parked)
+			var all []*command.Batch
+			for _, k := range []string{"a", "b", "c"} {
+				all = append(all, r.submit(k))
+			}
+			if len(r.here) > 0 || len(r.nodes["n2"].executed()) > 1 {
+				t.Error("something was carried out")
+			}
+			r.SetRoute(w)
+			all = append(all, r.submit("d"))
+			for _, b := range all {
+				r.want(b, command.Replied)
+			}
+			got := r.here
+			if w == ToMaster {
+				got = r.nodes["n2"].executed()[1:]
+			}
+			if len(got) != 4 || got[0] != "a" || got[1] != "b" || got[2] != "c" || got[3] != "d" {
+				t.Errorf("%v were carried out", got)
+			}
+		})
+	}
+}
+
+// A command that a node refuses, because it is not the master, goes to the master, once.
+func TestRefusedCommandsAreSentAgain(t *testing.T) {
+	r := newRelayRig(t)
+	r.nodes["n2"].set(command.Refused)
+	r.SetRoute(ToMaster)
+	b := r.submit("a", "b")
+	testkit.Eventually(t, soon, "it was refused", func() error {
+		return testkit.Check(r.stats.retries.Load() > 0, "not yet")
+	})
+	r.follow("n3")
+	r.want(b, command.Replied, command.Replied)
+	if got := r.nodes["n3"].executed(); len(got) != 2 || len(r.nodes["n2"].executed()) != 0 {
+		t.Errorf("n3 has carried out %v", got)
+	}
+	if r.Written() != 77 {
+		t.Errorf("written up to %d", r.Written())
+	}
+}
+
+// P5: a command that was sent and not answered is in doubt, and nothing of its batch is
+// sent to another node.
+func TestUnansweredCommandsAreInDoubt(t *testing.T) {
+	r := newRelayRig(t)
+	r.nodes["n2"].set(command.Pending)
+	r.SetRoute(ToMaster)
+	r.Connect(t.Context(), "n2")
+	b := r.submit("a", "b")
+	r.nodes["n2"].holds(t)
+	there, _ := r.conns.Load("n2")
+	r.follow("n3")
+	_ = there.(net.Conn).Close()
+	r.want(b, command.InDoubt, command.InDoubt)
+	if got := r.nodes["n3"].executed(); len(got) != 0 {
+		t.Errorf("n3 has carried out %v", got)
+	}
+}
+
+// P8: reads whose answer does not come are sent to the next master. Some session libraries take an
+// error for an empty session, and log the user out.
+func TestUnansweredReadsAreSentAgain(t *testing.T) {
+	r := newRelayRig(t)
+	r.nodes["n2"].set(command.Pending)
+	r.SetRoute(ToMaster)
+	r.Connect(t.Context(), "n2")
+	b := command.NewBatch()
+	b.Requests = []command.Request{{Call: call(t, "get", "a")}, {Call: call(t, "get", "b")}}
+	r.Submit(b)
+	r.nodes["n2"].holds(t)
+	there, _ := r.conns.Load("n2")
+	r.follow("n3")
+	_ = there.(net.Conn).Close()
+	r.want(b, command.Replied, command.Replied)
+	if got := r.nodes["n3"].executed(); len(got) != 2 {
+		t.Errorf("n3 has carried out %v", got)
+	}
+}
+
+// P8: a connection that is replaced is kept until its last answer, and later commands take the new one.
+func TestRenewLosesNoAnswer(t *testing.T) {
+	r := newRelayRig(t)
+	r.SetRoute(ToMaster)
+	r.want(r.submit("first"), command.Replied)
+	old := r.Connect(t.Context(), "n2")
+	n2 := r.nodes["n2"]
+	n2.set(command.Pending)
+	waiting := r.submit("waiting")
+	n2.holds(t)
+	renewed := make(chan struct{})
+	go func() {
+		defer close(renewed)
+		r.Relay.conns.retire(soon, r.reconnect)
+	}()
+	testkit.Eventually(t, soon, "there is a new connection", func() error {
+		return testkit.Check(r.Connect(t.Context(), "n2") != old, "there is none")
+	})
+	n2.set(command.Replied)
+	r.want(r.submit("later"), command.Replied)
+	if old.Broken() {
+		t.Error("the old connection is closed before its last answer")
+	}
+	n2.release()
+	r.wait(waiting)
+	<-renewed
+	if !old.Broken() {
+		t.Error("the old connection is still open")
+	}
+}
+
+// P5, P8: what was sent to a node that stops answering is in doubt at once, and is not sent again.
+// Later commands go to the next master.
+func TestLostNodesAreNotWaitedFor(t *testing.T) {
+	r := newRelayRig(t)
+	r.nodes["n2"].set(command.Pending)
+	r.SetRoute(ToMaster)
+	r.Connect(t.Context(), "n2")
+	b := r.submit("a", "b")
+	r.nodes["n2"].holds(t)
+	r.follow("n3")
+	r.Disconnect("n3") // there is no connection to it yet
+	select {
+	case <-b.Done():
+		t.Fatal("it has ended while the master may still answer")
+	case <-time.After(20 * time.Millisecond):
+	}
+	r.Disconnect("n2")
+	r.want(b, command.InDoubt, command.InDoubt)
+	r.want(r.submit("c"), command.Replied)
+	if got := r.nodes["n3"].executed(); len(got) != 1 || got[0] != "c" {
+		t.Errorf("n3 has carried out %v", got)
+	}
+}
+
+// P8: a master that cannot be reached is soon given up for the next one.
+func TestDeadMastersAreNotDialedForLong(t *testing.T) {
+	testkit.Tries(t, 5, func(t testing.TB) {
+		r := newRelayRig(t)
+		r.cfg.DialBound = 50 * time.Millisecond
+		r.deaf.Store("n2", true)
+		r.SetRoute(ToMaster)
+		b := r.submit("a")
+		testkit.Pause(t.Context(), 20*time.Millisecond) // it is dialed
+		r.follow("n3")
+		testkit.Within(t, masterBound/2, "the next master's answer", func() { r.want(b, command.Replied) })
+	})
+}
+
+// What is in doubt on the master is in doubt for the client.
+func TestDoubtIsForwarded(t *testing.T) {
+	r := newRelayRig(t)
+	r.nodes["n2"].set(command.InDoubt)
+	r.SetRoute(ToMaster)
+	r.want(r.submit("a", "b"), command.InDoubt, command.InDoubt)
+}
+
+// If no master is found in time commands are refused. Reads get another error than writes.
+func TestWithoutMasterCommandsAreRefused(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t)
+	r.follow("")
+	r.SetRoute(ToMaster)
+	b := command.NewBatch()
+	b.Requests = []command.Request{
+		{Call: call(r.tb, "set", "a", "b")},
+		{Call: call(r.tb, "get", "a")},
+	}
+	r.Submit(b)
+	r.want(b, command.Refused, command.Refused)
+	for i, want := range []resp.Error{resp.ErrReadOnly, resp.ErrMasterDown} {
+		if got := string(b.Requests[i].Reply.Bytes()); got != string(want) {
+			t.Errorf("request %d: %s", i, got)
+		}
+	}
+	if err := r.Confirm(t.Context()); err == nil {
+		t.Error("a read is fresh without a master")
+	}
+	if _, err := r.Acknowledged(t.Context(), 1); !errors.Is(err, ErrRefused) {
+		t.Errorf("acknowledged: %v", err)
+	}
+}
+
+// attempts is how many attempts a command may make that has waited since then.
+func attempts(since time.Duration) int64 {
+	return 20 + int64((testkit.Now()-since)/(maxRetryPause*2/3))
+}
+
+// P8: commands that wait for a master leave the processors to the election.
+func TestWaitingForAMasterCostsLittle(t *testing.T) {
+	testkit.Tries(t, 3, func(t testing.TB) { // it waits for masterBound
+		r := newRelayRig(t)
+		r.follow("")
+		r.SetRoute(ToMaster)
+		var looks atomic.Int64
+		r.cfg.Master = func() string {
+			looks.Add(1)
+			return *r.master.Load()
+		}
+		began := testkit.Now()
+		b := r.submit("a")
+		testkit.Pause(t.Context(), 320*time.Millisecond)
+		if got := looks.Load(); got > attempts(began) {
+			t.Errorf("%d looks for a master", got)
+		}
+		r.follow("n2")
+		r.want(b, command.Replied)
+	})
+}
+
+// P8: so do commands that are refused again and again, because the old master is still named.
+func TestAskingAnOldMasterCostsLittle(t *testing.T) {
+	r := newRelayRig(t)
+	r.nodes["n2"].set(command.Refused)
+	r.SetRoute(ToMaster)
+	began := testkit.Now()
+	b := r.submit("a")
+	testkit.Pause(t.Context(), 320*time.Millisecond)
+	if got := r.stats.retries.Load(); int64(got) > attempts(began) {
+		t.Errorf("%d attempts", got)
+	}
+	r.follow("n3")
+	r.want(b, command.Replied)
+}
+
+// P8: a client is refused in time, too, when the named node is not the master any more and no
+// majority can elect another.
+func TestNobodyIsAskedForEver(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t)
+	r.nodes["n2"].set(command.Refused)
+	r.SetRoute(ToMaster)
+	began := testkit.Now()
+	r.want(r.submit("a"), command.Refused)
+	if took := testkit.Now() - began; took < masterBound {
+		t.Errorf("refused after %v", took)
+	}
+}
+
+// A node that becomes master executes the commands that it was about to forward.
+func TestNewMasterTakesItsOwnCommands(t *testing.T) {
+	testkit.Tries(t, 3, func(t testing.TB) { // it waits for masterBound
+		r := newRelayRig(t)
+		r.follow("")
+		r.SetRoute(ToMaster)
+		b := r.submit("a")
+		r.follow("n1")
+		r.want(b, command.Replied)
+		if len(r.here) != 1 {
+			t.Errorf("%v were carried out here", r.here)
+		}
+	})
+}
+
+// WAIT on a node that forwards counts the replicas, too, if that node becomes the master.
+func TestNewMasterCountsItsOwnReplicas(t *testing.T) {
+	r := newRelayRig(t)
+	r.SetRoute(ToMaster)
+	r.follow("n1")
+	if n, err := r.Acknowledged(t.Context(), 1); n != 2 || err != nil {
+		t.Errorf("%d replicas, %v", n, err)
+	}
+}
+
+// P8: parked commands of a client that has disconnected are not executed on any route: it has
+// repeated them.
+func TestAbandonedCommandsAreDropped(t *testing.T) {
+	for w, name := range map[Route]string{Here: "here", ToMaster: "remote"} {
+		t.Run(name, func(t *testing.T) {
+			r := newRelayRig(t)
+			r.SetRoute(Parked)
+			b := r.setOf("a")
+			b.Abandoned = func() bool { return true }
+			r.Submit(b)
+			r.SetRoute(w)
+			r.want(b, command.InDoubt)
+			if got := append(r.nodes["n2"].executed(), r.here...); len(got) != 0 {
+				t.Errorf("%v were carried out", got)
+			}
+		})
+	}
+}
+
+// A client may end its side of the connection when it has sent everything. Its commands are
+// executed, except during a handover: then it may have gone to the new master. A call that may wait must
+// take nothing for a client that has gone.
+func TestHalfClosedClientsAreServed(t *testing.T) {
+	story := func(t testing.TB, parting bool, wait store.WaitID, want command.Outcome) {
+		r := newRelayRig(t)
+		r.handsOver.Store(parting)
+		r.SetRoute(ToMaster)
+		for range 2 { // before there is a connection to the master, and with one
+			b := r.setOf("a")
+			b.Requests[0].Wait = wait
+			b.Abandoned = func() bool { return true }
+			r.Submit(b)
+			r.want(b, want)
+		}
+	}
+	story(t, true, store.WaitID{}, command.InDoubt)
+	story(t, false, store.WaitID{Process: 1, Seq: 1}, command.InDoubt)
+	testkit.Tries(t, 10, func(t testing.TB) { // after lateAfter it might have given up
+		story(t, false, store.WaitID{}, command.Replied)
+	})
+}
+
+// P8: nor are commands executed that wait for a master when their client disconnects.
+func TestCommandsAbandonedOnTheWayAreDropped(t *testing.T) {
+	for name, unsent := range map[string]func(r *relayRig){
+		"refused":   func(r *relayRig) { r.nodes["n2"].set(command.Refused) },
+		"no master": func(r *relayRig) { r.follow("") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRelayRig(t)
+			unsent(r)
+			r.SetRoute(ToMaster)
+			var gone atomic.Bool
+			b := r.setOf("a")
+			b.Abandoned = gone.Load
+			r.Submit(b)
+			gone.Store(true)
+			testkit.Pause(t.Context(), lateAfter+20*time.Millisecond)
+			r.follow("n3")
+			r.want(b, command.InDoubt)
+			if got := r.nodes["n3"].executed(); len(got) != 0 {
+				t.Errorf("%v were carried out", got)
+			}
+		})
+	}
+}
+
+// Reads, and the removal of due keys, wait until this node's state has reached the master's index.
+func TestReadsWaitForTheMastersIndex(t *testing.T) {
+	r := newRelayRig(t)
+	r.nodes["n2"].index = 1234
+	if err := r.Confirm(t.Context()); !errors.Is(err, errElsewhere) {
+		t.Errorf("on a node that is no master: %v", err)
+	}
+	r.SetRoute(ToMaster)
+	if err := r.Confirm(t.Context()); err != nil || r.waited.Load() != 1234 {
+		t.Errorf("%v, waited for %d", err, r.waited.Load())
+	}
+	r.waited.Store(0)
+	if err := r.Expire(t.Context(), []store.Victim{{Key: "a"}}); err != nil || r.waited.Load() != 1234 {
+		t.Errorf("%v, waited for %d", err, r.waited.Load())
+	}
+	if list, err := r.Versions(t.Context(), 0, words("a", "b")); err != nil || len(list) != 2 {
+		t.Errorf("versions %v, %v", list, err)
+	}
+}

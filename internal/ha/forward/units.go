@@ -1,0 +1,413 @@
+package forward
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/binary"
+	"errors"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/store"
+)
+
+// Units on the wire. All numbers are varints, and all strings have their length before them.
+//
+//	keys     database count key…
+//	units    count unit…
+//	         8 more if a script in it runs for a client of Redis Cluster
+//	unit     0 user call | 1 user watches calls | 4 user wait call
+//	wait     process number
+//	call     database words
+//	watches  count (database key version)…
+//	calls    count call…
+//	endings  index count (outcome reply)…
+//
+// A call is the words that a client sent. The node that runs them looks up the command itself: what
+// the command may do there does not depend on the sender. It also checks what the user may do, by the
+// users that it has itself.
+const (
+	unitCall = 0
+	unitExec = 1
+	// unitWait is added if the call may wait, under the name that comes next.
+	unitWait = 4
+	// unitClustered is added if a script runs for a client of Redis Cluster.
+	unitClustered = 8
+)
+
+const (
+	maxUnits = 1024      // in one frame
+	manySize = 512 << 10 // bytes of a frame after which no unit is added
+	execName = "exec"
+)
+
+// clustered reports whether a script in a request runs for a client of Redis Cluster.
+func clustered(r *command.Request) bool {
+	return r.Any(func(c *command.Call) bool { return c.Clustered })
+}
+
+// appendUnit appends a request, with its user.
+func appendUnit(dst []byte, r *command.Request) []byte {
+	kind := byte(unitCall)
+	if r.Exec != nil {
+		kind = unitExec
+	}
+	if clustered(r) {
+		kind += unitClustered
+	}
+	waits := r.MayWait()
+	if waits {
+		kind += unitWait
+	}
+	dst = fields.AppendBytes(append(dst, kind), r.User)
+	if waits {
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, r.Wait.Process), r.Wait.Seq)
+	}
+	if r.Exec == nil {
+		return appendCall(dst, r.DB, r.Args)
+	}
+	dst = binary.AppendUvarint(dst, uint64(len(r.Exec.Watch)))
+	for i := range r.Exec.Watch {
+		w := &r.Exec.Watch[i]
+		dst = fields.AppendBytes(binary.AppendUvarint(dst, uint64(w.DB)), w.Key)
+		dst = binary.AppendUvarint(dst, w.Version)
+	}
+	dst = binary.AppendUvarint(dst, uint64(len(r.Exec.Queue)))
+	for i := range r.Exec.Queue {
+		dst = appendCall(dst, r.Exec.Queue[i].DB, r.Exec.Queue[i].Args)
+	}
+	return dst
+}
+
+func appendCall(dst []byte, db int, args [][]byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(db))
+	dst = binary.AppendUvarint(dst, uint64(len(args)))
+	for _, a := range args {
+		dst = fields.AppendBytes(dst, a)
+	}
+	return dst
+}
+
+// sizeOf is about how many bytes a request takes.
+func sizeOf(r *command.Request) int {
+	const number = 3
+	size := number + len(r.User) + sizeOfArgs(r.Args)
+	if r.Exec != nil {
+		for i := range r.Exec.Watch {
+			size += len(r.Exec.Watch[i].Key) + binary.MaxVarintLen64 + number
+		}
+		for i := range r.Exec.Queue {
+			size += number + sizeOfArgs(r.Exec.Queue[i].Args)
+		}
+	}
+	return size
+}
+
+func sizeOfArgs(args [][]byte) int {
+	size := 0
+	for _, a := range args {
+		size += len(a) + 3
+	}
+	return size
+}
+
+// cut is the end of the requests that go into one frame, beginning with the one at from. A large
+// one is alone.
+func cut(requests []command.Request, from int) int {
+	size := 0
+	for i := from; i < len(requests); i++ {
+		size += sizeOf(&requests[i])
+		if i > from && (i-from == maxUnits || size > manySize) {
+			return i
+		}
+	}
+	return len(requests)
+}
+
+// errUnit says that bytes are no units.
+var errUnit = errors.New("malformed units")
+
+// decoder reads the fields of a frame.
+type decoder struct {
+	fields.Reader
+	why       error // what is wrong, if it is more than errUnit says
+	table     *command.Table
+	databases int
+	clustered bool // scripts of the unit run for a client of Redis Cluster
+}
+
+func decode(b []byte) decoder { return decoder{Reader: fields.Reader{Rest: b}} }
+
+// refuse ends the reading, for a reason.
+func (d *decoder) refuse(why error) {
+	if !d.Bad {
+		d.why = why
+	}
+	d.Fail()
+}
+
+// err is why the reading has ended, nil if it has not.
+func (d *decoder) err() error {
+	if !d.Bad {
+		return nil
+	}
+	return cmp.Or(d.why, errUnit)
+}
+
+// words are all texts that are left.
+func (d *decoder) words() (list []string) {
+	for len(d.Rest) > 0 {
+		list = append(list, d.Text())
+	}
+	return list
+}
+
+func (d *decoder) db() int {
+	n := d.Uvarint()
+	if n >= uint64(d.databases) {
+		d.refuse(resp.ErrDBIndex)
+		return 0
+	}
+	return int(n)
+}
+
+// units are the requests of a frame. They alias it.
+func (d *decoder) units() (*command.Batch, error) {
+	n := d.Count()
+	if n == 0 || n > maxUnits {
+		return nil, errUnit
+	}
+	b := command.NewBatch()
+	for range n {
+		r := d.unit()
+		if d.Bad {
+			return nil, d.err()
+		}
+		b.Requests = append(b.Requests, r)
+	}
+	if len(d.Rest) > 0 {
+		return nil, errUnit
+	}
+	return b, nil
+}
+
+func (d *decoder) unit() (r command.Request) {
+	kind, user := d.Uvarint(), d.Text()
+	waits := kind&unitWait != 0
+	d.clustered = kind&unitClustered != 0
+	kind &^= unitWait | unitClustered
+	if user == "" || len(user) > acl.MaxName {
+		d.Fail() // only the server itself has no name, and it sends orders
+	}
+	if waits {
+		r.Wait = store.WaitID{Process: d.Uvarint(), Seq: d.Uvarint()}
+	}
+	switch kind {
+	case unitCall:
+		if r.Call = d.call(user); r.Spec != nil {
+			if err := r.Spec.Do.Check(r.Args); err != nil {
+				d.refuse(err)
+			}
+			if waits && (r.Spec.Do.Wait == nil || r.Wait.Process == 0) {
+				d.Fail()
+			}
+		}
+	case unitExec:
+		if r.Spec = d.table.ByName(execName); r.Spec == nil {
+			d.Fail()
+		}
+		r.User = user
+		r.Exec = d.exec(user)
+	default:
+		d.Fail()
+	}
+	return r
+}
+
+func (d *decoder) exec(user string) *command.Exec {
+	x := &command.Exec{}
+	for range d.Count() {
+		x.Watch = append(x.Watch, command.Watched{DB: d.db(), Key: d.Bytes(), Version: d.Uvarint()})
+		if d.Bad {
+			return nil
+		}
+	}
+	for range d.Count() {
+		x.Queue = append(x.Queue, d.call(user))
+		if d.Bad {
+			return nil
+		}
+	}
+	return x
+}
+
+// keys are a database and keys of it.
+func (d *decoder) keys() (db int, keys [][]byte, err error) {
+	db = d.db()
+	for range d.Count() {
+		keys = append(keys, d.Bytes())
+	}
+	if !d.Done() {
+		return 0, nil, errUnit
+	}
+	return db, keys, nil
+}
+
+// call is a command that reads or changes the state: nothing else is forwarded. After a mistake it
+// has no spec.
+func (d *decoder) call(user string) command.Call {
+	c := command.Call{DB: d.db(), User: user}
+	n := d.Count()
+	if n == 0 {
+		d.Fail()
+		return c
+	}
+	const first = 16
+	c.Args = make([][]byte, 0, min(n, first))
+	for range n {
+		c.Args = append(c.Args, d.Bytes())
+	}
+	if d.Bad {
+		return c
+	}
+	spec, err := d.table.Lookup(c.Args)
+	switch {
+	case err != nil:
+		d.refuse(err)
+	case spec.Do.Route == command.RouteLocal:
+		d.Fail()
+	default:
+		c.Spec, c.Clustered = spec, d.clustered && spec.Do.Script != nil
+	}
+	return c
+}
+
+// Ending is how one forwarded request ended.
+type Ending struct {
+	Outcome command.Outcome // not Pending
+	Reply   resp.Value
+}
+
+// endings are how the requests of a batch ended, with the log index that the state had reached by
+// then.
+type endings struct {
+	index uint64
+	list  []Ending
+	size  int // encoded, in bytes
+}
+
+// endingsOf are those of b, which is done. A reply that has no room is left out: a read is then
+// refused, and everything else is in doubt. The room is measured in the memory that the receiver needs
+// for the decoded replies, which is more than the frame.
+func endingsOf(index uint64, b *command.Batch) endings {
+	const rest = 256      // bytes that every request to come may need
+	const valueBytes = 64 // of a decoded value, besides its text
+	room := int64(maxAnswer - rest*len(b.Requests))
+	e := endings{index: index, list: make([]Ending, len(b.Requests)), size: 2 * binary.MaxVarintLen64}
+	for i := range b.Requests {
+		r := &b.Requests[i]
+		x := Ending{r.Outcome, r.Reply}
+		room += rest
+		if size := x.Reply.Size(valueBytes, room); x.Outcome == command.Replied && size > room {
+			x, room = unfit(r), room-rest
+		} else {
+			room -= size
+		}
+		e.list[i] = x
+		e.size += 1 + x.Reply.WireSize()
+	}
+	e.size += len(e.appendHead(nil)) - 2*binary.MaxVarintLen64
+	return e
+}
+
+// appendHead appends what comes before the list.
+func (e *endings) appendHead(dst []byte) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(dst, e.index), uint64(len(e.list)))
+}
+
+func (e *Ending) append(dst []byte) []byte { return e.Reply.AppendWire(append(dst, byte(e.Outcome))) }
+
+// encode returns all in one piece.
+func (e *endings) encode() []byte {
+	dst := e.appendHead(make([]byte, 0, e.size))
+	for i := range e.list {
+		dst = e.list[i].append(dst)
+	}
+	return dst
+}
+
+// write encodes and writes one ending after the other. The replies share their memory with the
+// store: to encode them all at once could take many times as much.
+func (e *endings) write(w *bufio.Writer) error {
+	buf := e.appendHead(nil)
+	_, err := w.Write(buf)
+	for i := 0; err == nil && i < len(e.list); i++ {
+		buf = e.list[i].append(buf[:0])
+		_, err = w.Write(buf)
+	}
+	return errors.Join(err, w.Flush())
+}
+
+// unfit is the ending of a request whose reply is too long.
+func unfit(r *command.Request) Ending {
+	if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
+		return Ending{command.Refused, resp.Err(resp.ErrReplyTooBig)}
+	}
+	return Ending{command.InDoubt, resp.Err(resp.ErrInDoubt)}
+}
+
+// parseEndings parses the endings of n requests. Replies alias b.
+func parseEndings(b []byte, n int) (index uint64, list []Ending, err error) {
+	d := decode(b)
+	index = d.Uvarint()
+	if count := d.Uvarint(); d.Bad || count != uint64(n) {
+		return 0, nil, errUnit
+	}
+	for range n {
+		if len(d.Rest) == 0 {
+			return 0, nil, errUnit
+		}
+		e := Ending{Outcome: command.Outcome(d.Rest[0])}
+		v, size, err := resp.ParseWire(d.Rest[1:])
+		if err != nil || e.Outcome < command.Replied || e.Outcome > command.Waiting {
+			return 0, nil, errUnit
+		}
+		e.Reply, d.Rest = v, d.Rest[1+size:]
+		list = append(list, e)
+	}
+	if len(d.Rest) > 0 {
+		return 0, nil, errUnit
+	}
+	return index, list, nil
+}
+
+// appendVictims appends keys to remove.
+func appendVictims(dst []byte, victims []store.Victim) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(victims)))
+	for i := range victims {
+		v := &victims[i]
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(v.DB)), uint64(len(v.Key)))
+		dst = binary.AppendVarint(append(dst, v.Key...), v.Deadline)
+	}
+	return dst
+}
+
+// victims are the keys of a frame.
+func (d *decoder) victims() ([]store.Victim, error) {
+	var list []store.Victim
+	for range d.Count() {
+		v := store.Victim{DB: d.db(), Key: d.Text()}
+		deadline, size := binary.Varint(d.Rest)
+		if size <= 0 || d.Bad {
+			return nil, errUnit
+		}
+		v.Deadline, d.Rest = deadline, d.Rest[size:]
+		list = append(list, v)
+	}
+	if !d.Done() {
+		return nil, errUnit
+	}
+	return list, nil
+}

@@ -1,0 +1,298 @@
+package status_test
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/ha/status"
+)
+
+// cluster is a healthy cluster of nodes n1, n2 …, seen by n1, whose master is the last one. Then
+// change is called.
+func cluster(size int, change func(c *status.Cluster)) *status.Cluster {
+	c := &status.Cluster{Seen: "n1", ID: "c", Quorum: true, Master: "n" + string(rune('0'+size))}
+	for i := range size {
+		n := status.Node{ID: "n" + string(rune('1'+i)), Role: status.Replica, Votes: true, Answers: true, Ready: true}
+		n.Free, n.Clock = new(int64(20e9)), new(int64(3))
+		c.Nodes = append(c.Nodes, n)
+	}
+	c.Nodes[size-1].Role = status.Master
+	change(c)
+	return c
+}
+
+// lost has the nodes with these numbers not answer.
+func lost(c *status.Cluster, since int64, numbers ...int) {
+	for _, i := range numbers {
+		c.Nodes[i-1].Answers, c.Nodes[i-1].Silent, c.Nodes[i-1].Role = false, since, status.Down
+	}
+}
+
+// The advice for each situation. What is worse comes first.
+func TestEachSituationHasItsAdvice(t *testing.T) {
+	runbook, err := os.ReadFile("../../../docs/runbook.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	headings := strings.ReplaceAll(strings.ToLower(strings.Join(regexp.MustCompile(`(?m)^#+ .*\n`).FindAllString(string(runbook), -1), "")), " ", "-")
+	for _, s := range []struct {
+		name   string
+		size   int
+		change func(c *status.Cluster)
+		level  status.Level
+		want   string
+	}{
+		{"all answer", 3, func(*status.Cluster) {}, status.Well, "All is well: n3 is master, and 3 of 3 nodes answer. 1 of them may fail."},
+		{"two nodes", 2, func(*status.Cluster) {}, status.Well, "All is well: n2 is master, and 2 of 2 nodes answer. None of them may fail: add a node."},
+		{"one node", 1, func(*status.Cluster) {}, status.Well, "All is well: n1 is master. No other node could take over from it."},
+		{
+			"not formed", 1, func(c *status.Cluster) { c.ID, c.Master, c.Waiting = "", "", "waiting for n2" },
+			status.NoService, "NO CLUSTER yet. Waiting for n2.",
+		},
+		{
+			"two of three gone", 3, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 42_700; lost(c, 42_900, 2, 3) },
+			status.NoService, "NO MASTER for 42 s: 1 of 3 nodes answers, 2 are needed. Start n2 or n3. Nothing acknowledged is lost.",
+		},
+		{
+			"one of two gone, a moment ago", 2, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 400; lost(c, 700, 2) },
+			status.NoService, "NO MASTER: 1 of 2 nodes answers, 2 are needed. Start n2. Nothing acknowledged is lost.",
+		},
+		{
+			"four of five gone", 5, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 300_000; lost(c, 1, 2, 3, 4, 5) },
+			status.NoService, "NO MASTER for 5 min: 1 of 5 nodes answers, 3 are needed. Start 2 of n2, n3, n4 and n5. Nothing acknowledged is lost.",
+		},
+		{
+			"election", 3, func(c *status.Cluster) { c.Master, c.Gone = "", 2000; lost(c, 2000, 3) },
+			status.NoService, "NO MASTER for 2 s: 2 of 3 nodes answer, which is enough to elect one. Wait a few seconds. Nothing acknowledged is lost.",
+		},
+		{
+			"no end of elections", 3, func(c *status.Cluster) { c.Master, c.Gone = "", 90_000 },
+			status.NoService, "NO MASTER for 90 s, although 3 of 3 nodes answer. The end of each node's log says why none becomes master. Nothing acknowledged is lost.",
+		},
+		{
+			"an election on slow disks", 3, func(c *status.Cluster) {
+				c.Master, c.Gone, c.Nodes[0].SlowSync, c.Nodes[2].SlowSync = "", 6000, 500, 480
+			},
+			status.NoService, "NO MASTER for 6 s. Slow disk: a sync takes 500 ms on n1 and 480 ms on n3. Use a faster disk, ",
+		},
+		{"a slow disk", 3, func(c *status.Cluster) { c.Nodes[1].SlowSync = 100 }, status.Degraded, "Slow disk: a sync takes 100 ms on n2. "},
+		{"large packets are lost", 3, func(c *status.Cluster) { c.Nodes[2].Blocked = true }, status.NoService, "WRITES STAND STILL: "},
+		{
+			"disk full", 3, func(c *status.Cluster) {
+				c.Nodes[2].Refuses, c.Nodes[2].Low, c.Nodes[2].Free = status.RefusesWrites, true, new(int64(12_300_000))
+			},
+			status.NoService, "ALL WRITES ARE REFUSED: the disk of n3 has 12 MB free. Free space there, or enlarge the disk. Writes then go on by themselves.",
+		},
+		{
+			"disks low", 3, func(c *status.Cluster) {
+				c.Nodes[2].Refuses = status.RefusesData
+				for i := range 2 {
+					c.Nodes[i].Low, c.Nodes[i].Free = true, nil
+				}
+			},
+			status.NoService, "NEW DATA IS REFUSED: the disk of n1 has too little space and the disk of n2 has too little space. ",
+		},
+		{"memory", 3, func(c *status.Cluster) { c.Nodes[2].Refuses = status.RefusesMemory }, status.NoService, "NEW DATA IS REFUSED: the nodes have almost used the memory"},
+		{"maxmemory", 3, func(c *status.Cluster) { c.Nodes[2].Refuses = status.RefusesKeys }, status.NoService, "NEW DATA IS REFUSED: maxmemory is reached."},
+		{"digests differ", 3, func(c *status.Cluster) { c.Nodes[0].Differs = true }, status.Degraded, "The nodes' data differs: "},
+		{
+			"one of three gone", 3, func(c *status.Cluster) { lost(c, 42_000, 2) },
+			status.Degraded, "n2 has not answered for 42 s. Start it. If one more node fails, there is no master.",
+		},
+		{
+			"one of five gone, and a clock is wrong", 5, func(c *status.Cluster) { lost(c, 7_200_000, 2); c.Nodes[3].Clock = new(int64(9000)) },
+			status.Degraded, "n2 has not answered for 2 h. Start it. Meanwhile 1 more may fail.",
+		},
+		{
+			"two of five gone", 5, func(c *status.Cluster) { lost(c, 200_000_000, 2, 3) },
+			status.Degraded, "n2 and n3 have not answered for 2 days. Start them. If one more node fails, there is no master.",
+		},
+		{
+			"a node starts", 3, func(c *status.Cluster) { c.Nodes[1].Ready, c.Nodes[1].Behind = false, 1234 },
+			status.Degraded, "n2 catches up with the cluster, and is 1234 entries behind. Wait before you stop another node.",
+		},
+		{
+			"a disk is low", 3, func(c *status.Cluster) { c.Nodes[1].Low, c.Nodes[1].Free = true, new(int64(1_250_000_000)) },
+			status.Degraded, "The disk of n2 has 1.2 GB free. Free space there, or enlarge the disk, before writes are refused.",
+		},
+		{
+			"two of three clocks are wrong", 3, func(c *status.Cluster) {
+				c.Nodes[0].Clock, c.Nodes[2].Clock = new(int64(3600_100)), new(int64(3600_000))
+			},
+			status.Degraded, "The clocks of n1 and n3 are 60 min ahead, and cluster time follows a majority within a minute. If they are wrong, set one of them right at once: ",
+		},
+		{
+			"nodes refuse each other", 3, func(c *status.Cluster) { lost(c, 8000, 2); c.Nodes[0].Cert = new(int64(-8)) },
+			status.Degraded, "n2 has not answered for 8 s. A certificate of n1 has ended, so the nodes refuse each other. Renew it: ",
+		},
+		{
+			"all refuse each other", 3, func(c *status.Cluster) {
+				c.Quorum, c.Master, c.Gone = false, "", 8000
+				lost(c, 8000, 2, 3)
+				c.Nodes[0].Cert = new(int64(-8))
+			},
+			status.NoService, "NO MASTER for 8 s: 1 of 3 nodes answers, 2 are needed. A certificate of n1 has ended, so the nodes refuse each other. Renew it: ",
+		},
+		{"a clock is wrong by an hour", 3, func(c *status.Cluster) { c.Nodes[1].Clock = new(int64(7_199_995)) }, status.Degraded, "The clock of n2 is 2 h ahead. "},
+		{"a clock is wrong", 3, func(c *status.Cluster) { c.Nodes[1].Clock = new(int64(-3200)) }, status.Degraded, "The clock of n2 is 3 s behind. "},
+		{"a certificate ends", 3, func(c *status.Cluster) { c.Nodes[1].Cert = new(int64(6*86400 + 5)) }, status.Degraded, "A certificate of n2 ends in 6 days. "},
+		{"a certificate has ended", 3, func(c *status.Cluster) { c.Nodes[1].Cert = new(int64(-5)) }, status.Degraded, "A certificate of n2 has ended. "},
+		{
+			"a standby", 3, func(c *status.Cluster) {
+				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Behind: new(int64(1200))}
+			},
+			status.Well, `This cluster takes no writes: it is the standby of the cluster at a:1, and 1 s behind. If that one is lost, or is to be stopped, "holdfast standby promote" has this one take over. n3 is master, and 3 of 3 nodes answer. 1 of them may fail.`,
+		},
+		{
+			"a cluster with a standby", 3, func(c *status.Cluster) { c.Nodes[2].Standbys = []status.Copy{{Host: "10.1.0.1", Behind: 1200}} },
+			status.Well, "All is well: n3 is master, and 3 of 3 nodes answer. 1 of them may fail. The standby at 10.1.0.1 is 1.2 kB behind.",
+		},
+		{
+			"a first copy", 1, func(c *status.Cluster) {
+				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Copying: true}
+			},
+			status.Well, "This cluster takes no writes: it copies the keys of the cluster at a:1, to be its standby. Leave applications there. n1 is master.",
+		},
+		{
+			"a standby that has stopped", 1, func(c *status.Cluster) {
+				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Stopped: true, Behind: new(int64(42_000))}
+			},
+			status.Degraded, "This standby takes no writes, and does not follow the cluster at a:1 any more. ",
+		},
+		{
+			"an import begins", 1, func(c *status.Cluster) {
+				c.Standby = &status.Standby{Part: status.Importer, Other: "old:1", Copying: true}
+			},
+			status.Well, "This cluster takes no writes: it copies the keys of the Redis at old:1. ",
+		},
+		{
+			"an import", 1, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Importer, Other: "old:1"} },
+			status.Well, `This cluster takes no writes: it follows the Redis at old:1. When applications can be moved, "holdfast import cutover" has it take over. n1 is master.`,
+		},
+		{
+			"an import that has stopped", 1, func(c *status.Cluster) {
+				c.Standby = &status.Standby{Part: status.Importer, Other: "old:1", Stopped: true}
+			},
+			status.Degraded, "This cluster takes no writes, and its import from the Redis at old:1 has stopped. ",
+		},
+		{
+			"a standby without its source", 3, func(c *status.Cluster) {
+				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Behind: new(int64(42_000))}
+			},
+			status.Degraded, "This standby has not had all writes of the cluster at a:1 for 42 s. ",
+		},
+		{
+			"a standby whose clocks are ahead", 3, func(c *status.Cluster) {
+				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Behind: new(int64(900)), Ahead: 3_600_000}
+			},
+			status.Degraded, "The time of this standby is 60 min ahead of that of the cluster at a:1, so sessions would end early after a promotion. ",
+		},
+		{"promoted alone", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Promoted, Other: "a:1"} }, status.Degraded, "The cluster at a:1 has not heard that this one has taken over, "},
+		{"import from a Redis that is gone", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Imported, Other: "old:1"} }, status.Degraded, "The Redis at old:1 has not answered since this cluster took over, "},
+		{"aborted import", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Aborted, Other: "old:1"} }, status.NoService, "WRITES ARE REFUSED: the import from the Redis at old:1 was aborted"},
+		{"fenced", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Fenced, Other: "b:1, b:2"} }, status.NoService, "WRITES ARE REFUSED: the sessions are now in the cluster at b:1, b:2. "},
+		{"a gap", 3, func(c *status.Cluster) { c.Nodes[2].Gap = &status.Gap{From: 0, To: 7_200_000} }, status.Degraded, "The backups lack 2 h, from 1970-01-01 00:00:00Z to 1970-01-01 02:00:00Z"},
+		{"backups fail", 3, func(c *status.Cluster) { c.Nodes[2].Backup = new(int64(720_000)) }, status.Degraded, "The last backup is 12 min old. The log of n3 says why"},
+		{"backups work", 3, func(c *status.Cluster) { c.Nodes[2].Backup = new(int64(9_000)) }, status.Well, "All is well"},
+		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Cert = new(int64(80 * 86400)) }, status.Well, "All is well"},
+	} {
+		got := cluster(s.size, s.change).Judge()
+		if (got.Runbook == "") != (s.level == status.Well) || got.Runbook != "" && !strings.Contains(headings, got.Runbook+"\n") {
+			t.Errorf("%s: the runbook has no section %q", s.name, got.Runbook)
+		}
+		if got.Level != s.level || !strings.HasPrefix(got.Advice, s.want) {
+			t.Errorf("%s: got %d %q, want %d %q", s.name, got.Level, got.Advice, s.level, s.want)
+		}
+	}
+}
+
+// The text has the advice, a line for each node, and the last masters with their reasons. Nothing in
+// it controls a terminal.
+func TestText(t *testing.T) {
+	c := cluster(3, func(c *status.Cluster) {
+		lost(c, 42_000, 1)
+		c.Nodes[0].Free, c.Nodes[0].Clock = nil, nil
+		c.Nodes[1].Address, c.Nodes[1].Version, c.Nodes[1].Cert = "10.0.0.2:6379", "1.2\x1b[31m", new(int64(7_000_000))
+		c.Nodes[1].Past = new(int64(84_000_000))
+		c.Nodes[2].Backup = new(int64(9_400))
+		c.At = 1_766_500_000_000
+		c.Masters = []status.Change{{Term: 7, Master: "n3", At: 1_766_499_000_000, Why: "n1 has not answered for 260 ms"}}
+	})
+	c.Verdict = c.Judge()
+	want := `n1 has not answered for 42 s. Start it. If one more node fails, there is no master.
+More: holdfast runbook a-node-is-down
+
+NODE  ROLE     ADDRESS        VERSION   LAST SEEN  BEHIND  DISK FREE  CLOCK   CERTIFICATE  BACKUP   RESTORE FROM
+n1    down     -              -         42 s ago   0       -          -       -            -        -
+n2    replica  10.0.0.2:6379  1.2?[31m  now        0       20 GB      +0.0 s  81 days      -        23 h ago
+n3    master   -              -         now        0       20 GB      +0.0 s  -            9 s ago  -
+
+as n1 sees it at 2025-12-23 14:26:40Z
+
+last masters
+2025-12-23 14:10:00Z  n3 is master: n1 has not answered for 260 ms
+`
+	if got := c.Text(); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+// Nodes remember different changes of the master, and not all know the reasons.
+func TestMergeKeepsTheReasons(t *testing.T) {
+	var long []status.Change
+	for term := uint64(20); term > 8; term-- {
+		long = append(long, status.Change{Term: term, Master: "n1"})
+	}
+	known := []status.Change{{Term: 19, Master: "n1", Why: "known"}, {Term: 3, Master: "n2", Why: "old"}}
+	got := status.Merge(long, known)
+	want := slices.Clone(long[:8])
+	want[1].Why = "known"
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// The remedy for a fatal request depends on which nodes have applied it, not on having a master.
+func TestRemedyForFatalRequest(t *testing.T) {
+	for _, tc := range []struct {
+		nodes string // p: paused, a: has applied the request, d: down
+		want  string
+		level status.Level // while there is a master
+	}{
+		{"ppp", "send RAFT SKIP 7-100-2", status.NoService},
+		{"ppd", "send RAFT SKIP 7-100-2", status.NoService},
+		{"paa", "rebuild the paused node", status.Degraded},
+		{"ppaaa", "rebuild the paused node", status.Degraded},
+		{"ppa", `"holdfast recover" on n3, start that node, and send it RAFT SN`, status.NoService},
+		{"pa", "are lost, even acknowledged ones", status.NoService},
+		{"pda", "Start any node that is down", status.Degraded},
+	} {
+		c := cluster(len(tc.nodes), func(c *status.Cluster) {
+			for i, state := range tc.nodes {
+				c.Nodes[i].Applied = 99
+				switch state {
+				case 'p':
+					c.Nodes[i].Paused = "7-100-2"
+				case 'a':
+					c.Nodes[i].Applied = 100
+				default:
+					lost(c, 5000, i+1)
+				}
+			}
+		})
+		if v := c.Judge(); v.Level != tc.level || !strings.Contains(v.Advice, tc.want) {
+			t.Errorf("%s: got %+v, want %q", tc.nodes, v, tc.want)
+		}
+		want := tc.want
+		if strings.HasPrefix(want, "rebuild") {
+			want = "NO MASTER" // a rebuild must wait for the election
+		}
+		c.Master = ""
+		if v := c.Judge(); v.Level != status.NoService || !strings.Contains(v.Advice, want) {
+			t.Errorf("%s without a master: got %+v, want %q", tc.nodes, v, want)
+		}
+	}
+}

@@ -1,0 +1,59 @@
+package redisfiles
+
+import (
+	"hash/maphash"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/command"
+)
+
+// changes are the keys that commands may have changed, in any database.
+type changes struct {
+	table *command.Table
+	seed  maphash.Seed
+	names map[uint64]struct{} // their hashes: one that is there by chance does no harm
+	all   *bool               // any key may have changed
+}
+
+func newChanges(table *command.Table) changes {
+	return changes{table: table, seed: maphash.MakeSeed(), names: map[uint64]struct{}{}, all: new(bool)}
+}
+
+func (c changes) has(key []byte) bool {
+	_, named := c.names[maphash.Bytes(c.seed, key)]
+	return named || *c.all
+}
+
+func (c changes) add(key []byte) { c.names[maphash.Bytes(c.seed, key)] = struct{}{} }
+
+// note adds the keys of a command.
+func (c changes) note(args [][]byte) error {
+	for _, args := range command.Settled(args) {
+		spec, err := c.table.Lookup(args)
+		switch {
+		case err != nil:
+			if at := keyOfUnknown(args); at > 0 {
+				c.add(args[at])
+			}
+		case spec.NamesAllKeys(args):
+			for _, at := range spec.KeysOf(nil, args) {
+				c.add(args[at.Pos])
+			}
+		case spec.Do.Logged() && spec.Group != "pubsub" && (spec.HasKeys() || spec.Group != "scripting"):
+			*c.all = true // such as FLUSHALL, or a script
+		}
+	}
+	return nil
+}
+
+// keyOfUnknown is the place of the key in a command that Holdfast lacks, such as XADD; 0 if there is none.
+func keyOfUnknown(args [][]byte) int {
+	at := 1
+	if strings.EqualFold(string(args[0]), "xgroup") {
+		at = 2
+	}
+	if len(args) <= at {
+		return 0
+	}
+	return at
+}

@@ -1,0 +1,61 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/redis/latency"
+	"github.com/holdfast/holdfast/respserver"
+)
+
+// The time without a master counts from the last sign of the old one, and only if it has ended.
+func TestAbsenceCountsFromTheLastSign(t *testing.T) {
+	const ms = time.Millisecond
+	delays := latency.NewEvents(func() int64 { return 1 })
+	delays.SetThreshold(100 * ms)
+	var a absence
+	for _, at := range []struct {
+		now, age time.Duration
+		master   string
+		longest  time.Duration // that is noted by then
+	}{
+		{now: 1000 * ms, master: ""}, // the start
+		{now: 1500 * ms, master: "n2", age: 10 * ms},
+		{now: 2000 * ms, master: "n2", age: 10 * ms},
+		{now: 2100 * ms, master: "n2", age: 110 * ms}, // it is silent since 1990
+		{now: 2300 * ms, master: ""},
+		{now: 2400 * ms, master: "n3", longest: 410 * ms},
+		{now: 2450 * ms, master: "n2", age: 5 * ms, longest: 410 * ms}, // a planned move
+	} {
+		v := cluster.View{Leader: at.master, Peers: []cluster.PeerView{{ID: at.master, Age: at.age}}}
+		a.look(&v, at.now, delays)
+		if _, longest := delays.History(respserver.DelayMaster); longest != at.longest {
+			t.Errorf("at %v: %v, want %v", at.now, longest, at.longest)
+		}
+	}
+}
+
+// A node warns once a minute that there is no master. The time before it was in a cluster does not
+// count: a new node waits for others, and nothing is wrong.
+func TestNewNodesMissNoMaster(t *testing.T) {
+	const start = time.Hour
+	var a alarm
+	for _, at := range []struct {
+		now     time.Duration // since the start, without a master all the time
+		cluster string
+		due     bool
+	}{
+		{now: 6 * time.Second},
+		{now: 60 * time.Second},
+		{now: 61 * time.Second, cluster: "c"},
+		{now: 64 * time.Second, cluster: "c"},
+		{now: 66 * time.Second, cluster: "c", due: true},
+		{now: 100 * time.Second, cluster: "c"},
+		{now: 127 * time.Second, cluster: "c", due: true},
+	} {
+		if due := a.due(&cluster.View{Cluster: at.cluster}, at.now, start+at.now); due != at.due {
+			t.Errorf("after %v in cluster %q: %v", at.now, at.cluster, due)
+		}
+	}
+}

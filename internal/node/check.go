@@ -1,0 +1,69 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/listen"
+	"github.com/holdfast/holdfast/internal/sys/durable"
+)
+
+// Check returns the reasons why this user could not start a node with this configuration on this
+// machine, and the warnings that the node would log. It runs the validation of Open but changes
+// nothing. Because the server to be replaced usually still runs, Check ignores that a port or the
+// data directory is in use, and it does not read the log or the snapshots.
+func Check(c *config.Config) (warnings []string, err error) {
+	_, data := dataUsers(c)
+	_, sentinel := sentinelUsers(c)
+	_, backups := backupWriter(c)
+	err = errors.Join(data, sentinel, checkCertificates(c), backups,
+		c.CheckScriptMemory(machineMemory()))
+	return channelWarnings(c), errors.Join(err, checkCluster(*c), checkListeners(c), checkLogFile(c))
+}
+
+// checkCluster checks the node's id, its cluster settings and its data directory.
+func checkCluster(c config.Config) error {
+	id, err := fixedNodeID(&c)
+	if err != nil {
+		return err
+	}
+	c.NodeID = cmp.Or(id, "generated")
+	if err := cluster.Check(new(Node).bootstrapConfig(&c)); err != nil {
+		return err
+	}
+	_, err = storedRunID(c.Dir)
+	return err
+}
+
+// checkListeners checks that the configured addresses can be bound.
+func checkListeners(c *config.Config) error {
+	for _, p := range new(sockets).ports(c, &Config{}) {
+		if p.port == 0 {
+			continue
+		}
+		if err := listen.CheckPort(context.Background(), p.addrs, p.port); err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+	}
+	if c.UnixSocket == "" {
+		return nil
+	}
+	if err := listen.CheckUnix(c.UnixSocket, c.Dir); err != nil {
+		return fmt.Errorf("unixsocket: %w", err)
+	}
+	return nil
+}
+
+func checkLogFile(c *config.Config) error {
+	if c.LogFile == "" {
+		return nil
+	}
+	if err := durable.CheckFile(c.LogFile); err != nil {
+		return fmt.Errorf("logfile: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,81 @@
+package node
+
+import (
+	"cmp"
+	"net"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
+	"github.com/holdfast/holdfast/respserver"
+)
+
+// clusterSource is the cluster as clients of Redis Cluster see it: one shard, and the node that this
+// one calls master has its slots.
+type clusterSource struct {
+	n    *Node
+	last atomic.Pointer[clusterapi.Topology] // nil before the first question
+}
+
+var (
+	_ clusterapi.Source = (*clusterSource)(nil)
+	_ respserver.Shard  = (*clusterSource)(nil)
+)
+
+// ID is the run id, which the node keeps in its directory.
+func (s *clusterSource) ID() string { return s.n.announcer.self.RunID }
+
+// MasterAddr is the address of the master for clients of Redis Cluster.
+func (s *clusterSource) MasterAddr(secure bool) string { return s.Topology().MasterAddr(secure) }
+
+// Topology waits as the Sentinel port does while no master is known.
+func (s *clusterSource) Topology() *clusterapi.Topology {
+	v := sentinelSource{s.n}.confirmed()
+	t := clusterapi.Renew(s.last.Load(), s.show(&v))
+	s.last.Store(t)
+	return t
+}
+
+// show shows a View of the cluster.
+func (s *clusterSource) show(v *cluster.View) clusterapi.View {
+	n := s.n
+	view := clusterapi.View{
+		Self: s.ID(), Epoch: v.LeaderTerm, Endpoint: n.settings.Config().ClusterEndpoint, At: n.clock.WallMilli(),
+	}
+	for _, id := range v.Voters {
+		m, ok := n.records.of(v, id)
+		if !ok {
+			continue // it has not reported yet where it serves clients
+		}
+		p := v.Peer(id)
+		if m.none() && p != nil && !p.Contact {
+			m.clusterPlace = n.records.here().clusterPlace // not heard of since the start: the ports are often the same
+			m.ClusterHost, m.ClusterName = "", ""
+		}
+		if m.none() {
+			continue
+		}
+		node := clusterapi.Node{
+			ID: m.RunID, Host: cmp.Or(m.ClusterHost, m.DataHost), Hostname: m.ClusterName, Port: m.ClusterPort, TLSPort: m.ClusterTLS,
+		}
+		if id == v.Self {
+			node.BusPort, node.Offset = portOf(n.settings.Config().AnnouncedRaft()), n.fsm.Applied()
+		} else if p != nil {
+			node.BusPort, node.Down = portOf(p.Addr), !p.Contact
+			node.Offset, node.Seen = p.Applied, view.At-p.Age.Milliseconds()
+		}
+		if id == v.Leader {
+			view.Master = m.RunID
+		}
+		view.Nodes = append(view.Nodes, node)
+	}
+	return view
+}
+
+// portOf is the port of host:port, 0 if there is none.
+func portOf(addr string) int {
+	_, text, _ := net.SplitHostPort(addr)
+	port, _ := strconv.Atoi(text)
+	return port
+}

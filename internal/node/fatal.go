@@ -1,0 +1,297 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/consensus/applyguard"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/raftfsm"
+)
+
+const (
+	// fatalPause is how long a node waits for RAFT SKIP before it tries a fatal request again. The
+	// crashes may have had another cause.
+	fatalPause = 5 * time.Minute
+
+	skipKind     = "skip"          // connections on which RAFT SKIP asks the other nodes
+	skipTimeout  = 5 * time.Second // for one round of questions
+	maxSkipBytes = 4 << 10         // of a question or an answer
+)
+
+// fatalRequests connects the guard against requests that kill the process with the state machine
+// and the other nodes, and implements RAFT SKIP. See docs/adr/0053-fatal-requests.md.
+type fatalRequests struct {
+	*applyguard.Guard // nil until open
+
+	raft   *cluster.Node
+	lookup func(name string) *command.Spec
+	log    *slog.Logger
+	stop   func(err error) // stops the node
+}
+
+var (
+	_ raftfsm.Guard  = (*fatalRequests)(nil)
+	_ cluster.Gossip = (*fatalRequests)(nil)
+)
+
+// open opens the guard in the data directory, which node has locked.
+func (f *fatalRequests) open(node *cluster.Node, dir string) (err error) {
+	f.raft = node
+	if node.View().Cluster == "" { // any record refers to a former cluster's log
+		if err := applyguard.Remove(dir); err != nil {
+			return err
+		}
+	}
+	if f.Guard, err = applyguard.Open(dir, fatalPause); err != nil {
+		return err
+	}
+	return node.Handle(skipKind, f.serve)
+}
+
+// run keeps a paused node from blocking the others. When ctx ends it ends the pause, because Raft
+// waits for the state machine.
+func (f *fatalRequests) run(ctx context.Context) error {
+	for clock.Pause(ctx, time.Second) {
+		if r, paused := f.Paused(); paused {
+			f.yieldLeadership(ctx, r)
+		}
+	}
+	f.Stop()
+	return nil
+}
+
+// yieldLeadership transfers the leadership to a node that has applied the request, if there is
+// one. A paused node can win an election, but cannot serve as master.
+func (f *fatalRequests) yieldLeadership(ctx context.Context, r applyguard.Request) {
+	v := f.raft.View()
+	for _, id := range v.Voters {
+		if p := v.Peer(id); v.RaftLeader && p != nil && p.Contact && p.Applied >= r.Index() {
+			limited, cancel := context.WithTimeout(ctx, skipTimeout)
+			err := f.raft.Transfer(limited, id)
+			cancel()
+			if err == nil {
+				return
+			}
+			f.log.Warn("paused node cannot transfer the leadership", "to", id, "err", err)
+		}
+	}
+}
+
+// snapshotTaken syncs the marker: from now on the node cannot undo what it has applied.
+func (f *fatalRequests) snapshotTaken() {
+	if err := f.Sync(); err != nil {
+		f.log.Warn("cannot sync the apply marker", "err", err)
+	}
+}
+
+// Admit pauses before a fatal request, and marks the requests that the cluster has skipped.
+func (f *fatalRequests) Admit(l *raft.Log) ([]byte, error) {
+	skipped, err := f.Guard.Admit(l.Term, l.Index, func(r applyguard.Request) bool {
+		return f.report(l, r)
+	})
+	if err != nil {
+		return nil, err
+	}
+	data, err := raftfsm.MarkSkipped(f.lookup, l.Data, skipped)
+	if err != nil {
+		f.stop(fmt.Errorf("log entry %d: %w", l.Index, err))
+	}
+	return data, err
+}
+
+// report logs a unit on which this node has died twice, and reports whether it can be skipped.
+func (f *fatalRequests) report(l *raft.Log, r applyguard.Request) bool {
+	at, _ := raftfsm.EntryTime(l.Data) // the entry has been decoded before
+	info, ok := raftfsm.DescribeRequest(f.lookup, l.Data, r.Unit())
+	if !ok {
+		f.log.Error("node crashed twice on the same internal operation; retrying",
+			"index", l.Index, "entry_time", instant(at))
+		return false
+	}
+	f.log.Error("node crashed twice on the same request and is paused before it; "+
+		"see holdfast runbook crash-loop",
+		"request", r.String(), "index", l.Index, "cmd", info.Command, "user", info.User,
+		"entry_time", instant(at), "retry_in", fatalPause)
+	return true
+}
+
+// pausedBefore is the ID of the request before which the node is paused, "" if it is not.
+func (f *fatalRequests) pausedBefore() string {
+	if r, paused := f.Paused(); paused {
+		return r.String()
+	}
+	return ""
+}
+
+// Local returns the decisions that this node passes on.
+func (f *fatalRequests) Local() []byte { return f.Decisions() }
+
+// Merge stores the decisions of another node. A node that has applied a skipped request stops.
+func (f *fatalRequests) Merge(remote []byte) (changed bool, err error) {
+	for _, r := range applyguard.ParseDecisions(remote) {
+		added, err := f.decide(r)
+		if errors.Is(err, applyguard.ErrApplied) {
+			f.stop(fmt.Errorf("%w, which the cluster has skipped: "+
+				"empty its data directory and start it", err))
+		}
+		if err != nil {
+			return changed, err
+		}
+		changed = changed || added
+	}
+	return changed, nil
+}
+
+func (f *fatalRequests) decide(r applyguard.Request) (added bool, err error) {
+	if added, err = f.Skip(r); added {
+		f.log.Warn("request is skipped on all nodes", "request", r.String())
+	}
+	return added, err
+}
+
+// skipQuestion asks a node to agree that a request is skipped. See applyguard.Guard.Prepare.
+type skipQuestion struct {
+	Request applyguard.Request
+	Pin     bool
+}
+
+type skipAnswer struct {
+	Applied bool   // the node has applied the request
+	Refusal string // why the node does not agree; "" if it does
+}
+
+// skip implements RAFT SKIP. Every member must agree, except those that the operator has declared
+// down. The first round changes nothing, so a refusal leaves no node pinned.
+func (f *fatalRequests) skip(ctx context.Context, id string, down []string) error {
+	r, err := applyguard.ParseRequest(id)
+	if err != nil {
+		return err
+	}
+	v := f.raft.View()
+	if err := checkDown(&v, down); err != nil {
+		return err
+	}
+	if err := f.round(ctx, &v, skipQuestion{r, false}, down); err != nil {
+		return fmt.Errorf("request not skipped: %w", err)
+	}
+	if err = f.round(ctx, &v, skipQuestion{r, true}, down); err == nil {
+		_, err = f.decide(r)
+	}
+	if err != nil {
+		return fmt.Errorf("nodes stay paused until RAFT SKIP succeeds: %w", err)
+	}
+	// The handshake of each new connection carries the decision.
+	if err := f.round(ctx, &v, skipQuestion{r, false}, down); err != nil {
+		f.log.Warn("some nodes will learn of the skipped request when they reconnect", "err", err)
+	}
+	return nil
+}
+
+// checkDown refuses a list of absent nodes without which the others are no majority.
+func checkDown(v *cluster.View, down []string) error {
+	for _, id := range down {
+		member := slices.ContainsFunc(v.Members, func(m cluster.Member) bool { return m.ID == id })
+		if !member || id == v.Self {
+			return fmt.Errorf("WITHOUT takes the IDs of other members, and %.64q is not one", id)
+		}
+	}
+	present := without(v.Voters, func(id string) bool { return slices.Contains(down, id) })
+	if len(present) <= len(v.Voters)/2 {
+		return errors.New("request not skipped: a majority of the voters must agree")
+	}
+	return nil
+}
+
+// round asks all members in parallel. Those that are declared down need not answer, but it counts
+// if one of them says that it has applied the request.
+func (f *fatalRequests) round(
+	ctx context.Context, v *cluster.View, q skipQuestion, down []string,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, skipTimeout)
+	defer cancel()
+	answers := make([]skipAnswer, len(v.Members))
+	var wg sync.WaitGroup
+	for i, m := range v.Members {
+		wg.Go(func() {
+			if m.ID == v.Self {
+				answers[i] = f.answer(q)
+			} else if f.ask(ctx, m.ID, q, &answers[i]) != nil {
+				answers[i].Refusal = "does not answer: start it, or add WITHOUT " + m.ID
+			}
+		})
+	}
+	wg.Wait()
+	var refusals []string
+	for i, m := range v.Members {
+		switch a := answers[i]; {
+		case a.Applied:
+			return fmt.Errorf("%s has applied the request: see holdfast runbook crash-loop", m.ID)
+		case a.Refusal != "" && !slices.Contains(down, m.ID):
+			refusals = append(refusals, m.ID+" "+a.Refusal)
+		}
+	}
+	if len(refusals) > 0 {
+		return errors.New(strings.Join(refusals, "; "))
+	}
+	return nil
+}
+
+func (f *fatalRequests) ask(ctx context.Context, id string, q skipQuestion, a *skipAnswer) error {
+	conn, err := f.raft.Dial(ctx, id, skipKind)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if err := json.NewEncoder(conn).Encode(q); err != nil {
+		return err
+	}
+	return json.NewDecoder(io.LimitReader(conn, maxSkipBytes)).Decode(a)
+}
+
+// serve answers the question of another node.
+func (f *fatalRequests) serve(conn net.Conn, _ string) {
+	defer time.AfterFunc(skipTimeout, func() { _ = conn.Close() }).Stop()
+	var q skipQuestion
+	if json.NewDecoder(io.LimitReader(conn, maxSkipBytes)).Decode(&q) == nil {
+		_ = json.NewEncoder(conn).Encode(f.answer(q)) // the other node reports a missing answer
+	}
+}
+
+func (f *fatalRequests) answer(q skipQuestion) skipAnswer {
+	err := f.Prepare(q.Request, q.Pin)
+	if err == nil {
+		return skipAnswer{}
+	}
+	return skipAnswer{Applied: errors.Is(err, applyguard.ErrApplied), Refusal: err.Error()}
+}
+
+// readEntry reads the log entry with the given index.
+type readEntry func(index uint64, into *raft.Log) error
+
+// withSkips returns a reader that marks the skipped requests in the entries of read.
+func withSkips(
+	read readEntry, skipped func(term, index uint64) []int, table *command.Table,
+) readEntry {
+	return func(index uint64, e *raft.Log) error {
+		err := read(index, e)
+		if err == nil {
+			e.Data, err = raftfsm.MarkSkipped(table.ByName, e.Data, skipped(e.Term, e.Index))
+		}
+		return err
+	}
+}

@@ -1,0 +1,265 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/redis/rdb"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/store"
+)
+
+// A Redis tells its replicas commands, and not what these have changed. One command there can be more than an
+// entry of the log may have or may cost, such as SUNIONSTORE of large sets, or a script that changes a million
+// keys. The master carries it out aside: on a store that has only the keys of the command, and shares their
+// values. What differs there afterwards comes through the log in pieces, as keys that are copied do.
+
+// asideWork is what such a step may cost. A Redis takes about ten seconds for that.
+const asideWork = 100 * store.MaxWork
+
+// repeater applies the steps of the stream.
+type repeater struct{ *imports }
+
+// repeat has steps of the stream applied, in order and each once, whatever they cost.
+func (m repeater) repeat(ctx context.Context, steps []importStep) error {
+	for {
+		done, err := m.carryOut(ctx, steps)
+		work, size := isStop(err, resp.ErrWork), isStop(err, resp.ErrEntryTooBig)
+		if !work && !size {
+			return err
+		}
+		steps = steps[done:]
+		if size && len(steps) > 1 { // any of them may be the one that is too long
+			err = m.repeat(ctx, steps[:1])
+		} else {
+			err = m.carryOutAside(ctx, &steps[0])
+		}
+		if err != nil {
+			return err
+		}
+		steps = steps[1:]
+	}
+}
+
+// isStop reports whether a step was refused for a reason.
+func isStop(err error, why resp.Error) bool {
+	stop, ok := errors.AsType[stopError](err)
+	return ok && stop.reason == string(why)
+}
+
+// copyAgain gives up the place in the stream, so that all keys are copied again. It returns why.
+func (m repeater) copyAgain(ctx context.Context, why error) error {
+	return errors.Join(fmt.Errorf("all keys are copied again: %w", why), m.beginCopy(ctx))
+}
+
+// beginCopy notes that the keys are a mixture from now on.
+func (m repeater) beginCopy(ctx context.Context) error {
+	return m.setPhase(ctx, store.ImportFollowing, store.ImportCopying, func(*store.Import) {})
+}
+
+// mostTogether is how many keys can change at once.
+const mostTogether = 10_000
+
+// carryOutAside applies a step that is too much for the log.
+func (m repeater) carryOutAside(ctx context.Context, s *importStep) error {
+	a, err := m.aside(s.Effects, m.n.memory.budget())
+	if err != nil {
+		return err
+	}
+	if a == nil {
+		return m.copyAgain(ctx, errors.New("one command of the Redis was too much work"))
+	}
+	if a.names <= mostTogether {
+		if err = m.atOnce(ctx, s, a); !isStop(err, resp.ErrWork) && !isStop(err, resp.ErrEntryTooBig) {
+			return err
+		}
+	}
+	return m.inParts(ctx, s, a)
+}
+
+// gatheredAs is the name of the nth value in a database that is to change together with others.
+func gatheredAs(n int) []byte { return fmt.Appendf(nil, "%s:%d", gathered, n) }
+
+// atOnce gathers what a step has changed under other names, and then gives all of it its place. So the cluster never
+// has a part of the step. If this node dies, the next master begins with the step again.
+func (m repeater) atOnce(ctx context.Context, s *importStep, a *aside) error {
+	now, most := m.n.state.Import(), m.n.settings.Config().MaxEntryBytes
+	c := copier{ctx: ctx, m: m.imports, offset: now.Offset, db: now.DB}
+	last := importStep{Step: replica.Step{Offset: s.Offset, DB: s.DB}, after: s.after}
+	count := map[int]int{} // of the names in each database
+	err := a.differences(func(r *rdb.Record) error {
+		name := gatheredAs(count[r.DB])
+		count[r.DB]++
+		last.Effects = append(last.Effects, command.Effect{DB: r.DB, Args: [][]byte{[]byte("RENAME"), name, r.Key}})
+		return r.Commands(most, func(args [][]byte) error {
+			args[1] = name
+			return c.put(r.DB, args)
+		})
+	}, func(e command.Effect) error {
+		last.Effects = append(last.Effects, e)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if err := c.flush(); err != nil {
+		return err
+	}
+	_, err = m.carryOut(ctx, []importStep{last})
+	return err
+}
+
+// inParts applies a step that changes too many keys for atOnce. Until it is complete the phase is that of a copy: if
+// this node dies meanwhile, the next master copies all keys.
+func (m repeater) inParts(ctx context.Context, s *importStep, a *aside) error {
+	if err := m.beginCopy(ctx); err != nil {
+		return err
+	}
+	most := m.n.settings.Config().MaxEntryBytes
+	c := copier{ctx: ctx, m: m.imports, offset: m.n.state.Import().Offset}
+	err := a.differences(func(r *rdb.Record) error { return c.add(r, most) }, func(e command.Effect) error { return c.put(e.DB, e.Args) })
+	if err != nil {
+		return err
+	}
+	if err := c.flush(); err != nil {
+		return err
+	}
+	return m.setPhase(ctx, store.ImportCopying, store.ImportFollowing, func(now *store.Import) { now.Offset, now.DB = s.Offset, s.DB })
+}
+
+// aside is a store with the keys of some effects.
+type aside struct {
+	*store.Store
+	names    int              // of keys in the effects, also of those that did not exist
+	keys     []store.Record   // as they were before, each once
+	before   uint64           // the youngest version of these
+	messages []command.Effect // to subscribers
+}
+
+// aside carries out effects aside. It returns nil if that needs other keys than those that the effects name, is
+// too much work even there, or makes more than most bytes.
+func (m repeater) aside(effects []command.Effect, most int64) (*aside, error) {
+	databases := m.n.settings.Config().Databases
+	a, taken := &aside{Store: store.New(databases)}, map[keyName]bool{}
+	for i := range effects {
+		e := &effects[i]
+		spec, err := m.table.Lookup(e.Args)
+		switch {
+		case err != nil: // the log has not come to it: see command.Effect
+			return nil, stopError{resp.ImportUnknown.Of(string(e.Args[0])).Error()}
+		case e.DB >= databases:
+			return nil, stopError{string(resp.ErrDBIndex)}
+		case spec.Publishes():
+			a.messages = append(a.messages, *e)
+		case !spec.Do.Logged():
+		case !spec.NamesAllKeys(e.Args):
+			return nil, nil //nolint:nilnil // see above
+		default:
+			a.take(m.n.state, spec, e, taken)
+		}
+	}
+	a.names = len(taken)
+	var sys store.System
+	m.n.state.View(0, 0, func(r *store.Reader) { sys = r.System() }) // others wait for it, so it is short
+	a.fill(sys, m.n.state.Import())
+	before, left := a.Used(), int64(asideWork)
+	for i := range effects {
+		switch err := m.runAside(a, &effects[i], &left); {
+		case err == resp.ErrWork, err == "" && a.Used()-before > most: // a short command can make a long value
+			return nil, nil //nolint:nilnil // see above
+		case err != "":
+			return nil, stopError{string(err)}
+		}
+	}
+	return a, nil
+}
+
+// runAside carries out one effect. left is what all may still cost. The error is "" if there is none.
+func (m repeater) runAside(a *aside, e *command.Effect, left *int64) resp.Error {
+	args := command.ImportStep(a.Import().Change, command.Progress{}, *e)
+	step := command.Call{Spec: m.table.ByName(string(args[0])), Args: args}
+	var reply resp.Value
+	a.Update(m.n.fsm.Instant(), 0, func(tx *store.Tx) {
+		tx.Spend(-*left)
+		reply = step.Write(tx, command.Unobserved{})
+		*left = tx.Left() - store.MaxWork
+	})
+	if !reply.IsError() {
+		return ""
+	}
+	return resp.Error(reply.Bytes())
+}
+
+// keyName is a key in a database.
+type keyName struct {
+	db  int
+	key string
+}
+
+// take notes the present keys of an effect, except those that were taken before.
+func (a *aside) take(from *store.Store, spec *command.Spec, e *command.Effect, taken map[keyName]bool) {
+	const never = 0 // an instant at which no key has expired: the Redis may have prolonged it
+	for _, at := range spec.KeysOf(nil, e.Args) {
+		name := keyName{e.DB, string(e.Args[at.Pos])}
+		if taken[name] {
+			continue
+		}
+		taken[name] = true
+		from.View(never, e.DB, func(r *store.Reader) {
+			if e := r.Peek(e.Args[at.Pos]); e != nil {
+				a.keys = append(a.keys, store.Record{DB: r.DB(), Key: e.Key(), Value: e.Value(), Deadline: e.Deadline()})
+			}
+		})
+	}
+}
+
+// fill gives the store the keys, and the state on which commands depend.
+func (a *aside) fill(sys store.System, now *store.Import) {
+	a.Update(0, 0, func(tx *store.Tx) {
+		tx.ChangeSystem(func(s *store.System) { s.Settings, s.Level, s.HashSeed = sys.Settings, sys.Level, sys.HashSeed })
+		tx.SetImport(now)
+		for i := range a.keys {
+			k := &a.keys[i]
+			tx.Next(k.DB)
+			tx.Set([]byte(k.Key), k.Value, k.Deadline)
+		}
+		a.before = tx.System().Ops
+	})
+}
+
+// differences calls changed with the keys that the effects have changed, and do with what else is to be done. It ends
+// with the first error.
+func (a *aside) differences(changed func(r *rdb.Record) error, do func(e command.Effect) error) error {
+	for i := range a.keys {
+		k := &a.keys[i]
+		gone := false
+		a.View(0, k.DB, func(r *store.Reader) { gone = r.Peek([]byte(k.Key)) == nil })
+		if gone {
+			if err := do(command.Effect{DB: k.DB, Args: [][]byte{[]byte("DEL"), []byte(k.Key)}}); err != nil {
+				return err
+			}
+		}
+	}
+	view := a.Freeze()
+	defer view.Release()
+	for db := range view.Databases() {
+		err := view.Each(db, func(k store.Record) error {
+			if k.Version <= a.before {
+				return nil
+			}
+			return changed(&rdb.Record{DB: db, Key: []byte(k.Key), Deadline: k.Deadline, Payload: command.Payload(k.Value, 0)})
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, e := range a.messages { // who gets one may read the keys
+		if err := do(e); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+package node
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/sentinelapi"
+	"github.com/holdfast/holdfast/store"
+)
+
+var _ respserver.InfoSource = (*Node)(nil)
+
+// Info is what INFO on the data port shows of this node.
+func (n *Node) Info() respserver.Info {
+	v, stats, c := n.raft.View(), n.fsm.Stats(), n.settings.Config()
+	figures := n.storeFigures()
+	info := respserver.Info{
+		Store:   figures.stats,
+		Expired: int64(stats.Expired),
+		Evicted: int64(stats.Evicted),
+		Memory:  respserver.Memory{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: n.memory.limit.Load()},
+		Raft:    raftLines(&v, n.fsm, figures.digest, n.announcer.self.Level),
+		TLS:     n.certs.info(),
+	}
+	if n.settingsCheck.overridden() {
+		info.More = append(info.More, respserver.Pair{Name: "settings_differ_from_cluster", Value: "1"})
+	}
+	if names := n.settingsCheck.differing(); len(names) > 0 {
+		info.More = append(info.More, respserver.Pair{Name: "settings_differ_between_nodes", Value: strings.Join(names, ",")})
+	}
+	return info
+}
+
+// storeFigures are the figures that are read under the store's lock.
+type storeFigures struct {
+	stats  store.Stats
+	digest uint64
+}
+
+// storeFigures returns the current figures, or the last known ones during a long script.
+func (n *Node) storeFigures() storeFigures {
+	return n.figures.get(&n.monitor, func() storeFigures {
+		return storeFigures{n.state.Stats(n.fsm.Instant()), n.fsm.Digest()}
+	})
+}
+
+// raftLines are the lines of "# Raft". supported is the highest apply level of this release.
+func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) []respserver.Pair {
+	role := "follower"
+	if v.RaftLeader {
+		role = "leader"
+	}
+	lines := []respserver.Pair{
+		{Name: "raft_node_id", Value: v.Self},
+		{Name: "raft_role", Value: role},
+		{Name: "raft_state", Value: v.State},
+		{Name: "raft_term", Value: strconv.FormatUint(v.Term, 10)},
+		{Name: "raft_leader_id", Value: v.Leader},
+		{Name: "raft_established", Value: yesNo(v.IsLeader)},
+		{Name: "raft_ready", Value: yesNo(v.Ready)},
+		{Name: "raft_quorum", Value: yesNo(v.Quorum)},
+		{Name: "raft_applied_index", Value: strconv.FormatUint(fsm.Applied(), 10)},
+		{Name: "raft_digest", Value: strconv.FormatUint(digest, 16)},
+		{Name: "raft_apply_level", Value: strconv.Itoa(fsm.Level())},
+		{Name: "raft_apply_level_spoken", Value: strconv.Itoa(supported)},
+		{Name: "raft_voters", Value: strconv.Itoa(len(v.Voters))},
+	}
+	for i := range v.Peers {
+		p := &v.Peers[i]
+		lines = append(lines, respserver.Pair{
+			Name:  "raft_peer" + strconv.Itoa(i),
+			Value: "id=" + p.ID + ",addr=" + p.Addr + ",contact=" + yesNo(p.Contact) + ",applied=" + strconv.FormatUint(p.Applied, 10),
+		})
+	}
+	return lines
+}
+
+func yesNo(b bool) string {
+	if b {
+		return "1"
+	}
+	return "0"
+}
+
+// replication is how far the nodes have the log, as ROLE, INFO and WAIT show it.
+type replication struct {
+	raft    *cluster.Node
+	fsm     *raftfsm.FSM
+	records *records
+}
+
+var _ respserver.Replication = replication{}
+
+// Index is the log index that this node's state has reached. It covers everything that was
+// answered.
+func (r replication) Index() uint64 { return r.fsm.Answered() }
+
+// History is the identity of the replicated history, made of the cluster's id.
+func (r replication) History() string {
+	id := r.raft.View().Cluster // with the incarnation: recovery begins another history
+	if id == "" {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(id))
+	return hex.EncodeToString(sum[:])[:40]
+}
+
+// Replicas are the other nodes in the order of their ids.
+func (r replication) Replicas() []respserver.ReplicaState {
+	v := r.raft.View()
+	var list []respserver.ReplicaState
+	for i := range v.Peers {
+		p := &v.Peers[i]
+		m, ok := r.records.of(&v, p.ID)
+		if !ok {
+			continue
+		}
+		list = append(list, respserver.ReplicaState{
+			Host: m.DataHost, Port: m.DataPort, TLSPort: m.DataTLS, Cluster: m.cluster(),
+			Acked: r.raft.Acked(p.ID), Lag: int(p.Age.Seconds()), Up: p.Contact,
+		})
+	}
+	return list
+}
+
+// acked is how many replicas have the log up to index.
+func (r replication) acked(index uint64) (count int64) {
+	for _, replica := range r.Replicas() {
+		if replica.Acked >= index {
+			count++
+		}
+	}
+	return count
+}
+
+// sentinelInfo is what INFO on the Sentinel port shows.
+type sentinelInfo struct{ n *Node }
+
+// Info has only the section about the master.
+func (s sentinelInfo) Info() respserver.Info {
+	return respserver.Info{Sentinel: func(tls bool) string {
+		v := sentinelSource(s).View()
+		return sentinelapi.InfoSection(v.ForClient(tls))
+	}}
+}
+
+// The HTTP checks show these errors.
+var (
+	errNotReady  = errors.New("the state has not caught up with the cluster")
+	errNotMaster = mastership.ErrNotMaster
+)
+
+// Ready returns nil if this node can serve clients.
+func (n *Node) Ready(context.Context) error {
+	switch v := n.raft.View(); {
+	case !v.Ready, n.users.awaited(), n.state.Unloaded():
+		return errNotReady
+	case v.Leader == "":
+		return errors.New(n.status.seen(&v).Judge().Advice)
+	case v.Blocked:
+		return errors.New("entries of the log reach no majority; the network seems to lose large packets")
+	}
+	return nil
+}
+
+// Leader returns nil if this node is the master, as confirmed after the call began.
+func (n *Node) Leader(ctx context.Context) error {
+	if !n.roles.Role().Master || n.raft.Confirm(ctx) != nil {
+		return errNotMaster
+	}
+	return nil
+}

@@ -1,0 +1,255 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/respserver"
+)
+
+// joiner tells other nodes how to enter this one's cluster, and takes this node into another one.
+type joiner struct{ n *Node }
+
+var _ respserver.Joiner = joiner{}
+
+// Contact is how other nodes find this one.
+func (j joiner) Contact() respserver.Contact {
+	v, own := j.n.raft.View(), j.n.settings.Config()
+	c := respserver.Contact{ID: v.Self, RunID: j.n.announcer.self.RunID, Cluster: v.Cluster}
+	if j.n.raft.Addr() != nil {
+		c.Addr = cmp.Or(j.n.raft.Announced(), own.AnnouncedRaft())
+	}
+	for _, m := range v.Members {
+		if m.ID != v.Self {
+			c.Members = append(c.Members, m.Addr)
+		}
+	}
+	if v.Cluster == "" {
+		c.Follows = own.ReplicaOf
+	}
+	return c
+}
+
+// RestartError is why a node has ended that is to join another cluster, as REPLICAOF has asked. Its
+// program opens it again, with other directives.
+type RestartError struct{ Directives *config.Config }
+
+func (*RestartError) Error() string {
+	return "the node has left its cluster to join another one, and must be opened again"
+}
+
+// Follow has this node join the cluster whose node answers on a data port. First it asks there: a
+// mistake changes nothing.
+func (j joiner) Follow(ctx context.Context, host string, port int) (already bool, err error) {
+	n, v := j.n, j.n.raft.View()
+	at, known := n.records.of(&v, v.Leader)
+	if known && v.Leader != v.Self && at.DataHost == host && at.DataPort == port {
+		return true, nil
+	}
+	next := n.directives()
+	next.ReplicaOf = host + " " + strconv.Itoa(port)
+	f := newFinder(next, n.certs.dialer(next))
+	if err := n.mayLeave(); err != nil {
+		if v.Cluster != "" && len(v.Members) > 1 {
+			return j.followAsMember(ctx, f, err)
+		}
+		return false, err
+	}
+	if err := next.Validate(); err != nil {
+		return false, err
+	}
+	if next.ClusterSecret == "" && nodePassword(next) == "" {
+		return false, errors.New("the nodes need something by which they know each other: set masterauth or cluster-secret, to the same value on all")
+	}
+	if _, err := f.find(ctx); err != nil {
+		return false, fmt.Errorf("nothing was changed: %w", err)
+	}
+	if !n.retarget(next.ReplicaOf) {
+		n.stopping.restart(next)
+	}
+	return false, nil
+}
+
+// followAsMember handles REPLICAOF on a member of a cluster with several nodes, which never leaves
+// it. An empty target may be a wiped member that a Kubernetes operator has just promoted, so it is
+// invited into this cluster before it can bootstrap another one. Other targets yield refusal.
+func (j joiner) followAsMember(ctx context.Context, f *finder, refusal error) (bool, error) {
+	place, err := f.find(ctx)
+	v := j.n.raft.View()
+	if err == nil && place.Cluster == v.Cluster {
+		// If all members have moved, this is the only way for them to find each other.
+		if err := j.n.raft.Announce(ctx, place.Addrs[0]); err != nil {
+			j.n.log.Warn("cannot reach the member that REPLICAOF names",
+				"addr", place.Addrs[0], "err", err)
+		}
+	}
+	switch {
+	case err != nil:
+	case place.Cluster == v.Cluster && v.Leader != v.Self:
+		return true, nil
+	case place.Cluster == "" && j.n.raft.Invite(ctx, place.Addrs[0]) == nil:
+		return false, fmt.Errorf("this node stays in its cluster: the node at %s port %s is empty "+
+			"and was invited to join this cluster instead", f.host, f.port)
+	}
+	return false, refusal
+}
+
+// retarget changes replicaof on a node that was started with it and has no cluster yet, and reports
+// whether this is such a node. An empty target makes the node bootstrap a cluster.
+func (n *Node) retarget(target string) bool {
+	if n.replicaOf == "" || n.raft.View().Cluster != "" {
+		return false
+	}
+	n.settings.Adopt(func(c *config.Config) { c.ReplicaOf = target })
+	n.log.Info("REPLICAOF received", "replicaof", cmp.Or(target, "no one"))
+	n.roles.look()
+	return true
+}
+
+// findCluster implements cluster.Config.Find with the current value of replicaof.
+func (n *Node) findCluster(ctx context.Context) (cluster.Place, error) {
+	c := n.settings.Config()
+	if c.ReplicaOf == "" {
+		return cluster.Place{Bootstrap: true}, nil
+	}
+	return newFinder(c, n.certs.dialer(c)).find(ctx)
+}
+
+// splitReplicaOf parses a value of replicaof. It returns "" and 0 for an empty one.
+func splitReplicaOf(value string) (host string, port int) {
+	host, digits, _ := strings.Cut(value, " ")
+	port, _ = strconv.Atoi(digits)
+	return host, port
+}
+
+// operatorManaged reports whether the node was started as its own replica, which is how Kubernetes
+// operators start every pod.
+func (n *Node) operatorManaged() bool {
+	host, port := splitReplicaOf(n.replicaOf)
+	c := n.settings.Config()
+	return isLocal(host) && (port == c.Port || port == c.TLS.Port)
+}
+
+// Lead handles REPLICAOF NO ONE. An empty node may be a wiped member, so it accepts writes only
+// after a second empty node has joined it. See docs/adr/0057-operator-bootstrap.md.
+func (j joiner) Lead() error {
+	n := j.n
+	switch v := n.raft.View(); {
+	case v.Leader == v.Self, n.retarget(""), n.raft.Bootstrapping():
+		return nil
+	case v.Cluster == "":
+		return errors.New("this node belongs to no cluster yet, and RAFT STATUS says what it waits for")
+	case v.Leader == "" && n.operatorManaged():
+		// After an error the operator would promote the next pod, which may be a wiped one. After
+		// OK it points the other pods at this one, which has the data.
+		n.log.Warn("REPLICAOF NO ONE cannot promote a member: only a majority elects the master")
+		return nil
+	}
+	return errors.New("this node stays a replica in its cluster: FAILOVER on the master makes another node master, and RAFT REMOVE takes a node out")
+}
+
+// directives are those in force, with the node's id only if it was given one.
+func (n *Node) directives() *config.Config {
+	c := *n.settings.Config()
+	c.NodeID = n.givenID
+	return &c
+}
+
+// mayLeave returns why this node cannot leave its cluster for another one, nil if nothing is lost.
+func (n *Node) mayLeave() error {
+	v := n.raft.View()
+	if others := len(v.Members) - 1; others > 0 {
+		return fmt.Errorf("this node belongs to a cluster with %d others, and nothing was changed; to move it, take it out with RAFT REMOVE on the master, "+
+			"and start it with an empty data directory and replicaof", others)
+	}
+	if v.Cluster != "" && !v.Ready && !n.raft.Bootstrapping() {
+		return errors.New("this node has not read all of its data since its start, and nothing was changed; try again when RAFT STATUS shows that it is ready")
+	}
+	for _, db := range n.state.Stats(0).Databases {
+		if db.Keys > 0 {
+			return errors.New("this node has data of its own, and nothing was changed; to give the data up and join another cluster, use FLUSHALL before")
+		}
+	}
+	if names := n.users.unfiled(); len(names) > 0 {
+		return fmt.Errorf("this node has users whom its configuration lacks, and nothing was changed: %s; "+
+			"to give them up and join another cluster, use ACL DELUSER before", strings.Join(names, " "))
+	}
+	return nil
+}
+
+// restart leaves the cluster, after the node has ended, if no data and no member has come since
+// REPLICAOF was answered. Otherwise the node goes on as it was.
+func (n *Node) restart(next *config.Config) error {
+	err := n.mayLeave()
+	if err == nil {
+		err = cluster.Leave(next.Dir)
+	}
+	if err != nil {
+		n.log.Error("REPLICAOF has failed: the node stays in its cluster", "err", err)
+		next = n.directives()
+	}
+	return &RestartError{next}
+}
+
+// finder looks for the cluster that replicaof names.
+type finder struct {
+	seeker
+	dir        string // of this node's data
+	host, port string // of a data port
+	takeOver   string // the command for the case that a Redis answers there
+}
+
+// newFinder returns a finder for replicaof, which must be set. dial connects to data ports.
+func newFinder(c *config.Config, dial dialFunc) *finder {
+	host, port, _ := strings.Cut(c.ReplicaOf, " ")
+	return &finder{
+		seeker: seeker{dial: dial, user: c.MasterUser, password: c.MasterAuth},
+		dir:    c.Dir, host: host, port: port,
+		takeOver: followCommand(c, net.JoinHostPort(host, port)),
+	}
+}
+
+// find asks the data port. The error says why there is no cluster to join, and what to do.
+func (f *finder) find(ctx context.Context) (cluster.Place, error) {
+	at := f.host + " port " + f.port
+	who, err := f.who(ctx, f.host, f.port)
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		err = op.Err // without this side's port, which changes
+		if op.Op == "remote error" {
+			err = fmt.Errorf("it refuses the certificate or the TLS of this node: %w", err)
+		}
+	}
+	self, _ := runID(f.dir) // the node does not start without one
+	switch {
+	case err != nil:
+		return cluster.Place{}, fmt.Errorf("cannot ask the node at %s, which replicaof names: %w", at, err)
+	case who.kind == kindRedis:
+		return cluster.Place{}, fmt.Errorf("replicaof names a Redis server, at %s: nodes of Holdfast cannot join it, and nothing was changed there; "+
+			"to take over from it while it runs, start this node without replicaof, and then use: %s", at, f.takeOver)
+	case who.kind == kindSentinel:
+		return cluster.Place{}, fmt.Errorf("replicaof names a Sentinel port, at %s: name the data port of a node", at)
+	case who.RunID == self:
+		return cluster.Place{}, fmt.Errorf("replicaof names this node itself, at %s: send "+
+			"REPLICAOF NO ONE to one node and REPLICAOF HOST PORT to the others", at)
+	case who.Addr == "":
+		return cluster.Place{}, fmt.Errorf("the node at %s has no raft port: it needs cluster-secret, masterauth or requirepass", at)
+	}
+	place := cluster.Place{Addrs: append([]string{who.Addr}, who.Members...), Cluster: who.Cluster}
+	switch {
+	case who.Cluster != "":
+	case who.Follows == "":
+		place.Wait = "the node at " + at + " forms its cluster first"
+	default:
+		place.Wait = fmt.Sprintf("the node at %s has no cluster either, and waits for "+
+			"the one at %s: one of the nodes must start without replicaof, "+
+			"or receive REPLICAOF NO ONE", at, who.Follows)
+	}
+	return place, nil
+}

@@ -1,0 +1,245 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"slices"
+	"syscall"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/listen"
+	"github.com/holdfast/holdfast/internal/ops/adminhttp"
+)
+
+// Endpoint says where a node listens for one of its ports. The zero Endpoint is what the
+// directives say.
+type Endpoint struct {
+	mode  endpointMode
+	given []net.Listener
+}
+
+type endpointMode uint8
+
+const (
+	byDirective endpointMode = iota
+	nowhere
+	anyPort
+	given
+)
+
+// Nowhere is an endpoint that nobody can connect to.
+func Nowhere() Endpoint { return Endpoint{mode: nowhere} }
+
+// AnyPort is a port that the kernel chooses, the same one on every address of bind.
+func AnyPort() Endpoint { return Endpoint{mode: anyPort} }
+
+// On is listeners of the program. Open takes them over, and closes them even if it fails. The
+// node announces the port of the first one to clients, and its address unless that is a
+// wildcard. The directives replica-announce-ip, replica-announce-port and those of the Sentinel
+// port take precedence.
+func On(listeners ...net.Listener) Endpoint { return Endpoint{mode: given, given: listeners} }
+
+// sockets are what a node listens on for its clients.
+type sockets struct {
+	data, sentinel, metrics []net.Listener
+	// dataTLS and sentinelTLS are for clients that use TLS. All are of type *listen.Secure.
+	dataTLS, sentinelTLS []net.Listener
+	// cluster and clusterTLS are for clients of Redis Cluster.
+	cluster, clusterTLS []net.Listener
+	unix                net.Listener // nil without unixsocket
+	inProcess           *listen.InProcess
+	outage              *listen.InProcess // connections to the Sentinel port without a majority
+	given               []net.Listener    // by the program, for any port
+}
+
+// all are all sockets.
+func (s *sockets) all() []net.Listener {
+	list := slices.Concat(s.data, s.sentinel, s.metrics, s.dataTLS, s.sentinelTLS, s.cluster, s.clusterTLS, s.given)
+	if s.unix != nil {
+		list = append(list, s.unix)
+	}
+	if s.inProcess != nil {
+		list = append(list, s.inProcess, s.outage)
+	}
+	return list
+}
+
+// clientPort is a TCP port for clients, and the field of sockets that holds its listeners.
+type clientPort struct {
+	name  string
+	addrs []config.BindAddress
+	port  int
+	end   Endpoint
+	open  *[]net.Listener
+}
+
+// ports lists all TCP ports for clients, including disabled ones.
+func (s *sockets) ports(c *config.Config, cfg *Config) []clientPort {
+	return []clientPort{
+		{"data port", c.BindAddresses(), c.Port, cfg.Data, &s.data},
+		{"sentinel port", c.SentinelBindAddresses(), c.SentinelPort, cfg.Sentinel, &s.sentinel},
+		{"metrics port", c.BindAddresses(), c.MetricsPort, cfg.Metrics, &s.metrics},
+		{"tls-port", c.BindAddresses(), c.TLS.Port, Endpoint{}, &s.dataTLS},
+		{"sentinel-tls-port", c.SentinelBindAddresses(), c.SentinelTLS.Port, Endpoint{}, &s.sentinelTLS},
+		{"cluster-client-port", c.BindAddresses(), c.ClusterClientPort, Endpoint{}, &s.cluster},
+		{"cluster-client-tls-port", c.BindAddresses(), c.ClusterClientTLSPort, Endpoint{}, &s.clusterTLS},
+	}
+}
+
+// listen opens everything that clients reach, and puts the ports into the directives.
+func (n *Node) listen(cfg *Config) error {
+	c := n.settings.Config()
+	s := &n.sockets
+	for _, p := range s.ports(c, cfg) {
+		var err error
+		*p.open, err = p.end.listen(p.addrs, p.port)
+		if p.open == &s.metrics && p.port == config.Default().MetricsPort && errors.Is(err, syscall.EADDRINUSE) {
+			// Machines that ran Redis often have an exporter there, and their files name no such port.
+			n.log.Warn("another program has the default metrics port: this node serves no metrics; choose another one with metrics-port", "err", err)
+			continue
+		}
+		if errors.Is(err, syscall.EADDRINUSE) {
+			err = fmt.Errorf("%w: stop the program that listens there; is it Redis, Sentinel or another node?", err)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+	}
+	places := listen.NewHandshakes(handshakeLimit(fileLimit()))
+	for _, list := range [][]net.Listener{s.dataTLS, s.clusterTLS} {
+		for i, l := range list {
+			list[i] = listen.NewSecure(l, n.certs.data.Clients, places, n.log)
+		}
+	}
+	for i, l := range s.sentinelTLS {
+		s.sentinelTLS[i] = listen.NewSecure(quorumListener{l, n.roles.quorum, n.announcer.watch, nil}, n.certs.sentinel.Clients, places, n.log)
+	}
+	if c.UnixSocket != "" {
+		var err error
+		if s.unix, err = listen.Unix(c.UnixSocket, fs.FileMode(c.UnixSocketPerm)); err != nil { // 0777 at most
+			return fmt.Errorf("unixsocket: %w", err)
+		}
+	}
+	s.inProcess, s.outage = listen.NewInProcess(), listen.NewInProcess()
+	n.settings.Adopt(func(c *config.Config) {
+		c.Port, c.SentinelPort, c.MetricsPort = listen.PortOf(s.data), listen.PortOf(s.sentinel), listen.PortOf(s.metrics)
+		if c.ReplicaAnnounceIP != "" {
+			return // for both ports
+		}
+		c.ReplicaAnnounceIP = hostOf(&cfg.Data)
+		c.SentinelAnnounceIP = cmp.Or(c.SentinelAnnounceIP, hostOf(&cfg.Sentinel))
+	})
+	return nil
+}
+
+// listen opens an endpoint whose directives say port.
+func (e *Endpoint) listen(addrs []config.BindAddress, port int) ([]net.Listener, error) {
+	switch e.mode {
+	case nowhere:
+		return nil, nil
+	case given:
+		return e.given, nil
+	case anyPort:
+		return listen.AnyPort(context.Background(), addrs)
+	case byDirective:
+		if port == 0 {
+			return nil, nil
+		}
+	}
+	return listen.Port(context.Background(), addrs, port)
+}
+
+// hostOf is the address of the program's first listener, "" if there is none or it listens on
+// every address.
+func hostOf(e *Endpoint) string {
+	if e.mode == given && len(e.given) > 0 {
+		if addr, ok := e.given[0].Addr().(*net.TCPAddr); ok && len(addr.IP) > 0 && !addr.IP.IsUnspecified() {
+			ip := net.IPAddr{IP: addr.IP, Zone: addr.Zone}
+			return ip.String()
+		}
+	}
+	return ""
+}
+
+// failedHandshakes is how many clients have failed to begin TLS.
+func (s *sockets) failedHandshakes() (n int64) {
+	for _, l := range slices.Concat(s.dataTLS, s.sentinelTLS, s.clusterTLS) {
+		n += l.(*listen.Secure).Failed.Load()
+	}
+	return n
+}
+
+// listener is a listening socket and the function that serves it.
+type listener struct {
+	net.Listener
+	name  string
+	serve func(ctx context.Context, l net.Listener) error
+}
+
+// served are the open sockets with the functions that serve them.
+func (n *Node) served() []listener {
+	var list []listener
+	add := func(name string, serve func(ctx context.Context, l net.Listener) error, socks ...net.Listener) {
+		for _, l := range socks {
+			list = append(list, listener{l, name, serve})
+		}
+	}
+	data := n.data.Serve
+	if n.settings.Config().ClusterEnabled {
+		data = n.data.ServeCluster
+	}
+	add("data port", data, n.sockets.data...)
+	add("tls-port", data, n.sockets.dataTLS...)
+	if n.sockets.unix != nil {
+		add("unixsocket", data, n.sockets.unix)
+	}
+	add("own program", n.data.Serve, n.sockets.inProcess)
+	add("cluster-client-port", n.data.ServeCluster, n.sockets.cluster...)
+	add("cluster-client-tls-port", n.data.ServeCluster, n.sockets.clusterTLS...)
+	for _, l := range n.sockets.sentinel {
+		add("sentinel port", n.sentinel.Serve, quorumListener{l, n.roles.quorum, n.announcer.watch, n.sockets.outage.Pass})
+	}
+	add("sentinel port without a majority", n.outage.Serve, n.sockets.outage)
+	add("sentinel-tls-port", n.sentinel.Serve, n.sockets.sentinelTLS...)
+	add("metrics port", adminhttp.New(n.page()).Run, n.sockets.metrics...)
+	return list
+}
+
+// page is what the metrics port serves.
+func (n *Node) page() adminhttp.Config {
+	return adminhttp.Config{
+		Metrics: n.registry(), Status: n.status.page, TLS: n.certs.metrics(n.settings), Ready: n.Ready, Leader: n.Leader, Log: n.log,
+	}
+}
+
+// quorumListener closes connections at once while this node has no contact with a majority, so
+// that clients of the Sentinel port ask another node.
+type quorumListener struct {
+	net.Listener
+	quorum   func() bool
+	accepted func(conn net.Conn) // called for each connection to serve
+	outage   func(conn net.Conn) // takes those from this machine that come without a majority; nil closes them
+}
+
+// Accept returns the next connection to serve.
+func (l quorumListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if l.quorum() {
+			l.accepted(conn)
+			return conn, nil
+		}
+		if l.outage != nil && fromHere(conn) {
+			l.outage(conn)
+			continue
+		}
+		_ = conn.Close() // refused
+	}
+}

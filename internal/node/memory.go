@@ -1,0 +1,144 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"math"
+	"os"
+	"runtime"
+	"sync/atomic"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/heap"
+	"github.com/holdfast/holdfast/store"
+)
+
+// memory keeps the process within memory-limit: a master that comes near it refuses data. See
+// docs/adr/0042-memory.md.
+type memory struct {
+	log      *slog.Logger
+	settings *config.Settings
+	state    *store.Store
+	machine  int64         // the limit of the control group, 0 for none
+	pacer    *heap.Pacer   // nil if the process belongs to another program
+	beat     chan struct{} // time has passed
+	others   func() bool   // too many of the other nodes are short of memory
+
+	limit atomic.Int64 // in force, bytes, 0 for none
+
+	// The rest belongs to the goroutine of run.
+	meter *heap.Meter
+	cycle uint64 // the last garbage collection that was seen
+	then  int64  // what keys and values took then, at least
+	last  int64  // what they took at the last look
+	short bool   // as it was logged
+}
+
+func newMemory(log *slog.Logger, settings *config.Settings, state *store.Store, ownsProcess bool) *memory {
+	m := &memory{
+		log: log, settings: settings, state: state, machine: machineMemory(), beat: make(chan struct{}, 1),
+		meter: heap.NewMeter(),
+	}
+	if ownsProcess {
+		m.pacer = &heap.Pacer{KeepPercent: os.Getenv("GOGC") != "", KeepLimit: os.Getenv("GOMEMLIMIT") != ""}
+	}
+	m.look()
+	return m
+}
+
+// machineMemory returns the memory limit of the process's control group, or 0 if there is none.
+func machineMemory() int64 { return heap.Limit(os.DirFS("/")) }
+
+const (
+	// memoryBeats is how many beats lie between two looks, for a quarter of a second.
+	memoryBeats = 3
+	// fullPercent of the limit are in use when memory is short. The rest is for garbage, and for what
+	// comes until the next collection shows it.
+	fullPercent = 75
+	// unsurePercent of the limit may be counted twice.
+	unsurePercent = 5
+	// roomyPercent are in use when the log says that there is memory again.
+	roomyPercent = 70
+)
+
+// run looks until ctx ends.
+func (m *memory) run(ctx context.Context) error {
+	for beats := 1; ; beats++ {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-m.beat:
+			if beats%memoryBeats == 0 {
+				m.look()
+			}
+		}
+	}
+}
+
+// look measures what the process needs, and says how much keys and values may take until the next
+// look. Garbage does not count: the runtime frees it before the limit is reached.
+func (m *memory) look() {
+	limit := m.settings.Config().EffectiveMemoryLimit(m.machine)
+	m.limit.Store(limit)
+	inUse, data := m.inUse()
+	if m.pacer != nil {
+		m.pacer.Pace(inUse, limit)
+	}
+	if limit == 0 {
+		m.state.SetCeiling(math.MaxInt64)
+		return
+	}
+	full := limit / 100 * fullPercent
+	if inUse > full && data-m.then > limit/100*unsurePercent {
+		runtime.GC() // after a snapshot was restored, for example, much is counted twice
+		inUse, data = m.inUse()
+	}
+	m.state.SetCeiling(data + full - inUse)
+	switch facts := []any{"in_use", inUse, "limit", limit}; {
+	case !m.short && inUse > full:
+		m.short = true
+		m.log.Error("memory is short: the master takes only writes that remove data while it, or too many other nodes, are short of memory", facts...)
+	case m.short && inUse < limit/100*roomyPercent:
+		m.short = false
+		m.log.Info("there is memory again", facts...)
+	}
+}
+
+// inUse is what the process needs, and what of that are keys and values. The whole is known as of the
+// last garbage collection. Keys and values have grown or shrunk since by a known amount, or less.
+func (m *memory) inUse() (all, data int64) {
+	need := m.meter.Read()
+	data = m.state.Used()
+	if need.Cycle != m.cycle { // it was somewhere between the last look and this one
+		m.cycle, m.then = need.Cycle, min(m.last, data)
+	}
+	m.last = data
+	// Copies of a key share memory only until the next restart, so they count in full.
+	return max(need.Live+data-m.then, data) + need.Other, data
+}
+
+// refusal is why a master takes no data at this moment, nil if it does.
+func (m *memory) refusal() error {
+	switch {
+	case m.state.Pressure() == store.OutOfMemory:
+		return resp.ErrOOM
+	case m.state.Crowded() || m.others():
+		return resp.ErrMemoryLimit
+	}
+	return nil
+}
+
+// replyBudget bounds the replies that wait for slow clients. It applies separately to encoded
+// replies and to those that are not encoded yet, and is part of memory-limit.
+func (m *memory) replyBudget() int64 {
+	const minBytes, maxBytes, share = 16 << 20, 512 << 20, 16
+	if limit := m.limit.Load(); limit > 0 {
+		return min(maxBytes, max(minBytes, limit/share))
+	}
+	return maxBytes
+}
+
+// budget bounds what the requests of all clients may take together. It is part of memory-limit, but
+// leaves room for the largest request.
+func (m *memory) budget() int64 { return max(maxEntryBytesLimit, m.replyBudget()) }

@@ -1,0 +1,116 @@
+package node
+
+import (
+	"fmt"
+	"log/slog"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/store"
+)
+
+// Keys and values that came since the last look, as when a snapshot is restored, and that the last
+// garbage collection has found, do not count twice: the node would refuse writes with half its memory
+// free.
+func TestRestoredDataIsCountedOnce(t *testing.T) {
+	const size, limit = 128 << 20, 320 << 20
+	c := config.Default()
+	c.MemoryLimit = limit
+	state := store.New(1)
+	m := newMemory(slog.New(slog.DiscardHandler), config.NewSettings(c), state, false)
+	state.Update(1, 1, func(tx *store.Tx) {
+		tx.Begin(0)
+		for i := range 64 {
+			tx.Set(fmt.Append(nil, i), store.StringValue(make([]byte, size/64)), 0)
+		}
+	})
+	runtime.GC()
+	if m.look(); state.Crowded() {
+		t.Errorf("memory is short with %d of %d bytes in use", state.Used(), limit)
+	}
+}
+
+// What a pipeline has removed makes room for what it adds, as in Redis.
+func TestPipelinesMakeRoom(t *testing.T) {
+	t.Parallel()
+	c := single(t).dial()
+	c.MustDo(t, "SET", "old", strings.Repeat("v", 2<<20))
+	c.MustDo(t, "CONFIG", "SET", "maxmemory", "1mb")
+	if _, err := c.Do("SET", "new", "v"); err == nil || !strings.HasPrefix(err.Error(), "OOM ") {
+		t.Fatalf("beyond maxmemory SET answers %v", err)
+	}
+	replies, err := c.Pipeline([]string{"DEL", "old"}, []string{"SET", "new", "v"})
+	if err != nil || replies[1].Type == '-' {
+		t.Errorf("DEL and SET in a pipeline answer %v, %v", replies, err)
+	}
+}
+
+// INFO and MEMORY STATS show the scripts and functions that the cluster keeps.
+func TestMemoryOfScripts(t *testing.T) {
+	t.Parallel()
+	c := single(t).dial()
+	c.MustDo(t, "EVAL", "return 1", "0")
+	c.MustDo(t, "SCRIPT", "LOAD", "return 2")
+	c.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nfor _, n in ipairs{'a', 'b', 'c'} do redis.register_function(n, function() end) end")
+	info := testkit.ParseInfo(string(c.MustDo(t, "INFO", "memory").Text))
+	for name, want := range map[string]string{"number_of_cached_scripts": "2", "number_of_libraries": "1", "number_of_functions": "3"} {
+		if info[name] != want {
+			t.Errorf("%s is %q, want %s", name, info[name], want)
+		}
+	}
+	scripts, _ := strconv.Atoi(info["used_memory_scripts_eval"])
+	functions, _ := strconv.Atoi(info["used_memory_functions"])
+	if scripts == 0 || functions == 0 || info["used_memory_scripts"] != itoa(scripts+functions) {
+		t.Errorf("scripts take %d, functions %d, both %s bytes", scripts, functions, info["used_memory_scripts"])
+	}
+	if stats := c.MustDo(t, "MEMORY", "STATS").Map(); string(stats["lua.caches"].Text) != itoa(scripts) || string(stats["functions.caches"].Text) != itoa(functions) {
+		t.Errorf("MEMORY STATS says %v and %v", stats["lua.caches"], stats["functions.caches"])
+	}
+}
+
+// Changes of several settings of the cluster at the same time all count, although the log has the
+// settings as a whole.
+func TestSettingsThatChangeAtOnce(t *testing.T) {
+	t.Parallel()
+	m := single(t)
+	for i := range 20 {
+		want := map[string]string{"maxmemory": itoa(1<<30 + i), "proto-max-bulk-len": itoa(2<<20 + i)}
+		var wg sync.WaitGroup
+		for name, value := range want {
+			wg.Go(func() {
+				if _, err := m.do("CONFIG", "SET", name, value); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		for name, value := range want {
+			r, err := m.do("CONFIG", "GET", name)
+			if err != nil || string(r.Map()[name].Text) != value {
+				t.Fatalf("%s is %v, %v, and was set to %s", name, r, err, value)
+			}
+		}
+	}
+}
+
+// P7: a pipeline of MEMORY PURGE does not keep the processors busy.
+func TestPurgesAreRare(t *testing.T) {
+	c := single(t).dial()
+	collections := func() uint32 {
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return m.NumForcedGC
+	}
+	before := collections()
+	for range 20 {
+		c.MustDo(t, "MEMORY", "PURGE")
+	}
+	if n := collections() - before; n != 1 {
+		t.Errorf("20 calls have collected garbage %d times", n)
+	}
+}

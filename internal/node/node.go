@@ -1,0 +1,318 @@
+// Package node builds the parts of a node, connects them, and starts and stops them in order. It
+// also decides what clients see when the leadership changes.
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/listen"
+	"github.com/holdfast/holdfast/internal/frontend/notify"
+	"github.com/holdfast/holdfast/internal/frontend/upstream"
+	"github.com/holdfast/holdfast/internal/ha/audit"
+	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/redis/latency"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/redis/tracking"
+	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/store"
+)
+
+// Node is one node of a cluster.
+type Node struct {
+	core
+	front
+
+	log      *slog.Logger
+	version  string
+	settings *config.Settings
+	givenID  string // node-id as it was given, "" if the node has chosen its id
+	// replicaOf is replicaof as it was at startup; REPLICAOF changes the directive in settings.
+	replicaOf string
+	clock     clock.Clock
+	started   time.Duration // by clock.Boot
+
+	roles     roles
+	handovers handovers
+	recorder  recorder
+	status    reporter
+	events    *events
+	timings   *timings
+	delays    *latency.Events // for LATENCY
+	ticking   chan struct{}   // time has passed: keys may be due
+	stopping  *stopping
+	rewriting sync.Mutex // held while configuration files are written
+	settling  sync.Mutex // held while replicated settings change
+}
+
+// core is the replicated state, and what changes and observes it.
+type core struct {
+	state       *store.Store
+	system      atomic.Pointer[store.System] // the replicated system state; nil before the first entry
+	fsm         *raftfsm.FSM
+	proposer    *raftfsm.Proposer
+	raft        *cluster.Node
+	relay       *forward.Relay // from the data port to the Proposer of the master
+	audit       *audit.Auditor
+	snapshots   *snapshots
+	scripts     scripts
+	monitor     scriptMonitor
+	figures     bypassable[storeFigures]
+	wallClocks  *wallClocks
+	announcer   *announcer
+	records     *records
+	users       users
+	imports     imports
+	backups     backups
+	fatal       fatalRequests
+	past        pastParts
+	replication replication
+	upstream    *upstream.Upstream // serves replicas of Redis
+	certs       certificates
+
+	settingsCheck *settingsCheck
+}
+
+// front is what clients reach.
+type front struct {
+	data     *respserver.Server
+	sentinel *respserver.Server
+	outage   *respserver.Server // of the Sentinel port, while there is no majority
+	hub      *pubsub.Hub        // of the Sentinel port
+	channels *pubsub.Hub        // of the data port
+	messages *notify.Feed       // from the log to channels
+	tracked  *tracking.Table    // by clients of the data port
+	waits    *respserver.Waits  // of them
+	cluster  clusterSource      // for clients of Redis Cluster
+	options  *sentinelOptions
+	sockets  sockets
+
+	supervisor string // what watches the process, for INFO
+	memory     *memory
+	files      int          // open files left to clients
+	clients    atomic.Int64 // that the data port may serve, as logged last
+}
+
+// serve runs the node until ctx ends or a part fails, and closes what open has opened. After
+// REPLICAOF the error is a RestartError.
+func (n *Node) serve(ctx context.Context) error {
+	err := errors.Join(n.run(ctx), n.close())
+	if next := n.stopping.next.Load(); next != nil && err == nil {
+		return n.restart(next)
+	}
+	return err
+}
+
+// open builds the parts and listens. The node serves nobody yet. If open fails, nothing stays
+// open.
+func open(cfg *Config) (*Node, error) {
+	c, err := cfg.directives()
+	if err != nil {
+		listen.Close(cfg.listeners())
+		return nil, err
+	}
+	given := c.NodeID
+	if c.NodeID, err = nodeID(c); err != nil {
+		listen.Close(cfg.listeners())
+		return nil, err
+	}
+	n := &Node{
+		log:       cfg.logger(),
+		version:   cfg.Version,
+		settings:  config.NewSettings(c),
+		givenID:   given,
+		replicaOf: c.ReplicaOf,
+		clock:     cmp.Or[clock.Clock](cfg.clock, clock.System{}),
+	}
+	n.delays = latency.NewEvents(func() int64 { return n.clock.WallMilli() / 1000 })
+	n.timings = newTimings(n.delays)
+	if files := foreignFiles(n.settings); len(files) > 0 {
+		n.log.Info("the data directory has files of Redis: they stay as they are, and their keys are not read; "+
+			"to have the keys here: "+importCommand(c, files[0]), "dir", c.Dir, "files", files)
+	}
+	n.supervisor = cfg.Supervisor
+	n.sockets.given = cfg.listeners()
+	if err := n.build(cfg); err != nil {
+		return nil, errors.Join(err, n.close())
+	}
+	return n, nil
+}
+
+// build builds the parts, from the bottom up.
+func (n *Node) build(cfg *Config) error {
+	c := n.settings.Config()
+	n.started = n.clock.Boot()
+	n.handovers.n, n.status.n = n, n
+	n.recorder = recorder{n: n, hint: make(chan struct{}, 1)}
+	n.ticking = make(chan struct{}, 1)
+	n.buildParts(c)
+	n.memory = newMemory(n.log, n.settings, n.state, cfg.OwnsProcess)
+	n.memory.others = func() bool { return n.roles.shown.Load().view.Crowded }
+	var err error
+	if n.certs, err = openCertificates(n.settings, n.clock, n.log); err != nil {
+		return err
+	}
+	n.cluster.n = n
+	table, err := dataTable(&n.cluster)
+	if err != nil {
+		return fmt.Errorf("command table: %w", err)
+	}
+	if err := errors.Join(n.users.open(n, table), n.backups.open(n, table), n.openScripts(table)); err != nil {
+		return err
+	}
+	n.imports.open(n, table)
+	n.roles.init(n)
+	if err := n.openState(c, cfg.Raft, table); err != nil {
+		return err
+	}
+	if err := n.openRelay(table); err != nil {
+		return err
+	}
+	if err := n.listen(cfg); err != nil {
+		return err
+	}
+	if err := n.announcer.open(n.version); err != nil {
+		return err
+	}
+	if err := n.openServers(n.settings.Config(), table); err != nil { // with the ports that are listened on
+		return err
+	}
+	n.settings.OnSubmit(n.submitSettings)
+	n.settings.OnChange(n.tuneServers)
+	n.settings.OnChange(n.certs.look)
+	tuneFrequency := func(c *config.Config) { n.state.TuneFrequency(c.LFULogFactor, c.LFUDecayTime) }
+	n.settings.OnChange(tuneFrequency)
+	tuneFrequency(c)
+	n.settings.OnChange(func(*config.Config) { bell.Hint(n.announcer.hint) })
+	return nil
+}
+
+// buildParts builds the parts that need neither the disk nor the network.
+func (n *Node) buildParts(c *config.Config) {
+	n.state = store.New(c.Databases)
+	n.hub, n.channels = pubsub.NewHub(hubLimits(c)), pubsub.NewHub(channelLimits(c))
+	n.messages = notify.New(n.channels, n.closeTracking)
+	n.upstream = upstream.New(upstream.Config{
+		Store: n.state, Log: n.log, Version: command.RedisVersion,
+		Limit: func() config.OutputLimit { return n.settings.Config().ClientOutputBufferLimit.Replica },
+	})
+	n.state.OnMiss(func(events []store.Event) {
+		if n.messages.Watching() {
+			n.messages.Changed(0, events)
+		}
+	})
+	n.tracked = tracking.New(tracking.Limits{})
+	n.waits = respserver.NewWaits(respserver.WaitsConfig{
+		Process: n.waitingProcess, End: n.endWait, Timeouts: &n.monitor.timeouts,
+	})
+	n.files = clientFiles()
+	n.stopping = newStopping(n.log)
+	n.announcer = newAnnouncer(n.log, n.settings)
+	n.records = &records{own: n.announcer, settings: n.settings, system: &n.system}
+	n.settingsCheck = &settingsCheck{
+		log: n.log, settings: n.settings, records: n.records, system: &n.system, configured: replicated(c),
+		secret: func() string { return n.raft.Secret() },
+	}
+	n.options = newSentinelOptions(n.settings, n.hub)
+	n.events = &events{
+		settings: n.settings, records: n.records, hub: n.hub, hint: make(chan struct{}, 1),
+		boot: func() time.Duration { return n.clock.Boot() },
+		shown: func() *cluster.View {
+			v := &n.roles.shown.Load().view
+			if n.raft.View().Leader != v.Leader {
+				return nil
+			}
+			return v
+		},
+	}
+	n.events.mu.changed = map[string]time.Duration{}
+}
+
+// close closes what build has opened, and the listeners of the program. The parts have ended.
+func (n *Node) close() error {
+	listen.Close(n.sockets.all())
+	if n.raft == nil {
+		return nil
+	}
+	err := errors.Join(n.past.close(), n.raft.Close())
+	if err != nil || n.fatal.Guard == nil { // the state machine may still be running
+		return err
+	}
+	return n.fatal.Close()
+}
+
+// bound is how long this node waits for the log on its own behalf.
+func (n *Node) bound() time.Duration {
+	const elections = 20
+	return elections * n.settings.Config().ElectionTimeout
+}
+
+// withTimeout is context.WithTimeout for a wait that depends on a state machine. Time in which a
+// script runs on any node does not count.
+func (n *Node) withTimeout(
+	ctx context.Context, d time.Duration,
+) (context.Context, context.CancelFunc) {
+	return n.monitor.timeouts.WithTimeout(ctx, d)
+}
+
+// masterBound is how long a node may be named as master after its last confirmation: two election
+// timeouts.
+func (n *Node) masterBound() time.Duration { return 2 * n.settings.Config().ElectionTimeout }
+
+// run runs the parts until ctx ends, SHUTDOWN is received, or a part fails. Then a master hands
+// over to another node. What clients reach stops first, so that their last commands can still be
+// committed.
+func (n *Node) run(ctx context.Context) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	inner := newGroup(context.WithoutCancel(ctx), stop)
+	inner.start("raft", n.raft.Run)
+	inner.start("fatal requests", n.fatal.run)
+	inner.start("proposer", n.proposer.Run)
+	inner.start("messages", n.messages.Run)
+	inner.start("ticks", func(ctx context.Context) error { return n.proposer.RunTicks(ctx, n.ticking) })
+	inner.start("establish", n.roles.keepEstablished)
+	inner.start("roles", n.roles.run)
+	inner.start("recorder", n.recorder.run)
+	inner.start("users", n.users.run)
+	inner.start("scripts", n.scripts.run)
+	inner.start("imports", n.imports.run)
+	inner.start("fences", n.imports.mend)
+	inner.start("backups", n.backups.run)
+	inner.start("announcer", n.announcer.run)
+	inner.start("events", n.events.run)
+	inner.start("status", n.status.run)
+	inner.start("wall clocks", n.wallClocks.run)
+	inner.start("audit", n.audit.Run)
+	inner.start("memory", n.memory.run)
+	inner.start("stopping", n.stopping.wait)
+	for port, k := range n.certs.keepers() {
+		inner.start("certificates of the "+port+" port", k.Run)
+	}
+	outer := newGroup(context.WithoutCancel(ctx), stop)
+	for _, l := range n.served() {
+		outer.start(l.name, func(ctx context.Context) error { return l.serve(ctx, l.Listener) })
+	}
+	<-ctx.Done()
+	n.log.Info("stopping")
+	if !inner.failed() { // a failed node may hold damaged data, and must not serve it
+		n.handovers.leave() //nolint:contextcheck // it begins when ctx has ended, and has bounds of its own
+	}
+	err := outer.wait()
+	n.upstream.Close()
+	n.handovers.wg.Wait()
+	n.relay.Close()
+	return errors.Join(err, inner.wait())
+}

@@ -1,0 +1,50 @@
+package node
+
+import (
+	"net"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/sentinelapi"
+)
+
+// While a node has no contact with a majority, its Sentinel port sends clients away, so that they ask
+// another node. Clients on the same machine get answers, from a server with few commands: an operator
+// may look for the fault there.
+
+// duringOutage are the commands of that server.
+var duringOutage = []string{"ping", "auth", "quit", "info", "sentinel|ckquorum"}
+
+// outageTable has the commands of the Sentinel port. All but those of duringOutage close the connection
+// without a reply, as the port did before any command.
+func outageTable(src sentinelapi.Source, settings sentinelapi.Settings) (*command.Table, error) {
+	specs := slices.Concat(sentinelapi.Commands(src, settings), respserver.SentinelPortSpecs())
+	for _, s := range specs {
+		closeInstead(s, s.Name)
+		for _, sub := range s.Sub {
+			closeInstead(sub, s.Name+"|"+sub.Name)
+		}
+	}
+	return command.Join(specs)
+}
+
+// closeInstead has a command close the connection, unless it is one of duringOutage or has
+// subcommands.
+func closeInstead(s *command.Spec, name string) {
+	if len(s.Sub) > 0 || slices.Contains(duringOutage, name) {
+		return
+	}
+	s.Do = command.Locally(func(c command.Conn, _ [][]byte) resp.Value {
+		c.CloseUnanswered()
+		return resp.None
+	})
+}
+
+// fromHere reports whether the other end of a connection is on this machine.
+func fromHere(conn net.Conn) bool {
+	from, ok1 := conn.RemoteAddr().(*net.TCPAddr)
+	to, ok2 := conn.LocalAddr().(*net.TCPAddr)
+	return !ok1 || !ok2 || from.IP.IsLoopback() || from.IP.Equal(to.IP)
+}

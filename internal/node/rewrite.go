@@ -1,0 +1,78 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/sys/durable"
+)
+
+var errNoFile = errors.New("The server is running without a config file") //nolint:staticcheck // Redis's wording
+
+// Rewrite writes what CONFIG SET has changed into the files that the node was started with, and what
+// a node without its disk needs to come back with them: the users, and the secret between nodes.
+func (c configCommand) Rewrite() error {
+	directives := c.Config()
+	if directives.File == "" {
+		return errNoFile
+	}
+	c.n.rewriting.Lock()
+	defer c.n.rewriting.Unlock()
+	users := c.n.state.Users()
+	if c.n.roles.Role().Loading {
+		users = nil // they may be old
+	}
+	err := rewriteFile(directives.File, func(text []byte) []byte { return c.Settings.Rewrite(text, c.n.kept(users)) })
+	if err == nil && users != nil && directives.ACLFile == "" {
+		c.n.users.filed.Store(users.Interim())
+	}
+	if err == nil && directives.SentinelConfig != "" {
+		err = rewriteFile(directives.SentinelConfig, c.RewriteSentinel)
+	}
+	if err != nil {
+		return fmt.Errorf("Rewriting config file: %w", err) //nolint:staticcheck // Redis's wording
+	}
+	return nil
+}
+
+// kept is what the cluster has agreed on and the configuration file should have.
+func (n *Node) kept(users *acl.Users) (k config.Kept) {
+	if users != nil {
+		for u := range users.All() {
+			k.Users = append(k.Users, strings.Split(u.String(), " ")[1:])
+		}
+	}
+	if secret := n.raft.Secret(); secret != n.settings.Config().ClusterSecret {
+		k.ClusterSecret = secret
+	}
+	return k
+}
+
+// rewriteFile replaces the text of a file, unless it stays the same. The path may be a link.
+func rewriteFile(path string, change func(text []byte) []byte) error {
+	path, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return err
+	}
+	old, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	text := change(old)
+	if string(text) == string(old) {
+		return nil
+	}
+	err = durable.RewriteFile(path, text)
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
+		folder := filepath.Dir(path)
+		return fmt.Errorf("the node replaces the whole file, so it must be allowed to write into the directory %s: %w", folder, err)
+	}
+	return err
+}

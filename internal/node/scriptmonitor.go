@@ -1,0 +1,182 @@
+package node
+
+import (
+	"log/slog"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+)
+
+const (
+	// throttleFactor is the ratio of all time to the time that an aborted script may use.
+	throttleFactor = 10
+	// abortLogInterval is the minimum time between two log lines about aborted scripts.
+	abortLogInterval = 10 * time.Second
+	// longScript is the running time after which health checks stop waiting for a script.
+	longScript = 100 * time.Millisecond
+	// hungScript is ten times the highest script-time-limit. A script that runs longer has escaped
+	// its limit, so the node no longer reports that it is alive.
+	hungScript = 10 * time.Minute
+)
+
+// scriptMonitor keeps long scripts from being mistaken for failures, and reports and throttles
+// aborted scripts. It is safe for concurrent use. See docs/adr/0059-long-scripts.md.
+type scriptMonitor struct {
+	log    *slog.Logger
+	master func() bool // reports whether this node is the master
+
+	// timeouts is the clock of all timeouts that wait for a state machine. It is paused while a
+	// script runs on any node.
+	timeouts clock.Pausable
+	remote   bool // timeouts is paused for another node; owned by the goroutine of roles
+
+	active    atomic.Int32 // scripts that are running on this node
+	lastStart atomic.Int64 // clock.Mono
+
+	timeAborts, memoryAborts atomic.Uint64
+
+	throttleEnd atomic.Int64 // clock.Mono after which no script is throttled
+	mu          struct {
+		sync.Mutex
+		// until is the clock.Mono at which each aborted script may run again, by name. An entry
+		// lives for a multiple of the time that it took to create, so the map stays small.
+		until      map[string]time.Duration
+		nextLog    time.Duration // clock.Mono
+		suppressed int           // aborts since the last log line
+	}
+}
+
+var _ command.ScriptMonitor = (*scriptMonitor)(nil)
+
+// ScriptStarted implements command.ScriptMonitor.
+func (m *scriptMonitor) ScriptStarted() time.Duration {
+	now := clock.Mono()
+	m.lastStart.Store(int64(now))
+	m.active.Add(1)
+	m.timeouts.Pause()
+	return now
+}
+
+// ScriptEnded implements command.ScriptMonitor. Only the master reports the abort of a replicated
+// script, so that each abort counts once and none counts again when the log is replayed.
+func (m *scriptMonitor) ScriptEnded(run command.ScriptRun) {
+	m.timeouts.Resume()
+	m.active.Add(-1)
+	if run.Abort != "" && (!run.Replicated || m.master()) {
+		m.aborted(run)
+	}
+}
+
+// aborted counts, throttles and logs an aborted script.
+func (m *scriptMonitor) aborted(run command.ScriptRun) {
+	limit, count := "script-time-limit", &m.timeAborts
+	switch run.Abort {
+	case resp.ErrScriptMemory:
+		limit, count = "script-memory-limit", &m.memoryAborts
+	case resp.ErrScriptCommandWork:
+		limit = "work of one command"
+	default:
+	}
+	count.Add(1)
+	name, now := run.Call.ScriptName(), clock.Mono()
+	took := now - run.Started
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.mu.until == nil {
+		m.mu.until = map[string]time.Duration{}
+	}
+	// Runs that were admitted before the first of them was aborted add up.
+	until := max(m.mu.until[name], run.Started) + throttleFactor*took
+	maps.DeleteFunc(m.mu.until, func(_ string, end time.Duration) bool { return end <= now })
+	m.mu.until[name] = until
+	m.throttleEnd.Store(max(m.throttleEnd.Load(), int64(until)))
+
+	if now < m.mu.nextLog {
+		m.mu.suppressed++
+		return
+	}
+	const maxName = 128 // function names have no length limit
+	m.log.Warn("script aborted and rolled back", "script", name[:min(len(name), maxName)],
+		"user", run.Call.User, "limit", limit, "took", took, "throttled_for", until-now,
+		"suppressed", m.mu.suppressed)
+	m.mu.nextLog, m.mu.suppressed = now+abortLogInterval, 0
+}
+
+// throttled reports whether c runs a script that must wait because it was aborted recently.
+func (m *scriptMonitor) throttled(c *command.Call) bool {
+	if !c.RunsScript() || clock.Mono() >= time.Duration(m.throttleEnd.Load()) {
+		return false
+	}
+	name := c.ScriptName()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return clock.Mono() < m.mu.until[name]
+}
+
+// unthrottle lets all scripts run again at once.
+func (m *scriptMonitor) unthrottle() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	clear(m.mu.until)
+	m.throttleEnd.Store(0)
+}
+
+// running reports whether a script is running on this node.
+func (m *scriptMonitor) running() bool { return m.active.Load() > 0 }
+
+// setRemote records whether a script is running on another node.
+func (m *scriptMonitor) setRemote(running bool) {
+	switch {
+	case running && !m.remote:
+		m.timeouts.Pause()
+	case !running && m.remote:
+		m.timeouts.Resume()
+	}
+	m.remote = running
+}
+
+// holdsStore reports whether a long script may keep others from locking the store. While new
+// scripts keep starting, the lock is available to readers.
+func (m *scriptMonitor) holdsStore() bool {
+	if !m.running() {
+		return false
+	}
+	age := clock.Mono() - time.Duration(m.lastStart.Load())
+	return age >= longScript && age < hungScript
+}
+
+// bypassable is a value that is read under the store's lock, for callers that must not wait for a
+// long script. The zero value is ready for use, and safe for concurrent use.
+type bypassable[T any] struct{ last atomic.Pointer[T] }
+
+// get returns the result of read. While a long script holds the store's lock, it returns the last
+// result instead, or the zero value. Callers share the result and must not modify it.
+func (b *bypassable[T]) get(m *scriptMonitor, read func() T) (value T) {
+	fresh := make(chan T, 1)
+	if !m.holdsStore() {
+		go func() { // ends when the lock is available
+			v := read()
+			b.last.Store(&v)
+			fresh <- v
+		}()
+		poll := time.NewTicker(longScript)
+		defer poll.Stop()
+		for waiting := true; waiting; waiting = !m.holdsStore() {
+			select {
+			case v := <-fresh:
+				return v
+			case <-poll.C:
+			}
+		}
+	}
+	if last := b.last.Load(); last != nil {
+		value = *last
+	}
+	return value
+}

@@ -1,0 +1,99 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"sync/atomic"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/sentinelapi"
+)
+
+// sentinelOptions keep what SENTINEL SET and SENTINEL CONFIG SET change on this node.
+type sentinelOptions struct {
+	settings *config.Settings
+	hub      *pubsub.Hub // of the Sentinel port
+
+	mu       sync.Mutex                                     // held to replace byMaster
+	byMaster atomic.Pointer[map[string]sentinelapi.Options] // replaced, never changed in place
+}
+
+var _ sentinelapi.Settings = (*sentinelOptions)(nil)
+
+// newSentinelOptions begins with what a sentinel.conf says of the masters.
+func newSentinelOptions(settings *config.Settings, hub *pubsub.Hub) *sentinelOptions {
+	o := &sentinelOptions{settings: settings, hub: hub}
+	c := settings.Config()
+	first := sentinelapi.Options{
+		DownAfter:       c.Monitor.DownAfter.Milliseconds(),
+		FailoverTimeout: c.Monitor.FailoverTimeout.Milliseconds(),
+		ParallelSyncs:   c.Monitor.ParallelSyncs,
+		Quorum:          c.Monitor.Quorum,
+	}
+	all := map[string]sentinelapi.Options{}
+	for _, name := range c.MasterNames {
+		all[name] = first
+	}
+	o.byMaster.Store(&all)
+	return o
+}
+
+// SetOptions changes the options of a master and publishes the messages.
+func (o *sentinelOptions) SetOptions(name string, change func(o *sentinelapi.Options), messages []sentinelapi.Message) {
+	o.mu.Lock()
+	next := maps.Clone(o.all())
+	if next == nil {
+		next = map[string]sentinelapi.Options{}
+	}
+	changed := next[name]
+	change(&changed)
+	next[name] = changed
+	o.byMaster.Store(&next)
+	o.mu.Unlock()
+	for _, m := range messages {
+		o.hub.Publish(m.Channel, []byte(m.Payload))
+	}
+}
+
+// all are the options of all masters, for reading.
+func (o *sentinelOptions) all() map[string]sentinelapi.Options {
+	if m := o.byMaster.Load(); m != nil {
+		return *m
+	}
+	return nil
+}
+
+// sentinelParams are the parameters of SENTINEL CONFIG and their directives.
+var sentinelParams = []struct{ name, directive string }{
+	{"resolve-hostnames", "sentinel-resolve-hostnames"},
+	{"announce-hostnames", "sentinel-announce-hostnames"},
+	{"announce-ip", "sentinel-announce-ip"},
+	{"announce-port", "sentinel-announce-port"},
+	{"loglevel", "loglevel"},
+}
+
+// Params are the values of the directives.
+func (o *sentinelOptions) Params() []sentinelapi.Param {
+	list := make([]sentinelapi.Param, 0, len(sentinelParams))
+	for _, p := range sentinelParams {
+		for _, found := range o.settings.Get(p.directive) {
+			list = append(list, sentinelapi.Param{Name: p.name, Value: found.Value})
+		}
+	}
+	return list
+}
+
+// SetParams changes all of the directives or none.
+func (o *sentinelOptions) SetParams(params []sentinelapi.Param) error {
+	var list []config.Setting
+	for _, p := range sentinelParams {
+		for _, given := range params {
+			if given.Name == p.name {
+				list = append(list, config.Setting{Name: p.directive, Value: given.Value})
+			}
+		}
+	}
+	return o.settings.Set(context.Background(), list) // none of them is replicated
+}

@@ -1,0 +1,174 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
+	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/sentinelapi"
+	"github.com/holdfast/holdfast/store"
+)
+
+// logTable has the commands that can be in the log, for who only reads that.
+func logTable() (*command.Table, error) {
+	table, err := dataTable(nil)
+	if err != nil {
+		return nil, fmt.Errorf("command table: %w", err)
+	}
+	return table, nil
+}
+
+// dataTable joins the commands of the data port, and of the one for clients of Redis Cluster.
+func dataTable(src clusterapi.Source) (*command.Table, error) {
+	var table *command.Table
+	table, err := command.Join(
+		command.DataSpecs(respserver.MemorySpecs()...),
+		command.InternalSpecs(),
+		command.TableSpecs(func() *command.Table { return table }),
+		respserver.ConnectionSpecs(),
+		respserver.TransactionSpecs(),
+		respserver.SubscribeSpecs(),
+		respserver.PubSubSpecs(),
+		command.PublishSpecs(),
+		respserver.ServerSpecs(),
+		respserver.ClusterSpecs(clusterapi.Commands(src)...),
+	)
+	return table, err
+}
+
+// sentinelTable joins the commands of the Sentinel port.
+func sentinelTable(src sentinelapi.Source, settings sentinelapi.Settings) (*command.Table, error) {
+	var table *command.Table
+	table, err := command.Join(
+		sentinelapi.Commands(src, settings),
+		command.TableSpecs(func() *command.Table { return table }),
+		respserver.SentinelPortSpecs(),
+	)
+	return table, err
+}
+
+// openServers builds the two servers. They serve nobody yet.
+func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
+	sentinel, err := sentinelTable(sentinelSource{n}, n.options)
+	if err != nil {
+		return fmt.Errorf("command table of the Sentinel port: %w", err)
+	}
+	if names := stillScripted(data, cfg.Renamed); len(names) > 0 {
+		n.log.Warn("rename-command does not keep scripts from calling commands by their original names; the rules of users do, such as -flushall", "commands", strings.Join(names, " "))
+	}
+	dataTuning, sentinelTuning := n.tunings(cfg)
+	self := respserver.Identity{
+		Version: n.version, RedisVersion: command.RedisVersion, Supervised: n.supervisor,
+		RunID: n.announcer.self.RunID, NodeID: n.announcer.self.ID, Port: cmp.Or(cfg.Port, cfg.TLS.Port),
+	}
+	self.ClusterPort = cmp.Or(cfg.ClusterPorts())
+	n.past.n, n.past.from = n, n.logSource(data)
+	n.data = respserver.New(n.dataPort(cfg, data, self, dataTuning))
+	self.Port = cmp.Or(cfg.SentinelPort, cfg.SentinelTLS.Port)
+	port := respserver.Config{
+		Table:    sentinel,
+		Identity: self,
+		Sentinel: true,
+		Tuning:   sentinelTuning,
+		Hub:      n.hub,
+		Shutdown: n.stopping.shutdown,
+		Info:     sentinelInfo{n},
+		Clock:    n.clock,
+		Log:      n.log,
+
+		PendingBudget: sentinelBudget / 4,
+		RequestBudget: sentinelBudget,
+	}
+	n.sentinel = respserver.New(port)
+	if port.Table, err = outageTable(sentinelSource{n}, n.options); err != nil {
+		return fmt.Errorf("command table for outages: %w", err)
+	}
+	n.outage = respserver.New(port)
+	return nil
+}
+
+// stillScripted are those of the renamed commands that scripts can call. In Redis they cannot.
+func stillScripted(table *command.Table, renamed []config.Rename) (names []string) {
+	for _, r := range renamed {
+		if s := table.ByName(r.From); s != nil && s.Scriptable() {
+			names = append(names, r.From)
+		}
+	}
+	return names
+}
+
+// dataPort is what the server of the data port is built from.
+func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserver.Identity, tuning respserver.Tuning) respserver.Config {
+	return respserver.Config{
+		Table:       table,
+		Renamed:     cfg.Renamed,
+		Identity:    self,
+		LocalReads:  cfg.ReadMode == config.ReadLocal,
+		Tuning:      tuning,
+		Submit:      n.relay,
+		Confirm:     n.raft,
+		Fresh:       n.relay,
+		Passed:      n.relay,
+		Data:        state{n.fsm, n.relay},
+		Roles:       &n.roles,
+		Replication: n.replication,
+		Shard:       &n.cluster,
+		Persist:     n.snapshots,
+		Settings:    configCommand{n.settings, n},
+		Users:       &n.users,
+		UserFile:    n.users.file(),
+		Members:     membership{n},
+		Joiner:      joiner{n},
+		Import:      &n.imports,
+		Upstream:    n.upstream,
+		Info:        n,
+		Digests:     n.audit,
+		Past:        &n.past,
+		Hub:         n.channels,
+		Messages:    n.messages,
+		Standby:     standby{&n.imports},
+		Tracking:    n.tracked,
+		Delays:      n.delays,
+		Waits:       n.waits,
+		Shutdown:    n.stopping.shutdown,
+		Failover:    n.handovers.command,
+		Status:      n.status.json,
+		Skip:        n.fatal.skip,
+		Outage:      n.status.outage,
+		NoMemory:    n.memory.refusal,
+		Level:       n.fsm.Level,
+		Timeouts:    &n.monitor.timeouts,
+		Throttled:   n.monitor.throttled,
+		SizeOf:      raftfsm.SizeOf,
+		Clock:       n.clock,
+		Log:         n.log,
+
+		PendingBudget: n.memory.replyBudget(),
+		RequestBudget: n.memory.budget(),
+	}
+}
+
+// sentinelBudget bounds the memory for the requests of all clients of the Sentinel port, for their
+// subscriptions, and for what they want to track, in bytes each. Replies that they do not read get
+// a quarter of it. Often anybody can reach that port.
+const sentinelBudget = 32 << 20
+
+// state is the state machine as the data port reads it.
+type state struct {
+	*raftfsm.FSM
+	relay *forward.Relay
+}
+
+var _ respserver.Data = state{}
+
+// Expire has the removal of due keys committed.
+func (s state) Expire(ctx context.Context, victims []store.Victim) error {
+	return s.relay.Expire(ctx, victims)
+}

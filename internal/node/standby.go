@@ -1,0 +1,330 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/store"
+)
+
+// standby has the cluster follow another one, usually in another data centre, so that it can take over.
+// That is an import which lasts, and whose source can be fenced through its own log. See
+// docs/adr/0049-standby.md.
+type standby struct{ *imports }
+
+var _ respserver.Standby = standby{}
+
+// heardBound is how long a cluster waits until the one that it wants to follow knows that it has heard of the
+// promotion there.
+const heardBound = 5 * time.Second
+
+var (
+	errNoStandby = errors.New("this cluster is no standby")
+	errPromoted  = errors.New("this cluster has been promoted already")
+	errForeign   = errors.New("the sessions of this cluster are in another one than that, which may lack all that is here. To give that up, begin with --discard (STANDBY START … DISCARD)")
+	errUnheard   = errors.New("it has taken over from this cluster, and does not know yet that this one has heard of it. Try again; if it cannot reach this cluster, send it STANDBY STOP")
+)
+
+// Follow has the cluster follow another one.
+func (s standby) Follow(ctx context.Context, from []string, discard bool) error {
+	switch {
+	case !s.n.roles.Role().Master:
+		return membership{s.n}.elsewhere("begin to follow a cluster")
+	case !s.starting.TryLock():
+		return errors.New("this is being done already")
+	}
+	defer s.starting.Unlock()
+	now := s.n.state.Import()
+	tells := unawareOf(now)
+	if now != nil && now.Phase < store.ImportDone && len(tells) == 0 {
+		return fmt.Errorf("this cluster has to do with %s already: see STANDBY STATUS and IMPORT STATUS", now.Source)
+	}
+	fence, full := s.n.state.Fence(), s.hasKeys()
+	switch {
+	case !full || discard && fence.Stands():
+	case !fence.Stands():
+		return resp.ErrStandbyFull
+	case fence.Forked:
+		return resp.ErrStandbyForked
+	}
+	other, err := s.source(ctx, strings.Join(from, " "))
+	if err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	defer other.Close()
+	if slices.ContainsFunc(tells, func(u unaware) bool { return !isUnaware(other.tells, u.ID) }) {
+		return errors.New(untold(now))
+	}
+	next := &store.Import{Phase: store.ImportCopying, Way: store.ImportStandby, Source: other.addr, Sentinel: other.nodes, Cluster: other.id, Moves: other.moves, Ahead: max(0, other.least), Unaware: other.tells}
+	switch {
+	case !full:
+	case fence.Cluster == other.id: // it has all that is here, or an operator gives the rest up
+		if next.Complete, next.Mark = fence.At, fence.Mark; other.lacks(next) { // the operator knows
+			next.Mark = ""
+		}
+	case !discard:
+		return fmt.Errorf("nothing was changed: %w", errForeign)
+	}
+	if len(tells) > 0 { // the other cluster tells them
+		if err := s.finish(ctx, now); err != nil && !errors.Is(err, errImportEnded) {
+			return err
+		}
+	}
+	return s.begin(ctx, next)
+}
+
+// source connects to the master of a cluster that this one can follow. The caller closes the connection.
+func (s standby) source(ctx context.Context, from string) (*otherCluster, error) {
+	wait, cancel := context.WithTimeout(ctx, heardBound)
+	defer cancel()
+	for {
+		other, err := s.find(ctx, strings.Fields(from), "")
+		if err != nil {
+			return nil, fmt.Errorf("no address leads to a master: %w", err)
+		}
+		if err = s.mayFollow(ctx, other); err == nil {
+			return other, nil
+		}
+		_ = other.Close()
+		if !errors.Is(err, errUnheard) || !clock.Pause(wait, importRetry) {
+			return nil, fmt.Errorf("%s cannot be followed: %w", other.addr, err)
+		}
+	}
+}
+
+// mayFollow returns why the cluster cannot follow another one.
+func (s standby) mayFollow(ctx context.Context, other *otherCluster) error {
+	if other.id == s.n.clusterID() {
+		return errors.New("it belongs to this cluster, or was made of a copy of its directories")
+	}
+	keys, err := other.Info(ctx, "keyspace")
+	if err != nil {
+		return err
+	}
+	for name := range keys {
+		if db, err := strconv.Atoi(strings.TrimPrefix(name, "db")); err == nil && db >= s.n.settings.Config().Databases {
+			return fmt.Errorf("it has keys in database %d, and this cluster has only %d databases (see databases)", db, s.n.settings.Config().Databases)
+		}
+	}
+	switch {
+	case other.follows != "":
+		return errors.New("it is a standby itself")
+	case isUnaware(other.tells, s.n.clusterID()): // it would do so again after a promotion here, and nobody would take writes
+		return errUnheard
+	}
+	if err := s.current(ctx, other); err != nil {
+		return err
+	}
+	if other.where != "" && !s.n.state.Fence().Stands() { // nobody would take writes
+		return errors.New("its sessions are in this cluster")
+	}
+	return nil
+}
+
+// Stop ends that the cluster is a standby. It is fenced then, as if the other one had taken over from it.
+func (s standby) Stop(ctx context.Context) (remark string, err error) {
+	now := s.n.state.Import()
+	switch {
+	case !now.IsStandby(), now.Phase == store.ImportDone:
+		return "", errNoStandby
+	case now.Phase != store.ImportTaken:
+		return s.abort(ctx)
+	case !s.n.roles.Role().Master:
+		return "", membership{s.n}.elsewhere("end the standby")
+	}
+	s.n.log.Warn("the other cluster does not hear any more that this one has taken over", "cluster", now.Source)
+	return "", s.finish(ctx, now)
+}
+
+// Fence changes the fence of this cluster.
+func (s standby) Fence(ctx context.Context, o respserver.FenceOrder) error {
+	switch {
+	case !s.n.roles.Role().Master:
+		return membership{s.n}.elsewhere("change the fence")
+	case s.n.state.Import().Follows():
+		return errors.New("this cluster follows another one, and takes no writes")
+	}
+	number := uint64(0)
+	if now := s.n.state.Fence(); now != nil {
+		number = now.Number
+	}
+	if o.After != nil {
+		number = *o.After
+	}
+	next := &store.Fence{Where: strings.Join(o.Where, " "), Cluster: o.Cluster, Mark: o.Mark, Forked: o.Forked, At: o.Since, Moves: o.Moves}
+	err := s.submit(ctx, command.FenceSet(number, next))
+	if err == nil {
+		s.n.log.Warn("the fence of this cluster has changed", "sessions at", cmp.Or(next.Where, "this cluster"))
+	}
+	return err
+}
+
+// standbyPhases are the phases of a standby with what an operator can do then.
+var standbyPhases = map[store.ImportPhase]struct{ name, next string }{
+	store.ImportCopying:   {"copying", "Wait until the keys are copied. Applications go on with the other cluster."},
+	store.ImportFollowing: {"following", "If the other cluster is lost, or is to be stopped, send STANDBY PROMOTE."},
+	store.ImportFenced:    {"promotion", "The other cluster refuses writes. Wait some seconds."},
+	store.ImportStopped:   {"stopped", "Send STANDBY STOP, and begin again."},
+	store.ImportTaken:     {"promoted", "This cluster takes the writes. Those that it tells have not heard of that, and may take some as well: send them STANDBY FENCE. If none of them exists any more, send STANDBY STOP here."},
+	store.ImportDone:      {"promoted", "This cluster takes the writes, and the other one refuses them."},
+	store.ImportAborted:   {"ended", "The other cluster may refuse writes until it can be reached. STANDBY STOP once more forgets it."},
+}
+
+// untold says that the cluster from which this one has taken over, or one before that, has not heard of it.
+func untold(now *store.Import) string {
+	return fmt.Sprintf("What runs at %s has not heard that its sessions have moved, and may take writes. If nothing of that exists any more, send STANDBY STOP here.", unawareAt(now))
+}
+
+// Status says which part this cluster has beside another one. Other clusters read it, too.
+func (s standby) Status() []respserver.Pair {
+	var list pairList
+	fence, now := s.n.state.Fence(), s.n.state.Import()
+	switch {
+	case fence.Stands():
+		s.fenced(&list, fence)
+		switch {
+		case !now.IsStandby():
+		case now.Phase == store.ImportAborted:
+			list.add("trouble", standbyPhases[now.Phase].next)
+		case now.Phase == store.ImportTaken:
+			list.add("trouble", untold(now))
+		}
+	case now.IsStandby():
+		s.phase(&list, now)
+	default:
+		list.add("phase", "none")
+	}
+	number, moves := uint64(0), uint64(0)
+	if fence != nil {
+		number = fence.Number
+	}
+	if now != nil {
+		moves = now.Moves
+		if left := leftFences(openFences(now), now.Cluster); len(left) > 0 {
+			list.add("after-failed-promotions", "These may refuse writes until they can be reached: "+remedies(left))
+		}
+	}
+	list.add("fence", strconv.FormatUint(number, 10))
+	list.add("moves", strconv.FormatUint(moves, 10))
+	list.add("cluster", s.n.clusterID())
+	list.add("history", s.n.replication.History())
+	list.add("time", instant(s.n.fsm.Instant()))
+	return list
+}
+
+type pairList []respserver.Pair
+
+func (l *pairList) add(name, value string) {
+	*l = append(*l, respserver.Pair{Name: name, Value: value})
+}
+
+func (s standby) fenced(l *pairList, f *store.Fence) {
+	l.add("phase", "fenced")
+	l.add("sessions-at", f.Where)
+	if f.Cluster != "" {
+		l.add("sessions-in", f.Cluster)
+	}
+	if f.Forked {
+		l.add("own-writes", "This cluster may have writes that the other one lacks.")
+	}
+	l.add("this-cluster", s.here())
+	if f.At != 0 {
+		l.add("complete-until", instant(f.At))
+		l.add("seconds-behind", strconv.FormatInt(s.n.behind(f.At), 10))
+	}
+	l.add("next", "Lead applications there. STANDBY START makes this cluster the standby of that one. If that one is lost, STANDBY PROMOTE has this one take over with the keys that it has.")
+}
+
+// phase says how far a standby is.
+func (s standby) phase(list *pairList, now *store.Import) {
+	phase := standbyPhases[now.Phase]
+	if now.Phase == store.ImportFollowing && mayRefuse(now) {
+		phase.name, phase.next = "taking back", "A promotion has failed. The other cluster takes writes again as soon as it can be reached."
+	}
+	list.add("phase", phase.name)
+	if now.Phase == store.ImportTaken {
+		list.add("tells", formatUnaware(unawareOf(now)))
+	}
+	if now.Follows() {
+		list.add("follows", now.Source)
+		list.add("this-cluster", s.here())
+		list.add("keys-copied", strconv.FormatInt(now.Keys, 10))
+	}
+	if now.Follows() && now.Complete != 0 {
+		list.add("complete-until", instant(now.Complete))
+		list.add("seconds-behind", strconv.FormatInt(s.n.behind(now.Complete), 10))
+		list.add("fence-since", instant(now.Complete-now.Ahead)) // by the clock there
+	}
+	trouble := now.Problem
+	if text := s.trouble.Load(); text != nil && s.n.roles.Role().Master {
+		trouble = cmp.Or(trouble, *text)
+	}
+	if err := early(now.Ahead, respserver.Promotion{}); trouble == "" && now.Follows() && err != nil {
+		trouble = err.Error()
+	}
+	if trouble != "" {
+		list.add("trouble", trouble)
+	}
+	list.add("next", phase.next)
+}
+
+// beside is the part of this cluster beside another one or a Redis, nil if there is none.
+func (n *Node) beside() *status.Standby {
+	return partOf(n.state.Import(), n.state.Fence(), n.fsm.Instant())
+}
+
+// partOf is the part of a cluster at an instant, ms of cluster time. There is one whenever clients cannot write.
+func partOf(now *store.Import, fence *store.Fence, at int64) *status.Standby {
+	switch {
+	case fence.Stands():
+		return &status.Standby{Part: status.Fenced, Other: strings.ReplaceAll(fence.Where, " ", ", ")}
+	case now.Follows() && !now.IsStandby():
+		return &status.Standby{Part: status.Importer, Other: now.Source, Copying: now.Phase == store.ImportCopying, Stopped: now.Phase == store.ImportStopped}
+	case now.Follows():
+		s := &status.Standby{Part: status.Follower, Other: now.Source, Copying: now.Complete == 0, Stopped: now.Phase == store.ImportStopped, Ahead: now.Ahead}
+		if !s.Copying {
+			s.Behind = new(max(0, at-now.Complete))
+		}
+		return s
+	case now.IsStandby() && now.Phase == store.ImportTaken:
+		return &status.Standby{Part: status.Promoted, Other: unawareAt(now)}
+	case now != nil && now.Phase == store.ImportTaken:
+		return &status.Standby{Part: status.Imported, Other: now.Source}
+	case now != nil && now.Phase == store.ImportAborted && !now.IsStandby():
+		return &status.Standby{Part: status.Aborted, Other: now.Source}
+	}
+	return nil
+}
+
+// standbys are the clusters that follow this node.
+func (n *Node) standbys() (list []status.Copy) {
+	for _, stream := range n.upstream.Status() {
+		for _, f := range stream.Followers {
+			if host, _, err := net.SplitHostPort(f.Addr); err == nil && stream.Lives && f.Online {
+				list = append(list, status.Copy{Host: host, Behind: max(0, stream.Offset-f.Offset)})
+			}
+		}
+	}
+	return list
+}
+
+// behind is how many seconds of the other cluster's writes may be missing here, rounded up, if the keys are
+// complete until an instant.
+func (n *Node) behind(complete int64) int64 {
+	const second = 1000
+	passed := max(0, n.fsm.Instant()-complete)
+	passed += passed / 9 // cluster time runs slower by a tenth while it is corrected
+	return (passed + second - 1) / second
+}

@@ -1,0 +1,244 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/listen"
+	"github.com/holdfast/holdfast/internal/ha/audit"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/store"
+)
+
+// openState builds the state machine, the raft node and the Proposer. own are the listeners for
+// the other nodes, nil for raft-port.
+func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.Table) error {
+	n.fatal = fatalRequests{lookup: table.ByName, log: n.log, stop: n.stopping.fail}
+	n.fsm = raftfsm.New(raftfsm.Config{
+		Store:  n.state,
+		Lookup: table.ByName,
+		Clock:  n.clock,
+		Log:    n.log,
+		Sink:   n,
+		Guard:  &n.fatal,
+		Watch:  []raftfsm.Watcher{respserver.NewChanges(n.tracked), n.messages},
+		Settle: func(s store.Settings) { n.messages.Select(s.NotifyEvents) },
+		Waits:  n.waits,
+		Called: func(by int64, c *command.Call, reply resp.Value, work int64) {
+			n.data.CalledByScript(by, c, reply, work)
+		},
+		Denied:    n.deniedInScript,
+		Fatal:     n.stopping.fail,
+		Restoring: n.restoring,
+		ClusterID: n.clusterID,
+		Clocks:    func() raftfsm.Clocks { return n.wallClocks.voters() },
+
+		Checkpoints: raftfsm.Checkpoints{Every: uint64(cfg.DigestEvery), Take: func(index uint64, freeze func() *store.Frozen) {
+			if !n.roles.Role().Loading { // a node that catches up is not compared
+				n.audit.Take(index, freeze)
+			}
+		}},
+	})
+	n.snapshots = newSnapshots(n.clock, n.fsm)
+	n.wallClocks = &wallClocks{
+		log: n.log, self: cfg.NodeID, fsm: n.fsm, beat: make(chan struct{}, 1), warned: map[string]time.Duration{},
+		boot:   func() time.Duration { return n.clock.Boot() },
+		master: func() bool { return n.roles.Role().Master },
+	}
+	c := n.clusterConfig(cfg)
+	if own != nil {
+		c.Listen = func() ([]net.Listener, error) { return own, nil }
+	}
+	var err error
+	if n.raft, err = cluster.Open(c); err != nil {
+		return fmt.Errorf("open cluster node: %w", err)
+	}
+	if err := n.fatal.open(n.raft, cfg.Dir); err != nil {
+		return err
+	}
+	n.announcer.seen = n.raft.Announced
+	n.snapshots.raft, n.wallClocks.raft, n.stopping.save = n.raft, n.raft, n.snapshots.Save
+	n.replication = replication{n.raft, n.fsm, n.records}
+	n.roles.start(n.clusterID() != "")
+	n.audit = audit.New(audit.Config{Self: cfg.NodeID, Cluster: n.raft, Bound: n.bound(), Stop: n.stopping.fail, Log: n.log})
+	if err := errors.Join(n.raft.Handle(audit.Kind, n.audit.Serve), n.raft.Handle(statusKind, n.status.serve)); err != nil {
+		return errors.Join(err, n.raft.Close())
+	}
+	n.proposer = n.newProposer(cfg)
+	return nil
+}
+
+func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
+	return raftfsm.NewProposer(raftfsm.ProposerConfig{
+		FSM:       n.fsm,
+		Applier:   n.raft,
+		Log:       n.log,
+		NodeID:    cfg.NodeID,
+		ClusterID: n.clusterID,
+		Settings:  replicated(cfg),
+		Timeouts:  &n.monitor.timeouts,
+		Throttled: n.monitor.throttled,
+		Alone:     func() bool { return n.roles.Role().Alone },
+		Health:    n.recorder.healthAtElection,
+		Short:     func() (memory, disk bool) { return n.memory.refusal() != nil, n.roles.Role().DiskShort },
+		Samples:   func() int { return n.settings.Config().MaxMemorySamples },
+	})
+}
+
+// deniedInScript passes an ACL denial to the data port, which is built after its callers.
+func (n *Node) deniedInScript(origin int64, c *command.Call, why acl.Denial, object []byte) {
+	n.data.DeniedInScript(origin, c, why, object)
+}
+
+// clusterID is the id that the cluster got when it was formed, "" before that.
+func (n *Node) clusterID() string {
+	if n.raft == nil { // Open restores the snapshot
+		return ""
+	}
+	return cluster.BaseID(n.raft.View().Cluster)
+}
+
+// bootstrapConfig returns the part of the cluster configuration that decides whether a node may
+// start. It does not use the node's state, so Check can call it without opening one.
+func (n *Node) bootstrapConfig(cfg *config.Config) cluster.Config {
+	c := cluster.Config{
+		NodeID:            cfg.NodeID,
+		Dir:               cfg.Dir,
+		EncryptionKeyFile: cfg.EncryptionKeyFile,
+		Announce:          raftAnnounce(cfg),
+		Together:          together(cfg),
+		Join:              cfg.Join,
+		Secret:            cfg.ClusterSecret,
+		Password:          nodePassword(cfg),
+		ElectionTimeout:   cfg.ElectionTimeout,
+		Log:               cluster.LogConfig{Store: cfg.LogStore},
+	}
+	if cfg.ReplicaOf != "" {
+		c.Find = n.findCluster
+	}
+	for _, p := range cfg.Peers {
+		c.Peers = append(c.Peers, cluster.Peer(p))
+	}
+	return c
+}
+
+func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
+	c := n.bootstrapConfig(cfg)
+	c.Listen = func() ([]net.Listener, error) {
+		return listen.Port(context.Background(), cfg.BindAddresses(), cfg.RaftPort)
+	}
+	c.Lease = cfg.ReadMode == config.ReadLease
+	c.Log.Keep, c.Log.Times = cfg.LogKeep, storedTimes{}
+	c.Log.MaxEntryBytes = maxEntryBytesLimit // the cluster's setting may be any below
+	c.Log.Check = raftfsm.CheckEntry
+	c.Log.DatasetBytes = n.state.Used // the pings to other nodes wait for it
+	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
+	c.Space = cluster.SpaceConfig{Mark: lowDisk, Reserve: diskReserve}
+	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, source{n}, n.clock, n.log
+	c.Observe = n.timings.observe(func(took time.Duration, err error) {
+		n.fatal.snapshotTaken()
+		n.snapshots.made(took, err)
+	})
+	c.Gossip = &n.fatal
+	c.Renew = func() { n.relay.Renew() }
+	c.Flip = flip(n.state)
+	c.ScriptRunning = n.monitor.running
+	if cfg.NodesUseTLS() {
+		c.TLS = n.certs.data
+	}
+	c.Observe.MasterTime, c.Observe.VouchedTime = n.fsm.Observe, n.fsm.Vouched
+	c.Observe.Beat = func() {
+		bell.Hint(n.roles.beat)
+		bell.Hint(n.wallClocks.beat)
+		bell.Hint(n.ticking)
+		bell.Hint(n.memory.beat)
+	}
+	c.Observe.Seen = func() { bell.Hint(n.announcer.hint) }
+	return c
+}
+
+const (
+	lowDisk     = 256 << 20 // a disk is low when less is free, the reserve left out
+	diskReserve = 128 << 20 // two segments of the log
+)
+
+// maxEntryBytesLimit is the largest value of max-entry-bytes.
+const maxEntryBytesLimit = 60 << 20
+
+// source is what the cluster asks of the node above it.
+type source struct{ n *Node }
+
+var _ cluster.Source = source{}
+
+// Established is the term in which this node serves as master, 0 if it does not. A master that
+// does not serve must not be named.
+func (s source) Established() uint64 { return s.n.roles.servingTerm() }
+
+// Applied is the log index that the state has reached.
+func (s source) Applied() uint64 { return s.n.fsm.Applied() }
+
+// Info is this node's record for the other nodes.
+func (s source) Info() []byte { return s.n.records.encode(s.n.settingsCheck.hashes()) }
+
+// Time is the present cluster time, ms, and whether this node knows it.
+func (s source) Time() (instant int64, known bool) { return s.n.fsm.Instant(), s.n.fsm.TimeKnown() }
+
+// Crowded reports whether this node is short of memory.
+func (s source) Crowded() bool { return s.n.state.Crowded() }
+
+// storedTimes reads cluster time from entries and snapshots.
+type storedTimes struct{}
+
+var _ cluster.Times = storedTimes{}
+
+func (storedTimes) Entry(cmd []byte) (int64, error)        { return raftfsm.EntryTime(cmd) }
+func (storedTimes) Snapshot(from io.Reader) (int64, error) { return raftfsm.SnapshotTime(from) }
+
+var _ raftfsm.Sink = (*Node)(nil)
+
+// Applied is called after each applied entry, on the state machine's goroutine. What the entry has
+// changed is in force when those who wait for the entry learn that it was applied.
+func (n *Node) Applied(u raftfsm.Update) {
+	n.fatal.Reached(u.Term, u.Index)
+	if u.Restored {
+		n.closeTracking() // clients that came after restoring
+		bell.Hint(n.scripts.restored)
+	}
+	if !u.SystemChanged {
+		return
+	}
+	var sys store.System
+	n.fsm.View(0, func(r *store.Reader) { sys = r.System() })
+	n.system.Store(&sys)
+	before := n.settings.Config()
+	adopt(n.settings, sys.Settings)
+	n.followScriptLimits(before, n.settings.Config())
+	n.events.applied(&u, &sys)
+	n.roles.look()
+}
+
+// restoring is called before a snapshot replaces the state. Clients that track keys would miss the
+// changes in between, and subscribers the messages.
+func (n *Node) restoring() {
+	n.log.Info("restoring snapshot")
+	n.messages.Skip()
+	n.closeTracking()
+}
+
+// closeTracking closes the clients that track keys or are subscribed.
+func (n *Node) closeTracking() {
+	if n.data != nil { // otherwise nobody is served yet
+		n.data.CloseTracking()
+	}
+}

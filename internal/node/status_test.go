@@ -1,0 +1,43 @@
+package node
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// The page at / has its data from /status.json: what "holdfast status" prints, and the last hour.
+func TestStatusPage(t *testing.T) {
+	t.Parallel()
+	m := single(t)
+	m.dial().MustDo(t, "SET", "session", "x")
+	if code, page := m.httpGet("/"); code != http.StatusOK || !strings.Contains(page, "<title>Holdfast</title>") {
+		t.Errorf("the page: %d %.100s", code, page)
+	}
+	var page struct {
+		Cluster status.Cluster
+		Table   []status.Row
+		Masters []string
+		Trend   shownTrend
+	}
+	testkit.Eventually(t, soon, "the first point of the plots", func() error {
+		_, text := m.httpGet("/status.json")
+		if err := json.Unmarshal([]byte(text), &page); err != nil {
+			return err
+		}
+		return testkit.Check(len(page.Trend.Memory) > 0 && len(page.Masters) == 1, "%s", text)
+	})
+	if advice := page.Cluster.Verdict.Advice; advice != "All is well: n1 is master. No other node could take over from it." {
+		t.Error(advice)
+	}
+	if row := page.Table[1]; row[0] != "n1" || row[1] != status.Master || row[2] != m.data() || row[3] != "test" || row[4] != "now" || row[6] == "-" || row[7] == "-" || !strings.HasSuffix(row[10], " ago") {
+		t.Errorf("the node: %q", row)
+	}
+	if !strings.HasSuffix(page.Masters[0], "n1 is master: no other master is known") {
+		t.Errorf("the last master: %q", page.Masters)
+	}
+}

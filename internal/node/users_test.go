@@ -1,0 +1,238 @@
+package node
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+const wrongPass = "-WRONGPASS invalid username-password pair or user is disabled."
+
+// login is a connection of a user.
+func (m *member) login(name, password string) *testkit.Client {
+	m.tb.Helper()
+	c := m.dial()
+	c.MustDo(m.tb, "AUTH", name, password)
+	return c
+}
+
+// withUsers adds lines of users to a configuration.
+func withUsers(lines ...string) func(c *config.Config) {
+	return func(c *config.Config) {
+		for _, line := range lines {
+			c.Users = append(c.Users, strings.Fields(line))
+		}
+	}
+}
+
+// singleWith is a running cluster of one whose configuration was changed.
+func singleWith(tb testing.TB, change func(c *config.Config)) *member {
+	tb.Helper()
+	m := &member{tb: tb, cfg: *conf(tb, "n1", testkit.Ports(tb))}
+	change(&m.cfg)
+	m.start()
+	testkit.Eventually(tb, soon, "it is ready", func() error { return m.node.Ready(tb.Context()) })
+	return m
+}
+
+// P7: users of the configuration are in force from the first client on. They stay when the node starts
+// again, with what was changed since, whatever the configuration says then.
+func TestUsersOfTheConfigurationAreServed(t *testing.T) {
+	t.Parallel()
+	m := singleWith(t, withUsers("default off", "app on >secret ~s:* +@all -@admin", "root on >toor ~* &* +@all"))
+	stranger := m.dial()
+	if r, _ := stranger.Do("GET", "s:1"); r.String() != "-NOAUTH Authentication required." {
+		t.Errorf("without a login: %v", r)
+	}
+	if r, _ := stranger.Do("AUTH", "app", "wrong"); r.String() != wrongPass {
+		t.Errorf("with a wrong password: %v", r)
+	}
+	app, root := m.login("app", "secret"), m.login("root", "toor")
+	app.MustDo(t, "SET", "s:1", "v")
+	if r, _ := app.Do("SET", "other", "v"); !strings.HasPrefix(r.String(), "-NOPERM") {
+		t.Errorf("a key of others: %v", r)
+	}
+	root.MustDo(t, "ACL", "SETUSER", "app", "resetkeys", "~t:*")
+	root.MustDo(t, "ACL", "SETUSER", "late", "on", ">late", "+@all", "~*")
+	root.MustDo(t, "CONFIG", "SET", "requirepass", "of-default")
+	if r, _ := app.Do("GET", "s:1"); !strings.HasPrefix(r.String(), "-NOPERM") {
+		t.Errorf("a key that was taken away: %v", r)
+	}
+	m.halt()
+	m.cfg.Users = nil
+	withUsers("app on >secret ~* +@all", "new on >new ~new:* +@all", "root on >toor ~* &* +@all")(&m.cfg)
+	m.start()
+	testkit.Eventually(t, soon, "it is ready", func() error { return m.node.Ready(t.Context()) })
+	if r, _ := m.login("app", "secret").Do("GET", "s:1"); !strings.HasPrefix(r.String(), "-NOPERM") {
+		t.Errorf("after a start an old line holds: %v", r)
+	}
+	m.login("late", "late").MustDo(t, "PING")
+	testkit.Eventually(t, soon, "a new line is added", func() error {
+		_, err := m.do("AUTH", "new", "new")
+		return err
+	})
+	testkit.Eventually(t, soon, "the log names the users that differ", func() error {
+		return testkit.Check(strings.Contains(m.log.String(), "users=app\n"), "%s", "it does not")
+	})
+	if strings.Contains(m.log.String(), "secret") {
+		t.Error("the log has a password")
+	}
+	if got := m.login("root", "toor").MustDo(t, "RAFT", "STATUS").String(); !strings.Contains(got, `"users-differing" $"app"`) {
+		t.Errorf("RAFT STATUS: %s", got)
+	}
+}
+
+// Nodes add the users of whom the cluster has no record. Passwords and users are changed on any node.
+func TestNodesAddTheirUsers(t *testing.T) {
+	t.Parallel()
+	all := trio(t, map[string][]string{"n1": {"user", "a on >a ~* +@all"}, "n2": {"user", "b on >b ~* +@all"}})
+	everywhere := func(what string, holds func(m *member) error) {
+		t.Helper()
+		for _, m := range all {
+			testkit.Eventually(t, soon, m.cfg.NodeID+": "+what, func() error { return holds(m) })
+		}
+	}
+	for _, name := range []string{"a", "b"} {
+		everywhere("the user "+name, func(m *member) error {
+			_, err := m.do("AUTH", name, name)
+			return err
+		})
+	}
+	replica := others(all, waitMaster(t, all...))[0]
+	admin := replica.dial()
+	admin.MustDo(t, "ACL", "SETUSER", "c", "on", ">c", "+@all", "~*")
+	replica.login("c", "c").MustDo(t, "GET", "k") // at once, where it was made
+	if r := admin.MustDo(t, "ACL", "DELUSER", "c", "nobody"); r.String() != ":1" {
+		t.Errorf("DELUSER answers %v", r)
+	}
+	if r, _ := replica.do("AUTH", "c", "c"); r.String() != wrongPass {
+		t.Errorf("a deleted user: %v", r)
+	}
+	admin.MustDo(t, "CONFIG", "SET", "requirepass", "first")
+	if r, _ := replica.do("PING"); r.String() != "-NOAUTH Authentication required." {
+		t.Errorf("%s answers %v after CONFIG SET", replica.cfg.NodeID, r)
+	}
+	everywhere("the password", func(m *member) error {
+		_, err := m.do("AUTH", "first")
+		return err
+	})
+	if r := admin.MustDo(t, "CONFIG", "GET", "requirepass"); string(r.Elems[1].Text) != "" {
+		t.Errorf("CONFIG GET shows %v", r)
+	}
+}
+
+// ACL LOAD makes the file's users those of the cluster, all or none, and ACL SAVE writes them back.
+func TestFileOfUsers(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "users.acl")
+	write := func(text string) {
+		t.Helper()
+		if err := os.WriteFile(path, []byte(text), 0o640); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("user root on >toor ~* &* +@all\nuser default off\nuser a on\n")
+	m := singleWith(t, func(c *config.Config) { c.ACLFile = path })
+	root := m.login("root", "toor")
+	names := func() string { return strings.Join(root.MustDo(t, "ACL", "USERS").Strings(), " ") }
+	if got := names(); got != "a default root" {
+		t.Errorf("at the start: %s", got)
+	}
+	write("user root on >toor ~* &* +@all\nuser b on +nosuch\n")
+	if r, _ := root.Do("ACL", "LOAD"); !strings.HasPrefix(r.String(), "-ERR "+path+":2: ") || names() != "a default root" {
+		t.Errorf("a wrong file: %v, then %s", r, names())
+	}
+	write("user root on >toor ~* &* +@all\nuser b on\n")
+	root.MustDo(t, "ACL", "LOAD")
+	if got := names(); got != "b default root" {
+		t.Errorf("loaded: %s", got)
+	}
+	if r, _ := m.do("PING"); r.String() != "-NOAUTH Authentication required." {
+		t.Errorf("the file does not name default, which was off, and now a stranger gets %v", r)
+	}
+	root.MustDo(t, "ACL", "SETUSER", "c", "on", ">pw")
+	root.MustDo(t, "ACL", "SAVE")
+	text, err := os.ReadFile(path)
+	list, wrong := acl.ParseFile(path, string(text), false)
+	if err != nil || wrong != nil || len(list) != 4 || strings.Contains(string(text), "toor") {
+		t.Errorf("saved: %s, %v, %v", text, err, wrong)
+	}
+	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o640 {
+		t.Errorf("the file has other permissions: %v, %v", info, err)
+	}
+}
+
+// A node does not start with users that it does not understand, and the error has no password.
+func TestWrongUsersAreRefused(t *testing.T) {
+	for what, change := range map[string]func(c *config.Config){
+		"user app: ":                   withUsers("app on >hidden +nosuch"),
+		"user app: Syntax error":       withUsers("app on hidden"),
+		"not both":                     func(c *config.Config) { c.ACLFile = "hidden"; withUsers("app on")(c) },
+		"opening file: open /nosuch":   func(c *config.Config) { c.ACLFile = "/nosuch" },
+		"sentinel port: user default:": func(c *config.Config) { c.SentinelUsers = [][]string{{"default", "hidden"}} },
+	} {
+		c := conf(t, "n1", testkit.Ports(t))
+		change(c)
+		n, err := open(&Config{Directives: c})
+		if err == nil {
+			err = errors.Join(errors.New("it starts"), n.close())
+		}
+		if !strings.Contains(err.Error(), what) || strings.Contains(err.Error(), "hidden") {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}
+
+// P7: the Sentinel port has users of its own. They are neither in the log nor on the data port.
+func TestSentinelPortHasItsOwnUsers(t *testing.T) {
+	t.Parallel()
+	m := singleWith(t, func(c *config.Config) {
+		c.SentinelUsers = [][]string{{"default", "off"}, {"app", "on", ">sentinel", "+@all", "&*", "-acl"}}
+		c.Users = [][]string{{"app", "on", ">data", "+@all", "~*"}}
+	})
+	ask := []string{"SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName}
+	c := testkit.MustDial(t, m.sentinel())
+	for _, step := range []struct{ line, want string }{
+		{"PING", "-NOAUTH Authentication required."},
+		{"AUTH app data", wrongPass},
+		{"AUTH app sentinel", "+OK"},
+		{"PING", "+PONG"},
+		{"ACL LIST", "-NOPERM"},
+	} {
+		if r, _ := c.Do(strings.Fields(step.line)...); !strings.HasPrefix(r.String(), step.want) {
+			t.Errorf("%s: %v, want %s", step.line, r, step.want)
+		}
+	}
+	c.MustDo(t, ask...)
+	if r, _ := m.do("AUTH", "app", "sentinel"); r.String() != wrongPass {
+		t.Errorf("the data port: %v", r)
+	}
+}
+
+// P7: a replica may not know yet that a user must not change others any more. The master does.
+func TestOrdersForClientsNeedThePermissionOfTheirUser(t *testing.T) {
+	t.Parallel()
+	m := singleWith(t, withUsers("default off", "root on >toor +@all ~*", "shop on >shop +@all -config ~*"))
+	open := []string{orderUsers, "acl", "setuser", acl.DefaultName, "on", "nopass", "+@all"}
+	for _, user := range []string{"shop", "deleted"} {
+		_, err := m.node.order(t.Context(), append([]string{orderFor, user, "config|set"}, open...))
+		if err == nil || !strings.HasPrefix(err.Error(), "NOPERM") {
+			t.Errorf("%s: %v", user, err)
+		}
+	}
+	if r, _ := m.do("PING"); r.String() != "-NOAUTH Authentication required." {
+		t.Errorf("a stranger gets %v", r)
+	}
+	if _, err := m.node.order(t.Context(), append([]string{orderFor, "root", "config|set"}, open...)); err != nil {
+		t.Error(err)
+	}
+	if _, err := m.do("PING"); err != nil {
+		t.Error(err)
+	}
+}

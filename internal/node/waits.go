@@ -1,0 +1,81 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"strconv"
+
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/store"
+)
+
+// waitingProcess is this process in the names of calls that wait.
+func (n *Node) waitingProcess() uint64 { return n.raft.View().Process }
+
+// endWait has the master end a call that waits for a client of this node.
+func (n *Node) endWait(ctx context.Context, id store.WaitID) error {
+	words := []string{orderEndWait, strconv.FormatUint(id.Process, 10), strconv.FormatUint(id.Seq, 10)}
+	_, err := n.relay.Order(ctx, n.order, words)
+	return err
+}
+
+// endWaitHere ends a call that waits, as the master.
+func (n *Node) endWaitHere(ctx context.Context, process, seq string) error {
+	p, err := strconv.ParseUint(process, 10, 64)
+	s, err2 := strconv.ParseUint(seq, 10, 64)
+	if err != nil || err2 != nil || p == 0 || s == 0 {
+		return errOrder
+	}
+	err = n.proposer.EndWaits(ctx, store.WaitID{Process: p, Seq: s})
+	if errors.Is(err, raftfsm.ErrRefused) {
+		return errNotMaster
+	}
+	return inDoubt(err)
+}
+
+// endWaitsOf ends the blocked calls of a peer whose forwarding connection has closed. Its clients
+// are probably gone, and elements popped for them would be lost. If the peer is alive, it closes
+// their connections.
+func (n *Node) endWaitsOf(peer string) {
+	v := n.raft.View()
+	p := v.Peer(peer)
+	if p == nil || p.Process == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), n.masterBound())
+	defer cancel()
+	// An error needs no retry: a new master starts without blocked calls, and recorder.endWaits
+	// covers a peer that stays silent.
+	_ = n.proposer.EndWaits(ctx, store.WaitID{Process: p.Process})
+}
+
+// endWaits ends calls that wait for nobody: they would take elements that nobody gets. Each node
+// looks for its own, which are left if a client has gone and the log could not say so in time. The
+// master also ends those of processes that are gone.
+func (r *recorder) endWaits(ctx context.Context, v *cluster.View) {
+	n := r.n
+	ctx, cancel := context.WithTimeout(ctx, n.masterBound()) // the rest follows at the next look
+	defer cancel()
+	gone := map[uint64]bool{}
+	for _, id := range n.state.WaitIDs() {
+		if id.Process != v.Process {
+			gone[id.Process] = true
+		} else if !n.waits.Has(id) && n.endWait(ctx, id) != nil {
+			return
+		}
+	}
+	for i := range v.Peers {
+		if p := &v.Peers[i]; p.Contact || p.Age < n.masterBound() {
+			delete(gone, p.Process)
+		}
+	}
+	if !n.roles.Role().Master {
+		return
+	}
+	for process := range gone {
+		if n.proposer.EndWaits(ctx, store.WaitID{Process: process}) == nil {
+			n.log.Info("a node that does not answer has lost its clients that waited for elements")
+		}
+	}
+}

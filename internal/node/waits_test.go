@@ -1,0 +1,41 @@
+package node
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/store"
+)
+
+// P5: a call that is left in the state without a client ends soon, and those with one go on. So no
+// element is lost, whatever has kept a node from ending the call in time.
+func TestCallsWithoutAClientEnd(t *testing.T) {
+	t.Parallel()
+	steadily(t, func(t testing.TB, times []string) {
+		all := trio(t, nil, append(times, "replica-mode", "forward")...)
+		master := waitMaster(t, all...)
+		var left []store.WaitID
+		for _, m := range all { // the master, and replicas that pass commands on
+			if err := m.dial().Send("BLPOP", "k", "0"); err != nil {
+				t.Fatal(err)
+			}
+			id := store.WaitID{Process: m.node.waitingProcess(), Seq: 1 << 40}
+			left = append(left, id)
+			b := command.NewBatch()
+			b.Requests = []command.Request{{Wait: id, Call: command.Call{
+				Spec: master.node.users.table.ByName("blpop"), Args: [][]byte{[]byte("BLPOP"), []byte("k"), []byte("0")},
+			}}}
+			master.node.proposer.Submit(b)
+			if <-b.Done(); b.Requests[0].Outcome != command.Waiting {
+				t.Fatalf("it does not wait: %v", b.Requests[0].Reply)
+			}
+		}
+		testkit.Eventually(t, soon, "only the clients wait", func() error {
+			ids := master.node.state.WaitIDs()
+			none := !slices.ContainsFunc(ids, func(id store.WaitID) bool { return slices.Contains(left, id) })
+			return testkit.Check(none && len(ids) == len(all), "%v wait", ids)
+		})
+	})
+}

@@ -1,0 +1,520 @@
+package backup_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/holdfast/holdfast/internal/ops/backup"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// began is the cluster time of the first entry, ms. Each entry comes a second after the one before.
+const began = 1_800_000_000_000
+
+func timeOf(index uint64) int64 { return began + 1000*int64(index) }
+
+// history is a log whose entry i has the data "entry i". Its state is the number of entries, and many
+// bytes behind it if it is large.
+type history struct {
+	first, last uint64
+	term        uint64
+	large       int
+	low         bool     // there is no space for a state
+	made        int      // states that have cost the node something
+	broken      bool     // no entry can be read
+	kept        []uint64 // the indexes of its old states, in order
+}
+
+func (h *history) Last() uint64 { return h.last }
+
+func (h *history) Entry(index uint64) (backup.Entry, error) {
+	if h.broken {
+		return backup.Entry{}, errDisk
+	}
+	if index < h.first || index > h.last {
+		return backup.Entry{}, backup.ErrGone
+	}
+	return backup.Entry{Index: index, Term: h.term, Data: fmt.Appendf(nil, "entry %d", index), At: timeOf(index)}, nil
+}
+
+func (h *history) State(_ context.Context, again bool) (*backup.State, error) {
+	if h.low {
+		return nil, errors.New("the disk is low")
+	}
+	if !again {
+		h.made++
+	}
+	return &backup.State{Index: h.last, Term: h.term, At: timeOf(h.last), Contents: io.NopCloser(strings.NewReader(h.state(h.last)))}, nil
+}
+
+func (h *history) Past(index uint64) (*backup.State, error) {
+	at := slices.IndexFunc(h.kept, func(i uint64) bool { return i+1 >= h.first })
+	if at < 0 {
+		return nil, backup.ErrGone
+	}
+	for at+1 < len(h.kept) && h.kept[at+1] < index {
+		at++
+	}
+	i := h.kept[at]
+	return &backup.State{Index: i, Term: h.term, At: timeOf(i), Contents: io.NopCloser(strings.NewReader(h.state(i)))}, nil
+}
+
+func (h *history) state(index uint64) string { return fmt.Sprint(index, strings.Repeat("s", h.large)) }
+
+// check compares the state before an instant, and the log behind it, with the history.
+func (h *history) check(place backup.Store, keys backup.Keys, at int64) error {
+	all, err := backup.List(context.Background(), place)
+	if err != nil {
+		return err
+	}
+	b, err := backup.Choose(all, at)
+	if err != nil {
+		return err
+	}
+	p := b.Before(at, place, keys)
+	if p.At > at || p.At != timeOf(p.Index) {
+		return fmt.Errorf("for %d: the state of %d at %d", at, p.Index, p.At)
+	}
+	contents, err := p.State(context.Background())
+	if err != nil {
+		return err
+	}
+	defer contents.Close()
+	if text, err := io.ReadAll(contents); err != nil || string(text) != h.state(p.Index) {
+		return errors.Join(err, fmt.Errorf("the state of %d is wrong", p.Index))
+	}
+	next := p.Index + 1
+	err = p.Each(context.Background(), func(e *backup.Entry) error {
+		if e.Index != next || string(e.Data) != fmt.Sprintf("entry %d", next) {
+			return fmt.Errorf("got entry %d %q, want %d", e.Index, e.Data, next)
+		}
+		next++
+		return nil
+	})
+	if err == nil && timeOf(next-1) < min(at, b.To) {
+		err = fmt.Errorf("the log ends with %d, too early for %d", next-1, at)
+	}
+	return err
+}
+
+// unreliable is a store whose writes fail, before or after they were carried out.
+type unreliable struct {
+	backup.Store
+	dice *rand.Rand
+}
+
+var (
+	errStore = errors.New("the store is down")
+	errDisk  = errors.New("the disk is broken")
+)
+
+func (u unreliable) Write(ctx context.Context, name string, contents []byte) error {
+	switch u.dice.IntN(6) {
+	case 0:
+		return errStore
+	case 1:
+		return errors.Join(u.Store.Write(ctx, name, contents), errStore)
+	}
+	return u.Store.Write(ctx, name, contents)
+}
+
+func open(t *testing.T, place string) backup.Store {
+	t.Helper()
+	s, err := backup.Open(place)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// writer saves to place. It complains to a journal.
+func writer(place backup.Store, journal io.Writer) *backup.Writer {
+	return &backup.Writer{Store: place, Cluster: "c1", Release: "test", Every: 50 * time.Second, Log: slog.New(slog.NewTextHandler(journal, nil))}
+}
+
+// Property: whenever writers are killed, take over from each other, or save at the same time, and
+// however often the store fails, the backup has no gap.
+func TestWritersLeaveNoGap(t *testing.T) {
+	for seed := range uint64(8) {
+		dice := rand.New(rand.NewPCG(seed, 47))
+		dir := testkit.MemoryDir(t)
+		place := open(t, dir)
+		var journal bytes.Buffer
+		h := &history{first: 1, last: 3, term: 1}
+		nodes := []*backup.Writer{nil, nil, nil}
+		for range 100 {
+			i := dice.IntN(len(nodes))
+			if nodes[i] == nil || dice.IntN(8) == 0 { // the node was started again
+				nodes[i] = writer(unreliable{place, dice}, &journal)
+			}
+			if _, err := nodes[i].Save(t.Context(), h); err != nil && !errors.Is(err, errStore) {
+				t.Fatal(err)
+			}
+			h.last += dice.Uint64N(8)
+		}
+		if _, err := writer(place, &journal).Save(t.Context(), h); err != nil {
+			t.Fatal(err)
+		}
+		all, err := backup.List(t.Context(), place)
+		if err != nil || len(all) == 0 {
+			t.Fatal(all, err)
+		}
+		from := slices.MinFunc(all, func(a, b backup.Backup) int { return int(a.From - b.From) }).From
+		for range 20 {
+			if err := h.check(place, nil, from+dice.Int64N(timeOf(h.last)-from+1)); err != nil {
+				t.Errorf("seed %d: %v", seed, err)
+			}
+		}
+		if strings.Contains(journal.String(), "gap") {
+			t.Errorf("seed %d: %s", seed, journal.String())
+		}
+	}
+}
+
+// While a node cannot make a state, its log is saved all the same. Another state is tried after a while.
+func TestTheLogIsSavedWithoutAState(t *testing.T) {
+	place := open(t, testkit.MemoryDir(t))
+	var journal bytes.Buffer
+	w, h := writer(place, &journal), &history{first: 1, last: 10, term: 1, low: true}
+	if _, err := w.Save(t.Context(), h); err == nil {
+		t.Error("a backup has begun without a state")
+	}
+	for _, step := range []struct {
+		last   uint64
+		low    bool
+		states int
+	}{{10, false, 1}, {70, true, 1}, {80, false, 1}, {669, false, 1}, {670, false, 2}} {
+		h.last, h.low = step.last, step.low
+		if _, err := w.Save(t.Context(), h); err != nil {
+			t.Fatal(err)
+		}
+		all, err := backup.List(t.Context(), place)
+		if err != nil || len(all) != 1 || all[0].States() != step.states || all[0].To != timeOf(h.last) {
+			t.Errorf("at %d: %+v, %v", step.last, all, err)
+		}
+	}
+	if n := strings.Count(journal.String(), "the disk is low"); n != 1 {
+		t.Errorf("said %d times: %s", n, journal.String())
+	}
+}
+
+// picky is a store that refuses files with some word in their names.
+type picky struct {
+	backup.Store
+	word string
+}
+
+func (p *picky) Write(ctx context.Context, name string, contents []byte) error {
+	if strings.Contains(name, p.word) {
+		return errStore
+	}
+	return p.Store.Write(ctx, name, contents)
+}
+
+// A store that can be listed but takes no state, because it is full or forbids writing, costs the node one
+// state and not one with each attempt. The log is saved nevertheless, if the store takes that.
+func TestARefusedStateIsMadeOnce(t *testing.T) {
+	place := &picky{open(t, testkit.MemoryDir(t)), "part-"}
+	w, h := writer(place, io.Discard), &history{first: 1, last: 10, term: 1}
+	for range 5 {
+		if _, err := w.Save(t.Context(), h); !errors.Is(err, errStore) {
+			t.Errorf("got %v", err)
+		}
+		h.last++
+	}
+	if h.made != 1 {
+		t.Errorf("%d states were made", h.made)
+	}
+	place.word = "nothing"
+	if whole, err := w.Save(t.Context(), h); !whole || err != nil {
+		t.Error(whole, err)
+	}
+	place.word = "part-"
+	for range 5 {
+		h.last += 60
+		if _, err := w.Save(t.Context(), h); err != nil {
+			t.Error(err)
+		}
+		if err := h.check(place, nil, timeOf(h.last)); err != nil {
+			t.Error(err)
+		}
+	}
+	if h.made != 2 {
+		t.Errorf("%d states were made", h.made)
+	}
+}
+
+// A store that takes the parts of a state and not its end gets each part once, however often that is tried.
+// If somebody has removed them meanwhile, they are written again.
+func TestPartsAreSavedOnce(t *testing.T) {
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := testkit.MemoryDir(t)
+	place := &picky{open(t, dir), "state-"}
+	w, h := writer(place, io.Discard), &history{first: 1, last: 10, term: 1, large: backup.PieceBytes + 1}
+	w.To = []age.Recipient{key.Recipient()}
+	for range 4 {
+		if _, err := w.Save(t.Context(), h); !errors.Is(err, errStore) {
+			t.Errorf("got %v", err)
+		}
+		if files := paths(t, dir); len(files) != 2 {
+			t.Errorf("got %q", files)
+		}
+	}
+	if err := os.Remove(paths(t, dir)[0]); err != nil {
+		t.Fatal(err)
+	}
+	place.word = "nothing"
+	if _, err := w.Save(t.Context(), h); err == nil {
+		t.Error("a state without its first part is taken for a whole one")
+	}
+	if whole, err := w.Save(t.Context(), h); !whole || err != nil {
+		t.Error(whole, err)
+	}
+	if err := h.check(place, backup.Keys{key}, timeOf(10)); err != nil {
+		t.Error(err)
+	}
+}
+
+// A master saves a state, and ends before the log has more. What the next one saves belongs to the same backup.
+func TestTheLogGoesOnBehindAState(t *testing.T) {
+	place := open(t, testkit.MemoryDir(t))
+	h := &history{first: 1, last: 10, term: 1}
+	const day = 24 * 3600                                             // entries
+	for _, last := range []uint64{10, 10 + day, 20 + day, 30 + day} { // with a state on each day
+		h.last = last
+		w := writer(place, io.Discard)
+		w.Every = day * time.Second
+		if _, err := w.Save(t.Context(), h); err != nil {
+			t.Fatal(err)
+		}
+	}
+	all, err := backup.List(t.Context(), place)
+	if err != nil || len(all) != 1 || all[0].States() != 2 || all[0].To != timeOf(h.last) {
+		t.Fatalf("%d backups, %v", len(all), err)
+	}
+	for _, at := range []uint64{20, 10 + day, 15 + day, 25 + day} {
+		if err := h.check(place, nil, timeOf(at)); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// If somebody empties the place of backups, such as a rule of the bucket for old files, the writer notices that
+// its log leads on from nothing.
+func TestRemovedBackupsBeginAgain(t *testing.T) {
+	dir := testkit.MemoryDir(t)
+	place := open(t, dir)
+	var journal bytes.Buffer
+	w, h := writer(place, &journal), &history{first: 1, last: 10, term: 1}
+	for range 3 {
+		if _, err := w.Save(t.Context(), h); err != nil {
+			t.Fatal(err)
+		}
+		if err := h.check(place, nil, timeOf(h.last)); err != nil {
+			t.Error(err)
+		}
+		if err := os.RemoveAll(filepath.Join(dir, "c1")); err != nil {
+			t.Fatal(err)
+		}
+		h.last += 3
+	}
+	if n := strings.Count(journal.String(), "the backup is gone"); n != 2 {
+		t.Errorf("said %d times: %s", n, journal.String())
+	}
+}
+
+// A new master that cannot read its log at first goes on with the backup later.
+func TestABackupOutlivesABrokenDisk(t *testing.T) {
+	place := open(t, testkit.MemoryDir(t))
+	h := &history{first: 1, last: 10, term: 1}
+	if _, err := writer(place, io.Discard).Save(t.Context(), h); err != nil {
+		t.Fatal(err)
+	}
+	w := writer(place, io.Discard)
+	for _, h.broken = range []bool{true, false} {
+		if _, err := w.Save(t.Context(), h); errors.Is(err, errDisk) != h.broken {
+			t.Errorf("got %v", err)
+		}
+		h.last++
+	}
+	if all, err := backup.List(t.Context(), place); err != nil || len(all) != 1 {
+		t.Errorf("%+v, %v", all, err)
+	}
+}
+
+// Names that somebody has made up cannot lead a reader around in a circle.
+func TestNamesLeadInNoCircle(t *testing.T) {
+	dir := testkit.MemoryDir(t)
+	a, b, none := strings.Repeat("a", 32), strings.Repeat("b", 32), strings.Repeat("0", 32)
+	for _, name := range []string{
+		"state-000000000000-000000000000-1-20270115T080010.000Z-" + none + "-" + none,
+		"log-000000000001-000000000005-1-20270115T080010.000Z-" + b + "-" + a,
+		"log-000000000006-000000000000-1-20270115T080010.000Z-" + a + "-" + b,
+	} {
+		path := filepath.Join(dir, "c1", "backup", "20270115", name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if all, err := backup.List(t.Context(), open(t, dir)); err != nil || len(all) != 1 {
+		t.Errorf("%+v, %v", all, err)
+	}
+}
+
+// paths are the files below a directory.
+func paths(t *testing.T, dir string) (list []string) {
+	t.Helper()
+	err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
+		if err == nil && !info.IsDir() {
+			list = append(list, path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return list
+}
+
+// One flipped bit in any file, a file with another name, and a missing file are noticed when the backup
+// is read, with and without encryption. Only the owner can read the files.
+func TestOneFlippedBitIsRefused(t *testing.T) {
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	identity := filepath.Join(testkit.MemoryDir(t), "key")
+	if err := os.WriteFile(identity, []byte("# a comment\n"+key.String()+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	flips := 8
+	if testing.Short() {
+		flips = 2
+	}
+	for name, secret := range map[string]bool{"plain text": false, "encrypted": true} {
+		t.Run(name, func(t *testing.T) {
+			dir, dice := testkit.MemoryDir(t), rand.New(rand.NewPCG(3, 47))
+			place := open(t, dir)
+			w, keys := writer(place, io.Discard), backup.Keys(nil)
+			if secret {
+				w.To, err = backup.Recipients(key.Recipient().String())
+				if err == nil {
+					keys, err = backup.Identities(identity)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			h := &history{first: 1, last: 10, term: 1, large: backup.PieceBytes + 1}
+			for range 3 {
+				if _, err := w.Save(t.Context(), h); err != nil {
+					t.Fatal(err)
+				}
+				h.last += 10
+			}
+			h.last -= 10
+			at := timeOf(h.last)
+			if err := h.check(place, keys, at); err != nil {
+				t.Fatal(err)
+			}
+			files := paths(t, dir)
+			if len(files) != 5 { // a state in two parts, and the log twice
+				t.Errorf("got %q", files)
+			}
+			for _, path := range files {
+				whole, err := os.ReadFile(path)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
+					t.Errorf("%s: %v, %v", path, info.Mode(), err)
+				}
+				if secret != bytes.HasPrefix(whole, []byte("age-encryption")) && !strings.Contains(path, "state-") {
+					t.Errorf("%s begins with %q", path, whole[:20])
+				}
+				for range flips {
+					bad := bytes.Clone(whole)
+					bad[dice.IntN(len(bad))] ^= 1 << dice.IntN(8)
+					if err := os.WriteFile(path, bad, 0o600); err != nil {
+						t.Fatal(err)
+					}
+					if err := h.check(place, keys, at); !errors.Is(err, backup.ErrDamaged) {
+						t.Errorf("%s: %v", path, err)
+					}
+				}
+				if err := os.WriteFile(path, whole, 0o600); err != nil {
+					t.Fatal(err)
+				}
+				other := strings.Replace(path, "-0000", "-0001", 1)
+				if err := os.Rename(path, other); err != nil {
+					t.Fatal(err)
+				}
+				if all, err := backup.List(t.Context(), place); err != nil || len(all) == 1 && all[0].To == at && h.check(place, keys, at) == nil {
+					t.Errorf("nobody has noticed that %s has another name: %v", path, err)
+				}
+				if err := os.Rename(other, path); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if secret {
+				if err := h.check(place, nil, at); !errors.Is(err, backup.ErrEncrypted) {
+					t.Errorf("without a key: %v", err)
+				}
+				other, err := age.GenerateX25519Identity()
+				if err != nil {
+					t.Fatal(err)
+				}
+				if err := h.check(place, backup.Keys{other}, at); err == nil || errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), "decrypt") {
+					t.Errorf("with another key: %v", err)
+				}
+			}
+		})
+	}
+}
+
+// A folder may have files of others. They are neither read nor removed.
+func TestOtherFilesStay(t *testing.T) {
+	dir := testkit.MemoryDir(t)
+	place := open(t, dir)
+	h := &history{first: 1, last: 10, term: 1}
+	if _, err := writer(place, io.Discard).Save(t.Context(), h); err != nil {
+		t.Fatal(err)
+	}
+	mine := map[string]bool{}
+	for _, name := range []string{"notes.txt", "c1/log-1-2-3-4-5-6", "a/b/state-x-000000000010-1-20270115T080010.000Z-" + strings.Repeat("0", 32) + "-" + strings.Repeat("0", 32)} {
+		path := filepath.Join(dir, name)
+		mine[path] = true
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("x"), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := h.check(place, nil, timeOf(10)); err != nil {
+		t.Error(err)
+	}
+	if _, err := backup.PruneAll(t.Context(), place, time.Millisecond); err != nil {
+		t.Error(err)
+	}
+	for _, path := range paths(t, dir) {
+		delete(mine, path)
+	}
+	if len(mine) > 0 {
+		t.Errorf("%q are gone", slices.Collect(maps.Keys(mine)))
+	}
+}

@@ -1,0 +1,190 @@
+package backup_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/ops/backup"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// troubled is a store that hides a file, and removes only so many.
+type troubled struct {
+	backup.Store
+	hides   string
+	removes int64
+	tried   atomic.Int64
+}
+
+func (s *troubled) List(ctx context.Context, dir string, found func(name string, size int64)) error {
+	return s.Store.List(ctx, dir, func(name string, size int64) {
+		if path.Base(name) != s.hides {
+			found(name, size)
+		}
+	})
+}
+
+func (s *troubled) Remove(ctx context.Context, name string) error {
+	if s.tried.Add(1) > s.removes {
+		return errStore
+	}
+	return s.Store.Remove(ctx, name)
+}
+
+// A clock that jumps ahead by a year, for the whole cluster, makes no backup old.
+func TestAJumpingClockRemovesNothing(t *testing.T) {
+	place := open(t, testkit.MemoryDir(t))
+	h := &history{first: 1, last: 100, term: 1}
+	for h.last < 2000 {
+		if _, err := writer(place, io.Discard).Save(t.Context(), h); err != nil {
+			t.Fatal(err)
+		}
+		h.last += 100
+	}
+	late := jumped(h, h.last)
+	for range 5 {
+		h.last += 100
+		if _, err := writer(place, io.Discard).Save(t.Context(), late); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n, err := backup.Prune(t.Context(), place, "c1", time.Hour); n != 0 || err != nil {
+		t.Errorf("%d files, %v", n, err)
+	}
+	if n, err := backup.Prune(t.Context(), place, "c1", 20*time.Minute); n == 0 || err != nil {
+		t.Errorf("%d files, %v", n, err)
+	}
+	if err := h.check(place, nil, timeOf(1500)); err != nil {
+		t.Error(err)
+	}
+}
+
+// retimed is a log with other times.
+type retimed struct {
+	*history
+	at func(index uint64) int64
+}
+
+func (r *retimed) Entry(index uint64) (backup.Entry, error) {
+	e, err := r.history.Entry(index)
+	e.At = r.at(index)
+	return e, err
+}
+
+func (r *retimed) State(ctx context.Context, again bool) (*backup.State, error) {
+	s, err := r.history.State(ctx, again)
+	s.At = r.at(s.Index)
+	return s, err
+}
+
+func (r *retimed) Past(index uint64) (*backup.State, error) {
+	s, err := r.history.Past(index)
+	if err == nil {
+		s.At = r.at(s.Index)
+	}
+	return s, err
+}
+
+// jumped is a log whose clock is a year ahead from an entry on.
+func jumped(h *history, from uint64) *retimed {
+	return &retimed{h, func(index uint64) int64 {
+		if index < from {
+			return timeOf(index)
+		}
+		return timeOf(index) + (365 * 24 * time.Hour).Milliseconds()
+	}}
+}
+
+// Property: what is pruned is not needed for the time that is kept, and no more than a state and the
+// log behind it is kept from before. What an interrupted writer has left goes, too, after a day.
+func TestPruneKeepsTheTime(t *testing.T) {
+	const day = 24 * 3600 // entries
+	dir := testkit.MemoryDir(t)
+	place := open(t, dir)
+	w := writer(place, io.Discard)
+	w.Every = 12 * time.Hour
+	h := &history{first: 1, last: 10, term: 1, large: 10}
+	for range 20 {
+		if _, err := w.Save(t.Context(), h); err != nil {
+			t.Fatal(err)
+		}
+		h.last += day / 6
+	}
+	h.last -= day / 6
+	if n, err := backup.Prune(t.Context(), place, "c2", time.Hour); n != 0 || err != nil {
+		t.Errorf("of another cluster: %d files, %v", n, err)
+	}
+	files := paths(t, dir)
+	seen := &reading{Store: place}
+	w.Store = seen
+	if _, err := w.Save(t.Context(), h); err != nil {
+		t.Error(err)
+	}
+	if n := int(seen.names.Load()); n != 0 {
+		t.Errorf("a master that goes on has read %d names", n)
+	}
+	next := writer(seen, io.Discard)
+	next.Every = w.Every
+	if _, err := next.Save(t.Context(), h); err != nil {
+		t.Error(err)
+	}
+	if n := int(seen.names.Load()); n == 0 || n > len(files)/2 {
+		t.Errorf("a new master has read %d of %d names, although only those of the last day matter", n, len(files))
+	}
+	part := files[slices.IndexFunc(files, func(path string) bool { return strings.Contains(path, "part-") })]
+	left := part[:len(part)-4] + "0000" // with another sum
+	for _, path := range []string{left, part + ".tmp"} {
+		if err := os.WriteFile(path, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	whole := func() {
+		t.Helper()
+		for at := timeOf(h.last - day); at <= timeOf(h.last); at += 4 * 3_600_000 {
+			if err := h.check(place, nil, at); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+	for _, path := range files {
+		if strings.Contains(path, "part-") { // the store does not list it for a moment
+			if _, err := backup.Prune(t.Context(), &troubled{Store: place, hides: filepath.Base(path), removes: 1}, "c1", 24*time.Hour); err != nil && !errors.Is(err, errStore) {
+				t.Error(err)
+			}
+			whole()
+		}
+	}
+	for removed := 1; removed > 0; whole() { // it is killed after each file
+		var err error
+		if removed, err = backup.Prune(t.Context(), &troubled{Store: place, removes: 1}, "c1", 24*time.Hour); err != nil && !errors.Is(err, errStore) {
+			t.Fatal(err)
+		}
+	}
+	if err := h.check(place, nil, timeOf(h.last-day-day/2-1)); err == nil || !strings.Contains(err.Error(), "the backups go back to") {
+		t.Errorf("before the time: %v", err)
+	}
+	for _, path := range paths(t, dir) {
+		if path == left || strings.HasSuffix(path, ".tmp") {
+			t.Errorf("%s is still there", path)
+		}
+	}
+	if n, err := backup.Prune(t.Context(), place, "c1", 24*time.Hour); n != 0 || err != nil {
+		t.Errorf("again: %d files, %v", n, err)
+	}
+	w = writer(place, io.Discard)
+	if _, err := w.Save(t.Context(), h); err != nil {
+		t.Error(err)
+	}
+	if list, err := backup.List(t.Context(), place); err != nil || len(list) != 1 {
+		t.Errorf("%+v, %v", list, err)
+	}
+}

@@ -1,0 +1,258 @@
+package acl
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/glob"
+)
+
+// selector is a set of commands with the keys and the channels that they may use. It is changed only
+// while its user is being made.
+type selector struct {
+	commands  commandSet
+	firstArgs map[Command][]string // of commands outside the set: the first arguments that are permitted
+	rules     []string             // about commands since the last +@all or -@all, such as "+get"
+
+	keys    []keyPattern // none if allKeys
+	allKeys bool
+
+	channels    []string // patterns, none if allChannels
+	allChannels bool
+}
+
+type keyPattern struct {
+	pattern string
+	use     Use // never 0
+}
+
+// clone returns a selector that can be changed.
+func (s *selector) clone() selector {
+	c := *s
+	c.firstArgs = maps.Clone(s.firstArgs)
+	c.rules, c.keys, c.channels = slices.Clone(s.rules), slices.Clone(s.keys), slices.Clone(s.channels)
+	return c
+}
+
+// sameAs reports whether both selectors permit the same.
+func (s *selector) sameAs(o *selector) bool {
+	return s.commands == o.commands && maps.EqualFunc(s.firstArgs, o.firstArgs, sameWords) &&
+		sameWords(s.keyRules(), o.keyRules()) && sameWords(s.channelRules(), o.channelRules())
+}
+
+// sameWords reports whether two lists have the same words in any order.
+func sameWords(a, b []string) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
+
+// check is User.Check for one selector.
+func (s *selector) check(work *glob.Work, c *Call) (d Denial, at int) {
+	if !s.commands.has(c.Command) && !s.permitsFirstArg(c) {
+		return DeniedCommand, 0
+	}
+	if !s.allKeys {
+		for i := range c.Keys {
+			if !s.permitsKey(work, &c.Keys[i]) {
+				return DeniedKey, i
+			}
+		}
+		if c.AllKeys != 0 && !s.permitsAllKeys(c.AllKeys) {
+			return DeniedAllKeys, 0
+		}
+	}
+	if !s.allChannels {
+		for i, channel := range c.Channels {
+			if !s.permitsChannel(work, channel, c.Patterns) {
+				return DeniedChannel, i
+			}
+		}
+	}
+	return Permitted, 0
+}
+
+func (s *selector) permitsFirstArg(c *Call) bool {
+	if len(s.firstArgs) == 0 || len(c.Args) < 2 {
+		return false
+	}
+	return slices.ContainsFunc(s.firstArgs[c.Command], func(arg string) bool {
+		return len(arg) == len(c.Args[1]) && strings.EqualFold(arg, string(c.Args[1]))
+	})
+}
+
+func (s *selector) permitsKey(work *glob.Work, k *Key) bool {
+	for i := range s.keys {
+		if p := &s.keys[i]; p.use&k.Use == k.Use && matches(work, p.pattern, k.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+// permitsAllKeys reports whether a pattern is for every key. As in Redis that is only *.
+func (s *selector) permitsAllKeys(use Use) bool {
+	return slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.pattern == "*" && k.use&use == use })
+}
+
+// permitsChannel: a pattern could match more than the user may read, so it must be the same as one of
+// the user's.
+func (s *selector) permitsChannel(work *glob.Work, name []byte, pattern bool) bool {
+	for _, p := range s.channels {
+		if pattern && p == string(name) || !pattern && matches(work, p, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// The work of matching a name with a pattern is bounded by the length of the name, so that no name
+// can hold up others. Only patterns with repeated parts after a * could need more.
+const (
+	workMin     = 4096
+	workPerByte = 32
+	// workPerPattern is the fixed cost of trying a pattern.
+	workPerPattern = 20
+)
+
+// checkWork bounds the matching of all patterns of a user in one permission check, to about 0.2 s.
+// Checks also run while the log is applied. Once it is spent, access is denied.
+const checkWork = 1 << 26
+
+// matches matches one pattern, and subtracts the work from the total of its check.
+func matches[T glob.Text](total *glob.Work, pattern string, name T) bool {
+	granted := min(*total, glob.Work(workMin+workPerByte*len(name)))
+	left := granted
+	matched := glob.MatchWithin(&left, pattern, name)
+	*total -= workPerPattern + granted - left
+	return matched
+}
+
+// Selector is a selector in words: as ACL GETUSER shows it.
+type Selector struct {
+	Commands string // "-@all +get"
+	Keys     string // "~a* %R~b*"
+	Channels string // "&news.*"
+}
+
+func (s *selector) describe() Selector {
+	return Selector{
+		Commands: strings.Join(s.commandRules(), " "),
+		Keys:     strings.Join(s.keyRules(), " "),
+		Channels: strings.Join(s.channelRules(), " "),
+	}
+}
+
+func (s *selector) commandRules() []string {
+	all := "-@all"
+	if s.commands.has(0) {
+		all = "+@all"
+	}
+	return append([]string{all}, s.rules...)
+}
+
+func (s *selector) keyRules() []string {
+	if s.allKeys {
+		return []string{"~*"}
+	}
+	rules := make([]string, len(s.keys))
+	for i, k := range s.keys {
+		rules[i] = k.rule()
+		if rules[i] == "~*" && len(s.keys) > 1 {
+			rules[i] = "%RW~*" // ~* would permit no other pattern behind it
+		}
+	}
+	return rules
+}
+
+// covers reports whether the pattern matches every key that begins with prefix. Only a plain text with a
+// * behind it is known to.
+func (k *keyPattern) covers(prefix string) bool {
+	start, ok := strings.CutSuffix(k.pattern, "*")
+	return ok && !strings.ContainsAny(start, `*?[\`) && strings.HasPrefix(prefix, start)
+}
+
+func (k *keyPattern) rule() string {
+	switch k.use {
+	case Read:
+		return "%R~" + k.pattern
+	case Write:
+		return "%W~" + k.pattern
+	}
+	return "~" + k.pattern
+}
+
+func (s *selector) channelRules() []string {
+	if s.allChannels {
+		return []string{"&*"}
+	}
+	rules := make([]string, len(s.channels))
+	for i, c := range s.channels {
+		rules[i] = "&" + c
+	}
+	return rules
+}
+
+// text are the rules that make this selector of an empty one, in the order of ACL LIST.
+func (s *selector) text() []string {
+	rules := s.keyRules()
+	if !s.allChannels {
+		rules = append(rules, "resetchannels")
+	}
+	rules = append(rules, s.channelRules()...)
+	return append(rules, s.commandRules()...)
+}
+
+// weight is how many entries the selector has, for the limits of a user.
+func (s *selector) weight() int {
+	n := len(s.keys) + len(s.channels) + len(s.rules)
+	for _, args := range s.firstArgs {
+		n += len(args)
+	}
+	return n
+}
+
+// setCommands allows or forbids commands, after which none of them is limited to first arguments.
+func (s *selector) setCommands(which *commandSet, rule string, on bool) {
+	s.commands.set(which, on)
+	maps.DeleteFunc(s.firstArgs, func(c Command, _ []string) bool { return which.has(c) })
+	s.note(rule, on)
+}
+
+// note keeps the rule, and drops those that it makes void: the same one, and those about
+// subcommands or first arguments of the command.
+func (s *selector) note(rule string, on bool) {
+	below := rule + "|"
+	s.rules = slices.DeleteFunc(s.rules, func(old string) bool {
+		return old[1:] == rule || strings.HasPrefix(old[1:], below)
+	})
+	sign := "-"
+	if on {
+		sign = "+"
+	}
+	s.rules = append(s.rules, sign+rule)
+}
+
+func (s *selector) setAllCommands(on bool) {
+	s.commands, s.firstArgs, s.rules = commandSet{}, nil, nil
+	if on {
+		s.commands.fill()
+	}
+}
+
+// free are the commands that the selector permits with any keys and channels.
+func (s *selector) free() *commandSet {
+	if !s.allKeys || !s.allChannels {
+		return &commandSet{}
+	}
+	return &s.commands
+}
+
+// isSpace reports whether r separates rules. Other blanks of Unicode do not: they can be in a pattern.
+func isSpace(r rune) bool { return strings.ContainsRune(" \t\n\v\f\r\x00", r) }
+
+func hasSpace(s string) bool { return strings.ContainsFunc(s, isSpace) }
+
+// equalRule compares a rule with a keyword in any case.
+func equalRule(rule string, words ...string) bool {
+	return slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(rule, w) })
+}

@@ -1,0 +1,34 @@
+package decimal_test
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/decimal"
+)
+
+// A number is read if it is exactly what strconv would write.
+func TestParseReadsTheShortestFormOnly(t *testing.T) {
+	texts := []string{
+		"", "-", "0", "-0", "00", "01", "-01", "+1", " 1", "1 ", "1_0", "0x1", "1.0", "-1", "1a", "--1",
+		"9223372036854775807", "9223372036854775808", "-9223372036854775808", "-9223372036854775809",
+		"9999999999999999999", "18446744073709551617", "99999999999999999999",
+	}
+	for range 1000 {
+		texts = append(texts, strconv.FormatInt(int64(rand.Uint64()>>rand.UintN(64)), 10))
+	}
+	for _, text := range texts {
+		want, err := strconv.ParseInt(text, 10, 64)
+		exact := err == nil && strconv.FormatInt(want, 10) == text
+		if !exact {
+			want = 0
+		}
+		if n, ok := decimal.Parse(text); n != want || ok != exact {
+			t.Errorf("%q: got %d, %v, want %d, %v", text, n, ok, want, exact)
+		}
+		if n, ok := decimal.Parse([]byte(text)); n != want || ok != exact {
+			t.Errorf("bytes %q: got %d, %v, want %d, %v", text, n, ok, want, exact)
+		}
+	}
+}

@@ -1,0 +1,152 @@
+package hyperloglog_test
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"os/exec"
+	"strconv"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/hyperloglog"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// twins are a sketch and a key of the real server to which the same happens.
+type twins struct {
+	t      *testing.T
+	redis  *testkit.Client
+	key    string
+	sketch *hyperloglog.Sketch
+}
+
+func (w *twins) add(elements []string) {
+	w.t.Helper()
+	changed := false
+	for _, e := range elements {
+		c, err := w.sketch.Add([]byte(e))
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		changed = changed || c
+	}
+	if reply := w.redis.MustDo(w.t, append([]string{"PFADD", w.key}, elements...)...); changed != (reply.Int() == 1) {
+		w.t.Fatalf("%s: changed is %t, want %s", w.key, changed, reply)
+	}
+}
+
+// compare compares the bytes and the estimates. The server notes an estimate in the bytes, so it is
+// asked for that of a copy.
+func (w *twins) compare() {
+	w.t.Helper()
+	want := w.redis.MustDo(w.t, "GET", w.key).Text
+	if got := w.sketch.Bytes(); string(got) != string(want) {
+		w.t.Fatalf("%s: %d bytes, want %d\n got %x\nwant %x", w.key, len(got), len(want), got[:min(len(got), 300)], want[:min(len(want), 300)])
+	}
+	w.redis.MustDo(w.t, "COPY", w.key, "copy", "REPLACE")
+	count := uint64(w.redis.MustDo(w.t, "PFCOUNT", "copy").Int())
+	noted, ok := hyperloglog.Parse(w.redis.MustDo(w.t, "GET", "copy").Text)
+	if !ok {
+		w.t.Fatalf("%s is no sketch to us", w.key)
+	}
+	for _, s := range []*hyperloglog.Sketch{w.sketch, noted} {
+		if got, err := s.Estimate(); err != nil || got != count {
+			w.t.Fatalf("%s: estimate %d, %v, want %d", w.key, got, err, count)
+		}
+	}
+}
+
+// Whatever is added and merged, in either form, the bytes and the estimates are those of Redis.
+func TestSketchesAreThoseOfRedisToTheBit(t *testing.T) {
+	if _, err := exec.LookPath("redis-server"); err != nil {
+		t.Skip("redis-server is not installed: nothing to compare with")
+	}
+	client := testkit.MustDial(t, testkit.StartRedis(t).Addr())
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	rnd := rand.New(rand.NewPCG(seed, 0))
+	for round := range 12 {
+		var all []*twins
+		for i := range 3 {
+			w := &twins{t, client, fmt.Sprint("k", i), hyperloglog.New()}
+			client.MustDo(t, "PFADD", w.key)
+			all = append(all, w)
+			for n := rnd.IntN(1 << (round + 4)); n > 0; {
+				elements := make([]string, 1+rnd.IntN(1<<round))
+				for j := range elements {
+					elements[j] = strconv.FormatUint(rnd.Uint64N(1<<(round+5)), 36) + string(make([]byte, rnd.IntN(9)))
+				}
+				w.add(elements)
+				n -= len(elements)
+				if rnd.IntN(10) == 0 {
+					w.compare()
+				}
+			}
+			w.compare()
+		}
+		client.MustDo(t, "PFMERGE", "k0", "k1", "k2")
+		var u hyperloglog.Union
+		for _, w := range all {
+			if err := u.Add(w.sketch); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := all[0].sketch.Merge(&u); err != nil {
+			t.Fatal(err)
+		}
+		all[0].compare()
+		client.MustDo(t, "FLUSHALL")
+	}
+}
+
+// Clients can store a sketch that stands for more elements than a number holds. Then all processors
+// give the answer of Redis: a script may keep it.
+func TestHugeEstimatesAreTheSameEverywhere(t *testing.T) {
+	for name, registers := range map[string][]byte{
+		"infinite":       bytes.Repeat([]byte{0xff}, 12288),
+		"beyond 64 bits": append(bytes.Repeat([]byte{0xff}, 12287), 50<<2|3),
+	} {
+		s, ok := hyperloglog.Parse(append([]byte("HYLL\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x80"), registers...))
+		if !ok {
+			t.Fatal("it is no sketch")
+		}
+		if got, err := s.Estimate(); err != nil || got != 1<<63 {
+			t.Errorf("%s: estimate %d, %v, want %d", name, got, err, uint64(1<<63))
+		}
+	}
+}
+
+// Bytes of clients that are no sketch, or a malformed one, harm nobody.
+func FuzzAnyBytes(f *testing.F) {
+	s := hyperloglog.New()
+	for i := range 100 {
+		if _, err := s.Add([]byte{byte(i)}); err != nil {
+			f.Fatal(err)
+		}
+	}
+	f.Add(s.Bytes())
+	f.Add(hyperloglog.New().Bytes())
+	f.Add([]byte("HYLL\x00"))
+	f.Add([]byte("HYLL\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x80\x7f"))
+	f.Fuzz(func(t *testing.T, value []byte) {
+		before := string(value)
+		s, ok := hyperloglog.Parse(value)
+		if !ok {
+			return
+		}
+		_, _ = s.Estimate()
+		for i := range 200 {
+			_, _ = s.Add([]byte{byte(i)})
+		}
+		var u hyperloglog.Union
+		if u.Add(s) == nil {
+			_ = u.Estimate()
+			if err := s.Merge(&u); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if string(value) != before {
+			t.Fatal("the bytes that were read have changed")
+		}
+	})
+}

@@ -1,0 +1,88 @@
+package latency_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/latency"
+)
+
+const ms = time.Millisecond
+
+// record returns an empty record with a clock that the test moves.
+func record() (e *latency.Events, second *int64) {
+	second = new(int64)
+	*second = 1000
+	e = latency.NewEvents(func() int64 { return *second })
+	return e, second
+}
+
+// A delay is recorded from the threshold on. Of the delays of one second the longest stays.
+func TestEventsKeepTheLongestOfASecond(t *testing.T) {
+	e, second := record()
+	e.Note("a", time.Hour) // nothing is recorded yet
+	e.SetThreshold(10 * ms)
+	for _, d := range []time.Duration{9 * ms, 10 * ms, 30 * ms, 20 * ms} {
+		e.Note("a", d)
+	}
+	*second++
+	e.Note("a", 15*ms)
+	e.Note("b", 50*ms)
+	samples, worst := e.History("a")
+	if want := []latency.Sample{{Second: 1000, Took: 30 * ms}, {Second: 1001, Took: 15 * ms}}; !slices.Equal(samples, want) || worst != 30*ms {
+		t.Errorf("got %v, the longest %v", samples, worst)
+	}
+	if got := e.Names(); !slices.Equal(got, []string{"a", "b"}) {
+		t.Errorf("the events are %v", got)
+	}
+	if e.Reset("A", "c") != 1 || e.Reset() != 1 || len(e.Names()) != 0 {
+		t.Error("Reset does not forget what it is told")
+	}
+}
+
+// The record has a bound: the oldest samples go first, and the longest delay is still known.
+func TestEventsAreBounded(t *testing.T) {
+	e, second := record()
+	e.SetThreshold(ms)
+	e.Note("a", time.Second)
+	for range latency.Kept {
+		*second++
+		e.Note("a", 2*ms)
+	}
+	samples, worst := e.History("a")
+	if len(samples) != latency.Kept || samples[0].Second != 1001 || worst != time.Second {
+		t.Errorf("%d samples from %d on, the longest %v", len(samples), samples[0].Second, worst)
+	}
+}
+
+// The graph is that of the example in the documentation of LATENCY GRAPH (redis.io).
+func TestGraphIsDrawnAsByRedis(t *testing.T) {
+	e, second := record()
+	e.SetThreshold(ms)
+	for _, s := range []struct {
+		ago  int64
+		took time.Duration
+	}{{15, 101 * ms}, {14, 201 * ms}, {12, 301 * ms}, {8, 500 * ms}, {6, 401 * ms}} {
+		*second = 1000 - s.ago
+		e.Note("command", s.took)
+	}
+	*second = 1000
+	const want = `command - high 500 ms, low 101 ms (all time high 500 ms)
+--------------------------------------------------------------------------------
+   #_
+  _||
+ _|||
+_||||
+
+11186
+542ss
+sss  
+`
+	if got := e.Graph("command"); got != want {
+		t.Errorf("got\n%s", got)
+	}
+	if got := e.Graph("other"); got != "" {
+		t.Errorf("an event without samples has the graph %q", got)
+	}
+}

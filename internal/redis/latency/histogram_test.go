@@ -1,0 +1,74 @@
+package latency_test
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/latency"
+)
+
+// spreadOf counts the durations with two histograms.
+func spreadOf(all []time.Duration) (s latency.Spread) {
+	var parts [2]latency.Histogram
+	for i, d := range all {
+		parts[i%2].Add(d, 1)
+	}
+	s.Include(&parts[0])
+	s.Include(&parts[1])
+	return s
+}
+
+// A percentile is at most a sixteenth above the right duration, whatever was counted.
+func TestPercentilesAreNearlyRight(t *testing.T) {
+	for range 200 {
+		all := make([]time.Duration, 1+rand.IntN(1000))
+		for i := range all {
+			all[i] = time.Duration(math.Exp(rand.Float64() * math.Log(60e9))) // 1 ns to a minute
+		}
+		s := spreadOf(all)
+		slices.Sort(all)
+		for _, percent := range []float64{0, 1, 50, 99, 99.9, 100} {
+			rank := max(int(percent/100*float64(len(all))+0.5), 1)
+			want := all[rank-1]
+			if got := s.Percentile(percent); got < want || got > want+want/16 {
+				t.Fatalf("%v %% of %d durations: got %v, want %v", percent, len(all), got, want)
+			}
+		}
+	}
+	if got := new(latency.Spread).Percentile(50); got != 0 {
+		t.Errorf("without a duration the median is %v", got)
+	}
+}
+
+// Steps count exactly what is below each power of two, and end with the last duration.
+func TestStepsAddUp(t *testing.T) {
+	all := []time.Duration{-5, 0, 1023, 1024, 5000, 5001, 1 << 20, 1<<20 - 1, time.Hour}
+	s := spreadOf(all)
+	want := []latency.Step{{1024, 3}, {2048, 4}, {8192, 6}, {1 << 20, 7}, {1 << 21, 8}, {1 << 37, 9}}
+	if got := s.Steps(); !slices.Equal(got, want) || s.Total != int64(len(all)) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// Only what took long is measured, with what was too short before it.
+func TestLapsMeasureWhatIsMuchWork(t *testing.T) {
+	var l latency.Laps
+	began := l.Begin()
+	if took := l.End(100); took != 0 {
+		t.Errorf("a little work was measured: %v", took)
+	}
+	took := l.End(1 << 20)
+	if next := l.Begin(); took <= 0 || took > next-began {
+		t.Errorf("%v within %v", took, next-began)
+	}
+}
+
+func BenchmarkHistogram(b *testing.B) {
+	var h latency.Histogram
+	for i := range b.N {
+		h.Add(time.Duration(i&0xffff), 1)
+	}
+}

@@ -1,0 +1,141 @@
+package lua
+
+import (
+	"math"
+
+	"github.com/holdfast/holdfast/internal/sys/elementary"
+)
+
+// MathLibrary returns the contents of the table "math", as Redis 7.0 has them.
+func (s *State) MathLibrary() *Table {
+	library := s.Library(
+		Member{"abs", mathFunction(math.Abs, cheap)}, Member{"acos", mathFunction(elementary.Acos, dear)},
+		Member{"asin", mathFunction(elementary.Asin, dear)}, Member{"atan2", mathOperation(elementary.Atan2, dear)},
+		Member{"atan", mathFunction(elementary.Atan, dear)}, Member{"ceil", mathFunction(math.Ceil, cheap)},
+		Member{"cosh", mathFunction(elementary.Cosh, dear)}, Member{"cos", mathFunction(elementary.Cos, dear)},
+		Member{"deg", mathFunction(func(x float64) float64 { return x / degree }, cheap)},
+		Member{"exp", mathFunction(elementary.Exp, dear)}, Member{"floor", mathFunction(math.Floor, cheap)},
+		Member{"fmod", mathOperation(elementary.Mod, dear)}, Member{"frexp", mathFrexp}, Member{"ldexp", mathLdexp},
+		Member{"log10", mathFunction(elementary.Log10, dear)}, Member{"log", mathFunction(elementary.Log, dear)},
+		Member{"max", mathChoice(func(a, b float64) bool { return a > b })},
+		Member{"min", mathChoice(func(a, b float64) bool { return a < b })},
+		Member{"modf", mathModf}, Member{"pow", mathOperation(elementary.Pow, dear)},
+		Member{"rad", mathFunction(func(x float64) float64 { return x * degree }, cheap)},
+		Member{"random", mathRandom}, Member{"randomseed", mathRandomseed},
+		Member{"sinh", mathFunction(elementary.Sinh, dear)}, Member{"sin", mathFunction(elementary.Sin, dear)},
+		Member{"sqrt", mathFunction(math.Sqrt, cheap)}, Member{"tanh", mathFunction(elementary.Tanh, dear)},
+		Member{"tan", mathFunction(elementary.Tan, dear)},
+	)
+	library.SetField("pi", Number(math.Pi))
+	library.SetField("huge", Number(math.Inf(1)))
+	library.SetField("mod", library.Field("fmod"))
+	return library
+}
+
+const (
+	// degree is a degree in radians.
+	degree float64 = math.Pi / 180
+
+	cheap, dear = 5, 500 // prices of functions
+)
+
+func mathFunction(f func(x float64) float64, work int64) Builtin {
+	return func(s *State, args []Value) ([]Value, error) {
+		a := s.Arguments(args)
+		x := a.Number(1)
+		if a.Err != nil {
+			return nil, a.Err
+		}
+		s.Spend(work)
+		return s.Return(Number(f(x))), nil
+	}
+}
+
+func mathOperation(f func(x, y float64) float64, work int64) Builtin {
+	return func(s *State, args []Value) ([]Value, error) {
+		a := s.Arguments(args)
+		x, y := a.Number(1), a.Number(2)
+		if a.Err != nil {
+			return nil, a.Err
+		}
+		s.Spend(work)
+		return s.Return(Number(f(x, y))), nil
+	}
+}
+
+// mathChoice returns a function that chooses one of its arguments.
+func mathChoice(better func(a, b float64) bool) Builtin {
+	return func(s *State, args []Value) ([]Value, error) {
+		a := s.Arguments(args)
+		best := a.Number(1)
+		for i := 2; i <= len(args); i++ {
+			if n := a.Number(i); better(n, best) {
+				best = n
+			}
+		}
+		return s.Return(Number(best)), a.Err
+	}
+}
+
+func mathFrexp(s *State, args []Value) ([]Value, error) {
+	a := s.Arguments(args)
+	fraction, power := math.Frexp(a.Number(1))
+	return s.Return(Number(fraction), Number(float64(power))), a.Err
+}
+
+func mathLdexp(s *State, args []Value) ([]Value, error) {
+	a := s.Arguments(args)
+	return s.Return(Number(math.Ldexp(a.Number(1), cInt(a.Integer(2))))), a.Err
+}
+
+func mathModf(s *State, args []Value) ([]Value, error) {
+	a := s.Arguments(args)
+	n := a.Number(1)
+	whole, rest := math.Trunc(n), 0.
+	if !math.IsInf(n, 0) {
+		rest = n - whole
+	}
+	return s.Return(Number(whole), Number(math.Copysign(rest, n))), a.Err
+}
+
+func mathRandom(s *State, args []Value) ([]Value, error) {
+	a := s.Arguments(args)
+	chance := s.random.next()
+	low := 1
+	var high int
+	switch len(args) {
+	case 0:
+		return s.Return(Number(chance)), nil
+	case 1:
+		high = cInt(a.Integer(1))
+	case 2:
+		low, high = cInt(a.Integer(1)), cInt(a.Integer(2))
+	default:
+		return nil, s.Errorf("wrong number of arguments")
+	}
+	if low > high {
+		a.Fail(len(args), "interval is empty")
+	}
+	return s.Return(Number(math.Floor(chance*float64(cInt(high-low+1))) + float64(low))), a.Err
+}
+
+func mathRandomseed(s *State, args []Value) ([]Value, error) {
+	a := s.Arguments(args)
+	seed := a.Integer(1)
+	if a.Err == nil {
+		s.Seed(uint32(seed))
+	}
+	return nil, a.Err
+}
+
+// generator makes the random numbers of math.random, as the function lrand48 of POSIX does.
+type generator uint64 // of 48 bits
+
+// Seed begins the sequence of random numbers that belongs to seed.
+func (s *State) Seed(seed uint32) { s.random = generator(seed)<<16 | 0x330e }
+
+// next returns a number from 0 to below 1.
+func (g *generator) next() float64 {
+	*g = (*g*0x5deece66d + 0xb) & (1<<48 - 1)
+	return float64(*g>>17%math.MaxInt32) / math.MaxInt32
+}

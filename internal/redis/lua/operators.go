@@ -1,0 +1,237 @@
+package lua
+
+import (
+	"math"
+
+	"github.com/holdfast/holdfast/internal/sys/elementary"
+)
+
+// operator is a binary operator. left and right are its priorities: the side with the higher one
+// takes an operand between two operators.
+type operator struct {
+	left, right int
+	opcode      opcode
+	negated     bool // the opposite of the comparison
+	swapped     bool // the comparison with its operands exchanged
+}
+
+// binary has the operators. "and" and "or" need no opcode.
+var binary = map[symbol]operator{
+	'+':             {6, 6, opAdd, false, false},
+	'-':             {6, 6, opSubtract, false, false},
+	'*':             {7, 7, opMultiply, false, false},
+	'/':             {7, 7, opDivide, false, false},
+	'%':             {7, 7, opModulo, false, false},
+	'^':             {10, 9, opPower, false, false},
+	symConcat:       {5, 4, opConcat, false, false},
+	symUnequal:      {3, 3, opEqual, true, false},
+	symEqual:        {3, 3, opEqual, false, false},
+	'<':             {3, 3, opLess, false, false},
+	symLessEqual:    {3, 3, opLessEqual, false, false},
+	'>':             {3, 3, opLess, false, true},
+	symGreaterEqual: {3, 3, opLessEqual, false, true},
+	symAnd:          {2, 2, 0, false, false},
+	symOr:           {1, 1, 0, false, false},
+}
+
+// unaryPriority is that of "not", "-" and "#".
+const unaryPriority = 8
+
+// jumpUnless makes the code go on if the expression is true. Otherwise it jumps, by whenFalse.
+func (b *builder) jumpUnless(e *expression) {
+	b.fetch(e)
+	switch e.form {
+	case formConstant, formNumber, formTrue: // always true
+	case formJump:
+		b.invert(e)
+		e.whenFalse = append(e.whenFalse, e.at)
+	default:
+		e.whenFalse = append(e.whenFalse, b.jumpOn(e, false))
+	}
+	b.landHere(e.whenTrue)
+	e.whenTrue = nil
+}
+
+// jumpIf makes the code go on if the expression is false. Otherwise it jumps, by whenTrue.
+func (b *builder) jumpIf(e *expression) {
+	b.fetch(e)
+	switch e.form {
+	case formNil, formFalse: // always false
+	case formJump:
+		e.whenTrue = append(e.whenTrue, e.at)
+	default:
+		e.whenTrue = append(e.whenTrue, b.jumpOn(e, true))
+	}
+	b.landHere(e.whenFalse)
+	e.whenFalse = nil
+}
+
+// invert exchanges true and false for a comparison.
+func (b *builder) invert(e *expression) {
+	i := b.control(e.at)
+	i.setA(1 - int(i.a()))
+}
+
+// jumpOn makes a jump for the case that the value, as a condition, is the wanted one.
+func (b *builder) jumpOn(e *expression, wanted bool) int {
+	if e.form == formPending {
+		if i := *b.instructionOf(e); i.op() == opNot {
+			b.proto.code = b.proto.code[:e.at]
+			b.proto.lines = b.proto.lines[:e.at]
+			b.emitABC(opTest, int(i.b()), 0, flag(!wanted))
+			return b.jump()
+		}
+	}
+	b.loadAny(e)
+	b.drop(e)
+	b.emitABC(opTestSet, noRegister, e.at, flag(wanted))
+	return b.jump()
+}
+
+func flag(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// prefix applies a unary operator.
+func (b *builder) prefix(operator symbol, e *expression) {
+	switch operator {
+	case symNot:
+		b.not(e)
+	case '-':
+		if e.numeral() {
+			e.number = -e.number
+			return
+		}
+		b.unary(opNegate, e)
+	default:
+		b.unary(opLength, e)
+	}
+}
+
+func (b *builder) unary(op opcode, e *expression) {
+	operand := b.toAny(e)
+	b.drop(e)
+	e.become(formPending, b.emitABC(op, 0, operand, 0))
+}
+
+func (b *builder) not(e *expression) {
+	b.fetch(e)
+	switch e.form {
+	case formNil, formFalse:
+		e.form = formTrue
+	case formConstant, formNumber, formTrue:
+		e.form = formFalse
+	case formJump:
+		b.invert(e)
+	default:
+		b.loadAny(e)
+		b.drop(e)
+		e.become(formPending, b.emitABC(opNot, 0, e.at, 0))
+	}
+	e.whenTrue, e.whenFalse = e.whenFalse, e.whenTrue
+	b.dropValues(e.whenTrue)
+	b.dropValues(e.whenFalse)
+}
+
+// infix prepares the left operand when its operator has been read.
+func (b *builder) infix(symbol symbol, left *expression) {
+	switch symbol {
+	case symAnd:
+		b.jumpUnless(left)
+	case symOr:
+		b.jumpIf(left)
+	case symConcat:
+		b.toNext(left)
+	default:
+		if !left.numeral() || binary[symbol].left == binary['<'].left {
+			b.toOperand(left)
+		}
+	}
+}
+
+// combine applies a binary operator. The result is in left.
+func (b *builder) combine(symbol symbol, left, right *expression) {
+	operator := binary[symbol]
+	switch {
+	case symbol == symAnd:
+		b.fetch(right)
+		right.whenFalse = append(left.whenFalse, right.whenFalse...)
+		*left = *right
+	case symbol == symOr:
+		b.fetch(right)
+		right.whenTrue = append(left.whenTrue, right.whenTrue...)
+		*left = *right
+	case symbol == symConcat:
+		b.concat(left, right)
+	case operator.opcode >= opEqual:
+		b.compare(operator, left, right)
+	default:
+		b.arithmetic(operator.opcode, left, right)
+	}
+}
+
+// concat joins a .. (b .. c) into one instruction.
+func (b *builder) concat(left, right *expression) {
+	b.toValue(right)
+	if right.form == formPending && b.instructionOf(right).op() == opConcat {
+		b.drop(left)
+		b.instructionOf(right).setB(left.at)
+		left.become(formPending, right.at)
+		return
+	}
+	b.toNext(right)
+	first, last := left.at, right.at
+	b.drop(right)
+	b.drop(left)
+	left.become(formPending, b.emitABC(opConcat, 0, first, last))
+}
+
+func (b *builder) compare(operator operator, left, right *expression) {
+	first, second := b.toOperand(left), b.toOperand(right)
+	b.drop(right)
+	b.drop(left)
+	if operator.swapped {
+		first, second = second, first
+	}
+	b.emitABC(operator.opcode, flag(!operator.negated), first, second)
+	left.become(formJump, b.jump())
+}
+
+func (b *builder) arithmetic(op opcode, left, right *expression) {
+	if left.numeral() && right.numeral() {
+		if n := calculate(op, left.number, right.number); !math.IsNaN(n) && !(right.number == 0 && op >= opDivide && op <= opModulo) {
+			left.number = n
+			return
+		}
+	}
+	second := b.toOperand(right)
+	first := b.toOperand(left)
+	b.drop(right)
+	b.drop(left)
+	left.become(formPending, b.emitABC(op, 0, first, second))
+}
+
+// calculate is the arithmetic of numbers. A conversion after each multiplication keeps the compiler
+// from fusing it with an addition, which would give other bits on some machines.
+func calculate(op opcode, a, b float64) float64 {
+	switch op {
+	case opAdd:
+		return a + b
+	case opSubtract:
+		return a - b
+	case opMultiply:
+		return float64(a * b)
+	case opDivide:
+		return a / b
+	case opModulo:
+		return modulo(a, b)
+	default:
+		return elementary.Pow(a, b)
+	}
+}
+
+// modulo has the sign of b. 5 % inf is NaN, as in Lua 5.1.
+func modulo(a, b float64) float64 { return a - float64(math.Floor(a/b)*b) }

@@ -1,0 +1,164 @@
+package lua_test
+
+import (
+	"flag"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/lua"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+var rewrite = flag.Bool("rewrite", false, "ask a real redis-server for the answers in testdata")
+
+// runner runs the program in ARGV[1] and returns its results as a text.
+const runner = `
+local function text(v)
+  local kind = type(v)
+  if kind == 'string' then return '"' .. v .. '"' end
+  if kind == 'table' or kind == 'function' or kind == 'thread' or kind == 'userdata' then return kind end
+  return tostring(v)
+end
+local function texts(ok, ...)
+  local s = ok and 'ok' or 'error'
+  for i = 1, select('#', ...) do s = s .. ' ' .. text((select(i, ...))) end
+  return s
+end
+local f, message = loadstring(ARGV[1], '@user_script')
+if not f then return 'refused ' .. message end
+return texts(pcall(f))`
+
+// programFiles have programs of the language and calls of the libraries, with the answers of
+// redis-server.
+var programFiles = []string{"testdata/programs.txt", "testdata/libraries.txt"}
+
+// budget is enough for every test that should end, in the unit of State.Spend.
+const budget = 50_000_000
+
+// interpreter runs programs one after the other.
+type interpreter struct {
+	state   *lua.State
+	globals *lua.Table
+	chunk   *lua.Chunk
+}
+
+func newInterpreter(tb testing.TB, source string) *interpreter {
+	tb.Helper()
+	chunk, err := lua.Compile("@user_script", source)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	s := lua.NewState()
+	return &interpreter{state: s, globals: libraries(s), chunk: chunk}
+}
+
+// run runs the source with a text as ARGV[1].
+func (i *interpreter) run(program string, work int64) (string, error) {
+	i.state.Begin(work, memoryLimit)
+	defer i.state.End()
+	args := i.state.NewTable(1, 0)
+	args.SetIndex(1, lua.String(program))
+	i.globals.Replace("ARGV", lua.Of(args))
+	results, err := i.state.Run(i.chunk, i.globals)
+	if err != nil || len(results) == 0 {
+		return "", err
+	}
+	text, _ := results[0].ToText()
+	return text, nil
+}
+
+// The programs in testdata have the results and errors that redis-server gave for them.
+// "go test ./lua -run Programs -rewrite" asks it anew.
+func TestProgramsAnswerAsRedis(t *testing.T) {
+	var redis *testkit.Client
+	if *rewrite {
+		redis = testkit.MustDial(t, testkit.StartRedis(t).Addr())
+	}
+	for _, file := range programFiles {
+		compare(t, file, redis)
+	}
+}
+
+// compare compares the answers to the programs of a file, after it has written those of redis, if that
+// is not nil.
+func compare(t *testing.T, file string, redis *testkit.Client) {
+	t.Helper()
+	data, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ours := newInterpreter(t, runner)
+	var out strings.Builder
+	for block := range strings.SplitSeq(strings.TrimSpace(string(data)), "\n\n") {
+		program, answer, ok := strings.Cut(block, "\n----")
+		if !ok {
+			t.Fatalf("%s: no answer for %s", file, program)
+		}
+		if redis != nil {
+			answer = strconv.Quote(string(redis.MustDo(t, "EVAL", runner, "0", program).Text))
+			out.WriteString(program + "\n----\n" + answer + "\n\n")
+		}
+		want, err := strconv.Unquote(strings.TrimSpace(answer))
+		if err != nil {
+			t.Fatalf("%s: answer %s of %s: %v", file, answer, program, err)
+		}
+		if got, err := ours.run(program, budget); alike(got) != alike(want) {
+			t.Errorf("%s\n got %s %v\nwant %s", program, got, err, want)
+		}
+	}
+	if redis != nil {
+		if err := os.WriteFile(file, []byte(strings.TrimSpace(out.String())+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// alike returns an answer without what differs for a good reason: addresses, and the sign of
+// "nan", which we never show as anything but "-nan".
+func alike(answer string) string {
+	return regexp.MustCompile(`-nan|0x[0-9a-f]{12,}`).ReplaceAllString(answer, "nan")
+}
+
+// knownPrograms are those in testdata, without their answers.
+func knownPrograms(tb testing.TB) []string {
+	tb.Helper()
+	var programs []string
+	for _, file := range programFiles {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			tb.Fatal(err)
+		}
+		for block := range strings.SplitSeq(strings.TrimSpace(string(data)), "\n\n") {
+			program, _, _ := strings.Cut(block, "\n----")
+			programs = append(programs, program)
+		}
+	}
+	return programs
+}
+
+// libraries returns the global variables of scripts, which are protected as Redis's are.
+func libraries(s *lua.State) *lua.Table {
+	globals := s.BaseLibrary()
+	text := s.StringLibrary()
+	globals.SetField("string", lua.Of(text))
+	globals.SetField("table", lua.Of(s.TableLibrary()))
+	globals.SetField("math", lua.Of(s.MathLibrary()))
+	ofStrings := s.NewTable(0, 1)
+	ofStrings.SetField("__index", lua.Of(text))
+	s.SetStringMeta(ofStrings)
+	globals.SetField("KEYS", lua.Bool(false))
+	globals.SetField("ARGV", lua.Bool(false))
+	meta := s.NewTable(0, 1)
+	meta.SetField("__index", s.Func(func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+		return nil, s.Errorf("Script attempted to access nonexistent global variable '%s'", args[1].Text())
+	}))
+	globals.SetMeta(meta)
+	globals.Freeze()
+	return globals
+}
+
+// memoryLimit is the memory limit of test programs.
+const memoryLimit = 64 << 20

@@ -1,0 +1,112 @@
+package lua_test
+
+import (
+	"errors"
+	"math"
+	"math/rand/v2"
+	"sync"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/lua"
+)
+
+// Whatever is set, replaced and removed, a table has what a map would have, and a traversal sees each
+// entry once.
+func TestTableAgreesWithMap(t *testing.T) {
+	dice := rand.New(rand.NewPCG(1, 2))
+	keys := []lua.Value{lua.Bool(true), lua.Bool(false), lua.Null, lua.Number(math.Inf(1)), lua.Number(0.5), lua.Number(1 << 40)}
+	for i := range 100 {
+		keys = append(keys, lua.Number(float64(i-5)), lua.String(string(rune('a'+i))))
+	}
+	for range 200 {
+		table, model := lua.NewState().NewTable(dice.IntN(9), dice.IntN(9)), map[lua.Value]lua.Value{}
+		for i := range 300 {
+			key, value := keys[dice.IntN(len(keys))], lua.Number(float64(i))
+			if dice.IntN(3) == 0 {
+				value = lua.Value{}
+				delete(model, key)
+			} else {
+				model[key] = value
+			}
+			if err := table.Set(key, value); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, key := range keys {
+			if got := table.Get(key); got != model[key] {
+				t.Fatalf("%v is %v, want %v", key, got, model[key])
+			}
+		}
+		for key, value := range table.All() {
+			if model[key] != value {
+				t.Fatalf("the traversal sees %v = %v, want %v", key, value, model[key])
+			}
+			delete(model, key)
+		}
+		if len(model) > 0 {
+			t.Fatalf("the traversal has not seen %v", model)
+		}
+	}
+}
+
+// Nothing changes a frozen table but Replace. Several goroutines may read it.
+func TestFrozenTableStaysAsItIs(t *testing.T) {
+	table := lua.NewState().NewTable(0, 0)
+	table.SetField("name", lua.String("value"))
+	table.SetIndex(1, lua.Number(1))
+	table.Freeze()
+	table.SetField("name", lua.Value{})
+	table.SetIndex(1, lua.Value{})
+	table.SetIndex(2, lua.Number(2))
+	table.SetMeta(table)
+	if err := table.Set(lua.String("name"), lua.Value{}); err == nil {
+		t.Error("a frozen table was changed")
+	}
+	var readers sync.WaitGroup
+	for range 4 {
+		readers.Go(func() {
+			if table.Field("name").Text() != "value" || table.Index(1).Number() != 1 || !table.Index(2).IsNil() || table.Meta() != nil {
+				t.Error("a frozen table has changed")
+			}
+		})
+	}
+	readers.Wait()
+	if table.Replace("name", lua.Bool(true)); !table.Field("name").Truth() || table.Field("name").IsString() {
+		t.Error("Replace has changed nothing")
+	}
+}
+
+// An error says where it happened: in the Lua code that was nearest.
+func TestErrorsSayWhereTheyHappened(t *testing.T) {
+	for program, line := range map[string]int{
+		"\n\nerror('x')":                            3,
+		"\nlocal t = nil\nt.x = 1":                  3,
+		"\nlocal f = function()\nerror({}) end f()": 3,
+		"\nerror('x', 0)":                           2,
+		"\nreturn type()":                           2,
+	} {
+		_, err := newInterpreter(t, program).run("", budget)
+		failure, ok := errors.AsType[*lua.Error](err)
+		if !ok || failure.Source != "@user_script" || failure.Line != line {
+			t.Errorf("%q ended with %#v, want line %d", program, err, line)
+		}
+	}
+}
+
+// A run does not see what an earlier one has left, and costs the same.
+func TestRunsAreIndependent(t *testing.T) {
+	ours := newInterpreter(t, `
+local t = {} for i = 1, 2000 do t[i] = function(...) return ... end end
+local function deep(n) if n > 0 then return 1 + deep(n - 1) end return 0 end
+return tostring(t) .. deep(500) .. select('#', unpack(t)) .. math.random()`)
+	first, err := ours.run("", budget)
+	left := ours.state.Left()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		if got, err := ours.run("", budget); got != first || ours.state.Left() != left {
+			t.Errorf("got %q and %d left (%v), want %q and %d", got, ours.state.Left(), err, first, left)
+		}
+	}
+}

@@ -1,0 +1,530 @@
+package pubsub_test
+
+import (
+	"fmt"
+	"math/rand"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/glob"
+	"github.com/holdfast/holdfast/internal/redis/pubsub"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// show returns the messages as pattern|channel|payload.
+func show(messages []pubsub.Message) []string {
+	var texts []string
+	for _, m := range messages {
+		text := m.Channel + "|" + string(m.Payload)
+		if m.Kind == pubsub.ToPattern {
+			text = m.Pattern + "|" + text
+		}
+		texts = append(texts, text)
+	}
+	return texts
+}
+
+func check[T any](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("%s: %v, want %v", what, got, want)
+	}
+}
+
+// Repeating a subscription, or ending one that there is not, changes nothing.
+func TestSubscriptionsAreCounted(t *testing.T) {
+	hub := pubsub.NewHub(pubsub.Limits{})
+	s := hub.Subscriber(pubsub.Plain, nil)
+	defer s.Close()
+	check(t, "active at first", hub.Active(), false)
+	s.Leave(pubsub.ToChannel, "a")
+	for range 2 {
+		for _, name := range []string{"b", "a"} {
+			s.Join(pubsub.ToChannel, name)
+		}
+		s.Join(pubsub.ToPattern, "a*")
+		s.Join(pubsub.ToShard, "c")
+	}
+	check(t, "channels", s.Names(pubsub.ToChannel), []string{"a", "b"})
+	check(t, "patterns", s.Names(pubsub.ToPattern), []string{"a*"})
+	check(t, "shard channels", s.Names(pubsub.ToShard), []string{"c"})
+	s.Leave(pubsub.ToChannel, "a*")
+	s.Leave(pubsub.ToChannel, "c")
+	check(t, "channels after leaving others", s.Len(pubsub.ToChannel), 2)
+	for range 2 {
+		s.Leave(pubsub.ToChannel, "a")
+		s.Leave(pubsub.ToChannel, "b")
+		s.Leave(pubsub.ToPattern, "a*")
+	}
+	check(t, "channels left", s.Len(pubsub.ToChannel), 0)
+	check(t, "active with a shard channel", hub.Active(), true)
+	s.Leave(pubsub.ToShard, "c")
+	check(t, "active at the end", hub.Active(), false)
+}
+
+// A shard channel is another one than the channel with its name, and no pattern matches it.
+func TestShardChannelsAreApart(t *testing.T) {
+	hub := pubsub.NewHub(pubsub.Limits{})
+	s := hub.Subscriber(pubsub.Plain, nil)
+	defer s.Close()
+	for k := range pubsub.Kinds {
+		s.Join(k, "c")
+	}
+	check(t, "receivers of the shard channel", hub.PublishShard("c", []byte("s")), 1)
+	check(t, "receivers of the channel", hub.Publish("c", []byte("m")), 2)
+	check(t, "messages", show(s.Take(nil)), []string{"c|s", "c|m", "c|c|m"})
+}
+
+// Interrupt closes those who have subscriptions, without calling their functions. Others can
+// subscribe afterwards.
+func TestInterruptClosesSubscribers(t *testing.T) {
+	hub := pubsub.NewHub(pubsub.Limits{})
+	one := hub.Subscriber(pubsub.Plain, func() { t.Error("it was not too slow") })
+	for _, name := range []string{"a", "b"} {
+		one.Join(pubsub.ToChannel, name)
+		one.Join(pubsub.ToPattern, name)
+	}
+	other := hub.Subscriber(pubsub.Plain, nil)
+	hub.Publish("a", nil)
+	hub.Interrupt()
+	check(t, "what the closed one still gets", len(one.Take(nil)), 0)
+	one.Join(pubsub.ToChannel, "a")
+	other.Join(pubsub.ToChannel, "a")
+	check(t, "receivers", hub.Publish("a", nil), 1)
+	for range one.Ready() { // ends only because Ready is closed
+	}
+}
+
+// A message reaches each matching subscription: first that to the channel, then those to patterns
+// in the order of their first subscription.
+func TestPublishReachesChannelsAndPatterns(t *testing.T) {
+	hub := pubsub.NewHub(pubsub.Limits{})
+	one, two := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)
+	one.Join(pubsub.ToPattern, "n*")
+	one.Join(pubsub.ToChannel, "news")
+	one.Join(pubsub.ToPattern, "*s")
+	two.Join(pubsub.ToPattern, "n*")
+	two.Join(pubsub.ToChannel, "old")
+
+	check(t, "receivers", hub.Publish("news", []byte("hi")), 4)
+	check(t, "receivers of nothing", hub.Publish("x", []byte("hi")), 0)
+	check(t, "first", show(one.Take(nil)), []string{"news|hi", "n*|news|hi", "*s|news|hi"})
+	check(t, "second", show(two.Take(nil)), []string{"n*|news|hi"})
+	check(t, "taken again", len(two.Take(nil)), 0)
+
+	two.Leave(pubsub.ToPattern, "n*")
+	one.Close()
+	check(t, "receivers after leaving", hub.Publish("news", nil), 0)
+}
+
+// The hub lists channels and patterns with subscribers only.
+func TestHubDescribesSubscriptions(t *testing.T) {
+	hub := pubsub.NewHub(pubsub.Limits{})
+	one, two := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)
+	for _, s := range []*pubsub.Subscriber{one, two} {
+		s.Join(pubsub.ToChannel, "news")
+		s.Join(pubsub.ToPattern, "*")
+	}
+	two.Join(pubsub.ToChannel, "older")
+	two.Join(pubsub.ToPattern, "?")
+	check(t, "channels", hub.Names(pubsub.ToChannel), []string{"news", "older"})
+	matching, complete := pubsub.Matching(hub.Names(pubsub.ToChannel), "o*")
+	check(t, "matching", matching, []string{"older"})
+	check(t, "complete", complete, true)
+	_, complete = pubsub.Matching(slices.Repeat([]string{strings.Repeat("a", 1<<14)}, 2000), "*b")
+	check(t, "a pattern that is too hard", complete, false)
+	check(t, "subscribers", hub.Members(pubsub.ToChannel, "news"), 2)
+	check(t, "of none", hub.Members(pubsub.ToChannel, "*"), 0)
+	check(t, "patterns", hub.Len(pubsub.ToPattern), 2)
+	two.Close()
+	check(t, "after one left", hub.Names(pubsub.ToChannel), []string{"news"})
+	check(t, "patterns after one left", hub.Len(pubsub.ToPattern), 1)
+	one.Close()
+	check(t, "at the end", hub.Names(pubsub.ToChannel), []string(nil))
+	check(t, "patterns at the end", hub.Len(pubsub.ToPattern), 0)
+}
+
+// A subscriber that takes no messages is closed at the limit, notified once, and delays nobody.
+func TestOverflowClosesOnlyTheSlowOne(t *testing.T) {
+	for _, limits := range []pubsub.Limits{{Messages: 10}, {Bytes: 10 * (64 + 1 + 100)}} {
+		hub := pubsub.NewHub(limits)
+		notified := 0
+		slow, quick := hub.Subscriber(pubsub.Plain, func() { notified++ }), hub.Subscriber(pubsub.Plain, nil)
+		slow.Join(pubsub.ToChannel, "c")
+		slow.Join(pubsub.ToPattern, "*") // reaches the limit twice with the same message
+		quick.Join(pubsub.ToChannel, "c")
+		got := 0
+		for range 20 {
+			hub.Publish("c", make([]byte, 100))
+			got += len(quick.Take(nil))
+		}
+		check(t, "notifications", notified, 1)
+		check(t, "quick one got", got, 20)
+		check(t, "left to the slow one", len(slow.Take(nil)), 0)
+		slow.Join(pubsub.ToChannel, "d")
+		check(t, "its subscriptions", slow.Len(pubsub.ToChannel)+slow.Len(pubsub.ToPattern), 0)
+		check(t, "subscribers left", hub.Members(pubsub.ToChannel, "c"), 1)
+		for range slow.Ready() { // ends only because Ready is closed
+		}
+	}
+}
+
+// P7. A subscriber is closed if the names of its subscriptions exceed the limit.
+func TestNamesOfSubscriptionsAreBounded(t *testing.T) {
+	for name, kind := range map[string]pubsub.Kind{"channels": pubsub.ToChannel, "patterns": pubsub.ToPattern, "shard channels": pubsub.ToShard} {
+		hub := pubsub.NewHub(pubsub.Limits{Bytes: 1 << 20})
+		closed := 0
+		s, other := hub.Subscriber(pubsub.Plain, func() { closed++ }), hub.Subscriber(pubsub.Plain, nil)
+		other.Join(kind, "other")
+		long := strings.Repeat("x", 1000)
+		for i := range 5000 { // coming and going costs nothing
+			s.Join(kind, long+fmt.Sprint(i))
+			s.Leave(kind, long+fmt.Sprint(i))
+		}
+		check(t, name+" that were left", closed, 0)
+		n := 0
+		for ; n < 5000 && closed == 0; n++ {
+			s.Join(kind, long+fmt.Sprint(n))
+		}
+		check(t, name+" closed", closed, 1)
+		if n < 500 || n > 1048 {
+			t.Errorf("closed after %d %s", n, name)
+		}
+		check(t, name+" of the closed one", s.Len(kind), 0)
+		check(t, name+" of the other", other.Len(kind), 1)
+	}
+}
+
+// P7. A pattern that takes very long to match delays nobody: its subscribers are closed.
+func TestHardPatternsKeepNobodyWaiting(t *testing.T) {
+	hub := pubsub.NewHub(pubsub.Limits{})
+	closed := 0
+	bad, good := hub.Subscriber(pubsub.Plain, func() { closed++ }), hub.Subscriber(pubsub.Plain, nil)
+	good.Join(pubsub.ToPattern, "*")
+	for i := range 100 {
+		bad.Join(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 1<<20), i, "]"))
+	}
+	check(t, "receivers", hub.Publish("+switch-master", []byte("x")), 1)
+	check(t, "closed", closed, 1)
+	check(t, "messages", show(good.Take(nil)), []string{"*|+switch-master|x"})
+	check(t, "patterns left", hub.Len(pubsub.ToPattern), 1)
+}
+
+// P7. The work for all patterns of one subscriber is bounded as well, so many patterns of medium
+// difficulty delay nobody either.
+func TestManyHardPatternsKeepNobodyWaiting(t *testing.T) {
+	always, most := t, 200*time.Millisecond
+	if testkit.UnderRace {
+		most = 500 * time.Millisecond // a third of what the patterns take together
+	}
+	testkit.Tries(t, 8, func(t testing.TB) {
+		if took := publishAmongHardPatterns(always); took > most {
+			t.Errorf("publishing took %v", took)
+		}
+	})
+}
+
+// publishAmongHardPatterns returns how long a Publish takes with very many hard patterns.
+func publishAmongHardPatterns(t testing.TB) time.Duration {
+	t.Helper()
+	hub := pubsub.NewHub(pubsub.Limits{})
+	closed := 0
+	bad, good, shares := hub.Subscriber(pubsub.Plain, func() { closed++ }), hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)
+	for i := range 10_000 {
+		bad.Join(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 4000), i))
+	}
+	shares.Join(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 4000), 9999))
+	for i := range 10_000 { // any number of usual ones is no harm
+		good.Join(pubsub.ToPattern, fmt.Sprint("*user:", i, ":*"))
+	}
+	good.Join(pubsub.ToPattern, "*")
+	start := time.Now()
+	receivers := hub.Publish("+switch-master", []byte("x"))
+	took := time.Since(start)
+	check(t, "receivers", receivers, 1)
+	check(t, "closed", closed, 1)
+	check(t, "messages", show(good.Take(nil)), []string{"*|+switch-master|x"})
+	check(t, "patterns left", hub.Len(pubsub.ToPattern), 10_002)
+	check(t, "receivers of another", hub.Publish("user:77:x", nil), 2)
+	return took
+}
+
+// P7. The time for ending a subscription does not depend on the number of patterns, so a client
+// with very many of them does not delay the others when it leaves.
+func TestLeavingManyPatternsIsQuick(t *testing.T) {
+	always, patterns := t, 300_000
+	if testing.Short() || testkit.UnderRace {
+		patterns = 100_000
+	}
+	testkit.Tries(t, 3, func(t testing.TB) {
+		hub := pubsub.NewHub(pubsub.Limits{})
+		stays, goes := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)
+		for i := range patterns {
+			stays.Join(pubsub.ToPattern, fmt.Sprint("s", i))
+			goes.Join(pubsub.ToPattern, fmt.Sprint("g", i))
+		}
+		testkit.Within(t, 5*time.Second, "closing", goes.Close)
+		check(always, "patterns left", hub.Len(pubsub.ToPattern), patterns)
+		check(always, "receivers", hub.Publish("s7", nil), 1)
+	})
+}
+
+// SetLimits applies from the next message on.
+func TestSetLimitsAppliesToOpenSubscribers(t *testing.T) {
+	hub := pubsub.NewHub(pubsub.Limits{})
+	closed := false
+	s := hub.Subscriber(pubsub.Plain, func() { closed = true })
+	s.Join(pubsub.ToChannel, "c")
+	for range 5 {
+		hub.Publish("c", nil)
+	}
+	check(t, "closed without limits", closed, false)
+	hub.SetLimits(pubsub.Limits{Messages: 5})
+	hub.Publish("c", nil)
+	check(t, "closed with them", closed, true)
+}
+
+// Pending is the size of the queue.
+func TestPendingFollowsTheQueue(t *testing.T) {
+	hub := pubsub.NewHub(pubsub.Limits{})
+	s := hub.Subscriber(pubsub.Plain, nil)
+	s.Join(pubsub.ToChannel, "ch")
+	hub.Publish("ch", []byte("12345"))
+	messages, bytes := s.Pending()
+	check(t, "messages", messages, 1)
+	check(t, "bytes", bytes, 64+2+5)
+	s.Take(nil)
+	messages, bytes = s.Pending()
+	check(t, "after taking", []int64{int64(messages), bytes}, []int64{0, 0})
+}
+
+// Close may be called again and by several goroutines, also while publishing.
+func TestCloseIsIdempotent(t *testing.T) {
+	hub := pubsub.NewHub(pubsub.Limits{Messages: 1})
+	s := hub.Subscriber(pubsub.Plain, nil)
+	s.Join(pubsub.ToChannel, "c")
+	var wg sync.WaitGroup
+	for range 4 {
+		wg.Go(func() {
+			hub.Publish("c", nil)
+			s.Close()
+		})
+	}
+	wg.Wait()
+	check(t, "subscribers", hub.Members(pubsub.ToChannel, "c"), 0)
+}
+
+// With several publishers no message is lost, and those of each publisher arrive in order. All
+// subscribers see the same order.
+func TestDeliveryIsOrdered(t *testing.T) {
+	const publishers, each = 4, 500
+	hub := pubsub.NewHub(pubsub.Limits{})
+	subscribers := []*pubsub.Subscriber{hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)}
+	seen := make([][]string, len(subscribers))
+	var takers, writers sync.WaitGroup
+	for i, s := range subscribers {
+		s.Join(pubsub.ToChannel, "c")
+		takers.Go(func() {
+			var batch []pubsub.Message
+			for range s.Ready() {
+				batch = s.Take(batch)
+				seen[i] = append(seen[i], show(batch)...)
+				if len(seen[i]) == publishers*each {
+					return
+				}
+			}
+		})
+	}
+	for p := range publishers {
+		writers.Go(func() {
+			for n := range each {
+				hub.Publish("c", fmt.Appendf(nil, "%d-%06d", p, n))
+			}
+		})
+	}
+	writers.Wait()
+	takers.Wait()
+	if !slices.Equal(seen[0], seen[1]) {
+		t.Error("two subscribers saw different orders")
+	}
+	for p := range publishers {
+		prefix := fmt.Sprintf("c|%d-", p)
+		own := slices.DeleteFunc(slices.Clone(seen[0]), func(text string) bool { return !strings.HasPrefix(text, prefix) })
+		if len(own) != each || !slices.IsSorted(own) {
+			t.Errorf("publisher %d: %d messages, in order %t, want %d in order", p, len(own), slices.IsSorted(own), each)
+		}
+	}
+}
+
+// model is a simple hub that searches lists of subscriptions.
+type model struct {
+	channels, patterns [][2]string // subscriber, name
+}
+
+func (m *model) publish(channel, payload string) (receivers int, to map[string][]string) {
+	to = map[string][]string{}
+	for _, s := range m.channels {
+		if s[1] == channel {
+			receivers++
+			to[s[0]] = append(to[s[0]], channel+"|"+payload)
+		}
+	}
+	var tried []string
+	for _, p := range m.patterns {
+		if slices.Contains(tried, p[1]) || !glob.Match(p[1], channel) {
+			continue
+		}
+		tried = append(tried, p[1])
+		for _, s := range m.patterns {
+			if s[1] == p[1] {
+				receivers++
+				to[s[0]] = append(to[s[0]], p[1]+"|"+channel+"|"+payload)
+			}
+		}
+	}
+	return receivers, to
+}
+
+func toggle(list *[][2]string, subscriber, name string, on bool) {
+	at := slices.Index(*list, [2]string{subscriber, name})
+	switch {
+	case on && at < 0:
+		*list = append(*list, [2]string{subscriber, name})
+	case !on && at >= 0:
+		*list = slices.Delete(*list, at, at+1)
+	}
+}
+
+// Random subscriptions and messages have the same effect as on the model. Messages of patterns are
+// compared as sets, because in the model a pattern loses its place in the order when its first
+// subscriber leaves.
+func TestHubAgreesWithModel(t *testing.T) {
+	rnd := rand.New(rand.NewSource(1))
+	names := []string{"a", "ab", "b", "a*", "*", "?b", "[ab]"}
+	hub := pubsub.NewHub(pubsub.Limits{})
+	m := &model{}
+	subscribers := map[string]*pubsub.Subscriber{}
+	for _, id := range []string{"x", "y", "z"} {
+		subscribers[id] = hub.Subscriber(pubsub.Plain, nil)
+	}
+	for step := range 5000 {
+		id := string("xyz"[rnd.Intn(3)])
+		s, name := subscribers[id], names[rnd.Intn(len(names))]
+		switch rnd.Intn(5) {
+		case 0:
+			toggle(&m.channels, id, name, true)
+			s.Join(pubsub.ToChannel, name)
+		case 1:
+			toggle(&m.channels, id, name, false)
+			s.Leave(pubsub.ToChannel, name)
+		case 2:
+			toggle(&m.patterns, id, name, true)
+			s.Join(pubsub.ToPattern, name)
+		case 3:
+			toggle(&m.patterns, id, name, false)
+			s.Leave(pubsub.ToPattern, name)
+		default:
+			receivers, to := m.publish(name, "p")
+			check(t, "receivers", hub.Publish(name, []byte("p")), receivers)
+			for id, s := range subscribers {
+				texts := show(s.Take(nil))
+				slices.Sort(texts)
+				slices.Sort(to[id])
+				check(t, "messages of "+id, texts, to[id])
+			}
+		}
+		if t.Failed() {
+			t.Fatalf("at step %d", step)
+		}
+	}
+}
+
+func BenchmarkPublish(b *testing.B) {
+	hub := pubsub.NewHub(pubsub.Limits{})
+	batches := make([][]pubsub.Message, 100)
+	subscribers := make([]*pubsub.Subscriber, len(batches))
+	for i := range subscribers {
+		subscribers[i] = hub.Subscriber(pubsub.Plain, nil)
+		subscribers[i].Join(pubsub.ToChannel, "c")
+	}
+	payload := make([]byte, 64)
+	b.ReportAllocs()
+	for b.Loop() {
+		hub.Publish("c", payload)
+		for i, s := range subscribers {
+			batches[i] = s.Take(batches[i])
+		}
+	}
+}
+
+// P7. All subscribers together take at most the total and one Share each. Beyond it, only those
+// with more than their Share are closed.
+func TestSubscribersShareATotal(t *testing.T) {
+	const total = 1 << 20
+	hub := pubsub.NewHub(pubsub.Limits{Total: total})
+	closed := map[int]bool{}
+	var all []*pubsub.Subscriber
+	for i := range 100 {
+		s := hub.Subscriber(pubsub.Plain, func() { closed[i] = true })
+		s.Join(pubsub.ToChannel, "few")
+		if i < 10 {
+			s.Join(pubsub.ToPattern, "many*")
+		}
+		all = append(all, s)
+	}
+	for range 1000 {
+		hub.Publish("many", make([]byte, 1000))
+		if got, most := hub.Cost(), int64(total+100*pubsub.Share); got > most {
+			t.Fatalf("%d bytes, more than %d", got, most)
+		}
+	}
+	for i := range 10 {
+		if !closed[i] {
+			t.Errorf("%d was not closed", i)
+		}
+	}
+	for range 5 {
+		check(t, "the modest", hub.Publish("few", make([]byte, 1000)), 90)
+	}
+	check(t, "closed", len(closed), 10)
+
+	hub.SetLimits(pubsub.Limits{Total: hub.Cost()})
+	greedy := 0
+	s := hub.Subscriber(pubsub.Plain, func() { greedy++ })
+	for i := 0; greedy == 0 && i < 1000; i++ {
+		s.Join(pubsub.ToChannel, fmt.Sprint("channel", i))
+	}
+	check(t, "one with many names", greedy, 1)
+	for _, s := range all {
+		s.Take(nil)
+		s.Close()
+	}
+	check(t, "left", hub.Cost(), int64(0))
+}
+
+// What is published for clients with TLS reaches them alone, by channel and by pattern, and the rest
+// reaches everybody.
+func TestMessagesForOneAudience(t *testing.T) {
+	hub := pubsub.NewHub(pubsub.Limits{})
+	plain, secure := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Secure, nil)
+	for _, s := range []*pubsub.Subscriber{plain, secure} {
+		defer s.Close()
+		s.Join(pubsub.ToChannel, "c")
+		s.Join(pubsub.ToPattern, "*")
+	}
+	if n := hub.PublishTo(pubsub.Secure, "c", []byte("s")) + hub.PublishTo(pubsub.Plain, "c", []byte("p")) + hub.Publish("c", []byte("a")); n != 8 {
+		t.Errorf("%d were reached, want 8", n)
+	}
+	for s, want := range map[*pubsub.Subscriber]string{plain: "ppaa", secure: "ssaa"} {
+		got := ""
+		for _, m := range s.Take(nil) {
+			got += string(m.Payload)
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -1,0 +1,192 @@
+package pubsub
+
+import (
+	"cmp"
+	"container/list"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/glob"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+)
+
+// Every publisher waits while patterns are matched, so all of that work is charged to a subscriber
+// of the pattern, and a subscriber that cannot pay is closed. See docs/adr/0058-pattern-budget.md.
+// The unit is glob.Work, about 3 ns.
+const (
+	// visitWork is charged for each pattern that is examined, in addition to its length, and for
+	// each delivery through a pattern.
+	visitWork = 32
+
+	// For each message a subscriber may spend baseWork, plus basePerByte for each byte of the
+	// channel name, whatever others subscribe to or publish. That covers four ordinary patterns:
+	// one costs 2 per byte for most names, and up to 8 for a name that is made to almost match.
+	baseWork    = 512
+	basePerByte = 32
+
+	// Further work is taken from the subscriber's token bucket, which holds burstWork. It refills
+	// by one unit per refillPeriod, and by messageWork with each message.
+	burstWork    = 1 << 23
+	refillPeriod = 32 * time.Nanosecond
+	messageWork  = 4096
+
+	// The same work is taken from the hub's bucket, which is hubScale times the size and rate. So
+	// one subscriber cannot empty it, and many connections cannot multiply the delay.
+	hubScale = 4
+)
+
+// maxIndexed is how many bytes of a pattern's literal prefix the index uses.
+const maxIndexed = 128
+
+// patternIndex groups patterns by their literal prefix, so that a pattern costs nothing for
+// channels that do not start with it.
+type patternIndex struct {
+	groups  map[string]*list.List // of *topic
+	lengths [maxIndexed + 1]int   // number of patterns by the length of their prefix
+	added   uint64
+}
+
+// literalPrefix returns the bytes with which every name that matches a pattern starts.
+func literalPrefix(pattern string) string {
+	pattern = pattern[:min(len(pattern), maxIndexed)]
+	if end := strings.IndexAny(pattern, `*?[\`); end >= 0 {
+		return pattern[:end]
+	}
+	return pattern
+}
+
+func (x *patternIndex) add(t *topic) {
+	prefix := literalPrefix(t.name)
+	group := x.groups[prefix]
+	if group == nil {
+		group = list.New()
+		x.groups[strings.Clone(prefix)] = group // the group may outlive this pattern
+	}
+	x.added++
+	x.lengths[len(prefix)]++
+	t.place, t.order = group.PushBack(t), x.added
+}
+
+func (x *patternIndex) remove(t *topic) {
+	prefix := literalPrefix(t.name)
+	group := x.groups[prefix]
+	group.Remove(t.place)
+	x.lengths[len(prefix)]--
+	if group.Len() == 0 {
+		delete(x.groups, prefix)
+	}
+}
+
+// candidates calls visit with each pattern that may match a channel.
+func (x *patternIndex) candidates(channel string, visit func(t *topic)) {
+	for n, count := range x.lengths[:min(len(channel), maxIndexed)+1] {
+		if count == 0 {
+			continue
+		}
+		if group := x.groups[channel[:n]]; group != nil {
+			for e := group.Front(); e != nil; e = e.Next() {
+				visit(e.Value.(*topic))
+			}
+		}
+	}
+}
+
+// bucket is a token bucket for matching work.
+type bucket struct {
+	tokens  glob.Work
+	filled  time.Duration // clock.Mono of the last refill
+	message uint64        // number of the message at the last refill
+}
+
+func newBucket(scale glob.Work) bucket {
+	return bucket{tokens: scale * burstWork, filled: clock.Mono()}
+}
+
+// matcher matches one channel name against the patterns of a hub, whose lock must be held.
+type matcher struct {
+	hub       *Hub
+	channel   string
+	now       time.Duration
+	exhausted []*Subscriber // to be closed by the caller
+}
+
+// refill credits a bucket with the time and the messages since its last refill.
+func (m *matcher) refill(b *bucket, scale glob.Work) {
+	earned := glob.Work((m.now-b.filled)/refillPeriod) +
+		glob.Work(m.hub.messages-b.message)*messageWork
+	b.tokens = min(b.tokens+scale*earned, scale*burstWork)
+	b.filled, b.message = m.now, m.hub.messages
+}
+
+// available returns how much work s may still cause for this message.
+func (m *matcher) available(s *Subscriber) glob.Work {
+	if s.budget.message != m.hub.messages {
+		m.refill(&s.budget, 1)
+		s.base = baseWork + basePerByte*glob.Work(len(m.channel))
+	}
+	return s.base + max(0, min(s.budget.tokens, m.hub.budget.tokens))
+}
+
+// charge runs do, which subtracts what it spends from its argument, at the expense of s. It reports
+// whether s could pay for that and for the fixed cost.
+func (m *matcher) charge(s *Subscriber, fixed glob.Work, do func(left *glob.Work)) bool {
+	if s.Exhausted() {
+		return false
+	}
+	available := m.available(s)
+	left := available - fixed
+	if left > 0 && do != nil {
+		do(&left)
+	}
+	spent := available - max(left, 0)
+	beyondBase := max(0, spent-s.base)
+	s.base -= spent - beyondBase
+	s.budget.tokens -= beyondBase
+	m.hub.budget.tokens -= beyondBase
+	if left <= 0 {
+		s.exhausted.Store(true)
+		m.exhausted = append(m.exhausted, s)
+	}
+	return left > 0
+}
+
+// matches matches one pattern at the expense of the first of its subscribers that can pay.
+func (m *matcher) matches(t *topic) (matched bool) {
+	match := func(left *glob.Work) { matched = glob.MatchWithin(left, t.name, m.channel) }
+	for s := range t.members {
+		if m.charge(s, visitWork+glob.Work(len(t.name)), match) {
+			return matched
+		}
+	}
+	return false
+}
+
+// matchLocked calls deliver for each subscription whose pattern matches a channel, in the order in
+// which the patterns were first subscribed to. It returns the subscribers that exhausted their
+// budget. They may have missed this message, so the caller must close them.
+func (h *Hub) matchLocked(
+	channel string, deliver func(s *Subscriber, pattern string),
+) []*Subscriber {
+	if len(h.patterns.groups) == 0 {
+		return nil
+	}
+	h.messages++
+	m := matcher{hub: h, channel: channel, now: clock.Mono()}
+	m.refill(&h.budget, hubScale)
+	var matched []*topic
+	h.patterns.candidates(channel, func(t *topic) {
+		if m.matches(t) {
+			matched = append(matched, t)
+		}
+	})
+	slices.SortFunc(matched, func(a, b *topic) int { return cmp.Compare(a.order, b.order) })
+	for _, t := range matched {
+		for s := range t.members {
+			if m.charge(s, visitWork, nil) {
+				deliver(s, t.name)
+			}
+		}
+	}
+	return m.exhausted
+}

@@ -1,0 +1,254 @@
+package rdb_test
+
+import (
+	"bytes"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/rdb"
+)
+
+var kinds = map[string]rdb.Kind{"string": rdb.String, "list": rdb.List, "set": rdb.Set, "zset": rdb.SortedSet, "hash": rdb.Hash}
+
+// payload is one of testdata/payloads.txt.
+type payload struct {
+	from     string
+	kind     rdb.Kind
+	bytes    []byte
+	elements []string
+}
+
+func payloads(tb testing.TB) (all []payload) {
+	tb.Helper()
+	text, err := os.ReadFile("testdata/payloads.txt")
+	if err != nil {
+		tb.Fatal(err)
+	}
+	for i, part := range strings.Split(strings.TrimSpace(string(text)), "\n\n") {
+		lines := strings.Split(part, "\n")
+		if i == 0 {
+			continue // the introduction
+		}
+		kind, rest, _ := strings.Cut(lines[1], " ")
+		p := payload{from: lines[0], kind: kinds[kind], bytes: []byte(words(tb, rest)[0]), elements: words(tb, lines[2])}
+		all = append(all, p)
+	}
+	return all
+}
+
+// words are the quoted words of a line.
+func words(tb testing.TB, line string) (list []string) {
+	tb.Helper()
+	for line = strings.TrimSpace(line); line != ""; line = strings.TrimSpace(line) {
+		quoted, err := strconv.QuotedPrefix(line)
+		if err != nil {
+			tb.Fatalf("%s: %v", line, err)
+		}
+		word, _ := strconv.Unquote(quoted)
+		list, line = append(list, word), line[len(quoted):]
+	}
+	return list
+}
+
+// show are the elements in the notation of payloads.txt.
+func show(kind rdb.Kind, r *rdb.Reader) (list []string) {
+	for e := range r.Elements() {
+		text := string(e.Name)
+		switch kind {
+		case rdb.Hash:
+			text += "=" + string(e.Value)
+		case rdb.SortedSet:
+			text += "~" + strconv.FormatFloat(e.Score, 'g', -1, 64)
+		case rdb.String, rdb.List, rdb.Set:
+		}
+		if e.Deadline != 0 {
+			text += "@" + strconv.FormatInt(e.Deadline, 10)
+		}
+		list = append(list, text)
+	}
+	if kind != rdb.List {
+		slices.Sort(list)
+	}
+	return list
+}
+
+func same(a, b *rdb.Element) bool {
+	return bytes.Equal(a.Name, b.Name) && bytes.Equal(a.Value, b.Value) && a.Score == b.Score && a.Deadline == b.Deadline
+}
+
+const room = 1 << 20
+
+// What Redis 6 to 8 write is read, in each of their encodings.
+func TestPayloadsOfRedisAreRead(t *testing.T) {
+	for _, p := range payloads(t) {
+		if err := rdb.Check(p.bytes); err != nil {
+			t.Errorf("%s: %v", p.from, err)
+			continue
+		}
+		r, err := rdb.NewReader(p.bytes, room)
+		if err != nil || r.Kind() != p.kind {
+			t.Errorf("%s: kind %v, %v", p.from, r.Kind(), err)
+			continue
+		}
+		want := strings.ReplaceAll(strings.ReplaceAll(strings.Join(p.elements, "|"), "~inf", "~+Inf"), "~-inf", "~-Inf")
+		if got := strings.Join(show(p.kind, r), "|"); got != want || r.Err() != nil {
+			t.Errorf("%s: %v\n got %q\nwant %q", p.from, r.Err(), got, want)
+		}
+	}
+}
+
+// A payload that was changed in any byte, or cut short, is refused.
+func TestDamagedPayloadsAreRefused(t *testing.T) {
+	p := payloads(t)[0].bytes
+	for i := range p {
+		damaged := bytes.Clone(p)
+		damaged[i] ^= 0x10
+		if err := rdb.Check(damaged); !errors.Is(err, rdb.ErrFooter) {
+			t.Errorf("byte %d changed: %v", i, err)
+		}
+		if err := rdb.Check(p[:i]); !errors.Is(err, rdb.ErrFooter) {
+			t.Errorf("the first %d bytes: %v", i, err)
+		}
+	}
+}
+
+// What is written is read back, whatever the elements are.
+func TestPayloadsReadBack(t *testing.T) {
+	seed := uint64(time.Now().UnixNano())
+	t.Logf("seed %d", seed)
+	rnd := rand.New(rand.NewPCG(seed, 0))
+	text := func() []byte {
+		b := make([]byte, []int{0, 1, 20, 63, 64, 16383, 16384, 70000}[rnd.IntN(8)])
+		for i := range b {
+			b[i] = byte(rnd.Uint32())
+		}
+		return b
+	}
+	for _, kind := range kinds {
+		for range 5 {
+			n := 1 + rnd.IntN(70)
+			if kind == rdb.String {
+				n = 1
+			}
+			elements := make([]rdb.Element, n)
+			first := int64(0)
+			for i := range elements {
+				e := &elements[i]
+				e.Name = text()
+				if kind == rdb.SortedSet {
+					e.Score = math.Ldexp(rnd.Float64()-0.5, rnd.IntN(2000)-1000)
+				}
+				if kind != rdb.Hash {
+					continue
+				}
+				if e.Value = text(); rnd.IntN(3) == 0 {
+					e.Deadline = 1 + rnd.Int64N(1<<46)
+					if first == 0 || e.Deadline < first {
+						first = e.Deadline
+					}
+				}
+			}
+			w := rdb.NewWriter(kind, n, 0, first)
+			for i := range elements {
+				w.Add(&elements[i])
+			}
+			p := w.Payload()
+			if err := rdb.Check(p); err != nil {
+				t.Fatal(err)
+			}
+			r, err := rdb.NewReader(p, 0)
+			if err != nil || r.Kind() != kind {
+				t.Fatalf("kind %v, %v, want %v", r.Kind(), err, kind)
+			}
+			i := 0
+			for e := range r.Elements() {
+				if !same(e, &elements[i]) {
+					t.Fatalf("element %d is %.200q, want %.200q", i, e.Name, elements[i].Name)
+				}
+				i++
+			}
+			if i != n || r.Err() != nil {
+				t.Fatalf("%d elements, %v, want %d", i, r.Err(), n)
+			}
+		}
+	}
+}
+
+// A few bytes that stand for many are refused before the memory is taken.
+func TestSmallPayloadsStaySmall(t *testing.T) {
+	// A string of 1 GiB from 12 bytes, then one that is possible and above the room.
+	for want, body := range map[error]string{
+		rdb.ErrFormat:   "\x00\xc3\x04\x80\x40\x00\x00\x00\x00aaaa",
+		rdb.ErrTooLarge: "\x00\xc3\x09\x42\x00\x01aa\xe0\xf6\x00\x01aa\x20\x00",
+	} {
+		p := append([]byte(body), make([]byte, 10)...)
+		r, err := rdb.NewReader(p, 100)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for e := range r.Elements() {
+			t.Errorf("an element of %d bytes", len(e.Name))
+		}
+		if !errors.Is(r.Err(), want) {
+			t.Errorf("%q: %v, want %v", body, r.Err(), want)
+		}
+	}
+}
+
+// FuzzReader: no payload makes the reader panic or unpack more than it may, and what it accepts is
+// written and read back to the same.
+func FuzzReader(f *testing.F) {
+	for _, p := range payloads(f) {
+		f.Add(p.bytes[:len(p.bytes)-10])
+	}
+	f.Fuzz(func(t *testing.T, body []byte) {
+		if len(body) == 0 {
+			return
+		}
+		r, err := rdb.NewReader(append(bytes.Clone(body), make([]byte, 10)...), room)
+		if err != nil {
+			return
+		}
+		var elements []rdb.Element
+		first := int64(0)
+		size := 0
+		for e := range r.Elements() {
+			elements = append(elements, *e)
+			size += len(e.Name) + len(e.Value)
+			if e.Deadline != 0 && (first == 0 || e.Deadline < first) {
+				first = e.Deadline
+			}
+		}
+		if size > room+20*len(body) {
+			t.Fatalf("%d bytes became %d", len(body), size)
+		}
+		if r.Err() != nil {
+			return
+		}
+		w := rdb.NewWriter(r.Kind(), len(elements), 0, first)
+		for i := range elements {
+			w.Add(&elements[i])
+		}
+		again, err := rdb.NewReader(w.Payload(), 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		i := 0
+		for e := range again.Elements() {
+			if !same(e, &elements[i]) {
+				t.Fatalf("element %d is %v, was %v", i, *e, elements[i])
+			}
+			i++
+		}
+		if i != len(elements) || again.Err() != nil {
+			t.Fatalf("%d elements of %d: %v", i, len(elements), again.Err())
+		}
+	})
+}

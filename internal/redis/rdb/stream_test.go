@@ -1,0 +1,281 @@
+package rdb_test
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc64"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/rdb"
+)
+
+// sealed is the content of a file with its end and its checksum.
+func sealed(content string) []byte {
+	b := append([]byte(content), 255)
+	sum := ^crc64.Update(^uint64(0), crc64.MakeTable(0x95ac9329ac4bc9b5), b)
+	return binary.LittleEndian.AppendUint64(b, sum)
+}
+
+func stream(b []byte) *rdb.Stream {
+	return rdb.NewStream(bufio.NewReaderSize(bytes.NewReader(b), 16), room)
+}
+
+// records are what a stream has, and the error at its end.
+func records(s *rdb.Stream) (list []rdb.Record, err error) {
+	for {
+		r, err := s.Next()
+		if err != nil {
+			return list, err
+		}
+		list = append(list, r)
+	}
+}
+
+// file is one with the payloads of many servers, and with all that can be between them.
+func file(tb testing.TB) []byte {
+	tb.Helper()
+	var b strings.Builder
+	b.WriteString("REDIS0012\xfa\x09redis-ver\x057.0.1\xfa\x01x\xc0\x05\xf7\x81\x00\x00\x00\x00\x00\x00\x00\x07\x02\x01\x05\x01a\x00\xfb\x03\x02")
+	for i, p := range payloads(tb) {
+		fmt.Fprintf(&b, "\xfe%c\xfc%s%c\x04k%03d%s", i%16, []byte{byte(i), 1, 0, 0, 0, 0, 0, 0}, p.bytes[0], i, p.bytes[1:len(p.bytes)-10])
+	}
+	return sealed(b.String())
+}
+
+// A file is read to its end, and nothing behind it.
+func TestStreamsAreReadToTheirEnd(t *testing.T) {
+	const behind = "*1\r\n$4\r\nPING\r\n"
+	in := bufio.NewReader(io.MultiReader(bytes.NewReader(file(t)), strings.NewReader(behind)))
+	s := rdb.NewStream(in, room)
+	list, err := records(s)
+	if !errors.Is(err, io.EOF) {
+		t.Fatal(err)
+	}
+	if rest, _ := io.ReadAll(in); string(rest) != behind {
+		t.Errorf("%q is left, want %q", rest, behind)
+	}
+	if notes := s.Notes(); notes["redis-ver"] != "7.0.1" || notes["x"] != "5" {
+		t.Errorf("notes are %v", notes)
+	}
+	want := payloads(t)
+	if len(list) != len(want) {
+		t.Fatalf("%d records, want %d", len(list), len(want))
+	}
+	for i, r := range list {
+		if string(r.Key) != fmt.Sprintf("k%03d", i) || r.DB != i%16 || r.Deadline != int64(256+i) || r.Lost != "" {
+			t.Errorf("record %d is %q in %d until %d, lost %q", i, r.Key, r.DB, r.Deadline, r.Lost)
+		}
+		if err := rdb.Check(r.Payload); err != nil {
+			t.Fatal(err)
+		}
+		if got, n := r.Payload[:len(r.Payload)-10], len(want[i].bytes)-10; !bytes.Equal(got, want[i].bytes[:n]) {
+			t.Errorf("%s: got %q, want %q", want[i].from, got, want[i].bytes[:n])
+		}
+	}
+}
+
+// Deadlines in seconds, marks of use, libraries and old hashes are read; streams and values of modules
+// are named.
+func TestRecordsOfEachKindAreRead(t *testing.T) {
+	for name, c := range map[string]struct {
+		bytes string
+		want  rdb.Record
+	}{
+		"seconds":     {"\xfd\x05\x00\x00\x00\x00\x01k\x01v", rdb.Record{Key: []byte("k"), Deadline: 5000}},
+		"past":        {"\xfd\xfe\xff\xff\xff\x00\x01k\x01v", rdb.Record{Key: []byte("k"), Deadline: 1}},
+		"idle":        {"\xf8\x41\x00\x00\x01k\x01v", rdb.Record{Key: []byte("k"), Idle: 256}},
+		"uses":        {"\xf9\x07\x00\x01k\x01v", rdb.Record{Key: []byte("k"), Uses: 7}},
+		"library":     {"\xf5\x04code", rdb.Record{Library: []byte("code")}},
+		"zipmap":      {"\x09\x01k\x0e\x02\x01f\x01\x02v\x00\x00\x02gg\x00\x00\xff", rdb.Record{Key: []byte("k")}},
+		"number":      {"\x00\xc0\x05\x01v", rdb.Record{Key: []byte("5")}},
+		"empty key":   {"\x00\x00\x01v", rdb.Record{Key: []byte{}}},
+		"large value": {"\x00\x01k\x80\x00\x10\x00\x01" + strings.Repeat("v", room+1), rdb.Record{Key: []byte("k"), Lost: "value of more than 1048576 bytes"}},
+		"module": {
+			"\x07\x01k\x81\x24\x5e\x09\x3e\x2f\xe4\x50\x03\x01\x05\x02\x05\x05\x01a\x04abcdefgh\x03abcd\x00",
+			rdb.Record{Key: []byte("k"), Lost: "value of the module type JF4JPi_kU"},
+		},
+	} {
+		list, err := records(stream(sealed("REDIS0009" + c.bytes)))
+		if !errors.Is(err, io.EOF) || len(list) != 1 {
+			t.Errorf("%s: %d records, %v", name, len(list), err)
+			continue
+		}
+		got := list[0]
+		if got.Payload == nil == (c.want.Lost == "" && c.want.Library == nil) {
+			t.Errorf("%s: the payload is %q", name, got.Payload)
+		}
+		got.Payload = nil
+		if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", c.want) {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+// A file that was changed in any byte, or cut short, is refused.
+func TestDamagedStreamsAreRefused(t *testing.T) {
+	whole := file(t)
+	for i := range whole {
+		if _, err := records(stream(whole[:i])); errors.Is(err, io.EOF) {
+			t.Fatalf("the first %d bytes: %v", i, err)
+		}
+		damaged := bytes.Clone(whole)
+		damaged[i] ^= 0x10
+		if _, err := records(stream(damaged)); errors.Is(err, io.EOF) {
+			t.Fatalf("byte %d changed: %v", i, err)
+		}
+	}
+}
+
+// written are the keys in testdata/*.rdb, in the notation of payloads.txt. Their names say which server has
+// written them. Fields have deadlines from Redis 7.4 on.
+func written() map[string]string {
+	many := map[string][]string{}
+	add := func(key, format string, args ...any) { many[key] = append(many[key], fmt.Sprintf(format, args...)) }
+	for i := 1; i <= 200; i++ {
+		add("manyscores", "member%d~%v", i, float64(i)/8)
+		add("manywords", "w%d", i)
+		add("manyitems", "%s", strings.Repeat("i", i))
+		if i == 7 {
+			add("manyfields", "f7=7@4102444800123")
+			continue
+		}
+		add("manyfields", "f%d=%d", i, i)
+	}
+	all := map[string]string{
+		"text": "hello", "number": "12345", "long": strings.Repeat("x", 500), "later": "v", "other": "db",
+		"list": "a|b|3|-70000", "ints": "1|2|300", "words": "7|a|b", "hash": "f=v@4102444800123|g=1", "scores": "a~1|b~2.5|c~-Inf",
+		"stream": "stream",
+	}
+	for key, elements := range many {
+		if key != "manyitems" {
+			slices.Sort(elements)
+		}
+		all[key] = strings.Join(elements, "|")
+	}
+	return all
+}
+
+func TestFilesOfServersAreRead(t *testing.T) {
+	for _, server := range []string{"redis-6.2", "redis-7.0", "redis-7.4", "redis-8.6", "valkey-9.1"} {
+		b, err := os.ReadFile("testdata/" + server + ".rdb")
+		if err != nil {
+			t.Fatal(err)
+		}
+		list, err := records(stream(b))
+		if !errors.Is(err, io.EOF) {
+			t.Errorf("%s: %v", server, err)
+		}
+		want := written()
+		for _, r := range list {
+			if r.Library != nil {
+				continue
+			}
+			got := r.Lost
+			if r.Payload != nil {
+				in, err := rdb.NewReader(r.Payload, room)
+				if err != nil {
+					t.Fatal(err)
+				}
+				got = strings.Join(show(in.Kind(), in), "|")
+			}
+			key := string(r.Key)
+			expected := want[key]
+			if server < "redis-7.4" {
+				expected = strings.ReplaceAll(expected, "@4102444800123", "")
+			}
+			if got != expected {
+				t.Errorf("%s: %s is %q, want %q", server, key, got, expected)
+			}
+			if until := map[string]int64{"later": 4102444800123}[key]; r.Deadline != until || r.DB != map[string]int{"other": 3}[key] {
+				t.Errorf("%s: %s is in %d until %d", server, key, r.DB, r.Deadline)
+			}
+			delete(want, key)
+		}
+		if len(want) > 0 {
+			t.Errorf("%s: %d keys are missing", server, len(want))
+		}
+	}
+}
+
+// What Redis 8.6 and 8.8 have added is passed over: producers of streams, entries that were given back, arrays.
+func TestNewTypesArePassedOver(t *testing.T) {
+	for name, want := range map[string][]string{"redis-8.6-stream": {"stream"}, "redis-8.8-new": {"array", "array", "stream"}} {
+		b, err := os.ReadFile("testdata/" + name + ".rdb")
+		if err != nil {
+			t.Fatal(err)
+		}
+		list, err := records(stream(b))
+		var lost []string
+		for _, r := range list {
+			lost = append(lost, r.Lost)
+		}
+		if slices.Sort(lost); !errors.Is(err, io.EOF) || !slices.Equal(lost, want) {
+			t.Errorf("%s: got %q, %v", name, lost, err)
+		}
+	}
+}
+
+// A large collection becomes several commands that none is large of, and all elements are in them.
+func TestLargeCollectionsAreDivided(t *testing.T) {
+	const n = 25_000
+	w := rdb.NewWriter(rdb.List, n, 0, 0)
+	for i := range n {
+		w.Add(&rdb.Element{Name: fmt.Appendf(nil, "item %d", i)})
+	}
+	r := rdb.Record{Key: []byte("k"), Deadline: 77, Payload: w.Payload()}
+	var names []string
+	var items int
+	err := r.Commands(room, func(args [][]byte) error {
+		names = append(names, string(args[0]))
+		if string(args[0]) == "RPUSH" {
+			for _, item := range args[2:] {
+				if want := fmt.Sprintf("item %d", items+10_000); string(item) != want {
+					t.Fatalf("got %s, want %s", item, want)
+				}
+				items++
+			}
+		}
+		return nil
+	})
+	if want := []string{"RESTORE", "RPUSH", "RPUSH", "PEXPIREAT"}; err != nil || !slices.Equal(names, want) || items != n-10_000 {
+		t.Errorf("got %v with %d items, %v, want %v", names, items, err, want)
+	}
+}
+
+// FuzzStream: no file makes a Stream panic or keep more than it may, and the commands of each record
+// can be made or are refused.
+func FuzzStream(f *testing.F) {
+	whole := file(f)
+	f.Add(whole)
+	for i := 0; i < len(whole); i += 100 {
+		f.Add(append([]byte("REDIS0012"), whole[i:]...))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		s := stream(b)
+		for {
+			r, err := s.Next()
+			if err != nil {
+				return
+			}
+			if len(r.Payload) > room+11 || len(r.Key) > room || len(r.Library) > room {
+				t.Fatalf("a record has %d and %d bytes", len(r.Key), len(r.Payload))
+			}
+			if r.Lost != "" {
+				continue
+			}
+			_ = r.Commands(room, func(args [][]byte) error {
+				if len(args) < 4 {
+					t.Fatalf("command %q", args)
+				}
+				return nil
+			})
+		}
+	})
+}

@@ -1,0 +1,35 @@
+package redisconf_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/redisconf"
+)
+
+// Each directive has one entry, and a reason and a syntax unless Holdfast has it, too.
+func TestDictionaryIsComplete(t *testing.T) {
+	seen := map[string]bool{}
+	for d := range redisconf.All() {
+		for _, name := range []string{d.Name, d.Alias} {
+			if name != "" && (seen[name] || name != strings.ToLower(name)) {
+				t.Errorf("%s is listed twice, or not in lower case", name)
+			}
+			seen[name] = true
+		}
+		if served := d.Fate() == redisconf.Served; served != (d.Takes == "") {
+			t.Errorf("%s: its syntax is %q", d.Name, d.Takes)
+		}
+		if d.Fate() == redisconf.Served && (d.Default != "" || d.Holds) {
+			t.Errorf("%s: package config has its default", d.Name)
+		}
+		if found, ok := redisconf.Find(strings.ToUpper(d.Name)); !ok || found != d {
+			t.Errorf("%s is not found", d.Name)
+		}
+	}
+	for _, s := range redisconf.Subs() {
+		if found, ok := redisconf.FindSub(strings.ToUpper(s.Name)); !ok || found.Name != s.Name || s.Args == 0 {
+			t.Errorf("sentinel %s: got %+v", s.Name, found)
+		}
+	}
+}

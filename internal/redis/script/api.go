@@ -1,0 +1,249 @@
+package script
+
+import (
+	"crypto/sha1" //nolint:gosec // the names of scripts are SHA-1 in Redis's protocol
+	"encoding/hex"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/lua"
+)
+
+// SHA1 is the name of a script: 40 lower-case hex digits.
+func SHA1[T ~string | ~[]byte](text T) string {
+	sum := sha1.Sum([]byte(text)) //nolint:gosec // see the import
+	return hex.EncodeToString(sum[:])
+}
+
+// Levels of redis.log.
+const (
+	logDebug = iota
+	logVerbose
+	logNotice
+	logWarning
+)
+
+// Flags of redis.set_repl.
+const (
+	replNone    = 0
+	replAOF     = 1
+	replReplica = 2
+	replAll     = replAOF | replReplica
+)
+
+// numberOfVersion is a version "7.2.4" as REDIS_VERSION_NUM has it: a byte for each part.
+func numberOfVersion(version string) (n float64) {
+	for part := range strings.SplitSeq(version, ".") {
+		digits, _ := lua.ParseNumber(part)
+		n = float64(n*256) + digits
+	}
+	return n
+}
+
+// basics is a table "redis" with some functions, and what all such tables have.
+func (r *runner) basics(functions ...lua.Member) *lua.Table {
+	t := r.state.Library(append(functions, lua.Member{Name: "log", Call: r.log})...)
+	for _, c := range []struct {
+		name  string
+		value int
+	}{
+		{"LOG_DEBUG", logDebug},
+		{"LOG_VERBOSE", logVerbose},
+		{"LOG_NOTICE", logNotice},
+		{"LOG_WARNING", logWarning},
+		{"REPL_NONE", replNone},
+		{"REPL_AOF", replAOF},
+		{"REPL_SLAVE", replReplica},
+		{"REPL_REPLICA", replReplica},
+		{"REPL_ALL", replAll},
+	} {
+		t.SetField(c.name, lua.Number(float64(c.value)))
+	}
+	t.SetField("REDIS_VERSION", lua.String(r.engine.version))
+	t.SetField("REDIS_VERSION_NUM", lua.Number(numberOfVersion(r.engine.version)))
+	return t
+}
+
+// calls are the functions that scripts and functions have.
+func (r *runner) calls() []lua.Member {
+	return []lua.Member{
+		{Name: "call", Call: r.call},
+		{Name: "pcall", Call: r.pcall},
+		{Name: "error_reply", Call: r.errorReply},
+		{Name: "status_reply", Call: r.statusReply},
+		{Name: "sha1hex", Call: r.sha1hex},
+		{Name: "setresp", Call: r.setResp},
+		{Name: "set_repl", Call: r.setRepl},
+		{Name: "acl_check_cmd", Call: r.mayCall},
+	}
+}
+
+// evalOnly are the functions that scripts have in addition.
+func (r *runner) evalOnly() []lua.Member {
+	return []lua.Member{
+		{Name: "replicate_commands", Call: r.answers(lua.Bool(true))},
+		{Name: "breakpoint", Call: r.answers(lua.Bool(false))},
+		{Name: "debug", Call: r.answers()},
+	}
+}
+
+// call is redis.call.
+func (r *runner) call(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	reply, failed := r.command(args)
+	if failed {
+		return nil, &lua.Error{Value: reply}
+	}
+	return r.state.Return(reply), nil
+}
+
+// pcall is redis.pcall.
+func (r *runner) pcall(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	reply, _ := r.command(args)
+	return r.state.Return(reply), nil
+}
+
+// command carries out a command of the script.
+func (r *runner) command(args []lua.Value) (reply lua.Value, failed bool) {
+	words, problem := r.words(args)
+	if problem != "" {
+		return r.failure(problem), true
+	}
+	v := r.carryOut(words)
+	if !v.IsError() {
+		return r.value(v), false
+	}
+	reply = r.failure("-" + string(v.Bytes()))
+	reply.Table().SetField("ignore_error_stats_update", lua.Bool(true))
+	return reply, true
+}
+
+// words are the arguments of a command as the host gets them. They are valid until the next call.
+func (r *runner) words(args []lua.Value) (words [][]byte, problem string) {
+	if len(args) == 0 {
+		return nil, "Please specify at least one argument for this redis lib call"
+	}
+	r.ends, r.bytes = r.ends[:0], r.bytes[:0]
+	for _, v := range args {
+		switch v.Kind() {
+		case lua.KindNumber:
+			r.state.Spend(lua.TextWork)
+			r.bytes = lua.AppendNumber(r.bytes, v.Number(), 17)
+		case lua.KindString:
+			r.state.Allocate(int64(len(v.Text())))
+			r.bytes = append(r.bytes, v.Text()...)
+		default:
+			return nil, "Lua redis lib command arguments must be strings or integers"
+		}
+		r.ends = append(r.ends, len(r.bytes))
+	}
+	r.args = r.args[:0]
+	from := 0
+	for _, to := range r.ends {
+		r.args = append(r.args, r.bytes[from:to:to])
+		from = to
+	}
+	return r.args, ""
+}
+
+// failure is an error as scripts see it: a table. A text without a dash in front has no code yet.
+func (r *runner) failure(text string) lua.Value {
+	r.state.Spend(3 * int64(len(text))) // it is scanned and concatenated before it is copied
+	code := "ERR"
+	if rest, coded := strings.CutPrefix(text, "-"); coded {
+		text = rest
+		if before, after, found := strings.Cut(rest, " "); found {
+			code, text = before, after
+		}
+	}
+	t := r.state.NewTable(0, 0)
+	t.SetField("err", r.state.Text(code+" "+strings.Trim(text, "\r\n")))
+	return lua.Of(t)
+}
+
+// raise is failure as an error that ends the script, unless it catches it.
+func (r *runner) raise(text string) error { return &lua.Error{Value: r.failure(text)} }
+
+// errorReply is redis.error_reply.
+func (r *runner) errorReply(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	if len(args) != 1 || !args[0].IsString() {
+		return r.state.Return(r.failure("wrong number or type of arguments")), nil
+	}
+	return r.state.Return(r.failure("-" + strings.TrimPrefix(args[0].Text(), "-"))), nil
+}
+
+// statusReply is redis.status_reply.
+func (r *runner) statusReply(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	if len(args) != 1 || !args[0].IsString() {
+		return r.state.Return(r.failure("wrong number or type of arguments")), nil
+	}
+	return r.state.Return(r.record("ok", args[0])), nil
+}
+
+// sha1hex is redis.sha1hex.
+func (r *runner) sha1hex(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	if len(args) != 1 {
+		return nil, r.raise("wrong number of arguments")
+	}
+	text, _ := args[0].ToText() // anything else counts as an empty text
+	r.state.Spend(int64(len(text)))
+	return r.state.Return(r.state.Text(SHA1(text))), nil
+}
+
+// log is redis.log. It checks its arguments and writes nothing: the message may hold keys and values,
+// and each node would write it, again at each start.
+func (r *runner) log(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	if len(args) < 2 {
+		return nil, r.raise("redis.log() requires two arguments or more.")
+	}
+	level, ok := r.state.ToNumber(args[0])
+	if !ok {
+		return nil, r.raise("First argument must be a number (log level).")
+	}
+	if n := lua.Integer(level); n < logDebug || n > logWarning {
+		return nil, r.raise("Invalid debug level.")
+	}
+	return nil, nil
+}
+
+// setResp is redis.setresp.
+func (r *runner) setResp(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	if len(args) != 1 {
+		return nil, r.raise("redis.setresp() requires one argument.")
+	}
+	n, _ := r.state.ToNumber(args[0])
+	proto := lua.Integer(n)
+	if proto != 2 && proto != 3 {
+		return nil, r.raise("RESP version must be 2 or 3.")
+	}
+	r.proto = int(proto)
+	return nil, nil
+}
+
+// setRepl is redis.set_repl. Every node runs the whole script, so it only checks its argument.
+func (r *runner) setRepl(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	if len(args) != 1 {
+		return nil, r.raise("redis.set_repl() requires two arguments.")
+	}
+	n, _ := r.state.ToNumber(args[0])
+	if flags := lua.Integer(n); flags&^replAll != 0 {
+		return nil, r.raise("Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")
+	}
+	return nil, nil
+}
+
+// mayCall is redis.acl_check_cmd.
+func (r *runner) mayCall(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	words, problem := r.words(args)
+	if problem != "" {
+		return nil, r.raise(problem)
+	}
+	permitted, known := r.host.Permits(words)
+	if !known {
+		return nil, r.raise("Invalid command passed to redis.acl_check_cmd()")
+	}
+	return r.state.Return(lua.Bool(permitted)), nil
+}
+
+// answers is a function that always returns the same.
+func (r *runner) answers(results ...lua.Value) lua.Builtin {
+	return func(*lua.State, []lua.Value) ([]lua.Value, error) { return r.state.Return(results...), nil }
+}

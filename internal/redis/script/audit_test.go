@@ -1,0 +1,166 @@
+package script
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/lua"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// auditValues are Lua expressions for the arguments of builtins. S is a huge string of letters, and
+// T a long list.
+var auditValues = []string{
+	`1`, `-1`, `2e5`, `1e308`, `'a'`, `'(.)'`, `'%q%5s'`, `'s'`, `'b'`, `{}`, `function(...) return S end`,
+	`S`, `DIGITS`, `LINES`, `FORMAT`, `JSON`, `PACKED`, `T`, `{S, S, S, S}`, `{[S] = S}`, `coroutine.create(function(...) return ... end)`,
+}
+
+// auditThirdValues are the expressions for a third argument.
+var auditThirdValues = []string{`1`, `S`, `function(...) return S end`}
+
+// auditPrelude defines the names that auditValues use.
+const auditPrelude = `local S, DIGITS, LINES, FORMAT, JSON, PACKED, LIST = ...
+	local T = USES_T and {unpack(LIST)}
+`
+
+// alwaysFails has the builtins that raise an error by design when the audit calls them.
+var alwaysFails = []string{"error", "coroutine.yield", "string.dump", "table.setn"}
+
+// auditHost answers every command with OK, and charges what the server charges for any command.
+type auditHost struct{ loading }
+
+func (h *auditHost) Call([][]byte) resp.Value { h.left -= 500; return resp.OK }
+
+func (*auditHost) Permits([][]byte) (permitted, known bool) { return true, true }
+
+func (*auditHost) MemoryLeft() int64 { return 64 << 20 }
+
+// builtins returns the functions that are reachable from a table, by their qualified names.
+func builtins(t *lua.Table, prefix string) map[string]lua.Value {
+	found := map[string]lua.Value{}
+	for key, v := range t.All() {
+		switch name := prefix + key.Text(); {
+		case v.Kind() == lua.KindFunction:
+			found[name] = v
+		case v.Table() != nil && prefix == "" && name != "_G" && name != "server":
+			maps.Copy(found, builtins(v.Table(), name+"."))
+		}
+	}
+	return found
+}
+
+type builtinAudit struct {
+	runner *runner
+	huge   []lua.Value // the arguments of auditPrelude
+	chunks map[string]*lua.Chunk
+}
+
+func newBuiltinAudit() *builtinAudit {
+	const size = 128 << 10
+	a := &builtinAudit{runner: newRunner(New("7.2.4")), chunks: map[string]*lua.Chunk{}}
+	for _, text := range []string{
+		strings.Repeat("a", size), strings.Repeat("1", size), "E " + strings.Repeat("\n", size), strings.Repeat("b", size),
+		"[" + strings.Repeat(`{"a":[1,"\n"]},`, size/16) + "1]", "\xdc\xff\xff" + strings.Repeat("\x91\xa1a", 0xffff),
+	} {
+		a.huge = append(a.huge, lua.String(text))
+	}
+	list := a.runner.state.NewTable(0, 0)
+	for i := range 7000 {
+		list.SetIndex(i+1, lua.Number(float64(i*7919%7001)+0.1))
+	}
+	a.huge = append(a.huge, lua.Of(list))
+	return a
+}
+
+// call evaluates the expressions, calls f with the results, and converts what it returns to a reply.
+func (a *builtinAudit) call(t *testing.T, f lua.Value, expressions []string) (cost testkit.Cost, work int64, failure string) {
+	t.Helper()
+	source := strings.Join(expressions, ", ")
+	if a.chunks[source] == nil {
+		prelude := strings.Replace(auditPrelude, "USES_T", fmt.Sprint(slices.Contains(expressions, "T")), 1)
+		chunk, err := lua.Compile("@audit", prelude+"return "+source)
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.chunks[source] = chunk
+	}
+	r, s := a.runner, a.runner.state
+	const limit = 3_000_000 // quadratic patterns must not take long
+	_ = r.run(&auditHost{loading{left: limit}}, func() {
+		r.registry.bodies = map[string]lua.Value{}
+		args, err := s.Run(a.chunks[source], r.globals, a.huge...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		args = slices.Clone(args)
+		before := s.Left()
+		cost = testkit.Measure(func() {
+			_ = s.Protect(func() {
+				results, err := s.Call(f, args...)
+				if err != nil {
+					failure = "error: " + err.Error()[:min(len(err.Error()), 100)]
+				}
+				r.result(results, err, "audit")
+			})
+		})
+		work = before - max(s.Left(), 0)
+	})
+	return cost, work, failure
+}
+
+// explore calls try with lists of up to three arguments. It does not extend a list whose last argument
+// the builtin rejects. try returns the text of the error.
+func explore(args []string, try func(args []string) string) {
+	if strings.Contains(try(args), fmt.Sprintf("bad argument #%d ", len(args))) || len(args) == 3 {
+		return
+	}
+	values := auditValues
+	if len(args) == 2 {
+		values = auditThirdValues
+	}
+	for _, v := range values {
+		explore(append(slices.Clip(args), v), try)
+	}
+}
+
+// P7: no Lua builtin uses much more memory or CPU time than it is charged for. The short form checks
+// allocated bytes; the long form also checks CPU time.
+func TestCostAudit(t *testing.T) {
+	a := newBuiltinAudit()
+	all := builtins(a.runner.globals, "")
+	maps.Copy(all, builtins(a.runner.loading.Table(), "redis."))
+	auditor := testkit.NewAuditor(!testing.Short(), func() (testkit.Cost, int64) {
+		cost, work, _ := a.call(t, all["table.sort"], []string{"T"})
+		return cost, work
+	})
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		t.Run(name, func(t *testing.T) {
+			const failuresShown = 3
+			succeeded, failures := slices.Contains(alwaysFails, name), 0
+			try := func(args []string) (failure string) {
+				cost, work, covered := auditor.Check(func() (cost testkit.Cost, work int64) {
+					cost, work, failure = a.call(t, all[name], args)
+					return cost, work
+				})
+				succeeded = succeeded || failure == ""
+				if !covered {
+					if failures++; failures <= failuresShown {
+						t.Errorf("%s(%s): allocated %d bytes in %v, but was charged %d", name, strings.Join(args, ", "), cost.Bytes, cost.CPU, work)
+					}
+				}
+				return failure
+			}
+			explore(nil, try)
+			for _, args := range [][]string{{"3"}, {"unpack(LIST)"}, {"FORMAT:sub(-7000)", "unpack(LIST)"}} {
+				try(args)
+			}
+			if !succeeded {
+				t.Error("the audit does not cover this builtin, because no call succeeds: add suitable auditValues")
+			}
+		})
+	}
+}

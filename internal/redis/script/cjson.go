@@ -1,0 +1,355 @@
+package script
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/lua"
+)
+
+// jsonSettings are what scripts can change of "cjson". Each run begins with the defaults.
+type jsonSettings struct {
+	sparseConvert int // 1: lists with too many holes become objects; 0: they are an error
+	sparseRatio   int // how many times more places than elements a list may have; 0 allows any
+	sparseSafe    int // lists with up to so many places may have any holes
+	encodeDepth   int
+	decodeDepth   int
+	encodeInvalid int // what becomes of infinite numbers: see the constants
+	decodeInvalid int // 1: numbers that JSON does not know, such as 0x10 and nan, are read
+	digits        int // of numbers
+	keepBuffer    int // changes nothing
+}
+
+// Values of jsonSettings.encodeInvalid.
+const (
+	invalidFails = iota
+	invalidAsText
+	invalidAsNull
+)
+
+func (c *jsonSettings) reset() {
+	*c = jsonSettings{
+		sparseRatio: 2, sparseSafe: 10, encodeDepth: 1000, decodeDepth: 1000,
+		decodeInvalid: 1, digits: lua.TextDigits, keepBuffer: 1,
+	}
+}
+
+// jsonLibrary returns the table "cjson", as lua-cjson 2.1 has it. The caller resets the settings.
+func jsonLibrary(s *lua.State, c *jsonSettings) *lua.Table {
+	library := s.Library(
+		lua.Member{Name: "encode", Call: c.encode},
+		lua.Member{Name: "decode", Call: c.decode},
+		lua.Member{Name: "encode_sparse_array", Call: c.setSparseArray},
+		lua.Member{Name: "encode_max_depth", Call: setNumber(&c.encodeDepth, 1, math.MaxInt32)},
+		lua.Member{Name: "decode_max_depth", Call: setNumber(&c.decodeDepth, 1, math.MaxInt32)},
+		lua.Member{Name: "encode_number_precision", Call: setNumber(&c.digits, 1, 14)},
+		lua.Member{Name: "encode_keep_buffer", Call: setChoice(&c.keepBuffer)},
+		lua.Member{Name: "encode_invalid_numbers", Call: setChoice(&c.encodeInvalid, "null")},
+		lua.Member{Name: "decode_invalid_numbers", Call: setChoice(&c.decodeInvalid)},
+		lua.Member{Name: "new", Call: func(s *lua.State, _ []lua.Value) ([]lua.Value, error) {
+			own := &jsonSettings{}
+			own.reset()
+			return s.Return(lua.Of(jsonLibrary(s, own))), nil
+		}},
+	)
+	library.SetField("null", lua.Null)
+	library.SetField("_NAME", lua.String("cjson"))
+	library.SetField("_VERSION", lua.String("2.1.0"))
+	return library
+}
+
+// setNumber returns a function that changes a setting, if there is an argument, and returns it.
+func setNumber(setting *int, least, most int) lua.Builtin {
+	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+		a := jsonArguments(s, args, 1)
+		number(&a, 1, setting, least, most)
+		return s.Return(lua.Number(float64(*setting))), a.Err
+	}
+}
+
+// setChoice returns a function for a setting with the values off, on and perhaps more.
+func setChoice(setting *int, more ...string) lua.Builtin {
+	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+		a := jsonArguments(s, args, 1)
+		choice(&a, 1, setting, more...)
+		if *setting > 1 {
+			return s.Return(lua.String(more[*setting-2])), a.Err
+		}
+		return s.Return(lua.Bool(*setting == 1)), a.Err
+	}
+}
+
+func (c *jsonSettings) setSparseArray(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+	a := jsonArguments(s, args, 3)
+	choice(&a, 1, &c.sparseConvert)
+	number(&a, 2, &c.sparseRatio, 0, math.MaxInt32)
+	number(&a, 3, &c.sparseSafe, 0, math.MaxInt32)
+	return s.Return(
+		lua.Bool(c.sparseConvert == 1), lua.Number(float64(c.sparseRatio)), lua.Number(float64(c.sparseSafe)),
+	), a.Err
+}
+
+// jsonArguments refuses more arguments than most.
+func jsonArguments(s *lua.State, args []lua.Value, most int) lua.Arguments {
+	a := s.Arguments(args)
+	if len(args) > most {
+		a.Fail(most+1, "found too many arguments")
+	}
+	return a
+}
+
+// number changes a setting to an argument, unless that is nil.
+func number(a *lua.Arguments, i int, setting *int, least, most int) {
+	if a.Get(i).IsNil() {
+		return
+	}
+	n := int(int32(a.Integer(i)))
+	if n < least || n > most {
+		a.Fail(1, fmt.Sprintf("expected integer between %d and %d", least, most)) // it always names the first
+	}
+	if a.Err == nil {
+		*setting = n
+	}
+}
+
+// choice changes a setting to an argument, unless that is nil: a boolean, "off", "on" or one more.
+func choice(a *lua.Arguments, i int, setting *int, more ...string) {
+	v := a.Get(i)
+	if v.IsNil() || a.Err != nil {
+		return
+	}
+	chosen := 0
+	if v.Kind() != lua.KindBoolean {
+		text, _, _ := strings.Cut(a.Text(i), "\x00")
+		if chosen = slices.Index(append([]string{"off", "on"}, more...), text); chosen < 0 {
+			a.Fail(i, "invalid option '"+text+"'")
+		}
+	} else if v.Truth() {
+		chosen = 1
+	}
+	if a.Err == nil {
+		*setting = chosen
+	}
+}
+
+func (c *jsonSettings) encode(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+	if len(args) != 1 {
+		a := s.Arguments(args)
+		a.Fail(1, "expected 1 argument")
+		return nil, a.Err
+	}
+	e := jsonEncoder{jsonSettings: c, state: s, Buffer: s.Buffer(), held: 1}
+	e.value(args[0], 0)
+	if e.err != nil {
+		return nil, e.err
+	}
+	return s.Return(e.Value()), nil
+}
+
+// jsonEncoder makes a JSON text. After an error it does nothing of use any more.
+type jsonEncoder struct {
+	*jsonSettings
+	lua.Buffer
+	state *lua.State
+	held  int // the values under way, which bounds the nesting
+	err   error
+}
+
+func (e *jsonEncoder) fail(v lua.Value, why string) {
+	if e.err == nil {
+		e.err = e.state.Errorf("Cannot serialise %s: %s", v.Kind(), why)
+	}
+}
+
+func (e *jsonEncoder) value(v lua.Value, depth int) {
+	e.state.Spend(convertWork)
+	switch v.Kind() {
+	case lua.KindString:
+		e.text(v.Text())
+	case lua.KindNumber:
+		e.number(v)
+	case lua.KindBoolean:
+		if v.Truth() {
+			e.Add("true")
+		} else {
+			e.Add("false")
+		}
+	case lua.KindTable:
+		e.table(v, depth+1)
+	default:
+		if !v.IsNil() && !v.Equal(lua.Null) {
+			e.fail(v, "type not supported")
+		}
+		e.Add("null")
+	}
+}
+
+func (e *jsonEncoder) text(text string) {
+	e.state.Spend(int64(len(text))) // for looking at each byte
+	e.Add(`"`)
+	for text != "" {
+		i := 0
+		for i < len(text) && jsonEscape(text[i]) == "" {
+			i++
+		}
+		e.Add(text[:i])
+		if text = text[i:]; text != "" {
+			e.state.Spend(convertWork)
+			e.Add(jsonEscape(text[0]))
+			text = text[1:]
+		}
+	}
+	e.Add(`"`)
+}
+
+// jsonEscape is how a byte is written in a string, or "" if it stands for itself.
+func jsonEscape(c byte) string {
+	const hex = "0123456789abcdef"
+	switch c {
+	case '"':
+		return `\"`
+	case '\\':
+		return `\\`
+	case '/':
+		return `\/`
+	case '\b':
+		return `\b`
+	case '\t':
+		return `\t`
+	case '\n':
+		return `\n`
+	case '\f':
+		return `\f`
+	case '\r':
+		return `\r`
+	}
+	if c < ' ' || c == 0x7f {
+		return `\u00` + hex[c>>4:c>>4+1] + hex[c&15:c&15+1]
+	}
+	return ""
+}
+
+func (e *jsonEncoder) number(v lua.Value) {
+	n := v.Number()
+	if math.IsNaN(n) || math.IsInf(n, 0) {
+		switch {
+		case e.encodeInvalid == invalidFails:
+			e.fail(v, "must not be NaN or Inf")
+		case e.encodeInvalid == invalidAsNull:
+			e.Add("null")
+			return
+		case math.IsNaN(n):
+			e.Add("nan")
+			return
+		}
+	}
+	e.state.Spend(lua.TextWork)
+	var room [32]byte
+	e.AddBytes(lua.AppendNumber(room[:0], n, e.digits)...)
+}
+
+func (e *jsonEncoder) table(v lua.Value, depth int) {
+	if depth > e.encodeDepth || e.held+3 > lua.MaxValues {
+		if e.err == nil {
+			e.err = e.state.Errorf("Cannot serialise, excessive nesting (%d)", depth)
+		}
+		return
+	}
+	if length := e.places(v); length > 0 {
+		e.list(v.Table(), length, depth)
+	} else {
+		e.object(v.Table(), depth)
+	}
+}
+
+// places is the largest key of a list, or 0 if the table must become an object.
+func (e *jsonEncoder) places(v lua.Value) int {
+	last, elements := 0., 0.
+	for key := range v.Table().All() {
+		e.state.Spend(entryWork)
+		n := key.Number()
+		if n < 1 || n != math.Floor(n) {
+			return 0
+		}
+		elements++
+		if n > last {
+			last = n
+		}
+		if last > math.MaxInt32 {
+			last = math.MinInt32 // this is how C converts it
+		}
+	}
+	most := int32(int(elements) * e.sparseRatio) // C computes with 32 bits
+	if e.sparseRatio > 0 && last > float64(most) && last > float64(e.sparseSafe) {
+		if e.sparseConvert == 0 {
+			e.fail(v, "excessively sparse array")
+		}
+		return 0
+	}
+	return int(last)
+}
+
+func (e *jsonEncoder) list(t *lua.Table, length, depth int) {
+	e.held++
+	e.Add("[")
+	for i := 1; i <= length && e.err == nil; i++ {
+		if i > 1 {
+			e.Add(",")
+		}
+		e.value(t.Index(i), depth)
+	}
+	e.Add("]")
+	e.held--
+}
+
+func (e *jsonEncoder) object(t *lua.Table, depth int) {
+	e.held += 2
+	e.Add("{")
+	separator := ""
+	for key, value := range t.All() {
+		e.Add(separator)
+		separator = ","
+		switch key.Kind() {
+		case lua.KindString:
+			e.text(key.Text())
+		case lua.KindNumber:
+			e.Add(`"`)
+			e.number(key)
+			e.Add(`"`)
+		default:
+			e.fail(key, "table key must be a number or string")
+		}
+		if e.err != nil {
+			return
+		}
+		e.Add(":")
+		if e.value(value, depth); e.err != nil {
+			return
+		}
+	}
+	e.Add("}")
+	e.held -= 2
+}
+
+func (c *jsonSettings) decode(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+	a := s.Arguments(args)
+	if len(args) != 1 {
+		a.Fail(1, "expected 1 argument")
+	}
+	data := a.Text(1)
+	if a.Err != nil {
+		return nil, a.Err
+	}
+	if len(data) >= 2 && (data[0] == 0 || data[1] == 0) {
+		return nil, s.Errorf("JSON parser does not support UTF-16 or UTF-32")
+	}
+	d := jsonDecoder{jsonSettings: c, state: s, data: s.CText(data), held: 1}
+	d.next()
+	value := d.value()
+	if d.next(); d.err == nil && d.token.kind != jsonEnd {
+		d.expected("the end")
+	}
+	return s.Return(value), d.err
+}

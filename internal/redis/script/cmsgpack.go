@@ -1,0 +1,340 @@
+package script
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/holdfast/holdfast/internal/redis/lua"
+)
+
+// msgpackLibrary returns the table "cmsgpack", which converts values to MessagePack and back. It is
+// the format of lua-cmsgpack 0.4: without types for binary data, and with whole numbers for all that
+// are whole.
+func msgpackLibrary(s *lua.State) *lua.Table {
+	library := s.Library(
+		lua.Member{Name: "pack", Call: msgpackPack},
+		lua.Member{Name: "unpack", Call: msgpackUnpack},
+		lua.Member{Name: "unpack_one", Call: msgpackUnpackOne},
+		lua.Member{Name: "unpack_limit", Call: msgpackUnpackLimit},
+	)
+	library.SetField("_NAME", lua.String("cmsgpack"))
+	library.SetField("_VERSION", lua.String("lua-cmsgpack 0.4.0"))
+	library.SetField("_COPYRIGHT", lua.String("Copyright (C) 2012, Salvatore Sanfilippo"))
+	library.SetField("_DESCRIPTION", lua.String("MessagePack C implementation for Lua"))
+	return library
+}
+
+// deepestPack is how many tables can be within each other. Deeper ones are packed as nil.
+const deepestPack = 16
+
+func msgpackPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+	if len(args) == 0 {
+		a := s.Arguments(args)
+		a.Fail(0, "MessagePack pack needs input.")
+		return nil, a.Err
+	}
+	p := packer{s, s.Buffer()}
+	for _, v := range args {
+		p.value(v, 0)
+	}
+	return s.Return(p.Value()), nil
+}
+
+type packer struct {
+	state *lua.State
+	lua.Buffer
+}
+
+func (p *packer) value(v lua.Value, depth int) {
+	p.state.Spend(convertWork)
+	switch v.Kind() {
+	case lua.KindString:
+		p.text(v.Text())
+	case lua.KindNumber:
+		p.number(v.Number())
+	case lua.KindBoolean:
+		if v.Truth() {
+			p.AddBytes(0xc3)
+		} else {
+			p.AddBytes(0xc2)
+		}
+	case lua.KindTable:
+		if depth < deepestPack {
+			p.table(v.Table(), depth+1)
+			return
+		}
+		fallthrough
+	default:
+		p.AddBytes(0xc0)
+	}
+}
+
+const (
+	convertWork = 60 // for each value that is converted
+	entryWork   = 5  // for each entry of a table, before
+)
+
+func (p *packer) text(text string) {
+	switch n := len(text); {
+	case n < 32:
+		p.AddBytes(0xa0 | byte(n))
+	case n <= math.MaxUint8:
+		p.sized(0xd9, uint64(n), 1)
+	case n <= math.MaxUint16:
+		p.sized(0xda, uint64(n), 2)
+	default:
+		p.sized(0xdb, uint64(n), 4)
+	}
+	p.Add(text)
+}
+
+// sized adds a code and the low bytes of a number, the highest of them first.
+func (p *packer) sized(code byte, n uint64, bytes int) {
+	var room [8]byte
+	binary.BigEndian.PutUint64(room[:], n)
+	p.AddBytes(code)
+	p.AddBytes(room[8-bytes:]...)
+}
+
+func (p *packer) number(n float64) {
+	i := lua.Integer(n)
+	switch {
+	case float64(i) == n:
+		p.integer(i)
+	case float64(float32(n)) == n:
+		p.sized(0xca, uint64(float32Bits(n)), 4)
+	default:
+		p.sized(0xcb, float64Bits(n), 8)
+	}
+}
+
+func (p *packer) integer(n int64) {
+	switch {
+	case -32 <= n && n <= 127:
+		p.AddBytes(byte(n))
+	case n >= 0 && n <= math.MaxUint8:
+		p.sized(0xcc, uint64(n), 1)
+	case n >= 0 && n <= math.MaxUint16:
+		p.sized(0xcd, uint64(n), 2)
+	case n >= 0 && n <= math.MaxUint32:
+		p.sized(0xce, uint64(n), 4)
+	case n >= 0:
+		p.sized(0xcf, uint64(n), 8)
+	case n >= math.MinInt8:
+		p.sized(0xd0, uint64(n), 1)
+	case n >= math.MinInt16:
+		p.sized(0xd1, uint64(n), 2)
+	case n >= math.MinInt32:
+		p.sized(0xd2, uint64(n), 4)
+	default:
+		p.sized(0xd3, uint64(n), 8)
+	}
+}
+
+// table adds a list if the keys are 1 to n, and a map otherwise.
+func (p *packer) table(t *lua.Table, depth int) {
+	entries, last, list := 0, 0., true
+	for key := range t.All() {
+		p.state.Spend(entryWork)
+		entries++
+		n := key.Number()
+		list = list && n > 0 && n <= math.MaxInt32 && n == math.Trunc(n)
+		last = max(last, n)
+	}
+	if list && last == float64(entries) {
+		p.head(0x90, 0xdc, entries)
+		for i := 1; i <= entries; i++ {
+			p.value(t.Index(i), depth)
+		}
+		return
+	}
+	p.head(0x80, 0xde, entries)
+	for key, value := range t.All() {
+		p.value(key, depth)
+		p.value(value, depth)
+	}
+}
+
+// head adds the beginning of a list or map. The codes are the one for up to 15 entries, which
+// holds their number, and the one for 16 bits, which the one for 32 bits follows.
+func (p *packer) head(short, long byte, entries int) {
+	switch {
+	case entries <= 15:
+		p.AddBytes(short | byte(entries))
+	case entries <= math.MaxUint16:
+		p.sized(long, uint64(entries), 2)
+	default:
+		p.sized(long+1, uint64(entries), 4)
+	}
+}
+
+func msgpackUnpack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+	a := s.Arguments(args)
+	return unpackStream(s, &a, 0, 0)
+}
+
+func msgpackUnpackOne(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+	a := s.Arguments(args)
+	return unpackStream(s, &a, 1, a.IntegerOr(2, 0))
+}
+
+func msgpackUnpackLimit(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+	a := s.Arguments(args)
+	limit := a.Integer(2)
+	return unpackStream(s, &a, limit, a.IntegerOr(3, 0))
+}
+
+// unpackStream returns the values of the first argument from an offset on, at most as many as the
+// limit says. Before them it returns the offset of what follows, or -1 at the end. If both numbers
+// are 0 it returns all values, and no offset.
+func unpackStream(s *lua.State, a *lua.Arguments, limit, offset int) ([]lua.Value, error) {
+	data := a.Text(1)
+	switch {
+	case a.Err != nil:
+		return nil, a.Err
+	case offset < 0 || limit < 0:
+		return nil, s.Errorf("Invalid request to unpack with offset of %d and limit of %d.", int32(offset), len(data))
+	case offset > len(data):
+		return nil, s.Errorf("Start offset %d greater than input length %d.", int32(offset), len(data))
+	}
+	u := msgpackReader{state: s, data: data[offset:], held: 1}
+	all := limit == 0 && offset == 0
+	var values []lua.Value
+	if !all {
+		values = append(values, lua.Value{})
+	}
+	for n := 0; u.data != "" && (all || n < limit); n++ {
+		v := u.value()
+		if u.err != nil {
+			return nil, u.err
+		}
+		values = append(values, v)
+	}
+	if !all {
+		next := len(data) - len(u.data)
+		if u.data == "" {
+			next = -1
+		}
+		values[0] = lua.Number(float64(next))
+	}
+	return values, nil
+}
+
+// msgpackReader reads values. After an error nothing more is read.
+type msgpackReader struct {
+	state *lua.State
+	data  string // what is left
+	held  int    // how many values there are that are not in a table yet, which bounds the nesting
+	err   error
+}
+
+func (u *msgpackReader) fail(text string) lua.Value {
+	if u.err == nil {
+		u.err = u.state.Errorf("%s", text)
+	}
+	return lua.Value{}
+}
+
+// take returns the next n bytes.
+func (u *msgpackReader) take(n int) string {
+	if u.err != nil || n > len(u.data) {
+		u.fail("Missing bytes in input.")
+		return ""
+	}
+	taken := u.data[:n]
+	u.data = u.data[n:]
+	return taken
+}
+
+// number returns the next bytes as a number, the highest of them first.
+func (u *msgpackReader) number(bytes int) (n uint64) {
+	for _, b := range []byte(u.take(bytes)) {
+		n = n<<8 | uint64(b)
+	}
+	return n
+}
+
+func (u *msgpackReader) value() lua.Value {
+	u.state.Spend(convertWork)
+	if u.err != nil || u.data == "" {
+		return u.fail("Missing bytes in input.")
+	}
+	if u.held++; u.held > lua.MaxValues {
+		return u.fail("stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)")
+	}
+	code := u.take(1)[0]
+	switch {
+	case code < 0x80 || code >= 0xe0:
+		return lua.Number(float64(int8(code)))
+	case code < 0x90:
+		return u.entries(int(code & 15))
+	case code < 0xa0:
+		return u.list(int(code & 15))
+	case code < 0xc0:
+		return u.text(int(code & 31))
+	}
+	return u.coded(code)
+}
+
+// coded reads a value whose first byte says nothing but its type.
+func (u *msgpackReader) coded(code byte) lua.Value {
+	switch code {
+	case 0xc0:
+		return lua.Value{}
+	case 0xc2, 0xc3:
+		return lua.Bool(code == 0xc3)
+	case 0xca:
+		return lua.Number(float64(math.Float32frombits(uint32(u.number(4)))))
+	case 0xcb:
+		return lua.Number(math.Float64frombits(u.number(8)))
+	case 0xcc, 0xcd, 0xce, 0xcf:
+		return lua.Number(float64(int64(u.number(1 << (code - 0xcc)))))
+	case 0xd0:
+		return lua.Number(float64(int8(u.number(1))))
+	case 0xd1:
+		return lua.Number(float64(int16(u.number(2))))
+	case 0xd2:
+		return lua.Number(float64(int32(u.number(4))))
+	case 0xd3:
+		return lua.Number(float64(int64(u.number(8))))
+	case 0xd9, 0xda, 0xdb:
+		return u.text(int(u.number(1 << (code - 0xd9))))
+	case 0xdc, 0xdd:
+		return u.list(int(u.number(2 << (code - 0xdc))))
+	case 0xde, 0xdf:
+		return u.entries(int(u.number(2 << (code - 0xde))))
+	}
+	return u.fail("Bad data format in input.")
+}
+
+func (u *msgpackReader) text(length int) lua.Value {
+	text := u.take(length)
+	if u.err != nil {
+		return lua.Value{}
+	}
+	return u.state.Text(text)
+}
+
+func (u *msgpackReader) list(length int) lua.Value {
+	t := u.state.NewTable(0, 0)
+	u.held++
+	for i := 1; i <= length && u.err == nil; i++ {
+		t.SetIndex(i, u.value())
+		u.held--
+	}
+	u.held--
+	return lua.Of(t)
+}
+
+func (u *msgpackReader) entries(length int) lua.Value {
+	t := u.state.NewTable(0, 0)
+	for i := 0; i < length && u.err == nil; i++ {
+		key := u.value()
+		value := u.value()
+		if u.err == nil {
+			u.err = t.Set(key, value)
+		}
+		u.held -= 2
+	}
+	return lua.Of(t)
+}

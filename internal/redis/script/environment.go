@@ -1,0 +1,74 @@
+package script
+
+import "github.com/holdfast/holdfast/internal/redis/lua"
+
+// environment makes the global variables: those of scripts, and those of libraries of functions, whose
+// functions get their keys and arguments as parameters. Scripts can change none of them.
+func (r *runner) environment() {
+	s := r.state
+	text := s.StringLibrary()
+	meta := s.NewTable(0, 1)
+	meta.SetField("__index", lua.Of(text))
+	s.SetStringMeta(meta)
+	libraries := []struct {
+		name  string
+		table *lua.Table
+	}{
+		{"string", text},
+		{"table", s.TableLibrary()},
+		{"math", s.MathLibrary()},
+		{"bit", bitLibrary(s)},
+		{"cjson", jsonLibrary(s, &r.json)},
+		{"cmsgpack", msgpackLibrary(s)},
+		{"struct", structLibrary(s)},
+	}
+	absent := r.absent()
+	variables := func(api *lua.Table) *lua.Table {
+		globals := s.BaseLibrary()
+		for _, l := range libraries {
+			globals.SetField(l.name, lua.Of(l.table))
+		}
+		globals.SetField("redis", lua.Of(api))
+		globals.SetField("server", lua.Of(api))
+		globals.SetMeta(absent)
+		return globals
+	}
+	r.library = variables(r.basics(r.calls()...))
+	loading := r.basics(lua.Member{Name: "register_function", Call: r.registerFunction})
+	loading.SetMeta(absent)
+	r.calling, r.loading = r.library.Field("redis"), lua.Of(loading)
+	freeze(r.loading)
+	freeze(lua.Of(r.library))
+	r.globals = variables(r.basics(append(r.calls(), r.evalOnly()...)...))
+	for _, name := range []string{"KEYS", "ARGV"} {
+		r.globals.SetField(name, lua.Of(s.NewTable(0, 0)))
+	}
+	freeze(lua.Of(r.globals))
+}
+
+// absent is the metatable of a table whose missing fields are an error.
+func (r *runner) absent() *lua.Table {
+	meta := r.state.NewTable(0, 1)
+	meta.SetField("__index", r.state.Func(func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+		a := s.Arguments(args)
+		name := a.Text(2)
+		if a.Err != nil {
+			return nil, a.Err
+		}
+		return nil, s.Errorf("Script attempted to access nonexistent global variable '%s'", name)
+	}))
+	return meta
+}
+
+// freeze makes a table read-only, with all tables that can be reached from it.
+func freeze(v lua.Value) {
+	t := v.Table()
+	if t == nil || t.Frozen() {
+		return
+	}
+	t.Freeze()
+	for _, field := range t.All() {
+		freeze(field)
+	}
+	freeze(lua.Of(t.Meta()))
+}

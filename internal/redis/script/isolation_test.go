@@ -1,0 +1,74 @@
+package script_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/script"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// changeable returns the names of all tables that can be reached and changed, but for KEYS and ARGV.
+const changeable = `
+local seen, found = {[rawget(_G, 'KEYS') or 1] = true, [rawget(_G, 'ARGV') or 1] = true}, {}
+local function look(v, name)
+  if seen[v] then return end
+  seen[v] = true
+  local meta = getmetatable(v)
+  if meta then look(meta, 'metatable of ' .. name) end
+  if type(v) ~= 'table' then return end
+  if pcall(rawset, v, 'changed', 1) then found[#found + 1] = name end
+  for key, field in pairs(v) do look(field, name .. '.' .. tostring(key)) end
+end
+look('', 'strings')
+look(_G, '_G')
+return table.concat(found, ', ')`
+
+// Nothing that scripts and functions can change outlasts them: the next one may be another user's, and
+// other nodes may run it in another interpreter.
+func TestNothingThatCanBeChangedOutlastsAScript(t *testing.T) {
+	engine := script.New(testkit.OracleVersion)
+	if found := evaluate(t, engine, "return {(function() "+changeable+" end)()}"); len(found) != 1 || found[0] != "" {
+		t.Errorf("scripts can change %q", found)
+	}
+	l, err := engine.Library("#!lua name=l\nredis.register_function('f', function() " + changeable + " end)")
+	if err != nil {
+		t.Fatal(err)
+	}
+	reply, err := engine.Call(&host{left: 1 << 30}, l, l.Find("f"), nil, nil)
+	if err != nil || len(reply.Bytes()) > 0 {
+		t.Errorf("functions can change %q, %v", reply.Bytes(), err)
+	}
+}
+
+// Libraries register their functions by either name of the server.
+func TestLibrariesCallTheServerByBothNames(t *testing.T) {
+	engine := script.New(testkit.OracleVersion)
+	for _, name := range []string{"redis", "server"} {
+		l, err := engine.Library("#!lua name=l\n" + name + ".register_function('f', function() return 1 end)")
+		if err != nil || len(l.Functions) != 1 {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// As many texts as a cluster keeps remain compiled.
+func TestKnownScriptsStayCompiled(t *testing.T) {
+	engine := script.New(testkit.OracleVersion)
+	const size, room = 1 << 19, 8 << 20
+	var first []*script.Script
+	for round := range 2 {
+		for i := range room / size {
+			text := "--" + strings.Repeat(string(rune('a'+i)), size-10)
+			s, err := engine.Compile(script.SHA1(text), text)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if round == 0 {
+				first = append(first, s)
+			} else if s != first[i] {
+				t.Errorf("script %d was compiled again", i)
+			}
+		}
+	}
+}

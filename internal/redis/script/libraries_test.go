@@ -1,0 +1,162 @@
+package script_test
+
+import (
+	"flag"
+	"math"
+	"math/rand/v2"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/script"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+var (
+	seed    = flag.Int64("seed", 0, "draw the calls of the libraries with this seed")
+	scripts = flag.Int("scripts", 200, "how many scripts with 100 calls each to draw")
+)
+
+// prelude is what every script begins with: functions that the calls use, and the settings that last
+// from one script to the next in Redis.
+const prelude = `
+local function text(v, depth)
+  local kind = type(v)
+  if kind == 'number' then return string.format('%.17g', v) end
+  if kind == 'string' then return '"' .. v .. '"' end
+  if kind ~= 'table' then return kind == 'boolean' and tostring(v) or kind end
+  if depth > 4 then return '{..}' end
+  local s = '{'
+  for k, e in pairs(v) do s = s .. text(k, depth + 1) .. '=' .. text(e, depth + 1) .. ' ' end
+  return s .. '}'
+end
+local function texts(...)
+  local s = ''
+  for i = 1, select('#', ...) do s = s .. text((select(i, ...)), 1) .. ' ' end
+  return s
+end
+local function all(s, p)
+  local found = {}
+  for a, b in string.gmatch(s, p) do found[#found + 1] = texts(a, b) end
+  return table.concat(found, ';')
+end
+local function after(name, t, ...)
+  return t, table[name](t, ...)
+end
+cjson.encode_sparse_array(false, 2, 10) cjson.encode_max_depth(1000) cjson.decode_max_depth(1000)
+cjson.encode_number_precision(14) cjson.encode_keep_buffer(true)
+cjson.encode_invalid_numbers(false) cjson.decode_invalid_numbers(true)
+math.randomseed(7)
+local function names(t)
+  local s = ''
+  for k in pairs(t) do s = s .. ' ' .. k end
+  return s
+end
+local out = {}
+`
+
+// Every function of the libraries returns what it returns in Redis, also for wrong arguments.
+func TestLibrariesAgreeWithRedis(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts redis-server")
+	}
+	if *seed == 0 {
+		*seed = time.Now().UnixNano()
+	}
+	if os.Getenv("HOLDFAST_FULL") != "" {
+		*scripts *= 100
+	}
+	s := source{rand.New(rand.NewPCG(uint64(*seed), 0))}
+	c := testkit.MustDial(t, testkit.StartRedis(t).Addr())
+	engine := script.New(testkit.OracleVersion)
+	wrong, rounded, numbers := 0, 0, 0
+	for range *scripts {
+		calls := make([]string, 100)
+		code := prelude
+		for i := range calls {
+			calls[i] = s.call()
+			code += "out[#out+1] = texts(pcall(function() return " + calls[i] + " end))\n"
+		}
+		code += "return out"
+		reply, err := c.Do("EVAL", code, "0")
+		if err != nil || reply.Err() != nil || len(reply.Elems) != len(calls) {
+			t.Fatalf("redis-server: %v, %v (seed %d)\n%s", err, reply, *seed, code)
+		}
+		ours := evaluate(t, engine, code)
+		for i, call := range calls {
+			want, got := withoutChance(string(reply.Elems[i].Text)), withoutChance(ours[i])
+			if strings.HasPrefix(call, "math.") {
+				numbers++
+			}
+			if got == want {
+				continue
+			}
+			if strings.HasPrefix(call, "math.") && near(got, want) {
+				rounded++
+				continue
+			}
+			if wrong++; wrong < 40 {
+				t.Errorf("%s\n gave %q\n want %q", call, got, want)
+			}
+		}
+	}
+	t.Logf("%d of %d results of math have another last digit (seed %d)", rounded, numbers, *seed)
+	if wrong > 0 {
+		t.Fatalf("%d of %d calls differ (seed %d)", wrong, *scripts*100, *seed)
+	}
+	if rounded > numbers/50 {
+		t.Error("too many")
+	}
+}
+
+var (
+	signOfNaN = regexp.MustCompile(`[-+ ]*(nan|NAN) *`)
+	address   = regexp.MustCompile(`0x[0-9a-f]{12}`)
+)
+
+// withoutChance removes what cannot be equal: addresses, and the sign of NaN, which Redis has from the
+// processor.
+func withoutChance(text string) string {
+	return address.ReplaceAllString(signOfNaN.ReplaceAllString(text, "$1"), "0x")
+}
+
+// near reports whether two results are numbers of which one is among the next ones to the other.
+func near(a, b string) bool {
+	x, err1 := strconv.ParseFloat(strings.TrimSpace(strings.TrimPrefix(a, "true")), 64)
+	y, err2 := strconv.ParseFloat(strings.TrimSpace(strings.TrimPrefix(b, "true")), 64)
+	return err1 == nil && err2 == nil && math.Abs(x-y) <= math.Abs(x)*0x1p-50
+}
+
+// host answers every command with the same reply.
+type host struct {
+	left  int64
+	reply resp.Value
+}
+
+func (h *host) Call([][]byte) resp.Value                 { return h.reply }
+func (h *host) Permits([][]byte) (permitted, known bool) { return true, true }
+func (h *host) Spend(work int64)                         { h.left -= work }
+func (h *host) Random64() uint64                         { return 0 }
+func (h *host) MemoryLeft() int64                        { return 1 << 30 }
+func (h *host) Left() int64                              { return h.left }
+
+// evaluate runs a script that returns a list of strings.
+func evaluate(t *testing.T, e *script.Engine, code string) (list []string) {
+	t.Helper()
+	s, err := e.Compile(script.SHA1(code), code)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, code)
+	}
+	reply, err := e.Run(&host{left: 1 << 40}, s, nil, nil)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, code)
+	}
+	for _, v := range reply.Elems() {
+		list = append(list, string(v.Bytes()))
+	}
+	return list
+}

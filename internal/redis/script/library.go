@@ -1,0 +1,295 @@
+package script
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/lua"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
+
+// Library is a library of functions as its code has registered them.
+type Library struct {
+	Name      string
+	Functions []Function // in the order of their names
+	Work      int64      // that registering them takes
+	chunk     *lua.Chunk
+}
+
+// Function is a function of a library.
+type Function struct {
+	Name        string
+	Description string
+	Described   bool // it has a description, perhaps an empty one
+	Flags       Flags
+	hasName     bool
+}
+
+// Size returns the nominal memory of the compiled library in bytes.
+func (l *Library) Size() int {
+	const functionBytes = 64
+	size := l.chunk.Size()
+	for i := range l.Functions {
+		size += functionBytes + len(l.Functions[i].Name) + len(l.Functions[i].Description)
+	}
+	return size
+}
+
+// Find is the function with a name, in any case.
+func (l *Library) Find(name string) *Function {
+	for i := range l.Functions {
+		if f := &l.Functions[i]; strings.EqualFold(f.Name, name) {
+			return f
+		}
+	}
+	return nil
+}
+
+// registry collects what the code of a library registers.
+type registry struct {
+	functions []Function
+	bodies    map[string]lua.Value // by the functions' names
+}
+
+// cutLibrary reads the first line of a library: "#!lua name=…". The body keeps the line break, so that
+// lines have their numbers. The error is the one to answer.
+func cutLibrary(code string) (name, body string, err error) {
+	if !strings.HasPrefix(code, "#!") {
+		return "", "", resp.ErrLibraryMissing
+	}
+	end := strings.IndexByte(code, '\n')
+	if end < 0 {
+		return "", "", resp.ErrLibraryLine
+	}
+	words := strings.Fields(code[:end])
+	for _, word := range words[1:] {
+		const key = "name="
+		switch {
+		case len(word) < len(key) || !strings.EqualFold(word[:len(key)], key):
+			return "", "", resp.LibraryOption.Of(word)
+		case name != "":
+			return "", "", resp.ErrLibraryTwice
+		}
+		name = word[len(key):]
+	}
+	switch engine := words[0][len("#!"):]; {
+	case len(words) == 1:
+		return "", "", resp.ErrLibraryNoName
+	case !named(name):
+		return "", "", resp.ErrLibraryName
+	case !strings.EqualFold(engine, "lua"):
+		return "", "", resp.LibraryEngine.Of(engine)
+	}
+	return name, code[end:], nil
+}
+
+// named reports whether a text may be the name of a library or a function.
+func named(text string) bool {
+	for _, c := range []byte(text) {
+		letter := c|0x20 >= 'a' && c|0x20 <= 'z'
+		if !letter && c != '_' && (c < '0' || c > '9') {
+			return false
+		}
+	}
+	return text != ""
+}
+
+// Limits of a library's top-level code, which registers its functions. They are constants because
+// a library that was accepted once must compile on every node at any later time.
+const (
+	maxLibraryWork  = 50_000_000 // nominal nanoseconds
+	maxLibraryBytes = 8 << 20
+)
+
+// loading is the Host of a library while its code registers functions. That code can call no command.
+type loading struct{ left int64 }
+
+func (l *loading) Call([][]byte) resp.Value { return resp.Err(resp.ErrScriptCommand) }
+
+func (l *loading) Permits([][]byte) (permitted, known bool) { return false, false }
+
+func (l *loading) Spend(work int64) { l.left -= work }
+
+func (l *loading) Left() int64 { return l.left }
+
+func (l *loading) MemoryLeft() int64 { return maxLibraryBytes }
+
+func (l *loading) Random64() uint64 { return 0 }
+
+// compileLibrary compiles a library and runs its code, which registers the functions.
+func (e *Engine) compileLibrary(code string) (*Library, error) {
+	name, body, err := cutLibrary(code)
+	if err != nil {
+		return nil, err
+	}
+	chunk, err := lua.Compile(functionSource, body)
+	if err != nil {
+		return nil, fmt.Errorf("Error compiling function: %w", err) //nolint:staticcheck // as Redis says it
+	}
+	l := &Library{Name: name, chunk: chunk}
+	r, h := e.idle.Get().(*runner), &loading{left: maxLibraryWork}
+	exceeded := r.run(h, func() {
+		err = r.register(l)
+		l.Functions = r.registry.functions
+	})
+	l.Work = min(maxLibraryWork-h.left, maxLibraryWork)
+	raised, failed := errors.AsType[*lua.Error](err)
+	switch {
+	case exceeded != nil:
+		return l, resp.ErrLibraryLimit
+	case failed:
+		return l, resp.Error("ERR Error registering functions: " + messageOf(raised))
+	case len(l.Functions) == 0:
+		return l, resp.ErrNoFunctions
+	}
+	slices.SortFunc(l.Functions, func(a, b Function) int { return strings.Compare(a.Name, b.Name) })
+	return l, nil
+}
+
+// register runs the code of a library.
+func (r *runner) register(l *Library) error {
+	r.registry = registry{bodies: map[string]lua.Value{}}
+	r.offer(r.loading)
+	_, err := r.state.Run(l.chunk, r.library)
+	r.offer(r.calling)
+	return err
+}
+
+// offer sets the table by which libraries call the server, under both of its names.
+func (r *runner) offer(api lua.Value) {
+	r.library.Replace("redis", api)
+	r.library.Replace("server", api)
+}
+
+// Call calls a function of a library for a host. The error is ErrWork or ErrMemory. The function
+// finds the library as its code leaves it: nothing lasts from one call to the next.
+func (e *Engine) Call(h Host, l *Library, f *Function, keys, args [][]byte) (resp.Value, error) {
+	r := e.idle.Get().(*runner)
+	var reply resp.Value
+	err := r.run(h, func() {
+		err := r.register(l)
+		var results []lua.Value
+		if err == nil {
+			results, err = r.state.RunFunction(r.registry.bodies[f.Name], r.strings(keys), r.strings(args))
+		}
+		reply = r.result(results, err, f.Name)
+	})
+	return reply, err
+}
+
+// registerFunction is redis.register_function.
+func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	f, body, problem := r.readFunction(args)
+	switch {
+	case problem != "":
+	case !named(f.Name):
+		problem = strings.TrimPrefix(string(resp.ErrLibraryName), "ERR ")
+	case !r.registry.bodies[f.Name].IsNil():
+		problem = "Function already exists in the library"
+	}
+	if problem != "" {
+		return nil, r.raise(problem)
+	}
+	const entryBytes = 256 // in both parts of the registry
+	r.state.AddExternal(entryBytes + int64(len(f.Name)+len(f.Description)))
+	r.state.Spend(int64(len(f.Name)))
+	r.state.Pin(body)
+	r.registry.functions = append(r.registry.functions, f)
+	r.registry.bodies[f.Name] = body
+	return nil, nil
+}
+
+// readFunction reads the arguments of redis.register_function: a name and a function, or a table with
+// names.
+func (r *runner) readFunction(args []lua.Value) (f Function, body lua.Value, problem string) {
+	switch len(args) {
+	case 1:
+		if t := args[0].Table(); t != nil {
+			return r.readNamed(t)
+		}
+		return f, body, "calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments)."
+	case 2:
+		var ok bool
+		if f.Name, ok = args[0].ToText(); !ok {
+			return f, body, "first argument to redis.register_function must be a string"
+		}
+		if args[1].Kind() != lua.KindFunction {
+			return f, body, "second argument to redis.register_function must be a function"
+		}
+		return f, args[1], ""
+	}
+	return f, body, "wrong number of arguments to redis.register_function"
+}
+
+func (r *runner) readNamed(t *lua.Table) (f Function, body lua.Value, problem string) {
+	for key, value := range t.All() {
+		name, ok := key.ToText()
+		r.state.Spend(optionWork + int64(len(name)))
+		if flags := value.Table(); flags != nil {
+			r.state.Spend(optionWork * int64(flags.Len()))
+		}
+		switch {
+		case !ok:
+			problem = "named argument key given to redis.register_function is not a string"
+		case strings.EqualFold(name, "callback"):
+			if body = value; body.Kind() != lua.KindFunction {
+				problem = "callback argument given to redis.register_function must be a function"
+			}
+		default:
+			problem = f.set(strings.ToLower(name), value)
+		}
+		if problem != "" {
+			return f, body, problem
+		}
+	}
+	switch {
+	case !f.hasName:
+		problem = "redis.register_function must get a function name argument"
+	case body.IsNil():
+		problem = "redis.register_function must get a callback argument"
+	}
+	return f, body, problem
+}
+
+// set sets what a named argument of redis.register_function says.
+func (f *Function) set(name string, value lua.Value) (problem string) {
+	switch name {
+	case "function_name":
+		if f.Name, f.hasName = value.ToText(); !f.hasName {
+			return "function_name argument given to redis.register_function must be a string"
+		}
+	case "description":
+		if f.Description, f.Described = value.ToText(); !f.Described {
+			return "description argument given to redis.register_function must be a string"
+		}
+	case "flags":
+		if value.Table() == nil {
+			return "flags argument to redis.register_function must be a table representing function flags"
+		}
+		var ok bool
+		if f.Flags, ok = readFlags(value.Table()); !ok {
+			return "unknown flag given"
+		}
+	default:
+		return "unknown argument given to redis.register_function"
+	}
+	return ""
+}
+
+func readFlags(t *lua.Table) (flags Flags, ok bool) {
+	for i := 1; ; i++ {
+		v := t.Index(i)
+		if v.IsNil() {
+			return flags, true
+		}
+		const tooLong = 32 // for a flag
+		name, _ := v.ToText()
+		flag := flagOf(strings.ToLower(name[:min(len(name), tooLong)]))
+		if flag == 0 {
+			return 0, false
+		}
+		flags |= flag
+	}
+}

@@ -1,0 +1,330 @@
+package script
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/redis/lua"
+)
+
+// structLibrary returns the table "struct", which converts values to bytes and back. The letters of
+// its formats are those of struct.c 0.2.
+func structLibrary(s *lua.State) *lua.Table {
+	return s.Library(
+		lua.Member{Name: "pack", Call: structPack},
+		lua.Member{Name: "unpack", Call: structUnpack},
+		lua.Member{Name: "size", Call: structSize},
+	)
+}
+
+const (
+	structIntegers = "bBhHlLTiI"
+	longestInteger = 32 // bytes
+)
+
+// layout reads a format. Its first mistake is in the arguments.
+type layout struct {
+	state  *lua.State
+	a      *lua.Arguments
+	format string
+	big    bool // the highest byte comes first
+	align  int  // the largest alignment
+}
+
+func newLayout(s *lua.State, a *lua.Arguments) layout {
+	return layout{state: s, a: a, format: s.CText(a.Text(1)), align: 1}
+}
+
+// next returns the next option and its size: 0 if it has none, or one that depends on the value. At
+// the end of the format, and after a mistake, it is not ok.
+func (l *layout) next() (option byte, size int, ok bool) {
+	if l.format == "" || l.a.Err != nil {
+		return 0, 0, false
+	}
+	l.state.Spend(optionWork)
+	option, l.format = l.format[0], l.format[1:]
+	switch option {
+	case 'b', 'B', 'x':
+		size = 1
+	case 'h', 'H':
+		size = 2
+	case 'f':
+		size = 4
+	case 'l', 'L', 'T', 'd':
+		size = 8
+	case 'c':
+		size = l.number(1)
+	case 'i', 'I':
+		if size = l.number(4); size > longestInteger {
+			l.fail("integral size %d is larger than limit of %d", size, longestInteger)
+		}
+	}
+	return option, size, l.a.Err == nil
+}
+
+const optionWork = 100 // for each letter of a format
+
+// number reads a number, or returns other if there is none.
+func (l *layout) number(other int) int {
+	rest := strings.TrimLeft(l.format, "0123456789")
+	if len(rest) == len(l.format) {
+		return other
+	}
+	n := 0
+	for _, digit := range []byte(l.format[:len(l.format)-len(rest)]) {
+		if n = n*10 + int(digit-'0'); n > math.MaxInt32 {
+			l.fail("integral size overflow")
+			return 0
+		}
+	}
+	l.format = rest
+	return n
+}
+
+func (l *layout) fail(format string, args ...any) {
+	if l.a.Err == nil {
+		l.a.Err = l.state.Errorf(format, args...)
+	}
+}
+
+// padding is the number of bytes before a value at a place.
+func (l *layout) padding(at int, option byte, size int) int {
+	if size == 0 || option == 'c' {
+		return 0
+	}
+	size = min(size, l.align)
+	return (size - at&(size-1)) & (size - 1)
+}
+
+// control follows an option that stands for no value.
+func (l *layout) control(option byte) {
+	switch option {
+	case ' ':
+	case '>':
+		l.big = true
+	case '<':
+		l.big = false
+	case '!':
+		if l.align = l.number(8); l.align <= 0 || l.align&(l.align-1) != 0 {
+			l.fail("alignment %d is not a power of 2", l.align)
+		}
+	default:
+		l.a.Fail(1, "invalid format option '"+string([]byte{option})+"'")
+	}
+}
+
+// ordered returns bytes, which begin with the lowest, in the order of the format.
+func (l *layout) ordered(bytes []byte) []byte {
+	if l.big {
+		slices.Reverse(bytes)
+	}
+	return bytes
+}
+
+func structPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+	a := s.Arguments(append(slices.Clip(args), lua.Value{})) // a missing one is called nil
+	l, b := newLayout(s, &a), s.Buffer()
+	at, argument := 0, 2
+	for option, size, ok := l.next(); ok; option, size, ok = l.next() {
+		padding := l.padding(at, option, size)
+		b.AddBytes(make([]byte, padding)...)
+		at += padding
+		switch {
+		case strings.IndexByte(structIntegers, option) >= 0:
+			n, bytes := wrapped(a.Number(argument)), make([]byte, size)
+			for i := range bytes {
+				bytes[i] = byte(n >> (8 * i))
+			}
+			b.AddBytes(l.ordered(bytes)...)
+			argument++
+		case option == 'x':
+			b.AddBytes(0)
+		case option == 'f':
+			b.AddBytes(l.ordered(binary.LittleEndian.AppendUint32(nil, float32Bits(a.Number(argument))))...)
+			argument++
+		case option == 'd':
+			b.AddBytes(l.ordered(binary.LittleEndian.AppendUint64(nil, float64Bits(a.Number(argument))))...)
+			argument++
+		case option == 'c' || option == 's':
+			text := a.Text(argument)
+			argument++
+			if size == 0 {
+				size = len(text)
+			}
+			if len(text) < size {
+				a.Fail(argument, "string too short") // it has always named the next argument
+				return nil, a.Err
+			}
+			b.Add(text[:size])
+			if option == 's' {
+				b.AddBytes(0)
+				size++
+			}
+		default:
+			l.control(option)
+		}
+		at += size
+	}
+	if a.Err != nil {
+		return nil, a.Err
+	}
+	return s.Return(b.Value()), nil
+}
+
+// wrapped is n without its fraction as an unsigned number of 64 bits.
+func wrapped(n float64) uint64 {
+	if n < 0 {
+		return uint64(lua.Integer(n))
+	}
+	return lua.Unsigned(n)
+}
+
+func structSize(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+	a := s.Arguments(args)
+	l, at := newLayout(s, &a), 0
+	for option, size, ok := l.next(); ok; option, size, ok = l.next() {
+		at += l.padding(at, option, size)
+		switch {
+		case option == 's':
+			a.Fail(1, "option 's' has no fixed size")
+		case option == 'c' && size == 0:
+			a.Fail(1, "option 'c0' has no fixed size")
+		case !isAlphanumeric(option):
+			l.control(option)
+		}
+		at += size
+	}
+	return s.Return(lua.Number(float64(at))), a.Err
+}
+
+func isAlphanumeric(c byte) bool {
+	return '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z'
+}
+
+func structUnpack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
+	a := s.Arguments(args)
+	l := newLayout(s, &a)
+	u := unpacker{layout: &l, data: a.Text(2), at: a.IntegerOr(3, 1)}
+	if u.at == 0 {
+		a.Fail(3, "offset must be 1 or greater")
+	}
+	u.at--
+	for option, size, ok := l.next(); ok; option, size, ok = l.next() {
+		u.at += l.padding(u.at, option, size)
+		if !u.has(size) {
+			break
+		}
+		if len(args)+len(u.values)+2 > lua.MaxValues {
+			return nil, s.Errorf("stack overflow (too many results)")
+		}
+		u.at += u.value(option, size)
+	}
+	if a.Err != nil {
+		return nil, a.Err
+	}
+	return append(u.values, lua.Number(float64(u.at+1))), nil
+}
+
+// unpacker reads values from data.
+type unpacker struct {
+	*layout
+	data   string
+	at     int
+	values []lua.Value
+}
+
+// has reports whether there are so many bytes left. If not, that is a mistake.
+func (u *unpacker) has(size int) bool {
+	enough := size <= len(u.data) && uint(u.at) <= uint(len(u.data)-size)
+	if !enough {
+		u.a.Fail(2, "data string too short")
+	}
+	return enough
+}
+
+func (u *unpacker) add(v lua.Value) { u.values = append(u.values, v) }
+
+// value reads the value of an option, and returns how many bytes it has.
+func (u *unpacker) value(option byte, size int) int {
+	switch {
+	case strings.IndexByte(structIntegers, option) >= 0:
+		u.add(lua.Number(integerOf(u.ordered([]byte(u.data[u.at:u.at+size])), option >= 'a')))
+	case option == 'x':
+	case option == 'f':
+		bytes := u.ordered([]byte(u.data[u.at : u.at+size]))
+		u.add(lua.Number(float64(math.Float32frombits(binary.LittleEndian.Uint32(bytes)))))
+	case option == 'd':
+		bytes := u.ordered([]byte(u.data[u.at : u.at+size]))
+		u.add(lua.Number(math.Float64frombits(binary.LittleEndian.Uint64(bytes))))
+	case option == 'c' && size == 0:
+		return u.counted()
+	case option == 'c':
+		u.add(u.state.Text(u.data[u.at : u.at+size]))
+	case option == 's':
+		text, _, found := strings.Cut(u.data[u.at:], "\x00")
+		if !found {
+			u.state.Spend(int64(len(text)))
+			u.fail("unfinished string in data")
+			return 0
+		}
+		u.add(u.state.Text(text))
+		return len(text) + 1
+	default:
+		u.control(option)
+	}
+	return size
+}
+
+// counted reads a string whose length is the value before it, and puts it in the place of that.
+func (u *unpacker) counted() int {
+	last := len(u.values) - 1
+	if last >= 0 {
+		if n, ok := u.values[last].ToNumber(); ok {
+			size := int(min(lua.Unsigned(n), math.MaxInt64))
+			if u.has(size) {
+				u.values[last] = u.state.Text(u.data[u.at : u.at+size])
+			}
+			return size
+		}
+	}
+	u.fail("format 'c0' needs a previous size")
+	return 0
+}
+
+// integerOf reads a whole number that begins with its lowest byte. Of longer ones than 8 bytes only
+// the low 64 bits count.
+func integerOf(bytes []byte, signed bool) float64 {
+	n := uint64(0)
+	for _, b := range slices.Backward(bytes) {
+		n = n<<8 | uint64(b)
+	}
+	if !signed {
+		return float64(n)
+	}
+	sign := uint64(math.MaxUint64) << (uint(len(bytes)*8-1) % 64) // as C has it for more than 8 bytes
+	if n&sign != 0 {
+		n |= sign
+	}
+	return float64(int64(n))
+}
+
+// float64Bits is the representation of n. All that are not numbers have the same one, whatever the
+// processor makes of them.
+func float64Bits(n float64) uint64 {
+	const nan = 0xfff8 << 48
+	if math.IsNaN(n) {
+		return nan
+	}
+	return math.Float64bits(n)
+}
+
+// float32Bits is the representation of n with single precision.
+func float32Bits(n float64) uint32 {
+	const nan = 0xffc0 << 16
+	if math.IsNaN(n) {
+		return nan
+	}
+	return math.Float32bits(float32(n))
+}

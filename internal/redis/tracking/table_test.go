@@ -1,0 +1,488 @@
+package tracking_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/redis/tracking"
+)
+
+// bench is a table with the inboxes of some connections.
+type bench struct {
+	*tracking.Table
+	t      *testing.T
+	boxes  map[int64]*tracking.Inbox
+	closed map[int64]int // how often overflow was called
+}
+
+func newBench(t *testing.T, limits tracking.Limits) *bench {
+	t.Helper()
+	return &bench{Table: tracking.New(limits), t: t, boxes: map[int64]*tracking.Inbox{}, closed: map[int64]int{}}
+}
+
+// open opens inboxes for connections.
+func (b *bench) open(ids ...int64) {
+	b.t.Helper()
+	for _, id := range ids {
+		in, opened := b.Open(id, func() { b.closed[id]++ })
+		if !opened {
+			b.t.Fatalf("connection %d has an inbox already", id)
+		}
+		b.boxes[id] = in
+	}
+}
+
+func (b *bench) track(id int64, o tracking.Options) {
+	b.t.Helper()
+	if b.boxes[id] == nil {
+		b.open(id)
+	}
+	b.Track(id, o)
+}
+
+func (b *bench) read(id int64, keys ...string) { b.Read(id, byteKeys(keys)) }
+
+func byteKeys(keys []string) [][]byte {
+	out := make([][]byte, len(keys))
+	for i, k := range keys {
+		out[i] = []byte(k)
+	}
+	return out
+}
+
+func (b *bench) change(origin int64, keys ...string) {
+	changes := make([]tracking.Change, len(keys))
+	for i, k := range keys {
+		changes[i] = tracking.Change{Key: k, Origin: origin}
+	}
+	b.Changed(changes)
+}
+
+// received returns the messages for connection id since the last call: keys joined by +, * for all
+// keys, !id for a lost redirection, with a > before redirected ones.
+func (b *bench) received(id int64) string {
+	var words []string
+	for _, m := range b.boxes[id].Take(nil) {
+		word := strings.Join(m.Keys, "+")
+		switch {
+		case m.All:
+			word = "*"
+		case m.Lost != 0:
+			word = fmt.Sprintf("!%d", m.Lost)
+		}
+		if m.Redirected {
+			word = ">" + word
+		}
+		words = append(words, word)
+	}
+	return strings.Join(words, " ")
+}
+
+func (b *bench) want(id int64, want string) {
+	b.t.Helper()
+	if got := b.received(id); got != want {
+		b.t.Errorf("connection %d got %q, want %q", id, got, want)
+	}
+}
+
+func (b *bench) wantStats(want tracking.Stats) {
+	b.t.Helper()
+	if got := b.Stats(); got != want {
+		b.t.Errorf("stats %+v, want %+v", got, want)
+	}
+}
+
+// Each reader of a key gets one message about its next change, and nobody else does.
+func TestReadersGetOneMessage(t *testing.T) {
+	b := newBench(t, tracking.Limits{})
+	b.track(1, tracking.Options{})
+	b.track(2, tracking.Options{})
+	b.track(3, tracking.Options{})
+	b.read(1, "a", "b", "a")
+	b.read(2, "a")
+	b.read(9, "a") // tracks nothing
+	b.wantStats(tracking.Stats{Clients: 3, Keys: 2, Items: 3})
+	b.change(0, "a", "c", "a")
+	b.want(1, "a")
+	b.want(2, "a")
+	b.want(3, "")
+	b.change(1, "a", "b")
+	b.want(1, "b")
+	b.wantStats(tracking.Stats{Clients: 3})
+}
+
+// The readers of a key may be many.
+func TestManyReadersOfAKey(t *testing.T) {
+	const many = 100
+	b := newBench(t, tracking.Limits{})
+	for id := int64(1); id <= many; id++ {
+		b.track(id, tracking.Options{})
+		b.read(id, "k")
+		b.read(id, "k")
+	}
+	b.wantStats(tracking.Stats{Clients: many, Keys: 1, Items: many})
+	b.change(0, "k")
+	for id := int64(1); id <= many; id++ {
+		b.want(id, "k")
+	}
+	b.wantStats(tracking.Stats{Clients: many})
+}
+
+// With NoLoop a connection gets no message about its own change, but gets one about the next change
+// by another connection: its cache has what it wrote.
+func TestNoLoopLeavesOutOwnChangesOnly(t *testing.T) {
+	b := newBench(t, tracking.Limits{})
+	b.track(1, tracking.Options{NoLoop: true})
+	b.track(2, tracking.Options{NoLoop: true})
+	b.read(1, "k")
+	b.read(2, "k")
+	b.change(1, "k")
+	b.want(1, "")
+	b.want(2, "k")
+	b.change(2, "k")
+	b.want(1, "k")
+	b.want(2, "")
+	b.wantStats(tracking.Stats{Clients: 2})
+}
+
+// P7: a command can change 250,000 keys, and writes wait until all connections have the message. So those that
+// get the same names share one list. Only who has changed keys itself gets another one.
+func TestConnectionsShareTheNamesOfManyKeys(t *testing.T) {
+	b := newBench(t, tracking.Limits{})
+	for id := range int64(3) {
+		b.track(id+1, tracking.Options{Broadcast: true, NoLoop: true})
+	}
+	b.Changed([]tracking.Change{{Key: "c"}, {Key: "b", Origin: 3}, {Key: "a", Origin: 9}, {Key: "c", Origin: 3}})
+	first, second := b.boxes[1].Take(nil)[0].Keys, b.boxes[2].Take(nil)[0].Keys
+	if len(first) != 3 || &first[0] != &second[0] {
+		t.Errorf("%v and %v are two lists, or not of 3 keys", first, second)
+	}
+	if got := b.received(3); got != "a+c" {
+		t.Errorf("who has changed b gets %q, want a+c", got)
+	}
+}
+
+// With Broadcast a connection gets one message for each prefix with all changed keys, whether it
+// has read them or not. NoLoop leaves out its own changes.
+func TestPrefixesAreBroadcast(t *testing.T) {
+	b := newBench(t, tracking.Limits{})
+	b.track(1, tracking.Options{Broadcast: true, Prefixes: []string{"a:", "b:"}})
+	b.track(2, tracking.Options{Broadcast: true, NoLoop: true})
+	b.wantStats(tracking.Stats{Clients: 2, Prefixes: 3})
+	b.change(7, "a:2", "c", "b:1", "a:1", "a:2")
+	b.want(1, "a:1+a:2 b:1")
+	b.want(2, "a:1+a:2+b:1+c")
+	b.Changed([]tracking.Change{{Key: "a:1", Origin: 2}, {Key: "a:2", Origin: 2}, {Key: "a:2"}})
+	b.want(2, "a:2")
+	b.want(1, "a:1+a:2")
+	b.track(1, tracking.Options{Broadcast: true, Prefixes: []string{"c"}})
+	o, _, _ := b.Tracking(1)
+	if !slices.Equal(o.Prefixes, []string{"a:", "b:", "c"}) {
+		t.Errorf("prefixes %q", o.Prefixes)
+	}
+	b.change(2, "", "c")
+	b.want(1, "c")
+	b.Untrack(1)
+	b.Untrack(2)
+	b.wantStats(tracking.Stats{})
+	b.change(0, "a:1")
+	b.want(1, "")
+}
+
+// For any keys and prefixes, the search by lengths finds the same prefixes as a comparison with
+// all.
+func TestPrefixesAgreeWithComparingAll(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 2))
+	word := func() string {
+		w := make([]byte, rnd.IntN(5))
+		for i := range w {
+			w[i] = "ab"[rnd.IntN(2)]
+		}
+		return string(w)
+	}
+	b := newBench(t, tracking.Limits{})
+	model := map[int64]map[string]bool{}
+	for range 2000 {
+		id := int64(1 + rnd.IntN(6))
+		if rnd.IntN(6) == 0 {
+			b.Untrack(id)
+			delete(model, id)
+		} else if rnd.IntN(3) == 0 {
+			p := word()
+			b.track(id, tracking.Options{Broadcast: true, Prefixes: []string{p}})
+			if model[id] == nil {
+				model[id] = map[string]bool{}
+			}
+			model[id][p] = true
+		}
+		key := word()
+		b.change(0, key)
+		for id := range b.boxes {
+			n := 0
+			for p := range model[id] {
+				if strings.HasPrefix(key, p) {
+					n++
+				}
+			}
+			if want := strings.TrimSuffix(strings.Repeat(key+" ", n), " "); b.received(id) != want {
+				t.Fatalf("connection %d with %v, key %q: no message %d times", id, slices.Collect(maps.Keys(model[id])), key, n)
+			}
+		}
+	}
+}
+
+// Messages go to the connection to which they are redirected. When that is gone, the tracking
+// connection gets a message about it, and another one after it has called Track again.
+func TestRedirection(t *testing.T) {
+	b := newBench(t, tracking.Limits{})
+	b.open(2)
+	b.track(1, tracking.Options{Redirect: 2})
+	b.read(1, "a", "b")
+	b.change(0, "a")
+	b.want(1, "")
+	b.want(2, ">a")
+	b.Forget(2)
+	if _, broken, _ := b.Tracking(1); broken {
+		t.Error("broken before a message was lost")
+	}
+	b.change(0, "b")
+	b.want(1, "!2")
+	if _, broken, ok := b.Tracking(1); !broken || !ok {
+		t.Error("not broken")
+	}
+	if _, open := <-b.boxes[2].Ready(); open {
+		if _, open = <-b.boxes[2].Ready(); open {
+			t.Error("a forgotten inbox is open")
+		}
+	}
+	b.track(1, tracking.Options{})
+	if o, broken, _ := b.Tracking(1); broken || o.Redirect != 0 {
+		t.Error("still redirected")
+	}
+}
+
+// After a flush every connection gets one message, and the table is empty. A second flush adds no
+// message while the first one is in the queue.
+func TestFlushNotifiesEverybody(t *testing.T) {
+	b := newBench(t, tracking.Limits{})
+	b.open(4)
+	b.track(1, tracking.Options{})
+	b.track(2, tracking.Options{Broadcast: true})
+	b.track(3, tracking.Options{Redirect: 4})
+	b.read(1, "k")
+	b.Flushed()
+	b.Flushed()
+	b.want(1, "*")
+	b.want(2, "*")
+	b.want(4, ">*")
+	b.wantStats(tracking.Stats{Clients: 3, Prefixes: 1})
+	b.Flushed()
+	b.want(1, "*")
+}
+
+// The number of keys stays within the limit. Readers of a dropped key get a message.
+func TestTooManyKeysAreDropped(t *testing.T) {
+	const most = 50
+	b := newBench(t, tracking.Limits{Keys: most})
+	b.track(1, tracking.Options{})
+	valid := map[string]bool{}
+	settle := func() {
+		for k := range strings.FieldsSeq(b.received(1)) {
+			delete(valid, k)
+		}
+	}
+	for i := range 500 {
+		k := fmt.Sprintf("k%d", i)
+		b.read(1, k)
+		valid[k] = true
+		settle()
+		if n := b.Stats().Keys; n > most || n != len(valid) {
+			t.Fatalf("%d keys in the table, %d valid", n, len(valid))
+		}
+	}
+	b.SetLimits(tracking.Limits{Keys: 10})
+	settle()
+	if n := b.Stats().Keys; n != 10 || len(valid) != 10 {
+		t.Fatalf("%d keys in the table, %d valid, want 10", n, len(valid))
+	}
+	b.change(0, slices.Collect(maps.Keys(valid))...)
+	settle()
+	if len(valid) != 0 {
+		t.Errorf("%d keys were neither in the table nor in a message", len(valid))
+	}
+}
+
+// The memory of the table is bounded without a limit on keys, even with long names and many
+// readers.
+func TestTheTableIsBoundedInBytes(t *testing.T) {
+	b := newBench(t, tracking.Limits{})
+	b.track(1, tracking.Options{})
+	long := strings.Repeat("x", 16<<20)
+	for i := range 2 * tracking.TableBytes / len(long) {
+		b.read(1, fmt.Sprint(i, long))
+	}
+	if n := b.Stats().Keys; n >= tracking.TableBytes/len(long) || n < tracking.TableBytes/len(long)/2 {
+		t.Errorf("%d names of 16 MiB in the table", n)
+	}
+}
+
+// The inbox of a connection that does not take its messages is closed once, and gets no more.
+func TestSlowConnectionsAreCutOff(t *testing.T) {
+	b := newBench(t, tracking.Limits{QueueBytes: 1000})
+	b.track(1, tracking.Options{Broadcast: true})
+	b.track(2, tracking.Options{Broadcast: true})
+	for i := range 100 {
+		b.change(0, fmt.Sprint(i))
+		b.received(2)
+	}
+	if b.closed[1] != 1 || b.closed[2] != 0 {
+		t.Errorf("cut off %v", b.closed)
+	}
+	b.want(1, "")
+	b.Forget(1)
+	b.Forget(1)
+	b.wantStats(tracking.Stats{Clients: 1, Prefixes: 1})
+}
+
+// P7: the memory of all queues and prefixes together is bounded. Beyond the bound only inboxes with
+// more than their Share are closed.
+func TestAllQueuesTogetherAreBounded(t *testing.T) {
+	const many, total = 50, 200 << 10
+	b := newBench(t, tracking.Limits{QueueBytes: 64 << 10, TotalBytes: total})
+	for id := int64(1); id <= many; id++ {
+		b.track(id, tracking.Options{Broadcast: true})
+	}
+	b.track(many+1, tracking.Options{})
+	for i := range 300 {
+		b.change(0, fmt.Sprint(i, strings.Repeat("k", 100)))
+	}
+	b.read(many+1, "k")
+	b.change(0, "k")
+	kept := 0
+	for id := int64(1); id <= many; id++ {
+		for _, m := range b.boxes[id].Take(nil) {
+			kept += 64 + 16 + len(m.Keys[0])
+		}
+	}
+	if most := total + many*tracking.Share; kept > most {
+		t.Errorf("%d bytes wait, want at most %d", kept, most)
+	}
+	b.want(many+1, "k")
+	if b.closed[many+1] != 0 || len(b.closed) == 0 {
+		t.Errorf("cut off %v", b.closed)
+	}
+	for id := int64(1); id <= many; id++ {
+		b.Forget(id)
+	}
+	var prefixes []string
+	for i := range 100 {
+		prefixes = append(prefixes, fmt.Sprintf("%03d%s", i, strings.Repeat("p", 500)))
+	}
+	clear(b.closed)
+	for id := int64(100); id < 105; id++ {
+		b.track(id, tracking.Options{Broadcast: true, Prefixes: prefixes})
+	}
+	if b.closed[100] != 0 || b.closed[104] != 1 {
+		t.Errorf("cut off because of prefixes: %v", b.closed)
+	}
+	for id := int64(100); id < 105; id++ {
+		b.Forget(id)
+	}
+	b.track(200, tracking.Options{Broadcast: true, Prefixes: prefixes})
+	if b.closed[200] != 0 {
+		t.Error("the memory of dropped keys is still counted")
+	}
+}
+
+// When no connection tracks any more, the table is empty and Watching is false.
+func TestTheLastOneLeavesNothingBehind(t *testing.T) {
+	b := newBench(t, tracking.Limits{})
+	if b.Watching() {
+		t.Error("somebody watches an empty table")
+	}
+	b.track(1, tracking.Options{})
+	b.track(1, tracking.Options{NoLoop: true})
+	b.track(2, tracking.Options{})
+	b.read(1, "k")
+	b.Untrack(1)
+	if !b.Watching() {
+		t.Error("nobody watches though one tracks")
+	}
+	b.Forget(2)
+	if b.Watching() {
+		t.Error("somebody watches")
+	}
+	b.wantStats(tracking.Stats{})
+	if _, _, ok := b.Tracking(1); ok {
+		t.Error("connection 1 tracks")
+	}
+}
+
+// Stale sends a message to one connection only, whether the key is in the table or not.
+func TestStaleNotifiesOne(t *testing.T) {
+	b := newBench(t, tracking.Limits{})
+	b.track(1, tracking.Options{})
+	b.track(2, tracking.Options{})
+	b.Stale(1, []string{"a", "b"})
+	b.Stale(3, []string{"a"})
+	b.want(1, "a b")
+	b.want(2, "")
+}
+
+// After any mixture of reads and changes, a cache that obeys the messages has no stale value.
+func TestCachesAgreeWithTheTruth(t *testing.T) {
+	for seed := range uint64(20) {
+		rnd := rand.New(rand.NewPCG(seed, 3))
+		b := newBench(t, tracking.Limits{Keys: 6})
+		truth := map[string]int{}
+		caches := map[int64]map[string]int{}
+		for id := int64(1); id <= 4; id++ {
+			b.track(id, tracking.Options{NoLoop: id == 4, Broadcast: id == 3})
+			caches[id] = map[string]int{}
+		}
+		for step := range 3000 {
+			id, key := int64(1+rnd.IntN(4)), fmt.Sprint("k", rnd.IntN(10))
+			switch rnd.IntN(20) {
+			case 0:
+				b.Flushed()
+				for k := range truth {
+					truth[k] = -step
+				}
+			case 1, 2, 3, 4, 5, 6, 7:
+				truth[key] = step
+				b.change(id, key)
+				if id == 4 {
+					if _, cached := caches[4][key]; cached {
+						caches[4][key] = step
+					}
+				}
+			default:
+				b.read(id, key)
+				caches[id][key] = truth[key]
+			}
+			for id, cache := range caches {
+				forget(b, id, cache)
+				for k, v := range cache {
+					if v != truth[k] {
+						t.Fatalf("seed %d, step %d: connection %d keeps an old %s", seed, step, id, k)
+					}
+				}
+			}
+		}
+	}
+}
+
+func forget(b *bench, id int64, cache map[string]int) {
+	for _, m := range b.boxes[id].Take(nil) {
+		if m.All {
+			clear(cache)
+		}
+		for _, k := range m.Keys {
+			delete(cache, k)
+		}
+	}
+}

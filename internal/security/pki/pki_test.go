@@ -1,0 +1,254 @@
+package pki_test
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/security/pki"
+)
+
+const year = 365 * 24 * time.Hour
+
+// open opens the authority of a directory.
+func open(t *testing.T, dir string, now time.Time) *pki.Authority {
+	t.Helper()
+	a, err := pki.OpenAuthority(dir, now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return a
+}
+
+// issue makes a certificate for a year.
+func issue(t *testing.T, a *pki.Authority, o pki.Order) pki.Issued {
+	t.Helper()
+	o.Life = year
+	issued, err := a.Issue(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return issued
+}
+
+// verify lets openssl check a certificate with what another machine trusts.
+func verify(trusting, shown string, more ...string) error {
+	cert := filepath.Join(shown, pki.CertFile)
+	args := append([]string{"verify", "-x509_strict", "-CAfile", filepath.Join(trusting, pki.AuthorityFile), "-untrusted", cert}, more...)
+	if out, err := exec.Command("openssl", append(args, cert)...).CombinedOutput(); err != nil {
+		return errors.New(string(out))
+	}
+	return nil
+}
+
+func read(t *testing.T, path ...string) []byte {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(path...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text
+}
+
+// openssl accepts a node as server and as client, under each of its addresses and on its own
+// machine. It accepts a client as client only. Another authority's certificates are refused.
+func TestOpenSSLAcceptsTheCertificates(t *testing.T) {
+	now := time.Now()
+	a := open(t, t.TempDir(), now)
+	node := issue(t, a, pki.Order{Name: "n1", Node: true, Addresses: []string{"10.0.0.1", "fd00::1", "n1.example", "*.sessions.example"}})
+	client := issue(t, a, pki.Order{Name: "app"})
+	stranger := issue(t, open(t, t.TempDir(), now), pki.Order{Name: "n1", Node: true})
+	for _, k := range []struct {
+		shown string
+		more  []string
+		fine  bool
+	}{
+		{node.Folder, []string{"-purpose", "sslserver", "-verify_ip", "10.0.0.1"}, true},
+		{node.Folder, []string{"-purpose", "sslserver", "-verify_ip", "fd00::1"}, true},
+		{node.Folder, []string{"-purpose", "sslserver", "-verify_hostname", "n1.example"}, true},
+		{node.Folder, []string{"-purpose", "sslserver", "-verify_hostname", "a.sessions.example"}, true},
+		{node.Folder, []string{"-purpose", "sslserver", "-verify_hostname", "localhost"}, true},
+		{node.Folder, []string{"-purpose", "sslclient"}, true},
+		{node.Folder, []string{"-purpose", "sslserver", "-verify_ip", "10.0.0.2"}, false},
+		{client.Folder, []string{"-purpose", "sslclient"}, true},
+		{client.Folder, []string{"-purpose", "sslserver"}, false},
+		{stranger.Folder, nil, false},
+	} {
+		if err := verify(client.Folder, k.shown, k.more...); (err == nil) != k.fine {
+			t.Errorf("%s %v: %v", k.shown, k.more, err)
+		}
+	}
+}
+
+// Renewing keeps the authority, the private keys and the addresses, and gives a later end. Keys
+// change only if they should.
+func TestRenewingKeepsWhatIsThere(t *testing.T) {
+	dir, now := t.TempDir(), time.Now().Add(-year/2)
+	first := issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true, Addresses: []string{"10.0.0.1", "n1.example"}})
+	authority, key := read(t, dir, "authority", "ca.crt"), read(t, first.Folder, pki.KeyFile)
+
+	later := open(t, dir, now.Add(year/2))
+	if later.Made() {
+		t.Error("there is a second authority")
+	}
+	orders, err := later.Present()
+	if err != nil || len(orders) != 1 {
+		t.Fatalf("got %v, %v", orders, err)
+	}
+	second := issue(t, later, orders[0])
+	if !second.Until.After(first.Until) || strings.Join(second.Addresses, " ") != "10.0.0.1 n1.example" || !second.Node {
+		t.Errorf("got %+v after %+v", second, first)
+	}
+	if !bytes.Equal(authority, read(t, dir, "authority", "ca.crt")) || !bytes.Equal(key, read(t, first.Folder, pki.KeyFile)) {
+		t.Error("the authority or the private key has changed")
+	}
+	orders[0].NewKey = true
+	issue(t, later, orders[0])
+	if bytes.Equal(key, read(t, first.Folder, pki.KeyFile)) {
+		t.Error("the private key is the old one")
+	}
+	if err := verify(first.Folder, first.Folder); err != nil {
+		t.Error(err)
+	}
+}
+
+// Only the owner can read private keys.
+func TestPrivateKeysArePrivate(t *testing.T) {
+	dir := t.TempDir()
+	issue(t, open(t, dir, time.Now()), pki.Order{Name: "app"})
+	for _, path := range []string{"authority/ca.key", "app/tls.key"} {
+		if info, err := os.Stat(filepath.Join(dir, path)); err != nil || info.Mode().Perm() != 0o600 {
+			t.Errorf("%s: %v, %v", path, info, err)
+		}
+	}
+}
+
+// An authority can be replaced while everything runs. Machines with old and new folders accept each
+// other, until the previous authority is removed.
+func TestReplacingTheAuthorityCutsNobodyOff(t *testing.T) {
+	dir, now := t.TempDir(), time.Now()
+	folder := issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true}).Folder
+	old := filepath.Join(t.TempDir(), "old")
+	if err := os.CopyFS(old, os.DirFS(folder)); err != nil {
+		t.Fatal(err)
+	}
+	a := open(t, dir, now)
+	if err := a.Replace(); err != nil {
+		t.Fatal(err)
+	}
+	issue(t, a, pki.Order{Name: "n1", Node: true})
+	for _, pair := range [][2]string{{old, folder}, {folder, old}, {folder, folder}} {
+		if err := verify(pair[0], pair[1], "-purpose", "sslserver"); err != nil {
+			t.Errorf("%s shown to %s: %v", pair[1], pair[0], err)
+		}
+	}
+	if err := open(t, dir, now).Replace(); err == nil {
+		t.Error("an authority was replaced that not all machines know")
+	}
+
+	for _, name := range []string{"previous.crt", "previous.key"} {
+		if err := os.Remove(filepath.Join(dir, "authority", name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true})
+	if err := verify(folder, folder); err != nil {
+		t.Error(err)
+	}
+	if verify(folder, old) == nil || verify(old, folder) == nil {
+		t.Error("the authority is still trusted that was removed")
+	}
+}
+
+// A replacement that was interrupted between any two files leaves an authority that works.
+func TestInterruptedReplacementIsNoDamage(t *testing.T) {
+	now := time.Now()
+	whole := t.TempDir()
+	issue(t, open(t, whole, now), pki.Order{Name: "n1", Node: true})
+	before := filepath.Join(t.TempDir(), "before")
+	if err := os.CopyFS(before, os.DirFS(whole)); err != nil {
+		t.Fatal(err)
+	}
+	if err := open(t, whole, now).Replace(); err != nil {
+		t.Fatal(err)
+	}
+	steps := []string{"previous.key", "previous.crt", "ca.key", "ca.crt"} // in the order of Replace
+	for n := range len(steps) + 1 {
+		dir := filepath.Join(t.TempDir(), "dir")
+		if err := os.CopyFS(dir, os.DirFS(before)); err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range steps[:n] {
+			if err := os.WriteFile(filepath.Join(dir, "authority", name), read(t, whole, "authority", name), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		issued := issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true})
+		if err := errors.Join(verify(issued.Folder, issued.Folder), verify(filepath.Join(before, "n1"), issued.Folder)); err != nil {
+			t.Errorf("after %v: %v", steps[:n], err)
+		}
+	}
+}
+
+// Without the files of the authority nothing is signed, and no second authority is made.
+func TestAMissingAuthorityIsNotReplacedInSilence(t *testing.T) {
+	dir, now := t.TempDir(), time.Now()
+	issue(t, open(t, dir, now), pki.Order{Name: "app"})
+	for _, name := range []string{"ca.key", "ca.crt"} {
+		if err := os.Remove(filepath.Join(dir, "authority", name)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := pki.OpenAuthority(dir, now); err == nil || !strings.Contains(err.Error(), "put it back") {
+			t.Errorf("without %s: %v", name, err)
+		}
+	}
+}
+
+// No certificate outlives its authority, and one that has ended signs nothing.
+func TestCertificatesEndWithTheirAuthority(t *testing.T) {
+	dir, now := t.TempDir(), time.Now()
+	end := open(t, dir, now).Until()
+	if got := issue(t, open(t, dir, end.Add(-time.Hour)), pki.Order{Name: "app"}); got.Until.After(end) {
+		t.Errorf("a certificate is valid until %v, its authority until %v", got.Until, end)
+	}
+	if _, err := open(t, dir, end.Add(time.Hour)).Issue(pki.Order{Name: "app", Life: year}); err == nil {
+		t.Error("an authority that has ended has signed")
+	}
+}
+
+// Names that are no folders, and addresses that nobody can use, are refused before anything is
+// written. A client's folder does not become a node's.
+func TestStrangeNamesAreRefused(t *testing.T) {
+	dir := t.TempDir()
+	a := open(t, dir, time.Now())
+	issue(t, a, pki.Order{Name: "app"})
+	for _, o := range []pki.Order{
+		{Name: ""},
+		{Name: "../n1"},
+		{Name: ".."},
+		{Name: "a/b"},
+		{Name: "-rf"},
+		{Name: "authority"},
+		{Name: strings.Repeat("n", 65)},
+		{Name: "n1", Node: true, Addresses: []string{""}},
+		{Name: "n1", Node: true, Addresses: []string{"10.0.0.1 "}},
+		{Name: "n1", Node: true, Addresses: []string{"a..b"}},
+		{Name: "n1", Node: true, Addresses: []string{"a.*.b"}},
+		{Name: "n1", Node: true, Addresses: []string{"10.0.0.1:6379"}},
+		{Name: "app", Node: true},
+	} {
+		o.Life = year
+		if _, err := a.Issue(o); err == nil {
+			t.Errorf("%+v was accepted", o)
+		}
+	}
+	if _, err := os.Stat(filepath.Join(dir, "n1")); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a folder was made: %v", err)
+	}
+}
