@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/internal/sys/codec"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -16,9 +16,9 @@ func appendInt[T ~int | ~int64](dst []byte, n T) []byte {
 }
 
 // decoder reads the fields of entries and snapshots.
-type decoder struct{ fields.Reader }
+type decoder struct{ codec.Reader }
 
-func decode(b []byte) decoder { return decoder{fields.Reader{Rest: b}} }
+func decode(b []byte) decoder { return decoder{codec.Reader{Rest: b}} }
 
 // db reads the number of a database. The applier checks whether the store has it.
 func (d *decoder) db() int {
@@ -37,11 +37,11 @@ func appendSettings(dst []byte, s store.Settings) []byte {
 	dst = appendInt(dst, s.Databases)
 	dst = appendInt(dst, s.MaxEntryBytes)
 	dst = appendInt(dst, s.MaxBulkBytes)
-	dst = fields.AppendBytes(dst, s.NotifyEvents)
+	dst = codec.AppendBytes(dst, s.NotifyEvents)
 	dst = appendInt(dst, s.MaxMemory)
 	dst = appendInt(dst, s.ScriptTimeLimitMilli)
 	dst = appendInt(dst, s.ScriptMemoryBytes)
-	return fields.AppendBytes(dst, s.Policy)
+	return codec.AppendBytes(dst, s.Policy)
 }
 
 func (d *decoder) settings() store.Settings {
@@ -84,13 +84,13 @@ func (d *decoder) evictees() []store.Evictee {
 }
 
 func appendMember(dst []byte, m store.Member) []byte {
-	dst = fields.AppendBytes(dst, m.ID)
-	dst = fields.AppendBytes(dst, m.RunID)
-	dst = fields.AppendBytes(dst, m.DataHost)
+	dst = codec.AppendBytes(dst, m.ID)
+	dst = codec.AppendBytes(dst, m.RunID)
+	dst = codec.AppendBytes(dst, m.DataHost)
 	dst = appendInt(dst, m.DataPort)
-	dst = fields.AppendBytes(dst, m.SentinelHost)
+	dst = codec.AppendBytes(dst, m.SentinelHost)
 	dst = appendInt(dst, m.SentinelPort)
-	dst = fields.AppendBytes(dst, m.Version)
+	dst = codec.AppendBytes(dst, m.Version)
 	return appendInt(dst, m.Level)
 }
 
@@ -125,7 +125,7 @@ func appendHealth(dst []byte, health map[string]store.Health) []byte {
 		if h.Deposed {
 			flags |= healthDeposed
 		}
-		dst = append(fields.AppendBytes(dst, id), flags)
+		dst = append(codec.AppendBytes(dst, id), flags)
 		dst = binary.LittleEndian.AppendUint64(dst, h.Process)
 	}
 	return dst

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/acl"
-	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/internal/sys/codec"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -134,10 +134,10 @@ func unitSize(r *command.Request) int {
 const waitSize = 16
 
 func callSize(c *command.Call) int {
-	size := fields.BytesLen(len(c.Spec.FullName())) + fields.Len(uint64(c.DB)) + fields.Len(noUser)
-	size += fields.Len(uint64(len(c.Args) - 1))
+	size := codec.BytesLen(len(c.Spec.FullName())) + codec.Len(uint64(c.DB)) + codec.Len(noUser)
+	size += codec.Len(uint64(len(c.Args) - 1))
 	for _, a := range c.Args[1:] {
-		size += fields.BytesLen(len(a))
+		size += codec.BytesLen(len(a))
 	}
 	return size
 }
@@ -156,12 +156,12 @@ func carried(x *command.Exec) (n int) {
 }
 
 func execSize(x *command.Exec) int {
-	size := fields.Len(uint64(len(x.Watch)))
+	size := codec.Len(uint64(len(x.Watch)))
 	for i := range x.Watch {
 		w := &x.Watch[i]
-		size += fields.Len(uint64(w.DB)) + fields.BytesLen(len(w.Key)) + fields.Len(w.Version)
+		size += codec.Len(uint64(w.DB)) + codec.BytesLen(len(w.Key)) + codec.Len(w.Version)
 	}
-	size += fields.Len(uint64(len(x.Queue)))
+	size += codec.Len(uint64(len(x.Queue)))
 	for i := range x.Queue {
 		size += callSize(&x.Queue[i])
 	}
@@ -178,7 +178,7 @@ func appendHead(dst []byte, h entryHead, units int) []byte {
 	dst = binary.AppendUvarint(dst, h.proposal.seq)
 	dst = binary.AppendUvarint(dst, uint64(len(h.users)))
 	for _, name := range h.users {
-		dst = fields.AppendBytes(dst, name)
+		dst = codec.AppendBytes(dst, name)
 	}
 	return binary.AppendUvarint(dst, uint64(units))
 }
@@ -243,7 +243,7 @@ const (
 // that of the canonical name, so that apply cannot depend on how a client spelled it. The
 // last bits of the user's number are Short and Clustered.
 func appendCall(dst []byte, c *command.Call, h *entryHead) []byte {
-	dst = fields.AppendBytes(dst, c.Spec.FullName())
+	dst = codec.AppendBytes(dst, c.Spec.FullName())
 	dst = appendInt(dst, c.DB)
 	user := numberOf(c.User, h.users) << 2
 	if c.Short || h.noMemory && c.User != "" || (h.noMemory || h.noDisk) && c.Spec.Do.Script != nil {
@@ -255,7 +255,7 @@ func appendCall(dst []byte, c *command.Call, h *entryHead) []byte {
 	dst = binary.AppendUvarint(dst, user)
 	dst = binary.AppendUvarint(dst, uint64(len(c.Args)-1))
 	for _, a := range c.Args[1:] {
-		dst = fields.AppendBytes(dst, a)
+		dst = codec.AppendBytes(dst, a)
 	}
 	return dst
 }
@@ -271,7 +271,7 @@ func appendWatch(dst []byte, watch []command.Watched) []byte {
 	for i := range watch {
 		w := &watch[i]
 		dst = appendInt(dst, w.DB)
-		dst = fields.AppendBytes(dst, w.Key)
+		dst = codec.AppendBytes(dst, w.Key)
 		dst = binary.AppendUvarint(dst, w.Version)
 	}
 	return dst
@@ -283,7 +283,7 @@ func appendTick(dst []byte, victims []store.Victim) []byte {
 	for i := range victims {
 		v := &victims[i]
 		dst = appendInt(dst, v.DB)
-		dst = fields.AppendBytes(dst, v.Key)
+		dst = codec.AppendBytes(dst, v.Key)
 		dst = appendInt(dst, v.Deadline)
 	}
 	return dst
@@ -305,13 +305,13 @@ const tickOverhead = 1 + binary.MaxVarintLen64
 
 // victimSize is the exact encoded size of a victim.
 func victimSize(v *store.Victim) int {
-	return fields.Len(uint64(v.DB)) + fields.BytesLen(len(v.Key)) + fields.Len(uint64(v.Deadline))
+	return codec.Len(uint64(v.DB)) + codec.BytesLen(len(v.Key)) + codec.Len(uint64(v.Deadline))
 }
 
 func appendEstablish(dst []byte, e establishment) []byte {
 	dst = append(dst, byte(unitEstablish))
-	dst = fields.AppendBytes(dst, e.node)
-	dst = fields.AppendBytes(dst, e.clusterID)
+	dst = codec.AppendBytes(dst, e.node)
+	dst = codec.AppendBytes(dst, e.clusterID)
 	dst = binary.LittleEndian.AppendUint64(dst, e.hashSeed[0])
 	dst = binary.LittleEndian.AppendUint64(dst, e.hashSeed[1])
 	return appendSettings(dst, e.settings)

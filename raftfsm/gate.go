@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -51,7 +51,7 @@ func (p *Proposer) opened(f *proposal, term uint64) {
 	}
 	p.mu.open, p.mu.term = true, term
 	p.cfg.FSM.time.leading.Store(true)
-	bell.Hint(p.due)
+	wake.Hint(p.due)
 }
 
 // StepDown shuts the gate at once. Requests that wait are refused. Those that raft has, and

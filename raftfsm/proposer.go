@@ -16,9 +16,9 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/internal/sys/codec"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -226,7 +226,7 @@ func (p *Proposer) Run(ctx context.Context) error {
 }
 
 // hint wakes Run. Several hints may wake it once.
-func (p *Proposer) hint() { bell.Hint(p.wake) }
+func (p *Proposer) hint() { wake.Hint(p.wake) }
 
 // readyLocked reports whether something is waiting that can be sent now.
 func (p *Proposer) readyLocked() bool {
@@ -327,7 +327,7 @@ func (p *Proposer) encode(f *proposal, keys []store.Evictee) []byte {
 		h.addUsers(r)
 	})
 	for _, name := range h.users {
-		size += fields.BytesLen(len(name))
+		size += codec.BytesLen(len(name))
 	}
 	data := appendHead(make([]byte, 0, size), h, units)
 	data = append(data, own...)
@@ -560,7 +560,7 @@ func (p *Proposer) applied(f *proposal) {
 		x.done <- nil
 	}
 	if f.due {
-		bell.Hint(p.due)
+		wake.Hint(p.due)
 	}
 	p.hint()
 }

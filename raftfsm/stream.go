@@ -7,7 +7,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/internal/sys/codec"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -196,7 +196,7 @@ func writeShared(b *blockWriter, list *store.SharedRecords) {
 			deleted = 1
 		}
 		rec = binary.AppendUvarint(append(rec, byte(id.Kind), deleted), r.Version)
-		b.write(fields.AppendBytes(fields.AppendBytes(rec, id.Name), r.Contents))
+		b.write(codec.AppendBytes(codec.AppendBytes(rec, id.Name), r.Contents))
 		rec = rec[:0]
 	}
 	b.write(rec)
@@ -212,7 +212,7 @@ func writeScripts(b *blockWriter, list *store.Scripts) {
 	var rec []byte
 	for x := range list.Each() {
 		rec = binary.AppendUvarint(append(rec[:0], byte(x.Kind)), x.Used)
-		b.write(fields.AppendBytes(fields.AppendBytes(rec, x.Name), x.Text))
+		b.write(codec.AppendBytes(codec.AppendBytes(rec, x.Name), x.Text))
 	}
 }
 
@@ -231,7 +231,7 @@ func writeKeys(b *blockWriter, f *store.Frozen, db int) (n uint64, err error) {
 }
 
 func encodeStreamHead(h streamHead) []byte {
-	dst := fields.AppendBytes(nil, h.clusterID)
+	dst := codec.AppendBytes(nil, h.clusterID)
 	dst = binary.AppendUvarint(dst, h.incarnation)
 	dst = binary.AppendUvarint(dst, h.index)
 	dst = binary.AppendUvarint(dst, h.term)
@@ -242,7 +242,7 @@ func encodeStreamHead(h streamHead) []byte {
 
 // encodeSystem encodes the system state, with the members in the order of their ids.
 func encodeSystem(sys store.System) []byte {
-	dst := fields.AppendBytes(nil, sys.ClusterID)
+	dst := codec.AppendBytes(nil, sys.ClusterID)
 	dst = binary.LittleEndian.AppendUint64(dst, sys.HashSeed[0])
 	dst = binary.LittleEndian.AppendUint64(dst, sys.HashSeed[1])
 	dst = appendInt(dst, sys.Stamp)
@@ -255,11 +255,11 @@ func encodeSystem(sys store.System) []byte {
 	slices.Sort(ids)
 	dst = binary.AppendUvarint(dst, uint64(len(ids)))
 	for _, id := range ids {
-		dst = fields.AppendBytes(dst, id)
+		dst = codec.AppendBytes(dst, id)
 		dst = appendMember(dst, sys.Members[id])
 	}
 	dst = appendHealth(dst, sys.Health)
-	return fields.AppendBytes(fields.AppendBytes(dst, sys.Import.Encode()), sys.Fence.Encode())
+	return codec.AppendBytes(codec.AppendBytes(dst, sys.Import.Encode()), sys.Fence.Encode())
 }
 
 func appendSide(dst []byte, db int, s store.Side) []byte {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/internal/sys/codec"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -123,10 +123,10 @@ func writeWaiters(b *blockWriter, list []*store.Waiter) {
 		rec := binary.LittleEndian.AppendUint64(nil, w.ID.Process)
 		rec = binary.LittleEndian.AppendUint64(rec, w.ID.Seq)
 		rec = appendInt(binary.AppendUvarint(rec, w.Since), w.DB)
-		rec = fields.AppendBytes(fields.AppendBytes(rec, w.User), w.Command)
+		rec = codec.AppendBytes(codec.AppendBytes(rec, w.User), w.Command)
 		rec = binary.AppendUvarint(rec, uint64(len(w.Args)))
 		for _, arg := range w.Args {
-			rec = fields.AppendBytes(rec, arg)
+			rec = codec.AppendBytes(rec, arg)
 		}
 		b.write(rec)
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/frontend/upstream"
+	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -34,7 +34,7 @@ type client struct {
 	tx   *transaction // since MULTI, nil before
 	seen watchList    // the keys of WATCH
 
-	follows upstream.Request // what it said of itself as a replica of Redis
+	follows psyncserver.Request // what it said of itself as a replica of Redis
 
 	now   step          // the Local command that runs now; its entry is nil once a step counts it
 	idled time.Duration // for how long that command has only waited

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/frontend/upstream"
+	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
@@ -65,7 +65,7 @@ func (r *report) stats() {
 	r.line("instantaneous_input_kbps", fmt.Sprintf("%.2f", in/1024))
 	r.line("instantaneous_output_kbps", fmt.Sprintf("%.2f", out/1024))
 	r.line("rejected_connections", st.Refused)
-	var followers upstream.Counts
+	var followers psyncserver.Counts
 	if u := s.cfg.Upstream; u != nil {
 		followers = u.Counts()
 	}

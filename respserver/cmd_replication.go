@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/frontend/upstream"
+	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -91,7 +91,7 @@ func replconf(conn command.Conn, args [][]byte) resp.Value {
 			return contact.reply()
 		case "capa":
 			c.follows.Marked = c.follows.Marked || value == "eof"
-			c.follows.Lives = c.follows.Lives || value == upstream.CapaLives
+			c.follows.Lives = c.follows.Lives || value == psyncserver.CapaLives
 		case "listening-port":
 			port, err := resp.ParseInt(args[i+1])
 			if err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/frontend/upstream"
+	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
@@ -52,8 +52,8 @@ type Config struct {
 	UserFile    UserFile // nil if there is none
 	Members     Members
 	Joiner      Joiner
-	Import      Importer           // nil if there is none
-	Upstream    *upstream.Upstream // serves replicas of Redis; nil for none
+	Import      Importer              // nil if there is none
+	Upstream    *psyncserver.Upstream // serves replicas of Redis; nil for none
 	Info        InfoSource
 	Digests     Digests
 	Past        Past        // needed for RAFT READ

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // errOutputLimit closes a client for which too much waits.
@@ -236,7 +236,7 @@ func (o *output) abandon(err error) {
 	o.signal()
 }
 
-func (o *output) signal() { bell.Hint(o.room) }
+func (o *output) signal() { wake.Hint(o.room) }
 
 // drained waits until nothing is pending, the connection has failed, or closeBound is over. A flush
 // that waits at the same time takes tokens from room too, so the last one is passed on.

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // tickPeriod is how often the server checks the time limits of its connections, which are counted
@@ -259,7 +259,7 @@ func (s *Server) newClient(ctx context.Context, sock *socket) *client {
 	s.mu.Lock()
 	s.mu.clients[c.id] = c
 	s.mu.Unlock()
-	bell.Hint(s.arrived)
+	wake.Hint(s.arrived)
 	return c
 }
 

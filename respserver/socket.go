@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfast/holdfast/internal/sys/quiet"
+	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
 // socket is the connection to a client. Everything that depends on what kind of connection that
@@ -21,7 +21,7 @@ import (
 type socket struct {
 	conn    net.Conn
 	inner   net.Conn      // what conn wraps, or conn itself
-	kernel  *quiet.Socket // of inner; nil if that is in memory
+	kernel  *rawio.Socket // of inner; nil if that is in memory
 	wrapped bool
 	secure  bool     // it uses TLS
 	cluster bool     // it came through a port for clients of Redis Cluster
@@ -55,7 +55,7 @@ func newSocket(conn net.Conn) *socket {
 		s.inner, s.wrapped = w.NetConn(), true
 	}
 	if sc, ok := s.inner.(syscall.Conn); ok {
-		s.kernel, _ = quiet.NewSocket(sc) // fails if the connection has ended
+		s.kernel, _ = rawio.NewSocket(sc) // fails if the connection has ended
 	}
 	return s
 }

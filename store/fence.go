@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
 // Fence keeps clients from writing to a cluster whose sessions are in another one. It never changes: each
@@ -44,7 +44,7 @@ func (f *Fence) Encode() string {
 	}
 	b := binary.AppendUvarint(binary.AppendUvarint(nil, f.Number), f.Moves)
 	b = append(binary.AppendUvarint(binary.AppendUvarint(b, uint64(f.At)), uint64(f.Ahead)), flag(f.Forked))
-	return string(fields.AppendBytes(fields.AppendBytes(fields.AppendBytes(b, f.Where), f.Cluster), f.Mark))
+	return string(codec.AppendBytes(codec.AppendBytes(codec.AppendBytes(b, f.Where), f.Cluster), f.Mark))
 }
 
 // ParseFence reads what Encode has returned.
@@ -52,7 +52,7 @@ func ParseFence(text string) (*Fence, error) {
 	if text == "" {
 		return nil, nil //nolint:nilnil // no fence is a value of its own
 	}
-	r := fields.Reader{Rest: []byte(text)}
+	r := codec.Reader{Rest: []byte(text)}
 	f := &Fence{Number: r.Uvarint(), Moves: r.Uvarint(), At: r.Int64(), Ahead: r.Int64(), Forked: r.Byte() == 1, Where: r.Text(), Cluster: r.Text(), Mark: r.Text()}
 	if !r.Done() || len(f.Where)+len(f.Cluster)+len(f.Mark) > MaxFenceText || f.At < 0 || f.Ahead < 0 || f.Encode() != text {
 		return nil, errFence

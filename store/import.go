@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
 // Import is the Redis whose data the cluster takes over, and how far that has come. It never changes:
@@ -131,19 +131,19 @@ func (i *Import) Encode() string {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	for _, text := range []string{i.Source, i.Name, i.Cluster, i.History, i.Mark, i.Problem} {
-		b = fields.AppendBytes(b, text)
+		b = codec.AppendBytes(b, text)
 	}
 	b = appendTexts(b, i.Sentinel)
 	b = binary.AppendUvarint(b, uint64(len(i.Fence)))
 	for _, f := range i.Fence {
 		for _, text := range []string{f.Addr, f.Replicas, f.Lag, f.Cluster} {
-			b = fields.AppendBytes(b, text)
+			b = codec.AppendBytes(b, text)
 		}
 		b = binary.AppendUvarint(b, f.Number)
 	}
 	b = binary.AppendUvarint(b, uint64(len(i.Unaware)))
 	for _, u := range i.Unaware {
-		b = binary.AppendUvarint(appendTexts(fields.AppendBytes(b, u.ID), u.Nodes), uint64(u.Since))
+		b = binary.AppendUvarint(appendTexts(codec.AppendBytes(b, u.ID), u.Nodes), uint64(u.Since))
 	}
 	return string(b)
 }
@@ -151,13 +151,13 @@ func (i *Import) Encode() string {
 func appendTexts(b []byte, list []string) []byte {
 	b = binary.AppendUvarint(b, uint64(len(list)))
 	for _, text := range list {
-		b = fields.AppendBytes(b, text)
+		b = codec.AppendBytes(b, text)
 	}
 	return b
 }
 
 // readList reads a count and that many elements.
-func readList[T any](r *fields.Reader, element func() T) (list []T) {
+func readList[T any](r *codec.Reader, element func() T) (list []T) {
 	for n := r.Count(); n > 0 && !r.Bad; n-- {
 		list = append(list, element())
 	}
@@ -169,7 +169,7 @@ func ParseImport(text string) (*Import, error) {
 	if text == "" {
 		return nil, nil //nolint:nilnil // no import is a value of its own
 	}
-	r := fields.Reader{Rest: []byte(text)}
+	r := codec.Reader{Rest: []byte(text)}
 	i := &Import{Change: r.Uvarint(), Moves: r.Uvarint(), Phase: ImportPhase(r.Uvarint()), Way: ImportWay(r.Uvarint()), Forked: r.Byte() == 1}
 	i.Offset, i.DB, i.Keys, i.Complete, i.Ahead = r.Int64(), int(r.Uvarint()), r.Int64(), r.Int64(), r.Int64()
 	if len(r.Rest) > MaxImportText {

@@ -11,14 +11,14 @@ type node struct {
 var layers = []map[string]node{
 	{ // leaves
 		"internal/sys/clock":         {third: []string{"golang.org/x/sys"}},
-		"internal/sys/quiet":         {third: []string{"golang.org/x/sys"}},
-		"internal/sys/bell":          {},
+		"internal/sys/rawio":         {third: []string{"golang.org/x/sys"}},
+		"internal/sys/wake":          {},
 		"internal/sys/crash":         {},
 		"internal/redis/decimal":     {},
-		"internal/sys/elementary":    {},
-		"internal/sys/fields":        {},
+		"internal/sys/detmath":       {},
+		"internal/sys/codec":         {},
 		"internal/redis/glob":        {},
-		"internal/sys/heap":          {},
+		"internal/sys/memlimit":      {},
 		"internal/redis/hyperloglog": {},
 		"internal/redis/lcs":         {},
 		"internal/redis/rdb":         {},
@@ -33,19 +33,19 @@ var layers = []map[string]node{
 	{
 		"internal/redis/acl":      {own: []string{"internal/redis/glob"}},
 		"internal/redis/resp":     {own: []string{"internal/redis/decimal"}, third: []string{"github.com/tidwall/redcon"}},
-		"internal/redis/pubsub":   {own: []string{"internal/sys/bell", "internal/sys/clock", "internal/redis/glob"}},
-		"internal/redis/tracking": {own: []string{"internal/sys/bell"}},
+		"internal/redis/pubsub":   {own: []string{"internal/sys/wake", "internal/sys/clock", "internal/redis/glob"}},
+		"internal/redis/tracking": {own: []string{"internal/sys/wake"}},
 		"internal/redis/latency":  {own: []string{"internal/sys/clock"}},
 		"internal/config":         {own: []string{"internal/redis/decimal", "internal/redis/glob", "internal/redis/redisconf"}},
 		"internal/security/pki":   {own: []string{"internal/sys/durable"}},
-		"internal/redis/geohash":  {own: []string{"internal/sys/elementary"}},
-		"internal/redis/lua":      {own: []string{"internal/sys/elementary"}},
+		"internal/redis/geohash":  {own: []string{"internal/sys/detmath"}},
+		"internal/redis/lua":      {own: []string{"internal/sys/detmath"}},
 		"internal/consensus/walfs": {
-			own:   []string{"internal/sys/durable", "internal/sys/quiet"},
+			own:   []string{"internal/sys/durable", "internal/sys/rawio"},
 			third: []string{"golang.org/x/sys", "github.com/hashicorp/raft", "github.com/hashicorp/raft-wal"},
 		},
 		"internal/ops/backup": {
-			own:   []string{"internal/sys/clock", "internal/sys/durable", "internal/sys/fields"},
+			own:   []string{"internal/sys/clock", "internal/sys/durable", "internal/sys/codec"},
 			third: []string{"filippo.io/age", "github.com/klauspost/compress", "github.com/minio/minio-go/v7"},
 		},
 	},
@@ -59,29 +59,29 @@ var layers = []map[string]node{
 				"github.com/hashicorp/go-hclog", "go.etcd.io/bbolt", "golang.org/x/sys",
 			},
 		},
-		"internal/frontend/listen": {own: []string{"internal/config", "internal/sys/clock", "internal/sys/durable", "internal/sys/quiet"}},
+		"internal/frontend/listen": {own: []string{"internal/config", "internal/sys/clock", "internal/sys/durable", "internal/sys/rawio"}},
 		"internal/security/certs":  {own: []string{"internal/config", "internal/sys/clock"}},
 	},
 	{
-		"internal/consensus/applyguard": {own: []string{"internal/sys/bell", "internal/sys/durable", "internal/consensus/raftlog"}, third: []string{"golang.org/x/sys"}},
+		"internal/consensus/applyguard": {own: []string{"internal/sys/wake", "internal/sys/durable", "internal/consensus/raftlog"}, third: []string{"golang.org/x/sys"}},
 		"internal/redis/script":         {own: []string{"internal/redis/lua", "internal/redis/resp"}},
-		"store":                         {own: []string{"internal/redis/acl", "internal/redis/collection", "ttl", "internal/sys/fields"}, third: []string{"github.com/dchest/siphash", "github.com/zeebo/xxh3"}},
+		"store":                         {own: []string{"internal/redis/acl", "internal/redis/collection", "ttl", "internal/sys/codec"}, third: []string{"github.com/dchest/siphash", "github.com/zeebo/xxh3"}},
 	},
 	{
-		"internal/command":           {own: []string{"internal/redis/acl", "internal/redis/collection", "internal/redis/script", "store", "internal/redis/resp", "internal/redis/decimal", "internal/redis/geohash", "internal/redis/glob", "internal/redis/hyperloglog", "internal/redis/lcs", "internal/redis/rdb"}},
-		"internal/frontend/notify":   {own: []string{"internal/redis/pubsub", "store", "internal/sys/bell"}},
-		"internal/frontend/upstream": {own: []string{"internal/redis/collection", "internal/config", "internal/redis/resp", "store", "internal/sys/bell", "internal/sys/clock", "internal/redis/decimal", "internal/redis/rdb"}},
+		"internal/command":              {own: []string{"internal/redis/acl", "internal/redis/collection", "internal/redis/script", "store", "internal/redis/resp", "internal/redis/decimal", "internal/redis/geohash", "internal/redis/glob", "internal/redis/hyperloglog", "internal/redis/lcs", "internal/redis/rdb"}},
+		"internal/frontend/notify":      {own: []string{"internal/redis/pubsub", "store", "internal/sys/wake"}},
+		"internal/frontend/psyncserver": {own: []string{"internal/redis/collection", "internal/config", "internal/redis/resp", "store", "internal/sys/wake", "internal/sys/clock", "internal/redis/decimal", "internal/redis/rdb"}},
 	},
 	{
 		"raftfsm": {
-			own:   []string{"internal/redis/acl", "internal/redis/collection", "internal/command", "internal/redis/latency", "internal/redis/resp", "store", "internal/sys/bell", "internal/sys/clock", "internal/sys/crash", "internal/sys/fields"},
+			own:   []string{"internal/redis/acl", "internal/redis/collection", "internal/command", "internal/redis/latency", "internal/redis/resp", "store", "internal/sys/wake", "internal/sys/clock", "internal/sys/crash", "internal/sys/codec"},
 			third: []string{"github.com/hashicorp/raft"},
 		},
-		"internal/migrate/redisfiles": {own: []string{"internal/command", "internal/sys/clock", "internal/redis/rdb", "internal/redis/redisconf", "internal/redis/resp", "store"}},
-		"internal/ha/forward":         {own: []string{"internal/redis/acl", "internal/command", "internal/redis/resp", "store", "internal/sys/bell", "internal/sys/clock", "internal/sys/fields"}},
-		"internal/migrate/replica":    {own: []string{"internal/command", "internal/redis/resp", "internal/redis/decimal", "internal/redis/rdb"}},
+		"internal/migrate/redisfiles":  {own: []string{"internal/command", "internal/sys/clock", "internal/redis/rdb", "internal/redis/redisconf", "internal/redis/resp", "store"}},
+		"internal/ha/forward":          {own: []string{"internal/redis/acl", "internal/command", "internal/redis/resp", "store", "internal/sys/wake", "internal/sys/clock", "internal/sys/codec"}},
+		"internal/migrate/psyncclient": {own: []string{"internal/command", "internal/redis/resp", "internal/redis/decimal", "internal/redis/rdb"}},
 		"internal/consensus/cluster": {
-			own: []string{"internal/sys/bell", "internal/sys/clock", "internal/sys/durable", "internal/sys/quiet", "internal/security/seal", "internal/consensus/raftlog"},
+			own: []string{"internal/sys/wake", "internal/sys/clock", "internal/sys/durable", "internal/sys/rawio", "internal/security/seal", "internal/consensus/raftlog"},
 			third: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog",
 				"golang.org/x/crypto", "golang.org/x/sys",
@@ -90,7 +90,7 @@ var layers = []map[string]node{
 	},
 	{
 		"respserver": {
-			own:   []string{"internal/redis/acl", "internal/command", "internal/redis/latency", "internal/redis/pubsub", "internal/redis/tracking", "internal/frontend/upstream", "internal/redis/resp", "store", "internal/config", "internal/sys/bell", "internal/sys/clock", "internal/sys/crash", "internal/sys/quiet"},
+			own:   []string{"internal/redis/acl", "internal/command", "internal/redis/latency", "internal/redis/pubsub", "internal/redis/tracking", "internal/frontend/psyncserver", "internal/redis/resp", "store", "internal/config", "internal/sys/wake", "internal/sys/clock", "internal/sys/crash", "internal/sys/rawio"},
 			third: []string{"github.com/prometheus/client_golang", "golang.org/x/sys"},
 		},
 		"internal/frontend/clusterapi": {own: []string{"internal/command", "internal/config", "internal/redis/resp"}},
@@ -98,13 +98,13 @@ var layers = []map[string]node{
 		"internal/ops/adminhttp":       {third: []string{"github.com/prometheus/client_golang"}},
 	},
 	{
-		"internal/ha/audit": {own: []string{"internal/consensus/cluster", "respserver", "store", "internal/sys/clock"}},
+		"internal/ha/digestcheck": {own: []string{"internal/consensus/cluster", "respserver", "store", "internal/sys/clock"}},
 	},
 	{
 		"internal/node": {
 			own: []string{
-				"internal/redis/acl", "internal/ops/adminhttp", "internal/ha/audit", "internal/ops/backup", "internal/security/certs", "internal/consensus/cluster", "internal/frontend/clusterapi", "internal/command", "internal/config", "internal/ha/forward", "internal/consensus/applyguard", "internal/sys/bell", "internal/sys/clock", "internal/sys/crash", "internal/sys/durable", "internal/redis/glob", "internal/sys/heap", "internal/frontend/listen", "internal/redis/rdb",
-				"internal/redis/latency", "internal/ha/mastership", "internal/frontend/notify", "internal/redis/pubsub", "raftfsm", "internal/migrate/replica", "internal/redis/resp", "respserver", "sentinelapi", "internal/ha/status", "store", "internal/redis/tracking", "internal/frontend/upstream",
+				"internal/redis/acl", "internal/ops/adminhttp", "internal/ha/digestcheck", "internal/ops/backup", "internal/security/certs", "internal/consensus/cluster", "internal/frontend/clusterapi", "internal/command", "internal/config", "internal/ha/forward", "internal/consensus/applyguard", "internal/sys/wake", "internal/sys/clock", "internal/sys/crash", "internal/sys/durable", "internal/redis/glob", "internal/sys/memlimit", "internal/frontend/listen", "internal/redis/rdb",
+				"internal/redis/latency", "internal/ha/mastership", "internal/frontend/notify", "internal/redis/pubsub", "raftfsm", "internal/migrate/psyncclient", "internal/redis/resp", "respserver", "sentinelapi", "internal/ha/status", "store", "internal/redis/tracking", "internal/frontend/psyncserver",
 			},
 			third: []string{"github.com/hashicorp/raft", "github.com/prometheus/client_golang"},
 		},
@@ -162,7 +162,7 @@ var testOnly = map[string]node{
 }
 
 // core is the deterministic core: its results depend on the state and the log entry only.
-var core = []string{"internal/redis/acl", "internal/redis/resp", "internal/redis/collection", "store", "internal/command", "ttl", "internal/ha/mastership", "internal/redis/lua", "internal/redis/script", "internal/sys/elementary"}
+var core = []string{"internal/redis/acl", "internal/redis/resp", "internal/redis/collection", "store", "internal/command", "ttl", "internal/ha/mastership", "internal/redis/lua", "internal/redis/script", "internal/sys/detmath"}
 
 // forbiddenInCore are imports that would make results differ between nodes.
 var forbiddenInCore = []string{"net", "os", "math/rand", "math/rand/v2", "crypto/rand", "runtime", "syscall", "hash/maphash"}

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/ops/backup"
-	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
@@ -102,9 +102,9 @@ func (b *backups) look() {
 		b.mu.end()
 	case b.mu.saved == 0:
 		b.mu.saved, b.mu.first, b.mu.failed, b.mu.warned = now, true, false, 0
-		bell.Hint(b.hint)
+		wake.Hint(b.hint)
 	case now-b.mu.begun >= saveEvery, bytes-b.mu.bytes >= backup.PieceBytes && !b.mu.failed:
-		bell.Hint(b.hint)
+		wake.Hint(b.hint)
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/migrate/replica"
-	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
@@ -40,7 +40,7 @@ const (
 
 // oldServer is a server of the old installation during a cut-over.
 type oldServer struct {
-	*replica.Client
+	*psyncclient.Client
 	before fence
 }
 
@@ -201,7 +201,7 @@ func (m cutover) mayCut(now *store.Import) error {
 const sentinelName = "sentinel-"
 
 // hasClient reports whether the Redis has clients whose name begins like this.
-func hasClient(ctx context.Context, c *replica.Client, name string) (bool, error) {
+func hasClient(ctx context.Context, c *psyncclient.Client, name string) (bool, error) {
 	list, err := c.Do(ctx, "CLIENT", "LIST")
 	return strings.Contains(string(list.Bytes()), " name="+name), err
 }
@@ -242,7 +242,7 @@ func (m cutover) take(ctx context.Context, old []oldServer) error {
 }
 
 // awaitAll waits until everything is applied that the Redis has sent until now, and returns the place behind that.
-func (m *imports) awaitAll(ctx context.Context, c *replica.Client) (end replica.Place, err error) {
+func (m *imports) awaitAll(ctx context.Context, c *psyncclient.Client) (end psyncclient.Place, err error) {
 	if end, err = c.End(ctx); err != nil {
 		return end, err
 	}
@@ -267,7 +267,7 @@ func (m *imports) takeBack(ctx context.Context, failed error) error {
 		m.disconnect() // run goes on with the clients of the old servers
 		return nil
 	default:
-		bell.Hint(m.fenced) // mend goes on with it, here or on the next master
+		wake.Hint(m.fenced) // mend goes on with it, here or on the next master
 		return fmt.Errorf("the cut-over has failed (%w), and the source may refuse writes until it can be reached again: %w", failed, err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/ha/audit"
+	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
@@ -93,7 +93,7 @@ func TestOddNodeStops(t *testing.T) {
 						break
 					}
 				}
-				if err := <-stopped; !errors.Is(err, audit.ErrDamaged) || !strings.Contains(err.Error(), "at log index") {
+				if err := <-stopped; !errors.Is(err, digestcheck.ErrDamaged) || !strings.Contains(err.Error(), "at log index") {
 					t.Fatalf("%s ended with %v", odd.cfg.NodeID, err)
 				}
 				master := waitMaster(t, rest...)

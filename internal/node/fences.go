@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -104,7 +104,7 @@ func remedies(list []fence) string {
 }
 
 // readFence is how a server is set now.
-func readFence(ctx context.Context, c *replica.Client, addr string) (f fence, err error) {
+func readFence(ctx context.Context, c *psyncclient.Client, addr string) (f fence, err error) {
 	f.Addr = addr
 	if f.Replicas, err = c.Setting(ctx, fenceReplicas); err != nil {
 		return f, err
@@ -117,7 +117,7 @@ func readFence(ctx context.Context, c *replica.Client, addr string) (f fence, er
 }
 
 // setFence sets a server as f says. kept is an error if the server forgets that when it is restarted.
-func setFence(ctx context.Context, c *replica.Client, f fence) (kept, err error) {
+func setFence(ctx context.Context, c *psyncclient.Client, f fence) (kept, err error) {
 	if _, err := c.Do(ctx, "CONFIG", "SET", fenceLag, f.Lag); err != nil { // 0 would switch the other one off
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func setFence(ctx context.Context, c *replica.Client, f fence) (kept, err error)
 const errScripts = resp.Error("its clients use scripts, and before Redis 7.0 these write nevertheless")
 
 // fenceHolds returns errScripts if a fence does not keep all clients of a server from writing.
-func fenceHolds(ctx context.Context, c *replica.Client) error {
+func fenceHolds(ctx context.Context, c *psyncclient.Client) error {
 	about, err := c.Info(ctx, "server")
 	if err != nil || majorVersion(about) >= 7 {
 		return err
@@ -152,8 +152,8 @@ func majorVersion(about map[string]string) int {
 }
 
 // unpause ends CLIENT PAUSE. Redis before 6.2 lacks the command, and is never paused.
-func unpause(ctx context.Context, c *replica.Client) error {
-	if _, err := c.Do(ctx, "CLIENT", "UNPAUSE"); err != nil && !replica.IsReply(err) {
+func unpause(ctx context.Context, c *psyncclient.Client) error {
+	if _, err := c.Do(ctx, "CLIENT", "UNPAUSE"); err != nil && !psyncclient.IsReply(err) {
 		return err
 	}
 	return nil
@@ -165,7 +165,7 @@ const cutterName = "holdfast-cutover"
 
 // hold connects to a server of the old installation to set its fence. Earlier connections for that are
 // closed: they belong to masters that may have hung, and could undo what this one does.
-func (o otherServers) hold(ctx context.Context, addr string) (*replica.Client, error) {
+func (o otherServers) hold(ctx context.Context, addr string) (*psyncclient.Client, error) {
 	c, err := o.server(addr).Connect(ctx)
 	if err != nil {
 		return nil, err
@@ -180,7 +180,7 @@ func (o otherServers) hold(ctx context.Context, addr string) (*replica.Client, e
 }
 
 // closeCutters closes the other connections that hold has made.
-func closeCutters(ctx context.Context, c *replica.Client) error {
+func closeCutters(ctx context.Context, c *psyncclient.Client) error {
 	list, err := c.Do(ctx, "CLIENT", "LIST")
 	if err != nil {
 		return err
@@ -306,7 +306,7 @@ func (m *imports) mend(ctx context.Context) error {
 			m.n.log.Warn("a server may refuse writes after a cut-over that has failed, until it can be reached", "err", err)
 		}
 		clock.Pause(ctx, importRetry)
-		bell.Hint(m.fenced)
+		wake.Hint(m.fenced)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
@@ -125,7 +125,7 @@ func TestScriptsOfOldServersPassTheFence(t *testing.T) {
 				_, _ = there.Write(resp.AppendBulk(nil, text+"\r\n"))
 			}
 		}()
-		s := replica.Server{Dial: func(context.Context, string, string) (net.Conn, error) { return here, nil }}
+		s := psyncclient.Server{Dial: func(context.Context, string, string) (net.Conn, error) { return here, nil }}
 		c, err := s.Connect(t.Context())
 		if err == nil {
 			err = fenceHolds(t.Context(), c)

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/store"
 )
@@ -17,7 +17,7 @@ func emptying() []command.Effect {
 
 // copy takes over all keys, as they were at some moment after began (ms of cluster time). Those of an earlier
 // copy stay until the new one is complete: a standby may be needed at any moment.
-func (m *imports) copy(ctx context.Context, link *replica.Link, began int64) error {
+func (m *imports) copy(ctx context.Context, link *psyncclient.Link, began int64) error {
 	complete := m.complete.Swap(0)
 	err := m.change(ctx, func(now *store.Import) error {
 		switch {
@@ -130,7 +130,7 @@ func (c *copier) put(db int, args [][]byte) error {
 				return err
 			}
 		}
-		c.steps, c.size = append(c.steps, importStep{Step: replica.Step{Offset: c.offset, DB: c.db}, after: c.offset}), 0
+		c.steps, c.size = append(c.steps, importStep{Step: psyncclient.Step{Offset: c.offset, DB: c.db}, after: c.offset}), 0
 		last = len(c.steps) - 1
 	}
 	s := &c.steps[last]

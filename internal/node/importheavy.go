@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
@@ -88,7 +88,7 @@ func gatheredAs(n int) []byte { return fmt.Appendf(nil, "%s:%d", gathered, n) }
 func (m repeater) atOnce(ctx context.Context, s *importStep, a *aside) error {
 	now, most := m.n.state.Import(), m.n.settings.Config().MaxEntryBytes
 	c := copier{ctx: ctx, m: m.imports, offset: now.Offset, db: now.DB}
-	last := importStep{Step: replica.Step{Offset: s.Offset, DB: s.DB}, after: s.after}
+	last := importStep{Step: psyncclient.Step{Offset: s.Offset, DB: s.DB}, after: s.after}
 	count := map[int]int{} // of the names in each database
 	err := a.differences(func(r *rdb.Record) error {
 		name := gatheredAs(count[r.DB])

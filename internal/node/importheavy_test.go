@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
 )
@@ -102,7 +102,7 @@ func TestALateStepIsAppliedOnce(t *testing.T) {
 		defer c.Close()
 		end, err := c.End(t.Context())
 		if err == nil {
-			step := replica.Step{Offset: end.Offset, Effects: []command.Effect{{Args: [][]byte{[]byte("INCR"), []byte("n")}}}}
+			step := psyncclient.Step{Offset: end.Offset, Effects: []command.Effect{{Args: [][]byte{[]byte("INCR"), []byte("n")}}}}
 			_, err = m.carryOut(t.Context(), []importStep{{Step: step, after: m.n.state.Import().Offset}})
 		}
 		applied <- err
@@ -193,7 +193,7 @@ func TestStepsBesideOtherChangesAreCarriedOut(t *testing.T) {
 		for i, w := range words {
 			args[i] = []byte(w)
 		}
-		return importStep{Step: replica.Step{Effects: []command.Effect{{Args: args}}}}
+		return importStep{Step: psyncclient.Step{Effects: []command.Effect{{Args: args}}}}
 	}
 	fill := []string{"SADD", "s"}
 	for n := range 1000 {
@@ -247,7 +247,7 @@ func TestLargeCommandsAreThereAsAWhole(t *testing.T) {
 	t.Parallel()
 	d := importer(t, store.ImportFollowing)
 	effect := func(line string) command.Effect { return command.Effect{DB: 1, Args: bytes.Fields([]byte(line))} }
-	first := importStep{Step: replica.Step{DB: 1, Effects: []command.Effect{effect("MSET a 1 b 1 gone 1")}}}
+	first := importStep{Step: psyncclient.Step{DB: 1, Effects: []command.Effect{effect("MSET a 1 b 1 gone 1")}}}
 	if _, err := d.carryOut(t.Context(), []importStep{first}); err != nil {
 		t.Fatal(err)
 	}
@@ -255,7 +255,7 @@ func TestLargeCommandsAreThereAsAWhole(t *testing.T) {
 	r := repeater{d.imports}
 	carryOut := func(after int64) error {
 		t.Helper()
-		s := importStep{after: after, Step: replica.Step{Offset: 9, DB: 1, Effects: []command.Effect{effect("MSET a 2 b 2"), effect("DEL gone")}}}
+		s := importStep{after: after, Step: psyncclient.Step{Offset: 9, DB: 1, Effects: []command.Effect{effect("MSET a 2 b 2"), effect("DEL gone")}}}
 		a, err := r.aside(s.Effects, 1<<20)
 		if err != nil {
 			t.Fatal(err)

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/store"
 )
@@ -29,7 +29,7 @@ func (s *librarySet) add(code []byte) error {
 // come one after the other.
 func (m *imports) load(ctx context.Context, set *librarySet, offset int64) error {
 	step := func(effects ...command.Effect) importStep {
-		return importStep{Step: replica.Step{Offset: offset, Effects: effects}, after: offset}
+		return importStep{Step: psyncclient.Step{Offset: offset, Effects: effects}, after: offset}
 	}
 	effects := append(emptying()[1:], set.loads...)
 	_, err := m.carryOut(ctx, []importStep{step(effects...)})

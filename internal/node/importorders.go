@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
@@ -89,7 +89,7 @@ func (m *imports) inspect(ctx context.Context, next *store.Import) (remark strin
 	if err == nil && next.Way == store.ImportStream {
 		err = m.survey(ctx, server)
 	}
-	if errors.Is(err, replica.ErrRefused) {
+	if errors.Is(err, psyncclient.ErrRefused) {
 		next.Way = store.ImportScan
 		remark = "this Redis cannot be followed as by a replica. Its keys are read again and again: see IMPORT STATUS before the cut-over"
 		err = nil
@@ -108,7 +108,7 @@ func (m *imports) inspect(ctx context.Context, next *store.Import) (remark strin
 
 // ask finds out whether a server can be imported, and whether Sentinels watch it. The error is
 // replica.ErrRefused if that must be done by reading its keys.
-func (o otherServers) ask(ctx context.Context, server *replica.Server, next *store.Import) (watched bool, err error) {
+func (o otherServers) ask(ctx context.Context, server *psyncclient.Server, next *store.Import) (watched bool, err error) {
 	c, err := server.Connect(ctx)
 	if err != nil {
 		return false, err
@@ -131,10 +131,10 @@ func (o otherServers) ask(ctx context.Context, server *replica.Server, next *sto
 		return false, err
 	}
 	if majorVersion(about) < 7 { // they send lives instead of deadlines
-		return false, replica.ErrRefused
+		return false, psyncclient.ErrRefused
 	}
-	if _, err := readFence(ctx, c, server.Addr); replica.IsReply(err) { // without its settings there is no cut-over
-		return false, replica.ErrRefused
+	if _, err := readFence(ctx, c, server.Addr); psyncclient.IsReply(err) { // without its settings there is no cut-over
+		return false, psyncclient.ErrRefused
 	} else if err != nil {
 		return false, err
 	}
@@ -142,8 +142,8 @@ func (o otherServers) ask(ctx context.Context, server *replica.Server, next *sto
 }
 
 // survey reads everything that a Redis has, as a replica does, and returns what cannot be taken.
-func (m *imports) survey(ctx context.Context, server *replica.Server) error {
-	link, err := server.Follow(ctx, replica.Place{}, m.n.memory.budget())
+func (m *imports) survey(ctx context.Context, server *psyncclient.Server) error {
+	link, err := server.Follow(ctx, psyncclient.Place{}, m.n.memory.budget())
 	if err != nil {
 		return err
 	}
@@ -311,7 +311,7 @@ func (m *imports) abort(ctx context.Context) (remark string, err error) {
 	var remarks []string
 	if err := m.unfence(ctx); err != nil && !errors.Is(err, errNoImport) {
 		remarks = append(remarks, "the source cannot be reached, and may refuse writes until it can")
-		bell.Hint(m.fenced)
+		wake.Hint(m.fenced)
 	}
 	if !now.IsStandby() {
 		remarks = append(remarks, "this cluster refuses writes, because the Redis has the sessions: see IMPORT STATUS")

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -41,7 +41,7 @@ type imports struct {
 	complete atomic.Int64                       // see store.Import.Complete; 0 if the record knows better
 	session  atomic.Pointer[context.CancelFunc] // ends the present connection
 	reached  atomic.Int64                       // everything before this offset has been applied; notReached without a connection
-	moved    bell.Bell                          // rung when reached changes
+	moved    wake.Bell                          // rung when reached changes
 	trouble  atomic.Pointer[string]             // why there is no connection; nil if there is one
 	informed atomic.Int64                       // clock.Boot when the old Sentinels were asked last
 }
@@ -86,10 +86,10 @@ func (m *imports) look() {
 	if m.n.roles.Role().Master {
 		now := m.n.state.Import()
 		if now.Follows() || now != nil && now.Phase == store.ImportTaken || m.due(now) {
-			bell.Hint(m.hint)
+			wake.Hint(m.hint)
 		}
 		if isOpen(now) {
-			bell.Hint(m.fenced)
+			wake.Hint(m.fenced)
 		}
 		return
 	}
@@ -129,7 +129,7 @@ func (m *imports) run(ctx context.Context) error {
 			}
 			clock.Pause(ctx, wait)
 			wait = min(2*wait, copyRetry)
-			bell.Hint(m.hint)
+			wake.Hint(m.hint)
 		}
 	}
 }
@@ -187,7 +187,7 @@ func (m *imports) follow(ctx context.Context) error {
 	if err != nil || !now.Follows() {
 		return err
 	}
-	from := replica.Place{Mark: now.Mark, Keys: m.keys(), Clock: began}
+	from := psyncclient.Place{Mark: now.Mark, Keys: m.keys(), Clock: began}
 	if now.Phase != store.ImportCopying {
 		from.History, from.Offset, from.DB = now.History, now.Offset, now.DB
 	}
@@ -213,7 +213,7 @@ func (m *imports) follow(ctx context.Context) error {
 	m.n.log.Info("following "+nameOf(now), "addr", now.Source, "copied", link.Full)
 	dating.Go(func() {
 		err := m.date(ctx, now.Source)
-		for !now.IsStandby() && !errors.Is(err, replica.ErrNoMaster) && clock.Pause(ctx, dateEvery) { // its connection may end alone
+		for !now.IsStandby() && !errors.Is(err, psyncclient.ErrNoMaster) && clock.Pause(ctx, dateEvery) { // its connection may end alone
 			err = m.date(ctx, now.Source)
 		}
 		end() // another server may be the master there
@@ -223,7 +223,7 @@ func (m *imports) follow(ctx context.Context) error {
 		m.reach(link.Place().Offset)
 		link.Ack(link.Place().Offset)
 		steps, err := link.Next()
-		if errors.Is(err, replica.ErrStream) {
+		if errors.Is(err, psyncclient.ErrStream) {
 			return repeater{m}.copyAgain(ctx, err)
 		}
 		if err != nil {
@@ -353,7 +353,7 @@ func (m *imports) reach(offset int64) {
 
 // importStep is a step of the stream, or of the copy before it.
 type importStep struct {
-	replica.Step
+	psyncclient.Step
 	after int64 // the offset that the import has before the step
 	keys  int64 // copied so far; 0 leaves the number
 }

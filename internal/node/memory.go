@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/heap"
+	"github.com/holdfast/holdfast/internal/sys/memlimit"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -20,15 +20,15 @@ type memory struct {
 	log      *slog.Logger
 	settings *config.Settings
 	state    *store.Store
-	machine  int64         // the limit of the control group, 0 for none
-	pacer    *heap.Pacer   // nil if the process belongs to another program
-	beat     chan struct{} // time has passed
-	others   func() bool   // too many of the other nodes are short of memory
+	machine  int64           // the limit of the control group, 0 for none
+	pacer    *memlimit.Pacer // nil if the process belongs to another program
+	beat     chan struct{}   // time has passed
+	others   func() bool     // too many of the other nodes are short of memory
 
 	limit atomic.Int64 // in force, bytes, 0 for none
 
 	// The rest belongs to the goroutine of run.
-	meter *heap.Meter
+	meter *memlimit.Meter
 	cycle uint64 // the last garbage collection that was seen
 	then  int64  // what keys and values took then, at least
 	last  int64  // what they took at the last look
@@ -38,17 +38,17 @@ type memory struct {
 func newMemory(log *slog.Logger, settings *config.Settings, state *store.Store, ownsProcess bool) *memory {
 	m := &memory{
 		log: log, settings: settings, state: state, machine: machineMemory(), beat: make(chan struct{}, 1),
-		meter: heap.NewMeter(),
+		meter: memlimit.NewMeter(),
 	}
 	if ownsProcess {
-		m.pacer = &heap.Pacer{KeepPercent: os.Getenv("GOGC") != "", KeepLimit: os.Getenv("GOMEMLIMIT") != ""}
+		m.pacer = &memlimit.Pacer{KeepPercent: os.Getenv("GOGC") != "", KeepLimit: os.Getenv("GOMEMLIMIT") != ""}
 	}
 	m.look()
 	return m
 }
 
 // machineMemory returns the memory limit of the process's control group, or 0 if there is none.
-func machineMemory() int64 { return heap.Limit(os.DirFS("/")) }
+func machineMemory() int64 { return memlimit.Limit(os.DirFS("/")) }
 
 const (
 	// memoryBeats is how many beats lie between two looks, for a quarter of a second.

@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
-	"github.com/holdfast/holdfast/internal/ha/audit"
+	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -30,7 +30,7 @@ type sample struct {
 	wall     float64 // s since the epoch
 	skews    []skew
 	steering raftfsm.Steering
-	digests  audit.Stats
+	digests  digestcheck.Stats
 	relay    forward.RelayStats
 }
 

@@ -17,14 +17,14 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/frontend/notify"
-	"github.com/holdfast/holdfast/internal/frontend/upstream"
-	"github.com/holdfast/holdfast/internal/ha/audit"
+	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
+	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
@@ -65,7 +65,7 @@ type core struct {
 	proposer    *raftfsm.Proposer
 	raft        *cluster.Node
 	relay       *forward.Relay // from the data port to the Proposer of the master
-	audit       *audit.Auditor
+	audit       *digestcheck.Auditor
 	snapshots   *snapshots
 	scripts     scripts
 	monitor     scriptMonitor
@@ -79,7 +79,7 @@ type core struct {
 	fatal       fatalRequests
 	past        pastParts
 	replication replication
-	upstream    *upstream.Upstream // serves replicas of Redis
+	upstream    *psyncserver.Upstream // serves replicas of Redis
 	certs       certificates
 
 	settingsCheck *settingsCheck
@@ -195,7 +195,7 @@ func (n *Node) build(cfg *Config) error {
 	tuneFrequency := func(c *config.Config) { n.state.TuneFrequency(c.LFULogFactor, c.LFUDecayTime) }
 	n.settings.OnChange(tuneFrequency)
 	tuneFrequency(c)
-	n.settings.OnChange(func(*config.Config) { bell.Hint(n.announcer.hint) })
+	n.settings.OnChange(func(*config.Config) { wake.Hint(n.announcer.hint) })
 	return nil
 }
 
@@ -204,7 +204,7 @@ func (n *Node) buildParts(c *config.Config) {
 	n.state = store.New(c.Databases)
 	n.hub, n.channels = pubsub.NewHub(hubLimits(c)), pubsub.NewHub(channelLimits(c))
 	n.messages = notify.New(n.channels, n.closeTracking)
-	n.upstream = upstream.New(upstream.Config{
+	n.upstream = psyncserver.New(psyncserver.Config{
 		Store: n.state, Log: n.log, Version: command.RedisVersion,
 		Limit: func() config.OutputLimit { return n.settings.Config().ClientOutputBufferLimit.Replica },
 	})

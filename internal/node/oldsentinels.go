@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
@@ -35,7 +35,7 @@ const (
 
 // sentinelAt is the old Sentinel at an address. Its password is that of this cluster's Sentinel port, which
 // applications use for both, or else that of the Redis.
-func (o otherServers) sentinelAt(addr string) *replica.Server {
+func (o otherServers) sentinelAt(addr string) *psyncclient.Server {
 	s := o.server(addr)
 	if own := o.n.settings.Config().SentinelRequirePass; own != "" {
 		s.User, s.Password = "", own
@@ -67,7 +67,7 @@ func (o otherServers) discover(ctx context.Context, addr, name string) (master s
 }
 
 // masterAt is the address that a Sentinel gives applications.
-func masterAt(ctx context.Context, c *replica.Client, name string) (string, error) {
+func masterAt(ctx context.Context, c *psyncclient.Client, name string) (string, error) {
 	reply, err := c.Do(ctx, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)
 	if err != nil {
 		return "", err
@@ -209,7 +209,7 @@ func (o otherServers) informOne(ctx context.Context, addr string, now *store.Imp
 }
 
 // knowsOld reports whether a Sentinel takes servers of the old installation for replicas of the cluster.
-func (o otherServers) knowsOld(ctx context.Context, c *replica.Client, now *store.Import) (bool, error) {
+func (o otherServers) knowsOld(ctx context.Context, c *psyncclient.Client, now *store.Import) (bool, error) {
 	known, err := c.Do(ctx, "SENTINEL", "REPLICAS", now.Name)
 	return slices.ContainsFunc(known.Elems(), func(one resp.Value) bool {
 		at := pairsOf(one)
@@ -219,7 +219,7 @@ func (o otherServers) knowsOld(ctx context.Context, c *replica.Client, now *stor
 }
 
 // leadHere has the Sentinel at addr lead applications to this node.
-func (o otherServers) leadHere(ctx context.Context, c *replica.Client, addr, name string, self *store.Member) error {
+func (o otherServers) leadHere(ctx context.Context, c *psyncclient.Client, addr, name string, self *store.Member) error {
 	about, err := c.Do(ctx, "SENTINEL", "MASTER", name)
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
@@ -22,14 +22,14 @@ type otherServers struct{ n *Node }
 
 // server is the Redis at an address. The nodes log in there as replicas of Redis would: each has the
 // password in its configuration, so that the log need not contain it.
-func (o otherServers) server(addr string) *replica.Server {
+func (o otherServers) server(addr string) *psyncclient.Server {
 	c := o.n.settings.Config()
-	return &replica.Server{Addr: addr, User: c.MasterUser, Password: nodePassword(c), Dial: o.n.certs.dialer(c)}
+	return &psyncclient.Server{Addr: addr, User: c.MasterUser, Password: nodePassword(c), Dial: o.n.certs.dialer(c)}
 }
 
 // otherCluster is another cluster, as its master sees it, and a connection to that master.
 type otherCluster struct {
-	*replica.Client
+	*psyncclient.Client
 	addr  string   // of the master
 	nodes []string // addresses that lead there
 	otherState
@@ -150,7 +150,7 @@ func (o otherServers) meet(ctx context.Context, addr, id string) (*otherCluster,
 func (c *otherCluster) ask(ctx context.Context, instant func() int64) error {
 	asked := instant()
 	reply, err := c.Do(ctx, "STANDBY", "STATUS")
-	if replica.IsReply(err) && strings.HasPrefix(err.Error(), "ERR unknown command") {
+	if psyncclient.IsReply(err) && strings.HasPrefix(err.Error(), "ERR unknown command") {
 		return errNoHoldfast
 	}
 	if err != nil {
@@ -187,7 +187,7 @@ func (c *otherCluster) after() string { return strconv.FormatUint(c.fence, 10) }
 func (o otherServers) roleOf(ctx context.Context, addr string) (master string, replicas []string, err error) {
 	server := o.server(addr)
 	c, err := server.Connect(ctx)
-	if replica.IsReply(err) { // a Sentinel port knows other users, if any
+	if psyncclient.IsReply(err) { // a Sentinel port knows other users, if any
 		server.User, server.Password = "", o.n.settings.Config().SentinelRequirePass
 		c, err = server.Connect(ctx)
 	}

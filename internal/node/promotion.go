@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/ha/status"
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/respserver"
@@ -167,7 +167,7 @@ func (s standby) follows(ctx context.Context, now *store.Import, other *otherClu
 
 // takeOver fences the other cluster with an order, waits for the rest of its stream, and has this one take the
 // writes. mark is how this one names the state that both have then.
-func (s standby) takeOver(ctx context.Context, c *replica.Client, order []string) (mark string, err error) {
+func (s standby) takeOver(ctx context.Context, c *psyncclient.Client, order []string) (mark string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, cutBound)
 	defer cancel()
 	if _, err := s.awaitAll(ctx, c); err != nil { // before the fence, so that the pause is short

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -54,7 +54,7 @@ type keyState struct {
 
 // origin is where keys are read.
 type origin struct {
-	servers []*replica.Client
+	servers []*psyncclient.Client
 	addrs   []string
 	slots   []int  // which server has a slot of a Redis Cluster; empty for a single Redis
 	layout  string // of the Redis Cluster
@@ -325,9 +325,9 @@ func (o *origin) each(ctx context.Context, most int64, now func() int64, fn func
 }
 
 // use selects a database. A Redis Cluster has only the first, and may refuse the command.
-func use(ctx context.Context, c *replica.Client, db int) error {
+func use(ctx context.Context, c *psyncclient.Client, db int) error {
 	_, err := c.Do(ctx, "SELECT", strconv.Itoa(db))
-	if db == 0 && replica.IsReply(err) {
+	if db == 0 && psyncclient.IsReply(err) {
 		return nil
 	}
 	return err
@@ -335,7 +335,7 @@ func use(ctx context.Context, c *replica.Client, db int) error {
 
 // keyReader reads the keys of one database of one server.
 type keyReader struct {
-	*replica.Client
+	*psyncclient.Client
 	db   int
 	most int64        // bytes of a value
 	now  func() int64 // cluster time, ms
@@ -402,7 +402,7 @@ func (in *keyReader) read(ctx context.Context, keys []resp.Value, fn func(r *rdb
 func (s *scanner) removeGone(ctx context.Context, from *origin) error {
 	for db := range s.m.n.settings.Config().Databases {
 		for _, c := range from.servers {
-			if err := use(ctx, c, db); replica.IsReply(err) && !strings.HasPrefix(err.Error(), "BUSY") {
+			if err := use(ctx, c, db); psyncclient.IsReply(err) && !strings.HasPrefix(err.Error(), "BUSY") {
 				return nil // it has fewer, so that nothing has come from there
 			} else if err != nil {
 				return err
@@ -431,7 +431,7 @@ func (s *scanner) removeGone(ctx context.Context, from *origin) error {
 }
 
 // removeAt removes those of the keys that a server does not have.
-func (s *scanner) removeAt(ctx context.Context, c *replica.Client, db int, keys [][]byte) error {
+func (s *scanner) removeAt(ctx context.Context, c *psyncclient.Client, db int, keys [][]byte) error {
 	asks := make([][]string, len(keys))
 	for i, key := range keys {
 		asks[i] = []string{"EXISTS", string(key)}
@@ -481,9 +481,9 @@ func (s *scanner) libraries(ctx context.Context, from *origin) error {
 }
 
 // librariesOf is the code of the libraries of functions. Redis before 7.0 has none.
-func librariesOf(ctx context.Context, c *replica.Client) (list []string, err error) {
+func librariesOf(ctx context.Context, c *psyncclient.Client) (list []string, err error) {
 	reply, err := c.Do(ctx, "FUNCTION", "LIST", "WITHCODE")
-	if replica.IsReply(err) {
+	if psyncclient.IsReply(err) {
 		return nil, nil
 	}
 	for _, library := range reply.Elems() {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -91,11 +91,11 @@ func (o otherServers) answers(ctx context.Context, addr string) bool {
 	defer cancel()
 	c, err := o.server(addr).Connect(ctx)
 	if err != nil {
-		return replica.IsReply(err)
+		return psyncclient.IsReply(err)
 	}
 	defer c.Close()
 	_, err = c.Do(ctx, "PING")
-	return err == nil || replica.IsReply(err)
+	return err == nil || psyncclient.IsReply(err)
 }
 
 // cutScanned has the cluster take over from a Redis whose keys are read again and again. Nobody may write
@@ -116,7 +116,7 @@ func (m *imports) cutScanned(ctx context.Context, now *store.Import, stopped boo
 	}
 	switch {
 	case err == nil:
-	case !replica.IsReply(err):
+	case !psyncclient.IsReply(err):
 		return fmt.Errorf("nothing was changed: %w", err)
 	case !stopped:
 		return fmt.Errorf("nothing was changed: this Redis cannot be made to refuse writes (%w); "+

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/sentinelapi"
 	"github.com/holdfast/holdfast/store"
@@ -164,7 +164,7 @@ func (e *events) run(ctx context.Context) error {
 		}
 		if left := e.delay(v); left > 0 {
 			clock.Pause(ctx, left)
-			bell.Hint(e.hint) // it may be another master by then
+			wake.Hint(e.hint) // it may be another master by then
 			continue
 		}
 		e.publish(v)

@@ -12,10 +12,10 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
-	"github.com/holdfast/holdfast/internal/ha/audit"
+	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
@@ -71,8 +71,8 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 	n.snapshots.raft, n.wallClocks.raft, n.stopping.save = n.raft, n.raft, n.snapshots.Save
 	n.replication = replication{n.raft, n.fsm, n.records}
 	n.roles.start(n.clusterID() != "")
-	n.audit = audit.New(audit.Config{Self: cfg.NodeID, Cluster: n.raft, Bound: n.bound(), Stop: n.stopping.fail, Log: n.log})
-	if err := errors.Join(n.raft.Handle(audit.Kind, n.audit.Serve), n.raft.Handle(statusKind, n.status.serve)); err != nil {
+	n.audit = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Bound: n.bound(), Stop: n.stopping.fail, Log: n.log})
+	if err := errors.Join(n.raft.Handle(digestcheck.Kind, n.audit.Serve), n.raft.Handle(statusKind, n.status.serve)); err != nil {
 		return errors.Join(err, n.raft.Close())
 	}
 	n.proposer = n.newProposer(cfg)
@@ -159,12 +159,12 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	}
 	c.Observe.MasterTime, c.Observe.VouchedTime = n.fsm.Observe, n.fsm.Vouched
 	c.Observe.Beat = func() {
-		bell.Hint(n.roles.beat)
-		bell.Hint(n.wallClocks.beat)
-		bell.Hint(n.ticking)
-		bell.Hint(n.memory.beat)
+		wake.Hint(n.roles.beat)
+		wake.Hint(n.wallClocks.beat)
+		wake.Hint(n.ticking)
+		wake.Hint(n.memory.beat)
 	}
-	c.Observe.Seen = func() { bell.Hint(n.announcer.hint) }
+	c.Observe.Seen = func() { wake.Hint(n.announcer.hint) }
 	return c
 }
 
@@ -213,7 +213,7 @@ func (n *Node) Applied(u raftfsm.Update) {
 	n.fatal.Reached(u.Term, u.Index)
 	if u.Restored {
 		n.closeTracking() // clients that came after restoring
-		bell.Hint(n.scripts.restored)
+		wake.Hint(n.scripts.restored)
 	}
 	if !u.SystemChanged {
 		return

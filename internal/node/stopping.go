@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/respserver"
 )
 
@@ -59,7 +59,7 @@ func (s *stopping) wait(ctx context.Context) error {
 // restart stops the node, which then starts with other directives.
 func (s *stopping) restart(next *config.Config) {
 	s.next.Store(next)
-	bell.Hint(s.asked)
+	wake.Hint(s.asked)
 }
 
 // saveBound bounds the snapshot of SHUTDOWN SAVE.
@@ -80,6 +80,6 @@ func (s *stopping) shutdown(mode respserver.ShutdownMode) error {
 		}
 	}
 	s.now.Store(mode.Now)
-	bell.Hint(s.asked)
+	wake.Hint(s.asked)
 	return nil
 }

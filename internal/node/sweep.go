@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -13,7 +13,7 @@ var errGap = errors.New("some keys are missing that have not changed: all are co
 
 // sweep removes the keys that the source does not have. The copy has none of them, so their versions are up to
 // before. If one is missing that the copy has left out, nothing is removed.
-func (c *copier) sweep(before uint64, link *replica.Link) error {
+func (c *copier) sweep(before uint64, link *psyncclient.Link) error {
 	if link.LeftOut() > 0 {
 		left := 0
 		_ = c.m.older(before, func(db int, key string) error { // fn never fails

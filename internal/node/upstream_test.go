@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/migrate/replica"
+	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
@@ -18,8 +18,8 @@ func TestAnotherClusterFollowsANode(t *testing.T) {
 	client := m.dial()
 	client.MustDo(t, "HSET", "h", "f", "v")
 	client.MustDo(t, "HPEXPIREAT", "h", "4000000000000", "FIELDS", "1", "f")
-	s := replica.Server{Addr: testkit.Loopback(m.cfg.Port), Dial: (&net.Dialer{}).DialContext}
-	link, err := s.Follow(t.Context(), replica.Place{}, 1<<20)
+	s := psyncclient.Server{Addr: testkit.Loopback(m.cfg.Port), Dial: (&net.Dialer{}).DialContext}
+	link, err := s.Follow(t.Context(), psyncclient.Place{}, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/durable"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
@@ -89,7 +89,7 @@ func (u *users) found(ctx context.Context) error {
 // look has users of the configuration added that the cluster lacks.
 func (u *users) look() {
 	if !u.merged.Load() && !u.n.roles.Role().Loading {
-		bell.Hint(u.hint)
+		wake.Hint(u.hint)
 	}
 }
 

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/durable"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // Reasons why a request cannot be skipped, or an entry cannot be applied.
@@ -224,7 +224,7 @@ func (g *Guard) Skip(r Request) (added bool, err error) {
 	if g.record.Suspect == r {
 		g.record.Suspect, g.record.Crashes, g.record.pinned = Request{}, 0, false
 		g.storeRecord()
-		bell.Hint(g.wake)
+		wake.Hint(g.wake)
 	}
 	return true, nil
 }
@@ -258,7 +258,7 @@ func (g *Guard) Stop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.stopped = true
-	bell.Hint(g.wake)
+	wake.Hint(g.wake)
 }
 
 // Close releases the mapping. No method may be running or be called afterwards.

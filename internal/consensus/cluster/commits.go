@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // raft sends the commit index to the followers with the next entry, or in an empty append after
@@ -21,7 +21,7 @@ const entryPause = 3 * time.Millisecond
 
 // commits decides when the followers get the commit index. It is safe for concurrent use.
 type commits struct {
-	due   bell.Bell // rung when the commit index must be sent
+	due   wake.Bell // rung when the commit index must be sent
 	later *time.Timer
 	last  atomic.Int64 // clock.Mono of the last entry that was committed
 	alone atomic.Bool  // there was no other one shortly before

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // host is what the parts of a node share: the configuration, the log, the goroutines, and the way
@@ -25,7 +25,7 @@ type host struct {
 	hooks   hooks
 
 	hint chan struct{} // holds a request for a new view
-	beat bell.Bell     // rung every pingEvery
+	beat wake.Bell     // rung every pingEvery
 	ctx  context.Context
 	stop context.CancelCauseFunc // the first cause is why the node stops
 	wg   sync.WaitGroup          // goroutines of the node and of its connections
@@ -46,7 +46,7 @@ func (h *host) window() time.Duration { return 2 * h.cfg.ElectionTimeout }
 // pingEvery is the time between two pings.
 func (h *host) pingEvery() time.Duration { return h.cfg.ElectionTimeout / 3 }
 
-func (h *host) look() { bell.Hint(h.hint) }
+func (h *host) look() { wake.Hint(h.hint) }
 
 // logRepeated logs a line unless one with the same key was logged a short while ago. The next line
 // says how many were left out.

@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/internal/sys/quiet"
+	"github.com/holdfast/holdfast/internal/sys/rawio"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // The kinds of connections between nodes.
@@ -134,7 +134,7 @@ func (n *network) receive(raw net.Conn) {
 	n.seeOwn(conn)
 	p := n.roster.peer(said.from)
 	if p != nil {
-		bell.Hint(p.link.again)
+		wake.Hint(p.link.again)
 	}
 	n.handler(said.kind)(&session{conn, p, said})
 }
@@ -353,7 +353,7 @@ func tuned(conn net.Conn) net.Conn {
 		return conn
 	}
 	_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 3}) // it works without
-	socket, err := quiet.NewSocket(tcp)
+	socket, err := rawio.NewSocket(tcp)
 	if err != nil {
 		return conn
 	}

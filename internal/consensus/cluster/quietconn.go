@@ -3,7 +3,7 @@ package cluster
 import (
 	"net"
 
-	"github.com/holdfast/holdfast/internal/sys/quiet"
+	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
 // quietConn is a connection between nodes that is read and written by system calls of which the Go
@@ -11,7 +11,7 @@ import (
 // pings and answers to probes.
 type quietConn struct {
 	net.Conn
-	socket *quiet.Socket
+	socket *rawio.Socket
 }
 
 // Read reads what has arrived, and waits for that.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // View is the cluster as this node sees it at one instant. It and its slices are
@@ -158,7 +158,7 @@ func (s *views) publish() {
 		s.confirm.abandon()
 	}
 	if differs(old, v) {
-		bell.Hint(s.changed)
+		wake.Hint(s.changed)
 	}
 }
 

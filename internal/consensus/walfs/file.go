@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast/holdfast/internal/sys/durable"
-	"github.com/holdfast/holdfast/internal/sys/quiet"
+	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
 const (
@@ -115,7 +115,7 @@ func (f *file) put(p []byte, at int64) error {
 		case err == nil && n == len(p):
 			f.declined = 0
 			return nil
-		case err != nil && !errors.Is(err, quiet.ErrNotBegun):
+		case err != nil && !errors.Is(err, rawio.ErrNotBegun):
 			return f.failed("write", err)
 		}
 		f.declined++
@@ -195,7 +195,7 @@ func (f *file) Sync() error {
 
 func (f *file) syncData() error {
 	if f.dir.disk != nil {
-		if err := f.dir.disk.Sync(f.w.Fd()); !errors.Is(err, quiet.ErrNotBegun) {
+		if err := f.dir.disk.Sync(f.w.Fd()); !errors.Is(err, rawio.ErrNotBegun) {
 			return err
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"github.com/holdfast/holdfast/internal/sys/durable"
-	"github.com/holdfast/holdfast/internal/sys/quiet"
+	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
 // tryName is the name of the file for the trials.
@@ -41,7 +41,7 @@ func (d *FS) try() error {
 
 // refused reports whether err means that a feature is refused, and records that.
 func (d *FS) refused(what string, err error) bool {
-	if err == nil || durable.Full(err) || errors.Is(err, quiet.ErrNotBegun) {
+	if err == nil || durable.Full(err) || errors.Is(err, rawio.ErrNotBegun) {
 		return false
 	}
 	d.lacks = append(d.lacks, what+": "+err.Error())
@@ -72,7 +72,7 @@ func (d *FS) tryDirect(path string, p []byte) {
 // tryAsync writes and syncs with asynchronous I/O.
 func (d *FS) tryAsync(path string, p []byte) {
 	const what = "asynchronous I/O"
-	disk, err := quiet.NewDisk()
+	disk, err := rawio.NewDisk()
 	if err != nil {
 		d.refused(what, err)
 		return
@@ -81,7 +81,7 @@ func (d *FS) tryAsync(path string, p []byte) {
 	if err == nil && !d.buffered {
 		_, err = disk.Write(f.Fd(), p, 0)
 	}
-	if err == nil || errors.Is(err, quiet.ErrNotBegun) {
+	if err == nil || errors.Is(err, rawio.ErrNotBegun) {
 		err = disk.Sync(f.Fd())
 	}
 	if f != nil {

@@ -24,7 +24,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/holdfast/holdfast/internal/sys/durable"
-	"github.com/holdfast/holdfast/internal/sys/quiet"
+	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
 const (
@@ -40,7 +40,7 @@ const (
 type FS struct {
 	plain
 	path     string
-	disk     *quiet.Disk // nil where asynchronous I/O is refused
+	disk     *rawio.Disk // nil where asynchronous I/O is refused
 	buffered bool        // direct I/O is refused
 	lacks    []string    // see Lacks
 

@@ -19,7 +19,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfast/holdfast/internal/sys/quiet"
+	"github.com/holdfast/holdfast/internal/sys/rawio"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -107,7 +107,7 @@ func allowsDirect(t *testing.T, path string) bool {
 func FuzzFileIsLikeAFile(f *testing.F) {
 	f.Add([]byte{10, 0, 1, 200, 10, 3, 255, 255, 9, 1, 4, 0})
 	f.Add([]byte{0, 16, 0, 16, 0, 16, 1, 0, 255, 2, 0, 1})
-	disk, err := quiet.NewDisk() // one for all: to make and to end one takes 20 ms
+	disk, err := rawio.NewDisk() // one for all: to make and to end one takes 20 ms
 	if err == nil {
 		f.Cleanup(func() { _ = disk.Close() }) // at the end
 	}

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/holdfast/holdfast/internal/sys/quiet"
+	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
 // Wire is a socket below TLS. TLS cannot continue a write that was cut short, so a server that does
@@ -16,7 +16,7 @@ import (
 // keeps what the kernel does not take until Flush. It is safe for concurrent use.
 type Wire struct {
 	net.Conn
-	socket *quiet.Socket
+	socket *rawio.Socket
 
 	established atomic.Bool  // the handshake is complete
 	received    atomic.Int64 // bytes read during the handshake
@@ -43,7 +43,7 @@ func newWire(conn net.Conn) (*Wire, error) {
 	if !ok {
 		return nil, errors.New("no socket of the system")
 	}
-	socket, err := quiet.NewSocket(sc)
+	socket, err := rawio.NewSocket(sc)
 	if err != nil {
 		return nil, err
 	}

@@ -12,9 +12,9 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/bell"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/internal/sys/codec"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -127,7 +127,7 @@ func (c *Conn) fail() {
 	c.settleLocked()
 	c.mu.Unlock()
 	_ = c.conn.Close() // an error changes nothing
-	bell.Hint(c.wake)
+	wake.Hint(c.wake)
 	for _, x := range queue {
 		x.end(frame{}, ErrRefused)
 	}
@@ -154,7 +154,7 @@ func (c *Conn) ask(kind byte, encode func(dst []byte) []byte) *question {
 	x.id = c.mu.id
 	c.mu.queue = append(c.mu.queue, x)
 	c.mu.Unlock()
-	bell.Hint(c.wake)
+	wake.Hint(c.wake)
 	return x
 }
 
@@ -292,7 +292,7 @@ func (c *Conn) read() {
 			c.mu.bytes -= x.size
 		}
 		if c.mu.writing { // awaitRoom may be waiting
-			bell.Hint(c.wake)
+			wake.Hint(c.wake)
 		}
 		c.mu.answers++
 		c.settleLocked()
@@ -408,7 +408,7 @@ func (c *Conn) HoldAnswers(ctx context.Context, term uint64) error {
 func (c *Conn) Order(ctx context.Context, words ...string) (index uint64, err error) {
 	return c.number(ctx, askOrder, func(dst []byte) []byte {
 		for _, w := range words {
-			dst = fields.AppendBytes(dst, w)
+			dst = codec.AppendBytes(dst, w)
 		}
 		return dst
 	})

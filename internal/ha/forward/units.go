@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/internal/sys/codec"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -61,7 +61,7 @@ func appendUnit(dst []byte, r *command.Request) []byte {
 	if waits {
 		kind += unitWait
 	}
-	dst = fields.AppendBytes(append(dst, kind), r.User)
+	dst = codec.AppendBytes(append(dst, kind), r.User)
 	if waits {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, r.Wait.Process), r.Wait.Seq)
 	}
@@ -71,7 +71,7 @@ func appendUnit(dst []byte, r *command.Request) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(r.Exec.Watch)))
 	for i := range r.Exec.Watch {
 		w := &r.Exec.Watch[i]
-		dst = fields.AppendBytes(binary.AppendUvarint(dst, uint64(w.DB)), w.Key)
+		dst = codec.AppendBytes(binary.AppendUvarint(dst, uint64(w.DB)), w.Key)
 		dst = binary.AppendUvarint(dst, w.Version)
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(r.Exec.Queue)))
@@ -85,7 +85,7 @@ func appendCall(dst []byte, db int, args [][]byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(db))
 	dst = binary.AppendUvarint(dst, uint64(len(args)))
 	for _, a := range args {
-		dst = fields.AppendBytes(dst, a)
+		dst = codec.AppendBytes(dst, a)
 	}
 	return dst
 }
@@ -131,14 +131,14 @@ var errUnit = errors.New("malformed units")
 
 // decoder reads the fields of a frame.
 type decoder struct {
-	fields.Reader
+	codec.Reader
 	why       error // what is wrong, if it is more than errUnit says
 	table     *command.Table
 	databases int
 	clustered bool // scripts of the unit run for a client of Redis Cluster
 }
 
-func decode(b []byte) decoder { return decoder{Reader: fields.Reader{Rest: b}} }
+func decode(b []byte) decoder { return decoder{Reader: codec.Reader{Rest: b}} }
 
 // refuse ends the reading, for a reason.
 func (d *decoder) refuse(why error) {

@@ -13,7 +13,7 @@ import (
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/holdfast/holdfast/internal/sys/fields"
+	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
 // The contents of a file are its name without the sum, a line feed, and the payload. That of a state
@@ -133,12 +133,12 @@ func Identities(path string) (Keys, error) {
 //
 //	type, term, length, data
 func appendEntry(dst []byte, e *Entry) []byte {
-	return fields.AppendBytes(binary.AppendUvarint(append(dst, e.Type), e.Term), e.Data)
+	return codec.AppendBytes(binary.AppendUvarint(append(dst, e.Type), e.Term), e.Data)
 }
 
 // entries calls fn with the entries of a log file.
 func entries(f *file, payload []byte, fn func(e *Entry) error) error {
-	r := fields.Reader{Rest: payload}
+	r := codec.Reader{Rest: payload}
 	for index := f.first; index <= f.last; index++ {
 		e := Entry{Index: index, Type: r.Byte(), Term: r.Uvarint(), Data: r.Bytes()}
 		if r.Bad {

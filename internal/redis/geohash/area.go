@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/holdfast/holdfast/internal/sys/elementary"
+	"github.com/holdfast/holdfast/internal/sys/detmath"
 )
 
 // Area is a circle or a rectangle on the surface. Its lengths are in metres.
@@ -71,7 +71,7 @@ func (a *Area) bounds() box {
 	if a.Center.Lat < 0 {
 		nearPole = a.Center.Lat - up
 	}
-	aside := degrees(width / radius / elementary.Cos(radians(nearPole)))
+	aside := degrees(width / radius / detmath.Cos(radians(nearPole)))
 	return box{west: a.Center.Lon - aside, east: a.Center.Lon + aside, south: a.Center.Lat - up, north: a.Center.Lat + up}
 }
 

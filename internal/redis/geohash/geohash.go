@@ -6,7 +6,7 @@ package geohash
 import (
 	"math"
 
-	"github.com/holdfast/holdfast/internal/sys/elementary"
+	"github.com/holdfast/holdfast/internal/sys/detmath"
 )
 
 // Point is a position in degrees.
@@ -115,10 +115,10 @@ func gather(w uint64) uint32 {
 // the haversine formula.
 func Distance(a, b Point) float64 {
 	latA, latB := radians(a.Lat), radians(b.Lat)
-	u := elementary.Sin((latB - latA) / 2)
-	v := elementary.Sin((radians(b.Lon) - radians(a.Lon)) / 2)
-	h := float64(u*u) + float64(elementary.Cos(latA)*elementary.Cos(latB)*v*v)
-	return 2 * radius * elementary.Asin(min(math.Sqrt(h), 1))
+	u := detmath.Sin((latB - latA) / 2)
+	v := detmath.Sin((radians(b.Lon) - radians(a.Lon)) / 2)
+	h := float64(u*u) + float64(detmath.Cos(latA)*detmath.Cos(latB)*v*v)
+	return 2 * radius * detmath.Asin(min(math.Sqrt(h), 1))
 }
 
 const degree = math.Pi / 180 // in radians

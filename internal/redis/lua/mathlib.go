@@ -3,28 +3,28 @@ package lua
 import (
 	"math"
 
-	"github.com/holdfast/holdfast/internal/sys/elementary"
+	"github.com/holdfast/holdfast/internal/sys/detmath"
 )
 
 // MathLibrary returns the contents of the table "math", as Redis 7.0 has them.
 func (s *State) MathLibrary() *Table {
 	library := s.Library(
-		Member{"abs", mathFunction(math.Abs, cheap)}, Member{"acos", mathFunction(elementary.Acos, dear)},
-		Member{"asin", mathFunction(elementary.Asin, dear)}, Member{"atan2", mathOperation(elementary.Atan2, dear)},
-		Member{"atan", mathFunction(elementary.Atan, dear)}, Member{"ceil", mathFunction(math.Ceil, cheap)},
-		Member{"cosh", mathFunction(elementary.Cosh, dear)}, Member{"cos", mathFunction(elementary.Cos, dear)},
+		Member{"abs", mathFunction(math.Abs, cheap)}, Member{"acos", mathFunction(detmath.Acos, dear)},
+		Member{"asin", mathFunction(detmath.Asin, dear)}, Member{"atan2", mathOperation(detmath.Atan2, dear)},
+		Member{"atan", mathFunction(detmath.Atan, dear)}, Member{"ceil", mathFunction(math.Ceil, cheap)},
+		Member{"cosh", mathFunction(detmath.Cosh, dear)}, Member{"cos", mathFunction(detmath.Cos, dear)},
 		Member{"deg", mathFunction(func(x float64) float64 { return x / degree }, cheap)},
-		Member{"exp", mathFunction(elementary.Exp, dear)}, Member{"floor", mathFunction(math.Floor, cheap)},
-		Member{"fmod", mathOperation(elementary.Mod, dear)}, Member{"frexp", mathFrexp}, Member{"ldexp", mathLdexp},
-		Member{"log10", mathFunction(elementary.Log10, dear)}, Member{"log", mathFunction(elementary.Log, dear)},
+		Member{"exp", mathFunction(detmath.Exp, dear)}, Member{"floor", mathFunction(math.Floor, cheap)},
+		Member{"fmod", mathOperation(detmath.Mod, dear)}, Member{"frexp", mathFrexp}, Member{"ldexp", mathLdexp},
+		Member{"log10", mathFunction(detmath.Log10, dear)}, Member{"log", mathFunction(detmath.Log, dear)},
 		Member{"max", mathChoice(func(a, b float64) bool { return a > b })},
 		Member{"min", mathChoice(func(a, b float64) bool { return a < b })},
-		Member{"modf", mathModf}, Member{"pow", mathOperation(elementary.Pow, dear)},
+		Member{"modf", mathModf}, Member{"pow", mathOperation(detmath.Pow, dear)},
 		Member{"rad", mathFunction(func(x float64) float64 { return x * degree }, cheap)},
 		Member{"random", mathRandom}, Member{"randomseed", mathRandomseed},
-		Member{"sinh", mathFunction(elementary.Sinh, dear)}, Member{"sin", mathFunction(elementary.Sin, dear)},
-		Member{"sqrt", mathFunction(math.Sqrt, cheap)}, Member{"tanh", mathFunction(elementary.Tanh, dear)},
-		Member{"tan", mathFunction(elementary.Tan, dear)},
+		Member{"sinh", mathFunction(detmath.Sinh, dear)}, Member{"sin", mathFunction(detmath.Sin, dear)},
+		Member{"sqrt", mathFunction(math.Sqrt, cheap)}, Member{"tanh", mathFunction(detmath.Tanh, dear)},
+		Member{"tan", mathFunction(detmath.Tan, dear)},
 	)
 	library.SetField("pi", Number(math.Pi))
 	library.SetField("huge", Number(math.Inf(1)))

@@ -3,7 +3,7 @@ package lua
 import (
 	"math"
 
-	"github.com/holdfast/holdfast/internal/sys/elementary"
+	"github.com/holdfast/holdfast/internal/sys/detmath"
 )
 
 // operator is a binary operator. left and right are its priorities: the side with the higher one
@@ -229,7 +229,7 @@ func calculate(op opcode, a, b float64) float64 {
 	case opModulo:
 		return modulo(a, b)
 	default:
-		return elementary.Pow(a, b)
+		return detmath.Pow(a, b)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast/holdfast/internal/redis/glob"
-	"github.com/holdfast/holdfast/internal/sys/bell"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // keptQueue is the largest queue, in messages, whose memory is kept for reuse.
@@ -158,6 +158,6 @@ func (s *Subscriber) enqueueLocked(m Message) bool {
 	}
 	s.queue, s.bytes = append(s.queue, m), bytes
 	s.hub.total += m.cost()
-	bell.Hint(s.ready)
+	wake.Hint(s.ready)
 	return true
 }

@@ -1,6 +1,6 @@
 package tracking
 
-import "github.com/holdfast/holdfast/internal/sys/bell"
+import "github.com/holdfast/holdfast/internal/sys/wake"
 
 // Message is an invalidation message for one connection.
 type Message struct {
@@ -106,7 +106,7 @@ func (in *Inbox) enqueueLocked(m Message) bool {
 	in.bytes += cost
 	in.table.mu.total += cost
 	in.queue = append(in.queue, m)
-	bell.Hint(in.ready)
+	wake.Hint(in.ready)
 	return true
 }
 

@@ -1,0 +1,290 @@
+package psyncserver
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/store"
+)
+
+const instant = 1_800_000_000_000
+
+// side is a store with the commands that run there.
+type side struct {
+	*store.Store
+	table   *command.Table
+	db      int
+	changes [][]store.Change // since the last look, of a store that has side as its journal
+}
+
+func newSide(tb testing.TB) *side {
+	tb.Helper()
+	table, err := command.Join(command.DataSpecs(), command.PublishSpecs())
+	if err != nil {
+		tb.Fatal(err)
+	}
+	s := &side{Store: store.New(16), table: table}
+	s.Update(instant, 1, func(tx *store.Tx) {
+		tx.ChangeSystem(func(sys *store.System) {
+			sys.HashSeed = [2]uint64{7, 9}
+			sys.Settings = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20}
+		})
+	})
+	return s
+}
+
+func (s *side) Changed(changes []store.Change) { s.changes = append(s.changes, changes) }
+func (s *side) Lost()                          {}
+
+// do runs a command that may write. Reads do nothing.
+func (s *side) do(args [][]byte) error {
+	if strings.EqualFold(string(args[0]), "select") {
+		db, err := strconv.Atoi(string(args[1]))
+		s.db = db
+		return err
+	}
+	spec, err := s.table.Lookup(args)
+	if err == nil {
+		err = spec.Do.Check(args)
+	}
+	if err != nil || !spec.Do.Logged() {
+		return err
+	}
+	var reply resp.Value
+	s.Update(instant, 1, func(tx *store.Tx) {
+		reply = (&command.Call{Spec: spec, DB: s.db, Args: args}).Write(tx, command.Unobserved{})
+	})
+	if reply.IsError() {
+		return resp.Error(reply.Bytes())
+	}
+	return nil
+}
+
+func (s *side) line(tb testing.TB, line string) {
+	tb.Helper()
+	if err := s.do(bytes.Fields([]byte(line))); err != nil {
+		tb.Fatalf("%s: %v", line, err)
+	}
+}
+
+// follow has the side report its changes to itself, and returns what makes commands of them.
+func (s *side) follow() *writer {
+	s.Record(s, func() {}).Release()
+	w := &writer{db: -1, lives: true, marker: []byte("marker")}
+	s.View(0, 0, func(r *store.Reader) {
+		sys := r.System()
+		w.seed = sys.ValueSeed()
+	})
+	return w
+}
+
+// commands are those that stand for what has changed since the last call.
+func (s *side) commands(tb testing.TB, w *writer) (list [][][]byte) {
+	tb.Helper()
+	var out []byte
+	for _, group := range s.changes {
+		out = w.group(out, group)
+	}
+	s.changes = nil
+	in := resp.NewReader(bytes.NewReader(out), resp.DefaultLimits())
+	for {
+		commands, err := in.ReadPipeline()
+		if errors.Is(err, io.EOF) {
+			return list
+		}
+		if err != nil {
+			tb.Fatal(err)
+		}
+		for _, c := range commands {
+			args := make([][]byte, len(c.Args))
+			for i, a := range c.Args {
+				args[i] = bytes.Clone(a)
+			}
+			list = append(list, args)
+		}
+	}
+}
+
+// contents are all keys of a store, with their deadlines and what they hold.
+func (s *side) contents(tb testing.TB) []string {
+	tb.Helper()
+	view := s.Freeze()
+	defer view.Release()
+	var list []string
+	for db := range view.Databases() {
+		err := view.Each(db, func(r store.Record) error {
+			body := r.Value.Body()
+			list = append(list, fmt.Sprintf("%d %q %s %d %x %q", db, r.Key, r.Value.Type(), r.Deadline, body.Hash(1), r.Value.Bytes()))
+			return nil
+		})
+		if err != nil {
+			tb.Fatal(err)
+		}
+	}
+	sys := view.System()
+	for name, code := range sys.Scripts.All(store.ScriptLibrary) {
+		list = append(list, name+" "+code)
+	}
+	return list
+}
+
+// differs runs commands on one store, and what stands for their changes on another. It returns what
+// makes a difference.
+func differs(t *testing.T, commands [][]string) string {
+	t.Helper()
+	a, b := newSide(t), newSide(t)
+	w := a.follow()
+	for _, line := range commands {
+		args := make([][]byte, len(line))
+		for i, word := range line {
+			args[i] = []byte(word)
+		}
+		_ = a.do(args) // it may fail, and change something all the same
+		var sent []string
+		for _, effect := range a.commands(t, w) {
+			sent = append(sent, fmt.Sprintf("%q", effect))
+			if name := string(effect[0]); name == "MULTI" || name == "EXEC" {
+				continue
+			}
+			if err := b.do(effect); err != nil {
+				return fmt.Sprintf("%q: %q: %v", line, effect, err)
+			}
+		}
+		if was, is := a.contents(t), b.contents(t); !slices.Equal(was, is) {
+			return fmt.Sprintf("%q became %s\nhas  %s\nwant %s", line, sent, is, was)
+		}
+	}
+	return ""
+}
+
+// P1: whatever commands do, those made of their changes do the same.
+func TestCommandsOfRandomChangesDoTheSame(t *testing.T) {
+	searchForDifference(t, func(commands [][]string) string { return differs(t, commands) })
+}
+
+// searchForDifference calls differs with random commands, and reports the shortest that it finds.
+func searchForDifference(t *testing.T, differs func(commands [][]string) string) {
+	t.Helper()
+	rounds := 400
+	if testing.Short() {
+		rounds = 40
+	}
+	seed := rand.Uint64()
+	d := dice.New(seed)
+	for range rounds {
+		commands := d.Commands(200)
+		if differs(commands) == "" {
+			continue
+		}
+		commands = dice.Shrink(commands, func(c [][]string) bool { return differs(c) != "" })
+		t.Fatalf("seed %d:\n%s%s", seed, dice.Text(commands), differs(commands))
+	}
+}
+
+// P1: the same holds if one script makes all the changes, so that the journal merges those of a key.
+func TestCommandsOfMergedChangesDoTheSame(t *testing.T) {
+	const run = `local at = 1
+		while at <= #ARGV do redis.pcall(unpack(ARGV, at + 1, at + ARGV[at])) at = at + ARGV[at] + 1 end`
+	inScripts := func(commands [][]string) (scripts [][]string) {
+		for some := range slices.Chunk(commands, 25) {
+			script := []string{"EVAL", run, "0"}
+			for _, args := range some {
+				script = append(append(script, strconv.Itoa(len(args))), args...)
+			}
+			scripts = append(scripts, script)
+		}
+		return scripts
+	}
+	searchForDifference(t, func(commands [][]string) string { return differs(t, inScripts(commands)) })
+}
+
+// P7: the journal keeps no intermediate values of a key that a script changes many times.
+func TestChangesOfAScriptAreMerged(t *testing.T) {
+	s := newSide(t)
+	s.follow()
+	if err := s.do([][]byte{[]byte("EVAL"), []byte("for i = 1, 1000 do redis.call('rpush', 'l', i) end"), []byte("0")}); err != nil {
+		t.Fatal(err)
+	}
+	if changes := s.changes[0]; len(changes) != 1 || changes[0].After.Value.Len() != 1000 {
+		t.Errorf("the journal has %d changes", len(changes))
+	}
+}
+
+// P1: changes are also merged across the scripts of a transaction, except those of a script that is
+// rolled back.
+func TestChangesOfAnAbortedScriptAreNotMerged(t *testing.T) {
+	s := newSide(t)
+	s.follow()
+	s.Update(instant, 1, func(tx *store.Tx) {
+		for _, text := range []string{"", "", " redis.call('incr', 'n') return ('x'):rep(1e9)"} {
+			args := [][]byte{[]byte("EVAL"), []byte("redis.call('incr', 'n')" + text), []byte("0")}
+			(&command.Call{Spec: s.table.ByName("eval"), Args: args}).Write(tx, command.Unobserved{})
+		}
+	})
+	if changes := s.changes[0]; len(changes) != 1 || string(changes[0].After.Value.Bytes()) != "2" {
+		t.Errorf("the journal has %d changes, the first one to %s", len(changes), changes[0].After.Value.Bytes())
+	}
+}
+
+// A small change of a large value is a short command.
+func TestSmallChangesAreShort(t *testing.T) {
+	const n = 5000
+	a := newSide(t)
+	for i := range n {
+		for _, line := range []string{"HSET h f%d v", "SADD s m%d", "ZADD z %[1]d m%[1]d", "RPUSH l i%d", "RPUSH same x"} {
+			a.line(t, strings.TrimSuffix(fmt.Sprintf(line, i), "%!(EXTRA int="+strconv.Itoa(i)+")"))
+		}
+	}
+	a.line(t, "SETRANGE str 1999 x")
+	w := a.follow()
+	for _, c := range []struct{ line, want string }{
+		{"HSET h f7 w g 1", "HSET h f7 w g 1|HSET h g 1 f7 w"},
+		{"HDEL h f7", "HDEL h f7"},
+		{"HPEXPIRE h 1000 FIELDS 1 f8", "HPEXPIREAT h 1800000001000 FIELDS 1 f8"},
+		{"SADD s m1 new", "SADD s new"},
+		{"SMOVE s s2 m9", "MULTI;SREM s m9;SADD s2 m9;EXEC|MULTI;SADD s2 m9;SREM s m9;EXEC"},
+		{"ZINCRBY z 0.5 m7", "ZADD z 7.5 m7"},
+		{"ZREMRANGEBYRANK z 0 1", "ZREM z m0 m1"},
+		{"LPUSH l a b", "LPUSH l a b"},
+		{"LPOP l 2", "LTRIM l 2 -1"},
+		{"RPOP same", "LTRIM same 0 4998"},
+		{"LPOP same", "LREM same 1 x"},
+		{"LTRIM l 0 3999", "LTRIM l 0 3999"},
+		{"LSET l 2000 new", "LSET l 2000 new"},
+		{"LREM l 1 i3000", "LREM l 1 i3000"},
+		{"LINSERT l AFTER i1000 x", "MULTI;LSET l 1001 marker;LINSERT l BEFORE marker x;LSET l 1002 i1001;EXEC"},
+		{"LMOVE l l LEFT RIGHT", "LMOVE l l LEFT RIGHT"},
+		{"RPOPLPUSH l l", "LMOVE l l RIGHT LEFT"},
+		{"PEXPIREAT h 1900000000000", "PEXPIREAT h 1900000000000"},
+		{"HINCRBY h g 4", "HSET h g 5"},
+		{"PERSIST h", "PERSIST h"},
+		{"APPEND str abc", "APPEND str abc"},
+		{"INCR counter", "SET counter 1"},
+		{"SET counter 5 EX 10", "SET counter 5 PXAT 1800000010000"},
+		{"RENAME h h2", "RENAME h h2"},
+		{"MOVE h2 1", "MOVE h2 1"},
+		{"DEL z", "DEL z"},
+		{"SWAPDB 0 3", "SWAPDB 0 3"},
+		{"FLUSHALL", "MULTI;SELECT 1;FLUSHDB;SELECT 3;FLUSHDB;EXEC"},
+		{"PUBLISH c m", "PUBLISH c m"},
+	} {
+		a.line(t, c.line)
+		var got []string
+		for _, args := range a.commands(t, w) {
+			got = append(got, string(bytes.Join(args, []byte(" "))))
+		}
+		if text := strings.Join(got, ";"); !slices.Contains(strings.Split(c.want, "|"), strings.TrimPrefix(text, "SELECT 0;")) {
+			t.Errorf("%s became %.200s, want %s", c.line, text, c.want)
+		}
+	}
+}

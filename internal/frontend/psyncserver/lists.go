@@ -1,0 +1,140 @@
+package psyncserver
+
+import (
+	"bytes"
+
+	"github.com/holdfast/holdfast/internal/redis/collection"
+)
+
+// list changes a list, which may have been empty. It returns false if the list is made anew, so that
+// the key has no deadline.
+func (w *writer) list(key []byte, before, after collection.Body) (kept bool) {
+	a, b := w.items(before), w.items(after)
+	if a.Len() == 0 {
+		w.push(key, &b, 0, b.Len())
+		return true
+	}
+	first, last := collection.CommonItems(&a, &b)
+	gone, came := a.Len()-first-last, b.Len()-first-last
+	switch {
+	case gone == 0 && (came <= 1 || first == 0 || last == 0):
+		w.insert(key, &b, first, came)
+	case came == 0 && first == 0:
+		w.command("LTRIM", key, number(int64(gone)), number(-1))
+	case came == 0 && last == 0:
+		w.command("LTRIM", key, number(0), number(int64(first-1)))
+	case gone == came && gone <= max(first+last, 1):
+		for i := first; i < first+came; i++ {
+			w.command("LSET", key, number(int64(i)), b.At(i))
+		}
+	case gone > came && w.remove(key, before, &b, first, last), gone == came && w.rotate(key, before, &b):
+	default:
+		w.command("DEL", key)
+		w.push(key, &b, 0, b.Len())
+		return false
+	}
+	return true
+}
+
+func (w *writer) items(body collection.Body) collection.List { return collection.ListOf(body, w.seed) }
+
+// push adds the items [from, to) of a list to the end.
+func (w *writer) push(key []byte, l *collection.List, from, to int) {
+	if from == to {
+		return
+	}
+	for item := range l.From(from) {
+		if w.add("RPUSH", key, item); from == to-1 {
+			break
+		}
+		from++
+	}
+	w.end("RPUSH", key)
+}
+
+// insert inserts n items of the new list l at a position: one, unless that is an end of the list.
+func (w *writer) insert(key []byte, l *collection.List, at, n int) {
+	switch behind := l.Len() - at - n; {
+	case n == 0:
+	case behind == 0:
+		w.push(key, l, at, at+n)
+	case at == 0:
+		for i := n - 1; i >= 0; i-- {
+			w.add("LPUSH", key, l.At(i))
+		}
+		w.end("LPUSH", key)
+	default: // LINSERT finds a place by the item there, which may not be the only one
+		w.command("LSET", key, number(int64(at)), w.marker)
+		w.command("LINSERT", key, []byte("BEFORE"), w.marker, l.At(at))
+		w.command("LSET", key, number(int64(at+1)), l.At(at+1))
+	}
+}
+
+// remove removes equal items as LREM has done it, and reports whether the new list l comes from that.
+func (w *writer) remove(key []byte, before collection.Body, l *collection.List, first, last int) bool {
+	a := w.items(before)
+	gone := a.Len() - l.Len()
+	head, tail := a.At(first), a.At(a.Len()-1-last)
+	if rest := w.without(before, head, 0, gone); equal(&rest, l) {
+		w.command("LREM", key, number(int64(gone)), head)
+		return true
+	}
+	spare := -gone
+	for item := range a.From(0) {
+		if bytes.Equal(item, tail) {
+			spare++
+		}
+	}
+	if rest := w.without(before, tail, spare, gone); equal(&rest, l) {
+		w.command("LREM", key, number(int64(-gone)), tail)
+		return true
+	}
+	return false
+}
+
+// without is a list without n of the items that equal one, behind a number of those that stay.
+func (w *writer) without(list collection.Body, one []byte, spare, n int) collection.List {
+	rest := w.items(list)
+	rest.DeleteFunc(0, func(item []byte) (gone, more bool) {
+		if !bytes.Equal(item, one) {
+			return false, true
+		}
+		if spare > 0 {
+			spare--
+			return false, true
+		}
+		n--
+		return true, n > 0
+	})
+	return rest
+}
+
+// rotate moves an item from one end of the list to the other, and reports whether l comes from that.
+func (w *writer) rotate(key []byte, before collection.Body, l *collection.List) bool {
+	left, right := w.items(before), w.items(before)
+	end := left.Len() - 1
+	item := bytes.Clone(left.At(0))
+	left.Delete(0, 1)
+	left.Insert(end, item)
+	if equal(&left, l) {
+		w.command("LMOVE", key, key, []byte("LEFT"), []byte("RIGHT"))
+		return true
+	}
+	item = bytes.Clone(right.At(end))
+	right.Delete(end, end+1)
+	right.Insert(0, item)
+	if equal(&right, l) {
+		w.command("LMOVE", key, key, []byte("RIGHT"), []byte("LEFT"))
+		return true
+	}
+	return false
+}
+
+// equal reports whether two lists have the same items.
+func equal(a, b *collection.List) bool {
+	if a.Len() != b.Len() {
+		return false
+	}
+	first, last := collection.CommonItems(a, b)
+	return first+last == a.Len()
+}

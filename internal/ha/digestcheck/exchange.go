@@ -1,0 +1,124 @@
+package digestcheck
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"time"
+)
+
+// Kind names the connections on which nodes exchange digests.
+const Kind = "digest"
+
+// exchange sends this node's digests to the nodes whose digest for the last checkpoint is
+// missing, and receives theirs.
+func (a *Auditor) exchange(ctx context.Context) {
+	a.mu.Lock()
+	own, ok := a.mu.own.latest()
+	a.mu.Unlock()
+	if !ok {
+		return
+	}
+	v := a.cfg.Cluster.View()
+	for i := range v.Peers {
+		p := &v.Peers[i]
+		a.mu.Lock()
+		_, known := a.mu.others[p.ID].at(own.index)
+		a.mu.Unlock()
+		if known || !p.Contact || ctx.Err() != nil {
+			continue
+		}
+		if err := a.exchangeWith(ctx, p.ID); err != nil {
+			a.cfg.Log.Debug("cannot exchange digests", "node", p.ID, "err", err)
+		}
+	}
+	a.compare()
+}
+
+func (a *Auditor) exchangeWith(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, a.cfg.Bound)
+	defer cancel()
+	conn, err := a.cfg.Cluster.Dial(ctx, id, Kind)
+	if err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // bounds what follows
+	defer func() { _ = conn.Close() }()                         // nothing is left to lose
+	if err := a.send(conn); err != nil {
+		return err
+	}
+	return a.receive(conn, id)
+}
+
+// Serve answers another node that exchanges digests.
+func (a *Auditor) Serve(conn net.Conn, id string) {
+	defer time.AfterFunc(a.cfg.Bound, func() { _ = conn.Close() }).Stop()
+	err := a.receive(conn, id)
+	if err == nil {
+		err = a.send(conn)
+		a.compare()
+	}
+	if err != nil {
+		a.cfg.Log.Debug("cannot exchange digests", "node", id, "err", err)
+	}
+}
+
+// format is the version of the exchange and of the digest itself. Releases that compute
+// digests differently cannot be compared.
+const format = 1
+
+const digestSize = 3 * 8
+
+// send writes the format, the number of digests, and the digests.
+func (a *Auditor) send(w io.Writer) error {
+	a.mu.Lock()
+	b := []byte{format, byte(len(a.mu.own))} // at most maxRecent
+	for _, d := range a.mu.own {
+		for _, word := range []uint64{d.index, d.running, d.computed} {
+			b = binary.BigEndian.AppendUint64(b, word)
+		}
+	}
+	a.mu.Unlock()
+	_, err := w.Write(b)
+	return err
+}
+
+// receive reads the digests of another node and remembers them.
+func (a *Auditor) receive(r io.Reader, id string) error {
+	list, err := readDigests(r)
+	if err != nil {
+		return err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, d := range list {
+		a.mu.others[id] = a.mu.others[id].add(d)
+	}
+	return nil
+}
+
+var errFormat = errors.New("another release, whose digests cannot be compared")
+
+// readDigests reads what send has written.
+func readDigests(r io.Reader) (recent, error) {
+	var head [2]byte
+	if _, err := io.ReadFull(r, head[:]); err != nil {
+		return nil, err
+	}
+	if head[0] != format || head[1] > maxRecent {
+		return nil, errFormat
+	}
+	var body [maxRecent * digestSize]byte
+	text := body[:int(head[1])*digestSize]
+	if _, err := io.ReadFull(r, text); err != nil {
+		return nil, err
+	}
+	var list recent
+	for ; len(text) > 0; text = text[digestSize:] {
+		word := func(i int) uint64 { return binary.BigEndian.Uint64(text[8*i:]) }
+		list = list.add(digests{index: word(0), running: word(1), computed: word(2)})
+	}
+	return list, nil
+}

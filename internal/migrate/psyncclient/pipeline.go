@@ -1,0 +1,31 @@
+package psyncclient
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
+
+// Ask sends commands together and calls each with every reply, in order. An error reply is a value like
+// others. It ends with the error of each, if there is one, and the client is of no more use then.
+func (c *Client) Ask(ctx context.Context, commands [][]string, each func(i int, reply resp.Value) error) error {
+	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	var out []byte
+	for _, args := range commands {
+		out = resp.AppendRequest(out, args...)
+	}
+	if _, err := c.conn.Write(out); err != nil {
+		return cmp.Or(ctx.Err(), err)
+	}
+	for i := range commands {
+		reply, err := c.reply()
+		if err != nil {
+			return cmp.Or(ctx.Err(), err)
+		}
+		if err := each(i, reply); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,20 @@
+//go:build race
+
+package rawio
+
+import (
+	"errors"
+	"syscall"
+)
+
+// The race detector understands the calls of package syscall: what happens before a write happens
+// before the read of it, even if both ends are in one process.
+
+func read(fd uintptr, b []byte) (int, syscall.Errno) { return result(syscall.Read(int(fd), b)) }
+
+func write(fd uintptr, b []byte) (int, syscall.Errno) { return result(syscall.Write(int(fd), b)) }
+
+func result(n int, err error) (int, syscall.Errno) {
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return n, errno
+}
