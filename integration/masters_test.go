@@ -22,7 +22,7 @@ const askEvery = 5 * time.Millisecond
 const (
 	askPatience  = 60 * time.Millisecond
 	leftPatience = 20 * time.Second
-	mostLeft     = 40
+	maxLeft      = 40
 )
 
 // watcher asks every port of a cluster who is master, increments a counter on every node, and
@@ -78,7 +78,7 @@ func (w *watcher) loop(n *testkit.Node, addr string, questions ...string) {
 	w.wait.Go(func() {
 		tick := time.NewTicker(askEvery)
 		defer tick.Stop()
-		left := make(chan struct{}, mostLeft)
+		left := make(chan struct{}, maxLeft)
 		var conn *testkit.Client
 		for i := 0; w.ctx.Err() == nil; i++ {
 			<-tick.C

@@ -66,8 +66,8 @@ INCREX counter BYINT 3 PXAT 33177117420000
 // blocking commands wait without end for a timeout below a millisecond, before Redis 7.0.
 var blocking = strings.Fields("BLPOP BRPOP BRPOPLPUSH BLMOVE BLMPOP BZPOPMIN BZPOPMAX BZMPOP")
 
-// leastNumber is what DECRBY adds before Redis 7.0, although it cannot be negated.
-const leastNumber = "-9223372036854775808"
+// minNumber is what DECRBY adds before Redis 7.0, although it cannot be negated.
+const minNumber = "-9223372036854775808"
 
 // rights are those of the user by which nodes log in at an old server: see docs/migration.md.
 var rights = map[bool][]string{
@@ -120,7 +120,7 @@ func (s *versionStory) write(to *testkit.Client) {
 	s.Helper()
 	lines := slices.DeleteFunc(s.dice.Commands(perRound), func(args []string) bool {
 		name := strings.ToUpper(args[0])
-		return slices.Contains(blocking, name) || args[len(args)-1] == leastNumber || s.old.major < 7 && strings.HasPrefix(name, "EVAL")
+		return slices.Contains(blocking, name) || args[len(args)-1] == minNumber || s.old.major < 7 && strings.HasPrefix(name, "EVAL")
 	})
 	lines = append(lines, []string{"DISCARD"}, []string{"SELECT", "0"}, []string{"DEL", "timed"})
 	for _, line := range newerWrites {

@@ -268,7 +268,7 @@ func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
 	return resp.Array(replies...)
 }
 
-func (a *applier) tick(tx *store.Tx, victims []store.Victim) {
+func (a *applier) tick(tx *store.Tx, victims []store.ExpiredKey) {
 	tx.Begin(0)
 	for i := range victims {
 		if victims[i].DB < tx.Databases() {
@@ -277,7 +277,7 @@ func (a *applier) tick(tx *store.Tx, victims []store.Victim) {
 	}
 }
 
-func (a *applier) evict(tx *store.Tx, keys []store.Evictee) {
+func (a *applier) evict(tx *store.Tx, keys []store.EvictedKey) {
 	tx.Begin(0)
 	for i := range keys {
 		if keys[i].DB < tx.Databases() {

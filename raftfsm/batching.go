@@ -18,8 +18,8 @@ const (
 	fullBytes = 128 << 10
 	// longestWait bounds the wait for connections that were just answered.
 	longestWait = 2 * time.Millisecond
-	// mostSkips is how many entries are sent without a wait after many waits in vain.
-	mostSkips = 64
+	// maxSkips is how many entries are sent without a wait after many waits in vain.
+	maxSkips = 64
 )
 
 // batching decides when waiting requests become an entry. It is guarded by the Proposer's lock.
@@ -50,7 +50,7 @@ func (c *batching) ready(q *partQueue, flying int) bool {
 	}
 	// These connections do not send their next request as soon as they are answered. They must not
 	// be delayed for the chance that they do.
-	c.vain = min(2*c.vain+1, mostSkips)
+	c.vain = min(2*c.vain+1, maxSkips)
 	c.expected, c.skips = 0, c.vain
 	return true
 }

@@ -57,12 +57,12 @@ func (d *decoder) settings() store.Settings {
 	}
 }
 
-func (d *decoder) victims() []store.Victim {
+func (d *decoder) victims() []store.ExpiredKey {
 	const least = 3 // bytes of one
 	n := d.Count()
-	list := make([]store.Victim, 0, min(n, len(d.Rest)/least))
+	list := make([]store.ExpiredKey, 0, min(n, len(d.Rest)/least))
 	for range n {
-		list = append(list, store.Victim{DB: d.db(), Key: d.Text(), Deadline: d.Int64()})
+		list = append(list, store.ExpiredKey{DB: d.db(), Key: d.Text(), Deadline: d.Int64()})
 		if d.Bad {
 			break
 		}
@@ -70,12 +70,12 @@ func (d *decoder) victims() []store.Victim {
 	return list
 }
 
-func (d *decoder) evictees() []store.Evictee {
+func (d *decoder) evictees() []store.EvictedKey {
 	const least = 1 + 8 + 1 // bytes of one
 	n := d.Count()
-	keys := make([]store.Evictee, 0, min(n, len(d.Rest)/least))
+	keys := make([]store.EvictedKey, 0, min(n, len(d.Rest)/least))
 	for range n {
-		keys = append(keys, store.Evictee{DB: d.db(), Hash: d.Fixed64(), Version: d.Uvarint()})
+		keys = append(keys, store.EvictedKey{DB: d.db(), Hash: d.Fixed64(), Version: d.Uvarint()})
 		if d.Bad {
 			break
 		}

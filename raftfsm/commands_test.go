@@ -264,7 +264,7 @@ func TestListingsShowNoKeyThatWasSeenDue(t *testing.T) {
 	if got := list(m); got != "*1\r\n$1\r\nk\r\n" {
 		t.Errorf("the master hides a key whose removal is not committed: %q", got)
 	}
-	if err := m.prop.Expire(t.Context(), []store.Victim{{Key: "k", Deadline: end}}); err != nil {
+	if err := m.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", Deadline: end}}); err != nil {
 		t.Fatal(err)
 	}
 	if got := list(m); got != "*0\r\n" {

@@ -350,7 +350,7 @@ func TestEndingsAreTrueOnAFlakyRaft(t *testing.T) {
 		for i := range enough {
 			err := r.prop.PutMember(t.Context(), store.Member{ID: "n1", DataPort: i + 1})
 			if err == nil {
-				err = r.prop.Expire(t.Context(), []store.Victim{{Key: "k", Deadline: 1}})
+				err = r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", Deadline: 1}})
 			}
 			if err != nil && !errors.Is(err, raftfsm.ErrRefused) && !errors.Is(err, raftfsm.ErrUnknown) {
 				t.Errorf("operation %d: %v", i, err)

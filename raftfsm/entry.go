@@ -81,8 +81,8 @@ type rare struct {
 	watch     []command.Watched
 	queue     []command.Call
 	whole     *command.Exec // the transaction with its reads, on the node that answers the client
-	victims   []store.Victim
-	evictees  []store.Evictee
+	victims   []store.ExpiredKey
+	evictees  []store.EvictedKey
 	establish establishment
 	member    store.Member
 	settings  store.Settings
@@ -277,7 +277,7 @@ func appendWatch(dst []byte, watch []command.Watched) []byte {
 	return dst
 }
 
-func appendTick(dst []byte, victims []store.Victim) []byte {
+func appendTick(dst []byte, victims []store.ExpiredKey) []byte {
 	dst = append(dst, byte(unitTick))
 	dst = binary.AppendUvarint(dst, uint64(len(victims)))
 	for i := range victims {
@@ -289,7 +289,7 @@ func appendTick(dst []byte, victims []store.Victim) []byte {
 	return dst
 }
 
-func appendEviction(dst []byte, keys []store.Evictee) []byte {
+func appendEviction(dst []byte, keys []store.EvictedKey) []byte {
 	dst = append(dst, byte(unitEviction))
 	dst = binary.AppendUvarint(dst, uint64(len(keys)))
 	for i := range keys {
@@ -304,7 +304,7 @@ func appendEviction(dst []byte, keys []store.Evictee) []byte {
 const tickOverhead = 1 + binary.MaxVarintLen64
 
 // victimSize is the exact encoded size of a victim.
-func victimSize(v *store.Victim) int {
+func victimSize(v *store.ExpiredKey) int {
 	return codec.Len(uint64(v.DB)) + codec.BytesLen(len(v.Key)) + codec.Len(uint64(v.Deadline))
 }
 

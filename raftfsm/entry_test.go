@@ -49,7 +49,7 @@ func sampleEntry() []byte {
 		h.addUsers(&reqs[i])
 	}
 	data := appendHead(nil, h, len(reqs)+own)
-	data = appendTick(data, []store.Victim{{DB: 1, Key: "k", Deadline: 5}, {Key: "", Deadline: 1 << 40}})
+	data = appendTick(data, []store.ExpiredKey{{DB: 1, Key: "k", Deadline: 5}, {Key: "", Deadline: 1 << 40}})
 	data = appendEstablish(data, establishment{
 		node: "n1", clusterID: "c", hashSeed: [2]uint64{1, 2}, settings: store.Settings{Databases: 16, MaxEntryBytes: 1},
 	})
@@ -61,7 +61,7 @@ func sampleEntry() []byte {
 	data = append(data, byte(unitLevel))
 	data = appendWait(data, unitEndWaits, store.WaitID{Process: 1 << 63})
 	data = appendHealth(append(data, byte(unitHealth)), map[string]store.Health{"n2": {Down: true, Deposed: true, Process: 1 << 63}, "n1": {Process: 7}, "": {Down: true}})
-	data = appendEviction(data, []store.Evictee{{DB: 3, Hash: 1 << 63, Version: 300}, {}})
+	data = appendEviction(data, []store.EvictedKey{{DB: 3, Hash: 1 << 63, Version: 300}, {}})
 	for i := range reqs {
 		data = appendRequest(data, &reqs[i], &h)
 	}
@@ -227,7 +227,7 @@ func FuzzEntry(f *testing.F) {
 	for _, r := range sampleRequests() {
 		f.Add(Entry(1000, 1, r))
 	}
-	f.Add(TickEntry(5, store.Victim{Key: "k", Deadline: 3}))
+	f.Add(TickEntry(5, store.ExpiredKey{Key: "k", Deadline: 3}))
 	f.Add(EstablishEntry(5, "c", store.Settings{}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		x := newEntryDecoder(Lookup)

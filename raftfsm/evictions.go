@@ -29,7 +29,7 @@ type shrinking struct {
 // evict chooses the keys that f evicts. If these are not enough, the next entries evict more. Requests
 // go on meanwhile if the limit is new and lower: that may take minutes. But if it is the data set that
 // has grown, they wait: it could grow faster than keys are evicted.
-func (p *Proposer) evict(f *proposal) []store.Evictee {
+func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 	if f.establishes() {
 		p.shrinks = shrinking{}
 		return nil // the state may lack entries of the master before
@@ -41,7 +41,7 @@ func (p *Proposer) evict(f *proposal) []store.Evictee {
 	if limit := st.MaxMemory(); limit != p.shrinks.limit {
 		p.shrinks = shrinking{limit: limit, excess: math.MaxInt64}
 	}
-	var keys []store.Evictee
+	var keys []store.EvictedKey
 	var size, excess int64
 	if st.Pressure() != store.NoPressure {
 		excess = p.evictor.Excess()

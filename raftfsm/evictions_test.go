@@ -184,10 +184,10 @@ func TestEvictionsAreNeverLeftOut(t *testing.T) {
 	entry(3, raftfsm.Entry(wall, 1, set("evicted", "v")))
 	chosen, _ := store.NewEvictor(r.store, 1).Choose(wall, 1, 1, 1)
 	var reqs []command.Request
-	var victims []store.Victim
+	var victims []store.ExpiredKey
 	for i := range due {
 		reqs = append(reqs, setUntil(fmt.Sprint(i), wall+1))
-		victims = append(victims, store.Victim{Key: fmt.Sprint(i), Deadline: wall + 1})
+		victims = append(victims, store.ExpiredKey{Key: fmt.Sprint(i), Deadline: wall + 1})
 	}
 	index := uint64(4)
 	for chunk := range slices.Chunk(reqs, 10_000) {

@@ -138,12 +138,12 @@ func Entry(stamp int64, seed uint64, reqs ...command.Request) []byte {
 }
 
 // TickEntry encodes an entry with one tick.
-func TickEntry(stamp int64, victims ...store.Victim) []byte {
+func TickEntry(stamp int64, victims ...store.ExpiredKey) []byte {
 	return appendTick(appendHead(nil, entryHead{level: 1, stamp: stamp}, 1), victims)
 }
 
 // SweepEntry encodes an entry that removes due keys and evicts others.
-func SweepEntry(stamp int64, victims []store.Victim, keys ...store.Evictee) []byte {
+func SweepEntry(stamp int64, victims []store.ExpiredKey, keys ...store.EvictedKey) []byte {
 	return appendEviction(appendTick(appendHead(nil, entryHead{level: 1, stamp: stamp}, 2), victims), keys)
 }
 

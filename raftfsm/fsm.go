@@ -430,7 +430,7 @@ func (f *FSM) Instant() int64 { return f.time.instant() }
 // Any number of cheap reads run concurrently, but expensive ones run one at a time, which bounds
 // their memory and how long a write waits for them. The cost of a read is not known in advance, so
 // fn first runs with a small budget, and runs again in its turn if it exceeds that.
-func (f *FSM) View(db int, fn func(r *store.Reader)) []store.Victim {
+func (f *FSM) View(db int, fn func(r *store.Reader)) []store.ExpiredKey {
 	if victims, ok := f.cfg.Store.TryView(f.time.instant(), db, fn); ok {
 		return victims
 	}

@@ -51,7 +51,7 @@ func (p *Proposer) opened(f *proposal, term uint64) {
 	}
 	p.mu.open, p.mu.term = true, term
 	p.cfg.FSM.time.leading.Store(true)
-	wake.Hint(p.due)
+	wake.Notify(p.due)
 }
 
 // StepDown shuts the gate at once. Requests that wait are refused. Those that raft has, and
@@ -125,7 +125,7 @@ func (p *Proposer) endLeftovers(left leftovers) {
 // Expire commits the removal of the victims, at most 512 in one entry, and returns nil once it
 // is applied here. Victims of several calls share entries. A victim whose deadline has
 // changed, or that is not due yet, stays.
-func (p *Proposer) Expire(ctx context.Context, victims []store.Victim) error {
+func (p *Proposer) Expire(ctx context.Context, victims []store.ExpiredKey) error {
 	ops := ticksOf(victims)
 	p.mu.Lock()
 	if !p.takesLocked() {

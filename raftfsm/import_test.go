@@ -138,7 +138,7 @@ func TestKeysOfAnImportEndWhenTheRedisSaysSo(t *testing.T) {
 	until := fmt.Sprint(end)
 	wantEndings(t, r.submit(r.step(1, "set kept v pxat "+until, "set prolonged v pxat "+until, "set due v pxat "+until)), ok)
 	r.clock.Advance(time.Second)
-	if err := r.prop.Expire(t.Context(), []store.Victim{{Key: "kept", Deadline: end}}); err != nil {
+	if err := r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "kept", Deadline: end}}); err != nil {
 		t.Fatal(err)
 	}
 	if r.value("kept") != null {

@@ -7,12 +7,12 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// Blanker takes the contents of published messages out of log entries. It is for one goroutine.
-type Blanker struct{ decoder *entryDecoder }
+// Redactor takes the contents of published messages out of log entries. It is for one goroutine.
+type Redactor struct{ decoder *entryDecoder }
 
 // NewBlanker returns a Blanker. lookup finds the commands, as in Config.
-func NewBlanker(lookup func(name string) *command.Spec) *Blanker {
-	return &Blanker{newEntryDecoder(lookup)}
+func NewBlanker(lookup func(name string) *command.Spec) *Redactor {
+	return &Redactor{newEntryDecoder(lookup)}
 }
 
 // publishing is in the names of all commands that send messages.
@@ -21,7 +21,7 @@ const publishing = "publish"
 // Blank returns an entry with zeros in the place of the messages. They have the same length, so that
 // applying the entry costs the same. Messages of scripts stay. data is not changed, and is returned if
 // it has no messages.
-func (b *Blanker) Blank(data []byte) ([]byte, error) {
+func (b *Redactor) Blank(data []byte) ([]byte, error) {
 	if !bytes.Contains(data, []byte(publishing)) {
 		return data, nil
 	}

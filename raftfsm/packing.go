@@ -152,7 +152,7 @@ func (p *Proposer) dropGone(f *proposal) {
 
 // ticksOf makes ticks of victims. Each is small enough to share an entry, unless a single victim is
 // not.
-func ticksOf(victims []store.Victim) []*op {
+func ticksOf(victims []store.ExpiredKey) []*op {
 	var ticks []*op
 	for len(victims) > 0 {
 		n, size := 0, tickOverhead
@@ -164,7 +164,7 @@ func ticksOf(victims []store.Victim) []*op {
 			size += more
 		}
 		x := newOp(unitTick)
-		x.victims = append([]store.Victim(nil), victims[:n]...)
+		x.victims = append([]store.ExpiredKey(nil), victims[:n]...)
 		x.size = size
 		ticks = append(ticks, x)
 		victims = victims[n:]

@@ -26,7 +26,7 @@ func TestPauseBringsTheLogToRest(t *testing.T) {
 	eventually(t, "it refuses", func() bool {
 		return r.refuses()
 	})
-	if err := r.prop.Expire(t.Context(), []store.Victim{{Key: "a"}}); !errors.Is(err, raftfsm.ErrRefused) {
+	if err := r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "a"}}); !errors.Is(err, raftfsm.ErrRefused) {
 		t.Errorf("a tick during a pause: %v", err)
 	}
 	select {

@@ -41,12 +41,12 @@ type part struct {
 // ending is delivered once on done.
 type op struct {
 	kind    unitKind
-	victims []store.Victim // of a tick
-	unit    []byte         // of a member, settings or a level, encoded
-	size    int            // encoded, at most; of the establishing entry, which travels alone, 0
-	term    uint64         // of the establishing entry: the term that it begins
-	level   uint64         // that the cluster has from this entry on; 0 to leave it
-	done    chan error     // buffered for the one ending
+	victims []store.ExpiredKey // of a tick
+	unit    []byte             // of a member, settings or a level, encoded
+	size    int                // encoded, at most; of the establishing entry, which travels alone, 0
+	term    uint64             // of the establishing entry: the term that it begins
+	level   uint64             // that the cluster has from this entry on; 0 to leave it
+	done    chan error         // buffered for the one ending
 }
 
 func newOp(kind unitKind) *op { return &op{kind: kind, done: make(chan error, 1)} }

@@ -226,7 +226,7 @@ func (p *Proposer) Run(ctx context.Context) error {
 }
 
 // hint wakes Run. Several hints may wake it once.
-func (p *Proposer) hint() { wake.Hint(p.wake) }
+func (p *Proposer) hint() { wake.Notify(p.wake) }
 
 // readyLocked reports whether something is waiting that can be sent now.
 func (p *Proposer) readyLocked() bool {
@@ -304,7 +304,7 @@ func (p *Proposer) propose(f *proposal) {
 }
 
 // encode makes the entry of a proposal, which evicts keys. The slice belongs to raft afterwards.
-func (p *Proposer) encode(f *proposal, keys []store.Evictee) []byte {
+func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
 	h := entryHead{level: p.levelOf(f.ops), proposal: f.id, seed: rand.Uint64()} //nolint:gosec // it need not be unpredictable
 	if f.establishes() {
 		h.stamp = p.cfg.FSM.time.first(p.cfg.FSM.clocks())
@@ -366,7 +366,7 @@ func (f *proposal) requests() (n int) {
 
 // encodeOps encodes the server's own operations, all ticks as one.
 func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
-	var victims []store.Victim
+	var victims []store.ExpiredKey
 	for _, x := range ops {
 		switch x.kind {
 		case unitTick:
@@ -560,7 +560,7 @@ func (p *Proposer) applied(f *proposal) {
 		x.done <- nil
 	}
 	if f.due {
-		wake.Hint(p.due)
+		wake.Notify(p.due)
 	}
 	p.hint()
 }

@@ -25,7 +25,7 @@ func TestNothingIsTakenBeforeEstablishing(t *testing.T) {
 	r := newRig(t)
 	wantEndings(t, r.submit(set("k", "v"), get("k")), refused, refused)
 	for name, err := range map[string]error{
-		"expire":   r.prop.Expire(t.Context(), []store.Victim{{Key: "k", Deadline: 1}}),
+		"expire":   r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", Deadline: 1}}),
 		"member":   r.prop.PutMember(t.Context(), store.Member{ID: "n1"}),
 		"settings": r.prop.PutSettings(t.Context(), settings),
 	} {
@@ -199,7 +199,7 @@ func TestStepDownEndsEverythingAtOnce(t *testing.T) {
 	unsent := batch(set("c", "1"))
 	r.prop.Submit(unsent)
 	expire := make(chan error, 1)
-	go func() { expire <- r.prop.Expire(t.Context(), []store.Victim{{Key: "k", Deadline: 1}}) }()
+	go func() { expire <- r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", Deadline: 1}}) }()
 
 	r.prop.StepDown()
 	waitDone(t, sent[0])
@@ -414,14 +414,14 @@ func TestExpireRemovesWhatIsDue(t *testing.T) {
 	r := newMaster(t)
 	end := r.fsm.Instant() + 1000
 	var reqs []command.Request
-	var victims []store.Victim
+	var victims []store.ExpiredKey
 	for i := range 1200 {
 		reqs = append(reqs, setUntil(fmt.Sprint(i), end))
-		victims = append(victims, store.Victim{Key: fmt.Sprint(i), Deadline: end})
+		victims = append(victims, store.ExpiredKey{Key: fmt.Sprint(i), Deadline: end})
 	}
 	reqs = append(reqs, setUntil("moved", end+5000))
 	r.submit(reqs...)
-	victims = append(victims, store.Victim{Key: "moved", Deadline: end}, store.Victim{Key: "none", Deadline: end}, store.Victim{DB: 99, Key: "x", Deadline: 1})
+	victims = append(victims, store.ExpiredKey{Key: "moved", Deadline: end}, store.ExpiredKey{Key: "none", Deadline: end}, store.ExpiredKey{DB: 99, Key: "x", Deadline: 1})
 
 	if err := r.prop.Expire(t.Context(), victims); err != nil {
 		t.Fatal(err)
@@ -491,15 +491,15 @@ func TestEstablishedWhileTheGateIsOpenOnly(t *testing.T) {
 func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	r := newMaster(t)
 	end := r.fsm.Instant() + 1000
-	var victims []store.Victim
+	var victims []store.ExpiredKey
 	for i := range 40 {
 		key := fmt.Sprint(i) + strings.Repeat("k", 100<<10)
 		r.submit(setUntil(key, end))
-		victims = append(victims, store.Victim{Key: key, Deadline: end})
+		victims = append(victims, store.ExpiredKey{Key: key, Deadline: end})
 	}
 	huge := strings.Repeat("h", 5<<20)
 	r.submit(setUntil(huge, end))
-	victims = append(victims, store.Victim{Key: huge, Deadline: end})
+	victims = append(victims, store.ExpiredKey{Key: huge, Deadline: end})
 	r.clock.Advance(time.Second)
 	r.loop.Keep()
 	r.loop.Hold()

@@ -24,8 +24,8 @@ import (
 
 // Limits of one command, so that neither side needs memory for a whole collection.
 const (
-	mostWords     = 128 // of elements
-	mostWordBytes = 64 << 10
+	maxWords     = 128 // of elements
+	maxWordBytes = 64 << 10
 )
 
 // keyWriter makes the records of keys.
@@ -69,7 +69,7 @@ func (w *keyWriter) command(name string, words ...[]byte) {
 // add adds the words of an element to the command that is being gathered, and writes it if it is
 // long enough.
 func (w *keyWriter) add(name string, words ...[]byte) {
-	if len(w.words)+len(words) > mostWords || w.size > mostWordBytes {
+	if len(w.words)+len(words) > maxWords || w.size > maxWordBytes {
 		w.end(name)
 	}
 	w.words = append(w.words, words...)

@@ -422,7 +422,7 @@ func (b *blockReader) readSide(db int) (store.Side, error) {
 func (b *blockReader) readData(counts []uint64, seed uint64, v *visitor) error {
 	db := -1
 	keys := keyReader{seed: seed, done: v.key, oversized: v.oversized}
-	var room [mostWords + 4][]byte
+	var room [maxWords + 4][]byte
 	for {
 		ok, err := b.more(blockData)
 		if err != nil {

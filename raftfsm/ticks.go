@@ -23,7 +23,7 @@ const (
 func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 	alone := time.NewTimer(p.cfg.TickEvery)
 	defer alone.Stop()
-	buf := make([]store.Victim, 0, sweepVictims)
+	buf := make([]store.ExpiredKey, 0, sweepVictims)
 	for {
 		select {
 		case <-ctx.Done():
@@ -38,7 +38,7 @@ func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 }
 
 // sweep removes what is due now.
-func (p *Proposer) sweep(ctx context.Context, buf []store.Victim) {
+func (p *Proposer) sweep(ctx context.Context, buf []store.ExpiredKey) {
 	now, st := p.cfg.FSM.Instant(), p.cfg.FSM.cfg.Store
 	if p.Established() == 0 {
 		for steps := 0; steps < sweepSteps && !st.Advance(now); steps++ {

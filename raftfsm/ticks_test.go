@@ -182,7 +182,7 @@ func TestFollowerOnlyKeepsUp(t *testing.T) {
 				t.Error("reads do not see the instant")
 			}
 		})
-		if !slices.ContainsFunc(met, func(v store.Victim) bool { return v.Key == "5" }) {
+		if !slices.ContainsFunc(met, func(v store.ExpiredKey) bool { return v.Key == "5" }) {
 			t.Errorf("victims %v", met)
 		}
 		victims, ready := r.store.Due(nil, r.fsm.Instant(), 10_000)

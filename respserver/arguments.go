@@ -51,10 +51,10 @@ const redacted = "(redacted)"
 
 // Names of arguments that no syntax has.
 const (
-	itsName  = "NAME"   // of the command
-	itsWord  = "OPTION" // a word of the syntax
-	itsKey   = "KEY"
-	mostWord = 32 // bytes; no word of a syntax has more
+	itsName = "NAME"   // of the command
+	itsWord = "OPTION" // a word of the syntax
+	itsKey  = "KEY"
+	maxWord = 32 // bytes; no word of a syntax has more
 )
 
 // shown returns what SLOWLOG and MONITOR show of the first n arguments of a command, each up to most bytes.
@@ -102,7 +102,7 @@ func (e *entry) namesOf(args [][]byte) []string {
 			names[i] = itsName
 			continue
 		}
-		if next, option := e.layout.options[strings.ToUpper(string(arg[:min(len(arg), mostWord)]))]; option {
+		if next, option := e.layout.options[strings.ToUpper(string(arg[:min(len(arg), maxWord)]))]; option {
 			names[i], following = itsWord, next
 		} else if len(following) > 0 {
 			names[i], following = following[0], following[1:]

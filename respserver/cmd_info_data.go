@@ -220,7 +220,7 @@ func (r *report) commandStats() {
 
 func (r *report) latencyStats() {
 	t := &r.c.srv.tuning().Watching
-	if !t.Spread {
+	if !t.Distribution {
 		return
 	}
 	for _, e := range r.c.srv.table.sorted {

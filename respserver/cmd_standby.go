@@ -131,15 +131,15 @@ func isID(text []byte) bool {
 	return len(text) <= most && !strings.ContainsFunc(string(text), noAddress)
 }
 
-// MostNodes is how many of its nodes a cluster names to another one.
-const MostNodes = 16
+// MaxNodes is how many of its nodes a cluster names to another one.
+const MaxNodes = 16
 
-// mostAddresses bounds a list of addresses, in bytes. No name of a host is longer than 253.
-const mostAddresses = MostNodes * (253 + len("[]:65535,"))
+// maxAddresses bounds a list of addresses, in bytes. No name of a host is longer than 253.
+const maxAddresses = MaxNodes * (253 + len("[]:65535,"))
 
 // addresses reads host:port[,host:port …].
 func addresses(arg []byte) ([]string, error) {
-	if len(arg) > mostAddresses {
+	if len(arg) > maxAddresses {
 		return nil, resp.ErrAddresses
 	}
 	list := strings.Split(string(arg), ",")

@@ -73,7 +73,7 @@ func TestOrdersForAStandby(t *testing.T) {
 
 	// A cluster names its nodes to another one as they are called, however long that is.
 	longest := strings.Repeat("h", 253) + ":65535"
-	list := strings.Repeat(longest+",", respserver.MostNodes-1) + longest
+	list := strings.Repeat(longest+",", respserver.MaxNodes-1) + longest
 	p.want("STANDBY FENCE "+list+" AFTER 7", "!ERR fence ["+strings.ReplaceAll(list, ",", " ")+"]  7 false 0")
 	p.want("STANDBY FENCE "+list+","+longest, "!"+resp.ErrAddresses.Error())
 }

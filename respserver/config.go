@@ -163,7 +163,7 @@ type Tuning struct {
 	ReplicaPriority int
 	// Watching is what the server remembers of commands.
 	Watching config.Watching
-	slowFrom time.Duration // see leastNoted
+	slowFrom time.Duration // see minNoted
 }
 
 // OutputLimit is one class of client-output-buffer-limit.
@@ -198,7 +198,7 @@ func (t Tuning) withDefaults() Tuning {
 	if t.Users == nil {
 		t.Users = acl.Join(acl.Default())
 	}
-	t.slowFrom = leastNoted(&t.Watching)
+	t.slowFrom = minNoted(&t.Watching)
 	redis := resp.DefaultLimits()
 	t.Requests.MaxBulk = cmp.Or(t.Requests.MaxBulk, redis.MaxBulk)
 	t.Requests.MaxArgs = cmp.Or(t.Requests.MaxArgs, redis.MaxArgs)

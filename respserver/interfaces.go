@@ -36,7 +36,7 @@ type Passed interface {
 type Data interface {
 	// View runs fn at the present read instant with database db selected, and returns the due keys
 	// that its reads met. It may call fn twice, and may wait for other expensive reads.
-	View(db int, fn func(r *store.Reader)) []store.Victim
+	View(db int, fn func(r *store.Reader)) []store.ExpiredKey
 	// ViewFrozen runs fn with a frozen view of the current state. It may wait for other such calls.
 	ViewFrozen(fn func(view *store.Frozen))
 	// Time is the present cluster time in ms, the wall clock's until it is known.
@@ -44,7 +44,7 @@ type Data interface {
 	// Freeze is a view of the present state; the caller releases it.
 	Freeze() *store.Frozen
 	// Expire returns nil once the removal of the victims is committed and applied here.
-	Expire(ctx context.Context, victims []store.Victim) error
+	Expire(ctx context.Context, victims []store.ExpiredKey) error
 }
 
 // Pair is a name and its value: a setting, or a line of INFO.

@@ -152,7 +152,7 @@ const (
 
 // bucketsOf counts calls by the microseconds that they took at most. The bounds are among those of LATENCY
 // HISTOGRAM, so that redis_exporter shows the same ones; but all of them are there from the first call on.
-func bucketsOf(spread *latency.Spread) map[float64]uint64 {
+func bucketsOf(spread *latency.Distribution) map[float64]uint64 {
 	buckets := map[float64]uint64{}
 	steps, count := spread.Steps(), int64(0)
 	for most := time.Duration(shortestBound); most <= longestBound; most *= 2 {

@@ -236,7 +236,7 @@ func (o *output) abandon(err error) {
 	o.signal()
 }
 
-func (o *output) signal() { wake.Hint(o.room) }
+func (o *output) signal() { wake.Notify(o.room) }
 
 // drained waits until nothing is pending, the connection has failed, or closeBound is over. A flush
 // that waits at the same time takes tokens from room too, so the last one is passed on.

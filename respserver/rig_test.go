@@ -139,7 +139,7 @@ func (n *fakeNode) loseTerm(err error) {
 	n.mu.lost = err
 }
 
-func (n *fakeNode) View(db int, fn func(*store.Reader)) []store.Victim {
+func (n *fakeNode) View(db int, fn func(*store.Reader)) []store.ExpiredKey {
 	n.views.Add(1)
 	return n.store.View(n.clock.WallMilli(), db, fn)
 }
@@ -154,7 +154,7 @@ func (n *fakeNode) Time() int64 { return n.clock.WallMilli() }
 
 func (n *fakeNode) Freeze() *store.Frozen { return n.store.Freeze() }
 
-func (n *fakeNode) Expire(_ context.Context, victims []store.Victim) error {
+func (n *fakeNode) Expire(_ context.Context, victims []store.ExpiredKey) error {
 	n.expires.Add(1)
 	n.store.Update(n.clock.WallMilli(), 1, func(tx *store.Tx) {
 		tx.Begin(0)

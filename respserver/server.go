@@ -259,7 +259,7 @@ func (s *Server) newClient(ctx context.Context, sock *socket) *client {
 	s.mu.Lock()
 	s.mu.clients[c.id] = c
 	s.mu.Unlock()
-	wake.Hint(s.arrived)
+	wake.Notify(s.arrived)
 	return c
 }
 

@@ -55,8 +55,8 @@ type slowEntry struct {
 	client, name string
 }
 
-// leastNoted is the time from which on a command is recorded as slow, by any of the two records.
-func leastNoted(w *config.Watching) time.Duration {
+// minNoted is the time from which on a command is recorded as slow, by any of the two records.
+func minNoted(w *config.Watching) time.Duration {
 	const never = 1<<63 - 1
 	least := time.Duration(never)
 	if w.SlowerThan >= 0 && w.SlowKept > 0 {

@@ -100,7 +100,7 @@ func (t *tally) reset() {
 type callStats struct {
 	calls, failed, rejected int64
 	took                    time.Duration
-	spread                  *latency.Spread // nil without a call
+	spread                  *latency.Distribution // nil without a call
 }
 
 // none reports whether the command was never called.
@@ -115,7 +115,7 @@ func (s *Server) callsOf(e *entry) callStats {
 			continue
 		}
 		if c.spread == nil {
-			c.spread = new(latency.Spread)
+			c.spread = new(latency.Distribution)
 		}
 		c.took += time.Duration(n.nanos.Load())
 		c.spread.Include(&n.spread)

@@ -32,8 +32,8 @@ const (
 	ClassEvicted // e
 )
 
-// Victim is a key that must be removed, or some of its fields, because they have expired.
-type Victim struct {
+// ExpiredKey is a key that must be removed, or some of its fields, because they have expired.
+type ExpiredKey struct {
 	DB       int
 	Key      string
 	Deadline int64 // the first that has passed, ms of cluster time

@@ -6,16 +6,16 @@ import (
 	"slices"
 )
 
-// Evictee is a key that is removed because memory is short, as it was when it was chosen. Its name
+// EvictedKey is a key that is removed because memory is short, as it was when it was chosen. Its name
 // can be long, and may be a secret; the hash and the version name it as well.
-type Evictee struct {
+type EvictedKey struct {
 	DB            int
 	Hash, Version uint64
 }
 
 // Evict removes the key and records the event, unless the key has changed since it was chosen. It
 // uses the key's database, not the selected one.
-func (tx *Tx) Evict(v Evictee) bool {
+func (tx *Tx) Evict(v EvictedKey) bool {
 	e := tx.store.dbs[v.DB].keys.findVersion(v.Hash, v.Version)
 	if e == nil || tx.holds() {
 		return false
@@ -36,23 +36,23 @@ type order uint8
 
 const (
 	atRandom order = iota
-	leastRecent
-	leastFrequent
+	minRecent
+	minFrequent
 	firstDeadline
 )
 
 var policies = map[string]policy{
-	"allkeys-lru":     {order: leastRecent},
-	"allkeys-lfu":     {order: leastFrequent},
+	"allkeys-lru":     {order: minRecent},
+	"allkeys-lfu":     {order: minFrequent},
 	"allkeys-random":  {order: atRandom},
-	"volatile-lru":    {volatile: true, order: leastRecent},
-	"volatile-lfu":    {volatile: true, order: leastFrequent},
+	"volatile-lru":    {volatile: true, order: minRecent},
+	"volatile-lfu":    {volatile: true, order: minFrequent},
 	"volatile-random": {volatile: true, order: atRandom},
 	"volatile-ttl":    {volatile: true, order: firstDeadline},
 }
 
 // ByFrequency reports whether the policy evicts the keys that are used least often.
-func (s *Settings) ByFrequency() bool { return policies[s.Policy].order == leastFrequent }
+func (s *Settings) ByFrequency() bool { return policies[s.Policy].order == minFrequent }
 
 // Pressure says how what the keys take compares with Settings.MaxMemory.
 type Pressure int32
@@ -142,13 +142,13 @@ type Evictor struct {
 	rng    uint64
 	policy policy
 	pool   []sampled // the best is the last
-	chosen map[Evictee]struct{}
+	chosen map[EvictedKey]struct{}
 	steps  int // places that Choose has looked at
 }
 
 // sampled is a key that was looked at.
 type sampled struct {
-	Evictee
+	EvictedKey
 	size  int64
 	score int64 // the key with the highest is evicted first
 }
@@ -167,7 +167,7 @@ const (
 
 // NewEvictor returns an Evictor for the store. Its choice depends on seed.
 func NewEvictor(s *Store, seed uint64) *Evictor {
-	return &Evictor{store: s, rng: seed, chosen: map[Evictee]struct{}{}}
+	return &Evictor{store: s, rng: seed, chosen: map[EvictedKey]struct{}{}}
 }
 
 // Excess is by how many bytes the keys exceed Settings.MaxMemory, 0 if they do not.
@@ -184,7 +184,7 @@ func (v *Evictor) Excess() int64 {
 // Choose returns keys that take need bytes together, and what they take. It may return fewer, but at
 // least one if the policy may evict any, and at most limit. now is an instant in ms of cluster time,
 // and samples is maxmemory-samples. The shared lock is taken several times, each for a bounded time.
-func (v *Evictor) Choose(now, need int64, limit, samples int) (list []Evictee, size int64) {
+func (v *Evictor) Choose(now, need int64, limit, samples int) (list []EvictedKey, size int64) {
 	clear(v.chosen)
 	v.steps = 0
 	found := true
@@ -194,8 +194,8 @@ func (v *Evictor) Choose(now, need int64, limit, samples int) (list []Evictee, s
 		for until := v.steps + stepsAtOnce; wants(until); {
 			var next sampled
 			if next, found = v.next(now, samples); found {
-				v.chosen[next.Evictee] = struct{}{}
-				list, size = append(list, next.Evictee), size+next.size
+				v.chosen[next.EvictedKey] = struct{}{}
+				list, size = append(list, next.EvictedKey), size+next.size
 			}
 		}
 		v.store.mu.RUnlock()
@@ -268,11 +268,11 @@ func (v *Evictor) look(now int64, n int) bool {
 
 // consider puts a key into the pool if it was not chosen yet and is better than others there.
 func (v *Evictor) consider(db int, e *Entry, now int64) {
-	id := Evictee{DB: db, Hash: e.hash, Version: e.version}
-	if _, again := v.chosen[id]; again || slices.ContainsFunc(v.pool, func(s sampled) bool { return s.Evictee == id }) {
+	id := EvictedKey{DB: db, Hash: e.hash, Version: e.version}
+	if _, again := v.chosen[id]; again || slices.ContainsFunc(v.pool, func(s sampled) bool { return s.EvictedKey == id }) {
 		return
 	}
-	key := sampled{Evictee: id, size: e.Size(), score: v.score(e, now)}
+	key := sampled{EvictedKey: id, size: e.Size(), score: v.score(e, now)}
 	at, _ := slices.BinarySearchFunc(v.pool, key.score, func(s sampled, score int64) int { return cmp.Compare(s.score, score) })
 	if len(v.pool) < poolSize {
 		v.pool = slices.Insert(v.pool, at, key)
@@ -288,9 +288,9 @@ func (v *Evictor) score(e *Entry, now int64) int64 {
 	u := use(e.use.Load())
 	idle := min(max(0, now-u.at()), 1<<idleBits-1)
 	switch v.policy.order {
-	case leastRecent:
+	case minRecent:
 		return idle
-	case leastFrequent: // of equal ones that which was not used for longer
+	case minFrequent: // of equal ones that which was not used for longer
 		return int64(maxFrequency-v.store.frequency.of(u, now))<<idleBits | idle
 	case firstDeadline:
 		return -e.deadline

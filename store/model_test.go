@@ -280,7 +280,7 @@ func (p *pair) scan(tx *store.Tx, db int) {
 
 func (p *pair) expire(tx *store.Tx, db int, key string) {
 	k, ok := p.model.dbs[db][key]
-	v := store.Victim{DB: db, Key: key, Deadline: k.wake()}
+	v := store.ExpiredKey{DB: db, Key: key, Deadline: k.wake()}
 	if p.rnd.IntN(4) == 0 {
 		v.Deadline--
 	}
@@ -407,7 +407,7 @@ func (p *pair) checkHidden(db int) {
 			p.t.Fatalf("Find(%s) found %v, is there %v, due %v", key, found, ok, due)
 		}
 	})
-	if due != slices.Equal(victims, []store.Victim{{DB: db, Key: key, Deadline: k.wake()}}) {
+	if due != slices.Equal(victims, []store.ExpiredKey{{DB: db, Key: key, Deadline: k.wake()}}) {
 		p.t.Fatalf("victims %v, key due %v", victims, due)
 	}
 }

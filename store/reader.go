@@ -18,10 +18,10 @@ type Reader struct {
 	tx      *Tx // that this one is part of; nil inside View
 	now     int64
 	db      int
-	victims []Victim // expired keys that reads inside View have met
-	misses  []Event  // keys that they have not found; see OnMiss
-	unseen  bool     // see Unseen
-	scratch []*Entry // of Scan
+	victims []ExpiredKey // expired keys that reads inside View have met
+	misses  []Event      // keys that they have not found; see OnMiss
+	unseen  bool         // see Unseen
+	scratch []*Entry     // of Scan
 
 	users *acl.Users // in which user was found
 	user  *acl.User  // the last result of User
@@ -97,7 +97,7 @@ func (r *Reader) meetDue(e *Entry) *Entry {
 		return r.tx.expire(r.db, e)
 	}
 	if len(r.victims) < maxVictims && !r.store.sys.Import.Follows() {
-		r.victims = append(r.victims, Victim{DB: r.db, Key: e.key, Deadline: e.wake()})
+		r.victims = append(r.victims, ExpiredKey{DB: r.db, Key: e.key, Deadline: e.wake()})
 	}
 	if e.due(r.now) {
 		return nil

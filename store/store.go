@@ -89,18 +89,18 @@ func (s *Store) OnMiss(fn func(events []Event)) { s.missed = fn }
 // shared lock. fn must not block. View returns the expired keys that the reads have met: they
 // were absent to these reads, but their removal is not yet committed. It returns at most 1024,
 // and may return a key twice.
-func (s *Store) View(now int64, db int, fn func(r *Reader)) []Victim {
+func (s *Store) View(now int64, db int, fn func(r *Reader)) []ExpiredKey {
 	victims, _ := s.view(now, db, newMeter(MaxWork), fn)
 	return victims
 }
 
 // TryView is View with a work limit of about two milliseconds. If fn exceeds it, ok is false and
 // the caller must discard what fn has computed.
-func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (victims []Victim, ok bool) {
+func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (victims []ExpiredKey, ok bool) {
 	return s.view(now, db, Meter{limit: trialWork, outer: trialWork, trial: true}, fn)
 }
 
-func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (victims []Victim, ok bool) {
+func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (victims []ExpiredKey, ok bool) {
 	r := s.readers.Get().(*Reader)
 	r.Meter, r.now, r.db, r.unseen = m, now, db, false
 	s.mu.RLock()
@@ -148,7 +148,7 @@ const stepsPerCall = 4096
 // another database. done reports that there are no more. Due takes the exclusive lock for a
 // bounded time: a call may return few or no keys with done false while the index of deadlines
 // has much to sort. The next call returns keys again that were not removed meanwhile.
-func (s *Store) Due(dst []Victim, now int64, limit int) (victims []Victim, done bool) {
+func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (victims []ExpiredKey, done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sys.Import.Follows() {
@@ -168,7 +168,7 @@ func (s *Store) Due(dst []Victim, now int64, limit int) (victims []Victim, done 
 		limit -= len(timers)
 		for _, t := range timers {
 			if t.Deadline() <= now { // the index may be ahead of now
-				dst = append(dst, Victim{DB: db, Key: t.Item.key, Deadline: t.Item.wake()})
+				dst = append(dst, ExpiredKey{DB: db, Key: t.Item.key, Deadline: t.Item.wake()})
 			}
 		}
 		s.timers = timers

@@ -171,7 +171,7 @@ func (tx *Tx) Delete(key []byte) bool {
 // Expire removes the victim, or its fields that are due, and records the event, if its deadline is
 // still the same and has passed at Now. It reports whether it did. It uses the victim's database,
 // not the selected one.
-func (tx *Tx) Expire(v Victim) bool {
+func (tx *Tx) Expire(v ExpiredKey) bool {
 	key := []byte(v.Key)
 	e := tx.store.dbs[v.DB].keys.find(tx.store.seeds.hash(key), key)
 	if e == nil || e.wake() != v.Deadline || !tx.expired(e) {

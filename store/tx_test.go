@@ -151,7 +151,7 @@ func TestDueKeyIsRemovedOnTouch(t *testing.T) {
 		"Set":     func(tx *store.Tx) { tx.Set([]byte("k"), text("w"), store.KeepDeadline) },
 		"Scan":    func(tx *store.Tx) { tx.Scan(0, 10, func(*store.Entry) {}) },
 		"Random":  func(tx *store.Tx) { tx.Random(9) },
-		"Expire":  func(tx *store.Tx) { tx.Expire(store.Victim{Key: "k", Deadline: 2000}) },
+		"Expire":  func(tx *store.Tx) { tx.Expire(store.ExpiredKey{Key: "k", Deadline: 2000}) },
 	}
 	for name, touch := range touches {
 		s := store.New(1)
@@ -184,14 +184,14 @@ func TestExpireChecksTheDeadline(t *testing.T) {
 	tests := []struct {
 		name   string
 		stamp  int64
-		victim store.Victim
+		victim store.ExpiredKey
 		want   bool
 	}{
-		{"another database", 100, store.Victim{DB: 0, Key: "k", Deadline: 100}, false},
-		{"another deadline", 100, store.Victim{DB: 1, Key: "k", Deadline: 99}, false},
-		{"another key", 100, store.Victim{DB: 1, Key: "l", Deadline: 100}, false},
-		{"due", 100, store.Victim{DB: 1, Key: "k", Deadline: 100}, true},
-		{"gone", 100, store.Victim{DB: 1, Key: "k", Deadline: 100}, false},
+		{"another database", 100, store.ExpiredKey{DB: 0, Key: "k", Deadline: 100}, false},
+		{"another deadline", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 99}, false},
+		{"another key", 100, store.ExpiredKey{DB: 1, Key: "l", Deadline: 100}, false},
+		{"due", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 100}, true},
+		{"gone", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 100}, false},
 	}
 	for _, tt := range tests {
 		var got bool
@@ -206,7 +206,7 @@ func TestExpireChecksTheDeadline(t *testing.T) {
 	s.Update(200, 0, func(tx *store.Tx) {
 		tx.Begin(0)
 		tx.Set([]byte("later"), text("v"), 300)
-		if tx.Expire(store.Victim{DB: 0, Key: "later", Deadline: 300}) {
+		if tx.Expire(store.ExpiredKey{DB: 0, Key: "later", Deadline: 300}) {
 			t.Error("Expire removed a key before its deadline")
 		}
 	})
@@ -449,7 +449,7 @@ func TestDueIsFairAmongDatabases(t *testing.T) {
 		}
 	})
 	found := map[int]int{}
-	var victims []store.Victim
+	var victims []store.ExpiredKey
 	for range 16 {
 		victims, _ = s.Due(victims[:0], 50, 100)
 		if len(victims) > 100 {

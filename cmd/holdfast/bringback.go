@@ -82,7 +82,7 @@ func (p program) bringBack(ctx context.Context, s *server, cfg *config.Config, p
 	if err != nil {
 		return "", err
 	}
-	past.Into.Now, past.Into.MostBytes, past.Into.Databases = time.UnixMilli(t.now), t.mostBytes, t.databases
+	past.Into.Now, past.Into.MaxBytes, past.Into.Databases = time.UnixMilli(t.now), t.maxBytes, t.databases
 	l := &lanes{ctx: ctx, to: w, pieces: make(chan []byte), broken: make(chan error, laneCount), ended: make(chan answered, laneCount)}
 	keys, report, err := p.export(ctx, cfg, p.warnings(), past, l)
 	got := l.end(err)
@@ -196,7 +196,7 @@ const lastReply = "end"
 // count reads the replies up to the last one.
 func (c *connection) count() (got answered) {
 	for {
-		reply, err := resp.ReadReply(c.in, mostAnswer)
+		reply, err := resp.ReadReply(c.in, maxAnswer)
 		switch {
 		case err != nil:
 			got.cut = err

@@ -128,7 +128,7 @@ func (o importOrder) copy(ctx context.Context, p program, data *redisfiles.Data,
 	size := 0
 	shown := clock.System{}.Boot()
 	flush := func() error {
-		if err := w.write(ctx, batch, t.mostBytes); err != nil {
+		if err := w.write(ctx, batch, t.maxBytes); err != nil {
 			return err
 		}
 		for i := range batch {
@@ -162,7 +162,7 @@ func (o importOrder) copy(ctx context.Context, p program, data *redisfiles.Data,
 // target is what an import must know about the cluster.
 type target struct {
 	databases int
-	mostBytes int64 // of an element
+	maxBytes  int64 // of an element
 	now       int64 // ms since 1970, by its clock
 	hasKeys   bool
 }
@@ -178,9 +178,9 @@ func (t *target) refuses(r *rdb.Record) string {
 	if r.DB >= t.databases {
 		return fmt.Sprintf("key of database %d, where the cluster has %d databases", r.DB, t.databases)
 	}
-	err := r.Commands(t.mostBytes, func(args [][]byte) error {
+	err := r.Commands(t.maxBytes, func(args [][]byte) error {
 		for _, arg := range args {
-			if int64(len(arg)) > t.mostBytes {
+			if int64(len(arg)) > t.maxBytes {
 				return rdb.ErrTooLarge
 			}
 		}
@@ -188,7 +188,7 @@ func (t *target) refuses(r *rdb.Record) string {
 	})
 	switch {
 	case errors.Is(err, rdb.ErrTooLarge):
-		return fmt.Sprintf("value with more than %d bytes in one piece", t.mostBytes)
+		return fmt.Sprintf("value with more than %d bytes in one piece", t.maxBytes)
 	case err != nil:
 		return "damaged value"
 	}
@@ -275,7 +275,7 @@ func (w *writer) target(ctx context.Context) (t target, err error) {
 		if string(pair[0].Bytes()) == "databases" {
 			t.databases = int(n)
 		} else {
-			t.mostBytes = n
+			t.maxBytes = n
 		}
 	}
 	keys, err := w.conn.do(ctx, "INFO", "keyspace")

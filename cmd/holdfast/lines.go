@@ -20,12 +20,12 @@ type lines struct {
 }
 
 const (
-	mostLines  = 4096            // that wait
+	maxLines   = 4096            // that wait
 	linesBound = 2 * time.Second // for the last ones to be written
 )
 
 func newLines(out io.Writer) *lines {
-	l := &lines{out: out, waiting: make(chan []byte, mostLines), ended: make(chan struct{})}
+	l := &lines{out: out, waiting: make(chan []byte, maxLines), ended: make(chan struct{})}
 	go l.run() // ends with close, or with the process if out hangs then
 	return l
 }

@@ -36,7 +36,7 @@ func TestLoggingDoesNotWait(t *testing.T) {
 	}
 	write(0)
 	<-out.begun
-	for i := range mostLines + extra {
+	for i := range maxLines + extra {
 		write(1 + i)
 	}
 	close(out.goOn)
@@ -44,7 +44,7 @@ func TestLoggingDoesNotWait(t *testing.T) {
 		t.Fatal("the last lines were not written")
 	}
 	write(0) // changes nothing any more
-	if n, last := len(out.got), fmt.Sprint("line ", mostLines); n != mostLines+2 || out.got[0] != "line 0" || out.got[n-1] != last {
+	if n, last := len(out.got), fmt.Sprint("line ", maxLines); n != maxLines+2 || out.got[0] != "line 0" || out.got[n-1] != last {
 		t.Fatalf("read %d lines, the last one %q", n, out.got[n-1])
 	}
 	if want := fmt.Sprintf("lines=%d", extra); !strings.Contains(out.got[1], want) {

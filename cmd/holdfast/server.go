@@ -41,7 +41,7 @@ const serverUsage = `  --server HOST:PORT   the data port of a node, of any in t
 const (
 	defaultServer = "127.0.0.1:6379"
 	defaultPort   = "6379"
-	mostAnswer    = 80 << 20 // bytes of a reply; the largest are entries of the log
+	maxAnswer     = 80 << 20 // bytes of a reply; the largest are entries of the log
 )
 
 // passwords are the environment variables that may have the password, the first one first. A node
@@ -147,7 +147,7 @@ func (c *connection) do(ctx context.Context, args ...string) (resp.Value, error)
 	if err != nil {
 		return resp.None, cmp.Or(ctx.Err(), err)
 	}
-	reply, err := resp.ReadReply(c.in, mostAnswer)
+	reply, err := resp.ReadReply(c.in, maxAnswer)
 	switch {
 	case err != nil:
 		return resp.None, cmp.Or(ctx.Err(), hint(err, c.secure))

@@ -26,11 +26,11 @@ type writer struct {
 }
 
 const (
-	patience     = time.Minute            // without a master
-	pause        = 100 * time.Millisecond // between two attempts
-	dialLimit    = 3 * time.Second
-	answerLimit  = 30 * time.Second // for the commands that are sent together
-	mostCommands = 10_000           // of these
+	patience    = time.Minute            // without a master
+	pause       = 100 * time.Millisecond // between two attempts
+	dialLimit   = 3 * time.Second
+	answerLimit = 30 * time.Second // for the commands that are sent together
+	maxCommands = 10_000           // of these
 )
 
 func (w *writer) close() {
@@ -126,7 +126,7 @@ func (w *writer) attempt(ctx context.Context, records []rdb.Record, most int64) 
 	db := -1
 	add := func(args [][]byte) error {
 		w.pending = appendCommand(w.pending, args)
-		if w.count++; w.count < mostCommands && len(w.pending) < bytesTogether {
+		if w.count++; w.count < maxCommands && len(w.pending) < bytesTogether {
 			return nil
 		}
 		return w.flush(ctx)
@@ -164,7 +164,7 @@ func (w *writer) flush(ctx context.Context) error {
 		return err
 	}
 	for range w.count {
-		reply, err := resp.ReadReply(w.conn.in, mostAnswer)
+		reply, err := resp.ReadReply(w.conn.in, maxAnswer)
 		if err != nil {
 			return err
 		}

@@ -29,13 +29,13 @@ var backupDirectives = []Directive{
 		Name: "backup-every", Group: groupBackup, Default: "24h",
 		Short: "How much time lies between two whole states in a backup.",
 		Long:  "The log covers every second between them. More states make a restore faster, and take more space.",
-		kind:  durations(func(c *Config) *time.Duration { return &c.Backup.Every }, time.Minute, mostKeep),
+		kind:  durations(func(c *Config) *time.Duration { return &c.Backup.Every }, time.Minute, maxKeep),
 	},
 	{
 		Name: "backup-keep", Group: groupBackup, Default: "168h",
 		Short: "How far back the backups go.",
 		Long:  "Older files are removed after each whole state. `0s` keeps everything.",
-		kind:  durations(func(c *Config) *time.Duration { return &c.Backup.Keep }, 0, mostKeep),
+		kind:  durations(func(c *Config) *time.Duration { return &c.Backup.Keep }, 0, maxKeep),
 	},
 	{
 		Name: "backup-recipient", Group: groupBackup, Common: true,

@@ -80,8 +80,8 @@ const (
 	// maxHold keeps a node from being killed because it takes too long to stop.
 	minHold = 50 * time.Millisecond
 	maxHold = 5 * time.Second
-	// mostKeep is a year.
-	mostKeep = 365 * 24 * time.Hour
+	// maxKeep is a year.
+	maxKeep = 365 * 24 * time.Hour
 )
 
 // Headings of the documents.
@@ -361,7 +361,7 @@ var clusterDirectives = []Directive{
 		Name: "log-keep", Group: groupCluster, Default: "24h",
 		Short: "For how long a node keeps old snapshots and the log behind them.",
 		Long:  "`holdfast export` and `holdfast restore` make any state of this time again, for instance that of the second before a FLUSHALL. A quarter of the volume stays free, or 16 GiB of a large one, and the log for the past takes at most 8 GiB: then the node keeps less. `0s` keeps nothing for this.",
-		kind:  durations(func(c *Config) *time.Duration { return &c.LogKeep }, 0, mostKeep),
+		kind:  durations(func(c *Config) *time.Duration { return &c.LogKeep }, 0, maxKeep),
 	},
 	{
 		Name: "digest-every", Group: groupCluster, Default: "50000", Common: true,

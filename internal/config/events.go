@@ -6,9 +6,9 @@ import (
 )
 
 // The letters of notify-keyspace-events, in the order in which CONFIG GET shows them. A stands for
-// all of mostEvents.
+// all of maxEvents.
 const (
-	mostEvents  = "g$lshzxetd"
+	maxEvents   = "g$lshzxetd"
 	otherEvents = "nKEm"
 	// laterEvents are letters of Redis 8 and Valkey 9 for events that there are none of here.
 	laterEvents = "ocaSTIV"
@@ -21,7 +21,7 @@ func events(field func(c *Config) *string) kind {
 
 // parseEvents puts the letters in order, and leaves out those that change nothing.
 func parseEvents(word string) (string, error) {
-	if strings.Trim(word, "A"+mostEvents+otherEvents+laterEvents) != "" {
+	if strings.Trim(word, "A"+maxEvents+otherEvents+laterEvents) != "" {
 		return "", errors.New("Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.") //nolint:staticcheck // Redis's wording
 	}
 	chosen := func(letters string) string {
@@ -32,8 +32,8 @@ func parseEvents(word string) (string, error) {
 			return -1
 		}, letters)
 	}
-	most := chosen(mostEvents)
-	if most == mostEvents || strings.Contains(word, "A") {
+	most := chosen(maxEvents)
+	if most == maxEvents || strings.Contains(word, "A") {
 		most = "A"
 	}
 	return most + chosen(otherEvents), nil

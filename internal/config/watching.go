@@ -12,14 +12,14 @@ import (
 
 // Watching says what a node remembers of the commands that it has carried out.
 type Watching struct {
-	SlowerThan  time.Duration // SLOWLOG has the commands that take at least this long; negative for none
-	SlowKept    int           // entries of SLOWLOG
-	SlowArgs    int           // arguments of an entry
-	SlowBytes   int           // of an argument
-	Arguments   string        // ArgumentsHidden, ArgumentsKeys or ArgumentsAll
-	Threshold   time.Duration // LATENCY has the delays that are at least this long, 0 for none
-	Spread      bool          // show how the times of each command are spread
-	Percentiles []float64     // which of them INFO shows
+	SlowerThan   time.Duration // SLOWLOG has the commands that take at least this long; negative for none
+	SlowKept     int           // entries of SLOWLOG
+	SlowArgs     int           // arguments of an entry
+	SlowBytes    int           // of an argument
+	Arguments    string        // ArgumentsHidden, ArgumentsKeys or ArgumentsAll
+	Threshold    time.Duration // LATENCY has the delays that are at least this long, 0 for none
+	Distribution bool          // show how the times of each command are spread
+	Percentiles  []float64     // which of them INFO shows
 }
 
 // The values of shown-arguments.
@@ -70,7 +70,7 @@ var watchingDirectives = []Directive{
 	{
 		Name: "latency-tracking", Group: groupWatching, Default: "yes", Mutable: true,
 		Short: "Show how the times of each command are spread, in INFO latencystats and LATENCY HISTOGRAM.",
-		kind:  flags(func(c *Config) *bool { return &c.Watching.Spread }),
+		kind:  flags(func(c *Config) *bool { return &c.Watching.Distribution }),
 	},
 	{
 		Name: "latency-tracking-info-percentiles", Group: groupWatching, Default: "50 99 99.9", Mutable: true,

@@ -27,7 +27,7 @@ type logSource struct {
 	entry    readEntry
 	state    func(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error) // nil if there is none
 	past     func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error)                    // nil if there is none
-	messages *raftfsm.Blanker
+	messages *raftfsm.Redactor
 }
 
 var _ backup.Source = (*logSource)(nil)

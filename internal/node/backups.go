@@ -102,9 +102,9 @@ func (b *backups) look() {
 		b.mu.end()
 	case b.mu.saved == 0:
 		b.mu.saved, b.mu.first, b.mu.failed, b.mu.warned = now, true, false, 0
-		wake.Hint(b.hint)
+		wake.Notify(b.hint)
 	case now-b.mu.begun >= saveEvery, bytes-b.mu.bytes >= backup.PieceBytes && !b.mu.failed:
-		wake.Hint(b.hint)
+		wake.Notify(b.hint)
 	}
 }
 

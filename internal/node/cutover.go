@@ -267,7 +267,7 @@ func (m *imports) takeBack(ctx context.Context, failed error) error {
 		m.disconnect() // run goes on with the clients of the old servers
 		return nil
 	default:
-		wake.Hint(m.fenced) // mend goes on with it, here or on the next master
+		wake.Notify(m.fenced) // mend goes on with it, here or on the next master
 		return fmt.Errorf("the cut-over has failed (%w), and the source may refuse writes until it can be reached again: %w", failed, err)
 	}
 }

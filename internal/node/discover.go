@@ -44,7 +44,7 @@ type found struct {
 
 const (
 	seekBound = 2 * time.Second // for the connection and the answers together
-	mostReply = 16 << 10        // bytes of an answer
+	maxReply  = 16 << 10        // bytes of an answer
 )
 
 // who asks the server at host and port. An error says that nobody has answered, or why the question
@@ -74,7 +74,7 @@ func (s *seeker) question(conn net.Conn) (found, error) {
 		if _, err := conn.Write(resp.AppendRequest(nil, args...)); err != nil {
 			return resp.None, err
 		}
-		return resp.ReadReply(rd, mostReply)
+		return resp.ReadReply(rd, maxReply)
 	}
 	var login resp.Value
 	var err error

@@ -306,7 +306,7 @@ func (m *imports) mend(ctx context.Context) error {
 			m.n.log.Warn("a server may refuse writes after a cut-over that has failed, until it can be reached", "err", err)
 		}
 		clock.Pause(ctx, importRetry)
-		wake.Hint(m.fenced)
+		wake.Notify(m.fenced)
 	}
 }
 

@@ -216,7 +216,7 @@ func readIndex(serving, answered func() uint64, confirm func() error) (uint64, e
 }
 
 // Expire commits the removal of due keys.
-func (f *forwarded) Expire(ctx context.Context, victims []store.Victim) (uint64, error) {
+func (f *forwarded) Expire(ctx context.Context, victims []store.ExpiredKey) (uint64, error) {
 	if len(victims) == 0 {
 		return f.fsm.Answered(), nil
 	}

@@ -60,8 +60,8 @@ func (m repeater) beginCopy(ctx context.Context) error {
 	return m.setPhase(ctx, store.ImportFollowing, store.ImportCopying, func(*store.Import) {})
 }
 
-// mostTogether is how many keys can change at once.
-const mostTogether = 10_000
+// maxTogether is how many keys can change at once.
+const maxTogether = 10_000
 
 // carryOutAside applies a step that is too much for the log.
 func (m repeater) carryOutAside(ctx context.Context, s *importStep) error {
@@ -72,7 +72,7 @@ func (m repeater) carryOutAside(ctx context.Context, s *importStep) error {
 	if a == nil {
 		return m.copyAgain(ctx, errors.New("one command of the Redis was too much work"))
 	}
-	if a.names <= mostTogether {
+	if a.names <= maxTogether {
 		if err = m.atOnce(ctx, s, a); !isStop(err, resp.ErrWork) && !isStop(err, resp.ErrEntryTooBig) {
 			return err
 		}

@@ -173,11 +173,11 @@ func (m *imports) surveyKeys(ctx context.Context, next *store.Import) error {
 // losses counts what cannot be taken.
 type losses struct {
 	m         *imports
-	lost      map[string]int // by the reason; no more than mostReasons
+	lost      map[string]int // by the reason; no more than maxReasons
 	libraries librarySet
 }
 
-const mostReasons = 30
+const maxReasons = 30
 
 func (l *losses) add(r *rdb.Record) error {
 	c := l.m.n.settings.Config()
@@ -191,7 +191,7 @@ func (l *losses) add(r *rdb.Record) error {
 		return nil
 	}
 	reason = reason[:min(len(reason), longestProblem)]
-	if l.lost[reason] == 0 && len(l.lost) >= mostReasons-1 { // a server can make up any number of them
+	if l.lost[reason] == 0 && len(l.lost) >= maxReasons-1 { // a server can make up any number of them
 		reason = "something else"
 	}
 	l.lost[reason]++
@@ -311,7 +311,7 @@ func (m *imports) abort(ctx context.Context) (remark string, err error) {
 	var remarks []string
 	if err := m.unfence(ctx); err != nil && !errors.Is(err, errNoImport) {
 		remarks = append(remarks, "the source cannot be reached, and may refuse writes until it can")
-		wake.Hint(m.fenced)
+		wake.Notify(m.fenced)
 	}
 	if !now.IsStandby() {
 		remarks = append(remarks, "this cluster refuses writes, because the Redis has the sessions: see IMPORT STATUS")

@@ -41,7 +41,7 @@ type imports struct {
 	complete atomic.Int64                       // see store.Import.Complete; 0 if the record knows better
 	session  atomic.Pointer[context.CancelFunc] // ends the present connection
 	reached  atomic.Int64                       // everything before this offset has been applied; notReached without a connection
-	moved    wake.Bell                          // rung when reached changes
+	moved    wake.Signal                        // rung when reached changes
 	trouble  atomic.Pointer[string]             // why there is no connection; nil if there is one
 	informed atomic.Int64                       // clock.Boot when the old Sentinels were asked last
 }
@@ -86,10 +86,10 @@ func (m *imports) look() {
 	if m.n.roles.Role().Master {
 		now := m.n.state.Import()
 		if now.Follows() || now != nil && now.Phase == store.ImportTaken || m.due(now) {
-			wake.Hint(m.hint)
+			wake.Notify(m.hint)
 		}
 		if isOpen(now) {
-			wake.Hint(m.fenced)
+			wake.Notify(m.fenced)
 		}
 		return
 	}
@@ -129,7 +129,7 @@ func (m *imports) run(ctx context.Context) error {
 			}
 			clock.Pause(ctx, wait)
 			wait = min(2*wait, copyRetry)
-			wake.Hint(m.hint)
+			wake.Notify(m.hint)
 		}
 	}
 }
@@ -160,7 +160,7 @@ func (m *imports) work(ctx context.Context) error {
 	err := act(ctx)
 	if stop, ok := errors.AsType[stopError](err); ok {
 		m.n.log.Error("the import from "+nameOf(now)+" has stopped", "err", err)
-		defer m.moved.Ring() // a cut-over need not wait any more
+		defer m.moved.Broadcast() // a cut-over need not wait any more
 		return m.change(ctx, func(now *store.Import) error {
 			if !now.Follows() {
 				return errImportEnded
@@ -348,7 +348,7 @@ func (m *imports) awaitOffset(ctx context.Context, offset int64) error {
 
 func (m *imports) reach(offset int64) {
 	m.reached.Store(offset)
-	m.moved.Ring()
+	m.moved.Broadcast()
 }
 
 // importStep is a step of the stream, or of the copy before it.

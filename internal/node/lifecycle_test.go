@@ -130,9 +130,9 @@ func TestShutProposerIsOpenedAgain(t *testing.T) {
 func TestLargestEntriesTravelWithTicks(t *testing.T) {
 	t.Parallel()
 	m := single(t, "max-entry-bytes", "2mb", "proto-max-bulk-len", "2mb")
-	victims := make([]store.Victim, 500)
+	victims := make([]store.ExpiredKey, 500)
 	for i := range victims {
-		victims[i] = store.Victim{Key: "gone" + itoa(i), Deadline: 1}
+		victims[i] = store.ExpiredKey{Key: "gone" + itoa(i), Deadline: 1}
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup

@@ -195,7 +195,7 @@ func (n *Node) build(cfg *Config) error {
 	tuneFrequency := func(c *config.Config) { n.state.TuneFrequency(c.LFULogFactor, c.LFUDecayTime) }
 	n.settings.OnChange(tuneFrequency)
 	tuneFrequency(c)
-	n.settings.OnChange(func(*config.Config) { wake.Hint(n.announcer.hint) })
+	n.settings.OnChange(func(*config.Config) { wake.Notify(n.announcer.hint) })
 	return nil
 }
 

@@ -53,7 +53,7 @@ type Past struct {
 // Running is what matters of a cluster that runs.
 type Running struct {
 	Now       time.Time // its time
-	MostBytes int64     // of an argument of a command
+	MaxBytes  int64     // of an argument of a command
 	Databases int
 	// All also gives the keys that were there at the end of the log. Their users may have ended such
 	// sessions since.
@@ -75,7 +75,7 @@ func Export(ctx context.Context, cfg *config.Config, log *slog.Logger, p Past, t
 	case p.undecided(r) != nil:
 		return 0, p.removals(r), errors.Join(p.undecided(r), h.Close())
 	default:
-		n, err = r.WriteRestores(to, p.Into.Databases, p.Into.MostBytes)
+		n, err = r.WriteRestores(to, p.Into.Databases, p.Into.MaxBytes)
 	}
 	if err = errors.Join(err, h.Close()); err != nil {
 		return 0, "", err

@@ -231,7 +231,7 @@ func (s standby) consent(failed error, complete, since int64) error {
 // early returns an error if sessions would end early after a promotion, unless an operator agrees. ahead is how far
 // cluster time here is ahead of that by which their deadlines were made, ms.
 func early(ahead int64, say respserver.Promotion) error {
-	if say.Early || ahead <= status.MostAhead {
+	if say.Early || ahead <= status.MaxAhead {
 		return nil
 	}
 	return fmt.Errorf("cluster time here is %d s ahead of that in the other cluster: all sessions would end so much earlier, and many at once. "+

@@ -29,7 +29,7 @@ type roles struct {
 
 	hint   chan struct{} // something else than the View may have changed
 	beat   chan struct{} // time has passed
-	turned wake.Bell     // rung after each look
+	turned wake.Signal   // rung after each look
 	looked atomic.Int64  // clock.Boot of the last look
 
 	// The rest belongs to the goroutine of run.
@@ -122,7 +122,7 @@ func (r *roles) holdAnswers(term uint64) {
 }
 
 // look asks for another look.
-func (r *roles) look() { wake.Hint(r.hint) }
+func (r *roles) look() { wake.Notify(r.hint) }
 
 // recordBeats is how many beats lie between two hints to the recorder.
 const recordBeats = 4
@@ -150,7 +150,7 @@ func (r *roles) run(ctx context.Context) error {
 		case <-r.beat:
 			alone.Reset(patience)
 			if beats++; beats%recordBeats == 0 && (r.Role().Master || r.n.recorder.needed()) {
-				wake.Hint(r.n.recorder.hint)
+				wake.Notify(r.n.recorder.hint)
 			}
 		case <-alone.C:
 			alone.Reset(patience)
@@ -199,11 +199,11 @@ func (r *roles) follow(v cluster.View) {
 		n.status.warn(&v, n.clock.Boot()-since)
 	}
 	if r.Role().Master && (!last.Master() || n.recorder.unrecorded(&v)) {
-		wake.Hint(r.n.recorder.hint)
+		wake.Notify(r.n.recorder.hint)
 	}
 	r.looked.Store(int64(n.clock.Boot()))
-	r.turned.Ring()
-	wake.Hint(n.events.hint)
+	r.turned.Broadcast()
+	wake.Notify(n.events.hint)
 	n.users.look()
 	n.imports.look()
 	n.backups.look()

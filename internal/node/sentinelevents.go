@@ -164,7 +164,7 @@ func (e *events) run(ctx context.Context) error {
 		}
 		if left := e.delay(v); left > 0 {
 			clock.Pause(ctx, left)
-			wake.Hint(e.hint) // it may be another master by then
+			wake.Notify(e.hint) // it may be another master by then
 			continue
 		}
 		e.publish(v)

@@ -169,6 +169,6 @@ type state struct {
 var _ respserver.Data = state{}
 
 // Expire has the removal of due keys committed.
-func (s state) Expire(ctx context.Context, victims []store.Victim) error {
+func (s state) Expire(ctx context.Context, victims []store.ExpiredKey) error {
 	return s.relay.Expire(ctx, victims)
 }

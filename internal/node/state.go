@@ -159,12 +159,12 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	}
 	c.Observe.MasterTime, c.Observe.VouchedTime = n.fsm.Observe, n.fsm.Vouched
 	c.Observe.Beat = func() {
-		wake.Hint(n.roles.beat)
-		wake.Hint(n.wallClocks.beat)
-		wake.Hint(n.ticking)
-		wake.Hint(n.memory.beat)
+		wake.Notify(n.roles.beat)
+		wake.Notify(n.wallClocks.beat)
+		wake.Notify(n.ticking)
+		wake.Notify(n.memory.beat)
 	}
-	c.Observe.Seen = func() { wake.Hint(n.announcer.hint) }
+	c.Observe.Seen = func() { wake.Notify(n.announcer.hint) }
 	return c
 }
 
@@ -213,7 +213,7 @@ func (n *Node) Applied(u raftfsm.Update) {
 	n.fatal.Reached(u.Term, u.Index)
 	if u.Restored {
 		n.closeTracking() // clients that came after restoring
-		wake.Hint(n.scripts.restored)
+		wake.Notify(n.scripts.restored)
 	}
 	if !u.SystemChanged {
 		return

@@ -59,7 +59,7 @@ func (s *stopping) wait(ctx context.Context) error {
 // restart stops the node, which then starts with other directives.
 func (s *stopping) restart(next *config.Config) {
 	s.next.Store(next)
-	wake.Hint(s.asked)
+	wake.Notify(s.asked)
 }
 
 // saveBound bounds the snapshot of SHUTDOWN SAVE.
@@ -80,6 +80,6 @@ func (s *stopping) shutdown(mode respserver.ShutdownMode) error {
 		}
 	}
 	s.now.Store(mode.Now)
-	wake.Hint(s.asked)
+	wake.Notify(s.asked)
 	return nil
 }

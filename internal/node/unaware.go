@@ -16,16 +16,16 @@ import (
 type unaware = store.UnawareCluster
 
 const (
-	// mostUnaware is how many clusters are remembered, the latest first.
-	mostUnaware = 3
-	// mostUnawareText bounds what another cluster says about them, in bytes.
-	mostUnawareText = 5 << 10
+	// maxUnaware is how many clusters are remembered, the latest first.
+	maxUnaware = 3
+	// maxUnawareText bounds what another cluster says about them, in bytes.
+	maxUnawareText = 5 << 10
 )
 
 // parseUnaware reads what another cluster says. ahead is by how much cluster time here is
 // ahead of that in the text, ms.
 func parseUnaware(text string, ahead int64) (list []unaware) {
-	if len(text) > mostUnawareText {
+	if len(text) > maxUnawareText {
 		return nil
 	}
 	for f := range slices.Chunk(strings.Fields(text), 3) {
@@ -40,7 +40,7 @@ func parseUnaware(text string, ahead int64) (list []unaware) {
 }
 
 // latestUnaware are the clusters of a list that are remembered.
-func latestUnaware(list []unaware) []unaware { return list[:min(len(list), mostUnaware)] }
+func latestUnaware(list []unaware) []unaware { return list[:min(len(list), maxUnaware)] }
 
 func formatUnaware(list []unaware) string {
 	var words []string

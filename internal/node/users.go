@@ -89,7 +89,7 @@ func (u *users) found(ctx context.Context) error {
 // look has users of the configuration added that the cluster lacks.
 func (u *users) look() {
 	if !u.merged.Load() && !u.n.roles.Role().Loading {
-		wake.Hint(u.hint)
+		wake.Notify(u.hint)
 	}
 }
 

@@ -58,14 +58,14 @@ func (c *Capture) run() {
 
 // add appends the contents of a packet to its stream.
 func (c *Capture) add(frame []byte) {
-	const ethernet, ipv4, tcp, leastIP, leastTCP = 14, 4, 6, 20, 20
-	if len(frame) < ethernet+leastIP || binary.BigEndian.Uint16(frame[12:]) != unix.ETH_P_IP {
+	const ethernet, ipv4, tcp, minIP, minTCP = 14, 4, 6, 20, 20
+	if len(frame) < ethernet+minIP || binary.BigEndian.Uint16(frame[12:]) != unix.ETH_P_IP {
 		return
 	}
 	ip := frame[ethernet:]
 	ip = ip[:min(len(ip), int(binary.BigEndian.Uint16(ip[2:])))] // a short frame is padded
 	head := int(ip[0]&15) * ipv4
-	if len(ip) < head+leastTCP || ip[9] != tcp {
+	if len(ip) < head+minTCP || ip[9] != tcp {
 		return
 	}
 	from, to := netip.AddrFrom4([4]byte(ip[12:16])), netip.AddrFrom4([4]byte(ip[16:20]))

@@ -15,8 +15,8 @@ const (
 	batchSize = 100
 	// batchLimit bounds the wait for the replies of a batch.
 	batchLimit = 20 * time.Second
-	// mostLost is how many of its connections a line may lose with writes under way.
-	mostLost = 20
+	// maxLost is how many of its connections a line may lose with writes under way.
+	maxLost = 20
 )
 
 // line is a connection to the master while no fault is under way. Should it be lost, by an
@@ -95,7 +95,7 @@ func (l *line) try(batch []command) (left []command, err error) {
 		l.close()
 	}
 	if doubts > 0 {
-		if l.lost++; l.lost > mostLost {
+		if l.lost++; l.lost > maxLost {
 			return nil, final{err}
 		}
 	}

@@ -224,7 +224,7 @@ func (g *Guard) Skip(r Request) (added bool, err error) {
 	if g.record.Suspect == r {
 		g.record.Suspect, g.record.Crashes, g.record.pinned = Request{}, 0, false
 		g.storeRecord()
-		wake.Hint(g.wake)
+		wake.Notify(g.wake)
 	}
 	return true, nil
 }
@@ -258,7 +258,7 @@ func (g *Guard) Stop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.stopped = true
-	wake.Hint(g.wake)
+	wake.Notify(g.wake)
 }
 
 // Close releases the mapping. No method may be running or be called afterwards.

@@ -21,7 +21,7 @@ const entryPause = 3 * time.Millisecond
 
 // commits decides when the followers get the commit index. It is safe for concurrent use.
 type commits struct {
-	due   wake.Bell // rung when the commit index must be sent
+	due   wake.Signal // rung when the commit index must be sent
 	later *time.Timer
 	last  atomic.Int64 // clock.Mono of the last entry that was committed
 	alone atomic.Bool  // there was no other one shortly before
@@ -29,7 +29,7 @@ type commits struct {
 
 func newCommits() *commits {
 	c := &commits{}
-	c.later = time.AfterFunc(time.Hour, c.due.Ring)
+	c.later = time.AfterFunc(time.Hour, c.due.Broadcast)
 	c.later.Stop()
 	return c
 }
@@ -44,7 +44,7 @@ func (c *commits) advanced() {
 // notify has the commit index sent, unless an entry follows soon.
 func (c *commits) notify() {
 	if c.alone.Load() {
-		c.due.Ring()
+		c.due.Broadcast()
 		return
 	}
 	c.later.Reset(entryPause)

@@ -88,7 +88,7 @@ func (t *transport) underWay(p *peer, target raft.ServerAddress, args *raft.Appe
 	go func() { // ends with the request, whose time is limited
 		defer close(next.done)
 		if next.err = t.send(p, target, &request, &next.resp); next.err == nil {
-			p.beats.Ring()
+			p.beats.Broadcast()
 		}
 	}()
 	return next

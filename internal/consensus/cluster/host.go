@@ -25,7 +25,7 @@ type host struct {
 	hooks   hooks
 
 	hint chan struct{} // holds a request for a new view
-	beat wake.Bell     // rung every pingEvery
+	beat wake.Signal   // rung every pingEvery
 	ctx  context.Context
 	stop context.CancelCauseFunc // the first cause is why the node stops
 	wg   sync.WaitGroup          // goroutines of the node and of its connections
@@ -46,7 +46,7 @@ func (h *host) window() time.Duration { return 2 * h.cfg.ElectionTimeout }
 // pingEvery is the time between two pings.
 func (h *host) pingEvery() time.Duration { return h.cfg.ElectionTimeout / 3 }
 
-func (h *host) look() { wake.Hint(h.hint) }
+func (h *host) look() { wake.Notify(h.hint) }
 
 // logRepeated logs a line unless one with the same key was logged a short while ago. The next line
 // says how many were left out.

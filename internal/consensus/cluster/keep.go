@@ -15,15 +15,15 @@ import (
 // A node keeps old snapshots, and the log behind the oldest of them, for LogConfig.Keep. From them
 // any state of that time can be made again. See docs/adr/0046-the-past.md.
 
-// mostSegments is how many files of the log are kept at most for the past. Each is open.
-const mostSegments = 256
+// maxSegments is how many files of the log are kept at most for the past. Each is open.
+const maxSegments = 256
 
 // roomy reports whether the past may grow. The log must still have space until the next snapshot, and that snapshot,
 // too: without it the log is not cut.
 func (c *compaction) roomy() bool {
 	dir, dataset := c.store.dir.raft(), c.cfg.Log.DatasetBytes()
 	next := max(c.cfg.Log.SnapshotBytes, dataset) + dataset
-	return c.space.roomy.Load() && c.space.fits(next) && raftlog.Segments(dir) <= mostSegments && raftlog.BoltSize(dir) <= c.space.lasting.Load()
+	return c.space.roomy.Load() && c.space.fits(next) && raftlog.Segments(dir) <= maxSegments && raftlog.BoltSize(dir) <= c.space.lasting.Load()
 }
 
 // Times reads cluster time, ms, from what a node stores. The wall clock of a machine may jump, and must not
@@ -100,12 +100,12 @@ func (c *compaction) kept(list []*raft.SnapshotMeta) int {
 	if err != nil {
 		return len(list)
 	}
-	n, recent := min(raftlog.LeastSnapshots, len(list)), c.recent(list)
+	n, recent := min(raftlog.MinSnapshots, len(list)), c.recent(list)
 	for n < len(list) && n <= recent && list[n].Index+1 >= first {
 		n++
 	}
 	if !c.roomy() {
-		n = max(n/2, min(raftlog.LeastSnapshots, len(list)))
+		n = max(n/2, min(raftlog.MinSnapshots, len(list)))
 	}
 	return n
 }

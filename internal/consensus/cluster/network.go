@@ -134,7 +134,7 @@ func (n *network) receive(raw net.Conn) {
 	n.seeOwn(conn)
 	p := n.roster.peer(said.from)
 	if p != nil {
-		wake.Hint(p.link.again)
+		wake.Notify(p.link.again)
 	}
 	n.handler(said.kind)(&session{conn, p, said})
 }

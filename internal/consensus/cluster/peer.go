@@ -42,7 +42,7 @@ type peer struct {
 		agreed raft.AppendEntriesRequest // an empty append behind all entries that it has acknowledged
 		missed contact                   // when entries did not arrive, the first time since some last arrived
 	}
-	beats wake.Bell // rung when a heartbeat reaches the peer
+	beats wake.Signal // rung when a heartbeat reaches the peer
 }
 
 // process is the process that was last seen with a peer's id.

@@ -158,7 +158,7 @@ func (s *views) publish() {
 		s.confirm.abandon()
 	}
 	if differs(old, v) {
-		wake.Hint(s.changed)
+		wake.Notify(s.changed)
 	}
 }
 

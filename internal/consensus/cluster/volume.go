@@ -40,8 +40,8 @@ const (
 	// slowly, because it was not prepared (see walfs). Half of raft-wal's size ends that sooner,
 	// and a prepared file takes half the space.
 	segmentBytes = 32 << 20
-	leastSegment = 4 << 20
-	leastMark    = 64 << 20 // two entries of the largest size fit in it
+	minSegment   = 4 << 20
+	minMark      = 64 << 20 // two entries of the largest size fit in it
 )
 
 // sizeSegments is the size of the log's files on a volume. It takes the results of volumeOf.
@@ -49,7 +49,7 @@ func sizeSegments(v Volume, err error) int {
 	if err != nil {
 		return segmentBytes
 	}
-	return int(min(max(v.Size/segmentShare, leastSegment), segmentBytes))
+	return int(min(max(v.Size/segmentShare, minSegment), segmentBytes))
 }
 
 // fit lowers the marks and the limits of the log on a small volume.
@@ -57,10 +57,10 @@ func (v *Volume) fit(s *SpaceConfig, l *LogConfig) {
 	if v.Size == 0 {
 		return
 	}
-	s.Mark = min(s.Mark, max(v.Size/markShare, leastMark))
+	s.Mark = min(s.Mark, max(v.Size/markShare, minMark))
 	s.Reserve = min(s.Reserve, s.Mark/2)
-	l.SnapshotBytes = min(l.SnapshotBytes, max(v.Size/logShare, leastSegment))
-	l.TrailingBytes = min(l.TrailingBytes, max(v.Size/trailShare, leastSegment))
+	l.SnapshotBytes = min(l.SnapshotBytes, max(v.Size/logShare, minSegment))
+	l.TrailingBytes = min(l.TrailingBytes, max(v.Size/trailShare, minSegment))
 }
 
 // fewFiles free inodes count as much as the mark; on a small file system an eighth of all inodes

@@ -28,7 +28,7 @@ func (n *Node) watch(ctx context.Context) {
 		case <-n.hint:
 		case <-tick.C:
 			passed = true
-			n.beat.Ring()
+			n.beat.Broadcast()
 			n.eachBeat(ctx)
 		case <-soon.C:
 			n.probes.ping()

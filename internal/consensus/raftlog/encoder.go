@@ -20,8 +20,8 @@ type encoder struct {
 	buf   bytes.Buffer
 }
 
-// mostHead is more than an encoded entry takes beside its data and extensions.
-const mostHead = 64
+// maxHead is more than an encoded entry takes beside its data and extensions.
+const maxHead = 64
 
 // take keeps entries for the append that follows, and returns what raft-wal gets instead.
 func (e *encoder) take(entries []*raft.Log) []*raft.Log {
@@ -42,7 +42,7 @@ func (e *encoder) encode(list []types.LogEntry) error {
 	}
 	size := 0
 	for _, x := range e.whole {
-		size += len(x.Data) + len(x.Extensions) + mostHead
+		size += len(x.Data) + len(x.Extensions) + maxHead
 	}
 	e.buf.Grow(size)
 	for i, x := range e.whole {

@@ -187,7 +187,7 @@ func (r *Rekeying) copyLog(fresh string, from, to *seal.Key) (err error) {
 			return err
 		}
 		if list, err := snaps.List(); err == nil && len(list) > 0 {
-			needed = list[min(LeastSnapshots, len(list))-1].Index + 1
+			needed = list[min(MinSnapshots, len(list))-1].Index + 1
 		}
 	}
 	return copyStore(disk, old, needed)
@@ -239,7 +239,7 @@ func (r *Rekeying) copySnapshots(fresh string, from, to *seal.Key) error {
 		return fmt.Errorf("snapshots: %w", err)
 	}
 	if r.Lean {
-		list = list[:min(LeastSnapshots, len(list))]
+		list = list[:min(MinSnapshots, len(list))]
 	}
 	for _, m := range slices.Backward(list) { // the latest one comes last
 		if err := copySnapshot(snaps, old, m.ID); err != nil {

@@ -40,9 +40,9 @@ type Snapshots struct {
 	opened string         // the snapshot that was opened last
 }
 
-// LeastSnapshots is how many snapshots a node needs for itself. If the newest one is damaged, it uses
+// MinSnapshots is how many snapshots a node needs for itself. If the newest one is damaged, it uses
 // the other one.
-const LeastSnapshots = 2
+const MinSnapshots = 2
 
 // OpenSnapshots opens the snapshots in raft's directory. They are encrypted with key, which OpenKey
 // has returned.
@@ -255,7 +255,7 @@ func (s *Snapshots) prune() error {
 	if s.Keep != nil {
 		return s.removeBehind(s.Keep)
 	}
-	return s.removeBehind(func([]*raft.SnapshotMeta) int { return LeastSnapshots })
+	return s.removeBehind(func([]*raft.SnapshotMeta) int { return MinSnapshots })
 }
 
 // snapshotSink is a snapshot that is being written.

@@ -103,7 +103,7 @@ func TestSnapshotsStayWhileTheyAreRead(t *testing.T) {
 	}
 	must(t, other.Close())
 	list, err := s.List()
-	if err != nil || len(list) != LeastSnapshots {
+	if err != nil || len(list) != MinSnapshots {
 		t.Fatalf("there are %v, %v", list, err)
 	}
 	must(t, errors.Join(s.remove(list[1:]), s.remove(list[1:]))) // two may look for old ones at the same time

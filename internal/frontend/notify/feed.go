@@ -37,7 +37,7 @@ type Feed struct {
 
 	waiting   atomic.Uint64 // how many items came, dropped ones included
 	delivered atomic.Uint64 // how many of them have gone
-	passed    wake.Bell     // rung when delivered grows
+	passed    wake.Signal   // rung when delivered grows
 	ready     chan struct{} // holds a token while there may be something to do
 
 	mu struct {
@@ -117,7 +117,7 @@ func (f *Feed) Changed(_ int64, events []store.Event) {
 		f.skipLocked()
 	}
 	f.mu.Unlock()
-	wake.Hint(f.ready)
+	wake.Notify(f.ready)
 }
 
 // Skip says that the subscribers miss something now, because a snapshot replaces the state. They
@@ -126,7 +126,7 @@ func (f *Feed) Skip() {
 	f.mu.Lock()
 	f.skipLocked()
 	f.mu.Unlock()
-	wake.Hint(f.ready)
+	wake.Notify(f.ready)
 }
 
 // skipLocked drops what waits: the subscribers will not get what comes behind it.
@@ -152,7 +152,7 @@ func (f *Feed) Run(ctx context.Context) error {
 			f.deliver(&queue[i])
 		}
 		f.delivered.Store(upTo)
-		f.passed.Ring()
+		f.passed.Broadcast()
 	}
 }
 

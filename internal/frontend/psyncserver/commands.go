@@ -26,15 +26,15 @@ type writer struct {
 
 // Limits of a command that has elements.
 const (
-	mostWords     = 256
-	mostWordBytes = 64 << 10
+	maxWords     = 256
+	maxWordBytes = 64 << 10
 )
 
 // How long the commands of one change may be, in bytes, to be a transaction. A server keeps a transaction in
 // memory until it is complete. A cluster must never have a part of a change: it may have to take over.
 const (
-	mostAtomic      = 1 << 20
-	mostAtomicLives = 64 << 20
+	maxAtomic      = 1 << 20
+	maxAtomicLives = 64 << 20
 )
 
 // group appends the commands of changes that belong together.
@@ -47,9 +47,9 @@ func (w *writer) group(dst []byte, changes []store.Change) []byte {
 			w.change(&changes[i])
 		}
 	}
-	most := mostAtomic
+	most := maxAtomic
 	if w.lives {
-		most = mostAtomicLives
+		most = maxAtomicLives
 	}
 	atomic := w.commands > 1 && len(w.out) <= most
 	if atomic {
@@ -59,7 +59,7 @@ func (w *writer) group(dst []byte, changes []store.Change) []byte {
 	if atomic {
 		dst = resp.AppendRequest(dst, "EXEC")
 	}
-	if cap(w.out) > mostAtomic {
+	if cap(w.out) > maxAtomic {
 		w.out = nil
 	}
 	return dst
@@ -177,19 +177,19 @@ func (w *writer) key(key []byte, before, after *store.Content) {
 	}
 }
 
-// leastShared is from which size on a string is looked at for what has not changed.
-const leastShared = 256
+// minShared is from which size on a string is looked at for what has not changed.
+const minShared = 256
 
 // text changes a string. whole says that the key has its deadline, too.
 func (w *writer) text(key []byte, before, after *store.Content) (whole bool) {
 	now := after.Value.Bytes()
 	if before.Value.Type() == store.TypeString {
 		old := before.Value.Bytes()
-		if len(old) >= leastShared && len(now) > len(old) && bytes.HasPrefix(now, old) {
+		if len(old) >= minShared && len(now) > len(old) && bytes.HasPrefix(now, old) {
 			w.command("APPEND", key, now[len(old):])
 			return false
 		}
-		if len(old) >= leastShared && len(now) == len(old) {
+		if len(old) >= minShared && len(now) == len(old) {
 			from, to := difference(old, now)
 			if to-from < len(now)/2 {
 				w.command("SETRANGE", key, number(int64(from)), now[from:to])
@@ -238,7 +238,7 @@ func (w *writer) collection(key []byte, t store.Type, before, after collection.B
 // add adds the words of an element to the command that is being gathered, which is made if it is long
 // enough.
 func (w *writer) add(name string, key []byte, words ...[]byte) {
-	if len(w.words)+len(words) > mostWords || w.size > mostWordBytes {
+	if len(w.words)+len(words) > maxWords || w.size > maxWordBytes {
 		w.end(name, key)
 	}
 	w.words = append(w.words, words...)

@@ -23,8 +23,8 @@ func (u *Upstream) sendAll(to io.Writer, view *store.Frozen, r *Request) (lost b
 	return lost, err
 }
 
-// mostNames is how many short names are written at once.
-const mostNames = 4096
+// maxNames is how many short names are written at once.
+const maxNames = 4096
 
 // soon is for keys of which a part ends now, ms. A cluster that begins to follow may have removed that already, by
 // its own clock, which Request.Clock shows.
@@ -65,7 +65,7 @@ func (u *Upstream) writeFile(to io.Writer, view *store.Frozen, r *Request, seed 
 				lost = writeKey(f, &rec, r.Lives) || lost
 				return f.Err()
 			}
-			if unchanged = append(unchanged, rdb.ShortName(seed, db, []byte(rec.Key))); len(unchanged) == mostNames {
+			if unchanged = append(unchanged, rdb.ShortName(seed, db, []byte(rec.Key))); len(unchanged) == maxNames {
 				f.Unchanged(unchanged)
 				unchanged = unchanged[:0]
 			}

@@ -23,7 +23,7 @@ type stream struct {
 	id    string // 40 hex digits
 	over  chan struct{}
 	more  chan struct{} // holds a hint that something is queued
-	grown wake.Bell     // rung when the backlog has grown
+	grown wake.Signal   // rung when the backlog has grown
 
 	mu struct {
 		sync.Mutex
@@ -53,7 +53,7 @@ type queued struct {
 const (
 	changeBytes = 256       // of memory, about, for a change without its value
 	treeBytes   = 4 << 10   // of it for a large collection, of which a small part has changed
-	mostWaiting = 256 << 20 // bytes of changes that may wait for the goroutine
+	maxWaiting  = 256 << 20 // bytes of changes that may wait for the goroutine
 	keepBacklog = 16 << 20  // bytes that a server may have missed when it comes back
 	keepStream  = time.Minute
 	pingEvery   = 10 * time.Second
@@ -115,11 +115,11 @@ func (s *stream) add(q queued, size int64) {
 		return
 	}
 	s.mu.queue = append(s.mu.queue, q)
-	if s.mu.waiting += size; s.mu.waiting > mostWaiting {
+	if s.mu.waiting += size; s.mu.waiting > maxWaiting {
 		s.endLocked("changes come faster than commands can be made of them")
 		return
 	}
-	wake.Hint(s.more)
+	wake.Notify(s.more)
 }
 
 // end ends the stream. The servers then ask for all keys again.
@@ -219,7 +219,7 @@ func (s *stream) flush() {
 	if s.out = s.out[:0]; cap(s.out) > 2*pieceSize {
 		s.out = nil
 	}
-	s.grown.Ring()
+	s.grown.Broadcast()
 }
 
 // look closes servers that are too slow, and ends the stream if nobody needs it.

@@ -127,7 +127,7 @@ func (c *Conn) fail() {
 	c.settleLocked()
 	c.mu.Unlock()
 	_ = c.conn.Close() // an error changes nothing
-	wake.Hint(c.wake)
+	wake.Notify(c.wake)
 	for _, x := range queue {
 		x.end(frame{}, ErrRefused)
 	}
@@ -154,7 +154,7 @@ func (c *Conn) ask(kind byte, encode func(dst []byte) []byte) *question {
 	x.id = c.mu.id
 	c.mu.queue = append(c.mu.queue, x)
 	c.mu.Unlock()
-	wake.Hint(c.wake)
+	wake.Notify(c.wake)
 	return x
 }
 
@@ -292,7 +292,7 @@ func (c *Conn) read() {
 			c.mu.bytes -= x.size
 		}
 		if c.mu.writing { // awaitRoom may be waiting
-			wake.Hint(c.wake)
+			wake.Notify(c.wake)
 		}
 		c.mu.answers++
 		c.settleLocked()
@@ -345,7 +345,7 @@ func (c *Conn) Index(ctx context.Context) (uint64, error) { return c.number(ctx,
 
 // Expire has the master commit the removal of due keys, and returns the log index that its state
 // has reached then.
-func (c *Conn) Expire(ctx context.Context, victims []store.Victim) (uint64, error) {
+func (c *Conn) Expire(ctx context.Context, victims []store.ExpiredKey) (uint64, error) {
 	return c.number(ctx, askExpire, func(dst []byte) []byte { return appendVictims(dst, victims) })
 }
 

@@ -88,7 +88,7 @@ func (m *fakeMaster) err() error {
 func (m *fakeMaster) Index(context.Context) (uint64, error) { return 7, m.err() }
 func (m *fakeMaster) Await(context.Context) (uint64, error) { return 3, m.err() }
 
-func (m *fakeMaster) Expire(_ context.Context, victims []store.Victim) (uint64, error) {
+func (m *fakeMaster) Expire(_ context.Context, victims []store.ExpiredKey) (uint64, error) {
 	return uint64(len(victims)) + 100, m.err()
 }
 
@@ -319,7 +319,7 @@ func TestOtherQuestions(t *testing.T) {
 		note := func(n any, err error) { out = append(out, fmt.Sprint(n, errors.Is(err, forward.ErrRefused))) }
 		note(r.Index(ctx))
 		note(r.AwaitMaster(ctx))
-		note(r.Expire(ctx, []store.Victim{{DB: 1, Key: "k", Deadline: -5}, {Key: ""}}))
+		note(r.Expire(ctx, []store.ExpiredKey{{DB: 1, Key: "k", Deadline: -5}, {Key: ""}}))
 		note(r.Versions(ctx, 2, [][]byte{[]byte("a"), []byte("b")}))
 		return out
 	}

@@ -42,7 +42,7 @@ type RelayConfig struct {
 
 	// The following functions serve clients while this node is the master.
 	Submit  func(b *command.Batch)
-	Expire  func(ctx context.Context, victims []store.Victim) error
+	Expire  func(ctx context.Context, victims []store.ExpiredKey) error
 	Confirm func(ctx context.Context) error // that this node is the master
 	Acked   func(index uint64) int64        // how many replicas have the log up to index
 	// Versions are the versions of keys for WATCH.
@@ -240,7 +240,7 @@ func (r *Relay) Confirm(ctx context.Context) error {
 }
 
 // Expire returns nil once the removal of due keys is committed and applied here.
-func (r *Relay) Expire(ctx context.Context, victims []store.Victim) error {
+func (r *Relay) Expire(ctx context.Context, victims []store.ExpiredKey) error {
 	here := func(ctx context.Context) error { return r.cfg.Expire(ctx, victims) }
 	return r.cover(ctx, here, func(c *Conn, ctx context.Context) (uint64, error) {
 		return c.Expire(ctx, victims) // it may be repeated: a key is removed once

@@ -107,7 +107,7 @@ func (f *far) Submit(b *command.Batch) {
 func (f *far) Index(context.Context) (uint64, error) { return f.index, nil }
 func (f *far) Await(context.Context) (uint64, error) { return 1, nil }
 
-func (f *far) Expire(context.Context, []store.Victim) (uint64, error) { return f.index, nil }
+func (f *far) Expire(context.Context, []store.ExpiredKey) (uint64, error) { return f.index, nil }
 
 func (f *far) Versions(_ context.Context, _ int, keys [][]byte) ([]uint64, error) {
 	return make([]uint64, len(keys)), nil
@@ -149,7 +149,7 @@ func newRelayRig(tb testing.TB) *relayRig {
 				b.End(i, command.Replied, resp.OK)
 			}
 		},
-		Expire:  func(context.Context, []store.Victim) error { return errElsewhere },
+		Expire:  func(context.Context, []store.ExpiredKey) error { return errElsewhere },
 		Confirm: func(context.Context) error { return errElsewhere },
 		Applied: func(_ context.Context, index uint64) error {
 			r.waited.Store(index)
@@ -579,7 +579,7 @@ func TestReadsWaitForTheMastersIndex(t *testing.T) {
 		t.Errorf("%v, waited for %d", err, r.waited.Load())
 	}
 	r.waited.Store(0)
-	if err := r.Expire(t.Context(), []store.Victim{{Key: "a"}}); err != nil || r.waited.Load() != 1234 {
+	if err := r.Expire(t.Context(), []store.ExpiredKey{{Key: "a"}}); err != nil || r.waited.Load() != 1234 {
 		t.Errorf("%v, waited for %d", err, r.waited.Load())
 	}
 	if list, err := r.Versions(t.Context(), 0, words("a", "b")); err != nil || len(list) != 2 {

@@ -25,7 +25,7 @@ type Master interface {
 	// call, once a majority has confirmed that it still is the master.
 	Index(ctx context.Context) (uint64, error)
 	// Expire commits the removal of due keys and returns the log index after it.
-	Expire(ctx context.Context, victims []store.Victim) (uint64, error)
+	Expire(ctx context.Context, victims []store.ExpiredKey) (uint64, error)
 	// Versions returns the versions of keys for WATCH, once this node is confirmed as master.
 	Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, error)
 	// Await returns the term of this node once it is the confirmed master.

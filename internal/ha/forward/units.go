@@ -384,7 +384,7 @@ func parseEndings(b []byte, n int) (index uint64, list []Ending, err error) {
 }
 
 // appendVictims appends keys to remove.
-func appendVictims(dst []byte, victims []store.Victim) []byte {
+func appendVictims(dst []byte, victims []store.ExpiredKey) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(victims)))
 	for i := range victims {
 		v := &victims[i]
@@ -395,10 +395,10 @@ func appendVictims(dst []byte, victims []store.Victim) []byte {
 }
 
 // victims are the keys of a frame.
-func (d *decoder) victims() ([]store.Victim, error) {
-	var list []store.Victim
+func (d *decoder) victims() ([]store.ExpiredKey, error) {
+	var list []store.ExpiredKey
 	for range d.Count() {
-		v := store.Victim{DB: d.db(), Key: d.Text()}
+		v := store.ExpiredKey{DB: d.db(), Key: d.Text()}
 		deadline, size := binary.Varint(d.Rest)
 		if size <= 0 || d.Bad {
 			return nil, errUnit

@@ -15,9 +15,9 @@ type Standby struct {
 	Ahead int64 `json:"clock-ahead-ms"`
 }
 
-// MostAhead is how far cluster time may be ahead of that in the other cluster when a standby takes over, ms: each may be
+// MaxAhead is how far cluster time may be ahead of that in the other cluster when a standby takes over, ms: each may be
 // wrong by a second. Deadlines are instants of the other one's time, so sessions end so much earlier.
-const MostAhead = 2 * wrongClock
+const MaxAhead = 2 * wrongClock
 
 // The parts.
 const (
@@ -85,7 +85,7 @@ func lagging(c *Cluster) string {
 }
 
 func hurried(c *Cluster) string {
-	if c.Standby == nil || c.Standby.Ahead <= MostAhead {
+	if c.Standby == nil || c.Standby.Ahead <= MaxAhead {
 		return ""
 	}
 	return fmt.Sprintf("The time of this standby is %s of that of the cluster at %s, so sessions would end early after a promotion. Set the clocks of both right.", offset(c.Standby.Ahead), c.Standby.Other)

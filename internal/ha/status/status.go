@@ -101,8 +101,8 @@ func (c Change) String() string {
 	return c.Master + " is master: " + c.Why
 }
 
-// mostChanges is how many changes of the master are remembered.
-const mostChanges = 8
+// maxChanges is how many changes of the master are remembered.
+const maxChanges = 8
 
 // Merge joins lists of changes that several nodes remember: one change for each term, the latest
 // first. A change with a reason takes precedence.
@@ -112,7 +112,7 @@ func Merge(lists ...[]Change) []Change {
 		return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(min(1, len(b.Why)), min(1, len(a.Why))))
 	})
 	all = slices.CompactFunc(all, func(a, b Change) bool { return a.Term == b.Term })
-	return all[:min(len(all), mostChanges)]
+	return all[:min(len(all), maxChanges)]
 }
 
 // Find is the node with the given id, nil if there is none.

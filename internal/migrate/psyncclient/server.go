@@ -37,7 +37,7 @@ type Client struct {
 
 const (
 	connectBound = 3 * time.Second // for the connection and the login together
-	mostReply    = 64 << 20        // bytes of a reply
+	maxReply     = 64 << 20        // bytes of a reply
 	bufferSize   = 64 << 10
 )
 
@@ -100,7 +100,7 @@ func (c *Client) reply() (resp.Value, error) {
 	if err := c.skipLines(silent); err != nil {
 		return resp.None, err
 	}
-	return resp.ReadReply(c.in, mostReply)
+	return resp.ReadReply(c.in, maxReply)
 }
 
 // skipLines passes over the empty lines that a Redis sends to a replica while that has to wait. Each of

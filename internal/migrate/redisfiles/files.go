@@ -18,9 +18,9 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// mostValue bounds what a key may have, in bytes, and also a command of an append-only file. It is the
+// maxValue bounds what a key may have, in bytes, and also a command of an append-only file. It is the
 // longest string in Redis.
-const mostValue = 512 << 20
+const maxValue = 512 << 20
 
 // bufferSize is for reading files.
 const bufferSize = 1 << 20
@@ -112,7 +112,7 @@ func (d *Data) stream(ctx context.Context) (*rdb.Stream, error) {
 	if _, err := d.rdb.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	return rdb.NewStream(bufio.NewReaderSize(&source{ctx: ctx, in: d.rdb}, bufferSize), mostValue), nil
+	return rdb.NewStream(bufio.NewReaderSize(&source{ctx: ctx, in: d.rdb}, bufferSize), maxValue), nil
 }
 
 // isLog reports whether the file is an append-only one. Those of Redis 4 and later begin as an RDB

@@ -99,7 +99,7 @@ func replayedParts(ctx context.Context, parts []part) (*Data, error) {
 	p.store.Update(beginning, 0, func(tx *store.Tx) {
 		tx.Begin(0)
 		tx.ChangeSystem(func(s *store.System) {
-			s.Settings = store.Settings{Databases: databases, MaxEntryBytes: mostValue, MaxBulkBytes: mostValue}
+			s.Settings = store.Settings{Databases: databases, MaxEntryBytes: maxValue, MaxBulkBytes: maxValue}
 			s.Level = math.MaxInt // no other node takes part, so every command is available
 		})
 	})
@@ -169,7 +169,7 @@ func next(in *bufio.Reader) (args [][]byte, err error) {
 		_, err := in.ReadSlice('\n')
 		return nil, ended(err)
 	}
-	request, err := resp.ReadReply(in, mostValue)
+	request, err := resp.ReadReply(in, maxValue)
 	if err != nil {
 		return nil, ended(err)
 	}
@@ -201,7 +201,7 @@ var errEnough = errors.New("enough")
 
 // base calls do with the keys at the beginning of an append-only file.
 func (p *replay) base(in *bufio.Reader, do func(r *rdb.Record) error) error {
-	s := rdb.NewStream(in, mostValue)
+	s := rdb.NewStream(in, maxValue)
 	for {
 		r, err := s.Next()
 		p.notes = s.Notes()
@@ -235,7 +235,7 @@ func (p *replay) load(r *rdb.Record) error {
 		p.lose(r.Key, r.Lost)
 		return nil
 	}
-	return r.Commands(mostValue, func(args [][]byte) error {
+	return r.Commands(maxValue, func(args [][]byte) error {
 		p.apply(args)
 		return nil
 	})

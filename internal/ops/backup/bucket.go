@@ -113,9 +113,9 @@ func (b *bucket) read(ctx context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 	defer o.Close()
-	contents, err := io.ReadAll(io.LimitReader(o, mostFile+1))
-	if err == nil && len(contents) > mostFile {
-		err = fmt.Errorf("%w: %s has more than %d bytes", ErrDamaged, name, mostFile)
+	contents, err := io.ReadAll(io.LimitReader(o, maxFile+1))
+	if err == nil && len(contents) > maxFile {
+		err = fmt.Errorf("%w: %s has more than %d bytes", ErrDamaged, name, maxFile)
 	}
 	return contents, err
 }

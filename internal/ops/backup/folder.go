@@ -29,8 +29,8 @@ type Store interface {
 	Remove(ctx context.Context, name string) error
 }
 
-// mostFile is the largest file, bytes: one entry of the log, with what is added to it.
-const mostFile = 72 << 20
+// maxFile is the largest file, bytes: one entry of the log, with what is added to it.
+const maxFile = 72 << 20
 
 // Open opens a place for backups: the path of a folder, or the URL of a bucket.
 func Open(place string) (Store, error) {
@@ -91,7 +91,7 @@ func (f folder) Read(_ context.Context, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info.Size() > mostFile {
+	if info.Size() > maxFile {
 		return nil, fmt.Errorf("%w: %s has %d bytes", ErrDamaged, name, info.Size())
 	}
 	return os.ReadFile(f.path(name))

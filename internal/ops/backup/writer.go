@@ -258,8 +258,8 @@ func (w *Writer) began(made *file) {
 	}
 }
 
-// mostBehind is how many entries a new master may have written before its clock reaches that of the last one.
-const mostBehind = 100
+// maxBehind is how many entries a new master may have written before its clock reaches that of the last one.
+const maxBehind = 100
 
 // has reports whether a log has the last entry of a file. As in raft, both then have the same entries up to there. The
 // term alone does not say so: if the disks of all nodes were set back to an earlier copy, the same terms come once
@@ -273,7 +273,7 @@ func has(from Source, f *file) (bool, error) {
 		return false, err
 	}
 	// The time of a file is the latest one up to there, and some entries have none.
-	for index := f.last - 1; e.At < f.at && index > 0 && f.last-index <= mostBehind; index-- {
+	for index := f.last - 1; e.At < f.at && index > 0 && f.last-index <= maxBehind; index-- {
 		e, err = from.Entry(index)
 		if errors.Is(err, ErrGone) {
 			return true, nil // nothing says otherwise
@@ -298,7 +298,7 @@ func (w *Writer) saveLog(ctx context.Context, from Source) error {
 			if err != nil {
 				return err
 			}
-			if len(payload) > 0 && len(payload)+len(e.Data) > mostFile/2 {
+			if len(payload) > 0 && len(payload)+len(e.Data) > maxFile/2 {
 				break
 			}
 			payload = appendEntry(payload, &e)

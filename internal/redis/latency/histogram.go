@@ -34,14 +34,14 @@ type Histogram struct{ counts [buckets]atomic.Int64 }
 // Add counts a duration n times.
 func (h *Histogram) Add(d time.Duration, n int64) { h.counts[bucketOf(d)].Add(n) }
 
-// Spread is what one or several histograms have counted. It belongs to one goroutine.
-type Spread struct {
+// Distribution is what one or several histograms have counted. It belongs to one goroutine.
+type Distribution struct {
 	Total  int64
 	counts [buckets]int64
 }
 
 // Include adds the counts of a histogram.
-func (s *Spread) Include(h *Histogram) {
+func (s *Distribution) Include(h *Histogram) {
 	for i := range h.counts {
 		n := h.counts[i].Load()
 		s.counts[i] += n
@@ -50,7 +50,7 @@ func (s *Spread) Include(h *Histogram) {
 }
 
 // Percentile is the duration that a part of the counted ones, in percent, do not exceed.
-func (s *Spread) Percentile(percent float64) time.Duration {
+func (s *Distribution) Percentile(percent float64) time.Duration {
 	wanted := max(int64(percent/100*float64(s.Total)+0.5), 1)
 	for i, n := range s.counts {
 		if wanted -= n; wanted <= 0 {
@@ -68,7 +68,7 @@ type Step struct {
 
 // Steps are the counts up to 1,024 ns, twice as much, and so on. Those that add nothing to the one before
 // are left out.
-func (s *Spread) Steps() (steps []Step) {
+func (s *Distribution) Steps() (steps []Step) {
 	next, sum, last := 0, int64(0), int64(0)
 	for most := time.Duration(1024); last < s.Total; most *= 2 {
 		for ; next < buckets && end(next) < most; next++ {

@@ -11,7 +11,7 @@ import (
 )
 
 // spreadOf counts the durations with two histograms.
-func spreadOf(all []time.Duration) (s latency.Spread) {
+func spreadOf(all []time.Duration) (s latency.Distribution) {
 	var parts [2]latency.Histogram
 	for i, d := range all {
 		parts[i%2].Add(d, 1)
@@ -38,7 +38,7 @@ func TestPercentilesAreNearlyRight(t *testing.T) {
 			}
 		}
 	}
-	if got := new(latency.Spread).Percentile(50); got != 0 {
+	if got := new(latency.Distribution).Percentile(50); got != 0 {
 		t.Errorf("without a duration the median is %v", got)
 	}
 }

@@ -158,6 +158,6 @@ func (s *Subscriber) enqueueLocked(m Message) bool {
 	}
 	s.queue, s.bytes = append(s.queue, m), bytes
 	s.hub.total += m.cost()
-	wake.Hint(s.ready)
+	wake.Notify(s.ready)
 	return true
 }

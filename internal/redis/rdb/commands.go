@@ -4,8 +4,8 @@ import "strconv"
 
 // Limits of one command that Commands makes, so that none holds up others.
 const (
-	mostElements = 10_000
-	mostBytes    = 1 << 20
+	maxElements = 10_000
+	maxBytes    = 1 << 20
 )
 
 // Kind is the type of the value, 0 if there is none or it is lost.
@@ -70,7 +70,7 @@ type commands struct {
 
 func (c *commands) add(e *Element) error {
 	size := len(e.Name) + len(e.Value)
-	if len(c.elements) == mostElements || len(c.elements) > 0 && c.size+size > mostBytes {
+	if len(c.elements) == maxElements || len(c.elements) > 0 && c.size+size > maxBytes {
 		if err := c.flush(); err != nil {
 			return err
 		}

@@ -106,7 +106,7 @@ func (in *Inbox) enqueueLocked(m Message) bool {
 	in.bytes += cost
 	in.table.mu.total += cost
 	in.queue = append(in.queue, m)
-	wake.Hint(in.ready)
+	wake.Notify(in.ready)
 	return true
 }
 

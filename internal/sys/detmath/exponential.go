@@ -9,9 +9,9 @@ var ln2 = constant{0.6931471805599453, 2.3190468138462996e-17, 5.707708438416212
 var log10e = pair{0.4342944819032518, 1.098319650216765e-17}
 
 const (
-	// mostExponent is above all x whose e^x is finite, and leastExponent is below all whose e^x is
+	// maxExponent is above all x whose e^x is finite, and minExponent is below all whose e^x is
 	// not 0.
-	mostExponent, leastExponent = 709.8, -745.2
+	maxExponent, minExponent = 709.8, -745.2
 	// large is an x for which e^-x is nothing beside e^x, and small one for which x^2 is nothing
 	// beside 1.
 	large, small = 40, 1e-9
@@ -27,9 +27,9 @@ func Exp(x float64) float64 {
 
 func exp(x pair) float64 {
 	switch {
-	case x.hi > mostExponent:
+	case x.hi > maxExponent:
 		return math.Inf(1)
-	case x.hi < leastExponent:
+	case x.hi < minExponent:
 		return 0
 	}
 	rest, power := halvings(x)
@@ -134,9 +134,9 @@ func power(x, y float64) float64 {
 	}
 	l := log(x)
 	switch about := l.hi * y; {
-	case about > mostExponent:
+	case about > maxExponent:
 		return math.Inf(1)
-	case about < leastExponent:
+	case about < minExponent:
 		return 0
 	}
 	return exp(l.times(pair{hi: y}))

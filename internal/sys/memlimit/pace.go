@@ -19,8 +19,8 @@ const (
 	// smallHeap is the size up to which the heap may double before it is collected, as is Go's
 	// default.
 	smallHeap      = 64 << 20
-	mostPercent    = 100
-	leastPercent   = 32
+	maxPercent     = 100
+	minPercent     = 32
 	percentStep    = 5
 	runtimeShare   = 90 // percent of the limit that are left to Go: the kernel needs some for the process
 	wholeInPercent = 100
@@ -45,7 +45,7 @@ func (p *Pacer) Pace(live, limit int64) {
 // percentFor is GOGC for a heap of that size.
 func percentFor(live int64) int {
 	if live <= smallHeap {
-		return mostPercent
+		return maxPercent
 	}
-	return max(leastPercent, int(mostPercent*smallHeap/live)/percentStep*percentStep)
+	return max(minPercent, int(maxPercent*smallHeap/live)/percentStep*percentStep)
 }

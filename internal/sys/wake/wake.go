@@ -3,15 +3,15 @@ package wake
 
 import "sync"
 
-// Bell wakes the goroutines that wait for it. The zero Bell is ready for use. It is safe for
+// Signal wakes the goroutines that wait for it. The zero Bell is ready for use. It is safe for
 // concurrent use.
-type Bell struct {
+type Signal struct {
 	mu   sync.Mutex
 	next chan struct{} // closed by Ring; nil if Next was not called since
 }
 
 // Next returns a channel that the next Ring closes.
-func (b *Bell) Next() <-chan struct{} {
+func (b *Signal) Next() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.next == nil {
@@ -20,8 +20,8 @@ func (b *Bell) Next() <-chan struct{} {
 	return b.next
 }
 
-// Ring closes the channels that Next has returned since the last Ring.
-func (b *Bell) Ring() {
+// Broadcast closes the channels that Next has returned since the last Ring.
+func (b *Signal) Broadcast() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.next != nil {
@@ -30,9 +30,9 @@ func (b *Bell) Ring() {
 	}
 }
 
-// Hint wakes the one goroutine that receives from c, which has room for one hint. If a hint is
+// Notify wakes the one goroutine that receives from c, which has room for one hint. If a hint is
 // waiting there, that one is enough.
-func Hint(c chan<- struct{}) {
+func Notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:

@@ -8,10 +8,10 @@ import (
 
 // Ring wakes all goroutines that wait, and none that begin to wait later.
 func TestBellWakesWhoWaits(t *testing.T) {
-	var b wake.Bell
-	b.Ring()
+	var b wake.Signal
+	b.Broadcast()
 	one, two := b.Next(), b.Next()
-	b.Ring()
+	b.Broadcast()
 	<-one
 	<-two
 	select {
