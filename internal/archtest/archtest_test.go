@@ -1,18 +1,13 @@
 package archtest_test
 
 import (
-	"flag"
-	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
 )
-
-var rewrite = flag.Bool("rewrite", false, "write the generated part of the document instead of comparing with it")
 
 // tree is this module's source.
 func tree() fs.FS { return os.DirFS("../..") }
@@ -26,60 +21,13 @@ func report(t *testing.T, wrong []string) {
 }
 
 // Every package and every import of the module, with all build tags, is in the list.
-func TestImportsAreInTheList(t *testing.T) {
+func TestImportsFollowTheLayers(t *testing.T) {
 	sources := parse(t, tree())
 	report(t, checkGraph(sources))
-	for _, dir := range []string{"resp", "store", "config", "cmd/holdfast"} {
+	for _, dir := range append([]string{"cmd/holdfast"}, core...) {
 		if !slices.ContainsFunc(sources, func(s source) bool { return s.dir == dir }) {
 			t.Errorf("package %s was not found", dir)
 		}
-	}
-}
-
-// All edges of the list go downward.
-func TestTheListGoesDownward(t *testing.T) { report(t, checkLayers()) }
-
-// picture draws the list, the highest layer first.
-func picture() string {
-	var b strings.Builder
-	b.WriteString("```\n")
-	for height, layer := range slices.Backward(layers) {
-		for _, dir := range slices.Sorted(maps.Keys(layer)) {
-			n := layer[dir]
-			line := fmt.Sprintf("%d %-17s", height, dir)
-			if len(n.own) > 0 {
-				line += " → " + strings.Join(n.own, " ")
-			}
-			if len(n.third) > 0 {
-				line += " | " + strings.Join(n.third, " ")
-			}
-			b.WriteString(strings.ReplaceAll(strings.TrimRight(line, " "), "github.com/", "") + "\n")
-		}
-	}
-	b.WriteString("```\n")
-	return b.String()
-}
-
-// docs/architecture.md shows the list.
-func TestGraphInTheDocument(t *testing.T) {
-	const path, begin, end = "../../docs/architecture.md", "<!-- graph -->\n", "<!-- /graph -->\n"
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	before, rest, ok1 := strings.Cut(string(text), begin)
-	shown, after, ok2 := strings.Cut(rest, end)
-	if !ok1 || !ok2 {
-		t.Fatalf("%s has no place for the graph", path)
-	}
-	if *rewrite {
-		if err := os.WriteFile(path, []byte(before+begin+picture()+end+after), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		return
-	}
-	if shown != picture() {
-		t.Errorf("%s is stale; run \"make docs\"", path)
 	}
 }
 
@@ -116,23 +64,24 @@ func TestRulesFindViolations(t *testing.T) {
 		check            func([]source) []string
 		want             string // "" for nothing wrong
 	}{
-		{"a package that is not in the list", "misc/a.go", "package misc", checkGraph, "package misc is not in the list"},
-		{"an upward import", "store/a.go", "package store; import " + own + `command"`, checkGraph, "import of command is not in the list"},
-		{"an upward import under a tag", "ttl/a.go", "//go:build faults\n\npackage ttl; import " + own + `store"`, checkGraph, "import of store"},
-		{"an import within a layer", "pubsub/a.go", "package pubsub; import " + own + `resp"`, checkGraph, "import of resp"},
-		{"somebody else's module", "command/a.go", `package command; import "github.com/tidwall/redcon"`, checkGraph, "import of github.com/tidwall/redcon"},
-		{"a module whose path begins alike", "raftfsm/a.go", `package raftfsm; import "github.com/hashicorp/raft-wal"`, checkGraph, "import of github.com/hashicorp/raft-wal"},
-		{"a test that looks up", "resp/a_test.go", "package resp; import " + own + `node"`, checkGraph, "a test imports node from a layer above"},
-		{"code that uses a package for tests", "node/a.go", "package node; import " + own + `internal/testkit"`, checkGraph, "import of internal/testkit"},
-		{"a test that uses a package for tests", "node/a_test.go", "package node; import " + own + `internal/testkit"`, checkGraph, ""},
-		{"a test that uses any module", "resp/a_test.go", `package resp; import "go.uber.org/goleak"`, checkGraph, ""},
-		{"an allowed import", "command/a.go", "package command; import " + own + `store"`, checkGraph, ""},
+		{"a package outside the layers", "misc/a.go", "package misc", checkGraph, "package misc belongs to no layer"},
+		{"an upward import", "store/a.go", "package store; import " + own + `internal/command"`, checkGraph, "higher layer"},
+		{"an upward import under a tag", "ttl/a.go", "//go:build faults\n\npackage ttl; import " + own + `store"`, checkGraph, "higher layer"},
+		{"an import of the root package", "internal/node/a.go", `package node; import "` + module + `"`, checkGraph, "higher layer"},
+		{"an import within a layer", "internal/redis/a/a.go", "package a; import " + own + `internal/redis/resp"`, checkGraph, ""},
+		{"another package's dependency", "store/a.go", `package store; import "github.com/tidwall/redcon"`, checkGraph, "not an approved dependency"},
+		{"a module with an approved prefix", "raftfsm/a.go", `package raftfsm; import "github.com/hashicorp/raft-wal"`, checkGraph, "not an approved dependency"},
+		{"an upward import in a test", "store/a_test.go", "package store; import " + own + `internal/node"`, checkGraph, "higher layer"},
+		{"test support in product code", "store/a.go", "package store; import " + own + `internal/testkit"`, checkGraph, "only tests may import"},
+		{"test support in a test", "store/a_test.go", "package store; import " + own + `internal/testkit"`, checkGraph, ""},
+		{"any module in a test", "store/a_test.go", `package store; import "go.uber.org/goleak"`, checkGraph, ""},
+		{"a downward import", "raftfsm/a.go", "package raftfsm; import " + own + `store"`, checkGraph, ""},
 		{"another module's code", "tools/a.go", "package tools", checkGraph, ""},
 		{"a goroutine in the core", "ttl/a.go", "package ttl; func f() { go f() }", checkCore, "ttl/a.go:1: starts a goroutine"},
 		{"a clock in the core", "store/a.go", "package store; import \"time\"; func f() { time.Now() }", checkCore, "reads the clock with time.Now"},
 		{"a duration in the core", "store/a.go", "package store; import \"time\"; const d = time.Second", checkCore, ""},
-		{"chance in the core", "command/a.go", `package command; import "math/rand/v2"`, checkCore, "imports math/rand/v2"},
-		{"a socket in the core", "resp/a.go", `package resp; import "net/http"`, checkCore, "imports net/http"},
+		{"chance in the core", "internal/command/a.go", `package command; import "math/rand/v2"`, checkCore, "imports math/rand/v2"},
+		{"a socket in the core", "internal/redis/resp/a.go", `package resp; import "net/http"`, checkCore, "imports net/http"},
 		{"a goroutine in a test of the core", "ttl/a_test.go", "package ttl; func f() { go f() }", checkCore, ""},
 		{"a goroutine elsewhere", "node/a.go", "package node; func f() { go f() }", checkCore, ""},
 		{"a hook without the tag", "cluster/a.go", "package cluster; func injectFault() {}", checkFaults, "injectFault is in release builds"},

@@ -3,78 +3,58 @@ package archtest_test
 import (
 	"fmt"
 	"go/ast"
+	"path"
 	"slices"
 	"strings"
 )
 
-// rule returns the entry of a package in the list and the height of its layer. Packages for tests
-// are above all layers.
-func rule(dir string) (n node, height int, ok bool) {
-	for height, layer := range layers {
-		if n, ok := layer[dir]; ok {
-			return n, height, true
-		}
-	}
-	n, ok = testOnly[dir]
-	return n, len(layers), ok
+// layerOf returns the index in layers of the package in dir, or -1 if it belongs to no layer.
+func layerOf(dir string) int {
+	return slices.IndexFunc(layers, func(layer []string) bool { return within(dir, layer) })
 }
 
-// checkGraph reports packages and imports that the list does not have.
+func isTestSupport(dir string) bool { return within(dir, testSupport) }
+
+// checkGraph reports packages outside the layers and imports that violate them.
 func checkGraph(sources []source) []string {
 	var wrong []string
 	for _, s := range sources {
-		n, height, ok := rule(s.dir)
-		if !ok {
-			wrong = append(wrong, fmt.Sprintf("%s: package %s is not in the list", s.path, s.dir))
+		if isTestSupport(s.dir) {
+			continue
+		}
+		if layerOf(s.dir) < 0 {
+			wrong = append(wrong, fmt.Sprintf("%s: package %s belongs to no layer", s.path, s.dir))
 			continue
 		}
 		for _, imported := range s.imports {
-			if problem := checkImport(s, n, height, imported); problem != "" {
-				wrong = append(wrong, fmt.Sprintf("%s: %s", s.path, problem))
+			if problem := checkImport(s, imported); problem != "" {
+				wrong = append(wrong, fmt.Sprintf("%s: imports %s, %s", s.path, imported, problem))
 			}
 		}
 	}
 	return wrong
 }
 
-func checkImport(s source, n node, height int, imported string) string {
-	own, ours := strings.CutPrefix(imported, module+"/")
-	switch {
-	case ours && s.test:
-		return checkTestImport(s.dir, height, own)
-	case ours && !slices.Contains(n.own, own):
-		return "import of " + own + " is not in the list"
-	case external(imported) && !s.test && !within(imported, n.third):
-		return "import of " + imported + " is not in the list"
+// checkImport returns the reason why s may not import a package, or "" if it may.
+func checkImport(s source, imported string) string {
+	if external(imported) && !s.test {
+		for dependency, importers := range dependencies {
+			if within(imported, []string{dependency}) && within(s.dir, importers) {
+				return ""
+			}
+		}
+		return "which is not an approved dependency of this package"
 	}
-	return ""
-}
-
-// checkTestImport allows a test to import its own package, packages that are not above it, and
-// those for tests.
-func checkTestImport(dir string, height int, own string) string {
-	if _, forTests := testOnly[own]; forTests || own == dir {
+	rest, ours := strings.CutPrefix(imported, module)
+	switch dir := path.Join(".", rest); {
+	case !ours, s.test && isTestSupport(dir):
 		return ""
-	}
-	if _, other, ok := rule(own); !ok || other > height {
-		return "a test imports " + own + " from a layer above"
+	case isTestSupport(dir):
+		return "which only tests may import"
+	case layerOf(dir) < layerOf(s.dir):
+		return "which is in a higher layer"
 	}
 	return ""
-}
-
-// checkLayers reports edges of the list that do not go downward.
-func checkLayers() []string {
-	var wrong []string
-	for height, layer := range layers {
-		for dir, n := range layer {
-			for _, own := range n.own {
-				if _, lower, ok := rule(own); !ok || lower >= height {
-					wrong = append(wrong, dir+" -> "+own+" does not go downward")
-				}
-			}
-		}
-	}
-	return wrong
 }
 
 // checkCore reports code that would make the core depend on more than its arguments.
@@ -127,7 +107,7 @@ func checkFaults(sources []source) []string {
 		}
 	}
 	for _, s := range sources {
-		if s.test || s.faultsOnly() || s.releaseOnly() || testPackage(s.dir) {
+		if s.test || s.faultsOnly() || s.releaseOnly() || isTestSupport(s.dir) {
 			continue
 		}
 		for _, id := range declared(s.tree) {
@@ -187,9 +167,4 @@ func doesNothing(f *ast.FuncDecl) bool {
 // namesFault reports whether a name contains "fault", other than in "default".
 func namesFault(name string) bool {
 	return strings.Contains(strings.ReplaceAll(strings.ToLower(name), "default", ""), "fault")
-}
-
-func testPackage(dir string) bool {
-	_, ok := testOnly[dir]
-	return ok
 }

@@ -1,0 +1,153 @@
+package archtest_test
+
+import (
+	"fmt"
+	"go/ast"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Size limits of a type, including the fields and methods promoted from embedded types.
+const (
+	maxFields  = 15
+	maxMethods = 60
+
+	maxOversized = 8 // entries in oversized
+)
+
+// configRecord matches the names of configuration records, which are exempt from the field limit.
+var configRecord = regexp.MustCompile(`(Config|Options|Spec)$`)
+
+// oversized lists the types that may exceed the limits, each with the reason.
+var oversized = map[string]string{}
+
+func TestTypesStayWithinLimits(t *testing.T) {
+	if len(oversized) > maxOversized {
+		t.Errorf("%d exceptions to the type size limits, want at most %d", len(oversized), maxOversized)
+	}
+	report(t, checkTypes(parse(t, tree()), oversized))
+}
+
+// typeInfo holds the members that a named type declares itself.
+type typeInfo struct {
+	fields, methods []string
+	embedded        []string // qualified names of embedded types
+}
+
+// typeIndex maps qualified names, such as "internal/node.Node", to the product's types.
+type typeIndex map[string]*typeInfo
+
+// checkTypes reports types that exceed the limits, and exceptions that are no longer needed.
+func checkTypes(sources []source, exceptions map[string]string) (violations []string) {
+	index := indexTypes(sources)
+	unused := maps.Clone(exceptions)
+	for _, name := range slices.Sorted(maps.Keys(index)) {
+		fields, methods := map[string]bool{}, map[string]bool{}
+		index.collect(name, fields, methods)
+		if (len(fields) <= maxFields || configRecord.MatchString(name)) && len(methods) <= maxMethods {
+			continue
+		}
+		delete(unused, name)
+		if exceptions[name] == "" {
+			violations = append(violations, fmt.Sprintf("%s has %d fields and %d methods", name, len(fields), len(methods)))
+		}
+	}
+	for name := range unused {
+		violations = append(violations, name+" no longer needs an exception")
+	}
+	return violations
+}
+
+// collect adds the declared and promoted members of a type to the sets. A type embedded from
+// another module counts as one field.
+func (index typeIndex) collect(name string, fields, methods map[string]bool) {
+	info := index[name]
+	if info == nil {
+		fields[name] = true
+		return
+	}
+	for _, f := range info.fields {
+		fields[name+"."+f] = true
+	}
+	for _, m := range info.methods {
+		methods[m] = true
+	}
+	for _, e := range info.embedded {
+		index.collect(e, fields, methods)
+	}
+}
+
+func (index typeIndex) get(name string) *typeInfo {
+	if index[name] == nil {
+		index[name] = &typeInfo{}
+	}
+	return index[name]
+}
+
+func indexTypes(sources []source) typeIndex {
+	index := typeIndex{}
+	for _, s := range sources {
+		if s.test || isTestSupport(s.dir) {
+			continue
+		}
+		ast.Inspect(s.tree, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.FuncDecl:
+				if n.Recv != nil {
+					info := index.get(s.qualify(n.Recv.List[0].Type))
+					info.methods = append(info.methods, n.Name.Name)
+				}
+				return false
+			case *ast.TypeSpec:
+				info := index.get(s.qualify(n.Name))
+				switch t := n.Type.(type) {
+				case *ast.StructType:
+					info.add(s, t.Fields, &info.fields)
+				case *ast.InterfaceType:
+					info.add(s, t.Methods, &info.methods)
+				}
+			}
+			return true
+		})
+	}
+	return index
+}
+
+// add appends the named members of list to names, and records the embedded ones.
+func (info *typeInfo) add(s source, list *ast.FieldList, names *[]string) {
+	for _, f := range list.List {
+		if len(f.Names) == 0 {
+			info.embedded = append(info.embedded, s.qualify(f.Type))
+		}
+		for _, id := range f.Names {
+			if id.Name != "_" {
+				*names = append(*names, id.Name)
+			}
+		}
+	}
+}
+
+// qualify returns the qualified name of the type that an expression in s refers to.
+func (s source) qualify(e ast.Expr) string {
+	switch e := e.(type) {
+	case *ast.Ident:
+		return s.dir + "." + e.Name
+	case *ast.StarExpr:
+		return s.qualify(e.X)
+	case *ast.IndexExpr:
+		return s.qualify(e.X)
+	case *ast.IndexListExpr:
+		return s.qualify(e.X)
+	case *ast.SelectorExpr:
+		for _, imported := range s.imports {
+			if path.Base(imported) == fmt.Sprint(e.X) {
+				return strings.TrimPrefix(imported, module+"/") + "." + e.Sel.Name
+			}
+		}
+	}
+	return s.at(e)
+}
