@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// machine has the three clocks of a machine. Like the kernel it changes them together.
+// machine simulates a machine's three clocks and, like the kernel, updates them atomically.
 type machine struct {
 	mu               sync.Mutex
 	wall, mono, boot time.Duration
@@ -37,8 +37,7 @@ func (m *machine) cheap() (wall, mono time.Duration) {
 	return m.wall, m.mono
 }
 
-// pass lets time pass, during some of which the machine is suspended, and sets the wall
-// clock.
+// pass simulates time spent awake, time spent suspended, and a wall clock step.
 func (m *machine) pass(awake, suspended, set time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -47,9 +46,9 @@ func (m *machine) pass(awake, suspended, set time.Duration) {
 	m.wall += awake + suspended + set
 }
 
-// Property: P4. The first reading after a suspension counts it, whatever else happened to
-// the wall clock, and readings in between need no system call.
-func TestBootClockNoticesSuspensionsAtOnce(t *testing.T) {
+// Property: P4. The first reading after a suspend includes it, even if the wall clock was also
+// stepped. Other readings need no system call.
+func TestBootClockDetectsSuspendImmediately(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
 		name                  string
@@ -57,13 +56,13 @@ func TestBootClockNoticesSuspensionsAtOnce(t *testing.T) {
 		calls                 int64
 	}{
 		{"awake", 10 * ms, 0, 0, 0},
-		{"suspended for a moment", 0, ms, 0, 1},
+		{"suspended briefly", 0, ms, 0, 1},
 		{"suspended for a day", ms, 24 * time.Hour, 0, 1},
 		{"the wall clock is set forward", ms, 0, time.Hour, 1},
 		{"the wall clock is set back", ms, 0, -time.Hour, 1},
 		{"suspended, and the wall clock is set back further", ms, time.Hour, -2 * time.Hour, 1},
-		{"suspended, and the wall clock is set back by little less", ms, time.Hour, ms - time.Hour, 1},
-		{"awake for long", time.Minute, 0, 0, 1},
+		{"suspended, and the wall clock is set back by slightly less", ms, time.Hour, ms - time.Hour, 1},
+		{"awake for a long time", time.Minute, 0, 0, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m, b := newMachine()
@@ -82,9 +81,9 @@ func TestBootClockNoticesSuspensionsAtOnce(t *testing.T) {
 	}
 }
 
-// Property: P4. A wall clock that is set back by as long as the machine was suspended hides
-// that until the next regular check.
-func TestBootClockChecksRegularly(t *testing.T) {
+// Property: P4. A backward step that exactly cancels a suspend hides it only until the next
+// periodic check.
+func TestBootClockRechecksPeriodically(t *testing.T) {
 	m, b := newMachine()
 	b.now()
 	m.pass(0, time.Hour, -time.Hour)
@@ -94,9 +93,8 @@ func TestBootClockChecksRegularly(t *testing.T) {
 	}
 }
 
-// An interruption in the middle of a measurement makes the clock late by as much. The next
-// reading measures again.
-func TestBootClockRepeatsAnInterruptedMeasurement(t *testing.T) {
+// Preemption during a measurement makes the clock lag, so the next reading measures again.
+func TestBootClockRetriesInterruptedMeasurement(t *testing.T) {
 	m, b := newMachine()
 	b.exact = func() time.Duration {
 		boot := m.exact()
@@ -107,17 +105,16 @@ func TestBootClockRepeatsAnInterruptedMeasurement(t *testing.T) {
 	}
 	late := m.now()
 	if got := b.now(); got != late {
-		t.Errorf("%v, want what was read, %v", got, late)
+		t.Errorf("%v, want the stale reading %v", got, late)
 	}
 	if got, want := b.now(), m.now(); got != want {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
 
-// Property: P4. Whatever several goroutines read while the machine is suspended and the wall
-// clock is set again and again: each reading is true at some instant of its call, but for
-// 2*near, and none is before an earlier one.
-func TestBootClockUnderRaces(t *testing.T) {
+// Property: P4. Under concurrent suspends and wall clock steps, readings never decrease, and each
+// is within 2*tolerance of the true time at some point during the call.
+func TestBootClockConcurrentReads(t *testing.T) {
 	m, b := newMachine()
 	var end atomic.Bool
 	var reads atomic.Int64
@@ -125,7 +122,7 @@ func TestBootClockUnderRaces(t *testing.T) {
 	for range 4 {
 		readers.Go(func() {
 			for last := time.Duration(0); !end.Load(); reads.Add(1) {
-				from := max(last, m.now()-2*near)
+				from := max(last, m.now()-2*tolerance)
 				last = b.now()
 				if to := m.now(); last < from || last > to {
 					t.Errorf("%v, want %v to %v", last, from, to)
@@ -141,7 +138,7 @@ func TestBootClockUnderRaces(t *testing.T) {
 		case i%700 == 0:
 			m.pass(0, 0, time.Duration(1+i%3)*time.Hour-2*time.Hour)
 		default:
-			m.pass(time.Duration(rand.Int64N(int64(near/4))), 0, 0)
+			m.pass(time.Duration(rand.Int64N(int64(tolerance/4))), 0, 0)
 		}
 	}
 	end.Store(true)
@@ -149,12 +146,12 @@ func TestBootClockUnderRaces(t *testing.T) {
 	t.Logf("%d system calls for %d readings", m.calls.Load(), reads.Load())
 }
 
-// The machine's own clock keeps to the same bounds.
-func TestBootFollowsExact(t *testing.T) {
+// The real clock stays within the same tolerance.
+func TestBootTracksExact(t *testing.T) {
 	for range 10_000 {
 		from := System{}.Exact()
 		got := System{}.Boot()
-		if to := (System{}).Exact(); got < from-2*near || got > to {
+		if to := (System{}).Exact(); got < from-2*tolerance || got > to {
 			t.Fatalf("%v, want %v to %v", got, from, to)
 		}
 	}

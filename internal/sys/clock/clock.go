@@ -1,5 +1,5 @@
-// Package clock is where all code reads the time: the wall clock, the monotonic clock, and
-// CLOCK_BOOTTIME. It does not know what the time is used for.
+// Package clock is the single source of time for all other packages. It provides the wall clock,
+// the monotonic clock and CLOCK_BOOTTIME.
 package clock
 
 import (
@@ -12,35 +12,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Clock gives the time. Implementations are safe for concurrent use.
+// Clock is a source of time. Implementations are safe for concurrent use.
 type Clock interface {
-	// WallMilli is the wall clock in ms since the Unix epoch. It may step either way.
+	// WallMilli returns the Unix time in ms. It may jump in either direction.
 	WallMilli() int64
-	// Boot is the time since some fixed instant. It counts the time the machine or the
-	// process was suspended, and never goes back. It may be 0.2 ms behind Exact.
+	// Boot returns the time since an arbitrary fixed point, including time spent suspended. It
+	// never decreases and may trail Exact by up to 0.2 ms.
 	Boot() time.Duration
-	// Exact is Boot by a system call. Leases use it, as their safety rests on it.
+	// Exact is like Boot but makes a system call. Leases depend on it for safety.
 	Exact() time.Duration
 }
 
-// System is the machine's clock. Builds with the tag "faults" can shift its readings; see
-// fault.go.
+// System is the machine's clock. Builds with the "faults" tag can skew it; see fault.go.
 type System struct{}
 
 var _ Clock = System{}
 
-// WallMilli is the machine's wall clock.
+// WallMilli implements Clock.
 func (System) WallMilli() int64 { return time.Now().UnixMilli() + wallOffset() }
 
 var boot = bootClock{exact: exact, cheap: cheap}
 
-// Boot is CLOCK_BOOTTIME, as bootClock gives it.
+// Boot implements Clock.
 func (System) Boot() time.Duration { return boot.now() + bootOffset() }
 
-// Exact reads CLOCK_BOOTTIME.
+// Exact implements Clock.
 func (System) Exact() time.Duration { return exact() + bootOffset() }
 
-// exact reads CLOCK_BOOTTIME, or the monotonic clock where a sandbox refuses that.
+// exact reads CLOCK_BOOTTIME, or the monotonic clock if CLOCK_BOOTTIME is unavailable.
 func exact() time.Duration {
 	now, errno := bootTime()
 	if errno != 0 {
@@ -56,33 +55,33 @@ func bootTime() (time.Duration, syscall.Errno) {
 	return time.Duration(ts.Nano()), errno
 }
 
-// CountsSleep reports whether Exact counts the time the machine was suspended. Where it does
-// not, no promise that lasts for some time can be relied on.
+// CountsSuspend reports whether Exact includes time spent suspended. If not, time-based promises
+// such as leases are unsafe.
 func CountsSleep() bool {
 	_, errno := bootTime()
 	return errno == 0
 }
 
-// Wall is the wall clock of c minus its Boot. Both are read again if the goroutine was
-// interrupted between the readings.
+// WallMinusBoot returns the offset of c's wall clock from its Boot clock. It retries if the
+// goroutine is preempted between the readings.
 func Wall(c Clock) time.Duration {
 	const tries = 5
 	var wall time.Duration
-	least := time.Duration(math.MaxInt64)
+	fastest := time.Duration(math.MaxInt64)
 	for range tries {
 		before := c.Boot()
 		now := time.Duration(c.WallMilli()) * time.Millisecond
-		if took := c.Boot() - before; took < least {
-			least, wall = took, now-before
+		if took := c.Boot() - before; took < fastest {
+			fastest, wall = took, now-before
 		}
-		if least <= near {
+		if fastest <= tolerance {
 			break
 		}
 	}
 	return wall
 }
 
-// Fake is a clock for tests, which move it. The zero Fake stands at 0.
+// Fake is a manually advanced clock for tests. The zero value reads 0.
 type Fake struct {
 	wall atomic.Int64 // ms
 	boot atomic.Int64 // ns
@@ -90,16 +89,16 @@ type Fake struct {
 
 var _ Clock = (*Fake)(nil)
 
-// WallMilli is what the wall clock was set to.
+// WallMilli implements Clock.
 func (f *Fake) WallMilli() int64 { return f.wall.Load() }
 
-// Boot is how far the clock was advanced.
+// Boot implements Clock.
 func (f *Fake) Boot() time.Duration { return time.Duration(f.boot.Load()) }
 
-// Exact is Boot.
+// Exact implements Clock.
 func (f *Fake) Exact() time.Duration { return f.Boot() }
 
-// SetWall sets the wall clock to ms since the epoch. Boot stays as it is.
+// SetWall sets the wall clock to a Unix time in ms without affecting Boot.
 func (f *Fake) SetWall(ms int64) { f.wall.Store(ms) }
 
 // Advance moves both clocks forward by d.

@@ -9,12 +9,10 @@ import (
 
 var wallShift, bootShift atomic.Int64 // ms, ns
 
-// SetWallOffset shifts every reading of the wall clock by ms. Only in builds
-// with the tag "faults".
+// SetWallOffset skews the wall clock by ms.
 func SetWallOffset(ms int64) { wallShift.Store(ms) }
 
-// SetBootOffset shifts every reading of CLOCK_BOOTTIME by d. Only in builds with
-// the tag "faults".
+// SetBootOffset skews CLOCK_BOOTTIME by d.
 func SetBootOffset(d time.Duration) { bootShift.Store(int64(d)) }
 
 func wallOffset() int64         { return wallShift.Load() }

@@ -4,20 +4,19 @@ import "time"
 
 var origin = time.Now()
 
-// Mono is the time since the process started, by the monotonic clock. Faults do not shift it.
-// It measures how long something took. It may stand still while the machine is suspended, so
-// it cannot say whether something is still valid.
+// Mono returns the monotonic time since the process started, unaffected by injected faults. It may
+// stop while the machine is suspended, so use it to measure durations, not to check validity.
 func Mono() time.Duration { return time.Since(origin) }
 
-// cheap reads the wall clock, as the time since the Unix epoch, and Mono.
+// cheap returns the time since the Unix epoch and Mono, from a single reading.
 func cheap() (wall, mono time.Duration) {
 	now := time.Now()
 	return time.Duration(now.UnixNano()), now.Sub(origin)
 }
 
-// Since is the time since t, a result of time.Now in this process. Like Mono it may stand
-// still while the machine is suspended.
+// Since returns the time elapsed since t, which must come from time.Now in this process. Like Mono,
+// it may exclude time spent suspended.
 func Since(t time.Time) time.Duration { return time.Since(t) }
 
-// In is the instant that is d from now, for deadlines of connections.
+// Deadline returns the time d from now, for use as a connection deadline.
 func In(d time.Duration) time.Time { return time.Now().Add(d) }

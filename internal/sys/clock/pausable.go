@@ -57,7 +57,7 @@ type Timer struct {
 
 	mu       sync.Mutex
 	timer    *time.Timer
-	deadline time.Duration // by clock.Now
+	deadline time.Duration // relative to clock.Now
 	armed    bool
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A timeout does not expire while any pause is in effect, and expires after the last one has ended.
+// A timeout expires only after every Pause has been matched by a Resume.
 func TestTimeoutWaitsForAllPauses(t *testing.T) {
 	var p clock.Pausable
 	p.Pause()

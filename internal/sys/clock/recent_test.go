@@ -6,11 +6,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A clock that jumps, forward or back, makes nothing old. If it does so again, still later, only a part of the time
-// is lost.
-func TestRecentInstants(t *testing.T) {
+// A single clock jump in either direction ages nothing out, and repeated jumps count only in part.
+func TestCountRecentToleratesClockJumps(t *testing.T) {
 	for _, c := range []struct {
-		instants []int64
+		timestamps []int64
 		age      int64
 		want     int
 	}{
@@ -24,8 +23,8 @@ func TestRecentInstants(t *testing.T) {
 		{[]int64{0, 10, 20, 9000, 9010, 70_000, 70_010}, 40, 5},
 		{[]int64{0, 9000, 9010, 70_000, 800_000, 800_010}, 40, 5},
 	} {
-		if got := clock.Recent(c.instants, c.age); got != c.want {
-			t.Errorf("%v within %d: got %d, want %d", c.instants, c.age, got, c.want)
+		if got := clock.Recent(c.timestamps, c.age); got != c.want {
+			t.Errorf("%v within %d: got %d, want %d", c.timestamps, c.age, got, c.want)
 		}
 	}
 }

@@ -1,6 +1,6 @@
-// Package codec writes numbers and texts one behind the other, as entries of the log, frames between
-// nodes and replicated records have them, and reads them from bytes that nobody vouches for. Numbers
-// are varints as in encoding/binary; a text has its length in bytes before it.
+// Package codec encodes the fields of log entries, peer frames and shared records, and decodes them
+// from untrusted input. Integers are varints as in encoding/binary, and strings are
+// length-prefixed.
 package codec
 
 import (
@@ -8,36 +8,36 @@ import (
 	"math/bits"
 )
 
-// AppendBytes appends the length of b and b itself.
+// AppendBytes appends b with a length prefix.
 func AppendBytes[T ~[]byte | ~string](dst []byte, b T) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(b)))
 	return append(dst, b...)
 }
 
-// Len is the number of bytes binary.AppendUvarint uses for n.
+// Len returns the encoded size of the uvarint n.
 func Len(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
 
-// BytesLen is the number of bytes AppendBytes uses for n bytes.
+// BytesLen returns the encoded size of a length-prefixed string of n bytes.
 func BytesLen(n int) int { return Len(uint64(n)) + n }
 
-// Reader takes fields from the beginning of Rest. It never reads past it and allocates no more than
-// Text returns. After the first malformed field Bad is set, Rest is empty, and all values are zero.
+// Reader consumes fields from the front of Rest. Only Text allocates. After the first malformed
+// field, Bad is true, Rest is empty, and all reads return zero values.
 type Reader struct {
 	Rest []byte
 	Bad  bool
 }
 
-// Fail makes the reader say that its bytes are malformed.
+// Fail marks the input as malformed.
 func (r *Reader) Fail() {
 	r.Bad = true
 	r.Rest = nil
 }
 
-// Done reports whether all bytes are read and none was malformed.
+// Done reports whether the input was well-formed and has been fully consumed.
 func (r *Reader) Done() bool { return !r.Bad && len(r.Rest) == 0 }
 
-// Uvarint reads a number in its shortest form. A longer form is malformed, so that equal fields are
-// equal bytes.
+// Uvarint reads a uvarint. Non-minimal encodings are malformed, so each value has exactly one
+// encoding.
 func (r *Reader) Uvarint() uint64 {
 	if len(r.Rest) > 0 && r.Rest[0] < 0x80 {
 		n := uint64(r.Rest[0])
@@ -53,10 +53,10 @@ func (r *Reader) Uvarint() uint64 {
 	return n
 }
 
-// Int64 reads a number that was appended as uint64(n).
+// Int64 reads an integer that was encoded as uint64(n).
 func (r *Reader) Int64() int64 { return int64(r.Uvarint()) }
 
-// Fixed64 reads eight bytes, the lowest first.
+// Fixed64 reads a little-endian uint64.
 func (r *Reader) Fixed64() uint64 {
 	if len(r.Rest) < 8 {
 		r.Fail()
@@ -78,8 +78,8 @@ func (r *Reader) Byte() byte {
 	return b
 }
 
-// Count reads how many elements of at least one byte each follow. More than there are bytes left is
-// malformed, so that a count never leads to a large allocation.
+// Count reads the length of a list whose elements take at least one byte each. A count that exceeds
+// the remaining input is malformed, so it cannot cause a huge allocation.
 func (r *Reader) Count() int {
 	n := r.Uvarint()
 	if n > uint64(len(r.Rest)) {
@@ -89,7 +89,7 @@ func (r *Reader) Count() int {
 	return int(n)
 }
 
-// Bytes reads what AppendBytes has appended. The result aliases Rest.
+// Bytes reads a field written by AppendBytes. The result aliases Rest.
 func (r *Reader) Bytes() []byte {
 	n := r.Count()
 	b := r.Rest[:n:n]
@@ -97,5 +97,5 @@ func (r *Reader) Bytes() []byte {
 	return b
 }
 
-// Text is Bytes as a string of its own.
+// Text is like Bytes but returns a copy as a string.
 func (r *Reader) Text() string { return string(r.Bytes()) }

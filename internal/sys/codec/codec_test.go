@@ -12,7 +12,7 @@ func TestFields(t *testing.T) {
 	b = codec.AppendBytes(b, "text")
 	b = binary.LittleEndian.AppendUint64(append(b, 7), 1<<63)
 	if n := codec.Len(300) + codec.BytesLen(4) + 9; n != len(b) {
-		t.Errorf("%d bytes are expected, not %d", n, len(b))
+		t.Errorf("computed size is %d, encoded size is %d", n, len(b))
 	}
 	for cut := range len(b) + 1 {
 		r := codec.Reader{Rest: b[:cut]}
@@ -24,12 +24,12 @@ func TestFields(t *testing.T) {
 	}
 }
 
-// A count or a length beyond the end, and a number with needless bytes, are malformed.
+// Lengths beyond the end of the input and non-minimal varints are malformed.
 func TestMalformedFields(t *testing.T) {
 	for _, b := range [][]byte{{0x81, 0x00}, {3, 'a', 'b'}, {0xff, 0xff, 0xff, 0xff, 0x0f, 'a'}, {0x80}, nil} {
 		r := codec.Reader{Rest: b}
 		if got := r.Bytes(); len(got) > 0 || !r.Bad || r.Uvarint() != 0 {
-			t.Errorf("%x is read as %q", b, got)
+			t.Errorf("%x was decoded as %q", b, got)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// Package crash finds out where in the code a panic came from.
+// Package crash locates the origin of a panic.
 package crash
 
 import (
@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Place is the function, file and line that panicked. Call it while a deferred function recovers.
-// The value of the panic is no part of it: it may contain keys and values.
+// Location returns the function, file and line that panicked. Call it from the deferred function
+// that recovers. The panic value is omitted because it may contain user data.
 func Place() string {
 	var pcs [32]uintptr
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(1, pcs[:])])

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/crash"
 )
 
-// The place is the line that panicked, whether the runtime has found the mistake or the code.
-func TestPlaceIsWhereItPanicked(t *testing.T) {
+// Both runtime errors and explicit panics are attributed to the line that caused them.
+func TestLocationOfPanic(t *testing.T) {
 	var none map[string]int
 	list, zero := make([]int, len(none)), len(none)
 	for name, fn := range map[string]func(){
@@ -18,21 +18,21 @@ func TestPlaceIsWhereItPanicked(t *testing.T) {
 		"division": func() { zero /= len(list) },
 		"panic":    func() { panic(errors.New("secret")) },
 	} {
-		place := ""
+		location := ""
 		func() {
 			defer func() {
 				if recover() != nil {
-					place = crash.Place()
+					location = crash.Place()
 				}
 			}()
 			fn()
 		}()
-		if !strings.HasPrefix(place, "github.com/holdfast/holdfast/internal/sys/crash_test.TestPlaceIsWhereItPanicked.") ||
-			!strings.Contains(place, "crash_test.go:") || strings.Contains(place, "secret") {
-			t.Errorf("%s: %q", name, place)
+		if !strings.HasPrefix(location, "github.com/holdfast/holdfast/internal/sys/crash_test.TestLocationOfPanic.") ||
+			!strings.Contains(location, "crash_test.go:") || strings.Contains(location, "secret") {
+			t.Errorf("%s: %q", name, location)
 		}
 	}
-	if place := crash.Place(); place != "unknown" {
-		t.Errorf("without a panic: %q", place)
+	if location := crash.Place(); location != "unknown" {
+		t.Errorf("without a panic: %q", location)
 	}
 }

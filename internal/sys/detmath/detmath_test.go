@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-const precision = 250 // bits of the exact results
+const precision = 250 // bits of precision of the reference results
 
 func exact(f float64) *big.Float { return new(big.Float).SetPrec(precision).SetFloat64(f) }
 
@@ -21,8 +21,8 @@ func sum(a, b *big.Float) *big.Float { return new(big.Float).SetPrec(precision).
 
 func difference(a, b *big.Float) *big.Float { return new(big.Float).SetPrec(precision).Sub(a, b) }
 
-// series adds first, and terms of which each is the one before times x^step over the next numbers.
-// A negative step is one of alternating signs.
+// series sums a Taylor series: each term is the previous one times x^step, divided by the next step
+// integers starting at n. A negative step alternates the signs.
 func series(x, first *big.Float, n, step int) *big.Float {
 	total, term := new(big.Float).Copy(first), new(big.Float).Copy(first)
 	for term.Sign() != 0 && term.MantExp(nil) > -precision {
@@ -42,7 +42,7 @@ func exactExp(x *big.Float) *big.Float { return series(x, exact(1), 1, 1) }
 func exactSin(x *big.Float) *big.Float { return series(x, x, 2, -2) }
 func exactCos(x *big.Float) *big.Float { return series(x, exact(1), 1, -2) }
 
-// exactPi is 16 arctan(1/5) - 4 arctan(1/239).
+// exactPi computes pi as 16 arctan(1/5) - 4 arctan(1/239).
 func exactPi(bits uint) *big.Float {
 	arctan := func(inverse int64) *big.Float {
 		whole := func(n int64) *big.Float { return new(big.Float).SetPrec(bits).SetInt64(n) }
@@ -65,8 +65,8 @@ func exactPi(bits uint) *big.Float {
 	return a.Sub(a, b)
 }
 
-// Nearly all results are the closest numbers to the exact ones, and none is far from that.
-func TestFunctionsRoundOnce(t *testing.T) {
+// Nearly all results are correctly rounded, and none is off by more than 0.51 ulp.
+func TestResultsAreCorrectlyRounded(t *testing.T) {
 	const seed, n = 3, 300
 	rnd := rand.New(rand.NewPCG(seed, 4))
 	pi := exactPi(precision)
@@ -80,7 +80,7 @@ func TestFunctionsRoundOnce(t *testing.T) {
 			wrong++
 		}
 		if math.Abs(off) > 0.51*unit {
-			t.Errorf("%s(%v) is %v, %v units off (seed %d)", name, x, got, off/unit, seed)
+			t.Errorf("%s(%v) is %v, %v ulp off (seed %d)", name, x, got, off/unit, seed)
 		}
 	}
 	// Each inverse function is checked by one step of Newton's method from its result.
@@ -103,8 +103,8 @@ func TestFunctionsRoundOnce(t *testing.T) {
 		check("atan", x, a, sum(exact(a), fraction(difference(product(exact(x), c), s), sum(c, product(exact(x), s)))))
 
 		l := math.Abs(x) * 16
-		near := exactExp(exact(Log(l)))
-		log := sum(exact(Log(l)), fraction(difference(exact(l), near), near))
+		approx := exactExp(exact(Log(l)))
+		log := sum(exact(Log(l)), fraction(difference(exact(l), approx), approx))
 		check("log", l, Log(l), log)
 
 		y := (rnd.Float64() - 0.5) * 20
@@ -119,14 +119,14 @@ func TestFunctionsRoundOnce(t *testing.T) {
 		check("acos", part, a, sum(exact(a), fraction(difference(exactCos(exact(a)), exact(part)), exactSin(exact(a)))))
 	}
 	if wrong > 3 {
-		t.Errorf("%d of %d results are not the closest", wrong, all)
+		t.Errorf("%d of %d results are not correctly rounded", wrong, all)
 	}
-	if d, _ := difference(pi, sum(product(exact(2), exact(quarter[0])), sum(product(exact(2), exact(quarter[1])), product(exact(2), exact(quarter[2]))))).Float64(); math.Abs(d) > 1e-47 {
-		t.Errorf("quarter is %v off", d)
+	if d, _ := difference(pi, sum(product(exact(2), exact(halfPi[0])), sum(product(exact(2), exact(halfPi[1])), product(exact(2), exact(halfPi[2]))))).Float64(); math.Abs(d) > 1e-47 {
+		t.Errorf("halfPi is off by %v", d)
 	}
 }
 
-// Angles of any size have the right sine: turns are taken away exactly.
+// Argument reduction is exact, so Sin is accurate for arbitrarily large angles.
 func TestLargeAngles(t *testing.T) {
 	const seed = 5
 	rnd := rand.New(rand.NewPCG(seed, 6))
@@ -141,16 +141,16 @@ func TestLargeAngles(t *testing.T) {
 		rest.Mul(rest, turn).Sub(new(big.Float).SetPrec(1500).SetFloat64(x), rest)
 		want, _ := exactSin(rest.SetPrec(precision)).Float64()
 		if got := Sin(x); math.Abs(got-want) > 1e-16 {
-			t.Fatalf("the sine of %v is %v, want %v (seed %d)", x, got, want, seed)
+			t.Fatalf("Sin(%v) = %v, want %v (seed %d)", x, got, want, seed)
 		}
 		if got := Sin(-x); math.Abs(got+want) > 1e-16 {
-			t.Fatalf("the sine of %v is %v, want %v (seed %d)", -x, got, -want, seed)
+			t.Fatalf("Sin(%v) = %v, want %v (seed %d)", -x, got, -want, seed)
 		}
 	}
 }
 
-// All functions have the same bits on every processor.
-func TestBitsAreTheSameEverywhere(t *testing.T) {
+// Results are bit-identical on every architecture.
+func TestResultsAreDeterministic(t *testing.T) {
 	const want = 0xd8065cb13f219319
 	rnd := rand.New(rand.NewPCG(9, 10))
 	digest := fnv.New64a()
@@ -170,7 +170,6 @@ func TestBitsAreTheSameEverywhere(t *testing.T) {
 	}
 }
 
-// Mod gives what math.Mod does.
 func TestModIsExact(t *testing.T) {
 	const seed = 7
 	rnd := rand.New(rand.NewPCG(seed, 8))
@@ -180,13 +179,13 @@ func TestModIsExact(t *testing.T) {
 			x, y = float64(rnd.IntN(1000)-500)/4, float64(rnd.IntN(1000)-500)/4
 		}
 		if got, want := Mod(x, y), math.Mod(x, y); math.Float64bits(got) != math.Float64bits(want) && !(math.IsNaN(got) && math.IsNaN(want)) {
-			t.Fatalf("the rest of %v by %v is %v, want %v (seed %d)", x, y, got, want, seed)
+			t.Fatalf("Mod(%v, %v) = %v, want %v (seed %d)", x, y, got, want, seed)
 		}
 	}
 }
 
-// What is infinite, not a number or zero gives what C's functions give.
-func TestEndsOfTheRange(t *testing.T) {
+// Infinities, NaNs, zeros and extreme values are handled as in C.
+func TestSpecialValues(t *testing.T) {
 	inf, nan, zero := math.Inf(1), math.NaN(), math.Copysign(0, -1)
 	for _, c := range []struct {
 		name      string

@@ -2,77 +2,76 @@ package detmath
 
 import "math"
 
-// Asin is the angle between -pi/2 and pi/2 that has the sine s.
+// Asin returns the arcsine of s, in [-pi/2, pi/2].
 func Asin(s float64) float64 {
 	if s == 0 {
 		return s
 	}
-	angle, _ := inverses(math.Abs(s))
+	angle, _ := asinAcos(math.Abs(s))
 	return math.Copysign(angle.hi, s)
 }
 
-// Acos is the angle between 0 and pi that has the cosine c.
+// Acos returns the arccosine of c, in [0, pi].
 func Acos(c float64) float64 {
-	_, angle := inverses(math.Abs(c))
+	_, angle := asinAcos(math.Abs(c))
 	if c < 0 {
-		angle = quarter.pair().scaled(2).minus(angle)
+		angle = halfPi.pair().scaled(2).minus(angle)
 	}
 	return angle.hi
 }
 
-// inverses returns the angles between 0 and pi/2 that have s as their sine and as their cosine. They
-// are not numbers if s is above 1.
-func inverses(s float64) (asin, acos pair) {
+// asinAcos returns the arcsine and arccosine of s >= 0, or NaNs if s > 1.
+func asinAcos(s float64) (asin, acos pair) {
 	switch {
 	case s <= 0.5:
-		asin = angleOf(pair{hi: s})
-		return asin, quarter.pair().minus(asin)
+		asin = asinReduced(pair{hi: s})
+		return asin, halfPi.pair().minus(asin)
 	case s == 1:
-		return quarter.pair(), pair{}
+		return halfPi.pair(), pair{}
 	case !(s < 1):
 		return pair{hi: math.NaN()}, pair{hi: math.NaN()}
 	}
-	// Near 1 the sine of half of the rest up to pi/2 says more.
+	// Near 1, the half-angle formula is more accurate.
 	square := float64((1 - s) / 2)
 	root := math.Sqrt(square)
 	exact := times(root, root)
-	acos = angleOf(plus(root, (square-exact.hi-exact.lo)/(2*root))).scaled(2)
-	return quarter.pair().minus(acos), acos
+	acos = asinReduced(plus(root, (square-exact.hi-exact.lo)/(2*root))).scaled(2)
+	return halfPi.pair().minus(acos), acos
 }
 
-// angleOf is the angle that has the sine s, which is between 0 and 0.5. It corrects the first terms
-// of the Taylor series by how much their sine is wrong.
-func angleOf(s pair) pair {
+// asinReduced returns the arcsine of s in [0, 0.5]. It refines a Taylor approximation using the
+// error of its sine.
+func asinReduced(s pair) pair {
 	square := float64(s.hi * s.hi)
 	series := horner(square, 0.009761609529194078, 0.01155180089613971, 0.01396484375, 0.017352764423076924,
 		0.022372159090909092, 0.030381944444444444, 0.044642857142857144, 0.075, 1./6)
-	near := s.hi + float64(float64(s.hi*square)*series)
-	wrong := s.minus(sine(pair{hi: near}))
+	approx := s.hi + float64(float64(s.hi*square)*series)
+	residual := s.minus(sine(pair{hi: approx}))
 	cosine := math.Sqrt(1 - square)
-	step := wrong.hi / cosine
-	return plus(near, step-float64(step*step*s.hi/(2*cosine)))
+	step := residual.hi / cosine
+	return plus(approx, step-float64(step*step*s.hi/(2*cosine)))
 }
 
-// Atan is the angle between -pi/2 and pi/2 that has the tangent t.
+// Atan returns the arctangent of t, in [-pi/2, pi/2].
 func Atan(t float64) float64 { return Atan2(t, 1) }
 
-// Atan2 is the angle between the x axis and the direction to the point (x, y).
+// Atan2 returns the angle between the positive x axis and the point (x, y).
 func Atan2(y, x float64) float64 {
 	if math.IsNaN(x) || math.IsNaN(y) {
 		return math.NaN()
 	}
 	height, width := math.Abs(y), math.Abs(x)
-	if most := max(height, width); math.IsInf(most, 1) {
+	if larger := max(height, width); math.IsInf(larger, 1) {
 		height, width = oneIfInfinite(height), oneIfInfinite(width)
-	} else if _, power := math.Frexp(most); power > 1000 {
-		height, width = math.Ldexp(height, -10), math.Ldexp(width, -10) // so that their sum is finite
+	} else if _, power := math.Frexp(larger); power > 1000 {
+		height, width = math.Ldexp(height, -10), math.Ldexp(width, -10) // keeps their sum finite
 	}
 	var angle pair
 	if height > 0 {
-		angle = directionOf(height, width)
+		angle = atanRatio(height, width)
 	}
 	if math.Signbit(x) {
-		angle = quarter.pair().scaled(2).minus(angle)
+		angle = halfPi.pair().scaled(2).minus(angle)
 	}
 	return math.Copysign(angle.hi, y)
 }
@@ -84,24 +83,22 @@ func oneIfInfinite(x float64) float64 {
 	return 0
 }
 
-// directionOf is the angle of a right triangle with these sides, between 0 and pi/2. The height lies
-// opposite. One side at least is not 0.
-func directionOf(height, width float64) pair {
+// atanRatio returns the arctangent of height/width, in [0, pi/2]. At least one must be nonzero.
+func atanRatio(height, width float64) pair {
 	if height > width {
-		return quarter.pair().minus(directionOf(width, height))
+		return halfPi.pair().minus(atanRatio(width, height))
 	}
 	tangent := height / width
 	if tangent < small {
 		return pair{hi: tangent}
 	}
-	// The first terms of a series for a quarter of the angle are corrected by the angle between their
-	// direction and the right one.
+	// Approximate a quarter of the angle with a series, then correct for the remaining error.
 	for range 2 {
 		tangent /= 1 + math.Sqrt(1+float64(tangent*tangent))
 	}
 	series := horner(float64(tangent*tangent), 1./13, -1./11, 1./9, -1./7, 1./5, -1./3, 1)
-	near := pair{hi: float64(4 * tangent * series)}
-	s, c := sine(near), cosine(near)
+	approx := pair{hi: float64(4 * tangent * series)}
+	s, c := sine(approx), cosine(approx)
 	x, y := pair{hi: width}, pair{hi: height}
-	return near.plus(y.times(c).minus(x.times(s)).over(x.times(c).plus(y.times(s))))
+	return approx.plus(y.times(c).minus(x.times(s)).over(x.times(c).plus(y.times(s))))
 }

@@ -5,8 +5,8 @@ import (
 	"math/bits"
 )
 
-// Mod is what is left of x after a division by y, with the sign of x. It is exact, like math.Mod,
-// and takes no longer if x is much larger than y.
+// Mod returns the remainder of x/y with the sign of x. It is exact like math.Mod, but stays fast if
+// x is much larger than y.
 func Mod(x, y float64) float64 {
 	switch {
 	case y == 0 || math.IsInf(x, 0) || math.IsNaN(x) || math.IsNaN(y):
@@ -14,8 +14,8 @@ func Mod(x, y float64) float64 {
 	case math.Abs(x) < math.Abs(y):
 		return x
 	}
-	rest, shift := whole(x)
-	divisor, power := whole(y)
+	rest, shift := decompose(x)
+	divisor, power := decompose(y)
 	rest %= divisor
 	for shift -= power; shift > 0; shift -= 64 {
 		step := min(shift, 64)
@@ -24,8 +24,8 @@ func Mod(x, y float64) float64 {
 	return math.Copysign(math.Ldexp(float64(rest), power), x)
 }
 
-// whole returns the whole number of 53 bits and the power of two whose product is the size of x.
-func whole(x float64) (n uint64, power int) {
+// decompose returns the 53-bit integer n and the exponent such that |x| = n * 2^power.
+func decompose(x float64) (n uint64, power int) {
 	fraction, power := math.Frexp(math.Abs(x))
 	return uint64(fraction * (1 << 53)), power - 53
 }

@@ -1,27 +1,25 @@
-// Package detmath has the elementary functions of mathematics with the same bits on every
-// machine.
+// Package detmath implements elementary math functions with bit-identical results on every machine.
 //
-// Those of package math have other last digits on other processors, because some are written in
-// assembly, and because Go may add a product without rounding it first. Here each product that is
-// added to something is rounded by a conversion, or computed exactly. The functions compute with
-// more than 80 bits and round once, so that their results are nearly always the closest float64.
-// Those of C's library are, too, but for a few in a hundred at most.
+// Package math differs in the last digits between architectures, because some functions are written
+// in assembly and because Go may fuse a multiplication and an addition. Here, every product that
+// feeds an addition is either rounded by an explicit conversion or computed exactly. The functions
+// work with more than 80 bits and round once, so results are almost always correctly rounded. They
+// match the C library except where it is not, in a few percent of cases at most.
 package detmath
 
 import "math"
 
-// pair is the sum of two numbers, of which the second is at most half a unit in the last place of
-// the first.
+// pair is a double-double number hi + lo, where lo is at most half an ulp of hi.
 type pair struct{ hi, lo float64 }
 
-// plus is the exact sum of two numbers.
+// plus returns the exact sum of a and b.
 func plus(a, b float64) pair {
 	sum := a + b
 	other := sum - a
 	return pair{sum, (a - (sum - other)) + (b - other)}
 }
 
-// times is the exact product of two numbers.
+// times returns the exact product of a and b.
 func times(a, b float64) pair {
 	product := float64(a * b)
 	return pair{product, math.FMA(a, b, -product)}
@@ -46,29 +44,28 @@ func (p pair) over(q pair) pair {
 	return plus(quotient, rest.hi/q.hi)
 }
 
-// scaled is p times a power of two.
+// scaled returns p times power, which must be a power of two.
 func (p pair) scaled(power float64) pair { return pair{float64(p.hi * power), float64(p.lo * power)} }
 
-// constant is a number in three pieces, with about 160 bits.
+// constant is a triple-double number with about 160 bits of precision.
 type constant [3]float64
 
-// pair is the constant without its last piece.
+// pair truncates c to a double-double.
 func (c constant) pair() pair { return pair{c[0], c[1]} }
 
-// times is the product with a whole number.
+// times returns c times the integer n.
 func (c constant) times(n float64) pair {
 	return times(n, c[0]).plus(times(n, c[1])).plus(pair{hi: float64(n * c[2])})
 }
 
-// takenFrom is x without n times the constant. It has its full precision where nearly nothing is
-// left.
-func (c constant) takenFrom(x pair, n float64) pair {
+// subtractFrom returns x - n*c, keeping full precision under heavy cancellation.
+func (c constant) subtractFrom(x pair, n float64) pair {
 	first, second := times(n, c[0]), times(n, c[1])
 	rest := plus(x.hi, -first.hi).plus(pair{hi: x.lo}).minus(pair{hi: first.lo})
 	return rest.minus(second).minus(pair{hi: float64(n * c[2])})
 }
 
-// horner is the polynomial of x with the given coefficients, that of the highest power first.
+// horner evaluates a polynomial at x. Coefficients are in order of decreasing degree.
 func horner(x float64, coefficients ...float64) (sum float64) {
 	for _, c := range coefficients {
 		sum = float64(sum*x) + c
@@ -76,5 +73,4 @@ func horner(x float64, coefficients ...float64) (sum float64) {
 	return sum
 }
 
-// sixth is 1/6.
 var sixth = pair{1. / 6, 9.25185853854297e-18}

@@ -5,11 +5,10 @@ import (
 	"math/bits"
 )
 
-// quarter is a quarter of a turn, pi/2.
-var quarter = constant{1.5707963267948966, 6.123233995736766e-17, -1.4973849048591698e-33}
+var halfPi = constant{1.5707963267948966, 6.123233995736766e-17, -1.4973849048591698e-33}
 
-// quartersInOne are the binary digits of 2/pi after the point, behind 64 zeros.
-var quartersInOne = [...]uint64{
+// twoOverPi holds the fractional bits of 2/pi, preceded by 64 zero bits.
+var twoOverPi = [...]uint64{
 	0,
 	0xa2f9836e4e441529, 0xfc2757d1f534ddc0, 0xdb6295993c439041, 0xfe5163abdebbc561, 0xb7246e3a424dd2e0,
 	0x06492eea09d1921c, 0xfe1deb1cb129a73e, 0xe88235f52ebb4484, 0xe99c7026b45f7e41, 0x3991d639835339f4,
@@ -17,77 +16,77 @@ var quartersInOne = [...]uint64{
 	0x7527bac7ebe5f17b, 0x3d0739f78a5292ea, 0x6bfb5fb11f8d5d08, 0x56033046fc7b6bab, 0xf0cfbc209af4361d,
 }
 
-// Sin is the sine of an angle.
+// Sin returns the sine of an angle in radians.
 func Sin(angle float64) float64 {
 	if angle == 0 {
 		return angle
 	}
 	rest, quarters := reduce(angle)
-	return turned(rest, quarters).hi
+	return sineInQuadrant(rest, quarters).hi
 }
 
-// Cos is the cosine of an angle.
+// Cos returns the cosine of an angle in radians.
 func Cos(angle float64) float64 {
 	rest, quarters := reduce(angle)
-	return turned(rest, quarters+1).hi
+	return sineInQuadrant(rest, quarters+1).hi
 }
 
-// Tan is the tangent of an angle.
+// Tan returns the tangent of an angle in radians.
 func Tan(angle float64) float64 {
 	if angle == 0 {
 		return angle
 	}
 	rest, quarters := reduce(angle)
-	return turned(rest, quarters).over(turned(rest, quarters+1)).hi
+	return sineInQuadrant(rest, quarters).over(sineInQuadrant(rest, quarters+1)).hi
 }
 
-// reduce takes quarters of a turn away from an angle until it is between -pi/4 and pi/4.
+// reduce splits an angle into quarters*pi/2 + rest, with rest in [-pi/4, pi/4].
 func reduce(angle float64) (rest pair, quarters int) {
-	const near = 1000 // for larger angles the pieces of the constant are too short
+	const maxDirect = 1000 // halfPi is not precise enough for larger angles
 	switch {
 	case math.IsInf(angle, 0) || math.IsNaN(angle):
 		return pair{hi: math.NaN()}, 0
-	case angle > near:
-		return reduceFar(angle)
-	case angle < -near:
-		rest, quarters = reduceFar(-angle)
+	case angle > maxDirect:
+		return reduceLarge(angle)
+	case angle < -maxDirect:
+		rest, quarters = reduceLarge(-angle)
 		return pair{-rest.hi, -rest.lo}, -quarters
 	}
-	n := math.Round(angle / quarter[0])
+	n := math.Round(angle / halfPi[0])
 	if n == 0 {
 		return pair{hi: angle}, 0
 	}
-	return quarter.takenFrom(pair{hi: angle}, n), int(n)
+	return halfPi.subtractFrom(pair{hi: angle}, n), int(n)
 }
 
-// reduceFar does the same with an angle above 1000, by the method of Payne and Hanek: of the digits
-// of 2/pi only those count that neither make whole turns nor vanish in the rounding.
-func reduceFar(angle float64) (rest pair, quarters int) {
-	n, power := whole(angle)
-	first := power - 2 + 64 // the first digit that makes less than a turn, counted in quartersInOne
+// reduceLarge is reduce for angles above 1000, using Payne-Hanek reduction: it skips the bits of
+// 2/pi that contribute only whole turns or are lost in rounding.
+func reduceLarge(angle float64) (rest pair, quarters int) {
+	n, power := decompose(angle)
+	first := power - 2 + 64 // index in twoOverPi of the first bit that contributes less than a turn
 	var product [4]uint64
 	carry := uint64(0)
 	for i := len(product) - 1; i >= 0; i-- {
 		word, shift := i+first/64, first%64
-		digits := quartersInOne[word]<<shift | quartersInOne[word+1]>>(64-shift)
+		digits := twoOverPi[word]<<shift | twoOverPi[word+1]>>(64-shift)
 		high, low := bits.Mul64(n, digits)
 		low, over := bits.Add64(low, carry, 0)
 		product[i], carry = low, high+over
 	}
-	// The product is the part of a turn that is left. Its first two digits are the quarters; the
-	// next one tells whether the end of the quarter is nearer than its beginning.
+	// The product is the remaining fraction of a turn. Its top two bits are the quadrant, and the
+	// third rounds to the nearest quadrant boundary.
 	quarters = int((product[0]>>61 + 1) >> 1)
 	part := pair{hi: math.Ldexp(float64(int64(product[0]<<2)>>32), -32)}
-	for i, piece := range [...]uint64{
+	for i, chunk := range [...]uint64{
 		product[0]<<2 | product[1]>>62, product[1] >> 30, product[1]<<2 | product[2]>>62, product[2] >> 30,
 	} {
-		part = part.plus(pair{hi: math.Ldexp(float64(uint32(piece)), -32*(i+2))})
+		part = part.plus(pair{hi: math.Ldexp(float64(uint32(chunk)), -32*(i+2))})
 	}
-	return part.times(quarter.pair()), quarters
+	return part.times(halfPi.pair()), quarters
 }
 
-// turned is the sine of x and some quarters of a turn.
-func turned(x pair, quarters int) (s pair) {
+// sineInQuadrant returns the sine of x + quarters*pi/2.
+func sineInQuadrant(x pair, quarters int) (s pair) {
 	if quarters&1 == 0 {
 		s = sine(x)
 	} else {
@@ -99,8 +98,8 @@ func turned(x pair, quarters int) (s pair) {
 	return s
 }
 
-// sine is the sine of an angle between -pi/4 and pi/4, by the Taylor series. The terms from x^7 on
-// are small enough to be computed with 53 bits.
+// sine evaluates the Taylor series of the sine for x in [-pi/4, pi/4]. Terms from x^7 on are small
+// enough for plain float64 arithmetic.
 func sine(x pair) pair {
 	square := x.times(x)
 	rest := horner(square.hi, -1./121645100408832000, 1./355687428096000, -1./1307674368000, 1./6227020800, -1./39916800, 1./362880, -1./5040)
@@ -109,7 +108,7 @@ func sine(x pair) pair {
 	return x.plus(x.times(square.times(sum)))
 }
 
-// cosine is the cosine of an angle between -pi/4 and pi/4: see sine.
+// cosine is the counterpart of sine.
 func cosine(x pair) pair {
 	square := x.times(x)
 	rest := horner(square.hi, 1./2432902008176640000, -1./6402373705728000, 1./20922789888000, -1./87178291200, 1./479001600, -1./3628800, 1./40320, -1./720)

@@ -14,8 +14,8 @@ const (
 	maySearch = 1
 )
 
-// CheckDir returns an error unless this process can create files in a directory, after creating the
-// directory and its parents if they are missing. It changes nothing.
+// CheckDir verifies that this process could create dir, if it is missing, and files inside it. It
+// does not modify the file system.
 func CheckDir(dir string) error {
 	err := syscall.Access(dir+"/", mayWrite|maySearch)
 	if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {
@@ -24,8 +24,8 @@ func CheckDir(dir string) error {
 	return accessError(dir, err)
 }
 
-// CheckFile returns an error unless this process can write to a file, or create it in an existing
-// directory. It changes nothing.
+// CheckFile verifies that this process could write to path, or create it in an existing directory.
+// It does not modify the file system.
 func CheckFile(path string) error {
 	switch info, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):

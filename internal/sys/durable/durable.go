@@ -1,5 +1,4 @@
-// Package durable replaces files so that a crash of the machine leaves either the old contents or
-// the new ones.
+// Package durable provides crash-safe file operations.
 package durable
 
 import (
@@ -13,24 +12,21 @@ import (
 	"time"
 )
 
-// suffix is added to the name of the temporary file. It is always the same, so that crashes leave
-// at most one such file.
+// suffix names the temporary file. It is fixed, so crashes leave at most one such file behind.
 const suffix = ".tmp"
 
-// WriteFile replaces the contents of the file at path, which only the owner may read. When it
-// returns nil, a crash cannot undo that. It writes a temporary file, syncs and renames it, and
-// syncs the directory. After an error the file is unchanged, except if the last step failed: then
-// it has the new contents, and a crash may bring back the old ones. Do not call it for the same
-// path concurrently.
+// WriteFile atomically and durably replaces the file at path with one that only the owner can
+// access. It writes and syncs a temporary file, renames it, and syncs the directory. On error the
+// file is unchanged, unless only the directory sync failed: then the new contents are visible but
+// may not survive a crash. Do not call it concurrently for the same path.
 func WriteFile(path string, data []byte) error {
 	return replace(path, data, func(string) error { return nil })
 }
 
-// owner are the permissions of a file that only its owner may use.
-const owner fs.FileMode = 0o600
+const ownerOnly fs.FileMode = 0o600
 
-// RewriteFile does the same with an existing file, and keeps its permissions, and its owner if the
-// process may do that.
+// RewriteFile is like WriteFile for an existing file. It preserves the permissions and, if the
+// process is allowed to, the owner.
 func RewriteFile(path string, data []byte) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -41,7 +37,7 @@ func RewriteFile(path string, data []byte) error {
 	})
 }
 
-// replace has finish prepare the new file before it takes the place of the old one.
+// replace writes data to a temporary file, calls finish on it, and renames it to path.
 func replace(path string, data []byte, finish func(tmp string) error) error {
 	tmp := path + suffix
 	err := write(tmp, data)
@@ -52,7 +48,7 @@ func replace(path string, data []byte, finish func(tmp string) error) error {
 		err = os.Rename(tmp, path)
 	}
 	if err != nil {
-		_ = os.Remove(tmp) // the next call overwrites what is left
+		_ = os.Remove(tmp) // the next call overwrites any leftover
 		return err
 	}
 	return Sync(filepath.Dir(path))
@@ -60,50 +56,50 @@ func replace(path string, data []byte, finish func(tmp string) error) error {
 
 // write writes and syncs a whole file.
 func write(path string, data []byte) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, owner) //nolint:gosec // the caller's file
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, ownerOnly) //nolint:gosec // the caller's file
 	if err != nil {
 		return err
 	}
-	steady := Steady{Path: path}
-	for piece := range slices.Chunk(data, steadyBytes) {
-		if _, err = f.Write(piece); err != nil {
+	writeback := Steady{Path: path}
+	for chunk := range slices.Chunk(data, writebackBytes) {
+		if _, err = f.Write(chunk); err != nil {
 			break
 		}
-		steady.Wrote(len(piece))
+		writeback.Wrote(len(chunk))
 	}
-	return errors.Join(err, f.Sync(), f.Close(), steady.Close())
+	return errors.Join(err, f.Sync(), f.Close(), writeback.Close())
 }
 
-// steadyBytes are written to a file before the disk begins with them.
-const steadyBytes = 2 << 20
+// writebackBytes is how much data accumulates before writeback is started.
+const writebackBytes = 2 << 20
 
-// Steady has a disk write a large file while it is made. Otherwise the system collects all of it and writes
-// it in one go when it is synced. What others sync waits meanwhile: the log of a node waited for 0.6 s
-// with a snapshot of 400 MB, on all nodes at the same time.
+// Writeback flushes a large file incrementally while it is being written. Otherwise the kernel
+// writes everything on the final fsync and stalls other syncs: a 400 MB snapshot once blocked the
+// Raft log for 0.6 s on all nodes simultaneously.
 type Steady struct {
-	Path string // of the file
+	Path string
 
-	// The system reports a write that has failed once to each open file. So this is another one than that
-	// which is synced in the end. It is opened when it is needed.
-	file  *os.File
-	fresh int // bytes with which the disk has not begun
+	// file is opened lazily as a separate descriptor. The kernel reports a write error once per
+	// open file, so sharing the writer's descriptor would hide errors from its final fsync.
+	file    *os.File
+	pending int // bytes written since writeback was last started
 }
 
-// Wrote says that n more bytes were written. It waits until the disk has written those before. If that has
-// failed, syncing the file says so.
+// Wrote records that n more bytes were written, and may wait for earlier writeback to complete.
+// Write errors surface when the file is synced.
 func (s *Steady) Wrote(n int) {
 	const waitBefore, write = 1, 2 // SYNC_FILE_RANGE_…
-	if s.fresh += n; s.fresh < steadyBytes {
+	if s.pending += n; s.pending < writebackBytes {
 		return
 	}
-	s.fresh = 0
+	s.pending = 0
 	if s.file == nil {
-		s.file, _ = os.Open(s.Path) // it works without
+		s.file, _ = os.Open(s.Path) // best effort
 	}
 	_ = syscall.SyncFileRange(int(s.file.Fd()), 0, 0, waitBefore|write) // it works without
 }
 
-// Close must be called in the end.
+// Close releases the descriptor, if one was opened.
 func (s *Steady) Close() error {
 	if s.file == nil {
 		return nil
@@ -111,8 +107,8 @@ func (s *Steady) Close() error {
 	return s.file.Close()
 }
 
-// Sync syncs the contents of a file, or the names in a directory. A new file needs both: a crash
-// may lose the name of a file whose contents were synced.
+// Sync syncs a file's contents or a directory's entries. A new file needs both, because a crash can
+// lose the directory entry of a synced file.
 func Sync(path string) error {
 	f, err := os.Open(path) //nolint:gosec // the caller's file
 	if err != nil {
@@ -121,9 +117,8 @@ func Sync(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// SyncTree syncs root and all files and directories below it. A process that was killed may have
-// left files that it has not synced: the next process can read them, but a crash of the machine
-// loses them.
+// SyncTree syncs root and everything below it. A killed process may leave unsynced files that its
+// successor can read but that would not survive a machine crash.
 func SyncTree(root string) error {
 	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.IsDir() && !entry.Type().IsRegular() {
@@ -133,16 +128,16 @@ func SyncTree(root string) error {
 	})
 }
 
-// Remove removes a file, or a directory with everything in it, and takes its time: about a second per
-// GiB. Some file systems hold up all other writes while they free much space, above all if they tell
-// the disk of it (the mount option discard). So large files get shorter step by step. Who has such a file
-// open loses its contents. A file that has another name, as after cp -l, is kept under that.
+// Remove deletes a file or directory tree at about 1 GiB per second. It truncates large files in
+// steps, because some file systems stall all other writes while freeing a lot of space, especially
+// with the discard mount option. Processes that have such a file open lose its contents. Files with
+// other hard links, as after cp -l, are not truncated.
 func Remove(path string) error {
 	err := filepath.WalkDir(path, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
-		return shorten(path)
+		return shrink(path)
 	})
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
@@ -150,9 +145,9 @@ func Remove(path string) error {
 	return errors.Join(err, os.RemoveAll(path))
 }
 
-// shorten frees the space of a file but for the first few MiB. It syncs each step: the journal of a file
-// system would collect them, and free everything at once a few seconds later.
-func shorten(path string) (err error) {
+// shrink truncates a file down to a few MiB. It syncs after each step, because the file system
+// journal would otherwise batch the steps and free everything at once.
+func shrink(path string) (err error) {
 	const (
 		step  = 16 << 20
 		pause = 5 * time.Millisecond
@@ -166,8 +161,8 @@ func shorten(path string) (err error) {
 	if err != nil {
 		return err
 	}
-	if st, known := info.Sys().(*syscall.Stat_t); known && st.Nlink > 1 {
-		return nil // removing one name frees no space
+	if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Nlink > 1 {
+		return nil // unlinking frees no space
 	}
 	tick := time.NewTicker(pause)
 	defer tick.Stop()
@@ -180,8 +175,8 @@ func shorten(path string) (err error) {
 	return nil
 }
 
-// Restrict takes all permissions of the group and of others from path and everything below it. It
-// reports whether there were any.
+// Restrict removes all group and other permissions from path and everything below it, and reports
+// whether it changed anything.
 func Restrict(path string) (changed bool, err error) {
 	const others = 0o077
 	err = walkInside(path, func(root *os.Root, path string, info fs.FileInfo) error {
@@ -194,15 +189,15 @@ func Restrict(path string) (changed bool, err error) {
 	return changed, err
 }
 
-// SameOwner gives path and everything below it to the owner of the file like, if the process may do
-// that. Commands often run as another user than the node whose files they write.
+// CopyOwner recursively changes the owner of path to that of the file like, if the process runs as
+// root. CLI commands often run as a different user than the node whose files they write.
 func SameOwner(path, like string) error {
 	info, err := os.Stat(like)
 	if err != nil || os.Geteuid() != 0 {
 		return err
 	}
-	want, known := info.Sys().(*syscall.Stat_t)
-	if !known {
+	want, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
 		return nil
 	}
 	return walkInside(path, func(root *os.Root, path string, info fs.FileInfo) error {
@@ -213,8 +208,8 @@ func SameOwner(path, like string) error {
 	})
 }
 
-// walkInside visits path and everything below it. What root is asked to do never leaves its
-// directory, even if somebody puts a link in the place of a file meanwhile.
+// walkInside visits path and everything below it. Operations on root cannot escape the directory,
+// even if a file is concurrently replaced with a symlink.
 func walkInside(path string, visit func(root *os.Root, path string, info fs.FileInfo) error) error {
 	dir, start := path, "."
 	if info, err := os.Stat(path); err == nil && !info.IsDir() {
@@ -251,22 +246,22 @@ func Allocate(f *os.File, size int64) error {
 	return fmt.Errorf("%w: %w", errors.ErrUnsupported, os.NewSyscallError("fallocate", err))
 }
 
-// Reserve creates a file at path that takes size bytes of the disk. It writes zeros if the space
-// cannot be reserved otherwise. After an error a part of the file may be left.
+// Reserve creates a file that occupies size bytes on disk, writing zeros if Allocate is not
+// supported. On error, a partial file may remain.
 func Reserve(path string, size int64) error {
-	const piece = 1 << 20
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, owner) //nolint:gosec // the caller's file
+	const chunk = 1 << 20
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, ownerOnly) //nolint:gosec // the caller's file
 	if err != nil {
 		return err
 	}
 	if err = Allocate(f, size); errors.Is(err, errors.ErrUnsupported) {
 		err = nil
-		for zeros := make([]byte, piece); size > 0 && err == nil; size -= piece {
-			_, err = f.Write(zeros[:min(size, piece)])
+		for zeros := make([]byte, chunk); size > 0 && err == nil; size -= chunk {
+			_, err = f.Write(zeros[:min(size, chunk)])
 		}
 	}
 	return errors.Join(err, f.Close())
 }
 
-// Full reports whether an error says that the disk has no space or no inodes left.
+// IsDiskFull reports whether err means that the disk is out of space, inodes or quota.
 func Full(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }

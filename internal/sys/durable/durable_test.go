@@ -26,9 +26,9 @@ func names(t *testing.T, dir string) (list []string) {
 	return list
 }
 
-// WriteFile creates a file and replaces its contents by longer, shorter and empty ones. It leaves
-// no other file, and only the owner can read the file.
-func TestWriteFileReplacesTheWhole(t *testing.T) {
+// WriteFile handles longer, shorter and empty contents, leaves no temporary file, and sets mode
+// 0600.
+func TestWriteFileReplacesContents(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f")
 	for _, text := range []string{"first", "a longer second", "3", ""} {
@@ -37,18 +37,18 @@ func TestWriteFileReplacesTheWhole(t *testing.T) {
 		}
 		got, err := os.ReadFile(path)
 		if err != nil || string(got) != text {
-			t.Errorf("the file holds %q, %v; want %q", got, err, text)
+			t.Errorf("the file contains %q, %v; want %q", got, err, text)
 		}
 	}
 	if list := names(t, dir); len(list) != 1 {
-		t.Errorf("the directory holds %v", list)
+		t.Errorf("the directory contains %v", list)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("got %v, %v", info.Mode(), err)
 	}
 }
 
-// WriteFile ignores a temporary file that a crash has left.
+// WriteFile overwrites a temporary file left by a crash.
 func TestWriteFileAfterACrash(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f")
@@ -62,14 +62,14 @@ func TestWriteFileAfterACrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(path); err != nil || string(got) != "new" {
-		t.Errorf("the file holds %q, %v", got, err)
+		t.Errorf("the file contains %q, %v", got, err)
 	}
 	if list := names(t, dir); len(list) != 1 {
-		t.Errorf("the directory holds %v", list)
+		t.Errorf("the directory contains %v", list)
 	}
 }
 
-// A reader gets either the old or the new contents while the file is replaced.
+// A concurrent reader sees either the old or the new contents.
 func TestReadersSeeWholeContents(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "f")
 	contents := [][]byte{bytes.Repeat([]byte("a"), 10_000), bytes.Repeat([]byte("b"), 5_000)}
@@ -93,11 +93,11 @@ func TestReadersSeeWholeContents(t *testing.T) {
 	}
 }
 
-// After an error the old file is unchanged, and there is no other.
+// A failed WriteFile leaves the target unchanged and no temporary file behind.
 func TestWriteFileFails(t *testing.T) {
 	dir := t.TempDir()
 	if err := durable.WriteFile(filepath.Join(dir, "gone", "f"), []byte("x")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("in a directory that is not there: %v", err)
+		t.Errorf("in a missing directory: %v", err)
 	}
 	taken := filepath.Join(dir, "taken")
 	if err := os.Mkdir(taken, 0o700); err != nil {
@@ -107,12 +107,12 @@ func TestWriteFileFails(t *testing.T) {
 		t.Error("a directory was replaced by a file")
 	}
 	if list := names(t, dir); len(list) != 1 || list[0] != "taken" {
-		t.Errorf("the directory holds %v", list)
+		t.Errorf("the directory contains %v", list)
 	}
 }
 
-// Files, directories and whole trees can be synced. A missing file is an error. SyncTree skips
-// files that cannot be synced.
+// Files, directories and trees can be synced. A missing path is an error, and SyncTree skips
+// special files.
 func TestSync(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(dir, "a", "b"), 0o700); err != nil {
@@ -131,13 +131,12 @@ func TestSync(t *testing.T) {
 	gone := filepath.Join(dir, "gone")
 	for name, err := range map[string]error{"Sync": durable.Sync(gone), "SyncTree": durable.SyncTree(gone)} {
 		if !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s of nothing: %v", name, err)
+			t.Errorf("%s of a missing path: %v", name, err)
 		}
 	}
 }
 
-// Remove removes files of any length, and whole trees. It leaves alone what links lead to, and files that have
-// another name.
+// Remove deletes trees with files of any size, but preserves symlink targets and other hard links.
 func TestRemove(t *testing.T) {
 	dir := t.TempDir()
 	tree, kept := filepath.Join(dir, "tree"), filepath.Join(dir, "kept")
@@ -162,11 +161,11 @@ func TestRemove(t *testing.T) {
 		}
 	}
 	if list := names(t, dir); len(list) != 2 {
-		t.Errorf("the directory holds %v", list)
+		t.Errorf("the directory contains %v", list)
 	}
 }
 
-// Restrict takes the permissions of others from a whole tree, once, and leaves links alone.
+// Restrict is recursive and idempotent, and does not follow symlinks.
 func TestRestrictWholeTree(t *testing.T) {
 	root := t.TempDir()
 	below, file, outside := filepath.Join(root, "d"), filepath.Join(root, "d", "f"), filepath.Join(t.TempDir(), "f")
@@ -177,7 +176,7 @@ func TestRestrictWholeTree(t *testing.T) {
 	}
 	for _, want := range []bool{true, false} {
 		if changed, err := durable.Restrict(root); changed != want || err != nil {
-			t.Errorf("changed something: %v, %v; want %v", changed, err, want)
+			t.Errorf("changed = %v, %v; want %v", changed, err, want)
 		}
 	}
 	for path, want := range map[string]fs.FileMode{below: 0o700 | fs.ModeSetgid | fs.ModeDir, file: 0o600, outside: 0o644} {
@@ -187,10 +186,9 @@ func TestRestrictWholeTree(t *testing.T) {
 	}
 }
 
-// SameOwner gives a tree to the owner of another file.
-func TestSameOwner(t *testing.T) {
+func TestCopyOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can give files away")
+		t.Skip("only root can change file ownership")
 	}
 	root, like := t.TempDir(), filepath.Join(t.TempDir(), "like")
 	file := filepath.Join(root, "f")

@@ -12,9 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// WriteFile returns an error if the disk has not taken a part of a large file, although it has taken what came
-// after that.
-func TestWriteFileNoticesLostParts(t *testing.T) {
+// WriteFile fails if the disk rejects part of a large file, even though later writes succeed.
+func TestWriteFileReportsWritebackErrors(t *testing.T) {
 	if testing.Short() {
 		t.Skip("mounts file systems")
 	}
@@ -52,15 +51,15 @@ func TestWriteFileNoticesLostParts(t *testing.T) {
 	}
 	at := bytes.Index(disk, data[part:2*part])
 	if at < 0 {
-		t.Fatal("the second part of the file is not in one piece")
+		t.Fatal("the second part of the file is not contiguous")
 	}
-	// An empty file system puts the next file to the same place. There the disk has no space now.
+	// A fresh file system reuses the same blocks. Punch a hole there and fill the backing store.
 	sh(empty + `fallocate -p -o ` + strconv.Itoa(at) + ` -l ` + strconv.Itoa(part) + ` image; cat /dev/zero > rest || true; mount -o loop image disk`)
 	if durable.WriteFile(path, data) != nil {
 		return
 	}
-	sh(`umount disk; mount -o loop image disk`) // what is in memory does not count
+	sh(`umount disk; mount -o loop image disk`) // drop the page cache
 	if got, err := os.ReadFile(path); !bytes.Equal(got, data) {
-		t.Errorf("WriteFile has not noticed that the disk lacks a part: %v", err)
+		t.Errorf("WriteFile succeeded although part of the file was lost: %v", err)
 	}
 }

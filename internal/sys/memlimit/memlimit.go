@@ -1,5 +1,5 @@
-// Package memlimit knows how much memory this process needs, and how much the machine lets it take. The
-// answers are those of Go's runtime and of the control groups of Linux.
+// Package memlimit reports the process's memory usage and cgroup limit, and tunes the garbage
+// collector to match.
 package memlimit
 
 import (
@@ -61,15 +61,15 @@ func read(root fs.FS, name string) int64 {
 	return n
 }
 
-// Meter measures what the process needs. It is for one goroutine.
+// Meter measures the process's memory usage. It is not safe for concurrent use.
 type Meter struct{ samples []metrics.Sample }
 
-// The samples of a Meter.
+// Indexes into Meter.samples.
 const (
 	live = iota
 	cycles
 	total
-	objects // the rest is part of total and can be freed, or is counted by live
+	objects // this and the following are included in total, but reclaimable or counted in live
 	unused
 	free
 	released
@@ -92,22 +92,22 @@ func NewMeter() *Meter {
 	return m
 }
 
-// Need is a measurement.
+// Usage is a measurement of memory usage.
 type Need struct {
-	// Live is what the last garbage collection has left, bytes.
+	// Live is the heap size after the last garbage collection, in bytes.
 	Live int64
-	// Other is what the process takes beside the heap, such as stacks, bytes.
+	// Other is non-heap memory such as stacks, in bytes.
 	Other int64
-	// Cycle is the number of that collection.
+	// Cycle is the number of the last garbage collection.
 	Cycle uint64
 }
 
-// Read measures. It takes some microseconds.
+// Read returns the current usage. It takes a few microseconds.
 func (m *Meter) Read() Need {
 	metrics.Read(m.samples)
 	value := func(i int) int64 {
 		if m.samples[i].Value.Kind() != metrics.KindUint64 {
-			return 0 // a runtime that does not know it
+			return 0 // not supported by this runtime
 		}
 		return int64(m.samples[i].Value.Uint64())
 	}

@@ -44,8 +44,7 @@ func TestTheLowestLimitCounts(t *testing.T) {
 	}
 }
 
-// What is in use counts, and garbage does not.
-func TestNeedIsWithoutGarbage(t *testing.T) {
+func TestUsageExcludesGarbage(t *testing.T) {
 	const size = 32 << 20
 	m := memlimit.NewMeter()
 	runtime.GC()
@@ -53,7 +52,7 @@ func TestNeedIsWithoutGarbage(t *testing.T) {
 	kept := make([]byte, size)
 	runtime.GC()
 	with := m.Read()
-	runtime.KeepAlive(kept) // and not longer
+	runtime.KeepAlive(kept) // collectable from here on
 	runtime.GC()
 	after := m.Read()
 	if with.Live-before.Live < size || after.Live > with.Live-size/2 {

@@ -6,9 +6,9 @@ import (
 	"runtime/debug"
 )
 
-// Pacer sets when Go collects garbage. There is one for a process.
+// Pacer tunes the garbage collector. A process must have at most one.
 type Pacer struct {
-	// KeepPercent and KeepLimit leave GOGC and GOMEMLIMIT as the environment has set them.
+	// KeepPercent and KeepLimit preserve GOGC and GOMEMLIMIT as set in the environment.
 	KeepPercent, KeepLimit bool
 
 	percent int
@@ -16,21 +16,20 @@ type Pacer struct {
 }
 
 const (
-	// smallHeap is the size up to which the heap may double before it is collected, as is Go's
-	// default.
+	// smallHeap is the largest heap that may double between collections, as in Go's default.
 	smallHeap      = 64 << 20
 	maxPercent     = 100
 	minPercent     = 32
 	percentStep    = 5
-	runtimeShare   = 90 // percent of the limit that are left to Go: the kernel needs some for the process
+	runtimeShare   = 90 // percent of the limit given to the Go runtime; the rest is kernel overhead
 	wholeInPercent = 100
 )
 
-// Pace sets the limits for a heap in which live bytes are in use, in a process that may take limit
-// bytes, 0 for any number. It may wait for a garbage collection.
+// Pace sets GOGC and GOMEMLIMIT for a live heap of the given size and a process memory limit (0 for
+// none), both in bytes. It may block on a garbage collection.
 //
-// The larger the heap, the smaller the share of garbage: a large heap would otherwise need twice the
-// memory of the data. Collections then cost more, but they are rare.
+// Larger heaps get a lower GOGC, because they would otherwise need twice as much memory as the
+// data. This makes collection more expensive, but large heaps are collected rarely.
 func (p *Pacer) Pace(live, limit int64) {
 	if percent := percentFor(live); !p.KeepPercent && percent != p.percent {
 		p.percent = percent
@@ -42,7 +41,7 @@ func (p *Pacer) Pace(live, limit int64) {
 	}
 }
 
-// percentFor is GOGC for a heap of that size.
+// percentFor returns the GOGC value for a live heap of the given size.
 func percentFor(live int64) int {
 	if live <= smallHeap {
 		return maxPercent

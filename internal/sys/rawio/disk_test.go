@@ -30,7 +30,7 @@ func newDisk(t *testing.T) *Disk {
 	return d
 }
 
-// directFile returns a file of zeros that is open for direct I/O.
+// directFile returns a zero-filled file opened for direct I/O.
 func directFile(t *testing.T, size int) *os.File {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "file")
@@ -44,28 +44,27 @@ func directFile(t *testing.T, size int) *os.File {
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|syscall.O_DIRECT, 0)
 	if err != nil {
-		t.Skip("the file system of the temporary directory knows no direct I/O:", err)
+		t.Skip("the temporary directory does not support direct I/O:", err)
 	}
-	t.Cleanup(func() { _ = f.Close() }) // some tests have
+	t.Cleanup(func() { _ = f.Close() }) // some tests have already closed it
 	return f
 }
 
-// aligned returns a block of memory as direct I/O needs it.
+// aligned returns a block of memory aligned for direct I/O.
 func aligned(t *testing.T, fill byte) []byte {
 	t.Helper()
 	p, err := unix.Mmap(-1, 0, block, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = unix.Munmap(p) }) // nobody uses it any more
+	t.Cleanup(func() { _ = unix.Munmap(p) }) // no longer in use
 	for i := range p {
 		p[i] = fill
 	}
 	return p
 }
 
-// Concurrent writes are in the file after Sync.
-func TestDiskWrites(t *testing.T) {
+func TestDiskConcurrentWrites(t *testing.T) {
 	const writers, rounds = 4, 16
 	d, f := newDisk(t), directFile(t, writers*rounds*block)
 	var wg sync.WaitGroup
@@ -94,30 +93,30 @@ func TestDiskWrites(t *testing.T) {
 	}
 	for k := range writers * rounds {
 		if want := bytes.Repeat([]byte{byte('a' + k%writers)}, block); !bytes.Equal(got[k*block:][:block], want) {
-			t.Errorf("block %d holds something else", k)
+			t.Errorf("block %d has the wrong contents", k)
 		}
 	}
 }
 
-// An operation that the kernel refuses returns an error, or ErrNotBegun. Then nothing has changed.
-func TestDiskFails(t *testing.T) {
+// An operation that the kernel rejects returns an error and leaves the file unchanged.
+func TestDiskRejectedOperations(t *testing.T) {
 	d, f := newDisk(t), directFile(t, block)
 	p := aligned(t, 'x')
 	if n, err := d.Write(f.Fd(), p[1:], 0); n != 0 || err == nil {
-		t.Errorf("wrote %d bytes from an odd address", n)
+		t.Errorf("wrote %d bytes from an unaligned address", n)
 	}
 	if n, err := d.Write(f.Fd(), nil, 0); n != 0 || err != nil {
-		t.Errorf("wrote nothing: %d, %v", n, err)
+		t.Errorf("empty write: %d, %v", n, err)
 	}
 	fd := f.Fd()
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := d.Write(fd, p, 0); n != 0 || !errors.Is(err, ErrNotBegun) {
-		t.Errorf("wrote %d bytes to a file that is closed: %v", n, err)
+		t.Errorf("wrote %d bytes to a closed file: %v", n, err)
 	}
 	if err := d.Sync(fd); !errors.Is(err, ErrNotBegun) {
-		t.Errorf("synced a file that is closed: %v", err)
+		t.Errorf("synced a closed file: %v", err)
 	}
 	got, err := os.ReadFile(f.Name())
 	if err != nil || len(bytes.Trim(got, "\x00")) > 0 {
@@ -125,16 +124,16 @@ func TestDiskFails(t *testing.T) {
 	}
 }
 
-// After the wait for the end of an operation has failed, all later operations fail.
-func TestDiskThatHeardNothingIsDone(t *testing.T) {
+// Once waiting for a completion has failed, all later operations fail.
+func TestDiskFailsAfterLostCompletion(t *testing.T) {
 	d, f := newDisk(t), directFile(t, block)
-	if err := d.ended.SetReadDeadline(time.Unix(1, 0)); err != nil {
+	if err := d.eventFD.SetReadDeadline(time.Unix(1, 0)); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Sync(f.Fd()); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatal(err)
 	}
-	if err := d.ended.SetReadDeadline(time.Time{}); err != nil {
+	if err := d.eventFD.SetReadDeadline(time.Time{}); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := d.Write(f.Fd(), aligned(t, 'x'), 0); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -145,7 +144,7 @@ func TestDiskThatHeardNothingIsDone(t *testing.T) {
 	}
 }
 
-// A closed Disk begins no operation, not even in the queue of another one.
+// A closed Disk starts no operation, even if another Disk has reused its AIO context.
 func TestClosedDisk(t *testing.T) {
 	f := directFile(t, block)
 	d, err := NewDisk()
@@ -170,7 +169,7 @@ func TestClosedDisk(t *testing.T) {
 	}
 }
 
-// An error of a full device is returned as it is, and not as ErrNotBegun.
+// ENOSPC is passed through to the caller.
 func TestDiskReturnsErrors(t *testing.T) {
 	d := newDisk(t)
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)

@@ -1,10 +1,9 @@
-// Package rawio makes system calls without informing Go's scheduler: on sockets that do not block,
-// and on files by Linux's asynchronous I/O.
+// Package rawio makes system calls that bypass the Go scheduler: reads and writes on non-blocking
+// sockets, and Linux asynchronous I/O on files.
 //
-// The scheduler assumes that each call of package syscall may block. After all processors were
-// idle, the first such call wakes the scheduler's monitor thread. Until they are idle again, that
-// thread checks every 20 µs whether the call blocks. This cost a node a sixth of its processor time
-// (docs/adr/0025-quiet-calls.md). The calls of this package return at once, and the runtime's
-// poller does the waiting. (A write to a frozen file system does block, and may block the whole
-// process.)
+// The scheduler assumes that any call through package syscall may block. The first such call after
+// an idle period wakes the runtime's monitor thread, which then polls every 20 µs until the process
+// is idle again. That used to cost a sixth of a node's CPU time (docs/adr/0025-quiet-calls.md). The
+// calls in this package return immediately and leave waiting to the runtime's poller. The exception
+// is a write to a frozen file system, which may block the whole process.
 package rawio

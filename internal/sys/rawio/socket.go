@@ -9,9 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Socket reads and writes a connection of package net, or another descriptor that does not block.
-// Deadlines and Close of the connection work as usual. It allocates nothing and is safe for
-// concurrent use.
+// Socket reads and writes a net connection or any other non-blocking descriptor. The connection's
+// deadlines and Close work as usual. Socket does not allocate and is safe for concurrent use.
 type Socket struct {
 	raw      syscall.RawConn
 	in, out  transfer
@@ -20,10 +19,10 @@ type Socket struct {
 	tryWrite func(fd uintptr) (done bool)
 }
 
-// transfer is the state of a call.
+// transfer is the state of one read or write call.
 type transfer struct {
 	mu    sync.Mutex // held during the call
-	buf   []byte     // what is left to transfer
+	buf   []byte     // not yet transferred
 	n     int        // bytes transferred
 	errno syscall.Errno
 }
@@ -39,10 +38,10 @@ func NewSocket(conn syscall.Conn) (*Socket, error) {
 	return s, nil
 }
 
-// Control calls fn with the descriptor of the connection; see syscall.RawConn.
+// Control calls fn with the connection's descriptor; see syscall.RawConn.
 func (s *Socket) Control(fn func(fd uintptr)) error { return s.raw.Control(fn) }
 
-// Read waits for data and reads what has arrived.
+// Read blocks until data is available and reads up to len(b) bytes.
 func (s *Socket) Read(b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
@@ -51,7 +50,7 @@ func (s *Socket) Read(b []byte) (int, error) {
 	defer s.in.end()
 	err := s.raw.Read(s.read)
 	if err == nil {
-		err = s.in.failed("read")
+		err = s.in.err("read")
 	}
 	if err == nil && s.in.n == 0 {
 		err = io.EOF
@@ -62,15 +61,15 @@ func (s *Socket) Read(b []byte) (int, error) {
 // Write writes all of b.
 func (s *Socket) Write(b []byte) (int, error) { return s.send(b, s.write) }
 
-// TryWrite writes as much of b as it can without waiting, perhaps nothing.
+// TryWrite writes as much of b as it can without blocking, possibly nothing.
 func (s *Socket) TryWrite(b []byte) (int, error) { return s.send(b, s.tryWrite) }
 
-func (s *Socket) send(b []byte, how func(fd uintptr) bool) (int, error) {
+func (s *Socket) send(b []byte, write func(fd uintptr) bool) (int, error) {
 	s.out.begin(b)
 	defer s.out.end()
-	err := s.raw.Write(how)
+	err := s.raw.Write(write)
 	if err == nil {
-		err = s.out.failed("write")
+		err = s.out.err("write")
 	}
 	return s.out.n, err
 }
@@ -85,13 +84,13 @@ func (t *transfer) end() {
 	t.mu.Unlock()
 }
 
-// The poller calls readFrom until it returns true: it has read something, the end or an error.
+// readFrom is called by the poller until it gets data, EOF or an error.
 func (s *Socket) readFrom(fd uintptr) (done bool) {
 	s.in.step(read, fd)
 	return s.in.errno != unix.EAGAIN
 }
 
-// The poller calls writeTo until it returns true: it has written everything, or met an error.
+// writeTo is called by the poller until everything is written or an error occurs.
 func (s *Socket) writeTo(fd uintptr) (done bool) {
 	for len(s.out.buf) > 0 {
 		if s.out.step(write, fd); s.out.errno != 0 {
@@ -101,7 +100,7 @@ func (s *Socket) writeTo(fd uintptr) (done bool) {
 	return true
 }
 
-// tryWriteTo returns true always, so that the poller does not wait.
+// tryWriteTo always returns true, so that the poller does not wait.
 func (s *Socket) tryWriteTo(fd uintptr) (done bool) {
 	if len(s.out.buf) > 0 {
 		s.out.step(write, fd)
@@ -109,7 +108,7 @@ func (s *Socket) tryWriteTo(fd uintptr) (done bool) {
 	return true
 }
 
-// step makes one system call for the rest, which must not be empty.
+// step makes one system call on t.buf, which must not be empty, retrying on EINTR.
 func (t *transfer) step(call func(fd uintptr, b []byte) (int, syscall.Errno), fd uintptr) {
 	for {
 		n, errno := call(fd, t.buf)
@@ -124,8 +123,8 @@ func (t *transfer) step(call func(fd uintptr, b []byte) (int, syscall.Errno), fd
 	}
 }
 
-// failed returns the error of the last call. EAGAIN is none: TryWrite has written what it could.
-func (t *transfer) failed(call string) error {
+// err returns the error of the last system call. EAGAIN only means that TryWrite is done.
+func (t *transfer) err(call string) error {
 	if t.errno == 0 || t.errno == unix.EAGAIN {
 		return nil
 	}

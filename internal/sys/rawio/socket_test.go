@@ -29,7 +29,7 @@ func pair(t *testing.T) (one, other end) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	dialled, err := net.Dial("tcp", l.Addr().String())
+	dialed, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,16 +37,16 @@ func pair(t *testing.T) (one, other end) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return endOf(t, dialled), endOf(t, accepted)
+	return newEnd(t, dialed), newEnd(t, accepted)
 }
 
-func endOf(t *testing.T, conn net.Conn) end {
+func newEnd(t *testing.T, conn net.Conn) end {
 	t.Helper()
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
 		t.Fatalf("%T", conn)
 	}
-	t.Cleanup(func() { _ = tcp.Close() }) // some tests have
+	t.Cleanup(func() { _ = tcp.Close() }) // some tests have already closed it
 	s, err := NewSocket(tcp)
 	if err != nil {
 		t.Fatal(err)
@@ -54,9 +54,9 @@ func endOf(t *testing.T, conn net.Conn) end {
 	return end{tcp, s}
 }
 
-// Writes that are much larger than the kernel's buffers arrive completely and in order, in both
-// directions at the same time. Then the end of the stream arrives.
-func TestSocketCarriesEverything(t *testing.T) {
+// Writes much larger than the kernel's buffers arrive intact and are followed by EOF, in both
+// directions concurrently.
+func TestSocketLargeTransfers(t *testing.T) {
 	one, other := pair(t)
 	sent := make([]byte, 20<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(sent) // never fails
@@ -72,13 +72,12 @@ func TestSocketCarriesEverything(t *testing.T) {
 	go send(other)
 	for _, e := range []end{one, other} {
 		if got, err := io.ReadAll(e.socket); err != nil || !bytes.Equal(got, sent) {
-			t.Errorf("%d bytes of %d arrived, or others: %v", len(got), len(sent), err)
+			t.Errorf("received %d of %d bytes, or wrong data: %v", len(got), len(sent), err)
 		}
 	}
 }
 
-// Concurrent writes do not mix.
-func TestSocketKeepsWritesApart(t *testing.T) {
+func TestSocketWritesDoNotInterleave(t *testing.T) {
 	one, other := pair(t)
 	const writers, size = 8, 300 << 10
 	var wg sync.WaitGroup
@@ -91,24 +90,24 @@ func TestSocketKeepsWritesApart(t *testing.T) {
 	}
 	var seen []byte
 	for range writers {
-		piece := make([]byte, size)
-		if _, err := io.ReadFull(other.socket, piece); err != nil {
+		chunk := make([]byte, size)
+		if _, err := io.ReadFull(other.socket, chunk); err != nil {
 			t.Fatal(err)
 		}
-		if !bytes.Equal(piece, bytes.Repeat(piece[:1], size)) {
-			t.Fatal("two writes are mixed")
+		if !bytes.Equal(chunk, bytes.Repeat(chunk[:1], size)) {
+			t.Fatal("two writes are interleaved")
 		}
-		seen = append(seen, piece[0])
+		seen = append(seen, chunk[0])
 	}
 	wg.Wait()
 	slices.Sort(seen)
 	if want := []byte{0, 1, 2, 3, 4, 5, 6, 7}; !bytes.Equal(seen, want) {
-		t.Errorf("of the writes came %v", seen)
+		t.Errorf("received writes %v", seen)
 	}
 }
 
-// TryWrite writes as much as fits into the kernel's buffer, and does not wait.
-func TestSocketTriesToWrite(t *testing.T) {
+// TryWrite fills the kernel's buffer without blocking.
+func TestSocketTryWrite(t *testing.T) {
 	one, other := pair(t)
 	large := make([]byte, 64<<20)
 	n, err := one.socket.TryWrite(large)
@@ -127,12 +126,12 @@ func TestSocketTriesToWrite(t *testing.T) {
 		t.Errorf("%d bytes of %d arrived: %v", got, n, err)
 	}
 	if n, err := one.socket.TryWrite(nil); n != 0 || err != nil {
-		t.Errorf("wrote nothing: %d, %v", n, err)
+		t.Errorf("empty write: %d, %v", n, err)
 	}
 }
 
-// Deadlines and Close end waiting reads and writes. Writes fail after the other end is closed.
-func TestSocketEnds(t *testing.T) {
+// Deadlines and Close interrupt blocked reads and writes. Writes fail once the peer has closed.
+func TestSocketDeadlinesAndClose(t *testing.T) {
 	one, _ := pair(t)
 	soon := func() {
 		if err := one.SetDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
@@ -148,35 +147,34 @@ func TestSocketEnds(t *testing.T) {
 		t.Errorf("wrote %d bytes: %v", n, err)
 	}
 	if n, err := one.socket.Read(nil); n != 0 || err != nil {
-		t.Errorf("read nothing: %d, %v", n, err)
+		t.Errorf("empty read: %d, %v", n, err)
 	}
 
-	ended := make(chan error)
+	done := make(chan error)
 	one, other := pair(t)
 	go func() {
 		_, err := one.socket.Read(make([]byte, 1))
-		ended <- err
+		done <- err
 	}()
 	if err := one.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-ended; !errors.Is(err, net.ErrClosed) {
-		t.Errorf("a read of a connection that is closed: %v", err)
+	if err := <-done; !errors.Is(err, net.ErrClosed) {
+		t.Errorf("read on a closed connection: %v", err)
 	}
 	if _, err := other.socket.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("a read of a connection whose peer has closed: %v", err)
+		t.Errorf("read after the peer closed: %v", err)
 	}
 	var err error
-	for err == nil { // the first may still be taken
+	for err == nil { // the first write may still succeed
 		_, err = other.socket.Write([]byte("x"))
 	}
 	if !errors.Is(err, unix.EPIPE) && !errors.Is(err, unix.ECONNRESET) {
-		t.Errorf("a write to a peer that is gone: %v", err)
+		t.Errorf("write after the peer closed: %v", err)
 	}
 }
 
-// Calls allocate nothing.
-func TestSocketAllocatesNothing(t *testing.T) {
+func TestSocketDoesNotAllocate(t *testing.T) {
 	one, other := pair(t)
 	b := make([]byte, 100)
 	if n := testing.AllocsPerRun(100, func() {

@@ -3,35 +3,35 @@ package wake
 
 import "sync"
 
-// Signal wakes the goroutines that wait for it. The zero Bell is ready for use. It is safe for
-// concurrent use.
+// Signal broadcasts an event to waiting goroutines. The zero value is ready to use, and it is safe
+// for concurrent use.
 type Signal struct {
 	mu   sync.Mutex
-	next chan struct{} // closed by Ring; nil if Next was not called since
+	next chan struct{} // closed by Broadcast; nil until Next is called again
 }
 
-// Next returns a channel that the next Ring closes.
-func (b *Signal) Next() <-chan struct{} {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.next == nil {
-		b.next = make(chan struct{})
+// Next returns a channel that is closed by the next Broadcast.
+func (s *Signal) Next() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next == nil {
+		s.next = make(chan struct{})
 	}
-	return b.next
+	return s.next
 }
 
-// Broadcast closes the channels that Next has returned since the last Ring.
-func (b *Signal) Broadcast() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.next != nil {
-		close(b.next)
-		b.next = nil
+// Broadcast closes all channels that Next has returned so far.
+func (s *Signal) Broadcast() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next != nil {
+		close(s.next)
+		s.next = nil
 	}
 }
 
-// Notify wakes the one goroutine that receives from c, which has room for one hint. If a hint is
-// waiting there, that one is enough.
+// Notify wakes the single receiver of c without blocking. The channel must have capacity 1, so
+// pending notifications coalesce.
 func Notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

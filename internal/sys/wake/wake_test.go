@@ -6,8 +6,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// Ring wakes all goroutines that wait, and none that begin to wait later.
-func TestBellWakesWhoWaits(t *testing.T) {
+func TestBroadcastWakesOnlyCurrentWaiters(t *testing.T) {
 	var b wake.Signal
 	b.Broadcast()
 	one, two := b.Next(), b.Next()
@@ -16,7 +15,7 @@ func TestBellWakesWhoWaits(t *testing.T) {
 	<-two
 	select {
 	case <-b.Next():
-		t.Error("it was not rung")
+		t.Error("a later waiter saw an earlier broadcast")
 	default:
 	}
 }
