@@ -48,7 +48,7 @@ func newMemory(log *slog.Logger, settings *config.Settings, state *store.Store, 
 }
 
 // machineMemory returns the memory limit of the process's control group, or 0 if there is none.
-func machineMemory() int64 { return memlimit.Limit(os.DirFS("/")) }
+func machineMemory() int64 { return memlimit.Limit() }
 
 const (
 	// memoryBeats is how many beats lie between two looks, for a quarter of a second.

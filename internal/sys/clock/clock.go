@@ -5,11 +5,7 @@ package clock
 import (
 	"math"
 	"sync/atomic"
-	"syscall"
 	"time"
-	"unsafe"
-
-	"golang.org/x/sys/unix"
 )
 
 // Clock is a source of time. Implementations are safe for concurrent use.
@@ -41,25 +37,18 @@ func (System) Exact() time.Duration { return exact() + bootOffset() }
 
 // exact reads CLOCK_BOOTTIME, or the monotonic clock if CLOCK_BOOTTIME is unavailable.
 func exact() time.Duration {
-	now, errno := bootTime()
-	if errno != 0 {
+	now, ok := bootTime()
+	if !ok {
 		return Mono()
 	}
 	return now
 }
 
-func bootTime() (time.Duration, syscall.Errno) {
-	var ts unix.Timespec
-	// Raw: the call never waits, so the scheduler need not know of it.
-	_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0) //nolint:gosec // as unix.ClockGettime does
-	return time.Duration(ts.Nano()), errno
-}
-
 // CountsSuspend reports whether Exact includes time spent suspended. If not, time-based promises
 // such as leases are unsafe.
 func CountsSleep() bool {
-	_, errno := bootTime()
-	return errno == 0
+	_, ok := bootTime()
+	return ok
 }
 
 // WallMinusBoot returns the offset of c's wall clock from its Boot clock. It retries if the

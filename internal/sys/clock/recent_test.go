@@ -10,8 +10,8 @@ import (
 func TestCountRecentToleratesClockJumps(t *testing.T) {
 	for _, c := range []struct {
 		timestamps []int64
-		age      int64
-		want     int
+		age        int64
+		want       int
 	}{
 		{nil, 10, 0},
 		{[]int64{7}, 10, 1},

@@ -3,7 +3,6 @@ package durable
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -88,7 +87,6 @@ type Steady struct {
 // Wrote records that n more bytes were written, and may wait for earlier writeback to complete.
 // Write errors surface when the file is synced.
 func (s *Steady) Wrote(n int) {
-	const waitBefore, write = 1, 2 // SYNC_FILE_RANGE_…
 	if s.pending += n; s.pending < writebackBytes {
 		return
 	}
@@ -96,7 +94,7 @@ func (s *Steady) Wrote(n int) {
 	if s.file == nil {
 		s.file, _ = os.Open(s.Path) // best effort
 	}
-	_ = syscall.SyncFileRange(int(s.file.Fd()), 0, 0, waitBefore|write) // it works without
+	startWriteback(s.file)
 }
 
 // Close releases the descriptor, if one was opened.
@@ -230,20 +228,6 @@ func walkInside(path string, visit func(root *os.Root, path string, info fs.File
 		return visit(root, path, info)
 	})
 	return errors.Join(err, root.Close())
-}
-
-// Allocate reserves disk space for the first size bytes of an empty file. The error is
-// errors.ErrUnsupported if the kernel, a sandbox or the file system does not support that.
-func Allocate(f *os.File, size int64) error {
-	const tries = 100 // on tmpfs each signal interrupts the call
-	err := error(syscall.EINTR)
-	for n := 0; n < tries && errors.Is(err, syscall.EINTR); n++ {
-		err = syscall.Fallocate(int(f.Fd()), 0, 0, size)
-	}
-	if err == nil || Full(err) || errors.Is(err, syscall.EFBIG) || errors.Is(err, syscall.EIO) {
-		return os.NewSyscallError("fallocate", err)
-	}
-	return fmt.Errorf("%w: %w", errors.ErrUnsupported, os.NewSyscallError("fallocate", err))
 }
 
 // Reserve creates a file that occupies size bytes on disk, writing zeros if Allocate is not

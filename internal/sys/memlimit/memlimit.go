@@ -3,62 +3,21 @@
 package memlimit
 
 import (
-	"io/fs"
-	"path"
+	"math"
 	"runtime/metrics"
-	"strconv"
-	"strings"
+
+	// The module's root package would set GOMEMLIMIT on import; this one has no side effects.
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// unlimited is the least value that means no limit: version 1 of control groups shows the largest
-// multiple of a page.
-const unlimited = 1 << 62
-
-// Limit is the lowest limit, in bytes, of the control groups that this process is in; 0 if there is
-// none. root is the root of the file system. A container may see only its own group, at the top.
-func Limit(root fs.FS) int64 {
-	list, err := fs.ReadFile(root, "proc/self/cgroup")
-	if err != nil {
+// Limit returns the lowest memory limit of the process's cgroup and its ancestors, in bytes, or 0
+// if there is none or it cannot be read.
+func Limit() int64 {
+	limit, err := memlimit.FromCgroup()
+	if err != nil || limit > math.MaxInt64 {
 		return 0
 	}
-	lowest := int64(unlimited)
-	for line := range strings.Lines(string(list)) {
-		// hierarchy:controllers:path; version 2 names no controllers.
-		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
-		controllers, group, _ := strings.Cut(rest, ":")
-		mount, file := "sys/fs/cgroup", "memory.max"
-		if controllers != "" {
-			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
-		}
-		if controllers != "" && !strings.Contains(","+controllers+",", ",memory,") {
-			continue
-		}
-		for dir := path.Join("/", group); ; dir = path.Dir(dir) {
-			if n := read(root, path.Join(mount, dir, file)); n > 0 {
-				lowest = min(lowest, n)
-			}
-			if dir == "/" {
-				break
-			}
-		}
-	}
-	if lowest == unlimited {
-		return 0
-	}
-	return lowest
-}
-
-// read reads a limit; 0 if there is none.
-func read(root fs.FS, name string) int64 {
-	text, err := fs.ReadFile(root, name)
-	if err != nil {
-		return 0
-	}
-	n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-	if err != nil { // "max"
-		return 0
-	}
-	return n
+	return int64(limit)
 }
 
 // Meter measures the process's memory usage. It is not safe for concurrent use.

@@ -7,3 +7,9 @@
 // calls in this package return immediately and leave waiting to the runtime's poller. The exception
 // is a write to a frozen file system, which may block the whole process.
 package rawio
+
+import "errors"
+
+// ErrNotStarted means that the kernel did not start a disk operation, for example because it would
+// have blocked. The caller must redo the whole operation with ordinary system calls.
+var ErrNotBegun = errors.New("asynchronous I/O not started")

@@ -1,3 +1,5 @@
+//go:build !portable
+
 package rawio
 
 import (
@@ -11,8 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 )
-
-var ErrNotBegun = errors.New("asynchronous I/O not started")
 
 // Disk writes and syncs files with Linux asynchronous I/O (io_submit(2)). Calls are synchronous but
 // do not block an OS thread. A Disk runs one operation at a time and is safe for concurrent use.

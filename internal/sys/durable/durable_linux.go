@@ -1,0 +1,30 @@
+//go:build !portable
+
+package durable
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+)
+
+// startWriteback waits for earlier writeback of f and starts writing its dirty pages.
+func startWriteback(f *os.File) {
+	const waitBefore, write = 1, 2                                 // SYNC_FILE_RANGE_*
+	_ = syscall.SyncFileRange(int(f.Fd()), 0, 0, waitBefore|write) // best effort
+}
+
+// Allocate reserves disk space for the first size bytes of an empty file. It returns
+// errors.ErrUnsupported if the kernel, a sandbox or the file system does not support that.
+func Allocate(f *os.File, size int64) error {
+	const tries = 100 // on tmpfs, any signal interrupts the call
+	err := error(syscall.EINTR)
+	for n := 0; n < tries && errors.Is(err, syscall.EINTR); n++ {
+		err = syscall.Fallocate(int(f.Fd()), 0, 0, size)
+	}
+	if err == nil || Full(err) || errors.Is(err, syscall.EFBIG) || errors.Is(err, syscall.EIO) {
+		return os.NewSyscallError("fallocate", err)
+	}
+	return fmt.Errorf("%w: %w", errors.ErrUnsupported, os.NewSyscallError("fallocate", err))
+}
