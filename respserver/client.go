@@ -1,13 +1,14 @@
 package respserver
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
 	"runtime/debug"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -44,7 +45,7 @@ type client struct {
 	failures uint8 // logins that failed since the last right one; see delayRefusal
 }
 
-var _ command.Conn = (*client)(nil)
+var _ adminapi.Conn = (*client)(nil)
 
 // session is what a client has chosen for its connection.
 type session struct {
@@ -85,6 +86,15 @@ func (c *client) Secure() bool { return c.sock.secure }
 
 // CloseUnanswered ends the connection behind the replies to the commands before this one.
 func (c *client) CloseUnanswered() { c.life.ending = true }
+
+// Context implements adminapi.Conn.
+func (c *client) Context() context.Context { return c.life.ctx }
+
+// KeepDuringHandover implements adminapi.Conn.
+func (c *client) KeepDuringHandover() (release func()) {
+	c.card.changes.Store(true)
+	return func() { c.card.changes.Store(false) }
+}
 
 func (c *client) selectDB(db int) {
 	c.sess.db = db

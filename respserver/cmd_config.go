@@ -75,7 +75,7 @@ func (c *client) ask(change func(ctx context.Context) error) resp.Value {
 	ctx, stop := c.life.untilGone()
 	defer stop()
 	by := Caller{User: c.User(), Command: c.now.entry.name}
-	return outcome(ctx, c, change(context.WithValue(ctx, callerKey{}, by)))
+	return c.Outcome(ctx, change(context.WithValue(ctx, callerKey{}, by)))
 }
 
 func configResetStat(conn command.Conn, _ [][]byte) resp.Value {

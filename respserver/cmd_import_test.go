@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -19,16 +20,16 @@ func (f *fakeImporter) Barred() error {
 	return nil
 }
 
-func (f *fakeImporter) Start(_ context.Context, from respserver.ImportSource) (string, error) {
+func (f *fakeImporter) Start(_ context.Context, from adminapi.ImportSource) (string, error) {
 	f.follows = true
 	return fmt.Sprintf("the source is %+v", from), nil
 }
 
-func (f *fakeImporter) Status(context.Context) []respserver.Pair {
-	return []respserver.Pair{{Name: "phase", Value: "following"}}
+func (f *fakeImporter) Status(context.Context) []adminapi.Pair {
+	return []adminapi.Pair{{Name: "phase", Value: "following"}}
 }
 
-func (f *fakeImporter) Cutover(_ context.Context, say respserver.Cutover) error {
+func (f *fakeImporter) Cutover(_ context.Context, say adminapi.CutoverOptions) error {
 	return fmt.Errorf("not yet %+v", say)
 }
 
@@ -39,7 +40,8 @@ func (f *fakeImporter) Abort(context.Context) (string, error) {
 
 // P1: while the cluster follows a Redis clients can read and not write, and they hear why.
 func TestNobodyWritesWhileTheClusterFollowsARedis(t *testing.T) {
-	p := start(t, func(c *respserver.Config) { c.Import = &fakeImporter{} }).dial(t)
+	f := &fakeImporter{}
+	p := start(t, withAdmin(t, adminapi.Config{Importer: f}), func(c *respserver.Config) { c.WriteGuard = f.Barred }).dial(t)
 	p.want("SET k v", "OK")
 	p.want("IMPORT START old:1", "OK, but the source is {Addr:old:1 Name: Scan:false Cluster:false}")
 	p.want("IMPORT STATUS", "[phase following]")

@@ -142,7 +142,7 @@ func (r *report) followers() {
 		r.line(of+"_stream_id", st.ID)
 		r.line(of+"_stream_offset", st.Offset)
 		if st.Lives {
-			r.line(of+"_stream_mark", Mark(r.c.srv.cfg.Replication, st.Op))
+			r.line(of+"_stream_mark", streamMark(r.c.srv.cfg.Replication, st.Op))
 		}
 		if st.Lost {
 			r.line(of+"_stream_lacks", "deadlines of hash fields")

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
@@ -17,25 +18,25 @@ import (
 // fakeMembers is a membership that notes every change and ends it as end has said.
 type fakeMembers struct {
 	mu        sync.Mutex
-	changes   []respserver.MemberChange
+	changes   []adminapi.MemberChange
 	transfers []string
 	secrets   []string
 	waitsFor  []string
 	err       error
 }
 
-func (f *fakeMembers) Status() []respserver.Pair {
-	return []respserver.Pair{{Name: "node", Value: "n1"}, {Name: "term", Value: "7"}}
+func (f *fakeMembers) Status() []adminapi.Pair {
+	return []adminapi.Pair{{Name: "node", Value: "n1"}, {Name: "term", Value: "7"}}
 }
 
-func (f *fakeMembers) Members() []respserver.MemberState {
-	return []respserver.MemberState{
+func (f *fakeMembers) Members() []adminapi.MemberState {
+	return []adminapi.MemberState{
 		{ID: "n1", Addr: "h:1", Role: "leader", Self: true, Contact: true, Applied: 9},
 		{ID: "n2", Addr: "h:2", Role: "learner", Age: 1500, Applied: 8, Acked: 7},
 	}
 }
 
-func (f *fakeMembers) Change(_ context.Context, c respserver.MemberChange) error {
+func (f *fakeMembers) Change(_ context.Context, c adminapi.MemberChange) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.changes = append(f.changes, c)
@@ -66,9 +67,7 @@ func (f *fakeMembers) end(err error) {
 // refuses one, its reason stands after ERR.
 func TestRaftShowsAndChangesMembers(t *testing.T) {
 	f := &fakeMembers{}
-	p := start(t, func(c *respserver.Config) {
-		c.Members, c.Status = f, func(context.Context) []byte { return []byte("{}") }
-	}).dial(t)
+	p := start(t, withAdmin(t, adminapi.Config{Members: f, StatusJSON: func(context.Context) []byte { return []byte("{}") }})).dial(t)
 	p.want("RAFT STATUS", "[node n1 term 7]")
 	p.want("RAFT STATUS json", "{}")
 	p.want("RAFT STATUS XML", "!"+resp.ErrSyntax.Error())
@@ -78,12 +77,12 @@ func TestRaftShowsAndChangesMembers(t *testing.T) {
 	for _, line := range []string{"RAFT ADD n4 h:4", "RAFT REMOVE n1", "RAFT REPLACE n1 n4", "RAFT DEMOTE n2", "RAFT PROMOTE n2"} {
 		p.want(line, "OK")
 	}
-	want := []respserver.MemberChange{
-		{Kind: respserver.AddMember, ID: "n4", Addr: "h:4"},
-		{Kind: respserver.RemoveMember, ID: "n1"},
-		{Kind: respserver.ReplaceMember, ID: "n1", With: "n4"},
-		{Kind: respserver.DemoteMember, ID: "n2"},
-		{Kind: respserver.PromoteMember, ID: "n2"},
+	want := []adminapi.MemberChange{
+		{Kind: adminapi.AddMember, ID: "n4", Addr: "h:4"},
+		{Kind: adminapi.RemoveMember, ID: "n1"},
+		{Kind: adminapi.ReplaceMember, ID: "n1", With: "n4"},
+		{Kind: adminapi.DemoteMember, ID: "n2"},
+		{Kind: adminapi.PromoteMember, ID: "n2"},
 	}
 	if !slices.Equal(f.changes, want) {
 		t.Errorf("changes: %+v", f.changes)
@@ -103,7 +102,7 @@ func TestRaftShowsAndChangesMembers(t *testing.T) {
 // RAFT SECRET takes a secret or the configured one, and says which nodes do not have it yet.
 func TestRaftSecret(t *testing.T) {
 	f := &fakeMembers{}
-	p := start(t, func(c *respserver.Config) { c.Members = f }).dial(t)
+	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)
 	p.want("RAFT SECRET", "OK")
 	p.want("RAFT SECRET new", "OK")
 	f.waitsFor = []string{"n2", "n3"}
@@ -128,7 +127,7 @@ func TestRefusedSecretIsNotShown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := start(t, func(c *respserver.Config) { c.Members, c.Users = f, constant{acl.Join(user)} }).dial(t)
+	p := start(t, withAdmin(t, adminapi.Config{Members: f}), func(c *respserver.Config) { c.Users = constant{acl.Join(user)} }).dial(t)
 	for _, line := range []string{"RAFT SECRET planted", "CLIENT LIST", "ACL LOG"} {
 		got := p.do(line)
 		if strings.Contains(got, "planted") || len(f.secrets) > 0 {
@@ -144,7 +143,7 @@ func TestRefusedSecretIsNotShown(t *testing.T) {
 // changed, and the connection stays.
 func TestAbortedHandoverIsNotInDoubt(t *testing.T) {
 	f := &fakeMembers{err: fmt.Errorf("nothing was changed: %w", context.Canceled)}
-	p := start(t, func(c *respserver.Config) { c.Members = f }).dial(t)
+	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)
 	p.want("RAFT REMOVE n1", "!ERR nothing was changed: context canceled")
 	p.want("RAFT TRANSFER", "!ERR nothing was changed: context canceled")
 }
@@ -153,7 +152,7 @@ func TestAbortedHandoverIsNotInDoubt(t *testing.T) {
 // and ends the connection.
 func TestUnknownChangeIsInDoubt(t *testing.T) {
 	f := &fakeMembers{err: resp.ErrInDoubt}
-	p := start(t, func(c *respserver.Config) { c.Members = f }).dial(t)
+	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)
 	p.want("RAFT REMOVE n2", "!"+resp.ErrInDoubt.Error())
 	p.wantClosed()
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
@@ -118,19 +119,19 @@ func replconf(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// Mark names the state of a cluster behind an operation, for another cluster that follows this one.
-func Mark(r Replication, op uint64) string {
+// streamMark names the state of a cluster behind an operation, for another cluster that follows this one.
+func streamMark(r Replication, op uint64) string {
 	if r == nil {
 		return ""
 	}
-	return r.History() + "-" + strconv.FormatUint(op, 10)
+	return adminapi.StreamMark(r.History(), op)
 }
 
 // operationOf is the operation that a mark names, or 0 if that was in another history.
 func (s *Server) operationOf(mark string) uint64 {
 	_, number, _ := strings.Cut(mark, "-")
 	op, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || mark != Mark(s.cfg.Replication, op) {
+	if err != nil || mark != streamMark(s.cfg.Replication, op) {
 		return 0
 	}
 	return op

@@ -75,8 +75,10 @@ func bgSave(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Simple("Background saving started")
 }
 
-func save(conn command.Conn, _ [][]byte) resp.Value {
-	c := conn.(*client)
+func save(conn command.Conn, _ [][]byte) resp.Value { return conn.(*client).Save() }
+
+// Save implements adminapi.Conn.
+func (c *client) Save() resp.Value {
 	if c.srv.cfg.Persist.Status().Running || !c.srv.saving.CompareAndSwap(false, true) {
 		return resp.Err(resp.ErrSaving)
 	}
@@ -164,9 +166,9 @@ func debugCommand(conn command.Conn, args [][]byte) resp.Value {
 // maxSleep is how long DEBUG SLEEP may take.
 const maxSleep = time.Hour
 
-// outcome is the reply to a change that ended with err, or when ctx ended the wait for it: then its
-// outcome is unknown. An unknown outcome ends the connection, as that of a write does.
-func outcome(ctx context.Context, c *client, err error) resp.Value {
+// Outcome is the reply to a change that ended with err, or when ctx ended the wait for it: then its
+// Outcome is unknown. An unknown outcome ends the connection, as that of a write does.
+func (c *client) Outcome(ctx context.Context, err error) resp.Value {
 	switch {
 	case err == nil:
 		return resp.OK
@@ -194,7 +196,7 @@ func ServerSpecs() []*command.Spec {
 	debugSpec := documented(serverSpec("debug", -2, flagsAdmin|command.FlagSystem, "1.0.0", debugCommand), "SLEEP seconds", "Holds up this connection, for tests.")
 	debugSpec.Complexity = dependsOnSubcommand
 	list := []*command.Spec{
-		info, role, clock, lastSave, bgSave, save, shutdownSpec(), failoverSpec(), debugSpec, configSpec(), raftSpec(), importSpec(), standbySpec(),
+		info, role, clock, lastSave, bgSave, save, shutdownSpec(), debugSpec, configSpec(),
 		aclSpec(command.ACLSetUser(), command.ACLDelUser()),
 	}
 	list = append(list, slowLogSpec(), latencySpec(), monitorSpec())

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // fakeStandby answers with what it was asked.
@@ -18,26 +18,26 @@ func (fakeStandby) Follow(_ context.Context, from []string, discard bool) error 
 	return fmt.Errorf("follow %v %v", from, discard)
 }
 
-func (fakeStandby) Status() []respserver.Pair {
-	return []respserver.Pair{{Name: "phase", Value: "none"}}
+func (fakeStandby) Status() []adminapi.Pair {
+	return []adminapi.Pair{{Name: "phase", Value: "none"}}
 }
 
-func (fakeStandby) Promote(_ context.Context, say respserver.Promotion) error {
+func (fakeStandby) Promote(_ context.Context, say adminapi.PromoteOptions) error {
 	return fmt.Errorf("promote %d %v", say.Since, say.Early)
 }
 
 func (fakeStandby) Stop(context.Context) (string, error) { return "look there", nil }
 
-func (fakeStandby) Fence(_ context.Context, o respserver.FenceOrder) error {
+func (fakeStandby) Fence(_ context.Context, o adminapi.FenceRequest) error {
 	if o.After == nil {
 		return errors.New("any")
 	}
-	return fmt.Errorf("fence %v %s%s %d %v %d", o.Where, o.Cluster, o.Mark, *o.After, o.Forked, o.Since)
+	return fmt.Errorf("fence %v %s%s %d %v %d", o.Addrs, o.Cluster, o.Mark, *o.After, o.Forked, o.Since)
 }
 
 // P7: the orders about a standby are read as they are written, and nothing else is.
 func TestOrdersForAStandby(t *testing.T) {
-	p := start(t, func(c *respserver.Config) { c.Import, c.Standby = &fakeImporter{}, fakeStandby{} }).dial(t)
+	p := start(t, withAdmin(t, adminapi.Config{Standby: fakeStandby{}})).dial(t)
 	for line, want := range map[string]string{
 		"STANDBY START a:1,[::1]:2":                        "!ERR follow [a:1 [::1]:2] false",
 		"STANDBY START a:1 discard":                        "!ERR follow [a:1] true",
@@ -73,7 +73,7 @@ func TestOrdersForAStandby(t *testing.T) {
 
 	// A cluster names its nodes to another one as they are called, however long that is.
 	longest := strings.Repeat("h", 253) + ":65535"
-	list := strings.Repeat(longest+",", respserver.MaxNodes-1) + longest
+	list := strings.Repeat(longest+",", adminapi.MaxNodes-1) + longest
 	p.want("STANDBY FENCE "+list+" AFTER 7", "!ERR fence ["+strings.ReplaceAll(list, ",", " ")+"]  7 false 0")
 	p.want("STANDBY FENCE "+list+","+longest, "!"+resp.ErrAddresses.Error())
 }

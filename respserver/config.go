@@ -2,7 +2,6 @@ package respserver
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
 	"time"
 
@@ -50,16 +49,11 @@ type Config struct {
 	Settings    Settings
 	Users       Users    // nil: this port has users of its own, those of Tuning
 	UserFile    UserFile // nil if there is none
-	Members     Members
 	Joiner      Joiner
-	Import      Importer              // nil if there is none
 	Upstream    *psyncserver.Upstream // serves replicas of Redis; nil for none
 	Info        InfoSource
-	Digests     Digests
-	Past        Past        // needed for RAFT READ
 	Hub         *pubsub.Hub // for SUBSCRIBE
 	Messages    Messages    // needed for PUBLISH; nil if the log brings nothing to Hub
-	Standby     Standby     // nil with Import
 	// Tracking is the table that NewChanges reports to; nil for one that gets no reports.
 	Tracking *tracking.Table
 	// Delays are what LATENCY shows; nil for those of commands only. The server sets the threshold.
@@ -69,17 +63,12 @@ type Config struct {
 	// nil the connection ends without a reply; with Abort a nil cancels one.
 	Shutdown func(mode ShutdownMode) error
 
-	// Failover begins what FAILOVER asked for, or says why not; nil on a node that
-	// has no other to hand over to.
-	Failover func(r FailoverRequest) error
-
 	// Waits are the calls that wait for elements. If it is nil, no call waits.
 	Waits *Waits
 
-	// Status is what RAFT STATUS JSON answers. It may ask the other nodes, which takes a moment.
-	Status func(ctx context.Context) []byte
-	// Skip implements RAFT SKIP. without are the members that need not answer. It may be nil.
-	Skip func(ctx context.Context, request string, without []string) error
+	// WriteGuard returns an error while clients must not write because another server is the
+	// primary. It is called for every write and must be cheap. It may be nil.
+	WriteGuard func() error
 	// Outage is why no master is known, "" if one is. Errors that follow from that say it. It may be called
 	// for every command; nil gives no reasons.
 	Outage func() string

@@ -134,55 +134,6 @@ type ShutdownMode struct {
 	NoSave, Save, Now, Force, Abort bool
 }
 
-// Members shows and changes which nodes are in the cluster.
-type Members interface {
-	// Status are the lines of RAFT STATUS. It may ask the other nodes, which takes a moment.
-	Status() []Pair
-	// Members are all nodes of the cluster in the order of ids. It is cheap.
-	Members() []MemberState
-	// Change makes one change and returns when it is made. The client gets "ERR " and the text of
-	// the error, unless that is a resp.Error. After resp.ErrInDoubt the change may still be made.
-	Change(ctx context.Context, c MemberChange) error
-	// Transfer hands the leadership over to the node with the given id, or to any if it is empty,
-	// and returns when that one is master. Its errors are like those of Change.
-	Transfer(ctx context.Context, id string) error
-	// ChangeSecret changes the secret between the nodes, to the one in the configuration if secret is
-	// empty. waitsFor are the nodes that do not have it yet; until then the old one is valid, too. Its
-	// errors are like those of Change.
-	ChangeSecret(ctx context.Context, secret string) (waitsFor []string, err error)
-}
-
-// MemberState is one node as this node sees it.
-type MemberState struct {
-	ID, Addr string // of its raft port
-	Role     string // leader, voter, or learner, which follows without a vote
-	Self     bool
-	Contact  bool   // it answers, or is this node
-	Age      int64  // ms since its last answer
-	Applied  uint64 // index its state had reached then
-	Acked    uint64 // index up to which it has acknowledged this node's log; 0 unless this leads
-}
-
-// ChangeKind is what a change of the membership does.
-type ChangeKind int
-
-// The kinds of changes.
-const (
-	AddMember     ChangeKind = iota + 1 // ID at Addr, without a vote until it has caught up
-	RemoveMember                        // ID
-	ReplaceMember                       // ID by With
-	DemoteMember                        // ID follows without a vote
-	PromoteMember                       // ID gets a vote
-)
-
-// MemberChange is one change of the membership.
-type MemberChange struct {
-	Kind ChangeKind
-	ID   string
-	Addr string // host:port of the raft port of an added node
-	With string // the node that takes the place of ID
-}
-
 // Messages brings the messages of the log to the subscribers of this node.
 type Messages interface {
 	// Settle returns nil once the subscribers have got everything that this node has applied when the
@@ -206,33 +157,3 @@ type Joiner interface {
 	// other nodes that it needs to become one, and otherwise the reason why it stays a replica.
 	Lead() error
 }
-
-// Digests compares this node's state with that of the others.
-type Digests interface {
-	// Digests is the last comparison. It is cheap.
-	Digests() DigestStatus
-}
-
-// DigestStatus is the comparison of the nodes' states at one index of the log.
-type DigestStatus struct {
-	Index   uint64 // of this node's last checkpoint, 0 before the first
-	Verdict string // one of those below
-	Agreed  uint64 // the last index at which most nodes agreed with this one
-	// Nodes are the digests at Index: this node's first, then those of the others that are known.
-	Nodes []NodeDigest
-}
-
-// NodeDigest has the digests of one node, 16 hex digits each.
-type NodeDigest struct {
-	ID    string
-	Found string // computed from its contents
-	Kept  string // as it was kept up to date
-}
-
-// What a comparison can say.
-const (
-	VerdictNone    = "none"    // there was no checkpoint yet
-	VerdictWaiting = "waiting" // too few nodes have sent theirs
-	VerdictAgree   = "agree"   // most nodes have this node's digest, and none has another one
-	VerdictDiffer  = "differ"  // a node has another one
-)

@@ -137,10 +137,10 @@ func refuseReplica(c *client, e *entry, _ [][]byte) error {
 
 // refuseBarred: another server takes the writes.
 func refuseBarred(c *client, _ *entry, _ [][]byte) error {
-	if c.srv.cfg.Import == nil {
+	if c.srv.cfg.WriteGuard == nil {
 		return nil
 	}
-	return c.srv.cfg.Import.Barred()
+	return c.srv.cfg.WriteGuard()
 }
 
 // refuseLevel: an earlier release in the cluster does not know the command. The log, or a master of that

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
@@ -369,20 +370,20 @@ func TestForwardingNodeWithoutMaster(t *testing.T) {
 
 // FAILOVER hands on what was asked for, once it is well formed.
 func TestFailoverCommand(t *testing.T) {
-	var asked []respserver.FailoverRequest
+	var asked []adminapi.FailoverRequest
 	var answer error
-	r := start(t, func(c *respserver.Config) {
-		c.Failover = func(f respserver.FailoverRequest) error {
+	r := start(t, withAdmin(t, adminapi.Config{
+		Failover: func(f adminapi.FailoverRequest) error {
 			asked = append(asked, f)
 			return answer
-		}
-	})
+		},
+	}))
 	p := r.dial(t)
 	p.want("FAILOVER", "OK")
 	p.want("FAILOVER TO h 7 TIMEOUT 1500", "OK")
 	p.want("failover timeout 20 force to h 7", "OK")
 	p.want("FAILOVER ABORT", "OK")
-	want := []respserver.FailoverRequest{
+	want := []adminapi.FailoverRequest{
 		{}, {Host: "h", Port: 7, Timeout: 1500 * time.Millisecond}, {Host: "h", Port: 7, Timeout: 20 * time.Millisecond}, {Abort: true},
 	}
 	for i := range want {

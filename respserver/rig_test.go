@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -298,9 +299,20 @@ func baseConfig(n *fakeNode) respserver.Config {
 
 func dataTable(tb testing.TB) *command.Table {
 	tb.Helper()
+	return adminTable(tb, &adminapi.Config{})
+}
+
+// withAdmin backs the operator commands with the components in admin.
+func withAdmin(tb testing.TB, admin adminapi.Config) func(*respserver.Config) {
+	tb.Helper()
+	return func(c *respserver.Config) { c.Table = adminTable(tb, &admin) }
+}
+
+func adminTable(tb testing.TB, admin *adminapi.Config) *command.Table {
+	tb.Helper()
 	var t *command.Table
 	t, err := command.Join(dataSpecs(), respserver.ConnectionSpecs(), respserver.TransactionSpecs(), respserver.ServerSpecs(),
-		respserver.SubscribeSpecs(), respserver.ClusterSpecs(), command.TableSpecs(func() *command.Table { return t }))
+		respserver.SubscribeSpecs(), respserver.ClusterSpecs(), adminapi.Commands(admin), command.TableSpecs(func() *command.Table { return t }))
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/notify"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
@@ -62,7 +63,7 @@ func wholeTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	var t *command.Table
 	t, err := command.Join(command.DataSpecs(), command.InternalSpecs(), command.TableSpecs(func() *command.Table { return t }),
-		respserver.ConnectionSpecs(), respserver.TransactionSpecs(), respserver.ServerSpecs(), respserver.ClusterSpecs(), respserver.SubscribeSpecs(),
+		respserver.ConnectionSpecs(), respserver.TransactionSpecs(), respserver.ServerSpecs(), adminapi.Commands(&adminapi.Config{}), respserver.ClusterSpecs(), respserver.SubscribeSpecs(),
 		respserver.PubSubSpecs(), command.PublishSpecs(), faultySpecs())
 	if err != nil {
 		tb.Fatal(err)

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/sys/wake"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -46,7 +46,7 @@ type oldServer struct {
 
 // Cutover has the cluster take over from the Redis. If that does not succeed, the Redis takes writes again:
 // after cutBound at the latest, if it sends its changes.
-func (m *imports) Cutover(ctx context.Context, say respserver.Cutover) error {
+func (m *imports) Cutover(ctx context.Context, say adminapi.CutoverOptions) error {
 	if !m.n.roles.Role().Master {
 		return membership{m.n}.elsewhere("cut over")
 	}

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -52,7 +52,7 @@ func TestClocksOfDataCentresMayDiffer(t *testing.T) {
 	first.app.MustDo(t, "SET", "k", "v", "EX", "7200")
 	second.follow(t, first)
 	for _, err := range []error{
-		second.Promote(t.Context(), respserver.Promotion{}),
+		second.Promote(t.Context(), adminapi.PromoteOptions{}),
 		second.alone(t.Context(), errSilent, second.agrees()),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "ahead of that in the other cluster") {
@@ -94,7 +94,7 @@ func TestStandbysDoNotFollowARecoveredCluster(t *testing.T) {
 	})
 	short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if err := second.byPlan(short, respserver.Promotion{}); !errors.Is(err, errSilent) {
+	if err := second.byPlan(short, adminapi.PromoteOptions{}); !errors.Is(err, errSilent) {
 		t.Errorf("a promotion by plan: %v", err)
 	}
 	if _, err := second.Stop(t.Context()); err != nil {
@@ -111,7 +111,7 @@ func TestOneOfTwoPromotionsTakesOver(t *testing.T) {
 	var errs [2]error
 	var both sync.WaitGroup
 	for i := range errs {
-		both.Go(func() { errs[i] = second.Promote(t.Context(), respserver.Promotion{}) })
+		both.Go(func() { errs[i] = second.Promote(t.Context(), adminapi.PromoteOptions{}) })
 	}
 	both.Wait()
 	if errs[0] == nil == (errs[1] == nil) || !errors.Is(errors.Join(errs[:]...), errPromoted) {
@@ -197,7 +197,7 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 	before := unaware{ID: first.n.clusterID(), Nodes: []string{first.addr}, Since: second.n.state.Import().Complete}
 	fence := &store.Fence{Where: second.addr, Cluster: second.n.clusterID(), Moves: second.n.state.Import().Moves}
 	first.lose(t)
-	if err := first.Promote(t.Context(), respserver.Promotion{Since: first.n.state.Fence().At}); err != nil {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.n.state.Fence().At}); err != nil {
 		t.Fatal(err)
 	}
 	if err := third.passOn(t.Context(), before, fence); err != nil {

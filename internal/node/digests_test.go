@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -35,7 +35,7 @@ func writeSome(t testing.TB, master *member, n int) {
 }
 
 // digestsOf is RAFT DIGEST of a node.
-func (m *member) digests() respserver.DigestStatus { return m.node.audit.Digests() }
+func (m *member) digests() adminapi.DigestStatus { return m.node.audit.Digests() }
 
 // P6: nodes that agree say so, on every node, and nobody raises an alarm.
 func TestCheckpointsAgree(t *testing.T) {
@@ -47,17 +47,17 @@ func TestCheckpointsAgree(t *testing.T) {
 		testkit.Eventually(t, soon, "a checkpoint all nodes agree on", func() error {
 			for _, m := range all {
 				s := m.digests()
-				if s.Verdict != respserver.VerdictAgree || s.Agreed == 0 || len(s.Nodes) != 3 {
+				if s.Verdict != adminapi.VerdictAgree || s.Agreed == 0 || len(s.Nodes) != 3 {
 					return fmt.Errorf("%s: %+v", m.cfg.NodeID, s)
 				}
-				if s.Nodes[0].ID != m.cfg.NodeID || s.Nodes[0].Found != s.Nodes[1].Found || s.Nodes[1].Found != s.Nodes[2].Kept {
+				if s.Nodes[0].ID != m.cfg.NodeID || s.Nodes[0].Computed != s.Nodes[1].Computed || s.Nodes[1].Computed != s.Nodes[2].Running {
 					return fmt.Errorf("%s: %+v", m.cfg.NodeID, s.Nodes)
 				}
 			}
 			return nil
 		})
 		reply := all[0].dial().MustDo(t, "RAFT", "DIGEST")
-		if len(reply.Elems) != 8 || string(reply.Elems[3].Text) != respserver.VerdictAgree {
+		if len(reply.Elems) != 8 || string(reply.Elems[3].Text) != adminapi.VerdictAgree {
 			t.Errorf("RAFT DIGEST answers %v", reply)
 		}
 		for _, m := range all {
@@ -100,7 +100,7 @@ func TestOddNodeStops(t *testing.T) {
 				writeSome(t, master, 100)
 				testkit.Eventually(t, soon, "the others agree", func() error {
 					for _, m := range rest {
-						if s := m.digests(); s.Verdict != respserver.VerdictAgree || m.node.audit.Stats().Differs {
+						if s := m.digests(); s.Verdict != adminapi.VerdictAgree || m.node.audit.Stats().Differs {
 							return fmt.Errorf("%s: %+v", m.cfg.NodeID, s)
 						}
 					}
@@ -124,7 +124,7 @@ func TestTwoDigestsRaiseAnAlarm(t *testing.T) {
 		for _, m := range others(all, gone) {
 			testkit.Eventually(t, soon, m.cfg.NodeID+" raises an alarm", func() error {
 				s := m.digests()
-				return testkit.Check(s.Verdict == respserver.VerdictDiffer && m.node.audit.Stats().Differs &&
+				return testkit.Check(s.Verdict == adminapi.VerdictDiffer && m.node.audit.Stats().Differs &&
 					strings.Contains(m.log.String(), "digests differ"), "%+v", s)
 			})
 		}
@@ -139,11 +139,11 @@ func TestLoneNodeChecksItself(t *testing.T) {
 	writeSome(t, m, 50)
 	testkit.Eventually(t, soon, "a checkpoint", func() error {
 		s := m.digests()
-		return testkit.Check(s.Verdict == respserver.VerdictAgree && len(s.Nodes) == 1, "%+v", s)
+		return testkit.Check(s.Verdict == adminapi.VerdictAgree && len(s.Nodes) == 1, "%+v", s)
 	})
 	off := single(t, "digest-every", "0")
 	writeSome(t, off, 50)
-	if s := off.digests(); s.Verdict != respserver.VerdictNone || s.Index != 0 || len(s.Nodes) != 0 {
+	if s := off.digests(); s.Verdict != adminapi.VerdictNone || s.Index != 0 || len(s.Nodes) != 0 {
 		t.Errorf("without checkpoints: %+v", s)
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 const (
@@ -151,7 +151,7 @@ func (s *handovers) wait(ctx context.Context) {
 }
 
 // command is FAILOVER: it begins a handover, or aborts one.
-func (s *handovers) command(r respserver.FailoverRequest) error {
+func (s *handovers) command(r adminapi.FailoverRequest) error {
 	if r.Abort {
 		if _, err := s.n.roles.report(mastership.Abort{}); err != nil {
 			return resp.ErrNoFailover
@@ -248,7 +248,7 @@ func (m membership) Transfer(ctx context.Context, id string) error {
 
 // changeSelf changes the membership of this node, the master. It hands over first, and the
 // new master makes the change. Without a successor the change is made here.
-func (m membership) changeSelf(ctx context.Context, c *respserver.MemberChange) error {
+func (m membership) changeSelf(ctx context.Context, c *adminapi.MemberChange) error {
 	n := m.n
 	if _, err := n.handovers.successor(""); errors.Is(err, errNoSuccessor) {
 		return m.make(ctx, c)
@@ -261,9 +261,9 @@ func (m membership) changeSelf(ctx context.Context, c *respserver.MemberChange) 
 	}
 	order := []string{orderReplace, c.ID, c.With}
 	switch c.Kind {
-	case respserver.RemoveMember:
+	case adminapi.RemoveMember:
 		order = []string{orderRemove, c.ID}
-	case respserver.DemoteMember:
+	case adminapi.DemoteMember:
 		order = []string{orderDemote, c.ID}
 	default:
 	}

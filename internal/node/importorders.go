@@ -13,21 +13,21 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/wake"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
-var _ respserver.Importer = (*imports)(nil)
+var _ adminapi.Importer = (*imports)(nil)
 
 // Barred is why clients cannot write to the cluster.
 func (m *imports) Barred() error { return command.Barred(m.n.state.Import(), m.n.state.Fence()) }
 
 // Start looks at everything that the Redis has, and follows it if all of that can be taken.
-func (m *imports) Start(ctx context.Context, from respserver.ImportSource) (remark string, err error) {
+func (m *imports) Start(ctx context.Context, from adminapi.ImportSource) (remark string, err error) {
 	if !m.n.roles.Role().Master {
 		return "", membership{m.n}.elsewhere("begin an import")
 	}
@@ -356,20 +356,20 @@ var phases = map[store.ImportPhase]struct{ name, next string }{
 const behindBound = time.Second
 
 // Status says how far the import is. Only the master knows whether it is connected.
-func (m *imports) Status(ctx context.Context) []respserver.Pair {
+func (m *imports) Status(ctx context.Context) []adminapi.Pair {
 	now := m.n.state.Import()
 	switch {
 	case now == nil:
-		return []respserver.Pair{{Name: "phase", Value: "none"}}
+		return []adminapi.Pair{{Name: "phase", Value: "none"}}
 	case now.IsStandby():
-		return []respserver.Pair{{Name: "phase", Value: "none"}, {Name: "next", Value: "This cluster has to do with another one: see STANDBY STATUS."}}
+		return []adminapi.Pair{{Name: "phase", Value: "none"}, {Name: "next", Value: "This cluster has to do with another one: see STANDBY STATUS."}}
 	}
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
 	phase := phases[now.Phase]
 	if now.Phase == store.ImportFollowing && isFenced(now, now.Source) {
 		phase.name, phase.next = "taking back", "The cut-over has failed. The Redis takes writes again as soon as it can be reached."
 	}
-	list := []respserver.Pair{
+	list := []adminapi.Pair{
 		{Name: "phase", Value: phase.name},
 		{Name: "redis", Value: now.Source},
 		{Name: "keys-copied", Value: number(now.Keys)},
@@ -379,36 +379,36 @@ func (m *imports) Status(ctx context.Context) []respserver.Pair {
 		list = append(list, m.progress(ctx, now)...)
 	}
 	if now.Problem != "" {
-		list = append(list, respserver.Pair{Name: "trouble", Value: now.Problem})
+		list = append(list, adminapi.Pair{Name: "trouble", Value: now.Problem})
 	}
 	if open := openFences(now); len(open) > 0 {
 		var addrs []string
 		for _, f := range open {
 			addrs = append(addrs, f.Addr)
 		}
-		list = append(list, respserver.Pair{Name: "refuse-writes", Value: strings.Join(addrs, " ")})
+		list = append(list, adminapi.Pair{Name: "refuse-writes", Value: strings.Join(addrs, " ")})
 	}
-	return append(list, respserver.Pair{Name: "next", Value: phase.next})
+	return append(list, adminapi.Pair{Name: "next", Value: phase.next})
 }
 
 // progress says whether there is a connection, and what the cluster lacks.
-func (m *imports) progress(ctx context.Context, now *store.Import) (list []respserver.Pair) {
+func (m *imports) progress(ctx context.Context, now *store.Import) (list []adminapi.Pair) {
 	if trouble := m.trouble.Load(); trouble != nil {
-		return []respserver.Pair{{Name: "trouble", Value: *trouble}, {Name: "missing", Value: m.missing(now)}}
+		return []adminapi.Pair{{Name: "trouble", Value: *trouble}, {Name: "missing", Value: m.missing(now)}}
 	}
 	switch {
 	case now.Phase == store.ImportCopying:
 		return nil
 	case !now.Streams():
-		return []respserver.Pair{{
+		return []adminapi.Pair{{
 			Name: "cut-over", Value: fmt.Sprintf("nobody can write for about %v, in which all keys are read once more", m.passTakes()),
 		}}
 	}
 	behind, err := m.behind(ctx, now)
 	if err != nil {
-		return []respserver.Pair{{Name: "trouble", Value: err.Error()}}
+		return []adminapi.Pair{{Name: "trouble", Value: err.Error()}}
 	}
-	return []respserver.Pair{{Name: "bytes-behind", Value: strconv.FormatInt(behind, 10)}}
+	return []adminapi.Pair{{Name: "bytes-behind", Value: strconv.FormatInt(behind, 10)}}
 }
 
 // behind is how much of the stream of the Redis is not applied yet, in bytes.

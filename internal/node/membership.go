@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // membership shows and changes the members of the cluster, for the command RAFT.
 type membership struct{ n *Node }
 
-var _ respserver.Members = membership{}
+var _ adminapi.Members = membership{}
 
 // How long a change may take. A replacement waits until the new node has caught up.
 const (
@@ -25,14 +25,14 @@ const (
 )
 
 // Status is what RAFT STATUS shows of this node.
-func (m membership) Status() []respserver.Pair {
+func (m membership) Status() []adminapi.Pair {
 	v, s := m.n.raft.View(), m.n.raft.Stats()
 	number := func(v uint64) string { return strconv.FormatUint(v, 10) }
 	vote := false
 	for _, id := range v.Voters {
 		vote = vote || id == v.Self
 	}
-	return []respserver.Pair{
+	return []adminapi.Pair{
 		{Name: "advice", Value: m.n.status.cluster(context.Background()).Verdict.Advice},
 		{Name: "node", Value: v.Self},
 		{Name: "cluster", Value: v.Cluster},
@@ -68,11 +68,11 @@ func leaseText(s *cluster.LeaseStats) string {
 }
 
 // Members are the nodes of the latest configuration.
-func (m membership) Members() []respserver.MemberState {
+func (m membership) Members() []adminapi.MemberState {
 	v := m.n.raft.View()
-	list := make([]respserver.MemberState, 0, len(v.Members))
+	list := make([]adminapi.MemberState, 0, len(v.Members))
 	for _, c := range v.Members {
-		s := respserver.MemberState{ID: c.ID, Addr: c.Addr, Role: "learner"}
+		s := adminapi.MemberState{ID: c.ID, Addr: c.Addr, Role: "learner"}
 		if c.Voter {
 			s.Role = "voter"
 		}
@@ -91,9 +91,9 @@ func (m membership) Members() []respserver.MemberState {
 }
 
 // Change changes the membership. Only the master can.
-func (m membership) Change(ctx context.Context, c respserver.MemberChange) error {
+func (m membership) Change(ctx context.Context, c adminapi.MemberChange) error {
 	bound := changeBound
-	if c.Kind == respserver.ReplaceMember {
+	if c.Kind == adminapi.ReplaceMember {
 		bound = replaceBound
 	}
 	ctx, cancel := context.WithTimeout(ctx, bound)
@@ -110,26 +110,26 @@ func (m membership) Change(ctx context.Context, c respserver.MemberChange) error
 }
 
 // change hands over the leadership first if the change takes the vote of this node, the master.
-func (m membership) change(ctx context.Context, c *respserver.MemberChange) error {
-	takes := c.Kind == respserver.RemoveMember || c.Kind == respserver.ReplaceMember || c.Kind == respserver.DemoteMember
+func (m membership) change(ctx context.Context, c *adminapi.MemberChange) error {
+	takes := c.Kind == adminapi.RemoveMember || c.Kind == adminapi.ReplaceMember || c.Kind == adminapi.DemoteMember
 	if takes && c.ID == m.n.announcer.self.ID && m.n.roles.Role().Master {
 		return m.changeSelf(ctx, c)
 	}
 	return m.make(ctx, c)
 }
 
-func (m membership) make(ctx context.Context, c *respserver.MemberChange) error {
+func (m membership) make(ctx context.Context, c *adminapi.MemberChange) error {
 	raft := m.n.raft.Membership()
 	switch c.Kind {
-	case respserver.AddMember:
+	case adminapi.AddMember:
 		return raft.Add(ctx, c.ID, c.Addr)
-	case respserver.RemoveMember:
+	case adminapi.RemoveMember:
 		return raft.Remove(ctx, c.ID)
-	case respserver.ReplaceMember:
+	case adminapi.ReplaceMember:
 		return raft.Replace(ctx, c.ID, c.With)
-	case respserver.DemoteMember:
+	case adminapi.DemoteMember:
 		return raft.Demote(ctx, c.ID)
-	case respserver.PromoteMember:
+	case adminapi.PromoteMember:
 		return raft.Promote(ctx, c.ID)
 	}
 	return fmt.Errorf("no change of the membership has the number %d", c.Kind)

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/frontend/notify"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
@@ -165,7 +166,8 @@ func (n *Node) build(cfg *Config) error {
 		return err
 	}
 	n.cluster.n = n
-	table, err := dataTable(&n.cluster)
+	var admin adminapi.Config // filled in below, because its components need the table
+	table, err := dataTable(&n.cluster, &admin)
 	if err != nil {
 		return fmt.Errorf("command table: %w", err)
 	}
@@ -189,6 +191,7 @@ func (n *Node) build(cfg *Config) error {
 	if err := n.openServers(n.settings.Config(), table); err != nil { // with the ports that are listened on
 		return err
 	}
+	admin = n.adminConfig()
 	n.settings.OnSubmit(n.submitSettings)
 	n.settings.OnChange(n.tuneServers)
 	n.settings.OnChange(n.certs.look)

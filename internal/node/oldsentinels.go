@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -273,7 +273,7 @@ func addrOf(m *store.Member) string {
 }
 
 // startSource finds out which Redis an import is to follow.
-func (o otherServers) startSource(ctx context.Context, from respserver.ImportSource) (*store.Import, error) {
+func (o otherServers) startSource(ctx context.Context, from adminapi.ImportSource) (*store.Import, error) {
 	next := &store.Import{Phase: store.ImportCopying, Source: from.Addr}
 	switch {
 	case from.Cluster:

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
@@ -60,14 +61,14 @@ func (n *Node) order(ctx context.Context, words []string) (uint64, error) {
 }
 
 // membershipOrder is the change of the membership that an order asks for, if it is such an order.
-func membershipOrder(words []string) (c respserver.MemberChange, ok bool) {
+func membershipOrder(words []string) (c adminapi.MemberChange, ok bool) {
 	switch {
 	case len(words) == 2 && words[0] == orderRemove:
-		return respserver.MemberChange{Kind: respserver.RemoveMember, ID: words[1]}, true
+		return adminapi.MemberChange{Kind: adminapi.RemoveMember, ID: words[1]}, true
 	case len(words) == 2 && words[0] == orderDemote:
-		return respserver.MemberChange{Kind: respserver.DemoteMember, ID: words[1]}, true
+		return adminapi.MemberChange{Kind: adminapi.DemoteMember, ID: words[1]}, true
 	case len(words) == 3 && words[0] == orderReplace:
-		return respserver.MemberChange{Kind: respserver.ReplaceMember, ID: words[1], With: words[2]}, true
+		return adminapi.MemberChange{Kind: adminapi.ReplaceMember, ID: words[1], With: words[2]}, true
 	}
 	return c, false
 }

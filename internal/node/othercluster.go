@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -54,7 +54,7 @@ const (
 	// findBound is for one address that may lead to the master of the other cluster.
 	findBound = 2 * time.Second
 	// maxNodes limits the addresses that are stored for the other cluster and that are sent to it.
-	maxNodes = respserver.MaxNodes
+	maxNodes = adminapi.MaxNodes
 )
 
 var (

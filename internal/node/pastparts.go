@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ops/backup"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // pastParts gives the log and the state of this node to programs on other machines, which save them.
@@ -22,7 +22,7 @@ type pastParts struct {
 	idle  *time.Timer   // closes the state
 }
 
-var _ respserver.Past = (*pastParts)(nil)
+var _ adminapi.BackupSource = (*pastParts)(nil)
 
 const (
 	partBytes = 1 << 20
@@ -34,11 +34,11 @@ const (
 // errOtherReader is why a part of a state is refused.
 var errOtherReader = errors.New("the state is not open any more: another program reads one, or this one was too slow")
 
-// Log returns committed entries. The log may have lost them, or not have them yet.
-func (p *pastParts) Log(from uint64) (respserver.LogPart, error) {
+// ReadLog returns committed entries. The log may have lost them, or not have them yet.
+func (p *pastParts) ReadLog(from uint64) (adminapi.LogChunk, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	part := respserver.LogPart{Cluster: p.n.raft.View().Cluster, Last: p.from.Last()}
+	part := adminapi.LogChunk{Cluster: p.n.raft.View().Cluster, Last: p.from.Last()}
 	for size := 0; from <= part.Last && size < partBytes; from++ {
 		e, err := p.from.Entry(from)
 		if errors.Is(err, backup.ErrGone) {
@@ -47,14 +47,14 @@ func (p *pastParts) Log(from uint64) (respserver.LogPart, error) {
 		if err != nil {
 			return part, err
 		}
-		part.Entries = append(part.Entries, respserver.LogEntry{Term: e.Term, Type: e.Type, At: e.At, Data: e.Data})
+		part.Entries = append(part.Entries, adminapi.LogEntry{Term: e.Term, Type: e.Type, At: e.At, Data: e.Data})
 		size += len(e.Data)
 	}
 	return part, nil
 }
 
-// State returns the next part of a state.
-func (p *pastParts) State(ctx context.Context, offset int64) (part respserver.StatePart, err error) {
+// ReadSnapshot returns the next part of a state.
+func (p *pastParts) ReadSnapshot(ctx context.Context, offset int64) (part adminapi.SnapshotChunk, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if offset == 0 {
@@ -69,7 +69,7 @@ func (p *pastParts) State(ctx context.Context, offset int64) (part respserver.St
 	data := make([]byte, partBytes)
 	n, err := io.ReadFull(p.state.Contents, data)
 	p.at += int64(n)
-	part = respserver.StatePart{Index: p.state.Index, Term: p.state.Term, At: p.state.At, Data: data[:n]}
+	part = adminapi.SnapshotChunk{Index: p.state.Index, Term: p.state.Term, At: p.state.At, Data: data[:n]}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = nil
 	}

@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -47,7 +47,7 @@ var errStranger = errors.New("an operator has fenced this cluster, and has not s
 var errBehind = errors.New("the other cluster answers, and not all of its keys are here yet: try again in a moment")
 
 // Promote has this cluster take over from the one that it follows.
-func (s standby) Promote(ctx context.Context, say respserver.Promotion) error {
+func (s standby) Promote(ctx context.Context, say adminapi.PromoteOptions) error {
 	if !s.n.roles.Role().Master {
 		return membership{s.n}.elsewhere("promote the standby")
 	}
@@ -84,7 +84,7 @@ func (s standby) Promote(ctx context.Context, say respserver.Promotion) error {
 }
 
 // byPlan promotes the cluster such that nothing is lost.
-func (s standby) byPlan(ctx context.Context, say respserver.Promotion) error {
+func (s standby) byPlan(ctx context.Context, say adminapi.PromoteOptions) error {
 	other, err := s.awaitSource(ctx)
 	if err != nil {
 		return err
@@ -182,7 +182,7 @@ func (s standby) takeOver(ctx context.Context, c *psyncclient.Client, order []st
 	var last uint64
 	s.n.state.View(0, 0, func(r *store.Reader) { last = r.System().Ops })
 	at := s.n.fsm.Instant()
-	return respserver.Mark(s.n.replication, last), s.change(ctx, func(now *store.Import) error {
+	return adminapi.StreamMark(s.n.replication.History(), last), s.change(ctx, func(now *store.Import) error {
 		if now.Phase != store.ImportFenced {
 			return errImportEnded
 		}
@@ -230,7 +230,7 @@ func (s standby) consent(failed error, complete, since int64) error {
 
 // early returns an error if sessions would end early after a promotion, unless an operator agrees. ahead is how far
 // cluster time here is ahead of that by which their deadlines were made, ms.
-func early(ahead int64, say respserver.Promotion) error {
+func early(ahead int64, say adminapi.PromoteOptions) error {
 	if say.Early || ahead <= status.MaxAhead {
 		return nil
 	}
@@ -240,7 +240,7 @@ func early(ahead int64, say respserver.Promotion) error {
 
 // alone has this cluster take the writes, whatever the other one does, which has not answered. What that one has
 // accepted since some instant may be missing.
-func (s standby) alone(ctx context.Context, silent error, say respserver.Promotion) error {
+func (s standby) alone(ctx context.Context, silent error, say adminapi.PromoteOptions) error {
 	ctx, cancel := context.WithTimeout(ctx, cutBound)
 	defer cancel()
 	return s.change(ctx, func(now *store.Import) error {
@@ -254,7 +254,7 @@ func (s standby) alone(ctx context.Context, silent error, say respserver.Promoti
 }
 
 // reclaim has a fenced cluster take over from the one that has its sessions, if that does not answer.
-func (s standby) reclaim(ctx context.Context, f *store.Fence, say respserver.Promotion) error {
+func (s standby) reclaim(ctx context.Context, f *store.Fence, say adminapi.PromoteOptions) error {
 	if f.Cluster == "" {
 		return errStranger
 	}
@@ -382,7 +382,7 @@ func (s standby) close(ctx context.Context, other *otherCluster, now *store.Impo
 	case s.n.state.Fence().Stands():
 		return nil
 	case isUnaware(other.tells, s.n.clusterID()) && other.moves > now.Moves: // it has taken over since, and perhaps cannot say so
-		return s.Fence(ctx, respserver.FenceOrder{Where: other.nodes, Cluster: other.id, Forked: true, Since: now.Complete})
+		return s.Fence(ctx, adminapi.FenceRequest{Addrs: other.nodes, Cluster: other.id, Forked: true, Since: now.Complete})
 	case !now.Forked && other.where != "" && !other.forked:
 		return nil // it has refused writes since the promotion
 	}

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -99,7 +99,7 @@ func TestTheLastPromotionStands(t *testing.T) {
 		now.Phase, now.Forked, now.Sentinel = store.ImportTaken, true, []string{testkit.Loopback(testkit.Ports(t))}
 	})
 	first.lose(t)
-	if err := first.Promote(t.Context(), respserver.Promotion{Since: first.n.state.Fence().At}); err != nil {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.n.state.Fence().At}); err != nil {
 		t.Fatal(err)
 	}
 	before := store.Import{Way: store.ImportStandby, Phase: store.ImportTaken, Moves: 1} // a cluster that has heard of that need not know this

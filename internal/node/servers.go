@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -18,7 +19,7 @@ import (
 
 // logTable has the commands that can be in the log, for who only reads that.
 func logTable() (*command.Table, error) {
-	table, err := dataTable(nil)
+	table, err := dataTable(nil, &adminapi.Config{})
 	if err != nil {
 		return nil, fmt.Errorf("command table: %w", err)
 	}
@@ -26,7 +27,7 @@ func logTable() (*command.Table, error) {
 }
 
 // dataTable joins the commands of the data port, and of the one for clients of Redis Cluster.
-func dataTable(src clusterapi.Source) (*command.Table, error) {
+func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, error) {
 	var table *command.Table
 	table, err := command.Join(
 		command.DataSpecs(respserver.MemorySpecs()...),
@@ -38,6 +39,7 @@ func dataTable(src clusterapi.Source) (*command.Table, error) {
 		respserver.PubSubSpecs(),
 		command.PublishSpecs(),
 		respserver.ServerSpecs(),
+		adminapi.Commands(admin),
 		respserver.ClusterSpecs(clusterapi.Commands(src)...),
 	)
 	return table, err
@@ -104,6 +106,20 @@ func stillScripted(table *command.Table, renamed []config.Rename) (names []strin
 	return names
 }
 
+// adminConfig returns the components behind the operator commands.
+func (n *Node) adminConfig() adminapi.Config {
+	return adminapi.Config{
+		Members:    membership{n},
+		Digests:    n.audit,
+		Backup:     &n.past,
+		Importer:   &n.imports,
+		Standby:    standby{&n.imports},
+		Failover:   n.handovers.command,
+		StatusJSON: n.status.json,
+		Skip:       n.fatal.skip,
+	}
+}
+
 // dataPort is what the server of the data port is built from.
 func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserver.Identity, tuning respserver.Tuning) respserver.Config {
 	return respserver.Config{
@@ -124,23 +140,16 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 		Settings:    configCommand{n.settings, n},
 		Users:       &n.users,
 		UserFile:    n.users.file(),
-		Members:     membership{n},
 		Joiner:      joiner{n},
-		Import:      &n.imports,
 		Upstream:    n.upstream,
 		Info:        n,
-		Digests:     n.audit,
-		Past:        &n.past,
 		Hub:         n.channels,
 		Messages:    n.messages,
-		Standby:     standby{&n.imports},
 		Tracking:    n.tracked,
 		Delays:      n.delays,
 		Waits:       n.waits,
 		Shutdown:    n.stopping.shutdown,
-		Failover:    n.handovers.command,
-		Status:      n.status.json,
-		Skip:        n.fatal.skip,
+		WriteGuard:  n.imports.Barred,
 		Outage:      n.status.outage,
 		NoMemory:    n.memory.refusal,
 		Level:       n.fsm.Level,

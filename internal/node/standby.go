@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -24,7 +24,7 @@ import (
 // docs/adr/0049-standby.md.
 type standby struct{ *imports }
 
-var _ respserver.Standby = standby{}
+var _ adminapi.Standby = standby{}
 
 // heardBound is how long a cluster waits until the one that it wants to follow knows that it has heard of the
 // promotion there.
@@ -149,7 +149,7 @@ func (s standby) Stop(ctx context.Context) (remark string, err error) {
 }
 
 // Fence changes the fence of this cluster.
-func (s standby) Fence(ctx context.Context, o respserver.FenceOrder) error {
+func (s standby) Fence(ctx context.Context, o adminapi.FenceRequest) error {
 	switch {
 	case !s.n.roles.Role().Master:
 		return membership{s.n}.elsewhere("change the fence")
@@ -163,7 +163,7 @@ func (s standby) Fence(ctx context.Context, o respserver.FenceOrder) error {
 	if o.After != nil {
 		number = *o.After
 	}
-	next := &store.Fence{Where: strings.Join(o.Where, " "), Cluster: o.Cluster, Mark: o.Mark, Forked: o.Forked, At: o.Since, Moves: o.Moves}
+	next := &store.Fence{Where: strings.Join(o.Addrs, " "), Cluster: o.Cluster, Mark: o.Mark, Forked: o.Forked, At: o.Since, Moves: o.Moves}
 	err := s.submit(ctx, command.FenceSet(number, next))
 	if err == nil {
 		s.n.log.Warn("the fence of this cluster has changed", "sessions at", cmp.Or(next.Where, "this cluster"))
@@ -188,7 +188,7 @@ func untold(now *store.Import) string {
 }
 
 // Status says which part this cluster has beside another one. Other clusters read it, too.
-func (s standby) Status() []respserver.Pair {
+func (s standby) Status() []adminapi.Pair {
 	var list pairList
 	fence, now := s.n.state.Fence(), s.n.state.Import()
 	switch {
@@ -224,10 +224,10 @@ func (s standby) Status() []respserver.Pair {
 	return list
 }
 
-type pairList []respserver.Pair
+type pairList []adminapi.Pair
 
 func (l *pairList) add(name, value string) {
-	*l = append(*l, respserver.Pair{Name: name, Value: value})
+	*l = append(*l, adminapi.Pair{Name: name, Value: value})
 }
 
 func (s standby) fenced(l *pairList, f *store.Fence) {
@@ -271,7 +271,7 @@ func (s standby) phase(list *pairList, now *store.Import) {
 	if text := s.trouble.Load(); text != nil && s.n.roles.Role().Master {
 		trouble = cmp.Or(trouble, *text)
 	}
-	if err := early(now.Ahead, respserver.Promotion{}); trouble == "" && now.Follows() && err != nil {
+	if err := early(now.Ahead, adminapi.PromoteOptions{}); trouble == "" && now.Follows() && err != nil {
 		trouble = err.Error()
 	}
 	if trouble != "" {

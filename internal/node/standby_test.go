@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -64,7 +64,7 @@ func TestOtherClustersAreOpenedAfterAPromotionThatHasFailed(t *testing.T) {
 		t.Error("a late fence has closed the other cluster")
 	}
 
-	if err := s.Promote(t.Context(), respserver.Promotion{}); err != nil {
+	if err := s.Promote(t.Context(), adminapi.PromoteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	here := testkit.MustDial(t, other.DataAddr().String())
@@ -134,8 +134,8 @@ func (d *dataCentre) follow(t *testing.T, other *dataCentre) {
 }
 
 // agrees is what an operator says who gives up what the other cluster has accepted and this one lacks.
-func (d *dataCentre) agrees() respserver.Promotion {
-	return respserver.Promotion{Since: d.n.state.Import().Complete}
+func (d *dataCentre) agrees() adminapi.PromoteOptions {
+	return adminapi.PromoteOptions{Since: d.n.state.Import().Complete}
 }
 
 // isAbout reports whether an instant of one cluster, ms, is one of another cluster of this machine.
@@ -150,7 +150,7 @@ func (d *dataCentre) leave(t *testing.T) {
 
 func (d *dataCentre) promote(t *testing.T) {
 	t.Helper()
-	if err := d.Promote(t.Context(), respserver.Promotion{}); err != nil {
+	if err := d.Promote(t.Context(), adminapi.PromoteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -231,7 +231,7 @@ func TestFencedClustersTakeOverAgain(t *testing.T) {
 	second.follow(t, first)
 	second.promote(t)
 	fence := first.n.state.Fence()
-	if err := first.Promote(t.Context(), respserver.Promotion{Since: fence.At}); err == nil || !strings.Contains(err.Error(), "answers") {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: fence.At}); err == nil || !strings.Contains(err.Error(), "answers") {
 		t.Errorf("it takes over from a cluster that answers: %v", err)
 	}
 	gone := *fence
@@ -239,11 +239,11 @@ func TestFencedClustersTakeOverAgain(t *testing.T) {
 	if err := first.submit(t.Context(), command.FenceSet(fence.Number, &gone)); err != nil {
 		t.Fatal(err)
 	}
-	if err := first.Promote(t.Context(), respserver.Promotion{}); err == nil || !strings.HasPrefix(err.Error(), "NOSOURCE ") {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{}); err == nil || !strings.HasPrefix(err.Error(), "NOSOURCE ") {
 		t.Errorf("it takes over without consent: %v", err)
 	}
 	first.refuses(t, gone.Where)
-	if err := first.Promote(t.Context(), respserver.Promotion{Since: first.n.state.Fence().At}); err != nil {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.n.state.Fence().At}); err != nil {
 		t.Fatal(err)
 	}
 	first.app.MustDo(t, "SET", "k", "w")

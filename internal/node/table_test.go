@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/internal/testkit/reference"
 	"github.com/holdfast/holdfast/internal/testkit/script"
@@ -27,7 +28,7 @@ func (noView) Failover() error { return nil }
 // tables are the joined tables of both ports.
 func tables(tb testing.TB) map[string]*command.Table {
 	tb.Helper()
-	data, err := dataTable(nil)
+	data, err := dataTable(nil, &adminapi.Config{})
 	if err != nil {
 		tb.Fatal(err)
 	}

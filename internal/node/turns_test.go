@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // turns are two clusters that take over from each other, and what the sessions must be.
@@ -56,7 +56,7 @@ func (p *turns) order(t *testing.T, r *rand.Rand) {
 	order, err := "stop", error(nil)
 	switch r.IntN(5) {
 	case 0, 1:
-		order, err = "promote", next.Promote(t.Context(), respserver.Promotion{})
+		order, err = "promote", next.Promote(t.Context(), adminapi.PromoteOptions{})
 	case 2, 3:
 		order, err = "start", next.Follow(t.Context(), []string{now.addr}, false)
 	case 4:

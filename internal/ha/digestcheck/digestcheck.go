@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -46,7 +46,7 @@ type Auditor struct {
 	}
 }
 
-var _ respserver.Digests = (*Auditor)(nil)
+var _ adminapi.DigestSource = (*Auditor)(nil)
 
 // Stats are figures for metrics.
 type Stats struct {
@@ -220,32 +220,32 @@ func (a *Auditor) Stats() Stats {
 }
 
 // Digests is what RAFT DIGEST shows: the comparison at the last checkpoint.
-func (a *Auditor) Digests() respserver.DigestStatus {
+func (a *Auditor) Digests() adminapi.DigestStatus {
 	voters := a.cfg.Cluster.View().Voters
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	own, ok := a.mu.own.latest()
-	s := respserver.DigestStatus{Verdict: respserver.VerdictNone, Agreed: a.mu.stats.Agreed}
+	s := adminapi.DigestStatus{Verdict: adminapi.VerdictNone, Agreed: a.mu.stats.Agreed}
 	if !ok {
 		return s
 	}
 	others := a.othersAtLocked(own.index)
 	s.Index = own.index
-	s.Nodes = []respserver.NodeDigest{own.of(a.cfg.Self)}
+	s.Nodes = []adminapi.NodeDigest{own.of(a.cfg.Self)}
 	for _, id := range slices.Sorted(maps.Keys(others)) {
 		s.Nodes = append(s.Nodes, others[id].of(id))
 	}
 	switch v := judge(a.cfg.Self, own, others, voters); {
 	case v.outvoted, len(v.differ) > 0, own.running != own.computed:
-		s.Verdict = respserver.VerdictDiffer
+		s.Verdict = adminapi.VerdictDiffer
 	case v.majority:
-		s.Verdict = respserver.VerdictAgree
+		s.Verdict = adminapi.VerdictAgree
 	default:
-		s.Verdict = respserver.VerdictWaiting
+		s.Verdict = adminapi.VerdictWaiting
 	}
 	return s
 }
 
-func (d digests) of(id string) respserver.NodeDigest {
-	return respserver.NodeDigest{ID: id, Found: hex64(d.computed), Kept: hex64(d.running)}
+func (d digests) of(id string) adminapi.NodeDigest {
+	return adminapi.NodeDigest{ID: id, Computed: hex64(d.computed), Running: hex64(d.running)}
 }

@@ -1,0 +1,111 @@
+// Package adminapi implements the operator commands of the data port: RAFT, IMPORT, STANDBY and
+// FAILOVER. It parses arguments and formats replies, and delegates the work to the interfaces in
+// Config. It does not depend on the server.
+//
+// An error returned by any of these interfaces is sent to the client with the prefix "ERR ", unless
+// it is a resp.Error. A warning is an optional sentence that is appended to the OK reply.
+package adminapi
+
+import (
+	"context"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
+
+// Config holds the components that execute the commands. A command whose component is nil fails.
+type Config struct {
+	Members  Members
+	Digests  DigestSource
+	Backup   BackupSource
+	Importer Importer
+	Standby  Standby
+	// Failover starts or aborts a handover. It is nil if there is no node to hand over to.
+	Failover func(r FailoverRequest) error
+	// StatusJSON returns the reply to RAFT STATUS JSON. It may block to query other nodes. It must
+	// be set if Members is.
+	StatusJSON func(ctx context.Context) []byte
+	// Skip implements RAFT SKIP. The members listed in without need not respond.
+	Skip func(ctx context.Context, request string, without []string) error
+}
+
+// Conn is a client connection. The server must pass one to the handlers as their command.Conn.
+type Conn interface {
+	command.Conn
+	// Context is canceled when the connection closes.
+	Context() context.Context
+	// Outcome returns the reply to a change that finished with err. If the change is in doubt, or
+	// ctx interrupted it, the connection is closed after the reply.
+	Outcome(ctx context.Context, err error) resp.Value
+	// KeepDuringHandover lets a handover complete without draining this connection, until release
+	// is called.
+	KeepDuringHandover() (release func())
+	// Save takes a snapshot and returns the reply, like SAVE.
+	Save() resp.Value
+}
+
+// Pair is a named value in a status reply.
+type Pair = config.Setting
+
+// Commands returns the specs of the operator commands. The handlers read cfg on every call, so the
+// caller may fill it in after building the command table, but before serving clients.
+func Commands(cfg *Config) []*command.Spec {
+	a := api{cfg}
+	return []*command.Spec{a.failoverSpec(), a.raftSpec(), a.importSpec(), a.standbySpec()}
+}
+
+type api struct{ cfg *Config }
+
+type handler func(c Conn, args [][]byte) resp.Value
+
+const adminFlags = command.FlagAdmin | command.FlagNoScript | command.FlagStale
+
+// stateSpec returns the spec of a subcommand that depends on the replicated state, and is therefore
+// rejected while the node is loading.
+func stateSpec(name string, arity int, syntax, summary string, h handler) *command.Spec {
+	return &command.Spec{
+		Name: name, Arity: arity, Flags: adminFlags | command.FlagNoMulti, Since: "1.0.0", Group: "server",
+		Complexity: "O(1)", Syntax: syntax, Summary: summary, Newer: true, PerNode: true,
+		Do: command.Locally(func(c command.Conn, args [][]byte) resp.Value { return h(c.(Conn), args) }),
+	}
+}
+
+// nodeSpec is like stateSpec, but the subcommand is also allowed while the node is loading.
+func nodeSpec(name string, arity int, syntax, summary string, h handler) *command.Spec {
+	s := stateSpec(name, arity, syntax, summary, h)
+	s.Flags |= command.FlagLoading
+	return s
+}
+
+// container returns a container command with the given subcommands and HELP.
+func container(name, summary string, sub ...*command.Spec) *command.Spec {
+	s := &command.Spec{
+		Name: name, Arity: -2, Group: "server", Since: "1.0.0", Complexity: "Depends on subcommand.",
+		Summary: summary, Newer: true, Sub: sub,
+	}
+	help := command.HelpSpec(s, "1.0.0")
+	help.Newer = true
+	s.Sub = append(s.Sub, help)
+	return s
+}
+
+func isKeyword(arg []byte, keyword string) bool { return strings.EqualFold(string(arg), keyword) }
+
+func statusReply(pairs []Pair) resp.Value {
+	elems := make([]resp.Value, 0, 2*len(pairs))
+	for _, p := range pairs {
+		elems = append(elems, resp.BulkString(p.Name), resp.BulkString(p.Value))
+	}
+	return resp.Map(elems...)
+}
+
+func changeReply(c Conn, err error) resp.Value { return c.Outcome(c.Context(), err) }
+
+func warningReply(c Conn, warning string, err error) resp.Value {
+	if err == nil && warning != "" {
+		return resp.Simple("OK, but " + warning)
+	}
+	return changeReply(c, err)
+}

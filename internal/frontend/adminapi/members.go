@@ -1,0 +1,51 @@
+package adminapi
+
+import "context"
+
+// Members reports and changes the cluster membership. A change that fails with resp.ErrInDoubt may
+// still take effect.
+type Members interface {
+	// Status returns the fields of RAFT STATUS. It may block to query other nodes.
+	Status() []Pair
+	// Members returns all members, sorted by ID. It must be cheap.
+	Members() []MemberState
+	// Change applies a membership change and waits for it to complete.
+	Change(ctx context.Context, c MemberChange) error
+	// Transfer hands leadership to the given node, or to any node if id is empty, and waits until
+	// that node is master.
+	Transfer(ctx context.Context, id string) error
+	// ChangeSecret rotates the cluster secret. An empty secret selects the configured one. The old
+	// secret remains valid until the pending nodes have received the new one.
+	ChangeSecret(ctx context.Context, secret string) (pending []string, err error)
+}
+
+// MemberState is the local node's view of a member.
+type MemberState struct {
+	ID, Addr string // Addr is the Raft address
+	Role     string // leader, voter or learner
+	Self     bool
+	Contact  bool   // the member is reachable, or is the local node
+	Age      int64  // milliseconds since the last response
+	Applied  uint64 // applied index in the last response
+	Acked    uint64 // highest acknowledged log index; 0 unless the local node is the leader
+}
+
+// ChangeKind is the type of a membership change.
+type ChangeKind int
+
+// Membership change types.
+const (
+	AddMember     ChangeKind = iota + 1 // add ID at Addr, as a learner until it has caught up
+	RemoveMember                        // remove ID
+	ReplaceMember                       // replace ID with the node With
+	DemoteMember                        // make ID a learner
+	PromoteMember                       // make ID a voter
+)
+
+// MemberChange describes a membership change.
+type MemberChange struct {
+	Kind ChangeKind
+	ID   string
+	Addr string // Raft address of an added node
+	With string // ID of the replacement node
+}

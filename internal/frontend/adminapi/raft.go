@@ -1,0 +1,144 @@
+package adminapi
+
+import (
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
+
+func (a api) raftSpec() *command.Spec {
+	change := func(kind ChangeKind) handler {
+		return a.withMembers(func(c Conn, args [][]byte) resp.Value { return a.changeMember(c, kind, args) })
+	}
+	snapshot := nodeSpec("snapshot", 2, "", "Takes a snapshot and compacts the log.",
+		func(c Conn, _ [][]byte) resp.Value { return c.Save() })
+	snapshot.Complexity = "O(N) where N is the total number of keys in all databases"
+	secret := nodeSpec("secret", -2, "[secret]", "Rotates the cluster secret. Defaults to the configured secret.",
+		a.withMembers(a.raftSecret))
+	secret.Flags |= command.FlagSkipMonitor | command.FlagSkipSlowlog
+	digest := nodeSpec("digest", 2, "", "Compares the nodes' state digests at the last checkpoint.", a.raftDigest)
+	digest.Flags &^= command.FlagNoMulti
+	return container("raft", "A container for Raft cluster commands.",
+		nodeSpec("status", -2, "[JSON]", "Returns the node's Raft status, or the status of all nodes as JSON.",
+			a.withMembers(a.raftStatus)),
+		nodeSpec("members", 2, "", "Lists the cluster members.", a.withMembers(a.raftMembers)),
+		nodeSpec("add", 4, "id host:port", "Adds a node with an empty data directory to the cluster.", change(AddMember)),
+		nodeSpec("remove", 3, "id", "Permanently removes a node from the cluster.", change(RemoveMember)),
+		nodeSpec("replace", 4, "old new", "Waits for a new node to become a voter, then removes the old node.", change(ReplaceMember)),
+		nodeSpec("demote", 3, "id", "Demotes a voter to a learner.", change(DemoteMember)),
+		nodeSpec("promote", 3, "id", "Promotes an up-to-date learner to a voter.", change(PromoteMember)),
+		nodeSpec("transfer", -2, "[id]", "Transfers the master role to another node.", a.withMembers(a.raftTransfer)),
+		nodeSpec("read", -3, "<index | STATE offset>", "Reads a chunk of the log or of a new snapshot, for backups.", a.raftRead),
+		nodeSpec("skip", -3, "request [WITHOUT id [id ...]]", "Skips a request that crashes all nodes.", a.raftSkip),
+		secret, snapshot, digest,
+	)
+}
+
+func (a api) withMembers(h handler) handler {
+	return func(c Conn, args [][]byte) resp.Value {
+		if a.cfg.Members == nil {
+			return resp.Err(resp.ErrInternal)
+		}
+		return h(c, args)
+	}
+}
+
+func (a api) raftStatus(c Conn, args [][]byte) resp.Value {
+	switch {
+	case len(args) > 3:
+		return resp.Err(resp.Arity("raft|status"))
+	case len(args) == 3 && !isKeyword(args[2], "JSON"):
+		return resp.Err(resp.ErrSyntax)
+	case len(args) == 3:
+		return resp.Bulk(a.cfg.StatusJSON(c.Context()))
+	}
+	return statusReply(a.cfg.Members.Status())
+}
+
+func (a api) raftMembers(Conn, [][]byte) resp.Value {
+	var list []resp.Value
+	for _, m := range a.cfg.Members.Members() {
+		list = append(list, resp.Map(
+			resp.BulkString("id"), resp.BulkString(m.ID),
+			resp.BulkString("addr"), resp.BulkString(m.Addr),
+			resp.BulkString("role"), resp.BulkString(m.Role),
+			resp.BulkString("self"), resp.BulkString(yesNo(m.Self)),
+			resp.BulkString("contact"), resp.BulkString(yesNo(m.Contact)),
+			resp.BulkString("last-contact-ms"), resp.Int(m.Age),
+			resp.BulkString("applied"), resp.Int(int64(m.Applied)),
+			resp.BulkString("acked"), resp.Int(int64(m.Acked)),
+		))
+	}
+	return resp.Array(list...)
+}
+
+func yesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}
+
+func (a api) changeMember(c Conn, kind ChangeKind, args [][]byte) resp.Value {
+	change := MemberChange{Kind: kind, ID: string(args[2])}
+	switch kind {
+	case AddMember:
+		change.Addr = string(args[3])
+	case ReplaceMember:
+		change.With = string(args[3])
+	default:
+	}
+	release := c.KeepDuringHandover() // a master hands over before it is removed or demoted
+	defer release()
+	return changeReply(c, a.cfg.Members.Change(c.Context(), change))
+}
+
+// optionalArg returns the single optional argument of a subcommand, or "" if it is absent.
+func optionalArg(name string, args [][]byte) (string, error) {
+	switch {
+	case len(args) > 3:
+		return "", resp.Arity(name)
+	case len(args) == 3:
+		return string(args[2]), nil
+	}
+	return "", nil
+}
+
+// raftTransfer transfers leadership. Like all connections to the old master, this one is closed
+// after the reply.
+func (a api) raftTransfer(c Conn, args [][]byte) resp.Value {
+	id, err := optionalArg("raft|transfer", args)
+	if err != nil {
+		return resp.Err(err)
+	}
+	return changeReply(c, a.cfg.Members.Transfer(c.Context(), id))
+}
+
+func (a api) raftSkip(c Conn, args [][]byte) resp.Value {
+	if a.cfg.Skip == nil {
+		return resp.Err(resp.ErrInternal)
+	}
+	var without []string
+	if len(args) > 3 {
+		if len(args) == 4 || !isKeyword(args[3], "WITHOUT") {
+			return resp.Err(resp.ErrSyntax)
+		}
+		for _, id := range args[4:] {
+			without = append(without, string(id))
+		}
+	}
+	return changeReply(c, a.cfg.Skip(c.Context(), string(args[2]), without))
+}
+
+func (a api) raftSecret(c Conn, args [][]byte) resp.Value {
+	secret, err := optionalArg("raft|secret", args)
+	if err != nil {
+		return resp.Err(err)
+	}
+	pending, err := a.cfg.Members.ChangeSecret(c.Context(), secret)
+	if err == nil && len(pending) > 0 {
+		return resp.Simple("OK, but the old secret stays valid until these nodes have the new one: " + strings.Join(pending, ", "))
+	}
+	return changeReply(c, err)
+}
