@@ -65,11 +65,11 @@ const (
 )
 
 // Pressure is that after the last Update. It is one atomic load, and safe for concurrent use.
-func (s *Store) Pressure() Pressure { return Pressure(s.pressure.Load()) }
+func (s *Store) Pressure() Pressure { return Pressure(s.memory.pressure.Load()) }
 
 // MaxMemory is Settings.MaxMemory after the last Update. It is one atomic load, and safe for concurrent
 // use. Who sees a new limit sees the pressure that follows from it.
-func (s *Store) MaxMemory() int64 { return s.limit.Load() }
+func (s *Store) MaxMemory() int64 { return s.memory.limit.Load() }
 
 // Used is what keys and values take after the last Update, bytes: the sum of Entry.Size. It is one atomic
 // load, and so does not wait for an Update that takes long.
@@ -80,20 +80,20 @@ func (s *Store) Used() int64 { return s.used.Load() }
 func (s *Store) SetCeiling(bytes int64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	s.ceiling.Store(bytes)
+	s.memory.ceiling.Store(bytes)
 	s.weigh()
 }
 
 // Crowded reports whether keys and values take more than the ceiling. It is one atomic load, and safe
 // for concurrent use.
-func (s *Store) Crowded() bool { return s.crowded.Load() }
+func (s *Store) Crowded() bool { return s.memory.aboveCeiling.Load() }
 
 // weigh updates what Used, Pressure and Crowded say. Only what changes is written of the latter:
 // connections on all processors read it.
 func (s *Store) weigh() {
 	s.used.Store(*s.total)
-	if crowded := *s.total > s.ceiling.Load(); s.crowded.Load() != crowded {
-		s.crowded.Store(crowded)
+	if crowded := *s.total > s.memory.ceiling.Load(); s.memory.aboveCeiling.Load() != crowded {
+		s.memory.aboveCeiling.Store(crowded)
 	}
 	now, most := NoPressure, s.sys.Settings.MaxMemory
 	if most > 0 && *s.total > most && !s.sys.Import.Follows() { // a Redis that is followed evicts by itself
@@ -104,10 +104,10 @@ func (s *Store) weigh() {
 		}
 	}
 	if s.Pressure() != now {
-		s.pressure.Store(int32(now))
+		s.memory.pressure.Store(int32(now))
 	}
 	if s.MaxMemory() != most {
-		s.limit.Store(most)
+		s.memory.limit.Store(most)
 	}
 }
 
@@ -291,7 +291,7 @@ func (v *Evictor) score(e *Entry, now int64) int64 {
 	case minRecent:
 		return idle
 	case minFrequent: // of equal ones that which was not used for longer
-		return int64(maxFrequency-v.store.frequency.of(u, now))<<idleBits | idle
+		return int64(maxFrequency-v.store.memory.lfu.of(u, now))<<idleBits | idle
 	case firstDeadline:
 		return -e.deadline
 	case atRandom:

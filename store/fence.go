@@ -62,7 +62,7 @@ func ParseFence(text string) (*Fence, error) {
 
 // Fence is the fence after the last Update, nil if there never was one. It is one atomic load, and safe for
 // concurrent use.
-func (s *Store) Fence() *Fence { return s.fenced.Load() }
+func (s *Store) Fence() *Fence { return s.published.fence.Load() }
 
 // Fence is the fence, nil if there never was one.
 func (r *Reader) Fence() *Fence { return r.store.sys.Fence }

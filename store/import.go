@@ -7,47 +7,53 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
-// Import is the Redis whose data the cluster takes over, and how far that has come. It never changes:
-// each change makes another one, and replaces a slice instead of writing to it.
+// Import records the source and the progress of a data import. It is immutable: every change
+// creates a new Import and replaces slices instead of modifying them.
 type Import struct {
-	// Change grows by one with each change. A change names the one before it, so that it is made once
-	// or not at all, whatever becomes of the entry that has it.
+	// Version is incremented by every change. A change names the version it is based on, so it is
+	// applied at most once even if its log entry is proposed again.
 	Change uint64
 	Phase  ImportPhase
 	Way    ImportWay
-	Source string // host:port of the Redis that has the role of the master
-	// Sentinel has the addresses of the old Sentinels, and Name is how they call
-	// the master. Both are empty if the operator has named Source. For a standby Sentinel has the addresses
-	// of nodes of the other cluster. When this one has taken over, and the other one has heard of it, there are none.
+	Source string // host:port of the source's master
+	// Sentinel and Name are the addresses of the source's Sentinels and the master name they use.
+	// Both are empty if the operator specified Source directly. On a standby, Sentinel lists nodes
+	// of the other cluster until that cluster has learned of the promotion.
 	Sentinel []string
 	Name     string
-	Cluster  string // the id of the cluster to which Source belongs, for a standby
-	// History and Offset are the identity of the stream that Source sends, and the number of bytes of it
-	// that the keys contain. DB is the database that was selected there.
+	Cluster  string // on a standby, the ID of the source cluster
+	// ReplicationID identifies the source's replication stream. Offset is the number of stream bytes
+	// applied so far, and DB is the database selected at that offset.
 	History string
 	Offset  int64
 	DB      int
-	Keys    int64 // copied so far, or by the last copy
-	// Mark is how the cluster of Source names a state that the keys contain, and perhaps more: see replica.Place.
-	Mark string
-	// Moves counts how often the sessions have moved from one cluster to another, until Source got them, or this
-	// cluster when it has taken over. So two clusters that have taken over from each other know who was the last.
-	Moves uint64
-	// Complete is until when the keys contain everything that Source has done: ms of cluster time, 0 before
-	// all keys were copied. It may be later by now.
+	Keys    int64 // keys copied so far, or by the last full copy
+	// CompleteUntil is the cluster time (ms) up to which all writes of the source have been applied,
+	// or 0 until the initial copy is complete. It is a lower bound.
 	Complete int64
-	// Ahead is how far cluster time here was ahead of that in the cluster of Source, ms: deadlines that were made there
-	// come so much earlier here. It is 0 if it was behind.
-	Ahead int64
-	// Fence has the servers of the old installation that may refuse writes because of a cut-over.
-	// Unless the cluster takes over, they must be made to accept writes again.
+	// Fence lists the source's servers that a cutover may have made read-only. They must be made
+	// writable again unless this cluster takes over.
 	Fence   []FencedServer
-	Problem string // why the import has stopped
-	// Unaware has other clusters whose sessions have moved while they could not be reached, and which have not heard of
-	// that. A standby knows from Source whom that has to tell, and tells them when it has taken
-	// over.
+	Problem string // why the import stopped
+	Standby StandbyState
+}
+
+// StandbyState is the part of an Import that applies only if the source is a Holdfast cluster.
+type StandbyState struct {
+	// Mark identifies, in the source cluster's terms, a state that has been fully applied here.
+	// Later writes may have been applied too.
+	Mark string
+	// Moves counts how often the sessions have moved between clusters, up to the move to the source
+	// or, after a promotion, to this cluster. If two clusters have taken over from each other, it
+	// shows which did so last.
+	Moves uint64
+	// ClockSkew is how far (ms) the local cluster time was ahead of the source's, or 0 if it was
+	// behind. Keys written at the source expire that much earlier here.
+	Ahead int64
+	// Unfenced lists the clusters that were unreachable when their sessions moved away and have not
+	// been fenced yet. A standby inherits the source's list and fences them after a promotion.
 	Unaware []UnawareCluster
-	Forked  bool // a standby has taken over although Source may still take writes
+	Forked  bool // the standby was promoted while the source may still have been accepting writes
 }
 
 // FencedServer is a Redis or another cluster that may refuse writes, with its state before that.
@@ -104,7 +110,7 @@ func (i *Import) IsOver() bool { return i.Phase == ImportAborted && len(i.Fence)
 
 // Reclaims reports whether a fenced cluster takes over from the one that has its sessions. Nil does not.
 func (i *Import) Reclaims(f *Fence) bool {
-	return i.IsStandby() && i.Phase == ImportTaken && i.Cluster == f.Cluster && i.Moves == f.Moves+1
+	return i.IsStandby() && i.Phase == ImportTaken && i.Cluster == f.Cluster && i.Standby.Moves == f.Moves+1
 }
 
 // Streams reports whether Source sends every change.
@@ -125,12 +131,12 @@ func (i *Import) Encode() string {
 	if i == nil {
 		return ""
 	}
-	b := binary.AppendUvarint(binary.AppendUvarint(nil, i.Change), i.Moves)
-	b = append(b, byte(i.Phase), byte(i.Way), flag(i.Forked))
-	for _, n := range []int64{i.Offset, int64(i.DB), i.Keys, i.Complete, i.Ahead} {
+	b := binary.AppendUvarint(binary.AppendUvarint(nil, i.Change), i.Standby.Moves)
+	b = append(b, byte(i.Phase), byte(i.Way), flag(i.Standby.Forked))
+	for _, n := range []int64{i.Offset, int64(i.DB), i.Keys, i.Complete, i.Standby.Ahead} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
-	for _, text := range []string{i.Source, i.Name, i.Cluster, i.History, i.Mark, i.Problem} {
+	for _, text := range []string{i.Source, i.Name, i.Cluster, i.History, i.Standby.Mark, i.Problem} {
 		b = codec.AppendBytes(b, text)
 	}
 	b = appendTexts(b, i.Sentinel)
@@ -141,8 +147,8 @@ func (i *Import) Encode() string {
 		}
 		b = binary.AppendUvarint(b, f.Number)
 	}
-	b = binary.AppendUvarint(b, uint64(len(i.Unaware)))
-	for _, u := range i.Unaware {
+	b = binary.AppendUvarint(b, uint64(len(i.Standby.Unaware)))
+	for _, u := range i.Standby.Unaware {
 		b = binary.AppendUvarint(appendTexts(codec.AppendBytes(b, u.ID), u.Nodes), uint64(u.Since))
 	}
 	return string(b)
@@ -170,23 +176,24 @@ func ParseImport(text string) (*Import, error) {
 		return nil, nil //nolint:nilnil // no import is a value of its own
 	}
 	r := codec.Reader{Rest: []byte(text)}
-	i := &Import{Change: r.Uvarint(), Moves: r.Uvarint(), Phase: ImportPhase(r.Uvarint()), Way: ImportWay(r.Uvarint()), Forked: r.Byte() == 1}
-	i.Offset, i.DB, i.Keys, i.Complete, i.Ahead = r.Int64(), int(r.Uvarint()), r.Int64(), r.Int64(), r.Int64()
+	i := &Import{Change: r.Uvarint(), Standby: StandbyState{Moves: r.Uvarint()}}
+	i.Phase, i.Way, i.Standby.Forked = ImportPhase(r.Uvarint()), ImportWay(r.Uvarint()), r.Byte() == 1
+	i.Offset, i.DB, i.Keys, i.Complete, i.Standby.Ahead = r.Int64(), int(r.Uvarint()), r.Int64(), r.Int64(), r.Int64()
 	if len(r.Rest) > MaxImportText {
 		return nil, errImport
 	}
-	for _, field := range []*string{&i.Source, &i.Name, &i.Cluster, &i.History, &i.Mark, &i.Problem} {
+	for _, field := range []*string{&i.Source, &i.Name, &i.Cluster, &i.History, &i.Standby.Mark, &i.Problem} {
 		*field = r.Text()
 	}
 	i.Sentinel = readList(&r, r.Text)
 	i.Fence = readList(&r, func() FencedServer {
 		return FencedServer{r.Text(), r.Text(), r.Text(), r.Text(), r.Uvarint()}
 	})
-	i.Unaware = readList(&r, func() UnawareCluster {
+	i.Standby.Unaware = readList(&r, func() UnawareCluster {
 		return UnawareCluster{r.Text(), readList(&r, r.Text), int64(r.Uvarint())}
 	})
 	if !r.Done() || i.Phase < ImportCopying || i.Phase > ImportAborted || i.Way > ImportStandby ||
-		i.Offset < 0 || i.DB < 0 || i.Keys < 0 || i.Complete < 0 || i.Ahead < 0 || i.Encode() != text {
+		i.Offset < 0 || i.DB < 0 || i.Keys < 0 || i.Complete < 0 || i.Standby.Ahead < 0 || i.Encode() != text {
 		return nil, errImport
 	}
 	return i, nil
@@ -194,7 +201,7 @@ func ParseImport(text string) (*Import, error) {
 
 // Import is the import after the last Update, nil if there never was one. It is one atomic load, and
 // safe for concurrent use.
-func (s *Store) Import() *Import { return s.imported.Load() }
+func (s *Store) Import() *Import { return s.published.imported.Load() }
 
 // Import is the import, nil if there never was one.
 func (r *Reader) Import() *Import { return r.store.sys.Import }

@@ -17,7 +17,7 @@ func TestGrownImportsCanBeRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	i.Change, i.Offset, i.DB, i.Keys = math.MaxUint64, math.MaxInt64, math.MaxInt32, math.MaxInt64
-	i.Complete, i.Ahead = math.MaxInt64, math.MaxInt64
+	i.Complete, i.Standby.Ahead = math.MaxInt64, math.MaxInt64
 	if got, err := store.ParseImport(i.Encode()); err != nil || !reflect.DeepEqual(*got, i) {
 		t.Errorf("got %v, %v", got, err)
 	}
@@ -34,7 +34,7 @@ func TestImportListsRoundTrip(t *testing.T) {
 		Fence: []store.FencedServer{
 			{Addr: "b:1", Replicas: "0", Lag: ""}, {Addr: "c:1,d:1", Cluster: "C", Number: 300},
 		},
-		Unaware: []store.UnawareCluster{{ID: "D", Nodes: []string{"e:1", "f:1"}, Since: 1 << 40}},
+		Standby: store.StandbyState{Unaware: []store.UnawareCluster{{ID: "D", Nodes: []string{"e:1", "f:1"}, Since: 1 << 40}}},
 	}
 	text := i.Encode()
 	if got, err := store.ParseImport(text); err != nil || !reflect.DeepEqual(*got, i) {

@@ -86,7 +86,7 @@ func (s *Store) Unload() (pinned func() bool) {
 	}
 	old, empty := s.dbs, New(len(s.dbs))
 	s.dbs, s.total = empty.dbs, empty.total
-	s.unloaded.Store(true)
+	s.published.unloaded.Store(true)
 	s.weigh()
 	return func() bool {
 		s.mu.RLock()
@@ -96,7 +96,7 @@ func (s *Store) Unload() (pinned func() bool) {
 }
 
 // Unloaded reports whether the keys are missing because of Unload. It is one atomic load.
-func (s *Store) Unloaded() bool { return s.unloaded.Load() }
+func (s *Store) Unloaded() bool { return s.published.unloaded.Load() }
 
 // Unloaded reports whether this reader sees an unloaded store. Its results must then not be shown.
 func (r *Reader) Unloaded() bool { return r.store.Unloaded() }

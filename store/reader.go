@@ -10,21 +10,30 @@ import (
 // maxVictims bounds what one View reports: a few ticks' worth.
 const maxVictims = 1024
 
-// Reader reads the store. It is valid inside View or Update only. Keys that have expired at
-// Now are absent to it; inside Update a lookup removes such a key and records the event.
+// Reader reads the store. It is valid only inside View or Update. Keys that have expired at Now
+// appear absent; inside Update, a lookup also removes such a key and records the event.
 type Reader struct {
 	Meter
-	store   *Store
-	tx      *Tx // that this one is part of; nil inside View
-	now     int64
-	db      int
-	victims []ExpiredKey // expired keys that reads inside View have met
-	misses  []Event      // keys that they have not found; see OnMiss
-	unseen  bool         // see Unseen
-	scratch []*Entry     // of Scan
+	store    *Store
+	tx       *Tx // the enclosing Tx; nil inside View
+	now      int64
+	db       int
+	seen     lookups  // collected only inside View
+	noTouch  bool     // see SetNoTouch
+	scratch  []*Entry // for Scan
+	lastUser userCache
+}
 
-	users *acl.Users // in which user was found
-	user  *acl.User  // the last result of User
+// lookups collects what a View reports once its reads are done.
+type lookups struct {
+	expired []ExpiredKey
+	misses  []Event // see OnMiss
+}
+
+// userCache holds the last result of Reader.User and the set it was looked up in.
+type userCache struct {
+	users *acl.Users
+	user  *acl.User
 }
 
 // Now is the instant of the reads, ms of cluster time.
@@ -40,17 +49,17 @@ func (r *Reader) Use(db int) { r.db = db }
 func (r *Reader) Databases() int { return len(r.store.dbs) }
 
 // Unseen says whether the next reads leave no marks of access, as clients with CLIENT NO-TOUCH want.
-func (r *Reader) Unseen(on bool) { r.unseen = on }
+func (r *Reader) Unseen(on bool) { r.noTouch = on }
 
 // Find returns the live entry of key in the selected database, or nil. It counts as an access.
 func (r *Reader) Find(key []byte) *Entry {
 	e := r.Peek(key)
 	if e != nil {
-		if !r.unseen {
+		if !r.noTouch {
 			r.store.touch(e, r.now)
 		}
-	} else if r.tx == nil && r.store.missed != nil && strings.Contains(r.store.sys.Settings.NotifyEvents, "m") {
-		r.misses = append(r.misses, Event{Class: ClassMissed, Name: "keymiss", DB: r.db, Key: string(key)})
+	} else if r.tx == nil && r.store.views.onMiss != nil && strings.Contains(r.store.sys.Settings.NotifyEvents, "m") {
+		r.seen.misses = append(r.seen.misses, Event{Class: ClassMissed, Name: "keymiss", DB: r.db, Key: string(key)})
 	}
 	return e
 }
@@ -74,7 +83,7 @@ func (r *Reader) Len() int { return r.keys().len }
 // entry, so it is the same on every node. Inside View it is this node's own.
 func (r *Reader) Random64() uint64 {
 	if r.tx == nil {
-		return mix(uint64(r.now) + golden*r.store.draws.Add(1))
+		return mix(uint64(r.now) + golden*r.store.views.randoms.Add(1))
 	}
 	n := mix(r.tx.rng) // splitmix64
 	r.tx.rng += golden
@@ -96,8 +105,8 @@ func (r *Reader) meetDue(e *Entry) *Entry {
 	if r.tx != nil {
 		return r.tx.expire(r.db, e)
 	}
-	if len(r.victims) < maxVictims && !r.store.sys.Import.Follows() {
-		r.victims = append(r.victims, ExpiredKey{DB: r.db, Key: e.key, Deadline: e.wake()})
+	if len(r.seen.expired) < maxVictims && !r.store.sys.Import.Follows() {
+		r.seen.expired = append(r.seen.expired, ExpiredKey{DB: r.db, Key: e.key, Deadline: e.wake()})
 	}
 	if e.due(r.now) {
 		return nil
@@ -115,7 +124,7 @@ type rest struct {
 
 // restOf is the entry without its fields that are due; nil if nothing is left.
 func (r *Reader) restOf(e *Entry) *Entry {
-	place := &r.store.rests[e.hash%uint64(len(r.store.rests))]
+	place := &r.store.views.pruned[e.hash%uint64(len(r.store.views.pruned))]
 	kept := place.Load()
 	if kept == nil || kept.entry.key != e.key || kept.version != e.version || kept.sum != e.sum || kept.now > r.now || kept.entry.wakes(r.now) {
 		left := &Entry{hash: e.hash, key: e.key, state: e.state}
@@ -133,7 +142,7 @@ func (r *Reader) restOf(e *Entry) *Entry {
 
 // forget frees what restOf has kept of an entry that changes.
 func (s *Store) forget(e *Entry) {
-	if place := &s.rests[e.hash%uint64(len(s.rests))]; e.value.timed && place.Load() != nil {
+	if place := &s.views.pruned[e.hash%uint64(len(s.views.pruned))]; e.value.timed && place.Load() != nil {
 		place.Store(nil)
 	}
 }

@@ -18,33 +18,55 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 )
 
-// Store holds the databases and the system state. Its lock is taken by View,
-// Update, Freeze and the methods that say so; a Store is safe for concurrent use.
+// Store holds the databases and the system state. It is safe for concurrent use. View, Update and
+// Freeze take its lock, as do the methods that are documented to.
 type Store struct {
-	mu       sync.RWMutex
-	used     atomic.Int64  // see Used; beside mu, because every Update writes both
-	content                // guarded by mu
-	freezes  uint64        // the number of the last freeze; guarded by mu
-	turn     int           // the database that Due begins with; guarded by mu
-	timers   []*entryTimer // scratch of Due; guarded by mu
-	tx       Tx            // the only one, reused; guarded by mu
-	readers  sync.Pool
-	draws    atomic.Uint64 // calls of Random64 inside View
-	ops      atomic.Uint64 // see Ops
-	waiting  atomic.Int64  // the number of waiters
-	unloaded atomic.Bool   // see Unload; changed under mu
+	mu   sync.RWMutex
+	used atomic.Int64 // see Used; adjacent to mu because every Update writes both
+
+	// Guarded by mu.
+	content
+	freezes uint64 // sequence number of the latest freeze
+	expiry  expiryScan
+	tx      Tx // reused by every Update
+
+	published published
+	journals  []Journal // guarded by mu
+	views     viewState
+	memory    memoryState
+}
+
+// expiryScan is the state that Expired carries from one call to the next.
+type expiryScan struct {
+	turn   int           // rotates the first database to scan
+	timers []*entryTimer // scratch buffer
+}
+
+// published mirrors parts of the state for lock-free readers. It is written under Store.mu.
+type published struct {
+	ops      atomic.Uint64
+	waiters  atomic.Int64
+	unloaded atomic.Bool
 	users    atomic.Pointer[acl.Users]
 	imported atomic.Pointer[Import]
-	fenced   atomic.Pointer[Fence]
-	missed   func(events []Event) // see OnMiss
-	journals []Journal            // guarded by mu
-	rests    [8]atomic.Pointer[rest]
+	fence    atomic.Pointer[Fence]
+}
 
-	pressure  atomic.Int32 // see Pressure
-	limit     atomic.Int64 // see MaxMemory
-	ceiling   atomic.Int64
-	crowded   atomic.Bool // see Crowded
-	frequency frequency
+// viewState is shared by concurrent calls of View.
+type viewState struct {
+	readers sync.Pool
+	randoms atomic.Uint64        // counts calls of Random64
+	onMiss  func(events []Event) // see OnMiss
+	pruned  [8]atomic.Pointer[rest]
+}
+
+// memoryState holds the memory limits and the eviction state.
+type memoryState struct {
+	pressure     atomic.Int32 // see Pressure
+	limit        atomic.Int64 // see MaxMemory
+	ceiling      atomic.Int64
+	aboveCeiling atomic.Bool
+	lfu          frequency
 }
 
 // content is what Replace exchanges.
@@ -72,18 +94,18 @@ func New(databases int) *Store {
 		s.dbs[i].keys = newKeyspace(s.total)
 	}
 	s.TuneFrequency(DefaultGrowth, DefaultDecay)
-	s.ceiling.Store(math.MaxInt64)
+	s.memory.ceiling.Store(math.MaxInt64)
 	s.seeds = newSeeds(s.sys.HashSeed)
 	s.tx.store = s
 	s.tx.tx = &s.tx
-	s.readers.New = func() any { return &Reader{store: s} }
+	s.views.readers.New = func() any { return &Reader{store: s} }
 	return s
 }
 
 // OnMiss has fn called with events of ClassMissed: the keys that a View has looked for in vain. It
 // is called on the goroutine of the View, with no lock held. OnMiss must be called before the store
 // is shared.
-func (s *Store) OnMiss(fn func(events []Event)) { s.missed = fn }
+func (s *Store) OnMiss(fn func(events []Event)) { s.views.onMiss = fn }
 
 // View runs fn with a Reader at the instant now (ms), with database db selected, under the
 // shared lock. fn must not block. View returns the expired keys that the reads have met: they
@@ -101,19 +123,19 @@ func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (victims []Expire
 }
 
 func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (victims []ExpiredKey, ok bool) {
-	r := s.readers.Get().(*Reader)
-	r.Meter, r.now, r.db, r.unseen = m, now, db, false
+	r := s.views.readers.Get().(*Reader)
+	r.Meter, r.now, r.db, r.noTouch = m, now, db, false
 	s.mu.RLock()
 	defer func() {
 		s.mu.RUnlock()
-		if ok && len(r.misses) > 0 {
-			s.missed(r.misses)
+		if ok && len(r.seen.misses) > 0 {
+			s.views.onMiss(r.seen.misses)
 		}
-		r.victims, r.misses = nil, nil
-		s.readers.Put(r)
+		r.seen = lookups{}
+		s.views.readers.Put(r)
 	}()
 	fn(r)
-	return r.victims, !r.trial || r.Left() >= 0
+	return r.seen.expired, !r.trial || r.Left() >= 0
 }
 
 // Update runs fn with a Tx at the stamp (ms, never below an earlier one) and with the seed of a
@@ -154,16 +176,16 @@ func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (victims []ExpiredKe
 	if s.sys.Import.Follows() {
 		return dst, true // a Redis says when they go
 	}
-	s.turn++
+	s.expiry.turn++
 	done = true
 	budget := s.stepsPerIndex()
 	for i := range s.dbs {
-		db := (s.turn + i) % len(s.dbs)
+		db := (s.expiry.turn + i) % len(s.dbs)
 		index := s.dbs[db].keys.deadline
 		if index == nil {
 			continue
 		}
-		timers, all := index.Due(s.timers[:0], now, limit, budget)
+		timers, all := index.Due(s.expiry.timers[:0], now, limit, budget)
 		done = done && all
 		limit -= len(timers)
 		for _, t := range timers {
@@ -171,8 +193,8 @@ func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (victims []ExpiredKe
 				dst = append(dst, ExpiredKey{DB: db, Key: t.Item.key, Deadline: t.Item.wake()})
 			}
 		}
-		s.timers = timers
-		clear(s.timers) // hold no entry
+		s.expiry.timers = timers
+		clear(s.expiry.timers) // hold no entry
 	}
 	return dst, done
 }
@@ -213,7 +235,7 @@ func (s *Store) Replace(built *Store) {
 		j.Lost()
 	}
 	s.content = built.content
-	s.unloaded.Store(false)
+	s.published.unloaded.Store(false)
 	s.freezes = max(s.freezes, built.freezes) // the numbers of freezes only grow
 	built.content = content{}
 	s.countWaiters()

@@ -38,8 +38,8 @@ const (
 
 // TuneFrequency sets lfu-log-factor and lfu-decay-time. It is safe for concurrent use.
 func (s *Store) TuneFrequency(growth, decay int) {
-	s.frequency.growth.Store(int32(growth))
-	s.frequency.decay.Store(int32(decay))
+	s.memory.lfu.growth.Store(int32(growth))
+	s.memory.lfu.decay.Store(int32(decay))
 }
 
 // of is the frequency at now.
@@ -73,7 +73,7 @@ func (s *Store) record(e *Entry, u use, now int64) {
 		e.use.Store(int64(useAt(now, newFrequency)))
 		return
 	}
-	e.use.Store(int64(s.frequency.next(u, now, mix(uint64(now)+e.hash))))
+	e.use.Store(int64(s.memory.lfu.next(u, now, mix(uint64(now)+e.hash))))
 }
 
 // Accessed is when this node last used the key, in ms of cluster time; up to a second too early. It
@@ -90,4 +90,4 @@ func (e *Entry) SetFrequency(n int) { e.use.Store(int64(useAt(e.Accessed(), n)))
 
 // Frequency is how often this node uses the key, 0 to 255 on a logarithmic scale. It is not
 // replicated.
-func (r *Reader) Frequency(e *Entry) int { return r.store.frequency.of(use(e.use.Load()), r.now) }
+func (r *Reader) Frequency(e *Entry) int { return r.store.memory.lfu.of(use(e.use.Load()), r.now) }

@@ -84,44 +84,44 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 // Users are the users of the cluster. It is nil until the cluster keeps some: then nothing is checked.
 // They are in force for everything that begins after the change of a user was answered. It costs one
 // atomic load.
-func (s *Store) Users() *acl.Users { return s.users.Load() }
+func (s *Store) Users() *acl.Users { return s.published.users.Load() }
 
 // showSystem has Users, Import and Fence return what the state has. The caller holds the exclusive lock.
 func (s *Store) showSystem() {
-	if now := s.sys.Users; s.users.Load() != now {
-		s.users.Store(now)
+	if now := s.sys.Users; s.published.users.Load() != now {
+		s.published.users.Store(now)
 	}
-	if now := s.sys.Import; s.imported.Load() != now {
-		s.imported.Store(now)
+	if now := s.sys.Import; s.published.imported.Load() != now {
+		s.published.imported.Store(now)
 	}
-	if now := s.sys.Fence; s.fenced.Load() != now {
-		s.fenced.Store(now)
+	if now := s.sys.Fence; s.published.fence.Load() != now {
+		s.published.fence.Store(now)
 	}
-	s.ops.Store(s.sys.Ops)
+	s.published.ops.Store(s.sys.Ops)
 }
 
 // Ops returns System.Ops as of the last completed Update, without taking the lock. Journals have
 // received all changes up to that operation.
-func (s *Store) Ops() uint64 { return s.ops.Load() }
+func (s *Store) Ops() uint64 { return s.published.ops.Load() }
 
 // User is the user with this name, nil if there is none. Repeated for one user it costs a few
 // nanoseconds.
 func (r *Reader) User(name string) *acl.User {
-	if u := r.user; u != nil && r.users == r.store.sys.Users && u.Name() == name {
+	if u := r.lastUser.user; u != nil && r.lastUser.users == r.store.sys.Users && u.Name() == name {
 		return u
 	}
-	r.users = r.store.sys.Users
-	r.user = r.users.Find(name)
-	return r.user
+	r.lastUser.users = r.store.sys.Users
+	r.lastUser.user = r.lastUser.users.Find(name)
+	return r.lastUser.user
 }
 
 // Shows reports whether the user that User has found last may learn the name of a key. It is true if
 // there was none.
 func (r *Reader) Shows(key string) bool {
-	if r.user == nil {
+	if r.lastUser.user == nil {
 		return true
 	}
-	sees, steps := r.user.Sees(key)
+	sees, steps := r.lastUser.user.Sees(key)
 	r.SpendTime(steps)
 	return sees
 }

@@ -184,9 +184,9 @@ func (tx *Tx) NextWaiter(p Place) *Waiter {
 }
 
 // Waiting is how many calls wait. It is one atomic load.
-func (s *Store) Waiting() int { return int(s.waiting.Load()) }
+func (s *Store) Waiting() int { return int(s.published.waiters.Load()) }
 
-func (s *Store) countWaiters() { s.waiting.Store(int64(len(s.waiters.byID))) }
+func (s *Store) countWaiters() { s.published.waiters.Store(int64(len(s.waiters.byID))) }
 
 // WaitIDs are the names of the calls that wait, in no order.
 func (s *Store) WaitIDs() []WaitID {

@@ -23,7 +23,9 @@ const (
 var configRecord = regexp.MustCompile(`(Config|Options|Spec)$`)
 
 // oversized lists the types that may exceed the limits, each with the reason.
-var oversized = map[string]string{}
+var oversized = map[string]string{
+	"store.Tx": "a write transaction offers every read of the embedded Reader, on the hot path",
+}
 
 func TestTypesStayWithinLimits(t *testing.T) {
 	if len(oversized) > maxOversized {

@@ -39,26 +39,26 @@ func fenceSet(in *Within, args [][]byte) resp.Value {
 	if err != nil || next == nil {
 		return resp.Err(resp.ErrSyntax)
 	}
-	now := in.Fence()
+	now := in.r.Fence()
 	if now == nil {
 		now = &store.Fence{}
 	}
-	i := in.Import()
+	i := in.r.Import()
 	if now.Number != number || i.Follows() {
 		return resp.Err(resp.ErrFenceMoved)
 	}
 	moves := uint64(1)
 	if i != nil {
-		moves += i.Moves
+		moves += i.Standby.Moves
 	}
 	next.Moves = max(next.Moves, moves)
 	switch {
 	case next.Forked: // the instant is by another clock, or by hand
-		next.At = min(next.At, in.Now())
+		next.At = min(next.At, in.r.Now())
 	case now.Stands(): // nobody has written here since
 		next.At = now.At
 	default:
-		next.At = in.Now()
+		next.At = in.r.Now()
 	}
 	in.setFence(next)
 	return resp.OK
@@ -66,7 +66,7 @@ func fenceSet(in *Within, args [][]byte) resp.Value {
 
 // setFence puts next in place of the fence.
 func (w *Within) setFence(next *store.Fence) {
-	if now := w.Fence(); now != nil {
+	if now := w.r.Fence(); now != nil {
 		next.Number = now.Number
 	}
 	next.Number++

@@ -83,11 +83,11 @@ func parseFunctionCall(args [][]byte) (scriptCall, error) {
 // callFunction calls a function.
 func (x *scripting) callFunction(in *Within, c scriptCall) resp.Value {
 	name := string(c.script)
-	library, known := in.Scripts().Get(store.ScriptFunction, strings.ToLower(name))
+	library, known := in.r.Scripts().Get(store.ScriptFunction, strings.ToLower(name))
 	if !known {
 		return resp.Err(resp.ErrNoFunction)
 	}
-	code, _ := in.Scripts().Get(store.ScriptLibrary, library)
+	code, _ := in.r.Scripts().Get(store.ScriptLibrary, library)
 	l, err := x.engine.Library(code)
 	if err != nil {
 		return resp.Err(err)

@@ -74,7 +74,7 @@ func appendEffects(args [][]byte, effects []Effect) [][]byte {
 }
 
 func importStep(in *Within, args [][]byte) resp.Value {
-	now := in.Import()
+	now := in.r.Import()
 	var p [4]int64
 	for i := range p {
 		n, ok := decimal.Parse(args[2+i])
@@ -97,7 +97,7 @@ func importStep(in *Within, args [][]byte) resp.Value {
 }
 
 func importSet(in *Within, args [][]byte) resp.Value {
-	now := in.Import()
+	now := in.r.Import()
 	next, err := store.ParseImport(string(args[2]))
 	if err != nil {
 		return resp.Err(err)
@@ -105,7 +105,7 @@ func importSet(in *Within, args [][]byte) resp.Value {
 	if !isChange(args[1], now) {
 		return resp.Err(resp.ErrImportMoved)
 	}
-	fenced := in.Fence().Stands() // the sessions are elsewhere, and the keys here are old
+	fenced := in.r.Fence().Stands() // the sessions are elsewhere, and the keys here are old
 	if !now.Follows() && next.Follows() && !fenced && in.hasData() {
 		return resp.Err(resp.ErrImportFull)
 	}
@@ -113,16 +113,16 @@ func importSet(in *Within, args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	switch {
-	case fenced && (next.Follows() || next.Reclaims(in.Fence())):
+	case fenced && (next.Follows() || next.Reclaims(in.r.Fence())):
 		in.setFence(&store.Fence{})
 	case now.IsStandby() && now.Follows() && (next == nil || next.Phase == store.ImportAborted):
 		// The keys grow old from now on. Applications that still write here must not notice that by losses.
-		in.setFence(&store.Fence{Where: cmp.Or(strings.Join(now.Sentinel, " "), now.Source), Cluster: now.Cluster, Mark: now.Mark, At: now.Complete, Ahead: now.Ahead, Moves: now.Moves})
+		in.setFence(&store.Fence{Where: cmp.Or(strings.Join(now.Sentinel, " "), now.Source), Cluster: now.Cluster, Mark: now.Standby.Mark, At: now.Complete, Ahead: now.Standby.Ahead, Moves: now.Standby.Moves})
 	}
 	switch {
 	case next == nil:
 	case now == nil: // higher than in any step of an earlier import that may still be on its way
-		next.Change = in.System().Ops
+		next.Change = in.r.System().Ops
 	default:
 		next.Change = now.Change + 1
 	}
@@ -138,12 +138,12 @@ func isChange(arg []byte, now *store.Import) bool {
 
 // hasData reports whether there are keys or functions.
 func (w *Within) hasData() bool {
-	for db := range w.Databases() {
-		if w.Use(db); w.Len() > 0 {
+	for db := range w.r.Databases() {
+		if w.r.Use(db); w.r.Len() > 0 {
 			return true
 		}
 	}
-	return w.Scripts().Len(store.ScriptLibrary) > 0
+	return w.r.Scripts().Len(store.ScriptLibrary) > 0
 }
 
 // effectsWork is what the effects of an operation may cost together. The Redis has carried them out already, so
@@ -153,8 +153,8 @@ const effectsWork = 2 * store.MaxWork
 // carryOutAll carries out effects. If one fails nothing of them is left.
 func (w *Within) carryOutAll(args [][]byte) error {
 	const more = effectsWork - store.MaxWork
-	w.Spend(-more)
-	defer func() { w.Spend(min(more, w.Left())) }() // the operation as a whole never costs too much
+	w.r.Spend(-more)
+	defer func() { w.r.Spend(min(more, w.r.Left())) }() // the operation as a whole never costs too much
 	for len(args) > 0 {
 		e, rest, err := cutEffect(args)
 		if err == nil {
@@ -188,12 +188,12 @@ const maxEffectDB = 1 << 20
 // effect carries out a command of a Redis, as the server itself. What only reads there does nothing:
 // Redis passes on PFCOUNT, for example, because it may change what the key remembers.
 func (w *Within) effect(e *Effect) error {
-	if e.DB >= w.Databases() {
+	if e.DB >= w.r.Databases() {
 		return resp.ErrDBIndex
 	}
 	spec, err := w.outer.Spec.table.Lookup(e.Args)
 	switch {
-	case spec == nil || spec.Level > w.Level(): // other nodes may not know it
+	case spec == nil || spec.Level > w.r.Level(): // other nodes may not know it
 		return resp.ImportUnknown.Of(string(e.Args[0]))
 	case err != nil:
 		return err
@@ -207,7 +207,7 @@ func (w *Within) effect(e *Effect) error {
 	}
 	w.tx.Next(e.DB)
 	w.inner = Call{Spec: spec, DB: e.DB, Args: e.Args}
-	if reply := w.inner.run(w.Reader, w.tx, w.observer); reply.IsError() {
+	if reply := w.inner.run(w.r, w.tx, w.observer); reply.IsError() {
 		return resp.Error(reply.Bytes())
 	}
 	return nil

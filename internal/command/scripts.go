@@ -111,7 +111,7 @@ func cachedWork(size int) int64 { return int64(size) / 2 }
 func (x *scripting) eval(in *Within, c scriptCall) resp.Value {
 	name := script.SHA1(c.script)
 	in.Spend(int64(len(c.script)))
-	text, loaded, known := knownScript(in.Scripts(), name)
+	text, loaded, known := knownScript(in.r.Scripts(), name)
 	if !known {
 		in.Spend(compileWork * int64(len(c.script)))
 		text = string(c.script)
@@ -123,7 +123,7 @@ func (x *scripting) eval(in *Within, c scriptCall) resp.Value {
 func (x *scripting) evalSha(in *Within, c scriptCall) resp.Value {
 	var buf [maxName]byte
 	name := string(fold(&buf, c.script))
-	text, loaded, known := knownScript(in.Scripts(), name)
+	text, loaded, known := knownScript(in.r.Scripts(), name)
 	if !known {
 		return resp.Err(resp.ErrNoScript)
 	}

@@ -16,7 +16,7 @@ const scriptCallWork = 500
 // Within runs the commands that a script calls. All of them pass Call. It is valid while the script
 // runs.
 type Within struct {
-	*store.Reader
+	r        *store.Reader
 	tx       *store.Tx // nil if the script runs among the reads
 	outer    *Call     // the script's
 	inner    Call      // the present one of the script; here so that it need not be allocated
@@ -37,7 +37,7 @@ type Within struct {
 var _ script.Host = (*Within)(nil)
 
 func newWithin(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Within {
-	w := &Within{Reader: r, tx: tx, outer: c, observer: o, db: c.DB}
+	w := &Within{r: r, tx: tx, outer: c, observer: o, db: c.DB}
 	if c.Clustered {
 		w.slot, _ = c.Spec.Slot(c.Args) // the node of the client has refused keys of several slots
 	}
@@ -48,7 +48,7 @@ func newWithin(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Within {
 // command is refused, or fails. If the script's work is used up Left is below 0 afterwards, and the
 // script must be undone.
 func (w *Within) Call(args [][]byte) resp.Value {
-	w.Spend(scriptCallWork)
+	w.r.Spend(scriptCallWork)
 	w.inner = Call{DB: w.db, Args: args, User: w.outer.User, Before: w.words}
 	w.words += int32(len(args))
 	c := &w.inner
@@ -58,11 +58,11 @@ func (w *Within) Call(args [][]byte) resp.Value {
 	if err := c.Spec.Do.Check(args); err != nil {
 		return resp.Err(err) // before the command gets a version: the nodes must agree on those to come
 	}
-	before := w.Work()
-	w.BeginCommand()
+	before := w.r.Work()
+	w.r.BeginCommand()
 	reply := w.carryOut(c)
-	w.overrun = w.EndCommand()
-	w.observer.Called(c, reply, w.Work()-before)
+	w.overrun = w.r.EndCommand()
+	w.observer.Called(c, reply, w.r.Work()-before)
 	return reply
 }
 
@@ -71,11 +71,11 @@ func (w *Within) carryOut(c *Call) resp.Value {
 	if w.tx != nil {
 		w.tx.Next(w.db)
 	} else {
-		w.Use(w.db)
+		w.r.Use(w.db)
 	}
 	w.wrote = w.wrote || c.Spec.IsWrite()
-	reply := c.run(w.Reader, w.tx, w.observer)
-	w.db = w.DB()
+	reply := c.run(w.r, w.tx, w.observer)
+	w.db = w.r.DB()
 	if c.Spec.Publishes() && !reply.IsError() {
 		return resp.Zero // how many have got the message depends on the node
 	}
@@ -87,7 +87,7 @@ func (w *Within) carryOut(c *Call) resp.Value {
 func (w *Within) find(c *Call) error {
 	spec, err := w.outer.Spec.table.Lookup(c.Args)
 	switch {
-	case spec == nil || spec.Level > w.Level():
+	case spec == nil || spec.Level > w.r.Level():
 		return resp.ErrScriptUnknown
 	case err != nil:
 		return resp.ErrScriptArity
@@ -122,7 +122,7 @@ func (s *Spec) Scriptable() bool {
 	return !s.Has(FlagNoScript) && !s.PerNode && (s.Do.Route != RouteLocal || s.Do.InScript != nil)
 }
 
-func (w *Within) barred() error { return Barred(w.Import(), w.Fence()) }
+func (w *Within) barred() error { return Barred(w.r.Import(), w.r.Fence()) }
 
 // stay returns why a client of Redis Cluster may not have its script make a call.
 func (w *Within) stay(c *Call) error {
@@ -143,11 +143,11 @@ func (w *Within) stay(c *Call) error {
 
 // permit returns why the script's user may not make a call, and reports that denial to o.
 func (w *Within) permit(c *Call, o Observer) error {
-	u := w.User(c.User)
-	if c.User == "" || !w.KeepsUsers() {
+	u := w.r.User(c.User)
+	if c.User == "" || !w.r.KeepsUsers() {
 		return nil
 	}
-	denial, object := c.Spec.denies(u, c.Args, &w.Meter)
+	denial, object := c.Spec.denies(u, c.Args, &w.r.Meter)
 	if denial != acl.Permitted {
 		o.Denied(c, denial, object)
 	}
@@ -166,10 +166,10 @@ func (w *Within) permit(c *Call, o Observer) error {
 // Permits reports whether the script's user may call a command, and whether there is such a command.
 func (w *Within) Permits(args [][]byte) (permitted, known bool) {
 	spec, err := w.outer.Spec.table.Lookup(args)
-	if err != nil || spec.Level > w.Level() {
+	if err != nil || spec.Level > w.r.Level() {
 		return false, false
 	}
-	w.Spend(spec.Work(args))
+	w.r.Spend(spec.Work(args))
 	return w.permit(&Call{Spec: spec, Args: args, User: w.outer.User}, Unobserved{}) == nil, true
 }
 
@@ -197,6 +197,15 @@ func (w *Within) accept(f script.Flags) error {
 	return nil
 }
 
+// Spend charges work to the script.
+func (w *Within) Spend(work int64) { w.r.Spend(work) }
+
+// Left returns the script's remaining work.
+func (w *Within) Left() int64 { return w.r.Left() }
+
+// Random64 returns the seed for the script's random numbers.
+func (w *Within) Random64() uint64 { return w.r.Random64() }
+
 // MemoryLeft returns the script's memory limit minus what its changes hold.
 func (w *Within) MemoryLeft() int64 {
 	switch {
@@ -214,8 +223,8 @@ func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
 	var reply resp.Value
 	var err error
 	const workPerMilli = 1_000_000
-	settings := w.System().Settings
-	w.RunScript(settings.ScriptMilli()*workPerMilli, func(earlierReplies int64) int64 {
+	settings := w.r.System().Settings
+	w.r.RunScript(settings.ScriptMilli()*workPerMilli, func(earlierReplies int64) int64 {
 		w.memory = settings.ScriptMemory() - earlierReplies
 		reply, err = run()
 		return reply.Memory()

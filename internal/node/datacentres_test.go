@@ -87,7 +87,7 @@ func TestStandbysDoNotFollowARecoveredCluster(t *testing.T) {
 	first.app.MustDo(t, "SET", "k", "v")
 	second.follow(t, first)
 	testkit.Eventually(t, soon, "it says why it does not follow", func() error {
-		second.alter(t, func(now *store.Import) { now.Mark = "before-7" })
+		second.alter(t, func(now *store.Import) { now.Standby.Mark = "before-7" })
 		second.disconnect()
 		said := second.app.MustDo(t, "STANDBY", "STATUS").String()
 		return testkit.Check(strings.Contains(said, errRecovered.Error()), "%s", said)
@@ -132,10 +132,10 @@ func TestClustersHearOfPromotionsHoursLater(t *testing.T) {
 	third.follow(t, second)
 	third.seize(t)
 	third.date(t.Context(), second.addr) // it still follows, and must not change what the promotion has noted
-	if moves := third.n.state.Import().Moves; moves != 2 {
+	if moves := third.n.state.Import().Standby.Moves; moves != 2 {
 		t.Errorf("the sessions have moved %d times, want 2", moves)
 	}
-	third.alter(t, func(now *store.Import) { now.Unaware = nil }) // it tells the second one, and that tells the first
+	third.alter(t, func(now *store.Import) { now.Standby.Unaware = nil }) // it tells the second one, and that tells the first
 	third.disconnect()
 	third.told(t)
 	if err := second.Follow(t.Context(), []string{third.addr}, true); err == nil || !strings.Contains(err.Error(), "STANDBY STOP") {
@@ -159,11 +159,11 @@ func TestStandbysTellTheSourceOfALostSource(t *testing.T) {
 	third.leave(t)
 	third.seize(t)
 	third.alter(t, func(now *store.Import) {
-		now.Unaware = parseUnaware(strings.ReplaceAll(formatUnaware(now.Unaware), strings.Join(unreached, ","), first.addr), 0)
+		now.Standby.Unaware = parseUnaware(strings.ReplaceAll(formatUnaware(now.Standby.Unaware), strings.Join(unreached, ","), first.addr), 0)
 	}) // it returns
 	testkit.Eventually(t, soon, "the first cluster has heard", func() error {
 		now := third.n.state.Import()
-		return testkit.Check(len(now.Unaware) == 0, "%+v", now)
+		return testkit.Check(len(now.Standby.Unaware) == 0, "%+v", now)
 	})
 	first.refuses(t, third.addr)
 	if now := third.n.state.Import(); now.Phase != store.ImportTaken {
@@ -188,14 +188,14 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 		move[0].follow(t, move[1])
 	}
 	second.alter(t, func(now *store.Import) {
-		now.Unaware = parseUnaware(strings.ReplaceAll(formatUnaware(now.Unaware), strings.Join(unreached, ","), first.addr), 0)
+		now.Standby.Unaware = parseUnaware(strings.ReplaceAll(formatUnaware(now.Standby.Unaware), strings.Join(unreached, ","), first.addr), 0)
 	}) // it returns
 	second.told(t)
 	first.refuses(t, second.addr)
 
 	// Then the second one is lost, and the first takes over again. The third may hear of it late, and tells what was before.
 	before := unaware{ID: first.n.clusterID(), Nodes: []string{first.addr}, Since: second.n.state.Import().Complete}
-	fence := &store.Fence{Where: second.addr, Cluster: second.n.clusterID(), Moves: second.n.state.Import().Moves}
+	fence := &store.Fence{Where: second.addr, Cluster: second.n.clusterID(), Moves: second.n.state.Import().Standby.Moves}
 	first.lose(t)
 	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.n.state.Fence().At}); err != nil {
 		t.Fatal(err)

@@ -30,7 +30,7 @@ func (m *imports) copy(ctx context.Context, link *psyncclient.Link, began int64)
 			now.Complete = max(now.Complete, complete)
 		}
 		if !link.Changes { // from now on the keys are a mixture
-			now.Mark = ""
+			now.Standby.Mark = ""
 		}
 		now.Phase, now.Keys = store.ImportCopying, 0
 		now.History, now.Offset, now.DB = link.Place().History, link.Place().Offset, 0

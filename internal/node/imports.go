@@ -187,7 +187,7 @@ func (m *imports) follow(ctx context.Context) error {
 	if err != nil || !now.Follows() {
 		return err
 	}
-	from := psyncclient.Place{Mark: now.Mark, Keys: m.keys(), Clock: began}
+	from := psyncclient.Place{Mark: now.Standby.Mark, Keys: m.keys(), Clock: began}
 	if now.Phase != store.ImportCopying {
 		from.History, from.Offset, from.DB = now.History, now.Offset, now.DB
 	}
@@ -316,8 +316,8 @@ func (m *imports) date(ctx context.Context, source string) error {
 			if !now.Follows() { // it has taken over meanwhile, and has its own number of moves
 				return errImportEnded
 			}
-			now.Complete, now.Mark, now.Moves, now.Ahead = max(now.Complete, at), end.Mark, other.moves, max(0, other.least)
-			now.Unaware = other.tells
+			now.Complete, now.Standby.Mark, now.Standby.Moves, now.Standby.Ahead = max(now.Complete, at), end.Mark, other.moves, max(0, other.least)
+			now.Standby.Unaware = other.tells
 			return nil
 		}); err != nil {
 			return err
@@ -435,7 +435,7 @@ func (m *imports) finish(ctx context.Context, now *store.Import) error {
 // over again: then others must hear of that.
 func (m *imports) noteHeard(ctx context.Context, now *store.Import, note func(next *store.Import)) error {
 	return m.change(ctx, func(next *store.Import) error {
-		if next.Phase != store.ImportTaken || next.Cluster != now.Cluster || next.Moves != now.Moves {
+		if next.Phase != store.ImportTaken || next.Cluster != now.Cluster || next.Standby.Moves != now.Standby.Moves {
 			return errImportEnded
 		}
 		note(next)

@@ -176,7 +176,7 @@ func (c *otherCluster) there(ms int64) string { return instant(ms - c.ahead) }
 
 // lacks reports whether the other cluster may lack what is here, because it was recovered since.
 func (c *otherCluster) lacks(now *store.Import) bool {
-	history, _, known := strings.Cut(now.Mark, "-")
+	history, _, known := strings.Cut(now.Standby.Mark, "-")
 	return known && history != c.history
 }
 

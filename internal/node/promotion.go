@@ -98,7 +98,7 @@ func (s standby) byPlan(ctx context.Context, say adminapi.PromoteOptions) error 
 		order, fences = append(order, "FORKED", "SINCE", other.there(s.n.fsm.Instant())), nil
 	}
 	err = s.change(ctx, func(now *store.Import) error {
-		now.Unaware = other.tells
+		now.Standby.Unaware = other.tells
 		return beginCut(now, slices.Concat(fences, leftFences(now.Fence, now.Cluster)))
 	})
 	var mark string
@@ -195,8 +195,8 @@ func (s standby) takeOver(ctx context.Context, c *psyncclient.Client, order []st
 // take notes in the record of a standby that it takes over.
 func take(now *store.Import) {
 	now.Phase = store.ImportTaken
-	now.Moves++
-	earlier := now.Unaware // these must refuse writes, also if a promotion from there has failed
+	now.Standby.Moves++
+	earlier := now.Standby.Unaware // these must refuse writes, also if a promotion from there has failed
 	now.Fence = without(now.Fence, func(f fence) bool { return isUnaware(earlier, f.Cluster) })
 }
 
@@ -247,9 +247,9 @@ func (s standby) alone(ctx context.Context, silent error, say adminapi.PromoteOp
 		if !now.Follows() {
 			return errPromoted
 		}
-		now.Forked = true
+		now.Standby.Forked = true
 		take(now)
-		return cmp.Or(early(now.Ahead, say), s.consent(silent, now.Complete, say.Since))
+		return cmp.Or(early(now.Standby.Ahead, say), s.consent(silent, now.Complete, say.Since))
 	}, s.leftovers()...)
 }
 
@@ -280,9 +280,9 @@ func (s standby) reclaim(ctx context.Context, f *store.Fence, say adminapi.Promo
 	err := s.replace(context.WithoutCancel(ctx), func(now *store.Import) (*store.Import, error) {
 		earlier := without(unawareOf(now), func(u unaware) bool { return u.ID == f.Cluster })
 		return &store.Import{
-			Phase: store.ImportTaken, Way: store.ImportStandby, Source: where, Sentinel: strings.Fields(f.Where), Cluster: f.Cluster, Complete: f.At, Forked: true,
-			Moves: f.Moves + 1, Fence: leftFences(openFences(now), f.Cluster),
-			Unaware: latestUnaware(earlier),
+			Phase: store.ImportTaken, Way: store.ImportStandby, Source: where, Sentinel: strings.Fields(f.Where), Cluster: f.Cluster, Complete: f.At,
+			Fence:   leftFences(openFences(now), f.Cluster),
+			Standby: store.StandbyState{Forked: true, Moves: f.Moves + 1, Unaware: latestUnaware(earlier)},
 		}, nil
 	})
 	if err == nil && s.n.state.Fence().Stands() {
@@ -381,9 +381,9 @@ func (s standby) close(ctx context.Context, other *otherCluster, now *store.Impo
 	switch {
 	case s.n.state.Fence().Stands():
 		return nil
-	case isUnaware(other.tells, s.n.clusterID()) && other.moves > now.Moves: // it has taken over since, and perhaps cannot say so
+	case isUnaware(other.tells, s.n.clusterID()) && other.moves > now.Standby.Moves: // it has taken over since, and perhaps cannot say so
 		return s.Fence(ctx, adminapi.FenceRequest{Addrs: other.nodes, Cluster: other.id, Forked: true, Since: now.Complete})
-	case !now.Forked && other.where != "" && !other.forked:
+	case !now.Standby.Forked && other.where != "" && !other.forked:
 		return nil // it has refused writes since the promotion
 	}
 	_, err := other.Do(ctx, append(s.fenceOrder(other), "FORKED", "SINCE", other.there(now.Complete))...)

@@ -96,13 +96,13 @@ func TestTheLastPromotionStands(t *testing.T) {
 	second.promote(t)
 	second.told(t)
 	second.alter(t, func(now *store.Import) {
-		now.Phase, now.Forked, now.Sentinel = store.ImportTaken, true, []string{testkit.Loopback(testkit.Ports(t))}
+		now.Phase, now.Standby.Forked, now.Sentinel = store.ImportTaken, true, []string{testkit.Loopback(testkit.Ports(t))}
 	})
 	first.lose(t)
 	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.n.state.Fence().At}); err != nil {
 		t.Fatal(err)
 	}
-	before := store.Import{Way: store.ImportStandby, Phase: store.ImportTaken, Moves: 1} // a cluster that has heard of that need not know this
+	before := store.Import{Way: store.ImportStandby, Phase: store.ImportTaken, Standby: store.StandbyState{Moves: 1}} // a cluster that has heard of that need not know this
 	if err := first.tell(t.Context(), &before); !errors.Is(err, errImportEnded) || first.n.state.Import().Phase != store.ImportTaken {
 		t.Errorf("everybody seems to have heard of the second promotion: %v", err)
 	}

@@ -67,12 +67,12 @@ func (s standby) Follow(ctx context.Context, from []string, discard bool) error 
 	if slices.ContainsFunc(tells, func(u unaware) bool { return !isUnaware(other.tells, u.ID) }) {
 		return errors.New(untold(now))
 	}
-	next := &store.Import{Phase: store.ImportCopying, Way: store.ImportStandby, Source: other.addr, Sentinel: other.nodes, Cluster: other.id, Moves: other.moves, Ahead: max(0, other.least), Unaware: other.tells}
+	next := &store.Import{Phase: store.ImportCopying, Way: store.ImportStandby, Source: other.addr, Sentinel: other.nodes, Cluster: other.id, Standby: store.StandbyState{Moves: other.moves, Ahead: max(0, other.least), Unaware: other.tells}}
 	switch {
 	case !full:
 	case fence.Cluster == other.id: // it has all that is here, or an operator gives the rest up
-		if next.Complete, next.Mark = fence.At, fence.Mark; other.lacks(next) { // the operator knows
-			next.Mark = ""
+		if next.Complete, next.Standby.Mark = fence.At, fence.Mark; other.lacks(next) { // the operator knows
+			next.Standby.Mark = ""
 		}
 	case !discard:
 		return fmt.Errorf("nothing was changed: %w", errForeign)
@@ -211,7 +211,7 @@ func (s standby) Status() []adminapi.Pair {
 		number = fence.Number
 	}
 	if now != nil {
-		moves = now.Moves
+		moves = now.Standby.Moves
 		if left := leftFences(openFences(now), now.Cluster); len(left) > 0 {
 			list.add("after-failed-promotions", "These may refuse writes until they can be reached: "+remedies(left))
 		}
@@ -265,13 +265,13 @@ func (s standby) phase(list *pairList, now *store.Import) {
 	if now.Follows() && now.Complete != 0 {
 		list.add("complete-until", instant(now.Complete))
 		list.add("seconds-behind", strconv.FormatInt(s.n.behind(now.Complete), 10))
-		list.add("fence-since", instant(now.Complete-now.Ahead)) // by the clock there
+		list.add("fence-since", instant(now.Complete-now.Standby.Ahead)) // by the clock there
 	}
 	trouble := now.Problem
 	if text := s.trouble.Load(); text != nil && s.n.roles.Role().Master {
 		trouble = cmp.Or(trouble, *text)
 	}
-	if err := early(now.Ahead, adminapi.PromoteOptions{}); trouble == "" && now.Follows() && err != nil {
+	if err := early(now.Standby.Ahead, adminapi.PromoteOptions{}); trouble == "" && now.Follows() && err != nil {
 		trouble = err.Error()
 	}
 	if trouble != "" {
@@ -293,7 +293,7 @@ func partOf(now *store.Import, fence *store.Fence, at int64) *status.Standby {
 	case now.Follows() && !now.IsStandby():
 		return &status.Standby{Part: status.Importer, Other: now.Source, Copying: now.Phase == store.ImportCopying, Stopped: now.Phase == store.ImportStopped}
 	case now.Follows():
-		s := &status.Standby{Part: status.Follower, Other: now.Source, Copying: now.Complete == 0, Stopped: now.Phase == store.ImportStopped, Ahead: now.Ahead}
+		s := &status.Standby{Part: status.Follower, Other: now.Source, Copying: now.Complete == 0, Stopped: now.Phase == store.ImportStopped, Ahead: now.Standby.Ahead}
 		if !s.Copying {
 			s.Behind = new(max(0, at-now.Complete))
 		}

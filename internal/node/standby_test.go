@@ -324,7 +324,7 @@ func TestStandbysCopyWhatHasChanged(t *testing.T) {
 	} {
 		testkit.Eventually(t, soon, "the standby knows what it has", func() error {
 			now := second.n.state.Import()
-			return testkit.Check(now.Phase == store.ImportFollowing && now.Mark != "", "%+v", now)
+			return testkit.Check(now.Phase == store.ImportFollowing && now.Standby.Mark != "", "%+v", now)
 		})
 		c.before()
 		nodes := second.n.state.Import().Sentinel

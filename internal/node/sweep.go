@@ -23,7 +23,7 @@ func (c *copier) sweep(before uint64, link *psyncclient.Link) error {
 			return nil
 		})
 		if left != link.LeftOut() {
-			return cmp.Or(c.m.change(c.ctx, func(now *store.Import) error { now.Mark = ""; return nil }), errGap)
+			return cmp.Or(c.m.change(c.ctx, func(now *store.Import) error { now.Standby.Mark = ""; return nil }), errGap)
 		}
 	}
 	err := c.m.older(before, func(db int, key string) error {

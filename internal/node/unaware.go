@@ -60,7 +60,7 @@ func unawareOf(now *store.Import) []unaware {
 	if !now.IsStandby() || now.Phase != store.ImportTaken {
 		return nil
 	}
-	list := now.Unaware
+	list := now.Standby.Unaware
 	if len(now.Sentinel) > 0 {
 		list = append([]unaware{{ID: now.Cluster, Nodes: someNodes(now.Sentinel), Since: now.Complete}}, list...)
 	}
@@ -73,7 +73,7 @@ func unawareAt(now *store.Import) string {
 	if len(now.Sentinel) > 0 {
 		at = append(at, now.Source)
 	}
-	for _, u := range now.Unaware {
+	for _, u := range now.Standby.Unaware {
 		at = append(at, u.Nodes...)
 	}
 	return strings.Join(at, ", ")
@@ -82,14 +82,14 @@ func unawareAt(now *store.Import) string {
 // tellEarlier has the clusters refuse writes that the lost source of this one had to tell. fence is that of this cluster.
 func (s standby) tellEarlier(ctx context.Context, now *store.Import, fence *store.Fence) error {
 	if !fence.Stands() {
-		fence = &store.Fence{Where: strings.ReplaceAll(s.here(), ",", " "), Cluster: s.n.clusterID(), Moves: now.Moves}
+		fence = &store.Fence{Where: strings.ReplaceAll(s.here(), ",", " "), Cluster: s.n.clusterID(), Moves: now.Standby.Moves}
 	}
 	var errs []error
-	for _, u := range now.Unaware {
+	for _, u := range now.Standby.Unaware {
 		err := s.passOn(ctx, u, fence)
 		if err == nil {
 			err = s.noteHeard(ctx, now, func(next *store.Import) {
-				next.Unaware = without(next.Unaware, func(other unaware) bool { return other.ID == u.ID && other.Since == u.Since })
+				next.Standby.Unaware = without(next.Standby.Unaware, func(other unaware) bool { return other.ID == u.ID && other.Since == u.Since })
 			})
 		}
 		errs = append(errs, err)
