@@ -215,7 +215,7 @@ func (r *reporter) seen(v *cluster.View) *status.Cluster {
 	for _, m := range members {
 		node := status.Node{ID: m.ID, Role: status.Replica, Votes: m.Voter, Answers: m.ID == v.Self, Ready: true}
 		if p := v.Peer(m.ID); p != nil {
-			node.Answers, node.Silent, node.Applied, node.Low = p.Contact, p.Age.Milliseconds(), p.Applied, p.DiskLow
+			node.Answers, node.Silent, node.Applied, node.Health.Low = p.Contact, p.Age.Milliseconds(), p.Applied, p.DiskLow
 		}
 		switch {
 		case !node.Answers:
@@ -241,38 +241,38 @@ func (r *reporter) own() *ownStatus {
 	n := r.n
 	v, disk := n.raft.View(), n.raft.Stats().Disk
 	s := &ownStatus{Masters: r.changes(), Node: status.Node{
-		Ready: v.Ready && !n.state.Unloaded(), Applied: n.fsm.Applied(), Low: disk.Low, Blocked: v.Blocked, Differs: n.audit.Stats().Differs,
-		Paused: n.fatal.pausedBefore(),
+		Ready: v.Ready && !n.state.Unloaded(), Applied: n.fsm.Applied(),
+		Health: status.Health{Low: disk.Low, Blocked: v.Blocked, Differs: n.audit.Stats().Differs, Paused: n.fatal.pausedBefore()},
 	}}
-	s.Node.SlowSync = disk.SlowSync.Milliseconds()
+	s.Node.Health.SlowSync = disk.SlowSync.Milliseconds()
 	if disk.Free > 0 || disk.Low {
-		s.Node.Free = &disk.Free
+		s.Node.Health.Free = &disk.Free
 	}
 	if n.fsm.TimeKnown() {
 		ahead := (clock.Wall(n.clock) - n.fsm.ClusterClock()).Milliseconds()
-		s.Node.Clock = &ahead
+		s.Node.Health.Clock = &ahead
 	}
 	if reach, known := n.raft.Reach(); known {
 		past := max(0, n.fsm.Time()-reach)
-		s.Node.Past = &past
+		s.Node.Health.Past = &past
 	}
 	for _, k := range n.certs.keepers() {
 		for _, e := range k.Expiries() {
-			if left := int64(e.Left.Seconds()); s.Node.Cert == nil || left < *s.Node.Cert {
-				s.Node.Cert = &left
+			if left := int64(e.Left.Seconds()); s.Node.Health.Cert == nil || left < *s.Node.Health.Cert {
+				s.Node.Health.Cert = &left
 			}
 		}
 	}
-	s.Node.Standbys = n.standbys()
+	s.Node.Health.Standbys = n.standbys()
 	if role := n.roles.Role(); role.Master {
-		s.Node.Refuses = n.refuses(role.DiskFull, role.DiskShort)
+		s.Node.Health.Refuses = n.refuses(role.DiskFull, role.DiskShort)
 	}
 	if age, known := n.backups.age(); known {
 		ms := age.Milliseconds()
-		s.Node.Backup = &ms
+		s.Node.Health.Backup = &ms
 	}
 	if gap := n.backups.gap(); gap.To != 0 {
-		s.Node.Gap = &status.Gap{From: gap.From, To: gap.To}
+		s.Node.Health.Gap = &status.Gap{From: gap.From, To: gap.To}
 	}
 	return s
 }

@@ -99,7 +99,7 @@ func (c *Cluster) calm() string {
 	}
 	text += c.wellness()
 	for i := range c.Nodes {
-		for _, s := range c.Nodes[i].Standbys {
+		for _, s := range c.Nodes[i].Health.Standbys {
 			text += fmt.Sprintf(" The standby at %s is %s behind.", s.Host, size(s.Behind))
 		}
 	}

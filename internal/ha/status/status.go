@@ -4,6 +4,7 @@ package status
 
 import (
 	"cmp"
+	"encoding/json"
 	"slices"
 )
 
@@ -38,6 +39,26 @@ type Node struct {
 	Applied uint64 `json:"applied"`   // log index that its state has reached
 	Behind  uint64 `json:"behind"`    // how many entries of the log that is behind the master, or the furthest node
 
+	Health Health `json:"-"` // flattened into the node's JSON object
+}
+
+// MarshalJSON encodes the node and its health as one flat object.
+func (n Node) MarshalJSON() ([]byte, error) { return json.Marshal(n.flat()) }
+
+// UnmarshalJSON decodes the format of MarshalJSON.
+func (n *Node) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, n.flat()) }
+
+// flat returns a view of n in which the fields of Health are promoted.
+func (n *Node) flat() any {
+	type node Node // drops the JSON methods
+	return &struct {
+		*node
+		*Health
+	}{(*node)(n), &n.Health}
+}
+
+// Health holds the measurements and faults that a node reports about itself.
+type Health struct {
 	Free  *int64 `json:"disk-free"`          // bytes on the disk of its data directory; nil if not known
 	Low   bool   `json:"disk-low"`           // too little of that is free
 	Clock *int64 `json:"clock-ahead-ms"`     // its wall clock minus cluster time; nil if not known

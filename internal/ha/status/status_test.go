@@ -1,7 +1,9 @@
 package status_test
 
 import (
+	"encoding/json"
 	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,7 +18,7 @@ func cluster(size int, change func(c *status.Cluster)) *status.Cluster {
 	c := &status.Cluster{Seen: "n1", ID: "c", Quorum: true, Master: "n" + string(rune('0'+size))}
 	for i := range size {
 		n := status.Node{ID: "n" + string(rune('1'+i)), Role: status.Replica, Votes: true, Answers: true, Ready: true}
-		n.Free, n.Clock = new(int64(20e9)), new(int64(3))
+		n.Health.Free, n.Health.Clock = new(int64(20e9)), new(int64(3))
 		c.Nodes = append(c.Nodes, n)
 	}
 	c.Nodes[size-1].Role = status.Master
@@ -74,36 +76,36 @@ func TestEachSituationHasItsAdvice(t *testing.T) {
 		},
 		{
 			"an election on slow disks", 3, func(c *status.Cluster) {
-				c.Master, c.Gone, c.Nodes[0].SlowSync, c.Nodes[2].SlowSync = "", 6000, 500, 480
+				c.Master, c.Gone, c.Nodes[0].Health.SlowSync, c.Nodes[2].Health.SlowSync = "", 6000, 500, 480
 			},
 			status.NoService, "NO MASTER for 6 s. Slow disk: a sync takes 500 ms on n1 and 480 ms on n3. Use a faster disk, ",
 		},
-		{"a slow disk", 3, func(c *status.Cluster) { c.Nodes[1].SlowSync = 100 }, status.Degraded, "Slow disk: a sync takes 100 ms on n2. "},
-		{"large packets are lost", 3, func(c *status.Cluster) { c.Nodes[2].Blocked = true }, status.NoService, "WRITES STAND STILL: "},
+		{"a slow disk", 3, func(c *status.Cluster) { c.Nodes[1].Health.SlowSync = 100 }, status.Degraded, "Slow disk: a sync takes 100 ms on n2. "},
+		{"large packets are lost", 3, func(c *status.Cluster) { c.Nodes[2].Health.Blocked = true }, status.NoService, "WRITES STAND STILL: "},
 		{
 			"disk full", 3, func(c *status.Cluster) {
-				c.Nodes[2].Refuses, c.Nodes[2].Low, c.Nodes[2].Free = status.RefusesWrites, true, new(int64(12_300_000))
+				c.Nodes[2].Health.Refuses, c.Nodes[2].Health.Low, c.Nodes[2].Health.Free = status.RefusesWrites, true, new(int64(12_300_000))
 			},
 			status.NoService, "ALL WRITES ARE REFUSED: the disk of n3 has 12 MB free. Free space there, or enlarge the disk. Writes then go on by themselves.",
 		},
 		{
 			"disks low", 3, func(c *status.Cluster) {
-				c.Nodes[2].Refuses = status.RefusesData
+				c.Nodes[2].Health.Refuses = status.RefusesData
 				for i := range 2 {
-					c.Nodes[i].Low, c.Nodes[i].Free = true, nil
+					c.Nodes[i].Health.Low, c.Nodes[i].Health.Free = true, nil
 				}
 			},
 			status.NoService, "NEW DATA IS REFUSED: the disk of n1 has too little space and the disk of n2 has too little space. ",
 		},
-		{"memory", 3, func(c *status.Cluster) { c.Nodes[2].Refuses = status.RefusesMemory }, status.NoService, "NEW DATA IS REFUSED: the nodes have almost used the memory"},
-		{"maxmemory", 3, func(c *status.Cluster) { c.Nodes[2].Refuses = status.RefusesKeys }, status.NoService, "NEW DATA IS REFUSED: maxmemory is reached."},
-		{"digests differ", 3, func(c *status.Cluster) { c.Nodes[0].Differs = true }, status.Degraded, "The nodes' data differs: "},
+		{"memory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesMemory }, status.NoService, "NEW DATA IS REFUSED: the nodes have almost used the memory"},
+		{"maxmemory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesKeys }, status.NoService, "NEW DATA IS REFUSED: maxmemory is reached."},
+		{"digests differ", 3, func(c *status.Cluster) { c.Nodes[0].Health.Differs = true }, status.Degraded, "The nodes' data differs: "},
 		{
 			"one of three gone", 3, func(c *status.Cluster) { lost(c, 42_000, 2) },
 			status.Degraded, "n2 has not answered for 42 s. Start it. If one more node fails, there is no master.",
 		},
 		{
-			"one of five gone, and a clock is wrong", 5, func(c *status.Cluster) { lost(c, 7_200_000, 2); c.Nodes[3].Clock = new(int64(9000)) },
+			"one of five gone, and a clock is wrong", 5, func(c *status.Cluster) { lost(c, 7_200_000, 2); c.Nodes[3].Health.Clock = new(int64(9000)) },
 			status.Degraded, "n2 has not answered for 2 h. Start it. Meanwhile 1 more may fail.",
 		},
 		{
@@ -115,31 +117,33 @@ func TestEachSituationHasItsAdvice(t *testing.T) {
 			status.Degraded, "n2 catches up with the cluster, and is 1234 entries behind. Wait before you stop another node.",
 		},
 		{
-			"a disk is low", 3, func(c *status.Cluster) { c.Nodes[1].Low, c.Nodes[1].Free = true, new(int64(1_250_000_000)) },
+			"a disk is low", 3, func(c *status.Cluster) {
+				c.Nodes[1].Health.Low, c.Nodes[1].Health.Free = true, new(int64(1_250_000_000))
+			},
 			status.Degraded, "The disk of n2 has 1.2 GB free. Free space there, or enlarge the disk, before writes are refused.",
 		},
 		{
 			"two of three clocks are wrong", 3, func(c *status.Cluster) {
-				c.Nodes[0].Clock, c.Nodes[2].Clock = new(int64(3600_100)), new(int64(3600_000))
+				c.Nodes[0].Health.Clock, c.Nodes[2].Health.Clock = new(int64(3600_100)), new(int64(3600_000))
 			},
 			status.Degraded, "The clocks of n1 and n3 are 60 min ahead, and cluster time follows a majority within a minute. If they are wrong, set one of them right at once: ",
 		},
 		{
-			"nodes refuse each other", 3, func(c *status.Cluster) { lost(c, 8000, 2); c.Nodes[0].Cert = new(int64(-8)) },
+			"nodes refuse each other", 3, func(c *status.Cluster) { lost(c, 8000, 2); c.Nodes[0].Health.Cert = new(int64(-8)) },
 			status.Degraded, "n2 has not answered for 8 s. A certificate of n1 has ended, so the nodes refuse each other. Renew it: ",
 		},
 		{
 			"all refuse each other", 3, func(c *status.Cluster) {
 				c.Quorum, c.Master, c.Gone = false, "", 8000
 				lost(c, 8000, 2, 3)
-				c.Nodes[0].Cert = new(int64(-8))
+				c.Nodes[0].Health.Cert = new(int64(-8))
 			},
 			status.NoService, "NO MASTER for 8 s: 1 of 3 nodes answers, 2 are needed. A certificate of n1 has ended, so the nodes refuse each other. Renew it: ",
 		},
-		{"a clock is wrong by an hour", 3, func(c *status.Cluster) { c.Nodes[1].Clock = new(int64(7_199_995)) }, status.Degraded, "The clock of n2 is 2 h ahead. "},
-		{"a clock is wrong", 3, func(c *status.Cluster) { c.Nodes[1].Clock = new(int64(-3200)) }, status.Degraded, "The clock of n2 is 3 s behind. "},
-		{"a certificate ends", 3, func(c *status.Cluster) { c.Nodes[1].Cert = new(int64(6*86400 + 5)) }, status.Degraded, "A certificate of n2 ends in 6 days. "},
-		{"a certificate has ended", 3, func(c *status.Cluster) { c.Nodes[1].Cert = new(int64(-5)) }, status.Degraded, "A certificate of n2 has ended. "},
+		{"a clock is wrong by an hour", 3, func(c *status.Cluster) { c.Nodes[1].Health.Clock = new(int64(7_199_995)) }, status.Degraded, "The clock of n2 is 2 h ahead. "},
+		{"a clock is wrong", 3, func(c *status.Cluster) { c.Nodes[1].Health.Clock = new(int64(-3200)) }, status.Degraded, "The clock of n2 is 3 s behind. "},
+		{"a certificate ends", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(6*86400 + 5)) }, status.Degraded, "A certificate of n2 ends in 6 days. "},
+		{"a certificate has ended", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(-5)) }, status.Degraded, "A certificate of n2 has ended. "},
 		{
 			"a standby", 3, func(c *status.Cluster) {
 				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Behind: new(int64(1200))}
@@ -147,7 +151,7 @@ func TestEachSituationHasItsAdvice(t *testing.T) {
 			status.Well, `This cluster takes no writes: it is the standby of the cluster at a:1, and 1 s behind. If that one is lost, or is to be stopped, "holdfast standby promote" has this one take over. n3 is master, and 3 of 3 nodes answer. 1 of them may fail.`,
 		},
 		{
-			"a cluster with a standby", 3, func(c *status.Cluster) { c.Nodes[2].Standbys = []status.Copy{{Host: "10.1.0.1", Behind: 1200}} },
+			"a cluster with a standby", 3, func(c *status.Cluster) { c.Nodes[2].Health.Standbys = []status.Copy{{Host: "10.1.0.1", Behind: 1200}} },
 			status.Well, "All is well: n3 is master, and 3 of 3 nodes answer. 1 of them may fail. The standby at 10.1.0.1 is 1.2 kB behind.",
 		},
 		{
@@ -194,10 +198,10 @@ func TestEachSituationHasItsAdvice(t *testing.T) {
 		{"import from a Redis that is gone", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Imported, Other: "old:1"} }, status.Degraded, "The Redis at old:1 has not answered since this cluster took over, "},
 		{"aborted import", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Aborted, Other: "old:1"} }, status.NoService, "WRITES ARE REFUSED: the import from the Redis at old:1 was aborted"},
 		{"fenced", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Fenced, Other: "b:1, b:2"} }, status.NoService, "WRITES ARE REFUSED: the sessions are now in the cluster at b:1, b:2. "},
-		{"a gap", 3, func(c *status.Cluster) { c.Nodes[2].Gap = &status.Gap{From: 0, To: 7_200_000} }, status.Degraded, "The backups lack 2 h, from 1970-01-01 00:00:00Z to 1970-01-01 02:00:00Z"},
-		{"backups fail", 3, func(c *status.Cluster) { c.Nodes[2].Backup = new(int64(720_000)) }, status.Degraded, "The last backup is 12 min old. The log of n3 says why"},
-		{"backups work", 3, func(c *status.Cluster) { c.Nodes[2].Backup = new(int64(9_000)) }, status.Well, "All is well"},
-		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Cert = new(int64(80 * 86400)) }, status.Well, "All is well"},
+		{"a gap", 3, func(c *status.Cluster) { c.Nodes[2].Health.Gap = &status.Gap{From: 0, To: 7_200_000} }, status.Degraded, "The backups lack 2 h, from 1970-01-01 00:00:00Z to 1970-01-01 02:00:00Z"},
+		{"backups fail", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(720_000)) }, status.Degraded, "The last backup is 12 min old. The log of n3 says why"},
+		{"backups work", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(9_000)) }, status.Well, "All is well"},
+		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(80 * 86400)) }, status.Well, "All is well"},
 	} {
 		got := cluster(s.size, s.change).Judge()
 		if (got.Runbook == "") != (s.level == status.Well) || got.Runbook != "" && !strings.Contains(headings, got.Runbook+"\n") {
@@ -214,10 +218,10 @@ func TestEachSituationHasItsAdvice(t *testing.T) {
 func TestText(t *testing.T) {
 	c := cluster(3, func(c *status.Cluster) {
 		lost(c, 42_000, 1)
-		c.Nodes[0].Free, c.Nodes[0].Clock = nil, nil
-		c.Nodes[1].Address, c.Nodes[1].Version, c.Nodes[1].Cert = "10.0.0.2:6379", "1.2\x1b[31m", new(int64(7_000_000))
-		c.Nodes[1].Past = new(int64(84_000_000))
-		c.Nodes[2].Backup = new(int64(9_400))
+		c.Nodes[0].Health.Free, c.Nodes[0].Health.Clock = nil, nil
+		c.Nodes[1].Address, c.Nodes[1].Version, c.Nodes[1].Health.Cert = "10.0.0.2:6379", "1.2\x1b[31m", new(int64(7_000_000))
+		c.Nodes[1].Health.Past = new(int64(84_000_000))
+		c.Nodes[2].Health.Backup = new(int64(9_400))
 		c.At = 1_766_500_000_000
 		c.Masters = []status.Change{{Term: 7, Master: "n3", At: 1_766_499_000_000, Why: "n1 has not answered for 260 ms"}}
 	})
@@ -275,7 +279,7 @@ func TestRemedyForFatalRequest(t *testing.T) {
 				c.Nodes[i].Applied = 99
 				switch state {
 				case 'p':
-					c.Nodes[i].Paused = "7-100-2"
+					c.Nodes[i].Health.Paused = "7-100-2"
 				case 'a':
 					c.Nodes[i].Applied = 100
 				default:
@@ -294,5 +298,22 @@ func TestRemedyForFatalRequest(t *testing.T) {
 		if v := c.Judge(); v.Level != status.NoService || !strings.Contains(v.Advice, want) {
 			t.Errorf("%s without a master: got %+v, want %q", tc.nodes, v, want)
 		}
+	}
+}
+
+// Clients and peers read a node as one flat JSON object.
+func TestNodeJSONIsFlat(t *testing.T) {
+	n := status.Node{ID: "n1", Applied: 7, Health: status.Health{Free: new(int64(9)), Paused: "1-2-3"}}
+	const want = `{"id":"n1","role":"","votes":false,"answers":false,"silent-ms":0,"address":"",` +
+		`"version":"","ready":false,"applied":7,"behind":0,"disk-free":9,"disk-low":false,` +
+		`"clock-ahead-ms":null,"certificate-ends-s":null,"slow-sync-ms":0,"restorable-ms":null,` +
+		`"backup-age-ms":null,"backup-gap":null,"refuses":"","blocked":false,"differs":false,` +
+		`"paused-before":"1-2-3","standbys":null}`
+	if got, err := json.Marshal(n); err != nil || string(got) != want {
+		t.Errorf("Marshal = %s, %v; want %s", got, err, want)
+	}
+	var got status.Node
+	if err := json.Unmarshal([]byte(want), &got); err != nil || !reflect.DeepEqual(got, n) {
+		t.Errorf("Unmarshal = %+v, %v; want %+v", got, err, n)
 	}
 }

@@ -69,26 +69,26 @@ func (n *Node) row() Row {
 	if !n.Answers {
 		cells[4] = span(n.Silent) + " ago"
 	}
-	if n.Free != nil {
-		cells[6] = size(*n.Free)
+	if n.Health.Free != nil {
+		cells[6] = size(*n.Health.Free)
 	}
-	if n.Clock != nil {
-		cells[7] = fmt.Sprintf("%+.1f s", float64(*n.Clock)/float64(second))
-		if *n.Clock <= -farOff || *n.Clock >= farOff {
-			cells[7] = offset(*n.Clock)
+	if n.Health.Clock != nil {
+		cells[7] = fmt.Sprintf("%+.1f s", float64(*n.Health.Clock)/float64(second))
+		if *n.Health.Clock <= -farOff || *n.Health.Clock >= farOff {
+			cells[7] = offset(*n.Health.Clock)
 		}
 	}
-	if n.Cert != nil {
+	if n.Health.Cert != nil {
 		cells[8] = "ended"
-		if *n.Cert > 0 {
-			cells[8] = span(*n.Cert * second)
+		if *n.Health.Cert > 0 {
+			cells[8] = span(*n.Health.Cert * second)
 		}
 	}
-	if n.Backup != nil {
-		cells[9] = span(*n.Backup) + " ago"
+	if n.Health.Backup != nil {
+		cells[9] = span(*n.Health.Backup) + " ago"
 	}
-	if n.Past != nil {
-		cells[10] = span(*n.Past) + " ago"
+	if n.Health.Past != nil {
+		cells[10] = span(*n.Health.Past) + " ago"
 	}
 	for i := range cells {
 		if cells[i] == "" {

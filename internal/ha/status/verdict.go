@@ -133,7 +133,7 @@ func refused(advise func(c *Cluster) string) func(c *Cluster) string {
 
 // ended are the nodes with a certificate that has ended.
 func (c *Cluster) ended() []string {
-	return c.which(func(n *Node) bool { return n.Cert != nil && *n.Cert <= 0 })
+	return c.which(func(n *Node) bool { return n.Health.Cert != nil && *n.Health.Cert <= 0 })
 }
 
 // remedy is what to do about nodes that do not answer: start them, unless they may run and be refused.
@@ -159,7 +159,7 @@ func noMaster(c *Cluster) string {
 }
 
 func blocked(c *Cluster) string {
-	if len(c.which(func(n *Node) bool { return n.Blocked })) == 0 {
+	if len(c.which(func(n *Node) bool { return n.Health.Blocked })) == 0 {
 		return ""
 	}
 	return "WRITES STAND STILL: entries of the log reach no majority, although small messages do. Have the network between the nodes carry large packets (MTU)."
@@ -168,7 +168,7 @@ func blocked(c *Cluster) string {
 // refusal is what the master refuses, "" for nothing.
 func (c *Cluster) refusal() string {
 	if master := c.Find(c.Master); master != nil {
-		return master.Refuses
+		return master.Health.Refuses
 	}
 	return ""
 }
@@ -197,7 +197,7 @@ func refusingForMemory(c *Cluster) string {
 func (c *Cluster) shortDisks() string {
 	var parts []string
 	for i := range c.Nodes {
-		if n := &c.Nodes[i]; n.Low {
+		if n := &c.Nodes[i]; n.Health.Low {
 			parts = append(parts, "the disk of "+n.ID+" has "+free(n))
 		}
 	}
@@ -223,7 +223,7 @@ func paused(c *Cluster) string {
 	if request == "" {
 		return ""
 	}
-	ids := c.which(func(n *Node) bool { return n.Paused == request })
+	ids := c.which(func(n *Node) bool { return n.Health.Paused == request })
 	survivors := c.which(func(n *Node) bool { return n.hasApplied(request) })
 	var remedy string
 	switch _, _, needed := c.voters(); {
@@ -246,8 +246,8 @@ func paused(c *Cluster) string {
 
 // pausedBefore returns the request before which a node is paused, or "" if none is.
 func (c *Cluster) pausedBefore() string {
-	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Paused != "" }); i >= 0 {
-		return c.Nodes[i].Paused
+	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Health.Paused != "" }); i >= 0 {
+		return c.Nodes[i].Health.Paused
 	}
 	return ""
 }
@@ -255,7 +255,7 @@ func (c *Cluster) pausedBefore() string {
 // pausesMajority reports whether every majority includes a paused node.
 func (c *Cluster) pausesMajority() bool {
 	all, _, needed := c.voters()
-	return all-len(c.which(func(n *Node) bool { return n.Votes && n.Paused != "" })) < needed
+	return all-len(c.which(func(n *Node) bool { return n.Votes && n.Health.Paused != "" })) < needed
 }
 
 // votersPast counts the voters that answer and have applied a request.
@@ -271,7 +271,7 @@ func (n *Node) hasApplied(request string) bool {
 }
 
 func damaged(c *Cluster) string {
-	if len(c.which(func(n *Node) bool { return n.Differs })) == 0 {
+	if len(c.which(func(n *Node) bool { return n.Health.Differs })) == 0 {
 		return ""
 	}
 	return "The nodes' data differs: the memory of one of them is damaged. RAFT DIGEST says which: start that one with an empty data directory, on another machine."
@@ -310,7 +310,7 @@ func catchingUp(c *Cluster) string {
 }
 
 func lowDisk(c *Cluster) string {
-	if len(c.which(func(n *Node) bool { return n.Low })) == 0 {
+	if len(c.which(func(n *Node) bool { return n.Health.Low })) == 0 {
 		return ""
 	}
 	return sentence(c.shortDisks()) + ". Free space there, or enlarge the disk, before writes are refused."
@@ -320,8 +320,8 @@ func lowDisk(c *Cluster) string {
 func slowDisk(c *Cluster) string {
 	var parts []string
 	for i := range c.Nodes {
-		if n := &c.Nodes[i]; n.SlowSync > 0 {
-			parts = append(parts, fmt.Sprintf("%d ms on %s", n.SlowSync, n.ID))
+		if n := &c.Nodes[i]; n.Health.SlowSync > 0 {
+			parts = append(parts, fmt.Sprintf("%d ms on %s", n.Health.SlowSync, n.ID))
 		}
 	}
 	if len(parts) == 0 {
@@ -343,12 +343,12 @@ func slowElection(c *Cluster) string {
 func clocksAgree(c *Cluster) string {
 	_, _, needed := c.voters()
 	for i := range c.Nodes {
-		first := c.Nodes[i].Clock
+		first := c.Nodes[i].Health.Clock
 		if first == nil || *first >= -wrongClock && *first <= wrongClock {
 			continue
 		}
 		alike := c.which(func(n *Node) bool {
-			return n.Votes && n.Clock != nil && *n.Clock-*first <= wrongClock && *first-*n.Clock <= wrongClock
+			return n.Votes && n.Health.Clock != nil && *n.Health.Clock-*first <= wrongClock && *first-*n.Health.Clock <= wrongClock
 		})
 		if len(alike) >= max(needed, 2) {
 			return fmt.Sprintf("The clocks of %s are %s, and cluster time follows a majority within a minute. If they are wrong, set one of them right at once: sessions end by that time.", list(alike, "and"), offset(*first))
@@ -360,10 +360,10 @@ func clocksAgree(c *Cluster) string {
 func clockOff(c *Cluster) string {
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
-		if n.Clock == nil || *n.Clock >= -wrongClock && *n.Clock <= wrongClock {
+		if n.Health.Clock == nil || *n.Health.Clock >= -wrongClock && *n.Health.Clock <= wrongClock {
 			continue
 		}
-		return fmt.Sprintf("The clock of %s is %s. Set it right, and have NTP keep it so.", n.ID, offset(*n.Clock))
+		return fmt.Sprintf("The clock of %s is %s. Set it right, and have NTP keep it so.", n.ID, offset(*n.Health.Clock))
 	}
 	return ""
 }
@@ -371,11 +371,11 @@ func clockOff(c *Cluster) string {
 func certificateEnds(c *Cluster) string {
 	for i := range c.Nodes {
 		switch n := &c.Nodes[i]; {
-		case n.Cert == nil || *n.Cert > certificateIn:
-		case *n.Cert <= 0:
+		case n.Health.Cert == nil || *n.Health.Cert > certificateIn:
+		case *n.Health.Cert <= 0:
 			return fmt.Sprintf("A certificate of %s has ended. %s", n.ID, renewal)
 		default:
-			return fmt.Sprintf("A certificate of %s ends in %s. %s", n.ID, span(*n.Cert*second), renewal)
+			return fmt.Sprintf("A certificate of %s ends in %s. %s", n.ID, span(*n.Health.Cert*second), renewal)
 		}
 	}
 	return ""
@@ -383,18 +383,18 @@ func certificateEnds(c *Cluster) string {
 
 func oldBackup(c *Cluster) string {
 	master := c.Find(c.Master)
-	if master == nil || master.Backup == nil || *master.Backup < lateBackup {
+	if master == nil || master.Health.Backup == nil || *master.Health.Backup < lateBackup {
 		return ""
 	}
-	return fmt.Sprintf("The last backup is %s old. The log of %s says why no other can be saved.", span(*master.Backup), master.ID)
+	return fmt.Sprintf("The last backup is %s old. The log of %s says why no other can be saved.", span(*master.Health.Backup), master.ID)
 }
 
 func backupGap(c *Cluster) string {
 	master := c.Find(c.Master)
-	if master == nil || master.Gap == nil {
+	if master == nil || master.Health.Gap == nil {
 		return ""
 	}
-	gap := *master.Gap
+	gap := *master.Health.Gap
 	return fmt.Sprintf("The backups lack %s, from %s to %s: the log of that time was gone when it could be saved. Raise log-keep if their store may be down for so long again.",
 		span(gap.To-gap.From), instant(gap.From), instant(gap.To))
 }
@@ -462,10 +462,10 @@ func offset(ms int64) string {
 
 // free is the free space on a node's disk.
 func free(n *Node) string {
-	if n.Free == nil {
+	if n.Health.Free == nil {
 		return "too little space"
 	}
-	return size(*n.Free) + " free"
+	return size(*n.Health.Free) + " free"
 }
 
 // size is a number of bytes in the largest unit of which there is at least one.
