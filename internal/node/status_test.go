@@ -37,7 +37,7 @@ func TestStatusPage(t *testing.T) {
 	if row := page.Table[1]; row[0] != "n1" || row[1] != status.Master || row[2] != m.data() || row[3] != "test" || row[4] != "now" || row[6] == "-" || row[7] == "-" || !strings.HasSuffix(row[10], " ago") {
 		t.Errorf("the node: %q", row)
 	}
-	if !strings.HasSuffix(page.Masters[0], "n1 is master: no other master is known") {
+	if !strings.HasSuffix(page.Masters[0], "n1 is master: no previous master is known") {
 		t.Errorf("the last master: %q", page.Masters)
 	}
 }

@@ -1,17 +1,17 @@
 package mastership
 
-// Begin asks for a handover to another node.
+// Begin requests a handover to another node.
 type Begin struct {
 	To      string
 	Leaving bool
 }
 
-func (e Begin) happen(m *machine) {
-	m.refused = m.CanHandOver()
+func (e Begin) apply(m *machine) {
+	m.err = m.CanHandOver()
 	m.Handover = Handover{Step: Preparing, To: e.To, Leaving: e.Leaving}
 }
 
-// CanHandOver is nil if a handover can begin.
+// CanHandOver returns nil if a handover can start.
 func (s *State) CanHandOver() error {
 	switch {
 	case !s.Master():
@@ -22,52 +22,52 @@ func (s *State) CanHandOver() error {
 	return nil
 }
 
-// Abort gives up the handover. It is refused once the successor may be elected.
+// Abort cancels the handover. It is rejected once the successor's election may have started.
 type Abort struct{}
 
-func (Abort) happen(m *machine) {
+func (Abort) apply(m *machine) {
 	if step := m.Handover.Step; step != Preparing && step != Pausing {
-		m.refused = ErrNoHandover
+		m.err = ErrNoHandover
 		return
 	}
 	m.Handover.Aborted = true
 	m.do(CancelHandover)
 }
 
-// Result is how a job of a handover has ended.
+// Result is the outcome of a handover step.
 type Result uint8
 
-// The results.
+// Results.
 const (
-	OK     Result = iota // as it should; for Settling: this node is the master still
-	Failed               // for Settling: another node may be master
-	Stuck                // of Settling: raft takes no entries any more
+	OK     Result = iota // success; in Settling: this node is still the master
+	Failed               // failure; in Settling: another node may be the master
+	Stuck                // only in Settling: Raft no longer accepts entries
 )
 
-// Done says that the job of the present step has ended.
+// Done reports that the current handover step has finished.
 type Done struct {
 	Result Result
-	Term   uint64 // of Electing: that of the new master
+	Term   uint64 // in Electing: the new master's term
 }
 
-func (e Done) happen(m *machine) {
+func (e Done) apply(m *machine) {
 	h, ok := &m.Handover, e.Result == OK
 	switch {
 	case h.Step == NoHandover:
-		m.refused = ErrNoHandover
+		m.err = ErrNoHandover
 	case h.Step == Preparing && (!ok || h.Aborted || !m.Master()):
-		m.Handover = Handover{} // clients have noticed nothing
+		m.Handover = Handover{} // clients were not affected
 	case h.Step == Preparing:
 		h.Step = Pausing
 	case h.Step == Pausing && ok && !h.Aborted:
 		h.Step = Electing
 	case h.Step == Electing && ok:
-		h.Step, m.Successor, m.SuccessorTerm = Moving, h.To, e.Term
-	case h.Step < Settling && !h.Leaving: // it has failed
+		h.Step, m.Successor = Moving, Successor{ID: h.To, Term: e.Term}
+	case h.Step < Settling && !h.Leaving: // the handover failed
 		h.Step = Settling
 	case h.Step == Settling && e.Result == Failed:
 		h.Step = Moving
-	default: // it is over, or the node stops anyway
+	default: // the handover is over, or the node is shutting down anyway
 		m.endHandover()
 		if e.Result == Stuck {
 			m.do(StopNode)
@@ -75,9 +75,9 @@ func (e Done) happen(m *machine) {
 	}
 }
 
-// endHandover closes the clients that are left, unless this node is still the master. New ones wait
-// meanwhile: a client whose reads were passed on to the master must not read this node's older state
-// on the same connection.
+// endHandover closes the remaining connections, unless this node is still the master. New
+// connections are held meanwhile: a client whose reads were forwarded to the master must not read
+// this node's stale state on the same connection.
 func (m *machine) endHandover() {
 	m.Handover = Handover{}
 	if !m.Master() {

@@ -6,94 +6,93 @@ import (
 	"time"
 )
 
-// Action is something that must be done because the state has changed. Actions are carried
-// out in the order in which Next returns them. The new state is shown to clients where
-// ShowRole stands, or else when all is done.
+// Action is a side effect of a state change. The caller executes actions in the order in which Next
+// returns them. It publishes the new state at PublishRole, or after the last action if there is no
+// PublishRole.
 type Action uint8
 
-// The actions.
+// Actions.
 const (
-	// CloseClients closes the connections of the data port.
+	// CloseClients closes all connections to the data port.
 	CloseClients Action = iota
-	// ShutGate makes the Proposer refuse all requests.
+	// CloseGate makes the Proposer reject all requests.
 	ShutGate
-	// ShowRole shows the new state: to clients, and by the route that their commands take.
+	// PublishRole makes the new state visible to clients and reroutes their commands.
 	ShowRole
-	// Establish begins to commit the establishing entry of the term. A node that is master
-	// does so when the Proposer has shut its gate by itself.
+	// Establish starts committing the term's establishing entry. A serving master also does this if
+	// the Proposer has closed its own gate.
 	Establish
-	// InformCluster has package cluster look whether this node is the established leader.
+	// InformCluster makes package cluster check whether this node is the established leader.
 	InformCluster
-	// CancelHandover ends the waiting in the present job of the handover.
+	// CancelHandover cancels the job of the current handover step.
 	CancelHandover
-	// HoldClients keeps new connections waiting until AcceptClients.
+	// HoldClients holds new connections until AcceptClients.
 	HoldClients
-	// AcceptClients stops sending clients away, and closes the connections that wait.
+	// AcceptClients stops turning clients away and closes the held connections.
 	AcceptClients
-	// StopNode ends the process: raft takes no entries any more.
+	// StopNode stops the process because Raft no longer accepts entries.
 	StopNode
 )
 
-// Why an event is refused. The state does not change then.
+// Errors for rejected events, which leave the state unchanged.
 var (
 	ErrNotMaster   = errors.New("this node is not the master")
-	ErrHandingOver = errors.New("the leadership is being handed over already")
-	ErrNoHandover  = errors.New("there is no handover that can be aborted")
+	ErrHandingOver = errors.New("a leadership handover is already in progress")
+	ErrNoHandover  = errors.New("no handover can be aborted now")
 )
 
-// Event is something that has happened.
+// Event is an input to the state machine.
 type Event interface {
-	happen(m *machine)
+	apply(m *machine)
 }
 
-// machine is a state under change.
+// machine holds the state and the resulting actions during one transition.
 type machine struct {
 	State
 	actions []Action
-	refused error
+	err     error
 }
 
 func (m *machine) do(list ...Action) { m.actions = append(m.actions, list...) }
 
-// Next is the state after an event, and what must be done. The error says why the event is
-// refused.
+// Next returns the state that follows s after e, and the actions to execute. It returns an error if
+// e is not valid in s.
 func Next(s State, e Event) (State, []Action, error) {
 	m := machine{State: s}
-	if e.happen(&m); m.refused != nil {
-		return s, nil, m.refused
+	if e.apply(&m); m.err != nil {
+		return s, nil, m.err
 	}
 	return m.State, m.actions, nil
 }
 
-// soughtFor is how long a proxy may lead clients to a node after it has ceased to be
-// master. HAProxy looks every 2 s by default and believes the third answer, and one of
-// them may have to time out.
-const soughtFor = 15 * time.Second
+// staleRouteTime is how long a proxy may keep routing clients to a former master. By default
+// HAProxy checks every 2 s and acts after three failures, one of which may be a timeout.
+const staleRouteTime = 15 * time.Second
 
-// Observed is what a node sees of itself and its cluster at one instant. A lost observation
-// does no harm: the next one says the same.
+// Observed is a point-in-time observation of a node and its cluster. Observations are
+// level-triggered, so missing one is harmless.
 type Observed struct {
 	Now         time.Duration
 	Window      time.Duration // two election timeouts
 	Term        uint64
-	Elected     bool          // raft has elected this node in Term
-	Transferred bool          // because the master before it has handed over
-	Quorum      bool          // a majority has answered within Window
-	Open        uint64        // the term for which the Proposer's gate is open, 0 if it is shut
-	Agreed      bool          // package cluster takes this node for the established leader of Term
-	Ready       bool          // the state has caught up since the start
-	Master      string        // who may be named as master, "" if nobody
-	Silence     time.Duration // for how long State.LastMaster has not answered
+	Elected     bool          // Raft elected this node in Term
+	Transferred bool          // the election was a leadership transfer
+	Quorum      bool          // a quorum responded within Window
+	Open        uint64        // term for which the Proposer's gate is open; 0 if closed
+	Agreed      bool          // package cluster considers this node the established leader of Term
+	Ready       bool          // the node has caught up since it started
+	Master      string        // master to report to clients; "" if none
+	Silence     time.Duration // time since State.LastMaster last responded
 }
 
-func (o Observed) happen(m *machine) {
-	if m.Master() || m.HandingOver() || m.Returned {
-		m.SoughtUntil = o.Now + soughtFor
+func (o Observed) apply(m *machine) {
+	if m.Master() || m.HandingOver() || m.Restarted {
+		m.MistakenUntil = o.Now + staleRouteTime
 	}
-	m.Returned = m.Returned && !o.Ready
-	if why := o.against(&m.State); why != "" {
+	m.Restarted = m.Restarted && !o.Ready
+	if why := o.stepDownReason(&m.State); why != "" {
 		m.stepDown(why)
-		o.Open = 0 // shut by that
+		o.Open = 0 // stepDown closes the gate
 	}
 	switch {
 	case m.Master():
@@ -113,72 +112,73 @@ func (o Observed) happen(m *machine) {
 	}
 }
 
-// against is what speaks against staying master, "" if nothing does or the node is not
-// master. Package cluster has a moment to agree; once it has agreed it must go on agreeing.
-func (o *Observed) against(s *State) string {
+// stepDownReason returns why the node must step down, or "" if it need not or is not the master.
+// Package cluster must confirm the master by AgreeBy and continuously from then on.
+func (o *Observed) stepDownReason(s *State) string {
 	switch {
 	case !s.Master():
 	case !o.Quorum:
-		return "contact with the majority is lost"
+		return "lost contact with the quorum"
 	case !o.Elected || o.Term != s.Term:
-		return "an election has begun"
+		return "a new election started"
 	case !o.Agreed && (s.Phase == Serving || o.Now >= s.AgreeBy):
-		return "entries are not stored, or reach no majority"
+		return "log entries are not being persisted or replicated to a quorum"
 	}
 	return ""
 }
 
-// stepDown ends the mastership. Connections end before the role changes: a client that the
-// master has served is never served by a replica on the same connection. In a handover
-// clients stay, and their commands are passed on.
+// stepDown gives up mastership. Connections are closed before the role changes, so that a client
+// never talks to a master and then to a replica on the same connection. During a handover,
+// connections stay open and their commands are forwarded.
 func (m *machine) stepDown(why string) {
 	m.Phase, m.Why = Follower, why
 	if m.HandingOver() {
-		m.Why = "it hands over to " + m.Handover.To
+		m.Why = "handing over to " + m.Handover.To
 		m.do(ShutGate, ShowRole)
 		return
 	}
-	m.do(CloseClients, ShutGate, ShowRole, CloseClients) // again for those that came in between
+	// Close again for clients that connected in between.
+	m.do(CloseClients, ShutGate, ShowRole, CloseClients)
 }
 
 func (m *machine) becomeFollower(term uint64) {
 	if m.Phase != Follower {
-		m.do(ShutGate) // the establishing entry is given up
+		m.do(ShutGate) // abandon the establishing entry
 	}
 	m.Phase, m.Term = Follower, term
 }
 
-// establish begins to commit the establishing entry of a term, unless that is under way.
+// establish starts committing the establishing entry of term, unless it is already in flight.
 func (m *machine) establish(term uint64) {
 	switch {
 	case m.Phase == Establishing && m.Term == term:
 		return
 	case m.Phase == Establishing:
-		m.do(ShutGate) // the entry of the term before is given up
+		m.do(ShutGate) // abandon the previous term's entry
 	}
 	m.Phase, m.Term = Establishing, term
 	m.do(Establish)
 }
 
-// becomeMaster is called when the establishing entry is applied and the gate is open.
+// becomeMaster is called once the establishing entry has been applied and the gate is open.
 func (m *machine) becomeMaster(o *Observed) {
-	m.Why = m.whyMaster(o)
+	m.Why = m.promotionReason(o)
 	m.Phase, m.Term, m.AgreeBy = Promoted, o.Term, o.Now+o.Window
 	m.do(ShowRole, InformCluster)
 }
 
-func (m *machine) whyMaster(o *Observed) string {
+func (m *machine) promotionReason(o *Observed) string {
 	switch last := m.LastMaster; {
 	case last == "":
-		return "no other master is known"
+		return "no previous master is known"
 	case last == m.Self:
-		return "it was the master before"
+		return "resumed as master"
 	case o.Transferred:
-		return last + " has handed over"
+		return last + " handed over leadership"
 	case o.Silence >= o.Window/2:
-		return fmt.Sprintf("%s has not answered for %d ms", last, o.Silence.Milliseconds())
+		return fmt.Sprintf("%s did not respond for %d ms", last, o.Silence.Milliseconds())
 	default:
-		return last + " has lost the leadership"
+		return last + " lost leadership"
 	}
 }
 
@@ -187,25 +187,25 @@ func (m *machine) stayMaster(o *Observed) {
 		m.Phase = Serving
 	}
 	if o.Open != m.Term {
-		m.do(Establish) // the Proposer has shut its gate by itself
+		m.do(Establish) // the Proposer closed its own gate
 	}
 }
 
-// Attempted says that an attempt to commit the establishing entry of a term has ended. The gate
-// shows whether it succeeded. If not, the next observation leads to another attempt.
+// Attempted reports that an attempt to commit the establishing entry of Term has finished. The gate
+// shows whether it succeeded; if not, the next observation triggers a retry.
 type Attempted struct{ Term uint64 }
 
-func (e Attempted) happen(m *machine) {
+func (e Attempted) apply(m *machine) {
 	if m.Phase == Establishing && m.Term == e.Term {
 		m.Phase = Elected
 	}
 }
 
-// HoldAnswers says that the master of a term hands over, or of an earlier one. Clients that
-// it sends away must not be sent back to it.
+// HoldAnswers reports that the master of Term, or of an earlier term, is handing over. Clients that
+// it turns away must not be directed back to it.
 type HoldAnswers struct {
 	Term  uint64
 	Until time.Duration
 }
 
-func (e HoldAnswers) happen(m *machine) { m.Held = e }
+func (e HoldAnswers) apply(m *machine) { m.Held = e }

@@ -1,86 +1,92 @@
-// Package mastership decides whether a node is the Redis master, and what has to be done
-// when that changes. It is a pure state machine: it knows no clock, socket or goroutine.
-// Package node reports events to it and carries out the actions it returns.
+// Package mastership decides whether a node is the Redis master and what to do when that changes.
+// It is a pure state machine without clocks, sockets or goroutines: the caller feeds it events and
+// executes the actions it returns.
 //
 //	Follower ─ elected ─► Establishing ─ entry applied ─► Promoted ─ cluster agrees ─► Serving
 //	    ▲                  │      ▲                          │                           │
 //	    │                failed  retry                       │                           │
 //	    │                  ▼      │                          │                           │
 //	    │                  Elected                           │                           │
-//	    └───────────── leadership, contact with the majority or the log is lost ─────────┘
+//	    └─────────────────────── leadership, quorum or the log is lost ──────────────────┘
 //
-// A handover has steps of its own, see Step: it begins before the master changes and ends
-// after that.
+// A handover is tracked separately (see Step), because it starts before the master changes and
+// finishes afterward.
 package mastership
 
 import "time"
 
-// Phase is how far a node has come in being master of a term.
+// Phase is a node's progress toward being the master of a term.
 type Phase uint8
 
-// The phases, in the order in which a node passes them.
+// Phases, in order.
 const (
-	Follower     Phase = iota // raft has not elected this node
-	Elected                   // raft has; no establishing entry is on its way
-	Establishing              // the establishing entry of the term is on its way
-	Promoted                  // the entry is applied, and clients are served
-	Serving                   // and package cluster agrees that this node is the established leader
+	Follower     Phase = iota // not the Raft leader
+	Elected                   // leader, with no establishing entry in flight
+	Establishing              // leader, with the term's establishing entry in flight
+	Promoted                  // the entry is applied and clients are served
+	// Package cluster has also confirmed this node as the established leader.
+	Serving
 )
 
-// Step is how far a planned handover of the mastership has come. The old master goes
-// through it; meanwhile its Phase changes from Serving to Follower.
+// Step is the progress of a planned handover on the old master, whose Phase changes from Serving to
+// Follower along the way.
 type Step uint8
 
-// The steps of a handover. Each but NoHandover is a job; Done reports how it ended.
+// Handover steps. Every step except NoHandover runs a job whose outcome is reported with Done.
 const (
 	NoHandover Step = iota
-	Preparing       // wait until the successor is up to date and answers; clients notice nothing
-	Pausing         // keep clients' commands, and wait until the log is at rest
-	Electing        // have the successor elected, and wait until it is master
-	Settling        // the handover has failed: find out who is master
-	Moving          // another node is master: pass commands on to it, and send clients there
+	Preparing       // wait until the successor has caught up and responds; clients are not affected
+	Pausing         // hold client commands and wait for the log to drain
+	Electing        // transfer leadership and wait until the successor is the master
+	Settling        // the handover failed: determine the current master
+	Moving          // another node is the master: forward commands and redirect clients to it
 )
 
-// Handover is a planned change of the master, as the old master sees it.
+// Handover is the old master's view of a planned failover.
 type Handover struct {
 	Step    Step
-	To      string // the node that takes over
+	To      string // the successor
 	Aborted bool   // FAILOVER ABORT was called in time
-	Leaving bool   // this node stops afterwards: it does not go on as master if the handover fails
+	// The node is shutting down, so it does not resume as master if the handover fails.
+	Leaving bool
 }
 
-// State is all that a node knows and wants about who is master. Instants are of the same
-// clock as Observed.Now.
+// Successor is the node that took over in a handover, and the term in which it became the master.
+type Successor struct {
+	ID   string
+	Term uint64
+}
+
+// State is a node's mastership state. Times use the same clock as Observed.Now.
 type State struct {
 	Self     string
 	Phase    Phase
-	Term     uint64        // the term of Phase
-	AgreeBy  time.Duration // until then package cluster must have seen that this node is master
-	Why      string        // the reason why this node became master or ceased to be, for people
+	Term     uint64        // term that Phase refers to
+	AgreeBy  time.Duration // deadline for package cluster to confirm this node as master
+	Why      string        // human-readable reason for the last promotion or step-down
 	Handover Handover
 
-	Successor     string      // the node this one has handed over to
-	SuccessorTerm uint64      // in which that is master
-	Held          HoldAnswers // another node hands over: see there
+	Successor Successor   // target of this node's last handover
+	Held      HoldAnswers // handover in progress on another node
 
-	LastMaster      string        // the last master that could be named
-	LastNamed       time.Duration // when it could be named last
+	LastMaster      string        // last master that could be reported to clients
+	LastNamed       time.Duration // when LastMaster was last reportable
 	MasterlessSince time.Duration // 0 while a master is known
 
-	// Returned: this node has started again and has not caught up. It may have been the
-	// master before, so that clients look for the master here.
-	Returned    bool
-	SoughtUntil time.Duration // clients may look for the master here until then
+	// Restarted is set from a restart until the node has caught up. The node may have been the
+	// master before, so clients may still be routed to it.
+	Restarted     bool
+	MistakenUntil time.Duration // clients may mistake this node for the master until then
 }
 
-// Start is the state of a node that starts. returned says whether it was a member of its
-// cluster before.
-func Start(self string, returned bool) State { return State{Self: self, Returned: returned} }
+// Start returns the initial state of a node. restarted indicates that the node was already a
+// cluster member.
+func Start(self string, restarted bool) State { return State{Self: self, Restarted: restarted} }
 
-// Master reports whether clients are served as by the master.
+// Master reports whether the node serves clients as the master.
 func (s *State) Master() bool { return s.Phase >= Promoted }
 
-// ServingTerm is the term in which this node serves as master, 0 if it does not.
+// ServingTerm returns the term in which the node is the master, or 0 if it is not the master.
 func (s *State) ServingTerm() uint64 {
 	if s.Master() {
 		return s.Term
@@ -88,21 +94,22 @@ func (s *State) ServingTerm() uint64 {
 	return 0
 }
 
-// HandingOver reports whether clients notice a handover from this node. Their commands wait
-// until the step is Moving, and then go to the new master.
+// HandingOver reports whether a handover from this node is affecting clients. Their commands are
+// held until the Moving step and then forwarded to the new master.
 func (s *State) HandingOver() bool { return s.Handover.Step >= Pausing }
 
-// Sought reports whether clients may look for the master here although it is elsewhere.
+// MistakenForMaster reports whether clients may still expect this node to be the master although it
+// is not.
 func (s *State) Sought(now time.Duration) bool {
-	return !s.Master() && (s.Returned || now < s.SoughtUntil)
+	return !s.Master() && (s.Restarted || now < s.MistakenUntil)
 }
 
-// MasterNow is the node to which commands are passed on. leader is the node that may be
-// named as master, "" if there is none, and term the present term. A successor takes
-// commands before it may be named.
+// ForwardTarget returns the node to forward commands to, given the master that is reported to
+// clients ("" if none) and the current term. A successor accepts forwarded commands before it is
+// reported to clients.
 func (s *State) MasterNow(leader string, term uint64) string {
-	if leader == "" && s.SuccessorTerm >= term {
-		return s.Successor
+	if leader == "" && s.Successor.Term >= term {
+		return s.Successor.ID
 	}
 	return leader
 }

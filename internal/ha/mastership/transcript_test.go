@@ -16,22 +16,21 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the transcripts instead of comparing with them")
+var rewrite = flag.Bool("rewrite", false, "update the transcripts with the actual output")
 
 var (
 	phases  = []string{"follower", "elected", "establishing", "promoted", "serving"}
 	steps   = []string{"", "preparing", "pausing", "electing", "settling", "moving"}
 	results = []string{"ok", "failed", "stuck"}
 	actions = []string{
-		"close-clients", "shut-gate", "show-role", "establish", "inform-cluster",
+		"close-clients", "close-gate", "publish-role", "establish", "inform-cluster",
 		"cancel-handover", "hold-clients", "accept-clients", "stop-node",
 	}
 )
 
-// Each transcript in testdata shows a way from one master to the next. Lines without an
-// indent are events, see stage.event; what follows each of them is the new state and, behind
-// an arrow, the actions. "go test ./mastership -rewrite" writes the answers anew: only commit
-// a change if you know why it is right.
+// Each transcript in testdata describes a change of master. Unindented lines are events (see
+// harness.event), each followed by the new state and, after an arrow, the actions. The -rewrite
+// flag regenerates the expected output; review the diff before committing it.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -56,11 +55,11 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// play runs the events of a transcript and returns it with the answers.
+// play runs the events of a transcript and returns it with the actual output.
 func play(t *testing.T, text string) []byte {
 	t.Helper()
 	var out bytes.Buffer
-	s := stage{t: t}
+	s := harness{t: t}
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
 		if strings.HasPrefix(line, "  ") {
@@ -74,51 +73,52 @@ func play(t *testing.T, text string) []byte {
 	return out.Bytes()
 }
 
-// stage is a node without anything around it.
-type stage struct {
-	t     *testing.T
-	state mastership.State
-	seen  mastership.Observed // what the node sees now
+// harness drives one state machine in isolation.
+type harness struct {
+	t        *testing.T
+	state    mastership.State
+	observed mastership.Observed // the current observation
 }
 
-// event is one line of a transcript:
+// event executes one line of a transcript:
 //
-//	start NODE [again]        the node starts; again: it was a member before
-//	see [NAME=VALUE…]         the node looks at its cluster, in which this has changed
-//	attempted                 the attempt to commit the establishing entry has ended
-//	begin NODE [leaving]      a handover to a node begins
-//	done ok|failed|stuck      the job of the handover's present step has ended
+//	start NODE                the node starts for the first time
+//	restart NODE              the node starts as an existing member
+//	observe [NAME=VALUE…]     the node observes its cluster, with these changes
+//	attempted                 the attempt to commit the establishing entry finishes
+//	begin NODE [leaving]      a handover to NODE starts
+//	done ok|failed|stuck      the current handover step finishes
 //	abort                     FAILOVER ABORT
-//	hold TERM                 the master of a term hands over
-func (s *stage) event(words []string) string {
-	last := func(word string) bool { return words[len(words)-1] == word }
-	switch words[0] {
-	case "start":
-		s.state = mastership.Start(words[1], last("again"))
-		s.seen = mastership.Observed{Now: time.Hour, Window: 500 * time.Millisecond}
-		return s.show(nil)
-	case "see":
-		for _, change := range words[1:] {
+//	hold TERM                 the master of TERM is handing over
+func (s *harness) event(args []string) string {
+	last := func(arg string) bool { return args[len(args)-1] == arg }
+	switch args[0] {
+	case "start", "restart":
+		s.state = mastership.Start(args[1], args[0] == "restart")
+		s.observed = mastership.Observed{Now: time.Hour, Window: 500 * time.Millisecond}
+		return s.format(nil)
+	case "observe":
+		for _, change := range args[1:] {
 			s.change(change)
 		}
-		return s.next(s.seen)
+		return s.next(s.observed)
 	case "attempted":
 		return s.next(mastership.Attempted{Term: s.state.Term})
 	case "begin":
-		return s.next(mastership.Begin{To: words[1], Leaving: last("leaving")})
+		return s.next(mastership.Begin{To: args[1], Leaving: last("leaving")})
 	case "done":
-		result := mastership.Result(slices.Index(results, words[1]))
+		result := mastership.Result(slices.Index(results, args[1]))
 		return s.next(mastership.Done{Result: result, Term: s.state.Term + 1})
 	case "abort":
 		return s.next(mastership.Abort{})
 	case "hold":
-		return s.next(mastership.HoldAnswers{Term: s.number(words[1]), Until: s.seen.Now + s.seen.Window})
+		return s.next(mastership.HoldAnswers{Term: s.number(args[1]), Until: s.observed.Now + s.observed.Window})
 	}
-	s.t.Fatalf("unknown event %q", words)
+	s.t.Fatalf("unknown event %q", args)
 	return ""
 }
 
-func (s *stage) number(text string) uint64 {
+func (s *harness) number(text string) uint64 {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
 		s.t.Fatal(err)
@@ -126,12 +126,12 @@ func (s *stage) number(text string) uint64 {
 	return n
 }
 
-// change changes what the node sees. "after" lets time pass.
-func (s *stage) change(text string) {
+// change applies NAME=VALUE to the observation. "after" advances the clock.
+func (s *harness) change(text string) {
 	name, value, _ := strings.Cut(text, "=")
 	flags := map[string]*bool{
-		"elected": &s.seen.Elected, "transferred": &s.seen.Transferred, "quorum": &s.seen.Quorum,
-		"agreed": &s.seen.Agreed, "ready": &s.seen.Ready,
+		"elected": &s.observed.Elected, "transferred": &s.observed.Transferred, "quorum": &s.observed.Quorum,
+		"agreed": &s.observed.Agreed, "ready": &s.observed.Ready,
 	}
 	switch name {
 	case "after", "silence":
@@ -140,44 +140,44 @@ func (s *stage) change(text string) {
 			s.t.Fatal(err)
 		}
 		if name == "after" {
-			s.seen.Now += d
+			s.observed.Now += d
 		} else {
-			s.seen.Silence = d
+			s.observed.Silence = d
 		}
 	case "term":
-		s.seen.Term = s.number(value)
+		s.observed.Term = s.number(value)
 	case "gate":
-		s.seen.Open = s.number(value)
+		s.observed.Open = s.number(value)
 	case "master":
-		s.seen.Master = value
+		s.observed.Master = value
 	default:
 		if flags[name] == nil {
-			s.t.Fatalf("nobody sees %q", name)
+			s.t.Fatalf("unknown observation field %q", name)
 		}
 		*flags[name] = value == "yes"
 	}
 }
 
-func (s *stage) next(e mastership.Event) string {
-	was := s.state
+func (s *harness) next(e mastership.Event) string {
+	prev := s.state
 	next, todo, err := mastership.Next(s.state, e)
 	if err != nil {
-		return "refused: " + err.Error()
+		return "rejected: " + err.Error()
 	}
-	checkStep(s.t, &was, &next, s.seen.Open, todo)
+	checkStep(s.t, &prev, &next, s.observed.Open, todo)
 	s.state = next
 	if slices.Contains(todo, mastership.ShutGate) {
-		s.seen.Open = 0
+		s.observed.Open = 0
 	}
-	text := s.show(todo)
-	if next.Why != was.Why || next.Master() != was.Master() {
+	text := s.format(todo)
+	if next.Why != prev.Why || next.Master() != prev.Master() {
 		text += "\n  why: " + next.Why
 	}
 	return text
 }
 
-// show is the state and the actions in a line.
-func (s *stage) show(todo []mastership.Action) string {
+// format renders the state and the actions on one line.
+func (s *harness) format(todo []mastership.Action) string {
 	text := phases[s.state.Phase]
 	if s.state.Term != 0 {
 		text += fmt.Sprintf(" of term %d", s.state.Term)
@@ -185,8 +185,8 @@ func (s *stage) show(todo []mastership.Action) string {
 	if h := &s.state.Handover; h.Step != mastership.NoHandover {
 		text += fmt.Sprintf(", handover to %s: %s", h.To, steps[h.Step])
 	}
-	if s.state.Sought(s.seen.Now) {
-		text += ", sought"
+	if s.state.Sought(s.observed.Now) {
+		text += ", mistaken for master"
 	}
 	for i, a := range todo {
 		if i == 0 {
@@ -197,52 +197,51 @@ func (s *stage) show(todo []mastership.Action) string {
 	return text
 }
 
-// checkStep checks what must hold between any two states. open is the term for which the
-// gate was open.
-func checkStep(t testing.TB, was, next *mastership.State, open uint64, todo []mastership.Action) {
+// checkStep checks the invariants of a transition. open is the term for which the gate was open.
+func checkStep(t testing.TB, prev, next *mastership.State, open uint64, todo []mastership.Action) {
 	t.Helper()
 	before := func(a mastership.Action) bool {
-		at, shown := slices.Index(todo, a), slices.Index(todo, mastership.ShowRole)
-		return at >= 0 && (shown < 0 || at < shown)
+		at, published := slices.Index(todo, a), slices.Index(todo, mastership.ShowRole)
+		return at >= 0 && (published < 0 || at < published)
 	}
-	if next.Master() && !was.Master() && open != next.Term {
+	if next.Master() && !prev.Master() && open != next.Term {
 		t.Errorf("master of term %d while the gate is open for %d", next.Term, open)
 	}
-	if was.Master() && next.ServingTerm() != was.Term {
+	if prev.Master() && next.ServingTerm() != prev.Term {
 		if !before(mastership.ShutGate) {
-			t.Errorf("the role changes before the gate is shut: %v", todo)
+			t.Errorf("role changed before the gate was closed: %v", todo)
 		}
 		if !next.HandingOver() && !before(mastership.CloseClients) {
-			t.Errorf("the role changes before connections close: %v", todo)
+			t.Errorf("role changed before connections were closed: %v", todo)
 		}
 	}
-	if was.HandingOver() && !next.HandingOver() && !next.Master() && (!before(mastership.HoldClients) || !before(mastership.CloseClients)) {
-		t.Errorf("a handover leaves clients behind: %v", todo)
+	if prev.HandingOver() && !next.HandingOver() && !next.Master() && (!before(mastership.HoldClients) || !before(mastership.CloseClients)) {
+		t.Errorf("handover left connections open: %v", todo)
 	}
 }
 
-// Whatever happens in whatever order, connections close and the gate is shut before the role
-// changes, and nobody is master without the establishing entry of the term.
+// For any event sequence, connections and the gate close before the role changes, and a node
+// never becomes the master without the term's establishing entry.
 func TestAnyOrderOfEventsIsSafe(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	yes := func() bool { return random.IntN(4) > 0 }
 	state := mastership.Start("n1", yes())
-	var seen mastership.Observed
+	var observed mastership.Observed
 	masters := 0
 	for range 100_000 {
-		seen.Now += time.Duration(random.IntN(100)) * time.Millisecond
-		seen.Window = 500 * time.Millisecond
-		seen.Elected, seen.Quorum, seen.Agreed, seen.Ready = yes(), yes(), yes(), yes()
+		observed.Now += time.Duration(random.IntN(100)) * time.Millisecond
+		observed.Window = 500 * time.Millisecond
+		observed.Elected, observed.Quorum, observed.Agreed, observed.Ready = yes(), yes(), yes(), yes()
 		if !yes() {
-			seen.Term++
+			observed.Term++
 		}
 		if yes() && state.Phase == mastership.Establishing {
-			seen.Open = state.Term
+			observed.Open = state.Term
 		}
 		events := []mastership.Event{
-			seen, seen, seen,
+			observed, observed, observed,
 			mastership.Attempted{Term: state.Term},
 			mastership.Abort{},
 			mastership.Begin{To: "n2", Leaving: !yes()},
@@ -252,14 +251,14 @@ func TestAnyOrderOfEventsIsSafe(t *testing.T) {
 		}
 		next, todo, err := mastership.Next(state, events[random.IntN(len(events))])
 		if err != nil && next != state {
-			t.Fatalf("a refused event has changed %+v to %+v", state, next)
+			t.Fatalf("rejected event changed %+v to %+v", state, next)
 		}
-		checkStep(t, &state, &next, seen.Open, todo)
+		checkStep(t, &state, &next, observed.Open, todo)
 		if t.Failed() {
 			t.Fatalf("from %+v to %+v", state, next)
 		}
 		if slices.Contains(todo, mastership.ShutGate) {
-			seen.Open = 0
+			observed.Open = 0
 		}
 		if state = next; state.HandingOver() && !state.Master() {
 			masters++
