@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
@@ -35,7 +36,7 @@ func checkCluster(c config.Config) error {
 	if err := cluster.Check(new(Node).bootstrapConfig(&c)); err != nil {
 		return err
 	}
-	_, err = storedRunID(c.Dir)
+	_, err = registry.StoredRunID(c.Dir)
 	return err
 }
 

@@ -348,7 +348,7 @@ func TestMemberRecords(t *testing.T) {
 		moved.start()
 		for _, m := range all {
 			testkit.Eventually(t, soon, m.cfg.NodeID+" has the new address", func() error {
-				got := m.node.records.logged()[moved.cfg.NodeID]
+				got := m.node.members.Committed()[moved.cfg.NodeID]
 				return testkit.Check(got.DataPort == spare && got.SentinelPort == spare+1, "it has %+v", got)
 			})
 		}

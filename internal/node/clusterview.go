@@ -24,7 +24,7 @@ var (
 )
 
 // ID is the run id, which the node keeps in its directory.
-func (s *clusterSource) ID() string { return s.n.announcer.self.RunID }
+func (s *clusterSource) ID() string { return s.n.members.Self().RunID }
 
 // MasterAddr is the address of the master for clients of Redis Cluster.
 func (s *clusterSource) MasterAddr(secure bool) string { return s.Topology().MasterAddr(secure) }
@@ -44,16 +44,16 @@ func (s *clusterSource) show(v *cluster.View) clusterapi.View {
 		Self: s.ID(), Epoch: v.LeaderTerm, Endpoint: n.settings.Config().ClusterEndpoint, At: n.clock.WallMilli(),
 	}
 	for _, id := range v.Voters {
-		m, ok := n.records.of(v, id)
+		m, ok := n.members.Lookup(v, id)
 		if !ok {
 			continue // it has not reported yet where it serves clients
 		}
 		p := v.Peer(id)
-		if m.none() && p != nil && !p.Contact {
-			m.clusterPlace = n.records.here().clusterPlace // not heard of since the start: the ports are often the same
-			m.ClusterHost, m.ClusterName = "", ""
+		if !m.HasClusterPort() && p != nil && !p.Contact {
+			local := n.members.Local() // not heard of since the start: the ports are often the same
+			m.ClusterHost, m.ClusterName, m.ClusterPort, m.ClusterTLS = "", "", local.ClusterPort, local.ClusterTLS
 		}
-		if m.none() {
+		if !m.HasClusterPort() {
 			continue
 		}
 		node := clusterapi.Node{

@@ -26,7 +26,7 @@ func TestSentinelsOfADeadRedisLeadToTheCluster(t *testing.T) {
 	taken := &store.Import{Phase: store.ImportTaken, Source: old.Addr(), Sentinel: []string{sentinel.Addr()}, Name: name}
 	// A former master has died before the Sentinel forgot the old servers.
 	m, v := &i.node.imports, i.node.raft.View()
-	self, _ := i.node.records.of(&v, v.Self)
+	self, _ := i.node.members.Lookup(&v, v.Self)
 	c, err := m.sentinelAt(sentinel.Addr()).Connect(t.Context())
 	if err == nil {
 		err = m.leadHere(t.Context(), c, sentinel.Addr(), name, &self.Member)

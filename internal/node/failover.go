@@ -83,7 +83,7 @@ func (s *handovers) successor(id string) (string, error) {
 // rank is the replica-priority of a node: lower is preferred, 0 means never.
 func (s *handovers) rank(id string) int {
 	v := s.n.raft.View()
-	return s.n.records.priority(&v, id)
+	return s.n.members.Priority(&v, id)
 }
 
 // yield hands over if this node, the master, should not be it and another one is up to date.
@@ -176,9 +176,9 @@ func (s *handovers) replicaAt(host string, port int) (string, error) {
 	v := s.n.raft.View()
 	for i := range v.Peers {
 		p := &v.Peers[i]
-		m, ok := s.n.records.of(&v, p.ID)
+		m, ok := s.n.members.Lookup(&v, p.ID)
 		switch {
-		case !ok || !p.Voter || !m.servesAt(host, port):
+		case !ok || !p.Voter || !m.HasAddr(host, port):
 		case !p.Contact:
 			return "", resp.ErrFailoverOffline
 		default:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 )
 
 // loneNode is the id of a node that was given none and is not to meet any others.
@@ -33,7 +34,7 @@ func nodeID(c *config.Config) (string, error) {
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return "", fmt.Errorf("data directory: %w", err)
 	}
-	run, err := runID(c.Dir)
+	run, err := registry.RunID(c.Dir)
 	if err != nil {
 		return "", err
 	}
@@ -75,7 +76,7 @@ func drawnID(host, run string) string {
 // its disk, the others still have the data.
 func together(c *config.Config) bool {
 	host, _, err := net.SplitHostPort(c.Monitor.Addr)
-	return err == nil && len(c.Peers) == 0 && len(c.Join) == 0 && c.ReplicaOf == "" && c.Monitor.Quorum >= 2 && !isLocal(host)
+	return err == nil && len(c.Peers) == 0 && len(c.Join) == 0 && c.ReplicaOf == "" && c.Monitor.Quorum >= 2 && !registry.IsLocalHost(host)
 }
 
 // raftAnnounce is where the other nodes reach this one, as far as the directives say it. If they do

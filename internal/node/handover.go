@@ -94,7 +94,7 @@ func (h *handover) job(ctx context.Context, step mastership.Step) mastership.Don
 	case mastership.Preparing:
 		err = h.prepare(ctx)
 	case mastership.Pausing:
-		h.n.log.Info(h.n.announcer.self.ID+" hands over to "+h.To, "term", h.term)
+		h.n.log.Info(h.n.members.Self().ID+" hands over to "+h.To, "term", h.term)
 		h.began = clock.Mono()
 		err = h.n.proposer.Pause(ctx)
 	case mastership.Electing:
@@ -238,7 +238,7 @@ func (h *handover) answer(err error) {
 func (h *handover) moveClients(ctx context.Context) {
 	n := h.n
 	if h.err == nil {
-		n.log.Info(n.announcer.self.ID+" has handed over to "+h.To, "took", clock.Mono()-h.began)
+		n.log.Info(n.members.Self().ID+" has handed over to "+h.To, "took", clock.Mono()-h.began)
 		h.answer(nil)
 		h.holdAnswers(ctx)
 	}

@@ -103,7 +103,7 @@ func TestSentAwayClientsAreNotSentBack(t *testing.T) {
 		began := testkit.Now()
 		moved := make(chan error, 1)
 		go func() {
-			moved <- old.node.handovers.handOver(t.Context(), mastership.Begin{To: to.node.announcer.self.ID}, nil)
+			moved <- old.node.handovers.handOver(t.Context(), mastership.Begin{To: to.node.members.Self().ID}, nil)
 		}()
 		if r, err := idle.Read(); err == nil {
 			t.Fatalf("it got %v", r)
@@ -112,10 +112,10 @@ func TestSentAwayClientsAreNotSentBack(t *testing.T) {
 		for _, m := range all {
 			asked.Go(func() {
 				if addr, err := masterOf(m.sentinel()); err != nil || addr != to.data() {
-					t.Errorf("%s: %v: it names %s, want %s", m.node.announcer.self.ID, err, addr, to.data())
+					t.Errorf("%s: %v: it names %s, want %s", m.node.members.Self().ID, err, addr, to.data())
 				}
 				if took := testkit.Now() - began; took < old.node.masterBound()/4 {
-					t.Errorf("%s has answered after %v: nothing was held back", m.node.announcer.self.ID, took)
+					t.Errorf("%s has answered after %v: nothing was held back", m.node.members.Self().ID, took)
 				}
 			})
 		}
@@ -178,7 +178,7 @@ func TestFailedHandoverGoesOn(t *testing.T) {
 	steadily(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
-		n, to := old.node, others(all, old)[0].node.announcer.self.ID
+		n, to := old.node, others(all, old)[0].node.members.Self().ID
 		c := old.dial()
 		c.MustDo(t, "INCR", "count")
 		if n.relay.Connect(t.Context(), to) == nil {
@@ -237,7 +237,7 @@ func TestHandoverWaitsForItsSuccessor(t *testing.T) {
 		old.dial().MustDo(t, "SET", "a", "1") // which that node lacks
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
-		if err := old.node.handovers.handOver(ctx, mastership.Begin{To: gone.node.announcer.self.ID}, nil); !errors.Is(err, context.DeadlineExceeded) {
+		if err := old.node.handovers.handOver(ctx, mastership.Begin{To: gone.node.members.Self().ID}, nil); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a handover to a node that is gone: %v", err)
 		}
 		if got := old.node.handovers.count.failed.Load(); got != 0 {
@@ -297,17 +297,17 @@ func TestRaftTransfer(t *testing.T) {
 		to := others(all, old)[0]
 		for id, want := range map[string]string{
 			"nobody":                   "ERR nobody is no member",
-			old.node.announcer.self.ID: "ERR " + old.node.announcer.self.ID + " is the master already",
+			old.node.members.Self().ID: "ERR " + old.node.members.Self().ID + " is the master already",
 		} {
 			if _, err := old.do("RAFT", "TRANSFER", id); err == nil || err.Error() != want {
 				t.Errorf("RAFT TRANSFER %s: %v", id, err)
 			}
 		}
-		want := fmt.Sprintf("ERR only the master can hand over the leadership: it is %s at 127.0.0.1 port %d", old.node.announcer.self.ID, old.cfg.Port)
+		want := fmt.Sprintf("ERR only the master can hand over the leadership: it is %s at 127.0.0.1 port %d", old.node.members.Self().ID, old.cfg.Port)
 		if _, err := to.do("RAFT", "TRANSFER"); err == nil || err.Error() != want {
 			t.Errorf("RAFT TRANSFER on a replica: %v, want %s", err, want)
 		}
-		if r, err := old.do("RAFT", "TRANSFER", to.node.announcer.self.ID); err != nil || string(r.Text) != "OK" {
+		if r, err := old.do("RAFT", "TRANSFER", to.node.members.Self().ID); err != nil || string(r.Text) != "OK" {
 			t.Fatalf("RAFT TRANSFER: %v, %v", r, err)
 		}
 		if role, err := testkit.Role(to.data()); err != nil || role != "master" {
@@ -330,7 +330,7 @@ func TestReplicaPriority(t *testing.T) {
 		all := trio(t, map[string][]string{"n3": {"replica-priority", "50"}}, times...)
 		byID := map[string]*member{}
 		for _, m := range all {
-			byID[m.node.announcer.self.ID] = m
+			byID[m.node.members.Self().ID] = m
 		}
 		lead := waitMaster(t, all...)
 		if lead != byID["n3"] {
@@ -375,7 +375,7 @@ func TestMasterHandsOverBeforeItsVoteIsTaken(t *testing.T) {
 	steadily(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
-		id := old.node.announcer.self.ID
+		id := old.node.members.Self().ID
 		if r, err := old.do("RAFT", "DEMOTE", id); err != nil || string(r.Text) != "OK" {
 			t.Fatalf("RAFT DEMOTE: %v, %v", r, err)
 		}

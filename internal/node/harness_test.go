@@ -275,7 +275,7 @@ func waitWhole(tb testing.TB, all []*member) *member {
 			if err := m.node.Ready(tb.Context()); err != nil {
 				return fmt.Errorf("%s: %w", m.cfg.NodeID, err)
 			}
-			if got := len(m.node.records.logged()); got != len(all) {
+			if got := len(m.node.members.Committed()); got != len(all) {
 				return fmt.Errorf("%s has %d member records", m.cfg.NodeID, got)
 			}
 		}

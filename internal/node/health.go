@@ -8,18 +8,10 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// health is the health of all nodes as it is in the log.
-func (r *records) health() map[string]store.Health {
-	if sys := r.system.Load(); sys != nil {
-		return sys.Health
-	}
-	return nil
-}
-
 // healthNow is the health of all nodes whose address clients know, as this node sees it. lost
 // is the master that was lost, "" if none was.
 func (r *recorder) healthNow(v *cluster.View, lost string) map[string]store.Health {
-	recorded, members := r.n.records.health(), r.n.records.logged()
+	recorded, members := r.n.members.Health(), r.n.members.Committed()
 	now := make(map[string]store.Health, len(v.Voters))
 	for _, id := range v.Voters {
 		if _, ok := members[id]; !ok {
@@ -69,7 +61,7 @@ func (r *recorder) healthAtElection() map[string]store.Health {
 // recordHealth commits the health of the nodes if it differs from the record, and once in each
 // term: this entry shows the others at once that the establishing entry was committed.
 func (r *recorder) recordHealth(ctx context.Context, v *cluster.View) {
-	now, last := r.healthNow(v, ""), r.n.records.health()
+	now, last := r.healthNow(v, ""), r.n.members.Health()
 	if r.term == v.Term && maps.Equal(now, last) {
 		return
 	}
@@ -92,7 +84,7 @@ func (r *recorder) recordHealth(ctx context.Context, v *cluster.View) {
 
 // unrecorded reports whether the health of a node differs from the record.
 func (r *recorder) unrecorded(v *cluster.View) bool {
-	recorded := r.n.records.health()
+	recorded := r.n.members.Health()
 	for _, id := range v.Voters {
 		if last, ok := recorded[id]; !ok || r.healthOf(v, id, last) != last {
 			return true

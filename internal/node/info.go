@@ -2,8 +2,6 @@ package node
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"strconv"
 	"strings"
@@ -27,13 +25,13 @@ func (n *Node) Info() respserver.Info {
 		Expired: int64(stats.Expired),
 		Evicted: int64(stats.Evicted),
 		Memory:  respserver.Memory{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: n.memory.limit.Load()},
-		Raft:    raftLines(&v, n.fsm, figures.digest, n.announcer.self.Level),
+		Raft:    raftLines(&v, n.fsm, figures.digest, n.members.Self().Level),
 		TLS:     n.certs.info(),
 	}
-	if n.settingsCheck.overridden() {
+	if n.settingsCheck.Overridden() {
 		info.More = append(info.More, respserver.Pair{Name: "settings_differ_from_cluster", Value: "1"})
 	}
-	if names := n.settingsCheck.differing(); len(names) > 0 {
+	if names := n.settingsCheck.Mismatched(); len(names) > 0 {
 		info.More = append(info.More, respserver.Pair{Name: "settings_differ_between_nodes", Value: strings.Join(names, ",")})
 	}
 	return info
@@ -88,57 +86,6 @@ func yesNo(b bool) string {
 		return "1"
 	}
 	return "0"
-}
-
-// replication is how far the nodes have the log, as ROLE, INFO and WAIT show it.
-type replication struct {
-	raft    *cluster.Node
-	fsm     *raftfsm.FSM
-	records *records
-}
-
-var _ respserver.Replication = replication{}
-
-// Index is the log index that this node's state has reached. It covers everything that was
-// answered.
-func (r replication) Index() uint64 { return r.fsm.Answered() }
-
-// History is the identity of the replicated history, made of the cluster's id.
-func (r replication) History() string {
-	id := r.raft.View().Cluster // with the incarnation: recovery begins another history
-	if id == "" {
-		return ""
-	}
-	sum := sha256.Sum256([]byte(id))
-	return hex.EncodeToString(sum[:])[:40]
-}
-
-// Replicas are the other nodes in the order of their ids.
-func (r replication) Replicas() []respserver.ReplicaState {
-	v := r.raft.View()
-	var list []respserver.ReplicaState
-	for i := range v.Peers {
-		p := &v.Peers[i]
-		m, ok := r.records.of(&v, p.ID)
-		if !ok {
-			continue
-		}
-		list = append(list, respserver.ReplicaState{
-			Host: m.DataHost, Port: m.DataPort, TLSPort: m.DataTLS, Cluster: m.cluster(),
-			Acked: r.raft.Acked(p.ID), Lag: int(p.Age.Seconds()), Up: p.Contact,
-		})
-	}
-	return list
-}
-
-// acked is how many replicas have the log up to index.
-func (r replication) acked(index uint64) (count int64) {
-	for _, replica := range r.Replicas() {
-		if replica.Acked >= index {
-			count++
-		}
-	}
-	return count
 }
 
 // sentinelInfo is what INFO on the Sentinel port shows.

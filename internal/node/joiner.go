@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/respserver"
 )
 
@@ -22,7 +23,7 @@ var _ respserver.Joiner = joiner{}
 // Contact is how other nodes find this one.
 func (j joiner) Contact() respserver.Contact {
 	v, own := j.n.raft.View(), j.n.settings.Config()
-	c := respserver.Contact{ID: v.Self, RunID: j.n.announcer.self.RunID, Cluster: v.Cluster}
+	c := respserver.Contact{ID: v.Self, RunID: j.n.members.Self().RunID, Cluster: v.Cluster}
 	if j.n.raft.Addr() != nil {
 		c.Addr = cmp.Or(j.n.raft.Announced(), own.AnnouncedRaft())
 	}
@@ -49,7 +50,7 @@ func (*RestartError) Error() string {
 // mistake changes nothing.
 func (j joiner) Follow(ctx context.Context, host string, port int) (already bool, err error) {
 	n, v := j.n, j.n.raft.View()
-	at, known := n.records.of(&v, v.Leader)
+	at, known := n.members.Lookup(&v, v.Leader)
 	if known && v.Leader != v.Self && at.DataHost == host && at.DataPort == port {
 		return true, nil
 	}
@@ -134,7 +135,7 @@ func splitReplicaOf(value string) (host string, port int) {
 func (n *Node) operatorManaged() bool {
 	host, port := splitReplicaOf(n.replicaOf)
 	c := n.settings.Config()
-	return isLocal(host) && (port == c.Port || port == c.TLS.Port)
+	return registry.IsLocalHost(host) && (port == c.Port || port == c.TLS.Port)
 }
 
 // Lead handles REPLICAOF NO ONE. An empty node may be a wiped member, so it accepts writes only
@@ -226,7 +227,7 @@ func (f *finder) find(ctx context.Context) (cluster.Place, error) {
 			err = fmt.Errorf("it refuses the certificate or the TLS of this node: %w", err)
 		}
 	}
-	self, _ := runID(f.dir) // the node does not start without one
+	self, _ := registry.RunID(f.dir) // the node does not start without one
 	switch {
 	case err != nil:
 		return cluster.Place{}, fmt.Errorf("cannot ask the node at %s, which replicaof names: %w", at, err)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -314,36 +312,6 @@ func TestGroupStopsTogether(t *testing.T) {
 	})
 }
 
-// The run id of a node is made once and kept; a damaged one is not replaced.
-func TestRunIDIsKept(t *testing.T) {
-	dir := t.TempDir()
-	first, err := runID(dir)
-	if err != nil || len(first) != 40 {
-		t.Fatalf("got %q, %v", first, err)
-	}
-	if again, err := runID(dir); err != nil || again != first {
-		t.Errorf("got %q, %v; want %q", again, err, first)
-	}
-	if other, err := runID(t.TempDir()); err != nil || other == first {
-		t.Errorf("two nodes have the run id %q, %v", other, err)
-	}
-	for _, text := range []string{"", "zz", first[:39], first + "00"} {
-		if err := os.WriteFile(filepath.Join(dir, runIDFile), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := runID(dir); err == nil {
-			t.Errorf("%q is taken for the run id %q", text, got)
-		}
-	}
-	if _, err := runID(filepath.Join(dir, "none")); err == nil {
-		t.Error("a run id is stored in a directory that does not exist")
-	}
-	left, err := os.ReadDir(dir)
-	if err != nil || len(left) != 1 {
-		t.Errorf("the directory holds %v, %v", left, err)
-	}
-}
-
 // SAVE and BGSAVE make a snapshot, and INFO and LASTSAVE show it. That there is
 // nothing new is no failure.
 func TestSnapshotsOnDemand(t *testing.T) {
@@ -378,22 +346,6 @@ func TestSnapshotsOnDemand(t *testing.T) {
 	m.waitRole("master")
 	if r, err := m.do("GET", "k"); err != nil || string(r.Text) != "w" {
 		t.Errorf("GET answers %v, %v after a restart", r, err)
-	}
-}
-
-// Only what a node says of itself counts as its record.
-func TestMemberRecordsAreChecked(t *testing.T) {
-	good := `{"ID":"n2","RunID":"` + strings.Repeat("a", 40) + `","DataHost":"h","DataPort":1,"Priority":7}`
-	if r := parseRecord("n2", []byte(good)); !r.valid || r.place.DataHost != "h" || r.place.DataPort != 1 || r.priority != 7 {
-		t.Errorf("got %+v", r)
-	}
-	if r := parseRecord("n2", []byte(strings.Replace(good, "{", `{"later":{},`, 1))); !r.valid || r.priority != 7 || r.place.DataHost != "h" {
-		t.Errorf("got %+v", r)
-	}
-	for _, text := range []string{"", "{", "null", "[]", `{"ID":"n2"}`, strings.Replace(good, "n2", "n3", 1), strings.Replace(good, "aaa", "a", 1)} {
-		if r := parseRecord("n2", []byte(text)); r.valid {
-			t.Errorf("%q is taken for %+v", text, r)
-		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ops/adminhttp"
 )
 
@@ -116,7 +117,7 @@ func (n *Node) listen(cfg *Config) error {
 		}
 	}
 	for i, l := range s.sentinelTLS {
-		s.sentinelTLS[i] = listen.NewSecure(quorumListener{l, n.roles.quorum, n.announcer.watch, nil}, n.certs.sentinel.Clients, places, n.log)
+		s.sentinelTLS[i] = listen.NewSecure(quorumListener{l, n.roles.quorum, n.advertiser.CheckClient, nil}, n.certs.sentinel.Clients, places, n.log)
 	}
 	if c.UnixSocket != "" {
 		var err error
@@ -201,7 +202,7 @@ func (n *Node) served() []listener {
 	add("cluster-client-port", n.data.ServeCluster, n.sockets.cluster...)
 	add("cluster-client-tls-port", n.data.ServeCluster, n.sockets.clusterTLS...)
 	for _, l := range n.sockets.sentinel {
-		add("sentinel port", n.sentinel.Serve, quorumListener{l, n.roles.quorum, n.announcer.watch, n.sockets.outage.Pass})
+		add("sentinel port", n.sentinel.Serve, quorumListener{l, n.roles.quorum, n.advertiser.CheckClient, n.sockets.outage.Pass})
 	}
 	add("sentinel port without a majority", n.outage.Serve, n.sockets.outage)
 	add("sentinel-tls-port", n.sentinel.Serve, n.sockets.sentinelTLS...)
@@ -236,7 +237,7 @@ func (l quorumListener) Accept() (net.Conn, error) {
 			l.accepted(conn)
 			return conn, nil
 		}
-		if l.outage != nil && fromHere(conn) {
+		if l.outage != nil && registry.IsLocalConn(conn) {
 			l.outage(conn)
 			continue
 		}

@@ -51,7 +51,7 @@ func (m membership) Status() []adminapi.Pair {
 		{Name: "applied-index", Value: number(m.n.fsm.Applied())},
 		{Name: "snapshot-index", Value: number(s.SnapshotIndex)},
 		{Name: "apply-level", Value: strconv.Itoa(m.n.fsm.Level())},
-		{Name: "apply-level-spoken", Value: strconv.Itoa(m.n.announcer.self.Level)},
+		{Name: "apply-level-spoken", Value: strconv.Itoa(m.n.members.Self().Level)},
 		{Name: "lease", Value: leaseText(&s.Lease)},
 		{Name: "secret", Value: secretText(m.n.raft)},
 		{Name: "users-differing", Value: strings.Join(m.n.users.differing(), " ")},
@@ -112,7 +112,7 @@ func (m membership) Change(ctx context.Context, c adminapi.MemberChange) error {
 // change hands over the leadership first if the change takes the vote of this node, the master.
 func (m membership) change(ctx context.Context, c *adminapi.MemberChange) error {
 	takes := c.Kind == adminapi.RemoveMember || c.Kind == adminapi.ReplaceMember || c.Kind == adminapi.DemoteMember
-	if takes && c.ID == m.n.announcer.self.ID && m.n.roles.Role().Master {
+	if takes && c.ID == m.n.members.Self().ID && m.n.roles.Role().Master {
 		return m.changeSelf(ctx, c)
 	}
 	return m.make(ctx, c)
@@ -138,7 +138,7 @@ func (m membership) make(ctx context.Context, c *adminapi.MemberChange) error {
 // elsewhere is the error for what only the master can do. It says where the master is.
 func (m membership) elsewhere(what string) error {
 	v := m.n.raft.View()
-	if at, ok := m.n.records.of(&v, v.Leader); ok && v.Leader != "" && v.Leader != v.Self {
+	if at, ok := m.n.members.Lookup(&v, v.Leader); ok && v.Leader != "" && v.Leader != v.Self {
 		return fmt.Errorf("only the master can %s: it is %s at %s port %d", what, at.ID, at.DataHost, at.DataPort)
 	}
 	return fmt.Errorf("only the master can %s, and none is known here", what)

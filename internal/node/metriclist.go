@@ -37,9 +37,9 @@ var metrics = []metric{
 	{"holdfast_voters", "Nodes with a vote. More than half of them are needed.", gauge, func(s *sample) float64 { return float64(len(s.view.Voters)) }},
 	{"holdfast_voters_reached", "Nodes with a vote that answer this one, itself included.", gauge, func(s *sample) float64 { return float64(s.votersReached()) }},
 	{"holdfast_master_known", "1 while this node can name a master.", gauge, func(s *sample) float64 { return number(s.view.Leader != "") }},
-	{"holdfast_announced_local", "1 if this node gives clients of other machines a local address, which they cannot reach.", gauge, func(s *sample) float64 { return number(s.node.announcer.misleads()) }},
+	{"holdfast_announced_local", "1 if this node gives clients of other machines a local address, which they cannot reach.", gauge, func(s *sample) float64 { return number(s.node.advertiser.Unreachable()) }},
 	{"holdfast_settings_differ", "1 if another node has another value of a setting that should be the same on all, such as a password, or if the cluster's settings differ from those this node was started with.", gauge, func(s *sample) float64 {
-		return number(s.node.settingsCheck.overridden() || len(s.node.settingsCheck.differing()) > 0)
+		return number(s.node.settingsCheck.Overridden() || len(s.node.settingsCheck.Mismatched()) > 0)
 	}},
 	{"holdfast_clock_skew_seconds", "This node's wall clock minus cluster time; 0 until cluster time is known.", gauge, func(s *sample) float64 { return s.skew() }},
 	{"holdfast_clock_agreement", "1 while a majority of the voters' wall clocks agree within a second; without it cluster time follows none of them.", gauge, func(s *sample) float64 { return number(s.steering.Agreed) }},
@@ -85,7 +85,7 @@ var metrics = []metric{
 	{"holdfast_snapshot_errors_total", "Snapshots of this node that failed.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Failed) }},
 
 	{"holdfast_apply_level", "The apply level of the cluster, as this node has applied the log.", gauge, func(s *sample) float64 { return float64(s.node.fsm.Level()) }},
-	{"holdfast_apply_level_spoken", "The highest apply level that this node's release supports. The cluster's becomes the lowest of these.", gauge, func(s *sample) float64 { return float64(s.node.announcer.self.Level) }},
+	{"holdfast_apply_level_spoken", "The highest apply level that this node's release supports. The cluster's becomes the lowest of these.", gauge, func(s *sample) float64 { return float64(s.node.members.Self().Level) }},
 	{"holdfast_entries_applied_total", "Entries of the log this node has applied since its start.", counter, func(s *sample) float64 { return float64(s.fsm.Entries) }},
 	{"holdfast_commands_applied_total", "Commands this node has applied since its start, those of transactions included.", counter, func(s *sample) float64 { return float64(s.fsm.Commands) }},
 	{"holdfast_riding_reads_total", "Reads answered beside an entry of the log.", counter, func(s *sample) float64 { return float64(s.fsm.Reads) }},
@@ -123,7 +123,7 @@ var families = []family{
 	}, func(s *sample, send func(float64, ...string)) {
 		c := s.node.settings.Config()
 		send(1, roleName(s.role.Master), command.RedisVersion, "standalone", c.MaxMemoryPolicy, strconv.Itoa(c.Port),
-			s.node.announcer.self.RunID, s.node.version, s.view.Self, s.view.Cluster)
+			s.node.members.Self().RunID, s.node.version, s.view.Self, s.view.Cluster)
 	}},
 	{"holdfast_backup_age_seconds", "How long ago everything was in the backup. Only the master has it, and only with backup-to.", nil, func(s *sample, send func(float64, ...string)) {
 		if age, known := s.node.backups.age(); known {
@@ -222,8 +222,8 @@ var families = []family{
 	}},
 	{"holdfast_peer_clock_skew_seconds", "Another node's wall clock minus cluster time, to within half of the round trip.", []string{"peer"}, func(s *sample, send func(float64, ...string)) {
 		for i := range s.skews {
-			if s.skews[i].id != s.node.announcer.self.ID {
-				send(s.skews[i].by.Seconds(), s.skews[i].id)
+			if s.skews[i].ID != s.node.members.Self().ID {
+				send(s.skews[i].Ahead.Seconds(), s.skews[i].ID)
 			}
 		}
 	}},

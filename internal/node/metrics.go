@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -28,7 +29,7 @@ type sample struct {
 	saves    respserver.SaveStatus
 	uptime   float64 // s
 	wall     float64 // s since the epoch
-	skews    []skew
+	skews    []registry.Skew
 	steering raftfsm.Steering
 	digests  digestcheck.Stats
 	relay    forward.RelayStats
@@ -49,7 +50,7 @@ func (n *Node) sample() *sample {
 		saves:    n.snapshots.Status(),
 		uptime:   (n.clock.Boot() - n.started).Seconds(),
 		wall:     float64(n.clock.WallMilli()) / 1000,
-		skews:    n.wallClocks.skews(),
+		skews:    n.wallClocks.Skews(),
 		steering: n.fsm.Steering(),
 		digests:  n.audit.Stats(),
 		relay:    n.relay.Stats(),

@@ -21,11 +21,11 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
@@ -61,7 +61,6 @@ type Node struct {
 // core is the replicated state, and what changes and observes it.
 type core struct {
 	state       *store.Store
-	system      atomic.Pointer[store.System] // the replicated system state; nil before the first entry
 	fsm         *raftfsm.FSM
 	proposer    *raftfsm.Proposer
 	raft        *cluster.Node
@@ -71,19 +70,19 @@ type core struct {
 	scripts     scripts
 	monitor     scriptMonitor
 	figures     bypassable[storeFigures]
-	wallClocks  *wallClocks
-	announcer   *announcer
-	records     *records
+	wallClocks  *registry.WallClocks
+	advertiser  *registry.Advertiser
+	members     *registry.Registry
 	users       users
 	imports     imports
 	backups     backups
 	fatal       fatalRequests
 	past        pastParts
-	replication replication
+	replication registry.Replication
 	upstream    *psyncserver.Upstream // serves replicas of Redis
 	certs       certificates
 
-	settingsCheck *settingsCheck
+	settingsCheck *registry.SettingsCheck
 }
 
 // front is what clients reach.
@@ -185,7 +184,7 @@ func (n *Node) build(cfg *Config) error {
 	if err := n.listen(cfg); err != nil {
 		return err
 	}
-	if err := n.announcer.open(n.version); err != nil {
+	if err := n.advertiser.Open(n.version, n.raft.Announced); err != nil {
 		return err
 	}
 	if err := n.openServers(n.settings.Config(), table); err != nil { // with the ports that are listened on
@@ -198,7 +197,7 @@ func (n *Node) build(cfg *Config) error {
 	tuneFrequency := func(c *config.Config) { n.state.TuneFrequency(c.LFULogFactor, c.LFUDecayTime) }
 	n.settings.OnChange(tuneFrequency)
 	tuneFrequency(c)
-	n.settings.OnChange(func(*config.Config) { wake.Notify(n.announcer.hint) })
+	n.settings.OnChange(func(*config.Config) { n.advertiser.Notify() })
 	return nil
 }
 
@@ -222,15 +221,12 @@ func (n *Node) buildParts(c *config.Config) {
 	})
 	n.files = clientFiles()
 	n.stopping = newStopping(n.log)
-	n.announcer = newAnnouncer(n.log, n.settings)
-	n.records = &records{own: n.announcer, settings: n.settings, system: &n.system}
-	n.settingsCheck = &settingsCheck{
-		log: n.log, settings: n.settings, records: n.records, system: &n.system, configured: replicated(c),
-		secret: func() string { return n.raft.Secret() },
-	}
+	n.advertiser = registry.NewAdvertiser(n.log, n.settings)
+	n.members = registry.New(n.advertiser, n.settings)
+	n.settingsCheck = registry.NewSettingsCheck(n.log, n.members, replicated(c), func() string { return n.raft.Secret() })
 	n.options = newSentinelOptions(n.settings, n.hub)
 	n.events = &events{
-		settings: n.settings, records: n.records, hub: n.hub, hint: make(chan struct{}, 1),
+		settings: n.settings, members: n.members, hub: n.hub, hint: make(chan struct{}, 1),
 		boot: func() time.Duration { return n.clock.Boot() },
 		shown: func() *cluster.View {
 			v := &n.roles.shown.Load().view
@@ -294,10 +290,12 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("imports", n.imports.run)
 	inner.start("fences", n.imports.mend)
 	inner.start("backups", n.backups.run)
-	inner.start("announcer", n.announcer.run)
+	inner.start("advertiser", n.advertiser.Run)
 	inner.start("events", n.events.run)
 	inner.start("status", n.status.run)
-	inner.start("wall clocks", n.wallClocks.run)
+	inner.start("wall clocks", func(ctx context.Context) error {
+		return n.wallClocks.Run(ctx, func() bool { return n.roles.Role().Master })
+	})
 	inner.start("audit", n.audit.Run)
 	inner.start("memory", n.memory.run)
 	inner.start("stopping", n.stopping.wait)

@@ -168,7 +168,7 @@ func (m *imports) due(now *store.Import) bool {
 func (m *imports) inform(ctx context.Context, now *store.Import) error {
 	m.informed.Store(int64(m.n.clock.Boot()))
 	v := m.n.raft.View()
-	self, ok := m.n.records.of(&v, v.Self)
+	self, ok := m.n.members.Lookup(&v, v.Self)
 	if !ok {
 		return errors.New("this node does not know yet where clients reach it")
 	}
@@ -247,7 +247,7 @@ func (o otherServers) concerns(now *store.Import, named string) bool {
 	if named == now.Source || isFenced(now, named) {
 		return true
 	}
-	sys := o.n.system.Load()
+	sys := o.n.members.System()
 	if sys == nil {
 		return false
 	}

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"net"
 	"slices"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -40,11 +39,4 @@ func closeInstead(s *command.Spec, name string) {
 		c.CloseUnanswered()
 		return resp.None
 	})
-}
-
-// fromHere reports whether the other end of a connection is on this machine.
-func fromHere(conn net.Conn) bool {
-	from, ok1 := conn.RemoteAddr().(*net.TCPAddr)
-	to, ok2 := conn.LocalAddr().(*net.TCPAddr)
-	return !ok1 || !ok2 || from.IP.IsLoopback() || from.IP.Equal(to.IP)
 }

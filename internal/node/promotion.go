@@ -203,7 +203,7 @@ func take(now *store.Import) {
 // here are the data ports of this cluster, as STANDBY FENCE takes them.
 func (s standby) here() string {
 	var list []string
-	if sys := s.n.system.Load(); sys != nil {
+	if sys := s.n.members.System(); sys != nil {
 		for _, id := range slices.Sorted(maps.Keys(sys.Members)) {
 			member := sys.Members[id]
 			list = append(list, addrOf(&member))

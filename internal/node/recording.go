@@ -45,8 +45,8 @@ func (r *recorder) recordMembers(ctx context.Context, v *cluster.View) {
 	ctx, cancel := n.withTimeout(ctx, n.bound())
 	defer cancel()
 	for _, id := range v.Voters {
-		m, ok := n.records.of(v, id)
-		if !ok || n.records.logged()[id] == m.Member {
+		m, ok := n.members.Lookup(v, id)
+		if !ok || n.members.Committed()[id] == m.Member {
 			continue
 		}
 		if n.proposer.PutMember(ctx, m.Member) != nil {
@@ -59,7 +59,7 @@ func (r *recorder) recordMembers(ctx context.Context, v *cluster.View) {
 // raiseLevel raises the cluster's apply level to the highest that every node supports.
 func (r *recorder) raiseLevel(ctx context.Context, v *cluster.View) {
 	n := r.n
-	to := min(n.records.commonLevel(v), raftfsm.Level)
+	to := min(n.members.CommonLevel(v), raftfsm.Level)
 	if to <= n.fsm.Level() {
 		return
 	}

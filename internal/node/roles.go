@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/respserver"
@@ -78,8 +79,8 @@ func (r *roles) start(returned bool) {
 // situation is the one that follows from a state and a View.
 func (r *roles) situation(state mastership.State, v cluster.View) *situation {
 	s := &situation{State: state, view: v}
-	var master *place
-	if m, ok := r.n.records.of(&v, v.Leader); ok && v.Leader != v.Self {
+	var master *registry.Entry
+	if m, ok := r.n.members.Lookup(&v, v.Leader); ok && v.Leader != v.Self {
 		master = &m
 	}
 	s.role = roleOf(&s.State, &s.view, master, r.forwards(), r.n.clock.Boot())
@@ -193,7 +194,7 @@ func (r *roles) follow(v cluster.View) {
 		return p.Contact && p.Script
 	}))
 	r.followQuorum(last.view.Quorum, v.Quorum)
-	n.settingsCheck.compare(&v)
+	n.settingsCheck.Compare(&v)
 	r.absence.look(&v, n.clock.Boot(), n.delays)
 	if since := r.shown.Load().MasterlessSince; since != 0 {
 		n.status.warn(&v, n.clock.Boot()-since)
@@ -277,7 +278,7 @@ func (r *roles) show(s *situation) {
 	switch self := s.Self; {
 	case s.Master() && !last.Master():
 		change := status.Change{Term: s.Term, Master: self, At: r.n.fsm.Instant(), Why: s.Why}
-		r.n.records.took.Store(&change)
+		r.n.members.SetPromotion(&change)
 		r.n.log.Info(change.String(), "term", s.Term)
 	case last.Master() && !s.Master():
 		r.n.log.Info(self+" is no longer master: "+s.Why, "term", last.Term)
@@ -306,7 +307,7 @@ func routeOf(s *mastership.State, forwards bool) forward.Route {
 
 // roleOf is the role that clients see. master is the record of the master if that is another
 // node and known. forwards is as in routeOf.
-func roleOf(s *mastership.State, v *cluster.View, master *place, forwards bool, now time.Duration) respserver.Role {
+func roleOf(s *mastership.State, v *cluster.View, master *registry.Entry, forwards bool, now time.Duration) respserver.Role {
 	serves := s.Master()
 	role := respserver.Role{
 		Master: serves, Loading: !v.Ready && !serves, DiskShort: serves && v.DiskShort, DiskFull: serves && v.DiskFull,
@@ -316,7 +317,7 @@ func roleOf(s *mastership.State, v *cluster.View, master *place, forwards bool, 
 	}
 	if master != nil {
 		role.MasterHost, role.MasterPort, role.MasterTLSPort, role.LinkUp = master.DataHost, master.DataPort, master.DataTLS, true
-		role.MasterCluster, role.NamedUntil = master.cluster(), v.LeaderUntil()
+		role.MasterCluster, role.NamedUntil = master.ClusterAddr(), v.LeaderUntil()
 	}
 	return role
 }
@@ -352,7 +353,7 @@ func (r *roles) keepEstablished(ctx context.Context) error {
 func (r *roles) establish(ctx context.Context, term uint64) {
 	ctx, cancel := r.n.withTimeout(ctx, r.n.bound())
 	defer cancel()
-	if r.n.wallClocks.await(ctx, r.n.settings.Config().ElectionTimeout) && r.leads(term) {
+	if r.n.wallClocks.Await(ctx, r.n.settings.Config().ElectionTimeout) && r.leads(term) {
 		err := r.n.proposer.Establish(ctx, term)
 		if err == nil {
 			err = r.n.users.found(ctx)

@@ -37,7 +37,7 @@ func still(t *testing.T, directives ...string) *Node {
 	for i, id := range []string{"n1", "n2", "n3"} {
 		members[id] = store.Member{ID: id, RunID: strings.Repeat(id, 20), DataHost: "10.0.0." + itoa(i+1), DataPort: 6379, SentinelHost: "10.0.0." + itoa(i+1), SentinelPort: 26379}
 	}
-	n.system.Store(&store.System{Members: members, Settings: n.settingsCheck.configured})
+	n.members.SetSystem(&store.System{Members: members, Settings: replicated(n.settings.Config())})
 	n.state.Update(0, 0, func(tx *store.Tx) { // as the first master does
 		tx.Begin(0)
 		if err := tx.Share(store.UserRecord(acl.Default())); err != nil {

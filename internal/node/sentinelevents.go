@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
@@ -22,7 +23,7 @@ import (
 // one order for all nodes. Each node publishes a change once its own replies show it.
 type events struct {
 	settings *config.Settings
-	records  *records
+	members  *registry.Registry
 	hub      *pubsub.Hub
 	boot     func() time.Duration // clock.Boot
 	shown    func() *cluster.View // what replies show; nil while that is about to change
@@ -199,7 +200,7 @@ func (e *events) publish(v *cluster.View) {
 		e.begin(v)
 		return
 	}
-	if _, ok := e.records.of(v, v.Leader); v.Leader == "" || !ok {
+	if _, ok := e.members.Lookup(v, v.Leader); v.Leader == "" || !ok {
 		return
 	}
 	for _, r := range e.take(v.Leader) {
@@ -216,7 +217,7 @@ func (e *events) publish(v *cluster.View) {
 // from before learn that.
 func (e *events) begin(v *cluster.View) {
 	now := e.skip()
-	if _, ok := e.records.of(v, v.Leader); v.Leader == "" || !ok {
+	if _, ok := e.members.Lookup(v, v.Leader); v.Leader == "" || !ok {
 		return
 	}
 	e.caughtUp = v.Ready
@@ -235,7 +236,7 @@ func (e *events) begin(v *cluster.View) {
 func (e *events) moved(v *cluster.View) bool {
 	for i := range e.published.Nodes {
 		known := &e.published.Nodes[i]
-		if m, ok := e.records.of(v, known.ID); ok && (known.Data != m.data(e.settings.Config()) || known.Sentinel != m.sentinel()) {
+		if m, ok := e.members.Lookup(v, known.ID); ok && (known.Data != m.DataAddr(e.settings.Config()) || known.Sentinel != m.SentinelAddr()) {
 			return true
 		}
 	}
@@ -253,7 +254,7 @@ func (e *events) catchUp(v *cluster.View) {
 	}
 	now := e.boot()
 	e.behind = cmp.Or(e.behind, now)
-	health := e.records.health()
+	health := e.members.Health()
 	if len(health) > 0 && now-e.behind < 2*e.settings.Config().ElectionTimeout {
 		return
 	}
@@ -289,14 +290,14 @@ func (e *events) view(v *cluster.View, r report) sentinelapi.View {
 		ids = slices.Sorted(maps.Keys(r.health))
 	}
 	for _, id := range ids {
-		m, ok := e.records.of(v, id)
+		m, ok := e.members.Lookup(v, id)
 		if !ok {
 			continue
 		}
 		h := r.health[id]
 		view.Nodes = append(view.Nodes, sentinelapi.Node{
 			ID: id, RunID: m.RunID, Down: h.Down, Deposed: h.Deposed, Process: h.Process,
-			Data: m.data(e.settings.Config()), Sentinel: m.sentinel(),
+			Data: m.DataAddr(e.settings.Config()), Sentinel: m.SentinelAddr(),
 		})
 	}
 	return view

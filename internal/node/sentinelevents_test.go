@@ -57,12 +57,12 @@ func naming(leader string, term uint64) cluster.View {
 // logs has the node apply an entry: an establishing one if master is set, which records
 // the health of all nodes, those that are named being down.
 func (n *Node) logs(master string, term uint64, down ...string) {
-	sys := *n.system.Load()
+	sys := *n.members.System()
 	sys.Health = map[string]store.Health{}
 	for _, id := range []string{"n1", "n2", "n3"} {
 		sys.Health[id] = store.Health{Down: slices.Contains(down, id), Process: 1}
 	}
-	n.system.Store(&sys)
+	n.members.SetSystem(&sys)
 	n.events.applied(&raftfsm.Update{Establishing: master != "", Master: master, Term: term}, &sys)
 }
 
@@ -267,7 +267,7 @@ func TestMasterIsAnnouncedWithoutTheLog(t *testing.T) {
 	if got := l.after(naming("n3", 6)); len(got) > 0 {
 		t.Errorf("published again: %q", got)
 	}
-	n.events.applied(&raftfsm.Update{Restored: true}, n.system.Load())
+	n.events.applied(&raftfsm.Update{Restored: true}, n.members.System())
 	if got := n.events.master(); got != "" {
 		t.Errorf("after a snapshot the master is %q", got)
 	}
@@ -281,7 +281,7 @@ func TestEventsContinueAfterASnapshot(t *testing.T) {
 	v := naming("n2", 5)
 	v.LeaderTerm = 5
 	restored := func(term uint64) {
-		n.events.applied(&raftfsm.Update{Restored: true, Term: term}, n.system.Load())
+		n.events.applied(&raftfsm.Update{Restored: true, Term: term}, n.members.System())
 	}
 	restored(5)
 	l.after(v)
@@ -384,9 +384,9 @@ func TestHealthAsAMasterSeesIt(t *testing.T) {
 	if !maps.Equal(got, want) {
 		t.Errorf("after an election: %v, want %v", got, want)
 	}
-	sys := *n.system.Load()
+	sys := *n.members.System()
 	sys.Health = got
-	n.system.Store(&sys)
+	n.members.SetSystem(&sys)
 	n.events.applied(&raftfsm.Update{Establishing: true, Master: "n1", Term: 6}, &sys)
 	if got := n.recorder.healthNow(&v, ""); !maps.Equal(got, want) {
 		t.Errorf("by an old answer: %v, want %v", got, want)

@@ -68,7 +68,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 	dataTuning, sentinelTuning := n.tunings(cfg)
 	self := respserver.Identity{
 		Version: n.version, RedisVersion: command.RedisVersion, Supervised: n.supervisor,
-		RunID: n.announcer.self.RunID, NodeID: n.announcer.self.ID, Port: cmp.Or(cfg.Port, cfg.TLS.Port),
+		RunID: n.members.Self().RunID, NodeID: n.members.Self().ID, Port: cmp.Or(cfg.Port, cfg.TLS.Port),
 	}
 	self.ClusterPort = cmp.Or(cfg.ClusterPorts())
 	n.past.n, n.past.from = n, n.logSource(data)

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/wake"
@@ -42,7 +43,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 		Fatal:     n.stopping.fail,
 		Restoring: n.restoring,
 		ClusterID: n.clusterID,
-		Clocks:    func() raftfsm.Clocks { return n.wallClocks.voters() },
+		Clocks:    func() raftfsm.Clocks { return n.wallClocks.Voters() },
 
 		Checkpoints: raftfsm.Checkpoints{Every: uint64(cfg.DigestEvery), Take: func(index uint64, freeze func() *store.Frozen) {
 			if !n.roles.Role().Loading { // a node that catches up is not compared
@@ -51,11 +52,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 		}},
 	})
 	n.snapshots = newSnapshots(n.clock, n.fsm)
-	n.wallClocks = &wallClocks{
-		log: n.log, self: cfg.NodeID, fsm: n.fsm, beat: make(chan struct{}, 1), warned: map[string]time.Duration{},
-		boot:   func() time.Duration { return n.clock.Boot() },
-		master: func() bool { return n.roles.Role().Master },
-	}
+	n.wallClocks = registry.NewWallClocks(n.log, cfg.NodeID, n.clock, n.fsm, func() cluster.Clocks { return n.raft.Clocks() })
 	c := n.clusterConfig(cfg)
 	if own != nil {
 		c.Listen = func() ([]net.Listener, error) { return own, nil }
@@ -67,9 +64,8 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 	if err := n.fatal.open(n.raft, cfg.Dir); err != nil {
 		return err
 	}
-	n.announcer.seen = n.raft.Announced
-	n.snapshots.raft, n.wallClocks.raft, n.stopping.save = n.raft, n.raft, n.snapshots.Save
-	n.replication = replication{n.raft, n.fsm, n.records}
+	n.snapshots.raft, n.stopping.save = n.raft, n.snapshots.Save
+	n.replication = registry.NewReplication(n.raft, n.fsm, n.members)
 	n.roles.start(n.clusterID() != "")
 	n.audit = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Bound: n.bound(), Stop: n.stopping.fail, Log: n.log})
 	if err := errors.Join(n.raft.Handle(digestcheck.Kind, n.audit.Serve), n.raft.Handle(statusKind, n.status.serve)); err != nil {
@@ -160,11 +156,11 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	c.Observe.MasterTime, c.Observe.VouchedTime = n.fsm.Observe, n.fsm.Vouched
 	c.Observe.Beat = func() {
 		wake.Notify(n.roles.beat)
-		wake.Notify(n.wallClocks.beat)
+		n.wallClocks.Beat()
 		wake.Notify(n.ticking)
 		wake.Notify(n.memory.beat)
 	}
-	c.Observe.Seen = func() { wake.Notify(n.announcer.hint) }
+	c.Observe.Seen = n.advertiser.Notify
 	return c
 }
 
@@ -189,7 +185,7 @@ func (s source) Established() uint64 { return s.n.roles.servingTerm() }
 func (s source) Applied() uint64 { return s.n.fsm.Applied() }
 
 // Info is this node's record for the other nodes.
-func (s source) Info() []byte { return s.n.records.encode(s.n.settingsCheck.hashes()) }
+func (s source) Info() []byte { return s.n.members.Encode(s.n.settingsCheck.Hashes()) }
 
 // Time is the present cluster time, ms, and whether this node knows it.
 func (s source) Time() (instant int64, known bool) { return s.n.fsm.Instant(), s.n.fsm.TimeKnown() }
@@ -220,7 +216,7 @@ func (n *Node) Applied(u raftfsm.Update) {
 	}
 	var sys store.System
 	n.fsm.View(0, func(r *store.Reader) { sys = r.System() })
-	n.system.Store(&sys)
+	n.members.SetSystem(&sys)
 	before := n.settings.Config()
 	adopt(n.settings, sys.Settings)
 	n.followScriptLimits(before, n.settings.Config())

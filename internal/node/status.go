@@ -68,11 +68,7 @@ func (r *reporter) follow(v *cluster.View) {
 		return
 	}
 	change := status.Change{Term: v.LeaderTerm, Master: v.Leader, At: r.n.fsm.Instant()}
-	took := r.n.records.took.Load()
-	if p := v.Peer(v.Leader); p != nil {
-		took = r.n.records.from(p).took
-	}
-	if took != nil && took.Term == v.LeaderTerm {
+	if took := r.n.members.Promotion(v); took != nil && took.Term == v.LeaderTerm {
 		change = *took
 	}
 	known = status.Merge([]status.Change{change}, known)
@@ -225,7 +221,7 @@ func (r *reporter) seen(v *cluster.View) *status.Cluster {
 		case !m.Voter:
 			node.Role = status.Learner
 		}
-		if at, ok := n.records.of(v, m.ID); ok {
+		if at, ok := n.members.Lookup(v, m.ID); ok {
 			node.Address, node.Version = net.JoinHostPort(at.DataHost, strconv.Itoa(at.DataPort)), at.Version
 		}
 		if m.ID == v.Self {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/sentinelapi"
 )
 
@@ -106,7 +107,7 @@ func (s sentinelSource) show(v *cluster.View) sentinelapi.View {
 		view.Master, view.MasterGone = last.LastMaster, (n.clock.Boot() - last.LastNamed).Milliseconds()
 	}
 	for _, id := range v.Voters {
-		if m, ok := n.records.of(v, id); ok { // otherwise it has not reported yet where it serves clients
+		if m, ok := n.members.Lookup(v, id); ok { // otherwise it has not reported yet where it serves clients
 			view.Nodes = append(view.Nodes, s.node(v, m))
 		}
 	}
@@ -117,17 +118,17 @@ func (s sentinelSource) show(v *cluster.View) sentinelapi.View {
 }
 
 // node shows one member.
-func (s sentinelSource) node(v *cluster.View, m place) sentinelapi.Node {
+func (s sentinelSource) node(v *cluster.View, m registry.Entry) sentinelapi.Node {
 	n := s.n
 	node := sentinelapi.Node{
 		ID:       m.ID,
 		RunID:    m.RunID,
-		Data:     m.data(n.settings.Config()),
-		Sentinel: m.sentinel(),
+		Data:     m.DataAddr(n.settings.Config()),
+		Sentinel: m.SentinelAddr(),
 		RoleFor:  v.TermAge.Milliseconds(),
 		Offset:   int64(n.fsm.Applied()),
 		LinkUp:   v.Leader != "",
-		Priority: n.records.priority(v, m.ID),
+		Priority: n.members.Priority(v, m.ID),
 	}
 	if m.ID == v.Self {
 		return node
@@ -151,7 +152,7 @@ func (s sentinelSource) node(v *cluster.View, m place) sentinelapi.Node {
 // replica is down as long as the master says so. If the master says that it is up again, this
 // node believes that for a moment, and then must be in contact with it as well.
 func (s sentinelSource) agree(node *sentinelapi.Node) {
-	h, ok := s.n.records.health()[node.ID]
+	h, ok := s.n.members.Health()[node.ID]
 	if !ok || h.Down == node.Down {
 		return
 	}

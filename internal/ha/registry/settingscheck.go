@@ -1,4 +1,4 @@
-package node
+package registry
 
 import (
 	"crypto/hmac"
@@ -19,34 +19,38 @@ import (
 // settingsCheck finds settings that differ where they should not. Some are set on each node
 // and should be the same on all: after a failover clients would meet the difference. Nodes
 // send hashes of them. Replicated settings may differ from those this node was started with.
-type settingsCheck struct {
+type SettingsCheck struct {
 	log        *slog.Logger
-	settings   *config.Settings
-	records    *records
-	system     *atomic.Pointer[store.System]
+	registry   *Registry
 	secret     func() string  // between the nodes, "" if there is none
 	configured store.Settings // the replicated settings this node was started with
 
-	lastHashes atomic.Pointer[hashes]
+	lastHashes atomic.Pointer[hashCache]
 	// unequal are, by setting, the ids of the nodes that have another value than this one.
 	// Only compare stores it.
-	unequal  atomic.Pointer[map[string][]string]
-	compared bool // configured was compared with the cluster's settings; of compare
+	mismatches atomic.Pointer[map[string][]string]
+	compared   bool // configured was compared with the cluster's settings; of compare
+}
+
+// NewSettingsCheck returns a SettingsCheck for a node that was started with the configured
+// replicated settings.
+func NewSettingsCheck(log *slog.Logger, r *Registry, configured store.Settings, secret func() string) *SettingsCheck {
+	return &SettingsCheck{log: log, registry: r, configured: configured, secret: secret}
 }
 
 // hashes are those of one configuration, by setting.
-type hashes struct {
-	of     *config.Config
+type hashCache struct {
+	config *config.Config
 	secret string
 	byName map[string]string
 }
 
 // hashes are those of the settings in force on this node.
-func (s *settingsCheck) hashes() map[string]string {
-	c, secret := s.settings.Config(), s.secret()
+func (s *SettingsCheck) Hashes() map[string]string {
+	c, secret := s.registry.settings.Config(), s.secret()
 	h := s.lastHashes.Load()
-	if h == nil || h.of != c || h.secret != secret {
-		h = &hashes{c, secret, hashCommon(c, secret)}
+	if h == nil || h.config != c || h.secret != secret {
+		h = &hashCache{c, secret, hashCommon(c, secret)}
 		s.lastHashes.Store(h)
 	}
 	return h.byName
@@ -65,7 +69,7 @@ func hashCommon(c *config.Config, secret string) map[string]string {
 		mac.Write([]byte(text))
 		return hex.EncodeToString(mac.Sum(nil)[:size])
 	}
-	byName := map[string]string{ofSecret: hash("")}
+	byName := map[string]string{secretKey: hash("")}
 	for _, setting := range c.Common() {
 		byName[setting.Name] = hash(setting.Name + "\x00" + setting.Value)
 	}
@@ -74,11 +78,11 @@ func hashCommon(c *config.Config, secret string) map[string]string {
 
 // ofSecret is the name of the hash that depends on the secret alone. Nodes may have different secrets
 // while it changes; then their hashes cannot be compared.
-const ofSecret = ""
+const secretKey = ""
 
 // differing are the settings of which another node has another value, in order.
-func (s *settingsCheck) differing() []string {
-	if m := s.unequal.Load(); m != nil {
+func (s *SettingsCheck) Mismatched() []string {
+	if m := s.mismatches.Load(); m != nil {
 		return slices.Sorted(maps.Keys(*m))
 	}
 	return nil
@@ -86,8 +90,8 @@ func (s *settingsCheck) differing() []string {
 
 // overridden reports whether the cluster's settings differ from those this node was started
 // with. notify-keyspace-events may: Spring Session and others set it when they start.
-func (s *settingsCheck) overridden() bool {
-	sys := s.system.Load()
+func (s *SettingsCheck) Overridden() bool {
+	sys := s.registry.System()
 	if sys == nil || sys.Settings == (store.Settings{}) {
 		return false
 	}
@@ -98,10 +102,10 @@ func (s *settingsCheck) overridden() bool {
 
 // compare compares this node's settings with those of the cluster and of the other nodes, and
 // logs what has changed. Only the goroutine of roles calls it.
-func (s *settingsCheck) compare(v *cluster.View) {
-	if sys := s.system.Load(); v.Ready && sys != nil && sys.Settings != (store.Settings{}) && !s.compared {
+func (s *SettingsCheck) Compare(v *cluster.View) {
+	if sys := s.registry.System(); v.Ready && sys != nil && sys.Settings != (store.Settings{}) && !s.compared {
 		s.compared = true
-		if s.overridden() {
+		if s.Overridden() {
 			s.log.Warn("the cluster's settings are used instead of this node's",
 				"cluster", fmt.Sprintf("%+v", sys.Settings), "node", fmt.Sprintf("%+v", s.configured))
 			if warning := config.EvictionWarning(sys.Settings.MaxMemory, sys.Settings.Policy); warning != "" {
@@ -110,14 +114,14 @@ func (s *settingsCheck) compare(v *cluster.View) {
 		}
 	}
 	var last map[string][]string
-	if m := s.unequal.Load(); m != nil {
+	if m := s.mismatches.Load(); m != nil {
 		last = *m
 	}
 	next := s.differences(v, last)
 	if maps.EqualFunc(last, next, slices.Equal) {
 		return
 	}
-	s.unequal.Store(&next)
+	s.mismatches.Store(&next)
 	for name, nodes := range next {
 		if !slices.Equal(nodes, last[name]) {
 			s.log.Warn("other nodes have another value of this setting; clients may fail when the master changes",
@@ -133,16 +137,16 @@ func (s *settingsCheck) compare(v *cluster.View) {
 
 // differences returns the nodes that have another value, by setting. For a node that does not
 // answer, or has another secret, the last result stands.
-func (s *settingsCheck) differences(v *cluster.View, last map[string][]string) map[string][]string {
+func (s *SettingsCheck) differences(v *cluster.View, last map[string][]string) map[string][]string {
 	next := map[string][]string{}
-	ours := s.hashes()
+	ours := s.Hashes()
 	for i := range v.Peers {
 		p := &v.Peers[i]
-		theirs := s.records.from(p).hashes
-		compares := p.Contact && theirs[ofSecret] == ours[ofSecret]
+		theirs := s.registry.peerRecord(p).attrs.Hashes
+		known := p.Contact && theirs[secretKey] == ours[secretKey]
 		for name, own := range ours {
 			differs := slices.Contains(last[name], p.ID)
-			if hash, sent := theirs[name]; compares && name != ofSecret {
+			if hash, sent := theirs[name]; known && name != secretKey {
 				differs = sent && hash != own
 			}
 			if differs {

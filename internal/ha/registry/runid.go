@@ -1,4 +1,4 @@
-package node
+package registry
 
 import (
 	"crypto/rand"
@@ -18,7 +18,7 @@ import (
 const runIDFile = "run-id"
 
 // storedRunID returns the run id in dir, or "" if there is none yet.
-func storedRunID(dir string) (string, error) {
+func StoredRunID(dir string) (string, error) {
 	path := filepath.Join(dir, runIDFile)
 	text, err := os.ReadFile(path) //nolint:gosec // a fixed name in our own directory
 	switch {
@@ -35,8 +35,8 @@ func storedRunID(dir string) (string, error) {
 }
 
 // runID reads the run id in dir, or makes one and stores it there.
-func runID(dir string) (string, error) {
-	if id, err := storedRunID(dir); id != "" || err != nil {
+func RunID(dir string) (string, error) {
+	if id, err := StoredRunID(dir); id != "" || err != nil {
 		return id, err
 	}
 	raw := make([]byte, 20)

@@ -1,4 +1,4 @@
-package node
+package registry
 
 import (
 	"context"
@@ -8,34 +8,45 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
 const (
 	// skewLimit is how far a wall clock may be from cluster time before a warning. Deadlines
 	// that applications compute by their own clock are wrong by as much.
-	skewLimit = time.Second
+	maxSkew = time.Second
 	// skewPeriod is the time between two warnings of one clock.
-	skewPeriod = time.Minute
+	skewWarnInterval = time.Minute
 )
 
 // wallClocks has cluster time follow the wall clocks of the voters, and warns of those that are
 // wrong.
-type wallClocks struct {
-	log    *slog.Logger
-	self   string // the id of this node
-	raft   *cluster.Node
-	fsm    *raftfsm.FSM
-	boot   func() time.Duration // clock.Boot
-	master func() bool          // whether this node is the master
-	beat   chan struct{}        // time has passed
+type WallClocks struct {
+	log   *slog.Logger
+	self  string // the id of this node
+	peers func() cluster.Clocks
+	fsm   *raftfsm.FSM
+	clock clock.Clock
+	beat  chan struct{} // time has passed
 
 	warned map[string]time.Duration // when a wrong clock was last warned of, by node; of run
 }
 
+// NewWallClocks returns the WallClocks of node self. peers returns the latest clock readings.
+func NewWallClocks(log *slog.Logger, self string, c clock.Clock, fsm *raftfsm.FSM, peers func() cluster.Clocks) *WallClocks {
+	return &WallClocks{
+		log: log, self: self, clock: c, fsm: fsm, peers: peers,
+		beat: make(chan struct{}, 1), warned: map[string]time.Duration{},
+	}
+}
+
+// Beat triggers a check of the clocks. It does not block.
+func (w *WallClocks) Beat() { wake.Notify(w.beat) }
+
 // voters are the voters' wall clocks for the state machine.
-func (w *wallClocks) voters() raftfsm.Clocks {
-	heard := w.raft.Clocks()
+func (w *WallClocks) Voters() raftfsm.Clocks {
+	heard := w.peers()
 	c := raftfsm.Clocks{Voters: heard.Voters, Walls: make([]time.Duration, len(heard.Heard))}
 	for i := range heard.Heard {
 		c.Walls[i] = heard.Heard[i].Wall
@@ -44,26 +55,26 @@ func (w *wallClocks) voters() raftfsm.Clocks {
 }
 
 // skew is how far a node's wall clock is ahead of cluster time.
-type skew struct {
-	id string
-	by time.Duration
+type Skew struct {
+	ID    string
+	Ahead time.Duration
 }
 
 // skews are those of the voters that answer; none before cluster time is known.
-func (w *wallClocks) skews() []skew {
+func (w *WallClocks) Skews() []Skew {
 	if !w.fsm.TimeKnown() {
 		return nil
 	}
-	heard, now := w.raft.Clocks().Heard, w.fsm.ClusterClock()
-	list := make([]skew, len(heard))
+	heard, now := w.peers().Heard, w.fsm.ClusterClock()
+	list := make([]Skew, len(heard))
 	for i, c := range heard {
-		list[i] = skew{c.ID, c.Wall - now}
+		list[i] = Skew{c.ID, c.Wall - now}
 	}
 	return list
 }
 
 // run looks at the clocks with every beat of the cluster until ctx ends.
-func (w *wallClocks) run(ctx context.Context) error {
+func (w *WallClocks) Run(ctx context.Context, isMaster func() bool) error {
 	for {
 		select {
 		case <-ctx.Done():
@@ -71,28 +82,28 @@ func (w *wallClocks) run(ctx context.Context) error {
 		case <-w.beat:
 		}
 		w.fsm.Steer()
-		w.warn(w.skews(), w.master())
+		w.warn(w.Skews(), isMaster())
 	}
 }
 
 // warn warns of wall clocks that are far from cluster time. Each node warns of its own, the
 // master of all.
-func (w *wallClocks) warn(list []skew, master bool) {
-	now := w.boot()
+func (w *WallClocks) warn(list []Skew, master bool) {
+	now := w.clock.Boot()
 	for _, s := range list {
-		if s.id != w.self && !master {
+		if s.ID != w.self && !master {
 			continue
 		}
-		last, wrong := w.warned[s.id]
+		last, skewed := w.warned[s.ID]
 		switch {
-		case s.by.Abs() <= skewLimit:
-			if wrong {
-				w.log.Info("a wall clock agrees with cluster time again", "node", s.id)
-				delete(w.warned, s.id)
+		case s.Ahead.Abs() <= maxSkew:
+			if skewed {
+				w.log.Info("a wall clock agrees with cluster time again", "node", s.ID)
+				delete(w.warned, s.ID)
 			}
-		case !wrong || now-last >= skewPeriod:
-			w.log.Warn("a wall clock is far from cluster time; set it right", "node", s.id, "ahead", s.by.Round(time.Millisecond))
-			w.warned[s.id] = now
+		case !skewed || now-last >= skewWarnInterval:
+			w.log.Warn("a wall clock is far from cluster time; set it right", "node", s.ID, "ahead", s.Ahead.Round(time.Millisecond))
+			w.warned[s.ID] = now
 		}
 	}
 }
@@ -101,13 +112,13 @@ func (w *wallClocks) warn(list []skew, master bool) {
 // ctx ends first. A node that followed a master knows cluster time. After a start of all nodes
 // it needs their wall clocks: all of them, or a majority that agrees, or those that answer
 // within four election timeouts.
-func (w *wallClocks) await(ctx context.Context, election time.Duration) bool {
+func (w *WallClocks) Await(ctx context.Context, election time.Duration) bool {
 	if all, _ := w.fsm.Dated(); all {
 		return true
 	}
-	until := w.boot() + 4*election
+	until := w.clock.Boot() + 4*election
 	for clock.Pause(ctx, max(election/20, time.Millisecond)) {
-		if all, enough := w.fsm.Dated(); all || enough && w.boot() >= until {
+		if all, enough := w.fsm.Dated(); all || enough && w.clock.Boot() >= until {
 			return true
 		}
 	}
