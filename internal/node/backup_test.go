@@ -2,7 +2,6 @@ package node
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/ops/backup"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -44,7 +44,7 @@ func (m *member) write(dice *rand.Rand, keys map[string]string) {
 }
 
 // exported are the strings of a past state.
-func (m *member) exported(p Past) (map[string]string, error) {
+func (m *member) exported(p pitr.Target) (map[string]string, error) {
 	var out bytes.Buffer
 	if _, _, err := Export(m.tb.Context(), &m.cfg, m.logger(), p, &out); err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 		t.Fatalf("got %+v", all)
 	}
 	for _, then := range instants {
-		if got, err := m.exported(Past{Dir: place, At: then.at}); err != nil || !maps.Equal(got, then.keys) {
+		if got, err := m.exported(pitr.Target{Dir: place, At: then.at}); err != nil || !maps.Equal(got, then.keys) {
 			t.Errorf("at %v: got %v, %v\nwant %v", then.at, got, err, then.keys)
 		}
 	}
@@ -107,13 +107,13 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 		t.Error(err)
 	}
 	last := instants[len(instants)-1]
-	if got, err := m.exported(Past{Dir: place, At: last.at.AddDate(1, 0, 0)}); err != nil || !maps.Equal(got, last.keys) {
+	if got, err := m.exported(pitr.Target{Dir: place, At: last.at.AddDate(1, 0, 0)}); err != nil || !maps.Equal(got, last.keys) {
 		t.Errorf("a year later: got %v, %v", got, err)
 	}
 
 	again := &member{tb: t, cfg: m.cfg}
 	again.cfg.Dir = filepath.Join(testkit.MemoryDir(t), "new")
-	if _, err := Restore(t.Context(), &again.cfg, m.logger(), Past{Dir: place, At: last.at, Removed: []string{"none"}}, false); err != nil {
+	if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: place, At: last.at, Removed: []string{"none"}}, false); err != nil {
 		t.Fatal(err)
 	}
 	again.cfg.Backup.Keep = time.Millisecond
@@ -122,11 +122,9 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 	if r, err := again.do("DBSIZE"); err != nil || r.Int() != int64(len(last.keys)) {
 		t.Errorf("the restored node has %v keys, %v, want %d", r, err, len(last.keys))
 	}
-	slow := &slowStore{s, make(chan struct{})}
-	again.node.backups.prune(t.Context(), &backup.Writer{Store: slow, Cluster: again.node.raft.View().Cluster})
-	close(slow.answers) // the master has gone on already
-	again.node.backups.old <- struct{}{}
-	<-again.node.backups.old
+	if _, err := backup.Prune(t.Context(), s, again.node.raft.View().Cluster, again.cfg.Backup.Keep); err != nil {
+		t.Error(err)
+	}
 	if _, now := listed(t, place); !reflect.DeepEqual(now, all) {
 		t.Errorf("a copy that was restored to try it out has removed backups of the real cluster: %+v", now)
 	}
@@ -135,15 +133,15 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 		t.Fatal(err) // the new cluster goes on in the same place, beside the old one
 	}
 	for _, id := range []string{"", all[0].Cluster} {
-		if got, err := m.exported(Past{Dir: place, At: instants[0].at, Cluster: id}); err != nil || !maps.Equal(got, instants[0].keys) {
+		if got, err := m.exported(pitr.Target{Dir: place, At: instants[0].at, Cluster: id}); err != nil || !maps.Equal(got, instants[0].keys) {
 			t.Errorf("before the restore: got %v, %v", got, err)
 		}
 	}
 	_, both := listed(t, place)
-	if _, err := m.exported(Past{Dir: place, At: instants[0].at, Cluster: both[len(both)-1].Cluster}); err == nil || !strings.Contains(err.Error(), "the backups go back to") {
+	if _, err := m.exported(pitr.Target{Dir: place, At: instants[0].at, Cluster: both[len(both)-1].Cluster}); err == nil || !strings.Contains(err.Error(), "the backups go back to") {
 		t.Errorf("the new cluster before its beginning: %v", err)
 	}
-	if _, report, err := Export(t.Context(), &m.cfg, m.logger(), Past{Dir: place, At: instants[0].at}, io.Discard); err != nil || !strings.Contains(report, "There are later backups") {
+	if _, report, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: place, At: instants[0].at}, io.Discard); err != nil || !strings.Contains(report, "There are later backups") {
 		t.Errorf("it does not say that logouts since the restore are unknown: %s, %v", report, err)
 	}
 
@@ -162,34 +160,7 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 	if err := VerifyBackup(t.Context(), &all[0], s, nil, m.logger()); !errors.Is(err, backup.ErrDamaged) {
 		t.Errorf("of a damaged backup: %v", err)
 	}
-	if _, err := m.exported(Past{Dir: place, At: last.at, Cluster: "other"}); err == nil {
+	if _, err := m.exported(pitr.Target{Dir: place, At: last.at, Cluster: "other"}); err == nil {
 		t.Error("another cluster has a past here")
-	}
-}
-
-// slowStore is a store that lists nothing before it answers.
-type slowStore struct {
-	backup.Store
-	answers chan struct{}
-}
-
-func (s *slowStore) List(ctx context.Context, dir string, found func(name string, size int64)) error {
-	<-s.answers
-	return s.Store.List(ctx, dir, found)
-}
-
-// A copy of a cluster that was restored to try it out saves beside the real one, with the same past. Whose
-// keys a restore gets is for the operator to say.
-func TestACopyOfAClusterIsNotTakenForIt(t *testing.T) {
-	all := []backup.Backup{{Cluster: "c", From: 10, To: 90}, {Cluster: "c.copy", From: 50, To: 95}, {Cluster: "c.next", From: 100, To: 200}}
-	for _, c := range []struct {
-		at   int64
-		id   string
-		want string
-	}{{20, "", "c"}, {60, "", ""}, {99, "c", ""}, {60, "c", "c"}, {60, "c.copy", "c.copy"}, {150, "", "c.next"}, {300, "c", "c.next"}} {
-		p := Past{At: time.UnixMilli(c.at), Cluster: c.id}
-		if b, err := p.choose(all); (err != nil) != (c.want == "") || err == nil && b.Cluster != c.want {
-			t.Errorf("at %d of %q: got %+v, %v, want %q", c.at, c.id, b, err, c.want)
-		}
 	}
 }

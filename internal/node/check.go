@@ -10,6 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/ops/limits"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
@@ -20,9 +22,9 @@ import (
 func Check(c *config.Config) (warnings []string, err error) {
 	_, data := dataUsers(c)
 	_, sentinel := sentinelUsers(c)
-	_, backups := backupWriter(c)
+	_, backups := pitr.NewWriter(c)
 	err = errors.Join(data, sentinel, checkCertificates(c), backups,
-		c.CheckScriptMemory(machineMemory()))
+		c.CheckScriptMemory(limits.MachineMemory()))
 	return channelWarnings(c), errors.Join(err, checkCluster(*c), checkListeners(c), checkLogFile(c))
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -29,7 +30,7 @@ type forwarded struct {
 	role     func() respserver.Role
 	serving  func() uint64 // the term in which this node serves as master, 0 if it does not
 	noMemory func() error  // why a master takes no data, nil if it does
-	monitor  *scriptMonitor
+	monitor  *limits.ScriptMonitor
 
 	denied func(origin int64, c *command.Call, why acl.Denial, object []byte) // see Denied
 }
@@ -97,7 +98,7 @@ func changes(r *command.Request) bool {
 
 // read answers reads, if this node is confirmed as master.
 func (f *forwarded) read(b *command.Batch) {
-	ctx, cancel := f.monitor.timeouts.WithTimeout(context.Background(), forwardedBound)
+	ctx, cancel := f.monitor.Timeouts.WithTimeout(context.Background(), forwardedBound)
 	defer cancel()
 	confirmed := f.raft.Confirm(ctx) == nil
 	held := int64(0)
@@ -130,7 +131,7 @@ func (f *forwarded) read(b *command.Batch) {
 func (f *forwarded) answer(ctx context.Context, q *command.Request) (reply resp.Value, err error) {
 	var freeze, throttled bool
 	err = f.view(ctx, q.DB, func(r *store.Reader) {
-		if throttled = q.Any(f.monitor.throttled); throttled {
+		if throttled = q.Any(f.monitor.Throttled); throttled {
 			return
 		}
 		if q.Exec != nil {

@@ -19,7 +19,7 @@ const forwardKind = "forward1"
 func (n *Node) openRelay(table *command.Table) error {
 	here := &forwarded{
 		log: n.log, raft: n.raft, fsm: n.fsm, proposer: n.proposer, role: n.roles.Role, serving: n.roles.servingTerm,
-		noMemory: n.memory.refusal, denied: n.deniedInScript, monitor: &n.monitor,
+		noMemory: n.memory.Refusal, denied: n.deniedInScript, monitor: n.monitor,
 	}
 	n.relay = forward.NewRelay(forward.RelayConfig{
 		Self:        n.settings.Config().NodeID,
@@ -33,7 +33,7 @@ func (n *Node) openRelay(table *command.Table) error {
 		HandingOver: n.roles.handingOver,
 		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return n.raft.Dial(ctx, id, forwardKind) },
 		DialBound:   n.masterBound(),
-		Timeouts:    &n.monitor.timeouts,
+		Timeouts:    &n.monitor.Timeouts,
 	})
 	server := forward.NewServer(forward.Config{
 		Master:       here,
@@ -47,7 +47,7 @@ func (n *Node) openRelay(table *command.Table) error {
 		Order:        n.order,
 		Disconnected: n.endWaitsOf,
 		Log:          n.log,
-		Timeouts:     &n.monitor.timeouts,
+		Timeouts:     &n.monitor.Timeouts,
 	})
 	return n.raft.Handle(forwardKind, server.Serve)
 }

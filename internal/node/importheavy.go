@@ -65,7 +65,7 @@ const maxTogether = 10_000
 
 // carryOutAside applies a step that is too much for the log.
 func (m repeater) carryOutAside(ctx context.Context, s *importStep) error {
-	a, err := m.aside(s.Effects, m.n.memory.budget())
+	a, err := m.aside(s.Effects, m.n.memory.Budget())
 	if err != nil {
 		return err
 	}

@@ -143,7 +143,7 @@ func (o otherServers) ask(ctx context.Context, server *psyncclient.Server, next 
 
 // survey reads everything that a Redis has, as a replica does, and returns what cannot be taken.
 func (m *imports) survey(ctx context.Context, server *psyncclient.Server) error {
-	link, err := server.Follow(ctx, psyncclient.Place{}, m.n.memory.budget())
+	link, err := server.Follow(ctx, psyncclient.Place{}, m.n.memory.Budget())
 	if err != nil {
 		return err
 	}

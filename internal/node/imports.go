@@ -195,7 +195,7 @@ func (m *imports) follow(ctx context.Context) error {
 	defer dating.Wait()
 	ctx, end := context.WithCancel(ctx)
 	defer end()
-	link, err := m.server(now.Source).Follow(ctx, from, m.n.memory.budget())
+	link, err := m.server(now.Source).Follow(ctx, from, m.n.memory.Budget())
 	if err != nil {
 		return err
 	}
@@ -391,7 +391,7 @@ func (m *imports) carryOut(ctx context.Context, steps []importStep) (done int, e
 
 // awaitMemory waits while the node is short of memory. A Redis keeps what it cannot send, for a while.
 func (m *imports) awaitMemory(ctx context.Context) error {
-	for m.n.memory.refusal() != nil {
+	for m.n.memory.Refusal() != nil {
 		m.report(errors.New("this node is short of memory: see memory-limit"))
 		if !clock.Pause(ctx, importRetry) {
 			return ctx.Err()

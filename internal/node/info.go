@@ -24,7 +24,7 @@ func (n *Node) Info() respserver.Info {
 		Store:   figures.stats,
 		Expired: int64(stats.Expired),
 		Evicted: int64(stats.Evicted),
-		Memory:  respserver.Memory{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: n.memory.limit.Load()},
+		Memory:  respserver.Memory{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: n.memory.Limit()},
 		Raft:    raftLines(&v, n.fsm, figures.digest, n.members.Self().Level),
 		TLS:     n.certs.info(),
 	}
@@ -45,7 +45,7 @@ type storeFigures struct {
 
 // storeFigures returns the current figures, or the last known ones during a long script.
 func (n *Node) storeFigures() storeFigures {
-	return n.figures.get(&n.monitor, func() storeFigures {
+	return n.figures.Get(n.monitor, func() storeFigures {
 		return storeFigures{n.state.Stats(n.fsm.Instant()), n.fsm.Digest()}
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ops/adminhttp"
+	"github.com/holdfast/holdfast/internal/ops/limits"
 )
 
 // Endpoint says where a node listens for one of its ports. The zero Endpoint is what the
@@ -110,7 +111,7 @@ func (n *Node) listen(cfg *Config) error {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}
-	places := listen.NewHandshakes(handshakeLimit(fileLimit()))
+	places := listen.NewHandshakes(limits.MaxHandshakes())
 	for _, list := range [][]net.Listener{s.dataTLS, s.clusterTLS} {
 		for i, l := range list {
 			list[i] = listen.NewSecure(l, n.certs.data.Clients, places, n.log)

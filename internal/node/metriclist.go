@@ -68,10 +68,10 @@ var metrics = []metric{
 	{"holdfast_disk_low", "1 while too little of this node's disk is free.", gauge, func(s *sample) float64 { return number(s.raft.Disk.Low) }},
 	{"holdfast_disk_reserve", "1 while this node has its reserve of disk space; 0 after it had to be given up.", gauge, func(s *sample) float64 { return number(s.raft.Disk.Reserve) }},
 	{"holdfast_writes_refused", "1 while this master takes no writes because a disk is low.", gauge, func(s *sample) float64 { return number(s.role.DiskShort) }},
-	{"holdfast_memory_limit_bytes", "Memory that the process may take (memory-limit), 0 for no limit.", gauge, func(s *sample) float64 { return float64(s.node.memory.limit.Load()) }},
+	{"holdfast_memory_limit_bytes", "Memory that the process may take (memory-limit), 0 for no limit.", gauge, func(s *sample) float64 { return float64(s.node.memory.Limit()) }},
 	{"holdfast_memory_short", "1 while this node comes near memory-limit.", gauge, func(s *sample) float64 { return number(s.node.state.Crowded()) }},
 	{"holdfast_data_refused", "1 while this master takes no data because it, or too many other nodes, are short of memory, or because maxmemory is reached.", gauge, func(s *sample) float64 {
-		return number(s.role.Master && s.node.memory.refusal() != nil)
+		return number(s.role.Master && s.node.memory.Refusal() != nil)
 	}},
 	{"holdfast_probe_rounds_total", "Rounds begun to confirm this node as master, however they ended.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Begun) }},
 	{"holdfast_probe_rounds_confirmed_total", "Rounds that confirmed this node as master.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Confirmed) }},
@@ -90,8 +90,8 @@ var metrics = []metric{
 	{"holdfast_commands_applied_total", "Commands this node has applied since its start, those of transactions included.", counter, func(s *sample) float64 { return float64(s.fsm.Commands) }},
 	{"holdfast_riding_reads_total", "Reads answered beside an entry of the log.", counter, func(s *sample) float64 { return float64(s.fsm.Reads) }},
 	{"holdfast_apply_panics_total", "Commands that panicked and were undone. Anything but 0 is a defect.", counter, func(s *sample) float64 { return float64(s.fsm.Panics) }},
-	{"holdfast_script_time_aborts_total", "Scripts that exceeded script-time-limit, or were aborted because one command exceeded its work limit. The master counts those in the log, and each node its own reads.", counter, func(s *sample) float64 { return float64(s.node.monitor.timeAborts.Load()) }},
-	{"holdfast_script_memory_aborts_total", "Scripts that exceeded script-memory-limit. The master counts those in the log, and each node its own reads.", counter, func(s *sample) float64 { return float64(s.node.monitor.memoryAborts.Load()) }},
+	{"holdfast_script_time_aborts_total", "Scripts that exceeded script-time-limit, or were aborted because one command exceeded its work limit. The master counts those in the log, and each node its own reads.", counter, func(s *sample) float64 { return float64(s.node.monitor.TimeAborts()) }},
+	{"holdfast_script_memory_aborts_total", "Scripts that exceeded script-memory-limit. The master counts those in the log, and each node its own reads.", counter, func(s *sample) float64 { return float64(s.node.monitor.MemoryAborts()) }},
 	{"holdfast_digest_checkpoints_total", "Checkpoints at which this node has computed the digest of its state.", counter, func(s *sample) float64 { return float64(s.digests.Checkpoints) }},
 	{"holdfast_digest_checkpoint_index", "Log index of the last of these checkpoints.", gauge, func(s *sample) float64 { return float64(s.digests.Index) }},
 	{"holdfast_digest_agreed_index", "Log index of the last checkpoint at which most nodes had the same digest as this one.", gauge, func(s *sample) float64 { return float64(s.digests.Agreed) }},
@@ -126,13 +126,13 @@ var families = []family{
 			s.node.members.Self().RunID, s.node.version, s.view.Self, s.view.Cluster)
 	}},
 	{"holdfast_backup_age_seconds", "How long ago everything was in the backup. Only the master has it, and only with backup-to.", nil, func(s *sample, send func(float64, ...string)) {
-		if age, known := s.node.backups.age(); known {
+		if age, known := s.node.backups.Age(); known {
 			send(age.Seconds())
 		}
 	}},
 	{"holdfast_backup_gap_seconds", "The length of the last gap in the backups, if it ended within the last day, otherwise 0. Only the master has it, and only with backup-to.", nil, func(s *sample, send func(float64, ...string)) {
-		if _, known := s.node.backups.age(); known {
-			gap := s.node.backups.gap()
+		if _, known := s.node.backups.Age(); known {
+			gap := s.node.backups.Gap()
 			send(float64(gap.To-gap.From) / 1000)
 		}
 	}},

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/crashloop"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/frontend/notify"
@@ -22,6 +23,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/ops/limits"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
@@ -68,16 +71,16 @@ type core struct {
 	audit       *digestcheck.Auditor
 	snapshots   *snapshots
 	scripts     scripts
-	monitor     scriptMonitor
-	figures     bypassable[storeFigures]
+	monitor     *limits.ScriptMonitor
+	figures     limits.Bypassable[storeFigures]
 	wallClocks  *registry.WallClocks
 	advertiser  *registry.Advertiser
 	members     *registry.Registry
 	users       users
 	imports     imports
-	backups     backups
-	fatal       fatalRequests
-	past        pastParts
+	backups     *pitr.Scheduler
+	fatal       *crashloop.Handler
+	past        *pitr.Feed
 	replication registry.Replication
 	upstream    *psyncserver.Upstream // serves replicas of Redis
 	certs       certificates
@@ -100,7 +103,7 @@ type front struct {
 	sockets  sockets
 
 	supervisor string // what watches the process, for INFO
-	memory     *memory
+	memory     *limits.Memory
 	files      int          // open files left to clients
 	clients    atomic.Int64 // that the data port may serve, as logged last
 }
@@ -158,8 +161,7 @@ func (n *Node) build(cfg *Config) error {
 	n.recorder = recorder{n: n, hint: make(chan struct{}, 1)}
 	n.ticking = make(chan struct{}, 1)
 	n.buildParts(c)
-	n.memory = newMemory(n.log, n.settings, n.state, cfg.OwnsProcess)
-	n.memory.others = func() bool { return n.roles.shown.Load().view.Crowded }
+	n.memory = limits.NewMemory(n.log, n.settings, n.state, cfg.OwnsProcess, func() bool { return n.roles.shown.Load().view.Crowded })
 	var err error
 	if n.certs, err = openCertificates(n.settings, n.clock, n.log); err != nil {
 		return err
@@ -170,7 +172,8 @@ func (n *Node) build(cfg *Config) error {
 	if err != nil {
 		return fmt.Errorf("command table: %w", err)
 	}
-	if err := errors.Join(n.users.open(n, table), n.backups.open(n, table), n.openScripts(table)); err != nil {
+	writer, err := pitr.NewWriter(c)
+	if err := errors.Join(n.users.open(n, table), err, n.openScripts(table)); err != nil {
 		return err
 	}
 	n.imports.open(n, table)
@@ -178,6 +181,7 @@ func (n *Node) build(cfg *Config) error {
 	if err := n.openState(c, cfg.Raft, table); err != nil {
 		return err
 	}
+	n.openBackups(table, writer)
 	if err := n.openRelay(table); err != nil {
 		return err
 	}
@@ -204,6 +208,7 @@ func (n *Node) build(cfg *Config) error {
 // buildParts builds the parts that need neither the disk nor the network.
 func (n *Node) buildParts(c *config.Config) {
 	n.state = store.New(c.Databases)
+	n.monitor = limits.NewScriptMonitor(n.log, func() bool { return n.roles.Role().Master })
 	n.hub, n.channels = pubsub.NewHub(hubLimits(c)), pubsub.NewHub(channelLimits(c))
 	n.messages = notify.New(n.channels, n.closeTracking)
 	n.upstream = psyncserver.New(psyncserver.Config{
@@ -217,9 +222,9 @@ func (n *Node) buildParts(c *config.Config) {
 	})
 	n.tracked = tracking.New(tracking.Limits{})
 	n.waits = respserver.NewWaits(respserver.WaitsConfig{
-		Process: n.waitingProcess, End: n.endWait, Timeouts: &n.monitor.timeouts,
+		Process: n.waitingProcess, End: n.endWait, Timeouts: &n.monitor.Timeouts,
 	})
-	n.files = clientFiles()
+	n.files = limits.ClientFiles()
 	n.stopping = newStopping(n.log)
 	n.advertiser = registry.NewAdvertiser(n.log, n.settings)
 	n.members = registry.New(n.advertiser, n.settings)
@@ -245,7 +250,11 @@ func (n *Node) close() error {
 	if n.raft == nil {
 		return nil
 	}
-	err := errors.Join(n.past.close(), n.raft.Close())
+	var err error
+	if n.past != nil {
+		err = n.past.Close()
+	}
+	err = errors.Join(err, n.raft.Close())
 	if err != nil || n.fatal.Guard == nil { // the state machine may still be running
 		return err
 	}
@@ -263,7 +272,7 @@ func (n *Node) bound() time.Duration {
 func (n *Node) withTimeout(
 	ctx context.Context, d time.Duration,
 ) (context.Context, context.CancelFunc) {
-	return n.monitor.timeouts.WithTimeout(ctx, d)
+	return n.monitor.Timeouts.WithTimeout(ctx, d)
 }
 
 // masterBound is how long a node may be named as master after its last confirmation: two election
@@ -278,7 +287,7 @@ func (n *Node) run(ctx context.Context) error {
 	defer stop()
 	inner := newGroup(context.WithoutCancel(ctx), stop)
 	inner.start("raft", n.raft.Run)
-	inner.start("fatal requests", n.fatal.run)
+	inner.start("fatal requests", n.fatal.Run)
 	inner.start("proposer", n.proposer.Run)
 	inner.start("messages", n.messages.Run)
 	inner.start("ticks", func(ctx context.Context) error { return n.proposer.RunTicks(ctx, n.ticking) })
@@ -289,7 +298,7 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("scripts", n.scripts.run)
 	inner.start("imports", n.imports.run)
 	inner.start("fences", n.imports.mend)
-	inner.start("backups", n.backups.run)
+	inner.start("backups", n.backups.Run)
 	inner.start("advertiser", n.advertiser.Run)
 	inner.start("events", n.events.run)
 	inner.start("status", n.status.run)
@@ -297,7 +306,7 @@ func (n *Node) run(ctx context.Context) error {
 		return n.wallClocks.Run(ctx, func() bool { return n.roles.Role().Master })
 	})
 	inner.start("audit", n.audit.Run)
-	inner.start("memory", n.memory.run)
+	inner.start("memory", n.memory.Run)
 	inner.start("stopping", n.stopping.wait)
 	for port, k := range n.certs.keepers() {
 		inner.start("certificates of the "+port+" port", k.Run)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -172,7 +173,7 @@ func (c *otherCluster) ask(ctx context.Context, instant func() int64) error {
 }
 
 // there is an instant by the clock of the other cluster, or somewhat earlier.
-func (c *otherCluster) there(ms int64) string { return instant(ms - c.ahead) }
+func (c *otherCluster) there(ms int64) string { return clock.FormatMilli(ms - c.ahead) }
 
 // lacks reports whether the other cluster may lack what is here, because it was recovered since.
 func (c *otherCluster) lacks(now *store.Import) bool {

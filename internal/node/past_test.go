@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -100,14 +101,14 @@ func TestPastStates(t *testing.T) {
 				m.must("SET", "later", itoa(i))
 				m.must("SAVE")
 			}
-			if _, _, err := Export(t.Context(), &m.cfg, m.logger(), Past{Dir: m.cfg.Dir, At: at}, &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "in use by a node") {
+			if _, _, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "in use by a node") {
 				t.Errorf("the files of a node that runs: %v", err)
 			}
 			m.halt()
 			damageNewest(t, m.cfg.Dir) // which is not needed
 			before := files(t, m.cfg.Dir)
 			var out bytes.Buffer
-			_, report, err := Export(t.Context(), &m.cfg, m.logger(), Past{Dir: m.cfg.Dir, At: at, Match: []string{"sess:*"}, Removed: []string{"DEL:default"}}, &out)
+			_, report, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Match: []string{"sess:*"}, Removed: []string{"DEL:default"}}, &out)
 			if err != nil || !strings.Contains(out.String(), "ann") || strings.Contains(out.String(), "bob") || strings.Contains(out.String(), "list") {
 				t.Errorf("got %q, %v", out.String(), err)
 			}
@@ -116,30 +117,30 @@ func TestPastStates(t *testing.T) {
 					t.Errorf("%q is not in the report:\n%s", line, report)
 				}
 			}
-			if _, _, err := Export(t.Context(), &m.cfg, m.logger(), Past{Dir: m.cfg.Dir, At: at.Add(-time.Hour)}, &out); err == nil || !strings.Contains(err.Error(), "the files go back to") {
+			if _, _, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at.Add(-time.Hour)}, &out); err == nil || !strings.Contains(err.Error(), "the files go back to") {
 				t.Errorf("an instant before the cluster: %v", err)
 			}
 			again := &member{tb: t, cfg: m.cfg}
 			again.cfg.Dir = filepath.Join(t.TempDir(), "new")
-			listed, err := Restore(t.Context(), &again.cfg, m.logger(), Past{Dir: m.cfg.Dir, At: at}, false)
+			listed, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, false)
 			if err == nil || !strings.Contains(err.Error(), "--keep-removed DEL:default") || !strings.Contains(listed, "DEL by default: 1") {
 				t.Errorf("nobody has said what becomes of a logout: %v, %s", err, listed)
 			}
-			if _, err = Restore(t.Context(), &again.cfg, m.logger(), Past{Dir: m.cfg.Dir, At: at, Removed: []string{"DEL:app"}}, false); err == nil || !strings.Contains(err.Error(), "DEL:app names none") {
+			if _, err = Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"DEL:app"}}, false); err == nil || !strings.Contains(err.Error(), "DEL:app names none") {
 				t.Errorf("a logout would be taken back because of a wrong name: %v", err)
 			}
-			if _, err := Restore(t.Context(), &again.cfg, m.logger(), Past{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err != nil {
+			if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err != nil {
 				t.Fatal(err)
 			}
 			if after := files(t, m.cfg.Dir); after != before {
 				t.Errorf("the files have changed from\n%s\nto\n%s", before, after)
 			}
-			if _, err := Restore(t.Context(), &again.cfg, m.logger(), Past{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err == nil || !strings.Contains(err.Error(), "is not empty") {
+			if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err == nil || !strings.Contains(err.Error(), "is not empty") {
 				t.Errorf("over a node's files: %v", err)
 			}
 			joined := m.cfg // as a node that has joined others, and has chosen its id itself
 			joined.Dir, joined.NodeID, joined.Join = filepath.Join(t.TempDir(), "new"), "", []string{"127.0.0.1:1"}
-			if _, err := Restore(t.Context(), &joined, m.logger(), Past{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err != nil {
+			if _, err := Restore(t.Context(), &joined, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err != nil {
 				t.Error(err)
 			}
 			again.start()
@@ -173,10 +174,10 @@ func TestRestoresKnowTheLogoutsOfAnotherCluster(t *testing.T) {
 	m.halt()
 	restored := m.cfg
 	restored.Dir = filepath.Join(t.TempDir(), "new")
-	if _, err := Restore(t.Context(), &restored, m.logger(), Past{Dir: m.cfg.Dir, At: at}, false); err == nil || !strings.Contains(err.Error(), "--keep-removed IMPORT.") {
+	if _, err := Restore(t.Context(), &restored, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, false); err == nil || !strings.Contains(err.Error(), "--keep-removed IMPORT.") {
 		t.Errorf("nobody has said what becomes of a logout: %v", err)
 	}
-	report, err := Restore(t.Context(), &restored, m.logger(), Past{Dir: m.cfg.Dir, At: at, Removed: []string{"import"}}, false)
+	report, err := Restore(t.Context(), &restored, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"import"}}, false)
 	if err != nil || !strings.HasPrefix(report, "1 keys ") {
 		t.Errorf("got %v, %s", err, report)
 	}

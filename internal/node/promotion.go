@@ -221,9 +221,9 @@ func (s standby) consent(failed error, complete, since int64) error {
 	case since == 0:
 		return resp.Error(fmt.Sprintf("NOSOURCE %v. Everything that it had acknowledged at %s is here. "+
 			"What it has accepted in the %d s since then may be missing. To promote this cluster nevertheless, send STANDBY PROMOTE SINCE %s",
-			failed, instant(complete), s.n.behind(complete), instant(complete)))
+			failed, clock.FormatMilli(complete), s.n.behind(complete), clock.FormatMilli(complete)))
 	case complete < since:
-		return fmt.Errorf("more may be missing: everything since %s", instant(complete))
+		return fmt.Errorf("more may be missing: everything since %s", clock.FormatMilli(complete))
 	}
 	return nil
 }

@@ -136,7 +136,7 @@ func (r *roles) run(ctx context.Context) error {
 	alone := time.NewTimer(patience)
 	defer alone.Stop()
 	defer close(r.ended)
-	defer r.n.monitor.setRemote(false)
+	defer r.n.monitor.SetRemote(false)
 	defer r.n.proposer.StepDown() // what was not sent is refused, the rest is in doubt
 	r.follow(r.n.raft.View())
 	for beats := 1; ; {
@@ -190,7 +190,7 @@ func (r *roles) follow(v cluster.View) {
 	if r.forwards() && n.tracked.Watching() && r.shown.Load().cutOff(n.clock.Boot(), n.masterBound()) {
 		n.data.CloseCaching() // on every refresh, because clients may enable tracking meanwhile
 	}
-	n.monitor.setRemote(slices.ContainsFunc(v.Peers, func(p cluster.PeerView) bool {
+	n.monitor.SetRemote(slices.ContainsFunc(v.Peers, func(p cluster.PeerView) bool {
 		return p.Contact && p.Script
 	}))
 	r.followQuorum(last.view.Quorum, v.Quorum)
@@ -207,7 +207,7 @@ func (r *roles) follow(v cluster.View) {
 	wake.Notify(n.events.hint)
 	n.users.look()
 	n.imports.look()
-	n.backups.look()
+	n.backups.Refresh()
 }
 
 func (r *roles) observe(v *cluster.View) mastership.Observed {

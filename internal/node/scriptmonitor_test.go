@@ -1,92 +1,15 @@
 package node
 
 import (
-	"bytes"
 	"errors"
-	"log/slog"
-	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/internal/redis/script"
-	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
 )
 
-// scriptCall returns a call of a script command by the user "app".
-func scriptCall(t *testing.T, name, arg string) *command.Call {
-	t.Helper()
-	table, err := logTable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	args := [][]byte{[]byte(name), []byte(arg), []byte("0")}
-	return &command.Call{Spec: table.ByName(name), Args: args, User: "app"}
-}
-
-// An aborted script is throttled for nine times its running time, under all its names. Runs that
-// overlap add up. The log has one line for several aborts, without the text of the script.
-func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
-	const text = "while true do end"
-	eval, other := scriptCall(t, "eval", text), scriptCall(t, "eval", "return 1")
-	bySHA := scriptCall(t, "evalsha_ro", strings.ToUpper(script.SHA1(text)))
-	synctest.Test(t, func(t *testing.T) {
-		for clock.Mono() < 0 { // the fake time starts before the process did
-			testkit.Pause(t.Context(), -clock.Mono())
-		}
-		var log bytes.Buffer
-		master := false
-		m := &scriptMonitor{log: slog.New(slog.NewTextHandler(&log, nil))}
-		m.master = func() bool { return master }
-		abort := func(runs int, why resp.Error) {
-			var started time.Duration
-			for range runs {
-				started = m.ScriptStarted()
-			}
-			testkit.Pause(t.Context(), time.Second)
-			for range runs {
-				m.ScriptEnded(command.ScriptRun{Call: eval, Started: started, Replicated: true, Abort: why})
-			}
-		}
-		wantThrottled := func(d time.Duration) {
-			t.Helper()
-			testkit.Pause(t.Context(), d-time.Millisecond)
-			if !m.throttled(eval) || !m.throttled(bySHA) || m.throttled(other) {
-				t.Errorf("not exactly the aborted script is throttled for %v", d)
-			}
-			testkit.Pause(t.Context(), time.Millisecond)
-			if m.throttled(eval) {
-				t.Errorf("the script is throttled for more than %v", d)
-			}
-		}
-
-		abort(1, resp.ErrScriptWork)
-		if m.throttled(eval) || log.Len() > 0 {
-			t.Error("a follower reports the abort of a replicated script")
-		}
-		master = true
-		abort(3, resp.ErrScriptWork)
-		wantThrottled(29 * time.Second)
-		abort(1, resp.ErrScriptMemory)
-		wantThrottled(9 * time.Second)
-
-		if m.timeAborts.Load() != 3 || m.memoryAborts.Load() != 1 {
-			t.Errorf("counted %d and %d aborts", m.timeAborts.Load(), m.memoryAborts.Load())
-		}
-		got, want := log.String(), "script="+script.SHA1(text)+" user=app limit=script-memory-limit"
-		if strings.Count(got, "\n") != 2 || !strings.Contains(got, want) ||
-			!strings.Contains(got, "suppressed=2") || strings.Contains(got, text) {
-			t.Errorf("log:\n%s", got)
-		}
-	})
-}
-
-// The watchdog's check and the metrics do not wait for a script that holds the store's lock, unless
-// the script has escaped its limit.
+// The watchdog's check and the metrics do not wait for a script that holds the store's lock.
 func TestWatchdogDoesNotWaitForAScript(t *testing.T) {
 	n := still(t)
 	n.roles.looked.Store(int64(n.clock.Boot()))
@@ -100,9 +23,5 @@ func TestWatchdogDoesNotWaitForAScript(t *testing.T) {
 			}
 			n.status.own()
 		})
-		n.monitor.lastStart.Add(-int64(hungScript))
-		if n.monitor.holdsStore() {
-			t.Error("a hung script still excuses the node")
-		}
 	})
 }

@@ -19,9 +19,8 @@ type scripts struct {
 // openScripts checks the script limits and starts monitoring the scripts of table.
 func (n *Node) openScripts(table *command.Table) error {
 	n.scripts = scripts{n: n, table: table, restored: make(chan struct{}, 1)}
-	n.monitor.log, n.monitor.master = n.log, func() bool { return n.roles.Role().Master }
-	table.MonitorScripts(&n.monitor)
-	return n.settings.Config().CheckScriptMemory(n.memory.machine)
+	table.MonitorScripts(n.monitor)
+	return n.memory.CheckScripts(n.settings.Config())
 }
 
 // followScriptLimits reacts to a change of the cluster's script limits.
@@ -29,8 +28,8 @@ func (n *Node) followScriptLimits(old, now *config.Config) {
 	if old.ScriptTimeLimit == now.ScriptTimeLimit && old.ScriptMemoryLimit == now.ScriptMemoryLimit {
 		return
 	}
-	n.monitor.unthrottle()
-	if err := now.CheckScriptMemory(n.memory.machine); err != nil { // the master has more memory
+	n.monitor.Unthrottle()
+	if err := n.memory.CheckScripts(now); err != nil { // the master has more memory
 		n.log.Warn("a script can exhaust this node's memory", "err", err)
 	}
 }

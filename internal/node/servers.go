@@ -71,7 +71,6 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 		RunID: n.members.Self().RunID, NodeID: n.members.Self().ID, Port: cmp.Or(cfg.Port, cfg.TLS.Port),
 	}
 	self.ClusterPort = cmp.Or(cfg.ClusterPorts())
-	n.past.n, n.past.from = n, n.logSource(data)
 	n.data = respserver.New(n.dataPort(cfg, data, self, dataTuning))
 	self.Port = cmp.Or(cfg.SentinelPort, cfg.SentinelTLS.Port)
 	port := respserver.Config{
@@ -111,12 +110,12 @@ func (n *Node) adminConfig() adminapi.Config {
 	return adminapi.Config{
 		Members:    membership{n},
 		Digests:    n.audit,
-		Backup:     &n.past,
+		Backup:     n.past,
 		Importer:   &n.imports,
 		Standby:    standby{&n.imports},
 		Failover:   n.handovers.command,
 		StatusJSON: n.status.json,
-		Skip:       n.fatal.skip,
+		Skip:       n.fatal.SkipRequest,
 	}
 }
 
@@ -151,16 +150,16 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 		Shutdown:    n.stopping.shutdown,
 		WriteGuard:  n.imports.Barred,
 		Outage:      n.status.outage,
-		NoMemory:    n.memory.refusal,
+		NoMemory:    n.memory.Refusal,
 		Level:       n.fsm.Level,
-		Timeouts:    &n.monitor.timeouts,
-		Throttled:   n.monitor.throttled,
+		Timeouts:    &n.monitor.Timeouts,
+		Throttled:   n.monitor.Throttled,
 		SizeOf:      raftfsm.SizeOf,
 		Clock:       n.clock,
 		Log:         n.log,
 
-		PendingBudget: n.memory.replyBudget(),
-		RequestBudget: n.memory.budget(),
+		PendingBudget: n.memory.ReplyBudget(),
+		RequestBudget: n.memory.Budget(),
 	}
 }
 

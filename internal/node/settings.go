@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -58,7 +59,7 @@ func (n *Node) checkScriptMemory(next *config.Config) error {
 	if next.ScriptMemoryLimit <= now.ScriptMemoryLimit && next.MemoryLimit == now.MemoryLimit {
 		return nil
 	}
-	if err := next.CheckScriptMemory(n.memory.machine); err != nil {
+	if err := n.memory.CheckScripts(next); err != nil {
 		return resp.Error("ERR CONFIG SET failed - " + err.Error())
 	}
 	return nil
@@ -179,7 +180,7 @@ func (n *Node) tuneServers(c *config.Config) {
 func (n *Node) tunings(c *config.Config) (data, sentinel respserver.Tuning) {
 	data, sentinel = tuning(c), tuning(c)
 	sentinel.Users = n.users.sentinel.with(c.SentinelRequirePass)
-	data.MaxClients, sentinel.MaxClients = share(c.MaxClients, n.files)
+	data.MaxClients, sentinel.MaxClients = limits.SplitClients(c.MaxClients, n.files)
 	data.Protected, sentinel.Protected = c.ProtectedMode, c.SentinelProtected
 	sentinel.Requests = sentinelRequests
 	sentinel.Watching = config.Watching{} // that port has no command to show it

@@ -220,7 +220,7 @@ func (s standby) Status() []adminapi.Pair {
 	list.add("moves", strconv.FormatUint(moves, 10))
 	list.add("cluster", s.n.clusterID())
 	list.add("history", s.n.replication.History())
-	list.add("time", instant(s.n.fsm.Instant()))
+	list.add("time", clock.FormatMilli(s.n.fsm.Instant()))
 	return list
 }
 
@@ -241,7 +241,7 @@ func (s standby) fenced(l *pairList, f *store.Fence) {
 	}
 	l.add("this-cluster", s.here())
 	if f.At != 0 {
-		l.add("complete-until", instant(f.At))
+		l.add("complete-until", clock.FormatMilli(f.At))
 		l.add("seconds-behind", strconv.FormatInt(s.n.behind(f.At), 10))
 	}
 	l.add("next", "Lead applications there. STANDBY START makes this cluster the standby of that one. If that one is lost, STANDBY PROMOTE has this one take over with the keys that it has.")
@@ -263,9 +263,9 @@ func (s standby) phase(list *pairList, now *store.Import) {
 		list.add("keys-copied", strconv.FormatInt(now.Keys, 10))
 	}
 	if now.Follows() && now.Complete != 0 {
-		list.add("complete-until", instant(now.Complete))
+		list.add("complete-until", clock.FormatMilli(now.Complete))
 		list.add("seconds-behind", strconv.FormatInt(s.n.behind(now.Complete), 10))
-		list.add("fence-since", instant(now.Complete-now.Standby.Ahead)) // by the clock there
+		list.add("fence-since", clock.FormatMilli(now.Complete-now.Standby.Ahead)) // by the clock there
 	}
 	trouble := now.Problem
 	if text := s.trouble.Load(); text != nil && s.n.roles.Role().Master {

@@ -11,9 +11,13 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/crashloop"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/ops/backup"
+	"github.com/holdfast/holdfast/internal/ops/limits"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/wake"
@@ -25,14 +29,14 @@ import (
 // openState builds the state machine, the raft node and the Proposer. own are the listeners for
 // the other nodes, nil for raft-port.
 func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.Table) error {
-	n.fatal = fatalRequests{lookup: table.ByName, log: n.log, stop: n.stopping.fail}
+	n.fatal = crashloop.New(table.ByName, n.log, n.stopping.fail)
 	n.fsm = raftfsm.New(raftfsm.Config{
 		Store:  n.state,
 		Lookup: table.ByName,
 		Clock:  n.clock,
 		Log:    n.log,
 		Sink:   n,
-		Guard:  &n.fatal,
+		Guard:  n.fatal,
 		Watch:  []raftfsm.Watcher{respserver.NewChanges(n.tracked), n.messages},
 		Settle: func(s store.Settings) { n.messages.Select(s.NotifyEvents) },
 		Waits:  n.waits,
@@ -61,7 +65,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 	if n.raft, err = cluster.Open(c); err != nil {
 		return fmt.Errorf("open cluster node: %w", err)
 	}
-	if err := n.fatal.open(n.raft, cfg.Dir); err != nil {
+	if err := n.fatal.Open(n.raft, cfg.Dir); err != nil {
 		return err
 	}
 	n.snapshots.raft, n.stopping.save = n.raft, n.snapshots.Save
@@ -75,6 +79,17 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 	return nil
 }
 
+// openBackups builds the parts that read the log for backups.
+func (n *Node) openBackups(table *command.Table, w backup.Writer) {
+	log := &pitr.Log{Raft: n.raft, FSM: n.fsm, Table: table, Skipped: n.fatal.Skipped}
+	w.Release, w.Log = n.version, n.log
+	n.past = pitr.NewFeed(log)
+	n.backups = pitr.NewScheduler(pitr.SchedulerConfig{
+		Source: log, Writer: w, Settings: n.settings, Clock: n.clock, Log: n.log,
+		IsMaster: func() bool { return n.roles.Role().Master },
+	})
+}
+
 func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
 	return raftfsm.NewProposer(raftfsm.ProposerConfig{
 		FSM:       n.fsm,
@@ -83,11 +98,11 @@ func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
 		NodeID:    cfg.NodeID,
 		ClusterID: n.clusterID,
 		Settings:  replicated(cfg),
-		Timeouts:  &n.monitor.timeouts,
-		Throttled: n.monitor.throttled,
+		Timeouts:  &n.monitor.Timeouts,
+		Throttled: n.monitor.Throttled,
 		Alone:     func() bool { return n.roles.Role().Alone },
 		Health:    n.recorder.healthAtElection,
-		Short:     func() (memory, disk bool) { return n.memory.refusal() != nil, n.roles.Role().DiskShort },
+		Short:     func() (memory, disk bool) { return n.memory.Refusal() != nil, n.roles.Role().DiskShort },
 		Samples:   func() int { return n.settings.Config().MaxMemorySamples },
 	})
 }
@@ -136,20 +151,20 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	}
 	c.Lease = cfg.ReadMode == config.ReadLease
 	c.Log.Keep, c.Log.Times = cfg.LogKeep, storedTimes{}
-	c.Log.MaxEntryBytes = maxEntryBytesLimit // the cluster's setting may be any below
+	c.Log.MaxEntryBytes = limits.MaxEntryBytes // the cluster's setting may be any below
 	c.Log.Check = raftfsm.CheckEntry
 	c.Log.DatasetBytes = n.state.Used // the pings to other nodes wait for it
 	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
 	c.Space = cluster.SpaceConfig{Mark: lowDisk, Reserve: diskReserve}
 	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, source{n}, n.clock, n.log
 	c.Observe = n.timings.observe(func(took time.Duration, err error) {
-		n.fatal.snapshotTaken()
+		n.fatal.SnapshotTaken()
 		n.snapshots.made(took, err)
 	})
-	c.Gossip = &n.fatal
+	c.Gossip = n.fatal
 	c.Renew = func() { n.relay.Renew() }
 	c.Flip = flip(n.state)
-	c.ScriptRunning = n.monitor.running
+	c.ScriptRunning = n.monitor.Running
 	if cfg.NodesUseTLS() {
 		c.TLS = n.certs.data
 	}
@@ -158,7 +173,7 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 		wake.Notify(n.roles.beat)
 		n.wallClocks.Beat()
 		wake.Notify(n.ticking)
-		wake.Notify(n.memory.beat)
+		n.memory.Beat()
 	}
 	c.Observe.Seen = n.advertiser.Notify
 	return c
@@ -168,9 +183,6 @@ const (
 	lowDisk     = 256 << 20 // a disk is low when less is free, the reserve left out
 	diskReserve = 128 << 20 // two segments of the log
 )
-
-// maxEntryBytesLimit is the largest value of max-entry-bytes.
-const maxEntryBytesLimit = 60 << 20
 
 // source is what the cluster asks of the node above it.
 type source struct{ n *Node }

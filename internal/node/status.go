@@ -238,7 +238,7 @@ func (r *reporter) own() *ownStatus {
 	v, disk := n.raft.View(), n.raft.Stats().Disk
 	s := &ownStatus{Masters: r.changes(), Node: status.Node{
 		Ready: v.Ready && !n.state.Unloaded(), Applied: n.fsm.Applied(),
-		Health: status.Health{Low: disk.Low, Blocked: v.Blocked, Differs: n.audit.Stats().Differs, Paused: n.fatal.pausedBefore()},
+		Health: status.Health{Low: disk.Low, Blocked: v.Blocked, Differs: n.audit.Stats().Differs, Paused: n.fatal.PausedBefore()},
 	}}
 	s.Node.Health.SlowSync = disk.SlowSync.Milliseconds()
 	if disk.Free > 0 || disk.Low {
@@ -263,11 +263,11 @@ func (r *reporter) own() *ownStatus {
 	if role := n.roles.Role(); role.Master {
 		s.Node.Health.Refuses = n.refuses(role.DiskFull, role.DiskShort)
 	}
-	if age, known := n.backups.age(); known {
+	if age, known := n.backups.Age(); known {
 		ms := age.Milliseconds()
 		s.Node.Health.Backup = &ms
 	}
-	if gap := n.backups.gap(); gap.To != 0 {
+	if gap := n.backups.Gap(); gap.To != 0 {
 		s.Node.Health.Gap = &status.Gap{From: gap.From, To: gap.To}
 	}
 	return s
@@ -275,7 +275,7 @@ func (r *reporter) own() *ownStatus {
 
 // refuses is what this node, the master, refuses.
 func (n *Node) refuses(diskFull, diskShort bool) string {
-	switch memory := n.memory.refusal(); {
+	switch memory := n.memory.Refusal(); {
 	case diskFull:
 		return status.RefusesWrites
 	case diskShort:

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -45,7 +46,7 @@ func latestUnaware(list []unaware) []unaware { return list[:min(len(list), maxUn
 func formatUnaware(list []unaware) string {
 	var words []string
 	for _, u := range latestUnaware(list) {
-		words = append(words, u.ID, strings.Join(u.Nodes, ","), instant(u.Since))
+		words = append(words, u.ID, strings.Join(u.Nodes, ","), clock.FormatMilli(u.Since))
 	}
 	return strings.Join(words, " ")
 }

@@ -95,3 +95,8 @@ func (f *Fake) Advance(d time.Duration) {
 	f.wall.Add(d.Milliseconds())
 	f.boot.Add(int64(d))
 }
+
+// FormatMilli formats a Unix time in milliseconds as RFC 3339 in UTC, with millisecond precision.
+func FormatMilli(ms int64) string {
+	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")
+}

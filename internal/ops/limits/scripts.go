@@ -1,4 +1,4 @@
-package node
+package limits
 
 import (
 	"log/slog"
@@ -24,16 +24,16 @@ const (
 	hungScript = 10 * time.Minute
 )
 
-// scriptMonitor keeps long scripts from being mistaken for failures, and reports and throttles
+// ScriptMonitor keeps long scripts from being mistaken for failures, and reports and throttles
 // aborted scripts. It is safe for concurrent use. See docs/adr/0059-long-scripts.md.
-type scriptMonitor struct {
+type ScriptMonitor struct {
 	log    *slog.Logger
 	master func() bool // reports whether this node is the master
 
-	// timeouts is the clock of all timeouts that wait for a state machine. It is paused while a
+	// Timeouts is the clock of all timeouts that wait for a state machine. It is paused while a
 	// script runs on any node.
-	timeouts clock.Pausable
-	remote   bool // timeouts is paused for another node; owned by the goroutine of roles
+	Timeouts clock.Pausable
+	remote   bool // Timeouts is paused for another node; owned by the goroutine of roles
 
 	active    atomic.Int32 // scripts that are running on this node
 	lastStart atomic.Int64 // clock.Mono
@@ -51,21 +51,32 @@ type scriptMonitor struct {
 	}
 }
 
-var _ command.ScriptMonitor = (*scriptMonitor)(nil)
+var _ command.ScriptMonitor = (*ScriptMonitor)(nil)
+
+// NewScriptMonitor returns a monitor. isMaster reports whether this node is the master.
+func NewScriptMonitor(log *slog.Logger, isMaster func() bool) *ScriptMonitor {
+	return &ScriptMonitor{log: log, master: isMaster}
+}
+
+// TimeAborts returns the number of scripts aborted for exceeding a time or work limit.
+func (m *ScriptMonitor) TimeAborts() uint64 { return m.timeAborts.Load() }
+
+// MemoryAborts returns the number of scripts aborted for exceeding script-memory-limit.
+func (m *ScriptMonitor) MemoryAborts() uint64 { return m.memoryAborts.Load() }
 
 // ScriptStarted implements command.ScriptMonitor.
-func (m *scriptMonitor) ScriptStarted() time.Duration {
+func (m *ScriptMonitor) ScriptStarted() time.Duration {
 	now := clock.Mono()
 	m.lastStart.Store(int64(now))
 	m.active.Add(1)
-	m.timeouts.Pause()
+	m.Timeouts.Pause()
 	return now
 }
 
 // ScriptEnded implements command.ScriptMonitor. Only the master reports the abort of a replicated
 // script, so that each abort counts once and none counts again when the log is replayed.
-func (m *scriptMonitor) ScriptEnded(run command.ScriptRun) {
-	m.timeouts.Resume()
+func (m *ScriptMonitor) ScriptEnded(run command.ScriptRun) {
+	m.Timeouts.Resume()
 	m.active.Add(-1)
 	if run.Abort != "" && (!run.Replicated || m.master()) {
 		m.aborted(run)
@@ -73,7 +84,7 @@ func (m *scriptMonitor) ScriptEnded(run command.ScriptRun) {
 }
 
 // aborted counts, throttles and logs an aborted script.
-func (m *scriptMonitor) aborted(run command.ScriptRun) {
+func (m *ScriptMonitor) aborted(run command.ScriptRun) {
 	limit, count := "script-time-limit", &m.timeAborts
 	switch run.Abort {
 	case resp.ErrScriptMemory:
@@ -108,8 +119,8 @@ func (m *scriptMonitor) aborted(run command.ScriptRun) {
 	m.mu.nextLog, m.mu.suppressed = now+abortLogInterval, 0
 }
 
-// throttled reports whether c runs a script that must wait because it was aborted recently.
-func (m *scriptMonitor) throttled(c *command.Call) bool {
+// Throttled reports whether c runs a script that must wait because it was aborted recently.
+func (m *ScriptMonitor) Throttled(c *command.Call) bool {
 	if !c.RunsScript() || clock.Mono() >= time.Duration(m.throttleEnd.Load()) {
 		return false
 	}
@@ -119,45 +130,45 @@ func (m *scriptMonitor) throttled(c *command.Call) bool {
 	return clock.Mono() < m.mu.until[name]
 }
 
-// unthrottle lets all scripts run again at once.
-func (m *scriptMonitor) unthrottle() {
+// Unthrottle lets all scripts run again at once.
+func (m *ScriptMonitor) Unthrottle() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.mu.until)
 	m.throttleEnd.Store(0)
 }
 
-// running reports whether a script is running on this node.
-func (m *scriptMonitor) running() bool { return m.active.Load() > 0 }
+// Running reports whether a script is running on this node.
+func (m *ScriptMonitor) Running() bool { return m.active.Load() > 0 }
 
-// setRemote records whether a script is running on another node.
-func (m *scriptMonitor) setRemote(running bool) {
+// SetRemote records whether a script is running on another node.
+func (m *ScriptMonitor) SetRemote(running bool) {
 	switch {
 	case running && !m.remote:
-		m.timeouts.Pause()
+		m.Timeouts.Pause()
 	case !running && m.remote:
-		m.timeouts.Resume()
+		m.Timeouts.Resume()
 	}
 	m.remote = running
 }
 
 // holdsStore reports whether a long script may keep others from locking the store. While new
 // scripts keep starting, the lock is available to readers.
-func (m *scriptMonitor) holdsStore() bool {
-	if !m.running() {
+func (m *ScriptMonitor) holdsStore() bool {
+	if !m.Running() {
 		return false
 	}
 	age := clock.Mono() - time.Duration(m.lastStart.Load())
 	return age >= longScript && age < hungScript
 }
 
-// bypassable is a value that is read under the store's lock, for callers that must not wait for a
+// Bypassable is a value that is read under the store's lock, for callers that must not wait for a
 // long script. The zero value is ready for use, and safe for concurrent use.
-type bypassable[T any] struct{ last atomic.Pointer[T] }
+type Bypassable[T any] struct{ last atomic.Pointer[T] }
 
-// get returns the result of read. While a long script holds the store's lock, it returns the last
+// Get returns the result of read. While a long script holds the store's lock, it returns the last
 // result instead, or the zero value. Callers share the result and must not modify it.
-func (b *bypassable[T]) get(m *scriptMonitor, read func() T) (value T) {
+func (b *Bypassable[T]) Get(m *ScriptMonitor, read func() T) (value T) {
 	fresh := make(chan T, 1)
 	if !m.holdsStore() {
 		go func() { // ends when the lock is available

@@ -1,4 +1,4 @@
-package node
+package pitr
 
 import (
 	"cmp"
@@ -9,10 +9,10 @@ import (
 	"log/slog"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -25,8 +25,15 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// Past says which past state is wanted.
-type Past struct {
+// Offline runs operations on the files of a stopped node, or on backups.
+type Offline struct {
+	Config *config.Config
+	Table  *command.Table // all commands that can appear in the log
+	Log    *slog.Logger
+}
+
+// Target says which past state is wanted.
+type Target struct {
 	// Dir is where it comes from: the data directory of a node that does not run, a copy of that, or the
 	// place of backups.
 	Dir string
@@ -44,14 +51,14 @@ type Past struct {
 	// IgnoreLater leaves the log after At unexecuted, so later deletions are unknown.
 	IgnoreLater bool
 	// Into is set if the keys are for a cluster that runs.
-	Into *Running
+	Into *LiveCluster
 
 	stopAt uint64 // see raftfsm.Wanted
 	unseen bool   // there are later backups, which do not continue the one that is used
 }
 
-// Running is what matters of a cluster that runs.
-type Running struct {
+// LiveCluster is what matters of a cluster that runs.
+type LiveCluster struct {
 	Now       time.Time // its time
 	MaxBytes  int64     // of an argument of a command
 	Databases int
@@ -63,8 +70,8 @@ type Running struct {
 // Export writes the keys of a past state as commands that Redis loads. Those for a cluster that runs
 // change no key that is there. It only reads the directory. It returns their number. The report is for
 // people: what the state is, and what has removed keys since.
-func Export(ctx context.Context, cfg *config.Config, log *slog.Logger, p Past, to io.Writer) (keys int64, report string, err error) {
-	h, r, err := replay(ctx, cfg, log, &p)
+func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64, report string, err error) {
+	h, r, err := o.replay(ctx, &p)
 	if err != nil {
 		return 0, "", err
 	}
@@ -82,13 +89,13 @@ func Export(ctx context.Context, cfg *config.Config, log *slog.Logger, p Past, t
 	}
 	report = p.report(r, n.Keys)
 	if n.Large > 0 {
-		report += fmt.Sprintf("%s keys are left out, because their values are too large for one command: export them with --match, and load that.\n", thousands(n.Large))
+		report += fmt.Sprintf("%s keys are left out, because their values are too large for one command: export them with --match, and load that.\n", humanize.Comma(n.Large))
 	}
 	if n.Elsewhere > 0 {
-		report += fmt.Sprintf("%s keys are left out, because the cluster has only %d databases.\n", thousands(n.Elsewhere), p.Into.Databases)
+		report += fmt.Sprintf("%s keys are left out, because the cluster has only %d databases.\n", humanize.Comma(n.Elsewhere), p.Into.Databases)
 	}
 	if n.Present > 0 {
-		report += fmt.Sprintf("%s keys are left alone, because they were still there at the end of the log. --with-present writes them, too.\n", thousands(n.Present))
+		report += fmt.Sprintf("%s keys are left alone, because they were still there at the end of the log. --with-present writes them, too.\n", humanize.Comma(n.Present))
 	}
 	return n.Keys, report, nil
 }
@@ -96,16 +103,8 @@ func Export(ctx context.Context, cfg *config.Config, log *slog.Logger, p Past, t
 // Restore makes the data directory of cfg, which must be new, that of a node that is a cluster of its
 // own and has a past state. Users, settings and scripts are the latest ones, or those of the past if
 // withSystem is set. The report is for people.
-func Restore(ctx context.Context, cfg *config.Config, log *slog.Logger, p Past, withSystem bool) (report string, err error) {
-	own := *cfg
-	if own.NodeID == "" && len(own.Peers) == 0 { // to draw an id would write to the new directory
-		own.NodeID = cmp.Or(cluster.StoredID(p.Dir), loneNode)
-	}
-	c, err := stoppedConfig(&own, log)
-	if err != nil {
-		return "", err
-	}
-	h, r, err := replay(ctx, cfg, log, &p)
+func (o Offline) Restore(ctx context.Context, c cluster.Config, p Target, withSystem bool) (report string, err error) {
+	h, r, err := o.replay(ctx, &p)
 	if err != nil {
 		return "", err
 	}
@@ -120,7 +119,7 @@ func Restore(ctx context.Context, cfg *config.Config, log *slog.Logger, p Past, 
 		return err
 	}})
 	if _, local := os.Stat(p.Dir); err == nil && local == nil {
-		err = durable.SameOwner(cfg.Dir, p.Dir)
+		err = durable.SameOwner(c.Dir, p.Dir)
 	}
 	if err != nil {
 		return "", err
@@ -129,7 +128,7 @@ func Restore(ctx context.Context, cfg *config.Config, log *slog.Logger, p Past, 
 %s holds node %s, a cluster of its own. Start it. Empty the directories of all other nodes, and start
 them. Those that have peers in their settings do not join by themselves: send this node RAFT ADD ID
 HOST:PORT, with their raft-port.
-`, cfg.Dir, c.NodeID), nil
+`, c.Dir, c.NodeID), nil
 }
 
 // history is where a past state comes from.
@@ -137,15 +136,15 @@ type history interface {
 	id() string // of the cluster
 	// begin restores the last state from before the wanted instant, and returns the index of the next
 	// entry.
-	begin(p *Past, r *raftfsm.Replay) (next uint64, err error)
+	begin(p *Target, r *raftfsm.Replay) (next uint64, err error)
 	// Each calls fn with the entries from index first on, in order, until it returns an error.
 	Each(first uint64, fn func(e *raft.Log) error) error
 	Close() error
 }
 
 // open opens the files of a node, or backups.
-func (p *Past) open(ctx context.Context, cfg *config.Config, log *slog.Logger, table *command.Table) (history, error) {
-	h, err := cluster.OpenHistory(p.Dir, cfg.EncryptionKeyFile, log)
+func (o Offline) open(ctx context.Context, p *Target) (history, error) {
+	h, err := cluster.OpenHistory(p.Dir, o.Config.EncryptionKeyFile, o.Log)
 	switch {
 	case errors.Is(err, cluster.ErrNoNode):
 		return openBackup(ctx, p)
@@ -157,23 +156,19 @@ func (p *Past) open(ctx context.Context, cfg *config.Config, log *slog.Logger, t
 		return nil, errors.Join(err, h.Close())
 	}
 	p.stopAt = record.Blocked()
-	return pastNode{h, record, table}, nil
+	return pastNode{h, record, o.Table}, nil
 }
 
 // replay follows the log of the past. The history must be closed if there is no error.
-func replay(ctx context.Context, cfg *config.Config, log *slog.Logger, p *Past) (h history, r *raftfsm.Replay, err error) {
+func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.Replay, err error) {
 	now := clock.System{}.WallMilli()
 	if end := time.UnixMilli(now).Add(time.Minute); p.At.After(end) { // clocks differ
 		p.At = end // the latest state is meant, and nothing has expired since
 	}
-	table, err := logTable()
-	if err != nil {
+	if h, err = o.open(ctx, p); err != nil {
 		return nil, nil, err
 	}
-	if h, err = p.open(ctx, cfg, log, table); err != nil {
-		return nil, nil, err
-	}
-	r = raftfsm.NewReplay(table.ByName, log, p.wanted(now))
+	r = raftfsm.NewReplay(o.Table.ByName, o.Log, p.wanted(now))
 	next, err := h.begin(p, r)
 	if err == nil {
 		err = h.Each(next, func(e *raft.Log) error { return cmp.Or(ctx.Err(), r.Apply(e)) })
@@ -185,7 +180,7 @@ func replay(ctx context.Context, cfg *config.Config, log *slog.Logger, p *Past) 
 }
 
 // wanted is what a replay must know. now is this machine's time, ms.
-func (p *Past) wanted(now int64) raftfsm.Wanted {
+func (p *Target) wanted(now int64) raftfsm.Wanted {
 	w := raftfsm.Wanted{At: p.At.UnixMilli(), Key: p.wants, Stays: p.staysRemoved, StopAt: p.stopAt}
 	if p.IgnoreLater {
 		w.StopAt = 1
@@ -222,7 +217,7 @@ func (h pastNode) id() string { return h.Cluster }
 
 // begin restores the last undamaged snapshot from before the instant. Without one the log must go back to
 // the beginning of the cluster.
-func (h pastNode) begin(p *Past, r *raftfsm.Replay) (next uint64, err error) {
+func (h pastNode) begin(p *Target, r *raftfsm.Replay) (next uint64, err error) {
 	list, err := h.Snapshots().List()
 	if err != nil {
 		return 0, fmt.Errorf("snapshots: %w", err)
@@ -253,7 +248,7 @@ func (h pastNode) begin(p *Past, r *raftfsm.Replay) (next uint64, err error) {
 	if reach == 0 {
 		return 0, cmp.Or(damage, errors.New("the files hold no state"))
 	}
-	return 0, errors.Join(fmt.Errorf("the files go back to %s, not to %s", instant(reach), instant(p.At.UnixMilli())), damage)
+	return 0, errors.Join(fmt.Errorf("the files go back to %s, not to %s", clock.FormatMilli(reach), clock.FormatMilli(p.At.UnixMilli())), damage)
 }
 
 func restoreInto(r *raftfsm.Replay, h pastNode, m *raft.SnapshotMeta) error {
@@ -292,12 +287,12 @@ func beginning(h pastNode) (at int64, err error) {
 }
 
 // wants reports whether a key is wanted.
-func (p *Past) wants(key string) bool {
+func (p *Target) wants(key string) bool {
 	return len(p.Match) == 0 || slices.ContainsFunc(p.Match, func(pattern string) bool { return glob.Match(pattern, key) })
 }
 
 // staysRemoved reports whether the keys that a user has removed with a command stay removed.
-func (p *Past) staysRemoved(user, cmd string) bool {
+func (p *Target) staysRemoved(user, cmd string) bool {
 	return slices.ContainsFunc(p.Removed, func(word string) bool { return names(word, user, cmd) })
 }
 
@@ -312,7 +307,7 @@ func names(word, user, cmd string) bool {
 
 // undecided is why nothing is restored: it would take back what users and applications have removed, such
 // as sessions that have ended, and nobody has said whether it should.
-func (p *Past) undecided(r *raftfsm.Replay) error {
+func (p *Target) undecided(r *raftfsm.Replay) error {
 	list := r.Removals()
 	wrong := p.meansNone(list)
 	if len(p.Removed) > 0 && wrong == "" {
@@ -337,7 +332,7 @@ func (p *Past) undecided(r *raftfsm.Replay) error {
 }
 
 // meansNone is the first word of Removed that names no removal, "" if there is none.
-func (p *Past) meansNone(list []raftfsm.Removal) string {
+func (p *Target) meansNone(list []raftfsm.Removal) string {
 	for _, word := range p.Removed {
 		if !strings.EqualFold(word, takeAll) && !slices.ContainsFunc(list, func(x raftfsm.Removal) bool { return names(word, x.User, x.Command) }) {
 			return word
@@ -347,21 +342,21 @@ func (p *Past) meansNone(list []raftfsm.Removal) string {
 }
 
 // report says what the state is, and what has removed keys since.
-func (p *Past) report(r *raftfsm.Replay, keys int64) string {
-	return fmt.Sprintf("%s keys as they were at %s. ", thousands(keys), instant(p.At.UnixMilli())) + p.removals(r)
+func (p *Target) report(r *raftfsm.Replay, keys int64) string {
+	return fmt.Sprintf("%s keys as they were at %s. ", humanize.Comma(keys), clock.FormatMilli(p.At.UnixMilli())) + p.removals(r)
 }
 
 // removals says what has removed keys since.
-func (p *Past) removals(r *raftfsm.Replay) string {
+func (p *Target) removals(r *raftfsm.Replay) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "The log ends at %s.\n", instant(r.End()))
+	fmt.Fprintf(&b, "The log ends at %s.\n", clock.FormatMilli(r.End()))
 	if n := r.Ignored(); n > 0 {
 		why := "the node crashed on the first of them"
 		if p.IgnoreLater {
 			why = "of --ignore-later"
 		}
 		fmt.Fprintf(&b, "%s later log entries were not executed because %s.\n"+
-			"Logouts and password changes in those entries are not taken into account.\n", thousands(n), why)
+			"Logouts and password changes in those entries are not taken into account.\n", humanize.Comma(n), why)
 	}
 	if p.unseen {
 		b.WriteString("There are later backups, but not of all the time until then. So what has removed keys later, such as\n" +
@@ -372,9 +367,9 @@ func (p *Past) removals(r *raftfsm.Replay) string {
 		b.WriteString("Since then nothing has removed keys, except their deadlines.\n")
 		return b.String()
 	}
-	fmt.Fprintf(&b, "This has removed keys since %s. What was there then is there again, unless it says otherwise:\n", instant(p.At.UnixMilli()))
+	fmt.Fprintf(&b, "This has removed keys since %s. What was there then is there again, unless it says otherwise:\n", clock.FormatMilli(p.At.UnixMilli()))
 	for _, x := range removals {
-		fmt.Fprintf(&b, "  %s: %s, the first at %s", by(&x), thousands(x.Keys), instant(x.First))
+		fmt.Fprintf(&b, "  %s: %s, the first at %s", by(&x), humanize.Comma(x.Keys), clock.FormatMilli(x.First))
 		if x.Stays {
 			b.WriteString("; they stay removed")
 		}
@@ -392,16 +387,4 @@ func by(x *raftfsm.Removal) string {
 		return x.Command
 	}
 	return x.Command + " by " + x.User
-}
-
-// instant writes a cluster time, ms.
-func instant(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
-
-// thousands writes a number with a comma before each three digits.
-func thousands(n int64) string {
-	text := strconv.FormatInt(n, 10)
-	for at := len(text) - 3; at > 0; at -= 3 {
-		text = text[:at] + "," + text[at:]
-	}
-	return text
 }

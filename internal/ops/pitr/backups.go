@@ -1,12 +1,10 @@
-package node
+package pitr
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"math"
 	"slices"
 	"strings"
@@ -14,94 +12,17 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/applyguard"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ops/backup"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// logSource is the log of a node, for backups. It is for one goroutine.
-type logSource struct {
-	last     func() uint64
-	entry    readEntry
-	state    func(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error) // nil if there is none
-	past     func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error)                    // nil if there is none
-	messages *raftfsm.Redactor
-}
-
-var _ backup.Source = (*logSource)(nil)
-
-// Last is the index of the last committed entry.
-func (s *logSource) Last() uint64 { return s.last() }
-
-// Entry reads an entry, without the contents of published messages.
-func (s *logSource) Entry(index uint64) (backup.Entry, error) {
-	var from raft.Log
-	if err := s.entry(index, &from); err != nil {
-		if errors.Is(err, raft.ErrLogNotFound) {
-			err = backup.ErrGone
-		}
-		return backup.Entry{}, err
-	}
-	e := backup.Entry{Index: from.Index, Term: from.Term, Type: uint8(from.Type)}
-	if from.Type != raft.LogCommand {
-		return e, nil // members do not concern a backup
-	}
-	var err error
-	if e.At, err = raftfsm.EntryTime(from.Data); err == nil {
-		e.Data, err = s.messages.Blank(from.Data)
-	}
-	return e, err
-}
-
-// State opens the newest snapshot. Without one it is the empty state before the first entry.
-func (s *logSource) State(ctx context.Context, again bool) (*backup.State, error) {
-	return s.opened(s.state(ctx, again))
-}
-
-// Past opens an old snapshot.
-func (s *logSource) Past(index uint64) (*backup.State, error) { return s.opened(s.past(index)) }
-
-// opened is the state in a snapshot that was opened.
-func (s *logSource) opened(m *raft.SnapshotMeta, contents io.ReadCloser, err error) (*backup.State, error) {
-	if err != nil {
-		return nil, err
-	}
-	if m == nil {
-		return s.beginning()
-	}
-	var head bytes.Buffer
-	at, err := raftfsm.SnapshotTime(io.TeeReader(contents, &head))
-	if err != nil {
-		return nil, errors.Join(err, contents.Close())
-	}
-	return &backup.State{Index: m.Index, Term: m.Term, At: at, Contents: struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(&head, contents), contents}}, nil
-}
-
-func (s *logSource) beginning() (*backup.State, error) {
-	for index := uint64(1); ; index++ {
-		e, err := s.Entry(index)
-		if err != nil {
-			return nil, err
-		}
-		if e.At != 0 {
-			return &backup.State{At: e.At, Contents: io.NopCloser(bytes.NewReader(nil))}, nil
-		}
-	}
-}
-
 // SaveBackup brings the backups of a cluster up to date with the files of a node that does not run.
 // Cluster and Copied of the writer are set here.
-func SaveBackup(ctx context.Context, cfg *config.Config, log *slog.Logger, w *backup.Writer) (err error) {
-	table, err := logTable()
-	if err != nil {
-		return err
-	}
-	h, err := cluster.OpenHistory(cfg.Dir, cfg.EncryptionKeyFile, log)
+func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
+	h, err := cluster.OpenHistory(o.Config.Dir, o.Config.EncryptionKeyFile, o.Log)
 	if err != nil {
 		return err
 	}
@@ -110,25 +31,25 @@ func SaveBackup(ctx context.Context, cfg *config.Config, log *slog.Logger, w *ba
 	if err != nil {
 		return err
 	}
-	record, err := applyguard.Read(cfg.Dir)
+	record, err := applyguard.Read(o.Config.Dir)
 	if err != nil {
 		return err
 	}
 	if index := record.Blocked(); index != 0 && record.Fatal() {
 		last = min(last, index-1)
-		log.Warn("backup ends before a request that has crashed the node twice", "request", record.Suspect.String())
+		o.Log.Warn("backup ends before a request that has crashed the node twice", "request", record.Suspect.String())
 	}
 	w.Cluster, w.Copied = h.Cluster, true
 	_, err = w.Save(ctx, &logSource{
 		last:  func() uint64 { return last },
-		entry: withSkips(h.Entry, record.Skipped, table),
+		entry: withSkips(h.Entry, record.Skipped, o.Table),
 		state: func(context.Context, bool) (*raft.SnapshotMeta, io.ReadCloser, error) {
 			return h.Snapshots().OpenNewest()
 		},
 		past: func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 			return h.Snapshots().OpenPast(index, h.First())
 		},
-		messages: raftfsm.NewBlanker(table.ByName),
+		messages: raftfsm.NewBlanker(o.Table.ByName),
 	})
 	return err
 }
@@ -143,7 +64,7 @@ var _ history = pastBackup{}
 
 // openBackup opens the backup that has the wanted instant. If that is later than the last backup, the
 // end of that one is wanted from then on.
-func openBackup(ctx context.Context, p *Past) (history, error) {
+func openBackup(ctx context.Context, p *Target) (history, error) {
 	place, err := backup.Open(p.Dir)
 	if err != nil {
 		return nil, err
@@ -180,7 +101,7 @@ func openBackup(ctx context.Context, p *Past) (history, error) {
 
 // choose returns the backup from which the wanted instant can be restored. A cluster that was restored to
 // try it out may have saved beside the one that it comes from: then the whole id must name one of them.
-func (p *Past) choose(all []backup.Backup) (*backup.Backup, error) {
+func (p *Target) choose(all []backup.Backup) (*backup.Backup, error) {
 	at := p.At.UnixMilli()
 	b, err := backup.Choose(all, at)
 	if err != nil {
@@ -200,7 +121,7 @@ func (p *Past) choose(all []backup.Backup) (*backup.Backup, error) {
 		}
 		return nil, fmt.Errorf("two clusters with the same past have saved at the same time: --cluster must name %s, which has saved from %s to %s, "+
 			"or %s, from %s to %s. One of them is a copy of the other",
-			other.Cluster, instant(other.From), instant(other.To), b.Cluster, instant(b.From), instant(b.To))
+			other.Cluster, clock.FormatMilli(other.From), clock.FormatMilli(other.To), b.Cluster, clock.FormatMilli(b.From), clock.FormatMilli(b.To))
 	}
 	return backup.Choose(named, at)
 }
@@ -217,7 +138,7 @@ func clustersOf(all []backup.Backup) (ids []string) {
 
 func (b pastBackup) id() string { return b.Cluster }
 
-func (b pastBackup) begin(_ *Past, r *raftfsm.Replay) (next uint64, err error) {
+func (b pastBackup) begin(_ *Target, r *raftfsm.Replay) (next uint64, err error) {
 	contents, err := b.State(b.ctx)
 	if err != nil {
 		return 0, err
@@ -240,18 +161,14 @@ func (pastBackup) Close() error { return nil }
 
 // VerifyBackup reads all files of a backup. If it can decrypt them, it also restores each state aside
 // and applies the log behind it, which must lead to the next state.
-func VerifyBackup(ctx context.Context, b *backup.Backup, place backup.Store, keys backup.Keys, log *slog.Logger) error {
-	table, err := logTable()
-	if err != nil {
-		return err
-	}
+func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, place backup.Store, keys backup.Keys) error {
 	var digest uint64 // to which the log before a state leads
 	list := b.Pasts(place, keys)
 	for i := range list {
-		from, r := pastBackup{&list[i], ctx}, raftfsm.NewReplay(table.ByName, log, raftfsm.Wanted{At: math.MaxInt64})
+		from, r := pastBackup{&list[i], ctx}, raftfsm.NewReplay(o.Table.ByName, o.Log, raftfsm.Wanted{At: math.MaxInt64})
 		next, err := from.begin(nil, r)
 		if err == nil && i > 0 && r.Digest() != digest {
-			err = fmt.Errorf("%w: the state of %s is not what the log before it leads to", backup.ErrDamaged, instant(from.At))
+			err = fmt.Errorf("%w: the state of %s is not what the log before it leads to", backup.ErrDamaged, clock.FormatMilli(from.At))
 		}
 		if err == nil {
 			err = from.Each(next, func(e *raft.Log) error {

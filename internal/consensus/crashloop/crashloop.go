@@ -1,4 +1,6 @@
-package node
+// Package crashloop handles requests that crash the process every time they are applied. It pauses
+// the node before such a request and implements RAFT SKIP. See docs/adr/0053-fatal-requests.md.
+package crashloop
 
 import (
 	"context"
@@ -32,10 +34,10 @@ const (
 	maxSkipBytes = 4 << 10         // of a question or an answer
 )
 
-// fatalRequests connects the guard against requests that kill the process with the state machine
+// Handler connects the guard against requests that kill the process with the state machine
 // and the other nodes, and implements RAFT SKIP. See docs/adr/0053-fatal-requests.md.
-type fatalRequests struct {
-	*applyguard.Guard // nil until open
+type Handler struct {
+	*applyguard.Guard // nil until Open
 
 	raft   *cluster.Node
 	lookup func(name string) *command.Spec
@@ -44,108 +46,113 @@ type fatalRequests struct {
 }
 
 var (
-	_ raftfsm.Guard  = (*fatalRequests)(nil)
-	_ cluster.Gossip = (*fatalRequests)(nil)
+	_ raftfsm.Guard  = (*Handler)(nil)
+	_ cluster.Gossip = (*Handler)(nil)
 )
 
-// open opens the guard in the data directory, which node has locked.
-func (f *fatalRequests) open(node *cluster.Node, dir string) (err error) {
-	f.raft = node
+// New returns a Handler that must be opened before use. stop is called if the node cannot continue.
+func New(lookup func(name string) *command.Spec, log *slog.Logger, stop func(error)) *Handler {
+	return &Handler{lookup: lookup, log: log, stop: stop}
+}
+
+// Open opens the guard in the data directory, which node has locked.
+func (h *Handler) Open(node *cluster.Node, dir string) (err error) {
+	h.raft = node
 	if node.View().Cluster == "" { // any record refers to a former cluster's log
 		if err := applyguard.Remove(dir); err != nil {
 			return err
 		}
 	}
-	if f.Guard, err = applyguard.Open(dir, fatalPause); err != nil {
+	if h.Guard, err = applyguard.Open(dir, fatalPause); err != nil {
 		return err
 	}
-	return node.Handle(skipKind, f.serve)
+	return node.Handle(skipKind, h.serve)
 }
 
-// run keeps a paused node from blocking the others. When ctx ends it ends the pause, because Raft
+// Run keeps a paused node from blocking the others. When ctx ends it ends the pause, because Raft
 // waits for the state machine.
-func (f *fatalRequests) run(ctx context.Context) error {
+func (h *Handler) Run(ctx context.Context) error {
 	for clock.Pause(ctx, time.Second) {
-		if r, paused := f.Paused(); paused {
-			f.yieldLeadership(ctx, r)
+		if r, paused := h.Paused(); paused {
+			h.yieldLeadership(ctx, r)
 		}
 	}
-	f.Stop()
+	h.Stop()
 	return nil
 }
 
 // yieldLeadership transfers the leadership to a node that has applied the request, if there is
 // one. A paused node can win an election, but cannot serve as master.
-func (f *fatalRequests) yieldLeadership(ctx context.Context, r applyguard.Request) {
-	v := f.raft.View()
+func (h *Handler) yieldLeadership(ctx context.Context, r applyguard.Request) {
+	v := h.raft.View()
 	for _, id := range v.Voters {
 		if p := v.Peer(id); v.RaftLeader && p != nil && p.Contact && p.Applied >= r.Index() {
 			limited, cancel := context.WithTimeout(ctx, skipTimeout)
-			err := f.raft.Transfer(limited, id)
+			err := h.raft.Transfer(limited, id)
 			cancel()
 			if err == nil {
 				return
 			}
-			f.log.Warn("paused node cannot transfer the leadership", "to", id, "err", err)
+			h.log.Warn("paused node cannot transfer the leadership", "to", id, "err", err)
 		}
 	}
 }
 
-// snapshotTaken syncs the marker: from now on the node cannot undo what it has applied.
-func (f *fatalRequests) snapshotTaken() {
-	if err := f.Sync(); err != nil {
-		f.log.Warn("cannot sync the apply marker", "err", err)
+// SnapshotTaken syncs the marker: from now on the node cannot undo what it has applied.
+func (h *Handler) SnapshotTaken() {
+	if err := h.Sync(); err != nil {
+		h.log.Warn("cannot sync the apply marker", "err", err)
 	}
 }
 
 // Admit pauses before a fatal request, and marks the requests that the cluster has skipped.
-func (f *fatalRequests) Admit(l *raft.Log) ([]byte, error) {
-	skipped, err := f.Guard.Admit(l.Term, l.Index, func(r applyguard.Request) bool {
-		return f.report(l, r)
+func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
+	skipped, err := h.Guard.Admit(l.Term, l.Index, func(r applyguard.Request) bool {
+		return h.report(l, r)
 	})
 	if err != nil {
 		return nil, err
 	}
-	data, err := raftfsm.MarkSkipped(f.lookup, l.Data, skipped)
+	data, err := raftfsm.MarkSkipped(h.lookup, l.Data, skipped)
 	if err != nil {
-		f.stop(fmt.Errorf("log entry %d: %w", l.Index, err))
+		h.stop(fmt.Errorf("log entry %d: %w", l.Index, err))
 	}
 	return data, err
 }
 
 // report logs a unit on which this node has died twice, and reports whether it can be skipped.
-func (f *fatalRequests) report(l *raft.Log, r applyguard.Request) bool {
+func (h *Handler) report(l *raft.Log, r applyguard.Request) bool {
 	at, _ := raftfsm.EntryTime(l.Data) // the entry has been decoded before
-	info, ok := raftfsm.DescribeRequest(f.lookup, l.Data, r.Unit())
+	info, ok := raftfsm.DescribeRequest(h.lookup, l.Data, r.Unit())
 	if !ok {
-		f.log.Error("node crashed twice on the same internal operation; retrying",
-			"index", l.Index, "entry_time", instant(at))
+		h.log.Error("node crashed twice on the same internal operation; retrying",
+			"index", l.Index, "entry_time", clock.FormatMilli(at))
 		return false
 	}
-	f.log.Error("node crashed twice on the same request and is paused before it; "+
+	h.log.Error("node crashed twice on the same request and is paused before it; "+
 		"see holdfast runbook crash-loop",
 		"request", r.String(), "index", l.Index, "cmd", info.Command, "user", info.User,
-		"entry_time", instant(at), "retry_in", fatalPause)
+		"entry_time", clock.FormatMilli(at), "retry_in", fatalPause)
 	return true
 }
 
-// pausedBefore is the ID of the request before which the node is paused, "" if it is not.
-func (f *fatalRequests) pausedBefore() string {
-	if r, paused := f.Paused(); paused {
+// PausedBefore is the ID of the request before which the node is paused, "" if it is not.
+func (h *Handler) PausedBefore() string {
+	if r, paused := h.Paused(); paused {
 		return r.String()
 	}
 	return ""
 }
 
 // Local returns the decisions that this node passes on.
-func (f *fatalRequests) Local() []byte { return f.Decisions() }
+func (h *Handler) Local() []byte { return h.Decisions() }
 
 // Merge stores the decisions of another node. A node that has applied a skipped request stops.
-func (f *fatalRequests) Merge(remote []byte) (changed bool, err error) {
+func (h *Handler) Merge(remote []byte) (changed bool, err error) {
 	for _, r := range applyguard.ParseDecisions(remote) {
-		added, err := f.decide(r)
+		added, err := h.decide(r)
 		if errors.Is(err, applyguard.ErrApplied) {
-			f.stop(fmt.Errorf("%w, which the cluster has skipped: "+
+			h.stop(fmt.Errorf("%w, which the cluster has skipped: "+
 				"empty its data directory and start it", err))
 		}
 		if err != nil {
@@ -156,9 +163,9 @@ func (f *fatalRequests) Merge(remote []byte) (changed bool, err error) {
 	return changed, nil
 }
 
-func (f *fatalRequests) decide(r applyguard.Request) (added bool, err error) {
-	if added, err = f.Skip(r); added {
-		f.log.Warn("request is skipped on all nodes", "request", r.String())
+func (h *Handler) decide(r applyguard.Request) (added bool, err error) {
+	if added, err = h.Skip(r); added {
+		h.log.Warn("request is skipped on all nodes", "request", r.String())
 	}
 	return added, err
 }
@@ -174,29 +181,29 @@ type skipAnswer struct {
 	Refusal string // why the node does not agree; "" if it does
 }
 
-// skip implements RAFT SKIP. Every member must agree, except those that the operator has declared
+// SkipRequest implements RAFT SKIP. Every member must agree, except those that the operator has declared
 // down. The first round changes nothing, so a refusal leaves no node pinned.
-func (f *fatalRequests) skip(ctx context.Context, id string, down []string) error {
+func (h *Handler) SkipRequest(ctx context.Context, id string, down []string) error {
 	r, err := applyguard.ParseRequest(id)
 	if err != nil {
 		return err
 	}
-	v := f.raft.View()
+	v := h.raft.View()
 	if err := checkDown(&v, down); err != nil {
 		return err
 	}
-	if err := f.round(ctx, &v, skipQuestion{r, false}, down); err != nil {
+	if err := h.round(ctx, &v, skipQuestion{r, false}, down); err != nil {
 		return fmt.Errorf("request not skipped: %w", err)
 	}
-	if err = f.round(ctx, &v, skipQuestion{r, true}, down); err == nil {
-		_, err = f.decide(r)
+	if err = h.round(ctx, &v, skipQuestion{r, true}, down); err == nil {
+		_, err = h.decide(r)
 	}
 	if err != nil {
 		return fmt.Errorf("nodes stay paused until RAFT SKIP succeeds: %w", err)
 	}
 	// The handshake of each new connection carries the decision.
-	if err := f.round(ctx, &v, skipQuestion{r, false}, down); err != nil {
-		f.log.Warn("some nodes will learn of the skipped request when they reconnect", "err", err)
+	if err := h.round(ctx, &v, skipQuestion{r, false}, down); err != nil {
+		h.log.Warn("some nodes will learn of the skipped request when they reconnect", "err", err)
 	}
 	return nil
 }
@@ -209,7 +216,7 @@ func checkDown(v *cluster.View, down []string) error {
 			return fmt.Errorf("WITHOUT takes the IDs of other members, and %.64q is not one", id)
 		}
 	}
-	present := without(v.Voters, func(id string) bool { return slices.Contains(down, id) })
+	present := slices.DeleteFunc(slices.Clone(v.Voters), func(id string) bool { return slices.Contains(down, id) })
 	if len(present) <= len(v.Voters)/2 {
 		return errors.New("request not skipped: a majority of the voters must agree")
 	}
@@ -218,7 +225,7 @@ func checkDown(v *cluster.View, down []string) error {
 
 // round asks all members in parallel. Those that are declared down need not answer, but it counts
 // if one of them says that it has applied the request.
-func (f *fatalRequests) round(
+func (h *Handler) round(
 	ctx context.Context, v *cluster.View, q skipQuestion, down []string,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, skipTimeout)
@@ -228,8 +235,8 @@ func (f *fatalRequests) round(
 	for i, m := range v.Members {
 		wg.Go(func() {
 			if m.ID == v.Self {
-				answers[i] = f.answer(q)
-			} else if f.ask(ctx, m.ID, q, &answers[i]) != nil {
+				answers[i] = h.answer(q)
+			} else if h.ask(ctx, m.ID, q, &answers[i]) != nil {
 				answers[i].Refusal = "does not answer: start it, or add WITHOUT " + m.ID
 			}
 		})
@@ -250,8 +257,8 @@ func (f *fatalRequests) round(
 	return nil
 }
 
-func (f *fatalRequests) ask(ctx context.Context, id string, q skipQuestion, a *skipAnswer) error {
-	conn, err := f.raft.Dial(ctx, id, skipKind)
+func (h *Handler) ask(ctx context.Context, id string, q skipQuestion, a *skipAnswer) error {
+	conn, err := h.raft.Dial(ctx, id, skipKind)
 	if err != nil {
 		return err
 	}
@@ -264,34 +271,18 @@ func (f *fatalRequests) ask(ctx context.Context, id string, q skipQuestion, a *s
 }
 
 // serve answers the question of another node.
-func (f *fatalRequests) serve(conn net.Conn, _ string) {
+func (h *Handler) serve(conn net.Conn, _ string) {
 	defer time.AfterFunc(skipTimeout, func() { _ = conn.Close() }).Stop()
 	var q skipQuestion
 	if json.NewDecoder(io.LimitReader(conn, maxSkipBytes)).Decode(&q) == nil {
-		_ = json.NewEncoder(conn).Encode(f.answer(q)) // the other node reports a missing answer
+		_ = json.NewEncoder(conn).Encode(h.answer(q)) // the other node reports a missing answer
 	}
 }
 
-func (f *fatalRequests) answer(q skipQuestion) skipAnswer {
-	err := f.Prepare(q.Request, q.Pin)
+func (h *Handler) answer(q skipQuestion) skipAnswer {
+	err := h.Prepare(q.Request, q.Pin)
 	if err == nil {
 		return skipAnswer{}
 	}
 	return skipAnswer{Applied: errors.Is(err, applyguard.ErrApplied), Refusal: err.Error()}
-}
-
-// readEntry reads the log entry with the given index.
-type readEntry func(index uint64, into *raft.Log) error
-
-// withSkips returns a reader that marks the skipped requests in the entries of read.
-func withSkips(
-	read readEntry, skipped func(term, index uint64) []int, table *command.Table,
-) readEntry {
-	return func(index uint64, e *raft.Log) error {
-		err := read(index, e)
-		if err == nil {
-			e.Data, err = raftfsm.MarkSkipped(table.ByName, e.Data, skipped(e.Term, e.Index))
-		}
-		return err
-	}
 }

@@ -1,30 +1,21 @@
-package node
+package pitr
 
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 
-	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
-	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/raftfsm"
-	"github.com/holdfast/holdfast/store"
 )
 
 // Recover makes a node that is stopped a cluster of its own. It is the way out when a majority of
 // the cluster's disks is lost for good. It changes nothing unless accept is the cluster's present
 // id. The report says what it has found or done, for people.
-func Recover(cfg *config.Config, log *slog.Logger, accept string) (report string, err error) {
-	c, err := stoppedConfig(cfg, log)
-	if err != nil {
-		return "", err
-	}
+func Recover(c cluster.Config, accept string) (report string, err error) {
 	found, err := cluster.Recover(c, accept)
 	switch {
 	case errors.Is(err, cluster.ErrNoConsent):
-		return proposal(cfg.Dir, c.NodeID, &found), err
+		return proposal(c.Dir, c.NodeID, &found), err
 	case err != nil:
 		return "", err
 	}
@@ -32,29 +23,6 @@ func Recover(cfg *config.Config, log *slog.Logger, accept string) (report string
 Start it. Empty the directories of all other nodes, and start them. Those that have peers in their
 settings do not join by themselves: send this node RAFT ADD ID HOST:PORT, with their raft-port.
 `, c.NodeID, found.Cluster, found.Index, found.Term), nil
-}
-
-// stoppedConfig is the configuration of a node that does not run, whose files are to be changed.
-func stoppedConfig(cfg *config.Config, log *slog.Logger) (c cluster.Config, err error) {
-	table, err := logTable()
-	if err != nil {
-		return c, err
-	}
-	id, err := nodeID(cfg)
-	if err != nil {
-		return c, err
-	}
-	c = cluster.Config{
-		NodeID: id, Dir: cfg.Dir, Announce: cfg.AnnouncedRaft(), Secret: cfg.ClusterSecret, Password: nodePassword(cfg), Join: cfg.Join,
-		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
-		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: maxEntryBytesLimit, Check: raftfsm.CheckEntry},
-		// Only to check that the snapshot can be restored.
-		FSM: raftfsm.New(raftfsm.Config{Store: store.New(cfg.Databases), Lookup: table.ByName, Clock: clock.System{}, Log: log}),
-	}
-	for _, p := range cfg.Peers {
-		c.Peers = append(c.Peers, cluster.Peer(p))
-	}
-	return c, nil
 }
 
 // proposal says what recovery would mean.

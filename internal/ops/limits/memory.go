@@ -1,4 +1,6 @@
-package node
+// Package limits keeps a node within its resource limits: memory, file descriptors, and the time
+// that scripts may use.
+package limits
 
 import (
 	"context"
@@ -11,19 +13,23 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/memlimit"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/store"
 )
 
+// MaxEntryBytes is the highest allowed value of max-entry-bytes.
+const MaxEntryBytes = 60 << 20
+
 // memory keeps the process within memory-limit: a master that comes near it refuses data. See
 // docs/adr/0042-memory.md.
-type memory struct {
-	log      *slog.Logger
-	settings *config.Settings
-	state    *store.Store
-	machine  int64           // the limit of the control group, 0 for none
-	pacer    *memlimit.Pacer // nil if the process belongs to another program
-	beat     chan struct{}   // time has passed
-	others   func() bool     // too many of the other nodes are short of memory
+type Memory struct {
+	log        *slog.Logger
+	settings   *config.Settings
+	state      *store.Store
+	machine    int64           // the limit of the control group, 0 for none
+	pacer      *memlimit.Pacer // nil if the process belongs to another program
+	beat       chan struct{}   // time has passed
+	peersShort func() bool     // too many of the other nodes are short of memory
 
 	limit atomic.Int64 // in force, bytes, 0 for none
 
@@ -35,10 +41,14 @@ type memory struct {
 	short bool   // as it was logged
 }
 
-func newMemory(log *slog.Logger, settings *config.Settings, state *store.Store, ownsProcess bool) *memory {
-	m := &memory{
-		log: log, settings: settings, state: state, machine: machineMemory(), beat: make(chan struct{}, 1),
-		meter: memlimit.NewMeter(),
+// NewMemory returns a Memory that has taken its first measurement. If ownsProcess is set, it also
+// paces the garbage collector. peersShort reports whether too many other nodes are low on memory.
+func NewMemory(
+	log *slog.Logger, settings *config.Settings, state *store.Store, ownsProcess bool, peersShort func() bool,
+) *Memory {
+	m := &Memory{
+		log: log, settings: settings, state: state, machine: MachineMemory(), beat: make(chan struct{}, 1),
+		meter: memlimit.NewMeter(), peersShort: peersShort,
 	}
 	if ownsProcess {
 		m.pacer = &memlimit.Pacer{KeepPercent: os.Getenv("GOGC") != "", KeepLimit: os.Getenv("GOMEMLIMIT") != ""}
@@ -47,8 +57,8 @@ func newMemory(log *slog.Logger, settings *config.Settings, state *store.Store, 
 	return m
 }
 
-// machineMemory returns the memory limit of the process's control group, or 0 if there is none.
-func machineMemory() int64 { return memlimit.Limit() }
+// MachineMemory returns the memory limit of the process's control group, or 0 if there is none.
+func MachineMemory() int64 { return memlimit.Limit() }
 
 const (
 	// memoryBeats is how many beats lie between two looks, for a quarter of a second.
@@ -62,8 +72,17 @@ const (
 	roomyPercent = 70
 )
 
+// Beat signals that a heartbeat interval has passed. It does not block.
+func (m *Memory) Beat() { wake.Notify(m.beat) }
+
+// Limit returns the effective memory limit in bytes, or 0 if there is none.
+func (m *Memory) Limit() int64 { return m.limit.Load() }
+
+// CheckScripts returns an error if the script memory limit in c is too high for this machine.
+func (m *Memory) CheckScripts(c *config.Config) error { return c.CheckScriptMemory(m.machine) }
+
 // run looks until ctx ends.
-func (m *memory) run(ctx context.Context) error {
+func (m *Memory) Run(ctx context.Context) error {
 	for beats := 1; ; beats++ {
 		select {
 		case <-ctx.Done():
@@ -78,7 +97,7 @@ func (m *memory) run(ctx context.Context) error {
 
 // look measures what the process needs, and says how much keys and values may take until the next
 // look. Garbage does not count: the runtime frees it before the limit is reached.
-func (m *memory) look() {
+func (m *Memory) look() {
 	limit := m.settings.Config().EffectiveMemoryLimit(m.machine)
 	m.limit.Store(limit)
 	inUse, data := m.inUse()
@@ -107,7 +126,7 @@ func (m *memory) look() {
 
 // inUse is what the process needs, and what of that are keys and values. The whole is known as of the
 // last garbage collection. Keys and values have grown or shrunk since by a known amount, or less.
-func (m *memory) inUse() (all, data int64) {
+func (m *Memory) inUse() (all, data int64) {
 	need := m.meter.Read()
 	data = m.state.Used()
 	if need.Cycle != m.cycle { // it was somewhere between the last look and this one
@@ -119,19 +138,19 @@ func (m *memory) inUse() (all, data int64) {
 }
 
 // refusal is why a master takes no data at this moment, nil if it does.
-func (m *memory) refusal() error {
+func (m *Memory) Refusal() error {
 	switch {
 	case m.state.Pressure() == store.OutOfMemory:
 		return resp.ErrOOM
-	case m.state.Crowded() || m.others():
+	case m.state.Crowded() || m.peersShort():
 		return resp.ErrMemoryLimit
 	}
 	return nil
 }
 
-// replyBudget bounds the replies that wait for slow clients. It applies separately to encoded
+// ReplyBudget bounds the replies that wait for slow clients. It applies separately to encoded
 // replies and to those that are not encoded yet, and is part of memory-limit.
-func (m *memory) replyBudget() int64 {
+func (m *Memory) ReplyBudget() int64 {
 	const minBytes, maxBytes, share = 16 << 20, 512 << 20, 16
 	if limit := m.limit.Load(); limit > 0 {
 		return min(maxBytes, max(minBytes, limit/share))
@@ -141,4 +160,4 @@ func (m *memory) replyBudget() int64 {
 
 // budget bounds what the requests of all clients may take together. It is part of memory-limit, but
 // leaves room for the largest request.
-func (m *memory) budget() int64 { return max(maxEntryBytesLimit, m.replyBudget()) }
+func (m *Memory) Budget() int64 { return max(MaxEntryBytes, m.ReplyBudget()) }

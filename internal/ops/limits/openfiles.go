@@ -1,4 +1,4 @@
-package node
+package limits
 
 import (
 	"math"
@@ -20,11 +20,14 @@ func fileLimit() int {
 	return int(limit.Cur) // checked above
 }
 
+// MaxHandshakes returns the maximum number of concurrent TLS handshakes.
+func MaxHandshakes() int { return handshakeLimit(fileLimit()) }
+
 // handshakeLimit returns how many concurrent TLS handshakes a process with this file limit allows.
 func handshakeLimit(files int) int { return max(1, min(listen.MaxHandshakes, files/8)) }
 
-// clientFiles is how many of the files that this process may open are left to clients.
-func clientFiles() int {
+// ClientFiles is how many of the files that this process may open are left to clients.
+func ClientFiles() int {
 	all := fileLimit()
 	return all - min(ownFiles+handshakeLimit(all), all/2)
 }
@@ -32,7 +35,7 @@ func clientFiles() int {
 // share is how many clients each port may serve, so that together they need no more than the given
 // number of files. The data port takes precedence, but leaves the Sentinel port a quarter. Each
 // port serves at least one client.
-func share(wanted, files int) (data, sentinel int) {
+func SplitClients(wanted, files int) (data, sentinel int) {
 	data = min(wanted, files-min(wanted, files/4))
 	return max(1, data), max(1, min(wanted, files-data))
 }

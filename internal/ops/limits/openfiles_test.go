@@ -1,4 +1,4 @@
-package node
+package limits
 
 import (
 	"math"
@@ -18,11 +18,11 @@ func TestPortsShareTheFiles(t *testing.T) {
 		{1, 0, 1, 1},
 		{math.MaxUint32, 1_000, 750, 250},
 	} {
-		if data, sentinel := share(tc.wanted, tc.files); data != tc.data || sentinel != tc.sentinel {
+		if data, sentinel := SplitClients(tc.wanted, tc.files); data != tc.data || sentinel != tc.sentinel {
 			t.Errorf("%d of %d files: got %d and %d, want %d and %d", tc.wanted, tc.files, data, sentinel, tc.data, tc.sentinel)
 		}
 	}
-	if n := clientFiles(); n < 1 {
+	if n := ClientFiles(); n < 1 {
 		t.Errorf("%d files are left to clients", n)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package pitr
 
 import (
 	"context"
@@ -7,13 +7,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 )
 
-// pastParts gives the log and the state of this node to programs on other machines, which save them.
-type pastParts struct {
-	n *Node
+// Feed gives the log and the state of this node to programs on other machines, which save them.
+type Feed struct {
+	raft *cluster.Node
 
 	mu    sync.Mutex // held while a part is read
 	from  *logSource
@@ -22,7 +23,7 @@ type pastParts struct {
 	idle  *time.Timer   // closes the state
 }
 
-var _ adminapi.BackupSource = (*pastParts)(nil)
+var _ adminapi.BackupSource = (*Feed)(nil)
 
 const (
 	partBytes = 1 << 20
@@ -34,11 +35,14 @@ const (
 // errOtherReader is why a part of a state is refused.
 var errOtherReader = errors.New("the state is not open any more: another program reads one, or this one was too slow")
 
+// NewFeed returns a Feed that reads from l.
+func NewFeed(l *Log) *Feed { return &Feed{raft: l.Raft, from: l.source()} }
+
 // ReadLog returns committed entries. The log may have lost them, or not have them yet.
-func (p *pastParts) ReadLog(from uint64) (adminapi.LogChunk, error) {
+func (p *Feed) ReadLog(from uint64) (adminapi.LogChunk, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	part := adminapi.LogChunk{Cluster: p.n.raft.View().Cluster, Last: p.from.Last()}
+	part := adminapi.LogChunk{Cluster: p.raft.View().Cluster, Last: p.from.Last()}
 	for size := 0; from <= part.Last && size < partBytes; from++ {
 		e, err := p.from.Entry(from)
 		if errors.Is(err, backup.ErrGone) {
@@ -54,7 +58,7 @@ func (p *pastParts) ReadLog(from uint64) (adminapi.LogChunk, error) {
 }
 
 // ReadSnapshot returns the next part of a state.
-func (p *pastParts) ReadSnapshot(ctx context.Context, offset int64) (part adminapi.SnapshotChunk, err error) {
+func (p *Feed) ReadSnapshot(ctx context.Context, offset int64) (part adminapi.SnapshotChunk, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if offset == 0 {
@@ -80,7 +84,7 @@ func (p *pastParts) ReadSnapshot(ctx context.Context, offset int64) (part admina
 }
 
 // open opens the newest state. A program that still reads another one has to begin again.
-func (p *pastParts) open(ctx context.Context) error {
+func (p *Feed) open(ctx context.Context) error {
 	err := p.closeLocked()
 	if err == nil {
 		p.state, err = p.from.State(ctx, false)
@@ -89,17 +93,18 @@ func (p *pastParts) open(ctx context.Context) error {
 		p.state = nil
 		return err
 	}
-	p.at, p.idle = 0, time.AfterFunc(longestIdle, func() { _ = p.close() }) // it was only read
+	p.at, p.idle = 0, time.AfterFunc(longestIdle, func() { _ = p.Close() }) // it was only read
 	return nil
 }
 
-func (p *pastParts) close() error {
+// Close closes the snapshot that is being read, if any.
+func (p *Feed) Close() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.closeLocked()
 }
 
-func (p *pastParts) closeLocked() error {
+func (p *Feed) closeLocked() error {
 	if p.state == nil {
 		return nil
 	}

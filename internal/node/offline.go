@@ -1,0 +1,121 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"log/slog"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ops/backup"
+	"github.com/holdfast/holdfast/internal/ops/limits"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/store"
+)
+
+// Rekey makes the files of a node that is stopped as the configuration says: encrypted with the key
+// in encryption-key-file, or in plain text without one. oldKeyFile has the key with which they are
+// encrypted now, "" if they are not. The report says what was done, for people.
+func Rekey(cfg *config.Config, log *slog.Logger, oldKeyFile string) (report string, err error) {
+	report, err = cluster.Rekey(cluster.Config{Dir: cfg.Dir, EncryptionKeyFile: cfg.EncryptionKeyFile, Logger: log}, oldKeyFile)
+	if err != nil {
+		return "", err
+	}
+	return report + "\n", nil
+}
+
+// Past and Running are the former names of the pitr types.
+type (
+	Past    = pitr.Target
+	Running = pitr.LiveCluster
+)
+
+// Recover turns a stopped node into a single-node cluster. See [pitr.Recover].
+func Recover(cfg *config.Config, log *slog.Logger, accept string) (report string, err error) {
+	c, err := stoppedConfig(cfg, log)
+	if err != nil {
+		return "", err
+	}
+	return pitr.Recover(c, accept)
+}
+
+// Export writes the keys of a point in time as Redis commands. See [pitr.Offline.Export].
+func Export(
+	ctx context.Context, cfg *config.Config, log *slog.Logger, t pitr.Target, to io.Writer,
+) (keys int64, report string, err error) {
+	o, err := offline(cfg, log)
+	if err != nil {
+		return 0, "", err
+	}
+	return o.Export(ctx, t, to)
+}
+
+// Restore creates the data directory of cfg from a point in time. See [pitr.Offline.Restore].
+func Restore(
+	ctx context.Context, cfg *config.Config, log *slog.Logger, t pitr.Target, withSystem bool,
+) (report string, err error) {
+	own := *cfg
+	if own.NodeID == "" && len(own.Peers) == 0 { // generating an ID would write to the new directory
+		own.NodeID = cmp.Or(cluster.StoredID(t.Dir), loneNode)
+	}
+	o, err := offline(cfg, log)
+	if err != nil {
+		return "", err
+	}
+	c, err := stoppedConfig(&own, log)
+	if err != nil {
+		return "", err
+	}
+	return o.Restore(ctx, c, t, withSystem)
+}
+
+// SaveBackup backs up the files of a stopped node. See [pitr.Offline.SaveBackup].
+func SaveBackup(ctx context.Context, cfg *config.Config, log *slog.Logger, w *backup.Writer) error {
+	o, err := offline(cfg, log)
+	if err != nil {
+		return err
+	}
+	return o.SaveBackup(ctx, w)
+}
+
+// VerifyBackup checks that a backup can be restored. See [pitr.Offline.VerifyBackup].
+func VerifyBackup(
+	ctx context.Context, b *backup.Backup, from backup.Store, keys backup.Keys, log *slog.Logger,
+) error {
+	o, err := offline(nil, log)
+	if err != nil {
+		return err
+	}
+	return o.VerifyBackup(ctx, b, from, keys)
+}
+
+func offline(cfg *config.Config, log *slog.Logger) (pitr.Offline, error) {
+	table, err := logTable()
+	return pitr.Offline{Config: cfg, Table: table, Log: log}, err
+}
+
+// stoppedConfig is the configuration of a node that does not run, whose files are to be changed.
+func stoppedConfig(cfg *config.Config, log *slog.Logger) (c cluster.Config, err error) {
+	table, err := logTable()
+	if err != nil {
+		return c, err
+	}
+	id, err := nodeID(cfg)
+	if err != nil {
+		return c, err
+	}
+	c = cluster.Config{
+		NodeID: id, Dir: cfg.Dir, Announce: cfg.AnnouncedRaft(), Secret: cfg.ClusterSecret, Password: nodePassword(cfg), Join: cfg.Join,
+		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
+		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
+		// Only to check that the snapshot can be restored.
+		FSM: raftfsm.New(raftfsm.Config{Store: store.New(cfg.Databases), Lookup: table.ByName, Clock: clock.System{}, Log: log}),
+	}
+	for _, p := range cfg.Peers {
+		c.Peers = append(c.Peers, cluster.Peer(p))
+	}
+	return c, nil
+}

@@ -1,0 +1,94 @@
+package limits
+
+import (
+	"bytes"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/script"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// scriptCall returns a call of a script command by the user "app".
+func scriptCall(t *testing.T, name, arg string) *command.Call {
+	t.Helper()
+	table, err := command.Join(command.DataSpecs())
+	if err != nil {
+		t.Fatal(err)
+	}
+	args := [][]byte{[]byte(name), []byte(arg), []byte("0")}
+	return &command.Call{Spec: table.ByName(name), Args: args, User: "app"}
+}
+
+// An aborted script is throttled for nine times its running time, under all its names. Runs that
+// overlap add up. The log has one line for several aborts, without the text of the script.
+func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
+	const text = "while true do end"
+	eval, other := scriptCall(t, "eval", text), scriptCall(t, "eval", "return 1")
+	bySHA := scriptCall(t, "evalsha_ro", strings.ToUpper(script.SHA1(text)))
+	synctest.Test(t, func(t *testing.T) {
+		for clock.Mono() < 0 { // the fake time starts before the process did
+			testkit.Pause(t.Context(), -clock.Mono())
+		}
+		var log bytes.Buffer
+		master := false
+		m := &ScriptMonitor{log: slog.New(slog.NewTextHandler(&log, nil))}
+		m.master = func() bool { return master }
+		abort := func(runs int, why resp.Error) {
+			var started time.Duration
+			for range runs {
+				started = m.ScriptStarted()
+			}
+			testkit.Pause(t.Context(), time.Second)
+			for range runs {
+				m.ScriptEnded(command.ScriptRun{Call: eval, Started: started, Replicated: true, Abort: why})
+			}
+		}
+		wantThrottled := func(d time.Duration) {
+			t.Helper()
+			testkit.Pause(t.Context(), d-time.Millisecond)
+			if !m.Throttled(eval) || !m.Throttled(bySHA) || m.Throttled(other) {
+				t.Errorf("not exactly the aborted script is throttled for %v", d)
+			}
+			testkit.Pause(t.Context(), time.Millisecond)
+			if m.Throttled(eval) {
+				t.Errorf("the script is throttled for more than %v", d)
+			}
+		}
+
+		abort(1, resp.ErrScriptWork)
+		if m.Throttled(eval) || log.Len() > 0 {
+			t.Error("a follower reports the abort of a replicated script")
+		}
+		master = true
+		abort(3, resp.ErrScriptWork)
+		wantThrottled(29 * time.Second)
+		abort(1, resp.ErrScriptMemory)
+		wantThrottled(9 * time.Second)
+
+		if m.timeAborts.Load() != 3 || m.memoryAborts.Load() != 1 {
+			t.Errorf("counted %d and %d aborts", m.timeAborts.Load(), m.memoryAborts.Load())
+		}
+		got, want := log.String(), "script="+script.SHA1(text)+" user=app limit=script-memory-limit"
+		if strings.Count(got, "\n") != 2 || !strings.Contains(got, want) ||
+			!strings.Contains(got, "suppressed=2") || strings.Contains(got, text) {
+			t.Errorf("log:\n%s", got)
+		}
+	})
+}
+
+// A script that has escaped its time limit no longer excuses the node from health checks.
+func TestHungScriptIsNotBypassed(t *testing.T) {
+	var m ScriptMonitor
+	m.ScriptStarted()
+	m.lastStart.Add(-int64(hungScript))
+	if m.holdsStore() {
+		t.Error("a hung script still excuses the node")
+	}
+}

@@ -1,0 +1,129 @@
+// Package pitr implements continuous backups, point-in-time recovery and disaster recovery.
+// Scheduler and Feed read the log of a running node; Offline works on the files of a stopped node
+// and on backups. The backup format belongs to package backup.
+package pitr
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ops/backup"
+	"github.com/holdfast/holdfast/raftfsm"
+)
+
+// Log provides access to the committed log and the snapshots of a running node.
+type Log struct {
+	Raft    *cluster.Node
+	FSM     *raftfsm.FSM
+	Table   *command.Table
+	Skipped func(term, index uint64) []int // returns the units of an entry that RAFT SKIP has skipped
+}
+
+// source is the log of this node, as far as it has been applied. A later entry may contain a
+// fatal request that is yet to be skipped.
+func (l *Log) source() *logSource {
+	return &logSource{
+		last: func() uint64 {
+			return min(l.Raft.Committed(), max(l.FSM.Applied(), l.Raft.Stats().SnapshotIndex))
+		},
+		entry:    withSkips(l.Raft.Entry, l.Skipped, l.Table),
+		state:    l.Raft.State,
+		past:     l.Raft.Past,
+		messages: raftfsm.NewBlanker(l.Table.ByName),
+	}
+}
+
+// logSource is the log of a node, for backups. It is for one goroutine.
+type logSource struct {
+	last     func() uint64
+	entry    readEntry
+	state    func(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error) // nil if there is none
+	past     func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error)                    // nil if there is none
+	messages *raftfsm.Redactor
+}
+
+var _ backup.Source = (*logSource)(nil)
+
+// Last is the index of the last committed entry.
+func (s *logSource) Last() uint64 { return s.last() }
+
+// Entry reads an entry, without the contents of published messages.
+func (s *logSource) Entry(index uint64) (backup.Entry, error) {
+	var from raft.Log
+	if err := s.entry(index, &from); err != nil {
+		if errors.Is(err, raft.ErrLogNotFound) {
+			err = backup.ErrGone
+		}
+		return backup.Entry{}, err
+	}
+	e := backup.Entry{Index: from.Index, Term: from.Term, Type: uint8(from.Type)}
+	if from.Type != raft.LogCommand {
+		return e, nil // members do not concern a backup
+	}
+	var err error
+	if e.At, err = raftfsm.EntryTime(from.Data); err == nil {
+		e.Data, err = s.messages.Blank(from.Data)
+	}
+	return e, err
+}
+
+// State opens the newest snapshot. Without one it is the empty state before the first entry.
+func (s *logSource) State(ctx context.Context, again bool) (*backup.State, error) {
+	return s.opened(s.state(ctx, again))
+}
+
+// Past opens an old snapshot.
+func (s *logSource) Past(index uint64) (*backup.State, error) { return s.opened(s.past(index)) }
+
+// opened is the state in a snapshot that was opened.
+func (s *logSource) opened(m *raft.SnapshotMeta, contents io.ReadCloser, err error) (*backup.State, error) {
+	if err != nil {
+		return nil, err
+	}
+	if m == nil {
+		return s.beginning()
+	}
+	var head bytes.Buffer
+	at, err := raftfsm.SnapshotTime(io.TeeReader(contents, &head))
+	if err != nil {
+		return nil, errors.Join(err, contents.Close())
+	}
+	return &backup.State{Index: m.Index, Term: m.Term, At: at, Contents: struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(&head, contents), contents}}, nil
+}
+
+func (s *logSource) beginning() (*backup.State, error) {
+	for index := uint64(1); ; index++ {
+		e, err := s.Entry(index)
+		if err != nil {
+			return nil, err
+		}
+		if e.At != 0 {
+			return &backup.State{At: e.At, Contents: io.NopCloser(bytes.NewReader(nil))}, nil
+		}
+	}
+}
+
+// readEntry reads the log entry with the given index.
+type readEntry func(index uint64, into *raft.Log) error
+
+// withSkips returns a reader that marks the skipped requests in the entries of read.
+func withSkips(
+	read readEntry, skipped func(term, index uint64) []int, table *command.Table,
+) readEntry {
+	return func(index uint64, e *raft.Log) error {
+		err := read(index, e)
+		if err == nil {
+			e.Data, err = raftfsm.MarkSkipped(table.ByName, e.Data, skipped(e.Term, e.Index))
+		}
+		return err
+	}
+}

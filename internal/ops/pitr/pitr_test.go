@@ -1,0 +1,49 @@
+package pitr
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/ops/backup"
+)
+
+// slowStore is a store that lists nothing before it answers.
+type slowStore struct {
+	backup.Store
+	answers chan struct{}
+}
+
+func (s *slowStore) List(context.Context, string, func(string, int64)) error {
+	<-s.answers
+	return nil
+}
+
+// Pruning runs in the background, so a slow backup target does not delay saving the log.
+func TestPruneDoesNotBlock(t *testing.T) {
+	c := config.Default()
+	c.Backup.Keep = time.Millisecond
+	s := NewScheduler(SchedulerConfig{Settings: config.NewSettings(c), Log: slog.New(slog.DiscardHandler)})
+	slow := &slowStore{answers: make(chan struct{})}
+	s.prune(t.Context(), &backup.Writer{Store: slow, Cluster: "c"})
+	close(slow.answers)
+	s.old <- struct{}{} // waits for the background goroutine
+}
+
+// A copy of a cluster that was restored to try it out saves beside the real one, with the same past. Whose
+// keys a restore gets is for the operator to say.
+func TestACopyOfAClusterIsNotTakenForIt(t *testing.T) {
+	all := []backup.Backup{{Cluster: "c", From: 10, To: 90}, {Cluster: "c.copy", From: 50, To: 95}, {Cluster: "c.next", From: 100, To: 200}}
+	for _, c := range []struct {
+		at   int64
+		id   string
+		want string
+	}{{20, "", "c"}, {60, "", ""}, {99, "c", ""}, {60, "c", "c"}, {60, "c.copy", "c.copy"}, {150, "", "c.next"}, {300, "c", "c.next"}} {
+		p := Target{At: time.UnixMilli(c.at), Cluster: c.id}
+		if b, err := p.choose(all); (err != nil) != (c.want == "") || err == nil && b.Cluster != c.want {
+			t.Errorf("at %d of %q: got %+v, %v, want %q", c.at, c.id, b, err, c.want)
+		}
+	}
+}
