@@ -43,8 +43,11 @@ func (n *fileOwner) configure(t *testing.T, lines ...string) {
 	}
 }
 
+// encryptedNode is a node whose encryption keys change between starts.
+type encryptedNode struct{ *fileOwner }
+
 // serve runs the node until use has returned.
-func (n *fileOwner) serve(t *testing.T, use func(c *testkit.Client)) {
+func (n encryptedNode) serve(t *testing.T, use func(c *testkit.Client)) {
 	t.Helper()
 	n.Start()
 	testkit.Eventually(t, formLimit, "a master", func() error {
@@ -58,7 +61,7 @@ func (n *fileOwner) serve(t *testing.T, use func(c *testkit.Client)) {
 }
 
 // refuses starts the node and wants it to stop with this text in its log.
-func (n *fileOwner) refuses(t *testing.T, text string) {
+func (n encryptedNode) refuses(t *testing.T, text string) {
 	t.Helper()
 	n.Start()
 	if code := n.WaitExit(formLimit); code == 0 || !n.LogContains(text) {
@@ -67,7 +70,7 @@ func (n *fileOwner) refuses(t *testing.T, text string) {
 }
 
 // rekey runs "holdfast rekey" and wants this report.
-func (n *fileOwner) rekey(t *testing.T, report string, args ...string) {
+func (n encryptedNode) rekey(t *testing.T, report string, args ...string) {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), append([]string{"rekey", n.conf}, args...)...).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), report) {
@@ -76,7 +79,7 @@ func (n *fileOwner) rekey(t *testing.T, report string, args ...string) {
 }
 
 // shows reports whether the token can be read in the node's directory, which is for its owner only.
-func (n *fileOwner) shows(t *testing.T, token string) (found bool) {
+func (n encryptedNode) shows(t *testing.T, token string) (found bool) {
 	t.Helper()
 	eachFile(t, n.dir, func(_ string, text []byte) { found = found || bytes.Contains(text, []byte(token)) })
 	err := filepath.WalkDir(n.dir, func(path string, e fs.DirEntry, err error) error {
@@ -110,7 +113,7 @@ func newKeyFile(t testing.TB) string {
 // loses nothing.
 func TestFilesAreEncryptedLater(t *testing.T) {
 	besideOthers(t)
-	n, token := newFileOwner(t), "token"+rand.Text()
+	n, token := encryptedNode{newFileOwner(t)}, "token"+rand.Text()
 	has := func(c *testkit.Client) {
 		if got := c.MustDo(t, "GET", "session"); string(got.Text) != token {
 			t.Errorf("the session is %v", got)

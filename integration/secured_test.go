@@ -84,8 +84,8 @@ func webappUsers(t testing.TB) string {
 	return lines + "\n"
 }
 
-// usersAreLimited checks what the users of a web application may do.
-func (s *scenario) usersAreLimited(t testing.TB, as credentials) {
+// checkUserPermissions checks what the users of a web application may do.
+func checkUserPermissions(t testing.TB, s *scenario, as credentials) {
 	t.Helper()
 	lines := webappUsers(t)
 	as.data, as.sentinel = userOf(t, lines, "user webapp"), userOf(t, lines, "sentinel-acl-user lookup")
@@ -178,7 +178,7 @@ func TestSecuredSetupOfREADMEServesAnotherHost(t *testing.T) {
 		t.Errorf("README's redis-cli answers %q", out)
 	}
 	throughABastion(t, at, d.operator)
-	s.usersAreLimited(t, d.application)
+	checkUserPermissions(t, s, d.application)
 	s.enter(t, libraries, s.system.sentinels(), d.application)
 
 	bare := d.application
@@ -201,7 +201,7 @@ func TestSecuredSetupOfREADMEServesAnotherHost(t *testing.T) {
 	s.enter(t, libraries, s.system.sentinels(), bare)
 
 	s.scene(t, s.crash)
-	s.replaceCertificates(t, at)
+	replaceCertificates(t, s, at)
 	s.scene(t, s.handOver)
 	s.close(t)
 	for _, c := range s.clients {
@@ -259,7 +259,7 @@ func forwardPort(t testing.TB, near, far string) {
 
 // replaceCertificates makes another authority and new certificates at a desk, copies them as README
 // says, and waits until every port shows its new one. The clients know the old authority only.
-func (s *scenario) replaceCertificates(t testing.TB, at *desk) {
+func replaceCertificates(t testing.TB, s *scenario, at *desk) {
 	t.Helper()
 	before := map[string]string{}
 	for _, m := range s.system.machines {

@@ -163,7 +163,7 @@ func TestQuestionsDuringAnElection(t *testing.T) {
 }
 
 func questionsDuringAnElection(t testing.TB, s *liveSystem) {
-	at := s.wholeAgain(t)
+	at := wholeAgain(t, s)
 	s.machines[at].kill()
 	const patience = time.Second // four election timeouts
 	limit := testkit.Now() + wholeLimit
@@ -194,7 +194,7 @@ func questionsDuringAnElection(t testing.TB, s *liveSystem) {
 }
 
 // wholeAgain starts the machines that do not run, and waits until the system is whole.
-func (s *liveSystem) wholeAgain(t testing.TB) int {
+func wholeAgain(t testing.TB, s *liveSystem) int {
 	t.Helper()
 	for _, m := range s.machines {
 		if !m.running() {
@@ -214,14 +214,14 @@ func TestKilledReplicaIsDisconnectedAtOnce(t *testing.T) {
 	}
 	s := startHoldfast(t)
 	testkit.Tries(t, pick(6, 1), func(t testing.TB) {
-		at := s.wholeAgain(t)
+		at := wholeAgain(t, s)
 		victim := s.machines[(at+1)%3]
 		victim.kill()
 		const soon = 100 * time.Millisecond // far below the election timeout of 250 ms
 		ctx, cancel := withLimit(t, soon)
 		defer cancel()
 		for _, m := range []*machine{s.machines[at], s.machines[(at+2)%3]} {
-			if err := testkit.Poll(ctx, func() error { return m.showsDisconnected(victim) }); err != nil {
+			if err := testkit.Poll(ctx, func() error { return showsDisconnected(m, victim) }); err != nil {
 				t.Errorf("%v after the kill: %v", soon, err)
 			}
 		}
@@ -229,7 +229,7 @@ func TestKilledReplicaIsDisconnectedAtOnce(t *testing.T) {
 }
 
 // showsDisconnected returns an error unless the Sentinel shows the replica as disconnected.
-func (m *machine) showsDisconnected(replica *machine) error {
+func showsDisconnected(m *machine, replica *machine) error {
 	r, err := m.askSentinel("REPLICAS")
 	if err != nil {
 		return err

@@ -231,7 +231,7 @@ func TestTranscriptsOfClients(t *testing.T) {
 		}
 	}
 	for _, tr := range transcripts {
-		for _, addr := range s.ports(tr.port, at) {
+		for _, addr := range portsOf(s, tr.port, at) {
 			t.Run(tr.client+"/"+tr.port, func(t *testing.T) {
 				tr.play(t, addr, e, false)
 				tr.play(t, addr, e, true)
@@ -240,8 +240,8 @@ func TestTranscriptsOfClients(t *testing.T) {
 	}
 }
 
-// ports returns the addresses of one kind of port.
-func (s *liveSystem) ports(kind string, master int) (list []string) {
+// portsOf returns the addresses of one kind of port.
+func portsOf(s *liveSystem, kind string, master int) (list []string) {
 	for i, m := range s.machines {
 		switch {
 		case kind == "sentinel":
