@@ -1,0 +1,201 @@
+package compat_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/clientlib"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/workload"
+)
+
+// P1, P8: an Express application stores the sessions of its users with express-session,
+// connect-redis and ioredis in Sentinel mode. The master is killed twice. Nobody is logged out, no
+// acknowledged write is lost, and pages fail for less than 2 s each time.
+func TestExpressKeepsUsersLoggedIn(t *testing.T) {
+	harness.Parallel(t)
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { expressUnderKills(t, try) })
+}
+
+// startExpress starts the application on a cluster and waits until all users are logged in.
+func startExpress(t testing.TB, c *testkit.Cluster) *clientlib.Program {
+	t.Helper()
+	job := clientlib.StartProgram(t, "node/job.js", "--users", strconv.Itoa(clientlib.ExpressUsers), "--sentinels", strings.Join(c.Sentinels(), ","))
+	var in struct{ Users int }
+	job.Await(t, "loggedIn", time.Minute, &in)
+	return job
+}
+
+// longestPage is how long a page may take, and how long pages may fail. The short form runs beside other
+// tests.
+var longestPage = harness.Pick(time.Minute, 2*time.Second)
+
+// expressUnderKills reports lost sessions to always, and everything else to t.
+func expressUnderKills(always, t testing.TB) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	job := startExpress(t, c)
+	for range 2 {
+		time.Sleep(1500 * time.Millisecond)
+		node := c.Nodes[c.WaitMaster(harness.Timeout)]
+		node.Kill9()
+		time.Sleep(2500 * time.Millisecond)
+		node.Start()
+		c.WaitWhole(harness.Timeout)
+	}
+	time.Sleep(time.Second)
+	var seen clientlib.ExpressReport
+	job.Finish(t, &seen)
+	t.Logf("%d pages, %d failed, outages %v ms, slowest page %d ms, errors %v", seen.Pages, seen.Failed, seen.Outages, seen.Slowest, seen.Errors)
+	seen.CheckSessions(always)
+	if seen.StillLoggedIn != clientlib.ExpressUsers {
+		t.Errorf("%d of %d users are still logged in", seen.StillLoggedIn, clientlib.ExpressUsers)
+	}
+	for _, ms := range append(seen.Outages, seen.Slowest) {
+		if time.Duration(ms)*time.Millisecond >= longestPage {
+			t.Errorf("an outage or page of %d ms, want below %v", ms, longestPage)
+		}
+	}
+	if seen.Pages < harness.Pick(2, 10)*clientlib.ExpressUsers {
+		t.Errorf("only %d pages were served", seen.Pages)
+	}
+}
+
+// P8: no page of the application fails while all nodes are restarted one after the other.
+func TestExpressServesOverARollingRestart(t *testing.T) {
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { expressOverRestarts(t, try) })
+}
+
+// expressOverRestarts reports lost sessions to always, and everything else to t, because an
+// unexpected election makes pages fail.
+func expressOverRestarts(always, t testing.TB) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	job := startExpress(t, c)
+	for range harness.Pick(1, 5) {
+		for _, node := range c.Nodes {
+			time.Sleep(300 * time.Millisecond)
+			if code := node.Term(20 * time.Second); code != 0 {
+				t.Errorf("%s ended with code %d", node.ID, code)
+			}
+			node.Start()
+			c.WaitWhole(harness.Timeout)
+		}
+	}
+	time.Sleep(time.Second)
+	var seen clientlib.ExpressReport
+	job.Finish(t, &seen)
+	t.Logf("%d pages, %d failed, slowest page %d ms, errors %v", seen.Pages, seen.Failed, seen.Slowest, seen.Errors)
+	seen.CheckSessions(always)
+	if seen.Failed > 0 || seen.StillLoggedIn != clientlib.ExpressUsers {
+		t.Errorf("pages went wrong: %+v", seen)
+	}
+	if seen.Pages < 2*clientlib.ExpressUsers {
+		t.Errorf("only %d pages were served", seen.Pages)
+	}
+}
+
+// report is the report of a library's writers.
+type report struct {
+	Acknowledged, WrongReads, LongestGap int
+	Failures                             map[string]int
+	Workers                              []struct {
+		Key    string
+		Tried  int
+		Failed []int
+	}
+}
+
+// verify reports every acknowledged write that is missing.
+func (r *report) verify(t testing.TB, c harness.Doer) {
+	t.Helper()
+	for _, w := range r.Workers {
+		failed := map[int]bool{}
+		for _, n := range w.Failed {
+			failed[n] = true
+		}
+		for n, value := range workload.ReadAll(t, c, w.Key+":", w.Tried) {
+			if value != strconv.Itoa(n) && (!failed[n] || value != "") {
+				t.Errorf("acknowledged write %s:%d is lost: its key holds %q", w.Key, n, value)
+			}
+		}
+	}
+	if r.WrongReads > 0 {
+		t.Errorf("%d reads did not show what had just been written", r.WrongReads)
+	}
+}
+
+// P1, P8: every client library finds the master through the three Sentinel ports, follows a
+// failover, and loses no acknowledged write. limit allows for the library's own pauses. The short form has two
+// of them: TestEveryClientKeepsWorking has all.
+func TestLibrariesFollowTheMaster(t *testing.T) {
+	harness.Parallel(t)
+	libraries := []struct {
+		name, path string
+		args       []string
+		limit      time.Duration
+	}{
+		{"ioredis5", "node/ioredis.js", nil, 2 * time.Second},
+		{"redis-py", "python/writers.py", nil, 2 * time.Second},
+		{"ioredis6", "node/ioredis.js", []string{"--version", "6"}, 2 * time.Second},
+		{"node-redis5", "node-redis5/writers.js", nil, 5 * time.Second},
+		{"node-redis6", "node-redis6/writers.js", nil, 5 * time.Second},
+	}
+	libraries = libraries[:harness.Pick(2, len(libraries))]
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	sentinels := strings.Join(c.Sentinels(), ",")
+	for _, l := range libraries {
+		t.Run(l.name, func(t *testing.T) {
+			try := 0
+			testkit.Tries(t, harness.Attempts(), func(once testing.TB) {
+				try++ // different keys in each attempt
+				args := append(slices.Clone(l.args), "--sentinels", sentinels, "--prefix", fmt.Sprint(l.name, ":", try))
+				done := writeOverAKill(once, c, clientlib.StartProgram(once, l.path, args...))
+				once.Logf("%d writes acknowledged, longest gap %d ms, failures %v", done.Acknowledged, done.LongestGap, done.Failures)
+				done.verify(t, harness.NewRetryClient(once, c))
+				if gap := time.Duration(done.LongestGap) * time.Millisecond; gap > harness.Pick(longestPage, l.limit) {
+					once.Errorf("longest time without a successful write is %v, want at most %v", gap, l.limit)
+				}
+			})
+		})
+	}
+}
+
+// writeOverAKill kills the master and starts it again while a program writes, and returns the
+// program's report.
+func writeOverAKill(t testing.TB, c *testkit.Cluster, p *clientlib.Program) (done report) {
+	t.Helper()
+	acknowledged := func() int {
+		var now report
+		if text := p.Last("second"); text != nil {
+			_ = json.Unmarshal(text, &now)
+		}
+		return now.Acknowledged
+	}
+	more := func(than int) func() error {
+		return func() error {
+			n := acknowledged()
+			return testkit.Check(n > than && p.Running(), "%d writes acknowledged: %s", n, p.Tail(500))
+		}
+	}
+	testkit.Eventually(t, harness.Timeout, "first writes", more(50))
+	node := c.Nodes[c.WaitMaster(harness.Timeout)]
+	node.Kill9()
+	defer func() { // also for the next one, if this one fails
+		if !node.Running() {
+			node.Start()
+		}
+		c.WaitWhole(harness.Timeout)
+	}()
+	testkit.Eventually(t, harness.Timeout, "writes after the kill", more(acknowledged()+100))
+	node.Start()
+	c.WaitWhole(harness.Timeout)
+	p.Finish(t, &done)
+	return done
+}

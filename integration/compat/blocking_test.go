@@ -1,0 +1,267 @@
+package compat_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/clientlib"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// queues are the lists of these tests.
+var queues = []string{"jobs:0", "jobs:1"}
+
+// waits has a new client of a node send a command that waits for elements, and returns when it
+// does.
+func waits(t testing.TB, n *testkit.Node, args ...string) *testkit.Client {
+	t.Helper()
+	c := testkit.MustDial(t, n.Addr())
+	id := strconv.FormatInt(c.MustDo(t, "CLIENT", "ID").Int(), 10)
+	if err := c.Send(args...); err != nil {
+		t.Fatal(err)
+	}
+	other := testkit.MustDial(t, n.Addr())
+	testkit.Eventually(t, harness.Timeout, "the client waits", func() error {
+		line := string(other.MustDo(t, "CLIENT", "LIST", "ID", id).Text)
+		return testkit.Check(strings.Contains(line, "flags=b"), "%s", line)
+	})
+	return c
+}
+
+// Clients wait at all nodes in one queue: the first one is served first.
+func TestClientsOfAllNodesWaitInOneQueue(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	at := c.WaitWhole(harness.Timeout)
+	producer := testkit.MustDial(t, c.Nodes[at].Addr())
+	var waiting []*testkit.Client
+	for i := range 9 {
+		waiting = append(waiting, waits(t, c.Nodes[i%3], "BLPOP", "none", queues[0], "0"))
+	}
+	for i, p := range waiting {
+		producer.MustDo(t, "RPUSH", queues[0], strconv.Itoa(i))
+		if r, err := p.Read(); err != nil || len(r.Elems) != 2 || string(r.Elems[1].Text) != strconv.Itoa(i) {
+			t.Errorf("client %d got %s: %v", i, r, err)
+		}
+	}
+
+	replica := c.Nodes[(at+1)%3]
+	began := testkit.Now()
+	slow := testkit.MustDial(t, replica.Addr())
+	if r := slow.MustDo(t, "BLPOP", queues[0], "0.3"); r.Elems != nil || testkit.Now()-began < 300*time.Millisecond {
+		t.Errorf("after %v: %s", testkit.Now()-began, r)
+	}
+}
+
+// Jobs pushed after a forwarding replica was killed do not go to the workers that were blocked on it.
+// The first push races with the master noticing the closed connection, as it does in Redis.
+func TestWorkersOfAKilledReplicaTakeNoJobs(t *testing.T) {
+	harness.Parallel(t)
+	testkit.Tries(t, 3, func(t testing.TB) {
+		const workers = 20
+		c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+		at := c.WaitWhole(harness.Timeout)
+		producer, replica := testkit.MustDial(t, c.Nodes[at].Addr()), c.Nodes[(at+1)%3]
+		for range workers {
+			waits(t, replica, "BRPOP", queues[0], "0")
+		}
+		survivor := waits(t, c.Nodes[(at+2)%3], "BRPOP", queues[0], "0")
+		replica.Kill9()
+		for i := range workers + 1 {
+			producer.MustDo(t, "LPUSH", queues[0], strconv.Itoa(i))
+		}
+		if n := producer.MustDo(t, "LLEN", queues[0]).Int(); n != workers {
+			t.Errorf("%d jobs are left, want %d", n, workers)
+		}
+		if r, err := survivor.Read(); err != nil || len(r.Elems) != 2 {
+			t.Errorf("the worker on the other replica got %s, %v", r, err)
+		}
+	})
+}
+
+// Changing the cluster secret replaces the connections between nodes. Workers stay blocked.
+func TestWorkersStayBlockedThroughASecretChange(t *testing.T) {
+	harness.Parallel(t)
+	testkit.Tries(t, 3, func(t testing.TB) { // an unexpected election unblocks them
+		c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+		at := c.WaitWhole(harness.Timeout)
+		producer := testkit.MustDial(t, c.Nodes[at].Addr())
+		worker := waits(t, c.Nodes[(at+1)%3], "BRPOP", queues[0], "0")
+		producer.MustDo(t, "RAFT", "SECRET", "another-secret-for-this-test")
+		producer.MustDo(t, "LPUSH", queues[0], "job")
+		if r, err := worker.Read(); err != nil || len(r.Elems) != 2 {
+			t.Errorf("the worker got %s, %v", r, err)
+		}
+	})
+}
+
+// consumers take the elements of the queues and remember them.
+type consumers struct {
+	mu     sync.Mutex
+	taken  map[string]int // how often, by element
+	closed int            // connections that ended without a reply
+	stop   atomic.Bool
+	wait   sync.WaitGroup
+}
+
+func (s *consumers) take(element string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.taken[element]++
+}
+
+// plain is a consumer at one node that repeats nothing.
+func (s *consumers) plain(addr string) {
+	p := &harness.NodeClient{Addr: addr}
+	defer p.Close()
+	for !s.stop.Load() {
+		r, outcome, err := p.Do("BLPOP", queues[0], queues[1], "1")
+		if err != nil {
+			if outcome == testkit.Unknown {
+				s.mu.Lock()
+				s.closed++
+				s.mu.Unlock()
+			}
+			time.Sleep(harness.RetryPause)
+			continue
+		}
+		if len(r.Elems) == 2 {
+			s.take(string(r.Elems[1].Text))
+		}
+	}
+}
+
+// goRedis is a consumer with that library. It returns what failed for the application.
+func (s *consumers) goRedis(client *redis.Client) (failures []error) {
+	for !s.stop.Load() {
+		r, err := client.BLPop(context.Background(), time.Second, queues...).Result()
+		switch {
+		case err == nil:
+			s.take(r[1])
+		case !errors.Is(err, redis.Nil):
+			failures = append(failures, err)
+			time.Sleep(harness.RetryPause)
+		}
+	}
+	return failures
+}
+
+// P1, P5, P8: consumers at all nodes, some with client libraries, take the elements of queues while
+// the mastership is handed over, or the master is killed. Each element goes to one of them at most.
+// With a handover all arrive and go-redis has no failure. After a kill an element may be lost with
+// the connection to which it went.
+func TestQueuesThroughChangesOfTheMaster(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c.WaitWhole(harness.Timeout)
+	lost, closed, failures := throughQueues(t, c, "handover", func() {
+		old := c.Nodes[c.WaitWhole(harness.Timeout)]
+		harness.RetryWhileMaster(t, c, old, func() error {
+			_, err := harness.Query(old, "FAILOVER")
+			return err
+		})
+	})
+	t.Logf("%d connections ended", closed)
+	if len(lost) > 0 || len(failures) > 0 {
+		t.Errorf("lost %v; go-redis failed: %v", lost, failures)
+	}
+
+	lost, closed, failures = throughQueues(t, c, "kill", func() {
+		old := c.Nodes[c.WaitWhole(harness.Timeout)]
+		old.Kill9()
+		c.WaitMaster(harness.Timeout)
+		old.Start()
+	})
+	t.Logf("lost %v, %d connections ended, go-redis failed: %v", lost, closed, failures)
+	if len(lost) > closed+libraryConsumers {
+		t.Errorf("%d elements were lost with %d connections", len(lost), closed+libraryConsumers)
+	}
+}
+
+// libraryConsumers is how many consumers use libraries: three each.
+const libraryConsumers = 6
+
+// throughQueues has elements, whose names begin with name, go through the queues while disrupt
+// runs. It returns those that were acknowledged and did not arrive, how many connections ended
+// without a reply, and the failures of go-redis.
+func throughQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (lost []string, closed int, failures []error) {
+	t.Helper()
+	s := &consumers{taken: map[string]int{}}
+	python := clientlib.StartProgram(t, "python/consumers.py", append([]string{"--sentinels", strings.Join(c.Sentinels(), ","), "--queues"}, queues...)...)
+	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: testkit.MasterName, SentinelAddrs: c.Sentinels()})
+	defer client.Close()
+	for i := range 12 {
+		s.wait.Go(func() { s.plain(c.Nodes[i%3].Addr()) })
+	}
+	var mu sync.Mutex
+	for range 3 {
+		s.wait.Go(func() {
+			failed := s.goRedis(client)
+			mu.Lock()
+			defer mu.Unlock()
+			failures = append(failures, failed...)
+		})
+	}
+	python.Await(t, "started", harness.Timeout, &struct{}{})
+
+	var ended atomic.Bool
+	acknowledged, refused := map[string]bool{}, map[string]bool{}
+	var producer sync.WaitGroup
+	producer.Go(func() {
+		f := testkit.NewFollower(c.Sentinels(), time.Second)
+		defer f.Close()
+		for i := 0; !ended.Load(); i++ {
+			if err := f.Connect(); err != nil {
+				time.Sleep(harness.RetryPause)
+				continue
+			}
+			element := fmt.Sprintf("%s-%d", name, i)
+			_, outcome, err := f.Do("RPUSH", queues[i%2], element)
+			acknowledged[element], refused[element] = err == nil, err != nil && outcome == testkit.Refused
+			time.Sleep(time.Millisecond)
+		}
+	})
+	time.Sleep(500 * time.Millisecond) // the usual case, before and after
+	disrupt()
+	c.WaitWhole(harness.Timeout)
+	time.Sleep(500 * time.Millisecond)
+	ended.Store(true)
+	producer.Wait()
+	s.stop.Store(true)
+	s.wait.Wait()
+	var report struct{ Taken, Errors []string }
+	python.Finish(t, &report)
+	for _, element := range report.Taken {
+		s.take(element)
+	}
+	t.Logf("%d elements, %d by redis-py, whose errors were %v", len(acknowledged), len(report.Taken), report.Errors)
+
+	left := harness.DialMaster(t, c)
+	for _, queue := range queues {
+		for _, element := range left.MustDo(t, "LRANGE", queue, "0", "-1").Strings() {
+			s.take(element)
+		}
+		left.MustDo(t, "DEL", queue)
+	}
+	for element, n := range s.taken {
+		if n > 1 || refused[element] {
+			t.Errorf("%s was taken %d times; refused: %v", element, n, refused[element])
+		}
+	}
+	for element, ok := range acknowledged {
+		if ok && s.taken[element] == 0 {
+			lost = append(lost, element)
+		}
+	}
+	return lost, s.closed, failures
+}

@@ -1,0 +1,75 @@
+package compat_test
+
+import (
+	"flag"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/clientlib"
+	"github.com/holdfast/holdfast/internal/testkit/deployment"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// writeOutages makes the long form write its table into docs/clients.md.
+var writeOutages = flag.Bool("write-outages", false, "write the table of outages into docs/clients.md")
+
+// onlyClients selects clients.
+var onlyClients = flag.String("clients", "", "regular expression: run only clients whose names match")
+
+// P1, P8: every client library finds the master with three Sentinel addresses, of which one is
+// dead, and with different passwords on both ports. It writes, reads, and finds replicas. It goes
+// on after the master was killed, after its Sentinel was killed, after a handover, and after a time
+// without a majority. No acknowledged increment is lost, and outages are not longer than the
+// library's own pauses.
+func TestEveryClientKeepsWorking(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	only := regexp.MustCompile(*onlyClients)
+	var groups []clientlib.Batch
+	for _, b := range clientlib.Batches {
+		b.Libraries = slices.DeleteFunc(slices.Clone(b.Libraries), func(l clientlib.Library) bool { return !only.MatchString(l.Name) })
+		if len(b.Libraries) > 0 {
+			b.Libraries = clientlib.Build(t, b.Libraries)
+			groups = append(groups, b)
+		}
+	}
+	table := &clientlib.OutageTable{}
+	played := make([]clientlib.Scenario, len(groups))
+	t.Run("Holdfast", func(t *testing.T) {
+		for i, b := range groups {
+			t.Run(b.Name, func(t *testing.T) {
+				harness.Parallel(t)
+				s := &played[i]
+				testkit.Tries(t, harness.Pick(2, 1), func(try testing.TB) {
+					*s = clientlib.Scenario{T: t, System: deployment.StartHoldfast(try)}
+					s.Run(try, b.Libraries)
+				})
+				for _, c := range s.Clients {
+					s.CheckClient(t, c)
+				}
+			})
+		}
+	})
+	for i := range played {
+		table.Add(t, &played[i])
+	}
+	if harness.Long() {
+		for _, b := range groups {
+			t.Run(b.Name+" with the real Redis", func(t *testing.T) {
+				s := &clientlib.Scenario{T: t, System: deployment.StartRedis(t)}
+				s.Run(t, b.Libraries)
+				table.Add(t, s)
+			})
+		}
+	}
+	t.Logf("%s", table)
+	if harness.Long() && !t.Failed() {
+		table.CompareWithRedis(t)
+		if *writeOutages {
+			table.WriteToDocs(t)
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package compat_test
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/clientlib"
+	"github.com/holdfast/holdfast/internal/testkit/deployment"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// clusterLibraries use the cluster modes of client libraries, with the addresses of
+// cluster-client-port.
+var clusterLibraries = []clientlib.Library{
+	{
+		Name: "go-redis ClusterClient", Version: "9.23.0", Dir: "go/goredis", Args: []string{"cluster"},
+		FailureReason: "up to a second after a dead node has come back, it repeats the error of its last dial instead of connecting",
+	},
+	// It sends no READONLY to the addresses that it was given, so that these send its reads to the master.
+	{Name: "rueidis, cluster", Version: "1.0.79", Dir: "go/rueidis", Args: []string{"cluster"}, ReadsNearest: true},
+	{Name: "ioredis Cluster", Version: "5.11.1", Dir: "node", Args: []string{"cluster-story.js", "ioredis"}},
+	{Name: "node-redis createCluster", Version: "6.3.1", Dir: "node-redis6", Args: []string{"cluster.js"}},
+	{
+		Name: "redis-py RedisCluster", Version: "4.3.4", Dir: "python", Args: []string{"redis_py_cluster.py"},
+		MaxOutage: 4 * time.Second, OutageReason: "tries a dead node five times, 0.25 s apart",
+	},
+	{Name: "phpredis RedisCluster", Version: "5.3.7", Dir: "php", Args: []string{"phpredis_cluster.php"}},
+}
+
+// P1, P8: the cluster modes of six libraries go on when the master is killed, and when it moves by plan.
+// No acknowledged increment is lost. In a planned move none fails, and none is executed twice.
+func TestClusterClientsKeepWorking(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	libraries := clientlib.Build(t, clusterLibraries)
+	s := &clientlib.Scenario{}
+	testkit.Tries(t, harness.Pick(2, 1), func(try testing.TB) {
+		first := testkit.Ports(try)
+		s = &clientlib.Scenario{T: t, System: deployment.StartHoldfastWith(try, func(i int) []string {
+			return []string{"--cluster-client-port", strconv.Itoa(first + i)}
+		})}
+		defer s.CheckLosses()
+		nodes := []string{testkit.Loopback(first), testkit.Loopback(first + 1), testkit.Loopback(first + 2)}
+		s.StartClients(try, libraries, nodes, deployment.DefaultCredentials)
+		s.WaitRecovered(try, testkit.Now())
+		for _, c := range s.Clients {
+			testkit.Tries(try, 3, func(t testing.TB) { s.CheckReplicaReads(t, c) })
+		}
+		s.RunStep(try, s.Crash)
+		s.RunStep(try, s.HandOver)
+		s.RunStep(try, s.StopMaster)
+		s.Finish(try)
+	})
+	for _, c := range s.Clients {
+		s.CheckClient(t, c)
+		for i, p := range s.Phases {
+			if (p.Name == clientlib.PhaseHandover || p.Name == clientlib.PhaseStop) && c.Repeated(p.From, s.PhaseEnd(i)) {
+				t.Errorf("%s: an increment was executed twice although the master moved by plan", c.Name)
+			}
+		}
+		t.Logf("%s%s", c.Name, s.Describe(c))
+	}
+}

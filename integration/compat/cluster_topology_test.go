@@ -1,0 +1,325 @@
+package compat_test
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/deployment"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// shard is a Redis Cluster of one shard: the master first, then its replicas.
+type shard struct {
+	addrs []string
+	names *strings.Replacer // gives ids and ports the same names on every system
+}
+
+// startRealShard starts three redis-server as a Redis Cluster whose first node has all slots.
+func startRealShard(t testing.TB) *shard {
+	t.Helper()
+	const bus = 8 // where in the block of ports those of the bus begin
+	first := testkit.Ports(t)
+	var nodes []*testkit.Client
+	var addrs []string
+	for i := range 3 {
+		text := fmt.Sprintf("port %d\nbind 127.0.0.1\ndir %%s\nsave \"\"\ncluster-enabled yes\ncluster-port %d\ncluster-node-timeout 2000\nrepl-diskless-sync-delay 0\n",
+			first+i, first+bus+i)
+		deployment.NewRedisProcess(t, "redis-server", i, text).Start()
+		addr := testkit.Loopback(first + i)
+		testkit.Eventually(t, deployment.HealthyTimeout, addr+" answers", func() error {
+			_, err := testkit.Role(addr)
+			return err
+		})
+		addrs, nodes = append(addrs, addr), append(nodes, testkit.MustDial(t, addr))
+	}
+	nodes[0].MustDo(t, "CLUSTER", "ADDSLOTSRANGE", "0", "16383")
+	master := string(nodes[0].MustDo(t, "CLUSTER", "MYID").Text)
+	for _, c := range nodes[1:] {
+		c.MustDo(t, "CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(first), strconv.Itoa(first+bus))
+		testkit.Eventually(t, deployment.HealthyTimeout, "a replica knows the master", func() error {
+			_, err := c.Do("CLUSTER", "REPLICATE", master)
+			return err
+		})
+	}
+	return newShard(t, addrs)
+}
+
+// startShard starts three nodes with ports for clients of Redis Cluster, and further flags.
+func startShard(t testing.TB, flags ...string) *shard {
+	t.Helper()
+	first := testkit.Ports(t)
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: flags, NodeArgs: func(i int) []string {
+		return []string{"--cluster-client-port", strconv.Itoa(first + i)}
+	}})
+	master := c.WaitWhole(deployment.HealthyTimeout)
+	addrs := []string{testkit.Loopback(first + master)}
+	for i := range c.Nodes {
+		if i != master {
+			addrs = append(addrs, testkit.Loopback(first+i))
+		}
+	}
+	return newShard(t, addrs)
+}
+
+// newShard waits until all nodes show each other as healthy, with something written.
+func newShard(t testing.TB, addrs []string) *shard {
+	t.Helper()
+	var names []string
+	for i, addr := range addrs {
+		c := testkit.MustDial(t, addr)
+		names = append(names, string(c.MustDo(t, "CLUSTER", "MYID").Text), fmt.Sprintf("node%d", i))
+		testkit.Eventually(t, deployment.HealthyTimeout, addr+" shows all nodes", func() error {
+			if _, err := testkit.MustDial(t, addrs[0]).Do("SET", "{foo}", "1"); err != nil {
+				return err
+			}
+			slots, err := c.Do("CLUSTER", "SLOTS")
+			if err != nil {
+				return err
+			}
+			shards, err := c.Do("CLUSTER", "SHARDS")
+			if err != nil {
+				return err
+			}
+			links, err := c.Do("CLUSTER", "LINKS") // one from each other node, and one to it
+			return errors.Join(err, testkit.Check(len(slots.Elems) == 1 && len(slots.Elems[0].Elems) == 2+len(addrs) &&
+				strings.Count(shards.String(), "online") == len(addrs) && len(links.Elems) == 2*(len(addrs)-1),
+				"SLOTS %v, SHARDS %v, LINKS %v", slots, shards, links))
+		})
+	}
+	for i, addr := range addrs {
+		_, port, _ := strings.Cut(addr, ":")
+		names = append(names, port, fmt.Sprintf("port%d", i))
+	}
+	return &shard{addrs, strings.NewReplacer(names...)}
+}
+
+// varying are the parts of replies that depend on time and on the system.
+var varying = []struct {
+	pattern *regexp.Regexp
+	shown   string
+}{
+	{regexp.MustCompile(`replication-offset" :[1-9]\d*`), `replication-offset" :N`},
+	{regexp.MustCompile(`create-time" :[1-9]\d*`), `create-time" :N`},
+	{regexp.MustCompile(`(send-buffer-\w+)" :\d+`), `$1" :N`},
+	{regexp.MustCompile(`"rw?"`), `"r"`},
+	{regexp.MustCompile(`@\d+`), `@bus`},
+	{regexp.MustCompile(`( 0| [1-9]\d{12})( 0| [1-9]\d{12}) \d+ connected`), ` pinged answered epoch connected`},
+	{regexp.MustCompile(`cluster_stats_messages_(ping|pong|meet|fail|publish|update|auth-req|auth-ack|mfstart|module|publishshard)_\w+:\d+\\r\\n`), ``},
+	{regexp.MustCompile(`(cluster_stats_messages_\w+|cluster_current_epoch|cluster_my_epoch):\d+`), `$1:N`},
+	{regexp.MustCompile(`"version" \$"[\d.]+"`), `"version"`},
+	{regexp.MustCompile(`"id" :\d+`), `"id"`},
+}
+
+// ask returns the reply of a node in a form that two systems share. Nodes have no order.
+func (s *shard) ask(t testing.TB, c *testkit.Client, call ...string) string {
+	t.Helper()
+	r, err := c.Do(call...)
+	if refused := testkit.ReplyError(""); err != nil && !errors.As(err, &refused) {
+		t.Fatalf("%s: %v", call, err)
+	}
+	text := s.unordered(r).String()
+	for _, v := range varying {
+		text = v.pattern.ReplaceAllString(text, v.shown)
+	}
+	return text
+}
+
+// unordered gives the nodes their names. It sorts the lines of texts, arrays of texts, and the arrays
+// within an array.
+func (s *shard) unordered(r testkit.Reply) testkit.Reply {
+	lines := strings.SplitAfter(strings.TrimPrefix(s.names.Replace(string(r.Text)), "txt:"), "\n")
+	slices.Sort(lines)
+	r.Text = []byte(strings.Join(lines, ""))
+	var texts, nested []int // their places
+	for i := range r.Elems {
+		r.Elems[i] = s.unordered(r.Elems[i])
+		switch {
+		case len(r.Elems[i].Elems) > 0:
+			nested = append(nested, i)
+		case r.Elems[i].Type == '$':
+			texts = append(texts, i)
+		}
+	}
+	if r.Type == '*' && len(texts) == len(r.Elems) {
+		sortAt(r.Elems, texts)
+	}
+	if r.Type == '*' && len(texts) == 0 {
+		sortAt(r.Elems, nested)
+	}
+	return r
+}
+
+// sortAt sorts the elements at some places.
+func sortAt(elems []testkit.Reply, places []int) {
+	var list []testkit.Reply
+	for _, i := range places {
+		list = append(list, elems[i])
+	}
+	slices.SortFunc(list, func(a, b testkit.Reply) int { return strings.Compare(a.String(), b.String()) })
+	for n, i := range places {
+		elems[i] = list[n]
+	}
+}
+
+// clusterCalls are sent to the master and to a replica of both systems, in this order. %0 is the id of
+// the master, and %1 that of a replica.
+var clusterCalls = strings.Split(strings.TrimSpace(`
+CLUSTER SLOTS
+CLUSTER SHARDS
+CLUSTER NODES
+CLUSTER INFO
+CLUSTER LINKS
+CLUSTER MYID
+CLUSTER REPLICAS %0
+CLUSTER SLAVES %0
+CLUSTER REPLICAS %1
+CLUSTER REPLICAS nobody
+CLUSTER COUNT-FAILURE-REPORTS %1
+CLUSTER COUNT-FAILURE-REPORTS nobody
+CLUSTER KEYSLOT foo{bar}
+CLUSTER COUNTKEYSINSLOT 12182
+CLUSTER COUNTKEYSINSLOT 16384
+CLUSTER COUNTKEYSINSLOT x
+CLUSTER GETKEYSINSLOT 12182 10
+CLUSTER GETKEYSINSLOT 12182 0
+CLUSTER GETKEYSINSLOT 12182 -1
+CLUSTER NOSUCH
+CLUSTER SLOTS x
+HELLO
+ASKING
+INFO cluster
+GET foo
+SET foo 1
+MGET foo bar
+MGET {foo}1 {foo}2
+MSET foo 1 bar 2
+EXISTS foo bar
+SELECT 0
+SELECT 1
+SELECT 17
+SELECT x
+SWAPDB 0 1
+MOVE {foo}x 1
+COPY {foo}x {foo}y DB 1
+COPY {foo}x {foo}y DB 0
+SORT {foo}l BY w_*
+SORT {foo}l BY nosort
+SORT {foo}l GET #
+ZUNIONSTORE {foo}z 2 {foo}a bar
+RENAME foo bar
+WATCH foo bar
+WATCH {foo}w
+UNWATCH
+MULTI
+SET {foo}1 1
+SET {foo}2 1
+EXEC
+MULTI
+SET foo 1
+SET bar 1
+EXEC
+EXEC
+MULTI
+MGET foo bar
+EXEC
+MULTI
+GET foo
+GET bar
+NOSUCH
+EXEC
+READONLY
+GET {foo}
+SET foo 1
+MGET foo bar
+MULTI
+GET {foo}
+EXEC
+MULTI
+GET {foo}
+SET {foo} 1
+EXEC
+READWRITE
+GET {foo}
+SPUBLISH foo x
+PUBSUB SHARDNUMSUB foo
+SSUBSCRIBE foo bar
+FLUSHALL x
+`), "\n")
+
+// P8: clients find the same topology, the same redirections and the same refusals as in a real Redis
+// Cluster with one shard, field by field.
+func TestOneShardLooksLikeRedisCluster(t *testing.T) {
+	harness.Parallel(t)
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	systems := [2]*shard{startRealShard(t), startShard(t)}
+	for _, proto := range []string{"2", "3"} {
+		for at, role := range []string{"master", "replica"} {
+			var clients [2]*testkit.Client
+			var ids [2]*strings.Replacer
+			for i, s := range systems {
+				clients[i] = testkit.MustDial(t, s.addrs[at])
+				clients[i].MustDo(t, "HELLO", proto)
+				ids[i] = strings.NewReplacer("%0", s.id(t, 0), "%1", s.id(t, 1))
+			}
+			for _, call := range clusterCalls {
+				want := systems[0].ask(t, clients[0], strings.Fields(ids[0].Replace(call))...)
+				if got := systems[1].ask(t, clients[1], strings.Fields(ids[1].Replace(call))...); got != want {
+					t.Errorf("RESP%s, %s, %s:\n got %s\nwant %s", proto, role, call, got, want)
+				}
+			}
+		}
+	}
+}
+
+// id is the id of a node.
+func (s *shard) id(t testing.TB, i int) string {
+	t.Helper()
+	return string(testkit.MustDial(t, s.addrs[i]).MustDo(t, "CLUSTER", "MYID").Text)
+}
+
+// clusterScripts touch keys that they do not declare.
+var clusterScripts = []string{
+	"return redis.call('set', KEYS[1], '1')",
+	"return redis.call('set', 'bar', '1')",
+	"redis.call('set', 'foo', '1') return redis.call('set', 'bar', '1')",
+	"#!lua\nredis.call('set', 'foo', '1') return redis.call('set', 'bar', '1')",
+	"#!lua\nreturn redis.call('set', 'bar', '1')",
+	"#!lua flags=allow-cross-slot-keys\nredis.call('set', 'foo', '1') return redis.call('set', 'bar', '1')",
+	"#!lua flags=no-cluster\nreturn 1",
+	"return redis.call('mget', 'foo', 'bar')",
+	"return redis.pcall('mget', 'foo', 'bar')",
+	"return redis.call('select', 0)",
+	"return redis.call('select', 1)",
+	"return redis.call('swapdb', 0, 1)",
+	"return redis.call('move', 'foo', 1)",
+	"return redis.call('sort', 'foo', 'by', 'w_*')",
+}
+
+// Every key that a script touches passes the same refusals as in a real Redis Cluster, also within
+// transactions, and on a replica that forwards to the master.
+func TestScriptsOfClusterClientsUseOneSlot(t *testing.T) {
+	harness.Parallel(t)
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	genuine, ours := startRealShard(t), startShard(t, "--replica-mode", "forward")
+	want := testkit.MustDial(t, genuine.addrs[0])
+	for _, addr := range ours.addrs[:2] {
+		got := testkit.MustDial(t, addr)
+		for _, script := range clusterScripts {
+			for _, call := range [][]string{{"EVAL", script, "1", "foo"}, {"EVAL", script, "2", "foo", "bar"}, {"MULTI"}, {"EVAL", script, "1", "foo"}, {"EXEC"}} {
+				if a, b := ours.ask(t, got, call...), genuine.ask(t, want, call...); a != b {
+					t.Errorf("%s, %q:\n got %s\nwant %s", addr, call, a, b)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,52 @@
+package compat_test
+
+import (
+	"fmt"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/internal/testkit/differential"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// P1, P2: one node, and the master of three, answer random commands as redis-server does, in both
+// protocols, and have equal data afterwards. Most of the time they wait, so the long form has several of
+// each at once.
+func TestRandomCommandsOverSockets(t *testing.T) {
+	harness.Parallel(t)
+	t.Logf("to have the same commands again: -args -dice %d", *differential.Seed)
+	for _, clusters := range []struct{ size, count, rounds int }{{1, harness.Pick(1, 6), harness.Pick(60, 1250)}, {3, harness.Pick(1, 2), harness.Pick(40, 1250)}} {
+		for i := range clusters.count {
+			t.Run(fmt.Sprintf("%d nodes/%d", clusters.size, i), func(t *testing.T) {
+				if harness.Long() {
+					t.Parallel()
+				}
+				answersAsRedis(t, clusters.size, clusters.rounds, dice.New(*differential.Seed+uint64(10*i+clusters.size)))
+			})
+		}
+	}
+}
+
+func answersAsRedis(t *testing.T, size, rounds int, d dice.Dice) {
+	t.Helper()
+	server, c := differential.StartRedis(t), harness.StartCluster(t, testkit.ClusterOptions{Size: size})
+	began := time.Now()
+	round, differences := 0, 0
+	for ; round < rounds && differences < 10; round++ {
+		commands, proto := d.Commands(differential.CommandsPerRound), 2+round%2
+		testkit.Tries(t, 3, func(try testing.TB) { // a busy machine may have elections
+			p := differential.Pair{Holdfast: harness.DialMaster(try, c), Redis: testkit.MustDial(try, server.Addr())}
+			p.Do(try, []string{"HELLO", strconv.Itoa(proto)})
+			if p.Diff(try, commands) == "" {
+				return
+			}
+			differences++
+			commands = dice.Shrink(commands, func(c [][]string) bool { return p.Diff(try, c) != "" })
+			t.Errorf("round %d, RESP%d:\n%s%s", round, proto, dice.Text(commands), p.Diff(try, commands))
+		})
+	}
+	t.Logf("%d commands in %s", round*differential.CommandsPerRound, time.Since(began).Round(time.Second))
+}

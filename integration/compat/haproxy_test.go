@@ -1,0 +1,116 @@
+package compat_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/deployment"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/workload"
+)
+
+// documentedProxy returns the HAProxy configuration of docs/clients.md for the system, and the
+// address where HAProxy listens.
+func documentedProxy(t testing.TB, s *deployment.System) (config, addr string) {
+	t.Helper()
+	text, err := os.ReadFile(harness.RepoPath("docs/clients.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, config, _ = strings.Cut(string(text), "```haproxy\n")
+	config, _, _ = strings.Cut(config, "```")
+	addr = testkit.Loopback(testkit.Ports(t))
+	changes := []string{"127.0.0.1:6379", addr, "PASSWORD", deployment.DataPassword}
+	for i, m := range s.Machines {
+		changes = append(changes, fmt.Sprintf("10.0.0.%d:6379", i+1), m.Data)
+	}
+	for i := 0; i < len(changes); i += 2 {
+		if strings.Count(config, changes[i]) != 1 {
+			t.Fatalf("the settings for HAProxy in docs/clients.md have %s not once:\n%s", changes[i], config)
+		}
+	}
+	return strings.NewReplacer(changes...).Replace(config), addr
+}
+
+// startProxy starts HAProxy with a configuration.
+func startProxy(t testing.TB, config string) {
+	t.Helper()
+	dir := t.TempDir()
+	path := filepath.Join(dir, "haproxy.cfg")
+	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	testkit.NewProcess(t, testkit.Command{Name: "haproxy", Path: "haproxy", Args: []string{"-db", "-f", path}, Dir: dir}).Start()
+}
+
+// knowsMaster waits until HAProxy sends every connection to the master. At first it regards all
+// servers as healthy and uses them in turn.
+func knowsMaster(t testing.TB, addr string) {
+	t.Helper()
+	testkit.Eventually(t, harness.Timeout, "HAProxy knows the master", func() error {
+		const twiceRound = 6
+		for range twiceRound {
+			c, err := testkit.Dial(addr, time.Second)
+			if err != nil {
+				return err
+			}
+			replies, err := c.Pipeline([]string{"AUTH", deployment.DataPassword}, []string{"ROLE"})
+			_ = c.Close() // it only asked
+			if err != nil || len(replies[1].Elems) == 0 || string(replies[1].Elems[0].Text) != "master" {
+				return fmt.Errorf("it leads to %v (%v)", replies, err) //nolint:errorlint // err may be nil
+			}
+		}
+		return nil
+	})
+}
+
+// P1, P8: clients behind HAProxy go on after a handover and after the master was killed, with the
+// settings of docs/clients.md, and without on-marked-down, which many people omit. They keep a
+// connection as long as it replies, even with READONLY, and lose nothing.
+func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
+	harness.Parallel(t)
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	s := deployment.StartHoldfast(t)
+	stop := make(chan struct{})
+	var wait sync.WaitGroup
+	var counters []*workload.Counter
+	for _, missing := range []string{"", "on-marked-down shutdown-sessions"} {
+		config, addr := documentedProxy(t, s)
+		startProxy(t, strings.Replace(config, missing, "", 1))
+		knowsMaster(t, addr)
+		k := &workload.Counter{Key: "without " + missing}
+		counters = append(counters, k)
+		wait.Go(func() { k.Run(t, &harness.NodeClient{Addr: addr, Password: deployment.DataPassword}, stop) })
+	}
+	goOn := func(what string) {
+		for _, k := range counters {
+			before := s.Counter(t, k.Key)
+			testkit.Eventually(t, harness.Timeout, what+": the client goes on "+k.Key, func() error {
+				now := s.Counter(t, k.Key)
+				return testkit.Check(now > before+10, "the counter is %d after %d", now, before)
+			})
+		}
+	}
+	goOn("at first")
+	s.Failover(t)
+	goOn("after a planned move")
+	at := s.WaitSettled(t)
+	s.Machines[at].Kill()
+	s.WaitMaster(t, at)
+	goOn("after a crash")
+	close(stop)
+	wait.Wait()
+	for _, k := range counters {
+		if n := s.Counter(t, k.Key); n < k.Done || n > k.Done+k.Unknown {
+			t.Errorf("%s: the counter is %d after %d acknowledged increments and %d unknown", k.Key, n, k.Done, k.Unknown)
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package compat_test
+
+import (
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// On an idle cluster replicas and caches follow each write at once.
+func TestIdleClusterIsUpToDate(t *testing.T) {
+	c := harness.StartCluster(t, testkit.ClusterOptions{NodeArgs: func(int) []string { return []string{"--dir", testkit.MemoryDir(t)} }})
+	at := c.WaitWhole(harness.Timeout)
+	replicas := []string{c.Nodes[(at+1)%3].Addr(), c.Nodes[(at+2)%3].Addr()}
+	t.Run("WAIT", func(t *testing.T) {
+		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { waitKnows(t, harness.DialMaster(t, c)) })
+	})
+	t.Run("replicas", func(t *testing.T) {
+		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { replicasFollow(t, harness.DialMaster(t, c), replicas) })
+	})
+	t.Run("caches", func(t *testing.T) {
+		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { ownWritesAreNoNews(t, c, replicas[0]) })
+	})
+}
+
+// P1: WAIT reports that an acknowledged write is on a replica. Inside EXEC it does not wait.
+func waitKnows(t testing.TB, m *testkit.Client) {
+	t.Helper()
+	for i := range 30 {
+		testkit.Pause(t.Context(), time.Duration(i)*time.Millisecond)
+		m.MustDo(t, "SET", "k", strconv.Itoa(i))
+		m.MustDo(t, "MULTI")
+		m.MustDo(t, "WAIT", "1", "0")
+		m.MustDo(t, "WAITAOF", "1", "1", "0")
+		r := m.MustDo(t, "EXEC")
+		if replicas, synced := r.Elems[0].Int(), r.Elems[1].Elems[1].Int(); replicas < 1 || synced < 1 {
+			t.Fatalf("write %d was acknowledged; WAIT counts %d replicas and WAITAOF %d", i, replicas, synced)
+		}
+	}
+}
+
+// A replica has a write after 5 ms in the median.
+func replicasFollow(t testing.TB, m *testkit.Client, replicas []string) {
+	t.Helper()
+	var took []time.Duration
+	for i := range 20 {
+		r := testkit.MustDial(t, replicas[i%2])
+		testkit.Pause(t.Context(), 20*time.Millisecond)
+		want := strconv.Itoa(i)
+		m.MustDo(t, "SET", "shown", want)
+		written := testkit.Now()
+		for string(r.MustDo(t, "GET", "shown").Text) != want {
+			if testkit.Now()-written > harness.Timeout {
+				t.Fatal("a replica never shows a write")
+			}
+		}
+		took = append(took, testkit.Now()-written)
+		_ = r.Close()
+	}
+	slices.Sort(took)
+	t.Logf("a write is shown by a replica after %v in the median, %v at worst", took[len(took)/2], took[len(took)-1])
+	if median := took[len(took)/2]; median > 5*time.Millisecond {
+		t.Errorf("replicas show a write after %v in the median", median)
+	}
+}
+
+// A client that caches reads through a forwarding node gets no message about what it had written
+// before it read. It gets one about a later write by another client.
+func ownWritesAreNoNews(t testing.TB, c *testkit.Cluster, addr string) {
+	t.Helper()
+	testkit.MustDial(t, addr).MustDo(t, "CONFIG", "SET", "replica-mode", "forward")
+	client := dialCaching(t, addr)
+	for i := range 20 {
+		want := strconv.Itoa(i)
+		if _, err := client.ask("SET", "cached", want); err != nil {
+			t.Fatal(err)
+		}
+		if err := client.get("cached"); err != nil || client.cache["cached"] != want {
+			t.Fatalf("%q after a write of %s, %v", client.cache["cached"], want, err)
+		}
+		client.settled(t, c)
+		if client.cache["cached"] != want {
+			t.Fatalf("write %d: the client gets a message that the key has changed since it was read", i)
+		}
+	}
+	harness.DialMaster(t, c).MustDo(t, "SET", "cached", "by another client")
+	client.settled(t, c)
+	if value, kept := client.cache["cached"]; kept {
+		t.Errorf("the client keeps %q, which another one has changed", value)
+	}
+}
+
+// settled waits until the client has the messages about all writes.
+func (c *cachingClient) settled(t testing.TB, of *testkit.Cluster) {
+	t.Helper()
+	harness.WaitEqualInfo(t, of, "raft_applied_index")
+	if _, err := c.ask("PING"); err != nil {
+		t.Fatal(err)
+	}
+}

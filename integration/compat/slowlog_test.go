@@ -1,0 +1,71 @@
+package compat_test
+
+import (
+	"context"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// watchWithPython prints what redis-py makes of the replies.
+const watchWithPython = `
+import redis, sys
+host, port = sys.argv[1].rsplit(":", 1)
+r = redis.Redis(host, int(port), decode_responses=True)
+entry = [e for e in r.slowlog_get(100) if "DEBUG" in str(e["command"])][0]
+print("slow", entry["duration"] >= 30000, entry["command"].decode())
+print("latest", [e[0] for e in r.execute_command("LATENCY LATEST")], r.execute_command("LATENCY HISTORY", "command")[0][1] >= 30)
+print("stats", r.info("latencystats")["latency_percentiles_usec_debug"]["p50"] >= 30000)
+with redis.Redis(host, int(port), decode_responses=True).monitor() as m:
+    r.set("session:1234567890", "abc", ex=60)
+    seen = m.next_command()
+    print("monitor", seen["db"], seen["command"])
+`
+
+// P8: redis-cli, redis-py and go-redis read what SLOWLOG, LATENCY and MONITOR answer.
+func TestLibrariesReadWhatWasSlow(t *testing.T) {
+	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--latency-monitor-threshold", "30"}})
+	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()
+	testkit.MustDial(t, addr).MustDo(t, "DEBUG", "SLEEP", "0.04")
+	_, port, _ := strings.Cut(addr, ":")
+
+	run := func(name string, args ...string) string {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
+		if err != nil {
+			t.Errorf("%s: %v\n%s", name, err, out)
+		}
+		return string(out)
+	}
+	if got := run("redis-cli", "-p", port, "SLOWLOG", "GET"); !strings.Contains(got, "SLEEP") || !strings.Contains(got, "(running 4") {
+		t.Errorf("redis-cli shows of SLOWLOG GET:\n%s", got)
+	}
+	if got := run("redis-cli", "-p", port, "LATENCY", "DOCTOR"); !strings.Contains(got, "command: 1 delays") {
+		t.Errorf("redis-cli shows of LATENCY DOCTOR:\n%s", got)
+	}
+
+	got := run("/usr/bin/python3", "-c", watchWithPython, addr) // the one that Debian's python3-redis is for
+	want := "slow True DEBUG SLEEP (4 bytes) (running "
+	if !strings.HasPrefix(got, want) || !strings.HasSuffix(got, "latest ['command'] True\nstats True\nmonitor 0 SET session:* (3 bytes) EX 60\n") {
+		t.Errorf("redis-py reads:\n%s", got)
+	}
+
+	client := redis.NewClient(&redis.Options{Addr: addr})
+	defer func() { _ = client.Close() }()
+	entries, err := client.SlowLogGet(t.Context(), 100).Result()
+	i := slices.IndexFunc(entries, func(e redis.SlowLog) bool { return e.Args[0] == "DEBUG" })
+	if err != nil || i < 0 || entries[i].Duration < 40*time.Millisecond || entries[i].ClientAddr == "" {
+		t.Errorf("go-redis reads %v, %v", entries, err)
+	}
+	if events, err := client.Latency(t.Context()).Result(); err != nil || len(events) != 1 || events[0].Name != "command" {
+		t.Errorf("go-redis reads %v, %v", events, err)
+	}
+}

@@ -1,0 +1,200 @@
+package compat_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/script"
+)
+
+// P8: the recorded commands of session libraries get the same replies as from redis-server, in both
+// protocol versions, from one node and from the master of three. Remaining times may differ a little.
+func TestTracesOfLibraries(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		c, oracle := harness.StartCluster(t, testkit.ClusterOptions{Size: size}), testkit.StartRedis(t)
+		for _, proto := range []string{"2", "3"} {
+			t.Run(fmt.Sprintf("%d nodes, RESP%s", size, proto), func(t *testing.T) { traces(t, c, oracle, proto) })
+		}
+	}
+}
+
+// traces runs all traces on a cluster and on redis-server.
+func traces(t *testing.T, c *testkit.Cluster, oracle *testkit.Redis, proto string) {
+	t.Helper()
+	files, err := filepath.Glob(harness.RepoPath("integration/testdata/traces/*.txt"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no traces: %v", err)
+	}
+	for _, file := range files {
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			// On a busy machine more time than allowed may pass between the two servers.
+			testkit.Tries(t, 3, func(t testing.TB) {
+				want, got := newReplay(oracle.Addr(), proto), newReplay(harness.MasterAddr(c), proto)
+				t.Cleanup(want.close)
+				t.Cleanup(got.close)
+				compareTraces(t, string(text), want, got)
+			})
+		})
+	}
+}
+
+// compareTraces runs a trace on both servers and reports the differences.
+func compareTraces(t testing.TB, text string, want, got *replay) {
+	t.Helper()
+	want.do(t, "", []string{"FLUSHALL"})
+	got.do(t, "", []string{"FLUSHALL"})
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		conn, command, _ := strings.Cut(line, " ")
+		args, err := script.Words(command)
+		if err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+		theirs, ours := want.do(t, conn, args), got.do(t, conn, args)
+		if why := differ(strings.ToLower(args[0]), args, theirs, ours); why != "" {
+			t.Errorf("%s: got %v, want %v (%s)", command, ours, theirs, why)
+		}
+	}
+}
+
+// replay sends the commands of a trace over the same number of connections.
+type replay struct {
+	addr  string
+	proto string // in which the connections begin
+	conns map[string]*testkit.Client
+}
+
+func newReplay(addr, proto string) *replay {
+	return &replay{addr: addr, proto: proto, conns: map[string]*testkit.Client{}}
+}
+
+func (r *replay) close() {
+	for _, c := range r.conns {
+		_ = c.Close()
+	}
+}
+
+// do sends a command on the connection with that name. A closed connection counts as a reply of
+// type 0.
+func (r *replay) do(t testing.TB, conn string, args []string) testkit.Reply {
+	t.Helper()
+	c, ok := r.conns[conn]
+	if !ok {
+		c = testkit.MustDial(t, r.addr)
+		c.MustDo(t, "HELLO", r.proto)
+		r.conns[conn] = c
+	}
+	reply, err := c.Do(args...)
+	var answer testkit.ReplyError
+	if err != nil && !errors.As(err, &answer) {
+		if !errors.Is(err, io.EOF) {
+			t.Errorf("%v: %v", args, err)
+		}
+		return testkit.Reply{}
+	}
+	return reply
+}
+
+// differ returns the difference between two replies to the same command, "" if there is none.
+func differ(name string, args []string, want, got testkit.Reply) string {
+	switch name {
+	case "info", "time", "wait": // redis-server has no replicas
+		if want.Type == got.Type && len(want.Elems) == len(got.Elems) {
+			return ""
+		}
+		return "type"
+	case "hello", "role":
+		if want.Type == '-' {
+			break
+		}
+		want, got = shape(want), shape(got)
+	case "client":
+		// Options of CLIENT may succeed that are newer than OracleVersion.
+		if strings.HasPrefix(string(want.Text), "ERR unknown subcommand") && len(got.Text) > 0 {
+			return ""
+		}
+	case "scan":
+		if len(want.Elems) == 2 && len(got.Elems) == 2 && args[1] != "0" {
+			return "" // a cursor that nobody gave out: anything but an error will do
+		}
+	}
+	if dice.Outcome(args, want) == dice.Outcome(args, got) || timed(name) && near(want, got) {
+		return ""
+	}
+	return "reply"
+}
+
+// shape returns the part of a reply that must not differ: the keys of a map, the first element of a
+// list.
+func shape(r testkit.Reply) testkit.Reply {
+	out := testkit.Reply{Type: r.Type}
+	for i, e := range r.Elems {
+		if e.Type == '$' && i%2 == 0 {
+			out.Elems = append(out.Elems, e)
+		}
+	}
+	return out
+}
+
+// timed reports whether a command's reply may contain a remaining time.
+func timed(name string) bool {
+	return slices.Contains([]string{"ttl", "pttl", "expiretime", "pexpiretime", "exec"}, name)
+}
+
+// near reports whether two replies are equal except for times that differ by less than two seconds.
+func near(a, b testkit.Reply) bool {
+	if a.Type != b.Type || len(a.Elems) != len(b.Elems) {
+		return false
+	}
+	if a.Type == ':' {
+		apart := a.Int() - b.Int()
+		return apart == 0 || max(apart, -apart) < 2000 && a.Int() > 0 && b.Int() > 0
+	}
+	for i := range a.Elems {
+		if !near(a.Elems[i], b.Elems[i]) {
+			return false
+		}
+	}
+	return len(a.Elems) > 0 || a.String() == b.String()
+}
+
+// The comparison of traces finds differences, and tolerates only those of time.
+func TestTraceComparison(t *testing.T) {
+	number := func(n string) testkit.Reply { return testkit.Reply{Type: ':', Text: []byte(n)} }
+	list := func(e ...testkit.Reply) testkit.Reply { return testkit.Reply{Type: '*', Elems: e} }
+	cases := []struct {
+		name      string
+		want, got testkit.Reply
+		equal     bool
+	}{
+		{"incr", number("1"), number("2"), false},
+		{"pttl", number("1000"), number("990"), true},
+		{"pttl", number("1000"), number("9000"), false},
+		{"ttl", number("-1"), number("-2"), false},
+		{"ttl", number("-1"), number("1"), false},
+		{"exec", list(number("50"), number("1")), list(number("49"), number("1")), true},
+		{"exec", list(number("50")), list(number("49"), number("1")), false},
+		{"keys", list(number("1"), number("2")), list(number("2"), number("1")), true},
+		{"mget", list(number("1"), number("2")), list(number("2"), number("1")), false},
+	}
+	for _, k := range cases {
+		if got := differ(k.name, []string{k.name}, k.want, k.got) == ""; got != k.equal {
+			t.Errorf("%s: %v and %v are equal: %v, want %v", k.name, k.want, k.got, got, k.equal)
+		}
+	}
+}

@@ -1,0 +1,237 @@
+package durability_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// shiftWall makes a node's wall clock run ahead of the machine's. The node may be stopped.
+func shiftWall(t testing.TB, n *testkit.Node, ahead time.Duration) {
+	t.Helper()
+	if err := os.MkdirAll(n.DataDir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(n.DataDir, "faults.json")
+	plan := fmt.Sprintf(`{"wall_offset_ms":%d}`, ahead.Milliseconds())
+	if err := os.WriteFile(file+".new", []byte(plan), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(file+".new", file); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// wantGauge waits until a metric is within 1 of the wanted value.
+func wantGauge(t testing.TB, n *testkit.Node, name string, want float64) {
+	t.Helper()
+	testkit.Eventually(t, 15*time.Second, n.ID+" has "+name, func() error {
+		got, err := harness.Metric(t, n, name)
+		return errors.Join(err, testkit.Check(got > want-1 && got < want+1, "%s is %v, want %v", name, got, want))
+	})
+}
+
+// wantWarning waits until a node has logged a warning about another node's wall clock, or about its
+// own.
+func wantWarning(t testing.TB, by *testkit.Node, of string) {
+	t.Helper()
+	testkit.Eventually(t, 15*time.Second, by.ID+" warns of the clock of "+of, func() error {
+		text, err := os.ReadFile(by.LogFile())
+		if err != nil {
+			return err
+		}
+		for line := range strings.Lines(string(text)) {
+			if strings.Contains(line, "far from cluster time") && strings.Contains(line, of) {
+				return nil
+			}
+		}
+		return errors.New("it has not")
+	})
+}
+
+// wantTrueTime checks that TIME is the time of this machine.
+func wantTrueTime(t testing.TB, c *testkit.Cluster) {
+	t.Helper()
+	const most = 250 * time.Millisecond
+	m := harness.NewRetryClient(t, c)
+	off, _ := timeOff(func() (testkit.Reply, error) { return m.MustDo(t, "TIME"), nil })
+	if off.Abs() > most {
+		t.Errorf("TIME is %v from the right time", off)
+	}
+}
+
+// timeOff returns the smallest possible error of a reply to TIME, which was made at some instant
+// between request and reply.
+func timeOff(ask func() (testkit.Reply, error)) (time.Duration, error) {
+	before := time.Now()
+	at, err := ask()
+	after := time.Now()
+	if err != nil {
+		return 0, err
+	}
+	seconds, _ := strconv.ParseInt(string(at.Elems[0].Text), 10, 64)
+	micros, _ := strconv.ParseInt(string(at.Elems[1].Text), 10, 64)
+	shown := time.Unix(seconds, micros*1000)
+	return max(shown.Sub(after), min(shown.Sub(before), 0)), nil
+}
+
+// becomeMaster kills masters until the given node is master.
+func becomeMaster(t testing.TB, c *testkit.Cluster, i int) {
+	t.Helper()
+	for range 20 {
+		now := c.WaitWhole(harness.Timeout)
+		if now == i {
+			return
+		}
+		c.Nodes[now].Kill9()
+		c.WaitMaster(harness.Timeout)
+		c.Nodes[now].Start()
+	}
+	t.Fatalf("%s is not elected", c.Nodes[i].ID)
+}
+
+// observed runs act while it watches keys on the master until all of them should be gone. It
+// reports like watchDeadlines.
+func observed(always, t testing.TB, c *testkit.Cluster, spans []lifeSpan, act func()) {
+	t.Helper()
+	var stop atomic.Bool
+	var wait sync.WaitGroup
+	defer func() {
+		stop.Store(true)
+		wait.Wait()
+	}()
+	wait.Go(func() { watchDeadlines(always, t, &stop, reader{masterOf(c), 250 * time.Millisecond}, spans) })
+	act()
+	for _, s := range spans {
+		time.Sleep(s.latest + time.Second - testkit.Now())
+	}
+}
+
+// P4: under a master whose wall clock has always been wrong by an hour, sessions expire on time,
+// those of the previous master included, and so do keys with deadlines in true time. Metrics and
+// warnings report the clock.
+func TestMasterWithAWrongWallClock(t *testing.T) {
+	harness.Parallel(t)
+	for _, off := range []time.Duration{time.Hour, -time.Hour} {
+		t.Run(off.String(), func(t *testing.T) {
+			harness.Parallel(t)
+			testkit.Tries(t, harness.Attempts(), func(try testing.TB) { masterOff(t, try, off) })
+		})
+	}
+}
+
+func masterOff(always, t testing.TB, off time.Duration) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	c := testkit.NewCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	shiftWall(t, c.Nodes[0], off)
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.WaitWhole(harness.Timeout)
+	wantTrueTime(t, c)
+	spans := spread(t, c, harness.Pick(50, 500), 6*time.Second, 14*time.Second)
+	observed(always, t, c, spans, func() {
+		becomeMaster(t, c, 0)
+		wantTrueTime(t, c)
+		wantGauge(t, c.Nodes[0], "holdfast_clock_skew_seconds", off.Seconds())
+		wantGauge(t, c.Nodes[1], `holdfast_peer_clock_skew_seconds{peer="n1"}`, off.Seconds())
+		wantGauge(t, c.Nodes[1], "holdfast_clock_skew_seconds", 0)
+		wantWarning(t, c.Nodes[0], "n1")
+	})
+	own := spread(t, c, 40, time.Second, 3*time.Second)
+	observed(always, t, c, own, func() {})
+	wantGauge(t, c.Nodes[0], "holdfast_clock_steps_total", 0)
+}
+
+// P4: when the wall clocks of all nodes jump by an hour, forward and back, one after the other, no
+// deadline changes.
+func TestStepsOfWallClocksMoveNoDeadline(t *testing.T) {
+	harness.Parallel(t)
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { stepWallClocks(t, try) })
+}
+
+func stepWallClocks(always, t testing.TB) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	hold := harness.Pick(time.Second, 10*time.Second)
+	spans := spread(t, c, 120, time.Second, 8*hold)
+	observed(always, t, c, spans, func() {
+		for _, n := range c.Nodes {
+			for _, off := range []time.Duration{time.Hour, -time.Hour, 0} {
+				shiftWall(t, n, off)
+				time.Sleep(hold)
+				wantTrueTime(t, c)
+			}
+		}
+	})
+	for _, n := range c.Nodes {
+		wantWarning(t, n, n.ID)
+		wantGauge(t, n, "holdfast_clock_steps_total", 0)
+		wantGauge(t, n, "holdfast_clock_agreement", 1)
+	}
+}
+
+// P4: after a restart of all nodes cluster time follows the median of their wall clocks, whichever
+// node is master. One clock that is wrong by an hour has no effect.
+func TestRestartOfAllFollowsTheMedian(t *testing.T) {
+	harness.Parallel(t)
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { restartAll(t, try) })
+}
+
+func restartAll(always, t testing.TB) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	for _, off := range []time.Duration{time.Hour, -time.Hour} {
+		spans := spread(t, c, harness.Pick(20, 200), 7*time.Second, 12*time.Second)
+		for _, n := range c.Nodes {
+			n.Kill9()
+		}
+		shiftWall(t, c.Nodes[0], off)
+		time.Sleep(2 * time.Second)
+		c.Nodes[0].Start()
+		time.Sleep(400 * time.Millisecond) // so that it is usually the first to ask for votes
+		for _, n := range c.Nodes[1:] {
+			n.Start()
+		}
+		t.Logf("the master after the restart is %s", c.Nodes[c.WaitWhole(harness.Timeout)].ID)
+		wantTrueTime(t, c)
+		observed(always, t, c, spans, func() {})
+		shiftWall(t, c.Nodes[0], 0)
+	}
+}
+
+// P4: when a majority of wall clocks agrees for a minute, cluster time jumps forward to it, with a
+// warning and a metric.
+func TestAgreedStepIsFollowedAfterAMinute(t *testing.T) {
+	if !harness.Long() {
+		t.Skip("takes more than a minute")
+	}
+	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	i := c.WaitWhole(harness.Timeout)
+	for _, n := range c.Nodes[:2] {
+		shiftWall(t, n, 10*time.Second)
+	}
+	time.Sleep(50 * time.Second)
+	wantTrueTime(t, c)
+	time.Sleep(15 * time.Second)
+	wantGauge(t, c.Nodes[2], "holdfast_clock_skew_seconds", -10)
+	wantGauge(t, c.Nodes[0], "holdfast_clock_skew_seconds", 0)
+	wantGauge(t, c.Nodes[i], "holdfast_clock_steps_total", 1)
+	text, err := os.ReadFile(c.Nodes[i].LogFile())
+	if err != nil || !strings.Contains(string(text), "cluster time steps forward") {
+		t.Errorf("no warning, %v", err)
+	}
+}

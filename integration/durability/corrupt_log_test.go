@@ -1,0 +1,75 @@
+package durability_test
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// P1, P6: a byte changes in the log of a replica that is down. The node stops at its next start
+// with a message that says where the damage is, and can be repaired as docs/runbook.md describes.
+func TestDamagedLogStopsTheNode(t *testing.T) {
+	harness.Parallel(t)
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	m := harness.NewRetryClient(t, c)
+	m.MustDo(t, "SET", "role", "GUEST")
+	m.MustDo(t, "SET", "other", "v")
+	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
+	damaged := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
+	damaged.Kill9()
+	changeLog(t, damaged.DataDir, "GUEST", "ADMIN")
+	harness.ExpectStartupFailure(t, damaged, "damaged data")
+	if damaged.LogContains("ADMIN") {
+		t.Error("the log shows what the entry holds")
+	}
+
+	if err := os.RemoveAll(damaged.DataDir); err != nil { // the runbook
+		t.Fatal(err)
+	}
+	damaged.Start()
+	c.WaitWhole(harness.Timeout)
+	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
+	client, err := testkit.Dial(damaged.Addr(), time.Second)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	testkit.Eventually(t, harness.Timeout, "the value is there", func() error {
+		r, err := client.Do("GET", "role")
+		if err != nil {
+			return err
+		}
+		return testkit.Check(string(r.Text) == "GUEST", "role is %q", r.Text)
+	})
+}
+
+// changeLog replaces a word in the log of a stopped node.
+func changeLog(t testing.TB, dataDir, from, to string) {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join(dataDir, "raft", "wal", "*.wal"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !bytes.Contains(text, []byte(from)) {
+			continue
+		}
+		if err := os.WriteFile(path, bytes.ReplaceAll(text, []byte(from), []byte(to)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	t.Fatalf("%q is not in the log", from)
+}

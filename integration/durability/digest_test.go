@@ -1,0 +1,84 @@
+package durability_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// P6: if one bit changes in the memory of a node, master or replica, that node stops at the next
+// checkpoint with a message and an exit code above 0. The others go on. After a restart it has the
+// state of the log.
+func TestFlippedBitStopsTheNode(t *testing.T) {
+	harness.Parallel(t)
+	const every = 200
+	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--digest-every", fmt.Sprint(every)}})
+	m := harness.NewRetryClient(t, c)
+	for _, role := range []string{"replica", "master"} {
+		t.Run(role, func(t *testing.T) {
+			odd := c.WaitWhole(harness.Timeout)
+			if role == "replica" {
+				odd = (odd + 1) % len(c.Nodes)
+			}
+			n := c.Nodes[odd]
+			m.MustDo(t, "SET", "precious", "value")
+			testkit.Eventually(t, harness.Timeout, "the value is everywhere", func() error {
+				got, err := harness.Query(n, "GET", "precious")
+				return errors.Join(err, testkit.Check(string(got.Text) == "value", "%s has %v", n.ID, got))
+			})
+			flipped := n.LogLines("faults", "flipped=true")
+			harness.InjectFaults(t, n, map[string]any{"flip": map[string]any{"db": 0, "key": "precious"}})
+			testkit.Eventually(t, 15*time.Second, "the bit is flipped", func() error {
+				return testkit.Check(n.LogLines("faults", "flipped=true") > flipped, "not yet")
+			})
+			for i := range 2 * every { // one checkpoint is passed for certain
+				m.MustDo(t, "SET", fmt.Sprint("k", i), "v")
+			}
+			if code := n.WaitExit(30 * time.Second); code == 0 {
+				t.Error("the damaged node ended as if nothing were wrong")
+			}
+			if !n.LogContains("level=ERROR", "the state of this node is damaged", "at log index") {
+				t.Errorf("it does not say why it stopped:\n%s", n.Tail(2000))
+			}
+			if err := os.Remove(filepath.Join(n.DataDir, "faults.json")); err != nil {
+				t.Fatal(err)
+			}
+			for i := range 2 * every {
+				m.MustDo(t, "SET", fmt.Sprint("k", i), "w")
+			}
+			n.Start()
+			c.WaitWhole(harness.Timeout)
+			if got := string(harness.MustQuery(t, n, "GET", "precious").Text); got != "value" {
+				t.Errorf("after its start it has %q", got)
+			}
+			agree(t, c, every)
+		})
+	}
+}
+
+// agree waits until all nodes agree at a later checkpoint.
+func agree(t testing.TB, c *testkit.Cluster, every int) {
+	t.Helper()
+	m := harness.NewRetryClient(t, c)
+	for i := range 2 * every {
+		m.MustDo(t, "SET", fmt.Sprint("k", i), "z")
+	}
+	testkit.Eventually(t, harness.Timeout, "all nodes agree", func() error {
+		var errs []error
+		for _, n := range c.Nodes {
+			r, err := harness.Query(n, "RAFT", "DIGEST")
+			if err == nil && len(r.Elems) == 8 {
+				verdict, nodes := string(r.Elems[3].Text), len(r.Elems[7].Elems)
+				err = testkit.Check(verdict == "agree" && nodes == len(c.Nodes), "%s: %s of %d nodes", n.ID, verdict, nodes)
+			}
+			errs = append(errs, err)
+		}
+		return errors.Join(errs...)
+	})
+}

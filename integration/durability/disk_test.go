@@ -1,0 +1,211 @@
+package durability_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// accepted waits until writes are accepted.
+func accepted(t testing.TB, c *testkit.Cluster, limit time.Duration) {
+	t.Helper()
+	testkit.Eventually(t, limit, "writes are taken", func() error {
+		i, err := c.FindMaster()
+		if err != nil {
+			return err
+		}
+		client, err := testkit.Dial(c.Nodes[i].Addr(), time.Second)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		r, err := client.Do("SET", "k", "v")
+		if err != nil {
+			return err
+		}
+		return testkit.Check(string(r.Text) == "OK", "a write is answered %s", r.Text)
+	})
+}
+
+// P1, P5: if most disks have less space than the mark, only writes are refused. Reads are served, keys
+// expire, and another master can be elected. When there is space again, writes are accepted. A full
+// disk of one replica changes nothing. That of the master has it hand over.
+func TestLowDisks(t *testing.T) {
+	harness.Parallel(t)
+	testkit.Tries(t, harness.Attempts(), lowDisks) // of a master that stays
+}
+
+func lowDisks(t testing.TB) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	lead := c.WaitWhole(harness.Timeout)
+	m := testkit.MustDial(t, c.Nodes[lead].Addr())
+	m.MustDo(t, "SET", "kept", "value")
+	var replicas []*testkit.Node
+	for i, n := range c.Nodes {
+		if i != lead {
+			replicas = append(replicas, n)
+		}
+	}
+
+	harness.SetFreeSpace(t, harness.CriticalSpace, replicas[0])
+	testkit.Eventually(t, 15*time.Second, "the replica sees it", func() error {
+		return testkit.Check(replicas[0].LogContains("the disk is low"), "not yet")
+	})
+	for range 20 {
+		m.MustDo(t, "SET", "k", "v")
+		testkit.Pause(t.Context(), 20*time.Millisecond)
+	}
+
+	harness.SetFreeSpace(t, harness.CriticalSpace, replicas[1])
+	harness.WaitWritesRejected(t, c) // two of three: no majority without one of them
+	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
+	accepted(t, c, 15*time.Second)
+
+	harness.SetFreeSpace(t, harness.LowSpace, replicas...)
+	testkit.Eventually(t, 15*time.Second, "nothing is added, by a script neither", func() error {
+		for _, args := range [][]string{{"SET", "k", "v"}, {"EVAL", "return redis.call('SET', 'k', 'v')", "0"}} {
+			if _, err := m.Do(args...); err == nil {
+				return fmt.Errorf("%q is carried out", args)
+			}
+		}
+		return nil
+	})
+	m.MustDo(t, "EVAL", "return redis.call('DEL', 'k')", "0")
+	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
+	accepted(t, c, 15*time.Second)
+
+	m.MustDo(t, "SET", "short", "v", "PX", "1500")
+	harness.SetFreeSpace(t, harness.CriticalSpace, replicas...)
+	harness.WaitWritesRejected(t, c)
+	testkit.Eventually(t, 15*time.Second, "a key expires all the same", func() error {
+		r, err := m.Do("GET", "short")
+		if err != nil {
+			return err
+		}
+		return testkit.Check(r.Null, "it is %s", r.Text)
+	})
+
+	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
+	accepted(t, c, 15*time.Second)
+	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes[lead])
+	harness.WaitNewMaster(t, c, lead) // which has space
+	accepted(t, c, 15*time.Second)
+
+	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes...)
+	harness.WaitWritesRejected(t, c)
+	lead = c.WaitMaster(harness.Timeout)
+	c.Nodes[lead].Kill9() // an election with all disks low
+	harness.WaitWritesRejected(t, c)
+	c.Nodes[lead].Start()
+	c.WaitWhole(harness.Timeout)
+	harness.WaitWritesRejected(t, c)
+	harness.SetFreeSpace(t, harness.AmpleSpace, c.Nodes...)
+	accepted(t, c, 15*time.Second)
+	for _, n := range c.Nodes {
+		if _, err := os.Stat(filepath.Join(n.DataDir, "reserve")); err != nil {
+			t.Errorf("the reserve of %s: %v", n.ID, err)
+		}
+		if n != c.Nodes[lead] {
+			testkit.Eventually(t, 15*time.Second, n.ID+" says that it has space again", func() error {
+				return testkit.Check(n.LogContains("the disk has space again"), "not yet")
+			})
+		}
+	}
+}
+
+// P1: a node stops with a message when its disk is full in spite of the reserve. The others go on.
+// When there is space again, it can be started.
+func TestFullDiskStopsTheNode(t *testing.T) {
+	harness.Parallel(t)
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { fullDisk(t, try) })
+}
+
+// fullDisk reports lost writes to always, and everything else to t.
+func fullDisk(always, t testing.TB) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	lead := c.WaitWhole(harness.Timeout)
+	full := c.Nodes[lead]
+	testkit.MustDial(t, full.Addr()).MustDo(t, "SET", "kept", "value")
+	harness.InjectFaults(t, full, map[string]any{"free_bytes": 1 << 20})
+	testkit.Eventually(t, 15*time.Second, "it gives up its reserve", func() error {
+		_, err := os.Stat(filepath.Join(full.DataDir, "reserve"))
+		return testkit.Check(os.IsNotExist(err) && full.LogContains("the reserve is given up"), "it is there: %v", err)
+	})
+	harness.WaitWritesRejected(t, c) // it serves on
+	harness.InjectFaults(t, full, map[string]any{"free_bytes": 0, "store": "enospc"})
+	// Clients can no longer write, so a write of the cluster itself must fail.
+	sizes := []string{"2mb", "3mb"}
+	testkit.Eventually(t, harness.Timeout, "the node ends", func() error {
+		if client, err := testkit.Dial(full.Addr(), time.Second); err == nil {
+			_, _ = client.Do("CONFIG", "SET", "proto-max-bulk-len", sizes[0])
+			client.Close()
+		}
+		sizes[0], sizes[1] = sizes[1], sizes[0]
+		return testkit.Check(!full.Running(), "it runs")
+	})
+	if code := full.WaitExit(20 * time.Second); code == 0 || !full.LogContains("level=ERROR", "append to the log: no space left on device") {
+		t.Errorf("it ended with code %d and\n%s", code, full.Tail(2000))
+	}
+	accepted(t, c, 15*time.Second)
+	if err := os.Remove(filepath.Join(full.DataDir, "faults.json")); err != nil {
+		t.Fatal(err)
+	}
+	full.Start()
+	c.WaitWhole(harness.Timeout)
+	accepted(t, c, 15*time.Second)
+	if got := string(harness.MustQuery(t, full, "GET", "kept").Text); got != "value" {
+		always.Errorf("it has %q", got)
+	}
+}
+
+// P8: if the master's disk hangs, another node is master and accepts writes within 5 s, and the old
+// master has closed its clients. When the disk works again, the old master becomes a replica.
+func TestHungDiskIsReplacedWithinFiveSeconds(t *testing.T) {
+	testkit.Tries(t, harness.Attempts(), hungDisk)
+}
+
+func hungDisk(t testing.TB) {
+	t.Helper()
+	const bound = 5 * time.Second
+	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	hung := c.Nodes[c.WaitWhole(harness.Timeout)]
+	idle, writer := testkit.MustDial(t, hung.Addr()), testkit.MustDial(t, hung.Addr())
+	idle.MustDo(t, "PING")
+	harness.InjectFaults(t, hung, map[string]any{"store": "hang"})
+	testkit.Eventually(t, 15*time.Second, "the disk hangs", func() error {
+		return testkit.Check(hung.LogContains("msg=faults", "hang"), "not yet")
+	})
+	began := testkit.Now()
+	ended := make(chan time.Duration, 2)
+	for _, client := range []*testkit.Client{idle, writer} {
+		go func() {
+			if client == writer {
+				_ = client.Send("SET", "k", "hung")
+			}
+			if err := client.Closed(2 * bound); err != nil {
+				t.Error(err)
+			}
+			ended <- testkit.Now() - began
+		}()
+	}
+	accepted(t, c, bound)
+	took := testkit.Now() - began
+	if took > bound {
+		t.Errorf("a write succeeded elsewhere after %v", took)
+	}
+	for range 2 {
+		if closed := <-ended; closed > bound {
+			t.Errorf("a client of the hung node was closed after %v", closed)
+		}
+	}
+	t.Logf("a write succeeded elsewhere after %v", took)
+	harness.InjectFaults(t, hung, nil)
+	c.WaitWhole(harness.Timeout)
+}

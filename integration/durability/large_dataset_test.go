@@ -1,0 +1,72 @@
+package durability_test
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/workload"
+)
+
+// P1, P6: with a million keys of 512 bytes (fewer in the short form) a killed node serves again
+// within 15 s. A node that has missed 200,000 writes catches up and has the same data.
+func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	keys, missed := harness.Pick(75_000, 1_000_000), harness.Pick(25_000, 200_000)
+	took := workload.Fill(t, c, "key:", keys)
+	t.Logf("%d keys written in %v", keys, took.Round(time.Millisecond))
+
+	follower := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
+	testkit.Tries(t, harness.Attempts(), func(t testing.TB) {
+		follower.Kill9()
+		t.Logf("replica of %d keys ready %v after its start", keys, harness.TimeRestart(t, follower, 15*time.Second))
+	})
+
+	follower.Kill9()
+	workload.Fill(t, c, "missed:", missed)
+	t.Logf("ready %v after its start with %d writes missed", harness.TimeRestart(t, follower, harness.Pick(time.Minute, 30*time.Second)), missed)
+	c.WaitWhole(harness.Timeout)
+	sameData(t, c, keys, missed)
+
+	for _, n := range c.Nodes {
+		n.Kill9()
+	}
+	started := testkit.Now()
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.WaitWhole(time.Minute)
+	t.Logf("all three nodes together: whole %v after their start", testkit.Now()-started)
+	sameData(t, c, keys, missed)
+}
+
+// sameData checks the number of keys, and a sample of them, on all nodes.
+func sameData(t testing.TB, c *testkit.Cluster, keys, missed int) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		testkit.Eventually(t, harness.Timeout, n.ID+" has all keys", func() error {
+			got, err := harness.Query(n, "DBSIZE")
+			return errors.Join(err, testkit.Check(got.Int() == int64(keys+missed), "%d keys, want %d", got.Int(), keys+missed))
+		})
+		for range 20 {
+			sample := []string{"MGET"}
+			for range 100 {
+				key := fmt.Sprintf("key:%d", 1+rand.IntN(keys))
+				if rand.IntN(2) == 0 {
+					key = fmt.Sprintf("missed:%d", 1+rand.IntN(missed))
+				}
+				sample = append(sample, key)
+			}
+			for i, got := range harness.MustQuery(t, n, sample...).Strings() {
+				if key := sample[i+1]; got != workload.ValueOf(key) {
+					t.Fatalf("%s: %s holds %.40q …", n.ID, key, got)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package durability_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// P1: a node with a small disk accepts the same 16 MB repeatedly, more than the log could hold,
+// because the log is truncated in time. The data is there after a kill.
+func TestSmallVolumeGoesOn(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	const (
+		volume = 256 << 20
+		size   = 128 << 10
+		keys   = 128
+		writes = volume / size / 2
+	)
+	c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1})
+	n := c.Nodes[0]
+	testkit.Mount(t, n.DataDir, volume)
+	n.Start()
+	m := harness.DialMaster(t, c)
+	value := strings.Repeat("x", size)
+	for i := range writes {
+		m.MustDo(t, "SET", fmt.Sprintf("key:%d", i%keys), value)
+	}
+	m.MustDo(t, "SET", "last", "value")
+	n.Kill9()
+	n.Start()
+	if got := harness.DialMaster(t, c).MustDo(t, "GET", "last"); string(got.Text) != "value" {
+		t.Errorf("after a kill it has %v", got)
+	}
+	harness.DialMaster(t, c).MustDo(t, "SET", "last", "another")
+}

@@ -1,0 +1,280 @@
+package failover_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/differential"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/script"
+	"github.com/holdfast/holdfast/internal/testkit/workload"
+)
+
+// A replica in replica-mode forward replies to all commands like the master, in both protocol
+// versions, except for commands about the node itself.
+func TestScriptsThroughAReplica(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--enable-debug-command", "yes", "--replica-mode", "forward"}})
+	replica := func() string { return c.Nodes[(c.WaitWhole(harness.Timeout)+1)%len(c.Nodes)].Addr() }
+	aboutNodes := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"} // ROLE and HELLO name the role
+	// A replica sends invalidation messages when it applies a change, which may be after the reply,
+	// and does not know which client has made it.
+	aboutNodes = append(aboutNodes, "tracking2", "tracking3", "tracking_own")
+	for _, path := range differential.ScriptPaths(t) {
+		s, err := script.Parse(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if slices.Contains(aboutNodes, s.Name) {
+			continue
+		}
+		for _, proto := range []int{2, 3} {
+			if s.Proto == 0 || s.Proto == proto {
+				t.Run(fmt.Sprintf("%s/%d", s.Name, proto), func(t *testing.T) {
+					differential.RunScript(t, s, replica, script.Options{Proto: proto})
+				})
+			}
+		}
+	}
+}
+
+// P2, P5: histories of plain clients of all three nodes are linearizable while masters are killed
+// and hand over.
+func TestForwardedHistoriesAreLinearizable(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	round := 0
+	nemesis := func() {
+		node := c.Nodes[c.WaitWhole(harness.Timeout)]
+		if round++; round%3 == 0 {
+			node.Kill9()
+			time.Sleep(1500 * time.Millisecond)
+			node.Start()
+			time.Sleep(1500 * time.Millisecond)
+			return
+		}
+		if round%3 == 1 {
+			harness.RetryWhileMaster(t, c, node, func() error {
+				_, err := harness.Query(node, "FAILOVER")
+				return err
+			})
+		} else {
+			node.Term(20 * time.Second)
+			node.Start()
+		}
+		time.Sleep(1500 * time.Millisecond)
+	}
+	workload.CheckLinearizableWith(t, c, nemesis, func(i int) workload.Client { return &harness.NodeClient{Addr: c.Nodes[i%len(c.Nodes)].Addr()} })
+}
+
+// P5, P8: during a handover no command fails of plain clients whose nodes do not stop.
+func TestHandoverUnderForwardedLoad(t *testing.T) {
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { handoverUnderForwardedLoad(t, try) })
+}
+
+// handoverUnderForwardedLoad reports increments that were lost or executed twice to always, and
+// everything else to t, because an unexpected election makes commands fail.
+func handoverUnderForwardedLoad(always, t testing.TB) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	old := c.WaitWhole(harness.Timeout)
+	stop := make(chan struct{})
+	var wait sync.WaitGroup
+	var failed sync.Map
+	for i, n := range c.Nodes {
+		if i == old {
+			continue
+		}
+		for k := range 4 {
+			wait.Go(func() {
+				p := &harness.NodeClient{Addr: n.Addr()}
+				defer p.Close()
+				key := fmt.Sprintf("forwarded:%d:%d", i, k)
+				for want := int64(1); ; want++ {
+					select {
+					case <-stop:
+						return
+					case <-time.After(2 * time.Millisecond):
+					}
+					r, _, err := p.Do("INCR", key)
+					if err == nil && r.Int() != want {
+						always.Errorf("%s: %v, want %d", key, r, want)
+					}
+					if err != nil || r.Int() != want {
+						failed.Store(key, fmt.Sprintf("%v, %v, want %d", r, err, want))
+						return
+					}
+				}
+			})
+		}
+	}
+	end := sync.OnceFunc(func() {
+		close(stop)
+		wait.Wait()
+	})
+	t.Cleanup(end)
+	time.Sleep(300 * time.Millisecond)
+	testkit.MustDial(t, c.Nodes[old].Addr()).MustDo(t, "FAILOVER")
+	testkit.Eventually(t, harness.Timeout, "another master", func() error {
+		next, err := c.FindMaster()
+		return errors.Join(err, testkit.Check(next != old, "it is the same"))
+	})
+	time.Sleep(500 * time.Millisecond)
+	end()
+	failed.Range(func(key, what any) bool {
+		t.Errorf("%v: %v", key, what)
+		return true
+	})
+}
+
+// WAIT through a replica returns the number of the master's replicas that have the writes of this
+// connection.
+func TestWaitThroughAReplica(t *testing.T) {
+	testkit.Tries(t, harness.Attempts(), waitThroughAReplica)
+}
+
+func waitThroughAReplica(t testing.TB) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	old := c.WaitWhole(harness.Timeout)
+	r := testkit.MustDial(t, c.Nodes[(old+1)%3].Addr())
+	for range 20 {
+		r.MustDo(t, "SET", "k", "v")
+		if n := r.MustDo(t, "WAIT", "2", "10000"); n.Int() != 2 {
+			t.Fatalf("WAIT answers %v", n)
+		}
+	}
+	if role := r.MustDo(t, "ROLE"); string(role.Elems[0].Text) != "slave" {
+		t.Errorf("ROLE says %v", role)
+	}
+	c.Nodes[(old+2)%3].Kill9()
+	r.MustDo(t, "SET", "k", "w")
+	testkit.Eventually(t, harness.Timeout, "WAIT counts the one replica that is left", func() error {
+		n, err := r.Do("WAIT", "2", "300")
+		return errors.Join(err, testkit.Check(n.Int() == 1, "it answers %v", n))
+	})
+}
+
+// A replica forwards large values and long pipelines completely and in order.
+func TestBigAndManyThroughAReplica(t *testing.T) {
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	try := 0
+	testkit.Tries(t, harness.Attempts(), func(once testing.TB) {
+		try++
+		bigAndMany(t, once, testkit.MustDial(once, c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3].Addr()), try)
+	})
+}
+
+// bigAndMany reports wrong replies to always, and errors that an election may cause to t.
+func bigAndMany(always, t testing.TB, r *testkit.Client, try int) {
+	t.Helper()
+	big := strings.Repeat("x", harness.Pick(3, 20)<<20)
+	r.MustDo(t, "SET", "big", big)
+	if got := r.MustDo(t, "GETEX", "big", "PERSIST"); string(got.Text) != big {
+		always.Errorf("a value of %d bytes comes back with %d", len(big), len(got.Text))
+	}
+	var commands [][]string
+	for i := range 5000 {
+		key := fmt.Sprintf("many:%d:%d", try, i%7)
+		commands = append(commands, []string{"INCR", key}, []string{"GET", key})
+	}
+	replies, err := r.Pipeline(commands...)
+	for i, reply := range replies {
+		if err := reply.Err(); err != nil {
+			t.Fatalf("reply %d is %v", i, err) // the next ones depend on it
+		}
+		if want := int64(i/14 + 1); reply.Int() != want {
+			always.Fatalf("reply %d is %v, want %d", i, reply, want)
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// P1, P5: forwarded commands are refused like those to the master: while the disks are low, writes
+// are refused and reads are served, also in transactions.
+func TestShortDisksThroughAReplica(t *testing.T) {
+	testkit.Tries(t, harness.Attempts(), shortDisksThroughAReplica) // whose master stays
+}
+
+func shortDisksThroughAReplica(t testing.TB) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
+	lead := c.WaitWhole(harness.Timeout)
+	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())
+	r.MustDo(t, "SET", "kept", "value")
+	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes[lead])
+	harness.WaitWritesRejected(t, c)
+	for _, write := range [][]string{{"SET", "k", "v"}, {"DEL", "kept"}} {
+		if _, err := r.Do(write...); err == nil || !strings.HasPrefix(err.Error(), harness.DiskFullPrefix) {
+			t.Errorf("%s: %v", write[0], err)
+		}
+	}
+	if got := r.MustDo(t, "GET", "kept"); string(got.Text) != "value" {
+		t.Errorf("GET answers %s", got.Text)
+	}
+	replies, err := r.Pipeline([]string{"MULTI"}, []string{"GET", "kept"}, []string{"GET", "none"}, []string{"EXEC"})
+	if err != nil || len(replies[3].Elems) != 2 || string(replies[3].Elems[0].Text) != "value" || !replies[3].Elems[1].Null {
+		t.Errorf("a transaction of reads: %v, %v", replies, err)
+	}
+	replies, err = r.Pipeline([]string{"MULTI"}, []string{"SET", "none", "v"}, []string{"EXEC"}, []string{"GET", "none"})
+	if err != nil || !strings.HasPrefix(string(replies[2].Text), "EXECABORT") || !replies[3].Null {
+		t.Errorf("a transaction with a write: %v, %v", replies, err)
+	}
+	harness.SetFreeSpace(t, harness.AmpleSpace, c.Nodes...)
+	testkit.Eventually(t, 15*time.Second, "writes are taken", func() error {
+		_, err := r.Do("SET", "k", "v")
+		return err
+	})
+}
+
+// CONFIG SET on a forwarding replica changes settings of the node on this node, and settings of the
+// cluster on all nodes. A wrong value is refused as on the master. Without forwarding only the
+// master changes settings of the cluster.
+func TestConfigThroughAReplica(t *testing.T) {
+	testkit.Tries(t, harness.Attempts(), configThroughAReplica) // whose master stays
+}
+
+func configThroughAReplica(t testing.TB) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	lead := c.WaitWhole(harness.Timeout)
+	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())
+	r.MustDo(t, "CONFIG", "SET", "timeout", "77", "proto-max-bulk-len", "2097152")
+	for i, n := range c.Nodes {
+		testkit.Eventually(t, harness.Timeout, n.ID+" has it", func() error {
+			r, err := harness.Query(n, "CONFIG", "GET", "proto-max-bulk-len")
+			got := r.Strings()
+			return errors.Join(err, testkit.Check(slices.Equal(got, []string{"proto-max-bulk-len", "2097152"}), "it has %v", got))
+		})
+		want := "0"
+		if i == (lead+1)%3 {
+			want = "77"
+		}
+		if got := harness.MustQuery(t, n, "CONFIG", "GET", "timeout").Strings(); got[1] != want {
+			t.Errorf("%s has timeout %s, want %s", n.ID, got[1], want)
+		}
+	}
+	if got := r.MustDo(t, "CONFIG", "GET", "proto-max-bulk-len").Strings(); got[1] != "2097152" {
+		t.Errorf("the replica shows %v", got)
+	}
+	r.MustDo(t, "CONFIG", "SET", "proto-max-bulk-len", "2097152") // the same again is no error
+	at := testkit.MustDial(t, c.Nodes[lead].Addr())
+	_, here := r.Do("CONFIG", "SET", "proto-max-bulk-len", "99999999999")
+	_, there := at.Do("CONFIG", "SET", "proto-max-bulk-len", "99999999999")
+	if here == nil || there == nil || here.Error() != there.Error() {
+		t.Errorf("a wrong value: %v, on the master %v", here, there)
+	}
+	r.MustDo(t, "CONFIG", "SET", "replica-mode", "redis")
+	testkit.Eventually(t, harness.Timeout, "the replica does not forward any more", func() error {
+		_, err := r.Do("CONFIG", "SET", "proto-max-bulk-len", "3145728")
+		return testkit.Check(err != nil && strings.Contains(err.Error(), "only the master can"), "CONFIG SET: %v", err)
+	})
+}

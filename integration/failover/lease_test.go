@@ -1,0 +1,198 @@
+package failover_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/workload"
+)
+
+// leasing returns the flags of nodes that use leases for reads.
+func leasing() []string { return []string{"--read-mode", "lease"} }
+
+// leaseOf returns the line about the lease in a node's RAFT STATUS.
+func leaseOf(n *testkit.Node) (string, error) {
+	status, err := harness.Query(n, "RAFT", "STATUS")
+	if err != nil {
+		return "", err
+	}
+	line, ok := status.Map()["lease"]
+	return string(line.Text), testkit.Check(ok, "RAFT STATUS says nothing of leases")
+}
+
+// waitLease waits until RAFT STATUS of the master has the given line about the lease, and returns
+// the master.
+func waitLease(t testing.TB, c *testkit.Cluster, want string) *testkit.Node {
+	t.Helper()
+	var n *testkit.Node
+	testkit.Eventually(t, harness.Timeout, "the master's lease is "+want, func() error {
+		n = c.Nodes[c.WaitMaster(harness.Timeout)]
+		got, err := leaseOf(n)
+		return errors.Join(err, testkit.Check(got == want, "%s says %q", n.ID, got))
+	})
+	return n
+}
+
+// P2: with read-mode lease, reads and ROLE need no round of probes. On other nodes there is no
+// lease, and RAFT STATUS and the metrics say why.
+func TestReadsUseTheLease(t *testing.T) {
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing()})
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { readWithLease(t, try, c) })
+	wantOff(t, "not-master", func() (*testkit.Node, error) {
+		i, err := c.FindMaster()
+		return c.Nodes[(i+1)%len(c.Nodes)], err
+	})
+}
+
+// readWithLease reports wrong values to always, and everything else to t.
+func readWithLease(always, t testing.TB, c *testkit.Cluster) {
+	t.Helper()
+	n := waitLease(t, c, "on")
+	r := testkit.MustDial(t, n.Addr())
+	r.MustDo(t, "SET", "key", "value")
+	used, err := harness.Metric(t, n, "holdfast_lease_confirmations_total")
+	rounds, err2 := harness.Metric(t, n, "holdfast_probe_rounds_total")
+	if err := errors.Join(err, err2); err != nil {
+		t.Fatal(err)
+	}
+	const reads = 2000
+	for range reads / 2 {
+		if got := string(r.MustDo(t, "GET", "key").Text); got != "value" {
+			always.Fatalf("got %q", got)
+		}
+		r.MustDo(t, "ROLE")
+	}
+	usedAfter, err := harness.Metric(t, n, "holdfast_lease_confirmations_total")
+	roundsAfter, err2 := harness.Metric(t, n, "holdfast_probe_rounds_total")
+	if err := errors.Join(err, err2); err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("%v of %d confirmations by the lease, %v rounds", usedAfter-used, reads, roundsAfter-rounds)
+	if usedAfter-used < reads*9/10 || roundsAfter-rounds > reads/5 {
+		t.Errorf("%v confirmations by the lease and %v rounds for %d reads", usedAfter-used, roundsAfter-rounds, reads)
+	}
+	for _, o := range c.Nodes {
+		if got, err := leaseOf(o); o != n && (err != nil || got != "off: this node is not the master") {
+			t.Errorf("%s says %q, %v", o.ID, got, err)
+		}
+	}
+}
+
+// wantOff waits until the metrics of a node name the reason why it has no lease. It calls node each
+// time.
+func wantOff(t testing.TB, reason string, node func() (*testkit.Node, error)) {
+	t.Helper()
+	testkit.Eventually(t, harness.Timeout, "there is no lease: "+reason, func() error {
+		n, err := node()
+		if err != nil {
+			return err
+		}
+		off, err := harness.Metric(t, n, `holdfast_lease_off{reason="`+reason+`"}`)
+		on, err2 := harness.Metric(t, n, "holdfast_lease")
+		return errors.Join(err, err2, testkit.Check(off == 1 && on == 0, "off %v, on %v", off, on))
+	})
+}
+
+// P2: while a voter has another election timeout there is no lease, and reads still work.
+func TestLeaseIsOffWhileAVoterDiffers(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing(), NodeArgs: func(i int) []string {
+		if i == 2 {
+			return []string{"--election-timeout", "5s"} // it is never elected
+		}
+		return nil
+	}})
+	waitLease(t, c, "off: n3 has an election timeout of 5s")
+	wantOff(t, "voters", masterNode(c))
+	harness.NewRetryClient(t, c).MustDo(t, "GET", "key")
+	plain := harness.StartCluster(t, testkit.ClusterOptions{})
+	waitLease(t, plain, "off: read-mode is not lease")
+	wantOff(t, "read-mode", masterNode(plain))
+}
+
+// masterNode returns a function that finds the master.
+func masterNode(c *testkit.Cluster) func() (*testkit.Node, error) {
+	return func() (*testkit.Node, error) {
+		i, err := c.FindMaster()
+		if err != nil {
+			return nil, err
+		}
+		return c.Nodes[i], nil
+	}
+}
+
+// P2: with leases, histories are linearizable while masters are killed, suspended, and hand over.
+func TestLinearizableWithLeases(t *testing.T) {
+	harness.Parallel(t)
+	for name, nemesis := range map[string]func(*testkit.Cluster){
+		"kills": workload.KillMaster, "suspension": workload.SuspendMaster,
+		"handovers": func(c *testkit.Cluster) {
+			for range 3 {
+				at := c.WaitWhole(harness.Timeout)
+				harness.RetryWhileMaster(t, c, c.Nodes[at], func() error {
+					_, err := harness.Query(c.Nodes[at], "RAFT", "TRANSFER", c.Nodes[(at+1)%3].ID)
+					return err
+				})
+				time.Sleep(500 * time.Millisecond)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harness.Parallel(t)
+			c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing()})
+			waitLease(t, c, "on")
+			workload.CheckLinearizable(t, c, func() { nemesis(c) })
+			wantUsed(t, c)
+		})
+	}
+}
+
+// wantUsed waits until the master has used its lease.
+func wantUsed(t testing.TB, c *testkit.Cluster) {
+	t.Helper()
+	testkit.Eventually(t, harness.Timeout, "leases are used", func() error {
+		n := waitLease(t, c, "on")
+		_, err := harness.Query(n, "GET", "key0")
+		used, err2 := harness.Metric(t, n, "holdfast_lease_confirmations_total")
+		return errors.Join(err, err2, testkit.Check(used > 0, "not once"))
+	})
+}
+
+// P2: a master that was suspended answers no read with a lease that has ended meanwhile.
+func TestSuspendedMasterWithLeaseServesNothingOld(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing()})
+	waitLease(t, c, "on")
+	suspendedMasterServesNothingOld(t, c)
+}
+
+// P2: with leases, histories are linearizable while the master's CLOCK_BOOTTIME jumps back and
+// forth, and the master is cut off from the other nodes but not from its clients.
+func TestLinearizableWithLeasesAndJumpingClocks(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: leasing()})
+	waitLease(t, c, "on")
+	shift := -time.Minute
+	workload.CheckLinearizable(t, c, func() {
+		n := c.Nodes[c.WaitMaster(harness.Timeout)]
+		var others []string
+		for _, o := range c.Nodes {
+			if o != n {
+				others = append(others, o.ID)
+			}
+		}
+		harness.InjectFaults(t, n, map[string]any{"boot_offset_ms": shift.Milliseconds(), "cut": others})
+		time.Sleep(1500 * time.Millisecond)
+		if err := os.Remove(filepath.Join(n.DataDir, "faults.json")); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(1500 * time.Millisecond)
+		shift = -shift
+	})
+	wantUsed(t, c)
+}

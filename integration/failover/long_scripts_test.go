@@ -1,0 +1,312 @@
+package failover_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+const (
+	// spinScript loops ARGV[1] times. The remainder is slow in relation to its nominal cost.
+	spinScript = "local x = 0 for i = 1, tonumber(ARGV[1]) do x = (x + i) % 7 end return 1"
+	// scriptLimit is how long a test waits for a reply that a long script delays.
+	scriptLimit = 5 * time.Minute
+)
+
+// scriptCluster starts three nodes whose replicas forward, and returns the master first.
+func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.Node) {
+	t.Helper()
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(args, "--replica-mode", "forward")})
+	at := c.WaitWhole(harness.Timeout)
+	return c, []*testkit.Node{c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]}
+}
+
+// patientClient connects a client that waits for long scripts.
+func patientClient(t testing.TB, n *testkit.Node) *testkit.Client {
+	t.Helper()
+	c, err := testkit.Dial(n.Addr(), scriptLimit)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// spinFor runs spinScript until one run has taken at least d. run executes it with the given
+// argument. The number of loops is extrapolated from short runs, so machine speed does not matter.
+func spinFor(t *testing.T, d time.Duration, run func(loops string)) {
+	t.Helper()
+	for loops := 1e6; ; {
+		began := testkit.Now()
+		run(strconv.Itoa(int(loops)))
+		switch took := testkit.Now() - began; {
+		case took >= d:
+			t.Logf("%.0f loops took %v", loops, took)
+			return
+		case took < 500*time.Millisecond:
+			loops *= 2
+		default:
+			loops *= 1.3 * float64(d) / float64(took)
+		}
+	}
+}
+
+// repeatUntilStopped calls each function repeatedly in a goroutine of its own, until the result is
+// called. An error fails the test.
+func repeatUntilStopped(t *testing.T, pause time.Duration, calls ...func() error) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	for _, call := range calls {
+		wg.Go(func() {
+			for ; ctx.Err() == nil; testkit.Pause(ctx, pause) {
+				if err := call(); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	stop = func() {
+		cancel()
+		wg.Wait()
+	}
+	t.Cleanup(stop)
+	return stop
+}
+
+// succeeds returns a function that sends a command on c and reports any error.
+func succeeds(c *testkit.Client, args ...string) func() error {
+	return func() error {
+		if _, err := c.Do(args...); err != nil {
+			return fmt.Errorf("%v: %w", args, err)
+		}
+		return nil
+	}
+}
+
+// healthProbes returns checks of n that fail after a few seconds without an answer.
+func healthProbes(t *testing.T, n *testkit.Node) (probes []func() error) {
+	t.Helper()
+	const limit = 5 * time.Second
+	for _, path := range []string{"/healthz", "/readyz", "/metrics", "/status.json"} {
+		probes = append(probes, func() error {
+			status, _, err := harness.HTTPGet(t.Context(), n.MetricsURL()+path)
+			return testkit.Check(status == http.StatusOK, "%s of %s: %d, %v", path, n.ID, status, err)
+		})
+	}
+	for addr, commands := range map[string][]string{
+		n.Addr():         {"PING", "HELLO", "ROLE", "INFO", "RAFT STATUS"},
+		n.SentinelAddr(): {"SENTINEL GET-MASTER-ADDR-BY-NAME " + testkit.MasterName},
+	} {
+		for _, line := range commands {
+			probes = append(probes, func() error {
+				c, err := testkit.Dial(addr, limit)
+				if err != nil {
+					return err
+				}
+				defer c.Close()
+				return succeeds(c, strings.Fields(line)...)()
+			})
+		}
+	}
+	return probes
+}
+
+// P5, P8: a script that outlasts the timeouts of proposals, forwarded commands and blocked clients
+// causes no failover and no error. Health checks do not wait for it.
+func TestLongScriptCausesNoFailover(t *testing.T) {
+	_, nodes := scriptCluster(t)
+	master, replica := nodes[0], nodes[1]
+	term := harness.MasterTerm(t, master)
+	client := patientClient(t, replica)
+	client.MustDo(t, "CONFIG", "SET", "script-time-limit", "60000")
+
+	var calls []func() error
+	for _, n := range nodes {
+		calls = append(calls, healthProbes(t, n)...)
+	}
+	for _, n := range []*testkit.Node{master, replica} {
+		for _, line := range []string{
+			"INCR n", "SET k v PX 50", "GET k", "WATCH k", "BLPOP empty 0.5",
+			"CONFIG SET maxmemory 0", "ACL SETUSER someone",
+		} {
+			calls = append(calls, succeeds(patientClient(t, n), strings.Fields(line)...))
+		}
+	}
+	stop := repeatUntilStopped(t, 100*time.Millisecond, calls...)
+	spinFor(t, harness.Pick(9*time.Second, 20*time.Second), func(loops string) {
+		client.MustDo(t, "EVAL", spinScript, "0", loops)
+	})
+	stop()
+	if got := harness.MasterTerm(t, master); got != term {
+		t.Errorf("the term changed from %d to %d", term, got)
+	}
+}
+
+// P8: a read-only script on the only other live node blocks its Raft loop, once enough writes have
+// filled the queue of its state machine. The master keeps its role, and its writes succeed.
+func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
+	_, nodes := scriptCluster(t, "--script-time-limit", "60000")
+	master := nodes[0]
+	term := harness.MasterTerm(t, master)
+	nodes[2].Kill9()
+	client := patientClient(t, nodes[1])
+	client.MustDo(t, "CONFIG", "SET", "replica-mode", "redis")
+
+	stop := repeatUntilStopped(t, time.Millisecond, succeeds(patientClient(t, master), "INCR", "n"))
+	spinFor(t, harness.Pick(7*time.Second, 20*time.Second), func(loops string) {
+		client.MustDo(t, "EVAL_RO", spinScript, "0", loops)
+	})
+	stop()
+	if got := harness.MasterTerm(t, master); got != term {
+		t.Errorf("the term changed from %d to %d", term, got)
+	}
+}
+
+// startLongScript sends a script that increments "done" and runs for about d, and returns its client
+// once the script is running.
+func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testkit.Client {
+	t.Helper()
+	client, other := patientClient(t, master), patientClient(t, master)
+	var loops string
+	spinFor(t, d, func(n string) {
+		client.MustDo(t, "EVAL", spinScript, "0", n)
+		loops = n
+	})
+	if err := client.Send("EVAL", "redis.call('incr', 'done') "+spinScript, "0", loops); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, harness.Timeout, "a read waits for the script", func() error {
+		if err := other.Send("GET", "done"); err != nil || !other.Readable(300*time.Millisecond) {
+			return err
+		}
+		reply, _ := other.Read()
+		return fmt.Errorf("GET answers %v", reply)
+	})
+	return client
+}
+
+// P8: if the master is killed during a long script, the next master finishes the script and serves.
+// The killed node replays the script and rejoins.
+func TestFailoverWaitsForALongScript(t *testing.T) {
+	if !harness.Long() {
+		t.Skip("only in the long form")
+	}
+	c, nodes := scriptCluster(t, "--script-time-limit", "60000")
+	startLongScript(t, nodes[0], 7*time.Second)
+	nodes[0].Kill9()
+	next := c.Nodes[c.WaitMaster(scriptLimit)]
+	term := harness.MasterTerm(t, next)
+	if got := patientClient(t, next).MustDo(t, "GET", "done"); string(got.Text) != "1" {
+		t.Errorf("the script has run %s times", got)
+	}
+	nodes[0].Start()
+	c.WaitWhole(scriptLimit)
+	if harness.MasterTerm(t, next) != term || next.LogContains("were not committed") {
+		t.Errorf("the new master has not kept its term:\n%s", next.Tail(4000))
+	}
+}
+
+// P8: a master that is stopped during a long script answers it, hands over and exits cleanly.
+func TestStoppingMasterFinishesALongScript(t *testing.T) {
+	_, nodes := scriptCluster(t, "--script-time-limit", "60000", "--handover-hold", "250ms")
+	master := nodes[0]
+	client := startLongScript(t, master, harness.Pick(2*time.Second, 10*time.Second))
+	if code := master.Term(scriptLimit); code != 0 || !master.LogContains("has handed over") {
+		t.Errorf("exit code %d, log:\n%s", code, master.Tail(2000))
+	}
+	if reply, err := client.Read(); err != nil || reply.Int() != 1 {
+		t.Errorf("the script answers %v, %v", reply, err)
+	}
+}
+
+// P7: an aborted script waits before it runs again, however it is sent, and the rest of its
+// pipeline waits with it. Other clients do not wait. Aborts are logged and counted.
+func TestAbortedScriptIsThrottled(t *testing.T) {
+	_, nodes := scriptCluster(t, "--script-time-limit", "30")
+	master := nodes[0]
+	const endless = "while true do end"
+	admin := patientClient(t, master)
+	admin.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('spin', function() "+
+		endless+" end)")
+	sha := string(admin.MustDo(t, "SCRIPT", "LOAD", endless).Text)
+	limit, aborts := 30, 0
+
+	for name, commands := range map[string][][]string{
+		"EVAL":       {{"EVAL", endless, "0"}},
+		"EVALSHA":    {{"INCR", "n"}, {"EVALSHA", strings.ToUpper(sha), "0"}},
+		"FCALL":      {{"FCALL", "spin", "0"}},
+		"EVAL_RO":    {{"GET", "n"}, {"EVAL_RO", endless, "0"}},
+		"MULTI":      {{"MULTI"}, {"INCR", "n"}, {"EVAL", endless, "0"}, {"EXEC"}},
+		"read MULTI": {{"MULTI"}, {"EVAL_RO", endless, "0"}, {"EXEC"}},
+	} {
+		// abort sends the commands on a new connection and returns how long they took.
+		abort := func(t testing.TB, n *testkit.Node) time.Duration {
+			t.Helper()
+			aborts++
+			began := testkit.Now()
+			replies, err := patientClient(t, n).Pipeline(append(commands, []string{"STRLEN", "none"})...)
+			text := fmt.Sprint(replies)
+			if err != nil || strings.Count(text, string(resp.ErrScriptWork)) != 1 ||
+				!strings.HasSuffix(text, " :0]") || strings.Contains(text, "TRYAGAIN") {
+				t.Fatalf("%s: got %s, %v", name, text, err)
+			}
+			return testkit.Now() - began
+		}
+		for _, n := range nodes[:2] {
+			testkit.Tries(t, 5, func(t testing.TB) { // a stall during the first run looks like no wait
+				limit ^= 1 // changing the limit ends the wait
+				admin.MustDo(t, "CONFIG", "SET", "script-time-limit", strconv.Itoa(limit))
+				if first, second := abort(t, master), abort(t, n); second < 4*first {
+					t.Errorf("%s on %s: the first run took %v, and the retry %v", name, n.ID, first, second)
+				}
+			})
+		}
+	}
+
+	_, metrics := harness.MustHTTPGet(t, master.MetricsURL()+"/metrics")
+	want := fmt.Sprintf("\nholdfast_script_time_aborts_total %d\n", aborts)
+	if !strings.Contains(metrics, want) {
+		t.Errorf("the metrics lack %q", want)
+	}
+	lines := master.LogLines("script aborted", "user=default", "limit=script-time-limit")
+	if lines == 0 || lines >= aborts || nodes[1].LogContains("script aborted") {
+		t.Errorf("%d log lines for %d aborts, or a replica has logged one", lines, aborts)
+	}
+}
+
+// P5, P7: a throttled script is not executed during CLIENT PAUSE, nor after its client has gone.
+func TestThrottledScriptWaitsForItsClient(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--script-time-limit", "300"}})
+	n := c.Nodes[c.WaitMaster(harness.Timeout)]
+	const text = "while ARGV[1] do end return redis.call('incr', 'n')"
+	admin, client := patientClient(t, n), patientClient(t, n)
+	testkit.Eventually(t, harness.Timeout, "a call is throttled", func() error {
+		_, _ = admin.Do("EVAL", text, "0", "loop") // aborted
+		if err := client.Send("EVAL", text, "0"); err != nil || !client.Readable(100*time.Millisecond) {
+			return err
+		}
+		reply, _ := client.Read()
+		return fmt.Errorf("it answers %v", reply)
+	})
+	admin.MustDo(t, "CLIENT", "PAUSE", "60000", "WRITE")
+	admin.MustDo(t, "CONFIG", "SET", "script-time-limit", "301")
+	_ = client.Readable(time.Second) // several retries would fall into this time
+	if err := client.CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
+	if reply, _ := client.Read(); string(reply.Text) != string(resp.ErrScriptThrottled) {
+		t.Errorf("the throttled script answers %v", reply)
+	}
+}

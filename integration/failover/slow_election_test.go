@@ -1,0 +1,117 @@
+package failover_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// slowSyncCluster starts a cluster in which every fdatasync, and every append to the log, takes
+// delay longer on the nodes for which slow returns true. Appends need the fault hook because they
+// sync through io_submit.
+func slowSyncCluster(t *testing.T, delay time.Duration, slow func(i int) bool) *testkit.Cluster {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	wrapper := filepath.Join(t.TempDir(), "slow")
+	harness.WriteExecutable(t, wrapper, fmt.Appendf(nil, "#!/bin/sh\nexec strace -D -f --seccomp-bpf -o /dev/null "+
+		"-e trace=fdatasync -e inject=fdatasync:delay_exit=%d '%s' \"$@\"\n",
+		delay.Microseconds(), testkit.Binary(t, "faults")))
+	c := testkit.NewCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
+	for i, n := range c.Nodes {
+		if slow(i) {
+			n.Use(wrapper)
+			if err := os.MkdirAll(n.DataDir, 0o700); err != nil {
+				t.Fatal(err)
+			}
+			harness.InjectFaults(t, n, map[string]any{"store_delay_ms": delay.Milliseconds()})
+		}
+		n.Start()
+	}
+	return c
+}
+
+func allNodes(int) bool { return true }
+
+// slowDiskLimit bounds an election on very slow disks and a busy machine.
+const slowDiskLimit = 3 * harness.Timeout
+
+// failoverTime kills a node and returns how long it takes until another one acknowledges a write.
+func failoverTime(t *testing.T, c *testkit.Cluster, victim *testkit.Node) time.Duration {
+	t.Helper()
+	victim.Kill9()
+	began := testkit.Now()
+	testkit.Eventually(t, slowDiskLimit, "a write succeeds", func() (err error) {
+		for _, i := range c.Alive() {
+			if _, err = harness.Query(c.Nodes[i], "SET", "k", "v"); err == nil {
+				break
+			}
+		}
+		return err
+	})
+	return testkit.Now() - began
+}
+
+// P8: a master is elected even if a sync takes twice the election timeout. The log and the status
+// name the slow disks.
+func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
+	harness.Parallel(t)
+	c := slowSyncCluster(t, 500*time.Millisecond, allNodes)
+	old := c.Nodes[c.WaitWhole(slowDiskLimit)]
+	t.Logf("failover took %v", failoverTime(t, c, old))
+	old.Start()
+	n := c.Nodes[c.WaitWhole(slowDiskLimit)]
+	if !n.LogContains("slow disk delays elections", n.DataDir) {
+		t.Error("the log does not name the slow disk")
+	}
+	testkit.Eventually(t, harness.Timeout, "the status names the slow disk", func() error {
+		r, err := harness.Query(n, "RAFT", "STATUS", "JSON")
+		return testkit.Check(err == nil && strings.Contains(string(r.Text), "Slow disk: ") &&
+			strings.Contains(string(r.Text), " ms on "+n.ID), "%s, %v", r, err)
+	})
+}
+
+// P8: a candidate with a fast disk does not keep interrupting the only voter, whose disk is slow.
+func TestMasterIsElectedWithOneFastDisk(t *testing.T) {
+	harness.Parallel(t)
+	c := slowSyncCluster(t, 500*time.Millisecond, func(i int) bool { return i > 0 })
+	c.WaitWhole(slowDiskLimit)
+	c.Nodes[0].Kill9() // it returns without a measurement of any disk
+	c.Nodes[1].Kill9()
+	c.Nodes[0].Start()
+	c.Nodes[1].Start()
+	t.Logf("election took %v", failoverTime(t, c, c.Nodes[2]))
+}
+
+// P8: the worst of 10 failovers stays within its limit on slow disks.
+func TestFailoverTimeWithSlowSyncs(t *testing.T) {
+	if !harness.Long() {
+		t.Skip("measures time; runs with HOLDFAST_FULL=1")
+	}
+	for delay, limit := range map[time.Duration]time.Duration{
+		60 * time.Millisecond:  3 * time.Second,
+		100 * time.Millisecond: 5 * time.Second,
+	} {
+		t.Run(delay.String(), func(t *testing.T) {
+			c := slowSyncCluster(t, delay, allNodes)
+			var gaps []time.Duration
+			for range 10 {
+				old := c.Nodes[c.WaitWhole(harness.Timeout)]
+				gaps = append(gaps, failoverTime(t, c, old))
+				old.Start()
+			}
+			t.Logf("failovers: %s", harness.Millis(gaps))
+			if worst := slices.Max(gaps); worst > limit {
+				t.Errorf("the worst failover took %v, want at most %v", worst, limit)
+			}
+		})
+	}
+}

@@ -1,0 +1,97 @@
+package membership_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/workload"
+)
+
+// hosts is the file /etc/hosts of a sandbox.
+type hosts struct {
+	t    testing.TB
+	file string // mounted over /etc/hosts
+}
+
+// nameHosts makes the names of a network's hosts known inside this sandbox.
+func nameHosts(t testing.TB, n *testkit.Network, names []string) hosts {
+	t.Helper()
+	h := hosts{t: t, file: filepath.Join(t.TempDir(), "hosts")}
+	h.write(n, names)
+	if err := unix.Mount(h.file, "/etc/hosts", "", unix.MS_BIND, ""); err != nil {
+		t.Fatalf("mount a file over /etc/hosts: %v", err)
+	}
+	return h
+}
+
+// write writes the present addresses of the hosts. The file keeps its length, so that no reader
+// sees only a part of it.
+func (h hosts) write(n *testkit.Network, names []string) {
+	h.t.Helper()
+	var text strings.Builder
+	for i, name := range names {
+		fmt.Fprintf(&text, "%-15s %s\n", n.Host(i).Addr(), name)
+	}
+	const owner = 0o644
+	f, err := os.OpenFile(h.file, os.O_CREATE|os.O_WRONLY, owner)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteAt([]byte(text.String()), 0); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+// P8: a node that comes back with another address is reached again without a restart of the others,
+// because they resolve names on each dial. This is tested with the master while clients write, and
+// in the long form several times and with all nodes at once. (Go reads /etc/hosts again after five
+// seconds.)
+func TestNamesLeadToNewAddresses(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	names := []string{"alpha.test", "beta.test", "gamma.test"}
+	n := testkit.NewNetwork(t, len(names))
+	table := nameHosts(t, n, names)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Network: n, Names: names})
+	ws := workload.StartWriters(t, c, 4, "moved")
+	for range harness.Pick(1, 3) {
+		i := c.WaitWhole(harness.Timeout)
+		old := n.Host(i).Addr()
+		c.Nodes[i].Kill9()
+		n.Move(i)
+		table.write(n, names)
+		c.Nodes[i].Start()
+		began := testkit.Now()
+		c.WaitWhole(harness.Timeout)
+		t.Logf("%s moved from %s to %s: whole after %v", names[i], old, n.Host(i).Addr(), (testkit.Now() - began).Round(time.Millisecond))
+	}
+	ws.Stop()
+	ws.Verify(t, harness.NewRetryClient(t, c))
+	t.Logf("%d writes acknowledged, none lost", ws.Acknowledged())
+	if !harness.Long() {
+		return
+	}
+	for i := range c.Nodes {
+		c.Nodes[i].Kill9()
+		n.Move(i)
+	}
+	table.write(n, names)
+	for _, node := range c.Nodes {
+		node.Start()
+	}
+	began := testkit.Now()
+	c.WaitWhole(harness.Timeout)
+	t.Logf("all moved: whole after %v", (testkit.Now() - began).Round(time.Millisecond))
+	ws.Verify(t, harness.NewRetryClient(t, c))
+}

@@ -1,0 +1,211 @@
+package membership_test
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+const podPort = "6379"
+
+// pods are nodes that are started as a Kubernetes Redis operator starts them: each on its own host,
+// with a stable host name, as a replica of itself.
+type pods struct {
+	*testkit.Cluster
+	t       *testing.T
+	network *testkit.Network
+}
+
+// startPods starts the given number of pods. It needs a sandbox.
+func startPods(t *testing.T, size int) *pods {
+	t.Helper()
+	network := testkit.NewNetwork(t, size)
+	c := newGrown(t, testkit.ClusterOptions{Size: size, Network: network, Args: []string{
+		"--bind", "0.0.0.0", "--port", podPort, "--raft-port", "16379",
+		"--slaveof", "127.0.0.1", podPort,
+	}})
+	p := &pods{c, t, network}
+	for i, n := range c.Nodes {
+		n.Port, _ = strconv.Atoi(podPort)
+		n.SetHostname(fmt.Sprintf("rfr-sessions-%d", i))
+		p.start(i)
+	}
+	return p
+}
+
+// start starts a pod and waits until its data port answers.
+func (p *pods) start(i int) {
+	p.t.Helper()
+	p.Nodes[i].Start()
+	testkit.Eventually(p.t, harness.Timeout, "the pod answers", func() error {
+		_, err := harness.Query(p.Nodes[i], "ROLE")
+		return err
+	})
+}
+
+// recreate replaces pods by ones with an empty volume and a new IP address.
+func (p *pods) recreate(indexes ...int) {
+	p.t.Helper()
+	for _, i := range indexes {
+		p.Nodes[i].Kill9()
+		if err := os.RemoveAll(p.Nodes[i].DataDir); err != nil {
+			p.t.Fatal(err)
+		}
+		p.Move(i)
+	}
+	for _, i := range indexes {
+		p.start(i)
+	}
+}
+
+// slaveOf sends SLAVEOF with the address of the master pod.
+func (p *pods) slaveOf(i, master int) error {
+	_, err := harness.Query(p.Nodes[i], "SLAVEOF", p.network.Host(master).Addr(), podPort)
+	return err
+}
+
+// promote sends SLAVEOF NO ONE to the master and then SLAVEOF to the replicas, without a pause.
+func (p *pods) promote(master int, replicas ...int) {
+	p.t.Helper()
+	harness.MustQuery(p.t, p.Nodes[master], "SLAVEOF", "NO", "ONE")
+	for _, i := range replicas {
+		if err := p.slaveOf(i, master); err != nil {
+			p.t.Fatal(err)
+		}
+	}
+}
+
+// waitsFor waits until a pod reports why it has no cluster, and checks that it refuses writes.
+func (p *pods) waitsFor(i int, reason string) {
+	p.t.Helper()
+	testkit.Eventually(p.t, harness.Timeout, "the pod waits", func() error {
+		r, err := harness.Query(p.Nodes[i], "RAFT", "STATUS")
+		if err != nil {
+			return err
+		}
+		waiting := string(r.Map()["waiting"].Text)
+		return testkit.Check(strings.Contains(waiting, reason), "it waits for %q", waiting)
+	})
+	if _, err := harness.Query(p.Nodes[i], "SET", "k", "lost"); err == nil {
+		p.t.Fatalf("pod %d accepts writes without a cluster", i)
+	}
+}
+
+// wantData checks that the pods are the cluster with the given id and still have the test's key.
+func (p *pods) wantData(id string) {
+	p.t.Helper()
+	if now := waitGrown(p.t, p.Cluster); now != id {
+		p.t.Fatalf("cluster %s was replaced by %s", id, now)
+	}
+	if r := harness.NewRetryClient(p.t, p.Cluster).MustDo(p.t, "GET", "k"); string(r.Text) != "v" {
+		p.t.Fatalf("an acknowledged write is lost: got %v", r)
+	}
+}
+
+// P1, P3: an operator's commands bootstrap one cluster, which survives a restart of all pods and
+// the replacement of one pod after another, even if the operator promotes the wiped pod.
+func TestOperatorBootstrapsACluster(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	p := startPods(t, 3)
+	info := string(harness.MustQuery(t, p.Nodes[0], "INFO", "replication").Text)
+	if !strings.Contains(info, "role:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:6379\r\n") {
+		t.Errorf("a new pod does not report its placeholder master:\n%s", info)
+	}
+	p.promote(0)
+	p.waitsFor(0, "second node")
+	p.promote(0, 1, 2)
+	id := waitGrown(t, p.Cluster)
+	harness.NewRetryClient(t, p.Cluster).MustDo(t, "SET", "k", "v")
+
+	for _, n := range p.Nodes {
+		n.Kill9()
+	}
+	for i := range p.Nodes {
+		p.start(i)
+	}
+	p.wantData(id)
+
+	p.recreate(0)
+	p.promote(0)
+	p.waitsFor(0, "second node")
+	if err := p.slaveOf(1, 0); err == nil || !strings.Contains(err.Error(), "invited") {
+		t.Fatalf("SLAVEOF a wiped pod on a member: got %v, want an invitation", err)
+	}
+	p.wantData(id)
+
+	p.recreate(1)
+	if err := p.slaveOf(1, 2); err != nil {
+		t.Fatal(err)
+	}
+	p.wantData(id)
+}
+
+// The operator's commands reconnect pods that have all restarted with new IP addresses.
+func TestOperatorReconnectsMovedPods(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	p := startPods(t, 3)
+	p.promote(0, 1, 2)
+	id := waitGrown(t, p.Cluster)
+	harness.NewRetryClient(t, p.Cluster).MustDo(t, "SET", "k", "v")
+	for i, n := range p.Nodes {
+		n.Kill9()
+		p.Move(i)
+	}
+	for i := range p.Nodes {
+		p.start(i)
+	}
+	harness.MustQuery(t, p.Nodes[0], "SLAVEOF", "NO", "ONE")
+	if err := p.slaveOf(1, 0); err != nil {
+		t.Fatal(err)
+	}
+	// The operator points the remaining pod at whichever pod was elected.
+	if err := p.slaveOf(2, p.WaitMaster(harness.Timeout)); err != nil {
+		t.Fatal(err)
+	}
+	p.wantData(id)
+}
+
+// P1, P3: two wiped pods do not replace a cluster whose last member is still there, whichever pod
+// the operator promotes.
+func TestOperatorCannotReplaceASurvivor(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	p := startPods(t, 3)
+	p.promote(0, 1, 2)
+	waitGrown(t, p.Cluster)
+	p.recreate(0, 1)
+
+	testkit.Eventually(t, harness.Timeout, "the survivor accepts SLAVEOF NO ONE", func() error {
+		r, err := harness.Query(p.Nodes[2], "RAFT", "STATUS")
+		if err != nil || len(r.Map()["leader"].Text) > 0 {
+			return fmt.Errorf("it still names a master: %v, %w", r, err)
+		}
+		_, err = harness.Query(p.Nodes[2], "SLAVEOF", "NO", "ONE")
+		return err
+	})
+	p.promote(2, 0, 1)
+	p.waitsFor(0, "no master is confirmed")
+
+	p.promote(0)
+	if err := p.slaveOf(2, 0); err == nil {
+		t.Fatal("the survivor left its cluster")
+	}
+	if err := p.slaveOf(1, 0); err != nil {
+		t.Fatal(err)
+	}
+	p.waitsFor(1, "forms its cluster first")
+	p.waitsFor(0, "has invited this node")
+}

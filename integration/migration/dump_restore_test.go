@@ -1,0 +1,87 @@
+package migration_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/differential"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// Keys of all types are copied from the file of a real Redis to a cluster, and from a replica back to the same Redis as copying tools do it: SCAN, PTTL and DUMP here,
+// RESTORE there. Nothing changes on the way.
+func TestKeysAreCopiedFromRedisAndBack(t *testing.T) {
+	old := differential.StartRedis(t)
+	redis := testkit.MustDial(t, old.Addr())
+	for i := range 50 {
+		id := strconv.Itoa(i)
+		elements := make([]string, 1+i*i)
+		for j := range elements {
+			elements[j] = fmt.Sprint("element ", j*7919%9973)
+		}
+		scores := make([]string, 0, 2*len(elements))
+		for j, e := range elements {
+			scores = append(scores, strconv.Itoa(j%10), e)
+		}
+		redis.MustDo(t, "SET", "string:"+id, strings.Repeat("text", i*i), "PX", "100000000")
+		redis.MustDo(t, append([]string{"HSET", "hash:" + id}, scores...)...)
+		redis.MustDo(t, append([]string{"RPUSH", "list:" + id}, elements...)...)
+		redis.MustDo(t, append([]string{"SADD", "set:" + id}, elements...)...)
+		redis.MustDo(t, append([]string{"ZADD", "zset:" + id}, scores...)...)
+	}
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	at := c.WaitWhole(harness.Timeout)
+	m := testkit.MustDial(t, c.Nodes[at].Addr())
+	redis.MustDo(t, "SAVE")
+	importFiles(t, filepath.Join(dirOf(t, redis), "dump.rdb"), c.Nodes[at].Addr())
+
+	m.MustDo(t, "WAIT", "2", "10000")
+	replica := testkit.MustDial(t, c.Nodes[(at+1)%len(c.Nodes)].Addr())
+	keys := redis.MustDo(t, "KEYS", "*").Strings()
+	digests := redis.MustDo(t, append([]string{"DEBUG", "DIGEST-VALUE"}, keys...)...).Strings()
+	redis.MustDo(t, "SELECT", "1")
+	copyKeys(t, replica, redis)
+	for i, digest := range redis.MustDo(t, append([]string{"DEBUG", "DIGEST-VALUE"}, keys...)...).Strings() {
+		if digest != digests[i] {
+			t.Errorf("%s has another value", keys[i])
+		}
+	}
+	if left := redis.MustDo(t, "PTTL", "string:7").Int(); left < 90_000_000 || left > 100_000_000 {
+		t.Errorf("a key with a life of 100,000 s has %d ms left", left)
+	}
+}
+
+// copyKeys copies all keys of the selected database.
+func copyKeys(t *testing.T, from, to *testkit.Client) {
+	t.Helper()
+	for cursor := ""; cursor != "0"; {
+		page := from.MustDo(t, "SCAN", max(cursor, "0"), "COUNT", "100").Elems
+		cursor = string(page[0].Text)
+		var reads, writes [][]string
+		for _, key := range page[1].Strings() {
+			reads = append(reads, []string{"PTTL", key}, []string{"DUMP", key})
+		}
+		replies, err := from.Pipeline(reads...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for pair := range slices.Chunk(replies, 2) {
+			life := strconv.FormatInt(max(pair[0].Int(), 0), 10)
+			writes = append(writes, []string{"RESTORE", reads[2*len(writes)][1], life, string(pair[1].Text), "REPLACE"})
+		}
+		replies, err = to.Pipeline(writes...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range replies {
+			if r.Err() != nil {
+				t.Fatal(r)
+			}
+		}
+	}
+}

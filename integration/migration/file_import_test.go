@@ -1,0 +1,207 @@
+package migration_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/internal/testkit/differential"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// importing is "holdfast import" of the files at path to the cluster of a server.
+func importing(t testing.TB, path, server string, args ...string) *exec.Cmd {
+	t.Helper()
+	return exec.CommandContext(t.Context(), testkit.Binary(t), append([]string{"import", "--from-file", path, "--server", server}, args...)...)
+}
+
+// importFiles imports all keys of the files at path.
+func importFiles(t testing.TB, path, server string) {
+	t.Helper()
+	if out, err := importing(t, path, server).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// dirOf is the directory of a redis-server.
+func dirOf(t testing.TB, redis *testkit.Client) string {
+	t.Helper()
+	return redis.MustDo(t, "CONFIG", "GET", "dir").Strings()[1]
+}
+
+// P3: whatever random commands have left in a real Redis is in the cluster after an import of its files,
+// with deadlines that are equal to the millisecond. Its append-only file has a base and later commands.
+func TestFilesOfRedisAreImported(t *testing.T) {
+	harness.Parallel(t)
+	t.Logf("to have the same commands again: -args -dice %d", *differential.Seed)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	d := dice.New(*differential.Seed)
+	p := differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, testkit.StartRedis(t, "--appendonly", "yes", "--enable-debug-command", "yes").Addr())}
+	dir := dirOf(t, p.Redis)
+	check := func(file string) {
+		p.Holdfast.MustDo(t, "FLUSHALL")
+		importFiles(t, filepath.Join(dir, file), c.Nodes[0].Addr())
+		for _, db := range []string{"0", "1", "2"} {
+			keys, why := p.DiffDatabase(t, db)
+			if why != "" {
+				t.Fatalf("%s: %s", file, why)
+			}
+			for _, key := range keys {
+				if ours, redis := p.Do(t, []string{"PEXPIRETIME", key}); ours[0].Int() != redis[0].Int() {
+					t.Errorf("%s: %q of database %s ends at %s, want %s", file, key, db, ours[0], redis[0])
+				}
+			}
+		}
+	}
+	for range harness.Pick(3, 300) {
+		if _, err := p.Redis.Pipeline(d.Commands(differential.CommandsPerRound)...); err != nil {
+			t.Fatal(err)
+		}
+		p.Redis.MustDo(t, "SAVE")
+		check("dump.rdb")
+		p.Redis.MustDo(t, "BGREWRITEAOF")
+		testkit.Eventually(t, harness.Timeout, "the end of BGREWRITEAOF", func() error {
+			info := testkit.ParseInfo(string(p.Redis.MustDo(t, "INFO", "persistence").Text))
+			return testkit.Check(info["aof_rewrite_in_progress"] == "0" && info["aof_rewrite_scheduled"] == "0", "it goes on")
+		})
+		if _, err := p.Redis.Pipeline(d.Commands(differential.CommandsPerRound)...); err != nil {
+			t.Fatal(err)
+		}
+		p.Redis.MustDo(t, "DEBUG", "LOADAOF") // the file may lack what a command did before it failed
+		check("appendonlydir")
+	}
+}
+
+// P1, P2: the master is killed while files are imported. The import goes on with the next one; no key is
+// missing, and no element is there twice.
+func TestImportSurvivesTheMaster(t *testing.T) {
+	harness.Parallel(t)
+	const keys, long, length = 20_000, 20, 12_000
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	var file []byte
+	for i := range keys {
+		file = resp.AppendRequest(file, "SET", "session:"+strconv.Itoa(i), strings.Repeat("v", 300))
+	}
+	items := make([]string, length)
+	for i := range items {
+		items[i] = strconv.Itoa(i)
+	}
+	for i := range long {
+		file = resp.AppendRequest(file, append([]string{"RPUSH", "list:" + strconv.Itoa(i)}, items...)...)
+	}
+	path := filepath.Join(t.TempDir(), "appendonly.aof")
+	if err := os.WriteFile(path, file, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	at := c.WaitWhole(harness.Timeout)
+	old := testkit.MustDial(t, c.Nodes[at].Addr())
+	run := importing(t, path, c.Nodes[(at+1)%len(c.Nodes)].Addr())
+	var out strings.Builder
+	run.Stdout, run.Stderr = &out, &out
+	if err := run.Start(); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, harness.Timeout, "the first keys", func() error {
+		return testkit.Check(old.MustDo(t, "DBSIZE").Int() > 0, "there are none")
+	})
+	c.Nodes[at].Kill9()
+	if err := run.Wait(); err != nil {
+		t.Fatalf("%v: %s", err, &out)
+	}
+	m := harness.DialMaster(t, c)
+	if n := m.MustDo(t, "DBSIZE").Int(); n != keys+long {
+		t.Errorf("%d keys, want %d", n, keys+long)
+	}
+	for i := range long {
+		if got := m.MustDo(t, "LRANGE", "list:"+strconv.Itoa(i), "0", "-1").Strings(); fmt.Sprint(got) != fmt.Sprint(items) {
+			t.Errorf("list %d has %d items, or others, want %d", i, len(got), length)
+		}
+	}
+	if !strings.Contains(out.String(), fmt.Sprint("keys written: ", keys+long)) {
+		t.Errorf("the import says %s", &out)
+	}
+}
+
+// P1: "holdfast import" is killed at any moment. Nothing is lost, and the next command goes on or ends the import.
+func TestImportCommandsMayBeKilled(t *testing.T) {
+	harness.Parallel(t)
+	const keys = 20_000
+	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
+	old, here, server := testkit.MustDial(t, redis.Addr()), harness.DialMaster(t, c), c.Nodes[0].Addr()
+	command := func(args ...string) *exec.Cmd {
+		return exec.CommandContext(t.Context(), testkit.Binary(t), append(append([]string{"import"}, args...), "--server", server)...)
+	}
+	run := func(args ...string) string {
+		out, _ := command(args...).CombinedOutput()
+		return string(out)
+	}
+	began := testkit.Now()
+	run("status")
+	usual := testkit.Now() - began
+	kill := func(times int, args ...string) {
+		t.Helper()
+		cmd := command(args...)
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		after := time.Duration(rand.Int64N(int64(usual) * int64(times)))
+		testkit.Pause(t.Context(), after)
+		_ = cmd.Process.Kill()
+		t.Logf("%s was killed after %v: %v", args[0], after, cmd.Wait())
+	}
+	// until repeats a command until the import is in a phase, as an operator would.
+	until := func(phase string, args ...string) {
+		t.Helper()
+		testkit.Eventually(t, harness.Timeout, "the import is "+phase, func() error {
+			status := run("status")
+			if strings.Contains(status, " "+phase+"\n") {
+				return nil
+			}
+			return fmt.Errorf("%s%s", status, run(args...))
+		})
+	}
+	old.MustDo(t, "DEBUG", "POPULATE", strconv.Itoa(keys), "session", "300")
+	for range harness.Pick(1, 30) {
+		count := old.MustDo(t, "INCR", "counter").Int()
+		kill(4, "start", "--from", redis.Addr())
+		until("following", "start", "--from", redis.Addr())
+		kill(2, "abort")
+		until("aborted", "abort")
+		until("none", "abort")
+		if now := old.MustDo(t, "INCR", "counter").Int(); now != count+1 {
+			t.Errorf("the counter is %d after %d", now, count)
+		}
+		until("following", "start", "--from", redis.Addr())
+		kill(2, "cutover")
+		until("done", "cutover")
+		old = testkit.MustDial(t, redis.Addr()) // the cut-over has closed all connections
+		if _, err := old.Do("INCR", "counter"); err == nil {
+			t.Error("the Redis takes writes after the cut-over")
+		}
+		if now := here.MustDo(t, "INCR", "counter").Int(); now != count+2 {
+			t.Errorf("the counter is %d after %d", now, count+1)
+		}
+		old.MustDo(t, "CONFIG", "SET", "min-replicas-to-write", "0")
+		old.MustDo(t, "SAVE")
+		file := filepath.Join(dirOf(t, old), "dump.rdb")
+		here.MustDo(t, "FLUSHALL")
+		kill(4, "--from-file", file)
+		if said := run("--from-file", file, "--replace"); !strings.Contains(said, fmt.Sprint("keys written: ", keys+1)) {
+			t.Error(said)
+		}
+		if n := here.MustDo(t, "DBSIZE").Int(); n != keys+1 {
+			t.Errorf("%d keys, want %d", n, keys+1)
+		}
+		here.MustDo(t, "FLUSHALL")
+	}
+}

@@ -1,0 +1,262 @@
+package migration_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// orderImport runs "holdfast import" and returns what it says.
+func orderImport(t *testing.T, order string, node *testkit.Node, args ...string) (string, error) {
+	t.Helper()
+	args = append([]string{"import", order, "--server", node.Addr()}, args...)
+	said, err := exec.CommandContext(t.Context(), testkit.Binary(t), args...).CombinedOutput()
+	return string(said), err
+}
+
+// importPhase waits until the import is in one of some phases, as some node says, and returns it.
+func importPhase(t *testing.T, node *testkit.Node, phases ...string) (phase string) {
+	t.Helper()
+	testkit.Eventually(t, harness.Timeout, "the import is "+strings.Join(phases, " or "), func() error {
+		said, err := orderImport(t, "status", node)
+		first, _, _ := strings.Cut(said, "\n")
+		if phase = strings.TrimSpace(strings.TrimPrefix(first, "phase:")); slices.Contains(phases, phase) {
+			return nil
+		}
+		return fmt.Errorf("%s (%w)", said, err)
+	})
+	return phase
+}
+
+// incrementer is a client that increments a key all the time, and looks at each result.
+type incrementer struct {
+	addr  atomic.Pointer[string]
+	count atomic.Int64 // acknowledged increments
+	worst atomic.Int64 // the longest time between two, ns
+	wrong atomic.Pointer[string]
+	times []time.Duration // when each was acknowledged, by testkit.Now; to be read after run
+}
+
+// run counts until ctx ends. A server that closes the connection, or refuses the command, has not
+// carried it out.
+func (c *incrementer) run(ctx context.Context) {
+	last := testkit.Now()
+	for ctx.Err() == nil && c.wrong.Load() == nil {
+		client, err := testkit.Dial(*c.addr.Load(), 10*time.Second) //nolint:contextcheck // it has a bound of its own
+		for err == nil && ctx.Err() == nil {
+			var r testkit.Reply
+			if r, err = client.Do("INCR", "counter"); err != nil {
+				break
+			}
+			if n := c.count.Add(1); r.Int() != n {
+				text := fmt.Sprintf("acknowledged increment %d made the counter %d", n, r.Int())
+				c.wrong.Store(&text)
+			}
+			now := testkit.Now()
+			c.times = append(c.times, now)
+			c.worst.Store(max(c.worst.Load(), int64(now-last)))
+			last = now
+			testkit.Pause(ctx, 2*time.Millisecond)
+		}
+		if client != nil {
+			_ = client.Close()
+		}
+		testkit.Pause(ctx, 5*time.Millisecond)
+	}
+}
+
+// importedReads are reads that a Redis and the cluster must answer alike.
+var importedReads = []string{
+	"GET session:7", "PEXPIRETIME session:7", "PEXPIRETIME session:199", "HMGET hash f g", "LRANGE list 0 -1", "SCARD set",
+	"ZRANGE sorted 0 -1 WITHSCORES", "GET kept", "PTTL kept", "EXISTS short gone", "GET moved", "GET a", "GET b", "PFCOUNT visits",
+	"FCALL_RO answer 0", "DBSIZE",
+}
+
+// P1, P4: a cluster follows a Redis that is in use, and takes over from it. Its master is killed while it
+// follows, and during the cut-over. Each acknowledged increment counts once, and all keys have the
+// values and deadlines that they had in the Redis.
+func TestClusterTakesOverFromARedis(t *testing.T) {
+	harness.Parallel(t)
+	old := testkit.StartRedis(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	app := testkit.MustDial(t, old.Addr())
+	do := func(line string) { app.MustDo(t, strings.Fields(line)...) }
+	for i := range 200 {
+		do(fmt.Sprintf("SET session:%d user-%d PX %d", i, i, 600_000+i))
+	}
+	for _, line := range []string{
+		"HSET hash f 1 g 2", "RPUSH list a b c", "SADD set 1 2 3 x", "ZADD sorted 1.5 a -2 b", "SET kept v EX 100", "PFADD visits a b",
+		"SELECT 1", "SET other db", "SELECT 0",
+	} {
+		do(line)
+	}
+	app.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='answer', callback=function() return 42 end, flags={'no-writes'}}")
+
+	count := &incrementer{}
+	addr := old.Addr()
+	count.addr.Store(&addr)
+	ctx, stop := context.WithCancel(t.Context())
+	var wait sync.WaitGroup
+	wait.Go(func() { count.run(ctx) })
+	defer func() { stop(); wait.Wait() }()
+
+	if said, err := orderImport(t, "start", c.Nodes[0], "--from", old.Addr()); err != nil || said != "OK\n" {
+		t.Fatalf("start: %s (%v)", said, err)
+	}
+	importPhase(t, c.Nodes[0], "following")
+	for _, line := range []string{
+		"MULTI", "INCR a", "SELECT 1", "INCR b", "SELECT 0", "INCR b", "EXEC", "SPOP set 2", "PERSIST kept", "SET short v PX 30", "SET gone v", "DEL gone",
+		"RENAME list moved-list", "RENAME moved-list list", "SET moved v", "EXPIRE session:7 1000", "PFADD visits c", "EVAL redis.call('RPUSH','list',ARGV[1]) 0 z",
+	} {
+		do(line)
+	}
+	killed := c.Nodes[c.WaitMaster(harness.Timeout)]
+	killed.Kill9()
+	before := count.count.Load()
+	importPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following")
+	killed.Start()
+	c.WaitWhole(harness.Timeout)
+	if count.count.Load() == before {
+		t.Error("the Redis has not served its clients meanwhile")
+	}
+
+	// The master dies at some moment of a cut-over. Then the cluster has taken over, or the Redis goes on.
+	killed = c.Nodes[c.WaitMaster(harness.Timeout)]
+	delay := time.Duration(rand.Int64N(int64(15 * time.Millisecond)))
+	if err := testkit.MustDial(t, killed.Addr()).Send("IMPORT", "CUTOVER"); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Pause(t.Context(), delay)
+	killed.Kill9()
+	phase := importPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following", "done")
+	t.Logf("the master died %v after the cut-over had begun; then the import was %s", delay, phase)
+	killed.Start()
+	c.WaitWhole(harness.Timeout)
+	if phase == "following" {
+		testkit.Eventually(t, harness.Timeout, "the Redis takes writes", func() error {
+			_, err := testkit.MustDial(t, old.Addr()).Do("SET", "moved", "again")
+			return err
+		})
+		if said, err := orderImport(t, "cutover", c.Nodes[1]); err != nil {
+			t.Fatalf("cutover: %s (%v)", said, err)
+		}
+	}
+
+	now := harness.DialMaster(t, c)
+	was := testkit.MustDial(t, old.Addr())
+	if r, err := was.Do("INCR", "counter"); err == nil {
+		t.Errorf("the Redis still takes writes: %v", r)
+	}
+	for _, line := range importedReads {
+		want, got := was.MustDo(t, strings.Fields(line)...).String(), now.MustDo(t, strings.Fields(line)...).String()
+		if got != want {
+			t.Errorf("%s: got %s, the Redis has %s", line, got, want)
+		}
+	}
+	at, moved := c.Nodes[c.WaitMaster(harness.Timeout)].Addr(), count.count.Load()
+	count.addr.Store(&at) // as the operator would
+	testkit.Eventually(t, harness.Timeout, "increments in the cluster", func() error {
+		n := count.count.Load()
+		return testkit.Check(n > moved+50 || count.wrong.Load() != nil, "%d increments", n)
+	})
+	stop()
+	wait.Wait()
+	if wrong := count.wrong.Load(); wrong != nil {
+		t.Error(*wrong)
+	}
+	t.Logf("%d increments, %d of them in the Redis; longest pause %v", count.count.Load(), moved, time.Duration(count.worst.Load()))
+}
+
+// P1: an import begins only if everything can be taken, refuses writes of clients, and leaves the Redis
+// and an empty cluster as they were when it is aborted.
+func TestImportsAreRefusedAndAborted(t *testing.T) {
+	harness.Parallel(t)
+	old := testkit.StartRedis(t, "--repl-diskless-sync", "no")
+	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
+	app, here, node := testkit.MustDial(t, old.Addr()), harness.DialMaster(t, c), c.Nodes[0]
+	app.MustDo(t, "SET", "k", "v")
+	app.MustDo(t, "XADD", "queue", "*", "f", "v")
+	refused := func(part string) {
+		t.Helper()
+		if said, err := orderImport(t, "start", node, "--from", old.Addr()); err == nil || !strings.Contains(said, part) {
+			t.Errorf("got %q, want %q", said, part)
+		}
+	}
+	refused("1 × stream")
+	app.MustDo(t, "DEL", "queue")
+	here.MustDo(t, "SET", "own", "v")
+	refused("FLUSHALL")
+	here.MustDo(t, "DEL", "own")
+	if said, err := orderImport(t, "start", node, "--from", old.Addr()); err != nil {
+		t.Fatal(said)
+	}
+	importPhase(t, node, "following")
+	if _, err := here.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "follows a Redis") {
+		t.Errorf("a client that writes gets %v", err)
+	}
+	if said, err := orderImport(t, "abort", node); err != nil || !strings.Contains(said, "the Redis has the sessions") {
+		t.Fatal(said)
+	}
+	importPhase(t, node, "aborted")
+	if _, err := here.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "was aborted") {
+		t.Errorf("a client that writes after the abort gets %v", err)
+	}
+	if said, err := orderImport(t, "abort", node); err != nil || said != "OK\n" {
+		t.Fatal(said)
+	}
+	importPhase(t, node, "none")
+	if n := here.MustDo(t, "DBSIZE").Int(); n != 0 {
+		t.Errorf("%d keys are left", n)
+	}
+	here.MustDo(t, "SET", "k", "other")
+	if got := string(app.MustDo(t, "GET", "k").Text); got != "v" {
+		t.Errorf("the Redis has %s", got)
+	}
+	app.MustDo(t, "SET", "k", "new")
+}
+
+// P1: the master of the cluster dies while a cut-over reads all keys of a Redis once more. The Redis takes
+// writes again, and the next cut-over misses none.
+func TestLastPassSurvivesTheMaster(t *testing.T) {
+	if !harness.Long() {
+		t.Skip("the steps of a cut-over are tested in package node")
+	}
+	const keys = 100_000
+	old := testkit.StartRedis(t, "--rename-command", "PSYNC", "")
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	app := testkit.MustDial(t, old.Addr())
+	app.MustDo(t, "EVAL", "for i=1,ARGV[1] do redis.call('SET', 's:'..i, 'user '..i, 'EX', 3600) end", "0", fmt.Sprint(keys))
+	if said, err := orderImport(t, "start", c.Nodes[0], "--from", old.Addr()); err != nil {
+		t.Fatal(said)
+	}
+	importPhase(t, c.Nodes[0], "following")
+	killed := c.Nodes[c.WaitMaster(harness.Timeout)]
+	if err := testkit.MustDial(t, killed.Addr()).Send("IMPORT", "CUTOVER"); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, harness.Timeout, "the Redis refuses writes", func() error {
+		_, err := app.Do("SET", "late", "v")
+		return testkit.Check(err != nil, "it takes them")
+	})
+	killed.Kill9()
+	testkit.Eventually(t, harness.Timeout, "the Redis takes writes", func() error {
+		_, err := app.Do("SET", "last", "v")
+		return err
+	})
+	if said, err := orderImport(t, "cutover", c.Nodes[c.WaitMaster(harness.Timeout)]); err != nil {
+		t.Fatal(said)
+	}
+	if got, want := harness.DialMaster(t, c).MustDo(t, "DBSIZE").Int(), testkit.MustDial(t, old.Addr()).MustDo(t, "DBSIZE").Int(); got != want || got < keys {
+		t.Errorf("the cluster has %d keys, and the Redis %d", got, want)
+	}
+}

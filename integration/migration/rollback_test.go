@@ -1,0 +1,135 @@
+package migration_test
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/internal/testkit/differential"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// wayBack is a redis-server that follows a node.
+type wayBack struct {
+	c     *testkit.Cluster
+	node  int // that it follows
+	redis *testkit.Redis
+}
+
+// settle waits until the server has everything that the node has applied, and the node what the master
+// has.
+func (w *wayBack) settle(t *testing.T) {
+	t.Helper()
+	r := testkit.MustDial(t, w.redis.Addr())
+	testkit.Eventually(t, harness.Timeout, "the Redis has everything", func() error {
+		master := testkit.MustDial(t, w.c.Nodes[w.c.WaitMaster(harness.Timeout)].Addr()).MustDo(t, "INFO", "replication")
+		node, err := testkit.Dial(w.c.Nodes[w.node].Addr(), harness.Timeout)
+		if err != nil {
+			return err
+		}
+		defer node.Close()
+		here, err := node.Do("INFO", "replication")
+		if err != nil {
+			return err
+		}
+		there := r.MustDo(t, "INFO", "replication")
+		index, applied := infoLine(master, "master_repl_offset"), infoLine(here, "master_repl_offset")
+		sent, got := infoLine(here, "redis_stream_offset"), infoLine(there, "slave_repl_offset")
+		up := infoLine(there, "master_link_status")
+		return testkit.Check(index == applied && sent == got && up == "up" && infoLine(here, "redis_stream_id") == infoLine(there, "master_replid"),
+			"master at %s, node at %s; stream at %s, Redis at %s; link %s", index, applied, sent, got, up)
+	})
+}
+
+func infoLine(info testkit.Reply, name string) string {
+	_, rest, _ := strings.Cut(string(info.Text), "\n"+name+":")
+	value, _, _ := strings.Cut(rest, "\r")
+	return value
+}
+
+// compare compares all data of the cluster with those of the server.
+func (w *wayBack) compare(t *testing.T, redis *testkit.Redis) {
+	t.Helper()
+	p := differential.Pair{Holdfast: harness.DialMaster(t, w.c), Redis: testkit.MustDial(t, redis.Addr())}
+	for _, db := range []string{"0", "1", "2"} {
+		if _, why := p.DiffDatabase(t, db); why != "" {
+			t.Fatal(why)
+		}
+	}
+	if _, why := p.Compare(t, [][]string{{"FCALL_RO", "answer", "0"}}); why != "" {
+		t.Error(why)
+	}
+}
+
+// write has the cluster carry out random commands.
+func (w *wayBack) write(t *testing.T, d dice.Dice, n int) {
+	t.Helper()
+	if _, err := harness.DialMaster(t, w.c).Pipeline(d.Commands(n)...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// P1, P4: the way back. A Redis that follows a node has all data of the cluster with their deadlines, while
+// the master of the cluster is killed, and after its own node was. As its own master it takes writes.
+func TestARedisFollowsTheCluster(t *testing.T) {
+	harness.Parallel(t)
+	t.Logf("to have the same commands again: -args -dice %d", *differential.Seed)
+	d := dice.New(*differential.Seed)
+	w := wayBack{c: harness.StartCluster(t, testkit.ClusterOptions{}), redis: testkit.StartRedis(t)}
+	app := harness.DialMaster(t, w.c)
+	app.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='answer', callback=function() return 42 end, flags={'no-writes'}}")
+	w.write(t, d, differential.CommandsPerRound)
+	first := w.c.WaitMaster(harness.Timeout)
+	w.node = (first + 1) % 3
+	conn := testkit.MustDial(t, w.redis.Addr())
+	conn.MustDo(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(w.c.Nodes[w.node].Port))
+	for range harness.Pick(2, 200) {
+		w.write(t, d, differential.CommandsPerRound)
+		w.settle(t)
+		w.compare(t, w.redis)
+	}
+
+	w.c.Nodes[first].Kill9()
+	w.write(t, d, differential.CommandsPerRound)
+	w.c.Nodes[first].Start()
+	w.settle(t)
+	w.compare(t, w.redis)
+	about := testkit.MustDial(t, w.c.Nodes[w.node].Addr())
+	if n := infoLine(about.MustDo(t, "INFO", "stats"), "sync_full"); n != "1" {
+		t.Errorf("all keys were copied %s times: a failover needs no copy", n)
+	}
+
+	about.MustDo(t, "CLIENT", "KILL", "TYPE", "replica")
+	w.write(t, d, differential.CommandsPerRound)
+	w.settle(t)
+	w.compare(t, w.redis)
+	if n := infoLine(about.MustDo(t, "INFO", "stats"), "sync_partial_ok"); n != "1" {
+		t.Errorf("%s lost connections were resumed", n)
+	}
+
+	w.c.Nodes[w.node].Kill9()
+	w.write(t, d, differential.CommandsPerRound)
+	w.c.Nodes[w.node].Start()
+	w.c.WaitWhole(harness.Timeout)
+	w.settle(t)
+	w.compare(t, w.redis)
+
+	file := filepath.Join(t.TempDir(), "dump.rdb")
+	out, err := exec.CommandContext(t.Context(), "redis-cli", "-p", strconv.Itoa(w.c.Nodes[first].Port), "--rdb", file).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	w.compare(t, testkit.StartRedis(t, "--dir", filepath.Dir(file)))
+
+	roles := fmt.Sprint(harness.DialMaster(t, w.c).MustDo(t, "ROLE"))
+	if port := strconv.Itoa(w.redis.Port); strings.Contains(roles, port) {
+		t.Errorf("clients are shown the Redis as a replica: %s", roles)
+	}
+	conn.MustDo(t, "REPLICAOF", "NO", "ONE")
+	conn.MustDo(t, "SET", "own", "v")
+}

@@ -1,0 +1,236 @@
+package migration_test
+
+import (
+	"context"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// orderStandby runs "holdfast standby" and returns what it says.
+func orderStandby(t *testing.T, node *testkit.Node, args ...string) (string, error) {
+	t.Helper()
+	args = append(append([]string{"standby"}, args...), "--server", node.Addr())
+	said, err := exec.CommandContext(t.Context(), testkit.Binary(t), args...).CombinedOutput()
+	return string(said), err
+}
+
+// mustOrderStandby is orderStandby for what must succeed.
+func mustOrderStandby(t *testing.T, node *testkit.Node, args ...string) {
+	t.Helper()
+	if said, err := orderStandby(t, node, args...); err != nil {
+		t.Fatalf("standby %s: %s", strings.Join(args, " "), said)
+	}
+}
+
+// standbyPhase waits until a cluster has a phase beside another one.
+func standbyPhase(t *testing.T, node *testkit.Node, phase string) {
+	t.Helper()
+	testkit.Eventually(t, harness.Timeout, "the standby is "+phase, func() error {
+		said, err := orderStandby(t, node, "status")
+		first, _, _ := strings.Cut(said, "\n")
+		return testkit.Check(err == nil && strings.TrimSpace(strings.TrimPrefix(first, "phase:")) == phase, "%s (%v)", said, err)
+	})
+}
+
+// wantStatus waits until "holdfast status" says something.
+func wantStatus(t *testing.T, node *testkit.Node, want string) {
+	t.Helper()
+	testkit.Eventually(t, harness.Timeout, "the status", func() error {
+		said, err := exec.CommandContext(t.Context(), testkit.Binary(t), "status", "--server", node.Addr()).CombinedOutput()
+		return testkit.Check(strings.Contains(string(said), want), "%s (%v)", said, err)
+	})
+}
+
+// start has the client increment at a node until stop is called, which returns when it has ended.
+func (c *incrementer) start(t *testing.T, at *testkit.Node) (stop func()) {
+	t.Helper()
+	addr := at.Addr()
+	c.addr.Store(&addr)
+	ctx, cancel := context.WithCancel(t.Context())
+	var wait sync.WaitGroup
+	wait.Go(func() { c.run(ctx) })
+	stop = sync.OnceFunc(func() { cancel(); wait.Wait() })
+	t.Cleanup(stop)
+	return stop
+}
+
+// goesOn waits until a counter has more acknowledged increments.
+func (c *incrementer) goesOn(t *testing.T, more int64) {
+	t.Helper()
+	before := c.count.Load()
+	testkit.Eventually(t, harness.Timeout, "increments", func() error {
+		n := c.count.Load()
+		return testkit.Check(n > before+more || c.wrong.Load() != nil, "%d increments", n-before)
+	})
+}
+
+// P1: a second cluster follows the first one through a failover there, and takes over by plan: each
+// acknowledged increment counts once. The first one becomes its standby, and takes over again when all of
+// the second is killed under load. Then no more is missing than it said before. Whichever cluster has been
+// replaced refuses writes, and says where the sessions are.
+func TestStandbyTakesOver(t *testing.T) {
+	harness.Parallel(t)
+	login := []string{"--user", "follower on >secret " + followerRules(t), "--masteruser", "follower", "--masterauth", "secret"}
+	first, second := harness.StartCluster(t, testkit.ClusterOptions{Args: login}), harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: login})
+	other := second.Nodes[0]
+	count := &incrementer{}
+	stop := count.start(t, first.Nodes[first.WaitMaster(harness.Timeout)])
+	count.goesOn(t, 10)
+	app := harness.DialMaster(t, first)
+	app.MustDo(t, "SET", "kept", "v", "EX", "100")
+	app.MustDo(t, "SET", "gone", "v")
+
+	mustOrderStandby(t, other, "start", "--from", first.Nodes[0].Addr())
+	standbyPhase(t, other, "following")
+	if _, err := harness.DialMaster(t, second).Do("SET", "k", "v"); err == nil || !strings.Contains(err.Error(), "is the standby of the one at") {
+		t.Errorf("a client that writes to the standby gets %v", err)
+	}
+	wantStatus(t, first.Nodes[0], "The standby at 127.0.0.1 is ")
+	wantStatus(t, other, "it is the standby of the cluster at 127.0.0.1:")
+	killed := first.Nodes[first.WaitMaster(harness.Timeout)]
+	stop() // otherwise an increment may be in doubt
+	killed.Kill9()
+	stop = count.start(t, first.Nodes[first.WaitMaster(harness.Timeout)])
+	harness.DialMaster(t, first).MustDo(t, "DEL", "gone") // the standby hears of that by a new copy
+	count.goesOn(t, 10)
+	killed.Start()
+	first.WaitWhole(harness.Timeout)
+
+	var said string
+	testkit.Eventually(t, harness.Timeout, "a promotion by plan", func() (err error) {
+		said, err = orderStandby(t, other, "promote", "--accept-loss", "0")
+		return testkit.Check(err == nil, "%s", said)
+	})
+	if _, err := harness.DialMaster(t, first).Do("INCR", "counter"); err == nil || !strings.Contains(err.Error(), "the sessions are now in the cluster at "+other.Addr()) {
+		t.Errorf("a client of the first cluster gets %v", err)
+	}
+	if got := harness.DialMaster(t, second).MustDo(t, "MGET", "kept", "gone").String(); got != `*[$"v" $null]` {
+		t.Errorf("the standby has %s", got)
+	}
+	moved := other.Addr()
+	count.addr.Store(&moved) // as the operator would
+	count.goesOn(t, 50)
+	if wrong := count.wrong.Load(); wrong != nil {
+		t.Error(*wrong)
+	}
+	t.Logf("longest pause: %v", time.Duration(count.worst.Load()))
+
+	mustOrderStandby(t, first.Nodes[0], "start", "--from", other.Addr())
+	standbyPhase(t, first.Nodes[0], "following")
+	count.goesOn(t, 100)
+	other.Kill9()
+	stop()
+	loseNoMoreThanSaid(t, first, count)
+
+	other.Start()
+	standbyPhase(t, other, "fenced")
+	if said, err := orderStandby(t, other, "start", "--from", first.Nodes[0].Addr()); err == nil || !strings.Contains(said, "--discard") {
+		t.Errorf("a cluster that may have writes of its own became a standby: %s", said)
+	}
+	mustOrderStandby(t, other, "start", "--discard", "--from", first.Nodes[0].Addr())
+	standbyPhase(t, other, "following")
+}
+
+// followerRules are the rules that the runbook has for the user of a standby's nodes.
+func followerRules(t *testing.T) string {
+	t.Helper()
+	text, err := os.ReadFile(harness.RepoPath("docs/runbook.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	found := regexp.MustCompile("`(\\+psync[^`]* \\+standby)`").FindSubmatch(text)
+	if found == nil {
+		t.Fatal("the runbook does not say what the user of a standby needs")
+	}
+	return string(found[1])
+}
+
+var saidMissing = regexp.MustCompile(`UP TO (\d+) SECONDS`)
+
+// loseNoMoreThanSaid promotes a standby whose source is dead, and compares what is missing with what it says.
+func loseNoMoreThanSaid(t *testing.T, standby *testkit.Cluster, count *incrementer) {
+	t.Helper()
+	asked := testkit.Now()
+	order := exec.CommandContext(t.Context(), testkit.Binary(t), "standby", "promote", "--server", standby.Nodes[0].Addr())
+	order.Stdin = strings.NewReader("yes\n")
+	said, err := order.CombinedOutput()
+	found := saidMissing.FindSubmatch(said)
+	if err != nil || found == nil {
+		t.Fatalf("a promotion without the other cluster: %s (%v)", said, err)
+	}
+	seconds, _ := strconv.Atoi(string(found[1]))
+	now := harness.DialMaster(t, standby)
+	value, acked := now.MustDo(t, "INCR", "counter").Int()-1, len(count.times)
+	t.Logf("%d acknowledged increments, %d of them are missing; up to %d s were announced", acked, int64(acked)-value, seconds)
+	if int64(acked) <= value {
+		return
+	}
+	if age := asked - count.times[value]; age > time.Duration(seconds)*time.Second {
+		t.Errorf("an increment is missing that was acknowledged %v before, and %d s were announced", age, seconds)
+	}
+}
+
+// P1: the master of either cluster, or of both, dies during a promotion. Then the standby has taken over, or the first
+// cluster goes on; no acknowledged increment is lost or doubled.
+func TestPromotionsEndOneWayOrTheOther(t *testing.T) {
+	if !harness.Long() {
+		t.Skip("this takes minutes")
+	}
+	from, to := harness.StartCluster(t, testkit.ClusterOptions{}), harness.StartCluster(t, testkit.ClusterOptions{})
+	count := &incrementer{}
+	for round := range 10 {
+		standbyMay := func() error {
+			said, err := orderStandby(t, to.Nodes[0], "start", "--from", from.Nodes[round%3].Addr())
+			return testkit.Check(err == nil, "%s", said)
+		}
+		testkit.Eventually(t, harness.Timeout, "the other cluster is a standby", standbyMay)
+		standbyPhase(t, to.Nodes[0], "following")
+		stop := count.start(t, from.Nodes[from.WaitMaster(harness.Timeout)])
+		count.goesOn(t, 10)
+		victims := [][]*testkit.Cluster{{from}, {to}, {from, to}}[round%3]
+		var killed []*testkit.Node
+		for _, c := range victims {
+			killed = append(killed, c.Nodes[c.WaitMaster(harness.Timeout)])
+		}
+		if victims[0] == from {
+			stop() // otherwise an increment may be in doubt
+		}
+		delay := time.Duration(rand.Int64N(int64(15 * time.Millisecond)))
+		if err := testkit.MustDial(t, to.Nodes[to.WaitMaster(harness.Timeout)].Addr()).Send("STANDBY", "PROMOTE"); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Pause(t.Context(), delay)
+		for _, n := range killed {
+			n.Kill9()
+		}
+		for _, n := range killed {
+			n.Start()
+		}
+		from.WaitWhole(harness.Timeout)
+		to.WaitWhole(harness.Timeout)
+		stop()
+		testkit.Eventually(t, harness.Timeout, "a promotion", func() error {
+			said, err := orderStandby(t, to.Nodes[1], "promote", "--accept-loss", "0")
+			return testkit.Check(err == nil || strings.Contains(said, "promoted already"), "%s", said)
+		})
+		t.Logf("round %d: masters died %v after the promotion had begun", round, delay)
+		stop = count.start(t, to.Nodes[to.WaitMaster(harness.Timeout)])
+		count.goesOn(t, 10)
+		stop()
+		if wrong := count.wrong.Load(); wrong != nil {
+			t.Fatal(*wrong)
+		}
+		standbyPhase(t, from.Nodes[0], "fenced")
+		from, to = to, from
+	}
+}

@@ -1,0 +1,242 @@
+package migration_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/internal/testkit/differential"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// oldServer is a program of Redis or Valkey that is on the PATH.
+type oldServer struct {
+	path, name string // such as "Redis 7.0.15"
+	major      int    // of the version of Redis with which it is compatible
+}
+
+// oldServers are the programs redis-server and valkey-server on the PATH, one of each version. The short form has
+// the first.
+func oldServers(t testing.TB) (list []oldServer) {
+	t.Helper()
+	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+		for _, program := range []string{"redis-server", "valkey-server"} {
+			path := filepath.Join(dir, program)
+			about, err := exec.CommandContext(t.Context(), path, "--version").Output()
+			words := strings.Fields(string(about)) // such as Redis server v=7.0.15
+			if err != nil || len(words) < 3 {
+				continue
+			}
+			version := strings.TrimPrefix(words[2], "v=")
+			first, _, _ := strings.Cut(version, ".")
+			major, err := strconv.Atoi(first)
+			s := oldServer{path, words[0] + " " + version, major}
+			if err == nil && !slices.ContainsFunc(list, func(o oldServer) bool { return o.name == s.name }) {
+				list = append(list, s)
+			}
+		}
+	}
+	if len(list) == 0 {
+		t.Fatal("redis-server is not on the PATH")
+	}
+	return list[:harness.Pick(1, len(list))]
+}
+
+// newerWrites are commands of versions after 7.0. A server that lacks one refuses it.
+var newerWrites = strings.Split(strings.TrimSpace(`
+HSET timed a 1 b 2 c 3 d 4
+HPEXPIREAT timed 33177117420000 FIELDS 2 a b
+HSETEX timed PXAT 33177117420001 FIELDS 1 c 3
+HSETEX timed KEEPTTL FIELDS 1 a 5
+HGETDEL timed FIELDS 1 d
+HPERSIST timed FIELDS 1 b
+SET condition v
+SET condition w IFEQ v
+SET removed v
+DELEX removed IFEQ v
+DELIFEQ removed v
+MSETEX 2 together 1 others 2 PXAT 33177117420000
+INCREX counter BYINT 3 PXAT 33177117420000
+`), "\n")
+
+// blocking commands wait without end for a timeout below a millisecond, before Redis 7.0.
+var blocking = strings.Fields("BLPOP BRPOP BRPOPLPUSH BLMOVE BLMPOP BZPOPMIN BZPOPMAX BZMPOP")
+
+// minNumber is what DECRBY adds before Redis 7.0, although it cannot be negated.
+const minNumber = "-9223372036854775808"
+
+// rights are those of the user by which nodes log in at an old server: see docs/migration.md.
+var rights = map[bool][]string{
+	true:  {"+psync", "+replconf", "+ping", "+info", "+client", "+config"},
+	false: {"~*", "+psync", "+replconf", "+ping", "+info", "+client", "+config", "+select", "+scan", "+dump", "+pttl", "+exists"},
+}
+
+const applications = "secret of the applications"
+
+const asReplica = "a replica of the cluster"
+
+// versionStory is an old server whose data moves to a node and back.
+type versionStory struct {
+	*testing.T
+	differential.Pair
+	old  oldServer
+	node *testkit.Node
+	dice dice.Dice
+}
+
+// P1, P4: every version of Redis and Valkey moves in, from the running server and from its files, with values of all
+// types. From Redis 7.0 on it can follow the cluster afterwards.
+func TestEveryVersionMovesIn(t *testing.T) {
+	harness.Parallel(t)
+	t.Logf("to have the same commands again: -args -dice %d", *differential.Seed)
+	const user, password = "replicas", "secret of the replicas"
+	for _, old := range oldServers(t) {
+		t.Run(old.name, func(t *testing.T) {
+			c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--masteruser", user, "--masterauth", password}})
+			options := []string{"--appendonly", "yes"}
+			if old.major >= 7 {
+				options = append(options, "--enable-debug-command", "yes")
+			}
+			redis := testkit.StartProgram(t, old.path, options...)
+			s := versionStory{t, differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, redis.Addr())}, old, c.Nodes[0], dice.New(*differential.Seed)}
+			s.Redis.MustDo(t, "CONFIG", "SET", "requirepass", applications)
+			s.Redis.MustDo(t, append([]string{"ACL", "SETUSER", user, "on", ">" + password}, rights[old.major >= 7]...)...)
+			s.moveIn(redis.Addr())
+			s.readFiles()
+			if old.major >= 7 {
+				s.follow(c)
+			}
+		})
+	}
+}
+
+// write has a server carry out random commands, and those of later versions. Before Redis 7.0 there are no scripts: the
+// append-only file has these as they are, and they may call commands that fail there and not here.
+func (s *versionStory) write(to *testkit.Client) {
+	s.Helper()
+	lines := slices.DeleteFunc(s.dice.Commands(differential.CommandsPerRound), func(args []string) bool {
+		name := strings.ToUpper(args[0])
+		return slices.Contains(blocking, name) || args[len(args)-1] == minNumber || s.old.major < 7 && strings.HasPrefix(name, "EVAL")
+	})
+	lines = append(lines, []string{"DISCARD"}, []string{"SELECT", "0"}, []string{"DEL", "timed"})
+	for _, line := range newerWrites {
+		lines = append(lines, strings.Fields(line))
+	}
+	if _, err := to.Pipeline(lines...); err != nil {
+		s.Fatal(err)
+	}
+}
+
+// run runs "holdfast import".
+func (s *versionStory) run(args ...string) string {
+	s.Helper()
+	out, _ := exec.CommandContext(s.Context(), testkit.Binary(s), append(append([]string{"import"}, args...), "--server", s.node.Addr())...).CombinedOutput()
+	return string(out)
+}
+
+// moveIn has the cluster take over from the running server.
+func (s *versionStory) moveIn(addr string) {
+	s.Helper()
+	s.write(s.Redis)
+	s.Redis.MustDo(s, "XADD", "queue", "*", "f", "v")
+	if said := s.run("start", "--from", addr); !strings.Contains(said, "1 × stream") {
+		s.Fatalf("of a stream it says %s", said)
+	}
+	s.Redis.MustDo(s, "DEL", "queue")
+	said := s.run("start", "--from", addr)
+	testkit.Eventually(s, harness.Timeout, "the cluster follows", func() error {
+		status := s.run("status")
+		return testkit.Check(strings.Contains(status, " following\n"), "%s%s", said, status)
+	})
+	s.write(s.Redis)
+	args := []string{"cutover"}
+	said = s.run(args...)
+	if status := s.run("status"); !strings.Contains(status, " done\n") {
+		s.Fatal(said, status)
+	}
+	s.Redis = testkit.MustDial(s, addr) // the cut-over has closed all connections
+	s.Redis.MustDo(s, "AUTH", applications)
+	s.compareAll("the running server")
+	if _, err := s.Redis.Do("SET", "late", "v"); err == nil {
+		s.Error("the old server takes writes")
+	}
+}
+
+// readFiles has the cluster import what the server has written to disk.
+func (s *versionStory) readFiles() {
+	s.Helper()
+	s.Redis.MustDo(s, "CONFIG", "SET", "min-slaves-to-write", "0")
+	dir, aof := dirOf(s, s.Redis), "appendonlydir"
+	if s.old.major < 7 {
+		aof = "appendonly.aof"
+	}
+	s.Redis.MustDo(s, "SAVE")
+	s.importFile(filepath.Join(dir, "dump.rdb"))
+	s.Redis.MustDo(s, "BGREWRITEAOF")
+	testkit.Eventually(s, harness.Timeout, "the end of BGREWRITEAOF", func() error {
+		info := testkit.ParseInfo(string(s.Redis.MustDo(s, "INFO", "persistence").Text))
+		return testkit.Check(info["aof_rewrite_in_progress"] == "0" && info["aof_rewrite_scheduled"] == "0", "it goes on")
+	})
+	s.write(s.Redis)
+	s.Redis.MustDo(s, "DEBUG", "LOADAOF") // the file may lack what a command did before it failed
+	s.importFile(filepath.Join(dir, aof))
+}
+
+func (s *versionStory) importFile(path string) {
+	s.Helper()
+	s.Holdfast.MustDo(s, "FLUSHALL")
+	if said := s.run("--from-file", path); !strings.Contains(said, "keys written: ") {
+		s.Fatal(said)
+	}
+	s.compareAll(filepath.Base(path))
+}
+
+// follow has a server of this version follow the cluster.
+func (s *versionStory) follow(c *testkit.Cluster) {
+	s.Helper()
+	w := wayBack{c: c, redis: testkit.StartProgram(s, s.old.path)}
+	s.Redis = testkit.MustDial(s, w.redis.Addr())
+	s.Redis.MustDo(s, "REPLICAOF", "127.0.0.1", strconv.Itoa(s.node.Port))
+	w.settle(s.T)
+	s.compareAll(asReplica)
+	s.write(s.Holdfast)
+	w.settle(s.T)
+	s.compareAll(asReplica)
+	s.Redis.MustDo(s, "REPLICAOF", "NO", "ONE")
+	s.Redis.MustDo(s, "SET", "own", "v")
+}
+
+// compareAll compares all data of the cluster with those of the server.
+func (s *versionStory) compareAll(what string) {
+	s.Helper()
+	for _, db := range []string{"0", "1", "2"} {
+		replies, why := s.Compare(s, [][]string{{"SELECT", db}, {"KEYS", "*"}, {"DBSIZE"}})
+		if why != "" {
+			s.Fatalf("%s, database %s: %s", what, db, why)
+		}
+		for _, key := range replies[1].Strings() {
+			looks := slices.DeleteFunc(differential.InspectCommands(key), func(args []string) bool { return args[0] == "PEXPIRETIME" })
+			if _, why := s.Compare(s, looks); why != "" {
+				s.Fatalf("%s, database %s: %s", what, db, why)
+			}
+			ours, redis := s.Do(s, []string{"PTTL", key})
+			if d := ours[0].Int() - redis[0].Int(); d > 100 || d < -100 {
+				s.Errorf("%s, database %s: %s lives for %s ms, want %s", what, db, key, ours[0], redis[0])
+			}
+		}
+	}
+	s.Do(s, []string{"SELECT", "0"})
+	if what == asReplica { // it gets no deadlines of fields
+		return
+	}
+	fields := []string{"HPEXPIRETIME", "timed", "FIELDS", "4", "a", "b", "c", "d"}
+	if ours, redis := s.Do(s, fields); redis[0].Err() == nil && ours[0].String() != redis[0].String() {
+		s.Errorf("%s: fields end at %s, want %s", what, ours[0], redis[0])
+	}
+}

@@ -1,0 +1,114 @@
+package operations_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// moment is a cluster time that is later than every write so far and earlier than all others.
+func moment(t testing.TB, c *testkit.Client) time.Time {
+	t.Helper()
+	now := func() int64 {
+		var s, us int64
+		if _, err := fmt.Sscan(strings.Join(c.MustDo(t, "TIME").Strings(), " "), &s, &us); err != nil {
+			t.Fatal(err)
+		}
+		return s*1000 + us/1000
+	}
+	at := now() + 1
+	testkit.Eventually(t, harness.Timeout, "time passes", func() error { return testkit.Check(now() > at+1, "not yet") })
+	return time.UnixMilli(at)
+}
+
+// exported are the strings that a place of backups gives for an instant.
+func exported(t testing.TB, place string, at time.Time) map[string]string {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "export", "--dir", place, "--until", at.UTC().Format(time.RFC3339Nano)).Output()
+	if err != nil {
+		t.Fatalf("export: %v", err)
+	}
+	return testkit.Strings(out)
+}
+
+// The master saves backups until it is killed. The next one goes on, and so does the one after a
+// handover. There is no gap, and the past is that of a model.
+func TestBackupsGoOnWithTheNextMaster(t *testing.T) {
+	harness.Parallel(t)
+	dice, place := rand.New(rand.NewPCG(16, 47)), testkit.MemoryDir(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", place}})
+	at := c.WaitWhole(harness.Timeout)
+	keys := map[string]string{}
+	type instant struct {
+		at   time.Time
+		keys map[string]string
+	}
+	var instants []instant
+	write := func(client *testkit.Client) {
+		for range harness.Pick(10, 100) {
+			for range 1 + dice.IntN(10) {
+				key := fmt.Sprint("k", dice.IntN(50))
+				if dice.IntN(3) == 0 {
+					client.MustDo(t, "DEL", key)
+					delete(keys, key)
+					continue
+				}
+				keys[key] = fmt.Sprint("v", dice.Uint32())
+				client.MustDo(t, "SET", key, keys[key])
+			}
+			instants = append(instants, instant{moment(t, client), maps.Clone(keys)})
+		}
+	}
+	testkit.Eventually(t, harness.Timeout, "the first backup", func() error {
+		out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "verify", place).CombinedOutput()
+		return testkit.Check(err == nil, "%s", out)
+	})
+	write(testkit.MustDial(t, c.Nodes[at].Addr()))
+	c.Nodes[at].Kill9()
+	client := testkit.MustDial(t, c.Nodes[c.WaitMaster(harness.Timeout)].Addr())
+	write(client)
+	c.Nodes[at].Start()
+	c.WaitWhole(harness.Timeout)
+	client.MustDo(t, "SET", "last", "one")
+	client.MustDo(t, "RAFT", "TRANSFER")
+
+	const endOfTime = 4_000_000_000
+	testkit.Eventually(t, harness.Timeout, "everything is saved", func() error {
+		return testkit.Check(exported(t, place, time.Unix(endOfTime, 0))["last"] == "one", "not yet")
+	})
+	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "verify", place).CombinedOutput()
+	if err != nil || strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "intact, and restored") {
+		t.Errorf("verify: %v\n%s", err, out)
+	}
+	for _, i := range dice.Perm(len(instants))[:harness.Pick(10, 100)] {
+		if got := exported(t, place, instants[i].at); !maps.Equal(got, instants[i].keys) {
+			t.Errorf("instant %d: got %v\nwant %v", i, got, instants[i].keys)
+		}
+	}
+	// A program on another machine gets the same from any node, also when it comes again.
+	elsewhere := testkit.MemoryDir(t)
+	client = testkit.MustDial(t, c.Nodes[c.WaitMaster(harness.Timeout)].Addr())
+	for run := range 2 {
+		keys["last"] = fmt.Sprint("run ", run)
+		client.MustDo(t, "SET", "last", keys["last"])
+		testkit.Eventually(t, harness.Timeout, "the node has the last write", func() error {
+			out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "save", elsewhere, "--server", c.Nodes[run].Addr()).CombinedOutput()
+			if err != nil || strings.Count(string(out), "\n") != 2 { // a title, and one backup
+				t.Fatalf("save: %v\n%s", err, out)
+			}
+			got := exported(t, elsewhere, time.Unix(endOfTime, 0))
+			return testkit.Check(maps.Equal(got, keys), "saved are %v, want %v", got, keys)
+		})
+	}
+	out, err = exec.CommandContext(t.Context(), testkit.Binary(t), "status", "--server", c.Nodes[0].Addr()).CombinedOutput()
+	if err != nil || !strings.Contains(string(out), " ago") {
+		t.Errorf("status: %v\n%s", err, out)
+	}
+}

@@ -1,0 +1,376 @@
+package operations_test
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/docs"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/workload"
+)
+
+const (
+	crashKeyVariable = "FAULT_CRASH_KEY" // a write to this key kills a process of the faults build
+	crashKey         = "secret-key"
+	crashValue       = "secret-value"
+	pausedMessage    = "node crashed twice on the same request"
+)
+
+// startCrashing starts a cluster in which the nodes with the given indexes die on crashKey.
+func startCrashing(t *testing.T, opts testkit.ClusterOptions, crashing ...int) *testkit.Cluster {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	opts.Tags = []string{"faults"}
+	c := testkit.NewCluster(t, opts)
+	for i, n := range c.Nodes {
+		if slices.Contains(crashing, i) {
+			n.Setenv(crashKeyVariable, crashKey)
+		}
+		n.Start()
+	}
+	c.WaitWhole(harness.Timeout)
+	return c
+}
+
+// sendFatal sends a fatal write between two others in one pipeline, so that they share an entry.
+func sendFatal(t *testing.T, n *testkit.Node) {
+	t.Helper()
+	pipeline := testkit.AppendCommand(nil, "SET", "before", "1")
+	pipeline = testkit.AppendCommand(pipeline, "SET", crashKey, crashValue)
+	pipeline = testkit.AppendCommand(pipeline, "SET", "after", "1")
+	if err := testkit.MustDial(t, n.Addr()).SendBytes(pipeline); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// superviseUntilPaused restarts the nodes whenever they crash, as systemd would, until all of them
+// are paused. It returns the ID of the request from the log of the first node.
+func superviseUntilPaused(t *testing.T, nodes ...*testkit.Node) string {
+	t.Helper()
+	testkit.Eventually(t, 2*harness.Timeout, "the nodes are paused", func() (err error) {
+		for _, n := range nodes {
+			if !n.Running() {
+				n.Start()
+			}
+			if !n.LogContains(pausedMessage, "cmd=set", "user=default", "index=") {
+				err = fmt.Errorf("%s is not paused", n.ID)
+			}
+		}
+		return err
+	})
+	log := nodes[0].Tail(1 << 20)
+	if strings.Contains(log, crashKey) || strings.Contains(log, crashValue) {
+		t.Errorf("the log contains the key or the value:\n%s", log)
+	}
+	return regexp.MustCompile(`request=(\S+)`).FindStringSubmatch(log)[1]
+}
+
+// skipAsDocumented runs the runbook's redis-cli command against a node and returns the output.
+func skipAsDocumented(t *testing.T, n *testkit.Node, request string, more ...string) string {
+	t.Helper()
+	documented := regexp.MustCompile(`redis-cli -h 10\.0\.0\.1 (RAFT SKIP) \S+\n`)
+	line := documented.FindStringSubmatch(docs.Runbook)
+	if line == nil {
+		t.Fatal("the runbook lacks the command")
+	}
+	args := append(strings.Fields(fmt.Sprint("-p ", n.Port, " ", line[1], " ", request)), more...)
+	out, err := exec.CommandContext(t.Context(), "redis-cli", args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("redis-cli: %v\n%s", err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// runCrashing runs a subcommand that dies if it executes the fatal request.
+func runCrashing(t *testing.T, args ...string) (stdout []byte, stderr string, err error) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), testkit.Binary(t, "faults"), args...)
+	cmd.Env = append(os.Environ(), crashKeyVariable+"="+crashKey)
+	var report bytes.Buffer
+	cmd.Stderr = &report
+	stdout, err = cmd.Output()
+	return stdout, report.String(), err
+}
+
+// checkExport compares the export of a data directory or a backup with the expected keys.
+func checkExport(
+	t *testing.T, from string, at time.Time, want map[string]string, more ...string,
+) error {
+	t.Helper()
+	args := []string{"export", "--dir", from, "--until", at.UTC().Format(time.RFC3339Nano)}
+	out, report, err := runCrashing(t, append(args, more...)...)
+	got := testkit.Strings(out)
+	return testkit.Check(err == nil && maps.Equal(got, want),
+		"export: %v, got %v, want %v\n%s", err, got, want, report)
+}
+
+// checkRestore restores a new node and compares its keys with the expected ones.
+func checkRestore(t *testing.T, from string, at time.Time, want map[string]string) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "restored")
+	_, report, err := runCrashing(t, "restore", "--from", from,
+		"--at", at.UTC().Format(time.RFC3339Nano), "--dir", dir)
+	if err != nil {
+		t.Fatalf("restore: %v\n%s", err, report)
+	}
+	if err := checkExport(t, dir, farFuture, want); err != nil {
+		t.Error(err)
+	}
+}
+
+var farFuture = time.Unix(4_000_000_000, 0)
+
+// checkSkipped checks that the cluster is whole, and that only the fatal request has no effect.
+func checkSkipped(t *testing.T, c *testkit.Cluster) {
+	t.Helper()
+	c.WaitWhole(harness.Timeout)
+	got := harness.NewRetryClient(t, c).MustDo(t, "MGET", "before", crashKey, "after").String()
+	if got != `*[$"1" $null $"1"]` {
+		t.Errorf("the requests of the fatal entry have left %s", got)
+	}
+	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
+}
+
+// P1, P6, P7: a request kills all three nodes under load. The runbook procedure brings them back
+// with every acknowledged write and equal digests. The decision survives restarts, and reaches a
+// node that is rebuilt from the log.
+func TestRunbookRecoversFromFatalRequest(t *testing.T) {
+	harness.Parallel(t)
+	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1, 2)
+	writers := workload.StartWriters(t, c, 4, "fatal")
+	testkit.Eventually(t, harness.Timeout, "the writers make progress", func() error {
+		keys := harness.NewRetryClient(t, c).MustDo(t, "DBSIZE").Int()
+		return testkit.Check(keys > 200, "%d keys", keys)
+	})
+	sendFatal(t, c.Nodes[c.WaitMaster(harness.Timeout)])
+	request := superviseUntilPaused(t, c.Nodes...)
+
+	testkit.Eventually(t, harness.Timeout, "status names the remedy", func() error {
+		out, _, _ := runCrashing(t, "status", "--server", c.Nodes[0].Addr())
+		want := "n1, n2, n3 twice. If it crashes all nodes, send RAFT SKIP " + request
+		return testkit.Check(bytes.Contains(out, []byte(want)), "%s", out)
+	})
+	if got := skipAsDocumented(t, c.Nodes[1], request+"0"); !strings.HasPrefix(got, "ERR ") {
+		t.Fatalf("for another request RAFT SKIP answers %s", got)
+	}
+	for range 2 { // repeating it does no harm
+		if got := skipAsDocumented(t, c.Nodes[1], request); got != "OK" {
+			t.Fatalf("RAFT SKIP answers %s", got)
+		}
+	}
+	c.WaitWhole(harness.Timeout)
+	writers.Stop()
+	checkSkipped(t, c)
+
+	for _, n := range c.Nodes {
+		n.Kill9()
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.WaitWhole(harness.Timeout)
+	rebuild(t, c.Nodes[(c.WaitMaster(harness.Timeout)+1)%3])
+	checkSkipped(t, c)
+	writers.Verify(t, harness.NewRetryClient(t, c))
+}
+
+// rebuild restarts a node with an empty data directory.
+func rebuild(t *testing.T, n *testkit.Node) {
+	t.Helper()
+	if n.Running() {
+		n.Kill9()
+	}
+	if err := os.RemoveAll(n.DataDir); err != nil {
+		t.Fatal(err)
+	}
+	n.Start()
+}
+
+// A node that was down during RAFT SKIP learns of the decision before it reaches the request, even
+// if it would now survive it. Exports and restores never execute the request, neither before the
+// decision nor after it.
+func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
+	harness.Parallel(t)
+	backups := testkit.MemoryDir(t)
+	c := startCrashing(t, testkit.ClusterOptions{Args: []string{"--backup-to", backups}}, 0, 1, 2)
+	at := c.WaitMaster(harness.Timeout)
+	absent, present := c.Nodes[at], []*testkit.Node{c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]}
+	client := testkit.MustDial(t, absent.Addr())
+	client.MustDo(t, "SET", "old", "1")
+	earlier, old := moment(t, client), map[string]string{"old": "1"}
+	sendFatal(t, absent)
+	absent.WaitExit(harness.Timeout)
+	request := superviseUntilPaused(t, present...)
+
+	copied := testkit.MemoryDir(t)
+	_, report, err := runCrashing(t, "backup", "save", copied, "--from", absent.DataDir)
+	if err != nil {
+		t.Fatalf("backup save: %v\n%s", err, report)
+	}
+	for _, err := range []error{
+		checkExport(t, absent.DataDir, earlier, old),
+		checkExport(t, copied, earlier, old, "--ignore-later"),
+	} {
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	checkRestore(t, absent.DataDir, earlier, old)
+
+	got := skipAsDocumented(t, present[0], request)
+	if !strings.Contains(got, absent.ID+" does not answer") {
+		t.Fatalf("with a node down RAFT SKIP answers %s", got)
+	}
+	got = skipAsDocumented(t, present[0], request, "WITHOUT", absent.ID, present[1].ID)
+	if !strings.Contains(got, "majority") {
+		t.Fatalf("without a majority RAFT SKIP answers %s", got)
+	}
+	if got := skipAsDocumented(t, present[0], request, "WITHOUT", absent.ID); got != "OK" {
+		t.Fatalf("RAFT SKIP answers %s", got)
+	}
+	harness.NewRetryClient(t, c).MustDo(t, "SET", "new", "1")
+	absent.Setenv(crashKeyVariable, "")
+	absent.Start()
+	checkSkipped(t, c)
+
+	all := map[string]string{"old": "1", "before": "1", "after": "1", "new": "1"}
+	testkit.Eventually(t, harness.Timeout, "the backup is complete", func() error {
+		return checkExport(t, backups, farFuture, all)
+	})
+	if _, report, err := runCrashing(t, "backup", "verify", backups); err != nil {
+		t.Errorf("backup verify: %v\n%s", err, report)
+	}
+	checkRestore(t, backups, farFuture, all)
+	absent.Kill9()
+	checkRestore(t, absent.DataDir, farFuture, all)
+}
+
+// RAFT SKIP is refused if another node has applied the request, even if that node is declared
+// down. Rebuilding the crashing node repairs the cluster.
+func TestSkipIsRefusedOnceApplied(t *testing.T) {
+	harness.Parallel(t)
+	c := startCrashing(t, testkit.ClusterOptions{}, 0)
+	sendFatal(t, c.Nodes[c.WaitMaster(harness.Timeout)])
+	request := superviseUntilPaused(t, c.Nodes[0])
+	harness.NewRetryClient(t, c).MustDo(t, "SET", "new", "1")
+	testkit.Eventually(t, harness.Timeout, "RAFT SKIP is refused because of n2", func() error {
+		got := skipAsDocumented(t, c.Nodes[0], request, "WITHOUT", "n2")
+		return testkit.Check(strings.Contains(got, "n2 has applied the request"), "%s", got)
+	})
+	// The paused node usually wins the next election, and must then hand over.
+	for _, n := range c.Nodes[1:] {
+		n.Kill9()
+	}
+	c.Nodes[1].Start()
+	c.WaitMaster(harness.Timeout)
+	c.Nodes[2].Start()
+	harness.NewRetryClient(t, c).MustDo(t, "RAFT", "SNAPSHOT")
+	rebuild(t, c.Nodes[0])
+	c.WaitWhole(harness.Timeout)
+	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
+	if got := harness.NewRetryClient(t, c).MustDo(t, "GET", crashKey); string(got.Text) != crashValue {
+		t.Errorf("the request has left %s", got)
+	}
+}
+
+// If a node that was declared down has applied the request after all, it stops when it returns.
+func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
+	harness.Parallel(t)
+	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
+	survivor := c.Nodes[2]
+	makeMaster(t, c, 2)
+	sendFatal(t, survivor)
+	request := superviseUntilPaused(t, c.Nodes[:2]...)
+	survivor.Kill9()
+	if got := skipAsDocumented(t, c.Nodes[0], request, "WITHOUT", survivor.ID); got != "OK" {
+		t.Fatalf("RAFT SKIP answers %s", got)
+	}
+	survivor.Start()
+	code := survivor.WaitExit(harness.Timeout)
+	if code == 0 || !survivor.LogContains("which the cluster has skipped") {
+		t.Fatalf("it ended with code %d and\n%s", code, survivor.Tail(2000))
+	}
+	c.WaitMaster(harness.Timeout)
+	rebuild(t, survivor)
+	checkSkipped(t, c)
+}
+
+// If the request crashes most nodes, status names recover and RAFT SNAPSHOT. After both, a new node
+// on which the request would be fatal joins without executing it.
+func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
+	harness.Parallel(t)
+	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
+	survivor := c.Nodes[2]
+	makeMaster(t, c, 2)
+	sendFatal(t, survivor)
+	superviseUntilPaused(t, c.Nodes[:2]...)
+	testkit.Eventually(t, harness.Timeout, "status names the remedy", func() error {
+		out, _, _ := runCrashing(t, "status", "--server", survivor.Addr())
+		return testkit.Check(bytes.Contains(out, []byte(`"holdfast recover" on n3`)), "%s", out)
+	})
+	for _, n := range c.Nodes {
+		n.Kill9()
+	}
+	args := []string{
+		"recover", "--node-id", survivor.ID, "--dir", survivor.DataDir, "--bind", "127.0.0.1",
+		"--raft-port", fmt.Sprint(survivor.RaftPort), "--join", "127.0.0.1:1",
+		"--cluster-secret", c.Secret(),
+	}
+	out, report, _ := runCrashing(t, args...) // fails, and shows how to consent
+	consent := regexp.MustCompile(`--accept-loss=\S+`).FindString(string(out) + report)
+	if _, report, err := runCrashing(t, append(args, consent)...); err != nil {
+		t.Fatalf("recover: %v\n%s", err, report)
+	}
+	survivor.Start()
+	harness.NewRetryClient(t, c).MustDo(t, "RAFT", "SNAPSHOT")
+	fresh := c.NewJoiner("n4", survivor)
+	fresh.Setenv(crashKeyVariable, crashKey)
+	fresh.Start()
+	harness.WaitVoters(t, survivor, fresh)
+	testkit.Eventually(t, harness.Timeout, "the new node has the data", func() error {
+		r, err := harness.Query(fresh, "GET", crashKey)
+		return testkit.Check(err == nil && string(r.Text) == crashValue, "got %v, %v", r, err)
+	})
+}
+
+// makeMaster transfers the leadership to the node with the given index.
+func makeMaster(t *testing.T, c *testkit.Cluster, i int) {
+	t.Helper()
+	testkit.Eventually(t, harness.Timeout, c.Nodes[i].ID+" is master", func() error {
+		at := c.WaitMaster(harness.Timeout)
+		if at != i {
+			_, _ = harness.Query(c.Nodes[at], "RAFT", "TRANSFER", c.Nodes[i].ID) // checked next time
+		}
+		return testkit.Check(at == i, "the master is %s", c.Nodes[at].ID)
+	})
+}
+
+// A single node that was killed twice during an innocent request stops cleanly while it is paused,
+// and executes the request after the restart.
+func TestRestartRetriesSuspectedRequest(t *testing.T) {
+	harness.Parallel(t)
+	c := startCrashing(t, testkit.ClusterOptions{Size: 1}, 0)
+	n := c.Nodes[0]
+	sendFatal(t, n)
+	superviseUntilPaused(t, n)
+	if code := n.Term(harness.Timeout); code != 0 {
+		t.Fatalf("it ended with code %d", code)
+	}
+	n.Setenv(crashKeyVariable, "")
+	n.Start()
+	if got := harness.MustQuery(t, n, "GET", crashKey); string(got.Text) != crashValue {
+		t.Errorf("the request has left %s", got)
+	}
+}

@@ -1,0 +1,102 @@
+package operations_test
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/workload"
+)
+
+// P1, P5, P7: values of 31 MiB work. Commands that would make an entry or a value larger than
+// max-entry-bytes are refused before they reach the log. After a restart of all nodes all
+// acknowledged writes are there. The short form has one node: on a busy machine three would elect masters
+// faster than such an entry arrives.
+func TestLargeValues(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3)})
+	m := harness.NewRetryClient(t, c)
+	large := workload.Blob(1, 31*harness.MiB)
+	m.MustDo(t, "SET", "large", large)
+	key, grown := grow(t, c)
+	m.MustDo(t, "SET", "small", "untouched")
+
+	for _, size := range []int{33, 61, 80} {
+		refusedLarge(t, c, "SET of "+strconv.Itoa(size)+" MiB", [][]string{{"SET", "small", workload.Blob(2, size*harness.MiB)}})
+		refusedLarge(t, c, "SETRANGE to "+strconv.Itoa(size)+" MiB", [][]string{{"SETRANGE", "small", strconv.Itoa(size * harness.MiB), "x"}})
+		refusedLarge(t, c, "MULTI of "+strconv.Itoa(size)+" SETs of 1 MiB", transaction(size))
+	}
+	refusedLarge(t, c, "APPEND beyond 32 MiB", [][]string{{"APPEND", key, workload.Blob(3, 7*harness.MiB)}})
+
+	check := func(when string) {
+		t.Helper()
+		for key, want := range map[string]string{"large": large, key: grown, "small": "untouched", "in-transaction": ""} {
+			if got := string(m.MustDo(t, "GET", key).Text); got != want {
+				t.Errorf("%s: %s holds %d bytes, want %d as written", when, key, len(got), len(want))
+			}
+		}
+	}
+	check("after the refusals")
+	for _, n := range c.Nodes {
+		n.Kill9()
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.WaitWhole(harness.Timeout)
+	check("after the restart of all nodes")
+}
+
+// grow creates a key of 28 MiB with APPEND and returns it and its value. It uses another key after
+// an APPEND with an unknown outcome.
+func grow(t testing.TB, c *testkit.Cluster) (key, value string) {
+	t.Helper()
+	try := 0
+	testkit.Eventually(t, harness.RetryTimeout, "a key that grows", func() error {
+		try++
+		key, value = "grown:"+strconv.Itoa(try), ""
+		f := testkit.NewFollower(c.Sentinels(), 20*time.Second)
+		defer f.Close()
+		for i := range 4 {
+			part := workload.Blob(byte(10+i), 7*harness.MiB)
+			if _, _, err := f.Do("APPEND", key, part); err != nil {
+				return err
+			}
+			value += part
+		}
+		return nil
+	})
+	return key, value
+}
+
+// transaction returns n SETs of 1 MiB in MULTI.
+func transaction(n int) [][]string {
+	commands := [][]string{{"MULTI"}}
+	value := workload.Blob(4, harness.MiB)
+	for range n {
+		commands = append(commands, []string{"SET", "in-transaction", value})
+	}
+	return append(commands, []string{"EXEC"})
+}
+
+// refusedLarge sends commands on a new connection. The last one must get an error, or have its
+// connection closed.
+func refusedLarge(t testing.TB, c *testkit.Cluster, what string, commands [][]string) {
+	t.Helper()
+	client := harness.DialMaster(t, c)
+	defer client.Close()
+	var reply testkit.Reply
+	var err error
+	for _, args := range commands {
+		if reply, err = client.Do(args...); err != nil {
+			break
+		}
+	}
+	if err == nil {
+		t.Errorf("%s was not refused but answered %v", what, reply)
+		return
+	}
+	t.Logf("%s: %v", what, err)
+}

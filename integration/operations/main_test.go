@@ -1,0 +1,12 @@
+// Package operations_test checks packaging, monitoring, backups, point-in-time recovery, rolling
+// upgrades, resource limits and runbook procedures.
+package operations_test
+
+import (
+	"os"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+func TestMain(m *testing.M) { os.Exit(testkit.Main(m)) }

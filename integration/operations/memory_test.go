@@ -1,0 +1,222 @@
+package operations_test
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// policies are the values of maxmemory-policy.
+var policies = []string{
+	"noeviction", "allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl",
+}
+
+const oom = "OOM command not allowed when used memory > "
+
+// filled is a node whose memory is filled without end.
+type filled struct {
+	*testkit.Node
+	master *testkit.Client
+	rounds int
+}
+
+// filledSessions is how many sessions with a deadline a filled node has from the beginning.
+const filledSessions = 1000
+
+func fillNode(t *testing.T, opts testkit.ClusterOptions) *filled {
+	t.Helper()
+	c := harness.StartCluster(t, opts)
+	n := &filled{Node: c.Nodes[0], master: harness.DialMaster(t, c)}
+	var sessions [][]string
+	for i := range filledSessions {
+		sessions = append(sessions, []string{"SET", fmt.Sprint("session:", i), "user", "EX", "3600"})
+	}
+	replies, err := n.master.Pipeline(sessions...)
+	if err = errors.Join(err, errors.Join(harness.ReplyErrors(replies)...)); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+// kept fails the test unless all sessions are there.
+func (n *filled) kept(t *testing.T, when string) {
+	t.Helper()
+	for i := range filledSessions {
+		if v := n.master.MustDo(t, "GET", fmt.Sprint("session:", i)); string(v.Text) != "user" {
+			t.Fatalf("%s: session %d is %v", when, i, v)
+		}
+	}
+}
+
+// fill writes new values of a size, which take some bytes together, and returns how many were refused.
+func (n *filled) fill(t *testing.T, bytes, size int) (refused int) {
+	t.Helper()
+	const clients = 8
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	for id := range clients {
+		wg.Go(func() {
+			client, err := testkit.Dial(n.Addr(), time.Minute)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			defer client.Close()
+			value := strings.Repeat("v", size)
+			for i := range bytes / size / clients {
+				_, err := client.Do("SET", fmt.Sprintf("fill:%d:%d:%d", n.rounds, id, i), value, "EX", "7200")
+				if err == nil {
+					continue
+				}
+				if !strings.HasPrefix(err.Error(), oom) {
+					t.Errorf("SET: %v", err)
+					return
+				}
+				mu.Lock()
+				refused++
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
+	n.rounds++
+	return refused
+}
+
+// evicts fills the node under a policy that evicts, and fails the test unless keys take about most
+// bytes in the end.
+func (n *filled) evicts(t *testing.T, policy string, most, size int) {
+	t.Helper()
+	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most), "maxmemory-policy", policy)
+	refused := n.fill(t, 2*most, size)
+	info := testkit.ParseInfo(string(n.master.MustDo(t, "INFO").Text))
+	if used, _ := strconv.Atoi(info["used_memory_dataset"]); used > most+(4<<20) || info["evicted_keys"] == "0" {
+		t.Errorf("%s: keys take %d bytes, %s evicted", policy, used, info["evicted_keys"])
+	}
+	t.Logf("%s: %d refused, %s evicted so far, peak %d MB", policy, refused, info["evicted_keys"], harness.PeakRSS(t, n.Pid())>>20)
+}
+
+// A node that is filled without end refuses data or evicts keys, whatever the policy is, and its
+// process never takes more than memory-limit. Sessions with a deadline are not evicted by noeviction,
+// nor by memory-limit.
+func TestFilledNodesStayWithinTheirMemory(t *testing.T) {
+	harness.Parallel(t)
+	const (
+		limit = 192 << 20
+		most  = 24 << 20
+		size  = 8 << 10
+	)
+	n := fillNode(t, testkit.ClusterOptions{
+		Size: 1, Args: []string{"--memory-limit", strconv.Itoa(limit), "--dir", testkit.MemoryDir(t)},
+	})
+	if n.fill(t, 2*limit, size) == 0 {
+		t.Error("without maxmemory nothing was refused")
+	}
+	n.kept(t, "memory is short")
+	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most))
+	if n.fill(t, most/4, size) == 0 {
+		t.Error("noeviction refuses nothing")
+	}
+	n.kept(t, "noeviction")
+	for _, policy := range policies[1:] {
+		n.evicts(t, policy, most, size)
+	}
+	if got := harness.PeakRSS(t, n.Pid()); got > limit {
+		t.Errorf("the process has taken %d MB", got>>20)
+	}
+}
+
+// The same in a control group, whose limit a node finds by itself: the kernel would kill a process that
+// takes more. It also counts what the node writes to its disk, until that is written.
+func TestFilledNodesAreNotKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	harness.Parallel(t)
+	const (
+		limit = 128 << 20
+		most  = 16 << 20
+		size  = 64 << 10
+	)
+	n := fillNode(t, testkit.ClusterOptions{
+		Size: 1, Path: testkit.InMemoryGroup(t, testkit.Binary(t), limit), Args: []string{"--dir", testkit.DiskDir(t)},
+	})
+	if info := testkit.ParseInfo(string(n.master.MustDo(t, "INFO", "memory").Text)); info["memory_limit"] != strconv.Itoa(limit) {
+		t.Fatalf("memory-limit is %s", info["memory_limit"])
+	}
+	if n.fill(t, 2*limit, size) == 0 {
+		t.Error("nothing was refused")
+	}
+	n.kept(t, "noeviction")
+	for _, policy := range harness.Pick([]string{"volatile-lru"}, policies[1:]) {
+		n.evicts(t, policy, most, size)
+	}
+	if !n.Running() {
+		t.Fatal("the node was killed")
+	}
+	n.Kill9() // and it starts again with what it has
+	n.Start()
+	testkit.Eventually(t, harness.Timeout, "the node serves again", func() error {
+		role, err := testkit.Role(n.Addr())
+		if err == nil && role != "master" {
+			err = errors.New(role)
+		}
+		return err
+	})
+}
+
+// P6: nodes evict the same keys while clients write more than maxmemory allows, also when the master is
+// killed in the middle. The next master goes on by the same rules.
+func TestEvictionsGoOnAfterAKill(t *testing.T) {
+	harness.Parallel(t)
+	const most = 4 << 20
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c.WaitWhole(harness.Timeout)
+	harness.DialMaster(t, c).MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most), "maxmemory-policy", "allkeys-lru")
+	value := strings.Repeat("v", 1000)
+	// write writes three times as much as there is room for, wherever the master is, and kills a node
+	// in the middle.
+	write := func(round string, victim *testkit.Node) {
+		t.Helper()
+		var m *testkit.Client
+		for i := 0; i < 3*most/len(value); {
+			if victim != nil && i > most/len(value) {
+				victim.Kill9()
+				victim = nil
+			}
+			if m == nil {
+				m = harness.DialMaster(t, c)
+			}
+			var batch [][]string
+			for range 100 {
+				batch = append(batch, []string{"SET", fmt.Sprint(round, i+len(batch)), value})
+			}
+			replies, err := m.Pipeline(batch...)
+			if err = errors.Join(err, errors.Join(harness.ReplyErrors(replies)...)); err != nil {
+				m = nil // the master was killed; these keys are written again
+				continue
+			}
+			i += len(batch)
+		}
+	}
+	killed := c.Nodes[c.WaitMaster(harness.Timeout)]
+	write("during", killed)
+	killed.Start()
+	c.WaitWhole(harness.Timeout)
+	write("after", nil)
+	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
+	for _, n := range c.Nodes {
+		info := testkit.ParseInfo(string(testkit.MustDial(t, n.Addr()).MustDo(t, "INFO").Text))
+		used, _ := strconv.Atoi(info["used_memory_dataset"])
+		if used > most+(1<<20) || used < most/2 || info["maxmemory"] != strconv.Itoa(most) || info["maxmemory_policy"] != "allkeys-lru" {
+			t.Errorf("%s: keys take %d bytes, maxmemory is %s, %s", n.ID, used, info["maxmemory"], info["maxmemory_policy"])
+		}
+	}
+}

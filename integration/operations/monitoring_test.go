@@ -1,0 +1,245 @@
+package operations_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+var (
+	rulesFile     = harness.RepoPath("deploy/prometheus/rules.yaml")
+	dashboardFile = harness.RepoPath("deploy/grafana/holdfast.json")
+)
+
+// Each alert has a case in which it fires and one in which it does not, and a section in the runbook.
+func TestAlertsFireWhenTheyShould(t *testing.T) {
+	harness.Parallel(t)
+	tests := filepath.Join(filepath.Dir(rulesFile), "rules_test.yaml")
+	shell(t, "promtool", "test", "rules", tests)
+	for _, config := range []string{"prometheus/prometheus.yaml", "cloudwatch/prometheus.yaml"} {
+		shell(t, "promtool", "check", "config", harness.RepoPath("deploy/"+config))
+	}
+	rules, cases, runbook := readText(t, rulesFile), readText(t, tests), readText(t, harness.RepoPath("docs/runbook.md"))
+	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
+	if len(alerts) == 0 {
+		t.Fatal("there are no alerts")
+	}
+	for _, a := range alerts {
+		if !strings.Contains(cases, "alertname: "+a[1]+", exp_alerts: []}") || !strings.Contains(cases, "alertname: "+a[1]+"\n") {
+			t.Errorf("%s lacks a case", a[1])
+		}
+	}
+	var sections []string
+	for _, title := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(runbook, -1) {
+		sections = append(sections, strings.ToLower(strings.ReplaceAll(title[1], " ", "-")))
+	}
+	links := regexp.MustCompile(`runbook: docs/runbook\.md#(.*)`).FindAllStringSubmatch(rules, -1)
+	if len(links) != len(alerts) {
+		t.Errorf("%d alerts have %d links to the runbook", len(alerts), len(links))
+	}
+	for _, l := range links {
+		if !slices.Contains(sections, l[1]) {
+			t.Errorf("the runbook has no section %s", l[1])
+		}
+	}
+}
+
+func readText(t testing.TB, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// monitor is a Prometheus with the files of deploy/prometheus.
+type monitor struct{ url string }
+
+// prometheus starts Prometheus for a cluster.
+func prometheus(t testing.TB, c *testkit.Cluster) monitor {
+	t.Helper()
+	dir, addr := t.TempDir(), testkit.Loopback(testkit.Ports(t))
+	config := readText(t, filepath.Join(filepath.Dir(rulesFile), "prometheus.yaml"))
+	changes := []string{"scrape_interval: 15s", "scrape_interval: 1s", "rule_files:", "global: {evaluation_interval: 1s}\nrule_files:"}
+	for i, n := range c.Nodes {
+		changes = append(changes, fmt.Sprintf("10.0.0.%d:9121", i+1), strings.TrimPrefix(n.MetricsURL(), "http://"))
+	}
+	for i := 0; i < len(changes); i += 2 {
+		if strings.Count(config, changes[i]) != 1 {
+			t.Fatalf("prometheus.yaml has %s not once:\n%s", changes[i], config)
+		}
+	}
+	for name, text := range map[string]string{"prometheus.yaml": strings.NewReplacer(changes...).Replace(config), "rules.yaml": readText(t, rulesFile)} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	testkit.NewProcess(t, testkit.Command{Name: "prometheus", Path: "prometheus", Dir: dir, Args: []string{
+		"--config.file=" + filepath.Join(dir, "prometheus.yaml"), "--storage.tsdb.path=" + filepath.Join(dir, "data"), "--web.listen-address=" + addr,
+	}}).Start()
+	return monitor{"http://" + addr}
+}
+
+// ask calls the API of Prometheus.
+func (m monitor) ask(t testing.TB, path string, data any) error {
+	t.Helper()
+	status, text, err := harness.HTTPGet(t.Context(), m.url+"/api/v1/"+path)
+	if err != nil {
+		return err
+	}
+	if status != http.StatusOK {
+		return fmt.Errorf("%s answers %d %s", path, status, text)
+	}
+	return json.Unmarshal([]byte(text), &struct{ Data any }{data})
+}
+
+// query returns nil if an expression has a result.
+func (m monitor) query(t testing.TB, expr string) error {
+	t.Helper()
+	var found struct{ Result []any }
+	if err := m.ask(t, "query?query="+url.QueryEscape(expr), &found); err != nil {
+		return err
+	}
+	return testkit.Check(len(found.Result) > 0, "%s has no result", expr)
+}
+
+// alert returns nil if an alert has noticed something, and fires or will do so when its time has come.
+func (m monitor) alert(t testing.TB, name, peer string) error {
+	t.Helper()
+	var found struct {
+		Alerts []struct{ Labels map[string]string }
+	}
+	if err := m.ask(t, "alerts", &found); err != nil {
+		return err
+	}
+	for _, a := range found.Alerts {
+		if a.Labels["alertname"] == name && a.Labels["peer"] == peer {
+			return nil
+		}
+	}
+	return fmt.Errorf("there is no %s: %v", name, found.Alerts)
+}
+
+// Prometheus with the files of deploy/prometheus gets the metrics of real nodes. Every query of the
+// dashboard has a result, every metric that a rule names is there, and a dead master is noticed.
+func TestMonitoringOfRealNodes(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", t.TempDir()}})
+	m := prometheus(t, c)
+	stop, clients := make(chan struct{}), testkit.MustDial(t, c.Nodes[c.WaitMaster(harness.Timeout)].Addr())
+	worked := make(chan error, 1)
+	go func() { worked <- traffic(clients, stop) }()
+
+	const inTime = 30 * time.Second
+	for _, expr := range dashboardQueries(t) {
+		testkit.Eventually(t, inTime, "the query has a result", func() error { return m.query(t, expr) })
+	}
+	var metrics struct {
+		Groups []struct {
+			Rules []struct{ Query, Name string }
+		}
+	}
+	if err := m.ask(t, "rules", &metrics); err != nil || len(metrics.Groups) == 0 {
+		t.Fatalf("%+v, %v", metrics, err)
+	}
+	for _, r := range metrics.Groups[0].Rules {
+		for _, name := range regexp.MustCompile(`\b(redis|holdfast)_\w+`).FindAllString(strings.ReplaceAll(r.Query, "holdfast_version", ""), -1) {
+			if name != "holdfast_certificate_expiry_seconds" { // only with TLS
+				testkit.Eventually(t, inTime, r.Name+" has its metrics", func() error { return m.query(t, name) })
+			}
+		}
+	}
+	for _, name := range alarmMetrics(t) {
+		testkit.Eventually(t, inTime, "CloudWatch's alarms have their metrics", func() error { return m.query(t, name) })
+	}
+	close(stop)
+	if err := <-worked; err != nil {
+		t.Error(err)
+	}
+
+	dead := c.Nodes[c.WaitMaster(harness.Timeout)]
+	dead.Kill9()
+	testkit.Eventually(t, inTime, "the dead master is noticed", func() error { return m.alert(t, "HoldfastNodeDown", dead.ID) })
+	testkit.Eventually(t, inTime, "the missing spare node is noticed", func() error { return m.alert(t, "HoldfastNoSpareNode", "") })
+}
+
+// alarmMetrics are the metrics that the alarms of CloudWatch look at. Its agent must collect them.
+func alarmMetrics(t testing.TB) (list []string) {
+	t.Helper()
+	folder := harness.RepoPath("deploy/cloudwatch") + "/"
+	var agent struct {
+		Logs struct {
+			Collected struct {
+				Prometheus struct {
+					Processor struct {
+						Declarations []struct {
+							Selectors []string `json:"metric_selectors"`
+						} `json:"metric_declaration"`
+					} `json:"emf_processor"`
+				}
+			} `json:"metrics_collected"`
+		}
+	}
+	if err := json.Unmarshal([]byte(readText(t, folder+"agent.json")), &agent); err != nil {
+		t.Fatal(err)
+	}
+	selected := agent.Logs.Collected.Prometheus.Processor.Declarations[0].Selectors
+	for _, m := range regexp.MustCompile(`MetricName: (\w+)`).FindAllStringSubmatch(readText(t, folder+"alarms.yaml"), -1) {
+		if !slices.ContainsFunc(selected, func(s string) bool { return regexp.MustCompile(s).MatchString(m[1]) }) {
+			t.Errorf("the agent does not collect %s", m[1])
+		}
+		list = append(list, m[1])
+	}
+	if len(list) == 0 {
+		t.Error("there are no alarms")
+	}
+	return list
+}
+
+// traffic sends commands until stop is closed. One of them fails.
+func traffic(c *testkit.Client, stop chan struct{}) error {
+	often := time.NewTicker(20 * time.Millisecond)
+	defer often.Stop()
+	for {
+		select {
+		case <-stop:
+			return nil
+		case <-often.C:
+		}
+		if _, err := c.Pipeline([]string{"SET", "session:1", "x", "EX", "1000"}, []string{"GET", "session:1"}, []string{"INCR", "session:1"}); err != nil {
+			return err
+		}
+	}
+}
+
+// dashboardQueries are the queries of the dashboard as Grafana sends them.
+func dashboardQueries(t testing.TB) (list []string) {
+	t.Helper()
+	var dashboard struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	if err := json.Unmarshal([]byte(readText(t, dashboardFile)), &dashboard); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range dashboard.Panels {
+		for _, target := range p.Targets {
+			list = append(list, strings.NewReplacer("$job", "holdfast", "$__rate_interval", "10s").Replace(target.Expr))
+		}
+	}
+	if len(list) == 0 {
+		t.Fatal("the dashboard has no queries")
+	}
+	return list
+}

@@ -1,0 +1,91 @@
+package operations_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// The Debian package is installed on a copy of this machine's files, and a node serves there with the
+// user, the configuration and the command line of the package. Removing it keeps the data.
+func TestDebianPackageServes(t *testing.T) {
+	harness.Parallel(t)
+	if !harness.Sandbox(t) {
+		return
+	}
+	folder := t.TempDir()
+	kinds := harness.Pick([]string{"deb"}, []string{"deb", "rpm", "apk"})
+	shell(t, append([]string{harness.RepoPath("deploy/packages/build.sh"), testkit.Binary(t), "v1.2.3", folder}, kinds...)...)
+	copyOnWrite(t, "/etc", "/usr", "/var")
+	shell(t, "sh", "-c", "dpkg --install "+folder+"/*.deb")
+
+	unit := readText(t, "/usr/lib/systemd/system/holdfast.service")
+	user, state := harness.Between(t, unit, "\nUser=", "\n"), "/var/lib/"+harness.Between(t, unit, "\nStateDirectory=", "\n")
+	shell(t, "install", "--directory", "--owner="+user, "--mode=700", state) // as systemd does
+	command := strings.ReplaceAll(harness.Between(t, unit, "\nExecStart=", "\n"), "${STATE_DIRECTORY}", state)
+	node := testkit.NewProcess(t, testkit.Command{Name: "holdfast", Path: "setpriv", Dir: t.TempDir(), Args: append(
+		[]string{"--reuid=" + user, "--regid=" + user, "--clear-groups"}, strings.Fields(command)...)})
+	node.Start()
+	testkit.Eventually(t, harness.Timeout, "the installed node serves", func() error {
+		c, err := testkit.Dial("127.0.0.1:6379", time.Second)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		reply, err := c.Do("SET", "session:1", "ada")
+		if err == nil {
+			err = reply.Err()
+		}
+		return err
+	})
+	node.Kill9()
+
+	if page := shell(t, "zcat", "/usr/share/man/man8/holdfast.8.gz"); !strings.Contains(page, `\-\-port `) {
+		t.Errorf("the man page does not describe the directives:\n%s", page)
+	}
+	complete := `. /usr/share/bash-completion/completions/holdfast; COMP_WORDS=(holdfast "$0"); COMP_CWORD=1; _holdfast; echo ${COMPREPLY[*]}`
+	for typed, want := range map[string]string{"--sentinel-po": "--sentinel-port", "rek": "rekey"} {
+		if got := strings.TrimSpace(shell(t, "bash", "-c", complete, typed)); got != want {
+			t.Errorf("%s is completed to %q", typed, got)
+		}
+	}
+	shell(t, "dpkg", "--remove", "holdfast")
+	if _, err := os.Stat("/usr/bin/holdfast"); !os.IsNotExist(err) {
+		t.Errorf("the binary stays: %v", err)
+	}
+	if files, err := os.ReadDir(state); len(files) == 0 {
+		t.Errorf("the data are gone: %v", err)
+	}
+}
+
+// shell runs a program and returns what it prints.
+func shell(t testing.TB, args ...string) string {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return string(out)
+}
+
+// copyOnWrite makes changes to directories invisible outside the sandbox. They end with it.
+func copyOnWrite(t testing.TB, dirs ...string) {
+	t.Helper()
+	space := t.TempDir()
+	mount := func(at string, args ...string) {
+		shell(t, append(append([]string{"mount"}, args...), at)...)
+		t.Cleanup(func() { _ = exec.Command("umount", "--lazy", at).Run() }) // or its directory cannot be removed
+	}
+	mount(space, "-t", "tmpfs", "tmpfs")
+	for _, dir := range dirs {
+		upper, work := filepath.Join(space, dir, "upper"), filepath.Join(space, dir, "work")
+		shell(t, "mkdir", "--parents", upper, work)
+		mount(dir, "-t", "overlay", "-o", "lowerdir="+dir+",upperdir="+upper+",workdir="+work, "overlay")
+	}
+}

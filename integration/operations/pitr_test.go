@@ -1,0 +1,239 @@
+package operations_test
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// sessionsOf are the sessions of all users with their deadlines, as a server shows them.
+func sessionsOf(t testing.TB, c *testkit.Client) (list []string) {
+	t.Helper()
+	for _, key := range c.MustDo(t, "KEYS", "*").Strings() {
+		value := c.MustDo(t, "TYPE", key).String()
+		if strings.Contains(value, "hash") {
+			fields := c.MustDo(t, "HGETALL", key).Strings()
+			slices.Sort(fields)
+			value += fmt.Sprint(fields)
+		} else {
+			value += c.MustDo(t, "GET", key).String()
+		}
+		list = append(list, fmt.Sprint(key, " ", value, " ", c.MustDo(t, "PEXPIRETIME", key).Int()))
+	}
+	slices.Sort(list)
+	return list
+}
+
+// Somebody runs FLUSHALL. While two nodes go on serving, the files of the third one give back every
+// session of the second before it, with its deadline: to a real Redis, and to the cluster itself. What
+// users do meanwhile counts.
+func TestSecondBeforeFlushAll(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	at := c.WaitWhole(harness.Timeout)
+	client := testkit.MustDial(t, c.Nodes[at].Addr())
+	deadline := time.Now().Add(time.Hour).UnixMilli()
+	for i := range 40 {
+		client.MustDo(t, "SET", fmt.Sprintf("sess:%d", i), fmt.Sprintf("user %d\r\n\x00", i), "PXAT", fmt.Sprint(deadline+int64(i)))
+		client.MustDo(t, "HSET", fmt.Sprintf("spring:%d", i), "name", fmt.Sprint(i), "visits", "1")
+		client.MustDo(t, "HINCRBY", fmt.Sprintf("spring:%d", i/2), "visits", "1")
+	}
+	client.MustDo(t, "DEL", "spring:3") // a logout
+	want := sessionsOf(t, client)
+	second := harness.WaitNextSecond(t, client)
+	harness.WaitNextSecond(t, client)
+	client.MustDo(t, "FLUSHALL")
+	client.MustDo(t, "SET", "sess:0", "a new login")
+	client.MustDo(t, "WAIT", "2", "10000")
+
+	node := c.Nodes[(at+1)%len(c.Nodes)]
+	if code := node.Term(harness.Timeout); code != 0 {
+		t.Fatalf("the node ended with exit code %d", code)
+	}
+	client.MustDo(t, "DEL", "sess:0") // a logout that the node does not know
+	client.MustDo(t, "SET", "sess:1", "a new login")
+	redis := testkit.StartRedis(t)
+	line := fmt.Sprintf(`"$0" export --dir "$1" --until %s | redis-cli -p %d --pipe`, second.UTC().Format(time.RFC3339), redis.Port)
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", line, testkit.Binary(t), node.DataDir).CombinedOutput()
+	if err != nil || !strings.Contains(string(out), fmt.Sprintf("FLUSHALL by default: %d, the first at", len(want))) || !strings.Contains(string(out), "errors: 0") {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	if got := sessionsOf(t, testkit.MustDial(t, redis.Addr())); !slices.Equal(got, want) {
+		t.Errorf("Redis has %d keys, want %d", len(got), len(want))
+	}
+
+	back := exec.CommandContext(t.Context(), testkit.Binary(t), "restore", "--from", node.DataDir, "--at", second.UTC().Format(time.RFC3339),
+		"--match", "sess:*", "--match", "spring:*", "--server", c.Nodes[at].Addr())
+	out, err = back.CombinedOutput()
+	if says := fmt.Sprintf("%d keys were written. 1 were there already", len(want)-2); err != nil || !strings.Contains(string(out), says) {
+		t.Fatalf("%v, want %q\n%s", err, says, out)
+	}
+	if ended, now := client.MustDo(t, "EXISTS", "sess:0").Int(), client.MustDo(t, "GET", "sess:1").String(); ended != 0 || !strings.Contains(now, "a new login") {
+		t.Errorf("%d sessions that have ended are back, and a session of after the FLUSHALL is %s", ended, now)
+	}
+	old := func(session string) bool {
+		return strings.HasPrefix(session, "sess:0 ") || strings.HasPrefix(session, "sess:1 ")
+	}
+	if got := sessionsOf(t, client); !slices.Equal(slices.DeleteFunc(got, old), slices.DeleteFunc(want, old)) {
+		t.Errorf("the cluster has %d keys, want %d", len(got), len(want))
+	}
+	node.Start()
+	c.WaitWhole(harness.Timeout)
+}
+
+// modelled is a session in a model of the state: its fields, or a string under "".
+type modelled struct {
+	fields   map[string]string
+	deadline int64 // ms, 0 for none
+}
+
+// carryOut does to the model what a command of this test, or of an export, does.
+func carryOut(state map[string]modelled, words []string) {
+	if len(words) < 2 {
+		clear(state) // FLUSHALL
+		return
+	}
+	key := words[1]
+	s := modelled{maps.Clone(state[key].fields), state[key].deadline}
+	switch words[0] {
+	case "SET":
+		s = modelled{fields: map[string]string{"": words[2]}}
+		if len(words) == 5 {
+			s.deadline, _ = strconv.ParseInt(words[4], 10, 64)
+		}
+	case "HSET":
+		if s.fields == nil {
+			s.fields = map[string]string{}
+		}
+		for pair := range slices.Chunk(words[2:], 2) {
+			s.fields[pair[0]] = pair[1]
+		}
+	case "PEXPIREAT":
+		s.deadline, _ = strconv.ParseInt(words[2], 10, 64)
+	case "DEL":
+		delete(state, key)
+		return
+	case "SELECT":
+		return
+	}
+	if s.fields != nil {
+		state[key] = s
+	}
+}
+
+// written is a command that was carried out, with its cluster time, ms.
+type written struct {
+	at    int64
+	words []string
+}
+
+// draw returns a command of an application whose users come and go. now is cluster time, ms.
+func draw(dice *rand.Rand, now int64) []string {
+	token, hash := fmt.Sprint("sess:", dice.IntN(60)), fmt.Sprint("spring:", dice.IntN(60))
+	deadline := strconv.FormatInt(now+1+dice.Int64N(3000), 10)
+	switch n := dice.IntN(1000); {
+	case n < 2:
+		return []string{"FLUSHALL"}
+	case n < 400:
+		return []string{"SET", token, strconv.Itoa(n), "PXAT", deadline}
+	case n < 500:
+		return []string{"SET", token, fmt.Sprint(n, "\r\n\x00")}
+	case n < 700:
+		return []string{"HSET", hash, fmt.Sprint("field", n%7), strconv.Itoa(n)}
+	case n < 800:
+		return []string{"PEXPIREAT", hash, deadline}
+	}
+	return []string{"DEL", []string{token, hash}[dice.IntN(2)]}
+}
+
+// recordRun writes for some time, with snapshots and a kill in between, and returns what was done.
+func recordRun(t *testing.T, node *testkit.Node, dice *rand.Rand, steps int) (run []written) {
+	t.Helper()
+	client, now := testkit.MustDial(t, node.Addr()), time.Now().UnixMilli()
+	for i := range steps {
+		words := draw(dice, now)
+		// TIME within a script is that of its log entry.
+		reply := client.MustDo(t, append([]string{"EVAL", "redis.call(unpack(ARGV)) return redis.call('TIME')", "0"}, words...)...).Strings()
+		seconds, err := strconv.ParseInt(reply[0], 10, 64)
+		micros, bad := strconv.ParseInt(reply[1], 10, 64)
+		if err = errors.Join(err, bad); err != nil {
+			t.Fatal(err)
+		}
+		now = seconds*1000 + micros/1000
+		run = append(run, written{now, words})
+		switch {
+		case i%(steps/5) == steps/10:
+			client.MustDo(t, "SAVE")
+		case i == steps/2:
+			node.Kill9()
+			node.Start()
+			testkit.Eventually(t, harness.Timeout, "the node serves again", func() error {
+				role, err := testkit.Role(node.Addr())
+				return errors.Join(err, testkit.Check(role == "master", "it is %s", role))
+			})
+			client = testkit.MustDial(t, node.Addr())
+		}
+	}
+	return run
+}
+
+// The states of moments of a recorded run, drawn at random, equal a model of them.
+func TestPastStatesEqualAModel(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	dice := rand.New(rand.NewPCG(seed, 0))
+	node := harness.StartCluster(t, testkit.ClusterOptions{Size: 1}).Nodes[0]
+	run := recordRun(t, node, dice, harness.Pick(1000, 60_000))
+	if code := node.Term(harness.Timeout); code != 0 {
+		t.Fatalf("the node ended with exit code %d", code)
+	}
+	first, last := run[0].at, run[len(run)-1].at
+	for range harness.Pick(2, 20) {
+		at := first + dice.Int64N(last-first+1)
+		want := map[string]modelled{}
+		for _, s := range run {
+			if s.at <= at {
+				maps.DeleteFunc(want, func(_ string, m modelled) bool { return m.deadline != 0 && m.deadline <= s.at })
+				carryOut(want, s.words)
+			}
+		}
+		maps.DeleteFunc(want, func(_ string, m modelled) bool { return m.deadline != 0 && m.deadline <= at })
+		out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "export", "--dir", node.DataDir,
+			"--until", time.UnixMilli(at).UTC().Format(time.RFC3339Nano)).Output()
+		if err != nil {
+			t.Fatalf("%d: %v", at, err)
+		}
+		got := map[string]modelled{}
+		for in := bufio.NewReader(bytes.NewReader(out)); ; {
+			request, err := resp.ReadReply(in, len(out))
+			if errors.Is(err, io.EOF) {
+				break
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			var words []string
+			for _, word := range request.Elems() {
+				words = append(words, string(word.Bytes()))
+			}
+			carryOut(got, words)
+		}
+		if fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("%d ms after the start there were %d keys, want %d:\n%v\n%v", at-first, len(got), len(want), got, want)
+		}
+	}
+}

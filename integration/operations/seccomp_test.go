@@ -1,0 +1,54 @@
+package operations_test
+
+import (
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// P1: a node works and loses nothing if a sandbox refuses one of the unusual system calls. It logs
+// once which feature is missing.
+func TestRefusedSystemCalls(t *testing.T) {
+	harness.Parallel(t)
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	errnos := []syscall.Errno{unix.EPERM, unix.ENOSYS} // the short form takes them in turn
+	for i, call := range []struct {
+		name string
+		testkit.Refusal
+		message string // in the log
+	}{
+		{"io_setup", testkit.Refusal{Call: unix.SYS_IO_SETUP}, "io_setup"},
+		{"io_submit", testkit.Refusal{Call: unix.SYS_IO_SUBMIT}, "io_submit"},
+		{"io_getevents", testkit.Refusal{Call: unix.SYS_IO_GETEVENTS}, "io_getevents"},
+		{"io_destroy", testkit.Refusal{Call: unix.SYS_IO_DESTROY}, ""},
+		{"fallocate", testkit.Refusal{Call: unix.SYS_FALLOCATE}, "fallocate"},
+		{"fadvise64", testkit.Refusal{Call: unix.SYS_FADVISE64}, ""},
+		{"statfs", testkit.Refusal{Call: unix.SYS_STATFS}, "how much of the disk is free"},
+		{"O_DIRECT", testkit.Refusal{Call: unix.SYS_OPENAT, Arg: 2, Bits: unix.O_DIRECT}, "O_DIRECT"},
+		{"CLOCK_BOOTTIME", testkit.Refusal{Call: unix.SYS_CLOCK_GETTIME, Bits: unix.CLOCK_BOOTTIME}, "CLOCK_BOOTTIME"},
+	} {
+		for _, errno := range harness.Pick([]syscall.Errno{errnos[i%2]}, errnos) {
+			t.Run(call.name+"/"+unix.ErrnoName(errno), func(t *testing.T) {
+				call.Errno = errno
+				c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Path: testkit.Forbidding(t, testkit.Binary(t), call.Refusal)})
+				n := c.Nodes[0]
+				n.Start()
+				harness.DialMaster(t, c).MustDo(t, "SET", "k", "v")
+				n.Kill9()
+				n.Start()
+				if got := harness.DialMaster(t, c).MustDo(t, "GET", "k"); string(got.Text) != "v" {
+					t.Errorf("after a restart it has %v", got)
+				}
+				if call.message != "" && n.LogLines("level=WARN", call.message) != 2 {
+					t.Errorf("%d warnings about it, want one for each start", n.LogLines("level=WARN", call.message))
+				}
+			})
+		}
+	}
+}

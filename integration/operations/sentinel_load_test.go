@@ -1,0 +1,216 @@
+package operations_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// askOnce asks a Sentinel port for the master on a new connection from the given local address, and
+// returns how long that took.
+func askOnce(addr string, from net.IP) (time.Duration, error) {
+	began := testkit.Now()
+	dialer := net.Dialer{Timeout: 5 * time.Second, LocalAddr: &net.TCPAddr{IP: from}}
+	conn, err := dialer.DialContext(context.Background(), "tcp", addr)
+	if err != nil {
+		return 0, err
+	}
+	c := testkit.NewClient(conn, 5*time.Second)
+	defer c.Close()
+	r, err := c.Do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName)
+	if err == nil && len(r.Elems) != 2 {
+		err = fmt.Errorf("the answer is %v", r)
+	}
+	return testkit.Now() - began, err
+}
+
+// askOften asks count times, a thousand times a second, and returns the time of each. On a busy
+// machine there may be an election, and without a master the connection is closed. So in the short
+// form one in ten may fail.
+func askOften(t testing.TB, addr string, count int) []time.Duration {
+	t.Helper()
+	var (
+		mu    sync.Mutex
+		times []time.Duration
+		wg    sync.WaitGroup
+		errs  = map[string]int{}
+	)
+	began := testkit.Now()
+	tick := time.NewTicker(time.Millisecond)
+	defer tick.Stop()
+	for i := range count {
+		// The ticker drops late ticks, so the clock determines how many clients are due.
+		for testkit.Now()-began < time.Duration(i)*time.Millisecond {
+			<-tick.C
+		}
+		from := net.IPv4(127, 0, 0, byte(2+i%8)) // one address has too few ports for a minute
+		wg.Go(func() {
+			took, err := askOnce(addr, from)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
+				errs["closed"]++
+				return
+			case err != nil:
+				errs[err.Error()]++
+				return
+			}
+			times = append(times, took)
+		})
+	}
+	took := testkit.Now() - began
+	wg.Wait()
+	if failed := count - len(times); failed > harness.Pick(count/10, 0) {
+		t.Errorf("%d of %d were not answered: %v", failed, count, errs)
+	}
+	if harness.Long() && took > time.Duration(count)*time.Millisecond*11/10 {
+		t.Errorf("%d questions took %v to ask: this machine is too slow for the test", count, took)
+	}
+	return times
+}
+
+// usage has the resources of a process.
+type usage struct{ goroutines, files, memory float64 }
+
+func usageOf(t testing.TB, n *testkit.Node) (u usage) {
+	t.Helper()
+	for name, to := range map[string]*float64{
+		"go_goroutines": &u.goroutines, "process_open_fds": &u.files, "process_resident_memory_bytes": &u.memory,
+	} {
+		v, err := harness.Metric(t, n, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		*to = v
+	}
+	return u
+}
+
+// P7, P8: a thousand clients a second connect to one Sentinel port, ask for the master and
+// disconnect. All get an answer, 99 % of them within 10 ms, and no resources leak. The short form
+// may need several attempts on a busy machine.
+func TestSentinelPortServesPassersBy(t *testing.T) {
+	testkit.Tries(t, harness.Pick(4, 1), sentinelPortServesPassersBy)
+}
+
+func sentinelPortServesPassersBy(t testing.TB) {
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	at := c.WaitWhole(harness.Timeout)
+	for role, n := range map[string]*testkit.Node{"master": c.Nodes[at], "replica": c.Nodes[(at+1)%3]} {
+		askOften(t, n.SentinelAddr(), harness.Pick(1000, 2000)) // for buffers and the like to grow
+		before := usageOf(t, n)
+		times := askOften(t, n.SentinelAddr(), harness.Pick(1500, 20_000))
+		p99 := harness.Quantile(times, 0.99)
+		t.Logf("%s: %d answers, median %v, p99 %v, worst %v", role, len(times), harness.Quantile(times, 0.5), p99, harness.Quantile(times, 1))
+		if limit := harness.Pick(2*time.Second, 10*time.Millisecond); p99 > limit {
+			t.Errorf("%s: p99 is %v, want at most %v", role, p99, limit)
+		}
+		testkit.Eventually(t, 20*time.Second, "nothing is left behind", func() error {
+			after := usageOf(t, n)
+			const more, bytes = 10, 16 << 20
+			return testkit.Check(after.goroutines <= before.goroutines+more && after.files <= before.files+more && after.memory <= before.memory+bytes,
+				"it was %+v and is %+v", before, after)
+		})
+	}
+}
+
+// P8: 5,000 subscribers of one Sentinel port get the message about a new master within 350 ms after
+// the port shows it, beside some subscribers that never read. The message is sent 100 ms after that
+// on purpose. A long election ends their connections, so this may need several attempts.
+func TestManySubscribersGetTheMessageInTime(t *testing.T) {
+	testkit.Tries(t, harness.Pick(5, 3), manySubscribersHearInTime)
+}
+
+func manySubscribersHearInTime(t testing.TB) {
+	const crowd, deaf = 5000, 50
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	at := c.WaitWhole(harness.Timeout)
+	harness.WaitHealthRecord(t)
+	old, n := c.Nodes[at], c.Nodes[(at+1)%3]
+	heard := make(chan time.Duration, crowd)
+	var wg sync.WaitGroup
+	for i := range crowd + deaf {
+		s := testkit.MustDial(t, n.SentinelAddr())
+		if i >= crowd {
+			s.MustDo(t, "PSUBSCRIBE", "*")
+			continue
+		}
+		s.MustDo(t, "SUBSCRIBE", "+switch-master")
+		wg.Go(func() {
+			if m, err := s.ReadWithin(harness.Timeout); err == nil && strings.HasSuffix(m.String(), `"]`) {
+				heard <- testkit.Now()
+			}
+		})
+	}
+	memory, err := testkit.ResidentBytes(n.Pid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	old.Kill9()
+	shown := shows(t, n, old)
+	wg.Wait()
+	close(heard)
+	var times, late []time.Duration
+	for when := range heard {
+		times = append(times, when)
+	}
+	began := min(shown, harness.Quantile(times, 0))
+	for _, when := range times {
+		late = append(late, when-began)
+	}
+	t.Logf("%d of %d heard: the first after %v, half after %v, the last after %v; the node holds %d MB",
+		len(late), crowd, harness.Quantile(late, 0), harness.Quantile(late, 0.5), harness.Quantile(late, 1), memory>>20)
+	if len(late) != crowd {
+		t.Errorf("%d subscribers heard nothing", crowd-len(late))
+	}
+	if limit := harness.Pick(2500*time.Millisecond, 350*time.Millisecond); harness.Quantile(late, 1) > limit {
+		t.Errorf("the last one heard after %v, want at most %v", harness.Quantile(late, 1), limit)
+	}
+}
+
+// shows waits until a node's Sentinel port shows another master than the old one, and returns that
+// instant.
+func shows(t testing.TB, n, old *testkit.Node) time.Duration {
+	t.Helper()
+	var client *testkit.Client
+	defer func() {
+		if client != nil {
+			_ = client.Close()
+		}
+	}()
+	deadline := testkit.Now() + harness.Timeout
+	for ; testkit.Now() < deadline; testkit.Pause(t.Context(), 2*time.Millisecond) {
+		if client == nil {
+			var err error
+			if client, err = testkit.Dial(n.SentinelAddr(), 10*time.Second); err != nil {
+				client = nil
+				continue
+			}
+		}
+		m, err := client.Do("SENTINEL", "MASTER", testkit.MasterName)
+		now := testkit.Now()
+		if err != nil { // connections end if the election takes long
+			_ = client.Close()
+			client = nil
+			continue
+		}
+		fields := m.Map()
+		if string(fields["flags"].Text) == "master" && string(fields["port"].Text) != strconv.Itoa(old.Port) {
+			return now
+		}
+	}
+	t.Fatal("no new master is shown")
+	return 0
+}

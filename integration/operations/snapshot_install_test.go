@@ -1,0 +1,77 @@
+package operations_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// P1, P7: a follower of a full cluster installs a snapshot, and restarts from it, within
+// memory-limit. Its clients get the old value of a key or LOADING, never a miss.
+func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
+	const limit = 400 << 20
+	// The longer election timeout keeps the master in place while the machine is busy.
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--memory-limit", fmt.Sprint(limit), "--election-timeout", "1s"}})
+	at := c.WaitWhole(harness.Timeout)
+	leader, follower := c.Nodes[at], c.Nodes[(at+1)%3]
+	writer, value := testkit.MustDial(t, leader.Addr()), strings.Repeat("v", 256<<10)
+	writer.MustDo(t, "SET", "session", "ada")
+	keys := 0
+	for ; ; keys++ {
+		_, err := writer.Do("SET", fmt.Sprint(keys), value)
+		if err != nil && strings.HasPrefix(err.Error(), oom) {
+			break
+		}
+		if err != nil || keys*len(value) > limit {
+			t.Fatalf("key %d: %v", keys, err)
+		}
+	}
+	testkit.Eventually(t, harness.Timeout, "the follower has all keys", func() error {
+		r, err := harness.Query(follower, "DBSIZE")
+		return testkit.Check(err == nil && r.Int() == int64(keys+1), "%v, %v", r, err)
+	})
+	reader := testkit.MustDial(t, follower.Addr())
+	follower.Stop()
+
+	// More log than is kept behind a snapshot. DEL is accepted although memory is full.
+	for range 160 << 20 / len(value) {
+		writer.MustDo(t, "DEL", value)
+	}
+	writer.MustDo(t, "DEL", "0")
+	writer.MustDo(t, "SAVE")
+	follower.Cont()
+	loading := 0
+	for began := testkit.Now(); ; testkit.Pause(t.Context(), time.Millisecond) {
+		r, err := reader.Do("MGET", "session", "0")
+		if err != nil && strings.HasPrefix(err.Error(), "LOADING") {
+			loading++
+		} else if err != nil || string(r.Elems[0].Text) != "ada" {
+			t.Fatalf("the follower answers %.40s, %v", r, err)
+		} else if r.Elems[1].Null {
+			break
+		}
+		if testkit.Now()-began > 4*harness.Timeout {
+			t.Fatal("the follower does not catch up")
+		}
+	}
+	if loading == 0 {
+		t.Error("the follower never answered LOADING")
+	}
+	checkPeak := func(when string) {
+		t.Helper()
+		got := harness.PeakRSS(t, follower.Pid())
+		t.Logf("%s: peak of %d MiB for %d MiB of values", when, got>>20, keys*len(value)>>20)
+		if got > limit {
+			t.Errorf("%s: the follower exceeded memory-limit", when)
+		}
+	}
+	checkPeak("install")
+	follower.Kill9()
+	follower.Start()
+	c.WaitWhole(harness.Timeout)
+	checkPeak("restart")
+}

@@ -1,0 +1,76 @@
+package operations_test
+
+import (
+	"context"
+	"errors"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// statusOf runs "holdfast status" against a node.
+func statusOf(t *testing.T, n *testkit.Node) (text string, code int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, testkit.Binary(t), "status", "--server", n.Addr()).Output()
+	if exit := new(exec.ExitError); errors.As(err, &exit) {
+		return string(out), exit.ExitCode()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(out), 0
+}
+
+// waitStatus waits until the status of a node begins as wanted, and returns it.
+func waitStatus(t *testing.T, n *testkit.Node, code int, parts ...string) string {
+	t.Helper()
+	var text string
+	testkit.Eventually(t, harness.Timeout, "holdfast status of "+n.ID, func() error {
+		var got int
+		text, got = statusOf(t, n)
+		for _, part := range parts {
+			if got != code || !strings.Contains(text, part) {
+				return errors.New(text)
+			}
+		}
+		return nil
+	})
+	return text
+}
+
+// The night a machine dies, and then another one: each node that is left says how many answer, what
+// to start, and why the master has changed.
+func TestStatusSaysWhatToDo(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	for _, n := range c.Nodes {
+		waitStatus(t, n, 0, "All is well: ", "3 of 3 nodes answer. 1 of them may fail.\n")
+	}
+	first := c.Nodes[c.WaitMaster(harness.Timeout)]
+	first.Kill9()
+	var rest []*testkit.Node
+	for _, n := range c.Nodes {
+		if n != first {
+			rest = append(rest, n)
+		}
+	}
+	for _, n := range rest {
+		waitStatus(t, n, 1, first.ID+" has not answered", " Start it. If one more node fails, there is no master.\n", " is master: "+first.ID+" has ")
+	}
+	rest[0].Kill9()
+	want := "1 of 3 nodes answers, 2 are needed. Start " + min(first.ID, rest[0].ID) + " or " + max(first.ID, rest[0].ID) + ". Nothing acknowledged is lost.\n"
+	waitStatus(t, rest[1], 2, "NO MASTER", want)
+	testkit.Eventually(t, harness.Timeout, "the log says why there is no master, once", func() error {
+		return testkit.Check(rest[1].LogLines("NO MASTER for ") == 1, "%s", rest[1].Tail(2000))
+	})
+	if text, code := statusOf(t, rest[0]); code != 2 || !strings.Contains(text, "connection refused") {
+		t.Errorf("a node that is gone: %d %s", code, text)
+	}
+	first.Start()
+	waitStatus(t, rest[1], 1, rest[0].ID+" has not answered")
+}

@@ -1,0 +1,200 @@
+package integration_test
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/clientlib"
+	"github.com/holdfast/holdfast/internal/testkit/deployment"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// setup is a cluster as a document describes it, with the same addresses, paths, ports and
+// settings.
+type setup struct {
+	name  string
+	hosts []string // the nodes' addresses
+	nodes []testkit.Command
+	files map[string]string // by path, the same on every host
+	disks string            // the directory with the file system of each host, by address
+
+	operator, application deployment.Credentials
+}
+
+// onePassword is how everybody logs in to the setups without users.
+var onePassword = deployment.Credentials{Data: deployment.Login{Password: deployment.DataPassword}}
+
+// chosen are the passwords that README leaves to the operator.
+var chosen = map[string]string{
+	"HOLDFAST_CLUSTER_SECRET": "a-secret-of-the-cluster",
+	"HOLDFAST_REQUIREPASS":    deployment.DataPassword,
+}
+
+// readmeSetup returns the setup of README's "Without a file". Two nodes use its command line. The
+// third one is started like deploy/holdfast.service, with the same directives in a file.
+func readmeSetup(t testing.TB) setup {
+	t.Helper()
+	section := harness.Between(t, harness.ReadRepoFile(t, "README.md"), "\n### Without a file\n", "\n### ")
+	text := harness.Between(t, section, "\n```\n", "\n```\n")
+	after := harness.Between(t, section, text, " in the environment")
+	command := strings.Fields(strings.ReplaceAll(text, "\\\n", " "))
+	if command[0] != "holdfast" {
+		t.Fatalf("README starts %s", command[0])
+	}
+	s := setup{
+		name: "README", hosts: addresses(text), files: map[string]string{}, disks: t.TempDir(),
+		operator: onePassword, application: onePassword,
+	}
+
+	var environment []string
+	for _, name := range slices.Compact(regexp.MustCompile(`HOLDFAST_\w+`).FindAllString(after, -1)) {
+		if chosen[name] == "" {
+			t.Fatalf("README asks for %s, which this test does not know", name)
+		}
+		environment = append(environment, name+"="+chosen[name])
+	}
+	for _, id := range []string{"n1", "n2"} { // "the same configuration but for node-id"
+		args := slices.Clone(command[1:])
+		args[slices.Index(args, "--node-id")+1] = id
+		s.nodes = append(s.nodes, testkit.Command{Name: id, Path: harness.InstalledBinary, Args: args, Env: environment})
+	}
+
+	unit := harness.ReadRepoFile(t, "deploy/holdfast.service")
+	state := "/var/lib/" + harness.Between(t, unit, "\nStateDirectory=", "\n")
+	start := strings.Fields(strings.ReplaceAll(harness.Between(t, unit, "\nExecStart=", "\n"), "${STATE_DIRECTORY}", state))
+	directives := strings.ReplaceAll(" "+strings.Join(command[1:], " "), " --", "\n")
+	s.files["/etc/holdfast/holdfast.conf"] = strings.Replace(directives, "node-id n1", "node-id n3", 1)
+	s.nodes = append(s.nodes, testkit.Command{Name: "n3", Path: start[0], Args: start[1:], Env: environment})
+	return s
+}
+
+// composeSetup returns the setup of deploy/compose.yaml.
+func composeSetup(t testing.TB) setup {
+	t.Helper()
+	text := harness.ReadRepoFile(t, "deploy/compose.yaml")
+	environment := regexp.MustCompile(`(?m)^ENV (\S+)$`).FindStringSubmatch(harness.ReadRepoFile(t, "Dockerfile"))[1:]
+	shared := harness.Between(t, text, "\nx-environment: &environment\n", "\n\n")
+	for line := range strings.Lines(shared) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
+		if strings.HasPrefix(value, "${") {
+			value = chosen[name]
+		}
+		environment = append(environment, name+"="+value)
+	}
+	s := setup{name: "compose.yaml", hosts: addresses(shared), disks: t.TempDir(), operator: onePassword, application: onePassword}
+	for _, id := range regexp.MustCompile(`HOLDFAST_NODE_ID: (\w+)`).FindAllStringSubmatch(text, -1) {
+		s.nodes = append(s.nodes, testkit.Command{
+			Name: id[1], Path: harness.InstalledBinary, Env: append(slices.Clone(environment), "HOLDFAST_NODE_ID="+id[1]),
+		})
+	}
+	return s
+}
+
+// kubernetesSetup returns the setup of deploy/kubernetes/holdfast.yaml.
+func kubernetesSetup(t testing.TB) setup {
+	t.Helper()
+	text := harness.ReadRepoFile(t, "deploy/kubernetes/holdfast.yaml")
+	s := setup{
+		name: "kubernetes", hosts: []string{"10.84.0.11", "10.84.0.12", "10.84.0.13"}, files: map[string]string{},
+		disks: t.TempDir(), operator: onePassword, application: onePassword,
+	}
+	environment := regexp.MustCompile(`(?m)^ENV (\S+)$`).FindStringSubmatch(harness.ReadRepoFile(t, "Dockerfile"))[1:]
+	for _, name := range regexp.MustCompile(`from-literal=(\w+)=`).FindAllStringSubmatch(text, -1) {
+		environment = append(environment, name[1]+"="+chosen[name[1]])
+	}
+	args := regexp.MustCompile(`(?m)^ +- (--\S+)$`).FindAllStringSubmatch(text, -1)
+	for i, host := range s.hosts {
+		pod := "holdfast-" + strconv.Itoa(i)
+		s.files["/etc/hosts"] += host + " " + pod + ".holdfast\n"
+		node := testkit.Command{Name: pod, Path: harness.InstalledBinary, Env: environment}
+		for _, arg := range args {
+			node.Args = append(node.Args, strings.NewReplacer("$(POD_NAME)", pod, "$(POD_IP)", host).Replace(arg[1]))
+		}
+		s.nodes = append(s.nodes, node)
+	}
+	return s
+}
+
+// addresses returns the addresses of the hosts in a list of peers, in order.
+func addresses(text string) []string {
+	var list []string
+	for _, m := range regexp.MustCompile(`n\d=([\d.]+):`).FindAllStringSubmatch(text, -1) {
+		list = append(list, m[1])
+	}
+	return list
+}
+
+// startDocumented starts a setup. Each node has its own host with the documented address, and its
+// own file system. The test is on a fourth host.
+func startDocumented(t testing.TB, d setup) *deployment.System {
+	t.Helper()
+	network := testkit.NewNetworkOf(t, d.hosts...)
+	binary, err := os.ReadFile(testkit.Binary(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &deployment.System{Name: d.name}
+	for i, c := range d.nodes {
+		c.Host, c.Dir, c.Root = network.Host(i), t.TempDir(), filepath.Join(d.disks, d.hosts[i])
+		harness.WriteExecutable(t, filepath.Join(c.Root, harness.InstalledBinary), binary)
+		for path, text := range d.files {
+			harness.WriteExecutable(t, filepath.Join(c.Root, path), []byte(text))
+		}
+		s.Machines = append(s.Machines, &deployment.Machine{
+			Data: d.hosts[i] + ":6379", Sentinel: d.hosts[i] + ":26379", Credentials: d.operator,
+			Processes: []*testkit.Process{testkit.NewProcess(t, c)},
+		})
+	}
+	s.Start(t)
+	return s
+}
+
+// P8: README's production setup, word for word, serves applications on another host. Every client
+// library finds the master through the Sentinel ports, writes, and continues after the master was
+// killed. Subscribers get the event, and no acknowledged increment is lost.
+func TestAnotherHostUsesTheSetupOfREADME(t *testing.T) {
+	harness.Parallel(t)
+	servesAnotherHost(t, readmeSetup, clientlib.All())
+}
+
+// P8: so does the setup of deploy/compose.yaml.
+func TestComposedSetupServesAnotherHost(t *testing.T) {
+	harness.Parallel(t)
+	servesAnotherHost(t, composeSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
+}
+
+// P8: so does the setup of deploy/kubernetes.
+func TestKubernetesSetupServesAnotherHost(t *testing.T) {
+	harness.Parallel(t)
+	servesAnotherHost(t, kubernetesSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
+}
+
+func servesAnotherHost(t *testing.T, documented func(t testing.TB) setup, libraries []clientlib.Library) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	libraries = clientlib.Build(t, libraries) // which may take a network that the sandbox lacks
+	if !harness.Sandbox(t) {
+		return
+	}
+	d := documented(t)
+	s := &clientlib.Scenario{T: t, System: startDocumented(t, d)}
+	defer s.CheckLosses()
+	sentinels := s.System.Sentinels()
+	s.StartClients(t, libraries, sentinels, d.application)
+	old := s.System.WaitSettled(t)
+	subscriber := testkit.MustDial(t, sentinels[(old+1)%len(sentinels)])
+	subscriber.MustDo(t, "SUBSCRIBE", "+switch-master")
+	s.Crash(t)
+	if m, err := subscriber.ReadWithin(harness.Timeout); err != nil || !strings.Contains(m.String(), d.hosts[old]) {
+		t.Errorf("the subscriber hears %v, %v; want that %s is replaced", m, err, d.hosts[old])
+	}
+	s.Finish(t)
+}

@@ -1,0 +1,299 @@
+package integration_test
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/clientlib"
+	"github.com/holdfast/holdfast/internal/testkit/deployment"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// securedBlocks are the blocks of README's section about TLS, in order: the configuration file, the
+// three commands for a cluster, and one for a client.
+type securedBlocks struct{ file, cluster, client string }
+
+func readSecuredBlocks(t testing.TB) securedBlocks {
+	t.Helper()
+	section := harness.Between(t, harness.ReadRepoFile(t, "README.md"), "\n### With your own settings: users and TLS\n", "\n### ")
+	blocks := regexp.MustCompile("(?s)\n```\n(.*?\n)```\n").FindAllStringSubmatch(section, -1)
+	if len(blocks) != 3 {
+		t.Fatalf("README has %d blocks about TLS, want 3", len(blocks))
+	}
+	return securedBlocks{blocks[0][1], blocks[1][1], blocks[2][1]}
+}
+
+// securedSetup returns the setup of README's "With your own settings". The commands that make and
+// copy the certificates run at a desk.
+func securedSetup(t testing.TB, at *desk) setup {
+	t.Helper()
+	blocks := readSecuredBlocks(t)
+	lines := strings.Split(strings.TrimSpace(blocks.cluster), "\n")
+	if len(lines) != 3 {
+		t.Fatalf("a cluster with TLS takes %d commands, want 3", len(lines))
+	}
+	made := at.run(t, "", lines[0])
+	_, settings, _ := strings.Cut(made, "configuration of every node:\n")
+	for line := range strings.Lines(settings) {
+		if line == "\n" {
+			break
+		}
+		if !strings.Contains(blocks.file, strings.TrimSpace(line)) {
+			t.Errorf("README's file lacks the line that holdfast certs asks for: %s", line)
+		}
+	}
+	s := setup{name: "README with TLS", hosts: addresses(blocks.file), disks: at.disks}
+	for _, host := range s.hosts {
+		harness.WriteExecutable(t, filepath.Join(at.disks, host, "etc/holdfast/holdfast.conf"), []byte(blocks.file+webappUsers(t)))
+	}
+	at.run(t, "", lines[1])
+	command := strings.Fields(lines[2])
+	for _, id := range []string{"n1", "n2", "n3"} {
+		args := slices.Clone(command[1:])
+		args[slices.Index(args, "--node-id")+1] = id
+		s.nodes = append(s.nodes, testkit.Command{Name: id, Path: harness.InstalledBinary, Args: args})
+	}
+	files := &deployment.TLSFiles{CA: at.file("certs/app/ca.crt"), Cert: at.file("certs/app/tls.crt"), Key: at.file("certs/app/tls.key")}
+	s.operator = deployment.Credentials{Data: userOf(t, blocks.file, "user operator"), TLS: files}
+	s.application = deployment.Credentials{Data: userOf(t, blocks.file, "user app"), TLS: files}
+	return s
+}
+
+// userOf returns the user of a line that begins with these words, and its password.
+func userOf(t testing.TB, file, line string) deployment.Login {
+	t.Helper()
+	return deployment.Login{User: line[strings.LastIndexByte(line, ' ')+1:], Password: harness.Between(t, file, "\n"+line+" on >", " ")}
+}
+
+// webappUsers returns the lines of docs/security.md for a web application: its user, and that for the
+// Sentinel port.
+func webappUsers(t testing.TB) string {
+	t.Helper()
+	text := harness.ReadRepoFile(t, "docs/security.md")
+	lines := ""
+	for _, begin := range []string{"\nuser webapp ", "\nsentinel-acl-user lookup "} {
+		lines += begin + harness.Between(t, text, begin, "\n")
+	}
+	return lines + "\n"
+}
+
+// checkUserPermissions checks what the users of a web application may do.
+func checkUserPermissions(t testing.TB, s *clientlib.Scenario, as deployment.Credentials) {
+	t.Helper()
+	lines := webappUsers(t)
+	as.Data, as.Sentinel = userOf(t, lines, "user webapp"), userOf(t, lines, "sentinel-acl-user lookup")
+	m := s.System.Machines[s.System.WaitMaster(t, -1)]
+	for _, k := range []struct {
+		port    string
+		login   deployment.Login
+		command string
+		may     bool
+	}{
+		{m.Data, as.Data, "SET sess:1 x", true},
+		{m.Data, as.Data, "ROLE", true},
+		{m.Data, as.Data, "GET other", false},
+		{m.Data, as.Data, "FLUSHALL", false},
+		{m.Data, as.Data, "ACL LIST", false},
+		{m.Sentinel, as.Sentinel, "SENTINEL GET-MASTER-ADDR-BY-NAME " + testkit.MasterName, true},
+		{m.Sentinel, as.Sentinel, "SENTINEL FAILOVER " + testkit.MasterName, false},
+		{m.Sentinel, as.Sentinel, "SHUTDOWN", false},
+	} {
+		_, err := as.Query(k.port, k.login, strings.Fields(k.command)...)
+		if refused := err != nil && strings.Contains(err.Error(), "NOPERM"); refused == k.may || k.may && err != nil {
+			t.Errorf("%s of %s: %v, want permitted: %v", k.command, k.login.User, err, k.may)
+		}
+	}
+}
+
+// desk is the machine of an operator: a directory in which commands run. Its scp copies to the file
+// systems of the hosts.
+type desk struct{ dir, disks string }
+
+func newDesk(t testing.TB) *desk {
+	t.Helper()
+	d := &desk{dir: t.TempDir(), disks: t.TempDir()}
+	const scp = `#!/bin/bash
+# scp FILE … HOST:DIRECTORY/
+to=${*: -1}
+cp "${@:1:$#-1}" "$DISKS/${to%%:*}${to#*:}"
+`
+	harness.WriteExecutable(t, d.file("bin/scp"), []byte(scp))
+	if err := os.Symlink(testkit.Binary(t), d.file("bin/holdfast")); err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+func (d *desk) file(path string) string { return filepath.Join(d.dir, path) }
+
+// run runs a command and returns its output.
+func (d *desk) run(t testing.TB, input, command string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", command)
+	cmd.Dir, cmd.Stdin = d.dir, strings.NewReader(input)
+	cmd.Env = append(os.Environ(), "DISKS="+d.disks, "PATH="+d.file("bin")+":"+os.Getenv("PATH"))
+	var problems bytes.Buffer
+	cmd.Stderr = &problems
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, problems.String())
+	}
+	return string(out)
+}
+
+// securedLibraries are the libraries that are tested with users and TLS.
+var securedLibraries = harness.Pick(
+	clientlib.Representative,
+	[]string{
+		"go-redis FailoverClient", "go-redis FailoverClusterClient, RouteRandomly", "rueidis", "redis-cli",
+		"ioredis 5", "ioredis 6", "iovalkey", "redis-py", "redis-py asyncio", "phpredis",
+	},
+)
+
+// P1, P8: three commands of README make a cluster in which everything is encrypted. Applications on
+// another host log in with their user over TLS. At first the nodes want a certificate from them,
+// later also clients without one are served. All of them go on when the master is killed, when the
+// certificates and their authority are replaced, and when the master moves.
+func TestSecuredSetupOfREADMEServesAnotherHost(t *testing.T) {
+	harness.Parallel(t)
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	libraries := clientlib.Build(t, slices.DeleteFunc(clientlib.All(), func(l clientlib.Library) bool { return !slices.Contains(securedLibraries, l.Name) }))
+	if !harness.Sandbox(t) {
+		return
+	}
+	at := newDesk(t)
+	d := securedSetup(t, at)
+	s := &clientlib.Scenario{T: t, System: startDocumented(t, d)}
+	defer s.CheckLosses()
+	if out := at.run(t, d.application.Data.Password+"\n", strings.TrimSpace(readSecuredBlocks(t).client)+" PING"); !strings.Contains(out, "PONG") {
+		t.Errorf("README's redis-cli answers %q", out)
+	}
+	throughABastion(t, at, d.operator)
+	checkUserPermissions(t, s, d.application)
+	s.StartClients(t, libraries, s.System.Sentinels(), d.application)
+
+	bare := d.application
+	bare.TLS = &deployment.TLSFiles{CA: d.application.TLS.CA}
+	for _, m := range s.System.Machines {
+		for _, port := range []string{m.Data, m.Sentinel} {
+			if r, err := bare.Query(port, deployment.Login{}, "PING"); err == nil {
+				t.Errorf("%s serves a client without a certificate: %v", port, r)
+			}
+		}
+		for _, command := range []string{"SET tls-auth-clients optional", "REWRITE"} { // for the next start, too
+			if _, err := m.Query(append([]string{"CONFIG"}, strings.Fields(command)...)...); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for i := range libraries {
+		libraries[i].Name += " without a certificate"
+	}
+	s.StartClients(t, libraries, s.System.Sentinels(), bare)
+
+	s.RunStep(t, s.Crash)
+	replaceCertificates(t, s, at)
+	s.RunStep(t, s.HandOver)
+	s.Finish(t)
+	for _, c := range s.Clients {
+		s.CheckClient(t, c)
+	}
+}
+
+// throughABastion carries out what docs/security.md says about a bastion. The test forwards the
+// ports in place of ssh.
+func throughABastion(t testing.TB, at *desk, operator deployment.Credentials) {
+	t.Helper()
+	section := harness.Between(t, harness.ReadRepoFile(t, "docs/security.md"), "\n## Through a bastion\n", "\nIf the master")
+	blocks := regexp.MustCompile("(?s)\n```\n(.*?)\n```\n").FindAllStringSubmatch(section, -1)
+	if len(blocks) != 2 {
+		t.Fatalf("docs/security.md has %d blocks about a bastion, want 2", len(blocks))
+	}
+	for _, ports := range regexp.MustCompile(`-L (\d+):(\S+)`).FindAllStringSubmatch(blocks[0][1], -1) {
+		forwardPort(t, "127.0.0.1:"+ports[1], ports[2])
+	}
+	at.run(t, "", "holdfast certs --client ada")
+	out := at.run(t, operator.Data.Password+"\n", blocks[1][1]+" PING")
+	if !strings.HasPrefix(out, "10.0.0.") || !strings.HasSuffix(out, "PONG\n") {
+		t.Errorf("through a bastion redis-cli answers %q", out)
+	}
+}
+
+// forwardPort connects whoever connects to near with far, until the test ends.
+func forwardPort(t testing.TB, near, far string) {
+	t.Helper()
+	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", near)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	go func() {
+		for {
+			client, err := l.Accept()
+			if err != nil {
+				return
+			}
+			server, err := (&net.Dialer{Timeout: deployment.ConnectTimeout}).Dial("tcp", far)
+			if err != nil {
+				_ = client.Close()
+				continue
+			}
+			for _, pair := range [][2]net.Conn{{client, server}, {server, client}} {
+				go func() {
+					_, _ = io.Copy(pair[0], pair[1])
+					_ = pair[0].Close()
+				}()
+			}
+		}
+	}()
+}
+
+// replaceCertificates makes another authority and new certificates at a desk, copies them as README
+// says, and waits until every port shows its new one. The clients know the old authority only.
+func replaceCertificates(t testing.TB, s *clientlib.Scenario, at *desk) {
+	t.Helper()
+	before := map[string]string{}
+	for _, m := range s.System.Machines {
+		for _, port := range []string{m.Data, m.Sentinel} {
+			serial, err := serialOf(m.Credentials, port)
+			if err != nil {
+				t.Fatal(err)
+			}
+			before[port] = serial
+		}
+	}
+	if out := at.run(t, "", "holdfast certs --new-keys --new-authority"); !strings.Contains(out, "without a restart") {
+		t.Errorf("holdfast certs says %s", out)
+	}
+	at.run(t, "", strings.Split(readSecuredBlocks(t).cluster, "\n")[1])
+	for _, m := range s.System.Machines {
+		for _, port := range []string{m.Data, m.Sentinel} {
+			testkit.Eventually(t, harness.Timeout, "a new certificate on "+port, func() error {
+				serial, err := serialOf(m.Credentials, port)
+				return errors.Join(err, testkit.Check(serial != before[port], "still the old one"))
+			})
+		}
+	}
+}
+
+// serialOf returns the serial number of the certificate that a port shows.
+func serialOf(as deployment.Credentials, addr string) (string, error) {
+	conn, err := as.TLS.Dial(addr)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	return conn.ConnectionState().PeerCertificates[0].SerialNumber.String(), nil
+}

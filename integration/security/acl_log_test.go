@@ -1,0 +1,93 @@
+package security_test
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// denyInScripts creates a restricted user on admin's server, and runs scripts at addr that are
+// denied in every way.
+func denyInScripts(t *testing.T, admin *testkit.Client, addr string) {
+	t.Helper()
+	admin.MustDo(t, "ACL", "LOG", "RESET")
+	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">pw",
+		"~ok*", "&ok", "+@all", "-del", "-object|encoding")
+	admin.MustDo(t, "FUNCTION", "LOAD", "REPLACE", "#!lua name=lib\n"+
+		"redis.register_function('f', function() return redis.call('get', 'fn') end)")
+	c := testkit.MustDial(t, addr)
+	testkit.Eventually(t, harness.Timeout, "the user logs in", func() error {
+		_, err := c.Do("AUTH", "app", "pw")
+		return err
+	})
+	c.MustDo(t, "CLIENT", "SETNAME", "scripter")
+	for _, args := range [][]string{
+		{"EVAL", "return redis.call('set', 'no', 1)", "0"},
+		{"EVAL", "for i = 1, 3 do redis.pcall('DEL', 'ok') end", "0"},
+		{"EVAL", "return redis.call('publish', 'ch', 'x')", "0"},
+		{"EVAL", "return redis.call('object', 'encoding', 'ok')", "0"},
+		{"EVAL", "return redis.acl_check_cmd('get', 'asked')", "0"},
+		{"EVAL_RO", "return redis.call('get', 'ro')", "0"},
+		{"FCALL", "f", "0"},
+		{"MULTI"},
+		{"EVAL", "return redis.call('get', 'tx')", "0"},
+		{"EXEC"},
+	} {
+		_, _ = c.Do(args...) // most of them fail
+	}
+}
+
+// aclLog returns the comparable fields of the entries in ACL LOG, and their client-info.
+func aclLog(t *testing.T, c *testkit.Client) (entries, clients []string) {
+	t.Helper()
+	for _, e := range c.MustDo(t, "ACL", "LOG", "100").Elems {
+		m := e.Map()
+		entries = append(entries,
+			fmt.Sprint(m["count"], m["reason"], m["context"], m["object"], m["username"]))
+		clients = append(clients, string(m["client-info"].Text))
+	}
+	return entries, clients
+}
+
+// Denials inside scripts appear in ACL LOG as in Redis, and in the counters of one node only: the
+// master, also if a replica forwarded the script.
+func TestDenialsInScriptsAreLogged(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	redis := testkit.StartRedis(t)
+	reference := testkit.MustDial(t, redis.Addr())
+	denyInScripts(t, reference, redis.Addr())
+	want, _ := aclLog(t, reference)
+	if len(want) != 7 {
+		t.Fatalf("Redis logged %q", want)
+	}
+	at := c.WaitMaster(harness.Timeout)
+	master, replica := c.Nodes[at], c.Nodes[(at+1)%len(c.Nodes)]
+	admin := testkit.MustDial(t, master.Addr())
+	for _, n := range []*testkit.Node{master, replica} {
+		denyInScripts(t, admin, n.Addr())
+		got, clients := aclLog(t, admin)
+		if !slices.Equal(got, want) {
+			t.Errorf("scripts sent to %s:\n got %q\nwant %q", n.ID, got, want)
+		}
+		for _, info := range clients {
+			if strings.Contains(info, "name=scripter") != (n == master) {
+				t.Errorf("scripts sent to %s: got client-info %q", n.ID, info)
+			}
+		}
+	}
+	counters := regexp.MustCompile(`acl_access_denied_(cmd|key|channel):\d+`)
+	for n, want := range map[*testkit.Node]string{
+		master: "cmd:8 key:8 channel:2", replica: "cmd:0 key:0 channel:0",
+	} {
+		found := counters.FindAllString(string(harness.MustQuery(t, n, "INFO", "stats").Text), -1)
+		if got := strings.ReplaceAll(strings.Join(found, " "), "acl_access_denied_", ""); got != want {
+			t.Errorf("%s: got counters %q, want %q", n.ID, got, want)
+		}
+	}
+}

@@ -1,0 +1,122 @@
+package security_test
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// encryptedNode is a node whose encryption keys change between starts.
+type encryptedNode struct{ *harness.ConfigNode }
+
+// serve runs the node until use has returned.
+func (n encryptedNode) serve(t *testing.T, use func(c *testkit.Client)) {
+	t.Helper()
+	n.Start()
+	testkit.Eventually(t, harness.Timeout, "a master", func() error {
+		role, err := testkit.Role(n.Addr)
+		return errors.Join(err, testkit.Check(role == "master", "it is %s", role))
+	})
+	use(testkit.MustDial(t, n.Addr))
+	if code := n.Term(harness.Timeout); code != 0 {
+		t.Fatalf("the node ends with %d", code)
+	}
+}
+
+// refuses starts the node and wants it to stop with this text in its log.
+func (n encryptedNode) refuses(t *testing.T, text string) {
+	t.Helper()
+	n.Start()
+	if code := n.WaitExit(harness.Timeout); code == 0 || !n.LogContains(text) {
+		t.Errorf("it ends with %d, and its log does not say %q", code, text)
+	}
+}
+
+// rekey runs "holdfast rekey" and wants this report.
+func (n encryptedNode) rekey(t *testing.T, report string, args ...string) {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), append([]string{"rekey", n.Conf}, args...)...).CombinedOutput()
+	if err != nil || !strings.Contains(string(out), report) {
+		t.Fatalf("got %s, %v, want %q", out, err, report)
+	}
+}
+
+// shows reports whether the token can be read in the node's directory, which is for its owner only.
+func (n encryptedNode) shows(t *testing.T, token string) (found bool) {
+	t.Helper()
+	eachFile(t, n.Dir, func(_ string, text []byte) { found = found || bytes.Contains(text, []byte(token)) })
+	err := filepath.WalkDir(n.Dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		info, err := e.Info()
+		if err == nil && info.Mode().Perm()&0o077 != 0 {
+			t.Errorf("%s has %v", path, info.Mode())
+		}
+		return err
+	})
+	if err != nil {
+		t.Error(err)
+	}
+	return found
+}
+
+// newKeyFile writes a new key for encryption-key-file, and returns the path.
+func newKeyFile(t testing.TB) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "key")
+	if err := os.WriteFile(path, []byte(hex.EncodeToString([]byte(rand.Text() + rand.Text())[:32])), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// P1, P7: the files of a node that has data are encrypted, get another key and are decrypted as
+// docs/runbook.md says. With a wrong key, or without one, the node does not start, says why, and
+// loses nothing.
+func TestFilesAreEncryptedLater(t *testing.T) {
+	harness.Parallel(t)
+	n, token := encryptedNode{harness.NewConfigNode(t)}, "token"+rand.Text()
+	has := func(c *testkit.Client) {
+		if got := c.MustDo(t, "GET", "session"); string(got.Text) != token {
+			t.Errorf("the session is %v", got)
+		}
+	}
+	keys := [2]string{newKeyFile(t), newKeyFile(t)}
+
+	n.Configure(t)
+	n.serve(t, func(c *testkit.Client) {
+		c.MustDo(t, "SET", "session", token)
+		c.MustDo(t, "SAVE")
+	})
+	if !n.shows(t, token) {
+		t.Fatal("plain files do not show the token")
+	}
+	n.Configure(t, "encryption-key-file "+keys[0])
+	n.refuses(t, "the files are not encrypted")
+	n.rekey(t, "The files are encrypted now.")
+	n.serve(t, has)
+
+	n.Configure(t, "encryption-key-file "+keys[1])
+	n.refuses(t, "the files were encrypted with another key")
+	n.rekey(t, "The files have another key now.", "--old-key", keys[0])
+	n.serve(t, has)
+	if n.shows(t, token) {
+		t.Error("encrypted files show the token")
+	}
+
+	n.Configure(t)
+	n.refuses(t, "set encryption-key-file")
+	n.rekey(t, "The files are in plain text now.", "--old-key", keys[1])
+	n.serve(t, has)
+}

@@ -1,0 +1,60 @@
+package security_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/workload"
+)
+
+// P7, P8: small requests that are much work neither delay other clients nor cause an election: a
+// transaction that searches the database 300 times, and a pipeline of short commands that create
+// long strings. A killed node does not have to repeat this work.
+func TestSmallRequestsThatAreMuchWorkHarmNobody(t *testing.T) {
+	bound := harness.Pick(2*time.Second, 500*time.Millisecond) // it was 15 s before work was bounded
+	besideProbe(t, func(t testing.TB, c *testkit.Cluster, p *probe) {
+		workload.Fill(t, c, "key:", 50_000)
+		at := c.WaitWhole(harness.Timeout)
+		m := testkit.MustDial(t, c.Nodes[at].Addr())
+		p.worst.Store(0)
+
+		search := [][]string{{"MULTI"}, {"SET", "a", "1"}}
+		for range 300 {
+			search = append(search, []string{"KEYS", "*"})
+		}
+		replies, err := m.Pipeline(append(search, []string{"SET", "b", "1"}, []string{"EXEC"})...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		exec := replies[len(replies)-1]
+		all := exec.Elems
+		if len(all) != 302 {
+			t.Fatalf("EXEC answers %.80s", exec)
+		}
+		if len(all[1].Elems) < 50_000 || !strings.Contains(all[300].String(), "too much work") || all[301].String() != "+OK" {
+			t.Fatalf("EXEC ends with %.60s and %.60s", all[300], all[301])
+		}
+
+		var long [][]string
+		for range 40 {
+			long = append(long, []string{"SETRANGE", "long", "4000000", "x"})
+		}
+		replies, err = m.Pipeline(long...)
+		if err := errors.Join(err, errors.Join(harness.ReplyErrors(replies)...)); err != nil {
+			t.Fatalf("SETRANGE: %.200v", err)
+		}
+		if worst := time.Duration(p.worst.Load()); worst > bound {
+			t.Errorf("another client waited for %v", worst)
+		}
+		if now := c.WaitWhole(harness.Timeout); now != at {
+			t.Errorf("node %d is master instead of %d", now, at)
+		}
+		replica := c.Nodes[(at+1)%len(c.Nodes)]
+		replica.Kill9()
+		t.Logf("ready %v after its start", harness.TimeRestart(t, replica, 10*time.Second))
+	})
+}

@@ -1,0 +1,185 @@
+package security_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// limitedBinary returns a program that runs holdfast with a hard limit of 500 MiB on its memory.
+func limitedBinary(t *testing.T) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "holdfast")
+	text := fmt.Sprintf("#!/bin/sh\nulimit -d %d\nexec %q \"$@\"\n", 500<<10, testkit.Binary(t))
+	if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// repeatedInTransaction returns a transaction that repeats a command.
+func repeatedInTransaction(times int, args ...string) [][]string {
+	return slices.Concat([][]string{{"MULTI"}}, slices.Repeat([][]string{args}, times), [][]string{{"EXEC"}})
+}
+
+// hostile is a cluster under attack.
+type hostile struct {
+	*testkit.Cluster
+	client *testkit.Client // of the master
+}
+
+func (h *hostile) connect(t *testing.T) {
+	t.Helper()
+	client, err := testkit.Dial(harness.MasterAddr(h.Cluster), 2*time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	h.client = client
+}
+
+// refuses sends commands and expects the last reply, or its last element, to be an error.
+func (h *hostile) refuses(t *testing.T, want resp.Error, commands ...[]string) {
+	t.Helper()
+	replies, err := h.client.Pipeline(commands...)
+	if err != nil {
+		t.Fatalf("%.100q: %v", commands[0], err)
+	}
+	last := replies[len(replies)-1]
+	if n := len(last.Elems); n > 0 {
+		last = last.Elems[n-1]
+	}
+	if string(last.Text) != string(want) {
+		t.Errorf("%.100q: got %.200s, want %s", commands[min(1, len(commands)-1)], last, want)
+	}
+}
+
+// neverRead sends a request on many connections that do not read the reply. It returns when the node
+// has begun to answer or has closed each of them, with a function that closes them all.
+func neverRead(t *testing.T, addr string, connections int, commands ...[]string) (closeAll func()) {
+	t.Helper()
+	var request []byte
+	for _, args := range commands {
+		request = testkit.AppendCommand(request, args...)
+	}
+	var clients []*testkit.Client
+	for range connections {
+		c := testkit.MustDial(t, addr)
+		if err := c.SendBytes(request); err != nil {
+			t.Fatal(err)
+		}
+		clients = append(clients, c)
+	}
+	for _, c := range clients {
+		c.Readable(time.Minute) // also true if it is closed
+	}
+	return func() {
+		for _, c := range clients {
+			c.Close()
+		}
+	}
+}
+
+// P7: under a hard limit of 500 MiB with memory-limit 400mb, small requests with a huge cost kill no
+// node, neither when they arrive nor when a restart replays them.
+func TestNoRequestKillsANode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	harness.Parallel(t)
+	h := &hostile{Cluster: harness.StartCluster(t, testkit.ClusterOptions{
+		Size: harness.Pick(1, 3), Path: limitedBinary(t), Args: []string{"--memory-limit", "400mb", "--election-timeout", "2s"},
+	})}
+	h.connect(t)
+	h.client.MustDo(t, "SET", "session", "ada")
+	h.attackWithScripts(t)
+	h.attackWithCommands(t)
+	h.restart(t)
+	h.attackWithReplies(t)
+	h.restart(t)
+	h.attackWithData(t)
+	h.client.MustDo(t, "SAVE")
+	h.restart(t)
+}
+
+// restart checks that all nodes are alive, kills them, and checks that they serve again.
+func (h *hostile) restart(t *testing.T) {
+	t.Helper()
+	for _, n := range h.Nodes {
+		if !n.Running() {
+			t.Fatalf("%s has died", n.ID)
+		}
+		t.Logf("%s has used %d MiB", n.ID, harness.PeakRSS(t, n.Pid())>>20)
+		n.Kill9()
+	}
+	for _, n := range h.Nodes {
+		n.Start()
+	}
+	h.WaitWhole(4 * harness.Timeout)
+	h.connect(t)
+	if got := h.client.MustDo(t, "GET", "session"); string(got.Text) != "ada" {
+		t.Fatalf("after a restart the session is %s", got)
+	}
+}
+
+func (h *hostile) attackWithScripts(t *testing.T) {
+	t.Helper()
+	for text, want := range map[string]resp.Error{
+		`local t,o={},{ok=string.rep('x',4e6)..'\n'} for i=1,20000 do t[i]=o end return t`: resp.ErrScriptMemory,
+		`local t={} for i=1,1e9 do t[i]=('x'):rep(1e6) end`:                                resp.ErrScriptMemory,
+		`for i=1,1e9 do redis.call('SETRANGE', i, 1e6, 'x') end`:                           resp.ErrScriptMemory,
+		`local s='E '..string.rep('\n',5e6) for i=1,1e9 do redis.error_reply(s) end`:       resp.ErrScriptWork,
+	} {
+		h.refuses(t, want, []string{"EVAL", text, "0"})
+	}
+}
+
+func (h *hostile) attackWithCommands(t *testing.T) {
+	t.Helper()
+	huge := strings.Repeat("x", 8<<20)
+	h.client.MustDo(t, "SET", "huge", huge)
+	h.client.MustDo(t, append([]string{"RPUSH", "list"}, slices.Repeat([]string{"1"}, 2000)...)...)
+	h.refuses(t, resp.ErrWork, []string{"SORT", "list", "BY", "nosort", "GET", huge})
+	h.refuses(t, resp.ErrWork, repeatedInTransaction(1000, "BITFIELD", "huge", "SET", "u1", "0", "0")...)
+	h.client.MustDo(t, "DEL", "huge", "list")
+}
+
+func (h *hostile) attackWithReplies(t *testing.T) {
+	t.Helper()
+	const connections = 40
+	n := h.Nodes[h.WaitMaster(harness.Timeout)]
+	h.refuses(t, resp.ErrWork, repeatedInTransaction(10_000, "INFO", "everything")...)
+	h.client.MustDo(t, "SETRANGE", "huge", "12000000", "x")
+	neverRead(t, n.SentinelAddr(), connections, append([]string{"COMMAND", "DOCS"}, slices.Repeat([]string{"sentinel"}, 1000)...))
+	closeAll := neverRead(t, n.Addr(), connections, []string{"DUMP", "huge"}, []string{"DUMP", "huge"})
+	closeAll()
+	neverRead(t, n.Addr(), harness.Pick(4, connections), repeatedInTransaction(10_000, "COMMAND", "DOCS")...)
+	h.client.MustDo(t, "DEL", "huge")
+}
+
+// attackWithData sends pipelines that are admitted as a whole while memory is still free.
+func (h *hostile) attackWithData(t *testing.T) {
+	t.Helper()
+	var copies, ranges [][]string
+	for i := range 150 {
+		copies = append(copies, []string{"COPY", "original", fmt.Sprint("copy:", i)})
+		ranges = append(ranges, []string{"SETRANGE", fmt.Sprint("string:", i), "4194304", "x"})
+	}
+	h.refuses(t, resp.ErrMemoryLimit, ranges...)
+	for i := range ranges {
+		h.client.MustDo(t, "DEL", ranges[i][1])
+	}
+	testkit.Eventually(t, harness.Timeout, "memory is free again", func() error {
+		_, err := h.client.Do("SETRANGE", "original", "4194304", "x")
+		return err
+	})
+	h.refuses(t, resp.ErrMemoryLimit, copies...)
+}

@@ -1,0 +1,100 @@
+package security_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/authority"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// stranger is a node that is started on a member's disk, under its name and at its address, but lacks
+// something by which the members know each other.
+type stranger struct {
+	flags  []string
+	secret bool     // the disk has no secret
+	logged []string // words of the line about it in the logs of the members
+}
+
+// certified are the flags for a certificate for these hosts, which an authority of its own has signed.
+func certified(t testing.TB, hosts ...string) (flags []string) {
+	t.Helper()
+	dir := t.TempDir()
+	authority.New(t).Write(t, dir, authority.Want{Names: hosts})
+	for directive := range slices.Chunk(authority.Directives(dir), 2) {
+		flags = append(flags, "--"+directive[0], directive[1])
+	}
+	return flags
+}
+
+// P1, P3, P7: a node with a wrong secret, with a certificate of another authority or without one
+// neither follows nor votes, even with everything else that a member has. The members log it once, and
+// not with each of its attempts.
+func TestStrangersTakeNoPart(t *testing.T) {
+	harness.Parallel(t)
+	const host = "127.0.0.1"
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(certified(t, host), "--tls-replication", "yes")})
+	distrusted := []string{"TLS between nodes has failed", "from another node"}
+	for name, s := range map[string]stranger{
+		"another secret":              {[]string{"--cluster-secret", "guessed"}, true, []string{"refused a connection from another node", "secrets differ"}},
+		"another cluster's authority": {certified(t, host), false, distrusted},
+		"no TLS":                      {[]string{"--tls-replication", "no"}, false, distrusted},
+	} {
+		t.Log(name)
+		s.takesNoPart(t, c, name)
+	}
+}
+
+// takesNoPart starts the stranger in the place of a member, writes value, and kills the master.
+func (s stranger) takesNoPart(t testing.TB, c *testkit.Cluster, value string) {
+	t.Helper()
+	at := c.WaitWhole(harness.Timeout)
+	master, other, victim := c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
+	victim.Kill9()
+	if s.secret {
+		if err := os.Remove(filepath.Join(victim.DataDir, "secret.json")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n := c.NewNode(append([]string{
+		"--node-id", victim.ID, "--dir", victim.DataDir, "--port", strconv.Itoa(victim.Port),
+		"--sentinel-port", strconv.Itoa(victim.SentinelPort), "--raft-port", strconv.Itoa(victim.RaftPort),
+	}, s.flags...)...)
+	before := master.LogLines(s.logged...)
+	n.Start()
+	testkit.Eventually(t, harness.Timeout, "the master logs the stranger", func() error {
+		return testkit.Check(master.LogLines(s.logged...) > before, "no line with %q", s.logged)
+	})
+	harness.NewRetryClient(t, c).MustDo(t, "SET", "later", value)
+
+	master.Kill9() // with the stranger's vote the other node would take over
+	for end := testkit.Now() + 2*time.Second; testkit.Now() < end; testkit.Pause(t.Context(), 50*time.Millisecond) {
+		for _, left := range []*testkit.Node{other, n} {
+			if role, err := testkit.Role(left.Addr()); err == nil && role == "master" {
+				t.Fatalf("%s became master with the stranger's vote", left.ID)
+			}
+		}
+	}
+	r, err := harness.Query(victim, "RAFT", "STATUS")
+	if status := r.Map(); err != nil || string(status["leader"].Text) != "" || string(status["quorum"].Text) != "0" {
+		t.Errorf("the stranger says %v, %v", r, err)
+	}
+	if r, err := harness.Query(victim, "GET", "later"); err == nil && string(r.Text) == value {
+		t.Error("the stranger has learned what was written later")
+	}
+	if lines := master.LogLines(s.logged...) - before; lines != 1 {
+		t.Errorf("%d lines about one stranger", lines)
+	}
+	n.Kill9()
+	master.Start()
+	victim.Start()
+	c.WaitWhole(harness.Timeout)
+	if got := string(harness.MustQuery(t, victim, "GET", "later").Text); got != value {
+		t.Errorf("the member has %q when it is back", got)
+	}
+}

@@ -1,0 +1,145 @@
+package security_test
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// insider is a client that goes on sending what it may not do any more.
+type insider struct {
+	at      *testkit.Node
+	refused atomic.Int64 // pipelines that had a command without permission
+}
+
+// run increments a counter in pipelines until ctx ends.
+func (i *insider) run(ctx context.Context) {
+	pipeline := make([][]string, 8)
+	for k := range pipeline {
+		pipeline[k] = []string{"INCR", "s:n"}
+	}
+	for ctx.Err() == nil {
+		c, err := testkit.Dial(i.at.Addr(), 5*time.Second) //nolint:contextcheck // it has a timeout
+		if err == nil {
+			_, err = c.Do("AUTH", "app", "secret")
+		}
+		for err == nil && ctx.Err() == nil {
+			var replies []testkit.Reply
+			replies, err = c.Pipeline(pipeline...)
+			for _, r := range replies {
+				if strings.HasPrefix(r.String(), "-NOPERM ") {
+					i.refused.Add(1)
+					break
+				}
+			}
+		}
+		if c != nil {
+			_ = c.Close()
+		}
+		if err != nil {
+			testkit.Pause(ctx, harness.RetryPause)
+		}
+	}
+}
+
+// P7: once ACL SETUSER has answered, the master executes nothing that the new rules forbid: neither for
+// connections that were logged in before, nor for commands that other nodes forward.
+func TestNothingForbiddenIsExecuted(t *testing.T) {
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c.WaitWhole(harness.Timeout)
+	admin := harness.NewRetryClient(t, c)
+	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">secret", "~s:*", "+@all")
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	var all []*insider
+	for _, n := range c.Nodes {
+		i := &insider{at: n}
+		all = append(all, i)
+		wg.Go(func() { i.run(ctx) })
+	}
+	count := func() int64 {
+		r := admin.MustDo(t, "GET", "s:n")
+		return r.Int()
+	}
+	for round := range harness.Pick(10, 100) {
+		last := count()
+		testkit.Eventually(t, harness.Timeout, "the counter grows", func() error {
+			return testkit.Check(count() > last, "it is %d", last)
+		})
+		where := c.Nodes[round%len(c.Nodes)]
+		harness.MustQuery(t, where, "ACL", "SETUSER", "app", "-incr")
+		before := count()
+		for _, i := range all {
+			seen := i.refused.Load()
+			testkit.Eventually(t, harness.Timeout, "another pipeline is refused", func() error {
+				return testkit.Check(i.refused.Load() > seen+1, "%s refuses none", i.at.ID)
+			})
+		}
+		if after := count(); after != before {
+			t.Fatalf("round %d: the counter was %d when the user could not change it any more, and became %d", round, before, after)
+		}
+		harness.MustQuery(t, where, "ACL", "SETUSER", "app", "+incr")
+	}
+}
+
+// P1, P6: users are on all nodes, with those that were deleted. They survive the loss of the master,
+// snapshots and restarts, and a node that joins gets them.
+func TestUsersSurvive(t *testing.T) {
+	harness.Parallel(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{})
+	c.WaitWhole(harness.Timeout)
+	admin := harness.NewRetryClient(t, c)
+	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">secret", "~s:*", "+get", "+client")
+	admin.MustDo(t, "ACL", "SETUSER", "gone", "on", "nopass")
+	for _, n := range c.Nodes {
+		harness.MustQuery(t, n, "SAVE")
+	}
+	admin.MustDo(t, "ACL", "DELUSER", "gone")
+	admin.MustDo(t, "ACL", "SETUSER", "app", "+set")
+	want := admin.MustDo(t, "ACL", "LIST").String()
+	if !strings.Contains(want, "+set") || strings.Contains(want, "gone") {
+		t.Fatalf("the users are %s", want)
+	}
+	has := func(n *testkit.Node) {
+		t.Helper()
+		testkit.Eventually(t, harness.Timeout, n.ID+" has the users", func() error {
+			got, err := harness.Query(n, "ACL", "LIST")
+			return testkit.Check(err == nil && got.String() == want, "it has %v, %v", got, err)
+		})
+	}
+	old := c.Nodes[c.WaitMaster(harness.Timeout)]
+	old.Kill9()
+	next := c.Nodes[c.WaitMaster(harness.Timeout)]
+	has(next)
+	app := testkit.MustDial(t, next.Addr())
+	app.MustDo(t, "AUTH", "app", "secret")
+	if r, _ := app.Do("DEL", "s:1"); !strings.HasPrefix(r.String(), "-NOPERM ") {
+		t.Errorf("after a failover DEL answers %v", r)
+	}
+	old.Start()
+	c.WaitWhole(harness.Timeout)
+	joiner := c.NewJoiner("m1", old)
+	joiner.Start()
+	harness.WaitVoters(t, append([]*testkit.Node{joiner}, c.Nodes...)...)
+	for _, n := range append([]*testkit.Node{joiner}, c.Nodes...) {
+		has(n)
+	}
+	for _, n := range c.Nodes { // all at once: what is on disk must do
+		n.Kill9()
+	}
+	joiner.Kill9()
+	for _, n := range append([]*testkit.Node{joiner}, c.Nodes...) {
+		n.Start()
+	}
+	for _, n := range c.Nodes {
+		has(n)
+	}
+}

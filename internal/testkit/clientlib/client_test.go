@@ -1,0 +1,84 @@
+package clientlib
+
+import (
+	"math"
+	"testing"
+	"time"
+)
+
+// books finds lost increments: acknowledged numbers that are repeated, or are above the final
+// value. Missing numbers were executed without an acknowledgement.
+func TestBooksOfACounter(t *testing.T) {
+	for _, k := range []struct {
+		values []int64
+		end    int64
+		lost   int
+	}{
+		{[]int64{1, 2, 3, 5}, 5, 0},
+		{[]int64{1, 2, 3, 5}, 7, 0},
+		{[]int64{1, 2, 3, 2, 3}, 3, 2},
+		{[]int64{1, 2, 3, 3}, 3, 1},
+		{[]int64{1, 2, 3}, 2, 1},
+		{[]int64{1, 2, 3, 9}, 0, 4},
+		{[]int64{1, 2, 3, 2}, math.MaxInt64, 2},
+	} {
+		var acks []Ack
+		for _, v := range k.values {
+			acks = append(acks, Ack{Value: v})
+		}
+		if n, lost := countLost(acks, k.end); lost != k.lost || n != len(k.values) {
+			t.Errorf("%v ending at %d: %d acknowledged, %d lost; want %d and %d", k.values, k.end, n, lost, len(k.values), k.lost)
+		}
+	}
+}
+
+// An outage begins with the fault or an acknowledgement, and ends with the next acknowledgement or
+// the end of the phase.
+func TestOutageOfAClient(t *testing.T) {
+	at := func(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
+	c := &Client{}
+	for _, ms := range []int{10, 90, 110, 400, 410, 900} {
+		c.Acks = append(c.Acks, Ack{at: at(ms)})
+	}
+	for _, k := range []struct{ from, to, want int }{
+		{100, 450, 290}, {150, 450, 250}, {405, 900, 490}, {405, 800, 5}, {405, 1500, 600}, {950, 1000, 50},
+	} {
+		if got := c.Outage(at(k.from), at(k.to)); got != at(k.want) {
+			t.Errorf("from %d to %d ms: %v, want %d ms", k.from, k.to, got, k.want)
+		}
+	}
+}
+
+// verdict reports a client that was delayed, or has failed during a handover, only if that happened
+// in every attempt at the phase.
+func TestVerdictOnAClient(t *testing.T) {
+	for _, k := range []struct {
+		name  string
+		acks  []int // in halves of outageLimit
+		fails []int
+		fine  bool
+	}{
+		{"well at once", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, nil, true},
+		{"well the second time", []int{11, 14, 21, 22, 23, 24, 31}, nil, true},
+		{"waits each time", []int{11, 14, 21, 24, 31}, nil, false},
+		{"fails once", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{12}, true},
+		{"fails each time", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{12, 22}, false},
+		{"fails or waits", []int{11, 14, 21, 22, 23, 24, 31}, []int{22}, false},
+		{"fails between", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{15, 25}, true},
+	} {
+		at := func(halves int) time.Duration { return time.Duration(halves) * MaxOutage / 2 }
+		c := &Client{}
+		for _, s := range k.acks {
+			c.Acks = append(c.Acks, Ack{at: at(s)})
+		}
+		for _, s := range k.fails {
+			c.failures = append(c.failures, failure{at: at(s)})
+		}
+		s := &Scenario{Phases: []phase{
+			{PhaseHandover, at(10)}, {phaseIdle, at(14)}, {PhaseHandover, at(20)}, {phaseIdle, at(24)},
+		}, end: at(40)}
+		if err := s.checkPhase(c, PhaseHandover); (err == nil) != k.fine {
+			t.Errorf("%s: %v", k.name, err)
+		}
+	}
+}

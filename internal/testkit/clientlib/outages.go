@@ -1,0 +1,208 @@
+package clientlib
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// CheckClient reports what a client on Holdfast should not have suffered.
+func (s *Scenario) CheckClient(t testing.TB, c *Client) {
+	t.Helper()
+	if (c.MaxOutage > 0) != (c.OutageReason != "") {
+		t.Errorf("%s: a longer outage without a reason", c.Name)
+	}
+	if n, _ := c.Tally(); n == 0 { // the audit has reported losses
+		t.Errorf("%s: no increment was acknowledged", c.Name)
+	}
+	for _, name := range checkedPhases {
+		if err := s.checkPhase(c, name); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// checkPhase returns an error if a client has suffered in every attempt at the phase.
+func (s *Scenario) checkPhase(c *Client, name string) error {
+	var err error
+	for i, p := range s.Phases {
+		if p.Name != name {
+			continue
+		}
+		if err = s.checkAttempt(c, i); err == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+// checkAttempt returns an error if a client had a long outage, or unexpected failures, in the phase
+// with the index.
+func (s *Scenario) checkAttempt(c *Client, i int) error {
+	p, limit := s.Phases[i], max(c.MaxOutage, MaxOutage)
+	took := c.Outage(p.From, s.PhaseEnd(i))
+	if err := testkit.Check(took <= limit, "%s: an outage of %v in the phase %q, want at most %v", c.Name, took.Round(time.Millisecond), p.Name, limit); err != nil {
+		return err
+	}
+	failed := c.failed(p.From, s.PhaseEnd(i))
+	return testkit.Check(p.Name != PhaseHandover && p.Name != PhaseStop || c.FailureReason != "" || len(failed) == 0,
+		"%s: increments failed although the master moved by plan: %v", c.Name, failed)
+}
+
+// outages returns the longest outage of a client by phase, from the best attempt.
+func (s *Scenario) outages(c *Client) map[string]time.Duration {
+	list := map[string]time.Duration{}
+	for i, p := range s.Phases {
+		took := c.Outage(p.From, s.PhaseEnd(i))
+		if before, ok := list[p.Name]; !ok || took < before {
+			list[p.Name] = took
+		}
+	}
+	return list
+}
+
+// PhaseEnd returns the end of a phase, or the present if it has not ended.
+func (s *Scenario) PhaseEnd(i int) time.Duration {
+	switch {
+	case i+1 < len(s.Phases):
+		return s.Phases[i+1].From
+	case s.end > 0:
+		return s.end
+	}
+	return testkit.Now()
+}
+
+// Describe returns a line for each phase in which increments of a client failed.
+func (s *Scenario) Describe(c *Client) string {
+	var b strings.Builder
+	for i, p := range s.Phases {
+		if p.Name == phaseIdle {
+			continue
+		}
+		fmt.Fprintf(&b, "\n    %-16s outage %4d ms, failures %v", p.Name+":", c.Outage(p.From, s.PhaseEnd(i)).Milliseconds(), c.failed(p.From, s.PhaseEnd(i)))
+	}
+	return b.String()
+}
+
+// OutageTable has the outages of each client on each system.
+type OutageTable struct {
+	rows []*outageRow // in the order of the clients
+}
+
+// outageRow is one client's line.
+type outageRow struct {
+	library  Library
+	holdfast *outageStats
+	redis    *outageStats // nil if the real Redis was not asked
+}
+
+// outageStats has the outages of one client on one system.
+type outageStats struct {
+	outages            map[string]time.Duration // by phase
+	acknowledged, lost int
+}
+
+// Add adds and logs the outages of a scenario.
+func (o *OutageTable) Add(t testing.TB, s *Scenario) {
+	t.Helper()
+	for _, c := range s.Clients {
+		row := o.row(c.Library)
+		got := &outageStats{outages: s.outages(c)}
+		got.acknowledged, got.lost = c.Tally()
+		if s.System.IsRedis {
+			row.redis = got
+		} else {
+			row.holdfast = got
+		}
+		t.Logf("%s on %s: %d acknowledged, %d lost%s", c.Name, s.System.Name, got.acknowledged, got.lost, s.Describe(c))
+	}
+}
+
+func (o *OutageTable) row(l Library) *outageRow {
+	for _, r := range o.rows {
+		if r.library.Name == l.Name {
+			return r
+		}
+	}
+	r := &outageRow{library: l}
+	o.rows = append(o.rows, r)
+	return r
+}
+
+// longest returns the longest outage in the given phases.
+func (s *outageStats) longest(phases ...string) time.Duration {
+	longest := time.Duration(0)
+	for _, p := range phases {
+		longest = max(longest, s.outages[p])
+	}
+	return longest
+}
+
+// CompareWithRedis reports clients that have a shorter outage with the real Redis after a crash. Clients
+// whose own pauses decide may take a second more. Handovers are not compared: the real Redis
+// acknowledges writes in them that it then loses.
+func (o *OutageTable) CompareWithRedis(t testing.TB) {
+	t.Helper()
+	for _, r := range o.rows {
+		ours, theirs := r.holdfast.longest(phaseCrash), r.redis.longest(phaseCrash)
+		if r.library.OutageReason != "" {
+			theirs += time.Second
+		}
+		if ours > theirs {
+			t.Errorf("%s: an outage of %v after a crash, with the real Redis %v", r.library.Name, ours, r.redis.longest(phaseCrash))
+		}
+	}
+}
+
+// String returns the table as in docs/clients.md.
+func (o *OutageTable) String() string {
+	var b strings.Builder
+	b.WriteString("| client | version | crash | moves | majority back | lost | crash, Redis | moves, Redis | majority back, Redis | lost, Redis |\n")
+	b.WriteString("|---|---|--:|--:|--:|--:|--:|--:|--:|--:|\n")
+	for _, r := range o.rows {
+		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", r.library.Name, r.library.Version, r.holdfast, r.redis)
+	}
+	return b.String()
+}
+
+// String returns four cells of the table.
+func (s *outageStats) String() string {
+	if s == nil {
+		return "– | – | – | –"
+	}
+	seconds := func(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
+	return strings.Join([]string{
+		seconds(s.longest(phaseCrash)), seconds(s.longest(phaseSentinelLoss, phaseSecondSentinelLoss, PhaseHandover)), seconds(s.longest(phaseQuorumRestored)),
+		fmt.Sprintf("%d of %d", s.lost, s.acknowledged),
+	}, " | ")
+}
+
+// The place of the table in the document.
+const (
+	tableBegin = "<!-- outages: written by go test -run EveryClient ./integration/compat -write-outages -->\n"
+	tableEnd   = "<!-- end of outages -->\n"
+)
+
+// WriteToDocs writes the table into docs/clients.md.
+func (o *OutageTable) WriteToDocs(t testing.TB) {
+	t.Helper()
+	path := filepath.Join(testkit.Root(), "docs", "clients.md")
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, rest, ok := strings.Cut(string(text), tableBegin)
+	_, after, ok2 := strings.Cut(rest, tableEnd)
+	if !ok || !ok2 {
+		t.Fatalf("no place for the table in %s", path)
+	}
+	text = []byte(before + tableBegin + o.String() + tableEnd + after)
+	if err := os.WriteFile(path, text, 0o644); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,105 @@
+package clientlib
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// Program is a client program of clients/. It writes lines of JSON, each with the name of an event.
+// After SIGTERM it writes the event "done" and ends.
+type Program struct {
+	*testkit.Process
+}
+
+// Await waits for the first event with that name and decodes it into v.
+func (p *Program) Await(t testing.TB, event string, limit time.Duration, v any) {
+	t.Helper()
+	testkit.Eventually(t, limit, p.Name()+" reports "+event, func() error {
+		text := p.Last(event)
+		if text == nil {
+			if fatal := p.Last("fatal"); fatal != nil || !p.Running() {
+				t.Fatalf("%s ended: %s", p.Name(), p.Tail(2000))
+			}
+			return errors.New("not yet")
+		}
+		return json.Unmarshal(text, v)
+	})
+}
+
+// Last returns the latest line with that event, nil if there is none.
+func (p *Program) Last(event string) []byte {
+	text, err := os.ReadFile(p.LogFile())
+	if err != nil {
+		return nil
+	}
+	var found []byte
+	for line := range strings.Lines(string(text)) {
+		var head struct{ Event string }
+		if json.Unmarshal([]byte(line), &head) == nil && head.Event == event {
+			found = []byte(line)
+		}
+	}
+	return found
+}
+
+// Finish ends the program and decodes its last report into v.
+func (p *Program) Finish(t testing.TB, v any) {
+	t.Helper()
+	p.Signal(syscall.SIGTERM)
+	p.Await(t, "done", harness.Timeout, v)
+	if code := p.WaitExit(harness.Timeout); code != 0 {
+		t.Errorf("%s ended with exit code %d", p.Name(), code)
+	}
+}
+
+// StartProgram installs the packages of a program and starts it.
+func StartProgram(t testing.TB, path string, args ...string) *Program {
+	t.Helper()
+	return StartProgramWith(t, nil, path, args...)
+}
+
+// StartProgramWith is startProgram with more environment.
+func StartProgramWith(t testing.TB, environment []string, path string, args ...string) *Program {
+	t.Helper()
+	full := filepath.Join(testkit.Root(), "integration", "clients", path)
+	interpreter := "node"
+	if filepath.Ext(path) == ".py" {
+		interpreter = "/usr/bin/python3" // the one that Debian's python3-redis is for
+	} else {
+		testkit.InstallNode(t, filepath.Dir(full))
+	}
+	p := &Program{testkit.NewProcess(t, testkit.Command{
+		Name: strings.ReplaceAll(path, "/", "-"), Path: interpreter, Args: append([]string{full}, args...), Env: environment, Dir: t.TempDir(),
+	})}
+	p.Start()
+	return p
+}
+
+// ExpressReport is the report of the Express application.
+type ExpressReport struct {
+	Pages, Failed, LoggedOut, WrongUser, LostVisits int
+	Slowest                                         int   // ms
+	Outages                                         []int // ms
+	Errors                                          map[string]int
+	Users, StillLoggedIn                            int
+}
+
+// CheckSessions reports failures that no busy machine can cause.
+func (p *ExpressReport) CheckSessions(t testing.TB) {
+	t.Helper()
+	if p.LoggedOut > 0 || p.WrongUser > 0 || p.LostVisits > 0 {
+		t.Errorf("%d pages did not know their user, %d showed another's, %d lost a change", p.LoggedOut, p.WrongUser, p.LostVisits)
+	}
+}
+
+// ExpressUsers is the number of users of the application.
+var ExpressUsers = harness.Pick(50, 200)

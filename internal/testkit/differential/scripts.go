@@ -1,0 +1,35 @@
+package differential
+
+import (
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+	"github.com/holdfast/holdfast/internal/testkit/script"
+)
+
+// ScriptPaths returns the paths of all command scripts.
+func ScriptPaths(t testing.TB) []string {
+	t.Helper()
+	return script.Paths(t, harness.RepoPath("integration/testdata"), harness.RepoPath("internal/command/testdata"))
+}
+
+// StartRedis starts a redis-server to compare with.
+func StartRedis(t testing.TB) *testkit.Redis {
+	t.Helper()
+	return testkit.StartRedis(t, "--enable-debug-command", "yes", "--notify-keyspace-events", "KEA", "--hz", "100")
+}
+
+// RunScript runs a script with the server at the address that addr returns. On a busy machine keys of
+// the script may expire too early, so it may need several attempts, each on an empty store.
+func RunScript(t testing.TB, s *script.Script, addr func() string, opt script.Options) {
+	t.Helper()
+	testkit.Tries(t, 5, func(t testing.TB) {
+		session, err := script.Dial(addr(), opt.Proto)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer session.End()
+		s.Run(t, session, opt)
+	})
+}

@@ -1,0 +1,219 @@
+package harness
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// WaitEqualInfo waits until all nodes have the same values of these fields in INFO.
+func WaitEqualInfo(t testing.TB, c *testkit.Cluster, fields ...string) {
+	t.Helper()
+	testkit.Eventually(t, Timeout, "all nodes have the same "+strings.Join(fields, " and "), func() error {
+		seen := map[string]bool{}
+		for _, n := range c.Nodes {
+			r, err := Query(n, "INFO", "raft")
+			if err != nil {
+				return err
+			}
+			info, values := testkit.ParseInfo(string(r.Text)), ""
+			for _, field := range fields {
+				values += " " + info[field]
+			}
+			seen[values] = true
+		}
+		return testkit.Check(len(seen) == 1, "%v", seen)
+	})
+}
+
+// RetryWhileMaster repeats act, which the master may refuse while the cluster is not whole, until it
+// succeeds or the node is no longer master.
+func RetryWhileMaster(t testing.TB, c *testkit.Cluster, n *testkit.Node, act func() error) {
+	t.Helper()
+	testkit.Eventually(t, 15*time.Second, "it is done", func() error {
+		err := act()
+		if err == nil {
+			return nil
+		}
+		if now, other := c.FindMaster(); other == nil && c.Nodes[now] != n {
+			return nil
+		}
+		return errors.Join(err, errors.New(n.ID+" may be master still"))
+	})
+}
+
+// WaitNewMaster waits until another node is master.
+func WaitNewMaster(t testing.TB, c *testkit.Cluster, old int) {
+	t.Helper()
+	testkit.Eventually(t, Timeout, "another master", func() error {
+		for i, n := range c.Nodes {
+			if i == old {
+				continue // which may be silent
+			}
+			if role, err := testkit.Role(n.Addr()); err == nil && role == "master" {
+				return nil
+			}
+		}
+		return fmt.Errorf("there is none but %s", c.Nodes[old].ID)
+	})
+}
+
+// OtherNodes returns the other nodes.
+func OtherNodes(c *testkit.Cluster, n *testkit.Node) []*testkit.Node {
+	var list []*testkit.Node
+	for _, o := range c.Nodes {
+		if o != n {
+			list = append(list, o)
+		}
+	}
+	return list
+}
+
+// WaitVoters waits until every node serves and reports exactly these nodes as voters.
+func WaitVoters(t testing.TB, nodes ...*testkit.Node) {
+	t.Helper()
+	testkit.Eventually(t, Timeout, "the nodes are the voters", func() error {
+		for _, n := range nodes {
+			found, err := MemberRoles(n.Addr())
+			if err != nil {
+				return err
+			}
+			ok := len(found) == len(nodes)
+			for _, o := range nodes {
+				ok = ok && (found[o.ID] == "voter" || found[o.ID] == "leader")
+			}
+			if !ok {
+				return fmt.Errorf("%s knows %v", n.ID, found)
+			}
+			if _, err := testkit.Role(n.Addr()); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// MemberRoles returns the roles of the members by id, as the node at addr reports them.
+func MemberRoles(addr string) (map[string]string, error) {
+	c, err := testkit.Dial(addr, time.Second)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	r, err := c.Do("RAFT", "MEMBERS")
+	if err != nil {
+		return nil, err
+	}
+	found := map[string]string{}
+	for _, m := range r.Elems {
+		fields := m.Map()
+		found[string(fields["id"].Text)] = string(fields["role"].Text)
+	}
+	return found, nil
+}
+
+// MasterTerm returns the term of a master.
+func MasterTerm(t testing.TB, n *testkit.Node) int {
+	t.Helper()
+	status := testkit.MustDial(t, n.Addr()).MustDo(t, "RAFT", "STATUS").Map()
+	term, err := strconv.Atoi(string(status["term"].Text))
+	if err != nil || string(status["state"].Text) != "Leader" {
+		t.Errorf("%s: RAFT STATUS says %v", n.ID, status)
+	}
+	return term
+}
+
+// CheckRaftStatus returns an error unless RAFT STATUS has these fields.
+func CheckRaftStatus(addr string, want map[string]string) error {
+	c, err := testkit.Dial(addr, 5*time.Second)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	r, err := c.Do("RAFT", "STATUS")
+	if err != nil {
+		return err
+	}
+	status := r.Map()
+	for field, value := range want {
+		if got := string(status[field].Text); got != value {
+			return fmt.Errorf("%s: %s is %q, want %q", addr, field, got, value)
+		}
+	}
+	return nil
+}
+
+// WaitHealthRecord gives a new master time to record the health of the nodes, which no command
+// shows while all nodes are up.
+func WaitHealthRecord(t testing.TB) {
+	t.Helper()
+	testkit.Pause(t.Context(), 500*time.Millisecond)
+}
+
+// ExpectStartupFailure fails the test unless the node ends by itself, with an exit code above 0 and a
+// message that contains the word.
+func ExpectStartupFailure(t testing.TB, n *testkit.Node, word string) {
+	t.Helper()
+	n.Start()
+	if code := n.WaitExit(30 * time.Second); code <= 0 {
+		t.Errorf("exit code %d, want one above 0", code)
+	}
+	if !n.LogContains(word) {
+		t.Errorf("no message with %q:\n%s", word, n.Tail(1000))
+	}
+	t.Logf("it says:\n%s", n.Tail(400))
+}
+
+// TimeRestart starts a killed node and returns how long it takes until the node is a replica that
+// has caught up, or the master.
+func TimeRestart(t testing.TB, n *testkit.Node, limit time.Duration) time.Duration {
+	t.Helper()
+	started := testkit.Now()
+	n.Start()
+	testkit.Eventually(t, limit, n.ID+" serves again", func() error {
+		client, err := testkit.Dial(n.Addr(), time.Second)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		if _, err := client.Do("GET", "key:1"); err != nil {
+			return err
+		}
+		info, err := client.Do("INFO", "replication")
+		if err != nil {
+			return err
+		}
+		fields := testkit.ParseInfo(string(info.Text))
+		status := fields["master_link_status"]
+		return testkit.Check(status == "up" || fields["role"] == "master", "master_link_status:%s", status)
+	})
+	return testkit.Now() - started
+}
+
+// WaitNextSecond waits until a new second of cluster time has begun, and returns its beginning.
+func WaitNextSecond(t testing.TB, c *testkit.Client) time.Time {
+	t.Helper()
+	before := ClusterTime(t, c)
+	var now time.Time
+	testkit.Eventually(t, Timeout, "the next second", func() error {
+		now = ClusterTime(t, c)
+		return testkit.Check(now.After(before), "not yet")
+	})
+	return now
+}
+
+// ClusterTime is what TIME answers.
+func ClusterTime(t testing.TB, c *testkit.Client) time.Time {
+	t.Helper()
+	words := c.MustDo(t, "TIME").Strings()
+	seconds, err := strconv.ParseInt(words[0], 10, 64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return time.Unix(seconds, 0)
+}

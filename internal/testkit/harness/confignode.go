@@ -1,0 +1,38 @@
+package harness
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// ConfigNode is a node whose configuration file changes between its starts.
+type ConfigNode struct {
+	*testkit.Process
+	Conf, Dir, Addr string
+	Port            int
+}
+
+// Configure writes the configuration file, with these lines and what every node needs.
+func (n *ConfigNode) Configure(t *testing.T, lines ...string) {
+	t.Helper()
+	lines = append(lines, fmt.Sprintf("port %d\nsentinel-port 0\nmetrics-port 0\ndir %s\n", n.Port, n.Dir))
+	if err := os.WriteFile(n.Conf, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func NewConfigNode(t *testing.T) *ConfigNode {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	root, port := t.TempDir(), testkit.Ports(t)
+	n := &ConfigNode{Conf: filepath.Join(root, "holdfast.conf"), Dir: filepath.Join(root, "data"), Addr: testkit.Loopback(port), Port: port}
+	n.Process = testkit.NewProcess(t, testkit.Command{Name: "node", Path: testkit.Binary(t), Args: []string{n.Conf}, Dir: root})
+	return n
+}

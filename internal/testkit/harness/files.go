@@ -1,0 +1,49 @@
+package harness
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// RepoPath returns the absolute form of a path that is relative to the repository root.
+func RepoPath(path string) string { return filepath.Join(testkit.Root(), path) }
+
+// ReadRepoFile returns the text of a file of this repository.
+func ReadRepoFile(t testing.TB, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(RepoPath(path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// Between returns the text between two others.
+func Between(t testing.TB, text, begin, end string) string {
+	t.Helper()
+	_, rest, found := strings.Cut(text, begin)
+	inside, _, ended := strings.Cut(rest, end)
+	if !found || !ended {
+		t.Fatalf("no text between %q and %q", begin, end)
+	}
+	return inside
+}
+
+// WriteExecutable writes an executable file, and creates its directories.
+func WriteExecutable(t testing.TB, path string, content []byte) {
+	t.Helper()
+	const mode = 0o700
+	if err := os.MkdirAll(filepath.Dir(path), mode); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, content, mode); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// InstalledBinary is the path of the binary in deploy/holdfast.service.
+const InstalledBinary = "/usr/bin/holdfast"

@@ -1,0 +1,96 @@
+package workload
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// Fill writes keys prefix1 … prefixN over several connections.
+func Fill(t testing.TB, c *testkit.Cluster, prefix string, n int) time.Duration {
+	t.Helper()
+	const clients, atOnce = 8, 500
+	started := testkit.Now()
+	failures := make([]error, clients)
+	var wait sync.WaitGroup
+	for i := range clients {
+		wait.Go(func() {
+			p := Pipeliner{Cluster: c}
+			defer p.Close()
+			for first := 1 + i*atOnce; first <= n && failures[i] == nil; first += clients * atOnce {
+				var commands [][]string
+				for k := first; k < min(first+atOnce, n+1); k++ {
+					key := prefix + strconv.Itoa(k)
+					commands = append(commands, []string{"SET", key, ValueOf(key)})
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), harness.RetryTimeout)
+				failures[i] = testkit.Poll(ctx, func() error { return p.Do(commands) })
+				cancel()
+			}
+		})
+	}
+	wait.Wait()
+	if err := errors.Join(failures...); err != nil {
+		t.Fatal(err)
+	}
+	return testkit.Now() - started
+}
+
+// Pipeliner sends pipelines to the master.
+type Pipeliner struct {
+	Cluster *testkit.Cluster
+	conn    *testkit.Client // nil when not connected
+}
+
+// Do sends commands in one pipeline. Unless all of them succeed, the next call looks for the master
+// again.
+func (p *Pipeliner) Do(commands [][]string) error {
+	if p.conn == nil {
+		i, err := p.Cluster.FindMaster()
+		if err != nil {
+			return err
+		}
+		if p.conn, err = testkit.Dial(p.Cluster.Nodes[i].Addr(), 30*time.Second); err != nil {
+			p.conn = nil
+			return err
+		}
+	}
+	replies, err := p.conn.Pipeline(commands...)
+	if err := errors.Join(append(harness.ReplyErrors(replies), err)...); err != nil {
+		p.Close()
+		return err
+	}
+	return nil
+}
+
+func (p *Pipeliner) Close() {
+	if p.conn != nil {
+		_ = p.conn.Close()
+		p.conn = nil
+	}
+}
+
+// ValueOf returns the value of a key, 512 bytes.
+func ValueOf(key string) string {
+	return (key + strings.Repeat("="+key, 512/len(key)))[:512]
+}
+
+// Blob returns n random bytes that depend on seed.
+func Blob(seed byte, n int) string {
+	var b strings.Builder
+	b.Grow(n + sha256.Size)
+	sum := sha256.Sum256([]byte{seed})
+	for b.Len() < n {
+		b.Write(sum[:])
+		sum = sha256.Sum256(sum[:])
+	}
+	return b.String()[:n]
+}

@@ -1,0 +1,168 @@
+package workload
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/testkit"
+	"github.com/holdfast/holdfast/internal/testkit/harness"
+)
+
+// Writers are clients that write new keys all the time and record the acknowledged ones. After an
+// error they go on with the next key at once.
+type Writers struct {
+	Prefix string
+	All    []*Writer
+	stop   atomic.Bool
+	wait   sync.WaitGroup
+}
+
+// Writer is one of them. Its fields belong to its goroutine until that has ended.
+type Writer struct {
+	Key     string
+	Tried   int
+	Unknown map[int]bool    // tried, but not acknowledged
+	Acks    []time.Duration // when the acknowledgements came
+	refused int
+	Errors  map[string]int // by text
+}
+
+// StartWriters starts n writers that follow the master. Their keys begin with prefix.
+func StartWriters(t testing.TB, c *testkit.Cluster, n int, prefix string) *Writers {
+	t.Helper()
+	return StartWritersWith(t, n, prefix, func(int) Client { return testkit.NewFollower(c.Sentinels(), time.Second) })
+}
+
+// StartWritersWith is startWriters with clients that dial returns.
+func StartWritersWith(t testing.TB, n int, prefix string, dial func(i int) Client) *Writers {
+	t.Helper()
+	ws := &Writers{Prefix: prefix}
+	for i := range n {
+		w := &Writer{Key: fmt.Sprintf("%s:%d:", prefix, i), Unknown: map[int]bool{}, Errors: map[string]int{}}
+		ws.All = append(ws.All, w)
+		ws.wait.Go(func() { w.run(&ws.stop, dial(i)) })
+	}
+	t.Cleanup(ws.Stop)
+	return ws
+}
+
+func (w *Writer) run(stop *atomic.Bool, f Client) {
+	defer f.Close()
+	for !stop.Load() {
+		if err := f.Connect(); err != nil {
+			w.Errors[err.Error()]++
+			time.Sleep(harness.RetryPause)
+			continue
+		}
+		w.Tried++
+		_, outcome, err := f.Do("SET", w.Key+strconv.Itoa(w.Tried), strconv.Itoa(w.Tried))
+		if err == nil {
+			w.Acks = append(w.Acks, testkit.Now())
+			continue
+		}
+		w.Errors[err.Error()]++
+		w.Unknown[w.Tried] = true
+		if outcome == testkit.Refused {
+			w.refused++
+			time.Sleep(harness.RetryPause)
+		}
+	}
+}
+
+// Stop stops the writers and waits for their end.
+func (ws *Writers) Stop() {
+	ws.stop.Store(true)
+	ws.wait.Wait()
+}
+
+// Acknowledged returns the number of acknowledged writes. Call it after end.
+func (ws *Writers) Acknowledged() int {
+	n := 0
+	for _, w := range ws.All {
+		n += len(w.Acks)
+	}
+	return n
+}
+
+// Verify reports every acknowledged write that is missing. Call it after end.
+func (ws *Writers) Verify(t testing.TB, c harness.Doer) {
+	t.Helper()
+	lost := 0
+	for _, w := range ws.All {
+		for n, value := range ReadAll(t, c, w.Key, w.Tried) {
+			if value == strconv.Itoa(n) || w.Unknown[n] && value == "" {
+				continue
+			}
+			if lost++; lost <= 10 {
+				t.Errorf("acknowledged write %s%d is lost: its key holds %q", w.Key, n, value)
+			}
+		}
+	}
+	if lost > 0 {
+		t.Errorf("%d of %d acknowledged writes are lost", lost, ws.Acknowledged())
+	}
+}
+
+// ReadAll returns the values of the keys prefix1 … prefixN by number; "" for a missing one.
+func ReadAll(t testing.TB, c harness.Doer, prefix string, n int) map[int]string {
+	t.Helper()
+	const atOnce = 1000
+	found := make(map[int]string, n)
+	for first := 1; first <= n; first += atOnce {
+		args := []string{"MGET"}
+		last := min(first+atOnce-1, n)
+		for i := first; i <= last; i++ {
+			args = append(args, prefix+strconv.Itoa(i))
+		}
+		for i, value := range c.MustDo(t, args...).Strings() {
+			found[first+i] = value
+		}
+	}
+	return found
+}
+
+// Gaps returns the longest times without an acknowledgement after the instant: of all writers
+// together, and of the worst writer. Call it after end. A writer without an acknowledgement since
+// then has waited until now.
+func (ws *Writers) Gaps(after time.Duration) (all, worst time.Duration) {
+	var merged []time.Duration
+	for _, w := range ws.All {
+		merged = append(merged, w.Acks...)
+		worst = max(worst, longestGap(w.Acks, after))
+	}
+	slices.Sort(merged)
+	return longestGap(merged, after), worst
+}
+
+// longestGap returns the longest time between two acknowledgements of which the second is after the
+// instant.
+func longestGap(acks []time.Duration, after time.Duration) time.Duration {
+	longest := time.Duration(0)
+	last := after
+	for _, at := range acks {
+		if at > after {
+			longest = max(longest, at-last)
+		}
+		last = max(at, after)
+	}
+	if len(acks) == 0 || acks[len(acks)-1] < after {
+		return testkit.Now() - after
+	}
+	return longest
+}
+
+// Failures returns the errors of the writers. Call it after end.
+func (ws *Writers) Failures() map[string]int {
+	sum := map[string]int{}
+	for _, w := range ws.All {
+		for text, n := range w.Errors {
+			sum[text] += n
+		}
+	}
+	return sum
+}
