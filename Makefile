@@ -23,6 +23,17 @@ RACED = $$($(GO) list ./... | grep -vE '/integration|(redis|internal)/($(SERIAL)
 # Packages whose tests regenerate documents when given -rewrite.
 DOCUMENTED = $$(grep -rl --include='*_test.go' --exclude-dir=node_modules 'flag.Bool("rewrite"' . | xargs -n1 dirname | sort -u)
 
+# Integration test areas, each a package below integration/. AREA= selects some of them; "." is the
+# README walkthrough.
+AREA ?= . compat failover durability membership migration security operations
+# Prefix for a recipe line: builds the binary once for all integration packages, unless
+# HOLDFAST_BIN already names one.
+WITH_BINARY = if [ -z "$${HOLDFAST_BIN:-}" ]; then \
+	export HOLDFAST_BIN=$(CURDIR)/bin/holdfast-test; $(GO) build -o "$$HOLDFAST_BIN" ./cmd/holdfast; fi;
+# Packages run one at a time because some tests measure latency. Most of the others spend their
+# time waiting, so more of them run in parallel than there may be CPUs.
+INTEGRATION = $(GO) test -count=1 -p 1 -parallel 4
+
 FUZZTIME ?= 10s
 FULLFUZZ ?= 30000x
 GUIDED ?= -fuzz .
@@ -76,10 +87,10 @@ test: deps ## everything; installs what the tests need
 	$(GO) test -tags level2 -run Level ./raftfsm # raising the apply level needs a second one
 	$(GO) test -count=1 -run Redis ./internal/redis/lua ./internal/redis/acl # random scripts and rules, beside redis-server
 	$(MAKE) --no-print-directory fuzz FUZZTIME=1000x GUIDED= # a count: the fuzzer sometimes fails when a time ends
-	$(GO) test -count=1 -p 1 -parallel 4 -timeout 40m ./integration/... # one package at a time: they measure
+	$(WITH_BINARY) $(INTEGRATION) -timeout 40m ./integration/...
 
 test-full: deps ## everything in its long form, for two hours alone on a machine (FULLFUZZ= inputs for each fuzz target, 30000x)
-	HOLDFAST_FULL=1 $(GO) test -count=1 -p 1 -parallel 8 -timeout 4h -v ./integration/...
+	$(WITH_BINARY) HOLDFAST_FULL=1 $(GO) test -count=1 -p 1 -parallel 8 -timeout 4h -v ./integration/...
 	$(GO) test -timeout 60m $(UNIT) # with what the race detector skips: it measures, or starts processes
 	$(MAKE) --no-print-directory fuzz FUZZTIME=$(FULLFUZZ)
 	CGO_ENABLED=1 $(GO) test -race -pgo=off -timeout 60m $(RACED)
@@ -111,19 +122,13 @@ fuzz: ## every fuzz target for FUZZTIME= (10s). GUIDED= compiles nothing anew, a
 		done; \
 	done
 
-integration: deps ## real processes, real clients, faults
-	$(GO) test -count=1 -timeout 30m -v ./integration/
+integration: deps ## tests with real processes; AREA=failover runs one package of integration/
+	$(WITH_BINARY) $(INTEGRATION) -timeout 30m -v $(addprefix ./integration/,$(AREA))
 
-linear: ## linearizability under kills, suspensions and partitions
-	$(GO) test -count=1 -timeout 30m -v -run Linearizable ./integration/
-
-compat: deps ## comparison with the real Redis
-	$(GO) test -count=1 -timeout 30m -v -run 'Real|Script|Trace' ./integration/
-
-chaos: deps ## failovers, suspensions and linearizability, repeated for DURATION= (10m)
-	@end=$$(( $$(date +%s) + $$(deploy/seconds.sh $(DURATION)) )); \
+chaos: deps ## the long form of the failover tests, repeated until DURATION= (10m) has passed
+	@$(WITH_BINARY) end=$$(( $$(date +%s) + $$(deploy/seconds.sh $(DURATION)) )); \
 	while [ $$(date +%s) -lt $$end ]; do \
-		HOLDFAST_FULL=1 $(GO) test -count=1 -timeout 60m -v -run 'Killed|Suspen|Linearizable|Quorum' ./integration/; \
+		HOLDFAST_FULL=1 $(INTEGRATION) -timeout 2h -v ./integration/failover; \
 	done
 
 ##@ Measure
@@ -182,4 +187,4 @@ clean: ## remove what was built; data in run/ stays
 	rm -rf bin cover.out cover.html
 
 .PHONY: help build build-faults up down status docker docker-packed packages test test-full deps check unit race cover fuzz \
-	integration linear compat chaos bench bench-compare profile fmt fmt-check vet lint arch docs docs-check tidy-check vuln hooks clean
+	integration chaos bench bench-compare profile fmt fmt-check vet lint arch docs docs-check tidy-check vuln hooks clean
