@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// isMasterDown is the question of other Sentinels about the master at an address. It votes for
-// nobody, because the nodes elect the master themselves.
+// isMasterDown implements SENTINEL IS-MASTER-DOWN-BY-ADDR. It never grants a vote, because Raft
+// elects the master.
 func (a api) isMasterDown(c command.Conn, args [][]byte) resp.Value {
 	port, err := resp.ParseInt(args[3])
 	if err == nil {
@@ -25,8 +25,7 @@ func (a api) isMasterDown(c command.Conn, args [][]byte) resp.Value {
 	return resp.Array(resp.Flag(down), resp.BulkString("*"), resp.Zero)
 }
 
-// infoCache shows the INFO of the master and of each replica with its age, for each known name. It
-// has the fields that are known from pings.
+// infoCache implements SENTINEL INFO-CACHE, with the INFO fields that are known from peer pings.
 func (a api) infoCache(c command.Conn, args [][]byte) resp.Value {
 	v := a.view(c)
 	var reply []resp.Value
@@ -56,13 +55,13 @@ func (v *View) cached() resp.Value {
 	return resp.Array(entries...)
 }
 
-// info builds a text of INFO.
+// info builds an INFO reply.
 type info struct{ strings.Builder }
 
 func (b *info) line(name, value string) { b.WriteString(name + ":" + value + "\r\n") }
 
-// about begins the text about a node.
-func (b *info) about(n *Node) {
+// header writes a node's Server section and opens its Replication section.
+func (b *info) header(n *Node) {
 	b.WriteString("# Server\r\n")
 	b.line("redis_mode", "standalone")
 	b.line("run_id", n.RunID)
@@ -72,7 +71,7 @@ func (b *info) about(n *Node) {
 
 func (v *View) masterInfo(m *Node, replicas []Node) string {
 	var b info
-	b.about(m)
+	b.header(m)
 	b.line("role", "master")
 	up := slices.DeleteFunc(slices.Clone(replicas), func(n Node) bool { return n.Down })
 	b.line("connected_slaves", strconv.Itoa(len(up)))
@@ -87,7 +86,7 @@ func (v *View) masterInfo(m *Node, replicas []Node) string {
 
 func (v *View) replicaInfo(n *Node) string {
 	var b info
-	b.about(n)
+	b.header(n)
 	b.line("role", "slave")
 	master, status := v.address(), "up"
 	if !v.MasterKnown {

@@ -10,45 +10,44 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// changes are the subcommands that change which masters a real Sentinel watches, and how. Here the
-// master is always that of the cluster, so subcommands that add or remove one are refused after a
-// check of their arguments.
+// changes returns the subcommands that reconfigure a real Sentinel. A node only ever monitors its
+// own cluster, so those that add or remove a master validate their arguments and then fail.
 func (a api) changes() []*command.Spec {
 	with := func(s *command.Spec, arity int, syntax string) *command.Spec {
 		s.Arity, s.Syntax = arity, syntax
 		return s
 	}
 	return []*command.Spec{
-		with(a.plain("config", "6.2.0", "O(N) where N is the number of parameters.", "Shows and changes the settings of this Sentinel.", a.config),
+		with(a.plain("config", "6.2.0", "O(N) where N is the number of parameters.", "Gets or sets Sentinel configuration parameters.", a.config),
 			-3, "<GET parameter [parameter ...] | SET parameter value [parameter value ...]>"),
-		with(a.plain("debug", "7.0.0", "O(N) where N is the number of parameters.", "Shows the timeouts of the cluster, which cannot be changed.", a.debug),
+		with(a.plain("debug", "7.0.0", "O(N) where N is the number of parameters.", "Lists the cluster's timing parameters, which are read-only.", a.debug),
 			-2, "[parameter value [parameter value ...]]"),
 		a.failover(),
-		a.plain("flushconfig", "2.8.4", "O(1)", "Does nothing: what the nodes have agreed on is on disk already.", flushConfig),
-		with(a.plain("monitor", "2.8.4", "O(1)", "Refused: a node watches its own cluster.", a.monitor), 6, "name ip port quorum"),
-		a.named("remove", "2.8.4", "O(1)", "Refused: the names of the master are those of the directive master-name.", remove),
-		with(a.plain("reset", "2.8.4", "O(N) where N is the number of masters.", "Counts the names that match; there is nothing to forget.", a.reset), 3, "pattern"),
-		with(a.plain("set", "2.8.4", "O(N) where N is the number of options.", "Changes the numbers a master is shown with.", a.set), -5, "master-name option value [option value ...]"),
-		with(a.plain("simulate-failure", "3.2.0", "O(1)", "Refused: nodes are not crashed on request.", simulateFailure),
+		a.plain("flushconfig", "2.8.4", "O(1)", "Has no effect, because the cluster configuration is always persisted.", flushConfig),
+		with(a.plain("monitor", "2.8.4", "O(1)", "Not supported: a node monitors only its own cluster.", a.monitor), 6, "name ip port quorum"),
+		a.named("remove", "2.8.4", "O(1)", "Not supported: master names are set by the master-name directive.", remove),
+		with(a.plain("reset", "2.8.4", "O(N) where N is the number of masters.", "Returns the number of matching master names. Has no other effect.", a.reset), 3, "pattern"),
+		with(a.plain("set", "2.8.4", "O(N) where N is the number of options.", "Sets the options reported for a master.", a.set), -5, "master-name option value [option value ...]"),
+		with(a.plain("simulate-failure", "3.2.0", "O(1)", "Not supported: failures cannot be simulated.", simulateFailure),
 			-3, "<CRASH-AFTER-ELECTION | CRASH-AFTER-PROMOTION | HELP> [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]"),
 	}
 }
 
-// trusting is a connection that knows whether its client may make changes that affect other
-// clients. Other connections may not.
-type trusting interface {
-	// Trusted reports whether the client has given the password, or is on this machine.
+// trustReporter is implemented by connections that may be allowed to make changes affecting other
+// clients. Any other connection is untrusted.
+type trustReporter interface {
+	// Trusted reports whether the client is authenticated or local.
 	Trusted() bool
 }
 
 func trusted(c command.Conn) bool {
-	t, ok := c.(trusting)
+	t, ok := c.(trustReporter)
 	return ok && t.Trusted()
 }
 
 func flushConfig(command.Conn, [][]byte) resp.Value { return resp.OK }
 
-// monitor checks the arguments in the same order as a real Sentinel.
+// monitor validates its arguments in the same order as a real Sentinel.
 func (a api) monitor(c command.Conn, args [][]byte) resp.Value {
 	v := a.view(c)
 	quorum, quorumErr := resp.ParseInt(args[5])
@@ -73,7 +72,7 @@ func (a api) monitor(c command.Conn, args [][]byte) resp.Value {
 
 func remove(command.Conn, *View) resp.Value { return resp.Err(resp.ErrFixedMaster) }
 
-// patternWork bounds the steps of matching a pattern. Later names do not match.
+// patternWork limits the cost of pattern matching. Once it is exhausted, no further name matches.
 const patternWork = 1 << 16
 
 func (a api) reset(c command.Conn, args [][]byte) resp.Value {
@@ -100,17 +99,17 @@ func simulateFailure(_ command.Conn, args [][]byte) resp.Value {
 	return resp.Err(resp.ErrNoSimulation)
 }
 
-// timing is one of the times of a Sentinel, in ms.
+// timing is a Sentinel timing parameter, in milliseconds.
 type timing struct {
 	name string
 	of   func(v *View) int64
 }
 
-// pingsPerElection is how many pings the nodes exchange in an election timeout.
+// pingsPerElection is the number of peer pings per election timeout.
 const pingsPerElection = 4
 
-// timings are the times that DEBUG shows: those of the cluster that are most similar to a
-// Sentinel's. Those of TILT mode, of scripts and of other things that do not exist here are 0.
+// timings returns the parameters that SENTINEL DEBUG lists, with the closest cluster equivalents.
+// Parameters for features that do not exist here, such as TILT mode and scripts, are 0.
 func timings() []timing {
 	ping := func(v *View) int64 { return v.Election / pingsPerElection }
 	none := func(*View) int64 { return 0 }
@@ -133,7 +132,7 @@ func timings() []timing {
 
 func (a api) debug(c command.Conn, args [][]byte) resp.Value {
 	if len(args) > 2 {
-		return resp.Err(debugRefusal(args[2:]))
+		return resp.Err(debugError(args[2:]))
 	}
 	v := a.view(c)
 	var f fields
@@ -143,8 +142,8 @@ func (a api) debug(c command.Conn, args [][]byte) resp.Value {
 	return resp.Map(f...)
 }
 
-// debugRefusal returns the error in the arguments, or the one that times cannot be changed.
-func debugRefusal(args [][]byte) error {
+// debugError returns the first argument error, or ErrFixedTimes if the arguments are valid.
+func debugError(args [][]byte) error {
 	for i := 0; i < len(args); i += 2 {
 		known := false
 		for _, t := range timings() {

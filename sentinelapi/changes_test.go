@@ -10,12 +10,12 @@ import (
 	"github.com/holdfast/holdfast/sentinelapi"
 )
 
-// memory has Settings in memory, and a Source whose views show the options.
+// memory implements Settings in memory, and a Source whose views include the options.
 type memory struct {
 	options map[string]sentinelapi.Options
 	params  []sentinelapi.Param
 	events  []sentinelapi.Message
-	refuse  error
+	err     error
 }
 
 func newMemory() *memory {
@@ -48,8 +48,8 @@ func (m *memory) SetOptions(name string, change func(o *sentinelapi.Options), ev
 func (m *memory) Params() []sentinelapi.Param { return slices.Clone(m.params) }
 
 func (m *memory) SetParams(params []sentinelapi.Param) error {
-	if m.refuse != nil {
-		return m.refuse
+	if m.err != nil {
+		return m.err
 	}
 	for _, p := range params {
 		i := slices.IndexFunc(m.params, func(k sentinelapi.Param) bool { return k.Name == p.Name })
@@ -76,9 +76,9 @@ func text(v resp.Value) string {
 	return strings.TrimRight(string(v.Append(nil, 3)), "\r\n")
 }
 
-// Wrong arguments give the same errors, in the same order, as in redis-sentinel 7.0.15, or 7.2
-// where that accepts more. Only then are unsupported changes refused.
-func TestChangesRefuseAsSentinelDoes(t *testing.T) {
+// Invalid arguments produce the same errors, in the same order, as in redis-sentinel 7.0.15 (or 7.2
+// where that accepts more). Unsupported changes are rejected only after validation.
+func TestArgumentErrorsMatchSentinel(t *testing.T) {
 	const fixed = "-ERR a node watches its own cluster only; the directive master-name holds the names of its master"
 	const config = "-ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET <param> <value> [<param> <value> ...] are supported."
 	const denied = "-ERR Reconfiguration of scripts path is denied for security reasons. Check the deny-scripts-reconfig configuration directive in your Sentinel configuration"
@@ -135,12 +135,12 @@ func TestChangesRefuseAsSentinelDoes(t *testing.T) {
 			t.Errorf("%s: %q, want %q", line, got, want)
 		}
 		if len(m.options) > 0 || len(m.events) > 0 || m.params[3].Value != "0" {
-			t.Errorf("%s has changed something", line)
+			t.Errorf("%s changed the settings", line)
 		}
 	}
 }
 
-// SENTINEL SET changes the master under one name only, and publishes events without passwords.
+// SENTINEL SET affects only the given master name, and its events contain no passwords.
 func TestSetIsReportedBack(t *testing.T) {
 	m := newMemory()
 	line := "SENTINEL SET sessions down-after-milliseconds 5000 Failover-Timeout 60000 parallel-syncs 2 quorum 3 " +
@@ -172,8 +172,8 @@ func TestSetIsReportedBack(t *testing.T) {
 	}
 }
 
-// CONFIG GET shows each matching parameter once, in the order of Redis 7.2, and ignores case. It
-// shows what CONFIG SET has changed. The client gets the error of a refused parameter.
+// CONFIG GET lists each matching parameter once, in Redis 7.2 order, ignoring case, and reflects
+// CONFIG SET. Errors from SetParams reach the client.
 func TestConfigShowsWhatIsSet(t *testing.T) {
 	m := newMemory()
 	ask := func(line string) string { return text(run(t, m, m, &conn{}, "SENTINEL CONFIG "+line)) }
@@ -197,29 +197,29 @@ func TestConfigShowsWhatIsSet(t *testing.T) {
 	if got, want := ask("GET announce-*"), "['announce-hostnames' 'YES' 'announce-ip' 'h' 'announce-port' '7']"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	m.refuse = errors.New("must be a host")
+	m.err = errors.New("must be a host")
 	if got := ask("SET announce-ip h"); got != "-ERR must be a host" {
-		t.Errorf("a refused parameter is answered %s", got)
+		t.Errorf("reply for a rejected parameter: %s", got)
 	}
 }
 
-// A client that is not trusted cannot make changes.
+// An untrusted client cannot make changes.
 func TestUntrustedClientsChangeNothing(t *testing.T) {
 	for _, line := range []string{"SENTINEL SET mymaster quorum 3", "SENTINEL CONFIG SET announce-ip 192.0.2.1"} {
 		m := newMemory()
-		got := text(run(t, m, m, &conn{distrusted: true}, line))
+		got := text(run(t, m, m, &conn{untrusted: true}, line))
 		if !strings.HasPrefix(got, "-NOPERM ") || len(m.options) > 0 || m.params[2].Value != "" {
-			t.Errorf("%s: %s, and %v is kept", line, got, m.params)
+			t.Errorf("%s: %s, parameters %v", line, got, m.params)
 		}
 	}
 }
 
-// P7: strangers who reach the port can move the master, but not again and again: each time all applications have
-// to connect anew.
-func TestStrangersMoveTheMasterNowAndThen(t *testing.T) {
+// P7: untrusted clients can trigger a failover, but are rate-limited because each one forces all
+// applications to reconnect.
+func TestUntrustedFailoversAreRateLimited(t *testing.T) {
 	for _, tt := range []struct {
 		masterFor int64 // ms
-		stranger  bool
+		untrusted bool
 		want      string
 	}{
 		{100, true, "-INPROG Failover already in progress"},
@@ -228,14 +228,14 @@ func TestStrangersMoveTheMasterNowAndThen(t *testing.T) {
 	} {
 		v := setup()
 		v.Nodes[0].RoleFor = tt.masterFor
-		got := text(run(t, source(v), newMemory(), &conn{distrusted: tt.stranger}, "SENTINEL FAILOVER mymaster"))
+		got := text(run(t, source(v), newMemory(), &conn{untrusted: tt.untrusted}, "SENTINEL FAILOVER mymaster"))
 		if got != tt.want {
-			t.Errorf("%d ms after the last change, to a stranger %v: %s, want %s", tt.masterFor, tt.stranger, got, tt.want)
+			t.Errorf("%d ms after the last change, untrusted %v: %s, want %s", tt.masterFor, tt.untrusted, got, tt.want)
 		}
 	}
 }
 
-// IS-MASTER-DOWN-BY-ADDR reports a master as down only for its own address, and gives no vote.
+// IS-MASTER-DOWN-BY-ADDR reports the master as down only for its address, and never votes.
 func TestIsMasterDownByAddr(t *testing.T) {
 	down := setup()
 	down.Nodes[0].Down, down.Self = true, "n2"
@@ -259,8 +259,8 @@ func TestIsMasterDownByAddr(t *testing.T) {
 	}
 }
 
-// INFO-CACHE has, once for each known name, the master and then the replicas with their fields.
-func TestInfoCacheShowsWhatIsKnown(t *testing.T) {
+// INFO-CACHE lists the master and then the replicas, once for each known name.
+func TestInfoCache(t *testing.T) {
 	v := setup()
 	v.Names = []string{"mymaster", "sessions"}
 	v.Nodes[1].Contact, v.Nodes[1].Offset, v.Nodes[2].Down = 40, 77, true
@@ -295,8 +295,8 @@ func TestInfoCacheShowsWhatIsKnown(t *testing.T) {
 	}
 }
 
-// DEBUG shows the times of a Sentinel by name, with the cluster's values.
-func TestDebugShowsTheTimes(t *testing.T) {
+// DEBUG lists Sentinel's timing parameters with the cluster's values.
+func TestDebugListsTimings(t *testing.T) {
 	v := setup()
 	v.Election = 250
 	reply, _ := ask(t, v, "SENTINEL DEBUG")
@@ -308,7 +308,7 @@ func TestDebugShowsTheTimes(t *testing.T) {
 	})
 }
 
-// PUBLISH accepts the hello messages of Sentinels only.
+// PUBLISH accepts only Sentinel hello messages.
 func TestPublishAcceptsHelloMessagesOnly(t *testing.T) {
 	for line, want := range map[string]string{
 		"PUBLISH __sentinel__:hello 10.0.0.9,26379,x,0,mymaster,10.0.0.9,6379,0": ":1",
@@ -320,9 +320,8 @@ func TestPublishAcceptsHelloMessagesOnly(t *testing.T) {
 	}
 }
 
-// Every name of the master stands for the same cluster, in replies and in events. Other names are
-// unknown.
-func TestEveryNameStandsForTheCluster(t *testing.T) {
+// Every configured master name refers to the same cluster, in replies and in events.
+func TestEveryNameRefersToTheCluster(t *testing.T) {
 	v := setup()
 	v.Names = []string{"mymaster", "sessions"}
 	for _, name := range v.Names {
@@ -333,7 +332,7 @@ func TestEveryNameStandsForTheCluster(t *testing.T) {
 		expect(t, reply, map[string]string{"name": name, "port": "17101"})
 	}
 	if reply, _ := ask(t, v, "SENTINEL GET-MASTER-ADDR-BY-NAME SESSIONS"); reply.Kind() != resp.KindNullArray {
-		t.Errorf("names differ by case: %s", text(reply))
+		t.Errorf("names must be case-sensitive: %s", text(reply))
 	}
 	if reply, _ := ask(t, v, "ROLE"); text(reply) != "['sentinel' ['mymaster' 'sessions']]" {
 		t.Errorf("ROLE: %s", text(reply))

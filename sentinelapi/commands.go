@@ -8,14 +8,13 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Commands are the commands of the Sentinel port that show the cluster: SENTINEL
-// with its subcommands, ROLE and PUBLISH.
+// Commands returns the Sentinel port's SENTINEL, ROLE and PUBLISH commands.
 func Commands(src Source, settings Settings) []*command.Spec {
 	a := api{src, settings}
 	sentinel := &command.Spec{
 		Name: "sentinel", Arity: -2, Flags: command.FlagAdmin,
 		Group: "sentinel", Since: "2.8.4", Complexity: "Depends on subcommand.", PerNode: true,
-		Summary: "Shows the cluster to Sentinel clients.",
+		Summary: "A container for Sentinel commands.",
 	}
 	help := command.HelpSpec(sentinel, "6.2.0")
 	help.PerNode = true
@@ -23,26 +22,26 @@ func Commands(src Source, settings Settings) []*command.Spec {
 	return []*command.Spec{a.roleSpec(), publishSpec(), sentinel}
 }
 
-// api answers from the source's view, and stores changes in settings.
+// api serves queries from src and stores changes in settings.
 type api struct {
 	src      Source
 	settings Settings
 }
 
-// secure is a connection that knows whether its client uses TLS. Other clients do not.
+// secure is implemented by connections that may use TLS.
 type secure interface{ Secure() bool }
 
-// view is the present view, with the addresses for a client.
+// view returns the current view, with TLS or plaintext ports to match the client.
 func (a api) view(c command.Conn) View {
 	s, ok := c.(secure)
 	v := a.src.View()
 	return v.ForClient(ok && s.Secure())
 }
 
-// body executes a command.
-type body = func(c command.Conn, args [][]byte) resp.Value
+// handler executes a command.
+type handler = func(c command.Conn, args [][]byte) resp.Value
 
-// queries are the subcommands that show something.
+// queries returns the read-only subcommands.
 func (a api) queries() []*command.Spec {
 	const perNode, perMaster = "O(N) where N is the number of nodes.", "O(N) where N is the number of masters."
 	cache := a.plain("info-cache", "3.2.0", "O(N) where N is the number of instances.", "Returns the known INFO fields of masters and their replicas.", a.infoCache)
@@ -51,20 +50,20 @@ func (a api) queries() []*command.Spec {
 	down.Arity, down.Syntax = 6, "ip port current-epoch runid"
 	return []*command.Spec{
 		a.named("ckquorum", "2.8.4", perNode, "Checks whether enough nodes are usable for a failover.", ckquorum),
-		a.named("get-master-addr-by-name", "2.8.4", "O(1)", "Returns the address of the master. While none is known the connection is closed.", getMasterAddr),
+		a.named("get-master-addr-by-name", "2.8.4", "O(1)", "Returns the address of the master. Closes the connection if no master is known.", getMasterAddr),
 		cache, down,
-		a.named("master", "2.8.4", "O(1)", "Describes the master.", master),
-		a.plain("masters", "2.8.4", perMaster, "Describes the master under each of its names.", a.masters),
-		a.plain("myid", "6.2.0", "O(1)", "Returns the id of this Sentinel.", a.myID),
-		a.plain("pending-scripts", "2.8.4", "O(1)", "Returns an empty list: no scripts are run.", pendingScripts),
-		a.named("replicas", "5.0.0", "O(N) where N is the number of replicas.", "Describes the replicas of a master.", replicas),
-		a.named("sentinels", "2.8.4", "O(N) where N is the number of Sentinels.", "Describes the other Sentinels of a master.", sentinels),
+		a.named("master", "2.8.4", "O(1)", "Returns the state of a master.", master),
+		a.plain("masters", "2.8.4", perMaster, "Returns the state of the master under each of its names.", a.masters),
+		a.plain("myid", "6.2.0", "O(1)", "Returns the ID of this Sentinel.", a.myID),
+		a.plain("pending-scripts", "2.8.4", "O(1)", "Returns an empty list, because notification scripts are not supported.", pendingScripts),
+		a.named("replicas", "5.0.0", "O(N) where N is the number of replicas.", "Lists the replicas of a master.", replicas),
+		a.named("sentinels", "2.8.4", "O(N) where N is the number of Sentinels.", "Lists the other Sentinels that monitor a master.", sentinels),
 		a.slaves(),
 	}
 }
 
-// plain is a subcommand without arguments.
-func (a api) plain(name, since, complexity, summary string, run body) *command.Spec {
+// plain returns the spec of a subcommand without arguments.
+func (a api) plain(name, since, complexity, summary string, run handler) *command.Spec {
 	return &command.Spec{
 		Name: name, Arity: 2, Flags: command.FlagAdmin,
 		Group: "sentinel", Since: since, Complexity: complexity, Summary: summary, PerNode: true,
@@ -72,8 +71,8 @@ func (a api) plain(name, since, complexity, summary string, run body) *command.S
 	}
 }
 
-// named is a subcommand about the master with a given name. If the cluster has that name, it calls
-// run with the view under it.
+// named returns the spec of a subcommand that takes a master name. If the name is known, run is
+// called with the view for that name.
 func (a api) named(name, since, complexity, summary string, run func(c command.Conn, v *View) resp.Value) *command.Spec {
 	s := a.plain(name, since, complexity, summary, func(c command.Conn, args [][]byte) resp.Value {
 		v := a.view(c)
@@ -90,14 +89,14 @@ func (a api) named(name, since, complexity, summary string, run func(c command.C
 	return s
 }
 
-// settledAfter is how long a node must have been the master, in ms, before a client that is not trusted can
-// have it hand over. Each handover closes all connections to the master: without a pause between them, one
-// stranger could keep applications from working.
+// settledAfter is how long, in milliseconds, a node must have been master before an untrusted
+// client may request a failover. Each handover closes all connections to the master, so without
+// this delay a single client could deny service.
 const settledAfter = 5000
 
-// failover starts a handover. Unlike a real Sentinel's, it needs no agreement.
+// failover returns the spec of SENTINEL FAILOVER, which starts a handover.
 func (a api) failover() *command.Spec {
-	return a.named("failover", "2.8.4", "O(1)", "Has the master hand over to another node.", func(c command.Conn, v *View) resp.Value {
+	return a.named("failover", "2.8.4", "O(1)", "Starts a planned failover to another node.", func(c command.Conn, v *View) resp.Value {
 		m := v.master()
 		switch {
 		case !v.MasterKnown || m == nil:
@@ -112,9 +111,9 @@ func (a api) failover() *command.Spec {
 	})
 }
 
-// slaves is the old name of REPLICAS.
+// slaves returns the deprecated alias of REPLICAS.
 func (a api) slaves() *command.Spec {
-	s := a.named("slaves", "2.8.0", "O(N) where N is the number of replicas.", "Describes the replicas of a master.", replicas)
+	s := a.named("slaves", "2.8.0", "O(N) where N is the number of replicas.", "Lists the replicas of a master.", replicas)
 	s.Deprecated, s.ReplacedBy = "5.0.0", "`SENTINEL REPLICAS`"
 	return s
 }
@@ -123,24 +122,24 @@ func (a api) roleSpec() *command.Spec {
 	return &command.Spec{
 		Name: "role", Arity: 1, Flags: command.FlagNoScript | command.FlagLoading | command.FlagStale | command.FlagFast,
 		Group: "server", Since: "2.8.12", Complexity: "O(1)", PerNode: true,
-		Summary: "Returns the role, which is sentinel, and the names of the masters.",
+		Summary: "Returns the role (sentinel) and the master names.",
 		Do:      command.Locally(a.role),
 	}
 }
 
-// publishSpec is PUBLISH as a Sentinel has it: for the hello messages of other Sentinels.
+// publishSpec returns Sentinel's restricted PUBLISH, which accepts only hello messages.
 func publishSpec() *command.Spec {
 	return &command.Spec{
 		Name: "publish", Arity: 3, Channels: command.OneChannel, Flags: command.FlagPubSub | command.FlagLoading | command.FlagStale | command.FlagFast | command.FlagMayReplicate,
 		Group: "pubsub", Since: "2.0.0", PerNode: true, Syntax: "channel message",
 		Complexity: "O(1)",
-		Summary:    "Accepts the hello messages of other Sentinels, and nothing else.",
+		Summary:    "Accepts only hello messages from other Sentinels.",
 		Do:         command.Locally(publish),
 	}
 }
 
-// getMasterAddr closes the connection while no master is known, so that the client asks the next
-// Sentinel. An address would be wrong, and after a null reply many clients give up.
+// getMasterAddr closes the connection if no master is known, so that the client tries the next
+// Sentinel. The old address would be wrong, and many clients give up after a null reply.
 func getMasterAddr(c command.Conn, v *View) resp.Value {
 	m := v.master()
 	if !v.MasterKnown || m == nil {
@@ -200,10 +199,10 @@ func (a api) role(c command.Conn, _ [][]byte) resp.Value {
 
 func pendingScripts(command.Conn, [][]byte) resp.Value { return resp.Array() }
 
-// helloChannel is the channel of the hello messages between Sentinels.
+// helloChannel is the channel on which Sentinels discover each other.
 const helloChannel = "__sentinel__:hello"
 
-// publish ignores hello messages: the node knows the others from the cluster.
+// publish discards hello messages, because peers are known from the Raft membership.
 func publish(_ command.Conn, args [][]byte) resp.Value {
 	if string(args[1]) != helloChannel {
 		return resp.Err(resp.ErrHelloOnly)

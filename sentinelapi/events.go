@@ -9,15 +9,15 @@ import (
 // Message is an event to publish on the Sentinel port.
 type Message struct{ Channel, Payload string }
 
-// Diff returns the events to publish when the cluster has changed from prev to next, in order. prev
-// is the next of the last call, the zero View at first. Publish them after the new master serves
-// and SENTINEL answers from next. Names and payloads are those of Sentinel
-// (redis.io/docs/management/sentinel, section Pub/Sub messages).
+// Diff returns, in order, the events for a change from prev to next. prev is the previous call's
+// next, or the zero View initially. Publish the events only once the new master is serving and
+// SENTINEL replies reflect next. Channels and payloads follow redis.io/docs/management/sentinel,
+// section "Pub/Sub messages".
 //
-// A change of master gives +switch-master, followed at once by one +slave for each replica,
-// including the old master. If the views are Recorded it also gives the other events of a failover.
-// Some events are repeated on channels without the plus sign, to which some clients subscribe by
-// mistake. The events about single nodes come last.
+// A master change produces +switch-master, immediately followed by +slave for each replica,
+// including the old master. Recorded views also produce the other failover events. Some events are
+// repeated on channels without the plus sign, which some clients subscribe to by mistake. Per-node
+// events come last.
 func Diff(prev, next View) []Message {
 	was, is := prev.master(), next.master()
 	if !next.MasterKnown || is == nil || was == nil {
@@ -41,7 +41,7 @@ func Diff(prev, next View) []Message {
 // diff collects the events of a change.
 type diff struct {
 	prev, next *View
-	moved      bool // the master has another address, so all replicas are announced again
+	moved      bool // the master's address changed, so all replicas are announced again
 	list       []Message
 }
 
@@ -49,7 +49,7 @@ func (d *diff) add(channel string, words ...string) {
 	d.list = append(d.list, Message{channel, strings.Join(words, " ")})
 }
 
-// failover adds the events that Sentinels publish during a failover, and its result.
+// failover adds the event sequence that Sentinel publishes for a failover.
 func (d *diff) failover(was, is *Node) {
 	old := d.next.node(was.ID)
 	lost := old != nil && old.Down
@@ -81,7 +81,7 @@ func (d *diff) failover(was, is *Node) {
 	}
 }
 
-// switchMaster adds the change of master and the new list of replicas.
+// switchMaster adds +switch-master and the new list of replicas.
 func (d *diff) switchMaster(was *Node) {
 	to := d.next.address()
 	d.add("+switch-master", d.next.Name, was.Data.Host, was.Data.port(), to.Host, to.port())
@@ -94,7 +94,7 @@ func (d *diff) slaves() {
 	}
 }
 
-// plain repeats the events of the channels on channels without the sign.
+// plain repeats the events on the given channels without the leading plus sign.
 func (d *diff) plain(channels ...string) {
 	for _, channel := range channels {
 		i := slices.IndexFunc(d.list, func(m Message) bool { return m.Channel == channel })
@@ -104,15 +104,15 @@ func (d *diff) plain(channels ...string) {
 	}
 }
 
-// converted adds that a former master has become a replica.
+// converted adds the events for a former master that became a replica.
 func (d *diff) converted(n *Node) {
 	slave := d.next.slaveInstance(n)
 	d.add("+convert-to-slave", slave)
 	d.add("+role-change", slave, "new reported role is slave")
 }
 
-// departures adds the events about removed nodes. They are those of SENTINEL RESET, after which a
-// Sentinel discovers the remaining nodes again.
+// departures adds the events for removed nodes. They mimic SENTINEL RESET, after which a Sentinel
+// rediscovers the remaining nodes.
 func (d *diff) departures() {
 	left := false
 	for i := range d.prev.Nodes {
@@ -137,7 +137,7 @@ func (d *diff) departures() {
 	}
 }
 
-// node adds the events about changes of one node.
+// node adds the events for changes to one node.
 func (d *diff) node(n *Node) {
 	last := d.prev.node(n.ID)
 	known := last != nil
@@ -173,10 +173,10 @@ func (d *diff) both(channel string, n *Node) {
 	d.add(channel, d.next.sentinelInstance(n))
 }
 
-// down reports whether events show the node as down. They never show the master of a view so.
+// down reports whether events treat n as down. The view's master never counts as down.
 func (v *View) down(n *Node) bool { return n.Down && n.ID != v.Master }
 
-// instanceOf describes a node's data port as events do.
+// instanceOf formats a node's data port as in event payloads.
 func (v *View) instanceOf(n *Node) string {
 	if n.ID == v.Master {
 		return v.masterInstance()

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/sentinelapi"
 )
 
-// logged returns a Recorded view of the cluster, with a change.
-func logged(change func(v *sentinelapi.View)) sentinelapi.View {
+// recordedView returns a Recorded view of the cluster, modified by change.
+func recordedView(change func(v *sentinelapi.View)) sentinelapi.View {
 	v := setup()
 	v.Recorded, v.Term, v.Quorum = true, 4, 2
 	for i := range v.Nodes {
@@ -25,7 +25,7 @@ func logged(change func(v *sentinelapi.View)) sentinelapi.View {
 // elect makes n2 the master in the next term.
 func elect(v *sentinelapi.View) { v.Master, v.Term = "n2", 5 }
 
-// named returns an instance as in events while the given node is master.
+// named formats an instance as in event payloads, given the current master.
 func named(kind string, node, master int) string {
 	tail := fmt.Sprintf(" @ mymaster 127.0.0.1 %d", 17100+master)
 	if kind == "slave" {
@@ -34,8 +34,8 @@ func named(kind string, node, master int) string {
 	return fmt.Sprintf("sentinel %s 127.0.0.1 %d", strings.Repeat(fmt.Sprint(node), 40), 17200+node) + tail
 }
 
-// P8. Diff returns the events of Sentinel for changes of nodes and for failovers, with all replicas
-// right after +switch-master.
+// P8: Diff returns Sentinel's events for node changes and failovers, and lists all replicas
+// immediately after +switch-master.
 func TestDiffReportsChangesOfNodes(t *testing.T) {
 	down := func(v *sentinelapi.View) { v.Nodes[2].Down = true }
 	crashed := func(v *sentinelapi.View) {
@@ -57,30 +57,30 @@ func TestDiffReportsChangesOfNodes(t *testing.T) {
 		prev, next sentinelapi.View
 		want       []string
 	}{
-		"nothing":              {logged(nil), logged(nil), nil},
-		"another term":         {logged(nil), logged(func(v *sentinelapi.View) { v.Term = 9 }), nil},
-		"a replica goes":       {logged(nil), logged(down), []string{"+sdown " + named("slave", 3, 1), "+sdown " + named("sentinel", 3, 1)}},
-		"it stays away":        {logged(down), logged(down), nil},
-		"it comes back":        {logged(down), logged(nil), []string{"-sdown " + named("slave", 3, 1), "-sdown " + named("sentinel", 3, 1)}},
-		"the master is marked": {logged(nil), logged(func(v *sentinelapi.View) { v.Nodes[0].Down = true }), nil},
-		"it comes back another process": {logged(down), logged(func(v *sentinelapi.View) { v.Nodes[2].Process = 99 }), []string{
+		"nothing":              {recordedView(nil), recordedView(nil), nil},
+		"another term":         {recordedView(nil), recordedView(func(v *sentinelapi.View) { v.Term = 9 }), nil},
+		"a replica fails":      {recordedView(nil), recordedView(down), []string{"+sdown " + named("slave", 3, 1), "+sdown " + named("sentinel", 3, 1)}},
+		"it stays down":        {recordedView(down), recordedView(down), nil},
+		"it comes back":        {recordedView(down), recordedView(nil), []string{"-sdown " + named("slave", 3, 1), "-sdown " + named("sentinel", 3, 1)}},
+		"the master is marked": {recordedView(nil), recordedView(func(v *sentinelapi.View) { v.Nodes[0].Down = true }), nil},
+		"it restarts": {recordedView(down), recordedView(func(v *sentinelapi.View) { v.Nodes[2].Process = 99 }), []string{
 			"+reboot " + named("slave", 3, 1), "-sdown " + named("slave", 3, 1), "-sdown " + named("sentinel", 3, 1),
 		}},
-		"first heard of":         {logged(func(v *sentinelapi.View) { v.Nodes[2].Process = 0 }), logged(nil), nil},
-		"the master is rebooted": {logged(nil), logged(func(v *sentinelapi.View) { v.Nodes[0].Process = 99 }), []string{"+reboot master mymaster 127.0.0.1 17101"}},
-		"a handover":             {logged(nil), logged(elect), slices.Concat(handed, converted)},
-		"a crash":                {logged(nil), logged(crashed), crash},
-		"the old one is back": {logged(crashed), logged(elect), slices.Concat(
+		"first contact":          {recordedView(func(v *sentinelapi.View) { v.Nodes[2].Process = 0 }), recordedView(nil), nil},
+		"the master is rebooted": {recordedView(nil), recordedView(func(v *sentinelapi.View) { v.Nodes[0].Process = 99 }), []string{"+reboot master mymaster 127.0.0.1 17101"}},
+		"a handover":             {recordedView(nil), recordedView(elect), slices.Concat(handed, converted)},
+		"a crash":                {recordedView(nil), recordedView(crashed), crash},
+		"the old master returns": {recordedView(crashed), recordedView(elect), slices.Concat(
 			[]string{"-sdown " + named("slave", 1, 2), "-sdown " + named("sentinel", 1, 2)}, converted)},
-		"a Sentinel port moves": {logged(nil), logged(func(v *sentinelapi.View) { v.Nodes[2].Sentinel.Port = 5 }), []string{
+		"a Sentinel port moves": {recordedView(nil), recordedView(func(v *sentinelapi.View) { v.Nodes[2].Sentinel.Port = 5 }), []string{
 			"+sentinel-address-switch master mymaster 127.0.0.1 17101 ip 127.0.0.1 port 5 for " + strings.Repeat("3", 40),
 			"+sentinel sentinel " + strings.Repeat("3", 40) + " 127.0.0.1 5 @ mymaster 127.0.0.1 17101",
 		}},
-		"a node leaves": {logged(nil), logged(func(v *sentinelapi.View) { v.Nodes = v.Nodes[:2] }), []string{
+		"a node leaves": {recordedView(nil), recordedView(func(v *sentinelapi.View) { v.Nodes = v.Nodes[:2] }), []string{
 			"+sdown " + named("slave", 3, 1), "+sdown " + named("sentinel", 3, 1), "+reset-master master mymaster 127.0.0.1 17101",
 			"+slave " + named("slave", 2, 1), "+sentinel " + named("sentinel", 1, 1), "+sentinel " + named("sentinel", 2, 1),
 		}},
-		"one that was down leaves": {logged(down), logged(func(v *sentinelapi.View) { v.Nodes = v.Nodes[:2] }), []string{
+		"a failed node leaves": {recordedView(down), recordedView(func(v *sentinelapi.View) { v.Nodes = v.Nodes[:2] }), []string{
 			"+reset-master master mymaster 127.0.0.1 17101",
 			"+slave " + named("slave", 2, 1), "+sentinel " + named("sentinel", 1, 1), "+sentinel " + named("sentinel", 2, 1),
 		}},
@@ -95,12 +95,12 @@ func TestDiffReportsChangesOfNodes(t *testing.T) {
 	}
 }
 
-// P8. For any sequence of views, one +slave for each replica follows each +switch-master at once,
-// and the events agree with the views about which nodes are down.
-func TestDiffsAddUp(t *testing.T) {
-	prev, down := logged(nil), map[string]bool{}
+// P8: for any sequence of views, each +switch-master is followed by one +slave per replica, and the
+// events agree with the views about which nodes are down.
+func TestDiffsAreConsistent(t *testing.T) {
+	prev, down := recordedView(nil), map[string]bool{}
 	for i := range 200 {
-		next := logged(func(v *sentinelapi.View) {
+		next := recordedView(func(v *sentinelapi.View) {
 			v.Term = uint64(5 + i)
 			v.Master = fmt.Sprint("n", 1+i*i%3)
 			for k := range v.Nodes {

@@ -7,8 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// fields is the description of an instance: names and values as bulk strings. Some clients rely on
-// their order.
+// fields describes an instance as alternating names and values. Some clients rely on the order.
 type fields []resp.Value
 
 func (f *fields) text(name, value string) {
@@ -19,19 +18,19 @@ func (f *fields) number(name string, value int64) {
 	*f = append(*f, resp.BulkString(name), resp.BulkInt(value))
 }
 
-// instance has the fields that all descriptions share.
+// instance holds the fields common to masters, replicas and Sentinels.
 type instance struct {
 	name  string
 	addr  Addr
 	runID string
 	kind  string // "master", "slave" or "sentinel"
 
-	contact, downAfter int64
-	sDown, oDown, cut  bool
-	sDownFor, oDownFor int64
+	contact, downAfter         int64
+	sDown, oDown, disconnected bool
+	sDownFor, oDownFor         int64
 }
 
-// flags returns the words by which clients filter. A healthy instance has only its kind.
+// flags returns the flags field, which clients filter on. A healthy instance has only its kind.
 func (i *instance) flags() string {
 	var words []string
 	if i.sDown {
@@ -41,13 +40,13 @@ func (i *instance) flags() string {
 		words = append(words, "o_down")
 	}
 	words = append(words, i.kind)
-	if i.sDown || i.cut {
+	if i.sDown || i.disconnected {
 		words = append(words, "disconnected")
 	}
 	return strings.Join(words, ",")
 }
 
-// describe begins the description of an instance.
+// describe returns the common fields.
 func (i *instance) describe() fields {
 	f := make(fields, 0, 50)
 	f.text("name", i.name)
@@ -74,14 +73,14 @@ func (i *instance) describe() fields {
 	return f
 }
 
-// describeMaster is the reply to SENTINEL MASTER. While no master is known it shows the last one as
-// objectively down.
+// describeMaster returns the SENTINEL MASTER reply. If no master is known, it reports the last one
+// as objectively down.
 func (v *View) describeMaster() resp.Value {
 	i := instance{name: v.Name, addr: v.address(), kind: "master", downAfter: v.DownAfter}
 	roleFor := v.MasterGone
 	i.contact, i.sDownFor = v.MasterGone, v.MasterGone
 	if m := v.master(); m != nil {
-		i.runID, i.contact, i.cut = m.RunID, m.Contact, m.Cut
+		i.runID, i.contact, i.disconnected = m.RunID, m.Contact, m.Cut
 		i.sDown, i.sDownFor = m.Down, m.DownFor
 		roleFor = m.RoleFor
 	}
@@ -102,7 +101,7 @@ func (v *View) describeMaster() resp.Value {
 	return resp.Map(f...)
 }
 
-// describeReplica is one item of the reply to SENTINEL REPLICAS.
+// describeReplica returns one entry of the SENTINEL REPLICAS reply.
 func (v *View) describeReplica(n *Node) resp.Value {
 	i := n.instance(n.Data.String(), "slave", v)
 	f := i.describe()
@@ -126,7 +125,7 @@ func (v *View) describeReplica(n *Node) resp.Value {
 	return resp.Map(f...)
 }
 
-// describeSentinel is one item of the reply to SENTINEL SENTINELS.
+// describeSentinel returns one entry of the SENTINEL SENTINELS reply.
 func (v *View) describeSentinel(n *Node) resp.Value {
 	i := n.instance(n.RunID, "sentinel", v)
 	i.addr = n.Sentinel
@@ -140,6 +139,6 @@ func (v *View) describeSentinel(n *Node) resp.Value {
 func (n *Node) instance(name, kind string, v *View) instance {
 	return instance{
 		name: name, addr: n.Data, runID: n.RunID, kind: kind,
-		contact: n.Contact, downAfter: v.DownAfter, sDown: n.Down, sDownFor: n.DownFor, cut: n.Cut,
+		contact: n.Contact, downAfter: v.DownAfter, sDown: n.Down, sDownFor: n.DownFor, disconnected: n.Cut,
 	}
 }

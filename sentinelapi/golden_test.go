@@ -49,7 +49,7 @@ func recorded(t *testing.T) []exchange {
 	return list
 }
 
-// setup returns the recorded cluster with all nodes healthy. n1 is the master and shows the view.
+// setup returns n1's view of the recorded cluster, with n1 as master and all nodes healthy.
 func setup() sentinelapi.View {
 	v := sentinelapi.View{
 		Name: "mymaster", Names: []string{"mymaster"}, Self: "n1", Master: "n1", MasterKnown: true,
@@ -86,7 +86,7 @@ type source sentinelapi.View
 
 func (s source) View() sentinelapi.View { return sentinelapi.View(s) }
 
-// Failover fails if there is one node only.
+// Failover fails in a single-node cluster.
 func (s source) Failover() error {
 	if len(s.Nodes) < 2 {
 		return resp.ErrNoGoodReplica
@@ -97,21 +97,21 @@ func (s source) Failover() error {
 // conn is a connection that records whether it was closed.
 type conn struct {
 	command.Conn
-	closed, distrusted bool
+	closed, untrusted bool
 }
 
-func (c *conn) Trusted() bool { return !c.distrusted }
+func (c *conn) Trusted() bool { return !c.untrusted }
 
 func (c *conn) CloseUnanswered() { c.closed = true }
 
-// ask runs a command line against the view as the server does.
+// ask executes a command line against a view.
 func ask(t *testing.T, v sentinelapi.View, line string) (resp.Value, *conn) {
 	t.Helper()
 	c := &conn{}
 	return run(t, source(v), newMemory(), c, line), c
 }
 
-// run runs a command line. Two quotes mean an empty argument.
+// run executes a command line, in which "" denotes an empty argument.
 func run(t *testing.T, src sentinelapi.Source, settings sentinelapi.Settings, c command.Conn, line string) resp.Value {
 	t.Helper()
 	table, err := command.Join(sentinelapi.Commands(src, settings))
@@ -129,7 +129,7 @@ func run(t *testing.T, src sentinelapi.Source, settings sentinelapi.Settings, c 
 	return spec.Do.Local(c, args)
 }
 
-// Patterns of times and ids, which differ each time.
+// Fields and patterns of values that vary between runs.
 var (
 	ages = []string{
 		"link-pending-commands", "last-ping-sent", "last-ok-ping-reply", "last-ping-reply", "s-down-time", "o-down-time",
@@ -139,8 +139,8 @@ var (
 	identity = regexp.MustCompile(`^[0-9a-f]{40}$`)
 )
 
-// shape returns a reply with its types. It replaces times and ids by placeholders, and sorts the
-// instances of a list.
+// shape renders a reply with its types, replacing ages and IDs by placeholders and sorting
+// instances.
 func shape(v resp.Value) string {
 	var parts []string
 	elems := v.Elems()
@@ -162,9 +162,9 @@ func shape(v resp.Value) string {
 	return fmt.Sprintf("%d[%s]", v.Kind(), strings.Join(parts, " "))
 }
 
-// The replies have the same fields as those of a real Sentinel: names, order, types, and all values
-// except times and ids.
-func TestRepliesEqualThoseOfSentinel(t *testing.T) {
+// Replies match those of a real Sentinel in field names, order, types and all values except ages
+// and IDs.
+func TestRepliesMatchSentinel(t *testing.T) {
 	for _, e := range recorded(t) {
 		v := inState(e.state)
 		want, _, err := decode.Reply([]byte(e.reply))

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// InfoSection is the section "Sentinel" of INFO on the Sentinel port, including its heading. Lines
-// end with CR and LF. The cluster has no scripts, no simulated failures and no TILT mode.
+// InfoSection returns the Sentinel section of INFO, including its heading, with CRLF line endings.
+// The script, failure simulation and TILT fields are constant.
 func InfoSection(v View) string {
 	var b strings.Builder
 	b.WriteString("# Sentinel\r\n" +
@@ -26,17 +26,17 @@ func InfoSection(v View) string {
 	return b.String()
 }
 
-// Summary has the figures about the master that monitoring wants.
+// Summary holds the master's statistics for monitoring.
 type Summary struct {
 	Address string
 	Status  string // ok, sdown or odown
-	// Replicas and Sentinels are all of them, and those with Usable the ones that are not down.
+	// The Usable counts exclude nodes that are down.
 	Replicas, UsableReplicas, Sentinels, UsableSentinels int
-	// Failover is nil if a failover is possible, and what SENTINEL CKQUORUM answers otherwise.
+	// Failover is nil if a failover is possible, and the SENTINEL CKQUORUM error otherwise.
 	Failover error
 }
 
-// Summary returns the figures of the view.
+// Summary summarizes the view.
 func (v *View) Summary() Summary {
 	s := Summary{
 		Address: v.address().String(), Status: v.status(),

@@ -31,7 +31,7 @@ func expect(t *testing.T, description resp.Value, want map[string]string) {
 	}
 }
 
-// While no master is known, the connection is closed without a reply, so that clients ask the next
+// If no master is known, the connection is closed without a reply, so that clients try the next
 // Sentinel.
 func TestGetMasterAddrClosesWithoutMaster(t *testing.T) {
 	v := setup()
@@ -45,12 +45,11 @@ func TestGetMasterAddrClosesWithoutMaster(t *testing.T) {
 	}
 	v.MasterKnown, v.Master = true, ""
 	if reply, c = ask(t, v, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"); reply.Kind() != resp.KindNone || !c.closed {
-		t.Errorf("a master that is no member: answered %v, closed %t", reply, c.closed)
+		t.Errorf("a master that is not a member: answered %v, closed %t", reply, c.closed)
 	}
 }
 
-// While no master is known, MASTER shows the last one as down, with the times of the flags, and
-// replicas are shown without a master.
+// If no master is known, MASTER reports the last one as down, and replicas report no master.
 func TestMasterIsFlaggedWhileUnknown(t *testing.T) {
 	v := setup()
 	v.MasterKnown, v.MasterGone = false, 700
@@ -74,7 +73,7 @@ func TestMasterIsFlaggedWhileUnknown(t *testing.T) {
 	})
 }
 
-// Descriptions show the values of the view in the right units.
+// Replies report the view's values in the correct units.
 func TestDescriptionsShowTheView(t *testing.T) {
 	v := setup()
 	v.Term = 42
@@ -118,7 +117,7 @@ func TestUnreachableMasterIsSubjectivelyDown(t *testing.T) {
 	}
 }
 
-// CKQUORUM has Redis's errors for a missing quorum and for a missing majority.
+// CKQUORUM returns Redis's errors for a missing quorum and a missing majority.
 func TestCkquorumReportsWhatIsMissing(t *testing.T) {
 	tests := []struct {
 		down, quorum int
@@ -144,7 +143,7 @@ func TestCkquorumReportsWhatIsMissing(t *testing.T) {
 	}
 }
 
-// MYID returns the node's run id. The node is not among the other Sentinels.
+// MYID returns the node's run ID, and SENTINELS omits the node itself.
 func TestMyIDIsTheRunIDOfTheNode(t *testing.T) {
 	v := setup()
 	v.Self = "n3"
@@ -187,7 +186,7 @@ func moved(to string) sentinelapi.View {
 	return v
 }
 
-// Changes give Sentinel's events in Sentinel's order. Without a change there are none.
+// Changes produce Sentinel's events in Sentinel's order. An unchanged view produces none.
 func TestDiffAnnouncesChanges(t *testing.T) {
 	without := setup()
 	without.MasterKnown = false
@@ -215,8 +214,8 @@ func TestDiffAnnouncesChanges(t *testing.T) {
 		{"another master after none", without, moved("n2"), toN2},
 		{"no master any more", setup(), without, nil},
 		{"the same master after none", without, setup(), nil},
-		{"the first master at all", sentinelapi.View{}, setup(), nil},
-		{"nothing but time", setup(), aged, nil},
+		{"the first master", sentinelapi.View{}, setup(), nil},
+		{"only time has passed", setup(), aged, nil},
 		{"the master at another address", setup(), elsewhere, []sentinelapi.Message{
 			{"+switch-master", "mymaster 127.0.0.1 17101 fd00::1 7000"},
 			{"+slave", "slave 127.0.0.1:17102 127.0.0.1 17102 @ mymaster fd00::1 7000"},
@@ -235,7 +234,7 @@ func TestDiffAnnouncesChanges(t *testing.T) {
 	}
 }
 
-// For any sequence of views, the last +switch-master has the address of the present master.
+// For any sequence of views, the last +switch-master names the current master.
 func TestDiffsLeadToTheMaster(t *testing.T) {
 	steps := []struct {
 		master string
@@ -258,7 +257,7 @@ func TestDiffsLeadToTheMaster(t *testing.T) {
 			if m.Channel == "+switch-master" {
 				words := strings.Fields(m.Payload)
 				if old := strings.Join(words[1:3], " "); old != last {
-					t.Errorf("%q leads away from %s, want from %s", m.Payload, old, last)
+					t.Errorf("%q switches from %s, want %s", m.Payload, old, last)
 				}
 				last = strings.Join(words[3:5], " ")
 			}

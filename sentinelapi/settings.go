@@ -14,16 +14,15 @@ import (
 // Param is a parameter of SENTINEL CONFIG and its value.
 type Param = config.Setting
 
-// Settings stores the changes of SENTINEL SET and SENTINEL CONFIG SET until the node stops. Its
-// methods are safe for concurrent use.
+// Settings stores the changes made by SENTINEL SET and SENTINEL CONFIG SET until the node stops. It
+// must be safe for concurrent use.
 type Settings interface {
-	// SetOptions changes the options of the master of that name, for later views, and publishes the
-	// events. change runs once and does not block.
+	// SetOptions updates the options of the named master and publishes events. change is called
+	// once and does not block.
 	SetOptions(name string, change func(o *Options), events []Message)
-	// Params are the parameters of SENTINEL CONFIG that have an effect here.
+	// Params returns the supported SENTINEL CONFIG parameters.
 	Params() []Param
-	// SetParams changes all of the parameters or none. Their names are among those of Params. The
-	// client gets the text of the error.
+	// SetParams atomically sets parameters listed by Params. The error is sent to the client.
 	SetParams(params []Param) error
 }
 
@@ -31,7 +30,7 @@ type Settings interface {
 type configParam struct {
 	name  string
 	valid func(value string) bool
-	// unused parameters are always empty: nodes need no account to reach each other.
+	// unused parameters are always empty, because peers authenticate with the cluster secret.
 	unused bool
 }
 
@@ -41,7 +40,7 @@ func configParams() []configParam {
 	return []configParam{
 		{name: "resolve-hostnames", valid: yesNo},
 		{name: "announce-hostnames", valid: yesNo},
-		{name: "announce-ip", valid: func(string) bool { return true }}, // SetParams checks it
+		{name: "announce-ip", valid: func(string) bool { return true }}, // validated by SetParams
 		{name: "announce-port", valid: func(v string) bool {
 			n, err := resp.ParseInt([]byte(v))
 			return err == nil && n >= 0 && n <= maxPort
@@ -108,7 +107,7 @@ func parseParams(args [][]byte) (list []Param, err error) {
 		switch p := configParams()[at]; {
 		case p.unused && len(args[i+1]) > 0:
 			return nil, resp.ErrNodeCredentials
-		case p.unused: // it is empty
+		case p.unused: // empty, so there is nothing to set
 		case !p.valid(string(args[i+1])):
 			return nil, resp.SentinelConfigValue.Of(args[i+1], args[i])
 		default:
@@ -121,19 +120,19 @@ func parseParams(args [][]byte) (list []Param, err error) {
 // option is an option of SENTINEL SET.
 type option struct {
 	name string
-	args int // their number after the name
-	// apply makes the change and returns false if the arguments are wrong. Options that have no
-	// effect here, such as auth-pass, only check them.
+	args int // number of arguments after the name
+	// apply makes the change, and returns false if the arguments are invalid. Options without
+	// effect, such as auth-pass, are only validated.
 	apply  func(o *Options, args [][]byte) bool
 	secret bool
-	denied bool // its argument is the path of a program
+	denied bool // the argument is a script path, which is never accepted
 }
 
-// amount is an option with a number between least and most.
-func amount(name string, least, most int64, put func(o *Options, n int64)) option {
+// intOption returns an option that takes an integer in [low, high].
+func intOption(name string, low, high int64, put func(o *Options, n int64)) option {
 	return option{name: name, args: 1, apply: func(o *Options, args [][]byte) bool {
 		n, err := resp.ParseInt(args[0])
-		if err != nil || n < least || n > most {
+		if err != nil || n < low || n > high {
 			return false
 		}
 		put(o, n)
@@ -144,16 +143,16 @@ func amount(name string, least, most int64, put func(o *Options, n int64)) optio
 func options() []option {
 	accepted := func(*Options, [][]byte) bool { return true }
 	return []option{
-		amount("down-after-milliseconds", 1, math.MaxInt64, func(o *Options, n int64) { o.DownAfter = n }),
-		amount("failover-timeout", 1, math.MaxInt64, func(o *Options, n int64) { o.FailoverTimeout = n }),
-		amount("parallel-syncs", 1, math.MaxInt32, func(o *Options, n int64) { o.ParallelSyncs = int(n) }),
+		intOption("down-after-milliseconds", 1, math.MaxInt64, func(o *Options, n int64) { o.DownAfter = n }),
+		intOption("failover-timeout", 1, math.MaxInt64, func(o *Options, n int64) { o.FailoverTimeout = n }),
+		intOption("parallel-syncs", 1, math.MaxInt32, func(o *Options, n int64) { o.ParallelSyncs = int(n) }),
 		{name: "notification-script", args: 1, denied: true},
 		{name: "client-reconfig-script", args: 1, denied: true},
 		{name: "auth-pass", args: 1, secret: true, apply: accepted},
 		{name: "auth-user", args: 1, apply: accepted},
-		amount("quorum", 1, math.MaxInt32, func(o *Options, n int64) { o.Quorum = int(n) }),
+		intOption("quorum", 1, math.MaxInt32, func(o *Options, n int64) { o.Quorum = int(n) }),
 		{name: "rename-command", args: 2, apply: func(_ *Options, args [][]byte) bool { return len(args[0]) > 0 && len(args[1]) > 0 }},
-		amount("master-reboot-down-after-period", 0, math.MaxInt64, func(*Options, int64) {}),
+		intOption("master-reboot-down-after-period", 0, math.MaxInt64, func(*Options, int64) {}),
 	}
 }
 
@@ -163,7 +162,7 @@ type setting struct {
 	args [][]byte
 }
 
-// set changes all of the given options or none.
+// set implements SENTINEL SET atomically.
 func (a api) set(c command.Conn, args [][]byte) resp.Value {
 	v := a.view(c)
 	name := string(args[2])
@@ -209,7 +208,7 @@ func parseSettings(args [][]byte) (list []setting, err error) {
 			return nil, resp.ErrScriptsDenied
 		}
 		if !s.apply(new(Options), s.args) {
-			return nil, resp.SentinelSetValue.Of(s.wrong(), word)
+			return nil, resp.SentinelSetValue.Of(s.invalidArg(), word)
 		}
 		list = append(list, s)
 		i += 1 + s.option.args
@@ -217,8 +216,8 @@ func parseSettings(args [][]byte) (list []setting, err error) {
 	return list, nil
 }
 
-// wrong returns the argument for the error message: the first empty one, or else the first.
-func (s *setting) wrong() []byte {
+// invalidArg returns the argument to quote in an error: the first empty one, or else the first.
+func (s *setting) invalidArg() []byte {
 	for _, arg := range s.args {
 		if len(arg) == 0 {
 			return arg

@@ -1,7 +1,6 @@
-// Package sentinelapi shows the cluster as a Redis Sentinel shows its masters
-// (redis.io/docs/management/sentinel): the SENTINEL commands, ROLE and INFO of the Sentinel port,
-// and the events published there. It only renders a View, and knows neither Raft nor sockets nor
-// clocks.
+// Package sentinelapi emulates Redis Sentinel (redis.io/docs/management/sentinel): the SENTINEL
+// commands, ROLE and INFO on the Sentinel port, and the events published there. It only renders a
+// View, and does not depend on Raft, sockets or clocks.
 package sentinelapi
 
 import (
@@ -11,39 +10,37 @@ import (
 	"strconv"
 )
 
-// View is the cluster as one node sees it at an instant. With MasterKnown, the master was confirmed
-// recently enough to be shown to clients. A View must not be changed after it was returned. Ages
-// are in ms.
+// View is one node's immutable view of the cluster at a point in time. MasterKnown means that the
+// master was confirmed recently enough to be reported to clients. Durations are in milliseconds.
 type View struct {
-	// Name is the name under which the master is shown, one of Names; see For.
+	// Name is the master name to report, one of Names; see For.
 	Name  string
-	Names []string // all names of the master, in the order of lists
-	Term  uint64   // shown as config-epoch
-	Self  string   // id of the node that shows the view
-	// Master is the id of the master. While there is none, it is that of the last one; empty if
-	// none was ever known.
+	Names []string // all master names, in listing order
+	Term  uint64   // reported as config-epoch
+	Self  string   // ID of the local node
+	// Master is the ID of the current or last known master, or "" if there never was one.
 	Master      string
 	MasterKnown bool
-	MasterGone  int64 // while not MasterKnown: for how long
-	// Nodes are the members, in a stable order. The last known master is among them until another
-	// one is known.
+	MasterGone  int64 // how long MasterKnown has been false
+	// Nodes lists the members in a stable order. It includes the last known master until a new one
+	// is known.
 	Nodes []Node
-	// Recorded says that the nodes and their states come from the log. So all nodes see the same,
-	// and Diff can describe a failover.
+	// Recorded means that node states come from the Raft log, so they are the same on all nodes and
+	// Diff can describe a failover.
 	Recorded bool
-	Quorum   int // usable nodes that a failover needs
+	Quorum   int // usable nodes required for a failover
 	// DownAfter is how long a node must be silent before it counts as down.
 	DownAfter int64
-	// FailoverTimeout bounds the length of a failover.
+	// FailoverTimeout is the maximum duration of a failover.
 	FailoverTimeout int64
-	// Election is how long the master must be silent before another one is elected.
+	// Election is the election timeout.
 	Election int64
-	// Options are the changes of SENTINEL SET on this node, by the master's name.
+	// Options holds this node's SENTINEL SET overrides by master name.
 	Options map[string]Options
 }
 
-// Options are the numbers of a master that SENTINEL SET changes; 0 means not set. They are shown,
-// and CKQUORUM uses the quorum. They have no effect on elections.
+// Options holds the values set by SENTINEL SET; 0 means unset. They are reported back and CKQUORUM
+// uses Quorum, but they do not affect elections.
 type Options struct {
 	DownAfter       int64 // ms
 	FailoverTimeout int64 // ms
@@ -51,7 +48,7 @@ type Options struct {
 	Quorum          int
 }
 
-// For returns the view under one of the master's names.
+// For returns the view for one master name, with that name's options applied.
 func (v *View) For(name string) View {
 	shown := *v
 	shown.Name = name
@@ -62,7 +59,7 @@ func (v *View) For(name string) View {
 	return shown
 }
 
-// ForClient returns the view with the addresses for clients that use TLS, or for the others.
+// ForClient returns the view with the TLS or the plaintext ports.
 func (v *View) ForClient(tls bool) View {
 	shown := *v
 	shown.Nodes = slices.Clone(v.Nodes)
@@ -73,33 +70,33 @@ func (v *View) ForClient(tls bool) View {
 	return shown
 }
 
-// Node is one member of the cluster: a data server and a Sentinel in one.
+// Node is a cluster member, which acts as both a data server and a Sentinel.
 type Node struct {
 	ID       string
-	RunID    string // 40 hex digits, kept in the node's data directory
-	Data     Addr   // where clients reach its data port
-	Sentinel Addr   // where clients reach its Sentinel port
-	Contact  int64  // age of the last answered ping; 0 for the node itself
+	RunID    string // 40 hex digits, stored in the node's data directory
+	Data     Addr   // advertised address of the data port
+	Sentinel Addr   // advertised address of the Sentinel port
+	Contact  int64  // time since the last ping response; 0 for the local node
 	Down     bool   // no contact for longer than DownAfter, or known to be stopped
-	DownFor  int64  // while Down: for how long
-	Deposed  bool   // it was the master when it went Down, and has been Down since
-	Process  uint64 // changes with each start of the node; 0 if unknown
-	RoleFor  int64  // for how long it has had its role
-	Offset   int64  // shown as slave-repl-offset
-	Cut      bool   // its connection has ended, and it may be down: shown as disconnected
-	LinkUp   bool   // as a replica: it follows the master
-	LinkDown int64  // while not LinkUp: for how long
-	Priority int    // shown as slave-priority; 0 if it must never become master
+	DownFor  int64  // how long it has been Down
+	Deposed  bool   // it was master when it went Down, and has not recovered since
+	Process  uint64 // changes on every restart; 0 if unknown
+	RoleFor  int64  // how long it has had its current role
+	Offset   int64  // reported as slave-repl-offset
+	Cut      bool   // its connection was lost; reported as disconnected
+	LinkUp   bool   // it is replicating from the master
+	LinkDown int64  // how long LinkUp has been false
+	Priority int    // reported as slave-priority; 0 means never promote
 }
 
-// Addr is an address as it is announced to clients.
+// Addr is an address advertised to clients.
 type Addr struct {
-	Host    string // an address or a name, an IPv6 address without brackets
+	Host    string // IP address or host name; IPv6 without brackets
 	Port    int
-	TLSPort int // instead of Port for clients that use TLS; 0 for the same
+	TLSPort int // port for TLS clients; 0 if it equals Port
 }
 
-// For returns the address for clients that use TLS, or for the others.
+// For returns the address for TLS or plaintext clients.
 func (a Addr) For(tls bool) Addr {
 	if tls && a.TLSPort != 0 {
 		a.Port = a.TLSPort
@@ -108,29 +105,28 @@ func (a Addr) For(tls bool) Addr {
 	return a
 }
 
-// String is host:port, an IPv6 address in brackets.
+// String returns host:port, with an IPv6 address in brackets.
 func (a Addr) String() string { return net.JoinHostPort(a.Host, a.port()) }
 
 func (a Addr) port() string { return strconv.Itoa(a.Port) }
 
-// unknown is shown for an unknown address, as in Redis.
+// unknown is the placeholder that Redis reports for an unknown address.
 var unknown = Addr{Host: "?"}
 
 // Source provides the current view.
 type Source interface {
-	// View returns the present view. If this node is the master, that was confirmed after the call
-	// began, or the view has no master; the call may wait for the confirmation, for a bounded time.
-	// It is safe for concurrent use.
+	// View returns the current view. It names this node as master only if leadership was confirmed
+	// during the call, and may block for a bounded time to do so. It is safe for concurrent use.
 	View() View
-	// Failover has the master hand over to another node, and does not wait for the end. The client
-	// gets the error. It is safe for concurrent use.
+	// Failover starts a handover without waiting for it to finish. The error is sent to the client.
+	// It is safe for concurrent use.
 	Failover() error
 }
 
-// master returns the present or last master, or nil if none was ever known.
+// master returns the current or last known master, or nil.
 func (v *View) master() *Node { return v.node(v.Master) }
 
-// node returns the node with an id, or nil.
+// node returns the node with the given ID, or nil.
 func (v *View) node(id string) *Node {
 	i := slices.IndexFunc(v.Nodes, func(n Node) bool { return n.ID == id })
 	if i < 0 || id == "" {
@@ -139,7 +135,7 @@ func (v *View) node(id string) *Node {
 	return &v.Nodes[i]
 }
 
-// address returns the address of the present or last master.
+// address returns the address of the current or last known master.
 func (v *View) address() Addr {
 	if m := v.master(); m != nil {
 		return m.Data
@@ -150,14 +146,14 @@ func (v *View) address() Addr {
 // replicas returns all nodes except the master.
 func (v *View) replicas() []Node { return v.without(v.Master) }
 
-// others returns all nodes except the one that shows the view.
+// others returns all nodes except the local one.
 func (v *View) others() []Node { return v.without(v.Self) }
 
 func (v *View) without(id string) []Node {
 	return slices.DeleteFunc(slices.Clone(v.Nodes), func(n Node) bool { return n.ID == id })
 }
 
-// usable is the number of nodes that are not down.
+// usable returns the number of nodes that are not down.
 func (v *View) usable() int {
 	n := 0
 	for i := range v.Nodes {
@@ -168,7 +164,7 @@ func (v *View) usable() int {
 	return n
 }
 
-// status is the state of the master as in INFO.
+// status returns the master's status as reported by INFO.
 func (v *View) status() string {
 	m := v.master()
 	switch {

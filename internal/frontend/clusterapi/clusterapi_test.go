@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Ids of three nodes.
+// Node IDs.
 var a, b, c = strings.Repeat("a", 40), strings.Repeat("b", 40), strings.Repeat("c", 40)
 
-// three is a view of b, the second of three nodes. The first one is the master, and the third is down.
-func three() View {
+// threeNodes returns node b's view of a cluster in which a is the master and c is down.
+func threeNodes() View {
 	return View{Self: b, Master: a, Epoch: 7, Endpoint: config.EndpointIP, At: 5000, Nodes: []Node{
 		{ID: a, Host: "10.0.0.1", Port: 7000, TLSPort: 7001, BusPort: 17000, Live: Live{Seen: 4990, Offset: 90}},
 		{ID: b, Host: "10.0.0.2", Port: 7000, BusPort: 17000, Live: Live{Offset: 91}},
@@ -21,15 +21,15 @@ func three() View {
 	}}
 }
 
-// text is a reply in RESP2, on one line.
+// text renders a reply as RESP2 on one line.
 func text(v resp.Value) string {
 	return strings.Join(strings.Fields(string(v.Append(nil, 2))), " ")
 }
 
-// Clients with TLS get the ports for them. A replica that is down is in NODES and SHARDS, but not in
-// SLOTS, where nothing would say so.
-func TestRepliesShowWhatClientsCanReach(t *testing.T) {
-	top := Renew(nil, three())
+// TLS clients are given TLS ports. A failed replica appears in NODES and SHARDS, but not in SLOTS,
+// which has no health field.
+func TestRepliesShowReachableAddresses(t *testing.T) {
+	top := Renew(nil, threeNodes())
 	if got := top.MasterAddr(false) + " " + top.MasterAddr(true); got != "10.0.0.1:7000 10.0.0.1:7001" {
 		t.Errorf("the master is at %s", got)
 	}
@@ -53,14 +53,14 @@ func TestRepliesShowWhatClientsCanReach(t *testing.T) {
 	}
 }
 
-// Replies are made once for each version of the topology, and once a second for the figures in it.
-func TestRepliesAreMadeOnce(t *testing.T) {
-	first := Renew(nil, three())
-	later := three()
+// Replies are rebuilt only when the topology changes or its statistics are a second old.
+func TestRepliesAreCached(t *testing.T) {
+	first := Renew(nil, threeNodes())
+	later := threeNodes()
 	later.At += maxAge - 1
 	later.Nodes[0].Offset = 95
 	if Renew(first, later) != first {
-		t.Error("nothing has changed, and the replies were made again")
+		t.Error("replies were rebuilt without a change")
 	}
 	for name, change := range map[string]func(v *View){
 		"a new master":     func(v *View) { v.Master = b },
@@ -68,19 +68,19 @@ func TestRepliesAreMadeOnce(t *testing.T) {
 		"a node is back":   func(v *View) { v.Nodes[2].Down = false },
 		"another address":  func(v *View) { v.Nodes[1].Host = "10.0.0.9" },
 		"a node left":      func(v *View) { v.Nodes = v.Nodes[:2] },
-		"a second":         func(v *View) { v.At = first.view.At + maxAge },
+		"a second later":   func(v *View) { v.At = first.view.At + maxAge },
 		"a clock set back": func(v *View) { v.At = first.view.At - 1 },
 	} {
-		v := three()
+		v := threeNodes()
 		if change(&v); Renew(first, v) == first {
-			t.Errorf("%s: the old replies are shown", name)
+			t.Errorf("%s: stale replies were reused", name)
 		}
 	}
 }
 
-// While no master may be named, clients are told so instead of being sent to one that is gone.
-func TestNoReplyNamesAMasterThatIsUnknown(t *testing.T) {
-	v := three()
+// While the master is unknown, clients get CLUSTERDOWN instead of the old master's address.
+func TestUnknownMasterIsClusterDown(t *testing.T) {
+	v := threeNodes()
 	v.Master = ""
 	top := Renew(nil, v)
 	for _, reply := range []resp.Value{top.plain.slots, top.tls.shards, top.plain.nodes} {
@@ -94,21 +94,20 @@ func TestNoReplyNamesAMasterThatIsUnknown(t *testing.T) {
 	}
 }
 
-// fixed is a topology that does not change.
+// fixed is a Source with a constant topology.
 type fixed struct{ top *Topology }
 
 func (f fixed) Topology() *Topology { return f.top }
 func (f fixed) ID() string          { return f.top.view.Self }
 
-// cluster-preferred-endpoint-type decides what clients connect to. Whatever else is known stands behind
-// the id of the node.
+// cluster-preferred-endpoint-type selects the endpoint. Other known addresses follow the node ID.
 func TestEndpoints(t *testing.T) {
 	for endpoint, want := range map[string][2]string{
 		config.EndpointIP:       {"10.0.0.1:7000", "$8 10.0.0.1 :7000 $40 " + a + " *2 $8 hostname $2 n1"},
 		config.EndpointHostname: {"n1:7000", "$2 n1 :7000 $40 " + a + " *2 $2 ip $8 10.0.0.1"},
 		config.EndpointUnknown:  {":7000", "$-1 :7000 $40 " + a + " *4 $2 ip $8 10.0.0.1 $8 hostname $2 n1"},
 	} {
-		v := three()
+		v := threeNodes()
 		v.Endpoint, v.Nodes[0].Hostname = endpoint, "n1"
 		top := Renew(nil, v)
 		if got := top.MasterAddr(false); got != want[0] {
@@ -120,11 +119,11 @@ func TestEndpoints(t *testing.T) {
 	}
 }
 
-// A connection to another node is as old as the time since that answers.
+// A link's create-time is the time since which the peer has been reachable.
 func TestLinksKeepTheirAge(t *testing.T) {
-	v := three()
+	v := threeNodes()
 	first := Renew(nil, v)
-	v = three()
+	v = threeNodes()
 	v.At += 10 * maxAge
 	v.Nodes[2].Down = false
 	second := Renew(first, v)

@@ -8,29 +8,29 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Source provides the present topology. It is safe for concurrent use.
+// Source provides the current topology. It must be safe for concurrent use.
 type Source interface {
-	// Topology is the present one. If this node is the master, that was confirmed after the call
-	// began. While a master is elected or announced, the call waits for that, for a bounded time.
+	// Topology returns the current topology. If it names this node as master, leadership was
+	// confirmed during the call. It blocks for a bounded time during an election or a handover.
 	Topology() *Topology
-	// ID is that of this node, 40 hex digits.
+	// ID returns this node's ID: 40 hex digits.
 	ID() string
 }
 
-// Commands are the subcommands of CLUSTER about nodes.
+// Commands returns the CLUSTER subcommands that describe nodes.
 func Commands(src Source) []*command.Spec {
 	const nodes = "O(N) where N is the total number of Cluster nodes"
-	const lines = "Describes the replicas of a master in a line each."
+	const lines = "Lists the replicas of a master, one per line."
 	a, random := api{src}, []string{"nondeterministic_output"}
 	list := []*command.Spec{
 		{
 			Name: "count-failure-reports", Arity: 3, Flags: command.FlagAdmin, Since: "3.0.0", Tips: random,
 			Complexity: "O(N) where N is the number of failure reports",
-			Summary:    "Counts the masters that call a node failed.", Syntax: "node-id", Do: command.Locally(a.failureReports),
+			Summary:    "Returns the number of masters that report a node as failed.", Syntax: "node-id", Do: command.Locally(a.failureReports),
 		},
 		{
 			Name: "info", Arity: 2, Since: "3.0.0", Tips: random, Complexity: "O(1)",
-			Summary: "Says whether the cluster serves, and how large it is.", Do: command.Locally(a.info),
+			Summary: "Returns the state and size of the cluster.", Do: command.Locally(a.info),
 		},
 		{
 			Name: "links", Arity: 2, Since: "7.0.0", Tips: random, Complexity: nodes,
@@ -38,11 +38,11 @@ func Commands(src Source) []*command.Spec {
 		},
 		{
 			Name: "myid", Arity: 2, Since: "3.0.0", Complexity: "O(1)",
-			Summary: "Returns the id of this node.", Do: command.Locally(a.myID),
+			Summary: "Returns the ID of this node.", Do: command.Locally(a.myID),
 		},
 		{
 			Name: "nodes", Arity: 2, Since: "3.0.0", Tips: random, Complexity: nodes,
-			Summary: "Describes the nodes in a line each.", Do: command.Locally(a.nodes),
+			Summary: "Lists the cluster's nodes, one per line.", Do: command.Locally(a.nodes),
 		},
 		{
 			Name: "replicas", Arity: 3, Flags: command.FlagAdmin, Since: "5.0.0", Tips: random, Complexity: "O(1)",
@@ -60,7 +60,7 @@ func Commands(src Source) []*command.Spec {
 		{
 			Name: "slots", Arity: 2, Since: "3.0.0", Tips: random, Complexity: nodes,
 			Deprecated: "7.0.0", ReplacedBy: "`CLUSTER SHARDS`",
-			Summary: "Lists the nodes that have the slots: every node has all.", Do: command.Locally(a.slots),
+			Summary: "Returns the slot-to-node mapping. Every node holds all slots.", Do: command.Locally(a.slots),
 		},
 	}
 	for _, s := range list {
@@ -69,30 +69,29 @@ func Commands(src Source) []*command.Spec {
 	return list
 }
 
-// api answers from the source's topology.
 type api struct{ src Source }
 
-// secure reports whether the client uses TLS.
-func secure(c command.Conn) bool {
+// usesTLS reports whether the client is connected over TLS.
+func usesTLS(c command.Conn) bool {
 	s, ok := c.(interface{ Secure() bool })
 	return ok && s.Secure()
 }
 
 func (a api) slots(c command.Conn, _ [][]byte) resp.Value {
-	return a.src.Topology().of(secure(c)).slots
+	return a.src.Topology().of(usesTLS(c)).slots
 }
 
 func (a api) shards(c command.Conn, _ [][]byte) resp.Value {
-	return a.src.Topology().of(secure(c)).shards
+	return a.src.Topology().of(usesTLS(c)).shards
 }
 
 func (a api) nodes(c command.Conn, _ [][]byte) resp.Value {
-	return a.src.Topology().of(secure(c)).nodes
+	return a.src.Topology().of(usesTLS(c)).nodes
 }
 
 func (a api) myID(command.Conn, [][]byte) resp.Value { return resp.BulkString(a.src.ID()) }
 
-// info has the lines of Redis. There is no bus between the nodes, so there are no messages on it.
+// info implements CLUSTER INFO. There is no cluster bus, so its message counters are always 0.
 func (a api) info(command.Conn, [][]byte) resp.Value {
 	v := &a.src.Topology().view
 	state, served := "ok", command.Slots
@@ -122,7 +121,7 @@ func (a api) info(command.Conn, [][]byte) resp.Value {
 	return resp.Verbatim(b.String())
 }
 
-// links has two entries for each node that answers, as in Redis: one for each direction.
+// links implements CLUSTER LINKS. As in Redis, each reachable peer has one entry per direction.
 func (a api) links(command.Conn, [][]byte) resp.Value {
 	v := &a.src.Topology().view
 	var list []resp.Value
@@ -145,7 +144,6 @@ func (a api) links(command.Conn, [][]byte) resp.Value {
 	return resp.Array(list...)
 }
 
-// replicas are the lines about the replicas of a master.
 func (a api) replicas(c command.Conn, args [][]byte) resp.Value {
 	v := &a.src.Topology().view
 	switch m := v.node(string(args[2])); {
@@ -157,13 +155,14 @@ func (a api) replicas(c command.Conn, args [][]byte) resp.Value {
 		return resp.Err(resp.ErrNodeIsNoMaster)
 	}
 	var list []resp.Value
-	for _, line := range v.lines(secure(c), func(n *Node) bool { return n.ID != v.Master }) {
+	for _, line := range v.lines(usesTLS(c), func(n *Node) bool { return n.ID != v.Master }) {
 		list = append(list, resp.BulkString(strings.TrimSuffix(line, "\n")))
 	}
 	return resp.Array(list...)
 }
 
-// failureReports counts the masters, other than this node, that call a node failed. There is one.
+// failureReports implements CLUSTER COUNT-FAILURE-REPORTS. With a single master, the count is 0 or
+// 1.
 func (a api) failureReports(_ command.Conn, args [][]byte) resp.Value {
 	v := &a.src.Topology().view
 	n := v.node(string(args[2]))

@@ -9,25 +9,26 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Topology is a View with the replies that show it. All clients ask for these at the same time when
-// the master changes, so they are made once. It never changes.
+// Topology is an immutable View with precomputed replies. They are cached because all clients
+// request them at the same time after a failover.
 type Topology struct {
 	view  View
 	plain replies
-	tls   replies // for clients that use TLS
+	tls   replies // for TLS clients
 }
 
-// replies are those of one kind of clients. They are errors while no master may be named.
+// replies holds the replies for plaintext or for TLS clients. All are errors if the master is
+// unknown.
 type replies struct {
-	master               string // its address, "" if none may be named
+	master               string // the master's address, or "" if unknown
 	slots, shards, nodes resp.Value
 }
 
-// maxAge is how long the live figures of a Topology are shown, ms.
+// maxAge is how long a Topology's statistics may be reused, in milliseconds.
 const maxAge = 1000
 
-// Renew is last if that still shows v, and a new Topology otherwise, which owns v.Nodes. last may be
-// nil.
+// Renew returns last if it still matches v. Otherwise it returns a new Topology, which takes
+// ownership of v.Nodes. last may be nil.
 func Renew(last *Topology, v View) *Topology {
 	if last != nil && last.view.same(&v) && v.At-last.view.At < maxAge && v.At >= last.view.At {
 		return last
@@ -45,7 +46,7 @@ func Renew(last *Topology, v View) *Topology {
 	return &Topology{view: v, plain: v.replies(false), tls: v.replies(true)}
 }
 
-// MasterAddr is where the master serves clients, host:port, "" if none may be named.
+// MasterAddr returns the master's client address as host:port, or "" if the master is unknown.
 func (t *Topology) MasterAddr(tls bool) string { return t.of(tls).master }
 
 func (t *Topology) of(tls bool) *replies {
@@ -69,19 +70,19 @@ func (v *View) replies(tls bool) replies {
 	}
 }
 
-// slots is the reply of CLUSTER SLOTS: one range, its master, and the replicas that answer.
+// slots returns the CLUSTER SLOTS reply: one range, its master, and the reachable replicas.
 func (v *View) slots(tls bool) resp.Value {
 	row := []resp.Value{resp.Zero, resp.Int(command.Slots - 1)}
 	for _, n := range v.masterFirst() {
 		if n.ID == v.Master || !n.Down {
-			row = append(row, v.contact(n, tls))
+			row = append(row, v.slotsEntry(n, tls))
 		}
 	}
 	return resp.Array(resp.Array(row...))
 }
 
-// contact is a node in CLUSTER SLOTS. Behind its id stands what else is known of its host.
-func (v *View) contact(n *Node, tls bool) resp.Value {
+// slotsEntry returns a node's entry in CLUSTER SLOTS. Alternative addresses follow the node ID.
+func (v *View) slotsEntry(n *Node, tls bool) resp.Value {
 	host := resp.BulkString(v.endpoint(n))
 	var more []resp.Value
 	if v.Endpoint != config.EndpointIP {
@@ -96,11 +97,11 @@ func (v *View) contact(n *Node, tls bool) resp.Value {
 	return resp.Array(host, resp.Int(int64(n.port(tls))), resp.BulkString(n.ID), resp.Map(more...))
 }
 
-// shards is the reply of CLUSTER SHARDS, which shows the ports of both kinds.
+// shards returns the CLUSTER SHARDS reply, which lists both plaintext and TLS ports.
 func (v *View) shards() resp.Value {
 	var nodes []resp.Value
 	for _, n := range v.masterFirst() {
-		nodes = append(nodes, v.member(n))
+		nodes = append(nodes, v.shardsEntry(n))
 	}
 	return resp.Array(resp.Map(
 		resp.BulkString("slots"), resp.Array(resp.Zero, resp.Int(command.Slots-1)),
@@ -108,8 +109,8 @@ func (v *View) shards() resp.Value {
 	))
 }
 
-// member is a node in CLUSTER SHARDS.
-func (v *View) member(n *Node) resp.Value {
+// shardsEntry returns a node's entry in CLUSTER SHARDS.
+func (v *View) shardsEntry(n *Node) resp.Value {
 	fields := []resp.Value{resp.BulkString("id"), resp.BulkString(n.ID)}
 	add := func(name string, value resp.Value) { fields = append(fields, resp.BulkString(name), value) }
 	if n.Port != 0 {
@@ -139,7 +140,7 @@ func (v *View) member(n *Node) resp.Value {
 	return resp.Map(fields...)
 }
 
-// lines are those of CLUSTER NODES about some of the nodes.
+// lines returns the CLUSTER NODES lines of the nodes that which selects.
 func (v *View) lines(tls bool, which func(n *Node) bool) (list []string) {
 	epoch := strconv.FormatUint(v.Epoch, 10)
 	for i := range v.Nodes {

@@ -1,6 +1,6 @@
-// Package clusterapi shows the nodes as a Redis Cluster with one shard, which owns all slots
-// (redis.io/docs/reference/cluster-spec). It has the subcommands of CLUSTER about nodes. It only
-// renders a View, and knows neither Raft nor sockets nor clocks.
+// Package clusterapi presents the nodes as a Redis Cluster with one shard that owns all slots
+// (redis.io/docs/reference/cluster-spec). It implements the CLUSTER subcommands that describe nodes
+// by rendering a View, and does not depend on Raft, sockets or clocks.
 package clusterapi
 
 import (
@@ -10,37 +10,37 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// View is the cluster as one node sees it at an instant.
+// View is one node's view of the cluster at a point in time.
 type View struct {
-	Self   string // id of the node that shows it
-	Master string // id of the master, "" if none may be named
-	Epoch  uint64 // the term in which it is the master
+	Self   string // ID of the local node
+	Master string // ID of the master, or "" if unknown
+	Epoch  uint64 // the master's Raft term
 	Nodes  []Node // in a stable order
-	// Endpoint says what clients are given to connect to: config.EndpointIP, EndpointHostname or
+	// Endpoint selects the address type given to clients: config.EndpointIP, EndpointHostname or
 	// EndpointUnknown.
 	Endpoint string
-	At       int64 // the instant, ms since 1970
+	At       int64 // when the view was taken, in Unix milliseconds
 }
 
-// Node is one node as clients reach it.
+// Node describes how clients reach one node.
 type Node struct {
 	ID            string // 40 hex digits
-	Host          string // an address or a name, an IPv6 address without brackets
-	Hostname      string // a name beside Host, "" for none
-	Port, TLSPort int    // without TLS and with it; one of them may be 0
-	BusPort       int    // where the other nodes reach it
-	Down          bool   // it does not answer
+	Host          string // IP address or host name; IPv6 without brackets
+	Hostname      string // optional host name in addition to Host
+	Port, TLSPort int    // one of them may be 0
+	BusPort       int    // the Raft port
+	Down          bool   // the node is unreachable
 	Live
 }
 
-// Live are figures that change all the time. Replies show them as they were at most a second ago.
+// Live holds statistics that change constantly. Replies may show values up to a second old.
 type Live struct {
-	Seen   int64  // when the node answered last, ms since 1970; 0 for the node itself
-	Offset uint64 // the log index that its state has reached
-	since  int64  // when this node noticed that it answers, ms since 1970
+	Seen   int64  // last response in Unix milliseconds; 0 for the local node
+	Offset uint64 // applied log index
+	since  int64  // reachable since, in Unix milliseconds
 }
 
-// node is the one with an id, or nil.
+// node returns the node with the given ID, or nil.
 func (v *View) node(id string) *Node {
 	i := slices.IndexFunc(v.Nodes, func(n Node) bool { return n.ID == id })
 	if i < 0 || id == "" {
@@ -49,10 +49,10 @@ func (v *View) node(id string) *Node {
 	return &v.Nodes[i]
 }
 
-// master is the master, nil if none may be named.
+// master returns the master, or nil if it is unknown.
 func (v *View) master() *Node { return v.node(v.Master) }
 
-// masterFirst are the nodes in the order of replies: the master, then its replicas.
+// masterFirst returns the master followed by its replicas.
 func (v *View) masterFirst() []*Node {
 	list := make([]*Node, 0, len(v.Nodes))
 	for i := range v.Nodes {
@@ -65,7 +65,7 @@ func (v *View) masterFirst() []*Node {
 	return list
 }
 
-// same reports whether two views differ in nothing but the time and live figures.
+// same reports whether two views are equal, ignoring At and Live.
 func (v *View) same(o *View) bool {
 	return v.Self == o.Self && v.Master == o.Master && v.Epoch == o.Epoch && v.Endpoint == o.Endpoint &&
 		slices.EqualFunc(v.Nodes, o.Nodes, func(a, b Node) bool {
@@ -74,8 +74,8 @@ func (v *View) same(o *View) bool {
 		})
 }
 
-// port is the port for clients with TLS, or for the others. A node that has only one kind of port
-// shows that.
+// port returns the TLS or plaintext port, falling back to the other if the requested one is
+// disabled.
 func (n *Node) port(tls bool) int {
 	if tls && n.TLSPort != 0 || n.Port == 0 {
 		return n.TLSPort
@@ -83,8 +83,8 @@ func (n *Node) port(tls bool) int {
 	return n.Port
 }
 
-// endpoint is the host that clients connect to, as Redis writes it into lines: "?" for a name that is
-// missing, and nothing if it is unknown.
+// endpoint returns the host that clients should connect to. As in Redis, it is "?" for a missing
+// host name and "" for the unknown-endpoint type.
 func (v *View) endpoint(n *Node) string {
 	switch v.Endpoint {
 	case config.EndpointHostname:
@@ -98,5 +98,5 @@ func (v *View) endpoint(n *Node) string {
 	return n.Host
 }
 
-// address is host:port, an IPv6 address without brackets.
+// address returns host:port. As in Redis, an IPv6 address has no brackets.
 func address(host string, port int) string { return host + ":" + strconv.Itoa(port) }

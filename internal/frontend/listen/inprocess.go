@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// InProcess is a listener for the program that embeds a node: its connections are made by
-// Dial, without any network. It is safe for concurrent use.
+// InProcess is a listener for an application that embeds a node. Connections come from Dial instead
+// of the network. It is safe for concurrent use.
 type InProcess struct {
 	conns  chan net.Conn
 	closed chan struct{}
@@ -33,25 +33,25 @@ func (l *InProcess) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends Accept and Dial.
+// Close unblocks pending Accept and Dial calls.
 func (l *InProcess) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return nil
 }
 
-// Addr is a name for the log.
+// Addr returns a placeholder address for logging.
 func (*InProcess) Addr() net.Addr { return &net.UnixAddr{Net: "unix"} }
 
-// Pass has a connection accepted that was made elsewhere. After Close it is closed.
+// Pass hands an existing connection to Accept, or closes it if the listener is closed.
 func (l *InProcess) Pass(conn net.Conn) {
 	select {
 	case l.conns <- conn:
 	case <-l.closed:
-		_ = conn.Close() // nobody wants it any more
+		_ = conn.Close()
 	}
 }
 
-// Dial returns a connection once it is accepted.
+// Dial blocks until Accept has received the server end, and returns the client end.
 func (l *InProcess) Dial(ctx context.Context) (net.Conn, error) {
 	ours, theirs, err := socketPair()
 	if err != nil {
@@ -65,31 +65,31 @@ func (l *InProcess) Dial(ctx context.Context) (net.Conn, error) {
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
-	_, _ = ours.Close(), theirs.Close() // they were never used
+	_, _ = ours.Close(), theirs.Close()
 	return nil, err
 }
 
-// socketPair returns the two ends of a connection. It goes through the kernel, so that the
-// server treats it like every other client's.
+// socketPair returns a connected pair of sockets. Unlike net.Pipe they have file descriptors, so
+// the server can treat them like any other client connection.
 func socketPair() (a, b net.Conn, err error) {
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil, os.NewSyscallError("socketpair", err)
 	}
 	if a, err = connOf(pair[0]); err != nil {
-		_ = syscall.Close(pair[1]) // it was never used
+		_ = syscall.Close(pair[1])
 		return nil, nil, err
 	}
 	if b, err = connOf(pair[1]); err != nil {
-		_ = a.Close() // likewise
+		_ = a.Close()
 		return nil, nil, err
 	}
 	return a, b, nil
 }
 
-// connOf makes a connection of a descriptor, which it takes over.
+// connOf wraps fd in a net.Conn and takes ownership of it.
 func connOf(fd int) (net.Conn, error) {
-	file := os.NewFile(uintptr(fd), "socketpair") // the kernel's descriptors are not negative
+	file := os.NewFile(uintptr(fd), "socketpair")
 	defer file.Close()
 	return net.FileConn(file)
 }

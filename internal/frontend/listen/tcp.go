@@ -1,6 +1,5 @@
-// Package listen opens the listeners on which clients reach a node: TCP ports on several
-// addresses, a unix socket, and connections from within the process. It does not know what is
-// served on them.
+// Package listen opens the client-facing listeners of a node: TCP ports on several addresses, a
+// Unix socket, and in-process connections. It is independent of the protocol served on them.
 package listen
 
 import (
@@ -12,9 +11,9 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// Port listens on a port of every address, or on none if it fails. Optional addresses may be
-// missing on this machine, but not all of them. If port is 0 the kernel chooses one on the
-// first address.
+// Port listens on port at every address. On error it leaves no listener open. Optional addresses
+// that this host lacks are skipped, but at least one address must be available. If port is 0, the
+// kernel chooses one on the first address.
 func Port(ctx context.Context, addrs []config.BindAddress, port int) ([]net.Listener, error) {
 	var open []net.Listener
 	var missing error
@@ -25,7 +24,7 @@ func Port(ctx context.Context, addrs []config.BindAddress, port int) ([]net.List
 		case err == nil:
 			open = append(open, l)
 			port = PortOf(open)
-		case a.Optional && absent(err):
+		case a.Optional && isUnavailable(err):
 			missing = err
 		default:
 			Close(open)
@@ -38,8 +37,8 @@ func Port(ctx context.Context, addrs []config.BindAddress, port int) ([]net.List
 	return open, nil
 }
 
-// CheckPort returns the error that Port would return if the port were not in use. It binds the port
-// itself only if that needs a privilege.
+// CheckPort returns the error that Port would return, ignoring "address in use". It binds the
+// actual port only if that port is privileged.
 func CheckPort(ctx context.Context, addrs []config.BindAddress, port int) error {
 	const firstUnprivileged = 1024
 	open, err := AnyPort(ctx, addrs)
@@ -67,12 +66,12 @@ func AnyPort(ctx context.Context, addrs []config.BindAddress) (open []net.Listen
 	return open, err
 }
 
-// absent reports whether this machine lacks the address.
-func absent(err error) bool {
+// isUnavailable reports whether err means that this host lacks the address or its family.
+func isUnavailable(err error) bool {
 	return errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EPROTONOSUPPORT)
 }
 
-// PortOf is the port of the first listener, 0 if it has none.
+// PortOf returns the TCP port of the first listener, or 0 if there is none.
 func PortOf(list []net.Listener) int {
 	if len(list) > 0 {
 		if addr, ok := list[0].Addr().(*net.TCPAddr); ok {
@@ -82,9 +81,9 @@ func PortOf(list []net.Listener) int {
 	return 0
 }
 
-// Close closes listeners. An error would change nothing: no client is accepted any more.
+// Close closes all listeners and ignores errors, since a listener stops accepting either way.
 func Close(list []net.Listener) {
 	for _, l := range list {
-		_ = l.Close() // see above
+		_ = l.Close()
 	}
 }

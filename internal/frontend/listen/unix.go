@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	lockBound = 2 * time.Second // for another node that opens a socket in the same directory
-	lockPause = 10 * time.Millisecond
-	dialBound = time.Second // to find out whether another process listens
+	lockTimeout = 2 * time.Second // wait for another node that is binding in the same directory
+	lockPause   = 10 * time.Millisecond
+	dialTimeout = time.Second // probe for a process listening on an existing socket
 )
 
-// Unix listens on a unix socket with the given permissions, 0 for those that the umask
-// leaves. The socket never has more permissions than that. It replaces a socket on which
-// nobody listens any more, and nothing else. The directory is locked meanwhile, so that two
-// nodes cannot take the socket from each other.
+// Unix listens on a Unix socket with permissions perm, or the umask default if perm is 0. The
+// socket is never more permissive than perm. An existing file is replaced only if it is a stale
+// socket. The directory is locked during the call so that two nodes cannot remove each other's
+// socket.
 func Unix(path string, perm fs.FileMode) (net.Listener, error) {
 	unlock, err := lockDir(filepath.Dir(path))
 	if err != nil {
@@ -41,21 +41,21 @@ func Unix(path string, perm fs.FileMode) (net.Listener, error) {
 		return nil, err
 	}
 	if perm != 0 {
-		err = os.Chmod(path, perm) // what the umask took away
+		err = os.Chmod(path, perm) // restore bits cleared by the umask
 	}
-	made, statErr := os.Lstat(path)
+	created, statErr := os.Lstat(path)
 	if err = errors.Join(err, statErr); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	l.(*net.UnixListener).SetUnlinkOnClose(false) // it is the type for this network
-	return &unixListener{Listener: l, path: path, made: made}, nil
+	l.(*net.UnixListener).SetUnlinkOnClose(false)
+	return &unixListener{Listener: l, path: path, created: created}, nil
 }
 
-// CheckUnix returns the error that Unix would return if no other process listened on the socket and
-// the directory dataDir existed. It changes nothing.
+// CheckUnix returns the error that Unix would return, assuming that the socket is not in use and
+// that dataDir exists. It has no side effects.
 func CheckUnix(path, dataDir string) error {
 	if len(path) >= len(syscall.RawSockaddrUnix{}.Path) {
-		return fmt.Errorf("%s is too long for a socket", path)
+		return fmt.Errorf("socket path %s is too long", path)
 	}
 	if exists, err := isSocket(path); exists || err != nil {
 		return err
@@ -75,12 +75,12 @@ func isSocket(path string) (bool, error) {
 	case err != nil:
 		return false, err
 	case info.Mode().Type() != fs.ModeSocket:
-		return false, fmt.Errorf("%s is there and is no socket", path)
+		return false, fmt.Errorf("%s exists and is not a socket", path)
 	}
 	return true, nil
 }
 
-// restrict sets the permissions of a socket before it has a name.
+// restrict sets the permissions of a socket before it is bound.
 func restrict(c syscall.RawConn, perm fs.FileMode) error {
 	if perm == 0 {
 		return nil
@@ -90,18 +90,18 @@ func restrict(c syscall.RawConn, perm fs.FileMode) error {
 	return errors.Join(failed, err)
 }
 
-// lockDir locks a directory until unlock is called or the process ends.
+// lockDir locks a directory until unlock is called or the process exits.
 func lockDir(dir string) (unlock func(), err error) {
-	file, err := os.Open(dir) //nolint:gosec // the operator's own path
+	file, err := os.Open(dir) //nolint:gosec // the path comes from the configuration
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lockBound)
+	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
 	defer cancel()
 	for {
 		err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		if err == nil {
-			return func() { _ = file.Close() }, nil // closing unlocks it
+			return func() { _ = file.Close() }, nil // closing releases the lock
 		}
 		if !errors.Is(err, syscall.EWOULDBLOCK) && !errors.Is(err, syscall.EINTR) || ctx.Err() != nil {
 			return nil, errors.Join(fmt.Errorf("lock %s: %w", dir, err), file.Close())
@@ -110,36 +110,35 @@ func lockDir(dir string) (unlock func(), err error) {
 	}
 }
 
-// removeStale removes a socket that a process left behind when it ended.
+// removeStale removes a socket left behind by a process that has exited.
 func removeStale(path string) error {
 	if exists, err := isSocket(path); !exists {
 		return err
 	}
-	d := net.Dialer{Timeout: dialBound}
+	d := net.Dialer{Timeout: dialTimeout}
 	conn, err := d.DialContext(context.Background(), "unix", path)
 	switch {
 	case err == nil:
-		return errors.Join(fmt.Errorf("another process listens on %s", path), conn.Close())
+		return errors.Join(fmt.Errorf("another process is listening on %s", path), conn.Close())
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return os.Remove(path)
 	}
-	return fmt.Errorf("find out whether another process listens: %w", err)
+	return fmt.Errorf("check whether the socket is in use: %w", err)
 }
 
-// unixListener removes its file when it is closed, unless another one has replaced it.
+// unixListener removes its socket file on Close, unless the file has been replaced.
 type unixListener struct {
 	net.Listener
-	path string
-	made fs.FileInfo
-	once sync.Once
+	path    string
+	created fs.FileInfo
+	once    sync.Once
 }
 
-// Close removes the file before it closes the socket: another node would take a file on
-// which nobody listens for stale.
+// Close removes the file first; otherwise another node could mistake it for a stale socket.
 func (l *unixListener) Close() error {
 	l.once.Do(func() {
-		if now, err := os.Lstat(l.path); err == nil && os.SameFile(now, l.made) {
-			_ = os.Remove(l.path) // if it stays, the next node replaces it
+		if now, err := os.Lstat(l.path); err == nil && os.SameFile(now, l.created) {
+			_ = os.Remove(l.path) // on failure, the next node replaces it
 		}
 	})
 	return l.Listener.Close()

@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// stale leaves a socket behind on which nobody listens.
-func stale(t *testing.T, path string) {
+// makeStaleSocket creates a socket file that has no listener.
+func makeStaleSocket(t *testing.T, path string) {
 	t.Helper()
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
@@ -25,18 +25,17 @@ func stale(t *testing.T, path string) {
 	}
 }
 
-// A socket left behind is replaced. One on which somebody listens, a file, and a link
-// are left as they are.
+// A stale socket is replaced. A socket in use, a regular file and a symlink are left untouched.
 func TestOnlyStaleSocketsAreReplaced(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "s")
-	stale(t, path)
+	makeStaleSocket(t, path)
 	l, err := Unix(path, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if _, err := Unix(path, 0); err == nil || !strings.Contains(err.Error(), "another process listens") {
+	if _, err := Unix(path, 0); err == nil || !strings.Contains(err.Error(), "another process is listening") {
 		t.Errorf("got %v for a socket in use", err)
 	}
 	if _, err := os.Stat(path); err != nil {
@@ -47,7 +46,7 @@ func TestOnlyStaleSocketsAreReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, other := range []string{file, link, dir} {
-		if _, err := Unix(other, 0); err == nil || !strings.Contains(err.Error(), "is no socket") {
+		if _, err := Unix(other, 0); err == nil || !strings.Contains(err.Error(), "is not a socket") {
 			t.Errorf("got %v for %s", err, other)
 		}
 		if _, err := os.Lstat(other); err != nil {
@@ -55,14 +54,14 @@ func TestOnlyStaleSocketsAreReplaced(t *testing.T) {
 		}
 	}
 	if _, err := Unix(filepath.Join(dir, "none", "s"), 0); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("got %v in a directory that is not there", err)
+		t.Errorf("got %v for a missing directory", err)
 	}
 }
 
-// Of many that want one path at the same time one gets it, and keeps it.
-func TestOneOfManyGetsTheSocket(t *testing.T) {
+// When several listeners race for one path, exactly one wins and stays reachable.
+func TestOneListenerWinsARace(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
-	stale(t, path)
+	makeStaleSocket(t, path)
 	const rivals = 8
 	got := make(chan net.Listener, rivals)
 	var wg sync.WaitGroup
@@ -76,12 +75,12 @@ func TestOneOfManyGetsTheSocket(t *testing.T) {
 	wg.Wait()
 	close(got)
 	if len(got) != 1 {
-		t.Errorf("%d have it", len(got))
+		t.Errorf("%d listeners opened the socket, want 1", len(got))
 	}
 	for l := range got {
 		conn, err := new(net.Dialer).DialContext(t.Context(), "unix", path)
 		if err != nil {
-			t.Errorf("nobody is reached: %v", err)
+			t.Errorf("dial the winner: %v", err)
 		} else {
 			_ = conn.Close()
 		}
@@ -89,8 +88,8 @@ func TestOneOfManyGetsTheSocket(t *testing.T) {
 	}
 }
 
-// A closed listener removes its own file only.
-func TestAnotherSocketAtThePathStays(t *testing.T) {
+// A closed listener removes only its own socket file.
+func TestCloseKeepsAReplacedSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := Unix(path, 0)
 	if err != nil {
@@ -110,8 +109,8 @@ func TestAnotherSocketAtThePathStays(t *testing.T) {
 	}
 }
 
-// A directory that somebody keeps locked is waited for, but not for ever.
-func TestLockedDirectoryIsGivenUp(t *testing.T) {
+// Waiting for the directory lock times out.
+func TestDirectoryLockTimesOut(t *testing.T) {
 	dir := t.TempDir()
 	unlock, err := lockDir(dir)
 	if err != nil {
@@ -128,9 +127,8 @@ func TestLockedDirectoryIsGivenUp(t *testing.T) {
 	_ = l.Close()
 }
 
-// Before it has a name a socket has no more permissions than it will have: whatever the
-// umask, nobody else can connect in between.
-func TestPermissionsAreThereFromTheStart(t *testing.T) {
+// Permissions are set before bind, so no other user can connect in between, whatever the umask.
+func TestPermissionsAreSetBeforeBind(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error { return restrict(c, 0o600) }}
 	l, err := lc.Listen(t.Context(), "unix", path)

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
-// Wire is a socket below TLS. TLS cannot continue a write that was cut short, so a server that does
-// not want to wait for a slow client could not write at all. A Wire takes every write at once, and
-// keeps what the kernel does not take until Flush. It is safe for concurrent use.
+// Wire is the socket underneath a TLS connection. crypto/tls cannot resume a partial write, which
+// rules out ordinary non-blocking writes. A Wire therefore accepts every write in full and buffers
+// whatever the kernel does not accept until Flush. It is safe for concurrent use.
 type Wire struct {
 	net.Conn
 	socket *rawio.Socket
@@ -23,25 +23,25 @@ type Wire struct {
 
 	mu struct {
 		sync.Mutex
-		left     []byte // written, and not taken by the kernel yet
-		flushing bool   // Flush writes what was left before
+		buffered []byte // not yet accepted by the kernel
+		flushing bool   // Flush is writing earlier buffered data
 	}
 }
 
-// maxLeft is what a Wire keeps at most. Writers stop while it keeps something; only answers of TLS
-// itself come on top.
-const maxLeft = 64 << 10
+// maxBuffered limits the buffer of a Wire. Writers pause while it is non-empty, so only TLS
+// protocol messages add to it.
+const maxBuffered = 64 << 10
 
 var (
-	errOverrun       = errors.New("the client does not read what it asks for")
+	errOverrun       = errors.New("TLS write buffer is full: the client is not reading")
 	errLongHandshake = fmt.Errorf("client handshake exceeds %d bytes", maxHandshakeBytes)
 )
 
-// newWire returns a Wire whose writes wait until hold is called.
+// newWire returns a Wire whose writes block until setEstablished is called.
 func newWire(conn net.Conn) (*Wire, error) {
 	sc, ok := conn.(syscall.Conn)
 	if !ok {
-		return nil, errors.New("no socket of the system")
+		return nil, errors.New("connection has no file descriptor")
 	}
 	socket, err := rawio.NewSocket(sc)
 	if err != nil {
@@ -50,13 +50,13 @@ func newWire(conn net.Conn) (*Wire, error) {
 	return &Wire{Conn: conn, socket: socket}, nil
 }
 
-// hold marks the end of the handshake: writes no longer block, and reads are no longer limited.
-func (w *Wire) hold() { w.established.Store(true) }
+// setEstablished marks the end of the handshake: writes stop blocking and reads become unlimited.
+func (w *Wire) setEstablished() { w.established.Store(true) }
 
-// NetConn is the socket.
+// NetConn returns the underlying connection.
 func (w *Wire) NetConn() net.Conn { return w.Conn }
 
-// Read waits for bytes of the client.
+// Read reads from the client. Before the handshake completes, it enforces maxHandshakeBytes.
 func (w *Wire) Read(p []byte) (int, error) {
 	if w.established.Load() {
 		return w.socket.Read(p)
@@ -70,7 +70,7 @@ func (w *Wire) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write takes all of p.
+// Write writes or buffers all of p.
 func (w *Wire) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -78,42 +78,42 @@ func (w *Wire) Write(p []byte) (int, error) {
 		return w.socket.Write(p)
 	}
 	n := 0
-	if !w.mu.flushing && len(w.mu.left) == 0 {
+	if !w.mu.flushing && len(w.mu.buffered) == 0 {
 		var err error
 		if n, err = w.socket.TryWrite(p); err != nil || n == len(p) {
 			return n, err
 		}
 	}
-	if len(w.mu.left)+len(p)-n > maxLeft {
+	if len(w.mu.buffered)+len(p)-n > maxBuffered {
 		return n, errOverrun
 	}
-	w.mu.left = append(w.mu.left, p[n:]...)
+	w.mu.buffered = append(w.mu.buffered, p[n:]...)
 	return len(p), nil
 }
 
-// Held reports whether something waits for Flush.
+// Held reports whether buffered data is waiting for Flush.
 func (w *Wire) Held() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.mu.flushing || len(w.mu.left) > 0
+	return w.mu.flushing || len(w.mu.buffered) > 0
 }
 
-// Flush waits until the kernel has taken everything. One goroutine at a time may call it. Close ends
-// it.
+// Flush blocks until all buffered data is written or the Wire is closed. It must not be called
+// concurrently.
 func (w *Wire) Flush() error {
 	for {
 		w.mu.Lock()
-		piece := w.mu.left
-		w.mu.left, w.mu.flushing = nil, len(piece) > 0
+		chunk := w.mu.buffered
+		w.mu.buffered, w.mu.flushing = nil, len(chunk) > 0
 		w.mu.Unlock()
-		if len(piece) == 0 {
+		if len(chunk) == 0 {
 			return nil
 		}
-		if _, err := w.socket.Write(piece); err != nil {
+		if _, err := w.socket.Write(chunk); err != nil {
 			return err
 		}
 	}
 }
 
-// CloseWrite does nothing: the socket has a method of its own.
+// CloseWrite does nothing; callers half-close the underlying connection directly.
 func (*Wire) CloseWrite() error { return nil }

@@ -1,7 +1,7 @@
-// Package notify brings what the log says to the subscribers of this node: the messages that
-// clients publish, and events about keys (redis.io/docs/manual/keyspace-notifications). The state
-// machine never waits for subscribers: a Feed takes what it reports, and delivers it on a goroutine
-// of its own. The package knows neither connections nor the log.
+// Package notify delivers published messages and keyspace notifications
+// (redis.io/docs/manual/keyspace-notifications) from the state machine to this node's subscribers.
+// A Feed queues events and delivers them on its own goroutine, so the state machine never blocks on
+// a subscriber. The package is independent of connections and of the Raft log.
 package notify
 
 import (
@@ -19,75 +19,74 @@ import (
 )
 
 const (
-	// maxWaiting is how much may wait for delivery, in bytes. Beyond it the subscribers have missed
-	// something.
-	maxWaiting = 128 << 20
-	// itemOverhead is about the memory of what waits, beside its texts.
+	// maxQueueBytes limits the delivery queue. On overflow, subscribers are disconnected.
+	maxQueueBytes = 128 << 20
+	// itemOverhead approximates the memory of a queued item, excluding its strings.
 	itemOverhead = 80
-	// keptCounts is of how many messages it is known who has got them.
+	// keptCounts is the number of recent messages whose receiver counts are retained.
 	keptCounts = 1 << 16
 )
 
-// Feed delivers messages and events to the subscribers of a hub, each once and in the order of the
-// log. It is safe for concurrent use.
+// Feed delivers messages and events to the subscribers of a hub, exactly once and in log order. It
+// is safe for concurrent use.
 type Feed struct {
 	hub      *pubsub.Hub
 	lost     func()
 	selected atomic.Pointer[selection]
 
-	waiting   atomic.Uint64 // how many items came, dropped ones included
-	delivered atomic.Uint64 // how many of them have gone
-	passed    wake.Signal   // rung when delivered grows
-	ready     chan struct{} // holds a token while there may be something to do
+	enqueued  atomic.Uint64 // items enqueued so far, including dropped ones
+	delivered atomic.Uint64 // items delivered or dropped so far
+	progress  wake.Signal   // broadcast when delivered increases
+	ready     chan struct{} // wakes Run
 
 	mu struct {
 		sync.Mutex
 		queue  []item
 		bytes  int64
-		gap    bool    // the subscribers have missed something before the queue
-		counts []count // in the order of their numbers
+		gap    bool    // items were dropped before the head of queue
+		counts []count // sorted by message number
 	}
 }
 
-// selection is a value of notify-keyspace-events.
+// selection is a parsed notify-keyspace-events value.
 type selection struct {
-	classes store.Class // of the events that are delivered
-	keyed   bool        // on the channel of their key
-	named   bool        // on the channel of their name
+	classes  store.Class // event classes to deliver
+	keyspace bool        // K: publish on the __keyspace channel
+	keyevent bool        // E: publish on the __keyevent channel
 }
 
-// item is a message or an event that waits.
+// item is a queued message or event.
 type item struct {
 	store.Event
-	as *selection
+	selection *selection
 }
 
-// count is how many subscribers have got a message.
+// count records how many subscribers received a message.
 type count struct {
 	number    uint64
 	receivers int
 }
 
-// New returns a feed for a hub. Run it. lost is called when subscribers have missed something,
-// which cannot be made up for: their connections must end, and they have no subscriptions any more.
+// New returns a Feed for hub; the caller must call Run. lost is called after items were dropped. By
+// then all subscriptions have been removed, and lost must close the subscribers' connections.
 func New(hub *pubsub.Hub, lost func()) *Feed {
 	f := &Feed{hub: hub, lost: lost, ready: make(chan struct{}, 1)}
 	f.selected.Store(&selection{})
 	return f
 }
 
-// letters are the classes of events in notify-keyspace-events. There are no events of the classes
-// t and d: Holdfast has no streams and no modules.
+// letters maps the characters of notify-keyspace-events to event classes. Classes t and d are
+// absent because Holdfast has no streams or modules.
 var letters = map[rune]store.Class{
 	'g': store.ClassGeneric, '$': store.ClassString, 'l': store.ClassList, 's': store.ClassSet, 'h': store.ClassHash,
 	'z': store.ClassSortedSet, 'x': store.ClassExpired, 'e': store.ClassEvicted, 'n': store.ClassNew, 'm': store.ClassMissed,
 	'A': store.ClassGeneric | store.ClassString | store.ClassList | store.ClassSet | store.ClassHash | store.ClassSortedSet | store.ClassExpired | store.ClassEvicted,
 }
 
-// Select says which events are delivered from now on, by a value of notify-keyspace-events.
+// Select sets the events to deliver from a notify-keyspace-events value.
 func (f *Feed) Select(events string) {
-	s := &selection{keyed: strings.ContainsRune(events, 'K'), named: strings.ContainsRune(events, 'E')}
-	if s.keyed || s.named {
+	s := &selection{keyspace: strings.ContainsRune(events, 'K'), keyevent: strings.ContainsRune(events, 'E')}
+	if s.keyspace || s.keyevent {
 		for _, letter := range events {
 			s.classes |= letters[letter]
 		}
@@ -98,7 +97,7 @@ func (f *Feed) Select(events string) {
 // Watching reports whether there are subscribers. It is one atomic load.
 func (f *Feed) Watching() bool { return f.hub.Active() }
 
-// Changed takes what one unit of the log has published and changed, or the events of a read.
+// Changed enqueues the messages and events produced by one log unit or by a read.
 func (f *Feed) Changed(_ int64, events []store.Event) {
 	s := f.selected.Load()
 	wanted := s.classes | store.ClassMessage | store.ClassShardMessage
@@ -110,18 +109,18 @@ func (f *Feed) Changed(_ int64, events []store.Event) {
 		if e := &events[i]; e.Class&wanted != 0 {
 			f.mu.queue = append(f.mu.queue, item{*e, s})
 			f.mu.bytes += int64(len(e.Name)+len(e.Key)) + itemOverhead
-			f.waiting.Add(1)
+			f.enqueued.Add(1)
 		}
 	}
-	if f.mu.bytes > maxWaiting {
+	if f.mu.bytes > maxQueueBytes {
 		f.skipLocked()
 	}
 	f.mu.Unlock()
 	wake.Notify(f.ready)
 }
 
-// Skip says that the subscribers miss something now, because a snapshot replaces the state. They
-// are closed.
+// Skip disconnects all subscribers. Call it when a snapshot replaces the state, because the events
+// that it covers are never delivered.
 func (f *Feed) Skip() {
 	f.mu.Lock()
 	f.skipLocked()
@@ -129,10 +128,10 @@ func (f *Feed) Skip() {
 	wake.Notify(f.ready)
 }
 
-// skipLocked drops what waits: the subscribers will not get what comes behind it.
+// skipLocked drops the queue and records a gap, after which current subscribers receive nothing.
 func (f *Feed) skipLocked() { f.mu.queue, f.mu.bytes, f.mu.gap = nil, 0, true }
 
-// Run delivers until ctx ends.
+// Run delivers queued items until ctx is canceled.
 func (f *Feed) Run(ctx context.Context) error {
 	for {
 		select {
@@ -141,7 +140,7 @@ func (f *Feed) Run(ctx context.Context) error {
 		case <-f.ready:
 		}
 		f.mu.Lock()
-		queue, gap, upTo := f.mu.queue, f.mu.gap, f.waiting.Load()
+		queue, gap, upTo := f.mu.queue, f.mu.gap, f.enqueued.Load()
 		f.mu.queue, f.mu.bytes, f.mu.gap = nil, 0, false
 		f.mu.Unlock()
 		if gap {
@@ -152,11 +151,10 @@ func (f *Feed) Run(ctx context.Context) error {
 			f.deliver(&queue[i])
 		}
 		f.delivered.Store(upTo)
-		f.passed.Broadcast()
+		f.progress.Broadcast()
 	}
 }
 
-// deliver hands an item to the subscribers' queues.
 func (f *Feed) deliver(x *item) {
 	switch x.Class {
 	case store.ClassMessage:
@@ -165,16 +163,16 @@ func (f *Feed) deliver(x *item) {
 		f.count(x.Number, f.hub.PublishShard(x.Key, []byte(x.Name)))
 	default:
 		db := "@" + strconv.Itoa(x.DB) + "__:"
-		if x.as.keyed {
+		if x.selection.keyspace {
 			f.hub.Publish("__keyspace"+db+x.Key, []byte(x.Name))
 		}
-		if x.as.named {
+		if x.selection.keyevent {
 			f.hub.Publish("__keyevent"+db+x.Name, []byte(x.Key))
 		}
 	}
 }
 
-// count remembers how many subscribers have got a message.
+// count records how many subscribers received a message.
 func (f *Feed) count(number uint64, receivers int) {
 	if receivers == 0 {
 		return
@@ -187,17 +185,17 @@ func (f *Feed) count(number uint64, receivers int) {
 	f.mu.counts = append(f.mu.counts, count{number, receivers})
 }
 
-// Settle returns nil once the queues of the subscribers hold everything that this node has applied
-// when the call began. A subscription that begins then gets nothing from before.
+// Settle blocks until everything applied before the call has reached the subscribers' queues, so a
+// subscription made afterwards receives no earlier message.
 func (f *Feed) Settle(ctx context.Context) error {
-	upTo := f.waiting.Load()
+	upTo := f.enqueued.Load()
 	for f.delivered.Load() < upTo {
-		passed := f.passed.Next()
+		progress := f.progress.Next()
 		if f.delivered.Load() >= upTo {
 			break
 		}
 		select {
-		case <-passed:
+		case <-progress:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -205,8 +203,8 @@ func (f *Feed) Settle(ctx context.Context) error {
 	return nil
 }
 
-// Receivers is how many subscriptions of this node have got a message, which this node must have
-// applied. It is forgotten after 65,536 later messages.
+// Receivers returns how many subscriptions on this node received a message, which must already be
+// applied here. Counts are retained for the last 65,536 messages.
 func (f *Feed) Receivers(ctx context.Context, number uint64) (int, error) {
 	if err := f.Settle(ctx); err != nil {
 		return 0, err

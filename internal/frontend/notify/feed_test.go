@@ -14,23 +14,23 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// rig is a feed that runs, with a subscriber to every channel.
-type rig struct {
+// fixture is a running Feed with one subscriber to all channels.
+type fixture struct {
 	*notify.Feed
 	hub  *pubsub.Hub
 	all  *pubsub.Subscriber
-	lost int // how often subscribers have missed something; read it after Settle
+	lost int // number of reported gaps; read it after Settle
 	end  func()
 }
 
-func start(t testing.TB) *rig {
+func start(t testing.TB) *fixture {
 	t.Helper()
-	r := &rig{hub: pubsub.NewHub(pubsub.Limits{})}
+	r := &fixture{hub: pubsub.NewHub(pubsub.Limits{})}
 	r.Feed = notify.New(r.hub, func() { r.lost++ })
 	r.subscribe()
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { _ = r.Run(ctx) }) // nil, always
+	running.Go(func() { _ = r.Run(ctx) })
 	r.end = func() {
 		cancel()
 		running.Wait()
@@ -39,13 +39,13 @@ func start(t testing.TB) *rig {
 	return r
 }
 
-func (r *rig) subscribe() {
+func (r *fixture) subscribe() {
 	r.all = r.hub.Subscriber(pubsub.Plain, nil)
 	r.all.Join(pubsub.ToPattern, "*")
 }
 
-// take returns what the subscriber has got, as channel=payload.
-func (r *rig) take(t testing.TB) string {
+// take returns the received messages as channel=payload pairs.
+func (r *fixture) take(t testing.TB) string {
 	t.Helper()
 	if err := r.Settle(t.Context()); err != nil {
 		t.Fatal(err)
@@ -65,8 +65,7 @@ func message(number uint64, channel, text string) store.Event {
 	return store.Event{Class: store.ClassMessage, Name: text, Key: channel, Number: number}
 }
 
-// Subscribers get the events of the classes that the setting names, on the channels that it names.
-// Messages are delivered whatever the setting.
+// notify-keyspace-events selects event classes and channels; it does not affect PUBLISH.
 func TestSettingSelectsEvents(t *testing.T) {
 	r := start(t)
 	for setting, want := range map[string]string{
@@ -90,9 +89,8 @@ func TestSettingSelectsEvents(t *testing.T) {
 	}
 }
 
-// All that is applied arrives once and in order, and each message is known to have reached as many
-// subscriptions as it did.
-func TestEverythingArrivesOnceAndInOrder(t *testing.T) {
+// Every message is delivered once and in order, and its receiver count is correct.
+func TestMessagesArriveOnceAndInOrder(t *testing.T) {
 	r := start(t)
 	one := r.hub.Subscriber(pubsub.Plain, nil)
 	one.Join(pubsub.ToChannel, "7")
@@ -109,19 +107,19 @@ func TestEverythingArrivesOnceAndInOrder(t *testing.T) {
 			receivers = 2
 		}
 		if got, err := r.Receivers(t.Context(), 2*i+1); got != receivers || err != nil {
-			t.Errorf("message %d has reached %d, %v, want %d", i, got, err, receivers)
+			t.Errorf("message %d has %d receivers (%v), want %d", i, got, err, receivers)
 		}
 		if got, err := r.Receivers(t.Context(), 2*i); got != 0 || err != nil {
-			t.Errorf("a message that there was not has reached %d, %v", got, err)
+			t.Errorf("an unknown message has %d receivers (%v)", got, err)
 		}
 	}
 	if got := r.take(t); !slices.Equal(strings.Fields(got), want) {
-		t.Error("something is missing, doubled or out of order")
+		t.Error("messages are missing, duplicated or out of order")
 	}
 }
 
-// Of very many messages the last ones are remembered, in bounded memory.
-func TestCountsAreForgotten(t *testing.T) {
+// Receiver counts are retained for recent messages only.
+func TestReceiverCountsAreBounded(t *testing.T) {
 	r := start(t)
 	const n = 300_000
 	for i := range uint64(n) {
@@ -129,46 +127,45 @@ func TestCountsAreForgotten(t *testing.T) {
 	}
 	for number, want := range map[uint64]int{n: 1, n - 65_535: 1, 1: 0} {
 		if got, err := r.Receivers(t.Context(), number); got != want || err != nil {
-			t.Errorf("message %d has reached %d, %v, want %d", number, got, err, want)
+			t.Errorf("message %d has %d receivers (%v), want %d", number, got, err, want)
 		}
 	}
 }
 
-// Subscribers who have missed something are closed and get nothing from behind the gap, whether a
-// snapshot has replaced the state or too much was waiting. Those who come later get what comes
-// later.
-func TestNobodyHearsWithAGap(t *testing.T) {
-	for what, skip := range map[string]func(r *rig){
-		"a snapshot": func(r *rig) { r.Skip() },
-		"too much": func(r *rig) {
+// After a gap, caused by a snapshot or by queue overflow, existing subscribers are closed and
+// receive nothing more. New subscribers receive later messages.
+func TestGapDisconnectsSubscribers(t *testing.T) {
+	for what, skip := range map[string]func(r *fixture){
+		"a snapshot": func(r *fixture) { r.Skip() },
+		"overflow": func(r *fixture) {
 			for range 3 {
 				r.Changed(0, []store.Event{message(1, "c", strings.Repeat("x", 50<<20))})
 			}
 		},
 	} {
 		hub := pubsub.NewHub(pubsub.Limits{})
-		r := &rig{hub: hub}
+		r := &fixture{hub: hub}
 		r.Feed = notify.New(hub, func() { r.lost++ })
 		r.subscribe()
-		skip(r) // nothing runs yet, so that all this waits
-		r.Changed(0, []store.Event{message(2, "c", "behind the gap")})
+		skip(r) // Run has not started, so everything is queued
+		r.Changed(0, []store.Event{message(2, "c", "after the gap")})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { _ = r.Run(ctx) })
 		if got := r.take(t); got != "" || r.lost != 1 {
-			t.Errorf("%s: a subscriber with a gap gets %.40q, and %d gaps were reported", what, got, r.lost)
+			t.Errorf("%s: after a gap, a subscriber received %.40q, and %d gaps were reported", what, got, r.lost)
 		}
 		r.subscribe()
 		r.Changed(0, []store.Event{message(3, "c", "later")})
 		if got := r.take(t); got != "c=later" {
-			t.Errorf("%s: a later subscriber gets %.40q", what, got)
+			t.Errorf("%s: a later subscriber received %.40q", what, got)
 		}
 		cancel()
 		running.Wait()
 	}
 }
 
-// P7: whatever subscribers do, the state machine does not wait for them.
+// P7: a blocked subscriber never blocks the state machine.
 func TestStateMachineDoesNotWaitForSubscribers(t *testing.T) {
 	r := start(t)
 	r.hub.SetLimits(pubsub.Limits{Messages: 1})
@@ -181,7 +178,7 @@ func TestStateMachineDoesNotWaitForSubscribers(t *testing.T) {
 	for i := range uint64(2) {
 		r.Changed(0, []store.Event{message(i+1, "slow", "")})
 	}
-	<-stuck // delivery stands still
+	<-stuck // delivery is now blocked
 	for i := range uint64(10_000) {
 		r.Changed(0, []store.Event{message(i+3, "c", "")})
 	}
@@ -191,15 +188,15 @@ func TestStateMachineDoesNotWaitForSubscribers(t *testing.T) {
 	}
 }
 
-// While nobody is subscribed the feed is not watching. Settle does not wait for ever.
-func TestFeedWatchesForSubscribersOnly(t *testing.T) {
+// Watching is false without subscribers, and Settle honors its context.
+func TestWatchingRequiresSubscribers(t *testing.T) {
 	r := start(t)
 	if !r.Watching() {
-		t.Error("it is not watching, but there is a subscriber")
+		t.Error("Watching is false with a subscriber")
 	}
 	r.all.Close()
 	if r.Watching() {
-		t.Error("it is watching for nobody")
+		t.Error("Watching is true without subscribers")
 	}
 	r.end()
 	r.Changed(0, []store.Event{message(1, "c", "")})
@@ -210,7 +207,7 @@ func TestFeedWatchesForSubscribersOnly(t *testing.T) {
 	}
 }
 
-// What the state machine pays for an event while somebody is subscribed.
+// BenchmarkChanged measures the state machine's cost per event while there is a subscriber.
 func BenchmarkChanged(b *testing.B) {
 	r := start(b)
 	r.Select("KEA")

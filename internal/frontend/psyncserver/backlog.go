@@ -5,58 +5,58 @@ import (
 	"sort"
 )
 
-// backlog is the end of a stream: what some server has yet to get, and a little more.
+// backlog holds the tail of a replication stream: the bytes that some replica has not received yet,
+// plus some history for partial resynchronization.
 type backlog struct {
-	pieces []piece
-	end    int64 // the offset behind the last byte
+	chunks []chunk
+	end    int64 // offset just past the last byte
 }
 
-// piece is a run of bytes. What was written once never changes.
-type piece struct {
+// chunk is an append-only run of stream bytes.
+type chunk struct {
 	at    int64
 	bytes []byte
 }
 
-const pieceSize = 256 << 10 // bytes
+const chunkSize = 256 << 10 // bytes
 
-// start is the offset of the first byte that is still there.
+// start returns the offset of the oldest retained byte.
 func (b *backlog) start() int64 {
-	if len(b.pieces) == 0 {
+	if len(b.chunks) == 0 {
 		return b.end
 	}
-	return b.pieces[0].at
+	return b.chunks[0].at
 }
 
-// append copies bytes to the end.
 func (b *backlog) append(p []byte) {
 	for len(p) > 0 {
-		last := len(b.pieces) - 1
-		if last < 0 || len(b.pieces[last].bytes) == cap(b.pieces[last].bytes) {
-			b.pieces = append(b.pieces, piece{b.end, make([]byte, 0, pieceSize)})
+		last := len(b.chunks) - 1
+		if last < 0 || len(b.chunks[last].bytes) == cap(b.chunks[last].bytes) {
+			b.chunks = append(b.chunks, chunk{b.end, make([]byte, 0, chunkSize)})
 			last++
 		}
-		to := &b.pieces[last].bytes
+		to := &b.chunks[last].bytes
 		n := min(len(p), cap(*to)-len(*to))
 		*to = append(*to, p[:n]...)
 		p, b.end = p[n:], b.end+int64(n)
 	}
 }
 
-// from are bytes from an offset on, which must be there; none at the end.
+// from returns the next run of bytes at a retained offset, or nil at the end of the backlog.
 func (b *backlog) from(at int64) []byte {
-	i := sort.Search(len(b.pieces), func(i int) bool { return b.pieces[i].at > at }) - 1
+	i := sort.Search(len(b.chunks), func(i int) bool { return b.chunks[i].at > at }) - 1
 	if i < 0 || at >= b.end {
 		return nil
 	}
-	return slices.Clip(b.pieces[i].bytes[at-b.pieces[i].at:])
+	return slices.Clip(b.chunks[i].bytes[at-b.chunks[i].at:])
 }
 
-// trim forgets pieces that end before an offset.
+// trim discards the chunks that end at or before offset to.
 func (b *backlog) trim(to int64) {
 	n := 0
-	for n < len(b.pieces) && b.pieces[n].at+int64(len(b.pieces[n].bytes)) <= to {
+	for n < len(b.chunks) && b.chunks[n].at+int64(len(b.chunks[n].bytes)) <= to {
 		n++
 	}
-	clear(b.pieces[:n])
-	b.pieces = b.pieces[n:]
+	clear(b.chunks[:n])
+	b.chunks = b.chunks[n:]
 }

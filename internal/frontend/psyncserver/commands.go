@@ -9,35 +9,36 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// writer makes commands of changes. What a command has changed becomes the shortest commands that do the
-// same: of a large hash in which one field has changed, that is one HSET.
+// writer translates store changes into short, equivalent Redis commands. For example, a change to
+// one field of a large hash becomes a single HSET.
 type writer struct {
-	out      []byte // the commands
-	commands int    // how many, without SELECT
-	db       int    // that the servers have selected; -1 if that is not known
-	seed     uint64 // of the values in the store
-	lives    bool   // the servers know deadlines of fields
-	lost     bool   // a field had one, and they do not know them
-	marker   []byte // an item that no list has
+	out       []byte // encoded commands
+	commands  int    // number of commands in out, excluding SELECT
+	db        int    // database selected on the replicas, or -1 if unknown
+	seed      uint64 // hash seed of the store's values
+	fieldTTLs bool   // the replicas support hash field TTLs
+	lost      bool   // a field TTL was dropped because the replicas lack support
+	marker    []byte // a random list element, used as an LINSERT pivot
 
-	words [][]byte // of elements, for the next command
-	size  int      // of words, in bytes
+	args [][]byte // element arguments of the pending command
+	size int      // total bytes in args
 }
 
-// Limits of a command that has elements.
+// Limits of one variadic command.
 const (
-	maxWords     = 256
-	maxWordBytes = 64 << 10
+	maxArgs     = 256
+	maxArgBytes = 64 << 10
 )
 
-// How long the commands of one change may be, in bytes, to be a transaction. A server keeps a transaction in
-// memory until it is complete. A cluster must never have a part of a change: it may have to take over.
+// Size limits, in bytes, up to which the commands of one group are wrapped in MULTI/EXEC. A replica
+// buffers a whole transaction in memory. The limit is higher for a standby cluster, which may be
+// promoted at any time and so must never hold a partial group.
 const (
-	maxAtomic      = 1 << 20
-	maxAtomicLives = 64 << 20
+	maxAtomic        = 1 << 20
+	maxAtomicStandby = 64 << 20
 )
 
-// group appends the commands of changes that belong together.
+// group appends the commands for one atomic group of changes.
 func (w *writer) group(dst []byte, changes []store.Change) []byte {
 	w.out, w.commands = w.out[:0], 0
 	for i := 0; i < len(changes); i++ {
@@ -47,11 +48,11 @@ func (w *writer) group(dst []byte, changes []store.Change) []byte {
 			w.change(&changes[i])
 		}
 	}
-	most := maxAtomic
-	if w.lives {
-		most = maxAtomicLives
+	limit := maxAtomic
+	if w.fieldTTLs {
+		limit = maxAtomicStandby
 	}
-	atomic := w.commands > 1 && len(w.out) <= most
+	atomic := w.commands > 1 && len(w.out) <= limit
 	if atomic {
 		dst = resp.AppendRequest(dst, "MULTI")
 	}
@@ -68,10 +69,10 @@ func (w *writer) group(dst []byte, changes []store.Change) []byte {
 func (w *writer) change(c *store.Change) {
 	switch c.Kind {
 	case store.ChangedKey:
-		w.use(c.DB)
+		w.selectDB(c.DB)
 		w.key([]byte(c.Key), &c.Before, &c.After)
 	case store.ChangedAll:
-		w.use(c.DB)
+		w.selectDB(c.DB)
 		w.command("FLUSHDB")
 	case store.ChangedPlaces:
 		w.command("SWAPDB", number(int64(c.DB)), number(int64(c.Other)))
@@ -86,8 +87,8 @@ func (w *writer) change(c *store.Change) {
 	}
 }
 
-// move reports whether two changes have removed a large value from one key and then given it to
-// another, and makes one command of them.
+// move emits RENAME or MOVE if the two changes move a large value between keys, and reports whether
+// it did.
 func (w *writer) move(from, to *store.Change) bool {
 	if from.Kind != store.ChangedKey || to.Kind != store.ChangedKey {
 		return false
@@ -98,10 +99,10 @@ func (w *writer) move(from, to *store.Change) bool {
 	}
 	switch {
 	case from.DB == to.DB:
-		w.use(from.DB)
+		w.selectDB(from.DB)
 		w.command("RENAME", []byte(from.Key), []byte(to.Key))
 	case from.Key == to.Key && to.Before.Value.Type() == store.TypeNone:
-		w.use(from.DB)
+		w.selectDB(from.DB)
 		w.command("MOVE", []byte(from.Key), number(int64(to.DB)))
 	default:
 		return false
@@ -111,21 +112,20 @@ func (w *writer) move(from, to *store.Change) bool {
 
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 
-func (w *writer) append(name string, words ...[]byte) {
-	w.out = append(strconv.AppendInt(append(w.out, '*'), int64(1+len(words)), 10), '\r', '\n')
+func (w *writer) append(name string, args ...[]byte) {
+	w.out = append(strconv.AppendInt(append(w.out, '*'), int64(1+len(args)), 10), '\r', '\n')
 	w.out = resp.AppendBulk(w.out, name)
-	for _, word := range words {
-		w.out = resp.AppendBulk(w.out, word)
+	for _, arg := range args {
+		w.out = resp.AppendBulk(w.out, arg)
 	}
 }
 
-func (w *writer) command(name string, words ...[]byte) {
-	w.append(name, words...)
+func (w *writer) command(name string, args ...[]byte) {
+	w.append(name, args...)
 	w.commands++
 }
 
-// use selects a database.
-func (w *writer) use(db int) {
+func (w *writer) selectDB(db int) {
 	if w.db != db {
 		w.append("SELECT", number(int64(db)))
 		w.db = db
@@ -145,7 +145,7 @@ func (w *writer) libraries(before, after *store.Scripts) {
 	}
 }
 
-// key gives a key of the selected database other contents.
+// key emits the commands that change a key in the selected database from before to after.
 func (w *writer) key(key []byte, before, after *store.Content) {
 	was, is := before.Value.Type(), after.Value.Type()
 	switch {
@@ -154,7 +154,7 @@ func (w *writer) key(key []byte, before, after *store.Content) {
 		return
 	case before.Value.Is(after.Value):
 	case is == store.TypeString:
-		if w.text(key, before, after) {
+		if w.updateString(key, before, after) {
 			return
 		}
 	default:
@@ -177,19 +177,19 @@ func (w *writer) key(key []byte, before, after *store.Content) {
 	}
 }
 
-// minShared is from which size on a string is looked at for what has not changed.
-const minShared = 256
+// minDiffBytes is the smallest string size for which an incremental update is attempted.
+const minDiffBytes = 256
 
-// text changes a string. whole says that the key has its deadline, too.
-func (w *writer) text(key []byte, before, after *store.Content) (whole bool) {
+// updateString emits the update of a string. It reports whether the command also set the TTL.
+func (w *writer) updateString(key []byte, before, after *store.Content) (whole bool) {
 	now := after.Value.Bytes()
 	if before.Value.Type() == store.TypeString {
 		old := before.Value.Bytes()
-		if len(old) >= minShared && len(now) > len(old) && bytes.HasPrefix(now, old) {
+		if len(old) >= minDiffBytes && len(now) > len(old) && bytes.HasPrefix(now, old) {
 			w.command("APPEND", key, now[len(old):])
 			return false
 		}
-		if len(old) >= minShared && len(now) == len(old) {
+		if len(old) >= minDiffBytes && len(now) == len(old) {
 			from, to := difference(old, now)
 			if to-from < len(now)/2 {
 				w.command("SETRANGE", key, number(int64(from)), now[from:to])
@@ -205,9 +205,10 @@ func (w *writer) text(key []byte, before, after *store.Content) (whole bool) {
 	return true
 }
 
-// difference is the range in which two strings of one length differ. It is not empty.
+// difference returns a non-empty range that covers all differences between two equal-length
+// strings.
 func difference(a, b []byte) (from, to int) {
-	const step = 64 // is compared at once
+	const step = 64 // bytes per comparison
 	to = len(a)
 	for from+step < to && bytes.Equal(a[from:from+step], b[from:from+step]) {
 		from += step
@@ -218,8 +219,8 @@ func difference(a, b []byte) (from, to int) {
 	return from, to
 }
 
-// collection changes a collection, which may have been empty. It returns false if the key has lost its
-// deadline by that.
+// collection emits the update of a collection, which may have been empty. It returns false if the
+// update cleared the key's TTL.
 func (w *writer) collection(key []byte, t store.Type, before, after collection.Body) (kept bool) {
 	switch t {
 	case store.TypeHash:
@@ -235,36 +236,36 @@ func (w *writer) collection(key []byte, t store.Type, before, after collection.B
 	return true
 }
 
-// add adds the words of an element to the command that is being gathered, which is made if it is long
-// enough.
-func (w *writer) add(name string, key []byte, words ...[]byte) {
-	if len(w.words)+len(words) > maxWords || w.size > maxWordBytes {
+// add appends an element's arguments to the pending command, emitting the command first if it is
+// full.
+func (w *writer) add(name string, key []byte, args ...[]byte) {
+	if len(w.args)+len(args) > maxArgs || w.size > maxArgBytes {
 		w.end(name, key)
 	}
-	w.words = append(w.words, words...)
-	for _, word := range words {
-		w.size += len(word)
+	w.args = append(w.args, args...)
+	for _, arg := range args {
+		w.size += len(arg)
 	}
 }
 
-// end makes the command that was gathered, if there is one.
+// end emits the pending command, if any.
 func (w *writer) end(name string, key []byte) {
-	if len(w.words) == 0 {
+	if len(w.args) == 0 {
 		return
 	}
-	w.append(name, append([][]byte{key}, w.words...)...)
+	w.append(name, append([][]byte{key}, w.args...)...)
 	w.commands++
-	clear(w.words)
-	w.words, w.size = w.words[:0], 0
+	clear(w.args)
+	w.args, w.size = w.args[:0], 0
 }
 
-// What is new is added before anything is removed. Otherwise the key could be empty in between, and lose
-// its deadline.
+// hash, set and sortedSet emit additions before removals. Otherwise the key could become empty in
+// between and lose its TTL.
 
 func (w *writer) hash(key []byte, before, after collection.Hash) {
-	var gone [][]byte
-	var timed []collection.Field // whose deadlines have changed
-	collection.HashChanges(&before, &after, func(name []byte) { gone = append(gone, name) }, func(old, f collection.Field) {
+	var removed [][]byte
+	var timed []collection.Field // fields whose expire time changed
+	collection.HashChanges(&before, &after, func(name []byte) { removed = append(removed, name) }, func(old, f collection.Field) {
 		if old.Name == nil || !bytes.Equal(old.Value, f.Value) {
 			w.add("HSET", key, f.Name, f.Value)
 			old.Deadline = 0
@@ -274,11 +275,11 @@ func (w *writer) hash(key []byte, before, after collection.Hash) {
 		}
 	})
 	w.end("HSET", key)
-	for _, name := range gone {
+	for _, name := range removed {
 		w.add("HDEL", key, name)
 	}
 	w.end("HDEL", key)
-	if !w.lives {
+	if !w.fieldTTLs {
 		w.lost = w.lost || len(timed) > 0
 		return
 	}
@@ -292,24 +293,24 @@ func (w *writer) hash(key []byte, before, after collection.Hash) {
 }
 
 func (w *writer) set(key []byte, before, after collection.Set) {
-	var gone [][]byte
+	var removed [][]byte
 	collection.SetChanges(&before, &after,
-		func(name []byte) { gone = append(gone, name) },
+		func(name []byte) { removed = append(removed, name) },
 		func(name []byte) { w.add("SADD", key, name) })
 	w.end("SADD", key)
-	for _, name := range gone {
+	for _, name := range removed {
 		w.add("SREM", key, name)
 	}
 	w.end("SREM", key)
 }
 
 func (w *writer) sortedSet(key []byte, before, after collection.SortedSet) {
-	var gone [][]byte
+	var removed [][]byte
 	collection.SortedSetChanges(&before, &after,
-		func(m collection.Member) { gone = append(gone, m.Name) },
+		func(m collection.Member) { removed = append(removed, m.Name) },
 		func(m collection.Member) { w.add("ZADD", key, resp.AppendDouble(nil, m.Score), m.Name) })
 	w.end("ZADD", key)
-	for _, name := range gone {
+	for _, name := range removed {
 		if _, stays := after.Score(name); !stays {
 			w.add("ZREM", key, name)
 		}

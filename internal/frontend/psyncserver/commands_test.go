@@ -17,24 +17,24 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-const instant = 1_800_000_000_000
+const testTime = 1_800_000_000_000
 
-// side is a store with the commands that run there.
-type side struct {
+// testStore is a store that can execute commands.
+type testStore struct {
 	*store.Store
 	table   *command.Table
 	db      int
-	changes [][]store.Change // since the last look, of a store that has side as its journal
+	changes [][]store.Change // journal entries since the last call to commands
 }
 
-func newSide(tb testing.TB) *side {
+func newTestStore(tb testing.TB) *testStore {
 	tb.Helper()
 	table, err := command.Join(command.DataSpecs(), command.PublishSpecs())
 	if err != nil {
 		tb.Fatal(err)
 	}
-	s := &side{Store: store.New(16), table: table}
-	s.Update(instant, 1, func(tx *store.Tx) {
+	s := &testStore{Store: store.New(16), table: table}
+	s.Update(testTime, 1, func(tx *store.Tx) {
 		tx.ChangeSystem(func(sys *store.System) {
 			sys.HashSeed = [2]uint64{7, 9}
 			sys.Settings = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20}
@@ -43,11 +43,11 @@ func newSide(tb testing.TB) *side {
 	return s
 }
 
-func (s *side) Changed(changes []store.Change) { s.changes = append(s.changes, changes) }
-func (s *side) Lost()                          {}
+func (s *testStore) Changed(changes []store.Change) { s.changes = append(s.changes, changes) }
+func (s *testStore) Lost()                          {}
 
-// do runs a command that may write. Reads do nothing.
-func (s *side) do(args [][]byte) error {
+// do executes a write command. Reads are ignored.
+func (s *testStore) do(args [][]byte) error {
 	if strings.EqualFold(string(args[0]), "select") {
 		db, err := strconv.Atoi(string(args[1]))
 		s.db = db
@@ -61,7 +61,7 @@ func (s *side) do(args [][]byte) error {
 		return err
 	}
 	var reply resp.Value
-	s.Update(instant, 1, func(tx *store.Tx) {
+	s.Update(testTime, 1, func(tx *store.Tx) {
 		reply = (&command.Call{Spec: spec, DB: s.db, Args: args}).Write(tx, command.Unobserved{})
 	})
 	if reply.IsError() {
@@ -70,17 +70,17 @@ func (s *side) do(args [][]byte) error {
 	return nil
 }
 
-func (s *side) line(tb testing.TB, line string) {
+func (s *testStore) line(tb testing.TB, line string) {
 	tb.Helper()
 	if err := s.do(bytes.Fields([]byte(line))); err != nil {
 		tb.Fatalf("%s: %v", line, err)
 	}
 }
 
-// follow has the side report its changes to itself, and returns what makes commands of them.
-func (s *side) follow() *writer {
+// follow starts journaling changes, and returns a writer to translate them.
+func (s *testStore) follow() *writer {
 	s.Record(s, func() {}).Release()
-	w := &writer{db: -1, lives: true, marker: []byte("marker")}
+	w := &writer{db: -1, fieldTTLs: true, marker: []byte("marker")}
 	s.View(0, 0, func(r *store.Reader) {
 		sys := r.System()
 		w.seed = sys.ValueSeed()
@@ -88,8 +88,8 @@ func (s *side) follow() *writer {
 	return w
 }
 
-// commands are those that stand for what has changed since the last call.
-func (s *side) commands(tb testing.TB, w *writer) (list [][][]byte) {
+// commands returns the translation of the changes since the last call.
+func (s *testStore) commands(tb testing.TB, w *writer) (list [][][]byte) {
 	tb.Helper()
 	var out []byte
 	for _, group := range s.changes {
@@ -115,8 +115,8 @@ func (s *side) commands(tb testing.TB, w *writer) (list [][][]byte) {
 	}
 }
 
-// contents are all keys of a store, with their deadlines and what they hold.
-func (s *side) contents(tb testing.TB) []string {
+// contents returns all keys with their expire times and values.
+func (s *testStore) contents(tb testing.TB) []string {
 	tb.Helper()
 	view := s.Freeze()
 	defer view.Release()
@@ -138,18 +138,18 @@ func (s *side) contents(tb testing.TB) []string {
 	return list
 }
 
-// differs runs commands on one store, and what stands for their changes on another. It returns what
-// makes a difference.
+// differs executes commands on one store and the translated changes on another. It describes the
+// first difference, or returns "".
 func differs(t *testing.T, commands [][]string) string {
 	t.Helper()
-	a, b := newSide(t), newSide(t)
+	a, b := newTestStore(t), newTestStore(t)
 	w := a.follow()
 	for _, line := range commands {
 		args := make([][]byte, len(line))
-		for i, word := range line {
-			args[i] = []byte(word)
+		for i, arg := range line {
+			args[i] = []byte(arg)
 		}
-		_ = a.do(args) // it may fail, and change something all the same
+		_ = a.do(args) // a failing command may still change the store
 		var sent []string
 		for _, effect := range a.commands(t, w) {
 			sent = append(sent, fmt.Sprintf("%q", effect))
@@ -167,12 +167,12 @@ func differs(t *testing.T, commands [][]string) string {
 	return ""
 }
 
-// P1: whatever commands do, those made of their changes do the same.
-func TestCommandsOfRandomChangesDoTheSame(t *testing.T) {
+// P1: replaying the translated changes of random commands yields the same data.
+func TestTranslatedChangesAreEquivalent(t *testing.T) {
 	searchForDifference(t, func(commands [][]string) string { return differs(t, commands) })
 }
 
-// searchForDifference calls differs with random commands, and reports the shortest that it finds.
+// searchForDifference calls differs with random commands and reports a minimized failing sequence.
 func searchForDifference(t *testing.T, differs func(commands [][]string) string) {
 	t.Helper()
 	rounds := 400
@@ -191,8 +191,8 @@ func searchForDifference(t *testing.T, differs func(commands [][]string) string)
 	}
 }
 
-// P1: the same holds if one script makes all the changes, so that the journal merges those of a key.
-func TestCommandsOfMergedChangesDoTheSame(t *testing.T) {
+// P1: the same holds when one script makes all changes, so that the journal merges them per key.
+func TestTranslatedMergedChangesAreEquivalent(t *testing.T) {
 	const run = `local at = 1
 		while at <= #ARGV do redis.pcall(unpack(ARGV, at + 1, at + ARGV[at])) at = at + ARGV[at] + 1 end`
 	inScripts := func(commands [][]string) (scripts [][]string) {
@@ -210,7 +210,7 @@ func TestCommandsOfMergedChangesDoTheSame(t *testing.T) {
 
 // P7: the journal keeps no intermediate values of a key that a script changes many times.
 func TestChangesOfAScriptAreMerged(t *testing.T) {
-	s := newSide(t)
+	s := newTestStore(t)
 	s.follow()
 	if err := s.do([][]byte{[]byte("EVAL"), []byte("for i = 1, 1000 do redis.call('rpush', 'l', i) end"), []byte("0")}); err != nil {
 		t.Fatal(err)
@@ -223,9 +223,9 @@ func TestChangesOfAScriptAreMerged(t *testing.T) {
 // P1: changes are also merged across the scripts of a transaction, except those of a script that is
 // rolled back.
 func TestChangesOfAnAbortedScriptAreNotMerged(t *testing.T) {
-	s := newSide(t)
+	s := newTestStore(t)
 	s.follow()
-	s.Update(instant, 1, func(tx *store.Tx) {
+	s.Update(testTime, 1, func(tx *store.Tx) {
 		for _, text := range []string{"", "", " redis.call('incr', 'n') return ('x'):rep(1e9)"} {
 			args := [][]byte{[]byte("EVAL"), []byte("redis.call('incr', 'n')" + text), []byte("0")}
 			(&command.Call{Spec: s.table.ByName("eval"), Args: args}).Write(tx, command.Unobserved{})
@@ -236,10 +236,10 @@ func TestChangesOfAnAbortedScriptAreNotMerged(t *testing.T) {
 	}
 }
 
-// A small change of a large value is a short command.
+// A small change to a large value is translated into a short command.
 func TestSmallChangesAreShort(t *testing.T) {
 	const n = 5000
-	a := newSide(t)
+	a := newTestStore(t)
 	for i := range n {
 		for _, line := range []string{"HSET h f%d v", "SADD s m%d", "ZADD z %[1]d m%[1]d", "RPUSH l i%d", "RPUSH same x"} {
 			a.line(t, strings.TrimSuffix(fmt.Sprintf(line, i), "%!(EXTRA int="+strconv.Itoa(i)+")"))

@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
-// list changes a list, which may have been empty. It returns false if the list is made anew, so that
-// the key has no deadline.
+// list emits the update of a list, which may have been empty. It returns false if the list was
+// deleted and recreated, which clears its TTL.
 func (w *writer) list(key []byte, before, after collection.Body) (kept bool) {
 	a, b := w.items(before), w.items(after)
 	if a.Len() == 0 {
@@ -15,19 +15,19 @@ func (w *writer) list(key []byte, before, after collection.Body) (kept bool) {
 		return true
 	}
 	first, last := collection.CommonItems(&a, &b)
-	gone, came := a.Len()-first-last, b.Len()-first-last
+	removed, added := a.Len()-first-last, b.Len()-first-last
 	switch {
-	case gone == 0 && (came <= 1 || first == 0 || last == 0):
-		w.insert(key, &b, first, came)
-	case came == 0 && first == 0:
-		w.command("LTRIM", key, number(int64(gone)), number(-1))
-	case came == 0 && last == 0:
+	case removed == 0 && (added <= 1 || first == 0 || last == 0):
+		w.insert(key, &b, first, added)
+	case added == 0 && first == 0:
+		w.command("LTRIM", key, number(int64(removed)), number(-1))
+	case added == 0 && last == 0:
 		w.command("LTRIM", key, number(0), number(int64(first-1)))
-	case gone == came && gone <= max(first+last, 1):
-		for i := first; i < first+came; i++ {
+	case removed == added && removed <= max(first+last, 1):
+		for i := first; i < first+added; i++ {
 			w.command("LSET", key, number(int64(i)), b.At(i))
 		}
-	case gone > came && w.remove(key, before, &b, first, last), gone == came && w.rotate(key, before, &b):
+	case removed > added && w.remove(key, before, &b, first, last), removed == added && w.rotate(key, before, &b):
 	default:
 		w.command("DEL", key)
 		w.push(key, &b, 0, b.Len())
@@ -38,7 +38,7 @@ func (w *writer) list(key []byte, before, after collection.Body) (kept bool) {
 
 func (w *writer) items(body collection.Body) collection.List { return collection.ListOf(body, w.seed) }
 
-// push adds the items [from, to) of a list to the end.
+// push emits RPUSH for the elements [from, to) of l.
 func (w *writer) push(key []byte, l *collection.List, from, to int) {
 	if from == to {
 		return
@@ -52,50 +52,51 @@ func (w *writer) push(key []byte, l *collection.List, from, to int) {
 	w.end("RPUSH", key)
 }
 
-// insert inserts n items of the new list l at a position: one, unless that is an end of the list.
+// insert emits the insertion of n elements of the new list l at index at. n may exceed 1 only at
+// either end of the list.
 func (w *writer) insert(key []byte, l *collection.List, at, n int) {
-	switch behind := l.Len() - at - n; {
+	switch after := l.Len() - at - n; {
 	case n == 0:
-	case behind == 0:
+	case after == 0:
 		w.push(key, l, at, at+n)
 	case at == 0:
 		for i := n - 1; i >= 0; i-- {
 			w.add("LPUSH", key, l.At(i))
 		}
 		w.end("LPUSH", key)
-	default: // LINSERT finds a place by the item there, which may not be the only one
+	default: // LINSERT needs a unique pivot, so substitute the marker temporarily
 		w.command("LSET", key, number(int64(at)), w.marker)
 		w.command("LINSERT", key, []byte("BEFORE"), w.marker, l.At(at))
 		w.command("LSET", key, number(int64(at+1)), l.At(at+1))
 	}
 }
 
-// remove removes equal items as LREM has done it, and reports whether the new list l comes from that.
+// remove emits LREM if that command explains the new list l, and reports whether it did.
 func (w *writer) remove(key []byte, before collection.Body, l *collection.List, first, last int) bool {
 	a := w.items(before)
-	gone := a.Len() - l.Len()
+	removed := a.Len() - l.Len()
 	head, tail := a.At(first), a.At(a.Len()-1-last)
-	if rest := w.without(before, head, 0, gone); equal(&rest, l) {
-		w.command("LREM", key, number(int64(gone)), head)
+	if rest := w.without(before, head, 0, removed); equal(&rest, l) {
+		w.command("LREM", key, number(int64(removed)), head)
 		return true
 	}
-	spare := -gone
+	spare := -removed
 	for item := range a.From(0) {
 		if bytes.Equal(item, tail) {
 			spare++
 		}
 	}
-	if rest := w.without(before, tail, spare, gone); equal(&rest, l) {
-		w.command("LREM", key, number(int64(-gone)), tail)
+	if rest := w.without(before, tail, spare, removed); equal(&rest, l) {
+		w.command("LREM", key, number(int64(-removed)), tail)
 		return true
 	}
 	return false
 }
 
-// without is a list without n of the items that equal one, behind a number of those that stay.
+// without returns list with n elements equal to one removed, skipping the first spare matches.
 func (w *writer) without(list collection.Body, one []byte, spare, n int) collection.List {
 	rest := w.items(list)
-	rest.DeleteFunc(0, func(item []byte) (gone, more bool) {
+	rest.DeleteFunc(0, func(item []byte) (removed, more bool) {
 		if !bytes.Equal(item, one) {
 			return false, true
 		}
@@ -109,7 +110,7 @@ func (w *writer) without(list collection.Body, one []byte, spare, n int) collect
 	return rest
 }
 
-// rotate moves an item from one end of the list to the other, and reports whether l comes from that.
+// rotate emits LMOVE if moving one element to the other end yields l, and reports whether it did.
 func (w *writer) rotate(key []byte, before collection.Body, l *collection.List) bool {
 	left, right := w.items(before), w.items(before)
 	end := left.Len() - 1
@@ -130,7 +131,6 @@ func (w *writer) rotate(key []byte, before collection.Body, l *collection.List) 
 	return false
 }
 
-// equal reports whether two lists have the same items.
 func equal(a, b *collection.List) bool {
 	if a.Len() != b.Len() {
 		return false

@@ -1,11 +1,11 @@
-// Package psyncserver lets servers of Redis follow this node as their master: they get all keys, and then
-// each change in commands of Redis 7.0. Holdfast clusters follow another one in the same way. The package
-// knows neither the log nor other clients.
+// Package psyncserver implements the master side of Redis replication (PSYNC). A replica receives a
+// full copy, followed by every change as Redis 7.0 commands. Standby Holdfast clusters use the same
+// protocol. The package is independent of the Raft log and of other clients.
 //
-// While nobody follows, it costs nothing. Otherwise the store reports each change with the values before
-// and after it, which share most of their memory. What differs between them becomes commands, on another
-// goroutine than that of the state machine. So it does not matter which command, script or deadline has
-// changed a key.
+// It costs nothing while no replica is connected. Otherwise the store reports each change with its
+// old and new value, which share most of their memory, and a separate goroutine translates the
+// difference into commands. The translation is therefore the same whether a command, a script or
+// expiry changed the key.
 package psyncserver
 
 import (
@@ -20,17 +20,17 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Config is what an Upstream is built of. All fields must be set.
+// Config configures a Server. All fields are required.
 type Config struct {
 	Store *store.Store
 	Log   *slog.Logger
-	// Limit is client-output-buffer-limit of replicas.
+	// Limit returns the client-output-buffer-limit for replicas.
 	Limit func() config.OutputLimit
-	// Version is what files say as the version of Redis.
+	// Version is the Redis version recorded in RDB files.
 	Version string
 }
 
-// Upstream serves the servers that follow this node. It is safe for concurrent use.
+// Server serves the replicas of this node. It is safe for concurrent use.
 type Upstream struct {
 	cfg Config
 	run sync.WaitGroup
@@ -38,29 +38,29 @@ type Upstream struct {
 	mu struct {
 		sync.Mutex
 		closed  bool
-		streams []*stream // at most one for each value of lives
+		streams []*stream // at most one per value of fieldTTLs
 	}
 	copies, resumed, refused atomic.Int64
 }
 
-// New returns an Upstream that nobody follows.
+// New returns a Server with no replicas.
 func New(cfg Config) *Upstream { return &Upstream{cfg: cfg} }
 
-// Close ends all streams, and waits until nothing runs any more for them. Serve returns then.
+// Close stops all streams and waits for their goroutines. Pending Serve calls return.
 func (u *Upstream) Close() {
 	u.mu.Lock()
 	u.mu.closed = true
 	streams := u.mu.streams
 	u.mu.Unlock()
 	for _, s := range streams {
-		s.end("the node stops")
+		s.end("the node is shutting down")
 	}
 	u.run.Wait()
 }
 
-// use is the stream for servers that know deadlines of fields, or do not. The caller calls unuse. It is
-// nil when the Upstream is closed.
-func (u *Upstream) use(lives bool) *stream {
+// acquire returns the stream for replicas with or without field TTL support, or nil if the Server
+// is closed. The caller must call release.
+func (u *Upstream) acquire(fieldTTLs bool) *stream {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.mu.closed {
@@ -68,7 +68,7 @@ func (u *Upstream) use(lives bool) *stream {
 	}
 	for _, s := range u.mu.streams {
 		s.mu.Lock()
-		usable := s.lives == lives && !s.mu.ended
+		usable := s.fieldTTLs == fieldTTLs && !s.mu.ended
 		if usable {
 			s.mu.uses++
 		}
@@ -77,67 +77,66 @@ func (u *Upstream) use(lives bool) *stream {
 			return s
 		}
 	}
-	u.mu.streams = slices.DeleteFunc(u.mu.streams, func(s *stream) bool { return s.lives == lives })
-	s := newStream(u, lives)
+	u.mu.streams = slices.DeleteFunc(u.mu.streams, func(s *stream) bool { return s.fieldTTLs == fieldTTLs })
+	s := newStream(u, fieldTTLs)
 	s.mu.uses = 1
 	u.mu.streams = append(u.mu.streams, s)
 	u.run.Go(s.run)
 	return s
 }
 
-func (s *stream) unuse() {
+func (s *stream) release() {
 	s.mu.Lock()
 	s.mu.uses--
 	s.mu.unused = clock.Mono()
 	s.mu.Unlock()
 }
 
-// Counts are figures since the start: how many servers got all keys, went on where they were, or could
-// not although they wanted to.
+// Counts holds the numbers of full syncs, accepted partial syncs and denied partial syncs.
 type Counts struct{ Copies, Resumed, Refused int64 }
 
-// Counts returns the figures.
+// Counts returns the totals since startup.
 func (u *Upstream) Counts() Counts {
 	return Counts{u.copies.Load(), u.resumed.Load(), u.refused.Load()}
 }
 
-// Status is a stream with those that follow it.
+// Status describes a replication stream and its replicas.
 type Status struct {
-	Lives     bool // it is for Holdfast clusters; otherwise for Redis
+	Lives     bool // the stream carries field TTLs, for standby clusters
 	ID        string
-	Offset    int64  // its end
-	Op        uint64 // all changes up to this operation are before Offset: see Request.Since
-	Backlog   int64  // bytes of memory
-	Lost      bool   // some deadlines of fields could not be passed on
+	Offset    int64  // end of the stream
+	Op        uint64 // Offset covers all changes up to this operation; see Request.Since
+	Backlog   int64  // backlog size in bytes
+	Lost      bool   // some field TTLs could not be replicated
 	Followers []Follower
 }
 
-// Follower is a server that follows.
+// Follower describes a connected replica.
 type Follower struct {
-	Addr   string // from which it has connected
-	Port   string // at which it serves
-	Online bool   // it has all keys
-	Offset int64  // that it has acknowledged
+	Addr   string // remote address of the connection
+	Port   string // the replica's listening port
+	Online bool   // the full sync is complete
+	Offset int64  // last acknowledged offset
 	Lag    time.Duration
 }
 
-// Status returns the present streams. Their offsets cover everything that has changed before the call.
+// Status returns the current streams. Their offsets cover all changes made before the call.
 func (u *Upstream) Status() (list []Status) {
 	u.mu.Lock()
 	streams := slices.Clone(u.mu.streams)
 	u.mu.Unlock()
 	now := clock.Mono()
-	op := u.cfg.Store.Ops() // without the lock, which a long script may hold
+	op := u.cfg.Store.Ops() // lock-free, because a long script may hold the store's lock
 	for _, s := range streams {
 		offset, ok := s.settled()
 		if !ok {
 			continue
 		}
 		s.mu.Lock()
-		st := Status{Lives: s.lives, ID: s.id, Offset: offset, Op: op, Backlog: s.mu.backlog.end - s.mu.backlog.start(), Lost: s.lost.Load()}
+		st := Status{Lives: s.fieldTTLs, ID: s.id, Offset: offset, Op: op, Backlog: s.mu.backlog.end - s.mu.backlog.start(), Lost: s.lost.Load()}
 		for _, f := range s.mu.followers {
 			st.Followers = append(st.Followers, Follower{
-				Addr: f.addr, Port: f.port, Online: f.online.Load(), Offset: f.acked.Load(), Lag: now - time.Duration(f.heard.Load()),
+				Addr: f.addr, Port: f.port, Online: f.online.Load(), Offset: f.acked.Load(), Lag: now - time.Duration(f.lastAck.Load()),
 			})
 		}
 		s.mu.Unlock()

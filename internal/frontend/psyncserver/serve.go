@@ -16,58 +16,60 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// CapaLives is what a server says after REPLCONF capa if it knows deadlines of hash fields. Holdfast does.
+// CapaFieldTTLs is the REPLCONF capa value by which a replica announces support for hash field
+// TTLs.
 const CapaLives = "holdfast-lives"
 
-// Request is what a server asks for with PSYNC or SYNC, and with REPLCONF before.
+// Request holds the arguments of a replica's PSYNC or SYNC and of its preceding REPLCONF commands.
 type Request struct {
-	Addr string // from which the server has connected, for operators
-	Port string // at which it serves, if it has said so
-	// ID and Offset are where it wants to go on: the identity of a stream, and the number of the first
-	// byte that it lacks. ID is empty if it wants all keys.
+	Addr string // remote address, for logs and INFO
+	Port string // listening port, if announced
+	// ID and Offset request a partial sync: the replication ID and the first missing byte. An empty
+	// ID requests a full sync.
 	ID     string
 	Offset int64
-	Plain  bool // it has sent SYNC: the keys come without a line before them, and it acknowledges nothing but these
-	Marked bool // it finds the end of the keys by a mark
-	Lives  bool // it knows deadlines of hash fields
-	// Since: it has all changes up to this operation, and needs no more than what has changed since, if it
-	// cannot go on. 0 if it needs all keys. Only Holdfast says so.
+	Plain  bool // SYNC: no +FULLRESYNC line, and only the full sync is acknowledged
+	Marked bool // supports EOF-marked RDB transfer
+	Lives  bool // supports hash field TTLs
+	// Since is the last operation that a standby cluster has applied. If a partial sync is
+	// impossible, only keys changed after it are sent. 0 requests all keys.
 	Since uint64
-	Clock int64 // the time of the cluster that follows, ms, with Since; see soon
-	// Once: it wants a file, and no changes. Functions: only libraries of functions are in the file.
+	Clock int64 // the standby's cluster time in ms, sent with Since; see expiryMargin
+	// Once requests only an RDB file, without the stream. Functions limits it to function
+	// libraries.
 	Once, Functions bool
 }
 
-// follower is a server that follows a stream.
+// follower is a replica attached to a stream.
 type follower struct {
-	addr   string
-	port   string
-	stop   func() // closes the connection
-	at     int64  // what it has got of the stream; guarded by the stream's mu
-	over   time.Duration
-	online atomic.Bool
-	acked  atomic.Int64
-	heard  atomic.Int64  // clock.Mono of its last sign of life
-	ready  chan struct{} // holds a hint after an acknowledgement
+	addr      string
+	port      string
+	stop      func() // closes the connection
+	at        int64  // offset sent so far; guarded by the stream's mu
+	overSince time.Duration
+	online    atomic.Bool
+	acked     atomic.Int64
+	lastAck   atomic.Int64  // clock.Mono of the last acknowledgment
+	ready     chan struct{} // signaled after an acknowledgment
 }
 
-// silence is how long a server may neither read nor say anything.
-const silence = time.Minute
+// idleTimeout is how long a replica may go without reading or writing.
+const idleTimeout = time.Minute
 
-// errNoMark refuses servers of Redis before 4.0. For them the keys would have to be counted in advance.
-var errNoMark = resp.Error("ERR this node sends its keys to replicas that have announced REPLCONF capa eof, as Redis does since 4.0")
+// errNoMark rejects replicas older than Redis 4.0, which need the RDB size in advance.
+var errNoMark = resp.Error("ERR replication requires REPLCONF capa eof, which Redis 4.0 and later send")
 
-// Conn is a connection. Close may be called again, and beside other calls.
+// Conn is a replica's connection. Close must be idempotent and safe to call concurrently.
 type Conn interface {
 	io.ReadWriter
 	Close()
 }
 
-// errUnloaded ends a connection whose full sync would lack the keys. The replica retries.
+// errUnloaded aborts a full sync that would be missing keys. The replica retries.
 var errUnloaded = errors.New("this node is installing a snapshot")
 
-// Serve serves a server on its connection until that ends or ctx does. An error of type resp.Error was
-// sent there.
+// Serve replicates to conn until the connection fails or ctx is canceled. If the error is a
+// resp.Error, it has already been sent to the replica.
 func (u *Upstream) Serve(ctx context.Context, conn Conn, r *Request) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -76,21 +78,21 @@ func (u *Upstream) Serve(ctx context.Context, conn Conn, r *Request) error {
 		_, err := conn.Write(resp.Err(errNoMark).Append(nil, 2))
 		return errors.Join(errNoMark, err)
 	}
-	watch := newWatch(conn, cancel)
+	watch := newIdleConn(conn, cancel)
 	defer watch.end()
 	if r.Once {
 		return u.sendFile(watch, r)
 	}
-	s := u.use(r.Lives)
+	s := u.acquire(r.Lives)
 	if s == nil {
 		return context.Canceled
 	}
-	defer s.unuse()
+	defer s.release()
 	f := &follower{addr: r.Addr, port: r.Port, stop: cancel, ready: make(chan struct{}, 1)}
 	defer s.leave(f)
 	if s.resume(f, r) {
 		u.resumed.Add(1)
-		u.cfg.Log.Info("a replica of Redis goes on where it was", "addr", r.Addr)
+		u.cfg.Log.Info("partial resynchronization accepted", "addr", r.Addr)
 		if _, err := fmt.Fprintf(watch, "+CONTINUE %s\r\n", s.id); err != nil {
 			return err
 		}
@@ -98,25 +100,25 @@ func (u *Upstream) Serve(ctx context.Context, conn Conn, r *Request) error {
 		if r.ID != "" {
 			u.refused.Add(1)
 		}
-		if err := u.copy(watch, s, f, r); err != nil {
+		if err := u.fullSync(watch, s, f, r); err != nil {
 			return err
 		}
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		f.listen(watch, cancel)
+		f.readAcks(watch, cancel)
 	}()
 	defer func() { conn.Close(); <-done }()
 	out := io.Writer(conn)
 	if r.Plain {
-		out = watch // it says nothing, so what it reads is the only sign of life
+		out = watch // a SYNC replica never acknowledges, so only its reads show that it is alive
 	}
 	return s.send(ctx, out, f)
 }
 
-// sendFile sends all keys once, without the changes that follow.
-func (u *Upstream) sendFile(watch *watch, r *Request) error {
+// sendFile sends an RDB file without the subsequent stream.
+func (u *Upstream) sendFile(watch *idleConn, r *Request) error {
 	view := u.cfg.Store.Freeze()
 	defer view.Release()
 	if view.Unloaded() {
@@ -128,11 +130,11 @@ func (u *Upstream) sendFile(watch *watch, r *Request) error {
 		}
 	}
 	_, err := u.sendAll(watch, view, r)
-	u.cfg.Log.Info("sent all keys as a file", "addr", r.Addr, "err", err)
+	u.cfg.Log.Info("RDB transfer finished", "addr", r.Addr, "err", err)
 	return err
 }
 
-// resume has a server go on where it was, if that is still in the backlog.
+// resume attaches f at the requested offset, and reports whether that is still in the backlog.
 func (s *stream) resume(f *follower, r *Request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,7 +144,7 @@ func (s *stream) resume(f *follower, r *Request) bool {
 	}
 	f.at = at
 	f.online.Store(true)
-	f.hear(at)
+	f.ack(at)
 	s.mu.followers = append(s.mu.followers, f)
 	return true
 }
@@ -153,30 +155,30 @@ func (s *stream) leave(f *follower) {
 	s.mu.followers = slices.DeleteFunc(s.mu.followers, func(other *follower) bool { return other == f })
 }
 
-// copy sends all keys. From then on the server gets what has changed since they were frozen.
-func (u *Upstream) copy(to *watch, s *stream, f *follower, r *Request) error {
+// fullSync sends a frozen view, and attaches f to the stream at the offset of that view.
+func (u *Upstream) fullSync(to *idleConn, s *stream, f *follower, r *Request) error {
 	begun := make(chan int64, 1)
 	view := u.cfg.Store.Record(s, func() {
 		s.add(queued{mark: func(offset int64) {
-			s.writer.db = -1 // the server has selected none
+			s.writer.db = -1 // a new replica has no database selected
 			f.at = offset
 			s.mu.followers = append(s.mu.followers, f)
 			begun <- offset
 		}}, 0)
 	})
 	defer view.Release()
-	select { // also if ctx has ended: f leaves only after it has come
-	case <-s.over:
-		u.cfg.Store.EndRecord(s) // run may have ended before
+	select { // ignore ctx here: f must be attached before leave can detach it
+	case <-s.done:
+		u.cfg.Store.EndRecord(s) // run may already have returned
 		return context.Canceled
 	case offset := <-begun:
 		if view.Unloaded() {
 			return errUnloaded
 		}
 		u.copies.Add(1)
-		f.hear(offset)
+		f.ack(offset)
 		part := ""
-		if sys := view.System(); r.Since > sys.Ops { // this node lacks some of it
+		if sys := view.System(); r.Since > sys.Ops { // the standby is ahead of this node
 			r.Since = 0
 		} else if r.Since > 0 {
 			part = " CHANGES"
@@ -193,14 +195,14 @@ func (u *Upstream) copy(to *watch, s *stream, f *follower, r *Request) error {
 		return err
 	}
 	if lost {
-		s.lose()
+		s.warnLostTTLs()
 	}
-	u.cfg.Log.Info("a replica of Redis has got all keys", "addr", r.Addr, "took", clock.Mono()-began, "only changes", r.Since > 0)
+	u.cfg.Log.Info("full resynchronization finished", "addr", r.Addr, "took", clock.Mono()-began, "incremental", r.Since > 0)
 	return nil
 }
 
-// send sends the stream. A server that has got all keys first acknowledges them: it looks for their end
-// in all that has arrived.
+// send streams changes to the replica. After a full sync it first waits for an acknowledgment,
+// because the replica detects the EOF mark only at the end of the data received so far.
 func (s *stream) send(ctx context.Context, to io.Writer, f *follower) error {
 	if !f.online.Load() {
 		select {
@@ -229,8 +231,8 @@ func (s *stream) send(ctx context.Context, to io.Writer, f *follower) error {
 	}
 }
 
-// listen reads what the server acknowledges until the connection ends.
-func (f *follower) listen(from *watch, ended func()) {
+// readAcks processes REPLCONF ACK commands until the connection fails.
+func (f *follower) readAcks(from *idleConn, ended func()) {
 	defer ended()
 	in := resp.NewReader(from, resp.Limits{MaxBulk: 1 << 10, MaxArgs: 1 << 4, MaxQuery: 64 << 10})
 	for {
@@ -244,7 +246,7 @@ func (f *follower) listen(from *watch, ended func()) {
 				continue
 			}
 			if offset, ok := decimal.Parse(args[2]); ok {
-				f.hear(offset)
+				f.ack(offset)
 				select {
 				case f.ready <- struct{}{}:
 				default:
@@ -254,47 +256,48 @@ func (f *follower) listen(from *watch, ended func()) {
 	}
 }
 
-// hear notes that the server has acknowledged everything before an offset.
-func (f *follower) hear(offset int64) {
+// ack records that the replica has acknowledged all bytes before offset.
+func (f *follower) ack(offset int64) {
 	f.acked.Store(offset)
-	f.heard.Store(int64(clock.Mono()))
+	f.lastAck.Store(int64(clock.Mono()))
 }
 
-// slow reports whether too much waits for the server. It is called about once a second.
+// slow reports whether the replica exceeds its output buffer limit. It is called about once a
+// second.
 func (f *follower) slow(waiting int64, limit config.OutputLimit, now time.Duration) bool {
 	if limit.Soft == 0 || waiting <= limit.Soft {
-		f.over = 0
-	} else if f.over == 0 {
-		f.over = now
+		f.overSince = 0
+	} else if f.overSince == 0 {
+		f.overSince = now
 	}
-	return limit.Hard > 0 && waiting > limit.Hard || f.over != 0 && now-f.over > limit.SoftFor
+	return limit.Hard > 0 && waiting > limit.Hard || f.overSince != 0 && now-f.overSince > limit.SoftFor
 }
 
-// watch is a connection that ends if nothing happens on it for too long.
-type watch struct {
+// idleConn wraps a connection and calls a function after idleTimeout without I/O.
+type idleConn struct {
 	io.ReadWriter
-	silent *time.Timer
+	timer *time.Timer
 }
 
-func newWatch(conn io.ReadWriter, end func()) *watch {
-	return &watch{conn, time.AfterFunc(silence, end)}
+func newIdleConn(conn io.ReadWriter, end func()) *idleConn {
+	return &idleConn{conn, time.AfterFunc(idleTimeout, end)}
 }
 
-func (w *watch) Read(p []byte) (int, error) {
+func (w *idleConn) Read(p []byte) (int, error) {
 	n, err := w.ReadWriter.Read(p)
-	w.silent.Reset(silence)
+	w.timer.Reset(idleTimeout)
 	return n, err
 }
 
-// Write writes in pieces, so that a slow server that reads shows signs of life.
-func (w *watch) Write(p []byte) (n int, err error) {
+// Write writes in chunks, so that a slow but progressing replica resets the idle timer.
+func (w *idleConn) Write(p []byte) (n int, err error) {
 	for n < len(p) && err == nil {
 		var m int
-		m, err = w.ReadWriter.Write(p[n:min(len(p), n+pieceSize)])
+		m, err = w.ReadWriter.Write(p[n:min(len(p), n+chunkSize)])
 		n += m
-		w.silent.Reset(silence)
+		w.timer.Reset(idleTimeout)
 	}
 	return n, err
 }
 
-func (w *watch) end() { w.silent.Stop() }
+func (w *idleConn) end() { w.timer.Stop() }

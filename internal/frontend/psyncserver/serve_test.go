@@ -18,28 +18,28 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// pipe is one end of a connection in memory.
+// pipe is one end of an in-memory connection.
 type pipe struct{ net.Conn }
 
 func (p pipe) Close() { _ = p.Conn.Close() }
 
-// server is a server that follows.
-type server struct {
+// testReplica is the replica's end of a connection.
+type testReplica struct {
 	net.Conn
 	in    *bufio.Reader
-	ended chan error // gets the result of Serve
+	ended chan error // receives the result of Serve
 }
 
-func connect(t *testing.T, u *Upstream, r Request) *server {
+func connect(t *testing.T, u *Upstream, r Request) *testReplica {
 	t.Helper()
 	here, there := net.Pipe()
-	s := &server{Conn: there, in: bufio.NewReader(there), ended: make(chan error, 1)}
+	s := &testReplica{Conn: there, in: bufio.NewReader(there), ended: make(chan error, 1)}
 	r.Marked = true
 	go func() { s.ended <- u.Serve(t.Context(), pipe{here}, &r) }()
 	return s
 }
 
-func (s *server) line(t *testing.T) string {
+func (s *testReplica) line(t *testing.T) string {
 	t.Helper()
 	line, err := s.in.ReadString('\n')
 	if err != nil {
@@ -48,8 +48,8 @@ func (s *server) line(t *testing.T) string {
 	return strings.TrimSpace(line)
 }
 
-// keys reads the copy, and acknowledges it.
-func (s *server) keys(t *testing.T) (keys []string) {
+// keys reads and acknowledges the full sync.
+func (s *testReplica) keys(t *testing.T) (keys []string) {
 	t.Helper()
 	mark := strings.TrimPrefix(s.line(t), "$EOF:")
 	in := rdb.NewStream(s.in, 1<<20)
@@ -76,8 +76,8 @@ func (s *server) keys(t *testing.T) (keys []string) {
 	return keys
 }
 
-// stream reads commands, and returns how many bytes they have.
-func (s *server) stream(t *testing.T, want ...string) int {
+// stream expects the given commands, and returns their size in bytes.
+func (s *testReplica) stream(t *testing.T, want ...string) int {
 	t.Helper()
 	text := ""
 	for _, line := range want {
@@ -90,9 +90,9 @@ func (s *server) stream(t *testing.T, want ...string) int {
 	return len(got)
 }
 
-func newUpstream(t *testing.T, limit config.OutputLimit) (*Upstream, *side) {
+func newServer(t *testing.T, limit config.OutputLimit) (*Upstream, *testStore) {
 	t.Helper()
-	here := newSide(t)
+	here := newTestStore(t)
 	u := New(Config{
 		Store: here.Store, Log: slog.New(slog.DiscardHandler), Version: "7.0.15",
 		Limit: func() config.OutputLimit { return limit },
@@ -101,10 +101,10 @@ func newUpstream(t *testing.T, limit config.OutputLimit) (*Upstream, *side) {
 	return u, here
 }
 
-// P1: a server gets each change once: with all keys, or in the stream behind them. If it lost its
-// connection it goes on where it was. What it lacks must still be there.
-func TestServersGetEachChangeOnce(t *testing.T) {
-	u, here := newUpstream(t, config.OutputLimit{})
+// P1: a replica receives each change once, in the full sync or in the stream. After a disconnect it
+// resumes at its offset if that is still in the backlog.
+func TestReplicasReceiveEachChangeOnce(t *testing.T) {
+	u, here := newServer(t, config.OutputLimit{})
 	here.line(t, "SET before 1")
 	s := connect(t, u, Request{})
 	var id string
@@ -114,7 +114,7 @@ func TestServersGetEachChangeOnce(t *testing.T) {
 	}
 	here.line(t, "SET meanwhile 2")
 	if keys := s.keys(t); len(keys) != 1 || keys[0] != "before" {
-		t.Errorf("the copy has %q", keys)
+		t.Errorf("the full sync contains %q", keys)
 	}
 	offset += s.stream(t, "SELECT 0", "SET meanwhile 2")
 	_ = s.Close()
@@ -132,21 +132,21 @@ func TestServersGetEachChangeOnce(t *testing.T) {
 		}
 	}
 	if c := u.Counts(); c != (Counts{Copies: 4, Resumed: 1, Refused: 3}) {
-		t.Errorf("counted %+v", c)
+		t.Errorf("got counts %+v", c)
 	}
-	here.Replace(store.New(1)) // a snapshot
+	here.Replace(store.New(1)) // as when a snapshot is installed
 	if err := <-s.ended; err == nil {
-		t.Error("it follows on")
+		t.Error("Serve returned nil after the state was replaced")
 	}
 	if got := connect(t, u, Request{ID: id, Offset: int64(offset) + 1}).line(t); strings.Contains(got, id) {
-		t.Errorf("another state has the same stream: %s", got)
+		t.Errorf("the replication ID survived a state replacement: %s", got)
 	}
 }
 
-// P1: a cluster that cannot go on where it was gets what has changed since, whichever node it asks, and the names
-// of all other keys. If the node has less than the cluster, it gets all.
-func TestServersGetWhatHasChanged(t *testing.T) {
-	u, here := newUpstream(t, config.OutputLimit{})
+// P1: a standby that cannot resume receives the changed keys and the hashes of all others, from any
+// node. If the node is behind the standby, it sends all keys.
+func TestStandbyReceivesOnlyChangedKeys(t *testing.T) {
+	u, here := newServer(t, config.OutputLimit{})
 	for _, line := range []string{"SET a 1", "SET b 1", "SET gone 1", "SET timed 1", "SELECT 1", "SET swapped 1", "SELECT 0"} {
 		here.line(t, line)
 	}
@@ -166,11 +166,11 @@ func TestServersGetWhatHasChanged(t *testing.T) {
 	if want := []string{"1 unchanged", "b", "new", "swapped", "timed"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	// The clock there is ahead of that here: it may have removed the key already.
+	// The standby's clock is ahead, so it may have expired the key already.
 	s = connect(t, u, Request{Lives: true, Since: u.Status()[0].Op, Clock: 4_000_000_000_000})
 	s.line(t)
 	if got := s.keys(t); !slices.Contains(got, "timed") {
-		t.Errorf("got %q, without the key that ends", got)
+		t.Errorf("got %q, want the expiring key too", got)
 	}
 	s = connect(t, u, Request{Lives: true, Since: 1 << 40})
 	if got := s.line(t); strings.HasSuffix(got, " CHANGES") {
@@ -181,9 +181,9 @@ func TestServersGetWhatHasChanged(t *testing.T) {
 	}
 }
 
-// P7: a server that does not read is closed when too much waits for it.
-func TestSlowServersAreClosed(t *testing.T) {
-	u, here := newUpstream(t, config.OutputLimit{Hard: 100_000})
+// P7: a replica that does not read is disconnected when it exceeds the output buffer limit.
+func TestSlowReplicasAreDisconnected(t *testing.T) {
+	u, here := newServer(t, config.OutputLimit{Hard: 100_000})
 	s := connect(t, u, Request{})
 	s.line(t)
 	s.keys(t)
@@ -191,6 +191,6 @@ func TestSlowServersAreClosed(t *testing.T) {
 		here.line(t, "SET key:"+strconv.Itoa(i)+" "+strings.Repeat("x", 1000))
 	}
 	if err := <-s.ended; err == nil {
-		t.Error("it was not closed")
+		t.Error("Serve returned nil for a slow replica")
 	}
 }

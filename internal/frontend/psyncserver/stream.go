@@ -14,82 +14,82 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// stream has the changes of the store in commands, from the first server that has followed until some
-// time after the last one. The state machine only adds changes to a queue; a goroutine makes the
+// stream is a replication stream. It exists from the first replica's sync until keepStream after
+// the last replica has left. The state machine only enqueues changes; run translates them into
 // commands.
 type stream struct {
-	up    *Upstream
-	lives bool   // see Request
-	id    string // 40 hex digits
-	over  chan struct{}
-	more  chan struct{} // holds a hint that something is queued
-	grown wake.Signal   // rung when the backlog has grown
+	server    *Upstream
+	fieldTTLs bool   // see Request
+	id        string // 40 hex digits
+	done      chan struct{}
+	more      chan struct{} // signaled when something is enqueued
+	grown     wake.Signal   // broadcast when the backlog grows
 
 	mu struct {
 		sync.Mutex
 		queue     []queued
-		waiting   int64 // about the memory of queue, in bytes
+		waiting   int64 // approximate memory of queue, in bytes
 		ended     bool  // over is closed
-		uses      int   // calls of Serve
+		uses      int   // active Serve calls
 		unused    time.Duration
 		followers []*follower
 		backlog   backlog
 	}
-	lost atomic.Bool // see lose
+	lost atomic.Bool // see warnLostTTLs
 
-	writer writer // belongs to the goroutine of run, like the next two
+	writer writer // writer, out and pinged are owned by run
 	out    []byte
 	pinged time.Duration
 }
 
 var _ store.Journal = (*stream)(nil)
 
-// queued are changes that belong together, or a mark.
+// queued is either an atomic group of changes or a mark.
 type queued struct {
 	changes []store.Change
-	mark    func(offset int64) // is called with the place in the stream, while mu is held
+	mark    func(offset int64) // called with the stream offset, while mu is held
 }
 
 const (
-	changeBytes = 256       // of memory, about, for a change without its value
-	treeBytes   = 4 << 10   // of it for a large collection, of which a small part has changed
-	maxWaiting  = 256 << 20 // bytes of changes that may wait for the goroutine
-	keepBacklog = 16 << 20  // bytes that a server may have missed when it comes back
-	keepStream  = time.Minute
-	pingEvery   = 10 * time.Second
-	lookEvery   = time.Second
+	changeBytes   = 256       // approximate memory of a change, excluding its value
+	treeBytes     = 4 << 10   // approximate memory replaced by a small change to a large collection
+	maxWaiting    = 256 << 20 // bytes of untranslated changes
+	keepBacklog   = 16 << 20  // bytes retained for partial resynchronization
+	keepStream    = time.Minute
+	pingEvery     = 10 * time.Second
+	maintainEvery = time.Second
 )
 
-func newStream(up *Upstream, lives bool) *stream {
-	s := &stream{up: up, lives: lives, id: randomHex(), over: make(chan struct{}), more: make(chan struct{}, 1)}
-	s.writer = writer{db: -1, lives: lives, marker: []byte(randomHex())}
-	up.cfg.Store.View(0, 0, func(r *store.Reader) { // no other seed comes while there are keys
+func newStream(up *Upstream, fieldTTLs bool) *stream {
+	s := &stream{server: up, fieldTTLs: fieldTTLs, id: randomHex(), done: make(chan struct{}), more: make(chan struct{}, 1)}
+	s.writer = writer{db: -1, fieldTTLs: fieldTTLs, marker: []byte(randomHex())}
+	up.cfg.Store.View(0, 0, func(r *store.Reader) { // the seed cannot change while there are keys
 		sys := r.System()
 		s.writer.seed = sys.ValueSeed()
 	})
-	s.mu.backlog.end = 1 // no server can have been there
+	s.mu.backlog.end = 1 // so that offset 0 never matches
 	return s
 }
 
 func randomHex() string {
 	var b [20]byte
-	_, _ = rand.Read(b[:]) // it never fails
+	_, _ = rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
 }
 
-// Changed is called by the store.
+// Changed implements store.Journal.
 func (s *stream) Changed(changes []store.Change) {
 	size := int64(0)
 	for i := range changes {
 		c := &changes[i]
-		size += changeBytes + int64(len(c.Text)) + held(c)
+		size += changeBytes + int64(len(c.Text)) + retainedBytes(c)
 	}
 	s.add(queued{changes: changes}, size)
 }
 
-// held is about the memory that a change keeps from being freed. The store needs the value after it anyway, and
-// APPEND leaves the value before it where it was.
-func held(c *store.Change) int64 {
+// retainedBytes estimates the memory that a queued change keeps alive. The new value is live
+// anyway, and APPEND reuses the old value's memory.
+func retainedBytes(c *store.Change) int64 {
 	was, is := c.Before.Value.Bytes(), c.After.Value.Bytes()
 	if len(was) > 0 && len(is) > 0 && &was[0] == &is[0] {
 		return 0
@@ -97,7 +97,7 @@ func held(c *store.Change) int64 {
 	return weight(&c.Before.Value)
 }
 
-// weight is about the memory of a value that a small change of it replaces.
+// weight estimates how much of a value's memory a small change replaces.
 func weight(v *store.Value) int64 {
 	if n := len(v.Bytes()); n > 0 || v.Len() == 0 {
 		return int64(n)
@@ -105,8 +105,8 @@ func weight(v *store.Value) int64 {
 	return treeBytes
 }
 
-// Lost is called by the store.
-func (s *stream) Lost() { s.end("a snapshot has replaced the state") }
+// Lost implements store.Journal.
+func (s *stream) Lost() { s.end("a snapshot was installed") }
 
 func (s *stream) add(q queued, size int64) {
 	s.mu.Lock()
@@ -116,13 +116,13 @@ func (s *stream) add(q queued, size int64) {
 	}
 	s.mu.queue = append(s.mu.queue, q)
 	if s.mu.waiting += size; s.mu.waiting > maxWaiting {
-		s.endLocked("changes come faster than commands can be made of them")
+		s.endLocked("the change queue overflowed")
 		return
 	}
 	wake.Notify(s.more)
 }
 
-// end ends the stream. The servers then ask for all keys again.
+// end closes the stream, which forces its replicas into a full sync.
 func (s *stream) end(reason string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,42 +133,42 @@ func (s *stream) endLocked(reason string) {
 	if s.mu.ended {
 		return
 	}
-	s.mu.ended, s.mu.queue, s.mu.backlog.pieces = true, nil, nil
-	close(s.over)
+	s.mu.ended, s.mu.queue, s.mu.backlog.chunks = true, nil, nil
+	close(s.done)
 	for _, f := range s.mu.followers {
 		f.stop()
 	}
 	if len(s.mu.followers) > 0 {
-		s.up.cfg.Log.Warn("the stream for replicas of Redis ends, and they will copy all keys anew", "reason", reason)
+		s.server.cfg.Log.Warn("replication stream closed; Redis replicas need a full resynchronization", "reason", reason)
 	}
 }
 
-// run makes commands of the queue until the stream ends.
+// run translates queued changes until the stream is closed.
 func (s *stream) run() {
 	defer s.forget()
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
+	ticker := time.NewTicker(maintainEvery)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-s.over:
+		case <-s.done:
 			return
 		case <-s.more:
 			s.encode()
-		case <-look.C:
-			s.look(clock.Mono())
+		case <-ticker.C:
+			s.maintain(clock.Mono())
 		}
 	}
 }
 
-// forget frees the memory of a stream that has ended.
+// forget stops journaling and frees the backlog of a closed stream.
 func (s *stream) forget() {
-	s.up.cfg.Store.EndRecord(s)
+	s.server.cfg.Store.EndRecord(s)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.backlog.pieces = nil
+	s.mu.backlog.chunks = nil
 }
 
-// encode makes commands of what is queued.
+// encode translates the queued changes into commands.
 func (s *stream) encode() {
 	s.mu.Lock()
 	queue := s.mu.queue
@@ -184,21 +184,21 @@ func (s *stream) encode() {
 			continue
 		}
 		s.out = s.writer.group(s.out, q.changes)
-		queue[i] = queued{} // free the values
-		if len(s.out) >= pieceSize {
+		queue[i] = queued{} // release the values
+		if len(s.out) >= chunkSize {
 			s.flush()
 		}
 	}
 	s.flush()
 	if s.writer.lost {
-		s.lose()
+		s.warnLostTTLs()
 	}
 }
 
-// lose notes that a field has a deadline that the servers do not know.
-func (s *stream) lose() {
+// warnLostTTLs records, and logs once, that a field TTL could not be replicated.
+func (s *stream) warnLostTTLs() {
 	if !s.lost.Swap(true) {
-		s.up.cfg.Log.Warn("replicas of Redis do not get the deadlines of hash fields: Redis has these from 7.4 on")
+		s.server.cfg.Log.Warn("hash field TTLs are not replicated to Redis replicas, which receive Redis 7.0 commands")
 	}
 }
 
@@ -216,15 +216,15 @@ func (s *stream) flush() {
 	}
 	b.trim(keep)
 	s.mu.Unlock()
-	if s.out = s.out[:0]; cap(s.out) > 2*pieceSize {
+	if s.out = s.out[:0]; cap(s.out) > 2*chunkSize {
 		s.out = nil
 	}
 	s.grown.Broadcast()
 }
 
-// look closes servers that are too slow, and ends the stream if nobody needs it.
-func (s *stream) look(now time.Duration) {
-	limit := s.up.cfg.Limit()
+// maintain disconnects slow replicas, sends pings, and closes the stream when it is unused.
+func (s *stream) maintain(now time.Duration) {
+	limit := s.server.cfg.Limit()
 	s.mu.Lock()
 	end := s.mu.backlog.end
 	unused := s.mu.uses == 0 && now-s.mu.unused > keepStream
@@ -233,7 +233,7 @@ func (s *stream) look(now time.Duration) {
 		if !f.slow(end-f.at, limit, now) {
 			continue
 		}
-		s.up.cfg.Log.Warn("closing a replica of Redis that is too far behind: see client-output-buffer-limit", "addr", f.addr, "bytes", end-f.at)
+		s.server.cfg.Log.Warn("disconnecting a Redis replica that exceeds client-output-buffer-limit", "addr", f.addr, "bytes", end-f.at)
 		f.stop()
 	}
 	s.mu.Unlock()
@@ -248,7 +248,7 @@ func (s *stream) look(now time.Duration) {
 	}
 }
 
-// next are bytes for a server behind those that it has got.
+// next advances f by the got bytes just sent, and returns the following bytes.
 func (s *stream) next(f *follower, got int) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -256,15 +256,15 @@ func (s *stream) next(f *follower, got int) []byte {
 	return s.mu.backlog.from(f.at)
 }
 
-// settled is the end of the stream when everything is in it that has changed before the call, or false
-// if the stream ends.
+// settled returns the stream offset that covers all changes made before the call. ok is false if
+// the stream was closed.
 func (s *stream) settled() (offset int64, ok bool) {
 	at := make(chan int64, 1)
 	s.add(queued{mark: func(offset int64) { at <- offset }}, 0)
 	select {
 	case offset = <-at:
 		return offset, true
-	case <-s.over:
+	case <-s.done:
 		return 0, false
 	}
 }

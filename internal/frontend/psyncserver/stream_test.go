@@ -10,16 +10,16 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// idle is a stream of a side. Nobody makes commands yet.
-func idle(s *side) (*Upstream, *stream) {
+// idle returns a stream for s whose run goroutine is not started.
+func idle(s *testStore) (*Upstream, *stream) {
 	u := New(Config{Store: s.Store, Log: slog.New(slog.DiscardHandler), Limit: func() config.OutputLimit { return config.OutputLimit{} }})
 	return u, newStream(u, false)
 }
 
-// Many small changes of a large string hold its memory once. Otherwise they would end the stream, and all
-// replicas would copy all keys again and again.
-func TestAppendsToALargeStringDoNotEndTheStream(t *testing.T) {
-	a := newSide(t)
+// Repeated appends to a large string count its memory once. Otherwise they would overflow the queue
+// and force replicas into repeated full syncs.
+func TestAppendsToALargeStringDoNotCloseTheStream(t *testing.T) {
+	a := newTestStore(t)
 	a.line(t, "SET str "+strings.Repeat("x", 8<<20))
 	_, s := idle(a)
 	a.Record(s, func() {}).Release()
@@ -27,22 +27,22 @@ func TestAppendsToALargeStringDoNotEndTheStream(t *testing.T) {
 		a.line(t, "APPEND str y")
 	}
 	if s.mu.ended {
-		t.Errorf("the stream has ended, with %d changes", len(s.mu.queue))
+		t.Errorf("the stream was closed with %d queued changes", len(s.mu.queue))
 	}
 }
 
-// A server that goes away before its copy begins is no follower afterwards: nobody would ever send it what
-// is kept for it.
-func TestServersThatGoAtOnceAreForgotten(t *testing.T) {
+// A replica that disconnects before its full sync starts is detached, so that it does not pin the
+// backlog.
+func TestEarlyDisconnectDetachesTheReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		u, s := idle(newSide(t))
-		gone := newWatch(nowhere{}, func() {})
-		defer gone.end()
+		u, s := idle(newTestStore(t))
+		removed := newIdleConn(closedConn{}, func() {})
+		defer removed.end()
 		f := &follower{stop: func() {}}
 		go func() {
 			defer s.leave(f)
-			if err := u.copy(gone, s, f, &Request{}); err == nil {
-				t.Error("a copy went nowhere")
+			if err := u.fullSync(removed, s, f, &Request{}); err == nil {
+				t.Error("a full sync to a closed connection succeeded")
 			}
 		}()
 		synctest.Wait()
@@ -54,8 +54,8 @@ func TestServersThatGoAtOnceAreForgotten(t *testing.T) {
 	})
 }
 
-// nowhere is a connection that has ended.
-type nowhere struct{}
+// closedConn is a connection whose reads and writes fail.
+type closedConn struct{}
 
-func (nowhere) Read([]byte) (int, error)  { return 0, net.ErrClosed }
-func (nowhere) Write([]byte) (int, error) { return 0, net.ErrClosed }
+func (closedConn) Read([]byte) (int, error)  { return 0, net.ErrClosed }
+func (closedConn) Write([]byte) (int, error) { return 0, net.ErrClosed }

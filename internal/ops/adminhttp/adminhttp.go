@@ -1,5 +1,5 @@
-// Package adminhttp serves HTTP: a page for people at /, /metrics for monitoring, and /healthz,
-// /readyz and /leader for load balancers. It does not know the cluster: functions give the answers.
+// Package adminhttp serves the status page at /, Prometheus metrics at /metrics, and the health
+// checks /healthz, /readyz and /leader. It obtains all data through the functions in Config.
 package adminhttp
 
 import (
@@ -17,17 +17,17 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Check answers one question about the node. It returns nil for yes, and the reason otherwise,
-// which the page shows. It is safe for concurrent use and returns soon after ctx is done.
+// Check is a health check. It returns nil on success, or an error that is sent as the response
+// body. It must be safe for concurrent use and return promptly when ctx is done.
 type Check func(ctx context.Context) error
 
-// Config is what a Server is built from. All fields but TLS are required.
+// Config configures a Server. All fields except TLS are required.
 type Config struct {
 	Metrics prometheus.Gatherer
-	// Status is the JSON that the page shows. It is safe for concurrent use and returns soon after ctx
-	// is done.
+	// Status returns the JSON for the status page. It must be safe for concurrent use and return
+	// promptly when ctx is done.
 	Status func(ctx context.Context) []byte
-	// TLS is how the port uses TLS, nil for HTTP without it. Handler ignores it.
+	// TLS is nil for plain HTTP. Handler ignores it.
 	TLS *TLS
 	// Ready checks that the node can serve clients.
 	Ready Check
@@ -36,63 +36,64 @@ type Config struct {
 	Log    *slog.Logger
 }
 
-// TLS secures the connections of a Server. Its functions are safe for concurrent use.
+// TLS configures HTTPS. Its functions must be safe for concurrent use.
 type TLS struct {
-	// Config is asked for each connection, so that certificates can be replaced. It must let clients
-	// come without a certificate.
+	// Config is called for each connection, so that certificates can be rotated. The result must
+	// allow clients without a certificate.
 	Config func() *tls.Config
-	// Private reports whether the pages that say more than yes or no are only for clients with a
-	// certificate.
+	// Private reports whether all paths except the health checks require a client certificate.
 	Private func() bool
 }
 
 const (
-	checkTimeout    = 2 * time.Second  // a check that takes longer counts as failed
-	readTimeout     = 5 * time.Second  // for a whole request
-	writeTimeout    = 30 * time.Second // for a reply; the metrics are the longest
-	idleTimeout     = 90 * time.Second // longer than the time between two scrapes
+	checkTimeout    = 2 * time.Second // a slower check fails
+	readTimeout     = 5 * time.Second
+	writeTimeout    = 30 * time.Second // sized for /metrics, the largest response
+	idleTimeout     = 90 * time.Second // longer than a typical scrape interval
 	shutdownTimeout = 2 * time.Second
 	maxHeaderBytes  = 16 << 10
-	maxScrapes      = 4 // metrics requests served at once; more are refused with 503
+	maxScrapes      = 4 // concurrent /metrics requests; more get 503
 )
 
-// checks are the paths that say yes or no, which everybody may ask.
+// checks lists the health check paths, which never require a client certificate.
 var checks = []string{"/healthz", "/readyz", "/leader"}
 
-// Handler serves all pages. The checks answer GET and HEAD with 200, or with 503 and the reason.
+// Handler returns the handler for all paths. Health checks answer GET and HEAD with 200, or with
+// 503 and the reason.
 func Handler(cfg Config) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", page)
 	mux.HandleFunc("GET /status.json", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), checkTimeout)
 		defer cancel()
-		head(w, "application/json")
-		_, _ = w.Write(cfg.Status(ctx)) // it fails if the client has gone
+		setHeaders(w, "application/json")
+		_, _ = w.Write(cfg.Status(ctx)) // fails only if the client disconnected
 	})
 	mux.Handle("GET /metrics", promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{
 		ErrorLog:            gatherLog{cfg.Log},
 		ErrorHandling:       promhttp.ContinueOnError,
 		MaxRequestsInFlight: maxScrapes,
 	}))
-	mux.Handle("GET /healthz", answer(func(context.Context) error { return nil }))
-	mux.Handle("GET /readyz", answer(cfg.Ready))
-	mux.Handle("GET /leader", answer(cfg.Leader))
+	mux.Handle("GET /healthz", checkHandler(func(context.Context) error { return nil }))
+	mux.Handle("GET /readyz", checkHandler(cfg.Ready))
+	mux.Handle("GET /leader", checkHandler(cfg.Leader))
 	return mux
 }
 
-// certified serves all but the checks to clients with a certificate only, while private is true.
-func certified(pages http.Handler, private func() bool) http.Handler {
+// requireCertificate rejects clients without a certificate while private returns true, except for
+// the health checks.
+func requireCertificate(pages http.Handler, private func() bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !slices.Contains(checks, r.URL.Path) && private() && len(r.TLS.PeerCertificates) == 0 {
-			http.Error(w, "a client certificate is needed", http.StatusForbidden)
+			http.Error(w, "a client certificate is required", http.StatusForbidden)
 			return
 		}
 		pages.ServeHTTP(w, r)
 	})
 }
 
-// answer serves the result of a check.
-func answer(check Check) http.Handler {
+// checkHandler serves the result of a check.
+func checkHandler(check Check) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), checkTimeout)
 		defer cancel()
@@ -100,14 +101,14 @@ func answer(check Check) http.Handler {
 		if err := check(ctx); err != nil {
 			status, text = http.StatusServiceUnavailable, err.Error()
 		}
-		head(w, "text/plain; charset=utf-8")
+		setHeaders(w, "text/plain; charset=utf-8")
 		w.WriteHeader(status)
-		_, _ = io.WriteString(w, text+"\n") // it fails if the client has gone
+		_, _ = io.WriteString(w, text+"\n") // fails only if the client disconnected
 	})
 }
 
-// head sets the headers that all answers have.
-func head(w http.ResponseWriter, contentType string) {
+// setHeaders sets the headers common to all responses.
+func setHeaders(w http.ResponseWriter, contentType string) {
 	h := w.Header()
 	h.Set("Content-Type", contentType)
 	h.Set("Cache-Control", "no-store")
@@ -125,19 +126,19 @@ func (g gatherLog) Println(v ...any) {
 	}
 }
 
-// Server serves a Config over HTTP.
+// Server is the admin HTTP server.
 type Server struct {
-	http   *http.Server
-	tls    *TLS
-	places places
+	http  *http.Server
+	tls   *TLS
+	conns connLimiter
 }
 
-// New returns a server that does nothing until Run.
+// New returns a Server. Call Run to serve connections.
 func New(cfg Config) *Server {
 	s := &Server{tls: cfg.TLS}
 	pages := Handler(cfg)
 	if s.tls != nil {
-		pages = certified(pages, s.tls.Private)
+		pages = requireCertificate(pages, s.tls.Private)
 	}
 	s.http = &http.Server{
 		Handler:        pages,
@@ -151,16 +152,16 @@ func New(cfg Config) *Server {
 				c = secure.NetConn()
 			}
 			if state == http.StateActive {
-				s.places.renew(c.(*placed))
+				s.conns.touch(c.(*trackedConn))
 			}
 		},
 	}
 	return s
 }
 
-// listener gives the connections of l their places, and TLS if the server uses it.
+// listener wraps l with the connection limit and, if configured, with TLS.
 func (s *Server) listener(l net.Listener) net.Listener {
-	l = listener{l, &s.places}
+	l = listener{l, &s.conns}
 	if s.tls == nil {
 		return l
 	}
@@ -170,9 +171,8 @@ func (s *Server) listener(l net.Listener) net.Listener {
 	})
 }
 
-// Run serves connections of l until ctx is done. Then it closes l, and waits for requests that are
-// being answered, for two seconds at most. It returns nil if ctx ended it. It may be called for
-// several listeners at once, with the same ctx.
+// Run serves l until ctx is done, then closes l, waits up to two seconds for in-flight requests,
+// and returns nil. It may be called concurrently for several listeners with the same ctx.
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	served := make(chan error, 1)
 	go func() { served <- s.http.Serve(s.listener(l)) }()
@@ -181,7 +181,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 		if ctx.Err() == nil {
 			return err
 		}
-		served <- err // the call for another listener has shut the server down
+		served <- err // Run for another listener has shut the server down
 	case <-ctx.Done():
 	}
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)

@@ -19,10 +19,10 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/adminhttp"
 )
 
-// config is a healthy master with one metric; the test changes what it needs.
+// config returns the configuration of a healthy master with one metric.
 func config() adminhttp.Config {
 	metrics := prometheus.NewRegistry()
-	up := prometheus.NewGauge(prometheus.GaugeOpts{Name: "redis_up", Help: "Whether the server serves."})
+	up := prometheus.NewGauge(prometheus.GaugeOpts{Name: "redis_up", Help: "Whether the server is up."})
 	up.Set(1)
 	metrics.MustRegister(up)
 	yes := func(context.Context) error { return nil }
@@ -36,8 +36,7 @@ func get(cfg adminhttp.Config, method, path string) *httptest.ResponseRecorder {
 	return w
 }
 
-// Each check has its path; a failed one answers 503 with its reason, and only
-// that one.
+// A failed check returns 503 and its reason on its own path only.
 func TestChecksAnswerByStatus(t *testing.T) {
 	loading, replica := errors.New("loading"), errors.New("the master is n2")
 	tests := []struct {
@@ -66,7 +65,7 @@ func TestChecksAnswerByStatus(t *testing.T) {
 	}
 }
 
-// A check that does not come to an end counts as failed after two seconds.
+// A check that hangs fails after two seconds.
 func TestStuckCheckFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := config()
@@ -80,7 +79,7 @@ func TestStuckCheckFails(t *testing.T) {
 	})
 }
 
-// Other paths and methods are refused.
+// Other paths and methods are rejected.
 func TestNothingElseIsServed(t *testing.T) {
 	tests := []struct {
 		method, path string
@@ -100,9 +99,8 @@ func TestNothingElseIsServed(t *testing.T) {
 	}
 }
 
-// Metrics come in Prometheus's text format, and what can be gathered comes even
-// if a part fails, which is logged.
-func TestMetricsSurviveFailingPart(t *testing.T) {
+// If one collector fails, the error is logged and the remaining metrics are still served.
+func TestMetricsSurviveAFailingCollector(t *testing.T) {
 	var log strings.Builder
 	cfg := config()
 	cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
@@ -116,8 +114,7 @@ func TestMetricsSurviveFailingPart(t *testing.T) {
 	}
 }
 
-// Run serves until its context ends, lets the request under way finish, and
-// leaves nothing listening.
+// On cancellation, Run lets in-flight requests finish and closes the listener.
 func TestRunFinishesRequestsAtShutdown(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -151,7 +148,7 @@ func TestRunFinishesRequestsAtShutdown(t *testing.T) {
 	cancel()
 	close(stopping)
 	if got := <-replied; got != "200 OK ok\n" {
-		t.Errorf("the request under way got %q", got)
+		t.Errorf("the in-flight request returned %q", got)
 	}
 	if err := <-done; err != nil {
 		t.Errorf("Run: %v", err)
@@ -162,7 +159,7 @@ func TestRunFinishesRequestsAtShutdown(t *testing.T) {
 	}
 }
 
-// A listener that fails ends Run with its error.
+// Run returns the error of a failed listener.
 func TestRunReturnsListenerError(t *testing.T) {
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -203,7 +200,7 @@ func dial(t *testing.T, addr string) net.Conn {
 	return conn
 }
 
-// healthy asks for the node's health and reports whether the answer came.
+// healthy requests /healthz and reports whether it succeeded.
 func healthy(conn net.Conn) bool {
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
 	_, _ = io.WriteString(conn, "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -212,19 +209,18 @@ func healthy(conn net.Conn) bool {
 	return err == nil && strings.HasPrefix(string(answer[:n]), "HTTP/1.1 200")
 }
 
-// stranger is a connection that comes from another machine.
-type stranger struct{ net.Conn }
+// remoteConn is a connection that appears to come from another host.
+type remoteConn struct{ net.Conn }
 
-func (stranger) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
 
-// crowd accepts connections that come from elsewhere, but for those that the test lets in
-// as its own.
-type crowd struct {
+// mixedListener makes each connection appear local or remote, as directed through own.
+type mixedListener struct {
 	net.Listener
 	own chan bool
 }
 
-func (c crowd) Accept() (net.Conn, error) {
+func (c mixedListener) Accept() (net.Conn, error) {
 	conn, err := c.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -232,15 +228,14 @@ func (c crowd) Accept() (net.Conn, error) {
 	if <-c.own {
 		return conn, nil
 	}
-	return stranger{conn}, nil
+	return remoteConn{conn}, nil
 }
 
-// P7: who opens connections and says nothing takes no more than a bounded number of the
-// process's descriptors and keeps nobody out: the connection that has asked nothing for
-// longest gives way. No crowd of another machine ends a connection from this one.
-func TestIdleConnectionsKeepNobodyOut(t *testing.T) {
+// P7: idle connections use a bounded number of file descriptors and cannot lock out other clients.
+// The least recently active one is evicted, and remote connections never evict local ones.
+func TestIdleConnectionsAreEvicted(t *testing.T) {
 	const bound, tries = 256, 600
-	c := crowd{own: make(chan bool, tries+2)}
+	c := mixedListener{own: make(chan bool, tries+2)}
 	addr := serve(t, func(l net.Listener) net.Listener {
 		c.Listener = l
 		return c
@@ -256,13 +251,13 @@ func TestIdleConnectionsKeepNobodyOut(t *testing.T) {
 	for i := range tries {
 		c.own <- false
 		all = append(all, dial(t, addr))
-		// When the newest one is served, all before it have been accepted.
+		// Once the newest connection is served, all earlier ones have been accepted.
 		if i%100 == 0 && (!healthy(all[i]) || !healthy(scraper)) {
-			t.Fatal("who asks now and then gives way")
+			t.Fatal("an active connection was evicted")
 		}
 	}
 	if !healthy(all[tries-1]) || !healthy(own) || !healthy(scraper) {
-		t.Error("the last connection, that of this machine or that of who has asked last is not served")
+		t.Error("the newest, the local or the active connection was evicted")
 	}
 	open := 0
 	for _, conn := range all {

@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// statusPage is the page at /. It loads nothing but /status.json.
+// statusPage is served at /. The only resource that it loads is /status.json.
 //
 //go:embed status.html
 var statusPage string
 
-// pagePolicy lets the browser run the page's script and nothing else.
+// pagePolicy is the Content-Security-Policy, which allows only the page's inline script.
 var pagePolicy = "default-src 'none'; style-src 'unsafe-inline'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 	"script-src 'sha256-" + hashOfScript(statusPage) + "'"
 
-// hashOfScript is the hash by which a browser recognizes the one script of a page.
+// hashOfScript returns the CSP hash of the page's single inline script.
 func hashOfScript(page string) string {
 	_, rest, _ := strings.Cut(page, "<script>")
 	script, _, _ := strings.Cut(rest, "</script>")
@@ -26,9 +26,8 @@ func hashOfScript(page string) string {
 	return base64.StdEncoding.EncodeToString(sum[:])
 }
 
-// page serves the page for people.
 func page(w http.ResponseWriter, _ *http.Request) {
-	head(w, "text/html; charset=utf-8")
+	setHeaders(w, "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", pagePolicy)
-	_, _ = io.WriteString(w, statusPage) // it fails if the client has gone
+	_, _ = io.WriteString(w, statusPage) // fails only if the client disconnected
 }

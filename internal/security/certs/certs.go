@@ -1,5 +1,5 @@
-// Package certs gives the TLS configurations of a port: it loads certificates and keys, takes them
-// anew when their files change, and says when they expire. It opens no connection.
+// Package certs provides the TLS configurations of a port. It loads certificates and keys, reloads
+// them when their files change, and reports their expiry. It opens no connections.
 package certs
 
 import (
@@ -18,144 +18,143 @@ import (
 )
 
 const (
-	// lookPeriod is how often the files are read. Their contents are compared: Kubernetes replaces
-	// a link above them, and the files keep their times.
-	lookPeriod = 3 * time.Second
-	// warnBefore is how long before its end a certificate is warned of, and warnPeriod how often.
+	// pollInterval is how often the files are read. Contents are compared rather than modification
+	// times, because Kubernetes updates a secret by swapping a symlink above the files.
+	pollInterval = 3 * time.Second
+	// Expiry warnings start warnBefore the expiry date and repeat every warnPeriod.
 	warnBefore, warnPeriod = 30 * 24 * time.Hour, 24 * time.Hour
-	// overlap is for how long other nodes may still use the certificates and authorities that were
-	// replaced on this one.
+	// overlap is how long peers may still use certificates and CAs that this node has replaced.
 	overlap = 24 * time.Hour
 )
 
-// Use is what certificates are for.
+// Options holds the TLS settings of a port.
 type Use struct {
 	config.TLS
-	Nodes bool // connections between nodes, too
+	Nodes bool // the certificates also secure connections between nodes
 }
 
-// Keeper keeps the certificates of one port. It is safe for concurrent use.
+// Reloader holds the current certificates of one port. It is safe for concurrent use.
 type Keeper struct {
-	port  string // as the log names it
-	use   func() Use
-	clock clock.Clock
-	log   *slog.Logger
-	now   atomic.Pointer[set]
+	port    string // name of the port in log messages
+	options func() Use
+	clock   clock.Clock
+	log     *slog.Logger
+	current atomic.Pointer[set]
 
 	mu struct {
-		sync.Mutex               // held while files are read and sets are replaced
-		failed     error         // why the present files cannot be used; nil if they can
-		logged     bool          // failed was logged
-		warned     time.Duration // when expiring certificates were logged last, clock.Boot
-		ended      bool          // one of them had expired then
-		replaced   time.Duration // when now last replaced another set, clock.Boot
+		sync.Mutex               // serializes reloads
+		failed     error         // why the files on disk are unusable, or nil
+		logged     bool          // failed has been logged
+		warned     time.Duration // clock.Boot of the last expiry warning
+		expired    bool          // a certificate had expired at the last warning
+		replaced   time.Duration // clock.Boot of the last reload that changed the set
 	}
 }
 
-// New loads the certificates that use names, and fails if one of them cannot be used. use is called
-// again for each look at the files. port names the port in the log.
-func New(port string, use func() Use, c clock.Clock, log *slog.Logger) (*Keeper, error) {
-	k := &Keeper{port: port, use: use, clock: c, log: log}
-	s, err := load(use())
+// New loads the certificates that options refers to, and fails if any is unusable. options is
+// called again on every reload. port names the port in log messages.
+func New(port string, options func() Use, c clock.Clock, log *slog.Logger) (*Keeper, error) {
+	k := &Keeper{port: port, options: options, clock: c, log: log}
+	s, err := load(options())
 	if err != nil {
 		return nil, err
 	}
-	k.now.Store(s)
+	k.current.Store(s)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.warn()
 	return k, nil
 }
 
-// Check returns why a port could not use these settings, nil if it could.
+// Check returns an error if the settings or the files that they name are unusable.
 func Check(u Use) error {
 	_, err := load(u)
 	return err
 }
 
-// Run takes changed files until ctx ends.
+// Run polls the files for changes until ctx is canceled.
 func (k *Keeper) Run(ctx context.Context) error {
-	for clock.Pause(ctx, lookPeriod) {
+	for clock.Pause(ctx, pollInterval) {
 		k.Look()
 	}
 	return nil
 }
 
-// Look reads the files, and uses them if they have changed and belong together. Otherwise the
-// present certificates stay in use. Connections are not affected.
+// Reload switches to the files on disk if they have changed and are valid. Otherwise it keeps the
+// current certificates. Established connections are not affected.
 func (k *Keeper) Look() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.clock.Boot()
-	last := k.now.Load()
-	next, err := load(k.use())
+	last := k.current.Load()
+	next, err := load(k.options())
 	switch {
 	case err != nil:
-		k.complain(err)
+		k.reportFailure(err)
 	case next.sum != last.sum || next.from != last.from:
-		next.before, k.mu.replaced = last.alone(), now
-		k.now.Store(next)
+		next.previous, k.mu.replaced = last.withoutPrevious(), now
+		k.current.Store(next)
 		k.mu.failed, k.mu.warned = nil, 0
-		what := "certificates were replaced"
+		what := "TLS certificates reloaded"
 		if next.sum == last.sum {
-			what = "settings of TLS have changed"
+			what = "TLS settings changed"
 		}
 		k.log.Info(what, "port", k.port, "expires", next.server.Leaf.NotAfter)
 	default:
 		k.mu.failed = nil
-		if last.before != nil && now-k.mu.replaced > overlap {
-			k.now.Store(last.alone())
+		if last.previous != nil && now-k.mu.replaced > overlap {
+			k.current.Store(last.withoutPrevious())
 		}
 	}
 	k.warn()
 }
 
-// complain logs why new files are not used, once, and only if that lasts: certificate and key are
-// seldom written at the same instant.
-func (k *Keeper) complain(err error) {
+// reportFailure logs a reload error once, and only if it repeats, because the certificate and the
+// key are rarely written at the same time.
+func (k *Keeper) reportFailure(err error) {
 	if k.mu.failed == nil || k.mu.failed.Error() != err.Error() {
 		k.mu.failed, k.mu.logged = err, false
 		return
 	}
 	if !k.mu.logged {
 		k.mu.logged = true
-		k.log.Warn("the new certificates cannot be used; the present ones stay in use", "port", k.port, "err", err)
+		k.log.Warn("cannot load the new TLS certificates; keeping the current ones", "port", k.port, "err", err)
 	}
 }
 
-// warn logs the certificates that expire soon, once a day, and when the first one has expired.
+// warn logs certificates that are about to expire: once a day, and immediately when one expires.
 func (k *Keeper) warn() {
 	now, list := k.clock.Boot(), k.Expiries()
-	ended := slices.ContainsFunc(list, func(e Expiry) bool { return e.Left <= 0 })
-	if k.mu.warned != 0 && now-k.mu.warned < warnPeriod && ended == k.mu.ended {
+	expired := slices.ContainsFunc(list, func(e Expiry) bool { return e.Left <= 0 })
+	if k.mu.warned != 0 && now-k.mu.warned < warnPeriod && expired == k.mu.expired {
 		return
 	}
-	k.mu.ended = ended
+	k.mu.expired = expired
 	for _, e := range list {
 		if e.Left >= warnBefore {
 			continue
 		}
 		k.mu.warned = now
-		what := "a certificate expires soon: renew it"
+		what := "certificate expires soon; renew it"
 		if e.Left <= 0 {
-			what = "a certificate has expired, and others refuse it: renew it"
+			what = "certificate has expired and peers will reject it; renew it"
 		}
 		k.log.Warn(what, "port", k.port, "certificate", e.Kind, "file", e.File, "days", int(e.Left.Hours())/24)
 	}
 }
 
-// Expiry is when a certificate ends.
+// Expiry describes the remaining validity of a certificate.
 type Expiry struct {
 	Kind   string // "server", "client" or "ca"
-	File   string // or the directory
+	File   string // file or directory it was loaded from
 	Serial string // hexadecimal
 	Left   time.Duration
 }
 
-// Expiries are those of the certificates in use: the one for clients of this port, the one with
-// which this node connects to others, and of the authorities the one that ends first.
+// Expiries returns the remaining validity of the server certificate, the client certificate if it
+// differs, and the CA that expires first.
 func (k *Keeper) Expiries() (list []Expiry) {
-	s, wall := k.now.Load(), time.UnixMilli(k.clock.WallMilli())
+	s, wall := k.current.Load(), time.UnixMilli(k.clock.WallMilli())
 	add := func(kind, file string, c *x509.Certificate) {
 		list = append(list, Expiry{kind, file, c.SerialNumber.Text(16), c.NotAfter.Sub(wall)})
 	}
@@ -163,15 +162,15 @@ func (k *Keeper) Expiries() (list []Expiry) {
 	if s.client.file != s.server.file {
 		add("client", s.client.file, s.client.Leaf)
 	}
-	if ca := s.nextToEnd(wall); ca != nil {
+	if ca := s.firstToExpire(wall); ca != nil {
 		add("ca", cmp.Or(s.from.CACertFile, s.from.CACertDir), ca)
 	}
 	return list
 }
 
-// Clients is the configuration for connections of clients that begin now.
-func (k *Keeper) Clients() *tls.Config { return k.now.Load().clients }
+// Clients returns the TLS configuration for new client connections.
+func (k *Keeper) Clients() *tls.Config { return k.current.Load().clients }
 
-// Monitors is the same, but clients may come without a certificate: probes of load balancers have
+// Monitors is like Clients, but a client certificate is optional because load balancer probes have
 // none.
-func (k *Keeper) Monitors() *tls.Config { return k.now.Load().monitors }
+func (k *Keeper) Monitors() *tls.Config { return k.current.Load().monitors }

@@ -8,15 +8,15 @@ import (
 	"strings"
 )
 
-// versions are the lowest and the highest version of TLS.
+// versions is a range of TLS versions.
 type versions struct{ low, high uint16 }
 
 var protocols = map[string]uint16{
 	"tlsv1": tls.VersionTLS10, "tlsv1.1": tls.VersionTLS11, "tlsv1.2": tls.VersionTLS12, "tlsv1.3": tls.VersionTLS13,
 }
 
-// parseProtocols reads the value of tls-protocols. Go has no gaps between versions: those between
-// two that are given are accepted too.
+// parseProtocols parses tls-protocols. crypto/tls only supports a contiguous range, so versions
+// between the listed ones are enabled too.
 func parseProtocols(text string) (versions, error) {
 	words := strings.Fields(text)
 	if len(words) == 0 {
@@ -26,22 +26,22 @@ func parseProtocols(text string) (versions, error) {
 	for _, word := range words {
 		n, ok := protocols[strings.ToLower(word)]
 		if !ok {
-			return versions{}, fmt.Errorf("tls-protocols: %q is none of TLSv1, TLSv1.1, TLSv1.2 and TLSv1.3", word)
+			return versions{}, fmt.Errorf("tls-protocols: unknown version %q; use TLSv1, TLSv1.1, TLSv1.2 or TLSv1.3", word)
 		}
 		v.low, v.high = min(v.low, n), max(v.high, n)
 	}
 	return v, nil
 }
 
-// suite is a cipher suite of TLS 1.2, as OpenSSL names it.
+// suite is a TLS 1.2 cipher suite with its OpenSSL name.
 type suite struct {
-	id    uint16
-	name  string
-	words string // of OpenSSL's lists that stand for it, beside its name
+	id       uint16
+	name     string
+	keywords string // OpenSSL cipher string keywords that select the suite
 }
 
-// suites are those that OpenSSL and Go have in common, except the ones that are broken. The words
-// are those of the OpenSSL manual, openssl-ciphers(1).
+// suites lists the cipher suites that both OpenSSL and Go support, except broken ones. The keywords
+// come from openssl-ciphers(1).
 var suites = []suite{
 	{tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, "ECDHE-ECDSA-AES256-GCM-SHA384", modern + " ecdsa aecdsa aes aes256 aesgcm sha384"},
 	{tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, "ECDHE-RSA-AES256-GCM-SHA384", modern + " arsa aes aes256 aesgcm sha384"},
@@ -53,7 +53,7 @@ var suites = []suite{
 	{tls.TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA, "ECDHE-RSA-AES256-SHA", older + " arsa aes aes256 sha1 sha"},
 	{tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA, "ECDHE-ECDSA-AES128-SHA", older + " ecdsa aecdsa aes aes128 sha1 sha"},
 	{tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA, "ECDHE-RSA-AES128-SHA", older + " arsa aes aes128 sha1 sha"},
-	// The rest has no forward secrecy, or a weaker construction. It is used only if it is named.
+	// The remaining suites are weaker or lack forward secrecy, and must be requested explicitly.
 	{tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256, "ECDHE-ECDSA-AES128-SHA256", ""},
 	{tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256, "ECDHE-RSA-AES128-SHA256", ""},
 	{tls.TLS_RSA_WITH_AES_256_GCM_SHA384, "AES256-GCM-SHA384", "krsa rsa"},
@@ -68,13 +68,13 @@ const (
 	modern = older + " tlsv1.2"
 )
 
-// is reports whether a term of a list stands for the suite: its name, or words joined by "+", all of
-// which must apply.
-func (s *suite) is(term string) bool {
+// matches reports whether a term of a cipher list selects s. A term is a suite name, or keywords
+// joined by "+" that must all apply.
+func (s *suite) matches(term string) bool {
 	if strings.EqualFold(term, s.name) {
 		return true
 	}
-	words := strings.Fields(s.words)
+	words := strings.Fields(s.keywords)
 	for word := range strings.SplitSeq(strings.ToLower(term), "+") {
 		if !slices.Contains(words, word) {
 			return false
@@ -83,10 +83,10 @@ func (s *suite) is(term string) bool {
 	return true
 }
 
-// meant are the suites for which a term stands.
-func meant(term string) (ids []uint16) {
+// matching returns the suites that term selects.
+func matching(term string) (ids []uint16) {
 	for i := range suites {
-		if suites[i].is(term) {
+		if suites[i].matches(term) {
 			ids = append(ids, suites[i].id)
 		}
 	}
@@ -97,12 +97,10 @@ func without(list, ids []uint16) []uint16 {
 	return slices.DeleteFunc(list, func(id uint16) bool { return slices.Contains(ids, id) })
 }
 
-// errNoSuite is why a list of ciphers cannot be used.
-var errNoSuite = errors.New("tls-ciphers: none of these suites of TLS 1.2 can be used; leave it out, or set tls-protocols TLSv1.3")
+var errNoSuite = errors.New("tls-ciphers: no supported TLS 1.2 cipher suite selected; remove the directive or set tls-protocols TLSv1.3")
 
-// parseCiphers reads a list in the words of OpenSSL. It returns nil for Go's own choice. Suites that
-// Go does not have are ignored, as OpenSSL ignores those that it does not have. Go chooses their
-// order.
+// parseCiphers parses an OpenSSL cipher list. For an empty list it returns nil, which selects Go's
+// defaults. Like OpenSSL, it ignores unknown suites. crypto/tls decides the order of preference.
 func parseCiphers(list string) ([]uint16, error) {
 	terms := strings.FieldsFunc(list, func(r rune) bool { return strings.ContainsRune(": ,;", r) })
 	if len(terms) == 0 {
@@ -112,12 +110,12 @@ func parseCiphers(list string) ([]uint16, error) {
 	for _, term := range terms {
 		switch rest := term[1:]; term[0] {
 		case '!':
-			banned = append(banned, meant(rest)...)
+			banned = append(banned, matching(rest)...)
 		case '-':
-			chosen = without(chosen, meant(rest))
-		case '+', '@': // these change only the order, or a level of security
+			chosen = without(chosen, matching(rest))
+		case '+', '@': // these only affect the order or the security level
 		default:
-			chosen = append(without(chosen, meant(term)), meant(term)...)
+			chosen = append(without(chosen, matching(term)), matching(term)...)
 		}
 	}
 	chosen = without(chosen, banned)

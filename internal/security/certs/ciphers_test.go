@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Lists in the words of OpenSSL choose the same suites here, as far as Go has them.
-func TestCiphersOfOpenSSL(t *testing.T) {
+// OpenSSL cipher lists select the same suites here, as far as Go supports them.
+func TestOpenSSLCipherLists(t *testing.T) {
 	const gcm = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384 TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256 TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"
 	for list, want := range map[string]string{
 		"":                            "",
@@ -31,12 +31,12 @@ func TestCiphersOfOpenSSL(t *testing.T) {
 	}
 	for _, list := range []string{"DHE-RSA-AES256-GCM-SHA384", "RC4-SHA", "ALL:!ALL", "nonsense", "!", "+", ":"} {
 		if ids, err := parseCiphers(list); err == nil && len(ids) > 0 {
-			t.Errorf("%q chooses %v", list, ids)
+			t.Errorf("%q selects %v", list, ids)
 		}
 	}
 }
 
-// Without a list, and with DEFAULT, no suite is accepted that Go calls insecure.
+// DEFAULT includes no suite that Go considers insecure.
 func TestDefaultCiphersAreSecure(t *testing.T) {
 	ids, err := parseCiphers("DEFAULT")
 	if err != nil {
@@ -49,7 +49,7 @@ func TestDefaultCiphersAreSecure(t *testing.T) {
 	}
 }
 
-// tls-protocols has the words of Redis.
+// tls-protocols accepts the same values as in Redis.
 func TestProtocols(t *testing.T) {
 	for text, want := range map[string]versions{
 		"":                {tls.VersionTLS12, tls.VersionTLS13},

@@ -20,12 +20,12 @@ import (
 )
 
 var (
-	errNoKey       = errors.New("there is no private key in PEM")
-	errNoPassword  = errors.New("the key is encrypted: tls-key-file-pass is needed")
-	errKeyPassword = errors.New("the key cannot be decrypted: tls-key-file-pass is wrong, or the file is damaged")
+	errNoKey       = errors.New("no PEM-encoded private key found")
+	errNoPassword  = errors.New("the key is encrypted: tls-key-file-pass is required")
+	errKeyPassword = errors.New("cannot decrypt the key: tls-key-file-pass is wrong or the file is corrupt")
 )
 
-// plainKey returns the private key in a PEM text, decrypted if it was encrypted.
+// plainKey returns the first private key in PEM data, decrypting it if necessary.
 func plainKey(text []byte, password string) ([]byte, error) {
 	for {
 		var block *pem.Block
@@ -33,10 +33,10 @@ func plainKey(text []byte, password string) ([]byte, error) {
 			return nil, errNoKey
 		}
 		if !strings.HasSuffix(block.Type, "PRIVATE KEY") {
-			continue // a certificate, or the parameters of a curve
+			continue // a certificate or EC parameters
 		}
 		encrypted := block.Type == "ENCRYPTED PRIVATE KEY"
-		old := x509.IsEncryptedPEMBlock(block) //nolint:staticcheck // openssl wrote this form for decades
+		old := x509.IsEncryptedPEMBlock(block) //nolint:staticcheck // legacy format that OpenSSL wrote for decades
 		if (encrypted || old) && password == "" {
 			return nil, errNoPassword
 		}
@@ -46,7 +46,7 @@ func plainKey(text []byte, password string) ([]byte, error) {
 			block.Type = "PRIVATE KEY"
 			block.Bytes, err = decryptPKCS8(block.Bytes, []byte(password))
 		case old:
-			block.Bytes, err = x509.DecryptPEMBlock(block, []byte(password)) //nolint:staticcheck // the same
+			block.Bytes, err = x509.DecryptPEMBlock(block, []byte(password)) //nolint:staticcheck // legacy format
 			if err != nil {
 				err = errKeyPassword
 			}
@@ -59,7 +59,7 @@ func plainKey(text []byte, password string) ([]byte, error) {
 	}
 }
 
-// The structures of RFC 5958 and RFC 8018 (PBES2).
+// ASN.1 structures from RFC 5958 and RFC 8018 (PBES2).
 type (
 	encryptedKey struct {
 		Algorithm pkix.AlgorithmIdentifier
@@ -81,7 +81,7 @@ var (
 	oidPBKDF2 = asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 5, 12}
 )
 
-// prfs are the hashes of PBKDF2, by the object identifiers of their HMACs.
+// prfs maps HMAC object identifiers to the hash functions for PBKDF2.
 var prfs = map[string]func() hash.Hash{
 	"":                    sha1.New, // the default
 	"1.2.840.113549.2.7":  sha1.New,
@@ -93,7 +93,7 @@ var prfs = map[string]func() hash.Hash{
 
 // encryption is a block cipher in CBC mode.
 type encryption struct {
-	size int // of its key, bytes
+	size int // key size in bytes
 	make func(key []byte) (cipher.Block, error)
 }
 
@@ -104,10 +104,10 @@ var encryptions = map[string]encryption{
 	"1.2.840.113549.3.7":      {24, des.NewTripleDESCipher},
 }
 
-// maxIterations bounds the time that a damaged file can take.
+// maxIterations limits the CPU time that a corrupt file can consume.
 const maxIterations = 100_000_000
 
-// decryptPKCS8 decrypts a private key as openssl encrypts it: PBES2 with PBKDF2 and AES or DES.
+// decryptPKCS8 decrypts a private key in OpenSSL's format: PBES2 with PBKDF2 and AES or 3DES.
 func decryptPKCS8(der, password []byte) ([]byte, error) {
 	var key encryptedKey
 	if _, err := asn1.Unmarshal(der, &key); err != nil {
@@ -122,7 +122,7 @@ func decryptPKCS8(der, password []byte) ([]byte, error) {
 	}
 	var derivation pbkdf2Params
 	if !how.Derivation.Algorithm.Equal(oidPBKDF2) {
-		return nil, errors.New("the key's password is hashed with something else than PBKDF2; convert it with \"openssl pkcs8 -topk8 -v2 aes256\"")
+		return nil, errors.New("the key derivation function is not PBKDF2; convert the key with \"openssl pkcs8 -topk8 -v2 aes256\"")
 	}
 	if _, err := asn1.Unmarshal(how.Derivation.Parameters.FullBytes, &derivation); err != nil {
 		return nil, fmt.Errorf("encrypted key: %w", err)
@@ -147,7 +147,7 @@ func decryptPKCS8(der, password []byte) ([]byte, error) {
 	return decryptCBC(block, iv, key.Data)
 }
 
-// decryptCBC decrypts data, and removes its padding.
+// decryptCBC decrypts data and removes the PKCS #7 padding.
 func decryptCBC(block cipher.Block, iv, data []byte) ([]byte, error) {
 	size := block.BlockSize()
 	if len(iv) != size || len(data) == 0 || len(data)%size != 0 {

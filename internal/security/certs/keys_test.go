@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// password is that of the keys in testdata. openssl has encrypted all of them from one key.
+// password decrypts the files in testdata, which OpenSSL generated from a single key.
 const password = "wonder"
 
 func readKey(t *testing.T, name, password string) (*ecdsa.PrivateKey, error) {
@@ -33,8 +33,8 @@ func readKey(t *testing.T, name, password string) (*ecdsa.PrivateKey, error) {
 	return key.(*ecdsa.PrivateKey), nil
 }
 
-// Keys that openssl has encrypted, now or in old releases, are read with their password.
-func TestKeysOfOpenSSLAreDecrypted(t *testing.T) {
+// Keys encrypted by current and old OpenSSL releases can be decrypted.
+func TestOpenSSLKeysAreDecrypted(t *testing.T) {
 	want, err := readKey(t, "plain", "")
 	if err != nil {
 		t.Fatal(err)
@@ -42,16 +42,16 @@ func TestKeysOfOpenSSLAreDecrypted(t *testing.T) {
 	for _, name := range []string{"aes256", "des3", "old", "plain"} {
 		got, err := readKey(t, name, password)
 		if err != nil || !got.Equal(want) {
-			t.Errorf("%s: another key, %v", name, err)
+			t.Errorf("%s: wrong key, error %v", name, err)
 		}
 	}
 }
 
-// What is wrong with a key is said, and nothing of it or of its password.
+// Errors explain the problem without revealing the key or its password.
 func TestUnreadableKeysAreExplained(t *testing.T) {
 	for _, c := range []struct{ name, password, want string }{
-		{"aes256", "", "tls-key-file-pass is needed"},
-		{"old", "", "tls-key-file-pass is needed"},
+		{"aes256", "", "tls-key-file-pass is required"},
+		{"old", "", "tls-key-file-pass is required"},
 		{"aes256", "blunder", "is wrong"},
 		{"des3", "blunder", "is wrong"},
 		{"old", "blunder", "is wrong"},
@@ -63,11 +63,11 @@ func TestUnreadableKeysAreExplained(t *testing.T) {
 		}
 	}
 	if _, err := plainKey([]byte("no key"), ""); err == nil {
-		t.Error("a text without a key is accepted")
+		t.Error("data without a key was accepted")
 	}
 }
 
-// No encrypted key, however damaged, makes a node panic.
+// A corrupt encrypted key never causes a panic.
 func FuzzDecryptPKCS8(f *testing.F) {
 	for _, name := range []string{"aes256", "des3", "scrypt"} {
 		text, err := os.ReadFile("testdata/" + name + ".key")
@@ -80,7 +80,7 @@ func FuzzDecryptPKCS8(f *testing.F) {
 	f.Fuzz(func(t *testing.T, der []byte) {
 		plain, err := decryptPKCS8(der, []byte(password))
 		if err != nil && plain != nil {
-			t.Errorf("a key and %v", err)
+			t.Errorf("got both a key and the error %v", err)
 		}
 	})
 }

@@ -17,21 +17,21 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// maxFile bounds what is read of one file, and maxAuthorities the certificates of authorities.
+// Limits on the size of one file and on the number of CA certificates.
 const maxFile, maxAuthorities = 4 << 20, 4096
 
-// set is what the files of a port contain. It is not changed.
+// set is an immutable snapshot of a port's certificate files.
 type set struct {
 	from           Use
-	sum            [sha256.Size]byte // of the contents of all files
+	sum            [sha256.Size]byte // hash of all file contents
 	server, client pair
 	authorities    []*x509.Certificate
-	pool           *x509.CertPool // of authorities
-	signers        []string       // those of authorities that have signed the server's certificate
+	pool           *x509.CertPool // contains authorities
+	signers        []string       // IDs of the CAs that signed the server certificate
 
 	clients, monitors *tls.Config
 
-	before *set // what it has replaced, as long as other nodes may still use that; or nil
+	previous *set // the replaced set during the overlap period, or nil
 }
 
 // pair is a certificate with its private key.
@@ -40,14 +40,14 @@ type pair struct {
 	file string
 }
 
-// alone is s without what it has replaced.
-func (s *set) alone() *set {
+// withoutPrevious returns a copy of s that no longer refers to the replaced set.
+func (s *set) withoutPrevious() *set {
 	own := *s
-	own.before = nil
+	own.previous = nil
 	return &own
 }
 
-// load reads the files that u names, and checks that they can be used.
+// load reads and validates the files that u names.
 func load(u Use) (*set, error) {
 	t := &u.TLS
 	s := &set{from: u, pool: x509.NewCertPool()}
@@ -73,17 +73,16 @@ func load(u Use) (*set, error) {
 	return s, s.configure()
 }
 
-// errNoAuthority is why certificates of others cannot be checked.
-var errNoAuthority = errors.New("tls-ca-cert-file or tls-ca-cert-dir is needed")
+var errNoAuthority = errors.New("tls-ca-cert-file or tls-ca-cert-dir is required")
 
-// configure makes the configurations for clients.
+// configure builds the TLS configurations for client connections.
 func (s *set) configure() error {
 	versions, err := parseProtocols(s.from.Protocols)
 	if err != nil {
 		return err
 	}
 	suites, err := parseCiphers(s.from.Ciphers)
-	if err != nil && versions.low < tls.VersionTLS13 { // TLS 1.3 has its own suites
+	if err != nil && versions.low < tls.VersionTLS13 { // tls-ciphers does not apply to TLS 1.3
 		return err
 	}
 	auth := tls.RequireAndVerifyClientCert
@@ -103,7 +102,8 @@ func (s *set) configure() error {
 	s.clients = &tls.Config{
 		Certificates: []tls.Certificate{s.server.Certificate}, ClientAuth: auth, ClientCAs: s.pool,
 		MinVersion: versions.low, MaxVersion: versions.high, CipherSuites: suites,
-		DynamicRecordSizingDisabled: true, // replies are small, or wanted as a whole
+		// Clients need whole replies, so small records gain nothing.
+		DynamicRecordSizingDisabled: true,
 	}
 	s.monitors = s.clients.Clone()
 	if auth == tls.RequireAndVerifyClientCert {
@@ -112,10 +112,10 @@ func (s *set) configure() error {
 	return nil
 }
 
-// loadPair reads a certificate and its key. The directives that name them begin with prefix.
+// loadPair reads a certificate and its key. prefix is the common prefix of their directives.
 func loadPair(prefix, certFile, keyFile, password string, sum io.Writer) (pair, error) {
 	if certFile == "" || keyFile == "" {
-		return pair{}, fmt.Errorf("%scert-file and %skey-file are needed", prefix, prefix)
+		return pair{}, fmt.Errorf("%scert-file and %skey-file are required", prefix, prefix)
 	}
 	cert, err := readFile(certFile, sum)
 	if err != nil {
@@ -128,19 +128,19 @@ func loadPair(prefix, certFile, keyFile, password string, sum io.Writer) (pair, 
 	if err != nil {
 		return pair{}, fmt.Errorf("%skey-file: %w", prefix, err)
 	}
-	made, err := tls.X509KeyPair(cert, key)
+	keyPair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return pair{}, fmt.Errorf("%scert-file %s with %skey-file %s: %w", prefix, certFile, prefix, keyFile, err)
 	}
-	if key, ok := made.PrivateKey.(crypto.Signer); ok {
-		made.PrivateKey = throttle(key)
+	if key, ok := keyPair.PrivateKey.(crypto.Signer); ok {
+		keyPair.PrivateKey = throttle(key)
 	}
-	return pair{made, certFile}, nil
+	return pair{keyPair, certFile}, nil
 }
 
-// readFile reads a file, and adds it to the sum.
+// readFile reads a file and adds its contents to sum.
 func readFile(path string, sum io.Writer) ([]byte, error) {
-	f, err := os.Open(path) //nolint:gosec // the operator's own path
+	f, err := os.Open(path) //nolint:gosec // the path comes from the configuration
 	if err != nil {
 		return nil, err
 	}
@@ -152,12 +152,12 @@ func readFile(path string, sum io.Writer) ([]byte, error) {
 	if len(text) > maxFile {
 		return nil, fmt.Errorf("%s is larger than %d bytes", path, maxFile)
 	}
-	_, _ = io.WriteString(sum, strconv.Itoa(len(text))+":") // a hash never fails
-	_, _ = sum.Write(text)                                  // likewise
+	_, _ = io.WriteString(sum, strconv.Itoa(len(text))+":") // writing to a hash never fails
+	_, _ = sum.Write(text)
 	return text, nil
 }
 
-// loadAuthorities reads the certificates of authorities, from a file and from a directory.
+// loadAuthorities reads the CA certificates from tls-ca-cert-file and tls-ca-cert-dir.
 func loadAuthorities(t *config.TLS, sum io.Writer) ([]*x509.Certificate, error) {
 	var all []*x509.Certificate
 	if t.CACertFile != "" {
@@ -166,7 +166,7 @@ func loadAuthorities(t *config.TLS, sum io.Writer) ([]*x509.Certificate, error) 
 			all, err = parseAuthorities(text)
 		}
 		if err == nil && len(all) == 0 {
-			err = fmt.Errorf("%s has no certificate", t.CACertFile)
+			err = fmt.Errorf("%s contains no certificate", t.CACertFile)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("tls-ca-cert-file: %w", err)
@@ -177,7 +177,7 @@ func loadAuthorities(t *config.TLS, sum io.Writer) ([]*x509.Certificate, error) 
 	}
 	more, err := readDirectory(t.CACertDir, sum)
 	if err == nil && len(more) == 0 {
-		err = fmt.Errorf("%s has no certificate", t.CACertDir)
+		err = fmt.Errorf("%s contains no certificate", t.CACertDir)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("tls-ca-cert-dir: %w", err)
@@ -185,16 +185,16 @@ func loadAuthorities(t *config.TLS, sum io.Writer) ([]*x509.Certificate, error) 
 	return append(all, more...), nil
 }
 
-// readDirectory reads the certificates in the files of a directory. Other files may be there, too.
+// readDirectory reads all certificates in a directory and ignores other files.
 func readDirectory(dir string, sum io.Writer) (all []*x509.Certificate, err error) {
-	entries, err := os.ReadDir(dir) // ordered by name
+	entries, err := os.ReadDir(dir) // sorted by name, so the sum is stable
 	if err != nil {
 		return nil, err
 	}
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-			continue // a directory of Kubernetes, or a link to nowhere
+			continue // e.g. a Kubernetes ..data directory or a dangling symlink
 		}
 		text, err := readFile(path, sum)
 		if err != nil {
@@ -202,7 +202,7 @@ func readDirectory(dir string, sum io.Writer) (all []*x509.Certificate, err erro
 		}
 		more, err := parseAuthorities(text)
 		if err != nil {
-			continue // it holds something else
+			continue // not a certificate
 		}
 		if all = append(all, more...); len(all) > maxAuthorities {
 			return nil, fmt.Errorf("%s has more than %d certificates", dir, maxAuthorities)
@@ -211,7 +211,7 @@ func readDirectory(dir string, sum io.Writer) (all []*x509.Certificate, err erro
 	return all, nil
 }
 
-// parseAuthorities returns the certificates in a PEM text.
+// parseAuthorities returns the certificates in PEM data.
 func parseAuthorities(text []byte) (list []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block
@@ -231,9 +231,9 @@ func parseAuthorities(text []byte) (list []*x509.Certificate, err error) {
 	}
 }
 
-// nextToEnd is the authority that ends first. One that has ended counts only if all have: its
-// successor is there already.
-func (s *set) nextToEnd(now time.Time) (first *x509.Certificate) {
+// firstToExpire returns the CA that expires first. An expired CA is ignored if a valid one exists,
+// since it has presumably been superseded.
+func (s *set) firstToExpire(now time.Time) (first *x509.Certificate) {
 	for _, c := range s.authorities {
 		switch {
 		case first == nil,

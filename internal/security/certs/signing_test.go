@@ -6,41 +6,40 @@ import (
 	"testing"
 )
 
-// heldKey signs once it may.
-type heldKey struct {
+// blockingKey blocks in Sign until it is released.
+type blockingKey struct {
 	crypto.Signer
-	began, may chan struct{}
+	started, release chan struct{}
 }
 
-func (k heldKey) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) {
-	k.began <- struct{}{}
-	<-k.may
+func (k blockingKey) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) {
+	k.started <- struct{}{}
+	<-k.release
 	return nil, nil
 }
 
-// P7: however many strangers begin TLS at once, only so many signatures are made at once that others are
-// served meanwhile. The rest get theirs later.
-func TestSignaturesWaitForTheirTurn(t *testing.T) {
-	held := heldKey{began: make(chan struct{}), may: make(chan struct{})}
-	ended, all := make(chan error), cap(signing)+3
+// P7: concurrent signatures are limited, however many handshakes start. The rest complete later.
+func TestSignaturesAreThrottled(t *testing.T) {
+	held := blockingKey{started: make(chan struct{}), release: make(chan struct{})}
+	expired, all := make(chan error), cap(signing)+3
 	for range all {
 		go func() {
-			_, err := patientKey{held}.Sign(nil, nil, nil)
-			ended <- err
+			_, err := throttledKey{held}.Sign(nil, nil, nil)
+			expired <- err
 		}()
 	}
 	for range cap(signing) {
-		<-held.began
+		<-held.started
 	}
 	if len(signing) != cap(signing) {
-		t.Errorf("%d signatures are being made, and %d places are taken", cap(signing), len(signing))
+		t.Errorf("%d signatures are in progress, but %d slots are taken", cap(signing), len(signing))
 	}
-	close(held.may)
+	close(held.release)
 	for range all - cap(signing) {
-		<-held.began
+		<-held.started
 	}
 	for range all {
-		if err := <-ended; err != nil {
+		if err := <-expired; err != nil {
 			t.Error(err)
 		}
 	}

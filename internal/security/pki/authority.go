@@ -20,40 +20,38 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// The folder of the authority and its files.
+// The CA's directory and files.
 const (
-	authorityFolder = "authority"
-	authorityKey    = "ca.key"
-	// What an authority leaves behind that was replaced: as long as these files are there, its
-	// certificates are valid.
+	authorityDir = "authority"
+	authorityKey = "ca.key"
+	// The files of a replaced CA. Its certificates stay trusted as long as these exist.
 	previousCert = "previous.crt"
 	previousKey  = "previous.key"
 )
 
 const (
-	// authorityLife is long, because a new authority is work on every machine.
-	authorityLife = 10 * 365 * 24 * time.Hour
-	// clockSkew is how far the clock of another machine may be behind this one.
+	// authorityValidity is long because replacing the CA requires work on every host.
+	authorityValidity = 10 * 365 * 24 * time.Hour
+	// clockSkew backdates certificates for hosts whose clocks are behind.
 	clockSkew = time.Hour
 )
 
-// Authority signs the certificates of a directory.
+// Authority is the CA that signs the certificates in a directory.
 type Authority struct {
 	dir string
 	now time.Time
 	current,
-	previous *signer // previous is nil, unless the authority was replaced
-	made bool // current is new
+	previous *signer // nil unless the CA was replaced
+	created bool // current was just created
 }
 
-// signer is a certificate of an authority with its private key.
+// signer is a CA certificate with its private key.
 type signer struct {
 	cert *x509.Certificate
 	key  crypto.Signer
 }
 
-// OpenAuthority returns the authority of a directory. It makes one if the directory has neither an
-// authority nor certificates.
+// OpenAuthority opens the CA in dir. It creates one if dir has neither a CA nor certificates.
 func OpenAuthority(dir string, now time.Time) (*Authority, error) {
 	a := &Authority{dir: dir, now: now}
 	var err error
@@ -63,42 +61,41 @@ func OpenAuthority(dir string, now time.Time) (*Authority, error) {
 	cert, err := readCert(a.path(AuthorityFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if present, err := a.Present(); err != nil || len(present) > 0 {
-			return nil, errors.Join(err, fmt.Errorf("%s has certificates, but the authority that signed them is not in %s: put it back", dir, a.path("")))
+		if existing, err := a.Present(); err != nil || len(existing) > 0 {
+			return nil, errors.Join(err, fmt.Errorf("%s contains certificates, but their CA is missing from %s; restore it", dir, a.path("")))
 		}
 		if err := os.MkdirAll(a.path(""), ownerOnly); err != nil {
 			return nil, err
 		}
-		return a, a.begin(false)
+		return a, a.create(false)
 	case err != nil:
 		return nil, err
 	}
 	a.current, err = readSigner(a.path(AuthorityFile), a.path(authorityKey))
 	switch {
 	case a.previous != nil && cert.Equal(a.previous.cert):
-		if err != nil { // Replace was interrupted after it had written the new key
-			return a, a.begin(false)
+		if err != nil { // Replace was interrupted after writing the new key
+			return a, a.create(false)
 		}
-		a.previous = nil // it was interrupted before
+		a.previous = nil // Replace was interrupted before writing the new key
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("the private key of the authority is not in %s: put it back", a.path(authorityKey))
+		return nil, fmt.Errorf("the CA's private key %s is missing; restore it", a.path(authorityKey))
 	case err != nil:
 		return nil, err
 	}
 	return a, nil
 }
 
-// Made reports whether the authority is new.
-func (a *Authority) Made() bool { return a.made }
+// Created reports whether the CA was just created.
+func (a *Authority) Made() bool { return a.created }
 
 // KeyPath returns the path of the private key.
 func (a *Authority) KeyPath() string { return a.path(authorityKey) }
 
-// Until returns the end of the authority. No certificate that it signs is valid for longer.
+// Until returns the CA's expiry time, which also caps the certificates that it signs.
 func (a *Authority) Until() time.Time { return a.current.cert.NotAfter }
 
-// Previous returns the path of the certificate of the authority before, "" if there is none that is
-// still trusted.
+// Previous returns the path of the replaced CA's certificate if that is still trusted, or "".
 func (a *Authority) Previous() string {
 	if a.previous == nil {
 		return ""
@@ -106,18 +103,17 @@ func (a *Authority) Previous() string {
 	return a.path(previousCert)
 }
 
-func (a *Authority) path(file string) string { return filepath.Join(a.dir, authorityFolder, file) }
+func (a *Authority) path(file string) string { return filepath.Join(a.dir, authorityDir, file) }
 
-// Replace makes another authority. The certificates of the present one stay valid, and machines
-// that know only the present one accept those of the new one. So new folders can be copied in any
-// order. This ends when the files of the previous authority are removed. OpenAuthority finds out
-// what to do if Replace is interrupted.
+// Replace creates a new CA, cross-signed by the current one. Old and new certificates trust each
+// other, so the new directories can be rolled out in any order. Deleting the previous CA's files
+// ends the overlap. OpenAuthority recovers from an interrupted Replace.
 func (a *Authority) Replace() error {
-	if a.made {
+	if a.created {
 		return nil
 	}
 	if a.previous != nil {
-		return fmt.Errorf("the authority before this one is still trusted: remove %s and %s first", a.path(previousCert), a.path(previousKey))
+		return fmt.Errorf("the previous CA is still trusted; remove %s and %s first", a.path(previousCert), a.path(previousKey))
 	}
 	key, err := encodeKey(a.current.key)
 	if err != nil {
@@ -130,13 +126,13 @@ func (a *Authority) Replace() error {
 		return err
 	}
 	a.previous = a.current
-	return a.begin(true)
+	return a.create(true)
 }
 
-// begin makes the certificate of the authority, and its private key if there is none or if it should
-// be new.
-func (a *Authority) begin(newKey bool) error {
-	key, err := keyAt(a.path(authorityKey), newKey)
+// create writes a new CA certificate. It generates a private key if there is none or if newKey is
+// set.
+func (a *Authority) create(newKey bool) error {
+	key, err := loadOrCreateKey(a.path(authorityKey), newKey)
 	if err != nil {
 		return err
 	}
@@ -144,7 +140,7 @@ func (a *Authority) begin(newKey bool) error {
 	if err != nil {
 		return err
 	}
-	cert.NotAfter = a.now.Add(authorityLife)
+	cert.NotAfter = a.now.Add(authorityValidity)
 	cert.IsCA = true
 	cert.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
@@ -154,18 +150,18 @@ func (a *Authority) begin(newKey bool) error {
 	if cert, err = x509.ParseCertificate(der); err != nil {
 		return err
 	}
-	a.current, a.made = &signer{cert: cert, key: key}, true
+	a.current, a.created = &signer{cert: cert, key: key}, true
 	return writeCerts(a.path(AuthorityFile), der)
 }
 
-// authorityName is different for each authority, so that programs can tell them apart.
+// authorityName returns a unique common name, so that tools can distinguish CAs.
 func authorityName() string {
 	var some [4]byte
-	_, _ = rand.Read(some[:]) // it never fails
+	_, _ = rand.Read(some[:]) // never fails
 	return "Holdfast authority " + hex.EncodeToString(some[:])
 }
 
-// template returns what all certificates have in common.
+// template returns the fields common to all certificates.
 func (a *Authority) template(name string) (*x509.Certificate, error) {
 	const serialBits = 127 // positive, and at most 20 bytes long
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), serialBits))
@@ -177,7 +173,7 @@ func (a *Authority) template(name string) (*x509.Certificate, error) {
 	}, err
 }
 
-// trusted returns the certificates of the authorities that a machine should trust.
+// trusted returns the CA certificates that hosts should trust.
 func (a *Authority) trusted() [][]byte {
 	list := [][]byte{a.current.cert.Raw}
 	if a.previous != nil {
@@ -186,7 +182,7 @@ func (a *Authority) trusted() [][]byte {
 	return list
 }
 
-// sign returns a certificate, followed by what leads from it to the previous authority.
+// sign returns a certificate, followed by the cross-certificate if there is a previous CA.
 func (a *Authority) sign(o Order, key crypto.PublicKey) (until time.Time, chain [][]byte, err error) {
 	cert, err := a.template(o.Name)
 	if err != nil {
@@ -196,13 +192,13 @@ func (a *Authority) sign(o Order, key crypto.PublicKey) (until time.Time, chain 
 		cert.NotAfter = a.Until()
 	}
 	if !cert.NotAfter.After(a.now) {
-		return until, nil, fmt.Errorf("the authority %s has ended: it needs to be replaced", a.path(AuthorityFile))
+		return until, nil, fmt.Errorf("the CA %s has expired and must be replaced", a.path(AuthorityFile))
 	}
 	cert.KeyUsage = x509.KeyUsageDigitalSignature
 	cert.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-	if o.Node { // which connects to other nodes, too
+	if o.Node { // a node is both a server and a client of its peers
 		cert.ExtKeyUsage = append(cert.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
-		setAddresses(cert, slices.Concat(o.Addresses, ownAddresses))
+		setAddresses(cert, slices.Concat(o.Addresses, loopbackAddresses))
 	}
 	der, err := x509.CreateCertificate(rand.Reader, cert, a.current.cert, key, a.current.key)
 	if err != nil || a.previous == nil {
@@ -212,19 +208,20 @@ func (a *Authority) sign(o Order, key crypto.PublicKey) (until time.Time, chain 
 	if a.previous.cert.NotAfter.Before(bridge.NotAfter) {
 		bridge.NotAfter = a.previous.cert.NotAfter
 	}
-	between, err := x509.CreateCertificate(rand.Reader, &bridge, a.previous.cert, a.current.key.Public(), a.previous.key)
-	return cert.NotAfter, [][]byte{der, between}, err
+	cross, err := x509.CreateCertificate(rand.Reader, &bridge, a.previous.cert, a.current.key.Public(), a.previous.key)
+	return cert.NotAfter, [][]byte{der, cross}, err
 }
 
-// keyAt returns the private key in a file. It makes one if there is none, or if it should be new.
-func keyAt(path string, anew bool) (crypto.Signer, error) {
-	if !anew {
+// loadOrCreateKey reads the private key at path, or generates one if it is missing or replace is
+// set.
+func loadOrCreateKey(path string, replace bool) (crypto.Signer, error) {
+	if !replace {
 		key, err := readKey(path)
 		if !errors.Is(err, fs.ErrNotExist) {
 			return key, err
 		}
 	}
-	// Redis and all client libraries know this curve.
+	// Redis and all client libraries support P-256.
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err

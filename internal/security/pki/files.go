@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// The types of PEM blocks.
+// PEM block types.
 const (
 	certBlock = "CERTIFICATE"
 	keyBlock  = "PRIVATE KEY" // PKCS #8
@@ -22,7 +22,8 @@ const (
 func encodeCerts(certs [][]byte) []byte {
 	var text bytes.Buffer
 	for _, der := range certs {
-		_ = pem.Encode(&text, &pem.Block{Type: certBlock, Bytes: der}) // a buffer takes everything
+		// Writing to a buffer cannot fail.
+		_ = pem.Encode(&text, &pem.Block{Type: certBlock, Bytes: der})
 	}
 	return text.Bytes()
 }
@@ -32,20 +33,20 @@ func encodeKey(key crypto.Signer) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}), err
 }
 
-// readBlock returns the first block of a file, which must be of that type.
+// readBlock returns the first PEM block of a file, which must have the given type.
 func readBlock(path, kind string) ([]byte, error) {
-	text, err := os.ReadFile(path) //nolint:gosec // below the operator's directory
+	text, err := os.ReadFile(path) //nolint:gosec // the operator chose the directory
 	if err != nil {
 		return nil, err
 	}
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != kind {
-		return nil, fmt.Errorf("%s has no %s in PEM", path, strings.ToLower(kind))
+		return nil, fmt.Errorf("%s contains no PEM-encoded %s", path, strings.ToLower(kind))
 	}
 	return block.Bytes, nil
 }
 
-// readCert returns the first certificate of a file.
+// readCert returns the first certificate in a file.
 func readCert(path string) (*x509.Certificate, error) {
 	der, err := readBlock(path, certBlock)
 	if err != nil {
@@ -58,7 +59,7 @@ func readCert(path string) (*x509.Certificate, error) {
 	return cert, nil
 }
 
-// readKey returns the private key of a file. Its errors have nothing of the contents.
+// readKey returns the private key in a file. Its errors never include file contents.
 func readKey(path string) (crypto.Signer, error) {
 	der, err := readBlock(path, keyBlock)
 	if err != nil {
@@ -70,12 +71,12 @@ func readKey(path string) (crypto.Signer, error) {
 	}
 	signer, ok := key.(crypto.Signer)
 	if !ok {
-		return nil, fmt.Errorf("%s is not a key that can sign", path)
+		return nil, fmt.Errorf("%s is not a signing key", path)
 	}
 	return signer, nil
 }
 
-// readSigner reads a certificate of an authority and its key.
+// readSigner reads a CA certificate and its key.
 func readSigner(certPath, keyPath string) (*signer, error) {
 	cert, err := readCert(certPath)
 	if err != nil {
@@ -86,28 +87,27 @@ func readSigner(certPath, keyPath string) (*signer, error) {
 		return nil, err
 	}
 	if public, ok := key.Public().(*ecdsa.PublicKey); !cert.IsCA || ok && !public.Equal(cert.PublicKey) {
-		return nil, fmt.Errorf("%s and %s do not belong together", certPath, keyPath)
+		return nil, fmt.Errorf("%s and %s do not match", certPath, keyPath)
 	}
 	return &signer{cert: cert, key: key}, nil
 }
 
-// checkName refuses a name that cannot be a folder, or not the name in a certificate.
+// checkName rejects names that are unusable as a directory name or a common name.
 func checkName(name string) error {
-	const longest = 64 // of a common name
-	strange := func(r rune) bool {
+	const longest = 64 // limit of an X.509 common name
+	invalid := func(r rune) bool {
 		return !strings.ContainsRune("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.", r)
 	}
 	switch {
-	case name == "" || len(name) > longest || strings.ContainsFunc(name, strange) || name[0] == '.' || name[0] == '-':
-		return errors.New("a name has up to 64 letters, digits, dots, dashes and underscores")
-	case name == authorityFolder:
-		return fmt.Errorf("%q is the name of the authority's folder", name)
+	case name == "" || len(name) > longest || strings.ContainsFunc(name, invalid) || name[0] == '.' || name[0] == '-':
+		return errors.New("a name must consist of 1 to 64 letters, digits, dots, dashes and underscores")
+	case name == authorityDir:
+		return fmt.Errorf("%q is reserved for the CA's directory", name)
 	}
 	return nil
 }
 
-// checkAddress refuses what is neither an IP address nor a host name. The first part of a host name
-// may be a star.
+// checkAddress accepts an IP address or a host name, optionally with a leading wildcard label.
 func checkAddress(address string) error {
 	const longestName, longestPart = 253, 63
 	if net.ParseIP(address) != nil {

@@ -1,11 +1,10 @@
-// Package pki makes the certificates of a cluster: an authority, and certificates for nodes and
-// clients that it signs. They are files of one directory, which has a folder for each node and each
-// client. The folder is what this machine needs, and is copied there as a whole.
+// Package pki creates a cluster's certificate authority (CA) and issues certificates for nodes and
+// clients. Each node and client gets a subdirectory with everything that its host needs.
 //
-//	authority/ca.crt ca.key             the authority, which stays where it is
-//	NAME/tls.crt     tls.key  ca.crt    of a node or client, named as in Kubernetes
+//	authority/ca.crt ca.key             the CA; not copied to any host
+//	NAME/tls.crt     tls.key  ca.crt    one node or client; file names as in Kubernetes
 //
-// The package knows neither servers nor their configuration.
+// The package is independent of the server and its configuration.
 package pki
 
 import (
@@ -22,35 +21,35 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// The names of the files in the folder of a node or client.
+// File names in the directory of a node or client.
 const (
-	CertFile      = "tls.crt" // the certificate, and what lies between it and an older authority
+	CertFile      = "tls.crt" // the certificate, and the cross-certificate after a CA change
 	KeyFile       = "tls.key" // its private key
-	AuthorityFile = "ca.crt"  // the certificates of the authorities to trust
+	AuthorityFile = "ca.crt"  // the trusted CA certificates
 )
 
-// Issued is a certificate with its folder.
+// Issued describes an issued certificate.
 type Issued struct {
-	Name      string   // of the node or client
-	Folder    string   // path of its folder
-	Node      bool     // whether it is a node's, which others connect to
-	Addresses []string // of a node: the IP addresses and host names that clients may use
+	Name      string   // node or client name
+	Folder    string   // directory that holds the files
+	Node      bool     // the certificate is valid for a server
+	Addresses []string // for a node, the IP addresses and host names that clients may use
 	Until     time.Time
 }
 
-// Order asks for a certificate.
+// Request describes a certificate to issue.
 type Order struct {
-	Name string // of the node or client, and of its folder
+	Name string // node or client name; also names the directory
 	Node bool
-	// Addresses are the node's IP addresses and host names. Without any, those of its present
-	// certificate stay; the first certificate is then for the name itself.
+	// Addresses are the node's IP addresses and host names. If empty, those of the existing
+	// certificate are kept, or Name is used for the first certificate.
 	Addresses []string
 	Life      time.Duration
-	NewKey    bool // replaces the private key; otherwise it stays if there is one
+	NewKey    bool // replace an existing private key
 }
 
-// Issue writes a certificate for a node or a client into its folder. A private key that is there
-// stays, unless the order says otherwise.
+// Issue writes a node or client certificate to its directory. An existing private key is reused
+// unless NewKey is set.
 func (a *Authority) Issue(o Order) (Issued, error) {
 	if err := checkName(o.Name); err != nil {
 		return Issued{}, err
@@ -60,22 +59,22 @@ func (a *Authority) Issue(o Order) (Issued, error) {
 			return Issued{}, fmt.Errorf("%s: %w", o.Name, err)
 		}
 	}
-	folder := filepath.Join(a.dir, o.Name)
-	old, err := readCert(filepath.Join(folder, CertFile))
+	subdir := filepath.Join(a.dir, o.Name)
+	old, err := readCert(filepath.Join(subdir, CertFile))
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return Issued{}, err
 	case old != nil && isNode(old) != o.Node:
-		return Issued{}, fmt.Errorf("%s is the folder of %s already: choose another name", folder, kindOf(old))
+		return Issued{}, fmt.Errorf("%s already belongs to %s; choose another name", subdir, kindOf(old))
 	case len(o.Addresses) == 0 && old != nil:
 		o.Addresses = addressesOf(old)
 	case len(o.Addresses) == 0 && o.Node:
 		o.Addresses = []string{o.Name}
 	}
-	if err := os.MkdirAll(folder, ownerOnly); err != nil {
+	if err := os.MkdirAll(subdir, ownerOnly); err != nil {
 		return Issued{}, err
 	}
-	key, err := keyAt(filepath.Join(folder, KeyFile), o.NewKey)
+	key, err := loadOrCreateKey(filepath.Join(subdir, KeyFile), o.NewKey)
 	if err != nil {
 		return Issued{}, err
 	}
@@ -84,10 +83,10 @@ func (a *Authority) Issue(o Order) (Issued, error) {
 		return Issued{}, err
 	}
 	err = errors.Join(
-		writeCerts(filepath.Join(folder, AuthorityFile), a.trusted()...),
-		writeCerts(filepath.Join(folder, CertFile), chain...),
+		writeCerts(filepath.Join(subdir, AuthorityFile), a.trusted()...),
+		writeCerts(filepath.Join(subdir, CertFile), chain...),
 	)
-	return Issued{Name: o.Name, Folder: folder, Node: o.Node, Addresses: o.Addresses, Until: until}, err
+	return Issued{Name: o.Name, Folder: subdir, Node: o.Node, Addresses: o.Addresses, Until: until}, err
 }
 
 // Empty reports whether a directory has no files, or does not exist.
@@ -96,8 +95,8 @@ func Empty(dir string) bool {
 	return len(entries) == 0
 }
 
-// Present returns an order for each node and client that has a certificate, in the order of their
-// names.
+// Existing returns a renewal request for each node and client that has a certificate, sorted by
+// name.
 func (a *Authority) Present() ([]Order, error) {
 	entries, err := os.ReadDir(a.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -120,7 +119,7 @@ func (a *Authority) Present() ([]Order, error) {
 	return list, nil
 }
 
-// isNode reports whether a certificate is for a server. Those of clients are not.
+// isNode reports whether a certificate allows server authentication.
 func isNode(cert *x509.Certificate) bool {
 	return slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 }
@@ -132,20 +131,19 @@ func kindOf(cert *x509.Certificate) string {
 	return "a client"
 }
 
-// ownAddresses are in the certificate of every node, for programs on its own machine.
-var ownAddresses = []string{"localhost", "127.0.0.1", "::1"}
+// loopbackAddresses are included in every node certificate, for local clients.
+var loopbackAddresses = []string{"localhost", "127.0.0.1", "::1"}
 
-// addressesOf returns the addresses of a certificate without those that every node has.
+// addressesOf returns a certificate's SANs, except loopbackAddresses.
 func addressesOf(cert *x509.Certificate) []string {
 	var list []string
 	for _, ip := range cert.IPAddresses {
 		list = append(list, ip.String())
 	}
 	list = append(list, cert.DNSNames...)
-	return slices.DeleteFunc(list, func(a string) bool { return slices.Contains(ownAddresses, a) })
+	return slices.DeleteFunc(list, func(a string) bool { return slices.Contains(loopbackAddresses, a) })
 }
 
-// setAddresses puts addresses into a certificate.
 func setAddresses(cert *x509.Certificate, addresses []string) {
 	for _, a := range addresses {
 		if ip := net.ParseIP(a); ip != nil {
@@ -159,7 +157,7 @@ func setAddresses(cert *x509.Certificate, addresses []string) {
 // ownerOnly is the mode of directories.
 const ownerOnly = 0o700
 
-// writeCerts writes certificates, which everybody may read.
+// writeCerts writes a world-readable certificate file.
 func writeCerts(path string, certs ...[]byte) error {
 	const readable = 0o644
 	if err := durable.WriteFile(path, encodeCerts(certs)); err != nil {

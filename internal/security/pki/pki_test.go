@@ -16,7 +16,6 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// open opens the authority of a directory.
 func open(t *testing.T, dir string, now time.Time) *pki.Authority {
 	t.Helper()
 	a, err := pki.OpenAuthority(dir, now)
@@ -26,7 +25,7 @@ func open(t *testing.T, dir string, now time.Time) *pki.Authority {
 	return a
 }
 
-// issue makes a certificate for a year.
+// issue issues a certificate that is valid for a year.
 func issue(t *testing.T, a *pki.Authority, o pki.Order) pki.Issued {
 	t.Helper()
 	o.Life = year
@@ -37,9 +36,9 @@ func issue(t *testing.T, a *pki.Authority, o pki.Order) pki.Issued {
 	return issued
 }
 
-// verify lets openssl check a certificate with what another machine trusts.
-func verify(trusting, shown string, more ...string) error {
-	cert := filepath.Join(shown, pki.CertFile)
+// verify uses openssl to check the certificate in one directory against the CAs in another.
+func verify(trusting, presented string, more ...string) error {
+	cert := filepath.Join(presented, pki.CertFile)
 	args := append([]string{"verify", "-x509_strict", "-CAfile", filepath.Join(trusting, pki.AuthorityFile), "-untrusted", cert}, more...)
 	if out, err := exec.Command("openssl", append(args, cert)...).CombinedOutput(); err != nil {
 		return errors.New(string(out))
@@ -56,18 +55,18 @@ func read(t *testing.T, path ...string) []byte {
 	return text
 }
 
-// openssl accepts a node as server and as client, under each of its addresses and on its own
-// machine. It accepts a client as client only. Another authority's certificates are refused.
+// OpenSSL accepts a node certificate for server and client use, at each of its addresses and on
+// localhost. It accepts a client certificate for client use only, and rejects other CAs.
 func TestOpenSSLAcceptsTheCertificates(t *testing.T) {
 	now := time.Now()
 	a := open(t, t.TempDir(), now)
 	node := issue(t, a, pki.Order{Name: "n1", Node: true, Addresses: []string{"10.0.0.1", "fd00::1", "n1.example", "*.sessions.example"}})
 	client := issue(t, a, pki.Order{Name: "app"})
-	stranger := issue(t, open(t, t.TempDir(), now), pki.Order{Name: "n1", Node: true})
+	foreign := issue(t, open(t, t.TempDir(), now), pki.Order{Name: "n1", Node: true})
 	for _, k := range []struct {
-		shown string
-		more  []string
-		fine  bool
+		presented string
+		more      []string
+		fine      bool
 	}{
 		{node.Folder, []string{"-purpose", "sslserver", "-verify_ip", "10.0.0.1"}, true},
 		{node.Folder, []string{"-purpose", "sslserver", "-verify_ip", "fd00::1"}, true},
@@ -78,24 +77,23 @@ func TestOpenSSLAcceptsTheCertificates(t *testing.T) {
 		{node.Folder, []string{"-purpose", "sslserver", "-verify_ip", "10.0.0.2"}, false},
 		{client.Folder, []string{"-purpose", "sslclient"}, true},
 		{client.Folder, []string{"-purpose", "sslserver"}, false},
-		{stranger.Folder, nil, false},
+		{foreign.Folder, nil, false},
 	} {
-		if err := verify(client.Folder, k.shown, k.more...); (err == nil) != k.fine {
-			t.Errorf("%s %v: %v", k.shown, k.more, err)
+		if err := verify(client.Folder, k.presented, k.more...); (err == nil) != k.fine {
+			t.Errorf("%s %v: %v", k.presented, k.more, err)
 		}
 	}
 }
 
-// Renewing keeps the authority, the private keys and the addresses, and gives a later end. Keys
-// change only if they should.
-func TestRenewingKeepsWhatIsThere(t *testing.T) {
+// Renewal extends the validity and keeps the CA, the addresses and, unless NewKey is set, the key.
+func TestRenewalKeepsKeysAndAddresses(t *testing.T) {
 	dir, now := t.TempDir(), time.Now().Add(-year/2)
 	first := issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true, Addresses: []string{"10.0.0.1", "n1.example"}})
 	authority, key := read(t, dir, "authority", "ca.crt"), read(t, first.Folder, pki.KeyFile)
 
 	later := open(t, dir, now.Add(year/2))
 	if later.Made() {
-		t.Error("there is a second authority")
+		t.Error("a second CA was created")
 	}
 	orders, err := later.Present()
 	if err != nil || len(orders) != 1 {
@@ -111,7 +109,7 @@ func TestRenewingKeepsWhatIsThere(t *testing.T) {
 	orders[0].NewKey = true
 	issue(t, later, orders[0])
 	if bytes.Equal(key, read(t, first.Folder, pki.KeyFile)) {
-		t.Error("the private key is the old one")
+		t.Error("the private key was not replaced")
 	}
 	if err := verify(first.Folder, first.Folder); err != nil {
 		t.Error(err)
@@ -129,13 +127,13 @@ func TestPrivateKeysArePrivate(t *testing.T) {
 	}
 }
 
-// An authority can be replaced while everything runs. Machines with old and new folders accept each
-// other, until the previous authority is removed.
-func TestReplacingTheAuthorityCutsNobodyOff(t *testing.T) {
+// The CA can be replaced online: old and new certificates trust each other until the previous CA is
+// removed.
+func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
-	folder := issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true}).Folder
+	subdir := issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true}).Folder
 	old := filepath.Join(t.TempDir(), "old")
-	if err := os.CopyFS(old, os.DirFS(folder)); err != nil {
+	if err := os.CopyFS(old, os.DirFS(subdir)); err != nil {
 		t.Fatal(err)
 	}
 	a := open(t, dir, now)
@@ -143,13 +141,13 @@ func TestReplacingTheAuthorityCutsNobodyOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	issue(t, a, pki.Order{Name: "n1", Node: true})
-	for _, pair := range [][2]string{{old, folder}, {folder, old}, {folder, folder}} {
+	for _, pair := range [][2]string{{old, subdir}, {subdir, old}, {subdir, subdir}} {
 		if err := verify(pair[0], pair[1], "-purpose", "sslserver"); err != nil {
 			t.Errorf("%s shown to %s: %v", pair[1], pair[0], err)
 		}
 	}
 	if err := open(t, dir, now).Replace(); err == nil {
-		t.Error("an authority was replaced that not all machines know")
+		t.Error("the CA was replaced again before the rollout finished")
 	}
 
 	for _, name := range []string{"previous.crt", "previous.key"} {
@@ -158,16 +156,16 @@ func TestReplacingTheAuthorityCutsNobodyOff(t *testing.T) {
 		}
 	}
 	issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true})
-	if err := verify(folder, folder); err != nil {
+	if err := verify(subdir, subdir); err != nil {
 		t.Error(err)
 	}
-	if verify(folder, old) == nil || verify(old, folder) == nil {
-		t.Error("the authority is still trusted that was removed")
+	if verify(subdir, old) == nil || verify(old, subdir) == nil {
+		t.Error("the removed CA is still trusted")
 	}
 }
 
-// A replacement that was interrupted between any two files leaves an authority that works.
-func TestInterruptedReplacementIsNoDamage(t *testing.T) {
+// A replacement interrupted between any two file writes leaves a working CA.
+func TestInterruptedReplacementRecovers(t *testing.T) {
 	now := time.Now()
 	whole := t.TempDir()
 	issue(t, open(t, whole, now), pki.Order{Name: "n1", Node: true})
@@ -178,7 +176,8 @@ func TestInterruptedReplacementIsNoDamage(t *testing.T) {
 	if err := open(t, whole, now).Replace(); err != nil {
 		t.Fatal(err)
 	}
-	steps := []string{"previous.key", "previous.crt", "ca.key", "ca.crt"} // in the order of Replace
+	// In the order that Replace writes them.
+	steps := []string{"previous.key", "previous.crt", "ca.key", "ca.crt"}
 	for n := range len(steps) + 1 {
 		dir := filepath.Join(t.TempDir(), "dir")
 		if err := os.CopyFS(dir, os.DirFS(before)); err != nil {
@@ -196,35 +195,35 @@ func TestInterruptedReplacementIsNoDamage(t *testing.T) {
 	}
 }
 
-// Without the files of the authority nothing is signed, and no second authority is made.
-func TestAMissingAuthorityIsNotReplacedInSilence(t *testing.T) {
+// If the CA's files are missing, OpenAuthority fails instead of creating a new CA.
+func TestMissingCAIsAnError(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	issue(t, open(t, dir, now), pki.Order{Name: "app"})
 	for _, name := range []string{"ca.key", "ca.crt"} {
 		if err := os.Remove(filepath.Join(dir, "authority", name)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := pki.OpenAuthority(dir, now); err == nil || !strings.Contains(err.Error(), "put it back") {
+		if _, err := pki.OpenAuthority(dir, now); err == nil || !strings.Contains(err.Error(), "restore it") {
 			t.Errorf("without %s: %v", name, err)
 		}
 	}
 }
 
-// No certificate outlives its authority, and one that has ended signs nothing.
-func TestCertificatesEndWithTheirAuthority(t *testing.T) {
+// No certificate outlives its CA, and an expired CA cannot sign.
+func TestCertificatesExpireWithTheirCA(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	end := open(t, dir, now).Until()
 	if got := issue(t, open(t, dir, end.Add(-time.Hour)), pki.Order{Name: "app"}); got.Until.After(end) {
 		t.Errorf("a certificate is valid until %v, its authority until %v", got.Until, end)
 	}
 	if _, err := open(t, dir, end.Add(time.Hour)).Issue(pki.Order{Name: "app", Life: year}); err == nil {
-		t.Error("an authority that has ended has signed")
+		t.Error("an expired CA issued a certificate")
 	}
 }
 
-// Names that are no folders, and addresses that nobody can use, are refused before anything is
-// written. A client's folder does not become a node's.
-func TestStrangeNamesAreRefused(t *testing.T) {
+// Invalid names and addresses are rejected before anything is written. A client's directory cannot
+// be reused for a node.
+func TestInvalidNamesAreRejected(t *testing.T) {
 	dir := t.TempDir()
 	a := open(t, dir, time.Now())
 	issue(t, a, pki.Order{Name: "app"})
@@ -249,6 +248,6 @@ func TestStrangeNamesAreRefused(t *testing.T) {
 		}
 	}
 	if _, err := os.Stat(filepath.Join(dir, "n1")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a folder was made: %v", err)
+		t.Errorf("a directory was created: %v", err)
 	}
 }

@@ -11,20 +11,20 @@ import (
 	"slices"
 )
 
-// errNoKey is why a file holds no key. It does not repeat the contents, which may be secret.
-var errNoKey = fmt.Errorf("%d random bytes are needed, as they are, in base64 or in hex", KeySize)
+// errNoKey does not quote the file's contents, which may be secret.
+var errNoKey = fmt.Errorf("the key must be %d random bytes: raw, base64 or hex", KeySize)
 
-// errWords is why 32 characters are no key.
-var errWords = errors.New("it holds text, but a key must be random; make one with: openssl rand -base64 32")
+// errPassphrase rejects 32 printable characters, which are probably a passphrase.
+var errPassphrase = errors.New("the key must be random bytes, not text; generate one with: openssl rand -base64 32")
 
 // ReadKey reads a key from a file.
 func ReadKey(path string) (*Key, error) {
-	f, err := os.Open(path) //nolint:gosec // the operator's choice
+	f, err := os.Open(path) //nolint:gosec // the path comes from the configuration
 	if err != nil {
 		return nil, err
 	}
-	const most = 1 << 10 // the file may be a device without end
-	text, err := io.ReadAll(io.LimitReader(f, most))
+	const limit = 1 << 10 // the file may be an endless device
+	text, err := io.ReadAll(io.LimitReader(f, limit))
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, err
 	}
@@ -35,11 +35,11 @@ func ReadKey(path string) (*Key, error) {
 	return key, nil
 }
 
-// ParseKey reads a key: its bytes, or base64 or hex with white space around it.
+// ParseKey parses a raw key, or a base64 or hex key with optional surrounding whitespace.
 func ParseKey(text []byte) (*Key, error) {
 	if len(text) == KeySize {
 		if !slices.ContainsFunc(text, func(b byte) bool { return b < ' ' || b > '~' }) {
-			return nil, errWords
+			return nil, errPassphrase
 		}
 		return keyOf(bytes.Clone(text)), nil
 	}

@@ -1,9 +1,8 @@
-// Package seal encrypts what lies on disk, so that it can neither be read nor changed without the
-// key. It knows keys, single records and streams, and no file but that of a key.
+// Package seal provides authenticated encryption for data at rest, as single records or as streams.
 //
-// Everything is encrypted with XChaCha20-Poly1305 and random nonces. Each record and each stream
-// has a context: text that is not stored, and without which it cannot be opened. A record that is
-// put in the place of another one is noticed, because the other one has another context.
+// It uses XChaCha20-Poly1305 with random nonces. Every record and stream is bound to a context:
+// associated data that is not stored but is required for decryption. This detects a record that was
+// substituted for another.
 package seal
 
 import (
@@ -19,43 +18,42 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// KeySize is how many bytes a key has.
+// KeySize is the size of a key in bytes.
 const KeySize = chacha20poly1305.KeySize
 
-// Overhead is how much longer a record is than its contents.
+// Overhead is the number of bytes that Seal adds to the plaintext.
 const Overhead = chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead
 
-// ErrChanged says that something was not encrypted with this key and this context, or that it has
-// changed since.
-var ErrChanged = errors.New("the encrypted data are not what was written with this key")
+// ErrAuthentication means that the data was modified, or was encrypted with another key or context.
+var ErrChanged = errors.New("decryption failed: wrong key or corrupt data")
 
-// Key encrypts. It is safe for concurrent use, and never shown by package fmt.
+// Key is an encryption key. It is safe for concurrent use, and package fmt never prints it.
 type Key struct {
 	raw  []byte
 	aead cipher.AEAD
 }
 
-// NewKey draws a key.
+// NewKey generates a random key.
 func NewKey() *Key {
 	raw := make([]byte, KeySize)
 	rand.Read(raw)
 	return keyOf(raw)
 }
 
-// keyOf is the key with these bytes, which it owns from then on.
+// keyOf returns a Key that takes ownership of raw.
 func keyOf(raw []byte) *Key {
 	aead, err := chacha20poly1305.NewX(raw)
 	if err != nil {
-		panic("seal: " + err.Error()) //nolint:forbidigo // the callers have checked the length
+		panic("seal: " + err.Error()) //nolint:forbidigo // callers validate the length
 	}
 	return &Key{raw, aead}
 }
 
-// For is a key of its own for one purpose. The same purpose has the same key.
+// For deterministically derives a subkey for a purpose, using HKDF.
 func (k *Key) For(purpose string) *Key {
 	raw, err := hkdf.Expand(sha256.New, k.raw, purpose, KeySize)
 	if err != nil {
-		panic("seal: " + err.Error()) //nolint:forbidigo // it could only be too long
+		panic("seal: " + err.Error()) //nolint:forbidigo // fails only for an excessive output length
 	}
 	return keyOf(raw)
 }
@@ -63,7 +61,7 @@ func (k *Key) For(purpose string) *Key {
 // Format keeps the key out of logs and errors, whatever verb is used.
 func (*Key) Format(s fmt.State, _ rune) { _, _ = io.WriteString(s, "(key)") }
 
-// Seal appends plain to dst, encrypted as one record.
+// Seal encrypts plain as one record and appends it to dst.
 func (k *Key) Seal(dst, plain, context []byte) []byte {
 	at := len(dst)
 	dst = slices.Grow(dst, len(plain)+Overhead)[:at+chacha20poly1305.NonceSizeX]
@@ -72,7 +70,7 @@ func (k *Key) Seal(dst, plain, context []byte) []byte {
 	return k.aead.Seal(dst, nonce, plain, context)
 }
 
-// Open decrypts a record in place: the result is a part of it.
+// Open decrypts a record in place; the result aliases record.
 func (k *Key) Open(record, context []byte) ([]byte, error) {
 	if len(record) < Overhead {
 		return nil, ErrChanged
@@ -88,7 +86,7 @@ func (k *Key) Open(record, context []byte) ([]byte, error) {
 // Wrap encrypts another key.
 func (k *Key) Wrap(other *Key, context []byte) []byte { return k.Seal(nil, other.raw, context) }
 
-// Unwrap decrypts another key, and leaves wrapped as it is.
+// Unwrap decrypts a wrapped key without modifying wrapped.
 func (k *Key) Unwrap(wrapped, context []byte) (*Key, error) {
 	raw, err := k.Open(slices.Clone(wrapped), context)
 	if err == nil && len(raw) != KeySize {

@@ -15,28 +15,27 @@ import (
 	"testing/iotest"
 )
 
-// A record is opened with its key and its context, and with nothing else. The same contents look
-// different each time.
+// A record opens only with its key and context, and sealing the same plaintext twice differs.
 func TestRecordOpensOnlyAsItWasSealed(t *testing.T) {
 	key, context := NewKey(), []byte("entry 7")
 	for _, plain := range []string{"", "token", strings.Repeat("long ", 10_000)} {
 		record := key.Seal([]byte("before"), []byte(plain), context)
 		if !bytes.HasPrefix(record, []byte("before")) {
-			t.Fatal("it was not appended")
+			t.Fatal("Seal did not append to dst")
 		}
 		record = record[len("before"):]
 		if len(record) != len(plain)+Overhead || plain != "" && bytes.Contains(record, []byte(plain)) {
 			t.Errorf("%d bytes became %d", len(plain), len(record))
 		}
 		if bytes.Equal(record, key.Seal(nil, []byte(plain), context)) {
-			t.Error("the same twice")
+			t.Error("two encryptions are identical")
 		}
 		for name, open := range map[string]func(r []byte) ([]byte, error){
 			"another key":     func(r []byte) ([]byte, error) { return NewKey().Open(r, context) },
 			"another purpose": func(r []byte) ([]byte, error) { return key.For("x").Open(r, context) },
 			"another context": func(r []byte) ([]byte, error) { return key.Open(r, []byte("entry 8")) },
-			"a shorter one":   func(r []byte) ([]byte, error) { return key.Open(r[:len(r)-1], context) },
-			"a changed one": func(r []byte) ([]byte, error) {
+			"truncated":       func(r []byte) ([]byte, error) { return key.Open(r[:len(r)-1], context) },
+			"modified": func(r []byte) ([]byte, error) {
 				r[rand.IntN(len(r))] ^= 1 << rand.IntN(8)
 				return key.Open(r, context)
 			},
@@ -51,11 +50,11 @@ func TestRecordOpensOnlyAsItWasSealed(t *testing.T) {
 	}
 }
 
-// A wrapped key is the same key when it is unwrapped, also for its purposes.
+// An unwrapped key equals the original, including its derived subkeys.
 func TestWrappedKeyIsTheSame(t *testing.T) {
 	master, key := NewKey(), NewKey()
 	wrapped := master.Wrap(key, []byte("keys"))
-	for range 2 { // it stays as it is
+	for range 2 { // Unwrap must not modify its input
 		same, err := master.Unwrap(wrapped, []byte("keys"))
 		if err != nil {
 			t.Fatal(err)
@@ -72,8 +71,7 @@ func TestWrappedKeyIsTheSame(t *testing.T) {
 	}
 }
 
-// A key is read in every form in which people and tools write one, and nothing else is taken for
-// one. Errors do not repeat the contents.
+// Keys are accepted in all common encodings, and nothing else is. Errors do not quote the contents.
 func TestKeyFiles(t *testing.T) {
 	key := NewKey()
 	text := base64.StdEncoding.EncodeToString(key.raw)
@@ -96,14 +94,14 @@ func TestKeyFiles(t *testing.T) {
 		}
 	}
 	if _, err := ReadKey("/dev/zero"); err == nil {
-		t.Error("/dev/zero is a key")
+		t.Error("/dev/zero was accepted as a key")
 	}
 	if _, err := ReadKey(filepath.Join(dir, "none")); !errors.Is(err, os.ErrNotExist) {
 		t.Error(err)
 	}
 }
 
-// No verb of package fmt shows a key.
+// No fmt verb prints the key material.
 func TestKeyIsNotPrinted(t *testing.T) {
 	key := keyOf(bytes.Repeat([]byte("K"), KeySize))
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d"} {
@@ -113,7 +111,7 @@ func TestKeyIsNotPrinted(t *testing.T) {
 	}
 }
 
-// sealed is a stream, written in pieces of odd lengths.
+// sealed returns plain as an encrypted stream, written in odd-sized pieces.
 func sealed(tb testing.TB, key *Key, plain []byte, context string) []byte {
 	tb.Helper()
 	var to bytes.Buffer
@@ -121,7 +119,7 @@ func sealed(tb testing.TB, key *Key, plain []byte, context string) []byte {
 	if _, err := io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{bytes.NewReader(plain)}, make([]byte, 1009)); err != nil {
 		tb.Fatal(err)
 	}
-	for range 2 { // the second one does nothing
+	for range 2 { // Close is idempotent
 		if err := w.Close(); err != nil {
 			tb.Fatal(err)
 		}
@@ -129,17 +127,17 @@ func sealed(tb testing.TB, key *Key, plain []byte, context string) []byte {
 	return to.Bytes()
 }
 
-// Streams of all lengths around those of chunks are read back, and their lengths are known.
+// Streams with lengths around chunk boundaries round-trip, and PlainSize returns their length.
 func TestStreamsAreReadBack(t *testing.T) {
 	key := NewKey()
 	for _, size := range []int{0, 1, chunkSize - 1, chunkSize, chunkSize + 1, 2 * chunkSize, 3*chunkSize + 7} {
 		plain := bytes.Repeat([]byte("token "), size/6+1)[:size]
 		stream := sealed(t, key, plain, "snapshot")
 		if bytes.Contains(stream, []byte("token")) {
-			t.Error("it can be read")
+			t.Error("the stream contains plaintext")
 		}
 		if got := PlainSize(int64(len(stream))); got != int64(size) {
-			t.Errorf("%d bytes are said to be %d", size, got)
+			t.Errorf("PlainSize for %d bytes is %d", size, got)
 		}
 		got, err := io.ReadAll(iotest.HalfReader(key.Reader(iotest.HalfReader(bytes.NewReader(stream)), []byte("snapshot"))))
 		if err != nil || !bytes.Equal(got, plain) {
@@ -147,12 +145,12 @@ func TestStreamsAreReadBack(t *testing.T) {
 		}
 	}
 	if got := PlainSize(3); got != 0 {
-		t.Errorf("no stream has %d bytes", got)
+		t.Errorf("PlainSize of a truncated header is %d, want 0", got)
 	}
 }
 
-// A stream whose chunks were cut off, moved, repeated or taken from another stream ends with an
-// error behind the last chunk that is in its place.
+// If chunks are truncated, reordered, repeated or spliced in, reading fails after the last valid
+// chunk.
 func TestStreamsCannotBeRearranged(t *testing.T) {
 	key := NewKey()
 	plain := make([]byte, 3*chunkSize)
@@ -163,7 +161,7 @@ func TestStreamsCannotBeRearranged(t *testing.T) {
 	head := one[:streamHead]
 	for name, c := range map[string]struct {
 		stream []byte
-		good   int // chunks
+		good   int // number of valid chunks
 	}{
 		"no chunk":            {head, 0},
 		"half a head":         {head[:5], 0},
@@ -186,8 +184,8 @@ func TestStreamsCannotBeRearranged(t *testing.T) {
 	}
 }
 
-// An error of the file below is returned as it is, by every later call too.
-func TestStreamsReturnErrorsOfFiles(t *testing.T) {
+// Errors of the underlying reader or writer are returned unchanged, and are sticky.
+func TestStreamsReturnIOErrors(t *testing.T) {
 	key, broken := NewKey(), errors.New("broken")
 	stream := sealed(t, key, make([]byte, 2*chunkSize), "")
 	for _, n := range []int{0, streamHead + 5, len(stream)} {
@@ -204,7 +202,7 @@ func TestStreamsReturnErrorsOfFiles(t *testing.T) {
 	}
 }
 
-// Whatever bytes there are, a stream gives what was written, or a beginning of it and an error.
+// For any corruption, reading yields the original plaintext, or a prefix of it and an error.
 func FuzzStream(f *testing.F) {
 	key := keyOf(make([]byte, KeySize))
 	plain := bytes.Repeat([]byte("0123456789"), chunkSize/10+100)
@@ -223,8 +221,7 @@ func FuzzStream(f *testing.F) {
 	})
 }
 
-// No bytes that were not sealed are a record, and no text makes the reader of keys fail otherwise
-// than with an error.
+// Arbitrary bytes never open as a record and never make ParseKey panic.
 func FuzzRecord(f *testing.F) {
 	key := NewKey()
 	f.Add([]byte{}, []byte("context"))
@@ -235,7 +232,7 @@ func FuzzRecord(f *testing.F) {
 			t.Errorf("a key of %d bytes", len(other.raw))
 		}
 		if _, err := key.Open(bytes.Clone(record), context); err == nil {
-			t.Error("it was opened")
+			t.Error("unsealed bytes were accepted")
 		}
 	})
 }

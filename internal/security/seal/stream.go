@@ -13,37 +13,37 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// A stream is encrypted in chunks, so that it needs little memory:
+// A stream is encrypted in chunks to limit memory use:
 //
 //	magic, 19 random bytes, chunk …
 //
-// The nonce of a chunk consists of the random bytes, the number of the chunk, and one byte that
-// says whether it is the last one. So no chunk can be moved, left out or taken from another stream,
-// and no end can be cut off. This is the construction STREAM of Hoang, Reyhanitabar, Rogaway and
-// Vizár (Online Authenticated-Encryption and its Nonce-Reuse Misuse-Resistance, 2015).
+// A chunk's nonce consists of the random bytes, the chunk number and a last-chunk flag, so chunks
+// cannot be reordered, dropped or spliced, and truncation is detected. This is the STREAM
+// construction of Hoang, Reyhanitabar, Rogaway and Vizár (Online Authenticated-Encryption and its
+// Nonce-Reuse Misuse-Resistance, 2015).
 
 const (
 	magic       = "HOLDFAST sealed\x01"
 	prefixSize  = chacha20poly1305.NonceSizeX - 5
 	streamHead  = len(magic) + prefixSize
-	chunkSize   = 64 << 10 // of plain text
+	chunkSize   = 64 << 10 // plaintext bytes
 	sealedChunk = chunkSize + chacha20poly1305.Overhead
 )
 
-// PlainSize is the length of the contents of a stream of a length.
+// PlainSize returns the plaintext size of an encrypted stream of the given size.
 func PlainSize(sealed int64) int64 {
 	body := max(0, sealed-int64(streamHead))
 	chunks := (body + sealedChunk - 1) / sealedChunk
 	return max(0, body-chunks*chacha20poly1305.Overhead)
 }
 
-// chunks are the common state of a Writer and a Reader.
+// chunks holds the state common to Writer and Reader.
 type chunks struct {
 	key     *Key
 	context []byte
-	nonce   [chacha20poly1305.NonceSizeX]byte // of the next chunk
-	number  uint32                            // of the next chunk
-	ended   bool                              // the last chunk was done
+	nonce   [chacha20poly1305.NonceSizeX]byte // nonce and number belong to the next chunk
+	number  uint32
+	ended   bool // the last chunk has been processed
 }
 
 var errTooLong = errors.New("the stream is too long")
@@ -63,16 +63,16 @@ func (c *chunks) next(last bool) error {
 	return nil
 }
 
-// Writer encrypts a stream. Without Close the stream is incomplete.
+// Writer encrypts a stream. Close must be called to complete it.
 type Writer struct {
 	chunks
 	to    io.Writer
-	plain []byte // not written yet, at most one chunk
+	plain []byte // buffered plaintext, at most one chunk
 	buf   []byte
-	err   error // the first one
+	err   error // first error
 }
 
-// Writer returns what encrypts a stream to w.
+// Writer returns a Writer that encrypts to w.
 func (k *Key) Writer(w io.Writer, context []byte) *Writer {
 	s := &Writer{chunks: chunks{key: k, context: context}, to: w, plain: make([]byte, 0, chunkSize), buf: make([]byte, 0, sealedChunk)}
 	rand.Read(s.nonce[:prefixSize])
@@ -94,7 +94,7 @@ func (s *Writer) Write(p []byte) (int, error) {
 	return done, s.err
 }
 
-// Close writes the end of the stream. The writer below stays open.
+// Close writes the final chunk. It does not close the underlying writer.
 func (s *Writer) Close() error {
 	if s.err == nil && !s.ended {
 		s.flush(true)
@@ -111,21 +111,21 @@ func (s *Writer) flush(last bool) {
 	_, s.err = s.to.Write(s.buf)
 }
 
-// Reader decrypts a stream. It returns nothing that was not authenticated.
+// Reader decrypts a stream. It returns only authenticated data.
 type Reader struct {
 	chunks
 	from  *bufio.Reader
-	plain []byte // not returned yet
+	plain []byte // decrypted but not yet returned
 	buf   []byte
 	err   error
 }
 
-// Reader returns what decrypts the stream in r.
+// Reader returns a Reader that decrypts r.
 func (k *Key) Reader(r io.Reader, context []byte) *Reader {
 	return &Reader{chunks: chunks{key: k, context: context}, from: bufio.NewReaderSize(r, chunkSize)}
 }
 
-// Read decrypts the next bytes. A stream that was cut off ends with an error, not with io.EOF.
+// Read implements io.Reader. A truncated stream yields an error other than io.EOF.
 func (s *Reader) Read(p []byte) (int, error) {
 	for len(s.plain) == 0 && s.err == nil {
 		s.plain, s.err = s.chunk()
@@ -167,17 +167,17 @@ func (s *Reader) chunk() ([]byte, error) {
 	return plain, nil
 }
 
-// head reads what is before the first chunk.
+// head reads the stream header.
 func (s *Reader) head() error {
 	var head [streamHead]byte
 	_, err := io.ReadFull(s.from, head[:])
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return fmt.Errorf("it is too short: %w", ErrChanged)
+		return fmt.Errorf("stream header is truncated: %w", ErrChanged)
 	case err != nil:
 		return err
 	case !bytes.HasPrefix(head[:], []byte(magic)):
-		return fmt.Errorf("it is not encrypted: %w", ErrChanged)
+		return fmt.Errorf("stream is not encrypted: %w", ErrChanged)
 	}
 	copy(s.nonce[:], head[len(magic):])
 	return nil

@@ -14,14 +14,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
-// limit bounds everything that takes milliseconds on an idle machine.
-const limit = 20 * time.Second
+// timeout is a generous limit for operations that take milliseconds on an idle machine.
+const timeout = 20 * time.Second
 
 // poolSize is the handshake limit of the listeners in these tests.
 const poolSize = 128
 
-// secured is a listener with TLS that ends with the test, and the configuration of its clients.
-func secured(t *testing.T) (*Secure, *tls.Config) {
+// listenTLS returns a TLS listener that is closed at cleanup, and a matching client configuration.
+func listenTLS(t *testing.T) (*Secure, *tls.Config) {
 	t.Helper()
 	ca := authority.New(t)
 	pair, err := tls.X509KeyPair(ca.Issue(t, authority.Want{Names: []string{"127.0.0.1"}}))
@@ -34,7 +34,6 @@ func secured(t *testing.T) (*Secure, *tls.Config) {
 	return l, ca.Client(t)
 }
 
-// open listens on loopback until the test ends.
 func open(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -45,10 +44,9 @@ func open(t *testing.T) net.Listener {
 	return l
 }
 
-// dial connects until the test ends.
 func dial(t *testing.T, l net.Listener) net.Conn {
 	t.Helper()
-	conn, err := (&net.Dialer{Timeout: limit}).DialContext(t.Context(), "tcp", l.Addr().String())
+	conn, err := (&net.Dialer{Timeout: timeout}).DialContext(t.Context(), "tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,17 +71,17 @@ func wirePair(t *testing.T) (net.Conn, *Wire) {
 	return client, w
 }
 
-// closedWithin reports whether the other side closes a connection on which it says nothing.
+// closedWithin reports whether the peer closes conn within d without sending data.
 func closedWithin(conn net.Conn, d time.Duration) bool {
 	_ = conn.SetReadDeadline(time.Now().Add(d))
 	_, err := conn.Read(make([]byte, 1))
 	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// P7: clients that connect and say nothing take all places for handshakes. The next client is served
-// all the same, in place of a few of them.
-func TestSilentClientsKeepNobodyOut(t *testing.T) {
-	l, known := secured(t)
+// P7: when silent clients fill the handshake pool, a new client is still served, and only a few of
+// the silent ones are evicted.
+func TestSilentClientsDoNotBlockHandshakes(t *testing.T) {
+	l, clientConfig := listenTLS(t)
 	served := make(chan net.Conn, 1)
 	go func() {
 		if conn, err := l.Accept(); err == nil {
@@ -94,8 +92,8 @@ func TestSilentClientsKeepNobodyOut(t *testing.T) {
 	for i := range silent {
 		silent[i] = dial(t, l)
 	}
-	conn := tls.Client(dial(t, l), known)
-	_ = conn.SetDeadline(time.Now().Add(limit))
+	conn := tls.Client(dial(t, l), clientConfig)
+	_ = conn.SetDeadline(time.Now().Add(timeout))
 	if err := conn.HandshakeContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +105,7 @@ func TestSilentClientsKeepNobodyOut(t *testing.T) {
 		}
 	}
 	if gone == 0 || gone > poolSize/2 {
-		t.Errorf("%d of %d silent clients had to go", gone, len(silent))
+		t.Errorf("%d of %d silent clients were evicted", gone, len(silent))
 	}
 }
 
@@ -127,9 +125,9 @@ func TestOversizedHandshakeIsRejected(t *testing.T) {
 	}
 }
 
-// Close ends Accept, and the connections whose handshake is under way.
-func TestClosingEndsHandshakes(t *testing.T) {
-	l, known := secured(t)
+// Close unblocks Accept and aborts pending handshakes.
+func TestCloseAbortsHandshakes(t *testing.T) {
+	l, clientConfig := listenTLS(t)
 	ended := make(chan error, 1)
 	go func() {
 		conn, err := l.Accept()
@@ -140,44 +138,45 @@ func TestClosingEndsHandshakes(t *testing.T) {
 		ended <- err
 	}()
 	waiting := dial(t, l)
-	if err := tls.Client(dial(t, l), known).HandshakeContext(t.Context()); err != nil { // so waiting was accepted, too
+	// Implies that waiting was accepted.
+	if err := tls.Client(dial(t, l), clientConfig).HandshakeContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.Close(); err != nil {
 		t.Error(err)
 	}
 	if err := <-ended; !errors.Is(err, net.ErrClosed) {
-		t.Errorf("Accept ended with %v", err)
+		t.Errorf("Accept returned %v", err)
 	}
-	if !closedWithin(waiting, limit) {
+	if !closedWithin(waiting, timeout) {
 		t.Error("a connection is still open")
 	}
 }
 
-// A Wire takes every write at once, and loses and reorders nothing when the client reads late.
-func TestWireKeepsWhatTheClientDoesNotRead(t *testing.T) {
+// Writes to a Wire never block, and no data is lost or reordered when the client reads late.
+func TestWireBuffersForASlowClient(t *testing.T) {
 	client, w := wirePair(t)
-	w.hold()
+	w.setEstablished()
 	var sent []byte
-	write := func(piece []byte) {
-		if n, err := w.Write(piece); n != len(piece) || err != nil {
+	write := func(chunk []byte) {
+		if n, err := w.Write(chunk); n != len(chunk) || err != nil {
 			t.Fatalf("wrote %d, %v", n, err)
 		}
-		sent = append(sent, piece...)
+		sent = append(sent, chunk...)
 	}
-	for i := 0; !w.Held(); i++ { // until the kernel takes no more
+	for i := 0; !w.Held(); i++ { // fill the kernel buffer
 		write(bytes.Repeat([]byte{byte(i)}, 16<<10))
 	}
 	write([]byte("last"))
-	if _, err := w.Write(make([]byte, maxLeft)); err == nil {
-		t.Error("it keeps any amount")
+	if _, err := w.Write(make([]byte, maxBuffered)); err == nil {
+		t.Error("a write beyond the buffer limit succeeded")
 	}
 	flushed := make(chan error, 1)
 	go func() { flushed <- w.Flush() }()
 	got := make([]byte, len(sent))
-	_ = client.SetReadDeadline(time.Now().Add(limit))
+	_ = client.SetReadDeadline(time.Now().Add(timeout))
 	if _, err := io.ReadFull(client, got); err != nil || !bytes.Equal(got, sent) {
-		t.Errorf("the client got something else, %v", err)
+		t.Errorf("the client received different data: %v", err)
 	}
 	if err := <-flushed; err != nil || w.Held() {
 		t.Errorf("after Flush: %v, held %t", err, w.Held())

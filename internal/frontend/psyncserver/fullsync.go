@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// sendAll sends a view as an RDB file between marks. lost says that fields have deadlines that the server
-// does not know.
+// sendAll sends view as an RDB file delimited by EOF marks. lost reports that field TTLs were
+// omitted because the replica does not support them.
 func (u *Upstream) sendAll(to io.Writer, view *store.Frozen, r *Request) (lost bool, err error) {
 	mark := randomHex()
 	if _, err := fmt.Fprintf(to, "$EOF:%s\r\n", mark); err != nil {
@@ -23,15 +23,16 @@ func (u *Upstream) sendAll(to io.Writer, view *store.Frozen, r *Request) (lost b
 	return lost, err
 }
 
-// maxNames is how many short names are written at once.
+// maxNames is the number of key hashes per batch of unchanged keys.
 const maxNames = 4096
 
-// soon is for keys of which a part ends now, ms. A cluster that begins to follow may have removed that already, by
-// its own clock, which Request.Clock shows.
-const soon = 10_000
+// expiryMargin is the window, in milliseconds, in which an expiring key is resent even if
+// unchanged, because the standby may already have expired it by its own clock (Request.Clock).
+const expiryMargin = 10_000
 
-// ends is when the first part of a key ends, ms of cluster time; 0 for never.
-func ends(rec *store.Record) int64 {
+// firstExpiry returns the earliest expire time of a key or its fields in cluster time, or 0 if
+// none.
+func firstExpiry(rec *store.Record) int64 {
 	end := rec.Deadline
 	if rec.Value.Type() == store.TypeHash {
 		hash := collection.HashOf(rec.Value.Body(), 0)
@@ -42,10 +43,10 @@ func ends(rec *store.Record) int64 {
 	return end
 }
 
-// writeFile writes a view as an RDB file. seed is that of short names.
+// writeFile writes view as an RDB file. seed keys the hashes that identify unchanged keys.
 func (u *Upstream) writeFile(to io.Writer, view *store.Frozen, r *Request, seed string) (lost bool, err error) {
 	sys := view.System()
-	ending := max(view.Now(), r.Clock) + soon
+	horizon := max(view.Now(), r.Clock) + expiryMargin
 	f := rdb.NewFile(to, sys.Scripts.Len(store.ScriptLibrary) > 0, r.Lives)
 	f.Note("redis-ver", u.cfg.Version)
 	f.Note("redis-bits", "64")
@@ -61,7 +62,7 @@ func (u *Upstream) writeFile(to io.Writer, view *store.Frozen, r *Request, seed 
 		var unchanged []uint64
 		epoch := view.Side(db).Epoch
 		err := view.Each(db, func(rec store.Record) error {
-			if end := ends(&rec); r.Since == 0 || max(epoch, rec.Version) > r.Since || end != 0 && end < ending {
+			if end := firstExpiry(&rec); r.Since == 0 || max(epoch, rec.Version) > r.Since || end != 0 && end < horizon {
 				lost = writeKey(f, &rec, r.Lives) || lost
 				return f.Err()
 			}
@@ -85,14 +86,14 @@ var kinds = [...]rdb.Kind{
 	store.TypeString: rdb.String, store.TypeHash: rdb.Hash, store.TypeList: rdb.List, store.TypeSet: rdb.Set, store.TypeSortedSet: rdb.SortedSet,
 }
 
-// writeKey writes a key. lost says that its fields have deadlines which are left out.
-func writeKey(f *rdb.File, rec *store.Record, lives bool) (lost bool) {
+// writeKey writes one key. lost reports that its field TTLs were omitted.
+func writeKey(f *rdb.File, rec *store.Record, fieldTTLs bool) (lost bool) {
 	body, kind := rec.Value.Body(), kinds[rec.Value.Type()]
 	var hash collection.Hash
 	first := int64(0)
 	if kind == rdb.Hash {
 		hash = collection.HashOf(body, 0)
-		if first = hash.Deadline(); !lives {
+		if first = hash.Deadline(); !fieldTTLs {
 			lost, first = first != 0, 0
 		}
 	}

@@ -1,0 +1,250 @@
+package listen
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/sys/clock"
+)
+
+const (
+	// MaxHandshakes is the upper limit for NewHandshakes. Together with maxHandshakeBytes it bounds
+	// the memory that anonymous peers can hold.
+	MaxHandshakes = 1024
+	// maxHandshakeBytes is how much a client may send during its handshake. A hello and a chain of
+	// four RSA-4096 certificates take about 9 KiB; crypto/tls alone would buffer over 256 KiB.
+	maxHandshakeBytes = 24 << 10
+	// handshakeTimeout limits the duration of a handshake. When the pool is full, a handshake older
+	// than handshakeGrace is evicted, or one older than silentGrace if the client has sent nothing.
+	handshakeTimeout = 5 * time.Second
+	handshakeGrace   = time.Second
+	silentGrace      = 100 * time.Millisecond
+	// reportPeriod is the minimum interval between log messages about failed handshakes.
+	reportPeriod = time.Minute
+)
+
+// TLS is a listener that returns connections after their TLS handshake has completed. Handshakes
+// run concurrently. It is safe for concurrent use.
+type Secure struct {
+	net.Listener
+	Failed atomic.Int64 // number of failed handshakes
+
+	config func() *tls.Config
+	pool   *Handshakes
+	log    *slog.Logger
+
+	startOnce sync.Once
+	loop      sync.WaitGroup // the accept goroutine
+	done      chan accepted
+	closed    chan struct{}
+	closeOnce sync.Once
+	reported  atomic.Int64 // clock.Mono of the last logged failure, or 0
+}
+
+// Handshakes limits the number of TLS handshakes in progress. All listeners share one pool because
+// only a few file descriptors are reserved for connections that are not yet established.
+type Handshakes struct {
+	limit int
+
+	mu struct {
+		sync.Mutex
+		pending []*handshake // oldest first
+	}
+	freed chan struct{} // signaled when a handshake finishes
+}
+
+// NewHandshakes returns a pool that allows limit concurrent handshakes, from 1 to MaxHandshakes.
+// Stalled handshakes delay other clients only while they fill the pool.
+func NewHandshakes(limit int) *Handshakes {
+	return &Handshakes{limit: limit, freed: make(chan struct{}, 1)}
+}
+
+// accepted is a result of Accept.
+type accepted struct {
+	conn net.Conn
+	err  error
+}
+
+// handshake is a TLS handshake in progress.
+type handshake struct {
+	net.Conn               // a *Wire if the connection has a file descriptor
+	started  time.Duration // clock.Mono
+	listener *Secure
+}
+
+// silent reports whether the client has sent nothing yet.
+func (h *handshake) silent() bool {
+	w, ok := h.Conn.(*Wire)
+	return ok && w.received.Load() == 0
+}
+
+// NewTLS wraps l in TLS and takes ownership of it. config is called for each connection.
+func NewSecure(l net.Listener, config func() *tls.Config, pool *Handshakes, log *slog.Logger) *Secure {
+	return &Secure{Listener: l, config: config, pool: pool, log: log, done: make(chan accepted), closed: make(chan struct{})}
+}
+
+// Accept returns the next connection, a *tls.Conn.
+func (l *Secure) Accept() (net.Conn, error) {
+	l.startOnce.Do(func() { l.loop.Go(l.accept) })
+	select {
+	case a := <-l.done:
+		return a.conn, a.err
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close closes the listener and aborts pending handshakes. The port is free when it returns.
+func (l *Secure) Close() error {
+	l.closeOnce.Do(func() { close(l.closed) })
+	err := l.Listener.Close() // unblocks accept
+	l.startOnce.Do(func() {}) // prevents accept from starting later
+	l.loop.Wait()             // the socket is not released until accept returns
+	l.pool.mu.Lock()
+	defer l.pool.mu.Unlock()
+	for _, h := range l.pool.mu.pending {
+		if h.listener == l {
+			_ = h.Close() // unblocks the handshake goroutine
+		}
+	}
+	return err
+}
+
+// accept starts a handshake for each incoming connection until the listener is closed.
+func (l *Secure) accept() {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			l.deliver(accepted{err: err})
+			if errors.Is(err, net.ErrClosed) {
+				return
+			}
+			continue
+		}
+		if h := l.enter(conn); h != nil {
+			go l.handshake(h)
+		}
+	}
+}
+
+// deliver passes a result to Accept. It returns false if the listener was closed first.
+func (l *Secure) deliver(a accepted) bool {
+	select {
+	case l.done <- a:
+		return true
+	case <-l.closed:
+		return false
+	}
+}
+
+// enter waits for a slot in the handshake pool. It returns nil if the listener is closed first.
+func (l *Secure) enter(conn net.Conn) *handshake {
+	h := &handshake{Conn: conn, started: clock.Mono(), listener: l}
+	if w, err := newWire(conn); err == nil {
+		h.Conn = w
+	}
+	for {
+		wait := l.pool.tryAdd(h)
+		if wait == 0 {
+			return h
+		}
+		t := time.NewTimer(wait)
+		select {
+		case <-l.closed:
+			t.Stop()
+			_ = conn.Close()
+			return nil
+		case <-l.pool.freed:
+		case <-t.C:
+		}
+		t.Stop()
+	}
+}
+
+// tryAdd adds a handshake to the pool, evicting a stalled one if necessary. It returns 0 on
+// success, and otherwise how long to wait before retrying.
+func (p *Handshakes) tryAdd(next *handshake) (wait time.Duration) {
+	now := clock.Mono()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.mu.pending) >= p.limit {
+		wait = handshakeGrace
+		for i, h := range p.mu.pending {
+			grace := handshakeGrace
+			if h.silent() {
+				grace = silentGrace
+			}
+			left := h.started + grace - now
+			if left <= 0 {
+				_ = h.Close() // unblocks the handshake goroutine
+				p.mu.pending = slices.Delete(p.mu.pending, i, i+1)
+				wait = 0
+				break
+			}
+			wait = min(wait, left)
+		}
+		if wait > 0 {
+			return wait
+		}
+	}
+	p.mu.pending = append(p.mu.pending, next)
+	return 0
+}
+
+// leave releases the pool slot of h.
+func (p *Handshakes) leave(h *handshake) {
+	p.mu.Lock()
+	p.mu.pending = slices.DeleteFunc(p.mu.pending, func(other *handshake) bool { return other == h })
+	p.mu.Unlock()
+	select {
+	case p.freed <- struct{}{}:
+	default:
+	}
+}
+
+// handshake completes the handshake and delivers the connection to Accept.
+func (l *Secure) handshake(h *handshake) {
+	defer l.pool.leave(h)
+	select {
+	case <-l.closed: // Close may have scanned the pool before h was added
+		_ = h.Close()
+		return
+	default:
+	}
+	limit := time.AfterFunc(handshakeTimeout, func() { _ = h.Close() })
+	conn := tls.Server(h.Conn, l.config())
+	err := conn.Handshake() //nolint:noctx // handshakeTimeout closes the connection
+	if !limit.Stop() && err == nil {
+		err = errors.New("TLS handshake timed out")
+	}
+	if err != nil {
+		_ = h.Close()
+		l.report(h, err)
+		return
+	}
+	if w, ok := h.Conn.(*Wire); ok {
+		w.setEstablished()
+	}
+	if !l.deliver(accepted{conn: conn}) {
+		_ = h.Close()
+	}
+}
+
+// report counts a failed handshake. It logs at most once a minute because any peer can cause
+// failures. Connections that close without sending data are ignored as load balancer health checks.
+func (l *Secure) report(h *handshake, err error) {
+	if errors.Is(err, io.EOF) && h.silent() {
+		return
+	}
+	failed, now, last := l.Failed.Add(1), int64(clock.Mono()), l.reported.Load()
+	if (last == 0 || now-last > int64(reportPeriod)) && l.reported.CompareAndSwap(last, now) {
+		l.log.Warn("client TLS handshake failed", "from", h.RemoteAddr(), "to", l.Addr(), "err", err, "total_failures", failed)
+	}
+}
