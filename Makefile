@@ -72,9 +72,10 @@ docker: ## the container image, built from source (BUILDER= for another program 
 docker-packed: build ## the container image from bin/holdfast, without any base image
 	$(BUILDER) --target packed -t holdfast:$(VERSION) .
 
-packages: build ## a deb, an rpm and an apk in bin/
+packages: build ## deb, rpm and apk packages and their checksums, in bin/
 	@rm -f bin/*.deb bin/*.rpm bin/*.apk
 	deploy/packages/build.sh bin/holdfast $(VERSION) bin
+	cd bin && sha256sum *.deb *.rpm *.apk > SHA256SUMS
 
 ##@ Test
 
