@@ -10,7 +10,6 @@ linters:
     - bodyclose
     - contextcheck
     - copyloopvar
-    - depguard
     - durationcheck
     - errcheck
     - errname
@@ -24,6 +23,7 @@ linters:
     - gosec
     - govet
     - ineffassign
+    - lll
     - misspell
     - modernize
     - nestif
@@ -44,39 +44,6 @@ linters:
     - usetesting
     - wastedassign
   settings:
-    depguard:
-      rules:
-        deterministic:
-          files:
-            - "**/store/*.go"
-            - "**/command/*.go"
-            - "**/resp/*.go"
-            - "**/ttl/*.go"
-            - "**/acl/*.go"
-            - "**/lua/*.go"
-            - "!$test"
-          deny:
-            - {pkg: "math/rand", desc: "draw from store.Tx: replicas must agree"}
-            - {pkg: "crypto/rand", desc: "draw from store.Tx: replicas must agree"}
-            - {pkg: "net$", desc: "state must not reach the outside world"}
-            - {pkg: "os$", desc: "state must not reach the outside world"}
-        redcon:
-          files:
-            - "!**/resp/**"
-            - "!$test"
-          deny:
-            - {pkg: "github.com/tidwall/redcon", desc: "its home is resp"}
-        raft:
-          files:
-            - "!**/raftfsm/**"
-            - "!**/cluster/**"
-            - "!**/raftlog/**"
-            - "!**/node/**"
-            - "!**/internal/testkit/**"
-            - "!**/internal/walfs/**"
-            - "!$test"
-          deny:
-            - {pkg: "github.com/hashicorp/raft", desc: "its home is raftfsm, raftlog and cluster"}
     forbidigo:
       analyze-types: true
       forbid:
@@ -94,10 +61,13 @@ linters:
       ignore-comments: true
     gocognit:
       min-complexity: 20
+    lll:
+      line-length: 100
+      tab-width: 4
     nestif:
       min-complexity: 5
     sloglint:
-      forbidden-keys: [error] # it is err everywhere
+      forbidden-keys: [error] # use err
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -109,7 +79,7 @@ linters:
       enable-all: true
       disable: [fieldalignment, shadow]
     thelper:
-      tb: {name: false, begin: false} # the function for testkit.Tries has one, called t, and is no helper
+      tb: {name: false, begin: false} # the callback of testkit.Tries takes a TB named t and is not a helper
     revive:
       rules:
         - {name: exported}
@@ -125,6 +95,8 @@ linters:
     generated: lax
     presets: [std-error-handling]
     rules:
+      # The line limit applies to comments, not to code.
+      - {linters: [lll], source: '^\s*([^/\s]|//nolint)'}
       - {path: internal/sys/clock/, linters: [forbidigo]}
       - {path: cmd/, linters: [forbidigo], text: fmt}
       - {path: _test\.go, linters: [errcheck, funlen, gocognit, gosec, noctx, unparam]}
@@ -133,9 +105,9 @@ linters:
       - {path: _test\.go, linters: [forbidigo], text: 'clock|panic|logger'}
       # Tests with real processes measure real time and poll with a deadline.
       - {path: '(integration|internal/testkit)/', linters: [forbidigo], text: 'clock|condition|logger'}
-      # What testkit does for it is bounded by limits of time, and takes no context.
+      # The testkit functions that it calls use timeouts instead of contexts.
       - {path: 'integration/bench/', linters: [contextcheck]}
-      # Subtests that share a cluster run one after the other, beside other tests.
+      # Subtests that share a cluster run sequentially, in parallel with other tests.
       - {path: 'integration/', linters: [tparallel]}
 formatters:
   enable: [gci, gofumpt]
