@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -17,18 +18,19 @@ import (
 
 // client is one connection. Unless a field says otherwise it belongs to the connection's goroutine.
 type client struct {
-	srv  *Server
-	sock *socket
-	id   int64
+	srv     *Server
+	sock    *clientconn.Socket
+	id      int64
+	cluster bool // connected through a Redis Cluster port
 
-	life    lifecycle  // decides when the connection ends
-	in      input      // reads what the client sends
-	replies replies    // encodes what it is answered
-	out     output     // sends that
-	pushes  pushes     // sends it messages
-	state   localState // shows its commands the state of this node
-	record  recorder   // accounts for its commands
-	card    card       // shows it to others
+	life    lifecycle         // decides when the connection ends
+	in      input             // reads what the client sends
+	replies replies           // encodes what it is answered
+	out     clientconn.Output // sends that
+	pushes  pushes            // sends it messages
+	state   localState        // shows its commands the state of this node
+	record  recorder          // accounts for its commands
+	card    card              // shows it to others
 
 	sess session
 	seg  segment      // the commands that are carried out next
@@ -82,7 +84,7 @@ func (c *client) DB() int { return c.sess.db }
 func (c *client) User() string { return c.sess.who.name }
 
 // Secure reports whether the client uses TLS.
-func (c *client) Secure() bool { return c.sock.secure }
+func (c *client) Secure() bool { return c.sock.Secure() }
 
 // CloseUnanswered ends the connection behind the replies to the commands before this one.
 func (c *client) CloseUnanswered() { c.life.ending = true }
@@ -219,13 +221,13 @@ const closeBound = time.Second
 func (c *client) finish() {
 	c.srv.contain(c.id, &c.life, recover())
 	c.pushes.end()
-	c.out.drained()
+	c.out.Drain(closeBound)
 	if (c.misled || c.srv.retiring.Load()) && c.sock.CloseWrite() {
 		c.srv.forget(c)
 		c.srv.linger(c.sock)
 	}
 	c.life.close()
-	c.in.requests.set(0)
+	c.in.requests.Set(0)
 	if c.pushes.inbox.Load() != nil {
 		c.srv.tracking.Forget(c.id)
 	}

@@ -21,7 +21,7 @@ type Shard interface {
 // refuseElsewhere: the keys are in several slots, or the master has them. It concerns clients of Redis
 // Cluster only.
 func refuseElsewhere(c *client, e *entry, args [][]byte) error {
-	if !c.sock.cluster {
+	if !c.cluster {
 		return nil
 	}
 	slot, err := c.slot(e, args)
@@ -39,7 +39,7 @@ func refuseElsewhere(c *client, e *entry, args [][]byte) error {
 // refuseClustered: a client of Redis Cluster has one database, and its commands find no keys by
 // patterns.
 func refuseClustered(c *client, e *entry, args [][]byte) error {
-	if !c.sock.cluster {
+	if !c.cluster {
 		return nil
 	}
 	return e.spec.Clustered(args)
@@ -128,7 +128,7 @@ func (c *client) stays() bool {
 	if c.card.follows.Load() != nil { // it needs no master
 		return true
 	}
-	if !c.sock.cluster || c.card.readOnly.Load() || c.life.is(stateBlocked) {
+	if !c.cluster || c.card.readOnly.Load() || c.life.is(stateBlocked) {
 		return false
 	}
 	return c.pushes.inbox.Load() == nil || c.srv.retiring.Load()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
@@ -61,7 +62,7 @@ func clientList(conn command.Conn, args [][]byte) resp.Value {
 		switch {
 		case !keep(c):
 		case c == caller:
-			describe(&text, c, c.in.present(args), len(c.out.buf))
+			describe(&text, c, c.in.present(args), len(c.out.Buf))
 		default:
 			describe(&text, c, c.card.read().usage, 0)
 		}
@@ -94,13 +95,13 @@ func parseList(args [][]byte) (keep func(*client) bool, err error) {
 func clientInfo(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	var text strings.Builder
-	describe(&text, c, c.in.present(args), len(c.out.buf))
+	describe(&text, c, c.in.present(args), len(c.out.Buf))
 	return resp.Verbatim(text.String())
 }
 
 // seconds are whole seconds since the given tick.
 func (s *Server) seconds(since int64) int64 {
-	return (s.tick.Load() - since) * int64(tickPeriod) / int64(time.Second)
+	return (s.tick.Load() - since) * int64(clientconn.TickPeriod) / int64(time.Second)
 }
 
 // describe writes the line of CLIENT LIST. u is what the client holds, and gathered the bytes of
@@ -112,7 +113,7 @@ func describe(w *strings.Builder, c *client, u usage, gathered int) {
 		last = e.name
 	}
 	said := c.card.read()
-	pieces, pending := c.out.waiting()
+	pieces, pending := c.out.Queued()
 	events := "r" // it waits for requests, and perhaps for room for replies
 	if pending > 0 {
 		events = "rw"

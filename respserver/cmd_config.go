@@ -81,7 +81,7 @@ func (c *client) ask(change func(ctx context.Context) error) resp.Value {
 func configResetStat(conn command.Conn, _ [][]byte) resp.Value {
 	s := conn.(*client).srv
 	s.counters.reset()
-	s.outputs.sent.Store(0)
+	s.outputs.ResetSent()
 	s.errors.reset()
 	for i := range s.tallies {
 		s.tallies[i].reset()

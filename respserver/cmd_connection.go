@@ -183,7 +183,7 @@ func (c *client) mode() string {
 	switch {
 	case c.srv.cfg.Sentinel:
 		return "sentinel"
-	case c.sock.cluster:
+	case c.cluster:
 		return "cluster"
 	}
 	return "standalone"

@@ -8,10 +8,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -72,7 +74,7 @@ func dataSections() []infoSection {
 		{name: "commandstats", title: "Commandstats", extra: true, write: (*report).commandStats},
 		{name: "errorstats", title: "Errorstats", write: (*report).errorStats},
 		{name: "latencystats", title: "Latencystats", extra: true, write: (*report).latencyStats},
-		{name: "cluster", title: "Cluster", write: func(r *report) { r.line("cluster_enabled", flag(r.c.sock.cluster)) }},
+		{name: "cluster", title: "Cluster", write: func(r *report) { r.line("cluster_enabled", flag(r.c.cluster)) }},
 		{name: "keyspace", title: "Keyspace", write: (*report).keyspace},
 		{name: "tls", title: "TLS", write: func(r *report) { r.pairs(r.node().TLS) }},
 		{name: "raft", title: "Raft", write: func(r *report) { r.pairs(r.node().Raft) }},
@@ -161,15 +163,15 @@ func (r *report) server() {
 	r.line("run_id", id.RunID)
 	r.line("node_id", id.NodeID)
 	port := id.Port
-	if r.c.sock.cluster {
+	if r.c.cluster {
 		port = id.ClusterPort
 	}
 	r.line("tcp_port", port)
 	r.line("server_time_usec", wall*1000)
 	r.line("uptime_in_seconds", up)
 	r.line("uptime_in_days", up/(24*60*60))
-	r.line("hz", int64(time.Second/tickPeriod))
-	r.line("configured_hz", int64(time.Second/tickPeriod))
+	r.line("hz", int64(time.Second/clientconn.TickPeriod))
+	r.line("configured_hz", int64(time.Second/clientconn.TickPeriod))
 	r.line("lru_clock", wall/1000&(1<<24-1))
 	r.line("executable", executable)
 	r.line("config_file", id.ConfigFile)
@@ -179,21 +181,12 @@ func (r *report) server() {
 
 // osName is the system, its release and the machine, as uname reports them.
 func osName() string {
-	var u syscall.Utsname
-	if err := syscall.Uname(&u); err != nil {
+	var u unix.Utsname
+	if err := unix.Uname(&u); err != nil {
 		return runtime.GOOS + " " + runtime.GOARCH
 	}
-	text := func(field [65]int8) string {
-		b := make([]byte, 0, len(field))
-		for _, ch := range field {
-			if ch == 0 {
-				break
-			}
-			b = append(b, byte(ch))
-		}
-		return string(b)
-	}
-	return text(u.Sysname) + " " + text(u.Release) + " " + text(u.Machine)
+	return unix.ByteSliceToString(u.Sysname[:]) + " " + unix.ByteSliceToString(u.Release[:]) + " " +
+		unix.ByteSliceToString(u.Machine[:])
 }
 
 func (r *report) clients() {
@@ -284,27 +277,19 @@ func residentBytes() int64 {
 	return pages * int64(os.Getpagesize())
 }
 
-func systemMemory() int64 {
-	var s syscall.Sysinfo_t
-	if err := syscall.Sysinfo(&s); err != nil {
-		return 0
-	}
-	return int64(s.Totalram) * int64(s.Unit)
-}
-
 func (r *report) cpu() {
 	seconds := func(who int) (sys, user string) {
-		var u syscall.Rusage
-		if err := syscall.Getrusage(who, &u); err != nil {
+		var u unix.Rusage
+		if err := unix.Getrusage(who, &u); err != nil {
 			return "0", "0"
 		}
-		text := func(t syscall.Timeval) string { return fmt.Sprintf("%d.%06d", t.Sec, t.Usec) }
+		text := func(t unix.Timeval) string { return fmt.Sprintf("%d.%06d", t.Sec, t.Usec) }
 		return text(u.Stime), text(u.Utime)
 	}
-	sys, user := seconds(syscall.RUSAGE_SELF)
+	sys, user := seconds(unix.RUSAGE_SELF)
 	r.line("used_cpu_sys", sys)
 	r.line("used_cpu_user", user)
-	sys, user = seconds(syscall.RUSAGE_CHILDREN)
+	sys, user = seconds(unix.RUSAGE_CHILDREN)
 	r.line("used_cpu_sys_children", sys)
 	r.line("used_cpu_user_children", user)
 }

@@ -164,7 +164,7 @@ func (r *report) replicas() {
 	up := r.c.srv.replicas()
 	r.line("connected_slaves", len(up))
 	for i := range up {
-		host, port := up[i].placeFor(r.c.sock)
+		host, port := up[i].placeFor(r.c)
 		r.line(fmt.Sprintf("slave%d", i), fmt.Sprintf("ip=%s,port=%d,state=online,offset=%d,lag=%d", host, port, up[i].Acked, up[i].Lag))
 	}
 }
@@ -189,7 +189,7 @@ func (r *report) master(role Role, index uint64) {
 	if role.LinkUp {
 		status = "up"
 	}
-	host, port := role.masterFor(r.c.sock)
+	host, port := role.masterFor(r.c)
 	r.line("role", "slave")
 	r.line("master_host", host)
 	r.line("master_port", port)

@@ -39,7 +39,7 @@ func (s *Server) footprint(info *Info) footprint {
 	runtime.ReadMemStats(&m)
 	f := footprint{
 		heap: int64(m.HeapAlloc), peak: int64(m.HeapSys), resident: residentBytes(), data: info.Store.UsedBytes,
-		clients: s.outputs.pending.Load() + s.bounds.requests.Load(), limits: info.Memory,
+		clients: s.outputs.Pending() + s.bounds.requests.Load(), limits: info.Memory,
 	}
 	f.used = max(live(), f.data)
 	for _, db := range info.Store.Databases {

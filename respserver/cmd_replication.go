@@ -190,7 +190,7 @@ func psync(conn command.Conn, args [][]byte) resp.Value {
 // lead serves a client that has sent PSYNC, until one of them ends the connection.
 func (c *client) lead() {
 	c.pushes.end()
-	c.out.drained()
+	c.out.Drain(closeBound)
 	ctx, cancel := context.WithCancel(c.life.ctx)
 	defer cancel()
 	c.srv.mu.Lock()

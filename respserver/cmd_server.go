@@ -22,7 +22,7 @@ func role(conn command.Conn, _ [][]byte) resp.Value {
 	}
 	if !r.Master {
 		state := "connect"
-		host, port := r.masterFor(c.sock)
+		host, port := r.masterFor(c)
 		switch {
 		case r.Loading && r.LinkUp:
 			state = "sync"
@@ -34,7 +34,7 @@ func role(conn command.Conn, _ [][]byte) resp.Value {
 	up := c.srv.replicas()
 	list := make([]resp.Value, len(up))
 	for i := range up {
-		host, port := up[i].placeFor(c.sock)
+		host, port := up[i].placeFor(c)
 		list[i] = resp.Array(resp.BulkString(host), resp.BulkInt(int64(port)), resp.BulkInt(int64(up[i].Acked)))
 	}
 	return resp.Array(resp.BulkString("master"), resp.Int(offset), resp.Array(list...))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/latency"
@@ -142,7 +143,7 @@ type Tuning struct {
 	// Requests bounds what a client may send; what is 0 is as in resp.DefaultLimits.
 	Requests resp.Limits
 	// NormalOutput and PubSubOutput bound what may wait for a slow reader.
-	NormalOutput, PubSubOutput OutputLimit
+	NormalOutput, PubSubOutput clientconn.OutputLimit
 	// TrackingKeys is how many keys are remembered for clients that track; 0 for any
 	// number.
 	TrackingKeys int
@@ -154,9 +155,6 @@ type Tuning struct {
 	Watching config.Watching
 	slowFrom time.Duration // see minNoted
 }
-
-// OutputLimit is one class of client-output-buffer-limit.
-type OutputLimit = config.OutputLimit
 
 const (
 	defaultMaxClients    = 10_000

@@ -93,7 +93,7 @@ func (c *client) routeOf(s *command.Spec) command.Route {
 func (c *client) callOf(e *entry, args [][]byte) command.Call {
 	return command.Call{
 		Spec: e.spec, DB: c.sess.db, Args: args, User: c.sess.who.name, Unseen: c.sess.unseen && !e.touches,
-		Clustered: c.sock.cluster && e.spec.Do.Script != nil,
+		Clustered: c.cluster && e.spec.Do.Script != nil,
 	}
 }
 
@@ -202,7 +202,7 @@ func (c *client) local(s *step) resp.Value {
 	began := now()
 	var v resp.Value
 	switch {
-	case s.entry.cluster && !c.sock.cluster:
+	case s.entry.cluster && !c.cluster:
 		v = resp.Err(resp.ErrNoCluster)
 	case len(s.Args) > maxLocalArgs && c.collectsReplies(s.Spec):
 		v = resp.Err(resp.ErrWork)

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 )
 
 const (
@@ -17,7 +19,7 @@ const (
 	// for each one that comes.
 	freedShare, evictedAtOnce = 16, 16
 	// alarmPause is how often, in ticks, the log warns of the same thing.
-	alarmPause = int64(time.Minute / tickPeriod)
+	alarmPause = int64(time.Minute / clientconn.TickPeriod)
 )
 
 // alarm limits a warning, or something else that costs much, that clients can cause.
@@ -53,7 +55,7 @@ func (s *Server) freeRequests() {
 	all := s.clients()
 	small := total / int64(2*len(all)+1) // half of the average
 	chosen := inOrder(all, func(c *client) (rank int64, may bool) {
-		size := c.in.requests.own.Load()
+		size := c.in.requests.Load()
 		if !c.card.authorized.Load() {
 			return -size - total, size > small // before all others
 		}
@@ -63,7 +65,7 @@ func (s *Server) freeRequests() {
 		if excess <= 0 {
 			break
 		}
-		excess += c.in.requests.set(0)
+		excess += c.in.requests.Set(0)
 		c.life.closeAfterReply()
 		s.counters.evicted.Add(1)
 	}
@@ -82,29 +84,29 @@ func (s *Server) evictStalled() {
 	defer s.bounds.freeing.Unlock()
 	var stalled []candidate
 	for _, c := range s.clients() {
-		rank := -c.out.stalled.own.Load()
+		rank := -c.out.Stalled()
 		if rank == 0 {
 			continue
 		}
-		if s.tick.Load()-c.out.progress.Load() > ticks(time.Second) {
+		if s.tick.Load()-c.out.LastProgress() > clientconn.Ticks(time.Second) {
 			rank += idleRank
 		}
 		stalled = append(stalled, candidate{c, rank})
 	}
 	slices.SortFunc(stalled, byRank)
 	for ; len(stalled) > 1; stalled = stalled[1:] {
-		budget := s.outputs.budget
+		budget := s.cfg.PendingBudget
 		if stalled[0].rank > idleRank {
 			budget *= readingFactor
 		}
-		if s.outputs.stalled.Load() <= budget {
+		if s.outputs.Stalled() <= budget {
 			return
 		}
-		stalled[0].out.stalled.set(0)
+		stalled[0].out.ReleaseStalled()
 		stalled[0].life.close()
 		s.counters.evicted.Add(1)
 		if s.bounds.unread.due(s.tick.Load()) {
-			s.cfg.Log.Warn("closing clients: their unread replies use too much memory", "budget", s.outputs.budget)
+			s.cfg.Log.Warn("closing clients: their unread replies use too much memory", "budget", s.cfg.PendingBudget)
 		}
 	}
 }

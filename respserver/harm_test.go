@@ -20,6 +20,9 @@ import (
 // A client that goes away while it is blocked leaves nothing behind, however much
 // it has sent meanwhile: more than is read ahead hides the end of the connection.
 func TestBlockedClientMayGoAwayAfterSendingMuch(t *testing.T) {
+	if !detectsHangUpBehindData {
+		t.Skip("requires POLLRDHUP")
+	}
 	for name, leave := range map[string]func(p *peer){
 		"closing":      func(p *peer) { _ = p.conn.Close() },
 		"half closing": (*peer).closeWrite,

@@ -1,18 +1,21 @@
 package respserver
 
-import "github.com/holdfast/holdfast/internal/redis/resp"
+import (
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+)
 
 // input is what a client sends. Its memory is counted before more is read. Unless a comment says
 // otherwise, it belongs to the connection's goroutine.
 type input struct {
 	srv  *Server
-	sock *socket
+	sock *clientconn.Socket
 	life *lifecycle
 	card *card
 	rd   *resp.Reader // of the input itself
 
-	requests account // memory of what was not carried out yet; safe for concurrent use
-	shown    usage   // as the card has it
+	requests clientconn.Account // memory of what was not carried out yet; safe for concurrent use
+	shown    usage              // as the card has it
 }
 
 // Read reads from the connection. It is for rd.
@@ -33,10 +36,10 @@ func (in *input) charge() {
 	if size <= smallRequest {
 		size = 0
 	}
-	if size == in.requests.own.Load() {
+	if size == in.requests.Load() {
 		return
 	}
-	if in.requests.set(size) > 0 && in.srv.bounds.requests.Load() > in.srv.cfg.RequestBudget {
+	if in.requests.Set(size) > 0 && in.srv.bounds.requests.Load() > in.srv.cfg.RequestBudget {
 		in.srv.freeRequests()
 	}
 }

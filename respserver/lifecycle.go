@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -20,7 +21,7 @@ const (
 // lifecycle decides when a connection ends. Others end a connection only through it, so that
 // commands under way are answered first. Except for ending, it is safe for concurrent use.
 type lifecycle struct {
-	sock      *socket
+	sock      *clientconn.Socket
 	born      int64 // the tick of the accept
 	bits      atomic.Uint32
 	since     atomic.Int64 // the tick at which it last became idle or busy, or sent something
@@ -51,7 +52,7 @@ const (
 // ends reports whether the connection ends too.
 func (w wakeup) ends() bool { return w == wakeClosing || w == wakeGone }
 
-func (l *lifecycle) init(ctx context.Context, sock *socket, tick int64) {
+func (l *lifecycle) init(ctx context.Context, sock *clientconn.Socket, tick int64) {
 	l.sock, l.born = sock, tick
 	l.since.Store(tick)
 	l.ctx, l.cancel = context.WithCancel(ctx)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -187,7 +188,7 @@ func TestSlowReaders(t *testing.T) {
 	for name, limit := range map[string]func(*respserver.Config){
 		"hard limit": func(c *respserver.Config) { c.Tuning.NormalOutput.Hard = 8 << 20 },
 		"soft limit": func(c *respserver.Config) {
-			c.Tuning.NormalOutput = respserver.OutputLimit{Soft: 4 << 20, SoftFor: 100 * time.Millisecond}
+			c.Tuning.NormalOutput = clientconn.OutputLimit{Soft: 4 << 20, SoftFor: 100 * time.Millisecond}
 		},
 		"no progress":  func(c *respserver.Config) { c.WriteBound = 300 * time.Millisecond },
 		"one reply":    func(c *respserver.Config) { c.WriteBound = 300 * time.Millisecond },

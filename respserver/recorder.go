@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -11,7 +12,7 @@ import (
 // and to the clients that monitor. It belongs to the connection's goroutine.
 type recorder struct {
 	srv  *Server
-	sock *socket
+	sock *clientconn.Socket
 	card *card
 
 	tally    *tally

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -15,7 +16,7 @@ type replies struct {
 	life *lifecycle
 	card *card
 	id   int64 // of the client
-	out  *output
+	out  *clientconn.Output
 
 	turn   sync.Mutex   // held while a pipeline is carried out, and while a message is pushed
 	proto  int          // 2 or 3
@@ -49,10 +50,10 @@ func (r *replies) put(v resp.Value, shared bool) {
 			r.overflow()
 		}
 	}
-	others := r.out.unsent
-	r.out.unsent = max(others, v.Memory())
+	others := r.out.Unsent
+	r.out.Unsent = max(others, v.Memory())
 	r.encode(v, shared)
-	r.out.unsent = others
+	r.out.Unsent = others
 }
 
 // encode encodes a reply or a part of it, and sends what was encoded if that is much. After an
@@ -64,33 +65,33 @@ func (r *replies) encode(v resp.Value, shared bool) {
 	switch {
 	case shared && v.Kind() == resp.KindBulk && len(v.Bytes()) >= passAt:
 		r.pass(v.Bytes())
-	case v.Len() > 0 && v.Size(markBytes, flushAt) > flushAt:
+	case v.Len() > 0 && v.Size(markBytes, clientconn.FlushThreshold) > clientconn.FlushThreshold:
 		// The elements may be shared, so the whole encoding can be any multiple of their memory.
-		r.out.buf = v.AppendHead(r.out.buf, r.proto)
+		r.out.Buf = v.AppendHead(r.out.Buf, r.proto)
 		i := 0
 		for e := range v.All() {
-			r.out.buf = v.AppendMark(r.out.buf, i, r.proto)
+			r.out.Buf = v.AppendMark(r.out.Buf, i, r.proto)
 			r.encode(e, shared)
 			i++
 		}
 	default:
-		r.out.buf = v.Append(r.out.buf, r.proto)
+		r.out.Buf = v.Append(r.out.Buf, r.proto)
 	}
-	if len(r.out.buf) >= flushAt {
+	if len(r.out.Buf) >= clientconn.FlushThreshold {
 		_ = r.flush() // the next flush returns the error
 	}
 }
 
 // pass sends a bulk string without copying it.
 func (r *replies) pass(b []byte) {
-	r.out.buf = append(strconv.AppendInt(append(r.out.buf, '$'), int64(len(b)), 10), '\r', '\n')
+	r.out.Buf = append(strconv.AppendInt(append(r.out.Buf, '$'), int64(len(b)), 10), '\r', '\n')
 	if r.flush() != nil {
 		return
 	}
-	own := r.out.buf
-	r.out.buf = b
+	own := r.out.Buf
+	r.out.Buf = b
 	_ = r.flush() // it does not keep b, even if it fails
-	r.out.buf = append(own, '\r', '\n')
+	r.out.Buf = append(own, '\r', '\n')
 }
 
 // flush sends what was encoded, as far as the client takes it. After an error nothing is written
@@ -99,12 +100,12 @@ func (r *replies) flush() error {
 	if r.failed != nil {
 		return r.failed
 	}
-	most := int64(pendingMax)
+	most := int64(clientconn.MaxPending)
 	if !r.card.authorized.Load() {
-		most = pendingAlways
+		most = clientconn.MinPending
 	}
-	r.failed = r.out.flush(r.limit(), most)
-	if errors.Is(r.failed, errOutputLimit) {
+	r.failed = r.out.Flush(r.limit(), most)
+	if errors.Is(r.failed, clientconn.ErrOutputLimit) {
 		r.overflow()
 	}
 	return r.failed
@@ -115,16 +116,16 @@ func (r *replies) sendLate() {
 	if len(r.late) == 0 {
 		return
 	}
-	others := r.out.unsent
-	r.out.unsent += resp.Array(r.late...).Memory()
+	others := r.out.Unsent
+	r.out.Unsent += resp.Array(r.late...).Memory()
 	for _, v := range r.late {
 		r.write(v, false)
 	}
-	r.late, r.out.unsent = nil, others
+	r.late, r.out.Unsent = nil, others
 }
 
 // limit is the output limit of the client's class. It is safe for concurrent use.
-func (r *replies) limit() OutputLimit {
+func (r *replies) limit() clientconn.OutputLimit {
 	t := r.srv.tuning()
 	if r.card.listens() {
 		return t.PubSubOutput
@@ -134,7 +135,7 @@ func (r *replies) limit() OutputLimit {
 
 // overflow closes a client for which too much waits.
 func (r *replies) overflow() {
-	r.failed = errOutputLimit
+	r.failed = clientconn.ErrOutputLimit
 	r.srv.cfg.Log.Warn("closing a client: its output buffer limit is exceeded", "client", r.id)
 	r.closeSlow()
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -97,7 +98,7 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 		case c.life.asleep.Load(): // it waits for elements, perhaps for ever; nothing is taken for it
 			next[c] = idleTime{pipelines, at}
 			c.life.closeAfterReply()
-		case !known || pipelines != before.pipelines || c.life.is(stateBusy) || c.card.engaged() || c.out.busy():
+		case !known || pipelines != before.pipelines || c.life.is(stateBusy) || c.card.engaged() || c.out.Busy():
 			next[c] = idleTime{pipelines, at}
 		case at-before.since < quiet || c.sock.Arrived():
 			next[c] = before
@@ -138,10 +139,7 @@ func (s *Server) Stay() {
 }
 
 // holdBack keeps a new connection waiting, if Retire was called; otherwise it returns false.
-func (s *Server) holdBack(sock *socket) bool {
-	if sock.cluster {
-		return false
-	}
+func (s *Server) holdBack(sock *clientconn.Socket) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.hold {
@@ -153,7 +151,7 @@ func (s *Server) holdBack(sock *socket) bool {
 // linger drops what the client still sends after CloseWrite, until it has seen the end, but for no
 // longer than closeBound or than the server serves. A connection that is closed with bytes unread
 // is reset, and the client might get an error in place of the last reply.
-func (s *Server) linger(sock *socket) {
+func (s *Server) linger(sock *clientconn.Socket) {
 	s.mu.Lock()
 	serves := s.mu.serves
 	s.mu.Unlock()

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -62,25 +60,6 @@ func TestRetiringAnswersWhatHasArrived(t *testing.T) {
 	r.node.release(command.Replied)
 	p.wantAll("OK", "OK")
 	p.wantClosed()
-}
-
-// arrived reports whether the server's kernel has all that was sent.
-func (p *peer) arrived() bool {
-	conn := p.conn
-	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok {
-		conn = wrapper.NetConn()
-	}
-	raw, err := conn.(*net.TCPConn).SyscallConn()
-	if err != nil {
-		return false
-	}
-	left := 1
-	_ = raw.Control(func(fd uintptr) {
-		if left, err = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ); err != nil {
-			left = 1
-		}
-	})
-	return left == 0
 }
 
 // P8: the same goes for what a client has sent while one of its commands was blocked.

@@ -47,9 +47,22 @@ type Role struct {
 	Sought bool
 }
 
+// placeOf returns the address at which another node serves clients of the same kind as c: its data
+// port or Redis Cluster port, with or without TLS.
+func (c *client) placeOf(data, cluster Place) (host string, port int) {
+	at := data
+	if c.cluster {
+		at = cluster
+	}
+	if c.Secure() && at.TLSPort != 0 {
+		return at.Host, at.TLSPort
+	}
+	return at.Host, at.Port
+}
+
 // masterFor is where the client of a connection finds the master.
-func (r *Role) masterFor(s *socket) (host string, port int) {
-	return s.placeOf(Place{r.MasterHost, r.MasterPort, r.MasterTLSPort}, r.MasterCluster)
+func (r *Role) masterFor(c *client) (host string, port int) {
+	return c.placeOf(Place{r.MasterHost, r.MasterPort, r.MasterTLSPort}, r.MasterCluster)
 }
 
 // serves reports whether clients may write here, and read the newest state.
@@ -103,8 +116,8 @@ type ReplicaState struct {
 }
 
 // placeFor is where the client of a connection finds the replica.
-func (r *ReplicaState) placeFor(s *socket) (host string, port int) {
-	return s.placeOf(Place{r.Host, r.Port, r.TLSPort}, r.Cluster)
+func (r *ReplicaState) placeFor(c *client) (host string, port int) {
+	return c.placeOf(Place{r.Host, r.Port, r.TLSPort}, r.Cluster)
 }
 
 // Replication knows how far the log has come.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -63,7 +64,7 @@ func (s *step) cached() bool { return s.tracked || s.tx != nil && s.tx.tracked }
 // reader, which overwrites them after the pipeline.
 type segment struct {
 	srv   *Server
-	sock  *socket
+	sock  *clientconn.Socket
 	id    int64 // of the client
 	state *localState
 	track *tracker
@@ -443,13 +444,13 @@ func (g *segment) replyMemory(from, to int) (bytes int64) {
 func (c *client) encode(from, to int) {
 	g := &c.seg
 	share, slow := g.share(min(g.log+g.reads, to-from), c.record.slowFrom)
-	c.out.unsent = g.replyMemory(from, to)
+	c.out.Unsent = g.replyMemory(from, to)
 	for i := from; i < to; i++ {
 		s := &g.steps[i]
 		if s.tx != nil {
 			s.reply = c.finishExec(s, share, slow)
 		}
-		if c.sock.cluster {
+		if c.cluster {
 			s.reply = c.redirected(s)
 		}
 		if s.void {
@@ -472,7 +473,7 @@ func (c *client) encode(from, to int) {
 			c.replies.sendLate()
 		}
 	}
-	c.out.unsent = 0
+	c.out.Unsent = 0
 	c.record.endStreak()
 	if to-from < len(g.steps) {
 		clear(g.steps[from:to]) // the rest may take long

@@ -10,18 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
-
-// tickPeriod is how often the server checks the time limits of its connections, which are counted
-// in ticks.
-const tickPeriod = 100 * time.Millisecond
-
-func ticks(d time.Duration) int64 { return int64((d + tickPeriod - 1) / tickPeriod) }
 
 // stopBound is how long a server that stops waits for commands under way.
 const stopBound = 2 * time.Second
@@ -34,7 +29,7 @@ type Server struct {
 	tune     atomic.Pointer[Tuning]
 	tick     atomic.Int64 // counts the rounds of housekeep
 	waitTick atomic.Int64 // like tick, but by Config.Timeouts
-	outputs  outputs
+	outputs  *clientconn.Pool
 	counters counters
 	tallies  []tally
 	tracking *tracking.Table
@@ -46,12 +41,12 @@ type Server struct {
 	mu struct {
 		sync.Mutex
 		clients            map[int64]*client
-		hold               bool            // new connections wait; see Retire
-		held               []*socket       // those that do
-		serving            int             // calls of Serve
-		ending             chan struct{}   // closed when the last of them is over; nil unless it ends
-		serves             context.Context // ends with the last call of Serve
-		jobs               context.Context // ends when the connections have ended, too
+		hold               bool                 // new connections wait; see Retire
+		held               []*clientconn.Socket // those that do
+		serving            int                  // calls of Serve
+		ending             chan struct{}        // closed when the last of them is over; nil unless it ends
+		serves             context.Context      // ends with the last call of Serve
+		jobs               context.Context      // ends when the connections have ended, too
 		endServes, endJobs context.CancelFunc
 	}
 	lastID   atomic.Int64   // of a client
@@ -75,7 +70,7 @@ func New(cfg Config) *Server {
 	s.arrived = make(chan struct{}, 1)
 	s.census.turn = make(chan struct{}, 1)
 	s.tallies, s.monitors = newTallies(len(s.table.sorted)), newMonitors()
-	s.outputs.tick, s.outputs.budget, s.outputs.evict = &s.tick, s.cfg.PendingBudget, s.evictStalled
+	s.outputs = clientconn.NewPool(&s.tick, s.cfg.PendingBudget, s.evictStalled)
 	if s.tracking = s.cfg.Tracking; s.tracking == nil {
 		s.tracking = tracking.New(tracking.Limits{})
 	}
@@ -97,7 +92,7 @@ func (s *Server) Tune(t Tuning) {
 		most = s.cfg.PendingBudget
 	}
 	s.tracking.SetLimits(tracking.Limits{
-		Keys: t.TrackingKeys, QueueBytes: cmp.Or(t.PubSubOutput.Hard, pendingMax), TotalBytes: most,
+		Keys: t.TrackingKeys, QueueBytes: cmp.Or(t.PubSubOutput.Hard, clientconn.MaxPending), TotalBytes: most,
 	})
 }
 
@@ -194,9 +189,7 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) erro
 		conn, err := ln.Accept()
 		if err == nil {
 			pause = acceptPause
-			sock := newSocket(conn)
-			sock.cluster = cluster
-			s.admit(ctx, sock)
+			s.admit(ctx, clientconn.NewSocket(conn), cluster)
 			continue
 		}
 		if errors.Is(err, net.ErrClosed) {
@@ -211,7 +204,7 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) erro
 }
 
 // admit starts serving a connection, or refuses it.
-func (s *Server) admit(ctx context.Context, sock *socket) {
+func (s *Server) admit(ctx context.Context, sock *clientconn.Socket, cluster bool) {
 	s.counters.received.Add(1)
 	if refusal := s.refuseSocket(sock); refusal != nil {
 		s.counters.refused.Add(1)
@@ -219,12 +212,12 @@ func (s *Server) admit(ctx context.Context, sock *socket) {
 		sock.Close()
 		return
 	}
-	if !s.holdBack(sock) {
-		s.conns.Go(s.newClient(ctx, sock).serve)
+	if cluster || !s.holdBack(sock) {
+		s.conns.Go(s.newClient(ctx, sock, cluster).serve)
 	}
 }
 
-func (s *Server) refuseSocket(sock *socket) error {
+func (s *Server) refuseSocket(sock *clientconn.Socket) error {
 	t := s.tuning()
 	s.mu.Lock()
 	crowded := len(s.mu.clients)+len(s.mu.held) >= t.MaxClients
@@ -239,8 +232,8 @@ func (s *Server) refuseSocket(sock *socket) error {
 }
 
 // newClient registers a connection. Its goroutine unregisters it.
-func (s *Server) newClient(ctx context.Context, sock *socket) *client {
-	c := &client{srv: s, sock: sock, id: s.lastID.Add(1)}
+func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster bool) *client {
+	c := &client{srv: s, sock: sock, id: s.lastID.Add(1), cluster: cluster}
 	c.record = recorder{srv: s, sock: sock, card: &c.card, tally: &s.tallies[c.id%int64(len(s.tallies))]}
 	c.pushes = pushes{srv: s, id: c.id, life: &c.life, card: &c.card, replies: &c.replies}
 	c.state = localState{srv: s, life: &c.life}
@@ -249,9 +242,10 @@ func (s *Server) newClient(ctx context.Context, sock *socket) *client {
 		c.led = c.state.role.Sought
 	}
 	c.life.init(context.WithoutCancel(ctx), sock, s.tick.Load())
-	c.out.init(sock, &s.outputs)
+	c.out.Init(sock, s.outputs)
 	c.replies = replies{srv: s, life: &c.life, card: &c.card, id: c.id, out: &c.out}
-	c.in = input{srv: s, sock: sock, life: &c.life, card: &c.card, requests: account{sum: &s.bounds.requests}}
+	c.in = input{srv: s, sock: sock, life: &c.life, card: &c.card}
+	c.in.requests.Init(&s.bounds.requests)
 	c.in.rd = resp.NewReader(&c.in, resp.Limits{})
 	c.seg = segment{srv: s, sock: sock, id: c.id, state: &c.state, track: &c.sess.track}
 	c.seg.view = c.seg.run
@@ -306,7 +300,7 @@ const quietTicks = 2 * ratePoints
 
 // housekeep checks the time limits of all connections. While there are none it sleeps.
 func (s *Server) housekeep(ctx context.Context) {
-	t := time.NewTicker(tickPeriod)
+	t := time.NewTicker(clientconn.TickPeriod)
 	defer t.Stop()
 	var all []*client
 	known := s.users()
@@ -319,7 +313,7 @@ func (s *Server) housekeep(ctx context.Context) {
 				return
 			case <-s.arrived:
 			}
-			t.Reset(tickPeriod)
+			t.Reset(clientconn.TickPeriod)
 		}
 		select {
 		case <-ctx.Done():
@@ -327,12 +321,12 @@ func (s *Server) housekeep(ctx context.Context) {
 		case <-t.C:
 		}
 		tick := s.tick.Add(1)
-		if now := s.cfg.Timeouts.Now(); now-counted >= tickPeriod {
+		if now := s.cfg.Timeouts.Now(); now-counted >= clientconn.TickPeriod {
 			s.waitTick.Add(1)
-			counted = now - (now-counted)%tickPeriod
+			counted = now - (now-counted)%clientconn.TickPeriod
 		}
 		tuning := s.tuning()
-		s.counters.sample(tick, s.outputs.sent.Load())
+		s.counters.sample(tick, s.outputs.Sent())
 		all = s.appendClients(all[:0])
 		if len(all) > 0 {
 			quiet = 0
@@ -351,15 +345,15 @@ func (s *Server) housekeep(ctx context.Context) {
 // check applies the time limits to one connection.
 func (s *Server) check(c *client, tick int64, t *Tuning) {
 	waited := c.life.waitsFor(s.waitTick.Load())
-	if waited > ticks(s.cfg.CommandBound) && !s.cfg.Roles.Role().Alone {
+	if waited > clientconn.Ticks(s.cfg.CommandBound) && !s.cfg.Roles.Role().Alone {
 		s.cfg.Log.Warn("giving up a command: no answer from the log or the cluster in time", "client", c.id)
 		c.life.cancel()
 	}
 	if c.life.is(stateBlocked) && !c.life.asleep.Load() && c.sock.HungUp() {
 		c.life.unblock(wakeGone)
 	}
-	idle := ticks(t.Timeout)
-	if idle > 0 && !c.card.listens() && c.life.idleFor(tick) > idle && c.out.progress.Load() < tick-idle {
+	idle := clientconn.Ticks(t.Timeout)
+	if idle > 0 && !c.card.listens() && c.life.idleFor(tick) > idle && c.out.LastProgress() < tick-idle {
 		c.life.closeAfterReply()
 	}
 	bound := s.cfg.WriteBound
@@ -367,7 +361,7 @@ func (s *Server) check(c *client, tick int64, t *Tuning) {
 		bound = min(bound, closeBound)
 	}
 	// One that is closed was counted, if that was the reason; its goroutine may be late.
-	if !c.life.is(stateClosed) && c.out.busy() && c.out.slow(tick, c.replies.limit(), ticks(bound)) {
+	if !c.life.is(stateClosed) && c.out.Busy() && c.out.TooSlow(tick, c.replies.limit(), clientconn.Ticks(bound)) {
 		s.cfg.Log.Info("closing a client that does not read its replies", "client", c.id)
 		c.replies.closeSlow()
 	}
@@ -398,9 +392,9 @@ func (s *Server) Stats() Stats {
 		MaxClients: s.tuning().MaxClients,
 		Received:   s.counters.received.Load(), Refused: s.counters.refused.Load(),
 		Commands: s.counters.commands.Load(),
-		NetIn:    s.counters.netIn.Load(), NetOut: s.outputs.sent.Load(),
+		NetIn:    s.counters.netIn.Load(), NetOut: s.outputs.Sent(),
 		Hits: hits, Misses: misses,
-		Pending: s.outputs.pending.Load(), Errors: s.errors.sum.Load(),
+		Pending: s.outputs.Pending(), Errors: s.errors.sum.Load(),
 		TooSlow: s.counters.tooSlow.Load(), Evicted: s.counters.evicted.Load(),
 		Tracking: s.tracking.Stats(), Panics: s.counters.panics.Load(),
 		Slow: s.slow.stats(),
@@ -439,7 +433,7 @@ func (s *Server) crowd() *crowd {
 			all.pubSub++
 		}
 		u := c.card.read().usage
-		all.input, all.output = max(all.input, u.input()), max(all.output, c.out.pending.own.Load())
+		all.input, all.output = max(all.input, u.input()), max(all.output, c.out.Pending())
 	}
 	s.counted.Store(all)
 	return all

@@ -120,6 +120,9 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 // A client that has left does not keep a blocked command waiting, though the wrapper and the kernel
 // hold more of its bytes than are read ahead.
 func TestHungUpBehindAWrapper(t *testing.T) {
+	if !detectsHangUpBehindData {
+		t.Skip("requires POLLRDHUP")
+	}
 	onWrappedConnections(t, func(r *rig, p *peer) {
 		r.node.twoReplicas(0)
 		p.want("SET a 1", "OK")

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/crash"
 )
@@ -58,7 +59,7 @@ func (r *rates) perSecond() (commands, in, out float64) {
 	}
 	last := r.points[(r.next-1)%ratePoints]
 	first := r.points[max(r.next-ratePoints, 0)%ratePoints]
-	seconds := float64(last.tick-first.tick) * tickPeriod.Seconds()
+	seconds := float64(last.tick-first.tick) * clientconn.TickPeriod.Seconds()
 	if seconds <= 0 {
 		return 0, 0, 0
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
@@ -134,7 +135,7 @@ func idOf(_, asking *peer) string {
 // client that writes is served meanwhile.
 func TestSlowTrackingClientIsCutOff(t *testing.T) {
 	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
-		c.Tuning.PubSubOutput = respserver.OutputLimit{Hard: 64 << 10}
+		c.Tuning.PubSubOutput = clientconn.OutputLimit{Hard: 64 << 10}
 	})
 	a, b := w.three(t), w.dial(t)
 	a.want("CLIENT TRACKING ON BCAST", "OK")

@@ -94,7 +94,7 @@ func (c *client) queue(s *step) {
 			return
 		}
 		t.add(s.call, c.srv.tuning().Databases)
-		if c.sock.cluster && t.crossed == nil {
+		if c.cluster && t.crossed == nil {
 			slot, _ := s.Spec.Slot(s.Args) // it was checked before
 			t.slot, t.crossed = command.SameSlot(t.slot, slot)
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -111,7 +112,7 @@ func TestRates(t *testing.T) {
 		n.netIn.Add(100)
 		n.sample(tick, 200*tick)
 	}
-	perSecond := func(perTick float64) float64 { return perTick * float64(time.Second/tickPeriod) }
+	perSecond := func(perTick float64) float64 { return perTick * float64(time.Second/clientconn.TickPeriod) }
 	c, in, out := n.rate.perSecond()
 	for _, pair := range [][2]float64{{c, perSecond(7)}, {in, perSecond(100)}, {out, perSecond(200)}} {
 		if math.Abs(pair[0]-pair[1]) > 1e-6 {
@@ -163,7 +164,7 @@ func newLife(t *testing.T) (*lifecycle, net.Conn) {
 	ours, theirs := net.Pipe()
 	t.Cleanup(func() { _ = theirs.Close() })
 	l := new(lifecycle)
-	l.init(context.Background(), newSocket(ours), 0)
+	l.init(context.Background(), clientconn.NewSocket(ours), 0)
 	t.Cleanup(l.close)
 	return l, theirs
 }

@@ -1,8 +1,7 @@
-package respserver
+package clientconn
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"io"
 	"net"
@@ -10,28 +9,26 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/holdfast/holdfast/internal/command"
 )
 
 // newOutput is the output of one side of a connection in memory, which has no
 // buffer at all, and the other side.
-func newOutput(t *testing.T) (*output, *outputs, net.Conn) {
+func newOutput(t *testing.T) (*Output, *Pool, net.Conn) {
 	t.Helper()
 	here, there := net.Pipe()
 	t.Cleanup(func() { _, _ = here.Close(), there.Close() })
-	all := &outputs{tick: new(atomic.Int64), budget: defaultPendingBudget}
+	all := &Pool{tick: new(atomic.Int64), budget: 512 << 20}
 	all.tick.Store(1)
-	o := &output{}
-	o.init(newSocket(here), all)
+	o := &Output{}
+	o.Init(NewSocket(here), all)
 	return o, all, there
 }
 
 // hand gives n bytes to the output, more than it sends by itself at once.
-func (o *output) hand(t *testing.T, n int) {
+func (o *Output) hand(t *testing.T, n int) {
 	t.Helper()
-	o.buf = bytes.Repeat([]byte{'x'}, n)
-	if err := o.flush(OutputLimit{}, pendingMax); err != nil {
+	o.Buf = bytes.Repeat([]byte{'x'}, n)
+	if err := o.Flush(OutputLimit{}, MaxPending); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -46,7 +43,7 @@ func TestSoftLimitForgetsAfterABreak(t *testing.T) {
 		for range 2 {
 			o.hand(t, 200<<10)
 			for range 5 { // half a second
-				if all.tick.Add(1); o.slow(all.tick.Load(), limit, never) {
+				if all.tick.Add(1); o.TooSlow(all.tick.Load(), limit, never) {
 					t.Fatal("closed before the time was over")
 				}
 			}
@@ -54,18 +51,18 @@ func TestSoftLimitForgetsAfterABreak(t *testing.T) {
 				t.Fatal(err)
 			}
 			synctest.Wait()
-			if o.busy() {
+			if o.Busy() {
 				t.Fatal("something waits although all was read")
 			}
 			all.tick.Add(1000)
 		}
 		o.hand(t, 200<<10)
-		for range ticks(limit.SoftFor) + 1 {
-			if all.tick.Add(1); o.slow(all.tick.Load(), limit, never) {
+		for range Ticks(limit.SoftFor) + 1 {
+			if all.tick.Add(1); o.TooSlow(all.tick.Load(), limit, never) {
 				t.Fatal("closed before the time was over")
 			}
 		}
-		if all.tick.Add(1); !o.slow(all.tick.Load(), limit, never) {
+		if all.tick.Add(1); !o.TooSlow(all.tick.Load(), limit, never) {
 			t.Error("not closed although too much has waited too long")
 		}
 	})
@@ -81,13 +78,13 @@ func TestEndingWakesWhoWaitsForRoom(t *testing.T) {
 				o.hand(t, 300<<10)
 				flushed := make(chan error, 1)
 				go func() {
-					o.buf = bytes.Repeat([]byte{'y'}, 300<<10)
-					flushed <- o.flush(OutputLimit{}, 1)
+					o.Buf = bytes.Repeat([]byte{'y'}, 300<<10)
+					flushed <- o.Flush(OutputLimit{}, 1)
 				}()
 				synctest.Wait()
 				ended := make(chan struct{})
 				go func() {
-					o.drained()
+					o.Drain(time.Second)
 					o.sock.Close()
 					close(ended)
 				}()
@@ -121,17 +118,17 @@ func TestEndingPassesTheLastSignalOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, _, _ := newOutput(t)
 		o.room = make(chan struct{}, 1)
-		o.pending.set(100)
+		o.pending.Set(100)
 		o.writing.Store(true) // by a writer that is this test
 		flushed := make(chan error, 1)
 		go func() {
-			o.buf = []byte("more")
-			flushed <- o.flush(OutputLimit{}, 1)
+			o.Buf = []byte("more")
+			flushed <- o.Flush(OutputLimit{}, 1)
 		}()
 		synctest.Wait()
 		ended := make(chan struct{})
 		go func() {
-			o.drained()
+			o.Drain(time.Second)
 			close(ended)
 		}()
 		synctest.Wait()
@@ -162,16 +159,16 @@ func TestPendingIsGivenBack(t *testing.T) {
 		if _, err := io.ReadFull(there, make([]byte, 10)); err != nil {
 			t.Fatal(err)
 		}
-		if n := o.pending.own.Load(); n != all.pending.Load() || n < 310<<10 {
+		if n := o.pending.Load(); n != all.pending.Load() || n < 310<<10 {
 			t.Errorf("%d and %d bytes are pending", n, all.pending.Load())
 		}
 		_ = there.Close()
 		synctest.Wait()
-		if a, b := o.pending.own.Load(), all.pending.Load(); a != 0 || b != 0 {
+		if a, b := o.pending.Load(), all.pending.Load(); a != 0 || b != 0 {
 			t.Errorf("%d and %d bytes are pending after the end", a, b)
 		}
-		o.buf = []byte("more")
-		if err := o.flush(OutputLimit{}, pendingMax); err == nil {
+		o.Buf = []byte("more")
+		if err := o.Flush(OutputLimit{}, MaxPending); err == nil {
 			t.Error("flush after the end succeeds")
 		}
 		if all.pending.Load() != 0 {
@@ -187,77 +184,15 @@ func TestHardLimit(t *testing.T) {
 		go func() { _, _ = io.Copy(io.Discard, there) }()
 		limit := OutputLimit{Hard: 100 << 10}
 		for range 50 { // half a MiB in all
-			o.buf = make([]byte, 10<<10)
-			if err := o.flush(limit, pendingMax); err != nil {
+			o.Buf = make([]byte, 10<<10)
+			if err := o.Flush(limit, MaxPending); err != nil {
 				t.Fatal(err)
 			}
 		}
-		o.buf = make([]byte, 101<<10)
-		if err := o.flush(limit, pendingMax); !errors.Is(err, errOutputLimit) {
+		o.Buf = make([]byte, 101<<10)
+		if err := o.Flush(limit, MaxPending); !errors.Is(err, ErrOutputLimit) {
 			t.Errorf("flush: %v", err)
 		}
 		synctest.Wait()
-	})
-}
-
-// A client that is closed for not reading is counted once, however late its own
-// goroutine is to see to the end.
-func TestSlowClientIsCountedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		here, _ := net.Pipe()
-		s := New(Config{Table: new(command.Table), WriteBound: time.Second})
-		c := s.newClient(context.Background(), newSocket(here))
-		defer c.life.close()
-		c.out.hand(t, 4*writeChunk)
-		for tick := range ticks(3 * time.Second) {
-			s.tick.Store(tick + 1)
-			s.check(c, tick+1, s.tuning())
-		}
-		synctest.Wait()
-		if got := s.Stats(); got.TooSlow != 1 || !closed(here) {
-			t.Errorf("counted %d times", got.TooSlow)
-		}
-	})
-}
-
-// A client that reads a long reply for longer than the idle timeout is not idle.
-func TestReadingIsNotIdling(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		here, there := net.Pipe()
-		s := New(Config{Table: new(command.Table)})
-		c := s.newClient(context.Background(), newSocket(here))
-		defer c.life.close()
-		limits := &Tuning{Timeout: time.Second}
-		c.out.hand(t, 4*writeChunk)
-		c.life.begin(1)
-		c.life.end(1)
-		tick := int64(1)
-		for range 4 {
-			for range 8 {
-				tick++
-				s.tick.Store(tick)
-				s.check(c, tick, limits)
-			}
-			if _, err := io.ReadFull(there, make([]byte, writeChunk)); err != nil {
-				t.Fatalf("closed at tick %d: %v", tick, err)
-			}
-			synctest.Wait()
-		}
-		for range 9 {
-			tick++
-			s.tick.Store(tick)
-			s.check(c, tick, limits)
-		}
-		if closed(here) {
-			t.Error("closed less than a second after it had read the last piece")
-		}
-		for range 3 {
-			tick++
-			s.tick.Store(tick)
-			s.check(c, tick, limits)
-		}
-		if !closed(here) {
-			t.Error("still open after more than a second of idleness")
-		}
 	})
 }

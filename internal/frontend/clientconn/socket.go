@@ -1,4 +1,7 @@
-package respserver
+// Package clientconn implements the transport side of a client connection: a Socket that hides the
+// differences between TCP, Unix, in-memory and TLS connections, and an Output that buffers replies
+// for slow readers within memory limits. It does not depend on the protocol or on commands.
+package clientconn
 
 import (
 	"crypto/tls"
@@ -8,23 +11,20 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
-// socket is the connection to a client. Everything that depends on what kind of connection that
+// Socket is the connection to a client. Everything that depends on what kind of connection that
 // is stands here: a TCP or unix socket, one in memory, or one that wraps another, as TLS does.
 //
 // A wrapper may hold bytes that the client has sent and that the kernel no longer has. Only the
 // wrapper can be asked for them. Whether the client has hung up, only the kernel knows.
-type socket struct {
+type Socket struct {
 	conn    net.Conn
 	inner   net.Conn      // what conn wraps, or conn itself
 	kernel  *rawio.Socket // of inner; nil if that is in memory
 	wrapped bool
 	secure  bool     // it uses TLS
-	cluster bool     // it came through a port for clients of Redis Cluster
 	below   retainer // what TLS writes to; nil if that waits for the client, as a plain wrapper does
 
 	ahead []byte // what ReadAhead has read and Read has not returned
@@ -41,8 +41,9 @@ type retainer interface {
 	Flush() error
 }
 
-func newSocket(conn net.Conn) *socket {
-	s := &socket{conn: conn, inner: conn}
+// NewSocket returns a Socket that takes ownership of conn.
+func NewSocket(conn net.Conn) *Socket {
+	s := &Socket{conn: conn, inner: conn}
 	_, s.secure = conn.(*tls.Conn)
 	for {
 		if r, ok := s.inner.(retainer); ok {
@@ -61,23 +62,13 @@ func newSocket(conn net.Conn) *socket {
 }
 
 // direct reports whether conn is the kernel's socket, so that bytes can go past package net.
-func (s *socket) direct() bool { return s.kernel != nil && !s.wrapped }
+func (s *Socket) direct() bool { return s.kernel != nil && !s.wrapped }
 
-// placeOf is where another node serves clients like this one: at the data port, or at the port for
-// clients of Redis Cluster.
-func (s *socket) placeOf(data, cluster Place) (host string, port int) {
-	at := data
-	if s.cluster {
-		at = cluster
-	}
-	if s.secure && at.TLSPort != 0 {
-		return at.Host, at.TLSPort
-	}
-	return at.Host, at.Port
-}
+// Secure reports whether the connection uses TLS.
+func (s *Socket) Secure() bool { return s.secure }
 
 // Read waits for bytes of the client.
-func (s *socket) Read(p []byte) (int, error) {
+func (s *Socket) Read(p []byte) (int, error) {
 	switch {
 	case len(s.ahead) > 0:
 		n := copy(p, s.ahead)
@@ -94,7 +85,7 @@ func (s *socket) Read(p []byte) (int, error) {
 }
 
 // Write writes all of p, and what Held reports, however long that takes.
-func (s *socket) Write(p []byte) (n int, err error) {
+func (s *Socket) Write(p []byte) (n int, err error) {
 	if s.below == nil {
 		return s.conn.Write(p)
 	}
@@ -114,11 +105,11 @@ func (s *socket) Write(p []byte) (n int, err error) {
 const recordSize = 16 << 10
 
 // patient reports whether TryWrite can be used.
-func (s *socket) patient() bool { return s.below != nil || s.direct() }
+func (s *Socket) patient() bool { return s.below != nil || s.direct() }
 
-// TryWrite writes what can be written without waiting. If Held reports true afterwards, the rest must
+// tryWrite writes what can be written without waiting. If Held reports true afterwards, the rest must
 // be written by Write, even if there is none.
-func (s *socket) TryWrite(p []byte) (n int, err error) {
+func (s *Socket) tryWrite(p []byte) (n int, err error) {
 	if s.below == nil {
 		return s.kernel.TryWrite(p)
 	}
@@ -130,8 +121,8 @@ func (s *socket) TryWrite(p []byte) (n int, err error) {
 	return n, err
 }
 
-// Held reports whether the kernel has not taken everything that TryWrite has written.
-func (s *socket) Held() bool { return s.below != nil && s.below.Held() }
+// held reports whether the kernel has not taken everything that TryWrite has written.
+func (s *Socket) held() bool { return s.below != nil && s.below.Held() }
 
 const (
 	aheadMax   = 4 << 10 // bytes that ReadAhead keeps
@@ -140,7 +131,7 @@ const (
 
 // ReadAhead reads until Interrupt is called, aheadMax bytes are there, or the connection ends,
 // which it reports. It may run in place of Read only.
-func (s *socket) ReadAhead() (ended bool) {
+func (s *Socket) ReadAhead() (ended bool) {
 	buf := make([]byte, aheadPiece)
 	for len(s.ahead) < aheadMax {
 		n, err := s.conn.Read(buf[:min(len(buf), aheadMax-len(s.ahead))])
@@ -157,17 +148,17 @@ func (s *socket) ReadAhead() (ended bool) {
 }
 
 // Interrupt makes reads return at once, with what a wrapper holds or with an error, until Resume.
-func (s *socket) Interrupt() { _ = s.conn.SetReadDeadline(time.Unix(1, 0)) } // fails at the end
+func (s *Socket) Interrupt() { _ = s.conn.SetReadDeadline(time.Unix(1, 0)) } // fails at the end
 
 // ReadUntil makes reads return an error from an instant on, until Resume.
-func (s *socket) ReadUntil(t time.Time) { _ = s.conn.SetReadDeadline(t) } // as above
+func (s *Socket) ReadUntil(t time.Time) { _ = s.conn.SetReadDeadline(t) } // as above
 
 // Resume lets reads wait again.
-func (s *socket) Resume() { _ = s.conn.SetReadDeadline(time.Time{}) } // as above
+func (s *Socket) Resume() { _ = s.conn.SetReadDeadline(time.Time{}) } // as above
 
 // Unread reports whether the client has sent something that Read has not returned. Only the
 // goroutine that reads may ask.
-func (s *socket) Unread() bool {
+func (s *Socket) Unread() bool {
 	if s.wrapped && len(s.ahead) == 0 && s.ended == nil {
 		s.Interrupt()
 		s.ReadAhead()
@@ -178,36 +169,34 @@ func (s *socket) Unread() bool {
 
 // Arrived reports whether the kernel has bytes that were not read. While Read waits that is all
 // there can be. It is safe for concurrent use.
-func (s *socket) Arrived() (some bool) {
+func (s *Socket) Arrived() (some bool) {
 	s.control(func(fd uintptr) {
-		var b [1]byte
-		n, _, err := syscall.Recvfrom(int(fd), b[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
+		n, err := peek(fd)
 		some = err == nil && n > 0
 	})
 	return some
 }
 
+// peek checks for one readable byte without blocking or consuming it.
+func peek(fd uintptr) (int, error) {
+	var b [1]byte
+	n, _, err := syscall.Recvfrom(int(fd), b[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
+	return n, err
+}
+
 // HungUp reports whether the client has ended its side of the connection, even if unread bytes
 // stand before the end. It is safe for concurrent use.
-func (s *socket) HungUp() (gone bool) {
-	ended := s.control(func(fd uintptr) {
-		poll := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
-		n, err := unix.Poll(poll, 0)
-		gone = err == nil && n > 0
-	})
+func (s *Socket) HungUp() (gone bool) {
+	ended := s.control(func(fd uintptr) { gone = peerClosed(fd) })
 	return gone || ended
 }
 
 // Cork holds back what is written from now on until CloseWrite or Close, so that the client gets
 // the last reply and the end of the connection at once.
-func (s *socket) Cork() {
-	s.control(func(fd uintptr) { // without it the end comes a little later
-		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_CORK, 1)
-	})
-}
+func (s *Socket) Cork() { s.control(cork) }
 
 // Descriptor is the number of the connection's file, or -1 if it has none.
-func (s *socket) Descriptor() (n int) {
+func (s *Socket) Descriptor() (n int) {
 	n = -1
 	s.control(func(fd uintptr) { n = int(fd) })
 	return n
@@ -215,13 +204,13 @@ func (s *socket) Descriptor() (n int) {
 
 // control calls fn with the descriptor, if there is one. It reports whether the connection has
 // ended.
-func (s *socket) control(fn func(fd uintptr)) (ended bool) {
+func (s *Socket) control(fn func(fd uintptr)) (ended bool) {
 	return s.kernel != nil && s.kernel.Control(fn) != nil
 }
 
 // CloseWrite ends our side of the connection; false if the connection can only be closed as a
 // whole.
-func (s *socket) CloseWrite() bool {
+func (s *Socket) CloseWrite() bool {
 	for conn := s.conn; ; {
 		half, ok := conn.(interface{ CloseWrite() error })
 		if !ok || half.CloseWrite() != nil {
@@ -236,17 +225,17 @@ func (s *socket) CloseWrite() bool {
 }
 
 // Discard drops what the client sends until it ends the connection, or Close is called.
-func (s *socket) Discard() {
+func (s *Socket) Discard() {
 	s.Resume()
 	_, _ = io.Copy(io.Discard, s.conn) // whatever ends it
 }
 
 // Close ends the connection, and what waits for it. It may be called again.
-func (s *socket) Close() { _ = s.conn.Close() } // nobody is left to get the error
+func (s *Socket) Close() { _ = s.conn.Close() } // nobody is left to get the error
 
 // KeepAlive has the kernel probe an idle peer after period and, like Redis, three times more
 // within another period.
-func (s *socket) KeepAlive(period time.Duration) {
+func (s *Socket) KeepAlive(period time.Duration) {
 	if tcp, ok := s.inner.(*net.TCPConn); ok {
 		interval := max(period/3, time.Second)
 		cfg := net.KeepAliveConfig{Enable: period > 0, Idle: period, Interval: interval, Count: 3}
@@ -255,20 +244,20 @@ func (s *socket) KeepAlive(period time.Duration) {
 }
 
 // SameMachine reports whether the client is on this machine.
-func (s *socket) SameMachine() bool {
+func (s *Socket) SameMachine() bool {
 	addr, ok := s.conn.RemoteAddr().(*net.TCPAddr)
 	return !ok || addr.IP.IsLoopback()
 }
 
 // OnUnixSocket reports whether the client uses a unix socket.
-func (s *socket) OnUnixSocket() bool {
+func (s *Socket) OnUnixSocket() bool {
 	_, ok := s.conn.LocalAddr().(*net.UnixAddr)
 	return ok
 }
 
 // RemoteAddr is where the client comes from, as Redis shows it. For a unix socket that is the
 // path of the socket, since the client's end has no name.
-func (s *socket) RemoteAddr() string {
+func (s *Socket) RemoteAddr() string {
 	if s.OnUnixSocket() {
 		return s.LocalAddr()
 	}
@@ -276,7 +265,7 @@ func (s *socket) RemoteAddr() string {
 }
 
 // LocalAddr is the address that the client connected to, as Redis shows it.
-func (s *socket) LocalAddr() string { return showAddr(s.conn.LocalAddr()) }
+func (s *Socket) LocalAddr() string { return showAddr(s.conn.LocalAddr()) }
 
 // showAddr appends the port 0 to the path of a unix socket.
 func showAddr(a net.Addr) string {

@@ -1,0 +1,88 @@
+package respserver
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
+)
+
+// writeChunk is the number of bytes that a client must read to count as making progress.
+const writeChunk = 256 << 10
+
+// flushBytes flushes n bytes of output to c.
+func flushBytes(t *testing.T, c *client, n int) {
+	t.Helper()
+	c.out.Buf = bytes.Repeat([]byte{'x'}, n)
+	if err := c.out.Flush(clientconn.OutputLimit{}, clientconn.MaxPending); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A client that is closed for not reading is counted once, however late its own
+// goroutine is to see to the end.
+func TestSlowClientIsCountedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		here, _ := net.Pipe()
+		s := New(Config{Table: new(command.Table), WriteBound: time.Second})
+		c := s.newClient(context.Background(), clientconn.NewSocket(here), false)
+		defer c.life.close()
+		flushBytes(t, c, 4*writeChunk)
+		for tick := range clientconn.Ticks(3 * time.Second) {
+			s.tick.Store(tick + 1)
+			s.check(c, tick+1, s.tuning())
+		}
+		synctest.Wait()
+		if got := s.Stats(); got.TooSlow != 1 || !closed(here) {
+			t.Errorf("counted %d times", got.TooSlow)
+		}
+	})
+}
+
+// A client that reads a long reply for longer than the idle timeout is not idle.
+func TestReadingIsNotIdling(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		here, there := net.Pipe()
+		s := New(Config{Table: new(command.Table)})
+		c := s.newClient(context.Background(), clientconn.NewSocket(here), false)
+		defer c.life.close()
+		limits := &Tuning{Timeout: time.Second}
+		flushBytes(t, c, 4*writeChunk)
+		c.life.begin(1)
+		c.life.end(1)
+		tick := int64(1)
+		for range 4 {
+			for range 8 {
+				tick++
+				s.tick.Store(tick)
+				s.check(c, tick, limits)
+			}
+			if _, err := io.ReadFull(there, make([]byte, writeChunk)); err != nil {
+				t.Fatalf("closed at tick %d: %v", tick, err)
+			}
+			synctest.Wait()
+		}
+		for range 9 {
+			tick++
+			s.tick.Store(tick)
+			s.check(c, tick, limits)
+		}
+		if closed(here) {
+			t.Error("closed less than a second after it had read the last piece")
+		}
+		for range 3 {
+			tick++
+			s.tick.Store(tick)
+			s.check(c, tick, limits)
+		}
+		if !closed(here) {
+			t.Error("still open after more than a second of idleness")
+		}
+	})
+}
