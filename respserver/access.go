@@ -90,7 +90,7 @@ func (s *Server) DeniedInScript(origin int64, c *command.Call, why acl.Denial, o
 		object = []byte(c.Spec.FullName())
 	}
 	refusal := refusedAccess{reason: reasonOf(why), object: object, user: c.User, known: true}
-	s.access.add(s, s.client(origin), scriptContext, &refusal)
+	s.diag.access.add(s, s.client(origin), scriptContext, &refusal)
 }
 
 // note adds a refusal of c. It must be called on the goroutine of c.

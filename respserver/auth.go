@@ -92,7 +92,7 @@ func (c *client) authenticate(name, password []byte) error {
 	c.settle() // the commands before this one may be about the user, and belong to the old one
 	users, user, hash := c.srv.users(), string(name), acl.Hash(string(password))
 	if !admits(users, user, hash) {
-		c.srv.access.note(c, &refusedAccess{reason: deniedLogin, object: c.now.Args[0], user: user, known: users.Find(user) != nil})
+		c.srv.diag.access.note(c, &refusedAccess{reason: deniedLogin, object: c.now.call.Args[0], user: user, known: users.Find(user) != nil})
 		c.delayRefusal()
 		now := c.srv.users()
 		if now == users || !admits(now, user, hash) { // the user may have arrived meanwhile

@@ -11,9 +11,6 @@ import (
 type card struct {
 	db, proto  atomic.Int32
 	last       atomic.Pointer[entry] // the last command
-	multi      atomic.Int32          // commands queued since MULTI, -1 without one
-	queued     atomic.Int64          // bytes of them
-	watched    atomic.Int64          // bytes of the keys that it watches, 0 for none
 	subs       [pubsub.Kinds]atomic.Int32
 	changes    atomic.Bool // it waits for a change of the membership; see Retired
 	authorized atomic.Bool
@@ -24,6 +21,11 @@ type card struct {
 	monitors   atomic.Pointer[entry] // MONITOR, while it shows commands
 	follows    atomic.Pointer[entry] // PSYNC, once it follows as a replica of Redis
 
+	tx struct {
+		multi   atomic.Int32 // commands queued since MULTI, -1 without one
+		queued  atomic.Int64 // bytes of them
+		watched atomic.Int64 // bytes of the keys that it watches, 0 for none
+	}
 	mu struct {
 		sync.Mutex
 		particulars
@@ -62,7 +64,7 @@ func (k *card) listens() bool { return k.subscribed() || k.monitors.Load() != ni
 
 // engaged reports whether a transaction has begun or keys are watched: the client is
 // about to send more.
-func (k *card) engaged() bool { return k.multi.Load() >= 0 || k.watched.Load() > 0 }
+func (k *card) engaged() bool { return k.tx.multi.Load() >= 0 || k.tx.watched.Load() > 0 }
 
 // introduces reports whether the last command was about the connection itself, such as AUTH, or a
 // PING that tests it. Clients send the command that they need the connection for right after that,

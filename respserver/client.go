@@ -175,7 +175,7 @@ func (c *client) refuseInput(err error) {
 		}
 		return
 	}
-	c.srv.errors.count(broken)
+	c.srv.stats.errors.count(broken)
 	c.replies.turn.Lock()
 	defer c.replies.turn.Unlock()
 	c.replies.write(resp.Err(broken), false)
@@ -201,7 +201,7 @@ func (c *client) carryOut(cmds []resp.Command) error {
 	}
 	c.settle()
 	c.pushes.sendInvalidations()
-	c.srv.counters.commands.Add(c.record.ran)
+	c.srv.stats.commands.Add(c.record.ran)
 	c.record.ran = 0
 	if c.replies.failed != nil {
 		return c.replies.failed
@@ -222,7 +222,7 @@ func (c *client) finish() {
 	c.srv.contain(c.id, &c.life, recover())
 	c.pushes.end()
 	c.out.Drain(closeBound)
-	if (c.misled || c.srv.retiring.Load()) && c.sock.CloseWrite() {
+	if (c.misled || c.srv.drain.retiring.Load()) && c.sock.CloseWrite() {
 		c.srv.forget(c)
 		c.srv.linger(c.sock)
 	}
@@ -239,7 +239,7 @@ func (s *Server) contain(id int64, l *lifecycle, p any) {
 	if p == nil {
 		return
 	}
-	s.counters.panics.Add(1)
+	s.stats.panics.Add(1)
 	s.cfg.Log.Error("panic while serving a client", "client", id, "panic", withoutContents(p), "stack", string(debug.Stack()))
 	l.close()
 }

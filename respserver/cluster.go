@@ -100,8 +100,8 @@ func (c *client) redirected(s *step) resp.Value {
 	slot := command.NoSlot
 	if s.tx != nil {
 		slot = s.tx.slot
-	} else if s.entry != nil {
-		slot, _ = slotOf(s.entry, s.Args) // it was checked before
+	} else if s.call.entry != nil {
+		slot, _ = slotOf(s.call.entry, s.call.Args) // it was checked before
 	}
 	if slot == command.NoSlot {
 		return s.reply
@@ -131,5 +131,5 @@ func (c *client) stays() bool {
 	if !c.cluster || c.card.readOnly.Load() || c.life.is(stateBlocked) {
 		return false
 	}
-	return c.pushes.inbox.Load() == nil || c.srv.retiring.Load()
+	return c.pushes.inbox.Load() == nil || c.srv.drain.retiring.Load()
 }

@@ -241,7 +241,7 @@ func aclLog(conn command.Conn, args [][]byte) resp.Value {
 	case len(args) > 3:
 		return resp.Err(resp.SubcommandArity("acl", args[1]))
 	case len(args) == 3 && word(args[2], "RESET"):
-		srv.access.clear()
+		srv.diag.access.clear()
 		return resp.OK
 	case len(args) == 3:
 		var err error
@@ -249,5 +249,5 @@ func aclLog(conn command.Conn, args [][]byte) resp.Value {
 			return resp.Err(err)
 		}
 	}
-	return resp.Array(srv.access.show(most, srv.cfg.Clock.WallMilli())...)
+	return resp.Array(srv.diag.access.show(most, srv.cfg.Clock.WallMilli())...)
 }

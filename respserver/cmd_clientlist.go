@@ -127,7 +127,7 @@ func describe(w *strings.Builder, c *client, u usage, gathered int) {
 		{c.card.monitors.Load() != nil, 'O'},
 		{c.card.follows.Load() != nil, 'S'},
 		{c.card.subscribed(), 'P'},
-		{c.card.multi.Load() >= 0, 'x'},
+		{c.card.tx.multi.Load() >= 0, 'x'},
 		{c.life.is(stateBlocked) && c.card.follows.Load() == nil, 'b'},
 		{tracks, 't'},
 		{broken, 'R'},
@@ -143,8 +143,8 @@ func describe(w *strings.Builder, c *client, u usage, gathered int) {
 		"redir=%d resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.sock.RemoteAddr(), c.sock.LocalAddr(), c.sock.Descriptor(), said.name,
 		c.srv.seconds(c.life.born), c.srv.seconds(c.life.since.Load()), flags,
-		c.card.db.Load(), c.card.subs[pubsub.ToChannel].Load(), c.card.subs[pubsub.ToPattern].Load(), c.card.subs[pubsub.ToShard].Load(), c.card.multi.Load(),
-		u.Query, u.Free, u.Args, c.card.queued.Load(), gathered, pieces, pending, u.memory+int64(gathered)+pending,
+		c.card.db.Load(), c.card.subs[pubsub.ToChannel].Load(), c.card.subs[pubsub.ToPattern].Load(), c.card.subs[pubsub.ToShard].Load(), c.card.tx.multi.Load(),
+		u.Query, u.Free, u.Args, c.card.tx.queued.Load(), gathered, pieces, pending, u.memory+int64(gathered)+pending,
 		events, last, c.card.login.Load().name, redir, c.card.proto.Load(), said.libName, said.libVer)
 }
 

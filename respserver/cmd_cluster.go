@@ -101,7 +101,7 @@ func (l *localState) lookThrough(fn func(counts []int) resp.Value) resp.Value {
 	if !l.fresh() {
 		return errMasterDownReply
 	}
-	s, index := &l.srv.census, l.srv.cfg.Replication.Index()
+	s, index := &l.srv.stats.census, l.srv.cfg.Replication.Index()
 	select {
 	case s.turn <- struct{}{}:
 	case <-l.life.ctx.Done():

@@ -74,17 +74,17 @@ func (c *client) ask(change func(ctx context.Context) error) resp.Value {
 	defer c.life.waits.Store(0)
 	ctx, stop := c.life.untilGone()
 	defer stop()
-	by := Caller{User: c.User(), Command: c.now.entry.name}
+	by := Caller{User: c.User(), Command: c.now.call.entry.name}
 	return c.Outcome(ctx, change(context.WithValue(ctx, callerKey{}, by)))
 }
 
 func configResetStat(conn command.Conn, _ [][]byte) resp.Value {
 	s := conn.(*client).srv
-	s.counters.reset()
+	s.stats.reset()
 	s.outputs.ResetSent()
-	s.errors.reset()
-	for i := range s.tallies {
-		s.tallies[i].reset()
+	s.stats.errors.reset()
+	for i := range s.stats.tallies {
+		s.stats.tallies[i].reset()
 	}
 	for _, e := range s.table.sorted {
 		e.reset()

@@ -141,7 +141,7 @@ func (r *report) sentinel() {
 func (r *report) server() {
 	s := r.c.srv
 	id := &s.cfg.Identity
-	up := int64((now() - s.started) / time.Second)
+	up := int64((now() - s.stats.started) / time.Second)
 	wall := s.cfg.Clock.WallMilli()
 	executable, err := os.Executable()
 	if err != nil {
@@ -194,13 +194,13 @@ func (r *report) clients() {
 	r.line("connected_clients", st.Connected)
 	r.line("cluster_connections", 0)
 	r.line("maxclients", r.c.srv.tuning().MaxClients)
-	r.line("client_recent_max_input_buffer", st.Input)
-	r.line("client_recent_max_output_buffer", st.Output)
+	r.line("client_recent_max_input_buffer", st.Buffers.MaxInput)
+	r.line("client_recent_max_output_buffer", st.Buffers.MaxOutput)
 	r.line("blocked_clients", st.Blocked)
 	r.line("tracking_clients", st.Tracking.Clients)
 	r.line("pubsub_clients", st.PubSub)
 	r.line("clients_in_timeout_table", 0)
-	r.line("pending_output_bytes", st.Pending)
+	r.line("pending_output_bytes", st.Buffers.Pending)
 }
 
 // human shows a number of bytes as Redis does.

@@ -50,7 +50,7 @@ func (r *report) persistence() {
 func (r *report) stats() {
 	s := r.c.srv
 	st := s.Stats()
-	ops, in, out := s.counters.rate.perSecond()
+	ops, in, out := s.stats.rate.perSecond()
 	var topics [pubsub.Kinds]int
 	if h := s.cfg.Hub; h != nil {
 		for k := range pubsub.Kinds {
@@ -60,8 +60,8 @@ func (r *report) stats() {
 	r.line("total_connections_received", st.Received)
 	r.line("total_commands_processed", st.Commands)
 	r.line("instantaneous_ops_per_sec", int64(ops))
-	r.line("total_net_input_bytes", st.NetIn)
-	r.line("total_net_output_bytes", st.NetOut)
+	r.line("total_net_input_bytes", st.Net.In)
+	r.line("total_net_output_bytes", st.Net.Out)
 	r.line("instantaneous_input_kbps", fmt.Sprintf("%.2f", in/1024))
 	r.line("instantaneous_output_kbps", fmt.Sprintf("%.2f", out/1024))
 	r.line("rejected_connections", st.Refused)
@@ -74,9 +74,9 @@ func (r *report) stats() {
 	r.line("sync_partial_err", followers.Refused)
 	r.line("expired_keys", r.node().Expired)
 	r.line("evicted_keys", r.node().Evicted)
-	r.line("evicted_clients", st.Evicted)
-	r.line("keyspace_hits", st.Hits)
-	r.line("keyspace_misses", st.Misses)
+	r.line("evicted_clients", st.Closed.Evicted)
+	r.line("keyspace_hits", st.Keyspace.Hits)
+	r.line("keyspace_misses", st.Keyspace.Misses)
 	r.line("pubsub_channels", topics[pubsub.ToChannel])
 	r.line("pubsub_patterns", topics[pubsub.ToPattern])
 	r.line("pubsubshard_channels", topics[pubsub.ToShard])
@@ -88,9 +88,9 @@ func (r *report) stats() {
 	r.line("unexpected_error_replies", 0)
 	r.line("total_error_replies", st.Errors)
 	for reason, name := range [accessReasons]string{deniedLogin: "auth", deniedCommand: "cmd", deniedKey: "key", deniedChannel: "channel"} {
-		r.line("acl_access_denied_"+name, r.c.srv.access.counts[reason].Load())
+		r.line("acl_access_denied_"+name, r.c.srv.diag.access.counts[reason].Load())
 	}
-	r.line("client_output_buffer_limit_disconnections", st.TooSlow)
+	r.line("client_output_buffer_limit_disconnections", st.Closed.TooSlow)
 	r.line("internal_errors", st.Panics)
 }
 
@@ -237,7 +237,7 @@ func (r *report) latencyStats() {
 }
 
 func (r *report) errorStats() {
-	for _, e := range r.c.srv.errors.list() {
+	for _, e := range r.c.srv.stats.errors.list() {
 		r.line("errorstat_"+e.code, fmt.Sprintf("count=%d", e.n))
 	}
 }

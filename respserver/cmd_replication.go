@@ -182,7 +182,7 @@ func psync(conn command.Conn, args [][]byte) resp.Value {
 		}
 		c.follows.ID, c.follows.Offset = string(args[1]), offset
 	}
-	c.card.follows.Store(c.now.entry)
+	c.card.follows.Store(c.now.call.entry)
 	c.CloseUnanswered()
 	return resp.None
 }

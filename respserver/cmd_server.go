@@ -60,14 +60,14 @@ func bgSave(conn command.Conn, args [][]byte) resp.Value {
 	switch {
 	case len(args) > 2 || (len(args) == 2 && !word(args[1], "SCHEDULE")):
 		return resp.Err(resp.ErrSyntax)
-	case s.cfg.Persist.Status().Running || !s.saving.CompareAndSwap(false, true):
+	case s.cfg.Persist.Status().Running || !s.tasks.saving.CompareAndSwap(false, true):
 		return resp.Err(resp.ErrSaving)
 	}
 	s.mu.Lock()
 	jobs := s.mu.jobs
 	s.mu.Unlock()
-	s.jobs.Go(func() {
-		defer s.saving.Store(false)
+	s.tasks.jobs.Go(func() {
+		defer s.tasks.saving.Store(false)
 		if err := s.cfg.Persist.Save(jobs); err != nil {
 			s.cfg.Log.Error("cannot make a snapshot", "err", err)
 		}
@@ -79,10 +79,10 @@ func save(conn command.Conn, _ [][]byte) resp.Value { return conn.(*client).Save
 
 // Save implements adminapi.Conn.
 func (c *client) Save() resp.Value {
-	if c.srv.cfg.Persist.Status().Running || !c.srv.saving.CompareAndSwap(false, true) {
+	if c.srv.cfg.Persist.Status().Running || !c.srv.tasks.saving.CompareAndSwap(false, true) {
 		return resp.Err(resp.ErrSaving)
 	}
-	defer c.srv.saving.Store(false)
+	defer c.srv.tasks.saving.Store(false)
 	if err := c.srv.cfg.Persist.Save(c.life.ctx); err != nil {
 		c.srv.cfg.Log.Error("cannot make a snapshot", "err", err)
 		return resp.Err(resp.ErrSaveFailed)

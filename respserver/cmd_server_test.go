@@ -246,11 +246,11 @@ func TestConfig(t *testing.T) {
 		{"GET none", "null"},
 		{"NOSUCH", "!ERR unknown command 'NOSUCH', with args beginning with: "},
 	})
-	if st := r.Stats(); st.Misses != 1 || st.Errors != 3 || st.Commands == 0 {
+	if st := r.Stats(); st.Keyspace.Misses != 1 || st.Errors != 3 || st.Commands == 0 {
 		t.Errorf("%+v", st)
 	}
 	p.want("CONFIG RESETSTAT", "OK")
-	if st := r.Stats(); st.Misses != 0 || st.Errors != 0 || st.Commands > 1 {
+	if st := r.Stats(); st.Keyspace.Misses != 0 || st.Errors != 0 || st.Commands > 1 {
 		t.Errorf("%+v after RESETSTAT", st)
 	}
 	if got := p.do("INFO commandstats"); strings.Contains(got, "cmdstat_get:") {

@@ -24,7 +24,7 @@ func slowLogGet(conn command.Conn, args [][]byte) resp.Value {
 			most = math.MaxInt
 		}
 	}
-	entries, _ := conn.(*client).srv.slow.latest(int(most))
+	entries, _ := conn.(*client).srv.diag.slow.latest(int(most))
 	list := make([]resp.Value, len(entries))
 	for i, e := range entries {
 		words := make([]resp.Value, len(e.args))
@@ -38,12 +38,12 @@ func slowLogGet(conn command.Conn, args [][]byte) resp.Value {
 }
 
 func slowLogLen(conn command.Conn, _ [][]byte) resp.Value {
-	_, n := conn.(*client).srv.slow.latest(0)
+	_, n := conn.(*client).srv.diag.slow.latest(0)
 	return resp.Int(int64(n))
 }
 
 func slowLogReset(conn command.Conn, _ [][]byte) resp.Value {
-	conn.(*client).srv.slow.trim(0)
+	conn.(*client).srv.diag.slow.trim(0)
 	return resp.OK
 }
 

@@ -135,7 +135,7 @@ func TestSlowSubscriberIsClosed(t *testing.T) {
 	})
 	hub.Publish("b", []byte("hello"))
 	quick.wantAll("[message b hello]")
-	if st := r.Stats(); st.TooSlow == 0 || st.PubSub != 1 {
+	if st := r.Stats(); st.Closed.TooSlow == 0 || st.PubSub != 1 {
 		t.Errorf("%+v", st)
 	}
 }

@@ -20,7 +20,7 @@ func multi(conn command.Conn, _ [][]byte) resp.Value {
 		return resp.Err(resp.ErrNestedMulti)
 	}
 	c.tx = &transaction{db: c.sess.db, slot: command.NoSlot}
-	c.card.multi.Store(0)
+	c.card.tx.multi.Store(0)
 	return resp.OK
 }
 
@@ -70,7 +70,7 @@ func exec(conn command.Conn, _ [][]byte) resp.Value {
 		s.reply = resp.Array()
 		return c.finishExec(&s, 0, nil)
 	}
-	c.now.entry = nil // the step counts the command
+	c.now.call.entry = nil // the step counts the command
 	c.plan(&s, s.kind == stepExec)
 	if t.locals { // they may change what the commands after EXEC mean
 		c.settle()
@@ -108,14 +108,14 @@ func watch(conn command.Conn, args [][]byte) resp.Value {
 		w.keys = append(w.keys, command.Watched{DB: c.sess.db, Key: k, Version: versions[i]})
 	}
 	w.size += size
-	c.card.watched.Store(int64(w.size))
+	c.card.tx.watched.Store(int64(w.size))
 	return resp.OK
 }
 
 func unwatch(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	c.seen = watchList{}
-	c.card.watched.Store(0)
+	c.card.tx.watched.Store(0)
 	return resp.OK
 }
 

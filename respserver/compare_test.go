@@ -119,8 +119,8 @@ func TestMemoryOfClientsIsShownAsByRedis(t *testing.T) {
 			t.Errorf("a reply that was not sent is missing: %s", own)
 		}
 	}
-	if st := w.Stats(); st.Input < 700_000 || st.Output < 10_000_000 { // Redis takes these figures once a second
-		t.Errorf("INFO shows buffers of %d and %d bytes", st.Input, st.Output)
+	if st := w.Stats(); st.Buffers.MaxInput < 700_000 || st.Buffers.MaxOutput < 10_000_000 { // Redis takes these figures once a second
+		t.Errorf("INFO shows buffers of %d and %d bytes", st.Buffers.MaxInput, st.Buffers.MaxOutput)
 	}
 }
 

@@ -53,13 +53,13 @@ func (c *client) lookup(args [][]byte) (*entry, error) {
 
 // route runs a command at once, or plans it, by its route.
 func (c *client) route(s *step) {
-	switch c.routeOf(s.Spec) {
+	switch c.routeOf(s.call.Spec) {
 	case command.RouteLocal:
 		c.runLocal(s)
 	case command.RouteRead:
 		s.kind, s.tracked = stepRead, c.sess.track.reads()
 		alone := c.state.role.Forward && c.sess.track.on // see forwardsReads
-		c.plan(s, !s.Spec.Has(command.FlagFast) || len(s.Args) > besideArgs || alone)
+		c.plan(s, !s.call.Spec.Has(command.FlagFast) || len(s.call.Args) > besideArgs || alone)
 	default:
 		c.planLogged(s)
 	}
@@ -67,10 +67,10 @@ func (c *client) route(s *step) {
 
 // checked reports whether the arguments of a command are well formed, and answers it otherwise.
 func (c *client) checked(s *step) bool {
-	if s.Spec.Do.Check == nil {
+	if s.call.Spec.Do.Check == nil {
 		return true
 	}
-	err := s.Spec.Do.Check(s.Args)
+	err := s.call.Spec.Do.Check(s.call.Args)
 	if err == nil {
 		return true
 	}
@@ -99,12 +99,12 @@ func (c *client) callOf(e *entry, args [][]byte) command.Call {
 
 // planLogged plans a command that goes through the log.
 func (c *client) planLogged(s *step) {
-	s.kind, s.tracked = stepLog, s.Spec.Do.Script != nil && c.sess.track.reads()
+	s.kind, s.tracked = stepLog, s.call.Spec.Do.Script != nil && c.sess.track.reads()
 	if err := refuseSize(c, s); err != nil {
-		c.reject(s.entry, err, s.muted)
+		c.reject(s.call.entry, err, s.muted)
 		return
 	}
-	if s.Spec.Do.Wait != nil {
+	if s.call.Spec.Do.Wait != nil {
 		c.runWaiting(s)
 		return
 	}
@@ -136,7 +136,7 @@ func (c *client) reject(e *entry, err error, muted bool) {
 		}
 	}
 	reply := resp.Err(err)
-	c.srv.errors.count(resp.Error(reply.Bytes()))
+	c.srv.stats.errors.count(resp.Error(reply.Bytes()))
 	c.answer(c.explained(reply), muted)
 }
 
@@ -168,8 +168,8 @@ func (c *client) answer(v resp.Value, muted bool) {
 // runLocal runs a Local command and answers it. A command that may take long, or change what the
 // commands before it mean, first settles the segment.
 func (c *client) runLocal(s *step) {
-	prompt := s.Spec.Flags&(command.FlagFast|command.FlagQueueless) != 0 || s.entry.prompt
-	if !prompt && !c.settleBefore(s.entry, s.muted) {
+	prompt := s.call.Spec.Flags&(command.FlagFast|command.FlagQueueless) != 0 || s.call.entry.prompt
+	if !prompt && !c.settleBefore(s.call.entry, s.muted) {
 		return
 	}
 	if v := c.local(s); v.Kind() != resp.KindNone {
@@ -202,14 +202,14 @@ func (c *client) local(s *step) resp.Value {
 	began := now()
 	var v resp.Value
 	switch {
-	case s.entry.cluster && !c.cluster:
+	case s.call.entry.cluster && !c.cluster:
 		v = resp.Err(resp.ErrNoCluster)
-	case len(s.Args) > maxLocalArgs && c.collectsReplies(s.Spec):
+	case len(s.call.Args) > maxLocalArgs && c.collectsReplies(s.call.Spec):
 		v = resp.Err(resp.ErrWork)
 	default:
-		v = s.Spec.Do.Local(c, s.Args)
+		v = s.call.Spec.Do.Local(c, s.call.Args)
 	}
-	if c.now.entry != nil {
+	if c.now.call.entry != nil {
 		took := max(now()-began-c.idled, 0)
 		c.record.countAlone(&s.call, v, took)
 	}

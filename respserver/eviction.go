@@ -65,9 +65,9 @@ func (s *Server) freeRequests() {
 		if excess <= 0 {
 			break
 		}
-		excess += c.in.requests.Set(0)
-		c.life.closeAfterReply()
-		s.counters.evicted.Add(1)
+		excess += c.client.in.requests.Set(0)
+		c.client.life.closeAfterReply()
+		s.stats.evicted.Add(1)
 	}
 	if s.bounds.memory.due(s.tick.Load()) {
 		s.cfg.Log.Warn("closing clients: their unfinished commands take too much memory", "bytes", total)
@@ -102,9 +102,9 @@ func (s *Server) evictStalled() {
 		if s.outputs.Stalled() <= budget {
 			return
 		}
-		stalled[0].out.ReleaseStalled()
-		stalled[0].life.close()
-		s.counters.evicted.Add(1)
+		stalled[0].client.out.ReleaseStalled()
+		stalled[0].client.life.close()
+		s.stats.evicted.Add(1)
 		if s.bounds.unread.due(s.tick.Load()) {
 			s.cfg.Log.Warn("closing clients: their unread replies use too much memory", "budget", s.cfg.PendingBudget)
 		}
@@ -121,9 +121,9 @@ func (s *Server) makeRoom() bool {
 	})
 	chosen := idle[:min(len(idle), evictedAtOnce)]
 	for _, c := range chosen {
-		c.life.close()
+		c.client.life.close()
 		s.forget(c.client)
-		s.counters.evicted.Add(1)
+		s.stats.evicted.Add(1)
 	}
 	if s.bounds.crowded.due(s.tick.Load()) {
 		s.cfg.Log.Warn("there are as many clients as maxclients allows", "closed", len(chosen))
@@ -133,8 +133,8 @@ func (s *Server) makeRoom() bool {
 
 // candidate is a client that may be closed.
 type candidate struct {
-	*client
-	rank int64
+	client *client
+	rank   int64
 }
 
 // inOrder returns the clients that may be closed, the lowest rank first. Those whose commands are

@@ -38,7 +38,7 @@ func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
 	p.want("AUTH sesame", "OK")
 	p.sendBytes(unfinished(1 << 20))
 	flood(t, r, 100, append([]byte("*10\r\n"), bytes.Repeat([]byte("$16384\r\n"+string(bytes.Repeat([]byte{'x'}, 16384))+"\r\n"), 9)...))
-	eventually(t, "strangers are closed", func() bool { return r.Stats().Evicted >= 80 })
+	eventually(t, "strangers are closed", func() bool { return r.Stats().Closed.Evicted >= 80 })
 	r.dial(t).want("AUTH sesame", "OK")
 	p.sendBytes([]byte("x\r\n"))
 	p.wantAll("OK")
@@ -64,10 +64,10 @@ func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
 			small, large := r.dial(t), r.dial(t)
 			small.sendBytes(unfinished(100_000))
 			hold(large)
-			eventually(t, "it is read", func() bool { return r.Stats().NetIn >= 3<<20 })
+			eventually(t, "it is read", func() bool { return r.Stats().Net.In >= 3<<20 })
 			largest := r.dial(t)
 			_, _ = largest.conn.Write(unfinished(7 << 20))
-			eventually(t, "one is closed", func() bool { return r.Stats().Evicted == 1 && r.Stats().Connected == 2 })
+			eventually(t, "one is closed", func() bool { return r.Stats().Closed.Evicted == 1 && r.Stats().Connected == 2 })
 			largest.wantClosed()
 			small.sendBytes([]byte("x\r\n"))
 			small.wantAll("OK")
@@ -86,7 +86,7 @@ func TestFinishedRequestsTakeNothing(t *testing.T) {
 		_ = p.conn.Close()
 		eventually(t, "connection "+strconv.Itoa(i)+" has ended", func() bool { return r.Stats().Connected == 0 })
 	}
-	if n := r.Stats().Evicted; n != 0 {
+	if n := r.Stats().Closed.Evicted; n != 0 {
 		t.Errorf("%d clients were closed", n)
 	}
 }
@@ -134,7 +134,7 @@ func TestUnreadRepliesOfAllClientsAreBounded(t *testing.T) {
 	p.sendBytes(append(unfinished(size), "x\r\n"...))
 	p.wantAll("OK")
 	flood(t, r, clients, slices.Concat(encode("MULTI"), resp.AppendRequest(nil, "ECHO", strings.Repeat("x", size)), encode("EXEC")))
-	eventually(t, "all but one are closed", func() bool { return r.Stats().Evicted == clients-1 })
+	eventually(t, "all but one are closed", func() bool { return r.Stats().Closed.Evicted == clients-1 })
 	if got := p.do("GET a"); len(got) != size {
 		t.Errorf("a client that reads got %d bytes", len(got))
 	}
@@ -148,7 +148,7 @@ func TestReadersOfALargeValueAreNotClosed(t *testing.T) {
 	p.sendBytes(append(unfinished(size), "x\r\n"...))
 	p.wantAll("OK")
 	readers := flood(t, r, clients, encode("GET a"))
-	eventually(t, "all replies are pending", func() bool { return r.Stats().Pending > (clients-1)*size/2 })
+	eventually(t, "all replies are pending", func() bool { return r.Stats().Buffers.Pending > (clients-1)*size/2 })
 	for _, p := range readers {
 		if got := len(p.read().Bytes()); got != size {
 			t.Fatalf("a client got %d bytes", got)
@@ -161,8 +161,8 @@ func TestNestedRepliesAreEncodedInPieces(t *testing.T) {
 	const budget = 1 << 20
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
 	flood(t, r, 1, encode("COMMAND DOCS"+strings.Repeat(" client", 10_000)))
-	eventually(t, "the reply is pending", func() bool { return r.Stats().Pending > budget/2 })
-	if pending := r.Stats().Pending; pending > 2*budget {
+	eventually(t, "the reply is pending", func() bool { return r.Stats().Buffers.Pending > budget/2 })
+	if pending := r.Stats().Buffers.Pending; pending > 2*budget {
 		t.Errorf("%d bytes are pending", pending)
 	}
 }

@@ -23,7 +23,7 @@ func (in *input) Read(p []byte) (int, error) {
 	in.charge()
 	n, err := in.sock.Read(p)
 	if n > 0 {
-		in.srv.counters.netIn.Add(int64(n))
+		in.srv.stats.netIn.Add(int64(n))
 		in.life.since.Store(in.srv.tick.Load())
 	}
 	return n, err
@@ -76,5 +76,5 @@ func (in *input) present(args [][]byte) usage {
 
 // memory is what the server keeps of the client's requests.
 func (in *input) memory() int64 {
-	return int64(in.rd.Memory()) + in.card.queued.Load() + in.card.watched.Load()
+	return int64(in.rd.Memory()) + in.card.tx.queued.Load() + in.card.tx.watched.Load()
 }

@@ -171,7 +171,7 @@ func TestPipelineBeforeTheFirstRead(t *testing.T) {
 		}
 	}
 	p.wantAll("PONG")
-	eventually(t, "nothing is pending", func() bool { return r.Stats().Pending == 0 }) // counted behind the write
+	eventually(t, "nothing is pending", func() bool { return r.Stats().Buffers.Pending == 0 }) // counted behind the write
 }
 
 // slowReader asks for far more than it reads, which is nothing.
@@ -204,7 +204,7 @@ func TestSlowReaders(t *testing.T) {
 			most := int64(0)
 			eventually(t, "the slow reader is closed", func() bool {
 				st := r.Stats()
-				most = max(most, st.Pending)
+				most = max(most, st.Buffers.Pending)
 				return st.Connected == 0
 			})
 			if most > 140<<20 {
@@ -214,7 +214,7 @@ func TestSlowReaders(t *testing.T) {
 				t.Errorf("%d MiB were pending beyond a budget of 4", most>>20)
 			}
 			st := r.Stats()
-			if st.TooSlow != 1 || st.Pending != 0 {
+			if st.Closed.TooSlow != 1 || st.Buffers.Pending != 0 {
 				t.Errorf("%+v", st)
 			}
 			r.dial(t).want("PING", "PONG")
@@ -234,8 +234,8 @@ func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 	most := int64(0)
 	eventually(t, "the slow reader is closed", func() bool {
 		st := r.Stats()
-		most = max(most, st.Pending)
-		return st.TooSlow == 1
+		most = max(most, st.Buffers.Pending)
+		return st.Closed.TooSlow == 1
 	})
 	if most > 256<<10 {
 		t.Errorf("%d bytes were pending", most)

@@ -10,8 +10,8 @@ import (
 
 // figures are what the metrics without labels show.
 type figures struct {
-	Stats
-	footprint
+	stats Stats
+	mem   footprint
 }
 
 // metric is one figure with the way to read it off a server.
@@ -65,37 +65,37 @@ func serverMetrics() []metric {
 		return metric{prometheus.NewDesc(name, help, nil, nil), prometheus.CounterValue, read}
 	}
 	return []metric{
-		gauge("redis_connected_clients", "Connections.", func(s *figures) float64 { return float64(s.Connected) }),
-		gauge("redis_blocked_clients", "Connections blocked by a command that waits.", func(s *figures) float64 { return float64(s.Blocked) }),
-		gauge("redis_pubsub_clients", "Connections with subscriptions.", func(s *figures) float64 { return float64(s.PubSub) }),
-		gauge("redis_max_clients", "The value of maxclients.", func(s *figures) float64 { return float64(s.MaxClients) }),
-		gauge("redis_config_maxclients", "The same.", func(s *figures) float64 { return float64(s.MaxClients) }),
-		counter("redis_connections_received_total", "Connections accepted, refused ones included.", func(s *figures) float64 { return float64(s.Received) }),
-		counter("redis_rejected_connections_total", "Connections refused by maxclients or protected-mode.", func(s *figures) float64 { return float64(s.Refused) }),
+		gauge("redis_connected_clients", "Connections.", func(s *figures) float64 { return float64(s.stats.Connected) }),
+		gauge("redis_blocked_clients", "Connections blocked by a command that waits.", func(s *figures) float64 { return float64(s.stats.Blocked) }),
+		gauge("redis_pubsub_clients", "Connections with subscriptions.", func(s *figures) float64 { return float64(s.stats.PubSub) }),
+		gauge("redis_max_clients", "The value of maxclients.", func(s *figures) float64 { return float64(s.stats.MaxClients) }),
+		gauge("redis_config_maxclients", "The same.", func(s *figures) float64 { return float64(s.stats.MaxClients) }),
+		counter("redis_connections_received_total", "Connections accepted, refused ones included.", func(s *figures) float64 { return float64(s.stats.Received) }),
+		counter("redis_rejected_connections_total", "Connections refused by maxclients or protected-mode.", func(s *figures) float64 { return float64(s.stats.Refused) }),
 		counter("redis_evicted_clients_total", "Connections closed in favour of others: requests took too much memory, or there were too many clients.",
-			func(s *figures) float64 { return float64(s.Evicted) }),
-		counter("redis_commands_processed_total", "Commands carried out.", func(s *figures) float64 { return float64(s.Commands) }),
-		counter("redis_net_input_bytes_total", "Bytes received from clients.", func(s *figures) float64 { return float64(s.NetIn) }),
-		counter("redis_net_output_bytes_total", "Bytes sent to clients.", func(s *figures) float64 { return float64(s.NetOut) }),
-		counter("redis_keyspace_hits_total", "Keys that reading commands found.", func(s *figures) float64 { return float64(s.Hits) }),
-		counter("redis_keyspace_misses_total", "Keys that reading commands did not find.", func(s *figures) float64 { return float64(s.Misses) }),
-		gauge("redis_tracking_clients", "Connections with CLIENT TRACKING ON.", func(s *figures) float64 { return float64(s.Tracking.Clients) }),
-		gauge("redis_tracking_total_keys", "Keys remembered for connections that track.", func(s *figures) float64 { return float64(s.Tracking.Keys) }),
-		gauge("redis_tracking_total_items", "Readers of these keys: a key counts once for each connection.", func(s *figures) float64 { return float64(s.Tracking.Items) }),
-		gauge("redis_tracking_total_prefixes", "Prefixes whose changes are broadcast.", func(s *figures) float64 { return float64(s.Tracking.Prefixes) }),
-		gauge("redis_slowlog_length", "Entries of SLOWLOG.", func(s *figures) float64 { return float64(s.Slow.Kept) }),
-		gauge("redis_slowlog_last_id", "Id of the last entry of SLOWLOG, -1 before the first.", func(s *figures) float64 { return float64(s.Slow.Last) }),
-		gauge("redis_last_slow_execution_duration_seconds", "How long the last command in SLOWLOG took.", func(s *figures) float64 { return s.Slow.Took.Seconds() }),
-		gauge("redis_memory_used_bytes", "Memory in use, without garbage (used_memory of INFO).", func(s *figures) float64 { return float64(s.used) }),
-		gauge("redis_memory_used_peak_bytes", "The most memory that the process has had for this, garbage included.", func(s *figures) float64 { return float64(s.peak) }),
-		gauge("redis_memory_used_rss_bytes", "Memory of the process as the kernel counts it.", func(s *figures) float64 { return float64(s.resident) }),
-		gauge("redis_memory_used_dataset_bytes", "Memory that keys and values take. This is what maxmemory limits.", func(s *figures) float64 { return float64(s.data) }),
-		gauge("redis_memory_max_bytes", "Limit of the memory that keys and values take (maxmemory), 0 for none.", func(s *figures) float64 { return float64(s.limits.Max) }),
-		gauge("redis_mem_fragmentation_ratio", "Memory of the process divided by what it has allocated.", func(s *figures) float64 { return s.ratio() }),
+			func(s *figures) float64 { return float64(s.stats.Closed.Evicted) }),
+		counter("redis_commands_processed_total", "Commands carried out.", func(s *figures) float64 { return float64(s.stats.Commands) }),
+		counter("redis_net_input_bytes_total", "Bytes received from clients.", func(s *figures) float64 { return float64(s.stats.Net.In) }),
+		counter("redis_net_output_bytes_total", "Bytes sent to clients.", func(s *figures) float64 { return float64(s.stats.Net.Out) }),
+		counter("redis_keyspace_hits_total", "Keys that reading commands found.", func(s *figures) float64 { return float64(s.stats.Keyspace.Hits) }),
+		counter("redis_keyspace_misses_total", "Keys that reading commands did not find.", func(s *figures) float64 { return float64(s.stats.Keyspace.Misses) }),
+		gauge("redis_tracking_clients", "Connections with CLIENT TRACKING ON.", func(s *figures) float64 { return float64(s.stats.Tracking.Clients) }),
+		gauge("redis_tracking_total_keys", "Keys remembered for connections that track.", func(s *figures) float64 { return float64(s.stats.Tracking.Keys) }),
+		gauge("redis_tracking_total_items", "Readers of these keys: a key counts once for each connection.", func(s *figures) float64 { return float64(s.stats.Tracking.Items) }),
+		gauge("redis_tracking_total_prefixes", "Prefixes whose changes are broadcast.", func(s *figures) float64 { return float64(s.stats.Tracking.Prefixes) }),
+		gauge("redis_slowlog_length", "Entries of SLOWLOG.", func(s *figures) float64 { return float64(s.stats.Slow.Kept) }),
+		gauge("redis_slowlog_last_id", "Id of the last entry of SLOWLOG, -1 before the first.", func(s *figures) float64 { return float64(s.stats.Slow.Last) }),
+		gauge("redis_last_slow_execution_duration_seconds", "How long the last command in SLOWLOG took.", func(s *figures) float64 { return s.stats.Slow.Took.Seconds() }),
+		gauge("redis_memory_used_bytes", "Memory in use, without garbage (used_memory of INFO).", func(s *figures) float64 { return float64(s.mem.used) }),
+		gauge("redis_memory_used_peak_bytes", "The most memory that the process has had for this, garbage included.", func(s *figures) float64 { return float64(s.mem.peak) }),
+		gauge("redis_memory_used_rss_bytes", "Memory of the process as the kernel counts it.", func(s *figures) float64 { return float64(s.mem.resident) }),
+		gauge("redis_memory_used_dataset_bytes", "Memory that keys and values take. This is what maxmemory limits.", func(s *figures) float64 { return float64(s.mem.data) }),
+		gauge("redis_memory_max_bytes", "Limit of the memory that keys and values take (maxmemory), 0 for none.", func(s *figures) float64 { return float64(s.mem.limits.Max) }),
+		gauge("redis_mem_fragmentation_ratio", "Memory of the process divided by what it has allocated.", func(s *figures) float64 { return s.mem.ratio() }),
 		gauge("redis_total_system_memory_bytes", "Memory of the machine.", func(*figures) float64 { return float64(systemMemory()) }),
-		gauge("holdfast_client_output_pending_bytes", "Bytes that wait for slow readers.", func(s *figures) float64 { return float64(s.Pending) }),
-		counter("holdfast_clients_too_slow_total", "Connections closed because they did not read.", func(s *figures) float64 { return float64(s.TooSlow) }),
-		counter("holdfast_client_panics_total", "Reads that panicked, and connections that ended because of a panic.", func(s *figures) float64 { return float64(s.Panics) }),
+		gauge("holdfast_client_output_pending_bytes", "Bytes that wait for slow readers.", func(s *figures) float64 { return float64(s.stats.Buffers.Pending) }),
+		counter("holdfast_clients_too_slow_total", "Connections closed because they did not read.", func(s *figures) float64 { return float64(s.stats.Closed.TooSlow) }),
+		counter("holdfast_client_panics_total", "Reads that panicked, and connections that ended because of a panic.", func(s *figures) float64 { return float64(s.stats.Panics) }),
 	}
 }
 
@@ -111,7 +111,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect sends the present figures. Commands that were never called are left out.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	now := figures{Stats: c.srv.Stats(), footprint: c.srv.footprint(c.srv.info())}
+	now := figures{stats: c.srv.Stats(), mem: c.srv.footprint(c.srv.info())}
 	for _, m := range c.metrics {
 		ch <- prometheus.MustNewConstMetric(m.desc, m.kind, m.read(&now))
 	}
@@ -131,7 +131,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		counter(c.failed, float64(n.failed))
 		counter(c.rejected, float64(n.rejected))
 	}
-	for _, e := range c.srv.errors.list() {
+	for _, e := range c.srv.stats.errors.list() {
 		ch <- prometheus.MustNewConstMetric(c.errors, prometheus.CounterValue, float64(e.n), e.code)
 	}
 	delays := c.srv.cfg.Delays

@@ -34,14 +34,14 @@ func monitorCommand(conn command.Conn, _ [][]byte) resp.Value {
 	if c.pushes.monitor != nil {
 		return resp.None
 	}
-	c.pushes.startMonitor(c.now.entry)
+	c.pushes.startMonitor(c.now.call.entry)
 	return resp.OK // it comes before the first line, which waits for the turn
 }
 
 // startMonitor has the client get the commands that are carried out. by is the command that asks
 // for that.
 func (p *pushes) startMonitor(by *entry) {
-	s := p.srv.monitors.Subscriber(pubsub.Plain, p.replies.closeSlow)
+	s := p.srv.diag.monitors.Subscriber(pubsub.Plain, p.replies.closeSlow)
 	p.monitor = s
 	p.card.monitors.Store(by)
 	p.start(s.Ready(), func() { p.writeLines(s) })
@@ -84,7 +84,7 @@ func (s *Server) showMonitors(db int, from string, q *call) {
 	for _, arg := range q.entry.shown(q.Args, monitorArgs, monitorBytes, s.tuning().Watching.Arguments) {
 		line = appendQuoted(append(line, ' '), arg)
 	}
-	s.monitors.Publish(monitorChannel, line)
+	s.diag.monitors.Publish(monitorChannel, line)
 }
 
 // appendQuoted appends text in quotes, with escapes for what is not printable, as Redis does.

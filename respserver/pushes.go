@@ -35,7 +35,7 @@ func (p *pushes) start(ready <-chan struct{}, encode func()) {
 		encode()
 		return p.replies.flush()
 	}
-	p.srv.conns.Go(func() {
+	p.srv.tasks.conns.Go(func() {
 		defer func() { p.srv.contain(p.id, p.life, recover()) }()
 		for range ready {
 			if send() != nil {

@@ -31,12 +31,12 @@ func (r *recorder) count(q *call, reply resp.Value, share time.Duration) {
 		r.streak.entry, r.streak.took = q.entry, share
 	}
 	r.streak.calls++
-	if r.srv.monitors.Active() && !q.shown {
+	if r.srv.diag.monitors.Active() && !q.shown {
 		r.show(q)
 	}
 	if reply.IsError() {
 		q.entry.failed.Add(1)
-		r.srv.errors.count(resp.Error(reply.Bytes()))
+		r.srv.stats.errors.count(resp.Error(reply.Bytes()))
 		return
 	}
 	r.streak.looked(q.entry.lookups, reply)
@@ -64,7 +64,7 @@ func (r *recorder) noteSlow(q *call, w *spent) {
 // showEarly shows a command to the clients that monitor before it runs, if it is a script or may
 // wait. All others are shown when they have run.
 func (r *recorder) showEarly(q *call) {
-	if r.srv.monitors.Active() && (q.Spec.Do.Wait != nil || q.Spec.Has(command.FlagSkipMonitor)) {
+	if r.srv.diag.monitors.Active() && (q.Spec.Do.Wait != nil || q.Spec.Has(command.FlagSkipMonitor)) {
 		r.show(q)
 		q.shown = true
 	}

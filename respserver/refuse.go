@@ -102,7 +102,7 @@ func refusePermission(c *client, e *entry, args [][]byte) error {
 	if denial == acl.DeniedCommand {
 		object = []byte(e.name)
 	}
-	c.srv.access.note(c, &refusedAccess{reason: reasonOf(denial), object: object, user: u.Name(), known: true})
+	c.srv.diag.access.note(c, &refusedAccess{reason: reasonOf(denial), object: object, user: u.Name(), known: true})
 	return e.spec.Refusal(denial, object)
 }
 

@@ -143,6 +143,6 @@ func (r *replies) overflow() {
 // closeSlow closes a client that does not read fast enough. It does not wait for anything, and is
 // safe for concurrent use.
 func (r *replies) closeSlow() {
-	r.srv.counters.tooSlow.Add(1)
+	r.srv.stats.tooSlow.Add(1)
 	r.life.close()
 }

@@ -24,7 +24,7 @@ func (s *Server) Retire() {
 	s.mu.Lock()
 	s.mu.hold = true
 	s.mu.Unlock()
-	s.retiring.Store(true)
+	s.drain.retiring.Store(true)
 }
 
 // Retired closes connections that have been idle for quiet. It returns true when none is left, or
@@ -56,8 +56,8 @@ func (s *Server) Leave(ctx context.Context) {
 		t.since = math.MaxInt64 // it does not know the new master
 		seen[c] = t
 	}
-	s.leaving.Store(true)
-	s.retiring.Store(true)
+	s.drain.leaving.Store(true)
+	s.drain.retiring.Store(true)
 	s.Retired(ctx, ledOn, seen)
 }
 
@@ -86,7 +86,7 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 	next = make(IdleTimes)
 	at := now()
 	for _, c := range s.clients() {
-		if c.stays() && (!s.leaving.Load() || c.card.follows.Load() != nil) {
+		if c.stays() && (!s.drain.leaving.Load() || c.card.follows.Load() != nil) {
 			continue
 		}
 		if !c.card.changes.Load() {
@@ -112,7 +112,7 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 // retires reports whether the connection must be closed behind the replies that are about to be
 // sent.
 func (c *client) retires() bool {
-	return c.srv.retiring.Load() && !c.stays() && !c.card.engaged() && !c.card.introduces() && c.in.rd.Buffered() == 0 && !c.sock.Unread()
+	return c.srv.drain.retiring.Load() && !c.stays() && !c.card.engaged() && !c.card.introduces() && c.in.rd.Buffered() == 0 && !c.sock.Unread()
 }
 
 // Release closes the connections that wait since Retire. Nothing that they have sent was carried
@@ -123,7 +123,7 @@ func (s *Server) Release() {
 	s.mu.hold, s.mu.held = false, nil
 	s.mu.Unlock()
 	for _, sock := range held {
-		s.conns.Go(func() {
+		s.tasks.conns.Go(func() {
 			if sock.CloseWrite() {
 				s.linger(sock)
 			}
@@ -134,7 +134,7 @@ func (s *Server) Release() {
 
 // Stay ends what Retire has begun.
 func (s *Server) Stay() {
-	s.retiring.Store(false)
+	s.drain.retiring.Store(false)
 	s.Release()
 }
 

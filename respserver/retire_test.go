@@ -91,7 +91,7 @@ func TestRetiringLetsSlowReadersFinish(t *testing.T) {
 	for range times {
 		p.send("GET a")
 	}
-	eventually(t, "all is executed", func() bool { return r.Stats().Commands == times+1 && r.Stats().Pending > 0 })
+	eventually(t, "all is executed", func() bool { return r.Stats().Commands == times+1 && r.Stats().Buffers.Pending > 0 })
 	r.Retire()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*quiet)
 	defer cancel()

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -31,7 +30,7 @@ type call struct {
 
 // step is one command of a segment.
 type step struct {
-	call               // the entry is nil if the reply is not that of a command: an error, or QUEUED
+	call  call         // the entry is nil if the reply is not that of a command: an error, or QUEUED
 	tx    *transaction // of EXEC
 	reply resp.Value
 	kind  stepKind
@@ -45,7 +44,7 @@ type step struct {
 
 // request is the step as it goes through the log.
 func (s *step) request() command.Request {
-	r := command.Request{Call: s.Call}
+	r := command.Request{Call: s.call.Call}
 	if s.tx != nil {
 		r.Exec = &s.tx.exec
 	}
@@ -64,12 +63,9 @@ func (s *step) cached() bool { return s.tracked || s.tx != nil && s.tx.tracked }
 // reader, which overwrites them after the pipeline.
 type segment struct {
 	srv   *Server
-	sock  *clientconn.Socket
 	id    int64 // of the client
 	state *localState
 	track *tracker
-
-	reader int64 // the client if it keeps what the running read reads, otherwise 0
 
 	lost  bool // a command ended INDOUBT: nothing later is submitted
 	wrote bool // the client has written something, for WAIT
@@ -81,15 +77,20 @@ type segment struct {
 	reads    int             // steps of the other kinds that are not answered
 	long     bool            // one of the reads must not run beside an entry
 	settling bool
-	began    time.Duration // when the first step came, or the last replies were encoded
-	running  time.Duration // when reads began to run since then, 0 if none did
-	measured time.Duration // what steps have run since then, as far as they say it
-	reason   reason        // why steps wait before they run
-	laps     latency.Laps  // of the reads
 
-	view     func(*store.Reader) // runs steps[from:to]; bound once
-	from, to int
-	keys     [][]byte // of warm; reused
+	timing struct {
+		began    time.Duration // when the first step came, or the last replies were encoded
+		running  time.Duration // when reads began to run since then, 0 if none did
+		measured time.Duration // what steps have run since then, as far as they say it
+		reason   reason        // why steps wait before they run
+		laps     latency.Laps  // of the reads
+	}
+	cursor struct {
+		view     func(*store.Reader) // runs steps[from:to]; bound once
+		from, to int
+		keys     [][]byte // of warm; reused
+		reader   int64    // the client if it keeps what the running read reads, otherwise 0
+	}
 }
 
 const (
@@ -116,7 +117,7 @@ var (
 // add appends a step that has yet to be carried out.
 func (g *segment) add(s *step) {
 	if g.log+g.reads == 0 {
-		g.began = now()
+		g.timing.began = now()
 	}
 	g.steps = append(g.steps, *s)
 	if s.kind == stepLog {
@@ -151,10 +152,10 @@ func (g *segment) fail(from, to int, reply resp.Value) {
 func (g *segment) chunk(from int) int {
 	args := 0
 	for i := from; i < len(g.steps); i++ {
-		if s := &g.steps[i]; s.entry != nil && !s.Spec.Has(command.FlagFast) {
+		if s := &g.steps[i]; s.call.entry != nil && !s.call.Spec.Has(command.FlagFast) {
 			return max(i, from+1)
 		}
-		args += len(g.steps[i].Args)
+		args += len(g.steps[i].call.Args)
 		if i > from && (i-from >= viewReads || args > viewArgs) {
 			return i
 		}
@@ -165,32 +166,32 @@ func (g *segment) chunk(from int) int {
 // run runs the reads among steps[from:to] under the store's shared lock. It may be called again for
 // the same steps.
 func (g *segment) run(r *store.Reader) {
-	g.running, g.measured = g.laps.Begin(), 0
+	g.timing.running, g.timing.measured = g.timing.laps.Begin(), 0
 	if r.Unloaded() { // since the pipeline began
-		g.fail(g.from, g.to, errLoadingReply)
+		g.fail(g.cursor.from, g.cursor.to, errLoadingReply)
 		return
 	}
-	if g.to-g.from >= warmFrom {
+	if g.cursor.to-g.cursor.from >= warmFrom {
 		g.warm(r)
 	}
-	for i := g.from; i < g.to; i++ {
+	for i := g.cursor.from; i < g.cursor.to; i++ {
 		s, before := &g.steps[i], r.Work()
-		if g.reader = 0; s.cached() {
-			g.reader = g.id
+		if g.cursor.reader = 0; s.cached() {
+			g.cursor.reader = g.id
 		}
 		switch {
 		case s.kind == stepAnswered, g.refuseThrottled(s):
 			continue
 		case s.kind == stepExec:
 			s.reply = s.tx.exec.Read(r, g)
-		case s.WantsFrozen(r):
+		case s.call.WantsFrozen(r):
 			s.kind = stepFrozen
 			continue
 		default:
-			s.reply = s.Read(r, g)
+			s.reply = s.call.Read(r, g)
 		}
-		s.ran = g.laps.End(r.Work() - before)
-		g.measured += s.ran
+		s.ran = g.timing.laps.End(r.Work() - before)
+		g.timing.measured += s.ran
 	}
 }
 
@@ -201,7 +202,7 @@ func (g *segment) Panicked(c *command.Call) { g.srv.panicked(c) }
 
 // Called accounts for a command that a script among the reads has called.
 func (g *segment) Called(c *command.Call, reply resp.Value, work int64) {
-	g.srv.CalledByScript(g.reader, c, reply, work)
+	g.srv.CalledByScript(g.cursor.reader, c, reply, work)
 }
 
 // Denied records an ACL denial inside a script among the reads.
@@ -211,34 +212,34 @@ func (g *segment) Denied(c *command.Call, why acl.Denial, object []byte) {
 
 // Ran measures a read of a transaction.
 func (g *segment) Ran(x *command.Exec, i int, work int64) {
-	x.Note(i, g.laps.End(work))
-	g.measured += x.RanFor(i)
+	x.Note(i, g.timing.laps.End(work))
+	g.timing.measured += x.RanFor(i)
 }
 
 // warm prefetches the keys that steps[from:to] read from the database that r has selected.
 func (g *segment) warm(r *store.Reader) {
-	keys := g.keys[:0]
-	for i := g.from; i < g.to; i++ {
-		if s := &g.steps[i]; s.kind == stepRead && s.DB == r.DB() {
-			if key := s.Spec.FirstKey(s.Args); key != nil {
+	keys := g.cursor.keys[:0]
+	for i := g.cursor.from; i < g.cursor.to; i++ {
+		if s := &g.steps[i]; s.kind == stepRead && s.call.DB == r.DB() {
+			if key := s.call.Spec.FirstKey(s.call.Args); key != nil {
 				keys = append(keys, key)
 			}
 		}
 	}
 	r.Warm(keys)
 	clear(keys)
-	g.keys = keys
+	g.cursor.keys = keys
 }
 
 // runFrozen runs the reads among steps[from:to] that need a frozen view.
 func (g *segment) runFrozen() {
-	for i := g.from; i < g.to; i++ {
+	for i := g.cursor.from; i < g.cursor.to; i++ {
 		if s := &g.steps[i]; s.kind == stepFrozen {
 			g.srv.cfg.Data.ViewFrozen(func(f *store.Frozen) {
 				if f.Unloaded() {
 					g.fail(i, i+1, errLoadingReply)
 				} else {
-					s.reply = s.ReadFrozen(f, g)
+					s.reply = s.call.ReadFrozen(f, g)
 				}
 			})
 		}
@@ -250,7 +251,7 @@ func (g *segment) submit(from int) {
 	g.track.remember(g.steps[from:])
 	if g.batch == nil {
 		g.batch = command.NewBatch()
-		g.batch.Abandoned = g.sock.HungUp
+		g.batch.Abandoned = g.state.life.sock.HungUp
 		g.batch.Origin = g.id
 	}
 	b := g.batch
@@ -276,10 +277,10 @@ func (g *segment) submit(from int) {
 		if s := &g.steps[i]; s.kind != stepAnswered {
 			r := &b.Requests[n]
 			s.reply, s.ran, s.void = r.Reply, r.Ran, r.Outcome == command.Refused
-			g.measured += r.Ran
+			g.timing.measured += r.Ran
 			if r.Exec != nil {
 				for i := range r.Exec.Ran {
-					g.measured += r.Exec.Ran[i]
+					g.timing.measured += r.Exec.Ran[i]
 				}
 			}
 			g.lost = g.lost || r.Outcome == command.InDoubt
@@ -312,7 +313,7 @@ func (g *segment) crowdedOut(from int) int {
 // are settled first: a long read would hold up the log. long says that the step is one.
 func (c *client) plan(s *step, long bool) {
 	g := &c.seg
-	if (long && g.log > 0 || g.long && s.kind == stepLog) && !c.settleBefore(s.entry, s.muted) {
+	if (long && g.log > 0 || g.long && s.kind == stepLog) && !c.settleBefore(s.call.entry, s.muted) {
 		return
 	}
 	g.add(s)
@@ -338,13 +339,13 @@ func (c *client) settle() {
 	}
 	g.settling = true
 	if g.log > 0 || c.forwardsReads() {
-		g.reason = forLog
+		g.timing.reason = forLog
 		if !c.state.role.Master {
-			g.reason = forMaster
+			g.timing.reason = forMaster
 		}
 		c.settleLog()
 	} else {
-		g.reason = forConfirmation
+		g.timing.reason = forConfirmation
 		c.settleReads()
 	}
 	g.clear()
@@ -391,24 +392,24 @@ func (c *client) settleReads() {
 		c.pushes.sendInvalidations() // the reads show these changes: an invalidation behind them would be wrong
 		c.sess.track.remember(g.steps)
 	}
-	for g.to = 0; g.to < len(g.steps) && c.replies.failed == nil; {
-		g.from, g.to = g.to, g.chunk(g.to)
+	for g.cursor.to = 0; g.cursor.to < len(g.steps) && c.replies.failed == nil; {
+		g.cursor.from, g.cursor.to = g.cursor.to, g.chunk(g.cursor.to)
 		c.readChunk()
-		if !c.retryThrottled(g.from, c.readChunk) {
-			g.to = len(g.steps)
-			g.fail(g.from, g.to, errThrottledReply)
+		if !c.retryThrottled(g.cursor.from, c.readChunk) {
+			g.cursor.to = len(g.steps)
+			g.fail(g.cursor.from, g.cursor.to, errThrottledReply)
 		}
-		c.encode(g.from, g.to)
+		c.encode(g.cursor.from, g.cursor.to)
 	}
 }
 
 // readChunk runs the reads among steps[from:to], which share a view.
 func (c *client) readChunk() {
 	g := &c.seg
-	if s := &g.steps[g.from]; c.state.view(s.DB, g.view) {
+	if s := &g.steps[g.cursor.from]; c.state.view(s.call.DB, g.cursor.view) {
 		g.runFrozen()
 	} else {
-		g.fail(g.from, g.to, errMasterDownReply)
+		g.fail(g.cursor.from, g.cursor.to, errMasterDownReply)
 	}
 }
 
@@ -419,15 +420,15 @@ func (g *segment) share(n int, slowFrom time.Duration) (each time.Duration, slow
 		return 0, nil
 	}
 	ended := now()
-	together := ended - g.began
+	together := ended - g.timing.began
 	switch {
 	case together < slowFrom:
-	case g.running == 0:
-		slow = &spent{reason: g.reason, waited: together - g.measured}
+	case g.timing.running == 0:
+		slow = &spent{reason: g.timing.reason, waited: together - g.timing.measured}
 	default:
-		slow = &spent{reason: g.reason, waited: g.running - g.began, running: ended - g.running - g.measured}
+		slow = &spent{reason: g.timing.reason, waited: g.timing.running - g.timing.began, running: ended - g.timing.running - g.timing.measured}
 	}
-	g.began, g.running, g.measured = ended, 0, 0
+	g.timing.began, g.timing.running, g.timing.measured = ended, 0, 0
 	return together / time.Duration(n), slow
 }
 
@@ -456,8 +457,8 @@ func (c *client) encode(from, to int) {
 		if s.void {
 			s.reply = c.explained(s.reply)
 		}
-		if s.entry != nil {
-			if s.Spec.Publishes() {
+		if s.call.entry != nil {
+			if s.call.Spec.Publishes() {
 				s.reply = c.reached(&s.call, s.reply)
 			}
 			c.record.count(&s.call, s.reply, share)
@@ -467,7 +468,7 @@ func (c *client) encode(from, to int) {
 			}
 		}
 		if !s.muted {
-			c.replies.put(s.reply, s.entry != nil)
+			c.replies.put(s.reply, s.call.entry != nil)
 		}
 		if s.tx != nil {
 			c.replies.sendLate()

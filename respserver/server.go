@@ -30,14 +30,26 @@ type Server struct {
 	tick     atomic.Int64 // counts the rounds of housekeep
 	waitTick atomic.Int64 // like tick, but by Config.Timeouts
 	outputs  *clientconn.Pool
-	counters counters
-	tallies  []tally
+	bounds   bounds
 	tracking *tracking.Table
-	slow     slowLog
-	monitors *pubsub.Hub // see monitorChannel
-	errors   errorCounts
-	started  time.Duration // clock.Mono
+	pausing  pausing // CLIENT PAUSE
+	stats    serverStats
 
+	diag struct {
+		slow     slowLog
+		access   accessLog   // ACL LOG
+		monitors *pubsub.Hub // see monitorChannel
+	}
+	tasks struct {
+		conns   sync.WaitGroup // connections, and what sends messages to them
+		jobs    sync.WaitGroup // housekeeping, snapshots
+		arrived chan struct{}  // holds one token after a client came, for housekeep
+		saving  atomic.Bool    // SAVE or BGSAVE is at work
+	}
+	drain struct {
+		retiring atomic.Bool // see Retire
+		leaving  atomic.Bool // see Leave
+	}
 	mu struct {
 		sync.Mutex
 		clients            map[int64]*client
@@ -49,27 +61,16 @@ type Server struct {
 		jobs               context.Context      // ends when the connections have ended, too
 		endServes, endJobs context.CancelFunc
 	}
-	lastID   atomic.Int64   // of a client
-	arrived  chan struct{}  // holds one token after a client came, for housekeep
-	conns    sync.WaitGroup // connections, and what sends messages to them
-	jobs     sync.WaitGroup // housekeeping, snapshots
-	retiring atomic.Bool    // see Retire
-	leaving  atomic.Bool    // see Leave
-	saving   atomic.Bool    // SAVE or BGSAVE is at work
-	pausing  pausing        // CLIENT PAUSE
-	access   accessLog      // ACL LOG
-	census   census         // keys in slots
-	counted  atomic.Pointer[crowd]
-	bounds   bounds
 }
 
 // New returns a server that serves nobody yet.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg.withDefaults(), table: newTable(cfg.Table), names: newNames(cfg.Renamed), started: now()}
+	s := &Server{cfg: cfg.withDefaults(), table: newTable(cfg.Table), names: newNames(cfg.Renamed)}
+	s.stats.started = now()
 	s.mu.clients = make(map[int64]*client)
-	s.arrived = make(chan struct{}, 1)
-	s.census.turn = make(chan struct{}, 1)
-	s.tallies, s.monitors = newTallies(len(s.table.sorted)), newMonitors()
+	s.tasks.arrived = make(chan struct{}, 1)
+	s.stats.census.turn = make(chan struct{}, 1)
+	s.stats.tallies, s.diag.monitors = newTallies(len(s.table.sorted)), newMonitors()
 	s.outputs = clientconn.NewPool(&s.tick, s.cfg.PendingBudget, s.evictStalled)
 	if s.tracking = s.cfg.Tracking; s.tracking == nil {
 		s.tracking = tracking.New(tracking.Limits{})
@@ -85,7 +86,7 @@ func New(cfg Config) *Server {
 func (s *Server) Tune(t Tuning) {
 	t = t.withDefaults()
 	s.tune.Store(&t)
-	s.slow.trim(t.Watching.SlowKept)
+	s.diag.slow.trim(t.Watching.SlowKept)
 	s.cfg.Delays.SetThreshold(t.Watching.Threshold)
 	most := int64(trackingMax)
 	if s.cfg.Sentinel { // nothing changes there that could be tracked, but everybody may ask for it
@@ -142,7 +143,7 @@ func (s *Server) enter(ctx context.Context) {
 	jobs, endJobs := context.WithCancel(context.WithoutCancel(ctx))
 	s.mu.jobs, s.mu.endJobs = jobs, endJobs
 	s.mu.serves, s.mu.endServes = context.WithCancel(jobs)
-	s.jobs.Go(func() { s.housekeep(jobs) })
+	s.tasks.jobs.Go(func() { s.housekeep(jobs) })
 }
 
 // leave ends the connections with the last call of Serve and waits for them.
@@ -167,9 +168,9 @@ func (s *Server) leave() {
 		}
 	})
 	defer t.Stop()
-	s.conns.Wait()
+	s.tasks.conns.Wait()
 	endJobs()
-	s.jobs.Wait()
+	s.tasks.jobs.Wait()
 	s.mu.Lock()
 	s.mu.ending = nil
 	s.mu.Unlock()
@@ -205,15 +206,15 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) erro
 
 // admit starts serving a connection, or refuses it.
 func (s *Server) admit(ctx context.Context, sock *clientconn.Socket, cluster bool) {
-	s.counters.received.Add(1)
+	s.stats.received.Add(1)
 	if refusal := s.refuseSocket(sock); refusal != nil {
-		s.counters.refused.Add(1)
+		s.stats.refused.Add(1)
 		_, _ = sock.Write(resp.Err(refusal).Append(nil, 2)) // fits into an empty socket buffer
 		sock.Close()
 		return
 	}
 	if cluster || !s.holdBack(sock) {
-		s.conns.Go(s.newClient(ctx, sock, cluster).serve)
+		s.tasks.conns.Go(s.newClient(ctx, sock, cluster).serve)
 	}
 }
 
@@ -233,8 +234,8 @@ func (s *Server) refuseSocket(sock *clientconn.Socket) error {
 
 // newClient registers a connection. Its goroutine unregisters it.
 func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster bool) *client {
-	c := &client{srv: s, sock: sock, id: s.lastID.Add(1), cluster: cluster}
-	c.record = recorder{srv: s, sock: sock, card: &c.card, tally: &s.tallies[c.id%int64(len(s.tallies))]}
+	c := &client{srv: s, sock: sock, id: s.stats.lastID.Add(1), cluster: cluster}
+	c.record = recorder{srv: s, sock: sock, card: &c.card, tally: &s.stats.tallies[c.id%int64(len(s.stats.tallies))]}
 	c.pushes = pushes{srv: s, id: c.id, life: &c.life, card: &c.card, replies: &c.replies}
 	c.state = localState{srv: s, life: &c.life}
 	if s.cfg.Roles != nil {
@@ -247,13 +248,13 @@ func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster
 	c.in = input{srv: s, sock: sock, life: &c.life, card: &c.card}
 	c.in.requests.Init(&s.bounds.requests)
 	c.in.rd = resp.NewReader(&c.in, resp.Limits{})
-	c.seg = segment{srv: s, sock: sock, id: c.id, state: &c.state, track: &c.sess.track}
-	c.seg.view = c.seg.run
+	c.seg = segment{srv: s, id: c.id, state: &c.state, track: &c.sess.track}
+	c.seg.cursor.view = c.seg.run
 	c.reset()
 	s.mu.Lock()
 	s.mu.clients[c.id] = c
 	s.mu.Unlock()
-	wake.Notify(s.arrived)
+	wake.Notify(s.tasks.arrived)
 	return c
 }
 
@@ -311,7 +312,7 @@ func (s *Server) housekeep(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-s.arrived:
+			case <-s.tasks.arrived:
 			}
 			t.Reset(clientconn.TickPeriod)
 		}
@@ -326,7 +327,7 @@ func (s *Server) housekeep(ctx context.Context) {
 			counted = now - (now-counted)%clientconn.TickPeriod
 		}
 		tuning := s.tuning()
-		s.counters.sample(tick, s.outputs.Sent())
+		s.stats.sample(tick, s.outputs.Sent())
 		all = s.appendClients(all[:0])
 		if len(all) > 0 {
 			quiet = 0
@@ -365,76 +366,4 @@ func (s *Server) check(c *client, tick int64, t *Tuning) {
 		s.cfg.Log.Info("closing a client that does not read its replies", "client", c.id)
 		c.replies.closeSlow()
 	}
-}
-
-// Stats are figures of the server since its start or the last CONFIG RESETSTAT.
-type Stats struct {
-	Connected, Blocked, PubSub int
-	Received, Refused          int64 // connections
-	Commands                   int64
-	NetIn, NetOut              int64 // bytes
-	Hits, Misses               int64
-	Pending                    int64 // bytes waiting for slow readers
-	Input, Output              int64 // the most that one client's requests take, and its replies, in bytes
-	Errors                     int64 // error replies
-	MaxClients                 int
-	TooSlow                    int64 // connections closed for not reading
-	Evicted                    int64 // connections closed in favour of others
-	Tracking                   tracking.Stats
-	Panics                     int64
-	Slow                       SlowStats
-}
-
-// Stats returns the present figures.
-func (s *Server) Stats() Stats {
-	hits, misses := s.lookups()
-	st := Stats{
-		MaxClients: s.tuning().MaxClients,
-		Received:   s.counters.received.Load(), Refused: s.counters.refused.Load(),
-		Commands: s.counters.commands.Load(),
-		NetIn:    s.counters.netIn.Load(), NetOut: s.outputs.Sent(),
-		Hits: hits, Misses: misses,
-		Pending: s.outputs.Pending(), Errors: s.errors.sum.Load(),
-		TooSlow: s.counters.tooSlow.Load(), Evicted: s.counters.evicted.Load(),
-		Tracking: s.tracking.Stats(), Panics: s.counters.panics.Load(),
-		Slow: s.slow.stats(),
-	}
-	all := s.crowd()
-	st.Connected, st.Blocked, st.PubSub, st.Input, st.Output = all.connected, all.blocked, all.pubSub, all.input, all.output
-	return st
-}
-
-// crowd is what Stats says of the clients themselves.
-type crowd struct {
-	tick                       int64 // at which they were counted
-	connected, blocked, pubSub int
-	input, output              int64
-}
-
-// crowdedFrom is how many clients are not counted anew for each question: after a failover all of them connect,
-// and some libraries begin with INFO.
-const crowdedFrom = 500
-
-// crowd counts the clients. If there are many the figures may be a tick old.
-func (s *Server) crowd() *crowd {
-	all := &crowd{tick: s.tick.Load()}
-	if last := s.counted.Load(); last != nil && last.tick == all.tick && last.connected >= crowdedFrom {
-		return last
-	}
-	for _, c := range s.clients() {
-		if c.card.follows.Load() != nil {
-			continue // as in Redis
-		}
-		all.connected++
-		if c.life.is(stateBlocked) {
-			all.blocked++
-		}
-		if c.card.subscribed() {
-			all.pubSub++
-		}
-		u := c.card.read().usage
-		all.input, all.output = max(all.input, u.input()), max(all.output, c.out.Pending())
-	}
-	s.counted.Store(all)
-	return all
 }

@@ -81,7 +81,7 @@ func (s *Server) noteSlow(q *call, w *spent, who func() (from, name string)) {
 	}
 	e := slowEntry{second: s.cfg.Clock.WallMilli() / 1000, took: w.total(), args: append(q.entry.slowArgs(q.Args, t), w.String())}
 	e.client, e.name = who()
-	s.slow.add(t.SlowKept, e)
+	s.diag.slow.add(t.SlowKept, e)
 }
 
 // Scripts run while nothing else can be written, and to show a command can take longer than to run it. So
@@ -106,11 +106,11 @@ func (s *Server) CalledByScript(reader int64, c *command.Call, reply resp.Value,
 	} else {
 		k.looked(q.entry.lookups, reply)
 	}
-	s.tallies[0].add(&k)
+	s.stats.tallies[0].add(&k)
 	if c.Before >= scriptWords && k.took < scriptPause {
 		return
 	}
-	if s.monitors.Active() {
+	if s.diag.monitors.Active() {
 		s.showMonitors(c.DB, "lua", &q)
 	}
 	if w := (spent{running: time.Duration(work)}); w.running >= s.tuning().slowFrom {

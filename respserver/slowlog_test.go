@@ -211,7 +211,7 @@ func TestSlowMonitorsAreClosed(t *testing.T) {
 	m.want("MONITOR", "OK")
 	line := "ECHO " + strings.Repeat("x", 4000)
 	for range 10_000 {
-		if w.Stats().TooSlow > 0 {
+		if w.Stats().Closed.TooSlow > 0 {
 			return
 		}
 		p.want(line, line[5:])

@@ -39,8 +39,8 @@ func TestSlowClientIsCountedOnce(t *testing.T) {
 			s.check(c, tick+1, s.tuning())
 		}
 		synctest.Wait()
-		if got := s.Stats(); got.TooSlow != 1 || !closed(here) {
-			t.Errorf("counted %d times", got.TooSlow)
+		if got := s.Stats(); got.Closed.TooSlow != 1 || !closed(here) {
+			t.Errorf("counted %d times", got.Closed.TooSlow)
 		}
 	})
 }

@@ -62,7 +62,7 @@ func states() map[string]state {
 				t.Helper()
 				p.want("SET a "+strings.Repeat("v", 1<<20), "OK")
 				p.sendBytes(bytes.Repeat(encode("GET a"), 400))
-				eventually(t, "much is pending", func() bool { return r.Stats().Pending > 8<<20 })
+				eventually(t, "much is pending", func() bool { return r.Stats().Buffers.Pending > 8<<20 })
 			},
 			unread: true,
 		},
@@ -107,7 +107,7 @@ func TestConnectionsEndInEveryState(t *testing.T) {
 				}
 				eventually(t, "the connection has ended and left nothing behind", func() bool {
 					st := r.Stats()
-					return st.Connected <= 1 && st.Blocked == 0 && st.PubSub == 0 && st.Pending == 0
+					return st.Connected <= 1 && st.Blocked == 0 && st.PubSub == 0 && st.Buffers.Pending == 0
 				})
 				after := r.dial(t)
 				if got := after.do("GET a"); got == "2" {

@@ -5,25 +5,113 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/redis/tracking"
 	"github.com/holdfast/holdfast/internal/sys/crash"
 )
 
-// counters are the counts of a server. CONFIG RESETSTAT sets them to 0.
-type counters struct {
+// Stats are figures of the server since its start or the last CONFIG RESETSTAT.
+type Stats struct {
+	Connected, Blocked, PubSub int
+	Received, Refused          int64 // connections
+	Commands                   int64
+	Net                        struct{ In, Out int64 } // bytes
+	Keyspace                   struct{ Hits, Misses int64 }
+	Buffers                    BufferStats
+	Errors                     int64 // error replies
+	MaxClients                 int
+	Closed                     DisconnectStats
+	Tracking                   tracking.Stats
+	Panics                     int64
+	Slow                       SlowStats
+}
+
+// BufferStats describes the memory in client buffers, in bytes.
+type BufferStats struct {
+	Pending             int64 // total output queued for slow readers
+	MaxInput, MaxOutput int64 // largest buffers of any one client
+}
+
+// DisconnectStats counts the connections that the server closed to limit resource usage.
+type DisconnectStats struct {
+	TooSlow int64 // did not read their replies
+	Evicted int64 // closed to free memory or a connection slot
+}
+
+// Stats returns the present figures.
+func (s *Server) Stats() Stats {
+	all := s.crowd()
+	st := Stats{
+		Connected: all.connected, Blocked: all.blocked, PubSub: all.pubSub, MaxClients: s.tuning().MaxClients,
+		Received: s.stats.received.Load(), Refused: s.stats.refused.Load(),
+		Commands: s.stats.commands.Load(), Errors: s.stats.errors.sum.Load(), Panics: s.stats.panics.Load(),
+		Buffers:  BufferStats{Pending: s.outputs.Pending(), MaxInput: all.input, MaxOutput: all.output},
+		Closed:   DisconnectStats{TooSlow: s.stats.tooSlow.Load(), Evicted: s.stats.evicted.Load()},
+		Tracking: s.tracking.Stats(), Slow: s.diag.slow.stats(),
+	}
+	st.Net.In, st.Net.Out = s.stats.netIn.Load(), s.outputs.Sent()
+	st.Keyspace.Hits, st.Keyspace.Misses = s.lookups()
+	return st
+}
+
+// crowd is what Stats says of the clients themselves.
+type crowd struct {
+	tick                       int64 // at which they were counted
+	connected, blocked, pubSub int
+	input, output              int64
+}
+
+// crowdedFrom is how many clients are not counted anew for each question: after a failover all of them connect,
+// and some libraries begin with INFO.
+const crowdedFrom = 500
+
+// crowd counts the clients. If there are many the figures may be a tick old.
+func (s *Server) crowd() *crowd {
+	all := &crowd{tick: s.tick.Load()}
+	if last := s.stats.counted.Load(); last != nil && last.tick == all.tick && last.connected >= crowdedFrom {
+		return last
+	}
+	for _, c := range s.clients() {
+		if c.card.follows.Load() != nil {
+			continue // as in Redis
+		}
+		all.connected++
+		if c.life.is(stateBlocked) {
+			all.blocked++
+		}
+		if c.card.subscribed() {
+			all.pubSub++
+		}
+		u := c.card.read().usage
+		all.input, all.output = max(all.input, u.input()), max(all.output, c.out.Pending())
+	}
+	s.stats.counted.Store(all)
+	return all
+}
+
+// serverStats holds the counters and cached statistics of a server.
+type serverStats struct {
+	started time.Duration // clock.Mono
+	lastID  atomic.Int64  // most recently assigned client ID
+
 	received, refused atomic.Int64 // connections
 	commands          atomic.Int64
 	netIn             atomic.Int64
 	tooSlow, panics   atomic.Int64
 	evicted           atomic.Int64 // clients
 
-	rate rates
+	rate    rates
+	errors  errorCounts
+	tallies []tally
+	census  census
+	counted atomic.Pointer[crowd]
 }
 
-func (n *counters) reset() {
+func (n *serverStats) reset() {
 	for _, v := range []*atomic.Int64{&n.received, &n.refused, &n.commands, &n.netIn, &n.tooSlow, &n.evicted} {
 		v.Store(0)
 	}
@@ -42,7 +130,7 @@ type rates struct {
 type ratePoint struct{ tick, commands, in, out int64 }
 
 // sample records the counters of one round.
-func (n *counters) sample(tick, out int64) {
+func (n *serverStats) sample(tick, out int64) {
 	r := &n.rate
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -137,6 +225,6 @@ func (n *errorCounts) reset() {
 
 // panicked counts and logs a read that panics.
 func (s *Server) panicked(c *command.Call) {
-	s.counters.panics.Add(1)
+	s.stats.panics.Add(1)
 	s.cfg.Log.Error("a read panicked", "cmd", c.Spec.FullName(), "place", crash.Place())
 }

@@ -115,7 +115,7 @@ func TestConnectionWithoutDescriptor(t *testing.T) {
 		p.send("GET a", "PING", "GET a")
 		p.wantAll(value, "PONG", value)
 	}
-	eventually(t, "nothing waits", func() bool { return srv.Stats().Pending == 0 })
+	eventually(t, "nothing waits", func() bool { return srv.Stats().Buffers.Pending == 0 })
 }
 
 // Limits that change hold for connections that are there.

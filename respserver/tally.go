@@ -109,8 +109,8 @@ func (c *callStats) none() bool { return c.calls == 0 && c.rejected == 0 }
 // callsOf adds up the counts of a command.
 func (s *Server) callsOf(e *entry) callStats {
 	c := callStats{failed: e.failed.Load(), rejected: e.rejected.Load()}
-	for i := range s.tallies {
-		n := s.tallies[i].calls[e.index].Load()
+	for i := range s.stats.tallies {
+		n := s.stats.tallies[i].calls[e.index].Load()
 		if n == nil {
 			continue
 		}
@@ -127,21 +127,21 @@ func (s *Server) callsOf(e *entry) callStats {
 // Served is how many commands were carried out, and how long they took together. Both may have been
 // reset by CONFIG RESETSTAT.
 func (s *Server) Served() (commands int64, took time.Duration) {
-	for i := range s.tallies {
-		for j := range s.tallies[i].calls {
-			if n := s.tallies[i].calls[j].Load(); n != nil {
+	for i := range s.stats.tallies {
+		for j := range s.stats.tallies[i].calls {
+			if n := s.stats.tallies[i].calls[j].Load(); n != nil {
 				took += time.Duration(n.nanos.Load())
 			}
 		}
 	}
-	return s.counters.commands.Load(), took
+	return s.stats.commands.Load(), took
 }
 
 // lookups adds up the keys that were found and missed.
 func (s *Server) lookups() (hits, misses int64) {
-	for i := range s.tallies {
-		hits += s.tallies[i].hits.Load()
-		misses += s.tallies[i].misses.Load()
+	for i := range s.stats.tallies {
+		hits += s.stats.tallies[i].hits.Load()
+		misses += s.stats.tallies[i].misses.Load()
 	}
 	return hits, misses
 }

@@ -26,7 +26,7 @@ func (s *step) throttled() bool {
 // refuseThrottled reports whether the read s must not run now, and sets its reply if so. A script
 // that was aborted and is about to be repeated because it met due keys keeps its error.
 func (g *segment) refuseThrottled(s *step) bool {
-	if g.srv.cfg.Throttled == nil || s.tx == nil && !s.RunsScript() {
+	if g.srv.cfg.Throttled == nil || s.tx == nil && !s.call.RunsScript() {
 		return false
 	}
 	if r := s.request(); !r.Any(g.srv.cfg.Throttled) {

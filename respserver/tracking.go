@@ -70,7 +70,7 @@ func (t *tracker) remember(steps []step) {
 				rememberCall(t.table, t.id, &q.Call)
 			}
 		case s.tracked:
-			rememberCall(t.table, t.id, &s.Call)
+			rememberCall(t.table, t.id, &s.call.Call)
 		}
 	}
 }

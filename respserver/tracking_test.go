@@ -140,7 +140,7 @@ func TestSlowTrackingClientIsCutOff(t *testing.T) {
 	a, b := w.three(t), w.dial(t)
 	a.want("CLIENT TRACKING ON BCAST", "OK")
 	key := strings.Repeat("k", 8<<10)
-	for i := 0; w.Stats().TooSlow == 0 && i < 20_000; i++ {
+	for i := 0; w.Stats().Closed.TooSlow == 0 && i < 20_000; i++ {
 		b.want("SET "+key+" 1", "OK")
 	}
 	eventually(t, "the slow client is closed", func() bool { return w.Stats().Connected == 1 && w.Stats().Tracking.Clients == 0 })

@@ -89,17 +89,17 @@ func copyArgs(args [][]byte, size int) [][]byte {
 func (c *client) queue(s *step) {
 	t := c.tx
 	if !t.broken {
-		if t.size+queuedSize(s.Args) > c.srv.tuning().queueLimit() {
-			c.reject(s.entry, resp.ErrEntryTooBig, s.muted)
+		if t.size+queuedSize(s.call.Args) > c.srv.tuning().queueLimit() {
+			c.reject(s.call.entry, resp.ErrEntryTooBig, s.muted)
 			return
 		}
 		t.add(s.call, c.srv.tuning().Databases)
 		if c.cluster && t.crossed == nil {
-			slot, _ := s.Spec.Slot(s.Args) // it was checked before
+			slot, _ := s.call.Spec.Slot(s.call.Args) // it was checked before
 			t.slot, t.crossed = command.SameSlot(t.slot, slot)
 		}
-		c.card.queued.Store(int64(t.size))
-		c.card.multi.Store(int32(len(t.queue)))
+		c.card.tx.queued.Store(int64(t.size))
+		c.card.tx.multi.Store(int32(len(t.queue)))
 	}
 	c.answer(resp.Queued, s.muted)
 }
@@ -115,10 +115,10 @@ func (t *Tuning) queueLimit() int {
 // endTransaction forgets the transaction and the watched keys.
 func (c *client) endTransaction() {
 	c.tx = nil
-	c.card.multi.Store(-1)
-	c.card.queued.Store(0)
+	c.card.tx.multi.Store(-1)
+	c.card.tx.queued.Store(0)
 	c.seen = watchList{}
-	c.card.watched.Store(0)
+	c.card.tx.watched.Store(0)
 }
 
 // finishExec puts the replies to a transaction in order, and runs its Local commands. s.reply has an

@@ -103,7 +103,7 @@ func TestHuman(t *testing.T) {
 
 // Rates are means over the last rounds, and survive a reset of the counters.
 func TestRates(t *testing.T) {
-	var n counters
+	var n serverStats
 	if c, _, _ := n.rate.perSecond(); c != 0 {
 		t.Errorf("%v before the first round", c)
 	}

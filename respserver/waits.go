@@ -154,7 +154,7 @@ const (
 
 // runWaiting carries out a command that may wait. What the client sends behind it waits too.
 func (c *client) runWaiting(s *step) {
-	if !c.settleBefore(s.entry, s.muted) {
+	if !c.settleBefore(s.call.entry, s.muted) {
 		return
 	}
 	if c.srv.cfg.Waits != nil {
@@ -181,8 +181,8 @@ func (c *client) await(s *step) {
 		c.srv.endWait(x)
 		return
 	}
-	e, why := c.sleep(x, s.Spec.Do.Wait(s.Args).Timeout)
-	c.seg.began += now() - began
+	e, why := c.sleep(x, s.call.Spec.Do.Wait(s.call.Args).Timeout)
+	c.seg.timing.began += now() - began
 	switch {
 	case e.outcome == command.Replied:
 		s.reply = e.reply
@@ -243,5 +243,5 @@ func (c *client) sleep(x *wait, timeout time.Duration) (e ending, why wakeup) {
 
 // endWait has the log end a call. It does not wait for that.
 func (s *Server) endWait(x *wait) {
-	s.conns.Go(func() { s.cfg.Waits.leave(x) })
+	s.tasks.conns.Go(func() { s.cfg.Waits.leave(x) })
 }

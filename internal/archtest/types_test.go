@@ -24,6 +24,7 @@ var configRecord = regexp.MustCompile(`(Config|Options|Spec)$`)
 
 // oversized lists the types that may exceed the limits, each with the reason.
 var oversized = map[string]string{
+	"respserver.client": "pipelines, transactions and the CLIENT commands share the state of one connection",
 	"store.Tx": "a write transaction offers every read of the embedded Reader, on the hot path",
 }
 
