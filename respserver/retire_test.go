@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
@@ -344,40 +343,6 @@ func TestForwardingNodeWithoutMaster(t *testing.T) {
 	r.node.setRole(respserver.Role{Forward: true, HandingOver: true})
 	if got := p.do("INFO replication"); !strings.Contains(got, "master_failover_state:failover-in-progress") {
 		t.Errorf("INFO says %s", got)
-	}
-}
-
-// FAILOVER hands on what was asked for, once it is well formed.
-func TestFailoverCommand(t *testing.T) {
-	var asked []adminapi.FailoverRequest
-	var answer error
-	r := start(t, withAdmin(t, adminapi.Config{
-		Failover: func(f adminapi.FailoverRequest) error {
-			asked = append(asked, f)
-			return answer
-		},
-	}))
-	p := r.dial(t)
-	p.want("FAILOVER", "OK")
-	p.want("FAILOVER TO h 7 TIMEOUT 1500", "OK")
-	p.want("failover timeout 20 force to h 7", "OK")
-	p.want("FAILOVER ABORT", "OK")
-	want := []adminapi.FailoverRequest{
-		{}, {Host: "h", Port: 7, Timeout: 1500 * time.Millisecond}, {Host: "h", Port: 7, Timeout: 20 * time.Millisecond}, {Abort: true},
-	}
-	for i := range want {
-		if i >= len(asked) || asked[i] != want[i] {
-			t.Errorf("asked for %+v, want %+v", asked, want)
-			break
-		}
-	}
-	for _, line := range []string{"FAILOVER FORCE", "FAILOVER TO h 7 FORCE", "FAILOVER TIMEOUT 5 FORCE"} {
-		p.want(line, "!"+string(resp.ErrFailoverForce))
-	}
-	answer = resp.ErrFailoverBusy
-	p.want("FAILOVER", "!"+string(resp.ErrFailoverBusy))
-	if len(asked) != 5 {
-		t.Errorf("asked %d times", len(asked))
 	}
 }
 

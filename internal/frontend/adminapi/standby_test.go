@@ -1,4 +1,4 @@
-package respserver_test
+package adminapi_test
 
 import (
 	"context"
@@ -37,7 +37,7 @@ func (fakeStandby) Fence(_ context.Context, o adminapi.FenceRequest) error {
 
 // P7: the orders about a standby are read as they are written, and nothing else is.
 func TestOrdersForAStandby(t *testing.T) {
-	p := start(t, withAdmin(t, adminapi.Config{Standby: fakeStandby{}})).dial(t)
+	p := newConn(t, adminapi.Config{Standby: fakeStandby{}})
 	for line, want := range map[string]string{
 		"STANDBY START a:1,[::1]:2":                        "!ERR follow [a:1 [::1]:2] false",
 		"STANDBY START a:1 discard":                        "!ERR follow [a:1] true",

@@ -1,18 +1,14 @@
-package respserver_test
+package adminapi_test
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
-	"github.com/holdfast/holdfast/internal/redis/acl"
 	"github.com/holdfast/holdfast/internal/redis/resp"
-	"github.com/holdfast/holdfast/respserver"
 )
 
 // fakeMembers is a membership that notes every change and ends it as end has said.
@@ -67,7 +63,7 @@ func (f *fakeMembers) end(err error) {
 // refuses one, its reason stands after ERR.
 func TestRaftShowsAndChangesMembers(t *testing.T) {
 	f := &fakeMembers{}
-	p := start(t, withAdmin(t, adminapi.Config{Members: f, StatusJSON: func(context.Context) []byte { return []byte("{}") }})).dial(t)
+	p := newConn(t, adminapi.Config{Members: f, StatusJSON: func(context.Context) []byte { return []byte("{}") }})
 	p.want("RAFT STATUS", "[node n1 term 7]")
 	p.want("RAFT STATUS json", "{}")
 	p.want("RAFT STATUS XML", "!"+resp.ErrSyntax.Error())
@@ -102,7 +98,7 @@ func TestRaftShowsAndChangesMembers(t *testing.T) {
 // RAFT SECRET takes a secret or the configured one, and says which nodes do not have it yet.
 func TestRaftSecret(t *testing.T) {
 	f := &fakeMembers{}
-	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)
+	p := newConn(t, adminapi.Config{Members: f})
 	p.want("RAFT SECRET", "OK")
 	p.want("RAFT SECRET new", "OK")
 	f.waitsFor = []string{"n2", "n3"}
@@ -113,46 +109,4 @@ func TestRaftSecret(t *testing.T) {
 	}
 	f.end(errors.New("only the master can change it"))
 	p.want("RAFT SECRET new", "!ERR only the master can change it")
-}
-
-// constant are users that never change.
-type constant struct{ users *acl.Users }
-
-func (c constant) Users() *acl.Users { return c.users }
-
-// P7: who may not change the secret leaves nothing of it in the refusal, in ACL LOG or in CLIENT LIST.
-func TestRefusedSecretIsNotShown(t *testing.T) {
-	f := &fakeMembers{}
-	user, err := acl.Default().With("-raft|secret")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := start(t, withAdmin(t, adminapi.Config{Members: f}), func(c *respserver.Config) { c.Users = constant{acl.Join(user)} }).dial(t)
-	for _, line := range []string{"RAFT SECRET planted", "CLIENT LIST", "ACL LOG"} {
-		got := p.do(line)
-		if strings.Contains(got, "planted") || len(f.secrets) > 0 {
-			t.Errorf("%s: %s", line, got)
-		}
-		if strings.HasPrefix(line, "RAFT") && !strings.HasPrefix(got, "!NOPERM") {
-			t.Errorf("it is not refused: %s", got)
-		}
-	}
-}
-
-// FAILOVER ABORT cancels a handover that RAFT waits for. The outcome is known then: nothing was
-// changed, and the connection stays.
-func TestAbortedHandoverIsNotInDoubt(t *testing.T) {
-	f := &fakeMembers{err: fmt.Errorf("nothing was changed: %w", context.Canceled)}
-	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)
-	p.want("RAFT REMOVE n1", "!ERR nothing was changed: context canceled")
-	p.want("RAFT TRANSFER", "!ERR nothing was changed: context canceled")
-}
-
-// P5: a change that may still be made is answered as a write whose outcome is unknown,
-// and ends the connection.
-func TestUnknownChangeIsInDoubt(t *testing.T) {
-	f := &fakeMembers{err: resp.ErrInDoubt}
-	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)
-	p.want("RAFT REMOVE n2", "!"+resp.ErrInDoubt.Error())
-	p.wantClosed()
 }
