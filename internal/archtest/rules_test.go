@@ -49,6 +49,8 @@ func checkImport(s source, imported string) string {
 	switch dir := path.Join(".", rest); {
 	case !ours, s.test && isTestSupport(dir):
 		return ""
+	case s.test && dir == "internal/node" && strings.HasSuffix(s.tree.Name.Name, "_test"):
+		return "" // an external test may run its package inside a complete node
 	case isTestSupport(dir):
 		return "which only tests may import"
 	case layerOf(dir) < layerOf(s.dir):

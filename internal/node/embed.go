@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/ops/adminhttp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
@@ -38,8 +39,8 @@ type Config struct {
 	OwnsProcess bool
 	// Supervisor is what watches the process, such as "systemd", for INFO; "" for nothing.
 	Supervisor string
-
-	clock clock.Clock // nil for that of the machine
+	// Clock replaces the system clock in tests.
+	Clock clock.Clock
 }
 
 // directives are the node's own copy of its settings.
@@ -179,6 +180,9 @@ func (i *Instance) Dial(ctx context.Context) (net.Conn, error) {
 // HTTPHandler serves the status page at /, /metrics, /healthz, /readyz and /leader in an HTTP server
 // of the program's own.
 func (i *Instance) HTTPHandler() http.Handler { return adminhttp.Handler(i.node.page()) }
+
+// Importer returns the node's importer, for the tests of that package.
+func (i *Instance) Importer() *importer.Importer { return i.node.imports }
 
 // DataAddr is where applications connect: the first address if there are several, nil if there
 // is none. With tls-port that may be the only port.

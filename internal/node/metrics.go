@@ -67,7 +67,7 @@ func (s *sample) skew() float64 {
 
 // behind is for how long the cluster may lack writes of the one that it follows, s.
 func (s *sample) behind() float64 {
-	switch at := s.node.beside(); {
+	switch at := s.node.imports.Role(); {
 	case at == nil || at.Part != status.Follower:
 		return 0
 	case at.Behind == nil:

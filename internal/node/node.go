@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/latency"
@@ -77,7 +78,7 @@ type core struct {
 	advertiser  *registry.Advertiser
 	members     *registry.Registry
 	users       users
-	imports     imports
+	imports     *importer.Importer
 	backups     *pitr.Scheduler
 	fatal       *crashloop.Handler
 	past        *pitr.Feed
@@ -137,7 +138,7 @@ func open(cfg *Config) (*Node, error) {
 		settings:  config.NewSettings(c),
 		givenID:   given,
 		replicaOf: c.ReplicaOf,
-		clock:     cmp.Or[clock.Clock](cfg.clock, clock.System{}),
+		clock:     cmp.Or[clock.Clock](cfg.Clock, clock.System{}),
 	}
 	n.delays = latency.NewEvents(func() int64 { return n.clock.WallMilli() / 1000 })
 	n.timings = newTimings(n.delays)
@@ -176,7 +177,7 @@ func (n *Node) build(cfg *Config) error {
 	if err := errors.Join(n.users.open(n, table), err, n.openScripts(table)); err != nil {
 		return err
 	}
-	n.imports.open(n, table)
+	n.imports = n.newImporter(table)
 	n.roles.init(n)
 	if err := n.openState(c, cfg.Raft, table); err != nil {
 		return err
@@ -296,8 +297,8 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("recorder", n.recorder.run)
 	inner.start("users", n.users.run)
 	inner.start("scripts", n.scripts.run)
-	inner.start("imports", n.imports.run)
-	inner.start("fences", n.imports.mend)
+	inner.start("imports", n.imports.Run)
+	inner.start("fences", n.imports.ReconcileFences)
 	inner.start("backups", n.backups.Run)
 	inner.start("advertiser", n.advertiser.Run)
 	inner.start("events", n.events.run)

@@ -158,9 +158,9 @@ func TestPastStates(t *testing.T) {
 // does not take them back unless somebody says so.
 func TestRestoresKnowTheLogoutsOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	source, m := neighbour(t), single(t)
-	source.app.MustDo(t, "MSET", "sess:1", "ann", "sess:2", "bob")
-	m.must("STANDBY", "START", source.addr)
+	source, m := single(t), single(t)
+	source.must("MSET", "sess:1", "ann", "sess:2", "bob")
+	m.must("STANDBY", "START", source.data())
 	has := func(keys int64) func() error {
 		return func() error {
 			r, err := m.do("DBSIZE")
@@ -169,7 +169,7 @@ func TestRestoresKnowTheLogoutsOfAnotherCluster(t *testing.T) {
 	}
 	testkit.Eventually(t, soon, "the keys are there", has(2))
 	at := m.moment()
-	source.app.MustDo(t, "DEL", "sess:2")
+	source.must("DEL", "sess:2")
 	testkit.Eventually(t, soon, "the key has gone", has(1))
 	m.halt()
 	restored := m.cfg

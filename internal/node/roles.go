@@ -206,7 +206,7 @@ func (r *roles) follow(v cluster.View) {
 	r.turned.Broadcast()
 	wake.Notify(n.events.hint)
 	n.users.look()
-	n.imports.look()
+	n.imports.Refresh()
 	n.backups.Refresh()
 }
 

@@ -203,7 +203,7 @@ func (r *reporter) seen(v *cluster.View) *status.Cluster {
 	if since := n.roles.shown.Load().MasterlessSince; v.Leader == "" && since != 0 {
 		c.Gone = (n.clock.Boot() - since).Milliseconds()
 	}
-	c.Standby = n.beside()
+	c.Standby = n.imports.Role()
 	members := v.Members
 	if len(members) == 0 {
 		members = []cluster.Member{{ID: v.Self, Voter: true}} // raft does not run yet

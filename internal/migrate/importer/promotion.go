@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"cmp"
@@ -48,8 +48,8 @@ var errBehind = errors.New("the other cluster answers, and not all of its keys a
 
 // Promote has this cluster take over from the one that it follows.
 func (s standby) Promote(ctx context.Context, say adminapi.PromoteOptions) error {
-	if !s.n.roles.Role().Master {
-		return membership{s.n}.elsewhere("promote the standby")
+	if !s.cfg.Cluster.IsMaster() {
+		return s.cfg.Cluster.NotMaster("promote the standby")
 	}
 	ctx = context.WithoutCancel(ctx) // it ends whatever the client does
 	wait, cancel := context.WithTimeout(ctx, promoteBound)
@@ -61,8 +61,8 @@ func (s standby) Promote(ctx context.Context, say adminapi.PromoteOptions) error
 	defer pass()
 	soon, cancel := context.WithTimeout(ctx, promoteBound) // the turn may have come late
 	defer cancel()
-	now := s.n.state.Import()
-	switch fence := s.n.state.Fence(); {
+	now := s.cfg.Store.Import()
+	switch fence := s.cfg.Store.Fence(); {
 	case fence.Stands():
 		err = s.reclaim(soon, fence, say)
 	case !now.IsStandby(), now.Phase == store.ImportAborted:
@@ -78,8 +78,8 @@ func (s standby) Promote(ctx context.Context, say adminapi.PromoteOptions) error
 		return err
 	}
 	s.disconnect()
-	s.n.log.Warn("this cluster has taken over from another one", "cluster", s.n.state.Import().Source)
-	s.look() // the other cluster is told until it has heard
+	s.cfg.Logger.Warn("this cluster has taken over from another one", "cluster", s.cfg.Store.Import().Source)
+	s.Refresh() // the other cluster is told until it has heard
 	return nil
 }
 
@@ -95,7 +95,7 @@ func (s standby) byPlan(ctx context.Context, say adminapi.PromoteOptions) error 
 	}
 	order, fences := s.fenceOrder(other), []fence{fenceOf(other)}
 	if other.where != "" { // an operator has set the fence, and it stays if the promotion fails
-		order, fences = append(order, "FORKED", "SINCE", other.there(s.n.fsm.Instant())), nil
+		order, fences = append(order, "FORKED", "SINCE", other.there(s.cfg.Log.Now())), nil
 	}
 	err = s.change(ctx, func(now *store.Import) error {
 		now.Standby.Unaware = other.tells
@@ -110,7 +110,7 @@ func (s standby) byPlan(ctx context.Context, say adminapi.PromoteOptions) error 
 	}
 	other.fence++ // if somebody else has changed it since, it gets no mark
 	if _, err = other.Do(ctx, append(s.fenceOrder(other), "MARK", mark)...); err == nil && len(other.tells) == 0 {
-		err = s.finish(ctx, s.n.state.Import())
+		err = s.finish(ctx, s.cfg.Store.Import())
 	}
 	if err != nil {
 		s.report(err) // run goes on, and all keys may be copied on the way back
@@ -120,7 +120,7 @@ func (s standby) byPlan(ctx context.Context, say adminapi.PromoteOptions) error 
 
 // fenceOrder are the words that fence another cluster, because the sessions are here.
 func (s standby) fenceOrder(other *otherCluster) []string {
-	return []string{"STANDBY", "FENCE", s.here(), "CLUSTER", s.n.clusterID(), "AFTER", other.after()}
+	return []string{"STANDBY", "FENCE", s.here(), "CLUSTER", s.cfg.Cluster.ID(), "AFTER", other.after()}
 }
 
 // awaitSource waits until the cluster follows the present master of the other one, and connects to that. If no
@@ -129,7 +129,7 @@ func (s standby) awaitSource(ctx context.Context) (*otherCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, silentFor)
 	defer cancel()
 	for {
-		now := s.n.state.Import()
+		now := s.cfg.Store.Import()
 		other, err := s.find(context.WithoutCancel(ctx), now.Sentinel, now.Cluster)
 		if err != nil {
 			err = fmt.Errorf("%w: %w", errSilent, err)
@@ -180,9 +180,9 @@ func (s standby) takeOver(ctx context.Context, c *psyncclient.Client, order []st
 		return "", err
 	}
 	var last uint64
-	s.n.state.View(0, 0, func(r *store.Reader) { last = r.System().Ops })
-	at := s.n.fsm.Instant()
-	return adminapi.StreamMark(s.n.replication.History(), last), s.change(ctx, func(now *store.Import) error {
+	s.cfg.Store.View(0, 0, func(r *store.Reader) { last = r.System().Ops })
+	at := s.cfg.Log.Now()
+	return adminapi.StreamMark(s.cfg.Log.History(), last), s.change(ctx, func(now *store.Import) error {
 		if now.Phase != store.ImportFenced {
 			return errImportEnded
 		}
@@ -203,7 +203,7 @@ func take(now *store.Import) {
 // here are the data ports of this cluster, as STANDBY FENCE takes them.
 func (s standby) here() string {
 	var list []string
-	if sys := s.n.members.System(); sys != nil {
+	if sys := s.cfg.System(); sys != nil {
 		for _, id := range slices.Sorted(maps.Keys(sys.Members)) {
 			member := sys.Members[id]
 			list = append(list, addrOf(&member))
@@ -221,7 +221,7 @@ func (s standby) consent(failed error, complete, since int64) error {
 	case since == 0:
 		return resp.Error(fmt.Sprintf("NOSOURCE %v. Everything that it had acknowledged at %s is here. "+
 			"What it has accepted in the %d s since then may be missing. To promote this cluster nevertheless, send STANDBY PROMOTE SINCE %s",
-			failed, clock.FormatMilli(complete), s.n.behind(complete), clock.FormatMilli(complete)))
+			failed, clock.FormatMilli(complete), s.secondsBehind(complete), clock.FormatMilli(complete)))
 	case complete < since:
 		return fmt.Errorf("more may be missing: everything since %s", clock.FormatMilli(complete))
 	}
@@ -285,7 +285,7 @@ func (s standby) reclaim(ctx context.Context, f *store.Fence, say adminapi.Promo
 			Standby: store.StandbyState{Forked: true, Moves: f.Moves + 1, Unaware: latestUnaware(earlier)},
 		}, nil
 	})
-	if err == nil && s.n.state.Fence().Stands() {
+	if err == nil && s.cfg.Store.Fence().Stands() {
 		return resp.ErrFenceMoved
 	}
 	return err
@@ -295,7 +295,7 @@ func (s standby) reclaim(ctx context.Context, f *store.Fence, say adminapi.Promo
 // changed its fence since, that stays.
 func (s standby) reopen(ctx context.Context, f fence) error {
 	nodes := strings.Split(f.Addr, ",")
-	if now := s.n.state.Import(); now != nil && now.Cluster == f.Cluster {
+	if now := s.cfg.Store.Import(); now != nil && now.Cluster == f.Cluster {
 		nodes = append(nodes, now.Sentinel...)
 	}
 	other, err := s.find(ctx, nodes, f.Cluster)
@@ -313,7 +313,7 @@ func (s standby) reopen(ctx context.Context, f fence) error {
 // tell has the other cluster refuse writes for good, and those of which only that one knew. Once all have heard, the
 // promotion is done.
 func (s standby) tell(ctx context.Context, now *store.Import) error {
-	fence := s.n.state.Fence()
+	fence := s.cfg.Store.Fence()
 	if !fence.Stands() || fence.Cluster != "" { // otherwise an operator knows where the sessions are
 		err := s.tellEarlier(ctx, now, fence)
 		if len(now.Sentinel) > 0 { // otherwise it has heard
@@ -379,16 +379,16 @@ func (s standby) close(ctx context.Context, other *otherCluster, now *store.Impo
 		return err
 	}
 	switch {
-	case s.n.state.Fence().Stands():
+	case s.cfg.Store.Fence().Stands():
 		return nil
-	case isUnaware(other.tells, s.n.clusterID()) && other.moves > now.Standby.Moves: // it has taken over since, and perhaps cannot say so
+	case isUnaware(other.tells, s.cfg.Cluster.ID()) && other.moves > now.Standby.Moves: // it has taken over since, and perhaps cannot say so
 		return s.Fence(ctx, adminapi.FenceRequest{Addrs: other.nodes, Cluster: other.id, Forked: true, Since: now.Complete})
 	case !now.Standby.Forked && other.where != "" && !other.forked:
 		return nil // it has refused writes since the promotion
 	}
 	_, err := other.Do(ctx, append(s.fenceOrder(other), "FORKED", "SINCE", other.there(now.Complete))...)
 	if err == nil {
-		s.n.log.Info("the other cluster refuses writes, because this one has taken over", "cluster", now.Source)
+		s.cfg.Logger.Info("the other cluster refuses writes, because this one has taken over", "cluster", now.Source)
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"cmp"
@@ -37,7 +37,7 @@ const (
 // applications use for both, or else that of the Redis.
 func (o otherServers) sentinelAt(addr string) *psyncclient.Server {
 	s := o.server(addr)
-	if own := o.n.settings.Config().SentinelRequirePass; own != "" {
+	if own := o.cfg.Settings.Config().SentinelRequirePass; own != "" {
 		s.User, s.Password = "", own
 	}
 	return s
@@ -158,23 +158,22 @@ func behindError(addr, at string, err error) error {
 }
 
 // due reports whether the master has to look at the old Sentinels again.
-func (m *imports) due(now *store.Import) bool {
+func (m *Importer) due(now *store.Import) bool {
 	return now != nil && now.Phase == store.ImportDone && now.Name != "" &&
-		m.n.clock.Boot()-time.Duration(m.informed.Load()) >= sentinelsEvery
+		m.cfg.Clock.Boot()-time.Duration(m.informed.Load()) >= sentinelsEvery
 }
 
 // inform has the old Sentinels lead applications to this node, the master of the cluster. Those that do
 // not answer are left out.
-func (m *imports) inform(ctx context.Context, now *store.Import) error {
-	m.informed.Store(int64(m.n.clock.Boot()))
-	v := m.n.raft.View()
-	self, ok := m.n.members.Lookup(&v, v.Self)
+func (m *Importer) inform(ctx context.Context, now *store.Import) error {
+	m.informed.Store(int64(m.cfg.Clock.Boot()))
+	self, ok := m.cfg.Cluster.Self()
 	if !ok {
 		return errors.New("this node does not know yet where clients reach it")
 	}
 	var errs []error
 	for _, addr := range now.Sentinel {
-		errs = append(errs, m.informOne(ctx, addr, now, &self.Member))
+		errs = append(errs, m.informOne(ctx, addr, now, &self))
 	}
 	return errors.Join(errs...)
 }
@@ -237,7 +236,7 @@ func (o otherServers) leadHere(ctx context.Context, c *psyncclient.Client, addr,
 	if named, err := masterAt(ctx, c, name); err != nil || named != addrOf(self) {
 		return cmp.Or(err, fmt.Errorf("the Sentinel at %s still names %s", addr, named))
 	}
-	o.n.log.Info("a Sentinel of the old installation leads applications here", "sentinel", addr)
+	o.cfg.Logger.Info("a Sentinel of the old installation leads applications here", "sentinel", addr)
 	return nil
 }
 
@@ -247,7 +246,7 @@ func (o otherServers) concerns(now *store.Import, named string) bool {
 	if named == now.Source || isFenced(now, named) {
 		return true
 	}
-	sys := o.n.members.System()
+	sys := o.cfg.System()
 	if sys == nil {
 		return false
 	}

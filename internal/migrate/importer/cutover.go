@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"cmp"
@@ -46,9 +46,9 @@ type oldServer struct {
 
 // Cutover has the cluster take over from the Redis. If that does not succeed, the Redis takes writes again:
 // after cutBound at the latest, if it sends its changes.
-func (m *imports) Cutover(ctx context.Context, say adminapi.CutoverOptions) error {
-	if !m.n.roles.Role().Master {
-		return membership{m.n}.elsewhere("cut over")
+func (m *Importer) Cutover(ctx context.Context, say adminapi.CutoverOptions) error {
+	if !m.cfg.Cluster.IsMaster() {
+		return m.cfg.Cluster.NotMaster("cut over")
 	}
 	ctx = context.WithoutCancel(ctx) // it ends whatever the client does
 	soon, cancel := context.WithTimeout(ctx, adminBound+cutBound)
@@ -58,7 +58,7 @@ func (m *imports) Cutover(ctx context.Context, say adminapi.CutoverOptions) erro
 		return err
 	}
 	defer pass()
-	now := m.n.state.Import()
+	now := m.cfg.Store.Import()
 	switch {
 	case now.IsStandby():
 		return errIsStandby
@@ -85,11 +85,11 @@ func (m *imports) Cutover(ctx context.Context, say adminapi.CutoverOptions) erro
 }
 
 // endCutover tells everybody that the cluster has taken over, or takes a cut-over back that has failed.
-func (m *imports) endCutover(ctx context.Context, failed error) error {
+func (m *Importer) endCutover(ctx context.Context, failed error) error {
 	if failed != nil {
 		return m.takeBack(ctx, failed)
 	}
-	now := m.n.state.Import()
+	now := m.cfg.Store.Import()
 	m.disconnect()
 	m.logImport("the cluster has taken over from a Redis", now)
 	if err := m.release(ctx, now); err != nil {
@@ -99,7 +99,7 @@ func (m *imports) endCutover(ctx context.Context, failed error) error {
 }
 
 // cutover are the steps of one.
-type cutover struct{ *imports }
+type cutover struct{ *Importer }
 
 // noteFences has the log say that a cut-over begins, and which servers will refuse writes.
 func (m cutover) noteFences(ctx context.Context, old []oldServer) error {
@@ -228,7 +228,7 @@ func (m cutover) take(ctx context.Context, old []oldServer) error {
 	if _, err := m.awaitAll(ctx, c.Client); err != nil {
 		return err
 	}
-	now := m.n.state.Import()
+	now := m.cfg.Store.Import()
 	if source, err := m.locate(ctx, now); err != nil || source != now.Source {
 		return cmp.Or(err, errors.New("another Redis has become the master"))
 	}
@@ -242,11 +242,11 @@ func (m cutover) take(ctx context.Context, old []oldServer) error {
 }
 
 // awaitAll waits until everything is applied that the Redis has sent until now, and returns the place behind that.
-func (m *imports) awaitAll(ctx context.Context, c *psyncclient.Client) (end psyncclient.Place, err error) {
+func (m *Importer) awaitAll(ctx context.Context, c *psyncclient.Client) (end psyncclient.Place, err error) {
 	if end, err = c.End(ctx); err != nil {
 		return end, err
 	}
-	if now := m.n.state.Import(); now == nil || now.History != end.History {
+	if now := m.cfg.Store.Import(); now == nil || now.History != end.History {
 		return end, errors.New("the Redis at this address is another one than before, or has been restarted")
 	}
 	if err := m.awaitOffset(ctx, end.Offset); err != nil {
@@ -257,7 +257,7 @@ func (m *imports) awaitAll(ctx context.Context, c *psyncclient.Client) (end psyn
 
 // takeBack ends a cut-over that has failed with an error. It returns nil if the cluster has taken over
 // after all.
-func (m *imports) takeBack(ctx context.Context, failed error) error {
+func (m *Importer) takeBack(ctx context.Context, failed error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), adminBound)
 	defer cancel()
 	switch err := m.unfence(ctx); {
@@ -267,17 +267,17 @@ func (m *imports) takeBack(ctx context.Context, failed error) error {
 		m.disconnect() // run goes on with the clients of the old servers
 		return nil
 	default:
-		wake.Notify(m.fenced) // mend goes on with it, here or on the next master
+		wake.Notify(m.fenced) // ReconcileFences goes on with it, here or on the next master
 		return fmt.Errorf("the cut-over has failed (%w), and the source may refuse writes until it can be reached again: %w", failed, err)
 	}
 }
 
 // release closes the clients of the old servers, which the cluster has taken over from. These are fenced
 // once more: they may have been started again since.
-func (m *imports) release(ctx context.Context, now *store.Import) error {
+func (m *Importer) release(ctx context.Context, now *store.Import) error {
 	m.releasing.Lock() // the connections of this node are clients there, too
 	defer m.releasing.Unlock()
-	if present := m.n.state.Import(); present != nil && present.Phase == store.ImportDone {
+	if present := m.cfg.Store.Import(); present != nil && present.Phase == store.ImportDone {
 		return nil
 	}
 	if now.IsStandby() {
@@ -297,7 +297,7 @@ func (m *imports) release(ctx context.Context, now *store.Import) error {
 		case f.Addr == now.Source || now.Way == store.ImportCluster:
 			return fmt.Errorf("the old Redis at %s: %w", f.Addr, err)
 		default:
-			m.n.log.Warn("an old replica may still serve reads: stop it", "addr", f.Addr, "err", err)
+			m.cfg.Logger.Warn("an old replica may still serve reads: stop it", "addr", f.Addr, "err", err)
 		}
 	}
 	return m.finish(ctx, now)
@@ -323,7 +323,7 @@ func (o otherServers) retire(ctx context.Context, addr string) error {
 		return err
 	}
 	if kept != nil {
-		o.n.log.Warn("a Redis that was taken over will accept writes again if it is restarted: it cannot write its configuration file", "addr", addr, "err", kept)
+		o.cfg.Logger.Warn("a Redis that was taken over will accept writes again if it is restarted: it cannot write its configuration file", "addr", addr, "err", kept)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"context"
@@ -19,14 +19,10 @@ import (
 
 // otherServers reaches servers that are no nodes of this cluster, and finds out about them. It knows
 // nothing of an import but what it is given.
-type otherServers struct{ n *Node }
+type otherServers struct{ cfg *Config }
 
-// server is the Redis at an address. The nodes log in there as replicas of Redis would: each has the
-// password in its configuration, so that the log need not contain it.
-func (o otherServers) server(addr string) *psyncclient.Server {
-	c := o.n.settings.Config()
-	return &psyncclient.Server{Addr: addr, User: c.MasterUser, Password: nodePassword(c), Dial: o.n.certs.dialer(c)}
-}
+// server is the Redis at an address.
+func (o otherServers) server(addr string) *psyncclient.Server { return o.cfg.Server(addr) }
 
 // otherCluster is another cluster, as its master sees it, and a connection to that master.
 type otherCluster struct {
@@ -138,7 +134,7 @@ func (o otherServers) meet(ctx context.Context, addr, id string) (*otherCluster,
 		return nil, err
 	}
 	other := &otherCluster{Client: c, addr: addr}
-	if err = other.ask(ctx, o.n.fsm.Instant); err == nil && id != "" && other.id != id {
+	if err = other.ask(ctx, o.cfg.Log.Now); err == nil && id != "" && other.id != id {
 		err = errReplaced
 	}
 	if err != nil {
@@ -189,7 +185,7 @@ func (o otherServers) roleOf(ctx context.Context, addr string) (master string, r
 	server := o.server(addr)
 	c, err := server.Connect(ctx)
 	if psyncclient.IsReply(err) { // a Sentinel port knows other users, if any
-		server.User, server.Password = "", o.n.settings.Config().SentinelRequirePass
+		server.User, server.Password = "", o.cfg.Settings.Config().SentinelRequirePass
 		c, err = server.Connect(ctx)
 	}
 	if err != nil {
@@ -244,7 +240,7 @@ func (s standby) current(ctx context.Context, other *otherCluster) error {
 // isHere reports whether the sessions of a fenced cluster are in this one.
 func (s standby) isHere(ctx context.Context, other *otherCluster) bool {
 	if other.at != "" || other.where == "" {
-		return other.at == s.n.clusterID() && other.where != ""
+		return other.at == s.cfg.Cluster.ID() && other.where != ""
 	}
 	// An operator has set the fence, perhaps with addresses that the nodes do not know.
 	named, here := strings.Fields(other.where), strings.Split(s.here(), ",")
@@ -253,7 +249,7 @@ func (s standby) isHere(ctx context.Context, other *otherCluster) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, findBound)
 	defer cancel()
-	c, err := s.find(ctx, strings.Fields(other.where), s.n.clusterID())
+	c, err := s.find(ctx, strings.Fields(other.where), s.cfg.Cluster.ID())
 	if err != nil {
 		return false
 	}

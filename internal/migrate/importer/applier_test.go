@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"bytes"
@@ -62,7 +62,7 @@ func TestHeavyCommandsOfARedisAreRepeated(t *testing.T) {
 		i.wait("following")
 	}
 	follows("4")
-	if copied := i.node.state.Import().Keys; copied != 3 {
+	if copied := i.importer.cfg.Store.Import().Keys; copied != 3 {
 		t.Errorf("all keys were copied again: %d", copied)
 	}
 	i.same(app, "DBSIZE", "SCARD one", "SCARD two", "SISMEMBER three member7", "EXISTS l")
@@ -86,7 +86,7 @@ func TestALateStepIsAppliedOnce(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t)
 	i, app := newImporting(t), testkit.MustDial(t, old.Addr())
-	m := &i.node.imports
+	m := i.importer
 	var late atomic.Bool
 	applied := make(chan error, 1)
 	relay := relaying(t, old.Addr(), func(request []byte) {
@@ -103,7 +103,7 @@ func TestALateStepIsAppliedOnce(t *testing.T) {
 		end, err := c.End(t.Context())
 		if err == nil {
 			step := psyncclient.Step{Offset: end.Offset, Effects: []command.Effect{{Args: [][]byte{[]byte("INCR"), []byte("n")}}}}
-			_, err = m.carryOut(t.Context(), []importStep{{Step: step, after: m.n.state.Import().Offset}})
+			_, err = m.carryOut(t.Context(), []importStep{{Step: step, after: m.cfg.Store.Import().Offset}})
 		}
 		applied <- err
 	})
@@ -170,8 +170,8 @@ func relaying(t *testing.T, to string, seen func(request []byte)) string {
 	return l.Addr().String()
 }
 
-// importer is a cluster with an import from a Redis that does not answer.
-func importer(t *testing.T, phase store.ImportPhase) *dataCentre {
+// stalledImport is a cluster with an import from a Redis that does not answer.
+func stalledImport(t *testing.T, phase store.ImportPhase) *dataCentre {
 	t.Helper()
 	d := neighbour(t)
 	err := d.replace(t.Context(), func(*store.Import) (*store.Import, error) {
@@ -187,7 +187,7 @@ func importer(t *testing.T, phase store.ImportPhase) *dataCentre {
 // gets lost.
 func TestStepsBesideOtherChangesAreCarriedOut(t *testing.T) {
 	t.Parallel()
-	d := importer(t, store.ImportFollowing)
+	d := stalledImport(t, store.ImportFollowing)
 	step := func(words ...string) importStep {
 		args := make([][]byte, len(words))
 		for i, w := range words {
@@ -212,7 +212,7 @@ func TestStepsBesideOtherChangesAreCarriedOut(t *testing.T) {
 	for range rounds {
 		steps = append(steps, step("INCR", "n"), step(heavy...), step("INCR", "n"))
 	}
-	err := repeater{d.imports}.repeat(t.Context(), steps)
+	err := repeater{d.Importer}.repeat(t.Context(), steps)
 	cancel()
 	others.Wait()
 	if got := string(d.app.MustDo(t, "GET", "n").Text); err != nil || got != fmt.Sprint(2*rounds) {
@@ -226,11 +226,11 @@ func TestStepsBesideOtherChangesAreCarriedOut(t *testing.T) {
 	// P7: neither short commands that make long values nor many of those take much memory.
 	long := []command.Effect{step("SETRANGE", "a", "600000", "x").Effects[0], step("SETRANGE", "b", "600000", "x").Effects[0]}
 	for most, fits := range map[int64]bool{1 << 20: false, 2 << 20: true} {
-		if a, err := (repeater{d.imports}).aside(long, most); err != nil || (a != nil) != fits {
+		if a, err := (repeater{d.Importer}).aside(long, most); err != nil || (a != nil) != fits {
 			t.Errorf("with %d bytes: %v, %v", most, a != nil, err)
 		}
 	}
-	c := copier{ctx: t.Context(), m: d.imports}
+	c := copier{ctx: t.Context(), m: d.Importer}
 	for range 5 {
 		if err := c.put(0, [][]byte{[]byte("SET"), []byte("long"), make([]byte, copySteps*stepBytes/2)}); err != nil {
 			t.Fatal(err)
@@ -245,14 +245,14 @@ func TestStepsBesideOtherChangesAreCarriedOut(t *testing.T) {
 // dies or the cluster takes over meanwhile.
 func TestLargeCommandsAreThereAsAWhole(t *testing.T) {
 	t.Parallel()
-	d := importer(t, store.ImportFollowing)
+	d := stalledImport(t, store.ImportFollowing)
 	effect := func(line string) command.Effect { return command.Effect{DB: 1, Args: bytes.Fields([]byte(line))} }
 	first := importStep{Step: psyncclient.Step{DB: 1, Effects: []command.Effect{effect("MSET a 1 b 1 gone 1")}}}
 	if _, err := d.carryOut(t.Context(), []importStep{first}); err != nil {
 		t.Fatal(err)
 	}
 	d.app.MustDo(t, "SELECT", "1")
-	r := repeater{d.imports}
+	r := repeater{d.Importer}
 	carryOut := func(after int64) error {
 		t.Helper()
 		s := importStep{after: after, Step: psyncclient.Step{Offset: 9, DB: 1, Effects: []command.Effect{effect("MSET a 2 b 2"), effect("DEL gone")}}}
@@ -273,7 +273,7 @@ func TestLargeCommandsAreThereAsAWhole(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	has(`*[$"1" $"1" $"1"]`)
-	if now := d.n.state.Import(); now.DB != 1 || now.Phase != store.ImportFollowing {
+	if now := d.cfg.Store.Import(); now.DB != 1 || now.Phase != store.ImportFollowing {
 		t.Errorf("the next master cannot go on: %+v", now)
 	}
 	if err := carryOut(0); err != nil {
@@ -295,7 +295,7 @@ func TestLargeCommandsAreThereAsAWhole(t *testing.T) {
 // in the middle of a copy never has a part of them.
 func TestLibrariesComeTogether(t *testing.T) {
 	t.Parallel()
-	d := importer(t, store.ImportCopying)
+	d := stalledImport(t, store.ImportCopying)
 	var set librarySet
 	load := func(n, size, most int) {
 		t.Helper()
@@ -306,11 +306,11 @@ func TestLibrariesComeTogether(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		before := d.n.state.Import().Change
+		before := d.cfg.Store.Import().Change
 		if err := d.load(t.Context(), &set, 0); err != nil {
 			t.Fatal(err)
 		}
-		if steps := d.n.state.Import().Change - before; steps > uint64(most) {
+		if steps := d.cfg.Store.Import().Change - before; steps > uint64(most) {
 			t.Errorf("%d libraries of %d bytes took %d steps", n, size, steps)
 		}
 		if got := len(d.app.MustDo(t, "FUNCTION", "LIST").Elems); got != n {

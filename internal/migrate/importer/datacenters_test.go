@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"context"
@@ -22,9 +22,9 @@ func TestPromotionsDoNotWaitForAClusterThatIsGone(t *testing.T) {
 	gone, first, second := neighbour(t), neighbour(t), neighbour(t)
 	second.follow(t, gone)
 	second.leave(t)
-	left := fence{Addr: testkit.Loopback(testkit.Ports(t)), Cluster: gone.n.clusterID()}
+	left := fence{Addr: testkit.Loopback(testkit.Ports(t)), Cluster: gone.cfg.Cluster.ID()}
 	second.alter(t, func(now *store.Import) { now.Fence = []fence{left} })
-	gone.app.MustDo(t, "STANDBY", "FENCE", second.addr, "CLUSTER", second.n.clusterID(), "AFTER", "0")
+	gone.app.MustDo(t, "STANDBY", "FENCE", second.addr, "CLUSTER", second.cfg.Cluster.ID(), "AFTER", "0")
 	if _, err := second.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func TestClocksOfDataCentresMayDiffer(t *testing.T) {
 	}
 	first.app.MustDo(t, "SET", "k", "w", "KEEPTTL")
 	second.leave(t)
-	cut := first.n.fsm.Instant()
+	cut := first.cfg.Log.Now()
 	say := second.agrees()
 	say.Early = true
 	if err := second.alone(t.Context(), errSilent, say); err != nil {
@@ -69,7 +69,7 @@ func TestClocksOfDataCentresMayDiffer(t *testing.T) {
 	}
 	second.alter(t, func(now *store.Import) { now.Sentinel = []string{first.addr} })
 	second.told(t)
-	if f := first.n.state.Fence(); !f.Forked || f.At == 0 || f.At > cut {
+	if f := first.cfg.Store.Fence(); !f.Forked || f.At == 0 || f.At > cut {
 		t.Errorf("the connection ended at %d, and the fence of the source is %+v", cut, f)
 	}
 }
@@ -132,7 +132,7 @@ func TestClustersHearOfPromotionsHoursLater(t *testing.T) {
 	third.follow(t, second)
 	third.seize(t)
 	third.date(t.Context(), second.addr) // it still follows, and must not change what the promotion has noted
-	if moves := third.n.state.Import().Standby.Moves; moves != 2 {
+	if moves := third.cfg.Store.Import().Standby.Moves; moves != 2 {
 		t.Errorf("the sessions have moved %d times, want 2", moves)
 	}
 	third.alter(t, func(now *store.Import) { now.Standby.Unaware = nil }) // it tells the second one, and that tells the first
@@ -154,7 +154,7 @@ func TestStandbysTellTheSourceOfALostSource(t *testing.T) {
 	second.follow(t, first)
 	second.leave(t)
 	second.seize(t)
-	unreached := second.n.state.Import().Sentinel
+	unreached := second.cfg.Store.Import().Sentinel
 	third.follow(t, second)
 	third.leave(t)
 	third.seize(t)
@@ -162,11 +162,11 @@ func TestStandbysTellTheSourceOfALostSource(t *testing.T) {
 		now.Standby.Unaware = parseUnaware(strings.ReplaceAll(formatUnaware(now.Standby.Unaware), strings.Join(unreached, ","), first.addr), 0)
 	}) // it returns
 	testkit.Eventually(t, soon, "the first cluster has heard", func() error {
-		now := third.n.state.Import()
+		now := third.cfg.Store.Import()
 		return testkit.Check(len(now.Standby.Unaware) == 0, "%+v", now)
 	})
 	first.refuses(t, third.addr)
-	if now := third.n.state.Import(); now.Phase != store.ImportTaken {
+	if now := third.cfg.Store.Import(); now.Phase != store.ImportTaken {
 		t.Errorf("it does not tell the second cluster any more: %+v", now)
 	}
 }
@@ -179,7 +179,7 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 	second.follow(t, first)
 	second.leave(t)
 	second.seize(t)
-	unreached := second.n.state.Import().Sentinel
+	unreached := second.cfg.Store.Import().Sentinel
 	third.follow(t, second)
 	for _, move := range [][2]*dataCentre{{second, third}, {third, second}} {
 		move[1].promote(t)
@@ -194,10 +194,10 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 	first.refuses(t, second.addr)
 
 	// Then the second one is lost, and the first takes over again. The third may hear of it late, and tells what was before.
-	before := unaware{ID: first.n.clusterID(), Nodes: []string{first.addr}, Since: second.n.state.Import().Complete}
-	fence := &store.Fence{Where: second.addr, Cluster: second.n.clusterID(), Moves: second.n.state.Import().Standby.Moves}
+	before := unaware{ID: first.cfg.Cluster.ID(), Nodes: []string{first.addr}, Since: second.cfg.Store.Import().Complete}
+	fence := &store.Fence{Where: second.addr, Cluster: second.cfg.Cluster.ID(), Moves: second.cfg.Store.Import().Standby.Moves}
 	first.lose(t)
-	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.n.state.Fence().At}); err != nil {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.cfg.Store.Fence().At}); err != nil {
 		t.Fatal(err)
 	}
 	if err := third.passOn(t.Context(), before, fence); err != nil {
@@ -217,7 +217,7 @@ func TestAddressesOfADataCentreAreAskedAtOnce(t *testing.T) {
 		asked.Add(nodes)
 		addrs := make([]string, nodes)
 		for i := range addrs {
-			l := listenTCP(t, "127.0.0.1:0")
+			l := listenTCP(t)
 			t.Cleanup(func() { _ = l.Close() })
 			addrs[i] = l.Addr().String()
 			go func() {

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"context"
@@ -13,11 +13,11 @@ import (
 )
 
 // missing says what a cluster lacks that takes over without asking the Redis.
-func (m *imports) missing(now *store.Import) string {
+func (m *Importer) missing(now *store.Import) string {
 	if now.Complete == 0 {
 		return fmt.Sprintf("the cluster has %d keys of it, and not all", now.Keys)
 	}
-	age := (m.n.fsm.Instant()-max(now.Complete, m.complete.Load()))/1000 + 1
+	age := (m.cfg.Log.Now()-max(now.Complete, m.complete.Load()))/1000 + 1
 	mixed := ""
 	if now.Phase == store.ImportCopying {
 		mixed = ", and some keys are newer than others, because all were being copied again"
@@ -27,7 +27,7 @@ func (m *imports) missing(now *store.Import) string {
 
 // seize has the cluster take the writes though the Redis cannot be reached. If it runs nevertheless, it is
 // fenced and its clients are closed as soon as it can be reached.
-func (m *imports) seize(ctx context.Context, now *store.Import) error {
+func (m *Importer) seize(ctx context.Context, now *store.Import) error {
 	switch {
 	case now == nil, now.Phase == store.ImportAborted:
 		return errNoImport
@@ -61,21 +61,21 @@ func (m *imports) seize(ctx context.Context, now *store.Import) error {
 	if err != nil {
 		return err
 	}
-	m.n.log.Warn("the cluster has taken over from a Redis that cannot be reached", "redis", now.Source, "lost", lost)
+	m.cfg.Logger.Warn("the cluster has taken over from a Redis that cannot be reached", "redis", now.Source, "lost", lost)
 	m.disconnect()
-	m.look()
+	m.Refresh()
 	return nil
 }
 
 // leftovers ends the present connection, and removes what was gathered there and will never be complete.
-func (m *imports) leftovers() []command.Effect {
+func (m *Importer) leftovers() []command.Effect {
 	m.disconnect()
 	m.writing.Lock() // what is on its way
 	defer m.writing.Unlock()
-	list := make([]command.Effect, m.n.settings.Config().Databases)
+	list := make([]command.Effect, m.cfg.Settings.Config().Databases)
 	for db := range list {
 		names := [][]byte{[]byte("DEL"), gathered}
-		m.n.state.View(0, db, func(r *store.Reader) {
+		m.cfg.Store.View(0, db, func(r *store.Reader) {
 			for n := 0; r.Peek(gatheredAs(n)) != nil; n++ {
 				names = append(names, gatheredAs(n))
 			}
@@ -100,7 +100,7 @@ func (o otherServers) answers(ctx context.Context, addr string) bool {
 
 // cutScanned has the cluster take over from a Redis whose keys are read again and again. Nobody may write
 // there during the last pass. If the Redis cannot refuse writes, the operator says that nobody does.
-func (m *imports) cutScanned(ctx context.Context, now *store.Import, stopped bool) error {
+func (m *Importer) cutScanned(ctx context.Context, now *store.Import, stopped bool) error {
 	c := cutover{m}
 	if err := c.mayCut(now); err != nil {
 		return err
@@ -144,7 +144,7 @@ func (m *imports) cutScanned(ctx context.Context, now *store.Import, stopped boo
 const standstill = 15 * time.Second
 
 // await waits for the last pass.
-func (m *imports) await(last lastPass) error {
+func (m *Importer) await(last lastPass) error {
 	for seen := m.looked.Load(); ; {
 		select {
 		case err := <-last:
@@ -161,6 +161,6 @@ func (m *imports) await(last lastPass) error {
 }
 
 // passTakes is how long the last pass has taken, in whole seconds.
-func (m *imports) passTakes() time.Duration {
+func (m *Importer) passTakes() time.Duration {
 	return time.Duration(m.lastTook.Load()).Truncate(time.Second) + time.Second
 }

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"context"
@@ -17,7 +17,7 @@ func emptying() []command.Effect {
 
 // copy takes over all keys, as they were at some moment after began (ms of cluster time). Those of an earlier
 // copy stay until the new one is complete: a standby may be needed at any moment.
-func (m *imports) copy(ctx context.Context, link *psyncclient.Link, began int64) error {
+func (m *Importer) copy(ctx context.Context, link *psyncclient.Link, began int64) error {
 	complete := m.complete.Swap(0)
 	err := m.change(ctx, func(now *store.Import) error {
 		switch {
@@ -40,10 +40,10 @@ func (m *imports) copy(ctx context.Context, link *psyncclient.Link, began int64)
 		return err
 	}
 	var before uint64 // the youngest version of an earlier copy
-	m.n.state.View(0, 0, func(r *store.Reader) { before = r.System().Ops })
+	m.cfg.Store.View(0, 0, func(r *store.Reader) { before = r.System().Ops })
 	c := copier{ctx: ctx, m: m, offset: link.Place().Offset}
 	libraries := librarySet{}
-	most := m.n.settings.Config().MaxEntryBytes
+	most := m.cfg.Settings.Config().MaxEntryBytes
 	if err := link.Copy(most, func(r *rdb.Record) error {
 		if r.Library != nil {
 			return libraries.add(r.Library)
@@ -68,7 +68,7 @@ func (m *imports) copy(ctx context.Context, link *psyncclient.Link, began int64)
 // copier gathers the keys of a copy into steps.
 type copier struct {
 	ctx    context.Context
-	m      *imports
+	m      *Importer
 	offset int64 // of the copy
 	db     int   // that is selected there
 	keys   int64 // so far; the caller counts them

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"context"
@@ -22,19 +22,19 @@ import (
 func TestOtherClustersAreOpenedAfterAPromotionThatHasFailed(t *testing.T) {
 	t.Parallel()
 	login := []string{"masterauth", "secret", "requirepass", "secret"}
-	one := func() *Instance {
-		return opened(t, Config{Directives: local(t, login...), Data: AnyPort(), Sentinel: AnyPort(), Metrics: Nowhere()})
+	one := func() *testNode {
+		return startNode(t, NodeOptions{Directives: login, Sentinel: true})
 	}
 	source, other := one(), one()
 	app := testkit.MustDial(t, source.DataAddr().String())
 	app.MustDo(t, "AUTH", "secret")
 	app.MustDo(t, "SET", "k", "v")
-	s := standby{&other.node.imports}
+	s := standby{other.importer}
 	if err := s.Follow(t.Context(), []string{source.SentinelAddr().String()}, false); err != nil {
 		t.Fatal(err)
 	}
 	follows := func() error {
-		now := other.node.state.Import()
+		now := other.importer.cfg.Store.Import()
 		return testkit.Check(now.Phase == store.ImportFollowing && len(now.Fence) == 0, "%+v", now)
 	}
 	testkit.Eventually(t, soon, "the standby follows", follows)
@@ -92,7 +92,7 @@ func TestNobodyHearsOfAPromotionThatIsOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, soon, "it tells nobody any more", func() error {
-		now := second.n.state.Import()
+		now := second.cfg.Store.Import()
 		return testkit.Check(now.Phase == store.ImportDone, "%+v", now)
 	})
 	first.app.MustDo(t, "SET", "k", "w")
@@ -116,9 +116,9 @@ func neighbour(t *testing.T) *dataCentre {
 // neighbourBy is a neighbour with a clock of its own.
 func neighbourBy(t *testing.T, c clock.Clock) *dataCentre {
 	t.Helper()
-	i := opened(t, Config{Directives: local(t), Data: AnyPort(), Sentinel: Nowhere(), Metrics: Nowhere(), clock: c})
+	i := startNode(t, NodeOptions{Clock: c})
 	addr := i.DataAddr().String()
-	return &dataCentre{standby{&i.node.imports}, addr, testkit.MustDial(t, addr)}
+	return &dataCentre{standby{i.importer}, addr, testkit.MustDial(t, addr)}
 }
 
 // follow makes the cluster the standby of another one.
@@ -128,14 +128,14 @@ func (d *dataCentre) follow(t *testing.T, other *dataCentre) {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, soon, "it follows", func() error {
-		now := d.n.state.Import()
+		now := d.cfg.Store.Import()
 		return testkit.Check(now.Phase == store.ImportFollowing && now.Complete != 0, "%+v", now)
 	})
 }
 
 // agrees is what an operator says who gives up what the other cluster has accepted and this one lacks.
 func (d *dataCentre) agrees() adminapi.PromoteOptions {
-	return adminapi.PromoteOptions{Since: d.n.state.Import().Complete}
+	return adminapi.PromoteOptions{Since: d.cfg.Store.Import().Complete}
 }
 
 // isAbout reports whether an instant of one cluster, ms, is one of another cluster of this machine.
@@ -186,7 +186,7 @@ func TestClustersAreFollowedWhenTheyTellNobody(t *testing.T) {
 	first, second := neighbour(t), neighbour(t)
 	second.follow(t, first)
 	second.promote(t)
-	nodes := second.n.state.Import().Sentinel
+	nodes := second.cfg.Store.Import().Sentinel
 	second.alter(t, func(now *store.Import) {
 		now.Phase, now.Sentinel = store.ImportTaken, []string{testkit.Loopback(testkit.Ports(t))}
 	})
@@ -198,7 +198,7 @@ func TestClustersAreFollowedWhenTheyTellNobody(t *testing.T) {
 	first.refuses(t, second.addr)
 	second.alter(t, func(now *store.Import) { now.Sentinel = nodes })
 	first.follow(t, second)
-	if now := second.n.state.Import(); now.Phase != store.ImportDone {
+	if now := second.cfg.Store.Import(); now.Phase != store.ImportDone {
 		t.Errorf("the other cluster still tells of its promotion: %+v", now)
 	}
 }
@@ -230,7 +230,7 @@ func TestFencedClustersTakeOverAgain(t *testing.T) {
 	first.app.MustDo(t, "SET", "k", "v")
 	second.follow(t, first)
 	second.promote(t)
-	fence := first.n.state.Fence()
+	fence := first.cfg.Store.Fence()
 	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: fence.At}); err == nil || !strings.Contains(err.Error(), "answers") {
 		t.Errorf("it takes over from a cluster that answers: %v", err)
 	}
@@ -243,17 +243,17 @@ func TestFencedClustersTakeOverAgain(t *testing.T) {
 		t.Errorf("it takes over without consent: %v", err)
 	}
 	first.refuses(t, gone.Where)
-	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.n.state.Fence().At}); err != nil {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.cfg.Store.Fence().At}); err != nil {
 		t.Fatal(err)
 	}
 	first.app.MustDo(t, "SET", "k", "w")
 	first.alter(t, func(now *store.Import) { now.Sentinel = []string{second.addr} }) // it returns
 	testkit.Eventually(t, soon, "the other cluster hears of it", func() error {
-		now := first.n.state.Import()
+		now := first.cfg.Store.Import()
 		return testkit.Check(now.Phase == store.ImportDone, "%+v", now)
 	})
 	second.refuses(t, first.addr)
-	if f := second.n.state.Fence(); !f.Forked || !isAbout(f.At, first.n.state.Import().Complete) {
+	if f := second.cfg.Store.Fence(); !f.Forked || !isAbout(f.At, first.cfg.Store.Import().Complete) {
 		t.Errorf("the other cluster has the fence %+v", f)
 	}
 }
@@ -323,11 +323,11 @@ func TestStandbysCopyWhatHasChanged(t *testing.T) {
 		}},
 	} {
 		testkit.Eventually(t, soon, "the standby knows what it has", func() error {
-			now := second.n.state.Import()
+			now := second.cfg.Store.Import()
 			return testkit.Check(now.Phase == store.ImportFollowing && now.Standby.Mark != "", "%+v", now)
 		})
 		c.before()
-		nodes := second.n.state.Import().Sentinel
+		nodes := second.cfg.Store.Import().Sentinel
 		second.alter(t, func(now *store.Import) {
 			now.History, now.Sentinel = "that of another node", []string{testkit.Loopback(testkit.Ports(t))}
 		})
@@ -336,7 +336,7 @@ func TestStandbysCopyWhatHasChanged(t *testing.T) {
 		first.app.MustDo(t, "DEL", "k2")
 		second.alter(t, func(now *store.Import) { now.Sentinel = nodes })
 		testkit.Eventually(t, soon, c.name, func() error {
-			now, keys := second.n.state.Import(), second.app.MustDo(t, "DBSIZE").Int()
+			now, keys := second.cfg.Store.Import(), second.app.MustDo(t, "DBSIZE").Int()
 			k1 := string(second.app.MustDo(t, "GET", "k1").Text)
 			return testkit.Check(now.Phase == store.ImportFollowing && now.Keys == c.copied && keys == 99 && k1 == c.name, "%d keys, k1 is %q: %+v", keys, k1, now)
 		})
@@ -346,7 +346,7 @@ func TestStandbysCopyWhatHasChanged(t *testing.T) {
 	second.app.MustDo(t, "SET", "k1", "there")
 	second.app.MustDo(t, "DEL", "k3")
 	first.follow(t, second)
-	if now, keys := first.n.state.Import(), first.app.MustDo(t, "DBSIZE").Int(); now.Keys != 1 || keys != 98 {
+	if now, keys := first.cfg.Store.Import(), first.app.MustDo(t, "DBSIZE").Int(); now.Keys != 1 || keys != 98 {
 		t.Errorf("the way back has copied %d keys, and there are %d", now.Keys, keys)
 	}
 }

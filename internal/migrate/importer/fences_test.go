@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"bufio"
@@ -19,8 +19,8 @@ import (
 // file.
 func TestFencesAreTakenBackLater(t *testing.T) {
 	old := testkit.StartRedis(t, "--"+fenceReplicas, closedReplicas) // as CONFIG REWRITE has left it
-	i := opened(t, Config{Directives: local(t), Data: AnyPort(), Sentinel: Nowhere(), Metrics: Nowhere()})
-	m, here := &i.node.imports, testkit.MustDial(t, i.DataAddr().String())
+	i := startNode(t, NodeOptions{})
+	m, here := i.importer, testkit.MustDial(t, i.DataAddr().String())
 	phase := func() string { return string(here.MustDo(t, "IMPORT", "STATUS").Map()["phase"].Text) }
 	wait := func(want string) {
 		t.Helper()
@@ -69,7 +69,7 @@ func TestFencesAreTakenBackLater(t *testing.T) {
 			})
 			wait(end.last)
 			testkit.Eventually(t, soon, "nothing is left to do", func() error {
-				now := i.node.state.Import()
+				now := i.importer.cfg.Store.Import()
 				return testkit.Check(!isOpen(now), "%+v", now)
 			})
 			if got := testkit.MustDial(t, old.Addr()).MustDo(t, "CONFIG", "GET", fenceLag).Strings()[1]; got != "7" {
@@ -85,10 +85,10 @@ func TestFencesAreTakenBackLater(t *testing.T) {
 // what must be set there.
 func TestARedisThatIsGoneIsForgotten(t *testing.T) {
 	t.Parallel()
-	i := opened(t, Config{Directives: local(t), Data: AnyPort(), Sentinel: Nowhere(), Metrics: Nowhere()})
+	i := startNode(t, NodeOptions{})
 	here := testkit.MustDial(t, i.DataAddr().String())
 	gone := testkit.Loopback(testkit.Ports(t))
-	err := i.node.imports.replace(t.Context(), func(*store.Import) (*store.Import, error) {
+	err := i.importer.replace(t.Context(), func(*store.Import) (*store.Import, error) {
 		return &store.Import{Phase: store.ImportAborted, Source: gone, Fence: []fence{{Addr: gone, Replicas: "1", Lag: "10"}}}, nil
 	})
 	if err != nil {
@@ -100,7 +100,7 @@ func TestARedisThatIsGoneIsForgotten(t *testing.T) {
 	if said := here.MustDo(t, "IMPORT", "ABORT").String(); said != "+OK, but at "+gone+", send CONFIG SET min-slaves-to-write 1" {
 		t.Errorf("it says %s", said)
 	}
-	if now := i.node.state.Import(); now != nil {
+	if now := i.importer.cfg.Store.Import(); now != nil {
 		t.Errorf("there is still %+v", now)
 	}
 	here.MustDo(t, "SET", "k", "v")

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"cmp"
@@ -39,7 +39,7 @@ const (
 
 // scanner reads the keys of other servers. The zero scanner must not be used.
 type scanner struct {
-	m     *imports
+	m     *Importer
 	seed  maphash.Seed
 	term  uint64              // in which known was made
 	known map[uint64]keyState // what the cluster has, by the hash of database and key
@@ -172,18 +172,18 @@ func (l *lastPass) end(err error) {
 }
 
 // scan makes one pass after the other until ctx ends or the cluster has taken over.
-func (m *imports) scan(ctx context.Context) error {
+func (m *Importer) scan(ctx context.Context) error {
 	for {
 		now, err := m.present(ctx)
 		if err != nil || !now.Follows() || now.Phase == store.ImportStopped {
 			return err
 		}
-		last, began := m.last.Load(), m.n.clock.Boot()
+		last, began := m.last.Load(), m.cfg.Clock.Boot()
 		if err := m.scanner(now).pass(ctx, now); err != nil {
 			last.end(err)
 			return err
 		}
-		took := m.n.clock.Boot() - began
+		took := m.cfg.Clock.Boot() - began
 		m.lastTook.Store(int64(took))
 		m.trouble.Store(nil)
 		err = m.change(ctx, func(now *store.Import) error {
@@ -211,8 +211,8 @@ func (m *imports) scan(ctx context.Context) error {
 }
 
 // scanner is the one of this node. What it knows holds as long as no other node was master.
-func (m *imports) scanner(now *store.Import) *scanner {
-	term := m.n.raft.View().Term
+func (m *Importer) scanner(now *store.Import) *scanner {
+	term := m.cfg.Cluster.Term()
 	if begins := now.Phase == store.ImportCopying && now.Keys == 0; begins || m.scans == nil || m.scans.term != term {
 		m.scans = &scanner{m: m, seed: maphash.MakeSeed(), term: term, known: map[uint64]keyState{}}
 		m.complete.Store(0)
@@ -227,9 +227,9 @@ func (s *scanner) pass(ctx context.Context, now *store.Import) error {
 		return err
 	}
 	defer from.close()
-	began := s.m.n.fsm.Instant()
+	began := s.m.cfg.Log.Now()
 	c := copier{ctx: ctx, m: s.m}
-	most := s.m.n.settings.Config().MaxEntryBytes
+	most := s.m.cfg.Settings.Config().MaxEntryBytes
 	changed := map[uint64]keyState{} // known, once the steps have been carried out
 	flush := func() error {
 		if err := c.flush(); err != nil {
@@ -242,7 +242,7 @@ func (s *scanner) pass(ctx context.Context, now *store.Import) error {
 	if err := s.libraries(ctx, from); err != nil {
 		return err
 	}
-	err = from.each(ctx, most, s.m.n.fsm.Instant, func(r *rdb.Record) error {
+	err = from.each(ctx, most, s.m.cfg.Log.Now, func(r *rdb.Record) error {
 		c.keys++
 		s.m.looked.Add(1)
 		key, now := s.state(r)
@@ -400,7 +400,7 @@ func (in *keyReader) read(ctx context.Context, keys []resp.Value, fn func(r *rdb
 
 // removeGone removes the keys that the servers do not have any more.
 func (s *scanner) removeGone(ctx context.Context, from *origin) error {
-	for db := range s.m.n.settings.Config().Databases {
+	for db := range s.m.cfg.Settings.Config().Databases {
 		for _, c := range from.servers {
 			if err := use(ctx, c, db); psyncclient.IsReply(err) && !strings.HasPrefix(err.Error(), "BUSY") {
 				return nil // it has fewer, so that nothing has come from there
@@ -410,7 +410,7 @@ func (s *scanner) removeGone(ctx context.Context, from *origin) error {
 		}
 		for cursor := uint64(0); ; {
 			keys := make([][][]byte, len(from.servers))
-			s.m.n.fsm.View(db, func(r *store.Reader) {
+			s.m.cfg.Log.View(db, func(r *store.Reader) {
 				cursor = r.Scan(cursor, keysTogether, func(e *store.Entry) {
 					key := []byte(e.Key())
 					at := from.server(key)

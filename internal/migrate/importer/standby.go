@@ -1,11 +1,10 @@
-package node
+package importer
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,9 +21,10 @@ import (
 // standby has the cluster follow another one, usually in another data centre, so that it can take over.
 // That is an import which lasts, and whose source can be fenced through its own log. See
 // docs/adr/0049-standby.md.
-type standby struct{ *imports }
+type standby struct{ *Importer }
 
-var _ adminapi.Standby = standby{}
+// Standby returns the implementation of the STANDBY command.
+func (m *Importer) Standby() adminapi.Standby { return standby{m} }
 
 // heardBound is how long a cluster waits until the one that it wants to follow knows that it has heard of the
 // promotion there.
@@ -40,18 +40,18 @@ var (
 // Follow has the cluster follow another one.
 func (s standby) Follow(ctx context.Context, from []string, discard bool) error {
 	switch {
-	case !s.n.roles.Role().Master:
-		return membership{s.n}.elsewhere("begin to follow a cluster")
+	case !s.cfg.Cluster.IsMaster():
+		return s.cfg.Cluster.NotMaster("begin to follow a cluster")
 	case !s.starting.TryLock():
 		return errors.New("this is being done already")
 	}
 	defer s.starting.Unlock()
-	now := s.n.state.Import()
+	now := s.cfg.Store.Import()
 	tells := unawareOf(now)
 	if now != nil && now.Phase < store.ImportDone && len(tells) == 0 {
 		return fmt.Errorf("this cluster has to do with %s already: see STANDBY STATUS and IMPORT STATUS", now.Source)
 	}
-	fence, full := s.n.state.Fence(), s.hasKeys()
+	fence, full := s.cfg.Store.Fence(), s.hasKeys()
 	switch {
 	case !full || discard && fence.Stands():
 	case !fence.Stands():
@@ -106,7 +106,7 @@ func (s standby) source(ctx context.Context, from string) (*otherCluster, error)
 
 // mayFollow returns why the cluster cannot follow another one.
 func (s standby) mayFollow(ctx context.Context, other *otherCluster) error {
-	if other.id == s.n.clusterID() {
+	if other.id == s.cfg.Cluster.ID() {
 		return errors.New("it belongs to this cluster, or was made of a copy of its directories")
 	}
 	keys, err := other.Info(ctx, "keyspace")
@@ -114,20 +114,20 @@ func (s standby) mayFollow(ctx context.Context, other *otherCluster) error {
 		return err
 	}
 	for name := range keys {
-		if db, err := strconv.Atoi(strings.TrimPrefix(name, "db")); err == nil && db >= s.n.settings.Config().Databases {
-			return fmt.Errorf("it has keys in database %d, and this cluster has only %d databases (see databases)", db, s.n.settings.Config().Databases)
+		if db, err := strconv.Atoi(strings.TrimPrefix(name, "db")); err == nil && db >= s.cfg.Settings.Config().Databases {
+			return fmt.Errorf("it has keys in database %d, and this cluster has only %d databases (see databases)", db, s.cfg.Settings.Config().Databases)
 		}
 	}
 	switch {
 	case other.follows != "":
 		return errors.New("it is a standby itself")
-	case isUnaware(other.tells, s.n.clusterID()): // it would do so again after a promotion here, and nobody would take writes
+	case isUnaware(other.tells, s.cfg.Cluster.ID()): // it would do so again after a promotion here, and nobody would take writes
 		return errUnheard
 	}
 	if err := s.current(ctx, other); err != nil {
 		return err
 	}
-	if other.where != "" && !s.n.state.Fence().Stands() { // nobody would take writes
+	if other.where != "" && !s.cfg.Store.Fence().Stands() { // nobody would take writes
 		return errors.New("its sessions are in this cluster")
 	}
 	return nil
@@ -135,29 +135,29 @@ func (s standby) mayFollow(ctx context.Context, other *otherCluster) error {
 
 // Stop ends that the cluster is a standby. It is fenced then, as if the other one had taken over from it.
 func (s standby) Stop(ctx context.Context) (remark string, err error) {
-	now := s.n.state.Import()
+	now := s.cfg.Store.Import()
 	switch {
 	case !now.IsStandby(), now.Phase == store.ImportDone:
 		return "", errNoStandby
 	case now.Phase != store.ImportTaken:
 		return s.abort(ctx)
-	case !s.n.roles.Role().Master:
-		return "", membership{s.n}.elsewhere("end the standby")
+	case !s.cfg.Cluster.IsMaster():
+		return "", s.cfg.Cluster.NotMaster("end the standby")
 	}
-	s.n.log.Warn("the other cluster does not hear any more that this one has taken over", "cluster", now.Source)
+	s.cfg.Logger.Warn("the other cluster does not hear any more that this one has taken over", "cluster", now.Source)
 	return "", s.finish(ctx, now)
 }
 
 // Fence changes the fence of this cluster.
 func (s standby) Fence(ctx context.Context, o adminapi.FenceRequest) error {
 	switch {
-	case !s.n.roles.Role().Master:
-		return membership{s.n}.elsewhere("change the fence")
-	case s.n.state.Import().Follows():
+	case !s.cfg.Cluster.IsMaster():
+		return s.cfg.Cluster.NotMaster("change the fence")
+	case s.cfg.Store.Import().Follows():
 		return errors.New("this cluster follows another one, and takes no writes")
 	}
 	number := uint64(0)
-	if now := s.n.state.Fence(); now != nil {
+	if now := s.cfg.Store.Fence(); now != nil {
 		number = now.Number
 	}
 	if o.After != nil {
@@ -166,7 +166,7 @@ func (s standby) Fence(ctx context.Context, o adminapi.FenceRequest) error {
 	next := &store.Fence{Where: strings.Join(o.Addrs, " "), Cluster: o.Cluster, Mark: o.Mark, Forked: o.Forked, At: o.Since, Moves: o.Moves}
 	err := s.submit(ctx, command.FenceSet(number, next))
 	if err == nil {
-		s.n.log.Warn("the fence of this cluster has changed", "sessions at", cmp.Or(next.Where, "this cluster"))
+		s.cfg.Logger.Warn("the fence of this cluster has changed", "sessions at", cmp.Or(next.Where, "this cluster"))
 	}
 	return err
 }
@@ -190,7 +190,7 @@ func untold(now *store.Import) string {
 // Status says which part this cluster has beside another one. Other clusters read it, too.
 func (s standby) Status() []adminapi.Pair {
 	var list pairList
-	fence, now := s.n.state.Fence(), s.n.state.Import()
+	fence, now := s.cfg.Store.Fence(), s.cfg.Store.Import()
 	switch {
 	case fence.Stands():
 		s.fenced(&list, fence)
@@ -218,9 +218,9 @@ func (s standby) Status() []adminapi.Pair {
 	}
 	list.add("fence", strconv.FormatUint(number, 10))
 	list.add("moves", strconv.FormatUint(moves, 10))
-	list.add("cluster", s.n.clusterID())
-	list.add("history", s.n.replication.History())
-	list.add("time", clock.FormatMilli(s.n.fsm.Instant()))
+	list.add("cluster", s.cfg.Cluster.ID())
+	list.add("history", s.cfg.Log.History())
+	list.add("time", clock.FormatMilli(s.cfg.Log.Now()))
 	return list
 }
 
@@ -242,7 +242,7 @@ func (s standby) fenced(l *pairList, f *store.Fence) {
 	l.add("this-cluster", s.here())
 	if f.At != 0 {
 		l.add("complete-until", clock.FormatMilli(f.At))
-		l.add("seconds-behind", strconv.FormatInt(s.n.behind(f.At), 10))
+		l.add("seconds-behind", strconv.FormatInt(s.secondsBehind(f.At), 10))
 	}
 	l.add("next", "Lead applications there. STANDBY START makes this cluster the standby of that one. If that one is lost, STANDBY PROMOTE has this one take over with the keys that it has.")
 }
@@ -264,11 +264,11 @@ func (s standby) phase(list *pairList, now *store.Import) {
 	}
 	if now.Follows() && now.Complete != 0 {
 		list.add("complete-until", clock.FormatMilli(now.Complete))
-		list.add("seconds-behind", strconv.FormatInt(s.n.behind(now.Complete), 10))
+		list.add("seconds-behind", strconv.FormatInt(s.secondsBehind(now.Complete), 10))
 		list.add("fence-since", clock.FormatMilli(now.Complete-now.Standby.Ahead)) // by the clock there
 	}
 	trouble := now.Problem
-	if text := s.trouble.Load(); text != nil && s.n.roles.Role().Master {
+	if text := s.trouble.Load(); text != nil && s.cfg.Cluster.IsMaster() {
 		trouble = cmp.Or(trouble, *text)
 	}
 	if err := early(now.Standby.Ahead, adminapi.PromoteOptions{}); trouble == "" && now.Follows() && err != nil {
@@ -280,9 +280,9 @@ func (s standby) phase(list *pairList, now *store.Import) {
 	list.add("next", phase.next)
 }
 
-// beside is the part of this cluster beside another one or a Redis, nil if there is none.
-func (n *Node) beside() *status.Standby {
-	return partOf(n.state.Import(), n.state.Fence(), n.fsm.Instant())
+// Role returns this cluster's role in an import or a standby pair, or nil if it has none.
+func (m *Importer) Role() *status.Standby {
+	return partOf(m.cfg.Store.Import(), m.cfg.Store.Fence(), m.cfg.Log.Now())
 }
 
 // partOf is the part of a cluster at an instant, ms of cluster time. There is one whenever clients cannot write.
@@ -308,23 +308,11 @@ func partOf(now *store.Import, fence *store.Fence, at int64) *status.Standby {
 	return nil
 }
 
-// standbys are the clusters that follow this node.
-func (n *Node) standbys() (list []status.Copy) {
-	for _, stream := range n.upstream.Status() {
-		for _, f := range stream.Followers {
-			if host, _, err := net.SplitHostPort(f.Addr); err == nil && stream.Lives && f.Online {
-				list = append(list, status.Copy{Host: host, Behind: max(0, stream.Offset-f.Offset)})
-			}
-		}
-	}
-	return list
-}
-
-// behind is how many seconds of the other cluster's writes may be missing here, rounded up, if the keys are
+// secondsBehind is how many seconds of the other cluster's writes may be missing here, rounded up, if the keys are
 // complete until an instant.
-func (n *Node) behind(complete int64) int64 {
+func (s standby) secondsBehind(complete int64) int64 {
 	const second = 1000
-	passed := max(0, n.fsm.Instant()-complete)
+	passed := max(0, s.cfg.Log.Now()-complete)
 	passed += passed / 9 // cluster time runs slower by a tenth while it is corrected
 	return (passed + second - 1) / second
 }

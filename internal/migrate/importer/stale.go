@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"cmp"
@@ -39,8 +39,8 @@ func (c *copier) sweep(before uint64, link *psyncclient.Link) error {
 }
 
 // older calls fn with all keys whose versions are up to before.
-func (m *imports) older(before uint64, fn func(db int, key string) error) error {
-	view := m.n.state.Freeze()
+func (m *Importer) older(before uint64, fn func(db int, key string) error) error {
+	view := m.cfg.Store.Freeze()
 	defer view.Release()
 	for db := range view.System().Settings.Databases {
 		err := view.Each(db, func(rec store.Record) error {

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"errors"
@@ -19,10 +19,10 @@ func TestAFailedPromotionLeavesTheFenceOfAnother(t *testing.T) {
 	t.Parallel()
 	const third = "192.0.2.1:6379"
 	var addr [2]string
-	var failed *imports
+	var failed *Importer
 	for i := range addr {
-		at := opened(t, Config{Directives: local(t), Data: AnyPort(), Sentinel: Nowhere(), Metrics: Nowhere()})
-		addr[i], failed = at.DataAddr().String(), &at.node.imports
+		at := startNode(t, NodeOptions{})
+		addr[i], failed = at.DataAddr().String(), at.importer
 	}
 	source := testkit.MustDial(t, addr[0])
 	const members = 12_000 // are copied in parts
@@ -54,7 +54,7 @@ func TestAFailedPromotionLeavesTheFenceOfAnother(t *testing.T) {
 	source.MustDo(t, "STANDBY", "FENCE", third, "FORKED")
 	pass()
 	testkit.Eventually(t, soon, "the failed promotion is over", func() error {
-		now := failed.n.state.Import()
+		now := failed.cfg.Store.Import()
 		return testkit.Check(!isOpen(now), "%+v", now)
 	})
 	for i, args := range [][]string{{"SET", "k", "v"}, {"STANDBY", "PROMOTE", "SINCE", "2026-01-01T00:00:00Z"}} {
@@ -67,7 +67,7 @@ func TestAFailedPromotionLeavesTheFenceOfAnother(t *testing.T) {
 // lose has the cluster believe that the other one is at addresses where nobody answers.
 func (d *dataCentre) lose(t *testing.T) {
 	t.Helper()
-	f := *d.n.state.Fence()
+	f := *d.cfg.Store.Fence()
 	f.Where = testkit.Loopback(testkit.Ports(t))
 	f.Forked = true
 	if err := d.submit(t.Context(), command.FenceSet(f.Number, &f)); err != nil {
@@ -79,7 +79,7 @@ func (d *dataCentre) lose(t *testing.T) {
 func (d *dataCentre) told(t *testing.T) {
 	t.Helper()
 	testkit.Eventually(t, soon, "the other cluster has heard", func() error {
-		now, trouble := d.n.state.Import(), d.trouble.Load()
+		now, trouble := d.cfg.Store.Import(), d.trouble.Load()
 		if trouble == nil {
 			trouble = new(string)
 		}
@@ -99,11 +99,11 @@ func TestTheLastPromotionStands(t *testing.T) {
 		now.Phase, now.Standby.Forked, now.Sentinel = store.ImportTaken, true, []string{testkit.Loopback(testkit.Ports(t))}
 	})
 	first.lose(t)
-	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.n.state.Fence().At}); err != nil {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.cfg.Store.Fence().At}); err != nil {
 		t.Fatal(err)
 	}
 	before := store.Import{Way: store.ImportStandby, Phase: store.ImportTaken, Standby: store.StandbyState{Moves: 1}} // a cluster that has heard of that need not know this
-	if err := first.tell(t.Context(), &before); !errors.Is(err, errImportEnded) || first.n.state.Import().Phase != store.ImportTaken {
+	if err := first.tell(t.Context(), &before); !errors.Is(err, errImportEnded) || first.cfg.Store.Import().Phase != store.ImportTaken {
 		t.Errorf("everybody seems to have heard of the second promotion: %v", err)
 	}
 	first.app.MustDo(t, "SET", "k", "first")
@@ -123,21 +123,21 @@ func TestFencesKnowWhatIsBehindThem(t *testing.T) {
 	second.follow(t, first)
 	second.promote(t)
 	second.told(t)
-	before := *first.n.state.Fence()
+	before := *first.cfg.Store.Fence()
 	if before.Forked || before.Mark == "" {
 		t.Errorf("after a promotion by plan the fence is %+v", before)
 	}
 	again := func(now *store.Import) { now.Phase = store.ImportTaken }
 	second.alter(t, again)
 	second.told(t)
-	if now := *first.n.state.Fence(); now != before {
+	if now := *first.cfg.Store.Fence(); now != before {
 		t.Errorf("the fence was %+v, and is %+v", before, now)
 	}
 	first.app.MustDo(t, "STANDBY", "UNFENCE")
 	first.app.MustDo(t, "SET", "own", "v")
 	second.alter(t, again)
 	second.told(t)
-	if now := first.n.state.Fence(); !now.Forked || !isAbout(now.At, second.n.state.Import().Complete) {
+	if now := first.cfg.Store.Fence(); !now.Forked || !isAbout(now.At, second.cfg.Store.Import().Complete) {
 		t.Errorf("the fence of a cluster with writes of its own is %+v", now)
 	}
 	if err := first.Follow(t.Context(), []string{second.addr}, false); !errors.Is(err, resp.ErrStandbyForked) {
@@ -158,7 +158,7 @@ func TestStandbysAreNotFollowed(t *testing.T) {
 		t.Error("the cluster that has the sessions follows a fenced one")
 	}
 	first.follow(t, third)
-	if _, _, err := second.whereabouts(t.Context(), second.n.state.Import()); err == nil || !strings.Contains(err.Error(), third.addr) {
+	if _, _, err := second.whereabouts(t.Context(), second.cfg.Store.Import()); err == nil || !strings.Contains(err.Error(), third.addr) {
 		t.Errorf("got %v, want that the sessions are at %s", err, third.addr)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 const asideWork = 100 * store.MaxWork
 
 // repeater applies the steps of the stream.
-type repeater struct{ *imports }
+type repeater struct{ *Importer }
 
 // repeat has steps of the stream applied, in order and each once, whatever they cost.
 func (m repeater) repeat(ctx context.Context, steps []importStep) error {
@@ -65,7 +65,7 @@ const maxTogether = 10_000
 
 // carryOutAside applies a step that is too much for the log.
 func (m repeater) carryOutAside(ctx context.Context, s *importStep) error {
-	a, err := m.aside(s.Effects, m.n.memory.Budget())
+	a, err := m.aside(s.Effects, m.cfg.Memory.Budget())
 	if err != nil {
 		return err
 	}
@@ -86,8 +86,8 @@ func gatheredAs(n int) []byte { return fmt.Appendf(nil, "%s:%d", gathered, n) }
 // atOnce gathers what a step has changed under other names, and then gives all of it its place. So the cluster never
 // has a part of the step. If this node dies, the next master begins with the step again.
 func (m repeater) atOnce(ctx context.Context, s *importStep, a *aside) error {
-	now, most := m.n.state.Import(), m.n.settings.Config().MaxEntryBytes
-	c := copier{ctx: ctx, m: m.imports, offset: now.Offset, db: now.DB}
+	now, most := m.cfg.Store.Import(), m.cfg.Settings.Config().MaxEntryBytes
+	c := copier{ctx: ctx, m: m.Importer, offset: now.Offset, db: now.DB}
 	last := importStep{Step: psyncclient.Step{Offset: s.Offset, DB: s.DB}, after: s.after}
 	count := map[int]int{} // of the names in each database
 	err := a.differences(func(r *rdb.Record) error {
@@ -118,8 +118,8 @@ func (m repeater) inParts(ctx context.Context, s *importStep, a *aside) error {
 	if err := m.beginCopy(ctx); err != nil {
 		return err
 	}
-	most := m.n.settings.Config().MaxEntryBytes
-	c := copier{ctx: ctx, m: m.imports, offset: m.n.state.Import().Offset}
+	most := m.cfg.Settings.Config().MaxEntryBytes
+	c := copier{ctx: ctx, m: m.Importer, offset: m.cfg.Store.Import().Offset}
 	err := a.differences(func(r *rdb.Record) error { return c.add(r, most) }, func(e command.Effect) error { return c.put(e.DB, e.Args) })
 	if err != nil {
 		return err
@@ -142,11 +142,11 @@ type aside struct {
 // aside carries out effects aside. It returns nil if that needs other keys than those that the effects name, is
 // too much work even there, or makes more than most bytes.
 func (m repeater) aside(effects []command.Effect, most int64) (*aside, error) {
-	databases := m.n.settings.Config().Databases
+	databases := m.cfg.Settings.Config().Databases
 	a, taken := &aside{Store: store.New(databases)}, map[keyName]bool{}
 	for i := range effects {
 		e := &effects[i]
-		spec, err := m.table.Lookup(e.Args)
+		spec, err := m.cfg.Table.Lookup(e.Args)
 		switch {
 		case err != nil: // the log has not come to it: see command.Effect
 			return nil, stopError{resp.ImportUnknown.Of(string(e.Args[0])).Error()}
@@ -158,13 +158,13 @@ func (m repeater) aside(effects []command.Effect, most int64) (*aside, error) {
 		case !spec.NamesAllKeys(e.Args):
 			return nil, nil //nolint:nilnil // see above
 		default:
-			a.take(m.n.state, spec, e, taken)
+			a.take(m.cfg.Store, spec, e, taken)
 		}
 	}
 	a.names = len(taken)
 	var sys store.System
-	m.n.state.View(0, 0, func(r *store.Reader) { sys = r.System() }) // others wait for it, so it is short
-	a.fill(sys, m.n.state.Import())
+	m.cfg.Store.View(0, 0, func(r *store.Reader) { sys = r.System() }) // others wait for it, so it is short
+	a.fill(sys, m.cfg.Store.Import())
 	before, left := a.Used(), int64(asideWork)
 	for i := range effects {
 		switch err := m.runAside(a, &effects[i], &left); {
@@ -180,9 +180,9 @@ func (m repeater) aside(effects []command.Effect, most int64) (*aside, error) {
 // runAside carries out one effect. left is what all may still cost. The error is "" if there is none.
 func (m repeater) runAside(a *aside, e *command.Effect, left *int64) resp.Error {
 	args := command.ImportStep(a.Import().Change, command.Progress{}, *e)
-	step := command.Call{Spec: m.table.ByName(string(args[0])), Args: args}
+	step := command.Call{Spec: m.cfg.Table.ByName(string(args[0])), Args: args}
 	var reply resp.Value
-	a.Update(m.n.fsm.Instant(), 0, func(tx *store.Tx) {
+	a.Update(m.cfg.Log.Now(), 0, func(tx *store.Tx) {
 		tx.Spend(-*left)
 		reply = step.Write(tx, command.Unobserved{})
 		*left = tx.Left() - store.MaxWork

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"context"
@@ -14,13 +14,13 @@ import (
 // importing is a node that takes over from a Redis.
 type importing struct {
 	*testing.T
-	*Instance
+	*testNode
 	here *testkit.Client
 }
 
 func newImporting(t *testing.T) *importing {
 	t.Helper()
-	i := opened(t, Config{Directives: local(t), Data: AnyPort(), Sentinel: Nowhere(), Metrics: Nowhere()})
+	i := startNode(t, NodeOptions{})
 	return &importing{t, i, testkit.MustDial(t, i.DataAddr().String())}
 }
 
@@ -186,7 +186,7 @@ func TestADeadRedisIsTakenOverWithConsent(t *testing.T) {
 	i.here.MustDo(t, "IMPORT", "START", old.Addr())
 	i.wait("following")
 	testkit.Eventually(t, soon, "it is known until when the cluster has everything", func() error {
-		return testkit.Check(i.node.imports.complete.Load() > 0, "not yet")
+		return testkit.Check(i.importer.complete.Load() > 0, "not yet")
 	})
 	if _, err := i.here.Do("IMPORT", "CUTOVER", "ACCEPTLOSS"); err == nil || !strings.Contains(err.Error(), "can be reached") {
 		t.Errorf("the Redis runs: %v", err)

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"cmp"
@@ -21,15 +21,15 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-var _ adminapi.Importer = (*imports)(nil)
+var _ adminapi.Importer = (*Importer)(nil)
 
 // Barred is why clients cannot write to the cluster.
-func (m *imports) Barred() error { return command.Barred(m.n.state.Import(), m.n.state.Fence()) }
+func (m *Importer) Barred() error { return command.Barred(m.cfg.Store.Import(), m.cfg.Store.Fence()) }
 
 // Start looks at everything that the Redis has, and follows it if all of that can be taken.
-func (m *imports) Start(ctx context.Context, from adminapi.ImportSource) (remark string, err error) {
-	if !m.n.roles.Role().Master {
-		return "", membership{m.n}.elsewhere("begin an import")
+func (m *Importer) Start(ctx context.Context, from adminapi.ImportSource) (remark string, err error) {
+	if !m.cfg.Cluster.IsMaster() {
+		return "", m.cfg.Cluster.NotMaster("begin an import")
 	}
 	if host, port, err := net.SplitHostPort(from.Addr); err != nil || host == "" || port == "" {
 		return "", errors.New("the address of the Redis must be HOST:PORT")
@@ -38,7 +38,7 @@ func (m *imports) Start(ctx context.Context, from adminapi.ImportSource) (remark
 		return "", errors.New("an import is being started")
 	}
 	defer m.starting.Unlock()
-	if now := m.n.state.Import(); now != nil && now.Phase < store.ImportDone {
+	if now := m.cfg.Store.Import(); now != nil && now.Phase < store.ImportDone {
 		return "", fmt.Errorf("there is an import from %s already: see IMPORT STATUS", now.Source)
 	}
 	if m.hasKeys() {
@@ -55,7 +55,7 @@ func (m *imports) Start(ctx context.Context, from adminapi.ImportSource) (remark
 }
 
 // begin has the log say that the cluster follows a source, unless it follows another one already.
-func (m *imports) begin(ctx context.Context, next *store.Import) error {
+func (m *Importer) begin(ctx context.Context, next *store.Import) error {
 	m.disconnect() // from an earlier import
 	err := m.replace(ctx, func(now *store.Import) (*store.Import, error) {
 		if now != nil && now.Phase < store.ImportDone {
@@ -66,16 +66,16 @@ func (m *imports) begin(ctx context.Context, next *store.Import) error {
 	})
 	if err == nil {
 		m.logImport("an import from "+nameOf(next)+" begins", next)
-		m.look()
+		m.Refresh()
 	}
 	return err
 }
 
-func (m *imports) hasKeys() bool { return m.keys() > 0 }
+func (m *Importer) hasKeys() bool { return m.keys() > 0 }
 
 // keys is how many there are in all databases.
-func (m *imports) keys() (all int) {
-	for _, db := range m.n.state.Stats(m.n.fsm.Instant()).Databases {
+func (m *Importer) keys() (all int) {
+	for _, db := range m.cfg.Store.Stats(m.cfg.Log.Now()).Databases {
 		all += db.Keys
 	}
 	return all
@@ -83,7 +83,7 @@ func (m *imports) keys() (all int) {
 
 // inspect looks at everything that the Redis has, and finds out how it can come here. The error says why it
 // cannot.
-func (m *imports) inspect(ctx context.Context, next *store.Import) (remark string, err error) {
+func (m *Importer) inspect(ctx context.Context, next *store.Import) (remark string, err error) {
 	server := m.server(next.Source)
 	watched, err := m.ask(ctx, server, next)
 	if err == nil && next.Way == store.ImportStream {
@@ -142,18 +142,18 @@ func (o otherServers) ask(ctx context.Context, server *psyncclient.Server, next 
 }
 
 // survey reads everything that a Redis has, as a replica does, and returns what cannot be taken.
-func (m *imports) survey(ctx context.Context, server *psyncclient.Server) error {
-	link, err := server.Follow(ctx, psyncclient.Place{}, m.n.memory.Budget())
+func (m *Importer) survey(ctx context.Context, server *psyncclient.Server) error {
+	link, err := server.Follow(ctx, psyncclient.Place{}, m.cfg.Memory.Budget())
 	if err != nil {
 		return err
 	}
 	defer link.Close()
 	l := losses{m: m, lost: map[string]int{}}
-	return cmp.Or(link.Copy(m.n.settings.Config().MaxEntryBytes, l.add), l.err())
+	return cmp.Or(link.Copy(m.cfg.Settings.Config().MaxEntryBytes, l.add), l.err())
 }
 
 // surveyKeys is survey for servers whose keys are read with SCAN.
-func (m *imports) surveyKeys(ctx context.Context, next *store.Import) error {
+func (m *Importer) surveyKeys(ctx context.Context, next *store.Import) error {
 	from, err := m.openOrigin(ctx, next)
 	if err != nil {
 		return err
@@ -165,14 +165,14 @@ func (m *imports) surveyKeys(ctx context.Context, next *store.Import) error {
 		_ = l.add(&rdb.Record{Library: []byte(code)}) // it never fails
 	}
 	if err == nil {
-		err = from.each(ctx, m.n.settings.Config().MaxEntryBytes, m.n.fsm.Instant, l.add)
+		err = from.each(ctx, m.cfg.Settings.Config().MaxEntryBytes, m.cfg.Log.Now, l.add)
 	}
 	return cmp.Or(err, l.err())
 }
 
 // losses counts what cannot be taken.
 type losses struct {
-	m         *imports
+	m         *Importer
 	lost      map[string]int // by the reason; no more than maxReasons
 	libraries librarySet
 }
@@ -180,7 +180,7 @@ type losses struct {
 const maxReasons = 30
 
 func (l *losses) add(r *rdb.Record) error {
-	c := l.m.n.settings.Config()
+	c := l.m.cfg.Settings.Config()
 	reason := l.m.refuses(r, c.Databases, c.MaxEntryBytes)
 	if reason == "" && r.Library != nil {
 		if err := l.libraries.add(r.Library); err != nil {
@@ -213,7 +213,7 @@ func (l *losses) err() error {
 var errLarge = errors.New("value of more than max-entry-bytes")
 
 // refuses is why a record cannot be taken, "" if it can.
-func (m *imports) refuses(r *rdb.Record, databases int, most int64) string {
+func (m *Importer) refuses(r *rdb.Record, databases int, most int64) string {
 	switch {
 	case r.Lost != "":
 		return r.Lost
@@ -239,9 +239,9 @@ func (m *imports) refuses(r *rdb.Record, databases int, most int64) string {
 }
 
 // refusesLibrary tries to load a library of functions, in a store that nobody else sees.
-func (m *imports) refusesLibrary(code []byte) string {
+func (m *Importer) refusesLibrary(code []byte) string {
 	args := [][]byte{[]byte("FUNCTION"), []byte("LOAD"), code}
-	spec, err := m.table.Lookup(args)
+	spec, err := m.cfg.Table.Lookup(args)
 	if err != nil {
 		return err.Error()
 	}
@@ -257,17 +257,17 @@ func (m *imports) refusesLibrary(code []byte) string {
 
 // Abort ends the import and removes what it has copied. The old installation takes writes again, if it was
 // fenced.
-func (m *imports) Abort(ctx context.Context) (remark string, err error) {
-	if m.n.state.Import().IsStandby() {
+func (m *Importer) Abort(ctx context.Context) (remark string, err error) {
+	if m.cfg.Store.Import().IsStandby() {
 		return "", errIsStandby
 	}
 	return m.abort(ctx)
 }
 
 // abort is Abort for a standby, too. That keeps its keys, if all are there, and is fenced.
-func (m *imports) abort(ctx context.Context) (remark string, err error) {
-	if !m.n.roles.Role().Master {
-		return "", membership{m.n}.elsewhere("end an import")
+func (m *Importer) abort(ctx context.Context) (remark string, err error) {
+	if !m.cfg.Cluster.IsMaster() {
+		return "", m.cfg.Cluster.NotMaster("end an import")
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*adminBound)
 	defer cancel()
@@ -276,7 +276,7 @@ func (m *imports) abort(ctx context.Context) (remark string, err error) {
 		return "", err
 	}
 	defer pass()
-	now := m.n.state.Import()
+	now := m.cfg.Store.Import()
 	switch {
 	case now == nil:
 		return "", errNoImport
@@ -321,7 +321,7 @@ func (m *imports) abort(ctx context.Context) (remark string, err error) {
 
 // forget ends what an aborted import has left: servers that cannot be reached are given up, and clients can write
 // here, where nothing of the Redis is.
-func (m *imports) forget(ctx context.Context, now *store.Import) (remark string, err error) {
+func (m *Importer) forget(ctx context.Context, now *store.Import) (remark string, err error) {
 	return remedies(now.Fence), m.replace(ctx, func(now *store.Import) (*store.Import, error) {
 		if now != nil && now.Phase != store.ImportAborted {
 			return nil, errors.New("another import has begun")
@@ -331,7 +331,7 @@ func (m *imports) forget(ctx context.Context, now *store.Import) (remark string,
 }
 
 // forgetOld ends that the cluster tries to reach a Redis from which it has taken over, unless it reaches it now.
-func (m *imports) forgetOld(ctx context.Context, now *store.Import) (remark string, err error) {
+func (m *Importer) forgetOld(ctx context.Context, now *store.Import) (remark string, err error) {
 	if m.release(ctx, now) == nil {
 		return "", errTaken
 	}
@@ -356,8 +356,8 @@ var phases = map[store.ImportPhase]struct{ name, next string }{
 const behindBound = time.Second
 
 // Status says how far the import is. Only the master knows whether it is connected.
-func (m *imports) Status(ctx context.Context) []adminapi.Pair {
-	now := m.n.state.Import()
+func (m *Importer) Status(ctx context.Context) []adminapi.Pair {
+	now := m.cfg.Store.Import()
 	switch {
 	case now == nil:
 		return []adminapi.Pair{{Name: "phase", Value: "none"}}
@@ -375,7 +375,7 @@ func (m *imports) Status(ctx context.Context) []adminapi.Pair {
 		{Name: "keys-copied", Value: number(now.Keys)},
 		{Name: "offset", Value: number(now.Offset)},
 	}
-	if now.Follows() && now.Phase != store.ImportStopped && m.n.roles.Role().Master {
+	if now.Follows() && now.Phase != store.ImportStopped && m.cfg.Cluster.IsMaster() {
 		list = append(list, m.progress(ctx, now)...)
 	}
 	if now.Problem != "" {
@@ -392,7 +392,7 @@ func (m *imports) Status(ctx context.Context) []adminapi.Pair {
 }
 
 // progress says whether there is a connection, and what the cluster lacks.
-func (m *imports) progress(ctx context.Context, now *store.Import) (list []adminapi.Pair) {
+func (m *Importer) progress(ctx context.Context, now *store.Import) (list []adminapi.Pair) {
 	if trouble := m.trouble.Load(); trouble != nil {
 		return []adminapi.Pair{{Name: "trouble", Value: *trouble}, {Name: "missing", Value: m.missing(now)}}
 	}
@@ -412,7 +412,7 @@ func (m *imports) progress(ctx context.Context, now *store.Import) (list []admin
 }
 
 // behind is how much of the stream of the Redis is not applied yet, in bytes.
-func (m *imports) behind(ctx context.Context, now *store.Import) (int64, error) {
+func (m *Importer) behind(ctx context.Context, now *store.Import) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, behindBound)
 	defer cancel()
 	c, err := m.server(now.Source).Connect(ctx)

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"context"
@@ -83,7 +83,7 @@ func unawareAt(now *store.Import) string {
 // tellEarlier has the clusters refuse writes that the lost source of this one had to tell. fence is that of this cluster.
 func (s standby) tellEarlier(ctx context.Context, now *store.Import, fence *store.Fence) error {
 	if !fence.Stands() {
-		fence = &store.Fence{Where: strings.ReplaceAll(s.here(), ",", " "), Cluster: s.n.clusterID(), Moves: now.Standby.Moves}
+		fence = &store.Fence{Where: strings.ReplaceAll(s.here(), ",", " "), Cluster: s.cfg.Cluster.ID(), Moves: now.Standby.Moves}
 	}
 	var errs []error
 	for _, u := range now.Standby.Unaware {

@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"errors"
@@ -21,21 +21,21 @@ func TestSentinelsOfADeadRedisLeadToTheCluster(t *testing.T) {
 	const name = "shop"
 	old := testkit.StartRedis(t)
 	sentinel := testkit.StartSentinel(t, old, name)
-	i := opened(t, Config{Directives: local(t), Data: AnyPort(), Sentinel: AnyPort(), Metrics: Nowhere()})
+	i := startNode(t, NodeOptions{Sentinel: true})
 	old.Kill9()
 	taken := &store.Import{Phase: store.ImportTaken, Source: old.Addr(), Sentinel: []string{sentinel.Addr()}, Name: name}
 	// A former master has died before the Sentinel forgot the old servers.
-	m, v := &i.node.imports, i.node.raft.View()
-	self, _ := i.node.members.Lookup(&v, v.Self)
+	m := i.importer
+	self, _ := m.cfg.Cluster.Self()
 	c, err := m.sentinelAt(sentinel.Addr()).Connect(t.Context())
 	if err == nil {
-		err = m.leadHere(t.Context(), c, sentinel.Addr(), name, &self.Member)
+		err = m.leadHere(t.Context(), c, sentinel.Addr(), name, &self)
 		_ = c.Close()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := i.node.imports.release(t.Context(), taken); err == nil {
+	if err := i.importer.release(t.Context(), taken); err == nil {
 		t.Error("a dead Redis was released")
 	}
 	asks := testkit.MustDial(t, sentinel.Addr())
@@ -55,7 +55,7 @@ func TestATakeoverInDoubtIsEnded(t *testing.T) {
 	old, i := testkit.StartRedis(t), newImporting(t)
 	i.here.MustDo(t, "IMPORT", "START", old.Addr())
 	i.wait("following")
-	m := &i.node.imports
+	m := i.importer
 	if err := m.change(t.Context(), func(now *store.Import) error { now.Phase = store.ImportTaken; return nil }); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestATakeoverInDoubtIsEnded(t *testing.T) {
 func TestARedisThatNeverReturnsIsForgotten(t *testing.T) {
 	t.Parallel()
 	i, gone := newImporting(t), testkit.Loopback(testkit.Ports(t))
-	err := i.node.imports.replace(t.Context(), func(*store.Import) (*store.Import, error) {
+	err := i.importer.replace(t.Context(), func(*store.Import) (*store.Import, error) {
 		return &store.Import{Phase: store.ImportTaken, Source: gone, Fence: []fence{{Addr: gone, Replicas: "0", Lag: "10"}}}, nil
 	})
 	if err != nil {
@@ -101,7 +101,7 @@ func TestOldClientsAreClosedOnce(t *testing.T) {
 	old, i := testkit.StartRedis(t), newImporting(t)
 	i.here.MustDo(t, "IMPORT", "START", old.Addr())
 	i.wait("following")
-	m := &i.node.imports
+	m := i.importer
 	if err := m.change(t.Context(), func(now *store.Import) error {
 		now.Phase, now.Fence = store.ImportTaken, []fence{{Addr: old.Addr(), Replicas: "0", Lag: "10"}}
 		return nil
@@ -111,7 +111,7 @@ func TestOldClientsAreClosedOnce(t *testing.T) {
 	var all sync.WaitGroup
 	for range 4 {
 		all.Go(func() {
-			if err := m.release(t.Context(), m.n.state.Import()); err != nil {
+			if err := m.release(t.Context(), m.cfg.Store.Import()); err != nil {
 				t.Error(err)
 			}
 		})
@@ -123,7 +123,7 @@ func TestOldClientsAreClosedOnce(t *testing.T) {
 // P8: nobody can write during the last pass over the keys of a Redis. If that stands still, it is given up.
 func TestALastPassThatStandsStillIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var m imports
+		var m Importer
 		go func() {
 			for range 10 {
 				<-time.After(standstill / 2)

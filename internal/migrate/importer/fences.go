@@ -1,4 +1,4 @@
-package node
+package importer
 
 import (
 	"context"
@@ -200,8 +200,8 @@ func closeCutters(ctx context.Context, c *psyncclient.Client) error {
 // unfence ends a cut-over, if one has begun, and has the servers of the source take writes again. The log says first
 // that the cut-over is over: from then on no entry that is still on its way can make the cluster take
 // over. The caller has the turn.
-func (m *imports) unfence(ctx context.Context) error {
-	now := m.n.state.Import()
+func (m *Importer) unfence(ctx context.Context) error {
+	now := m.cfg.Store.Import()
 	if now != nil && now.Phase == store.ImportFenced {
 		err := m.change(ctx, func(now *store.Import) error {
 			if now.Phase == store.ImportFenced {
@@ -212,7 +212,7 @@ func (m *imports) unfence(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		now = m.n.state.Import()
+		now = m.cfg.Store.Import()
 	}
 	switch {
 	case now == nil:
@@ -224,7 +224,7 @@ func (m *imports) unfence(ctx context.Context) error {
 }
 
 // free has servers take writes again.
-func (m *imports) free(ctx context.Context, list []fence) error {
+func (m *Importer) free(ctx context.Context, list []fence) error {
 	var errs []error
 	for _, f := range list {
 		if err := m.freeOne(ctx, f); err != nil {
@@ -235,7 +235,7 @@ func (m *imports) free(ctx context.Context, list []fence) error {
 }
 
 // freeOne has one server take writes again, and notes that.
-func (m *imports) freeOne(ctx context.Context, f fence) error {
+func (m *Importer) freeOne(ctx context.Context, f fence) error {
 	ctx, cancel := context.WithTimeout(ctx, adminBound)
 	defer cancel()
 	open := m.reopen
@@ -259,7 +259,7 @@ func (m *imports) freeOne(ctx context.Context, f fence) error {
 }
 
 // reopen has a Redis take writes as before.
-func (m *imports) reopen(ctx context.Context, f fence) error {
+func (m *Importer) reopen(ctx context.Context, f fence) error {
 	c, err := m.hold(ctx, f.Addr)
 	if err != nil {
 		return err
@@ -276,8 +276,9 @@ func (m *imports) reopen(ctx context.Context, f fence) error {
 	return unpause(ctx, c)
 }
 
-// mend has servers take writes again until ctx ends, whenever there are some that must.
-func (m *imports) mend(ctx context.Context) error {
+// ReconcileFences lifts the fences that failed cutovers and promotions have left on other servers,
+// until ctx is canceled.
+func (m *Importer) ReconcileFences(ctx context.Context) error {
 	said := ""
 	for {
 		select {
@@ -289,7 +290,7 @@ func (m *imports) mend(ctx context.Context) error {
 		if err != nil {
 			return nil //nolint:nilerr // ctx has ended
 		}
-		if now := m.n.state.Import(); isOpen(now) && m.n.roles.Role().Master {
+		if now := m.cfg.Store.Import(); isOpen(now) && m.cfg.Cluster.IsMaster() {
 			err = m.unfence(ctx)
 			if errors.Is(err, errTaken) {
 				err = nil
@@ -303,7 +304,7 @@ func (m *imports) mend(ctx context.Context) error {
 		}
 		if text := err.Error(); text != said && ctx.Err() == nil {
 			said = text
-			m.n.log.Warn("a server may refuse writes after a cut-over that has failed, until it can be reached", "err", err)
+			m.cfg.Logger.Warn("a server may refuse writes after a cut-over that has failed, until it can be reached", "err", err)
 		}
 		clock.Pause(ctx, importRetry)
 		wake.Notify(m.fenced)
@@ -311,7 +312,7 @@ func (m *imports) mend(ctx context.Context) error {
 }
 
 // turn waits until nobody else changes the old installation. The caller calls pass afterwards.
-func (m *imports) turn(ctx context.Context) (pass func(), err error) {
+func (m *Importer) turn(ctx context.Context) (pass func(), err error) {
 	select {
 	case m.cutting <- struct{}{}:
 		return func() { <-m.cutting }, nil
