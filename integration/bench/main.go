@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command bench compares Holdfast with Redis on this machine: redis-server as one
 // master with two replicas at several degrees of durability, and Holdfast as
 // three nodes, one after the other, under the same load from the same generator.

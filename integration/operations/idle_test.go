@@ -1,3 +1,5 @@
+//go:build linux
+
 package operations_test
 
 import (

@@ -120,3 +120,19 @@ func TestFilesAreEncryptedLater(t *testing.T) {
 	n.rekey(t, "The files are in plain text now.", "--old-key", keys[1])
 	n.serve(t, has)
 }
+
+// eachFile reads all files in a directory, without the zeros at their ends.
+func eachFile(t *testing.T, dir string, do func(path string, text []byte)) {
+	t.Helper()
+	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || !e.Type().IsRegular() {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		do(path, bytes.TrimRight(text, "\x00"))
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,3 +1,5 @@
+//go:build linux
+
 package security_test
 
 import (
@@ -7,10 +9,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
-	"io/fs"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -256,20 +256,4 @@ func metricsPages(t *testing.T, url string) []byte {
 		}
 	}
 	return text.Bytes()
-}
-
-// eachFile reads all files in a directory, without the zeros at their ends.
-func eachFile(t *testing.T, dir string, do func(path string, text []byte)) {
-	t.Helper()
-	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() {
-			return err
-		}
-		text, err := os.ReadFile(path)
-		do(path, bytes.TrimRight(text, "\x00"))
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
 }

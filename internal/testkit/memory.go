@@ -3,8 +3,6 @@ package testkit
 import (
 	"os"
 	"testing"
-
-	"golang.org/x/sys/unix"
 )
 
 // MemoryDir returns a temporary directory in memory if the machine has one with enough space, and
@@ -13,8 +11,7 @@ import (
 func MemoryDir(tb testing.TB) string {
 	tb.Helper()
 	const memory, room = "/dev/shm", 1 << 30
-	var st unix.Statfs_t
-	if err := unix.Statfs(memory, &st); err != nil || st.Type != unix.TMPFS_MAGIC || int64(st.Bavail)*st.Bsize < room {
+	if tmpfsFree(memory) < room {
 		return tb.TempDir()
 	}
 	dir, err := os.MkdirTemp(memory, "holdfast-") //nolint:usetesting // tb.TempDir is not in memory

@@ -90,12 +90,12 @@ func NewNetworkOf(tb testing.TB, addrs ...string) *Network {
 // newNamespace creates a network namespace that exists as long as its descriptor.
 func newNamespace(home int) (ns int, err error) {
 	runtime.LockOSThread()
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+	if err := unshareNetwork(); err != nil {
 		runtime.UnlockOSThread()
 		return -1, err
 	}
 	ns, err = unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if back := unix.Setns(home, unix.CLONE_NEWNET); back != nil {
+	if back := enterNetwork(home); back != nil {
 		return -1, back // the thread stays locked: it is of no more use
 	}
 	runtime.UnlockOSThread()
@@ -138,12 +138,12 @@ func (h *Host) Addr() string { return h.addr }
 // Do may be called from any goroutine.
 func (h *Host) Do(f func() error) error {
 	runtime.LockOSThread()
-	if err := unix.Setns(h.ns, unix.CLONE_NEWNET); err != nil {
+	if err := enterNetwork(h.ns); err != nil {
 		runtime.UnlockOSThread()
 		return err
 	}
 	err := f()
-	if back := unix.Setns(h.home, unix.CLONE_NEWNET); back != nil {
+	if back := enterNetwork(h.home); back != nil {
 		return back // the thread stays locked: it is of no more use
 	}
 	runtime.UnlockOSThread()

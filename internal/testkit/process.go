@@ -13,8 +13,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // logTail is how much of a process's output a failed test shows, in bytes.
@@ -98,10 +96,10 @@ func (p *Process) TryStart() error {
 	if p.root != "" {
 		cmd.Dir = "/"
 	}
-	// If the test process is killed, its children are killed as well.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Chroot: p.root}
+	KillWithParent(cmd)
+	cmd.SysProcAttr.Chroot = p.root
 	if p.hostname != "" {
-		cmd.SysProcAttr.Cloneflags = syscall.CLONE_NEWUTS
+		unshareHostname(cmd)
 		cmd.Path = "/bin/sh"
 		cmd.Args = append([]string{"sh", "-c", `hostname "$0" && exec "$@"`, p.hostname}, cmd.Args...)
 	}
@@ -247,28 +245,6 @@ func (p *Process) LogLines(words ...string) int {
 		}
 	}
 	return count
-}
-
-// CPUSeconds returns the processor time that a process has used, user and system. It returns an
-// error if the process has ended.
-func CPUSeconds(pid int) (float64, error) {
-	const scheduler = 2 // as clock_getcpuclockid(3) makes it
-	var used unix.Timespec
-	if err := unix.ClockGettime(int32(^pid<<3|scheduler), &used); err != nil {
-		return 0, fmt.Errorf("processor time of process %d: %w", pid, err)
-	}
-	return time.Duration(used.Nano()).Seconds(), nil
-}
-
-// ResidentBytes returns the present resident memory of a process.
-func ResidentBytes(pid int) (int64, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
-	if err != nil {
-		return 0, err
-	}
-	var size, resident int64 // pages, see proc(5)
-	_, err = fmt.Sscan(string(text), &size, &resident)
-	return resident * int64(os.Getpagesize()), err
 }
 
 // withoutDirectives removes the settings of the tests: their names begin with HOLDFAST_, so a node

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"runtime"
 	"strconv"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -33,6 +33,9 @@ const sandboxSpare = 5 * time.Second
 // and not in a subtest.
 func Sandbox(t *testing.T) bool {
 	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip("needs Linux namespaces")
+	}
 	if os.Getenv(sandboxMark) != "" {
 		tool(t, "ip", "link", "set", "lo", "up")
 		return true
@@ -63,19 +66,6 @@ func Sandbox(t *testing.T) bool {
 		t.Errorf("the test inside its sandbox: %v", err)
 	}
 	return false
-}
-
-// namespaces makes a command run with its own network and mounts. The command is killed with this
-// process.
-func namespaces(cmd *exec.Cmd) *exec.Cmd {
-	attr := &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
-	if uid := os.Geteuid(); uid != 0 {
-		attr.Cloneflags = syscall.CLONE_NEWUSER
-		attr.UidMappings = []syscall.SysProcIDMap{{HostID: uid, Size: 1}}
-		attr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getegid(), Size: 1}}
-	}
-	cmd.SysProcAttr = attr
-	return cmd
 }
 
 // needSandbox fails a test that would change the real machine.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -178,13 +179,15 @@ func TestProcessLife(t *testing.T) {
 		}
 	}
 	p.Start()
-	if cpu, err := testkit.CPUSeconds(p.Pid()); err != nil || cpu < 0 {
-		t.Errorf("CPUSeconds: %v, %v", cpu, err)
+	if runtime.GOOS == "linux" {
+		if cpu, err := testkit.CPUSeconds(p.Pid()); err != nil || cpu < 0 {
+			t.Errorf("CPUSeconds: %v, %v", cpu, err)
+		}
+		testkit.Eventually(t, 20*time.Second, "some memory is resident", func() error {
+			rss, err := testkit.ResidentBytes(p.Pid())
+			return errors.Join(err, testkit.Check(rss > 0, "%d bytes", rss))
+		})
 	}
-	testkit.Eventually(t, 20*time.Second, "some memory is resident", func() error {
-		rss, err := testkit.ResidentBytes(p.Pid())
-		return errors.Join(err, testkit.Check(rss > 0, "%d bytes", rss))
-	})
 	p.Stop()
 	p.Cont()
 	if code := p.Term(20 * time.Second); code != -1 {

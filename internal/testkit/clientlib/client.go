@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -114,7 +113,7 @@ func StartClient(t testing.TB, l Library, key string, sentinels []string, as dep
 	if l.Interval != 0 {
 		c.command.Env = append(c.command.Env, fmt.Sprint("BEAT_MS=", l.Interval.Milliseconds()))
 	}
-	c.command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	testkit.KillWithParent(c.command)
 	out, err := c.command.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
