@@ -21,9 +21,7 @@ func TestRandomCommandsOverSockets(t *testing.T) {
 	for _, clusters := range []struct{ size, count, rounds int }{{1, harness.Pick(1, 6), harness.Pick(60, 1250)}, {3, harness.Pick(1, 2), harness.Pick(40, 1250)}} {
 		for i := range clusters.count {
 			t.Run(fmt.Sprintf("%d nodes/%d", clusters.size, i), func(t *testing.T) {
-				if harness.Long() {
-					t.Parallel()
-				}
+				t.Parallel()
 				answersAsRedis(t, clusters.size, clusters.rounds, dice.New(*differential.Seed+uint64(10*i+clusters.size)))
 			})
 		}
