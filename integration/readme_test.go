@@ -15,29 +15,28 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// setup is a cluster as a document describes it, with the same addresses, paths, ports and
-// settings.
+// setup is a cluster exactly as documented, with the same addresses, paths, ports and settings.
 type setup struct {
 	name  string
-	hosts []string // the nodes' addresses
+	hosts []string // node addresses
 	nodes []testkit.Command
-	files map[string]string // by path, the same on every host
-	disks string            // the directory with the file system of each host, by address
+	files map[string]string // contents by path; the same on every host
+	disks string            // contains each host's root directory, named after its address
 
 	operator, application deployment.Credentials
 }
 
-// onePassword is how everybody logs in to the setups without users.
+// onePassword authenticates with the setups that define no ACL users.
 var onePassword = deployment.Credentials{Data: deployment.Login{Password: deployment.DataPassword}}
 
-// chosen are the passwords that README leaves to the operator.
+// secrets holds the values that the README leaves to the operator.
 var chosen = map[string]string{
 	"HOLDFAST_CLUSTER_SECRET": "a-secret-of-the-cluster",
 	"HOLDFAST_REQUIREPASS":    deployment.DataPassword,
 }
 
-// readmeSetup returns the setup of README's "Without a file". Two nodes use its command line. The
-// third one is started like deploy/holdfast.service, with the same directives in a file.
+// readmeSetup returns the setup in the README section "Without a file". Two nodes use its command
+// line. The third is started as in deploy/holdfast.service, with the same directives in a file.
 func readmeSetup(t testing.TB) setup {
 	t.Helper()
 	section := harness.Between(t, harness.ReadRepoFile(t, "README.md"), "\n### Without a file\n", "\n### ")
@@ -45,7 +44,7 @@ func readmeSetup(t testing.TB) setup {
 	after := harness.Between(t, section, text, " in the environment")
 	command := strings.Fields(strings.ReplaceAll(text, "\\\n", " "))
 	if command[0] != "holdfast" {
-		t.Fatalf("README starts %s", command[0])
+		t.Fatalf("README command runs %s, want holdfast", command[0])
 	}
 	s := setup{
 		name: "README", hosts: addresses(text), files: map[string]string{}, disks: t.TempDir(),
@@ -55,11 +54,11 @@ func readmeSetup(t testing.TB) setup {
 	var environment []string
 	for _, name := range slices.Compact(regexp.MustCompile(`HOLDFAST_\w+`).FindAllString(after, -1)) {
 		if chosen[name] == "" {
-			t.Fatalf("README asks for %s, which this test does not know", name)
+			t.Fatalf("README requires %s, for which this test has no value", name)
 		}
 		environment = append(environment, name+"="+chosen[name])
 	}
-	for _, id := range []string{"n1", "n2"} { // "the same configuration but for node-id"
+	for _, id := range []string{"n1", "n2"} { // the nodes differ only in node-id
 		args := slices.Clone(command[1:])
 		args[slices.Index(args, "--node-id")+1] = id
 		s.nodes = append(s.nodes, testkit.Command{Name: id, Path: harness.InstalledBinary, Args: args, Env: environment})
@@ -121,7 +120,7 @@ func kubernetesSetup(t testing.TB) setup {
 	return s
 }
 
-// addresses returns the addresses of the hosts in a list of peers, in order.
+// addresses extracts the host addresses from a peer list, in order.
 func addresses(text string) []string {
 	var list []string
 	for _, m := range regexp.MustCompile(`n\d=([\d.]+):`).FindAllStringSubmatch(text, -1) {
@@ -130,8 +129,8 @@ func addresses(text string) []string {
 	return list
 }
 
-// startDocumented starts a setup. Each node has its own host with the documented address, and its
-// own file system. The test is on a fourth host.
+// startSetup starts each node on a separate host with the documented address and a private root
+// directory. The test runs on a fourth host.
 func startDocumented(t testing.TB, d setup) *deployment.System {
 	t.Helper()
 	network := testkit.NewNetworkOf(t, d.hosts...)
@@ -155,21 +154,21 @@ func startDocumented(t testing.TB, d setup) *deployment.System {
 	return s
 }
 
-// P8: README's production setup, word for word, serves applications on another host. Every client
-// library finds the master through the Sentinel ports, writes, and continues after the master was
-// killed. Subscribers get the event, and no acknowledged increment is lost.
+// P8: the README's production setup, taken verbatim, serves applications on another host. Every
+// client library finds the master through the Sentinel ports, writes, and recovers after the master
+// is killed. Subscribers receive +switch-master, and no acknowledged increment is lost.
 func TestAnotherHostUsesTheSetupOfREADME(t *testing.T) {
 	harness.Parallel(t)
 	servesAnotherHost(t, readmeSetup, clientlib.All())
 }
 
-// P8: so does the setup of deploy/compose.yaml.
+// P8: the setup in deploy/compose.yaml serves applications on another host.
 func TestComposedSetupServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
 	servesAnotherHost(t, composeSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
 }
 
-// P8: so does the setup of deploy/kubernetes.
+// P8: the setup in deploy/kubernetes serves applications on another host.
 func TestKubernetesSetupServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
 	servesAnotherHost(t, kubernetesSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
@@ -180,7 +179,7 @@ func servesAnotherHost(t *testing.T, documented func(t testing.TB) setup, librar
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	libraries = clientlib.Build(t, libraries) // which may take a network that the sandbox lacks
+	libraries = clientlib.Build(t, libraries) // may need internet access, which the sandbox lacks
 	if !harness.Sandbox(t) {
 		return
 	}
@@ -194,7 +193,7 @@ func servesAnotherHost(t *testing.T, documented func(t testing.TB) setup, librar
 	subscriber.MustDo(t, "SUBSCRIBE", "+switch-master")
 	s.Crash(t)
 	if m, err := subscriber.ReadWithin(harness.Timeout); err != nil || !strings.Contains(m.String(), d.hosts[old]) {
-		t.Errorf("the subscriber hears %v, %v; want that %s is replaced", m, err, d.hosts[old])
+		t.Errorf("subscriber received %v, %v; want +switch-master from %s", m, err, d.hosts[old])
 	}
 	s.Finish(t)
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// securedBlocks are the blocks of README's section about TLS, in order: the configuration file, the
-// three commands for a cluster, and one for a client.
+// tlsBlocks holds the code blocks of the README's TLS section: the config file, the three commands
+// that create a cluster, and a client command.
 type securedBlocks struct{ file, cluster, client string }
 
 func readSecuredBlocks(t testing.TB) securedBlocks {
@@ -28,19 +28,19 @@ func readSecuredBlocks(t testing.TB) securedBlocks {
 	section := harness.Between(t, harness.ReadRepoFile(t, "README.md"), "\n### With your own settings: users and TLS\n", "\n### ")
 	blocks := regexp.MustCompile("(?s)\n```\n(.*?\n)```\n").FindAllStringSubmatch(section, -1)
 	if len(blocks) != 3 {
-		t.Fatalf("README has %d blocks about TLS, want 3", len(blocks))
+		t.Fatalf("README's TLS section has %d code blocks, want 3", len(blocks))
 	}
 	return securedBlocks{blocks[0][1], blocks[1][1], blocks[2][1]}
 }
 
-// securedSetup returns the setup of README's "With your own settings". The commands that make and
-// copy the certificates run at a desk.
+// tlsSetup returns the setup in the README section "With your own settings". It runs the commands
+// that create and copy the certificates on the workstation.
 func securedSetup(t testing.TB, at *desk) setup {
 	t.Helper()
 	blocks := readSecuredBlocks(t)
 	lines := strings.Split(strings.TrimSpace(blocks.cluster), "\n")
 	if len(lines) != 3 {
-		t.Fatalf("a cluster with TLS takes %d commands, want 3", len(lines))
+		t.Fatalf("README's TLS setup has %d commands, want 3", len(lines))
 	}
 	made := at.run(t, "", lines[0])
 	_, settings, _ := strings.Cut(made, "configuration of every node:\n")
@@ -49,7 +49,7 @@ func securedSetup(t testing.TB, at *desk) setup {
 			break
 		}
 		if !strings.Contains(blocks.file, strings.TrimSpace(line)) {
-			t.Errorf("README's file lacks the line that holdfast certs asks for: %s", line)
+			t.Errorf("README's config file lacks a line printed by holdfast certs: %s", line)
 		}
 	}
 	s := setup{name: "README with TLS", hosts: addresses(blocks.file), disks: at.disks}
@@ -69,14 +69,14 @@ func securedSetup(t testing.TB, at *desk) setup {
 	return s
 }
 
-// userOf returns the user of a line that begins with these words, and its password.
+// parseLogin finds the ACL line in file that starts with prefix and returns its user and password.
 func userOf(t testing.TB, file, line string) deployment.Login {
 	t.Helper()
 	return deployment.Login{User: line[strings.LastIndexByte(line, ' ')+1:], Password: harness.Between(t, file, "\n"+line+" on >", " ")}
 }
 
-// webappUsers returns the lines of docs/security.md for a web application: its user, and that for the
-// Sentinel port.
+// webappUsers returns the ACL lines that docs/security.md recommends for a web application, one for
+// the data port and one for the Sentinel port.
 func webappUsers(t testing.TB) string {
 	t.Helper()
 	text := harness.ReadRepoFile(t, "docs/security.md")
@@ -87,7 +87,7 @@ func webappUsers(t testing.TB) string {
 	return lines + "\n"
 }
 
-// checkUserPermissions checks what the users of a web application may do.
+// checkUserPermissions checks which commands the web application's users may run.
 func checkUserPermissions(t testing.TB, s *clientlib.Scenario, as deployment.Credentials) {
 	t.Helper()
 	lines := webappUsers(t)
@@ -110,13 +110,13 @@ func checkUserPermissions(t testing.TB, s *clientlib.Scenario, as deployment.Cre
 	} {
 		_, err := as.Query(k.port, k.login, strings.Fields(k.command)...)
 		if refused := err != nil && strings.Contains(err.Error(), "NOPERM"); refused == k.may || k.may && err != nil {
-			t.Errorf("%s of %s: %v, want permitted: %v", k.command, k.login.User, err, k.may)
+			t.Errorf("%s as %s: error %v, want allowed = %v", k.command, k.login.User, err, k.may)
 		}
 	}
 }
 
-// desk is the machine of an operator: a directory in which commands run. Its scp copies to the file
-// systems of the hosts.
+// workstation simulates an operator's machine with a working directory. Its fake scp copies files
+// into the hosts' root directories.
 type desk struct{ dir, disks string }
 
 func newDesk(t testing.TB) *desk {
@@ -151,7 +151,7 @@ func (d *desk) run(t testing.TB, input, command string) string {
 	return string(out)
 }
 
-// securedLibraries are the libraries that are tested with users and TLS.
+// tlsLibraries lists the libraries that are tested with ACL users and TLS.
 var securedLibraries = harness.Pick(
 	clientlib.Representative,
 	[]string{
@@ -160,10 +160,10 @@ var securedLibraries = harness.Pick(
 	},
 )
 
-// P1, P8: three commands of README make a cluster in which everything is encrypted. Applications on
-// another host log in with their user over TLS. At first the nodes want a certificate from them,
-// later also clients without one are served. All of them go on when the master is killed, when the
-// certificates and their authority are replaced, and when the master moves.
+// P1, P8: the README's three commands create a fully encrypted cluster, and applications on another
+// host authenticate over TLS. The nodes first require client certificates and later make them
+// optional. All clients keep working through a master crash, a rotation of the certificates and the
+// CA, and a handover.
 func TestSecuredSetupOfREADMEServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -178,7 +178,7 @@ func TestSecuredSetupOfREADMEServesAnotherHost(t *testing.T) {
 	s := &clientlib.Scenario{T: t, System: startDocumented(t, d)}
 	defer s.CheckLosses()
 	if out := at.run(t, d.application.Data.Password+"\n", strings.TrimSpace(readSecuredBlocks(t).client)+" PING"); !strings.Contains(out, "PONG") {
-		t.Errorf("README's redis-cli answers %q", out)
+		t.Errorf("README's redis-cli command printed %q", out)
 	}
 	throughABastion(t, at, d.operator)
 	checkUserPermissions(t, s, d.application)
@@ -189,10 +189,11 @@ func TestSecuredSetupOfREADMEServesAnotherHost(t *testing.T) {
 	for _, m := range s.System.Machines {
 		for _, port := range []string{m.Data, m.Sentinel} {
 			if r, err := bare.Query(port, deployment.Login{}, "PING"); err == nil {
-				t.Errorf("%s serves a client without a certificate: %v", port, r)
+				t.Errorf("%s accepted a client without a certificate: %v", port, r)
 			}
 		}
-		for _, command := range []string{"SET tls-auth-clients optional", "REWRITE"} { // for the next start, too
+		// Persist the setting across restarts.
+		for _, command := range []string{"SET tls-auth-clients optional", "REWRITE"} {
 			if _, err := m.Query(append([]string{"CONFIG"}, strings.Fields(command)...)...); err != nil {
 				t.Fatal(err)
 			}
@@ -212,14 +213,14 @@ func TestSecuredSetupOfREADMEServesAnotherHost(t *testing.T) {
 	}
 }
 
-// throughABastion carries out what docs/security.md says about a bastion. The test forwards the
-// ports in place of ssh.
+// checkBastion follows the bastion host instructions in docs/security.md, with a TCP forwarder in
+// place of ssh.
 func throughABastion(t testing.TB, at *desk, operator deployment.Credentials) {
 	t.Helper()
 	section := harness.Between(t, harness.ReadRepoFile(t, "docs/security.md"), "\n## Through a bastion\n", "\nIf the master")
 	blocks := regexp.MustCompile("(?s)\n```\n(.*?)\n```\n").FindAllStringSubmatch(section, -1)
 	if len(blocks) != 2 {
-		t.Fatalf("docs/security.md has %d blocks about a bastion, want 2", len(blocks))
+		t.Fatalf("bastion section of docs/security.md has %d code blocks, want 2", len(blocks))
 	}
 	for _, ports := range regexp.MustCompile(`-L (\d+):(\S+)`).FindAllStringSubmatch(blocks[0][1], -1) {
 		forwardPort(t, "127.0.0.1:"+ports[1], ports[2])
@@ -227,11 +228,11 @@ func throughABastion(t testing.TB, at *desk, operator deployment.Credentials) {
 	at.run(t, "", "holdfast certs --client ada")
 	out := at.run(t, operator.Data.Password+"\n", blocks[1][1]+" PING")
 	if !strings.HasPrefix(out, "10.0.0.") || !strings.HasSuffix(out, "PONG\n") {
-		t.Errorf("through a bastion redis-cli answers %q", out)
+		t.Errorf("redis-cli through the bastion printed %q", out)
 	}
 }
 
-// forwardPort connects whoever connects to near with far, until the test ends.
+// forwardPort forwards connections from local to remote until the test finishes.
 func forwardPort(t testing.TB, near, far string) {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", near)
@@ -260,8 +261,8 @@ func forwardPort(t testing.TB, near, far string) {
 	}()
 }
 
-// replaceCertificates makes another authority and new certificates at a desk, copies them as README
-// says, and waits until every port shows its new one. The clients know the old authority only.
+// replaceCertificates creates a new CA and new certificates, copies them as the README describes,
+// and waits until every port presents its new certificate. The clients still trust only the old CA.
 func replaceCertificates(t testing.TB, s *clientlib.Scenario, at *desk) {
 	t.Helper()
 	before := map[string]string{}
@@ -275,20 +276,20 @@ func replaceCertificates(t testing.TB, s *clientlib.Scenario, at *desk) {
 		}
 	}
 	if out := at.run(t, "", "holdfast certs --new-keys --new-authority"); !strings.Contains(out, "without a restart") {
-		t.Errorf("holdfast certs says %s", out)
+		t.Errorf("unexpected output from holdfast certs: %s", out)
 	}
 	at.run(t, "", strings.Split(readSecuredBlocks(t).cluster, "\n")[1])
 	for _, m := range s.System.Machines {
 		for _, port := range []string{m.Data, m.Sentinel} {
 			testkit.Eventually(t, harness.Timeout, "a new certificate on "+port, func() error {
 				serial, err := serialOf(m.Credentials, port)
-				return errors.Join(err, testkit.Check(serial != before[port], "still the old one"))
+				return errors.Join(err, testkit.Check(serial != before[port], "certificate has not changed"))
 			})
 		}
 	}
 }
 
-// serialOf returns the serial number of the certificate that a port shows.
+// certSerial returns the serial number of the certificate presented at addr.
 func serialOf(as deployment.Credentials, addr string) (string, error) {
 	conn, err := as.TLS.Dial(addr)
 	if err != nil {

@@ -21,23 +21,23 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
 )
 
-// Client is a running client program of clients/. The package clients/go/story describes what
-// such programs do. Its methods are for one goroutine at a time.
+// Client is a running program from integration/clients that follows the protocol described in
+// package integration/clients/go/story. It is not safe for concurrent use.
 type Client struct {
 	Library
 
 	command    *exec.Cmd
 	stdin      io.WriteCloser
-	kill       func() // kills the program
-	stderrPath string // path of the file with what it wrote to standard error
-	key        string // of its counter
-	Counter    int64  // the final value of its counter; the largest int64 until then
+	kill       func()
+	stderrPath string // file that receives the program's standard error
+	key        string // the key that the program increments
+	Counter    int64  // final value of the key; math.MaxInt64 until it is known
 
 	Mu        sync.Mutex
-	Acks      []Ack             // guarded by mu, in order of time
-	failures  []failure         // guarded by mu, in order of time
-	responses map[string]string // guarded by mu: the latest answer to each order
-	exited    bool              // guarded by mu: its output has ended
+	Acks      []Ack             // in chronological order; guarded by mu
+	failures  []failure         // in chronological order; guarded by mu
+	responses map[string]string // latest response to each request; guarded by mu
+	exited    bool              // the program has closed its output; guarded by mu
 }
 
 // Ack is an acknowledged increment.
@@ -46,14 +46,14 @@ type Ack struct {
 	Value int64
 }
 
-// failure is an increment that has failed.
+// failure is a failed increment.
 type failure struct {
 	at   time.Duration
 	text string
 }
 
-// StartClients starts the clients one after the other: the interpreters would keep the processors busy, and
-// cause elections.
+// StartClients starts one client per library. It starts them one at a time, because many
+// interpreters starting together would starve the nodes of CPU and cause elections.
 func (s *Scenario) StartClients(t testing.TB, libraries []Library, sentinels []string, as deployment.Credentials) {
 	t.Helper()
 	for _, l := range libraries {
@@ -61,7 +61,7 @@ func (s *Scenario) StartClients(t testing.TB, libraries []Library, sentinels []s
 	}
 }
 
-// runConcurrently calls f for all numbers below n at the same time, and stops the test if it has failed.
+// runConcurrently calls f(0) to f(n-1) concurrently and stops the test if it has failed.
 func runConcurrently(t testing.TB, n int, f func(i int)) {
 	t.Helper()
 	var wait sync.WaitGroup
@@ -74,9 +74,9 @@ func runConcurrently(t testing.TB, n int, f func(i int)) {
 	}
 }
 
-// startClient starts a client program and waits until it has incremented and read its counter. An
-// election makes some libraries fail and others count twice: then it starts the program again with
-// another counter. A counter that is too low always fails the test.
+// startClient starts a client and waits until it has incremented and read its counter. During an
+// election some libraries fail and others increment twice; in that case the client is restarted
+// with a new counter. A value that is too low always fails the test.
 func (s *Scenario) startClient(t testing.TB, l Library, sentinels []string, as deployment.Credentials) *Client {
 	t.Helper()
 	const times = 3
@@ -87,17 +87,18 @@ func (s *Scenario) startClient(t testing.TB, l Library, sentinels []string, as d
 			return c
 		}
 		if count, _ := strconv.Atoi(read); err == nil && count < 1 {
-			s.T.Errorf("%s reads %q after its first increment, want 1", l.Name, read)
+			s.T.Errorf("%s read %q after its first increment, want 1", l.Name, read)
 		}
 		if n == times {
-			t.Fatalf("%s reads %q after its first increment, want 1 (%v)", l.Name, read, err)
+			t.Fatalf("%s read %q after its first increment, want 1 (%v)", l.Name, read, err)
 		}
-		t.Logf("%s is started again: it reads %q after its first increment (%v)", l.Name, read, err)
+		t.Logf("restarting %s: read %q after its first increment (%v)", l.Name, read, err)
 		c.kill()
 	}
 }
 
-// StartClient starts a client program with the addresses of Sentinels, and ends it with the test.
+// StartClient starts a client that finds the master through sentinels and increments key. The
+// client is killed when the test finishes.
 func StartClient(t testing.TB, l Library, key string, sentinels []string, as deployment.Credentials) *Client {
 	t.Helper()
 	c := &Client{Library: l, key: key, Counter: math.MaxInt64, responses: map[string]string{}, stderrPath: filepath.Join(t.TempDir(), "stderr")}
@@ -138,7 +139,7 @@ func StartClient(t testing.TB, l Library, key string, sentinels []string, as dep
 	return c
 }
 
-// listen records the output of the program until it ends.
+// listen records the program's output until it exits.
 func (c *Client) listen(out io.Reader) {
 	scanner := bufio.NewScanner(out)
 	for scanner.Scan() {
@@ -161,8 +162,8 @@ func (c *Client) listen(out io.Reader) {
 	c.Mu.Unlock()
 }
 
-// Request sends an order to the program and waits for its answer. It repeats an order that has failed
-// until the limit, because most libraries do not repeat commands.
+// Request sends a request to the program and returns the response. It retries a failed request
+// until the timeout, because most libraries do not retry commands.
 func (c *Client) Request(t testing.TB, order string, limit time.Duration) string {
 	t.Helper()
 	const pause = 200 * time.Millisecond
@@ -178,12 +179,12 @@ func (c *Client) Request(t testing.TB, order string, limit time.Duration) string
 			return answer
 		}
 		if testkit.Now() > end {
-			t.Fatalf("%s: %s: not within %v: %s", c.Name, order, limit, answer)
+			t.Fatalf("%s: %s: no success within %v: %s", c.Name, order, limit, answer)
 		}
 	}
 }
 
-// Quit ends the program and waits for its end.
+// Quit asks the program to exit and waits for its confirmation.
 func (c *Client) Quit(t testing.TB) {
 	t.Helper()
 	if _, err := io.WriteString(c.stdin, "quit\n"); err != nil {
@@ -193,17 +194,17 @@ func (c *Client) Quit(t testing.TB) {
 	c.await(t, "done", RecoveryTimeout)
 }
 
-// await waits for an event that is not about increments.
+// await is like response but fails the test on error.
 func (c *Client) await(t testing.TB, event string, limit time.Duration) string {
 	t.Helper()
 	answer, err := c.response(event, limit)
 	if err != nil {
-		t.Fatalf("%s says no %s within %v: %v", c.Name, event, limit, err)
+		t.Fatalf("%s did not report %s within %v: %v", c.Name, event, limit, err)
 	}
 	return answer
 }
 
-// response returns the program's answer to an event, or an error that says why there is none.
+// response waits for the program to report event and returns the event's payload.
 func (c *Client) response(event string, limit time.Duration) (answer string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
@@ -216,23 +217,23 @@ func (c *Client) response(event string, limit time.Duration) (answer string, err
 			return nil
 		}
 		if ended = c.exited; ended {
-			return nil // nothing will come
+			return nil // no more output will arrive
 		}
 		return errors.New("not yet: " + c.lastFailure())
 	})
 	if ended {
-		return "", errors.New("it has ended: " + c.stderr())
+		return "", errors.New("program exited: " + c.stderr())
 	}
 	return answer, err
 }
 
-// stderr returns the end of the program's standard error.
+// stderr returns the tail of the program's standard error.
 func (c *Client) stderr() string {
 	text, _ := os.ReadFile(c.stderrPath)
 	return string(text[max(0, len(text)-2000):])
 }
 
-// lastFailure returns the text of the latest failure. The caller holds the lock.
+// lastFailure returns the most recent failure message. The caller must hold c.mu.
 func (c *Client) lastFailure() string {
 	if len(c.failures) == 0 {
 		return "no failure"
@@ -247,15 +248,14 @@ func (c *Client) acknowledged() int {
 	return len(c.Acks)
 }
 
-// Tally returns how many of the client's increments were acknowledged, and how many of these are
-// lost.
+// Tally returns the number of acknowledged increments and how many of them were lost.
 func (c *Client) Tally() (acknowledged, lost int) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
 	return countLost(c.Acks, c.Counter)
 }
 
-// last returns the latest acknowledged number, 0 if there is none.
+// last returns the most recently acknowledged value, or 0 if there is none.
 func (c *Client) last() int64 {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
@@ -265,7 +265,8 @@ func (c *Client) last() int64 {
 	return c.Acks[len(c.Acks)-1].Value
 }
 
-// CheckResumed returns an error unless n increments were acknowledged after the instant.
+// CheckResumed returns an error unless at least n increments were acknowledged after the given
+// time.
 func (c *Client) CheckResumed(after time.Duration, n int) error {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
@@ -278,7 +279,7 @@ func countAfter(acks []Ack, after time.Duration) int {
 	return len(acks) - at
 }
 
-// Outage returns the longest time without an acknowledgement between two instants.
+// Outage returns the longest interval without an acknowledgment between from and to.
 func (c *Client) Outage(from, to time.Duration) time.Duration {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
@@ -289,13 +290,13 @@ func (c *Client) Outage(from, to time.Duration) time.Duration {
 			last = a.at
 		}
 	}
-	if countAfter(c.Acks, to) == 0 { // nor later: it had not come back
+	if countAfter(c.Acks, to) == 0 { // the client never recovered
 		longest = max(longest, to-last)
 	}
 	return longest
 }
 
-// failed returns the number of failures between two instants, by text.
+// failed counts the failures between from and to by message.
 func (c *Client) failed(from, to time.Duration) map[string]int {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
@@ -308,9 +309,9 @@ func (c *Client) failed(from, to time.Duration) map[string]int {
 	return sum
 }
 
-// countLost returns how many increments were acknowledged, and how many of these are lost. end is the
-// final value of the counter. An acknowledged number, or end, that is lower than earlier
-// acknowledged numbers shows that these were lost.
+// countLost returns the number of acknowledged increments and how many of them were lost, given the
+// counter's final value end. An increment was lost if its value is acknowledged again later or
+// exceeds the final value.
 func countLost(acks []Ack, end int64) (acknowledged, lost int) {
 	var kept []int64
 	drop := func(from int64) {
@@ -323,14 +324,14 @@ func countLost(acks []Ack, end int64) (acknowledged, lost int) {
 		drop(a.Value)
 		kept = append(kept, a.Value)
 	}
-	if end < math.MaxInt64 { // the end is known
+	if end < math.MaxInt64 { // the final value is known
 		drop(end + 1)
 	}
 	return len(acks), lost
 }
 
-// Repeated reports whether the counter has grown between two instants by more than what was
-// acknowledged and what has failed.
+// Repeated reports whether an increment was executed twice between from and to, that is, whether
+// the counter grew by more than the number of acknowledged and failed increments.
 func (c *Client) Repeated(from, to time.Duration) bool {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// books finds lost increments: acknowledged numbers that are repeated, or are above the final
-// value. Missing numbers were executed without an acknowledgement.
+// An acknowledged value counts as lost if it recurs or exceeds the final value. A skipped value is
+// not a loss: that increment was executed without being acknowledged.
 func TestBooksOfACounter(t *testing.T) {
 	for _, k := range []struct {
 		values []int64
@@ -32,8 +32,8 @@ func TestBooksOfACounter(t *testing.T) {
 	}
 }
 
-// An outage begins with the fault or an acknowledgement, and ends with the next acknowledgement or
-// the end of the phase.
+// An outage lasts from the fault or an acknowledgment until the next acknowledgment or the end of
+// the phase.
 func TestOutageOfAClient(t *testing.T) {
 	at := func(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
 	c := &Client{}
@@ -49,22 +49,22 @@ func TestOutageOfAClient(t *testing.T) {
 	}
 }
 
-// verdict reports a client that was delayed, or has failed during a handover, only if that happened
-// in every attempt at the phase.
+// A long outage, or a failure during a handover, is reported only if it occurs in every attempt at
+// the phase.
 func TestVerdictOnAClient(t *testing.T) {
 	for _, k := range []struct {
 		name  string
-		acks  []int // in halves of outageLimit
+		acks  []int // in units of MaxOutage/2
 		fails []int
 		fine  bool
 	}{
-		{"well at once", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, nil, true},
-		{"well the second time", []int{11, 14, 21, 22, 23, 24, 31}, nil, true},
-		{"waits each time", []int{11, 14, 21, 24, 31}, nil, false},
+		{"passes on first attempt", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, nil, true},
+		{"passes on second attempt", []int{11, 14, 21, 22, 23, 24, 31}, nil, true},
+		{"long outage in every attempt", []int{11, 14, 21, 24, 31}, nil, false},
 		{"fails once", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{12}, true},
-		{"fails each time", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{12, 22}, false},
-		{"fails or waits", []int{11, 14, 21, 22, 23, 24, 31}, []int{22}, false},
-		{"fails between", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{15, 25}, true},
+		{"fails in every attempt", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{12, 22}, false},
+		{"long outage, then failure", []int{11, 14, 21, 22, 23, 24, 31}, []int{22}, false},
+		{"fails between attempts", []int{11, 12, 13, 14, 21, 22, 23, 24, 31}, []int{15, 25}, true},
 	} {
 		at := func(halves int) time.Duration { return time.Duration(halves) * MaxOutage / 2 }
 		c := &Client{}

@@ -11,28 +11,28 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// Library is one way to use a client library, as a program of clients/.
+// Library describes one configuration of a client library and the program that exercises it.
 type Library struct {
 	Name, Version string
-	Dir           string // below clients
+	Dir           string // relative to integration/clients
 	Args          []string
-	MaxOutage     time.Duration // its longest outage, 0 for outageLimit
-	OutageReason  string        // why it may take longer than outageLimit
-	FailureReason string        // why increments may fail during a handover; empty if none may
-	ReadsNearest  bool          // its replica reads may go to the master
-	noReplicas    bool          // it does not read from replicas
-	Interval      time.Duration // between two increments; 0 for the usual
+	MaxOutage     time.Duration // overrides the package's MaxOutage if nonzero
+	OutageReason  string        // why the library needs a higher MaxOutage
+	FailureReason string        // why increments may fail during a handover; empty if they must not
+	ReadsNearest  bool          // replica reads may be routed to the master
+	noReplicas    bool          // the library cannot read from replicas
+	Interval      time.Duration // pause between increments; 0 for the default
 
-	command []string // the command line, once it is built
+	command []string // set by Build
 }
 
-// scriptCommand returns the command line of a program with an interpreter.
+// scriptCommand installs the dependencies of an interpreted program and returns its command line.
 func (l Library) scriptCommand(t testing.TB) []string {
 	t.Helper()
 	dir := filepath.Join(testkit.Root(), "integration", "clients", l.Dir)
 	interpreters := map[string]string{
 		".js": "node", ".php": "php", ".rb": "ruby", ".pl": "perl", ".sh": "bash",
-		".py": "/usr/bin/python3", // the one that Debian's python3-redis is for
+		".py": "/usr/bin/python3", // the interpreter that Debian's python3-redis is installed for
 	}
 	interpreter := interpreters[filepath.Ext(l.Args[0])]
 	if interpreter == "node" {
@@ -44,8 +44,8 @@ func (l Library) scriptCommand(t testing.TB) []string {
 	return append([]string{interpreter, filepath.Join(dir, l.Args[0])}, l.Args[1:]...)
 }
 
-// Build returns the libraries with their programs built and installed. That keeps the processors
-// busy, so no cluster should run at the same time.
+// Build compiles or installs each library's program and returns runnable copies of the libraries.
+// It is CPU-intensive, so call it before starting a cluster.
 func Build(t testing.TB, libraries []Library) []Library {
 	t.Helper()
 	list := slices.Clone(libraries)
@@ -59,11 +59,11 @@ func Build(t testing.TB, libraries []Library) []Library {
 	return list
 }
 
-// radixMaxOutage allows for one question by radix that comes too early, in the short form for two.
+// radixMaxOutage allows for one of radix's polls arriving too early, or two in the short form.
 var radixMaxOutage = harness.Pick(13*time.Second, 8*time.Second)
 
-// detectorFails is rare: the present increment fails with the connection.
-const detectorFails = "a +switch-master that it hears while it asks for the master ends it"
+// detectorFails describes a rare failure: the in-flight increment fails along with the connection.
+const detectorFails = "disconnects if +switch-master arrives during master discovery"
 
 // Batch is a group of clients that share a cluster and its faults.
 type Batch struct {
@@ -71,26 +71,27 @@ type Batch struct {
 	Libraries []Library
 }
 
+// Batches lists all libraries under test.
 var Batches = []Batch{
 	{"Go, C, Perl, Ruby", []Library{
 		{Name: "go-redis FailoverClient", Version: "9.23.0", Dir: "go/goredis", Args: []string{"failover"}},
 		{
 			Name: "go-redis FailoverClusterClient, RouteByLatency", Version: "9.23.0", Dir: "go/goredis", Args: []string{"latency"}, ReadsNearest: true,
-			FailureReason: "its repetitions end before it has looked for the master",
+			FailureReason: "runs out of retries before it rediscovers the master",
 		},
 		{
 			Name: "go-redis FailoverClusterClient, RouteRandomly", Version: "9.23.0", Dir: "go/goredis", Args: []string{"random"},
-			FailureReason: "its repetitions end before it has looked for the master",
+			FailureReason: "runs out of retries before it rediscovers the master",
 		},
-		{Name: "rueidis", Version: "1.0.79", Dir: "go/rueidis", FailureReason: "it repeats no writes"},
+		{Name: "rueidis", Version: "1.0.79", Dir: "go/rueidis", FailureReason: "does not retry writes"},
 		{
-			Name: "radix", Version: "4.1.4", Dir: "go/radix", FailureReason: "it repeats nothing",
-			MaxOutage: radixMaxOutage, OutageReason: "asks every 5 s, and hears of a move from one Sentinel only",
+			Name: "radix", Version: "4.1.4", Dir: "go/radix", FailureReason: "does not retry",
+			MaxOutage: radixMaxOutage, OutageReason: "polls every 5 s and subscribes to only one Sentinel",
 		},
-		{Name: "redis-cli", Version: "7.0.15", Dir: "redis-cli", Args: []string{"story.sh"}, FailureReason: "it repeats nothing"},
+		{Name: "redis-cli", Version: "7.0.15", Dir: "redis-cli", Args: []string{"story.sh"}, FailureReason: "does not retry"},
 		{
 			Name: "Redis.pm", Version: "2.000", Dir: "perl", Args: []string{"story.pl"}, noReplicas: true,
-			FailureReason: "a command that crosses the end of its connection is an error",
+			FailureReason: "fails a command that races with the connection closing",
 		},
 		{Name: "redis-rb", Version: "4.8.0", Dir: "ruby", Args: []string{"redis_rb.rb"}},
 	}},
@@ -102,16 +103,16 @@ var Batches = []Batch{
 		{Name: "iovalkey", Version: "0.4.0", Dir: "node", Args: []string{"ioredis-story.js", "iovalkey"}},
 		{
 			Name: "node-redis 5", Version: "5.12.1", Dir: "node-redis5", Args: []string{"story.js"},
-			MaxOutage: 5 * time.Second, OutageReason: "looks for the master once a second",
+			MaxOutage: 5 * time.Second, OutageReason: "polls for the master once a second",
 		},
 		{
 			Name: "node-redis 6", Version: "6.3.1", Dir: "node-redis6", Args: []string{"story.js"},
-			MaxOutage: 5 * time.Second, OutageReason: "looks for the master once a second",
+			MaxOutage: 5 * time.Second, OutageReason: "polls for the master once a second",
 		},
-		{Name: "redis-py", Version: "4.3.4", Dir: "python", Args: []string{"redis_py.py"}, FailureReason: "it repeats nothing"},
-		{Name: "redis-py asyncio", Version: "4.3.4", Dir: "python", Args: []string{"redis_py_asyncio.py"}, FailureReason: "it repeats nothing"},
-		{Name: "phpredis", Version: "5.3.7", Dir: "php", Args: []string{"phpredis.php"}, FailureReason: "it repeats nothing"},
-		{Name: "predis", Version: "1.1.10", Dir: "php", Args: []string{"predis.php"}, FailureReason: "it crosses Sentinels off its list that have died"},
+		{Name: "redis-py", Version: "4.3.4", Dir: "python", Args: []string{"redis_py.py"}, FailureReason: "does not retry"},
+		{Name: "redis-py asyncio", Version: "4.3.4", Dir: "python", Args: []string{"redis_py_asyncio.py"}, FailureReason: "does not retry"},
+		{Name: "phpredis", Version: "5.3.7", Dir: "php", Args: []string{"phpredis.php"}, FailureReason: "does not retry"},
+		{Name: "predis", Version: "1.1.10", Dir: "php", Args: []string{"predis.php"}, FailureReason: "permanently drops Sentinels that have failed"},
 	}},
 }
 
@@ -124,6 +125,6 @@ func All() []Library {
 	return all
 }
 
-// Representative has a library of each language that is used much. Short forms use them where the library is not
-// the subject.
+// Representative names one popular library per language, for the short form of tests that are not
+// about a particular library.
 var Representative = []string{"go-redis FailoverClient", "redis-cli", "ioredis 5", "redis-py", "phpredis"}

@@ -11,13 +11,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// CheckClient reports what a client on Holdfast should not have suffered.
+// CheckClient fails the test if c made no progress, exceeded its outage limit or failed during a
+// handover.
 func (s *Scenario) CheckClient(t testing.TB, c *Client) {
 	t.Helper()
 	if (c.MaxOutage > 0) != (c.OutageReason != "") {
-		t.Errorf("%s: a longer outage without a reason", c.Name)
+		t.Errorf("%s: MaxOutage and OutageReason must be set together", c.Name)
 	}
-	if n, _ := c.Tally(); n == 0 { // the audit has reported losses
+	if n, _ := c.Tally(); n == 0 { // losses are reported by CheckLosses
 		t.Errorf("%s: no increment was acknowledged", c.Name)
 	}
 	for _, name := range checkedPhases {
@@ -27,7 +28,7 @@ func (s *Scenario) CheckClient(t testing.TB, c *Client) {
 	}
 }
 
-// checkPhase returns an error if a client has suffered in every attempt at the phase.
+// checkPhase returns an error if checkAttempt fails for every attempt at the named phase.
 func (s *Scenario) checkPhase(c *Client, name string) error {
 	var err error
 	for i, p := range s.Phases {
@@ -41,20 +42,19 @@ func (s *Scenario) checkPhase(c *Client, name string) error {
 	return err
 }
 
-// checkAttempt returns an error if a client had a long outage, or unexpected failures, in the phase
-// with the index.
+// checkAttempt returns an error if c had a long outage or unexpected failures in phase i.
 func (s *Scenario) checkAttempt(c *Client, i int) error {
 	p, limit := s.Phases[i], max(c.MaxOutage, MaxOutage)
 	took := c.Outage(p.From, s.PhaseEnd(i))
-	if err := testkit.Check(took <= limit, "%s: an outage of %v in the phase %q, want at most %v", c.Name, took.Round(time.Millisecond), p.Name, limit); err != nil {
+	if err := testkit.Check(took <= limit, "%s: outage of %v in phase %q, want at most %v", c.Name, took.Round(time.Millisecond), p.Name, limit); err != nil {
 		return err
 	}
 	failed := c.failed(p.From, s.PhaseEnd(i))
 	return testkit.Check(p.Name != PhaseHandover && p.Name != PhaseStop || c.FailureReason != "" || len(failed) == 0,
-		"%s: increments failed although the master moved by plan: %v", c.Name, failed)
+		"%s: increments failed during a handover: %v", c.Name, failed)
 }
 
-// outages returns the longest outage of a client by phase, from the best attempt.
+// outages returns c's longest outage in each phase, using the best attempt at that phase.
 func (s *Scenario) outages(c *Client) map[string]time.Duration {
 	list := map[string]time.Duration{}
 	for i, p := range s.Phases {
@@ -66,7 +66,7 @@ func (s *Scenario) outages(c *Client) map[string]time.Duration {
 	return list
 }
 
-// PhaseEnd returns the end of a phase, or the present if it has not ended.
+// PhaseEnd returns the end time of phase i, or the current time if the phase is still running.
 func (s *Scenario) PhaseEnd(i int) time.Duration {
 	switch {
 	case i+1 < len(s.Phases):
@@ -77,7 +77,7 @@ func (s *Scenario) PhaseEnd(i int) time.Duration {
 	return testkit.Now()
 }
 
-// Describe returns a line for each phase in which increments of a client failed.
+// Describe returns one line per phase with c's outage and failures.
 func (s *Scenario) Describe(c *Client) string {
 	var b strings.Builder
 	for i, p := range s.Phases {
@@ -89,25 +89,25 @@ func (s *Scenario) Describe(c *Client) string {
 	return b.String()
 }
 
-// OutageTable has the outages of each client on each system.
+// OutageTable collects the outages of each client on Holdfast and on Redis.
 type OutageTable struct {
-	rows []*outageRow // in the order of the clients
+	rows []*outageRow // in client order
 }
 
-// outageRow is one client's line.
+// outageRow holds the results for one library.
 type outageRow struct {
 	library  Library
 	holdfast *outageStats
-	redis    *outageStats // nil if the real Redis was not asked
+	redis    *outageStats // nil if the scenario was not run on Redis
 }
 
-// outageStats has the outages of one client on one system.
+// outageStats holds the results for one library on one system.
 type outageStats struct {
 	outages            map[string]time.Duration // by phase
 	acknowledged, lost int
 }
 
-// Add adds and logs the outages of a scenario.
+// Add records and logs the outages of a scenario.
 func (o *OutageTable) Add(t testing.TB, s *Scenario) {
 	t.Helper()
 	for _, c := range s.Clients {
@@ -143,9 +143,10 @@ func (s *outageStats) longest(phases ...string) time.Duration {
 	return longest
 }
 
-// CompareWithRedis reports clients that have a shorter outage with the real Redis after a crash. Clients
-// whose own pauses decide may take a second more. Handovers are not compared: the real Redis
-// acknowledges writes in them that it then loses.
+// CompareWithRedis fails the test if a client's outage after a crash is longer on Holdfast than on
+// Redis. Clients whose outage depends on their own polling interval are allowed an extra second.
+// Handovers are not compared, because Redis keeps acknowledging writes during them and then loses
+// those writes.
 func (o *OutageTable) CompareWithRedis(t testing.TB) {
 	t.Helper()
 	for _, r := range o.rows {
@@ -154,12 +155,12 @@ func (o *OutageTable) CompareWithRedis(t testing.TB) {
 			theirs += time.Second
 		}
 		if ours > theirs {
-			t.Errorf("%s: an outage of %v after a crash, with the real Redis %v", r.library.Name, ours, r.redis.longest(phaseCrash))
+			t.Errorf("%s: outage after a crash is %v, but only %v on Redis", r.library.Name, ours, r.redis.longest(phaseCrash))
 		}
 	}
 }
 
-// String returns the table as in docs/clients.md.
+// String formats the table as Markdown for docs/clients.md.
 func (o *OutageTable) String() string {
 	var b strings.Builder
 	b.WriteString("| client | version | crash | moves | majority back | lost | crash, Redis | moves, Redis | majority back, Redis | lost, Redis |\n")
@@ -170,7 +171,7 @@ func (o *OutageTable) String() string {
 	return b.String()
 }
 
-// String returns four cells of the table.
+// String formats the statistics as four table cells.
 func (s *outageStats) String() string {
 	if s == nil {
 		return "– | – | – | –"
@@ -182,7 +183,7 @@ func (s *outageStats) String() string {
 	}, " | ")
 }
 
-// The place of the table in the document.
+// Markers around the table in docs/clients.md.
 const (
 	tableBegin = "<!-- outages: written by go test -run EveryClient ./integration/compat -write-outages -->\n"
 	tableEnd   = "<!-- end of outages -->\n"
@@ -199,7 +200,7 @@ func (o *OutageTable) WriteToDocs(t testing.TB) {
 	before, rest, ok := strings.Cut(string(text), tableBegin)
 	_, after, ok2 := strings.Cut(rest, tableEnd)
 	if !ok || !ok2 {
-		t.Fatalf("no place for the table in %s", path)
+		t.Fatalf("table markers not found in %s", path)
 	}
 	text = []byte(before + tableBegin + o.String() + tableEnd + after)
 	if err := os.WriteFile(path, text, 0o644); err != nil {

@@ -14,20 +14,20 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// Program is a client program of clients/. It writes lines of JSON, each with the name of an event.
-// After SIGTERM it writes the event "done" and ends.
+// Program is a running program from integration/clients that reports events as JSON lines. On
+// SIGTERM it reports the event "done" and exits.
 type Program struct {
 	*testkit.Process
 }
 
-// Await waits for the first event with that name and decodes it into v.
+// Await waits for the named event and decodes it into v.
 func (p *Program) Await(t testing.TB, event string, limit time.Duration, v any) {
 	t.Helper()
 	testkit.Eventually(t, limit, p.Name()+" reports "+event, func() error {
 		text := p.Last(event)
 		if text == nil {
 			if fatal := p.Last("fatal"); fatal != nil || !p.Running() {
-				t.Fatalf("%s ended: %s", p.Name(), p.Tail(2000))
+				t.Fatalf("%s exited: %s", p.Name(), p.Tail(2000))
 			}
 			return errors.New("not yet")
 		}
@@ -35,7 +35,7 @@ func (p *Program) Await(t testing.TB, event string, limit time.Duration, v any) 
 	})
 }
 
-// Last returns the latest line with that event, nil if there is none.
+// Last returns the most recent line for the named event, or nil if there is none.
 func (p *Program) Last(event string) []byte {
 	text, err := os.ReadFile(p.LogFile())
 	if err != nil {
@@ -51,29 +51,31 @@ func (p *Program) Last(event string) []byte {
 	return found
 }
 
-// Finish ends the program and decodes its last report into v.
+// Finish stops the program and decodes its final report into v.
 func (p *Program) Finish(t testing.TB, v any) {
 	t.Helper()
 	p.Signal(syscall.SIGTERM)
 	p.Await(t, "done", harness.Timeout, v)
 	if code := p.WaitExit(harness.Timeout); code != 0 {
-		t.Errorf("%s ended with exit code %d", p.Name(), code)
+		t.Errorf("%s exited with code %d", p.Name(), code)
 	}
 }
 
-// StartProgram installs the packages of a program and starts it.
+// StartProgram installs a program's dependencies and starts it. The path is relative to
+// integration/clients.
 func StartProgram(t testing.TB, path string, args ...string) *Program {
 	t.Helper()
 	return StartProgramWith(t, nil, path, args...)
 }
 
-// StartProgramWith is startProgram with more environment.
+// StartProgramWith is like StartProgram but adds environment variables.
 func StartProgramWith(t testing.TB, environment []string, path string, args ...string) *Program {
 	t.Helper()
 	full := filepath.Join(testkit.Root(), "integration", "clients", path)
 	interpreter := "node"
 	if filepath.Ext(path) == ".py" {
-		interpreter = "/usr/bin/python3" // the one that Debian's python3-redis is for
+		// The interpreter that Debian's python3-redis is installed for.
+		interpreter = "/usr/bin/python3"
 	} else {
 		testkit.InstallNode(t, filepath.Dir(full))
 	}
@@ -84,7 +86,7 @@ func StartProgramWith(t testing.TB, environment []string, path string, args ...s
 	return p
 }
 
-// ExpressReport is the report of the Express application.
+// ExpressReport is the final report of the Express application.
 type ExpressReport struct {
 	Pages, Failed, LoggedOut, WrongUser, LostVisits int
 	Slowest                                         int   // ms
@@ -93,13 +95,14 @@ type ExpressReport struct {
 	Users, StillLoggedIn                            int
 }
 
-// CheckSessions reports failures that no busy machine can cause.
+// CheckSessions fails the test if a session was lost, mixed up or rolled back. A busy machine
+// cannot cause any of these.
 func (p *ExpressReport) CheckSessions(t testing.TB) {
 	t.Helper()
 	if p.LoggedOut > 0 || p.WrongUser > 0 || p.LostVisits > 0 {
-		t.Errorf("%d pages did not know their user, %d showed another's, %d lost a change", p.LoggedOut, p.WrongUser, p.LostVisits)
+		t.Errorf("%d requests were logged out, %d saw the wrong user, %d lost an update", p.LoggedOut, p.WrongUser, p.LostVisits)
 	}
 }
 
-// ExpressUsers is the number of users of the application.
+// ExpressUsers is the number of users that the Express application simulates.
 var ExpressUsers = harness.Pick(50, 200)

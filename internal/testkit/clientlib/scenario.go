@@ -13,60 +13,61 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// MaxOutage is the longest outage for libraries that do not pause longer themselves. On a busy machine it
-// takes long to start a program, so the short form only finds clients that wait for something else.
+// MaxOutage is the default limit on a client's outage. Starting a process is slow on a busy
+// machine, so the short form's limit is generous and catches only clients that are stuck.
 var MaxOutage = harness.Pick(10*time.Second, 2*time.Second)
 
-// RecoveryTimeout is how long the test waits for a client to work again. It is long, to distinguish slow
+// RecoveryTimeout is how long to wait for a client to recover. It is long enough to tell slow
 // clients from those that never recover.
 const RecoveryTimeout = 60 * time.Second
 
-// acksToRecover is how many acknowledgements show that a client works again.
+// acksToRecover is the number of acknowledgments after which a client counts as recovered.
 const acksToRecover = 5
 
 // The phases of a scenario, in order.
 const (
-	phaseCrash              = "crash"           // kill -9 of the master and its Sentinel, and its return
-	phaseSentinelLoss       = "Sentinel lost"   // a handover while a replica's Sentinel is down
-	phaseSecondSentinelLoss = "another lost"    // the same with the third machine
-	PhaseHandover           = "planned move"    // SENTINEL FAILOVER with everything in good health
-	PhaseStop               = "stop"            // SIGTERM to the master, which hands over first
-	phaseNoQuorum           = "no majority"     // two machines are dead
-	phaseQuorumRestored     = "majority's back" // counted from a master's being there
-	phaseIdle               = "apart"           // between the others in the short form, and not judged
+	// The master and its Sentinel are killed and restarted.
+	phaseCrash              = "crash"
+	phaseSentinelLoss       = "Sentinel lost"        // handover while a replica's Sentinel is down
+	phaseSecondSentinelLoss = "second Sentinel lost" // the same with the third machine
+	PhaseHandover           = "handover"             // SENTINEL FAILOVER in a healthy system
+	PhaseStop               = "stop"                 // SIGTERM to the master, which hands over first
+	phaseNoQuorum           = "no quorum"            // two machines are down
+	phaseQuorumRestored     = "quorum restored"      // measured from when there is a master again
+	phaseIdle               = "idle"                 // between steps in the short form; not checked
 )
 
-// checkedPhases are the phases in which the outages of clients are limited.
+// checkedPhases lists the phases in which outage limits apply.
 var checkedPhases = []string{phaseCrash, phaseSentinelLoss, phaseSecondSentinelLoss, PhaseHandover, PhaseStop, phaseQuorumRestored}
 
-// stepAttempts is how often a scene is repeated until every client has had one short outage in it:
-// a machine that is suspended for two seconds looks like a library that pauses. The long form has
-// one attempt.
+// stepAttempts is the maximum number of attempts at a step. Each client must stay within its outage
+// limit in at least one of them, because a stall of the test machine is indistinguishable from a
+// slow library.
 var stepAttempts = harness.Pick(5, 1)
 
-// phase is a part of a scenario that lasts until the next one begins. Each attempt has its own.
+// A phase lasts until the next one starts. Each attempt at a step adds new phases.
 type phase struct {
 	Name string
 	From time.Duration
 }
 
-// Scenario runs a batch of clients on a system and records what happens to them.
+// Scenario injects faults into a system and records their effect on a batch of clients.
 type Scenario struct {
-	T       testing.TB // for failures that no busy machine can cause
+	T       testing.TB // receives failures that must not be retried, such as lost writes
 	System  *deployment.System
 	Clients []*Client
 	Phases  []phase
 	end     time.Duration
 }
 
-// Run runs the scenario with all the libraries.
+// Run starts a client for each library and runs all steps of the scenario.
 func (s *Scenario) Run(t testing.TB, libraries []Library) {
 	t.Helper()
 	defer s.CheckLosses()
 	first := s.System.WaitMaster(t, -1)
-	// The clients know the master's Sentinel, which will be killed.
+	// Include the master's Sentinel, which will be killed.
 	sentinels := []string{
-		testkit.Loopback(testkit.Ports(t)), // nobody answers here
+		testkit.Loopback(testkit.Ports(t)), // nothing listens on this port
 		s.System.Machines[first].Sentinel,
 		s.System.Machines[(first+1)%3].Sentinel,
 	}
@@ -86,27 +87,26 @@ func (s *Scenario) Run(t testing.TB, libraries []Library) {
 	s.Finish(t)
 }
 
-// RunStep runs a part of the scenario. It repeats the part while a client has had a long outage each
-// time.
+// RunStep runs one step of the scenario. It repeats the step, up to stepAttempts times, until every
+// client has passed at least once.
 func (s *Scenario) RunStep(t testing.TB, play func(t testing.TB)) {
 	t.Helper()
 	first := len(s.Phases)
 	for n := 1; ; n++ {
 		play(t)
 		if harness.Long() {
-			return // the phase goes on until the next begins
+			return // the phase lasts until the next step starts
 		}
 		late := s.checkPhases(first)
 		s.BeginPhase(phaseIdle)
 		if late == nil || n == stepAttempts {
 			return
 		}
-		t.Logf("repeated after %d: %v", n, late)
+		t.Logf("repeating step after attempt %d: %v", n, late)
 	}
 }
 
-// checkPhases returns an error for each client that has suffered in every attempt at a phase, from the
-// phase with index first on.
+// checkPhases calls checkPhase for every client and every phase in s.Phases[first:].
 func (s *Scenario) checkPhases(first int) error {
 	var list []error
 	for _, name := range checkedPhases {
@@ -120,16 +120,16 @@ func (s *Scenario) checkPhases(first int) error {
 	return errors.Join(list...)
 }
 
-// CheckLosses reports lost increments that were acknowledged. The real Redis may lose some.
+// CheckLosses fails the test if an acknowledged increment was lost. Redis is allowed to lose some.
 func (s *Scenario) CheckLosses() {
 	for _, c := range s.Clients {
 		if n, lost := c.Tally(); lost > 0 && !s.System.IsRedis {
-			s.T.Errorf("%s: %d of %d acknowledged increments are lost", c.Name, lost, n)
+			s.T.Errorf("%s: %d of %d acknowledged increments were lost", c.Name, lost, n)
 		}
 	}
 }
 
-// Finish makes every client read its counter and end, and reads the counters itself.
+// Finish makes every client read its counter and exit, and then records the counters' final values.
 func (s *Scenario) Finish(t testing.TB) {
 	t.Helper()
 	s.end = testkit.Now()
@@ -137,14 +137,14 @@ func (s *Scenario) Finish(t testing.TB) {
 		c := s.Clients[i]
 		before := c.last()
 		read, _ := strconv.ParseInt(c.Request(t, "read", RecoveryTimeout), 10, 64)
-		// An increment that was executed without an acknowledgement counts, too. Only the next
-		// acknowledged number is certainly higher.
+		// The read may include increments that were executed but not acknowledged, so only the next
+		// acknowledged value is a safe upper bound.
 		if err := s.waitAcks(t, c, testkit.Now(), 1, RecoveryTimeout); err != nil {
 			t.Fatal(err)
 		}
 		c.Quit(t)
 		if after := c.last(); read < before || read > after {
-			s.T.Errorf("%s reads %d after it was acknowledged %d and before %d", c.Name, read, before, after)
+			s.T.Errorf("%s read %d, want a value between %d and %d", c.Name, read, before, after)
 		}
 	})
 	for _, c := range s.Clients {
@@ -152,11 +152,10 @@ func (s *Scenario) Finish(t testing.TB) {
 	}
 }
 
-// BeginPhase begins a phase.
+// BeginPhase ends the current phase and starts a new one.
 func (s *Scenario) BeginPhase(name string) { s.Phases = append(s.Phases, phase{name, testkit.Now()}) }
 
-// WaitRecovered waits until every client has acknowledged increments after the instant, and fails the test
-// otherwise.
+// WaitRecovered waits until every client has had increments acknowledged after the given time.
 func (s *Scenario) WaitRecovered(t testing.TB, after time.Duration) {
 	t.Helper()
 	limit := testkit.Now() + RecoveryTimeout
@@ -169,18 +168,18 @@ func (s *Scenario) WaitRecovered(t testing.TB, after time.Duration) {
 	}
 }
 
-// waitAcks waits until a client has n acknowledged increments after the instant.
+// waitAcks waits until c has had n increments acknowledged after the given time.
 func (s *Scenario) waitAcks(t testing.TB, c *Client, after time.Duration, n int, limit time.Duration) error {
 	t.Helper()
 	ctx, cancel := harness.WithTimeout(t, limit)
 	defer cancel()
 	if err := testkit.Poll(ctx, func() error { return c.CheckResumed(after, n) }); err != nil {
-		return fmt.Errorf("%s: not back after %v: %w\n%s", s.System.Name, RecoveryTimeout, err, c.stderr())
+		return fmt.Errorf("%s: client did not recover within %v: %w\n%s", s.System.Name, RecoveryTimeout, err, c.stderr())
 	}
 	return nil
 }
 
-// CheckReplicaReads makes a client read from replicas, and checks that a replica has replied.
+// CheckReplicaReads makes c read from replicas and checks that a replica served the reads.
 func (s *Scenario) CheckReplicaReads(t testing.TB, c *Client) {
 	t.Helper()
 	master := s.System.WaitMaster(t, -1)
@@ -188,19 +187,19 @@ func (s *Scenario) CheckReplicaReads(t testing.TB, c *Client) {
 	answer := c.Request(t, "replica", RecoveryTimeout)
 	if c.noReplicas {
 		if answer != "none" {
-			t.Errorf("%s asks replicas: %s", c.Name, answer)
+			t.Errorf("%s unexpectedly supports replica reads: %s", c.Name, answer)
 		}
 		return
 	}
 	if n, err := strconv.Atoi(answer); err != nil || n < 1 {
-		t.Errorf("%s reads %q through replicas", c.Name, answer)
+		t.Errorf("%s read %q from the replicas", c.Name, answer)
 	}
 	if got := s.System.ReplicaReads(t, master) - before; got == 0 && !c.ReadsNearest {
-		t.Errorf("%s: no replica has answered its reads", c.Name)
+		t.Errorf("%s: no read reached a replica", c.Name)
 	}
 }
 
-// Crash kills the master and starts it again.
+// Crash kills the master and restarts it.
 func (s *Scenario) Crash(t testing.TB) {
 	t.Helper()
 	at := s.System.WaitSettled(t)
@@ -211,9 +210,9 @@ func (s *Scenario) Crash(t testing.TB) {
 	s.System.WaitSettled(t)
 }
 
-// loseSentinel kills a machine that is not the master, and changes the master while that machine's
-// Sentinel is down: its subscribers must find out in another way. After both calls, of which the short form has
-// one, and the crash every machine was killed once.
+// loseSentinel kills a replica's machine and changes the master while it is down, so clients
+// subscribed to that Sentinel must learn of the change some other way. In the long form, Crash and
+// two calls to loseSentinel together kill every machine once.
 func (s *Scenario) loseSentinel(t testing.TB, name string) {
 	t.Helper()
 	at := s.System.WaitSettled(t)
@@ -228,7 +227,7 @@ func (s *Scenario) loseSentinel(t testing.TB, name string) {
 	s.WaitRecovered(t, testkit.Now())
 }
 
-// victim returns a machine that is not the master, if possible one that was not restarted yet.
+// victim picks a machine other than the master, preferring the one with the fewest restarts.
 func (s *Scenario) victim(master int) int {
 	found := -1
 	for i, m := range s.System.Machines {
@@ -252,12 +251,12 @@ func (s *Scenario) HandOver(t testing.TB) {
 	s.WaitRecovered(t, testkit.Now())
 }
 
-// noQuorumDuration is how long there is no majority: long enough for every client to notice.
+// noQuorumDuration is long enough for every client to notice the loss of quorum.
 const noQuorumDuration = 2 * time.Second
 
-// waitIdle waits until no client has reported an acknowledgement for half a second, but at most three
-// seconds: after a kill some replies are still in pipes. It counts checks instead of time, because
-// pipes stop as well when the machine is suspended.
+// waitIdle lets replies that were in flight during a kill drain from the pipes. It waits up to
+// three seconds for half a second without an acknowledgment. It counts polls rather than elapsed
+// time, because the pipes also stall when the test machine does.
 func (s *Scenario) waitIdle(t testing.TB) {
 	t.Helper()
 	const looks, limit = 50, 3 * time.Second
@@ -272,12 +271,12 @@ func (s *Scenario) waitIdle(t testing.TB) {
 		if calm++; sum > seen {
 			seen, calm = sum, 0
 		}
-		return testkit.Check(calm >= looks, "looked %d times", calm)
+		return testkit.Check(calm >= looks, "idle for %d polls", calm)
 	})
 }
 
-// loseQuorum kills the master and another machine, and starts them again. Until then no client
-// may get an acknowledgement, and afterwards all must.
+// loseQuorum kills the master and one replica and then restarts them. No client may receive an
+// acknowledgment in between, and all must recover afterward.
 func (s *Scenario) loseQuorum(t testing.TB) {
 	t.Helper()
 	at := s.System.WaitSettled(t)
@@ -291,7 +290,7 @@ func (s *Scenario) loseQuorum(t testing.TB) {
 	testkit.Pause(t.Context(), noQuorumDuration)
 	for _, c := range s.Clients {
 		if err := c.CheckResumed(dark, 1); err == nil {
-			s.T.Errorf("%s was acknowledged something without a majority", c.Name)
+			s.T.Errorf("%s received an acknowledgment without a quorum", c.Name)
 		}
 	}
 	for _, m := range killed {
@@ -302,7 +301,7 @@ func (s *Scenario) loseQuorum(t testing.TB) {
 	s.WaitRecovered(t, testkit.Now())
 }
 
-// StopMaster stops the master with a signal, so that it hands over first, and starts it again.
+// StopMaster stops the master with SIGTERM, which triggers a handover, and restarts it.
 func (s *Scenario) StopMaster(t testing.TB) {
 	t.Helper()
 	at := s.System.WaitSettled(t)

@@ -13,20 +13,22 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Credentials are how a client logs in to the two ports.
+// Credentials holds what a client needs to authenticate on the data and Sentinel ports.
 type Credentials struct {
 	Data, Sentinel Login
-	TLS            *TLSFiles // nil without TLS
+	TLS            *TLSFiles // nil for plaintext connections
 }
 
-// Login is a user of one port. Without a name it is the default user; without a password the client
-// does not log in.
+// Login is a user name and password. An empty User means the default user, and an empty Password
+// means that the client does not send AUTH.
 type Login struct{ User, Password string }
 
-// TLSFiles are the files that a client needs for TLS. Without cert it shows no certificate.
+// TLSFiles holds the paths of a client's TLS files. If Cert is empty, the client presents no
+// certificate.
 type TLSFiles struct{ CA, Cert, Key string }
 
-// Environ adds what the programs of clients/ read.
+// Environ appends the variables from which the programs in integration/clients read their
+// credentials.
 func (c Credentials) Environ(environ []string) []string {
 	environ = append(environ,
 		"REDIS_USER="+c.Data.User, "REDIS_PASSWORD="+c.Data.Password,
@@ -37,7 +39,7 @@ func (c Credentials) Environ(environ []string) []string {
 	return environ
 }
 
-// Dial connects to a port and logs in.
+// Dial connects to addr and authenticates.
 func (c Credentials) Dial(addr string, as Login) (*testkit.Client, error) {
 	client, err := c.connect(addr)
 	if err != nil || as.Password == "" {
@@ -53,10 +55,10 @@ func (c Credentials) Dial(addr string, as Login) (*testkit.Client, error) {
 	return client, nil
 }
 
-// ConnectTimeout bounds a connection's handshake, and then each reply.
+// ConnectTimeout applies to the connection handshake and to each reply.
 const ConnectTimeout = time.Second
 
-// connect connects to a port, through TLS if there are files for it.
+// connect connects to addr, using TLS if it is configured.
 func (c Credentials) connect(addr string) (*testkit.Client, error) {
 	if c.TLS == nil {
 		return testkit.Dial(addr, ConnectTimeout)
@@ -68,7 +70,7 @@ func (c Credentials) connect(addr string) (*testkit.Client, error) {
 	return testkit.NewClient(conn, ConnectTimeout), nil
 }
 
-// Dial connects to a port with TLS.
+// Dial opens a TLS connection to addr.
 func (f *TLSFiles) Dial(addr string) (*tls.Conn, error) {
 	cfg, err := f.config()
 	if err != nil {

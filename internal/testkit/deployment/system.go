@@ -17,38 +17,40 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// The passwords of the two ports.
+// Passwords for the data and Sentinel ports.
 const (
 	DataPassword     = "data-secret"
 	SentinelPassword = "sentinel-secret"
 )
 
+// DefaultCredentials authenticates with the systems that this package starts.
 var DefaultCredentials = Credentials{Data: Login{Password: DataPassword}, Sentinel: Login{Password: SentinelPassword}}
 
-// HealthyTimeout is the longest time until a system must be healthy again. A real Sentinel needs 10 s
-// to make a replica of a former master that comes back.
+// HealthyTimeout is how long a system may take to become healthy again. Redis Sentinel needs 10 s
+// to turn a restarted master into a replica.
 const HealthyTimeout = 90 * time.Second
 
-// System has three machines with the same data, one of them the master, and with a Sentinel
-// port each: three nodes of Holdfast, or three redis-server with three redis-sentinel. Its methods
-// are for the test's goroutine.
+// System is a master and two replicas, each on a machine with a Sentinel port: either three
+// Holdfast nodes, or three redis-server and three redis-sentinel processes. Call its methods only
+// from the test's goroutine.
 type System struct {
 	Name     string
-	IsRedis  bool // the real Redis
+	IsRedis  bool // Redis with Sentinel rather than Holdfast
 	Machines []*Machine
-	// settle is the pause that the system needs between two faults.
+	// settle is the pause that the system needs between faults.
 	settle time.Duration
 }
 
-// Machine has the processes that are killed together.
+// Machine is a group of processes that are started and killed together.
 type Machine struct {
 	Data, Sentinel string
 	Credentials    Credentials
-	Service        string // the master's name on the Sentinel port, empty for testkit.MasterName
+	Service        string // master name on the Sentinel port; defaults to testkit.MasterName
 	Processes      []*testkit.Process
 	Starts         int
 }
 
+// Start starts the machine's processes.
 func (m *Machine) Start() {
 	m.Starts++
 	for _, p := range m.Processes {
@@ -56,30 +58,33 @@ func (m *Machine) Start() {
 	}
 }
 
+// Kill kills the machine's processes with SIGKILL.
 func (m *Machine) Kill() {
 	for _, p := range m.Processes {
 		p.Kill9()
 	}
 }
 
+// Running reports whether all of the machine's processes are running.
 func (m *Machine) Running() bool {
 	return !slices.ContainsFunc(m.Processes, func(p *testkit.Process) bool { return !p.Running() })
 }
 
-// StartHoldfast starts three nodes.
+// StartHoldfast starts a three-node Holdfast system.
 func StartHoldfast(t testing.TB) *System {
 	t.Helper()
 	return StartHoldfastWith(t, nil)
 }
 
-// StartHoldfastWith starts three nodes with further flags for each, by its index.
+// StartHoldfastWith is like StartHoldfast but passes the extra flags nodeArgs(i) to node i.
 func StartHoldfastWith(t testing.TB, own func(i int) []string) *System {
 	t.Helper()
 	s, _ := StartHoldfastCluster(t, own)
 	return s
 }
 
-// StartHoldfastCluster does that, and also returns the cluster, whose methods do not log in.
+// StartHoldfastCluster is like StartHoldfastWith but also returns the underlying cluster. The
+// cluster's methods do not authenticate.
 func StartHoldfastCluster(t testing.TB, own func(i int) []string) (*System, *testkit.Cluster) {
 	t.Helper()
 	c := testkit.NewCluster(t, testkit.ClusterOptions{
@@ -94,15 +99,16 @@ func StartHoldfastCluster(t testing.TB, own func(i int) []string) (*System, *tes
 	return s, c
 }
 
-// StartRedis starts three redis-server, the first one as master, and three redis-sentinel with
-// down-after-milliseconds 1000. The other settings are Debian's, except for the failover timeout:
-// it is also the pause before the next failover, and the tests cannot wait for six minutes.
+// StartRedis starts three Redis servers, the first as master, and three Sentinels with
+// down-after-milliseconds 1000. All other settings are Debian's defaults except the failover
+// timeout, which also determines the delay before the next failover: the tests cannot wait six
+// minutes.
 func StartRedis(t testing.TB) *System {
 	t.Helper()
 	const failoverTimeout = 5 * time.Second
 	s := &System{Name: "Redis " + testkit.OracleVersion + " with Sentinel", IsRedis: true, settle: 2 * failoverTimeout}
 	first := testkit.Ports(t)
-	const sentinels = 8 // where in the block of ports the Sentinels begin
+	const sentinels = 8 // offset of the Sentinel ports in the port block
 	for i := range 3 {
 		data := fmt.Sprintf("port %d\nbind 127.0.0.1\ndir %%s\nsave \"\"\nappendonly yes\nrequirepass %s\nmasterauth %s\n", first+i, DataPassword, DataPassword)
 		if i > 0 {
@@ -122,8 +128,8 @@ func StartRedis(t testing.TB) *System {
 	return s
 }
 
-// NewRedisProcess prepares a process with a configuration file, which the process may rewrite. In the
-// text %s is its directory.
+// NewRedisProcess prepares a Redis process with a writable config file. In config, %s stands for
+// the process's directory.
 func NewRedisProcess(t testing.TB, program string, i int, text string) *testkit.Process {
 	t.Helper()
 	dir := t.TempDir()
@@ -134,6 +140,7 @@ func NewRedisProcess(t testing.TB, program string, i int, text string) *testkit.
 	return testkit.NewProcess(t, testkit.Command{Name: fmt.Sprintf("%s-%d", program, i+1), Path: program, Args: []string{file}, Dir: dir})
 }
 
+// Start starts all machines and waits until the system is healthy.
 func (s *System) Start(t testing.TB) {
 	t.Helper()
 	for _, m := range s.Machines {
@@ -156,19 +163,19 @@ func (m *Machine) Query(args ...string) (testkit.Reply, error) {
 	return m.Credentials.Query(m.Data, m.Credentials.Data, args...)
 }
 
-// QuerySentinel sends a subcommand of SENTINEL about the master.
+// QuerySentinel sends "SENTINEL <command> <master name>" to the Sentinel port.
 func (m *Machine) QuerySentinel(command string) (testkit.Reply, error) {
 	return m.Credentials.Query(m.Sentinel, m.Credentials.Sentinel, "SENTINEL", command, cmp.Or(m.Service, testkit.MasterName))
 }
 
-// info returns a section of INFO of the data port.
+// info returns an INFO section from the data port.
 func (m *Machine) info(section string) (map[string]string, error) {
 	r, err := m.Query("INFO", section)
 	return testkit.ParseInfo(string(r.Text)), err
 }
 
-// master returns the index of the master. All Sentinels of running machines must name it, and its
-// ROLE must be master.
+// master returns the index of the master. All running Sentinels must agree on it, and its ROLE must
+// be master.
 func (s *System) master() (int, error) {
 	found := -1
 	for _, m := range s.Machines {
@@ -182,21 +189,22 @@ func (s *System) master() (int, error) {
 		addr := strings.Join(r.Strings(), ":")
 		at := slices.IndexFunc(s.Machines, func(m *Machine) bool { return m.Data == addr })
 		if at < 0 || found >= 0 && at != found {
-			return -1, fmt.Errorf("the Sentinel %s names %v as master", m.Sentinel, r)
+			return -1, fmt.Errorf("master reported by Sentinel %s is %v", m.Sentinel, r)
 		}
 		found = at
 	}
 	if found < 0 || !s.Machines[found].Running() {
-		return -1, errors.New("no Sentinel names a master that runs")
+		return -1, errors.New("no Sentinel reports a running master")
 	}
 	role, err := s.Machines[found].Query("ROLE")
 	if err != nil {
 		return -1, err
 	}
-	return found, testkit.Check(string(role.Elems[0].Text) == "master", "the master says %v", role)
+	return found, testkit.Check(string(role.Elems[0].Text) == "master", "ROLE of the master = %v", role)
 }
 
-// WaitMaster waits for a master other than the given one, -1 for any.
+// WaitMaster waits for a master other than machine old and returns its index. Pass -1 to accept any
+// master.
 func (s *System) WaitMaster(t testing.TB, not int) int {
 	t.Helper()
 	at := -1
@@ -210,7 +218,7 @@ func (s *System) WaitMaster(t testing.TB, not int) int {
 	return at
 }
 
-// WaitSettled waits until the system is whole, and then for the settle time. It returns the master's index.
+// WaitSettled is like WaitHealthy but also waits until the system is ready for the next fault.
 func (s *System) WaitSettled(t testing.TB) int {
 	t.Helper()
 	at := s.WaitHealthy(t)
@@ -218,11 +226,12 @@ func (s *System) WaitSettled(t testing.TB) int {
 	return at
 }
 
-// WaitHealthy waits until every Sentinel shows all machines as healthy. It returns the master's index.
+// WaitHealthy waits until every Sentinel reports all machines as healthy, and returns the master's
+// index.
 func (s *System) WaitHealthy(t testing.TB) int {
 	t.Helper()
 	at := -1
-	testkit.Eventually(t, HealthyTimeout, s.Name+" is whole", func() error {
+	testkit.Eventually(t, HealthyTimeout, s.Name+" is healthy", func() error {
 		var err error
 		if at, err = s.master(); err != nil {
 			return err
@@ -232,7 +241,7 @@ func (s *System) WaitHealthy(t testing.TB) int {
 	return at
 }
 
-// checkHealthy returns an error unless all machines are healthy with that master.
+// checkHealthy returns an error unless all machines are healthy and agree on the given master.
 func (s *System) checkHealthy(at int) error {
 	others := strconv.Itoa(len(s.Machines) - 1)
 	_, port, _ := net.SplitHostPort(s.Machines[at].Data)
@@ -259,7 +268,8 @@ func (s *System) checkHealthy(at int) error {
 	return nil
 }
 
-// checkSentinelFields returns an error unless all instances in a reply of the Sentinel have the wanted fields.
+// checkSentinelFields returns an error unless every instance in the reply to a SENTINEL subcommand
+// has the fields in want.
 func (m *Machine) checkSentinelFields(command string, want map[string]string) error {
 	r, err := m.QuerySentinel(command)
 	if err != nil {
@@ -280,8 +290,8 @@ func (m *Machine) checkSentinelFields(command string, want map[string]string) er
 	return nil
 }
 
-// Failover makes a Sentinel change the master, and waits for that. It repeats the command if the
-// reply is not OK or the master does not change, as may happen on a busy machine.
+// Failover sends SENTINEL FAILOVER and waits for the master to change. It retries if the reply is
+// not OK or the master stays the same, which can happen on a busy machine.
 func (s *System) Failover(t testing.TB) {
 	t.Helper()
 	const times, accepted = 3, 10 * time.Second
@@ -290,7 +300,7 @@ func (s *System) Failover(t testing.TB) {
 		at, err := s.master()
 		return errors.Join(err, testkit.Check(at != old, "still the old master"))
 	}
-	// An operator may ask any Sentinel. This is one of a running replica.
+	// Any Sentinel accepts the command. Use one that runs next to a replica.
 	asked := slices.IndexFunc(s.Machines, func(m *Machine) bool { return m != s.Machines[old] && m.Running() })
 	for range times {
 		testkit.Eventually(t, accepted, s.Name+": SENTINEL FAILOVER", func() error {
@@ -298,7 +308,7 @@ func (s *System) Failover(t testing.TB) {
 			if err == nil && r.String() == "+OK" || moved() == nil {
 				return nil
 			}
-			return errors.Join(err, fmt.Errorf("the answer is %v", r))
+			return errors.Join(err, fmt.Errorf("got reply %v", r))
 		})
 		ctx, cancel := harness.WithTimeout(t, HealthyTimeout/times)
 		err := testkit.Poll(ctx, moved)
@@ -307,15 +317,15 @@ func (s *System) Failover(t testing.TB) {
 			return
 		}
 	}
-	t.Fatalf("%s: the master has not moved within %v", s.Name, HealthyTimeout)
+	t.Fatalf("%s: master did not change within %v", s.Name, HealthyTimeout)
 }
 
-// Counter returns the value of the key on the master. The node must still be master afterwards,
-// because a former master may return an old value.
+// Counter reads an integer key from the master. It checks that the node is still master afterward,
+// because a deposed master may return a stale value.
 func (s *System) Counter(t testing.TB, key string) int64 {
 	t.Helper()
 	n := int64(0)
-	testkit.Eventually(t, HealthyTimeout, "a counter of "+s.Name, func() error {
+	testkit.Eventually(t, HealthyTimeout, "counter value from "+s.Name, func() error {
 		at, err := s.master()
 		if err != nil {
 			return err
@@ -326,7 +336,7 @@ func (s *System) Counter(t testing.TB, key string) int64 {
 		}
 		n = r.Int()
 		after, err := s.master()
-		return errors.Join(err, testkit.Check(after == at, "the master has moved"))
+		return errors.Join(err, testkit.Check(after == at, "master changed during the read"))
 	})
 	return n
 }
@@ -340,7 +350,7 @@ func (s *System) ReplicaReads(t testing.TB, master int) int {
 			continue
 		}
 		var stats map[string]string
-		testkit.Eventually(t, HealthyTimeout, "the statistics of "+m.Data, func() error {
+		testkit.Eventually(t, HealthyTimeout, "command statistics from "+m.Data, func() error {
 			var err error
 			stats, err = m.info("commandstats")
 			return err

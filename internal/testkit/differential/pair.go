@@ -10,21 +10,22 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/dice"
 )
 
-var Seed = flag.Uint64("dice", rand.Uint64(), "the seed of the random commands that are compared with redis-server")
+// Seed seeds the random commands. Set it with -dice to reproduce a failure.
+var Seed = flag.Uint64("dice", rand.Uint64(), "seed for the random commands that are compared with redis-server")
 
-// CommandsPerRound is the number of commands after which all data are compared, and removed.
+// CommandsPerRound is the number of commands after which the datasets are compared and flushed.
 const CommandsPerRound = 2000
 
-// Pair is a connection to Holdfast, and one to redis-server.
+// Pair holds one connection to Holdfast and one to redis-server.
 type Pair struct{ Holdfast, Redis *testkit.Client }
 
-// Do sends the same commands to both, and returns the replies.
+// Do sends the same commands to both servers and returns their replies.
 func (p Pair) Do(t testing.TB, commands ...[]string) (ours, redis []testkit.Reply) {
 	t.Helper()
 	return p.DoEach(t, commands, commands)
 }
 
-// DoEach sends some commands to Holdfast, and others to redis-server.
+// DoEach sends separate command lists to the two servers and returns their replies.
 func (p Pair) DoEach(t testing.TB, toOurs, toRedis [][]string) (ours, redis []testkit.Reply) {
 	t.Helper()
 	done := make(chan error, 1)
@@ -40,8 +41,8 @@ func (p Pair) DoEach(t testing.TB, toOurs, toRedis [][]string) (ours, redis []te
 	return ours, redis
 }
 
-// Diff runs the commands on empty servers, and then looks at all data. It returns the first
-// difference, "" if there is none.
+// Diff flushes both servers, runs the commands and compares the replies and the resulting data. It
+// describes the first difference, or returns "" if there is none.
 func (p Pair) Diff(t testing.TB, commands [][]string) string {
 	t.Helper()
 	p.Do(t, []string{"FLUSHALL"}, []string{"SELECT", "0"})
@@ -67,8 +68,8 @@ func (p Pair) Diff(t testing.TB, commands [][]string) string {
 	return ""
 }
 
-// DiffDatabase selects a database and looks at all its data. It returns the keys, and the first
-// difference, "" if there is none.
+// DiffDatabase selects db and compares its contents. It returns the keys and a description of the
+// first difference, or "" if there is none.
 func (p Pair) DiffDatabase(t testing.TB, db string) (keys []string, why string) {
 	t.Helper()
 	replies, why := p.Compare(t, [][]string{{"SELECT", db}, {"DBSIZE"}, {"KEYS", "*"}})
@@ -86,9 +87,9 @@ func (p Pair) DiffDatabase(t testing.TB, db string) (keys []string, why string) 
 	return keys, ""
 }
 
-// exchange gives each server copies of the other's values, by DUMP and RESTORE. These have never
-// been larger than they are, so that Redis chooses their encodings by their contents. It returns
-// the first refusal, "" if there is none.
+// exchange copies each server's values to the other with DUMP and RESTORE. A restored value has
+// never been larger than it is now, so Redis picks its encoding from the contents alone. exchange
+// describes the first failed RESTORE, or returns "".
 func (p Pair) exchange(t testing.TB, keys []string) string {
 	t.Helper()
 	var dumps, toOurs, toRedis [][]string
@@ -109,7 +110,8 @@ func (p Pair) exchange(t testing.TB, keys []string) string {
 	return ""
 }
 
-// Compare runs commands on both servers. It returns the replies, and the first difference.
+// Compare runs commands on both servers. It returns Redis's replies, or a description of the first
+// difference.
 func (p Pair) Compare(t testing.TB, commands [][]string) ([]testkit.Reply, string) {
 	t.Helper()
 	ours, redis := p.Do(t, commands...)
@@ -121,10 +123,10 @@ func (p Pair) Compare(t testing.TB, commands [][]string) ([]testkit.Reply, strin
 	return redis, ""
 }
 
-// copyKey is the key at which exchange leaves the value of a key.
+// copyKey returns the key under which exchange stores the copy of key.
 func copyKey(key string) string { return "copy of " + key }
 
-// InspectCommands are commands that show all of a key, whatever its type.
+// InspectCommands returns commands that together reveal the type, expire time and value of key.
 func InspectCommands(key string) [][]string {
 	return [][]string{
 		{"TYPE", key},

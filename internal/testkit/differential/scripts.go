@@ -14,14 +14,14 @@ func ScriptPaths(t testing.TB) []string {
 	return script.Paths(t, harness.RepoPath("integration/testdata"), harness.RepoPath("internal/command/testdata"))
 }
 
-// StartRedis starts a redis-server to compare with.
+// StartRedis starts the redis-server that serves as the reference.
 func StartRedis(t testing.TB) *testkit.Redis {
 	t.Helper()
 	return testkit.StartRedis(t, "--enable-debug-command", "yes", "--notify-keyspace-events", "KEA", "--hz", "100")
 }
 
-// RunScript runs a script with the server at the address that addr returns. On a busy machine keys of
-// the script may expire too early, so it may need several attempts, each on an empty store.
+// RunScript runs s against the server at addr(). On a busy machine the script's keys may expire too
+// early, so it retries a few times, each time on an empty store.
 func RunScript(t testing.TB, s *script.Script, addr func() string, opt script.Options) {
 	t.Helper()
 	testkit.Tries(t, 5, func(t testing.TB) {

@@ -9,19 +9,19 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// RetryTimeout is how long a command is repeated.
+// RetryTimeout limits how long a command is retried.
 const RetryTimeout = time.Minute
 
-// Doer is a client that fails the test unless it gets a reply.
+// A Doer executes commands and fails the test if it receives no reply.
 type Doer interface {
 	MustDo(t testing.TB, args ...string) testkit.Reply
 }
 
-// RetryClient is a client that follows the master and repeats a command until it gets a reply. It is
-// for commands that may be executed twice.
+// RetryClient follows the master and retries each command until it receives a reply. Use it only
+// for idempotent commands.
 type RetryClient struct{ *testkit.Follower }
 
-// NewRetryClient returns an insisting client.
+// NewRetryClient returns a RetryClient for c that is closed when the test finishes.
 func NewRetryClient(t testing.TB, c *testkit.Cluster) RetryClient {
 	t.Helper()
 	f := testkit.NewFollower(c.Sentinels(), 20*time.Second)
@@ -29,11 +29,11 @@ func NewRetryClient(t testing.TB, c *testkit.Cluster) RetryClient {
 	return RetryClient{f}
 }
 
-// MustDo repeats a command until it gets a reply. An error reply fails the test.
+// MustDo retries a command until it receives a reply. An error reply fails the test.
 func (f RetryClient) MustDo(t testing.TB, args ...string) testkit.Reply {
 	t.Helper()
 	var reply testkit.Reply
-	testkit.Eventually(t, RetryTimeout, "an answer to "+args[0], func() error {
+	testkit.Eventually(t, RetryTimeout, "a reply to "+args[0], func() error {
 		r, outcome, err := f.Do(args...)
 		if err != nil && outcome == testkit.Done {
 			t.Fatalf("%s: %v", args[0], err)
@@ -44,8 +44,8 @@ func (f RetryClient) MustDo(t testing.TB, args ...string) testkit.Reply {
 	return reply
 }
 
-// Query sends a command to a node on a new connection and returns the reply. An error reply is
-// an error.
+// Query sends a command to n on a new connection and returns the reply. An error reply is returned
+// as an error.
 func Query(n *testkit.Node, args ...string) (testkit.Reply, error) {
 	client, err := testkit.Dial(n.Addr(), 5*time.Second)
 	if err != nil {
@@ -55,11 +55,11 @@ func Query(n *testkit.Node, args ...string) (testkit.Reply, error) {
 	return client.Do(args...)
 }
 
-// MustQuery repeats a command to a node until the reply is not an error.
+// MustQuery retries Query until it succeeds, and fails the test after Timeout.
 func MustQuery(t testing.TB, n *testkit.Node, args ...string) testkit.Reply {
 	t.Helper()
 	var reply testkit.Reply
-	testkit.Eventually(t, Timeout, n.ID+" answers "+strings.Join(args[:min(2, len(args))], " "), func() (err error) {
+	testkit.Eventually(t, Timeout, n.ID+" replies to "+strings.Join(args[:min(2, len(args))], " "), func() (err error) {
 		reply, err = Query(n, args...)
 		return err
 	})
@@ -72,9 +72,10 @@ func DialMaster(t testing.TB, c *testkit.Cluster) *testkit.Client {
 	return testkit.MustDial(t, MasterAddr(c))
 }
 
-// MasterAddr waits until there is a master, and returns the address of its data port.
+// MasterAddr waits for a master and returns the address of its data port.
 func MasterAddr(c *testkit.Cluster) string { return c.Nodes[c.WaitMaster(Timeout)].Addr() }
 
+// ReplyErrors returns the error of each reply, or nil for those that succeeded.
 func ReplyErrors(replies []testkit.Reply) []error {
 	var list []error
 	for _, r := range replies {
@@ -83,17 +84,17 @@ func ReplyErrors(replies []testkit.Reply) []error {
 	return list
 }
 
-// DoOnMaster sends a command to the master until it gets a reply from a node that is still master
-// afterwards. The command may be executed twice.
+// DoOnMaster retries a command until the reply comes from a node that is still master afterward.
+// The command may be executed more than once.
 func DoOnMaster(t testing.TB, c *testkit.Cluster, args ...string) testkit.Reply {
 	t.Helper()
 	return PipelineOnMaster(t, c, args)[0]
 }
 
-// PipelineOnMaster is atMaster for several commands in one pipeline.
+// PipelineOnMaster is like DoOnMaster but sends several commands in one pipeline.
 func PipelineOnMaster(t testing.TB, c *testkit.Cluster, commands ...[]string) (replies []testkit.Reply) {
 	t.Helper()
-	testkit.Eventually(t, Timeout, commands[0][0]+" is answered", func() error {
+	testkit.Eventually(t, Timeout, commands[0][0]+" succeeds", func() error {
 		at, err := c.FindMaster()
 		if err != nil {
 			return err
@@ -108,30 +109,30 @@ func PipelineOnMaster(t testing.TB, c *testkit.Cluster, commands ...[]string) (r
 		}
 		role, err := client.Do("ROLE")
 		if err == nil {
-			err = testkit.Check(string(role.Elems[0].Text) == "master", "the node is %s", role.Elems[0].Text)
+			err = testkit.Check(string(role.Elems[0].Text) == "master", "role is %s", role.Elems[0].Text)
 		}
 		return errors.Join(append(ReplyErrors(replies), err)...)
 	})
 	return replies
 }
 
-// MasterClient sends commands with atMaster.
+// MasterClient is a Doer that sends commands with DoOnMaster.
 type MasterClient struct{ Cluster *testkit.Cluster }
 
-// MustDo is atMaster.
+// MustDo implements Doer.
 func (w MasterClient) MustDo(t testing.TB, args ...string) testkit.Reply {
 	t.Helper()
 	return DoOnMaster(t, w.Cluster, args...)
 }
 
-// NodeClient is a client of one node that knows no Sentinels and repeats nothing.
+// NodeClient talks to a single node. It does not use Sentinel and never retries a command.
 type NodeClient struct {
 	Addr     string
-	Password string          // sent on each connection, unless empty
+	Password string          // if set, sent with AUTH on each new connection
 	conn     *testkit.Client // nil when not connected
 }
 
-// Connect connects to the node, unless connected.
+// Connect connects to the node if the client is not already connected.
 func (p *NodeClient) Connect() (err error) {
 	if p.conn == nil {
 		p.conn, err = testkit.Dial(p.Addr, 10*time.Second)
@@ -146,7 +147,7 @@ func (p *NodeClient) Connect() (err error) {
 	return err
 }
 
-// Do sends one command. After an error of the connection the next call connects again.
+// Do sends one command. After a connection error, the next call reconnects.
 func (p *NodeClient) Do(args ...string) (testkit.Reply, testkit.Outcome, error) {
 	if err := p.Connect(); err != nil {
 		return testkit.Reply{}, testkit.Refused, err
@@ -175,6 +176,6 @@ func (p *NodeClient) Close() {
 	}
 }
 
-// RetryPause is a short pause for clients without a master, so that the nodes have enough processor
-// time for the election.
+// RetryPause is how long clients back off while there is no master, which leaves the nodes enough
+// CPU time for the election.
 const RetryPause = 2 * time.Millisecond

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// WaitEqualInfo waits until all nodes have the same values of these fields in INFO.
+// WaitEqualInfo waits until all nodes report the same values for the given INFO raft fields.
 func WaitEqualInfo(t testing.TB, c *testkit.Cluster, fields ...string) {
 	t.Helper()
 	testkit.Eventually(t, Timeout, "all nodes have the same "+strings.Join(fields, " and "), func() error {
@@ -31,11 +31,11 @@ func WaitEqualInfo(t testing.TB, c *testkit.Cluster, fields ...string) {
 	})
 }
 
-// RetryWhileMaster repeats act, which the master may refuse while the cluster is not whole, until it
-// succeeds or the node is no longer master.
+// RetryWhileMaster retries act until it succeeds or n is no longer master. It is for operations
+// that the master may reject while the cluster is degraded.
 func RetryWhileMaster(t testing.TB, c *testkit.Cluster, n *testkit.Node, act func() error) {
 	t.Helper()
-	testkit.Eventually(t, 15*time.Second, "it is done", func() error {
+	testkit.Eventually(t, 15*time.Second, "the operation succeeds", func() error {
 		err := act()
 		if err == nil {
 			return nil
@@ -43,27 +43,27 @@ func RetryWhileMaster(t testing.TB, c *testkit.Cluster, n *testkit.Node, act fun
 		if now, other := c.FindMaster(); other == nil && c.Nodes[now] != n {
 			return nil
 		}
-		return errors.Join(err, errors.New(n.ID+" may be master still"))
+		return errors.Join(err, errors.New(n.ID+" may still be master"))
 	})
 }
 
-// WaitNewMaster waits until another node is master.
+// WaitNewMaster waits until a node other than c.Nodes[old] is master.
 func WaitNewMaster(t testing.TB, c *testkit.Cluster, old int) {
 	t.Helper()
-	testkit.Eventually(t, Timeout, "another master", func() error {
+	testkit.Eventually(t, Timeout, "a new master", func() error {
 		for i, n := range c.Nodes {
 			if i == old {
-				continue // which may be silent
+				continue // the old master may be unresponsive
 			}
 			if role, err := testkit.Role(n.Addr()); err == nil && role == "master" {
 				return nil
 			}
 		}
-		return fmt.Errorf("there is none but %s", c.Nodes[old].ID)
+		return fmt.Errorf("no master other than %s", c.Nodes[old].ID)
 	})
 }
 
-// OtherNodes returns the other nodes.
+// OtherNodes returns all nodes of c except n.
 func OtherNodes(c *testkit.Cluster, n *testkit.Node) []*testkit.Node {
 	var list []*testkit.Node
 	for _, o := range c.Nodes {
@@ -74,10 +74,10 @@ func OtherNodes(c *testkit.Cluster, n *testkit.Node) []*testkit.Node {
 	return list
 }
 
-// WaitVoters waits until every node serves and reports exactly these nodes as voters.
+// WaitVoters waits until each of the nodes is serving and lists exactly these nodes as voters.
 func WaitVoters(t testing.TB, nodes ...*testkit.Node) {
 	t.Helper()
-	testkit.Eventually(t, Timeout, "the nodes are the voters", func() error {
+	testkit.Eventually(t, Timeout, "the expected voters", func() error {
 		for _, n := range nodes {
 			found, err := MemberRoles(n.Addr())
 			if err != nil {
@@ -88,7 +88,7 @@ func WaitVoters(t testing.TB, nodes ...*testkit.Node) {
 				ok = ok && (found[o.ID] == "voter" || found[o.ID] == "leader")
 			}
 			if !ok {
-				return fmt.Errorf("%s knows %v", n.ID, found)
+				return fmt.Errorf("%s reports members %v", n.ID, found)
 			}
 			if _, err := testkit.Role(n.Addr()); err != nil {
 				return err
@@ -98,7 +98,7 @@ func WaitVoters(t testing.TB, nodes ...*testkit.Node) {
 	})
 }
 
-// MemberRoles returns the roles of the members by id, as the node at addr reports them.
+// MemberRoles returns each member's role by node ID, as reported by the node at addr.
 func MemberRoles(addr string) (map[string]string, error) {
 	c, err := testkit.Dial(addr, time.Second)
 	if err != nil {
@@ -117,18 +117,18 @@ func MemberRoles(addr string) (map[string]string, error) {
 	return found, nil
 }
 
-// MasterTerm returns the term of a master.
+// MasterTerm returns the Raft term of n, and fails the test if n is not the leader.
 func MasterTerm(t testing.TB, n *testkit.Node) int {
 	t.Helper()
 	status := testkit.MustDial(t, n.Addr()).MustDo(t, "RAFT", "STATUS").Map()
 	term, err := strconv.Atoi(string(status["term"].Text))
 	if err != nil || string(status["state"].Text) != "Leader" {
-		t.Errorf("%s: RAFT STATUS says %v", n.ID, status)
+		t.Errorf("%s: RAFT STATUS = %v", n.ID, status)
 	}
 	return term
 }
 
-// CheckRaftStatus returns an error unless RAFT STATUS has these fields.
+// CheckRaftStatus returns an error unless RAFT STATUS at addr contains the fields in want.
 func CheckRaftStatus(addr string, want map[string]string) error {
 	c, err := testkit.Dial(addr, 5*time.Second)
 	if err != nil {
@@ -148,34 +148,34 @@ func CheckRaftStatus(addr string, want map[string]string) error {
 	return nil
 }
 
-// WaitHealthRecord gives a new master time to record the health of the nodes, which no command
-// shows while all nodes are up.
+// WaitHealthRecord gives a new master time to record the nodes' health. It has to sleep, because no
+// command exposes that record while all nodes are up.
 func WaitHealthRecord(t testing.TB) {
 	t.Helper()
 	testkit.Pause(t.Context(), 500*time.Millisecond)
 }
 
-// ExpectStartupFailure fails the test unless the node ends by itself, with an exit code above 0 and a
-// message that contains the word.
+// ExpectStartupFailure starts n and fails the test unless the node exits with a nonzero code and
+// its log contains message.
 func ExpectStartupFailure(t testing.TB, n *testkit.Node, word string) {
 	t.Helper()
 	n.Start()
 	if code := n.WaitExit(30 * time.Second); code <= 0 {
-		t.Errorf("exit code %d, want one above 0", code)
+		t.Errorf("exit code = %d, want > 0", code)
 	}
 	if !n.LogContains(word) {
-		t.Errorf("no message with %q:\n%s", word, n.Tail(1000))
+		t.Errorf("log does not contain %q:\n%s", word, n.Tail(1000))
 	}
-	t.Logf("it says:\n%s", n.Tail(400))
+	t.Logf("output:\n%s", n.Tail(400))
 }
 
-// TimeRestart starts a killed node and returns how long it takes until the node is a replica that
-// has caught up, or the master.
+// TimeRestart starts a killed node and returns the time until it is either the master or an
+// up-to-date replica.
 func TimeRestart(t testing.TB, n *testkit.Node, limit time.Duration) time.Duration {
 	t.Helper()
 	started := testkit.Now()
 	n.Start()
-	testkit.Eventually(t, limit, n.ID+" serves again", func() error {
+	testkit.Eventually(t, limit, n.ID+" is serving again", func() error {
 		client, err := testkit.Dial(n.Addr(), time.Second)
 		if err != nil {
 			return err
@@ -195,7 +195,7 @@ func TimeRestart(t testing.TB, n *testkit.Node, limit time.Duration) time.Durati
 	return testkit.Now() - started
 }
 
-// WaitNextSecond waits until a new second of cluster time has begun, and returns its beginning.
+// WaitNextSecond waits for cluster time to reach the next whole second and returns that second.
 func WaitNextSecond(t testing.TB, c *testkit.Client) time.Time {
 	t.Helper()
 	before := ClusterTime(t, c)
@@ -207,7 +207,7 @@ func WaitNextSecond(t testing.TB, c *testkit.Client) time.Time {
 	return now
 }
 
-// ClusterTime is what TIME answers.
+// ClusterTime returns the reply to TIME, truncated to seconds.
 func ClusterTime(t testing.TB, c *testkit.Client) time.Time {
 	t.Helper()
 	words := c.MustDo(t, "TIME").Strings()

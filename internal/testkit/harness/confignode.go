@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// ConfigNode is a node whose configuration file changes between its starts.
+// ConfigNode is a node started from a config file that the test can change between starts.
 type ConfigNode struct {
 	*testkit.Process
 	Conf, Dir, Addr string
 	Port            int
 }
 
-// Configure writes the configuration file, with these lines and what every node needs.
+// Configure writes the config file: the given lines, followed by the port and directory settings.
 func (n *ConfigNode) Configure(t *testing.T, lines ...string) {
 	t.Helper()
 	lines = append(lines, fmt.Sprintf("port %d\nsentinel-port 0\nmetrics-port 0\ndir %s\n", n.Port, n.Dir))
@@ -26,6 +26,7 @@ func (n *ConfigNode) Configure(t *testing.T, lines ...string) {
 	}
 }
 
+// NewConfigNode prepares a ConfigNode without starting it. It skips the test with -short.
 func NewConfigNode(t *testing.T) *ConfigNode {
 	t.Helper()
 	if testing.Short() {

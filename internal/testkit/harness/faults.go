@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// InjectFaults sets the faults of a node that was built with the tag "faults"; nil ends them.
+// InjectFaults sets the fault plan of a node built with the "faults" tag. A nil plan clears all
+// faults.
 func InjectFaults(t testing.TB, n *testkit.Node, plan map[string]any) {
 	t.Helper()
 	path := filepath.Join(n.DataDir, "faults.json")
@@ -31,7 +32,7 @@ func InjectFaults(t testing.TB, n *testkit.Node, plan map[string]any) {
 	}
 }
 
-// SetFreeSpace sets the free space that some nodes see.
+// SetFreeSpace overrides the free disk space that the nodes see.
 func SetFreeSpace(t testing.TB, free int64, nodes ...*testkit.Node) {
 	t.Helper()
 	for _, n := range nodes {
@@ -39,21 +40,22 @@ func SetFreeSpace(t testing.TB, free int64, nodes ...*testkit.Node) {
 	}
 }
 
-// Free space that the fault hook reports: so little that nothing may be added; so little that nothing
-// may be written, but nodes do not use their reserve yet; and plenty.
+// Values for SetFreeSpace. At LowSpace, commands that add data are rejected. At CriticalSpace all
+// writes are rejected, but the nodes do not use their disk reserve yet.
 const (
 	LowSpace      = 200 << 20
 	CriticalSpace = 100 << 20
 	AmpleSpace    = 10 << 30
 )
 
-// DiskFullPrefix is the beginning of the refusal.
+// DiskFullPrefix is the prefix of the error that rejects writes when disk space is low.
 const DiskFullPrefix = "MISCONF Too little disk space"
 
-// WaitWritesRejected waits until writes are refused for lack of space, and reads are served.
+// WaitWritesRejected waits until the master rejects writes for lack of disk space but still serves
+// reads.
 func WaitWritesRejected(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
-	testkit.Eventually(t, Timeout, "writes are refused and reads served", func() error {
+	testkit.Eventually(t, Timeout, "writes are rejected and reads are served", func() error {
 		i, err := c.FindMaster()
 		if err != nil {
 			return err
@@ -65,12 +67,12 @@ func WaitWritesRejected(t testing.TB, c *testkit.Cluster) {
 		defer client.Close()
 		r, err := client.Do("SET", "k", "refused")
 		if err == nil || !strings.HasPrefix(string(r.Text), DiskFullPrefix) {
-			return fmt.Errorf("a write is answered %q, %w", r.Text, err)
+			return fmt.Errorf("SET replied %q, %w", r.Text, err)
 		}
 		r, err = client.Do("GET", "kept")
 		if err != nil {
 			return err
 		}
-		return testkit.Check(string(r.Text) == "value", "a read is answered %s", r.Text)
+		return testkit.Check(string(r.Text) == "value", "GET replied %s", r.Text)
 	})
 }

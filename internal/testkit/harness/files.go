@@ -12,7 +12,7 @@ import (
 // RepoPath returns the absolute form of a path that is relative to the repository root.
 func RepoPath(path string) string { return filepath.Join(testkit.Root(), path) }
 
-// ReadRepoFile returns the text of a file of this repository.
+// ReadRepoFile returns the contents of a file, given its path from the repository root.
 func ReadRepoFile(t testing.TB, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(RepoPath(path))
@@ -22,7 +22,8 @@ func ReadRepoFile(t testing.TB, path string) string {
 	return string(text)
 }
 
-// Between returns the text between two others.
+// Between returns the part of text between the first begin and the following end. It fails the test
+// if either is missing.
 func Between(t testing.TB, text, begin, end string) string {
 	t.Helper()
 	_, rest, found := strings.Cut(text, begin)
@@ -33,7 +34,7 @@ func Between(t testing.TB, text, begin, end string) string {
 	return inside
 }
 
-// WriteExecutable writes an executable file, and creates its directories.
+// WriteExecutable writes an executable file, creating parent directories as needed.
 func WriteExecutable(t testing.TB, path string, content []byte) {
 	t.Helper()
 	const mode = 0o700

@@ -12,14 +12,13 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Timeout is the longest time until a cluster must be whole after a start of nodes on a busy
-// machine.
+// Timeout is how long a cluster may take to become healthy on a busy machine.
 const Timeout = 30 * time.Second
 
-// Long reports whether the long forms run.
+// Long reports whether the long form of the tests was requested with HOLDFAST_FULL.
 func Long() bool { return os.Getenv("HOLDFAST_FULL") != "" }
 
-// Pick returns short, or full in the long form.
+// Pick returns full in the long form and short otherwise.
 func Pick[T any](short, full T) T {
 	if Long() {
 		return full
@@ -27,9 +26,9 @@ func Pick[T any](short, full T) T {
 	return short
 }
 
-// Parallel lets a test run beside others, after those that need the machine for themselves. It is
-// for tests that a busy machine cannot make fail. "make test" runs four at a time: more than there may
-// be processors, because most of the time they wait. In the long form every test runs alone.
+// Parallel marks a test that tolerates a busy machine, so that it runs in parallel with others
+// after the package's serial tests. Such tests mostly wait, so "make test" runs four at a time even
+// on fewer CPUs. In the long form every test runs alone.
 func Parallel(t *testing.T) {
 	t.Helper()
 	if !Long() {
@@ -46,7 +45,7 @@ func StartCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 	return testkit.StartCluster(t, opts)
 }
 
-// Quantile returns the q-th quantile of the values, the largest for q = 1.
+// Quantile returns the q-quantile of values. For q = 1 that is the maximum.
 func Quantile[T cmp.Ordered](values []T, q float64) T {
 	sorted := slices.Sorted(slices.Values(values))
 	if len(sorted) == 0 {
@@ -65,12 +64,11 @@ func Millis(list []time.Duration) string {
 	return fmt.Sprint(out, " ms")
 }
 
-// Attempts is how many attempts a test has that an unexpected election, or a busy machine, may make
-// fail. The long form has the machine to itself.
+// Attempts returns how many attempts to allow a test that can fail because of a busy machine or an
+// unexpected election. The long form runs alone and allows one.
 func Attempts() int { return Pick(3, 1) }
 
-// Sandbox reports whether this process is in a sandbox and must run the test. It skips the test
-// with -short.
+// Sandbox is like testkit.Sandbox but skips the test with -short.
 func Sandbox(t *testing.T) bool {
 	t.Helper()
 	if testing.Short() {
@@ -79,9 +77,10 @@ func Sandbox(t *testing.T) bool {
 	return testkit.Sandbox(t)
 }
 
+// MiB is one mebibyte in bytes.
 const MiB = 1 << 20
 
-// WithTimeout returns the test's context with a timeout.
+// WithTimeout derives a context with a timeout from the test's context.
 func WithTimeout(t testing.TB, limit time.Duration) (context.Context, context.CancelFunc) {
 	t.Helper()
 	return context.WithTimeout(t.Context(), limit)

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// HTTPGet returns the response of a URL.
+// HTTPGet fetches url and returns the status code and body.
 func HTTPGet(ctx context.Context, url string) (status int, text string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -31,6 +31,7 @@ func HTTPGet(ctx context.Context, url string) (status int, text string, err erro
 	return resp.StatusCode, string(body), err
 }
 
+// MustHTTPGet is like HTTPGet but fails the test on error.
 func MustHTTPGet(t testing.TB, url string) (status int, text string) {
 	t.Helper()
 	status, text, err := HTTPGet(t.Context(), url)
@@ -40,22 +41,22 @@ func MustHTTPGet(t testing.TB, url string) (status int, text string) {
 	return status, text
 }
 
-// Metric returns the value of a metric of a node.
+// Metric scrapes n and returns the value of the named metric.
 func Metric(t testing.TB, n *testkit.Node, name string) (float64, error) {
 	t.Helper()
 	status, text, err := HTTPGet(t.Context(), n.MetricsURL()+"/metrics")
 	if err != nil || status != http.StatusOK {
-		return 0, fmt.Errorf("/metrics answers %d, %w", status, err)
+		return 0, fmt.Errorf("GET /metrics: status %d, %w", status, err)
 	}
 	for line := range strings.Lines(text) {
 		if value, ok := strings.CutPrefix(line, name+" "); ok {
 			return strconv.ParseFloat(strings.TrimSpace(value), 64)
 		}
 	}
-	return 0, fmt.Errorf("there is no %s", name)
+	return 0, fmt.Errorf("metric %s not found", name)
 }
 
-// PeakRSS is the most memory that a process has taken, bytes.
+// PeakRSS returns the peak resident memory of a process in bytes. It works only on Linux.
 func PeakRSS(t *testing.T, pid int) int64 {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))

@@ -8,14 +8,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// Counter is a key that only one client increments.
+// Counter tracks a key that a single client increments, and counts the outcomes.
 type Counter struct {
 	Key                    string
 	Done, Unknown, Refused int64
 }
 
-// Run increments the counter until stop is closed. Each reply must be the number of increments so
-// far, except for those with an unknown outcome.
+// Run increments the key until stop is closed. Each reply must exceed the previous one and must not
+// exceed the number of increments that succeeded or are in doubt.
 func (k *Counter) Run(t testing.TB, p *harness.NodeClient, stop chan struct{}) {
 	t.Helper()
 	defer p.Close()
@@ -31,7 +31,7 @@ func (k *Counter) Run(t testing.TB, p *harness.NodeClient, stop chan struct{}) {
 		case err == nil:
 			k.Done++
 			if r.Int() <= last || r.Int() > k.Done+k.Unknown {
-				t.Errorf("%s is %d after %d, with %d increments and %d unknown", k.Key, r.Int(), last, k.Done, k.Unknown)
+				t.Errorf("%s = %d after %d, with %d acknowledged increments and %d in doubt", k.Key, r.Int(), last, k.Done, k.Unknown)
 			}
 			last = r.Int()
 		case outcome == testkit.Unknown:

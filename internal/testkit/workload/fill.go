@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// Fill writes keys prefix1 … prefixN over several connections.
+// Fill writes the keys prefix1 to prefixN over several connections and returns the elapsed time.
 func Fill(t testing.TB, c *testkit.Cluster, prefix string, n int) time.Duration {
 	t.Helper()
 	const clients, atOnce = 8, 500
@@ -50,8 +50,7 @@ type Pipeliner struct {
 	conn    *testkit.Client // nil when not connected
 }
 
-// Do sends commands in one pipeline. Unless all of them succeed, the next call looks for the master
-// again.
+// Do sends commands in one pipeline. If any of them fails, the next call rediscovers the master.
 func (p *Pipeliner) Do(commands [][]string) error {
 	if p.conn == nil {
 		i, err := p.Cluster.FindMaster()
@@ -71,6 +70,7 @@ func (p *Pipeliner) Do(commands [][]string) error {
 	return nil
 }
 
+// Close closes the connection, if there is one.
 func (p *Pipeliner) Close() {
 	if p.conn != nil {
 		_ = p.conn.Close()
@@ -78,12 +78,12 @@ func (p *Pipeliner) Close() {
 	}
 }
 
-// ValueOf returns the value of a key, 512 bytes.
+// ValueOf returns the 512-byte value that Fill stores under key.
 func ValueOf(key string) string {
 	return (key + strings.Repeat("="+key, 512/len(key)))[:512]
 }
 
-// Blob returns n random bytes that depend on seed.
+// Blob returns n pseudorandom bytes determined by seed.
 func Blob(seed byte, n int) string {
 	var b strings.Builder
 	b.Grow(n + sha256.Size)

@@ -19,21 +19,21 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// command is a command on one key.
+// command is the input of an operation in a history.
 type command struct {
 	name string // GET, SET or INCR
 	key  string
-	arg  int64 // of SET
+	arg  int64 // the value to SET
 }
 
-// result is its result.
+// result is the output of an operation in a history.
 type result struct {
-	value   int64 // of GET and INCR; a missing key counts as 0, which no SET writes
-	unknown bool  // it may be executed now, later or never
+	value   int64 // reply to GET or INCR; a missing key reads as 0, which SET never writes
+	unknown bool  // in doubt: the command may take effect now, later or never
 }
 
-// register is the model: each key is a number. A command with an unknown outcome lasts until the
-// end of the history, so it may have no effect.
+// register models each key as an integer. An operation with an unknown outcome stays open until the
+// end of the history, which allows it to have no visible effect.
 var register = porcupine.Model{
 	Partition: byKey,
 	Init:      func() any { return int64(0) },
@@ -70,7 +70,7 @@ func byKey(history []porcupine.Operation) [][]porcupine.Operation {
 	return list
 }
 
-// KillMaster kills the master and starts it again.
+// KillMaster is a nemesis that kills the master and restarts it.
 func KillMaster(c *testkit.Cluster) {
 	node := c.Nodes[c.WaitMaster(harness.Timeout)]
 	node.Kill9()
@@ -79,7 +79,7 @@ func KillMaster(c *testkit.Cluster) {
 	time.Sleep(1500 * time.Millisecond)
 }
 
-// SuspendMaster suspends the master for a while.
+// SuspendMaster is a nemesis that suspends the master and resumes it.
 func SuspendMaster(c *testkit.Cluster) {
 	node := c.Nodes[c.WaitMaster(harness.Timeout)]
 	node.Stop()
@@ -88,30 +88,31 @@ func SuspendMaster(c *testkit.Cluster) {
 	time.Sleep(1300 * time.Millisecond)
 }
 
-// CheckLinearizable records and checks a history while nemesis runs repeatedly.
+// CheckLinearizable records a history while calling nemesis repeatedly, and checks that the history
+// is linearizable.
 func CheckLinearizable(t testing.TB, c *testkit.Cluster, nemesis func()) {
 	t.Helper()
 	CheckLinearizableWith(t, c, nemesis, func(int) Client { return testkit.NewFollower(c.Sentinels(), time.Second) })
 }
 
-// Client is a client of the history.
+// Client is the connection that a workload sends its commands on.
 type Client interface {
 	Connect() error
 	Do(args ...string) (testkit.Reply, testkit.Outcome, error)
 	Close()
 }
 
-// checkTimeout is how long the check may search for an order that explains a history.
+// checkTimeout limits the search for a linearization of one history.
 const checkTimeout = 2 * time.Minute
 
-// CheckLinearizableWith is linearizable with clients that dial returns. If the check takes too long it
-// records another history.
+// CheckLinearizableWith is like CheckLinearizable but obtains its clients from dial. If the check
+// times out, it records a new history.
 func CheckLinearizableWith(t testing.TB, c *testkit.Cluster, nemesis func(), dial func(i int) Client) {
 	t.Helper()
 	const most = 3
 	for n := int64(1); ; n++ {
 		h := &history{dial: dial, stop: make(chan struct{})}
-		h.era.Store(n * 1000) // different keys in each history
+		h.era.Store(n * 1000) // use fresh keys for each history
 		h.record(t, c, nemesis)
 		verdict, info := porcupine.CheckOperationsVerbose(register, h.ops, checkTimeout)
 		t.Logf("%d operations, %d with unknown outcome: %s", len(h.ops), h.open, verdict)
@@ -123,16 +124,16 @@ func CheckLinearizableWith(t testing.TB, c *testkit.Cluster, nemesis func(), dia
 			if err := porcupine.VisualizePath(register, info, path); err != nil {
 				t.Log(err)
 			}
-			t.Errorf("the history is %s; see %s", verdict, path)
+			t.Errorf("linearizability check: %s; see %s", verdict, path)
 		}
 		if h.open == len(h.ops) || len(h.ops) < 100 {
-			t.Errorf("a history of %d operations, %d of them unknown, shows nothing", len(h.ops), h.open)
+			t.Errorf("history is inconclusive: %d operations, %d with unknown outcome", len(h.ops), h.open)
 		}
 		return
 	}
 }
 
-// record records the commands of clients while nemesis runs, and reads all keys at the end.
+// record runs the clients and the nemesis, and then reads all keys.
 func (h *history) record(t testing.TB, c *testkit.Cluster, nemesis func()) {
 	t.Helper()
 	seed, first := rand.Uint64(), h.era.Load()
@@ -156,13 +157,13 @@ func (h *history) record(t testing.TB, c *testkit.Cluster, nemesis func()) {
 type history struct {
 	dial func(i int) Client
 	stop chan struct{}
-	// era is part of every key and changes after each run of nemesis. With the same keys, the check
-	// would try each unknown outcome at every place of the history.
+	// epoch is part of every key and changes after each nemesis run. If keys were reused, the
+	// checker would have to try each unknown outcome at every later position in the history.
 	era atomic.Int64
 
 	mu   sync.Mutex
 	ops  []porcupine.Operation // guarded by mu
-	open int                   // unknown outcomes among them; guarded by mu
+	open int                   // number of ops with an unknown outcome; guarded by mu
 }
 
 func (h *history) client(id, keys int, random *rand.Rand) {
@@ -192,8 +193,8 @@ func (h *history) client(id, keys int, random *rand.Rand) {
 
 func keyOf(era int64, i int) string { return fmt.Sprintf("key%d:%d", era, i) }
 
-// do runs one command and records it, unless it was a read without a reply or was certainly not
-// executed.
+// do executes one command and records it. Failed reads and rejected commands are left out because
+// they have no effect.
 func (h *history) do(id int, a command, f Client) {
 	args := []string{a.name, a.key}
 	if a.name == "SET" {
@@ -218,7 +219,7 @@ func (h *history) do(id int, a command, f Client) {
 	}
 }
 
-// finish reads every key at the end: acknowledged writes must still be there.
+// finish appends a final read of every key, so that the check detects lost writes.
 func (h *history) finish(t testing.TB, first int64, keys int, c harness.Doer) {
 	t.Helper()
 	for i := range int64(keys) * (h.era.Load() - first + 1) {

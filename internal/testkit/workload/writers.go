@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// Writers are clients that write new keys all the time and record the acknowledged ones. After an
-// error they go on with the next key at once.
+// Writers is a group of clients that continuously write new keys and record which writes were
+// acknowledged. After an error, a writer continues with the next key.
 type Writers struct {
 	Prefix string
 	All    []*Writer
@@ -22,23 +22,23 @@ type Writers struct {
 	wait   sync.WaitGroup
 }
 
-// Writer is one of them. Its fields belong to its goroutine until that has ended.
+// Writer is one client of Writers. Its goroutine owns the fields until Writers.Stop returns.
 type Writer struct {
 	Key     string
 	Tried   int
-	Unknown map[int]bool    // tried, but not acknowledged
-	Acks    []time.Duration // when the acknowledgements came
+	Unknown map[int]bool    // writes that were sent but not acknowledged
+	Acks    []time.Duration // acknowledgment times
 	refused int
-	Errors  map[string]int // by text
+	Errors  map[string]int // counts by error message
 }
 
-// StartWriters starts n writers that follow the master. Their keys begin with prefix.
+// StartWriters starts n writers that follow the master and write keys with the given prefix.
 func StartWriters(t testing.TB, c *testkit.Cluster, n int, prefix string) *Writers {
 	t.Helper()
 	return StartWritersWith(t, n, prefix, func(int) Client { return testkit.NewFollower(c.Sentinels(), time.Second) })
 }
 
-// StartWritersWith is startWriters with clients that dial returns.
+// StartWritersWith is like StartWriters but obtains its clients from dial.
 func StartWritersWith(t testing.TB, n int, prefix string, dial func(i int) Client) *Writers {
 	t.Helper()
 	ws := &Writers{Prefix: prefix}
@@ -74,13 +74,13 @@ func (w *Writer) run(stop *atomic.Bool, f Client) {
 	}
 }
 
-// Stop stops the writers and waits for their end.
+// Stop stops the writers and waits for them to exit.
 func (ws *Writers) Stop() {
 	ws.stop.Store(true)
 	ws.wait.Wait()
 }
 
-// Acknowledged returns the number of acknowledged writes. Call it after end.
+// Acknowledged returns the number of acknowledged writes. Call it after Stop.
 func (ws *Writers) Acknowledged() int {
 	n := 0
 	for _, w := range ws.All {
@@ -89,7 +89,7 @@ func (ws *Writers) Acknowledged() int {
 	return n
 }
 
-// Verify reports every acknowledged write that is missing. Call it after end.
+// Verify fails the test if an acknowledged write is missing. Call it after Stop.
 func (ws *Writers) Verify(t testing.TB, c harness.Doer) {
 	t.Helper()
 	lost := 0
@@ -99,16 +99,16 @@ func (ws *Writers) Verify(t testing.TB, c harness.Doer) {
 				continue
 			}
 			if lost++; lost <= 10 {
-				t.Errorf("acknowledged write %s%d is lost: its key holds %q", w.Key, n, value)
+				t.Errorf("acknowledged write %s%d was lost: got %q", w.Key, n, value)
 			}
 		}
 	}
 	if lost > 0 {
-		t.Errorf("%d of %d acknowledged writes are lost", lost, ws.Acknowledged())
+		t.Errorf("%d of %d acknowledged writes were lost", lost, ws.Acknowledged())
 	}
 }
 
-// ReadAll returns the values of the keys prefix1 … prefixN by number; "" for a missing one.
+// ReadAll returns the values of the keys prefix1 to prefixN by number. A missing key yields "".
 func ReadAll(t testing.TB, c harness.Doer, prefix string, n int) map[int]string {
 	t.Helper()
 	const atOnce = 1000
@@ -126,9 +126,9 @@ func ReadAll(t testing.TB, c harness.Doer, prefix string, n int) map[int]string 
 	return found
 }
 
-// Gaps returns the longest times without an acknowledgement after the instant: of all writers
-// together, and of the worst writer. Call it after end. A writer without an acknowledgement since
-// then has waited until now.
+// Gaps returns the longest interval without an acknowledgment since the time after, both for the
+// group as a whole and for the worst single writer. If there has been no acknowledgment since then,
+// the gap extends to the present. Call it after Stop.
 func (ws *Writers) Gaps(after time.Duration) (all, worst time.Duration) {
 	var merged []time.Duration
 	for _, w := range ws.All {
@@ -139,8 +139,8 @@ func (ws *Writers) Gaps(after time.Duration) (all, worst time.Duration) {
 	return longestGap(merged, after), worst
 }
 
-// longestGap returns the longest time between two acknowledgements of which the second is after the
-// instant.
+// longestGap returns the longest interval between consecutive acknowledgments, ignoring everything
+// before the time after.
 func longestGap(acks []time.Duration, after time.Duration) time.Duration {
 	longest := time.Duration(0)
 	last := after
@@ -156,7 +156,7 @@ func longestGap(acks []time.Duration, after time.Duration) time.Duration {
 	return longest
 }
 
-// Failures returns the errors of the writers. Call it after end.
+// Failures returns the writers' error counts by message. Call it after Stop.
 func (ws *Writers) Failures() map[string]int {
 	sum := map[string]int{}
 	for _, w := range ws.All {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Gaps are measured from the fault, between any two acknowledgements, and until now if there was
-// none since.
+// A gap starts at the fault or at an acknowledgment. With no later acknowledgment it extends to the
+// present.
 func TestLongestGap(t *testing.T) {
 	ms := func(list ...int) (out []time.Duration) {
 		for _, n := range list {
@@ -23,12 +23,12 @@ func TestLongestGap(t *testing.T) {
 		{ms(150, 900), 750 * time.Millisecond},
 	} {
 		if got := longestGap(k.acks, 100*time.Millisecond); got != k.want {
-			t.Errorf("gap in %v is %v, want %v", k.acks, got, k.want)
+			t.Errorf("longestGap(%v) = %v, want %v", k.acks, got, k.want)
 		}
 	}
 	for _, acks := range [][]time.Duration{nil, ms(50)} {
 		if got := longestGap(acks, 100*time.Millisecond); got < time.Second {
-			t.Errorf("without a success afterwards the gap is %v, want until now", got)
+			t.Errorf("gap without a later acknowledgment = %v, want the time until now", got)
 		}
 	}
 }
