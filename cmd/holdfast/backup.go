@@ -4,92 +4,94 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"text/tabwriter"
 	"time"
 
-	"github.com/spf13/pflag"
+	"github.com/spf13/cobra"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/node"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 )
 
-const backupUsage = `Usage:
-  holdfast backup list PLACE
-  holdfast backup verify PLACE [--identity FILE]
-  holdfast backup prune PLACE --keep TIME
-  holdfast backup save PLACE [--server HOST:PORT …] [--recipient KEY]
-  holdfast backup save PLACE --from DIR [--encryption-key-file FILE] [--recipient KEY]
-
-PLACE is a folder, or a bucket of an S3-compatible store, as in backup-to. The master saves backups by
-itself if backup-to is set. "holdfast restore --from PLACE" restores any second of them.
-
-list shows which time each backup covers, and of which time there is none. verify reads all of them, and
-restores each state in memory. prune removes what is not needed to restore the last TIME, such as 168h.
-save adds what a running node has and the backup lacks, or a stopped one, or a copy of its data directory.
-So a machine of its own can save backups that no node can change.
-
-  --identity FILE   the age key of encrypted backups; without it verify only compares checksums
-  --recipient KEY   encrypt for this age key; may be repeated
-
-A running node is reached with:
-`
-
 // stateEvery is how much time lies between two whole states that save adds.
 const stateEvery = 24 * time.Hour
 
-// backupCall are the arguments of "holdfast backup".
+// backupCall holds the arguments of a "holdfast backup" subcommand.
 type backupCall struct {
-	program
+	prog       program
 	place      backup.Store
-	cfg        *config.Config // of a stopped node; without Dir a running one is asked
+	cfg        *config.Config // of a stopped node; if Dir is empty, save reads from server
 	server     server
 	recipients []string
 	identity   string
 	keep       time.Duration
 }
 
-// backupVerbs are what the first argument can be.
-var backupVerbs = map[string]func(c *backupCall, ctx context.Context) error{
-	"list": (*backupCall).list, "verify": (*backupCall).verify, "prune": (*backupCall).prune, "save": (*backupCall).save,
+func (p program) backupCommand() *cobra.Command {
+	c := &backupCall{prog: p, cfg: config.Default()}
+	list := c.subcommand(c.list, &cobra.Command{
+		Use:     "list LOCATION",
+		Short:   "List backups and the gaps between them",
+		Example: "  holdfast backup list https://s3.eu-central-1.amazonaws.com/BUCKET/PREFIX",
+	})
+	verify := c.subcommand(c.verify, &cobra.Command{
+		Use:   "verify LOCATION",
+		Short: "Check that all backups can be restored",
+		Long: `Read all backups and restore each snapshot in memory. For encrypted backups, only
+the checksums are verified unless --identity is given.`,
+		Example: "  holdfast backup verify /backups --identity key.txt",
+	})
+	verify.Flags().StringVar(&c.identity, "identity", "", "age identity `FILE` for encrypted backups")
+	prune := c.subcommand(c.prune, &cobra.Command{
+		Use:     "prune LOCATION --keep DURATION",
+		Short:   "Delete backup files that are outside the retention period",
+		Example: "  holdfast backup prune /backups --keep 168h",
+	})
+	prune.Flags().DurationVar(&c.keep, "keep", 0, "retain everything needed to restore the last `DURATION`")
+	return commandGroup(&cobra.Command{
+		Use:   "backup",
+		Short: "List, verify, prune or save backups",
+		Long: `Manage backups. LOCATION is a directory or an S3-compatible bucket, as in the
+backup-to directive. If backup-to is set, the master saves backups automatically.
+Use "holdfast restore --from LOCATION" to restore any point in time that they cover.`,
+		Example: `  holdfast backup list /backups
+  holdfast backup prune /backups --keep 168h`,
+	}, list, verify, prune, c.saveCommand())
 }
 
-// backups carries out "holdfast backup".
-func (p program) backups(ctx context.Context, args []string) int {
-	c := backupCall{program: p, cfg: config.Default()}
-	set := pflag.NewFlagSet("holdfast backup", pflag.ContinueOnError)
-	set.SetOutput(io.Discard)
-	set.StringVar(&c.cfg.Dir, "from", "", "")
-	set.StringVar(&c.cfg.EncryptionKeyFile, "encryption-key-file", "", "")
-	set.StringArrayVar(&c.recipients, "recipient", nil, "")
-	set.StringVar(&c.identity, "identity", "", "")
-	set.DurationVar(&c.keep, "keep", 0, "")
+func (c *backupCall) saveCommand() *cobra.Command {
+	cmd := c.subcommand(c.save, &cobra.Command{
+		Use:   "save LOCATION",
+		Short: "Update a backup from a running or stopped node",
+		Long: `Add the data that the backup is missing, from a running node or, with --from, from
+a stopped node's data directory or a copy of it. Run this on a separate machine to
+keep backups that no node can modify.` + connectionHelp,
+		Example: `  holdfast backup save /backups --server 10.0.0.2:6379 --recipient age1...
+  holdfast backup save /backups --from /var/lib/holdfast`,
+	})
+	set := cmd.Flags()
+	set.SortFlags = false
+	set.StringVar(&c.cfg.Dir, "from", "", "read the data directory `DIR` instead of --server")
+	set.StringVar(&c.cfg.EncryptionKeyFile, "encryption-key-file", "", "key `FILE` of an encrypted data directory")
+	set.StringArrayVar(&c.recipients, "recipient", nil, "encrypt to this age public `KEY` (repeatable)")
 	c.server.flags(set)
-	err := set.Parse(args)
-	if errors.Is(err, pflag.ErrHelp) || set.Arg(0) == "help" {
-		fmt.Fprint(p.stdout, backupUsage, serverUsage)
-		return exitOK
+	return cmd
+}
+
+// subcommand completes cmd as a command that opens the backup location and then calls run.
+func (c *backupCall) subcommand(run func(ctx context.Context) error, cmd *cobra.Command) *cobra.Command {
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if len(args) != 1 {
+			return usagef("expected one argument: the backup location")
+		}
+		if c.place, err = backup.Open(args[0]); err != nil {
+			return usageError{err}
+		}
+		return run(cmd.Context())
 	}
-	do := backupVerbs[set.Arg(0)]
-	switch {
-	case err != nil:
-	case do == nil || set.NArg() != 2:
-		err = errors.New("list, verify, prune or save is needed, and the place of the backups")
-	case set.Arg(0) == "prune" && c.keep <= 0:
-		err = errors.New("--keep needs a time such as 168h")
-	default:
-		c.place, err = backup.Open(set.Arg(1))
-	}
-	if err != nil {
-		return p.wrongPast("backup", err.Error())
-	}
-	if err := do(&c, ctx); err != nil {
-		fmt.Fprintf(p.stderr, "holdfast: backup: %v\n", err)
-		return exitFailed
-	}
-	return exitOK
+	return cmd
 }
 
 func (c *backupCall) list(ctx context.Context) error {
@@ -97,7 +99,7 @@ func (c *backupCall) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	table := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
+	table := tabwriter.NewWriter(c.prog.stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "FROM\tTO\tSTATES\tMB\tCLUSTER")
 	for i := range all {
 		b := &all[i]
@@ -113,7 +115,7 @@ func (c *backupCall) list(ctx context.Context) error {
 // gaps says of which times there is no backup.
 func (c *backupCall) gaps(all []backup.Backup) {
 	for _, gap := range backup.Gaps(all) {
-		fmt.Fprintf(c.stdout, "%s to %s: there is no backup of %s\n", second(gap.From), second(gap.To), gap.Cluster)
+		fmt.Fprintf(c.prog.stdout, "%s to %s: there is no backup of %s\n", second(gap.From), second(gap.To), gap.Cluster)
 	}
 }
 
@@ -132,7 +134,7 @@ func (c *backupCall) verify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	logger := c.warnings()
+	logger := c.prog.warnings()
 	c.gaps(all)
 	for i := range all {
 		b, done := &all[i], "intact, and restored in memory"
@@ -144,14 +146,17 @@ func (c *backupCall) verify(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(c.stdout, "%s to %s: %s\n", second(b.From), second(b.To), done)
+		fmt.Fprintf(c.prog.stdout, "%s to %s: %s\n", second(b.From), second(b.To), done)
 	}
 	return nil
 }
 
 func (c *backupCall) prune(ctx context.Context) error {
+	if c.keep <= 0 {
+		return usagef("--keep needs a duration such as 168h")
+	}
 	removed, err := backup.PruneAll(ctx, c.place, c.keep)
-	fmt.Fprintf(c.stdout, "%d files were removed\n", removed)
+	fmt.Fprintf(c.prog.stdout, "%d files were removed\n", removed)
 	return err
 }
 
@@ -160,11 +165,11 @@ func (c *backupCall) save(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("--recipient: %w", err)
 	}
-	logger := c.warnings()
-	w := &backup.Writer{Store: c.place, Release: c.version, Every: stateEvery, To: to, Log: logger}
+	logger := c.prog.warnings()
+	w := &backup.Writer{Store: c.place, Release: c.prog.version, Every: stateEvery, To: to, Log: logger}
 	if c.cfg.Dir != "" {
 		if err = node.SaveBackup(ctx, c.cfg, logger, w); err == nil {
-			fmt.Fprint(c.stdout, filesOfOne)
+			fmt.Fprint(c.prog.stdout, filesOfOne)
 		}
 	} else {
 		err = c.saveRunning(ctx, w)
@@ -182,7 +187,7 @@ writes that the cluster has never acknowledged. So they are kept apart from what
 
 // saveRunning saves the log of a running node.
 func (c *backupCall) saveRunning(ctx context.Context, w *backup.Writer) error {
-	conn, err := c.server.dial(ctx, c.environ)
+	conn, err := c.server.dial(ctx, c.prog.environ)
 	if err != nil {
 		return err
 	}

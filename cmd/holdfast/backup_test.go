@@ -88,9 +88,9 @@ func TestBackupArguments(t *testing.T) {
 		{"verify PLACE --identity PLACE/none", exitFailed, "no such file"},
 		{"save PLACE --from PLACE/none", exitFailed, "holds no node of a cluster"},
 		{"save PLACE --from PLACE --recipient hunter2", exitFailed, "--recipient"},
-		{"", exitUsage, "list, verify, prune or save is needed"},
-		{"list", exitUsage, "list, verify, prune or save is needed"},
-		{"prune PLACE", exitUsage, "--keep needs a time"},
+		{"", exitUsage, "expected a subcommand: list, verify, prune, save"},
+		{"list", exitUsage, "expected one argument: the backup location"},
+		{"prune PLACE", exitUsage, "--keep needs a duration"},
 		{"save PLACE --server 127.0.0.1:1", exitFailed, "refused"},
 		{"list PLACE --such 1", exitUsage, "--such"},
 	} {

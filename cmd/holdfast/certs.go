@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"path"
@@ -9,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
+	"github.com/spf13/cobra"
 
 	"github.com/holdfast/holdfast/internal/security/pki"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -23,22 +22,6 @@ const (
 	installed = "/etc/holdfast"
 )
 
-const certsUsage = `Usage:
-  holdfast certs --node NAME=ADDRESS[,ADDRESS …] … [--client NAME …]   make certificates
-  holdfast certs                                                       renew all of them
-
-  --dir DIR          where they are [certs]
-  --node NAME=…      a node, with the IP addresses and host names that clients and nodes use for it
-  --client NAME      an application, or a person
-  --days N           how long the certificates are valid [825]
-  --new-keys         make new private keys, too; otherwise they stay
-  --new-authority    replace the authority and renew everything. Both are trusted until you remove
-                     the files of the previous one and renew again
-
-The first call makes the authority that signs the certificates. Each node and each client has a
-folder with its files: tls.crt, tls.key and ca.crt.
-`
-
 // certsOrder is what the arguments of "holdfast certs" ask for.
 type certsOrder struct {
 	dir                   string
@@ -47,34 +30,35 @@ type certsOrder struct {
 	newKeys, newAuthority bool
 }
 
-// certs makes or renews certificates.
-func (p program) certs(args []string) int {
+func (p program) certsCommand() *cobra.Command {
 	var o certsOrder
-	set := pflag.NewFlagSet("holdfast certs", pflag.ContinueOnError)
-	set.SetOutput(io.Discard)
-	set.StringVar(&o.dir, "dir", "certs", "")
-	set.StringArrayVar(&o.nodes, "node", nil, "")
-	set.StringArrayVar(&o.clients, "client", nil, "")
-	set.IntVar(&o.days, "days", certDays, "")
-	set.BoolVar(&o.newKeys, "new-keys", false, "")
-	set.BoolVar(&o.newAuthority, "new-authority", false, "")
-	err := set.Parse(args)
-	if errors.Is(err, pflag.ErrHelp) || slices.Equal(set.Args(), []string{"help"}) {
-		fmt.Fprint(p.stdout, certsUsage)
-		return exitOK
+	cmd := &cobra.Command{
+		Use:   "certs",
+		Short: "Create or renew TLS certificates for nodes and clients",
+		Long: `Issue certificates for the given nodes and clients, or renew all existing ones if
+none are given. The first run creates a certificate authority (CA). Each node and
+client gets a directory containing tls.crt, tls.key and ca.crt.
+
+After --new-authority, both CAs are trusted until you delete the previous CA's
+files and renew again.`,
+		Example: `  holdfast certs --node n1=10.0.0.1,n1.example.com --node n2=10.0.0.2 --client app
+  holdfast certs    # renew all certificates`,
+		Args: noArgs,
+		RunE: func(*cobra.Command, []string) error {
+			if o.days < 1 {
+				return usagef("--days must be at least 1")
+			}
+			return o.run(p.stdout, time.UnixMilli(clock.System{}.WallMilli()))
+		},
 	}
-	if err == nil && (set.NArg() > 0 || o.days < 1) {
-		err = errors.New("there are only flags, and --days is at least 1")
-	}
-	if err != nil {
-		fmt.Fprintf(p.stderr, "holdfast: certs: %v\nTry \"holdfast certs help\".\n", err)
-		return exitUsage
-	}
-	if err := o.run(p.stdout, time.UnixMilli(clock.System{}.WallMilli())); err != nil {
-		fmt.Fprintf(p.stderr, "holdfast: certs: %v\n", err)
-		return exitFailed
-	}
-	return exitOK
+	set := cmd.Flags()
+	set.StringVar(&o.dir, "dir", "certs", "store the certificates in `DIR`")
+	set.StringArrayVar(&o.nodes, "node", nil, "node and its IPs or host names, as `NAME=ADDR,...` (repeatable)")
+	set.StringArrayVar(&o.clients, "client", nil, "`NAME` of an application or person (repeatable)")
+	set.IntVar(&o.days, "days", certDays, "validity period in `DAYS`")
+	set.BoolVar(&o.newKeys, "new-keys", false, "generate new private keys instead of reusing them")
+	set.BoolVar(&o.newAuthority, "new-authority", false, "replace the CA and renew all certificates")
+	return cmd
 }
 
 // run makes the certificates and says what to do with them.

@@ -48,8 +48,8 @@ func TestWrongArgumentsMakeNoCertificates(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	for want, args := range map[string][]string{
 		"no certificates in " + dir: {},
-		"there are only flags":      {"n1"},
-		"--days is at least 1":      {"--days", "0", "--client", "a"},
+		"takes no arguments":        {"n1"},
+		"--days must be at least 1": {"--days", "0", "--client", "a"},
 		"unknown flag":              {"--nodes", "n1"},
 	} {
 		if o := runProgram(t, nil, nil, append([]string{"certs", "--dir", dir}, args...)...); o.code == exitOK || !strings.Contains(o.stderr, want) {

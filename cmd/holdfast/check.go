@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,17 +11,23 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/spf13/cobra"
+
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/node"
 )
 
-// checkConfig says what becomes of each line of the files, and what kind of node they make. It
-// returns exitUsage if a node would not start with them.
-func (p program) checkConfig(args []string) int {
-	if asksForHelp(args) {
-		usage(p.stdout)
-		return exitOK
-	}
+func (p program) checkConfigCommand() *cobra.Command {
+	return withDirectives(&cobra.Command{
+		Use:   "check-config [FILE]... [--DIRECTIVE VALUE]...",
+		Short: "Validate a redis.conf and sentinel.conf without starting a node",
+		Long: `Show how Holdfast handles each line of a config file and a sentinel.conf, and
+summarize the resulting node. Exits with 2 if a node would not start.`,
+		Example: "  holdfast check-config /etc/redis/redis.conf /etc/redis/sentinel.conf",
+	}, p.checkConfig)
+}
+
+func (p program) checkConfig(_ context.Context, args []string) error {
 	cfg, rows, err := p.explained(args)
 	table := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
@@ -33,11 +40,11 @@ func (p program) checkConfig(args []string) int {
 		cfg.Warnings = append(cfg.Warnings, warnings...)
 	}
 	if err != nil {
-		fmt.Fprintf(p.stderr, "holdfast: a node does not start with this:\n%v\n", err)
-		return exitUsage
+		fmt.Fprintf(p.stderr, "holdfast: a node would not start with this configuration:\n%v\n", err)
+		return exitError(exitUsage)
 	}
 	describe(p.stdout, cfg)
-	return exitOK
+	return nil
 }
 
 // explained loads the files among the arguments: one configuration file, one sentinel.conf, or both.

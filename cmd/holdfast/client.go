@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast/holdfast/internal/config"
@@ -26,17 +27,10 @@ type server struct {
 	name                 string // in the certificate, "" for the host of addr
 }
 
-// serverUsage describes the flags of a server.
-const serverUsage = `  --server HOST:PORT   the data port of a node, of any in the cluster [127.0.0.1:6379]
-  --user NAME          log in as this user; the password is in the environment variable
-                       REDISCLI_AUTH, or else in HOLDFAST_REQUIREPASS
-  --tls                use TLS, with these:
-  --cacert FILE        the authority that has signed the node's certificate [those of the system]
-  --cert FILE          the certificate to show
-  --key FILE           its key
-  --sni NAME           the name in the node's certificate [HOST]
-  --insecure           accept any certificate
-`
+// connectionHelp ends the help text of commands that connect to a node.
+const connectionHelp = `
+
+The password is read from REDISCLI_AUTH or, if that is unset, HOLDFAST_REQUIREPASS.`
 
 const (
 	defaultServer = "127.0.0.1:6379"
@@ -50,14 +44,24 @@ var passwords = [...]string{"REDISCLI_AUTH", config.EnvName("requirepass")}
 
 // flags adds the flags of a server to a subcommand.
 func (s *server) flags(set *pflag.FlagSet) {
-	set.StringVar(&s.addr, "server", defaultServer, "")
-	set.StringVar(&s.user, "user", "", "")
-	set.BoolVar(&s.tls, "tls", false, "")
-	set.StringVar(&s.authority, "cacert", "", "")
-	set.StringVar(&s.cert, "cert", "", "")
-	set.StringVar(&s.key, "key", "", "")
-	set.StringVar(&s.name, "sni", "", "")
-	set.BoolVar(&s.insecure, "insecure", false, "")
+	set.StringVar(&s.addr, "server", defaultServer, "data port of any node, as `HOST:PORT`")
+	set.StringVar(&s.user, "user", "", "authenticate as the ACL user `NAME`")
+	set.BoolVar(&s.tls, "tls", false, "connect with TLS")
+	set.StringVar(&s.authority, "cacert", "", "TLS CA certificate `FILE` (default: system roots)")
+	set.StringVar(&s.cert, "cert", "", "TLS client certificate `FILE`")
+	set.StringVar(&s.key, "key", "", "TLS client private key `FILE`")
+	set.StringVar(&s.name, "sni", "", "TLS server `NAME` (default: the --server host)")
+	set.BoolVar(&s.insecure, "insecure", false, "skip TLS certificate verification")
+}
+
+// attach completes cmd as a command that takes no arguments and connects to s.
+func (s *server) attach(cmd *cobra.Command, run func(ctx context.Context) error) *cobra.Command {
+	cmd.Long += connectionHelp
+	cmd.Args = noArgs
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return run(cmd.Context()) }
+	cmd.Flags().SortFlags = false
+	s.flags(cmd.Flags())
+	return cmd
 }
 
 // dial connects to the server and logs in, with the password in environ if there is one. The caller

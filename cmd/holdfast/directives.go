@@ -1,31 +1,95 @@
 package main
 
 import (
-	"errors"
+	"context"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// sources are where the configuration comes from, with the arguments [FILE] [--directive value …]….
-func (p program) sources(args []string) (config.Sources, error) {
+// directiveArgs is the synopsis of the arguments that configure a node.
+const directiveArgs = "[FILE] [--DIRECTIVE VALUE]..."
+
+// withDirectives makes cmd accept directives in addition to its own flags. pflag cannot parse
+// redis-server's syntax (--bind a b), so run receives those arguments unparsed, for config.Args.
+func withDirectives(cmd *cobra.Command, run func(ctx context.Context, args []string) error) *cobra.Command {
+	cmd.DisableFlagParsing, cmd.DisableFlagsInUseLine = true, true
+	cmd.ValidArgsFunction = completeDirectives
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		rest, err := parseOwnFlags(cmd.Flags(), args)
+		if err != nil {
+			return err
+		}
+		return run(cmd.Context(), rest)
+	}
+	return cmd
+}
+
+// parseOwnFlags parses the arguments that flags defines and returns the others.
+func parseOwnFlags(flags *pflag.FlagSet, args []string) (rest []string, err error) {
+	if slices.Contains(args, "--help") || slices.Contains(args, "-h") {
+		return nil, pflag.ErrHelp
+	}
+	if len(args) > 0 && args[0] == "--" { // added by normalizeArgs
+		args = args[1:]
+	}
+	var own []string
+	for i := 0; i < len(args); i++ {
+		name, isFlag := strings.CutPrefix(args[i], "--")
+		name, _, hasValue := strings.Cut(name, "=")
+		flag := flags.Lookup(name)
+		switch {
+		case !isFlag || flag == nil:
+			rest = append(rest, args[i])
+		case hasValue || flag.NoOptDefVal != "" || i+1 == len(args):
+			own = append(own, args[i])
+		default:
+			own = append(own, args[i], args[i+1])
+			i++
+		}
+	}
+	if err := flags.Parse(own); err != nil {
+		return nil, flagError(err)
+	}
+	return rest, nil
+}
+
+func completeDirectives(_ *cobra.Command, _ []string, typed string) (list []cobra.Completion, _ cobra.ShellCompDirective) {
+	for _, d := range config.Directives() {
+		if typed != "" && strings.HasPrefix("--"+d.Name, typed) {
+			list = append(list, cobra.CompletionWithDesc("--"+d.Name, d.Short))
+		}
+	}
+	return list, cobra.ShellCompDirectiveDefault
+}
+
+// loadConfig loads the configuration from the environment and arguments of the form directiveArgs.
+func (p program) loadConfig(args []string) (*config.Config, error) {
 	files, flags, err := config.Args(args)
 	if err != nil {
-		return config.Sources{}, err
+		return nil, usageError{err}
 	}
 	if len(files) > 1 {
-		return config.Sources{}, errors.New("one configuration file can be given, and a directive needs two dashes: --port 6379")
+		return nil, usagef("expected at most one config file; directives start with two dashes: --port 6379")
 	}
 	src := p.machine()
 	src.Flags = flags
 	if len(files) == 1 {
 		src.File = files[0]
 	}
-	return src, nil
+	cfg, err := config.Load(src)
+	if err != nil {
+		return nil, usageError{err}
+	}
+	return cfg, nil
 }
 
 // machine are the sources without files and flags.
@@ -47,54 +111,27 @@ func ownHosts() (hosts []string) {
 	return hosts
 }
 
-// usage writes how the program is called.
-func usage(w io.Writer) {
-	fmt.Fprint(w, `Usage:
-  holdfast [FILE] [--directive value …]   run a node
-  holdfast check-config FILE … [--…]      say what becomes of each line of a redis.conf and a
-                                          sentinel.conf, without starting anything
-  holdfast status [--server HOST:PORT]    say how the cluster is and what to do; "holdfast status --help"
-                                          says more
-  holdfast runbook [SECTION or TEXT]      print what to do when something is wrong
-  holdfast healthcheck [FILE] [--…]       exit with 0 if the node on this machine is healthy
-  holdfast recover [FILE] [--…]           make this node a cluster of its own when most others are lost
-                                          for good; says what that costs and how to consent to it
-  holdfast rekey [FILE] [--…]             encrypt the files of a stopped node with the key in
-                                          encryption-key-file, or decrypt them without one;
-                                          --old-key=FILE names their present key
-  holdfast import start --from HOST:PORT  take over the data of a running Redis; then status, cutover or
-                                          abort instead of start
-  holdfast standby start --from HOST:PORT have a second cluster follow the first one; then promote, if the
-                                          first one is lost; "holdfast standby help" says more
-  holdfast export --until TIME [--…]      write the keys that a stopped node had at a past second as
-                                          commands that Redis loads; "holdfast export help" says more
-  holdfast restore --from DIR --at TIME --server HOST | --dir NEW
-                                          bring back keys that a stopped node had at a past second: to a
-                                          running cluster, or as the data directory of a new one
-  holdfast backup list PLACE              show backups; also verify, prune and save; "holdfast backup help"
-                                          says more
-  holdfast certs --node NAME=ADDRESS …    make certificates for nodes and clients, or renew them;
-                                          "holdfast certs help" says more
-  holdfast import --from-file PATH        write the keys of a Redis to a running cluster, from its
-                                          dump.rdb or append-only file; "holdfast import help" says more
-  holdfast version                        print the version
-  holdfast help                           print this
+// directivesTopic returns the help topic that lists all directives.
+func directivesTopic() *cobra.Command {
+	var b strings.Builder
+	b.WriteString(`A node reads directives from config files, environment variables (HOLDFAST_PORT)
+and flags (--port 7000). Flags override the environment, which overrides files.
 
-Without arguments a node is a cluster of one with its data in ./data. FILE can be the redis.conf of
-an existing installation; --sentinel-config names its sentinel.conf. Directives may also be
-environment variables such as HOLDFAST_PORT. Flags win over the environment, and the environment over
-the files.
+The config file can be an existing redis.conf; pass the matching sentinel.conf
+with --sentinel-config. Without any configuration, a node forms a single-node
+cluster with its data in ./data. Defaults are shown in brackets.
 `)
 	group := ""
 	for _, d := range config.Directives() {
 		if d.Group != group {
 			group = d.Group
-			fmt.Fprintf(w, "\n%s\n", group)
+			fmt.Fprintf(&b, "\n%s\n", group)
 		}
 		value := ""
 		if d.Default != "" {
 			value = " [" + d.Default + "]"
 		}
-		fmt.Fprintf(w, "  --%-28s %s%s\n", d.Name, d.Short, value)
+		fmt.Fprintf(&b, "  --%-28s %s%s\n", d.Name, d.Short, value)
 	}
+	return &cobra.Command{Use: "directives", Short: "Configuration directives", Long: b.String()}
 }

@@ -11,26 +11,40 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/holdfast/holdfast/internal/config"
 )
 
 // healthLimit bounds each question.
 const healthLimit = 3 * time.Second
 
-// healthcheck asks the node on this machine whether it is healthy.
-func (p program) healthcheck(ctx context.Context, args []string) int {
-	return p.withConfig(args, func(cfg *config.Config) int {
-		if err := check(ctx, cfg, "/healthz"); err != nil {
-			fmt.Fprintf(p.stderr, "holdfast: not healthy: %v\n", err)
-			return exitFailed
-		}
-		if err := check(ctx, cfg, "/readyz"); err != nil { // a restart would not help
-			fmt.Fprintf(p.stdout, "healthy, but not ready: %v\n", err)
-			return exitOK
-		}
+func (p program) healthcheckCommand() *cobra.Command {
+	return withDirectives(&cobra.Command{
+		Use:   "healthcheck " + directiveArgs,
+		Short: "Exit with 0 if the local node is healthy",
+		Long: `Query /healthz on the local node's metrics port, which is taken from the node's
+config file, environment and directives. Exits with 1 if the node is unhealthy.
+A node that is running but not ready counts as healthy: a restart would not help.`,
+		Example: `  holdfast healthcheck
+  holdfast healthcheck /etc/holdfast/holdfast.conf`,
+	}, p.healthcheck)
+}
+
+func (p program) healthcheck(ctx context.Context, args []string) error {
+	cfg, err := p.loadConfig(args)
+	if err != nil {
+		return err
+	}
+	if err := check(ctx, cfg, "/healthz"); err != nil {
+		return fmt.Errorf("not healthy: %w", err)
+	}
+	if err := check(ctx, cfg, "/readyz"); err != nil {
+		fmt.Fprintf(p.stdout, "healthy, but not ready: %v\n", err)
+	} else {
 		fmt.Fprintln(p.stdout, "healthy")
-		return exitOK
-	})
+	}
+	return nil
 }
 
 // check returns nil if GET of a path on the metrics port answers 200. It asks again if the node closes

@@ -11,31 +11,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
+	"github.com/spf13/cobra"
 
 	"github.com/holdfast/holdfast/internal/migrate/redisfiles"
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
-
-const importUsage = `Usage:
-  holdfast import --from-file PATH [--server HOST:PORT …]
-
-Writes the keys of a Redis to a running cluster. PATH is a dump.rdb, an appendonly.aof or a directory
-appendonlydir of Redis 2.6 to 8.8 or Valkey 7 to 9. Its files stay as they are. First it says what is
-there and what cannot be taken. Keys keep their deadlines; those that have expired are left out.
-
-  --from-file PATH     the files; stop that Redis first, or they may lack its last writes. Of an append-only
-                       file, the keys that have changed since its last rewrite take memory here
-  --replace            go on though the cluster has keys; those of the same name are replaced
-  --accept-loss        go on though some keys cannot be taken
-` + serverUsage + `
-An import that was interrupted can be repeated with --replace. The exit code is 0 if all is done, 1 if
-not, and 2 if the arguments are wrong.
-
-"holdfast import start" takes over the data of a running Redis instead: see "holdfast import start --help".
-`
 
 // importOrder is what the arguments of "holdfast import" ask for.
 type importOrder struct {
@@ -44,35 +26,36 @@ type importOrder struct {
 	server              server
 }
 
-// importing writes the keys of files to a running cluster, or has it take over from a running Redis.
-func (p program) importing(ctx context.Context, args []string) int {
-	if len(args) > 0 && followOrders[args[0]] {
-		return p.following(ctx, args[0], args[1:])
-	}
+func (p program) importCommand() *cobra.Command {
 	var o importOrder
-	set := pflag.NewFlagSet("holdfast import", pflag.ContinueOnError)
-	set.SetOutput(io.Discard)
-	set.StringVar(&o.path, "from-file", "", "")
-	set.BoolVar(&o.replace, "replace", false, "")
-	set.BoolVar(&o.acceptLoss, "accept-loss", false, "")
-	o.server.flags(set)
-	err := set.Parse(args)
-	if errors.Is(err, pflag.ErrHelp) || slices.Equal(set.Args(), []string{"help"}) {
-		fmt.Fprint(p.stdout, importUsage)
-		return exitOK
+	cmd := &cobra.Command{
+		Use:   "import --from-file PATH",
+		Short: "Import data from Redis files or a running Redis server",
+		Long: `Load a dump.rdb, an appendonly.aof or an appendonlydir from Redis 2.6 to 8.8 or
+Valkey 7 to 9 into a running cluster. To migrate from a running Redis server
+instead, see "holdfast import start --help".
+
+Stop Redis first, or the files may lack its latest writes. The files are not
+modified. The import first reports their contents and anything it cannot load.
+Keys keep their expire times, and expired keys are skipped. For an append-only
+file, keys changed since the last rewrite are held in this process's memory.
+
+If the import is interrupted, repeat it with --replace. The exit code is 0 on
+success, 1 on failure and 2 for invalid arguments.`,
+		Example: `  holdfast import --from-file /var/lib/redis/dump.rdb --server 10.0.0.4:6379
+  holdfast import start --from 10.0.0.1:6379 --server 10.0.0.4:6379`,
 	}
-	if err == nil && (set.NArg() > 0 || o.path == "") {
-		err = errors.New("there are only flags, and --from-file is needed")
-	}
-	if err != nil {
-		fmt.Fprintf(p.stderr, "holdfast: import: %v\nTry \"holdfast import help\".\n", err)
-		return exitUsage
-	}
-	if err := o.run(ctx, p); err != nil {
-		fmt.Fprintf(p.stderr, "holdfast: import: %v\n", err)
-		return exitFailed
-	}
-	return exitOK
+	cmd.AddCommand(p.importStartCommand(), p.importStatusCommand(), p.importCutoverCommand(), p.importAbortCommand())
+	set := cmd.Flags()
+	set.StringVar(&o.path, "from-file", "", "`PATH` of the RDB file, AOF file or AOF directory")
+	set.BoolVar(&o.replace, "replace", false, "import into a non-empty cluster, overwriting existing keys")
+	set.BoolVar(&o.acceptLoss, "accept-loss", false, "skip keys that cannot be imported")
+	return o.server.attach(cmd, func(ctx context.Context) error {
+		if o.path == "" {
+			return usagef("--from-file or a subcommand is required")
+		}
+		return o.run(ctx, p)
+	})
 }
 
 // run looks at everything before it writes anything.

@@ -39,12 +39,12 @@ func TestImportOfARunningRedisGoesToTheMaster(t *testing.T) {
 		{"start --from old:2 --by-scan", exitFailed, "no"},
 		{"cutover --stopped", exitFailed, "no"},
 		{"cutover --accept-loss", exitFailed, "no"},
-		{"cutover --accept-loss --stopped", exitUsage, "exclude each other"},
+		{"cutover --accept-loss --stopped", exitUsage, "mutually exclusive"},
 		{"start --from-sentinel s:1", exitUsage, "--name"},
 		{"start --from old:1 --from-cluster c:1", exitUsage, "--from-cluster"},
-		{"start", exitUsage, "--from is needed"},
+		{"start", exitUsage, "specify one source"},
 		{"abort --from old:1", exitUsage, "unknown flag: --from"},
-		{"abort now", exitUsage, "unknown argument"},
+		{"abort now", exitUsage, "takes no arguments"},
 		{"abort --help", exitOK, "holdfast import abort"},
 	} {
 		args := append([]string{"import"}, strings.Fields(c.args)...)

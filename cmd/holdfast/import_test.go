@@ -95,7 +95,7 @@ func TestImportAsksFirst(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{nil, {"--from-file"}, {"--from-file", "x", "y"}, {"--none"}} {
-		if code, out := imported(t, args...); code != exitUsage || !strings.Contains(out, "import help") {
+		if code, out := imported(t, args...); code != exitUsage || !strings.Contains(out, "import --help") {
 			t.Errorf("%q: exit code %d, %s", args, code, out)
 		}
 	}

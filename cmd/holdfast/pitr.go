@@ -1,126 +1,188 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/node"
 )
 
-const pastUsage = `Usage:
-  holdfast export [FILE] --until TIME [--dir DIR] [option …] > keys.resp
-  holdfast restore --from DIR --at TIME --server HOST:PORT [option …]
-  holdfast restore [FILE] --from DIR --at TIME --dir NEW [option …]
-
-DIR is the data directory of a stopped node, a copy of it, or a place of backups. Nothing is changed
-there. export writes the keys as they were at TIME as commands: redis-cli --pipe < keys.resp loads
-them. restore writes those keys to a running cluster that were removed since TIME, or makes NEW the
-data directory of a new cluster. All print what has removed keys since TIME. That can be logouts, too:
-restore then writes nothing before --keep-removed says what is to be taken back.
-
-  TIME                   an instant of cluster time, such as 2026-12-17T20:14:03Z
-  --match PATTERN        only keys like this one, as for KEYS; may be repeated
-  --keep-removed WHAT    keys that this command has removed since TIME stay removed: DEL, or DEL:app
-                         for those of user app; may be repeated. "none" takes everything back
-  --deadlines shift      add the time since TIME to all deadlines, so that sessions last as long as if it
-                         had not passed; "keep" leaves them as they were [keep]
-  --with-system          restore also takes users, settings and scripts from TIME, not the latest ones
-  --with-present         to a running cluster: also keys that DIR still has at its end, for a copy that is
-                         older than the mistake. Sessions that have ended since then come back, too
-  --ignore-later         do not execute the log after TIME, in case a request in it crashes the
-                         program. Deletions after TIME are then unknown. Not with --server
-  --encryption-key-file  the key, if the files of the node are encrypted
-  --identity FILE        the age key, if the backups are encrypted
-  --cluster ID           the cluster, if there are backups of several
-
-A running cluster is reached with:
-`
-
-// exportPast carries out "holdfast export". The report goes to the standard error output, because
-// the keys go to the other one.
-func (p program) exportPast(ctx context.Context, args []string) int {
-	return p.past("export", args, "--until", func(cfg *config.Config, logger *slog.Logger, past node.Past, _ bool) (string, error) {
-		past.Dir = cfg.Dir
-		_, report, err := p.export(ctx, cfg, logger, past, p.stdout)
-		return report, err
-	}, p.stderr)
+// pitrOptions holds the flags that export and restore share.
+type pitrOptions struct {
+	past          node.Past
+	timeFlag      string // name of the flag that sets at
+	at, deadlines string
 }
 
-// restorePast carries out "holdfast restore".
-func (p program) restorePast(ctx context.Context, args []string) int {
-	if slices.ContainsFunc(args, func(arg string) bool { return arg == "--server" || strings.HasPrefix(arg, "--server=") }) {
-		return p.restoreInto(ctx, args)
+func (o *pitrOptions) flags(timeFlag string) *pflag.FlagSet {
+	o.timeFlag = timeFlag
+	set := newFlagSet()
+	set.StringVar(&o.at, timeFlag, "", "point in cluster `TIME`, such as 2026-12-17T20:14:03Z")
+	set.StringArrayVar(&o.past.Match, "match", nil, "only keys that match the glob `PATTERN` (repeatable)")
+	set.StringArrayVar(&o.past.Removed, "keep-removed", nil,
+		"omit keys deleted after TIME by `COMMAND[:USER]`, such\nas DEL:app (repeatable); \"none\" omits nothing")
+	set.StringVar(&o.deadlines, "deadlines", "keep",
+		"`MODE` for expire times: keep them, or shift them by\nthe time elapsed since TIME")
+	set.StringVar(&o.past.Identity, "identity", "", "age identity `FILE` for encrypted backups")
+	set.StringVar(&o.past.Cluster, "cluster", "", "cluster `ID`, if the backups cover several clusters")
+	return set
+}
+
+func (o *pitrOptions) addIgnoreLater(set *pflag.FlagSet) {
+	set.BoolVar(&o.past.IgnoreLater, "ignore-later", false,
+		"do not replay the log after TIME, in case it causes a\ncrash; later deletions are then not reported")
+}
+
+// validate checks the flags and completes o.past.
+func (o *pitrOptions) validate() (err error) {
+	if o.past.At, err = time.Parse(time.RFC3339, o.at); err != nil {
+		return usagef("--%s needs a time such as 2026-12-17T20:14:03Z", o.timeFlag)
 	}
-	from, args := cutOption(args, "--from")
-	return p.past("restore", args, "--at", func(cfg *config.Config, logger *slog.Logger, past node.Past, withSystem bool) (string, error) {
-		if from == "" {
-			return "", errors.New("--from must name the data directory of a stopped node, or a place of backups")
+	if o.past.Shift = o.deadlines == "shift"; !o.past.Shift && o.deadlines != "keep" && o.deadlines != "" {
+		return usagef("--deadlines must be keep or shift")
+	}
+	return nil
+}
+
+// newFlagSet returns a flag set that contains the flags of sets, in order.
+func newFlagSet(sets ...*pflag.FlagSet) *pflag.FlagSet {
+	all := pflag.NewFlagSet("", pflag.ContinueOnError)
+	all.SortFlags = false
+	for _, set := range sets {
+		all.AddFlagSet(set)
+	}
+	return all
+}
+
+func (p program) exportCommand() *cobra.Command {
+	var o pitrOptions
+	cmd := withDirectives(&cobra.Command{
+		Use:   "export --until TIME [flags] " + directiveArgs,
+		Short: "Export keys as of a point in time, as Redis commands",
+		Long: `Write the keys as of TIME to stdout, as commands for "redis-cli --pipe". A report of
+the commands that deleted keys after TIME goes to stderr.
+
+The --dir directive names the source: a stopped node's data directory, a copy of it,
+or a backup location. The source is not modified. If the data directory is
+encrypted, also set --encryption-key-file.`,
+		Example: `  holdfast export --dir /var/lib/holdfast --until 2026-12-17T20:14:03Z > keys.resp
+  redis-cli --pipe < keys.resp`,
+	}, func(ctx context.Context, args []string) error {
+		if err := o.validate(); err != nil {
+			return err
 		}
-		past.Dir = from
-		return p.restore(ctx, cfg, logger, past, withSystem)
-	}, p.stdout)
-}
-
-// past reads the options that both commands have, calls do, and prints its report. at is the name of
-// the option with the time.
-func (p program) past(name string, args []string, at string,
-	do func(cfg *config.Config, logger *slog.Logger, past node.Past, withSystem bool) (string, error), reports io.Writer,
-) int {
-	if slices.Contains(args, "help") || slices.Contains(args, "--help") {
-		fmt.Fprint(p.stdout, pastUsage, serverUsage)
-		return exitOK
-	}
-	var past node.Past
-	past.Match, args = cutOptions(args, "--match")
-	past.Removed, args = cutOptions(args, "--keep-removed")
-	past.Identity, args = cutOption(args, "--identity")
-	past.Cluster, args = cutOption(args, "--cluster")
-	when, args := cutOption(args, at)
-	deadlines, args := cutOption(args, "--deadlines")
-	var err error
-	if past.At, err = time.Parse(time.RFC3339, when); err != nil {
-		return p.wrongPast(name, at+wantsTime)
-	}
-	if past.Shift, err = shifts(deadlines); err != nil {
-		return p.wrongPast(name, err.Error())
-	}
-	past.IgnoreLater, args = cutFlag(args, "--ignore-later")
-	withSystem, args := cutFlag(args, "--with-system")
-	return p.withConfig(args, func(cfg *config.Config) int {
-		logger := p.warnings()
-		yieldMemory()
-		report, err := do(cfg, logger, past, withSystem)
-		fmt.Fprint(reports, report)
+		cfg, err := p.loadConfig(args)
 		if err != nil {
-			fmt.Fprintf(p.stderr, "holdfast: %s: %v\n", name, err)
-			return exitFailed
+			return err
 		}
-		return exitOK
+		yieldMemory()
+		o.past.Dir = cfg.Dir
+		_, report, err := p.export(ctx, cfg, p.warnings(), o.past, p.stdout)
+		fmt.Fprint(p.stderr, report)
+		return err
 	})
+	cmd.Flags().SortFlags = false
+	cmd.Flags().AddFlagSet(o.flags("until"))
+	o.addIgnoreLater(cmd.Flags())
+	return cmd
 }
 
-// shifts reads the value of --deadlines.
-func shifts(word string) (bool, error) {
-	switch word {
-	case "", "keep":
-		return false, nil
-	case "shift":
-		return true, nil
+// restoreOptions holds the flags of "holdfast restore".
+type restoreOptions struct {
+	pitrOptions
+	server                  server
+	keyFile                 string
+	withSystem, withPresent bool
+}
+
+const restoreHelp = `Restore keys as of TIME from a stopped node's data directory, a copy of it, or a
+backup location. The source is not modified.
+
+With --server, write the keys that were deleted after TIME to a running cluster.
+Otherwise, create the data directory of a new cluster at --dir; this mode also
+accepts the new node's config file and directives.
+
+Both modes report the commands that deleted keys after TIME. Because those may be
+logouts, nothing is written until --keep-removed says which deletions to preserve.
+
+Use --with-present if the source is a copy that predates the data loss. Sessions
+that ended after the copy was made are then restored too.`
+
+func (p program) restoreCommand() *cobra.Command {
+	var o restoreOptions
+	common, offline, online := newFlagSet(), newFlagSet(), newFlagSet()
+	common.StringVar(&o.past.Dir, "from", "", "data directory or backup location to use as the `SOURCE`")
+	common.AddFlagSet(o.flags("at"))
+	o.addIgnoreLater(offline)
+	offline.Lookup("ignore-later").Usage += " (--dir only)"
+	offline.BoolVar(&o.withSystem, "with-system", false, "also roll back users, settings and scripts (--dir only)")
+	online.BoolVar(&o.withPresent, "with-present", false, "include keys that SOURCE never deleted (--server only)")
+	online.StringVar(&o.keyFile, "encryption-key-file", "", "key `FILE` of an encrypted data directory")
+	o.server.flags(online)
+	online.Lookup("server").DefValue = "" // it selects the mode, so it has no default
+	cmd := withDirectives(&cobra.Command{
+		Use:   "restore --from SOURCE --at TIME (--server HOST:PORT | --dir NEW) [flags]",
+		Short: "Restore keys as of a point in time",
+		Long:  restoreHelp + connectionHelp,
+		Example: `  holdfast restore --from /backups --at 2026-12-17T20:14:03Z --server 10.0.0.2:6379 \
+      --keep-removed DEL:app
+  holdfast restore /etc/holdfast/holdfast.conf --from /var/lib/holdfast \
+      --at 2026-12-17T20:14:03Z --keep-removed none --dir /var/lib/holdfast-new`,
+	}, nil)
+	cmd.Flags().SortFlags = false
+	cmd.Flags().AddFlagSet(newFlagSet(common, offline, online))
+	// Each mode parses only its own flags, because --user and --encryption-key-file are also
+	// directives.
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		flags, run := offline, p.restoreOffline
+		if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg+"=", "--server=") }) {
+			flags, run = online, p.restoreOnline
+		}
+		rest, err := parseOwnFlags(newFlagSet(common, flags), args)
+		if err = cmp.Or(err, o.validate()); err != nil {
+			return err
+		}
+		yieldMemory()
+		report, err := run(cmd.Context(), &o, rest)
+		fmt.Fprint(p.stdout, report)
+		return err
 	}
-	return false, errors.New("--deadlines is keep or shift")
+	return cmd
 }
 
-const wantsTime = " needs a time such as 2026-12-17T20:14:03Z"
+var errNoSource = errors.New("--from must name a stopped node's data directory or a backup location")
 
-// wrongPast says what is wrong with the arguments.
-func (p program) wrongPast(name, what string) int {
-	fmt.Fprintf(p.stderr, "holdfast: %s: %s\nTry \"holdfast %s help\".\n", name, what, name)
-	return exitUsage
+// restoreOffline creates the data directory of a new cluster.
+func (p program) restoreOffline(ctx context.Context, o *restoreOptions, args []string) (report string, err error) {
+	cfg, err := p.loadConfig(args)
+	if err != nil {
+		return "", err
+	}
+	if o.past.Dir == "" {
+		return "", errNoSource
+	}
+	return p.restore(ctx, cfg, p.warnings(), o.past, o.withSystem)
+}
+
+// restoreOnline writes keys to a running cluster over client connections.
+func (p program) restoreOnline(ctx context.Context, o *restoreOptions, args []string) (report string, err error) {
+	if len(args) > 0 {
+		return "", usagef("unknown flag or argument; --server excludes config files, directives, --with-system and --ignore-later")
+	}
+	if o.past.Dir == "" {
+		return "", usageError{errNoSource}
+	}
+	cfg := config.Default()
+	cfg.EncryptionKeyFile = o.keyFile
+	o.past.Into = &node.Running{All: o.withPresent}
+	return p.bringBack(ctx, &o.server, cfg, o.past)
 }

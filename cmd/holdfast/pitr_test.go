@@ -33,7 +33,7 @@ func TestPastArguments(t *testing.T) {
 		{nil, "restore --at 2026-12-17T20:14:03Z", exitFailed, "--from must name"},
 		{nil, "restore --at 2026-12-17T20:14:03Z --server a", exitUsage, "--from must name"},
 		{nil, "restore --from d --server=a", exitUsage, "--at needs a time such as"},
-		{nil, "restore --from d --at 2026-12-17T20:14:03Z --server=a --deadlines no", exitUsage, "--deadlines is keep or shift"},
+		{nil, "restore --from d --at 2026-12-17T20:14:03Z --server=a --deadlines no", exitUsage, "--deadlines must be keep or shift"},
 		{nil, "export --until 2026-12-17T20:14:03Z --no-such-thing 1", exitUsage, "no-such-thing"},
 		{errors.New("damaged"), "export --until 2026-12-17T20:14:03Z", exitFailed, "holdfast: export: damaged"},
 	} {

@@ -1,15 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
-	"os"
-	"runtime"
-	"slices"
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/config"
@@ -48,91 +43,16 @@ func (p program) warnings() *slog.Logger {
 	return slog.New(slog.NewTextHandler(p.stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-// subcommands are what the first argument can name. Each gets the arguments behind its name and
-// returns the exit code.
-var subcommands = map[string]func(p program, ctx context.Context, args []string) int{
-	"version":     program.printVersion,
-	"help":        program.help,
-	"healthcheck": program.healthcheck,
-	"status":      program.status,
-	"runbook":     program.runbook,
-	"recover": func(p program, _ context.Context, args []string) int {
-		return p.repair("recover", args, "--accept-loss", p.recover)
-	},
-	"rekey": func(p program, _ context.Context, args []string) int {
-		return p.repair("rekey", args, "--old-key", p.rekey)
-	},
-	"export":       program.exportPast,
-	"restore":      program.restorePast,
-	"backup":       program.backups,
-	"certs":        func(p program, _ context.Context, args []string) int { return p.certs(args) },
-	"import":       program.importing,
-	"standby":      program.standby,
-	"check-config": func(p program, _ context.Context, args []string) int { return p.checkConfig(args) },
-}
-
-// aliases are the flags that other programs have for a subcommand.
-var aliases = map[string]string{"--version": "version", "-v": "version", "--help": "help", "-h": "help"}
-
-// run does what the arguments say and returns the exit code.
-func (p program) run(ctx context.Context) int {
-	if len(p.args) > 0 {
-		word := p.args[0]
-		if do, ok := subcommands[cmp.Or(aliases[word], word)]; ok {
-			return do(p, ctx, p.args[1:])
-		}
-		if meant := mistyped(word); meant != "" {
-			fmt.Fprintf(p.stderr, "holdfast: there is no command or file '%s'; did you mean '%s'?\n", word, meant)
-			return exitUsage
-		}
+// runServer runs a node in the foreground or, with daemonize, in the background.
+func (p program) runServer(ctx context.Context, args []string) error {
+	cfg, err := p.loadConfig(args)
+	if err != nil {
+		return err
 	}
-	return p.withConfig(p.args, func(cfg *config.Config) int {
-		if p.leaves(cfg) {
-			return p.background(ctx, cfg.LogFile)
-		}
-		return p.node(ctx, cfg)
-	})
-}
-
-// mistyped is the subcommand that is meant by the first argument, "" if that is a flag or a file, or
-// resembles none.
-func mistyped(word string) string {
-	if _, err := os.Stat(word); err == nil || strings.HasPrefix(word, "-") || strings.ContainsAny(word, "./") {
-		return ""
+	if p.leaves(cfg) {
+		return exitError(p.background(ctx, cfg.LogFile))
 	}
-	return config.Nearest(word, maps.Keys(subcommands))
-}
-
-func (p program) printVersion(context.Context, []string) int {
-	fmt.Fprintf(p.stdout, "holdfast %s (%s, %s/%s)\n", p.version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
-	return exitOK
-}
-
-func (p program) help(context.Context, []string) int {
-	usage(p.stdout)
-	return exitOK
-}
-
-// asksForHelp reports whether one of the arguments of a subcommand that has no help of its own is --help.
-func asksForHelp(args []string) bool {
-	return slices.ContainsFunc(args, func(word string) bool { return aliases[word] == "help" })
-}
-
-// withConfig reads the configuration and calls use with it, or reports what is wrong with it.
-func (p program) withConfig(args []string, use func(cfg *config.Config) int) int {
-	if asksForHelp(args) {
-		usage(p.stdout)
-		return exitOK
-	}
-	src, err := p.sources(args)
-	if err == nil {
-		var cfg *config.Config
-		if cfg, err = config.Load(src); err == nil {
-			return use(cfg)
-		}
-	}
-	fmt.Fprintf(p.stderr, "holdfast: %v\nTry \"holdfast help\".\n", err)
-	return exitUsage
+	return exitError(p.node(ctx, cfg))
 }
 
 // node serves until ctx ends.

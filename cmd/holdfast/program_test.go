@@ -84,18 +84,18 @@ func TestArgumentsReachTheNode(t *testing.T) {
 // Wrong arguments give exit code 2 and a message that repeats no value. No node is started.
 func TestWrongArguments(t *testing.T) {
 	for want, args := range map[string][]string{
-		"flags: unknown directive 'prot'; did you mean 'port'?": {"--prot", "hunter2"},
-		"flag --port needs a value":                             {"--port"},
-		"flag --port: argument couldn't be parsed":              {"--port", "hunter2"},
-		"a flag is a directive behind two dashes":               {"-requirepass=hunter2"},
-		"flags: unknown directive\n":                            {"--hunter2"},
-		"one configuration file can be given":                   {"requirepass", "hunter2"},
-		"configuration file: open ":                             {filepath.Join(t.TempDir(), "gone")},
-		"node-id: one of the ids in peers is needed: a":         {"--peers", "a=h:1"},
-		"sentinel-port: 6379 is port already":                   {"--sentinel-port", "6379"},
-		"environment variable HOLDFAST_PORT: argument ":         {"--timeout", "1"},
-		"no command or file 'statsu'; did you mean 'status'?":   {"statsu"},
-		"'check-confg'; did you mean 'check-config'?":           {"check-confg", "redis.conf"},
+		"flags: unknown directive 'prot'; did you mean 'port'?":    {"--prot", "hunter2"},
+		"flag --port needs a value":                                {"--port"},
+		"flag --port: argument couldn't be parsed":                 {"--port", "hunter2"},
+		"a flag is a directive behind two dashes":                  {"-requirepass=hunter2"},
+		"flags: unknown directive\n":                               {"--hunter2"},
+		"expected at most one config file":                         {"requirepass", "hunter2"},
+		"configuration file: open ":                                {filepath.Join(t.TempDir(), "gone")},
+		"node-id: one of the ids in peers is needed: a":            {"--peers", "a=h:1"},
+		"sentinel-port: 6379 is port already":                      {"--sentinel-port", "6379"},
+		"environment variable HOLDFAST_PORT: argument ":            {"--timeout", "1"},
+		"no such command or file 'statsu'; did you mean 'status'?": {"statsu"},
+		"'check-confg'; did you mean 'check-config'?":              {"check-confg", "redis.conf"},
 	} {
 		environ := []string{}
 		if strings.HasPrefix(want, "environment") {
@@ -164,7 +164,7 @@ func TestVersionAndHelp(t *testing.T) {
 	if o := runProgram(t, nil, nil, "version"); o.code != exitOK || o.cfg != nil || !strings.HasPrefix(o.stdout, "holdfast v1.2.3 (go") {
 		t.Errorf("got %+v", o)
 	}
-	o := runProgram(t, nil, nil, "help")
+	o := runProgram(t, nil, nil, "help", "directives")
 	if o.code != exitOK || o.cfg != nil {
 		t.Errorf("got %+v", o)
 	}
@@ -173,9 +173,13 @@ func TestVersionAndHelp(t *testing.T) {
 			t.Errorf("help lacks %s", d.Name)
 		}
 	}
-	for _, args := range []string{"rekey --help", "check-config -h", "healthcheck --help", "holdfast.conf --help"} {
-		if same := runProgram(t, nil, nil, strings.Fields(args)...); same.code != exitOK || same.stdout != o.stdout {
-			t.Errorf("%s: %+v", args, same)
+	for args, topic := range map[string]string{
+		"rekey --help": "rekey", "check-config -h": "check-config", "healthcheck --help": "healthcheck",
+		"holdfast.conf --help": "", "--help": "", "-h": "", "restore --server a --help": "restore",
+	} {
+		want := runProgram(t, nil, nil, strings.Fields("help "+topic)...).stdout
+		if got := runProgram(t, nil, nil, strings.Fields(args)...); got.code != exitOK || got.cfg != nil || got.stdout != want {
+			t.Errorf("%s: %+v", args, got)
 		}
 	}
 }

@@ -1,59 +1,53 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
+
+	"github.com/spf13/cobra"
 
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// repair carries out a command that changes the files of a stopped node, and prints its report. do
-// gets the value of the option that only this command has, "" if it is not given.
-func (p program) repair(name string, args []string, option string, do func(cfg *config.Config, logger *slog.Logger, value string) (report string, err error)) int {
-	value, rest := cutOption(args, option)
-	return p.withConfig(rest, func(cfg *config.Config) int {
-		logger := p.warnings()
-		report, err := do(cfg, logger, value)
-		fmt.Fprint(p.stdout, report)
-		if err != nil {
-			fmt.Fprintf(p.stderr, "holdfast: %s: %v\n", name, err)
-			return exitFailed
-		}
-		return exitOK
-	})
+func (p program) recoverCommand() *cobra.Command {
+	var clusterID string
+	cmd := withDirectives(&cobra.Command{
+		Use:   "recover [--accept-loss CLUSTER-ID] " + directiveArgs,
+		Short: "Form a new cluster from one node after permanent quorum loss",
+		Long: `Make a stopped node the only member of a new cluster. Use this only if a majority
+of the nodes is permanently lost: writes that only they had are lost with them.
+
+Pass the node's usual config file and directives. Without --accept-loss, recover
+changes nothing. It prints how far the node's log extends and how to confirm.`,
+		Example: `  holdfast recover /etc/holdfast/holdfast.conf --dir /var/lib/holdfast
+  holdfast recover /etc/holdfast/holdfast.conf --accept-loss CLUSTER-ID`,
+	}, func(_ context.Context, args []string) error { return p.repair(args, p.recover, clusterID) })
+	cmd.Flags().StringVar(&clusterID, "accept-loss", "", "confirm the recovery with the current `CLUSTER-ID`")
+	return cmd
 }
 
-// cutOption takes an option that is no directive out of the arguments: "--name value" or
-// "--name=value". The last one counts.
-func cutOption(args []string, name string) (value string, rest []string) {
-	values, rest := cutOptions(args, name)
-	if len(values) > 0 {
-		value = values[len(values)-1]
+func (p program) rekeyCommand() *cobra.Command {
+	var oldKeyFile string
+	cmd := withDirectives(&cobra.Command{
+		Use:   "rekey [--old-key KEYFILE] " + directiveArgs,
+		Short: "Encrypt, re-encrypt or decrypt a stopped node's data",
+		Long: `Encrypt the data directory of a stopped node with the key in encryption-key-file,
+or decrypt it if that directive is not set.`,
+		Example: `  holdfast rekey /etc/holdfast/holdfast.conf
+  holdfast rekey /etc/holdfast/holdfast.conf --old-key /etc/holdfast/key.old`,
+	}, func(_ context.Context, args []string) error { return p.repair(args, p.rekey, oldKeyFile) })
+	cmd.Flags().StringVar(&oldKeyFile, "old-key", "", "`KEYFILE` that the data is currently encrypted with")
+	return cmd
+}
+
+// repair runs op on the data directory of a stopped node and prints its report, even on error.
+func (p program) repair(args []string, op func(*config.Config, *slog.Logger, string) (string, error), value string) error {
+	cfg, err := p.loadConfig(args)
+	if err != nil {
+		return err
 	}
-	return value, rest
-}
-
-// cutFlag removes an option without a value from the arguments, and reports whether it was there.
-func cutFlag(args []string, name string) (given bool, rest []string) {
-	rest = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == name })
-	return len(rest) < len(args), rest
-}
-
-// cutOptions is cutOption for an option that may be repeated.
-func cutOptions(args []string, name string) (values, rest []string) {
-	for i := 0; i < len(args); i++ {
-		v, joined := strings.CutPrefix(args[i], name+"=")
-		switch {
-		case joined:
-			values = append(values, v)
-		case args[i] == name && i+1 < len(args):
-			i++
-			values = append(values, args[i])
-		default:
-			rest = append(rest, args[i])
-		}
-	}
-	return values, rest
+	report, err := op(cfg, p.warnings(), value)
+	fmt.Fprint(p.stdout, report)
+	return err
 }

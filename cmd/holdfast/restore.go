@@ -6,62 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strings"
 	"time"
-
-	"github.com/spf13/pflag"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/node"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
-
-// restoreInto writes keys of the past to a running cluster, as any client would.
-func (p program) restoreInto(ctx context.Context, args []string) int {
-	var s server
-	var past node.Past
-	var at, deadlines string
-	past.Into = &node.Running{}
-	cfg := config.Default()
-	set := pflag.NewFlagSet("holdfast restore", pflag.ContinueOnError)
-	set.SetOutput(io.Discard)
-	set.StringVar(&past.Dir, "from", "", "")
-	set.StringVar(&at, "at", "", "")
-	set.StringArrayVar(&past.Match, "match", nil, "")
-	set.StringArrayVar(&past.Removed, "keep-removed", nil, "")
-	set.StringVar(&deadlines, "deadlines", "", "")
-	set.BoolVar(&past.Into.All, "with-present", false, "")
-	set.StringVar(&past.Identity, "identity", "", "")
-	set.StringVar(&past.Cluster, "cluster", "", "")
-	set.StringVar(&cfg.EncryptionKeyFile, "encryption-key-file", "", "")
-	s.flags(set)
-	err := set.Parse(args)
-	if err == nil {
-		past.Shift, err = shifts(deadlines)
-	}
-	if err == nil {
-		past.At, err = time.Parse(time.RFC3339, at)
-		switch {
-		case err != nil:
-			err = errors.New("--at" + wantsTime)
-		case past.Dir == "" || set.NArg() > 0:
-			err = errors.New("--from must name the data directory of a stopped node or a place of backups, and there are only flags")
-		}
-	}
-	if err != nil {
-		return p.wrongPast("restore", err.Error())
-	}
-	yieldMemory()
-	report, err := p.bringBack(ctx, &s, cfg, past)
-	fmt.Fprint(p.stdout, report)
-	if err != nil {
-		fmt.Fprintf(p.stderr, "holdfast: restore: %v\n", err)
-		return exitFailed
-	}
-	return exitOK
-}
 
 // answered counts the replies to the commands of Export.
 type answered struct {

@@ -1,53 +1,64 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 
+	"github.com/spf13/cobra"
+
 	"github.com/holdfast/holdfast/docs"
 )
 
-const runbookUsage = `Usage:
-  holdfast runbook SECTION    print a section, such as no-master
-  holdfast runbook TEXT       find a text, such as an error or a line of the log
-
-The sections are:
-`
-
-// runbook prints a section of the runbook, or those that contain a text.
-func (p program) runbook(_ context.Context, args []string) int {
-	wanted := strings.Join(args, " ")
-	list := sections(docs.Runbook)
-	if len(args) == 0 || wanted == "help" || wanted == "--help" {
-		fmt.Fprint(p.stdout, runbookUsage)
-		p.list(list)
-		return exitOK
+func (p program) runbookCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "runbook [SECTION | TEXT]",
+		Short: "Print or search the troubleshooting guide",
+		Long: `Print a section of the runbook, or search it for TEXT such as an error message or
+a log line. Without arguments, list the sections.`,
+		Example: `  holdfast runbook no-master
+  holdfast runbook READONLY`,
+		DisableFlagParsing:    true, // TEXT may contain dashes
+		DisableFlagsInUseLine: true,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			wanted := strings.Join(args, " ")
+			if wanted == "-h" || wanted == "--help" {
+				return cmd.Help()
+			}
+			if wanted != "" {
+				return p.searchRunbook(wanted)
+			}
+			cmd.Printf("%s\nSections:\n", cmd.UsageString())
+			p.list(sections(docs.Runbook))
+			return nil
+		},
 	}
+}
+
+// searchRunbook prints the section with the given name, or else the sections that mention wanted.
+func (p program) searchRunbook(wanted string) error {
 	var found []section
-	for _, s := range list {
+	for _, s := range sections(docs.Runbook) {
 		switch {
 		case s.name == linkTo(wanted):
 			fmt.Fprint(p.stdout, s.text)
-			return exitOK
+			return nil
 		case s.explains(flat(wanted)):
 			found = append(found, s)
 		}
 	}
 	switch len(found) {
 	case 0:
-		fmt.Fprintf(p.stderr, "holdfast: the runbook does not say '%s'; try fewer words, or \"holdfast runbook\" for its sections\n", wanted)
-		return exitFailed
+		return fmt.Errorf(`no match for '%s'; try fewer words, or run "holdfast runbook" to list the sections`, wanted)
 	case 1:
 		fmt.Fprint(p.stdout, found[0].text)
 	default:
 		fmt.Fprintln(p.stdout, "Several sections say that. Choose one:")
 		p.list(found)
 	}
-	return exitOK
+	return nil
 }
 
 func (p program) list(sections []section) {

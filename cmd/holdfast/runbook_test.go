@@ -18,7 +18,7 @@ func TestRunbook(t *testing.T) {
 		{"the reserve is given up", exitOK, "### The disk fills\n"},
 		{"level=ERROR msg=\"the disk is low, and almost full: the reserve is given up, so that\" free=18550784", exitOK, "### The disk fills\n"},
 		{"certificate", exitOK, "Several sections say that."},
-		{"no such text anywhere", exitFailed, "holdfast: the runbook does not say 'no such text anywhere'"},
+		{"no such text anywhere", exitFailed, "holdfast: runbook: no match for 'no such text anywhere'"},
 	} {
 		got := runProgram(t, nil, nil, append([]string{"runbook"}, strings.Fields(c.args)...)...)
 		if out := got.stdout + got.stderr; got.code != c.code || !strings.HasPrefix(out, c.begin) {

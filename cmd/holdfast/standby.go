@@ -6,155 +6,135 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
+	"github.com/spf13/cobra"
 
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-const standbyUsage = `Usage:
-  holdfast standby start --from HOST:PORT[,HOST:PORT …] [--discard] [--server HOST:PORT …]
-  holdfast standby status [--server …]
-  holdfast standby promote [--accept-loss SECONDS] [--early] [--server …]
-  holdfast standby stop [--server …]
-  holdfast standby fence --to HOST:PORT[,HOST:PORT …] [--cluster ID] [--since INSTANT] [--server …]
-  holdfast standby unfence [--server …]
+func (p program) standbyCommand() *cobra.Command {
+	return commandGroup(&cobra.Command{
+		Use:   "standby",
+		Short: "Run a cluster as a standby of another, or promote it",
+		Long: `Replicate a primary cluster to a standby cluster, usually in another data center,
+and fail over to it. --server names the cluster to act on: the standby, except for
+fence and unfence.`,
+		Example: `  holdfast standby start --from 10.0.0.1:6379 --server 10.1.0.1:6379
+  holdfast standby promote --server 10.1.0.1:6379`,
+	}, p.standbyStartCommand(), p.sendToMaster(&cobra.Command{
+		Use:     "status",
+		Short:   "Show the replication state and lag",
+		Long:    "Show which cluster the standby replicates from and how far it is behind.",
+		Example: "  holdfast standby status --server 10.1.0.1:6379",
+	}, fixedRequest("STANDBY", "STATUS")), p.standbyPromoteCommand(), p.sendToMaster(&cobra.Command{
+		Use:   "stop",
+		Short: "Stop replicating from the primary",
+		Long: `Stop replication. The standby keeps its keys and rejects writes until you run
+"holdfast standby unfence".`,
+		Example: "  holdfast standby stop --server 10.1.0.1:6379",
+	}, fixedRequest("STANDBY", "STOP")), p.standbyFenceCommand(), p.sendToMaster(&cobra.Command{
+		Use:     "unfence",
+		Short:   "Make a fenced cluster accept writes again",
+		Long:    "Remove the fence, so that the cluster accepts writes as an independent cluster.",
+		Example: "  holdfast standby unfence --server 10.0.0.1:6379",
+	}, fixedRequest("STANDBY", "UNFENCE")))
+}
 
-Has a second cluster, usually in another data centre, follow the first one, and take over from it. All
-subcommands but the last two are for the second cluster, which is the one of --server.
+func (p program) standbyStartCommand() *cobra.Command {
+	var from string
+	var discard bool
+	cmd := &cobra.Command{
+		Use:   "start --from HOST:PORT,...",
+		Short: "Start replicating from a primary cluster",
+		Long: `Copy all keys from the primary cluster, then replicate its writes. The standby is
+read-only until it is promoted. Users and settings are not replicated. Nodes
+authenticate to the primary with masteruser and masterauth, or requirepass.
 
-"start" copies all keys, and then every write of the first cluster comes here. Until the promotion the
-second one answers reads only. Users and settings are each cluster's own.
-"promote" has the first cluster refuse writes and then takes over: nothing is lost. If the first one does
-not answer, it says how many seconds of writes may be missing, and asks. The same command has a fenced
-cluster take over again, if the one with its sessions is lost.
-"stop" ends that the second cluster follows. It keeps its keys, and refuses writes until "unfence".
-"fence" has a cluster refuse writes, because its sessions are in another one. A promotion does that by
-itself, as soon as the first cluster can be reached. "unfence" ends it: the cluster is one of its own.
+--discard is required if this cluster may have keys that the primary lacks, because
+it was replaced while unreachable or has replicated from a different cluster.`,
+		Example: "  holdfast standby start --from 10.0.0.1:6379,10.0.0.2:6379 --server 10.1.0.1:6379",
+	}
+	cmd.Flags().StringVar(&from, "from", "", "the primary's data or Sentinel ports, as `HOST:PORT,...`")
+	cmd.Flags().BoolVar(&discard, "discard", false, "discard keys that the primary may not have")
+	return p.sendToMaster(cmd, func() ([]string, error) {
+		if from == "" {
+			return nil, usagef("--from is required")
+		}
+		return appendIf([]string{"STANDBY", "START", from}, discard, "DISCARD"), nil
+	})
+}
 
-  --from ADDRESSES       data or Sentinel ports of the first cluster. The nodes log in there with their
-                         masteruser and masterauth, or else requirepass
-  --discard              give up keys that the first cluster may lack: the cluster of --server has been
-                         replaced while it could not be reached, or has followed another one
-  --accept-loss SECONDS  do not ask if at most so many seconds of writes may be missing
-  --early                promote this cluster although its clocks are ahead of those of the first one, so that
-                         sessions end early
-  --to ADDRESSES         data ports of the cluster that has the sessions. Clients see them in errors
-  --cluster ID           that cluster, as its "standby status" calls it
-  --since INSTANT        what was written there since then may be missing here. With both the fenced cluster
-                         can be promoted if that one is lost
-` + serverUsage
+func (p program) standbyFenceCommand() *cobra.Command {
+	var to, cluster, since string
+	cmd := &cobra.Command{
+		Use:   "fence --to HOST:PORT,...",
+		Short: "Make a replaced cluster reject writes",
+		Long: `Make a cluster reject writes because another cluster has taken over its sessions.
+A promoted standby does this automatically as soon as it can reach the old primary.
+Clients see the --to addresses in error replies.
 
-// standbyFlags are the flags of "holdfast standby".
-type standbyFlags struct {
+With both --cluster and --since, the fenced cluster can be promoted again if the
+active cluster is lost.`,
+		Example: "  holdfast standby fence --server 10.0.0.1:6379 --to 10.1.0.1:6379,10.1.0.2:6379",
+	}
+	set := cmd.Flags()
+	set.StringVar(&to, "to", "", "the active cluster's data ports, as `HOST:PORT,...`")
+	set.StringVar(&cluster, "cluster", "", "the active cluster's `ID`, from its standby status")
+	set.StringVar(&since, "since", "", "writes to the active cluster after `TIME` may be missing here")
+	return p.sendToMaster(cmd, func() ([]string, error) {
+		if to == "" {
+			return nil, usagef("--to is required")
+		}
+		request := appendIf([]string{"STANDBY", "FENCE", to}, cluster != "", "CLUSTER", cluster)
+		return appendIf(append(request, "FORKED"), since != "", "SINCE", since), nil
+	})
+}
+
+// promoteOptions holds the flags of "holdfast standby promote".
+type promoteOptions struct {
 	server
-	from, to string
-	cluster  string
-	since    string
-	discard  bool
-	early    bool
-	loss     int64 // s; -1 if it was not given
+	early   bool
+	maxLoss int64 // in seconds; negative means prompt
 }
 
-// standbyOrders are the subcommands of "holdfast standby", with the words that they send.
-var standbyOrders = map[string]func(f *standbyFlags) (words []string, err error){
-	"start": func(f *standbyFlags) ([]string, error) {
-		words := []string{"START", f.from}
-		if f.discard {
-			words = append(words, "DISCARD")
-		}
-		return words, needed("--from", f.from)
-	},
-	"status":  func(*standbyFlags) ([]string, error) { return []string{"STATUS"}, nil },
-	"promote": func(f *standbyFlags) ([]string, error) { return f.promotion(), nil },
-	"stop":    func(*standbyFlags) ([]string, error) { return []string{"STOP"}, nil },
-	"fence": func(f *standbyFlags) ([]string, error) {
-		words := []string{"FENCE", f.to}
-		if f.cluster != "" {
-			words = append(words, "CLUSTER", f.cluster)
-		}
-		words = append(words, "FORKED")
-		if f.since != "" {
-			words = append(words, "SINCE", f.since)
-		}
-		return words, needed("--to", f.to)
-	},
-	"unfence": func(*standbyFlags) ([]string, error) { return []string{"UNFENCE"}, nil },
+func (o *promoteOptions) request(args ...string) []string {
+	return appendIf(append([]string{"STANDBY", "PROMOTE"}, args...), o.early, "EARLY")
 }
 
-// promotion are the words that promote a cluster, with more words behind them.
-func (f *standbyFlags) promotion(more ...string) []string {
-	words := append([]string{"PROMOTE"}, more...)
-	if f.early {
-		words = append(words, "EARLY")
-	}
-	return words
-}
+func (p program) standbyPromoteCommand() *cobra.Command {
+	var o promoteOptions
+	cmd := &cobra.Command{
+		Use:   "promote",
+		Short: "Fail over to the standby",
+		Long: `Fence the primary and make the standby accept writes, without losing data. If the
+primary is unreachable, show how many seconds of writes may be lost and prompt for
+confirmation. Also promotes a fenced cluster if the one that replaced it is lost.
 
-func needed(name, value string) error {
-	if value == "" {
-		return errors.New(name + " is needed")
+If the standby's clocks are ahead of the primary's, sessions would expire early, so
+the promotion requires --early.`,
+		Example: `  holdfast standby promote --server 10.1.0.1:6379
+  holdfast standby promote --server 10.1.0.1:6379 --accept-loss 30`,
 	}
-	return nil
-}
-
-// standby has a cluster stand by for another one.
-func (p program) standby(ctx context.Context, args []string) int {
-	order := ""
-	if len(args) > 0 {
-		order = args[0]
-	}
-	words, known := standbyOrders[order]
-	if order == "help" || order == "--help" || order == "-h" {
-		fmt.Fprint(p.stdout, standbyUsage)
-		return exitOK
-	}
-	f := standbyFlags{}
-	set := pflag.NewFlagSet("holdfast standby", pflag.ContinueOnError)
-	set.SetOutput(io.Discard)
-	set.StringVar(&f.from, "from", "", "")
-	set.StringVar(&f.to, "to", "", "")
-	set.StringVar(&f.cluster, "cluster", "", "")
-	set.StringVar(&f.since, "since", "", "")
-	set.BoolVar(&f.discard, "discard", false, "")
-	set.BoolVar(&f.early, "early", false, "")
-	set.Int64Var(&f.loss, "accept-loss", -1, "")
-	f.flags(set)
-	err := errors.New("start, status, promote, stop, fence or unfence is needed")
-	var send []string
-	if known {
-		if err = set.Parse(args[1:]); err == nil {
-			send, err = words(&f)
+	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "accept losing up to `SECONDS` of writes; -1 prompts")
+	cmd.Flags().BoolVar(&o.early, "early", false, "promote even if sessions would expire early")
+	return o.attach(cmd, func(ctx context.Context) error {
+		reply, err := o.askMaster(ctx, p.environ, o.request()...)
+		if refused, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(refused), noSource) {
+			reply, err = p.promoteAlone(ctx, &o, refused)
 		}
-	}
-	switch {
-	case errors.Is(err, pflag.ErrHelp):
-		fmt.Fprint(p.stdout, standbyUsage)
-		return exitOK
-	case err == nil && set.NArg() > 0:
-		err = fmt.Errorf("unknown argument %q", set.Arg(0))
-	}
-	if err != nil {
-		fmt.Fprintf(p.stderr, "holdfast: standby: %v\nTry \"holdfast standby --help\".\n", err)
-		return exitUsage
-	}
-	reply, err := f.askMaster(ctx, p.environ, append([]string{"STANDBY"}, send...)...)
-	if refused, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(refused), noSource) {
-		reply, err = p.promoteAlone(ctx, &f, refused)
-	}
-	return p.answered("standby "+order, reply, err)
+		return p.printReply(reply, err)
+	})
 }
 
 // noSource is how the error of a promotion begins that would lose writes.
 const noSource = "NOSOURCE "
 
 // promoteAlone has the cluster take over although the other one does not answer, if that is wanted.
-func (p program) promoteAlone(ctx context.Context, f *standbyFlags, refused resp.Error) (resp.Value, error) {
-	reply, err := f.askMaster(ctx, p.environ, "STANDBY", "STATUS")
+func (p program) promoteAlone(ctx context.Context, o *promoteOptions, refused resp.Error) (resp.Value, error) {
+	reply, err := o.askMaster(ctx, p.environ, "STANDBY", "STATUS")
 	if err != nil {
 		return resp.None, err
 	}
@@ -168,7 +148,7 @@ func (p program) promoteAlone(ctx context.Context, f *standbyFlags, refused resp
 		return resp.None, refused
 	}
 	reason, _, _ := strings.Cut(strings.TrimPrefix(string(refused), noSource), " Everything ")
-	if f.loss < 0 {
+	if o.maxLoss < 0 {
 		fmt.Fprintf(p.stdout, `The other cluster cannot stop its writes first: %s
 
 Everything that the other cluster had acknowledged at %s is here.
@@ -182,8 +162,8 @@ Type "yes" to promote this cluster nevertheless: `, reason, since, missing, cmp.
 		if line, _ := bufio.NewReader(p.stdin).ReadString('\n'); strings.TrimSpace(line) != "yes" {
 			return resp.None, errors.New("nothing was changed")
 		}
-	} else if missing > f.loss {
+	} else if missing > o.maxLoss {
 		return resp.None, fmt.Errorf("nothing was changed: %d seconds of writes may be missing. %s", missing, reason)
 	}
-	return f.askMaster(ctx, p.environ, append([]string{"STANDBY"}, f.promotion("SINCE", since)...)...)
+	return o.askMaster(ctx, p.environ, o.request("SINCE", since)...)
 }

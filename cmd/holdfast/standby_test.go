@@ -44,10 +44,10 @@ func TestPromotionsAskBeforeWritesAreLost(t *testing.T) {
 		{"status", "", exitOK, "follows:"},
 		{"start --from a:1,b:2 --discard", "", exitOK, "OK\n"},
 		{"stop", "", exitFailed, "no"},
-		{"start", "", exitUsage, "--from is needed"},
-		{"fence", "", exitUsage, "--to is needed"},
-		{"rise", "", exitUsage, "is needed"},
-		{"stop now", "", exitUsage, "unknown argument"},
+		{"start", "", exitUsage, "--from is required"},
+		{"fence", "", exitUsage, "--to is required"},
+		{"rise", "", exitUsage, "expected a subcommand"},
+		{"stop now", "", exitUsage, "takes no arguments"},
 		{"promote --help", "", exitOK, "holdfast standby promote"},
 	} {
 		var out bytes.Buffer

@@ -5,30 +5,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
+	"github.com/spf13/cobra"
 
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
-
-const statusUsage = `Usage:
-  holdfast status [--server HOST:PORT] [--json] [--watch]
-
-Says what to do about the cluster, in one sentence, and shows its nodes and the last masters. Any
-node can be asked, also one that has lost the others.
-
-  --json               print what programs can read
-  --watch              print it again every two seconds, until you stop it
-
-Exit codes: 0 all is well; 1 something is to be done; 2 there is no master, it refuses writes, or the
-server does not answer.
-
-`
 
 const (
 	askBound  = 5 * time.Second // for one node
@@ -37,37 +22,37 @@ const (
 	newScreen = "\x1b[H\x1b[2J"
 )
 
-// status says how a cluster is.
-func (p program) status(ctx context.Context, args []string) int {
+func (p program) statusCommand() *cobra.Command {
 	var s server
 	var asJSON, watch bool
-	set := pflag.NewFlagSet("holdfast status", pflag.ContinueOnError)
-	set.SetOutput(io.Discard)
-	set.BoolVar(&asJSON, "json", false, "")
-	set.BoolVar(&watch, "watch", false, "")
-	s.flags(set)
-	err := set.Parse(args)
-	if errors.Is(err, pflag.ErrHelp) {
-		fmt.Fprint(p.stdout, statusUsage, serverUsage)
-		return exitOK
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show cluster health and the recommended action",
+		Long: `Show the recommended action, the state of each node, and the most recent masters.
+You can query any node, even one that has lost contact with the others.
+
+Exit codes:
+  0  the cluster is healthy
+  1  the cluster needs attention
+  2  there is no master, the master rejects writes, or the server does not respond`,
+		Example: `  holdfast status --server 10.0.0.1:6379
+  holdfast status --watch
+  holdfast status --json --tls --cacert ca.crt --cert tls.crt --key tls.key`,
 	}
-	if err == nil && set.NArg() > 0 {
-		err = errors.New("there are only flags")
-	}
-	if err != nil {
-		fmt.Fprintf(p.stderr, "holdfast: status: %v\nTry \"holdfast status --help\".\n", err)
-		return exitUsage
-	}
-	for {
-		text, level := p.look(ctx, &s, asJSON)
-		if watch && !asJSON {
-			text = newScreen + text
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print machine-readable JSON")
+	cmd.Flags().BoolVar(&watch, "watch", false, "refresh every two seconds until interrupted")
+	return s.attach(cmd, func(ctx context.Context) error {
+		for {
+			text, level := p.look(ctx, &s, asJSON)
+			if watch && !asJSON {
+				text = newScreen + text
+			}
+			fmt.Fprint(p.stdout, text)
+			if !watch || !clock.Pause(ctx, watchTime) {
+				return exitError(level)
+			}
 		}
-		fmt.Fprint(p.stdout, text)
-		if !watch || !clock.Pause(ctx, watchTime) {
-			return int(level)
-		}
-	}
+	})
 }
 
 // look asks the server once and returns what to print.

@@ -16,6 +16,9 @@ ARCH=$(go env GOARCH)
 export VERSION ARCH STAGE=$stage
 
 install -D "$binary" "$stage/holdfast"
+for shell in bash zsh fish; do
+	"$stage/holdfast" completion $shell >"$stage/completion.$shell"
+done
 {
 	cat <<-'PAGE'
 		.TH HOLDFAST 8
@@ -24,7 +27,7 @@ install -D "$binary" "$stage/holdfast"
 		.SH DESCRIPTION
 		.nf
 	PAGE
-	"$stage/holdfast" help | sed 's/\\/\\e/g; s/-/\\-/g; s/^\./\\\&./'
+	{ "$stage/holdfast" help && echo && "$stage/holdfast" help directives; } | sed 's/\\/\\e/g; s/-/\\-/g; s/^\./\\\&./'
 	cat <<-'PAGE'
 		.fi
 		.SH FILES

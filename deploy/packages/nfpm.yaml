@@ -14,7 +14,9 @@ license: BSD-3-Clause
 contents:
   - {src: "${STAGE}/holdfast", dst: /usr/bin/holdfast, expand: true, file_info: {mode: 0755}}
   - {src: "${STAGE}/holdfast.8.gz", dst: /usr/share/man/man8/holdfast.8.gz, expand: true, file_info: {mode: 0644}}
-  - {src: deploy/packages/completion.bash, dst: /usr/share/bash-completion/completions/holdfast, file_info: {mode: 0644}}
+  - {src: "${STAGE}/completion.bash", dst: /usr/share/bash-completion/completions/holdfast, expand: true, file_info: {mode: 0644}}
+  - {src: "${STAGE}/completion.zsh", dst: /usr/share/zsh/site-functions/_holdfast, expand: true, file_info: {mode: 0644}}
+  - {src: "${STAGE}/completion.fish", dst: /usr/share/fish/vendor_completions.d/holdfast.fish, expand: true, file_info: {mode: 0644}}
   - {src: docs/*.md, dst: /usr/share/doc/holdfast/, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/holdfast/copyright, file_info: {mode: 0644}}
   - {src: deploy/packages/holdfast.conf, dst: /etc/holdfast/holdfast.conf, type: config|noreplace, file_info: {mode: 0640, group: holdfast}}

@@ -49,7 +49,10 @@ func TestDebianPackageServes(t *testing.T) {
 	if page := shell(t, "zcat", "/usr/share/man/man8/holdfast.8.gz"); !strings.Contains(page, `\-\-port `) {
 		t.Errorf("the man page does not describe the directives:\n%s", page)
 	}
-	complete := `. /usr/share/bash-completion/completions/holdfast; COMP_WORDS=(holdfast "$0"); COMP_CWORD=1; _holdfast; echo ${COMPREPLY[*]}`
+	// The bash-completion package may be missing, so stub its helper that splits the command line.
+	complete := `. /usr/share/bash-completion/completions/holdfast
+		_get_comp_words_by_ref() { cur=$0 prev=holdfast words=(holdfast "$0") cword=1; }
+		__start_holdfast 2>/dev/null; echo ${COMPREPLY[*]}`
 	for typed, want := range map[string]string{"--sentinel-po": "--sentinel-port", "rek": "rekey"} {
 		if got := strings.TrimSpace(shell(t, "bash", "-c", complete, typed)); got != want {
 			t.Errorf("%s is completed to %q", typed, got)

@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"iter"
 	"strings"
 )
 
@@ -40,22 +39,10 @@ func looksLikeName(name string) bool {
 
 // nearest is the directive that is meant by name, "" if that is not clear.
 func nearest(name string) string {
-	return Nearest(name, func(yield func(string) bool) {
-		for i := range directives {
-			if !yield(directives[i].Name) {
-				return
-			}
-		}
-	})
-}
-
-// Nearest is the one of the names that takes the fewest edits to make of word, "" if all take too
-// many.
-func Nearest(word string, names iter.Seq[string]) string {
-	best, least := "", max(2, len(word)/3)+1
-	for name := range names {
-		if n := distance(word, name); n < least {
-			best, least = name, n
+	best, least := "", max(2, len(name)/3)+1
+	for i := range directives {
+		if n := distance(name, directives[i].Name); n < least {
+			best, least = directives[i].Name, n
 		}
 	}
 	return best
