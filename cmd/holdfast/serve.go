@@ -34,16 +34,14 @@ func (s serving) open(ctx context.Context, cfg *config.Config, log *slog.Logger,
 	if err := forbidDumps(); err != nil {
 		log.Warn("a crash could write passwords and tokens to the disk", "err", err)
 	}
-	manager, err := newSystemd(s.environ, cfg.Supervised, log)
+	manager, err := newSystemd(cfg.Supervised, log)
 	if err != nil {
 		log.Warn("systemd gets no notifications", "err", err)
 	}
-	defer manager.close()
 	opened := node.Config{Directives: cfg, Log: log, Version: version, OwnsProcess: true}
 	if manager != nil {
 		opened.Supervisor = config.SupervisedSystemd
 	}
-	manager.opening()
 	n, err := node.Open(opened) //nolint:contextcheck // opening ends by itself
 	if err != nil {
 		return err

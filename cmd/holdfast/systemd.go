@@ -5,22 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"os"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// A service of Type=notify sends its state to systemd in datagrams of lines NAME=value, see
-// sd_notify(3).
-const (
-	socketVariable   = "NOTIFY_SOCKET"
-	watchdogVariable = "WATCHDOG_USEC"
-	watchdogOwner    = "WATCHDOG_PID"
-)
+// socketVariable is set by systemd for services of Type=notify; see sd_notify(3).
+const socketVariable = "NOTIFY_SOCKET"
 
 const (
 	// checkEvery is the time between two checks whether the node is ready.
@@ -44,7 +38,6 @@ type instance interface {
 
 // systemd sends the state of the node to the service manager. A nil one sends nothing.
 type systemd struct {
-	conn     net.Conn
 	log      *slog.Logger
 	watchdog time.Duration // systemd restarts the process after this silence; 0 for never
 
@@ -53,39 +46,26 @@ type systemd struct {
 
 var errNoSystemd = errors.New("supervised is systemd, but " + socketVariable + " is not set: the service needs Type=notify")
 
-// newSystemd connects to the socket that environ names, if supervised allows it. The node can run
-// in spite of an error.
-func newSystemd(environ []string, supervised string, log *slog.Logger) (*systemd, error) {
-	path := lookup(environ, socketVariable)
+// newSystemd returns a notifier if the supervised directive and the environment call for one, and
+// requests time to load the data directory. Errors are not fatal to the node.
+func newSystemd(supervised string, log *slog.Logger) (*systemd, error) {
+	if supervised == config.SupervisedNo {
+		return nil, nil //nolint:nilnil // a nil notifier does nothing
+	}
+	sent, err := daemon.SdNotify(false, extendTimeout(openLimit, "loading the data directory"))
 	switch {
-	case supervised == config.SupervisedNo:
-		return nil, nil //nolint:nilnil // nil sends nothing
-	case path == "" && supervised == config.SupervisedSystemd:
-		return nil, errNoSystemd
-	case path == "":
-		return nil, nil //nolint:nilnil // nil sends nothing
-	}
-	conn, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Name: path, Net: "unixgram"})
-	if err != nil {
+	case err != nil:
 		return nil, fmt.Errorf("%s: %w", socketVariable, err)
+	case !sent && supervised == config.SupervisedSystemd:
+		return nil, errNoSystemd
+	case !sent:
+		return nil, nil //nolint:nilnil // a nil notifier does nothing
 	}
+	watchdog, _ := daemon.SdWatchdogEnabled(false) // invalid variables disable the watchdog
 	return &systemd{
-		conn: conn, log: log, watchdog: watchdogOf(environ),
+		log: log, watchdog: max(watchdog, 0),
 		checkEvery: checkEvery, extendEvery: extendEvery, majorityLimit: majorityLimit,
 	}, nil
-}
-
-// watchdogOf returns the watchdog's timeout, 0 if there is none or if it watches another process.
-func watchdogOf(environ []string) time.Duration {
-	const longest = 1 << 50 // µs, more than anybody sets
-	if owner := lookup(environ, watchdogOwner); owner != "" && owner != strconv.Itoa(os.Getpid()) {
-		return 0
-	}
-	usec, err := strconv.ParseUint(lookup(environ, watchdogVariable), 10, 64)
-	if err != nil || usec > longest {
-		return 0
-	}
-	return time.Duration(usec) * time.Microsecond
 }
 
 // lookup returns the value of a variable, "" if it is not set.
@@ -99,22 +79,15 @@ func lookup(environ []string, name string) string {
 }
 
 // notify sends one datagram. The node can run without systemd, so an error is only logged.
-func (s *systemd) notify(lines ...string) {
-	if _, err := s.conn.Write([]byte(strings.Join(lines, "\n"))); err != nil {
+func (s *systemd) notify(state string) {
+	if _, err := daemon.SdNotify(false, state); err != nil {
 		s.log.Debug("cannot notify systemd", "err", err)
 	}
 }
 
-// opening asks for time to read the data directory.
-func (s *systemd) opening() {
-	if s != nil {
-		s.extend(openLimit, "reads its data directory")
-	}
-}
-
-// extend asks for more time to start.
-func (s *systemd) extend(by time.Duration, status string) {
-	s.notify("EXTEND_TIMEOUT_USEC="+strconv.FormatInt(by.Microseconds(), 10), "STATUS="+status)
+// extendTimeout returns the notification that extends systemd's startup timeout.
+func extendTimeout(by time.Duration, status string) string {
+	return fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=%s", by.Microseconds(), status)
 }
 
 // follow notifies systemd when the node is ready, and then regularly that it is alive, until ctx
@@ -139,7 +112,7 @@ func (s *systemd) follow(ctx context.Context, n instance) {
 			s.log.Error("the node does not respond: not notifying systemd's watchdog", "err", err)
 			continue
 		}
-		s.notify("WATCHDOG=1")
+		s.notify(daemon.SdNotifyWatchdog)
 	}
 }
 
@@ -155,17 +128,17 @@ func (s *systemd) awaitReady(ctx context.Context, n instance) {
 	for {
 		err := n.Ready(ctx)
 		if err == nil {
-			s.notify("READY=1", "STATUS=serves clients")
+			s.notify(daemon.SdNotifyReady + "\nSTATUS=serving clients")
 			return
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-extend.C:
-			s.extend(extendBy, "waits: "+err.Error())
+			s.notify(extendTimeout(extendBy, "waiting: "+err.Error()))
 		case <-limit.C:
 			if !n.Majority() {
-				s.notify("READY=1", "STATUS=waits for a majority of the nodes")
+				s.notify(daemon.SdNotifyReady + "\nSTATUS=waiting for a quorum")
 				return
 			}
 			limit.Reset(s.majorityLimit)
@@ -177,13 +150,6 @@ func (s *systemd) awaitReady(ctx context.Context, n instance) {
 // stopping notifies systemd that the node is stopping.
 func (s *systemd) stopping() {
 	if s != nil {
-		s.notify("STOPPING=1")
-	}
-}
-
-// close ends the connection.
-func (s *systemd) close() {
-	if s != nil {
-		_ = s.conn.Close() // it buffers nothing
+		s.notify(daemon.SdNotifyStopping)
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"net"
@@ -25,8 +26,19 @@ type manager struct {
 	path string
 }
 
-func newManager(t *testing.T, path string) *manager {
+// setenv sets the systemd variables to the given NAME=value entries and clears the others.
+func setenv(t *testing.T, entries ...string) {
 	t.Helper()
+	for _, name := range []string{"NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"} {
+		t.Setenv(name, lookup(entries, name))
+	}
+}
+
+func newManager(t *testing.T) *manager {
+	t.Helper()
+	// t.TempDir can exceed the length limit of a socket path.
+	path := filepath.Join(os.TempDir(), "holdfast-"+rand.Text()[:8])
+	t.Cleanup(func() { _ = os.Remove(path) })
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)
@@ -69,13 +81,13 @@ func (m *manager) until(want string) {
 // A service of Type=notify notifies systemd when it reads its data, when it is ready, regularly for
 // the watchdog, and when it stops.
 func TestSystemdIsNotified(t *testing.T) {
-	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
+	m := newManager(t)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "--dir", t.TempDir(), "--port", "0", "--sentinel-port", "0", "--metrics-port", "0")
 	cmd.Env = append(os.Environ(), asProgram+"=1", "NOTIFY_SOCKET="+m.path, "WATCHDOG_USEC=200000")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	m.until("EXTEND_TIMEOUT_USEC=900000000\nSTATUS=reads its data directory")
+	m.until("EXTEND_TIMEOUT_USEC=900000000\nSTATUS=loading the data directory")
 	m.until("READY=1\nSTATUS=")
 	for range 3 {
 		m.until("WATCHDOG=1")
@@ -125,11 +137,13 @@ func (f *fake) Alive(within time.Duration) error {
 // following sends the notifications of a fake node, with times of milliseconds instead of seconds.
 func following(t *testing.T, f *fake, environ ...string) *manager {
 	t.Helper()
-	m := newManager(t, "@holdfast-test-"+strconv.Itoa(os.Getpid())+"-"+t.Name())
-	s, err := newSystemd(append(environ, "NOTIFY_SOCKET="+m.path), config.SupervisedAuto, slog.New(slog.DiscardHandler))
+	m := newManager(t)
+	setenv(t, append(environ, "NOTIFY_SOCKET="+m.path)...)
+	s, err := newSystemd(config.SupervisedAuto, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
+	m.until("EXTEND_TIMEOUT_USEC=900000000")
 	s.checkEvery, s.extendEvery, s.majorityLimit = time.Millisecond, 10*time.Millisecond, 200*time.Millisecond
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -140,7 +154,6 @@ func following(t *testing.T, f *fake, environ ...string) *manager {
 	t.Cleanup(func() {
 		cancel()
 		<-done
-		s.close()
 	})
 	return m
 }
@@ -151,7 +164,7 @@ func TestStartLastsUntilTheNodeServes(t *testing.T) {
 	f := &fake{ready: errors.New("not yet"), majority: true}
 	m := following(t, f)
 	for range 30 { // longer than without a majority
-		if text := m.next(20 * time.Second); text != "EXTEND_TIMEOUT_USEC=30000000\nSTATUS=waits: not yet" {
+		if text := m.next(20 * time.Second); text != "EXTEND_TIMEOUT_USEC=30000000\nSTATUS=waiting: not yet" {
 			t.Fatalf("got %q", text)
 		}
 	}
@@ -163,7 +176,7 @@ func TestStartLastsUntilTheNodeServes(t *testing.T) {
 // after this one.
 func TestStartEndsWithoutAMajority(t *testing.T) {
 	m := following(t, &fake{ready: errors.New("not yet")})
-	m.until("READY=1\nSTATUS=waits for a majority")
+	m.until("READY=1\nSTATUS=waiting for a quorum")
 }
 
 // The watchdog gets no notifications while a node is stuck, and gets them again when it recovers.
@@ -183,7 +196,7 @@ func TestWatchdogOfAStuckNode(t *testing.T) {
 
 // Notifications are sent depending on the directive supervised and the socket.
 func TestSupervised(t *testing.T) {
-	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
+	m := newManager(t)
 	here, nowhere := "NOTIFY_SOCKET="+m.path, "NOTIFY_SOCKET="+filepath.Join(t.TempDir(), "none")
 	for _, c := range []struct {
 		environ, supervised string
@@ -198,14 +211,13 @@ func TestSupervised(t *testing.T) {
 		{here, config.SupervisedNo, false, ""},
 		{nowhere, config.SupervisedAuto, false, "NOTIFY_SOCKET: "},
 	} {
-		s, err := newSystemd([]string{c.environ}, c.supervised, slog.New(slog.DiscardHandler))
+		setenv(t, c.environ)
+		s, err := newSystemd(c.supervised, slog.New(slog.DiscardHandler))
 		if (s != nil) != c.sends || (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err) {
 			t.Errorf("%+v: got %v, %v", c, s, err)
 		}
-		s.opening() // a nil one sends nothing
-		s.stopping()
+		s.stopping() // a nil notifier does nothing
 		s.follow(t.Context(), &fake{})
-		s.close()
 	}
 }
 
@@ -219,7 +231,12 @@ func TestWatchdogVariables(t *testing.T) {
 		"WATCHDOG_USEC=18446744073709551615":    0,
 		"":                                      0,
 	} {
-		if got := watchdogOf(strings.Fields(text)); got != want {
+		setenv(t, append(strings.Fields(text), "NOTIFY_SOCKET="+newManager(t).path)...)
+		s, err := newSystemd(config.SupervisedAuto, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := s.watchdog; got != want {
 			t.Errorf("%s: got %v, want %v", text, got, want)
 		}
 	}
