@@ -81,7 +81,7 @@ func hasStarted(environ []string) error {
 	}
 	defer null.Close()
 	for standard := range startedFile {
-		if err := unix.Dup3(int(null.Fd()), standard, 0); err != nil {
+		if err := unix.Dup2(int(null.Fd()), standard); err != nil {
 			return err
 		}
 	}
