@@ -19,6 +19,7 @@ type Setting struct {
 // sentinel-config names, Environ, Flags; within one, what stands later.
 type Sources struct {
 	File    string    // path of a configuration file, "" for none
+	Lines   []string  // additional lines in the syntax of File, read after it
 	Environ []string  // NAME=value, as os.Environ gives it; HOLDFAST_… concern us
 	Flags   []Setting // of the command line, in its order
 	// Hosts are the names and addresses of this machine. They tell which one of several masters in a
@@ -78,6 +79,7 @@ func (l *loader) load() error {
 		}
 		l.c.File = l.src.File
 	}
+	l.readLines()
 	later := slices.Concat(environSettings(l.src.Environ), flagSettings(l.src.Flags))
 	for _, s := range later {
 		if strings.EqualFold(s.Name, sentinelConfig) {
@@ -324,4 +326,22 @@ func flagSettings(flags []Setting) []given {
 		list[i] = given{f, "flag --" + f.Name}
 	}
 	return list
+}
+
+// readLines reads Sources.Lines as if they were a file named "directives".
+func (l *loader) readLines() {
+	const name = "directives"
+	files := l.files()
+	read := files.Read
+	files.Read = func(path string) ([]byte, error) {
+		if path == name {
+			return []byte(strings.Join(l.src.Lines, "\n")), nil
+		}
+		return read(path)
+	}
+	lines, err := files.Lines(name)
+	if err != nil {
+		l.errs = append(l.errs, err)
+	}
+	l.putLines(lines, "", l.mainLine)
 }

@@ -28,13 +28,13 @@ type endpointMode uint8
 
 const (
 	byDirective endpointMode = iota
-	nowhere
+	disabled
 	anyPort
 	given
 )
 
-// Nowhere is an endpoint that nobody can connect to.
-func Nowhere() Endpoint { return Endpoint{mode: nowhere} }
+// Disabled is an endpoint that nobody can connect to.
+func Disabled() Endpoint { return Endpoint{mode: disabled} }
 
 // AnyPort is a port that the kernel chooses, the same one on every address of bind.
 func AnyPort() Endpoint { return Endpoint{mode: anyPort} }
@@ -43,7 +43,7 @@ func AnyPort() Endpoint { return Endpoint{mode: anyPort} }
 // node announces the port of the first one to clients, and its address unless that is a
 // wildcard. The directives replica-announce-ip, replica-announce-port and those of the Sentinel
 // port take precedence.
-func On(listeners ...net.Listener) Endpoint { return Endpoint{mode: given, given: listeners} }
+func Listeners(listeners ...net.Listener) Endpoint { return Endpoint{mode: given, given: listeners} }
 
 // sockets are what a node listens on for its clients.
 type sockets struct {
@@ -141,7 +141,7 @@ func (n *Node) listen(cfg *Config) error {
 // listen opens an endpoint whose directives say port.
 func (e *Endpoint) listen(addrs []config.BindAddress, port int) ([]net.Listener, error) {
 	switch e.mode {
-	case nowhere:
+	case disabled:
 		return nil, nil
 	case given:
 		return e.given, nil

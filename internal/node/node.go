@@ -124,12 +124,12 @@ func (n *Node) serve(ctx context.Context) error {
 func open(cfg *Config) (*Node, error) {
 	c, err := cfg.directives()
 	if err != nil {
-		listen.Close(cfg.listeners())
+		cfg.CloseListeners()
 		return nil, err
 	}
 	given := c.NodeID
 	if c.NodeID, err = nodeID(c); err != nil {
-		listen.Close(cfg.listeners())
+		cfg.CloseListeners()
 		return nil, err
 	}
 	n := &Node{

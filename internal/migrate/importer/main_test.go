@@ -33,7 +33,7 @@ func startNode(t *testing.T, opts importer.NodeOptions) (importer.Listener, *imp
 	}
 	cfg := node.Config{
 		Directives: directives, Clock: opts.Clock,
-		Data: node.AnyPort(), Sentinel: node.Nowhere(), Metrics: node.Nowhere(),
+		Data: node.AnyPort(), Sentinel: node.Disabled(), Metrics: node.Disabled(),
 	}
 	if opts.Sentinel {
 		cfg.Sentinel = node.AnyPort()

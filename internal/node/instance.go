@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/ops/adminhttp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -70,6 +71,9 @@ func (c *Config) listeners() []net.Listener {
 	return slices.Concat(c.Data.given, c.Sentinel.given, c.Metrics.given, c.Raft)
 }
 
+// CloseListeners closes the listeners in c. It is for callers that fail before they reach Open.
+func (c *Config) CloseListeners() { listen.Close(c.listeners()) }
+
 // Instance is a node that runs inside this program. Its methods are safe for
 // concurrent use, Close included.
 type Instance struct {
@@ -95,20 +99,6 @@ func Open(cfg Config) (*Instance, error) {
 	return i, nil
 }
 
-// Run is Open, and Close when ctx ends or the node does. The error is why the node
-// could not start or had to stop.
-func Run(ctx context.Context, cfg *config.Config, log *slog.Logger, version string) error {
-	i, err := Open(Config{Directives: cfg, Log: log, Version: version}) //nolint:contextcheck // opening ends by itself
-	if err != nil {
-		return err
-	}
-	select {
-	case <-ctx.Done():
-	case <-i.Done():
-	}
-	return i.Close()
-}
-
 // Close stops the node as SIGTERM stops the process. When it returns, commands under way are
 // answered, connections and listeners are closed, and the data directory is free. The error is
 // why the node stopped by itself, if it did; a RestartError after REPLICAOF. Further calls do nothing
@@ -123,7 +113,7 @@ func (i *Instance) Close() error {
 // go on. Close returns the reason.
 func (i *Instance) Done() <-chan struct{} { return i.done }
 
-var errEnded = errors.New("the node has ended")
+var errEnded = errors.New("the node has stopped")
 
 // Ready returns nil if this node has caught up with its cluster and knows the master, which may
 // be itself.
@@ -161,7 +151,7 @@ func (i *Instance) WaitReady(ctx context.Context) error {
 
 // Leader returns nil if a majority has confirmed, after the call began, that this node is the
 // master.
-func (i *Instance) Leader(ctx context.Context) error { return i.node.Leader(ctx) }
+func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.Leader(ctx) }
 
 // Majority reports whether this node has contact with enough others to serve.
 func (i *Instance) Majority() bool { return i.node.raft.View().Quorum }
@@ -177,9 +167,9 @@ func (i *Instance) Dial(ctx context.Context) (net.Conn, error) {
 	return i.node.sockets.inProcess.Dial(ctx)
 }
 
-// HTTPHandler serves the status page at /, /metrics, /healthz, /readyz and /leader in an HTTP server
+// Handler serves the status page at /, /metrics, /healthz, /readyz and /leader in an HTTP server
 // of the program's own.
-func (i *Instance) HTTPHandler() http.Handler { return adminhttp.Handler(i.node.page()) }
+func (i *Instance) Handler() http.Handler { return adminhttp.Handler(i.node.page()) }
 
 // Importer returns the node's importer, for the tests of that package.
 func (i *Instance) Importer() *importer.Importer { return i.node.imports }

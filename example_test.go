@@ -1,4 +1,4 @@
-package node_test
+package holdfast_test
 
 import (
 	"context"
@@ -6,29 +6,26 @@ import (
 	"log"
 	"net"
 	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast"
 )
 
-// One node inside a program, without any port: only the program itself is served.
+// This example runs a single node that opens no ports and serves only its own process.
 func ExampleOpen() {
 	dir, err := os.MkdirTemp("", "example")
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	directives, err := config.Load(config.Sources{Flags: []config.Setting{{Name: "dir", Value: dir}}})
-	if err != nil {
-		log.Fatal(err)
-	}
-	n, err := node.Open(node.Config{
-		Directives: directives,
-		Data:       node.Nowhere(), Sentinel: node.Nowhere(), Metrics: node.Nowhere(),
+	n, err := holdfast.Open(holdfast.Options{
+		Directives: []string{"dir " + strconv.Quote(dir), "maxmemory 1gb"},
+		Data:       holdfast.Disabled(), Sentinel: holdfast.Disabled(), Metrics: holdfast.Disabled(),
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -51,8 +48,8 @@ func ExampleOpen() {
 	// Output: ada
 }
 
-// Three nodes in one program. Ports are those the kernel gives; the ones for the other
-// nodes have to be known before the first node is opened, so they are opened first.
+// This example runs a three-node cluster and fails over. All Raft addresses must be known before the
+// first node starts, so the Raft listeners are opened first.
 func ExampleOpen_threeNodes() {
 	dir, err := os.MkdirTemp("", "example")
 	if err != nil {
@@ -70,13 +67,13 @@ func ExampleOpen_threeNodes() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	nodes := make([]*node.Instance, len(ids))
+	nodes := make([]*holdfast.Node, len(ids))
 	sentinels := make([]string, len(ids))
 	for i, id := range ids {
-		if nodes[i], err = openExample(dir, id, strings.Join(peers, ","), raft[i]); err != nil {
+		if nodes[i], err = openNode(dir, id, strings.Join(peers, ","), raft[i]); err != nil {
 			log.Fatal(err)
 		}
-		defer nodes[i].Close() //nolint:gocritic // at the end, all of them
+		defer nodes[i].Close() //nolint:gocritic // all nodes run until the example returns
 		sentinels[i] = nodes[i].SentinelAddr().String()
 	}
 	for _, n := range nodes {
@@ -87,23 +84,23 @@ func ExampleOpen_threeNodes() {
 
 	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: sentinels})
 	defer client.Close()
-	persist := func(command func() error) {
-		for err := command(); err != nil && ctx.Err() == nil; { // another node takes over in a second
+	retry := func(command func() error) {
+		for err := command(); err != nil && ctx.Err() == nil; { // a failover takes about a second
 			err = command()
 		}
 	}
-	persist(func() error { return client.Set(ctx, "session:1", "ada", time.Hour).Err() })
+	retry(func() error { return client.Set(ctx, "session:1", "ada", time.Hour).Err() })
 	for _, n := range nodes {
-		if n.Leader(ctx) == nil { // the master goes
+		if n.VerifyMaster(ctx) == nil { // stop the master
 			if err := n.Close(); err != nil {
 				log.Fatal(err)
 			}
 			break
 		}
 	}
-	persist(func() error { return client.Set(ctx, "session:2", "grace", time.Hour).Err() })
+	retry(func() error { return client.Set(ctx, "session:2", "grace", time.Hour).Err() })
 	var names []any
-	persist(func() (err error) {
+	retry(func() (err error) {
 		names, err = client.MGet(ctx, "session:1", "session:2").Result()
 		return err
 	})
@@ -111,21 +108,17 @@ func ExampleOpen_threeNodes() {
 	// Output: ada grace
 }
 
-// openExample opens one of three nodes.
-func openExample(dir, id, peers string, raft net.Listener) (*node.Instance, error) {
-	directives, err := config.Load(config.Sources{Flags: []config.Setting{
-		{Name: "node-id", Value: id},
-		{Name: "peers", Value: peers},
-		{Name: "cluster-secret", Value: "shared by the three"},
-		{Name: "dir", Value: dir + "/" + id},
-		{Name: "bind", Value: "127.0.0.1"},
-	}})
-	if err != nil {
-		return nil, err
-	}
-	return node.Open(node.Config{
-		Directives: directives,
-		Data:       node.AnyPort(), Sentinel: node.AnyPort(), Metrics: node.Nowhere(),
+// openNode opens one node of the cluster.
+func openNode(dir, id, peers string, raft net.Listener) (*holdfast.Node, error) {
+	return holdfast.Open(holdfast.Options{
+		Directives: []string{
+			"node-id " + id,
+			"peers " + peers,
+			"cluster-secret same-on-all-nodes",
+			"dir " + strconv.Quote(filepath.Join(dir, id)),
+			"bind 127.0.0.1",
+		},
+		Data: holdfast.AnyPort(), Sentinel: holdfast.AnyPort(), Metrics: holdfast.Disabled(),
 		Raft: []net.Listener{raft},
 	})
 }

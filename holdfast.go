@@ -1,0 +1,156 @@
+// Package holdfast runs a Holdfast node inside a Go program. Holdfast is a Redis-compatible session
+// store that is replicated with Raft.
+//
+// [Open] starts a node, and any Redis client can connect to it over TCP or through [Node.Dial]. An
+// embedded node never handles signals or exits the process.
+//
+// This package is the only supported API of the module. All other packages may change at any time.
+package holdfast
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/node"
+)
+
+// Options configures a node. The zero value is a single-node cluster that stores its data in ./data
+// and listens on the standard Redis and Sentinel ports.
+type Options struct {
+	// ConfigFile is the path of a configuration file in redis.conf syntax. It is optional.
+	ConfigFile string
+	// Directives are additional configuration lines, such as "maxmemory 1gb". They use the syntax of
+	// ConfigFile and take precedence over it. Environment variables are not read.
+	Directives []string
+
+	// Data, Sentinel and Metrics select where clients connect. They do not affect the TLS ports and
+	// the Unix socket, which always follow the directives.
+	Data, Sentinel, Metrics Endpoint
+	// Raft, if not nil, replaces raft-port for connections from other nodes. The address must match
+	// this node's entry in peers, or raft-announce.
+	Raft []net.Listener
+
+	// Logger receives the node's log. If it is nil, nothing is logged. The logfile and loglevel
+	// directives have no effect.
+	Logger *slog.Logger
+}
+
+// An Endpoint selects where a node listens for one of its ports. The zero Endpoint uses the port
+// and the bind addresses from the configuration.
+type Endpoint struct{ endpoint node.Endpoint }
+
+// Disabled returns an Endpoint that does not listen.
+func Disabled() Endpoint { return Endpoint{node.Disabled()} }
+
+// AnyPort returns an Endpoint that listens on a port chosen by the operating system. The port is
+// the same on all bind addresses.
+func AnyPort() Endpoint { return Endpoint{node.AnyPort()} }
+
+// Listeners returns an Endpoint that serves the given listeners. The node advertises the port of
+// the first listener, and also its address unless that is a wildcard. The replica-announce-ip and
+// replica-announce-port directives and their Sentinel counterparts take precedence.
+func Listeners(l ...net.Listener) Endpoint { return Endpoint{node.Listeners(l...)} }
+
+// A Node is a running Holdfast node. All methods are safe for concurrent use.
+type Node struct{ instance *node.Instance }
+
+// Open starts a node that runs until [Node.Close] is called. It returns once the node has locked its
+// data directory and is listening; use [Node.WaitReady] to wait until it can serve clients.
+//
+// Open takes ownership of all listeners in opts, and closes them if it fails.
+func Open(opts Options) (*Node, error) {
+	directives, err := config.Load(config.Sources{
+		File: opts.ConfigFile, Lines: opts.Directives, ReadFile: os.ReadFile, Glob: filepath.Glob,
+	})
+	if err != nil {
+		opts.nodeConfig(nil).CloseListeners()
+		return nil, err
+	}
+	return open(opts.nodeConfig(directives))
+}
+
+func (o *Options) nodeConfig(directives *config.Config) *node.Config {
+	return &node.Config{
+		Directives: directives, Log: o.Logger, Raft: o.Raft,
+		Data: o.Data.endpoint, Sentinel: o.Sentinel.endpoint, Metrics: o.Metrics.endpoint,
+	}
+}
+
+func open(cfg *node.Config) (*Node, error) {
+	instance, err := node.Open(*cfg)
+	if err != nil {
+		return nil, err
+	}
+	return &Node{instance}, nil
+}
+
+// Close stops the node gracefully, as SIGTERM stops the holdfast binary. When it returns, in-flight
+// commands have been answered, all connections and listeners are closed, and the data directory is
+// unlocked.
+//
+// If the node had already stopped because of a failure, Close returns the cause. After REPLICAOF it
+// returns a [*RestartError]. Subsequent calls report the same outcome.
+func (n *Node) Close() error {
+	err := n.instance.Close()
+	if restart, ok := errors.AsType[*node.RestartError](err); ok {
+		return &RestartError{restart}
+	}
+	return err
+}
+
+// Done returns a channel that is closed when the node has stopped: after [Node.Close], after a
+// SHUTDOWN or REPLICAOF command, or after a failure. Close returns the cause.
+func (n *Node) Done() <-chan struct{} { return n.instance.Done() }
+
+// Ready returns nil if the node has caught up with its cluster and a master is known.
+func (n *Node) Ready(ctx context.Context) error { return n.instance.Ready(ctx) }
+
+// WaitReady blocks until [Node.Ready] returns nil. If ctx is canceled or the node stops first, the
+// error explains why the node was not ready.
+func (n *Node) WaitReady(ctx context.Context) error { return n.instance.WaitReady(ctx) }
+
+// VerifyMaster returns nil if a quorum confirms, after the call starts, that this node is the
+// master.
+func (n *Node) VerifyMaster(ctx context.Context) error { return n.instance.VerifyMaster(ctx) }
+
+// Dial opens an in-process connection to the data port, even if that port is disabled. The node
+// treats the connection as a local client, which must authenticate like any other. After
+// [Node.Close], Dial returns [net.ErrClosed].
+func (n *Node) Dial(ctx context.Context) (net.Conn, error) { return n.instance.Dial(ctx) }
+
+// Handler returns the HTTP handler of the metrics port, for use in the caller's own server. It
+// serves the status page at /, and /metrics, /healthz, /readyz and /leader.
+func (n *Node) Handler() http.Handler { return n.instance.Handler() }
+
+// DataAddr returns the first address of the data port, or nil if the port is disabled. If only
+// tls-port is open, it returns the address of that port.
+func (n *Node) DataAddr() net.Addr { return n.instance.DataAddr() }
+
+// SentinelAddr is like [Node.DataAddr] for the Sentinel port.
+func (n *Node) SentinelAddr() net.Addr { return n.instance.SentinelAddr() }
+
+// MetricsAddr returns the first address of the metrics port, or nil if the port is disabled.
+func (n *Node) MetricsAddr() net.Addr { return n.instance.MetricsAddr() }
+
+// RaftAddr returns the address to which other nodes connect, or nil in a single-node cluster.
+func (n *Node) RaftAddr() net.Addr { return n.instance.RaftAddr() }
+
+// A RestartError reports that a node has stopped because REPLICAOF told it to join another cluster.
+// Call [RestartError.Reopen] to complete the join.
+type RestartError struct{ restart *node.RestartError }
+
+// Error implements the error interface.
+func (e *RestartError) Error() string { return e.restart.Error() }
+
+// Reopen is like [Open], but uses the configuration that the stopped node left behind in place of
+// opts.ConfigFile and opts.Directives. The stopped node has closed its listeners, so opts must not
+// reuse them.
+func (e *RestartError) Reopen(opts Options) (*Node, error) {
+	return open(opts.nodeConfig(e.restart.Directives))
+}

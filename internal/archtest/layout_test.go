@@ -1,0 +1,71 @@
+package archtest_test
+
+import (
+	"fmt"
+	"go/ast"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The root package is the only supported API, so its exported declarations must not mention types
+// from other packages of this module.
+func TestRootPackageExposesNoInternalTypes(t *testing.T) {
+	for _, s := range parse(t, tree()) {
+		if s.dir != "." || s.test {
+			continue
+		}
+		ast.FileExports(s.tree) // also removes unexported fields
+		var check func(n ast.Node) bool
+		check = func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.FuncDecl:
+				ast.Inspect(n.Type, check)
+				return false
+			case *ast.SelectorExpr:
+				if slices.ContainsFunc(s.imports, func(p string) bool {
+					return within(p, []string{module}) && path.Base(p) == fmt.Sprint(n.X)
+				}) {
+					t.Errorf("%s: exported declaration mentions %s.%s", s.at(n), n.X, n.Sel)
+				}
+			}
+			return true
+		}
+		ast.Inspect(s.tree, check)
+	}
+}
+
+// Package node only builds, starts and stops components. New features belong in other packages.
+func TestNodeStaysSmall(t *testing.T) {
+	const maxLines = 3500
+	lines := 0
+	for _, s := range parse(t, tree()) {
+		if s.dir == "internal/node" && !s.test {
+			lines += s.places.File(s.tree.Pos()).LineCount()
+		}
+	}
+	if lines > maxLines {
+		t.Errorf("internal/node has %d lines without tests, want at most %d", lines, maxLines)
+	}
+}
+
+func TestFewTopLevelDirectories(t *testing.T) {
+	const maxDirs = 11
+	entries, err := fs.ReadDir(tree(), ".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ignored, _ := fs.ReadFile(tree(), ".gitignore") // lists build output such as /bin/
+	patterns := strings.Fields(strings.ReplaceAll(string(ignored), "/", ""))
+	var dirs []string
+	for _, e := range entries {
+		if e.IsDir() && !strings.HasPrefix(e.Name(), ".") && !slices.Contains(patterns, e.Name()) {
+			dirs = append(dirs, e.Name())
+		}
+	}
+	if len(dirs) > maxDirs {
+		t.Errorf("%d top-level directories, want at most %d: %v", len(dirs), maxDirs, dirs)
+	}
+}
