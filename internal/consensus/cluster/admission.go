@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -45,23 +46,23 @@ func (a *admission) accepted(peer string) {
 
 // refused records a refusal. It returns why this node must stop: more than half of the nodes are in
 // one other cluster, or a peer still sees another process with this node's id.
-func (a *admission) refused(peer string, r *refusal, nodes int) error {
+func (a *admission) refused(peer string, r *peerconn.RejectedError, nodes int) error {
 	now := clock.Mono()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	switch r.verdict {
-	case wrongCluster:
-		a.clusters[peer] = r.cluster
+	switch r.Verdict {
+	case peerconn.WrongCluster:
+		a.clusters[peer] = r.Cluster
 		together := 0
 		for _, c := range a.clusters {
-			if c == r.cluster {
+			if c == r.Cluster {
 				together++
 			}
 		}
 		if together > nodes/2 {
 			return ErrForeignCluster
 		}
-	case duplicate:
+	case peerconn.Duplicate:
 		since, known := a.duplicates[peer]
 		if !known {
 			a.duplicates[peer] = now
@@ -75,26 +76,26 @@ func (a *admission) refused(peer string, r *refusal, nodes int) error {
 
 // notAdmitted logs why a dial failed, and stops the node if it must not be part of this cluster.
 func (n *network) notAdmitted(p *peer, addr string, err error) {
-	var r *refusal
-	own := n.store.clusterID()
-	if errors.As(err, &r) && r.verdict == unknownNode && r.proved && r.cluster != "" && r.cluster == own {
+	var r *peerconn.RejectedError
+	own := n.store.ClusterID()
+	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated && r.Cluster != "" && r.Cluster == own {
 		n.doubted.Store(true) // this node was removed, or the other one is behind; a leader knows
 		n.log.Debug("another node does not know this one", "node", p.id, "addr", addr)
 		return
 	}
-	if !errors.As(err, &r) || r.passes() {
+	if !errors.As(err, &r) || r.Transient() {
 		n.log.Debug("no connection", "node", p.id, "addr", addr, "err", err)
 		return
 	}
-	if r.verdict != unknownNode || r.cluster != "" { // otherwise it has just been added, and does not know yet
-		n.logRepeated("dial "+p.id, slog.LevelWarn, "another node refuses this one", "node", p.id, "addr", addr, "reason", r.Error())
+	if r.Verdict != peerconn.UnknownNode || r.Cluster != "" { // otherwise it has just been added, and does not know yet
+		n.limited.Log("dial "+p.id, slog.LevelWarn, "another node refuses this one", "node", p.id, "addr", addr, "reason", r.Error())
 	}
-	if !r.proved {
+	if !r.Authenticated {
 		return
 	}
 	why := n.admission.refused(p.id, r, len(n.roster.others())+1)
 	if errors.Is(why, ErrForeignCluster) {
-		why = fmt.Errorf("%w (ours is %s, theirs %s)", why, own, r.cluster)
+		why = fmt.Errorf("%w (ours is %s, theirs %s)", why, own, r.Cluster)
 	}
 	if why != nil {
 		n.fail(why)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
 // answers are a node's answers to questions about membership (see questions.go).
@@ -13,11 +15,11 @@ type answers struct {
 }
 
 // reply is the answer to a question of a node that has proved the secret.
-func (a *answers) reply(said *hello, question []byte) []byte {
+func (a *answers) reply(said *peerconn.Hello, question []byte) []byte {
 	ctx, cancel := context.WithTimeout(a.ctx, memberBound)
 	defer cancel()
-	f := fields{rest: question}
-	op := f.byte()
+	f := peerconn.NewDecoder(question)
+	op := f.Byte()
 	switch op {
 	case askSpeaks:
 		return []byte{sayOK}
@@ -26,17 +28,17 @@ func (a *answers) reply(said *hello, question []byte) []byte {
 			return a.elsewhere()
 		}
 	default:
-		return refused(errFrame)
+		return refused(peerconn.ErrMalformed)
 	}
 	switch op {
 	case askEnter:
-		return a.replyToEmpty(ctx, said, &entering{joins: f.byte() == 1, claim: f.text(), seat: f.text()})
+		return a.replyToEmpty(ctx, said, &entering{joins: f.Byte() == 1, claim: f.Str(), seat: f.Str()})
 	case askVote:
-		if err := a.Promote(ctx, said.from); err != nil {
+		if err := a.Promote(ctx, said.From); err != nil {
 			return refused(err)
 		}
 	default:
-		if _, member := find(a.roster.members(), said.from); !member {
+		if _, member := find(a.roster.members(), said.From); !member {
 			return []byte{sayStranger}
 		}
 	}
@@ -51,21 +53,21 @@ type entering struct {
 }
 
 // replyToEmpty adds an empty node that was started to join, or that had a seat in this cluster.
-func (a *answers) replyToEmpty(ctx context.Context, said *hello, e *entering) []byte {
-	if said.cluster != "" {
+func (a *answers) replyToEmpty(ctx context.Context, said *peerconn.Hello, e *entering) []byte {
+	if said.Cluster != "" {
 		return refused(errors.New("the node belongs to a cluster already"))
 	}
-	own, seat := a.net.store.clusterID(), a.seat(ctx, said, e.seat)
+	own, seat := a.net.store.ClusterID(), a.seat(ctx, said, e.seat)
 	switch {
 	case e.joins || e.claim == own:
 	case seat != "":
 		// The node stores this before its old place is removed. If this leader fails in between,
 		// the next one finds no trace of the place.
-		return appendText([]byte{sayClaim}, own)
+		return peerconn.AppendString([]byte{sayClaim}, own)
 	case e.seat != "":
 		return a.replyToStranger(ctx, e.seat)
 	default:
-		return refused(fmt.Errorf("%s is no member: RAFT ADD %s %s on the master takes it in", said.from, said.from, said.announce))
+		return refused(fmt.Errorf("%s is no member: RAFT ADD %s %s on the master takes it in", said.From, said.From, said.Addr))
 	}
 	if err := a.net.reaches(ctx, said); err != nil {
 		return refused(err)
@@ -91,13 +93,13 @@ func (a *answers) replyToStranger(ctx context.Context, seat string) []byte {
 
 func refused(err error) []byte {
 	text := err.Error()
-	return appendText([]byte{sayRefused}, text[:min(len(text), maxAddr)])
+	return peerconn.AppendString([]byte{sayRefused}, text[:min(len(text), maxAddr)])
 }
 
 func (a *answers) elsewhere() []byte {
 	p := a.roster.peer(a.master())
 	if p == nil {
-		return appendText(appendText([]byte{sayElsewhere}, ""), "")
+		return peerconn.AppendString(peerconn.AppendString([]byte{sayElsewhere}, ""), "")
 	}
-	return appendText(appendText([]byte{sayElsewhere}, p.id), p.announced())
+	return peerconn.AppendString(peerconn.AppendString([]byte{sayElsewhere}, p.id), p.announced())
 }

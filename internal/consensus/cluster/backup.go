@@ -15,17 +15,17 @@ func (n *Node) State(ctx context.Context, again bool) (*raft.SnapshotMeta, io.Re
 			return nil, nil, err
 		}
 	}
-	return n.store.snaps.OpenNewest()
+	return n.store.Snapshots.OpenNewest()
 }
 
 // Past opens the newest snapshot from before an entry, or else the oldest one, if the log leads on from
 // there. The description is nil if there is none.
 func (n *Node) Past(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	first, err := n.store.disk.FirstIndex()
+	first, err := n.store.Disk.FirstIndex()
 	if err != nil {
 		return nil, nil, err
 	}
-	return n.store.snaps.OpenPast(index, first)
+	return n.store.Snapshots.OpenPast(index, first)
 }
 
 // Committed is the index up to which this node knows entries to be committed, 0 before raft runs.
@@ -37,4 +37,4 @@ func (n *Node) Committed() uint64 {
 }
 
 // LogBytes counts the bytes of commands that were appended to the log.
-func (n *Node) LogBytes() uint64 { return n.store.logs.Stats().Bytes }
+func (n *Node) LogBytes() uint64 { return n.store.Logs.Stats().Bytes }

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -24,7 +26,7 @@ const kindCall = "call"
 type call struct {
 	cluster string
 	master  bool   // the caller is the confirmed master
-	seat    string // the member at whose address the called node was found; anyNode in an invitation
+	seat    string // the member at whose address the called node was found; peerconn.AnyNode in an invitation
 	members []Peer // the others, the caller included
 }
 
@@ -34,9 +36,9 @@ func (c *call) encode() []byte {
 	if c.master {
 		b[0] = 1
 	}
-	b = appendText(appendText(b, c.cluster), c.seat)
+	b = peerconn.AppendString(peerconn.AppendString(b, c.cluster), c.seat)
 	for _, p := range c.members {
-		if entry := appendText(appendText(nil, p.ID), p.Addr); len(b)+len(entry) <= maxFrame {
+		if entry := peerconn.AppendString(peerconn.AppendString(nil, p.ID), p.Addr); len(b)+len(entry) <= peerconn.MaxFrame {
 			b = append(b, entry...)
 		}
 	}
@@ -44,23 +46,23 @@ func (c *call) encode() []byte {
 }
 
 func parseCall(b []byte) (call, error) {
-	f := fields{rest: b}
-	c := call{master: f.byte() == 1, cluster: f.text(), seat: f.text()}
-	for len(f.rest) > 0 && !f.bad && len(c.members) < maxNodes {
-		p := Peer{f.text(), f.text()}
-		if !validID(p.ID) || !validAddr(p.Addr) {
-			return call{}, errFrame
+	f := peerconn.NewDecoder(b)
+	c := call{master: f.Byte() == 1, cluster: f.Str(), seat: f.Str()}
+	for f.More() && len(c.members) < maxNodes {
+		p := Peer{ID: f.Str(), Addr: f.Str()}
+		if !peerconn.ValidID(p.ID) || !validAddr(p.Addr) {
+			return call{}, peerconn.ErrMalformed
 		}
 		c.members = append(c.members, p)
 	}
-	if !f.done() || c.cluster == "" || len(c.cluster) > maxCluster || !validID(c.seat) {
-		return call{}, errFrame
+	if !f.Done() || c.cluster == "" || len(c.cluster) > peerconn.MaxClusterID || !peerconn.ValidID(c.seat) {
+		return call{}, peerconn.ErrMalformed
 	}
 	return c, nil
 }
 
 // invites reports whether the call comes from Node.Invite.
-func (c *call) invites() bool { return c.seat == anyNode }
+func (c *call) invites() bool { return c.seat == peerconn.AnyNode }
 
 func (c *call) addrs() (list []string) {
 	for _, p := range c.members {
@@ -86,23 +88,23 @@ type calls struct {
 // another one or does not know this one. It calls no more than once in an election timeout, and no
 // node of this cluster: one of the two is only behind, or was removed.
 func (s *calls) stranger(ctx context.Context, p *peer, err error) {
-	own := BaseID(s.net.store.clusterID())
-	var r *refusal
-	if !errors.As(err, &r) || !slices.Contains([]verdict{wrongNode, unknownNode, unformed}, r.verdict) || BaseID(r.cluster) == own {
+	own := datadir.BaseID(s.net.store.ClusterID())
+	var r *peerconn.RejectedError
+	if !errors.As(err, &r) || !slices.Contains([]peerconn.Verdict{peerconn.WrongNode, peerconn.UnknownNode, peerconn.NoCluster}, r.Verdict) || datadir.BaseID(r.Cluster) == own {
 		return
 	}
 	now := clock.Mono()
 	if now-time.Duration(p.called.Load()) < s.cfg.ElectionTimeout {
 		return
 	}
-	state, err := s.call(ctx, p, anyNode)
+	state, err := s.call(ctx, p, peerconn.AnyNode)
 	if err != nil {
 		s.log.Debug("cannot call the node at a member's address", "node", p.id, "err", err)
 		return
 	}
 	p.called.Store(int64(now))
-	if state.cluster != "" && BaseID(state.cluster) != own {
-		s.net.notAdmitted(p, p.address(), &refusal{verdict: wrongCluster, proved: true, cluster: state.cluster})
+	if state.cluster != "" && datadir.BaseID(state.cluster) != own {
+		s.net.notAdmitted(p, p.address(), &peerconn.RejectedError{Verdict: peerconn.WrongCluster, Authenticated: true, Cluster: state.cluster})
 	}
 }
 
@@ -119,7 +121,7 @@ func (s *calls) call(ctx context.Context, p *peer, id string) (state, error) {
 // bootstrapping or joining a new one. A node that already belongs to a cluster ignores the
 // invitation. A nil error means that it was delivered.
 func (n *Node) Invite(ctx context.Context, addr string) error {
-	_, err := n.calls.callAt(ctx, addr, anyNode, anyNode)
+	_, err := n.calls.callAt(ctx, addr, peerconn.AnyNode, peerconn.AnyNode)
 	return err
 }
 
@@ -129,49 +131,49 @@ func (n *Node) Announce(ctx context.Context, addr string) error {
 	return n.Invite(ctx, addr) // a member ignores the invitation; the handshake has the address
 }
 
-// callAt sends a call about a seat to the node with the given id, or anyNode, at addr.
+// callAt sends a call about a seat to the node with the given id, or peerconn.AnyNode, at addr.
 func (s *calls) callAt(ctx context.Context, addr, id, seat string) (state, error) {
-	conn, _, err := s.net.connect(ctx, addr, id, kindCall)
+	conn, err := s.net.connect(ctx, addr, id, kindCall)
 	if err != nil {
 		return state{}, err
 	}
-	c := call{cluster: s.net.store.clusterID(), master: s.master(), seat: seat}
+	c := call{cluster: s.net.store.ClusterID(), master: s.master(), seat: seat}
 	for _, m := range s.roster.members() {
 		addr := m.Addr
 		if m.ID == s.cfg.NodeID {
 			addr = s.announced()
 		}
 		if m.ID != seat && validAddr(addr) {
-			c.members = append(c.members, Peer{m.ID, addr})
+			c.members = append(c.members, Peer{ID: m.ID, Addr: addr})
 		}
 	}
 	return stateAfter(ctx, conn, c.encode())
 }
 
 // answer takes a call of a node that has proved the secret. It returns this node's state.
-func (s *calls) answer(said *hello, question []byte) []byte {
+func (s *calls) answer(said *peerconn.Hello, question []byte) []byte {
 	if c, err := parseCall(question); err == nil {
-		s.form.called(said.from, &c)
+		s.form.called(said.From, &c)
 	}
 	return s.form.answer(said, question)
 }
 
 // called is what a call means for this node. One with a list of others asks those itself.
 func (f *formation) called(by string, c *call) {
-	id := f.store.identity.Load()
+	id := f.store.Identity()
 	switch {
-	case f.cfg.listed() || BaseID(id.ClusterID) == BaseID(c.cluster) || f.foreign.is(c.cluster):
-	case id.Stage == stageEmpty:
+	case f.cfg.listed() || datadir.BaseID(id.ClusterID) == datadir.BaseID(c.cluster) || f.foreign.is(c.cluster):
+	case id.Stage == datadir.StageEmpty:
 		old := f.caller.Swap(c)
 		// A member with this node's own id is this node, which was just added.
 		if (old == nil || old.cluster != c.cluster) && c.seat != f.cfg.NodeID && !c.invites() {
 			f.log.Warn("this node's data directory is empty, and a cluster has a member at its address", "cluster", c.cluster, "member", c.seat, "caller", by)
 		}
-	case id.Stage != stageFormed || id.Joined > 0 || c.invites():
+	case id.Stage != datadir.StageFormed || id.Joined > 0 || c.invites():
 	case c.master || c.cluster == id.Rival:
 		f.rival.Store(c)
 	default:
-		f.logRepeated("call "+c.cluster, slog.LevelWarn, "another cluster, which has no master now, has a member at this node's address: "+
+		f.limited.Log("call "+c.cluster, slog.LevelWarn, "another cluster, which has no master now, has a member at this node's address: "+
 			"if this node has lost its disk, the caller may have data that is missing here", "cluster", c.cluster, "member", c.seat, "caller", by)
 	}
 }
@@ -184,8 +186,8 @@ func (f *formation) yields() error {
 	if c == nil {
 		return nil
 	}
-	own := f.store.clusterID()
-	if err := f.store.update(func(id *identity) { id.Rival = c.cluster }); err != nil {
+	own := f.store.ClusterID()
+	if err := f.store.Update(func(id *datadir.Identity) { id.Rival = c.cluster }); err != nil {
 		return err
 	}
 	return fmt.Errorf("%w (ours is %s, the other one %s)", ErrSecondCluster, own, c.cluster)
@@ -194,12 +196,12 @@ func (f *formation) yields() error {
 // listen waits until a node that has yielded may go on, because no member of the rival cluster calls
 // it any more.
 func (f *formation) listen(ctx context.Context) error {
-	for f.store.identity.Load().Rival != "" {
+	for f.store.Identity().Rival != "" {
 		if err := f.yields(); err != nil {
 			return err
 		}
 		if clock.Mono()-f.since >= f.listenFor() {
-			return f.store.update(func(id *identity) { id.Rival = "" })
+			return f.store.Update(func(id *datadir.Identity) { id.Rival = "" })
 		}
 		f.setWaiting("listening for the cluster that has a member at this node's address")
 		if !clock.Pause(ctx, f.cfg.ElectionTimeout/2) {

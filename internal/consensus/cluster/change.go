@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
 // change is a change of the membership that is under way on a leader.
@@ -91,7 +93,7 @@ func (c *change) promote(ctx context.Context, id string) error {
 		return fmt.Errorf("%s %w", id, errNotYet)
 	}
 	s, err := c.form.ask(ctx, p)
-	if err != nil || s.stage != stageFormed || s.cluster != c.net.store.clusterID() {
+	if err != nil || s.stage != datadir.StageFormed || s.cluster != c.net.store.ClusterID() {
 		return fmt.Errorf("%s %w", id, errNotYet)
 	}
 	if err := c.enough(append(without(c.members, id), Member{ID: id, Addr: m.Addr, Voter: true})); err != nil {

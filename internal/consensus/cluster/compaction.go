@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
@@ -49,8 +50,8 @@ const (
 // concurrent use.
 type compaction struct {
 	*host
-	store  *storage
-	space  *space
+	store  *datadir.Dir
+	space  *datadir.Space
 	leader *leadership
 
 	mu     sync.Mutex
@@ -111,7 +112,7 @@ func (c *compaction) ended(err error) {
 
 // fits says why there is no space for a snapshot, nil if there is.
 func (c *compaction) fits() error {
-	if need := c.cfg.Log.DatasetBytes(); !c.space.fits(need) {
+	if need := c.cfg.Log.DatasetBytes(); !c.space.Fits(need) {
 		return fmt.Errorf("%w: it may need %d bytes", errNoSpace, need)
 	}
 	return nil
@@ -128,7 +129,7 @@ func (c *compaction) consider(r *raft.Raft) {
 // long to apply.
 func (c *compaction) due(r *raft.Raft) bool {
 	dataset := c.cfg.Log.DatasetBytes()
-	return c.store.logs.Stats().SinceSnapshot >= inTurn(max(c.cfg.Log.SnapshotBytes, dataset), placeOf(c.cfg.NodeID, r)) ||
+	return c.store.Logs.Stats().SinceSnapshot >= inTurn(max(c.cfg.Log.SnapshotBytes, dataset), placeOf(c.cfg.NodeID, r)) ||
 		c.cfg.Log.Work()-c.worked.Load() >= uint64(max(snapshotWork, workPerByte*dataset))
 }
 
@@ -139,22 +140,22 @@ func (c *compaction) relieve() {
 	if r == nil {
 		return
 	}
-	if err := c.store.snaps.RemoveOld(); err != nil {
+	if err := c.store.Snapshots.RemoveOld(); err != nil {
 		c.log.Warn("an old snapshot cannot be removed", "err", err)
 	}
-	if c.cfg.Log.Keep > 0 && c.store.logs.Trim() != nil {
+	if c.cfg.Log.Keep > 0 && c.store.Logs.Trim() != nil {
 		return // the node stops
 	}
 	need := c.cfg.Log.DatasetBytes()
-	worth := c.space.cfg.Mark / reliefShare
-	if c.space.short() == enough {
+	worth := c.space.Threshold() / reliefShare
+	if c.space.Level() == datadir.SpaceOK {
 		worth = max(worth, need/4) // this is no emergency
 	}
 	if c.frees(need) < worth || !c.begin(clock.Mono()) {
 		return
 	}
 	var err error
-	if !c.space.lend(need) {
+	if !c.space.Borrow(need) {
 		err = c.fits()
 	}
 	c.makeIf(r, err)
@@ -162,11 +163,11 @@ func (c *compaction) relieve() {
 
 // frees is how many bytes a snapshot of need bytes would free.
 func (c *compaction) frees(need int64) int64 {
-	free := c.store.logs.Stats().SinceSnapshot
+	free := c.store.Logs.Stats().SinceSnapshot
 	if !c.little.Load() {
 		free += c.cfg.Log.TrailingBytes
 	}
-	if list, err := c.store.snaps.List(); err == nil && len(list) > 0 && need < list[0].Size/2 {
+	if list, err := c.store.Snapshots.List(); err == nil && len(list) > 0 && need < list[0].Size/2 {
 		free += list[0].Size - need
 	}
 	return free
@@ -219,8 +220,8 @@ func (c *compaction) request(ctx context.Context) error {
 // returned true.
 func (c *compaction) make(r *raft.Raft, limit int64, done func(error)) {
 	began := clock.Mono()
-	grown, worked := c.store.logs.Stats().SinceSnapshot, c.cfg.Log.Work()
-	scarce := c.space.scarce.Load()
+	grown, worked := c.store.Logs.Stats().SinceSnapshot, c.cfg.Log.Work()
+	scarce := c.space.Scarce()
 	c.setTrailing(scarce, limit)
 	c.background(snapshotBound, func() error { return r.Snapshot().Error() }, func(err error) {
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
@@ -228,7 +229,7 @@ func (c *compaction) make(r *raft.Raft, limit int64, done func(error)) {
 		}
 		took := clock.Mono() - began
 		if err == nil {
-			c.store.logs.Snapshotted(grown)
+			c.store.Logs.Snapshotted(grown)
 			c.little.Store(scarce)
 			c.worked.Store(worked)
 			c.log.Info("snapshot made", "took", took, "log_bytes", grown)
@@ -251,7 +252,7 @@ func (c *compaction) setTrailing(scarce bool, limit int64) {
 	if scarce {
 		trailing /= scarceShare
 	}
-	now, before := c.store.logs.Stats(), c.before
+	now, before := c.store.Logs.Stats(), c.before
 	c.before = now
 	keep := int64(maxTrailing)
 	if entries, size := now.Entries-before.Entries, now.Bytes-before.Bytes; entries > 0 && size > 0 {

@@ -13,15 +13,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Peer is one node of the static list.
-type Peer struct {
-	ID   string
-	Addr string // host:port of its raft port; names are resolved on every dial
-}
+// Peer is an entry of the static peer list.
+type Peer = datadir.Peer
 
 // The log stores that can be chosen.
 const (
@@ -52,7 +51,7 @@ type Config struct {
 	ElectionTimeout time.Duration // 0 for 250 ms
 	Lease           bool          // Confirm uses leases while they hold
 	Log             LogConfig
-	Space           SpaceConfig
+	Space           datadir.SpaceConfig
 	FSM             raft.FSM
 	Source          Source
 	// ScriptRunning reports whether a script is running on this node, so that the state machine
@@ -68,7 +67,7 @@ type Config struct {
 	// Dial opens connections to other nodes; nil for TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// TLS secures the connections between nodes; nil for none. All nodes must agree.
-	TLS TLS
+	TLS peerconn.TLS
 	// Renew replaces the connections that Dial has opened. It is called when this node proves another
 	// secret to others from now on; the nodes close connections with the old one when all members have
 	// returned from Renew. It takes a second at most. Nil for nothing.
@@ -160,7 +159,8 @@ type Observe struct {
 const MaxInfo = 2048
 
 const (
-	maxID         = 64
+	maxAddr       = 255
+	maxNodes      = 32
 	minElection   = 20 * time.Millisecond
 	defaultEntry  = 32 << 20
 	maxEntry      = 60 << 20 // raft-wal cannot read entries over 64 MiB
@@ -196,6 +196,31 @@ func (c Config) withDefaults() (Config, error) {
 	return c, c.check()
 }
 
+// DirOptions validates c and returns the options for its data directory, for use by offline tools.
+func (c Config) DirOptions() (*datadir.Options, error) {
+	c, err := c.withDefaults()
+	return c.dirOptions(), err
+}
+
+func (c *Config) dirOptions() *datadir.Options {
+	return &datadir.Options{
+		Dir: c.Dir, NodeID: c.NodeID, Addr: c.announced(),
+		Peers: c.sortedPeers(), Join: len(c.Join) > 0, Discover: c.Find != nil, Together: c.Together,
+		Secret: c.Secret, Password: c.Password, EncryptionKeyFile: c.EncryptionKeyFile,
+		LogStore: c.Log.Store, Space: c.Space, FSM: c.FSM, CheckEntry: c.Log.Check, Logger: c.Logger,
+	}
+}
+
+// Check validates the configuration and the data directory as datadir.Check does. FSM and Source
+// may be nil.
+func Check(cfg Config) error {
+	opts, err := cfg.DirOptions()
+	if err != nil {
+		return err
+	}
+	return datadir.Check(opts)
+}
+
 func (c *Config) listenAtBind() ([]net.Listener, error) {
 	var lc net.ListenConfig
 	l, err := lc.Listen(context.Background(), "tcp", c.Bind)
@@ -208,8 +233,8 @@ func (c *Config) listenAtBind() ([]net.Listener, error) {
 // check refuses what cannot work.
 func (c *Config) check() error {
 	switch {
-	case !validID(c.NodeID):
-		return fmt.Errorf("node id %q: 1 to %d letters, digits and ._-", c.NodeID, maxID)
+	case !peerconn.ValidID(c.NodeID):
+		return fmt.Errorf("node id %q: 1 to %d letters, digits and ._-", c.NodeID, peerconn.MaxNodeID)
 	case c.Dir == "":
 		return errors.New("no data directory")
 	case c.ElectionTimeout < minElection:
@@ -218,7 +243,7 @@ func (c *Config) check() error {
 		return fmt.Errorf("log store %q: %s or %s", c.Log.Store, LogStoreWAL, LogStoreBolt)
 	case c.Log.MaxEntryBytes < 1 || c.Log.MaxEntryBytes > maxEntry:
 		return fmt.Errorf("largest entry %d: 1 to %d bytes", c.Log.MaxEntryBytes, maxEntry)
-	case c.NodeID == anyNode:
+	case c.NodeID == peerconn.AnyNode:
 		return fmt.Errorf("node id %q is reserved", c.NodeID)
 	case c.Announce != "" && !validAddr(c.Announce):
 		return fmt.Errorf("announced address %q is not host:port", c.Announce)
@@ -250,8 +275,8 @@ func (c *Config) checkPeers() error {
 	seen := map[string]bool{}
 	for _, p := range c.Peers {
 		switch {
-		case !validID(p.ID):
-			return fmt.Errorf("peer id %q: 1 to %d letters, digits and ._-", p.ID, maxID)
+		case !peerconn.ValidID(p.ID):
+			return fmt.Errorf("peer id %q: 1 to %d letters, digits and ._-", p.ID, peerconn.MaxNodeID)
 		case seen[p.ID]:
 			return fmt.Errorf("peer %s is listed twice", p.ID)
 		case !validAddr(p.Addr):
@@ -259,9 +284,9 @@ func (c *Config) checkPeers() error {
 		}
 		seen[p.ID] = true
 	}
-	full := state{stage: stageReady, cluster: strings.Repeat("c", maxCluster), peers: c.Peers}
+	full := state{stage: datadir.StageReady, cluster: strings.Repeat("c", peerconn.MaxClusterID), peers: c.Peers}
 	switch {
-	case len(full.encode()) > maxFrame:
+	case len(full.encode()) > peerconn.MaxFrame:
 		return errors.New("the list of peers is too long for a message between nodes: use shorter names")
 	case !seen[c.NodeID]:
 		return fmt.Errorf("node id %s is not among the peers", c.NodeID)
@@ -292,18 +317,6 @@ func (c *Config) sortedPeers() []Peer {
 	list := slices.Clone(c.Peers)
 	slices.SortFunc(list, func(a, b Peer) int { return strings.Compare(a.ID, b.ID) })
 	return list
-}
-
-func validID(id string) bool {
-	if id == "" || len(id) > maxID {
-		return false
-	}
-	for _, r := range id {
-		if (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && r != '.' && r != '_' && r != '-' {
-			return false
-		}
-	}
-	return true
 }
 
 func validAddr(addr string) bool {

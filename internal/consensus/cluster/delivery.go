@@ -52,7 +52,7 @@ type stay struct{ until, lasted time.Duration } // clock.Mono, and how long the 
 func (d *delivery) failed(p *peer, term uint64) {
 	p.reached(false, term, clock.Mono())
 	d.failures.Add(1)
-	d.logRepeated("undelivered "+p.id, slog.LevelWarn,
+	d.limited.Log("undelivered "+p.id, slog.LevelWarn,
 		"entries do not reach a node that answers heartbeats: the network seems to lose large packets (MTU)", "node", p.id)
 }
 

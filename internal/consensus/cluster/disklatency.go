@@ -60,7 +60,7 @@ func (d *diskLatency) voteSynced(took time.Duration) {
 	d.mu.votes.add(took, d.threshold(), clock.Mono())
 	d.mu.Unlock()
 	if took > d.threshold() {
-		d.logRepeated("slow vote", slog.LevelWarn, "slow disk delays elections; use a faster disk or raise election-timeout",
+		d.limited.Log("slow vote", slog.LevelWarn, "slow disk delays elections; use a faster disk or raise election-timeout",
 			"dir", d.cfg.Dir, "sync", took, "election_timeout", d.cfg.ElectionTimeout)
 	}
 }

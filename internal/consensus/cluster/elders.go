@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
@@ -39,7 +40,7 @@ type elders struct {
 // Entry reads a committed entry for a backup, however old it is, from this node's log or from that of
 // another one. If nobody who answers has it, the error is raft.ErrLogNotFound. The data must not be changed.
 func (n *Node) Entry(index uint64, into *raft.Log) error {
-	err := n.store.logs.Past(index, into)
+	err := n.store.Logs.Past(index, into)
 	if !errors.Is(err, raft.ErrLogNotFound) || index > n.Committed() {
 		return err
 	}
@@ -100,7 +101,7 @@ func (e *elders) ask(ctx context.Context, p *peer, index uint64) (list []raft.Lo
 }
 
 // serveEntries sends committed entries.
-func (n *Node) serveEntries(c *session) {
+func (n *Node) serveEntries(c *peerconn.Conn) {
 	defer closeConn(c)
 	defer time.AfterFunc(entriesBound, func() { closeConn(c) }).Stop()
 	question := make([]byte, 8)
@@ -110,7 +111,7 @@ func (n *Node) serveEntries(c *session) {
 	list, size := []raft.Log{}, 0
 	for index := binary.BigEndian.Uint64(question); index <= n.Committed() && size < entriesBytes; index++ {
 		var e raft.Log
-		if n.store.logs.Past(index, &e) != nil {
+		if n.store.Logs.Past(index, &e) != nil {
 			break
 		}
 		list, size = append(list, e), size+len(e.Data)

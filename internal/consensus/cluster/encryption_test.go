@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -88,7 +89,7 @@ func TestRekeyComesBackFromAnyStep(t *testing.T) {
 				m := &member{id: o.ID, cfg: o.config()}
 				err := m.serves(plainText, "1")
 				if err != nil && strings.Contains(err.Error(), "holdfast rekey") {
-					if _, err = cluster.Rekey(m.cfg, ""); err == nil {
+					if _, err = datadir.Rekey(dirOptions(m.cfg), ""); err == nil {
 						err = m.serves(plainText, "1")
 					}
 				}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math"
 	"net"
@@ -13,13 +12,16 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/loglimit"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // BreakLog makes appends to a node's log fail with err. Called before Run.
 func (n *Node) BreakLog(err func() error) {
-	n.store.disk.Store = failingStore{n.store.disk.Store, err}
+	disk := n.store.Disk.(*hookedStore)
+	disk.Store = failingStore{disk.Store, err}
 }
 
 type failingStore struct {
@@ -40,7 +42,7 @@ func EmptyLog(dir string) error { return CutLog(dir, math.MaxUint64) }
 
 // CutLog removes the entries up to last from the log of a node that does not run.
 func CutLog(dir string, last uint64) error {
-	disk, err := raftlog.OpenStore(LogStoreWAL, filepath.Join(dir, raftDir), segmentBytes, nil, raftLogger(slog.New(slog.DiscardHandler)))
+	disk, err := raftlog.OpenStore(LogStoreWAL, filepath.Join(dir, "raft"), 32<<20, nil, loglimit.Raft(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return err
 	}
@@ -70,7 +72,7 @@ func (n *Node) RaftAddress(id string) string {
 func (n *Node) Members() []Member { return n.roster.members() }
 
 // Seeking reports whether the node's directory says that it wants a vote.
-func (n *Node) Seeking() bool { return n.store.identity.Load().Seeking }
+func (n *Node) Seeking() bool { return n.store.Identity().Seeking }
 
 // Formed reports whether raft was ever started on this node.
 func (n *Node) Formed() bool { return n.raftNode() != nil }
@@ -119,7 +121,7 @@ func (n *Node) Repeat(id string, prev uint64) (accepted bool, err error) {
 	}
 	for i := prev; i <= n.raftNode().LastIndex(); i++ {
 		e := new(raft.Log)
-		if err := n.store.logs.GetLog(i, e); err != nil {
+		if err := n.store.Logs.GetLog(i, e); err != nil {
 			return false, err
 		}
 		a.Entries = append(a.Entries, e)
@@ -135,7 +137,7 @@ func (n *Node) Silent() time.Duration { return clock.Since(n.raftNode().LastCont
 
 // Secrets are those that the node accepts, the one that it proves to others first.
 func (n *Node) Secrets() (list []string) {
-	for _, s := range n.store.secrets.keys.Load().Secrets {
+	for _, s := range n.store.Secrets.Current().Secrets {
 		list = append(list, string(s))
 	}
 	return list
@@ -148,26 +150,51 @@ func HalfOpen(addr, id, secret string) (finish func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	said := (&hello{kind: kindMember, from: "stranger", to: id, election: time.Second}).encode()
-	if err := writeFrame(conn, said); err != nil {
+	paused := &pausedConn{Conn: conn, paused: make(chan struct{}), resume: make(chan struct{})}
+	endpoint := peerconn.New(peerconn.Config{
+		Node: outsider{secret: secret}, Log: loglimit.New(slog.New(slog.DiscardHandler)),
+		Dial: func(context.Context, string, string) (net.Conn, error) { return paused, nil },
+	})
+	done := make(chan error, 1)
+	go func() {
+		c, err := endpoint.Dial(context.Background(), peerconn.Target{Addr: addr, ID: id, Kind: kindMember})
+		if err == nil {
+			_, err = c.Request(context.Background(), time.Second, []byte{askMember})
+		}
+		done <- err
+	}()
+	select {
+	case <-paused.paused:
+		return func() error { close(paused.resume); return <-done }, nil
+	case err := <-done:
 		return nil, err
 	}
-	heard, _, err := readHello(conn)
-	if err != nil {
-		return nil, err
+}
+
+// outsider is a dialer that has the secret but is not a member.
+type outsider struct {
+	peerconn.Node
+	secret string
+}
+
+func (o outsider) Keys() [][]byte { return [][]byte{peerconn.DeriveKey(o.secret)} }
+func (outsider) Hello() peerconn.Hello {
+	return peerconn.Hello{From: "stranger", ElectionTimeout: time.Second}
+}
+
+// pausedConn blocks its second write, the dialer's proof, until resume is closed.
+type pausedConn struct {
+	net.Conn
+	writes         int
+	paused, resume chan struct{}
+}
+
+func (c *pausedConn) Write(b []byte) (int, error) {
+	if c.writes++; c.writes == 2 {
+		close(c.paused)
+		<-c.resume
 	}
-	return func() error {
-		defer closeConn(conn)
-		if err := writeFrame(conn, proof(key(secret), labelDialer, transcript(said, heard))); err != nil {
-			return err
-		}
-		verdict, err := readFrame(conn, make([]byte, maxFrame))
-		if err != nil || verdict[0] != byte(accepted) {
-			return fmt.Errorf("refused: %v, %w", verdict, err)
-		}
-		_, err = exchange(context.Background(), conn, time.Second, []byte{askMember})
-		return err
-	}, nil
+	return c.Conn.Write(b)
 }
 
 // BeginSecret takes the first step of a change of the secret, and sends it to some members only.

@@ -2,11 +2,12 @@ package cluster
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -34,37 +37,37 @@ import (
 
 // state is what nodes say of themselves while a cluster forms.
 type state struct {
-	stage   stage
+	stage   datadir.Stage
 	cluster string
 	peers   []Peer // in the order of ids
 }
 
-var stageCodes = []stage{stageEmpty, stageReady, stageFormed, stageJoining}
+var stageCodes = []datadir.Stage{datadir.StageEmpty, datadir.StageReady, datadir.StageFormed, datadir.StageJoining}
 
 func (s *state) encode() []byte {
 	b := []byte{byte(slices.Index(stageCodes, s.stage))}
-	b = appendText(b, s.cluster)
+	b = peerconn.AppendString(b, s.cluster)
 	b = append(b, byte(len(s.peers)))
 	for _, p := range s.peers {
-		b = appendText(appendText(b, p.ID), p.Addr)
+		b = peerconn.AppendString(peerconn.AppendString(b, p.ID), p.Addr)
 	}
 	return b
 }
 
 func parseState(b []byte) (state, error) {
-	f := fields{rest: b}
-	code := int(f.byte())
-	s := state{cluster: f.text()}
-	count := int(f.byte())
-	for i := 0; i < count && !f.bad; i++ {
-		s.peers = append(s.peers, Peer{ID: f.text(), Addr: f.text()})
+	f := peerconn.NewDecoder(b)
+	code := int(f.Byte())
+	s := state{cluster: f.Str()}
+	count := int(f.Byte())
+	for i := 0; i < count && !f.Failed(); i++ {
+		s.peers = append(s.peers, Peer{ID: f.Str(), Addr: f.Str()})
 	}
-	if !f.done() || code >= len(stageCodes) || count > maxNodes || len(s.cluster) > maxCluster {
-		return state{}, errFrame
+	if !f.Done() || code >= len(stageCodes) || count > maxNodes || len(s.cluster) > peerconn.MaxClusterID {
+		return state{}, peerconn.ErrMalformed
 	}
 	s.stage = stageCodes[code]
-	if (s.stage == stageEmpty) != (s.cluster == "") {
-		return state{}, errFrame
+	if (s.stage == datadir.StageEmpty) != (s.cluster == "") {
+		return state{}, peerconn.ErrMalformed
 	}
 	return s, nil
 }
@@ -73,7 +76,7 @@ func parseState(b []byte) (state, error) {
 // existing cluster add the node (see join.go).
 type formation struct {
 	*host
-	store  *storage
+	store  *datadir.Dir
 	net    *network
 	roster *roster
 
@@ -95,12 +98,12 @@ func newFormation(net *network) *formation {
 }
 
 func (f *formation) state() state {
-	id := f.store.identity.Load()
+	id := f.store.Identity()
 	return state{id.Stage, id.ClusterID, f.cfg.sortedPeers()}
 }
 
 // answer is this node's state, whatever the question is.
-func (f *formation) answer(*hello, []byte) []byte {
+func (f *formation) answer(*peerconn.Hello, []byte) []byte {
 	own := f.state()
 	return own.encode()
 }
@@ -114,8 +117,8 @@ func (f *formation) ask(ctx context.Context, p *peer) (state, error) {
 }
 
 // stateAfter is the state with which another node answers a question. It closes the connection.
-func stateAfter(ctx context.Context, c net.Conn, question []byte) (state, error) {
-	answer, err := exchange(ctx, c, handshakeTimeout, question)
+func stateAfter(ctx context.Context, c *peerconn.Conn, question []byte) (state, error) {
+	answer, err := c.Request(ctx, peerconn.HandshakeTimeout, question)
 	if err != nil {
 		return state{}, err
 	}
@@ -125,19 +128,19 @@ func stateAfter(ctx context.Context, c net.Conn, question []byte) (state, error)
 // run returns when this node may open raft: nil, or why it never may.
 func (f *formation) run(ctx context.Context) error {
 	f.since = clock.Mono()
-	if id := f.store.identity.Load(); id.Stage == stageEmpty && len(id.Peers) > 0 {
+	if id := f.store.Identity(); id.Stage == datadir.StageEmpty && len(id.Peers) > 0 {
 		f.caller.CompareAndSwap(nil, &call{cluster: id.Claim, members: id.Peers})
 	}
 	pause := f.cfg.ElectionTimeout / 2
 	if f.cfg.Find != nil {
 		pause = 4 * f.cfg.ElectionTimeout // it asks ports of clients
-		if f.store.identity.Load().entered() {
+		if f.store.Identity().HasCluster() {
 			f.wg.Go(func() { f.compare(ctx) })
 		}
 	}
 	for {
-		before := f.store.identity.Load()
-		if before.entered() {
+		before := f.store.Identity()
+		if before.HasCluster() {
 			err := f.listen(ctx)
 			if err == nil {
 				err = f.askFormer(ctx)
@@ -148,7 +151,7 @@ func (f *formation) run(ctx context.Context) error {
 		if err := f.step(ctx); err != nil {
 			return err
 		}
-		if f.store.identity.Load().Stage == before.Stage && !clock.Pause(ctx, pause) {
+		if f.store.Identity().Stage == before.Stage && !clock.Pause(ctx, pause) {
 			return ctx.Err()
 		}
 	}
@@ -157,25 +160,25 @@ func (f *formation) run(ctx context.Context) error {
 // step takes the next step toward a cluster, if the other nodes allow one.
 func (f *formation) step(ctx context.Context) error {
 	switch {
-	case f.cfg.joins() && f.store.identity.Load().Stage == stageEmpty:
+	case f.cfg.joins() && f.store.Identity().Stage == datadir.StageEmpty:
 		return f.enter(ctx)
 	case !f.cfg.listed():
 		return f.begin(ctx)
 	}
 	heard, missing := f.askAll(ctx)
-	if at, wait := formedPeer(heard); at != "" && f.store.identity.Load().Stage == stageEmpty {
+	if at, wait := formedPeer(heard); at != "" && f.store.Identity().Stage == datadir.StageEmpty {
 		return f.join(ctx, f.roster.addresses(), wait)
 	}
 	own := f.state()
 	next, cluster, wait := decide(&own, f.cfg.NodeID, heard, missing)
 	f.setWaiting(wait)
 	switch next {
-	case stageReady:
+	case datadir.StageReady:
 		if cluster == "" {
 			cluster = newClusterID()
 		}
-		return f.advance(stageReady, cluster)
-	case stageFormed:
+		return f.advance(datadir.StageReady, cluster)
+	case datadir.StageFormed:
 		return f.bootstrap()
 	default:
 		return nil
@@ -193,7 +196,7 @@ func (f *formation) askAll(ctx context.Context) (heard map[string]state, missing
 			mu.Lock()
 			defer mu.Unlock()
 			if cluster := strangeTo(err); cluster != "" {
-				heard[p.id] = state{stage: stageFormed, cluster: cluster}
+				heard[p.id] = state{stage: datadir.StageFormed, cluster: cluster}
 			} else if err != nil {
 				missing = append(missing, p.id)
 			} else {
@@ -209,9 +212,9 @@ func (f *formation) askAll(ctx context.Context) (heard map[string]state, missing
 // strangeTo is the cluster of a node that has refused this empty one because it does not know it.
 // It is "" if the reason was another one.
 func strangeTo(err error) string {
-	var r *refusal
-	if errors.As(err, &r) && r.verdict == unknownNode && r.proved {
-		return r.cluster
+	var r *peerconn.RejectedError
+	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated {
+		return r.Cluster
 	}
 	return ""
 }
@@ -219,7 +222,7 @@ func strangeTo(err error) string {
 // formedPeer is a node that belongs to a cluster already, and what an empty node waits for then.
 func formedPeer(heard map[string]state) (id, wait string) {
 	for _, id := range slices.Sorted(maps.Keys(heard)) {
-		if s := heard[id]; s.stage == stageFormed || s.stage == stageJoining {
+		if s := heard[id]; s.stage == datadir.StageFormed || s.stage == datadir.StageJoining {
 			return id, fmt.Sprintf("node %s belongs to cluster %s already and this node's data directory is empty: "+
 				"the master must take it in first", id, s.cluster)
 		}
@@ -229,8 +232,8 @@ func formedPeer(heard map[string]state) (id, wait string) {
 
 // decide is the rule of formation: which stage a node may enter and with which cluster id, "" for a
 // new one; or what it waits for.
-func decide(own *state, self string, heard map[string]state, missing []string) (next stage, cluster, wait string) {
-	if at, wait := formedPeer(heard); at != "" && own.stage == stageEmpty {
+func decide(own *state, self string, heard map[string]state, missing []string) (next datadir.Stage, cluster, wait string) {
+	if at, wait := formedPeer(heard); at != "" && own.stage == datadir.StageEmpty {
 		return "", "", wait
 	}
 	for _, id := range slices.Sorted(maps.Keys(heard)) {
@@ -238,8 +241,8 @@ func decide(own *state, self string, heard map[string]state, missing []string) (
 		switch {
 		case !slices.Equal(s.peers, own.peers):
 			return "", "", fmt.Sprintf("node %s has another list of peers", id)
-		case s.stage == stageEmpty:
-		case own.stage == stageReady && s.cluster != own.cluster, cluster != "" && s.cluster != cluster:
+		case s.stage == datadir.StageEmpty:
+		case own.stage == datadir.StageReady && s.cluster != own.cluster, cluster != "" && s.cluster != cluster:
 			return "", "", fmt.Sprintf("node %s is forming another cluster: empty the directories of the nodes that never ran", id)
 		default:
 			cluster = s.cluster
@@ -248,34 +251,34 @@ func decide(own *state, self string, heard map[string]state, missing []string) (
 	if len(missing) > 0 {
 		return "", "", "waiting for " + strings.Join(missing, ", ")
 	}
-	if own.stage == stageEmpty {
+	if own.stage == datadir.StageEmpty {
 		if cluster == "" && self != own.peers[0].ID {
 			return "", "", "waiting for " + own.peers[0].ID + " to name the cluster"
 		}
-		return stageReady, cluster, ""
+		return datadir.StageReady, cluster, ""
 	}
 	for _, id := range slices.Sorted(maps.Keys(heard)) {
-		if heard[id].stage == stageEmpty {
+		if heard[id].stage == datadir.StageEmpty {
 			return "", "", "waiting for " + id + " to get ready"
 		}
 	}
-	return stageFormed, own.cluster, ""
+	return datadir.StageFormed, own.cluster, ""
 }
 
-func (f *formation) advance(s stage, cluster string) error {
+func (f *formation) advance(s datadir.Stage, cluster string) error {
 	peers := f.cfg.sortedPeers()
 	if !f.cfg.listed() {
 		peers = []Peer{f.ownPeer()}
 	}
-	err := f.store.update(func(id *identity) {
+	err := f.store.Update(func(id *datadir.Identity) {
 		id.Stage, id.ClusterID, id.Peers = s, cluster, peers
-		if s == stageReady {
+		if s == datadir.StageReady {
 			id.Together, id.Promoted = f.needsSecond(), f.promoted
 		}
 	})
 	switch {
 	case err != nil:
-	case s == stageFormed:
+	case s == datadir.StageFormed:
 		f.log.Info("the cluster is formed", "cluster", cluster)
 	default:
 		f.log.Debug("the members of the new cluster are known", "cluster", cluster)
@@ -287,8 +290,8 @@ func (f *formation) advance(s stage, cluster string) error {
 // it can be repeated. raft.BootstrapCluster cannot: it refuses if the term is there and the
 // configuration is not.
 func (f *formation) bootstrap() error {
-	id := f.store.identity.Load()
-	last, err := f.store.logs.LastIndex()
+	id := f.store.Identity()
+	last, err := f.store.Logs.LastIndex()
 	if err != nil {
 		return fmt.Errorf("look for raft's state: %w", err)
 	}
@@ -298,22 +301,14 @@ func (f *formation) bootstrap() error {
 			c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.Addr)})
 		}
 		first := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}
-		if err := f.store.stable.SetTerm(first.Term); err != nil {
+		if err := f.store.Stable.SetTerm(first.Term); err != nil {
 			return err
 		}
-		if err := f.store.logs.StoreLog(first); err != nil {
+		if err := f.store.Logs.StoreLog(first); err != nil {
 			return err
 		}
 	}
-	return f.advance(stageFormed, id.ClusterID)
-}
-
-func ids(peers []Peer) string {
-	var list []string
-	for _, p := range peers {
-		list = append(list, p.ID)
-	}
-	return strings.Join(list, " ")
+	return f.advance(datadir.StageFormed, id.ClusterID)
 }
 
 // setWaiting shows in the View and in the log why there is no cluster yet; "" ends that.
@@ -326,9 +321,15 @@ func (f *formation) setJoining(reason string) {
 
 func (f *formation) wait(msg, text string) {
 	if text != "" {
-		f.logRepeated(text, slog.LevelInfo, msg, "reason", text)
+		f.limited.Log(text, slog.LevelInfo, msg, "reason", text)
 	}
 	if old := f.waiting.Swap(&text); *old != text {
 		f.look()
 	}
+}
+
+func newClusterID() string {
+	var raw [16]byte
+	rand.Read(raw[:])
+	return hex.EncodeToString(raw[:])
 }

@@ -4,38 +4,40 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
-var three = []Peer{{"n1", "a:1"}, {"n2", "b:1"}, {"n3", "c:1"}}
+var three = []Peer{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "b:1"}, {ID: "n3", Addr: "c:1"}}
 
 // The rule of formation, case by case.
 func TestDecide(t *testing.T) {
-	empty := state{stage: stageEmpty, peers: three}
-	ready := state{stage: stageReady, cluster: "C", peers: three}
-	formed := state{stage: stageFormed, cluster: "C", peers: three}
-	other := state{stage: stageReady, cluster: "D", peers: three}
-	otherFormed := state{stage: stageFormed, cluster: "D", peers: three}
-	list := state{stage: stageEmpty, peers: three[:2]}
+	empty := state{stage: datadir.StageEmpty, peers: three}
+	ready := state{stage: datadir.StageReady, cluster: "C", peers: three}
+	formed := state{stage: datadir.StageFormed, cluster: "C", peers: three}
+	other := state{stage: datadir.StageReady, cluster: "D", peers: three}
+	otherFormed := state{stage: datadir.StageFormed, cluster: "D", peers: three}
+	list := state{stage: datadir.StageEmpty, peers: three[:2]}
 	for name, tc := range map[string]struct {
 		own     state
 		self    string
 		n2, n3  *state // answers; nil for none
-		next    stage
+		next    datadir.Stage
 		cluster string
 		wait    string // part of what is waited for
 	}{
-		"the smallest names the cluster":                   {empty, "n1", &empty, &empty, stageReady, "", ""},
-		"the smallest takes over a name that is there":     {empty, "n1", &ready, &empty, stageReady, "C", ""},
+		"the smallest names the cluster":                   {empty, "n1", &empty, &empty, datadir.StageReady, "", ""},
+		"the smallest takes over a name that is there":     {empty, "n1", &ready, &empty, datadir.StageReady, "C", ""},
 		"another waits for the name":                       {empty, "n0x", &empty, &empty, "", "", "n1 to name"},
-		"another takes it from a mark":                     {empty, "n0x", &ready, &empty, stageReady, "C", ""},
+		"another takes it from a mark":                     {empty, "n0x", &ready, &empty, datadir.StageReady, "C", ""},
 		"nobody gets ready while one is silent":            {empty, "n1", &empty, nil, "", "", "waiting for n3"},
 		"nor with a mark of one and the other silent":      {empty, "n0x", &ready, nil, "", "", "waiting for n3"},
 		"an empty node never joins a formed cluster":       {empty, "n1", &formed, &ready, "", "", "must take it in first"},
 		"not even if only one answers":                     {empty, "n1", nil, &formed, "", "", "must take it in first"},
 		"two names at once are shown":                      {empty, "n1", &ready, &other, "", "", "another cluster"},
 		"another list is shown":                            {empty, "n1", &empty, &list, "", "", "another list"},
-		"a ready node forms when all are ready":            {ready, "n1", &ready, &ready, stageFormed, "C", ""},
-		"or formed":                                        {ready, "n1", &formed, &ready, stageFormed, "C", ""},
+		"a ready node forms when all are ready":            {ready, "n1", &ready, &ready, datadir.StageFormed, "C", ""},
+		"or formed":                                        {ready, "n1", &formed, &ready, datadir.StageFormed, "C", ""},
 		"a ready node waits for an empty one":              {ready, "n1", &empty, &ready, "", "", "n2 to get ready"},
 		"and for a silent one":                             {ready, "n1", nil, &formed, "", "", "waiting for n2"},
 		"a ready node does not join another cluster":       {ready, "n1", &ready, &otherFormed, "", "", "another cluster"},
@@ -71,7 +73,7 @@ type formationModel struct {
 
 func (m *formationModel) tick(i int, reach func(j int) bool, name func() string) {
 	own := m.nodes[i]
-	if own.stage == stageFormed {
+	if own.stage == datadir.StageFormed {
 		return
 	}
 	heard, missing := map[string]state{}, []string(nil)
@@ -86,13 +88,13 @@ func (m *formationModel) tick(i int, reach func(j int) bool, name func() string)
 	}
 	next, cluster, _ := decide(&own, three[i].ID, heard, missing)
 	switch next {
-	case stageReady:
+	case datadir.StageReady:
 		if cluster == "" {
 			cluster = name()
 		}
-		m.nodes[i].stage, m.nodes[i].cluster = stageReady, cluster
-	case stageFormed:
-		m.nodes[i].stage = stageFormed
+		m.nodes[i].stage, m.nodes[i].cluster = datadir.StageReady, cluster
+	case datadir.StageFormed:
+		m.nodes[i].stage = datadir.StageFormed
 		m.promised = m.promised || m.formed() >= 2
 	default:
 	}
@@ -100,7 +102,7 @@ func (m *formationModel) tick(i int, reach func(j int) bool, name func() string)
 
 func (m *formationModel) formed() (count int) {
 	for i := range m.nodes {
-		if m.nodes[i].stage == stageFormed {
+		if m.nodes[i].stage == datadir.StageFormed {
 			count++
 		}
 	}
@@ -118,14 +120,14 @@ func FuzzFormationIsSafe(f *testing.F) {
 		var m formationModel
 		names := 0
 		for i := range m.nodes {
-			m.nodes[i] = state{stage: stageEmpty, peers: three}
+			m.nodes[i] = state{stage: datadir.StageEmpty, peers: three}
 		}
 		var wipedAfter [3]bool // wiped when something may have been promised
 		for _, e := range events {
 			i := int(e) % 3
 			switch op := int(e) / 3 % 8; op {
 			case 7: // the disk is lost
-				m.nodes[i] = state{stage: stageEmpty, peers: three}
+				m.nodes[i] = state{stage: datadir.StageEmpty, peers: three}
 				wipedAfter[i] = wipedAfter[i] || m.promised
 			default: // it asks the others, some of which may not answer
 				m.tick(i, func(j int) bool { return op < 4 || op-4 == j }, func() string {
@@ -144,7 +146,7 @@ func FuzzFormationIsSafe(f *testing.F) {
 			}
 			var clusters []string
 			for j, n := range m.nodes {
-				if n.stage == stageFormed {
+				if n.stage == datadir.StageFormed {
 					clusters = append(clusters, n.cluster)
 					if wipedAfter[j] {
 						t.Fatalf("n%d was wiped and formed again: %v", j+1, events)

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -26,7 +28,7 @@ import (
 
 // outlook is what a node without a list of others knows when it decides whether to form a cluster.
 type outlook struct {
-	stage    stage
+	stage    datadir.Stage
 	together bool          // Config.Together
 	open     bool          // other nodes can connect
 	listened time.Duration // since others could call
@@ -35,10 +37,10 @@ type outlook struct {
 }
 
 // found is the rule: the next stage that the node may enter, or what it waits for.
-func found(o *outlook) (next stage, wait string) {
+func found(o *outlook) (next datadir.Stage, wait string) {
 	switch {
-	case o.stage == stageReady: // the rest was decided before
-		return stageFormed, ""
+	case o.stage == datadir.StageReady: // the rest was decided before
+		return datadir.StageFormed, ""
 	case o.together && !o.open:
 		return "", "this node forms its cluster together with a second one, but without a cluster secret no other node can come"
 	case o.open && o.listened < o.enough:
@@ -46,12 +48,12 @@ func found(o *outlook) (next stage, wait string) {
 	case o.together && o.second == "":
 		return "", "waiting for a second node, whose replicaof names this one: a first master that has lost its disk must not begin anew alone"
 	}
-	return stageReady, ""
+	return datadir.StageReady, ""
 }
 
 // listenFor is how long a node listens before it forms a cluster alone. A member dials again half an
 // election timeout after a failure, which it may notice late.
-func (h *host) listenFor() time.Duration { return dialTimeout + 2*h.cfg.ElectionTimeout }
+func (h *host) listenFor() time.Duration { return peerconn.DialTimeout + 2*h.cfg.ElectionTimeout }
 
 // asker is an empty node that wants to enter a cluster, and has asked this node.
 type asker struct {
@@ -77,8 +79,8 @@ func (f *formation) needsSecond() bool { return f.cfg.Together || f.promoted }
 
 // begin takes the next step of a node without a list of others.
 func (f *formation) begin(ctx context.Context) error {
-	id := f.store.identity.Load()
-	if c := f.caller.Load(); c != nil && id.Stage == stageEmpty {
+	id := f.store.Identity()
+	if c := f.caller.Load(); c != nil && id.Stage == datadir.StageEmpty {
 		if c.invites() {
 			return f.join(ctx, c.addrs(), "cluster "+c.cluster+" has invited this node")
 		}
@@ -92,14 +94,14 @@ func (f *formation) begin(ctx context.Context) error {
 	next, wait := found(&o)
 	f.setWaiting(wait)
 	switch next {
-	case stageReady:
+	case datadir.StageReady:
 		if o.second != "" {
 			f.log.Info("a second node is there: forming a cluster", "node", o.second)
 		}
-		return f.advance(stageReady, newClusterID())
-	case stageFormed:
+		return f.advance(datadir.StageReady, newClusterID())
+	case datadir.StageFormed:
 		return f.bootstrap()
-	case stageEmpty, stageJoining: // it waits
+	case datadir.StageEmpty, datadir.StageJoining: // it waits
 	}
 	return nil
 }
@@ -123,7 +125,7 @@ func (f *formation) enter(ctx context.Context) error {
 	case c == nil:
 	case place.Cluster == "":
 		addrs = c.addrs()
-	case BaseID(place.Cluster) == BaseID(c.cluster):
+	case datadir.BaseID(place.Cluster) == datadir.BaseID(c.cluster):
 		addrs = append(slices.Clip(addrs), c.addrs()...)
 	}
 	switch {
@@ -140,7 +142,7 @@ func (f *formation) enter(ctx context.Context) error {
 // directory counts: the settings may be those with which Redis was started once.
 func (f *formation) compare(ctx context.Context) {
 	place, err := f.cfg.Find(ctx)
-	if own := f.store.clusterID(); err == nil && place.Cluster != "" && BaseID(place.Cluster) != BaseID(own) {
+	if own := f.store.ClusterID(); err == nil && place.Cluster != "" && datadir.BaseID(place.Cluster) != datadir.BaseID(own) {
 		f.log.Warn("replicaof names a node of another cluster: this node stays in its own, and keeps its data; "+
 			"to move it, remove it with RAFT REMOVE on its master and empty its data directory", "cluster", own, "other", place.Cluster)
 	}
@@ -149,7 +151,7 @@ func (f *formation) compare(ctx context.Context) {
 // founding reports whether this node has formed its cluster and waits for the second voter. Until
 // then it leads the log and adds nodes, but serves nobody.
 func (r *roster) founding() bool {
-	return r.store.identity.Load().Together && r.quorum.Load().latest().voters < 2
+	return r.store.Identity().Together && r.quorum.Load().latest().voters < 2
 }
 
 // Bootstrapping reports whether this node has created a cluster that has never served clients

@@ -1,11 +1,13 @@
 package cluster
 
 import (
-	"errors"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
 // The rule for a node without a list of others, case by case.
@@ -13,18 +15,18 @@ func TestFound(t *testing.T) {
 	const enough = time.Second
 	for name, tc := range map[string]struct {
 		o    outlook
-		next stage
+		next datadir.Stage
 		wait string // part of what is waited for
 	}{
-		"a node that nobody reaches forms at once":         {outlook{stage: stageEmpty}, stageReady, ""},
-		"one that others reach listens first":              {outlook{stage: stageEmpty, open: true, listened: enough - 1}, "", "listening"},
-		"and forms if nobody calls":                        {outlook{stage: stageEmpty, open: true, listened: enough}, stageReady, ""},
-		"a first master waits for a second node":           {outlook{stage: stageEmpty, open: true, listened: time.Hour, together: true}, "", "second node"},
-		"and forms together with it":                       {outlook{stage: stageEmpty, open: true, listened: enough, together: true, second: "n2"}, stageReady, ""},
-		"but not before members could call":                {outlook{stage: stageEmpty, open: true, together: true, second: "n2"}, "", "listening"},
-		"without a secret it says why nobody comes":        {outlook{stage: stageEmpty, together: true}, "", "without a cluster secret"},
-		"what was decided is completed after a kill":       {outlook{stage: stageReady, open: true, together: true}, stageFormed, ""},
-		"a lone node that was killed completes it as well": {outlook{stage: stageReady}, stageFormed, ""},
+		"a node that nobody reaches forms at once":         {outlook{stage: datadir.StageEmpty}, datadir.StageReady, ""},
+		"one that others reach listens first":              {outlook{stage: datadir.StageEmpty, open: true, listened: enough - 1}, "", "listening"},
+		"and forms if nobody calls":                        {outlook{stage: datadir.StageEmpty, open: true, listened: enough}, datadir.StageReady, ""},
+		"a first master waits for a second node":           {outlook{stage: datadir.StageEmpty, open: true, listened: time.Hour, together: true}, "", "second node"},
+		"and forms together with it":                       {outlook{stage: datadir.StageEmpty, open: true, listened: enough, together: true, second: "n2"}, datadir.StageReady, ""},
+		"but not before members could call":                {outlook{stage: datadir.StageEmpty, open: true, together: true, second: "n2"}, "", "listening"},
+		"without a secret it says why nobody comes":        {outlook{stage: datadir.StageEmpty, together: true}, "", "without a cluster secret"},
+		"what was decided is completed after a kill":       {outlook{stage: datadir.StageReady, open: true, together: true}, datadir.StageFormed, ""},
+		"a lone node that was killed completes it as well": {outlook{stage: datadir.StageReady}, datadir.StageFormed, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tc.o.enough = enough
@@ -38,18 +40,18 @@ func TestFound(t *testing.T) {
 
 // A call arrives as it was sent, without the members that do not fit; anything else is refused.
 func TestCallEncoding(t *testing.T) {
-	c := call{cluster: "C", master: true, seat: "n1", members: []Peer{{"n2", "a:1"}, {"n3", "b:1"}}}
+	c := call{cluster: "C", master: true, seat: "n1", members: []Peer{{ID: "n2", Addr: "a:1"}, {ID: "n3", Addr: "b:1"}}}
 	got, err := parseCall(c.encode())
 	if err != nil || !reflect.DeepEqual(got, c) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	for range 20 {
-		c.members = append(c.members, Peer{"n4", strings.Repeat("x", 250) + ":1"})
+		c.members = append(c.members, Peer{ID: "n4", Addr: strings.Repeat("x", 250) + ":1"})
 	}
-	if got, err := parseCall(c.encode()); err != nil || len(got.members) < 10 || len(c.encode()) > maxFrame {
+	if got, err := parseCall(c.encode()); err != nil || len(got.members) < 10 || len(c.encode()) > peerconn.MaxFrame {
 		t.Errorf("%d members, %v", len(got.members), err)
 	}
-	for _, bad := range []call{{seat: "n1"}, {cluster: "C", seat: "a b"}, {cluster: "C", seat: "n1", members: []Peer{{"n2", "nowhere"}}}} {
+	for _, bad := range []call{{seat: "n1"}, {cluster: "C", seat: "a b"}, {cluster: "C", seat: "n1", members: []Peer{{ID: "n2", Addr: "nowhere"}}}} {
 		if _, err := parseCall(bad.encode()); err == nil {
 			t.Errorf("%+v was accepted", bad)
 		}
@@ -57,27 +59,11 @@ func TestCallEncoding(t *testing.T) {
 }
 
 func FuzzParseCall(f *testing.F) {
-	c := call{cluster: "C", seat: "n1", members: []Peer{{"n2", "a:1"}}}
+	c := call{cluster: "C", seat: "n1", members: []Peer{{ID: "n2", Addr: "a:1"}}}
 	f.Add(c.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if c, err := parseCall(b); err == nil && len(c.members) > maxNodes {
 			t.Errorf("%d members", len(c.members))
 		}
 	})
-}
-
-// An empty node that waits for the cluster in which it was a member can join another one instead.
-func TestNodeThatWaitsForItsOldClusterCanLeave(t *testing.T) {
-	path := t.TempDir()
-	d, err := openDirectory(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	claim := identity{Format: formatVersion, NodeID: "n1", Stage: stageEmpty, Claim: "C", Peers: []Peer{{"n2", "a:1"}, {"n3", "b:1"}}}
-	if err := errors.Join(d.writeIdentity(claim), d.release()); err != nil {
-		t.Fatal(err)
-	}
-	if err := Leave(path); err != nil || StoredID(path) != "" {
-		t.Errorf("%v, it is still %q", err, StoredID(path))
-	}
 }

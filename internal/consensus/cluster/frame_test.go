@@ -7,29 +7,9 @@ import (
 	"slices"
 	"testing"
 	"time"
-)
 
-// Frames come back as they were sent, and nothing longer than a frame may be is
-// written or read.
-func TestFramesAreBounded(t *testing.T) {
-	var b bytes.Buffer
-	if err := writeFrame(&b, []byte("body")); err != nil {
-		t.Fatal(err)
-	}
-	got, err := readFrame(&b, make([]byte, maxFrame))
-	if err != nil || string(got) != "body" {
-		t.Errorf("got %q, %v", got, err)
-	}
-	if err := writeFrame(&b, make([]byte, maxFrame+1)); err == nil {
-		t.Error("a frame over the limit was written")
-	}
-	if _, err := readFrame(bytes.NewReader([]byte{0xff, 0xff, 1, 2}), make([]byte, maxFrame)); err == nil {
-		t.Error("a frame over the limit was read")
-	}
-	if _, err := readFrame(bytes.NewReader([]byte{0, 0}), make([]byte, maxFrame)); err == nil {
-		t.Error("an empty frame was read")
-	}
-}
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+)
 
 // Reports of nodes come back as they were sent, ages rounded up to the next ms so
 // that they never look younger.
@@ -85,8 +65,8 @@ func FuzzReport(f *testing.F) {
 // A formation state that can be read says the same when written again.
 func FuzzState(f *testing.F) {
 	for _, s := range []state{
-		{stage: stageEmpty, peers: []Peer{{"n1", "a:1"}, {"n2", "b:1"}}},
-		{stage: stageFormed, cluster: "c"},
+		{stage: datadir.StageEmpty, peers: []Peer{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "b:1"}}},
+		{stage: datadir.StageFormed, cluster: "c"},
 	} {
 		f.Add(s.encode())
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
@@ -258,7 +259,7 @@ func (c *trio) lead(m *member) {
 }
 
 // smallVolume has the log kept in small files. A start reads the last of them.
-func smallVolume() (cluster.Volume, error) { return cluster.Volume{Size: 256 << 20}, nil }
+func smallVolume() (datadir.Volume, error) { return datadir.Volume{Size: 256 << 20}, nil }
 
 func (m *member) start() error {
 	m.fsm = &machine{data: map[string]string{}}
@@ -501,4 +502,13 @@ func (m *member) stopsWith(t *testing.T, want error) {
 	if !errors.Is(m.result, want) {
 		t.Fatalf("%s stopped with %v, want %v", m.id, m.result, want)
 	}
+}
+
+// dirOptions returns the data directory options for a valid configuration.
+func dirOptions(cfg cluster.Config) *datadir.Options {
+	opts, err := cfg.DirOptions()
+	if err != nil {
+		panic(err)
+	}
+	return opts
 }

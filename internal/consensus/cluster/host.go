@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/consensus/loglimit"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
@@ -20,8 +20,8 @@ import (
 type host struct {
 	cfg     Config
 	log     *slog.Logger
-	hclog   hclog.Logger // for raft and its stores
-	repeats repeats
+	hclog   hclog.Logger     // for raft and its stores
+	limited *loglimit.Logger // for messages that repeat
 	hooks   hooks
 
 	hint chan struct{} // holds a request for a new view
@@ -35,7 +35,7 @@ type host struct {
 }
 
 func newHost(cfg Config) *host {
-	h := &host{cfg: cfg, log: cfg.Logger, hclog: raftLogger(cfg.Logger), hint: make(chan struct{}, 1)}
+	h := &host{cfg: cfg, log: cfg.Logger, hclog: loglimit.Raft(cfg.Logger), limited: loglimit.New(cfg.Logger), hint: make(chan struct{}, 1)}
 	h.ctx, h.stop = context.WithCancelCause(context.Background())
 	return h
 }
@@ -47,33 +47,6 @@ func (h *host) window() time.Duration { return 2 * h.cfg.ElectionTimeout }
 func (h *host) pingEvery() time.Duration { return h.cfg.ElectionTimeout / 3 }
 
 func (h *host) look() { wake.Notify(h.hint) }
-
-// logRepeated logs a line unless one with the same key was logged a short while ago. The next line
-// says how many were left out.
-func (h *host) logRepeated(key string, level slog.Level, msg string, args ...any) {
-	h.logAdmitted(key, 0, level, msg, args)
-}
-
-// logAttempt logs a line about a failed attempt to connect. While the attempts go on, the one with the
-// same key comes back as rarely as any line, but it does: the reason may be another one by then.
-func (h *host) logAttempt(key string, level slog.Level, msg string, args ...any) {
-	h.logAdmitted(key, repeatPauseMax, level, msg, args)
-}
-
-func (h *host) logAdmitted(key string, least time.Duration, level slog.Level, msg string, args []any) {
-	left, ok := h.repeats.admits(key, least, clock.Mono())
-	if !ok {
-		return
-	}
-	if left > 0 {
-		args = append(args, "times_before", left)
-	}
-	if level >= slog.LevelWarn {
-		h.log.Warn(msg, args...)
-		return
-	}
-	h.log.Info(msg, args...)
-}
 
 // fail stops the node because of err, if it is not nil. The first error counts.
 func (h *host) fail(err error) {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -31,20 +33,20 @@ func (f *formation) join(ctx context.Context, addrs []string, wait string) error
 	if f.cfg.joins() || caller != nil && caller.invites() {
 		question[1] = 1
 	}
-	question = appendText(question, f.store.identity.Load().Claim)
+	question = peerconn.AppendString(question, f.store.Identity().Claim)
 	if caller != nil {
-		question = appendText(question, caller.seat)
+		question = peerconn.AppendString(question, caller.seat)
 	}
 	answer, rest, err := f.net.askLeader(ctx, addrs, question)
 	if err == nil {
 		err = f.answered(answer, &rest)
 	}
-	if own := (*storeError)(nil); errors.As(err, &own) {
-		return own.err
+	if own := (*datadir.WriteError)(nil); errors.As(err, &own) {
+		return own.Err
 	}
 	switch {
 	case err == nil:
-	case wait != "" && strings.HasSuffix(err.Error(), verdicts[unformed]): // as wait says
+	case wait != "" && strings.HasSuffix(err.Error(), (&peerconn.RejectedError{Verdict: peerconn.NoCluster}).Error()): // as wait says
 		f.setJoining(wait)
 	default:
 		f.setJoining(cmp.Or(wait, "waiting for a cluster to add this node") + " (" + err.Error() + ")")
@@ -53,14 +55,14 @@ func (f *formation) join(ctx context.Context, addrs []string, wait string) error
 }
 
 // answered does what a leader's answer to an empty node says.
-func (f *formation) answered(answer byte, rest *fields) error {
+func (f *formation) answered(answer byte, rest *peerconn.Decoder) error {
 	switch answer {
 	case sayClaim:
-		claim := rest.text()
-		if !rest.done() || claim == "" || len(claim) > maxCluster {
-			return errFrame
+		claim := rest.Str()
+		if !rest.Done() || claim == "" || len(claim) > peerconn.MaxClusterID {
+			return peerconn.ErrMalformed
 		}
-		return f.store.update(func(id *identity) {
+		return f.store.Update(func(id *datadir.Identity) {
 			id.Claim = claim
 			if c := f.caller.Load(); c != nil {
 				id.Peers = c.members // no member calls any more once the old place is removed
@@ -80,11 +82,11 @@ func (f *formation) answered(answer byte, rest *fields) error {
 		return err
 	}
 	// The term is stored first: with an earlier one this node could be taken for a former voter.
-	if err := f.store.stable.SetTerm(e.term); err != nil {
-		return &storeError{err}
+	if err := f.store.Stable.SetTerm(e.term); err != nil {
+		return &datadir.WriteError{Err: err}
 	}
-	err = f.store.update(func(id *identity) {
-		id.Stage, id.ClusterID, id.Claim = stageJoining, e.cluster, ""
+	err = f.store.Update(func(id *datadir.Identity) {
+		id.Stage, id.ClusterID, id.Claim = datadir.StageJoining, e.cluster, ""
 		id.Joined, id.Seeking, id.Peers = e.index, true, peersOf(e.members)
 	})
 	if err == nil {
@@ -110,31 +112,31 @@ func (f *formation) settleStep(ctx context.Context) error {
 	if err := f.yields(); err != nil {
 		return err
 	}
-	id, latest := f.store.identity.Load(), f.roster.quorum.Load().latest()
+	id, latest := f.store.Identity(), f.roster.quorum.Load().latest()
 	self, member := find(latest.members, f.cfg.NodeID)
 	_, leading := f.net.leader.leading()
 	switch {
 	case id.Together && latest.voters >= 2 && latest.index <= f.net.leader.raftNode().CommitIndex():
 		f.log.Info("a second node has a vote: this cluster serves")
 		f.setWaiting("")
-		return f.store.update(func(id *identity) { id.Together = false })
+		return f.store.Update(func(id *datadir.Identity) { id.Together = false })
 	case id.Together:
 		f.wait("the cluster does not serve yet", "the second node has no vote yet")
 	case f.knowsOthers(&latest):
-		return f.store.update(func(id *identity) { id.Peers = peersOf(latest.members) })
-	case id.Stage == stageJoining && f.net.leader.raftNode().LastIndex() > 0:
+		return f.store.Update(func(id *datadir.Identity) { id.Peers = peersOf(latest.members) })
+	case id.Stage == datadir.StageJoining && f.net.leader.raftNode().LastIndex() > 0:
 		// From now on the node does not start without its files.
-		return f.store.update(func(id *identity) { id.Stage = stageFormed })
+		return f.store.Update(func(id *datadir.Identity) { id.Stage = datadir.StageFormed })
 	case id.Seeking && member && self.Voter && latest.index > id.Joined:
 		f.log.Info("this node has a vote")
 		f.setWaiting("")
-		return f.store.update(func(id *identity) { id.Seeking = false })
+		return f.store.Update(func(id *datadir.Identity) { id.Seeking = false })
 	case f.net.doubted.Swap(false) && !leading:
 		answer, _, err := f.net.askLeader(ctx, f.roster.addresses(), []byte{askMember})
 		if err == nil && answer == sayStranger {
 			return ErrRemoved
 		}
-	case id.Seeking && id.Stage == stageFormed && member && !self.Voter:
+	case id.Seeking && id.Stage == datadir.StageFormed && member && !self.Voter:
 		if _, _, err := f.net.askLeader(ctx, f.roster.addresses(), []byte{askVote}); err != nil {
 			f.setJoining("this node follows and has no vote yet: " + err.Error())
 		}
@@ -145,15 +147,15 @@ func (f *formation) settleStep(ctx context.Context) error {
 // knowsOthers reports whether the directory of a node without a list of others lacks a change of the
 // members. Later starts need them, whatever the settings say then.
 func (f *formation) knowsOthers(latest *voterSet) bool {
-	id := f.store.identity.Load()
-	return !f.cfg.listed() && id.Stage == stageFormed && latest.index > id.Joined && latest.index <= f.net.leader.raftNode().CommitIndex() &&
+	id := f.store.Identity()
+	return !f.cfg.listed() && id.Stage == datadir.StageFormed && latest.index > id.Joined && latest.index <= f.net.leader.raftNode().CommitIndex() &&
 		!slices.Equal(id.Peers, peersOf(latest.members))
 }
 
 func peersOf(members []Member) []Peer {
 	list := make([]Peer, 0, len(members))
 	for _, m := range members {
-		list = append(list, Peer{m.ID, m.Addr})
+		list = append(list, Peer{ID: m.ID, Addr: m.Addr})
 	}
 	return list
 }
@@ -165,7 +167,7 @@ func (f *formation) watchRemoval(commit uint64, now time.Duration) {
 	latest := f.roster.quorum.Load().latest()
 	_, member := find(latest.members, f.cfg.NodeID)
 	switch {
-	case member || latest.index == 0 || latest.index > commit || latest.index <= f.store.identity.Load().Joined:
+	case member || latest.index == 0 || latest.index > commit || latest.index <= f.store.Identity().Joined:
 		f.missingSince = 0
 	case f.missingSince == 0:
 		f.missingSince = now

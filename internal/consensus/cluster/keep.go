@@ -15,15 +15,11 @@ import (
 // A node keeps old snapshots, and the log behind the oldest of them, for LogConfig.Keep. From them
 // any state of that time can be made again. See docs/adr/0046-the-past.md.
 
-// maxSegments is how many files of the log are kept at most for the past. Each is open.
-const maxSegments = 256
-
 // roomy reports whether the past may grow. The log must still have space until the next snapshot, and that snapshot,
 // too: without it the log is not cut.
 func (c *compaction) roomy() bool {
-	dir, dataset := c.store.dir.raft(), c.cfg.Log.DatasetBytes()
-	next := max(c.cfg.Log.SnapshotBytes, dataset) + dataset
-	return c.space.roomy.Load() && c.space.fits(next) && raftlog.Segments(dir) <= maxSegments && raftlog.BoltSize(dir) <= c.space.lasting.Load()
+	dataset := c.cfg.Log.DatasetBytes()
+	return c.space.AllowsRetention(max(c.cfg.Log.SnapshotBytes, dataset) + dataset)
 }
 
 // Times reads cluster time, ms, from what a node stores. The wall clock of a machine may jump, and must not
@@ -40,20 +36,20 @@ func (n *Node) Reach() (at int64, known bool) { return n.compaction.reach() }
 
 func (c *compaction) reach() (at int64, known bool) {
 	const begun = 8 // entries within which a cluster has begun
-	first, err := c.store.disk.FirstIndex()
+	first, err := c.store.Disk.FirstIndex()
 	if err != nil {
 		return 0, false
 	}
 	for i := first; first == 1 && i < first+begun; i++ {
 		var e raft.Log
-		if c.store.disk.GetLog(i, &e) != nil || e.Type != raft.LogCommand {
+		if c.store.Disk.GetLog(i, &e) != nil || e.Type != raft.LogCommand {
 			continue
 		}
 		if at, err := c.cfg.Log.Times.Entry(e.Data); err == nil {
 			return at, true
 		}
 	}
-	list, err := c.store.snaps.List()
+	list, err := c.store.Snapshots.List()
 	if err != nil || len(list) == 0 {
 		return 0, false
 	}
@@ -71,7 +67,7 @@ func (c *compaction) reach() (at int64, known bool) {
 
 // madeAt is the cluster time, ms, of a snapshot.
 func (c *compaction) madeAt(m *raft.SnapshotMeta) (int64, error) {
-	from, err := c.store.snaps.Peek(m)
+	from, err := c.store.Snapshots.Peek(m)
 	if err != nil {
 		return 0, err
 	}
@@ -96,7 +92,7 @@ func (c *compaction) recent(list []*raft.SnapshotMeta) int {
 // kept is how many snapshots of a list are kept, the newest first. Without room for more it is half of
 // them, so that the past becomes shorter with each snapshot.
 func (c *compaction) kept(list []*raft.SnapshotMeta) int {
-	first, err := c.store.disk.FirstIndex()
+	first, err := c.store.Disk.FirstIndex()
 	if err != nil {
 		return len(list)
 	}
@@ -113,29 +109,15 @@ func (c *compaction) kept(list []*raft.SnapshotMeta) int {
 // oldest is the first entry of the log that is kept for the past: the one behind the oldest snapshot,
 // or the first of all while the cluster is young.
 func (c *compaction) oldest() uint64 {
-	list, err := c.store.snaps.List()
+	list, err := c.store.Snapshots.List()
 	if err != nil || len(list) == 0 {
 		return 1
 	}
 	last := list[len(list)-1]
-	if first, err := c.store.disk.FirstIndex(); err == nil && first == 1 && c.recent(list) == len(list) && c.roomy() {
+	if first, err := c.store.Disk.FirstIndex(); err == nil && first == 1 && c.recent(list) == len(list) && c.roomy() {
 		return 1
 	}
 	return last.Index + 1
-}
-
-// forgetLost gives up the past before files of the log that are gone, if the newest snapshot replaces
-// them. It reports whether there were any.
-func (s *storage) forgetLost() bool {
-	list, err := s.snaps.List()
-	if err != nil || len(list) == 0 {
-		return false
-	}
-	lost, err := raftlog.ForgetLost(s.dir.raft(), list[0].Index+1)
-	if lost > 0 && err == nil {
-		s.log.Warn("old files of the log are gone or damaged; the node does not need them, but the past before them cannot be restored any more", "files", lost)
-	}
-	return lost > 0 && err == nil
 }
 
 // keepPast says to the stores what to keep. It is called before raft starts.
@@ -143,20 +125,20 @@ func (c *compaction) keepPast() error {
 	if c.cfg.Log.Keep == 0 {
 		return nil
 	}
-	c.store.snaps.Keep = c.kept
-	list, err := c.store.snaps.List()
+	c.store.Snapshots.Keep = c.kept
+	list, err := c.store.Snapshots.List()
 	if err != nil {
 		return fmt.Errorf("snapshots: %w", err)
 	}
-	last, err := c.store.disk.LastIndex()
-	if err != nil || len(list) == 0 || last < list[0].Index { // see completeInstall
+	last, err := c.store.Disk.LastIndex()
+	if err != nil || len(list) == 0 || last < list[0].Index { // see CompleteInstall
 		return err
 	}
 	// raft sees the log behind the second snapshot, which it uses if the newest one is damaged.
 	if len(list) > 1 {
-		c.store.logs.Hide(list[1].Index)
+		c.store.Logs.Hide(list[1].Index)
 	} else {
-		c.store.logs.Hide(list[0].Index - min(list[0].Index, minTrailing))
+		c.store.Logs.Hide(list[0].Index - min(list[0].Index, minTrailing))
 	}
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
 // stored reads the time of a machine, which is its key "time", in ms.
@@ -45,7 +46,7 @@ func TestThePastIsKept(t *testing.T) {
 	var dataset atomic.Int64
 	m := single(t, func(cfg *cluster.Config) {
 		d.watch(cfg)
-		cfg.Space.Volume = func() (cluster.Volume, error) { return cluster.Volume{Size: 200 * mark, Free: d.free.Load()}, nil }
+		cfg.Space.Volume = func() (datadir.Volume, error) { return datadir.Volume{Size: 200 * mark, Free: d.free.Load()}, nil }
 		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1
 		cfg.Log.DatasetBytes = dataset.Load
 	})
@@ -75,7 +76,7 @@ func TestThePastIsKept(t *testing.T) {
 		m.stop()
 		<-m.ended
 		_ = m.node.Close()
-		h, err := cluster.OpenHistory(m.cfg.Dir, "", nil)
+		h, err := datadir.OpenHistory(m.cfg.Dir, "", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

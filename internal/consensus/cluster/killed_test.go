@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -63,12 +64,12 @@ func apart(text string) int {
 	switch {
 	case err != nil:
 	case o.Rekey:
-		_, err = cluster.Rekey(m.cfg, "")
+		_, err = datadir.Rekey(dirOptions(m.cfg), "")
 	case o.Leave:
-		err = cluster.Leave(o.Dir)
+		err = datadir.Leave(o.Dir)
 	case o.Recover != "":
 		m.cfg.FSM = &machine{data: map[string]string{}}
-		_, err = cluster.Recover(m.cfg, o.Recover)
+		_, err = datadir.Recover(dirOptions(m.cfg), o.Recover)
 	default:
 		err = m.start()
 		for i := 1; i <= o.Rounds && err == nil; i++ {
@@ -143,7 +144,7 @@ func states(t testing.TB, o order, done func() bool) (dirs []string) {
 	root := testkit.MemoryDir(t)
 	keep := func() string {
 		dir := filepath.Join(root, strconv.Itoa(len(dirs)))
-		duplicate(t, o.Dir, dir)
+		copyDir(t, o.Dir, dir)
 		dirs = append(dirs, dir)
 		return dir
 	}
@@ -193,7 +194,7 @@ func stateIn(stat string) string {
 	return state[:min(len(state), 1)]
 }
 
-func duplicate(t testing.TB, from, to string) {
+func copyDir(t testing.TB, from, to string) {
 	t.Helper()
 	if out, err := exec.CommandContext(t.Context(), "cp", "-a", "--sparse=always", from, to).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -209,7 +209,7 @@ func (l *lease) yield(p *peer) error {
 	if err != nil {
 		return err
 	}
-	_, err = exchange(ctx, c, l.window(), binary.BigEndian.AppendUint64(nil, term))
+	_, err = c.Request(ctx, l.window(), binary.BigEndian.AppendUint64(nil, term))
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -19,7 +20,7 @@ type link struct {
 	peer   *peer
 	again  chan struct{} // the peer is up: dial at once
 
-	conn atomic.Pointer[session] // nil while there is none
+	conn atomic.Pointer[peerconn.Conn] // nil while there is none
 
 	mu struct {
 		sync.Mutex
@@ -96,7 +97,7 @@ func (l *link) run(ctx context.Context) {
 	}
 }
 
-func (l *link) serve(ctx context.Context, c *session) {
+func (l *link) serve(ctx context.Context, c *peerconn.Conn) {
 	stop := context.AfterFunc(ctx, func() { closeConn(c) })
 	l.mu.Lock()
 	l.mu.since = 0
@@ -108,14 +109,14 @@ func (l *link) serve(ctx context.Context, c *session) {
 	l.conn.Store(nil)
 	stop()
 	closeConn(c)
-	l.peer.disconnected(c.said.instance)
+	l.peer.disconnected(c.Remote.Instance)
 	l.probes.look()
 	if ctx.Err() == nil {
 		l.probes.log.Debug("probe connection ended", "node", l.peer.id, "err", err)
 	}
 }
 
-func (l *link) read(c *session) error {
+func (l *link) read(c *peerconn.Conn) error {
 	r := bufio.NewReader(c.Conn)
 	var head [1 + nonceLen]byte
 	for {
@@ -139,15 +140,15 @@ func (l *link) read(c *session) error {
 			}
 			l.answered(c, nonce, &rep)
 		default:
-			return errFrame
+			return peerconn.ErrMalformed
 		}
 	}
 }
 
-func (l *link) answered(c *session, nonce uint64, r *report) {
+func (l *link) answered(c *peerconn.Conn, nonce uint64, r *report) {
 	if asked, ok := l.asked(nonce); ok && l.probes.hooks.cut(l.peer.id) == nil {
-		l.peer.sighted(c.said.instance, l.probes.cfg.Clock.Boot())
-		l.peer.pledges(pledged{c.said.instance, r.election})
+		l.peer.sighted(c.Remote.Instance, l.probes.cfg.Clock.Boot())
+		l.peer.pledges(pledged{c.Remote.Instance, r.election})
 		l.probes.reported(l.peer, r, nonce, asked)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -32,7 +33,7 @@ func TestSilentProbeConnectionIsGivenUp(t *testing.T) {
 			n, _ := viewer(t)
 			l := n.probes.newLink(p)
 			conn := &sink{}
-			c := &session{Conn: conn, peer: p}
+			c := &peerconn.Conn{Conn: conn}
 			l.conn.Store(c)
 			for i := range 10 * limit {
 				l.ping(time.Duration(i+1) * election / 4)
@@ -62,7 +63,7 @@ func answer(t *testing.T, l *link, r *report) {
 	t.Helper()
 	frame := binary.BigEndian.AppendUint64([]byte{sayPing}, l.mu.nonce)
 	frame = r.append(frame)
-	c := &session{Conn: script{r: bytes.NewReader(frame)}, peer: l.peer, said: hello{instance: [16]byte{1}}}
+	c := &peerconn.Conn{Conn: script{r: bytes.NewReader(frame)}, Remote: peerconn.Hello{Instance: [16]byte{1}}}
 	if err := l.read(c); !errors.Is(err, io.EOF) {
 		t.Fatalf("the answer is not taken: %v", err)
 	}

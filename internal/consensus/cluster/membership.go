@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -57,7 +59,7 @@ func newMembership(f *formation, c *confirmer) *Membership {
 // Add adds the node with the given id and address of its raft port, without a vote until it has
 // caught up. The node must be started with an empty directory.
 func (m *Membership) Add(ctx context.Context, id, addr string) error {
-	if !validID(id) || id == anyNode {
+	if !peerconn.ValidID(id) || id == peerconn.AnyNode {
 		return fmt.Errorf("node id %q is not valid", id)
 	}
 	return m.change(ctx, func(c *change) error {
@@ -132,17 +134,17 @@ func (m *Membership) Hold(ctx context.Context) (release func(), err error) {
 // seat is the place in the cluster that an empty node had: that of the member with its id, or of the
 // one at whose address it is, "" if it had none. hint is the member that a caller has found missing
 // there. Whether the node is at that address shows when it is called.
-func (m *Membership) seat(ctx context.Context, said *hello, hint string) string {
+func (m *Membership) seat(ctx context.Context, said *peerconn.Hello, hint string) string {
 	members := m.roster.members()
-	if _, member := find(members, said.from); member {
-		return said.from
+	if _, member := find(members, said.From); member {
+		return said.From
 	}
 	for _, old := range members {
 		p := m.roster.peer(old.ID)
-		if p == nil || old.ID != hint && old.Addr != said.announce && p.address() != said.announce {
+		if p == nil || old.ID != hint && old.Addr != said.Addr && p.address() != said.Addr {
 			continue
 		}
-		if s, err := m.call(ctx, p, said.from); err == nil && s.stage == stageEmpty {
+		if s, err := m.call(ctx, p, said.From); err == nil && s.stage == datadir.StageEmpty {
 			return old.ID
 		}
 	}
@@ -163,8 +165,8 @@ func idHost(id string) string {
 // predecessor returns the unreachable voter that has the host name and raft port of an empty node,
 // or "". A recreated pod keeps only these, and each dead voter left behind would count against the
 // majority. A host name that several members share identifies none of them.
-func (m *Membership) predecessor(members []Member, said *hello) string {
-	host := idHost(said.from)
+func (m *Membership) predecessor(members []Member, said *peerconn.Hello) string {
+	host := idHost(said.From)
 	same := slices.DeleteFunc(slices.Clone(members), func(old Member) bool {
 		return idHost(old.ID) != host
 	})
@@ -172,7 +174,7 @@ func (m *Membership) predecessor(members []Member, said *hello) string {
 		return ""
 	}
 	_, oldPort, _ := net.SplitHostPort(same[0].Addr)
-	_, newPort, _ := net.SplitHostPort(said.announce)
+	_, newPort, _ := net.SplitHostPort(said.Addr)
 	p := m.roster.peer(same[0].ID)
 	if p == nil || oldPort != newPort || p.contact(m.cfg.Clock.Boot(), m.window()) {
 		return ""
@@ -182,22 +184,22 @@ func (m *Membership) predecessor(members []Member, said *hello) string {
 
 // readmit adds a node that has proved to be empty. If it had a seat, that member's disk is gone, and
 // the member is removed before.
-func (m *Membership) readmit(ctx context.Context, said *hello, seat string) (entry, error) {
+func (m *Membership) readmit(ctx context.Context, said *peerconn.Hello, seat string) (entry, error) {
 	var e entry
 	err := m.change(ctx, func(c *change) error {
 		if _, member := find(c.members, seat); member {
 			if p := m.roster.peer(seat); p != nil && p.contact(m.cfg.Clock.Boot(), max(patience, m.window())) {
 				return fmt.Errorf("%s was in contact a moment ago: waiting whether it is really gone", seat)
 			}
-			m.log.Warn("a member has come back with an empty disk: removing it and adding it again", "member", seat, "node", said.from, "addr", said.announce)
+			m.log.Warn("a member has come back with an empty disk: removing it and adding it again", "member", seat, "node", said.From, "addr", said.Addr)
 			if err := c.remove(ctx, seat); err != nil {
 				return err
 			}
 		}
-		if err := c.addNonvoter(ctx, said.from, said.announce); err != nil {
+		if err := c.addNonvoter(ctx, said.From, said.Addr); err != nil {
 			return err
 		}
-		e = entry{cluster: m.net.store.clusterID(), term: c.term, index: c.index}
+		e = entry{cluster: m.net.store.ClusterID(), term: c.term, index: c.index}
 		for _, member := range c.members {
 			if member.ID == m.cfg.NodeID {
 				member.Addr = cmp.Or(m.announced(), member.Addr) // its first configuration may have none

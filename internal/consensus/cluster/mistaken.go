@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -24,7 +26,7 @@ const (
 func (f *formation) askFormer(ctx context.Context) error {
 	began := clock.Mono()
 	for gone := 0; ; {
-		former := f.store.identity.Load().Former
+		former := f.store.Identity().Former
 		if len(former) == 0 || f.net.closed() {
 			return nil
 		}
@@ -34,11 +36,11 @@ func (f *formation) askFormer(ctx context.Context) error {
 		if all := len(former) + 1; len(there) > all/2 {
 			return fmt.Errorf("%w (%s go on without this node)", ErrForeignCluster, strings.Join(there, " and "))
 		}
-		if now-begun < 2*dialTimeout {
+		if now-begun < 2*peerconn.DialTimeout {
 			gone++
 		}
 		if gone >= formerTries || now-began > formerPatience {
-			return f.store.update(func(id *identity) { id.Former = nil })
+			return f.store.Update(func(id *datadir.Identity) { id.Former = nil })
 		}
 		f.setWaiting("asking the other nodes of the former cluster whether they go on without this one")
 		if !clock.Pause(ctx, f.cfg.ElectionTimeout/2) {
@@ -55,9 +57,9 @@ func (f *formation) without(ctx context.Context, former []Peer) (there []string)
 		asked.Go(func() { states[i] = f.stateOf(ctx, p) })
 	}
 	asked.Wait()
-	own := f.store.clusterID()
+	own := f.store.ClusterID()
 	for i, s := range states {
-		if (s.stage == stageFormed || s.stage == stageJoining) && s.cluster != own && BaseID(s.cluster) == BaseID(own) {
+		if (s.stage == datadir.StageFormed || s.stage == datadir.StageJoining) && s.cluster != own && datadir.BaseID(s.cluster) == datadir.BaseID(own) {
 			there = append(there, former[i].ID)
 		}
 	}
@@ -69,11 +71,11 @@ func (f *formation) stateOf(ctx context.Context, p Peer) state {
 	if f.hooks.cut(p.ID) != nil {
 		return state{}
 	}
-	conn, _, err := f.net.connect(ctx, p.Addr, p.ID, kindCall)
+	conn, err := f.net.connect(ctx, p.Addr, p.ID, kindCall)
 	if err != nil {
 		return state{}
 	}
-	s, err := stateAfter(ctx, conn, (&call{cluster: f.store.clusterID(), seat: p.ID}).encode())
+	s, err := stateAfter(ctx, conn, (&call{cluster: f.store.ClusterID(), seat: p.ID}).encode())
 	if err != nil {
 		return state{}
 	}

@@ -15,6 +15,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
@@ -25,8 +27,8 @@ type Node struct {
 	*host
 	*leadership
 
-	store      *storage
-	space      *space
+	store      *datadir.Dir
+	space      *datadir.Space
 	compaction *compaction
 
 	roster     *roster
@@ -69,25 +71,39 @@ func Open(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	h := newHost(cfg)
-	n := &Node{host: h, leadership: &leadership{host: h}, store: &storage{host: h}}
+	n := &Node{host: h, leadership: &leadership{host: h}}
+	if err := n.openStore(); err != nil {
+		return nil, err
+	}
 	if err := n.open(); err != nil {
-		return nil, errors.Join(err, n.store.close())
+		return nil, errors.Join(err, n.store.Close())
 	}
 	n.roster.begin()
 	n.views.publish()
 	return n, nil
 }
 
-// open opens the directory and the raft port, and connects the parts of the node.
-func (n *Node) open() error {
-	n.pledge = &pledge{host: n.host, store: n.store, leader: n.leadership}
+// openStore opens the data directory.
+func (n *Node) openStore() (err error) {
+	n.pledge = &pledge{host: n.host, leader: n.leadership}
 	n.election = &electionTimer{host: n.host, leader: n.leadership, disk: &diskLatency{host: n.host}}
-	if err := n.store.open(n.logConfig(), n.pledge.recall); err != nil {
+	opts := n.cfg.dirOptions()
+	opts.WrapStore = func(s raftlog.Store) raftlog.Store { return &hookedStore{s, &n.hooks} }
+	opts.AdjustFree = n.hooks.free
+	if n.store, err = datadir.Open(opts, n.logConfig(), n.pledge.recall); err != nil {
 		return err
 	}
-	n.store.stable.MayVote = func(term uint64, candidate string) error { return n.pledge.mayVote(vote{term, candidate}) }
-	n.store.stable.Synced = n.election.disk.voteSynced
-	n.space = openSpace(n.host)
+	n.store.Stable.MayVote = func(term uint64, candidate string) error { return n.pledge.mayVote(vote{term, candidate}) }
+	n.store.Stable.Synced = n.election.disk.voteSynced
+	return nil
+}
+
+// open wires up the components of the node and opens the Raft port.
+func (n *Node) open() error {
+	var volume datadir.Volume
+	n.space, volume = n.store.OpenSpace()
+	limits := &n.cfg.Log
+	limits.SnapshotBytes, limits.TrailingBytes = volume.LimitLog(limits.SnapshotBytes, limits.TrailingBytes)
 	n.compaction = &compaction{host: n.host, store: n.store, space: n.space, leader: n.leadership}
 	if err := n.compaction.keepPast(); err != nil {
 		return err
@@ -111,34 +127,39 @@ func (n *Node) open() error {
 	}
 	n.calls = &calls{host: n.host, net: n.net, roster: n.roster, form: n.form, master: func() bool { return n.View().Leader == n.cfg.NodeID }}
 	n.membership.call, n.probes.stranger = n.calls.call, n.calls.stranger
-	answers := &answers{n.membership, func() string { return n.View().Leader }}
-	n.net.handlers = map[string]func(*session){
-		kindForm:   n.net.answering(n.form.answer),
-		kindRaft:   func(c *session) { n.trans.streams.deliver(c) },
-		kindProbe:  n.probes.serve,
-		kindMember: n.net.answering(answers.reply),
-		kindYield:  n.pledge.serveYield,
-		kindSecret: n.change.serve,
-		kindCall:   n.net.answering(n.calls.answer),
-
-		kindEntries: n.serveEntries,
-	}
 	if !clock.CountsSleep() {
 		n.log.Warn("this node takes no leases: the kernel or a sandbox refuses CLOCK_BOOTTIME, which counts the time the machine is suspended")
 	} else if n.cfg.Lease {
 		n.lease.length = leaseLength(n.cfg.ElectionTimeout)
 	}
+	if err := n.registerHandlers(); err != nil {
+		return err
+	}
 	return n.listen()
+}
+
+func (n *Node) registerHandlers() error {
+	answers := &answers{n.membership, func() string { return n.View().Leader }}
+	return errors.Join(
+		n.net.handle(kindForm, n.net.answering(n.form.answer)),
+		n.net.handle(kindRaft, func(c *peerconn.Conn) { n.trans.streams.deliver(c) }),
+		n.net.handle(kindProbe, n.probes.serve),
+		n.net.handle(kindMember, n.net.answering(answers.reply)),
+		n.net.handle(kindYield, n.net.answering(n.pledge.serveYield)),
+		n.net.handle(kindSecret, n.change.serve),
+		n.net.handle(kindCall, n.net.answering(n.calls.answer)),
+		n.net.handle(kindEntries, n.serveEntries),
+	)
 }
 
 // listen opens the raft port, unless there is no secret. A node that has never had others serves
 // without the port, too.
-func (n *Node) listen() (err error) {
+func (n *Node) listen() error {
 	if n.Secret() == "" {
 		return nil
 	}
-	n.net.listener, err = listen(n.cfg.Listen)
-	id := n.store.identity.Load()
+	err := n.net.endpoint.Listen(n.cfg.Listen)
+	id := n.store.Identity()
 	if err == nil || n.cfg.listed() || n.cfg.joins() || n.cfg.Together || id.Together || len(id.Peers) > 1 || id.Joined > 0 {
 		return err
 	}
@@ -181,12 +202,7 @@ func (n *Node) oldestEntry() func() uint64 {
 
 // Addr is where the node listens for the others, the first of several addresses; nil in a cluster
 // of one.
-func (n *Node) Addr() net.Addr {
-	if n.net.listener == nil {
-		return nil
-	}
-	return n.net.listener.sockets[0].Addr()
-}
+func (n *Node) Addr() net.Addr { return n.net.endpoint.Addr() }
 
 // Run runs the node until ctx ends or the node must stop; then the error says why. It is called
 // once.
@@ -211,14 +227,10 @@ func (n *Node) Run(ctx context.Context) error {
 // start starts the goroutines of the node.
 func (n *Node) start() {
 	n.hooks.watch(n.host)
-	if n.net.listener != nil {
-		for _, socket := range n.net.listener.sockets {
-			n.wg.Go(func() { n.net.accept(n.ctx, socket) })
-		}
-	}
+	n.wg.Go(func() { n.net.endpoint.Serve(n.ctx) })
 	n.wg.Go(func() { n.watch(n.ctx) })
-	n.wg.Go(func() { n.store.secrets.comparePassword(n.ctx) })
-	n.wg.Go(func() { n.space.run(n.ctx, n.look, n.compaction.relieve) })
+	n.wg.Go(func() { n.store.Secrets.CheckPassword(n.ctx) })
+	n.wg.Go(func() { n.space.Run(n.ctx, n.look, n.compaction.relieve) })
 	n.wg.Go(func() {
 		err := n.form.run(n.ctx)
 		if err == nil {
@@ -237,15 +249,13 @@ func (n *Node) shutdown() error {
 		}
 		return n.within("raft", func() { _ = r.Shutdown().Error() }) // it is nil
 	}
-	n.store.snaps.Stop()
+	n.store.Snapshots.Stop()
 	err := stopRaft()
-	if n.net.listener != nil {
-		n.net.listener.shutdown()
-	}
+	n.net.endpoint.Close()
 	n.confirm.close()
 	err = errors.Join(err, n.within("its start or a connection", n.wg.Wait))
 	err = errors.Join(err, stopRaft())                                                              // it may have started meanwhile
-	return errors.Join(err, n.within("its log", func() { _ = n.store.logs.Await(math.MaxUint64) })) // Run returns a failure
+	return errors.Join(err, n.within("its log", func() { _ = n.store.Logs.Await(math.MaxUint64) })) // Run returns a failure
 }
 
 // Close stops the node if it runs, waits for Run, and releases the directory. If something still
@@ -261,15 +271,15 @@ func (n *Node) Close() error {
 	if n.life.closed {
 		return n.life.err
 	}
-	if n.left.Load() > 0 || n.store.logs.Outstanding() > 0 {
+	if n.left.Load() > 0 || n.store.Logs.Outstanding() > 0 {
 		return errors.New("a part of the node has not ended yet: its files stay open")
 	}
 	n.life.closed = true
-	if running == nil && n.net.listener != nil {
-		n.net.listener.shutdown()
+	if running == nil {
+		n.net.endpoint.Close()
 	}
 	n.confirm.close()
-	n.life.err = n.store.close()
+	n.life.err = n.store.Close()
 	return n.life.err
 }
 
@@ -307,9 +317,9 @@ func (failed) Index() uint64 { return 0 }
 // They are closed when h returns and when the node stops. peerID has been proved. A kind can be set
 // once.
 func (n *Node) Handle(kind string, h func(conn net.Conn, peerID string)) error {
-	return n.net.handle(kind, func(c *session) {
+	return n.net.handle(kind, func(c *peerconn.Conn) {
 		defer closeConn(c)
-		h(c.Conn, c.said.from)
+		h(c.Conn, c.Remote.From)
 	})
 }
 

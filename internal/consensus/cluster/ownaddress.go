@@ -23,7 +23,9 @@ func (h *host) announced() string {
 func (n *Node) Announced() string { return n.announced() }
 
 // ownPeer is this node as an entry of a configuration, which needs some address.
-func (h *host) ownPeer() Peer { return Peer{h.cfg.NodeID, cmp.Or(h.announced(), h.cfg.NodeID)} }
+func (h *host) ownPeer() Peer {
+	return Peer{ID: h.cfg.NodeID, Addr: cmp.Or(h.announced(), h.cfg.NodeID)}
+}
 
 // seeOwn learns this node's address from a connection with another one. The first address stays for
 // as long as this machine has it, so that the nodes do not see it change all the time. Loopback
@@ -33,7 +35,7 @@ func (n *network) seeOwn(conn net.Conn) {
 	if !ok || n.closed() || n.cfg.announced() != "" {
 		return
 	}
-	listens, ok := n.listener.sockets[0].Addr().(*net.TCPAddr)
+	listens, ok := n.endpoint.Addr().(*net.TCPAddr)
 	if !ok {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
@@ -109,16 +110,16 @@ func (p *peer) announced() string {
 
 // meet records what a proved hello says. It reports false, and records nothing, if another process
 // with the same id was seen within the last while.
-func (p *peer) meet(h *hello, now, while time.Duration) bool {
+func (p *peer) meet(h *peerconn.Hello, now, while time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last := p.mu.alive
-	if last.seen != 0 && last.instance != h.instance && now-last.seen < while {
+	if last.seen != 0 && last.instance != h.Instance && now-last.seen < while {
 		return false
 	}
-	p.mu.alive = process{h.instance, now}
-	if validAddr(h.announce) {
-		p.mu.heard = h.announce
+	p.mu.alive = process{h.Instance, now}
+	if validAddr(h.Addr) {
+		p.mu.heard = h.Addr
 	}
 	return true
 }

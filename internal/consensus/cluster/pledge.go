@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -31,7 +33,7 @@ import (
 // pledge says when this node must not vote. It is safe for concurrent use.
 type pledge struct {
 	*host
-	store  *storage
+	stable *raftlog.Stable
 	leader *leadership
 
 	opened   time.Duration // clock.Mono when this process began to use the data directory
@@ -47,9 +49,9 @@ type pledge struct {
 
 // recall prepares the pledge when this process begins to use the data directory. The process that
 // used it before has ended by then.
-func (p *pledge) recall() error {
-	p.opened = clock.Mono()
-	before := p.store.stable.LeasePromise()
+func (p *pledge) recall(stable *raftlog.Stable) error {
+	p.stable, p.opened = stable, clock.Mono()
+	before := p.stable.LeasePromise()
 	own := uint64(p.cfg.ElectionTimeout.Milliseconds()) // of a setting
 	first := max(p.cfg.ElectionTimeout, time.Duration(min(before, uint64(time.Hour.Milliseconds())))*time.Millisecond)
 	p.mu.Lock()
@@ -58,7 +60,7 @@ func (p *pledge) recall() error {
 	if before >= own {
 		return nil // the first vote replaces a longer one
 	}
-	if err := p.store.stable.SetLeasePromise(own); err != nil {
+	if err := p.stable.SetLeasePromise(own); err != nil {
 		return fmt.Errorf("term and vote: %w", err)
 	}
 	return nil
@@ -86,7 +88,7 @@ func (p *pledge) mayVote(v vote) error {
 	if !p.forgets(p.cfg.ElectionTimeout) {
 		return nil
 	}
-	return p.store.stable.SetLeasePromise(uint64(p.cfg.ElectionTimeout.Milliseconds())) // of a setting
+	return p.stable.SetLeasePromise(uint64(p.cfg.ElectionTimeout.Milliseconds())) // of a setting
 }
 
 // forbids reports whether this node must not vote at now, by clock.Mono. Its last contact with a
@@ -147,20 +149,14 @@ func (p *pledge) heard(term uint64) {
 }
 
 // serveYield receives that a leader has given up its lease.
-func (p *pledge) serveYield(c *session) {
-	defer closeConn(c)
-	inTime := limit(c)
-	defer inTime()
-	said, err := readFrame(c, make([]byte, 8))
-	f := fields{rest: said}
-	term := f.uint64()
-	if err != nil || !f.done() || p.hooks.cut(c.said.from) != nil {
-		return
+func (p *pledge) serveYield(from *peerconn.Hello, request []byte) []byte {
+	f := peerconn.NewDecoder(request)
+	term := f.Uint64()
+	if !f.Done() || p.hooks.cut(from.From) != nil {
+		return nil
 	}
 	p.heard(term)
-	if err := writeFrame(c, []byte{1}); err != nil {
-		p.log.Debug("the end of a lease: cannot answer", "node", c.said.from, "err", err)
-	}
+	return []byte{1}
 }
 
 // pledged is what a peer has reported about its pledge.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
@@ -112,7 +113,7 @@ func reopened(t *testing.T, dir string, election time.Duration, f func(n *Node))
 	t.Helper()
 	n, err := Open(Config{
 		NodeID: "n1", Dir: dir, Bind: "127.0.0.1:0", Secret: "s", ElectionTimeout: election,
-		Peers: []Peer{{"n1", "127.0.0.1:1"}, {"n2", "127.0.0.1:2"}, {"n3", "127.0.0.1:3"}},
+		Peers: []Peer{{ID: "n1", Addr: "127.0.0.1:1"}, {ID: "n2", Addr: "127.0.0.1:2"}, {ID: "n3", Addr: "127.0.0.1:3"}},
 		FSM:   &raft.MockFSM{}, Source: still{},
 	})
 	must(t, err)
@@ -140,7 +141,7 @@ func TestNewElectionTimeoutDoesNotShortenPledges(t *testing.T) {
 		if !n.pledge.forgets(n.cfg.ElectionTimeout) || n.pledge.forgets(n.cfg.ElectionTimeout) {
 			t.Error("the longer time is not forgotten once")
 		}
-		must(t, n.store.stable.SetLeasePromise(100)) // as mayVote does
+		must(t, n.store.Stable.SetLeasePromise(100)) // as mayVote does
 	})
 	reopened(t, dir, 100*ms, first(100*ms))
 }
@@ -151,7 +152,7 @@ func TestPledgeCountsFromTakingTheDirectory(t *testing.T) {
 	reopened(t, t.TempDir(), 100*ms, func(n *Node) {
 		n.pledge.opened = 0 // as if taking it had lasted since then
 		before := clock.Mono()
-		must(t, n.pledge.recall())
+		must(t, n.pledge.recall(n.store.Stable))
 		if n.pledge.opened < before || !n.pledge.forbids(before+99*ms, time.Hour, 100*ms) {
 			t.Errorf("counted from %v, the directory was taken at %v", n.pledge.opened, before)
 		}
@@ -181,7 +182,7 @@ func TestMalformedYieldIsIgnored(t *testing.T) {
 			_, _ = near.Write(sent)
 			_ = near.Close()
 		}()
-		n.pledge.serveYield(&session{Conn: far, said: hello{from: "n2"}})
+		n.net.answering(n.pledge.serveYield)(&peerconn.Conn{Conn: far, Remote: peerconn.Hello{From: "n2"}})
 		if n.pledge.mu.yielded != 0 {
 			t.Errorf("%s: heard of term %d", name, n.pledge.mu.yielded)
 		}
@@ -189,11 +190,11 @@ func TestMalformedYieldIsIgnored(t *testing.T) {
 	near, far := net.Pipe()
 	got := make(chan []byte, 1)
 	go func() {
-		_ = writeFrame(near, []byte{0, 0, 0, 0, 0, 0, 0, 7})
+		_, _ = near.Write([]byte{0, 8, 0, 0, 0, 0, 0, 0, 0, 7})
 		answer, _ := io.ReadAll(near)
 		got <- answer
 	}()
-	n.pledge.serveYield(&session{Conn: far, said: hello{from: "n2"}})
+	n.net.answering(n.pledge.serveYield)(&peerconn.Conn{Conn: far, Remote: peerconn.Hello{From: "n2"}})
 	if answer := <-got; n.pledge.mu.yielded != 7 || !bytes.Equal(answer, []byte{0, 1, 1}) {
 		t.Errorf("term %d, answer %x", n.pledge.mu.yielded, answer)
 	}

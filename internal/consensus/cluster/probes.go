@@ -8,6 +8,9 @@ import (
 	"io"
 	"log/slog"
 	"time"
+
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
 // probes ask the other nodes for their terms and reports, and answer the same questions. They are
@@ -76,12 +79,13 @@ func (s *probes) reported(p *peer, r *report, nonce uint64, asked time.Duration)
 	}
 }
 
-func (s *probes) serve(c *session) {
+func (s *probes) serve(c *peerconn.Conn) {
 	defer closeConn(c)
-	if c.peer == nil {
+	p := s.net.roster.peer(c.Remote.From)
+	if p == nil {
 		return // removed since the handshake
 	}
-	defer c.peer.disconnected(c.said.instance)
+	defer p.disconnected(c.Remote.Instance)
 	r := bufio.NewReader(c.Conn)
 	var head [1 + nonceLen]byte
 	out := make([]byte, 0, pingSays+MaxInfo)
@@ -89,7 +93,7 @@ func (s *probes) serve(c *session) {
 		if _, err := io.ReadFull(r, head[:]); err != nil {
 			return
 		}
-		if s.net.roster.peer(c.peer.id) != c.peer {
+		if s.net.roster.peer(p.id) != p {
 			return // it was removed; the next handshake says so
 		}
 		out = out[:0]
@@ -102,14 +106,14 @@ func (s *probes) serve(c *session) {
 			if _, err := io.ReadFull(r, hash[:]); err != nil {
 				return
 			}
-			c.peer.sighted(c.said.instance, s.cfg.Clock.Boot())
+			p.sighted(c.Remote.Instance, s.cfg.Clock.Boot())
 			rep := s.report(binary.BigEndian.Uint64(hash[:]))
 			out = appendAnswer(out, head[1:], &rep)
 		default:
-			s.logRepeated("probe", slog.LevelInfo, "a node sent a malformed probe", "node", c.peer.id)
+			s.limited.Log("probe", slog.LevelInfo, "a node sent a malformed probe", "node", p.id)
 			return
 		}
-		if s.hooks.cut(c.peer.id) != nil {
+		if s.hooks.cut(p.id) != nil {
 			continue
 		}
 		if _, err := c.Write(out); err != nil {
@@ -120,14 +124,14 @@ func (s *probes) serve(c *session) {
 
 // report is this node's answer to a ping of a node that has the record with the given hash.
 func (s *probes) report(has uint64) report {
-	short := s.views.space.short()
+	short := s.views.space.Level()
 	r := report{
 		term:     s.net.leader.raftNode().CurrentTerm(),
 		election: s.cfg.ElectionTimeout,
 		applied:  s.cfg.Source.Applied(),
-		low:      short >= low,
+		low:      short >= datadir.SpaceLow,
 	}
-	r.full, r.short = short >= full, s.cfg.Source.Crowded()
+	r.full, r.short = short >= datadir.SpaceFull, s.cfg.Source.Crowded()
 	r.instant, r.timed = s.cfg.Source.Time()
 	r.wall, r.script = s.cfg.Clock.WallMilli(), s.cfg.ScriptRunning()
 	now := s.cfg.Clock.Boot()

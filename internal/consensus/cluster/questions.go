@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
 // How nodes ask about membership. A question can go to any node. One that does not lead answers
@@ -41,28 +43,28 @@ type entry struct {
 }
 
 func (e *entry) encode() []byte {
-	b := appendText([]byte{sayAdded}, e.cluster)
+	b := peerconn.AppendString([]byte{sayAdded}, e.cluster)
 	b = binary.BigEndian.AppendUint64(b, e.term)
 	b = binary.BigEndian.AppendUint64(b, e.index)
 	b = append(b, byte(len(e.members))) // at most maxNodes
 	for _, m := range e.members {
-		b = appendText(appendText(b, m.ID), m.Addr)
+		b = peerconn.AppendString(peerconn.AppendString(b, m.ID), m.Addr)
 	}
 	return b
 }
 
-func parseEntry(f *fields) (entry, error) {
-	e := entry{cluster: f.text(), term: f.uint64(), index: f.uint64()}
-	count := int(f.byte())
-	for i := 0; i < count && !f.bad; i++ {
-		e.members = append(e.members, Member{ID: f.text(), Addr: f.text()})
+func parseEntry(f *peerconn.Decoder) (entry, error) {
+	e := entry{cluster: f.Str(), term: f.Uint64(), index: f.Uint64()}
+	count := int(f.Byte())
+	for i := 0; i < count && !f.Failed(); i++ {
+		e.members = append(e.members, Member{ID: f.Str(), Addr: f.Str()})
 	}
-	if !f.done() || count > maxNodes || e.cluster == "" || len(e.cluster) > maxCluster || e.index == 0 || e.term == 0 {
-		return entry{}, errFrame
+	if !f.Done() || count > maxNodes || e.cluster == "" || len(e.cluster) > peerconn.MaxClusterID || e.index == 0 || e.term == 0 {
+		return entry{}, peerconn.ErrMalformed
 	}
 	for _, m := range e.members {
-		if !validID(m.ID) || !validAddr(m.Addr) {
-			return entry{}, errFrame
+		if !peerconn.ValidID(m.ID) || !validAddr(m.Addr) {
+			return entry{}, peerconn.ErrMalformed
 		}
 	}
 	return e, nil
@@ -72,28 +74,28 @@ func parseEntry(f *fields) (entry, error) {
 const memberBound = 15 * time.Second
 
 // ask sends a question to the node at addr. It must be the one with the given id, unless that is
-// anyNode.
-func (n *network) ask(ctx context.Context, addr, id string, question []byte) (fields, error) {
-	conn, said, err := n.connect(ctx, addr, id, kindMember)
+// peerconn.AnyNode.
+func (n *network) ask(ctx context.Context, addr, id string, question []byte) (peerconn.Decoder, error) {
+	conn, err := n.connect(ctx, addr, id, kindMember)
 	if err != nil {
-		return fields{}, err
+		return peerconn.Decoder{}, err
 	}
-	if err := n.hooks.cut(said.from); err != nil {
+	if err := n.hooks.cut(conn.Remote.From); err != nil {
 		closeConn(conn)
-		return fields{}, err
+		return peerconn.Decoder{}, err
 	}
-	answer, err := exchange(ctx, conn, memberBound, question)
-	return fields{rest: answer}, err
+	answer, err := conn.Request(ctx, memberBound, question)
+	return peerconn.NewDecoder(answer), err
 }
 
 // reaches returns why this node cannot connect to another one that has asked it something, nil if it
 // can. One that is never reached would get no entry of the log.
-func (n *network) reaches(ctx context.Context, said *hello) error {
-	_, err := n.ask(ctx, said.announce, said.from, []byte{askSpeaks})
-	if r := (*refusal)(nil); err == nil || errors.As(err, &r) && r.verdict != wrongNode { // an empty node refuses the question
+func (n *network) reaches(ctx context.Context, said *peerconn.Hello) error {
+	_, err := n.ask(ctx, said.Addr, said.From, []byte{askSpeaks})
+	if r := (*peerconn.RejectedError)(nil); err == nil || errors.As(err, &r) && r.Verdict != peerconn.WrongNode { // an empty node refuses the question
 		return nil
 	}
-	return fmt.Errorf("the master cannot connect to this node: %s", failure(said.announce, err))
+	return fmt.Errorf("the master cannot connect to this node: %s", failure(said.Addr, err))
 }
 
 // failure says what has failed with the node at addr. It leaves out the address of this side, whose
@@ -111,11 +113,11 @@ func failure(addr string, err error) string {
 
 // askLeader asks the nodes at addrs one after another until a leader has answered. It returns the
 // answer and what follows its first byte. The error has what each node has said.
-func (n *network) askLeader(ctx context.Context, addrs []string, question []byte) (answer byte, f fields, err error) {
+func (n *network) askLeader(ctx context.Context, addrs []string, question []byte) (answer byte, f peerconn.Decoder, err error) {
 	type place struct{ addr, id string }
 	var queue []place
 	for _, a := range addrs {
-		queue = append(queue, place{a, anyNode})
+		queue = append(queue, place{a, peerconn.AnyNode})
 	}
 	var said []string
 	for asked := map[place]bool{}; len(queue) > 0; queue = queue[1:] {
@@ -129,19 +131,19 @@ func (n *network) askLeader(ctx context.Context, addrs []string, question []byte
 			said = append(said, failure(to.addr, err))
 			continue
 		}
-		switch answer := f.byte(); answer {
+		switch answer := f.Byte(); answer {
 		case sayElsewhere:
-			id, addr := f.text(), f.text()
-			if f.done() && validID(id) && validAddr(addr) {
+			id, addr := f.Str(), f.Str()
+			if f.Done() && peerconn.ValidID(id) && validAddr(addr) {
 				queue = slices.Insert(queue, 1, place{addr, id})
 			} else {
 				said = append(said, to.addr+": no master is confirmed")
 			}
 		case sayRefused:
-			return answer, f, errors.New(f.text())
+			return answer, f, errors.New(f.Str())
 		default:
 			return answer, f, nil
 		}
 	}
-	return 0, fields{}, errors.New(strings.Join(said, "; "))
+	return 0, peerconn.Decoder{}, errors.New(strings.Join(said, "; "))
 }

@@ -1,20 +1,14 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"math"
-	"net"
-	"slices"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
 func raftConfig(h *host) *raft.Config {
@@ -36,7 +30,7 @@ func raftConfig(h *host) *raft.Config {
 
 // startRaft opens raft on the stores and lets other nodes reach it.
 func (n *Node) startRaft() error {
-	restored, err := n.store.completeInstall()
+	restored, err := n.store.CompleteInstall()
 	if err != nil {
 		return fmt.Errorf("state at the start: %w", err)
 	}
@@ -48,7 +42,7 @@ func (n *Node) startRaft() error {
 		trans = n.trans
 	}
 	n.roster.adoptSnapshot()
-	snapshots, err := n.store.snaps.List()
+	snapshots, err := n.store.Snapshots.List()
 	if err != nil {
 		return fmt.Errorf("snapshots: %w", err)
 	}
@@ -62,8 +56,8 @@ func (n *Node) startRaft() error {
 	if others := len(n.roster.others()); others > 0 && n.net.closed() {
 		return errors.Join(fmt.Errorf("this node belongs to a cluster of %d nodes, and no other node can connect: see raft-port and cluster-secret", others+1), r.Shutdown().Error())
 	}
-	n.store.removeDamaged(snapshots)
-	n.store.raftStarts()
+	n.store.RemoveCorruptSnapshots(snapshots)
+	n.store.Start()
 	if n.ctx.Err() != nil { // starting may have taken longer than shutdownBound
 		return r.Shutdown().Error()
 	}
@@ -98,67 +92,26 @@ func (n *Node) newRaft(trans raft.Transport, restored bool) (r *raft.Raft, err e
 	}
 	conf := raftConfig(n.host)
 	conf.NoSnapshotRestoreOnStart = restored
-	r, err = raft.NewRaft(conf, fsm, n.store.logs, n.store.stable, n.store.snaps, trans)
+	r, err = raft.NewRaft(conf, fsm, n.store.Logs, n.store.Stable, n.store.Snapshots, trans)
 	if err != nil {
 		return nil, fmt.Errorf("raft cannot start: %w", err)
 	}
 	return r, nil
 }
 
-// storeLog names the lines of the log store.
-const storeLog = "log store"
-
-// raftLogger writes what raft logs to log: its errors as warnings, and the rest from INFO on for
-// debugging. The node itself says who is master, and why. Warnings of the log store stay warnings:
-// they are about the disk, and nobody else says them.
-func raftLogger(log *slog.Logger) hclog.Logger {
-	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Off, Output: io.Discard})
-	l.RegisterSink(&logSink{log: log})
-	return l
+// hookedStore is the log on disk, with what tests do to appends.
+type hookedStore struct {
+	raftlog.Store
+	hooks *hooks
 }
 
-// logSink is where raft's log lines go. raft repeats lines, for instance with every election while
-// there is no majority. Repeated lines are recognized by the message, which is a constant of raft.
-type logSink struct {
-	log   *slog.Logger
-	lines repeats
-}
-
-var _ hclog.SinkAdapter = (*logSink)(nil)
-
-// Accept logs a line.
-func (s *logSink) Accept(name string, level hclog.Level, msg string, args ...any) {
-	var to slog.Level
-	switch {
-	case level >= hclog.Error && !slices.ContainsFunc(args, closedHere):
-		to = slog.LevelWarn // whether it is an error for the node is decided above raft
-	case level == hclog.Warn && name == storeLog:
-		to = slog.LevelWarn
-	case level >= hclog.Info:
-		to = slog.LevelDebug
-	default:
-		return
+// StoreLogs appends entries.
+func (s *hookedStore) StoreLogs(entries []*raft.Log) error {
+	if err := s.hooks.beforeAppend(); err != nil {
+		return err
 	}
-	ctx := context.Background()
-	if !s.log.Enabled(ctx, to) {
-		return
+	if err := s.Store.StoreLogs(entries); err != nil {
+		return err
 	}
-	if _, ok := s.lines.admits(msg, 0, clock.Mono()); !ok {
-		return
-	}
-	for i, a := range args {
-		if f, ok := a.(hclog.Format); ok && len(f) > 0 {
-			if format, ok := f[0].(string); ok {
-				args[i] = fmt.Sprintf(format, f[1:]...)
-			}
-		}
-	}
-	s.log.Log(ctx, to, name+": "+msg, args...)
-}
-
-// closedHere reports whether an argument of a log line is the error of a connection that this node
-// has closed itself.
-func closedHere(arg any) bool {
-	err, ok := arg.(error)
-	return ok && errors.Is(err, net.ErrClosed)
+	return s.hooks.afterAppend()
 }

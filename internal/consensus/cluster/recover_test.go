@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -60,12 +61,12 @@ func TestRecoverBeginsANewIncarnation(t *testing.T) {
 			}
 			m := c.members["n1"]
 			owned := belongsTo(t, m.cfg.Dir, 1234)
-			found, err := cluster.Recover(m.cfg, "no")
-			if !errors.Is(err, cluster.ErrNoConsent) || found.Cluster != old || found.Index == 0 || len(found.Members) != 3 {
+			found, err := datadir.Recover(dirOptions(m.cfg), "no")
+			if !errors.Is(err, datadir.ErrNoConsent) || found.Cluster != old || found.Index == 0 || len(found.Members) != 3 {
 				t.Fatalf("without consent: %+v, %v", found, err)
 			}
-			next, err := cluster.Recover(m.cfg, old)
-			if err != nil || next.Cluster == old || cluster.BaseID(next.Cluster) != old || next.Term <= found.Term {
+			next, err := datadir.Recover(dirOptions(m.cfg), old)
+			if err != nil || next.Cluster == old || datadir.BaseID(next.Cluster) != old || next.Term <= found.Term {
 				t.Fatalf("with consent: %+v, %v", next, err)
 			}
 			owned()
@@ -87,7 +88,7 @@ func TestRecoverBeginsANewIncarnation(t *testing.T) {
 			c.votes("n1", "n4")
 			c.sees(n4, "k", "v")
 			c.kill("n1")
-			if _, err := cluster.Recover(m.cfg, old); !errors.Is(err, cluster.ErrNoConsent) {
+			if _, err := datadir.Recover(dirOptions(m.cfg), old); !errors.Is(err, datadir.ErrNoConsent) {
 				t.Errorf("consent to the former incarnation is taken: %v", err)
 			}
 		})
@@ -108,7 +109,7 @@ func TestRecoveredNodeWaitsForNobody(t *testing.T) {
 	c.kill("n2")
 	// As if it had been killed before it stored that the second node has a vote.
 	edit(t, m.cfg.Dir, func(id map[string]any) { id["together"] = true })
-	if _, err := cluster.Recover(m.cfg, old); err != nil {
+	if _, err := datadir.Recover(dirOptions(m.cfg), old); err != nil {
 		t.Fatal(err)
 	}
 	c.start("n1")
@@ -122,12 +123,12 @@ func TestRecoverRefuses(t *testing.T) {
 	c := started(t, nil)
 	c.put("k", "v")
 	m := c.members["n1"]
-	if _, err := cluster.Recover(m.cfg, m.node.View().Cluster); err == nil || !strings.Contains(err.Error(), "in use") {
+	if _, err := datadir.Recover(dirOptions(m.cfg), m.node.View().Cluster); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("while it runs: %v", err)
 	}
 	empty := m.cfg
 	empty.Dir = testkit.MemoryDir(t)
-	if _, err := cluster.Recover(empty, ""); err == nil || !strings.Contains(err.Error(), "no node of a cluster") {
+	if _, err := datadir.Recover(dirOptions(empty), ""); err == nil || !strings.Contains(err.Error(), "no node of a cluster") {
 		t.Errorf("an empty directory: %v", err)
 	}
 }
@@ -140,7 +141,7 @@ func TestMistakenRecoverySaysWhatToDo(t *testing.T) {
 	m := c.others(c.leader())[0]
 	old := m.node.View().Cluster
 	c.kill(m.id)
-	if _, err := cluster.Recover(m.cfg, old); err != nil {
+	if _, err := datadir.Recover(dirOptions(m.cfg), old); err != nil {
 		t.Fatal(err)
 	}
 	dial, late := m.cfg.Dial, atomic.Int32{}
@@ -202,14 +203,14 @@ func TestRecoveryFromAnEarlierSnapshotIsSaid(t *testing.T) {
 				t.Fatal(err)
 			}
 			id := ""
-			found, err := cluster.Recover(m.cfg, id)
-			if id = found.Cluster; !errors.Is(err, cluster.ErrNoConsent) || found.Index >= reached || found.Had != reached+uint64(behind) {
+			found, err := datadir.Recover(dirOptions(m.cfg), id)
+			if id = found.Cluster; !errors.Is(err, datadir.ErrNoConsent) || found.Index >= reached || found.Had != reached+uint64(behind) {
 				t.Fatalf("reached was %d; found is %+v, %v", reached, found, err)
 			}
-			if _, err := cluster.Recover(m.cfg, id); !errors.Is(err, cluster.ErrNoConsent) {
+			if _, err := datadir.Recover(dirOptions(m.cfg), id); !errors.Is(err, datadir.ErrNoConsent) {
 				t.Errorf("the consent to an intact recovery is taken: %v", err)
 			}
-			if _, err := cluster.Recover(m.cfg, found.Consent()); err != nil {
+			if _, err := datadir.Recover(dirOptions(m.cfg), found.Consent()); err != nil {
 				t.Fatal(err)
 			}
 			if err := m.serves("k", "early"); err != nil {

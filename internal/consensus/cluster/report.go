@@ -5,6 +5,9 @@ import (
 	"encoding/binary"
 	"io"
 	"time"
+
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
 // The frames of probe connections. All have a fixed size, except for the record at the end of an
@@ -44,14 +47,14 @@ type report struct {
 }
 
 // lack is how little disk space the node has.
-func (r *report) lack() shortage {
+func (r *report) lack() datadir.SpaceLevel {
 	switch {
 	case !r.low:
-		return enough
+		return datadir.SpaceOK
 	case r.full:
-		return full
+		return datadir.SpaceFull
 	}
-	return low
+	return datadir.SpaceLow
 }
 
 // The flags of a report.
@@ -99,27 +102,27 @@ func readReport(rd *bufio.Reader) (report, error) {
 	if _, err := io.ReadFull(rd, buf[:]); err != nil {
 		return report{}, err
 	}
-	f := fields{rest: buf[:]}
-	r := report{term: f.uint64()}
-	flags := f.byte()
+	f := peerconn.NewDecoder(buf[:])
+	r := report{term: f.Uint64()}
+	flags := f.Byte()
 	r.master, r.low = flags&flagMaster != 0, flags&flagLow != 0
 	r.full, r.short, r.timed = flags&flagFull != 0, flags&flagShort != 0, flags&flagTimed != 0
 	r.script = flags&flagScript != 0
-	age := f.uint32()
+	age := f.Uint32()
 	r.age = time.Duration(age) * time.Millisecond
 	if r.master = r.master && age != noAge; !r.master {
 		r.age = 0
 	}
-	r.election = time.Duration(f.uint32()) * time.Millisecond
-	r.applied = f.uint64()
-	r.instant = int64(f.uint64())                                   // its bits
-	if wall := int64(f.uint64()); wall >= 0 && wall <= latestWall { // ignore an implausible clock
+	r.election = time.Duration(f.Uint32()) * time.Millisecond
+	r.applied = f.Uint64()
+	r.instant = int64(f.Uint64())                                   // its bits
+	if wall := int64(f.Uint64()); wall >= 0 && wall <= latestWall { // ignore an implausible clock
 		r.wall = wall
 	}
-	r.hash = f.uint64()
-	size := int(f.uint16())
+	r.hash = f.Uint64()
+	size := int(f.Uint16())
 	if size > MaxInfo {
-		return report{}, errFrame
+		return report{}, peerconn.ErrMalformed
 	}
 	if size == 0 {
 		return r, nil

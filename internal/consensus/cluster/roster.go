@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
 // Member is one node of raft's latest configuration.
@@ -22,7 +24,7 @@ type Member struct {
 // is safe for concurrent use.
 type roster struct {
 	*host
-	store   *storage
+	store   *datadir.Dir
 	leader  *leadership
 	newLink func(*peer) *link
 
@@ -40,8 +42,8 @@ type peers struct {
 	list []*peer // in the order of ids
 }
 
-func newRoster(s *storage, l *leadership, newLink func(*peer) *link) *roster {
-	r := &roster{host: s.host, store: s, leader: l, newLink: newLink}
+func newRoster(s *datadir.Dir, l *leadership, newLink func(*peer) *link) *roster {
+	r := &roster{host: l.host, store: s, leader: l, newLink: newLink}
 	r.peers.Store(&peers{})
 	return r
 }
@@ -67,7 +69,7 @@ func (r *roster) needsOthers() bool { return r.quorum.Load().latest().voters >= 
 
 // diskHangs reports whether an append to this node's log takes so long that another node should
 // lead. A sole voter waits for its disk, as Redis does, because no node could take over.
-func (r *roster) diskHangs() bool { return r.store.logs.Hangs(stallLimit) && r.needsOthers() }
+func (r *roster) diskHangs() bool { return r.store.Logs.Hangs(stallLimit) && r.needsOthers() }
 
 // places are the bits of masks. They are assigned in turn, and one is used again only after all
 // others were. Then no round is left that knew its last owner.
@@ -128,9 +130,9 @@ func (r *roster) newPeer(m Member, bit uint64) *peer {
 // begin fills the roster until raft's configuration is known: from the list of peers, or from the
 // identity.
 func (r *roster) begin() {
-	id := r.store.identity.Load()
+	id := r.store.Identity()
 	list := r.cfg.sortedPeers()
-	if id.Stage != stageEmpty && (id.Joined > 0 || !r.cfg.listed()) {
+	if id.Stage != datadir.StageEmpty && (id.Joined > 0 || !r.cfg.listed()) {
 		list = id.Peers
 	}
 	r.mu.Lock()
@@ -157,7 +159,7 @@ func (r *roster) adopt(set voterSet, commit uint64) {
 	for _, s := range slices.Backward(next.sets) { // the latest address counts
 		members = append(members, s.members...)
 	}
-	if id := r.store.identity.Load(); set.index < id.Joined {
+	if id := r.store.Identity(); set.index < id.Joined {
 		// This node still reads old configurations. The members at the time it was added are more
 		// likely to be there.
 		members = append(members, asMembers(id.Peers)...)
@@ -175,7 +177,7 @@ func (r *roster) adopt(set voterSet, commit uint64) {
 func (r *roster) replaced(before, after voterSet) bool {
 	_, was := find(before.members, r.cfg.NodeID)
 	_, is := find(after.members, r.cfg.NodeID)
-	return is && !was && after.index > before.index && before.index > r.store.identity.Load().Joined
+	return is && !was && after.index > before.index && before.index > r.store.Identity().Joined
 }
 
 func (r *roster) mask(ids []string) (m uint64) {
@@ -231,7 +233,7 @@ func (r *roster) refresh(node *raft.Raft) {
 // adoptSnapshot adopts the configuration of the latest snapshot, if it is newer than the known
 // ones.
 func (r *roster) adoptSnapshot() {
-	list, err := r.store.snaps.List()
+	list, err := r.store.Snapshots.List()
 	if err != nil || len(list) == 0 {
 		return // an error shows when raft needs the snapshot
 	}

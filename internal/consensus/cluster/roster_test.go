@@ -6,6 +6,9 @@ import (
 	"math/bits"
 	"slices"
 	"testing"
+
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
 // A place in masks is nobody's twice at one time, never this node's, and is not given
@@ -34,16 +37,15 @@ func TestPlacesAreGivenOutInTurn(t *testing.T) {
 }
 
 // rosterOf is the roster of a node that has connected to nobody yet.
-func rosterOf(id string, i *identity) *roster {
-	s := &storage{host: newHost(Config{NodeID: id})}
-	s.identity.Store(i)
-	return newRoster(s, &leadership{host: s.host}, func(*peer) *link { return nil })
+func rosterOf(t *testing.T, id string, i datadir.Identity) *roster {
+	t.Helper()
+	return newRoster(testStore(t, i), &leadership{host: newHost(Config{NodeID: id})}, func(*peer) *link { return nil })
 }
 
 // Nodes that stay keep their place and what is known of them through changes of the
 // configuration; majorities are those of the configurations that still count.
 func TestRosterFollowsTheConfiguration(t *testing.T) {
-	r := rosterOf("n1", &identity{Stage: stageFormed})
+	r := rosterOf(t, "n1", datadir.Identity{Stage: datadir.StageFormed})
 	set := func(index uint64, ids ...string) voterSet {
 		s := voterSet{index: index, ids: ids, voters: len(ids)}
 		for _, id := range ids {
@@ -80,7 +82,7 @@ func TestRosterFollowsTheConfiguration(t *testing.T) {
 
 // A node that still reads old configurations knows the members at the time when it was added.
 func TestJoinerKnowsThePresentMembersWhileItReadsThePast(t *testing.T) {
-	r := rosterOf("n5", &identity{Stage: stageJoining, Joined: 40, Peers: []Peer{{"n4", "d:1"}, {"n5", "e:1"}}})
+	r := rosterOf(t, "n5", datadir.Identity{Stage: datadir.StageJoining, Joined: 40, Peers: []Peer{{ID: "n4", Addr: "d:1"}, {ID: "n5", Addr: "e:1"}}})
 	past := voterSet{index: 3, ids: []string{"n1"}, voters: 1, members: []Member{{"n1", "a:1", true}}}
 	r.adopt(past, 0)
 	if r.peer("n4") == nil || r.peer("n1") == nil {
@@ -94,11 +96,13 @@ func FuzzEntry(f *testing.F) {
 	f.Add(a.encode()[1:])
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		got, err := parseEntry(&fields{rest: b})
+		d := peerconn.NewDecoder(b)
+		got, err := parseEntry(&d)
 		if err != nil {
 			return
 		}
-		again, err := parseEntry(&fields{rest: got.encode()[1:]})
+		d = peerconn.NewDecoder(got.encode()[1:])
+		again, err := parseEntry(&d)
 		if err != nil || fmt.Sprint(again) != fmt.Sprint(got) {
 			t.Errorf("%+v became %+v, %v", got, again, err)
 		}
@@ -111,14 +115,12 @@ func FuzzMemberQuestions(f *testing.F) {
 		f.Add(seed)
 	}
 	cfg, _ := Config{NodeID: "n1", Dir: "unused"}.withDefaults()
-	s := &storage{host: newHost(cfg)}
-	s.identity.Store(&identity{Stage: stageFormed, ClusterID: "c"})
-	r := newRoster(s, &leadership{host: s.host}, nil)
+	r := newRoster(testStore(f, datadir.Identity{Stage: datadir.StageFormed, ClusterID: "c"}), &leadership{host: newHost(cfg)}, nil)
 	confirm := newConfirmer(r)
 	defer confirm.close()
-	a := answers{newMembership(newFormation(&network{host: s.host, store: s, roster: r, leader: r.leader}), confirm), func() string { return "" }}
+	a := answers{newMembership(newFormation(newNetwork(r)), confirm), func() string { return "" }}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		said := hello{from: "n9", announce: "a:1"}
+		said := peerconn.Hello{From: "n9", Addr: "a:1"}
 		if answer := a.reply(&said, b); len(answer) == 0 || answer[0] == sayAdded || answer[0] == sayStranger {
 			t.Errorf("it answers %q", answer)
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
 // agreeOn waits until all running nodes have only one secret.
@@ -253,7 +254,7 @@ func TestSecretIsDerivedOnce(t *testing.T) {
 		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 	})
 	c.put("k", "1")
-	c.agreeOn(cluster.DeriveSecret(password))
+	c.agreeOn(datadir.DeriveSecret(password))
 	out := c.others(c.leader())[0]
 	c.kill(out.id)
 	password = "edited"
@@ -333,7 +334,7 @@ func TestSecretIsEncryptedWithTheFiles(t *testing.T) {
 	end()
 	for _, step := range []struct{ now, old string }{{key, ""}, {"", key}, {key, ""}} {
 		m.cfg.EncryptionKeyFile = step.now
-		if _, err := cluster.Rekey(m.cfg, step.old); err != nil {
+		if _, err := datadir.Rekey(dirOptions(m.cfg), step.old); err != nil {
 			t.Fatal(err)
 		}
 		for _, text := range []string{first, second} {

@@ -3,12 +3,15 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
@@ -29,7 +32,7 @@ import (
 type secretChange struct {
 	*host
 	net        *network
-	ring       *keyring
+	ring       *datadir.Keyring
 	membership *Membership
 
 	busy chan struct{} // full while rings are sent
@@ -51,20 +54,14 @@ const (
 )
 
 func newSecretChange(m *Membership) *secretChange {
-	s := &secretChange{
-		host: m.host, net: m.net, ring: m.net.secrets, membership: m, busy: make(chan struct{}, 1), stored: map[string]storedRing{},
+	return &secretChange{
+		host: m.host, net: m.net, ring: m.net.store.Secrets, membership: m, busy: make(chan struct{}, 1), stored: map[string]storedRing{},
 	}
-	s.ring.ended = func() {
-		if l := m.net.listener; l != nil {
-			l.closeOthers(s.ring.keys.Load().accept)
-		}
-	}
-	return s
 }
 
 // missing are the members that have not stored this node's ring, as far as it knows.
 func (s *secretChange) missing() (ids []string) {
-	now := s.ring.keys.Load()
+	now := s.ring.Current()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range s.membership.roster.members() {
@@ -84,7 +81,7 @@ func (s *secretChange) missing() (ids []string) {
 // each beat.
 func (s *secretChange) watch(ctx context.Context) {
 	now := clock.Mono()
-	if _, leads := s.net.leader.leading(); !leads || now < s.next || !s.ring.keys.Load().changing() && len(s.missing()) == 0 {
+	if _, leads := s.net.leader.leading(); !leads || now < s.next || !s.ring.Current().Rotating() && len(s.missing()) == 0 {
 		return
 	}
 	s.next = now + secretPause
@@ -118,7 +115,7 @@ func (s *secretChange) proceed(ctx context.Context) error {
 		case err != nil:
 		case len(s.missing()) > 0: // a member had a later ring, or has been started again
 			err = ctx.Err()
-		case !s.ring.keys.Load().changing():
+		case !s.ring.Current().Rotating():
 			return nil
 		default:
 			err = s.step(ctx)
@@ -131,17 +128,17 @@ func (s *secretChange) proceed(ctx context.Context) error {
 
 // step takes the next step if all members have the ring of this one.
 func (s *secretChange) step(ctx context.Context) error {
-	return s.replace(ctx, func(old *ring, term uint64) (next ring, err error) {
-		if len(s.missing()) > 0 || !old.changing() {
+	return s.replace(ctx, func(old *datadir.SecretSet, term uint64) (next datadir.SecretSet, err error) {
+		if len(s.missing()) > 0 || !old.Rotating() {
 			return *old, nil // there is a new member, or a later ring
 		}
-		return old.advanced(term), nil
+		return old.NextStep(term), nil
 	})
 }
 
 // replace replaces the ring of this node, which must lead, by the one that follows returns. The same
 // one changes nothing. No member is added meanwhile.
-func (s *secretChange) replace(ctx context.Context, follows func(old *ring, term uint64) (ring, error)) error {
+func (s *secretChange) replace(ctx context.Context, follows func(old *datadir.SecretSet, term uint64) (datadir.SecretSet, error)) error {
 	release, err := s.membership.Hold(ctx)
 	if err != nil {
 		return err
@@ -151,11 +148,11 @@ func (s *secretChange) replace(ctx context.Context, follows func(old *ring, term
 	if err != nil {
 		return err
 	}
-	next, err := follows(&s.ring.keys.Load().ring, term)
+	next, err := follows(s.ring.Current(), term)
 	if err != nil {
 		return err
 	}
-	return s.ring.adopt(&next, true)
+	return s.adopt(&next, true)
 }
 
 // ErrSecretUnknown is why a change of the secret ends that may still take place.
@@ -166,8 +163,8 @@ var ErrSecretUnknown = errors.New("no majority has stored the new secret yet; it
 // ids.
 func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []string, err error) {
 	s := n.change
-	if secret == "" || len(secret) > maxSecret {
-		return nil, fmt.Errorf("a secret has 1 to %d bytes", maxSecret)
+	if secret == "" || len(secret) > datadir.MaxSecretBytes {
+		return nil, fmt.Errorf("a secret has 1 to %d bytes", datadir.MaxSecretBytes)
 	}
 	ctx, cancel := context.WithTimeout(ctx, secretBound)
 	defer cancel()
@@ -183,7 +180,7 @@ func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []stri
 	if s.net.closed() {
 		s.log.Info("this node has a secret now, and opens its raft port at its next start")
 	}
-	if !s.ring.keys.Load().changing() {
+	if !s.ring.Current().Rotating() {
 		return nil, nil
 	}
 	waitsFor = s.missing()
@@ -196,7 +193,7 @@ func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []stri
 // SecretChange reports whether the secret between the nodes is being changed. waitsFor are the
 // members that do not have the present step yet; only the leader knows them.
 func (n *Node) SecretChange() (changing bool, waitsFor []string) {
-	changing = n.store.secrets.keys.Load().changing()
+	changing = n.store.Secrets.Current().Rotating()
 	if _, leads := n.leading(); changing && leads {
 		waitsFor = n.change.missing()
 	}
@@ -205,14 +202,14 @@ func (n *Node) SecretChange() (changing bool, waitsFor []string) {
 
 // begin takes the first step.
 func (s *secretChange) begin(ctx context.Context, secret []byte) error {
-	return s.replace(ctx, func(old *ring, term uint64) (next ring, err error) {
+	return s.replace(ctx, func(old *datadir.SecretSet, term uint64) (next datadir.SecretSet, err error) {
 		switch {
-		case bytes.Equal(old.last(), secret):
+		case bytes.Equal(old.Latest(), secret):
 			return *old, nil
-		case old.changing():
+		case old.Rotating():
 			return next, fmt.Errorf("the secret is being changed already: that waits for %s", strings.Join(s.missing(), ", "))
 		}
-		return old.replacing(secret, term, len(s.membership.roster.members()) < 2), nil
+		return old.StartRotation(secret, term, len(s.membership.roster.members()) < 2), nil
 	})
 }
 
@@ -227,21 +224,41 @@ func (s *secretChange) send(ctx context.Context, id string) error {
 	if err := s.hooks.cut(id); err != nil {
 		return err
 	}
-	conn, said, err := s.net.connect(ctx, p.address(), id, kindSecret)
-	process := process{instance: said.instance}.number()
+	c, err := s.net.connect(ctx, p.address(), id, kindSecret)
 	if err != nil {
 		return err
 	}
-	c := &session{conn, p, said}
 	defer closeConn(c)
 	defer context.AfterFunc(ctx, func() { closeConn(c) })()
-	mine := s.ring.keys.Load().ring
-	theirs, err := exchangeRings(c, func(*ring) *ring { return &mine }, true)
+	request, err := json.Marshal(s.ring.Current())
 	if err != nil {
 		return err
 	}
-	s.note(id, storedRing{term: theirs.Term, step: theirs.Step, process: process})
-	return s.ring.adopt(theirs, false)
+	response, err := c.RequestSealed(request)
+	if err != nil {
+		return err
+	}
+	theirs, err := datadir.ParseSecretSet(response)
+	if err != nil {
+		return err
+	}
+	s.note(id, storedRing{term: theirs.Term, step: theirs.Step, process: process{instance: c.Remote.Instance}.number()})
+	return s.adopt(theirs, false)
+}
+
+// adopt switches to a secret set unless the current one is newer, and replaces the connections that
+// use an outdated secret.
+func (s *secretChange) adopt(set *datadir.SecretSet, fromLeader bool) error {
+	old := s.ring.Current().Secrets
+	changed, err := s.ring.Adopt(set, fromLeader)
+	if changed && s.cfg.Renew != nil && len(old) > 0 && !bytes.Equal(old[0], set.Secrets[0]) {
+		s.cfg.Renew()
+	}
+	if changed && !set.Rotating() {
+		s.log.Info("the secret between nodes has changed")
+		s.net.endpoint.DisconnectRetired()
+	}
+	return err
 }
 
 func (s *secretChange) note(id string, r storedRing) {
@@ -251,17 +268,23 @@ func (s *secretChange) note(id string, r storedRing) {
 }
 
 // serve stores the ring of a leader, and answers with the one that this node has then.
-func (s *secretChange) serve(c *session) {
-	defer closeConn(c)
-	defer limit(c)()
-	_, err := exchangeRings(c, func(theirs *ring) *ring {
-		if err := s.ring.adopt(theirs, true); err != nil {
-			s.log.Error("cannot store the secret between nodes", "err", err)
-			return nil
+func (s *secretChange) serve(c *peerconn.Conn) {
+	err := c.RespondSealed(func(request []byte) ([]byte, error) {
+		theirs, err := datadir.ParseSecretSet(request)
+		if err != nil {
+			return nil, err
 		}
-		return &s.ring.keys.Load().ring
-	}, false)
+		if err := s.adopt(theirs, true); err != nil {
+			s.log.Error("cannot store the secret between nodes", "err", err)
+			return nil, err
+		}
+		return json.Marshal(s.ring.Current())
+	})
 	if err != nil {
-		s.log.Debug("cannot exchange the secret between nodes", "node", c.said.from, "err", err)
+		s.log.Debug("cannot exchange the secret between nodes", "node", c.Remote.From, "err", err)
 	}
 }
+
+// Secret is the secret of this node's cluster, the new one while it changes; "" if there is none.
+// Whoever knows it can join the cluster.
+func (n *Node) Secret() string { return string(n.store.Secrets.Current().Latest()) }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
 const (
@@ -24,8 +25,8 @@ const files = 80_000 // that a disk may have
 func (d *disk) watch(cfg *cluster.Config) {
 	d.free.Store(100 * mark)
 	d.freeFiles.Store(files)
-	cfg.Space = cluster.SpaceConfig{Mark: mark, Reserve: reserve, Volume: func() (cluster.Volume, error) {
-		return cluster.Volume{Size: 1 << 40, Free: d.free.Load(), Files: files, FreeFiles: d.freeFiles.Load()}, nil
+	cfg.Space = datadir.SpaceConfig{Mark: mark, Reserve: reserve, Volume: func() (datadir.Volume, error) {
+		return datadir.Volume{Size: 1 << 40, Free: d.free.Load(), Files: files, FreeFiles: d.freeFiles.Load()}, nil
 	}}
 }
 

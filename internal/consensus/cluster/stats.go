@@ -3,6 +3,7 @@ package cluster
 import (
 	"time"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
@@ -57,12 +58,13 @@ func (n *Node) Stats() Stats {
 		s.Term, s.LastIndex, s.CommitIndex, s.AppliedIndex = r.CurrentTerm(), r.LastIndex(), r.CommitIndex(), r.AppliedIndex()
 	}
 	s.Elections, s.Lost = n.views.elections.Load(), n.delivery.failures.Load()
-	s.Log = LogStats{n.store.logs.Stats(), n.store.logs.Slowest()}
-	s.Disk = DiskStats{max(0, n.space.beside.Load()), n.space.short() >= low, n.space.have.Load(), n.election.disk.slowSync()}
+	s.Log = LogStats{n.store.Logs.Stats(), n.store.Logs.Slowest()}
+	free, reserved := n.space.Free()
+	s.Disk = DiskStats{free, n.space.Level() >= datadir.SpaceLow, reserved, n.election.disk.slowSync()}
 	s.Rounds = n.confirm.figures()
 	s.Lease = n.lease.figures()
 	s.Lease.Withheld = n.pledge.withheld.Load()
-	if list, err := n.store.snaps.List(); err == nil && len(list) > 0 {
+	if list, err := n.store.Snapshots.List(); err == nil && len(list) > 0 {
 		s.SnapshotIndex = list[0].Index
 	}
 	s.Snapshots = n.compaction.figures()

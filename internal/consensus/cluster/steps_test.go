@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -119,7 +120,7 @@ func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
 			m := c.members[o.ID]
 			for i, dir := range dirs {
 				copied := dir + "-started"
-				duplicate(t, dir, copied)
+				copyDir(t, dir, copied)
 				m.cfg.Dir = copied
 				c.start(m.id)
 				c.put("k", strconv.Itoa(i))
@@ -131,7 +132,7 @@ func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
 			c.close()
 			for i, dir := range dirs { // without a leader, which would send its snapshot again
 				m.cfg.Dir = dir + "-alone"
-				duplicate(t, dir, m.cfg.Dir)
+				copyDir(t, dir, m.cfg.Dir)
 				c.start(m.id)
 				eventually(t, "raft has started", func() bool { return m.node.Stats().Term > 0 })
 				if n := m.fsm.restores.Load(); n > 1 {
@@ -188,14 +189,14 @@ func leftBehind(t *testing.T, store string) (*trio, order) {
 func recoversNot(t *testing.T, o order, old string) {
 	t.Helper()
 	damaged := o.Dir + "-damaged"
-	duplicate(t, o.Dir, damaged)
+	copyDir(t, o.Dir, damaged)
 	if err := damageSnapshot(damaged); err != nil {
 		t.Fatal(err)
 	}
 	o.Dir = damaged
 	cfg, before := o.config(), look(t, damaged)["node.json"]
 	cfg.FSM = &machine{data: map[string]string{}}
-	if _, err := cluster.Recover(cfg, old); err == nil || !strings.Contains(err.Error(), "CRC mismatch") {
+	if _, err := datadir.Recover(dirOptions(cfg), old); err == nil || !strings.Contains(err.Error(), "CRC mismatch") {
 		t.Errorf("from a damaged snapshot: %v", err)
 	}
 	if look(t, damaged)["node.json"] != before {
@@ -222,7 +223,7 @@ func recovers(t *testing.T, o order, old string) {
 			return err
 		}
 		if strings.Contains(string(id), `"`+old+`"`) {
-			_, err = cluster.Recover(m.cfg, old)
+			_, err = datadir.Recover(dirOptions(m.cfg), old)
 		}
 		if err != nil {
 			return err
@@ -300,12 +301,12 @@ func TestLeavingGoesOnAfterAnyStep(t *testing.T) {
 		t.Fatal(err)
 	}
 	dirs := states(t, order{ID: m.id, Dir: m.cfg.Dir, Leave: true}, never)
-	if left, _ := filepath.Glob(filepath.Join(dirs[len(dirs)-1], "*.json")); len(left) > 0 || cluster.StoredID(dirs[len(dirs)-1]) != "" {
+	if left, _ := filepath.Glob(filepath.Join(dirs[len(dirs)-1], "*.json")); len(left) > 0 || datadir.StoredID(dirs[len(dirs)-1]) != "" {
 		t.Errorf("%v is left", left)
 	}
 	for i, dir := range dirs {
 		want := ""
-		if cluster.StoredID(dir) != "" {
+		if datadir.StoredID(dir) != "" {
 			want = "v"
 		}
 		cfg := m.cfg

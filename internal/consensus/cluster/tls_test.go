@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit/authority"
@@ -115,7 +116,7 @@ func TestNothingIsReadableBetweenNodesWithTLS(t *testing.T) {
 func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
 	t.Parallel()
 	ca, log := authority.New(t), new(tap)
-	keepers := map[string]cluster.TLS{}
+	keepers := map[string]peerconn.TLS{}
 	c := newTrio(t, func(cfg *cluster.Config) {
 		cfg.TLS = keepers[cfg.NodeID]
 		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
@@ -127,7 +128,7 @@ func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
 	c.put("k", "1")
 	out := c.others(c.leader())[0]
 	c.sees(out, "k", "1")
-	for name, foreign := range map[string]cluster.TLS{"another authority": certified(t, authority.New(t)), "no TLS": nil} {
+	for name, foreign := range map[string]peerconn.TLS{"another authority": certified(t, authority.New(t)), "no TLS": nil} {
 		c.kill(out.id)
 		keepers[out.id] = foreign
 		c.start(out.id)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
@@ -45,7 +47,7 @@ func newStreams(n *network) *streams {
 }
 
 // deliver hands a connection of another node to raft, which then owns it.
-func (s *streams) deliver(c *session) {
+func (s *streams) deliver(c *peerconn.Conn) {
 	select {
 	case s.inbox <- c:
 	case <-s.ctx.Done():
@@ -82,11 +84,8 @@ func (s *streams) Dial(id raft.ServerAddress, _ time.Duration) (net.Conn, error)
 	if err != nil {
 		return nil, err // never a nil session in an interface
 	}
-	p.answersRaft(c.said.instance)
-	if !s.net.listener.keep(c.Conn) {
-		return nil, net.ErrClosed
-	}
-	return &acceptedConn{c.Conn, s.net.listener}, nil
+	p.answersRaft(c.Remote.Instance)
+	return s.net.endpoint.Track(c.Conn)
 }
 
 // nodeAddr names a node where raft wants an address.
@@ -111,7 +110,7 @@ type transport struct {
 	*raft.NetworkTransport
 	*host
 	streams  *streams
-	store    *storage
+	store    *datadir.Dir
 	roster   *roster
 	leader   *leadership
 	delivery *delivery
@@ -158,7 +157,7 @@ func newTransport(n *Node) *transport {
 // loop like all requests. The short cut changes term and state outside that loop, and logs can
 // diverge (hashicorp/raft#695). raft calls this after it has read its state and before it starts
 // its goroutines.
-func (t *transport) SetHeartbeatHandler(func(raft.RPC)) { t.store.raftStarts() }
+func (t *transport) SetHeartbeatHandler(func(raft.RPC)) { t.store.Start() }
 
 // Consumer is where raft takes the requests of other nodes from. A request with an entry that was
 // changed on its way is refused, and the leader sends it again. raft would take the term of such an
@@ -170,7 +169,7 @@ func (t *transport) Consumer() <-chan raft.RPC {
 			select {
 			case rpc := <-t.NetworkTransport.Consumer():
 				if err := checkRequest(rpc.Command); err != nil {
-					t.logRepeated("damaged request", slog.LevelWarn, "refused entries that were changed on their way", "err", err)
+					t.limited.Log("damaged request", slog.LevelWarn, "refused entries that were changed on their way", "err", err)
 					rpc.Respond(&raft.AppendEntriesResponse{}, err)
 					continue
 				}
@@ -201,7 +200,7 @@ func (t *transport) intercept(rpc raft.RPC) (answered bool) {
 	case *raft.RequestPreVoteRequest:
 		// This node is storing a term or vote, so an election is in progress. raft would grant the
 		// pre-vote after the sync, and the second candidate would split the vote.
-		if t.store.stable.Writing() {
+		if t.store.Stable.Writing() {
 			rpc.Respond(&raft.RequestPreVoteResponse{Term: request.Term}, nil)
 			return true
 		}
@@ -230,7 +229,7 @@ func (t *transport) skipReplaced(a *raft.AppendEntriesRequest) {
 	if r := t.leader.raftNode(); a.PrevLogEntry == 0 || r != nil && a.PrevLogEntry == r.LastIndex() {
 		return // as usual
 	}
-	if first, err := t.store.logs.FirstIndex(); err == nil {
+	if first, err := t.store.Logs.FirstIndex(); err == nil {
 		beginAt(a, first)
 	}
 }
@@ -275,7 +274,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if err == nil && resp.Success && len(args.Entries) > 0 {
 		// raft counts this node for entries that may not be on its disk yet. It must not count the
 		// other node before they are.
-		err = t.store.logs.Await(args.Entries[len(args.Entries)-1].Index)
+		err = t.store.Logs.Await(args.Entries[len(args.Entries)-1].Index)
 	}
 	if err == nil && resp.Success {
 		t.agreed(p, args)
@@ -327,7 +326,7 @@ func (t *transport) delay(p *peer, term uint64) {
 }
 
 // send makes one request. Success renews this node's lease and counts as contact, as it does for
-// raft on the other node. The kernel ends a connection on which nothing arrives for userTimeout. If
+// raft on the other node. The kernel ends a connection on which nothing arrives for peerconn.UserTimeout. If
 // that ends a request with entries while smaller ones were answered, the request was too large for
 // the network.
 func (t *transport) send(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
@@ -340,7 +339,7 @@ func (t *transport) send(p *peer, target raft.ServerAddress, args *raft.AppendEn
 		if len(args.Entries) > 0 {
 			p.reached(true, args.Term, 0)
 		}
-	case err != nil && len(args.Entries) > 0 && p.lastAnswer(args.Term)-began > userTimeout*time.Millisecond/2:
+	case err != nil && len(args.Entries) > 0 && p.lastAnswer(args.Term)-began > peerconn.UserTimeout/2:
 		t.delivery.failed(p, args.Term)
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
@@ -90,7 +91,7 @@ type views struct {
 	form     *formation
 	confirm  *confirmer
 	delivery *delivery
-	space    *space
+	space    *datadir.Space
 	naming   *naming
 
 	latest      atomic.Pointer[View]
@@ -167,7 +168,7 @@ func (s *views) observe(now time.Duration) *View {
 	v := &View{
 		Self:        s.cfg.NodeID,
 		State:       "forming",
-		Cluster:     s.net.store.clusterID(),
+		Cluster:     s.net.store.ClusterID(),
 		Process:     process{instance: s.net.instance}.number(),
 		Waiting:     *s.form.waiting.Load(),
 		quorumUntil: s.quorumUntil(),
@@ -184,7 +185,7 @@ func (s *views) observe(now time.Duration) *View {
 	s.recordTerm(v, now)
 	v.Peers = s.peers(v, now)
 	lack := s.shortage(now)
-	v.DiskLow, v.DiskShort, v.DiskFull = s.space.short() >= low, lack >= low, lack >= full
+	v.DiskLow, v.DiskShort, v.DiskFull = s.space.Level() >= datadir.SpaceLow, lack >= datadir.SpaceLow, lack >= datadir.SpaceFull
 	v.Crowded = s.blocked(now, func(r *report) bool { return r.short })
 	v.TermAge = now - s.termSince
 	if term, ok := s.leader.leading(); ok && term == v.Term {
@@ -314,13 +315,13 @@ func (s *views) caughtUp(v *View) bool {
 
 // shortage is how little disk space there is for the writes of clients, if this node is the master:
 // on its own disk, or on so many disks that every majority needs one of them.
-func (s *views) shortage(now time.Duration) shortage {
-	for lack := full; lack > enough; lack-- {
-		if s.space.short() >= lack || s.blocked(now, func(r *report) bool { return r.lack() >= lack }) {
+func (s *views) shortage(now time.Duration) datadir.SpaceLevel {
+	for lack := datadir.SpaceFull; lack > datadir.SpaceOK; lack-- {
+		if s.space.Level() >= lack || s.blocked(now, func(r *report) bool { return r.lack() >= lack }) {
 			return lack
 		}
 	}
-	return enough
+	return datadir.SpaceOK
 }
 
 // blocked reports whether there is a majority, but none without a node that reports a shortage.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
@@ -27,7 +28,7 @@ func viewer(t *testing.T) (*Node, *clock.Fake) {
 	now.Advance(time.Hour)
 	n, err := Open(Config{
 		NodeID: "n1", Dir: testkit.MemoryDir(t), Bind: "127.0.0.1:0", Secret: "s", Clock: now, ElectionTimeout: 100 * time.Millisecond,
-		Peers: []Peer{{"n1", "127.0.0.1:1"}, {"n2", "127.0.0.1:2"}, {"n3", "127.0.0.1:3"}},
+		Peers: []Peer{{ID: "n1", Addr: "127.0.0.1:1"}, {ID: "n2", Addr: "127.0.0.1:2"}, {ID: "n3", Addr: "127.0.0.1:3"}},
 		FSM:   &raft.MockFSM{}, Source: still{},
 	})
 	if err != nil {
@@ -145,7 +146,7 @@ func TestChangedHintsAtChangesOnly(t *testing.T) {
 // A view shows the processes of all nodes, and hints at another one.
 func TestViewShowsProcesses(t *testing.T) {
 	n, now := viewer(t)
-	n.roster.peer("n2").meet(&hello{instance: [16]byte{1}}, now.Boot(), time.Minute)
+	n.roster.peer("n2").meet(&peerconn.Hello{Instance: [16]byte{1}}, now.Boot(), time.Minute)
 	n.views.publish()
 	v := n.View()
 	if v.Process == 0 || v.Peers[0].Process == 0 || v.Peers[0].Process == v.Process || v.Peers[1].Process != 0 {
@@ -155,7 +156,7 @@ func TestViewShowsProcesses(t *testing.T) {
 		<-n.views.changed
 	}
 	n.roster.peer("n2").disconnected([16]byte{1})
-	n.roster.peer("n2").meet(&hello{instance: [16]byte{2}}, now.Boot(), time.Minute)
+	n.roster.peer("n2").meet(&peerconn.Hello{Instance: [16]byte{2}}, now.Boot(), time.Minute)
 	n.views.publish()
 	if again := n.View(); again.Peers[0].Process == v.Peers[0].Process || len(n.views.changed) != 1 {
 		t.Error("another process is not shown")
@@ -199,7 +200,7 @@ func TestQuorumNeedsEveryConfigurationInForce(t *testing.T) {
 // connections of the first have ended or nothing was heard for a while.
 func TestOneProcessHasAnID(t *testing.T) {
 	const while = 100 * time.Millisecond
-	a, b := &hello{instance: [16]byte{1}, announce: "a:1"}, &hello{instance: [16]byte{2}, announce: "b:1"}
+	a, b := &peerconn.Hello{Instance: [16]byte{1}, Addr: "a:1"}, &peerconn.Hello{Instance: [16]byte{2}, Addr: "b:1"}
 	p := &peer{id: "n2"}
 	p.mu.listed = "list:1"
 	if !p.meet(a, time.Second, while) || p.meet(b, time.Second+while/2, while) {
@@ -208,22 +209,22 @@ func TestOneProcessHasAnID(t *testing.T) {
 	if p.address() != "a:1" || p.announced() != "a:1" {
 		t.Errorf("dials %s", p.address())
 	}
-	p.sighted(a.instance, time.Second+while)
+	p.sighted(a.Instance, time.Second+while)
 	if p.meet(b, time.Second+3*while/2, while) {
 		t.Error("a process that is heard of lost its id")
 	}
-	p.disconnected(b.instance)
+	p.disconnected(b.Instance)
 	if p.meet(b, time.Second+3*while/2, while) {
 		t.Error("the end of another process freed the id")
 	}
-	p.disconnected(a.instance)
+	p.disconnected(a.Instance)
 	if !p.meet(b, time.Second+3*while/2, while) || p.address() != "b:1" {
 		t.Error("the id was not freed")
 	}
 	if !p.meet(a, 2*time.Second, while) {
 		t.Error("silence did not free the id")
 	}
-	p.dialed(errFrame)
+	p.dialed(peerconn.ErrMalformed)
 	if p.address() != "list:1" {
 		t.Errorf("after a failed dial %s is tried again", p.address())
 	}

@@ -75,6 +75,6 @@ func (n *Node) eachBeat(ctx context.Context) {
 // warnSlow warns that the disk is too slow for the election timeout. Heartbeats wait for appends,
 // and after a few slow ones in a row the other nodes think that this one is gone.
 func (n *Node) warnSlow(took time.Duration) {
-	n.logRepeated("slow", slog.LevelWarn, "appends to the log take long for this election timeout; use a faster disk or a longer timeout",
+	n.limited.Log("slow", slog.LevelWarn, "appends to the log take long for this election timeout; use a faster disk or a longer timeout",
 		"dir", n.cfg.Dir, "took", took, "election_timeout", n.cfg.ElectionTimeout)
 }

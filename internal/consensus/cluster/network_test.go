@@ -1,0 +1,67 @@
+package cluster
+
+import (
+	"io"
+	"log/slog"
+	"net"
+	"testing"
+
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
+	"github.com/holdfast/holdfast/internal/consensus/raftlog"
+	"github.com/holdfast/holdfast/internal/testkit"
+)
+
+// Only two clusters that differ make strangers: a node that is forming may still have
+// said that it has none when it accepts a connection as part of one.
+func TestClustersAreCompared(t *testing.T) {
+	for _, c := range []struct {
+		own, other, kind string
+		want             peerconn.Verdict
+	}{
+		{"C", "C", kindRaft, peerconn.Accepted},
+		{"C", "D", kindRaft, peerconn.WrongCluster},
+		{"C", "D", kindForm, peerconn.WrongCluster},
+		{"C", "", kindProbe, peerconn.NoCluster},
+		{"", "C", kindProbe, peerconn.NoCluster},
+		{"", "", kindRaft, peerconn.NoCluster},
+		{"C", "", kindForm, peerconn.Accepted},
+		{"", "C", kindForm, peerconn.Accepted},
+		{"", "", kindForm, peerconn.Accepted},
+		{"C", "", kindMember, peerconn.Accepted},
+		{"", "C", kindMember, peerconn.NoCluster},
+		{"C", "D", kindMember, peerconn.WrongCluster},
+	} {
+		if got := compare(c.own, c.other, c.kind); got != c.want {
+			t.Errorf("%q and %q for %s: %v, want %v", c.own, c.other, c.kind, got, c.want)
+		}
+	}
+}
+
+// script is a connection that reads from r and discards writes.
+type script struct {
+	net.Conn
+	r io.Reader
+}
+
+func (s script) Read(b []byte) (int, error)  { return s.r.Read(b) }
+func (s script) Write(b []byte) (int, error) { return len(b), nil }
+func (s script) Close() error                { return nil }
+
+// testStore opens a new data directory with the given identity and the secret "s".
+func testStore(tb testing.TB, id datadir.Identity) *datadir.Dir {
+	tb.Helper()
+	opts := datadir.Options{
+		Dir: testkit.MemoryDir(tb), NodeID: "n1", LogStore: LogStoreWAL, Secret: "s", Logger: slog.New(slog.DiscardHandler),
+		Space: datadir.SpaceConfig{Volume: func() (datadir.Volume, error) { return datadir.Volume{}, nil }},
+	}
+	d, err := datadir.Open(&opts, &raftlog.Config{Fail: func(error) {}}, nil)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() { _ = d.Close() })
+	if err := d.Update(func(stored *datadir.Identity) { *stored = id }); err != nil {
+		tb.Fatal(err)
+	}
+	return d
+}

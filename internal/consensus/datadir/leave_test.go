@@ -1,0 +1,22 @@
+package datadir
+
+import (
+	"errors"
+	"testing"
+)
+
+// An empty node that waits for the cluster in which it was a member can join another one instead.
+func TestNodeThatWaitsForItsOldClusterCanLeave(t *testing.T) {
+	path := t.TempDir()
+	d, err := openDirectory(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	claim := Identity{Format: formatVersion, NodeID: "n1", Stage: StageEmpty, Claim: "C", Peers: []Peer{{"n2", "a:1"}, {"n3", "b:1"}}}
+	if err := errors.Join(d.writeIdentity(claim), d.release()); err != nil {
+		t.Fatal(err)
+	}
+	if err := Leave(path); err != nil || StoredID(path) != "" {
+		t.Errorf("%v, it is still %q", err, StoredID(path))
+	}
+}

@@ -1,0 +1,122 @@
+package datadir
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+// ringNode is a node of the model: its ring, and as a leader what it knows.
+type ringNode struct {
+	SecretSet
+	term   uint64             // in which it has led last
+	stored map[int]storedRing // by node, as it has heard in that term
+}
+
+// ringModel are the members of a cluster while secrets change.
+type ringModel struct {
+	nodes  []*ringNode
+	leader int
+	term   uint64
+	drawn  int // secrets so far
+}
+
+func newRingModel() *ringModel {
+	m := new(ringModel)
+	for range 3 {
+		m.nodes = append(m.nodes, &ringNode{SecretSet: SecretSet{Format: ringFormat, Secrets: [][]byte{[]byte("first")}}})
+	}
+	m.elect(0)
+	return m
+}
+
+func (m *ringModel) elect(id int) {
+	m.term++
+	m.leader = id
+	m.nodes[id].term, m.nodes[id].stored = m.term, map[int]storedRing{}
+}
+
+// exchange has the leader send its ring to a node, as secretChange.send does.
+func (m *ringModel) exchange(id int) {
+	l, n := m.nodes[m.leader], m.nodes[id]
+	if l == n {
+		return
+	}
+	if n.yields(&l.SecretSet, true) {
+		n.SecretSet = l.SecretSet
+	}
+	l.stored[id] = storedRing{term: n.Term, step: n.Step}
+	if l.yields(&n.SecretSet, false) {
+		l.SecretSet = n.SecretSet
+	}
+}
+
+// act has a node begin a change or take the next step. It may have lost its leadership since it has
+// made sure of it.
+func (m *ringModel) act(id int) {
+	n := m.nodes[id]
+	var next SecretSet
+	switch {
+	case n.stored == nil:
+		return
+	case !n.Rotating():
+		m.drawn++
+		next = n.StartRotation(fmt.Append(nil, "secret ", m.drawn), n.term, false)
+	default:
+		for other := range m.nodes {
+			if has := n.stored[other]; other != id && (has.term != n.Term || has.step != n.Step) {
+				return
+			}
+		}
+		next = n.NextStep(n.term)
+	}
+	if n.yields(&next, true) {
+		n.SecretSet = next
+	}
+}
+
+// P1, P3: in whatever order leaders are lost, take over, act late and reach the others: every member
+// accepts what every other one proves. In the end all have one secret.
+func FuzzSecretChange(f *testing.F) {
+	f.Add([]byte{3, 1, 2, 3, 1, 2, 3, 1, 2})
+	f.Add([]byte{3, 1, 7, 0, 2, 4, 3, 0, 2, 4, 6, 1, 2, 5, 3})
+	f.Fuzz(func(t *testing.T, events []byte) {
+		m := newRingModel()
+		for i, e := range events {
+			switch id := int(e % 3); e / 3 % 3 {
+			case 0:
+				m.exchange(id)
+			case 1:
+				m.act(id)
+			case 2:
+				m.elect(id)
+			}
+			for a, from := range m.nodes {
+				for b, to := range m.nodes {
+					if !to.has(from.Secrets[0]) {
+						t.Fatalf("after %v: node %d proves %q, and node %d accepts %q", events[:i+1], a, from.Secrets[0], b, to.Secrets)
+					}
+				}
+			}
+		}
+		for range 4 { // the last leader stays, and no other change begins
+			for id := range m.nodes {
+				m.exchange(id)
+			}
+			for id := range m.nodes {
+				m.exchange(id)
+			}
+			if m.nodes[m.leader].Rotating() {
+				m.act(m.leader)
+			}
+		}
+		for id, n := range m.nodes {
+			if n.Rotating() || !slices.Equal(n.Secrets[0], m.nodes[m.leader].Secrets[0]) {
+				t.Fatalf("after %v node %d still has %q", events, id, n.Secrets)
+			}
+		}
+	})
+}
+
+// storedRing is the version of a secret set that a node has stored.
+type storedRing struct{ term, step uint64 }

@@ -1,0 +1,109 @@
+package loglimit
+
+import (
+	"log/slog"
+	"net"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// What is repeated, as raft does with every election, is logged at growing intervals, and at once
+// when it begins anew.
+func TestRepeatedLinesBecomeRare(t *testing.T) {
+	s := new(repeats)
+	const every = 250 * time.Millisecond
+	lines, all, now := 0, 0, time.Hour
+	for range int(time.Minute / every) {
+		if left, ok := s.admits("campaign failed", 0, now); ok {
+			lines++
+			all += left + 1
+		}
+		now += every
+	}
+	if lines < 2 || lines > 5 {
+		t.Errorf("%d lines in a minute", lines)
+	}
+	now += 2 * repeatGap
+	left, ok := s.admits("campaign failed", 0, now)
+	if !ok {
+		t.Error("a new beginning is not logged")
+	}
+	if all += left; all != int(time.Minute/every) {
+		t.Errorf("the lines speak of %d events, want %d", all, int(time.Minute/every))
+	}
+}
+
+// Somebody who tries to connect again and again causes few lines, but is never forgotten: the reason
+// may be another one later, or the line may be about somebody else at that address.
+func TestAttemptsAreFewLines(t *testing.T) {
+	s := new(repeats)
+	var logged []time.Duration
+	const every = 10 * time.Second
+	for now := time.Duration(0); now < time.Hour; now += every {
+		if _, ok := s.admits("refused", repeatPauseMax, time.Hour+now); ok {
+			logged = append(logged, now)
+		}
+	}
+	if len(logged) != int(time.Hour/repeatPauseMax) {
+		t.Errorf("lines in an hour: %v", logged)
+	}
+	if left, ok := s.admits("refused", repeatPauseMax, 2*time.Hour+2*repeatGap); !ok || left != int(repeatPauseMax/every)-1 {
+		t.Errorf("after a pause: logged is %v, with %d attempts before", ok, left)
+	}
+}
+
+// P7: a flood of attempts from everywhere does not keep other lines out of the log.
+func TestAttemptsHideNothingElse(t *testing.T) {
+	s := new(repeats)
+	for i := range 10 * maxRepeats {
+		s.admits("refused "+strconv.Itoa(i), repeatPauseMax, time.Hour)
+	}
+	if _, ok := s.admits("the disk is slow", 0, time.Hour+repeatPause); !ok {
+		t.Error("a line is not logged because of attempts")
+	}
+}
+
+// P7: strangers at any number of addresses fill neither the memory nor the log.
+func TestRepeatedLinesAreBounded(t *testing.T) {
+	s := new(repeats)
+	logged := 0
+	for i := range 10 * maxRepeats {
+		if _, ok := s.admits("refused "+strconv.Itoa(i), 0, time.Hour); ok {
+			logged++
+		}
+	}
+	if logged > maxRepeats+1 || len(s.last) > maxRepeats+1 {
+		t.Errorf("%d lines were logged and %d are remembered", logged, len(s.last))
+	}
+	if _, ok := s.admits("something else", 0, time.Hour+2*repeatGap); !ok {
+		t.Error("a line is not logged because of earlier ones")
+	}
+}
+
+// Errors of raft are warnings, except for connections that this node has closed. What is normal in
+// an election is for debugging, and raft's own debugging is never logged. Lines that repeat are
+// logged once in a while; formats are filled in.
+func TestRaftLinesAreLimited(t *testing.T) {
+	var out strings.Builder
+	l := Raft(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	for range 3 {
+		l.Error("failed to heartbeat", "peer", hclog.Fmt("%03d", 7))
+		l.Error("failed to decode", "error", &net.OpError{Op: "read", Err: net.ErrClosed})
+		l.Warn("heartbeat timeout reached")
+		l.Info("entering follower state")
+		l.Debug("noise")
+	}
+	text := out.String()
+	for line, times := range map[string]int{
+		`level=WARN msg="raft: failed to heartbeat" peer=007`: 1, `level=DEBUG msg="raft: failed to decode"`: 1,
+		`level=DEBUG msg="raft: heartbeat timeout`: 1, `level=DEBUG msg="raft: entering`: 1, "noise": 0,
+	} {
+		if strings.Count(text, line) != times {
+			t.Errorf("%s is not there %d times:\n%s", line, times, text)
+		}
+	}
+}

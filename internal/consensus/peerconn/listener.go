@@ -1,0 +1,168 @@
+package peerconn
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+)
+
+// maxHandshakes is how many inbound handshakes may be under way. With more, the address that has most
+// of them loses its oldest one: strangers hinder those at other addresses as little as possible, and
+// handshakes of nodes are over in a moment.
+const maxHandshakes = 64
+
+// listener is the listening sockets and the connections accepted from them.
+type listener struct {
+	sockets []net.Listener // empty unless listening
+
+	mu struct {
+		sync.Mutex
+		conns   map[net.Conn][]byte // with the key that the other node has proved, nil before
+		shaking []net.Conn          // of conns: whose handshake is under way, the oldest first
+		closed  bool
+	}
+}
+
+// Listen opens the listening sockets with open. If that fails, any sockets it returned are closed.
+// Listen must be called before the endpoint is used concurrently.
+func (e *Endpoint) Listen(open func() ([]net.Listener, error)) error {
+	sockets, err := open()
+	if err == nil && len(sockets) == 0 {
+		err = errors.New("there is no address to listen on")
+	}
+	if err != nil {
+		closeSockets(sockets)
+		return fmt.Errorf("raft port: %w", err)
+	}
+	e.listener.sockets = sockets
+	return nil
+}
+
+// Addr returns the first listening address, or nil if the endpoint is not listening.
+func (e *Endpoint) Addr() net.Addr {
+	if len(e.listener.sockets) == 0 {
+		return nil
+	}
+	return e.listener.sockets[0].Addr()
+}
+
+// Track returns a wrapper of an outbound connection that is closed when the endpoint closes.
+func (e *Endpoint) Track(c net.Conn) (net.Conn, error) {
+	if !e.listener.keep(c) {
+		return nil, net.ErrClosed
+	}
+	return &acceptedConn{c, &e.listener}, nil
+}
+
+// DisconnectAll closes all authenticated inbound connections.
+func (e *Endpoint) DisconnectAll() { e.listener.closeOthers(func([]byte) bool { return false }) }
+
+// DisconnectRetired closes the inbound connections whose key is no longer accepted.
+func (e *Endpoint) DisconnectRetired() { e.listener.closeOthers(e.acceptsKey) }
+
+// Close closes the listening sockets and all inbound and tracked connections.
+func (e *Endpoint) Close() { e.listener.shutdown() }
+
+func closeSockets(sockets []net.Listener) {
+	for _, s := range sockets {
+		_ = s.Close() // the socket is released even on error
+	}
+}
+
+// keep adds a connection that shutdown must close. After shutdown it closes the connection and
+// reports false.
+func (l *listener) keep(c net.Conn) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.closed {
+		closeConn(c)
+		return false
+	}
+	l.mu.conns[c] = nil
+	return true
+}
+
+// proved notes with which key a connection was opened. It reports false if it was closed meanwhile.
+func (l *listener) proved(c net.Conn, key []byte) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, open := l.mu.conns[c]
+	if open {
+		l.mu.conns[c] = key
+	}
+	return open
+}
+
+// closeOthers closes the connections that were opened with a key that is not valid.
+func (l *listener) closeOthers(valid func(key []byte) bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for c, key := range l.mu.conns {
+		if key != nil && !valid(key) {
+			closeConn(c)
+		}
+	}
+}
+
+func (l *listener) drop(c net.Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.mu.conns, c)
+}
+
+// beginHandshake records a handshake. It reports whether it had to end another one.
+func (l *listener) beginHandshake(c net.Conn) (crowded bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if crowded = len(l.mu.shaking) == maxHandshakes; crowded {
+		at := fromBusiest(l.mu.shaking)
+		closeConn(l.mu.shaking[at])
+		l.mu.shaking = slices.Delete(l.mu.shaking, at, at+1)
+	}
+	l.mu.shaking = append(l.mu.shaking, c)
+	return crowded
+}
+
+// fromBusiest is the first connection from the address that has most of them.
+func fromBusiest(conns []net.Conn) int {
+	from, first := map[string]int{}, 0
+	for _, c := range conns {
+		from[remoteHost(c)]++
+	}
+	for i, c := range conns {
+		if from[remoteHost(c)] > from[remoteHost(conns[first])] {
+			first = i
+		}
+	}
+	return first
+}
+
+func (l *listener) endHandshake(c net.Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.shaking = slices.DeleteFunc(l.mu.shaking, func(other net.Conn) bool { return other == c })
+}
+
+func (l *listener) shutdown() {
+	closeSockets(l.sockets)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.closed = true
+	for c := range l.mu.conns {
+		closeConn(c)
+	}
+}
+
+// acceptedConn is a connection that its listener forgets when it is closed.
+type acceptedConn struct {
+	net.Conn
+	from *listener
+}
+
+// Close closes the connection.
+func (c *acceptedConn) Close() error {
+	c.from.drop(c.Conn)
+	return c.Conn.Close()
+}

@@ -1,0 +1,69 @@
+package peerconn
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"testing"
+	"time"
+)
+
+// trickle is a connection that takes a little in each span of a deadline, and then continues
+// sending to the other machine for a while.
+type trickle struct {
+	net.Conn
+	takes   int // bytes that are taken in all
+	way     int // bytes on their way
+	arrive  int // of these in each span
+	answers bool
+}
+
+func (c *trickle) SetDeadline(time.Time) error { return nil }
+
+func (c *trickle) Write(b []byte) (int, error) {
+	n := min(len(b), c.takes, 10)
+	c.takes -= n
+	c.way += n
+	if n < len(b) {
+		return n, os.ErrDeadlineExceeded
+	}
+	return n, nil
+}
+
+func (c *trickle) Read(b []byte) (int, error) {
+	if c.way == 0 && c.answers {
+		return copy(b, "answer"), io.EOF
+	}
+	c.way = max(0, c.way-c.arrive)
+	return 0, os.ErrDeadlineExceeded
+}
+
+// A large request may take as long as it makes progress; one that does not ends with the
+// first deadline, and so does one that has arrived and is not answered.
+func TestRequestsEndWithoutProgressOnly(t *testing.T) {
+	for name, c := range map[string]struct {
+		conn    trickle
+		written int
+		answer  string
+	}{
+		"slow":                  {conn: trickle{takes: 100, arrive: 7, answers: true}, written: 100, answer: "answer"},
+		"stuck while written":   {conn: trickle{takes: 30, arrive: 7, answers: true}, written: 30},
+		"stuck on its way":      {conn: trickle{takes: 100, answers: true}, written: 100},
+		"arrived, not answered": {conn: trickle{takes: 100, arrive: 7}, written: 100},
+	} {
+		conn := &patientConn{Conn: &c.conn, patience: time.Second, unsent: func() (int, error) { return c.conn.way, nil }}
+		n, err := conn.Write(make([]byte, 100))
+		if n != c.written || (err == nil) != (c.written == 100) {
+			t.Errorf("%s: %d bytes were written, %v", name, n, err)
+		}
+		if err != nil {
+			continue
+		}
+		b := make([]byte, 10)
+		n, err = conn.Read(b)
+		if string(b[:n]) != c.answer || n == 0 && !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%s: the answer is %q, %v", name, b[:n], err)
+		}
+	}
+}

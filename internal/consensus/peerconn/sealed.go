@@ -1,0 +1,104 @@
+package peerconn
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/ecdh"
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+	"slices"
+)
+
+// RequestSealed sends one encrypted request and returns the response. The key is derived from an
+// ephemeral X25519 exchange, so recorded traffic stays confidential if the cluster secret leaks
+// later, and from the handshake key, which prevents man-in-the-middle attacks.
+func (c *Conn) RequestSealed(request []byte) ([]byte, error) {
+	box, err := agree(c, true)
+	if err != nil {
+		return nil, err
+	}
+	if err := writeSealed(c, box, 0, request); err != nil {
+		return nil, err
+	}
+	return readSealed(c, box, 1)
+}
+
+// RespondSealed is the server side of RequestSealed. It closes the connection.
+func (c *Conn) RespondSealed(handle func(request []byte) ([]byte, error)) error {
+	defer closeConn(c)
+	defer limit(c)()
+	box, err := agree(c, false)
+	if err != nil {
+		return err
+	}
+	request, err := readSealed(c, box, 0)
+	if err != nil {
+		return err
+	}
+	response, err := handle(request)
+	if err != nil {
+		return err
+	}
+	return writeSealed(c, box, 1, response)
+}
+
+// agree draws the key of a connection.
+func agree(c *Conn, first bool) (cipher.AEAD, error) {
+	own, err := ecdh.X25519().GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	if err := writeFrame(c, own.PublicKey().Bytes()); err != nil {
+		return nil, err
+	}
+	frame, err := readFrame(c, make([]byte, 32))
+	if err != nil {
+		return nil, err
+	}
+	other, err := ecdh.X25519().NewPublicKey(frame)
+	if err != nil {
+		return nil, err
+	}
+	shared, err := own.ECDH(other)
+	if err != nil {
+		return nil, err
+	}
+	dialer, acceptor := own.PublicKey().Bytes(), frame
+	if !first {
+		dialer, acceptor = acceptor, dialer
+	}
+	info := slices.Concat([]byte("holdfast ring"), dialer, acceptor)
+	secret, err := hkdf.Key(sha256.New, shared, c.Remote.key, string(info), 32)
+	if err != nil {
+		return nil, err
+	}
+	block, err := aes.NewCipher(secret)
+	if err != nil {
+		return nil, err
+	}
+	return cipher.NewGCM(block)
+}
+
+// nonceOf is the nonce of the message with a number. Each key encrypts two messages.
+func nonceOf(box cipher.AEAD, number byte) []byte {
+	nonce := make([]byte, box.NonceSize())
+	nonce[0] = number
+	return nonce
+}
+
+func writeSealed(c *Conn, box cipher.AEAD, number byte, text []byte) error {
+	return writeFrame(c, box.Seal(nil, nonceOf(box, number), text, nil)) //nolint:gosec // each key encrypts two messages
+}
+
+func readSealed(c *Conn, box cipher.AEAD, number byte) ([]byte, error) {
+	frame, err := readFrame(c, make([]byte, MaxFrame))
+	if err != nil {
+		return nil, err
+	}
+	text, err := box.Open(nil, nonceOf(box, number), frame, nil)
+	if err != nil {
+		return nil, ErrMalformed
+	}
+	return text, nil
+}
