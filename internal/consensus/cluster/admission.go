@@ -80,15 +80,15 @@ func (n *network) notAdmitted(p *peer, addr string, err error) {
 	own := n.store.ClusterID()
 	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated && r.Cluster != "" && r.Cluster == own {
 		n.doubted.Store(true) // this node was removed, or the other one is behind; a leader knows
-		n.log.Debug("another node does not know this one", "node", p.id, "addr", addr)
+		n.host.log.Debug("another node does not know this one", "node", p.id, "addr", addr)
 		return
 	}
 	if !errors.As(err, &r) || r.Transient() {
-		n.log.Debug("no connection", "node", p.id, "addr", addr, "err", err)
+		n.host.log.Debug("no connection", "node", p.id, "addr", addr, "err", err)
 		return
 	}
 	if r.Verdict != peerconn.UnknownNode || r.Cluster != "" { // otherwise it has just been added, and does not know yet
-		n.limited.Log("dial "+p.id, slog.LevelWarn, "another node refuses this one", "node", p.id, "addr", addr, "reason", r.Error())
+		n.host.limited.Log("dial "+p.id, slog.LevelWarn, "another node refuses this one", "node", p.id, "addr", addr, "reason", r.Error())
 	}
 	if !r.Authenticated {
 		return
@@ -98,6 +98,6 @@ func (n *network) notAdmitted(p *peer, addr string, err error) {
 		why = fmt.Errorf("%w (ours is %s, theirs %s)", why, own, r.Cluster)
 	}
 	if why != nil {
-		n.fail(why)
+		n.host.fail(why)
 	}
 }

@@ -16,7 +16,7 @@ type answers struct {
 
 // reply is the answer to a question of a node that has proved the secret.
 func (a *answers) reply(said *peerconn.Hello, question []byte) []byte {
-	ctx, cancel := context.WithTimeout(a.ctx, memberBound)
+	ctx, cancel := context.WithTimeout(a.host.ctx, memberBound)
 	defer cancel()
 	f := peerconn.NewDecoder(question)
 	op := f.Byte()

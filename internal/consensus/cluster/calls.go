@@ -77,7 +77,7 @@ var ErrSecondCluster = errors.New("another cluster with a master has a member at
 
 // calls makes calls and answers them. It is safe for concurrent use.
 type calls struct {
-	*host
+	host   *host
 	net    *network
 	roster *roster
 	form   *formation
@@ -94,12 +94,12 @@ func (s *calls) stranger(ctx context.Context, p *peer, err error) {
 		return
 	}
 	now := clock.Mono()
-	if now-time.Duration(p.called.Load()) < s.cfg.ElectionTimeout {
+	if now-time.Duration(p.called.Load()) < s.host.cfg.ElectionTimeout {
 		return
 	}
 	state, err := s.call(ctx, p, peerconn.AnyNode)
 	if err != nil {
-		s.log.Debug("cannot call the node at a member's address", "node", p.id, "err", err)
+		s.host.log.Debug("cannot call the node at a member's address", "node", p.id, "err", err)
 		return
 	}
 	p.called.Store(int64(now))
@@ -111,7 +111,7 @@ func (s *calls) stranger(ctx context.Context, p *peer, err error) {
 // call tells the node with the given id, or any node, at a peer's address that this cluster counts
 // on the peer there. It returns how far that node has come.
 func (s *calls) call(ctx context.Context, p *peer, id string) (state, error) {
-	if err := s.hooks.cut(p.id); err != nil {
+	if err := s.host.hooks.cut(p.id); err != nil {
 		return state{}, err
 	}
 	return s.callAt(ctx, p.address(), id, p.id)
@@ -140,8 +140,8 @@ func (s *calls) callAt(ctx context.Context, addr, id, seat string) (state, error
 	c := call{cluster: s.net.store.ClusterID(), master: s.master(), seat: seat}
 	for _, m := range s.roster.members() {
 		addr := m.Addr
-		if m.ID == s.cfg.NodeID {
-			addr = s.announced()
+		if m.ID == s.host.cfg.NodeID {
+			addr = s.host.announced()
 		}
 		if m.ID != seat && validAddr(addr) {
 			c.members = append(c.members, Peer{ID: m.ID, Addr: addr})
@@ -162,18 +162,18 @@ func (s *calls) answer(said *peerconn.Hello, question []byte) []byte {
 func (f *formation) called(by string, c *call) {
 	id := f.store.Identity()
 	switch {
-	case f.cfg.listed() || datadir.BaseID(id.ClusterID) == datadir.BaseID(c.cluster) || f.foreign.is(c.cluster):
+	case f.host.cfg.listed() || datadir.BaseID(id.ClusterID) == datadir.BaseID(c.cluster) || f.foreign.is(c.cluster):
 	case id.Stage == datadir.StageEmpty:
 		old := f.caller.Swap(c)
 		// A member with this node's own id is this node, which was just added.
-		if (old == nil || old.cluster != c.cluster) && c.seat != f.cfg.NodeID && !c.invites() {
-			f.log.Warn("this node's data directory is empty, and a cluster has a member at its address", "cluster", c.cluster, "member", c.seat, "caller", by)
+		if (old == nil || old.cluster != c.cluster) && c.seat != f.host.cfg.NodeID && !c.invites() {
+			f.host.log.Warn("this node's data directory is empty, and a cluster has a member at its address", "cluster", c.cluster, "member", c.seat, "caller", by)
 		}
 	case id.Stage != datadir.StageFormed || id.Joined > 0 || c.invites():
 	case c.master || c.cluster == id.Rival:
 		f.rival.Store(c)
 	default:
-		f.limited.Log("call "+c.cluster, slog.LevelWarn, "another cluster, which has no master now, has a member at this node's address: "+
+		f.host.limited.Log("call "+c.cluster, slog.LevelWarn, "another cluster, which has no master now, has a member at this node's address: "+
 			"if this node has lost its disk, the caller may have data that is missing here", "cluster", c.cluster, "member", c.seat, "caller", by)
 	}
 }
@@ -200,11 +200,11 @@ func (f *formation) listen(ctx context.Context) error {
 		if err := f.yields(); err != nil {
 			return err
 		}
-		if clock.Mono()-f.since >= f.listenFor() {
+		if clock.Mono()-f.since >= f.host.listenFor() {
 			return f.store.Update(func(id *datadir.Identity) { id.Rival = "" })
 		}
 		f.setWaiting("listening for the cluster that has a member at this node's address")
-		if !clock.Pause(ctx, f.cfg.ElectionTimeout/2) {
+		if !clock.Pause(ctx, f.host.cfg.ElectionTimeout/2) {
 			return ctx.Err()
 		}
 	}

@@ -57,7 +57,7 @@ func (c *change) enough(after []Member) error {
 
 func (c *change) live(id string) bool {
 	p := c.roster.peer(id)
-	return id == c.cfg.NodeID || p != nil && p.contact(c.cfg.Clock.Boot(), c.window())
+	return id == c.host.cfg.NodeID || p != nil && p.contact(c.host.cfg.Clock.Boot(), c.host.window())
 }
 
 // addNonvoter commits a new member without a vote.
@@ -118,16 +118,16 @@ func (c *change) remove(ctx context.Context, id string) error {
 
 // move commits a member's new address in the background, and then releases busy.
 func (c *change) move(m Member) {
-	bound := 4 * c.window()
+	bound := 4 * c.host.window()
 	add := c.raft.AddVoter
 	if !m.Voter {
 		add = c.raft.AddNonvoter
 	}
-	c.background(bound, func() error {
+	c.host.background(bound, func() error {
 		return add(raft.ServerID(m.ID), raft.ServerAddress(m.Addr), c.index, bound).Error()
 	}, func(err error) {
 		if err != nil {
-			c.log.Info("the new address is not committed yet", "node", m.ID, "err", err)
+			c.host.log.Info("the new address is not committed yet", "node", m.ID, "err", err)
 		}
 		<-c.busy
 	})
@@ -137,7 +137,7 @@ func (c *change) move(m Member) {
 // never resolve; then the outcome is unknown.
 func (c *change) commit(ctx context.Context, what, id string, f func(r *raft.Raft) raft.IndexFuture) error {
 	done := make(chan error, 1)
-	c.background(changeBound, func() error { return f(c.raft).Error() }, func(err error) { done <- err })
+	c.host.background(changeBound, func() error { return f(c.raft).Error() }, func(err error) { done <- err })
 	var err error
 	select {
 	case err = <-done:
@@ -153,6 +153,6 @@ func (c *change) commit(ctx context.Context, what, id string, f func(r *raft.Raf
 	case err != nil:
 		return fmt.Errorf("%s %s: %w", what, id, err)
 	}
-	c.log.Info("the membership has changed", "change", what, "node", id)
+	c.host.log.Info("the membership has changed", "change", what, "node", id)
 	return c.read()
 }

@@ -59,15 +59,15 @@ func (p *peer) showed(s sighting, fresh time.Duration) {
 
 // reportedTime uses what a report, asked for at asked, says about the time.
 func (s *probes) reportedTime(p *peer, r *report, asked, now time.Duration) {
-	took, fresh := now-asked, s.cfg.ElectionTimeout
+	took, fresh := now-asked, s.host.cfg.ElectionTimeout
 	if r.wall != 0 && took < fresh {
 		wall := time.Duration(r.wall) * time.Millisecond // at half of took, give or take as much
 		p.showed(sighting{wall: wall - asked - took/2, asked: asked, took: took}, fresh)
 	}
-	to := &s.cfg.Observe
+	to := &s.host.cfg.Observe
 	switch {
 	case r.master:
-		if to.MasterTime != nil && r.age < s.window() && r.term >= s.net.leader.highest.Load() {
+		if to.MasterTime != nil && r.age < s.host.window() && r.term >= s.net.leader.highest.Load() {
 			to.MasterTime(r.instant, asked)
 		}
 	case r.timed && to.VouchedTime != nil && took < fresh:

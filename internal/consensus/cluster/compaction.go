@@ -49,7 +49,7 @@ const (
 // bytes or its entries took much work, when space is scarce, and on request. It is safe for
 // concurrent use.
 type compaction struct {
-	*host
+	host   *host
 	store  *datadir.Dir
 	space  *datadir.Space
 	leader *leadership
@@ -112,7 +112,7 @@ func (c *compaction) ended(err error) {
 
 // fits says why there is no space for a snapshot, nil if there is.
 func (c *compaction) fits() error {
-	if need := c.cfg.Log.DatasetBytes(); !c.space.Fits(need) {
+	if need := c.host.cfg.Log.DatasetBytes(); !c.space.Fits(need) {
 		return fmt.Errorf("%w: it may need %d bytes", errNoSpace, need)
 	}
 	return nil
@@ -128,9 +128,9 @@ func (c *compaction) consider(r *raft.Raft) {
 // due reports whether the log behind the last snapshot has grown by enough, or would take a start
 // long to apply.
 func (c *compaction) due(r *raft.Raft) bool {
-	dataset := c.cfg.Log.DatasetBytes()
-	return c.store.Logs.Stats().SinceSnapshot >= inTurn(max(c.cfg.Log.SnapshotBytes, dataset), placeOf(c.cfg.NodeID, r)) ||
-		c.cfg.Log.Work()-c.worked.Load() >= uint64(max(snapshotWork, workPerByte*dataset))
+	dataset := c.host.cfg.Log.DatasetBytes()
+	return c.store.Logs.Stats().SinceSnapshot >= inTurn(max(c.host.cfg.Log.SnapshotBytes, dataset), placeOf(c.host.cfg.NodeID, r)) ||
+		c.host.cfg.Log.Work()-c.worked.Load() >= uint64(max(snapshotWork, workPerByte*dataset))
 }
 
 // relieve makes space while it is scarce. It removes the older snapshot, and makes a new one if
@@ -141,12 +141,12 @@ func (c *compaction) relieve() {
 		return
 	}
 	if err := c.store.Snapshots.RemoveOld(); err != nil {
-		c.log.Warn("an old snapshot cannot be removed", "err", err)
+		c.host.log.Warn("an old snapshot cannot be removed", "err", err)
 	}
-	if c.cfg.Log.Keep > 0 && c.store.Logs.Trim() != nil {
+	if c.host.cfg.Log.Keep > 0 && c.store.Logs.Trim() != nil {
 		return // the node stops
 	}
-	need := c.cfg.Log.DatasetBytes()
+	need := c.host.cfg.Log.DatasetBytes()
 	worth := c.space.Threshold() / reliefShare
 	if c.space.Level() == datadir.SpaceOK {
 		worth = max(worth, need/4) // this is no emergency
@@ -165,7 +165,7 @@ func (c *compaction) relieve() {
 func (c *compaction) frees(need int64) int64 {
 	free := c.store.Logs.Stats().SinceSnapshot
 	if !c.little.Load() {
-		free += c.cfg.Log.TrailingBytes
+		free += c.host.cfg.Log.TrailingBytes
 	}
 	if list, err := c.store.Snapshots.List(); err == nil && len(list) > 0 && need < list[0].Size/2 {
 		free += list[0].Size - need
@@ -176,7 +176,7 @@ func (c *compaction) frees(need int64) int64 {
 // makeIf makes a snapshot in the background unless noSpace is an error. begin has returned true.
 func (c *compaction) makeIf(r *raft.Raft, noSpace error) {
 	if noSpace != nil {
-		c.log.Warn("the log is not cut", "err", noSpace)
+		c.host.log.Warn("the log is not cut", "err", noSpace)
 		c.ended(noSpace)
 		return
 	}
@@ -190,7 +190,7 @@ func (n *Node) Snapshot(ctx context.Context) error { return n.compaction.request
 func (c *compaction) request(ctx context.Context) error {
 	r := c.leader.raftNode()
 	switch {
-	case c.ctx.Err() != nil:
+	case c.host.ctx.Err() != nil:
 		return errClosed
 	case r == nil:
 		return errors.New("no snapshot: the cluster is not formed yet")
@@ -211,7 +211,7 @@ func (c *compaction) request(ctx context.Context) error {
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-c.ctx.Done():
+	case <-c.host.ctx.Done():
 		return errClosed
 	}
 }
@@ -220,10 +220,10 @@ func (c *compaction) request(ctx context.Context) error {
 // returned true.
 func (c *compaction) make(r *raft.Raft, limit int64, done func(error)) {
 	began := clock.Mono()
-	grown, worked := c.store.Logs.Stats().SinceSnapshot, c.cfg.Log.Work()
+	grown, worked := c.store.Logs.Stats().SinceSnapshot, c.host.cfg.Log.Work()
 	scarce := c.space.Scarce()
 	c.setTrailing(scarce, limit)
-	c.background(snapshotBound, func() error { return r.Snapshot().Error() }, func(err error) {
+	c.host.background(snapshotBound, func() error { return r.Snapshot().Error() }, func(err error) {
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			err = nil
 		}
@@ -232,13 +232,13 @@ func (c *compaction) make(r *raft.Raft, limit int64, done func(error)) {
 			c.store.Logs.Snapshotted(grown)
 			c.little.Store(scarce)
 			c.worked.Store(worked)
-			c.log.Info("snapshot made", "took", took, "log_bytes", grown)
+			c.host.log.Info("snapshot made", "took", took, "log_bytes", grown)
 		} else if !errors.Is(err, errClosed) {
-			c.log.Warn("cannot make a snapshot", "err", err)
+			c.host.log.Warn("cannot make a snapshot", "err", err)
 		}
 		c.ended(err)
-		if c.cfg.Observe.Snapshot != nil {
-			c.cfg.Observe.Snapshot(took, err)
+		if c.host.cfg.Observe.Snapshot != nil {
+			c.host.cfg.Observe.Snapshot(took, err)
 		}
 		done(err)
 	})
@@ -248,7 +248,7 @@ func (c *compaction) make(r *raft.Raft, limit int64, done func(error)) {
 // TrailingBytes, or a part of that if space is scarce, if they are as large as those since the last
 // snapshot.
 func (c *compaction) setTrailing(scarce bool, limit int64) {
-	trailing := c.cfg.Log.TrailingBytes
+	trailing := c.host.cfg.Log.TrailingBytes
 	if scarce {
 		trailing /= scarceShare
 	}

@@ -35,7 +35,7 @@ const (
 // begins when it ends: the goroutine that reads the last answer of a round sends the questions of
 // the next one.
 type confirmer struct {
-	*host
+	host   *host
 	leader *leadership
 	roster *roster
 
@@ -142,7 +142,7 @@ func (c *confirmer) join() *round {
 func (c *confirmer) begin(r *round) []*link {
 	c.nonce++
 	r.nonce = c.nonce
-	r.start, r.began = c.cfg.Clock.Boot(), clock.Mono()
+	r.start, r.began = c.host.cfg.Clock.Boot(), clock.Mono()
 	c.stats.Begun++
 	term, ok := c.leader.leading()
 	if !ok {
@@ -239,7 +239,7 @@ func (c *confirmer) answered(l *link, nonce, term uint64) {
 	c.mu.Unlock()
 	c.ask(nonce, ask)
 	c.leader.sawTerm(term)
-	if observe := c.cfg.Observe.Round; confirmed && observe != nil {
+	if observe := c.host.cfg.Observe.Round; confirmed && observe != nil {
 		observe(clock.Mono() - began)
 	}
 }
@@ -254,7 +254,7 @@ func (c *confirmer) settle(r *round) {
 	took := clock.Mono() - r.began
 	c.usual += (took - c.usual) / 8
 	if c.last.term != r.term {
-		c.look() // this node may be named from now on
+		c.host.look() // this node may be named from now on
 	}
 	c.last = confirmed{r.term, r.start}
 	c.stats.Time += took
@@ -285,7 +285,7 @@ func (c *confirmer) expire() {
 	}
 	var ask []*link
 	lasted := clock.Mono() - r.began
-	switch late, limit := c.late(), c.window(); {
+	switch late, limit := c.late(), c.host.window(); {
 	case lasted >= limit:
 		c.finish(r, ErrUnconfirmed)
 		if c.next != nil {

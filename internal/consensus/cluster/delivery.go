@@ -33,7 +33,7 @@ var (
 // delivery watches whether the leader's entries arrive. watch is for the goroutine of the watch;
 // the rest is safe for concurrent use.
 type delivery struct {
-	*host
+	host   *host
 	leader *leadership
 	roster *roster
 
@@ -52,7 +52,7 @@ type stay struct{ until, lasted time.Duration } // clock.Mono, and how long the 
 func (d *delivery) failed(p *peer, term uint64) {
 	p.reached(false, term, clock.Mono())
 	d.failures.Add(1)
-	d.limited.Log("undelivered "+p.id, slog.LevelWarn,
+	d.host.limited.Log("undelivered "+p.id, slog.LevelWarn,
 		"entries do not reach a node that answers heartbeats: the network seems to lose large packets (MTU)", "node", p.id)
 }
 
@@ -62,11 +62,11 @@ func (d *delivery) watch(now time.Duration) {
 	term, leads := d.leader.electedIn()
 	answering, reached := uint64(selfBit), uint64(selfBit)
 	for _, p := range d.roster.others() {
-		if !leads || !p.contact(d.cfg.Clock.Boot(), d.window()) {
+		if !leads || !p.contact(d.host.cfg.Clock.Boot(), d.host.window()) {
 			continue
 		}
 		answering |= p.bit
-		if p.missing(term, now) < d.window() { // they are sent again over another connection
+		if p.missing(term, now) < d.host.window() { // they are sent again over another connection
 			reached |= p.bit
 		}
 	}
@@ -76,9 +76,9 @@ func (d *delivery) watch(now time.Duration) {
 	if !blocked || !q.met(answering&^selfBit) || d.leader.gaveUp.Load() == term || !d.stay.over(now) {
 		return
 	}
-	d.abstainer.Store(int64(now + abstainFor*d.cfg.ElectionTimeout))
+	d.abstainer.Store(int64(now + abstainFor*d.host.cfg.ElectionTimeout))
 	d.leader.gaveUp.Store(term)
-	d.log.Warn("this node gives up the leadership: its entries reach no majority, although heartbeats do", "term", term)
+	d.host.log.Warn("this node gives up the leadership: its entries reach no majority, although heartbeats do", "term", term)
 }
 
 // over reports whether this node may give up the leadership now. If so, the next stay begins.

@@ -19,9 +19,8 @@ const (
 
 // diskLatency tracks how long syncs take on this node. It is safe for concurrent use.
 type diskLatency struct {
-	*host
-
-	mu struct {
+	host *host
+	mu   struct {
 		sync.Mutex
 		votes, appends slowRun
 	}
@@ -52,7 +51,7 @@ func (r *slowRun) latency(minCount int, now time.Duration) time.Duration {
 }
 
 // threshold is the longest sync that is not slow.
-func (d *diskLatency) threshold() time.Duration { return d.cfg.ElectionTimeout / 4 }
+func (d *diskLatency) threshold() time.Duration { return d.host.cfg.ElectionTimeout / 4 }
 
 // voteSynced records a write of the term or vote.
 func (d *diskLatency) voteSynced(took time.Duration) {
@@ -60,8 +59,8 @@ func (d *diskLatency) voteSynced(took time.Duration) {
 	d.mu.votes.add(took, d.threshold(), clock.Mono())
 	d.mu.Unlock()
 	if took > d.threshold() {
-		d.limited.Log("slow vote", slog.LevelWarn, "slow disk delays elections; use a faster disk or raise election-timeout",
-			"dir", d.cfg.Dir, "sync", took, "election_timeout", d.cfg.ElectionTimeout)
+		d.host.limited.Log("slow vote", slog.LevelWarn, "slow disk delays elections; use a faster disk or raise election-timeout",
+			"dir", d.host.cfg.Dir, "sync", took, "election_timeout", d.host.cfg.ElectionTimeout)
 	}
 }
 
@@ -70,7 +69,7 @@ func (d *diskLatency) appended(took time.Duration) {
 	d.mu.Lock()
 	d.mu.appends.add(took, d.threshold(), clock.Mono())
 	d.mu.Unlock()
-	if observe := d.cfg.Observe.StoreLogs; observe != nil {
+	if observe := d.host.cfg.Observe.StoreLogs; observe != nil {
 		observe(took)
 	}
 }

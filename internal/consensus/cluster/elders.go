@@ -55,7 +55,7 @@ func (e *elders) entry(ctx context.Context, index uint64, into *raft.Log) error 
 		for _, p := range e.net.roster.others() {
 			read, err := e.ask(ctx, p, index)
 			if err != nil {
-				e.net.log.Debug("no old entries from another node", "node", p.id, "index", index, "err", err)
+				e.net.host.log.Debug("no old entries from another node", "node", p.id, "index", index, "err", err)
 				continue
 			}
 			e.read = read

@@ -19,7 +19,7 @@ const (
 // every election expire before its votes are stored. Failure detection (raft's HeartbeatTimeout)
 // and leases do not depend on it, and neither does safety. It is safe for concurrent use.
 type electionTimer struct {
-	*host
+	host   *host
 	leader *leadership
 	disk   *diskLatency
 
@@ -39,7 +39,7 @@ func voteTimeout(base, sync time.Duration, failed int) time.Duration {
 // extend sets the timeout for a campaign that is about to begin. It is not called before a pre-vote
 // is granted, so a node that cannot win keeps asking at the normal rate.
 func (e *electionTimer) extend() {
-	base := e.cfg.ElectionTimeout
+	base := e.host.cfg.ElectionTimeout
 	e.mu.Lock()
 	timeout := voteTimeout(base, e.disk.lastVoteSync(), e.mu.campaigns)
 	e.mu.Unlock()
@@ -62,7 +62,7 @@ func (e *electionTimer) campaigning(term uint64) {
 
 // resetIfLed restores the configured timeout once raft knows a leader.
 func (e *electionTimer) resetIfLed(r *raft.Raft) {
-	base := e.cfg.ElectionTimeout
+	base := e.host.cfg.ElectionTimeout
 	if _, id := r.LeaderWithID(); id == "" {
 		return
 	}

@@ -75,7 +75,7 @@ func parseState(b []byte) (state, error) {
 // formation gives a node a place in a cluster. It forms one with the listed peers, or has an
 // existing cluster add the node (see join.go).
 type formation struct {
-	*host
+	host   *host
 	store  *datadir.Dir
 	net    *network
 	roster *roster
@@ -99,7 +99,7 @@ func newFormation(net *network) *formation {
 
 func (f *formation) state() state {
 	id := f.store.Identity()
-	return state{id.Stage, id.ClusterID, f.cfg.sortedPeers()}
+	return state{id.Stage, id.ClusterID, f.host.cfg.sortedPeers()}
 }
 
 // answer is this node's state, whatever the question is.
@@ -131,11 +131,11 @@ func (f *formation) run(ctx context.Context) error {
 	if id := f.store.Identity(); id.Stage == datadir.StageEmpty && len(id.Peers) > 0 {
 		f.caller.CompareAndSwap(nil, &call{cluster: id.Claim, members: id.Peers})
 	}
-	pause := f.cfg.ElectionTimeout / 2
-	if f.cfg.Find != nil {
-		pause = 4 * f.cfg.ElectionTimeout // it asks ports of clients
+	pause := f.host.cfg.ElectionTimeout / 2
+	if f.host.cfg.Find != nil {
+		pause = 4 * f.host.cfg.ElectionTimeout // it asks ports of clients
 		if f.store.Identity().HasCluster() {
-			f.wg.Go(func() { f.compare(ctx) })
+			f.host.wg.Go(func() { f.compare(ctx) })
 		}
 	}
 	for {
@@ -160,9 +160,9 @@ func (f *formation) run(ctx context.Context) error {
 // step takes the next step toward a cluster, if the other nodes allow one.
 func (f *formation) step(ctx context.Context) error {
 	switch {
-	case f.cfg.joins() && f.store.Identity().Stage == datadir.StageEmpty:
+	case f.host.cfg.joins() && f.store.Identity().Stage == datadir.StageEmpty:
 		return f.enter(ctx)
-	case !f.cfg.listed():
+	case !f.host.cfg.listed():
 		return f.begin(ctx)
 	}
 	heard, missing := f.askAll(ctx)
@@ -170,7 +170,7 @@ func (f *formation) step(ctx context.Context) error {
 		return f.join(ctx, f.roster.addresses(), wait)
 	}
 	own := f.state()
-	next, cluster, wait := decide(&own, f.cfg.NodeID, heard, missing)
+	next, cluster, wait := decide(&own, f.host.cfg.NodeID, heard, missing)
 	f.setWaiting(wait)
 	switch next {
 	case datadir.StageReady:
@@ -266,9 +266,9 @@ func decide(own *state, self string, heard map[string]state, missing []string) (
 }
 
 func (f *formation) advance(s datadir.Stage, cluster string) error {
-	peers := f.cfg.sortedPeers()
-	if !f.cfg.listed() {
-		peers = []Peer{f.ownPeer()}
+	peers := f.host.cfg.sortedPeers()
+	if !f.host.cfg.listed() {
+		peers = []Peer{f.host.ownPeer()}
 	}
 	err := f.store.Update(func(id *datadir.Identity) {
 		id.Stage, id.ClusterID, id.Peers = s, cluster, peers
@@ -279,9 +279,9 @@ func (f *formation) advance(s datadir.Stage, cluster string) error {
 	switch {
 	case err != nil:
 	case s == datadir.StageFormed:
-		f.log.Info("the cluster is formed", "cluster", cluster)
+		f.host.log.Info("the cluster is formed", "cluster", cluster)
 	default:
-		f.log.Debug("the members of the new cluster are known", "cluster", cluster)
+		f.host.log.Debug("the members of the new cluster are known", "cluster", cluster)
 	}
 	return err
 }
@@ -321,10 +321,10 @@ func (f *formation) setJoining(reason string) {
 
 func (f *formation) wait(msg, text string) {
 	if text != "" {
-		f.limited.Log(text, slog.LevelInfo, msg, "reason", text)
+		f.host.limited.Log(text, slog.LevelInfo, msg, "reason", text)
 	}
 	if old := f.waiting.Swap(&text); *old != text {
-		f.look()
+		f.host.look()
 	}
 }
 

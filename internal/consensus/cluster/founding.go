@@ -75,7 +75,7 @@ func (a *askers) present(while time.Duration) string {
 }
 
 // needsSecond reports whether this node may bootstrap a cluster only with a second empty node.
-func (f *formation) needsSecond() bool { return f.cfg.Together || f.promoted }
+func (f *formation) needsSecond() bool { return f.host.cfg.Together || f.promoted }
 
 // begin takes the next step of a node without a list of others.
 func (f *formation) begin(ctx context.Context) error {
@@ -89,14 +89,14 @@ func (f *formation) begin(ctx context.Context) error {
 	}
 	o := outlook{
 		stage: id.Stage, together: f.needsSecond(), open: !f.net.closed(),
-		listened: clock.Mono() - f.since, enough: f.listenFor(), second: f.net.askers.present(patience),
+		listened: clock.Mono() - f.since, enough: f.host.listenFor(), second: f.net.askers.present(patience),
 	}
 	next, wait := found(&o)
 	f.setWaiting(wait)
 	switch next {
 	case datadir.StageReady:
 		if o.second != "" {
-			f.log.Info("a second node is there: forming a cluster", "node", o.second)
+			f.host.log.Info("a second node is there: forming a cluster", "node", o.second)
 		}
 		return f.advance(datadir.StageReady, newClusterID())
 	case datadir.StageFormed:
@@ -108,10 +108,10 @@ func (f *formation) begin(ctx context.Context) error {
 
 // enter asks the cluster that this node should join to add it.
 func (f *formation) enter(ctx context.Context) error {
-	if f.cfg.Find == nil {
-		return f.join(ctx, f.cfg.Join, "")
+	if f.host.cfg.Find == nil {
+		return f.join(ctx, f.host.cfg.Join, "")
 	}
-	place, err := f.cfg.Find(ctx)
+	place, err := f.host.cfg.Find(ctx)
 	if place.Bootstrap && !f.promoted {
 		f.since = clock.Mono() // existing members may learn this node's address only now
 	}
@@ -141,9 +141,9 @@ func (f *formation) enter(ctx context.Context) error {
 // compare warns if the settings of a member name another cluster than its own. What is in the
 // directory counts: the settings may be those with which Redis was started once.
 func (f *formation) compare(ctx context.Context) {
-	place, err := f.cfg.Find(ctx)
+	place, err := f.host.cfg.Find(ctx)
 	if own := f.store.ClusterID(); err == nil && place.Cluster != "" && datadir.BaseID(place.Cluster) != datadir.BaseID(own) {
-		f.log.Warn("replicaof names a node of another cluster: this node stays in its own, and keeps its data; "+
+		f.host.log.Warn("replicaof names a node of another cluster: this node stays in its own, and keeps its data; "+
 			"to move it, remove it with RAFT REMOVE on its master and empty its data directory", "cluster", own, "other", place.Cluster)
 	}
 }

@@ -46,8 +46,8 @@ func (h *heartbeat) patience(now time.Duration, applied uint64, script bool) boo
 // heartbeat sends a heartbeat, unless the last one is still under way. It returns when that has ended,
 // or when the peer has answered a ping that was sent after the call began.
 func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	began, h := t.cfg.Clock.Boot(), t.underWay(p, target, args)
-	tick := t.cfg.ElectionTimeout / 8
+	began, h := t.host.cfg.Clock.Boot(), t.underWay(p, target, args)
+	tick := t.host.cfg.ElectionTimeout / 8
 	late := time.NewTimer(3 * tick) // on a busy node most answers come before that, and need no pings
 	defer late.Stop()
 	for {
@@ -55,7 +55,7 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 		case <-h.done:
 			*resp = h.resp
 			return h.err
-		case <-t.ctx.Done():
+		case <-t.host.ctx.Done():
 			return errClosed
 		case <-late.C:
 			rep, asked := p.last()
@@ -64,7 +64,7 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 				*resp = raft.AppendEntriesResponse{} // it confirms nothing
 				return nil
 			}
-			p.link.ping(t.cfg.Clock.Boot())
+			p.link.ping(t.host.cfg.Clock.Boot())
 			late.Reset(tick)
 		}
 	}

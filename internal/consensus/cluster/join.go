@@ -30,7 +30,7 @@ import (
 func (f *formation) join(ctx context.Context, addrs []string, wait string) error {
 	question := []byte{askEnter, 0}
 	caller := f.caller.Load()
-	if f.cfg.joins() || caller != nil && caller.invites() {
+	if f.host.cfg.joins() || caller != nil && caller.invites() {
 		question[1] = 1
 	}
 	question = peerconn.AppendString(question, f.store.Identity().Claim)
@@ -91,7 +91,7 @@ func (f *formation) answered(answer byte, rest *peerconn.Decoder) error {
 	})
 	if err == nil {
 		f.roster.begin()
-		f.log.Info("this node was added to a cluster", "cluster", e.cluster, "index", e.index, "term", e.term)
+		f.host.log.Info("this node was added to a cluster", "cluster", e.cluster, "index", e.index, "term", e.term)
 	}
 	return err
 }
@@ -99,9 +99,9 @@ func (f *formation) answered(answer byte, rest *peerconn.Decoder) error {
 // settle has a node that was added ask for its vote, and one that may have been removed find out.
 // It runs until the node stops.
 func (f *formation) settle(ctx context.Context) {
-	for clock.Pause(ctx, f.cfg.ElectionTimeout) {
+	for clock.Pause(ctx, f.host.cfg.ElectionTimeout) {
 		if err := f.settleStep(ctx); err != nil {
-			f.fail(err)
+			f.host.fail(err)
 			return
 		}
 	}
@@ -113,11 +113,11 @@ func (f *formation) settleStep(ctx context.Context) error {
 		return err
 	}
 	id, latest := f.store.Identity(), f.roster.quorum.Load().latest()
-	self, member := find(latest.members, f.cfg.NodeID)
+	self, member := find(latest.members, f.host.cfg.NodeID)
 	_, leading := f.net.leader.leading()
 	switch {
 	case id.Together && latest.voters >= 2 && latest.index <= f.net.leader.raftNode().CommitIndex():
-		f.log.Info("a second node has a vote: this cluster serves")
+		f.host.log.Info("a second node has a vote: this cluster serves")
 		f.setWaiting("")
 		return f.store.Update(func(id *datadir.Identity) { id.Together = false })
 	case id.Together:
@@ -128,7 +128,7 @@ func (f *formation) settleStep(ctx context.Context) error {
 		// From now on the node does not start without its files.
 		return f.store.Update(func(id *datadir.Identity) { id.Stage = datadir.StageFormed })
 	case id.Seeking && member && self.Voter && latest.index > id.Joined:
-		f.log.Info("this node has a vote")
+		f.host.log.Info("this node has a vote")
 		f.setWaiting("")
 		return f.store.Update(func(id *datadir.Identity) { id.Seeking = false })
 	case f.net.doubted.Swap(false) && !leading:
@@ -148,7 +148,7 @@ func (f *formation) settleStep(ctx context.Context) error {
 // members. Later starts need them, whatever the settings say then.
 func (f *formation) knowsOthers(latest *voterSet) bool {
 	id := f.store.Identity()
-	return !f.cfg.listed() && id.Stage == datadir.StageFormed && latest.index > id.Joined && latest.index <= f.net.leader.raftNode().CommitIndex() &&
+	return !f.host.cfg.listed() && id.Stage == datadir.StageFormed && latest.index > id.Joined && latest.index <= f.net.leader.raftNode().CommitIndex() &&
 		!slices.Equal(id.Peers, peersOf(latest.members))
 }
 
@@ -165,13 +165,13 @@ func peersOf(members []Member) []Peer {
 // only.
 func (f *formation) watchRemoval(commit uint64, now time.Duration) {
 	latest := f.roster.quorum.Load().latest()
-	_, member := find(latest.members, f.cfg.NodeID)
+	_, member := find(latest.members, f.host.cfg.NodeID)
 	switch {
 	case member || latest.index == 0 || latest.index > commit || latest.index <= f.store.Identity().Joined:
 		f.missingSince = 0
 	case f.missingSince == 0:
 		f.missingSince = now
-	case now-f.missingSince > f.window():
-		f.fail(ErrRemoved)
+	case now-f.missingSince > f.host.window():
+		f.host.fail(ErrRemoved)
 	}
 }

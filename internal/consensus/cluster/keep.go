@@ -18,8 +18,8 @@ import (
 // roomy reports whether the past may grow. The log must still have space until the next snapshot, and that snapshot,
 // too: without it the log is not cut.
 func (c *compaction) roomy() bool {
-	dataset := c.cfg.Log.DatasetBytes()
-	return c.space.AllowsRetention(max(c.cfg.Log.SnapshotBytes, dataset) + dataset)
+	dataset := c.host.cfg.Log.DatasetBytes()
+	return c.space.AllowsRetention(max(c.host.cfg.Log.SnapshotBytes, dataset) + dataset)
 }
 
 // Times reads cluster time, ms, from what a node stores. The wall clock of a machine may jump, and must not
@@ -45,7 +45,7 @@ func (c *compaction) reach() (at int64, known bool) {
 		if c.store.Disk.GetLog(i, &e) != nil || e.Type != raft.LogCommand {
 			continue
 		}
-		if at, err := c.cfg.Log.Times.Entry(e.Data); err == nil {
+		if at, err := c.host.cfg.Log.Times.Entry(e.Data); err == nil {
 			return at, true
 		}
 	}
@@ -71,7 +71,7 @@ func (c *compaction) madeAt(m *raft.SnapshotMeta) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	at, err := c.cfg.Log.Times.Snapshot(from)
+	at, err := c.host.cfg.Log.Times.Snapshot(from)
 	return at, errors.Join(err, from.Close())
 }
 
@@ -86,7 +86,7 @@ func (c *compaction) recent(list []*raft.SnapshotMeta) int {
 		}
 		instants[len(list)-1-i] = at
 	}
-	return clock.Recent(instants, c.cfg.Log.Keep.Milliseconds())
+	return clock.Recent(instants, c.host.cfg.Log.Keep.Milliseconds())
 }
 
 // kept is how many snapshots of a list are kept, the newest first. Without room for more it is half of
@@ -122,7 +122,7 @@ func (c *compaction) oldest() uint64 {
 
 // keepPast says to the stores what to keep. It is called before raft starts.
 func (c *compaction) keepPast() error {
-	if c.cfg.Log.Keep == 0 {
+	if c.host.cfg.Log.Keep == 0 {
 		return nil
 	}
 	c.store.Snapshots.Keep = c.kept

@@ -9,8 +9,7 @@ import (
 
 // leadership is whether this node leads. It is safe for concurrent use.
 type leadership struct {
-	*host
-
+	host    *host
 	raft    atomic.Pointer[raft.Raft] // nil until the cluster is formed
 	highest atomic.Uint64             // term that any other node was seen in
 	stalled atomic.Bool               // an append to the log hangs
@@ -30,7 +29,7 @@ func (l *leadership) reconfigure(change func(c *raft.ReloadableConfig)) {
 	c := r.ReloadableConfig()
 	change(&c)
 	if err := r.ReloadConfig(c); err != nil {
-		l.log.Warn("cannot change raft's configuration", "err", err)
+		l.host.log.Warn("cannot change raft's configuration", "err", err)
 	}
 }
 
@@ -59,7 +58,7 @@ func (l *leadership) electedIn() (uint64, bool) {
 // or if anything speaks against it.
 func (l *leadership) leading() (uint64, bool) {
 	term, elected := l.electedIn()
-	return term, elected && l.cfg.Source.Established() == term && l.highest.Load() <= term && !l.stalled.Load() && l.gaveUp.Load() != term
+	return term, elected && l.host.cfg.Source.Established() == term && l.highest.Load() <= term && !l.stalled.Load() && l.gaveUp.Load() != term
 }
 
 // sawTerm records a term that another node is in. If it is higher than this node's, this node stops
@@ -71,7 +70,7 @@ func (l *leadership) sawTerm(term uint64) {
 			return
 		}
 		if l.highest.CompareAndSwap(old, term) {
-			l.look()
+			l.host.look()
 			return
 		}
 	}

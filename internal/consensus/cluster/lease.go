@@ -38,7 +38,7 @@ type instant struct {
 
 // lease says how long this node may consider itself the leader. It is safe for concurrent use.
 type lease struct {
-	*host
+	host   *host
 	leader *leadership
 	roster *roster
 	net    *network
@@ -124,7 +124,7 @@ func (l *lease) holds(now instant, term uint64, q *quorum) bool {
 	return g != nil && g.term == term && g.quorum == q && now.boot-g.sent.boot < l.length && now.mono-g.sent.mono < l.length
 }
 
-func (l *lease) now() instant { return instant{l.cfg.Clock.Exact(), clock.Mono()} }
+func (l *lease) now() instant { return instant{l.host.cfg.Clock.Exact(), clock.Mono()} }
 
 // confirms reports whether the lease confirms that this node was the established leader at an
 // instant after the call began.
@@ -153,7 +153,7 @@ func (l *lease) claim(p *peer) claim {
 	if l.length == 0 {
 		return claim{}
 	}
-	return claim{p, p.pledgedProcess(l.cfg.ElectionTimeout), l.now()}
+	return claim{p, p.pledgedProcess(l.host.cfg.ElectionTimeout), l.now()}
 }
 
 // acknowledged renews the lease after an append of a term was acknowledged with success. The
@@ -161,7 +161,7 @@ func (l *lease) claim(p *peer) claim {
 // process both before and after, it has answered: a connection to another process is recorded
 // before anything is sent on it.
 func (l *lease) acknowledged(c claim, term uint64) {
-	if c.process == [16]byte{} || c.peer.pledgedProcess(l.cfg.ElectionTimeout) != c.process {
+	if c.process == [16]byte{} || c.peer.pledgedProcess(l.host.cfg.ElectionTimeout) != c.process {
 		return
 	}
 	l.note(c.peer, term, c.sent)
@@ -180,14 +180,14 @@ func (l *lease) unpledged(q *quorum) string {
 	}
 	for i := range q.sets {
 		for _, id := range q.sets[i].ids {
-			if id == l.cfg.NodeID {
+			if id == l.host.cfg.NodeID {
 				continue
 			}
 			p := l.roster.peer(id)
 			if p == nil {
 				return id + " is not connected"
 			}
-			if why := p.unpledged(l.cfg.ElectionTimeout); why != "" {
+			if why := p.unpledged(l.host.cfg.ElectionTimeout); why != "" {
 				return id + " " + why
 			}
 		}
@@ -203,13 +203,13 @@ func (l *lease) yield(p *peer) error {
 		return ErrNotMaster
 	}
 	l.end(term)
-	ctx, cancel := context.WithTimeout(l.ctx, l.window())
+	ctx, cancel := context.WithTimeout(l.host.ctx, l.host.window())
 	defer cancel()
 	c, err := l.net.dial(ctx, p, kindYield)
 	if err != nil {
 		return err
 	}
-	_, err = c.Request(ctx, l.window(), binary.BigEndian.AppendUint64(nil, term))
+	_, err = c.Request(ctx, l.host.window(), binary.BigEndian.AppendUint64(nil, term))
 	return err
 }
 

@@ -45,7 +45,7 @@ func (l *link) up() bool { return l.conn.Load() != nil }
 // send writes a frame, if the link is up. If the connection does not take it, it is closed.
 func (l *link) send(frame []byte) {
 	conn := l.conn.Load()
-	if conn == nil || l.probes.hooks.cut(l.peer.id) != nil {
+	if conn == nil || l.probes.host.hooks.cut(l.peer.id) != nil {
 		return
 	}
 	if _, err := conn.Write(frame); err != nil {
@@ -83,7 +83,7 @@ func (l *link) run(ctx context.Context) {
 		c, err := l.probes.net.dial(ctx, l.peer, kindProbe)
 		if err != nil {
 			l.probes.stranger(ctx, l.peer, err)
-			t := time.NewTimer(l.probes.cfg.ElectionTimeout / 2)
+			t := time.NewTimer(l.probes.host.cfg.ElectionTimeout / 2)
 			select {
 			case <-ctx.Done():
 			case <-t.C:
@@ -103,16 +103,16 @@ func (l *link) serve(ctx context.Context, c *peerconn.Conn) {
 	l.mu.since = 0
 	l.mu.Unlock()
 	l.conn.Store(c)
-	l.ping(l.probes.cfg.Clock.Boot())
+	l.ping(l.probes.host.cfg.Clock.Boot())
 	l.probes.confirm.connected(l)
 	err := l.read(c)
 	l.conn.Store(nil)
 	stop()
 	closeConn(c)
 	l.peer.disconnected(c.Remote.Instance)
-	l.probes.look()
+	l.probes.host.look()
 	if ctx.Err() == nil {
-		l.probes.log.Debug("probe connection ended", "node", l.peer.id, "err", err)
+		l.probes.host.log.Debug("probe connection ended", "node", l.peer.id, "err", err)
 	}
 }
 
@@ -130,7 +130,7 @@ func (l *link) read(c *peerconn.Conn) error {
 			if _, err := io.ReadFull(r, term[:]); err != nil {
 				return err
 			}
-			if l.probes.hooks.cut(l.peer.id) == nil {
+			if l.probes.host.hooks.cut(l.peer.id) == nil {
 				l.probes.confirm.answered(l, nonce, binary.BigEndian.Uint64(term[:]))
 			}
 		case sayPing:
@@ -146,8 +146,8 @@ func (l *link) read(c *peerconn.Conn) error {
 }
 
 func (l *link) answered(c *peerconn.Conn, nonce uint64, r *report) {
-	if asked, ok := l.asked(nonce); ok && l.probes.hooks.cut(l.peer.id) == nil {
-		l.peer.sighted(c.Remote.Instance, l.probes.cfg.Clock.Boot())
+	if asked, ok := l.asked(nonce); ok && l.probes.host.hooks.cut(l.peer.id) == nil {
+		l.peer.sighted(c.Remote.Instance, l.probes.host.cfg.Clock.Boot())
 		l.peer.pledges(pledged{c.Remote.Instance, r.election})
 		l.probes.reported(l.peer, r, nonce, asked)
 	}

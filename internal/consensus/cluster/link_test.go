@@ -83,7 +83,7 @@ func TestWallClocksOfOtherNodes(t *testing.T) {
 	}
 	want := func(what string, want time.Duration, heard bool) {
 		t.Helper()
-		got, ok := l.peer.wallOf(c.Boot(), l.probes.window())
+		got, ok := l.peer.wallOf(c.Boot(), l.probes.host.window())
 		if ok != heard || ok && got != 1_000_000*time.Millisecond+want {
 			t.Errorf("%s: %v, heard %v", what, got-1_000_000*time.Millisecond, ok)
 		}
@@ -109,8 +109,8 @@ func TestWallClocksOfOtherNodes(t *testing.T) {
 func TestWhoseTimeCounts(t *testing.T) {
 	l, c := link1(t)
 	var master, vouched []int64
-	l.probes.cfg.Observe.MasterTime = func(ms int64, _ time.Duration) { master = append(master, ms) }
-	l.probes.cfg.Observe.VouchedTime = func(ms int64, _ time.Duration) { vouched = append(vouched, ms) }
+	l.probes.host.cfg.Observe.MasterTime = func(ms int64, _ time.Duration) { master = append(master, ms) }
+	l.probes.host.cfg.Observe.VouchedTime = func(ms int64, _ time.Duration) { vouched = append(vouched, ms) }
 	for i, r := range []report{
 		{master: true, instant: 1},
 		{master: true, age: time.Second, instant: 2, timed: true},

@@ -20,7 +20,7 @@ func TestWaitingIsLoggedRarely(t *testing.T) {
 		f := newFormation(&network{host: newHost(Config{Logger: slog.New(slog.NewTextHandler(&out, nil))})})
 		for range 600 {
 			f.setWaiting("waiting for n2, n3")
-			f.limited.Log("dial n2", slog.LevelWarn, "another node refuses this one")
+			f.host.limited.Log("dial n2", slog.LevelWarn, "another node refuses this one")
 			<-time.After(100 * time.Millisecond)
 		}
 		f.setWaiting("waiting for n3")

@@ -37,7 +37,7 @@ var ErrChangeUnknown = errors.New("it is not known whether the change of the mem
 // has confirmed after the call began, and only if the nodes in contact are a majority of the new
 // configuration. It is safe for concurrent use.
 type Membership struct {
-	*host
+	host    *host
 	leader  *leadership
 	roster  *roster
 	net     *network
@@ -89,7 +89,7 @@ func (m *Membership) Replace(ctx context.Context, old, with string) error {
 			}
 			return c.remove(ctx, old)
 		})
-		if !errors.Is(err, errNotYet) || !clock.Pause(ctx, m.cfg.ElectionTimeout) {
+		if !errors.Is(err, errNotYet) || !clock.Pause(ctx, m.host.cfg.ElectionTimeout) {
 			return err
 		}
 	}
@@ -176,7 +176,7 @@ func (m *Membership) predecessor(members []Member, said *peerconn.Hello) string 
 	_, oldPort, _ := net.SplitHostPort(same[0].Addr)
 	_, newPort, _ := net.SplitHostPort(said.Addr)
 	p := m.roster.peer(same[0].ID)
-	if p == nil || oldPort != newPort || p.contact(m.cfg.Clock.Boot(), m.window()) {
+	if p == nil || oldPort != newPort || p.contact(m.host.cfg.Clock.Boot(), m.host.window()) {
 		return ""
 	}
 	return p.id
@@ -188,10 +188,10 @@ func (m *Membership) readmit(ctx context.Context, said *peerconn.Hello, seat str
 	var e entry
 	err := m.change(ctx, func(c *change) error {
 		if _, member := find(c.members, seat); member {
-			if p := m.roster.peer(seat); p != nil && p.contact(m.cfg.Clock.Boot(), max(patience, m.window())) {
+			if p := m.roster.peer(seat); p != nil && p.contact(m.host.cfg.Clock.Boot(), max(patience, m.host.window())) {
 				return fmt.Errorf("%s was in contact a moment ago: waiting whether it is really gone", seat)
 			}
-			m.log.Warn("a member has come back with an empty disk: removing it and adding it again", "member", seat, "node", said.From, "addr", said.Addr)
+			m.host.log.Warn("a member has come back with an empty disk: removing it and adding it again", "member", seat, "node", said.From, "addr", said.Addr)
 			if err := c.remove(ctx, seat); err != nil {
 				return err
 			}
@@ -201,8 +201,8 @@ func (m *Membership) readmit(ctx context.Context, said *peerconn.Hello, seat str
 		}
 		e = entry{cluster: m.net.store.ClusterID(), term: c.term, index: c.index}
 		for _, member := range c.members {
-			if member.ID == m.cfg.NodeID {
-				member.Addr = cmp.Or(m.announced(), member.Addr) // its first configuration may have none
+			if member.ID == m.host.cfg.NodeID {
+				member.Addr = cmp.Or(m.host.announced(), member.Addr) // its first configuration may have none
 			}
 			e.members = append(e.members, member)
 		}
@@ -259,17 +259,17 @@ func (m *Membership) watchAddresses(r *raft.Raft) {
 		return
 	}
 	for _, old := range c.members {
-		addr := cmp.Or(m.announced(), old.Addr)
-		if old.ID != m.cfg.NodeID {
+		addr := cmp.Or(m.host.announced(), old.Addr)
+		if old.ID != m.host.cfg.NodeID {
 			p := m.roster.peer(old.ID)
-			if p == nil || !p.contact(m.cfg.Clock.Boot(), m.window()) {
+			if p == nil || !p.contact(m.host.cfg.Clock.Boot(), m.host.window()) {
 				continue
 			}
 			addr = p.announced()
 		}
 		if addr != old.Addr {
 			if old.Addr != old.ID { // a node that was alone had none
-				m.log.Info("a node has another address", "node", old.ID, "old", old.Addr, "new", addr)
+				m.host.log.Info("a node has another address", "node", old.ID, "old", old.Addr, "new", addr)
 			}
 			old.Addr = addr
 			c.move(old)

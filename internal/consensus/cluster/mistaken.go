@@ -43,7 +43,7 @@ func (f *formation) askFormer(ctx context.Context) error {
 			return f.store.Update(func(id *datadir.Identity) { id.Former = nil })
 		}
 		f.setWaiting("asking the other nodes of the former cluster whether they go on without this one")
-		if !clock.Pause(ctx, f.cfg.ElectionTimeout/2) {
+		if !clock.Pause(ctx, f.host.cfg.ElectionTimeout/2) {
 			return ctx.Err()
 		}
 	}
@@ -68,7 +68,7 @@ func (f *formation) without(ctx context.Context, former []Peer) (there []string)
 
 // stateOf asks a node of any cluster for its state. It is empty if there is no answer.
 func (f *formation) stateOf(ctx context.Context, p Peer) state {
-	if f.hooks.cut(p.ID) != nil {
+	if f.host.hooks.cut(p.ID) != nil {
 		return state{}
 	}
 	conn, err := f.net.connect(ctx, p.Addr, p.ID, kindCall)

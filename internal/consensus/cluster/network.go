@@ -26,7 +26,7 @@ const (
 // network connects this node to its peers and decides which nodes may connect. It is safe for
 // concurrent use.
 type network struct {
-	*host
+	host     *host
 	store    *datadir.Dir
 	roster   *roster
 	leader   *leadership
@@ -43,7 +43,7 @@ var _ peerconn.Node = (*network)(nil)
 func newNetwork(r *roster) *network {
 	n := &network{host: r.host, store: r.store, roster: r, leader: r.leader, admission: newAdmission()}
 	rand.Read(n.instance[:])
-	n.endpoint = peerconn.New(peerconn.Config{Node: n, Dial: n.dialTCP, TLS: n.cfg.TLS, Log: n.limited})
+	n.endpoint = peerconn.New(peerconn.Config{Node: n, Dial: n.dialTCP, TLS: n.host.cfg.TLS, Log: n.host.limited})
 	return n
 }
 
@@ -60,7 +60,7 @@ func (n *network) handle(kind string, h func(*peerconn.Conn)) error {
 
 // dialTCP opens a connection and learns this node's address from it.
 func (n *network) dialTCP(ctx context.Context, network, addr string) (net.Conn, error) {
-	conn, err := n.cfg.Dial(ctx, network, addr)
+	conn, err := n.host.cfg.Dial(ctx, network, addr)
 	if err == nil {
 		n.seeOwn(conn)
 	}
@@ -82,21 +82,21 @@ func (n *network) Rejected(from net.Addr, said *peerconn.Hello, r *peerconn.Reje
 	if n.roster.peer(said.From) != nil { // anybody can invent other names
 		key += said.From
 	}
-	n.limited.LogAttempt(key, slog.LevelWarn, "refused a connection from another node",
+	n.host.limited.LogAttempt(key, slog.LevelWarn, "refused a connection from another node",
 		"from", from, "node", said.From, "kind", said.Kind, "reason", r.Error())
 }
 
 // Hello is what this node says of itself.
 func (n *network) Hello() peerconn.Hello {
 	h := peerconn.Hello{
-		From:            n.cfg.NodeID,
+		From:            n.host.cfg.NodeID,
 		Cluster:         n.store.ClusterID(),
-		Addr:            n.announced(),
-		ElectionTimeout: n.cfg.ElectionTimeout,
+		Addr:            n.host.announced(),
+		ElectionTimeout: n.host.cfg.ElectionTimeout,
 		Instance:        n.instance,
 	}
-	if n.cfg.Gossip != nil {
-		h.Gossip = n.cfg.Gossip.Local()
+	if n.host.cfg.Gossip != nil {
+		h.Gossip = n.host.cfg.Gossip.Local()
 	}
 	return h
 }
@@ -104,10 +104,10 @@ func (n *network) Hello() peerconn.Hello {
 // MergeGossip merges the gossip of an authenticated node. If it is new, the other nodes are made to
 // reconnect, so that they receive it too.
 func (n *network) MergeGossip(said *peerconn.Hello) error {
-	if n.cfg.Gossip == nil || said.Cluster == "" || said.Cluster != n.store.ClusterID() {
+	if n.host.cfg.Gossip == nil || said.Cluster == "" || said.Cluster != n.store.ClusterID() {
 		return nil
 	}
-	changed, err := n.cfg.Gossip.Merge(said.Gossip)
+	changed, err := n.host.cfg.Gossip.Merge(said.Gossip)
 	if changed {
 		n.endpoint.DisconnectAll()
 	}
@@ -120,9 +120,9 @@ func (n *network) Admit(h peerconn.Hello) peerconn.Verdict {
 	p := n.roster.peer(h.From)
 	clusters := compare(own, h.Cluster, h.Kind)
 	switch {
-	case h.From == n.cfg.NodeID && h.Kind != kindCall: // a lone node may have the id of a member
+	case h.From == n.host.cfg.NodeID && h.Kind != kindCall: // a lone node may have the id of a member
 		return peerconn.SameID
-	case h.To != n.cfg.NodeID && (h.To != peerconn.AnyNode || h.Kind != kindMember && h.Kind != kindCall):
+	case h.To != n.host.cfg.NodeID && (h.To != peerconn.AnyNode || h.Kind != kindMember && h.Kind != kindCall):
 		return peerconn.WrongNode
 	case p == nil && !acceptsStranger(&h, own):
 		return peerconn.UnknownNode
@@ -131,7 +131,7 @@ func (n *network) Admit(h peerconn.Hello) peerconn.Verdict {
 			n.askers.saw(h.From)
 		}
 		return clusters
-	case p != nil && !p.meet(&h, n.cfg.Clock.Boot(), n.window()):
+	case p != nil && !p.meet(&h, n.host.cfg.Clock.Boot(), n.host.window()):
 		return peerconn.Duplicate
 	case (h.Kind == kindSecret || h.Kind == kindRaft || h.Kind == kindProbe || h.Kind == kindMember) && n.leader.raftNode() == nil:
 		return peerconn.NotReady
@@ -172,16 +172,16 @@ func (n *network) connect(ctx context.Context, addr, id, kind string) (*peerconn
 
 // dial opens a connection to a peer, which has proved its id.
 func (n *network) dial(ctx context.Context, p *peer, kind string) (*peerconn.Conn, error) {
-	if err := n.hooks.cut(p.id); err != nil {
+	if err := n.host.hooks.cut(p.id); err != nil {
 		return nil, err
 	}
 	addr := p.address()
 	conn, err := n.connect(ctx, addr, p.id, kind)
 	p.dialed(err)
-	if err == nil && !p.meet(&conn.Remote, n.cfg.Clock.Boot(), n.window()) {
+	if err == nil && !p.meet(&conn.Remote, n.host.cfg.Clock.Boot(), n.host.window()) {
 		closeConn(conn)
 		err = fmt.Errorf("two processes have the id %s", p.id)
-		n.limited.Log("two "+p.id, slog.LevelWarn, "two processes have the id of one node", "node", p.id, "addr", addr)
+		n.host.limited.Log("two "+p.id, slog.LevelWarn, "two processes have the id of one node", "node", p.id, "addr", addr)
 	}
 	if err != nil {
 		n.notAdmitted(p, addr, err)
@@ -196,7 +196,7 @@ func (n *network) answering(answer func(said *peerconn.Hello, question []byte) [
 	return func(c *peerconn.Conn) {
 		err := c.Respond(func(question []byte) []byte { return answer(&c.Remote, question) })
 		if err != nil {
-			n.log.Debug("cannot answer a question", "node", c.Remote.From, "kind", c.Remote.Kind, "err", err)
+			n.host.log.Debug("cannot answer a question", "node", c.Remote.From, "kind", c.Remote.Kind, "err", err)
 		}
 	}
 }

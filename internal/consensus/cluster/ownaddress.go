@@ -32,7 +32,7 @@ func (h *host) ownPeer() Peer {
 // gives way to others: only nodes on the same machine reach it.
 func (n *network) seeOwn(conn net.Conn) {
 	at, ok := conn.LocalAddr().(*net.TCPAddr)
-	if !ok || n.closed() || n.cfg.announced() != "" {
+	if !ok || n.closed() || n.host.cfg.announced() != "" {
 		return
 	}
 	listens, ok := n.endpoint.Addr().(*net.TCPAddr)
@@ -40,10 +40,10 @@ func (n *network) seeOwn(conn net.Conn) {
 		return
 	}
 	addr := net.JoinHostPort(at.IP.String(), strconv.Itoa(listens.Port))
-	if last := n.seenAt.Load(); last == nil || *last != addr && !keeps(*last, at.IP) {
-		n.seenAt.Store(&addr)
-		if n.cfg.Observe.Seen != nil {
-			n.cfg.Observe.Seen()
+	if last := n.host.seenAt.Load(); last == nil || *last != addr && !keeps(*last, at.IP) {
+		n.host.seenAt.Store(&addr)
+		if n.host.cfg.Observe.Seen != nil {
+			n.host.cfg.Observe.Seen()
 		}
 	}
 }

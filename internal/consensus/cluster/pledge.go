@@ -32,7 +32,7 @@ import (
 
 // pledge says when this node must not vote. It is safe for concurrent use.
 type pledge struct {
-	*host
+	host   *host
 	stable *raftlog.Stable
 	leader *leadership
 
@@ -52,8 +52,8 @@ type pledge struct {
 func (p *pledge) recall(stable *raftlog.Stable) error {
 	p.stable, p.opened = stable, clock.Mono()
 	before := p.stable.LeasePromise()
-	own := uint64(p.cfg.ElectionTimeout.Milliseconds()) // of a setting
-	first := max(p.cfg.ElectionTimeout, time.Duration(min(before, uint64(time.Hour.Milliseconds())))*time.Millisecond)
+	own := uint64(p.host.cfg.ElectionTimeout.Milliseconds()) // of a setting
+	first := max(p.host.cfg.ElectionTimeout, time.Duration(min(before, uint64(time.Hour.Milliseconds())))*time.Millisecond)
 	p.mu.Lock()
 	p.mu.first = first
 	p.mu.Unlock()
@@ -77,18 +77,18 @@ var errPledged = errors.New("this node has lately heard from a leader, or may ha
 // mayVote returns why a vote must not be given now, or nil. raft calls it on its main loop, where
 // it also records contacts.
 func (p *pledge) mayVote(v vote) error {
-	if p.setAside(v, p.cfg.NodeID) {
+	if p.setAside(v, p.host.cfg.NodeID) {
 		return nil
 	}
 	r := p.leader.raftNode()
-	if r == nil || p.forbids(clock.Mono(), clock.Since(r.LastContact()), p.cfg.ElectionTimeout) {
+	if r == nil || p.forbids(clock.Mono(), clock.Since(r.LastContact()), p.host.cfg.ElectionTimeout) {
 		p.withheld.Add(1)
 		return errPledged
 	}
-	if !p.forgets(p.cfg.ElectionTimeout) {
+	if !p.forgets(p.host.cfg.ElectionTimeout) {
 		return nil
 	}
-	return p.stable.SetLeasePromise(uint64(p.cfg.ElectionTimeout.Milliseconds())) // of a setting
+	return p.stable.SetLeasePromise(uint64(p.host.cfg.ElectionTimeout.Milliseconds())) // of a setting
 }
 
 // forbids reports whether this node must not vote at now, by clock.Mono. Its last contact with a
@@ -152,7 +152,7 @@ func (p *pledge) heard(term uint64) {
 func (p *pledge) serveYield(from *peerconn.Hello, request []byte) []byte {
 	f := peerconn.NewDecoder(request)
 	term := f.Uint64()
-	if !f.Done() || p.hooks.cut(from.From) != nil {
+	if !f.Done() || p.host.hooks.cut(from.From) != nil {
 		return nil
 	}
 	p.heard(term)

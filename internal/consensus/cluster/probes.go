@@ -16,7 +16,7 @@ import (
 // probes ask the other nodes for their terms and reports, and answer the same questions. They are
 // safe for concurrent use, except for keep.
 type probes struct {
-	*host
+	host    *host
 	net     *network
 	confirm *confirmer
 	views   *views
@@ -50,11 +50,11 @@ func (s *probes) keep(ctx context.Context) {
 		}
 		alive, stop := context.WithCancel(ctx)
 		s.stops[p] = stop
-		s.wg.Go(func() {
+		s.host.wg.Go(func() {
 			defer stop()
 			p.link.run(alive)
 		})
-		s.wg.Go(func() { s.inform(alive, p) })
+		s.host.wg.Go(func() { s.inform(alive, p) })
 	}
 }
 
@@ -64,18 +64,18 @@ func (s *probes) ping() {
 		return
 	}
 	for _, p := range s.net.roster.others() {
-		p.link.ping(s.cfg.Clock.Boot()) // one may delay the next one
+		p.link.ping(s.host.cfg.Clock.Boot()) // one may delay the next one
 	}
 }
 
 func (s *probes) reported(p *peer, r *report, nonce uint64, asked time.Duration) {
-	now := s.cfg.Clock.Boot()
+	now := s.host.cfg.Clock.Boot()
 	known, heard := p.last()
 	p.reported(*r, nonce, asked)
 	s.net.leader.sawTerm(r.term)
 	s.reportedTime(p, r, asked, now)
 	if heard == 0 || r.info != nil || r.term != known.term || r.master != known.master || r.lack() != known.lack() || !s.views.settled() {
-		s.look()
+		s.host.look()
 	}
 }
 
@@ -106,14 +106,14 @@ func (s *probes) serve(c *peerconn.Conn) {
 			if _, err := io.ReadFull(r, hash[:]); err != nil {
 				return
 			}
-			p.sighted(c.Remote.Instance, s.cfg.Clock.Boot())
+			p.sighted(c.Remote.Instance, s.host.cfg.Clock.Boot())
 			rep := s.report(binary.BigEndian.Uint64(hash[:]))
 			out = appendAnswer(out, head[1:], &rep)
 		default:
-			s.limited.Log("probe", slog.LevelInfo, "a node sent a malformed probe", "node", p.id)
+			s.host.limited.Log("probe", slog.LevelInfo, "a node sent a malformed probe", "node", p.id)
 			return
 		}
-		if s.hooks.cut(p.id) != nil {
+		if s.host.hooks.cut(p.id) != nil {
 			continue
 		}
 		if _, err := c.Write(out); err != nil {
@@ -127,21 +127,21 @@ func (s *probes) report(has uint64) report {
 	short := s.views.space.Level()
 	r := report{
 		term:     s.net.leader.raftNode().CurrentTerm(),
-		election: s.cfg.ElectionTimeout,
-		applied:  s.cfg.Source.Applied(),
+		election: s.host.cfg.ElectionTimeout,
+		applied:  s.host.cfg.Source.Applied(),
 		low:      short >= datadir.SpaceLow,
 	}
-	r.full, r.short = short >= datadir.SpaceFull, s.cfg.Source.Crowded()
-	r.instant, r.timed = s.cfg.Source.Time()
-	r.wall, r.script = s.cfg.Clock.WallMilli(), s.cfg.ScriptRunning()
-	now := s.cfg.Clock.Boot()
+	r.full, r.short = short >= datadir.SpaceFull, s.host.cfg.Source.Crowded()
+	r.instant, r.timed = s.host.cfg.Source.Time()
+	r.wall, r.script = s.host.cfg.Clock.WallMilli(), s.host.cfg.ScriptRunning()
+	now := s.host.cfg.Clock.Boot()
 	if term := s.views.namedTerm(now); term != 0 {
 		if age, confirmed := s.confirm.age(term, now); confirmed {
 			r.term, r.master, r.age = term, true, age
 			r.low = false // a master deals with its own disk
 		}
 	}
-	info := s.cfg.Source.Info()
+	info := s.host.cfg.Source.Info()
 	if len(info) > MaxInfo {
 		return r
 	}

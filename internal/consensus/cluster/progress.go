@@ -52,7 +52,7 @@ func (m *Membership) watchProgress(r *raft.Raft, now time.Duration) {
 	goal := m.goals.push(r.CommitIndex())
 	term, leads := m.leader.electedIn()
 	for _, p := range m.roster.others() {
-		p.tried(term, goal, leads && p.contact(now, m.window()))
+		p.tried(term, goal, leads && p.contact(now, m.host.window()))
 	}
 }
 

@@ -80,7 +80,7 @@ func (n *network) ask(ctx context.Context, addr, id string, question []byte) (pe
 	if err != nil {
 		return peerconn.Decoder{}, err
 	}
-	if err := n.hooks.cut(conn.Remote.From); err != nil {
+	if err := n.host.hooks.cut(conn.Remote.From); err != nil {
 		closeConn(conn)
 		return peerconn.Decoder{}, err
 	}

@@ -23,7 +23,7 @@ type Member struct {
 // roster is who the other nodes are and which of them make a majority, by raft's configurations. It
 // is safe for concurrent use.
 type roster struct {
-	*host
+	host    *host
 	store   *datadir.Dir
 	leader  *leadership
 	newLink func(*peer) *link
@@ -98,7 +98,7 @@ func (r *roster) connect(members []Member) {
 		used |= p.bit
 	}
 	for _, m := range members {
-		if m.ID == r.cfg.NodeID || next.byID[m.ID] != nil {
+		if m.ID == r.host.cfg.NodeID || next.byID[m.ID] != nil {
 			continue
 		}
 		p := old.byID[m.ID]
@@ -118,7 +118,7 @@ func (r *roster) connect(members []Member) {
 func (r *roster) newPeer(m Member, bit uint64) *peer {
 	p := &peer{id: m.ID, bit: bit}
 	p.mu.listed = m.Addr
-	for _, entry := range r.cfg.Peers {
+	for _, entry := range r.host.cfg.Peers {
 		if entry.ID == m.ID {
 			p.static, p.mu.listed = true, entry.Addr
 		}
@@ -131,8 +131,8 @@ func (r *roster) newPeer(m Member, bit uint64) *peer {
 // identity.
 func (r *roster) begin() {
 	id := r.store.Identity()
-	list := r.cfg.sortedPeers()
-	if id.Stage != datadir.StageEmpty && (id.Joined > 0 || !r.cfg.listed()) {
+	list := r.host.cfg.sortedPeers()
+	if id.Stage != datadir.StageEmpty && (id.Joined > 0 || !r.host.cfg.listed()) {
 		list = id.Peers
 	}
 	r.mu.Lock()
@@ -153,7 +153,7 @@ func (r *roster) adopt(set voterSet, commit uint64) {
 	old := r.quorum.Load()
 	next := old.with(set, commit)
 	if r.replaced(old.latest(), set) {
-		r.fail(fmt.Errorf("%w (it was removed and a new node has taken its place)", ErrRemoved))
+		r.host.fail(fmt.Errorf("%w (it was removed and a new node has taken its place)", ErrRemoved))
 	}
 	var members []Member
 	for _, s := range slices.Backward(next.sets) { // the latest address counts
@@ -169,20 +169,20 @@ func (r *roster) adopt(set voterSet, commit uint64) {
 		next.sets[i].mask = r.mask(next.sets[i].ids)
 	}
 	r.quorum.Store(next)
-	r.look()
+	r.host.look()
 }
 
 // replaced reports whether this node's log has a configuration without it and then one with its id,
 // and its directory is older than both: another node has its place.
 func (r *roster) replaced(before, after voterSet) bool {
-	_, was := find(before.members, r.cfg.NodeID)
-	_, is := find(after.members, r.cfg.NodeID)
+	_, was := find(before.members, r.host.cfg.NodeID)
+	_, is := find(after.members, r.host.cfg.NodeID)
 	return is && !was && after.index > before.index && before.index > r.store.Identity().Joined
 }
 
 func (r *roster) mask(ids []string) (m uint64) {
 	for _, id := range ids {
-		if id == r.cfg.NodeID {
+		if id == r.host.cfg.NodeID {
 			m |= selfBit
 		} else if p := r.peer(id); p != nil {
 			m |= p.bit

@@ -30,7 +30,7 @@ import (
 // secretChange has the members store this node's ring while it leads, and takes the next step. It is
 // safe for concurrent use.
 type secretChange struct {
-	*host
+	host       *host
 	net        *network
 	ring       *datadir.Keyring
 	membership *Membership
@@ -66,7 +66,7 @@ func (s *secretChange) missing() (ids []string) {
 	defer s.mu.Unlock()
 	for _, m := range s.membership.roster.members() {
 		p := s.membership.roster.peer(m.ID)
-		if m.ID == s.cfg.NodeID {
+		if m.ID == s.host.cfg.NodeID {
 			continue
 		}
 		has := s.stored[m.ID]
@@ -85,11 +85,11 @@ func (s *secretChange) watch(ctx context.Context) {
 		return
 	}
 	s.next = now + secretPause
-	s.wg.Go(func() {
+	s.host.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, secretBound)
 		defer cancel()
 		if err := s.proceed(ctx); err != nil && ctx.Err() == nil {
-			s.log.Debug("the secret between nodes is not the same everywhere yet", "err", err)
+			s.host.log.Debug("the secret between nodes is not the same everywhere yet", "err", err)
 		}
 	})
 }
@@ -169,16 +169,16 @@ func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []stri
 	ctx, cancel := context.WithTimeout(ctx, secretBound)
 	defer cancel()
 	if err := s.proceed(ctx); err != nil { // a member may have a later ring
-		s.log.Debug("a member does not answer", "err", err)
+		s.host.log.Debug("a member does not answer", "err", err)
 	}
 	if err := s.begin(ctx, []byte(secret)); err != nil {
 		return nil, err
 	}
 	if err := s.proceed(ctx); err != nil {
-		s.log.Info("the new secret between nodes is not the only one yet", "err", err)
+		s.host.log.Info("the new secret between nodes is not the only one yet", "err", err)
 	}
 	if s.net.closed() {
-		s.log.Info("this node has a secret now, and opens its raft port at its next start")
+		s.host.log.Info("this node has a secret now, and opens its raft port at its next start")
 	}
 	if !s.ring.Current().Rotating() {
 		return nil, nil
@@ -216,12 +216,12 @@ func (s *secretChange) begin(ctx context.Context, secret []byte) error {
 // send has a member store this node's ring. If the member has a later one, this node takes that.
 func (s *secretChange) send(ctx context.Context, id string) error {
 	p := s.membership.roster.peer(id)
-	if p == nil || !p.contact(s.cfg.Clock.Boot(), s.window()) {
+	if p == nil || !p.contact(s.host.cfg.Clock.Boot(), s.host.window()) {
 		return errors.New("it does not answer")
 	}
 	ctx, cancel := context.WithTimeout(ctx, ringBound)
 	defer cancel()
-	if err := s.hooks.cut(id); err != nil {
+	if err := s.host.hooks.cut(id); err != nil {
 		return err
 	}
 	c, err := s.net.connect(ctx, p.address(), id, kindSecret)
@@ -251,11 +251,11 @@ func (s *secretChange) send(ctx context.Context, id string) error {
 func (s *secretChange) adopt(set *datadir.SecretSet, fromLeader bool) error {
 	old := s.ring.Current().Secrets
 	changed, err := s.ring.Adopt(set, fromLeader)
-	if changed && s.cfg.Renew != nil && len(old) > 0 && !bytes.Equal(old[0], set.Secrets[0]) {
-		s.cfg.Renew()
+	if changed && s.host.cfg.Renew != nil && len(old) > 0 && !bytes.Equal(old[0], set.Secrets[0]) {
+		s.host.cfg.Renew()
 	}
 	if changed && !set.Rotating() {
-		s.log.Info("the secret between nodes has changed")
+		s.host.log.Info("the secret between nodes has changed")
 		s.net.endpoint.DisconnectRetired()
 	}
 	return err
@@ -275,13 +275,13 @@ func (s *secretChange) serve(c *peerconn.Conn) {
 			return nil, err
 		}
 		if err := s.adopt(theirs, true); err != nil {
-			s.log.Error("cannot store the secret between nodes", "err", err)
+			s.host.log.Error("cannot store the secret between nodes", "err", err)
 			return nil, err
 		}
 		return json.Marshal(s.ring.Current())
 	})
 	if err != nil {
-		s.log.Debug("cannot exchange the secret between nodes", "node", c.Remote.From, "err", err)
+		s.host.log.Debug("cannot exchange the secret between nodes", "node", c.Remote.From, "err", err)
 	}
 }
 

@@ -72,7 +72,7 @@ func (s *streams) Close() error {
 }
 
 // Addr is this node as raft names it.
-func (s *streams) Addr() net.Addr { return nodeAddr(s.net.cfg.NodeID) }
+func (s *streams) Addr() net.Addr { return nodeAddr(s.net.host.cfg.NodeID) }
 
 // Dial opens a connection to the peer with the given id.
 func (s *streams) Dial(id raft.ServerAddress, _ time.Duration) (net.Conn, error) {
@@ -80,7 +80,7 @@ func (s *streams) Dial(id raft.ServerAddress, _ time.Duration) (net.Conn, error)
 	if p == nil {
 		return nil, fmt.Errorf("node %s is not a member", id)
 	}
-	c, err := s.net.dial(s.net.ctx, p, kindRaft)
+	c, err := s.net.dial(s.net.host.ctx, p, kindRaft)
 	if err != nil {
 		return nil, err // never a nil session in an interface
 	}
@@ -108,7 +108,7 @@ func (byID) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 // transport is raft's network transport with the corrections that it needs.
 type transport struct {
 	*raft.NetworkTransport
-	*host
+	host     *host
 	streams  *streams
 	store    *datadir.Dir
 	roster   *roster
@@ -164,12 +164,12 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) { t.store.Start() }
 // entry for the leader's word, and cut off its own log.
 func (t *transport) Consumer() <-chan raft.RPC {
 	checked := make(chan raft.RPC)
-	t.wg.Go(func() {
+	t.host.wg.Go(func() {
 		for {
 			select {
 			case rpc := <-t.NetworkTransport.Consumer():
 				if err := checkRequest(rpc.Command); err != nil {
-					t.limited.Log("damaged request", slog.LevelWarn, "refused entries that were changed on their way", "err", err)
+					t.host.limited.Log("damaged request", slog.LevelWarn, "refused entries that were changed on their way", "err", err)
 					rpc.Respond(&raft.AppendEntriesResponse{}, err)
 					continue
 				}
@@ -178,11 +178,11 @@ func (t *transport) Consumer() <-chan raft.RPC {
 				}
 				select {
 				case checked <- rpc:
-				case <-t.ctx.Done():
+				case <-t.host.ctx.Done():
 					rpc.Respond(nil, errClosed)
 					return
 				}
-			case <-t.ctx.Done():
+			case <-t.host.ctx.Done():
 				return
 			}
 		}
@@ -285,7 +285,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 // refuses says why this node must not send appends or heartbeats to a peer now, nil if it may.
 // Without them the peer will stand for election.
 func (t *transport) refuses(p *peer) error {
-	if err := t.hooks.cut(p.id); err != nil {
+	if err := t.host.hooks.cut(p.id); err != nil {
 		return err
 	}
 	switch r := t.leader.raftNode(); {
@@ -303,7 +303,7 @@ func (t *transport) refuses(p *peer) error {
 // delay checks again with every beat of the node: a timer of its own that expires would cost more
 // than the heartbeat.
 func (t *transport) delay(p *peer, term uint64) {
-	most := t.cfg.ElectionTimeout / heartbeats
+	most := t.host.cfg.ElectionTimeout / heartbeats
 	alone := time.NewTimer(most) // beats postpone it while the peer answers
 	defer alone.Stop()
 	for {
@@ -314,9 +314,9 @@ func (t *transport) delay(p *peer, term uint64) {
 		}
 		alone.Reset(left)
 		select {
-		case <-t.beat.Next():
+		case <-t.host.beat.Next():
 		case <-alone.C:
-		case <-t.ctx.Done():
+		case <-t.host.ctx.Done():
 			return
 		}
 		if r := t.leader.raftNode(); r == nil || r.State() != raft.Leader || r.CurrentTerm() != term {
@@ -370,7 +370,7 @@ func bound(a *raft.AppendEntriesRequest) {
 // resume repeats a failed append as soon as heartbeats reach the peer. raft waits longer after
 // every failure, up to 10 s, and a peer that is back would get nothing meanwhile.
 func (t *transport) resume(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) error {
-	ctx, cancel := context.WithTimeout(t.ctx, resumeWait)
+	ctx, cancel := context.WithTimeout(t.host.ctx, resumeWait)
 	defer cancel()
 	look := time.NewTicker(50 * time.Millisecond)
 	defer look.Stop()
@@ -397,7 +397,7 @@ func (t *transport) resume(p *peer, target raft.ServerAddress, args *raft.Append
 
 // InstallSnapshot sends a snapshot.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if err := t.hooks.cut(string(id)); err != nil {
+	if err := t.host.hooks.cut(string(id)); err != nil {
 		return err
 	}
 	return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
@@ -409,7 +409,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	if args.LeadershipTransfer {
 		t.elected.Store(args.Term) // before this node can win
 	}
-	if err := t.hooks.cut(string(id)); err != nil {
+	if err := t.host.hooks.cut(string(id)); err != nil {
 		return err
 	}
 	if !args.LeadershipTransfer && t.delivery.abstains(clock.Mono()) {
@@ -426,7 +426,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 // TimeoutNow asks a peer to stand for election. From then on this node has no lease in this term,
 // whether the peer gets the request or not.
 func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	if err := t.hooks.cut(string(id)); err != nil {
+	if err := t.host.hooks.cut(string(id)); err != nil {
 		return err
 	}
 	p := t.roster.peer(string(id))
@@ -441,7 +441,7 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 
 // RequestPreVote asks whether a vote would be given.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := t.hooks.cut(string(id)); err != nil {
+	if err := t.host.hooks.cut(string(id)); err != nil {
 		return err
 	}
 	if t.delivery.abstains(clock.Mono()) {

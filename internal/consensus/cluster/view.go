@@ -84,8 +84,7 @@ func (v *View) Peer(id string) *PeerView {
 // views makes views of what the parts of the node know. publish is for the goroutine of the watch;
 // the other methods are safe for concurrent use.
 type views struct {
-	*host
-	net      *network
+	host     *host
 	roster   *roster
 	leader   *leadership
 	form     *formation
@@ -101,27 +100,28 @@ type views struct {
 	transferred atomic.Uint64 // the last term in which this node was a candidate because a leader has handed over to it
 	started     time.Duration // clock.Boot
 
-	// For publish:
-	termSince time.Duration // clock.Boot
-	lastTerm  uint64
-	wasLeader bool
-	target    uint64 // index to reach before the node is ready; 0 until it is known
+	owned struct { // by the goroutine that calls publish
+		termSince time.Duration // clock.Boot
+		lastTerm  uint64
+		wasLeader bool
+		target    uint64 // index to reach before the node is ready; 0 until it is known
+	}
 }
 
 func newViews(f *formation, c *confirmer, d *delivery, naming *naming) *views {
 	v := &views{
-		host: f.host, net: f.net, roster: f.roster, leader: f.net.leader, form: f, confirm: c, delivery: d, naming: naming,
-		changed: make(chan struct{}, 1), started: f.cfg.Clock.Boot(),
+		host: f.host, roster: f.roster, leader: f.net.leader, form: f, confirm: c, delivery: d, naming: naming,
+		changed: make(chan struct{}, 1), started: f.host.cfg.Clock.Boot(),
 	}
-	v.termSince = v.started
-	v.latest.Store(&View{Self: f.cfg.NodeID})
+	v.owned.termSince = v.started
+	v.latest.Store(&View{Self: f.host.cfg.NodeID})
 	return v
 }
 
 // now is the present view, without what has become too old since it was made.
 func (s *views) now() View {
 	v := *s.latest.Load()
-	now := s.cfg.Clock.Boot()
+	now := s.host.cfg.Clock.Boot()
 	if now >= v.leaderUntil {
 		v.Leader = ""
 	}
@@ -146,14 +146,14 @@ func (s *views) settled() bool {
 // is known clients ask in vain.
 func (s *views) unsettled() bool {
 	v := s.latest.Load()
-	return len(s.roster.others()) > 0 && v.TermAge < 4*s.window() && v.LeaderTerm < v.Term
+	return len(s.roster.others()) > 0 && v.TermAge < 4*s.host.window() && v.LeaderTerm < v.Term
 }
 
 // publish makes a new view. If this node has ceased to lead, it ends the rounds that would confirm
 // it.
 func (s *views) publish() {
 	old := s.latest.Load()
-	v := s.observe(s.cfg.Clock.Boot())
+	v := s.observe(s.host.cfg.Clock.Boot())
 	s.latest.Store(v)
 	if old.IsLeader && !v.IsLeader {
 		s.confirm.abandon()
@@ -166,10 +166,10 @@ func (s *views) publish() {
 // observe asks all parts of the node.
 func (s *views) observe(now time.Duration) *View {
 	v := &View{
-		Self:        s.cfg.NodeID,
+		Self:        s.host.cfg.NodeID,
 		State:       "forming",
-		Cluster:     s.net.store.ClusterID(),
-		Process:     process{instance: s.net.instance}.number(),
+		Cluster:     s.form.net.store.ClusterID(),
+		Process:     process{instance: s.form.net.instance}.number(),
 		Waiting:     *s.form.waiting.Load(),
 		quorumUntil: s.quorumUntil(),
 	}
@@ -187,7 +187,7 @@ func (s *views) observe(now time.Duration) *View {
 	lack := s.shortage(now)
 	v.DiskLow, v.DiskShort, v.DiskFull = s.space.Level() >= datadir.SpaceLow, lack >= datadir.SpaceLow, lack >= datadir.SpaceFull
 	v.Crowded = s.blocked(now, func(r *report) bool { return r.short })
-	v.TermAge = now - s.termSince
+	v.TermAge = now - s.owned.termSince
 	if term, ok := s.leader.leading(); ok && term == v.Term {
 		v.IsLeader = v.Quorum
 	}
@@ -197,16 +197,16 @@ func (s *views) observe(now time.Duration) *View {
 }
 
 func (s *views) recordTerm(v *View, now time.Duration) {
-	if v.Term == s.lastTerm && v.RaftLeader == s.wasLeader {
+	if v.Term == s.owned.lastTerm && v.RaftLeader == s.owned.wasLeader {
 		return
 	}
-	if v.Term != s.lastTerm {
-		s.termSince = now
+	if v.Term != s.owned.lastTerm {
+		s.owned.termSince = now
 	}
 	if v.RaftLeader {
 		s.elections.Add(1)
 	}
-	s.lastTerm, s.wasLeader = v.Term, v.RaftLeader
+	s.owned.lastTerm, s.owned.wasLeader = v.Term, v.RaftLeader
 }
 
 func (s *views) peers(v *View, now time.Duration) []PeerView {
@@ -220,7 +220,7 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 		}
 		list = append(list, PeerView{
 			ID: p.id, Addr: p.announced(), Voter: slices.Contains(v.Voters, p.id),
-			Contact: p.contact(now, s.window()), Linked: p.link.up(), Age: now - cmp.Or(asked, s.started), Process: p.process(),
+			Contact: p.contact(now, s.host.window()), Linked: p.link.up(), Age: now - cmp.Or(asked, s.started), Process: p.process(),
 			DiskLow: rep.low, Info: rep.info, Term: rep.term, Applied: rep.applied, Acked: acked,
 			Script: rep.script,
 		})
@@ -246,7 +246,7 @@ func (s *views) quorumUntil() time.Duration {
 	var ends []end
 	for _, p := range s.roster.others() {
 		if _, asked := p.last(); asked != 0 {
-			ends = append(ends, end{asked + s.window(), p.bit})
+			ends = append(ends, end{asked + s.host.window(), p.bit})
 		}
 	}
 	slices.SortFunc(ends, func(a, b end) int { return int(b.at - a.at) })
@@ -263,14 +263,14 @@ func (s *views) quorumUntil() time.Duration {
 func (s *views) named(v *View, now time.Duration) (id string, best uint64, until time.Duration) {
 	concealed := s.naming.conceals(now)
 	if v.IsLeader && !concealed {
-		if age, ok := s.confirm.age(v.Term, now); ok && age < s.window() {
-			return s.cfg.NodeID, v.Term, now - age + s.window()
+		if age, ok := s.confirm.age(v.Term, now); ok && age < s.host.window() {
+			return s.host.cfg.NodeID, v.Term, now - age + s.host.window()
 		}
 	}
 	for _, p := range s.roster.others() {
 		rep, asked := p.last()
 		// Its last confirmed round began at least this long ago.
-		end := asked - rep.age + s.window()
+		end := asked - rep.age + s.host.window()
 		if rep.master && asked != 0 && now < end && rep.term > best {
 			best, id, until = rep.term, p.id, end
 		}
@@ -301,13 +301,13 @@ func (s *views) caughtUp(v *View) bool {
 	switch {
 	case v.IsLeader:
 		s.ready.Store(true)
-	case s.target == 0 && v.Leader != "" && v.Leader != v.Self:
+	case s.owned.target == 0 && v.Leader != "" && v.Leader != v.Self:
 		if p := s.roster.peer(v.Leader); p != nil { // otherwise it was removed since
 			rep, _ := p.last()
-			s.target = max(rep.applied, 1)
+			s.owned.target = max(rep.applied, 1)
 		}
 	}
-	if s.target != 0 && s.cfg.Source.Applied() >= s.target {
+	if s.owned.target != 0 && s.host.cfg.Source.Applied() >= s.owned.target {
 		s.ready.Store(true)
 	}
 	return s.ready.Load()
@@ -328,7 +328,7 @@ func (s *views) shortage(now time.Duration) datadir.SpaceLevel {
 func (s *views) blocked(now time.Duration, lacks func(r *report) bool) bool {
 	mask, some := uint64(selfBit), false
 	for _, p := range s.roster.others() {
-		if !p.contact(now, s.window()) {
+		if !p.contact(now, s.host.window()) {
 			continue
 		}
 		if rep, _ := p.last(); lacks(&rep) {
