@@ -12,13 +12,14 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
 // Files in the data directory.
 const (
-	markerFile  = "apply-marker"
-	skippedFile = "skipped.json"
+	markerFile  = datadir.ApplyMarkerFile
+	skippedFile = datadir.SkippedFile
 
 	skippedFormat = 1
 )

@@ -10,12 +10,13 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
 // runIDFile holds the run id of the node: 40 hex digits, as in Redis and Sentinel. It is made at
 // the first start and kept, because Sentinel clients distinguish nodes by it.
-const runIDFile = "run-id"
+const runIDFile = datadir.RunIDFile
 
 // storedRunID returns the run id in dir, or "" if there is none yet.
 func StoredRunID(dir string) (string, error) {
