@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P8: an Express application stores the sessions of its users with express-session,
-// connect-redis and ioredis in Sentinel mode. The master is killed twice. Nobody is logged out, no
-// acknowledged write is lost, and pages fail for less than 2 s each time.
+// P1, P8: an Express application stores its sessions with express-session, connect-redis and
+// ioredis in Sentinel mode while the master is killed twice. No user is logged out, no acknowledged
+// write is lost, and each outage lasts less than 2 s.
 func TestExpressKeepsUsersLoggedIn(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { expressUnderKills(t, try) })
@@ -32,11 +32,11 @@ func startExpress(t testing.TB, c *testkit.Cluster) *clientlib.Program {
 	return job
 }
 
-// longestPage is how long a page may take, and how long pages may fail. The short form runs beside other
-// tests.
+// maxPageTime limits both the latency of a page and the length of an outage. It is generous in the
+// short form, which shares the machine with other tests.
 var longestPage = harness.Pick(time.Minute, 2*time.Second)
 
-// expressUnderKills reports lost sessions to always, and everything else to t.
+// runExpressWithKills reports lost sessions to strict, and failures that may be retried to t.
 func expressUnderKills(always, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -59,7 +59,7 @@ func expressUnderKills(always, t testing.TB) {
 	}
 	for _, ms := range append(seen.Outages, seen.Slowest) {
 		if time.Duration(ms)*time.Millisecond >= longestPage {
-			t.Errorf("an outage or page of %d ms, want below %v", ms, longestPage)
+			t.Errorf("outage or page latency of %d ms, want less than %v", ms, longestPage)
 		}
 	}
 	if seen.Pages < harness.Pick(2, 10)*clientlib.ExpressUsers {
@@ -67,13 +67,13 @@ func expressUnderKills(always, t testing.TB) {
 	}
 }
 
-// P8: no page of the application fails while all nodes are restarted one after the other.
+// P8: no page request fails during a rolling restart.
 func TestExpressServesOverARollingRestart(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { expressOverRestarts(t, try) })
 }
 
-// expressOverRestarts reports lost sessions to always, and everything else to t, because an
-// unexpected election makes pages fail.
+// runExpressWithRestarts reports lost sessions to strict. It reports other failures to t, where
+// they can be retried, because an unexpected election also makes pages fail.
 func expressOverRestarts(always, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -82,7 +82,7 @@ func expressOverRestarts(always, t testing.TB) {
 		for _, node := range c.Nodes {
 			time.Sleep(300 * time.Millisecond)
 			if code := node.Term(20 * time.Second); code != 0 {
-				t.Errorf("%s ended with code %d", node.ID, code)
+				t.Errorf("%s exited with code %d", node.ID, code)
 			}
 			node.Start()
 			c.WaitWhole(harness.Timeout)
@@ -94,14 +94,14 @@ func expressOverRestarts(always, t testing.TB) {
 	t.Logf("%d pages, %d failed, slowest page %d ms, errors %v", seen.Pages, seen.Failed, seen.Slowest, seen.Errors)
 	seen.CheckSessions(always)
 	if seen.Failed > 0 || seen.StillLoggedIn != clientlib.ExpressUsers {
-		t.Errorf("pages went wrong: %+v", seen)
+		t.Errorf("failed pages or lost sessions: %+v", seen)
 	}
 	if seen.Pages < 2*clientlib.ExpressUsers {
 		t.Errorf("only %d pages were served", seen.Pages)
 	}
 }
 
-// report is the report of a library's writers.
+// writerReport is the JSON report of a writer program.
 type report struct {
 	Acknowledged, WrongReads, LongestGap int
 	Failures                             map[string]int
@@ -112,7 +112,7 @@ type report struct {
 	}
 }
 
-// verify reports every acknowledged write that is missing.
+// verify fails the test if an acknowledged write is missing or a read was stale.
 func (r *report) verify(t testing.TB, c harness.Doer) {
 	t.Helper()
 	for _, w := range r.Workers {
@@ -122,18 +122,18 @@ func (r *report) verify(t testing.TB, c harness.Doer) {
 		}
 		for n, value := range workload.ReadAll(t, c, w.Key+":", w.Tried) {
 			if value != strconv.Itoa(n) && (!failed[n] || value != "") {
-				t.Errorf("acknowledged write %s:%d is lost: its key holds %q", w.Key, n, value)
+				t.Errorf("acknowledged write %s:%d was lost: got %q", w.Key, n, value)
 			}
 		}
 	}
 	if r.WrongReads > 0 {
-		t.Errorf("%d reads did not show what had just been written", r.WrongReads)
+		t.Errorf("%d reads did not return the value just written", r.WrongReads)
 	}
 }
 
-// P1, P8: every client library finds the master through the three Sentinel ports, follows a
-// failover, and loses no acknowledged write. limit allows for the library's own pauses. The short form has two
-// of them: TestEveryClientKeepsWorking has all.
+// P1, P8: each client library finds the master through the three Sentinel ports, follows a failover
+// and loses no acknowledged write. The limit allows for the library's retry delays. The short form
+// runs only two libraries, because TestEveryClientKeepsWorking covers them all.
 func TestLibrariesFollowTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	libraries := []struct {
@@ -154,7 +154,7 @@ func TestLibrariesFollowTheMaster(t *testing.T) {
 		t.Run(l.name, func(t *testing.T) {
 			try := 0
 			testkit.Tries(t, harness.Attempts(), func(once testing.TB) {
-				try++ // different keys in each attempt
+				try++ // use fresh keys in each attempt
 				args := append(slices.Clone(l.args), "--sentinels", sentinels, "--prefix", fmt.Sprint(l.name, ":", try))
 				done := writeOverAKill(once, c, clientlib.StartProgram(once, l.path, args...))
 				once.Logf("%d writes acknowledged, longest gap %d ms, failures %v", done.Acknowledged, done.LongestGap, done.Failures)
@@ -167,8 +167,7 @@ func TestLibrariesFollowTheMaster(t *testing.T) {
 	}
 }
 
-// writeOverAKill kills the master and starts it again while a program writes, and returns the
-// program's report.
+// killMasterDuringWrites kills and restarts the master while p is writing, and returns p's report.
 func writeOverAKill(t testing.TB, c *testkit.Cluster, p *clientlib.Program) (done report) {
 	t.Helper()
 	acknowledged := func() int {
@@ -187,7 +186,7 @@ func writeOverAKill(t testing.TB, c *testkit.Cluster, p *clientlib.Program) (don
 	testkit.Eventually(t, harness.Timeout, "first writes", more(50))
 	node := c.Nodes[c.WaitMaster(harness.Timeout)]
 	node.Kill9()
-	defer func() { // also for the next one, if this one fails
+	defer func() { // restore the cluster for the next library, even on failure
 		if !node.Running() {
 			node.Start()
 		}

@@ -18,11 +18,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// queues are the lists of these tests.
+// queues names the lists that the blocking tests use.
 var queues = []string{"jobs:0", "jobs:1"}
 
-// waits has a new client of a node send a command that waits for elements, and returns when it
-// does.
+// startBlocked sends a blocking command to n on a new connection and returns once the client is
+// blocked.
 func waits(t testing.TB, n *testkit.Node, args ...string) *testkit.Client {
 	t.Helper()
 	c := testkit.MustDial(t, n.Addr())
@@ -31,14 +31,14 @@ func waits(t testing.TB, n *testkit.Node, args ...string) *testkit.Client {
 		t.Fatal(err)
 	}
 	other := testkit.MustDial(t, n.Addr())
-	testkit.Eventually(t, harness.Timeout, "the client waits", func() error {
+	testkit.Eventually(t, harness.Timeout, "the client is blocked", func() error {
 		line := string(other.MustDo(t, "CLIENT", "LIST", "ID", id).Text)
 		return testkit.Check(strings.Contains(line, "flags=b"), "%s", line)
 	})
 	return c
 }
 
-// Clients wait at all nodes in one queue: the first one is served first.
+// Blocked clients are served in FIFO order, whichever node they are connected to.
 func TestClientsOfAllNodesWaitInOneQueue(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -105,11 +105,11 @@ func TestWorkersStayBlockedThroughASecretChange(t *testing.T) {
 	})
 }
 
-// consumers take the elements of the queues and remember them.
+// consumers pops elements from the queues and records them.
 type consumers struct {
 	mu     sync.Mutex
-	taken  map[string]int // how often, by element
-	closed int            // connections that ended without a reply
+	taken  map[string]int // delivery count by element
+	closed int            // connections that were closed without a reply
 	stop   atomic.Bool
 	wait   sync.WaitGroup
 }
@@ -120,7 +120,7 @@ func (s *consumers) take(element string) {
 	s.taken[element]++
 }
 
-// plain is a consumer at one node that repeats nothing.
+// plain runs a consumer that connects to one node and does not retry.
 func (s *consumers) plain(addr string) {
 	p := &harness.NodeClient{Addr: addr}
 	defer p.Close()
@@ -141,7 +141,7 @@ func (s *consumers) plain(addr string) {
 	}
 }
 
-// goRedis is a consumer with that library. It returns what failed for the application.
+// goRedis runs a go-redis consumer and returns the errors that the application saw.
 func (s *consumers) goRedis(client *redis.Client) (failures []error) {
 	for !s.stop.Load() {
 		r, err := client.BLPop(context.Background(), time.Second, queues...).Result()
@@ -156,10 +156,10 @@ func (s *consumers) goRedis(client *redis.Client) (failures []error) {
 	return failures
 }
 
-// P1, P5, P8: consumers at all nodes, some with client libraries, take the elements of queues while
-// the mastership is handed over, or the master is killed. Each element goes to one of them at most.
-// With a handover all arrive and go-redis has no failure. After a kill an element may be lost with
-// the connection to which it went.
+// P1, P5, P8: consumers on all nodes, some using client libraries, pop from queues during a
+// handover and a master crash. Each element is delivered at most once. A handover loses no elements
+// and causes no go-redis errors. A crash may lose an element along with the connection it was being
+// sent on.
 func TestQueuesThroughChangesOfTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -171,7 +171,7 @@ func TestQueuesThroughChangesOfTheMaster(t *testing.T) {
 			return err
 		})
 	})
-	t.Logf("%d connections ended", closed)
+	t.Logf("%d connections closed", closed)
 	if len(lost) > 0 || len(failures) > 0 {
 		t.Errorf("lost %v; go-redis failed: %v", lost, failures)
 	}
@@ -182,18 +182,18 @@ func TestQueuesThroughChangesOfTheMaster(t *testing.T) {
 		c.WaitMaster(harness.Timeout)
 		old.Start()
 	})
-	t.Logf("lost %v, %d connections ended, go-redis failed: %v", lost, closed, failures)
+	t.Logf("lost %v, %d connections closed, go-redis failed: %v", lost, closed, failures)
 	if len(lost) > closed+libraryConsumers {
-		t.Errorf("%d elements were lost with %d connections", len(lost), closed+libraryConsumers)
+		t.Errorf("%d elements were lost, but only %d connections", len(lost), closed+libraryConsumers)
 	}
 }
 
-// libraryConsumers is how many consumers use libraries: three each.
+// libraryConsumers is the number of library consumers: three each for go-redis and redis-py.
 const libraryConsumers = 6
 
-// throughQueues has elements, whose names begin with name, go through the queues while disrupt
-// runs. It returns those that were acknowledged and did not arrive, how many connections ended
-// without a reply, and the failures of go-redis.
+// runQueues pushes elements prefixed with name through the queues while disrupt runs. It returns
+// the acknowledged elements that were never delivered, the number of connections closed without a
+// reply, and the go-redis errors.
 func throughQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (lost []string, closed int, failures []error) {
 	t.Helper()
 	s := &consumers{taken: map[string]int{}}
@@ -231,7 +231,7 @@ func throughQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()
 			time.Sleep(time.Millisecond)
 		}
 	})
-	time.Sleep(500 * time.Millisecond) // the usual case, before and after
+	time.Sleep(500 * time.Millisecond) // run undisturbed before and after the disruption
 	disrupt()
 	c.WaitWhole(harness.Timeout)
 	time.Sleep(500 * time.Millisecond)
@@ -244,7 +244,7 @@ func throughQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()
 	for _, element := range report.Taken {
 		s.take(element)
 	}
-	t.Logf("%d elements, %d by redis-py, whose errors were %v", len(acknowledged), len(report.Taken), report.Errors)
+	t.Logf("%d elements, %d consumed by redis-py with errors %v", len(acknowledged), len(report.Taken), report.Errors)
 
 	left := harness.DialMaster(t, c)
 	for _, queue := range queues {
@@ -255,7 +255,7 @@ func throughQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()
 	}
 	for element, n := range s.taken {
 		if n > 1 || refused[element] {
-			t.Errorf("%s was taken %d times; refused: %v", element, n, refused[element])
+			t.Errorf("%s was delivered %d times; push rejected: %v", element, n, refused[element])
 		}
 	}
 	for element, ok := range acknowledged {

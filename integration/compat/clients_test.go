@@ -12,17 +12,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// writeOutages makes the long form write its table into docs/clients.md.
-var writeOutages = flag.Bool("write-outages", false, "write the table of outages into docs/clients.md")
+var writeOutages = flag.Bool("write-outages", false, "write the outage table to docs/clients.md (long form only)")
 
-// onlyClients selects clients.
-var onlyClients = flag.String("clients", "", "regular expression: run only clients whose names match")
+var onlyClients = flag.String("clients", "", "run only the clients whose names match this regular expression")
 
-// P1, P8: every client library finds the master with three Sentinel addresses, of which one is
-// dead, and with different passwords on both ports. It writes, reads, and finds replicas. It goes
-// on after the master was killed, after its Sentinel was killed, after a handover, and after a time
-// without a majority. No acknowledged increment is lost, and outages are not longer than the
-// library's own pauses.
+// P1, P8: every client library finds the master given three Sentinel addresses, one of them dead,
+// and different passwords for the data and Sentinel ports. It writes, reads and discovers replicas.
+// It recovers from a master crash, the loss of its Sentinel, a handover and a temporary loss of
+// quorum. No acknowledged increment is lost, and outages do not exceed the library's retry delays.
 func TestEveryClientKeepsWorking(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -58,7 +55,7 @@ func TestEveryClientKeepsWorking(t *testing.T) {
 	}
 	if harness.Long() {
 		for _, b := range groups {
-			t.Run(b.Name+" with the real Redis", func(t *testing.T) {
+			t.Run(b.Name+" on Redis", func(t *testing.T) {
 				s := &clientlib.Scenario{T: t, System: deployment.StartRedis(t)}
 				s.Run(t, b.Libraries)
 				table.Add(t, s)

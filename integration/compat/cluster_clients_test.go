@@ -11,14 +11,15 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// clusterLibraries use the cluster modes of client libraries, with the addresses of
+// clusterLibraries lists the libraries that are tested in cluster mode, through
 // cluster-client-port.
 var clusterLibraries = []clientlib.Library{
 	{
 		Name: "go-redis ClusterClient", Version: "9.23.0", Dir: "go/goredis", Args: []string{"cluster"},
-		FailureReason: "up to a second after a dead node has come back, it repeats the error of its last dial instead of connecting",
+		FailureReason: "returns its cached dial error for up to a second after a node has restarted",
 	},
-	// It sends no READONLY to the addresses that it was given, so that these send its reads to the master.
+	// rueidis does not send READONLY to its seed addresses, so those nodes redirect reads to the
+	// master.
 	{Name: "rueidis, cluster", Version: "1.0.79", Dir: "go/rueidis", Args: []string{"cluster"}, ReadsNearest: true},
 	{Name: "ioredis Cluster", Version: "5.11.1", Dir: "node", Args: []string{"cluster-story.js", "ioredis"}},
 	{Name: "node-redis createCluster", Version: "6.3.1", Dir: "node-redis6", Args: []string{"cluster.js"}},
@@ -29,8 +30,8 @@ var clusterLibraries = []clientlib.Library{
 	{Name: "phpredis RedisCluster", Version: "5.3.7", Dir: "php", Args: []string{"phpredis_cluster.php"}},
 }
 
-// P1, P8: the cluster modes of six libraries go on when the master is killed, and when it moves by plan.
-// No acknowledged increment is lost. In a planned move none fails, and none is executed twice.
+// P1, P8: six libraries in cluster mode keep working through a master crash and a handover. No
+// acknowledged increment is lost. During a handover no increment fails or is executed twice.
 func TestClusterClientsKeepWorking(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -58,7 +59,7 @@ func TestClusterClientsKeepWorking(t *testing.T) {
 		s.CheckClient(t, c)
 		for i, p := range s.Phases {
 			if (p.Name == clientlib.PhaseHandover || p.Name == clientlib.PhaseStop) && c.Repeated(p.From, s.PhaseEnd(i)) {
-				t.Errorf("%s: an increment was executed twice although the master moved by plan", c.Name)
+				t.Errorf("%s: an increment was executed twice during a handover", c.Name)
 			}
 		}
 		t.Logf("%s%s", c.Name, s.Describe(c))

@@ -14,16 +14,16 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// shard is a Redis Cluster of one shard: the master first, then its replicas.
+// shard is a single-shard Redis Cluster. The first address is the master's.
 type shard struct {
 	addrs []string
-	names *strings.Replacer // gives ids and ports the same names on every system
+	names *strings.Replacer // maps node IDs and ports to names that are the same on both systems
 }
 
-// startRealShard starts three redis-server as a Redis Cluster whose first node has all slots.
+// startRedisShard starts a Redis Cluster of three servers in which the first owns all slots.
 func startRealShard(t testing.TB) *shard {
 	t.Helper()
-	const bus = 8 // where in the block of ports those of the bus begin
+	const bus = 8 // offset of the cluster bus ports in the port block
 	first := testkit.Ports(t)
 	var nodes []*testkit.Client
 	var addrs []string
@@ -32,7 +32,7 @@ func startRealShard(t testing.TB) *shard {
 			first+i, first+bus+i)
 		deployment.NewRedisProcess(t, "redis-server", i, text).Start()
 		addr := testkit.Loopback(first + i)
-		testkit.Eventually(t, deployment.HealthyTimeout, addr+" answers", func() error {
+		testkit.Eventually(t, deployment.HealthyTimeout, addr+" responds", func() error {
 			_, err := testkit.Role(addr)
 			return err
 		})
@@ -42,7 +42,7 @@ func startRealShard(t testing.TB) *shard {
 	master := string(nodes[0].MustDo(t, "CLUSTER", "MYID").Text)
 	for _, c := range nodes[1:] {
 		c.MustDo(t, "CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(first), strconv.Itoa(first+bus))
-		testkit.Eventually(t, deployment.HealthyTimeout, "a replica knows the master", func() error {
+		testkit.Eventually(t, deployment.HealthyTimeout, "the replica has discovered the master", func() error {
 			_, err := c.Do("CLUSTER", "REPLICATE", master)
 			return err
 		})
@@ -50,7 +50,7 @@ func startRealShard(t testing.TB) *shard {
 	return newShard(t, addrs)
 }
 
-// startShard starts three nodes with ports for clients of Redis Cluster, and further flags.
+// startShard starts three Holdfast nodes with cluster-client-port and the given flags.
 func startShard(t testing.TB, flags ...string) *shard {
 	t.Helper()
 	first := testkit.Ports(t)
@@ -67,14 +67,14 @@ func startShard(t testing.TB, flags ...string) *shard {
 	return newShard(t, addrs)
 }
 
-// newShard waits until all nodes show each other as healthy, with something written.
+// newShard writes a key and waits until all nodes report each other as healthy.
 func newShard(t testing.TB, addrs []string) *shard {
 	t.Helper()
 	var names []string
 	for i, addr := range addrs {
 		c := testkit.MustDial(t, addr)
 		names = append(names, string(c.MustDo(t, "CLUSTER", "MYID").Text), fmt.Sprintf("node%d", i))
-		testkit.Eventually(t, deployment.HealthyTimeout, addr+" shows all nodes", func() error {
+		testkit.Eventually(t, deployment.HealthyTimeout, addr+" lists all nodes", func() error {
 			if _, err := testkit.MustDial(t, addrs[0]).Do("SET", "{foo}", "1"); err != nil {
 				return err
 			}
@@ -86,7 +86,7 @@ func newShard(t testing.TB, addrs []string) *shard {
 			if err != nil {
 				return err
 			}
-			links, err := c.Do("CLUSTER", "LINKS") // one from each other node, and one to it
+			links, err := c.Do("CLUSTER", "LINKS") // one inbound and one outbound link per peer
 			return errors.Join(err, testkit.Check(len(slots.Elems) == 1 && len(slots.Elems[0].Elems) == 2+len(addrs) &&
 				strings.Count(shards.String(), "online") == len(addrs) && len(links.Elems) == 2*(len(addrs)-1),
 				"SLOTS %v, SHARDS %v, LINKS %v", slots, shards, links))
@@ -99,7 +99,7 @@ func newShard(t testing.TB, addrs []string) *shard {
 	return &shard{addrs, strings.NewReplacer(names...)}
 }
 
-// varying are the parts of replies that depend on time and on the system.
+// varying matches the parts of replies that depend on timing or on the implementation.
 var varying = []struct {
 	pattern *regexp.Regexp
 	shown   string
@@ -116,7 +116,7 @@ var varying = []struct {
 	{regexp.MustCompile(`"id" :\d+`), `"id"`},
 }
 
-// ask returns the reply of a node in a form that two systems share. Nodes have no order.
+// query sends a command and returns the reply, normalized for comparison between the two systems.
 func (s *shard) ask(t testing.TB, c *testkit.Client, call ...string) string {
 	t.Helper()
 	r, err := c.Do(call...)
@@ -130,13 +130,13 @@ func (s *shard) ask(t testing.TB, c *testkit.Client, call ...string) string {
 	return text
 }
 
-// unordered gives the nodes their names. It sorts the lines of texts, arrays of texts, and the arrays
-// within an array.
+// normalize replaces node IDs and ports with stable names, and sorts the lines of strings, arrays
+// of strings and nested arrays.
 func (s *shard) unordered(r testkit.Reply) testkit.Reply {
 	lines := strings.SplitAfter(strings.TrimPrefix(s.names.Replace(string(r.Text)), "txt:"), "\n")
 	slices.Sort(lines)
 	r.Text = []byte(strings.Join(lines, ""))
-	var texts, nested []int // their places
+	var texts, nested []int // indexes into r.Elems
 	for i := range r.Elems {
 		r.Elems[i] = s.unordered(r.Elems[i])
 		switch {
@@ -155,7 +155,7 @@ func (s *shard) unordered(r testkit.Reply) testkit.Reply {
 	return r
 }
 
-// sortAt sorts the elements at some places.
+// sortAt sorts the elements at the given indexes and leaves the others in place.
 func sortAt(elems []testkit.Reply, places []int) {
 	var list []testkit.Reply
 	for _, i := range places {
@@ -167,8 +167,8 @@ func sortAt(elems []testkit.Reply, places []int) {
 	}
 }
 
-// clusterCalls are sent to the master and to a replica of both systems, in this order. %0 is the id of
-// the master, and %1 that of a replica.
+// clusterCalls are sent in order to the master and to a replica of both systems. %0 stands for the
+// master's ID and %1 for a replica's.
 var clusterCalls = strings.Split(strings.TrimSpace(`
 CLUSTER SLOTS
 CLUSTER SHARDS
@@ -252,8 +252,8 @@ SSUBSCRIBE foo bar
 FLUSHALL x
 `), "\n")
 
-// P8: clients find the same topology, the same redirections and the same refusals as in a real Redis
-// Cluster with one shard, field by field.
+// P8: the topology, redirections and errors match those of a single-shard Redis Cluster, field by
+// field.
 func TestOneShardLooksLikeRedisCluster(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -279,13 +279,13 @@ func TestOneShardLooksLikeRedisCluster(t *testing.T) {
 	}
 }
 
-// id is the id of a node.
+// id returns the cluster node ID of node i.
 func (s *shard) id(t testing.TB, i int) string {
 	t.Helper()
 	return string(testkit.MustDial(t, s.addrs[i]).MustDo(t, "CLUSTER", "MYID").Text)
 }
 
-// clusterScripts touch keys that they do not declare.
+// clusterScripts access keys that they do not declare.
 var clusterScripts = []string{
 	"return redis.call('set', KEYS[1], '1')",
 	"return redis.call('set', 'bar', '1')",
@@ -303,8 +303,8 @@ var clusterScripts = []string{
 	"return redis.call('sort', 'foo', 'by', 'w_*')",
 }
 
-// Every key that a script touches passes the same refusals as in a real Redis Cluster, also within
-// transactions, and on a replica that forwards to the master.
+// Key accesses in scripts are subject to the same slot checks as in Redis Cluster, including inside
+// transactions and on a forwarding replica.
 func TestScriptsOfClusterClientsUseOneSlot(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {

@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-var rewrite = flag.Bool("rewrite", false, "take the replies of redis-server over into the scripts of integration/testdata")
+var rewrite = flag.Bool("rewrite", false, "update the scripts in integration/testdata with the replies of redis-server")
 
-// Every command has the replies of the scripts over a socket in both protocol versions. So has the
-// real redis-server, except for steps that are marked as newer or different. Data commands are also
-// sent to the master of three nodes.
+// The command scripts pass over a socket in RESP2 and RESP3. They also pass against redis-server,
+// except for steps marked as newer or different. Scripts for data commands also run against the
+// master of a three-node cluster.
 func TestScriptsOverSockets(t *testing.T) {
 	harness.Parallel(t)
 	debug := []string{"--enable-debug-command", "yes"}
@@ -46,7 +46,7 @@ func TestScriptsOverSockets(t *testing.T) {
 	}
 }
 
-// With -rewrite the test writes the replies of redis-server into the scripts.
+// With -rewrite, this test updates the scripts with the replies of redis-server.
 func TestRewriteScripts(t *testing.T) {
 	if !*rewrite {
 		t.Skip("only with -rewrite")
@@ -69,7 +69,7 @@ func TestRewriteScripts(t *testing.T) {
 	}
 }
 
-// Every command and subcommand of the server is in a script.
+// Every command and subcommand appears in at least one script.
 func TestEveryCommandHasAScript(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	m := harness.DialMaster(t, c)
@@ -87,18 +87,18 @@ func TestEveryCommandHasAScript(t *testing.T) {
 			}
 		}
 	}
-	const subcommands = 9 // their place in an element of COMMAND INFO
+	const subcommands = 9 // index of the subcommands in a COMMAND INFO entry
 	for _, name := range m.MustDo(t, "COMMAND", "LIST").Strings() {
 		if strings.Contains(name, "|") {
 			continue
 		}
 		if !played[name] {
-			t.Errorf("no script plays %s", name)
+			t.Errorf("no script covers %s", name)
 		}
 		info := m.MustDo(t, "COMMAND", "INFO", name).Elems[0]
 		for _, sub := range info.Elems[subcommands].Elems {
 			if full := string(sub.Elems[0].Text); !played[full] {
-				t.Errorf("no script plays %s", full)
+				t.Errorf("no script covers %s", full)
 			}
 		}
 	}

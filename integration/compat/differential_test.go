@@ -12,12 +12,12 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1, P2: one node, and the master of three, answer random commands as redis-server does, in both
-// protocols, and have equal data afterwards. Most of the time they wait, so the long form has several of
-// each at once.
+// P1, P2: a single node and the master of a three-node cluster reply to random commands like
+// redis-server, in RESP2 and RESP3, and end up with the same data. The test is mostly idle, so the
+// long form runs several clusters of each size concurrently.
 func TestRandomCommandsOverSockets(t *testing.T) {
 	harness.Parallel(t)
-	t.Logf("to have the same commands again: -args -dice %d", *differential.Seed)
+	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	for _, clusters := range []struct{ size, count, rounds int }{{1, harness.Pick(1, 6), harness.Pick(60, 1250)}, {3, harness.Pick(1, 2), harness.Pick(40, 1250)}} {
 		for i := range clusters.count {
 			t.Run(fmt.Sprintf("%d nodes/%d", clusters.size, i), func(t *testing.T) {
@@ -35,7 +35,7 @@ func answersAsRedis(t *testing.T, size, rounds int, d dice.Dice) {
 	round, differences := 0, 0
 	for ; round < rounds && differences < 10; round++ {
 		commands, proto := d.Commands(differential.CommandsPerRound), 2+round%2
-		testkit.Tries(t, 3, func(try testing.TB) { // a busy machine may have elections
+		testkit.Tries(t, 3, func(try testing.TB) { // a busy machine may cause elections
 			p := differential.Pair{Holdfast: harness.DialMaster(try, c), Redis: testkit.MustDial(try, server.Addr())}
 			p.Do(try, []string{"HELLO", strconv.Itoa(proto)})
 			if p.Diff(try, commands) == "" {

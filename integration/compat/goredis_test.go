@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P8: go-redis's failover client follows the master like the other libraries.
+// P1, P8: the go-redis failover client follows the master and loses no acknowledged write.
 func TestGoRedisFollowsTheMaster(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: testkit.MasterName, SentinelAddrs: c.Sentinels()})
@@ -40,22 +40,22 @@ func TestGoRedisFollowsTheMaster(t *testing.T) {
 
 	ws := &workload.Writers{All: job.done}
 	all, worst := ws.Gaps(killed)
-	t.Logf("%d writes acknowledged, without any for %v, worst worker %v, failures %v", ws.Acknowledged(), all, worst, ws.Failures())
+	t.Logf("%d writes acknowledged, longest gap %v, worst worker %v, failures %v", ws.Acknowledged(), all, worst, ws.Failures())
 	ws.Verify(t, harness.DialMaster(t, c))
 	if n := job.wrongReads.Load(); n > 0 {
-		t.Errorf("%d reads did not show what had just been written", n)
+		t.Errorf("%d reads did not return the value just written", n)
 	}
 	if all > goRedisGap {
 		t.Errorf("longest time without a successful write is %v, want at most %v", all, goRedisGap)
 	}
 }
 
-// goRedisGap bounds the time of the failover and of the library together. If the Sentinel to which
-// go-redis is connected dies with the master, the library dials it for 2.5 s before it asks another
-// one. The short form allows more, for a busy machine.
+// goRedisGap limits the failover time plus the library's delay. If its Sentinel dies along with the
+// master, go-redis keeps dialing it for 2.5 s before trying another. The short form allows more
+// time for a busy machine.
 var goRedisGap = harness.Pick(8*time.Second, 5*time.Second)
 
-// goRedisJob has workers that write new keys all the time.
+// goRedisJob runs workers that continuously write new keys.
 type goRedisJob struct {
 	client       *redis.Client
 	stop         atomic.Bool
@@ -92,7 +92,7 @@ func (j *goRedisJob) write(key, value string) error {
 	return j.client.Set(ctx, key, value, 0).Err()
 }
 
-// read counts replies that are not the written value. An error proves nothing.
+// read counts a wrong read if key does not hold value. Connection errors are ignored.
 func (j *goRedisJob) read(key, value string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()

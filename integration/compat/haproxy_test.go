@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// documentedProxy returns the HAProxy configuration of docs/clients.md for the system, and the
-// address where HAProxy listens.
+// documentedProxy adapts the HAProxy configuration in docs/clients.md to s, and returns it along
+// with its listen address.
 func documentedProxy(t testing.TB, s *deployment.System) (config, addr string) {
 	t.Helper()
 	text, err := os.ReadFile(harness.RepoPath("docs/clients.md"))
@@ -32,13 +32,12 @@ func documentedProxy(t testing.TB, s *deployment.System) (config, addr string) {
 	}
 	for i := 0; i < len(changes); i += 2 {
 		if strings.Count(config, changes[i]) != 1 {
-			t.Fatalf("the settings for HAProxy in docs/clients.md have %s not once:\n%s", changes[i], config)
+			t.Fatalf("HAProxy configuration in docs/clients.md must contain %s exactly once:\n%s", changes[i], config)
 		}
 	}
 	return strings.NewReplacer(changes...).Replace(config), addr
 }
 
-// startProxy starts HAProxy with a configuration.
 func startProxy(t testing.TB, config string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -49,11 +48,11 @@ func startProxy(t testing.TB, config string) {
 	testkit.NewProcess(t, testkit.Command{Name: "haproxy", Path: "haproxy", Args: []string{"-db", "-f", path}, Dir: dir}).Start()
 }
 
-// knowsMaster waits until HAProxy sends every connection to the master. At first it regards all
-// servers as healthy and uses them in turn.
+// waitProxyReady waits until HAProxy routes every connection to the master. Until its first health
+// checks it treats all servers as healthy and balances across them.
 func knowsMaster(t testing.TB, addr string) {
 	t.Helper()
-	testkit.Eventually(t, harness.Timeout, "HAProxy knows the master", func() error {
+	testkit.Eventually(t, harness.Timeout, "HAProxy routes to the master", func() error {
 		const twiceRound = 6
 		for range twiceRound {
 			c, err := testkit.Dial(addr, time.Second)
@@ -61,18 +60,18 @@ func knowsMaster(t testing.TB, addr string) {
 				return err
 			}
 			replies, err := c.Pipeline([]string{"AUTH", deployment.DataPassword}, []string{"ROLE"})
-			_ = c.Close() // it only asked
+			_ = c.Close() // read-only probe
 			if err != nil || len(replies[1].Elems) == 0 || string(replies[1].Elems[0].Text) != "master" {
-				return fmt.Errorf("it leads to %v (%v)", replies, err) //nolint:errorlint // err may be nil
+				return fmt.Errorf("connection reached %v (%v)", replies, err) //nolint:errorlint // err may be nil
 			}
 		}
 		return nil
 	})
 }
 
-// P1, P8: clients behind HAProxy go on after a handover and after the master was killed, with the
-// settings of docs/clients.md, and without on-marked-down, which many people omit. They keep a
-// connection as long as it replies, even with READONLY, and lose nothing.
+// P1, P8: clients behind HAProxy keep working after a handover and a master crash, both with the
+// configuration in docs/clients.md and without on-marked-down, which is often omitted. The clients
+// keep using a connection as long as it replies, even with READONLY, and lose no writes.
 func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -93,15 +92,15 @@ func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	goOn := func(what string) {
 		for _, k := range counters {
 			before := s.Counter(t, k.Key)
-			testkit.Eventually(t, harness.Timeout, what+": the client goes on "+k.Key, func() error {
+			testkit.Eventually(t, harness.Timeout, what+": progress on counter "+k.Key, func() error {
 				now := s.Counter(t, k.Key)
-				return testkit.Check(now > before+10, "the counter is %d after %d", now, before)
+				return testkit.Check(now > before+10, "counter = %d, was %d", now, before)
 			})
 		}
 	}
-	goOn("at first")
+	goOn("initially")
 	s.Failover(t)
-	goOn("after a planned move")
+	goOn("after a handover")
 	at := s.WaitSettled(t)
 	s.Machines[at].Kill()
 	s.WaitMaster(t, at)
@@ -110,7 +109,7 @@ func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	wait.Wait()
 	for _, k := range counters {
 		if n := s.Counter(t, k.Key); n < k.Done || n > k.Done+k.Unknown {
-			t.Errorf("%s: the counter is %d after %d acknowledged increments and %d unknown", k.Key, n, k.Done, k.Unknown)
+			t.Errorf("%s: counter = %d after %d acknowledged increments and %d in doubt", k.Key, n, k.Done, k.Unknown)
 		}
 	}
 }

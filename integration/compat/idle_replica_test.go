@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// On an idle cluster replicas and caches follow each write at once.
+// On an idle cluster, replicas and client-side caches reflect each write immediately.
 func TestIdleClusterIsUpToDate(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{NodeArgs: func(int) []string { return []string{"--dir", testkit.MemoryDir(t)} }})
 	at := c.WaitWhole(harness.Timeout)
@@ -26,7 +26,8 @@ func TestIdleClusterIsUpToDate(t *testing.T) {
 	})
 }
 
-// P1: WAIT reports that an acknowledged write is on a replica. Inside EXEC it does not wait.
+// checkWaitCounts checks that WAIT and WAITAOF count a replica as soon as a write is acknowledged
+// (P1). It runs them inside EXEC, where they do not block.
 func waitKnows(t testing.TB, m *testkit.Client) {
 	t.Helper()
 	for i := range 30 {
@@ -42,7 +43,7 @@ func waitKnows(t testing.TB, m *testkit.Client) {
 	}
 }
 
-// A replica has a write after 5 ms in the median.
+// checkReplicaLag checks that the median time for a write to appear on a replica is at most 5 ms.
 func replicasFollow(t testing.TB, m *testkit.Client, replicas []string) {
 	t.Helper()
 	var took []time.Duration
@@ -54,21 +55,22 @@ func replicasFollow(t testing.TB, m *testkit.Client, replicas []string) {
 		written := testkit.Now()
 		for string(r.MustDo(t, "GET", "shown").Text) != want {
 			if testkit.Now()-written > harness.Timeout {
-				t.Fatal("a replica never shows a write")
+				t.Fatal("write never became visible on the replica")
 			}
 		}
 		took = append(took, testkit.Now()-written)
 		_ = r.Close()
 	}
 	slices.Sort(took)
-	t.Logf("a write is shown by a replica after %v in the median, %v at worst", took[len(took)/2], took[len(took)-1])
+	t.Logf("replica lag: median %v, max %v", took[len(took)/2], took[len(took)-1])
 	if median := took[len(took)/2]; median > 5*time.Millisecond {
-		t.Errorf("replicas show a write after %v in the median", median)
+		t.Errorf("median replica lag = %v, want at most 5ms", median)
 	}
 }
 
-// A client that caches reads through a forwarding node gets no message about what it had written
-// before it read. It gets one about a later write by another client.
+// checkInvalidations checks that a tracking client on a forwarding node receives no invalidation
+// for a write that it made before reading the key, but does receive one for another client's later
+// write.
 func ownWritesAreNoNews(t testing.TB, c *testkit.Cluster, addr string) {
 	t.Helper()
 	testkit.MustDial(t, addr).MustDo(t, "CONFIG", "SET", "replica-mode", "forward")
@@ -79,21 +81,21 @@ func ownWritesAreNoNews(t testing.TB, c *testkit.Cluster, addr string) {
 			t.Fatal(err)
 		}
 		if err := client.get("cached"); err != nil || client.cache["cached"] != want {
-			t.Fatalf("%q after a write of %s, %v", client.cache["cached"], want, err)
+			t.Fatalf("cached %q after writing %s, %v", client.cache["cached"], want, err)
 		}
 		client.settled(t, c)
 		if client.cache["cached"] != want {
-			t.Fatalf("write %d: the client gets a message that the key has changed since it was read", i)
+			t.Fatalf("write %d: key was invalidated although it has not changed since the read", i)
 		}
 	}
 	harness.DialMaster(t, c).MustDo(t, "SET", "cached", "by another client")
 	client.settled(t, c)
 	if value, kept := client.cache["cached"]; kept {
-		t.Errorf("the client keeps %q, which another one has changed", value)
+		t.Errorf("%q is still cached after another client changed the key", value)
 	}
 }
 
-// settled waits until the client has the messages about all writes.
+// drain waits until the client has received the invalidations for all writes so far.
 func (c *cachingClient) settled(t testing.TB, of *testkit.Cluster) {
 	t.Helper()
 	harness.WaitEqualInfo(t, of, "raft_applied_index")

@@ -12,17 +12,16 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P8: a replica refuses writes, and replies to everything else like a Redis replica.
+// P8: a replica rejects writes and replies to other commands like a Redis replica.
 func TestReplicaRepliesEqualRealOnes(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	// An election may make the replica master.
+	// An election may promote the replica.
 	testkit.Tries(t, 3, func(t testing.TB) { compareReplicas(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
 }
 
-// compareReplicas compares the replies of a replica with those of a real one.
 func compareReplicas(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	primary := testkit.StartRedis(t)
@@ -33,7 +32,7 @@ func compareReplicas(t testing.TB, c *testkit.Cluster) {
 		pair[0].MustDo(t, "SET", "a", "1")
 		testkit.Eventually(t, harness.Timeout, "the replica has the key", func() error {
 			r, err := pair[1].Do("GET", "a")
-			return errors.Join(err, testkit.Check(string(r.Text) == "1", "it holds %v", r))
+			return errors.Join(err, testkit.Check(string(r.Text) == "1", "got %v", r))
 		})
 	}
 	for _, line := range []string{
@@ -52,7 +51,7 @@ func compareReplicas(t testing.TB, c *testkit.Cluster) {
 	}
 	role := got.MustDo(t, "ROLE")
 	if len(role.Elems) != 5 || string(role.Elems[0].Text) != "slave" || role.Elems[2].Int() != int64(c.Nodes[at].Port) || string(role.Elems[3].Text) != "connected" {
-		t.Errorf("ROLE answers %v", role)
+		t.Errorf("ROLE = %v", role)
 	}
 	info := testkit.ParseInfo(string(got.MustDo(t, "INFO").Text))
 	for field, value := range map[string]string{
@@ -60,12 +59,12 @@ func compareReplicas(t testing.TB, c *testkit.Cluster) {
 		"redis_mode": "standalone", "loading": "0", "slave_read_only": "1",
 	} {
 		if info[field] != value {
-			t.Errorf("INFO says %s:%s, want %s", field, info[field], value)
+			t.Errorf("INFO field %s = %s, want %s", field, info[field], value)
 		}
 	}
 }
 
-// sections returns the field names of a text of INFO by section.
+// sections returns the field names in an INFO reply, by section.
 func sections(text string) map[string][]string {
 	found := map[string][]string{}
 	name := ""
@@ -81,18 +80,17 @@ func sections(text string) map[string][]string {
 	return found
 }
 
-// P8: INFO has the sections of Redis and "# Raft", the fields that clients and
-// tools read are there, and a section with the name of one of Redis's has no
-// fields that Redis does not have, but for those that say so in their name.
+// P8: INFO has Redis's sections plus "# Raft", and contains the fields that clients and tools read.
+// A section that exists in Redis has no additional fields, except for those in holdfastFields or
+// with "holdfast" in their name.
 func TestInfoFieldsAreRedisOnes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	// An election closes the connections of the old master.
+	// An election closes the old master's connections.
 	testkit.Tries(t, 3, func(t testing.TB) { compareInfo(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
 }
 
-// compareInfo compares the fields of INFO on the master with the real ones.
 func compareInfo(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	oracle := testkit.StartRedis(t)
@@ -118,7 +116,7 @@ func compareInfo(t testing.TB, c *testkit.Cluster) {
 		}
 		for _, f := range fields {
 			if !own(f) && !slices.Contains(known, f) && !slices.Contains(newerFields, f) {
-				t.Errorf("section %s has a field %s that Redis has not", name, f)
+				t.Errorf("section %s has field %s, which Redis lacks", name, f)
 			}
 		}
 	}
@@ -143,7 +141,7 @@ func compareInfo(t testing.TB, c *testkit.Cluster) {
 	}
 }
 
-// newerFields are fields of Redis versions after OracleVersion.
+// newerFields lists INFO fields that Redis added after OracleVersion.
 var newerFields = []string{
 	"redis_git_dirty", "availability_zone", "total_watched_keys", "watching_clients", "evicted_scripts", "current_eviction_exceeded_time",
 	"acl_access_denied_auth", "acl_access_denied_cmd", "acl_access_denied_key", "acl_access_denied_channel", "pubsubshard_channels",
@@ -155,11 +153,11 @@ var newerFields = []string{
 	"client_query_buffer_limit_disconnections", "client_output_buffer_limit_disconnections",
 }
 
-// ownFields are our own fields in sections of Redis.
+// holdfastFields lists the fields that Holdfast adds to Redis's INFO sections.
 var ownFields = []string{"go_version", "node_id", "pending_output_bytes", "internal_errors", "memory_limit", "memory_limit_human"}
 
-// The metrics port serves metrics with the names that Redis dashboards use, and pages for load
-// balancers: every healthy node is live and ready, and exactly one is the leader.
+// The metrics port serves metrics under the names that Redis dashboards use, and health endpoints
+// for load balancers. Every healthy node is live and ready, and exactly one is the leader.
 func TestMetricsAndHealthPages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -168,7 +166,6 @@ func TestMetricsAndHealthPages(t *testing.T) {
 	testkit.Tries(t, 3, func(t testing.TB) { lookAtPages(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
 }
 
-// lookAtPages checks every page of the metrics ports.
 func lookAtPages(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	m := harness.DialMaster(t, c)
@@ -185,7 +182,7 @@ func lookAtPages(t testing.TB, c *testkit.Cluster) {
 		if status == http.StatusOK {
 			leaders++
 			if i != c.WaitMaster(harness.Timeout) {
-				t.Errorf("%s says on /leader that it is, but is not the master", n.ID)
+				t.Errorf("%s/leader returned 200, but the node is not the master", n.ID)
 			}
 		}
 		status, text := harness.MustHTTPGet(t, n.MetricsURL()+"/metrics")
@@ -209,6 +206,6 @@ func lookAtPages(t testing.TB, c *testkit.Cluster) {
 		}
 	}
 	if leaders != 1 {
-		t.Errorf("%d nodes say on /leader that they are", leaders)
+		t.Errorf("/leader returned 200 on %d nodes, want 1", leaders)
 	}
 }

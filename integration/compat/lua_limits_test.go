@@ -21,12 +21,12 @@ func TestScriptLimitsAreReplicated(t *testing.T) {
 
 	master.MustDo(t, "CONFIG", "SET", "script-time-limit", "1", "script-memory-limit", "256mb")
 	if reply, err := master.Do(loop...); string(reply.Text) != string(resp.ErrScriptWork) {
-		t.Errorf("with the lowered limit the script answers %v, %v", reply, err)
+		t.Errorf("script with the lowered limit returned %v, %v", reply, err)
 	}
 	for _, set := range [][2]string{{"script-memory-limit", "257mb"}, {"memory-limit", "1000mb"}} {
 		reply, err := master.Do("CONFIG", "SET", set[0], set[1])
 		if !strings.Contains(reply.String(), "exceeds a quarter of memory-limit") {
-			t.Errorf("CONFIG SET %v answers %v, %v", set, reply, err)
+			t.Errorf("CONFIG SET %v = %v, %v", set, reply, err)
 		}
 	}
 

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// publisher sends numbered messages and knows which were acknowledged.
+// publisher sends numbered messages and records which were acknowledged.
 type publisher struct {
 	name   string
 	do     func(args ...string) error
@@ -38,7 +38,7 @@ func (p *publisher) run(stop *atomic.Bool) {
 	}
 }
 
-// through returns a way to publish on one node, whatever that is.
+// dialLazily returns a function that sends a command to n, reconnecting after errors.
 func through(n *testkit.Node) func(args ...string) error {
 	var c *testkit.Client
 	return func(args ...string) (err error) {
@@ -57,9 +57,9 @@ func through(n *testkit.Node) func(args ...string) error {
 
 const lastMessage = "end"
 
-// Messages are published on the master and through a replica, which refuses writes, while the
-// master is killed. Subscriptions on the other nodes go on: those of a plain client, of go-redis
-// and of redis-py get every acknowledged message once, and all of them in the same order.
+// Messages are published on the master and through read-only replicas while the master is killed.
+// Subscriptions on the surviving nodes stay intact: a plain client, go-redis and redis-py each
+// receive every acknowledged message exactly once and in the same order.
 func TestSubscriptionsOutliveTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(t testing.TB) { subscriptionsOutliveTheMaster(t) })
@@ -98,10 +98,10 @@ func subscriptionsOutliveTheMaster(t testing.TB) {
 	for _, p := range all {
 		publishing.Go(func() { p.run(&stop) })
 	}
-	time.Sleep(harness.Pick(time.Second, 5*time.Second)) // some messages before the kill
+	time.Sleep(harness.Pick(time.Second, 5*time.Second)) // publish for a while before the kill
 	c.Nodes[at].Kill9()
 	c.WaitMaster(harness.Timeout)
-	time.Sleep(harness.Pick(time.Second, 5*time.Second)) // and some after the failover
+	time.Sleep(harness.Pick(time.Second, 5*time.Second)) // and after the failover
 	stop.Store(true)
 	publishing.Wait()
 	harness.NewRetryClient(t, c).MustDo(t, "PUBLISH", "c", lastMessage)
@@ -113,31 +113,32 @@ func subscriptionsOutliveTheMaster(t testing.TB) {
 			order = got
 		}
 		if !slices.Equal(got, order) {
-			t.Errorf("%s has got other messages, or in another order", who)
+			t.Errorf("%s received different messages or a different order", who)
 		}
 	}
 	count := map[string]int{}
 	for _, text := range order {
 		count[text]++
 		if count[text] > 1 {
-			t.Errorf("%s has arrived twice", text)
+			t.Errorf("%s was delivered twice", text)
 		}
 	}
 	for _, p := range all {
 		for _, text := range p.acked {
 			if count[text] == 0 {
-				t.Errorf("%s was acknowledged and has not arrived", text)
+				t.Errorf("%s was acknowledged but not delivered", text)
 			}
 		}
 		own := slices.DeleteFunc(slices.Clone(order), func(text string) bool { return !strings.HasPrefix(text, p.name+":") })
 		if !slices.IsSorted(own) {
-			t.Errorf("the messages of %s are out of order", p.name)
+			t.Errorf("messages from %s are out of order", p.name)
 		}
-		t.Logf("%s: %d messages acknowledged, %d not, %d arrived", p.name, len(p.acked), p.failed, len(own))
+		t.Logf("%s: %d messages acknowledged, %d failed, %d delivered", p.name, len(p.acked), p.failed, len(own))
 	}
 }
 
-// hearPlain subscribes a plain client. The result waits for the last message.
+// subscribePlain subscribes a plain client. The returned function collects messages up to
+// lastMessage.
 func hearPlain(t testing.TB, n *testkit.Node) func() []string {
 	t.Helper()
 	c := testkit.MustDial(t, n.Addr())
@@ -146,7 +147,7 @@ func hearPlain(t testing.TB, n *testkit.Node) func() []string {
 		for {
 			r, err := c.ReadWithin(harness.Timeout)
 			if err != nil {
-				t.Fatalf("a subscriber after %d messages: %v", len(texts), err)
+				t.Fatalf("subscriber failed after %d messages: %v", len(texts), err)
 			}
 			text := string(r.Elems[2].Text)
 			if text == lastMessage {
@@ -191,9 +192,9 @@ func hearPython(t testing.TB, n *testkit.Node) func() []string {
 	}
 }
 
-// What Spring Session does at its start, and what it needs of events: the setting can be changed,
-// it survives a failover, and a key that is asked for after its time fires its event at once, not
-// when the master next looks for due keys.
+// Spring Session can enable keyspace events at startup, and the setting survives a failover.
+// Accessing an expired key publishes its event immediately, without waiting for the master's next
+// expiry scan.
 func TestSpringSessionHearsOfExpiredSessions(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(t testing.TB) { springSession(t) })
@@ -204,19 +205,19 @@ func springSession(t testing.TB) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	m := harness.DialMaster(t, c)
 	if r := m.MustDo(t, "CONFIG", "GET", "notify-keyspace-events"); string(r.Elems[1].Text) != "" {
-		t.Fatalf("events are on: %v", r)
+		t.Fatalf("keyspace events are already enabled: %v", r)
 	}
 	m.MustDo(t, "CONFIG", "SET", "notify-keyspace-events", "Egx")
 	hearsExpired(t, m, c.Nodes[c.WaitMaster(harness.Timeout)])
 	c.Nodes[c.WaitMaster(harness.Timeout)].Kill9()
 	m = harness.DialMaster(t, c)
 	if r := m.MustDo(t, "CONFIG", "GET", "notify-keyspace-events"); string(r.Elems[1].Text) != "gxE" {
-		t.Errorf("after a failover the setting is %v", r)
+		t.Errorf("notify-keyspace-events after failover = %v", r)
 	}
 	hearsExpired(t, m, c.Nodes[c.WaitMaster(harness.Timeout)])
 }
 
-// hearsExpired stores sessions as Spring Session does, and asks for them when their time is over.
+// checkExpiredEvents stores sessions as Spring Session does and accesses each one after it expires.
 func hearsExpired(t testing.TB, m *testkit.Client, n *testkit.Node) {
 	t.Helper()
 	const sessions, prefix = 20, "spring:session:sessions:"
@@ -234,7 +235,7 @@ func hearsExpired(t testing.TB, m *testkit.Client, n *testkit.Node) {
 		time.Sleep(31 * time.Millisecond)
 		asked := testkit.Now()
 		if r := m.MustDo(t, "EXISTS", key); r.Int() != 0 {
-			t.Fatalf("a session that has ended exists")
+			t.Fatalf("expired session still exists")
 		}
 		for _, want := range []string{"session", key} {
 			r, err := sub.ReadWithin(harness.Timeout)
@@ -244,16 +245,17 @@ func hearsExpired(t testing.TB, m *testkit.Client, n *testkit.Node) {
 		}
 		late = append(late, testkit.Now()-asked)
 	}
-	most := harness.Pick(time.Second, 10*time.Millisecond) // the short form runs beside other tests
+	// The short form shares the machine with other tests.
+	most := harness.Pick(time.Second, 10*time.Millisecond)
 	if median := harness.Quantile(late, 0.5); median > most {
-		t.Errorf("the event of a key that is asked for after its time comes after %v", median)
+		t.Errorf("median delay of the expired event = %v", median)
 	} else {
-		t.Logf("events came after %v, at most %v", median, harness.Quantile(late, 1))
+		t.Logf("event delay: median %v, max %v", median, harness.Quantile(late, 1))
 	}
 }
 
-// eventful is a session with this server. Its events may come while time passes: they count as
-// those of the next command, as in a server that removes due keys only when it is asked for them.
+// eventSession attributes events that are published while time passes to the next command, as if
+// the server expired keys only lazily.
 type eventful struct {
 	*script.Watched
 
@@ -261,7 +263,7 @@ type eventful struct {
 	early  []string
 }
 
-// Pass lets time pass.
+// Pass lets d elapse and holds back the events published in the meantime.
 func (w *eventful) Pass(d time.Duration) error {
 	w.passed = true
 	return w.Watched.Pass(d)
@@ -279,7 +281,7 @@ func (w *eventful) Events() ([]string, error) {
 	return events, err
 }
 
-// Subscribers get the events of every command, as redis-server publishes them.
+// Every command publishes the same keyspace events as in redis-server.
 func TestSubscribersGetTheEventsOfAllCommands(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--notify-keyspace-events", "KEA"}})

@@ -15,8 +15,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// The outline of a reply has a line for each part with its place, its type and its value. Values
-// that depend on the time, the machine or the node are replaced by their kind.
+// The outline of a reply has one line per element, with its position, type and value. These
+// patterns match values that depend on the time, machine or node, which are replaced by a
+// placeholder.
 
 var (
 	aNumber  = regexp.MustCompile(`^-?[0-9]+$`)
@@ -25,20 +26,20 @@ var (
 	aPlace   = regexp.MustCompile(`127\.0\.0\.1:[0-9]+`)
 )
 
-// exactNumbers are the fields whose numbers must be equal in both clusters.
+// exactNumbers lists the numeric fields that must be equal on both systems.
 var exactNumbers = []string{
 	"link-refcount", "num-slaves", "num-other-sentinels", "quorum", "parallel-syncs", "slave-priority", "replica-announced",
 	"down-after-milliseconds", "failover-timeout", "proto", "sentinel_masters", "sentinel_tilt", "sentinel_tilt_since_seconds",
 	"sentinel_running_scripts", "sentinel_scripts_queue_length", "sentinel_simulate_failure_flags",
 }
 
-// freeTexts are the fields of INFO and HELLO whose texts may differ.
+// freeFormFields lists the INFO and HELLO fields whose values may differ.
 var freeTexts = []string{
 	"redis_version", "version", "redis_git_sha1", "redis_build_id", "os", "multiplexing_api", "executable", "config_file", "monotonic_clock",
 	"go_version", "node_id", "holdfast_version",
 }
 
-// shownValue returns the value of a field, or its kind.
+// maskValue returns a field's value, or a placeholder if the value may vary.
 func shownValue(field, text string) string {
 	switch {
 	case slices.Contains(freeTexts, field):
@@ -55,8 +56,8 @@ func shownValue(field, text string) string {
 	return aPlace.ReplaceAllString(text, "(address)")
 }
 
-// outline returns the outline of a reply. It sorts the instances of a list, because a real Sentinel
-// has no order.
+// outline returns the outline of a reply. It sorts lists of instances, because Redis Sentinel
+// returns them in no particular order.
 func outline(r testkit.Reply) []string {
 	if r.Type == '$' && strings.Contains(string(r.Text), "\r\n") {
 		return infoOutline(string(r.Text))
@@ -69,7 +70,7 @@ func outline(r testkit.Reply) []string {
 	}
 	lines := []string{fmt.Sprintf("%c%d", r.Type, len(r.Elems))}
 	if r.Elems[0].Type == '$' && len(r.Elems)%2 == 0 && len(r.Elems) > 2 && len(r.Elems[1].Elems) == 0 {
-		for i := 0; i < len(r.Elems); i += 2 { // names and values
+		for i := 0; i < len(r.Elems); i += 2 { // field-value pairs
 			name, value := r.Elems[i], r.Elems[i+1]
 			lines = append(lines, fmt.Sprintf("%s %c %s", name.Text, value.Type, shownValue(string(name.Text), string(value.Text))))
 		}
@@ -90,7 +91,7 @@ func outline(r testkit.Reply) []string {
 	return lines
 }
 
-// infoOutline returns the outline of a text of INFO.
+// infoOutline returns the outline of an INFO reply.
 func infoOutline(text string) []string {
 	lines := []string{"$ text"}
 	for line := range strings.Lines(text) {
@@ -103,7 +104,8 @@ func infoOutline(text string) []string {
 	return lines
 }
 
-// compare returns the lines that only one outline has, and a difference in the order of the others.
+// diffOutlines returns the lines that only one outline has, and reports if the common lines are
+// ordered differently.
 func compare(ours, theirs []string) (differences []string) {
 	for _, line := range theirs {
 		if !slices.Contains(ours, line) {
@@ -119,13 +121,13 @@ func compare(ours, theirs []string) (differences []string) {
 		return slices.DeleteFunc(slices.Clone(a), func(line string) bool { return !slices.Contains(b, line) })
 	}
 	if a, b := common(ours, theirs), common(theirs, ours); !slices.Equal(a, b) {
-		differences = append(differences, fmt.Sprintf("the order %q, not %q", a, b))
+		differences = append(differences, fmt.Sprintf("order %q, want %q", a, b))
 	}
 	return differences
 }
 
-// documented has the differences from redis-sentinel 7.0.15 by command line: the line of compare,
-// and the words in docs/clients.md that describe it.
+// documented lists the known differences from redis-sentinel 7.0.15 by command. It maps each line
+// from diffOutlines to the phrase in docs/clients.md that describes it.
 var documented = map[string]map[string]string{
 	"INFO": {
 		"no atomicvar_api c11-builtin":                            "`atomicvar_api`",
@@ -158,7 +160,7 @@ var linkOfDownReplica = map[string]string{
 	"also 1: master-link-status $ err": "`master-link-status`",
 }
 
-// documentedLine returns the key of documented for a command line.
+// documentedLine returns the key in documented for a command line.
 func documentedLine(line string) string {
 	if strings.HasPrefix(line, "INFO") {
 		return "INFO"
@@ -166,17 +168,17 @@ func documentedLine(line string) string {
 	return line
 }
 
-// documentedSizes are the command lines whose replies have another number of parts because of the
+// documentedSizes lists the commands whose replies have a different length because of the
 // differences above.
 var documentedSizes = []string{"SENTINEL CONFIG GET *"}
 
-// watched is a real master with two replicas and three redis-sentinels.
+// redisSentinels is a Redis master with two replicas and three Sentinels.
 type watched struct {
 	servers, sentinels []*testkit.Redis
 }
 
-// down-after-milliseconds of the real Sentinels: the same as ours, and longer while all instances
-// must be healthy on a busy machine.
+// Values of down-after-milliseconds for the Redis Sentinels. The first equals Holdfast's. The
+// second is longer, so that all instances stay healthy on a busy machine.
 const (
 	downAfter     = "500"
 	downAfterWell = "5000"
@@ -193,7 +195,7 @@ func startOracle(t testing.TB) *watched {
 	return o
 }
 
-// set changes options of all Sentinels.
+// set changes options on all Sentinels.
 func (o *watched) set(t testing.TB, options ...string) {
 	t.Helper()
 	for _, s := range o.sentinels {
@@ -201,11 +203,11 @@ func (o *watched) set(t testing.TB, options ...string) {
 	}
 }
 
-// waitShown waits until a Sentinel shows a healthy master, two replicas and two other Sentinels
-// with the given flags, and has INFO of the replicas.
+// waitFlags waits until the Sentinel at addr lists the replicas and the other Sentinels with the
+// given flags, and has received INFO from the replicas.
 func (o *watched) waitShown(t testing.TB, addr, slave, sentinel string) {
 	t.Helper()
-	testkit.Eventually(t, 40*time.Second, "the Sentinels know each other and the replicas", func() error {
+	testkit.Eventually(t, 40*time.Second, "the Sentinel lists the replicas and the other Sentinels", func() error {
 		c, err := testkit.Dial(addr, time.Second)
 		if err != nil {
 			return err
@@ -233,10 +235,10 @@ func (o *watched) waitShown(t testing.TB, addr, slave, sentinel string) {
 	})
 }
 
-// P8: every reply to SENTINEL, INFO, ROLE and HELLO has the fields of a real redis-sentinel, in the
-// same order and with the same types, in RESP2 and RESP3, while all nodes are healthy and while one
-// is down. docs/clients.md has the differences. If either master changes, or a real Sentinel enters
-// TILT mode, the test needs another attempt.
+// P8: replies to SENTINEL, INFO, ROLE and HELLO have the same fields, order and types as
+// redis-sentinel's, in RESP2 and RESP3, both when all nodes are healthy and when one is down.
+// docs/clients.md lists the exceptions. The test retries if either master changes or a Redis
+// Sentinel enters TILT mode.
 func TestSentinelPortEqualsRealOne(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, 3, sentinelPortEqualsRealOne)
@@ -270,7 +272,7 @@ func sentinelPortEqualsRealOne(t testing.TB) {
 	for line, list := range documented {
 		for difference, words := range list {
 			if !seen[line+": "+difference] {
-				t.Errorf("%s: said to differ and does not: %s", line, difference)
+				t.Errorf("%s: documented difference not observed: %s", line, difference)
 			}
 			if !strings.Contains(chapter, words) {
 				t.Errorf("docs/clients.md does not mention %s, a difference in %s", words, line)
@@ -279,11 +281,12 @@ func sentinelPortEqualsRealOne(t testing.TB) {
 	}
 }
 
-// place has the addresses of a Sentinel and its master, and the Sentinel's down-after-milliseconds.
+// endpoint holds the addresses of a Sentinel and its master, and the Sentinel's
+// down-after-milliseconds.
 type place struct{ sentinel, master, downAfter string }
 
 // compareAll compares the replies of two Sentinels and records the documented differences in seen.
-// It repeats the comparison, because replies may differ for a moment.
+// It retries to filter out transient differences.
 func compareAll(t testing.TB, ours, theirs place, seen map[string]bool) {
 	t.Helper()
 	differences := differencesOf(t, ours, theirs, seen)
@@ -300,7 +303,8 @@ func compareAll(t testing.TB, ours, theirs place, seen map[string]bool) {
 	}
 }
 
-// differencesOf returns the differences that are not documented.
+// undocumentedDiffs runs sentinelLines on both Sentinels and returns the differences that are not
+// documented.
 func differencesOf(t testing.TB, ours, theirs place, seen map[string]bool) (list []string) {
 	t.Helper()
 	for _, protocol := range []string{"2", "3"} {
@@ -323,7 +327,7 @@ func differencesOf(t testing.TB, ours, theirs place, seen map[string]bool) (list
 	return list
 }
 
-// likeOurs replaces the down-after-milliseconds of a real Sentinel by ours.
+// normalizeDownAfter replaces the Redis Sentinel's down-after-milliseconds with Holdfast's value.
 func likeOurs(lines []string) []string {
 	for i, line := range lines {
 		if name, ok := strings.CutSuffix(line, " "+downAfterWell); ok && strings.Contains(name, "down-after-milliseconds") {
@@ -333,7 +337,7 @@ func likeOurs(lines []string) []string {
 	return lines
 }
 
-// sentinelLines are the commands that are compared.
+// sentinelLines lists the commands whose replies are compared.
 var sentinelLines = []string{
 	"HELLO PROTOCOL", "PING", "ROLE", "INFO", "INFO server sentinel", "INFO nosuch", "INFO replication",
 	"SENTINEL MASTERS", "SENTINEL MASTER mymaster", "SENTINEL REPLICAS mymaster", "SENTINEL SLAVES mymaster", "SENTINEL SENTINELS mymaster",
@@ -349,11 +353,11 @@ var sentinelLines = []string{
 	"SENTINEL MASTER nobody", "SENTINEL REPLICAS nobody", "SENTINEL SENTINELS nobody", "SENTINEL GET-MASTER-ADDR-BY-NAME nobody",
 	"SENTINEL CKQUORUM nobody", "SENTINEL REMOVE nobody", "SENTINEL SET nobody quorum 2", "SENTINEL", "SENTINEL nosuch",
 	"PUBLISH __sentinel__:hello x", "PUBLISH x y", "COMMAND COUNT", "ACL WHOAMI", "ACL LIST", "CLIENT TRACKINGINFO", "SELECT 0",
-	"QUIT", // the last: ours closes the connection
+	"QUIT", // must be last, because Holdfast closes the connection
 }
 
-// askSentinel sends a command line after replacing HOSTPORT by the master's address, and DOWNAFTER
-// by down-after-milliseconds.
+// querySentinel sends a command line, substituting the master's address for HOSTPORT and
+// down-after-milliseconds for DOWNAFTER.
 func askSentinel(t testing.TB, c *testkit.Client, line string, p place) testkit.Reply {
 	t.Helper()
 	line = strings.NewReplacer("HOSTPORT", strings.ReplaceAll(p.master, ":", " "), "DOWNAFTER", p.downAfter).Replace(line)
@@ -367,7 +371,8 @@ func askSentinel(t testing.TB, c *testkit.Client, line string, p place) testkit.
 	return r
 }
 
-// The replies to INFO-CACHE and HELP have the form of the real ones with other texts.
+// Replies to INFO-CACHE and HELP have the same structure as Redis Sentinel's, although the text
+// differs.
 func TestSentinelTextsHaveTheFormOfRealOnes(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, 3, sentinelTextsHaveTheFormOfRealOnes)
@@ -377,7 +382,7 @@ func sentinelTextsHaveTheFormOfRealOnes(t testing.TB) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	o := startOracle(t)
 	o.waitShown(t, o.sentinels[0].Addr(), "slave slave", "sentinel sentinel")
-	testkit.Eventually(t, 20*time.Second, "the real one has heard INFO of all", func() error {
+	testkit.Eventually(t, 20*time.Second, "Redis Sentinel has cached INFO for all instances", func() error {
 		s, err := testkit.Dial(o.sentinels[0].Addr(), time.Second)
 		if err != nil {
 			return err
@@ -403,17 +408,17 @@ func sentinelTextsHaveTheFormOfRealOnes(t testing.TB) {
 			forms[i] = append(forms[i], form(cache), form(s.MustDo(t, "SENTINEL", "HELP").Elems[0]))
 			for at, entry := range cache.Elems[1].Elems {
 				if info := testkit.ParseInfo(string(entry.Elems[1].Text)); info["role"] != map[bool]string{true: "master", false: "slave"}[at == 0] || len(info["run_id"]) != 40 {
-					t.Errorf("entry %d of %s says %v", at, addr, info)
+					t.Errorf("entry %d from %s = %v", at, addr, info)
 				}
 			}
 		}
 		if !slices.Equal(forms[0], forms[1]) {
-			t.Errorf("RESP%s: the forms are %q, want %q", protocol, forms[0], forms[1])
+			t.Errorf("RESP%s: reply types = %q, want %q", protocol, forms[0], forms[1])
 		}
 	}
 }
 
-// form returns the types of a reply.
+// replyTypes returns the RESP types of a reply and its elements.
 func form(r testkit.Reply) string {
 	parts := make([]string, len(r.Elems))
 	for i, e := range r.Elems {
@@ -422,9 +427,9 @@ func form(r testkit.Reply) string {
 	return string(r.Type) + strings.Join(parts, "")
 }
 
-// P8: after a restart with other announced addresses, all nodes show the new addresses to clients,
-// while the nodes still use the old ones among each other. Clients outside a container network need
-// this.
+// P8: after a node restarts with new advertised addresses, all nodes report those addresses to
+// clients while continuing to use the old ones among themselves. Clients outside a container
+// network depend on this.
 func TestNewAddressIsAnnouncedAfterRestart(t *testing.T) {
 	files := make([]string, 3)
 	dir := t.TempDir()
@@ -443,7 +448,7 @@ func TestNewAddressIsAnnouncedAfterRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	if code := n.Term(10 * time.Second); code != 0 {
-		t.Fatalf("%s ended with %d", n.ID, code)
+		t.Fatalf("%s exited with code %d", n.ID, code)
 	}
 	n.Start()
 	for _, other := range c.Nodes {
@@ -468,6 +473,6 @@ func TestNewAddressIsAnnouncedAfterRestart(t *testing.T) {
 	}
 	role := testkit.MustDial(t, c.Nodes[at].Addr()).MustDo(t, "ROLE")
 	if !strings.Contains(role.String(), `$"192.0.2.7" $"7000"`) {
-		t.Errorf("ROLE of the master says %v", role)
+		t.Errorf("ROLE on the master = %v", role)
 	}
 }

@@ -14,16 +14,16 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// subscriber describes how a library subscribes to a Sentinel, and how it finds a change of the
-// master, and perhaps the new address, in a message.
+// subscriber describes how a library subscribes to a Sentinel, and how it recognizes a master
+// change, and possibly the new address, in a message.
 type subscriber struct {
 	client  string
-	hello   string // the command before, with P for the password
+	hello   string // handshake command; P stands for the password
 	listens string
 	reads   func(channel, payload string) (moved bool, to string)
 }
 
-// subscribers are libraries that subscribe to Sentinels and cannot be installed here.
+// subscribers models libraries that subscribe to Sentinels but cannot be installed for the tests.
 var subscribers = []subscriber{
 	{"Jedis", "AUTH P", "SUBSCRIBE +switch-master", func(_, payload string) (bool, string) {
 		words := strings.Split(payload, " ")
@@ -47,17 +47,17 @@ var subscribers = []subscriber{
 	}},
 }
 
-// P3, P8: libraries that subscribe to a Sentinel and cannot be installed here get messages about a
-// handover that they understand, on every node. When they then ask, the reply is the new master.
+// P3, P8: after a handover, every node publishes a message that each modeled library recognizes,
+// and a subsequent query returns the new master.
 func TestSubscribersUnderstandAHandover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	// After another election the master is not the one in the message.
+	// After a second election, the message would name an outdated master.
 	testkit.Tries(t, 3, func(t testing.TB) { hearOfHandover(t, deployment.StartHoldfast(t)) })
 }
 
-// hearOfHandover subscribes like every library on every node while the master changes.
+// checkHandoverMessages subscribes as every library on every node and triggers a handover.
 func hearOfHandover(t testing.TB, s *deployment.System) {
 	t.Helper()
 	old := s.WaitSettled(t)
@@ -85,21 +85,21 @@ func hearOfHandover(t testing.TB, s *deployment.System) {
 			continue
 		}
 		if to != "" && to != s.Machines[at].Data {
-			t.Errorf("%s on %s reads %s, want %s", l.client, l.machine.Sentinel, to, s.Machines[at].Data)
+			t.Errorf("%s on %s parsed address %s, want %s", l.client, l.machine.Sentinel, to, s.Machines[at].Data)
 		}
 		r, err := l.machine.QuerySentinel("GET-MASTER-ADDR-BY-NAME")
 		if got := strings.Join(r.Strings(), ":"); err != nil || got != s.Machines[at].Data {
-			t.Errorf("%s asks %s after that and gets %v, %v", l.client, l.machine.Sentinel, r, err)
+			t.Errorf("%s then queried %s and got %v, %v", l.client, l.machine.Sentinel, r, err)
 		}
 	}
 }
 
-// hear reads messages until one names a new master to the library.
+// waitForSwitch reads messages until the library would recognize one as a master change.
 func (s subscriber) hear(c *testkit.Client) (to string, err error) {
 	for {
 		r, err := c.ReadWithin(5 * time.Second)
 		if err != nil {
-			return "", fmt.Errorf("no message that it understands: %w", err)
+			return "", fmt.Errorf("no recognized message: %w", err)
 		}
 		if len(r.Elems) < 3 {
 			return "", fmt.Errorf("message %v", r)
@@ -111,9 +111,9 @@ func (s subscriber) hear(c *testkit.Client) (to string, err error) {
 	}
 }
 
-// P3, P8: without a majority no client that asks for the master gets null, an error, or for long an
-// address. Connections are closed or refused instead, so that every library asks the next Sentinel.
-// When the majority is back, all questions get a reply.
+// P3, P8: without a quorum, a query for the master never returns null or an error reply, and soon
+// stops returning an address. The node closes or refuses connections instead, which makes every
+// library try the next Sentinel. Queries succeed again once the quorum is restored.
 func TestQuestionsWithoutAMaster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -127,22 +127,22 @@ func TestQuestionsWithoutAMaster(t *testing.T) {
 		}
 	}
 	questions := []string{"GET-MASTER-ADDR-BY-NAME", "MASTER", "REPLICAS", "SENTINELS"}
-	testkit.Eventually(t, deployment.HealthyTimeout, "the last node turns clients away", func() error {
+	testkit.Eventually(t, deployment.HealthyTimeout, "the remaining node closes client connections", func() error {
 		for _, q := range questions {
 			r, err := alone.QuerySentinel(q)
 			var refusal testkit.ReplyError
 			if errors.As(err, &refusal) || err == nil && r.Null {
-				t.Errorf("without a majority SENTINEL %s is answered %v, %v", q, r, err)
+				t.Errorf("SENTINEL %s without a quorum = %v, %v", q, r, err)
 			}
 			if err == nil {
-				return fmt.Errorf("SENTINEL %s is answered %v", q, r)
+				return fmt.Errorf("SENTINEL %s = %v", q, r)
 			}
 		}
 		return nil
 	})
 	for _, q := range questions {
 		if r, err := alone.QuerySentinel(q); err == nil {
-			t.Errorf("a node that has turned clients away answers SENTINEL %s with %v", q, r)
+			t.Errorf("node had started closing connections, but SENTINEL %s = %v", q, r)
 		}
 	}
 	for _, m := range s.Machines {
@@ -153,9 +153,10 @@ func TestQuestionsWithoutAMaster(t *testing.T) {
 	s.WaitSettled(t)
 }
 
-// P3, P8: during an election every question for the master gets a reply, perhaps late: first the
-// old master, as long as it may be shown, and then the new one. On a busy machine an election may
-// take longer than a question may wait, so one success of four is enough in the short form.
+// P3, P8: during an election every query for the master receives a reply, possibly after a delay:
+// first the old master, for as long as it may be reported, then the new one. On a busy machine the
+// election may outlast a query's timeout, so the short form needs only one success in four
+// attempts.
 func TestQuestionsDuringAnElection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -184,18 +185,18 @@ func questionsDuringAnElection(t testing.TB, s *deployment.System) {
 					return
 				}
 				if addr := strings.Join(r.Strings(), ":"); err == nil && addr != s.Machines[at].Data {
-					t.Logf("%s names %s, after %v", m.Sentinel, addr, took)
+					t.Logf("%s reported %s after %v", m.Sentinel, addr, took)
 					return
 				}
 				testkit.Pause(t.Context(), 10*time.Millisecond)
 			}
-			t.Errorf("%s names no new master", m.Sentinel)
+			t.Errorf("%s did not report a new master", m.Sentinel)
 		})
 	}
 	asking.Wait()
 }
 
-// wholeAgain starts the machines that do not run, and waits until the system is whole.
+// restartAll starts any stopped machines and waits until the system is healthy.
 func wholeAgain(t testing.TB, s *deployment.System) int {
 	t.Helper()
 	for _, m := range s.Machines {
@@ -206,10 +207,10 @@ func wholeAgain(t testing.TB, s *deployment.System) int {
 	return s.WaitSettled(t)
 }
 
-// P8: every other Sentinel port shows a killed replica as disconnected at once. node-redis asks
-// when its connection to the replica ends. If the replica were still shown as healthy, it would try
-// to connect to it until it is back, while all commands wait. On a busy machine one success of
-// several is enough in the short form.
+// P8: the other Sentinel ports immediately report a killed replica as disconnected. node-redis
+// queries them when its replica connection closes. If the replica still looked healthy, node-redis
+// would block all commands while trying to reconnect to it. The short form needs only one success
+// in several attempts, to tolerate a busy machine.
 func TestKilledReplicaIsDisconnectedAtOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -230,7 +231,7 @@ func TestKilledReplicaIsDisconnectedAtOnce(t *testing.T) {
 	})
 }
 
-// showsDisconnected returns an error unless the Sentinel shows the replica as disconnected.
+// checkDisconnected returns an error unless m's Sentinel flags the replica as disconnected.
 func showsDisconnected(m *deployment.Machine, replica *deployment.Machine) error {
 	r, err := m.QuerySentinel("REPLICAS")
 	if err != nil {
@@ -239,8 +240,8 @@ func showsDisconnected(m *deployment.Machine, replica *deployment.Machine) error
 	for _, one := range r.Elems {
 		fields := one.Map()
 		if string(fields["name"].Text) == replica.Data {
-			return testkit.Check(strings.Contains(string(fields["flags"].Text), "disconnected"), "%s shows %v", m.Sentinel, fields["flags"])
+			return testkit.Check(strings.Contains(string(fields["flags"].Text), "disconnected"), "%s reports flags %v", m.Sentinel, fields["flags"])
 		}
 	}
-	return fmt.Errorf("%s does not show %s", m.Sentinel, replica.Data)
+	return fmt.Errorf("%s does not list %s", m.Sentinel, replica.Data)
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P3, P8: every Sentinel port shows the same master, its two healthy replicas, two other Sentinels,
+// P3, P8: every Sentinel port reports the same master, two healthy replicas, two other Sentinels
 // and a usable quorum.
 func TestSentinelViewOfHealthyCluster(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	testkit.Eventually(t, harness.Timeout, "every Sentinel port shows the same", func() error {
+	testkit.Eventually(t, harness.Timeout, "all Sentinel ports agree", func() error {
 		at, err := c.FindMaster()
 		if err != nil {
 			return err
@@ -30,7 +30,7 @@ func TestSentinelViewOfHealthyCluster(t *testing.T) {
 				return fmt.Errorf("%s: %w", n.ID, err)
 			}
 			if len(id) != 40 || ids[id] {
-				return fmt.Errorf("%s: MYID answers %q", n.ID, id)
+				return fmt.Errorf("%s: MYID = %q", n.ID, id)
 			}
 			ids[id] = true
 		}
@@ -38,11 +38,11 @@ func TestSentinelViewOfHealthyCluster(t *testing.T) {
 	})
 }
 
-// healthyView returns the node's Sentinel id, and an error unless its Sentinel port shows a healthy
-// cluster.
+// checkHealthyView returns the node's Sentinel ID, or an error if its Sentinel port does not report
+// a healthy cluster.
 func healthyView(n, master *testkit.Node) (id string, err error) {
 	if addr, err := testkit.AskSentinel(n.SentinelAddr()); err != nil || addr != master.Addr() {
-		return "", fmt.Errorf("it names %s, %w, want %s", addr, err, master.Addr())
+		return "", fmt.Errorf("master = %s, %w, want %s", addr, err, master.Addr())
 	}
 	s, err := testkit.Dial(n.SentinelAddr(), 5*time.Second)
 	if err != nil {
@@ -73,13 +73,13 @@ func healthyView(n, master *testkit.Node) (id string, err error) {
 		errs,
 		testkit.Check(len(replies[1].Elems) == 2, "%d replicas", len(replies[1].Elems)),
 		testkit.Check(len(replies[2].Elems) == 2, "%d other Sentinels", len(replies[2].Elems)),
-		testkit.Check(strings.HasPrefix(quorum, "+OK 3 usable Sentinels."), "CKQUORUM answers %s", quorum),
-		testkit.Check(role == `*[$"sentinel" *[$"mymaster"]]`, "ROLE answers %s", role),
+		testkit.Check(strings.HasPrefix(quorum, "+OK 3 usable Sentinels."), "CKQUORUM = %s", quorum),
+		testkit.Check(role == `*[$"sentinel" *[$"mymaster"]]`, "ROLE = %s", role),
 	)
 	return string(replies[5].Text), errors.Join(errs...)
 }
 
-// hasFields returns an error unless an instance has the wanted fields.
+// checkFields returns an error unless the instance in r has the fields in want.
 func hasFields(what string, r testkit.Reply, want map[string]string) error {
 	got := r.Map()
 	for name, value := range want {
@@ -90,8 +90,7 @@ func hasFields(what string, r testkit.Reply, want map[string]string) error {
 	return nil
 }
 
-// P8: the replies to unknown commands, and to the commands of clients' handshakes, are those of the
-// real Sentinel.
+// P8: replies to unknown commands and to client handshake commands match Redis Sentinel's.
 func TestSentinelRepliesEqualRealOnes(t *testing.T) {
 	testkit.Tries(t, 3, sentinelRepliesEqualRealOnes)
 }
@@ -138,9 +137,9 @@ func repliesTo(args []string) int {
 	return 1
 }
 
-// P8: after a failover every remaining Sentinel port first shows the new master in its replies.
-// Then it publishes +switch-master with both addresses, followed by +slave for each replica.
-// Another election, or a late node, needs another attempt. A wrong event always fails the test.
+// P8: after a failover, each surviving Sentinel port first reports the new master in its replies.
+// It then publishes +switch-master with both addresses, followed by +slave for each replica. A
+// second election or a slow node causes a retry; otherwise a wrong event fails the test.
 func TestSwitchMasterIsPublished(t *testing.T) {
 	test := t
 	testkit.Tries(t, 5, func(t testing.TB) {
@@ -165,7 +164,7 @@ func TestSwitchMasterIsPublished(t *testing.T) {
 		}
 		var judge testing.TB = test
 		if now := harness.MasterTerm(t, c.Nodes[c.WaitMaster(harness.Timeout)]); now != term+1 {
-			t.Logf("from term %d to %d", term, now)
+			t.Logf("term changed from %d to %d", term, now)
 			judge = t
 		}
 		for _, err := range wrong {
@@ -174,8 +173,8 @@ func TestSwitchMasterIsPublished(t *testing.T) {
 	})
 }
 
-// heardOfSwitch reads the events of a node after the end of the old master, and returns what is
-// wrong with them or with the replies afterwards.
+// checkSwitchEvents reads n's events after the old master was killed, and returns any errors in
+// them or in n's subsequent replies.
 func heardOfSwitch(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong []error) {
 	t.Helper()
 	const limit = 15 * time.Second
@@ -189,7 +188,7 @@ func heardOfSwitch(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong
 		return err
 	})
 	if err != nil {
-		return append(wrong, fmt.Errorf("%s names no master when it has published %v: %w", n.ID, message, err))
+		return append(wrong, fmt.Errorf("%s reports no master after publishing %v: %w", n.ID, message, err))
 	}
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -204,7 +203,7 @@ func heardOfSwitch(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong
 		return err
 	})
 	if err != nil || role != "master" {
-		wrong = append(wrong, fmt.Errorf("the announced master says it is %q, %w", role, err))
+		wrong = append(wrong, fmt.Errorf("role of the new master = %q, %w", role, err))
 	}
 	for range 2 {
 		slave, err := s.ReadWithin(limit)
@@ -219,10 +218,10 @@ func heardOfSwitch(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong
 	return wrong
 }
 
-// patiently repeats ask while it gets no reply.
+// retryNetworkErrors calls query until it returns something other than a network error.
 func patiently(t testing.TB, ask func() error) {
 	t.Helper()
-	testkit.Eventually(t, 15*time.Second, "an answer", func() error {
+	testkit.Eventually(t, 15*time.Second, "a reply", func() error {
 		err := ask()
 		var failed net.Error
 		if errors.As(err, &failed) || errors.Is(err, io.EOF) {
@@ -232,10 +231,10 @@ func patiently(t testing.TB, ask func() error) {
 	})
 }
 
-// P3, P8: as soon as the connections to a killed master have ended, the other nodes show it as
-// disconnected, like the real Sentinel. Otherwise a library that asks after the end of its own
-// connection would be sent to the dead node again, and some would wait there for ever. On a busy
-// machine one success of several is enough in the short form.
+// P3, P8: as soon as their connections to a killed master close, the other nodes report it as
+// disconnected, like Redis Sentinel. Otherwise a library that queries after losing its connection
+// would be sent back to the dead node, where some would wait forever. The short form needs only one
+// success in several attempts, to tolerate a busy machine.
 func TestKilledMasterIsDisconnectedAtOnce(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	testkit.Tries(t, harness.Pick(6, 1), func(t testing.TB) {
@@ -252,26 +251,27 @@ func TestKilledMasterIsDisconnectedAtOnce(t *testing.T) {
 		}
 		old.Kill9()
 		killed := testkit.Now()
-		time.Sleep(50 * time.Millisecond) // for the news to be read, with both processors busy
-		testkit.Eventually(t, harness.Timeout, "the others show another master", func() error {
+		// Let the nodes notice the closed connections, even on busy CPUs.
+		time.Sleep(50 * time.Millisecond)
+		testkit.Eventually(t, harness.Timeout, "the other nodes report a new master", func() error {
 			moved := 0
 			for n := range others {
 				shown, err := others[n].Do("SENTINEL", "MASTER", testkit.MasterName)
-				if err != nil { // a Sentinel port ends its connections if the election takes long
+				if err != nil { // a Sentinel port closes its connections during a long election
 					if others[n], err = testkit.Dial(n.SentinelAddr(), time.Second); err != nil {
 						return err
 					}
 					t.Cleanup(func() { _ = others[n].Close() })
-					return fmt.Errorf("%s must be asked again", n.ID)
+					return fmt.Errorf("reconnected to %s", n.ID)
 				}
 				m := shown.Map()
 				if string(m["port"].Text) != strconv.Itoa(old.Port) {
 					moved++
 				} else if !strings.Contains(string(m["flags"].Text), "disconnected") {
-					t.Fatalf("%s shows the dead master with flags %q %v after it was killed", n.ID, m["flags"].Text, testkit.Now()-killed)
+					t.Fatalf("%s reports the dead master with flags %q %v after the kill", n.ID, m["flags"].Text, testkit.Now()-killed)
 				}
 			}
-			return testkit.Check(moved == len(others), "%d of %d do", moved, len(others))
+			return testkit.Check(moved == len(others), "%d of %d nodes", moved, len(others))
 		})
 	})
 }

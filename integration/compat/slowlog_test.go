@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// watchWithPython prints what redis-py makes of the replies.
+// redisPyScript prints the replies as redis-py parses them.
 const watchWithPython = `
 import redis, sys
 host, port = sys.argv[1].rsplit(":", 1)
@@ -29,7 +29,7 @@ with redis.Redis(host, int(port), decode_responses=True).monitor() as m:
     print("monitor", seen["db"], seen["command"])
 `
 
-// P8: redis-cli, redis-py and go-redis read what SLOWLOG, LATENCY and MONITOR answer.
+// P8: redis-cli, redis-py and go-redis can parse the replies to SLOWLOG, LATENCY and MONITOR.
 func TestLibrariesReadWhatWasSlow(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--latency-monitor-threshold", "30"}})
 	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()
@@ -46,16 +46,17 @@ func TestLibrariesReadWhatWasSlow(t *testing.T) {
 		return string(out)
 	}
 	if got := run("redis-cli", "-p", port, "SLOWLOG", "GET"); !strings.Contains(got, "SLEEP") || !strings.Contains(got, "(running 4") {
-		t.Errorf("redis-cli shows of SLOWLOG GET:\n%s", got)
+		t.Errorf("redis-cli SLOWLOG GET printed:\n%s", got)
 	}
 	if got := run("redis-cli", "-p", port, "LATENCY", "DOCTOR"); !strings.Contains(got, "command: 1 delays") {
-		t.Errorf("redis-cli shows of LATENCY DOCTOR:\n%s", got)
+		t.Errorf("redis-cli LATENCY DOCTOR printed:\n%s", got)
 	}
 
-	got := run("/usr/bin/python3", "-c", watchWithPython, addr) // the one that Debian's python3-redis is for
+	// The interpreter that Debian's python3-redis is installed for.
+	got := run("/usr/bin/python3", "-c", watchWithPython, addr)
 	want := "slow True DEBUG SLEEP (4 bytes) (running "
 	if !strings.HasPrefix(got, want) || !strings.HasSuffix(got, "latest ['command'] True\nstats True\nmonitor 0 SET session:* (3 bytes) EX 60\n") {
-		t.Errorf("redis-py reads:\n%s", got)
+		t.Errorf("redis-py printed:\n%s", got)
 	}
 
 	client := redis.NewClient(&redis.Options{Addr: addr})
@@ -63,9 +64,9 @@ func TestLibrariesReadWhatWasSlow(t *testing.T) {
 	entries, err := client.SlowLogGet(t.Context(), 100).Result()
 	i := slices.IndexFunc(entries, func(e redis.SlowLog) bool { return e.Args[0] == "DEBUG" })
 	if err != nil || i < 0 || entries[i].Duration < 40*time.Millisecond || entries[i].ClientAddr == "" {
-		t.Errorf("go-redis reads %v, %v", entries, err)
+		t.Errorf("go-redis SlowLogGet = %v, %v", entries, err)
 	}
 	if events, err := client.Latency(t.Context()).Result(); err != nil || len(events) != 1 || events[0].Name != "command" {
-		t.Errorf("go-redis reads %v, %v", events, err)
+		t.Errorf("go-redis Latency = %v, %v", events, err)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// P8: the recorded commands of session libraries get the same replies as from redis-server, in both
-// protocol versions, from one node and from the master of three. Remaining times may differ a little.
+// P8: command traces recorded from session libraries produce the same replies as on redis-server,
+// in RESP2 and RESP3, on a single node and on the master of three. TTLs may differ slightly.
 func TestTracesOfLibraries(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		c, oracle := harness.StartCluster(t, testkit.ClusterOptions{Size: size}), testkit.StartRedis(t)
@@ -27,7 +27,7 @@ func TestTracesOfLibraries(t *testing.T) {
 	}
 }
 
-// traces runs all traces on a cluster and on redis-server.
+// runTraces runs all traces on a cluster and on redis-server.
 func traces(t *testing.T, c *testkit.Cluster, oracle *testkit.Redis, proto string) {
 	t.Helper()
 	files, err := filepath.Glob(harness.RepoPath("integration/testdata/traces/*.txt"))
@@ -40,7 +40,7 @@ func traces(t *testing.T, c *testkit.Cluster, oracle *testkit.Redis, proto strin
 			if err != nil {
 				t.Fatal(err)
 			}
-			// On a busy machine more time than allowed may pass between the two servers.
+			// On a busy machine, the TTLs on the two servers may drift too far apart.
 			testkit.Tries(t, 3, func(t testing.TB) {
 				want, got := newReplay(oracle.Addr(), proto), newReplay(harness.MasterAddr(c), proto)
 				t.Cleanup(want.close)
@@ -72,10 +72,10 @@ func compareTraces(t testing.TB, text string, want, got *replay) {
 	}
 }
 
-// replay sends the commands of a trace over the same number of connections.
+// replay sends the commands of a trace, using one connection for each connection in the trace.
 type replay struct {
 	addr  string
-	proto string // in which the connections begin
+	proto string // initial protocol version
 	conns map[string]*testkit.Client
 }
 
@@ -89,8 +89,7 @@ func (r *replay) close() {
 	}
 }
 
-// do sends a command on the connection with that name. A closed connection counts as a reply of
-// type 0.
+// do sends a command on the named connection. A closed connection yields the zero Reply.
 func (r *replay) do(t testing.TB, conn string, args []string) testkit.Reply {
 	t.Helper()
 	c, ok := r.conns[conn]
@@ -110,7 +109,7 @@ func (r *replay) do(t testing.TB, conn string, args []string) testkit.Reply {
 	return reply
 }
 
-// differ returns the difference between two replies to the same command, "" if there is none.
+// diffReplies describes how two replies to the same command differ, or returns "" if they match.
 func differ(name string, args []string, want, got testkit.Reply) string {
 	switch name {
 	case "info", "time", "wait": // redis-server has no replicas
@@ -124,13 +123,13 @@ func differ(name string, args []string, want, got testkit.Reply) string {
 		}
 		want, got = shape(want), shape(got)
 	case "client":
-		// Options of CLIENT may succeed that are newer than OracleVersion.
+		// CLIENT subcommands newer than OracleVersion may succeed on Holdfast.
 		if strings.HasPrefix(string(want.Text), "ERR unknown subcommand") && len(got.Text) > 0 {
 			return ""
 		}
 	case "scan":
 		if len(want.Elems) == 2 && len(got.Elems) == 2 && args[1] != "0" {
-			return "" // a cursor that nobody gave out: anything but an error will do
+			return "" // the recorded cursor is meaningless here, so accept any valid reply
 		}
 	}
 	if dice.Outcome(args, want) == dice.Outcome(args, got) || timed(name) && near(want, got) {
@@ -139,7 +138,7 @@ func differ(name string, args []string, want, got testkit.Reply) string {
 	return "reply"
 }
 
-// shape returns the part of a reply that must not differ: the keys of a map, the first element of a
+// shape returns the parts of a reply that must match: the keys of a map or the first element of a
 // list.
 func shape(r testkit.Reply) testkit.Reply {
 	out := testkit.Reply{Type: r.Type}
@@ -151,12 +150,13 @@ func shape(r testkit.Reply) testkit.Reply {
 	return out
 }
 
-// timed reports whether a command's reply may contain a remaining time.
+// returnsTTL reports whether a command's reply may contain a TTL or expire time.
 func timed(name string) bool {
 	return slices.Contains([]string{"ttl", "pttl", "expiretime", "pexpiretime", "exec"}, name)
 }
 
-// near reports whether two replies are equal except for times that differ by less than two seconds.
+// approxEqual reports whether two replies are equal, allowing times to differ by less than two
+// seconds.
 func near(a, b testkit.Reply) bool {
 	if a.Type != b.Type || len(a.Elems) != len(b.Elems) {
 		return false
@@ -173,7 +173,7 @@ func near(a, b testkit.Reply) bool {
 	return len(a.Elems) > 0 || a.String() == b.String()
 }
 
-// The comparison of traces finds differences, and tolerates only those of time.
+// The trace comparison tolerates small differences in TTLs and no others.
 func TestTraceComparison(t *testing.T) {
 	number := func(n string) testkit.Reply { return testkit.Reply{Type: ':', Text: []byte(n)} }
 	list := func(e ...testkit.Reply) testkit.Reply { return testkit.Reply{Type: '*', Elems: e} }
@@ -194,7 +194,7 @@ func TestTraceComparison(t *testing.T) {
 	}
 	for _, k := range cases {
 		if got := differ(k.name, []string{k.name}, k.want, k.got) == ""; got != k.equal {
-			t.Errorf("%s: %v and %v are equal: %v, want %v", k.name, k.want, k.got, got, k.equal)
+			t.Errorf("%s: equal(%v, %v) = %v, want %v", k.name, k.want, k.got, got, k.equal)
 		}
 	}
 }

@@ -18,13 +18,13 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// cachingClient caches what it reads until it gets an invalidation message.
+// cachingClient caches the values it reads until it receives an invalidation.
 type cachingClient struct {
 	*testkit.Client
 	cache map[string]string
 }
 
-// dialCaching connects to a node that has caught up, and starts tracking.
+// dialCaching connects to an up-to-date node and enables tracking.
 func dialCaching(t testing.TB, addr string) *cachingClient {
 	t.Helper()
 	c := &cachingClient{Client: testkit.MustDial(t, addr), cache: map[string]string{}}
@@ -33,7 +33,7 @@ func dialCaching(t testing.TB, addr string) *cachingClient {
 	return c
 }
 
-// next reads a reply, and obeys the invalidation messages before it.
+// next reads a reply, applying any invalidations that precede it.
 func (c *cachingClient) next() (testkit.Reply, error) {
 	for {
 		r, err := c.Read()
@@ -49,7 +49,7 @@ func (c *cachingClient) next() (testkit.Reply, error) {
 	}
 }
 
-// ask sends a command and reads its reply.
+// do sends a command and reads its reply.
 func (c *cachingClient) ask(args ...string) (testkit.Reply, error) {
 	if err := c.Send(args...); err != nil {
 		return testkit.Reply{}, err
@@ -70,9 +70,9 @@ func (c *cachingClient) get(key string) error {
 	return err
 }
 
-// P2: clients with a cache, on the master and on replicas of either kind, get a message about every
-// change. After the last write, when a node has applied everything, the caches of its clients have
-// present values only.
+// P2: tracking clients on the master and on replicas in either mode receive an invalidation for
+// every change. Once a node has applied the last write, its clients' caches hold only current
+// values.
 func TestCachesOnAllNodesAreNeverStale(t *testing.T) {
 	harness.Parallel(t)
 	for _, mode := range []string{"redis", "forward"} {
@@ -82,8 +82,8 @@ func TestCachesOnAllNodesAreNeverStale(t *testing.T) {
 	}
 }
 
-// cachesOnAllNodes reports stale values to always, and everything else to t, because an unexpected
-// election ends connections.
+// checkCaches reports stale values to strict. It reports other failures to t, where they can be
+// retried, because an unexpected election closes connections.
 func cachesOnAllNodes(always, t testing.TB, mode string) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", mode}})
@@ -113,7 +113,7 @@ func cachesOnAllNodes(always, t testing.TB, mode string) {
 						left--
 					}
 					if err := client.get(fmt.Sprint("k", rnd.IntN(keys))); err != nil {
-						t.Errorf("a read on %s: %v", nodes[i], err)
+						t.Errorf("read on %s: %v", nodes[i], err)
 						return
 					}
 				}
@@ -130,14 +130,14 @@ func cachesOnAllNodes(always, t testing.TB, mode string) {
 			for k, v := range client.cache {
 				kept++
 				if now := string(m.MustDo(t, "GET", k).Text); now != v {
-					always.Errorf("round %d: a client of %s keeps %s = %q, which is %q", round, nodes[i], k, v, now)
+					always.Errorf("round %d: client of %s has cached %s = %q, want %q", round, nodes[i], k, v, now)
 				}
 			}
 		}
 	}
 	t.Logf("%d cached values were compared", kept)
 	if kept == 0 {
-		t.Error("nobody kept anything")
+		t.Error("no values were cached")
 	}
 }
 
@@ -169,7 +169,7 @@ func TestCutOffForwardingReplicaClosesTrackingClients(t *testing.T) {
 	})
 }
 
-// writeAtRandom changes keys on the master.
+// writeAtRandom sends n random writes to the master.
 func writeAtRandom(t testing.TB, c *testkit.Cluster, rnd *rand.Rand, n, keys int) {
 	t.Helper()
 	m, err := testkit.Dial(c.Nodes[c.WaitMaster(harness.Timeout)].Addr(), 10*time.Second)
@@ -194,13 +194,13 @@ func writeAtRandom(t testing.TB, c *testkit.Cluster, rnd *rand.Rand, n, keys int
 			_, err = m.Do("SET", key, value)
 		}
 		if err != nil {
-			t.Errorf("a write: %v", err)
+			t.Errorf("write: %v", err)
 			return
 		}
 	}
 }
 
-// rueidisCache is a client of rueidis with its client-side cache.
+// rueidisCache is a rueidis client with client-side caching.
 type rueidisCache struct{ rueidis.Client }
 
 // get reads a key, from the cache if possible.
@@ -220,37 +220,37 @@ func (r rueidisCache) count(keys ...string) (int, error) {
 	return len(values), err
 }
 
-// follows checks that the cache follows the changes of a key by another client.
+// checkCoherence checks that the cache reflects another client's changes to a key.
 func (r rueidisCache) follows(t testing.TB, m harness.Doer, when string) {
 	t.Helper()
 	const limit = harness.Timeout
 	m.MustDo(t, "SET", "k", "1", "EX", "1000")
-	testkit.Eventually(t, limit, when+": it is answered from the cache", func() error {
+	testkit.Eventually(t, limit, when+": cache hit", func() error {
 		v, hit, err := r.get("k")
 		return testkit.Check(err == nil && v == "1" && hit, "%q, hit %t, %v", v, hit, err)
 	})
 	for i := 2; i < 50; i++ {
 		want := strconv.Itoa(i)
 		m.MustDo(t, "SET", "k", want)
-		testkit.Eventually(t, limit, when+": the change arrives", func() error {
+		testkit.Eventually(t, limit, when+": the new value is visible", func() error {
 			v, _, err := r.get("k")
-			return testkit.Check(err == nil && v == want, "%q instead of %s, %v", v, want, err)
+			return testkit.Check(err == nil && v == want, "got %q, want %s, %v", v, want, err)
 		})
 	}
 	m.MustDo(t, "SET", "k", "short", "PX", "100")
-	testkit.Eventually(t, limit, when+": the end of the key arrives", func() error {
+	testkit.Eventually(t, limit, when+": the expired key is invalidated", func() error {
 		_, _, err := r.get("k")
-		return testkit.Check(rueidis.IsRedisNil(err), "not gone: %v", err)
+		return testkit.Check(rueidis.IsRedisNil(err), "key still exists: %v", err)
 	})
-	testkit.Eventually(t, limit, when+": many keys are read together", func() error {
+	testkit.Eventually(t, limit, when+": multi-key read", func() error {
 		n, err := r.count("k", "l", "m")
-		return testkit.Check(err == nil && n == 3, "%d answers, %v", n, err)
+		return testkit.Check(err == nil && n == 3, "%d replies, %v", n, err)
 	})
 }
 
-// P8: rueidis finds the master through Sentinel with its default options, which include the
-// client-side cache. It reads from the cache, gets the messages about changes, and drops the cache
-// after a change of the master.
+// P8: with its default options, which enable client-side caching, rueidis finds the master through
+// Sentinel. It serves reads from its cache, receives invalidations and drops the cache after a
+// failover.
 func TestRueidisCaches(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -263,7 +263,7 @@ func TestRueidisCaches(t *testing.T) {
 	})
 	t.Cleanup(r.Close)
 	m := harness.NewRetryClient(t, c)
-	r.follows(t, m, "at first")
+	r.follows(t, m, "initially")
 	testkit.Eventually(t, harness.Timeout, "a key that was never set", func() error {
 		_, _, err := r.get("before")
 		return testkit.Check(rueidis.IsRedisNil(err), "%v", err)
@@ -271,7 +271,7 @@ func TestRueidisCaches(t *testing.T) {
 	node := c.Nodes[c.WaitMaster(harness.Timeout)]
 	node.Kill9()
 	m.MustDo(t, "SET", "before", "changed")
-	testkit.Eventually(t, harness.Timeout, "what was cached from the old master is gone", func() error {
+	testkit.Eventually(t, harness.Timeout, "values cached from the old master are dropped", func() error {
 		v, _, err := r.get("before")
 		return testkit.Check(err == nil && v == "changed", "%q, %v", v, err)
 	})
@@ -280,8 +280,8 @@ func TestRueidisCaches(t *testing.T) {
 	c.WaitWhole(harness.Timeout)
 }
 
-// fieldNames returns the field names of a section of INFO in order; for lines about replicas with
-// the names of their parts.
+// fieldNames returns the field names of an INFO section in order. For replica lines it includes the
+// names of the subfields.
 func fieldNames(section string) []string {
 	var all []string
 	for line := range strings.Lines(section) {
@@ -300,10 +300,10 @@ func fieldNames(section string) []string {
 	return all
 }
 
-// INFO replication and ROLE of a master and of its replica have the fields of Redis, in the same
-// order and with the same types.
+// On a master and on a replica, INFO replication and ROLE have the same fields, order and types as
+// in Redis.
 func TestReplicationInfoEqualsRedis(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), replicationAsByRedis) // of a master that stays
+	testkit.Tries(t, harness.Attempts(), replicationAsByRedis) // retry if the master changes
 }
 
 func replicationAsByRedis(t testing.TB) {
@@ -316,7 +316,7 @@ func replicationAsByRedis(t testing.TB) {
 		"master":  {testkit.MustDial(t, c.Nodes[ourMaster].Addr()), testkit.MustDial(t, theirMaster.Addr())},
 		"replica": {testkit.MustDial(t, c.Nodes[(ourMaster+1)%len(c.Nodes)].Addr()), testkit.MustDial(t, theirReplica.Addr())},
 	}
-	testkit.Eventually(t, harness.Timeout, "the real replica is online", func() error {
+	testkit.Eventually(t, harness.Timeout, "the Redis replica is online", func() error {
 		ofMaster, err := pairs["master"][1].Do("INFO", "replication")
 		ofReplica, err2 := pairs["replica"][1].Do("INFO", "replication")
 		if err := errors.Join(err, err2); err != nil {
@@ -338,12 +338,12 @@ func replicationAsByRedis(t testing.TB) {
 		}
 	}
 	if r := pairs["replica"][0].MustDo(t, "INFO", "replication"); !strings.Contains(string(r.Text), "master_link_status:up\r\n") {
-		t.Errorf("the link of a replica: %s", r.Text)
+		t.Errorf("replica's master link is not up: %s", r.Text)
 	}
 }
 
-// roleTypes returns the types of a reply to ROLE, with its words. Of a list it uses the first
-// element only.
+// roleTypes returns the types and non-numeric strings in a ROLE reply. For a nested list it uses
+// only the first element.
 func roleTypes(r testkit.Reply) []string {
 	var all []string
 	for i, e := range r.Elems {

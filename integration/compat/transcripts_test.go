@@ -14,34 +14,34 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
 )
 
-// transcript has the first commands of a library on a connection, word for word, and what its
-// parser needs of each reply. The libraries cannot be installed here. The transcripts are from
-// their sources; docs/clients.md has the versions.
+// transcript holds the exact commands that a library sends on a new connection, and what its parser
+// requires of each reply. These libraries cannot be installed for the tests, so the transcripts
+// were taken from their source code; docs/clients.md lists the versions.
 type transcript struct {
 	client string
 	port   string // sentinel, master or replica
 	steps  []step
 }
 
-// step is one command and the check of its reply. In the command, P is replaced by the port's
-// password and M by the master's name.
+// step is a command and the check for its reply. In the command, P stands for the port's password
+// and M for the master name.
 type step struct {
 	send string
 	want check
 }
 
-// check returns an error if a reply is wrong.
+// A check returns an error if a reply is wrong.
 type check func(e expectation, r testkit.Reply) error
 
-// expectation has the values for checks.
+// expectation holds the values that checks compare against.
 type expectation struct {
 	protocol int // 2, or 3 after HELLO 3
 	host     string
-	port     string // of the master's data port
+	port     string // the master's data port
 	replicas []string
 }
 
-// transcripts are in the order of docs/clients.md.
+// transcripts follows the order in docs/clients.md.
 var transcripts = []transcript{
 	{"Jedis, RESP3", "sentinel", []step{
 		{"HELLO 3 AUTH default P", hello("sentinel", "")},
@@ -94,7 +94,7 @@ var transcripts = []transcript{
 		{"CLIENT SETNAME lettuce#MasterReplicaTopologyRefresh", ok},
 		{"PING NODES", is(`$"NODES"`)},
 	}},
-	{"Redisson, looking whether a password is needed", "sentinel", []step{{"PING", isError("NOAUTH ")}}},
+	{"Redisson, probing for a password", "sentinel", []step{{"PING", isError("NOAUTH ")}}},
 	{"Redisson", "sentinel", []step{
 		{"AUTH P", ok},
 		{"PING", is("+PONG")},
@@ -142,7 +142,8 @@ var transcripts = []transcript{
 		{"CONFIG GET slave-read-only", setting("slave-read-only")},
 		{"CONFIG GET replica-read-only", setting("replica-read-only")},
 		{"CONFIG GET databases", setting("databases")},
-		{"SENTINEL MASTERS", isError("ERR unknown command")}, // otherwise it assumes a Sentinel
+		// Otherwise the library assumes it reached a Sentinel.
+		{"SENTINEL MASTERS", isError("ERR unknown command")},
 		{"INFO replication", info("role:master", "master_repl_offset:")},
 		{"INFO server", info("redis_version:", "redis_mode:standalone", "run_id:")},
 		{"CLUSTER NODES", isError("ERR ")},
@@ -216,8 +217,8 @@ var transcripts = []transcript{
 	{"redis-client", "replica", []step{{"HELLO 3 AUTH default P", hello("standalone", "replica")}, {"ROLE", role("slave")}}},
 }
 
-// P8: libraries that cannot be installed here get the replies that they need according to their
-// sources, whether they send their commands one by one or all at once.
+// P8: the libraries in transcripts receive the replies that their parsers require, with and without
+// pipelining.
 func TestTranscriptsOfClients(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -241,7 +242,7 @@ func TestTranscriptsOfClients(t *testing.T) {
 	}
 }
 
-// portsOf returns the addresses of one kind of port.
+// portsOf returns the addresses of all ports of the given kind.
 func portsOf(s *deployment.System, kind string, master int) (list []string) {
 	for i, m := range s.Machines {
 		switch {
@@ -254,7 +255,7 @@ func portsOf(s *deployment.System, kind string, master int) (list []string) {
 	return list
 }
 
-// words returns the arguments of a command after the replacements.
+// args returns a step's arguments with the placeholders filled in.
 func (tr transcript) words(s step) []string {
 	words := strings.Fields(s.send)
 	for i, w := range words {
@@ -271,7 +272,7 @@ func (tr transcript) words(s step) []string {
 	return words
 }
 
-// play sends the commands of the transcript on a new connection, one by one or all at once.
+// run sends the transcript's commands on a new connection, optionally as a pipeline.
 func (tr transcript) play(t testing.TB, addr string, e expectation, atOnce bool) {
 	t.Helper()
 	c := testkit.MustDial(t, addr)
@@ -297,29 +298,29 @@ func (tr transcript) play(t testing.TB, addr string, e expectation, atOnce bool)
 		}
 		r, err := c.Read()
 		if err != nil {
-			t.Fatalf("%s, all at once %v: %v", s.send, atOnce, err)
+			t.Fatalf("%s (pipelined: %v): %v", s.send, atOnce, err)
 		}
 		if err := s.want(e, r); err != nil {
-			t.Errorf("%s, all at once %v: %v in %v", s.send, atOnce, err, r)
+			t.Errorf("%s (pipelined: %v): %v in %v", s.send, atOnce, err, r)
 		}
 	}
 }
 
-// is checks for exactly this reply in the notation of testkit.Reply.
+// is checks for an exact reply, written as by testkit.Reply.String.
 func is(want string) check {
 	return func(_ expectation, r testkit.Reply) error { return testkit.Check(r.String() == want, "want %s", want) }
 }
 
 var ok = is("+OK")
 
-// isError checks for an error with that prefix.
+// isError checks for an error with the given prefix.
 func isError(prefix string) check {
 	return func(_ expectation, r testkit.Reply) error {
-		return testkit.Check(r.Type == '-' && strings.HasPrefix(string(r.Text), prefix), "want an error that begins with %s", prefix)
+		return testkit.Check(r.Type == '-' && strings.HasPrefix(string(r.Text), prefix), "want an error starting with %s", prefix)
 	}
 }
 
-// refusedOrOK is for optional commands of clients.
+// errorOrOK is for commands whose failure the client tolerates.
 func refusedOrOK(_ expectation, r testkit.Reply) error {
 	return testkit.Check(r.Type == '-' || r.String() == "+OK", "want OK or an error")
 }
@@ -336,12 +337,12 @@ func isNull(e expectation, r testkit.Reply) error {
 	return testkit.Check(r.Null && (r.Type == '$' || e.protocol == 3), "want null")
 }
 
-// isText checks for a bulk string, or for a verbatim string as the data port sends it in RESP3.
+// isText checks for a bulk string, or for the verbatim string that the data port sends in RESP3.
 func isText(e expectation, r testkit.Reply) error {
-	return testkit.Check(!r.Null && (r.Type == '$' || r.Type == '=' && e.protocol == 3), "want a text")
+	return testkit.Check(!r.Null && (r.Type == '$' || r.Type == '=' && e.protocol == 3), "want a string")
 }
 
-// info checks for lines with these prefixes that end with CR and LF.
+// info checks for CRLF-terminated lines with the given prefixes.
 func info(lines ...string) check {
 	return func(e expectation, r testkit.Reply) error {
 		if err := isText(e, r); err != nil {
@@ -356,7 +357,7 @@ func info(lines ...string) check {
 	}
 }
 
-// mapped returns the type of a reply with named fields.
+// mapType returns the RESP type of a map reply in the current protocol.
 func (e expectation) mapped() byte {
 	if e.protocol == 3 {
 		return '%'
@@ -374,7 +375,7 @@ func hello(mode, role string) check {
 		return errors.Join(
 			testkit.Check(r.Type == e.mapped(), "type %c, want %c", r.Type, e.mapped()),
 			testkit.Check(fields["proto"].String() == ":"+strconv.Itoa(e.protocol), "proto is %v", fields["proto"]),
-			testkit.Check(fields["id"].Type == ':' && fields["modules"].Type == '*', "id or modules is of another type"),
+			testkit.Check(fields["id"].Type == ':' && fields["modules"].Type == '*', "id or modules has the wrong type"),
 			testkit.Check(version >= 5, "version %v", fields["version"]),
 			testkit.Check(string(fields["mode"].Text) == mode, "mode is %v, want %s", fields["mode"], mode),
 			testkit.Check(string(fields["role"].Text) == role && hasRole == (role != ""), "role is %v, want %q", fields["role"], role),
@@ -385,20 +386,20 @@ func hello(mode, role string) check {
 func role(want string) check {
 	return func(_ expectation, r testkit.Reply) error {
 		if len(r.Elems) < 2 || r.Type != '*' || r.Elems[0].Type != '$' {
-			return errors.New("want an array that begins with a bulk string")
+			return errors.New("want an array starting with a bulk string")
 		}
 		return testkit.Check(string(r.Elems[0].Text) == want, "want %s", want)
 	}
 }
 
-// setting checks for one pair with that name and a value.
+// setting checks for a single name-value pair with the given name.
 func setting(name string) check {
 	return func(e expectation, r testkit.Reply) error {
 		return testkit.Check(r.Type == e.mapped() && len(r.Elems) == 2 && string(r.Elems[0].Text) == name && r.Elems[1].Type == '$', "want %s with its value", name)
 	}
 }
 
-// subscribed checks for the confirmation of one channel, a push in RESP3.
+// subscribed checks for a subscription confirmation, which is a push message in RESP3.
 func subscribed(e expectation, r testkit.Reply) error {
 	want := byte('*')
 	if e.protocol == 3 {
@@ -411,13 +412,13 @@ func masterAddress(e expectation, r testkit.Reply) error {
 	return is(fmt.Sprintf("*[$%q $%q]", e.host, e.port))(e, r)
 }
 
-// instance checks for the given fields with bulk strings as values.
+// instance checks that r is a map of bulk strings that contains the given fields.
 func (e expectation) instance(r testkit.Reply, fields []string) error {
 	if r.Type != e.mapped() || len(r.Elems)%2 != 0 {
-		return fmt.Errorf("an instance is of type %c", r.Type)
+		return fmt.Errorf("instance has type %c", r.Type)
 	}
 	if i := slices.IndexFunc(r.Elems, func(v testkit.Reply) bool { return v.Type != '$' }); i >= 0 {
-		return fmt.Errorf("%v is no bulk string", r.Elems[i])
+		return fmt.Errorf("%v is not a bulk string", r.Elems[i])
 	}
 	known := r.Map()
 	for _, f := range fields {
@@ -433,7 +434,7 @@ func isMaster(fields ...string) check {
 	return func(e expectation, r testkit.Reply) error {
 		m := r.Map()
 		return cmp.Or(e.instance(r, append(fields, "flags")),
-			testkit.Check(string(m["ip"].Text) == e.host && string(m["port"].Text) == e.port, "another address"),
+			testkit.Check(string(m["ip"].Text) == e.host && string(m["port"].Text) == e.port, "wrong address"),
 			testkit.Check(string(m["flags"].Text) == "master", "flags %v", m["flags"]))
 	}
 }
@@ -442,7 +443,7 @@ func isMaster(fields ...string) check {
 func masters(fields ...string) check {
 	return func(e expectation, r testkit.Reply) error {
 		if r.Type != '*' || len(r.Elems) != 1 {
-			return errors.New("want a list of one")
+			return errors.New("want a list with one element")
 		}
 		return isMaster(fields...)(e, r.Elems[0])
 	}
@@ -458,7 +459,7 @@ func replicas(fields ...string) check {
 			if err := cmp.Or(e.instance(one, fields),
 				testkit.Check(string(m["flags"].Text) == "slave" && len(m["s-down-time"].Text) == 0, "flags %v", m["flags"]),
 				testkit.Check(string(m["master-link-status"].Text) == "ok", "link %v", m["master-link-status"]),
-				testkit.Check(string(m["master-host"].Text) == e.host && string(m["master-port"].Text) == e.port, "another master")); err != nil {
+				testkit.Check(string(m["master-host"].Text) == e.host && string(m["master-port"].Text) == e.port, "wrong master")); err != nil {
 				return err
 			}
 		}
