@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
+	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
@@ -23,7 +24,7 @@ func Check(c *config.Config) (warnings []string, err error) {
 	_, data := dataUsers(c)
 	_, sentinel := sentinelUsers(c)
 	_, backups := pitr.NewWriter(c)
-	err = errors.Join(data, sentinel, checkCertificates(c), backups,
+	err = errors.Join(data, sentinel, certs.CheckPorts(c), backups,
 		c.CheckScriptMemory(limits.MachineMemory()))
 	return channelWarnings(c), errors.Join(err, checkCluster(*c), checkListeners(c), checkLogFile(c))
 }

@@ -23,7 +23,7 @@ func (n *Node) newImporter(table *command.Table) *importer.Importer {
 func (n *Node) importSource(addr string) *psyncclient.Server {
 	c := n.settings.Config()
 	return &psyncclient.Server{
-		Addr: addr, User: c.MasterUser, Password: nodePassword(c), Dial: n.certs.dialer(c),
+		Addr: addr, User: c.MasterUser, Password: nodePassword(c), Dial: n.certs.Dialer(c),
 	}
 }
 

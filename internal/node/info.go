@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/sentinelapi"
@@ -26,7 +27,7 @@ func (n *Node) Info() respserver.Info {
 		Evicted: int64(stats.Evicted),
 		Memory:  respserver.Memory{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: n.memory.Limit()},
 		Raft:    raftLines(&v, n.fsm, figures.digest, n.members.Self().Level),
-		TLS:     n.certs.info(),
+		TLS:     tlsInfo(&n.certs),
 	}
 	if n.settingsCheck.Overridden() {
 		info.More = append(info.More, respserver.Pair{Name: "settings_differ_from_cluster", Value: "1"})
@@ -124,4 +125,23 @@ func (n *Node) Leader(ctx context.Context) error {
 		return errNotMaster
 	}
 	return nil
+}
+
+// tlsInfo returns the TLS section of INFO, with the field names that Valkey uses.
+func tlsInfo(p *certs.Ports) (lines []respserver.Pair) {
+	for _, port := range []struct {
+		prefix string
+		keeper *certs.Keeper
+	}{{"tls_", p.Data}, {"tls_sentinel_", p.Sentinel}} {
+		if port.keeper == nil {
+			continue
+		}
+		for _, e := range port.keeper.Expiries() {
+			name := port.prefix + e.Kind + "_cert_"
+			lines = append(lines,
+				respserver.Pair{Name: name + "serial", Value: e.Serial},
+				respserver.Pair{Name: name + "expires_in_seconds", Value: strconv.Itoa(int(e.Left.Seconds()))})
+		}
+	}
+	return lines
 }

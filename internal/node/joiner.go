@@ -56,7 +56,7 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 	}
 	next := n.directives()
 	next.ReplicaOf = host + " " + strconv.Itoa(port)
-	f := newFinder(next, n.certs.dialer(next))
+	f := newFinder(next, n.certs.Dialer(next))
 	if err := n.mayLeave(); err != nil {
 		if v.Cluster != "" && len(v.Members) > 1 {
 			return j.followAsMember(ctx, f, err)
@@ -120,7 +120,7 @@ func (n *Node) findCluster(ctx context.Context) (cluster.Place, error) {
 	if c.ReplicaOf == "" {
 		return cluster.Place{Bootstrap: true}, nil
 	}
-	return newFinder(c, n.certs.dialer(c)).find(ctx)
+	return newFinder(c, n.certs.Dialer(c)).find(ctx)
 }
 
 // splitReplicaOf parses a value of replicaof. It returns "" and 0 for an empty one.

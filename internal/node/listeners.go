@@ -114,11 +114,11 @@ func (n *Node) listen(cfg *Config) error {
 	places := listen.NewHandshakes(limits.MaxHandshakes())
 	for _, list := range [][]net.Listener{s.dataTLS, s.clusterTLS} {
 		for i, l := range list {
-			list[i] = listen.NewSecure(l, n.certs.data.Clients, places, n.log)
+			list[i] = listen.NewSecure(l, n.certs.Data.Clients, places, n.log)
 		}
 	}
 	for i, l := range s.sentinelTLS {
-		s.sentinelTLS[i] = listen.NewSecure(quorumListener{l, n.roles.quorum, n.advertiser.CheckClient, nil}, n.certs.sentinel.Clients, places, n.log)
+		s.sentinelTLS[i] = listen.NewSecure(quorumListener{l, n.roles.quorum, n.advertiser.CheckClient, nil}, n.certs.Sentinel.Clients, places, n.log)
 	}
 	if c.UnixSocket != "" {
 		var err error
@@ -214,7 +214,18 @@ func (n *Node) served() []listener {
 // page is what the metrics port serves.
 func (n *Node) page() adminhttp.Config {
 	return adminhttp.Config{
-		Metrics: n.registry(), Status: n.status.page, TLS: n.certs.metrics(n.settings), Ready: n.Ready, Leader: n.Leader, Log: n.log,
+		Metrics: n.registry(), Status: n.status.page, TLS: n.metricsTLS(), Ready: n.Ready, Leader: n.Leader, Log: n.log,
+	}
+}
+
+// metricsTLS returns the TLS settings of the metrics port, or nil if it serves plain HTTP.
+func (n *Node) metricsTLS() *adminhttp.TLS {
+	if !n.settings.Config().MetricsTLS {
+		return nil
+	}
+	return &adminhttp.TLS{
+		Config:  n.certs.Data.Monitors,
+		Private: func() bool { return n.settings.Config().TLS.AuthClients == config.AuthYes },
 	}
 }
 

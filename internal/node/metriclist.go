@@ -193,7 +193,7 @@ var families = []family{
 	ofMaster("redis_sentinel_master_sentinels", "Nodes that watch the master.", func(m *sentinelapi.Summary) int { return m.Sentinels }),
 	ofMaster("redis_sentinel_master_ok_sentinels", "Those of them that are not down.", func(m *sentinelapi.Summary) int { return m.UsableSentinels }),
 	{"holdfast_certificate_expiry_seconds", "Seconds until a certificate of this node ends; negative once it has. Of the authorities it is the one that ends first.", []string{"port", "certificate"}, func(s *sample, send func(float64, ...string)) {
-		for port, k := range s.node.certs.keepers() {
+		for port, k := range s.node.certs.All() {
 			for _, e := range k.Expiries() {
 				send(e.Left.Seconds(), port, e.Kind)
 			}

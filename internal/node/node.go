@@ -29,6 +29,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/tracking"
+	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
@@ -70,7 +71,7 @@ type core struct {
 	raft        *cluster.Node
 	relay       *forward.Relay // from the data port to the Proposer of the master
 	audit       *digestcheck.Auditor
-	snapshots   *snapshots
+	snapshots   *pitr.Snapshots
 	scripts     scripts
 	monitor     *limits.ScriptMonitor
 	figures     limits.Bypassable[storeFigures]
@@ -84,7 +85,7 @@ type core struct {
 	past        *pitr.Feed
 	replication registry.Replication
 	upstream    *psyncserver.Upstream // serves replicas of Redis
-	certs       certificates
+	certs       certs.Ports
 
 	settingsCheck *registry.SettingsCheck
 }
@@ -164,7 +165,7 @@ func (n *Node) build(cfg *Config) error {
 	n.buildParts(c)
 	n.memory = limits.NewMemory(n.log, n.settings, n.state, cfg.OwnsProcess, func() bool { return n.roles.shown.Load().view.Crowded })
 	var err error
-	if n.certs, err = openCertificates(n.settings, n.clock, n.log); err != nil {
+	if n.certs, err = certs.OpenPorts(n.settings, n.clock, n.log); err != nil {
 		return err
 	}
 	n.cluster.n = n
@@ -198,7 +199,7 @@ func (n *Node) build(cfg *Config) error {
 	admin = n.adminConfig()
 	n.settings.OnSubmit(n.submitSettings)
 	n.settings.OnChange(n.tuneServers)
-	n.settings.OnChange(n.certs.look)
+	n.settings.OnChange(n.certs.Reload)
 	tuneFrequency := func(c *config.Config) { n.state.TuneFrequency(c.LFULogFactor, c.LFUDecayTime) }
 	n.settings.OnChange(tuneFrequency)
 	tuneFrequency(c)
@@ -309,7 +310,7 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("audit", n.audit.Run)
 	inner.start("memory", n.memory.Run)
 	inner.start("stopping", n.stopping.wait)
-	for port, k := range n.certs.keepers() {
+	for port, k := range n.certs.All() {
 		inner.start("certificates of the "+port+" port", k.Run)
 	}
 	outer := newGroup(context.WithoutCancel(ctx), stop)

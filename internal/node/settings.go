@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
@@ -30,7 +31,7 @@ var _ respserver.Settings = configCommand{}
 func (c configCommand) Set(ctx context.Context, list []config.Setting) error {
 	next, err := c.Preview(list)
 	if err == nil {
-		err = checkTLS(next, list, c.n.log)
+		err = certs.CheckChange(next, list, c.n.log)
 	}
 	if err == nil {
 		err = c.n.checkScriptMemory(next)

@@ -55,7 +55,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 			}
 		}},
 	})
-	n.snapshots = newSnapshots(n.clock, n.fsm)
+	n.snapshots = pitr.NewSnapshots(n.clock, n.fsm, func(ctx context.Context) error { return n.raft.Snapshot(ctx) })
 	n.wallClocks = registry.NewWallClocks(n.log, cfg.NodeID, n.clock, n.fsm, func() cluster.Clocks { return n.raft.Clocks() })
 	c := n.clusterConfig(cfg)
 	if own != nil {
@@ -68,7 +68,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 	if err := n.fatal.Open(n.raft, cfg.Dir); err != nil {
 		return err
 	}
-	n.snapshots.raft, n.stopping.save = n.raft, n.snapshots.Save
+	n.stopping.save = n.snapshots.Save
 	n.replication = registry.NewReplication(n.raft, n.fsm, n.members)
 	n.roles.start(n.clusterID() != "")
 	n.audit = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Bound: n.bound(), Stop: n.stopping.fail, Log: n.log})
@@ -159,14 +159,14 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, source{n}, n.clock, n.log
 	c.Observe = n.timings.observe(func(took time.Duration, err error) {
 		n.fatal.SnapshotTaken()
-		n.snapshots.made(took, err)
+		n.snapshots.Observe(took, err)
 	})
 	c.Gossip = n.fatal
 	c.Renew = func() { n.relay.Renew() }
 	c.Flip = flip(n.state)
 	c.ScriptRunning = n.monitor.Running
 	if cfg.NodesUseTLS() {
-		c.TLS = n.certs.data
+		c.TLS = n.certs.Data
 	}
 	c.Observe.MasterTime, c.Observe.VouchedTime = n.fsm.Observe, n.fsm.Vouched
 	c.Observe.Beat = func() {

@@ -252,7 +252,7 @@ func (r *reporter) own() *ownStatus {
 		past := max(0, n.fsm.Time()-reach)
 		s.Node.Health.Past = &past
 	}
-	for _, k := range n.certs.keepers() {
+	for _, k := range n.certs.All() {
 		for _, e := range k.Expiries() {
 			if left := int64(e.Left.Seconds()); s.Node.Health.Cert == nil || left < *s.Node.Health.Cert {
 				s.Node.Health.Cert = &left

@@ -1,0 +1,111 @@
+package certs
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+)
+
+// Ports holds the certificates of a node's ports.
+type Ports struct {
+	Data     *Keeper // for the data, metrics and Raft ports; nil if none of them uses TLS
+	Sentinel *Keeper // nil without sentinel-tls-port
+}
+
+func dataOptions(c *config.Config) Use { return Use{TLS: c.TLS, Nodes: c.NodesUseTLS()} }
+
+func sentinelOptions(c *config.Config) Use { return Use{TLS: c.SentinelPortTLS()} }
+
+// needsData reports whether any port uses the data port's certificates.
+func needsData(c *config.Config) bool {
+	return c.TLS.Port != 0 || c.ClusterClientTLSPort != 0 || c.NodesUseTLS() || c.MetricsTLS
+}
+
+// OpenPorts loads the certificates of all ports that use TLS.
+func OpenPorts(s *config.Settings, c clock.Clock, log *slog.Logger) (p Ports, err error) {
+	if needsData(s.Config()) {
+		p.Data, err = New("data port", func() Use { return dataOptions(s.Config()) }, c, log)
+		if err != nil {
+			return p, fmt.Errorf("TLS: %w", err)
+		}
+	}
+	if s.Config().SentinelTLS.Port != 0 {
+		p.Sentinel, err = New("Sentinel port", func() Use { return sentinelOptions(s.Config()) }, c, log)
+		if err != nil {
+			return p, fmt.Errorf("TLS on the Sentinel port: %w", err)
+		}
+	}
+	return p, nil
+}
+
+// All returns the certificates that are in use, by port name.
+func (p *Ports) All() map[string]*Keeper {
+	all := map[string]*Keeper{"data": p.Data, "sentinel": p.Sentinel}
+	maps.DeleteFunc(all, func(_ string, k *Keeper) bool { return k == nil })
+	return all
+}
+
+// Reload loads the certificate files again if they or the directives have changed.
+func (p *Ports) Reload(*config.Config) {
+	for _, k := range p.All() {
+		k.Look()
+	}
+}
+
+// Dialer returns a function that connects to another server's data port as a Redis replica would,
+// using TLS if the connections between nodes do.
+func (p *Ports) Dialer(c *config.Config) func(ctx context.Context, network, addr string) (net.Conn, error) {
+	if !c.NodesUseTLS() {
+		return new(net.Dialer).DialContext
+	}
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		host, _, err := net.SplitHostPort(addr)
+		if err != nil {
+			return nil, err
+		}
+		return (&tls.Dialer{Config: p.Data.Replica(host)}).DialContext(ctx, network, addr)
+	}
+}
+
+// CheckPorts returns an error if the TLS directives in c are unusable for any port.
+func CheckPorts(c *config.Config) error {
+	var errs []error
+	if needsData(c) {
+		if err := Check(dataOptions(c)); err != nil {
+			errs = append(errs, fmt.Errorf("TLS: %w", err))
+		}
+	}
+	if c.SentinelTLS.Port != 0 {
+		if err := Check(sentinelOptions(c)); err != nil {
+			errs = append(errs, fmt.Errorf("TLS on the Sentinel port: %w", err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+var errUpdate = errors.New("Unable to update TLS configuration. Check server logs.") //nolint:staticcheck // Redis's wording
+
+// CheckChange rejects a CONFIG SET that would break TLS. The cause contains file names, so it is
+// logged instead of being returned to the client.
+func CheckChange(next *config.Config, changes []config.Setting, log *slog.Logger) error {
+	i := slices.IndexFunc(changes, func(s config.Setting) bool {
+		return strings.Contains(strings.ToLower(s.Name), "tls-")
+	})
+	if i < 0 {
+		return nil
+	}
+	if err := CheckPorts(next); err != nil {
+		log.Warn("CONFIG SET rejected: invalid TLS configuration", "err", err)
+		return fmt.Errorf("CONFIG SET failed (possibly related to argument '%s') - %w", changes[i].Name, errUpdate)
+	}
+	return nil
+}
