@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/ha/users"
 	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/security/certs"
@@ -21,12 +22,11 @@ import (
 // nothing. Because the server to be replaced usually still runs, Check ignores that a port or the
 // data directory is in use, and it does not read the log or the snapshots.
 func Check(c *config.Config) (warnings []string, err error) {
-	_, data := dataUsers(c)
-	_, sentinel := sentinelUsers(c)
+	_, usersErr := users.Read(c)
 	_, backups := pitr.NewWriter(c)
-	err = errors.Join(data, sentinel, certs.CheckPorts(c), backups,
+	err = errors.Join(usersErr, certs.CheckPorts(c), backups,
 		c.CheckScriptMemory(limits.MachineMemory()))
-	return channelWarnings(c), errors.Join(err, checkCluster(*c), checkListeners(c), checkLogFile(c))
+	return users.Warnings(c), errors.Join(err, checkCluster(*c), checkListeners(c), checkLogFile(c))
 }
 
 // checkCluster checks the node's id, its cluster settings and its data directory.

@@ -238,7 +238,7 @@ func alone(always, t testing.TB, m *member) {
 	if err := m.node.Ready(t.Context()); err == nil {
 		t.Error("/readyz says yes without a master")
 	}
-	if v := (sentinelSource{m.node}).View(); v.MasterKnown {
+	if v := m.node.discovery.View(); v.MasterKnown {
 		t.Errorf("%s is named master without a majority", v.Master)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -79,11 +80,11 @@ func TestWaitReadySaysWhatIsMissing(t *testing.T) {
 
 // A node that does not look at its cluster any more is not alive.
 func TestStuckNodeIsNotAlive(t *testing.T) {
-	n := still(t)
+	n := unstarted(t)
 	if err := n.alive(time.Millisecond); !errors.Is(err, errStuck) {
 		t.Errorf("got %v", err)
 	}
-	n.roles.looked.Store(int64(n.clock.Boot()))
+	n.controller.Refresh(cluster.View{})
 	if err := n.alive(soon); err != nil {
 		t.Errorf("got %v", err)
 	}

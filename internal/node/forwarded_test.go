@@ -74,12 +74,12 @@ func TestForwardedWritesAreRefusedAlone(t *testing.T) {
 	c.MustDo(t, "SET", "old", "v")
 	n := m.node
 	f := &forwarded{
-		log: n.log, raft: n.raft, fsm: n.fsm, proposer: n.proposer, role: n.roles.Role, serving: n.roles.servingTerm,
+		log: n.log, raft: n.raft, fsm: n.fsm, proposer: n.proposer, role: n.roles.Role, serving: n.roles.ServingTerm,
 		noMemory: func() error { return resp.ErrOOM },
 	}
 	call := func(words ...string) command.Call {
 		args := byteArgs(words)
-		spec, err := n.users.table.Lookup(args)
+		spec, err := commandTable(t).Lookup(args)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,10 +3,8 @@ package node
 import (
 	"context"
 	"net"
-	"time"
 
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 )
 
@@ -18,7 +16,7 @@ const forwardKind = "forward1"
 // relays of the other nodes.
 func (n *Node) openRelay(table *command.Table) error {
 	here := &forwarded{
-		log: n.log, raft: n.raft, fsm: n.fsm, proposer: n.proposer, role: n.roles.Role, serving: n.roles.servingTerm,
+		log: n.log, raft: n.raft, fsm: n.fsm, proposer: n.proposer, role: n.roles.Role, serving: n.roles.ServingTerm,
 		noMemory: n.memory.Refusal, denied: n.deniedInScript, monitor: n.monitor,
 	}
 	n.relay = forward.NewRelay(forward.RelayConfig{
@@ -29,8 +27,8 @@ func (n *Node) openRelay(table *command.Table) error {
 		Acked:       n.replication.CountAcked,
 		Versions:    here.Versions,
 		Applied:     n.fsm.WaitApplied,
-		Master:      n.roles.master,
-		HandingOver: n.roles.handingOver,
+		Master:      n.masterID,
+		HandingOver: n.roles.HandingOver,
 		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return n.raft.Dial(ctx, id, forwardKind) },
 		DialBound:   n.masterBound(),
 		Timeouts:    &n.monitor.Timeouts,
@@ -42,8 +40,8 @@ func (n *Node) openRelay(table *command.Table) error {
 		Answered:     n.fsm.Answered,
 		Acked:        n.replication.CountAcked,
 		Conceal:      n.raft.Conceal,
-		HoldAnswers:  n.roles.holdAnswers,
-		HandOver:     func(to string) error { return n.handovers.request(to, n.bound()) },
+		HoldAnswers:  n.roles.HoldAnswers,
+		HandOver:     func(to string) error { return n.handovers.Request(to, n.bound()) },
 		Order:        n.order,
 		Disconnected: n.endWaitsOf,
 		Log:          n.log,
@@ -51,15 +49,3 @@ func (n *Node) openRelay(table *command.Table) error {
 	})
 	return n.raft.Handle(forwardKind, server.Serve)
 }
-
-// loseSilent closes the connections to nodes that no longer answer pings.
-func (n *Node) loseSilent(v *cluster.View) {
-	for i := range v.Peers {
-		if !v.Peers[i].Contact {
-			n.relay.Disconnect(v.Peers[i].ID)
-		}
-	}
-}
-
-// pollPause is the time between two looks at a state that another goroutine changes.
-const pollPause = 2 * time.Millisecond

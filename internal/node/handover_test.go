@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -103,7 +104,7 @@ func TestSentAwayClientsAreNotSentBack(t *testing.T) {
 		began := testkit.Now()
 		moved := make(chan error, 1)
 		go func() {
-			moved <- old.node.handovers.handOver(t.Context(), mastership.Begin{To: to.node.members.Self().ID}, nil)
+			moved <- old.node.handovers.HandOver(t.Context(), mastership.Begin{To: to.node.members.Self().ID}, nil)
 		}()
 		if r, err := idle.Read(); err == nil {
 			t.Fatalf("it got %v", r)
@@ -137,7 +138,7 @@ func TestHeldAnswersCome(t *testing.T) {
 		term, long := m.node.raft.View().LeaderTerm, m.node.masterBound()*3/4
 		ask := func(held uint64) (waited time.Duration) {
 			began := testkit.Now()
-			m.node.roles.holdAnswers(held)
+			m.node.roles.HoldAnswers(held)
 			if addr, err := masterOf(m.sentinel()); err != nil || addr != old.data() {
 				t.Errorf("held for term %d, %v: it names %s, want %s", held, err, addr, old.data())
 			}
@@ -191,14 +192,13 @@ func TestFailedHandoverGoesOn(t *testing.T) {
 		t.Cleanup(handing.Wait) // before the nodes are stopped
 		handing.Go(func() {
 			for range 5 {
-				h := &handover{Begin: mastership.Begin{To: to}, n: n}
-				_, err1 := n.roles.report(h)
-				pausing, err2 := n.roles.report(mastership.Done{})
+				_, err1 := n.roles.Report(mastership.Begin{To: to})
+				pausing, err2 := n.roles.Report(mastership.Done{})
 				if err := errors.Join(err1, err2); err != nil {
 					done <- err
 					return
 				}
-				if err := h.carryOut(gone, pausing); err == nil {
+				if err := n.handovers.Drive(gone, pausing, nil); err == nil {
 					done <- errors.New("the leadership was handed over")
 					return
 				}
@@ -219,7 +219,7 @@ func TestFailedHandoverGoesOn(t *testing.T) {
 			}
 		}
 		old.waitRole("master")
-		if got := n.handovers.count.failed.Load(); got != 5 {
+		if got := n.handovers.Failed(); got != 5 {
 			t.Errorf("%d handovers have failed", got)
 		}
 	})
@@ -237,10 +237,10 @@ func TestHandoverWaitsForItsSuccessor(t *testing.T) {
 		old.dial().MustDo(t, "SET", "a", "1") // which that node lacks
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
-		if err := old.node.handovers.handOver(ctx, mastership.Begin{To: gone.node.members.Self().ID}, nil); !errors.Is(err, context.DeadlineExceeded) {
+		if err := old.node.handovers.HandOver(ctx, mastership.Begin{To: gone.node.members.Self().ID}, nil); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a handover to a node that is gone: %v", err)
 		}
-		if got := old.node.handovers.count.failed.Load(); got != 0 {
+		if got := old.node.handovers.Failed(); got != 0 {
 			t.Errorf("%d handovers were begun", got)
 		}
 		old.dial().MustDo(t, "SET", "a", "2")
@@ -261,9 +261,9 @@ func TestOneHandoverAtATime(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		step(old.node.roles.report(&handover{Begin: mastership.Begin{To: "n9"}, cancel: cancel}))
-		step(old.node.roles.report(mastership.Done{})) // clients wait from now on
-		if _, err := old.node.handovers.begin("", time.Second); !errors.Is(err, mastership.ErrHandingOver) {
+		step(old.node.roles.Report(failover.BeginEvent{Begin: mastership.Begin{To: "n9"}, Cancel: cancel}))
+		step(old.node.roles.Report(mastership.Done{})) // clients wait from now on
+		if _, err := old.node.handovers.Start("", time.Second); !errors.Is(err, mastership.ErrHandingOver) {
 			t.Errorf("a second one: %v", err)
 		}
 		if _, err := old.do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverBusy) {
@@ -281,8 +281,8 @@ func TestOneHandoverAtATime(t *testing.T) {
 		if _, err := old.do("FAILOVER", "ABORT"); err != nil || ctx.Err() == nil {
 			t.Errorf("FAILOVER ABORT: %v, %v", err, ctx.Err())
 		}
-		step(old.node.roles.report(mastership.Done{Result: mastership.Failed}))
-		step(old.node.roles.report(mastership.Done{})) // it is still the master
+		step(old.node.roles.Report(mastership.Done{Result: mastership.Failed}))
+		step(old.node.roles.Report(mastership.Done{})) // it is still the master
 		old.waitRole("master")
 	})
 }
@@ -359,7 +359,7 @@ func TestReplicaPriority(t *testing.T) {
 		}
 		byID["n2"].waitRole("master")
 		testkit.Eventually(t, soon, "n3 has handed over", func() error {
-			got := byID["n3"].node.handovers.count.done.Load()
+			got := byID["n3"].node.handovers.Completed()
 			return testkit.Check(got == 1, "%d times", got)
 		})
 		if _, err := byID["n2"].do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverAlone) {
@@ -380,7 +380,7 @@ func TestMasterHandsOverBeforeItsVoteIsTaken(t *testing.T) {
 			t.Fatalf("RAFT DEMOTE: %v, %v", r, err)
 		}
 		next := waitMaster(t, others(all, old)...)
-		if got := old.node.handovers.count.done.Load(); got != 1 {
+		if got := old.node.handovers.Completed(); got != 1 {
 			t.Errorf("the old master has handed over %d times", got)
 		}
 		if v := next.node.raft.View(); len(v.Voters) != 2 || slices.Contains(v.Voters, id) {
@@ -397,8 +397,8 @@ func TestMasterHandsOverBeforeItsVoteIsTaken(t *testing.T) {
 			t.Fatal(err)
 		}
 		testkit.Eventually(t, soon, "nobody can succeed", func() error {
-			_, err := next.node.handovers.successor("")
-			return testkit.Check(errors.Is(err, errNoSuccessor), "%v", err)
+			_, err := next.node.handovers.Successor("")
+			return testkit.Check(errors.Is(err, failover.ErrNoSuccessor), "%v", err)
 		})
 		if r, err := next.do("SET", "a", "1"); err != nil || string(r.Text) != "OK" {
 			t.Errorf("SET: %v, %v", r, err)
@@ -413,7 +413,7 @@ func TestOrdersAreChecked(t *testing.T) {
 		all := trio(t, nil, times...)
 		m := waitMaster(t, all...)
 		for _, words := range [][]string{nil, {"reboot"}, {orderRemove}, {orderSettings}, {orderSettings, "proto-max-bulk-len"}, {orderSettings, "requirepass", "x"}, {orderReplace, "n1"}} {
-			if _, err := m.node.order(t.Context(), words); err == nil || err.Error() != "ERR "+errOrder.Error() {
+			if _, err := m.node.order(t.Context(), words); err == nil || err.Error() != "ERR "+forward.ErrUnsupported.Error() {
 				t.Errorf("%q: %v", words, err)
 			}
 		}

@@ -16,7 +16,9 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -296,3 +298,31 @@ func others(all []*member, but *member) []*member {
 }
 
 func itoa(n int) string { return strconv.Itoa(n) }
+
+// unstarted returns a node that has been opened but is not running.
+func unstarted(t *testing.T) *Node {
+	t.Helper()
+	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t))}
+	fake := &clock.Fake{}
+	fake.Advance(time.Hour)
+	n, err := open(&Config{Directives: &m.cfg, Log: m.logger(), Version: "test", Clock: fake})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := n.close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return n
+}
+
+// commandTable returns a command table for the data port.
+func commandTable(tb testing.TB) *command.Table {
+	tb.Helper()
+	table, err := logTable()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return table
+}

@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
-	"github.com/holdfast/holdfast/sentinelapi"
 	"github.com/holdfast/holdfast/store"
 )
 
@@ -89,17 +88,6 @@ func yesNo(b bool) string {
 	return "0"
 }
 
-// sentinelInfo is what INFO on the Sentinel port shows.
-type sentinelInfo struct{ n *Node }
-
-// Info has only the section about the master.
-func (s sentinelInfo) Info() respserver.Info {
-	return respserver.Info{Sentinel: func(tls bool) string {
-		v := sentinelSource(s).View()
-		return sentinelapi.InfoSection(v.ForClient(tls))
-	}}
-}
-
 // The HTTP checks show these errors.
 var (
 	errNotReady  = errors.New("the state has not caught up with the cluster")
@@ -109,7 +97,7 @@ var (
 // Ready returns nil if this node can serve clients.
 func (n *Node) Ready(context.Context) error {
 	switch v := n.raft.View(); {
-	case !v.Ready, n.users.awaited(), n.state.Unloaded():
+	case !v.Ready, n.state.Users() == nil, n.state.Unloaded():
 		return errNotReady
 	case v.Leader == "":
 		return errors.New(n.status.seen(&v).Judge().Advice)

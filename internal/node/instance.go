@@ -202,7 +202,7 @@ var errStuck = errors.New("the node has not looked at its cluster for too long")
 
 // alive checks what every node does all the time, in every role.
 func (n *Node) alive(within time.Duration) error {
-	if last := n.roles.looked.Load(); n.clock.Boot()-time.Duration(last) > within {
+	if n.clock.Boot()-n.roles.LastRefresh() > within {
 		return errStuck
 	}
 	n.storeFigures() // waits for the lock of the state

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -110,7 +111,7 @@ func (n *Node) retarget(target string) bool {
 	}
 	n.settings.Adopt(func(c *config.Config) { c.ReplicaOf = target })
 	n.log.Info("REPLICAOF received", "replicaof", cmp.Or(target, "no one"))
-	n.roles.look()
+	n.roles.Notify()
 	return true
 }
 
@@ -123,17 +124,10 @@ func (n *Node) findCluster(ctx context.Context) (cluster.Place, error) {
 	return newFinder(c, n.certs.Dialer(c)).find(ctx)
 }
 
-// splitReplicaOf parses a value of replicaof. It returns "" and 0 for an empty one.
-func splitReplicaOf(value string) (host string, port int) {
-	host, digits, _ := strings.Cut(value, " ")
-	port, _ = strconv.Atoi(digits)
-	return host, port
-}
-
 // operatorManaged reports whether the node was started as its own replica, which is how Kubernetes
 // operators start every pod.
 func (n *Node) operatorManaged() bool {
-	host, port := splitReplicaOf(n.replicaOf)
+	host, port := failover.SplitReplicaOf(n.replicaOf)
 	c := n.settings.Config()
 	return registry.IsLocalHost(host) && (port == c.Port || port == c.TLS.Port)
 }
@@ -178,7 +172,7 @@ func (n *Node) mayLeave() error {
 			return errors.New("this node has data of its own, and nothing was changed; to give the data up and join another cluster, use FLUSHALL before")
 		}
 	}
-	if names := n.users.unfiled(); len(names) > 0 {
+	if names := n.users.Unsaved(); len(names) > 0 {
 		return fmt.Errorf("this node has users whom its configuration lacks, and nothing was changed: %s; "+
 			"to give them up and join another cluster, use ACL DELUSER before", strings.Join(names, " "))
 	}

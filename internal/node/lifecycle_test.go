@@ -94,7 +94,7 @@ func TestMasterReturnsInTheSameTerm(t *testing.T) {
 	term := m.info()["raft_term"]
 	idle := m.dial()
 	idle.MustDo(t, "PING")
-	if _, err := m.node.roles.report(mastership.Observed{}); err != nil { // it sees no majority for a moment
+	if _, err := m.node.roles.Report(mastership.Observed{}); err != nil { // it sees no majority for a moment
 		t.Fatal(err)
 	}
 	if err := idle.Closed(soon); err != nil {

@@ -118,7 +118,7 @@ func (n *Node) listen(cfg *Config) error {
 		}
 	}
 	for i, l := range s.sentinelTLS {
-		s.sentinelTLS[i] = listen.NewSecure(quorumListener{l, n.roles.quorum, n.advertiser.CheckClient, nil}, n.certs.Sentinel.Clients, places, n.log)
+		s.sentinelTLS[i] = listen.NewSecure(quorumListener{l, n.roles.HasQuorum, n.advertiser.CheckClient, nil}, n.certs.Sentinel.Clients, places, n.log)
 	}
 	if c.UnixSocket != "" {
 		var err error
@@ -203,7 +203,7 @@ func (n *Node) served() []listener {
 	add("cluster-client-port", n.data.ServeCluster, n.sockets.cluster...)
 	add("cluster-client-tls-port", n.data.ServeCluster, n.sockets.clusterTLS...)
 	for _, l := range n.sockets.sentinel {
-		add("sentinel port", n.sentinel.Serve, quorumListener{l, n.roles.quorum, n.advertiser.CheckClient, n.sockets.outage.Pass})
+		add("sentinel port", n.sentinel.Serve, quorumListener{l, n.roles.HasQuorum, n.advertiser.CheckClient, n.sockets.outage.Pass})
 	}
 	add("sentinel port without a majority", n.outage.Serve, n.sockets.outage)
 	add("sentinel-tls-port", n.sentinel.Serve, n.sockets.sentinelTLS...)

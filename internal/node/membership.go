@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -54,7 +55,7 @@ func (m membership) Status() []adminapi.Pair {
 		{Name: "apply-level-spoken", Value: strconv.Itoa(m.n.members.Self().Level)},
 		{Name: "lease", Value: leaseText(&s.Lease)},
 		{Name: "secret", Value: secretText(m.n.raft)},
-		{Name: "users-differing", Value: strings.Join(m.n.users.differing(), " ")},
+		{Name: "users-differing", Value: strings.Join(m.n.users.Mismatched(), " ")},
 		{Name: "version", Value: m.n.version},
 	}
 }
@@ -142,4 +143,47 @@ func (m membership) elsewhere(what string) error {
 		return fmt.Errorf("only the master can %s: it is %s at %s port %d", what, at.ID, at.DataHost, at.DataPort)
 	}
 	return fmt.Errorf("only the master can %s, and none is known here", what)
+}
+
+// Transfer is RAFT TRANSFER: it returns nil once the node with the given id, or the best one
+// if it is empty, is master.
+func (m membership) Transfer(ctx context.Context, id string) error {
+	moved, err := m.n.handovers.Start(id, m.n.bound()) //nolint:contextcheck // clients may disconnect
+	switch {
+	case errors.Is(err, errNotMaster):
+		return m.elsewhere("hand over the leadership")
+	case err != nil:
+		return err
+	}
+	select {
+	case err := <-moved:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("the handover goes on: %w", ctx.Err())
+	}
+}
+
+// changeSelf changes the membership of this node, the master. It hands over first, and the
+// new master makes the change. Without a successor the change is made here.
+func (m membership) changeSelf(ctx context.Context, c *adminapi.MemberChange) error {
+	n := m.n
+	if _, err := n.handovers.Successor(""); errors.Is(err, failover.ErrNoSuccessor) {
+		return m.make(ctx, c)
+	}
+	if err := m.Transfer(ctx, ""); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	if n.handovers.AwaitIdle(ctx); ctx.Err() != nil {
+		return fmt.Errorf("nothing was changed: %w", ctx.Err())
+	}
+	order := []string{orderReplace, c.ID, c.With}
+	switch c.Kind {
+	case adminapi.RemoveMember:
+		order = []string{orderRemove, c.ID}
+	case adminapi.DemoteMember:
+		order = []string{orderDemote, c.ID}
+	default:
+	}
+	_, err := n.orderMaster(ctx, order...) // this node may get no more of the log
+	return err
 }

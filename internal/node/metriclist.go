@@ -97,8 +97,8 @@ var metrics = []metric{
 	{"holdfast_digest_agreed_index", "Log index of the last checkpoint at which most nodes had the same digest as this one.", gauge, func(s *sample) float64 { return float64(s.digests.Agreed) }},
 	{"holdfast_digest_differs", "1 if at the last checkpoint that was compared a node had another digest. Anything but 0 is damage.", gauge, func(s *sample) float64 { return number(s.digests.Differs) }},
 	{"holdfast_digest_seconds", "How long computing the last digest took.", gauge, func(s *sample) float64 { return s.digests.Took.Seconds() }},
-	{"holdfast_handovers_total", "Planned handovers of the leadership that this node has completed.", counter, func(s *sample) float64 { return float64(s.node.handovers.count.done.Load()) }},
-	{"holdfast_handovers_failed_total", "Planned handovers of the leadership that have failed.", counter, func(s *sample) float64 { return float64(s.node.handovers.count.failed.Load()) }},
+	{"holdfast_handovers_total", "Planned handovers of the leadership that this node has completed.", counter, func(s *sample) float64 { return float64(s.node.handovers.Completed()) }},
+	{"holdfast_handovers_failed_total", "Planned handovers of the leadership that have failed.", counter, func(s *sample) float64 { return float64(s.node.handovers.Failed()) }},
 	{"holdfast_forwarded_batches_total", "Batches of commands forwarded to the master.", counter, func(s *sample) float64 { return float64(s.relay.Forwarded) }},
 	{"holdfast_forward_retries_total", "Attempts to forward commands that were refused because the other node was not the master.", counter, func(s *sample) float64 { return float64(s.relay.Retries) }},
 	{"holdfast_proposals_total", "Entries proposed to raft.", counter, func(s *sample) float64 { return float64(s.proposer.Entries) }},
@@ -239,7 +239,7 @@ func ofMaster(name, help string, value func(m *sentinelapi.Summary) int) family 
 // masters calls show with what the Sentinel port says of the master under each of its names.
 func (s *sample) masters(show func(name string, m *sentinelapi.Summary)) {
 	onlyTLS := s.node.settings.Config().Port == 0
-	v := sentinelSource{s.node}.show(&s.view)
+	v := s.node.discovery.Describe(&s.view)
 	v = v.ForClient(onlyTLS)
 	for _, name := range v.Names {
 		named := v.For(name)

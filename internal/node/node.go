@@ -21,8 +21,11 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/notify"
 	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
+	"github.com/holdfast/holdfast/internal/ha/discovery"
+	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/ha/users"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
@@ -50,17 +53,19 @@ type Node struct {
 	clock     clock.Clock
 	started   time.Duration // by clock.Boot
 
-	roles     roles
-	handovers handovers
-	recorder  recorder
-	status    reporter
-	events    *events
-	timings   *timings
-	delays    *latency.Events // for LATENCY
-	ticking   chan struct{}   // time has passed: keys may be due
-	stopping  *stopping
-	rewriting sync.Mutex // held while configuration files are written
-	settling  sync.Mutex // held while replicated settings change
+	roles      *failover.Roles
+	controller *failover.Controller
+	handovers  *failover.Handovers
+	memberSync *failover.MemberSync
+	status     reporter
+	events     *discovery.Events
+	timings    *timings
+	delays     *latency.Events // for LATENCY
+	ticking    chan struct{}   // time has passed: keys may be due
+	reaping    chan struct{}   // wakes reapWaiters
+	stopping   *stopping
+	rewriting  sync.Mutex // held while configuration files are written
+	settling   sync.Mutex // held while replicated settings change
 }
 
 // core is the replicated state, and what changes and observes it.
@@ -78,7 +83,7 @@ type core struct {
 	wallClocks  *registry.WallClocks
 	advertiser  *registry.Advertiser
 	members     *registry.Registry
-	users       users
+	users       *users.Manager
 	imports     *importer.Importer
 	backups     *pitr.Scheduler
 	fatal       *crashloop.Handler
@@ -92,17 +97,18 @@ type core struct {
 
 // front is what clients reach.
 type front struct {
-	data     *respserver.Server
-	sentinel *respserver.Server
-	outage   *respserver.Server // of the Sentinel port, while there is no majority
-	hub      *pubsub.Hub        // of the Sentinel port
-	channels *pubsub.Hub        // of the data port
-	messages *notify.Feed       // from the log to channels
-	tracked  *tracking.Table    // by clients of the data port
-	waits    *respserver.Waits  // of them
-	cluster  clusterSource      // for clients of Redis Cluster
-	options  *sentinelOptions
-	sockets  sockets
+	data      *respserver.Server
+	sentinel  *respserver.Server
+	outage    *respserver.Server      // of the Sentinel port, while there is no majority
+	hub       *pubsub.Hub             // of the Sentinel port
+	channels  *pubsub.Hub             // of the data port
+	messages  *notify.Feed            // from the log to channels
+	tracked   *tracking.Table         // by clients of the data port
+	waits     *respserver.Waits       // of them
+	cluster   discovery.ClusterSource // for clients of Redis Cluster
+	options   *discovery.Options
+	discovery *discovery.Source
+	sockets   sockets
 
 	supervisor string // what watches the process, for INFO
 	memory     *limits.Memory
@@ -159,30 +165,29 @@ func open(cfg *Config) (*Node, error) {
 func (n *Node) build(cfg *Config) error {
 	c := n.settings.Config()
 	n.started = n.clock.Boot()
-	n.handovers.n, n.status.n = n, n
-	n.recorder = recorder{n: n, hint: make(chan struct{}, 1)}
-	n.ticking = make(chan struct{}, 1)
+	n.status.n = n
+	n.ticking, n.reaping = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.buildParts(c)
-	n.memory = limits.NewMemory(n.log, n.settings, n.state, cfg.OwnsProcess, func() bool { return n.roles.shown.Load().view.Crowded })
+	n.memory = limits.NewMemory(n.log, n.settings, n.state, cfg.OwnsProcess, func() bool { return n.roles.State().View.Crowded })
 	var err error
 	if n.certs, err = certs.OpenPorts(n.settings, n.clock, n.log); err != nil {
 		return err
 	}
-	n.cluster.n = n
 	var admin adminapi.Config // filled in below, because its components need the table
 	table, err := dataTable(&n.cluster, &admin)
 	if err != nil {
 		return fmt.Errorf("command table: %w", err)
 	}
+	configured, usersErr := users.Read(c)
 	writer, err := pitr.NewWriter(c)
-	if err := errors.Join(n.users.open(n, table), err, n.openScripts(table)); err != nil {
+	if err := errors.Join(usersErr, err, n.openScripts(table)); err != nil {
 		return err
 	}
 	n.imports = n.newImporter(table)
-	n.roles.init(n)
 	if err := n.openState(c, cfg.Raft, table); err != nil {
 		return err
 	}
+	n.openUsers(table, configured)
 	n.openBackups(table, writer)
 	if err := n.openRelay(table); err != nil {
 		return err
@@ -193,9 +198,11 @@ func (n *Node) build(cfg *Config) error {
 	if err := n.advertiser.Open(n.version, n.raft.Announced); err != nil {
 		return err
 	}
+	n.openDiscovery()
 	if err := n.openServers(n.settings.Config(), table); err != nil { // with the ports that are listened on
 		return err
 	}
+	n.openFailover()
 	admin = n.adminConfig()
 	n.settings.OnSubmit(n.submitSettings)
 	n.settings.OnChange(n.tuneServers)
@@ -210,7 +217,10 @@ func (n *Node) build(cfg *Config) error {
 // buildParts builds the parts that need neither the disk nor the network.
 func (n *Node) buildParts(c *config.Config) {
 	n.state = store.New(c.Databases)
-	n.monitor = limits.NewScriptMonitor(n.log, func() bool { return n.roles.Role().Master })
+	n.advertiser = registry.NewAdvertiser(n.log, n.settings)
+	n.members = registry.New(n.advertiser, n.settings, n.clock)
+	n.roles = failover.NewRoles(failover.RolesConfig{Settings: n.settings, Clock: n.clock, Store: n.state, Members: n.members})
+	n.monitor = limits.NewScriptMonitor(n.log, n.roles.IsMaster)
 	n.hub, n.channels = pubsub.NewHub(hubLimits(c)), pubsub.NewHub(channelLimits(c))
 	n.messages = notify.New(n.channels, n.closeTracking)
 	n.upstream = psyncserver.New(psyncserver.Config{
@@ -228,22 +238,9 @@ func (n *Node) buildParts(c *config.Config) {
 	})
 	n.files = limits.ClientFiles()
 	n.stopping = newStopping(n.log)
-	n.advertiser = registry.NewAdvertiser(n.log, n.settings)
-	n.members = registry.New(n.advertiser, n.settings)
 	n.settingsCheck = registry.NewSettingsCheck(n.log, n.members, replicated(c), func() string { return n.raft.Secret() })
-	n.options = newSentinelOptions(n.settings, n.hub)
-	n.events = &events{
-		settings: n.settings, members: n.members, hub: n.hub, hint: make(chan struct{}, 1),
-		boot: func() time.Duration { return n.clock.Boot() },
-		shown: func() *cluster.View {
-			v := &n.roles.shown.Load().view
-			if n.raft.View().Leader != v.Leader {
-				return nil
-			}
-			return v
-		},
-	}
-	n.events.mu.changed = map[string]time.Duration{}
+	n.options = discovery.NewOptions(n.settings, n.hub)
+	n.events = discovery.NewEvents(n.settings, n.members, n.hub, n.clock)
 }
 
 // close closes what build has opened, and the listeners of the program. The parts have ended.
@@ -264,10 +261,7 @@ func (n *Node) close() error {
 }
 
 // bound is how long this node waits for the log on its own behalf.
-func (n *Node) bound() time.Duration {
-	const elections = 20
-	return elections * n.settings.Config().ElectionTimeout
-}
+func (n *Node) bound() time.Duration { return n.settings.Config().CommitTimeout() }
 
 // withTimeout is context.WithTimeout for a wait that depends on a state machine. Time in which a
 // script runs on any node does not count.
@@ -279,7 +273,7 @@ func (n *Node) withTimeout(
 
 // masterBound is how long a node may be named as master after its last confirmation: two election
 // timeouts.
-func (n *Node) masterBound() time.Duration { return 2 * n.settings.Config().ElectionTimeout }
+func (n *Node) masterBound() time.Duration { return n.settings.Config().MasterTimeout() }
 
 // run runs the parts until ctx ends, SHUTDOWN is received, or a part fails. Then a master hands
 // over to another node. What clients reach stops first, so that their last commands can still be
@@ -293,20 +287,19 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("proposer", n.proposer.Run)
 	inner.start("messages", n.messages.Run)
 	inner.start("ticks", func(ctx context.Context) error { return n.proposer.RunTicks(ctx, n.ticking) })
-	inner.start("establish", n.roles.keepEstablished)
-	inner.start("roles", n.roles.run)
-	inner.start("recorder", n.recorder.run)
-	inner.start("users", n.users.run)
+	inner.start("establish", n.controller.RunEstablisher)
+	inner.start("roles", n.runRoles)
+	inner.start("member sync", n.memberSync.Run)
+	inner.start("waiters", n.reapWaiters)
+	inner.start("users", n.users.Run)
 	inner.start("scripts", n.scripts.run)
 	inner.start("imports", n.imports.Run)
 	inner.start("fences", n.imports.ReconcileFences)
 	inner.start("backups", n.backups.Run)
 	inner.start("advertiser", n.advertiser.Run)
-	inner.start("events", n.events.run)
+	inner.start("events", func(ctx context.Context) error { return n.events.Run(ctx, n.discovery.StableView) })
 	inner.start("status", n.status.run)
-	inner.start("wall clocks", func(ctx context.Context) error {
-		return n.wallClocks.Run(ctx, func() bool { return n.roles.Role().Master })
-	})
+	inner.start("wall clocks", func(ctx context.Context) error { return n.wallClocks.Run(ctx, n.roles.IsMaster) })
 	inner.start("audit", n.audit.Run)
 	inner.start("memory", n.memory.Run)
 	inner.start("stopping", n.stopping.wait)
@@ -319,12 +312,12 @@ func (n *Node) run(ctx context.Context) error {
 	}
 	<-ctx.Done()
 	n.log.Info("stopping")
-	if !inner.failed() { // a failed node may hold damaged data, and must not serve it
-		n.handovers.leave() //nolint:contextcheck // it begins when ctx has ended, and has bounds of its own
+	if !inner.failed() && !n.stopping.now.Load() { // a failed node may hold damaged data, and must not serve it
+		n.handovers.BeforeShutdown() //nolint:contextcheck // it begins when ctx has ended, and has bounds of its own
 	}
 	err := outer.wait()
 	n.upstream.Close()
-	n.handovers.wg.Wait()
+	n.handovers.Close()
 	n.relay.Close()
 	return errors.Join(err, inner.wait())
 }

@@ -23,9 +23,6 @@ const (
 	orderFor      = "for"      // user, command that the user gave, and the order that this needs
 )
 
-// errOrder refuses the orders of later releases.
-var errOrder = errors.New("the master's release does not know this order")
-
 // order carries out an order as master, and returns a log index that covers it. On another node
 // the error is forward.ErrRefused.
 func (n *Node) order(ctx context.Context, words []string) (uint64, error) {
@@ -33,7 +30,7 @@ func (n *Node) order(ctx context.Context, words []string) (uint64, error) {
 		return 0, forward.ErrRefused
 	}
 	if len(words) > 3 && words[0] == orderFor {
-		if err := n.users.permit(words[1], words[2]); err != nil {
+		if err := n.users.Permit(words[1], words[2]); err != nil {
 			return 0, err
 		}
 		words = words[3:]
@@ -46,7 +43,7 @@ func (n *Node) order(ctx context.Context, words []string) (uint64, error) {
 	case len(words) == 3 && words[0] == orderEndWait:
 		err = n.endWaitHere(ctx, words[1], words[2])
 	case len(words) > 1 && words[0] == orderUsers:
-		err = n.users.execute(ctx, words[1:])
+		err = n.users.Execute(ctx, words[1:])
 	default:
 		err = n.orderedSettings(ctx, words)
 	}
@@ -76,12 +73,12 @@ func membershipOrder(words []string) (c adminapi.MemberChange, ok bool) {
 // orderedSettings submits the replicated directives of an order.
 func (n *Node) orderedSettings(ctx context.Context, words []string) error {
 	if len(words) < 3 || len(words)%2 == 0 || words[0] != orderSettings {
-		return errOrder
+		return forward.ErrUnsupported
 	}
 	var list []config.Setting
 	for pair := range slices.Chunk(words[1:], 2) {
 		if !config.IsReplicated(pair[0]) || pair[0] == requirePass { // that is one of orderUsers
-			return errOrder
+			return forward.ErrUnsupported
 		}
 		list = append(list, config.Setting{Name: pair[0], Value: pair[1]})
 	}

@@ -3,11 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"strings"
-	"syscall"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/redis/acl"
@@ -29,12 +25,12 @@ func (c configCommand) Rewrite() error {
 	if c.n.roles.Role().Loading {
 		users = nil // they may be old
 	}
-	err := rewriteFile(directives.File, func(text []byte) []byte { return c.Settings.Rewrite(text, c.n.kept(users)) })
+	err := durable.UpdateFile(directives.File, func(text []byte) []byte { return c.Settings.Rewrite(text, c.n.kept(users)) })
 	if err == nil && users != nil && directives.ACLFile == "" {
-		c.n.users.filed.Store(users.Interim())
+		c.n.users.Saved(users)
 	}
 	if err == nil && directives.SentinelConfig != "" {
-		err = rewriteFile(directives.SentinelConfig, c.RewriteSentinel)
+		err = durable.UpdateFile(directives.SentinelConfig, c.RewriteSentinel)
 	}
 	if err != nil {
 		return fmt.Errorf("Rewriting config file: %w", err) //nolint:staticcheck // Redis's wording
@@ -53,26 +49,4 @@ func (n *Node) kept(users *acl.Users) (k config.Kept) {
 		k.ClusterSecret = secret
 	}
 	return k
-}
-
-// rewriteFile replaces the text of a file, unless it stays the same. The path may be a link.
-func rewriteFile(path string, change func(text []byte) []byte) error {
-	path, err := filepath.EvalSymlinks(path)
-	if err != nil {
-		return err
-	}
-	old, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	text := change(old)
-	if string(text) == string(old) {
-		return nil
-	}
-	err = durable.RewriteFile(path, text)
-	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
-		folder := filepath.Dir(path)
-		return fmt.Errorf("the node replaces the whole file, so it must be allowed to write into the directory %s: %w", folder, err)
-	}
-	return err
 }

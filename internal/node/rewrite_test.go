@@ -61,12 +61,3 @@ func TestEmptyNodeHasTheUsersOfItsFile(t *testing.T) {
 	login(m, "app", "s3cret")
 	m.halt()
 }
-
-// The error says which directory must be writable, as the files of a deployment often are not.
-func TestRewriteNeedsAWritableDirectory(t *testing.T) {
-	const file = "/sys/kernel/uevent_seqnum" // nobody can make files there
-	err := rewriteFile(file, func([]byte) []byte { return nil })
-	if err == nil || !strings.Contains(err.Error(), "allowed to write into the directory /sys/kernel: ") {
-		t.Errorf("got %v", err)
-	}
-}

@@ -5,14 +5,15 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/store"
 )
 
 // The watchdog's check and the metrics do not wait for a script that holds the store's lock.
 func TestWatchdogDoesNotWaitForAScript(t *testing.T) {
-	n := still(t)
-	n.roles.looked.Store(int64(n.clock.Boot()))
+	n := unstarted(t)
+	n.controller.Refresh(cluster.View{})
 	n.state.Update(1, 0, func(*store.Tx) {
 		started := n.monitor.ScriptStarted()
 		defer n.monitor.ScriptEnded(command.ScriptRun{Started: started})

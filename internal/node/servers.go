@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/frontend/clusterapi"
+	"github.com/holdfast/holdfast/internal/ha/discovery"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
@@ -58,7 +59,7 @@ func sentinelTable(src sentinelapi.Source, settings sentinelapi.Settings) (*comm
 
 // openServers builds the two servers. They serve nobody yet.
 func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
-	sentinel, err := sentinelTable(sentinelSource{n}, n.options)
+	sentinel, err := sentinelTable(n.discovery, n.options)
 	if err != nil {
 		return fmt.Errorf("command table of the Sentinel port: %w", err)
 	}
@@ -80,7 +81,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 		Tuning:   sentinelTuning,
 		Hub:      n.hub,
 		Shutdown: n.stopping.shutdown,
-		Info:     sentinelInfo{n},
+		Info:     n.discovery,
 		Clock:    n.clock,
 		Log:      n.log,
 
@@ -88,7 +89,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 		RequestBudget: sentinelBudget,
 	}
 	n.sentinel = respserver.New(port)
-	if port.Table, err = outageTable(sentinelSource{n}, n.options); err != nil {
+	if port.Table, err = discovery.OutageTable(n.discovery, n.options); err != nil {
 		return fmt.Errorf("command table for outages: %w", err)
 	}
 	n.outage = respserver.New(port)
@@ -113,7 +114,7 @@ func (n *Node) adminConfig() adminapi.Config {
 		Backup:     n.past,
 		Importer:   n.imports,
 		Standby:    n.imports.Standby(),
-		Failover:   n.handovers.command,
+		Failover:   n.handovers.Failover,
 		StatusJSON: n.status.json,
 		Skip:       n.fatal.SkipRequest,
 	}
@@ -132,13 +133,13 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 		Fresh:       n.relay,
 		Passed:      n.relay,
 		Data:        state{n.fsm, n.relay},
-		Roles:       &n.roles,
+		Roles:       n.roles,
 		Replication: n.replication,
 		Shard:       &n.cluster,
 		Persist:     n.snapshots,
 		Settings:    configCommand{n.settings, n},
-		Users:       &n.users,
-		UserFile:    n.users.file(),
+		Users:       n.users,
+		UserFile:    n.users.File(),
 		Joiner:      joiner{n},
 		Upstream:    n.upstream,
 		Info:        n,

@@ -114,7 +114,7 @@ func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []conf
 		if len(list) > 1 {
 			return errAlone
 		}
-		return n.users.setPassword(ctx, list[i].Value)
+		return n.users.SetPassword(ctx, list[i].Value)
 	}
 	switch err := n.putSettings(ctx, list); {
 	case !errors.Is(err, errNotMaster):
@@ -133,7 +133,7 @@ func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []conf
 	case err != nil:
 		return err
 	}
-	return inDoubt(n.fsm.WaitApplied(ctx, index))
+	return forward.InDoubt(n.fsm.WaitApplied(ctx, index))
 }
 
 // putSettings changes replicated settings, if this node is the master. The log has all of them in one
@@ -151,19 +151,7 @@ func (n *Node) putSettings(ctx context.Context, list []config.Setting) error {
 	if err = n.proposer.PutSettings(ctx, replicated(next)); errors.Is(err, raftfsm.ErrRefused) {
 		return errNotMaster
 	}
-	return inDoubt(err)
-}
-
-// inDoubt is the error that clients get if err is not nil. Unless it is meant for them the change
-// may still happen.
-func inDoubt(err error) error {
-	if coded, ok := errors.AsType[resp.Error](err); ok {
-		return coded
-	}
-	if err != nil {
-		return resp.ErrInDoubt
-	}
-	return nil
+	return forward.InDoubt(err)
 }
 
 // tuneServers hands the directives that can change to the servers.
@@ -174,13 +162,13 @@ func (n *Node) tuneServers(c *config.Config) {
 	n.outage.Tune(sentinel)
 	n.hub.SetLimits(hubLimits(c))
 	n.channels.SetLimits(channelLimits(c))
-	n.roles.look() // replica-mode may have changed
+	n.roles.Notify() // replica-mode may have changed
 }
 
 // tunings are what the two servers take from the directives.
 func (n *Node) tunings(c *config.Config) (data, sentinel respserver.Tuning) {
 	data, sentinel = tuning(c), tuning(c)
-	sentinel.Users = n.users.sentinel.with(c.SentinelRequirePass)
+	sentinel.Users = n.users.Sentinel(c.SentinelRequirePass)
 	data.MaxClients, sentinel.MaxClients = limits.SplitClients(c.MaxClients, n.files)
 	data.Protected, sentinel.Protected = c.ProtectedMode, c.SentinelProtected
 	sentinel.Requests = sentinelRequests

@@ -70,7 +70,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 	}
 	n.stopping.save = n.snapshots.Save
 	n.replication = registry.NewReplication(n.raft, n.fsm, n.members)
-	n.roles.start(n.clusterID() != "")
+	n.roles.Reset(n.clusterID() != "")
 	n.audit = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Bound: n.bound(), Stop: n.stopping.fail, Log: n.log})
 	if err := errors.Join(n.raft.Handle(digestcheck.Kind, n.audit.Serve), n.raft.Handle(statusKind, n.status.serve)); err != nil {
 		return errors.Join(err, n.raft.Close())
@@ -86,7 +86,7 @@ func (n *Node) openBackups(table *command.Table, w backup.Writer) {
 	n.past = pitr.NewFeed(log)
 	n.backups = pitr.NewScheduler(pitr.SchedulerConfig{
 		Source: log, Writer: w, Settings: n.settings, Clock: n.clock, Log: n.log,
-		IsMaster: func() bool { return n.roles.Role().Master },
+		IsMaster: n.roles.IsMaster,
 	})
 }
 
@@ -101,7 +101,7 @@ func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
 		Timeouts:  &n.monitor.Timeouts,
 		Throttled: n.monitor.Throttled,
 		Alone:     func() bool { return n.roles.Role().Alone },
-		Health:    n.recorder.healthAtElection,
+		Health:    func() map[string]store.Health { return n.memberSync.HealthAtElection() },
 		Short:     func() (memory, disk bool) { return n.memory.Refusal() != nil, n.roles.Role().DiskShort },
 		Samples:   func() int { return n.settings.Config().MaxMemorySamples },
 	})
@@ -170,7 +170,7 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	}
 	c.Observe.MasterTime, c.Observe.VouchedTime = n.fsm.Observe, n.fsm.Vouched
 	c.Observe.Beat = func() {
-		wake.Notify(n.roles.beat)
+		n.roles.Beat()
 		n.wallClocks.Beat()
 		wake.Notify(n.ticking)
 		n.memory.Beat()
@@ -191,7 +191,7 @@ var _ cluster.Source = source{}
 
 // Established is the term in which this node serves as master, 0 if it does not. A master that
 // does not serve must not be named.
-func (s source) Established() uint64 { return s.n.roles.servingTerm() }
+func (s source) Established() uint64 { return s.n.roles.ServingTerm() }
 
 // Applied is the log index that the state has reached.
 func (s source) Applied() uint64 { return s.n.fsm.Applied() }
@@ -232,8 +232,8 @@ func (n *Node) Applied(u raftfsm.Update) {
 	before := n.settings.Config()
 	adopt(n.settings, sys.Settings)
 	n.followScriptLimits(before, n.settings.Config())
-	n.events.applied(&u, &sys)
-	n.roles.look()
+	n.events.Applied(&u, &sys)
+	n.roles.Notify()
 }
 
 // restoring is called before a snapshot replaces the state. Clients that track keys would miss the

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -37,8 +38,9 @@ type reporter struct {
 
 	masters atomic.Pointer[[]status.Change] // the latest first; nil before the first
 
-	alarm  alarm // of the goroutine of roles
-	reason atomic.Pointer[reason]
+	absence absence
+	alarm   alarm // of the goroutine of roles
+	reason  atomic.Pointer[reason]
 }
 
 // reason is why there was no master at an instant.
@@ -59,6 +61,16 @@ func (r *reporter) changes() []status.Change {
 		return *list
 	}
 	return nil
+}
+
+// refresh is the reporter's subscription to role changes.
+func (r *reporter) refresh(_, cur *failover.State) {
+	now := r.n.clock.Boot()
+	r.follow(&cur.View)
+	r.absence.look(&cur.View, now, r.n.delays)
+	if cur.MasterlessSince != 0 {
+		r.warn(&cur.View, now-cur.MasterlessSince)
+	}
 }
 
 // follow remembers a new master, with the reason that it has sent. Only the goroutine of roles calls it.
@@ -200,7 +212,7 @@ func (r *reporter) seen(v *cluster.View) *status.Cluster {
 	if n.fsm.TimeKnown() {
 		c.At = n.fsm.Instant()
 	}
-	if since := n.roles.shown.Load().MasterlessSince; v.Leader == "" && since != 0 {
+	if since := n.roles.State().MasterlessSince; v.Leader == "" && since != 0 {
 		c.Gone = (n.clock.Boot() - since).Milliseconds()
 	}
 	c.Standby = n.imports.Role()

@@ -6,6 +6,9 @@ import (
 	"strconv"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ha/failover"
+	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
@@ -25,13 +28,13 @@ func (n *Node) endWaitHere(ctx context.Context, process, seq string) error {
 	p, err := strconv.ParseUint(process, 10, 64)
 	s, err2 := strconv.ParseUint(seq, 10, 64)
 	if err != nil || err2 != nil || p == 0 || s == 0 {
-		return errOrder
+		return forward.ErrUnsupported
 	}
 	err = n.proposer.EndWaits(ctx, store.WaitID{Process: p, Seq: s})
 	if errors.Is(err, raftfsm.ErrRefused) {
 		return errNotMaster
 	}
-	return inDoubt(err)
+	return forward.InDoubt(err)
 }
 
 // endWaitsOf ends the blocked calls of a peer whose forwarding connection has closed. Its clients
@@ -45,16 +48,40 @@ func (n *Node) endWaitsOf(peer string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), n.masterBound())
 	defer cancel()
-	// An error needs no retry: a new master starts without blocked calls, and recorder.endWaits
+	// An error needs no retry: a new master starts without blocked calls, and endWaits
 	// covers a peer that stays silent.
 	_ = n.proposer.EndWaits(ctx, store.WaitID{Process: p.Process})
+}
+
+// reapOnPeerLoss wakes reapWaiters as soon as the master considers a peer to be down.
+func (n *Node) reapOnPeerLoss(prev, cur *failover.State) {
+	for i := range cur.View.Peers {
+		p := &cur.View.Peers[i]
+		if was := prev.View.Peer(p.ID); cur.Master() && n.isDown(p) && (was == nil || !n.isDown(was)) {
+			wake.Notify(n.reaping)
+		}
+	}
+}
+
+func (n *Node) isDown(p *cluster.PeerView) bool { return !p.Contact && p.Age >= n.masterBound() }
+
+// reapWaiters calls endWaits on demand until ctx is canceled.
+func (n *Node) reapWaiters(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-n.reaping:
+			n.endWaits(ctx)
+		}
+	}
 }
 
 // endWaits ends calls that wait for nobody: they would take elements that nobody gets. Each node
 // looks for its own, which are left if a client has gone and the log could not say so in time. The
 // master also ends those of processes that are gone.
-func (r *recorder) endWaits(ctx context.Context, v *cluster.View) {
-	n := r.n
+func (n *Node) endWaits(ctx context.Context) {
+	v := n.raft.View()
 	ctx, cancel := context.WithTimeout(ctx, n.masterBound()) // the rest follows at the next look
 	defer cancel()
 	gone := map[uint64]bool{}
@@ -66,7 +93,7 @@ func (r *recorder) endWaits(ctx context.Context, v *cluster.View) {
 		}
 	}
 	for i := range v.Peers {
-		if p := &v.Peers[i]; p.Contact || p.Age < n.masterBound() {
+		if p := &v.Peers[i]; !n.isDown(p) {
 			delete(gone, p.Process)
 		}
 	}

@@ -25,7 +25,7 @@ func TestCallsWithoutAClientEnd(t *testing.T) {
 			left = append(left, id)
 			b := command.NewBatch()
 			b.Requests = []command.Request{{Wait: id, Call: command.Call{
-				Spec: master.node.users.table.ByName("blpop"), Args: [][]byte{[]byte("BLPOP"), []byte("k"), []byte("0")},
+				Spec: commandTable(t).ByName("blpop"), Args: [][]byte{[]byte("BLPOP"), []byte("k"), []byte("0")},
 			}}}
 			master.node.proposer.Submit(b)
 			if <-b.Done(); b.Requests[0].Outcome != command.Waiting {

@@ -11,10 +11,12 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/sentinelapi"
 	"github.com/holdfast/holdfast/store"
@@ -25,15 +27,23 @@ import (
 type Registry struct {
 	local    *Advertiser
 	settings *config.Settings
+	clock    clock.Clock
 	system   atomic.Pointer[store.System]
 	// received caches parsed records by node ID, because they are read often and rarely change.
 	received  sync.Map                      // string to *record
 	promotion atomic.Pointer[status.Change] // this node's last promotion to master, or nil
+
+	mu struct {
+		sync.Mutex
+		healthChanged map[string]time.Duration // clock.Boot at which each node was last marked up or down
+	}
 }
 
 // New returns a Registry that takes the local node's record from local.
-func New(local *Advertiser, settings *config.Settings) *Registry {
-	return &Registry{local: local, settings: settings}
+func New(local *Advertiser, settings *config.Settings, c clock.Clock) *Registry {
+	r := &Registry{local: local, settings: settings, clock: c}
+	r.mu.healthChanged = map[string]time.Duration{}
+	return r
 }
 
 // Entry holds a node's identity and client addresses. Only Member is stored in the log, so the
@@ -192,7 +202,24 @@ func (r *Registry) Promotion(v *cluster.View) *status.Change {
 }
 
 // SetSystem must be called whenever the replicated system state changes.
-func (r *Registry) SetSystem(sys *store.System) { r.system.Store(sys) }
+func (r *Registry) SetSystem(sys *store.System) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	prev := r.Health()
+	for id, h := range sys.Health {
+		if last, ok := prev[id]; !ok || last.Down != h.Down {
+			r.mu.healthChanged[id] = r.clock.Boot()
+		}
+	}
+	r.system.Store(sys)
+}
+
+// HealthAge returns how long ago the log last marked a node as up or down.
+func (r *Registry) HealthAge(id string) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.clock.Boot() - r.mu.healthChanged[id]
+}
 
 // System returns the replicated system state, or nil before the first entry is applied.
 func (r *Registry) System() *store.System { return r.system.Load() }

@@ -36,7 +36,7 @@ func TestCommonLevel(t *testing.T) {
 		"no voter, away":       {map[string]int{a: 3, b: 3, c: 1}, map[string]int{self: 3, a: 3, b: 3}, c, []string{self, a, b}, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := New(&Advertiser{self: member(self, 3)}, config.NewSettings(config.Default()))
+			r := New(&Advertiser{self: member(self, 3)}, config.NewSettings(config.Default()), nil)
 			sys := store.System{Members: map[string]store.Member{}}
 			for id, level := range x.logged {
 				sys.Members[id] = member(id, level)
@@ -47,7 +47,7 @@ func TestCommonLevel(t *testing.T) {
 				level, known := x.sent[id]
 				p := cluster.PeerView{ID: id, Contact: id != x.away}
 				if known {
-					p.Info = New(&Advertiser{self: member(id, level)}, r.settings).Encode(nil)
+					p.Info = New(&Advertiser{self: member(id, level)}, r.settings, nil).Encode(nil)
 				}
 				v.Peers = append(v.Peers, p)
 			}

@@ -28,7 +28,7 @@ func TestSettingsThatAreNotReported(t *testing.T) {
 		}
 		return text
 	}
-	check := NewSettingsCheck(slog.New(slog.DiscardHandler), New(nil, config.NewSettings(with("a"))), store.Settings{}, func() string { return "s" })
+	check := NewSettingsCheck(slog.New(slog.DiscardHandler), New(nil, config.NewSettings(with("a")), nil), store.Settings{}, func() string { return "s" })
 	for _, step := range []struct {
 		what    string
 		info    []byte
@@ -52,7 +52,7 @@ func TestSettingsThatAreNotReported(t *testing.T) {
 // Applications switch on events about keys when they start. That is no mistake in the configuration
 // of a node, which an operator would have to correct.
 func TestApplicationsMayChooseEvents(t *testing.T) {
-	check := NewSettingsCheck(nil, New(nil, nil), store.Settings{Databases: 16}, nil)
+	check := NewSettingsCheck(nil, New(nil, nil, nil), store.Settings{Databases: 16}, nil)
 	s := check.configured
 	s.NotifyEvents = "gxE"
 	check.registry.SetSystem(&store.System{Settings: s})
@@ -72,7 +72,7 @@ func TestPolicyOfTheClusterIsWarnedOf(t *testing.T) {
 	for policy, warned := range map[string]bool{"allkeys-lru": true, "": false} {
 		c := config.Default()
 		var log bytes.Buffer
-		check := NewSettingsCheck(slog.New(slog.NewTextHandler(&log, nil)), New(nil, config.NewSettings(c)), store.Settings{Databases: 16}, func() string { return "" })
+		check := NewSettingsCheck(slog.New(slog.NewTextHandler(&log, nil)), New(nil, config.NewSettings(c), nil), store.Settings{Databases: 16}, func() string { return "" })
 		s := check.configured
 		s.MaxMemory, s.Policy = 1<<20, policy
 		check.registry.SetSystem(&store.System{Settings: s})

@@ -1,4 +1,4 @@
-package node
+package discovery
 
 import (
 	"cmp"
@@ -21,27 +21,33 @@ import (
 
 // events publishes on the Sentinel port how the cluster changes. The log holds the changes, in
 // one order for all nodes. Each node publishes a change once its own replies show it.
-type events struct {
+type Events struct {
 	settings *config.Settings
 	members  *registry.Registry
 	hub      *pubsub.Hub
-	boot     func() time.Duration // clock.Boot
-	shown    func() *cluster.View // what replies show; nil while that is about to change
-	hint     chan struct{}        // replies may show something new
+	clock    clock.Clock
+	pending  chan struct{} // replies may show something new
 
 	mu struct {
 		sync.Mutex
-		queue   []report                 // not published yet
-		last    report                   // the newest, published or not
-		changed map[string]time.Duration // by node: when its recorded health last became up or down
+		queue []logState // not published yet
+		last  logState   // the newest, published or not
 	}
 
 	// The rest belongs to the goroutine of run.
-	published sentinelapi.View // what subscribers know; the zero View at first
-	caughtUp  bool             // the log holds nothing more from before this node's start
-	candidate sighting         // the master that replies show and subscribers do not know, and since when
-	behind    time.Duration    // since when the log lacks the master that replies show; 0 if it does not
+	published   sentinelapi.View // what subscribers know; the zero View at first
+	caughtUp    bool             // the log holds nothing more from before this node's start
+	candidate   sighting         // the master that replies show and subscribers do not know, and since when
+	behindSince time.Duration    // since when the log lacks the master that replies show; 0 if it does not
 }
+
+// NewEvents returns an Events that publishes to hub.
+func NewEvents(settings *config.Settings, members *registry.Registry, hub *pubsub.Hub, c clock.Clock) *Events {
+	return &Events{settings: settings, members: members, hub: hub, clock: c, pending: make(chan struct{}, 1)}
+}
+
+// Notify tells Run that replies may have changed. Call it after every role refresh.
+func (e *Events) Notify() { wake.Notify(e.pending) }
 
 // sighting is a master that replies show, and since when.
 type sighting struct {
@@ -50,7 +56,7 @@ type sighting struct {
 }
 
 // report is the cluster after an entry of the log.
-type report struct {
+type logState struct {
 	master string // whose establishing entry was the last one, "" if that is not known
 	term   uint64 // of that entry, or of a snapshot that holds it
 	health map[string]store.Health
@@ -58,10 +64,10 @@ type report struct {
 
 // maxReports bounds the reports that wait while no master can be named. Dropping the oldest loses
 // no state: a report says how things are, not how they have changed.
-const maxReports = 256
+const maxQueued = 256
 
 // master is the node whose establishing entry was the last one, "" if that is not known.
-func (e *events) master() string {
+func (e *Events) LastMaster() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.mu.last.master
@@ -69,32 +75,26 @@ func (e *events) master() string {
 
 // applied records an entry that has changed the system state to sys, or a snapshot that has
 // replaced it.
-func (e *events) applied(u *raftfsm.Update, sys *store.System) {
-	now := e.boot()
+func (e *Events) Applied(u *raftfsm.Update, sys *store.System) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	next := report{e.mu.last.master, e.mu.last.term, sys.Health}
+	next := logState{e.mu.last.master, e.mu.last.term, sys.Health}
 	switch {
 	case u.Restored:
 		next.master, next.term = "", u.Term // see recognize
 	case u.Establishing:
 		next.master, next.term = u.Master, u.Term
 	}
-	for id, h := range next.health {
-		if last, ok := e.mu.last.health[id]; !ok || last.Down != h.Down {
-			e.mu.changed[id] = now
-		}
-	}
 	e.mu.last = next
-	if len(e.mu.queue) == maxReports {
-		e.mu.queue = slices.Delete(e.mu.queue, 0, maxReports/2)
+	if len(e.mu.queue) == maxQueued {
+		e.mu.queue = slices.Delete(e.mu.queue, 0, maxQueued/2)
 	}
 	e.mu.queue = append(e.mu.queue, next)
 }
 
 // recognize fills in who is master of a term. A snapshot does not say it, although it may hold
 // the establishing entry of the present master.
-func (e *events) recognize(master string, term uint64) {
+func (e *Events) identifyMaster(master string, term uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if master == "" || e.mu.last.master != "" || e.mu.last.term != term {
@@ -108,16 +108,8 @@ func (e *events) recognize(master string, term uint64) {
 	}
 }
 
-// since is for how long a node has been recorded as up, or as down.
-func (e *events) since(id string) time.Duration {
-	now := e.boot()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return now - e.mu.changed[id]
-}
-
 // skip drops all waiting reports and returns the newest.
-func (e *events) skip() report {
+func (e *Events) drain() logState {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.mu.queue = nil
@@ -125,7 +117,7 @@ func (e *events) skip() report {
 }
 
 // latest returns the newest report, and whether reports are waiting.
-func (e *events) latest() (r report, waiting bool) {
+func (e *Events) latest() (r logState, waiting bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.mu.last, len(e.mu.queue) > 0
@@ -133,7 +125,7 @@ func (e *events) latest() (r report, waiting bool) {
 
 // take returns the reports to publish while replies name leader as master, in order. It drops
 // those of earlier masters. Those of later ones wait until replies name them.
-func (e *events) take(leader string) []report {
+func (e *Events) take(leader string) []logState {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	from, to := 0, 0
@@ -152,20 +144,20 @@ func (e *events) take(leader string) []report {
 
 // run publishes events until ctx ends. roles.run hints after each look at the cluster, which it
 // does with every beat: no event waits for longer than that.
-func (e *events) run(ctx context.Context) error {
+func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-e.hint:
+		case <-e.pending:
 		}
-		v := e.shown()
+		v := view()
 		if v == nil {
 			continue
 		}
 		if left := e.delay(v); left > 0 {
 			clock.Pause(ctx, left)
-			wake.Notify(e.hint) // it may be another master by then
+			e.Notify() // it may be another master by then
 			continue
 		}
 		e.publish(v)
@@ -176,28 +168,28 @@ func (e *events) run(ctx context.Context) error {
 // the master and subscribes as well must get the reply first: ioredis with failoverDetector
 // stops for good if it receives the event while it asks. It asks 50 ms after its connection has
 // ended, which in a handover is just before replies show the new master.
-const lead = 100 * time.Millisecond
+const publishDelay = 100 * time.Millisecond
 
 // delay is for how long the master in v must not be published yet.
-func (e *events) delay(v *cluster.View) time.Duration {
+func (e *Events) delay(v *cluster.View) time.Duration {
 	if known := e.published.Master; v.Leader == "" || known == "" || known == v.Leader {
 		if v.Leader != "" {
 			e.candidate = sighting{} // a master in between is not shown any more
 		}
 		return 0
 	}
-	now := e.boot()
+	now := e.clock.Boot()
 	if e.candidate.id != v.Leader {
 		e.candidate = sighting{v.Leader, now}
 	}
-	return e.candidate.at + lead - now
+	return e.candidate.at + publishDelay - now
 }
 
 // publish publishes what has changed and replies show.
-func (e *events) publish(v *cluster.View) {
-	e.recognize(v.Leader, v.LeaderTerm)
+func (e *Events) publish(v *cluster.View) {
+	e.identifyMaster(v.Leader, v.LeaderTerm)
 	if !e.caughtUp || !v.Ready {
-		e.begin(v)
+		e.trackStartup(v)
 		return
 	}
 	if _, ok := e.members.Lookup(v, v.Leader); v.Leader == "" || !ok {
@@ -206,17 +198,17 @@ func (e *events) publish(v *cluster.View) {
 	for _, r := range e.take(v.Leader) {
 		e.update(e.view(v, r))
 	}
-	if r, waiting := e.latest(); e.published.Master == v.Leader && !waiting && e.moved(v) {
+	if r, waiting := e.latest(); e.published.Master == v.Leader && !waiting && e.addressChanged(v) {
 		e.update(e.view(v, r))
 	}
-	e.catchUp(v)
+	e.publishUnlogged(v)
 }
 
 // begin records the cluster while this node catches up, and publishes nothing: what it reads in
 // the log happened before. If the master has changed by the time it has caught up, subscribers
 // from before learn that.
-func (e *events) begin(v *cluster.View) {
-	now := e.skip()
+func (e *Events) trackStartup(v *cluster.View) {
+	now := e.drain()
 	if _, ok := e.members.Lookup(v, v.Leader); v.Leader == "" || !ok {
 		return
 	}
@@ -233,7 +225,7 @@ func (e *events) begin(v *cluster.View) {
 
 // moved reports whether a node has another address than subscribers know. Replies show the
 // address that the node itself has sent, which may arrive after the one in the log.
-func (e *events) moved(v *cluster.View) bool {
+func (e *Events) addressChanged(v *cluster.View) bool {
 	for i := range e.published.Nodes {
 		known := &e.published.Nodes[i]
 		if m, ok := e.members.Lookup(v, known.ID); ok && (known.Data != m.DataAddr(e.settings.Config()) || known.Sentinel != m.SentinelAddr()) {
@@ -247,26 +239,26 @@ func (e *events) moved(v *cluster.View) bool {
 // or the establishing entry is part of a snapshot. It waits for two election timeouts, as the log
 // is usually only a moment late; but not before masters record health, when events do not follow
 // the log.
-func (e *events) catchUp(v *cluster.View) {
+func (e *Events) publishUnlogged(v *cluster.View) {
 	if e.published.Master == v.Leader {
-		e.behind = 0
+		e.behindSince = 0
 		return
 	}
-	now := e.boot()
-	e.behind = cmp.Or(e.behind, now)
+	now := e.clock.Boot()
+	e.behindSince = cmp.Or(e.behindSince, now)
 	health := e.members.Health()
-	if len(health) > 0 && now-e.behind < 2*e.settings.Config().ElectionTimeout {
+	if len(health) > 0 && now-e.behindSince < 2*e.settings.Config().ElectionTimeout {
 		return
 	}
-	e.behind = 0
-	next := e.view(v, report{v.Leader, v.Term, health})
+	e.behindSince = 0
+	next := e.view(v, logState{v.Leader, v.Term, health})
 	next.Recorded = false
 	e.update(next)
 }
 
 // update publishes the differences between next and what subscribers know, under each name of
 // the master. Those that use TLS learn their own ports.
-func (e *events) update(next sentinelapi.View) {
+func (e *Events) update(next sentinelapi.View) {
 	for audience, tls := range map[pubsub.Audience]bool{pubsub.Plain: false, pubsub.Secure: true} {
 		was, is := e.published.ForClient(tls), next.ForClient(tls)
 		for _, name := range next.Names {
@@ -280,7 +272,7 @@ func (e *events) update(next sentinelapi.View) {
 
 // view is the cluster as it is published: the nodes and their health as in the log, at the
 // addresses that replies show.
-func (e *events) view(v *cluster.View, r report) sentinelapi.View {
+func (e *Events) view(v *cluster.View, r logState) sentinelapi.View {
 	view := sentinelapi.View{
 		Names: e.settings.Config().MasterNames, Term: max(r.term, e.published.Term), Self: v.Self,
 		Master: v.Leader, MasterKnown: true, Recorded: len(r.health) > 0, Quorum: len(v.Voters)/2 + 1,

@@ -1,7 +1,8 @@
-package node
+package failover
 
 import (
-	"context"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -10,58 +11,13 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/forward"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
-	"github.com/holdfast/holdfast/internal/redis/acl"
-	"github.com/holdfast/holdfast/internal/sys/clock"
-	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/sentinelapi"
 	"github.com/holdfast/holdfast/store"
 )
-
-// still is a node that was opened but does not run: the test gives it views, and passes
-// its time.
-func still(t *testing.T, directives ...string) *Node {
-	t.Helper()
-	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), directives...)}
-	n, err := open(&Config{Directives: &m.cfg, Log: m.logger(), Version: "test"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := n.close(); err != nil {
-			t.Error(err)
-		}
-	})
-	n.clock = &clock.Fake{}
-	n.passes(time.Hour)
-	members := map[string]store.Member{}
-	for i, id := range []string{"n1", "n2", "n3"} {
-		members[id] = store.Member{ID: id, RunID: strings.Repeat(id, 20), DataHost: "10.0.0." + itoa(i+1), DataPort: 6379, SentinelHost: "10.0.0." + itoa(i+1), SentinelPort: 26379}
-	}
-	n.members.SetSystem(&store.System{Members: members, Settings: replicated(n.settings.Config())})
-	n.state.Update(0, 0, func(tx *store.Tx) { // as the first master does
-		tx.Begin(0)
-		if err := tx.Share(store.UserRecord(acl.Default())); err != nil {
-			t.Error(err)
-		}
-	})
-	return n
-}
-
-// passes has the time of a node that does not run pass.
-func (n *Node) passes(d time.Duration) { n.clock.(*clock.Fake).Advance(d) }
 
 // elected is the view of a node that raft has elected in term.
 func elected(term uint64) cluster.View {
 	return cluster.View{Self: "n1", Term: term, RaftLeader: true, Quorum: true, Voters: []string{"n1", "n2", "n3"}}
 }
-
-// openFor is as if the establishing entry of a term had opened the Proposer, or as if it was
-// shut if term is 0.
-func (n *Node) openFor(term uint64) { n.roles.gate = func() uint64 { return term } }
-
-func (n *Node) follow(v cluster.View) { n.roles.follow(v) }
-
-func (n *Node) sentinelView(v *cluster.View) sentinelapi.View { return sentinelSource{n}.show(v) }
 
 // A node becomes master when raft has elected it and its establishing entry was
 // applied; then, and not earlier, it lets the cluster know. It stops when any of
@@ -78,25 +34,25 @@ func TestRoleFollowsTheView(t *testing.T) {
 		"elected again":            func(v *cluster.View) { v.Term, v.IsLeader = 7, false },
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := still(t)
+			n := newFixture(t)
 			if r := n.roles.Role(); r.Master || !r.Loading {
 				t.Errorf("a new node is %+v", r)
 			}
 			n.follow(elected(5))
-			if n.roles.Role().Master || (source{n}).Established() != 0 {
+			if n.roles.Role().Master || n.roles.ServingTerm() != 0 {
 				t.Error("master before its establishing entry was applied")
 			}
-			n.openFor(4)
+			n.openTerm = 4
 			n.follow(elected(5))
 			if n.roles.Role().Master {
 				t.Error("master by an entry of another term")
 			}
-			n.openFor(5)
+			n.openTerm = 5
 			n.follow(elected(5))
 			if r := n.roles.Role(); !r.Master || r.Loading {
 				t.Errorf("after its establishing entry it is %+v", r)
 			}
-			if got := (source{n}).Established(); got != 5 {
+			if got := n.roles.ServingTerm(); got != 5 {
 				t.Errorf("the cluster learns of term %d", got)
 			}
 			n.follow(elected(5)) // the cluster has not looked yet
@@ -107,15 +63,15 @@ func TestRoleFollowsTheView(t *testing.T) {
 			v := established
 			end(&v)
 			n.follow(v)
-			if n.roles.Role().Master || (source{n}).Established() != 0 {
+			if n.roles.Role().Master || n.roles.ServingTerm() != 0 {
 				t.Errorf("it is still %+v", n.roles.Role())
 			}
-			n.openFor(0)
+			n.openTerm = 0
 			n.follow(established) // the same term, as if nothing had been
 			if n.roles.Role().Master {
 				t.Error("master again although the Proposer was shut")
 			}
-			n.openFor(5)
+			n.openTerm = 5
 			n.follow(established)
 			if !n.roles.Role().Master {
 				t.Error("it does not become master again")
@@ -126,10 +82,10 @@ func TestRoleFollowsTheView(t *testing.T) {
 
 // A node whom the cluster never comes to hold for the leader does not stay master.
 func TestMasterNeedsTheClustersAgreement(t *testing.T) {
-	n := still(t)
-	n.openFor(5)
+	n := newFixture(t)
+	n.openTerm = 5
 	n.follow(elected(5))
-	n.passes(n.masterBound())
+	n.clock.Advance(n.roles.masterTimeout())
 	n.follow(elected(5))
 	if n.roles.Role().Master {
 		t.Error("it is still master")
@@ -138,7 +94,7 @@ func TestMasterNeedsTheClustersAgreement(t *testing.T) {
 
 // A replica names the master for as long as a master may be named.
 func TestReplicaNamesTheMaster(t *testing.T) {
-	n := still(t)
+	n := newFixture(t)
 	v := cluster.View{Self: "n1", Cluster: "c1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	n.follow(v)
 	if r := n.roles.Role(); r.Master || r.Loading || r.MasterHost != "10.0.0.2" || r.MasterPort != 6379 || !r.LinkUp {
@@ -156,33 +112,11 @@ func TestReplicaNamesTheMaster(t *testing.T) {
 	}
 }
 
-// The Sentinel port shows the last master as gone while there is none, and never
-// names this node as one that it cannot confirm.
-func TestViewWithoutAMaster(t *testing.T) {
-	n := still(t)
-	v := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
-	if s := n.sentinelView(&v); !s.MasterKnown || s.Master != "n2" || len(s.Nodes) != 3 || s.Quorum != 2 {
-		t.Errorf("got %+v", s)
-	}
-	n.follow(v)
-	v.Leader = ""
-	if s := n.sentinelView(&v); s.MasterKnown || s.Master != "n2" || s.MasterGone < 0 || s.MasterGone > time.Minute.Milliseconds() {
-		t.Errorf("got %+v", s)
-	}
-	v.Leader, v.Voters = "n9", []string{"n1", "n9"}
-	if s := n.sentinelView(&v); s.MasterKnown {
-		t.Errorf("a master is known although its address is not: %+v", s)
-	}
-	if s := (sentinelSource{n}).View(); s.MasterKnown {
-		t.Errorf("a node that does not run knows a master: %+v", s)
-	}
-}
-
 // P8: clients are taken to be in search of the master for 15 s after a node has ceased to
 // be it, or has started again.
 func TestFormerMasterIsSought(t *testing.T) {
 	t.Parallel()
-	n := still(t)
+	n := newFixture(t)
 	replica := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	passes := func(what string) {
 		t.Helper()
@@ -190,7 +124,7 @@ func TestFormerMasterIsSought(t *testing.T) {
 			after time.Duration
 			want  bool
 		}{{0, true}, {14 * time.Second, true}, {time.Second, false}} {
-			n.passes(k.after)
+			n.clock.Advance(k.after)
 			n.follow(replica)
 			if got := n.roles.Role().Sought; got != k.want {
 				t.Errorf("after %s and %v more: %v", what, k.after, got)
@@ -200,16 +134,16 @@ func TestFormerMasterIsSought(t *testing.T) {
 	if n.follow(replica); n.roles.Role().Sought {
 		t.Error("a new node is sought")
 	}
-	n.roles.start(true)
+	n.roles.Reset(true)
 	if !n.roles.Role().Sought {
 		t.Error("a node that starts again is not sought")
 	}
 	passes("its start")
-	n.openFor(6)
+	n.openTerm = 6
 	established := elected(6)
 	established.IsLeader, established.Ready, established.Leader = true, true, "n1"
 	n.follow(established)
-	n.passes(time.Hour)
+	n.clock.Advance(time.Hour)
 	n.follow(established)
 	if r := n.roles.Role(); !r.Master || r.Sought {
 		t.Errorf("the master is %+v", r)
@@ -221,22 +155,22 @@ func TestFormerMasterIsSought(t *testing.T) {
 // P8: whatever a node sees of its cluster during a handover, the commands that it has parked wait
 // until the handover goes on.
 func TestHandoverKeepsWhatItHasParked(t *testing.T) {
-	n := still(t)
-	n.openFor(5)
+	n := newFixture(t)
+	n.openTerm = 5
 	n.follow(elected(5))
 	happens := func(e mastership.Event, want forward.Route) {
 		t.Helper()
-		if err := n.roles.next(e, elected(5)); err != nil {
+		if err := n.controller.apply(e, elected(5)); err != nil {
 			t.Fatal(err)
 		}
-		for _, v := range []cluster.View{elected(5), naming("n2", 6), elected(7)} {
+		for _, v := range []cluster.View{elected(5), viewWithMaster("n2", 6), elected(7)} {
 			n.follow(v)
-			if got := n.relay.Route(); got != want {
+			if got := n.route; got != want {
 				t.Errorf("the route is %d, want %d", got, want)
 			}
 		}
 	}
-	if err := n.roles.next(mastership.Begin{To: "n2"}, elected(5)); err != nil {
+	if err := n.controller.apply(mastership.Begin{To: "n2"}, elected(5)); err != nil {
 		t.Fatal(err)
 	}
 	happens(mastership.Done{}, forward.Parked)
@@ -245,21 +179,74 @@ func TestHandoverKeepsWhatItHasParked(t *testing.T) {
 	happens(mastership.Done{}, forward.Here)
 }
 
-// A node that has lost the leadership while it waited for the wall clocks proposes no
-// establishing entry.
-func TestNoEstablishingEntryForATermThatIsOver(t *testing.T) {
-	t.Parallel()
-	n := still(t)
-	n.fsm.Observe(0, 0) // cluster time is known
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	var parts sync.WaitGroup
-	parts.Go(func() { _ = n.proposer.Run(ctx) }) // it is nil
-	parts.Go(func() { (<-n.roles.events)() })    // as roles.run does
-	n.roles.establish(ctx, 5)
-	stop()
-	parts.Wait()
-	if got := n.proposer.Stats().Entries; got != 0 {
-		t.Errorf("%d entries are proposed", got)
+// A master that was lost is recorded as down, as are nodes that do not answer; each is up
+// again when it has answered a question that was asked after that, and not by what it had
+// answered before.
+func TestHealthAsAMasterSeesIt(t *testing.T) {
+	n := newFixture(t)
+	bound := n.roles.masterTimeout()
+	v := elected(6)
+	v.Process = 77
+	v.Peers = []cluster.PeerView{
+		{ID: "n2", Contact: true, Age: bound / 2, Process: 22},
+		{ID: "n3", Contact: false, Age: bound, Process: 33},
 	}
+	n.commitHealth(map[string]store.Health{"n1": {Process: 1}, "n2": {Process: 1}, "n3": {Process: 1}})
+	want := map[string]store.Health{"n1": {Process: 77}, "n2": {Process: 22}, "n3": {Down: true, Process: 1}}
+	if got := n.sync.currentHealth(&v, ""); !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	want["n2"] = store.Health{Down: true, Deposed: true, Process: 22}
+	got := n.sync.currentHealth(&v, "n2")
+	if !maps.Equal(got, want) {
+		t.Errorf("after an election: %v, want %v", got, want)
+	}
+	n.commitHealth(got)
+	if got := n.sync.currentHealth(&v, ""); !maps.Equal(got, want) {
+		t.Errorf("by an old answer: %v, want %v", got, want)
+	}
+	n.clock.Advance(bound)
+	want["n2"] = store.Health{Process: 22}
+	if got := n.sync.currentHealth(&v, ""); !maps.Equal(got, want) {
+		t.Errorf("by a new answer: %v, want %v", got, want)
+	}
+	v.Voters = append(v.Voters, "n4") // nobody knows where it serves clients
+	if got := n.sync.currentHealth(&v, ""); len(got) != 3 {
+		t.Errorf("a node without an address is recorded: %v", got)
+	}
+}
+
+// A node that lost leadership while waiting for cluster time proposes no establishing entry.
+func TestNoEstablishingEntryForEndedTerm(t *testing.T) {
+	n := newFixture(t)
+	var wg sync.WaitGroup
+	wg.Go(func() { (<-n.roles.events).done(mastership.State{}, nil) }) // stands in for Run
+	n.controller.establish(t.Context(), 5)
+	wg.Wait()
+	if n.proposed != 0 {
+		t.Errorf("proposed %d entries, want 0", n.proposed)
+	}
+}
+
+// On step-down, clients are disconnected and the gate is closed before the new role is published.
+// Subscribers are notified last.
+func TestStepDownOrder(t *testing.T) {
+	n := newFixture(t)
+	n.openTerm = 5
+	n.follow(elected(5))
+	n.roles.Subscribe(func(_, _ *State) { n.record("subscriber") })
+	n.calls = nil
+	n.follow(viewWithMaster("n2", 6))
+	want := []string{
+		"close clients as master", "close gate as master", "route as replica", "close clients as replica",
+		"subscriber as replica",
+	}
+	if !slices.Equal(n.calls, want) {
+		t.Errorf("got %q, want %q", n.calls, want)
+	}
+}
+
+// naming is a view of n1 that names a master.
+func viewWithMaster(leader string, term uint64) cluster.View {
+	return cluster.View{Self: "n1", Term: term, Quorum: true, Ready: true, Leader: leader, Voters: []string{"n1", "n2", "n3"}}
 }

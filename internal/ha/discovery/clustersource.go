@@ -1,4 +1,4 @@
-package node
+package discovery
 
 import (
 	"cmp"
@@ -13,44 +13,44 @@ import (
 
 // clusterSource is the cluster as clients of Redis Cluster see it: one shard, and the node that this
 // one calls master has its slots.
-type clusterSource struct {
-	n    *Node
-	last atomic.Pointer[clusterapi.Topology] // nil before the first question
+type ClusterSource struct {
+	Source *Source                             // must be set before the first query
+	last   atomic.Pointer[clusterapi.Topology] // nil before the first question
 }
 
 var (
-	_ clusterapi.Source = (*clusterSource)(nil)
-	_ respserver.Shard  = (*clusterSource)(nil)
+	_ clusterapi.Source = (*ClusterSource)(nil)
+	_ respserver.Shard  = (*ClusterSource)(nil)
 )
 
 // ID is the run id, which the node keeps in its directory.
-func (s *clusterSource) ID() string { return s.n.members.Self().RunID }
+func (s *ClusterSource) ID() string { return s.Source.cfg.Members.Self().RunID }
 
 // MasterAddr is the address of the master for clients of Redis Cluster.
-func (s *clusterSource) MasterAddr(secure bool) string { return s.Topology().MasterAddr(secure) }
+func (s *ClusterSource) MasterAddr(secure bool) string { return s.Topology().MasterAddr(secure) }
 
 // Topology waits as the Sentinel port does while no master is known.
-func (s *clusterSource) Topology() *clusterapi.Topology {
-	v := sentinelSource{s.n}.confirmed()
-	t := clusterapi.Renew(s.last.Load(), s.show(&v))
+func (s *ClusterSource) Topology() *clusterapi.Topology {
+	v := s.Source.confirmedView()
+	t := clusterapi.Renew(s.last.Load(), s.describe(&v))
 	s.last.Store(t)
 	return t
 }
 
 // show shows a View of the cluster.
-func (s *clusterSource) show(v *cluster.View) clusterapi.View {
-	n := s.n
+func (s *ClusterSource) describe(v *cluster.View) clusterapi.View {
+	cfg := &s.Source.cfg
 	view := clusterapi.View{
-		Self: s.ID(), Epoch: v.LeaderTerm, Endpoint: n.settings.Config().ClusterEndpoint, At: n.clock.WallMilli(),
+		Self: s.ID(), Epoch: v.LeaderTerm, Endpoint: cfg.Settings.Config().ClusterEndpoint, At: cfg.Clock.WallMilli(),
 	}
 	for _, id := range v.Voters {
-		m, ok := n.members.Lookup(v, id)
+		m, ok := cfg.Members.Lookup(v, id)
 		if !ok {
 			continue // it has not reported yet where it serves clients
 		}
 		p := v.Peer(id)
 		if !m.HasClusterPort() && p != nil && !p.Contact {
-			local := n.members.Local() // not heard of since the start: the ports are often the same
+			local := cfg.Members.Local() // not heard of since the start: the ports are often the same
 			m.ClusterHost, m.ClusterName, m.ClusterPort, m.ClusterTLS = "", "", local.ClusterPort, local.ClusterTLS
 		}
 		if !m.HasClusterPort() {
@@ -60,7 +60,7 @@ func (s *clusterSource) show(v *cluster.View) clusterapi.View {
 			ID: m.RunID, Host: cmp.Or(m.ClusterHost, m.DataHost), Hostname: m.ClusterName, Port: m.ClusterPort, TLSPort: m.ClusterTLS,
 		}
 		if id == v.Self {
-			node.BusPort, node.Offset = portOf(n.settings.Config().AnnouncedRaft()), n.fsm.Applied()
+			node.BusPort, node.Offset = portOf(cfg.Settings.Config().AnnouncedRaft()), cfg.Applied()
 		} else if p != nil {
 			node.BusPort, node.Down = portOf(p.Addr), !p.Contact
 			node.Offset, node.Seen = p.Applied, view.At-p.Age.Milliseconds()
@@ -75,7 +75,7 @@ func (s *clusterSource) show(v *cluster.View) clusterapi.View {
 
 // portOf is the port of host:port, 0 if there is none.
 func portOf(addr string) int {
-	_, text, _ := net.SplitHostPort(addr)
-	port, _ := strconv.Atoi(text)
+	_, digits, _ := net.SplitHostPort(addr)
+	port, _ := strconv.Atoi(digits)
 	return port
 }

@@ -1,4 +1,4 @@
-package node
+package discovery
 
 import (
 	"slices"
@@ -14,16 +14,16 @@ import (
 // may look for the fault there.
 
 // duringOutage are the commands of that server.
-var duringOutage = []string{"ping", "auth", "quit", "info", "sentinel|ckquorum"}
+var outageCommands = []string{"ping", "auth", "quit", "info", "sentinel|ckquorum"}
 
 // outageTable has the commands of the Sentinel port. All but those of duringOutage close the connection
 // without a reply, as the port did before any command.
-func outageTable(src sentinelapi.Source, settings sentinelapi.Settings) (*command.Table, error) {
+func OutageTable(src sentinelapi.Source, settings sentinelapi.Settings) (*command.Table, error) {
 	specs := slices.Concat(sentinelapi.Commands(src, settings), respserver.SentinelPortSpecs())
 	for _, s := range specs {
-		closeInstead(s, s.Name)
+		disable(s, s.Name)
 		for _, sub := range s.Sub {
-			closeInstead(sub, s.Name+"|"+sub.Name)
+			disable(sub, s.Name+"|"+sub.Name)
 		}
 	}
 	return command.Join(specs)
@@ -31,8 +31,8 @@ func outageTable(src sentinelapi.Source, settings sentinelapi.Settings) (*comman
 
 // closeInstead has a command close the connection, unless it is one of duringOutage or has
 // subcommands.
-func closeInstead(s *command.Spec, name string) {
-	if len(s.Sub) > 0 || slices.Contains(duringOutage, name) {
+func disable(s *command.Spec, name string) {
+	if len(s.Sub) > 0 || slices.Contains(outageCommands, name) {
 		return
 	}
 	s.Do = command.Locally(func(c command.Conn, _ [][]byte) resp.Value {

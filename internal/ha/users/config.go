@@ -1,4 +1,4 @@
-package node
+package users
 
 import (
 	"errors"
@@ -12,17 +12,31 @@ import (
 
 // portUsers are the users that the configuration has for one port, except "default" if only its
 // password is given.
-type portUsers []*acl.User
+type userList []*acl.User
 
 var errTwoSources = errors.New("users can be given by user lines or in a file of users, not both")
 
+// Configured holds the users defined in a node's configuration.
+type Configured struct{ data, sentinel userList }
+
+// Read parses the users of the data and Sentinel ports.
+func Read(c *config.Config) (Configured, error) {
+	data, dataErr := dataUsers(c)
+	sentinel, sentinelErr := sentinelUsers(c)
+	return Configured{data, sentinel}, errors.Join(dataErr, sentinelErr)
+}
+
+// Sentinel returns the users of the Sentinel port, which are never replicated. password is the
+// value of sentinel-requirepass.
+func (u *Manager) Sentinel(password string) *acl.Users { return u.cfg.Configured.sentinel.with(password) }
+
 // dataUsers reads the users of the data port.
-func dataUsers(c *config.Config) (portUsers, error) {
+func dataUsers(c *config.Config) (userList, error) {
 	return readUsers(c.Users, c.ACLFile, c.ACLPubSubDefault == config.AllChannels)
 }
 
 // sentinelUsers reads the users of the Sentinel port.
-func sentinelUsers(c *config.Config) (portUsers, error) {
+func sentinelUsers(c *config.Config) (userList, error) {
 	list, err := readUsers(c.SentinelUsers, c.SentinelACLFile, false)
 	if err != nil {
 		return nil, fmt.Errorf("sentinel port: %w", err)
@@ -31,7 +45,7 @@ func sentinelUsers(c *config.Config) (portUsers, error) {
 }
 
 // channelWarnings names the configured users that had all channels in Redis 6 and have none here.
-func channelWarnings(c *config.Config) (warnings []string) {
+func Warnings(c *config.Config) (warnings []string) {
 	warn := func(port string, names []string, remedy string) {
 		if len(names) > 0 {
 			warnings = append(warnings, fmt.Sprintf("these users of the %s port have no channel "+
@@ -54,14 +68,14 @@ func withoutChannelRules(lines [][]string, path string) (names []string) {
 		text, _ := os.ReadFile(path) //nolint:gosec // the operator's file
 		lines = nil
 		for line := range strings.Lines(string(text)) {
-			if words := strings.Fields(line); len(words) > 1 {
-				lines = append(lines, words[1:])
+			if args := strings.Fields(line); len(args) > 1 {
+				lines = append(lines, args[1:])
 			}
 		}
 	}
-	for _, words := range lines {
-		u, err := acl.ParseLine(append([]string{"user"}, words...), false)
-		if err == nil && u.On() && !acl.MentionsChannels(words[1:]) {
+	for _, args := range lines {
+		u, err := acl.ParseLine(append([]string{"user"}, args...), false)
+		if err == nil && u.On() && !acl.MentionsChannels(args[1:]) {
 			names = append(names, u.Name())
 		}
 	}
@@ -70,7 +84,7 @@ func withoutChannelRules(lines [][]string, path string) (names []string) {
 
 // readUsers reads users from lines (names with their rules), or from a file if path is not empty.
 // allChannels is acl-pubsub-default.
-func readUsers(lines [][]string, path string, allChannels bool) (list portUsers, err error) {
+func readUsers(lines [][]string, path string, allChannels bool) (list userList, err error) {
 	switch {
 	case path == "":
 		list, err = parseUsers(lines, allChannels)
@@ -89,8 +103,8 @@ func readUsers(lines [][]string, path string, allChannels bool) (list portUsers,
 	return list, acl.Join(list...).Admits(list[0]) // it is there already: this checks the whole
 }
 
-func parseUsers(lines [][]string, allChannels bool) (portUsers, error) {
-	var list portUsers
+func parseUsers(lines [][]string, allChannels bool) (userList, error) {
+	var list userList
 	for _, line := range lines {
 		u, err := acl.ParseLine(append([]string{"user"}, line...), allChannels)
 		if err != nil {
@@ -103,12 +117,12 @@ func parseUsers(lines [][]string, allChannels bool) (portUsers, error) {
 
 // with are the users of the port. The password is that of "default", unless the configuration has
 // more about that user.
-func (p portUsers) with(password string) *acl.Users {
+func (p userList) with(password string) *acl.Users {
 	u, err := acl.Default().With(passwordRules(password)...)
 	if err != nil {
 		return acl.Join(p...) // never: the rules are right. Nobody could log in as "default"
 	}
-	return acl.Join(append(portUsers{u}, p...)...)
+	return acl.Join(append(userList{u}, p...)...)
 }
 
 // passwordRules give a user this password only, or none if it is empty.

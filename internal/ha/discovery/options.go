@@ -1,4 +1,4 @@
-package node
+package discovery
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 )
 
 // sentinelOptions keep what SENTINEL SET and SENTINEL CONFIG SET change on this node.
-type sentinelOptions struct {
+type Options struct {
 	settings *config.Settings
 	hub      *pubsub.Hub // of the Sentinel port
 
@@ -20,13 +20,13 @@ type sentinelOptions struct {
 	byMaster atomic.Pointer[map[string]sentinelapi.Options] // replaced, never changed in place
 }
 
-var _ sentinelapi.Settings = (*sentinelOptions)(nil)
+var _ sentinelapi.Settings = (*Options)(nil)
 
 // newSentinelOptions begins with what a sentinel.conf says of the masters.
-func newSentinelOptions(settings *config.Settings, hub *pubsub.Hub) *sentinelOptions {
-	o := &sentinelOptions{settings: settings, hub: hub}
+func NewOptions(settings *config.Settings, hub *pubsub.Hub) *Options {
+	o := &Options{settings: settings, hub: hub}
 	c := settings.Config()
-	first := sentinelapi.Options{
+	initial := sentinelapi.Options{
 		DownAfter:       c.Monitor.DownAfter.Milliseconds(),
 		FailoverTimeout: c.Monitor.FailoverTimeout.Milliseconds(),
 		ParallelSyncs:   c.Monitor.ParallelSyncs,
@@ -34,14 +34,14 @@ func newSentinelOptions(settings *config.Settings, hub *pubsub.Hub) *sentinelOpt
 	}
 	all := map[string]sentinelapi.Options{}
 	for _, name := range c.MasterNames {
-		all[name] = first
+		all[name] = initial
 	}
 	o.byMaster.Store(&all)
 	return o
 }
 
 // SetOptions changes the options of a master and publishes the messages.
-func (o *sentinelOptions) SetOptions(name string, change func(o *sentinelapi.Options), messages []sentinelapi.Message) {
+func (o *Options) SetOptions(name string, change func(o *sentinelapi.Options), messages []sentinelapi.Message) {
 	o.mu.Lock()
 	next := maps.Clone(o.all())
 	if next == nil {
@@ -58,7 +58,7 @@ func (o *sentinelOptions) SetOptions(name string, change func(o *sentinelapi.Opt
 }
 
 // all are the options of all masters, for reading.
-func (o *sentinelOptions) all() map[string]sentinelapi.Options {
+func (o *Options) all() map[string]sentinelapi.Options {
 	if m := o.byMaster.Load(); m != nil {
 		return *m
 	}
@@ -75,7 +75,7 @@ var sentinelParams = []struct{ name, directive string }{
 }
 
 // Params are the values of the directives.
-func (o *sentinelOptions) Params() []sentinelapi.Param {
+func (o *Options) Params() []sentinelapi.Param {
 	list := make([]sentinelapi.Param, 0, len(sentinelParams))
 	for _, p := range sentinelParams {
 		for _, found := range o.settings.Get(p.directive) {
@@ -86,7 +86,7 @@ func (o *sentinelOptions) Params() []sentinelapi.Param {
 }
 
 // SetParams changes all of the directives or none.
-func (o *sentinelOptions) SetParams(params []sentinelapi.Param) error {
+func (o *Options) SetParams(params []sentinelapi.Param) error {
 	var list []config.Setting
 	for _, p := range sentinelParams {
 		for _, given := range params {

@@ -1,0 +1,216 @@
+// Package discovery tells clients where the master is. It presents the cluster in the terms of the
+// Sentinel and Redis Cluster protocols and publishes Sentinel events. It never changes a node's role.
+package discovery
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ha/failover"
+	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
+	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/sentinelapi"
+)
+
+// Cluster is the part of the Raft node that a Source uses.
+type Cluster interface {
+	View() cluster.View
+	Confirm(ctx context.Context) error
+}
+
+// Config holds the dependencies of a Source.
+type Config struct {
+	Settings *config.Settings
+	Clock    clock.Clock
+	Members  *registry.Registry
+	Options  *Options
+	Raft     Cluster
+
+	State    func() *failover.State // the node's current role
+	Applied  func() uint64          // the last applied log index
+	Failover func() error           // implements SENTINEL FAILOVER
+}
+
+// Source presents the cluster to the Sentinel port. It is safe for concurrent use.
+type Source struct {
+	cfg       Config
+	refreshed wake.Signal
+}
+
+var _ sentinelapi.Source = (*Source)(nil)
+
+// NewSource returns a Source.
+func NewSource(cfg Config) *Source { return &Source{cfg: cfg} }
+
+// Notify wakes the queries that are waiting for a master. Call it after every role refresh.
+func (s *Source) Notify() { s.refreshed.Broadcast() }
+
+// StableView returns the view that replies are based on, or nil if its master is about to change.
+func (s *Source) StableView() *cluster.View {
+	v := &s.cfg.State().View
+	if s.cfg.Raft.View().Leader != v.Leader {
+		return nil
+	}
+	return v
+}
+
+// Info returns the Sentinel port's INFO data, which has only the Sentinel section.
+func (s *Source) Info() respserver.Info {
+	return respserver.Info{Sentinel: func(tls bool) string {
+		v := s.View()
+		return sentinelapi.InfoSection(v.ForClient(tls))
+	}}
+}
+
+func (s *Source) masterTimeout() time.Duration { return s.cfg.Settings.Config().MasterTimeout() }
+
+// View is the present view. If this node is the master, a majority has confirmed that after
+// the call began. If none does, the view has no master.
+func (s *Source) View() sentinelapi.View {
+	v := s.confirmedView()
+	return s.Describe(&v)
+}
+
+// confirmed is the View of the cluster that View shows.
+func (s *Source) confirmedView() cluster.View {
+	v := s.awaitView()
+	if v.Leader == v.Self && v.Leader != "" {
+		ctx, cancel := context.WithTimeout(context.Background(), s.masterTimeout())
+		defer cancel()
+		if s.cfg.Raft.Confirm(ctx) != nil {
+			v.Leader = ""
+		}
+	}
+	return v
+}
+
+// Failover has the master hand over to another node.
+func (s *Source) Failover() error { return s.cfg.Failover() }
+
+// patience is how long a question for the master waits while none is known. An election takes
+// less time if all goes well.
+func (s *Source) maxWait() time.Duration { return 2 * s.masterTimeout() }
+
+// await is the present View of the cluster, or a better one if it can be expected in a moment.
+// Clients without an answer would ask again and again, or give up. Clients that are sent to a
+// master that hands over would be sent away again.
+func (s *Source) awaitView() cluster.View {
+	last := s.cfg.Clock.Boot() + s.maxWait()
+	for {
+		refreshed := s.refreshed.Next()
+		v, now := s.cfg.Raft.View(), s.cfg.Clock.Boot()
+		left := min(s.waitUntil(&v, now), last) - now
+		if left <= 0 {
+			return v
+		}
+		t := time.NewTimer(left)
+		select {
+		case <-refreshed:
+		case <-t.C:
+		}
+		t.Stop()
+	}
+}
+
+// betterUntil is the instant, by clock.Boot, until which a better view than v can be
+// expected, 0 if v is good. Without a majority none can be: other nodes may know more.
+func (s *Source) waitUntil(v *cluster.View, now time.Duration) time.Duration {
+	state := s.cfg.State()
+	switch held := state.Held; {
+	case v.LeaderTerm <= held.Term && now < held.Until:
+		return held.Until
+	case v.Leader != "":
+		return 0
+	case state.HandingOver():
+		return now + s.masterTimeout()
+	case !v.Quorum:
+		return 0
+	case state.MasterlessSince != 0:
+		return state.MasterlessSince + s.maxWait()
+	}
+	return now + s.maxWait() // nobody has looked since the master was lost
+}
+
+// show shows a View of the cluster as Sentinel shows its masters.
+func (s *Source) Describe(v *cluster.View) sentinelapi.View {
+	cfg := s.cfg.Settings.Config()
+	view := sentinelapi.View{
+		Name:            cfg.MasterNames[0],
+		Names:           cfg.MasterNames,
+		Term:            v.Term,
+		Self:            v.Self,
+		Master:          v.Leader,
+		MasterKnown:     v.Leader != "",
+		Quorum:          len(v.Voters)/2 + 1,
+		DownAfter:       s.masterTimeout().Milliseconds(),
+		FailoverTimeout: failover.Timeout.Milliseconds(),
+		Election:        cfg.ElectionTimeout.Milliseconds(),
+		Options:         s.cfg.Options.all(),
+	}
+	if last := s.cfg.State(); !view.MasterKnown && last.LastMaster != "" {
+		view.Master, view.MasterGone = last.LastMaster, (s.cfg.Clock.Boot() - last.LastNamed).Milliseconds()
+	}
+	for _, id := range v.Voters {
+		if m, ok := s.cfg.Members.Lookup(v, id); ok { // otherwise it has not reported yet where it serves clients
+			view.Nodes = append(view.Nodes, s.describeNode(v, m))
+		}
+	}
+	if !slices.ContainsFunc(view.Nodes, func(m sentinelapi.Node) bool { return m.ID == view.Master }) {
+		view.MasterKnown = false // its address is not known yet
+	}
+	return view
+}
+
+// node shows one member.
+func (s *Source) describeNode(v *cluster.View, m registry.Entry) sentinelapi.Node {
+	node := sentinelapi.Node{
+		ID:       m.ID,
+		RunID:    m.RunID,
+		Data:     m.DataAddr(s.cfg.Settings.Config()),
+		Sentinel: m.SentinelAddr(),
+		RoleFor:  v.TermAge.Milliseconds(),
+		Offset:   int64(s.cfg.Applied()),
+		LinkUp:   v.Leader != "",
+		Priority: s.cfg.Members.Priority(v, m.ID),
+	}
+	if m.ID == v.Self {
+		return node
+	}
+	if p := v.Peer(m.ID); p != nil {
+		node.Contact = p.Age.Milliseconds()
+		node.Offset = int64(p.Applied)
+		node.Down, node.Cut = !p.Contact, !p.Linked
+		if node.Down {
+			node.DownFor = max(0, (p.Age - s.masterTimeout()).Milliseconds())
+			node.LinkUp, node.LinkDown = false, p.Age.Milliseconds()
+		}
+	}
+	if v.Leader != "" && v.Leader != m.ID {
+		s.reconcileHealth(&node)
+	}
+	return node
+}
+
+// agree makes what this node sees of a replica agree with the events that subscribers get. A
+// replica is down as long as the master says so. If the master says that it is up again, this
+// node believes that for a moment, and then must be in contact with it as well.
+func (s *Source) reconcileHealth(node *sentinelapi.Node) {
+	h, ok := s.cfg.Members.Health()[node.ID]
+	if !ok || h.Down == node.Down {
+		return
+	}
+	age := s.cfg.Members.HealthAge(node.ID)
+	switch {
+	case h.Down && !node.Down:
+		node.Down, node.DownFor = true, age.Milliseconds()
+		node.LinkUp, node.LinkDown = false, age.Milliseconds()
+	case !h.Down && age < s.masterTimeout():
+		node.Down, node.Cut, node.DownFor = false, false, 0
+		node.LinkUp, node.LinkDown = true, 0
+	}
+}

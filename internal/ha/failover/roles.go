@@ -1,0 +1,195 @@
+// Package failover turns Raft leadership into the Redis role that clients see, and performs planned
+// handovers. Package mastership makes the decisions; this package supplies its events, executes its
+// actions and publishes the result. It does not know its subscribers.
+package failover
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
+	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/store"
+)
+
+// State is an immutable snapshot of the node's role and the cluster view it was derived from.
+type State struct {
+	mastership.State
+	View cluster.View
+	Role respserver.Role
+}
+
+// CutOff reports whether this replica may be missing the master's writes: the last known master
+// does not answer pings, or no master has been known for longer than window.
+func (s *State) CutOff(now, window time.Duration) bool {
+	if s.Master() {
+		return false
+	}
+	if p := s.View.Peer(s.LastMaster); p != nil && !p.Contact {
+		return true
+	}
+	return s.MasterlessSince != 0 && now-s.MasterlessSince > window
+}
+
+// RolesConfig holds the dependencies of Roles.
+type RolesConfig struct {
+	Settings *config.Settings
+	Clock    clock.Clock
+	Store    *store.Store
+	Members  *registry.Registry
+}
+
+// Roles publishes the node's current role and queues events for the Controller, which is its only
+// writer. It is safe for concurrent use, except where noted.
+type Roles struct {
+	cfg       RolesConfig
+	current   atomic.Pointer[State] // never nil
+	refreshed atomic.Int64          // clock.Boot of the last refresh
+
+	events  chan queuedEvent
+	changed chan struct{} // an input other than the cluster view may have changed
+	beat    chan struct{}
+	stopped chan struct{} // closed when Controller.Run returns
+
+	onRefresh []func(prev, cur *State)
+	onTick    []func()
+}
+
+// queuedEvent is an event waiting for the Controller, which calls done with the result.
+type queuedEvent struct {
+	event mastership.Event
+	done  func(mastership.State, error)
+}
+
+// BeginEvent starts a handover. The Controller calls Cancel if the handover is aborted.
+type BeginEvent struct {
+	mastership.Begin
+	Cancel context.CancelFunc
+}
+
+// NewRoles returns the Roles of a node that is not the master and has not caught up yet.
+func NewRoles(cfg RolesConfig) *Roles {
+	r := &Roles{
+		cfg: cfg, events: make(chan queuedEvent), stopped: make(chan struct{}),
+		changed: make(chan struct{}, 1), beat: make(chan struct{}, 1),
+	}
+	r.Reset(false)
+	return r
+}
+
+// Reset restores the initial state. wasMember is true if the node belonged to a cluster before it
+// was restarted. Reset must not be called once the Controller is running.
+func (r *Roles) Reset(wasMember bool) {
+	r.current.Store(r.derive(mastership.Start(r.cfg.Settings.Config().NodeID, wasMember), cluster.View{}))
+}
+
+// Subscribe registers functions to call after every refresh, whether or not the role has changed.
+// They run in order of registration on the Controller's goroutine, after the role change has taken
+// effect, and must not block or call Report. Subscribe before starting the Controller.
+func (r *Roles) Subscribe(fns ...func(prev, cur *State)) { r.onRefresh = append(r.onRefresh, fns...) }
+
+// OnTick registers a function to call once every few beats, under the same rules as Subscribe.
+func (r *Roles) OnTick(fn func()) { r.onTick = append(r.onTick, fn) }
+
+// State returns the current state.
+func (r *Roles) State() *State { return r.current.Load() }
+
+// Role returns the current role. It costs two atomic loads.
+func (r *Roles) Role() respserver.Role {
+	role := r.current.Load().Role
+	role.Loading = role.Loading || r.cfg.Store.Unloaded()
+	return role
+}
+
+// IsMaster reports whether this node serves as master.
+func (r *Roles) IsMaster() bool { return r.current.Load().Role.Master }
+
+// HasQuorum reports whether this node is in contact with a quorum.
+func (r *Roles) HasQuorum() bool { return r.current.Load().View.Quorum }
+
+// HandingOver reports whether a handover from this node is currently affecting clients.
+func (r *Roles) HandingOver() bool { return r.current.Load().HandingOver() }
+
+// ServingTerm returns the term in which this node serves as master, or 0 if it is not the master.
+func (r *Roles) ServingTerm() uint64 { return r.current.Load().ServingTerm() }
+
+// Forwards reports whether this node forwards client commands to the master while it is a replica.
+func (r *Roles) Forwards() bool { return r.cfg.Settings.Config().ReplicaMode == config.ReplicaForward }
+
+// LastRefresh returns the clock.Boot time of the last refresh.
+func (r *Roles) LastRefresh() time.Duration { return time.Duration(r.refreshed.Load()) }
+
+// Notify requests a refresh. It does not block.
+func (r *Roles) Notify() { wake.Notify(r.changed) }
+
+// Beat must be called on every beat of the cluster's timer. It does not block.
+func (r *Roles) Beat() { wake.Notify(r.beat) }
+
+// HoldAnswers delays replies to master queries while the master of term is handing over, for at most
+// two election timeouts.
+func (r *Roles) HoldAnswers(term uint64) {
+	_, _ = r.Report(mastership.HoldAnswers{Term: term, Until: r.cfg.Clock.Boot() + r.masterTimeout()})
+}
+
+var errStopping = errors.New("the node is shutting down")
+
+// Report passes an event to the Controller and returns the resulting state. It returns an error if
+// the event is rejected.
+func (r *Roles) Report(e mastership.Event) (state mastership.State, err error) {
+	done := make(chan struct{})
+	select {
+	case r.events <- queuedEvent{e, func(s mastership.State, rejected error) {
+		state, err = s, rejected
+		close(done)
+	}}:
+		<-done
+	case <-r.stopped:
+		err = errStopping
+	}
+	return state, err
+}
+
+func (r *Roles) masterTimeout() time.Duration { return r.cfg.Settings.Config().MasterTimeout() }
+
+// awaitingUsers reports whether the first master of a new cluster has yet to commit its ACL users.
+// No client may be served until then.
+func (r *Roles) awaitingUsers() bool { return r.cfg.Store.Users() == nil }
+
+// derive computes the client-visible role from the mastership state and a cluster view.
+func (r *Roles) derive(s mastership.State, v cluster.View) *State {
+	master := s.Master()
+	role := respserver.Role{
+		Master:      master,
+		Loading:     !v.Ready && !master || r.awaitingUsers(),
+		DiskShort:   master && v.DiskShort,
+		DiskFull:    master && v.DiskFull,
+		HandingOver: s.HandingOver(),
+		Forward:     !master && (s.HandingOver() || r.Forwards()),
+		Alone:       len(v.Voters) == 1 && v.Voters[0] == v.Self,
+		Sought:      s.Sought(r.cfg.Clock.Boot()),
+	}
+	if m, ok := r.cfg.Members.Lookup(&v, v.Leader); ok && v.Leader != v.Self {
+		role.MasterHost, role.MasterPort, role.MasterTLSPort, role.LinkUp = m.DataHost, m.DataPort, m.DataTLS, true
+		role.MasterCluster, role.NamedUntil = m.ClusterAddr(), v.LeaderUntil()
+	}
+	if v.Cluster == "" { // Kubernetes operators recognize a first start by master_host:127.0.0.1
+		role.MasterHost, role.MasterPort = SplitReplicaOf(r.cfg.Settings.Config().ReplicaOf)
+	}
+	return &State{State: s, View: v, Role: role}
+}
+
+// SplitReplicaOf parses a value of replicaof. It returns "" and 0 for an empty one.
+func SplitReplicaOf(value string) (host string, port int) {
+	host, digits, _ := strings.Cut(value, " ")
+	port, _ = strconv.Atoi(digits)
+	return host, port
+}
