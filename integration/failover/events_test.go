@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// recorder records what a Sentinel port publishes on all channels.
+// recorder records the messages that a Sentinel port publishes on any channel.
 type recorder struct {
 	node *testkit.Node
 	mu   sync.Mutex
@@ -20,7 +20,7 @@ type recorder struct {
 	err  error
 }
 
-// event is a message and the instant when it was read.
+// event is a message and the time it was received.
 type event struct {
 	text string // channel and payload
 	at   time.Duration
@@ -51,7 +51,7 @@ func record(t testing.TB, n *testkit.Node) *recorder {
 	return r
 }
 
-// from returns the events after the first skip ones.
+// from returns the recorded events, omitting the first skip.
 func (r *recorder) from(skip int) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -62,22 +62,22 @@ func (r *recorder) from(skip int) []string {
 	return list
 }
 
-// ended returns the error that has ended the recording, if any.
+// readErr returns the error that stopped the recording, if any.
 func (r *recorder) ended() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.err
 }
 
-// wants waits until each recorder has exactly these new events in this order, and no other for a
-// while.
+// expectEvents checks that each recorder receives exactly the events in want, in order, after its
+// mark.
 func wants(t testing.TB, what string, after map[*recorder]int, want []string) {
 	t.Helper()
 	for r, skip := range after {
-		testkit.Eventually(t, harness.Timeout, "the events of "+what+" from "+r.node.ID, func() error {
+		testkit.Eventually(t, harness.Timeout, "events for "+what+" from "+r.node.ID, func() error {
 			got := r.from(skip)
 			if err := r.ended(); err != nil {
-				t.Fatalf("%s: %s has said %q and nothing more: %v", what, r.node.ID, got, err)
+				t.Fatalf("%s: subscription to %s failed after %q: %v", what, r.node.ID, got, err)
 			}
 			return testkit.Check(len(got) >= len(want), "%q", got)
 		})
@@ -96,8 +96,8 @@ func wants(t testing.TB, what string, after map[*recorder]int, want []string) {
 	}
 }
 
-// quiet waits until the recorders have equally many new events and get no more for a while. If some
-// recorder never gets as many, it returns anyway, and the caller sees the difference.
+// waitQuiescent waits until all recorders have received the same number of new events and no more
+// arrive. It gives up silently after a timeout, leaving the caller to report the difference.
 func quiet(t testing.TB, after map[*recorder]int) {
 	t.Helper()
 	const while, limit = 300 * time.Millisecond, 10 * time.Second
@@ -115,7 +115,7 @@ func quiet(t testing.TB, after map[*recorder]int) {
 	}
 }
 
-// marks returns the number of events of each recorder.
+// marks returns each recorder's current event count.
 func marks(list ...*recorder) map[*recorder]int {
 	all := map[*recorder]int{}
 	for _, r := range list {
@@ -124,7 +124,7 @@ func marks(list ...*recorder) map[*recorder]int {
 	return all
 }
 
-// slave returns the description of a replica as in events.
+// slave formats a replica as it appears in event payloads.
 func slave(n, master *testkit.Node) string {
 	return fmt.Sprintf("slave %s 127.0.0.1 %d @ mymaster 127.0.0.1 %d", n.Addr(), n.Port, master.Port)
 }
@@ -137,10 +137,10 @@ func sentinelName(t testing.TB, n, master *testkit.Node) string {
 	return fmt.Sprintf("sentinel %s 127.0.0.1 %d @ mymaster 127.0.0.1 %d", id, n.SentinelPort, master.Port)
 }
 
-// P3, P8: every node publishes the same events in the same order, with the names and payloads of
-// Sentinel: when a replica stops and comes back, when the master crashes and comes back, after a
-// handover, and when a node joins and leaves. A node that is suspended for half a second, or an
-// unexpected election, causes more events. So the test may need several attempts.
+// P3, P8: every node publishes the same events in the same order, with Sentinel's channel names and
+// payloads. The test covers a replica restart, a master crash and restart, a handover, and a node
+// joining and leaving. A half-second stall or an unexpected election causes extra events, so the
+// test may need several attempts.
 func TestEventsReportWhatHappens(t *testing.T) {
 	testkit.Tries(t, harness.Pick(5, 2), eventsReportWhatHappens)
 }
@@ -155,15 +155,15 @@ func eventsReportWhatHappens(t testing.TB) {
 	was := marks(onM, onX)
 	rs := sentinelName(t, r, m)
 	r.Kill9()
-	wants(t, "a lost replica", was, []string{"+sdown " + slave(r, m), "+sdown " + rs})
+	wants(t, "replica crash", was, []string{"+sdown " + slave(r, m), "+sdown " + rs})
 	flagged(t, x, "REPLICAS", r.Port, "s_down")
 
 	was = marks(onM, onX)
 	r.Start()
-	wants(t, "its return", was, []string{"+reboot " + slave(r, m), "-sdown " + slave(r, m), "-sdown " + rs})
+	wants(t, "replica restart", was, []string{"+reboot " + slave(r, m), "-sdown " + slave(r, m), "-sdown " + rs})
 	c.WaitWhole(harness.Timeout)
-	testkit.Eventually(t, harness.Timeout, "both are in the log of the master", func() error {
-		return testkit.Check(m.LogContains("level=WARN", r.ID+" does not answer") && m.LogContains("level=INFO", r.ID+" answers again"), "its log: %s", m.Tail(500))
+	testkit.Eventually(t, harness.Timeout, "the master logs the failure and the recovery", func() error {
+		return testkit.Check(m.LogContains("level=WARN", r.ID+" does not answer") && m.LogContains("level=INFO", r.ID+" answers again"), "log: %s", m.Tail(500))
 	})
 	onR := record(t, r)
 
@@ -177,11 +177,11 @@ func eventsReportWhatHappens(t testing.TB) {
 	}
 	crash := failoverEvents(c, m, n, other, true)
 	ms = strings.Replace(ms, fmt.Sprint(" ", m.Port), fmt.Sprint(" ", n.Port), 1)
-	wants(t, "a crash", was, append(crash, "+sdown "+slave(m, n), "+sdown "+ms))
+	wants(t, "master crash", was, append(crash, "+sdown "+slave(m, n), "+sdown "+ms))
 
 	was = marks(onX, onR)
 	m.Start()
-	wants(t, "the old master's return", was, []string{
+	wants(t, "old master restart", was, []string{
 		"+reboot " + slave(m, n), "-sdown " + slave(m, n), "-sdown " + ms,
 		"+convert-to-slave " + slave(m, n), "+role-change " + slave(m, n) + " new reported role is slave",
 	})
@@ -190,19 +190,19 @@ func eventsReportWhatHappens(t testing.TB) {
 	comesAndGoes(t, c, handsOver(t, c, n, onM, onR, onX), onM, onR, onX)
 }
 
-// handsOver makes the master hand over, and returns the new master.
+// checkHandoverEvents triggers a handover, checks its events and returns the new master.
 func handsOver(t testing.TB, c *testkit.Cluster, from *testkit.Node, on ...*recorder) *testkit.Node {
 	t.Helper()
 	was := marks(on...)
 	testkit.MustDial(t, from.SentinelAddr()).MustDo(t, "SENTINEL", "FAILOVER", testkit.MasterName)
 	var to *testkit.Node
-	testkit.Eventually(t, harness.Timeout, "another master", func() error {
+	testkit.Eventually(t, harness.Timeout, "a new master", func() error {
 		at, err := c.FindMaster()
 		if err != nil {
 			return err
 		}
 		to = c.Nodes[at]
-		return testkit.Check(to != from, "%s is master still", from.ID)
+		return testkit.Check(to != from, "%s is still master", from.ID)
 	})
 	var other *testkit.Node
 	for _, n := range c.Nodes {
@@ -210,7 +210,7 @@ func handsOver(t testing.TB, c *testkit.Cluster, from *testkit.Node, on ...*reco
 			other = n
 		}
 	}
-	wants(t, "a handover", was, append(failoverEvents(c, from, to, other, false),
+	wants(t, "handover", was, append(failoverEvents(c, from, to, other, false),
 		"+convert-to-slave "+slave(from, to), "+role-change "+slave(from, to)+" new reported role is slave"))
 	return to
 }
@@ -237,17 +237,18 @@ func failoverEvents(c *testkit.Cluster, from, to, other *testkit.Node, crash boo
 	return append(events, "switch-master "+moved, "failover-end "+masterName(from), "selected-slave "+slave(to, from))
 }
 
-// flagged waits until a Sentinel subcommand shows the node with that port with a flag.
+// checkFlag checks that the SENTINEL subcommand list reports the given flag for the instance on
+// port.
 func flagged(t testing.TB, n *testkit.Node, list string, port int, flag string) {
 	t.Helper()
 	for _, e := range testkit.MustDial(t, n.SentinelAddr()).MustDo(t, "SENTINEL", list, testkit.MasterName).Elems {
 		if f := e.Map(); f["port"].Int() == int64(port) && !strings.Contains(string(f["flags"].Text), flag) {
-			t.Errorf("%s shows the node at %d with flags %q, want %s", n.ID, port, f["flags"].Text, flag)
+			t.Errorf("%s reports the instance on port %d with flags %q, want %s", n.ID, port, f["flags"].Text, flag)
 		}
 	}
 }
 
-// comesAndGoes makes a node join and leave the cluster.
+// checkMembershipEvents adds a node, removes it again and checks the events.
 func comesAndGoes(t testing.TB, c *testkit.Cluster, master *testkit.Node, on ...*recorder) {
 	t.Helper()
 	was := marks(on...)
@@ -255,7 +256,7 @@ func comesAndGoes(t testing.TB, c *testkit.Cluster, master *testkit.Node, on ...
 	j.Start()
 	harness.WaitVoters(t, append([]*testkit.Node{j}, c.Nodes...)...)
 	js := sentinelName(t, j, master)
-	wants(t, "a node that joins", was, []string{"+slave " + slave(j, master), "+sentinel " + js})
+	wants(t, "node join", was, []string{"+slave " + slave(j, master), "+sentinel " + js})
 
 	was = marks(on...)
 	testkit.MustDial(t, master.Addr()).MustDo(t, "RAFT", "REMOVE", j.ID)
@@ -268,5 +269,5 @@ func comesAndGoes(t testing.TB, c *testkit.Cluster, master *testkit.Node, on ...
 	for _, n := range c.Nodes {
 		gone = append(gone, "+sentinel "+sentinelName(t, n, master))
 	}
-	wants(t, "a node that leaves", was, gone)
+	wants(t, "node removal", was, gone)
 }

@@ -12,9 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P8: kill -9 of the master loses no acknowledged write of 16 writers. A client that retries at
-// once can write again after at most 700 ms in the median, 1.2 s in 95 % of the cases, and 2 s
-// always.
+// P1, P8: killing the master loses none of 16 writers' acknowledged writes. A client that retries
+// immediately can write again within 700 ms at the median, 1.2 s at p95 and 2 s at worst.
 func TestKilledMasterLosesNothing(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	var overall []time.Duration
@@ -33,20 +32,20 @@ func TestKilledMasterLosesNothing(t *testing.T) {
 		acknowledged += ws.Acknowledged()
 		ws.Verify(t, harness.MasterClient{Cluster: c})
 		if t.Failed() || worst > 2*time.Second {
-			t.Logf("round %d: errors met: %v", round, ws.Failures())
+			t.Logf("round %d: errors: %v", round, ws.Failures())
 		}
 		c.Nodes[old].Start()
 		c.WaitWhole(harness.Timeout)
 		harness.DoOnMaster(t, c, "FLUSHALL")
 		return worst
 	})
-	t.Logf("%d kills, %d writes acknowledged, none lost; without a successful write (worst of 16 clients): %s; any client: %s",
+	t.Logf("%d kills, %d writes acknowledged, none lost; write gaps for the worst of 16 clients: %s; for all clients together: %s",
 		len(overall), acknowledged, harness.Millis(gaps), harness.Millis(overall))
 }
 
-// gapsOf runs once for each round and returns the times without a successful write. They may exceed
-// the limits of P8 by slack at most. Since the machine may be busy in any round, the short form
-// repeats the worst round a few times while they are too long, and keeps its best time.
+// measureGaps calls measure once per round and checks the returned write gaps against the P8 limits
+// plus slack. Because the machine may be busy in any round, the short form reruns the worst round a
+// few times and keeps its best result.
 func gapsOf(t testing.TB, rounds int, slack time.Duration, once func(round int) time.Duration) []time.Duration {
 	t.Helper()
 	gaps := make([]time.Duration, rounds)
@@ -58,7 +57,7 @@ func gapsOf(t testing.TB, rounds int, slack time.Duration, once func(round int) 
 			break
 		}
 		worst := slices.Index(gaps, slices.Max(gaps))
-		t.Logf("gaps %s: round %d is repeated", harness.Millis(gaps), worst)
+		t.Logf("gaps %s: repeating round %d", harness.Millis(gaps), worst)
 		gaps[worst] = min(gaps[worst], once(worst))
 	}
 	t.Logf("median %v, p95 %v, worst %v", harness.Quantile(gaps, 0.5), harness.Quantile(gaps, 0.95), harness.Quantile(gaps, 1))
@@ -68,7 +67,7 @@ func gapsOf(t testing.TB, rounds int, slack time.Duration, once func(round int) 
 	return gaps
 }
 
-// gapsWithin returns an error if the times exceed a limit of P8 by more than slack.
+// checkGaps returns an error if the gaps exceed a P8 limit by more than slack.
 func gapsWithin(gaps []time.Duration, slack time.Duration) error {
 	limits := []struct {
 		name  string
@@ -78,7 +77,7 @@ func gapsWithin(gaps []time.Duration, slack time.Duration) error {
 	var errs []error
 	for _, l := range limits {
 		if l.q == 0.95 && len(gaps) < 20 {
-			continue // that would be the worst
+			continue // with so few samples, p95 is the maximum
 		}
 		if got := harness.Quantile(gaps, l.q); got > l.limit+slack {
 			errs = append(errs, fmt.Errorf("%s gap is %v, want at most %v", l.name, got, l.limit))
@@ -87,8 +86,8 @@ func gapsWithin(gaps []time.Duration, slack time.Duration) error {
 	return errors.Join(errs...)
 }
 
-// P1, P2, P3: a master that was suspended for 5 s has lost nothing. It does not answer reads on its
-// old connections with data that was overwritten meanwhile.
+// P1, P2, P3: suspending the master for 5 s loses no writes. After it resumes, it does not serve
+// stale data on its existing connections.
 func TestSuspendedMasterServesNothingOld(t *testing.T) {
 	harness.Parallel(t)
 	suspendedMasterServesNothingOld(t, harness.StartCluster(t, testkit.ClusterOptions{}))
@@ -107,7 +106,8 @@ func suspendedMasterServesNothingOld(t testing.TB, c *testkit.Cluster) {
 	}
 	ws := workload.StartWriters(t, c, 16, "stop")
 	time.Sleep(300 * time.Millisecond)
-	if c.WaitMaster(harness.Timeout) != old { // a replica may answer with what is old
+	// Start over: the readers are now on a replica, which may serve stale data.
+	if c.WaitMaster(harness.Timeout) != old {
 		ws.Stop()
 		suspendedMasterServesNothingOld(t, c)
 		return
@@ -117,12 +117,12 @@ func suspendedMasterServesNothingOld(t testing.TB, c *testkit.Cluster) {
 	node.Stop()
 	f := testkit.NewFollower(c.Sentinels(), time.Second)
 	t.Cleanup(f.Close)
-	testkit.Eventually(t, harness.Timeout, "another master takes the write", func() error {
+	testkit.Eventually(t, harness.Timeout, "a new master accepts the write", func() error {
 		_, _, err := f.Do("SET", "key", "new")
 		return err
 	})
-	t.Logf("another master took writes %v after SIGSTOP", testkit.Now()-stopped)
-	for _, r := range readers { // these wait in the sockets of the suspended node
+	t.Logf("new master accepted writes %v after SIGSTOP", testkit.Now()-stopped)
+	for _, r := range readers { // these requests queue in the suspended node's sockets
 		if err := r.Send("GET", "key"); err != nil {
 			t.Fatal(err)
 		}
@@ -133,15 +133,15 @@ func suspendedMasterServesNothingOld(t testing.TB, c *testkit.Cluster) {
 	for i, r := range readers {
 		answered += readUntilClosed(t, i, r)
 	}
-	t.Logf("%d reads of %d connections were answered after SIGCONT, the rest refused or closed", answered, len(readers))
+	t.Logf("%d reads on %d connections succeeded after SIGCONT; the rest were rejected or disconnected", answered, len(readers))
 	time.Sleep(500 * time.Millisecond)
 	ws.Stop()
 	ws.Verify(t, harness.MasterClient{Cluster: c})
 	c.WaitWhole(harness.Timeout)
 }
 
-// readUntilClosed reads the key until the server refuses or closes the connection, and returns the
-// number of replies. An old value fails the test.
+// readUntilClosed reads the key until the server returns an error or closes the connection, and
+// returns the number of replies. A stale value fails the test.
 func readUntilClosed(t testing.TB, i int, r *testkit.Client) int {
 	t.Helper()
 	const most = 1000

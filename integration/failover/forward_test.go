@@ -16,15 +16,16 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// A replica in replica-mode forward replies to all commands like the master, in both protocol
-// versions, except for commands about the node itself.
+// With replica-mode forward, a replica replies like the master in RESP2 and RESP3, except to
+// commands about the node itself.
 func TestScriptsThroughAReplica(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--enable-debug-command", "yes", "--replica-mode", "forward"}})
 	replica := func() string { return c.Nodes[(c.WaitWhole(harness.Timeout)+1)%len(c.Nodes)].Addr() }
-	aboutNodes := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"} // ROLE and HELLO name the role
-	// A replica sends invalidation messages when it applies a change, which may be after the reply,
-	// and does not know which client has made it.
+	// ROLE and HELLO report the role.
+	aboutNodes := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
+	// A replica sends invalidations when it applies a change, which may be after the reply, and it
+	// cannot tell which client made the change.
 	aboutNodes = append(aboutNodes, "tracking2", "tracking3", "tracking_own")
 	for _, path := range differential.ScriptPaths(t) {
 		s, err := script.Parse(path)
@@ -44,8 +45,8 @@ func TestScriptsThroughAReplica(t *testing.T) {
 	}
 }
 
-// P2, P5: histories of plain clients of all three nodes are linearizable while masters are killed
-// and hand over.
+// P2, P5: histories of non-Sentinel clients on all three nodes are linearizable across master
+// crashes and handovers.
 func TestForwardedHistoriesAreLinearizable(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -73,13 +74,14 @@ func TestForwardedHistoriesAreLinearizable(t *testing.T) {
 	workload.CheckLinearizableWith(t, c, nemesis, func(i int) workload.Client { return &harness.NodeClient{Addr: c.Nodes[i%len(c.Nodes)].Addr()} })
 }
 
-// P5, P8: during a handover no command fails of plain clients whose nodes do not stop.
+// P5, P8: during a handover, no command fails for clients of the forwarding replicas.
 func TestHandoverUnderForwardedLoad(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { handoverUnderForwardedLoad(t, try) })
 }
 
-// handoverUnderForwardedLoad reports increments that were lost or executed twice to always, and
-// everything else to t, because an unexpected election makes commands fail.
+// handoverUnderForwardedLoad reports lost or duplicated increments to strict. It reports other
+// failures to t, where they can be retried, because an unexpected election also makes commands
+// fail.
 func handoverUnderForwardedLoad(always, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -121,9 +123,9 @@ func handoverUnderForwardedLoad(always, t testing.TB) {
 	t.Cleanup(end)
 	time.Sleep(300 * time.Millisecond)
 	testkit.MustDial(t, c.Nodes[old].Addr()).MustDo(t, "FAILOVER")
-	testkit.Eventually(t, harness.Timeout, "another master", func() error {
+	testkit.Eventually(t, harness.Timeout, "a new master", func() error {
 		next, err := c.FindMaster()
-		return errors.Join(err, testkit.Check(next != old, "it is the same"))
+		return errors.Join(err, testkit.Check(next != old, "master has not changed"))
 	})
 	time.Sleep(500 * time.Millisecond)
 	end()
@@ -133,8 +135,8 @@ func handoverUnderForwardedLoad(always, t testing.TB) {
 	})
 }
 
-// WAIT through a replica returns the number of the master's replicas that have the writes of this
-// connection.
+// On a forwarding replica, WAIT returns the number of the master's replicas that have this
+// connection's writes.
 func TestWaitThroughAReplica(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), waitThroughAReplica)
 }
@@ -147,17 +149,17 @@ func waitThroughAReplica(t testing.TB) {
 	for range 20 {
 		r.MustDo(t, "SET", "k", "v")
 		if n := r.MustDo(t, "WAIT", "2", "10000"); n.Int() != 2 {
-			t.Fatalf("WAIT answers %v", n)
+			t.Fatalf("WAIT = %v, want 2", n)
 		}
 	}
 	if role := r.MustDo(t, "ROLE"); string(role.Elems[0].Text) != "slave" {
-		t.Errorf("ROLE says %v", role)
+		t.Errorf("ROLE = %v", role)
 	}
 	c.Nodes[(old+2)%3].Kill9()
 	r.MustDo(t, "SET", "k", "w")
-	testkit.Eventually(t, harness.Timeout, "WAIT counts the one replica that is left", func() error {
+	testkit.Eventually(t, harness.Timeout, "WAIT counts the remaining replica", func() error {
 		n, err := r.Do("WAIT", "2", "300")
-		return errors.Join(err, testkit.Check(n.Int() == 1, "it answers %v", n))
+		return errors.Join(err, testkit.Check(n.Int() == 1, "got %v", n))
 	})
 }
 
@@ -171,13 +173,13 @@ func TestBigAndManyThroughAReplica(t *testing.T) {
 	})
 }
 
-// bigAndMany reports wrong replies to always, and errors that an election may cause to t.
+// checkLargeRequests reports wrong replies to strict, and errors that an election may cause to t.
 func bigAndMany(always, t testing.TB, r *testkit.Client, try int) {
 	t.Helper()
 	big := strings.Repeat("x", harness.Pick(3, 20)<<20)
 	r.MustDo(t, "SET", "big", big)
 	if got := r.MustDo(t, "GETEX", "big", "PERSIST"); string(got.Text) != big {
-		always.Errorf("a value of %d bytes comes back with %d", len(big), len(got.Text))
+		always.Errorf("wrote %d bytes, read back %d", len(big), len(got.Text))
 	}
 	var commands [][]string
 	for i := range 5000 {
@@ -187,7 +189,7 @@ func bigAndMany(always, t testing.TB, r *testkit.Client, try int) {
 	replies, err := r.Pipeline(commands...)
 	for i, reply := range replies {
 		if err := reply.Err(); err != nil {
-			t.Fatalf("reply %d is %v", i, err) // the next ones depend on it
+			t.Fatalf("reply %d is %v", i, err) // later replies depend on this one
 		}
 		if want := int64(i/14 + 1); reply.Int() != want {
 			always.Fatalf("reply %d is %v, want %d", i, reply, want)
@@ -198,10 +200,10 @@ func bigAndMany(always, t testing.TB, r *testkit.Client, try int) {
 	}
 }
 
-// P1, P5: forwarded commands are refused like those to the master: while the disks are low, writes
-// are refused and reads are served, also in transactions.
+// P1, P5: forwarded commands are subject to the master's disk space checks. While space is low,
+// writes are rejected and reads are served, including in transactions.
 func TestShortDisksThroughAReplica(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), shortDisksThroughAReplica) // whose master stays
+	testkit.Tries(t, harness.Attempts(), shortDisksThroughAReplica) // retry if the master changes
 }
 
 func shortDisksThroughAReplica(t testing.TB) {
@@ -218,28 +220,28 @@ func shortDisksThroughAReplica(t testing.TB) {
 		}
 	}
 	if got := r.MustDo(t, "GET", "kept"); string(got.Text) != "value" {
-		t.Errorf("GET answers %s", got.Text)
+		t.Errorf("GET = %s", got.Text)
 	}
 	replies, err := r.Pipeline([]string{"MULTI"}, []string{"GET", "kept"}, []string{"GET", "none"}, []string{"EXEC"})
 	if err != nil || len(replies[3].Elems) != 2 || string(replies[3].Elems[0].Text) != "value" || !replies[3].Elems[1].Null {
-		t.Errorf("a transaction of reads: %v, %v", replies, err)
+		t.Errorf("read-only transaction: %v, %v", replies, err)
 	}
 	replies, err = r.Pipeline([]string{"MULTI"}, []string{"SET", "none", "v"}, []string{"EXEC"}, []string{"GET", "none"})
 	if err != nil || !strings.HasPrefix(string(replies[2].Text), "EXECABORT") || !replies[3].Null {
-		t.Errorf("a transaction with a write: %v, %v", replies, err)
+		t.Errorf("write transaction: %v, %v", replies, err)
 	}
 	harness.SetFreeSpace(t, harness.AmpleSpace, c.Nodes...)
-	testkit.Eventually(t, 15*time.Second, "writes are taken", func() error {
+	testkit.Eventually(t, 15*time.Second, "writes are accepted", func() error {
 		_, err := r.Do("SET", "k", "v")
 		return err
 	})
 }
 
-// CONFIG SET on a forwarding replica changes settings of the node on this node, and settings of the
-// cluster on all nodes. A wrong value is refused as on the master. Without forwarding only the
-// master changes settings of the cluster.
+// On a forwarding replica, CONFIG SET applies node settings locally and cluster settings on all
+// nodes, and rejects invalid values as the master does. Without forwarding, only the master can
+// change cluster settings.
 func TestConfigThroughAReplica(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), configThroughAReplica) // whose master stays
+	testkit.Tries(t, harness.Attempts(), configThroughAReplica) // retry if the master changes
 }
 
 func configThroughAReplica(t testing.TB) {
@@ -249,10 +251,10 @@ func configThroughAReplica(t testing.TB) {
 	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())
 	r.MustDo(t, "CONFIG", "SET", "timeout", "77", "proto-max-bulk-len", "2097152")
 	for i, n := range c.Nodes {
-		testkit.Eventually(t, harness.Timeout, n.ID+" has it", func() error {
+		testkit.Eventually(t, harness.Timeout, n.ID+" has the new value", func() error {
 			r, err := harness.Query(n, "CONFIG", "GET", "proto-max-bulk-len")
 			got := r.Strings()
-			return errors.Join(err, testkit.Check(slices.Equal(got, []string{"proto-max-bulk-len", "2097152"}), "it has %v", got))
+			return errors.Join(err, testkit.Check(slices.Equal(got, []string{"proto-max-bulk-len", "2097152"}), "got %v", got))
 		})
 		want := "0"
 		if i == (lead+1)%3 {
@@ -263,17 +265,18 @@ func configThroughAReplica(t testing.TB) {
 		}
 	}
 	if got := r.MustDo(t, "CONFIG", "GET", "proto-max-bulk-len").Strings(); got[1] != "2097152" {
-		t.Errorf("the replica shows %v", got)
+		t.Errorf("CONFIG GET on the replica = %v", got)
 	}
-	r.MustDo(t, "CONFIG", "SET", "proto-max-bulk-len", "2097152") // the same again is no error
+	// Setting the same value again succeeds.
+	r.MustDo(t, "CONFIG", "SET", "proto-max-bulk-len", "2097152")
 	at := testkit.MustDial(t, c.Nodes[lead].Addr())
 	_, here := r.Do("CONFIG", "SET", "proto-max-bulk-len", "99999999999")
 	_, there := at.Do("CONFIG", "SET", "proto-max-bulk-len", "99999999999")
 	if here == nil || there == nil || here.Error() != there.Error() {
-		t.Errorf("a wrong value: %v, on the master %v", here, there)
+		t.Errorf("invalid value: got %v on the replica and %v on the master", here, there)
 	}
 	r.MustDo(t, "CONFIG", "SET", "replica-mode", "redis")
-	testkit.Eventually(t, harness.Timeout, "the replica does not forward any more", func() error {
+	testkit.Eventually(t, harness.Timeout, "the replica stops forwarding", func() error {
 		_, err := r.Do("CONFIG", "SET", "proto-max-bulk-len", "3145728")
 		return testkit.Check(err != nil && strings.Contains(err.Error(), "only the master can"), "CONFIG SET: %v", err)
 	})

@@ -18,14 +18,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// handoverGap is the longest time for which a handover may delay all clients. The short form allows
-// more, for a busy machine.
+// handoverGap returns how long a handover may stall all clients. The short form allows more time
+// for a busy machine.
 func handoverGap() time.Duration { return harness.Pick(500*time.Millisecond, 150*time.Millisecond) }
 
-// handingOver runs a test of handovers while workers count. An unexpected election ends
-// connections: then commands fail, and go-redis repeats those without a reply. So the short form
-// may need several attempts. A lost count always fails the test. A count that was executed twice or
-// read too low does so unless there was such an election, or a handover took too long.
+// runHandoverTest calls run while workers increment counters. An unexpected election closes
+// connections, so commands fail and go-redis resends those without a reply; the short form
+// therefore allows several attempts. A lost increment always fails the test. So does a duplicated
+// increment or a stale read, unless there was such an election or a slow handover.
 func handingOver(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j *counting)) {
 	t.Helper()
 	test := t
@@ -36,7 +36,7 @@ func handingOver(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j *cou
 		run(t, c, j)
 		j.end()
 		now := harness.MasterTerm(t, c.Nodes[c.WaitMaster(harness.Timeout)])
-		t.Logf("from term %d to %d in %d planned changes", term, now, j.planned)
+		t.Logf("term changed from %d to %d with %d handovers", term, now, j.planned)
 		if now != term+j.planned || j.slow {
 			j.judge(t, t, c)
 			return
@@ -45,8 +45,8 @@ func handingOver(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j *cou
 	})
 }
 
-// P8: when the master stops after SIGTERM under load, no command of go-redis's failover client
-// fails with its default retries, and none is executed twice.
+// P8: when the master receives SIGTERM under load, the go-redis failover client with default
+// retries sees no errors, and no command is executed twice.
 func TestStoppedMasterHandsOver(t *testing.T) {
 	handingOver(t, func(t testing.TB, c *testkit.Cluster, j *counting) {
 		for range harness.Pick(3, 20) {
@@ -56,33 +56,33 @@ func TestStoppedMasterHandsOver(t *testing.T) {
 	})
 }
 
-// stopped stops the master, starts it again after the handover, and returns the longest time
-// without a reply.
+// restartMaster stops the master, restarts it after the handover, and returns the longest gap
+// between replies.
 func (j *counting) stopped(t testing.TB, c *testkit.Cluster) time.Duration {
 	t.Helper()
 	old := c.WaitWhole(harness.Timeout)
 	j.settle(t)
 	at, before := testkit.Now(), c.Nodes[old].LogLines("handed over")
 	if code := c.Nodes[old].Term(15 * time.Second); code != 0 {
-		t.Errorf("the old master ended with code %d", code)
+		t.Errorf("old master exited with code %d", code)
 	}
 	ended := testkit.Now()
 	j.settle(t)
 	if next := c.WaitMaster(harness.Timeout); next == old {
-		t.Error("the old master is master")
+		t.Error("master did not change")
 	}
 	if c.Nodes[old].LogLines("handed over") == before {
-		t.Error("there was no handover")
+		t.Error("no handover was logged")
 	}
 	gap := j.gap(at)
-	t.Logf("stopped after %v, no command was answered for %v, the slowest took %v",
+	t.Logf("stopped after %v, longest gap %v, slowest command %v",
 		(ended - at).Round(time.Millisecond), gap.Round(time.Millisecond), j.slowest(at).Round(time.Millisecond))
 	c.Nodes[old].Start()
 	return gap
 }
 
-// P8: the same holds for SENTINEL FAILOVER on any node, and for FAILOVER to a given node. The old
-// master becomes a replica.
+// P8: SENTINEL FAILOVER on any node, and FAILOVER TO a given node, hand over without failed or
+// duplicated commands. The old master becomes a replica.
 func TestFailoverCommandsHandOver(t *testing.T) {
 	handingOver(t, func(t testing.TB, c *testkit.Cluster, j *counting) {
 		for round := range harness.Pick(3, 12) {
@@ -92,7 +92,8 @@ func TestFailoverCommandsHandOver(t *testing.T) {
 	})
 }
 
-// failedOver changes the master with one of the commands.
+// failover changes the master with the variant selected by command, and returns the longest gap
+// between replies.
 func (j *counting) failedOver(t testing.TB, c *testkit.Cluster, command int) time.Duration {
 	t.Helper()
 	old := c.WaitWhole(harness.Timeout)
@@ -112,7 +113,8 @@ func (j *counting) failedOver(t testing.TB, c *testkit.Cluster, command int) tim
 	})
 }
 
-// P8: the same holds for RAFT TRANSFER to each node in turn. When it replies, that node is master.
+// P8: RAFT TRANSFER hands over to each node in turn without failed or duplicated commands. The
+// target is master by the time the command replies.
 func TestTransferToEachNode(t *testing.T) {
 	handingOver(t, func(t testing.TB, c *testkit.Cluster, j *counting) {
 		for range harness.Pick(4, 12) {
@@ -122,7 +124,7 @@ func TestTransferToEachNode(t *testing.T) {
 				return j.change(t, c, old, target, func() {
 					testkit.MustDial(t, c.Nodes[old].Addr()).MustDo(t, "RAFT", "TRANSFER", c.Nodes[target].ID)
 					if role, err := testkit.Role(c.Nodes[target].Addr()); err != nil || role != "master" {
-						t.Errorf("%v: after RAFT TRANSFER the node says it is %s", err, role)
+						t.Errorf("%v: role of the target after RAFT TRANSFER = %s", err, role)
 					}
 				})
 			})
@@ -131,8 +133,8 @@ func TestTransferToEachNode(t *testing.T) {
 	})
 }
 
-// P8: a handover to a node that hangs is given up, and no command fails. If the node hangs just
-// when it starts the election, clients are delayed as by a crash.
+// P8: a handover to a hung node is aborted, and no command fails. If the node hangs just as it
+// starts its election, clients stall as long as after a crash.
 func TestHandoverToAHungNodeIsGivenUp(t *testing.T) {
 	handingOver(t, func(t testing.TB, c *testkit.Cluster, j *counting) {
 		old := c.WaitWhole(harness.Timeout)
@@ -143,21 +145,21 @@ func TestHandoverToAHungNodeIsGivenUp(t *testing.T) {
 		target.Signal(syscall.SIGSTOP)
 		defer target.Signal(syscall.SIGCONT)
 		if r, err := m.Do("RAFT", "TRANSFER", target.ID); err == nil {
-			t.Errorf("RAFT TRANSFER to a node that hangs answers %v", r)
+			t.Errorf("RAFT TRANSFER to a hung node = %v, want an error", r)
 		} else {
 			t.Logf("after %v: %v", (testkit.Now() - at).Round(time.Millisecond), err)
 		}
 		j.settle(t)
 		if gap := j.gap(at); gap > 2*time.Second {
-			t.Errorf("no command was answered for %v", gap)
+			t.Errorf("no replies for %v", gap)
 		}
 		target.Signal(syscall.SIGCONT)
 		c.WaitWhole(harness.Timeout)
 	})
 }
 
-// P8: a master that is removed from the cluster hands over first. It replies when it is removed,
-// and stops.
+// P8: a master that is removed from the cluster first hands over, then replies once it has been
+// removed, and then exits.
 func TestRemovedMasterHandsOver(t *testing.T) {
 	handingOver(t, func(t testing.TB, c *testkit.Cluster, j *counting) {
 		old := c.WaitWhole(harness.Timeout)
@@ -167,14 +169,14 @@ func TestRemovedMasterHandsOver(t *testing.T) {
 			testkit.MustDial(t, node.Addr()).MustDo(t, "RAFT", "REMOVE", node.ID)
 		})
 		if j.slow = gap > handoverGap(); j.slow {
-			t.Errorf("no command was answered for %v, want at most %v", gap, handoverGap())
+			t.Errorf("no replies for %v, want at most %v", gap, handoverGap())
 		}
 		if code := node.WaitExit(30 * time.Second); code <= 0 {
-			t.Errorf("exit code %d, want one above 0", code)
+			t.Errorf("exit code = %d, want > 0", code)
 		}
 		for _, words := range []string{"handed over", "removed from its cluster"} {
 			if !node.LogContains(words) {
-				t.Errorf("the removed node does not say %q", words)
+				t.Errorf("log of the removed node does not contain %q", words)
 			}
 		}
 		c.Nodes = slices.Delete(slices.Clone(c.Nodes), old, old+1)
@@ -183,8 +185,8 @@ func TestRemovedMasterHandsOver(t *testing.T) {
 	})
 }
 
-// soon changes the master and checks the longest time without a reply, which once returns. On a
-// busy machine the short form may need three attempts.
+// checkGap calls handOver and checks the gap between replies that it returns. The short form allows
+// three attempts for a busy machine.
 func (j *counting) soon(t testing.TB, once func() time.Duration) {
 	t.Helper()
 	for left := harness.Pick(2, 0); ; left-- {
@@ -194,35 +196,35 @@ func (j *counting) soon(t testing.TB, once func() time.Duration) {
 		case gap <= handoverGap():
 			return
 		case left == 0:
-			t.Errorf("no command was answered for %v, want at most %v", gap, handoverGap())
+			t.Errorf("no replies for %v, want at most %v", gap, handoverGap())
 			return
 		}
 		j.slow = true
-		t.Logf("no command was answered for %v: once more", gap)
+		t.Logf("no replies for %v; retrying", gap)
 	}
 }
 
-// change changes the master with ask while the work goes on, and returns the longest time without a
-// reply. target is the new master, -1 for any except old.
+// changeMaster calls trigger under load and returns the longest gap between replies. target is the
+// expected new master, or -1 for any node except old.
 func (j *counting) change(t testing.TB, c *testkit.Cluster, old, target int, ask func()) time.Duration {
 	t.Helper()
 	j.settle(t)
 	at := testkit.Now()
 	ask()
-	testkit.Eventually(t, 15*time.Second, "another master", func() error {
+	testkit.Eventually(t, 15*time.Second, "a new master", func() error {
 		next, err := c.FindMaster()
 		return errors.Join(err, testkit.Check(err != nil || next != old && (target < 0 || next == target), "%d is master", next))
 	})
 	j.settle(t)
 	gap := j.gap(at)
-	t.Logf("no command was answered for %v, the slowest took %v", gap.Round(time.Millisecond), j.slowest(at).Round(time.Millisecond))
+	t.Logf("longest gap %v, slowest command %v", gap.Round(time.Millisecond), j.slowest(at).Round(time.Millisecond))
 	return gap
 }
 
-// counting has workers with go-redis's failover client. Each one increments its own key, also in
-// transactions, and reads it.
+// counterLoad runs workers on a go-redis failover client. Each worker increments its own key, both
+// directly and in transactions, and reads it back.
 type counting struct {
-	test   testing.TB // hears of counts that were lost
+	test   testing.TB // receives lost increments, which are never retried
 	client *redis.Client
 	stop   atomic.Bool
 	wait   sync.WaitGroup
@@ -230,14 +232,14 @@ type counting struct {
 
 	mu     sync.Mutex
 	errs   []string
-	wrong  []string        // counts that were executed twice, or read from a replica
-	done   []time.Duration // when commands were answered
-	took   []time.Duration // and how long each had taken
+	wrong  []string        // duplicated increments and stale reads
+	done   []time.Duration // reply times
+	took   []time.Duration // latency of each reply in done
 	counts map[string]int64
-	doubts map[string]bool // whether a command of a key has failed
+	doubts map[string]bool // keys for which a command failed
 
-	planned int  // how often the master was to change
-	slow    bool // a change took too long
+	planned int  // number of handovers requested
+	slow    bool // a handover exceeded handoverGap
 }
 
 func startCounting(t, test testing.TB, c *testkit.Cluster, workers int) *counting {
@@ -254,7 +256,7 @@ func startCounting(t, test testing.TB, c *testkit.Cluster, workers int) *countin
 	return j
 }
 
-// end ends the work.
+// finish stops the workers and waits for them to exit.
 func (j *counting) end() {
 	j.stop.Store(true)
 	j.wait.Wait()
@@ -280,7 +282,7 @@ func (j *counting) work(key string) {
 		if err == nil {
 			count = next
 		}
-		doubt = doubt || err != nil // what failed may be executed later
+		doubt = doubt || err != nil // a failed command may still be executed later
 		time.Sleep(time.Millisecond)
 	}
 	j.mu.Lock()
@@ -288,17 +290,17 @@ func (j *counting) work(key string) {
 	j.counts[key], j.doubts[key] = count, doubt
 }
 
-// saw records a wrong count.
+// recordWrong records an unexpected counter value.
 func (j *counting) saw(text string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.wrong = append(j.wrong, text)
 }
 
-// readStep is which of four steps reads.
+// readStep is the position of the read in the four-step cycle.
 const readStep = 2
 
-// step runs one command and returns the expected count and the real one.
+// step runs one command and returns the expected and actual counter values.
 func (j *counting) step(key string, n int, count int64) (want, next int64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
@@ -337,16 +339,16 @@ func (j *counting) answered(began time.Duration, err error) {
 	j.total.Add(1)
 }
 
-// settle waits until the workers have done some work.
+// waitProgress waits until the workers have completed 300 more commands.
 func (j *counting) settle(t testing.TB) {
 	t.Helper()
 	from := j.total.Load()
-	testkit.Eventually(t, 20*time.Second, "work", func() error {
+	testkit.Eventually(t, 20*time.Second, "the workers make progress", func() error {
 		return testkit.Check(j.total.Load() > from+300, "%d of 300 commands", j.total.Load()-from)
 	})
 }
 
-// gap returns the longest time without a reply after at.
+// gap returns the longest interval without a reply since at.
 func (j *counting) gap(at time.Duration) time.Duration {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -361,7 +363,7 @@ func (j *counting) gap(at time.Duration) time.Duration {
 	return longest
 }
 
-// slowest returns the longest time of a command with a reply after at.
+// slowest returns the highest latency among the commands that completed after at.
 func (j *counting) slowest(at time.Duration) (longest time.Duration) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -381,11 +383,11 @@ func (j *counting) since(at time.Duration) (n int) {
 	return n
 }
 
-// judge checks, after end, that there was no error and that every counter has the value of its
-// worker. It reports wrong counts to test.
+// verify checks that no command failed and that every counter has the value its worker expects. It
+// reports wrong values to test. Call it after finish.
 func (j *counting) judge(t, test testing.TB, c *testkit.Cluster) {
 	t.Helper()
-	t.Logf("%d commands answered, %d failed", j.total.Load(), len(j.errs))
+	t.Logf("%d commands succeeded, %d failed", j.total.Load(), len(j.errs))
 	for _, e := range j.errs[:min(len(j.errs), 10)] {
 		t.Errorf("a command failed: %s", e)
 	}
@@ -398,6 +400,6 @@ func (j *counting) judge(t, test testing.TB, c *testkit.Cluster) {
 		}
 	}
 	for _, text := range j.wrong[:min(len(j.wrong), 10)] {
-		test.Errorf("a wrong count: %s", text)
+		test.Errorf("wrong counter value: %s", text)
 	}
 }

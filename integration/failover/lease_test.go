@@ -12,34 +12,33 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// leasing returns the flags of nodes that use leases for reads.
+// leaseFlags returns the flags that enable lease reads.
 func leasing() []string { return []string{"--read-mode", "lease"} }
 
-// leaseOf returns the line about the lease in a node's RAFT STATUS.
+// leaseStatus returns the lease field of a node's RAFT STATUS.
 func leaseOf(n *testkit.Node) (string, error) {
 	status, err := harness.Query(n, "RAFT", "STATUS")
 	if err != nil {
 		return "", err
 	}
 	line, ok := status.Map()["lease"]
-	return string(line.Text), testkit.Check(ok, "RAFT STATUS says nothing of leases")
+	return string(line.Text), testkit.Check(ok, "RAFT STATUS has no lease field")
 }
 
-// waitLease waits until RAFT STATUS of the master has the given line about the lease, and returns
-// the master.
+// waitLease waits until the master's lease status equals want, and returns the master.
 func waitLease(t testing.TB, c *testkit.Cluster, want string) *testkit.Node {
 	t.Helper()
 	var n *testkit.Node
 	testkit.Eventually(t, harness.Timeout, "the master's lease is "+want, func() error {
 		n = c.Nodes[c.WaitMaster(harness.Timeout)]
 		got, err := leaseOf(n)
-		return errors.Join(err, testkit.Check(got == want, "%s says %q", n.ID, got))
+		return errors.Join(err, testkit.Check(got == want, "%s reports %q", n.ID, got))
 	})
 	return n
 }
 
-// P2: with read-mode lease, reads and ROLE need no round of probes. On other nodes there is no
-// lease, and RAFT STATUS and the metrics say why.
+// P2: with read-mode lease, reads and ROLE need no probe round. Replicas hold no lease, and RAFT
+// STATUS and the metrics report why.
 func TestReadsUseTheLease(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing()})
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { readWithLease(t, try, c) })
@@ -49,7 +48,7 @@ func TestReadsUseTheLease(t *testing.T) {
 	})
 }
 
-// readWithLease reports wrong values to always, and everything else to t.
+// readWithLease reports wrong values to strict, and failures that may be retried to t.
 func readWithLease(always, t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	n := waitLease(t, c, "on")
@@ -72,22 +71,22 @@ func readWithLease(always, t testing.TB, c *testkit.Cluster) {
 	if err := errors.Join(err, err2); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%v of %d confirmations by the lease, %v rounds", usedAfter-used, reads, roundsAfter-rounds)
+	t.Logf("%v of %d reads confirmed by the lease, %v probe rounds", usedAfter-used, reads, roundsAfter-rounds)
 	if usedAfter-used < reads*9/10 || roundsAfter-rounds > reads/5 {
-		t.Errorf("%v confirmations by the lease and %v rounds for %d reads", usedAfter-used, roundsAfter-rounds, reads)
+		t.Errorf("%v lease confirmations and %v probe rounds for %d reads", usedAfter-used, roundsAfter-rounds, reads)
 	}
 	for _, o := range c.Nodes {
 		if got, err := leaseOf(o); o != n && (err != nil || got != "off: this node is not the master") {
-			t.Errorf("%s says %q, %v", o.ID, got, err)
+			t.Errorf("%s: lease status = %q, %v", o.ID, got, err)
 		}
 	}
 }
 
-// wantOff waits until the metrics of a node name the reason why it has no lease. It calls node each
-// time.
+// waitLeaseOff waits until a node's metrics report that its lease is off for the given reason. It
+// calls node on every poll.
 func wantOff(t testing.TB, reason string, node func() (*testkit.Node, error)) {
 	t.Helper()
-	testkit.Eventually(t, harness.Timeout, "there is no lease: "+reason, func() error {
+	testkit.Eventually(t, harness.Timeout, "the lease is off: "+reason, func() error {
 		n, err := node()
 		if err != nil {
 			return err
@@ -98,12 +97,12 @@ func wantOff(t testing.TB, reason string, node func() (*testkit.Node, error)) {
 	})
 }
 
-// P2: while a voter has another election timeout there is no lease, and reads still work.
+// P2: while one voter has a different election timeout, leases are disabled but reads still work.
 func TestLeaseIsOffWhileAVoterDiffers(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing(), NodeArgs: func(i int) []string {
 		if i == 2 {
-			return []string{"--election-timeout", "5s"} // it is never elected
+			return []string{"--election-timeout", "5s"} // this node is never elected
 		}
 		return nil
 	}})
@@ -126,7 +125,7 @@ func masterNode(c *testkit.Cluster) func() (*testkit.Node, error) {
 	}
 }
 
-// P2: with leases, histories are linearizable while masters are killed, suspended, and hand over.
+// P2: with leases, histories are linearizable across master crashes, suspensions and handovers.
 func TestLinearizableWithLeases(t *testing.T) {
 	harness.Parallel(t)
 	for name, nemesis := range map[string]func(*testkit.Cluster){
@@ -152,18 +151,18 @@ func TestLinearizableWithLeases(t *testing.T) {
 	}
 }
 
-// wantUsed waits until the master has used its lease.
+// waitLeaseUsed waits until the master has served a read from its lease.
 func wantUsed(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "leases are used", func() error {
 		n := waitLease(t, c, "on")
 		_, err := harness.Query(n, "GET", "key0")
 		used, err2 := harness.Metric(t, n, "holdfast_lease_confirmations_total")
-		return errors.Join(err, err2, testkit.Check(used > 0, "not once"))
+		return errors.Join(err, err2, testkit.Check(used > 0, "no lease confirmations"))
 	})
 }
 
-// P2: a master that was suspended answers no read with a lease that has ended meanwhile.
+// P2: a master that resumes after a suspension does not serve reads from its expired lease.
 func TestSuspendedMasterWithLeaseServesNothingOld(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing()})
@@ -172,7 +171,7 @@ func TestSuspendedMasterWithLeaseServesNothingOld(t *testing.T) {
 }
 
 // P2: with leases, histories are linearizable while the master's CLOCK_BOOTTIME jumps back and
-// forth, and the master is cut off from the other nodes but not from its clients.
+// forth and the master is partitioned from its peers but not from its clients.
 func TestLinearizableWithLeasesAndJumpingClocks(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: leasing()})

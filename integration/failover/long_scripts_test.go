@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// spinScript loops ARGV[1] times. The remainder is slow in relation to its nominal cost.
+	// spinScript loops ARGV[1] times. The modulo operation is slow relative to its nominal cost.
 	spinScript = "local x = 0 for i = 1, tonumber(ARGV[1]) do x = (x + i) % 7 end return 1"
-	// scriptLimit is how long a test waits for a reply that a long script delays.
+	// scriptTimeout is how long to wait for a reply that is delayed by a long script.
 	scriptLimit = 5 * time.Minute
 )
 
-// scriptCluster starts three nodes whose replicas forward, and returns the master first.
+// scriptCluster starts three nodes with forwarding replicas and returns them with the master first.
 func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.Node) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(args, "--replica-mode", "forward")})
@@ -30,7 +30,7 @@ func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.N
 	return c, []*testkit.Node{c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]}
 }
 
-// patientClient connects a client that waits for long scripts.
+// patientClient connects to n with a timeout that allows for long scripts.
 func patientClient(t testing.TB, n *testkit.Node) *testkit.Client {
 	t.Helper()
 	c, err := testkit.Dial(n.Addr(), scriptLimit)
@@ -60,8 +60,8 @@ func spinFor(t *testing.T, d time.Duration, run func(loops string)) {
 	}
 }
 
-// repeatUntilStopped calls each function repeatedly in a goroutine of its own, until the result is
-// called. An error fails the test.
+// repeatUntilStopped calls each function repeatedly in a separate goroutine until stop is called.
+// An error fails the test.
 func repeatUntilStopped(t *testing.T, pause time.Duration, calls ...func() error) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -84,7 +84,7 @@ func repeatUntilStopped(t *testing.T, pause time.Duration, calls ...func() error
 	return stop
 }
 
-// succeeds returns a function that sends a command on c and reports any error.
+// commandFunc returns a function that sends a command on c and returns its error.
 func succeeds(c *testkit.Client, args ...string) func() error {
 	return func() error {
 		if _, err := c.Do(args...); err != nil {
@@ -94,7 +94,7 @@ func succeeds(c *testkit.Client, args ...string) func() error {
 	}
 }
 
-// healthProbes returns checks of n that fail after a few seconds without an answer.
+// healthProbes returns health checks for n that time out after a few seconds.
 func healthProbes(t *testing.T, n *testkit.Node) (probes []func() error) {
 	t.Helper()
 	const limit = 5 * time.Second
@@ -153,8 +153,8 @@ func TestLongScriptCausesNoFailover(t *testing.T) {
 	}
 }
 
-// P8: a read-only script on the only other live node blocks its Raft loop, once enough writes have
-// filled the queue of its state machine. The master keeps its role, and its writes succeed.
+// P8: a read-only script on the only other live node blocks that node's Raft loop once writes have
+// filled its apply queue. The master keeps its role, and its writes succeed.
 func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 	_, nodes := scriptCluster(t, "--script-time-limit", "60000")
 	master := nodes[0]
@@ -186,12 +186,12 @@ func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testk
 	if err := client.Send("EVAL", "redis.call('incr', 'done') "+spinScript, "0", loops); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, harness.Timeout, "a read waits for the script", func() error {
+	testkit.Eventually(t, harness.Timeout, "a read blocks behind the script", func() error {
 		if err := other.Send("GET", "done"); err != nil || !other.Readable(300*time.Millisecond) {
 			return err
 		}
 		reply, _ := other.Read()
-		return fmt.Errorf("GET answers %v", reply)
+		return fmt.Errorf("GET = %v", reply)
 	})
 	return client
 }
@@ -208,16 +208,16 @@ func TestFailoverWaitsForALongScript(t *testing.T) {
 	next := c.Nodes[c.WaitMaster(scriptLimit)]
 	term := harness.MasterTerm(t, next)
 	if got := patientClient(t, next).MustDo(t, "GET", "done"); string(got.Text) != "1" {
-		t.Errorf("the script has run %s times", got)
+		t.Errorf("script ran %s times, want 1", got)
 	}
 	nodes[0].Start()
 	c.WaitWhole(scriptLimit)
 	if harness.MasterTerm(t, next) != term || next.LogContains("were not committed") {
-		t.Errorf("the new master has not kept its term:\n%s", next.Tail(4000))
+		t.Errorf("new master did not keep its term:\n%s", next.Tail(4000))
 	}
 }
 
-// P8: a master that is stopped during a long script answers it, hands over and exits cleanly.
+// P8: a master that is stopped during a long script replies to it, hands over and exits cleanly.
 func TestStoppingMasterFinishesALongScript(t *testing.T) {
 	_, nodes := scriptCluster(t, "--script-time-limit", "60000", "--handover-hold", "250ms")
 	master := nodes[0]
@@ -226,12 +226,12 @@ func TestStoppingMasterFinishesALongScript(t *testing.T) {
 		t.Errorf("exit code %d, log:\n%s", code, master.Tail(2000))
 	}
 	if reply, err := client.Read(); err != nil || reply.Int() != 1 {
-		t.Errorf("the script answers %v, %v", reply, err)
+		t.Errorf("script returned %v, %v", reply, err)
 	}
 }
 
-// P7: an aborted script waits before it runs again, however it is sent, and the rest of its
-// pipeline waits with it. Other clients do not wait. Aborts are logged and counted.
+// P7: an aborted script is throttled on its next call, however it is invoked, and the rest of its
+// pipeline waits with it. Other clients are not delayed. Aborts are logged and counted.
 func TestAbortedScriptIsThrottled(t *testing.T) {
 	_, nodes := scriptCluster(t, "--script-time-limit", "30")
 	master := nodes[0]
@@ -264,8 +264,9 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 			return testkit.Now() - began
 		}
 		for _, n := range nodes[:2] {
-			testkit.Tries(t, 5, func(t testing.TB) { // a stall during the first run looks like no wait
-				limit ^= 1 // changing the limit ends the wait
+			// A stall during the first run would mask the throttling.
+			testkit.Tries(t, 5, func(t testing.TB) {
+				limit ^= 1 // changing the limit resets the throttle
 				admin.MustDo(t, "CONFIG", "SET", "script-time-limit", strconv.Itoa(limit))
 				if first, second := abort(t, master), abort(t, n); second < 4*first {
 					t.Errorf("%s on %s: the first run took %v, and the retry %v", name, n.ID, first, second)
@@ -277,15 +278,16 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 	_, metrics := harness.MustHTTPGet(t, master.MetricsURL()+"/metrics")
 	want := fmt.Sprintf("\nholdfast_script_time_aborts_total %d\n", aborts)
 	if !strings.Contains(metrics, want) {
-		t.Errorf("the metrics lack %q", want)
+		t.Errorf("metrics do not contain %q", want)
 	}
 	lines := master.LogLines("script aborted", "user=default", "limit=script-time-limit")
 	if lines == 0 || lines >= aborts || nodes[1].LogContains("script aborted") {
-		t.Errorf("%d log lines for %d aborts, or a replica has logged one", lines, aborts)
+		t.Errorf("%d log lines for %d aborts, or a replica logged one", lines, aborts)
 	}
 }
 
-// P5, P7: a throttled script is not executed during CLIENT PAUSE, nor after its client has gone.
+// P5, P7: a throttled script is not executed during CLIENT PAUSE or after its client has
+// disconnected.
 func TestThrottledScriptWaitsForItsClient(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--script-time-limit", "300"}})
@@ -298,15 +300,15 @@ func TestThrottledScriptWaitsForItsClient(t *testing.T) {
 			return err
 		}
 		reply, _ := client.Read()
-		return fmt.Errorf("it answers %v", reply)
+		return fmt.Errorf("got %v", reply)
 	})
 	admin.MustDo(t, "CLIENT", "PAUSE", "60000", "WRITE")
 	admin.MustDo(t, "CONFIG", "SET", "script-time-limit", "301")
-	_ = client.Readable(time.Second) // several retries would fall into this time
+	_ = client.Readable(time.Second) // long enough for several retries
 	if err := client.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
 	if reply, _ := client.Read(); string(reply.Text) != string(resp.ErrScriptThrottled) {
-		t.Errorf("the throttled script answers %v", reply)
+		t.Errorf("throttled script returned %v", reply)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1, P6, P8: a script does its work on all nodes, and the next master knows it after the last one was
-// killed. Replicas run scripts that only read.
+// P1, P6, P8: a script's writes are replicated, and loaded scripts and functions survive a
+// failover. Replicas run read-only scripts.
 func TestScriptsSurviveTheMaster(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 3})
 	at := c.WaitWhole(harness.Timeout)
@@ -21,16 +21,16 @@ func TestScriptsSurviveTheMaster(t *testing.T) {
 	m.MustDo(t, "EVAL", "return redis.call('incr', KEYS[1])", "1", "n")
 	m.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('next', function(keys) return redis.call('incr', keys[1]) end)")
 	if n := m.MustDo(t, "EVALSHA", loaded, "2", "lock", "n", "token").Int(); n != 2 {
-		t.Fatalf("the script answers %d", n)
+		t.Fatalf("script returned %d, want 2", n)
 	}
 
 	replica := testkit.MustDial(t, c.Nodes[(at+1)%3].Addr())
 	testkit.Eventually(t, harness.Timeout, "a replica runs the script", func() error {
 		r, err := replica.Do("EVAL", "return redis.call('get', KEYS[1])", "1", "n")
-		return errors.Join(err, testkit.Check(string(r.Text) == "2", "it answers %s", r))
+		return errors.Join(err, testkit.Check(string(r.Text) == "2", "got %s", r))
 	})
 	if r, _ := replica.Do("EVALSHA", loaded, "2", "lock", "n", "token"); r.Err() == nil {
-		t.Errorf("a replica has written: %s", r)
+		t.Errorf("replica accepted a write script: %s", r)
 	}
 
 	c.Nodes[at].Kill9()
@@ -44,7 +44,7 @@ func TestScriptsSurviveTheMaster(t *testing.T) {
 			call[1] = string(next.MustDo(t, "EVAL", "return redis.sha1hex(ARGV[1])", "0", "return redis.call('incr', KEYS[1])").Text)
 		}
 		if r := next.MustDo(t, call...); r.String() != fmt.Sprint(":", i+3) {
-			t.Errorf("%s answers %s after the failover", call[0], r)
+			t.Errorf("%s after the failover = %s", call[0], r)
 		}
 	}
 }

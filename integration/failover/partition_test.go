@@ -15,40 +15,40 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// networked starts a cluster on a network that can be cut. It needs a sandbox.
+// startNetworked starts a cluster on a network that can be partitioned. It requires a sandbox.
 func networked(t testing.TB, opts testkit.ClusterOptions) (*testkit.Cluster, *testkit.Network) {
 	t.Helper()
 	opts.Network = testkit.NewNetwork(t, 3)
 	return harness.StartCluster(t, opts), opts.Network
 }
 
-// partition is a way in which the network between the master and the two other nodes fails.
+// partition describes a network fault between the master and the two replicas.
 type partition struct {
 	name  string
 	paths func(n *testkit.Network, master, one, two int) []testkit.Path
-	kill  bool // the master is killed at the same time
+	kill  bool // also kill the master
 	flap  bool // the network fails and recovers repeatedly
 }
 
-// partitions are all the ways in which a network of three nodes fails.
+// partitions lists the network faults of a three-node cluster.
 var partitions = []partition{
-	{name: "master alone", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Alone(m) }},
-	{name: "replica alone", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Alone(a) }},
-	{name: "master mute", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Mute(m) }},
-	{name: "master deaf", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Deaf(m) }},
-	{name: "master alone, flapping", flap: true, paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Alone(m) }},
-	{name: "a replica between master and replica", paths: func(_ *testkit.Network, m, _, b int) []testkit.Path { return testkit.BothWays(m, b) }},
-	{name: "the master between the replicas", paths: func(_ *testkit.Network, _, a, b int) []testkit.Path { return testkit.BothWays(a, b) }},
-	{name: "replica mute", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Mute(a) }},
-	{name: "replica deaf", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Deaf(a) }},
-	{name: "replica alone, master killed", kill: true, paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Alone(a) }},
-	{name: "a circle", paths: func(_ *testkit.Network, m, a, b int) []testkit.Path {
+	{name: "master isolated", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Alone(m) }},
+	{name: "replica isolated", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Alone(a) }},
+	{name: "master cannot send", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Mute(m) }},
+	{name: "master cannot receive", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Deaf(m) }},
+	{name: "master isolated, flapping", flap: true, paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Alone(m) }},
+	{name: "master cut off from one replica", paths: func(_ *testkit.Network, m, _, b int) []testkit.Path { return testkit.BothWays(m, b) }},
+	{name: "replicas cut off from each other", paths: func(_ *testkit.Network, _, a, b int) []testkit.Path { return testkit.BothWays(a, b) }},
+	{name: "replica cannot send", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Mute(a) }},
+	{name: "replica cannot receive", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Deaf(a) }},
+	{name: "replica isolated, master killed", kill: true, paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Alone(a) }},
+	{name: "one-way ring", paths: func(_ *testkit.Network, m, a, b int) []testkit.Path {
 		return []testkit.Path{{From: m, To: a}, {From: a, To: b}, {From: b, To: m}}
 	}},
 	{name: "loss", paths: func(n *testkit.Network, _, _, _ int) []testkit.Path { return n.Lossy(30) }},
 }
 
-// strike makes the network fail for a while, and then work for a while.
+// inject applies the fault for a while, heals the network and lets the cluster run.
 func (p partition) strike(t testing.TB, c *testkit.Cluster, n *testkit.Network, random *rand.Rand) {
 	t.Helper()
 	m := c.WaitMaster(harness.Timeout)
@@ -75,11 +75,11 @@ func (p partition) strike(t testing.TB, c *testkit.Cluster, n *testkit.Network, 
 	}
 	healed := testkit.Now()
 	now := c.WaitMaster(harness.Timeout)
-	t.Logf("%s (master %s): %s is master %v after the end", p.name, c.Nodes[m].ID, c.Nodes[now].ID, (testkit.Now() - healed).Round(time.Millisecond))
+	t.Logf("%s (master %s): %s is master %v after healing", p.name, c.Nodes[m].ID, c.Nodes[now].ID, (testkit.Now() - healed).Round(time.Millisecond))
 	testkit.Pause(t.Context(), harness.Pick(200*time.Millisecond, time.Second))
 }
 
-// struck returns a nemesis that uses the next third of the partitions each time.
+// partitionNemesis returns a nemesis that injects the next third of partitions on each call.
 func struck(t testing.TB, c *testkit.Cluster, n *testkit.Network) func() {
 	t.Helper()
 	random := rand.New(rand.NewPCG(rand.Uint64(), 0))
@@ -92,8 +92,8 @@ func struck(t testing.TB, c *testkit.Cluster, n *testkit.Network) func() {
 	}
 }
 
-// P2, P3: histories of GET, SET and INCR on a few keys are linearizable while the network between
-// the nodes fails in every way and clients still reach all nodes.
+// P2, P3: histories of GET, SET and INCR on a few keys are linearizable under every partition
+// between nodes, while clients can still reach all nodes.
 func TestLinearizableUnderPartitions(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -103,9 +103,9 @@ func TestLinearizableUnderPartitions(t *testing.T) {
 	workload.CheckLinearizable(t, c, struck(t, c, n))
 }
 
-// P2, P5: so are histories of plain clients of all three nodes, which forward to the master. Beside
-// them, other clients increment one counter each. A counter is incremented once for each reply, at
-// most once for each unknown outcome, and not for a refusal.
+// P2, P5: histories are also linearizable under partitions when clients use forwarding replicas. In
+// addition, one client per node increments a counter. The counter must grow once per acknowledged
+// increment, at most once per increment in doubt, and never for a rejected one.
 func TestForwardedHistoriesAreLinearizableUnderPartitions(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -127,22 +127,23 @@ func TestForwardedHistoriesAreLinearizableUnderPartitions(t *testing.T) {
 	m := harness.NewRetryClient(t, c)
 	for i, k := range counters {
 		value := m.MustDo(t, "GET", k.Key).Int()
-		t.Logf("through %s: %d increments acknowledged, %d unknown, %d refused; the counter is %d", c.Nodes[i].ID, k.Done, k.Unknown, k.Refused, value)
+		t.Logf("via %s: %d increments acknowledged, %d in doubt, %d rejected; counter = %d", c.Nodes[i].ID, k.Done, k.Unknown, k.Refused, value)
 		if value < k.Done || value > k.Done+k.Unknown || k.Done == 0 {
-			t.Errorf("the counter is %d after %d acknowledged increments and %d unknown", value, k.Done, k.Unknown)
+			t.Errorf("counter = %d after %d acknowledged increments and %d in doubt", value, k.Done, k.Unknown)
 		}
 	}
 }
 
-// P1, P8: when the master is cut off from the other nodes, or from its clients too, no acknowledged
-// write is lost. A client that retries at once can write again after at most 700 ms in the median,
-// 1.2 s in 95 % of the cases, and 2 s always. So can a plain client of another node.
+// P1, P8: no acknowledged write is lost when the master is partitioned from its peers, or from its
+// clients as well. A client that retries immediately can write again within 700 ms at the median,
+// 1.2 s at p95 and 2 s at worst. The same holds for clients of a forwarding replica.
 func TestPartitionedMasterIsReplaced(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
 	c, n := networked(t, testkit.ClusterOptions{})
-	slack := harness.Pick(300*time.Millisecond, 0) // few rounds, beside other tests
+	// The short form has few rounds and a busier machine.
+	slack := harness.Pick(300*time.Millisecond, 0)
 	gapsOf(t, harness.Pick(4, 28), slack, func(round int) time.Duration {
 		old := c.WaitWhole(harness.Timeout)
 		forward := round%4 == 3
@@ -154,7 +155,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 		switch {
 		case forward:
 			clients = func(i int) workload.Client { return &harness.NodeClient{Addr: c.Nodes[(old+1+i%2)%3].Addr()} }
-		case round%2 == 1: // clients of the master learn nothing but that no answer comes
+		case round%2 == 1: // the master's clients see only timeouts
 			cut = append(cut, testkit.BothWays(testkit.Outside, old)...)
 			clients = func(int) workload.Client { return testkit.NewFollower(c.Sentinels(), 250*time.Millisecond) }
 		}
@@ -169,19 +170,19 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 		n.MustSet()
 		healed := testkit.Now()
 		c.WaitWhole(harness.Timeout)
-		t.Logf("round %d (forward: %t): worst of 16 clients %v; whole %v after the end; %d writes acknowledged", round, forward,
+		t.Logf("round %d (forward: %t): worst gap of 16 clients %v; healthy %v after healing; %d writes acknowledged", round, forward,
 			worst.Round(time.Millisecond), (testkit.Now() - healed).Round(time.Millisecond), ws.Acknowledged())
 		ws.Verify(t, harness.MasterClient{Cluster: c})
 		harness.DoOnMaster(t, c, "FLUSHALL")
 		if t.Failed() || worst > 2*time.Second {
-			t.Logf("errors met: %v", ws.Failures())
+			t.Logf("errors: %v", ws.Failures())
 		}
 		return worst
 	})
 }
 
-// P8: if the network loses the large packets of the master, its heartbeats arrive but its entries
-// do not. Then another node becomes master and accepts the write.
+// P8: if the network drops the master's large packets, its heartbeats arrive but its entries do
+// not. Another node then becomes master and accepts the write.
 func TestMasterWhoseEntriesAreLostIsReplaced(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -206,13 +207,13 @@ func TestMasterWhoseEntriesAreLostIsReplaced(t *testing.T) {
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "large", value)
 	t.Logf("written after %v", (testkit.Now() - began).Round(time.Millisecond))
 	if now := c.WaitMaster(harness.Timeout); now == old {
-		t.Error("the master that cannot replicate is master still")
+		t.Error("node is still master although it cannot replicate")
 	}
 	for what, asked := range map[string]*testkit.Client{"SET": client, "RAFT TRANSFER": moving} {
 		r, err := asked.ReadWithin(20 * time.Second)
 		t.Logf("%s on the old master: %v, %v", what, r, err)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s is not answered", what)
+			t.Errorf("%s received no reply", what)
 		}
 	}
 	n.MustSet()

@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P2, P3, P5: with two of three nodes down, the last one refuses reads and writes, or closes the
-// connection, within a second, and no port names a master that is not flagged as down. When a
-// second node is back the cluster serves again and has lost nothing. On a busy machine the second
-// may not be enough, so the short form may need several attempts. A write that succeeds, or a
-// master that is named later, always fails the test.
+// P2, P3, P5: with two of three nodes down, the survivor rejects reads and writes, or closes the
+// connection, within one second, and no port reports a master without flagging it as down. Once a
+// second node returns, the cluster serves again with no data lost. A busy machine may miss the
+// one-second limit, so the short form allows several attempts. A successful write, or a master that
+// is still reported later, always fails the test.
 func TestLostQuorumIsRefusedAndReturns(t *testing.T) {
 	for _, survivor := range []string{"master", "replica"} {
 		t.Run(survivor, func(t *testing.T) {
@@ -43,12 +43,12 @@ func lostQuorum(t, test testing.TB, masterSurvives bool) {
 	killed := testkit.Now()
 	if masterSurvives {
 		if got := refusedWithin(t, killed, reader, "GET", "kept"); got != nil {
-			t.Errorf("GET without a quorum answered %v", got)
+			t.Errorf("GET without a quorum = %v", got)
 		}
 	}
-	// From here on no write can succeed.
+	// From here on, no write may succeed.
 	if got := refusedWithin(t, killed, writer, "SET", "kept", "changed"); got != nil {
-		test.Errorf("SET without a quorum answered %v", got)
+		test.Errorf("SET without a quorum = %v", got)
 	}
 	time.Sleep(time.Second - (testkit.Now() - killed))
 	for range 20 {
@@ -62,18 +62,18 @@ func lostQuorum(t, test testing.TB, masterSurvives bool) {
 	if client, err := testkit.Dial(node.Addr(), 5*time.Second); err == nil && masterSurvives {
 		defer client.Close()
 		if got := refusedWithin(t, testkit.Now(), client, "SET", "kept", "changed"); got != nil {
-			test.Errorf("SET without a quorum answered %v", got)
+			test.Errorf("SET without a quorum = %v", got)
 		}
 	}
 	started := testkit.Now()
 	c.Nodes[(last+1)%3].Start()
 	f := testkit.NewFollower(c.Sentinels(), time.Second)
 	t.Cleanup(f.Close)
-	testkit.Eventually(t, harness.Timeout, "service is back with two nodes", func() error {
+	testkit.Eventually(t, harness.Timeout, "writes succeed with two nodes", func() error {
 		_, _, err := f.Do("SET", "back", "yes")
 		return err
 	})
-	t.Logf("writes succeed again %v after the second node's start", testkit.Now()-started)
+	t.Logf("writes resumed %v after the second node started", testkit.Now()-started)
 	if got := string(harness.DoOnMaster(t, c, "GET", "kept").Text); got != "value" && got != "changed" {
 		test.Errorf("kept is %q", got)
 	}
@@ -81,13 +81,13 @@ func lostQuorum(t, test testing.TB, masterSurvives bool) {
 	c.WaitWhole(harness.Timeout)
 }
 
-// refusedWithin sends a command that must be refused, or have its connection closed, within a
-// second since the given instant. It returns the reply if the command succeeds.
+// expectRejected sends a command that must be rejected, or its connection closed, within one second
+// of since. It returns the reply if the command succeeds instead.
 func refusedWithin(t testing.TB, since time.Duration, client *testkit.Client, args ...string) *testkit.Reply {
 	t.Helper()
 	reply, err := client.Do(args...)
 	took := testkit.Now() - since
-	t.Logf("%v ended after %v: %v", args, took.Round(time.Millisecond), err)
+	t.Logf("%v returned after %v: %v", args, took.Round(time.Millisecond), err)
 	if took > time.Second {
 		t.Errorf("%v without a quorum took %v to fail with %v", args, took, err)
 	}
@@ -97,27 +97,28 @@ func refusedWithin(t testing.TB, since time.Duration, client *testkit.Client, ar
 	return nil
 }
 
-// namesNoMaster checks that no port names a master, except MASTER and MASTERS with flags that it is
-// down.
+// checkNoMaster checks that no port reports a master. SENTINEL MASTER and MASTERS may still list
+// one if they flag it as down.
 func namesNoMaster(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	for _, i := range c.Alive() {
 		n := c.Nodes[i]
 		if addr, err := testkit.AskSentinel(n.SentinelAddr()); err == nil {
-			t.Errorf("%s names %s as master", n.ID, addr)
+			t.Errorf("%s reports %s as master", n.ID, addr)
 		}
 		if role, err := testkit.Role(n.Addr()); err == nil && role == "master" {
-			t.Errorf("%s calls itself master", n.ID)
+			t.Errorf("%s reports its role as master", n.ID)
 		}
 		for _, f := range masterFlags(n.SentinelAddr()) {
 			if !strings.Contains(f, "s_down") || !strings.Contains(f, "o_down") {
-				t.Errorf("%s shows a master with flags %q", n.ID, f)
+				t.Errorf("%s lists a master with flags %q", n.ID, f)
 			}
 		}
 	}
 }
 
-// masterFlags returns the flags of the master in MASTER and MASTERS, if the Sentinel port replies.
+// masterFlags returns the master's flags from SENTINEL MASTER and MASTERS, if the Sentinel port
+// replies.
 func masterFlags(sentinel string) []string {
 	client, err := testkit.Dial(sentinel, 500*time.Millisecond)
 	if err != nil {
@@ -136,8 +137,8 @@ func masterFlags(sentinel string) []string {
 	return list
 }
 
-// P1, P4: after all nodes were killed and started in any order, they have all acknowledged writes
-// and deadlines.
+// P1, P4: acknowledged writes and TTLs survive when all nodes are killed and restarted in any
+// order.
 func TestAllKilledComesBackInAnyOrder(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -160,7 +161,7 @@ func TestAllKilledComesBackInAnyOrder(t *testing.T) {
 			time.Sleep(200 * time.Millisecond)
 		}
 		c.WaitWhole(harness.Timeout)
-		t.Logf("order %v: whole again after %v", order, testkit.Now()-started)
+		t.Logf("order %v: healthy after %v", order, testkit.Now()-started)
 		if got := harness.DoOnMaster(t, c, "DBSIZE").Int(); got != int64(total) {
 			t.Errorf("order %v: %d keys, want %d", order, got, total)
 		}

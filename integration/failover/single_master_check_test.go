@@ -8,46 +8,45 @@ import (
 	"time"
 )
 
-// span is a time by testkit.Now, including both ends.
+// span is a closed interval on the testkit.Now clock.
 type span struct{ from, to time.Duration }
 
 func (s span) String() string {
 	return fmt.Sprintf("%.3f…%.3f s", s.from.Seconds(), s.to.Seconds())
 }
 
-// claim is a reply or an event that names a master. Its span begins with the request, or for an
-// event when it was read.
+// claim is a reply or event in which one node reports a master. The span of a reply starts when the
+// request was sent, and that of an event when it was received.
 type claim struct {
-	by, says string // node ids
+	by, says string // node IDs
 	how      string
 	span
 }
 
-// ack is a counted write that succeeded.
+// ack is an acknowledged increment of the shared counter.
 type ack struct {
 	node  string
 	value int64
 	span
 }
 
-// sightings are the observations of clients.
+// observations holds everything that the clients saw.
 type sightings struct {
 	claims []claim
 	acks   []ack
-	// silent are the times in which a node was suspended, or cut off from both others.
+	// silent holds, by node, the intervals in which it was suspended or fully partitioned.
 	silent map[string][]span
-	// leaving are the times in which a node was handing over. It forwards commands then, so its
-	// acknowledgements do not prove that it is master.
+	// leaving holds, by node, the intervals in which it was handing over. A node forwards commands
+	// during a handover, so its acknowledgments do not prove that it is master.
 	leaving map[string][]span
 }
 
-// runGap is the longest time between two writes to the same node that proves that no other node was
-// master in between: an election takes longer.
+// maxAckGap is shorter than any election. If a node acknowledges two writes within this interval,
+// no other node was master in between.
 const runGap = 100 * time.Millisecond
 
-// masterships returns the times in which each node was certainly master: between acknowledged
-// writes that are close to each other, without one of another node between them, and not during a
-// handover.
+// masterships returns, by node, the intervals in which it was provably master. Such an interval
+// lies between closely spaced, consecutive acknowledgments from that node, outside of any handover.
 func (h *sightings) masterships() map[string][]span {
 	acks := slices.Clone(h.acks)
 	slices.SortFunc(acks, func(a, b ack) int { return cmp.Compare(a.value, b.value) })
@@ -69,7 +68,7 @@ func (h *sightings) masterships() map[string][]span {
 	return known
 }
 
-// joined merges overlapping spans and sorts them.
+// mergeSpans sorts the spans and merges those that overlap.
 func joined(list []span) []span {
 	list = slices.Clone(list)
 	slices.SortFunc(list, func(a, b span) int { return cmp.Compare(a.from, b.from) })
@@ -84,19 +83,19 @@ func joined(list []span) []span {
 	return out
 }
 
-// overlaps reports whether s overlaps with one of the spans.
+// overlaps reports whether s overlaps any span in list.
 func overlaps(list []span, s span) bool {
 	return slices.ContainsFunc(list, func(k span) bool { return k.from <= s.to && s.from <= k.to })
 }
 
-// within reports whether one of the spans contains s.
+// within reports whether a span in list contains s.
 func within(list []span, s span) bool {
 	return slices.ContainsFunc(list, func(k span) bool { return k.from < s.from && s.to < k.to })
 }
 
-// judge returns the violations of P3: writes of two masters, and claims that were not true at any
-// instant of their span. A claim about another node may be true up to bound earlier. judged is the
-// number of claims that could have been found wrong.
+// check returns the violations of P3: writes accepted by two masters, and claims that were false
+// throughout their span. A claim about another node may be up to maxAge out of date. checked is the
+// number of claims for which the history could have revealed an error.
 func (h *sightings) judge(bound time.Duration) (wrong []string, judged int) {
 	wrong = h.split()
 	known := h.masterships()
@@ -104,7 +103,7 @@ func (h *sightings) judge(bound time.Duration) (wrong []string, judged int) {
 	for _, c := range h.claims {
 		ids[c.by], ids[c.says] = true, true
 	}
-	never := map[string][]span{} // when a node was certainly not master
+	never := map[string][]span{} // intervals in which a node was provably not master
 	var all []span
 	for id := range ids {
 		list := slices.Clone(h.silent[id])
@@ -126,37 +125,37 @@ func (h *sightings) judge(bound time.Duration) (wrong []string, judged int) {
 			judged++
 		}
 		if within(never[c.says], must) {
-			wrong = append(wrong, fmt.Sprintf("%s said at %v by %s that %s is master, which it was at no time in %v", c.by, c.span, c.how, c.says, must))
+			wrong = append(wrong, fmt.Sprintf("%s reported at %v via %s that %s is master, but it was not master at any time in %v", c.by, c.span, c.how, c.says, must))
 		}
 	}
 	return wrong, judged
 }
 
-// split returns signs of two masters that accept writes: values of a counter that are acknowledged
-// twice, or not in the order of time.
+// splitBrain returns evidence that two masters accepted writes: counter values that were
+// acknowledged twice or out of real-time order.
 func (h *sightings) split() (wrong []string) {
 	acks := slices.Clone(h.acks)
 	slices.SortFunc(acks, func(a, b ack) int { return cmp.Compare(a.value, b.value) })
 	latest := span{from: -1}
 	for i, a := range acks {
 		if i > 0 && a.value == acks[i-1].value {
-			wrong = append(wrong, fmt.Sprintf("%s and %s have both counted to %d", acks[i-1].node, a.node, a.value))
+			wrong = append(wrong, fmt.Sprintf("%s and %s both acknowledged value %d", acks[i-1].node, a.node, a.value))
 		}
 		if a.to < latest.from {
-			wrong = append(wrong, fmt.Sprintf("%s counted to %d before a lower number was asked for", a.node, a.value))
+			wrong = append(wrong, fmt.Sprintf("%s acknowledged value %d before a lower value was requested", a.node, a.value))
 		}
 		latest.from = max(latest.from, a.from)
 	}
 	return wrong
 }
 
-// P3. judge finds exactly the violations.
+// The P3 checker reports violations and nothing else.
 func TestJudgeOfMasters(t *testing.T) {
 	const ms = time.Millisecond
 	at := func(from, to int) span { return span{time.Duration(from) * ms, time.Duration(to) * ms} }
 	var acks []ack
 	value := int64(0)
-	write := func(node string, from, to int) { // one write of 4 ms every 10 ms
+	write := func(node string, from, to int) { // one 4 ms write every 10 ms
 		for ; from < to; from += 10 {
 			value++
 			acks = append(acks, ack{node, value, at(from, from+4)})
@@ -171,35 +170,35 @@ func TestJudgeOfMasters(t *testing.T) {
 		leaving map[string][]span
 		wrong   bool
 	}{
-		"itself while it is":              {claims: []claim{{"a", "a", "ROLE", at(500, 501)}}},
-		"itself when nobody is known":     {claims: []claim{{"c", "c", "ROLE", at(1500, 1501)}}},
-		"itself, asked before, read late": {claims: []claim{{"a", "a", "ROLE", at(900, 3000)}}},
-		"itself while another is":         {claims: []claim{{"a", "a", "ROLE", at(2100, 2101)}}, wrong: true},
-		"while the last one passes on": {
+		"self-claim while master":                 {claims: []claim{{"a", "a", "ROLE", at(500, 501)}}},
+		"self-claim while the master is unknown":  {claims: []claim{{"c", "c", "ROLE", at(1500, 1501)}}},
+		"self-claim with a delayed reply":         {claims: []claim{{"a", "a", "ROLE", at(900, 3000)}}},
+		"self-claim while another node is master": {claims: []claim{{"a", "a", "ROLE", at(2100, 2101)}}, wrong: true},
+		"self-claim during a handover": {
 			claims: []claim{{"b", "b", "ROLE", at(900, 901)}}, leaving: map[string][]span{"a": {at(800, 1000)}},
 		},
-		"before the last one was to hand over": {
+		"self-claim before a handover": {
 			claims: []claim{{"b", "b", "ROLE", at(700, 701)}}, leaving: map[string][]span{"a": {at(800, 1000)}}, wrong: true,
 		},
-		"another, just in time": {claims: []claim{{"c", "a", "ROLE", at(2400, 2401)}}},
-		"another, too old":      {claims: []claim{{"c", "a", "ROLE", at(2600, 2601)}}, wrong: true},
-		"an event about itself": {claims: []claim{{"a", "a", "event", at(2400, 2400)}}},
-		"an event, too old":     {claims: []claim{{"c", "a", "event", at(2600, 2600)}}, wrong: true},
-		"one that was stopped": {
+		"peer claim, recent enough": {claims: []claim{{"c", "a", "ROLE", at(2400, 2401)}}},
+		"peer claim, stale":         {claims: []claim{{"c", "a", "ROLE", at(2600, 2601)}}, wrong: true},
+		"event about self":          {claims: []claim{{"a", "a", "event", at(2400, 2400)}}},
+		"event, stale":              {claims: []claim{{"c", "a", "event", at(2600, 2600)}}, wrong: true},
+		"claim about a suspended node": {
 			claims: []claim{{"c", "a", "ROLE", at(1700, 1701)}, {"c", "a", "ROLE", at(1300, 1301)}},
 			silent: map[string][]span{"a": {at(1000, 1950)}}, wrong: true,
 		},
-		"silent and then replaced": {
+		"claim about a silent, replaced node": {
 			claims: []claim{{"c", "a", "ROLE", at(2300, 2301)}}, silent: map[string][]span{"a": {at(1000, 2100)}}, wrong: true,
 		},
-		"two count to the same":     {extra: []ack{{"c", 150, at(2500, 2501)}}, wrong: true},
-		"an old master goes on":     {extra: []ack{{"a", 101, at(2200, 2204)}}, wrong: true},
-		"a number from the future":  {extra: []ack{{"a", 400, at(10, 14)}}, wrong: true},
-		"an unknown one in between": {extra: []ack{{"b", 302, at(4100, 4104)}}},
+		"duplicate counter value":       {extra: []ack{{"c", 150, at(2500, 2501)}}, wrong: true},
+		"old master keeps writing":      {extra: []ack{{"a", 101, at(2200, 2204)}}, wrong: true},
+		"counter value from the future": {extra: []ack{{"a", 400, at(10, 14)}}, wrong: true},
+		"gap from a write in doubt":     {extra: []ack{{"b", 302, at(4100, 4104)}}},
 	} {
 		h := sightings{claims: tt.claims, acks: append(slices.Clone(acks), tt.extra...), silent: tt.silent, leaving: tt.leaving}
 		if wrong, _ := h.judge(500 * ms); (len(wrong) > 0) != tt.wrong {
-			t.Errorf("%s: wrong is %q, want any: %t", name, wrong, tt.wrong)
+			t.Errorf("%s: violations = %q, want some: %t", name, wrong, tt.wrong)
 		}
 	}
 }

@@ -15,22 +15,22 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// askEvery is the time between two questions to the same port.
+// pollInterval is the time between queries to the same port.
 const askEvery = 5 * time.Millisecond
 
-// How long the watcher waits for a reply before it asks on another connection, and how long it then
-// still waits for the old reply: a suspended node replies when it is resumed.
+// After replyTimeout the watcher continues on a new connection. It keeps waiting on the old one for
+// up to lateReplyTimeout, because a suspended node replies once it is resumed.
 const (
 	askPatience  = 60 * time.Millisecond
 	leftPatience = 20 * time.Second
 	maxLeft      = 40
 )
 
-// watcher asks every port of a cluster who is master, increments a counter on every node, and
-// subscribes to every Sentinel port.
+// watcher continuously queries every port of a cluster for the master, increments a counter on
+// every node and subscribes to every Sentinel port.
 type watcher struct {
 	nodes []*testkit.Node
-	ids   map[string]string // by address of the data port
+	ids   map[string]string // node IDs by data port address
 	ctx   context.Context
 	stop  context.CancelFunc
 	wait  sync.WaitGroup
@@ -42,14 +42,14 @@ type watcher struct {
 	switches int
 }
 
-// refusal is a write that was refused by a node just after it was announced as master.
+// rejection is a write that a node rejected just after it was announced as master.
 type refusal struct {
-	by, says string // node ids
+	by, says string // node IDs
 	text     string
 	span
 }
 
-// watch starts a watcher. It stops with the test if the caller has not stopped it.
+// watch starts a watcher. It is stopped when the test finishes, if not earlier.
 func watch(t testing.TB, nodes []*testkit.Node) *watcher {
 	t.Helper()
 	w := &watcher{nodes: nodes, ids: map[string]string{}}
@@ -68,13 +68,13 @@ func watch(t testing.TB, nodes []*testkit.Node) *watcher {
 	return w
 }
 
-// end stops the watcher.
+// finish stops the watcher and waits for its goroutines.
 func (w *watcher) end() {
 	w.stop()
 	w.wait.Wait()
 }
 
-// loop sends the questions to a port in turn until the watcher stops.
+// loop sends the queries to addr in rotation until the watcher stops.
 func (w *watcher) loop(n *testkit.Node, addr string, questions ...string) {
 	w.wait.Go(func() {
 		tick := time.NewTicker(askEvery)
@@ -99,8 +99,8 @@ func (w *watcher) loop(n *testkit.Node, addr string, questions ...string) {
 	})
 }
 
-// ask sends one question and returns the connection for the next one, nil if there is none. If
-// there is no reply soon, another goroutine waits for it.
+// query sends one query and returns the connection to use next, or nil if a new one is needed. A
+// slow reply is left to a separate goroutine.
 func (w *watcher) ask(n *testkit.Node, conn *testkit.Client, args []string, left chan struct{}) *testkit.Client {
 	from := testkit.Now()
 	if conn.Send(args...) != nil {
@@ -127,7 +127,7 @@ func (w *watcher) ask(n *testkit.Node, conn *testkit.Client, args []string, left
 	return conn
 }
 
-// read reads a reply and records the masters that it names.
+// read reads a reply and records the masters that it reports.
 func (w *watcher) read(n *testkit.Node, conn *testkit.Client, args []string, from time.Duration) error {
 	r, err := conn.Read()
 	to := testkit.Now()
@@ -146,14 +146,14 @@ func (w *watcher) read(n *testkit.Node, conn *testkit.Client, args []string, fro
 	for _, addr := range mastersIn(n, args, r) {
 		id, ok := w.ids[addr]
 		if !ok {
-			w.errors = append(w.errors, fmt.Sprintf("%s names %s by %s: %v", n.ID, addr, how, r))
+			w.errors = append(w.errors, fmt.Sprintf("%s reports unknown master %s via %s: %v", n.ID, addr, how, r))
 		}
 		w.history.claims = append(w.history.claims, claim{n.ID, id, how, span{from, to}})
 	}
 	return nil
 }
 
-// mastersIn returns the addresses that a reply names as master.
+// mastersIn returns the master addresses in a reply.
 func mastersIn(n *testkit.Node, args []string, r testkit.Reply) []string {
 	if r.Err() != nil {
 		return nil
@@ -210,7 +210,7 @@ func mastersIn(n *testkit.Node, args []string, r testkit.Reply) []string {
 	return at(string(r.Elems[0].Text), string(r.Elems[1].Text))
 }
 
-// listen reads the +switch-master events of a node, and writes to each new master at once.
+// listen receives a node's +switch-master events and immediately writes to each new master.
 func (w *watcher) listen(n *testkit.Node) {
 	for w.ctx.Err() == nil {
 		conn, err := testkit.Dial(n.SentinelAddr(), leftPatience)
@@ -229,7 +229,7 @@ func (w *watcher) listen(n *testkit.Node) {
 	}
 }
 
-// hear handles one +switch-master.
+// handleSwitch handles one +switch-master event.
 func (w *watcher) hear(n *testkit.Node, conn *testkit.Client) {
 	m, err := conn.Read()
 	now := testkit.Now()
@@ -244,47 +244,47 @@ func (w *watcher) hear(n *testkit.Node, conn *testkit.Client) {
 	defer w.mu.Unlock()
 	w.switches++
 	w.history.claims = append(w.history.claims, claim{n.ID, w.ids[addr], "event", span{now, now}})
-	// An error of the connection proves nothing: the new master may have stopped already.
+	// A connection error proves nothing, because the new master may already have been stopped.
 	if reply := testkit.ReplyError(""); errors.As(err, &reply) && testkit.OutcomeOf(reply) != testkit.Unknown {
 		w.refusals = append(w.refusals, refusal{n.ID, w.ids[addr], err.Error(), at})
 	}
 }
 
-// tooEarly returns the announcements after which the new master refused a write, unless it had
-// accepted one before: then it may have lost its mastership again before the test read the
-// announcement.
+// prematureSwitches returns the +switch-master events after which the new master rejected a write.
+// It excuses a node that had accepted a write shortly before, because that node may have been
+// deposed again before the test read the event.
 func (w *watcher) tooEarly() (wrong []string) {
 	for _, r := range w.refusals {
 		taken := slices.ContainsFunc(w.history.acks, func(a ack) bool {
 			return a.node == r.says && a.to > r.from-time.Second && a.to < r.to
 		})
 		if !taken {
-			wrong = append(wrong, fmt.Sprintf("%s announced %s at %v, where a write ended with: %s", r.by, r.says, r.from, r.text))
+			wrong = append(wrong, fmt.Sprintf("%s announced %s at %v, but a write there failed: %s", r.by, r.says, r.from, r.text))
 		}
 	}
 	return wrong
 }
 
-// lacks returns an error if there are too few observations to prove anything about that many
-// changes of the master.
+// checkCoverage returns an error if there are too few observations for the given number of master
+// changes to be conclusive.
 func (w *watcher) lacks(changes int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	_, judged := w.history.judge(claimBound)
 	if judged < 1000*changes || w.switches < 2*changes || len(w.history.masterships()) < 2 {
-		return fmt.Errorf("of %d claims %d could have been found wrong, %d +switch-master were heard", len(w.history.claims), judged, w.switches)
+		return fmt.Errorf("%d claims, %d of them checkable, and %d +switch-master events", len(w.history.claims), judged, w.switches)
 	}
 	for _, n := range w.nodes {
 		for _, how := range []string{"ROLE", "INFO replication", "HELLO", "SENTINEL MASTER", "SENTINEL MASTERS", "SENTINEL REPLICAS", "SENTINEL GET-MASTER-ADDR-BY-NAME", "INFO sentinel", "event"} {
 			if !slices.ContainsFunc(w.history.claims, func(c claim) bool { return c.by == n.ID && c.how == how }) {
-				return fmt.Errorf("%s never named a master by %s", n.ID, how)
+				return fmt.Errorf("%s never reported a master via %s", n.ID, how)
 			}
 		}
 	}
 	return nil
 }
 
-// writesAt writes to a node.
+// tryWrite sends one write to addr.
 func writesAt(addr string) error {
 	conn, err := testkit.Dial(addr, time.Second)
 	if err != nil {
@@ -295,8 +295,8 @@ func writesAt(addr string) error {
 	return err
 }
 
-// changed records a disturbance of a node that lasts until now. A handover has lasted since began.
-// A node that was cut off must not have been master since from.
+// recordDisturbance records a disturbance of n that lasts until now. A handover counts from start.
+// A silenced node must not have been master since from.
 func (w *watcher) changed(d *disturbance, n *testkit.Node, began, from time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -309,8 +309,8 @@ func (w *watcher) changed(d *disturbance, n *testkit.Node, began, from time.Dura
 	}
 }
 
-// disturbance changes the master: away begins it on the master, and back ends it. In a silent one
-// the master does not reply; a planned one is a handover.
+// A disturbance forces a master change: inject applies it to the master and heal reverts it. During
+// a silent disturbance the master does not reply. A planned one is a handover.
 type disturbance struct {
 	name       string
 	silent     bool
@@ -318,7 +318,6 @@ type disturbance struct {
 	away, back func(t testing.TB, c *testkit.Cluster, n *testkit.Node)
 }
 
-// disturbances returns all disturbances of the test.
 func disturbances() []disturbance {
 	start := func(_ testing.TB, _ *testkit.Cluster, n *testkit.Node) { n.Start() }
 	return []disturbance{
@@ -340,7 +339,7 @@ func disturbances() []disturbance {
 			t.Helper()
 			harness.InjectFaults(t, n, nil)
 		}},
-		{"a replica that sleeps through a change", false, false, sleepThrough, wake},
+		{"replica suspended during a failover", false, false, sleepThrough, wake},
 		{"handover", false, true, func(t testing.TB, c *testkit.Cluster, n *testkit.Node) {
 			t.Helper()
 			harness.RetryWhileMaster(t, c, n, func() error {
@@ -356,13 +355,13 @@ func disturbances() []disturbance {
 		{"clean stop", false, true, func(t testing.TB, _ *testkit.Cluster, n *testkit.Node) {
 			t.Helper()
 			if code := n.Term(harness.Timeout); code != 0 {
-				t.Errorf("%s ended with code %d", n.ID, code)
+				t.Errorf("%s exited with code %d", n.ID, code)
 			}
 		}, start},
 	}
 }
 
-// sleepThrough suspends a replica while the other one becomes master.
+// suspendReplica suspends one replica and makes the other one master.
 func sleepThrough(t testing.TB, c *testkit.Cluster, n *testkit.Node) {
 	t.Helper()
 	others := harness.OtherNodes(c, n)
@@ -378,22 +377,23 @@ func sleepThrough(t testing.TB, c *testkit.Cluster, n *testkit.Node) {
 					return nil
 				}
 			}
-			return errors.New("there is none")
+			return errors.New("no master")
 		})
-		return testkit.Check(role == others[1].ID, "%s is", role)
+		return testkit.Check(role == others[1].ID, "%s is master", role)
 	})
 }
 
-// wake resumes the replica that sleepThrough has suspended.
+// resumeReplica undoes suspendReplica.
 func wake(_ testing.TB, c *testkit.Cluster, n *testkit.Node) { harness.OtherNodes(c, n)[0].Cont() }
 
-// claimBound is how old the information may be that another node is master: two election timeouts.
+// maxClaimAge is how stale a claim about another node may be: two election timeouts.
 const claimBound = 500 * time.Millisecond
 
-// P3: a watcher asks every data and Sentinel port every 5 ms during kills, suspensions, partitions,
-// handovers and clean stops of masters. A node that says it is master was so between request and
-// reply. Another one that it names was master within two election timeouts before. No two masters
-// accept writes, and +switch-master comes only when the new master accepts writes.
+// P3: a watcher queries every data and Sentinel port every 5 ms during master crashes, suspensions,
+// partitions, handovers and clean shutdowns. A node that claims to be master was master at some
+// point between request and reply. A peer that it reports as master was master within the last two
+// election timeouts. Two masters never accept writes at the same time, and +switch-master is
+// published only once the new master accepts writes.
 func TestOneMasterAtATime(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	harness.WaitHealthRecord(t)
@@ -401,7 +401,7 @@ func TestOneMasterAtATime(t *testing.T) {
 	rounds := harness.Pick(1, 8)
 	enough := rounds * len(disturbances())
 	changes := 0
-	// On a busy machine little can be judged, so the watcher goes on for longer.
+	// A busy machine yields few checkable claims, so allow extra rounds.
 	for round := range rounds + 3 {
 		if round >= rounds && w.lacks(enough) == nil {
 			break
@@ -416,10 +416,10 @@ func TestOneMasterAtATime(t *testing.T) {
 	for _, text := range slices.Concat(wrong, w.errors, w.tooEarly()) {
 		t.Error(text)
 	}
-	t.Logf("%d changes of master; %d writes, %d claims of which %d could have been found wrong, %d +switch-master heard",
+	t.Logf("%d master changes, %d writes, %d claims (%d checkable), %d +switch-master events",
 		changes, len(w.history.acks), len(w.history.claims), judged, w.switches)
 	if err := w.lacks(enough); err != nil {
-		t.Errorf("the watcher has seen too little: %v", err)
+		t.Errorf("too few observations: %v", err)
 	}
 }
 
@@ -432,13 +432,13 @@ func (w *watcher) disturb(t testing.TB, c *testkit.Cluster, d *disturbance) {
 	began := testkit.Now()
 	d.away(t, c, n)
 	from := testkit.Now()
-	testkit.Eventually(t, harness.Timeout, "another master after: "+d.name, func() error {
+	testkit.Eventually(t, harness.Timeout, "a new master after "+d.name, func() error {
 		for i, o := range c.Nodes {
 			if role, err := testkit.Role(o.Addr()); i != old && err == nil && role == "master" {
 				return nil
 			}
 		}
-		return errors.New("there is none")
+		return errors.New("no new master")
 	})
 	testkit.Pause(t.Context(), 1500*time.Millisecond)
 	w.changed(d, n, began, from)

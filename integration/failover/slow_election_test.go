@@ -43,7 +43,7 @@ func slowSyncCluster(t *testing.T, delay time.Duration, slow func(i int) bool) *
 
 func allNodes(int) bool { return true }
 
-// slowDiskLimit bounds an election on very slow disks and a busy machine.
+// slowDiskTimeout limits an election on very slow disks and a busy machine.
 const slowDiskLimit = 3 * harness.Timeout
 
 // failoverTime kills a node and returns how long it takes until another one acknowledges a write.
@@ -62,8 +62,8 @@ func failoverTime(t *testing.T, c *testkit.Cluster, victim *testkit.Node) time.D
 	return testkit.Now() - began
 }
 
-// P8: a master is elected even if a sync takes twice the election timeout. The log and the status
-// name the slow disks.
+// P8: a master is elected even if a sync takes twice the election timeout. The log and RAFT STATUS
+// report the slow disks.
 func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
 	harness.Parallel(t)
 	c := slowSyncCluster(t, 500*time.Millisecond, allNodes)
@@ -72,9 +72,9 @@ func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
 	old.Start()
 	n := c.Nodes[c.WaitWhole(slowDiskLimit)]
 	if !n.LogContains("slow disk delays elections", n.DataDir) {
-		t.Error("the log does not name the slow disk")
+		t.Error("log does not report the slow disk")
 	}
-	testkit.Eventually(t, harness.Timeout, "the status names the slow disk", func() error {
+	testkit.Eventually(t, harness.Timeout, "RAFT STATUS reports the slow disk", func() error {
 		r, err := harness.Query(n, "RAFT", "STATUS", "JSON")
 		return testkit.Check(err == nil && strings.Contains(string(r.Text), "Slow disk: ") &&
 			strings.Contains(string(r.Text), " ms on "+n.ID), "%s, %v", r, err)
@@ -86,7 +86,7 @@ func TestMasterIsElectedWithOneFastDisk(t *testing.T) {
 	harness.Parallel(t)
 	c := slowSyncCluster(t, 500*time.Millisecond, func(i int) bool { return i > 0 })
 	c.WaitWhole(slowDiskLimit)
-	c.Nodes[0].Kill9() // it returns without a measurement of any disk
+	c.Nodes[0].Kill9() // the restart discards its disk latency measurements
 	c.Nodes[1].Kill9()
 	c.Nodes[0].Start()
 	c.Nodes[1].Start()

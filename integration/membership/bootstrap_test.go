@@ -16,7 +16,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// newGrown prepares three nodes that name only the first one.
+// newSeededCluster prepares, without starting them, nodes that are configured with only the first
+// node's address.
 func newGrown(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 	t.Helper()
 	if testing.Short() {
@@ -26,8 +27,8 @@ func newGrown(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 	return testkit.NewCluster(t, opts)
 }
 
-// underWatch are the flags of nodes whose sentinel.conf says that Sentinels on several machines watch
-// the first master.
+// sentinelFlags returns flags for a sentinel.conf according to which Sentinels on several machines
+// monitor the first master.
 func underWatch(t testing.TB) []string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "sentinel.conf")
@@ -37,11 +38,12 @@ func underWatch(t testing.TB) []string {
 	return []string{"--sentinel-config", path}
 }
 
-// waitGrown waits until the nodes are one cluster in which each has a vote, and returns its id.
+// waitBootstrapped waits until all nodes are voters in the same cluster, and returns the cluster
+// ID.
 func waitGrown(t testing.TB, c *testkit.Cluster) string {
 	t.Helper()
 	ids := map[string]bool{}
-	testkit.Eventually(t, harness.Timeout, "all nodes have a vote in one cluster", func() error {
+	testkit.Eventually(t, harness.Timeout, "all nodes are voters in one cluster", func() error {
 		clear(ids)
 		for _, n := range c.Nodes {
 			r, err := harness.Query(n, "RAFT", "STATUS")
@@ -50,11 +52,11 @@ func waitGrown(t testing.TB, c *testkit.Cluster) string {
 			}
 			s := r.Map()
 			if voters := string(s["voters"].Text); voters != strconv.Itoa(len(c.Nodes)) || string(s["members"].Text) != voters {
-				return fmt.Errorf("%s knows %s voters, waiting for %q", n.ID, voters, s["waiting"].Text)
+				return fmt.Errorf("%s reports %s voters, waiting for %q", n.ID, voters, s["waiting"].Text)
 			}
 			ids[string(s["cluster"].Text)] = true
 		}
-		return testkit.Check(len(ids) == 1, "the clusters are %v", ids)
+		return testkit.Check(len(ids) == 1, "cluster IDs: %v", ids)
 	})
 	for id := range ids {
 		return id
@@ -62,8 +64,8 @@ func waitGrown(t testing.TB, c *testkit.Cluster) string {
 	return ""
 }
 
-// P1: what a node has acknowledged while it was alone is on all three after two others have joined
-// it. The first one is killed right after the third one got its vote, and nothing is lost.
+// P1: writes acknowledged by a single node reach all three after two more nodes join. Nothing is
+// lost if the first node is killed right after the third becomes a voter.
 func TestLoneNodeBecomesThree(t *testing.T) {
 	harness.Parallel(t)
 	c := newGrown(t, testkit.ClusterOptions{})
@@ -91,8 +93,8 @@ func TestLoneNodeBecomesThree(t *testing.T) {
 	}
 }
 
-// P1, P3: three empty nodes whose files say that they were Redis and Sentinel become one cluster, in
-// whatever order they start. None serves before a second one is there.
+// P1, P3: three empty nodes with Redis and Sentinel config files bootstrap one cluster in any start
+// order. No node serves until a second one is up.
 func TestNodesStartInAnyOrder(t *testing.T) {
 	harness.Parallel(t)
 	for _, order := range harness.Pick([][]int{{0, 1, 2}, {2, 1, 0}}, [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}) {
@@ -105,11 +107,11 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 				if i > 0 {
 					continue
 				}
-				testkit.Eventually(t, harness.Timeout, "it says that it waits", func() error {
-					return testkit.Check(n.LogContains("reason=", "waiting"), "its log: %s", n.Tail(500))
+				testkit.Eventually(t, harness.Timeout, "the node logs that it is waiting", func() error {
+					return testkit.Check(n.LogContains("reason=", "waiting"), "log: %s", n.Tail(500))
 				})
 				if r, err := harness.Query(n, "SET", "k", "v"); err == nil {
-					t.Fatalf("%s serves alone: %v", n.ID, r)
+					t.Fatalf("%s accepted a write on its own: %v", n.ID, r)
 				}
 			}
 			waitGrown(t, c)
@@ -118,9 +120,9 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 	}
 }
 
-// P1, P3: on three machines the first master loses its disk, and is started with the same settings.
-// While the others do not reach it, it waits and serves nobody. Then it returns to the cluster and
-// counts again.
+// P1, P3: the first master of three loses its disk and restarts with the same configuration. While
+// it is unreachable it waits without serving clients. It then rejoins the existing cluster as a
+// voter.
 func TestWipedFirstMasterFormsNoSecondCluster(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -141,24 +143,24 @@ func TestWipedFirstMasterFormsNoSecondCluster(t *testing.T) {
 	}
 	network.MustSet(network.Alone(0)...)
 	first.Start()
-	testkit.Eventually(t, harness.Timeout, "it waits", func() error {
-		return testkit.Check(first.LogContains("waiting for a second node"), "its log: %s", first.Tail(500))
+	testkit.Eventually(t, harness.Timeout, "the node logs that it is waiting", func() error {
+		return testkit.Check(first.LogContains("waiting for a second node"), "log: %s", first.Tail(500))
 	})
 	if r, err := harness.Query(first, "SET", "k", "second"); err == nil {
-		t.Fatalf("it serves alone: %v", r)
+		t.Fatalf("wiped node accepted a write on its own: %v", r)
 	}
 	network.MustSet()
 	if now := waitGrown(t, c); now != id {
-		t.Fatalf("cluster %s has become %s", id, now)
+		t.Fatalf("cluster ID changed from %s to %s", id, now)
 	}
-	c.Nodes[1].Kill9() // from now on every write needs the new disk
+	c.Nodes[1].Kill9() // now every write needs the wiped node
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "k", "w")
 	ws.Stop()
 	ws.Verify(t, harness.NewRetryClient(t, c))
 }
 
-// P1, P3: nodes that are killed at random moments while they become a cluster are one in the end,
-// and have everything that was acknowledged on the way.
+// P1, P3: nodes that are killed at random times during bootstrap still form a single cluster and
+// lose no acknowledged write.
 func TestKillsWhileAClusterForms(t *testing.T) {
 	harness.Parallel(t)
 	const kills, longest = 8, 500 * time.Millisecond
@@ -170,7 +172,8 @@ func TestKillsWhileAClusterForms(t *testing.T) {
 		if draw.IntN(2) == 0 {
 			opts.Args = underWatch(t)
 		}
-		t.Run(strconv.Itoa(i), func(t *testing.T) { // its files go at the end
+		// A subtest, so that each round's files are removed.
+		t.Run(strconv.Itoa(i), func(t *testing.T) {
 			c := newGrown(t, opts)
 			for _, n := range c.Nodes {
 				n.Start()
@@ -189,9 +192,9 @@ func TestKillsWhileAClusterForms(t *testing.T) {
 	}
 }
 
-// P1: REPLICAOF takes a running node without data into another cluster, and the process goes on. A
-// node with data refuses and keeps it, and so does one that would follow a real Redis. A node that
-// waits for a cluster can be told one.
+// P1: REPLICAOF makes a running, empty node join another cluster without a restart. It is rejected
+// if the node has data or if the target is a Redis server. It also works on a node that is still
+// waiting to bootstrap.
 func TestReplicaOfTakesARunningNodeIn(t *testing.T) {
 	harness.Parallel(t)
 	args := []string{"--masterauth", "m"}
@@ -205,7 +208,7 @@ func TestReplicaOfTakesARunningNodeIn(t *testing.T) {
 	refused := func(port int, why string) {
 		t.Helper()
 		if err := follow(port); err == nil || !strings.Contains(err.Error(), why) {
-			t.Errorf("it answers %v, want %q", err, why)
+			t.Errorf("REPLICAOF error = %v, want %q", err, why)
 		}
 	}
 	harness.MustQuery(t, first, "SET", "k", "v")
@@ -219,18 +222,18 @@ func TestReplicaOfTakesARunningNodeIn(t *testing.T) {
 	}
 	waitGrown(t, &testkit.Cluster{Nodes: []*testkit.Node{first, second}})
 	if r := harness.MustQuery(t, second, "GET", "k"); string(r.Text) != "v" || !second.Running() {
-		t.Errorf("it has %v", r)
+		t.Errorf("GET k = %v", r)
 	}
 	refused(real1.Port, "belongs to a cluster")
 	if r := harness.MustQuery(t, second, "REPLICAOF", "127.0.0.1", strconv.Itoa(first.Port)); !strings.Contains(r.String(), "Already connected") {
-		t.Errorf("the same again: %v", r)
+		t.Errorf("repeated REPLICAOF = %v", r)
 	}
 	if _, err := harness.Query(second, "REPLICAOF", "NO", "ONE"); err == nil || !strings.Contains(err.Error(), "FAILOVER") {
 		t.Errorf("NO ONE: %v", err)
 	}
 	waiting := newGrown(t, testkit.ClusterOptions{Size: 1, Args: append(underWatch(t), args...)}).Nodes[0]
 	waiting.Start()
-	testkit.Eventually(t, harness.Timeout, "a first master that waits is told its cluster", func() error {
+	testkit.Eventually(t, harness.Timeout, "a node that is waiting to bootstrap accepts REPLICAOF", func() error {
 		_, err := harness.Query(waiting, "REPLICAOF", "127.0.0.1", strconv.Itoa(first.Port))
 		return err
 	})

@@ -17,13 +17,13 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// hosts is the file /etc/hosts of a sandbox.
+// hosts is a sandbox's /etc/hosts file.
 type hosts struct {
 	t    testing.TB
 	file string // mounted over /etc/hosts
 }
 
-// nameHosts makes the names of a network's hosts known inside this sandbox.
+// mountHosts makes the names resolve to the network's hosts inside the sandbox.
 func nameHosts(t testing.TB, n *testkit.Network, names []string) hosts {
 	t.Helper()
 	h := hosts{t: t, file: filepath.Join(t.TempDir(), "hosts")}
@@ -34,8 +34,8 @@ func nameHosts(t testing.TB, n *testkit.Network, names []string) hosts {
 	return h
 }
 
-// write writes the present addresses of the hosts. The file keeps its length, so that no reader
-// sees only a part of it.
+// write updates the file with the hosts' current addresses. It overwrites in place without changing
+// the length, so that readers never see a truncated file.
 func (h hosts) write(n *testkit.Network, names []string) {
 	h.t.Helper()
 	var text strings.Builder
@@ -53,10 +53,9 @@ func (h hosts) write(n *testkit.Network, names []string) {
 	}
 }
 
-// P8: a node that comes back with another address is reached again without a restart of the others,
-// because they resolve names on each dial. This is tested with the master while clients write, and
-// in the long form several times and with all nodes at once. (Go reads /etc/hosts again after five
-// seconds.)
+// P8: a node that returns with a new address is reachable without restarting its peers, because
+// they resolve its name on every dial. The test moves the master under write load. The long form
+// does so repeatedly and then moves all nodes together. Go caches /etc/hosts for five seconds.
 func TestNamesLeadToNewAddresses(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -76,7 +75,7 @@ func TestNamesLeadToNewAddresses(t *testing.T) {
 		c.Nodes[i].Start()
 		began := testkit.Now()
 		c.WaitWhole(harness.Timeout)
-		t.Logf("%s moved from %s to %s: whole after %v", names[i], old, n.Host(i).Addr(), (testkit.Now() - began).Round(time.Millisecond))
+		t.Logf("%s moved from %s to %s: healthy after %v", names[i], old, n.Host(i).Addr(), (testkit.Now() - began).Round(time.Millisecond))
 	}
 	ws.Stop()
 	ws.Verify(t, harness.NewRetryClient(t, c))
@@ -94,6 +93,6 @@ func TestNamesLeadToNewAddresses(t *testing.T) {
 	}
 	began := testkit.Now()
 	c.WaitWhole(harness.Timeout)
-	t.Logf("all moved: whole after %v", (testkit.Now() - began).Round(time.Millisecond))
+	t.Logf("all nodes moved: healthy after %v", (testkit.Now() - began).Round(time.Millisecond))
 	ws.Verify(t, harness.NewRetryClient(t, c))
 }

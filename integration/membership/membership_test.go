@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// onMaster repeats a command to the master until the reply is OK, or until done returns true.
+// retryOnMaster retries a command on the master until it succeeds or done returns true.
 func onMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) bool, args ...string) {
 	t.Helper()
 	c := &testkit.Cluster{Nodes: nodes}
@@ -38,15 +38,15 @@ func onMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) bool, 
 	})
 }
 
-// P1, P8: each of three nodes is replaced by an empty one with another id and address while 16
-// writers go on. Nothing is lost, no client waits for more than 2 s, no other node is restarted,
-// and the old nodes log that they were removed and stop.
+// P1, P8: under load from 16 writers, each of three nodes is replaced by an empty node with a new
+// ID and address. No write is lost, no client waits more than 2 s and no other node restarts. The
+// old nodes log their removal and exit.
 func TestEveryMachineIsReplacedUnderWriters(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { replaceEveryMachine(t, try) })
 }
 
-// replaceEveryMachine reports lost writes to always, and everything else to t.
+// replaceEveryMachine reports lost writes to strict, and failures that may be retried to t.
 func replaceEveryMachine(always, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -54,7 +54,7 @@ func replaceEveryMachine(always, t testing.TB) {
 	var fresh []*testkit.Node
 	for i, through := range []*testkit.Node{c.Nodes[1], c.Nodes[2], nil} {
 		if through == nil {
-			through = fresh[0] // none of the first three is left but the one to be replaced
+			through = fresh[0] // the only original node left is the one being replaced
 		}
 		fresh = append(fresh, c.NewJoiner(fmt.Sprintf("m%d", i+1), through))
 	}
@@ -71,10 +71,10 @@ func replaceEveryMachine(always, t testing.TB) {
 			return err == nil && found[old.ID] == ""
 		}, "RAFT", "REPLACE", old.ID, fresh[i].ID)
 		if code := old.WaitExit(harness.Timeout); code <= 0 {
-			t.Errorf("%s: exit code %d, want one above 0", old.ID, code)
+			t.Errorf("%s: exit code = %d, want > 0", old.ID, code)
 		}
 		if !old.LogContains("removed from its cluster") {
-			t.Errorf("%s does not say why it stopped:\n%s", old.ID, old.Tail(1000))
+			t.Errorf("%s did not log why it exited:\n%s", old.ID, old.Tail(1000))
 		}
 		now[i] = fresh[i]
 		harness.WaitVoters(t, now...)
@@ -82,20 +82,20 @@ func replaceEveryMachine(always, t testing.TB) {
 	}
 	for _, n := range fresh {
 		if !n.Running() {
-			t.Errorf("%s does not run any more:\n%s", n.ID, n.Tail(1000))
+			t.Errorf("%s is no longer running:\n%s", n.ID, n.Tail(1000))
 		}
 	}
 	ws.Stop()
 	all, worst := ws.Gaps(began)
-	t.Logf("%d writes acknowledged; without one: any client %v, worst of 16 %v; errors %v", ws.Acknowledged(), all, worst, ws.Failures())
+	t.Logf("%d writes acknowledged; longest gap %v overall, %v for the worst of 16 clients; errors %v", ws.Acknowledged(), all, worst, ws.Failures())
 	if worst > harness.Pick(20*time.Second, 2*time.Second) {
 		t.Errorf("a client waited for %v", worst)
 	}
 	ws.Verify(always, harness.NewRetryClient(t, &testkit.Cluster{Nodes: fresh}))
 }
 
-// P1: a node that has lost its disk and is started with the same command line becomes a voter again
-// by itself, and has all data.
+// P1: a node that loses its disk and restarts with the same command line automatically becomes a
+// voter again and recovers all data.
 func TestWipedDiskComesBackByItself(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -111,7 +111,7 @@ func TestWipedDiskComesBackByItself(t *testing.T) {
 		harness.WaitVoters(t, c.Nodes...)
 		c.WaitWhole(harness.Timeout)
 	}
-	other.Kill9() // from now on every write needs the disk that is new
+	other.Kill9() // now every write needs the wiped node
 	time.Sleep(500 * time.Millisecond)
 	ws.Stop()
 	ws.Verify(t, harness.NewRetryClient(t, c))
@@ -119,8 +119,8 @@ func TestWipedDiskComesBackByItself(t *testing.T) {
 	c.WaitWhole(harness.Timeout)
 }
 
-// P1: with two nodes down, a node that has lost its disk forms no cluster and serves nothing, and
-// logs what it waits for. When the others come back, all data is there, and the node joins them.
+// P1: while its two peers are down, a wiped node neither bootstraps a cluster nor serves clients,
+// and it logs what it is waiting for. When the peers return, it rejoins them and no data is lost.
 func TestWipedNodeAloneFormsNothing(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -133,17 +133,17 @@ func TestWipedNodeAloneFormsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	alone.Start()
-	testkit.Eventually(t, harness.Timeout, "it says for whom it waits", func() error {
-		return testkit.Check(alone.LogContains("the cluster is not formed yet", "n2", "n3"), "its log: %s", alone.Tail(500))
+	testkit.Eventually(t, harness.Timeout, "the node logs which peers it is waiting for", func() error {
+		return testkit.Check(alone.LogContains("the cluster is not formed yet", "n2", "n3"), "log: %s", alone.Tail(500))
 	})
 	c.Nodes[1].Start()
-	testkit.Eventually(t, harness.Timeout, "it says why it waits", func() error {
-		return testkit.Check(alone.LogContains("data directory is empty", "no master is confirmed"), "its log: %s", alone.Tail(500))
+	testkit.Eventually(t, harness.Timeout, "the node logs why it is waiting", func() error {
+		return testkit.Check(alone.LogContains("data directory is empty", "no master is confirmed"), "log: %s", alone.Tail(500))
 	})
 	for range 20 {
 		for _, n := range c.Nodes[:2] {
 			if role, err := testkit.Role(n.Addr()); err == nil && role == "master" {
-				t.Fatalf("%s calls itself master without a majority of disks", n.ID)
+				t.Fatalf("%s became master although only one node has data", n.ID)
 			}
 		}
 		time.Sleep(50 * time.Millisecond)
@@ -156,9 +156,9 @@ func TestWipedNodeAloneFormsNothing(t *testing.T) {
 	}
 }
 
-// Two of three disks are lost for good. With consent the third node becomes a cluster of its own
-// and keeps its data, and empty nodes can join it. A node of the old cluster that appears again
-// cannot.
+// After two of three disks are lost permanently, a confirmed "holdfast recover" turns the third
+// node into a single-node cluster that keeps its data. Empty nodes can join the new cluster, but a
+// returning node of the old cluster cannot.
 func TestRecoveryFromALostMajority(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -188,19 +188,19 @@ func TestRecoveryFromALostMajority(t *testing.T) {
 	text, err := recoverNode()
 	_, consent, found := strings.Cut(text, "To consent, add ")
 	if err == nil || !found || !strings.Contains(text, "The members are n1, n2, n3") {
-		t.Fatalf("without consent: %v\n%s", err, text)
+		t.Fatalf("recover without confirmation: %v\n%s", err, text)
 	}
 	if text, err = recoverNode(strings.Fields(consent)[0]); err != nil {
-		t.Fatalf("with consent: %v\n%s", err, text)
+		t.Fatalf("recover with confirmation: %v\n%s", err, text)
 	}
 	c.Nodes[0].Start()
 	harness.WaitVoters(t, c.Nodes[0])
-	c.Nodes[1].Start() // with its old directory
+	c.Nodes[1].Start() // still has its old data directory
 	fresh := c.NewJoiner("n4", c.Nodes[0])
 	fresh.Start()
 	harness.WaitVoters(t, c.Nodes[0], fresh)
 	for _, n := range []*testkit.Node{c.Nodes[0], fresh} {
-		testkit.Eventually(t, harness.Timeout, "the key is there", func() error {
+		testkit.Eventually(t, harness.Timeout, "the key is present", func() error {
 			r, err := harness.Query(n, "GET", "k")
 			if err != nil {
 				return err
@@ -213,8 +213,8 @@ func TestRecoveryFromALostMajority(t *testing.T) {
 	}
 }
 
-// With five nodes writes go on after two have failed at the same time. A removed member whose
-// directory was emptied can be added again.
+// A five-node cluster keeps accepting writes after two simultaneous failures. A removed member can
+// be added again once its data directory is wiped.
 func TestFiveNodes(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})

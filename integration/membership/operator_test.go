@@ -38,17 +38,17 @@ func startPods(t *testing.T, size int) *pods {
 	return p
 }
 
-// start starts a pod and waits until its data port answers.
+// start starts a pod and waits until its data port responds.
 func (p *pods) start(i int) {
 	p.t.Helper()
 	p.Nodes[i].Start()
-	testkit.Eventually(p.t, harness.Timeout, "the pod answers", func() error {
+	testkit.Eventually(p.t, harness.Timeout, "the pod responds", func() error {
 		_, err := harness.Query(p.Nodes[i], "ROLE")
 		return err
 	})
 }
 
-// recreate replaces pods by ones with an empty volume and a new IP address.
+// recreate restarts the given pods with an empty volume and a new IP address.
 func (p *pods) recreate(indexes ...int) {
 	p.t.Helper()
 	for _, i := range indexes {
@@ -80,30 +80,31 @@ func (p *pods) promote(master int, replicas ...int) {
 	}
 }
 
-// waitsFor waits until a pod reports why it has no cluster, and checks that it refuses writes.
+// expectWaiting waits until a pod reports the given reason for having no cluster, and checks that
+// it rejects writes.
 func (p *pods) waitsFor(i int, reason string) {
 	p.t.Helper()
-	testkit.Eventually(p.t, harness.Timeout, "the pod waits", func() error {
+	testkit.Eventually(p.t, harness.Timeout, "the pod reports that it is waiting", func() error {
 		r, err := harness.Query(p.Nodes[i], "RAFT", "STATUS")
 		if err != nil {
 			return err
 		}
 		waiting := string(r.Map()["waiting"].Text)
-		return testkit.Check(strings.Contains(waiting, reason), "it waits for %q", waiting)
+		return testkit.Check(strings.Contains(waiting, reason), "waiting for %q", waiting)
 	})
 	if _, err := harness.Query(p.Nodes[i], "SET", "k", "lost"); err == nil {
 		p.t.Fatalf("pod %d accepts writes without a cluster", i)
 	}
 }
 
-// wantData checks that the pods are the cluster with the given id and still have the test's key.
+// checkData checks that the pods form the cluster with the given ID and still have the test key.
 func (p *pods) wantData(id string) {
 	p.t.Helper()
 	if now := waitGrown(p.t, p.Cluster); now != id {
 		p.t.Fatalf("cluster %s was replaced by %s", id, now)
 	}
 	if r := harness.NewRetryClient(p.t, p.Cluster).MustDo(p.t, "GET", "k"); string(r.Text) != "v" {
-		p.t.Fatalf("an acknowledged write is lost: got %v", r)
+		p.t.Fatalf("acknowledged write was lost: got %v", r)
 	}
 }
 
@@ -176,7 +177,7 @@ func TestOperatorReconnectsMovedPods(t *testing.T) {
 	p.wantData(id)
 }
 
-// P1, P3: two wiped pods do not replace a cluster whose last member is still there, whichever pod
+// P1, P3: two wiped pods do not replace a cluster that still has a surviving member, whichever pod
 // the operator promotes.
 func TestOperatorCannotReplaceASurvivor(t *testing.T) {
 	harness.Parallel(t)
@@ -191,7 +192,7 @@ func TestOperatorCannotReplaceASurvivor(t *testing.T) {
 	testkit.Eventually(t, harness.Timeout, "the survivor accepts SLAVEOF NO ONE", func() error {
 		r, err := harness.Query(p.Nodes[2], "RAFT", "STATUS")
 		if err != nil || len(r.Map()["leader"].Text) > 0 {
-			return fmt.Errorf("it still names a master: %v, %w", r, err)
+			return fmt.Errorf("survivor still reports a leader: %v, %w", r, err)
 		}
 		_, err = harness.Query(p.Nodes[2], "SLAVEOF", "NO", "ONE")
 		return err
