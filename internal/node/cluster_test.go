@@ -232,10 +232,10 @@ func alone(always, t testing.TB, m *member) {
 	} else if !strings.HasPrefix(err.Error(), "READONLY ") {
 		t.Errorf("without a majority SET answers %v", err)
 	}
-	if err := m.node.Leader(t.Context()); err == nil {
+	if err := m.node.status.VerifyMaster(t.Context()); err == nil {
 		always.Error("/leader says yes without a majority")
 	}
-	if err := m.node.Ready(t.Context()); err == nil {
+	if err := m.node.status.Ready(t.Context()); err == nil {
 		t.Error("/readyz says yes without a master")
 	}
 	if v := m.node.discovery.View(); v.MasterKnown {

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/testkit"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -73,12 +74,8 @@ var descText = regexp.MustCompile(`fqName: "([^"]+)", help: "([^"]*)".*variableL
 func described(t testing.TB) map[string][2]string {
 	t.Helper()
 	descs := make(chan *prometheus.Desc, 1000)
-	newCollector(nil).Describe(descs)
+	monitor.Describe(descs)
 	respserver.New(respserver.Config{Table: tables(t)["data"]}).Collector().Describe(descs)
-	tm := newTimings(nil)
-	for _, c := range []prometheus.Collector{tm.fsync, tm.round, tm.snapshot} {
-		c.Describe(descs)
-	}
 	close(descs)
 	all := map[string][2]string{}
 	for d := range descs {

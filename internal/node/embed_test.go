@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -70,7 +71,7 @@ func TestWaitReadySaysWhatIsMissing(t *testing.T) {
 	defer i.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if err := i.WaitReady(ctx); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, errNotReady) {
+	if err := i.WaitReady(ctx); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, monitor.ErrNotReady) {
 		t.Errorf("got %v", err)
 	}
 	if i.Majority() {
@@ -81,11 +82,11 @@ func TestWaitReadySaysWhatIsMissing(t *testing.T) {
 // A node that does not look at its cluster any more is not alive.
 func TestStuckNodeIsNotAlive(t *testing.T) {
 	n := unstarted(t)
-	if err := n.alive(time.Millisecond); !errors.Is(err, errStuck) {
+	if err := n.status.Alive(time.Millisecond); !errors.Is(err, monitor.ErrStuck) {
 		t.Errorf("got %v", err)
 	}
 	n.controller.Refresh(cluster.View{})
-	if err := n.alive(soon); err != nil {
+	if err := n.status.Alive(soon); err != nil {
 		t.Errorf("got %v", err)
 	}
 }

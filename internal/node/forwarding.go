@@ -15,17 +15,18 @@ const forwardKind = "forward1"
 // openRelay builds the relay from this node's data port to the master, and the server for the
 // relays of the other nodes.
 func (n *Node) openRelay(table *command.Table) error {
-	here := &forwarded{
-		log: n.log, raft: n.raft, fsm: n.fsm, proposer: n.proposer, role: n.roles.Role, serving: n.roles.ServingTerm,
-		noMemory: n.memory.Refusal, denied: n.deniedInScript, monitor: n.monitor,
-	}
+	executor := forward.NewExecutor(forward.ExecutorConfig{
+		FSM: n.fsm, Proposer: n.proposer, Timeouts: &n.monitor.Timeouts, Log: n.log,
+		Confirm: n.raft.Confirm, Role: n.roles.Role, ServingTerm: n.roles.ServingTerm,
+		NoMemory: n.memory.Refusal, Throttled: n.monitor.Throttled, Denied: n.deniedInScript,
+	})
 	n.relay = forward.NewRelay(forward.RelayConfig{
 		Self:        n.settings.Config().NodeID,
 		Submit:      n.proposer.Submit,
 		Expire:      n.proposer.Expire,
 		Confirm:     n.raft.Confirm,
 		Acked:       n.replication.CountAcked,
-		Versions:    here.Versions,
+		Versions:    executor.Versions,
 		Applied:     n.fsm.WaitApplied,
 		Master:      n.masterID,
 		HandingOver: n.roles.HandingOver,
@@ -34,7 +35,7 @@ func (n *Node) openRelay(table *command.Table) error {
 		Timeouts:    &n.monitor.Timeouts,
 	})
 	server := forward.NewServer(forward.Config{
-		Master:       here,
+		Master:       executor,
 		Table:        table,
 		Databases:    func() int { return n.settings.Config().Databases },
 		Answered:     n.fsm.Answered,

@@ -274,7 +274,7 @@ func waitWhole(tb testing.TB, all []*member) *member {
 	master := waitMaster(tb, all...)
 	testkit.Eventually(tb, soon, "members are known and ready everywhere", func() error {
 		for _, m := range all {
-			if err := m.node.Ready(tb.Context()); err != nil {
+			if err := m.node.status.Ready(tb.Context()); err != nil {
 				return fmt.Errorf("%s: %w", m.cfg.NodeID, err)
 			}
 			if got := len(m.node.members.Committed()); got != len(all) {

@@ -1,10 +1,7 @@
 package node
 
 import (
-	"net"
-
 	"github.com/holdfast/holdfast/internal/command"
-	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/migrate/psyncclient"
 	"github.com/holdfast/holdfast/store"
@@ -23,7 +20,7 @@ func (n *Node) newImporter(table *command.Table) *importer.Importer {
 func (n *Node) importSource(addr string) *psyncclient.Server {
 	c := n.settings.Config()
 	return &psyncclient.Server{
-		Addr: addr, User: c.MasterUser, Password: nodePassword(c), Dial: n.certs.Dialer(c),
+		Addr: addr, User: c.MasterUser, Password: c.NodePassword(), Dial: n.certs.Dialer(c),
 	}
 }
 
@@ -31,7 +28,7 @@ func (n *Node) importSource(addr string) *psyncclient.Server {
 type importerHost struct{ n *Node }
 
 func (h importerHost) IsMaster() bool                      { return h.n.roles.Role().Master }
-func (h importerHost) NotMaster(op string) error           { return membership{h.n}.elsewhere(op) }
+func (h importerHost) NotMaster(op string) error           { return h.n.membership.NotMaster(op) }
 func (h importerHost) ID() string                          { return h.n.clusterID() }
 func (h importerHost) Term() uint64                        { return h.n.raft.View().Term }
 func (h importerHost) Submit(b *command.Batch)             { h.n.proposer.Submit(b) }
@@ -43,16 +40,4 @@ func (h importerHost) Self() (store.Member, bool) {
 	v := h.n.raft.View()
 	self, ok := h.n.members.Lookup(&v, v.Self)
 	return self.Member, ok
-}
-
-// standbys are the clusters that follow this node.
-func (n *Node) standbys() (list []status.Copy) {
-	for _, stream := range n.upstream.Status() {
-		for _, f := range stream.Followers {
-			if host, _, err := net.SplitHostPort(f.Addr); err == nil && stream.Lives && f.Online {
-				list = append(list, status.Copy{Host: host, Behind: max(0, stream.Offset-f.Offset)})
-			}
-		}
-	}
-	return list
 }

@@ -122,7 +122,7 @@ func (i *Instance) Ready(ctx context.Context) error {
 	case <-i.done:
 		return errEnded
 	default:
-		return i.node.Ready(ctx)
+		return i.node.status.Ready(ctx)
 	}
 }
 
@@ -151,14 +151,14 @@ func (i *Instance) WaitReady(ctx context.Context) error {
 
 // Leader returns nil if a majority has confirmed, after the call began, that this node is the
 // master.
-func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.Leader(ctx) }
+func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.status.VerifyMaster(ctx) }
 
 // Majority reports whether this node has contact with enough others to serve.
 func (i *Instance) Majority() bool { return i.node.raft.View().Quorum }
 
 // Alive returns nil if the node has looked at its cluster within the given time. It waits until
 // the state can be read, unless a long script holds it. The node may still be without a master.
-func (i *Instance) Alive(within time.Duration) error { return i.node.alive(within) }
+func (i *Instance) Alive(within time.Duration) error { return i.node.status.Alive(within) }
 
 // Dial connects to the data port without any network. It needs none of the node's listeners.
 // Such a client counts as one of this machine. Client libraries take Dial as their dialer. It
@@ -195,16 +195,4 @@ func first(lists ...[]net.Listener) net.Addr {
 		return nil
 	}
 	return list[0].Addr()
-}
-
-// errStuck is why a node does not count as alive.
-var errStuck = errors.New("the node has not looked at its cluster for too long")
-
-// alive checks what every node does all the time, in every role.
-func (n *Node) alive(within time.Duration) error {
-	if n.clock.Boot()-n.roles.LastRefresh() > within {
-		return errStuck
-	}
-	n.storeFigures() // waits for the lock of the state
-	return nil
 }

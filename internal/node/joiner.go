@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/failover"
+	"github.com/holdfast/holdfast/internal/ha/join"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -67,10 +68,10 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 	if err := next.Validate(); err != nil {
 		return false, err
 	}
-	if next.ClusterSecret == "" && nodePassword(next) == "" {
+	if next.ClusterSecret == "" && next.NodePassword() == "" {
 		return false, errors.New("the nodes need something by which they know each other: set masterauth or cluster-secret, to the same value on all")
 	}
-	if _, err := f.find(ctx); err != nil {
+	if _, err := f.Find(ctx); err != nil {
 		return false, fmt.Errorf("nothing was changed: %w", err)
 	}
 	if !n.retarget(next.ReplicaOf) {
@@ -82,8 +83,8 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 // followAsMember handles REPLICAOF on a member of a cluster with several nodes, which never leaves
 // it. An empty target may be a wiped member that a Kubernetes operator has just promoted, so it is
 // invited into this cluster before it can bootstrap another one. Other targets yield refusal.
-func (j joiner) followAsMember(ctx context.Context, f *finder, refusal error) (bool, error) {
-	place, err := f.find(ctx)
+func (j joiner) followAsMember(ctx context.Context, f *join.Finder, refusal error) (bool, error) {
+	place, err := f.Find(ctx)
 	v := j.n.raft.View()
 	if err == nil && place.Cluster == v.Cluster {
 		// If all members have moved, this is the only way for them to find each other.
@@ -97,8 +98,8 @@ func (j joiner) followAsMember(ctx context.Context, f *finder, refusal error) (b
 	case place.Cluster == v.Cluster && v.Leader != v.Self:
 		return true, nil
 	case place.Cluster == "" && j.n.raft.Invite(ctx, place.Addrs[0]) == nil:
-		return false, fmt.Errorf("this node stays in its cluster: the node at %s port %s is empty "+
-			"and was invited to join this cluster instead", f.host, f.port)
+		return false, fmt.Errorf("this node stays in its cluster: the node at %s is empty "+
+			"and was invited to join this cluster instead", f.Target())
 	}
 	return false, refusal
 }
@@ -121,7 +122,7 @@ func (n *Node) findCluster(ctx context.Context) (cluster.Place, error) {
 	if c.ReplicaOf == "" {
 		return cluster.Place{Bootstrap: true}, nil
 	}
-	return newFinder(c, n.certs.Dialer(c)).find(ctx)
+	return newFinder(c, n.certs.Dialer(c)).Find(ctx)
 }
 
 // operatorManaged reports whether the node was started as its own replica, which is how Kubernetes
@@ -193,58 +194,8 @@ func (n *Node) restart(next *config.Config) error {
 	return &RestartError{next}
 }
 
-// finder looks for the cluster that replicaof names.
-type finder struct {
-	seeker
-	dir        string // of this node's data
-	host, port string // of a data port
-	takeOver   string // the command for the case that a Redis answers there
-}
-
-// newFinder returns a finder for replicaof, which must be set. dial connects to data ports.
-func newFinder(c *config.Config, dial dialFunc) *finder {
+// newFinder returns a Finder for the replicaof directive in c.
+func newFinder(c *config.Config, dial join.DialFunc) *join.Finder {
 	host, port, _ := strings.Cut(c.ReplicaOf, " ")
-	return &finder{
-		seeker: seeker{dial: dial, user: c.MasterUser, password: c.MasterAuth},
-		dir:    c.Dir, host: host, port: port,
-		takeOver: followCommand(c, net.JoinHostPort(host, port)),
-	}
-}
-
-// find asks the data port. The error says why there is no cluster to join, and what to do.
-func (f *finder) find(ctx context.Context) (cluster.Place, error) {
-	at := f.host + " port " + f.port
-	who, err := f.who(ctx, f.host, f.port)
-	if op, ok := errors.AsType[*net.OpError](err); ok {
-		err = op.Err // without this side's port, which changes
-		if op.Op == "remote error" {
-			err = fmt.Errorf("it refuses the certificate or the TLS of this node: %w", err)
-		}
-	}
-	self, _ := registry.RunID(f.dir) // the node does not start without one
-	switch {
-	case err != nil:
-		return cluster.Place{}, fmt.Errorf("cannot ask the node at %s, which replicaof names: %w", at, err)
-	case who.kind == kindRedis:
-		return cluster.Place{}, fmt.Errorf("replicaof names a Redis server, at %s: nodes of Holdfast cannot join it, and nothing was changed there; "+
-			"to take over from it while it runs, start this node without replicaof, and then use: %s", at, f.takeOver)
-	case who.kind == kindSentinel:
-		return cluster.Place{}, fmt.Errorf("replicaof names a Sentinel port, at %s: name the data port of a node", at)
-	case who.RunID == self:
-		return cluster.Place{}, fmt.Errorf("replicaof names this node itself, at %s: send "+
-			"REPLICAOF NO ONE to one node and REPLICAOF HOST PORT to the others", at)
-	case who.Addr == "":
-		return cluster.Place{}, fmt.Errorf("the node at %s has no raft port: it needs cluster-secret, masterauth or requirepass", at)
-	}
-	place := cluster.Place{Addrs: append([]string{who.Addr}, who.Members...), Cluster: who.Cluster}
-	switch {
-	case who.Cluster != "":
-	case who.Follows == "":
-		place.Wait = "the node at " + at + " forms its cluster first"
-	default:
-		place.Wait = fmt.Sprintf("the node at %s has no cluster either, and waits for "+
-			"the one at %s: one of the nodes must start without replicaof, "+
-			"or receive REPLICAOF NO ONE", at, who.Follows)
-	}
-	return place, nil
+	return join.NewFinder(c, dial, followCommand(c, net.JoinHostPort(host, port)))
 }

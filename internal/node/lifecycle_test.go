@@ -277,7 +277,7 @@ func TestNodeWithoutPorts(t *testing.T) {
 	t.Parallel()
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), "port", "0", "sentinel-port", "0", "metrics-port", "0")}
 	m.start()
-	testkit.Eventually(t, soon, "it is master", func() error { return m.node.Leader(t.Context()) })
+	testkit.Eventually(t, soon, "it is master", func() error { return m.node.status.VerifyMaster(t.Context()) })
 	m.halt()
 }
 

@@ -214,7 +214,7 @@ func (n *Node) served() []listener {
 // page is what the metrics port serves.
 func (n *Node) page() adminhttp.Config {
 	return adminhttp.Config{
-		Metrics: n.registry(), Status: n.status.page, TLS: n.metricsTLS(), Ready: n.Ready, Leader: n.Leader, Log: n.log,
+		Metrics: n.status.Registry(), Status: n.status.Page, TLS: n.metricsTLS(), Ready: n.status.Ready, Leader: n.status.VerifyMaster, Log: n.log,
 	}
 }
 

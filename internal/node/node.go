@@ -24,10 +24,12 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/discovery"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ha/membership"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ha/users"
 	"github.com/holdfast/holdfast/internal/migrate/importer"
 	"github.com/holdfast/holdfast/internal/ops/limits"
+	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/latency"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
@@ -57,9 +59,10 @@ type Node struct {
 	controller *failover.Controller
 	handovers  *failover.Handovers
 	memberSync *failover.MemberSync
-	status     reporter
+	status     *monitor.Monitor
+	membership *membership.Manager
 	events     *discovery.Events
-	timings    *timings
+	timings    *monitor.Timings
 	delays     *latency.Events // for LATENCY
 	ticking    chan struct{}   // time has passed: keys may be due
 	reaping    chan struct{}   // wakes reapWaiters
@@ -79,7 +82,6 @@ type core struct {
 	snapshots   *pitr.Snapshots
 	scripts     scripts
 	monitor     *limits.ScriptMonitor
-	figures     limits.Bypassable[storeFigures]
 	wallClocks  *registry.WallClocks
 	advertiser  *registry.Advertiser
 	members     *registry.Registry
@@ -148,7 +150,7 @@ func open(cfg *Config) (*Node, error) {
 		clock:     cmp.Or[clock.Clock](cfg.Clock, clock.System{}),
 	}
 	n.delays = latency.NewEvents(func() int64 { return n.clock.WallMilli() / 1000 })
-	n.timings = newTimings(n.delays)
+	n.timings = monitor.NewTimings(n.delays)
 	if files := foreignFiles(n.settings); len(files) > 0 {
 		n.log.Info("the data directory has files of Redis: they stay as they are, and their keys are not read; "+
 			"to have the keys here: "+importCommand(c, files[0]), "dir", c.Dir, "files", files)
@@ -165,7 +167,6 @@ func open(cfg *Config) (*Node, error) {
 func (n *Node) build(cfg *Config) error {
 	c := n.settings.Config()
 	n.started = n.clock.Boot()
-	n.status.n = n
 	n.ticking, n.reaping = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.buildParts(c)
 	n.memory = limits.NewMemory(n.log, n.settings, n.state, cfg.OwnsProcess, func() bool { return n.roles.State().View.Crowded })
@@ -199,10 +200,15 @@ func (n *Node) build(cfg *Config) error {
 		return err
 	}
 	n.openDiscovery()
+	if err := n.openMonitor(); err != nil {
+		return err
+	}
 	if err := n.openServers(n.settings.Config(), table); err != nil { // with the ports that are listened on
 		return err
 	}
 	n.openFailover()
+	n.openMembership()
+	n.status.SetServers(monitor.Servers{Data: n.data, Sentinel: n.sentinel, Handovers: n.handovers})
 	admin = n.adminConfig()
 	n.settings.OnSubmit(n.submitSettings)
 	n.settings.OnChange(n.tuneServers)
@@ -298,7 +304,7 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("backups", n.backups.Run)
 	inner.start("advertiser", n.advertiser.Run)
 	inner.start("events", func(ctx context.Context) error { return n.events.Run(ctx, n.discovery.StableView) })
-	inner.start("status", n.status.run)
+	inner.start("status", n.status.Run)
 	inner.start("wall clocks", func(ctx context.Context) error { return n.wallClocks.Run(ctx, n.roles.IsMaster) })
 	inner.start("audit", n.audit.Run)
 	inner.start("memory", n.memory.Run)

@@ -108,7 +108,7 @@ func stoppedConfig(cfg *config.Config, log *slog.Logger) (c cluster.Config, err 
 		return c, err
 	}
 	c = cluster.Config{
-		NodeID: id, Dir: cfg.Dir, Announce: cfg.AnnouncedRaft(), Secret: cfg.ClusterSecret, Password: nodePassword(cfg), Join: cfg.Join,
+		NodeID: id, Dir: cfg.Dir, Announce: cfg.AnnouncedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
 		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
 		// Only to check that the snapshot can be restored.

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/frontend/adminapi"
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -39,7 +40,7 @@ func (n *Node) order(ctx context.Context, words []string) (uint64, error) {
 	change, ok := membershipOrder(words)
 	switch {
 	case ok:
-		err = membership{n}.Change(ctx, change)
+		err = n.membership.Change(ctx, change)
 	case len(words) == 3 && words[0] == orderEndWait:
 		err = n.endWaitHere(ctx, words[1], words[2])
 	case len(words) > 1 && words[0] == orderUsers:
@@ -49,7 +50,7 @@ func (n *Node) order(ctx context.Context, words []string) (uint64, error) {
 	}
 	_, coded := errors.AsType[resp.Error](err)
 	switch {
-	case errors.Is(err, errNotMaster):
+	case errors.Is(err, mastership.ErrNotMaster):
 		return 0, forward.ErrRefused
 	case err != nil && !coded:
 		return 0, resp.Error("ERR " + err.Error())
@@ -98,9 +99,23 @@ func (n *Node) orderMaster(ctx context.Context, words ...string) (index uint64, 
 	index, err = n.relay.Order(ctx, n.order, words)
 	switch {
 	case errors.Is(err, forward.ErrRefused):
-		return 0, errNotMaster
+		return 0, mastership.ErrNotMaster
 	case errors.Is(err, forward.ErrUnknown):
 		return 0, resp.ErrInDoubt
 	}
 	return index, err
+}
+
+// requestMemberChange asks the master to remove, demote or replace a member.
+func (n *Node) requestMemberChange(ctx context.Context, c *adminapi.MemberChange) error {
+	args := []string{orderReplace, c.ID, c.With}
+	switch c.Kind {
+	case adminapi.RemoveMember:
+		args = []string{orderRemove, c.ID}
+	case adminapi.DemoteMember:
+		args = []string{orderDemote, c.ID}
+	default:
+	}
+	_, err := n.orderMaster(ctx, args...)
+	return err
 }

@@ -8,7 +8,9 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/discovery"
 	"github.com/holdfast/holdfast/internal/ha/failover"
+	"github.com/holdfast/holdfast/internal/ha/membership"
 	"github.com/holdfast/holdfast/internal/ha/users"
+	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
@@ -50,7 +52,7 @@ func (n *Node) openFailover() {
 		Roles: n.roles, Raft: n.raft, Proposer: n.proposer, Relay: n.relay, Clients: n.data,
 		Delays: n.delays, Timeouts: timeouts, Log: n.log,
 	})
-	n.roles.Subscribe(n.closeStaleConns, n.reapOnPeerLoss, n.status.refresh, func(_, cur *failover.State) {
+	n.roles.Subscribe(n.closeStaleConns, n.reapOnPeerLoss, n.status.Refresh, func(_, cur *failover.State) {
 		n.monitor.SetRemote(slices.ContainsFunc(cur.View.Peers, func(p cluster.PeerView) bool {
 			return p.Contact && p.Script
 		}))
@@ -70,6 +72,29 @@ func (n *Node) openFailover() {
 		Roles: n.roles, Handovers: n.handovers, Proposer: n.proposer, Timeouts: timeouts, Log: n.log,
 		View: n.raft.View, Level: n.fsm.Level, LastMaster: n.events.LastMaster,
 	})
+}
+
+// openMembership builds the implementation of the RAFT subcommands.
+func (n *Node) openMembership() {
+	n.membership = membership.New(membership.Config{
+		Settings: n.settings, Raft: n.raft, FSM: n.fsm, Members: n.members, Roles: n.roles,
+		Handovers: n.handovers, Log: n.log, CallMaster: n.requestMemberChange,
+		Advice:          func() string { return n.status.Cluster(context.Background()).Verdict.Advice },
+		MismatchedUsers: n.users.Mismatched,
+	})
+}
+
+// openMonitor builds the source of metrics, INFO and status.
+func (n *Node) openMonitor() error {
+	n.status = monitor.New(monitor.Config{
+		Settings: n.settings, Clock: n.clock, Log: n.log, Started: n.started, Timings: n.timings,
+		Store: n.state, FSM: n.fsm, Proposer: n.proposer, Raft: n.raft, CrashLoop: n.fatal, Digests: n.audit,
+		Roles: n.roles, Relay: n.relay, Discovery: n.discovery, Members: n.members, Advertiser: n.advertiser,
+		SettingsCheck: n.settingsCheck, WallClocks: n.wallClocks, Replication: n.replication,
+		Importer: n.imports, Upstream: n.upstream, Backups: n.backups, Memory: n.memory, Scripts: n.monitor,
+		Certs: &n.certs, Saves: n.snapshots.Status, FailedHandshakes: n.sockets.failedHandshakes,
+	})
+	return n.raft.Handle(monitor.Kind, n.status.Serve)
 }
 
 // runRoles runs the failover controller. Afterwards the peers' scripts are no longer tracked, so they

@@ -18,11 +18,11 @@ func TestWatchdogDoesNotWaitForAScript(t *testing.T) {
 		started := n.monitor.ScriptStarted()
 		defer n.monitor.ScriptEnded(command.ScriptRun{Started: started})
 		testkit.Within(t, soon, "the checks", func() {
-			_, err := n.registry().Gather()
-			if err = errors.Join(err, n.alive(soon)); err != nil {
+			_, err := n.status.Registry().Gather()
+			if err = errors.Join(err, n.status.Alive(soon)); err != nil {
 				t.Error(err)
 			}
-			n.status.own()
+			n.status.JSON(t.Context())
 		})
 	})
 }

@@ -109,13 +109,13 @@ func stillScripted(table *command.Table, renamed []config.Rename) (names []strin
 // adminConfig returns the components behind the operator commands.
 func (n *Node) adminConfig() adminapi.Config {
 	return adminapi.Config{
-		Members:    membership{n},
+		Members:    n.membership,
 		Digests:    n.audit,
 		Backup:     n.past,
 		Importer:   n.imports,
 		Standby:    n.imports.Standby(),
 		Failover:   n.handovers.Failover,
-		StatusJSON: n.status.json,
+		StatusJSON: n.status.JSON,
 		Skip:       n.fatal.SkipRequest,
 	}
 }
@@ -142,7 +142,7 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 		UserFile:    n.users.File(),
 		Joiner:      joiner{n},
 		Upstream:    n.upstream,
-		Info:        n,
+		Info:        n.status,
 		Hub:         n.channels,
 		Messages:    n.messages,
 		Tracking:    n.tracked,
@@ -150,7 +150,7 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 		Waits:       n.waits,
 		Shutdown:    n.stopping.shutdown,
 		WriteGuard:  n.imports.Barred,
-		Outage:      n.status.outage,
+		Outage:      n.status.Outage,
 		NoMemory:    n.memory.Refusal,
 		Level:       n.fsm.Level,
 		Timeouts:    &n.monitor.Timeouts,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -117,7 +118,7 @@ func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []conf
 		return n.users.SetPassword(ctx, list[i].Value)
 	}
 	switch err := n.putSettings(ctx, list); {
-	case !errors.Is(err, errNotMaster):
+	case !errors.Is(err, mastership.ErrNotMaster):
 		return err
 	case n.relay.Route() == forward.Here:
 		return errElsewhere
@@ -128,7 +129,7 @@ func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []conf
 	}
 	index, err := n.orderMaster(ctx, order...)
 	switch {
-	case errors.Is(err, errNotMaster):
+	case errors.Is(err, mastership.ErrNotMaster):
 		return errElsewhere
 	case err != nil:
 		return err
@@ -149,7 +150,7 @@ func (n *Node) putSettings(ctx context.Context, list []config.Setting) error {
 		return err
 	}
 	if err = n.proposer.PutSettings(ctx, replicated(next)); errors.Is(err, raftfsm.ErrRefused) {
-		return errNotMaster
+		return mastership.ErrNotMaster
 	}
 	return forward.InDoubt(err)
 }

@@ -72,7 +72,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 	n.replication = registry.NewReplication(n.raft, n.fsm, n.members)
 	n.roles.Reset(n.clusterID() != "")
 	n.audit = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Bound: n.bound(), Stop: n.stopping.fail, Log: n.log})
-	if err := errors.Join(n.raft.Handle(digestcheck.Kind, n.audit.Serve), n.raft.Handle(statusKind, n.status.serve)); err != nil {
+	if err := n.raft.Handle(digestcheck.Kind, n.audit.Serve); err != nil {
 		return errors.Join(err, n.raft.Close())
 	}
 	n.proposer = n.newProposer(cfg)
@@ -131,7 +131,7 @@ func (n *Node) bootstrapConfig(cfg *config.Config) cluster.Config {
 		Together:          together(cfg),
 		Join:              cfg.Join,
 		Secret:            cfg.ClusterSecret,
-		Password:          nodePassword(cfg),
+		Password:          cfg.NodePassword(),
 		ElectionTimeout:   cfg.ElectionTimeout,
 		Log:               cluster.LogConfig{Store: cfg.LogStore},
 	}
@@ -157,7 +157,7 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
 	c.Space = cluster.SpaceConfig{Mark: lowDisk, Reserve: diskReserve}
 	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, source{n}, n.clock, n.log
-	c.Observe = n.timings.observe(func(took time.Duration, err error) {
+	c.Observe = n.timings.Observe(func(took time.Duration, err error) {
 		n.fatal.SnapshotTaken()
 		n.snapshots.Observe(took, err)
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -22,7 +23,7 @@ func TestStatusPage(t *testing.T) {
 		Cluster status.Cluster
 		Table   []status.Row
 		Masters []string
-		Trend   shownTrend
+		Trend   monitor.Trend
 	}
 	testkit.Eventually(t, soon, "the first point of the plots", func() error {
 		_, text := m.httpGet("/status.json")

@@ -18,7 +18,7 @@ func TestUnixSocketServes(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), "port", "0", "unixsocket", path, "unixsocketperm", "620", "protected-mode", "yes")}
 	m.start()
-	testkit.Eventually(t, soon, "it is master", func() error { return m.node.Leader(t.Context()) })
+	testkit.Eventually(t, soon, "it is master", func() error { return m.node.status.VerifyMaster(t.Context()) })
 	c := testkit.MustDial(t, path)
 	c.MustDo(t, "SET", "k", "v")
 	if got := c.MustDo(t, "GET", "k"); string(got.Text) != "v" {

@@ -37,7 +37,7 @@ func singleWith(tb testing.TB, change func(c *config.Config)) *member {
 	m := &member{tb: tb, cfg: *conf(tb, "n1", testkit.Ports(tb))}
 	change(&m.cfg)
 	m.start()
-	testkit.Eventually(tb, soon, "it is ready", func() error { return m.node.Ready(tb.Context()) })
+	testkit.Eventually(tb, soon, "it is ready", func() error { return m.node.status.Ready(tb.Context()) })
 	return m
 }
 
@@ -68,7 +68,7 @@ func TestUsersOfTheConfigurationAreServed(t *testing.T) {
 	m.cfg.Users = nil
 	withUsers("app on >secret ~* +@all", "new on >new ~new:* +@all", "root on >toor ~* &* +@all")(&m.cfg)
 	m.start()
-	testkit.Eventually(t, soon, "it is ready", func() error { return m.node.Ready(t.Context()) })
+	testkit.Eventually(t, soon, "it is ready", func() error { return m.node.status.Ready(t.Context()) })
 	if r, _ := m.login("app", "secret").Do("GET", "s:1"); !strings.HasPrefix(r.String(), "-NOPERM") {
 		t.Errorf("after a start an old line holds: %v", r)
 	}

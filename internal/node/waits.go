@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
@@ -32,7 +33,7 @@ func (n *Node) endWaitHere(ctx context.Context, process, seq string) error {
 	}
 	err = n.proposer.EndWaits(ctx, store.WaitID{Process: p, Seq: s})
 	if errors.Is(err, raftfsm.ErrRefused) {
-		return errNotMaster
+		return mastership.ErrNotMaster
 	}
 	return forward.InDoubt(err)
 }

@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 
 // The status page shows one hour.
 const (
-	trendEvery = 10 * time.Second
-	trendLen   = int(time.Hour / trendEvery)
+	trendInterval = 10 * time.Second
+	trendLen      = int(time.Hour / trendInterval)
 )
 
 // trend keeps figures of the last hour. It is safe for concurrent use.
@@ -21,7 +21,7 @@ type trend struct {
 	points [trendLen]trendPoint // guarded by mu; a ring
 	count  int                  // guarded by mu; of points so far
 
-	last served // at the last point; of the goroutine that calls add
+	last totals // at the last point; of the goroutine that calls add
 }
 
 // trendPoint is about the time since the point before.
@@ -31,7 +31,7 @@ type trendPoint struct {
 }
 
 // served are counts since the start.
-type served struct {
+type totals struct {
 	at       time.Duration // clock.Boot
 	commands int64
 	took     time.Duration // of the commands together
@@ -40,19 +40,18 @@ type served struct {
 
 // run adds points until ctx ends. It has a goroutine of its own, because it waits for the state, which a
 // command can hold for long.
-func (r *reporter) run(ctx context.Context) error {
-	n := r.n
+func (m *Monitor) Run(ctx context.Context) error {
 	for {
-		commands, took := n.data.Served()
-		r.trend.add(served{n.clock.Boot(), commands, took, n.fsm.Stats().Commands}, n.storeFigures().stats)
-		if !clock.Pause(ctx, trendEvery) {
+		commands, took := m.servers.Data.Served()
+		m.trend.add(totals{m.cfg.Clock.Boot(), commands, took, m.cfg.FSM.Stats().Commands}, m.storeStats().stats)
+		if !clock.Pause(ctx, trendInterval) {
 			return nil
 		}
 	}
 }
 
 // add adds the point that follows from the counts.
-func (t *trend) add(s served, data store.Stats) {
+func (t *trend) add(s totals, data store.Stats) {
 	p := trendPoint{memory: data.UsedBytes}
 	for i := range data.Databases {
 		p.keys += int64(data.Databases[i].Keys)
@@ -71,7 +70,7 @@ func (t *trend) add(s served, data store.Stats) {
 }
 
 // shownTrend is the last hour as the status page gets it, the oldest point first.
-type shownTrend struct {
+type Trend struct {
 	Length  int       `json:"length"` // of a whole hour
 	Latency []float64 `json:"latency"`
 	Writes  []float64 `json:"writes"`
@@ -79,10 +78,10 @@ type shownTrend struct {
 	Keys    []int64   `json:"keys"`
 }
 
-func (t *trend) shown() shownTrend {
+func (t *trend) export() Trend {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := shownTrend{Length: trendLen}
+	s := Trend{Length: trendLen}
 	for i := max(0, t.count-trendLen); i < t.count; i++ {
 		p := &t.points[i%trendLen]
 		s.Latency, s.Writes = append(s.Latency, p.latency), append(s.Writes, p.writes)

@@ -1,52 +1,49 @@
-package node
+package monitor
 
 import (
-	"context"
-	"errors"
 	"strconv"
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
-	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
 	"github.com/holdfast/holdfast/store"
 )
 
-var _ respserver.InfoSource = (*Node)(nil)
+var _ respserver.InfoSource = (*Monitor)(nil)
 
 // Info is what INFO on the data port shows of this node.
-func (n *Node) Info() respserver.Info {
-	v, stats, c := n.raft.View(), n.fsm.Stats(), n.settings.Config()
-	figures := n.storeFigures()
+func (m *Monitor) Info() respserver.Info {
+	v, stats, c := m.cfg.Raft.View(), m.cfg.FSM.Stats(), m.cfg.Settings.Config()
+	current := m.storeStats()
 	info := respserver.Info{
-		Store:   figures.stats,
+		Store:   current.stats,
 		Expired: int64(stats.Expired),
 		Evicted: int64(stats.Evicted),
-		Memory:  respserver.Memory{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: n.memory.Limit()},
-		Raft:    raftLines(&v, n.fsm, figures.digest, n.members.Self().Level),
-		TLS:     tlsInfo(&n.certs),
+		Memory:  respserver.Memory{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: m.cfg.Memory.Limit()},
+		Raft:    raftLines(&v, m.cfg.FSM, current.digest, m.cfg.Members.Self().Level),
+		TLS:     tlsInfo(m.cfg.Certs),
 	}
-	if n.settingsCheck.Overridden() {
+	if m.cfg.SettingsCheck.Overridden() {
 		info.More = append(info.More, respserver.Pair{Name: "settings_differ_from_cluster", Value: "1"})
 	}
-	if names := n.settingsCheck.Mismatched(); len(names) > 0 {
+	if names := m.cfg.SettingsCheck.Mismatched(); len(names) > 0 {
 		info.More = append(info.More, respserver.Pair{Name: "settings_differ_between_nodes", Value: strings.Join(names, ",")})
 	}
 	return info
 }
 
 // storeFigures are the figures that are read under the store's lock.
-type storeFigures struct {
+type storeStats struct {
 	stats  store.Stats
 	digest uint64
 }
 
 // storeFigures returns the current figures, or the last known ones during a long script.
-func (n *Node) storeFigures() storeFigures {
-	return n.figures.Get(n.monitor, func() storeFigures {
-		return storeFigures{n.state.Stats(n.fsm.Instant()), n.fsm.Digest()}
+func (m *Monitor) storeStats() storeStats {
+	return m.stats.Get(m.cfg.Scripts, func() storeStats {
+		return storeStats{m.cfg.Store.Stats(m.cfg.FSM.Instant()), m.cfg.FSM.Digest()}
 	})
 }
 
@@ -62,9 +59,9 @@ func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) 
 		{Name: "raft_state", Value: v.State},
 		{Name: "raft_term", Value: strconv.FormatUint(v.Term, 10)},
 		{Name: "raft_leader_id", Value: v.Leader},
-		{Name: "raft_established", Value: yesNo(v.IsLeader)},
-		{Name: "raft_ready", Value: yesNo(v.Ready)},
-		{Name: "raft_quorum", Value: yesNo(v.Quorum)},
+		{Name: "raft_established", Value: flag(v.IsLeader)},
+		{Name: "raft_ready", Value: flag(v.Ready)},
+		{Name: "raft_quorum", Value: flag(v.Quorum)},
 		{Name: "raft_applied_index", Value: strconv.FormatUint(fsm.Applied(), 10)},
 		{Name: "raft_digest", Value: strconv.FormatUint(digest, 16)},
 		{Name: "raft_apply_level", Value: strconv.Itoa(fsm.Level())},
@@ -75,44 +72,10 @@ func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) 
 		p := &v.Peers[i]
 		lines = append(lines, respserver.Pair{
 			Name:  "raft_peer" + strconv.Itoa(i),
-			Value: "id=" + p.ID + ",addr=" + p.Addr + ",contact=" + yesNo(p.Contact) + ",applied=" + strconv.FormatUint(p.Applied, 10),
+			Value: "id=" + p.ID + ",addr=" + p.Addr + ",contact=" + flag(p.Contact) + ",applied=" + strconv.FormatUint(p.Applied, 10),
 		})
 	}
 	return lines
-}
-
-func yesNo(b bool) string {
-	if b {
-		return "1"
-	}
-	return "0"
-}
-
-// The HTTP checks show these errors.
-var (
-	errNotReady  = errors.New("the state has not caught up with the cluster")
-	errNotMaster = mastership.ErrNotMaster
-)
-
-// Ready returns nil if this node can serve clients.
-func (n *Node) Ready(context.Context) error {
-	switch v := n.raft.View(); {
-	case !v.Ready, n.state.Users() == nil, n.state.Unloaded():
-		return errNotReady
-	case v.Leader == "":
-		return errors.New(n.status.seen(&v).Judge().Advice)
-	case v.Blocked:
-		return errors.New("entries of the log reach no majority; the network seems to lose large packets")
-	}
-	return nil
-}
-
-// Leader returns nil if this node is the master, as confirmed after the call began.
-func (n *Node) Leader(ctx context.Context) error {
-	if !n.roles.Role().Master || n.raft.Confirm(ctx) != nil {
-		return errNotMaster
-	}
-	return nil
 }
 
 // tlsInfo returns the TLS section of INFO, with the field names that Valkey uses.
@@ -132,4 +95,11 @@ func tlsInfo(p *certs.Ports) (lines []respserver.Pair) {
 		}
 	}
 	return lines
+}
+
+func flag(b bool) string {
+	if b {
+		return "1"
+	}
+	return "0"
 }

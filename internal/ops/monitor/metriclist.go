@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"os"
@@ -20,7 +20,7 @@ var metrics = []metric{
 	{"redis_cpu_sys_seconds_total", "Processor time of the process in the kernel.", counter, func(*sample) float64 { sys, _ := processor(); return sys }},
 	{"redis_cpu_user_seconds_total", "Processor time of the process outside the kernel.", counter, func(*sample) float64 { _, user := processor(); return user }},
 	{"redis_loading_dump_file", "1 while the state has not caught up since the start, or a snapshot is being installed.", gauge, func(s *sample) float64 { return number(s.role.Loading) }},
-	{"redis_sentinel_masters", "Names under which the Sentinel port shows the master.", gauge, func(s *sample) float64 { return float64(len(s.node.settings.Config().MasterNames)) }},
+	{"redis_sentinel_masters", "Names under which the Sentinel port shows the master.", gauge, func(s *sample) float64 { return float64(len(s.m.cfg.Settings.Config().MasterNames)) }},
 	{"redis_expired_keys_total", "Keys removed because their deadline had come.", counter, func(s *sample) float64 { return float64(s.fsm.Expired) }},
 	{"redis_evicted_keys_total", "Keys removed because memory was short, as maxmemory-policy says.", counter, func(s *sample) float64 { return float64(s.fsm.Evicted) }},
 	{"redis_connected_slaves", "Other nodes that answer, seen from the master.", gauge, func(s *sample) float64 { return float64(len(s.slaves())) }},
@@ -37,9 +37,9 @@ var metrics = []metric{
 	{"holdfast_voters", "Nodes with a vote. More than half of them are needed.", gauge, func(s *sample) float64 { return float64(len(s.view.Voters)) }},
 	{"holdfast_voters_reached", "Nodes with a vote that answer this one, itself included.", gauge, func(s *sample) float64 { return float64(s.votersReached()) }},
 	{"holdfast_master_known", "1 while this node can name a master.", gauge, func(s *sample) float64 { return number(s.view.Leader != "") }},
-	{"holdfast_announced_local", "1 if this node gives clients of other machines a local address, which they cannot reach.", gauge, func(s *sample) float64 { return number(s.node.advertiser.Unreachable()) }},
+	{"holdfast_announced_local", "1 if this node gives clients of other machines a local address, which they cannot reach.", gauge, func(s *sample) float64 { return number(s.m.cfg.Advertiser.Unreachable()) }},
 	{"holdfast_settings_differ", "1 if another node has another value of a setting that should be the same on all, such as a password, or if the cluster's settings differ from those this node was started with.", gauge, func(s *sample) float64 {
-		return number(s.node.settingsCheck.Overridden() || len(s.node.settingsCheck.Mismatched()) > 0)
+		return number(s.m.cfg.SettingsCheck.Overridden() || len(s.m.cfg.SettingsCheck.Mismatched()) > 0)
 	}},
 	{"holdfast_clock_skew_seconds", "This node's wall clock minus cluster time; 0 until cluster time is known.", gauge, func(s *sample) float64 { return s.skew() }},
 	{"holdfast_clock_agreement", "1 while a majority of the voters' wall clocks agree within a second; without it cluster time follows none of them.", gauge, func(s *sample) float64 { return number(s.steering.Agreed) }},
@@ -47,10 +47,10 @@ var metrics = []metric{
 	{"holdfast_clock_steps_total", "How often cluster time has followed a majority of the wall clocks over more than a second while this node was master.", counter, func(s *sample) float64 { return float64(s.fsm.Steps) }},
 
 	{"holdfast_standby_behind_seconds", "For how long this standby may lack writes of the cluster that it follows; -1 during the first copy, and 0 if it follows none.", gauge, func(s *sample) float64 { return s.behind() }},
-	{"holdfast_fenced", "1 while this cluster refuses writes because its sessions are in another one.", gauge, func(s *sample) float64 { return number(s.node.state.Fence().Stands()) }},
+	{"holdfast_fenced", "1 while this cluster refuses writes because its sessions are in another one.", gauge, func(s *sample) float64 { return number(s.m.cfg.Store.Fence().Stands()) }},
 
 	{"holdfast_raft_term", "The term this node is in.", gauge, func(s *sample) float64 { return float64(s.raft.Term) }},
-	{"holdfast_election_timeout_seconds", "The value of election-timeout.", gauge, func(s *sample) float64 { return s.node.settings.Config().ElectionTimeout.Seconds() }},
+	{"holdfast_election_timeout_seconds", "The value of election-timeout.", gauge, func(s *sample) float64 { return s.m.cfg.Settings.Config().ElectionTimeout.Seconds() }},
 	{"holdfast_raft_last_index", "Index of the last entry of this node's log.", gauge, func(s *sample) float64 { return float64(s.raft.LastIndex) }},
 	{"holdfast_raft_commit_index", "Index up to which this node knows entries to be committed.", gauge, func(s *sample) float64 { return float64(s.raft.CommitIndex) }},
 	{"holdfast_raft_applied_index", "Index up to which raft has passed entries to the state.", gauge, func(s *sample) float64 { return float64(s.raft.AppliedIndex) }},
@@ -68,10 +68,10 @@ var metrics = []metric{
 	{"holdfast_disk_low", "1 while too little of this node's disk is free.", gauge, func(s *sample) float64 { return number(s.raft.Disk.Low) }},
 	{"holdfast_disk_reserve", "1 while this node has its reserve of disk space; 0 after it had to be given up.", gauge, func(s *sample) float64 { return number(s.raft.Disk.Reserve) }},
 	{"holdfast_writes_refused", "1 while this master takes no writes because a disk is low.", gauge, func(s *sample) float64 { return number(s.role.DiskShort) }},
-	{"holdfast_memory_limit_bytes", "Memory that the process may take (memory-limit), 0 for no limit.", gauge, func(s *sample) float64 { return float64(s.node.memory.Limit()) }},
-	{"holdfast_memory_short", "1 while this node comes near memory-limit.", gauge, func(s *sample) float64 { return number(s.node.state.Crowded()) }},
+	{"holdfast_memory_limit_bytes", "Memory that the process may take (memory-limit), 0 for no limit.", gauge, func(s *sample) float64 { return float64(s.m.cfg.Memory.Limit()) }},
+	{"holdfast_memory_short", "1 while this node comes near memory-limit.", gauge, func(s *sample) float64 { return number(s.m.cfg.Store.Crowded()) }},
 	{"holdfast_data_refused", "1 while this master takes no data because it, or too many other nodes, are short of memory, or because maxmemory is reached.", gauge, func(s *sample) float64 {
-		return number(s.role.Master && s.node.memory.Refusal() != nil)
+		return number(s.role.Master && s.m.cfg.Memory.Refusal() != nil)
 	}},
 	{"holdfast_probe_rounds_total", "Rounds begun to confirm this node as master, however they ended.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Begun) }},
 	{"holdfast_probe_rounds_confirmed_total", "Rounds that confirmed this node as master.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Confirmed) }},
@@ -84,21 +84,21 @@ var metrics = []metric{
 	{"holdfast_snapshots_total", "Snapshots made by this node.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Made) }},
 	{"holdfast_snapshot_errors_total", "Snapshots of this node that failed.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Failed) }},
 
-	{"holdfast_apply_level", "The apply level of the cluster, as this node has applied the log.", gauge, func(s *sample) float64 { return float64(s.node.fsm.Level()) }},
-	{"holdfast_apply_level_spoken", "The highest apply level that this node's release supports. The cluster's becomes the lowest of these.", gauge, func(s *sample) float64 { return float64(s.node.members.Self().Level) }},
+	{"holdfast_apply_level", "The apply level of the cluster, as this node has applied the log.", gauge, func(s *sample) float64 { return float64(s.m.cfg.FSM.Level()) }},
+	{"holdfast_apply_level_spoken", "The highest apply level that this node's release supports. The cluster's becomes the lowest of these.", gauge, func(s *sample) float64 { return float64(s.m.cfg.Members.Self().Level) }},
 	{"holdfast_entries_applied_total", "Entries of the log this node has applied since its start.", counter, func(s *sample) float64 { return float64(s.fsm.Entries) }},
 	{"holdfast_commands_applied_total", "Commands this node has applied since its start, those of transactions included.", counter, func(s *sample) float64 { return float64(s.fsm.Commands) }},
 	{"holdfast_riding_reads_total", "Reads answered beside an entry of the log.", counter, func(s *sample) float64 { return float64(s.fsm.Reads) }},
 	{"holdfast_apply_panics_total", "Commands that panicked and were undone. Anything but 0 is a defect.", counter, func(s *sample) float64 { return float64(s.fsm.Panics) }},
-	{"holdfast_script_time_aborts_total", "Scripts that exceeded script-time-limit, or were aborted because one command exceeded its work limit. The master counts those in the log, and each node its own reads.", counter, func(s *sample) float64 { return float64(s.node.monitor.TimeAborts()) }},
-	{"holdfast_script_memory_aborts_total", "Scripts that exceeded script-memory-limit. The master counts those in the log, and each node its own reads.", counter, func(s *sample) float64 { return float64(s.node.monitor.MemoryAborts()) }},
+	{"holdfast_script_time_aborts_total", "Scripts that exceeded script-time-limit, or were aborted because one command exceeded its work limit. The master counts those in the log, and each node its own reads.", counter, func(s *sample) float64 { return float64(s.m.cfg.Scripts.TimeAborts()) }},
+	{"holdfast_script_memory_aborts_total", "Scripts that exceeded script-memory-limit. The master counts those in the log, and each node its own reads.", counter, func(s *sample) float64 { return float64(s.m.cfg.Scripts.MemoryAborts()) }},
 	{"holdfast_digest_checkpoints_total", "Checkpoints at which this node has computed the digest of its state.", counter, func(s *sample) float64 { return float64(s.digests.Checkpoints) }},
 	{"holdfast_digest_checkpoint_index", "Log index of the last of these checkpoints.", gauge, func(s *sample) float64 { return float64(s.digests.Index) }},
 	{"holdfast_digest_agreed_index", "Log index of the last checkpoint at which most nodes had the same digest as this one.", gauge, func(s *sample) float64 { return float64(s.digests.Agreed) }},
 	{"holdfast_digest_differs", "1 if at the last checkpoint that was compared a node had another digest. Anything but 0 is damage.", gauge, func(s *sample) float64 { return number(s.digests.Differs) }},
 	{"holdfast_digest_seconds", "How long computing the last digest took.", gauge, func(s *sample) float64 { return s.digests.Took.Seconds() }},
-	{"holdfast_handovers_total", "Planned handovers of the leadership that this node has completed.", counter, func(s *sample) float64 { return float64(s.node.handovers.Completed()) }},
-	{"holdfast_handovers_failed_total", "Planned handovers of the leadership that have failed.", counter, func(s *sample) float64 { return float64(s.node.handovers.Failed()) }},
+	{"holdfast_handovers_total", "Planned handovers of the leadership that this node has completed.", counter, func(s *sample) float64 { return float64(s.m.servers.Handovers.Completed()) }},
+	{"holdfast_handovers_failed_total", "Planned handovers of the leadership that have failed.", counter, func(s *sample) float64 { return float64(s.m.servers.Handovers.Failed()) }},
 	{"holdfast_forwarded_batches_total", "Batches of commands forwarded to the master.", counter, func(s *sample) float64 { return float64(s.relay.Forwarded) }},
 	{"holdfast_forward_retries_total", "Attempts to forward commands that were refused because the other node was not the master.", counter, func(s *sample) float64 { return float64(s.relay.Retries) }},
 	{"holdfast_proposals_total", "Entries proposed to raft.", counter, func(s *sample) float64 { return float64(s.proposer.Entries) }},
@@ -110,7 +110,7 @@ var metrics = []metric{
 	{"holdfast_proposal_queue", "Batches waiting to be proposed.", gauge, func(s *sample) float64 { return float64(s.proposer.Queued) }},
 	{"holdfast_proposals_in_flight", "Entries that raft has not committed yet.", gauge, func(s *sample) float64 { return float64(s.proposer.Flying) }},
 	{"holdfast_ticks_total", "Expiry ticks proposed.", counter, func(s *sample) float64 { return float64(s.proposer.Ticks) }},
-	{"holdfast_tls_handshakes_failed_total", "Clients that have failed to begin TLS, on both ports.", counter, func(s *sample) float64 { return float64(s.node.sockets.failedHandshakes()) }},
+	{"holdfast_tls_handshakes_failed_total", "Clients that have failed to begin TLS, on both ports.", counter, func(s *sample) float64 { return float64(s.m.cfg.FailedHandshakes()) }},
 	{"holdfast_sentinel_connected_clients", "Clients of the Sentinel port.", gauge, func(s *sample) float64 { return float64(s.sentinel.Connected) }},
 	{"holdfast_sentinel_pubsub_clients", "Clients of the Sentinel port with subscriptions.", gauge, func(s *sample) float64 { return float64(s.sentinel.PubSub) }},
 	{"holdfast_sentinel_commands_total", "Commands carried out on the Sentinel port.", counter, func(s *sample) float64 { return float64(s.sentinel.Commands) }},
@@ -121,18 +121,18 @@ var families = []family{
 	{"redis_instance_info", "What the node is; always 1.", []string{
 		"role", "redis_version", "redis_mode", "maxmemory_policy", "tcp_port", "run_id", "holdfast_version", "node_id", "cluster_id",
 	}, func(s *sample, send func(float64, ...string)) {
-		c := s.node.settings.Config()
+		c := s.m.cfg.Settings.Config()
 		send(1, roleName(s.role.Master), command.RedisVersion, "standalone", c.MaxMemoryPolicy, strconv.Itoa(c.Port),
-			s.node.members.Self().RunID, s.node.version, s.view.Self, s.view.Cluster)
+			s.m.cfg.Members.Self().RunID, s.m.cfg.Members.Self().Version, s.view.Self, s.view.Cluster)
 	}},
 	{"holdfast_backup_age_seconds", "How long ago everything was in the backup. Only the master has it, and only with backup-to.", nil, func(s *sample, send func(float64, ...string)) {
-		if age, known := s.node.backups.Age(); known {
+		if age, known := s.m.cfg.Backups.Age(); known {
 			send(age.Seconds())
 		}
 	}},
 	{"holdfast_backup_gap_seconds", "The length of the last gap in the backups, if it ended within the last day, otherwise 0. Only the master has it, and only with backup-to.", nil, func(s *sample, send func(float64, ...string)) {
-		if _, known := s.node.backups.Age(); known {
-			gap := s.node.backups.Gap()
+		if _, known := s.m.cfg.Backups.Age(); known {
+			gap := s.m.cfg.Backups.Gap()
 			send(float64(gap.To-gap.From) / 1000)
 		}
 	}},
@@ -193,7 +193,7 @@ var families = []family{
 	ofMaster("redis_sentinel_master_sentinels", "Nodes that watch the master.", func(m *sentinelapi.Summary) int { return m.Sentinels }),
 	ofMaster("redis_sentinel_master_ok_sentinels", "Those of them that are not down.", func(m *sentinelapi.Summary) int { return m.UsableSentinels }),
 	{"holdfast_certificate_expiry_seconds", "Seconds until a certificate of this node ends; negative once it has. Of the authorities it is the one that ends first.", []string{"port", "certificate"}, func(s *sample, send func(float64, ...string)) {
-		for port, k := range s.node.certs.All() {
+		for port, k := range s.m.cfg.Certs.All() {
 			for _, e := range k.Expiries() {
 				send(e.Left.Seconds(), port, e.Kind)
 			}
@@ -221,9 +221,9 @@ var families = []family{
 		}
 	}},
 	{"holdfast_peer_clock_skew_seconds", "Another node's wall clock minus cluster time, to within half of the round trip.", []string{"peer"}, func(s *sample, send func(float64, ...string)) {
-		for i := range s.skews {
-			if s.skews[i].ID != s.node.members.Self().ID {
-				send(s.skews[i].Ahead.Seconds(), s.skews[i].ID)
+		for _, skew := range s.m.cfg.WallClocks.Skews() {
+			if skew.ID != s.m.cfg.Members.Self().ID {
+				send(skew.Ahead.Seconds(), skew.ID)
 			}
 		}
 	}},
@@ -238,8 +238,8 @@ func ofMaster(name, help string, value func(m *sentinelapi.Summary) int) family 
 
 // masters calls show with what the Sentinel port says of the master under each of its names.
 func (s *sample) masters(show func(name string, m *sentinelapi.Summary)) {
-	onlyTLS := s.node.settings.Config().Port == 0
-	v := s.node.discovery.Describe(&s.view)
+	onlyTLS := s.m.cfg.Settings.Config().Port == 0
+	v := s.m.cfg.Discovery.Describe(&s.view)
 	v = v.ForClient(onlyTLS)
 	for _, name := range v.Names {
 		named := v.For(name)
@@ -264,7 +264,7 @@ func (s *sample) slaves() (up []respserver.ReplicaState) {
 	if !s.role.Master {
 		return nil
 	}
-	for _, r := range s.node.replication.Replicas() {
+	for _, r := range s.m.cfg.Replication.Replicas() {
 		if r.Up {
 			up = append(up, r)
 		}

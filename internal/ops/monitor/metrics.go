@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/forward"
-	"github.com/holdfast/holdfast/internal/ha/registry"
 	"github.com/holdfast/holdfast/internal/ha/status"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -17,7 +16,7 @@ import (
 
 // sample holds the figures for the gauges and counters. It is taken once per scrape.
 type sample struct {
-	node     *Node
+	m        *Monitor
 	role     respserver.Role
 	view     cluster.View
 	raft     cluster.Stats
@@ -29,45 +28,43 @@ type sample struct {
 	saves    respserver.SaveStatus
 	uptime   float64 // s
 	wall     float64 // s since the epoch
-	skews    []registry.Skew
 	steering raftfsm.Steering
 	digests  digestcheck.Stats
 	relay    forward.RelayStats
 }
 
 // sample reads all figures once.
-func (n *Node) sample() *sample {
+func (m *Monitor) sample() *sample {
 	return &sample{
-		node:     n,
-		role:     n.roles.Role(),
-		view:     n.raft.View(),
-		raft:     n.raft.Stats(),
-		fsm:      n.fsm.Stats(),
-		applied:  n.fsm.Applied(),
-		proposer: n.proposer.Stats(),
-		store:    n.storeFigures().stats,
-		sentinel: n.sentinel.Stats(),
-		saves:    n.snapshots.Status(),
-		uptime:   (n.clock.Boot() - n.started).Seconds(),
-		wall:     float64(n.clock.WallMilli()) / 1000,
-		skews:    n.wallClocks.Skews(),
-		steering: n.fsm.Steering(),
-		digests:  n.audit.Stats(),
-		relay:    n.relay.Stats(),
+		m:        m,
+		role:     m.cfg.Roles.Role(),
+		view:     m.cfg.Raft.View(),
+		raft:     m.cfg.Raft.Stats(),
+		fsm:      m.cfg.FSM.Stats(),
+		applied:  m.cfg.FSM.Applied(),
+		proposer: m.cfg.Proposer.Stats(),
+		store:    m.storeStats().stats,
+		sentinel: m.servers.Sentinel.Stats(),
+		saves:    m.cfg.Saves(),
+		uptime:   (m.cfg.Clock.Boot() - m.cfg.Started).Seconds(),
+		wall:     float64(m.cfg.Clock.WallMilli()) / 1000,
+		steering: m.cfg.FSM.Steering(),
+		digests:  m.cfg.Digests.Stats(),
+		relay:    m.cfg.Relay.Stats(),
 	}
 }
 
 // skew is how far this node's wall clock is ahead of cluster time, s.
 func (s *sample) skew() float64 {
-	if !s.node.fsm.TimeKnown() {
+	if !s.m.cfg.FSM.TimeKnown() {
 		return 0
 	}
-	return (clock.Wall(s.node.clock) - s.node.fsm.ClusterClock()).Seconds()
+	return (clock.Wall(s.m.cfg.Clock) - s.m.cfg.FSM.ClusterClock()).Seconds()
 }
 
 // behind is for how long the cluster may lack writes of the one that it follows, s.
 func (s *sample) behind() float64 {
-	switch at := s.node.imports.Role(); {
+	switch at := s.m.cfg.Importer.Role(); {
 	case at == nil || at.Part != status.Follower:
 		return 0
 	case at.Behind == nil:
@@ -98,15 +95,15 @@ const (
 
 // collector gathers the metrics of a node.
 type collector struct {
-	node     *Node
+	monitor  *Monitor
 	metrics  []*prometheus.Desc // by index of metrics
 	families []*prometheus.Desc // by index of families
 }
 
 var _ prometheus.Collector = (*collector)(nil)
 
-func newCollector(n *Node) *collector {
-	c := &collector{node: n}
+func newCollector(m *Monitor) *collector {
+	c := &collector{monitor: m}
 	for i := range metrics {
 		c.metrics = append(c.metrics, prometheus.NewDesc(metrics[i].name, metrics[i].help, nil, nil))
 	}
@@ -129,7 +126,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect takes a sample and sends the metrics.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	s := c.node.sample()
+	s := c.monitor.sample()
 	for i := range metrics {
 		m := &metrics[i]
 		ch <- prometheus.MustNewConstMetric(c.metrics[i], m.kind, m.value(s))
@@ -142,14 +139,22 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 }
 
 // registry is the metrics page of this node.
-func (n *Node) registry() *prometheus.Registry {
+func (m *Monitor) Registry() *prometheus.Registry {
 	r := prometheus.NewRegistry()
-	n.timings.register(r)
+	r.MustRegister(m.cfg.Timings.collectors()...)
 	r.MustRegister(
-		newCollector(n),
-		n.data.Collector(),
+		newCollector(m),
+		m.servers.Data.Collector(),
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
 	return r
+}
+
+// Describe sends the descriptions of the metrics that this package defines. It needs no running node.
+func Describe(ch chan<- *prometheus.Desc) {
+	newCollector(nil).Describe(ch)
+	for _, c := range NewTimings(nil).collectors() {
+		c.Describe(ch)
+	}
 }

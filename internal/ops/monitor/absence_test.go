@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"testing"
@@ -54,7 +54,7 @@ func TestNewNodesMissNoMaster(t *testing.T) {
 		{now: 100 * time.Second, cluster: "c"},
 		{now: 127 * time.Second, cluster: "c", due: true},
 	} {
-		if due := a.due(&cluster.View{Cluster: at.cluster}, at.now, start+at.now); due != at.due {
+		if due := a.shouldWarn(&cluster.View{Cluster: at.cluster}, at.now, start+at.now); due != at.due {
 			t.Errorf("after %v in cluster %q: %v", at.now, at.cluster, due)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"time"
@@ -11,13 +11,13 @@ import (
 )
 
 // timings are the histograms of the node's waits. Long ones are noted as delays, too.
-type timings struct {
+type Timings struct {
 	delays                 *latency.Events
 	fsync, round, snapshot prometheus.Histogram
 }
 
-func newTimings(delays *latency.Events) *timings {
-	return &timings{
+func NewTimings(delays *latency.Events) *Timings {
+	return &Timings{
 		delays: delays,
 		fsync: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "holdfast_fsync_seconds",
@@ -37,13 +37,8 @@ func newTimings(delays *latency.Events) *timings {
 	}
 }
 
-// register adds the histograms to a metrics page.
-func (t *timings) register(r prometheus.Registerer) {
-	r.MustRegister(t.fsync, t.round, t.snapshot)
-}
-
 // observe returns callbacks that feed the histograms. made is called after each snapshot, too.
-func (t *timings) observe(made func(took time.Duration, err error)) cluster.Observe {
+func (t *Timings) Observe(made func(took time.Duration, err error)) cluster.Observe {
 	return cluster.Observe{
 		StoreLogs: func(d time.Duration) {
 			t.fsync.Observe(d.Seconds())
@@ -61,4 +56,8 @@ func (t *timings) observe(made func(took time.Duration, err error)) cluster.Obse
 			made(took, err)
 		},
 	}
+}
+
+func (t *Timings) collectors() []prometheus.Collector {
+	return []prometheus.Collector{t.fsync, t.round, t.snapshot}
 }

@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"testing"
@@ -12,16 +12,16 @@ import (
 func TestTrendHasTheLastHour(t *testing.T) {
 	var tr trend
 	data := store.Stats{UsedBytes: 7, Databases: []store.DBStats{{Keys: 3}, {Keys: 2}}}
-	now, s := time.Hour, served{}
+	now, s := time.Hour, totals{}
 	for i := range int64(trendLen + 5) {
-		now += trendEvery
-		s = served{at: now, commands: s.commands + 10, took: s.took + 20*time.Microsecond, writes: s.writes + 50}
+		now += trendInterval
+		s = totals{at: now, commands: s.commands + 10, took: s.took + 20*time.Microsecond, writes: s.writes + 50}
 		if i == int64(trendLen) {
 			s.commands, s.took = 0, 0
 		}
 		tr.add(s, data)
 	}
-	got := tr.shown()
+	got := tr.export()
 	if len(got.Latency) != trendLen || len(got.Keys) != trendLen || got.Length != trendLen {
 		t.Fatalf("%d points", len(got.Latency))
 	}

@@ -1,0 +1,249 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/redis/acl"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/crash"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/store"
+)
+
+// ExecutorConfig holds the dependencies of an Executor.
+type ExecutorConfig struct {
+	FSM      *raftfsm.FSM
+	Proposer *raftfsm.Proposer
+	Timeouts *clock.Pausable
+	Log      *slog.Logger
+
+	Confirm     func(ctx context.Context) error // confirms this node's leadership
+	Role        func() respserver.Role
+	ServingTerm func() uint64 // 0 unless this node is the master
+	NoMemory    func() error  // non-nil if writes that add data must be rejected
+	Throttled   func(c *command.Call) bool
+	Denied      func(origin int64, c *command.Call, why acl.Denial, object []byte)
+}
+
+// Executor runs forwarded commands on the master. It never uses the Relay, so no command is
+// forwarded twice.
+type Executor struct{ cfg ExecutorConfig }
+
+var _ Master = (*Executor)(nil)
+
+// NewExecutor returns an Executor.
+func NewExecutor(cfg ExecutorConfig) *Executor { return &Executor{cfg} }
+
+// Submit takes a batch to the log. The Proposer refuses it if this node is not the master. Batches
+// of reads are answered without the log. A write for which there is no room is refused alone, as if its
+// client were connected to this node.
+func (e *Executor) Submit(b *command.Batch) {
+	role := e.cfg.Role()
+	rejected := make([]error, len(b.Requests))
+	for i := range b.Requests {
+		r := &b.Requests[i]
+		rejected[i] = role.Shortage(e.cfg.NoMemory, r)
+		if rejected[i] != nil && r.Exec != nil {
+			rejected[i] = resp.ExecAborted(rejected[i])
+		}
+	}
+	if !slices.ContainsFunc(rejected, func(err error) bool { return err != nil }) {
+		e.execute(b)
+		return
+	}
+	b.Start()
+	go e.executeAccepted(b, rejected) // within the bounds of a confirmation and of proposals
+}
+
+// carryOut carries out a batch that has room.
+func (e *Executor) execute(b *command.Batch) {
+	if slices.ContainsFunc(b.Requests, func(r command.Request) bool { return needsLog(&r) }) {
+		e.cfg.Proposer.Submit(b)
+		return
+	}
+	b.Start()
+	go e.read(b) // within the bound of a confirmation
+}
+
+// carryOutRest carries out a batch that has begun, without the requests that are refused.
+func (e *Executor) executeAccepted(b *command.Batch, rejected []error) {
+	rest := command.NewBatch()
+	for i, err := range rejected {
+		if err == nil {
+			rest.Requests = append(rest.Requests, b.Requests[i])
+		}
+	}
+	if len(rest.Requests) > 0 {
+		e.execute(rest)
+		<-rest.Done()
+	}
+	executed := rest.Requests
+	for i, err := range rejected {
+		if err != nil {
+			b.End(i, command.Refused, resp.Err(err))
+			continue
+		}
+		b.End(i, executed[0].Outcome, executed[0].Reply)
+		executed = executed[1:]
+	}
+}
+
+// changes reports whether a request has to go through the log.
+func needsLog(r *command.Request) bool {
+	return r.Any(func(c *command.Call) bool { return c.Spec.Do.Route != command.RouteRead })
+}
+
+// read answers reads, if this node is confirmed as master.
+func (e *Executor) read(b *command.Batch) {
+	ctx, cancel := e.cfg.Timeouts.WithTimeout(context.Background(), forwardedReadTimeout)
+	defer cancel()
+	confirmed := e.cfg.Confirm(ctx) == nil
+	held := int64(0)
+	for i, n := 0, len(b.Requests); i < n; i++ {
+		if !confirmed {
+			b.End(i, command.Refused, resp.Err(resp.ErrReadOnly))
+			continue
+		}
+		if held > command.MaxHeld {
+			b.End(i, command.Refused, resp.Err(resp.ErrPutOff))
+			continue
+		}
+		reply, err := e.readOne(ctx, &b.Requests[i])
+		if errors.Is(err, resp.ErrScriptThrottled) { // later reads must not overtake it
+			for ; i < n; i++ {
+				b.End(i, command.Refused, resp.Err(err))
+			}
+			return
+		}
+		if err != nil {
+			b.End(i, command.Refused, resp.Err(resp.ErrMasterDown))
+			continue
+		}
+		held += reply.Memory()
+		b.End(i, command.Replied, reply)
+	}
+}
+
+// answer runs one read.
+func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.Value, err error) {
+	var freeze, throttled bool
+	err = e.view(ctx, q.DB, func(r *store.Reader) {
+		if throttled = q.Any(e.cfg.Throttled); throttled {
+			return
+		}
+		if q.Exec != nil {
+			reply = q.Exec.Read(r, e)
+			return
+		}
+		if freeze = q.WantsFrozen(r); !freeze {
+			reply = q.Read(r, e)
+		}
+	})
+	if throttled && !reply.IsError() { // otherwise it was aborted, and met due keys
+		return resp.None, resp.ErrScriptThrottled
+	}
+	if err == nil && freeze {
+		e.cfg.FSM.ViewFrozen(func(frozen *store.Frozen) { reply = q.ReadFrozen(frozen, e) })
+	}
+	return reply, err
+}
+
+// Panicked logs where a read of another node has panicked.
+func (e *Executor) Panicked(c *command.Call) {
+	e.cfg.Log.Error("a forwarded read panicked", "cmd", c.Spec.FullName(), "place", crash.Place())
+}
+
+// Ran does nothing: the node that the client is connected to knows how long the whole has taken.
+func (e *Executor) Ran(*command.Exec, int, int64) {}
+
+// Called does nothing, for the same reason.
+func (e *Executor) Called(*command.Call, resp.Value, int64) {}
+
+// Denied records an ACL denial inside a forwarded script, which only this node sees.
+func (e *Executor) Denied(c *command.Call, why acl.Denial, object []byte) {
+	e.cfg.Denied(0, c, why, object)
+}
+
+// expireRounds is how often a read is repeated because it has met due keys.
+const maxExpireRounds = 16
+
+// view runs fn. If fn meets due keys, it has them removed and runs fn again.
+func (e *Executor) view(ctx context.Context, db int, fn func(*store.Reader)) error {
+	for range maxExpireRounds {
+		expired := e.cfg.FSM.View(db, fn)
+		if len(expired) == 0 {
+			return nil
+		}
+		if err := e.cfg.Proposer.Expire(ctx, expired); err != nil {
+			return err
+		}
+	}
+	return errExpiryBacklog
+}
+
+// Versions are the versions of keys for WATCH.
+func (e *Executor) Versions(ctx context.Context, db int, keys [][]byte) (list []uint64, err error) {
+	if err := e.cfg.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	err = e.view(ctx, db, func(r *store.Reader) { list = r.Versions(keys) })
+	return list, err
+}
+
+var errExpiryBacklog = errors.New("keys become due faster than they are removed")
+
+// Index is the log index that a read needs. It is read first: then the majority confirms that this
+// node was the master afterwards.
+func (e *Executor) Index(ctx context.Context) (uint64, error) {
+	return readIndex(e.cfg.ServingTerm, e.cfg.FSM.Answered, func() error { return e.cfg.Confirm(ctx) })
+}
+
+// readIndex returns what answered says, if confirm shows that this node is still the master of the
+// term in which it served at that moment. An index from before that term could lack what the master
+// before has answered.
+func readIndex(serving, answered func() uint64, confirm func() error) (uint64, error) {
+	term := serving()
+	index := answered()
+	if err := confirm(); err != nil {
+		return 0, err
+	}
+	if serving() != term {
+		return 0, mastership.ErrNotMaster
+	}
+	return index, nil
+}
+
+// Expire commits the removal of due keys.
+func (e *Executor) Expire(ctx context.Context, expired []store.ExpiredKey) (uint64, error) {
+	if len(expired) == 0 {
+		return e.cfg.FSM.Answered(), nil
+	}
+	err := e.cfg.Proposer.Expire(ctx, expired)
+	return e.cfg.FSM.Answered(), err
+}
+
+// Await waits until this node is the confirmed master.
+func (e *Executor) Await(ctx context.Context) (uint64, error) {
+	for {
+		if term := e.cfg.ServingTerm(); term != 0 && e.cfg.Confirm(ctx) == nil {
+			return term, nil
+		}
+		if !clock.Pause(ctx, awaitPollInterval) {
+			return 0, mastership.ErrNotMaster
+		}
+	}
+}
+
+const (
+	awaitPollInterval = time.Millisecond // between two looks of Await; a handover waits for it
+	// forwardedBound is how long forwarded reads may take.
+	forwardedReadTimeout = 2 * time.Second
+)

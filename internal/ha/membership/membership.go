@@ -1,0 +1,211 @@
+// Package membership implements the RAFT subcommands that show and change the cluster's members,
+// leadership and secret. The changes themselves are made by packages cluster and failover.
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/ha/failover"
+	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/raftfsm"
+)
+
+// Config holds the dependencies of a Manager.
+type Config struct {
+	Settings  *config.Settings
+	Raft      *cluster.Node
+	FSM       *raftfsm.FSM
+	Members   *registry.Registry
+	Roles     *failover.Roles
+	Handovers *failover.Handovers
+	Log       *slog.Logger
+
+	// CallMaster passes a removal, demotion or replacement to Change on the master.
+	CallMaster func(ctx context.Context, c *adminapi.MemberChange) error
+
+	// Advice and MismatchedUsers supply two fields of RAFT STATUS.
+	Advice          func() string
+	MismatchedUsers func() []string
+}
+
+// Manager shows and changes the cluster's membership. It is safe for concurrent use.
+type Manager struct{ cfg Config }
+
+// New returns a Manager.
+func New(cfg Config) *Manager { return &Manager{cfg} }
+
+var _ adminapi.Members = (*Manager)(nil)
+
+// How long a change may take. A replacement waits until the new node has caught up.
+const (
+	changeTimeout  = 30 * time.Second
+	replaceTimeout = 2 * time.Minute
+)
+
+// Status is what RAFT STATUS shows of this node.
+func (m *Manager) Status() []adminapi.Pair {
+	v, s := m.cfg.Raft.View(), m.cfg.Raft.Stats()
+	number := func(v uint64) string { return strconv.FormatUint(v, 10) }
+	return []adminapi.Pair{
+		{Name: "advice", Value: m.cfg.Advice()},
+		{Name: "node", Value: v.Self},
+		{Name: "cluster", Value: v.Cluster},
+		{Name: "state", Value: v.State},
+		{Name: "waiting", Value: v.Waiting},
+		{Name: "term", Value: number(v.Term)},
+		{Name: "leader", Value: v.Leader},
+		{Name: "established", Value: flag(v.IsLeader)},
+		{Name: "vote", Value: flag(slices.Contains(v.Voters, v.Self))},
+		{Name: "voters", Value: strconv.Itoa(len(v.Voters))},
+		{Name: "members", Value: strconv.Itoa(len(v.Members))},
+		{Name: "quorum", Value: flag(v.Quorum)},
+		{Name: "ready", Value: flag(v.Ready)},
+		{Name: "last-index", Value: number(s.LastIndex)},
+		{Name: "commit-index", Value: number(s.CommitIndex)},
+		{Name: "applied-index", Value: number(m.cfg.FSM.Applied())},
+		{Name: "snapshot-index", Value: number(s.SnapshotIndex)},
+		{Name: "apply-level", Value: strconv.Itoa(m.cfg.FSM.Level())},
+		{Name: "apply-level-spoken", Value: strconv.Itoa(m.cfg.Members.Self().Level)},
+		{Name: "lease", Value: leaseText(&s.Lease)},
+		{Name: "secret", Value: secretText(m.cfg.Raft)},
+		{Name: "users-differing", Value: strings.Join(m.cfg.MismatchedUsers(), " ")},
+		{Name: "version", Value: m.cfg.Members.Self().Version},
+	}
+}
+
+// leaseText says whether the lease holds, and why not.
+func leaseText(s *cluster.LeaseStats) string {
+	if s.Off == "" {
+		return "on"
+	}
+	return "off: " + s.Why
+}
+
+// Members are the nodes of the latest configuration.
+func (m *Manager) Members() []adminapi.MemberState {
+	v := m.cfg.Raft.View()
+	list := make([]adminapi.MemberState, 0, len(v.Members))
+	for _, c := range v.Members {
+		s := adminapi.MemberState{ID: c.ID, Addr: c.Addr, Role: "learner"}
+		if c.Voter {
+			s.Role = "voter"
+		}
+		if c.ID == v.Leader {
+			s.Role = "leader"
+		}
+		if c.ID == v.Self {
+			s.Self, s.Contact, s.Applied = true, true, m.cfg.FSM.Applied()
+		}
+		if p := v.Peer(c.ID); p != nil {
+			s.Contact, s.Age, s.Applied, s.Acked = p.Contact, p.Age.Milliseconds(), p.Applied, p.Acked
+		}
+		list = append(list, s)
+	}
+	return list
+}
+
+// Change changes the membership. Only the master can.
+func (m *Manager) Change(ctx context.Context, c adminapi.MemberChange) error {
+	timeout := changeTimeout
+	if c.Kind == adminapi.ReplaceMember {
+		timeout = replaceTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := m.change(ctx, &c)
+	switch {
+	case errors.Is(err, cluster.ErrChangeUnknown):
+		m.cfg.Log.Warn("outcome of a membership change unknown", "err", err)
+		return resp.ErrInDoubt
+	case errors.Is(err, cluster.ErrNotMaster), errors.Is(err, mastership.ErrNotMaster):
+		return m.NotMaster("change the membership")
+	}
+	return err
+}
+
+// change hands over the leadership first if the change takes the vote of this node, the master.
+func (m *Manager) change(ctx context.Context, c *adminapi.MemberChange) error {
+	dropsVote := c.Kind == adminapi.RemoveMember || c.Kind == adminapi.ReplaceMember || c.Kind == adminapi.DemoteMember
+	if dropsVote && c.ID == m.cfg.Members.Self().ID && m.cfg.Roles.Role().Master {
+		return m.changeSelf(ctx, c)
+	}
+	return m.apply(ctx, c)
+}
+
+func (m *Manager) apply(ctx context.Context, c *adminapi.MemberChange) error {
+	raft := m.cfg.Raft.Membership()
+	switch c.Kind {
+	case adminapi.AddMember:
+		return raft.Add(ctx, c.ID, c.Addr)
+	case adminapi.RemoveMember:
+		return raft.Remove(ctx, c.ID)
+	case adminapi.ReplaceMember:
+		return raft.Replace(ctx, c.ID, c.With)
+	case adminapi.DemoteMember:
+		return raft.Demote(ctx, c.ID)
+	case adminapi.PromoteMember:
+		return raft.Promote(ctx, c.ID)
+	}
+	return fmt.Errorf("no change of the membership has the number %d", c.Kind)
+}
+
+// elsewhere is the error for what only the master can do. It says where the master is.
+func (m *Manager) NotMaster(op string) error {
+	v := m.cfg.Raft.View()
+	if at, ok := m.cfg.Members.Lookup(&v, v.Leader); ok && v.Leader != "" && v.Leader != v.Self {
+		return fmt.Errorf("only the master can %s: it is %s at %s port %d", op, at.ID, at.DataHost, at.DataPort)
+	}
+	return fmt.Errorf("only the master can %s, and none is known here", op)
+}
+
+// Transfer is RAFT TRANSFER: it returns nil once the node with the given id, or the best one
+// if it is empty, is master.
+func (m *Manager) Transfer(ctx context.Context, id string) error {
+	moved, err := m.cfg.Handovers.Start(id, m.cfg.Settings.Config().CommitTimeout()) //nolint:contextcheck // clients may disconnect
+	switch {
+	case errors.Is(err, mastership.ErrNotMaster):
+		return m.NotMaster("hand over the leadership")
+	case err != nil:
+		return err
+	}
+	select {
+	case err := <-moved:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("the handover goes on: %w", ctx.Err())
+	}
+}
+
+// changeSelf changes the membership of this node, the master. It hands over first, and the
+// new master makes the change. Without a successor the change is made here.
+func (m *Manager) changeSelf(ctx context.Context, c *adminapi.MemberChange) error {
+	if _, err := m.cfg.Handovers.Successor(""); errors.Is(err, failover.ErrNoSuccessor) {
+		return m.apply(ctx, c)
+	}
+	if err := m.Transfer(ctx, ""); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	if m.cfg.Handovers.AwaitIdle(ctx); ctx.Err() != nil {
+		return fmt.Errorf("nothing was changed: %w", ctx.Err())
+	}
+	return m.cfg.CallMaster(ctx, c) // do not wait for the entry: this node may never receive it
+}
+
+func flag(b bool) string {
+	if b {
+		return "1"
+	}
+	return "0"
+}

@@ -1,0 +1,138 @@
+// Package monitor reports on a node and its cluster: Prometheus metrics, INFO, the status page and
+// health checks. It only reads from the components that it is given.
+package monitor
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/crashloop"
+	"github.com/holdfast/holdfast/internal/frontend/psyncserver"
+	"github.com/holdfast/holdfast/internal/ha/digestcheck"
+	"github.com/holdfast/holdfast/internal/ha/discovery"
+	"github.com/holdfast/holdfast/internal/ha/failover"
+	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/ha/status"
+	"github.com/holdfast/holdfast/internal/migrate/importer"
+	"github.com/holdfast/holdfast/internal/ops/limits"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
+	"github.com/holdfast/holdfast/internal/security/certs"
+	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/raftfsm"
+	"github.com/holdfast/holdfast/respserver"
+	"github.com/holdfast/holdfast/store"
+)
+
+// Config lists the components that a Monitor reads from.
+type Config struct {
+	Settings *config.Settings
+	Clock    clock.Clock
+	Log      *slog.Logger
+	Started  time.Duration // clock.Boot at node startup
+	Timings  *Timings
+
+	Store     *store.Store
+	FSM       *raftfsm.FSM
+	Proposer  *raftfsm.Proposer
+	Raft      *cluster.Node
+	CrashLoop *crashloop.Handler
+	Digests   *digestcheck.Auditor
+
+	Roles         *failover.Roles
+	Relay         *forward.Relay
+	Discovery     *discovery.Source
+	Members       *registry.Registry
+	Advertiser    *registry.Advertiser
+	SettingsCheck *registry.SettingsCheck
+	WallClocks    *registry.WallClocks
+	Replication   registry.Replication
+
+	Importer *importer.Importer
+	Upstream *psyncserver.Upstream
+	Backups  *pitr.Scheduler
+	Memory   *limits.Memory
+	Scripts  *limits.ScriptMonitor
+	Certs    *certs.Ports
+
+	Saves            func() respserver.SaveStatus
+	FailedHandshakes func() int64
+}
+
+// Servers lists the components that are built after the Monitor, because they depend on it.
+type Servers struct {
+	Data, Sentinel *respserver.Server
+	Handovers      *failover.Handovers
+}
+
+// Monitor gathers status and statistics. It is safe for concurrent use.
+type Monitor struct {
+	cfg     Config
+	servers Servers
+	stats   limits.Bypassable[storeStats]
+	trend   trend
+
+	// cache is locked while the peers are queried, so concurrent callers share one result.
+	cache struct {
+		sync.Mutex
+		status *status.Cluster
+		at     time.Duration // clock.Boot
+	}
+	masters atomic.Pointer[[]status.Change] // recent masters, newest first
+	outage  atomic.Pointer[outageReason]
+
+	// Owned by the goroutine that calls Refresh.
+	absence absence
+	alarm   alarm
+}
+
+// New returns a Monitor. The caller must call SetServers before the node starts.
+func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
+
+// SetServers completes the Monitor's construction.
+func (m *Monitor) SetServers(s Servers) { m.servers = s }
+
+// The HTTP checks show these errors.
+var (
+	ErrNotReady = errors.New("the state has not caught up with the cluster")
+)
+
+// Ready returns nil if this node can serve clients.
+func (m *Monitor) Ready(context.Context) error {
+	switch v := m.cfg.Raft.View(); {
+	case !v.Ready, m.cfg.Store.Users() == nil, m.cfg.Store.Unloaded():
+		return ErrNotReady
+	case v.Leader == "":
+		return errors.New(m.localView(&v).Judge().Advice)
+	case v.Blocked:
+		return errors.New("entries of the log reach no majority; the network seems to lose large packets")
+	}
+	return nil
+}
+
+// Leader returns nil if this node is the master, as confirmed after the call began.
+func (m *Monitor) VerifyMaster(ctx context.Context) error {
+	if !m.cfg.Roles.Role().Master || m.cfg.Raft.Confirm(ctx) != nil {
+		return mastership.ErrNotMaster
+	}
+	return nil
+}
+
+// ErrStuck is why a node does not count as alive.
+var ErrStuck = errors.New("the node has not looked at its cluster for too long")
+
+// alive checks what every node does all the time, in every role.
+func (m *Monitor) Alive(within time.Duration) error {
+	if m.cfg.Clock.Boot()-m.cfg.Roles.LastRefresh() > within {
+		return ErrStuck
+	}
+	m.storeStats() // waits for the lock of the state
+	return nil
+}
