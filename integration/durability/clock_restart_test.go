@@ -10,11 +10,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P4: after a restart of all nodes cluster time is right from the first reply on, however long the
-// replay of the log and the first append took. Sessions expire on time, and no node warns of a
-// right clock. The short form uses a slow disk instead of a long log.
+// P4: after all nodes restart, cluster time is correct from the first reply, however long the log
+// replay and the first append take. Sessions expire on time, and no node warns about a correct
+// clock. The short form uses a slow disk instead of a long log.
 func TestTimeIsRightAfterARestart(t *testing.T) {
-	// TestRestartAndCatchUpWithManyKeys restarts three nodes in the short form.
+	// The short form leaves three nodes to TestRestartAndCatchUpWithManyKeys.
 	for _, size := range harness.Pick([]int{1}, []int{1, 3}) {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			testkit.Tries(t, harness.Attempts(), func(t testing.TB) { restartWithLog(t, size) })
@@ -29,7 +29,8 @@ func restartWithLog(t testing.TB, size int) {
 	for _, n := range c.Nodes {
 		n.Kill9()
 		if !harness.Long() {
-			harness.InjectFaults(t, n, map[string]any{"store_delay_ms": 1500, "store_every_ms": 60_000}) // one append
+			// Delays a single append.
+			harness.InjectFaults(t, n, map[string]any{"store_delay_ms": 1500, "store_every_ms": 60_000})
 		}
 	}
 	for _, n := range c.Nodes {
@@ -38,19 +39,20 @@ func restartWithLog(t testing.TB, size int) {
 	wantTimeAtOnce(t, c, harness.Pick(250*time.Millisecond, 100*time.Millisecond))
 	for _, n := range c.Nodes {
 		if n.LogContains("far from cluster time") || n.LogContains("cluster time is off") {
-			t.Errorf("%s calls a right clock wrong", n.ID)
+			t.Errorf("%s warned about a correct clock", n.ID)
 		}
 	}
 }
 
-// wantTimeAtOnce sends TIME to nodes that were just started until one of them is master. Each reply
-// must be right.
+// checkTimeDuringStartup sends TIME to freshly started nodes until one becomes master. Every reply
+// must be within tolerance of the real time.
 func wantTimeAtOnce(t testing.TB, c *testkit.Cluster, most time.Duration) {
 	t.Helper()
 	began := testkit.Now()
 	var worst time.Duration
 	testkit.Eventually(t, time.Minute, "a master", func() error {
-		_, err := c.FindMaster() // before the questions: the last answers are a master's as well
+		// Check first, so that the last round of queries includes the master.
+		_, err := c.FindMaster()
 		for _, n := range c.Nodes {
 			off, unanswered := timeOff(func() (testkit.Reply, error) { return harness.Query(n, "TIME") })
 			if unanswered == nil && off.Abs() > worst.Abs() {
@@ -59,8 +61,8 @@ func wantTimeAtOnce(t testing.TB, c *testkit.Cluster, most time.Duration) {
 		}
 		return err
 	})
-	t.Logf("a master after %v; until then TIME was %v from the right time at worst", testkit.Now()-began, worst)
+	t.Logf("master elected after %v; worst TIME error until then: %v", testkit.Now()-began, worst)
 	if worst.Abs() > most {
-		t.Errorf("TIME was %v from the right time", worst)
+		t.Errorf("TIME was off by %v", worst)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// shiftWall makes a node's wall clock run ahead of the machine's. The node may be stopped.
+// shiftWall offsets a node's wall clock from the machine's. The node need not be running.
 func shiftWall(t testing.TB, n *testkit.Node, ahead time.Duration) {
 	t.Helper()
 	if err := os.MkdirAll(n.DataDir, 0o700); err != nil {
@@ -32,7 +32,7 @@ func shiftWall(t testing.TB, n *testkit.Node, ahead time.Duration) {
 	}
 }
 
-// wantGauge waits until a metric is within 1 of the wanted value.
+// waitGauge waits until a metric is within 1 of want.
 func wantGauge(t testing.TB, n *testkit.Node, name string, want float64) {
 	t.Helper()
 	testkit.Eventually(t, 15*time.Second, n.ID+" has "+name, func() error {
@@ -41,11 +41,11 @@ func wantGauge(t testing.TB, n *testkit.Node, name string, want float64) {
 	})
 }
 
-// wantWarning waits until a node has logged a warning about another node's wall clock, or about its
-// own.
+// waitSkewWarning waits until n has logged a warning about the wall clock of the node with the
+// given ID, which may be n itself.
 func wantWarning(t testing.TB, by *testkit.Node, of string) {
 	t.Helper()
-	testkit.Eventually(t, 15*time.Second, by.ID+" warns of the clock of "+of, func() error {
+	testkit.Eventually(t, 15*time.Second, by.ID+" warns about the clock of "+of, func() error {
 		text, err := os.ReadFile(by.LogFile())
 		if err != nil {
 			return err
@@ -55,23 +55,23 @@ func wantWarning(t testing.TB, by *testkit.Node, of string) {
 				return nil
 			}
 		}
-		return errors.New("it has not")
+		return errors.New("no warning in the log")
 	})
 }
 
-// wantTrueTime checks that TIME is the time of this machine.
+// checkClusterTime checks that TIME matches this machine's clock.
 func wantTrueTime(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	const most = 250 * time.Millisecond
 	m := harness.NewRetryClient(t, c)
 	off, _ := timeOff(func() (testkit.Reply, error) { return m.MustDo(t, "TIME"), nil })
 	if off.Abs() > most {
-		t.Errorf("TIME is %v from the right time", off)
+		t.Errorf("TIME is off by %v", off)
 	}
 }
 
-// timeOff returns the smallest possible error of a reply to TIME, which was made at some instant
-// between request and reply.
+// timeError returns the smallest clock error that is consistent with a TIME reply, which was
+// generated at some point between request and response.
 func timeOff(ask func() (testkit.Reply, error)) (time.Duration, error) {
 	before := time.Now()
 	at, err := ask()
@@ -97,11 +97,11 @@ func becomeMaster(t testing.TB, c *testkit.Cluster, i int) {
 		c.WaitMaster(harness.Timeout)
 		c.Nodes[now].Start()
 	}
-	t.Fatalf("%s is not elected", c.Nodes[i].ID)
+	t.Fatalf("%s was never elected", c.Nodes[i].ID)
 }
 
-// observed runs act while it watches keys on the master until all of them should be gone. It
-// reports like watchDeadlines.
+// watchExpiryDuring runs act while it watches keys on the master, and returns once all keys should
+// have expired. It reports failures as watchExpiry does.
 func observed(always, t testing.TB, c *testkit.Cluster, spans []lifeSpan, act func()) {
 	t.Helper()
 	var stop atomic.Bool
@@ -117,9 +117,9 @@ func observed(always, t testing.TB, c *testkit.Cluster, spans []lifeSpan, act fu
 	}
 }
 
-// P4: under a master whose wall clock has always been wrong by an hour, sessions expire on time,
-// those of the previous master included, and so do keys with deadlines in true time. Metrics and
-// warnings report the clock.
+// P4: if the master's wall clock has been an hour off from the start, sessions still expire on
+// time, including those written under the previous master and those with absolute expire times.
+// Metrics and warnings report the skew.
 func TestMasterWithAWrongWallClock(t *testing.T) {
 	harness.Parallel(t)
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
@@ -156,8 +156,8 @@ func masterOff(always, t testing.TB, off time.Duration) {
 	wantGauge(t, c.Nodes[0], "holdfast_clock_steps_total", 0)
 }
 
-// P4: when the wall clocks of all nodes jump by an hour, forward and back, one after the other, no
-// deadline changes.
+// P4: stepping each node's wall clock an hour forward and back, one node at a time, does not change
+// when keys expire.
 func TestStepsOfWallClocksMoveNoDeadline(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { stepWallClocks(t, try) })
@@ -184,8 +184,8 @@ func stepWallClocks(always, t testing.TB) {
 	}
 }
 
-// P4: after a restart of all nodes cluster time follows the median of their wall clocks, whichever
-// node is master. One clock that is wrong by an hour has no effect.
+// P4: after all nodes restart, cluster time follows the median of their wall clocks, whichever node
+// is master. A single clock that is an hour off has no effect.
 func TestRestartOfAllFollowsTheMedian(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { restartAll(t, try) })
@@ -202,7 +202,7 @@ func restartAll(always, t testing.TB) {
 		shiftWall(t, c.Nodes[0], off)
 		time.Sleep(2 * time.Second)
 		c.Nodes[0].Start()
-		time.Sleep(400 * time.Millisecond) // so that it is usually the first to ask for votes
+		time.Sleep(400 * time.Millisecond) // make this node likely to start the first election
 		for _, n := range c.Nodes[1:] {
 			n.Start()
 		}
@@ -213,8 +213,8 @@ func restartAll(always, t testing.TB) {
 	}
 }
 
-// P4: when a majority of wall clocks agrees for a minute, cluster time jumps forward to it, with a
-// warning and a metric.
+// P4: once a majority of wall clocks has agreed for a minute, cluster time steps forward to match
+// them, with a warning and a metric.
 func TestAgreedStepIsFollowedAfterAMinute(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("takes more than a minute")
@@ -232,6 +232,6 @@ func TestAgreedStepIsFollowedAfterAMinute(t *testing.T) {
 	wantGauge(t, c.Nodes[i], "holdfast_clock_steps_total", 1)
 	text, err := os.ReadFile(c.Nodes[i].LogFile())
 	if err != nil || !strings.Contains(string(text), "cluster time steps forward") {
-		t.Errorf("no warning, %v", err)
+		t.Errorf("no warning in the log, %v", err)
 	}
 }

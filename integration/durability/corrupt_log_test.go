@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1, P6: a byte changes in the log of a replica that is down. The node stops at its next start
-// with a message that says where the damage is, and can be repaired as docs/runbook.md describes.
+// P1, P6: if the log of a stopped replica is corrupted, the node refuses to start and reports the
+// location. The procedure in docs/runbook.md repairs it.
 func TestDamagedLogStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -28,10 +28,10 @@ func TestDamagedLogStopsTheNode(t *testing.T) {
 	changeLog(t, damaged.DataDir, "GUEST", "ADMIN")
 	harness.ExpectStartupFailure(t, damaged, "damaged data")
 	if damaged.LogContains("ADMIN") {
-		t.Error("the log shows what the entry holds")
+		t.Error("log output contains the entry's data")
 	}
 
-	if err := os.RemoveAll(damaged.DataDir); err != nil { // the runbook
+	if err := os.RemoveAll(damaged.DataDir); err != nil { // the runbook's repair procedure
 		t.Fatal(err)
 	}
 	damaged.Start()
@@ -42,7 +42,7 @@ func TestDamagedLogStopsTheNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	testkit.Eventually(t, harness.Timeout, "the value is there", func() error {
+	testkit.Eventually(t, harness.Timeout, "the value is restored", func() error {
 		r, err := client.Do("GET", "role")
 		if err != nil {
 			return err
@@ -51,7 +51,7 @@ func TestDamagedLogStopsTheNode(t *testing.T) {
 	})
 }
 
-// changeLog replaces a word in the log of a stopped node.
+// changeLog replaces a string in the Raft log of a stopped node.
 func changeLog(t testing.TB, dataDir, from, to string) {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(dataDir, "raft", "wal", "*.wal"))

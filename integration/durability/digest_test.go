@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P6: if one bit changes in the memory of a node, master or replica, that node stops at the next
-// checkpoint with a message and an exit code above 0. The others go on. After a restart it has the
-// state of the log.
+// P6: after a bit flip in its memory, a master or replica exits at the next checkpoint with a
+// message and a nonzero code, while the other nodes keep serving. After a restart its state matches
+// the log again.
 func TestFlippedBitStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
 	const every = 200
@@ -28,7 +28,7 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 			}
 			n := c.Nodes[odd]
 			m.MustDo(t, "SET", "precious", "value")
-			testkit.Eventually(t, harness.Timeout, "the value is everywhere", func() error {
+			testkit.Eventually(t, harness.Timeout, "the value is replicated", func() error {
 				got, err := harness.Query(n, "GET", "precious")
 				return errors.Join(err, testkit.Check(string(got.Text) == "value", "%s has %v", n.ID, got))
 			})
@@ -37,14 +37,14 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 			testkit.Eventually(t, 15*time.Second, "the bit is flipped", func() error {
 				return testkit.Check(n.LogLines("faults", "flipped=true") > flipped, "not yet")
 			})
-			for i := range 2 * every { // one checkpoint is passed for certain
+			for i := range 2 * every { // enough writes to pass a checkpoint
 				m.MustDo(t, "SET", fmt.Sprint("k", i), "v")
 			}
 			if code := n.WaitExit(30 * time.Second); code == 0 {
-				t.Error("the damaged node ended as if nothing were wrong")
+				t.Error("corrupt node exited with code 0")
 			}
 			if !n.LogContains("level=ERROR", "the state of this node is damaged", "at log index") {
-				t.Errorf("it does not say why it stopped:\n%s", n.Tail(2000))
+				t.Errorf("node did not log why it exited:\n%s", n.Tail(2000))
 			}
 			if err := os.Remove(filepath.Join(n.DataDir, "faults.json")); err != nil {
 				t.Fatal(err)
@@ -55,14 +55,14 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 			n.Start()
 			c.WaitWhole(harness.Timeout)
 			if got := string(harness.MustQuery(t, n, "GET", "precious").Text); got != "value" {
-				t.Errorf("after its start it has %q", got)
+				t.Errorf("value after restart = %q", got)
 			}
 			agree(t, c, every)
 		})
 	}
 }
 
-// agree waits until all nodes agree at a later checkpoint.
+// waitDigestsAgree writes past a checkpoint and waits until all nodes agree on its digest.
 func agree(t testing.TB, c *testkit.Cluster, every int) {
 	t.Helper()
 	m := harness.NewRetryClient(t, c)

@@ -11,10 +11,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// accepted waits until writes are accepted.
+// waitWritesAccepted waits until the master accepts writes.
 func accepted(t testing.TB, c *testkit.Cluster, limit time.Duration) {
 	t.Helper()
-	testkit.Eventually(t, limit, "writes are taken", func() error {
+	testkit.Eventually(t, limit, "writes are accepted", func() error {
 		i, err := c.FindMaster()
 		if err != nil {
 			return err
@@ -28,16 +28,16 @@ func accepted(t testing.TB, c *testkit.Cluster, limit time.Duration) {
 		if err != nil {
 			return err
 		}
-		return testkit.Check(string(r.Text) == "OK", "a write is answered %s", r.Text)
+		return testkit.Check(string(r.Text) == "OK", "SET replied %s", r.Text)
 	})
 }
 
-// P1, P5: if most disks have less space than the mark, only writes are refused. Reads are served, keys
-// expire, and another master can be elected. When there is space again, writes are accepted. A full
-// disk of one replica changes nothing. That of the master has it hand over.
+// P1, P5: while a majority of disks is below the free space threshold, writes are rejected, but
+// reads are served, keys expire and a new master can be elected. Writes resume once space is freed.
+// A full disk on one replica has no effect, and one on the master triggers a handover.
 func TestLowDisks(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), lowDisks) // of a master that stays
+	testkit.Tries(t, harness.Attempts(), lowDisks) // retry if the master changes
 }
 
 func lowDisks(t testing.TB) {
@@ -54,7 +54,7 @@ func lowDisks(t testing.TB) {
 	}
 
 	harness.SetFreeSpace(t, harness.CriticalSpace, replicas[0])
-	testkit.Eventually(t, 15*time.Second, "the replica sees it", func() error {
+	testkit.Eventually(t, 15*time.Second, "the replica detects low disk space", func() error {
 		return testkit.Check(replicas[0].LogContains("the disk is low"), "not yet")
 	})
 	for range 20 {
@@ -63,15 +63,15 @@ func lowDisks(t testing.TB) {
 	}
 
 	harness.SetFreeSpace(t, harness.CriticalSpace, replicas[1])
-	harness.WaitWritesRejected(t, c) // two of three: no majority without one of them
+	harness.WaitWritesRejected(t, c) // every quorum now includes a full disk
 	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
 	accepted(t, c, 15*time.Second)
 
 	harness.SetFreeSpace(t, harness.LowSpace, replicas...)
-	testkit.Eventually(t, 15*time.Second, "nothing is added, by a script neither", func() error {
+	testkit.Eventually(t, 15*time.Second, "commands and scripts that add data are rejected", func() error {
 		for _, args := range [][]string{{"SET", "k", "v"}, {"EVAL", "return redis.call('SET', 'k', 'v')", "0"}} {
 			if _, err := m.Do(args...); err == nil {
-				return fmt.Errorf("%q is carried out", args)
+				return fmt.Errorf("%q succeeded", args)
 			}
 		}
 		return nil
@@ -83,24 +83,24 @@ func lowDisks(t testing.TB) {
 	m.MustDo(t, "SET", "short", "v", "PX", "1500")
 	harness.SetFreeSpace(t, harness.CriticalSpace, replicas...)
 	harness.WaitWritesRejected(t, c)
-	testkit.Eventually(t, 15*time.Second, "a key expires all the same", func() error {
+	testkit.Eventually(t, 15*time.Second, "the key expires despite the full disks", func() error {
 		r, err := m.Do("GET", "short")
 		if err != nil {
 			return err
 		}
-		return testkit.Check(r.Null, "it is %s", r.Text)
+		return testkit.Check(r.Null, "got %s", r.Text)
 	})
 
 	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
 	accepted(t, c, 15*time.Second)
 	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes[lead])
-	harness.WaitNewMaster(t, c, lead) // which has space
+	harness.WaitNewMaster(t, c, lead) // the master hands over to a node with free space
 	accepted(t, c, 15*time.Second)
 
 	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes...)
 	harness.WaitWritesRejected(t, c)
 	lead = c.WaitMaster(harness.Timeout)
-	c.Nodes[lead].Kill9() // an election with all disks low
+	c.Nodes[lead].Kill9() // force an election while all disks are full
 	harness.WaitWritesRejected(t, c)
 	c.Nodes[lead].Start()
 	c.WaitWhole(harness.Timeout)
@@ -109,24 +109,24 @@ func lowDisks(t testing.TB) {
 	accepted(t, c, 15*time.Second)
 	for _, n := range c.Nodes {
 		if _, err := os.Stat(filepath.Join(n.DataDir, "reserve")); err != nil {
-			t.Errorf("the reserve of %s: %v", n.ID, err)
+			t.Errorf("reserve file of %s: %v", n.ID, err)
 		}
 		if n != c.Nodes[lead] {
-			testkit.Eventually(t, 15*time.Second, n.ID+" says that it has space again", func() error {
+			testkit.Eventually(t, 15*time.Second, n.ID+" logs that space is available again", func() error {
 				return testkit.Check(n.LogContains("the disk has space again"), "not yet")
 			})
 		}
 	}
 }
 
-// P1: a node stops with a message when its disk is full in spite of the reserve. The others go on.
-// When there is space again, it can be started.
+// P1: a node whose disk fills up despite the reserve exits with a message while the others keep
+// serving. It can be restarted once space is freed.
 func TestFullDiskStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { fullDisk(t, try) })
 }
 
-// fullDisk reports lost writes to always, and everything else to t.
+// fullDisk reports lost writes to strict, and failures that may be retried to t.
 func fullDisk(always, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
@@ -134,24 +134,24 @@ func fullDisk(always, t testing.TB) {
 	full := c.Nodes[lead]
 	testkit.MustDial(t, full.Addr()).MustDo(t, "SET", "kept", "value")
 	harness.InjectFaults(t, full, map[string]any{"free_bytes": 1 << 20})
-	testkit.Eventually(t, 15*time.Second, "it gives up its reserve", func() error {
+	testkit.Eventually(t, 15*time.Second, "the node releases its reserve", func() error {
 		_, err := os.Stat(filepath.Join(full.DataDir, "reserve"))
-		return testkit.Check(os.IsNotExist(err) && full.LogContains("the reserve is given up"), "it is there: %v", err)
+		return testkit.Check(os.IsNotExist(err) && full.LogContains("the reserve is given up"), "stat reserve: %v", err)
 	})
-	harness.WaitWritesRejected(t, c) // it serves on
+	harness.WaitWritesRejected(t, c) // the node is still serving
 	harness.InjectFaults(t, full, map[string]any{"free_bytes": 0, "store": "enospc"})
-	// Clients can no longer write, so a write of the cluster itself must fail.
+	// Client writes are rejected now, so use a settings change to force a log append.
 	sizes := []string{"2mb", "3mb"}
-	testkit.Eventually(t, harness.Timeout, "the node ends", func() error {
+	testkit.Eventually(t, harness.Timeout, "the node exits", func() error {
 		if client, err := testkit.Dial(full.Addr(), time.Second); err == nil {
 			_, _ = client.Do("CONFIG", "SET", "proto-max-bulk-len", sizes[0])
 			client.Close()
 		}
 		sizes[0], sizes[1] = sizes[1], sizes[0]
-		return testkit.Check(!full.Running(), "it runs")
+		return testkit.Check(!full.Running(), "still running")
 	})
 	if code := full.WaitExit(20 * time.Second); code == 0 || !full.LogContains("level=ERROR", "append to the log: no space left on device") {
-		t.Errorf("it ended with code %d and\n%s", code, full.Tail(2000))
+		t.Errorf("node exited with code %d and log\n%s", code, full.Tail(2000))
 	}
 	accepted(t, c, 15*time.Second)
 	if err := os.Remove(filepath.Join(full.DataDir, "faults.json")); err != nil {
@@ -161,12 +161,13 @@ func fullDisk(always, t testing.TB) {
 	c.WaitWhole(harness.Timeout)
 	accepted(t, c, 15*time.Second)
 	if got := string(harness.MustQuery(t, full, "GET", "kept").Text); got != "value" {
-		always.Errorf("it has %q", got)
+		always.Errorf("kept = %q", got)
 	}
 }
 
-// P8: if the master's disk hangs, another node is master and accepts writes within 5 s, and the old
-// master has closed its clients. When the disk works again, the old master becomes a replica.
+// P8: if the master's disk hangs, another node takes over and accepts writes within 5 s, and the
+// old master closes its client connections. When the disk recovers, the old master becomes a
+// replica.
 func TestHungDiskIsReplacedWithinFiveSeconds(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), hungDisk)
 }
@@ -198,14 +199,14 @@ func hungDisk(t testing.TB) {
 	accepted(t, c, bound)
 	took := testkit.Now() - began
 	if took > bound {
-		t.Errorf("a write succeeded elsewhere after %v", took)
+		t.Errorf("first write on a new master took %v", took)
 	}
 	for range 2 {
 		if closed := <-ended; closed > bound {
-			t.Errorf("a client of the hung node was closed after %v", closed)
+			t.Errorf("hung node closed a client connection only after %v", closed)
 		}
 	}
-	t.Logf("a write succeeded elsewhere after %v", took)
+	t.Logf("first write on a new master took %v", took)
 	harness.InjectFaults(t, hung, nil)
 	c.WaitWhole(harness.Timeout)
 }

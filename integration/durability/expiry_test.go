@@ -17,12 +17,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P4, P6, P8: 50,000 keys that expire in the same second are removed soon after, on each node at
-// the same index of the log. Meanwhile reads of other keys have a p99 below 10 ms.
+// P4, P6, P8: 50,000 keys that expire in the same second are removed promptly, and at the same log
+// index on every node. Meanwhile, reads of other keys have a p99 below 10 ms.
 //
-// A replay of each node's log shows at which index each key was removed. INFO of the running nodes
-// has the number of expired keys, the applied index and the digest, which must agree with the
-// replay.
+// Replaying each node's log shows the index at which each key was removed. The expired key count,
+// applied index and digest that INFO reported on the running nodes must agree with the replay.
 func TestWaveOfExpirations(t *testing.T) {
 	room := 0
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) {
@@ -31,9 +30,9 @@ func TestWaveOfExpirations(t *testing.T) {
 	})
 }
 
-// waveOfExpirations writes keys that expire room seconds after the first write. It reports
-// differences between logs to always, and everything else to t: on a busy machine writes and reads
-// may be late.
+// massExpiry writes keys that expire delay seconds after the first write. It reports differences
+// between logs to strict. Other failures go to t, where they can be retried, because writes and
+// reads may be slow on a busy machine.
 func waveOfExpirations(always, t testing.TB, room int) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -56,7 +55,8 @@ func waveOfExpirations(always, t testing.TB, room int) {
 	}
 	watch := recordInfo(t, c)
 	limit := 10 * time.Millisecond
-	if !harness.Long() && before(3)() != nil { // there is time to see how busy the machine is
+	// Use the spare time to measure the machine's baseline latency.
+	if !harness.Long() && before(3)() != nil {
 		if calm, err := readDuring(t, c, time.Second); err == nil {
 			limit = max(limit, 3*micros(calm.ValueAtQuantile(99)))
 		}
@@ -66,14 +66,14 @@ func waveOfExpirations(always, t testing.TB, room int) {
 	t.Logf("%d reads during the wave: p50 %v p99 %v worst %v", hist.TotalCount(),
 		micros(hist.ValueAtQuantile(50)), micros(hist.ValueAtQuantile(99)), micros(hist.Max()))
 	for _, n := range c.Nodes {
-		testkit.Eventually(t, 15*time.Second, "all due keys are gone from "+n.ID, func() error {
+		testkit.Eventually(t, 15*time.Second, "all expired keys are removed from "+n.ID, func() error {
 			got, err := harness.Query(n, "DBSIZE")
 			return errors.Join(err, testkit.Check(got.Int() == 1, "%d keys left", got.Int()-1))
 		})
 	}
 	seen := watch.end()
 	if t.Failed() {
-		return // they lack their end
+		return // the samples are incomplete
 	}
 	compareWithLogs(always, t, c, seen, keys)
 	if err != nil {
@@ -84,8 +84,8 @@ func waveOfExpirations(always, t testing.TB, room int) {
 	}
 }
 
-// fillWave writes keys that expire within one second, room seconds from now. It returns that second
-// in cluster time.
+// fillWave writes keys that all expire within the same second, delay seconds from now. It returns
+// that second in cluster time.
 func fillWave(t testing.TB, c *testkit.Cluster, keys, room int) (due int64) {
 	t.Helper()
 	seconds, _ := strconv.ParseInt(string(harness.NewRetryClient(t, c).MustDo(t, "TIME").Elems[0].Text), 10, 64)
@@ -98,19 +98,19 @@ func fillWave(t testing.TB, c *testkit.Cluster, keys, room int) (due int64) {
 			at := strconv.FormatInt(due*1000+int64(i%1000), 10)
 			commands = append(commands, []string{"SET", "wave:" + strconv.Itoa(i), "session", "PXAT", at})
 		}
-		testkit.Eventually(t, harness.Timeout, "the keys of the wave", func() error { return p.Do(commands) })
+		testkit.Eventually(t, harness.Timeout, "the keys are written", func() error { return p.Do(commands) })
 	}
 	return due
 }
 
-// watchers record INFO of each node.
+// infoSampler polls INFO on every node.
 type watchers struct {
 	stop atomic.Bool
 	wait sync.WaitGroup
 	seen [][]sighting // by node
 }
 
-// recordInfo records INFO of all nodes until end is called.
+// sampleInfo polls INFO on all nodes until finish is called.
 func recordInfo(t testing.TB, c *testkit.Cluster) *watchers {
 	t.Helper()
 	w := &watchers{seen: make([][]sighting, len(c.Nodes))}
@@ -125,7 +125,7 @@ func recordInfo(t testing.TB, c *testkit.Cluster) *watchers {
 					}
 				}
 				r, err := client.Do("INFO")
-				if err != nil { // an election ends connections
+				if err != nil { // an election closes connections
 					_ = client.Close()
 					client = nil
 					return err
@@ -137,15 +137,15 @@ func recordInfo(t testing.TB, c *testkit.Cluster) *watchers {
 				_ = look()
 				time.Sleep(5 * time.Millisecond)
 			}
-			testkit.Eventually(t, harness.Timeout, "the last that "+n.ID+" says", look)
+			testkit.Eventually(t, harness.Timeout, "a final sample from "+n.ID, look)
 			_ = client.Close()
 		})
 	}
-	t.Cleanup(func() { w.end() }) // before the nodes end
+	t.Cleanup(func() { w.end() }) // runs before the nodes are killed
 	return w
 }
 
-// end returns the records of each node, the last ones from after the call.
+// finish takes a final sample from each node and returns all samples.
 func (w *watchers) end() [][]sighting {
 	w.stop.Store(true)
 	w.wait.Wait()
@@ -159,9 +159,9 @@ func sightingOf(info map[string]string) (s sighting) {
 	return s
 }
 
-// compareWithLogs stops the nodes and replays their logs. It fails the test unless all logs removed
-// every key at the same index and agree with the records. It reports to t if there was no record
-// from the middle of the wave, and everything else to always.
+// compareWithLogs stops the nodes and replays their logs. Every log must remove each key at the
+// same index and agree with the INFO samples; violations go to strict. If no sample was taken in
+// the middle of the wave, it reports that to t.
 func compareWithLogs(always, t testing.TB, c *testkit.Cluster, seen [][]sighting, keys int) {
 	t.Helper()
 	for _, n := range c.Nodes {
@@ -172,18 +172,18 @@ func compareWithLogs(always, t testing.TB, c *testkit.Cluster, seen [][]sighting
 		last := seen[i][len(seen[i])-1]
 		r := replayLog(always, n.DataDir, last.applied)
 		if len(r.gone) != keys || len(r.again) != 0 {
-			always.Errorf("%s: %d keys went by its log, %d of them again; want %d once each", n.ID, len(r.gone), len(r.again), keys)
+			always.Errorf("%s: log expired %d keys, %d of them repeatedly; want %d, once each", n.ID, len(r.gone), len(r.again), keys)
 		}
 		if first == nil {
 			first = r
 		}
 		for key, index := range first.gone {
 			if r.gone[key] != index {
-				always.Fatalf("%s went at index %d on %s and at %d on %s", key, index, c.Nodes[0].ID, r.gone[key], n.ID)
+				always.Fatalf("%s expired at index %d on %s but at %d on %s", key, index, c.Nodes[0].ID, r.gone[key], n.ID)
 			}
 		}
 		if !r.exact(last) || last.expired != uint64(keys) {
-			always.Errorf("%s ended with %+v, its log says %+v", n.ID, last, r.points[len(r.points)-1])
+			always.Errorf("%s: last sample = %+v, replay = %+v", n.ID, last, r.points[len(r.points)-1])
 		}
 		amid, exact := 0, 0
 		for k, s := range seen[i] {
@@ -200,9 +200,9 @@ func compareWithLogs(always, t testing.TB, c *testkit.Cluster, seen [][]sighting
 				exact++
 			}
 		}
-		t.Logf("%s was seen %d times, %d of them amid the wave, %d of these exactly in the state of its index", n.ID, len(seen[i]), amid, exact)
+		t.Logf("%s: %d samples, %d during the wave, %d of those matching the replay exactly", n.ID, len(seen[i]), amid, exact)
 		if exact == 0 {
-			t.Errorf("%s was never seen amid the wave in a state that its log explains to the digest", n.ID)
+			t.Errorf("%s: no sample during the wave matches the replayed digest", n.ID)
 		}
 	}
 }
@@ -225,7 +225,7 @@ func readDuring(t testing.TB, c *testkit.Cluster, d time.Duration) (*hdrhistogra
 			for testkit.Now() < end {
 				sent := testkit.Now()
 				reply, err := client.Do("GET", "stays")
-				if err := errors.Join(err, testkit.Check(string(reply.Text) == "here", "it holds %v", reply)); err != nil {
+				if err := errors.Join(err, testkit.Check(string(reply.Text) == "here", "got %v", reply)); err != nil {
 					mu.Lock()
 					defer mu.Unlock()
 					failed = err
@@ -243,18 +243,17 @@ func readDuring(t testing.TB, c *testkit.Cluster, d time.Duration) (*hdrhistogra
 	return sum, failed
 }
 
-// lifeSpan is a key that is being watched. All instants are by the clock of this process.
+// watchedKey is a key whose expiry is being observed. Times are on the testkit.Now clock.
 type lifeSpan struct {
 	key          string
-	earliest     time.Duration // its deadline is not before this
-	latest       time.Duration // and not after this
+	earliest     time.Duration // lower bound of its expire time
+	latest       time.Duration // upper bound of its expire time
 	seenGone     bool
-	resurrection bool // reported once
+	resurrection bool // a reappearance has been reported
 }
 
-// P4: a key can be read until 250 ms before its deadline. It is gone 250 ms after the deadline on
-// the master, and 1 s after it on a replica, and never comes back. A failover changes nothing of
-// this.
+// P4: a key is readable until 250 ms before its expire time. It is gone within 250 ms after it on
+// the master and within 1 s on a replica, and never reappears. The same holds across a failover.
 func TestDeadlinesAreKept(t *testing.T) {
 	harness.Parallel(t)
 	for _, kill := range []bool{false, true} {
@@ -269,8 +268,8 @@ func TestDeadlinesAreKept(t *testing.T) {
 	}
 }
 
-// deadlines watches keys on the master, and also on a replica unless the master is killed. It
-// reports like watchDeadlines.
+// checkExpiry watches keys on the master and, unless the master is killed, on a replica. It reports
+// failures as watchExpiry does.
 func deadlines(always, t testing.TB, kill bool) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -290,7 +289,7 @@ func deadlines(always, t testing.TB, kill bool) {
 		replica := c.Nodes[(c.WaitMaster(harness.Timeout)+1)%3]
 		testkit.Eventually(t, 10*time.Second, "the replica has all keys", func() error {
 			r, err := harness.Query(replica, "EXISTS", spans[len(spans)-1].key)
-			return errors.Join(err, testkit.Check(r.Int() == 1, "not the last one"))
+			return errors.Join(err, testkit.Check(r.Int() == 1, "last key is missing"))
 		})
 		observe(reader{func() (*testkit.Client, error) { return testkit.Dial(replica.Addr(), time.Second) }, time.Second})
 	} else {
@@ -300,7 +299,8 @@ func deadlines(always, t testing.TB, kill bool) {
 	time.Sleep(spans[len(spans)-1].latest + 2*time.Second - testkit.Now())
 }
 
-// masterOf returns a function that finds the master through the Sentinel ports and connects to it.
+// masterDialer returns a function that finds the master through the Sentinel ports and connects to
+// it.
 func masterOf(c *testkit.Cluster) func() (*testkit.Client, error) {
 	sentinels := c.Sentinels()
 	return func() (*testkit.Client, error) {
@@ -317,8 +317,8 @@ func masterOf(c *testkit.Cluster) func() (*testkit.Client, error) {
 	}
 }
 
-// spread writes n keys that expire after shortest to longest, in rising order. Half of the deadlines
-// are relative, and half are instants of true time.
+// writeExpiringKeys writes n keys with TTLs that increase from shortest to longest. Half use a
+// relative TTL, and half an absolute time from this machine's clock.
 func spread(t testing.TB, c *testkit.Cluster, n int, shortest, longest time.Duration) []lifeSpan {
 	t.Helper()
 	m := harness.NewRetryClient(t, c)
@@ -337,15 +337,15 @@ func spread(t testing.TB, c *testkit.Cluster, n int, shortest, longest time.Dura
 	return spans
 }
 
-// reader is a node at which keys are read, and how long after its deadline it may still return a
-// key.
+// reader describes a node to read keys from, and how long after expiry it may still return a key.
 type reader struct {
 	connect func() (*testkit.Client, error)
 	late    time.Duration
 }
 
-// watchDeadlines reads all keys repeatedly. It reports keys that expire too early or come back to
-// always. Keys that stay too long it reports to t, because a busy machine may be late.
+// watchExpiry reads all keys repeatedly. It reports keys that expire early or reappear to strict.
+// Keys that expire late go to t, where the test can be retried, because a busy machine may cause
+// that.
 func watchDeadlines(always, t testing.TB, stop *atomic.Bool, at reader, spans []lifeSpan) {
 	t.Helper()
 	const early = 250 * time.Millisecond
@@ -372,12 +372,12 @@ func watchDeadlines(always, t testing.TB, stop *atomic.Bool, at reader, spans []
 			readings++
 			switch {
 			case reply.Null && got < s.earliest-early:
-				always.Errorf("%s was gone %v before its deadline", s.key, s.earliest-got)
+				always.Errorf("%s disappeared %v before its expire time", s.key, s.earliest-got)
 			case !reply.Null && sent > s.latest+at.late:
-				t.Errorf("%s was there %v after its deadline", s.key, sent-s.latest)
+				t.Errorf("%s still existed %v after its expire time", s.key, sent-s.latest)
 			case !reply.Null && s.seenGone && !s.resurrection:
 				s.resurrection = true
-				always.Errorf("%s came back", s.key)
+				always.Errorf("%s reappeared", s.key)
 			}
 			s.seenGone = s.seenGone || reply.Null
 		}
@@ -385,11 +385,11 @@ func watchDeadlines(always, t testing.TB, stop *atomic.Bool, at reader, spans []
 	}
 	for _, s := range spans {
 		if !s.seenGone {
-			t.Errorf("%s was never seen gone", s.key)
+			t.Errorf("%s never expired", s.key)
 		}
 	}
 	if client != nil {
 		client.Close()
 	}
-	t.Logf("%d readings", readings)
+	t.Logf("%d reads", readings)
 }

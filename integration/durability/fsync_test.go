@@ -18,10 +18,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1: between the arrival of a SET at the master and its reply, a majority of the nodes write it to
-// a log file and sync that file, as traces of their system calls show. Tracing slows the nodes down
-// and may cause elections, so the test may need several attempts. A reply that was too early always
-// fails it.
+// P1: between the arrival of a SET at the master and its reply, a majority of nodes write it to a
+// log file and sync that file, as shown by strace. Tracing slows the nodes and may cause elections,
+// so the test allows several attempts. A premature reply always fails it.
 func TestReplyComesAfterSyncOnMajority(t *testing.T) {
 	harness.Parallel(t)
 	for _, logStore := range []string{"wal", "boltdb"} {
@@ -46,7 +45,7 @@ func replyComesAfterSync(t, test testing.TB, logStore string) {
 		client.MustDo(t, "SET", fmt.Sprintf("k%d", i), marker(i))
 	}
 	if now := harness.MasterTerm(t, c.Nodes[at]); now != term {
-		t.Fatalf("from term %d to %d under the tracer", term, now)
+		t.Fatalf("term changed from %d to %d while tracing", term, now)
 	}
 	var calls [][]call
 	for _, tr := range tracers {
@@ -61,13 +60,13 @@ func replyComesAfterSync(t, test testing.TB, logStore string) {
 
 func marker(i int) string { return fmt.Sprintf("durable-marker-%03d", i) }
 
-// syncedBeforeReply reports whether a majority synced the marker before the master's reply. It
-// fails the attempt if the traces are incomplete.
+// syncedBeforeReply returns an error unless a majority synced the marker before the master replied.
+// Incomplete traces fail only the current attempt.
 func syncedBeforeReply(t testing.TB, c *testkit.Cluster, calls [][]call, master int, marker string) error {
 	t.Helper()
 	arrival, reply, ok := exchange(calls[master], marker)
 	if !ok {
-		t.Errorf("%s: its arrival and reply are not in the master's trace", marker)
+		t.Errorf("%s: request or reply is missing from the master's trace", marker)
 		return nil
 	}
 	var synced, late []string
@@ -91,8 +90,8 @@ func syncedBeforeReply(t testing.TB, c *testkit.Cluster, calls [][]call, master 
 	return nil
 }
 
-// exchange returns when the command with the marker arrived at a client's connection and when its
-// reply was written, in seconds since the epoch.
+// exchange returns when the command containing marker was read from a client connection and when
+// its reply was written, in seconds since the epoch.
 func exchange(list []call, marker string) (arrival, reply float64, ok bool) {
 	socket := ""
 	for _, k := range list {
@@ -107,10 +106,9 @@ func exchange(list []call, marker string) (arrival, reply float64, ok bool) {
 	return 0, 0, false
 }
 
-// syncedAt returns when a file below dir was first synced after the marker was written to it, and
-// which file.
+// syncedAt finds the first sync of a file under dir that follows a write of marker to that file.
 func syncedAt(list []call, dir, marker string) (at float64, file string, ok bool) {
-	written := map[string]float64{} // file -> end of the write
+	written := map[string]float64{} // completion time of the write, by file
 	for _, k := range list {
 		if !strings.HasPrefix(k.target, dir) || k.failed {
 			continue
@@ -129,8 +127,8 @@ func syncedAt(list []call, dir, marker string) (at float64, file string, ok bool
 	return 0, "", false
 }
 
-// P1: a killed process may leave votes and entries that it has written but not synced. The next
-// process relies on them as durable, so it syncs all files before it reads them.
+// P1: a killed process may leave votes and entries that were written but not synced. The next
+// process treats them as durable, so it must sync all files before reading them.
 func TestFilesOfAKilledNodeAreSyncedBeforeTheyAreRead(t *testing.T) {
 	harness.Parallel(t)
 	for _, logStore := range []string{"wal", "boltdb"} {
@@ -145,7 +143,7 @@ func TestFilesOfAKilledNodeAreSyncedBeforeTheyAreRead(t *testing.T) {
 			n.Start()
 			c.WaitMaster(harness.Timeout)
 			n.Term(10 * time.Second)
-			testkit.Eventually(t, 10*time.Second, "strace has ended", func() error {
+			testkit.Eventually(t, 10*time.Second, "strace exits", func() error {
 				seen, err := os.ReadFile(out)
 				return testkit.Check(err == nil && strings.Contains(string(seen), "+++ exited"), "%d bytes, %v", len(seen), err)
 			})
@@ -169,7 +167,7 @@ func TestFilesOfAKilledNodeAreSyncedBeforeTheyAreRead(t *testing.T) {
 	}
 }
 
-// traced returns a program that runs another one and traces its reads and syncs to out.
+// traceWrapper returns a script that runs binary and traces its reads and syncs to out.
 func traced(t testing.TB, program, out string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "traced")
@@ -180,7 +178,7 @@ func traced(t testing.TB, program, out string) string {
 	return path
 }
 
-// tracer is a running strace of one node.
+// tracer is an strace process attached to one node.
 type tracer struct {
 	process *testkit.Process
 	out     string
@@ -209,12 +207,12 @@ func trace(t testing.TB, n *testkit.Node) *tracer {
 	return &tracer{process: p, out: out}
 }
 
-// call is one system call that has returned.
+// call is a completed system call.
 type call struct {
 	name       string
 	start, end float64 // seconds since the epoch
-	fd, target string  // the descriptor, and what it leads to: a path, or socket:[…]
-	rest       string  // the other arguments and the result
+	fd, target string  // the descriptor, and the path or socket:[…] that it refers to
+	rest       string  // remaining arguments and result
 	failed     bool
 }
 
@@ -223,24 +221,24 @@ var (
 	unfinished = regexp.MustCompile(`^(\d+) +(\d+\.\d+) (\w+)\((\d+)<([^>]*)>(.*)<unfinished \.\.\.>$`)
 	resumed    = regexp.MustCompile(`^(\d+) +(\d+\.\d+) <\.\.\. (\w+) resumed>(.*) = (-?\d+).*<(\d+\.\d+)>$`)
 
-	// Asynchronous I/O: operations that are submitted to a queue of the kernel, and their results.
+	// Asynchronous I/O: submissions to a kernel queue, and their completions.
 	submitted = regexp.MustCompile(`^(\d+) +(\d+\.\d+) io_submit\((\w+), 1, \[\{.*aio_lio_opcode=(\w+), aio_fildes=(\d+)<([^>]*)>(.*)`)
 	hears     = regexp.MustCompile(`^(\d+) +(\d+\.\d+) io_getevents\((\w+), `)
 	heard     = regexp.MustCompile(`^(\d+) +(\d+\.\d+) (io_getevents|<).*\[\{.* res=(-?\d+), .*\) = 1 <(\d+\.\d+)>$`)
 )
 
-// asynchronous has the system call that corresponds to each submitted operation.
+// aioCalls maps each asynchronous I/O opcode to the equivalent system call.
 var asynchronous = map[string]string{"IOCB_CMD_PWRITE": "pwrite64", "IOCB_CMD_FDSYNC": "fdatasync"}
 
-// calls stops the tracer and returns the calls in the order of their ends.
+// calls stops the tracer and returns the calls in order of completion.
 func (tr *tracer) calls(t testing.TB) []call {
 	t.Helper()
-	tr.process.Signal(syscall.SIGTERM) // strace detaches and writes the rest of its output
+	tr.process.Signal(syscall.SIGTERM) // strace detaches and flushes its output
 	tr.process.WaitExit(30 * time.Second)
 	return readCalls(t, tr.out)
 }
 
-// readCalls reads the output of strace.
+// readCalls parses strace output.
 func readCalls(t testing.TB, path string) []call {
 	t.Helper()
 	file, err := os.Open(path)
@@ -279,13 +277,13 @@ func readCalls(t testing.TB, path string) []call {
 	return list
 }
 
-// operations are the asynchronous operations that have not ended.
+// operations tracks asynchronous I/O that has not completed.
 type operations struct {
-	underWay  map[string]call   // by the kernel's queue, which carries out one at a time
-	listening map[string]string // queues by the thread that asks what has ended
+	underWay  map[string]call   // by kernel queue; each queue runs one operation at a time
+	listening map[string]string // the queue that each thread is polling
 }
 
-// read reads a line. It returns true and the operation as a call if one has ended.
+// read parses one line. If the line completes an operation, read returns it as a call.
 func (o *operations) read(line string) (call, bool) {
 	if m := submitted.FindStringSubmatch(line); m != nil {
 		o.underWay[m[3]] = call{name: asynchronous[m[4]], start: number(m[2]), fd: m[5], target: m[6], rest: m[7]}
@@ -301,7 +299,8 @@ func (o *operations) read(line string) (call, bool) {
 	queue := o.listening[m[1]]
 	k, ok := o.underWay[queue]
 	delete(o.underWay, queue)
-	if k.end = number(m[2]); m[3] != "<" { // not the time of the end
+	// The timestamp is the start of the call, so add its duration.
+	if k.end = number(m[2]); m[3] != "<" {
 		k.end += number(m[5])
 	}
 	k.failed = m[4][0] == '-'
@@ -313,7 +312,7 @@ func number(text string) float64 {
 	return n
 }
 
-// The functions that read traces distinguish a sync in time from a late one.
+// The strace parser distinguishes a timely sync from a late one.
 func TestTraceReading(t *testing.T) {
 	t.Run("system calls", func(t *testing.T) {
 		readsTrace(t, []string{
@@ -363,6 +362,6 @@ func readsTrace(t *testing.T, lines []string) {
 		t.Error("a write without a sync counts as synced")
 	}
 	if _, _, ok := syncedAt(list, "/elsewhere", "mark"); ok {
-		t.Error("a file of another directory counts")
+		t.Error("a file in another directory counts as synced")
 	}
 }

@@ -15,15 +15,16 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// diskSize has space for twice the mark of 256 MiB, the reserve and a few segments. lowSpace is
-// below the mark, but above a quarter of it, where nodes use the reserve.
+// diskSize fits twice the 256 MiB free space threshold, the reserve and a few log segments.
+// lowSpace is below the threshold but above a quarter of it, the point at which nodes release the
+// reserve.
 const (
 	diskSize  = 1200 << 20
 	lowSpace  = 120 << 20
 	highSpace = 600 << 20
 )
 
-// onDisks starts a cluster in which each node has its own file system.
+// startOnDisks starts a cluster in which each node has a separate file system.
 func onDisks(t testing.TB) (*testkit.Cluster, []*testkit.Disk) {
 	t.Helper()
 	c := testkit.NewCluster(t, testkit.ClusterOptions{})
@@ -34,22 +35,22 @@ func onDisks(t testing.TB) (*testkit.Cluster, []*testkit.Disk) {
 	}
 	c.WaitWhole(harness.Timeout)
 	for _, n := range c.Nodes {
-		testkit.Eventually(t, harness.Timeout, "the reserve of "+n.ID, func() error {
-			return testkit.Check(reserved(n), "it has none")
+		testkit.Eventually(t, harness.Timeout, "the reserve file of "+n.ID, func() error {
+			return testkit.Check(reserved(n), "missing")
 		})
 	}
 	return c, disks
 }
 
-// reserved reports whether a node has its reserve of disk space.
+// hasReserve reports whether a node's reserve file exists.
 func reserved(n *testkit.Node) bool {
 	_, err := os.Stat(filepath.Join(n.DataDir, "reserve"))
 	return err == nil
 }
 
-// P1, P5: if the file system of the master is filled so that less space than the mark is left, it
-// hands over. If those of all nodes are, only writes are refused. Reads are served, another master can
-// be elected, and the reserve stays. When there is space again, writes are accepted.
+// P1, P5: when the master's file system drops below the free space threshold, the master hands
+// over. When all nodes' file systems do, writes are rejected, but reads are served, a new master
+// can be elected and the reserve is kept. Writes resume once space is freed.
 func TestFilledDisksRefuseWrites(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -59,11 +60,11 @@ func TestFilledDisksRefuseWrites(t *testing.T) {
 	lead := c.WaitMaster(harness.Timeout)
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "kept", "value")
 
-	disks[lead].Leave(lowSpace) // one node's
+	disks[lead].Leave(lowSpace)
 	harness.WaitNewMaster(t, c, lead)
 	accepted(t, c, harness.Timeout)
 
-	for _, d := range disks { // all nodes'
+	for _, d := range disks {
 		d.Leave(lowSpace)
 	}
 	harness.WaitWritesRejected(t, c)
@@ -76,7 +77,7 @@ func TestFilledDisksRefuseWrites(t *testing.T) {
 	harness.WaitWritesRejected(t, c)
 	for _, n := range c.Nodes {
 		if !reserved(n) {
-			t.Errorf("%s has given up its reserve", n.ID)
+			t.Errorf("%s released its reserve", n.ID)
 		}
 	}
 	for _, d := range disks {
@@ -85,25 +86,26 @@ func TestFilledDisksRefuseWrites(t *testing.T) {
 	accepted(t, c, 15*time.Second)
 }
 
-// P1: if a file system is full in spite of the reserve, its node stops with a message when the log
-// needs more space. The others go on, and no acknowledged write is lost. When there is space again,
-// the node can be started and catches up.
+// P1: if a file system fills up despite the reserve, its node exits with a message when the log
+// needs more space. The others keep serving, and no acknowledged write is lost. Once space is
+// freed, the node can restart and catch up.
 func TestFilledDiskStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
 		return
 	}
-	testkit.Tries(t, harness.Attempts(), filledDisk) // of a node that stays a replica
+	testkit.Tries(t, harness.Attempts(), filledDisk) // retry if the replica becomes master
 }
 
 func filledDisk(t testing.TB) {
 	t.Helper()
 	c, disks := onDisks(t)
 	m := harness.NewRetryClient(t, c)
-	at := (c.WaitWhole(harness.Timeout) + 1) % 3 // a replica: with the master's disk full nobody can write
+	// Use a replica, because a full disk on the master would block writes.
+	at := (c.WaitWhole(harness.Timeout) + 1) % 3
 	full, disk := c.Nodes[at], disks[at]
 	disk.Fill()
-	testkit.Eventually(t, harness.Timeout, "it gives up its reserve", func() error {
+	testkit.Eventually(t, harness.Timeout, "the node releases its reserve", func() error {
 		return testkit.Check(!reserved(full) && full.LogContains("the reserve is given up"), "not yet")
 	})
 	value := strings.Repeat("x", 1<<20)
@@ -113,23 +115,23 @@ func filledDisk(t testing.TB) {
 		m.MustDo(t, "SET", fmt.Sprintf("big:%d", wrote%8), value)
 	}
 	if code := full.WaitExit(harness.Timeout); code <= 0 || !full.LogContains("level=ERROR", "no space left on device") {
-		t.Errorf("after %d MiB it ended with code %d and\n%s", wrote, code, full.Tail(3000))
+		t.Errorf("after %d MiB, node exited with code %d and log\n%s", wrote, code, full.Tail(3000))
 	}
-	t.Logf("it ended after %d MiB:\n%s", wrote, full.Tail(600))
+	t.Logf("node exited after %d MiB:\n%s", wrote, full.Tail(600))
 	m.MustDo(t, "SET", "kept", "value")
 	disk.Fill()
-	full.Start() // it has no room for what it missed
+	full.Start() // there is no space for the entries it missed
 	if code := full.WaitExit(harness.Timeout); code <= 0 {
-		t.Errorf("started without space it ended with code %d and\n%s", code, full.Tail(3000))
+		t.Errorf("started on a full disk, node exited with code %d and log\n%s", code, full.Tail(3000))
 	}
 	disk.Leave(highSpace)
 	full.Start()
 	c.WaitWhole(harness.Timeout)
-	testkit.Eventually(t, harness.Timeout, "what it has missed", func() error {
+	testkit.Eventually(t, harness.Timeout, "the node catches up", func() error {
 		got, err := harness.Query(full, "GET", "kept")
-		return errors.Join(err, testkit.Check(string(got.Text) == "value", "it has %v", got))
+		return errors.Join(err, testkit.Check(string(got.Text) == "value", "got %v", got))
 	})
 	if !reserved(full) {
-		testkit.Eventually(t, harness.Timeout, "its reserve", func() error { return testkit.Check(reserved(full), "it has none") })
+		testkit.Eventually(t, harness.Timeout, "the reserve is restored", func() error { return testkit.Check(reserved(full), "missing") })
 	}
 }

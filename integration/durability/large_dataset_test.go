@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P6: with a million keys of 512 bytes (fewer in the short form) a killed node serves again
-// within 15 s. A node that has missed 200,000 writes catches up and has the same data.
+// P1, P6: with a million 512-byte values (fewer in the short form), a killed node is serving again
+// within 15 s. A node that missed 200,000 writes catches up and has the same data.
 func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -24,12 +24,12 @@ func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	follower := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
 	testkit.Tries(t, harness.Attempts(), func(t testing.TB) {
 		follower.Kill9()
-		t.Logf("replica of %d keys ready %v after its start", keys, harness.TimeRestart(t, follower, 15*time.Second))
+		t.Logf("replica with %d keys was ready %v after starting", keys, harness.TimeRestart(t, follower, 15*time.Second))
 	})
 
 	follower.Kill9()
 	workload.Fill(t, c, "missed:", missed)
-	t.Logf("ready %v after its start with %d writes missed", harness.TimeRestart(t, follower, harness.Pick(time.Minute, 30*time.Second)), missed)
+	t.Logf("replica was ready %v after starting with %d missed writes", harness.TimeRestart(t, follower, harness.Pick(time.Minute, 30*time.Second)), missed)
 	c.WaitWhole(harness.Timeout)
 	sameData(t, c, keys, missed)
 
@@ -41,11 +41,11 @@ func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 		n.Start()
 	}
 	c.WaitWhole(time.Minute)
-	t.Logf("all three nodes together: whole %v after their start", testkit.Now()-started)
+	t.Logf("cluster was healthy %v after restarting all nodes", testkit.Now()-started)
 	sameData(t, c, keys, missed)
 }
 
-// sameData checks the number of keys, and a sample of them, on all nodes.
+// checkSameData checks the key count and a random sample of values on all nodes.
 func sameData(t testing.TB, c *testkit.Cluster, keys, missed int) {
 	t.Helper()
 	for _, n := range c.Nodes {

@@ -17,26 +17,26 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// point is a state during the replay of a log.
+// point is the state after one entry of a log replay.
 type point struct {
-	index   uint64 // of the last applied entry
-	expired uint64 // keys removed so far because their deadline had come
+	index   uint64 // index of the entry
+	expired uint64 // total number of keys expired so far
 	digest  uint64
 }
 
-// logReplay is the result of applying a node's log with the state machine alone.
+// logReplay is the result of applying a node's log to a standalone state machine.
 type logReplay struct {
 	state   *store.Store
-	points  []point           // after each applied entry, in order
-	expired []string          // keys that the present entry has removed as expired
-	gone    map[string]uint64 // index at which each key was removed as expired
-	again   []string          // keys that were so removed more than once
+	points  []point           // one per applied entry, in order
+	expired []string          // keys expired by the current entry
+	gone    map[string]uint64 // log index at which each key expired
+	again   []string          // keys that expired more than once
 }
 
-// Watching has Changed be called.
+// Watching implements raftfsm.Watcher.
 func (r *logReplay) Watching() bool { return true }
 
-// Changed keeps the names of the keys that an entry has removed as expired.
+// Changed records the keys that an entry expired.
 func (r *logReplay) Changed(_ int64, events []store.Event) {
 	for i := range events {
 		if events[i].Class == store.ClassExpired {
@@ -63,8 +63,8 @@ func (r *logReplay) Applied(u raftfsm.Update) {
 	r.points = append(r.points, p)
 }
 
-// after returns the state at an index and the next state, or the same one at the end. Entries of
-// raft itself have no point.
+// after returns the state at index and the next state, or the same state twice at the end of the
+// log. Raft's internal entries have no point.
 func (r *logReplay) after(index uint64) (at, next point) {
 	i, found := slices.BinarySearchFunc(r.points, index, func(p point, index uint64) int { return int(p.index) - int(index) })
 	if found {
@@ -86,15 +86,15 @@ func openLog(t testing.TB, dataDir string) *wal.WAL {
 	return log
 }
 
-// replayLog applies the log of a stopped node from its first entry up to an index. No snapshot may
-// have truncated the log.
+// replayLog applies a stopped node's log from the first entry through upTo. The log must not have
+// been truncated by a snapshot.
 func replayLog(t testing.TB, dataDir string, upTo uint64) *logReplay {
 	t.Helper()
 	log := openLog(t, dataDir)
 	defer log.Close()
 	first, err := log.FirstIndex()
 	if err != nil || first != 1 {
-		t.Fatalf("the log begins at entry %d, %v; a replay needs all of it", first, err)
+		t.Fatalf("log starts at index %d, %v; replay needs the complete log", first, err)
 	}
 	table, err := command.Join(command.DataSpecs(), command.InternalSpecs())
 	if err != nil {
@@ -118,34 +118,33 @@ func replayLog(t testing.TB, dataDir string, upTo uint64) *logReplay {
 		}
 	}
 	if len(r.points) == 0 {
-		t.Fatal("the log has no entry for the state machine")
+		t.Fatal("log has no state machine entries")
 	}
 	return r
 }
 
-// sighting has the fields of one INFO of a running node.
+// sample holds fields from one INFO reply of a running node.
 type sighting struct{ expired, applied, digest uint64 }
 
-// explain returns an error if the log does not explain a sighting. The number of expired keys must
-// be that of a state between the previous sighting and the entry that was being applied.
+// explain returns an error if a sample is inconsistent with the log. Its expired key count must
+// match a state between the previous sample and the entry that was being applied.
 func (r *logReplay) explain(before, s sighting) error {
 	from, _ := r.after(before.applied)
 	_, to := r.after(s.applied)
 	if s.expired < from.expired || s.expired > to.expired {
-		return fmt.Errorf("%d keys were expired at index %d, the log says %d to %d", s.expired, s.applied, from.expired, to.expired)
+		return fmt.Errorf("%d keys expired at index %d, but the log allows %d to %d", s.expired, s.applied, from.expired, to.expired)
 	}
 	return nil
 }
 
-// exact reports whether a sighting is exactly the state at its index, including the digest. It is
-// not if the node was applying an entry.
+// exact reports whether a sample, including its digest, matches the state at its index. A sample
+// taken while an entry was being applied does not.
 func (r *logReplay) exact(s sighting) bool {
 	at, _ := r.after(s.applied)
 	return s.digest == at.digest && s.expired == at.expired
 }
 
-// The comparison with a replay finds a wrong count, a wrong digest, and a key that is removed
-// twice.
+// The replay comparison detects a wrong count, a wrong digest and a key that expires twice.
 func TestReplayComparisonFindsDifferences(t *testing.T) {
 	r := &logReplay{state: store.New(1), gone: map[string]uint64{}}
 	r.points = []point{{index: 2, digest: 20}, {index: 4, expired: 3, digest: 40}, {index: 9, expired: 7, digest: 90}}
@@ -154,7 +153,7 @@ func TestReplayComparisonFindsDifferences(t *testing.T) {
 		{sighting{0, 2, 20}, sighting{0, 2, 20}},
 		{sighting{0, 2, 20}, sighting{2, 2, 21}}, // entry 4 is being applied
 		{sighting{0, 2, 20}, sighting{3, 4, 40}},
-		{sighting{3, 4, 40}, sighting{3, 7, 40}}, // raft's own entries lie between
+		{sighting{3, 4, 40}, sighting{3, 7, 40}}, // only Raft's internal entries lie in between
 		{sighting{3, 4, 40}, sighting{7, 9, 90}},
 	}
 	for _, c := range good {
@@ -163,13 +162,13 @@ func TestReplayComparisonFindsDifferences(t *testing.T) {
 		}
 	}
 	bad := []struct{ before, now sighting }{
-		{sighting{0, 2, 20}, sighting{4, 2, 20}}, // ahead of its log
-		{sighting{3, 4, 40}, sighting{2, 4, 40}}, // behind it
+		{sighting{0, 2, 20}, sighting{4, 2, 20}}, // ahead of the log
+		{sighting{3, 4, 40}, sighting{2, 4, 40}}, // behind the log
 		{sighting{7, 9, 90}, sighting{8, 9, 90}},
 	}
 	for _, c := range bad {
 		if r.explain(c.before, c.now) == nil {
-			t.Errorf("%+v after %+v is taken for right", c.now, c.before)
+			t.Errorf("%+v after %+v was accepted", c.now, c.before)
 		}
 	}
 	if !r.exact(sighting{3, 5, 40}) || r.exact(sighting{3, 5, 41}) || r.exact(sighting{2, 5, 40}) {
@@ -180,6 +179,6 @@ func TestReplayComparisonFindsDifferences(t *testing.T) {
 		r.Applied(raftfsm.Update{Index: 10 + index})
 	}
 	if len(r.again) != 1 || r.points[len(r.points)-1].expired != 9 {
-		t.Errorf("a key that went twice: %v, %+v", r.again, r.points)
+		t.Errorf("key that expired twice: %v, %+v", r.again, r.points)
 	}
 }

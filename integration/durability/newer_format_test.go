@@ -23,13 +23,12 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// P1, P7: a node refuses a data directory to which a newer release has written (its identity, a
-// snapshot, an entry of the log). It ends with an exit code above 0 and a message, and does not
-// change the directory.
+// P1, P7: a node rejects a data directory whose identity file, snapshot or log was written by a
+// newer release. It exits with a message and a nonzero code, and leaves the directory unchanged.
 func TestNewerDataDirectoryIsRefused(t *testing.T) {
 	harness.Parallel(t)
 	for what, c := range map[string]struct {
-		update func(t testing.TB, dir string) // what a newer release does to the directory
+		update func(t testing.TB, dir string) // simulates the other release's changes
 		says   string
 	}{
 		"identity": {newerIdentity, "written by a newer release"},
@@ -41,7 +40,7 @@ func TestNewerDataDirectoryIsRefused(t *testing.T) {
 			cluster := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 			n := cluster.Nodes[0]
 			m := harness.DialMaster(t, cluster)
-			for range 2 { // raft keeps two snapshots, and takes the older one if it must
+			for range 2 { // Raft retains two snapshots and falls back to the older one
 				m.MustDo(t, "SET", "k", "v")
 				m.MustDo(t, "SAVE")
 			}
@@ -49,10 +48,10 @@ func TestNewerDataDirectoryIsRefused(t *testing.T) {
 			n.Kill9()
 			c.update(t, n.DataDir)
 			before := contents(t, n.DataDir)
-			for range 2 { // the first refusal must not change anything
+			for range 2 { // the first failed start must not affect the second
 				harness.ExpectStartupFailure(t, n, c.says)
 				if !n.LogContains("level=ERROR", c.says) {
-					t.Error("the reason is no error in its log")
+					t.Error("the reason was not logged at level ERROR")
 				}
 				compareContents(t, before, contents(t, n.DataDir))
 			}
@@ -60,19 +59,19 @@ func TestNewerDataDirectoryIsRefused(t *testing.T) {
 	}
 }
 
-// compareContents fails the test if any file was changed, removed or added. The apply marker does
-// not count: every start updates it.
+// compareContents fails the test if any file was changed, removed or added. It ignores the apply
+// marker, which every start updates.
 func compareContents(t testing.TB, before, after map[string]string) {
 	t.Helper()
 	for _, files := range []map[string]string{before, after} {
 		maps.DeleteFunc(files, func(path, _ string) bool { return filepath.Base(path) == "apply-marker" })
 	}
 	if len(before) < 4 {
-		t.Fatalf("only %d things compared: %v", len(before), before)
+		t.Fatalf("only %d files to compare: %v", len(before), before)
 	}
 	for name, sum := range before {
 		if after[name] != sum {
-			t.Errorf("%s is not what it was", name)
+			t.Errorf("%s was changed or removed", name)
 		}
 	}
 	for name := range after {
@@ -82,8 +81,8 @@ func compareContents(t testing.TB, before, after map[string]string) {
 	}
 }
 
-// contents returns the checksums of all files below dir. Bolt files change when they are opened, so
-// it uses their keys and values.
+// contents returns the checksums of all files under dir. Opening a Bolt file modifies it, so for
+// those the checksum covers only the keys and values.
 func contents(t testing.TB, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -96,7 +95,8 @@ func contents(t testing.TB, dir string) map[string]string {
 			return err
 		}
 		var text []byte
-		if filepath.Ext(path) == ".db" && entry.Name() != "stable.db" { // the others are bolt files
+		// All other .db files are Bolt files.
+		if filepath.Ext(path) == ".db" && entry.Name() != "stable.db" {
 			text, err = boltContents(path)
 		} else {
 			text, err = os.ReadFile(path)
@@ -130,19 +130,19 @@ func boltContents(path string) ([]byte, error) {
 	return all, err
 }
 
-// newerIdentity increments the format of the directory.
+// newerIdentity raises the directory's format version.
 func newerIdentity(t testing.TB, dir string) {
 	t.Helper()
 	editJSON(t, filepath.Join(dir, "node.json"), func(fields map[string]any) { fields["format"] = 99 })
 }
 
-// obsoleteIdentity gives the directory the format that was dropped before the first release.
+// obsoleteIdentity sets the format version that was dropped before the first release.
 func obsoleteIdentity(t testing.TB, dir string) {
 	t.Helper()
 	editJSON(t, filepath.Join(dir, "node.json"), func(fields map[string]any) { fields["format"] = 1 })
 }
 
-// newerSnapshot increments the format of the last snapshot.
+// newerSnapshot raises the format version of the latest snapshot.
 func newerSnapshot(t testing.TB, dir string) {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*", "state.bin"))
@@ -152,18 +152,18 @@ func newerSnapshot(t testing.TB, dir string) {
 	path := slices.Max(found)
 	stream, err := os.ReadFile(path)
 	if err != nil || !bytes.HasPrefix(stream, []byte("HOLDFAST\x02")) {
-		t.Fatalf("%s is no snapshot of this release: %v", path, err)
+		t.Fatalf("%s is not in the current snapshot format: %v", path, err)
 	}
 	stream[8]++
 	if err := os.WriteFile(path, stream, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	sum := crc64.New(crc64.MakeTable(crc64.ECMA)) // which raft keeps beside it
+	sum := crc64.New(crc64.MakeTable(crc64.ECMA)) // Raft stores the checksum in meta.json
 	_, _ = sum.Write(stream)
 	editJSON(t, filepath.Join(filepath.Dir(path), "meta.json"), func(fields map[string]any) { fields["CRC"] = sum.Sum(nil) })
 }
 
-// newerEntry appends a copy of the last entry to the log, with the next apply level.
+// newerEntry appends a copy of the last log entry with the next apply level.
 func newerEntry(t testing.TB, dir string) {
 	t.Helper()
 	log := openLog(t, dir)
@@ -174,7 +174,7 @@ func newerEntry(t testing.TB, dir string) {
 	}
 	var entry raft.Log
 	if err := log.GetLog(last, &entry); err != nil || entry.Type != raft.LogCommand || entry.Data[1] > raftfsm.Level {
-		t.Fatalf("the last entry is not of this release: %v, %v", entry.Type, err)
+		t.Fatalf("last entry is not a command at the current apply level: %v, %v", entry.Type, err)
 	}
 	entry.Index++
 	entry.Data[1] = raftfsm.Level + 1

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1: a node with a small disk accepts the same 16 MB repeatedly, more than the log could hold,
-// because the log is truncated in time. The data is there after a kill.
+// P1: a node on a small disk can overwrite the same 16 MB with more data than its log could hold,
+// because the log is truncated in time. The data survives a kill.
 func TestSmallVolumeGoesOn(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -37,7 +37,7 @@ func TestSmallVolumeGoesOn(t *testing.T) {
 	n.Kill9()
 	n.Start()
 	if got := harness.DialMaster(t, c).MustDo(t, "GET", "last"); string(got.Text) != "value" {
-		t.Errorf("after a kill it has %v", got)
+		t.Errorf("value after restart = %v", got)
 	}
 	harness.DialMaster(t, c).MustDo(t, "SET", "last", "another")
 }

@@ -15,33 +15,36 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// movers are the clients that follow from an old installation to the cluster. The short form has the first.
+// migratingClients lists the clients that migrate from Redis to the cluster. The short form uses
+// only the first.
 var movers = []clientlib.Library{
 	{Name: "ioredis 5", Dir: "node", Args: []string{"ioredis-story.js", "ioredis"}},
 	{Name: "redis-py", Dir: "python", Args: []string{"redis_py.py"}},
 	{Name: "go-redis FailoverClient", Dir: "go/goredis", Args: []string{"failover"}},
 }
 
-// moveTimes is how often the first client moves. In the long form the others move, too, and each once with
-// every fault.
+// migrationRounds is how often the first client migrates. In the long form the other clients
+// migrate once, and every client also migrates once with each fault.
 var moveTimes = harness.Pick(1, 10)
 
-// oldFault is a moment at which the machine with the old master dies.
+// sourceFault says when, if at all, the Redis master's machine is killed.
 type oldFault string
 
 const (
-	noFault      oldFault = "nobody dies"
-	whileCopied  oldFault = "the old master dies during the import"
-	whileCutOver oldFault = "the old master dies during the cut-over"
+	noFault      oldFault = "no fault"
+	whileCopied  oldFault = "source killed during import"
+	whileCutOver oldFault = "source killed during cutover"
 )
 
-// longestOutage is how long the application may wait. The short form runs beside other tests.
+// maxCutoverOutage is how long the application may stall. It is generous in the short form, which
+// shares the machine with other tests.
 var longestOutage = harness.Pick(30*time.Second, 5*time.Second)
 
-// P1, P4, P8: an application with unchanged settings moves from a real Redis with two replicas and
-// three Sentinels to the cluster. All users stay logged in, each acknowledged increment counts once,
-// and the application waits less than 5 s. It also follows when the cluster gets another master. Then
-// somebody runs FLUSHALL, and "holdfast restore" brings back the second before it.
+// P1, P4, P8: an application migrates, without configuration changes, from Redis with two replicas
+// and three Sentinels to the cluster. All users stay logged in, each acknowledged increment is
+// applied once, and the outage is under 5 s. The application then follows a failover in the
+// cluster. Finally, after an accidental FLUSHALL, "holdfast restore" recovers the state of the
+// preceding second.
 func TestApplicationsMoveIn(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -61,17 +64,17 @@ func TestApplicationsMoveIn(t *testing.T) {
 	}
 }
 
-// move is an old installation, the cluster that takes over from it, and an application.
+// migration holds a Redis deployment, the cluster that replaces it and an application.
 type move struct {
 	t   *testing.T
 	old *deployment.System
 	new *deployment.System
 	app *clientlib.Client
 
-	nodes []*testkit.Node // of new
+	nodes []*testkit.Node // the nodes of target
 }
 
-// run runs holdfast with the password of both sides.
+// run runs holdfast against the cluster's master, with the password that both systems use.
 func (m *move) run(args ...string) (string, error) {
 	m.t.Helper()
 	args = append(args, "--server", m.new.Machines[m.new.WaitMaster(m.t, -1)].Data)
@@ -81,7 +84,7 @@ func (m *move) run(args ...string) (string, error) {
 	return string(said), err
 }
 
-// await waits until the import is in a phase.
+// await waits until the import reaches the given phase.
 func (m *move) await(phase string) {
 	m.t.Helper()
 	testkit.Eventually(m.t, deployment.HealthyTimeout, "the import is "+phase, func() error {
@@ -96,7 +99,7 @@ func (m *move) goesOn(what string) {
 	testkit.Eventually(m.t, clientlib.RecoveryTimeout, what, func() error { return m.app.CheckResumed(after, 50) })
 }
 
-// master is a client of the master of the cluster.
+// master connects to the cluster's master.
 func (m *move) master() *testkit.Client {
 	m.t.Helper()
 	c, err := deployment.DefaultCredentials.Dial(m.new.Machines[m.new.WaitMaster(m.t, -1)].Data, deployment.DefaultCredentials.Data)
@@ -132,7 +135,7 @@ func moveIn(t *testing.T, l clientlib.Library, fault oldFault) {
 	}
 	want := sessions(redis)
 	m.app = clientlib.StartClient(t, l, "counter", m.old.Sentinels(), deployment.DefaultCredentials)
-	m.goesOn("increments in the Redis")
+	m.goesOn("increments on Redis")
 
 	if said, err := m.run("import", "start", "--from-sentinel", m.old.Machines[1].Sentinel, "--name", testkit.MasterName); err != nil {
 		t.Fatal(said)
@@ -144,37 +147,38 @@ func moveIn(t *testing.T, l clientlib.Library, fault oldFault) {
 	m.goesOn("increments during the import")
 	began := testkit.Now()
 	m.cutOver(first, fault)
-	m.goesOn("increments in the cluster")
+	m.goesOn("increments on the cluster")
 	outage := m.app.Outage(began, testkit.Now())
 	acknowledged, counter := m.exactly(fault)
 	here := m.master()
 	if got := sessions(here); got != want {
-		t.Errorf("sessions have changed:\n%s\n%s", got, want)
+		t.Errorf("sessions changed:\n%s\n%s", got, want)
 	}
 	if fault == noFault && outage > longestOutage {
-		t.Errorf("the application waited for %v", outage)
+		t.Errorf("application stalled for %v", outage)
 	}
 	t.Logf("%s, %s: %d acknowledged increments, counter %d; longest pause %v", l.Name, fault, acknowledged, counter, outage)
 
 	killed := m.new.Machines[m.new.WaitMaster(t, -1)]
 	killed.Kill()
-	m.goesOn("increments after a failover of the cluster")
+	m.goesOn("increments after a cluster failover")
 	killed.Start()
 	m.new.WaitSettled(t)
 	m.app.Quit(t)
 	here = m.master()
 	m.app.Counter = here.MustDo(t, "GET", "counter").Int()
 	if n, lost := m.app.Tally(); lost > 0 {
-		t.Errorf("%d of %d acknowledged increments are lost", lost, n)
+		t.Errorf("%d of %d acknowledged increments were lost", lost, n)
 	}
 	m.flushAndRestore(here)
 	if got := sessions(here); got != want {
-		t.Errorf("after the restore the sessions are others:\n%s\n%s", got, want)
+		t.Errorf("sessions differ after the restore:\n%s\n%s", got, want)
 	}
 }
 
-// exactly compares the counter with the increments that were acknowledged, and returns both. Only if a server
-// has died, some may have been carried out without a reply.
+// checkCounter compares the counter with the number of acknowledged increments and returns both.
+// The counter may be higher only if a server was killed, which can leave increments without a
+// reply.
 func (m *move) exactly(fault oldFault) (acknowledged, counter int) {
 	m.t.Helper()
 	counter, err := strconv.Atoi(m.app.Request(m.t, "read", clientlib.RecoveryTimeout))
@@ -183,19 +187,19 @@ func (m *move) exactly(fault oldFault) (acknowledged, counter int) {
 	}
 	m.app.Mu.Lock()
 	defer m.app.Mu.Unlock()
-	acknowledged = 1 // which "ready" has reported
+	acknowledged = 1 // the increment that preceded "ready"
 	for _, a := range m.app.Acks {
 		if a.Value <= int64(counter) {
 			acknowledged++
 		}
 	}
 	if counter < acknowledged || fault == noFault && counter != acknowledged {
-		m.t.Errorf("the counter is %d after %d acknowledged increments", counter, acknowledged)
+		m.t.Errorf("counter = %d after %d acknowledged increments", counter, acknowledged)
 	}
 	return acknowledged, counter
 }
 
-// cutOver has the cluster take over, though the old master may die meanwhile.
+// cutOver completes the cutover, killing the Redis master partway through if fault says so.
 func (m *move) cutOver(first *deployment.Machine, fault oldFault) {
 	m.t.Helper()
 	if fault != whileCutOver {
@@ -212,7 +216,7 @@ func (m *move) cutOver(first *deployment.Machine, fault oldFault) {
 	testkit.Pause(m.t.Context(), delay)
 	first.Kill()
 	said, err := here.Read()
-	m.t.Logf("the old master died %v after the cut-over had begun, which ended with %v (%v)", delay, said, err)
+	m.t.Logf("killed the Redis master %v into the cutover, which returned %v (%v)", delay, said, err)
 	testkit.Eventually(m.t, deployment.HealthyTimeout, "the cluster takes over", func() error {
 		said, _ := m.run("import", "status")
 		if strings.Contains(said, " taken over\n") || strings.Contains(said, " done\n") {
@@ -223,7 +227,7 @@ func (m *move) cutOver(first *deployment.Machine, fault oldFault) {
 	})
 }
 
-// flushAndRestore removes all keys, and brings back those of the second before.
+// flushAndRestore runs FLUSHALL and then restores the state of the preceding second.
 func (m *move) flushAndRestore(here *testkit.Client) {
 	m.t.Helper()
 	second := harness.WaitNextSecond(m.t, here)
@@ -232,7 +236,7 @@ func (m *move) flushAndRestore(here *testkit.Client) {
 	here.MustDo(m.t, "WAIT", "2", "10000")
 	node := m.nodes[(m.new.WaitMaster(m.t, -1)+1)%len(m.nodes)]
 	if code := node.Term(harness.Timeout); code != 0 {
-		m.t.Fatalf("the node ended with exit code %d", code)
+		m.t.Fatalf("node exited with code %d", code)
 	}
 	if said, err := m.run("restore", "--from", node.DataDir, "--at", second.UTC().Format(time.RFC3339), "--match", "*", "--keep-removed", "none"); err != nil {
 		m.t.Fatalf("%v: %s", err, said)

@@ -22,28 +22,29 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// deployedHosts are the machines of an installation of Redis and Sentinel, the first master first.
+// deployedHosts lists the machines of a Redis and Sentinel deployment, starting with the initial
+// master.
 var deployedHosts = []string{"10.83.0.11", "10.83.0.12", "10.83.0.13"}
 
-// deployedService is the name of the master in testdata/sentinel.conf.
+// deployedService is the master name in testdata/sentinel.conf.
 const deployedService = "sessions"
 
-// deployedPasswords are the passwords of the users in testdata.
+// deployedPasswords holds the passwords of the users in the testdata files.
 var deployedPasswords = map[string]string{
 	"replication": "FhQ0p2uVwqkS7", "sentinel": "c8LrT5eXb1MzK", "webapp": "Yw3nJ9sGd6RtA",
 	"operator": "uP7kE2mZx4HvB", "peer": "qN5fD8wLc3JyS", "lookup": "tR6gB1hVk9XeM",
 }
 
-// redisDeployment is three machines as a deployment tool has set them up for Redis and Sentinel, each
-// with its own files, and a fourth one, which is the test's, for applications.
+// redisDeployment is three machines as a deployment tool would provision them for Redis and
+// Sentinel, each with a private root directory. Applications run on a fourth machine, the test's.
 type redisDeployment struct {
-	roots       []string // of the machines' file systems
+	roots       []string // root directory of each machine
 	network     *testkit.Network
-	application deployment.Credentials // of the application
-	operator    deployment.Credentials // may do everything on the data port
+	application deployment.Credentials
+	operator    deployment.Credentials // has all permissions on the data port
 }
 
-// deploy sets up the machines. Nothing is started.
+// deploy provisions the machines without starting anything.
 func deploy(t testing.TB) *redisDeployment {
 	t.Helper()
 	d := &redisDeployment{network: testkit.NewNetworkOf(t, deployedHosts...)}
@@ -83,7 +84,7 @@ func deploy(t testing.TB) *redisDeployment {
 	return d
 }
 
-// deployedFile returns a configuration file of testdata for a host.
+// deployedFile renders a config template from testdata for a host.
 func deployedFile(t testing.TB, name, host string) []byte {
 	t.Helper()
 	hash := sha256.Sum256([]byte(deployedPasswords["operator"]))
@@ -101,7 +102,7 @@ func deployedFile(t testing.TB, name, host string) []byte {
 	return text.Bytes()
 }
 
-// keepLogs logs the end of a machine's log files if the test fails.
+// dumpLogsOnFailure logs the tail of a machine's log files if the test fails.
 func keepLogs(t testing.TB, root string) {
 	t.Helper()
 	const enough = 4000
@@ -115,8 +116,7 @@ func keepLogs(t testing.TB, root string) {
 	})
 }
 
-// system returns the machines with the processes that serve there. commands are the command lines
-// on each machine.
+// system returns a System that runs the given command lines on each machine.
 func (d *redisDeployment) system(t testing.TB, name string, commands ...[]string) *deployment.System {
 	t.Helper()
 	s := &deployment.System{Name: name}
@@ -132,21 +132,21 @@ func (d *redisDeployment) system(t testing.TB, name string, commands ...[]string
 	return s
 }
 
-// redis installs the real Redis and Sentinel on the machines.
+// redis installs Redis and Sentinel on the machines.
 func (d *redisDeployment) redis(t testing.TB) *deployment.System {
 	t.Helper()
 	const server, sentinel = "/usr/bin/redis-server", "/usr/bin/redis-sentinel"
 	for _, root := range d.roots {
 		installProgram(t, root, server, server)
-		installProgram(t, root, server, sentinel) // its name makes it a Sentinel
+		installProgram(t, root, server, sentinel) // the binary's name selects Sentinel mode
 	}
 	s := d.system(t, "Redis", []string{server, "/etc/redis/redis.conf"}, []string{sentinel, "/etc/redis/sentinel.conf"})
 	s.IsRedis = true
 	return s
 }
 
-// holdfast installs Holdfast on the machines. The command line is README's, and has their files and
-// nothing else.
+// holdfast installs Holdfast on the machines. It uses the README's command line, which passes only
+// the existing config files.
 func (d *redisDeployment) holdfast(t testing.TB) *deployment.System {
 	t.Helper()
 	binary, err := os.ReadFile(testkit.Binary(t))
@@ -161,7 +161,7 @@ func (d *redisDeployment) holdfast(t testing.TB) *deployment.System {
 	return d.system(t, "Holdfast", append([]string{harness.InstalledBinary}, command[1:]...))
 }
 
-// installProgram copies a program of this machine with its libraries into another file system.
+// installBinary copies a binary and its shared libraries into another root directory.
 func installProgram(t testing.TB, root, from, to string) {
 	t.Helper()
 	libraries, err := exec.Command("ldd", from).Output()
@@ -181,8 +181,8 @@ func installProgram(t testing.TB, root, from, to string) {
 	}
 }
 
-// startApplication starts the Express application, which logs in with its own user, and waits until
-// all users are logged in.
+// startApplication starts the Express application with its own ACL user, and waits until all
+// simulated users are logged in.
 func (d *redisDeployment) startApplication(t testing.TB) *clientlib.Program {
 	t.Helper()
 	sentinels := strings.Join(deployedHosts, ":26379,") + ":26379"
@@ -192,7 +192,7 @@ func (d *redisDeployment) startApplication(t testing.TB) *clientlib.Program {
 	return job
 }
 
-// foreign returns a digest of each of Redis's own files on a machine, by path.
+// redisDataDigests returns a digest of each Redis data file on a machine, by path.
 func (d *redisDeployment) foreign(t testing.TB, machine int) map[string]string {
 	t.Helper()
 	data := filepath.Join(d.roots[machine], "var/lib/redis")

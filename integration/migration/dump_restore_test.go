@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// Keys of all types are copied from the file of a real Redis to a cluster, and from a replica back to the same Redis as copying tools do it: SCAN, PTTL and DUMP here,
-// RESTORE there. Nothing changes on the way.
+// Keys of all types survive a round trip: they are imported from a Redis RDB file, then copied from
+// a replica back to Redis with SCAN, PTTL, DUMP and RESTORE, as migration tools do.
 func TestKeysAreCopiedFromRedisAndBack(t *testing.T) {
 	old := differential.StartRedis(t)
 	redis := testkit.MustDial(t, old.Addr())
@@ -48,11 +48,11 @@ func TestKeysAreCopiedFromRedisAndBack(t *testing.T) {
 	copyKeys(t, replica, redis)
 	for i, digest := range redis.MustDo(t, append([]string{"DEBUG", "DIGEST-VALUE"}, keys...)...).Strings() {
 		if digest != digests[i] {
-			t.Errorf("%s has another value", keys[i])
+			t.Errorf("value of %s changed", keys[i])
 		}
 	}
 	if left := redis.MustDo(t, "PTTL", "string:7").Int(); left < 90_000_000 || left > 100_000_000 {
-		t.Errorf("a key with a life of 100,000 s has %d ms left", left)
+		t.Errorf("key with a TTL of 100,000 s has %d ms left", left)
 	}
 }
 

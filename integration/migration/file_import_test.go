@@ -18,13 +18,13 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// importing is "holdfast import" of the files at path to the cluster of a server.
+// importCommand returns a "holdfast import" command for the files at path.
 func importing(t testing.TB, path, server string, args ...string) *exec.Cmd {
 	t.Helper()
 	return exec.CommandContext(t.Context(), testkit.Binary(t), append([]string{"import", "--from-file", path, "--server", server}, args...)...)
 }
 
-// importFiles imports all keys of the files at path.
+// importFiles imports all keys from the files at path.
 func importFiles(t testing.TB, path, server string) {
 	t.Helper()
 	if out, err := importing(t, path, server).CombinedOutput(); err != nil {
@@ -32,17 +32,18 @@ func importFiles(t testing.TB, path, server string) {
 	}
 }
 
-// dirOf is the directory of a redis-server.
+// redisDir returns a Redis server's data directory.
 func dirOf(t testing.TB, redis *testkit.Client) string {
 	t.Helper()
 	return redis.MustDo(t, "CONFIG", "GET", "dir").Strings()[1]
 }
 
-// P3: whatever random commands have left in a real Redis is in the cluster after an import of its files,
-// with deadlines that are equal to the millisecond. Its append-only file has a base and later commands.
+// P3: importing the files of a Redis server that has run random commands reproduces its data, with
+// expire times equal to the millisecond. The append-only file consists of a base file and later
+// commands.
 func TestFilesOfRedisAreImported(t *testing.T) {
 	harness.Parallel(t)
-	t.Logf("to have the same commands again: -args -dice %d", *differential.Seed)
+	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	d := dice.New(*differential.Seed)
 	p := differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, testkit.StartRedis(t, "--appendonly", "yes", "--enable-debug-command", "yes").Addr())}
@@ -57,7 +58,7 @@ func TestFilesOfRedisAreImported(t *testing.T) {
 			}
 			for _, key := range keys {
 				if ours, redis := p.Do(t, []string{"PEXPIRETIME", key}); ours[0].Int() != redis[0].Int() {
-					t.Errorf("%s: %q of database %s ends at %s, want %s", file, key, db, ours[0], redis[0])
+					t.Errorf("%s: %q in database %s expires at %s, want %s", file, key, db, ours[0], redis[0])
 				}
 			}
 		}
@@ -69,20 +70,21 @@ func TestFilesOfRedisAreImported(t *testing.T) {
 		p.Redis.MustDo(t, "SAVE")
 		check("dump.rdb")
 		p.Redis.MustDo(t, "BGREWRITEAOF")
-		testkit.Eventually(t, harness.Timeout, "the end of BGREWRITEAOF", func() error {
+		testkit.Eventually(t, harness.Timeout, "BGREWRITEAOF completes", func() error {
 			info := testkit.ParseInfo(string(p.Redis.MustDo(t, "INFO", "persistence").Text))
-			return testkit.Check(info["aof_rewrite_in_progress"] == "0" && info["aof_rewrite_scheduled"] == "0", "it goes on")
+			return testkit.Check(info["aof_rewrite_in_progress"] == "0" && info["aof_rewrite_scheduled"] == "0", "still running")
 		})
 		if _, err := p.Redis.Pipeline(d.Commands(differential.CommandsPerRound)...); err != nil {
 			t.Fatal(err)
 		}
-		p.Redis.MustDo(t, "DEBUG", "LOADAOF") // the file may lack what a command did before it failed
+		// The file may omit partial effects of failed commands.
+		p.Redis.MustDo(t, "DEBUG", "LOADAOF")
 		check("appendonlydir")
 	}
 }
 
-// P1, P2: the master is killed while files are imported. The import goes on with the next one; no key is
-// missing, and no element is there twice.
+// P1, P2: if the master is killed during a file import, the import continues on the new master. No
+// key is missing and no element is duplicated.
 func TestImportSurvivesTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	const keys, long, length = 20_000, 20, 12_000
@@ -111,7 +113,7 @@ func TestImportSurvivesTheMaster(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, harness.Timeout, "the first keys", func() error {
-		return testkit.Check(old.MustDo(t, "DBSIZE").Int() > 0, "there are none")
+		return testkit.Check(old.MustDo(t, "DBSIZE").Int() > 0, "database is empty")
 	})
 	c.Nodes[at].Kill9()
 	if err := run.Wait(); err != nil {
@@ -123,15 +125,16 @@ func TestImportSurvivesTheMaster(t *testing.T) {
 	}
 	for i := range long {
 		if got := m.MustDo(t, "LRANGE", "list:"+strconv.Itoa(i), "0", "-1").Strings(); fmt.Sprint(got) != fmt.Sprint(items) {
-			t.Errorf("list %d has %d items, or others, want %d", i, len(got), length)
+			t.Errorf("list %d differs: %d items, want %d", i, len(got), length)
 		}
 	}
 	if !strings.Contains(out.String(), fmt.Sprint("keys written: ", keys+long)) {
-		t.Errorf("the import says %s", &out)
+		t.Errorf("import printed %s", &out)
 	}
 }
 
-// P1: "holdfast import" is killed at any moment. Nothing is lost, and the next command goes on or ends the import.
+// P1: killing "holdfast import" at any point loses nothing, and the next invocation resumes or
+// finishes the import.
 func TestImportCommandsMayBeKilled(t *testing.T) {
 	harness.Parallel(t)
 	const keys = 20_000
@@ -159,7 +162,7 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 		_ = cmd.Process.Kill()
 		t.Logf("%s was killed after %v: %v", args[0], after, cmd.Wait())
 	}
-	// until repeats a command until the import is in a phase, as an operator would.
+	// until repeats a command until the import reaches a phase, as an operator would.
 	until := func(phase string, args ...string) {
 		t.Helper()
 		testkit.Eventually(t, harness.Timeout, "the import is "+phase, func() error {
@@ -179,17 +182,17 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 		until("aborted", "abort")
 		until("none", "abort")
 		if now := old.MustDo(t, "INCR", "counter").Int(); now != count+1 {
-			t.Errorf("the counter is %d after %d", now, count)
+			t.Errorf("counter = %d after %d", now, count)
 		}
 		until("following", "start", "--from", redis.Addr())
 		kill(2, "cutover")
 		until("done", "cutover")
-		old = testkit.MustDial(t, redis.Addr()) // the cut-over has closed all connections
+		old = testkit.MustDial(t, redis.Addr()) // the cutover closed all connections
 		if _, err := old.Do("INCR", "counter"); err == nil {
-			t.Error("the Redis takes writes after the cut-over")
+			t.Error("Redis accepts writes after the cutover")
 		}
 		if now := here.MustDo(t, "INCR", "counter").Int(); now != count+2 {
-			t.Errorf("the counter is %d after %d", now, count+1)
+			t.Errorf("counter = %d after %d", now, count+1)
 		}
 		old.MustDo(t, "CONFIG", "SET", "min-replicas-to-write", "0")
 		old.MustDo(t, "SAVE")

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// orderImport runs "holdfast import" and returns what it says.
+// runImport runs a subcommand of "holdfast import" and returns its output.
 func orderImport(t *testing.T, order string, node *testkit.Node, args ...string) (string, error) {
 	t.Helper()
 	args = append([]string{"import", order, "--server", node.Addr()}, args...)
@@ -24,7 +24,7 @@ func orderImport(t *testing.T, order string, node *testkit.Node, args ...string)
 	return string(said), err
 }
 
-// importPhase waits until the import is in one of some phases, as some node says, and returns it.
+// waitImportPhase waits until node reports one of the given import phases, and returns that phase.
 func importPhase(t *testing.T, node *testkit.Node, phases ...string) (phase string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "the import is "+strings.Join(phases, " or "), func() error {
@@ -38,28 +38,29 @@ func importPhase(t *testing.T, node *testkit.Node, phases ...string) (phase stri
 	return phase
 }
 
-// incrementer is a client that increments a key all the time, and looks at each result.
+// incrementer continuously increments a key and checks every reply.
 type incrementer struct {
 	addr  atomic.Pointer[string]
 	count atomic.Int64 // acknowledged increments
-	worst atomic.Int64 // the longest time between two, ns
+	worst atomic.Int64 // longest interval between acknowledgments, in nanoseconds
 	wrong atomic.Pointer[string]
-	times []time.Duration // when each was acknowledged, by testkit.Now; to be read after run
+	// Acknowledgment times on the testkit.Now clock; read only after run returns.
+	times []time.Duration
 }
 
-// run counts until ctx ends. A server that closes the connection, or refuses the command, has not
-// carried it out.
+// run increments until ctx is canceled. It assumes that a command was not executed if the server
+// rejects it or closes the connection.
 func (c *incrementer) run(ctx context.Context) {
 	last := testkit.Now()
 	for ctx.Err() == nil && c.wrong.Load() == nil {
-		client, err := testkit.Dial(*c.addr.Load(), 10*time.Second) //nolint:contextcheck // it has a bound of its own
+		client, err := testkit.Dial(*c.addr.Load(), 10*time.Second) //nolint:contextcheck // Dial has its own timeout
 		for err == nil && ctx.Err() == nil {
 			var r testkit.Reply
 			if r, err = client.Do("INCR", "counter"); err != nil {
 				break
 			}
 			if n := c.count.Add(1); r.Int() != n {
-				text := fmt.Sprintf("acknowledged increment %d made the counter %d", n, r.Int())
+				text := fmt.Sprintf("acknowledged increment %d returned %d", n, r.Int())
 				c.wrong.Store(&text)
 			}
 			now := testkit.Now()
@@ -75,16 +76,16 @@ func (c *incrementer) run(ctx context.Context) {
 	}
 }
 
-// importedReads are reads that a Redis and the cluster must answer alike.
+// importedReads lists reads that must return the same replies on Redis and on the cluster.
 var importedReads = []string{
 	"GET session:7", "PEXPIRETIME session:7", "PEXPIRETIME session:199", "HMGET hash f g", "LRANGE list 0 -1", "SCARD set",
 	"ZRANGE sorted 0 -1 WITHSCORES", "GET kept", "PTTL kept", "EXISTS short gone", "GET moved", "GET a", "GET b", "PFCOUNT visits",
 	"FCALL_RO answer 0", "DBSIZE",
 }
 
-// P1, P4: a cluster follows a Redis that is in use, and takes over from it. Its master is killed while it
-// follows, and during the cut-over. Each acknowledged increment counts once, and all keys have the
-// values and deadlines that they had in the Redis.
+// P1, P4: a cluster replicates from a live Redis server and then takes over. Its master is killed
+// once during replication and once during the cutover. Each acknowledged increment is applied once,
+// and all keys keep their values and expire times.
 func TestClusterTakesOverFromARedis(t *testing.T) {
 	harness.Parallel(t)
 	old := testkit.StartRedis(t)
@@ -127,10 +128,11 @@ func TestClusterTakesOverFromARedis(t *testing.T) {
 	killed.Start()
 	c.WaitWhole(harness.Timeout)
 	if count.count.Load() == before {
-		t.Error("the Redis has not served its clients meanwhile")
+		t.Error("Redis stopped serving its clients during the failover")
 	}
 
-	// The master dies at some moment of a cut-over. Then the cluster has taken over, or the Redis goes on.
+	// Kill the master at a random point in the cutover. Afterward either the cluster has taken over
+	// or Redis is still the writer.
 	killed = c.Nodes[c.WaitMaster(harness.Timeout)]
 	delay := time.Duration(rand.Int64N(int64(15 * time.Millisecond)))
 	if err := testkit.MustDial(t, killed.Addr()).Send("IMPORT", "CUTOVER"); err != nil {
@@ -139,11 +141,11 @@ func TestClusterTakesOverFromARedis(t *testing.T) {
 	testkit.Pause(t.Context(), delay)
 	killed.Kill9()
 	phase := importPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following", "done")
-	t.Logf("the master died %v after the cut-over had begun; then the import was %s", delay, phase)
+	t.Logf("killed the master %v into the cutover; import phase is now %s", delay, phase)
 	killed.Start()
 	c.WaitWhole(harness.Timeout)
 	if phase == "following" {
-		testkit.Eventually(t, harness.Timeout, "the Redis takes writes", func() error {
+		testkit.Eventually(t, harness.Timeout, "Redis accepts writes", func() error {
 			_, err := testkit.MustDial(t, old.Addr()).Do("SET", "moved", "again")
 			return err
 		})
@@ -155,17 +157,17 @@ func TestClusterTakesOverFromARedis(t *testing.T) {
 	now := harness.DialMaster(t, c)
 	was := testkit.MustDial(t, old.Addr())
 	if r, err := was.Do("INCR", "counter"); err == nil {
-		t.Errorf("the Redis still takes writes: %v", r)
+		t.Errorf("Redis still accepts writes: %v", r)
 	}
 	for _, line := range importedReads {
 		want, got := was.MustDo(t, strings.Fields(line)...).String(), now.MustDo(t, strings.Fields(line)...).String()
 		if got != want {
-			t.Errorf("%s: got %s, the Redis has %s", line, got, want)
+			t.Errorf("%s: got %s, Redis has %s", line, got, want)
 		}
 	}
 	at, moved := c.Nodes[c.WaitMaster(harness.Timeout)].Addr(), count.count.Load()
-	count.addr.Store(&at) // as the operator would
-	testkit.Eventually(t, harness.Timeout, "increments in the cluster", func() error {
+	count.addr.Store(&at) // repoint the client, as an operator would
+	testkit.Eventually(t, harness.Timeout, "increments on the cluster", func() error {
 		n := count.count.Load()
 		return testkit.Check(n > moved+50 || count.wrong.Load() != nil, "%d increments", n)
 	})
@@ -174,11 +176,11 @@ func TestClusterTakesOverFromARedis(t *testing.T) {
 	if wrong := count.wrong.Load(); wrong != nil {
 		t.Error(*wrong)
 	}
-	t.Logf("%d increments, %d of them in the Redis; longest pause %v", count.count.Load(), moved, time.Duration(count.worst.Load()))
+	t.Logf("%d increments, %d of them on Redis; longest pause %v", count.count.Load(), moved, time.Duration(count.worst.Load()))
 }
 
-// P1: an import begins only if everything can be taken, refuses writes of clients, and leaves the Redis
-// and an empty cluster as they were when it is aborted.
+// P1: an import starts only if all data can be imported, and rejects client writes while it runs.
+// Aborting it leaves Redis unchanged and the cluster empty.
 func TestImportsAreRefusedAndAborted(t *testing.T) {
 	harness.Parallel(t)
 	old := testkit.StartRedis(t, "--repl-diskless-sync", "no")
@@ -202,14 +204,14 @@ func TestImportsAreRefusedAndAborted(t *testing.T) {
 	}
 	importPhase(t, node, "following")
 	if _, err := here.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "follows a Redis") {
-		t.Errorf("a client that writes gets %v", err)
+		t.Errorf("write during the import: %v", err)
 	}
 	if said, err := orderImport(t, "abort", node); err != nil || !strings.Contains(said, "the Redis has the sessions") {
 		t.Fatal(said)
 	}
 	importPhase(t, node, "aborted")
 	if _, err := here.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "was aborted") {
-		t.Errorf("a client that writes after the abort gets %v", err)
+		t.Errorf("write after the abort: %v", err)
 	}
 	if said, err := orderImport(t, "abort", node); err != nil || said != "OK\n" {
 		t.Fatal(said)
@@ -220,16 +222,16 @@ func TestImportsAreRefusedAndAborted(t *testing.T) {
 	}
 	here.MustDo(t, "SET", "k", "other")
 	if got := string(app.MustDo(t, "GET", "k").Text); got != "v" {
-		t.Errorf("the Redis has %s", got)
+		t.Errorf("value on Redis = %s", got)
 	}
 	app.MustDo(t, "SET", "k", "new")
 }
 
-// P1: the master of the cluster dies while a cut-over reads all keys of a Redis once more. The Redis takes
-// writes again, and the next cut-over misses none.
+// P1: if the cluster's master dies during the cutover's final scan, Redis accepts writes again, and
+// the next cutover misses none of them.
 func TestLastPassSurvivesTheMaster(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("the steps of a cut-over are tested in package node")
+		t.Skip("long form only; unit tests cover the cutover steps")
 	}
 	const keys = 100_000
 	old := testkit.StartRedis(t, "--rename-command", "PSYNC", "")
@@ -244,12 +246,12 @@ func TestLastPassSurvivesTheMaster(t *testing.T) {
 	if err := testkit.MustDial(t, killed.Addr()).Send("IMPORT", "CUTOVER"); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, harness.Timeout, "the Redis refuses writes", func() error {
+	testkit.Eventually(t, harness.Timeout, "Redis rejects writes", func() error {
 		_, err := app.Do("SET", "late", "v")
-		return testkit.Check(err != nil, "it takes them")
+		return testkit.Check(err != nil, "write succeeded")
 	})
 	killed.Kill9()
-	testkit.Eventually(t, harness.Timeout, "the Redis takes writes", func() error {
+	testkit.Eventually(t, harness.Timeout, "Redis accepts writes", func() error {
 		_, err := app.Do("SET", "last", "v")
 		return err
 	})
@@ -257,6 +259,6 @@ func TestLastPassSurvivesTheMaster(t *testing.T) {
 		t.Fatal(said)
 	}
 	if got, want := harness.DialMaster(t, c).MustDo(t, "DBSIZE").Int(), testkit.MustDial(t, old.Addr()).MustDo(t, "DBSIZE").Int(); got != want || got < keys {
-		t.Errorf("the cluster has %d keys, and the Redis %d", got, want)
+		t.Errorf("cluster has %d keys, Redis has %d", got, want)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// packagedFile returns a file of Debian's packages, which only some users may read.
+// packagedFile reads a file from a Debian package, using sudo if it is not world-readable.
 func packagedFile(t testing.TB, path string) []byte {
 	t.Helper()
 	text, err := os.ReadFile(path)
@@ -29,8 +29,8 @@ func packagedFile(t testing.TB, path string) []byte {
 	return text
 }
 
-// migrationCommands are the first command lines of holdfast in docs/migration.md: the one that checks the
-// files, and the one that starts a node. The others are about keys.
+// migrationCommands returns the holdfast command lines in docs/migration.md that check the config
+// files and start a node. It skips the import commands.
 func migrationCommands(t testing.TB) (check, start []string) {
 	t.Helper()
 	var found [][]string
@@ -45,9 +45,9 @@ func migrationCommands(t testing.TB) (check, start []string) {
 	return found[0], found[1]
 }
 
-// The commands of docs/migration.md start a node with the files of Debian's packages redis-server and
-// redis-sentinel, as they are: in the background, and with the directories that Redis has. CONFIG
-// REWRITE keeps the comments.
+// The commands in docs/migration.md start a node from the unmodified config files of Debian's
+// redis-server and redis-sentinel packages, daemonized and using Redis's directories. CONFIG
+// REWRITE preserves the comments.
 func TestPackagedFilesStartANode(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
@@ -66,7 +66,7 @@ func TestPackagedFilesStartANode(t *testing.T) {
 	}
 	t.Cleanup(func() {
 		if log, err := os.ReadFile(filepath.Join(root, "/var/log/redis/redis-server.log")); t.Failed() {
-			t.Logf("%v: the log of the node:\n%s", err, log)
+			t.Logf("%v: node log:\n%s", err, log)
 		}
 	})
 	check, start := migrationCommands(t)
@@ -74,7 +74,7 @@ func TestPackagedFilesStartANode(t *testing.T) {
 		p := testkit.NewProcess(t, testkit.Command{Name: "holdfast", Path: harness.InstalledBinary, Args: args, Root: root, Dir: t.TempDir()})
 		p.Start()
 		if code := p.WaitExit(harness.Timeout); code != 0 {
-			t.Fatalf("%q ended with exit code %d", args, code)
+			t.Fatalf("%q exited with code %d", args, code)
 		}
 	}
 	text, err := os.ReadFile(filepath.Join(root, pidfile))
@@ -94,7 +94,7 @@ func TestPackagedFilesStartANode(t *testing.T) {
 	seen := testkit.MustDial(t, "127.0.0.1:26379").MustDo(t, "SENTINEL", "MASTER", testkit.MasterName).Map()
 	for field, want := range map[string]string{"port": "6379", "quorum": "2", "down-after-milliseconds": "30000", "failover-timeout": "180000"} {
 		if got := string(seen[field].Text); got != want {
-			t.Errorf("SENTINEL MASTER shows %s %s, want %s", field, got, want)
+			t.Errorf("SENTINEL MASTER field %s = %s, want %s", field, got, want)
 		}
 	}
 	c.MustDo(t, "CONFIG", "SET", "timeout", "77")
@@ -105,26 +105,27 @@ func TestPackagedFilesStartANode(t *testing.T) {
 	}
 	want := strings.Replace(string(packagedFile(t, redis)), "\ntimeout 0\n", "\ntimeout 77\n", 1)
 	if !strings.HasPrefix(string(after), want) {
-		t.Error("CONFIG REWRITE has changed more than one line of the file")
+		t.Error("CONFIG REWRITE changed more than one line")
 	}
 	if text, err := os.ReadFile(filepath.Join(root, "/var/lib/redis/dump.rdb")); err != nil || string(text) != "of Redis" {
-		t.Errorf("the file of Redis holds %q, %v", text, err)
+		t.Errorf("Redis's dump.rdb now contains %q, %v", text, err)
 	}
 }
 
-// CONFIG GET has every name that the real Redis has. CONFIG SET accepts and refuses what Redis does.
+// CONFIG GET returns every directive that Redis has. CONFIG SET accepts and rejects the same values
+// as Redis.
 func TestConfigAcceptsWhatRedisAccepts(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	ours, theirs := harness.DialMaster(t, c), testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	own, real7 := ours.MustDo(t, "CONFIG", "GET", "*").Map(), theirs.MustDo(t, "CONFIG", "GET", "*").Map()
 	if len(real7) < 150 {
-		t.Fatalf("Redis shows only %d directives", len(real7))
+		t.Fatalf("Redis reports only %d directives", len(real7))
 	}
 	compare := func(name, value, otherValue string) {
 		_, want := theirs.Do("CONFIG", "SET", name, otherValue)
 		if _, got := ours.Do("CONFIG", "SET", name, value); fmt.Sprint(got) != fmt.Sprint(want) {
-			t.Errorf("CONFIG SET %s %q answers %v, want %v", name, value, got, want)
+			t.Errorf("CONFIG SET %s %q = %v, want %v", name, value, got, want)
 		}
 	}
 	for name, value := range real7 {
@@ -147,8 +148,8 @@ func TestConfigAcceptsWhatRedisAccepts(t *testing.T) {
 	}
 }
 
-// P1: a node has lost its disk after the secret between the nodes had been changed. It comes back
-// with the file that CONFIG REWRITE has written.
+// P1: a node that loses its disk after a cluster secret rotation can rejoin using the file written
+// by CONFIG REWRITE.
 func TestRewrittenFileBringsAnEmptyNodeBack(t *testing.T) {
 	harness.Parallel(t)
 	var nodes []*harness.ConfigNode
@@ -171,13 +172,13 @@ func TestRewrittenFileBringsAnEmptyNodeBack(t *testing.T) {
 			return errors.Join(errs...)
 		})
 	}
-	whole("three nodes are one cluster")
+	whole("three nodes form one cluster")
 	changed := slices.ContainsFunc(nodes, func(n *harness.ConfigNode) bool {
 		_, err := testkit.MustDial(t, n.Addr).Do("RAFT", "SECRET", "another-one")
 		return err == nil
 	})
 	if !changed {
-		t.Fatal("no node changes the secret")
+		t.Fatal("no node accepted RAFT SECRET")
 	}
 	whole("all nodes have the new secret")
 	lost := nodes[2]
@@ -187,8 +188,8 @@ func TestRewrittenFileBringsAnEmptyNodeBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(lost.Conf); err != nil || !strings.Contains(string(text), "\ncluster-secret another-one\n") {
-		t.Errorf("%v: the file holds\n%s", err, text)
+		t.Errorf("%v: config file contains\n%s", err, text)
 	}
 	lost.Start()
-	whole("the empty node is back")
+	whole("the wiped node rejoins")
 }

@@ -14,19 +14,18 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// wayBack is a redis-server that follows a node.
+// redisReplica is a Redis server that replicates from a Holdfast node.
 type wayBack struct {
 	c     *testkit.Cluster
-	node  int // that it follows
+	node  int // index of the node it replicates from
 	redis *testkit.Redis
 }
 
-// settle waits until the server has everything that the node has applied, and the node what the master
-// has.
+// waitSynced waits until the node has caught up with the master, and Redis with the node.
 func (w *wayBack) settle(t *testing.T) {
 	t.Helper()
 	r := testkit.MustDial(t, w.redis.Addr())
-	testkit.Eventually(t, harness.Timeout, "the Redis has everything", func() error {
+	testkit.Eventually(t, harness.Timeout, "Redis has caught up", func() error {
 		master := testkit.MustDial(t, w.c.Nodes[w.c.WaitMaster(harness.Timeout)].Addr()).MustDo(t, "INFO", "replication")
 		node, err := testkit.Dial(w.c.Nodes[w.node].Addr(), harness.Timeout)
 		if err != nil {
@@ -52,7 +51,7 @@ func infoLine(info testkit.Reply, name string) string {
 	return value
 }
 
-// compare compares all data of the cluster with those of the server.
+// compare checks that redis has the same data as the cluster.
 func (w *wayBack) compare(t *testing.T, redis *testkit.Redis) {
 	t.Helper()
 	p := differential.Pair{Holdfast: harness.DialMaster(t, w.c), Redis: testkit.MustDial(t, redis.Addr())}
@@ -66,7 +65,7 @@ func (w *wayBack) compare(t *testing.T, redis *testkit.Redis) {
 	}
 }
 
-// write has the cluster carry out random commands.
+// write runs n random commands on the cluster.
 func (w *wayBack) write(t *testing.T, d dice.Dice, n int) {
 	t.Helper()
 	if _, err := harness.DialMaster(t, w.c).Pipeline(d.Commands(n)...); err != nil {
@@ -74,11 +73,12 @@ func (w *wayBack) write(t *testing.T, d dice.Dice, n int) {
 	}
 }
 
-// P1, P4: the way back. A Redis that follows a node has all data of the cluster with their deadlines, while
-// the master of the cluster is killed, and after its own node was. As its own master it takes writes.
+// P1, P4: rolling back to Redis is possible. A Redis replica of a node keeps all of the cluster's
+// data and expire times when the cluster's master or its own source node is killed. Once promoted,
+// it accepts writes.
 func TestARedisFollowsTheCluster(t *testing.T) {
 	harness.Parallel(t)
-	t.Logf("to have the same commands again: -args -dice %d", *differential.Seed)
+	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	d := dice.New(*differential.Seed)
 	w := wayBack{c: harness.StartCluster(t, testkit.ClusterOptions{}), redis: testkit.StartRedis(t)}
 	app := harness.DialMaster(t, w.c)
@@ -101,7 +101,7 @@ func TestARedisFollowsTheCluster(t *testing.T) {
 	w.compare(t, w.redis)
 	about := testkit.MustDial(t, w.c.Nodes[w.node].Addr())
 	if n := infoLine(about.MustDo(t, "INFO", "stats"), "sync_full"); n != "1" {
-		t.Errorf("all keys were copied %s times: a failover needs no copy", n)
+		t.Errorf("sync_full = %s, want 1: a failover must not cause a full sync", n)
 	}
 
 	about.MustDo(t, "CLIENT", "KILL", "TYPE", "replica")
@@ -109,7 +109,7 @@ func TestARedisFollowsTheCluster(t *testing.T) {
 	w.settle(t)
 	w.compare(t, w.redis)
 	if n := infoLine(about.MustDo(t, "INFO", "stats"), "sync_partial_ok"); n != "1" {
-		t.Errorf("%s lost connections were resumed", n)
+		t.Errorf("sync_partial_ok = %s, want 1", n)
 	}
 
 	w.c.Nodes[w.node].Kill9()
@@ -128,7 +128,7 @@ func TestARedisFollowsTheCluster(t *testing.T) {
 
 	roles := fmt.Sprint(harness.DialMaster(t, w.c).MustDo(t, "ROLE"))
 	if port := strconv.Itoa(w.redis.Port); strings.Contains(roles, port) {
-		t.Errorf("clients are shown the Redis as a replica: %s", roles)
+		t.Errorf("ROLE lists the Redis server as a replica: %s", roles)
 	}
 	conn.MustDo(t, "REPLICAOF", "NO", "ONE")
 	conn.MustDo(t, "SET", "own", "v")

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// orderStandby runs "holdfast standby" and returns what it says.
+// runStandby runs "holdfast standby" and returns its output.
 func orderStandby(t *testing.T, node *testkit.Node, args ...string) (string, error) {
 	t.Helper()
 	args = append(append([]string{"standby"}, args...), "--server", node.Addr())
@@ -24,7 +24,7 @@ func orderStandby(t *testing.T, node *testkit.Node, args ...string) (string, err
 	return string(said), err
 }
 
-// mustOrderStandby is orderStandby for what must succeed.
+// mustRunStandby is like runStandby but fails the test on error.
 func mustOrderStandby(t *testing.T, node *testkit.Node, args ...string) {
 	t.Helper()
 	if said, err := orderStandby(t, node, args...); err != nil {
@@ -32,7 +32,7 @@ func mustOrderStandby(t *testing.T, node *testkit.Node, args ...string) {
 	}
 }
 
-// standbyPhase waits until a cluster has a phase beside another one.
+// waitStandbyPhase waits until node reports the given standby phase.
 func standbyPhase(t *testing.T, node *testkit.Node, phase string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "the standby is "+phase, func() error {
@@ -42,16 +42,17 @@ func standbyPhase(t *testing.T, node *testkit.Node, phase string) {
 	})
 }
 
-// wantStatus waits until "holdfast status" says something.
+// waitStatus waits until the output of "holdfast status" contains want.
 func wantStatus(t *testing.T, node *testkit.Node, want string) {
 	t.Helper()
-	testkit.Eventually(t, harness.Timeout, "the status", func() error {
+	testkit.Eventually(t, harness.Timeout, "the expected status", func() error {
 		said, err := exec.CommandContext(t.Context(), testkit.Binary(t), "status", "--server", node.Addr()).CombinedOutput()
 		return testkit.Check(strings.Contains(string(said), want), "%s (%v)", said, err)
 	})
 }
 
-// start has the client increment at a node until stop is called, which returns when it has ended.
+// start runs the incrementer against a node. The returned function stops it and waits for it to
+// exit.
 func (c *incrementer) start(t *testing.T, at *testkit.Node) (stop func()) {
 	t.Helper()
 	addr := at.Addr()
@@ -64,7 +65,7 @@ func (c *incrementer) start(t *testing.T, at *testkit.Node) (stop func()) {
 	return stop
 }
 
-// goesOn waits until a counter has more acknowledged increments.
+// waitProgress waits for the given number of additional acknowledged increments.
 func (c *incrementer) goesOn(t *testing.T, more int64) {
 	t.Helper()
 	before := c.count.Load()
@@ -74,10 +75,10 @@ func (c *incrementer) goesOn(t *testing.T, more int64) {
 	})
 }
 
-// P1: a second cluster follows the first one through a failover there, and takes over by plan: each
-// acknowledged increment counts once. The first one becomes its standby, and takes over again when all of
-// the second is killed under load. Then no more is missing than it said before. Whichever cluster has been
-// replaced refuses writes, and says where the sessions are.
+// P1: a standby follows the primary cluster through a failover and is then promoted as planned,
+// with each acknowledged increment applied once. The old primary becomes the standby, and is
+// promoted again after the new primary is killed under load. That promotion loses no more data than
+// it predicted. A replaced cluster rejects writes with an error that names its successor.
 func TestStandbyTakesOver(t *testing.T) {
 	harness.Parallel(t)
 	login := []string{"--user", "follower on >secret " + followerRules(t), "--masteruser", "follower", "--masterauth", "secret"}
@@ -93,7 +94,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	mustOrderStandby(t, other, "start", "--from", first.Nodes[0].Addr())
 	standbyPhase(t, other, "following")
 	if _, err := harness.DialMaster(t, second).Do("SET", "k", "v"); err == nil || !strings.Contains(err.Error(), "is the standby of the one at") {
-		t.Errorf("a client that writes to the standby gets %v", err)
+		t.Errorf("write to the standby: %v", err)
 	}
 	wantStatus(t, first.Nodes[0], "The standby at 127.0.0.1 is ")
 	wantStatus(t, other, "it is the standby of the cluster at 127.0.0.1:")
@@ -101,24 +102,25 @@ func TestStandbyTakesOver(t *testing.T) {
 	stop() // otherwise an increment may be in doubt
 	killed.Kill9()
 	stop = count.start(t, first.Nodes[first.WaitMaster(harness.Timeout)])
-	harness.DialMaster(t, first).MustDo(t, "DEL", "gone") // the standby hears of that by a new copy
+	// Reaches the standby through a full resync.
+	harness.DialMaster(t, first).MustDo(t, "DEL", "gone")
 	count.goesOn(t, 10)
 	killed.Start()
 	first.WaitWhole(harness.Timeout)
 
 	var said string
-	testkit.Eventually(t, harness.Timeout, "a promotion by plan", func() (err error) {
+	testkit.Eventually(t, harness.Timeout, "planned promotion", func() (err error) {
 		said, err = orderStandby(t, other, "promote", "--accept-loss", "0")
 		return testkit.Check(err == nil, "%s", said)
 	})
 	if _, err := harness.DialMaster(t, first).Do("INCR", "counter"); err == nil || !strings.Contains(err.Error(), "the sessions are now in the cluster at "+other.Addr()) {
-		t.Errorf("a client of the first cluster gets %v", err)
+		t.Errorf("write to the old primary: %v", err)
 	}
 	if got := harness.DialMaster(t, second).MustDo(t, "MGET", "kept", "gone").String(); got != `*[$"v" $null]` {
-		t.Errorf("the standby has %s", got)
+		t.Errorf("standby has %s", got)
 	}
 	moved := other.Addr()
-	count.addr.Store(&moved) // as the operator would
+	count.addr.Store(&moved) // repoint the client, as an operator would
 	count.goesOn(t, 50)
 	if wrong := count.wrong.Load(); wrong != nil {
 		t.Error(*wrong)
@@ -135,13 +137,13 @@ func TestStandbyTakesOver(t *testing.T) {
 	other.Start()
 	standbyPhase(t, other, "fenced")
 	if said, err := orderStandby(t, other, "start", "--from", first.Nodes[0].Addr()); err == nil || !strings.Contains(said, "--discard") {
-		t.Errorf("a cluster that may have writes of its own became a standby: %s", said)
+		t.Errorf("a cluster with possibly divergent writes became a standby without --discard: %s", said)
 	}
 	mustOrderStandby(t, other, "start", "--discard", "--from", first.Nodes[0].Addr())
 	standbyPhase(t, other, "following")
 }
 
-// followerRules are the rules that the runbook has for the user of a standby's nodes.
+// followerRules returns the ACL rules that the runbook specifies for a standby's replication user.
 func followerRules(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(harness.RepoPath("docs/runbook.md"))
@@ -150,14 +152,15 @@ func followerRules(t *testing.T) string {
 	}
 	found := regexp.MustCompile("`(\\+psync[^`]* \\+standby)`").FindSubmatch(text)
 	if found == nil {
-		t.Fatal("the runbook does not say what the user of a standby needs")
+		t.Fatal("runbook does not list the ACL rules for a standby's user")
 	}
 	return string(found[1])
 }
 
 var saidMissing = regexp.MustCompile(`UP TO (\d+) SECONDS`)
 
-// loseNoMoreThanSaid promotes a standby whose source is dead, and compares what is missing with what it says.
+// checkPredictedLoss promotes a standby whose primary is down, and checks the actual data loss
+// against the predicted loss.
 func loseNoMoreThanSaid(t *testing.T, standby *testkit.Cluster, count *incrementer) {
 	t.Helper()
 	asked := testkit.Now()
@@ -166,25 +169,26 @@ func loseNoMoreThanSaid(t *testing.T, standby *testkit.Cluster, count *increment
 	said, err := order.CombinedOutput()
 	found := saidMissing.FindSubmatch(said)
 	if err != nil || found == nil {
-		t.Fatalf("a promotion without the other cluster: %s (%v)", said, err)
+		t.Fatalf("promotion without the primary: %s (%v)", said, err)
 	}
 	seconds, _ := strconv.Atoi(string(found[1]))
 	now := harness.DialMaster(t, standby)
 	value, acked := now.MustDo(t, "INCR", "counter").Int()-1, len(count.times)
-	t.Logf("%d acknowledged increments, %d of them are missing; up to %d s were announced", acked, int64(acked)-value, seconds)
+	t.Logf("%d acknowledged increments, %d of them lost; predicted loss of up to %d s", acked, int64(acked)-value, seconds)
 	if int64(acked) <= value {
 		return
 	}
 	if age := asked - count.times[value]; age > time.Duration(seconds)*time.Second {
-		t.Errorf("an increment is missing that was acknowledged %v before, and %d s were announced", age, seconds)
+		t.Errorf("lost an increment acknowledged %v earlier, but the predicted loss was %d s", age, seconds)
 	}
 }
 
-// P1: the master of either cluster, or of both, dies during a promotion. Then the standby has taken over, or the first
-// cluster goes on; no acknowledged increment is lost or doubled.
+// P1: if the master of either cluster, or of both, dies during a promotion, then either the standby
+// has taken over or the primary is still the writer. No acknowledged increment is lost or
+// duplicated.
 func TestPromotionsEndOneWayOrTheOther(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("this takes minutes")
+		t.Skip("takes minutes; long form only")
 	}
 	from, to := harness.StartCluster(t, testkit.ClusterOptions{}), harness.StartCluster(t, testkit.ClusterOptions{})
 	count := &incrementer{}
@@ -223,7 +227,7 @@ func TestPromotionsEndOneWayOrTheOther(t *testing.T) {
 			said, err := orderStandby(t, to.Nodes[1], "promote", "--accept-loss", "0")
 			return testkit.Check(err == nil || strings.Contains(said, "promoted already"), "%s", said)
 		})
-		t.Logf("round %d: masters died %v after the promotion had begun", round, delay)
+		t.Logf("round %d: killed masters %v into the promotion", round, delay)
 		stop = count.start(t, to.Nodes[to.WaitMaster(harness.Timeout)])
 		count.goesOn(t, 10)
 		stop()

@@ -11,10 +11,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1, P8: on three machines whose files a deployment tool has written for Redis and Sentinel,
-// Holdfast starts with these files and no other setting, and is one cluster. An application on
-// another machine logs in with its own user over TLS through the Sentinel ports. The master is
-// killed, and nobody is logged out.
+// P1, P8: on three machines provisioned for Redis and Sentinel, Holdfast forms a cluster from the
+// existing config files alone. An application on another machine connects through the Sentinel
+// ports with TLS and its own ACL user. No user is logged out when the master is killed.
 func TestHoldfastStartsFromTheFilesOfADeployment(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -26,12 +25,13 @@ func TestHoldfastStartsFromTheFilesOfADeployment(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { d.keepsUsersLoggedIn(t, try, s) })
 }
 
-// P1, P8: the same after Redis and Sentinel have run with these files, have changed their master
-// and rewritten the files. That also shows that the files are right. Redis's data stays as it was.
-// Most of the time passes until Sentinel is ready for a failover, so this is for the long form.
+// P1, P8: Holdfast also starts from config files that Redis and Sentinel have used and rewritten
+// after a failover, which proves that the test's files are valid for Redis. Redis's data files are
+// left untouched. The test mostly waits for Sentinel to be ready for a failover, so it runs only in
+// the long form.
 func TestHoldfastTakesOverFromRedis(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("for the long form")
+		t.Skip("long form only")
 	}
 	if !harness.Sandbox(t) {
 		return
@@ -60,13 +60,13 @@ func TestHoldfastTakesOverFromRedis(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { d.keepsUsersLoggedIn(t, try, s) })
 	for i, files := range before {
 		if after := d.foreign(t, i); len(files) == 0 || !maps.Equal(files, after) {
-			t.Errorf("%s: the files of Redis were %v and are %v", deployedHosts[i], files, after)
+			t.Errorf("%s: Redis data files changed from %v to %v", deployedHosts[i], files, after)
 		}
 	}
 }
 
-// keepsUsersLoggedIn kills the master of a system while the application serves its users, and
-// starts it again. It reports lost sessions to always, and everything else to t.
+// checkSessionsSurvive kills and restarts the master while the application is serving users. It
+// reports lost sessions to strict, and failures that may be retried to t.
 func (d *redisDeployment) keepsUsersLoggedIn(always, t testing.TB, s *deployment.System) {
 	t.Helper()
 	job := d.startApplication(t)
@@ -84,7 +84,7 @@ func (d *redisDeployment) keepsUsersLoggedIn(always, t testing.TB, s *deployment
 	}
 	for _, ms := range seen.Outages {
 		if outage := time.Duration(ms) * time.Millisecond; outage > clientlib.MaxOutage {
-			t.Errorf("the application served no page for %v", outage)
+			t.Errorf("application outage of %v", outage)
 		}
 	}
 }

@@ -15,21 +15,21 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// oldServer is a program of Redis or Valkey that is on the PATH.
+// sourceServer is a Redis or Valkey binary on the PATH.
 type oldServer struct {
-	path, name string // such as "Redis 7.0.15"
-	major      int    // of the version of Redis with which it is compatible
+	path, name string // name is, for example, "Redis 7.0.15"
+	major      int    // major version of Redis that it is compatible with
 }
 
-// oldServers are the programs redis-server and valkey-server on the PATH, one of each version. The short form has
-// the first.
+// sourceServers returns one redis-server or valkey-server binary on the PATH per version. The short
+// form uses only the first.
 func oldServers(t testing.TB) (list []oldServer) {
 	t.Helper()
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
 		for _, program := range []string{"redis-server", "valkey-server"} {
 			path := filepath.Join(dir, program)
 			about, err := exec.CommandContext(t.Context(), path, "--version").Output()
-			words := strings.Fields(string(about)) // such as Redis server v=7.0.15
+			words := strings.Fields(string(about)) // for example, "Redis server v=7.0.15"
 			if err != nil || len(words) < 3 {
 				continue
 			}
@@ -48,7 +48,7 @@ func oldServers(t testing.TB) (list []oldServer) {
 	return list[:harness.Pick(1, len(list))]
 }
 
-// newerWrites are commands of versions after 7.0. A server that lacks one refuses it.
+// newerWrites lists commands that were added after 7.0. Servers that lack one simply reject it.
 var newerWrites = strings.Split(strings.TrimSpace(`
 HSET timed a 1 b 2 c 3 d 4
 HPEXPIREAT timed 33177117420000 FIELDS 2 a b
@@ -65,13 +65,14 @@ MSETEX 2 together 1 others 2 PXAT 33177117420000
 INCREX counter BYINT 3 PXAT 33177117420000
 `), "\n")
 
-// blocking commands wait without end for a timeout below a millisecond, before Redis 7.0.
+// Before Redis 7.0, blocking commands wait forever if the timeout is below one millisecond.
 var blocking = strings.Fields("BLPOP BRPOP BRPOPLPUSH BLMOVE BLMPOP BZPOPMIN BZPOPMAX BZMPOP")
 
-// minNumber is what DECRBY adds before Redis 7.0, although it cannot be negated.
+// Before Redis 7.0, DECRBY accepts minNumber even though it cannot be negated.
 const minNumber = "-9223372036854775808"
 
-// rights are those of the user by which nodes log in at an old server: see docs/migration.md.
+// importACL holds the ACL rules that the importer needs on the source, keyed by whether the source
+// is Redis 7 or later. See docs/migration.md.
 var rights = map[bool][]string{
 	true:  {"+psync", "+replconf", "+ping", "+info", "+client", "+config"},
 	false: {"~*", "+psync", "+replconf", "+ping", "+info", "+client", "+config", "+select", "+scan", "+dump", "+pttl", "+exists"},
@@ -81,7 +82,7 @@ const applications = "secret of the applications"
 
 const asReplica = "a replica of the cluster"
 
-// versionStory is an old server whose data moves to a node and back.
+// versionTest migrates one source server's data to a node and back.
 type versionStory struct {
 	*testing.T
 	differential.Pair
@@ -90,11 +91,11 @@ type versionStory struct {
 	dice dice.Dice
 }
 
-// P1, P4: every version of Redis and Valkey moves in, from the running server and from its files, with values of all
-// types. From Redis 7.0 on it can follow the cluster afterwards.
+// P1, P4: values of all types can be imported from every version of Redis and Valkey, both live and
+// from files. Redis 7.0 and later can then replicate from the cluster.
 func TestEveryVersionMovesIn(t *testing.T) {
 	harness.Parallel(t)
-	t.Logf("to have the same commands again: -args -dice %d", *differential.Seed)
+	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	const user, password = "replicas", "secret of the replicas"
 	for _, old := range oldServers(t) {
 		t.Run(old.name, func(t *testing.T) {
@@ -116,8 +117,9 @@ func TestEveryVersionMovesIn(t *testing.T) {
 	}
 }
 
-// write has a server carry out random commands, and those of later versions. Before Redis 7.0 there are no scripts: the
-// append-only file has these as they are, and they may call commands that fail there and not here.
+// write runs random commands and newerWrites on a server. It omits scripts before Redis 7.0,
+// because those versions log scripts verbatim in the append-only file, and a script may call
+// commands that fail there but succeed on Holdfast.
 func (s *versionStory) write(to *testkit.Client) {
 	s.Helper()
 	lines := slices.DeleteFunc(s.dice.Commands(differential.CommandsPerRound), func(args []string) bool {
@@ -140,17 +142,17 @@ func (s *versionStory) run(args ...string) string {
 	return string(out)
 }
 
-// moveIn has the cluster take over from the running server.
+// importLive imports from the running server and cuts over.
 func (s *versionStory) moveIn(addr string) {
 	s.Helper()
 	s.write(s.Redis)
 	s.Redis.MustDo(s, "XADD", "queue", "*", "f", "v")
 	if said := s.run("start", "--from", addr); !strings.Contains(said, "1 × stream") {
-		s.Fatalf("of a stream it says %s", said)
+		s.Fatalf("import of a stream printed %s", said)
 	}
 	s.Redis.MustDo(s, "DEL", "queue")
 	said := s.run("start", "--from", addr)
-	testkit.Eventually(s, harness.Timeout, "the cluster follows", func() error {
+	testkit.Eventually(s, harness.Timeout, "the import is following", func() error {
 		status := s.run("status")
 		return testkit.Check(strings.Contains(status, " following\n"), "%s%s", said, status)
 	})
@@ -160,15 +162,15 @@ func (s *versionStory) moveIn(addr string) {
 	if status := s.run("status"); !strings.Contains(status, " done\n") {
 		s.Fatal(said, status)
 	}
-	s.Redis = testkit.MustDial(s, addr) // the cut-over has closed all connections
+	s.Redis = testkit.MustDial(s, addr) // the cutover closed all connections
 	s.Redis.MustDo(s, "AUTH", applications)
 	s.compareAll("the running server")
 	if _, err := s.Redis.Do("SET", "late", "v"); err == nil {
-		s.Error("the old server takes writes")
+		s.Error("source accepts writes after the cutover")
 	}
 }
 
-// readFiles has the cluster import what the server has written to disk.
+// importFiles imports the server's RDB and append-only files.
 func (s *versionStory) readFiles() {
 	s.Helper()
 	s.Redis.MustDo(s, "CONFIG", "SET", "min-slaves-to-write", "0")
@@ -179,12 +181,12 @@ func (s *versionStory) readFiles() {
 	s.Redis.MustDo(s, "SAVE")
 	s.importFile(filepath.Join(dir, "dump.rdb"))
 	s.Redis.MustDo(s, "BGREWRITEAOF")
-	testkit.Eventually(s, harness.Timeout, "the end of BGREWRITEAOF", func() error {
+	testkit.Eventually(s, harness.Timeout, "BGREWRITEAOF completes", func() error {
 		info := testkit.ParseInfo(string(s.Redis.MustDo(s, "INFO", "persistence").Text))
-		return testkit.Check(info["aof_rewrite_in_progress"] == "0" && info["aof_rewrite_scheduled"] == "0", "it goes on")
+		return testkit.Check(info["aof_rewrite_in_progress"] == "0" && info["aof_rewrite_scheduled"] == "0", "still running")
 	})
 	s.write(s.Redis)
-	s.Redis.MustDo(s, "DEBUG", "LOADAOF") // the file may lack what a command did before it failed
+	s.Redis.MustDo(s, "DEBUG", "LOADAOF") // the file may omit partial effects of failed commands
 	s.importFile(filepath.Join(dir, aof))
 }
 
@@ -197,7 +199,7 @@ func (s *versionStory) importFile(path string) {
 	s.compareAll(filepath.Base(path))
 }
 
-// follow has a server of this version follow the cluster.
+// replicate makes a server of this version replicate from the cluster.
 func (s *versionStory) follow(c *testkit.Cluster) {
 	s.Helper()
 	w := wayBack{c: c, redis: testkit.StartProgram(s, s.old.path)}
@@ -212,7 +214,7 @@ func (s *versionStory) follow(c *testkit.Cluster) {
 	s.Redis.MustDo(s, "SET", "own", "v")
 }
 
-// compareAll compares all data of the cluster with those of the server.
+// compareAll checks that the cluster and the server have the same data.
 func (s *versionStory) compareAll(what string) {
 	s.Helper()
 	for _, db := range []string{"0", "1", "2"} {
@@ -227,16 +229,16 @@ func (s *versionStory) compareAll(what string) {
 			}
 			ours, redis := s.Do(s, []string{"PTTL", key})
 			if d := ours[0].Int() - redis[0].Int(); d > 100 || d < -100 {
-				s.Errorf("%s, database %s: %s lives for %s ms, want %s", what, db, key, ours[0], redis[0])
+				s.Errorf("%s, database %s: TTL of %s = %s ms, want %s", what, db, key, ours[0], redis[0])
 			}
 		}
 	}
 	s.Do(s, []string{"SELECT", "0"})
-	if what == asReplica { // it gets no deadlines of fields
+	if what == asReplica { // hash field TTLs are not sent to Redis replicas
 		return
 	}
 	fields := []string{"HPEXPIRETIME", "timed", "FIELDS", "4", "a", "b", "c", "d"}
 	if ours, redis := s.Do(s, fields); redis[0].Err() == nil && ours[0].String() != redis[0].String() {
-		s.Errorf("%s: fields end at %s, want %s", what, ours[0], redis[0])
+		s.Errorf("%s: field expire times = %s, want %s", what, ours[0], redis[0])
 	}
 }
