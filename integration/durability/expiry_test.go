@@ -257,7 +257,7 @@ type lifeSpan struct {
 func TestDeadlinesAreKept(t *testing.T) {
 	harness.Parallel(t)
 	for _, kill := range []bool{false, true} {
-		name := "calm"
+		name := "steady"
 		if kill {
 			name = "failover"
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// moment is a cluster time that is later than every write so far and earlier than all others.
+// markTime returns a cluster time that is after all previous writes and before all later ones.
 func moment(t testing.TB, c *testkit.Client) time.Time {
 	t.Helper()
 	now := func() int64 {
@@ -24,11 +24,11 @@ func moment(t testing.TB, c *testkit.Client) time.Time {
 		return s*1000 + us/1000
 	}
 	at := now() + 1
-	testkit.Eventually(t, harness.Timeout, "time passes", func() error { return testkit.Check(now() > at+1, "not yet") })
+	testkit.Eventually(t, harness.Timeout, "cluster time advances", func() error { return testkit.Check(now() > at+1, "not yet") })
 	return time.UnixMilli(at)
 }
 
-// exported are the strings that a place of backups gives for an instant.
+// exportStrings exports a backup target as of the given time and returns its string keys.
 func exported(t testing.TB, place string, at time.Time) map[string]string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "export", "--dir", place, "--until", at.UTC().Format(time.RFC3339Nano)).Output()
@@ -38,8 +38,8 @@ func exported(t testing.TB, place string, at time.Time) map[string]string {
 	return testkit.Strings(out)
 }
 
-// The master saves backups until it is killed. The next one goes on, and so does the one after a
-// handover. There is no gap, and the past is that of a model.
+// Backups continue without a gap after the master is killed and after a handover, and point-in-time
+// exports match a model.
 func TestBackupsGoOnWithTheNextMaster(t *testing.T) {
 	harness.Parallel(t)
 	dice, place := rand.New(rand.NewPCG(16, 47)), testkit.MemoryDir(t)
@@ -80,7 +80,7 @@ func TestBackupsGoOnWithTheNextMaster(t *testing.T) {
 	client.MustDo(t, "RAFT", "TRANSFER")
 
 	const endOfTime = 4_000_000_000
-	testkit.Eventually(t, harness.Timeout, "everything is saved", func() error {
+	testkit.Eventually(t, harness.Timeout, "the last write is backed up", func() error {
 		return testkit.Check(exported(t, place, time.Unix(endOfTime, 0))["last"] == "one", "not yet")
 	})
 	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "verify", place).CombinedOutput()
@@ -89,10 +89,10 @@ func TestBackupsGoOnWithTheNextMaster(t *testing.T) {
 	}
 	for _, i := range dice.Perm(len(instants))[:harness.Pick(10, 100)] {
 		if got := exported(t, place, instants[i].at); !maps.Equal(got, instants[i].keys) {
-			t.Errorf("instant %d: got %v\nwant %v", i, got, instants[i].keys)
+			t.Errorf("point %d: got %v\nwant %v", i, got, instants[i].keys)
 		}
 	}
-	// A program on another machine gets the same from any node, also when it comes again.
+	// "backup save" on another machine gets the same data from any node, including on a second run.
 	elsewhere := testkit.MemoryDir(t)
 	client = testkit.MustDial(t, c.Nodes[c.WaitMaster(harness.Timeout)].Addr())
 	for run := range 2 {
@@ -100,11 +100,11 @@ func TestBackupsGoOnWithTheNextMaster(t *testing.T) {
 		client.MustDo(t, "SET", "last", keys["last"])
 		testkit.Eventually(t, harness.Timeout, "the node has the last write", func() error {
 			out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "save", elsewhere, "--server", c.Nodes[run].Addr()).CombinedOutput()
-			if err != nil || strings.Count(string(out), "\n") != 2 { // a title, and one backup
+			if err != nil || strings.Count(string(out), "\n") != 2 { // a header and one backup
 				t.Fatalf("save: %v\n%s", err, out)
 			}
 			got := exported(t, elsewhere, time.Unix(endOfTime, 0))
-			return testkit.Check(maps.Equal(got, keys), "saved are %v, want %v", got, keys)
+			return testkit.Check(maps.Equal(got, keys), "backup has %v, want %v", got, keys)
 		})
 	}
 	out, err = exec.CommandContext(t.Context(), testkit.Binary(t), "status", "--server", c.Nodes[0].Addr()).CombinedOutput()

@@ -13,14 +13,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// startupCase is a configuration and what both check-config and a node must make of it. In conf and
-// the contents of files, @ stands for the test's directory.
+// startupCase is a configuration and the outcome expected from both check-config and a node. In
+// conf and in file contents, @ stands for the test's directory.
 type startupCase struct {
 	conf    string
 	files   map[string]string
-	before  string // a configuration with which a node has run in the directory, "" for none
-	refusal string // part of the error, "" if the node starts
-	warning string // part of the warning about channels, "" for none
+	before  string // if set, a node first runs in the directory with this configuration
+	refusal string // substring of the error; empty if the node starts
+	warning string // substring of the warning about channels; empty if there is none
 }
 
 var startupCases = map[string]startupCase{
@@ -38,7 +38,7 @@ var startupCases = map[string]startupCase{
 	"socket in data dir":    {conf: "unixsocket @/data/s"},
 	"socket dir missing":    {conf: "unixsocket @/no/s", refusal: "unixsocket"},
 	"dir below a file":      {conf: "dir @/redis.conf/data", refusal: "not a directory"},
-	"damaged run id":        {files: map[string]string{"data/run-id": "x"}, refusal: "40 hex digits"},
+	"corrupt run id":        {files: map[string]string{"data/run-id": "x"}, refusal: "40 hex digits"},
 	"restart":               {before: "node-id a"},
 	"another node's dir":    {before: "node-id a", conf: "node-id b", refusal: "belongs to node a"},
 	"another log store": {
@@ -68,8 +68,8 @@ var startupCases = map[string]startupCase{
 	"no channels, default":  {conf: "user web on >a +@all\nacl-pubsub-default resetchannels"},
 }
 
-// check-config fails exactly when the node does not start, gives the same reason and warnings, and
-// does not create the data directory.
+// check-config fails exactly when the node would fail to start, prints the same error and warnings,
+// and does not create the data directory.
 func TestCheckConfigAgreesWithStartup(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -106,7 +106,7 @@ func (tc *startupCase) run(t *testing.T, port int) {
 		p.Start()
 		testkit.Eventually(t, harness.Timeout, "the first run becomes master", func() error {
 			role, err := testkit.Role(testkit.Loopback(port))
-			return errors.Join(err, testkit.Check(role == "master", "its role is %s", role))
+			return errors.Join(err, testkit.Check(role == "master", "role is %s", role))
 		})
 		p.Term(harness.Timeout)
 	}
@@ -127,7 +127,7 @@ func (tc *startupCase) run(t *testing.T, port int) {
 	tc.judge(t, "check-config", out, err == nil)
 
 	p.Start()
-	testkit.Eventually(t, harness.Timeout, "the node answers or exits", func() error {
+	testkit.Eventually(t, harness.Timeout, "the node responds or exits", func() error {
 		if _, err := testkit.Role(testkit.Loopback(port)); p.Running() {
 			return err
 		}
@@ -136,7 +136,7 @@ func (tc *startupCase) run(t *testing.T, port int) {
 	started := p.Running()
 	if started {
 		out, err = check()
-		tc.judge(t, "check-config beside the running node", out, err == nil)
+		tc.judge(t, "check-config while the node is running", out, err == nil)
 		p.Term(harness.Timeout)
 	}
 	tc.judge(t, "the node", p.Tail(8<<10), started)
@@ -145,7 +145,7 @@ func (tc *startupCase) run(t *testing.T, port int) {
 func (tc *startupCase) judge(t *testing.T, who, output string, accepted bool) {
 	t.Helper()
 	if accepted != (tc.refusal == "") || !strings.Contains(output, tc.refusal) {
-		t.Errorf("%s: accepted = %v, want refusal %q:\n%s", who, accepted, tc.refusal, output)
+		t.Errorf("%s: accepted = %v, want error %q:\n%s", who, accepted, tc.refusal, output)
 	}
 	warned := strings.Contains(output, "no channel permissions")
 	if warned != (tc.warning != "") || !strings.Contains(output, tc.warning) {

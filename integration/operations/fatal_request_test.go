@@ -20,13 +20,14 @@ import (
 )
 
 const (
-	crashKeyVariable = "FAULT_CRASH_KEY" // a write to this key kills a process of the faults build
+	crashKeyVariable = "FAULT_CRASH_KEY" // in a faults build, writing this key crashes the process
 	crashKey         = "secret-key"
 	crashValue       = "secret-value"
 	pausedMessage    = "node crashed twice on the same request"
 )
 
-// startCrashing starts a cluster in which the nodes with the given indexes die on crashKey.
+// startCrashing starts a cluster in which the nodes with the given indexes crash on a write to
+// crashKey.
 func startCrashing(t *testing.T, opts testkit.ClusterOptions, crashing ...int) *testkit.Cluster {
 	t.Helper()
 	if testing.Short() {
@@ -56,7 +57,7 @@ func sendFatal(t *testing.T, n *testkit.Node) {
 }
 
 // superviseUntilPaused restarts the nodes whenever they crash, as systemd would, until all of them
-// are paused. It returns the ID of the request from the log of the first node.
+// are paused. It returns the request ID from the first node's log.
 func superviseUntilPaused(t *testing.T, nodes ...*testkit.Node) string {
 	t.Helper()
 	testkit.Eventually(t, 2*harness.Timeout, "the nodes are paused", func() (err error) {
@@ -83,7 +84,7 @@ func skipAsDocumented(t *testing.T, n *testkit.Node, request string, more ...str
 	documented := regexp.MustCompile(`redis-cli -h 10\.0\.0\.1 (RAFT SKIP) \S+\n`)
 	line := documented.FindStringSubmatch(docs.Runbook)
 	if line == nil {
-		t.Fatal("the runbook lacks the command")
+		t.Fatal("RAFT SKIP command not found in the runbook")
 	}
 	args := append(strings.Fields(fmt.Sprint("-p ", n.Port, " ", line[1], " ", request)), more...)
 	out, err := exec.CommandContext(t.Context(), "redis-cli", args...).CombinedOutput()
@@ -93,7 +94,7 @@ func skipAsDocumented(t *testing.T, n *testkit.Node, request string, more ...str
 	return strings.TrimSpace(string(out))
 }
 
-// runCrashing runs a subcommand that dies if it executes the fatal request.
+// runCrashing runs a holdfast subcommand that would crash if it executed the fatal request.
 func runCrashing(t *testing.T, args ...string) (stdout []byte, stderr string, err error) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), testkit.Binary(t, "faults"), args...)
@@ -132,20 +133,20 @@ func checkRestore(t *testing.T, from string, at time.Time, want map[string]strin
 
 var farFuture = time.Unix(4_000_000_000, 0)
 
-// checkSkipped checks that the cluster is whole, and that only the fatal request has no effect.
+// checkSkipped checks that the cluster is healthy and that only the fatal request was skipped.
 func checkSkipped(t *testing.T, c *testkit.Cluster) {
 	t.Helper()
 	c.WaitWhole(harness.Timeout)
 	got := harness.NewRetryClient(t, c).MustDo(t, "MGET", "before", crashKey, "after").String()
 	if got != `*[$"1" $null $"1"]` {
-		t.Errorf("the requests of the fatal entry have left %s", got)
+		t.Errorf("keys written by the fatal entry = %s", got)
 	}
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 }
 
-// P1, P6, P7: a request kills all three nodes under load. The runbook procedure brings them back
-// with every acknowledged write and equal digests. The decision survives restarts, and reaches a
-// node that is rebuilt from the log.
+// P1, P6, P7: a request crashes all three nodes under load. The runbook procedure recovers them
+// with every acknowledged write and equal digests. The skip decision survives restarts and reaches
+// a node that is rebuilt from the log.
 func TestRunbookRecoversFromFatalRequest(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1, 2)
@@ -157,17 +158,17 @@ func TestRunbookRecoversFromFatalRequest(t *testing.T) {
 	sendFatal(t, c.Nodes[c.WaitMaster(harness.Timeout)])
 	request := superviseUntilPaused(t, c.Nodes...)
 
-	testkit.Eventually(t, harness.Timeout, "status names the remedy", func() error {
+	testkit.Eventually(t, harness.Timeout, "status suggests the remedy", func() error {
 		out, _, _ := runCrashing(t, "status", "--server", c.Nodes[0].Addr())
 		want := "n1, n2, n3 twice. If it crashes all nodes, send RAFT SKIP " + request
 		return testkit.Check(bytes.Contains(out, []byte(want)), "%s", out)
 	})
 	if got := skipAsDocumented(t, c.Nodes[1], request+"0"); !strings.HasPrefix(got, "ERR ") {
-		t.Fatalf("for another request RAFT SKIP answers %s", got)
+		t.Fatalf("RAFT SKIP with the wrong request ID = %s", got)
 	}
-	for range 2 { // repeating it does no harm
+	for range 2 { // the command is idempotent
 		if got := skipAsDocumented(t, c.Nodes[1], request); got != "OK" {
-			t.Fatalf("RAFT SKIP answers %s", got)
+			t.Fatalf("RAFT SKIP = %s", got)
 		}
 	}
 	c.WaitWhole(harness.Timeout)
@@ -199,8 +200,8 @@ func rebuild(t *testing.T, n *testkit.Node) {
 }
 
 // A node that was down during RAFT SKIP learns of the decision before it reaches the request, even
-// if it would now survive it. Exports and restores never execute the request, neither before the
-// decision nor after it.
+// if the request would no longer crash it. Exports and restores never execute the request, before
+// or after the decision.
 func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 	harness.Parallel(t)
 	backups := testkit.MemoryDir(t)
@@ -231,14 +232,14 @@ func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 
 	got := skipAsDocumented(t, present[0], request)
 	if !strings.Contains(got, absent.ID+" does not answer") {
-		t.Fatalf("with a node down RAFT SKIP answers %s", got)
+		t.Fatalf("RAFT SKIP with a node down = %s", got)
 	}
 	got = skipAsDocumented(t, present[0], request, "WITHOUT", absent.ID, present[1].ID)
 	if !strings.Contains(got, "majority") {
-		t.Fatalf("without a majority RAFT SKIP answers %s", got)
+		t.Fatalf("RAFT SKIP without a quorum = %s", got)
 	}
 	if got := skipAsDocumented(t, present[0], request, "WITHOUT", absent.ID); got != "OK" {
-		t.Fatalf("RAFT SKIP answers %s", got)
+		t.Fatalf("RAFT SKIP = %s", got)
 	}
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "new", "1")
 	absent.Setenv(crashKeyVariable, "")
@@ -257,7 +258,7 @@ func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 	checkRestore(t, absent.DataDir, farFuture, all)
 }
 
-// RAFT SKIP is refused if another node has applied the request, even if that node is declared
+// RAFT SKIP is rejected if another node has applied the request, even if that node is declared
 // down. Rebuilding the crashing node repairs the cluster.
 func TestSkipIsRefusedOnceApplied(t *testing.T) {
 	harness.Parallel(t)
@@ -265,7 +266,7 @@ func TestSkipIsRefusedOnceApplied(t *testing.T) {
 	sendFatal(t, c.Nodes[c.WaitMaster(harness.Timeout)])
 	request := superviseUntilPaused(t, c.Nodes[0])
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "new", "1")
-	testkit.Eventually(t, harness.Timeout, "RAFT SKIP is refused because of n2", func() error {
+	testkit.Eventually(t, harness.Timeout, "RAFT SKIP is rejected because of n2", func() error {
 		got := skipAsDocumented(t, c.Nodes[0], request, "WITHOUT", "n2")
 		return testkit.Check(strings.Contains(got, "n2 has applied the request"), "%s", got)
 	})
@@ -281,11 +282,11 @@ func TestSkipIsRefusedOnceApplied(t *testing.T) {
 	c.WaitWhole(harness.Timeout)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 	if got := harness.NewRetryClient(t, c).MustDo(t, "GET", crashKey); string(got.Text) != crashValue {
-		t.Errorf("the request has left %s", got)
+		t.Errorf("key written by the request = %s", got)
 	}
 }
 
-// If a node that was declared down has applied the request after all, it stops when it returns.
+// A node that was declared down but did apply the skipped request exits when it returns.
 func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
@@ -295,20 +296,20 @@ func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 	request := superviseUntilPaused(t, c.Nodes[:2]...)
 	survivor.Kill9()
 	if got := skipAsDocumented(t, c.Nodes[0], request, "WITHOUT", survivor.ID); got != "OK" {
-		t.Fatalf("RAFT SKIP answers %s", got)
+		t.Fatalf("RAFT SKIP = %s", got)
 	}
 	survivor.Start()
 	code := survivor.WaitExit(harness.Timeout)
 	if code == 0 || !survivor.LogContains("which the cluster has skipped") {
-		t.Fatalf("it ended with code %d and\n%s", code, survivor.Tail(2000))
+		t.Fatalf("node exited with code %d and log\n%s", code, survivor.Tail(2000))
 	}
 	c.WaitMaster(harness.Timeout)
 	rebuild(t, survivor)
 	checkSkipped(t, c)
 }
 
-// If the request crashes most nodes, status names recover and RAFT SNAPSHOT. After both, a new node
-// on which the request would be fatal joins without executing it.
+// If the request crashes a majority of nodes, status suggests recover and RAFT SNAPSHOT. After
+// both, a new node that would crash on the request joins without executing it.
 func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
@@ -316,7 +317,7 @@ func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
 	makeMaster(t, c, 2)
 	sendFatal(t, survivor)
 	superviseUntilPaused(t, c.Nodes[:2]...)
-	testkit.Eventually(t, harness.Timeout, "status names the remedy", func() error {
+	testkit.Eventually(t, harness.Timeout, "status suggests the remedy", func() error {
 		out, _, _ := runCrashing(t, "status", "--server", survivor.Addr())
 		return testkit.Check(bytes.Contains(out, []byte(`"holdfast recover" on n3`)), "%s", out)
 	})
@@ -328,7 +329,7 @@ func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
 		"--raft-port", fmt.Sprint(survivor.RaftPort), "--join", "127.0.0.1:1",
 		"--cluster-secret", c.Secret(),
 	}
-	out, report, _ := runCrashing(t, args...) // fails, and shows how to consent
+	out, report, _ := runCrashing(t, args...) // fails and prints the confirmation flag
 	consent := regexp.MustCompile(`--accept-loss=\S+`).FindString(string(out) + report)
 	if _, report, err := runCrashing(t, append(args, consent)...); err != nil {
 		t.Fatalf("recover: %v\n%s", err, report)
@@ -351,14 +352,15 @@ func makeMaster(t *testing.T, c *testkit.Cluster, i int) {
 	testkit.Eventually(t, harness.Timeout, c.Nodes[i].ID+" is master", func() error {
 		at := c.WaitMaster(harness.Timeout)
 		if at != i {
-			_, _ = harness.Query(c.Nodes[at], "RAFT", "TRANSFER", c.Nodes[i].ID) // checked next time
+			// The next poll checks the result.
+			_, _ = harness.Query(c.Nodes[at], "RAFT", "TRANSFER", c.Nodes[i].ID)
 		}
 		return testkit.Check(at == i, "the master is %s", c.Nodes[at].ID)
 	})
 }
 
-// A single node that was killed twice during an innocent request stops cleanly while it is paused,
-// and executes the request after the restart.
+// A single node that is paused after being killed twice during a harmless request shuts down
+// cleanly, and executes the request after a restart.
 func TestRestartRetriesSuspectedRequest(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{Size: 1}, 0)
@@ -366,11 +368,11 @@ func TestRestartRetriesSuspectedRequest(t *testing.T) {
 	sendFatal(t, n)
 	superviseUntilPaused(t, n)
 	if code := n.Term(harness.Timeout); code != 0 {
-		t.Fatalf("it ended with code %d", code)
+		t.Fatalf("node exited with code %d", code)
 	}
 	n.Setenv(crashKeyVariable, "")
 	n.Start()
 	if got := harness.MustQuery(t, n, "GET", crashKey); string(got.Text) != crashValue {
-		t.Errorf("the request has left %s", got)
+		t.Errorf("key written by the request = %s", got)
 	}
 }

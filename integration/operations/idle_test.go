@@ -12,15 +12,15 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// Limits for a node of an idle cluster of three. Shares are of one core.
+// Resource limits for each node of an idle three-node cluster. CPU is a fraction of one core.
 const (
 	idleCPU    = 0.02
-	idleMemory = 60 << 20 // resident
+	idleMemory = 60 << 20 // resident bytes
 )
 
-// allowed returns the share of a core that a node may use. Other work on the machine makes each
-// wake-up more expensive, so only the long form has the true limit. The short form allows the
-// master more, because it wakes up more often.
+// cpuLimit returns the fraction of a core that a node may use. Other load on the machine makes each
+// wakeup more expensive, so only the long form applies idleCPU. The short form allows the master
+// more than a replica because it wakes up more often.
 func allowed(isMaster bool) float64 {
 	if isMaster {
 		return harness.Pick(0.05, idleCPU)
@@ -28,8 +28,8 @@ func allowed(isMaster bool) float64 {
 	return harness.Pick(0.03, idleCPU)
 }
 
-// An idle node uses at most 2 % of a core and 60 MiB. For each node, one good measurement of
-// several is enough.
+// An idle node uses at most 2% of a core and 60 MiB. Each node needs to pass only one of several
+// measurements.
 func TestIdleClusterCostsLittle(t *testing.T) {
 	const span = 4 * time.Second
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -41,7 +41,7 @@ func TestIdleClusterCostsLittle(t *testing.T) {
 		testkit.Pause(t.Context(), span)
 		after, took := processorTimes(t, c), (testkit.Now() - began).Seconds()
 		if next := c.WaitMaster(harness.Timeout); next != master {
-			t.Logf("span %d: the master has moved", turn)
+			t.Logf("interval %d: master changed", turn)
 			continue
 		}
 		shares := make([]float64, len(c.Nodes))
@@ -49,28 +49,28 @@ func TestIdleClusterCostsLittle(t *testing.T) {
 			shares[i] = (after[i] - before[i]) / took
 			cheap[i] = cheap[i] || shares[i] <= allowed(i == master)
 		}
-		t.Logf("span %d, master %s: shares of a core %s", turn, c.Nodes[master].ID, percents(shares))
+		t.Logf("interval %d, master %s: CPU usage %s", turn, c.Nodes[master].ID, percents(shares))
 		if !slices.Contains(cheap, false) {
 			break
 		}
 	}
 	for i, n := range c.Nodes {
 		if !cheap[i] {
-			t.Errorf("%s never takes as little as %.1f %% of a core, or %.1f %% as the master", n.ID, 100*allowed(false), 100*allowed(true))
+			t.Errorf("%s always exceeded %.1f%% of a core (%.1f%% as master)", n.ID, 100*allowed(false), 100*allowed(true))
 		}
 		memory, err := testkit.ResidentBytes(n.Pid())
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("%s holds %d MiB", n.ID, memory>>20)
+		t.Logf("%s uses %d MiB", n.ID, memory>>20)
 		if memory > idleMemory {
-			t.Errorf("%s holds %d bytes, want at most %d", n.ID, memory, idleMemory)
+			t.Errorf("%s uses %d bytes, want at most %d", n.ID, memory, idleMemory)
 		}
 	}
-	c.WaitWhole(harness.Timeout) // they were idle, not dead
+	c.WaitWhole(harness.Timeout) // confirm that the nodes were idle rather than dead
 }
 
-// processorTimes returns the processor time of each node in seconds.
+// cpuTimes returns each node's CPU time in seconds.
 func processorTimes(t testing.TB, c *testkit.Cluster) []float64 {
 	t.Helper()
 	list := make([]float64, len(c.Nodes))
@@ -86,7 +86,7 @@ func processorTimes(t testing.TB, c *testkit.Cluster) []float64 {
 func percents(shares []float64) string {
 	text := ""
 	for _, s := range shares {
-		text += fmt.Sprintf("%.2f %% ", 100*s)
+		text += fmt.Sprintf("%.2f%% ", 100*s)
 	}
 	return text
 }

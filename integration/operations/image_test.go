@@ -16,11 +16,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// images builds container images with buildah, which needs no engine, in its own store.
+// images builds container images in a private store with buildah, which needs no daemon.
 type images struct {
 	t     testing.TB
-	store []string // buildah with the flags of the store
-	tree  string   // a copy of the files in git
+	store []string // the buildah command with its storage flags
+	tree  string   // a copy of the files tracked by git
 }
 
 func newImages(t *testing.T) *images {
@@ -36,7 +36,7 @@ func newImages(t *testing.T) *images {
 	return m
 }
 
-// run runs a program and returns its standard output.
+// run runs a command and returns its standard output.
 func (m *images) run(dir string, args ...string) string {
 	m.t.Helper()
 	cmd := exec.CommandContext(m.t.Context(), args[0], args[1:]...)
@@ -56,15 +56,15 @@ func (m *images) buildah(args ...string) string {
 	return m.run(m.tree, slices.Concat(m.store, args)...)
 }
 
-// make makes a target of the Makefile with buildah instead of docker.
+// make runs a Makefile target with buildah in place of docker.
 func (m *images) make(target string, flags ...string) {
 	m.t.Helper()
 	builder := slices.Concat(m.store, []string{"bud", "--format", "docker", "--isolation", "chroot", "--pull-never"}, flags)
 	m.run(m.tree, "make", target, "VERSION=test", "BUILDER="+strings.Join(builder, " "))
 }
 
-// toolchain creates a base image with this machine's shell, and returns the flags that use it, with
-// this machine's Go, instead of the official image.
+// toolchain creates a base image from this machine's shell. It returns the flags that build with
+// that image and the local Go installation instead of the official image.
 func (m *images) toolchain() []string {
 	m.t.Helper()
 	name := m.buildah("from", "scratch")
@@ -96,12 +96,12 @@ type containerSetup struct {
 	}
 }
 
-// Both images can be built from the files in git. A container of each one serves, with the user and
-// the health check of the image.
+// Both images build from the files tracked by git. A container of each serves clients as the
+// image's user and passes the image's health check.
 func TestImagesServe(t *testing.T) {
 	harness.Parallel(t)
 	if os.Getuid() != 0 {
-		t.Skip("files of several users can be made by root only")
+		t.Skip("requires root to create files owned by other users")
 	}
 	if !harness.Sandbox(t) {
 		return
@@ -119,7 +119,7 @@ func TestImagesServe(t *testing.T) {
 	}
 }
 
-// serves starts a container of the image, waits until it is healthy, writes to it and stops it.
+// checkServes starts a container, waits until it is healthy, writes to it and stops it.
 func (m *images) serves(image string) {
 	m.t.Helper()
 	var s containerSetup
@@ -128,7 +128,7 @@ func (m *images) serves(image string) {
 	}
 	config := s.Docker.Config
 	if config.User != "65532:65532" || len(config.Healthcheck.Test) < 2 {
-		m.t.Fatalf("the image's user and check of health are %q and %q", config.User, config.Healthcheck.Test)
+		m.t.Fatalf("image has user %q and health check %q", config.User, config.Healthcheck.Test)
 	}
 	name := m.buildah("from", image)
 	inside := slices.Concat(m.store, []string{"run", "--isolation", "chroot", name, "--"})
@@ -136,7 +136,8 @@ func (m *images) serves(image string) {
 		Name: name, Dir: m.t.TempDir(), Path: inside[0], Args: slices.Concat(inside[1:], config.Entrypoint),
 	})
 	p.Start()
-	// buildah prepares /dev in the container at each run. Two runs at once can disturb each other.
+	// Each buildah run sets up /dev in the container, so concurrent runs can interfere. Wait for
+	// the port before starting the health check.
 	testkit.Eventually(m.t, harness.Timeout, "an open port", func() error {
 		c, err := testkit.Dial("127.0.0.1:6379", time.Second)
 		if err == nil {
@@ -153,8 +154,8 @@ func (m *images) serves(image string) {
 		r, err := c.Do("SET", "greeting", "hello")
 		return cmp.Or(err, r.Err())
 	})
-	_ = c.Send("SHUTDOWN") // buildah passes no signals on
+	_ = c.Send("SHUTDOWN") // buildah does not forward signals
 	if code := p.WaitExit(10 * time.Second); code != 0 {
-		m.t.Errorf("the container ended with %d", code)
+		m.t.Errorf("container exited with code %d", code)
 	}
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P5, P7: values of 31 MiB work. Commands that would make an entry or a value larger than
-// max-entry-bytes are refused before they reach the log. After a restart of all nodes all
-// acknowledged writes are there. The short form has one node: on a busy machine three would elect masters
-// faster than such an entry arrives.
+// P1, P5, P7: 31 MiB values work. Commands that would make an entry or value exceed max-entry-bytes
+// are rejected before they reach the log. All acknowledged writes survive a restart of all nodes.
+// The short form uses one node, because on a busy machine three nodes would hold an election before
+// such an entry is replicated.
 func TestLargeValues(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3)})
@@ -38,7 +38,7 @@ func TestLargeValues(t *testing.T) {
 			}
 		}
 	}
-	check("after the refusals")
+	check("after the rejected commands")
 	for _, n := range c.Nodes {
 		n.Kill9()
 	}
@@ -46,15 +46,15 @@ func TestLargeValues(t *testing.T) {
 		n.Start()
 	}
 	c.WaitWhole(harness.Timeout)
-	check("after the restart of all nodes")
+	check("after restarting all nodes")
 }
 
-// grow creates a key of 28 MiB with APPEND and returns it and its value. It uses another key after
-// an APPEND with an unknown outcome.
+// grow builds a 28 MiB value with APPEND and returns its key and value. If an APPEND is in doubt,
+// it starts over with a new key.
 func grow(t testing.TB, c *testkit.Cluster) (key, value string) {
 	t.Helper()
 	try := 0
-	testkit.Eventually(t, harness.RetryTimeout, "a key that grows", func() error {
+	testkit.Eventually(t, harness.RetryTimeout, "the appends succeed", func() error {
 		try++
 		key, value = "grown:"+strconv.Itoa(try), ""
 		f := testkit.NewFollower(c.Sentinels(), 20*time.Second)
@@ -71,7 +71,7 @@ func grow(t testing.TB, c *testkit.Cluster) (key, value string) {
 	return key, value
 }
 
-// transaction returns n SETs of 1 MiB in MULTI.
+// transaction returns a transaction of n SETs of 1 MiB each.
 func transaction(n int) [][]string {
 	commands := [][]string{{"MULTI"}}
 	value := workload.Blob(4, harness.MiB)
@@ -81,8 +81,7 @@ func transaction(n int) [][]string {
 	return append(commands, []string{"EXEC"})
 }
 
-// refusedLarge sends commands on a new connection. The last one must get an error, or have its
-// connection closed.
+// expectTooLarge sends commands on a new connection and expects an error or a closed connection.
 func refusedLarge(t testing.TB, c *testkit.Cluster, what string, commands [][]string) {
 	t.Helper()
 	client := harness.DialMaster(t, c)
@@ -95,7 +94,7 @@ func refusedLarge(t testing.TB, c *testkit.Cluster, what string, commands [][]st
 		}
 	}
 	if err == nil {
-		t.Errorf("%s was not refused but answered %v", what, reply)
+		t.Errorf("%s was accepted with reply %v", what, reply)
 		return
 	}
 	t.Logf("%s: %v", what, err)

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P8: a cluster with IPv6 addresses only serves like any other. A failover client finds the master
-// and follows it after a kill, and every address that clients get can be dialed.
+// P8: an IPv6-only cluster works like any other. A failover client finds the master and follows it
+// after a crash, and every advertised address is reachable.
 func TestClusterOnIPv6(t *testing.T) {
 	if !hasIPv6(t) {
 		t.Skip("this machine has no ::1")
@@ -36,23 +36,23 @@ func TestClusterOnIPv6(t *testing.T) {
 		sentinel := testkit.MustDial(t, n.SentinelAddr())
 		addr := sentinel.MustDo(t, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName).Strings()
 		if want := []string{"::1", strconv.Itoa(c.Nodes[at].Port)}; strings.Join(addr, " ") != strings.Join(want, " ") {
-			t.Errorf("%s names %q, want %q", n.ID, addr, want)
+			t.Errorf("%s reports master %q, want %q", n.ID, addr, want)
 		}
 		for _, r := range sentinel.MustDo(t, "SENTINEL", "REPLICAS", testkit.MasterName).Elems {
 			m := r.Map()
 			want := net.JoinHostPort("::1", string(m["port"].Text))
 			if string(m["name"].Text) != want || string(m["ip"].Text) != "::1" || string(m["master-host"].Text) != "::1" {
-				t.Errorf("%s shows a replica as %v", n.ID, r)
+				t.Errorf("%s reports replica %v", n.ID, r)
 			}
 			testkit.MustDial(t, want).MustDo(t, "PING")
 		}
 	}
 	m := testkit.MustDial(t, c.Nodes[at].Addr())
 	if role := m.MustDo(t, "ROLE"); string(role.Elems[2].Elems[0].Elems[0].Text) != "::1" {
-		t.Errorf("ROLE answers %v", role)
+		t.Errorf("ROLE = %v", role)
 	}
 	if info := string(m.MustDo(t, "INFO", "replication").Text); !strings.Contains(info, "slave0:ip=::1,port=") {
-		t.Errorf("INFO says %s", info)
+		t.Errorf("INFO = %s", info)
 	}
 	page(t, c.Nodes[at].MetricsURL()+"/leader")
 
@@ -63,7 +63,7 @@ func TestClusterOnIPv6(t *testing.T) {
 		return client.Set(ctx, "k", "w", 0).Err()
 	})
 	if got := client.Get(t.Context(), "k").Val(); got != "w" {
-		t.Errorf("GET answers %q", got)
+		t.Errorf("GET = %q", got)
 	}
 	c.Nodes[at].Start()
 	c.WaitWhole(harness.Timeout)
@@ -79,7 +79,7 @@ func hasIPv6(t testing.TB) bool {
 	return true
 }
 
-// page fetches an HTTP page, which must exist.
+// checkHTTPOK checks that url returns status 200.
 func page(t testing.TB, url string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
@@ -93,12 +93,12 @@ func page(t testing.TB, url string) {
 	}
 	defer resp.Body.Close()
 	if text, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
-		t.Errorf("%s answers %s: %s", url, resp.Status, text)
+		t.Errorf("%s returned %s: %s", url, resp.Status, text)
 	}
 }
 
-// A unix socket serves redis-cli and go-redis, even without a port. A node replaces the socket of a
-// killed node but not that of a running one, and removes its own when it stops.
+// A Unix socket serves redis-cli and go-redis, even with no TCP port. A node replaces a stale
+// socket left by a killed node but not one that is in use, and removes its socket on shutdown.
 func TestUnixSocket(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -124,16 +124,16 @@ func TestUnixSocket(t *testing.T) {
 	rival := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Args: args}).Nodes[0]
 	rival.Start()
 	if code := rival.WaitExit(harness.Timeout); code != 1 || !rival.LogContains("another process listens", path) {
-		t.Errorf("another node on the same socket ends with %d: %s", code, rival.Tail(1000))
+		t.Errorf("second node on the same socket exited with code %d: %s", code, rival.Tail(1000))
 	}
 	if err := client.Ping(t.Context()).Err(); err != nil {
-		t.Errorf("the first node has lost its socket: %v", err)
+		t.Errorf("first node lost its socket: %v", err)
 	}
 	if code := n.Term(harness.Timeout); code != 0 {
-		t.Errorf("it ends with %d", code)
+		t.Errorf("node exited with code %d", code)
 	}
 	var gone *net.OpError
 	if err := client.Ping(t.Context()).Err(); !errors.As(err, &gone) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("PING after shutdown: %v", err)
 	}
 }

@@ -15,21 +15,21 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// policies are the values of maxmemory-policy.
+// policies lists the values of maxmemory-policy.
 var policies = []string{
 	"noeviction", "allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl",
 }
 
 const oom = "OOM command not allowed when used memory > "
 
-// filled is a node whose memory is filled without end.
+// fullNode is a node that the test keeps filling with data.
 type filled struct {
 	*testkit.Node
 	master *testkit.Client
 	rounds int
 }
 
-// filledSessions is how many sessions with a deadline a filled node has from the beginning.
+// initialSessions is the number of sessions with a TTL that a fullNode starts with.
 const filledSessions = 1000
 
 func fillNode(t *testing.T, opts testkit.ClusterOptions) *filled {
@@ -47,7 +47,7 @@ func fillNode(t *testing.T, opts testkit.ClusterOptions) *filled {
 	return n
 }
 
-// kept fails the test unless all sessions are there.
+// checkSessions fails the test if any of the initial sessions is missing.
 func (n *filled) kept(t *testing.T, when string) {
 	t.Helper()
 	for i := range filledSessions {
@@ -57,7 +57,7 @@ func (n *filled) kept(t *testing.T, when string) {
 	}
 }
 
-// fill writes new values of a size, which take some bytes together, and returns how many were refused.
+// fill writes new values of the given size, totaling bytes, and returns how many were rejected.
 func (n *filled) fill(t *testing.T, bytes, size int) (refused int) {
 	t.Helper()
 	const clients = 8
@@ -92,22 +92,22 @@ func (n *filled) fill(t *testing.T, bytes, size int) (refused int) {
 	return refused
 }
 
-// evicts fills the node under a policy that evicts, and fails the test unless keys take about most
-// bytes in the end.
+// checkEviction fills the node under an eviction policy and checks that the dataset stays near
+// maxMemory.
 func (n *filled) evicts(t *testing.T, policy string, most, size int) {
 	t.Helper()
 	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most), "maxmemory-policy", policy)
 	refused := n.fill(t, 2*most, size)
 	info := testkit.ParseInfo(string(n.master.MustDo(t, "INFO").Text))
 	if used, _ := strconv.Atoi(info["used_memory_dataset"]); used > most+(4<<20) || info["evicted_keys"] == "0" {
-		t.Errorf("%s: keys take %d bytes, %s evicted", policy, used, info["evicted_keys"])
+		t.Errorf("%s: dataset is %d bytes, %s keys evicted", policy, used, info["evicted_keys"])
 	}
-	t.Logf("%s: %d refused, %s evicted so far, peak %d MB", policy, refused, info["evicted_keys"], harness.PeakRSS(t, n.Pid())>>20)
+	t.Logf("%s: %d writes rejected, %s keys evicted so far, peak %d MB", policy, refused, info["evicted_keys"], harness.PeakRSS(t, n.Pid())>>20)
 }
 
-// A node that is filled without end refuses data or evicts keys, whatever the policy is, and its
-// process never takes more than memory-limit. Sessions with a deadline are not evicted by noeviction,
-// nor by memory-limit.
+// Under every policy, a node that is continuously filled rejects writes or evicts keys, and the
+// process never exceeds memory-limit. Neither noeviction nor memory-limit evicts sessions that have
+// a TTL.
 func TestFilledNodesStayWithinTheirMemory(t *testing.T) {
 	harness.Parallel(t)
 	const (
@@ -119,24 +119,24 @@ func TestFilledNodesStayWithinTheirMemory(t *testing.T) {
 		Size: 1, Args: []string{"--memory-limit", strconv.Itoa(limit), "--dir", testkit.MemoryDir(t)},
 	})
 	if n.fill(t, 2*limit, size) == 0 {
-		t.Error("without maxmemory nothing was refused")
+		t.Error("no write was rejected without maxmemory")
 	}
-	n.kept(t, "memory is short")
+	n.kept(t, "at memory-limit")
 	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most))
 	if n.fill(t, most/4, size) == 0 {
-		t.Error("noeviction refuses nothing")
+		t.Error("no write was rejected with noeviction")
 	}
 	n.kept(t, "noeviction")
 	for _, policy := range policies[1:] {
 		n.evicts(t, policy, most, size)
 	}
 	if got := harness.PeakRSS(t, n.Pid()); got > limit {
-		t.Errorf("the process has taken %d MB", got>>20)
+		t.Errorf("peak memory = %d MB", got>>20)
 	}
 }
 
-// The same in a control group, whose limit a node finds by itself: the kernel would kill a process that
-// takes more. It also counts what the node writes to its disk, until that is written.
+// A node detects its cgroup's memory limit and stays within it, so the kernel does not kill it. The
+// cgroup also counts dirty pages of the files that the node writes.
 func TestFilledNodesAreNotKilled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -154,7 +154,7 @@ func TestFilledNodesAreNotKilled(t *testing.T) {
 		t.Fatalf("memory-limit is %s", info["memory_limit"])
 	}
 	if n.fill(t, 2*limit, size) == 0 {
-		t.Error("nothing was refused")
+		t.Error("no write was rejected")
 	}
 	n.kept(t, "noeviction")
 	for _, policy := range harness.Pick([]string{"volatile-lru"}, policies[1:]) {
@@ -163,7 +163,7 @@ func TestFilledNodesAreNotKilled(t *testing.T) {
 	if !n.Running() {
 		t.Fatal("the node was killed")
 	}
-	n.Kill9() // and it starts again with what it has
+	n.Kill9() // the node must also be able to restart with a full dataset
 	n.Start()
 	testkit.Eventually(t, harness.Timeout, "the node serves again", func() error {
 		role, err := testkit.Role(n.Addr())
@@ -174,8 +174,8 @@ func TestFilledNodesAreNotKilled(t *testing.T) {
 	})
 }
 
-// P6: nodes evict the same keys while clients write more than maxmemory allows, also when the master is
-// killed in the middle. The next master goes on by the same rules.
+// P6: all nodes evict the same keys while clients write more than maxmemory, even if the master is
+// killed partway through. The new master applies the same policy.
 func TestEvictionsGoOnAfterAKill(t *testing.T) {
 	harness.Parallel(t)
 	const most = 4 << 20
@@ -183,8 +183,7 @@ func TestEvictionsGoOnAfterAKill(t *testing.T) {
 	c.WaitWhole(harness.Timeout)
 	harness.DialMaster(t, c).MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most), "maxmemory-policy", "allkeys-lru")
 	value := strings.Repeat("v", 1000)
-	// write writes three times as much as there is room for, wherever the master is, and kills a node
-	// in the middle.
+	// write sends three times maxmemory to the current master and kills victim partway through.
 	write := func(round string, victim *testkit.Node) {
 		t.Helper()
 		var m *testkit.Client
@@ -202,7 +201,7 @@ func TestEvictionsGoOnAfterAKill(t *testing.T) {
 			}
 			replies, err := m.Pipeline(batch...)
 			if err = errors.Join(err, errors.Join(harness.ReplyErrors(replies)...)); err != nil {
-				m = nil // the master was killed; these keys are written again
+				m = nil // the master was killed; resend the batch
 				continue
 			}
 			i += len(batch)
@@ -218,7 +217,7 @@ func TestEvictionsGoOnAfterAKill(t *testing.T) {
 		info := testkit.ParseInfo(string(testkit.MustDial(t, n.Addr()).MustDo(t, "INFO").Text))
 		used, _ := strconv.Atoi(info["used_memory_dataset"])
 		if used > most+(1<<20) || used < most/2 || info["maxmemory"] != strconv.Itoa(most) || info["maxmemory_policy"] != "allkeys-lru" {
-			t.Errorf("%s: keys take %d bytes, maxmemory is %s, %s", n.ID, used, info["maxmemory"], info["maxmemory_policy"])
+			t.Errorf("%s: dataset is %d bytes, maxmemory is %s, policy is %s", n.ID, used, info["maxmemory"], info["maxmemory_policy"])
 		}
 	}
 }

@@ -22,7 +22,7 @@ var (
 	dashboardFile = harness.RepoPath("deploy/grafana/holdfast.json")
 )
 
-// Each alert has a case in which it fires and one in which it does not, and a section in the runbook.
+// Each alert has a test case in which it fires, one in which it does not, and a runbook section.
 func TestAlertsFireWhenTheyShould(t *testing.T) {
 	harness.Parallel(t)
 	tests := filepath.Join(filepath.Dir(rulesFile), "rules_test.yaml")
@@ -33,11 +33,11 @@ func TestAlertsFireWhenTheyShould(t *testing.T) {
 	rules, cases, runbook := readText(t, rulesFile), readText(t, tests), readText(t, harness.RepoPath("docs/runbook.md"))
 	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
 	if len(alerts) == 0 {
-		t.Fatal("there are no alerts")
+		t.Fatal("no alerts found")
 	}
 	for _, a := range alerts {
 		if !strings.Contains(cases, "alertname: "+a[1]+", exp_alerts: []}") || !strings.Contains(cases, "alertname: "+a[1]+"\n") {
-			t.Errorf("%s lacks a case", a[1])
+			t.Errorf("%s lacks a firing or a non-firing test case", a[1])
 		}
 	}
 	var sections []string
@@ -64,10 +64,10 @@ func readText(t testing.TB, path string) string {
 	return string(text)
 }
 
-// monitor is a Prometheus with the files of deploy/prometheus.
+// monitor is a Prometheus server that runs with the files in deploy/prometheus.
 type monitor struct{ url string }
 
-// prometheus starts Prometheus for a cluster.
+// startPrometheus starts a Prometheus server that scrapes c.
 func prometheus(t testing.TB, c *testkit.Cluster) monitor {
 	t.Helper()
 	dir, addr := t.TempDir(), testkit.Loopback(testkit.Ports(t))
@@ -78,7 +78,7 @@ func prometheus(t testing.TB, c *testkit.Cluster) monitor {
 	}
 	for i := 0; i < len(changes); i += 2 {
 		if strings.Count(config, changes[i]) != 1 {
-			t.Fatalf("prometheus.yaml has %s not once:\n%s", changes[i], config)
+			t.Fatalf("prometheus.yaml must contain %s exactly once:\n%s", changes[i], config)
 		}
 	}
 	for name, text := range map[string]string{"prometheus.yaml": strings.NewReplacer(changes...).Replace(config), "rules.yaml": readText(t, rulesFile)} {
@@ -92,7 +92,7 @@ func prometheus(t testing.TB, c *testkit.Cluster) monitor {
 	return monitor{"http://" + addr}
 }
 
-// ask calls the API of Prometheus.
+// get calls the Prometheus HTTP API and decodes the response into data.
 func (m monitor) ask(t testing.TB, path string, data any) error {
 	t.Helper()
 	status, text, err := harness.HTTPGet(t.Context(), m.url+"/api/v1/"+path)
@@ -100,12 +100,12 @@ func (m monitor) ask(t testing.TB, path string, data any) error {
 		return err
 	}
 	if status != http.StatusOK {
-		return fmt.Errorf("%s answers %d %s", path, status, text)
+		return fmt.Errorf("%s returned %d %s", path, status, text)
 	}
 	return json.Unmarshal([]byte(text), &struct{ Data any }{data})
 }
 
-// query returns nil if an expression has a result.
+// query returns an error unless expr has a result.
 func (m monitor) query(t testing.TB, expr string) error {
 	t.Helper()
 	var found struct{ Result []any }
@@ -115,7 +115,7 @@ func (m monitor) query(t testing.TB, expr string) error {
 	return testkit.Check(len(found.Result) > 0, "%s has no result", expr)
 }
 
-// alert returns nil if an alert has noticed something, and fires or will do so when its time has come.
+// alert returns an error unless the named alert is pending or firing.
 func (m monitor) alert(t testing.TB, name, peer string) error {
 	t.Helper()
 	var found struct {
@@ -129,11 +129,11 @@ func (m monitor) alert(t testing.TB, name, peer string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("there is no %s: %v", name, found.Alerts)
+	return fmt.Errorf("alert %s is not active: %v", name, found.Alerts)
 }
 
-// Prometheus with the files of deploy/prometheus gets the metrics of real nodes. Every query of the
-// dashboard has a result, every metric that a rule names is there, and a dead master is noticed.
+// Prometheus scrapes real nodes using the files in deploy/prometheus. Every dashboard query has a
+// result, every metric used by a rule exists, and a dead master raises an alert.
 func TestMonitoringOfRealNodes(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", t.TempDir()}})
@@ -157,12 +157,12 @@ func TestMonitoringOfRealNodes(t *testing.T) {
 	for _, r := range metrics.Groups[0].Rules {
 		for _, name := range regexp.MustCompile(`\b(redis|holdfast)_\w+`).FindAllString(strings.ReplaceAll(r.Query, "holdfast_version", ""), -1) {
 			if name != "holdfast_certificate_expiry_seconds" { // only with TLS
-				testkit.Eventually(t, inTime, r.Name+" has its metrics", func() error { return m.query(t, name) })
+				testkit.Eventually(t, inTime, r.Name+"'s metrics exist", func() error { return m.query(t, name) })
 			}
 		}
 	}
 	for _, name := range alarmMetrics(t) {
-		testkit.Eventually(t, inTime, "CloudWatch's alarms have their metrics", func() error { return m.query(t, name) })
+		testkit.Eventually(t, inTime, "the metrics for the CloudWatch alarms exist", func() error { return m.query(t, name) })
 	}
 	close(stop)
 	if err := <-worked; err != nil {
@@ -171,11 +171,12 @@ func TestMonitoringOfRealNodes(t *testing.T) {
 
 	dead := c.Nodes[c.WaitMaster(harness.Timeout)]
 	dead.Kill9()
-	testkit.Eventually(t, inTime, "the dead master is noticed", func() error { return m.alert(t, "HoldfastNodeDown", dead.ID) })
-	testkit.Eventually(t, inTime, "the missing spare node is noticed", func() error { return m.alert(t, "HoldfastNoSpareNode", "") })
+	testkit.Eventually(t, inTime, "an alert for the dead master", func() error { return m.alert(t, "HoldfastNodeDown", dead.ID) })
+	testkit.Eventually(t, inTime, "an alert for the lost redundancy", func() error { return m.alert(t, "HoldfastNoSpareNode", "") })
 }
 
-// alarmMetrics are the metrics that the alarms of CloudWatch look at. Its agent must collect them.
+// alarmMetrics returns the metrics that the CloudWatch alarms use, and checks that the agent
+// collects them.
 func alarmMetrics(t testing.TB) (list []string) {
 	t.Helper()
 	folder := harness.RepoPath("deploy/cloudwatch") + "/"
@@ -203,12 +204,12 @@ func alarmMetrics(t testing.TB) (list []string) {
 		list = append(list, m[1])
 	}
 	if len(list) == 0 {
-		t.Error("there are no alarms")
+		t.Error("no alarms found")
 	}
 	return list
 }
 
-// traffic sends commands until stop is closed. One of them fails.
+// traffic sends commands until stop is closed. The INCR fails on purpose.
 func traffic(c *testkit.Client, stop chan struct{}) error {
 	often := time.NewTicker(20 * time.Millisecond)
 	defer often.Stop()
@@ -224,7 +225,7 @@ func traffic(c *testkit.Client, stop chan struct{}) error {
 	}
 }
 
-// dashboardQueries are the queries of the dashboard as Grafana sends them.
+// dashboardQueries returns the dashboard's queries as Grafana would send them.
 func dashboardQueries(t testing.TB) (list []string) {
 	t.Helper()
 	var dashboard struct {

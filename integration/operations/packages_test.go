@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// The Debian package is installed on a copy of this machine's files, and a node serves there with the
-// user, the configuration and the command line of the package. Removing it keeps the data.
+// The Debian package installs on an overlay of this machine's file system, and a node serves
+// clients with the package's user, configuration and command line. Removing the package keeps the
+// data.
 func TestDebianPackageServes(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -55,19 +56,19 @@ func TestDebianPackageServes(t *testing.T) {
 		__start_holdfast 2>/dev/null; echo ${COMPREPLY[*]}`
 	for typed, want := range map[string]string{"--sentinel-po": "--sentinel-port", "rek": "rekey"} {
 		if got := strings.TrimSpace(shell(t, "bash", "-c", complete, typed)); got != want {
-			t.Errorf("%s is completed to %q", typed, got)
+			t.Errorf("%s completes to %q", typed, got)
 		}
 	}
 	shell(t, "dpkg", "--remove", "holdfast")
 	if _, err := os.Stat("/usr/bin/holdfast"); !os.IsNotExist(err) {
-		t.Errorf("the binary stays: %v", err)
+		t.Errorf("binary was not removed: %v", err)
 	}
 	if files, err := os.ReadDir(state); len(files) == 0 {
-		t.Errorf("the data are gone: %v", err)
+		t.Errorf("data was removed: %v", err)
 	}
 }
 
-// shell runs a program and returns what it prints.
+// shell runs a command and returns its output.
 func shell(t testing.TB, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput()
@@ -77,13 +78,14 @@ func shell(t testing.TB, args ...string) string {
 	return string(out)
 }
 
-// copyOnWrite makes changes to directories invisible outside the sandbox. They end with it.
+// copyOnWrite overlays dirs, so that changes are private to the sandbox and discarded with it.
 func copyOnWrite(t testing.TB, dirs ...string) {
 	t.Helper()
 	space := t.TempDir()
 	mount := func(at string, args ...string) {
 		shell(t, append(append([]string{"mount"}, args...), at)...)
-		t.Cleanup(func() { _ = exec.Command("umount", "--lazy", at).Run() }) // or its directory cannot be removed
+		// Otherwise the temporary directory cannot be removed.
+		t.Cleanup(func() { _ = exec.Command("umount", "--lazy", at).Run() })
 	}
 	mount(space, "-t", "tmpfs", "tmpfs")
 	for _, dir := range dirs {

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// sessionsOf are the sessions of all users with their deadlines, as a server shows them.
+// listSessions returns all of a server's sessions with their values and expire times.
 func sessionsOf(t testing.TB, c *testkit.Client) (list []string) {
 	t.Helper()
 	for _, key := range c.MustDo(t, "KEYS", "*").Strings() {
@@ -38,9 +38,9 @@ func sessionsOf(t testing.TB, c *testkit.Client) (list []string) {
 	return list
 }
 
-// Somebody runs FLUSHALL. While two nodes go on serving, the files of the third one give back every
-// session of the second before it, with its deadline: to a real Redis, and to the cluster itself. What
-// users do meanwhile counts.
+// After an accidental FLUSHALL, one node's files restore every session of the preceding second with
+// its expire time, both into Redis and into the cluster, while the other two nodes keep serving.
+// Logins and logouts since the FLUSHALL take precedence.
 func TestSecondBeforeFlushAll(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -62,9 +62,9 @@ func TestSecondBeforeFlushAll(t *testing.T) {
 
 	node := c.Nodes[(at+1)%len(c.Nodes)]
 	if code := node.Term(harness.Timeout); code != 0 {
-		t.Fatalf("the node ended with exit code %d", code)
+		t.Fatalf("node exited with code %d", code)
 	}
-	client.MustDo(t, "DEL", "sess:0") // a logout that the node does not know
+	client.MustDo(t, "DEL", "sess:0") // a logout that the stopped node has not seen
 	client.MustDo(t, "SET", "sess:1", "a new login")
 	redis := testkit.StartRedis(t)
 	line := fmt.Sprintf(`"$0" export --dir "$1" --until %s | redis-cli -p %d --pipe`, second.UTC().Format(time.RFC3339), redis.Port)
@@ -83,7 +83,7 @@ func TestSecondBeforeFlushAll(t *testing.T) {
 		t.Fatalf("%v, want %q\n%s", err, says, out)
 	}
 	if ended, now := client.MustDo(t, "EXISTS", "sess:0").Int(), client.MustDo(t, "GET", "sess:1").String(); ended != 0 || !strings.Contains(now, "a new login") {
-		t.Errorf("%d sessions that have ended are back, and a session of after the FLUSHALL is %s", ended, now)
+		t.Errorf("%d logged-out sessions were restored; session created after FLUSHALL = %s", ended, now)
 	}
 	old := func(session string) bool {
 		return strings.HasPrefix(session, "sess:0 ") || strings.HasPrefix(session, "sess:1 ")
@@ -95,13 +95,13 @@ func TestSecondBeforeFlushAll(t *testing.T) {
 	c.WaitWhole(harness.Timeout)
 }
 
-// modelled is a session in a model of the state: its fields, or a string under "".
+// modelSession models one session as its hash fields. A string value is stored under the field "".
 type modelled struct {
 	fields   map[string]string
-	deadline int64 // ms, 0 for none
+	deadline int64 // Unix milliseconds; 0 for no TTL
 }
 
-// carryOut does to the model what a command of this test, or of an export, does.
+// applyToModel applies a command from this test, or from an export, to the model.
 func carryOut(state map[string]modelled, words []string) {
 	if len(words) < 2 {
 		clear(state) // FLUSHALL
@@ -135,13 +135,13 @@ func carryOut(state map[string]modelled, words []string) {
 	}
 }
 
-// written is a command that was carried out, with its cluster time, ms.
+// executed is a command and the cluster time of its execution in Unix milliseconds.
 type written struct {
 	at    int64
 	words []string
 }
 
-// draw returns a command of an application whose users come and go. now is cluster time, ms.
+// randomCommand returns a command typical of a session store. now is cluster time in milliseconds.
 func draw(dice *rand.Rand, now int64) []string {
 	token, hash := fmt.Sprint("sess:", dice.IntN(60)), fmt.Sprint("spring:", dice.IntN(60))
 	deadline := strconv.FormatInt(now+1+dice.Int64N(3000), 10)
@@ -160,13 +160,13 @@ func draw(dice *rand.Rand, now int64) []string {
 	return []string{"DEL", []string{token, hash}[dice.IntN(2)]}
 }
 
-// recordRun writes for some time, with snapshots and a kill in between, and returns what was done.
+// recordRun runs random commands, interspersed with snapshots and a kill, and returns them.
 func recordRun(t *testing.T, node *testkit.Node, dice *rand.Rand, steps int) (run []written) {
 	t.Helper()
 	client, now := testkit.MustDial(t, node.Addr()), time.Now().UnixMilli()
 	for i := range steps {
 		words := draw(dice, now)
-		// TIME within a script is that of its log entry.
+		// Inside a script, TIME returns the timestamp of the script's log entry.
 		reply := client.MustDo(t, append([]string{"EVAL", "redis.call(unpack(ARGV)) return redis.call('TIME')", "0"}, words...)...).Strings()
 		seconds, err := strconv.ParseInt(reply[0], 10, 64)
 		micros, bad := strconv.ParseInt(reply[1], 10, 64)
@@ -183,7 +183,7 @@ func recordRun(t *testing.T, node *testkit.Node, dice *rand.Rand, steps int) (ru
 			node.Start()
 			testkit.Eventually(t, harness.Timeout, "the node serves again", func() error {
 				role, err := testkit.Role(node.Addr())
-				return errors.Join(err, testkit.Check(role == "master", "it is %s", role))
+				return errors.Join(err, testkit.Check(role == "master", "role is %s", role))
 			})
 			client = testkit.MustDial(t, node.Addr())
 		}
@@ -191,7 +191,7 @@ func recordRun(t *testing.T, node *testkit.Node, dice *rand.Rand, steps int) (ru
 	return run
 }
 
-// The states of moments of a recorded run, drawn at random, equal a model of them.
+// Exports at random points in time of a recorded run match a model.
 func TestPastStatesEqualAModel(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -199,7 +199,7 @@ func TestPastStatesEqualAModel(t *testing.T) {
 	node := harness.StartCluster(t, testkit.ClusterOptions{Size: 1}).Nodes[0]
 	run := recordRun(t, node, dice, harness.Pick(1000, 60_000))
 	if code := node.Term(harness.Timeout); code != 0 {
-		t.Fatalf("the node ended with exit code %d", code)
+		t.Fatalf("node exited with code %d", code)
 	}
 	first, last := run[0].at, run[len(run)-1].at
 	for range harness.Pick(2, 20) {
@@ -233,7 +233,7 @@ func TestPastStatesEqualAModel(t *testing.T) {
 			carryOut(got, words)
 		}
 		if fmt.Sprint(got) != fmt.Sprint(want) {
-			t.Errorf("%d ms after the start there were %d keys, want %d:\n%v\n%v", at-first, len(got), len(want), got, want)
+			t.Errorf("export at %d ms has %d keys, want %d:\n%v\n%v", at-first, len(got), len(want), got, want)
 		}
 	}
 }

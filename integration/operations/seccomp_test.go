@@ -12,18 +12,18 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1: a node works and loses nothing if a sandbox refuses one of the unusual system calls. It logs
-// once which feature is missing.
+// P1: a node works and loses no data when a seccomp filter denies one of the less common system
+// calls. It logs the missing feature once.
 func TestRefusedSystemCalls(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	errnos := []syscall.Errno{unix.EPERM, unix.ENOSYS} // the short form takes them in turn
+	errnos := []syscall.Errno{unix.EPERM, unix.ENOSYS} // the short form alternates between these
 	for i, call := range []struct {
 		name string
 		testkit.Refusal
-		message string // in the log
+		message string // expected in the log
 	}{
 		{"io_setup", testkit.Refusal{Call: unix.SYS_IO_SETUP}, "io_setup"},
 		{"io_submit", testkit.Refusal{Call: unix.SYS_IO_SUBMIT}, "io_submit"},
@@ -45,10 +45,10 @@ func TestRefusedSystemCalls(t *testing.T) {
 				n.Kill9()
 				n.Start()
 				if got := harness.DialMaster(t, c).MustDo(t, "GET", "k"); string(got.Text) != "v" {
-					t.Errorf("after a restart it has %v", got)
+					t.Errorf("value after restart = %v", got)
 				}
 				if call.message != "" && n.LogLines("level=WARN", call.message) != 2 {
-					t.Errorf("%d warnings about it, want one for each start", n.LogLines("level=WARN", call.message))
+					t.Errorf("%d warnings, want one per start", n.LogLines("level=WARN", call.message))
 				}
 			})
 		}

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// askOnce asks a Sentinel port for the master on a new connection from the given local address, and
-// returns how long that took.
+// queryOnce queries a Sentinel port for the master on a new connection from the given local
+// address, and returns the latency.
 func askOnce(addr string, from net.IP) (time.Duration, error) {
 	began := testkit.Now()
 	dialer := net.Dialer{Timeout: 5 * time.Second, LocalAddr: &net.TCPAddr{IP: from}}
@@ -32,14 +32,14 @@ func askOnce(addr string, from net.IP) (time.Duration, error) {
 	defer c.Close()
 	r, err := c.Do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName)
 	if err == nil && len(r.Elems) != 2 {
-		err = fmt.Errorf("the answer is %v", r)
+		err = fmt.Errorf("unexpected reply %v", r)
 	}
 	return testkit.Now() - began, err
 }
 
-// askOften asks count times, a thousand times a second, and returns the time of each. On a busy
-// machine there may be an election, and without a master the connection is closed. So in the short
-// form one in ten may fail.
+// queryAtRate sends count queries at 1,000 per second and returns their latencies. A busy machine
+// may cause an election, during which connections are closed, so the short form tolerates 10%
+// failures.
 func askOften(t testing.TB, addr string, count int) []time.Duration {
 	t.Helper()
 	var (
@@ -52,11 +52,12 @@ func askOften(t testing.TB, addr string, count int) []time.Duration {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for i := range count {
-		// The ticker drops late ticks, so the clock determines how many clients are due.
+		// The ticker drops late ticks, so pace the clients by the clock.
 		for testkit.Now()-began < time.Duration(i)*time.Millisecond {
 			<-tick.C
 		}
-		from := net.IPv4(127, 0, 0, byte(2+i%8)) // one address has too few ports for a minute
+		// A single address would run out of ephemeral ports.
+		from := net.IPv4(127, 0, 0, byte(2+i%8))
 		wg.Go(func() {
 			took, err := askOnce(addr, from)
 			mu.Lock()
@@ -75,15 +76,15 @@ func askOften(t testing.TB, addr string, count int) []time.Duration {
 	took := testkit.Now() - began
 	wg.Wait()
 	if failed := count - len(times); failed > harness.Pick(count/10, 0) {
-		t.Errorf("%d of %d were not answered: %v", failed, count, errs)
+		t.Errorf("%d of %d queries failed: %v", failed, count, errs)
 	}
 	if harness.Long() && took > time.Duration(count)*time.Millisecond*11/10 {
-		t.Errorf("%d questions took %v to ask: this machine is too slow for the test", count, took)
+		t.Errorf("sending %d queries took %v: this machine is too slow for the test", count, took)
 	}
 	return times
 }
 
-// usage has the resources of a process.
+// usage is a process's resource usage.
 type usage struct{ goroutines, files, memory float64 }
 
 func usageOf(t testing.TB, n *testkit.Node) (u usage) {
@@ -100,9 +101,9 @@ func usageOf(t testing.TB, n *testkit.Node) (u usage) {
 	return u
 }
 
-// P7, P8: a thousand clients a second connect to one Sentinel port, ask for the master and
-// disconnect. All get an answer, 99 % of them within 10 ms, and no resources leak. The short form
-// may need several attempts on a busy machine.
+// P7, P8: 1,000 clients per second connect to one Sentinel port, query the master and disconnect.
+// All receive a reply, with a p99 below 10 ms, and no resources leak. The short form allows several
+// attempts for a busy machine.
 func TestSentinelPortServesPassersBy(t *testing.T) {
 	testkit.Tries(t, harness.Pick(4, 1), sentinelPortServesPassersBy)
 }
@@ -111,26 +112,27 @@ func sentinelPortServesPassersBy(t testing.TB) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitWhole(harness.Timeout)
 	for role, n := range map[string]*testkit.Node{"master": c.Nodes[at], "replica": c.Nodes[(at+1)%3]} {
-		askOften(t, n.SentinelAddr(), harness.Pick(1000, 2000)) // for buffers and the like to grow
+		askOften(t, n.SentinelAddr(), harness.Pick(1000, 2000)) // warm up buffers and pools
 		before := usageOf(t, n)
 		times := askOften(t, n.SentinelAddr(), harness.Pick(1500, 20_000))
 		p99 := harness.Quantile(times, 0.99)
-		t.Logf("%s: %d answers, median %v, p99 %v, worst %v", role, len(times), harness.Quantile(times, 0.5), p99, harness.Quantile(times, 1))
+		t.Logf("%s: %d replies, median %v, p99 %v, max %v", role, len(times), harness.Quantile(times, 0.5), p99, harness.Quantile(times, 1))
 		if limit := harness.Pick(2*time.Second, 10*time.Millisecond); p99 > limit {
 			t.Errorf("%s: p99 is %v, want at most %v", role, p99, limit)
 		}
-		testkit.Eventually(t, 20*time.Second, "nothing is left behind", func() error {
+		testkit.Eventually(t, 20*time.Second, "resources are released", func() error {
 			after := usageOf(t, n)
 			const more, bytes = 10, 16 << 20
 			return testkit.Check(after.goroutines <= before.goroutines+more && after.files <= before.files+more && after.memory <= before.memory+bytes,
-				"it was %+v and is %+v", before, after)
+				"before %+v, after %+v", before, after)
 		})
 	}
 }
 
-// P8: 5,000 subscribers of one Sentinel port get the message about a new master within 350 ms after
-// the port shows it, beside some subscribers that never read. The message is sent 100 ms after that
-// on purpose. A long election ends their connections, so this may need several attempts.
+// P8: 5,000 subscribers on one Sentinel port receive +switch-master within 350 ms of the port
+// reporting the new master, even though some other subscribers never read. That includes a
+// deliberate 100 ms delay. A long election closes the connections, so the test allows several
+// attempts.
 func TestManySubscribersGetTheMessageInTime(t *testing.T) {
 	testkit.Tries(t, harness.Pick(5, 3), manySubscribersHearInTime)
 }
@@ -172,18 +174,18 @@ func manySubscribersHearInTime(t testing.TB) {
 	for _, when := range times {
 		late = append(late, when-began)
 	}
-	t.Logf("%d of %d heard: the first after %v, half after %v, the last after %v; the node holds %d MB",
+	t.Logf("%d of %d notified: first after %v, median %v, last after %v; node uses %d MB",
 		len(late), crowd, harness.Quantile(late, 0), harness.Quantile(late, 0.5), harness.Quantile(late, 1), memory>>20)
 	if len(late) != crowd {
-		t.Errorf("%d subscribers heard nothing", crowd-len(late))
+		t.Errorf("%d subscribers were not notified", crowd-len(late))
 	}
 	if limit := harness.Pick(2500*time.Millisecond, 350*time.Millisecond); harness.Quantile(late, 1) > limit {
-		t.Errorf("the last one heard after %v, want at most %v", harness.Quantile(late, 1), limit)
+		t.Errorf("last subscriber was notified after %v, want at most %v", harness.Quantile(late, 1), limit)
 	}
 }
 
-// shows waits until a node's Sentinel port shows another master than the old one, and returns that
-// instant.
+// waitReportsNewMaster waits until n's Sentinel port reports a master other than old, and returns
+// that time.
 func shows(t testing.TB, n, old *testkit.Node) time.Duration {
 	t.Helper()
 	var client *testkit.Client
@@ -203,7 +205,7 @@ func shows(t testing.TB, n, old *testkit.Node) time.Duration {
 		}
 		m, err := client.Do("SENTINEL", "MASTER", testkit.MasterName)
 		now := testkit.Now()
-		if err != nil { // connections end if the election takes long
+		if err != nil { // a long election closes connections
 			_ = client.Close()
 			client = nil
 			continue
@@ -213,6 +215,6 @@ func shows(t testing.TB, n, old *testkit.Node) time.Duration {
 			return now
 		}
 	}
-	t.Fatal("no new master is shown")
+	t.Fatal("no new master was reported")
 	return 0
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1, P2, P4, P5, P8: under the load of 50,000 sessions, with a kill of the master and a handover,
-// every reply is right. At the end no acknowledged write and no deadline is missing, and no expired
-// session is back.
+// P1, P2, P4, P5, P8: under the load of 50,000 sessions, every reply is correct through a master
+// crash and a handover. Afterward no acknowledged write or TTL is missing, and no expired session
+// has reappeared.
 //
-// Losses and wrong replies are judged in every form. p99 below 10 ms for reads and
-// writes is judged in the long form only, which has the machine to itself. In the short
-// form the bound is wide: it finds a service that has stopped, not a busy machine, and a
-// machine that cannot keep up gets half the load. -short runs ten seconds with one kill.
+// Lost writes and wrong replies fail the test in every form. Only the long form, which runs alone,
+// requires a p99 below 10 ms for reads and writes. The short form's limit is meant to catch a
+// stalled service rather than a busy machine, and the load is halved if the machine cannot keep up.
+// With -short the test runs for ten seconds with one kill.
 func TestSessionLoadLosesNothing(t *testing.T) {
 	opts := sessions.Options{
 		Sessions: 50_000, Connections: 200, Rate: 5000, Duration: harness.Pick(20*time.Second, 3*time.Minute),
@@ -31,8 +31,7 @@ func TestSessionLoadLosesNothing(t *testing.T) {
 	runSessions(t, opts, limits)
 }
 
-// P1, P4: sessions of a few seconds expire on time under load and during a failover, and none comes
-// back.
+// P1, P4: short-lived sessions expire on time under load and during a failover, and none reappears.
 func TestSessionsEndUnderLoad(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -44,8 +43,8 @@ func TestSessionsEndUnderLoad(t *testing.T) {
 	}, sessions.Limits{Answered: 0.5})
 }
 
-// runSessions puts a load on a new cluster and judges it. When nothing but the speed was
-// wrong, the short form tries again with half the load.
+// runSessions runs a load against a new cluster and checks the result. If only the performance
+// limits were missed, the short form retries with half the load.
 func runSessions(t testing.TB, opts sessions.Options, limits sessions.Limits) {
 	t.Helper()
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) {
@@ -54,7 +53,8 @@ func runSessions(t testing.TB, opts sessions.Options, limits sessions.Limits) {
 	})
 }
 
-// loadSessions reports wrong replies and losses to always, and everything else to t.
+// loadSessions reports wrong replies and lost writes to strict, and failures that may be retried to
+// t.
 func loadSessions(always, t testing.TB, opts sessions.Options, limits sessions.Limits) {
 	t.Helper()
 	opts.Seed, opts.Progress = rand.Uint64(), t.Output()

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1, P7: a follower of a full cluster installs a snapshot, and restarts from it, within
-// memory-limit. Its clients get the old value of a key or LOADING, never a miss.
+// P1, P7: in a cluster whose memory is full, a follower installs a snapshot and restarts from it
+// without exceeding memory-limit. Its clients see a key's old value or LOADING, never a miss.
 func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	const limit = 400 << 20
 	// The longer election timeout keeps the master in place while the machine is busy.
@@ -39,7 +39,7 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	reader := testkit.MustDial(t, follower.Addr())
 	follower.Stop()
 
-	// More log than is kept behind a snapshot. DEL is accepted although memory is full.
+	// Write more log than is retained after a snapshot. DEL is accepted even though memory is full.
 	for range 160 << 20 / len(value) {
 		writer.MustDo(t, "DEL", value)
 	}
@@ -52,16 +52,16 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 		if err != nil && strings.HasPrefix(err.Error(), "LOADING") {
 			loading++
 		} else if err != nil || string(r.Elems[0].Text) != "ada" {
-			t.Fatalf("the follower answers %.40s, %v", r, err)
+			t.Fatalf("follower replied %.40s, %v", r, err)
 		} else if r.Elems[1].Null {
 			break
 		}
 		if testkit.Now()-began > 4*harness.Timeout {
-			t.Fatal("the follower does not catch up")
+			t.Fatal("follower did not catch up")
 		}
 	}
 	if loading == 0 {
-		t.Error("the follower never answered LOADING")
+		t.Error("follower never replied LOADING")
 	}
 	checkPeak := func(when string) {
 		t.Helper()

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// statusOf runs "holdfast status" against a node.
+// runStatus runs "holdfast status" against a node.
 func statusOf(t *testing.T, n *testkit.Node) (text string, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
@@ -26,7 +26,8 @@ func statusOf(t *testing.T, n *testkit.Node) (text string, code int) {
 	return string(out), 0
 }
 
-// waitStatus waits until the status of a node begins as wanted, and returns it.
+// waitStatus waits until "holdfast status" exits with code and prints all of parts, and returns its
+// output.
 func waitStatus(t *testing.T, n *testkit.Node, code int, parts ...string) string {
 	t.Helper()
 	var text string
@@ -43,8 +44,8 @@ func waitStatus(t *testing.T, n *testkit.Node, code int, parts ...string) string
 	return text
 }
 
-// The night a machine dies, and then another one: each node that is left says how many answer, what
-// to start, and why the master has changed.
+// As first one node and then a second one fail, each survivor reports how many nodes are up, which
+// ones to start and why the master changed.
 func TestStatusSaysWhatToDo(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -65,11 +66,11 @@ func TestStatusSaysWhatToDo(t *testing.T) {
 	rest[0].Kill9()
 	want := "1 of 3 nodes answers, 2 are needed. Start " + min(first.ID, rest[0].ID) + " or " + max(first.ID, rest[0].ID) + ". Nothing acknowledged is lost.\n"
 	waitStatus(t, rest[1], 2, "NO MASTER", want)
-	testkit.Eventually(t, harness.Timeout, "the log says why there is no master, once", func() error {
+	testkit.Eventually(t, harness.Timeout, "the missing master is logged once", func() error {
 		return testkit.Check(rest[1].LogLines("NO MASTER for ") == 1, "%s", rest[1].Tail(2000))
 	})
 	if text, code := statusOf(t, rest[0]); code != 2 || !strings.Contains(text, "connection refused") {
-		t.Errorf("a node that is gone: %d %s", code, text)
+		t.Errorf("status of a dead node: %d %s", code, text)
 	}
 	first.Start()
 	waitStatus(t, rest[1], 1, rest[0].ID+" has not answered")

@@ -13,14 +13,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// level returns the cluster's apply level on a node.
+// level returns the cluster's apply level as reported by n.
 func level(t testing.TB, n *testkit.Node) string {
 	t.Helper()
 	return testkit.ParseInfo(string(harness.MustQuery(t, n, "INFO", "raft").Text))["raft_apply_level"]
 }
 
-// checkLevelOneRules checks that an upgraded node still follows the rules of level 1. It refuses
-// the new command, and only that one, also in transactions and scripts.
+// checkLevelOneRules checks that an upgraded node still follows apply level 1: it rejects the new
+// command, and only that command, including in transactions and scripts.
 func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 	t.Helper()
 	refused := "-" + string(resp.ErrLevel)
@@ -38,7 +38,7 @@ func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 	for _, s := range steps {
 		pipeline = append(pipeline, strings.Fields(s.command))
 	}
-	testkit.Eventually(t, harness.Timeout, "level 1 is in force", func() error { // the master may change
+	testkit.Eventually(t, harness.Timeout, "level 1 rules apply", func() error { // the master may change
 		c, err := testkit.Dial(n.Addr(), harness.Timeout)
 		if err != nil {
 			return err
@@ -47,16 +47,16 @@ func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 		replies, err := c.Pipeline(pipeline...)
 		for i, r := range replies {
 			ok := strings.HasPrefix(r.String(), steps[i].reply)
-			err = errors.Join(err, testkit.Check(ok, "%s answers %s", steps[i].command, r))
+			err = errors.Join(err, testkit.Check(ok, "%s = %s", steps[i].command, r))
 		}
 		return err
 	})
 }
 
-// P1, P6: nodes of an earlier release are upgraded one after the other under load, and no
-// acknowledged write is lost. As long as an old node is left, it can read all entries. Then the
-// apply level is raised. A node that is downgraded afterwards stops before it applies an entry, and
-// the others go on. The tag level2 builds the newer release.
+// P1, P6: a rolling upgrade under load loses no acknowledged write. As long as an old node remains,
+// all entries stay readable to it; the apply level is raised only afterward. A node that is then
+// downgraded exits before applying an entry, and the others keep serving. The level2 build tag
+// provides the newer release.
 func TestRollingUpgrade(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -70,12 +70,13 @@ func TestRollingUpgrade(t *testing.T) {
 	for k, i := range order {
 		n := c.Nodes[i]
 		if code := n.Term(10 * time.Second); code != 0 {
-			t.Fatalf("%s ended with code %d", n.ID, code)
+			t.Fatalf("%s exited with code %d", n.ID, code)
 		}
 		n.Use(now)
 		n.Start()
 		c.WaitWhole(harness.Timeout)
-		testkit.Pause(t.Context(), 2*time.Second) // a raised level would show
+		// Long enough for a premature level change to show.
+		testkit.Pause(t.Context(), 2*time.Second)
 		if k < len(order)-1 {
 			if got := level(t, n); got != "1" {
 				t.Fatalf("after %d of 3 nodes the level is %s", k+1, got)
@@ -103,16 +104,16 @@ func TestRollingUpgrade(t *testing.T) {
 
 	back := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
 	if code := back.Term(10 * time.Second); code != 0 {
-		t.Fatalf("%s ended with code %d", back.ID, code)
+		t.Fatalf("%s exited with code %d", back.ID, code)
 	}
 	back.Use(earlier)
 	back.Start()
 	if code := back.WaitExit(20 * time.Second); code == 0 || !back.LogContains("level=ERROR", "needs a newer release") {
-		t.Errorf("the earlier release ended with code %d and\n%s", code, back.Tail(2000))
+		t.Errorf("downgraded node exited with code %d and log\n%s", code, back.Tail(2000))
 	}
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "after", "v")
 	back.Use(now)
-	back.Start() // it replays the entries of level 1 by the rules of level 1
+	back.Start() // replays the level 1 entries under level 1 rules
 	c.WaitWhole(harness.Timeout)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 }

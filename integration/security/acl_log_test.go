@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// denyInScripts creates a restricted user on admin's server, and runs scripts at addr that are
-// denied in every way.
+// denyInScripts creates a restricted user through admin, and then runs scripts at addr that trigger
+// every kind of ACL denial.
 func denyInScripts(t *testing.T, admin *testkit.Client, addr string) {
 	t.Helper()
 	admin.MustDo(t, "ACL", "LOG", "RESET")
@@ -21,7 +21,7 @@ func denyInScripts(t *testing.T, admin *testkit.Client, addr string) {
 	admin.MustDo(t, "FUNCTION", "LOAD", "REPLACE", "#!lua name=lib\n"+
 		"redis.register_function('f', function() return redis.call('get', 'fn') end)")
 	c := testkit.MustDial(t, addr)
-	testkit.Eventually(t, harness.Timeout, "the user logs in", func() error {
+	testkit.Eventually(t, harness.Timeout, "AUTH succeeds", func() error {
 		_, err := c.Do("AUTH", "app", "pw")
 		return err
 	})
@@ -38,7 +38,7 @@ func denyInScripts(t *testing.T, admin *testkit.Client, addr string) {
 		{"EVAL", "return redis.call('get', 'tx')", "0"},
 		{"EXEC"},
 	} {
-		_, _ = c.Do(args...) // most of them fail
+		_, _ = c.Do(args...) // most of these are denied
 	}
 }
 
@@ -54,8 +54,8 @@ func aclLog(t *testing.T, c *testkit.Client) (entries, clients []string) {
 	return entries, clients
 }
 
-// Denials inside scripts appear in ACL LOG as in Redis, and in the counters of one node only: the
-// master, also if a replica forwarded the script.
+// ACL denials inside scripts appear in ACL LOG as they do in Redis. They are counted only on the
+// master, even if a replica forwarded the script.
 func TestDenialsInScriptsAreLogged(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})

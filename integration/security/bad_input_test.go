@@ -21,22 +21,22 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// probe is another client. It writes and reads all the time, and fails the test if anything goes
-// wrong.
+// probe is a well-behaved client that continuously writes and reads, and fails the test on any
+// error.
 type probe struct {
-	test    testing.TB // for failures that no busy machine can cause
+	test    testing.TB // receives failures that must not be retried
 	cluster *testkit.Cluster
-	before  []int64 // memory of each node at the start
+	before  []int64 // initial resident memory of each node
 
 	stop  atomic.Bool
 	wait  sync.WaitGroup
 	count atomic.Int64
-	worst atomic.Int64 // ns
+	worst atomic.Int64 // slowest round trip in nanoseconds
 }
 
-// besideProbe runs a test of input that must harm nobody beside a probe. An election ends the
-// probe's connection. Since a busy machine may cause elections as well, the test may need several
-// attempts.
+// withProbe calls run, which sends malicious input, while a probe checks that other clients are
+// unaffected. An election closes the probe's connection, and a busy machine can also cause one, so
+// it allows several attempts.
 func besideProbe(t *testing.T, run func(t testing.TB, c *testkit.Cluster, p *probe)) {
 	t.Helper()
 	test := t
@@ -59,11 +59,11 @@ func startProbe(t, test testing.TB, c *testkit.Cluster) *probe {
 			_, err := client.Do("SET", "probe", value)
 			got, readErr := client.Do("GET", "probe")
 			if err := errors.Join(err, readErr); err != nil {
-				t.Errorf("another client was harmed: wrote %s, read %v, %v", value, got, err)
+				t.Errorf("probe was affected: wrote %s, read %v, %v", value, got, err)
 				return
 			}
 			if string(got.Text) != value {
-				test.Errorf("another client was harmed: wrote %s, read %v", value, got)
+				test.Errorf("probe was affected: wrote %s, read %v", value, got)
 				return
 			}
 			p.worst.Store(max(p.worst.Load(), int64(testkit.Now()-sent)))
@@ -80,8 +80,7 @@ func (p *probe) end() {
 	p.wait.Wait()
 }
 
-// P7: bytes that are not a command end their own connection only, on all ports, of a master and of
-// a replica.
+// P7: malformed input closes only the sender's connection, on every port of a master or replica.
 func TestMalformedRequestsHarmOnlyTheirSender(t *testing.T) {
 	besideProbe(t, malformedRequestsHarmOnlyTheirSender)
 }
@@ -103,7 +102,7 @@ func malformedRequestsHarmOnlyTheirSender(t testing.TB, c *testkit.Cluster, _ *p
 		"a TLS hello":               "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + strings.Repeat("\x00", 500),
 		"nested arrays":             strings.Repeat("*1\r\n", 100_000),
 		"zeros":                     strings.Repeat("\x00", 70_000),
-		"wrong end of bulk":         "*1\r\n$4\r\nPINGxx*1\r\n$4\r\nPING\r\n",
+		"bad bulk terminator":       "*1\r\n$4\r\nPINGxx*1\r\n$4\r\nPING\r\n",
 		"a megabyte of line breaks": strings.Repeat("\r\n", 500_000) + "*1\r\n$x\r\n",
 	}
 	noise := map[string]string{
@@ -126,7 +125,7 @@ func malformedRequestsHarmOnlyTheirSender(t testing.TB, c *testkit.Cluster, _ *p
 	}
 }
 
-// hangsUp fails the test unless the server closes a connection that sends these bytes.
+// expectClose sends bytes to addr and fails the test unless the server closes the connection.
 func hangsUp(t testing.TB, addr, what, bytes string) {
 	t.Helper()
 	client, err := testkit.Dial(addr, 5*time.Second)
@@ -135,14 +134,14 @@ func hangsUp(t testing.TB, addr, what, bytes string) {
 		return
 	}
 	defer client.Close()
-	_ = client.SendBytes([]byte(bytes)) // the server may hang up before the end
+	_ = client.SendBytes([]byte(bytes)) // the server may close the connection early
 	_ = client.CloseWrite()
 	if err := client.Closed(15 * time.Second); err != nil {
 		t.Errorf("%s to %s: %v", what, addr, err)
 	}
 }
 
-// resident returns the memory of each node.
+// resident returns the resident memory of each node.
 func resident(t testing.TB, c *testkit.Cluster) []int64 {
 	t.Helper()
 	var list []int64
@@ -156,26 +155,27 @@ func resident(t testing.TB, c *testkit.Cluster) []int64 {
 	return list
 }
 
-// stillWhole fails the test unless all nodes run with little more memory than before, and the probe
-// was served.
+// checkUnharmed checks that the probe was served and that all nodes are still running with bounded
+// memory growth.
 func (p *probe) stillWhole(t testing.TB) {
 	t.Helper()
-	testkit.Eventually(t, 10*time.Second, "another client is served", func() error {
-		return testkit.Check(t.Failed() || p.count.Load() >= 50, "%d times", p.count.Load())
+	testkit.Eventually(t, 10*time.Second, "the probe is served", func() error {
+		return testkit.Check(t.Failed() || p.count.Load() >= 50, "%d round trips", p.count.Load())
 	})
 	p.end()
 	p.cluster.WaitWhole(harness.Timeout)
-	t.Logf("the probe ran %d times meanwhile, slowest %v", p.count.Load(), time.Duration(p.worst.Load()))
+	t.Logf("probe completed %d round trips, slowest %v", p.count.Load(), time.Duration(p.worst.Load()))
 	for i, rss := range resident(t, p.cluster) {
 		t.Logf("%s: %d MiB before, %d MiB after", p.cluster.Nodes[i].ID, p.before[i]/harness.MiB, rss/harness.MiB)
-		if rss > p.before[i]+1024*harness.MiB { // what may wait for slow readers is half of it
+		// Output buffers for slow readers may use half of this.
+		if rss > p.before[i]+1024*harness.MiB {
 			t.Errorf("%s grew from %d to %d MiB", p.cluster.Nodes[i].ID, p.before[i]/harness.MiB, rss/harness.MiB)
 		}
 	}
 }
 
-// P7, P8: unusual but valid requests are served: a million arguments (a tenth of that in the short form), a
-// command that arrives byte by byte, empty lines, inline commands.
+// P7, P8: unusual but valid requests are served: a million arguments (100,000 in the short form), a
+// command sent byte by byte, empty lines and inline commands.
 func TestUnusualRequestsAreServed(t *testing.T) {
 	besideProbe(t, unusualRequestsAreServed)
 }
@@ -189,14 +189,14 @@ func unusualRequestsAreServed(t testing.TB, c *testkit.Cluster, _ *probe) {
 		args[i] = "probe"
 	}
 	if got := m.MustDo(t, args...).Int(); got != int64(many) {
-		t.Errorf("EXISTS with %d arguments answers %d", many, got)
+		t.Errorf("EXISTS with %d arguments = %d", many, got)
 	}
 	args[0] = "DEL"
 	for i := 1; i < len(args); i++ {
 		args[i] = "absent"
 	}
 	if got := m.MustDo(t, args...).Int(); got != 0 {
-		t.Errorf("DEL with %d arguments answers %d", many, got)
+		t.Errorf("DEL with %d arguments = %d", many, got)
 	}
 	for _, b := range testkit.AppendCommand(nil, "SET", "slowly", "sent") {
 		if err := m.SendBytes([]byte{b}); err != nil {
@@ -204,7 +204,7 @@ func unusualRequestsAreServed(t testing.TB, c *testkit.Cluster, _ *probe) {
 		}
 	}
 	if r, err := m.Read(); err != nil || r.String() != "+OK" {
-		t.Errorf("a command byte by byte: %v, %v", r, err)
+		t.Errorf("command sent byte by byte: %v, %v", r, err)
 	}
 	if err := m.SendBytes([]byte("\r\n\r\nGET slowly\r\n*0\r\nGET \"slowly\"\r\n")); err != nil {
 		t.Fatal(err)
@@ -216,8 +216,8 @@ func unusualRequestsAreServed(t testing.TB, c *testkit.Cluster, _ *probe) {
 	}
 }
 
-// P7: these clients harm nobody: thousands of idle ones, and those that read nothing, send half a
-// command or close the connection in the middle of one.
+// P7: other clients are unaffected by thousands of idle connections, and by clients that never
+// read, send a partial command or disconnect in the middle of one.
 func TestSlowAndIdleClientsHarmNobody(t *testing.T) {
 	besideProbe(t, slowAndIdleClientsHarmNobody)
 }
@@ -244,24 +244,24 @@ func slowAndIdleClientsHarmNobody(t testing.TB, c *testkit.Cluster, _ *probe) {
 			client.Close()
 		}
 	}
-	// Each one requests 200 MiB and reads nothing.
+	// Each of these clients requests 200 MiB and never reads it.
 	for range 20 {
 		slow := testkit.MustDial(t, addr)
 		_ = slow.SendBytes([]byte(strings.Repeat("*2\r\n$3\r\nGET\r\n$3\r\nbig\r\n", 200)))
 	}
 	for i, client := range idle[500:600] {
 		if r, err := client.Do("ECHO", strconv.Itoa(i)); err != nil || string(r.Text) != strconv.Itoa(i) {
-			t.Errorf("an idle connection is of no use: %v, %v", r, err)
+			t.Errorf("idle connection is unusable: %v, %v", r, err)
 		}
 	}
 	if got := m.MustDo(t, "EXISTS", "half").Int(); got != 0 {
-		t.Error("half a command was executed")
+		t.Error("a partial command was executed")
 	}
 	time.Sleep(time.Second)
 }
 
-// P7: before AUTH, commands are refused, and requests with more than 10 arguments or 16 KiB end the
-// connection.
+// P7: before AUTH, commands are rejected, and a request with more than 10 arguments or 16 KiB
+// closes the connection.
 func TestUnauthenticatedClientsGetNothing(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -271,7 +271,7 @@ func TestUnauthenticatedClientsGetNothing(t *testing.T) {
 	c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--requirepass", password}})
 	n := c.Nodes[0]
 	n.Start()
-	testkit.Eventually(t, harness.Timeout, "the node serves who knows the password", func() error {
+	testkit.Eventually(t, harness.Timeout, "the node serves authenticated clients", func() error {
 		client, err := testkit.Dial(n.Addr(), time.Second)
 		if err != nil {
 			return err
@@ -310,15 +310,15 @@ func TestUnauthenticatedClientsGetNothing(t *testing.T) {
 	}
 	client.MustDo(t, "AUTH", password)
 	if got := string(client.MustDo(t, "GET", "a").Text); got != "b" {
-		t.Errorf("after AUTH: GET answers %q", got)
+		t.Errorf("GET after AUTH = %q", got)
 	}
 	if n.LogContains(password) {
 		t.Error("the password is in the log")
 	}
 }
 
-// P1, P7: a node with a wrong secret, and a second node with the id of a running one, cannot join.
-// They log why, and the cluster is not disturbed.
+// P1, P7: neither a node with the wrong secret nor a duplicate of a running node's ID can join.
+// Both log the reason, and the cluster is unaffected.
 func TestIntrudersAreKeptOut(t *testing.T) {
 	harness.Parallel(t)
 	besideProbe(t, intrudersAreKeptOut)
@@ -327,7 +327,7 @@ func TestIntrudersAreKeptOut(t *testing.T) {
 func intrudersAreKeptOut(t testing.TB, c *testkit.Cluster, p *probe) {
 	at := c.WaitMaster(harness.Timeout)
 	victim := c.Nodes[(at+1)%3]
-	t.Log("a wrong secret")
+	t.Log("wrong secret")
 	victim.Kill9()
 	intruder := c.NewNode("--node-id", victim.ID, "--raft-port", strconv.Itoa(victim.RaftPort), "--cluster-secret", "not-the-secret")
 	p.staysOut(t, intruder)
@@ -336,10 +336,10 @@ func intrudersAreKeptOut(t testing.TB, c *testkit.Cluster, p *probe) {
 	}
 	victim.Start()
 	c.WaitWhole(harness.Timeout)
-	t.Log("the same id")
+	t.Log("duplicate node ID")
 	p.staysOut(t, c.NewNode("--node-id", victim.ID))
 	if got := c.WaitMaster(harness.Timeout); got != at {
-		t.Errorf("the master moved from node %d to node %d", at+1, got+1)
+		t.Errorf("master changed from node %d to node %d", at+1, got+1)
 	}
 	for i, n := range c.Nodes {
 		client := testkit.MustDial(t, n.Addr())
@@ -349,8 +349,8 @@ func intrudersAreKeptOut(t testing.TB, c *testkit.Cluster, p *probe) {
 	}
 }
 
-// staysOut starts a node that does not belong to the cluster. The node may stop or go on, but must
-// log a warning and serve nothing.
+// checkExcluded starts a node that does not belong to the cluster. The node may exit or keep
+// running, but it must log a warning and must not serve clients.
 func (p *probe) staysOut(t testing.TB, intruder *testkit.Node) {
 	t.Helper()
 	intruder.Start()
@@ -364,18 +364,18 @@ func (p *probe) staysOut(t testing.TB, intruder *testkit.Node) {
 			client.Close()
 		}
 		if addr, err := testkit.AskSentinel(intruder.SentinelAddr()); err == nil && addr == intruder.Addr() {
-			p.test.Error("the intruder names itself master")
+			p.test.Error("the intruder reports itself as master")
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	t.Logf("still running: %v; it says:\n%s", intruder.Running(), intruder.Tail(800))
+	t.Logf("still running: %v; log:\n%s", intruder.Running(), intruder.Tail(800))
 	if !intruder.LogContains("WARN") && !intruder.LogContains("ERROR") {
-		t.Error("no line in its log says that something is wrong")
+		t.Error("the intruder logged no warning or error")
 	}
 }
 
-// P1, P7: a node refuses to start with a data directory that is in use, or that belongs to another
-// node or cluster, and does not change it.
+// P1, P7: a node refuses to start with a data directory that is in use or belongs to another node
+// or cluster, and leaves the directory unchanged.
 func TestWrongDataDirectoryIsRefused(t *testing.T) {
 	harness.Parallel(t)
 	besideProbe(t, wrongDataDirectoryIsRefused)
@@ -385,17 +385,17 @@ func wrongDataDirectoryIsRefused(t testing.TB, c *testkit.Cluster, p *probe) {
 	at := c.WaitMaster(harness.Timeout)
 	node, other := c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
 
-	t.Log("in use")
+	t.Log("directory in use")
 	harness.ExpectStartupFailure(t, c.NewNode("--node-id", node.ID, "--dir", node.DataDir), "in use")
 
-	t.Log("of another node")
+	t.Log("another node's directory")
 	node.Kill9()
 	dir := copyDir(t, node.DataDir)
 	node.Start()
 	c.WaitWhole(harness.Timeout)
 	harness.ExpectStartupFailure(t, c.NewNode("--node-id", other.ID, "--dir", dir), node.ID)
 
-	t.Log("of another cluster")
+	t.Log("another cluster's directory")
 	strange := testkit.StartCluster(t, testkit.ClusterOptions{})
 	i := (c.WaitMaster(harness.Timeout) + 2) % 3
 	victim, foreign := c.Nodes[i], strange.Nodes[i]
@@ -406,7 +406,7 @@ func wrongDataDirectoryIsRefused(t testing.TB, c *testkit.Cluster, p *probe) {
 	stranger := c.NewNode("--node-id", victim.ID, "--raft-port", strconv.Itoa(victim.RaftPort), "--dir", foreign.DataDir)
 	p.staysOut(t, stranger)
 	if !stranger.LogContains("cluster") {
-		t.Error("no line in the log names the other cluster")
+		t.Error("log does not mention the other cluster")
 	}
 	victim.Start()
 	c.WaitWhole(harness.Timeout)
@@ -421,7 +421,7 @@ func copyDir(t testing.TB, from string) string {
 	return to
 }
 
-// P7: a client beyond maxclients gets an error.
+// P7: clients in excess of maxclients receive an error.
 func TestTooManyClientsGetAnError(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--maxclients", "50"}})
 	addr := c.Nodes[0].Addr()
@@ -430,17 +430,17 @@ func TestTooManyClientsGetAnError(t *testing.T) {
 		client := testkit.MustDial(t, addr)
 		if _, err := client.Do("PING"); err != nil {
 			if !strings.Contains(err.Error(), "max number of clients") && !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("too late: %v", err)
+				t.Errorf("unexpected error: %v", err)
 			}
 			refused++
 		}
 	}
 	if refused < 30 || refused > 40 {
-		t.Errorf("%d of 80 clients were refused at a limit of 50", refused)
+		t.Errorf("%d of 80 clients were rejected with maxclients 50", refused)
 	}
 }
 
-// P7: connections that are reset at once harm nobody, on all ports.
+// P7: connections that are reset immediately, on any port, do not affect other clients.
 func TestPortScansHarmNobody(t *testing.T) {
 	besideProbe(t, portScansHarmNobody)
 }
@@ -453,7 +453,7 @@ func portScansHarmNobody(t testing.TB, c *testkit.Cluster, _ *probe) {
 				if err != nil {
 					t.Fatal(fmt.Errorf("port %d: %w", port, err))
 				}
-				_ = conn.(*net.TCPConn).SetLinger(0) // the close is a reset
+				_ = conn.(*net.TCPConn).SetLinger(0) // make Close send RST
 				_ = conn.Close()
 			}
 		}

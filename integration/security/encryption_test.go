@@ -19,30 +19,30 @@ import (
 // encryptedNode is a node whose encryption keys change between starts.
 type encryptedNode struct{ *harness.ConfigNode }
 
-// serve runs the node until use has returned.
+// serve starts the node, calls use and stops the node.
 func (n encryptedNode) serve(t *testing.T, use func(c *testkit.Client)) {
 	t.Helper()
 	n.Start()
 	testkit.Eventually(t, harness.Timeout, "a master", func() error {
 		role, err := testkit.Role(n.Addr)
-		return errors.Join(err, testkit.Check(role == "master", "it is %s", role))
+		return errors.Join(err, testkit.Check(role == "master", "role is %s", role))
 	})
 	use(testkit.MustDial(t, n.Addr))
 	if code := n.Term(harness.Timeout); code != 0 {
-		t.Fatalf("the node ends with %d", code)
+		t.Fatalf("node exited with code %d", code)
 	}
 }
 
-// refuses starts the node and wants it to stop with this text in its log.
+// expectStartupFailure starts the node and checks that it exits with text in its log.
 func (n encryptedNode) refuses(t *testing.T, text string) {
 	t.Helper()
 	n.Start()
 	if code := n.WaitExit(harness.Timeout); code == 0 || !n.LogContains(text) {
-		t.Errorf("it ends with %d, and its log does not say %q", code, text)
+		t.Errorf("node exited with code %d; want a failure with %q in the log", code, text)
 	}
 }
 
-// rekey runs "holdfast rekey" and wants this report.
+// rekey runs "holdfast rekey" and checks that the output contains report.
 func (n encryptedNode) rekey(t *testing.T, report string, args ...string) {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), append([]string{"rekey", n.Conf}, args...)...).CombinedOutput()
@@ -51,7 +51,8 @@ func (n encryptedNode) rekey(t *testing.T, report string, args ...string) {
 	}
 }
 
-// shows reports whether the token can be read in the node's directory, which is for its owner only.
+// exposes reports whether token appears in plaintext in the data directory. It also checks that
+// only the owner can access the files.
 func (n encryptedNode) shows(t *testing.T, token string) (found bool) {
 	t.Helper()
 	eachFile(t, n.Dir, func(_ string, text []byte) { found = found || bytes.Contains(text, []byte(token)) })
@@ -61,7 +62,7 @@ func (n encryptedNode) shows(t *testing.T, token string) (found bool) {
 		}
 		info, err := e.Info()
 		if err == nil && info.Mode().Perm()&0o077 != 0 {
-			t.Errorf("%s has %v", path, info.Mode())
+			t.Errorf("%s has mode %v", path, info.Mode())
 		}
 		return err
 	})
@@ -71,7 +72,7 @@ func (n encryptedNode) shows(t *testing.T, token string) (found bool) {
 	return found
 }
 
-// newKeyFile writes a new key for encryption-key-file, and returns the path.
+// newKeyFile writes a random key for encryption-key-file and returns its path.
 func newKeyFile(t testing.TB) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "key")
@@ -81,15 +82,15 @@ func newKeyFile(t testing.TB) string {
 	return path
 }
 
-// P1, P7: the files of a node that has data are encrypted, get another key and are decrypted as
-// docs/runbook.md says. With a wrong key, or without one, the node does not start, says why, and
-// loses nothing.
+// P1, P7: an existing data directory can be encrypted, rekeyed and decrypted as described in
+// docs/runbook.md. With a wrong or missing key, the node refuses to start, logs the reason and
+// loses no data.
 func TestFilesAreEncryptedLater(t *testing.T) {
 	harness.Parallel(t)
 	n, token := encryptedNode{harness.NewConfigNode(t)}, "token"+rand.Text()
 	has := func(c *testkit.Client) {
 		if got := c.MustDo(t, "GET", "session"); string(got.Text) != token {
-			t.Errorf("the session is %v", got)
+			t.Errorf("session = %v", got)
 		}
 	}
 	keys := [2]string{newKeyFile(t), newKeyFile(t)}
@@ -100,7 +101,7 @@ func TestFilesAreEncryptedLater(t *testing.T) {
 		c.MustDo(t, "SAVE")
 	})
 	if !n.shows(t, token) {
-		t.Fatal("plain files do not show the token")
+		t.Fatal("token not found in unencrypted files")
 	}
 	n.Configure(t, "encryption-key-file "+keys[0])
 	n.refuses(t, "the files are not encrypted")
@@ -112,7 +113,7 @@ func TestFilesAreEncryptedLater(t *testing.T) {
 	n.rekey(t, "The files have another key now.", "--old-key", keys[0])
 	n.serve(t, has)
 	if n.shows(t, token) {
-		t.Error("encrypted files show the token")
+		t.Error("token found in encrypted files")
 	}
 
 	n.Configure(t)
@@ -121,7 +122,7 @@ func TestFilesAreEncryptedLater(t *testing.T) {
 	n.serve(t, has)
 }
 
-// eachFile reads all files in a directory, without the zeros at their ends.
+// eachFile calls do with the contents of every file under dir, without trailing zeros.
 func eachFile(t *testing.T, dir string, do func(path string, text []byte)) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {

@@ -13,11 +13,12 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P7, P8: small requests that are much work neither delay other clients nor cause an election: a
-// transaction that searches the database 300 times, and a pipeline of short commands that create
-// long strings. A killed node does not have to repeat this work.
+// P7, P8: small but expensive requests neither delay other clients nor cause an election. The test
+// sends a transaction that scans the database 300 times, and a pipeline of short commands that
+// create long strings. A restarted node does not have to repeat this work.
 func TestSmallRequestsThatAreMuchWorkHarmNobody(t *testing.T) {
-	bound := harness.Pick(2*time.Second, 500*time.Millisecond) // it was 15 s before work was bounded
+	// Without the work limit, the delay is 15 s.
+	bound := harness.Pick(2*time.Second, 500*time.Millisecond)
 	besideProbe(t, func(t testing.TB, c *testkit.Cluster, p *probe) {
 		workload.Fill(t, c, "key:", 50_000)
 		at := c.WaitWhole(harness.Timeout)
@@ -35,10 +36,10 @@ func TestSmallRequestsThatAreMuchWorkHarmNobody(t *testing.T) {
 		exec := replies[len(replies)-1]
 		all := exec.Elems
 		if len(all) != 302 {
-			t.Fatalf("EXEC answers %.80s", exec)
+			t.Fatalf("EXEC = %.80s", exec)
 		}
 		if len(all[1].Elems) < 50_000 || !strings.Contains(all[300].String(), "too much work") || all[301].String() != "+OK" {
-			t.Fatalf("EXEC ends with %.60s and %.60s", all[300], all[301])
+			t.Fatalf("last replies of EXEC = %.60s and %.60s", all[300], all[301])
 		}
 
 		var long [][]string
@@ -50,13 +51,13 @@ func TestSmallRequestsThatAreMuchWorkHarmNobody(t *testing.T) {
 			t.Fatalf("SETRANGE: %.200v", err)
 		}
 		if worst := time.Duration(p.worst.Load()); worst > bound {
-			t.Errorf("another client waited for %v", worst)
+			t.Errorf("probe was delayed by %v", worst)
 		}
 		if now := c.WaitWhole(harness.Timeout); now != at {
 			t.Errorf("node %d is master instead of %d", now, at)
 		}
 		replica := c.Nodes[(at+1)%len(c.Nodes)]
 		replica.Kill9()
-		t.Logf("ready %v after its start", harness.TimeRestart(t, replica, 10*time.Second))
+		t.Logf("replica was ready %v after starting", harness.TimeRestart(t, replica, 10*time.Second))
 	})
 }

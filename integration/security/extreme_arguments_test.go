@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// limitedBinary returns a program that runs holdfast with a hard limit of 500 MiB on its memory.
+// limitedBinary returns a script that runs holdfast with a hard memory limit of 500 MiB.
 func limitedBinary(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "holdfast")
@@ -32,10 +32,10 @@ func repeatedInTransaction(times int, args ...string) [][]string {
 	return slices.Concat([][]string{{"MULTI"}}, slices.Repeat([][]string{args}, times), [][]string{{"EXEC"}})
 }
 
-// hostile is a cluster under attack.
+// target is a cluster under attack.
 type hostile struct {
 	*testkit.Cluster
-	client *testkit.Client // of the master
+	client *testkit.Client // connected to the master
 }
 
 func (h *hostile) connect(t *testing.T) {
@@ -48,7 +48,8 @@ func (h *hostile) connect(t *testing.T) {
 	h.client = client
 }
 
-// refuses sends commands and expects the last reply, or its last element, to be an error.
+// expectError sends commands and checks that the last reply, or its last element, is the error
+// want.
 func (h *hostile) refuses(t *testing.T, want resp.Error, commands ...[]string) {
 	t.Helper()
 	replies, err := h.client.Pipeline(commands...)
@@ -64,8 +65,9 @@ func (h *hostile) refuses(t *testing.T, want resp.Error, commands ...[]string) {
 	}
 }
 
-// neverRead sends a request on many connections that do not read the reply. It returns when the node
-// has begun to answer or has closed each of them, with a function that closes them all.
+// neverRead sends a request on many connections and does not read the replies. It waits until the
+// node has started to reply on, or has closed, each connection, and returns a function that closes
+// them all.
 func neverRead(t *testing.T, addr string, connections int, commands ...[]string) (closeAll func()) {
 	t.Helper()
 	var request []byte
@@ -81,7 +83,7 @@ func neverRead(t *testing.T, addr string, connections int, commands ...[]string)
 		clients = append(clients, c)
 	}
 	for _, c := range clients {
-		c.Readable(time.Minute) // also true if it is closed
+		c.Readable(time.Minute) // also returns if the connection is closed
 	}
 	return func() {
 		for _, c := range clients {
@@ -90,8 +92,8 @@ func neverRead(t *testing.T, addr string, connections int, commands ...[]string)
 	}
 }
 
-// P7: under a hard limit of 500 MiB with memory-limit 400mb, small requests with a huge cost kill no
-// node, neither when they arrive nor when a restart replays them.
+// P7: with memory-limit 400mb under a hard limit of 500 MiB, small requests with a huge cost do not
+// crash any node, either on arrival or when replayed after a restart.
 func TestNoRequestKillsANode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -112,14 +114,15 @@ func TestNoRequestKillsANode(t *testing.T) {
 	h.restart(t)
 }
 
-// restart checks that all nodes are alive, kills them, and checks that they serve again.
+// restart checks that all nodes are alive, then kills and restarts them and checks that they serve
+// again.
 func (h *hostile) restart(t *testing.T) {
 	t.Helper()
 	for _, n := range h.Nodes {
 		if !n.Running() {
-			t.Fatalf("%s has died", n.ID)
+			t.Fatalf("%s crashed", n.ID)
 		}
-		t.Logf("%s has used %d MiB", n.ID, harness.PeakRSS(t, n.Pid())>>20)
+		t.Logf("%s: peak memory %d MiB", n.ID, harness.PeakRSS(t, n.Pid())>>20)
 		n.Kill9()
 	}
 	for _, n := range h.Nodes {
@@ -128,7 +131,7 @@ func (h *hostile) restart(t *testing.T) {
 	h.WaitWhole(4 * harness.Timeout)
 	h.connect(t)
 	if got := h.client.MustDo(t, "GET", "session"); string(got.Text) != "ada" {
-		t.Fatalf("after a restart the session is %s", got)
+		t.Fatalf("session after restart = %s", got)
 	}
 }
 
@@ -167,7 +170,8 @@ func (h *hostile) attackWithReplies(t *testing.T) {
 	h.client.MustDo(t, "DEL", "huge")
 }
 
-// attackWithData sends pipelines that are admitted as a whole while memory is still free.
+// attackWithData sends pipelines that pass the memory check as a whole, before any of their
+// commands allocates.
 func (h *hostile) attackWithData(t *testing.T) {
 	t.Helper()
 	var copies, ranges [][]string

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P7: an application works with users who may do no more than it needs, on both ports. Each of them is
-// unknown on the other port, and "default" is switched off.
+// P7: an application works with least-privilege users on both ports. Each user is unknown on the
+// other port, and the default user is disabled.
 func TestApplicationsWorkWithSmallUsers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -56,8 +56,8 @@ func TestApplicationsWorkWithSmallUsers(t *testing.T) {
 	}
 }
 
-// P7: with the user that docs/users.md has for it, Spring Session stores sessions and hears how
-// they end. The user can neither touch nor hear anything else.
+// P7: with the ACL user from docs/users.md, Spring Session can store sessions and receive their
+// events, but cannot access any other keys or channels.
 func TestSpringSessionWorksWithItsUser(t *testing.T) {
 	rules := harness.Between(t, harness.ReadRepoFile(t, "docs/users.md"), "\nuser web ", "\n")
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--user", "web " + rules, "--notify-keyspace-events", "Egx"}})
@@ -88,7 +88,7 @@ func TestSpringSessionWorksWithItsUser(t *testing.T) {
 	}
 	for _, want := range []string{"spring:session:event:0:created:1", session} {
 		if r, err := listener.Read(); err != nil || !strings.Contains(r.String(), want) {
-			t.Errorf("the listener gets %v, %v instead of a message about %s", r, err, want)
+			t.Errorf("listener received %v, %v; want a message about %s", r, err, want)
 		}
 	}
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// stranger is a node that is started on a member's disk, under its name and at its address, but lacks
-// something by which the members know each other.
+// impostor is a node that runs with a member's data directory, ID and address, but lacks one of the
+// credentials that members authenticate with.
 type stranger struct {
 	flags  []string
-	secret bool     // the disk has no secret
-	logged []string // words of the line about it in the logs of the members
+	secret bool     // remove the stored secret from the data directory
+	logged []string // fragments of the line that members log about it
 }
 
-// certified are the flags for a certificate for these hosts, which an authority of its own has signed.
+// tlsFlags returns flags for a certificate for hosts that is signed by a new CA.
 func certified(t testing.TB, hosts ...string) (flags []string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -32,9 +32,9 @@ func certified(t testing.TB, hosts ...string) (flags []string) {
 	return flags
 }
 
-// P1, P3, P7: a node with a wrong secret, with a certificate of another authority or without one
-// neither follows nor votes, even with everything else that a member has. The members log it once, and
-// not with each of its attempts.
+// P1, P3, P7: a node with the wrong secret, a certificate from another CA or no certificate can
+// neither replicate nor vote, even if it has a member's identity otherwise. Members log the
+// rejection once rather than on every attempt.
 func TestStrangersTakeNoPart(t *testing.T) {
 	harness.Parallel(t)
 	const host = "127.0.0.1"
@@ -50,7 +50,7 @@ func TestStrangersTakeNoPart(t *testing.T) {
 	}
 }
 
-// takesNoPart starts the stranger in the place of a member, writes value, and kills the master.
+// checkExcluded replaces a member with the impostor, writes value and kills the master.
 func (s stranger) takesNoPart(t testing.TB, c *testkit.Cluster, value string) {
 	t.Helper()
 	at := c.WaitWhole(harness.Timeout)
@@ -67,34 +67,34 @@ func (s stranger) takesNoPart(t testing.TB, c *testkit.Cluster, value string) {
 	}, s.flags...)...)
 	before := master.LogLines(s.logged...)
 	n.Start()
-	testkit.Eventually(t, harness.Timeout, "the master logs the stranger", func() error {
+	testkit.Eventually(t, harness.Timeout, "the master logs the impostor", func() error {
 		return testkit.Check(master.LogLines(s.logged...) > before, "no line with %q", s.logged)
 	})
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "later", value)
 
-	master.Kill9() // with the stranger's vote the other node would take over
+	master.Kill9() // the remaining node could win only with the impostor's vote
 	for end := testkit.Now() + 2*time.Second; testkit.Now() < end; testkit.Pause(t.Context(), 50*time.Millisecond) {
 		for _, left := range []*testkit.Node{other, n} {
 			if role, err := testkit.Role(left.Addr()); err == nil && role == "master" {
-				t.Fatalf("%s became master with the stranger's vote", left.ID)
+				t.Fatalf("%s became master with the impostor's vote", left.ID)
 			}
 		}
 	}
 	r, err := harness.Query(victim, "RAFT", "STATUS")
 	if status := r.Map(); err != nil || string(status["leader"].Text) != "" || string(status["quorum"].Text) != "0" {
-		t.Errorf("the stranger says %v, %v", r, err)
+		t.Errorf("impostor's RAFT STATUS = %v, %v", r, err)
 	}
 	if r, err := harness.Query(victim, "GET", "later"); err == nil && string(r.Text) == value {
-		t.Error("the stranger has learned what was written later")
+		t.Error("a later write was replicated to the impostor")
 	}
 	if lines := master.LogLines(s.logged...) - before; lines != 1 {
-		t.Errorf("%d lines about one stranger", lines)
+		t.Errorf("%d log lines about the impostor, want 1", lines)
 	}
 	n.Kill9()
 	master.Start()
 	victim.Start()
 	c.WaitWhole(harness.Timeout)
 	if got := string(harness.MustQuery(t, victim, "GET", "later").Text); got != value {
-		t.Errorf("the member has %q when it is back", got)
+		t.Errorf("restored member has %q", got)
 	}
 }

@@ -20,14 +20,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// planted are secrets that a cluster is given. Each is a random text of its own.
+// canaries holds the secrets that the test gives to a cluster. Each is a distinct random string.
 type planted struct {
-	key, value            string // tokens of sessions
-	secret, nextSecret    string // between nodes
-	password, newPassword string // of users, from the configuration and by ACL SETUSER
+	key, value            string // session tokens
+	secret, nextSecret    string // cluster secrets
+	password, newPassword string // user passwords, set by the config and by ACL SETUSER
 	masterAuth            string
-	wrongPassword         string // of a login that fails
-	argument              string // of commands that are wrong
+	wrongPassword         string // used in a failed AUTH
+	argument              string // used in invalid commands
 }
 
 func plant() (p planted, names map[string]string) {
@@ -42,21 +42,20 @@ func plant() (p planted, names map[string]string) {
 	return p, names
 }
 
-// forms are how a secret can stand in a text or a file.
+// encodings returns the forms in which a secret might appear: raw, hex and base64.
 func forms(secret string) [][]byte {
 	list := [][]byte{[]byte(secret), []byte(hex.EncodeToString([]byte(secret)))}
 	for shift := range 3 {
 		text := base64.RawStdEncoding.EncodeToString([]byte(strings.Repeat("-", shift) + secret))
-		list = append(list, []byte(text[4:len(text)-4])) // the ends depend on what is beside it
+		list = append(list, []byte(text[4:len(text)-4])) // the ends depend on the surrounding bytes
 	}
 	return list
 }
 
-// places are where secrets are searched: texts and files by name. The first word of a name is the
-// kind of place.
+// scanner searches text and files for secrets. The first word of a location's name is its kind.
 type places struct {
 	secrets map[string]string   // by name
-	found   map[string][]string // places by secret
+	found   map[string][]string // locations by secret name
 }
 
 func (p *places) search(place string, text []byte) {
@@ -67,10 +66,10 @@ func (p *places) search(place string, text []byte) {
 	}
 }
 
-// P7: session tokens and passwords are read nowhere but in the replies to those who may read them.
-// They are not in what nodes send to each other with TLS, nor in an encrypted data directory, and
-// never in logs, metrics, errors or reports. Without TLS and encryption the same search finds the
-// tokens on the network and on the disk.
+// P7: session tokens and passwords appear only in replies to authorized clients. They are absent
+// from TLS traffic between nodes and from an encrypted data directory, and never appear in logs,
+// metrics, errors or diagnostic replies. As a control, the same search finds the tokens on the
+// network and on disk when TLS and encryption are off.
 func TestPlantedSecretsAreFoundNowhere(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -80,31 +79,32 @@ func TestPlantedSecretsAreFoundNowhere(t *testing.T) {
 	for _, protected := range []bool{false, true} {
 		found := searched(t, network, protected)
 		for name, list := range found {
-			t.Logf("protected %t: the %s is in %s", protected, name, strings.Join(list, ", "))
+			t.Logf("protected %t: %s found in %s", protected, name, strings.Join(list, ", "))
 			for _, place := range list {
 				kind, _, _ := strings.Cut(place, " ")
 				if protected || !slices.Contains(inPlainText[kind], name) {
-					t.Errorf("the %s is in %s", name, place)
+					t.Errorf("%s leaked into %s", name, place)
 				}
 			}
 		}
 		for _, name := range []string{"key", "value"} {
 			for _, kind := range []string{"network", "disk"} {
 				if !protected && !slices.ContainsFunc(found[name], func(place string) bool { return strings.HasPrefix(place, kind) }) {
-					t.Errorf("the search does not find the %s on the %s", name, kind)
+					t.Errorf("control failed: %s not found on the %s", name, kind)
 				}
 			}
 		}
 	}
 }
 
-// inPlainText are the secrets that each kind of place may show without TLS and encryption.
+// inPlainText lists the secrets that each kind of location may contain when TLS and encryption are
+// off.
 var inPlainText = map[string][]string{
 	"network": {"key", "value", "argument"},
 	"disk":    {"key", "value", "argument", "secret", "next secret"},
 }
 
-// searched runs a cluster that meets all secrets, and returns where they were found.
+// findSecrets runs a cluster that handles all the secrets, and returns where each was found.
 func searched(t *testing.T, network *testkit.Network, protected bool) map[string][]string {
 	t.Helper()
 	p, names := plant()
@@ -133,7 +133,7 @@ func searched(t *testing.T, network *testkit.Network, protected bool) map[string
 		n.Kill9()
 		log, err := os.ReadFile(n.LogFile())
 		if err != nil || !bytes.Contains(log, []byte("DEBUG")) {
-			t.Errorf("the log of %s: %d bytes, %v", n.ID, len(log), err)
+			t.Errorf("log of %s: %d bytes, %v", n.ID, len(log), err)
 		}
 		at.search("logs of "+n.ID, log)
 		eachFile(t, n.DataDir, func(path string, text []byte) { at.search("disk "+path, text) })
@@ -144,10 +144,10 @@ func searched(t *testing.T, network *testkit.Network, protected bool) map[string
 	return at.found
 }
 
-// use does with the secrets what applications and operators do.
+// useSecrets uses the secrets as applications and operators would.
 func use(t *testing.T, c *testkit.Cluster, m int, p *planted) {
 	t.Helper()
-	for _, n := range c.Nodes { // replicas pass commands on
+	for _, n := range c.Nodes { // replicas forward the commands
 		app := testkit.MustDial(t, n.Addr())
 		app.MustDo(t, "AUTH", "app", p.password)
 		app.MustDo(t, "SET", "session:"+p.key, p.value, "EX", "1000")
@@ -159,17 +159,17 @@ func use(t *testing.T, c *testkit.Cluster, m int, p *planted) {
 
 		app.MustDo(t, "AUTH", "new-"+n.ID, p.newPassword)
 		if _, err := app.Do("GET", "session:"+p.key); err == nil {
-			t.Error("a user reads what it may not")
+			t.Error("a user read a forbidden key")
 		}
 		if _, err := app.Do("AUTH", "app", p.wrongPassword); err == nil {
-			t.Error("a wrong password is accepted")
+			t.Error("a wrong password was accepted")
 		}
 	}
 	testkit.MustDial(t, c.Nodes[m].Addr()).MustDo(t, "RAFT", "SECRET", p.nextSecret)
 }
 
-// mistakes sends every command that applications use with a secret in the place of its arguments. No
-// error may repeat it, because applications log errors.
+// checkErrorsRedacted sends every application command with a secret as its arguments. No error may
+// echo the secret, because applications log errors.
 func mistakes(t *testing.T, addr, secret string) {
 	t.Helper()
 	client, refusals := testkit.MustDial(t, addr), 0
@@ -183,7 +183,7 @@ func mistakes(t *testing.T, addr, secret string) {
 				if strings.Contains(refused.Error(), secret) {
 					t.Errorf("%s %s: %s", addr, name, refused)
 				}
-			} else if err != nil { // the command ends the connection
+			} else if err != nil { // the command closed the connection
 				client = testkit.MustDial(t, addr)
 			}
 		}
@@ -198,19 +198,19 @@ func mistakes(t *testing.T, addr, secret string) {
 		}
 		c.Record()
 		_ = c.SendBytes([]byte(request))
-		_, _ = c.Read() // some are answered, others end the connection
+		_, _ = c.Read() // some requests get a reply, others close the connection
 		if got := c.Recorded(); bytes.Contains(got, []byte(secret)) {
-			t.Errorf("%s answers %q: %s", addr, request, got)
+			t.Errorf("%s replied to %q with %s", addr, request, got)
 		}
 		_ = c.Close()
 	}
 	if refusals < 50 {
-		t.Errorf("%s refused only %d commands", addr, refusals)
+		t.Errorf("%s rejected only %d commands", addr, refusals)
 	}
 }
 
-// namesOf are the names in a reply to COMMAND, without those of administrators, and those that give a
-// connection a name or other replies.
+// commandNames returns the names in a COMMAND reply, except for administrative commands and those
+// that rename a connection or change its reply mode.
 func namesOf(list []testkit.Reply) (names []string) {
 	for _, spec := range list {
 		name, flags := string(spec.Elems[0].Text), spec.Elems[2].Strings()
@@ -223,7 +223,7 @@ func namesOf(list []testkit.Reply) (names []string) {
 	return names
 }
 
-// reports are the answers to all questions of operators about a port.
+// diagnostics returns the replies to all diagnostic commands on a port.
 func reports(t *testing.T, addr string) []byte {
 	t.Helper()
 	client := testkit.MustDial(t, addr)
@@ -233,7 +233,8 @@ func reports(t *testing.T, addr string) []byte {
 		"SENTINEL MASTERS", "SENTINEL REPLICAS mymaster", "SENTINEL SENTINELS mymaster", "SENTINEL CONFIG GET *", "SENTINEL INFO-CACHE mymaster",
 	} {
 		if _, err := client.Do(strings.Fields(question)...); err != nil {
-			if _, ok := errors.AsType[testkit.ReplyError](err); !ok { // each port has some of them
+			// Each port supports only some of these.
+			if _, ok := errors.AsType[testkit.ReplyError](err); !ok {
 				t.Errorf("%s: %v", question, err)
 			}
 		}
@@ -241,7 +242,7 @@ func reports(t *testing.T, addr string) []byte {
 	return client.Recorded()
 }
 
-// metricsPages are what the metrics port serves.
+// metricsPages returns the concatenated responses of the metrics port.
 func metricsPages(t *testing.T, url string) []byte {
 	t.Helper()
 	text := new(bytes.Buffer)

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// faultNames returns the functions and methods that only builds with the tag "faults" have, as
-// package path and name.
+// faultNames returns the qualified names of the functions and methods that exist only with the
+// "faults" build tag.
 func faultNames(t testing.TB) map[string]bool {
 	t.Helper()
 	only, other := map[string]bool{}, map[string]bool{}
@@ -55,7 +55,7 @@ func faultNames(t testing.TB) map[string]bool {
 	return only
 }
 
-// receiver returns a method's receiver as in symbol tables, with a dot.
+// receiver formats a method's receiver as in a symbol table, with a trailing dot.
 func receiver(f *ast.FuncDecl) string {
 	if f.Recv == nil {
 		return ""
@@ -71,7 +71,7 @@ func receiver(f *ast.FuncDecl) string {
 	return ""
 }
 
-// needsFaults reports whether a file is only in builds with the tag.
+// needsFaults reports whether a file is built only with the "faults" tag.
 func needsFaults(file *ast.File) bool {
 	for _, group := range file.Comments {
 		for _, c := range group.List {
@@ -97,14 +97,14 @@ func symbols(t testing.TB, binary string) string {
 	return string(out)
 }
 
-// The released binary has no function for the injection of faults.
+// The release binary contains no fault injection code.
 func TestFaultsAreAbsentFromRelease(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds binaries")
 	}
 	names := faultNames(t)
 	if len(names) < 3 {
-		t.Fatalf("found only %d functions of the faults: %v", len(names), names)
+		t.Fatalf("found only %d fault injection functions: %v", len(names), names)
 	}
 	release, faulty := symbols(t, testkit.Binary(t)), symbols(t, testkit.Binary(t, "faults"))
 	linked := 0
@@ -116,8 +116,8 @@ func TestFaultsAreAbsentFromRelease(t *testing.T) {
 			linked++
 		}
 	}
-	t.Logf("%d functions of the faults, %d of them linked into the binary for tests", len(names), linked)
+	t.Logf("%d fault injection functions, %d of them linked into the faults binary", len(names), linked)
 	if linked < 3 {
-		t.Errorf("only %d of %d are in the binary built with the tag: the comparison shows nothing", linked, len(names))
+		t.Errorf("test is inconclusive: only %d of %d functions are in the faults binary", linked, len(names))
 	}
 }

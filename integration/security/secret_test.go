@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P7: nodes without cluster-secret know each other by masterauth. They go on when it is edited in
-// their files. A node that has lost its disk then has the new one only, and is refused until RAFT
-// SECRET on the master accepts it. No log has a password.
+// P1, P7: nodes without cluster-secret derive it from masterauth, and keep working after masterauth
+// is edited in their config files. A node that then loses its disk knows only the new password, and
+// is rejected until RAFT SECRET on the master accepts it. No password is logged.
 func TestSecretIsMadeOfMasterauth(t *testing.T) {
 	harness.Parallel(t)
 	dir := t.TempDir()
@@ -36,15 +36,15 @@ func TestSecretIsMadeOfMasterauth(t *testing.T) {
 	for _, i := range []int{(at + 1) % 3, (at + 2) % 3, at} {
 		edit(i, "second-password")
 		if code := c.Nodes[i].Term(10 * time.Second); code != 0 {
-			t.Fatalf("%s ended with code %d", c.Nodes[i].ID, code)
+			t.Fatalf("%s exited with code %d", c.Nodes[i].ID, code)
 		}
 		c.Nodes[i].Start()
 		c.WaitWhole(harness.Timeout)
 	}
-	testkit.Eventually(t, harness.Timeout, "all nodes name the command", func() error {
+	testkit.Eventually(t, harness.Timeout, "all nodes log the remedy", func() error {
 		for _, n := range c.Nodes {
 			if !n.LogContains("level=WARN", "RAFT SECRET on the master accepts it") {
-				return errors.New(n.ID + " does not")
+				return errors.New(n.ID + " has not logged it")
 			}
 		}
 		return nil
@@ -57,13 +57,14 @@ func TestSecretIsMadeOfMasterauth(t *testing.T) {
 		t.Fatal(err)
 	}
 	out.Start()
-	testkit.Eventually(t, harness.Timeout, "the node without a disk is refused", func() error {
+	testkit.Eventually(t, harness.Timeout, "the wiped node is rejected", func() error {
 		said := func(n *testkit.Node) bool {
 			return n.LogContains("refused a connection from another node", "node="+out.ID, "secrets differ")
 		}
-		return testkit.Check(slices.ContainsFunc(harness.OtherNodes(c, out), said), "no log of the others says so")
+		return testkit.Check(slices.ContainsFunc(harness.OtherNodes(c, out), said), "no peer logged the rejection")
 	})
-	testkit.Eventually(t, harness.Timeout, "a replica names the master", func() error { // which may change meanwhile
+	// The master may change in the meantime.
+	testkit.Eventually(t, harness.Timeout, "a replica's error names the master", func() error {
 		now, err := c.FindMaster()
 		if err != nil {
 			return err
@@ -73,11 +74,11 @@ func TestSecretIsMadeOfMasterauth(t *testing.T) {
 			replica = harness.OtherNodes(c, out)[1]
 		}
 		r, err := harness.Query(replica, "RAFT", "SECRET")
-		return testkit.Check(err != nil && strings.Contains(err.Error(), "it is "+c.Nodes[now].ID), "it answers %v, %v", r, err)
+		return testkit.Check(err != nil && strings.Contains(err.Error(), "it is "+c.Nodes[now].ID), "got %v, %v", r, err)
 	})
 	harness.DoOnMaster(t, c, "RAFT", "SECRET")
 	c.WaitWhole(harness.Timeout)
-	testkit.Eventually(t, harness.Timeout, "one secret everywhere", func() error {
+	testkit.Eventually(t, harness.Timeout, "all nodes have the same secret", func() error {
 		var errs []error
 		for _, n := range c.Nodes {
 			errs = append(errs, harness.CheckRaftStatus(n.Addr(), map[string]string{"secret": "set"}))
@@ -85,17 +86,17 @@ func TestSecretIsMadeOfMasterauth(t *testing.T) {
 		return errors.Join(errs...)
 	})
 	if got := string(harness.MustQuery(t, out, "GET", "k").Text); got != "v" {
-		t.Errorf("k is %q on the node that came back", got)
+		t.Errorf("k = %q on the rejoined node", got)
 	}
 	for _, n := range c.Nodes {
 		if n.LogContains("-password") {
-			t.Errorf("the log of %s has a password", n.ID)
+			t.Errorf("log of %s contains a password", n.ID)
 		}
 	}
 }
 
-// P1, P8: the secret changes again and again while clients write, on the master and through a replica.
-// No write is lost, no command fails, and the master stays.
+// P1, P8: the cluster secret is rotated repeatedly while clients write to the master and through a
+// replica. No write is lost, no command fails and the master does not change.
 func TestClientsDoNotNoticeNewSecrets(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -123,6 +124,6 @@ func TestClientsDoNotNoticeNewSecrets(t *testing.T) {
 		}
 	}
 	if got := c.WaitWhole(harness.Timeout); got != at {
-		t.Errorf("the master moved from %s to %s", master.ID, c.Nodes[got].ID)
+		t.Errorf("master changed from %s to %s", master.ID, c.Nodes[got].ID)
 	}
 }

@@ -12,20 +12,20 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// insider is a client that goes on sending what it may not do any more.
+// persistentClient keeps sending a command after its permission is revoked.
 type insider struct {
 	at      *testkit.Node
-	refused atomic.Int64 // pipelines that had a command without permission
+	refused atomic.Int64 // pipelines that received a NOPERM error
 }
 
-// run increments a counter in pipelines until ctx ends.
+// run increments a counter in pipelines until ctx is canceled.
 func (i *insider) run(ctx context.Context) {
 	pipeline := make([][]string, 8)
 	for k := range pipeline {
 		pipeline[k] = []string{"INCR", "s:n"}
 	}
 	for ctx.Err() == nil {
-		c, err := testkit.Dial(i.at.Addr(), 5*time.Second) //nolint:contextcheck // it has a timeout
+		c, err := testkit.Dial(i.at.Addr(), 5*time.Second) //nolint:contextcheck // Dial has its own timeout
 		if err == nil {
 			_, err = c.Do("AUTH", "app", "secret")
 		}
@@ -48,8 +48,8 @@ func (i *insider) run(ctx context.Context) {
 	}
 }
 
-// P7: once ACL SETUSER has answered, the master executes nothing that the new rules forbid: neither for
-// connections that were logged in before, nor for commands that other nodes forward.
+// P7: once ACL SETUSER has replied, the master executes nothing that the new rules forbid, whether
+// it comes from an already authenticated connection or is forwarded by another node.
 func TestNothingForbiddenIsExecuted(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	c.WaitWhole(harness.Timeout)
@@ -72,26 +72,26 @@ func TestNothingForbiddenIsExecuted(t *testing.T) {
 	for round := range harness.Pick(10, 100) {
 		last := count()
 		testkit.Eventually(t, harness.Timeout, "the counter grows", func() error {
-			return testkit.Check(count() > last, "it is %d", last)
+			return testkit.Check(count() > last, "still %d", last)
 		})
 		where := c.Nodes[round%len(c.Nodes)]
 		harness.MustQuery(t, where, "ACL", "SETUSER", "app", "-incr")
 		before := count()
 		for _, i := range all {
 			seen := i.refused.Load()
-			testkit.Eventually(t, harness.Timeout, "another pipeline is refused", func() error {
-				return testkit.Check(i.refused.Load() > seen+1, "%s refuses none", i.at.ID)
+			testkit.Eventually(t, harness.Timeout, "another pipeline is denied", func() error {
+				return testkit.Check(i.refused.Load() > seen+1, "%s has not denied any", i.at.ID)
 			})
 		}
 		if after := count(); after != before {
-			t.Fatalf("round %d: the counter was %d when the user could not change it any more, and became %d", round, before, after)
+			t.Fatalf("round %d: counter changed from %d to %d after the permission was revoked", round, before, after)
 		}
 		harness.MustQuery(t, where, "ACL", "SETUSER", "app", "+incr")
 	}
 }
 
-// P1, P6: users are on all nodes, with those that were deleted. They survive the loss of the master,
-// snapshots and restarts, and a node that joins gets them.
+// P1, P6: ACL changes, including deletions, are replicated to all nodes. They survive failovers,
+// snapshots and restarts, and reach nodes that join later.
 func TestUsersSurvive(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -106,13 +106,13 @@ func TestUsersSurvive(t *testing.T) {
 	admin.MustDo(t, "ACL", "SETUSER", "app", "+set")
 	want := admin.MustDo(t, "ACL", "LIST").String()
 	if !strings.Contains(want, "+set") || strings.Contains(want, "gone") {
-		t.Fatalf("the users are %s", want)
+		t.Fatalf("ACL LIST = %s", want)
 	}
 	has := func(n *testkit.Node) {
 		t.Helper()
 		testkit.Eventually(t, harness.Timeout, n.ID+" has the users", func() error {
 			got, err := harness.Query(n, "ACL", "LIST")
-			return testkit.Check(err == nil && got.String() == want, "it has %v, %v", got, err)
+			return testkit.Check(err == nil && got.String() == want, "got %v, %v", got, err)
 		})
 	}
 	old := c.Nodes[c.WaitMaster(harness.Timeout)]
@@ -122,7 +122,7 @@ func TestUsersSurvive(t *testing.T) {
 	app := testkit.MustDial(t, next.Addr())
 	app.MustDo(t, "AUTH", "app", "secret")
 	if r, _ := app.Do("DEL", "s:1"); !strings.HasPrefix(r.String(), "-NOPERM ") {
-		t.Errorf("after a failover DEL answers %v", r)
+		t.Errorf("DEL after the failover = %v, want NOPERM", r)
 	}
 	old.Start()
 	c.WaitWhole(harness.Timeout)
@@ -132,7 +132,7 @@ func TestUsersSurvive(t *testing.T) {
 	for _, n := range append([]*testkit.Node{joiner}, c.Nodes...) {
 		has(n)
 	}
-	for _, n := range c.Nodes { // all at once: what is on disk must do
+	for _, n := range c.Nodes { // kill all nodes, so that the users must come from disk
 		n.Kill9()
 	}
 	joiner.Kill9()
