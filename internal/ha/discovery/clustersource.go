@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// clusterSource is the cluster as clients of Redis Cluster see it: one shard, and the node that this
-// one calls master has its slots.
+// ClusterSource presents the cluster to Redis Cluster clients as a single shard whose master owns
+// all slots.
 type ClusterSource struct {
 	Source *Source                             // must be set before the first query
-	last   atomic.Pointer[clusterapi.Topology] // nil before the first question
+	last   atomic.Pointer[clusterapi.Topology] // nil before the first query
 }
 
 var (
@@ -23,13 +23,13 @@ var (
 	_ respserver.Shard  = (*ClusterSource)(nil)
 )
 
-// ID is the run id, which the node keeps in its directory.
+// ID returns the node's run ID.
 func (s *ClusterSource) ID() string { return s.Source.cfg.Members.Self().RunID }
 
-// MasterAddr is the address of the master for clients of Redis Cluster.
+// MasterAddr returns the master's address for Redis Cluster clients.
 func (s *ClusterSource) MasterAddr(secure bool) string { return s.Topology().MasterAddr(secure) }
 
-// Topology waits as the Sentinel port does while no master is known.
+// Topology returns the current topology. Like Source.View, it waits briefly if no master is known.
 func (s *ClusterSource) Topology() *clusterapi.Topology {
 	v := s.Source.confirmedView()
 	t := clusterapi.Renew(s.last.Load(), s.describe(&v))
@@ -37,7 +37,6 @@ func (s *ClusterSource) Topology() *clusterapi.Topology {
 	return t
 }
 
-// show shows a View of the cluster.
 func (s *ClusterSource) describe(v *cluster.View) clusterapi.View {
 	cfg := &s.Source.cfg
 	view := clusterapi.View{
@@ -46,11 +45,12 @@ func (s *ClusterSource) describe(v *cluster.View) clusterapi.View {
 	for _, id := range v.Voters {
 		m, ok := cfg.Members.Lookup(v, id)
 		if !ok {
-			continue // it has not reported yet where it serves clients
+			continue // its address is not known yet
 		}
 		p := v.Peer(id)
 		if !m.HasClusterPort() && p != nil && !p.Contact {
-			local := cfg.Members.Local() // not heard of since the start: the ports are often the same
+			// No contact since startup: assume that it uses the same ports.
+			local := cfg.Members.Local()
 			m.ClusterHost, m.ClusterName, m.ClusterPort, m.ClusterTLS = "", "", local.ClusterPort, local.ClusterTLS
 		}
 		if !m.HasClusterPort() {
@@ -73,7 +73,7 @@ func (s *ClusterSource) describe(v *cluster.View) clusterapi.View {
 	return view
 }
 
-// portOf is the port of host:port, 0 if there is none.
+// portOf returns the port in a host:port address, or 0.
 func portOf(addr string) int {
 	_, digits, _ := net.SplitHostPort(addr)
 	port, _ := strconv.Atoi(digits)

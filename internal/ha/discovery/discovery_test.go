@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// subscriber receives all that a node publishes on its Sentinel port.
+// subscriber receives all events published on the Sentinel port.
 type subscriber struct {
 	n *fixture
 	s *pubsub.Subscriber
@@ -29,7 +29,7 @@ func subscribe(t *testing.T, n *fixture) subscriber {
 	return subscriber{n, s}
 }
 
-// after is what is published when the view has become v and was followed.
+// after switches to view v and returns the events that this publishes.
 func (l subscriber) after(v cluster.View) (events []string) {
 	l.n.follow(v)
 	l.n.events.publish(&v)
@@ -39,7 +39,7 @@ func (l subscriber) after(v cluster.View) (events []string) {
 	return events
 }
 
-// channels are the first words.
+// channels returns the events' channel names, separated by spaces.
 func channels(events []string) string {
 	var list []string
 	for _, e := range events {
@@ -49,8 +49,8 @@ func channels(events []string) string {
 	return strings.Join(list, " ")
 }
 
-// logs has the node apply an entry: an establishing one if master is set, which records
-// the health of all nodes, those that are named being down.
+// applyEntry simulates a log entry that records the health of all nodes, marking those in down as
+// down. It is an establishing entry if master is set.
 func (n *fixture) applyEntry(master string, term uint64, down ...string) {
 	sys := *n.members.System()
 	sys.Health = map[string]store.Health{}
@@ -61,45 +61,45 @@ func (n *fixture) applyEntry(master string, term uint64, down ...string) {
 	n.events.Applied(&raftfsm.Update{Establishing: master != "", Master: master, Term: term}, &sys)
 }
 
-// P3: replies show a new master for a moment before it is published. That moment begins once,
-// however often the node looks. The first master that a node knows is not published.
+// P3: replies name a new master shortly before it is published, and repeated checks do not restart
+// the delay. The first master that a node sees is not published.
 func TestRepliesComeBeforeEvents(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
 	first, next, none := viewWithMaster("n2", 5), viewWithMaster("n3", 6), viewWithMaster("", 6)
 	if left := n.events.delay(&first); left != 0 {
-		t.Errorf("the first master waits for %v", left)
+		t.Errorf("first master: delay = %v, want 0", left)
 	}
 	l.after(first)
 	for _, v := range []cluster.View{first, none} {
 		if left := n.events.delay(&v); left != 0 {
-			t.Errorf("without a new master %v are waited", left)
+			t.Errorf("no new master: delay = %v, want 0", left)
 		}
 	}
 	if left := n.events.delay(&next); left != publishDelay {
-		t.Errorf("%v are waited, want %v", left, publishDelay)
+		t.Errorf("new master: delay = %v, want %v", left, publishDelay)
 	}
 	n.clock.Advance(publishDelay / 2)
 	if left := n.events.delay(&next); left != publishDelay/2 {
-		t.Errorf("%v are waited after half of it", left)
+		t.Errorf("halfway: delay = %v", left)
 	}
 	n.clock.Advance(publishDelay / 2)
 	if left := n.events.delay(&next); left != 0 {
-		t.Errorf("another %v are waited", left)
+		t.Errorf("at the end: delay = %v, want 0", left)
 	}
 	if left := n.events.delay(&first); left != 0 {
-		t.Errorf("the master that is known waits for %v", left)
+		t.Errorf("published master: delay = %v, want 0", left)
 	}
 	if left := n.events.delay(&next); left != publishDelay {
-		t.Errorf("when it is master again %v are waited, want %v", left, publishDelay)
+		t.Errorf("returning master: delay = %v, want %v", left, publishDelay)
 	}
 	if got := channels(l.after(next)); !strings.Contains(got, "+switch-master") {
 		t.Errorf("published %q", got)
 	}
 }
 
-// P8: questions about the master wait while one will be elected in a moment. They do not wait
-// without a majority, or after an election that has taken too long.
+// P8: master queries wait for an imminent election, but not without a quorum or once the election
+// has taken too long.
 func TestQuestionsWaitForAnElection(t *testing.T) {
 	n := newFixture(t)
 	s, now := n.source, n.clock.Boot()
@@ -111,44 +111,44 @@ func TestQuestionsWaitForAnElection(t *testing.T) {
 			t.Errorf("%s: until %v, want %v", name, got, want)
 		}
 	}
-	check("a master is known", &known, 0)
-	check("no majority", &alone, 0)
-	check("none is known, and nobody has looked", &unknown, now+s.maxWait())
+	check("master known", &known, 0)
+	check("no quorum", &alone, 0)
+	check("no master, before a refresh", &unknown, now+s.maxWait())
 	n.follow(unknown)
 	since := n.state.MasterlessSince
 	if since != now {
-		t.Fatalf("without a master since %v, now is %v", since, now)
+		t.Fatalf("MasterlessSince = %v, want %v", since, now)
 	}
 	n.follow(unknown)
-	check("none is known", &unknown, since+s.maxWait())
+	check("no master", &unknown, since+s.maxWait())
 	n.follow(known)
 	if n.state.MasterlessSince != 0 {
-		t.Error("a master is known, but it is as if there was none")
+		t.Error("MasterlessSince is set although a master is known")
 	}
 	until := now + n.source.masterTimeout()
 	n.state.Held = mastership.HoldAnswers{Term: 5, Until: until}
-	check("that one hands over", &known, until)
+	check("master is handing over", &known, until)
 	known.LeaderTerm = 6
-	check("a later one", &known, 0)
+	check("master of a later term", &known, 0)
 	now = until
 	known.LeaderTerm = 5
-	check("it has taken too long", &known, 0)
+	check("hold expired", &known, 0)
 }
 
-// Before masters record health, a new master is published once, as soon as replies name it, with
-// one +slave for each replica. Nothing is published of the master that was there when this node
-// started, and nothing before it has caught up.
+// Before any health is recorded, a new master is published once, as soon as replies name it, with
+// one +slave per replica. The master at startup is not published, and nothing is published before
+// the node has caught up.
 func TestSubscribersHearOfChanges(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
 	if got := l.after(viewWithMaster("n2", 5)); len(got) > 0 {
-		t.Errorf("the first master is announced: %q", got)
+		t.Errorf("published the first master: %q", got)
 	}
 	l.after(viewWithMaster("", 5))
 	late := viewWithMaster("n3", 6)
 	late.Ready = false
 	if got := l.after(late); len(got) > 0 {
-		t.Errorf("a master is announced by a node that has not caught up: %q", got)
+		t.Errorf("published before catching up: %q", got)
 	}
 	v := viewWithMaster("n3", 6)
 	self := n.source.Describe(&v).Nodes[0]
@@ -166,8 +166,8 @@ func TestSubscribersHearOfChanges(t *testing.T) {
 	}
 }
 
-// P8. If the master has changed while a node was catching up, the node publishes that afterwards,
-// once. It does not publish what it reads in the log.
+// P8: if the master changed while a node was catching up, the node publishes that once afterwards.
+// It does not publish the old log entries.
 func TestNodeThatWasCatchingUpPublishesTheMaster(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -182,10 +182,10 @@ func TestNodeThatWasCatchingUpPublishesTheMaster(t *testing.T) {
 	l.after(behind("n2", 5))
 	n.applyEntry("n3", 6)
 	if got := l.after(behind("n3", 6)); len(got) > 0 {
-		t.Errorf("while it is behind: %q", got)
+		t.Errorf("published while catching up: %q", got)
 	}
 	if got := channels(l.after(viewWithMaster("n3", 6))); got != "+switch-master +slave +slave switch-master" && got != "+switch-master +slave +slave switch-master -sdown -sdown" {
-		t.Errorf("when it has caught up: %q", got)
+		t.Errorf("after catching up: %q", got)
 	}
 	if got := l.after(viewWithMaster("n3", 6)); len(got) > 0 {
 		t.Errorf("published again: %q", got)
@@ -197,16 +197,16 @@ func TestNodeThatWasCatchingUpPublishesTheMaster(t *testing.T) {
 	l.after(behind("n2", 5))
 	n.applyEntry("", 5)
 	if got := l.after(viewWithMaster("n2", 5)); len(got) > 0 {
-		t.Errorf("the same master: %q", got)
+		t.Errorf("published without a master change: %q", got)
 	}
 	n.applyEntry("", 5, "n3")
 	if got := channels(l.after(viewWithMaster("n2", 5))); got != "+sdown +sdown" {
-		t.Errorf("a replica goes: %q", got)
+		t.Errorf("replica down: %q", got)
 	}
 }
 
-// P3. Changes are published in the order of the log, not before replies name the master they are
-// about, and not at all if that master was replaced meanwhile.
+// P3: changes are published in log order, and only once replies name their master. Changes under a
+// master that has since been replaced are dropped.
 func TestEventsFollowTheLog(t *testing.T) {
 	const failover = "+new-epoch +try-failover +elected-leader +selected-slave -role-change +promoted-slave +slave-reconf-done"
 	const switched = "+failover-end +switch-master +slave +slave switch-master failover-end selected-slave"
@@ -217,7 +217,7 @@ func TestEventsFollowTheLog(t *testing.T) {
 
 	n.applyEntry("", 5, "n3")
 	if got := channels(l.after(viewWithMaster("n2", 5))); got != "+sdown +sdown" {
-		t.Errorf("a replica goes: %s", got)
+		t.Errorf("replica down: %s", got)
 	}
 	n.applyEntry("", 5)
 	n.applyEntry("n3", 6, "n2")
@@ -225,32 +225,32 @@ func TestEventsFollowTheLog(t *testing.T) {
 		t.Errorf("while the old master is named: %s", got)
 	}
 	if got := channels(l.after(viewWithMaster("", 6))); got != "" {
-		t.Errorf("while nobody is named: %s", got)
+		t.Errorf("while there is no master: %s", got)
 	}
 	if got := l.after(viewWithMaster("n3", 6)); channels(got) != "+sdown +odown "+failover+" -odown "+switched+" +sdown +sdown" || got[2] != "+new-epoch 6" {
-		t.Errorf("the new master is named: %q", got)
+		t.Errorf("new master: %q", got)
 	}
 	n.applyEntry("n1", 7)
 	n.applyEntry("n2", 8)
 	n.applyEntry("n3", 9)
 	if got := channels(l.after(viewWithMaster("n3", 9))); got != "-sdown -sdown" {
-		t.Errorf("back after two that nobody saw: %s", got)
+		t.Errorf("same master after two unseen ones: %s", got)
 	}
 	n.applyEntry("n2", 10)
 	if got := channels(l.after(viewWithMaster("n2", 10))); got != failover+" "+switched+" +convert-to-slave +role-change" {
-		t.Errorf("a handover: %s", got)
+		t.Errorf("handover: %s", got)
 	}
 }
 
-// P8. A node whose log is behind announces the master all the same, after two election
-// timeouts, and does not repeat it when the log comes.
+// P8: a node whose log is behind publishes the master after two election timeouts, and does not
+// repeat the event when the entry arrives.
 func TestMasterIsAnnouncedWithoutTheLog(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
 	n.applyEntry("n2", 5)
 	l.after(viewWithMaster("n2", 5))
 	if got := l.after(viewWithMaster("n3", 6)); len(got) > 0 {
-		t.Errorf("at once: %q", got)
+		t.Errorf("published too early: %q", got)
 	}
 	n.clock.Advance(n.source.masterTimeout())
 	if got := channels(l.after(viewWithMaster("n3", 6))); got != "+switch-master +slave +slave switch-master" {
@@ -266,8 +266,8 @@ func TestMasterIsAnnouncedWithoutTheLog(t *testing.T) {
 	}
 }
 
-// P8. A node whose snapshot holds the establishing entry of the present master publishes what that
-// master records later, and knows which master was lost when it is elected itself.
+// P8: a node whose snapshot includes the current master's establishing entry publishes that
+// master's later records, and knows which master was lost if it is elected itself.
 func TestEventsContinueAfterASnapshot(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -280,12 +280,12 @@ func TestEventsContinueAfterASnapshot(t *testing.T) {
 	l.after(v)
 	n.applyEntry("", 5, "n3")
 	if got := channels(l.after(v)); got != "+sdown +sdown" {
-		t.Errorf("a replica goes: %q", got)
+		t.Errorf("replica down: %q", got)
 	}
 	restored(5)
 	n.applyEntry("", 5)
 	if got := channels(l.after(v)); got != "-sdown -sdown" {
-		t.Errorf("it is back, after another snapshot: %q", got)
+		t.Errorf("replica up after another snapshot: %q", got)
 	}
 	if got := n.events.LastMaster(); got != "n2" {
 		t.Errorf("the master is %q", got)
@@ -294,7 +294,7 @@ func TestEventsContinueAfterASnapshot(t *testing.T) {
 	next.LeaderTerm = 6
 	restored(6)
 	if got := channels(l.after(next)); strings.Count(got, " +switch-master +slave +slave ") != 1 {
-		t.Errorf("a snapshot has the next master's entry: %q", got)
+		t.Errorf("snapshot with the next master's entry: %q", got)
 	}
 	if got := l.after(next); len(got) > 0 {
 		t.Errorf("published again: %q", got)
@@ -303,12 +303,12 @@ func TestEventsContinueAfterASnapshot(t *testing.T) {
 	restored(4)
 	n.applyEntry("", 4, "n3")
 	if got := channels(l.after(v)); got != "" || n.events.LastMaster() != "" {
-		t.Errorf("recorded by a master before it: %q, by %q", got, n.events.LastMaster())
+		t.Errorf("record from an earlier term: published %q, LastMaster() = %q", got, n.events.LastMaster())
 	}
 }
 
-// P3, P8. A node's new address is published when replies show it, which can be later than in the
-// log, once, and under every name of the master.
+// P3, P8: a node's new address is published once for each master name, when replies reflect it.
+// That can be later than the log entry.
 func TestMovedNodesAreAnnounced(t *testing.T) {
 	n := newFixture(t, "one", "two")
 	l := subscribe(t, n)
@@ -316,23 +316,22 @@ func TestMovedNodesAreAnnounced(t *testing.T) {
 	v := viewWithMaster("n2", 5)
 	v.Peers = []cluster.PeerView{{ID: "n2", Info: []byte(`{"ID":"n2","RunID":"` + strings.Repeat("n2", 20) + `","DataHost":"10.0.0.2","DataPort":6379,"SentinelHost":"10.0.0.2","SentinelPort":26379}`)}}
 	l.after(v)
-	n.applyEntry("", 5) // as the entry does that holds the new address
+	n.applyEntry("", 5) // stands in for the entry with the new address
 	if got := l.after(v); len(got) > 0 {
-		t.Errorf("before replies show it: %q", got)
+		t.Errorf("published before replies changed: %q", got)
 	}
 	v.Peers = []cluster.PeerView{{ID: "n2", Info: []byte(strings.Replace(string(v.Peers[0].Info), "6379", "7000", 1))}}
 	got := l.after(v)
 	if channels(got) != strings.TrimSpace(strings.Repeat("+switch-master +slave +slave switch-master ", 2)) ||
 		got[0] != "+switch-master one 10.0.0.2 6379 10.0.0.2 7000" || got[4] != "+switch-master two 10.0.0.2 6379 10.0.0.2 7000" {
-		t.Errorf("the master's: %q", got)
+		t.Errorf("master's address change: %q", got)
 	}
 	if got := l.after(v); len(got) > 0 {
 		t.Errorf("published again: %q", got)
 	}
 }
 
-// P7. While no master can be named, the waiting reports are bounded, and the present state is not
-// lost.
+// P7: while no master is known, the queue is bounded and the current state is not lost.
 func TestWaitingReportsAreBounded(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -344,7 +343,7 @@ func TestWaitingReportsAreBounded(t *testing.T) {
 	n.applyEntry("", 5, "n3")
 	n.events.mu.Lock()
 	if got := len(n.events.mu.queue); got > maxQueued {
-		t.Errorf("%d wait", got)
+		t.Errorf("%d states are queued", got)
 	}
 	n.events.mu.Unlock()
 	l.after(viewWithMaster("n2", 5))
@@ -355,9 +354,9 @@ func TestWaitingReportsAreBounded(t *testing.T) {
 	}
 }
 
-// P3, P8. Replies agree with events. A replica that the master has recorded as down is down. One
-// that it has recorded as up again is shown as up for a moment, until this node has contact itself.
-// The master named, and this node, are what this node sees.
+// P3, P8: replies are consistent with events. A replica recorded as down is reported as down. One
+// recorded as up again is reported as up for a short time, after which this node must be in contact
+// with it. The master and the local node are reported from the local view.
 func TestRepliesShowTheRecord(t *testing.T) {
 	n := newFixture(t)
 	v := viewWithMaster("n2", 5)
@@ -371,7 +370,7 @@ func TestRepliesShowTheRecord(t *testing.T) {
 	expect := func(what string, want ...bool) {
 		t.Helper()
 		if got := down(); !slices.Equal(got, want) {
-			t.Errorf("%s: down are %v, want %v", what, got, want)
+			t.Errorf("%s: down = %v, want %v", what, got, want)
 		}
 	}
 	n.applyEntry("n2", 5, "n1", "n2", "n3")
@@ -384,14 +383,14 @@ func TestRepliesShowTheRecord(t *testing.T) {
 	v.Peers[1].Contact, v.Peers[1].Linked, v.Peers[1].Age = false, false, time.Minute
 	expect("before this node is in contact", false, false, false)
 	if node := n.source.Describe(&v).Nodes[2]; node.Cut || !node.LinkUp || node.DownFor != 0 {
-		t.Errorf("it is shown as %+v", node)
+		t.Errorf("got %+v", node)
 	}
 	n.clock.Advance(n.source.masterTimeout())
 	expect("a while later", false, false, true)
 }
 
-// The Sentinel port shows the last master as gone while there is none, and never
-// names this node as one that it cannot confirm.
+// While there is no master, the view reports the last one as gone. It never names this node as
+// master without confirmation.
 func TestViewWithoutAMaster(t *testing.T) {
 	n := newFixture(t)
 	v := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
@@ -408,11 +407,11 @@ func TestViewWithoutAMaster(t *testing.T) {
 		t.Errorf("a master is known although its address is not: %+v", s)
 	}
 	if s := n.source.View(); s.MasterKnown {
-		t.Errorf("a node that does not run knows a master: %+v", s)
+		t.Errorf("a node that is not running reports a master: %+v", s)
 	}
 }
 
-// naming is a view of n1 that names a master.
+// viewWithMaster returns n1's view with the given master.
 func viewWithMaster(leader string, term uint64) cluster.View {
 	return cluster.View{Self: "n1", Term: term, Quorum: true, Ready: true, Leader: leader, Voters: []string{"n1", "n2", "n3"}}
 }

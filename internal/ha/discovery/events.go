@@ -19,26 +19,27 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// events publishes on the Sentinel port how the cluster changes. The log holds the changes, in
-// one order for all nodes. Each node publishes a change once its own replies show it.
+// Events publishes cluster changes on the Sentinel port. The changes come from the log, so all
+// nodes see them in the same order. A node publishes a change only once its own replies reflect it.
 type Events struct {
 	settings *config.Settings
 	members  *registry.Registry
 	hub      *pubsub.Hub
 	clock    clock.Clock
-	pending  chan struct{} // replies may show something new
+	pending  chan struct{}
 
 	mu struct {
 		sync.Mutex
 		queue []logState // not published yet
-		last  logState   // the newest, published or not
+		last  logState   // the newest state, published or not
 	}
 
-	// The rest belongs to the goroutine of run.
-	published   sentinelapi.View // what subscribers know; the zero View at first
-	caughtUp    bool             // the log holds nothing more from before this node's start
-	candidate   sighting         // the master that replies show and subscribers do not know, and since when
-	behindSince time.Duration    // since when the log lacks the master that replies show; 0 if it does not
+	// Owned by the Run goroutine.
+	published sentinelapi.View // the view that subscribers were last told about
+	caughtUp  bool             // all entries from before this node's start have been applied
+	candidate sighting         // the unpublished master that replies name
+	// When replies started to name a master that is not in the log, or 0.
+	behindSince time.Duration
 }
 
 // NewEvents returns an Events that publishes to hub.
@@ -49,39 +50,38 @@ func NewEvents(settings *config.Settings, members *registry.Registry, hub *pubsu
 // Notify tells Run that replies may have changed. Call it after every role refresh.
 func (e *Events) Notify() { wake.Notify(e.pending) }
 
-// sighting is a master that replies show, and since when.
+// sighting records when replies first named a master.
 type sighting struct {
 	id string
 	at time.Duration // clock.Boot
 }
 
-// report is the cluster after an entry of the log.
+// logState is the state of the cluster after a log entry.
 type logState struct {
-	master string // whose establishing entry was the last one, "" if that is not known
-	term   uint64 // of that entry, or of a snapshot that holds it
+	master string // author of the last establishing entry, or "" if unknown
+	term   uint64 // term of that entry, or of a snapshot that includes it
 	health map[string]store.Health
 }
 
-// maxReports bounds the reports that wait while no master can be named. Dropping the oldest loses
-// no state: a report says how things are, not how they have changed.
+// maxQueued limits the states that are queued while no master is known. Dropping the oldest is safe
+// because each state is complete, not a delta.
 const maxQueued = 256
 
-// master is the node whose establishing entry was the last one, "" if that is not known.
+// LastMaster returns the author of the last applied establishing entry, or "" if it is unknown.
 func (e *Events) LastMaster() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.mu.last.master
 }
 
-// applied records an entry that has changed the system state to sys, or a snapshot that has
-// replaced it.
+// Applied records that an entry or a snapshot has changed the system state to sys.
 func (e *Events) Applied(u *raftfsm.Update, sys *store.System) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	next := logState{e.mu.last.master, e.mu.last.term, sys.Health}
 	switch {
 	case u.Restored:
-		next.master, next.term = "", u.Term // see recognize
+		next.master, next.term = "", u.Term // see identifyMaster
 	case u.Establishing:
 		next.master, next.term = u.Master, u.Term
 	}
@@ -92,8 +92,8 @@ func (e *Events) Applied(u *raftfsm.Update, sys *store.System) {
 	e.mu.queue = append(e.mu.queue, next)
 }
 
-// recognize fills in who is master of a term. A snapshot does not say it, although it may hold
-// the establishing entry of the present master.
+// identifyMaster fills in the master of a term. A snapshot does not record the master, even if it
+// includes the current master's establishing entry.
 func (e *Events) identifyMaster(master string, term uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -108,7 +108,7 @@ func (e *Events) identifyMaster(master string, term uint64) {
 	}
 }
 
-// skip drops all waiting reports and returns the newest.
+// drain discards the queue and returns the newest state.
 func (e *Events) drain() logState {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -116,15 +116,15 @@ func (e *Events) drain() logState {
 	return e.mu.last
 }
 
-// latest returns the newest report, and whether reports are waiting.
+// latest returns the newest state, and whether any states are queued.
 func (e *Events) latest() (r logState, waiting bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.mu.last, len(e.mu.queue) > 0
 }
 
-// take returns the reports to publish while replies name leader as master, in order. It drops
-// those of earlier masters. Those of later ones wait until replies name them.
+// take dequeues the states to publish while replies name leader as master. It drops the states of
+// earlier masters, and leaves those of later masters queued until replies name them.
 func (e *Events) take(leader string) []logState {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -142,8 +142,8 @@ func (e *Events) take(leader string) []logState {
 	return list
 }
 
-// run publishes events until ctx ends. roles.run hints after each look at the cluster, which it
-// does with every beat: no event waits for longer than that.
+// Run publishes events until ctx is canceled. view returns the view that replies are based on, or
+// nil if it is about to change. Notify is called on every beat, which bounds the delay of an event.
 func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
 	for {
 		select {
@@ -157,24 +157,24 @@ func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
 		}
 		if left := e.delay(v); left > 0 {
 			clock.Pause(ctx, left)
-			e.Notify() // it may be another master by then
+			e.Notify() // the master may have changed meanwhile
 			continue
 		}
 		e.publish(v)
 	}
 }
 
-// lead is for how long replies show a new master before it is published. A client that asks for
-// the master and subscribes as well must get the reply first: ioredis with failoverDetector
-// stops for good if it receives the event while it asks. It asks 50 ms after its connection has
-// ended, which in a handover is just before replies show the new master.
+// publishDelay is how long replies name a new master before the event is published. A client that
+// both queries and subscribes must receive the reply first: ioredis with failoverDetector stalls
+// permanently if the event arrives during its query. It queries 50 ms after it is disconnected,
+// which in a handover is just before replies name the new master.
 const publishDelay = 100 * time.Millisecond
 
-// delay is for how long the master in v must not be published yet.
+// delay returns how much longer publication of the master in v must be postponed.
 func (e *Events) delay(v *cluster.View) time.Duration {
 	if known := e.published.Master; v.Leader == "" || known == "" || known == v.Leader {
 		if v.Leader != "" {
-			e.candidate = sighting{} // a master in between is not shown any more
+			e.candidate = sighting{} // forget an intermediate master
 		}
 		return 0
 	}
@@ -185,7 +185,7 @@ func (e *Events) delay(v *cluster.View) time.Duration {
 	return e.candidate.at + publishDelay - now
 }
 
-// publish publishes what has changed and replies show.
+// publish publishes the changes that replies already reflect.
 func (e *Events) publish(v *cluster.View) {
 	e.identifyMaster(v.Leader, v.LeaderTerm)
 	if !e.caughtUp || !v.Ready {
@@ -204,9 +204,9 @@ func (e *Events) publish(v *cluster.View) {
 	e.publishUnlogged(v)
 }
 
-// begin records the cluster while this node catches up, and publishes nothing: what it reads in
-// the log happened before. If the master has changed by the time it has caught up, subscribers
-// from before learn that.
+// trackStartup tracks the cluster while this node catches up, without publishing the old log
+// entries. If the master has changed by the time the node has caught up, existing subscribers are
+// notified.
 func (e *Events) trackStartup(v *cluster.View) {
 	now := e.drain()
 	if _, ok := e.members.Lookup(v, v.Leader); v.Leader == "" || !ok {
@@ -223,8 +223,8 @@ func (e *Events) trackStartup(v *cluster.View) {
 	}
 }
 
-// moved reports whether a node has another address than subscribers know. Replies show the
-// address that the node itself has sent, which may arrive after the one in the log.
+// addressChanged reports whether a node's address differs from the published one. Replies use the
+// address that the node itself sent, which may arrive after the log entry.
 func (e *Events) addressChanged(v *cluster.View) bool {
 	for i := range e.published.Nodes {
 		known := &e.published.Nodes[i]
@@ -235,10 +235,10 @@ func (e *Events) addressChanged(v *cluster.View) bool {
 	return false
 }
 
-// catchUp publishes a master that replies show and the log does not: this node's log is behind,
-// or the establishing entry is part of a snapshot. It waits for two election timeouts, as the log
-// is usually only a moment late; but not before masters record health, when events do not follow
-// the log.
+// publishUnlogged publishes a master that replies name but the local log does not, because the log
+// is behind or the establishing entry is in a snapshot. The log is usually only slightly late, so
+// it first waits two election timeouts, unless no health has been recorded yet and events therefore
+// do not follow the log.
 func (e *Events) publishUnlogged(v *cluster.View) {
 	if e.published.Master == v.Leader {
 		e.behindSince = 0
@@ -256,8 +256,8 @@ func (e *Events) publishUnlogged(v *cluster.View) {
 	e.update(next)
 }
 
-// update publishes the differences between next and what subscribers know, under each name of
-// the master. Those that use TLS learn their own ports.
+// update publishes the differences between next and the published view, once for each master name.
+// TLS subscribers receive the TLS ports.
 func (e *Events) update(next sentinelapi.View) {
 	for audience, tls := range map[pubsub.Audience]bool{pubsub.Plain: false, pubsub.Secure: true} {
 		was, is := e.published.ForClient(tls), next.ForClient(tls)
@@ -270,8 +270,8 @@ func (e *Events) update(next sentinelapi.View) {
 	e.published = next
 }
 
-// view is the cluster as it is published: the nodes and their health as in the log, at the
-// addresses that replies show.
+// view builds the view to publish. Nodes and their health come from the log, and addresses are the
+// same as in replies.
 func (e *Events) view(v *cluster.View, r logState) sentinelapi.View {
 	view := sentinelapi.View{
 		Names: e.settings.Config().MasterNames, Term: max(r.term, e.published.Term), Self: v.Self,

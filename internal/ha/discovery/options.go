@@ -11,18 +11,18 @@ import (
 	"github.com/holdfast/holdfast/sentinelapi"
 )
 
-// sentinelOptions keep what SENTINEL SET and SENTINEL CONFIG SET change on this node.
+// Options holds the node-local settings changed by SENTINEL SET and SENTINEL CONFIG SET.
 type Options struct {
 	settings *config.Settings
-	hub      *pubsub.Hub // of the Sentinel port
+	hub      *pubsub.Hub // the Sentinel port's hub
 
-	mu       sync.Mutex                                     // held to replace byMaster
-	byMaster atomic.Pointer[map[string]sentinelapi.Options] // replaced, never changed in place
+	mu       sync.Mutex                                     // serializes updates of byMaster
+	byMaster atomic.Pointer[map[string]sentinelapi.Options] // copy-on-write
 }
 
 var _ sentinelapi.Settings = (*Options)(nil)
 
-// newSentinelOptions begins with what a sentinel.conf says of the masters.
+// NewOptions returns Options initialized from sentinel.conf.
 func NewOptions(settings *config.Settings, hub *pubsub.Hub) *Options {
 	o := &Options{settings: settings, hub: hub}
 	c := settings.Config()
@@ -40,7 +40,7 @@ func NewOptions(settings *config.Settings, hub *pubsub.Hub) *Options {
 	return o
 }
 
-// SetOptions changes the options of a master and publishes the messages.
+// SetOptions changes a master's options and publishes the messages.
 func (o *Options) SetOptions(name string, change func(o *sentinelapi.Options), messages []sentinelapi.Message) {
 	o.mu.Lock()
 	next := maps.Clone(o.all())
@@ -57,7 +57,7 @@ func (o *Options) SetOptions(name string, change func(o *sentinelapi.Options), m
 	}
 }
 
-// all are the options of all masters, for reading.
+// all returns the options by master name. The caller must not modify the map.
 func (o *Options) all() map[string]sentinelapi.Options {
 	if m := o.byMaster.Load(); m != nil {
 		return *m
@@ -65,7 +65,7 @@ func (o *Options) all() map[string]sentinelapi.Options {
 	return nil
 }
 
-// sentinelParams are the parameters of SENTINEL CONFIG and their directives.
+// sentinelParams maps SENTINEL CONFIG parameters to directives.
 var sentinelParams = []struct{ name, directive string }{
 	{"resolve-hostnames", "sentinel-resolve-hostnames"},
 	{"announce-hostnames", "sentinel-announce-hostnames"},
@@ -74,7 +74,7 @@ var sentinelParams = []struct{ name, directive string }{
 	{"loglevel", "loglevel"},
 }
 
-// Params are the values of the directives.
+// Params returns the current SENTINEL CONFIG parameters.
 func (o *Options) Params() []sentinelapi.Param {
 	list := make([]sentinelapi.Param, 0, len(sentinelParams))
 	for _, p := range sentinelParams {
@@ -85,7 +85,7 @@ func (o *Options) Params() []sentinelapi.Param {
 	return list
 }
 
-// SetParams changes all of the directives or none.
+// SetParams changes the parameters atomically.
 func (o *Options) SetParams(params []sentinelapi.Param) error {
 	var list []config.Setting
 	for _, p := range sentinelParams {
@@ -95,5 +95,5 @@ func (o *Options) SetParams(params []sentinelapi.Param) error {
 			}
 		}
 	}
-	return o.settings.Set(context.Background(), list) // none of them is replicated
+	return o.settings.Set(context.Background(), list) // none of these directives is replicated
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/holdfast/holdfast/sentinelapi"
 )
 
-// While a node has no contact with a majority, its Sentinel port sends clients away, so that they ask
-// another node. Clients on the same machine get answers, from a server with few commands: an operator
-// may look for the fault there.
+// While a node has no quorum, its Sentinel port disconnects clients so that they try another node.
+// Local clients are passed to a restricted server instead, so that an operator can diagnose the
+// fault.
 
-// duringOutage are the commands of that server.
+// outageCommands lists the commands that the restricted server answers.
 var outageCommands = []string{"ping", "auth", "quit", "info", "sentinel|ckquorum"}
 
-// outageTable has the commands of the Sentinel port. All but those of duringOutage close the connection
-// without a reply, as the port did before any command.
+// OutageTable returns the restricted server's command table. Any Sentinel command that is not in
+// outageCommands closes the connection without a reply.
 func OutageTable(src sentinelapi.Source, settings sentinelapi.Settings) (*command.Table, error) {
 	specs := slices.Concat(sentinelapi.Commands(src, settings), respserver.SentinelPortSpecs())
 	for _, s := range specs {
@@ -29,8 +29,7 @@ func OutageTable(src sentinelapi.Source, settings sentinelapi.Settings) (*comman
 	return command.Join(specs)
 }
 
-// closeInstead has a command close the connection, unless it is one of duringOutage or has
-// subcommands.
+// disable makes a command close the connection, unless it is in outageCommands or has subcommands.
 func disable(s *command.Spec, name string) {
 	if len(s.Sub) > 0 || slices.Contains(outageCommands, name) {
 		return

@@ -69,14 +69,14 @@ func (s *Source) Info() respserver.Info {
 
 func (s *Source) masterTimeout() time.Duration { return s.cfg.Settings.Config().MasterTimeout() }
 
-// View is the present view. If this node is the master, a majority has confirmed that after
-// the call began. If none does, the view has no master.
+// View returns the current view. It names this node as master only if a quorum confirmed that after
+// the call started; otherwise the view has no master.
 func (s *Source) View() sentinelapi.View {
 	v := s.confirmedView()
 	return s.Describe(&v)
 }
 
-// confirmed is the View of the cluster that View shows.
+// confirmedView returns the cluster view that View is based on.
 func (s *Source) confirmedView() cluster.View {
 	v := s.awaitView()
 	if v.Leader == v.Self && v.Leader != "" {
@@ -89,16 +89,15 @@ func (s *Source) confirmedView() cluster.View {
 	return v
 }
 
-// Failover has the master hand over to another node.
+// Failover asks the master to hand over to another node.
 func (s *Source) Failover() error { return s.cfg.Failover() }
 
-// patience is how long a question for the master waits while none is known. An election takes
-// less time if all goes well.
+// maxWait returns how long a query waits while no master is known. A normal election is faster.
 func (s *Source) maxWait() time.Duration { return 2 * s.masterTimeout() }
 
-// await is the present View of the cluster, or a better one if it can be expected in a moment.
-// Clients without an answer would ask again and again, or give up. Clients that are sent to a
-// master that hands over would be sent away again.
+// awaitView returns the cluster view, waiting briefly if a new master is expected. Without the
+// wait, clients would retry or give up, or would be sent to a master that is about to disconnect
+// them.
 func (s *Source) awaitView() cluster.View {
 	last := s.cfg.Clock.Boot() + s.maxWait()
 	for {
@@ -117,8 +116,8 @@ func (s *Source) awaitView() cluster.View {
 	}
 }
 
-// betterUntil is the instant, by clock.Boot, until which a better view than v can be
-// expected, 0 if v is good. Without a majority none can be: other nodes may know more.
+// waitUntil returns the clock.Boot time until which to wait for a better view than v, or 0 if there
+// is no reason to wait. A node without quorum does not wait, because other nodes may know more.
 func (s *Source) waitUntil(v *cluster.View, now time.Duration) time.Duration {
 	state := s.cfg.State()
 	switch held := state.Held; {
@@ -133,10 +132,10 @@ func (s *Source) waitUntil(v *cluster.View, now time.Duration) time.Duration {
 	case state.MasterlessSince != 0:
 		return state.MasterlessSince + s.maxWait()
 	}
-	return now + s.maxWait() // nobody has looked since the master was lost
+	return now + s.maxWait() // the role has not been refreshed since the master was lost
 }
 
-// show shows a View of the cluster as Sentinel shows its masters.
+// Describe converts a cluster view to the Sentinel representation.
 func (s *Source) Describe(v *cluster.View) sentinelapi.View {
 	cfg := s.cfg.Settings.Config()
 	view := sentinelapi.View{
@@ -156,17 +155,16 @@ func (s *Source) Describe(v *cluster.View) sentinelapi.View {
 		view.Master, view.MasterGone = last.LastMaster, (s.cfg.Clock.Boot() - last.LastNamed).Milliseconds()
 	}
 	for _, id := range v.Voters {
-		if m, ok := s.cfg.Members.Lookup(v, id); ok { // otherwise it has not reported yet where it serves clients
+		if m, ok := s.cfg.Members.Lookup(v, id); ok { // skip nodes whose address is not known yet
 			view.Nodes = append(view.Nodes, s.describeNode(v, m))
 		}
 	}
 	if !slices.ContainsFunc(view.Nodes, func(m sentinelapi.Node) bool { return m.ID == view.Master }) {
-		view.MasterKnown = false // its address is not known yet
+		view.MasterKnown = false // the master's address is not known yet
 	}
 	return view
 }
 
-// node shows one member.
 func (s *Source) describeNode(v *cluster.View, m registry.Entry) sentinelapi.Node {
 	node := sentinelapi.Node{
 		ID:       m.ID,
@@ -196,9 +194,9 @@ func (s *Source) describeNode(v *cluster.View, m registry.Entry) sentinelapi.Nod
 	return node
 }
 
-// agree makes what this node sees of a replica agree with the events that subscribers get. A
-// replica is down as long as the master says so. If the master says that it is up again, this
-// node believes that for a moment, and then must be in contact with it as well.
+// reconcileHealth makes a replica's state consistent with the published events. A replica is down
+// as long as the master records it as down. Once the master records it as up, this node trusts that
+// for a short time, after which it must be in contact with the replica itself.
 func (s *Source) reconcileHealth(node *sentinelapi.Node) {
 	h, ok := s.cfg.Members.Health()[node.ID]
 	if !ok || h.Down == node.Down {

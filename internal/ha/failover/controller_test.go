@@ -14,29 +14,28 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// elected is the view of a node that raft has elected in term.
+// elected returns the view of a node that is the Raft leader in term.
 func elected(term uint64) cluster.View {
 	return cluster.View{Self: "n1", Term: term, RaftLeader: true, Quorum: true, Voters: []string{"n1", "n2", "n3"}}
 }
 
-// A node becomes master when raft has elected it and its establishing entry was
-// applied; then, and not earlier, it lets the cluster know. It stops when any of
-// that ends.
+// A node becomes master once it is the Raft leader and its establishing entry is applied, and only
+// then reports the term. It steps down when any of the conditions stops holding.
 func TestRoleFollowsTheView(t *testing.T) {
 	follower := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	established := elected(5)
 	established.IsLeader, established.Ready, established.Leader = true, true, "n1"
 	for name, end := range map[string]func(v *cluster.View){
-		"raft has elected another": func(v *cluster.View) { *v = follower },
-		"a higher term was seen":   func(v *cluster.View) { v.RaftLeader, v.IsLeader = false, false },
-		"the majority is gone":     func(v *cluster.View) { v.Quorum = false },
-		"an append hangs":          func(v *cluster.View) { v.IsLeader = false },
-		"elected again":            func(v *cluster.View) { v.Term, v.IsLeader = 7, false },
+		"another leader elected": func(v *cluster.View) { *v = follower },
+		"higher term seen":       func(v *cluster.View) { v.RaftLeader, v.IsLeader = false, false },
+		"quorum lost":            func(v *cluster.View) { v.Quorum = false },
+		"append stalled":         func(v *cluster.View) { v.IsLeader = false },
+		"elected again":          func(v *cluster.View) { v.Term, v.IsLeader = 7, false },
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newFixture(t)
 			if r := n.roles.Role(); r.Master || !r.Loading {
-				t.Errorf("a new node is %+v", r)
+				t.Errorf("new node has role %+v", r)
 			}
 			n.follow(elected(5))
 			if n.roles.Role().Master || n.roles.ServingTerm() != 0 {
@@ -45,42 +44,42 @@ func TestRoleFollowsTheView(t *testing.T) {
 			n.openTerm = 4
 			n.follow(elected(5))
 			if n.roles.Role().Master {
-				t.Error("master by an entry of another term")
+				t.Error("master with an establishing entry from another term")
 			}
 			n.openTerm = 5
 			n.follow(elected(5))
 			if r := n.roles.Role(); !r.Master || r.Loading {
-				t.Errorf("after its establishing entry it is %+v", r)
+				t.Errorf("role after the establishing entry is %+v", r)
 			}
 			if got := n.roles.ServingTerm(); got != 5 {
-				t.Errorf("the cluster learns of term %d", got)
+				t.Errorf("ServingTerm() = %d, want 5", got)
 			}
-			n.follow(elected(5)) // the cluster has not looked yet
+			n.follow(elected(5)) // the cluster view has not caught up yet
 			n.follow(established)
 			if !n.roles.Role().Master {
-				t.Error("it does not stay master")
+				t.Error("did not stay master")
 			}
 			v := established
 			end(&v)
 			n.follow(v)
 			if n.roles.Role().Master || n.roles.ServingTerm() != 0 {
-				t.Errorf("it is still %+v", n.roles.Role())
+				t.Errorf("did not step down: %+v", n.roles.Role())
 			}
 			n.openTerm = 0
-			n.follow(established) // the same term, as if nothing had been
+			n.follow(established) // same term and view as before
 			if n.roles.Role().Master {
-				t.Error("master again although the Proposer was shut")
+				t.Error("master again although the gate is closed")
 			}
 			n.openTerm = 5
 			n.follow(established)
 			if !n.roles.Role().Master {
-				t.Error("it does not become master again")
+				t.Error("did not become master again")
 			}
 		})
 	}
 }
 
-// A node whom the cluster never comes to hold for the leader does not stay master.
+// A master steps down if the cluster view does not confirm it as the established leader in time.
 func TestMasterNeedsTheClustersAgreement(t *testing.T) {
 	n := newFixture(t)
 	n.openTerm = 5
@@ -88,11 +87,11 @@ func TestMasterNeedsTheClustersAgreement(t *testing.T) {
 	n.clock.Advance(n.roles.masterTimeout())
 	n.follow(elected(5))
 	if n.roles.Role().Master {
-		t.Error("it is still master")
+		t.Error("did not step down")
 	}
 }
 
-// A replica names the master for as long as a master may be named.
+// A replica reports the master's address as long as the view has a leader.
 func TestReplicaNamesTheMaster(t *testing.T) {
 	n := newFixture(t)
 	v := cluster.View{Self: "n1", Cluster: "c1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
@@ -103,7 +102,7 @@ func TestReplicaNamesTheMaster(t *testing.T) {
 	v.Peers = []cluster.PeerView{{ID: "n2", Info: []byte(`{"ID":"n2","RunID":"` + strings.Repeat("0", 40) + `","DataHost":"10.9.9.9","DataPort":7000}`)}}
 	n.follow(v)
 	if r := n.roles.Role(); r.MasterHost != "10.9.9.9" || r.MasterPort != 7000 {
-		t.Errorf("what the master says of itself does not count: %+v", r)
+		t.Errorf("the master's own record was ignored: %+v", r)
 	}
 	v.Leader = ""
 	n.follow(v)
@@ -112,8 +111,8 @@ func TestReplicaNamesTheMaster(t *testing.T) {
 	}
 }
 
-// P8: clients are taken to be in search of the master for 15 s after a node has ceased to
-// be it, or has started again.
+// P8: for 15 s after a node steps down or restarts, clients are assumed to be looking for the
+// master there.
 func TestFormerMasterIsSought(t *testing.T) {
 	t.Parallel()
 	n := newFixture(t)
@@ -132,13 +131,13 @@ func TestFormerMasterIsSought(t *testing.T) {
 		}
 	}
 	if n.follow(replica); n.roles.Role().Sought {
-		t.Error("a new node is sought")
+		t.Error("Sought is set on a new node")
 	}
 	n.roles.Reset(true)
 	if !n.roles.Role().Sought {
-		t.Error("a node that starts again is not sought")
+		t.Error("Sought is not set on a restarted node")
 	}
-	passes("its start")
+	passes("a restart")
 	n.openTerm = 6
 	established := elected(6)
 	established.IsLeader, established.Ready, established.Leader = true, true, "n1"
@@ -146,14 +145,14 @@ func TestFormerMasterIsSought(t *testing.T) {
 	n.clock.Advance(time.Hour)
 	n.follow(established)
 	if r := n.roles.Role(); !r.Master || r.Sought {
-		t.Errorf("the master is %+v", r)
+		t.Errorf("master has role %+v", r)
 	}
 	replica.Term = 7
-	passes("its time as master")
+	passes("stepping down")
 }
 
-// P8: whatever a node sees of its cluster during a handover, the commands that it has parked wait
-// until the handover goes on.
+// P8: during a handover, parked commands stay parked until the next step, regardless of view
+// changes.
 func TestHandoverKeepsWhatItHasParked(t *testing.T) {
 	n := newFixture(t)
 	n.openTerm = 5
@@ -166,7 +165,7 @@ func TestHandoverKeepsWhatItHasParked(t *testing.T) {
 		for _, v := range []cluster.View{elected(5), viewWithMaster("n2", 6), elected(7)} {
 			n.follow(v)
 			if got := n.route; got != want {
-				t.Errorf("the route is %d, want %d", got, want)
+				t.Errorf("got route %d, want %d", got, want)
 			}
 		}
 	}
@@ -179,9 +178,8 @@ func TestHandoverKeepsWhatItHasParked(t *testing.T) {
 	happens(mastership.Done{}, forward.Here)
 }
 
-// A master that was lost is recorded as down, as are nodes that do not answer; each is up
-// again when it has answered a question that was asked after that, and not by what it had
-// answered before.
+// A deposed master and unreachable nodes are recorded as down. They are up again only after
+// answering a ping that was sent after that.
 func TestHealthAsAMasterSeesIt(t *testing.T) {
 	n := newFixture(t)
 	bound := n.roles.masterTimeout()
@@ -203,14 +201,14 @@ func TestHealthAsAMasterSeesIt(t *testing.T) {
 	}
 	n.commitHealth(got)
 	if got := n.sync.currentHealth(&v, ""); !maps.Equal(got, want) {
-		t.Errorf("by an old answer: %v, want %v", got, want)
+		t.Errorf("with a stale ping: %v, want %v", got, want)
 	}
 	n.clock.Advance(bound)
 	want["n2"] = store.Health{Process: 22}
 	if got := n.sync.currentHealth(&v, ""); !maps.Equal(got, want) {
-		t.Errorf("by a new answer: %v, want %v", got, want)
+		t.Errorf("with a fresh ping: %v, want %v", got, want)
 	}
-	v.Voters = append(v.Voters, "n4") // nobody knows where it serves clients
+	v.Voters = append(v.Voters, "n4") // its address is unknown
 	if got := n.sync.currentHealth(&v, ""); len(got) != 3 {
 		t.Errorf("a node without an address is recorded: %v", got)
 	}
@@ -246,7 +244,7 @@ func TestStepDownOrder(t *testing.T) {
 	}
 }
 
-// naming is a view of n1 that names a master.
+// viewWithMaster returns n1's view with the given master.
 func viewWithMaster(leader string, term uint64) cluster.View {
 	return cluster.View{Self: "n1", Term: term, Quorum: true, Ready: true, Leader: leader, Voters: []string{"n1", "n2", "n3"}}
 }

@@ -16,36 +16,35 @@ import (
 )
 
 const (
-	// quietTime is how long a client must have been idle before its connection is closed
-	// after a handover.
+	// idleThreshold is how long a client must be idle before it is disconnected after a handover.
 	idleThreshold = 20 * time.Millisecond
-	// settleBound is how long it may take to find out who is master after a handover that
-	// failed. Settle has a shorter bound of its own.
+	// settleTimeout limits the time spent determining the master after a failed handover. Raft's
+	// Settle has its own, shorter timeout.
 	settleTimeout = 10 * time.Second
 )
 
-// errNoSuccessor is why the leadership is not handed over.
-var ErrNoSuccessor = errors.New("no other node can take the leadership over")
+// ErrNoSuccessor means that no node is eligible to become master.
+var ErrNoSuccessor = errors.New("no other node can take over as master")
 
-// handover is a planned change of the master, carried out by the old one. Package mastership
-// says which job is next. A handover is itself the event with which it begins.
+// handover is the old master's state during one planned failover. Package mastership decides which
+// step comes next.
 type handover struct {
 	owner *Handovers
 	to    string
 	moved chan<- error
 
-	release  func()               // the membership may change again
+	release  func()               // allows membership changes again
 	conn     *forward.Conn        // to the successor
-	term     uint64               // in which this node is master
-	idle     respserver.IdleTimes // of clients before their commands were parked
-	pausedAt time.Duration        // clock.Mono when they were
-	err      error                // why the handover has failed
+	term     uint64               // the term in which this node is master
+	idle     respserver.IdleTimes // client idle times before commands were parked
+	pausedAt time.Duration        // clock.Mono at which commands were parked
+	err      error                // cause of failure
 }
 
-// handOver returns nil once another node is master and the clients of this one have gone there.
-// After any other result this node may still be the master. ctx bounds the time until the
-// successor is elected. moved, which has room or is nil, gets the outcome as soon as there is a
-// new master.
+// HandOver performs a handover. It returns nil once another node is master and this node's clients
+// have been moved there. After an error, this node may still be the master. ctx limits the time
+// until the successor is elected. If moved is not nil, it must be buffered; it receives the outcome
+// as soon as the new master is known.
 func (s *Handovers) HandOver(ctx context.Context, to mastership.Begin, moved chan<- error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -56,13 +55,13 @@ func (s *Handovers) HandOver(ctx context.Context, to mastership.Begin, moved cha
 	return s.Drive(ctx, state, moved)
 }
 
-// carryOut does one job after the other, and counts the handover if clients have had to wait.
+// Drive executes the remaining steps of the handover in state. See HandOver for the results.
 func (s *Handovers) Drive(ctx context.Context, state mastership.State, moved chan<- error) error {
 	h := &handover{owner: s, to: state.Handover.To, moved: moved, release: func() {}}
 	defer func() { h.release() }()
 	for state.Handover.Step != mastership.NoHandover {
 		step := state.Handover.Step
-		if step == mastership.Pausing { // clients wait from here on
+		if step == mastership.Pausing { // clients are blocked from here on
 			limited, cancel := s.cfg.Timeouts.WithTimeout(ctx, s.settings.Config().HandoverHold+s.roles.masterTimeout())
 			defer cancel()
 			ctx = limited
@@ -72,7 +71,7 @@ func (s *Handovers) Drive(ctx context.Context, state mastership.State, moved cha
 			return err
 		}
 		if h.err == nil && step < mastership.Electing && state.Handover.Step != step+1 {
-			h.err = cmp.Or(ctx.Err(), mastership.ErrNotMaster) // it was aborted, or the leadership was lost
+			h.err = cmp.Or(ctx.Err(), mastership.ErrNotMaster) // aborted, or leadership was lost
 		}
 	}
 	switch {
@@ -93,13 +92,13 @@ func (h *handover) runStep(ctx context.Context, step mastership.Step) mastership
 	case mastership.Preparing:
 		err = h.prepare(ctx)
 	case mastership.Pausing:
-		s.cfg.Log.Info(s.roles.State().Self+" hands over to "+h.to, "term", h.term)
+		s.cfg.Log.Info(s.roles.State().Self+" is handing over to "+h.to, "term", h.term)
 		h.pausedAt = clock.Mono()
 		err = s.cfg.Proposer.Pause(ctx)
 	case mastership.Electing:
 		done.Term, err = h.elect(ctx)
 	case mastership.Settling:
-		done.Result = h.settle() //nolint:contextcheck // ctx may have ended
+		done.Result = h.settle() //nolint:contextcheck // ctx may be canceled
 	case mastership.Moving:
 		s.cfg.Delays.Note(respserver.DelayHandover, clock.Mono()-h.pausedAt)
 		h.moveClients(context.WithoutCancel(ctx))
@@ -110,8 +109,8 @@ func (h *handover) runStep(ctx context.Context, step mastership.Step) mastership
 	return done
 }
 
-// prepare waits until the successor has what is committed and answers. The membership stays
-// as it is until the handover ends.
+// prepare waits until the successor has all committed entries and is responsive. It blocks
+// membership changes until the handover is complete.
 func (h *handover) prepare(ctx context.Context) error {
 	s := h.owner
 	release, err := s.cfg.Raft.Membership().Hold(ctx)
@@ -125,17 +124,17 @@ func (h *handover) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.roles.masterTimeout())
 	defer cancel()
 	if h.conn = s.cfg.Relay.Connect(ctx, h.to); h.conn == nil {
-		return fmt.Errorf("%w: %s cannot be reached", ErrNoSuccessor, h.to)
+		return fmt.Errorf("%w: %s is unreachable", ErrNoSuccessor, h.to)
 	}
 	if _, err := h.conn.Acked(ctx, 0); err != nil {
-		return fmt.Errorf("%w: %s does not answer", ErrNoSuccessor, h.to)
+		return fmt.Errorf("%w: %s is not responding", ErrNoSuccessor, h.to)
 	}
 	h.idle, h.term = s.cfg.Clients.IdleTimes(), s.cfg.Raft.View().Term
 	return nil
 }
 
-// elect has the successor elected and waits until it is master. Other nodes go on naming
-// this one meanwhile.
+// elect transfers leadership and waits until the successor is master. Meanwhile, the other nodes
+// continue to report this node as master.
 func (h *handover) elect(ctx context.Context) (term uint64, err error) {
 	s := h.owner
 	if err := h.conceal(ctx); err != nil {
@@ -146,32 +145,32 @@ func (h *handover) elect(ctx context.Context) (term uint64, err error) {
 		term, err = h.awaitMaster(ctx)
 	}
 	if err != nil {
-		_ = h.conn.Announce(ctx) // by itself it ends in a moment
+		_ = h.conn.Announce(ctx) // on error, the concealment times out shortly
 		s.cfg.Raft.EndNamed()
 	}
 	return term, err
 }
 
-// conceal has the successor conceal that it is master, and confirms that this node still is.
-// Commands wait, so a successor that hangs must be noticed soon.
+// conceal tells the successor not to report itself as master yet, and confirms that this node is
+// still the leader. The timeout is short because client commands are blocked.
 func (h *handover) conceal(ctx context.Context) error {
 	s := h.owner
 	ctx, cancel := context.WithTimeout(ctx, s.roles.masterTimeout()/2)
 	defer cancel()
 	if err := h.conn.Conceal(ctx); err != nil {
-		return fmt.Errorf("%w: %s does not answer", ErrNoSuccessor, h.to)
+		return fmt.Errorf("%w: %s is not responding", ErrNoSuccessor, h.to)
 	}
 	return s.cfg.Raft.Probe(ctx)
 }
 
-// awaitMaster waits until the successor reports that it is master. If it loses the election
-// another node is master soon, or this one again: that is an error.
+// awaitMaster waits until the successor reports that it is master. It returns an error if any other
+// node, including this one, wins the election.
 func (h *handover) awaitMaster(ctx context.Context) (term uint64, err error) {
 	s := h.owner
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan struct{})
-	s.wg.Go(func() { // ends with ctx
+	s.wg.Go(func() { // exits when ctx is canceled
 		defer close(done)
 		term, err = h.conn.AwaitMaster(ctx)
 	})
@@ -181,7 +180,7 @@ func (h *handover) awaitMaster(ctx context.Context) (term uint64, err error) {
 		select {
 		case <-done:
 			if err != nil {
-				err = fmt.Errorf("%s has not become master: %w", h.to, err)
+				err = fmt.Errorf("%s did not become master: %w", h.to, err)
 			}
 			return term, err
 		case <-poll.C:
@@ -190,56 +189,56 @@ func (h *handover) awaitMaster(ctx context.Context) (term uint64, err error) {
 		if v.IsLeader && v.Term > h.term || v.LeaderTerm > h.term && v.Leader != "" && v.Leader != h.to {
 			cancel()
 			<-done
-			return 0, fmt.Errorf("another node than %s has become master", h.to)
+			return 0, fmt.Errorf("a node other than %s became master", h.to)
 		}
 	}
 }
 
-// settle finds out whether this node is still the master after a handover that failed: a
-// majority must confirm it, and raft must take entries again.
+// settle determines whether this node is still the master after a failed handover. That requires a
+// quorum to confirm it and Raft to accept entries again.
 func (h *handover) settle() mastership.Result {
 	s := h.owner
-	s.cfg.Log.Warn("the handover has failed", "to", h.to, "err", h.err)
+	s.cfg.Log.Warn("handover failed", "to", h.to, "err", h.err)
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	defer cancel()
 	err := s.cfg.Raft.Settle(ctx)
 	if err == nil {
 		err = s.cfg.Raft.Probe(ctx)
 	}
-	s.cfg.Proposer.Resume() // it takes nothing unless this node still leads
+	s.cfg.Proposer.Resume() // accepts commands only if this node is still the leader
 	switch {
 	case errors.Is(err, cluster.ErrStuck):
 		h.notify(err)
 		return mastership.Stuck
 	case err != nil:
-		h.notify(fmt.Errorf("the leadership has moved, but not as planned: %w", h.err))
+		h.notify(fmt.Errorf("the handover failed and this node lost leadership: %w", h.err))
 		return mastership.Failed
 	}
 	s.cfg.Log.Info("this node is still the master")
-	h.notify(fmt.Errorf("the leadership was not handed over: %w", h.err))
+	h.notify(fmt.Errorf("the handover failed and this node is still the master: %w", h.err))
 	return mastership.OK
 }
 
-// answer reports to those who have asked for the handover whether there is a new master.
+// notify reports the outcome to the requester of the handover.
 func (h *handover) notify(err error) {
 	if h.moved != nil {
 		h.moved <- err
 	}
 }
 
-// moveClients closes each connection behind a reply, or when it has been idle for a moment,
-// and those that are left when HandoverHold has passed.
+// moveClients closes each connection after a reply or a short idle period, and closes the remaining
+// ones after HandoverHold.
 //
-// Some libraries close all connections to the old master as soon as they hear of the new one,
-// and send commands that are under way again (go-redis does, and lets transactions fail). So
-// clients may learn of the new master only when nothing is under way: until then questions
-// for the master wait, and so do new connections to this node. This lasts no longer than a
-// node may be named that is not the master. Clients that never pause until then are likely to
-// use libraries that wait for what they have sent.
+// Some libraries close all connections to the old master as soon as they learn of the new one, and
+// resend the commands in flight (go-redis does, and fails transactions). Clients must therefore
+// learn of the new master only when no command is in flight. Until then, master queries and new
+// connections to this node are held, but no longer than a former master may still be reported as
+// master. Clients that stay busy that long probably use libraries that wait for outstanding
+// replies.
 func (h *handover) moveClients(ctx context.Context) {
 	s := h.owner
 	if h.err == nil {
-		s.cfg.Log.Info(s.roles.State().Self+" has handed over to "+h.to, "took", clock.Mono()-h.pausedAt)
+		s.cfg.Log.Info(s.roles.State().Self+" handed over to "+h.to, "took", clock.Mono()-h.pausedAt)
 		h.notify(nil)
 		h.holdAnswers(ctx)
 	}
@@ -249,20 +248,21 @@ func (h *handover) moveClients(ctx context.Context) {
 	defer end()
 	s.cfg.Clients.Retire()
 	gone := s.cfg.Clients.Retired(concealed, idleThreshold, h.idle)
-	clock.Pause(ctx, idleThreshold/2) // the last replies arrive
-	s.cfg.Clients.Release()           // these clients ask for the master, and wait where they ask
+	clock.Pause(ctx, idleThreshold/2) // let the last replies arrive
+	s.cfg.Clients.Release()           // these clients now query for the master, and block there
 	h.announce(ctx)
 	if !gone {
 		s.cfg.Clients.Retired(ctx, idleThreshold, nil)
 	}
 }
 
-// holdAnswers has the other nodes hold their answers about the master. Clients that are sent
-// away ask at once, and some libraries try only once more: they must not be sent back here.
-// A node that is not reached in time goes on naming this one for a moment.
+// holdAnswers tells the peers to delay their replies to master queries. Disconnected clients query
+// immediately and some libraries retry only once, so they must not be directed back to this node. A
+// peer that is not reached in time briefly continues to report this node as master.
 func (h *handover) holdAnswers(ctx context.Context) {
 	s := h.owner
-	ctx, cancel := context.WithTimeout(ctx, s.roles.masterTimeout()/4) // the successor is concealed for longer
+	// Shorter than the successor's concealment.
+	ctx, cancel := context.WithTimeout(ctx, s.roles.masterTimeout()/4)
 	defer cancel()
 	var wg sync.WaitGroup
 	v := s.cfg.Raft.View()
@@ -270,7 +270,7 @@ func (h *handover) holdAnswers(ctx context.Context) {
 		if p := &v.Peers[i]; p.Contact {
 			wg.Go(func() {
 				if conn := s.cfg.Relay.Connect(ctx, p.ID); conn != nil {
-					_ = conn.HoldAnswers(ctx, h.term) // see above
+					_ = conn.HoldAnswers(ctx, h.term) // best effort
 				}
 			})
 		}
@@ -278,15 +278,16 @@ func (h *handover) holdAnswers(ctx context.Context) {
 	wg.Wait()
 }
 
-// announce lets the new master be named, and waits until it is.
+// announce lets the successor report itself as master, and waits until this node knows the master.
 func (h *handover) announce(ctx context.Context) {
 	s := h.owner
 	if conn := s.cfg.Relay.Connect(ctx, h.to); conn != nil {
-		_ = conn.Announce(ctx) // by itself it ends in a moment
+		_ = conn.Announce(ctx) // on error, the concealment times out shortly
 	}
 	s.cfg.Raft.Look()
-	for s.cfg.Raft.View().Leader == "" && clock.Pause(ctx, pollInterval) { // other nodes name this one until then
+	// Peers report this node as master until then.
+	for s.cfg.Raft.View().Leader == "" && clock.Pause(ctx, pollInterval) {
 	}
-	clock.Pause(ctx, idleThreshold/2) // the others look as often
+	clock.Pause(ctx, idleThreshold/2) // give the peers time to notice as well
 	s.cfg.Raft.EndNamed()
 }

@@ -24,11 +24,10 @@ import (
 )
 
 const (
-	// yieldPause is the time between two attempts of a master with replica-priority 0 to
-	// hand over.
+	// yieldInterval is the minimum time between handover attempts by an unfit master.
 	yieldInterval = 2 * time.Second
-	// lastAnswers is how long a node that stops still answers on its Sentinel port: clients
-	// that it has sent away ask there first.
+	// sentinelGrace is how long the Sentinel port stays open after a handover at shutdown, because
+	// the disconnected clients query it first.
 	sentinelGrace = 100 * time.Millisecond
 	// pollInterval is the interval for polling state that another goroutine changes.
 	pollInterval = 2 * time.Millisecond
@@ -85,9 +84,9 @@ func (s *Handovers) Failed() uint64 { return s.failed.Load() }
 // Close waits for the background goroutines to exit.
 func (s *Handovers) Close() { s.wg.Wait() }
 
-// begin hands over in the background, to the node with the given id or to the best one if it
-// is empty. The successor must be elected within bound. The error says why no handover
-// begins. moved receives nil once another node is master, or why that has failed.
+// Start starts a handover in the background, to the node with ID to or, if to is empty, to the best
+// candidate. The successor must be elected within timeout. moved receives nil once another node is
+// master, or the cause of the failure.
 func (s *Handovers) Start(to string, timeout time.Duration) (moved <-chan error, err error) {
 	to, err = s.Successor(to)
 	if err != nil {
@@ -98,9 +97,9 @@ func (s *Handovers) Start(to string, timeout time.Duration) (moved <-chan error,
 		ctx, cancel := s.cfg.Timeouts.WithTimeout(context.Background(), timeout)
 		defer cancel()
 		if err := s.HandOver(ctx, mastership.Begin{To: to}, outcome); err != nil {
-			s.cfg.Log.Info("no handover", "to", to, "reason", err)
+			s.cfg.Log.Info("handover not completed", "to", to, "reason", err)
 			select {
-			case outcome <- err: // clients have noticed nothing
+			case outcome <- err: // the handover failed before it affected clients
 			default:
 			}
 		}
@@ -108,8 +107,8 @@ func (s *Handovers) Start(to string, timeout time.Duration) (moved <-chan error,
 	return outcome, nil
 }
 
-// successor is the node with the given id, or the best one if it is empty. The error says why
-// it cannot be master next.
+// Successor checks that node id can become the next master, and returns id. If id is empty, it
+// returns the best candidate.
 func (s *Handovers) Successor(id string) (string, error) {
 	if err := s.roles.State().CanHandOver(); err != nil {
 		return "", err
@@ -130,13 +129,12 @@ func (s *Handovers) Successor(id string) (string, error) {
 	return id, nil
 }
 
-// rank is the replica-priority of a node: lower is preferred, 0 means never.
 func (s *Handovers) priority(id string) int {
 	v := s.cfg.Raft.View()
 	return s.roles.cfg.Members.Priority(&v, id)
 }
 
-// yield hands over if this node, the master, should not be it and another one is up to date.
+// yield starts a handover if this node is unfit to be master and another node is up to date.
 func (s *Handovers) yield(v *cluster.View) {
 	now, priority := s.roles.cfg.Clock.Boot(), s.priority
 	var reason string
@@ -144,9 +142,9 @@ func (s *Handovers) yield(v *cluster.View) {
 	case now < s.nextYield:
 		return
 	case s.settings.Config().ReplicaPriority == 0:
-		reason = "its replica-priority is 0"
-	case v.DiskLow: // it would refuse writes
-		reason, priority = "its disk is low", func(id string) int {
+		reason = "replica-priority is 0"
+	case v.DiskLow: // this node would reject writes
+		reason, priority = "disk space is low", func(id string) int {
 			if slices.ContainsFunc(v.Peers, func(p cluster.PeerView) bool { return p.ID == id && p.DiskLow }) {
 				return 0
 			}
@@ -160,19 +158,19 @@ func (s *Handovers) yield(v *cluster.View) {
 		return
 	}
 	s.nextYield = now + yieldInterval
-	s.cfg.Log.Info("this node hands over: "+reason, "to", id)
+	s.cfg.Log.Info("starting a handover because "+reason, "to", id)
 	if _, err := s.Start(id, s.settings.Config().CommitTimeout()); err != nil {
-		s.cfg.Log.Info("no handover", "to", id, "reason", err)
+		s.cfg.Log.Info("handover not started", "to", id, "reason", err)
 	}
 }
 
-// leave hands over before this node stops, if it is the master and another node can take
-// over. SHUTDOWN NOW does not wait for that.
+// BeforeShutdown hands over if this node is the master and another node can take over.
 func (s *Handovers) BeforeShutdown() {
 	ctx, cancel := s.cfg.Timeouts.WithTimeout(context.Background(), s.settings.Config().HandoverHold+s.roles.masterTimeout())
 	defer cancel()
 	if s.roles.State().Handover.Step == mastership.Preparing {
-		_, _ = s.roles.Report(mastership.Abort{}) // if it is too late for that, the handover is awaited below
+		// If it is too late to abort, wait for the handover below.
+		_, _ = s.roles.Report(mastership.Abort{})
 	}
 	s.AwaitIdle(ctx)
 	to, err := s.Successor("")
@@ -186,17 +184,17 @@ func (s *Handovers) BeforeShutdown() {
 		s.cfg.Clients.Leave(leaving)
 		clock.Pause(context.Background(), sentinelGrace)
 	case !errors.Is(err, mastership.ErrNotMaster):
-		s.cfg.Log.Info("the node stops without a handover", "reason", err)
+		s.cfg.Log.Info("shutting down without a handover", "reason", err)
 	}
 }
 
-// wait returns when no handover is under way, or ctx has ended.
+// AwaitIdle waits until no handover is in progress or ctx is done.
 func (s *Handovers) AwaitIdle(ctx context.Context) {
 	for s.roles.State().Handover.Step != mastership.NoHandover && clock.Pause(ctx, pollInterval) {
 	}
 }
 
-// command is FAILOVER: it begins a handover, or aborts one.
+// Failover implements FAILOVER, which starts or aborts a handover.
 func (s *Handovers) Failover(r adminapi.FailoverRequest) error {
 	if r.Abort {
 		if _, err := s.roles.Report(mastership.Abort{}); err != nil {
@@ -214,7 +212,7 @@ func (s *Handovers) Failover(r adminapi.FailoverRequest) error {
 	return s.Request(to, cmp.Or(r.Timeout, s.settings.Config().CommitTimeout()))
 }
 
-// replicaAt is the id of the replica that serves clients at an address.
+// replicaAt returns the ID of the replica that serves clients at the given address.
 func (s *Handovers) replicaAt(host string, port int) (string, error) {
 	if !s.roles.IsMaster() {
 		return "", resp.ErrFailoverReplica
@@ -234,7 +232,7 @@ func (s *Handovers) replicaAt(host string, port int) (string, error) {
 	return "", resp.ErrFailoverTarget
 }
 
-// request begins a handover. Its errors are what FAILOVER answers.
+// Request is like Start, but returns the error replies of FAILOVER and discards the outcome.
 func (s *Handovers) Request(to string, timeout time.Duration) error {
 	_, err := s.Start(to, timeout)
 	switch {
@@ -248,8 +246,7 @@ func (s *Handovers) Request(to string, timeout time.Duration) error {
 	return err
 }
 
-// anywhere is SENTINEL FAILOVER: this node hands over if it is the master, and otherwise asks
-// the master to.
+// SentinelFailover implements SENTINEL FAILOVER. A replica passes the request to the master.
 func (s *Handovers) SentinelFailover() error {
 	err := s.Request("", s.settings.Config().CommitTimeout())
 	if errors.Is(err, resp.ErrFailoverReplica) {

@@ -42,9 +42,9 @@ var _ Master = (*Executor)(nil)
 // NewExecutor returns an Executor.
 func NewExecutor(cfg ExecutorConfig) *Executor { return &Executor{cfg} }
 
-// Submit takes a batch to the log. The Proposer refuses it if this node is not the master. Batches
-// of reads are answered without the log. A write for which there is no room is refused alone, as if its
-// client were connected to this node.
+// Submit proposes a batch, which the Proposer rejects if this node is not the master. Read-only
+// batches bypass the log. A write that lacks memory or disk space is rejected individually, as it
+// would be for a local client.
 func (e *Executor) Submit(b *command.Batch) {
 	role := e.cfg.Role()
 	rejected := make([]error, len(b.Requests))
@@ -60,20 +60,19 @@ func (e *Executor) Submit(b *command.Batch) {
 		return
 	}
 	b.Start()
-	go e.executeAccepted(b, rejected) // within the bounds of a confirmation and of proposals
+	go e.executeAccepted(b, rejected) // bounded by the confirmation and proposal timeouts
 }
 
-// carryOut carries out a batch that has room.
 func (e *Executor) execute(b *command.Batch) {
 	if slices.ContainsFunc(b.Requests, func(r command.Request) bool { return needsLog(&r) }) {
 		e.cfg.Proposer.Submit(b)
 		return
 	}
 	b.Start()
-	go e.read(b) // within the bound of a confirmation
+	go e.read(b) // bounded by the confirmation timeout
 }
 
-// carryOutRest carries out a batch that has begun, without the requests that are refused.
+// executeAccepted completes a started batch, executing only the requests that were not rejected.
 func (e *Executor) executeAccepted(b *command.Batch, rejected []error) {
 	rest := command.NewBatch()
 	for i, err := range rejected {
@@ -96,12 +95,11 @@ func (e *Executor) executeAccepted(b *command.Batch, rejected []error) {
 	}
 }
 
-// changes reports whether a request has to go through the log.
 func needsLog(r *command.Request) bool {
 	return r.Any(func(c *command.Call) bool { return c.Spec.Do.Route != command.RouteRead })
 }
 
-// read answers reads, if this node is confirmed as master.
+// read serves a read-only batch after confirming leadership.
 func (e *Executor) read(b *command.Batch) {
 	ctx, cancel := e.cfg.Timeouts.WithTimeout(context.Background(), forwardedReadTimeout)
 	defer cancel()
@@ -132,7 +130,6 @@ func (e *Executor) read(b *command.Batch) {
 	}
 }
 
-// answer runs one read.
 func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.Value, err error) {
 	var freeze, throttled bool
 	err = e.view(ctx, q.DB, func(r *store.Reader) {
@@ -147,7 +144,8 @@ func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.
 			reply = q.Read(r, e)
 		}
 	})
-	if throttled && !reply.IsError() { // otherwise it was aborted, and met due keys
+	// An error means that the script was aborted, and found expired keys.
+	if throttled && !reply.IsError() {
 		return resp.None, resp.ErrScriptThrottled
 	}
 	if err == nil && freeze {
@@ -156,15 +154,15 @@ func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.
 	return reply, err
 }
 
-// Panicked logs where a read of another node has panicked.
+// Panicked logs the location of a panic in a forwarded read.
 func (e *Executor) Panicked(c *command.Call) {
-	e.cfg.Log.Error("a forwarded read panicked", "cmd", c.Spec.FullName(), "place", crash.Place())
+	e.cfg.Log.Error("forwarded read panicked", "cmd", c.Spec.FullName(), "place", crash.Place())
 }
 
-// Ran does nothing: the node that the client is connected to knows how long the whole has taken.
+// Ran does nothing, because the client's node records the command statistics.
 func (e *Executor) Ran(*command.Exec, int, int64) {}
 
-// Called does nothing, for the same reason.
+// Called does nothing, for the same reason as Ran.
 func (e *Executor) Called(*command.Call, resp.Value, int64) {}
 
 // Denied records an ACL denial inside a forwarded script, which only this node sees.
@@ -172,10 +170,10 @@ func (e *Executor) Denied(c *command.Call, why acl.Denial, object []byte) {
 	e.cfg.Denied(0, c, why, object)
 }
 
-// expireRounds is how often a read is repeated because it has met due keys.
+// maxExpireRounds limits how often a read is retried because it found expired keys.
 const maxExpireRounds = 16
 
-// view runs fn. If fn meets due keys, it has them removed and runs fn again.
+// view runs fn. If fn finds expired keys, view removes them and runs fn again.
 func (e *Executor) view(ctx context.Context, db int, fn func(*store.Reader)) error {
 	for range maxExpireRounds {
 		expired := e.cfg.FSM.View(db, fn)
@@ -189,7 +187,7 @@ func (e *Executor) view(ctx context.Context, db int, fn func(*store.Reader)) err
 	return errExpiryBacklog
 }
 
-// Versions are the versions of keys for WATCH.
+// Versions returns the keys' versions, for WATCH.
 func (e *Executor) Versions(ctx context.Context, db int, keys [][]byte) (list []uint64, err error) {
 	if err := e.cfg.Confirm(ctx); err != nil {
 		return nil, err
@@ -198,17 +196,16 @@ func (e *Executor) Versions(ctx context.Context, db int, keys [][]byte) (list []
 	return list, err
 }
 
-var errExpiryBacklog = errors.New("keys become due faster than they are removed")
+var errExpiryBacklog = errors.New("keys expire faster than they are removed")
 
-// Index is the log index that a read needs. It is read first: then the majority confirms that this
-// node was the master afterwards.
+// Index returns the read index. It reads the index first, and then confirms with a quorum that this
+// node is still the master.
 func (e *Executor) Index(ctx context.Context) (uint64, error) {
 	return readIndex(e.cfg.ServingTerm, e.cfg.FSM.Answered, func() error { return e.cfg.Confirm(ctx) })
 }
 
-// readIndex returns what answered says, if confirm shows that this node is still the master of the
-// term in which it served at that moment. An index from before that term could lack what the master
-// before has answered.
+// readIndex returns the result of answered if confirm succeeds and the serving term has not changed
+// meanwhile. An index read before that term could miss writes acknowledged by the previous master.
 func readIndex(serving, answered func() uint64, confirm func() error) (uint64, error) {
 	term := serving()
 	index := answered()
@@ -221,7 +218,7 @@ func readIndex(serving, answered func() uint64, confirm func() error) (uint64, e
 	return index, nil
 }
 
-// Expire commits the removal of due keys.
+// Expire commits the removal of expired keys.
 func (e *Executor) Expire(ctx context.Context, expired []store.ExpiredKey) (uint64, error) {
 	if len(expired) == 0 {
 		return e.cfg.FSM.Answered(), nil
@@ -243,7 +240,6 @@ func (e *Executor) Await(ctx context.Context) (uint64, error) {
 }
 
 const (
-	awaitPollInterval = time.Millisecond // between two looks of Await; a handover waits for it
-	// forwardedBound is how long forwarded reads may take.
+	awaitPollInterval    = time.Millisecond // short, because a handover is waiting
 	forwardedReadTimeout = 2 * time.Second
 )

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A read of another node that panics is answered with an error, alone and in a transaction, and the
-// log shows where it was.
+// A forwarded read that panics gets an error reply, both alone and in a transaction, and the
+// location of the panic is logged.
 func TestForwardedReadsSurviveAPanic(t *testing.T) {
 	var log bytes.Buffer
 	f := NewExecutor(ExecutorConfig{
@@ -44,8 +44,8 @@ func TestForwardedReadsSurviveAPanic(t *testing.T) {
 	}
 }
 
-// P2: an index that was taken before this node was established as the master that is
-// confirmed afterwards may lack what the one before has answered: reads do not get it.
+// P2: a read index taken before this node's current term as master may miss writes acknowledged by
+// the previous master, so it is rejected.
 func TestIndexOfAnEarlierTermIsRefused(t *testing.T) {
 	var term, applied uint64
 	serving, answered := func() uint64 { return term }, func() uint64 { return applied }
@@ -54,9 +54,9 @@ func TestIndexOfAnEarlierTermIsRefused(t *testing.T) {
 		from, to uint64
 		want     error
 	}{
-		{"not established before", 0, 3, mastership.ErrNotMaster},
-		{"master of another term before", 2, 3, mastership.ErrNotMaster},
-		{"the same term", 3, 3, nil},
+		{"not master before", 0, 3, mastership.ErrNotMaster},
+		{"master in an earlier term", 2, 3, mastership.ErrNotMaster},
+		{"same term", 3, 3, nil},
 	} {
 		term, applied = test.from, 10
 		index, err := readIndex(serving, answered, func() error {

@@ -14,57 +14,57 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/registry"
 )
 
-// finder looks for the cluster that replicaof names.
+// Finder locates the cluster that replicaof points to.
 type Finder struct {
 	prober     Prober
-	dir        string // of this node's data
-	host, port string // of a data port
-	importHint string // the command for the case that a Redis answers there
+	dir        string // local data directory
+	host, port string // the target's data port
+	importHint string // command to suggest if the target is a Redis server
 }
 
-// newFinder returns a finder for replicaof, which must be set. dial connects to data ports.
-func NewFinder(c *config.Config, Dial DialFunc, importHint string) *Finder {
+// NewFinder returns a Finder for c.ReplicaOf, which must be set.
+func NewFinder(c *config.Config, dial DialFunc, importHint string) *Finder {
 	host, port, _ := strings.Cut(c.ReplicaOf, " ")
 	return &Finder{
-		prober: Prober{Dial: Dial, User: c.MasterUser, Password: c.MasterAuth},
+		prober: Prober{Dial: dial, User: c.MasterUser, Password: c.MasterAuth},
 		dir:    c.Dir, host: host, port: port,
 		importHint: importHint,
 	}
 }
 
-// find asks the data port. The error says why there is no cluster to join, and what to do.
+// Find queries the target. If there is no cluster to join, the error explains why and what to do.
 func (f *Finder) Find(ctx context.Context) (cluster.Place, error) {
 	at := f.Target()
 	target, err := f.prober.Probe(ctx, f.host, f.port)
 	if op, ok := errors.AsType[*net.OpError](err); ok {
-		err = op.Err // without this side's port, which changes
+		err = op.Err // omit the local port, which differs on every attempt
 		if op.Op == "remote error" {
-			err = fmt.Errorf("it refuses the certificate or the TLS of this node: %w", err)
+			err = fmt.Errorf("it rejected this node's certificate or TLS settings: %w", err)
 		}
 	}
-	self, _ := registry.RunID(f.dir) // the node does not start without one
+	self, _ := registry.RunID(f.dir) // an error here has already prevented startup
 	switch {
 	case err != nil:
-		return cluster.Place{}, fmt.Errorf("cannot ask the node at %s, which replicaof names: %w", at, err)
+		return cluster.Place{}, fmt.Errorf("cannot query the replicaof target at %s: %w", at, err)
 	case target.Kind == KindRedis:
-		return cluster.Place{}, fmt.Errorf("replicaof names a Redis server, at %s: nodes of Holdfast cannot join it, and nothing was changed there; "+
-			"to take over from it while it runs, start this node without replicaof, and then use: %s", at, f.importHint)
+		return cluster.Place{}, fmt.Errorf("the replicaof target at %s is a Redis server, which Holdfast cannot join; it was not modified; "+
+			"to migrate from it, start this node without replicaof and run: %s", at, f.importHint)
 	case target.Kind == KindSentinel:
-		return cluster.Place{}, fmt.Errorf("replicaof names a Sentinel port, at %s: name the data port of a node", at)
+		return cluster.Place{}, fmt.Errorf("the replicaof target at %s is a Sentinel port; use the node's data port", at)
 	case target.RunID == self:
-		return cluster.Place{}, fmt.Errorf("replicaof names this node itself, at %s: send "+
+		return cluster.Place{}, fmt.Errorf("the replicaof target at %s is this node itself; send "+
 			"REPLICAOF NO ONE to one node and REPLICAOF HOST PORT to the others", at)
 	case target.Addr == "":
-		return cluster.Place{}, fmt.Errorf("the node at %s has no raft port: it needs cluster-secret, masterauth or requirepass", at)
+		return cluster.Place{}, fmt.Errorf("the node at %s has no Raft port; set cluster-secret, masterauth or requirepass on it", at)
 	}
 	place := cluster.Place{Addrs: append([]string{target.Addr}, target.Members...), Cluster: target.Cluster}
 	switch {
 	case target.Cluster != "":
 	case target.Follows == "":
-		place.Wait = "the node at " + at + " forms its cluster first"
+		place.Wait = "the node at " + at + " must bootstrap its cluster first"
 	default:
-		place.Wait = fmt.Sprintf("the node at %s has no cluster either, and waits for "+
-			"the one at %s: one of the nodes must start without replicaof, "+
+		place.Wait = fmt.Sprintf("the node at %s has no cluster either and is waiting for "+
+			"the node at %s; one node must start without replicaof "+
 			"or receive REPLICAOF NO ONE", at, target.Follows)
 	}
 	return place, nil

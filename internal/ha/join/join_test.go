@@ -11,18 +11,17 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// whoAt asks the server at addr.
-func probe(t *testing.T, addr, User, Password string) (Server, error) {
+func probe(t *testing.T, addr, user, password string) (Server, error) {
 	t.Helper()
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := Prober{Dial: new(net.Dialer).DialContext, User: User, Password: Password}
+	s := Prober{Dial: new(net.Dialer).DialContext, User: user, Password: password}
 	return s.Probe(t.Context(), host, port)
 }
 
-// A real Redis is recognised with no more rights than its replicas have, and nothing in it changes.
+// A Redis server is identified with only a replica's permissions, and is not modified.
 func TestWhoLeavesARealRedisAlone(t *testing.T) {
 	t.Parallel()
 	r := testkit.StartRedis(t)
@@ -35,35 +34,35 @@ func TestWhoLeavesARealRedisAlone(t *testing.T) {
 		t.Errorf("got %+v, %v", f, err)
 	}
 	if after := conn.MustDo(t, "INFO", "replication").String(); after != before {
-		t.Errorf("replication was\n%s\nand is\n%s", before, after)
+		t.Errorf("INFO replication changed from\n%s\nto\n%s", before, after)
 	}
 	if got := testkit.ParseInfo(string(conn.MustDo(t, "INFO", "persistence").Text))["rdb_changes_since_last_save"]; got != "1" {
-		t.Errorf("%s changes, want the one of this test", got)
+		t.Errorf("got %s changes, want 1", got)
 	}
 	_, err := probe(t, r.Addr(), "replica", "no")
-	if err == nil || !strings.Contains(err.Error(), "refuses the login") {
+	if err == nil || !strings.Contains(err.Error(), "authentication with masteruser") {
 		t.Errorf("with a wrong password: %v", err)
 	}
 }
 
-// Where nobody listens, and where something else does, the error comes soon.
+// Probing a closed or unresponsive port fails promptly.
 func TestWhoGivesUp(t *testing.T) {
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	testkit.Within(t, 20*time.Second, "no answer", func() {
+	testkit.Within(t, 20*time.Second, "failed probes", func() {
 		if f, err := probe(t, l.Addr().String(), "", ""); err == nil {
-			t.Errorf("a silent port: %+v", f)
+			t.Errorf("unresponsive port: %+v", f)
 		}
 		if f, err := probe(t, testkit.Loopback(testkit.Ports(t)), "", ""); err == nil {
-			t.Errorf("a closed port: %+v", f)
+			t.Errorf("closed port: %+v", f)
 		}
 	})
 }
 
-// A node that announces a loopback address is reached at the address that has answered.
+// An advertised loopback address is replaced with the address that responded.
 func TestSeenFromReplacesLoopback(t *testing.T) {
 	remote := &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 6379}
 	for advertised, want := range map[string]string{
@@ -75,13 +74,13 @@ func TestSeenFromReplacesLoopback(t *testing.T) {
 	}
 }
 
-// A node whose certificate is refused says so, and does not report that nobody is there.
+// A rejected certificate is reported as such, not as a connection failure.
 func TestRefusedCertificateIsNamed(t *testing.T) {
 	f := Finder{dir: t.TempDir(), host: "h", port: "1", prober: Prober{Dial: func(context.Context, string, string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "remote error", Err: errors.New("tls: expired certificate")}
 	}}}
 	_, err := f.Find(t.Context())
-	const want = "cannot ask the node at h port 1, which replicaof names: it refuses the certificate or the TLS of this node: tls: expired certificate"
+	const want = "cannot query the replicaof target at h port 1: it rejected this node's certificate or TLS settings: tls: expired certificate"
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}

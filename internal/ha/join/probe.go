@@ -15,37 +15,37 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// seeker finds out what answers on a data port. It asks as a replica of Redis would: it logs in as
-// masteruser and sends REPLCONF, which is what such a user may do. Any other server refuses the
-// option and stays as it is. Nothing that changes a server is ever sent.
+// Prober identifies the server behind a data port. Like a Redis replica, it authenticates as
+// masteruser and sends REPLCONF, which such a user may run. Other servers reject the option, and no
+// command that modifies a server is ever sent.
 type Prober struct {
-	Dial DialFunc // with TLS if the port wants that
-	// user and password are those of the data port; no login without a password.
+	Dial DialFunc // must set up TLS if the port requires it
+	// User and Password are the data port's credentials. AUTH is skipped if Password is empty.
 	User, Password string
 }
 
-// serverKind is what answers on a port.
+// Kind is a type of server.
 type Kind int
 
+// Kinds of servers.
 const (
 	KindHoldfast Kind = iota + 1
-	KindRedis         // Redis, or another server with its protocol
-	KindSentinel      // a Sentinel port, of whatever program
+	KindRedis         // Redis or a compatible server
+	KindSentinel      // any Sentinel port, including Holdfast's
 )
 
-// found is what a data port has said.
+// Server is the result of a probe.
 type Server struct {
 	Kind               Kind
-	respserver.Contact // of a node of Holdfast
+	respserver.Contact // set only for KindHoldfast
 }
 
 const (
-	probeTimeout = 2 * time.Second // for the connection and the answers together
-	maxReply     = 16 << 10        // bytes of an answer
+	probeTimeout = 2 * time.Second // for the whole probe, including the dial
+	maxReply     = 16 << 10        // bytes
 )
 
-// who asks the server at host and port. An error says that nobody has answered, or why the question
-// was refused. It is safe for concurrent use.
+// Probe identifies the server at host and port. It is safe for concurrent use.
 func (p *Prober) Probe(ctx context.Context, host, port string) (Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -64,7 +64,7 @@ func (p *Prober) Probe(ctx context.Context, host, port string) (Server, error) {
 	return f, nil
 }
 
-// question logs in and asks.
+// exchange authenticates and sends the query.
 func (p *Prober) exchange(conn net.Conn) (Server, error) {
 	rd := bufio.NewReader(conn)
 	call := func(args ...string) (resp.Value, error) {
@@ -85,14 +85,15 @@ func (p *Prober) exchange(conn net.Conn) (Server, error) {
 	if err != nil {
 		return Server{}, err
 	}
-	reply, err := call("REPLCONF", respserver.ContactOption, "1") // a port without users answers after a failed login, too
+	// Works after a failed AUTH if the port has no password.
+	reply, err := call("REPLCONF", respserver.ContactOption, "1")
 	if err != nil {
 		return Server{}, err
 	}
 	return classify(reply, login, func() (resp.Value, error) { return call("ROLE") })
 }
 
-// understand reads the answer to the question. login is the reply to AUTH, if there was one.
+// classify interprets the reply to REPLCONF. login is the reply to AUTH, if that was sent.
 func classify(reply, login resp.Value, role func() (resp.Value, error)) (Server, error) {
 	if !reply.IsError() {
 		c, err := respserver.ParseContact(reply)
@@ -100,7 +101,7 @@ func classify(reply, login resp.Value, role func() (resp.Value, error)) (Server,
 	}
 	text := string(reply.Bytes())
 	switch code, _, _ := strings.Cut(text, " "); {
-	case strings.HasPrefix(text, "ERR unknown command"): // a Sentinel, or REPLCONF has another name there
+	case strings.HasPrefix(text, "ERR unknown command"): // a Sentinel, or REPLCONF was renamed
 		if r, err := role(); err == nil && len(r.Elems()) > 0 && string(r.Elems()[0].Bytes()) == "sentinel" {
 			return Server{Kind: KindSentinel}, nil
 		}
@@ -108,17 +109,17 @@ func classify(reply, login resp.Value, role func() (resp.Value, error)) (Server,
 	case code == "ERR":
 		return Server{Kind: KindRedis}, nil
 	case code == "NOAUTH" && login.IsError():
-		return Server{}, errors.New("it refuses the login with masteruser and masterauth")
+		return Server{}, errors.New("authentication with masteruser and masterauth failed")
 	case code == "NOAUTH":
-		return Server{}, errors.New("it wants a password: set masterauth")
+		return Server{}, errors.New("authentication is required; set masterauth")
 	case code == "NOPERM":
-		return Server{}, errors.New("masteruser may not ask there: it needs +replconf")
+		return Server{}, errors.New("masteruser lacks the +replconf permission")
 	}
-	return Server{}, fmt.Errorf("it answers %q", text)
+	return Server{}, fmt.Errorf("unexpected reply %q", text)
 }
 
-// seenFrom is an announced address as the node is reached from here. A node that does not know
-// under which address others see it announces a loopback address.
+// reachableAddr replaces a loopback or unspecified host in an advertised address with the host that
+// was reached. A node advertises such an address until it learns its external one.
 func reachableAddr(advertised string, remote net.Addr) string {
 	host, port, err := net.SplitHostPort(advertised)
 	tcp, ok := remote.(*net.TCPAddr)

@@ -48,13 +48,13 @@ func New(cfg Config) *Manager { return &Manager{cfg} }
 
 var _ adminapi.Members = (*Manager)(nil)
 
-// How long a change may take. A replacement waits until the new node has caught up.
+// Timeouts for membership changes. A replacement includes waiting for the new node to catch up.
 const (
 	changeTimeout  = 30 * time.Second
 	replaceTimeout = 2 * time.Minute
 )
 
-// Status is what RAFT STATUS shows of this node.
+// Status returns the fields of RAFT STATUS.
 func (m *Manager) Status() []adminapi.Pair {
 	v, s := m.cfg.Raft.View(), m.cfg.Raft.Stats()
 	number := func(v uint64) string { return strconv.FormatUint(v, 10) }
@@ -85,7 +85,7 @@ func (m *Manager) Status() []adminapi.Pair {
 	}
 }
 
-// leaseText says whether the lease holds, and why not.
+// leaseText formats the lease state, including the reason if the lease is off.
 func leaseText(s *cluster.LeaseStats) string {
 	if s.Off == "" {
 		return "on"
@@ -93,7 +93,7 @@ func leaseText(s *cluster.LeaseStats) string {
 	return "off: " + s.Why
 }
 
-// Members are the nodes of the latest configuration.
+// Members returns the nodes in the latest Raft configuration.
 func (m *Manager) Members() []adminapi.MemberState {
 	v := m.cfg.Raft.View()
 	list := make([]adminapi.MemberState, 0, len(v.Members))
@@ -116,7 +116,7 @@ func (m *Manager) Members() []adminapi.MemberState {
 	return list
 }
 
-// Change changes the membership. Only the master can.
+// Change changes the membership. It fails on a replica.
 func (m *Manager) Change(ctx context.Context, c adminapi.MemberChange) error {
 	timeout := changeTimeout
 	if c.Kind == adminapi.ReplaceMember {
@@ -127,7 +127,7 @@ func (m *Manager) Change(ctx context.Context, c adminapi.MemberChange) error {
 	err := m.change(ctx, &c)
 	switch {
 	case errors.Is(err, cluster.ErrChangeUnknown):
-		m.cfg.Log.Warn("outcome of a membership change unknown", "err", err)
+		m.cfg.Log.Warn("outcome of membership change is unknown", "err", err)
 		return resp.ErrInDoubt
 	case errors.Is(err, cluster.ErrNotMaster), errors.Is(err, mastership.ErrNotMaster):
 		return m.NotMaster("change the membership")
@@ -135,7 +135,7 @@ func (m *Manager) Change(ctx context.Context, c adminapi.MemberChange) error {
 	return err
 }
 
-// change hands over the leadership first if the change takes the vote of this node, the master.
+// change hands over first if c would remove the master's own vote.
 func (m *Manager) change(ctx context.Context, c *adminapi.MemberChange) error {
 	dropsVote := c.Kind == adminapi.RemoveMember || c.Kind == adminapi.ReplaceMember || c.Kind == adminapi.DemoteMember
 	if dropsVote && c.ID == m.cfg.Members.Self().ID && m.cfg.Roles.Role().Master {
@@ -158,25 +158,26 @@ func (m *Manager) apply(ctx context.Context, c *adminapi.MemberChange) error {
 	case adminapi.PromoteMember:
 		return raft.Promote(ctx, c.ID)
 	}
-	return fmt.Errorf("no change of the membership has the number %d", c.Kind)
+	return fmt.Errorf("unknown membership change %d", c.Kind)
 }
 
-// elsewhere is the error for what only the master can do. It says where the master is.
+// NotMaster returns the error for an operation that requires the master. It includes the master's
+// address, if known.
 func (m *Manager) NotMaster(op string) error {
 	v := m.cfg.Raft.View()
 	if at, ok := m.cfg.Members.Lookup(&v, v.Leader); ok && v.Leader != "" && v.Leader != v.Self {
-		return fmt.Errorf("only the master can %s: it is %s at %s port %d", op, at.ID, at.DataHost, at.DataPort)
+		return fmt.Errorf("only the master can %s; the master is %s at %s port %d", op, at.ID, at.DataHost, at.DataPort)
 	}
-	return fmt.Errorf("only the master can %s, and none is known here", op)
+	return fmt.Errorf("only the master can %s, and no master is known", op)
 }
 
-// Transfer is RAFT TRANSFER: it returns nil once the node with the given id, or the best one
-// if it is empty, is master.
+// Transfer implements RAFT TRANSFER. It returns nil once node id, or the best candidate if id is
+// empty, is master.
 func (m *Manager) Transfer(ctx context.Context, id string) error {
 	moved, err := m.cfg.Handovers.Start(id, m.cfg.Settings.Config().CommitTimeout()) //nolint:contextcheck // clients may disconnect
 	switch {
 	case errors.Is(err, mastership.ErrNotMaster):
-		return m.NotMaster("hand over the leadership")
+		return m.NotMaster("transfer leadership")
 	case err != nil:
 		return err
 	}
@@ -184,12 +185,12 @@ func (m *Manager) Transfer(ctx context.Context, id string) error {
 	case err := <-moved:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("the handover goes on: %w", ctx.Err())
+		return fmt.Errorf("the handover is still in progress: %w", ctx.Err())
 	}
 }
 
-// changeSelf changes the membership of this node, the master. It hands over first, and the
-// new master makes the change. Without a successor the change is made here.
+// changeSelf changes the master's own membership by handing over and asking the new master to make
+// the change. If there is no successor, it makes the change itself.
 func (m *Manager) changeSelf(ctx context.Context, c *adminapi.MemberChange) error {
 	if _, err := m.cfg.Handovers.Successor(""); errors.Is(err, failover.ErrNoSuccessor) {
 		return m.apply(ctx, c)

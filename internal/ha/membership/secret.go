@@ -10,9 +10,10 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-var errNoSecret = errors.New("this node has no cluster-secret, masterauth or requirepass: give the new secret with the command")
+var errNoSecret = errors.New("this node has no cluster-secret, masterauth or requirepass; pass the new secret as an argument")
 
-// ChangeSecret changes the secret between the nodes.
+// ChangeSecret rotates the cluster secret, and returns the nodes that the rotation is still waiting
+// for.
 func (m *Manager) ChangeSecret(ctx context.Context, secret string) (pending []string, err error) {
 	c := m.cfg.Settings.Config()
 	if secret = cmp.Or(secret, c.ClusterSecret); secret == "" {
@@ -24,15 +25,15 @@ func (m *Manager) ChangeSecret(ctx context.Context, secret string) (pending []st
 	pending, err = m.cfg.Raft.ChangeSecret(ctx, secret)
 	switch {
 	case errors.Is(err, cluster.ErrSecretUnknown):
-		m.cfg.Log.Warn("outcome of a change of the secret between nodes unknown", "err", err)
+		m.cfg.Log.Warn("outcome of cluster secret change is unknown", "err", err)
 		return nil, resp.ErrInDoubt
 	case errors.Is(err, cluster.ErrNotMaster):
-		return nil, m.NotMaster("change the secret between the nodes")
+		return nil, m.NotMaster("change the cluster secret")
 	}
 	return pending, err
 }
 
-// secretText is what RAFT STATUS shows of the secret between nodes.
+// secretText formats the state of the cluster secret for RAFT STATUS.
 func secretText(n *cluster.Node) string {
 	changing, pending := n.SecretChange()
 	switch {

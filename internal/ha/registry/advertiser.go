@@ -16,33 +16,33 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// announcer keeps the record of this node: who it is, and where clients reach it. The
-// addresses change when CONFIG SET or SENTINEL CONFIG SET change a directive, and when an
-// announced name gets another address.
+// Advertiser maintains the local node's identity and advertised addresses. The addresses change
+// when CONFIG SET or SENTINEL CONFIG SET changes a directive, or when an advertised host name
+// resolves to a new address.
 type Advertiser struct {
 	log      *slog.Logger
 	settings *config.Settings
-	self     store.Member                 // without the addresses
-	current  atomic.Pointer[store.Member] // nil before the first look
+	self     store.Member                 // identity, without addresses
+	current  atomic.Pointer[store.Member] // nil before the first refresh
 	changed  chan struct{}                // a directive may have changed
-	raftAddr func() string                // where connections show that the other nodes reach this one, "" if that is not known
-	// lookup finds the addresses of a name.
-	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
+	raftAddr func() string                // address at which peers reach this node, or ""
+	lookup   func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
-	unreachable atomic.Bool                  // a client of another machine was given a local address
-	warned      atomic.Pointer[store.Member] // the last record that was warned of
+	unreachable atomic.Bool                  // a remote client may have received a local address
+	warned      atomic.Pointer[store.Member] // the record in the last warning
 
-	// The rest belongs to the goroutine that calls look.
-	resolved map[string]string // the address last found for a name
-	failing  map[string]bool   // names whose last lookup failed
+	// Owned by the goroutine that calls refresh.
+	resolved map[string]string // last address of each host name
+	failing  map[string]bool   // host names whose last lookup failed
 }
 
 const (
-	lookupTimeout  = 2 * time.Second  // for the answer of the resolver
-	lookupInterval = 30 * time.Second // between two lookups
-	lookupRetry    = time.Second      // after a failure
+	lookupTimeout  = 2 * time.Second
+	lookupInterval = 30 * time.Second
+	lookupRetry    = time.Second // interval after a failed lookup
 )
 
+// NewAdvertiser returns an Advertiser. The caller must call Open before Run.
 func NewAdvertiser(log *slog.Logger, settings *config.Settings) *Advertiser {
 	return &Advertiser{
 		log: log, settings: settings, changed: make(chan struct{}, 1), lookup: net.DefaultResolver.LookupNetIP,
@@ -50,7 +50,7 @@ func NewAdvertiser(log *slog.Logger, settings *config.Settings) *Advertiser {
 	}
 }
 
-// open reads who this node is, and looks for the addresses once.
+// Open loads the node's identity and determines its initial addresses.
 func (a *Advertiser) Open(version string, raftAddr func() string) error {
 	a.raftAddr = raftAddr
 	c := a.settings.Config()
@@ -66,7 +66,6 @@ func (a *Advertiser) Open(version string, raftAddr func() string) error {
 // Notify tells Run that a directive or the node's Raft address may have changed.
 func (a *Advertiser) Notify() { wake.Notify(a.changed) }
 
-// record is this node's record.
 func (a *Advertiser) record() store.Member {
 	if m := a.current.Load(); m != nil {
 		return *m
@@ -74,8 +73,8 @@ func (a *Advertiser) record() store.Member {
 	return a.self
 }
 
-// look brings the record up to date. It returns when to look again, 0 if only a change of
-// directives can make a difference.
+// refresh recomputes the advertised addresses. It returns the delay until the next refresh, or 0 if
+// only a configuration change can affect them.
 func (a *Advertiser) refresh(ctx context.Context) (next time.Duration) {
 	c := a.settings.Config()
 	m := a.self
@@ -97,17 +96,17 @@ func (a *Advertiser) refresh(ctx context.Context) (next time.Duration) {
 		}
 	}
 	if last := a.current.Load(); last != nil && *last != m {
-		a.log.Info("announced addresses have changed", "data", m.DataHost, "port", m.DataPort, "sentinel", m.SentinelHost, "sentinel_port", m.SentinelPort)
+		a.log.Info("advertised addresses changed", "data", m.DataHost, "port", m.DataPort, "sentinel", m.SentinelHost, "sentinel_port", m.SentinelPort)
 	}
 	a.current.Store(&m)
 	if hasRemotePeers(c) {
-		a.warnLocal(&m, "the other nodes are on other machines")
+		a.warnLocal(&m, "peers are on other machines")
 	}
 	return next
 }
 
-// replaceLocal uses the address at which the other nodes reach this one, if the directives give only
-// an address of this machine or none.
+// replaceLocal replaces loopback and unspecified hosts with the address at which peers reach this
+// node, unless they were set explicitly.
 func (a *Advertiser) replaceLocal(c *config.Config, m *store.Member) {
 	host, _, err := net.SplitHostPort(a.raftAddr())
 	if err != nil || c.ReplicaAnnounceIP != "" {
@@ -121,8 +120,8 @@ func (a *Advertiser) replaceLocal(c *config.Config, m *store.Member) {
 	}
 }
 
-// watchedName is the name under which a sentinel.conf watches this node, if clients are to be given
-// names and the node announces none of its own: certificates often hold only that.
+// monitoredName returns the host name by which sentinel.conf monitors this node, if clients should
+// receive host names and none is configured. Certificates are often valid only for that name.
 func (a *Advertiser) monitoredName(ctx context.Context, c *config.Config, m *store.Member) string {
 	name, _, err := net.SplitHostPort(c.Monitor.Addr)
 	own, notIP := netip.ParseAddr(m.DataHost)
@@ -131,22 +130,22 @@ func (a *Advertiser) monitoredName(ctx context.Context, c *config.Config, m *sto
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	addrs, _ := a.lookup(ctx, "ip", name) // without an answer the address is announced
+	addrs, _ := a.lookup(ctx, "ip", name) // on failure, advertise the IP address
 	if !slices.ContainsFunc(addrs, func(ip netip.Addr) bool { return ip.Unmap() == own.Unmap() }) {
 		return ""
 	}
 	return name
 }
 
-// resolve returns the address of a name. It keeps the last address as long as the name has
-// it, and while the lookup fails. A name that never had an address is returned itself.
+// resolve returns an IP address for name. It keeps the previous address as long as the name still
+// resolves to it or the lookup fails. If the name has never resolved, it returns the name itself.
 func (a *Advertiser) resolve(ctx context.Context, name string) string {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	addrs, err := a.lookup(ctx, "ip", name)
 	if err != nil || len(addrs) == 0 {
 		if !a.failing[name] {
-			a.log.Warn("cannot look up the announced name", "name", name, "err", err)
+			a.log.Warn("cannot resolve the advertised host name", "name", name, "err", err)
 		}
 		a.failing[name] = true
 		if last, ok := a.resolved[name]; ok {
@@ -161,7 +160,7 @@ func (a *Advertiser) resolve(ctx context.Context, name string) string {
 	return a.resolved[name]
 }
 
-// best is the address that most clients reach: one of more than this machine, and of IPv4.
+// preferredAddr picks the address that clients are most likely to reach: routable first, then IPv4.
 func preferredAddr(addrs []netip.Addr) netip.Addr {
 	score := func(ip netip.Addr) (s int) {
 		if !ip.IsLoopback() && !ip.IsLinkLocalUnicast() {
@@ -181,9 +180,9 @@ func preferredAddr(addrs []netip.Addr) netip.Addr {
 	return top
 }
 
-// run keeps the record up to date until ctx ends.
+// Run keeps the addresses up to date until ctx is canceled.
 func (a *Advertiser) Run(ctx context.Context) error {
-	next := a.refresh(ctx) // a name may have been unknown when the node was opened
+	next := a.refresh(ctx) // a lookup may have failed during Open
 	for {
 		var timer <-chan time.Time
 		if next > 0 {
@@ -199,13 +198,12 @@ func (a *Advertiser) Run(ctx context.Context) error {
 	}
 }
 
-// isName reports whether host is a name and not an IP address.
 func isHostname(host string) bool {
 	_, err := netip.ParseAddr(host)
 	return err != nil
 }
 
-// isLocal reports whether a host means the machine on which it is used.
+// IsLocalHost reports whether host is a loopback or unspecified address, or a localhost name.
 func IsLocalHost(host string) bool {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		ip = ip.Unmap()
@@ -215,7 +213,6 @@ func IsLocalHost(host string) bool {
 	return host == "localhost" || strings.HasSuffix(host, ".localhost")
 }
 
-// elsewhere reports whether the directives name nodes on other machines.
 func hasRemotePeers(c *config.Config) bool {
 	addrs := slices.Clone(c.Join)
 	for _, p := range c.Peers {
@@ -229,8 +226,8 @@ func hasRemotePeers(c *config.Config) bool {
 	})
 }
 
-// warnLocal warns, once for each record, of an address with which clients of other machines
-// would connect to their own machine. It is safe for concurrent use.
+// warnLocal warns, once per record, if m has an address that would direct remote clients to their
+// own machine. It is safe for concurrent use.
 func (a *Advertiser) warnLocal(m *store.Member, why string) {
 	if !IsLocalHost(m.DataHost) && !IsLocalHost(m.SentinelHost) {
 		return
@@ -239,28 +236,27 @@ func (a *Advertiser) warnLocal(m *store.Member, why string) {
 	if last := a.warned.Swap(m); last != nil && *last == *m {
 		return
 	}
-	a.log.Warn("a local address is announced: clients on other machines cannot reach it; set replica-announce-ip and sentinel-announce-ip",
+	a.log.Warn("advertising a local address that remote clients cannot reach; set replica-announce-ip and sentinel-announce-ip",
 		"node", m.ID, "data", m.DataHost, "sentinel", m.SentinelHost, "why", why)
 }
 
-// misleads reports whether this node announces a local address that clients of other machines
-// were given.
+// Unreachable reports whether this node advertises a local address to remote clients.
 func (a *Advertiser) Unreachable() bool {
 	m := a.record()
 	return a.unreachable.Load() && (IsLocalHost(m.DataHost) || IsLocalHost(m.SentinelHost))
 }
 
-// watch warns of a local address if a client of the Sentinel port, which is about to be given
-// it, comes from another machine.
+// CheckClient logs a warning if conn is a remote Sentinel client that would receive a local
+// address.
 func (a *Advertiser) CheckClient(conn net.Conn) {
 	if IsLocalConn(conn) {
 		return
 	}
 	m := a.record()
-	a.warnLocal(&m, "a client of another machine asks for the master")
+	a.warnLocal(&m, "a remote client connected to the Sentinel port")
 }
 
-// fromHere reports whether the other end of a connection is on this machine.
+// IsLocalConn reports whether the peer of conn is on this machine.
 func IsLocalConn(conn net.Conn) bool {
 	from, ok1 := conn.RemoteAddr().(*net.TCPAddr)
 	to, ok2 := conn.LocalAddr().(*net.TCPAddr)

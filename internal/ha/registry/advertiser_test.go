@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// announcing is an announcer whose resolver knows the given names.
+// newTestAdvertiser returns an Advertiser with a fake resolver for names, and its log.
 func newTestAdvertiser(t *testing.T, names map[string][]string, directives ...string) (*Advertiser, *bytes.Buffer) {
 	t.Helper()
 	var src config.Sources
@@ -45,8 +45,8 @@ func (a *Advertiser) hosts() [2]string {
 	return [2]string{a.record().DataHost, a.record().SentinelHost}
 }
 
-// Names are announced as the directives say: themselves, or the best address they
-// stand for; IP addresses stay what they are.
+// Depending on the directives, host names are advertised as they are or resolved to the preferred
+// address. IP addresses are never changed.
 func TestNamesAreAnnouncedAsTheDirectivesSay(t *testing.T) {
 	names := map[string][]string{
 		"data.example":     {"127.0.1.1", "2001:db8::5", "::ffff:192.0.2.5", "192.0.2.6"},
@@ -67,13 +67,13 @@ func TestNamesAreAnnouncedAsTheDirectivesSay(t *testing.T) {
 		a, _ := newTestAdvertiser(t, names, append(slices.Clone(given), tt.directives...)...)
 		next := a.refresh(t.Context())
 		if a.hosts() != tt.want || (next > 0) != tt.next {
-			t.Errorf("%v: announced %v, to look again in %v, want %v", tt.directives, a.hosts(), next, tt.want)
+			t.Errorf("%v: advertised %v, next refresh in %v, want %v", tt.directives, a.hosts(), next, tt.want)
 		}
 	}
 }
 
-// With announce-hostnames the master that a sentinel.conf watches by name is announced by that name,
-// as by Redis's Sentinel. Other nodes, which have the same file, keep their addresses.
+// With announce-hostnames, the node that sentinel.conf monitors by name is advertised by that name,
+// as in Redis Sentinel. Other nodes with the same file keep their IP addresses.
 func TestTheNameThatASentinelWatchesIsAnnounced(t *testing.T) {
 	names := map[string][]string{"first.example": {"192.0.2.1"}}
 	for _, tt := range []struct{ bind, hostnames, want string }{
@@ -83,13 +83,13 @@ func TestTheNameThatASentinelWatchesIsAnnounced(t *testing.T) {
 		a.settings.Adopt(func(c *config.Config) { c.Monitor.Addr = "first.example:6379" })
 		a.refresh(t.Context())
 		if got := a.record().DataHost; got != tt.want {
-			t.Errorf("%+v: announced %s", tt, got)
+			t.Errorf("%+v: advertised %s", tt, got)
 		}
 	}
 }
 
-// A name that cannot be looked up leaves the last address announced, at first the name
-// itself, and is asked for again soon; an address is kept while the name has it.
+// After a failed lookup, the previous address (initially the name) stays advertised and the lookup
+// is retried soon. An address is kept as long as the name resolves to it.
 func TestAnnouncedAddressFollowsItsName(t *testing.T) {
 	names := map[string][]string{}
 	a, log := newTestAdvertiser(t, names, "replica-announce-ip", "h", "sentinel-resolve-hostnames", "yes")
@@ -108,15 +108,14 @@ func TestAnnouncedAddressFollowsItsName(t *testing.T) {
 		names["h"] = step.addrs
 		next := a.refresh(t.Context())
 		if a.hosts() != [2]string{step.want, step.want} || (next == lookupRetry) != step.soon {
-			t.Errorf("%v: announced %v, to look again in %v, want %s", step.addrs, a.hosts(), next, step.want)
+			t.Errorf("%v: advertised %v, next refresh in %v, want %s", step.addrs, a.hosts(), next, step.want)
 		}
 	}
-	if got := strings.Count(log.String(), "cannot look up"); got != 2 {
-		t.Errorf("%d warnings about two failures:\n%s", got, log)
+	if got := strings.Count(log.String(), "cannot resolve"); got != 2 {
+		t.Errorf("got %d warnings, want 2:\n%s", got, log)
 	}
 }
 
-// fromTo is a connection between two addresses.
 type fakeConn struct {
 	net.Conn
 	from, to string
@@ -128,10 +127,10 @@ func (c fakeConn) RemoteAddr() net.Addr {
 
 func (c fakeConn) LocalAddr() net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(c.to)) }
 
-// The node warns once if it announces a local address: when other nodes are on other machines, or
-// when a client of another machine asks, and not before.
+// A node warns once about advertising a local address, but only if it has remote peers or a remote
+// client connects.
 func TestLocalAddressesAreWarnedOf(t *testing.T) {
-	const warning = "a local address is announced"
+	const warning = "advertising a local address"
 	peers := func(addr string) []string {
 		return []string{"cluster-secret", "s", "peers", "n1=127.0.0.1:7002,n2=" + addr}
 	}
@@ -141,15 +140,15 @@ func TestLocalAddressesAreWarnedOf(t *testing.T) {
 		client     fakeConn
 		want       int
 	}{
-		"alone, asked from here":          {nil, near, 0},
-		"alone, asked by its own address": {nil, own, 0},
-		"alone, asked from elsewhere":     {nil, far, 1},
-		"all nodes here":                  {peers("[::1]:7002"), near, 0},
-		"a node elsewhere":                {peers("192.0.2.2:7002"), near, 1},
-		"a node elsewhere, asked too":     {peers("192.0.2.2:7002"), far, 1},
-		"a good address":                  {append(peers("192.0.2.2:7002"), "replica-announce-ip", "192.0.2.1"), far, 0},
-		"a bad one for Sentinel":          {append(peers("192.0.2.2:7002"), "replica-announce-ip", "192.0.2.1", "sentinel-announce-ip", "localhost"), far, 1},
-		"unspecified":                     {[]string{"replica-announce-ip", "::"}, far, 1},
+		"single node, loopback client":  {nil, near, 0},
+		"single node, same-host client": {nil, own, 0},
+		"single node, remote client":    {nil, far, 1},
+		"local peers":                   {peers("[::1]:7002"), near, 0},
+		"remote peer":                   {peers("192.0.2.2:7002"), near, 1},
+		"remote peer and client":        {peers("192.0.2.2:7002"), far, 1},
+		"routable address":              {append(peers("192.0.2.2:7002"), "replica-announce-ip", "192.0.2.1"), far, 0},
+		"local Sentinel address":        {append(peers("192.0.2.2:7002"), "replica-announce-ip", "192.0.2.1", "sentinel-announce-ip", "localhost"), far, 1},
+		"unspecified":                   {[]string{"replica-announce-ip", "::"}, far, 1},
 	} {
 		a, log := newTestAdvertiser(t, nil, tt.directives...)
 		for range 2 {
@@ -157,7 +156,7 @@ func TestLocalAddressesAreWarnedOf(t *testing.T) {
 			a.CheckClient(tt.client)
 		}
 		if got := strings.Count(log.String(), warning); got != tt.want || a.Unreachable() != (tt.want > 0) {
-			t.Errorf("%s: %d warnings, want %d; the metric says %t\n%s", name, got, tt.want, a.Unreachable(), log)
+			t.Errorf("%s: %d warnings, want %d; Unreachable() = %t\n%s", name, got, tt.want, a.Unreachable(), log)
 		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The level that all nodes support is known only while all voters answer and the log has their
-// records. A node that supports less holds it down, be it a voter or not.
+// The common level is known only if all voters are reachable and their records are in the log. Any
+// reachable node with a lower level, voter or not, holds it down.
 func TestCommonLevel(t *testing.T) {
 	member := func(id string, level int) store.Member {
 		return store.Member{ID: id, RunID: fmt.Sprintf("%040d", 1), Level: level}
@@ -24,16 +24,16 @@ func TestCommonLevel(t *testing.T) {
 		voters       []string
 		want         int
 	}{
-		"alone":                {nil, map[string]int{self: 3}, "", []string{self}, 3},
-		"alone, not recorded":  {nil, nil, "", []string{self}, 0},
-		"all support it":       {map[string]int{a: 3, b: 3}, map[string]int{self: 3, a: 3, b: 3}, "", []string{self, a, b}, 3},
-		"one supports less":    {map[string]int{a: 3, b: 2}, map[string]int{self: 3, a: 3, b: 2}, "", []string{self, a, b}, 2},
-		"one is away":          {map[string]int{a: 3, b: 3}, map[string]int{self: 3, a: 3, b: 3}, a, []string{self, a, b}, 0},
-		"one sends nothing":    {map[string]int{a: 3}, map[string]int{self: 3, a: 3, b: 3}, "", []string{self, a, b}, 0},
-		"not in the log yet":   {map[string]int{a: 3, b: 3}, map[string]int{self: 3, a: 3, b: 2}, "", []string{self, a, b}, 0},
-		"a downgrade":          {map[string]int{a: 3, b: 2}, map[string]int{self: 3, a: 3, b: 3}, "", []string{self, a, b}, 0},
-		"a non-voter has less": {map[string]int{a: 3, b: 3, c: 1}, map[string]int{self: 3, a: 3, b: 3}, "", []string{self, a, b}, 1},
-		"no voter, away":       {map[string]int{a: 3, b: 3, c: 1}, map[string]int{self: 3, a: 3, b: 3}, c, []string{self, a, b}, 3},
+		"alone":                        {nil, map[string]int{self: 3}, "", []string{self}, 3},
+		"alone, not recorded":          {nil, nil, "", []string{self}, 0},
+		"all support it":               {map[string]int{a: 3, b: 3}, map[string]int{self: 3, a: 3, b: 3}, "", []string{self, a, b}, 3},
+		"one has a lower level":        {map[string]int{a: 3, b: 2}, map[string]int{self: 3, a: 3, b: 2}, "", []string{self, a, b}, 2},
+		"one is unreachable":           {map[string]int{a: 3, b: 3}, map[string]int{self: 3, a: 3, b: 3}, a, []string{self, a, b}, 0},
+		"one sent no record":           {map[string]int{a: 3}, map[string]int{self: 3, a: 3, b: 3}, "", []string{self, a, b}, 0},
+		"not in the log yet":           {map[string]int{a: 3, b: 3}, map[string]int{self: 3, a: 3, b: 2}, "", []string{self, a, b}, 0},
+		"a downgrade":                  {map[string]int{a: 3, b: 2}, map[string]int{self: 3, a: 3, b: 3}, "", []string{self, a, b}, 0},
+		"non-voter with a lower level": {map[string]int{a: 3, b: 3, c: 1}, map[string]int{self: 3, a: 3, b: 3}, "", []string{self, a, b}, 1},
+		"unreachable non-voter":        {map[string]int{a: 3, b: 3, c: 1}, map[string]int{self: 3, a: 3, b: 3}, c, []string{self, a, b}, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := New(&Advertiser{self: member(self, 3)}, config.NewSettings(config.Default()), nil)
@@ -52,13 +52,13 @@ func TestCommonLevel(t *testing.T) {
 				v.Peers = append(v.Peers, p)
 			}
 			if got := r.CommonLevel(&v); got != x.want {
-				t.Errorf("%d, want %d", got, x.want)
+				t.Errorf("got %d, want %d", got, x.want)
 			}
 		})
 	}
 }
 
-// Only what a node says of itself counts as its record.
+// A record is valid only if it is well formed and describes its sender.
 func TestMemberRecordsAreChecked(t *testing.T) {
 	good := `{"ID":"n2","RunID":"` + strings.Repeat("a", 40) + `","DataHost":"h","DataPort":1,"Priority":7}`
 	if r := parseRecord("n2", []byte(good)); !r.valid || r.entry.DataHost != "h" || r.entry.DataPort != 1 || r.attrs.Priority != 7 {
@@ -69,7 +69,7 @@ func TestMemberRecordsAreChecked(t *testing.T) {
 	}
 	for _, text := range []string{"", "{", "null", "[]", `{"ID":"n2"}`, strings.Replace(good, "n2", "n3", 1), strings.Replace(good, "aaa", "a", 1)} {
 		if r := parseRecord("n2", []byte(text)); r.valid {
-			t.Errorf("%q is taken for %+v", text, r)
+			t.Errorf("%q was accepted as %+v", text, r)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// replication is how far the nodes have the log, as ROLE, INFO and WAIT show it.
+// Replication reports replication progress for ROLE, INFO and WAIT.
 type Replication struct {
 	raft     *cluster.Node
 	fsm      *raftfsm.FSM
@@ -23,13 +23,12 @@ func NewReplication(raft *cluster.Node, fsm *raftfsm.FSM, r *Registry) Replicati
 
 var _ respserver.Replication = Replication{}
 
-// Index is the log index that this node's state has reached. It covers everything that was
-// answered.
+// Index returns a log index that covers every reply this node has sent.
 func (r Replication) Index() uint64 { return r.fsm.Answered() }
 
-// History is the identity of the replicated history, made of the cluster's id.
+// History returns the replication ID, which is derived from the cluster ID.
 func (r Replication) History() string {
-	id := r.raft.View().Cluster // with the incarnation: recovery begins another history
+	id := r.raft.View().Cluster // includes the incarnation, so a recovery starts a new history
 	if id == "" {
 		return ""
 	}
@@ -37,7 +36,7 @@ func (r Replication) History() string {
 	return hex.EncodeToString(sum[:])[:40]
 }
 
-// Replicas are the other nodes in the order of their ids.
+// Replicas returns the state of the peers, sorted by ID.
 func (r Replication) Replicas() []respserver.ReplicaState {
 	v := r.raft.View()
 	var list []respserver.ReplicaState
@@ -55,7 +54,7 @@ func (r Replication) Replicas() []respserver.ReplicaState {
 	return list
 }
 
-// acked is how many replicas have the log up to index.
+// CountAcked returns the number of replicas that have acknowledged the log up to index.
 func (r Replication) CountAcked(index uint64) (count int64) {
 	for _, replica := range r.Replicas() {
 		if replica.Acked >= index {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The run id of a node is made once and kept; a damaged one is not replaced.
+// The run ID is generated once and persisted. A corrupt one is not replaced.
 func TestRunIDIsKept(t *testing.T) {
 	dir := t.TempDir()
 	first, err := RunID(dir)
@@ -17,21 +17,21 @@ func TestRunIDIsKept(t *testing.T) {
 		t.Errorf("got %q, %v; want %q", again, err, first)
 	}
 	if other, err := RunID(t.TempDir()); err != nil || other == first {
-		t.Errorf("two nodes have the run id %q, %v", other, err)
+		t.Errorf("second directory: got run ID %q, %v; want a different one", other, err)
 	}
 	for _, text := range []string{"", "zz", first[:39], first + "00"} {
 		if err := os.WriteFile(filepath.Join(dir, runIDFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := RunID(dir); err == nil {
-			t.Errorf("%q is taken for the run id %q", text, got)
+			t.Errorf("%q was accepted as run ID %q", text, got)
 		}
 	}
 	if _, err := RunID(filepath.Join(dir, "none")); err == nil {
-		t.Error("a run id is stored in a directory that does not exist")
+		t.Error("RunID succeeded for a missing directory")
 	}
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) != 1 {
-		t.Errorf("the directory holds %v, %v", left, err)
+		t.Errorf("directory contains %v, %v; want one file", left, err)
 	}
 }

@@ -16,20 +16,20 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// settingsCheck finds settings that differ where they should not. Some are set on each node
-// and should be the same on all: after a failover clients would meet the difference. Nodes
-// send hashes of them. Replicated settings may differ from those this node was started with.
+// SettingsCheck detects configuration drift. Some per-node settings should be equal on all nodes,
+// or clients would see a difference after a failover; nodes compare them by exchanging hashes. It
+// also detects when the replicated settings override those that this node was started with.
 type SettingsCheck struct {
 	log        *slog.Logger
 	registry   *Registry
-	secret     func() string  // between the nodes, "" if there is none
+	secret     func() string  // the cluster secret, or ""
 	configured store.Settings // the replicated settings this node was started with
 
 	lastHashes atomic.Pointer[hashCache]
-	// unequal are, by setting, the ids of the nodes that have another value than this one.
-	// Only compare stores it.
+	// mismatches maps setting names to the peers that have a different value. Only Compare writes
+	// it.
 	mismatches atomic.Pointer[map[string][]string]
-	compared   bool // configured was compared with the cluster's settings; of compare
+	compared   bool // Compare has checked configured against the cluster's settings
 }
 
 // NewSettingsCheck returns a SettingsCheck for a node that was started with the configured
@@ -38,14 +38,14 @@ func NewSettingsCheck(log *slog.Logger, r *Registry, configured store.Settings, 
 	return &SettingsCheck{log: log, registry: r, configured: configured, secret: secret}
 }
 
-// hashes are those of one configuration, by setting.
+// hashCache holds the hashes for one configuration and secret.
 type hashCache struct {
 	config *config.Config
 	secret string
 	byName map[string]string
 }
 
-// hashes are those of the settings in force on this node.
+// Hashes returns the hashes of this node's current settings, by name.
 func (s *SettingsCheck) Hashes() map[string]string {
 	c, secret := s.registry.settings.Config(), s.secret()
 	h := s.lastHashes.Load()
@@ -56,9 +56,8 @@ func (s *SettingsCheck) Hashes() map[string]string {
 	return h.byName
 }
 
-// hashCommon hashes the common settings with a key made of the secret between the nodes. Without the
-// secret nobody who reads the traffic between the nodes can try passwords. A cluster without a
-// secret sends no hashes.
+// hashCommon hashes the common settings, keyed with the cluster secret so that an eavesdropper
+// cannot brute-force passwords. It returns nil if there is no secret.
 func hashCommon(c *config.Config, secret string) map[string]string {
 	if secret == "" {
 		return nil
@@ -76,11 +75,11 @@ func hashCommon(c *config.Config, secret string) map[string]string {
 	return byName
 }
 
-// ofSecret is the name of the hash that depends on the secret alone. Nodes may have different secrets
-// while it changes; then their hashes cannot be compared.
+// secretKey is the map key of a hash that depends only on the secret. It reveals peers that use a
+// different secret during a rotation, whose hashes are not comparable.
 const secretKey = ""
 
-// differing are the settings of which another node has another value, in order.
+// Mismatched returns the sorted names of the settings that differ on at least one peer.
 func (s *SettingsCheck) Mismatched() []string {
 	if m := s.mismatches.Load(); m != nil {
 		return slices.Sorted(maps.Keys(*m))
@@ -88,8 +87,9 @@ func (s *SettingsCheck) Mismatched() []string {
 	return nil
 }
 
-// overridden reports whether the cluster's settings differ from those this node was started
-// with. notify-keyspace-events may: Spring Session and others set it when they start.
+// Overridden reports whether the cluster's settings differ from those that this node was started
+// with. It ignores notify-keyspace-events, which applications such as Spring Session set at
+// startup.
 func (s *SettingsCheck) Overridden() bool {
 	sys := s.registry.System()
 	if sys == nil || sys.Settings == (store.Settings{}) {
@@ -100,13 +100,13 @@ func (s *SettingsCheck) Overridden() bool {
 	return sys.Settings != configured
 }
 
-// compare compares this node's settings with those of the cluster and of the other nodes, and
-// logs what has changed. Only the goroutine of roles calls it.
+// Compare checks this node's settings against the cluster's and the peers', and logs any changes.
+// It must not be called concurrently.
 func (s *SettingsCheck) Compare(v *cluster.View) {
 	if sys := s.registry.System(); v.Ready && sys != nil && sys.Settings != (store.Settings{}) && !s.compared {
 		s.compared = true
 		if s.Overridden() {
-			s.log.Warn("the cluster's settings are used instead of this node's",
+			s.log.Warn("cluster settings override this node's configuration",
 				"cluster", fmt.Sprintf("%+v", sys.Settings), "node", fmt.Sprintf("%+v", s.configured))
 			if warning := config.EvictionWarning(sys.Settings.MaxMemory, sys.Settings.Policy); warning != "" {
 				s.log.Warn(warning)
@@ -124,19 +124,19 @@ func (s *SettingsCheck) Compare(v *cluster.View) {
 	s.mismatches.Store(&next)
 	for name, nodes := range next {
 		if !slices.Equal(nodes, last[name]) {
-			s.log.Warn("other nodes have another value of this setting; clients may fail when the master changes",
+			s.log.Warn("setting differs on other nodes; clients may fail after a failover",
 				"setting", name, "nodes", strings.Join(nodes, ","))
 		}
 	}
 	for name := range last {
 		if next[name] == nil {
-			s.log.Info("all nodes have the same value again", "setting", name)
+			s.log.Info("setting matches on all nodes again", "setting", name)
 		}
 	}
 }
 
-// differences returns the nodes that have another value, by setting. For a node that does not
-// answer, or has another secret, the last result stands.
+// differences returns, for each setting, the peers with a different value. For a peer that is
+// unreachable or uses a different secret, the previous result is kept.
 func (s *SettingsCheck) differences(v *cluster.View, last map[string][]string) map[string][]string {
 	next := map[string][]string{}
 	ours := s.Hashes()

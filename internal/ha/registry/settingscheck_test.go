@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// What is not known is no difference, and no agreement either: a node without a secret
-// reports nothing, and one that does not answer may have been changed meanwhile.
+// Missing information counts as neither a mismatch nor a match: a node without a secret sends no
+// hashes, and an unreachable node may have been reconfigured.
 func TestSettingsThatAreNotReported(t *testing.T) {
 	with := func(password string) *config.Config {
 		c := config.Default()
@@ -36,38 +36,37 @@ func TestSettingsThatAreNotReported(t *testing.T) {
 		want    string
 	}{
 		{"no secret", report(hashCommon(with("b"), "")), true, ""},
-		{"another password", report(hashCommon(with("b"), "s")), true, "sentinel-requirepass"},
-		{"no answer", report(hashCommon(with("a"), "s")), false, "sentinel-requirepass"},
-		{"another secret", report(hashCommon(with("a"), "t")), true, "sentinel-requirepass"},
-		{"the same password", report(hashCommon(with("a"), "s")), true, ""},
-		{"no answer after that", report(hashCommon(with("b"), "s")), false, ""},
+		{"different password", report(hashCommon(with("b"), "s")), true, "sentinel-requirepass"},
+		{"unreachable", report(hashCommon(with("a"), "s")), false, "sentinel-requirepass"},
+		{"different secret", report(hashCommon(with("a"), "t")), true, "sentinel-requirepass"},
+		{"same password", report(hashCommon(with("a"), "s")), true, ""},
+		{"unreachable after a match", report(hashCommon(with("b"), "s")), false, ""},
 	} {
 		check.Compare(&cluster.View{Peers: []cluster.PeerView{{ID: "n2", Contact: step.contact, Info: step.info}}})
 		if got := strings.Join(check.Mismatched(), ","); got != step.want {
-			t.Errorf("%s: %q differs, want %q", step.what, got, step.want)
+			t.Errorf("%s: Mismatched() = %q, want %q", step.what, got, step.want)
 		}
 	}
 }
 
-// Applications switch on events about keys when they start. That is no mistake in the configuration
-// of a node, which an operator would have to correct.
+// Applications enable keyspace notifications at startup, which is not a configuration error.
 func TestApplicationsMayChooseEvents(t *testing.T) {
 	check := NewSettingsCheck(nil, New(nil, nil, nil), store.Settings{Databases: 16}, nil)
 	s := check.configured
 	s.NotifyEvents = "gxE"
 	check.registry.SetSystem(&store.System{Settings: s})
 	if check.Overridden() {
-		t.Error("events that an application has chosen count as a wrong configuration")
+		t.Error("a change of notify-keyspace-events counts as an override")
 	}
 	s.MaxBulkBytes++
 	check.registry.SetSystem(&store.System{Settings: s})
 	if !check.Overridden() {
-		t.Error("another setting of the cluster is not noticed")
+		t.Error("an overridden setting was not detected")
 	}
 }
 
-// A policy that can log users out is warned of at each start, also if only the cluster has it, because
-// CONFIG SET chose it.
+// An eviction policy that can log users out causes a warning at every start, even if it was set
+// with CONFIG SET and is not in the node's configuration.
 func TestPolicyOfTheClusterIsWarnedOf(t *testing.T) {
 	for policy, warned := range map[string]bool{"allkeys-lru": true, "": false} {
 		c := config.Default()
@@ -79,18 +78,18 @@ func TestPolicyOfTheClusterIsWarnedOf(t *testing.T) {
 		check.Compare(&cluster.View{Ready: true})
 		check.Compare(&cluster.View{Ready: true})
 		if got := strings.Count(log.String(), "users whose sessions are among them are logged out"); got != 0 != warned || got > 1 {
-			t.Errorf("policy %q is warned of %d times", policy, got)
+			t.Errorf("policy %q: got %d warnings", policy, got)
 		}
 	}
 }
 
-// Who reads the traffic between nodes learns nothing to try passwords on: hashes depend on the
-// cluster's secret, and do not show that two settings have one value.
+// An eavesdropper cannot brute-force passwords: the hashes depend on the cluster secret and do not
+// reveal that two settings are equal.
 func TestHashesNeedTheSecret(t *testing.T) {
 	c := config.Default()
 	c.SentinelRequirePass, c.MasterNames = "same", []string{"same"}
 	ours, theirs := hashCommon(c, "s"), hashCommon(c, "another")
 	if ours["master-name"] == theirs["master-name"] || ours["master-name"] == ours["sentinel-requirepass"] {
-		t.Errorf("%v, and with another secret %v", ours, theirs)
+		t.Errorf("hashes collide: %v; with a different secret: %v", ours, theirs)
 	}
 }

@@ -13,24 +13,23 @@ import (
 )
 
 const (
-	// skewLimit is how far a wall clock may be from cluster time before a warning. Deadlines
-	// that applications compute by their own clock are wrong by as much.
+	// maxSkew is the largest difference between a wall clock and cluster time that is not logged.
+	// Expire times that applications compute from their own clocks are off by the same amount.
 	maxSkew = time.Second
-	// skewPeriod is the time between two warnings of one clock.
+	// skewWarnInterval is the minimum time between warnings about the same clock.
 	skewWarnInterval = time.Minute
 )
 
-// wallClocks has cluster time follow the wall clocks of the voters, and warns of those that are
-// wrong.
+// WallClocks steers cluster time toward the voters' wall clocks, and warns about skewed clocks.
 type WallClocks struct {
 	log   *slog.Logger
-	self  string // the id of this node
+	self  string // node ID
 	peers func() cluster.Clocks
 	fsm   *raftfsm.FSM
 	clock clock.Clock
-	beat  chan struct{} // time has passed
+	beat  chan struct{}
 
-	warned map[string]time.Duration // when a wrong clock was last warned of, by node; of run
+	warned map[string]time.Duration // time of the last warning, by node ID; owned by Run
 }
 
 // NewWallClocks returns the WallClocks of node self. peers returns the latest clock readings.
@@ -44,7 +43,7 @@ func NewWallClocks(log *slog.Logger, self string, c clock.Clock, fsm *raftfsm.FS
 // Beat triggers a check of the clocks. It does not block.
 func (w *WallClocks) Beat() { wake.Notify(w.beat) }
 
-// voters are the voters' wall clocks for the state machine.
+// Voters returns the voters' latest wall clock readings.
 func (w *WallClocks) Voters() raftfsm.Clocks {
 	heard := w.peers()
 	c := raftfsm.Clocks{Voters: heard.Voters, Walls: make([]time.Duration, len(heard.Heard))}
@@ -54,13 +53,13 @@ func (w *WallClocks) Voters() raftfsm.Clocks {
 	return c
 }
 
-// skew is how far a node's wall clock is ahead of cluster time.
+// Skew is the amount by which a node's wall clock is ahead of cluster time.
 type Skew struct {
 	ID    string
 	Ahead time.Duration
 }
 
-// skews are those of the voters that answer; none before cluster time is known.
+// Skews returns the skew of each reachable voter, or nil if cluster time is not known yet.
 func (w *WallClocks) Skews() []Skew {
 	if !w.fsm.TimeKnown() {
 		return nil
@@ -73,7 +72,7 @@ func (w *WallClocks) Skews() []Skew {
 	return list
 }
 
-// run looks at the clocks with every beat of the cluster until ctx ends.
+// Run checks the clocks on every Beat until ctx is canceled.
 func (w *WallClocks) Run(ctx context.Context, isMaster func() bool) error {
 	for {
 		select {
@@ -86,8 +85,8 @@ func (w *WallClocks) Run(ctx context.Context, isMaster func() bool) error {
 	}
 }
 
-// warn warns of wall clocks that are far from cluster time. Each node warns of its own, the
-// master of all.
+// warn logs skewed clocks. A replica reports only its own clock, while the master reports all of
+// them.
 func (w *WallClocks) warn(list []Skew, master bool) {
 	now := w.clock.Boot()
 	for _, s := range list {
@@ -98,20 +97,20 @@ func (w *WallClocks) warn(list []Skew, master bool) {
 		switch {
 		case s.Ahead.Abs() <= maxSkew:
 			if skewed {
-				w.log.Info("a wall clock agrees with cluster time again", "node", s.ID)
+				w.log.Info("wall clock is in sync with cluster time again", "node", s.ID)
 				delete(w.warned, s.ID)
 			}
 		case !skewed || now-last >= skewWarnInterval:
-			w.log.Warn("a wall clock is far from cluster time; set it right", "node", s.ID, "ahead", s.Ahead.Round(time.Millisecond))
+			w.log.Warn("wall clock differs from cluster time; check time synchronization", "node", s.ID, "ahead", s.Ahead.Round(time.Millisecond))
 			w.warned[s.ID] = now
 		}
 	}
 }
 
-// await waits until an establishing entry can be stamped with cluster time. It returns false if
-// ctx ends first. A node that followed a master knows cluster time. After a start of all nodes
-// it needs their wall clocks: all of them, or a majority that agrees, or those that answer
-// within four election timeouts.
+// Await waits until cluster time is known well enough to timestamp an establishing entry, and
+// returns false if ctx is done first. A node that has followed a master already knows the time.
+// After a full cluster restart, it needs the wall clocks of all voters, of a quorum that agrees, or
+// of the voters that respond within four election timeouts.
 func (w *WallClocks) Await(ctx context.Context, election time.Duration) bool {
 	if all, _ := w.fsm.Dated(); all {
 		return true
@@ -123,7 +122,7 @@ func (w *WallClocks) Await(ctx context.Context, election time.Duration) bool {
 		}
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		w.log.Warn("leadership is not established: the wall clocks of a majority are not known")
+		w.log.Warn("cannot establish leadership without wall clock readings from a quorum")
 	}
 	return false
 }

@@ -27,25 +27,25 @@ func newTestWallClocks(out io.Writer) (*WallClocks, *clock.Fake) {
 	return w, fake
 }
 
-// P4: a node that knows neither cluster time nor the wall clocks establishes no term. One that
-// knows cluster time does so at once.
+// P4: a node that knows neither cluster time nor the wall clocks must wait before it establishes a
+// term. A node that knows cluster time need not.
 func TestNodeWithoutTheTimeDoesNotEstablish(t *testing.T) {
 	w, _ := newTestWallClocks(t.Output())
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	if w.Await(ctx, time.Second) {
-		t.Fatal("the term would be established with a stamp out of nowhere")
+		t.Fatal("Await succeeded without any time source")
 	}
 	if w.Skews() != nil {
-		t.Error("there are distances from a time that is not known")
+		t.Error("got skews although cluster time is unknown")
 	}
 	w.fsm.Observe(1_800_000_000_000, w.clock.Boot())
-	if !w.Await(ctx, time.Second) { // although ctx has ended
-		t.Error("the time is known, and the node waits")
+	if !w.Await(ctx, time.Second) { // even though ctx is done
+		t.Error("Await failed although cluster time is known")
 	}
 }
 
-// A wrong wall clock is warned of at once, and then once a minute until it is right again: by its
+// A skewed clock is reported immediately and then once a minute until it is corrected, both by its
 // own node and by the master.
 func TestWrongWallClocksAreWarnedOf(t *testing.T) {
 	var logged bytes.Buffer
@@ -53,16 +53,16 @@ func TestWrongWallClocksAreWarnedOf(t *testing.T) {
 	hour := []Skew{{"n1", 10 * time.Millisecond}, {"n2", -time.Hour}, {"n3", time.Second}}
 	count := func(what string, want int) {
 		t.Helper()
-		if got := strings.Count(logged.String(), "set it right"); got != want {
+		if got := strings.Count(logged.String(), "check time synchronization"); got != want {
 			t.Errorf("%s: warned %d times, want %d: %s", what, got, want, logged.String())
 		}
 	}
 	w.warn(hour, false)
-	count("a replica, of another node", 0)
+	count("replica, peer's clock", 0)
 	w.warn(hour, true)
-	count("the master", 1)
+	count("master", 1)
 	if text := logged.String(); !strings.Contains(text, "node=n2 ahead=-1h0m0s") {
-		t.Errorf("it does not say whose: %s", text)
+		t.Errorf("warning does not name the node: %s", text)
 	}
 	fake.Advance(skewWarnInterval - time.Second)
 	w.warn(hour, true)
@@ -71,11 +71,11 @@ func TestWrongWallClocksAreWarnedOf(t *testing.T) {
 	w.warn(hour, true)
 	count("after a minute", 2)
 	w.warn([]Skew{{"n2", 0}}, true)
-	if !strings.Contains(logged.String(), "agrees with cluster time again") {
-		t.Errorf("it does not say that it is right again: %s", logged.String())
+	if !strings.Contains(logged.String(), "in sync with cluster time again") {
+		t.Errorf("recovery was not logged: %s", logged.String())
 	}
 	w.warn([]Skew{{"n1", 2 * time.Second}}, false)
-	count("its own", 3)
+	count("own clock", 3)
 	w.warn([]Skew{{"n1", 2 * time.Second}, {"n2", time.Hour}}, true)
-	count("wrong anew", 4)
+	count("skewed again", 4)
 }

@@ -10,11 +10,10 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 )
 
-// portUsers are the users that the configuration has for one port, except "default" if only its
-// password is given.
+// userList holds the configured users of one port. It omits "default" if only its password is set.
 type userList []*acl.User
 
-var errTwoSources = errors.New("users can be given by user lines or in a file of users, not both")
+var errTwoSources = errors.New("users can be defined by user directives or in an ACL file, but not both")
 
 // Configured holds the users defined in a node's configuration.
 type Configured struct{ data, sentinel userList }
@@ -28,14 +27,14 @@ func Read(c *config.Config) (Configured, error) {
 
 // Sentinel returns the users of the Sentinel port, which are never replicated. password is the
 // value of sentinel-requirepass.
-func (u *Manager) Sentinel(password string) *acl.Users { return u.cfg.Configured.sentinel.with(password) }
+func (u *Manager) Sentinel(password string) *acl.Users {
+	return u.cfg.Configured.sentinel.with(password)
+}
 
-// dataUsers reads the users of the data port.
 func dataUsers(c *config.Config) (userList, error) {
 	return readUsers(c.Users, c.ACLFile, c.ACLPubSubDefault == config.AllChannels)
 }
 
-// sentinelUsers reads the users of the Sentinel port.
 func sentinelUsers(c *config.Config) (userList, error) {
 	list, err := readUsers(c.SentinelUsers, c.SentinelACLFile, false)
 	if err != nil {
@@ -44,7 +43,8 @@ func sentinelUsers(c *config.Config) (userList, error) {
 	return list, nil
 }
 
-// channelWarnings names the configured users that had all channels in Redis 6 and have none here.
+// Warnings returns warnings about configured users that had all channels in Redis 6 but have none
+// here.
 func Warnings(c *config.Config) (warnings []string) {
 	warn := func(port string, names []string, remedy string) {
 		if len(names) > 0 {
@@ -65,7 +65,7 @@ func Warnings(c *config.Config) (warnings []string) {
 // It takes the same sources as readUsers, which reports any errors in them.
 func withoutChannelRules(lines [][]string, path string) (names []string) {
 	if path != "" {
-		text, _ := os.ReadFile(path) //nolint:gosec // the operator's file
+		text, _ := os.ReadFile(path) //nolint:gosec // path from the configuration
 		lines = nil
 		for line := range strings.Lines(string(text)) {
 			if args := strings.Fields(line); len(args) > 1 {
@@ -82,8 +82,8 @@ func withoutChannelRules(lines [][]string, path string) (names []string) {
 	return names
 }
 
-// readUsers reads users from lines (names with their rules), or from a file if path is not empty.
-// allChannels is acl-pubsub-default.
+// readUsers parses users from lines, each a name followed by rules, or from the file at path if
+// that is not empty. allChannels is the value of acl-pubsub-default.
 func readUsers(lines [][]string, path string, allChannels bool) (list userList, err error) {
 	switch {
 	case path == "":
@@ -92,7 +92,7 @@ func readUsers(lines [][]string, path string, allChannels bool) (list userList, 
 		return nil, errTwoSources
 	default:
 		var text []byte
-		if text, err = os.ReadFile(path); err != nil { //nolint:gosec // the operator's file
+		if text, err = os.ReadFile(path); err != nil { //nolint:gosec // path from the configuration
 			return nil, fmt.Errorf("Error loading ACLs, opening file: %w", err)
 		}
 		list, err = acl.ParseFile(path, string(text), allChannels)
@@ -100,7 +100,8 @@ func readUsers(lines [][]string, path string, allChannels bool) (list userList, 
 	if err != nil || len(list) == 0 {
 		return nil, err
 	}
-	return list, acl.Join(list...).Admits(list[0]) // it is there already: this checks the whole
+	// List[0] is already a member, so this checks the whole set.
+	return list, acl.Join(list...).Admits(list[0])
 }
 
 func parseUsers(lines [][]string, allChannels bool) (userList, error) {
@@ -115,17 +116,17 @@ func parseUsers(lines [][]string, allChannels bool) (userList, error) {
 	return list, nil
 }
 
-// with are the users of the port. The password is that of "default", unless the configuration has
-// more about that user.
+// with returns the port's users. password applies to "default" unless the list defines that user.
 func (p userList) with(password string) *acl.Users {
 	u, err := acl.Default().With(passwordRules(password)...)
 	if err != nil {
-		return acl.Join(p...) // never: the rules are right. Nobody could log in as "default"
+		// Unreachable: the rules are valid. Fail closed by omitting "default".
+		return acl.Join(p...)
 	}
 	return acl.Join(append(userList{u}, p...)...)
 }
 
-// passwordRules give a user this password only, or none if it is empty.
+// passwordRules returns ACL rules that make password the only one, or set nopass if it is empty.
 func passwordRules(password string) []string {
 	if password == "" {
 		return []string{"resetpass", "nopass"}

@@ -68,7 +68,7 @@ var (
 	_ respserver.UserFile = (*Manager)(nil)
 )
 
-// Users are the users in force on this node.
+// Users returns the users in effect on this node.
 func (u *Manager) Users() *acl.Users {
 	if replicated := u.cfg.Store.Users(); replicated != nil {
 		return replicated
@@ -76,12 +76,11 @@ func (u *Manager) Users() *acl.Users {
 	return u.configured.Load()
 }
 
-// awaited reports whether nobody may be served yet, because the cluster is new and its first master
-// has not put its users into the log.
+// unseeded reports whether the first master of a new cluster has yet to commit its users.
 func (u *Manager) unseeded() bool { return u.cfg.Store.Users() == nil }
 
-// found begins a new cluster with the users of this node, its first master. In another cluster it
-// does nothing.
+// Seed commits this node's users as the initial users of a new cluster. It does nothing if the
+// cluster already has users.
 func (u *Manager) Seed(ctx context.Context) error {
 	if !u.unseeded() {
 		return nil
@@ -94,14 +93,16 @@ func (u *Manager) Seed(ctx context.Context) error {
 	return u.Execute(ctx, u.addMissingCommand())
 }
 
-// look has users of the configuration added that the cluster lacks.
+// Notify triggers the merge of the configured users if it is still outstanding and the node has
+// caught up.
 func (u *Manager) Notify() {
 	if !u.merged.Load() && !u.cfg.Loading() {
 		wake.Notify(u.pending)
 	}
 }
 
-// run adds users of the configuration to those of the cluster, once per run of the node.
+// Run adds the configured users that the cluster lacks, once per process start. It returns when ctx
+// is canceled.
 func (u *Manager) Run(ctx context.Context) error {
 	for {
 		select {
@@ -112,18 +113,18 @@ func (u *Manager) Run(ctx context.Context) error {
 		if !u.merged.Load() && u.merge(ctx) {
 			u.merged.Store(true)
 			if names := u.Mismatched(); len(names) > 0 {
-				remedy := "CONFIG REWRITE writes them into the file"
+				remedy := "run CONFIG REWRITE to update the config file"
 				if u.File() != nil {
-					remedy = "ACL SAVE writes them into the file, and ACL LOAD makes the file win"
+					remedy = "run ACL SAVE to update the ACL file, or ACL LOAD to apply it"
 				}
-				u.cfg.Log.Warn("the cluster has other rules or passwords for users of this node's configuration, and they are in force; "+remedy,
+				u.cfg.Log.Warn("the cluster's rules or passwords override those of configured users; "+remedy,
 					"users", strings.Join(names, " "))
 			}
 		}
 	}
 }
 
-// merge gives the cluster the users that it lacks, and reports whether that is over.
+// merge adds the missing users to the cluster. It returns false if it should be retried.
 func (u *Manager) merge(ctx context.Context) bool {
 	if u.unseeded() {
 		return false
@@ -134,14 +135,14 @@ func (u *Manager) merge(ctx context.Context) bool {
 	}
 	err := u.change(ctx, args)
 	if coded, ok := errors.AsType[resp.Error](err); ok && coded != resp.ErrInDoubt {
-		u.cfg.Log.Error("the users of this node's configuration were not added to the cluster", "err", err)
+		u.cfg.Log.Error("failed to add configured users to the cluster", "err", err)
 		return true
 	}
 	return err == nil
 }
 
-// missing is the command that adds those users of the configuration of whom the cluster has no record.
-// An untouched "default" is left out, so that a node that knows better can add it.
+// addMissingCommand returns the command that adds the configured users unknown to the cluster. It
+// omits an unmodified "default", so that a node that does configure that user can add it.
 func (u *Manager) addMissingCommand() []string {
 	var shared *store.SharedRecords
 	u.cfg.FSM.View(0, func(r *store.Reader) { shared = r.System().Shared })
@@ -154,7 +155,7 @@ func (u *Manager) addMissingCommand() []string {
 	return command.ShareUsers(command.UsersMissing, list)
 }
 
-// given yields the users of the configuration, without an untouched "default".
+// configuredUsers iterates over the configured users, skipping an unmodified "default".
 func (u *Manager) configuredUsers() func(yield func(*acl.User) bool) {
 	unmodified := acl.Default()
 	return func(yield func(*acl.User) bool) {
@@ -166,8 +167,7 @@ func (u *Manager) configuredUsers() func(yield func(*acl.User) bool) {
 	}
 }
 
-// differing are the names of users for whom the cluster has other rules than this node's
-// configuration, or whom it has deleted.
+// Mismatched returns the names of the configured users that the cluster has changed or deleted.
 func (u *Manager) Mismatched() (names []string) {
 	replicated := u.cfg.Store.Users()
 	if replicated == nil {
@@ -181,7 +181,7 @@ func (u *Manager) Mismatched() (names []string) {
 	return names
 }
 
-// unfiled are the names of users whom only the cluster has, and not this node's configuration.
+// Unsaved returns the names of the cluster's users that this node's configuration lacks.
 func (u *Manager) Unsaved() (names []string) {
 	configured := u.configured.Load()
 	for actual := range u.Users().All() {
@@ -192,13 +192,12 @@ func (u *Manager) Unsaved() (names []string) {
 	return names
 }
 
-// setPassword changes the password of "default", which may be empty for none.
+// SetPassword sets the password of "default". An empty password disables authentication.
 func (u *Manager) SetPassword(ctx context.Context, password string) error {
 	return u.change(ctx, append([]string{"acl", "setuser", acl.DefaultName}, passwordRules(password)...))
 }
 
-// change has the master carry out a command about users. It returns nil once the result is in force
-// on this node, too.
+// change executes an ACL command on the master, and returns nil once it has been applied locally.
 func (u *Manager) change(ctx context.Context, args []string) error {
 	ctx, cancel := u.cfg.Timeouts.WithTimeout(ctx, u.cfg.Settings.Config().CommitTimeout())
 	defer cancel()
@@ -212,14 +211,14 @@ func (u *Manager) change(ctx context.Context, args []string) error {
 	return forward.InDoubt(u.cfg.FSM.WaitApplied(ctx, index))
 }
 
-// execute carries out a command about users, as the master and in the name of the server itself. On
-// another node the error is mastership.ErrNotMaster.
-func (u *Manager) Execute(ctx context.Context, argv []string) error {
-	args := make([][]byte, len(argv))
-	for i, w := range argv {
+// Execute executes an ACL command with the server's own privileges. It returns
+// mastership.ErrNotMaster on a replica.
+func (u *Manager) Execute(ctx context.Context, cmd []string) error {
+	args := make([][]byte, len(cmd))
+	for i, w := range cmd {
 		args[i] = []byte(w)
 	}
-	spec := u.cfg.Table.ByName(argv[0])
+	spec := u.cfg.Table.ByName(cmd[0])
 	if spec == nil || !spec.Has(command.FlagInternal) {
 		spec, _ = u.cfg.Table.Lookup(args)
 	}
@@ -248,7 +247,7 @@ func (u *Manager) Execute(ctx context.Context, argv []string) error {
 	return err
 }
 
-// permit returns nil if the user may give a command of a node that has no keys.
+// Permit checks that the named user may run a command that takes no keys.
 func (u *Manager) Permit(name, command string) error {
 	spec := u.cfg.Table.ByName(command)
 	if spec == nil {
@@ -257,7 +256,7 @@ func (u *Manager) Permit(name, command string) error {
 	return spec.Permit(u.Users().Find(name), nil)
 }
 
-// file is what ACL LOAD and ACL SAVE are about, nil without aclfile.
+// File returns the implementation of ACL LOAD and ACL SAVE, or nil if aclfile is not set.
 func (u *Manager) File() respserver.UserFile {
 	if u.cfg.Settings.Config().ACLFile == "" {
 		return nil
@@ -265,8 +264,9 @@ func (u *Manager) File() respserver.UserFile {
 	return u
 }
 
-// Load makes the users of the file those of the cluster, all or none. If the file does not name
-// "default", that stays: nobody wants it open to all, or with the password of an old requirepass.
+// Load atomically replaces the cluster's users with those in the ACL file. If the file does not
+// define "default", that user is kept, so that it neither becomes passwordless nor reverts to an
+// old requirepass.
 func (u *Manager) Load(ctx context.Context) error {
 	c := u.cfg.Settings.Config()
 	list, err := dataUsers(c)
@@ -286,10 +286,10 @@ func (u *Manager) Load(ctx context.Context) error {
 
 var errSave = errors.New("There was an error trying to save the ACLs. Please check the server logs for more information") //nolint:staticcheck // Redis's wording
 
-// Save writes the users in force into the file.
+// Save writes the users in effect to the ACL file.
 func (u *Manager) Save(context.Context) error {
 	if u.cfg.Loading() {
-		return resp.ErrLoading // they may be old
+		return resp.ErrLoading // the users may be stale
 	}
 	u.saving.Lock()
 	defer u.saving.Unlock()
@@ -300,7 +300,7 @@ func (u *Manager) Save(context.Context) error {
 		err = durable.WriteFile(path, text)
 	}
 	if err != nil {
-		u.cfg.Log.Error("cannot write the file of users", "err", err)
+		u.cfg.Log.Error("cannot write the ACL file", "err", err)
 		return errSave
 	}
 	u.Saved(now)

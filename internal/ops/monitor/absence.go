@@ -8,16 +8,16 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// absence measures how long there is no master, as this node sees it: from the last sign of one to the next
-// master, or to the return of the same one. It belongs to the goroutine of roles.run.
+// absence measures periods without a master as seen by this node, from the last contact with one
+// master until a master is known again.
 type absence struct {
-	master string        // the last one, "" before the first
-	seen   time.Duration // clock.Boot of its last sign
-	absent bool          // no master is known since then
+	master string        // the last master, or ""
+	seen   time.Duration // clock.Boot of the last contact with it
+	absent bool          // no master has been known since then
 }
 
-// look notes the end of an absence.
-func (a *absence) look(v *cluster.View, now time.Duration, delays *latency.Events) {
+// observe records a latency event when a period without a master is over.
+func (a *absence) observe(v *cluster.View, now time.Duration, delays *latency.Events) {
 	if v.Leader == "" {
 		a.absent = true
 		return

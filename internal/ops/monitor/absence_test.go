@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// The time without a master counts from the last sign of the old one, and only if it has ended.
+// A period without a master starts at the last contact with the old one, and is recorded when it is
+// over.
 func TestAbsenceCountsFromTheLastSign(t *testing.T) {
 	const ms = time.Millisecond
 	delays := latency.NewEvents(func() int64 { return 1 })
@@ -18,31 +19,31 @@ func TestAbsenceCountsFromTheLastSign(t *testing.T) {
 	for _, at := range []struct {
 		now, age time.Duration
 		master   string
-		longest  time.Duration // that is noted by then
+		longest  time.Duration // longest period recorded so far
 	}{
-		{now: 1000 * ms, master: ""}, // the start
+		{now: 1000 * ms, master: ""}, // startup
 		{now: 1500 * ms, master: "n2", age: 10 * ms},
 		{now: 2000 * ms, master: "n2", age: 10 * ms},
-		{now: 2100 * ms, master: "n2", age: 110 * ms}, // it is silent since 1990
+		{now: 2100 * ms, master: "n2", age: 110 * ms}, // last contact at 1990 ms
 		{now: 2300 * ms, master: ""},
 		{now: 2400 * ms, master: "n3", longest: 410 * ms},
-		{now: 2450 * ms, master: "n2", age: 5 * ms, longest: 410 * ms}, // a planned move
+		{now: 2450 * ms, master: "n2", age: 5 * ms, longest: 410 * ms}, // a handover
 	} {
 		v := cluster.View{Leader: at.master, Peers: []cluster.PeerView{{ID: at.master, Age: at.age}}}
-		a.look(&v, at.now, delays)
+		a.observe(&v, at.now, delays)
 		if _, longest := delays.History(respserver.DelayMaster); longest != at.longest {
 			t.Errorf("at %v: %v, want %v", at.now, longest, at.longest)
 		}
 	}
 }
 
-// A node warns once a minute that there is no master. The time before it was in a cluster does not
-// count: a new node waits for others, and nothing is wrong.
+// A node warns once a minute while there is no master. The time before it joined a cluster does not
+// count, because a new node is expected to wait for its peers.
 func TestNewNodesMissNoMaster(t *testing.T) {
 	const start = time.Hour
 	var a alarm
 	for _, at := range []struct {
-		now     time.Duration // since the start, without a master all the time
+		now     time.Duration // since startup; there is never a master
 		cluster string
 		due     bool
 	}{

@@ -13,7 +13,7 @@ import (
 
 var _ respserver.InfoSource = (*Monitor)(nil)
 
-// Info is what INFO on the data port shows of this node.
+// Info returns the node-level data for INFO on the data port.
 func (m *Monitor) Info() respserver.Info {
 	v, stats, c := m.cfg.Raft.View(), m.cfg.FSM.Stats(), m.cfg.Settings.Config()
 	current := m.storeStats()
@@ -34,20 +34,20 @@ func (m *Monitor) Info() respserver.Info {
 	return info
 }
 
-// storeFigures are the figures that are read under the store's lock.
+// storeStats holds the statistics that require the store's lock.
 type storeStats struct {
 	stats  store.Stats
 	digest uint64
 }
 
-// storeFigures returns the current figures, or the last known ones during a long script.
+// storeStats returns the current statistics, or the last known ones while a long script is running.
 func (m *Monitor) storeStats() storeStats {
 	return m.stats.Get(m.cfg.Scripts, func() storeStats {
 		return storeStats{m.cfg.Store.Stats(m.cfg.FSM.Instant()), m.cfg.FSM.Digest()}
 	})
 }
 
-// raftLines are the lines of "# Raft". supported is the highest apply level of this release.
+// raftLines returns the Raft section of INFO. supported is this release's highest apply level.
 func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) []respserver.Pair {
 	role := "follower"
 	if v.RaftLeader {

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// sample holds the figures for the gauges and counters. It is taken once per scrape.
+// sample holds the values for one scrape.
 type sample struct {
 	m        *Monitor
 	role     respserver.Role
@@ -26,14 +26,13 @@ type sample struct {
 	store    store.Stats
 	sentinel respserver.Stats
 	saves    respserver.SaveStatus
-	uptime   float64 // s
-	wall     float64 // s since the epoch
+	uptime   float64 // seconds
+	wall     float64 // Unix time in seconds
 	steering raftfsm.Steering
 	digests  digestcheck.Stats
 	relay    forward.RelayStats
 }
 
-// sample reads all figures once.
 func (m *Monitor) sample() *sample {
 	return &sample{
 		m:        m,
@@ -54,7 +53,7 @@ func (m *Monitor) sample() *sample {
 	}
 }
 
-// skew is how far this node's wall clock is ahead of cluster time, s.
+// skew returns how many seconds this node's wall clock is ahead of cluster time.
 func (s *sample) skew() float64 {
 	if !s.m.cfg.FSM.TimeKnown() {
 		return 0
@@ -62,7 +61,7 @@ func (s *sample) skew() float64 {
 	return (clock.Wall(s.m.cfg.Clock) - s.m.cfg.FSM.ClusterClock()).Seconds()
 }
 
-// behind is for how long the cluster may lack writes of the one that it follows, s.
+// behind returns the standby's replication lag in seconds.
 func (s *sample) behind() float64 {
 	switch at := s.m.cfg.Importer.Role(); {
 	case at == nil || at.Part != status.Follower:
@@ -74,18 +73,18 @@ func (s *sample) behind() float64 {
 	}
 }
 
-// metric is one line of the metrics page.
+// metric is a metric without labels.
 type metric struct {
 	name, help string
 	kind       prometheus.ValueType
 	value      func(s *sample) float64
 }
 
-// family is a metric with labels. The labels' values never come from clients.
+// family is a gauge with labels. Label values never come from clients.
 type family struct {
 	name, help string
 	labels     []string
-	values     func(s *sample, send func(v float64, labels ...string)) // all are gauges
+	values     func(s *sample, send func(v float64, labels ...string))
 }
 
 const (
@@ -93,11 +92,10 @@ const (
 	counter = prometheus.CounterValue
 )
 
-// collector gathers the metrics of a node.
 type collector struct {
 	monitor  *Monitor
-	metrics  []*prometheus.Desc // by index of metrics
-	families []*prometheus.Desc // by index of families
+	metrics  []*prometheus.Desc // parallel to metrics
+	families []*prometheus.Desc // parallel to families
 }
 
 var _ prometheus.Collector = (*collector)(nil)
@@ -114,7 +112,7 @@ func newCollector(m *Monitor) *collector {
 	return c
 }
 
-// Describe sends the descriptions of all metrics.
+// Describe implements prometheus.Collector.
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range c.metrics {
 		ch <- d
@@ -124,7 +122,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect takes a sample and sends the metrics.
+// Collect implements prometheus.Collector.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	s := c.monitor.sample()
 	for i := range metrics {
@@ -138,7 +136,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// registry is the metrics page of this node.
+// Registry returns a new Prometheus registry with all of the node's metrics.
 func (m *Monitor) Registry() *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(m.cfg.Timings.collectors()...)

@@ -99,9 +99,9 @@ func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 // SetServers completes the Monitor's construction.
 func (m *Monitor) SetServers(s Servers) { m.servers = s }
 
-// The HTTP checks show these errors.
+// Errors reported by the health checks.
 var (
-	ErrNotReady = errors.New("the state has not caught up with the cluster")
+	ErrNotReady = errors.New("the node has not caught up with the cluster")
 )
 
 // Ready returns nil if this node can serve clients.
@@ -112,12 +112,12 @@ func (m *Monitor) Ready(context.Context) error {
 	case v.Leader == "":
 		return errors.New(m.localView(&v).Judge().Advice)
 	case v.Blocked:
-		return errors.New("entries of the log reach no majority; the network seems to lose large packets")
+		return errors.New("log entries are not reaching a quorum; the network may be dropping large packets")
 	}
 	return nil
 }
 
-// Leader returns nil if this node is the master, as confirmed after the call began.
+// VerifyMaster returns nil if this node is the master, as confirmed after the call started.
 func (m *Monitor) VerifyMaster(ctx context.Context) error {
 	if !m.cfg.Roles.Role().Master || m.cfg.Raft.Confirm(ctx) != nil {
 		return mastership.ErrNotMaster
@@ -125,14 +125,15 @@ func (m *Monitor) VerifyMaster(ctx context.Context) error {
 	return nil
 }
 
-// ErrStuck is why a node does not count as alive.
-var ErrStuck = errors.New("the node has not looked at its cluster for too long")
+// ErrStuck means that the node has failed its liveness check.
+var ErrStuck = errors.New("the node has stopped refreshing its cluster view")
 
-// alive checks what every node does all the time, in every role.
+// Alive returns nil if the role was refreshed within the given time, which happens continuously on
+// masters and replicas alike. It blocks while the store is locked, except by a long script.
 func (m *Monitor) Alive(within time.Duration) error {
 	if m.cfg.Clock.Boot()-m.cfg.Roles.LastRefresh() > within {
 		return ErrStuck
 	}
-	m.storeStats() // waits for the lock of the state
+	m.storeStats() // waits for the store's lock
 	return nil
 }

@@ -17,28 +17,28 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// statusKind names the connections on which a node asks another one how it is.
+// Kind identifies peer connections that carry status requests.
 const Kind = "status"
 
 const (
-	queryTimeout     = 500 * time.Millisecond // for the answers of all nodes
-	cacheTTL         = 500 * time.Millisecond // for which they are used again
-	maxResponseBytes = 64 << 10               // of an answer, at most
+	queryTimeout     = 500 * time.Millisecond // for the responses of all peers
+	cacheTTL         = 500 * time.Millisecond
+	maxResponseBytes = 64 << 10
 )
 
-// reason is why there was no master at an instant.
+// outageReason is a cached explanation of why there is no master.
 type outageReason struct {
 	at   time.Duration // clock.Boot
 	text string
 }
 
-// ownStatus is what a node says of itself to another one.
+// response is the status that a node reports to its peers.
 type response struct {
 	Node    status.Node
 	Masters []status.Change
 }
 
-// changes are the last masters that this node has seen.
+// recentMasters returns the latest master changes that this node has seen.
 func (m *Monitor) recentMasters() []status.Change {
 	if list := m.masters.Load(); list != nil {
 		return *list
@@ -46,17 +46,17 @@ func (m *Monitor) recentMasters() []status.Change {
 	return nil
 }
 
-// refresh is the reporter's subscription to role changes.
+// Refresh must be called after every role refresh, from a single goroutine.
 func (m *Monitor) Refresh(_, cur *failover.State) {
 	now := m.cfg.Clock.Boot()
 	m.trackMaster(&cur.View)
-	m.absence.look(&cur.View, now, m.cfg.Timings.delays)
+	m.absence.observe(&cur.View, now, m.cfg.Timings.delays)
 	if cur.MasterlessSince != 0 {
 		m.warn(&cur.View, now-cur.MasterlessSince)
 	}
 }
 
-// follow remembers a new master, with the reason that it has sent. Only the goroutine of roles calls it.
+// trackMaster records a new master, along with the reason that it reported for its promotion.
 func (m *Monitor) trackMaster(v *cluster.View) {
 	known := m.recentMasters()
 	if v.Leader == "" || len(known) > 0 && known[0].Term >= v.LeaderTerm {
@@ -71,18 +71,18 @@ func (m *Monitor) trackMaster(v *cluster.View) {
 }
 
 const (
-	warnAfter    = 5 * time.Second // without a master; elections take less
+	warnAfter    = 5 * time.Second // without a master; longer than a normal election
 	warnInterval = time.Minute
 )
 
-// alarm decides when the log warns that there is no master.
+// alarm rate-limits the warning that there is no master.
 type alarm struct {
-	outside time.Duration // clock.Boot at which this node was in no cluster for the last time
+	outside time.Duration // clock.Boot at which the node was last outside a cluster
 	warned  time.Duration // clock.Boot of the last warning
 }
 
-// due reports whether to warn at an instant of clock.Boot, when no master was known for some time. What
-// a node waits for before it is a member is logged by package cluster, and that time does not count.
+// shouldWarn reports whether to warn after elapsed without a master. The time before the node
+// joined a cluster does not count, because package cluster logs what it is waiting for.
 func (a *alarm) shouldWarn(v *cluster.View, elapsed, now time.Duration) bool {
 	if v.Cluster == "" {
 		a.outside = now
@@ -94,15 +94,15 @@ func (a *alarm) shouldWarn(v *cluster.View, elapsed, now time.Duration) bool {
 	return true
 }
 
-// warn logs why there is no master, once a minute.
+// warn logs why there is no master, at most once a minute.
 func (m *Monitor) warn(v *cluster.View, elapsed time.Duration) {
 	if m.alarm.shouldWarn(v, elapsed, m.cfg.Clock.Boot()) {
 		m.cfg.Log.Warn(m.localView(v).Judge().Advice)
 	}
 }
 
-// outage is why no master is known, "" if one is. Clients that are refused learn it, so it is found out
-// once a second at most.
+// Outage explains why no master is known, or returns "" if one is. The text goes into error
+// replies, so it is cached for a second.
 func (m *Monitor) Outage() string {
 	v := m.cfg.Raft.View()
 	if v.Leader != "" {
@@ -117,16 +117,16 @@ func (m *Monitor) Outage() string {
 	return text
 }
 
-// json is the status as RAFT STATUS JSON shows it.
+// JSON returns the reply to RAFT STATUS JSON.
 func (m *Monitor) JSON(ctx context.Context) []byte {
 	text, err := json.Marshal(m.Cluster(ctx))
 	if err != nil {
-		return nil // plain strings and numbers always encode
+		return nil // unreachable: strings and numbers always encode
 	}
 	return text
 }
 
-// page is what the status page shows.
+// Page returns the data for the status page as JSON.
 func (m *Monitor) Page(ctx context.Context) []byte {
 	c := m.Cluster(ctx)
 	text, err := json.Marshal(struct {
@@ -136,12 +136,13 @@ func (m *Monitor) Page(ctx context.Context) []byte {
 		Trend   Trend           `json:"trend"`
 	}{c, c.Table(), c.Changes(), m.trend.export()})
 	if err != nil {
-		return nil // as in json
+		return nil // unreachable, as in JSON
 	}
 	return text
 }
 
-// cluster asks all nodes that answer how they are. It is never changed afterwards.
+// Cluster queries all reachable nodes and returns the combined status. The result is shared and
+// must not be modified.
 func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 	m.cache.Lock()
 	defer m.cache.Unlock()
@@ -151,7 +152,8 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 	v := m.cfg.Raft.View()
 	c := m.localView(&v)
 	responses := make([]*response, len(c.Nodes))
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), queryTimeout) // others get the answer, too
+	// Other callers share the result.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), queryTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for i := range c.Nodes {
@@ -174,21 +176,21 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 		c.Nodes[i].Behind = furthest - c.Nodes[i].Applied
 	}
 	if c.Masters == nil {
-		c.Masters = []status.Change{} // a list, also in JSON
+		c.Masters = []status.Change{} // encode as [], not null
 	}
 	c.Verdict = c.Judge()
 	m.cache.status, m.cache.at = c, m.cfg.Clock.Boot()
 	return c
 }
 
-// completed is a node as this one sees it, with what it has said itself.
+// mergeNode combines the local view of a node with the status that it reported.
 func mergeNode(seen, reported status.Node) status.Node {
 	reported.ID, reported.Role, reported.Votes, reported.Answers, reported.Silent = seen.ID, seen.Role, seen.Votes, seen.Answers, seen.Silent
 	reported.Address, reported.Version = seen.Address, seen.Version
 	return reported
 }
 
-// seen is the cluster as far as this node knows it without asking.
+// localView returns the cluster status without querying any peer.
 func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 	self := m.selfStatus()
 	c := &status.Cluster{Seen: v.Self, ID: v.Cluster, Waiting: v.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters}
@@ -201,7 +203,7 @@ func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 	c.Standby = m.cfg.Importer.Role()
 	members := v.Members
 	if len(members) == 0 {
-		members = []cluster.Member{{ID: v.Self, Voter: true}} // raft does not run yet
+		members = []cluster.Member{{ID: v.Self, Voter: true}} // Raft is not running yet
 	}
 	for _, member := range members {
 		node := status.Node{ID: member.ID, Role: status.Replica, Votes: member.Voter, Answers: member.ID == v.Self, Ready: true}
@@ -227,7 +229,7 @@ func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 	return c
 }
 
-// own is what this node says of itself.
+// selfStatus returns this node's own status.
 func (m *Monitor) selfStatus() *response {
 	v, disk := m.cfg.Raft.View(), m.cfg.Raft.Stats().Disk
 	s := &response{Masters: m.recentMasters(), Node: status.Node{
@@ -267,7 +269,7 @@ func (m *Monitor) selfStatus() *response {
 	return s
 }
 
-// refuses is what this node, the master, refuses.
+// rejection returns the class of writes that the master is rejecting, or "".
 func (m *Monitor) rejection(diskFull, diskShort bool) string {
 	switch memory := m.cfg.Memory.Refusal(); {
 	case diskFull:
@@ -282,13 +284,13 @@ func (m *Monitor) rejection(diskFull, diskShort bool) string {
 	return ""
 }
 
-// serve answers another node that asks how this one is.
+// Serve answers a peer's status request.
 func (m *Monitor) Serve(conn net.Conn, _ string) {
 	defer time.AfterFunc(queryTimeout, func() { _ = conn.Close() }).Stop()
-	_ = json.NewEncoder(conn).Encode(m.selfStatus()) // it fails if the other node has gone
+	_ = json.NewEncoder(conn).Encode(m.selfStatus()) // fails only if the peer has disconnected
 }
 
-// ask asks another node how it is. It returns nil if there is no answer in time.
+// query requests a peer's status. It returns nil on an error or timeout.
 func (m *Monitor) query(ctx context.Context, id string) *response {
 	conn, err := m.cfg.Raft.Dial(ctx, id, Kind)
 	if err != nil {
@@ -303,7 +305,7 @@ func (m *Monitor) query(ctx context.Context, id string) *response {
 	return &s
 }
 
-// standbys are the clusters that follow this node.
+// standbys returns the standby clusters that replicate from this node.
 func (m *Monitor) standbys() (list []status.Copy) {
 	for _, stream := range m.cfg.Upstream.Status() {
 		for _, f := range stream.Followers {

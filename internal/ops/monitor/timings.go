@@ -10,35 +10,38 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// timings are the histograms of the node's waits. Long ones are noted as delays, too.
+// Timings holds the latency histograms. It also reports long durations as LATENCY events.
 type Timings struct {
 	delays                 *latency.Events
 	fsync, round, snapshot prometheus.Histogram
 }
+
+// NewTimings returns empty histograms that report to delays.
 
 func NewTimings(delays *latency.Events) *Timings {
 	return &Timings{
 		delays: delays,
 		fsync: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "holdfast_fsync_seconds",
-			Help:    "Appends to the log of this node, fsync included.",
+			Help:    "Duration of appends to this node's log, including fsync.",
 			Buckets: prometheus.ExponentialBuckets(20e-6, 2, 18), // 20 µs to 2.6 s
 		}),
 		round: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "holdfast_probe_round_seconds",
-			Help:    "Rounds that confirmed this node as master.",
+			Help:    "Duration of probe rounds that confirmed this node as master.",
 			Buckets: prometheus.ExponentialBuckets(20e-6, 2, 16), // 20 µs to 0.65 s
 		}),
 		snapshot: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "holdfast_snapshot_seconds",
-			Help:    "Snapshots this node has made.",
+			Help:    "Duration of snapshots taken by this node.",
 			Buckets: prometheus.ExponentialBuckets(1e-3, 4, 10), // 1 ms to 262 s
 		}),
 	}
 }
 
-// observe returns callbacks that feed the histograms. made is called after each snapshot, too.
-func (t *Timings) Observe(made func(took time.Duration, err error)) cluster.Observe {
+// Observe returns callbacks that feed the histograms. They also call onSnapshot after each
+// snapshot.
+func (t *Timings) Observe(onSnapshot func(took time.Duration, err error)) cluster.Observe {
 	return cluster.Observe{
 		StoreLogs: func(d time.Duration) {
 			t.fsync.Observe(d.Seconds())
@@ -53,7 +56,7 @@ func (t *Timings) Observe(made func(took time.Duration, err error)) cluster.Obse
 				t.snapshot.Observe(took.Seconds())
 				t.delays.Note(respserver.DelaySnapshot, took)
 			}
-			made(took, err)
+			onSnapshot(took, err)
 		},
 	}
 }

@@ -9,37 +9,37 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The status page shows one hour.
+// The status page plots the last hour.
 const (
 	trendInterval = 10 * time.Second
 	trendLen      = int(time.Hour / trendInterval)
 )
 
-// trend keeps figures of the last hour. It is safe for concurrent use.
+// trend stores the last hour of statistics. It is safe for concurrent use.
 type trend struct {
 	mu     sync.Mutex
-	points [trendLen]trendPoint // guarded by mu; a ring
-	count  int                  // guarded by mu; of points so far
+	points [trendLen]trendPoint // ring buffer, guarded by mu
+	count  int                  // points added so far, guarded by mu
 
-	last totals // at the last point; of the goroutine that calls add
+	last totals // totals at the last point; owned by the caller of add
 }
 
-// trendPoint is about the time since the point before.
+// trendPoint covers the interval since the previous point.
 type trendPoint struct {
-	latency, writes float64 // µs, mean of the commands of clients; commands applied in a second
-	memory, keys    int64   // bytes
+	latency, writes float64 // mean command latency in µs; commands applied per second
+	memory, keys    int64   // memory is in bytes
 }
 
-// served are counts since the start.
+// totals holds cumulative counters.
 type totals struct {
 	at       time.Duration // clock.Boot
 	commands int64
-	took     time.Duration // of the commands together
+	took     time.Duration // total duration of the commands
 	writes   uint64
 }
 
-// run adds points until ctx ends. It has a goroutine of its own, because it waits for the state, which a
-// command can hold for long.
+// Run records the trend until ctx is canceled. It needs its own goroutine because it waits for the
+// store's lock, which a command may hold for a long time.
 func (m *Monitor) Run(ctx context.Context) error {
 	for {
 		commands, took := m.servers.Data.Served()
@@ -50,13 +50,14 @@ func (m *Monitor) Run(ctx context.Context) error {
 	}
 }
 
-// add adds the point that follows from the counts.
+// add appends a point computed from the change in totals.
 func (t *trend) add(s totals, data store.Stats) {
 	p := trendPoint{memory: data.UsedBytes}
 	for i := range data.Databases {
 		p.keys += int64(data.Databases[i].Keys)
 	}
-	if calls := s.commands - t.last.commands; calls > 0 && s.took > t.last.took { // otherwise the counts may have been reset
+	// Skip if the counters were reset.
+	if calls := s.commands - t.last.commands; calls > 0 && s.took > t.last.took {
 		p.latency = float64((s.took - t.last.took).Microseconds()) / float64(calls)
 	}
 	if t.last.at > 0 {
@@ -69,9 +70,9 @@ func (t *trend) add(s totals, data store.Stats) {
 	t.count++
 }
 
-// shownTrend is the last hour as the status page gets it, the oldest point first.
+// Trend is the last hour of statistics for the status page, oldest point first.
 type Trend struct {
-	Length  int       `json:"length"` // of a whole hour
+	Length  int       `json:"length"` // number of points in a full hour
 	Latency []float64 `json:"latency"`
 	Writes  []float64 `json:"writes"`
 	Memory  []int64   `json:"memory"`

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The trend has the last hour, and each point is about the time since the one before. Counts that
-// were reset make no wrong point.
+// The trend covers the last hour, each point covers one interval, and a counter reset does not
+// produce a bogus point.
 func TestTrendHasTheLastHour(t *testing.T) {
 	var tr trend
 	data := store.Stats{UsedBytes: 7, Databases: []store.DBStats{{Keys: 3}, {Keys: 2}}}

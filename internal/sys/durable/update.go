@@ -9,8 +9,9 @@ import (
 	"syscall"
 )
 
-// UpdateFile replaces the text of a file, unless it stays the same. The path may be a link.
-func UpdateFile(path string, change func(text []byte) []byte) error {
+// UpdateFile replaces the contents of a file with the result of change, unless they are equal. It
+// follows symbolic links.
+func UpdateFile(path string, change func(contents []byte) []byte) error {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {
 		return err
@@ -19,14 +20,14 @@ func UpdateFile(path string, change func(text []byte) []byte) error {
 	if err != nil {
 		return err
 	}
-	text := change(old)
-	if string(text) == string(old) {
+	contents := change(old)
+	if string(contents) == string(old) {
 		return nil
 	}
-	err = RewriteFile(path, text)
+	err = RewriteFile(path, contents)
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
-		folder := filepath.Dir(path)
-		return fmt.Errorf("the node replaces the whole file, so it must be allowed to write into the directory %s: %w", folder, err)
+		dir := filepath.Dir(path)
+		return fmt.Errorf("replacing the file requires write access to directory %s: %w", dir, err)
 	}
 	return err
 }

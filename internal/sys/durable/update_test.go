@@ -7,11 +7,11 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// The error says which directory must be writable, as the files of a deployment often are not.
+// The error names the directory that must be writable, because config directories often are not.
 func TestRewriteNeedsAWritableDirectory(t *testing.T) {
-	const file = "/sys/kernel/uevent_seqnum" // nobody can make files there
+	const file = "/sys/kernel/uevent_seqnum" // not even root can create files there
 	err := durable.UpdateFile(file, func([]byte) []byte { return nil })
-	if err == nil || !strings.Contains(err.Error(), "allowed to write into the directory /sys/kernel: ") {
+	if err == nil || !strings.Contains(err.Error(), "write access to directory /sys/kernel: ") {
 		t.Errorf("got %v", err)
 	}
 }
