@@ -30,7 +30,7 @@ type setup struct {
 var onePassword = deployment.Credentials{Data: deployment.Login{Password: deployment.DataPassword}}
 
 // secrets holds the values that the README leaves to the operator.
-var chosen = map[string]string{
+var secrets = map[string]string{
 	"HOLDFAST_CLUSTER_SECRET": "a-secret-of-the-cluster",
 	"HOLDFAST_REQUIREPASS":    deployment.DataPassword,
 }
@@ -53,10 +53,10 @@ func readmeSetup(t testing.TB) setup {
 
 	var environment []string
 	for _, name := range slices.Compact(regexp.MustCompile(`HOLDFAST_\w+`).FindAllString(after, -1)) {
-		if chosen[name] == "" {
+		if secrets[name] == "" {
 			t.Fatalf("README requires %s, for which this test has no value", name)
 		}
-		environment = append(environment, name+"="+chosen[name])
+		environment = append(environment, name+"="+secrets[name])
 	}
 	for _, id := range []string{"n1", "n2"} { // the nodes differ only in node-id
 		args := slices.Clone(command[1:])
@@ -82,7 +82,7 @@ func composeSetup(t testing.TB) setup {
 	for line := range strings.Lines(shared) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		if strings.HasPrefix(value, "${") {
-			value = chosen[name]
+			value = secrets[name]
 		}
 		environment = append(environment, name+"="+value)
 	}
@@ -105,7 +105,7 @@ func kubernetesSetup(t testing.TB) setup {
 	}
 	environment := regexp.MustCompile(`(?m)^ENV (\S+)$`).FindStringSubmatch(harness.ReadRepoFile(t, "Dockerfile"))[1:]
 	for _, name := range regexp.MustCompile(`from-literal=(\w+)=`).FindAllStringSubmatch(text, -1) {
-		environment = append(environment, name[1]+"="+chosen[name[1]])
+		environment = append(environment, name[1]+"="+secrets[name[1]])
 	}
 	args := regexp.MustCompile(`(?m)^ +- (--\S+)$`).FindAllStringSubmatch(text, -1)
 	for i, host := range s.hosts {
@@ -131,7 +131,7 @@ func addresses(text string) []string {
 
 // startSetup starts each node on a separate host with the documented address and a private root
 // directory. The test runs on a fourth host.
-func startDocumented(t testing.TB, d setup) *deployment.System {
+func startSetup(t testing.TB, d setup) *deployment.System {
 	t.Helper()
 	network := testkit.NewNetworkOf(t, d.hosts...)
 	binary, err := os.ReadFile(testkit.Binary(t))
@@ -159,22 +159,22 @@ func startDocumented(t testing.TB, d setup) *deployment.System {
 // is killed. Subscribers receive +switch-master, and no acknowledged increment is lost.
 func TestAnotherHostUsesTheSetupOfREADME(t *testing.T) {
 	harness.Parallel(t)
-	servesAnotherHost(t, readmeSetup, clientlib.All())
+	testSetup(t, readmeSetup, clientlib.All())
 }
 
 // P8: the setup in deploy/compose.yaml serves applications on another host.
 func TestComposedSetupServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
-	servesAnotherHost(t, composeSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
+	testSetup(t, composeSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
 }
 
 // P8: the setup in deploy/kubernetes serves applications on another host.
 func TestKubernetesSetupServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
-	servesAnotherHost(t, kubernetesSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
+	testSetup(t, kubernetesSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
 }
 
-func servesAnotherHost(t *testing.T, documented func(t testing.TB) setup, libraries []clientlib.Library) {
+func testSetup(t *testing.T, documented func(t testing.TB) setup, libraries []clientlib.Library) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -184,7 +184,7 @@ func servesAnotherHost(t *testing.T, documented func(t testing.TB) setup, librar
 		return
 	}
 	d := documented(t)
-	s := &clientlib.Scenario{T: t, System: startDocumented(t, d)}
+	s := &clientlib.Scenario{T: t, System: startSetup(t, d)}
 	defer s.CheckLosses()
 	sentinels := s.System.Sentinels()
 	s.StartClients(t, libraries, sentinels, d.application)

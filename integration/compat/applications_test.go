@@ -20,7 +20,7 @@ import (
 // write is lost, and each outage lasts less than 2 s.
 func TestExpressKeepsUsersLoggedIn(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { expressUnderKills(t, try) })
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { runExpressWithKills(t, try) })
 }
 
 // startExpress starts the application on a cluster and waits until all users are logged in.
@@ -34,10 +34,10 @@ func startExpress(t testing.TB, c *testkit.Cluster) *clientlib.Program {
 
 // maxPageTime limits both the latency of a page and the length of an outage. It is generous in the
 // short form, which shares the machine with other tests.
-var longestPage = harness.Pick(time.Minute, 2*time.Second)
+var maxPageTime = harness.Pick(time.Minute, 2*time.Second)
 
 // runExpressWithKills reports lost sessions to strict, and failures that may be retried to t.
-func expressUnderKills(always, t testing.TB) {
+func runExpressWithKills(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	job := startExpress(t, c)
@@ -53,13 +53,13 @@ func expressUnderKills(always, t testing.TB) {
 	var seen clientlib.ExpressReport
 	job.Finish(t, &seen)
 	t.Logf("%d pages, %d failed, outages %v ms, slowest page %d ms, errors %v", seen.Pages, seen.Failed, seen.Outages, seen.Slowest, seen.Errors)
-	seen.CheckSessions(always)
+	seen.CheckSessions(strict)
 	if seen.StillLoggedIn != clientlib.ExpressUsers {
 		t.Errorf("%d of %d users are still logged in", seen.StillLoggedIn, clientlib.ExpressUsers)
 	}
 	for _, ms := range append(seen.Outages, seen.Slowest) {
-		if time.Duration(ms)*time.Millisecond >= longestPage {
-			t.Errorf("outage or page latency of %d ms, want less than %v", ms, longestPage)
+		if time.Duration(ms)*time.Millisecond >= maxPageTime {
+			t.Errorf("outage or page latency of %d ms, want less than %v", ms, maxPageTime)
 		}
 	}
 	if seen.Pages < harness.Pick(2, 10)*clientlib.ExpressUsers {
@@ -69,12 +69,12 @@ func expressUnderKills(always, t testing.TB) {
 
 // P8: no page request fails during a rolling restart.
 func TestExpressServesOverARollingRestart(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { expressOverRestarts(t, try) })
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { runExpressWithRestarts(t, try) })
 }
 
 // runExpressWithRestarts reports lost sessions to strict. It reports other failures to t, where
 // they can be retried, because an unexpected election also makes pages fail.
-func expressOverRestarts(always, t testing.TB) {
+func runExpressWithRestarts(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	job := startExpress(t, c)
@@ -92,7 +92,7 @@ func expressOverRestarts(always, t testing.TB) {
 	var seen clientlib.ExpressReport
 	job.Finish(t, &seen)
 	t.Logf("%d pages, %d failed, slowest page %d ms, errors %v", seen.Pages, seen.Failed, seen.Slowest, seen.Errors)
-	seen.CheckSessions(always)
+	seen.CheckSessions(strict)
 	if seen.Failed > 0 || seen.StillLoggedIn != clientlib.ExpressUsers {
 		t.Errorf("failed pages or lost sessions: %+v", seen)
 	}
@@ -102,7 +102,7 @@ func expressOverRestarts(always, t testing.TB) {
 }
 
 // writerReport is the JSON report of a writer program.
-type report struct {
+type writerReport struct {
 	Acknowledged, WrongReads, LongestGap int
 	Failures                             map[string]int
 	Workers                              []struct {
@@ -113,7 +113,7 @@ type report struct {
 }
 
 // verify fails the test if an acknowledged write is missing or a read was stale.
-func (r *report) verify(t testing.TB, c harness.Doer) {
+func (r *writerReport) verify(t testing.TB, c harness.Doer) {
 	t.Helper()
 	for _, w := range r.Workers {
 		failed := map[int]bool{}
@@ -156,10 +156,10 @@ func TestLibrariesFollowTheMaster(t *testing.T) {
 			testkit.Tries(t, harness.Attempts(), func(once testing.TB) {
 				try++ // use fresh keys in each attempt
 				args := append(slices.Clone(l.args), "--sentinels", sentinels, "--prefix", fmt.Sprint(l.name, ":", try))
-				done := writeOverAKill(once, c, clientlib.StartProgram(once, l.path, args...))
+				done := killMasterDuringWrites(once, c, clientlib.StartProgram(once, l.path, args...))
 				once.Logf("%d writes acknowledged, longest gap %d ms, failures %v", done.Acknowledged, done.LongestGap, done.Failures)
 				done.verify(t, harness.NewRetryClient(once, c))
-				if gap := time.Duration(done.LongestGap) * time.Millisecond; gap > harness.Pick(longestPage, l.limit) {
+				if gap := time.Duration(done.LongestGap) * time.Millisecond; gap > harness.Pick(maxPageTime, l.limit) {
 					once.Errorf("longest time without a successful write is %v, want at most %v", gap, l.limit)
 				}
 			})
@@ -168,10 +168,10 @@ func TestLibrariesFollowTheMaster(t *testing.T) {
 }
 
 // killMasterDuringWrites kills and restarts the master while p is writing, and returns p's report.
-func writeOverAKill(t testing.TB, c *testkit.Cluster, p *clientlib.Program) (done report) {
+func killMasterDuringWrites(t testing.TB, c *testkit.Cluster, p *clientlib.Program) (done writerReport) {
 	t.Helper()
 	acknowledged := func() int {
-		var now report
+		var now writerReport
 		if text := p.Last("second"); text != nil {
 			_ = json.Unmarshal(text, &now)
 		}

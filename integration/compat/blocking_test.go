@@ -23,7 +23,7 @@ var queues = []string{"jobs:0", "jobs:1"}
 
 // startBlocked sends a blocking command to n on a new connection and returns once the client is
 // blocked.
-func waits(t testing.TB, n *testkit.Node, args ...string) *testkit.Client {
+func startBlocked(t testing.TB, n *testkit.Node, args ...string) *testkit.Client {
 	t.Helper()
 	c := testkit.MustDial(t, n.Addr())
 	id := strconv.FormatInt(c.MustDo(t, "CLIENT", "ID").Int(), 10)
@@ -46,7 +46,7 @@ func TestClientsOfAllNodesWaitInOneQueue(t *testing.T) {
 	producer := testkit.MustDial(t, c.Nodes[at].Addr())
 	var waiting []*testkit.Client
 	for i := range 9 {
-		waiting = append(waiting, waits(t, c.Nodes[i%3], "BLPOP", "none", queues[0], "0"))
+		waiting = append(waiting, startBlocked(t, c.Nodes[i%3], "BLPOP", "none", queues[0], "0"))
 	}
 	for i, p := range waiting {
 		producer.MustDo(t, "RPUSH", queues[0], strconv.Itoa(i))
@@ -56,10 +56,10 @@ func TestClientsOfAllNodesWaitInOneQueue(t *testing.T) {
 	}
 
 	replica := c.Nodes[(at+1)%3]
-	began := testkit.Now()
+	start := testkit.Now()
 	slow := testkit.MustDial(t, replica.Addr())
-	if r := slow.MustDo(t, "BLPOP", queues[0], "0.3"); r.Elems != nil || testkit.Now()-began < 300*time.Millisecond {
-		t.Errorf("after %v: %s", testkit.Now()-began, r)
+	if r := slow.MustDo(t, "BLPOP", queues[0], "0.3"); r.Elems != nil || testkit.Now()-start < 300*time.Millisecond {
+		t.Errorf("after %v: %s", testkit.Now()-start, r)
 	}
 }
 
@@ -73,9 +73,9 @@ func TestWorkersOfAKilledReplicaTakeNoJobs(t *testing.T) {
 		at := c.WaitWhole(harness.Timeout)
 		producer, replica := testkit.MustDial(t, c.Nodes[at].Addr()), c.Nodes[(at+1)%3]
 		for range workers {
-			waits(t, replica, "BRPOP", queues[0], "0")
+			startBlocked(t, replica, "BRPOP", queues[0], "0")
 		}
-		survivor := waits(t, c.Nodes[(at+2)%3], "BRPOP", queues[0], "0")
+		survivor := startBlocked(t, c.Nodes[(at+2)%3], "BRPOP", queues[0], "0")
 		replica.Kill9()
 		for i := range workers + 1 {
 			producer.MustDo(t, "LPUSH", queues[0], strconv.Itoa(i))
@@ -96,7 +96,7 @@ func TestWorkersStayBlockedThroughASecretChange(t *testing.T) {
 		c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 		at := c.WaitWhole(harness.Timeout)
 		producer := testkit.MustDial(t, c.Nodes[at].Addr())
-		worker := waits(t, c.Nodes[(at+1)%3], "BRPOP", queues[0], "0")
+		worker := startBlocked(t, c.Nodes[(at+1)%3], "BRPOP", queues[0], "0")
 		producer.MustDo(t, "RAFT", "SECRET", "another-secret-for-this-test")
 		producer.MustDo(t, "LPUSH", queues[0], "job")
 		if r, err := worker.Read(); err != nil || len(r.Elems) != 2 {
@@ -164,7 +164,7 @@ func TestQueuesThroughChangesOfTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	c.WaitWhole(harness.Timeout)
-	lost, closed, failures := throughQueues(t, c, "handover", func() {
+	lost, closed, failures := runQueues(t, c, "handover", func() {
 		old := c.Nodes[c.WaitWhole(harness.Timeout)]
 		harness.RetryWhileMaster(t, c, old, func() error {
 			_, err := harness.Query(old, "FAILOVER")
@@ -176,7 +176,7 @@ func TestQueuesThroughChangesOfTheMaster(t *testing.T) {
 		t.Errorf("lost %v; go-redis failed: %v", lost, failures)
 	}
 
-	lost, closed, failures = throughQueues(t, c, "kill", func() {
+	lost, closed, failures = runQueues(t, c, "kill", func() {
 		old := c.Nodes[c.WaitWhole(harness.Timeout)]
 		old.Kill9()
 		c.WaitMaster(harness.Timeout)
@@ -194,7 +194,7 @@ const libraryConsumers = 6
 // runQueues pushes elements prefixed with name through the queues while disrupt runs. It returns
 // the acknowledged elements that were never delivered, the number of connections closed without a
 // reply, and the go-redis errors.
-func throughQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (lost []string, closed int, failures []error) {
+func runQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (lost []string, closed int, failures []error) {
 	t.Helper()
 	s := &consumers{taken: map[string]int{}}
 	python := clientlib.StartProgram(t, "python/consumers.py", append([]string{"--sentinels", strings.Join(c.Sentinels(), ","), "--queues"}, queues...)...)

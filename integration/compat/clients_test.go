@@ -34,12 +34,12 @@ func TestEveryClientKeepsWorking(t *testing.T) {
 		}
 	}
 	table := &clientlib.OutageTable{}
-	played := make([]clientlib.Scenario, len(groups))
+	covered := make([]clientlib.Scenario, len(groups))
 	t.Run("Holdfast", func(t *testing.T) {
 		for i, b := range groups {
 			t.Run(b.Name, func(t *testing.T) {
 				harness.Parallel(t)
-				s := &played[i]
+				s := &covered[i]
 				testkit.Tries(t, harness.Pick(2, 1), func(try testing.TB) {
 					*s = clientlib.Scenario{T: t, System: deployment.StartHoldfast(try)}
 					s.Run(try, b.Libraries)
@@ -50,8 +50,8 @@ func TestEveryClientKeepsWorking(t *testing.T) {
 			})
 		}
 	})
-	for i := range played {
-		table.Add(t, &played[i])
+	for i := range covered {
+		table.Add(t, &covered[i])
 	}
 	if harness.Long() {
 		for _, b := range groups {

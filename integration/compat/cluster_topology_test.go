@@ -21,7 +21,7 @@ type shard struct {
 }
 
 // startRedisShard starts a Redis Cluster of three servers in which the first owns all slots.
-func startRealShard(t testing.TB) *shard {
+func startRedisShard(t testing.TB) *shard {
 	t.Helper()
 	const bus = 8 // offset of the cluster bus ports in the port block
 	first := testkit.Ports(t)
@@ -117,13 +117,13 @@ var varying = []struct {
 }
 
 // query sends a command and returns the reply, normalized for comparison between the two systems.
-func (s *shard) ask(t testing.TB, c *testkit.Client, call ...string) string {
+func (s *shard) query(t testing.TB, c *testkit.Client, call ...string) string {
 	t.Helper()
 	r, err := c.Do(call...)
 	if refused := testkit.ReplyError(""); err != nil && !errors.As(err, &refused) {
 		t.Fatalf("%s: %v", call, err)
 	}
-	text := s.unordered(r).String()
+	text := s.normalize(r).String()
 	for _, v := range varying {
 		text = v.pattern.ReplaceAllString(text, v.shown)
 	}
@@ -132,37 +132,37 @@ func (s *shard) ask(t testing.TB, c *testkit.Client, call ...string) string {
 
 // normalize replaces node IDs and ports with stable names, and sorts the lines of strings, arrays
 // of strings and nested arrays.
-func (s *shard) unordered(r testkit.Reply) testkit.Reply {
+func (s *shard) normalize(r testkit.Reply) testkit.Reply {
 	lines := strings.SplitAfter(strings.TrimPrefix(s.names.Replace(string(r.Text)), "txt:"), "\n")
 	slices.Sort(lines)
 	r.Text = []byte(strings.Join(lines, ""))
-	var texts, nested []int // indexes into r.Elems
+	var strs, nested []int // indexes into r.Elems
 	for i := range r.Elems {
-		r.Elems[i] = s.unordered(r.Elems[i])
+		r.Elems[i] = s.normalize(r.Elems[i])
 		switch {
 		case len(r.Elems[i].Elems) > 0:
 			nested = append(nested, i)
 		case r.Elems[i].Type == '$':
-			texts = append(texts, i)
+			strs = append(strs, i)
 		}
 	}
-	if r.Type == '*' && len(texts) == len(r.Elems) {
-		sortAt(r.Elems, texts)
+	if r.Type == '*' && len(strs) == len(r.Elems) {
+		sortAt(r.Elems, strs)
 	}
-	if r.Type == '*' && len(texts) == 0 {
+	if r.Type == '*' && len(strs) == 0 {
 		sortAt(r.Elems, nested)
 	}
 	return r
 }
 
 // sortAt sorts the elements at the given indexes and leaves the others in place.
-func sortAt(elems []testkit.Reply, places []int) {
+func sortAt(elems []testkit.Reply, indexes []int) {
 	var list []testkit.Reply
-	for _, i := range places {
+	for _, i := range indexes {
 		list = append(list, elems[i])
 	}
 	slices.SortFunc(list, func(a, b testkit.Reply) int { return strings.Compare(a.String(), b.String()) })
-	for n, i := range places {
+	for n, i := range indexes {
 		elems[i] = list[n]
 	}
 }
@@ -259,7 +259,7 @@ func TestOneShardLooksLikeRedisCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	systems := [2]*shard{startRealShard(t), startShard(t)}
+	systems := [2]*shard{startRedisShard(t), startShard(t)}
 	for _, proto := range []string{"2", "3"} {
 		for at, role := range []string{"master", "replica"} {
 			var clients [2]*testkit.Client
@@ -270,8 +270,8 @@ func TestOneShardLooksLikeRedisCluster(t *testing.T) {
 				ids[i] = strings.NewReplacer("%0", s.id(t, 0), "%1", s.id(t, 1))
 			}
 			for _, call := range clusterCalls {
-				want := systems[0].ask(t, clients[0], strings.Fields(ids[0].Replace(call))...)
-				if got := systems[1].ask(t, clients[1], strings.Fields(ids[1].Replace(call))...); got != want {
+				want := systems[0].query(t, clients[0], strings.Fields(ids[0].Replace(call))...)
+				if got := systems[1].query(t, clients[1], strings.Fields(ids[1].Replace(call))...); got != want {
 					t.Errorf("RESP%s, %s, %s:\n got %s\nwant %s", proto, role, call, got, want)
 				}
 			}
@@ -310,13 +310,13 @@ func TestScriptsOfClusterClientsUseOneSlot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	genuine, ours := startRealShard(t), startShard(t, "--replica-mode", "forward")
-	want := testkit.MustDial(t, genuine.addrs[0])
+	reference, ours := startRedisShard(t), startShard(t, "--replica-mode", "forward")
+	want := testkit.MustDial(t, reference.addrs[0])
 	for _, addr := range ours.addrs[:2] {
 		got := testkit.MustDial(t, addr)
 		for _, script := range clusterScripts {
 			for _, call := range [][]string{{"EVAL", script, "1", "foo"}, {"EVAL", script, "2", "foo", "bar"}, {"MULTI"}, {"EVAL", script, "1", "foo"}, {"EXEC"}} {
-				if a, b := ours.ask(t, got, call...), genuine.ask(t, want, call...); a != b {
+				if a, b := ours.query(t, got, call...), reference.query(t, want, call...); a != b {
 					t.Errorf("%s, %q:\n got %s\nwant %s", addr, call, a, b)
 				}
 			}

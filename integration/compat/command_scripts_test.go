@@ -21,7 +21,7 @@ func TestScriptsOverSockets(t *testing.T) {
 	harness.Parallel(t)
 	debug := []string{"--enable-debug-command", "yes"}
 	one, three := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: debug}), harness.StartCluster(t, testkit.ClusterOptions{Size: 3, Args: debug})
-	real1 := differential.StartRedis(t)
+	reference := differential.StartRedis(t)
 	for i, path := range differential.ScriptPaths(t) {
 		s, err := script.Parse(path)
 		if err != nil {
@@ -40,7 +40,7 @@ func TestScriptsOverSockets(t *testing.T) {
 				})
 			}
 			t.Run(fmt.Sprintf("%s/redis/%d", s.Name, proto), func(t *testing.T) {
-				differential.RunScript(t, s, real1.Addr, script.Options{Proto: proto, Oracle: true})
+				differential.RunScript(t, s, reference.Addr, script.Options{Proto: proto, Oracle: true})
 			})
 		}
 	}
@@ -51,7 +51,7 @@ func TestRewriteScripts(t *testing.T) {
 	if !*rewrite {
 		t.Skip("only with -rewrite")
 	}
-	real1 := differential.StartRedis(t)
+	reference := differential.StartRedis(t)
 	for _, path := range script.Paths(t, harness.RepoPath("integration/testdata")) {
 		var last *script.Socket
 		err := script.Update(path, func(proto int) (script.Session, error) {
@@ -59,7 +59,7 @@ func TestRewriteScripts(t *testing.T) {
 				last.End()
 			}
 			var err error
-			last, err = script.Dial(real1.Addr(), proto)
+			last, err = script.Dial(reference.Addr(), proto)
 			return last, err
 		})
 		if err != nil {
@@ -73,7 +73,7 @@ func TestRewriteScripts(t *testing.T) {
 func TestEveryCommandHasAScript(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	m := harness.DialMaster(t, c)
-	played := map[string]bool{}
+	covered := map[string]bool{}
 	for _, path := range differential.ScriptPaths(t) {
 		s, err := script.Parse(path)
 		if err != nil {
@@ -81,9 +81,9 @@ func TestEveryCommandHasAScript(t *testing.T) {
 		}
 		for _, args := range s.Commands() {
 			name := strings.ToLower(args[0])
-			played[name] = true
+			covered[name] = true
 			if len(args) > 1 {
-				played[name+"|"+strings.ToLower(args[1])] = true
+				covered[name+"|"+strings.ToLower(args[1])] = true
 			}
 		}
 	}
@@ -92,12 +92,12 @@ func TestEveryCommandHasAScript(t *testing.T) {
 		if strings.Contains(name, "|") {
 			continue
 		}
-		if !played[name] {
+		if !covered[name] {
 			t.Errorf("no script covers %s", name)
 		}
 		info := m.MustDo(t, "COMMAND", "INFO", name).Elems[0]
 		for _, sub := range info.Elems[subcommands].Elems {
-			if full := string(sub.Elems[0].Text); !played[full] {
+			if full := string(sub.Elems[0].Text); !covered[full] {
 				t.Errorf("no script covers %s", full)
 			}
 		}

@@ -22,16 +22,16 @@ func TestRandomCommandsOverSockets(t *testing.T) {
 		for i := range clusters.count {
 			t.Run(fmt.Sprintf("%d nodes/%d", clusters.size, i), func(t *testing.T) {
 				t.Parallel()
-				answersAsRedis(t, clusters.size, clusters.rounds, dice.New(*differential.Seed+uint64(10*i+clusters.size)))
+				compareRandomCommands(t, clusters.size, clusters.rounds, dice.New(*differential.Seed+uint64(10*i+clusters.size)))
 			})
 		}
 	}
 }
 
-func answersAsRedis(t *testing.T, size, rounds int, d dice.Dice) {
+func compareRandomCommands(t *testing.T, size, rounds int, d dice.Dice) {
 	t.Helper()
 	server, c := differential.StartRedis(t), harness.StartCluster(t, testkit.ClusterOptions{Size: size})
-	began := time.Now()
+	start := time.Now()
 	round, differences := 0, 0
 	for ; round < rounds && differences < 10; round++ {
 		commands, proto := d.Commands(differential.CommandsPerRound), 2+round%2
@@ -46,5 +46,5 @@ func answersAsRedis(t *testing.T, size, rounds int, d dice.Dice) {
 			t.Errorf("round %d, RESP%d:\n%s%s", round, proto, dice.Text(commands), p.Diff(try, commands))
 		})
 	}
-	t.Logf("%d commands in %s", round*differential.CommandsPerRound, time.Since(began).Round(time.Second))
+	t.Logf("%d commands in %s", round*differential.CommandsPerRound, time.Since(start).Round(time.Second))
 }

@@ -50,11 +50,11 @@ func startProxy(t testing.TB, config string) {
 
 // waitProxyReady waits until HAProxy routes every connection to the master. Until its first health
 // checks it treats all servers as healthy and balances across them.
-func knowsMaster(t testing.TB, addr string) {
+func waitProxyReady(t testing.TB, addr string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "HAProxy routes to the master", func() error {
-		const twiceRound = 6
-		for range twiceRound {
+		const probes = 6
+		for range probes {
 			c, err := testkit.Dial(addr, time.Second)
 			if err != nil {
 				return err
@@ -84,12 +84,12 @@ func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	for _, missing := range []string{"", "on-marked-down shutdown-sessions"} {
 		config, addr := documentedProxy(t, s)
 		startProxy(t, strings.Replace(config, missing, "", 1))
-		knowsMaster(t, addr)
+		waitProxyReady(t, addr)
 		k := &workload.Counter{Key: "without " + missing}
 		counters = append(counters, k)
 		wait.Go(func() { k.Run(t, &harness.NodeClient{Addr: addr, Password: deployment.DataPassword}, stop) })
 	}
-	goOn := func(what string) {
+	waitProgress := func(what string) {
 		for _, k := range counters {
 			before := s.Counter(t, k.Key)
 			testkit.Eventually(t, harness.Timeout, what+": progress on counter "+k.Key, func() error {
@@ -98,13 +98,13 @@ func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 			})
 		}
 	}
-	goOn("initially")
+	waitProgress("initially")
 	s.Failover(t)
-	goOn("after a handover")
+	waitProgress("after a handover")
 	at := s.WaitSettled(t)
 	s.Machines[at].Kill()
 	s.WaitMaster(t, at)
-	goOn("after a crash")
+	waitProgress("after a crash")
 	close(stop)
 	wait.Wait()
 	for _, k := range counters {

@@ -16,19 +16,19 @@ func TestIdleClusterIsUpToDate(t *testing.T) {
 	at := c.WaitWhole(harness.Timeout)
 	replicas := []string{c.Nodes[(at+1)%3].Addr(), c.Nodes[(at+2)%3].Addr()}
 	t.Run("WAIT", func(t *testing.T) {
-		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { waitKnows(t, harness.DialMaster(t, c)) })
+		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkWaitCounts(t, harness.DialMaster(t, c)) })
 	})
 	t.Run("replicas", func(t *testing.T) {
-		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { replicasFollow(t, harness.DialMaster(t, c), replicas) })
+		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkReplicaLag(t, harness.DialMaster(t, c), replicas) })
 	})
 	t.Run("caches", func(t *testing.T) {
-		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { ownWritesAreNoNews(t, c, replicas[0]) })
+		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkInvalidations(t, c, replicas[0]) })
 	})
 }
 
 // checkWaitCounts checks that WAIT and WAITAOF count a replica as soon as a write is acknowledged
 // (P1). It runs them inside EXEC, where they do not block.
-func waitKnows(t testing.TB, m *testkit.Client) {
+func checkWaitCounts(t testing.TB, m *testkit.Client) {
 	t.Helper()
 	for i := range 30 {
 		testkit.Pause(t.Context(), time.Duration(i)*time.Millisecond)
@@ -44,7 +44,7 @@ func waitKnows(t testing.TB, m *testkit.Client) {
 }
 
 // checkReplicaLag checks that the median time for a write to appear on a replica is at most 5 ms.
-func replicasFollow(t testing.TB, m *testkit.Client, replicas []string) {
+func checkReplicaLag(t testing.TB, m *testkit.Client, replicas []string) {
 	t.Helper()
 	var took []time.Duration
 	for i := range 20 {
@@ -71,35 +71,35 @@ func replicasFollow(t testing.TB, m *testkit.Client, replicas []string) {
 // checkInvalidations checks that a tracking client on a forwarding node receives no invalidation
 // for a write that it made before reading the key, but does receive one for another client's later
 // write.
-func ownWritesAreNoNews(t testing.TB, c *testkit.Cluster, addr string) {
+func checkInvalidations(t testing.TB, c *testkit.Cluster, addr string) {
 	t.Helper()
 	testkit.MustDial(t, addr).MustDo(t, "CONFIG", "SET", "replica-mode", "forward")
 	client := dialCaching(t, addr)
 	for i := range 20 {
 		want := strconv.Itoa(i)
-		if _, err := client.ask("SET", "cached", want); err != nil {
+		if _, err := client.do("SET", "cached", want); err != nil {
 			t.Fatal(err)
 		}
 		if err := client.get("cached"); err != nil || client.cache["cached"] != want {
 			t.Fatalf("cached %q after writing %s, %v", client.cache["cached"], want, err)
 		}
-		client.settled(t, c)
+		client.drain(t, c)
 		if client.cache["cached"] != want {
 			t.Fatalf("write %d: key was invalidated although it has not changed since the read", i)
 		}
 	}
 	harness.DialMaster(t, c).MustDo(t, "SET", "cached", "by another client")
-	client.settled(t, c)
+	client.drain(t, c)
 	if value, kept := client.cache["cached"]; kept {
 		t.Errorf("%q is still cached after another client changed the key", value)
 	}
 }
 
 // drain waits until the client has received the invalidations for all writes so far.
-func (c *cachingClient) settled(t testing.TB, of *testkit.Cluster) {
+func (c *cachingClient) drain(t testing.TB, of *testkit.Cluster) {
 	t.Helper()
 	harness.WaitEqualInfo(t, of, "raft_applied_index")
-	if _, err := c.ask("PING"); err != nil {
+	if _, err := c.do("PING"); err != nil {
 		t.Fatal(err)
 	}
 }

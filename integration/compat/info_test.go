@@ -25,9 +25,9 @@ func TestReplicaRepliesEqualRealOnes(t *testing.T) {
 func compareReplicas(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	primary := testkit.StartRedis(t)
-	real1 := testkit.StartReplica(t, primary)
+	reference := testkit.StartReplica(t, primary)
 	at := c.WaitMaster(harness.Timeout)
-	want, got := testkit.MustDial(t, real1.Addr()), testkit.MustDial(t, c.Nodes[(at+1)%3].Addr())
+	want, got := testkit.MustDial(t, reference.Addr()), testkit.MustDial(t, c.Nodes[(at+1)%3].Addr())
 	for _, pair := range [][2]*testkit.Client{{harness.DialMaster(t, c), got}, {testkit.MustDial(t, primary.Addr()), want}} {
 		pair[0].MustDo(t, "SET", "a", "1")
 		testkit.Eventually(t, harness.Timeout, "the replica has the key", func() error {
@@ -107,7 +107,7 @@ func compareInfo(t testing.TB, c *testkit.Cluster) {
 	}
 	slave := func(f string) bool { return strings.HasPrefix(f, "slave") && strings.Trim(f, "slave0123456789") == "" }
 	own := func(f string) bool {
-		return strings.Contains(f, "holdfast") || strings.HasPrefix(f, "cmdstat_") || strings.HasPrefix(f, "errorstat_") || strings.HasPrefix(f, "latency_percentiles_usec_") || slave(f) || slices.Contains(ownFields, f)
+		return strings.Contains(f, "holdfast") || strings.HasPrefix(f, "cmdstat_") || strings.HasPrefix(f, "errorstat_") || strings.HasPrefix(f, "latency_percentiles_usec_") || slave(f) || slices.Contains(holdfastFields, f)
 	}
 	for name, fields := range ours {
 		known, ok := theirs[name]
@@ -154,7 +154,7 @@ var newerFields = []string{
 }
 
 // holdfastFields lists the fields that Holdfast adds to Redis's INFO sections.
-var ownFields = []string{"go_version", "node_id", "pending_output_bytes", "internal_errors", "memory_limit", "memory_limit_human"}
+var holdfastFields = []string{"go_version", "node_id", "pending_output_bytes", "internal_errors", "memory_limit", "memory_limit_human"}
 
 // The metrics port serves metrics under the names that Redis dashboards use, and health endpoints
 // for load balancers. Every healthy node is live and ready, and exactly one is the leader.
@@ -163,10 +163,10 @@ func TestMetricsAndHealthPages(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	// During an election no node is ready.
-	testkit.Tries(t, 3, func(t testing.TB) { lookAtPages(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
+	testkit.Tries(t, 3, func(t testing.TB) { checkEndpoints(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
 }
 
-func lookAtPages(t testing.TB, c *testkit.Cluster) {
+func checkEndpoints(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	m := harness.DialMaster(t, c)
 	m.MustDo(t, "SET", "a", "b", "EX", "100")

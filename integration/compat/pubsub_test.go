@@ -39,7 +39,7 @@ func (p *publisher) run(stop *atomic.Bool) {
 }
 
 // dialLazily returns a function that sends a command to n, reconnecting after errors.
-func through(n *testkit.Node) func(args ...string) error {
+func dialLazily(n *testkit.Node) func(args ...string) error {
 	var c *testkit.Client
 	return func(args ...string) (err error) {
 		if c == nil {
@@ -62,10 +62,10 @@ const lastMessage = "end"
 // receive every acknowledged message exactly once and in the same order.
 func TestSubscriptionsOutliveTheMaster(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), func(t testing.TB) { subscriptionsOutliveTheMaster(t) })
+	testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkSubscriptions(t) })
 }
 
-func subscriptionsOutliveTheMaster(t testing.TB) {
+func checkSubscriptions(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitWhole(harness.Timeout)
@@ -75,11 +75,11 @@ func subscriptionsOutliveTheMaster(t testing.TB) {
 			left = append(left, n)
 		}
 	}
-	heard := map[string]func() []string{}
+	received := map[string]func() []string{}
 	for _, n := range left {
-		heard["a plain client on "+n.Addr()] = hearPlain(t, n)
-		heard["go-redis on "+n.Addr()] = hearGoRedis(t, n)
-		heard["redis-py on "+n.Addr()] = hearPython(t, n)
+		received["a plain client on "+n.Addr()] = subscribePlain(t, n)
+		received["go-redis on "+n.Addr()] = subscribeGoRedis(t, n)
+		received["redis-py on "+n.Addr()] = subscribePython(t, n)
 	}
 
 	follower := testkit.NewFollower(c.Sentinels(), 5*time.Second)
@@ -89,9 +89,9 @@ func subscriptionsOutliveTheMaster(t testing.TB) {
 			_, _, err := follower.Do(args...)
 			return err
 		}},
-		{name: "master", do: through(c.Nodes[at])},
-		{name: "replica0", do: through(left[0])},
-		{name: "replica1", do: through(left[1])},
+		{name: "master", do: dialLazily(c.Nodes[at])},
+		{name: "replica0", do: dialLazily(left[0])},
+		{name: "replica1", do: dialLazily(left[1])},
 	}
 	var stop atomic.Bool
 	var publishing sync.WaitGroup
@@ -107,7 +107,7 @@ func subscriptionsOutliveTheMaster(t testing.TB) {
 	harness.NewRetryClient(t, c).MustDo(t, "PUBLISH", "c", lastMessage)
 
 	var order []string
-	for who, messages := range heard {
+	for who, messages := range received {
 		got := messages()
 		if order == nil {
 			order = got
@@ -139,26 +139,26 @@ func subscriptionsOutliveTheMaster(t testing.TB) {
 
 // subscribePlain subscribes a plain client. The returned function collects messages up to
 // lastMessage.
-func hearPlain(t testing.TB, n *testkit.Node) func() []string {
+func subscribePlain(t testing.TB, n *testkit.Node) func() []string {
 	t.Helper()
 	c := testkit.MustDial(t, n.Addr())
 	c.MustDo(t, "SUBSCRIBE", "c")
-	return func() (texts []string) {
+	return func() (strs []string) {
 		for {
 			r, err := c.ReadWithin(harness.Timeout)
 			if err != nil {
-				t.Fatalf("subscriber failed after %d messages: %v", len(texts), err)
+				t.Fatalf("subscriber failed after %d messages: %v", len(strs), err)
 			}
 			text := string(r.Elems[2].Text)
 			if text == lastMessage {
-				return texts
+				return strs
 			}
-			texts = append(texts, text)
+			strs = append(strs, text)
 		}
 	}
 }
 
-func hearGoRedis(t testing.TB, n *testkit.Node) func() []string {
+func subscribeGoRedis(t testing.TB, n *testkit.Node) func() []string {
 	t.Helper()
 	client := redis.NewClient(&redis.Options{Addr: n.Addr()})
 	t.Cleanup(func() { _ = client.Close() })
@@ -166,18 +166,18 @@ func hearGoRedis(t testing.TB, n *testkit.Node) func() []string {
 	if _, err := sub.Receive(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return func() (texts []string) {
+	return func() (strs []string) {
 		for m := range sub.Channel(redis.WithChannelSize(1 << 20)) {
 			if m.Payload == lastMessage {
 				break
 			}
-			texts = append(texts, m.Payload)
+			strs = append(strs, m.Payload)
 		}
-		return texts
+		return strs
 	}
 }
 
-func hearPython(t testing.TB, n *testkit.Node) func() []string {
+func subscribePython(t testing.TB, n *testkit.Node) func() []string {
 	t.Helper()
 	host, port, err := net.SplitHostPort(n.Addr())
 	if err != nil {
@@ -186,9 +186,9 @@ func hearPython(t testing.TB, n *testkit.Node) func() []string {
 	p := clientlib.StartProgram(t, "python/subscriber.py", host, port, "c", lastMessage)
 	p.Await(t, "subscribed", harness.Timeout, &struct{}{})
 	return func() []string {
-		var heard struct{ Messages []string }
-		p.Await(t, "done", harness.Timeout, &heard)
-		return heard.Messages
+		var received struct{ Messages []string }
+		p.Await(t, "done", harness.Timeout, &received)
+		return received.Messages
 	}
 }
 
@@ -197,10 +197,10 @@ func hearPython(t testing.TB, n *testkit.Node) func() []string {
 // expiry scan.
 func TestSpringSessionHearsOfExpiredSessions(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), func(t testing.TB) { springSession(t) })
+	testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkSpringSession(t) })
 }
 
-func springSession(t testing.TB) {
+func checkSpringSession(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	m := harness.DialMaster(t, c)
@@ -208,17 +208,17 @@ func springSession(t testing.TB) {
 		t.Fatalf("keyspace events are already enabled: %v", r)
 	}
 	m.MustDo(t, "CONFIG", "SET", "notify-keyspace-events", "Egx")
-	hearsExpired(t, m, c.Nodes[c.WaitMaster(harness.Timeout)])
+	checkExpiredEvents(t, m, c.Nodes[c.WaitMaster(harness.Timeout)])
 	c.Nodes[c.WaitMaster(harness.Timeout)].Kill9()
 	m = harness.DialMaster(t, c)
 	if r := m.MustDo(t, "CONFIG", "GET", "notify-keyspace-events"); string(r.Elems[1].Text) != "gxE" {
 		t.Errorf("notify-keyspace-events after failover = %v", r)
 	}
-	hearsExpired(t, m, c.Nodes[c.WaitMaster(harness.Timeout)])
+	checkExpiredEvents(t, m, c.Nodes[c.WaitMaster(harness.Timeout)])
 }
 
 // checkExpiredEvents stores sessions as Spring Session does and accesses each one after it expires.
-func hearsExpired(t testing.TB, m *testkit.Client, n *testkit.Node) {
+func checkExpiredEvents(t testing.TB, m *testkit.Client, n *testkit.Node) {
 	t.Helper()
 	const sessions, prefix = 20, "spring:session:sessions:"
 	sub := testkit.MustDial(t, n.Addr())
@@ -233,7 +233,7 @@ func hearsExpired(t testing.TB, m *testkit.Client, n *testkit.Node) {
 		m.MustDo(t, "APPEND", key, "")
 		m.MustDo(t, "PEXPIRE", key, "30")
 		time.Sleep(31 * time.Millisecond)
-		asked := testkit.Now()
+		accessed := testkit.Now()
 		if r := m.MustDo(t, "EXISTS", key); r.Int() != 0 {
 			t.Fatalf("expired session still exists")
 		}
@@ -243,11 +243,11 @@ func hearsExpired(t testing.TB, m *testkit.Client, n *testkit.Node) {
 				t.Fatalf("got %v, %v, want %s", r, err, want)
 			}
 		}
-		late = append(late, testkit.Now()-asked)
+		late = append(late, testkit.Now()-accessed)
 	}
 	// The short form shares the machine with other tests.
-	most := harness.Pick(time.Second, 10*time.Millisecond)
-	if median := harness.Quantile(late, 0.5); median > most {
+	limit := harness.Pick(time.Second, 10*time.Millisecond)
+	if median := harness.Quantile(late, 0.5); median > limit {
 		t.Errorf("median delay of the expired event = %v", median)
 	} else {
 		t.Logf("event delay: median %v, max %v", median, harness.Quantile(late, 1))
@@ -256,7 +256,7 @@ func hearsExpired(t testing.TB, m *testkit.Client, n *testkit.Node) {
 
 // eventSession attributes events that are published while time passes to the next command, as if
 // the server expired keys only lazily.
-type eventful struct {
+type eventSession struct {
 	*script.Watched
 
 	passed bool
@@ -264,13 +264,13 @@ type eventful struct {
 }
 
 // Pass lets d elapse and holds back the events published in the meantime.
-func (w *eventful) Pass(d time.Duration) error {
+func (w *eventSession) Pass(d time.Duration) error {
 	w.passed = true
 	return w.Watched.Pass(d)
 }
 
 // Events returns the events since the last call.
-func (w *eventful) Events() ([]string, error) {
+func (w *eventSession) Events() ([]string, error) {
 	events, err := w.Watched.Events()
 	if w.passed {
 		w.passed, w.early = false, events
@@ -298,7 +298,7 @@ func TestSubscribersGetTheEventsOfAllCommands(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer session.End()
-				s.Run(t, &eventful{Watched: session}, script.Options{Proto: 3})
+				s.Run(t, &eventSession{Watched: session}, script.Options{Proto: 3})
 			})
 		})
 	}

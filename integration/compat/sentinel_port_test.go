@@ -20,10 +20,10 @@ import (
 // placeholder.
 
 var (
-	aNumber  = regexp.MustCompile(`^-?[0-9]+$`)
-	aDecimal = regexp.MustCompile(`^-?[0-9]+\.[0-9]+$`)
-	anID     = regexp.MustCompile(`^[0-9a-f]{40}$`)
-	aPlace   = regexp.MustCompile(`127\.0\.0\.1:[0-9]+`)
+	integerPattern = regexp.MustCompile(`^-?[0-9]+$`)
+	decimalPattern = regexp.MustCompile(`^-?[0-9]+\.[0-9]+$`)
+	idPattern      = regexp.MustCompile(`^[0-9a-f]{40}$`)
+	addrPattern    = regexp.MustCompile(`127\.0\.0\.1:[0-9]+`)
 )
 
 // exactNumbers lists the numeric fields that must be equal on both systems.
@@ -34,26 +34,26 @@ var exactNumbers = []string{
 }
 
 // freeFormFields lists the INFO and HELLO fields whose values may differ.
-var freeTexts = []string{
+var freeFormFields = []string{
 	"redis_version", "version", "redis_git_sha1", "redis_build_id", "os", "multiplexing_api", "executable", "config_file", "monotonic_clock",
 	"go_version", "node_id", "holdfast_version",
 }
 
 // maskValue returns a field's value, or a placeholder if the value may vary.
-func shownValue(field, text string) string {
+func maskValue(field, text string) string {
 	switch {
-	case slices.Contains(freeTexts, field):
+	case slices.Contains(freeFormFields, field):
 		return "(text)"
 	case slices.Contains(exactNumbers, field):
 		return text
-	case aNumber.MatchString(text):
+	case integerPattern.MatchString(text):
 		return "(number)"
-	case aDecimal.MatchString(text):
+	case decimalPattern.MatchString(text):
 		return "(decimal)"
-	case anID.MatchString(text):
+	case idPattern.MatchString(text):
 		return "(id)"
 	}
-	return aPlace.ReplaceAllString(text, "(address)")
+	return addrPattern.ReplaceAllString(text, "(address)")
 }
 
 // outline returns the outline of a reply. It sorts lists of instances, because Redis Sentinel
@@ -66,13 +66,13 @@ func outline(r testkit.Reply) []string {
 	case r.Null:
 		return []string{string(r.Type) + " null"}
 	case len(r.Elems) == 0:
-		return []string{string(r.Type) + " " + shownValue("", string(r.Text))}
+		return []string{string(r.Type) + " " + maskValue("", string(r.Text))}
 	}
 	lines := []string{fmt.Sprintf("%c%d", r.Type, len(r.Elems))}
 	if r.Elems[0].Type == '$' && len(r.Elems)%2 == 0 && len(r.Elems) > 2 && len(r.Elems[1].Elems) == 0 {
 		for i := 0; i < len(r.Elems); i += 2 { // field-value pairs
 			name, value := r.Elems[i], r.Elems[i+1]
-			lines = append(lines, fmt.Sprintf("%s %c %s", name.Text, value.Type, shownValue(string(name.Text), string(value.Text))))
+			lines = append(lines, fmt.Sprintf("%s %c %s", name.Text, value.Type, maskValue(string(name.Text), string(value.Text))))
 		}
 		return lines
 	}
@@ -97,7 +97,7 @@ func infoOutline(text string) []string {
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\r\n")
 		if name, value, ok := strings.Cut(line, ":"); ok {
-			line = name + " " + shownValue(name, value)
+			line = name + " " + maskValue(name, value)
 		}
 		lines = append(lines, line)
 	}
@@ -106,7 +106,7 @@ func infoOutline(text string) []string {
 
 // diffOutlines returns the lines that only one outline has, and reports if the common lines are
 // ordered differently.
-func compare(ours, theirs []string) (differences []string) {
+func diffOutlines(ours, theirs []string) (differences []string) {
 	for _, line := range theirs {
 		if !slices.Contains(ours, line) {
 			differences = append(differences, "no "+line)
@@ -173,30 +173,30 @@ func documentedLine(line string) string {
 var documentedSizes = []string{"SENTINEL CONFIG GET *"}
 
 // redisSentinels is a Redis master with two replicas and three Sentinels.
-type watched struct {
+type redisSentinels struct {
 	servers, sentinels []*testkit.Redis
 }
 
 // Values of down-after-milliseconds for the Redis Sentinels. The first equals Holdfast's. The
 // second is longer, so that all instances stay healthy on a busy machine.
 const (
-	downAfter     = "500"
-	downAfterWell = "5000"
+	downAfter        = "500"
+	downAfterHealthy = "5000"
 )
 
-func startOracle(t testing.TB) *watched {
+func startOracle(t testing.TB) *redisSentinels {
 	t.Helper()
 	primary := testkit.StartRedis(t)
-	o := &watched{servers: []*testkit.Redis{primary, testkit.StartReplica(t, primary), testkit.StartReplica(t, primary)}}
+	o := &redisSentinels{servers: []*testkit.Redis{primary, testkit.StartReplica(t, primary), testkit.StartReplica(t, primary)}}
 	for range 3 {
 		o.sentinels = append(o.sentinels, testkit.StartSentinel(t, primary, testkit.MasterName))
 	}
-	o.set(t, "down-after-milliseconds", downAfterWell, "failover-timeout", "2000", "quorum", "2")
+	o.set(t, "down-after-milliseconds", downAfterHealthy, "failover-timeout", "2000", "quorum", "2")
 	return o
 }
 
 // set changes options on all Sentinels.
-func (o *watched) set(t testing.TB, options ...string) {
+func (o *redisSentinels) set(t testing.TB, options ...string) {
 	t.Helper()
 	for _, s := range o.sentinels {
 		testkit.MustDial(t, s.Addr()).MustDo(t, append([]string{"SENTINEL", "SET", testkit.MasterName}, options...)...)
@@ -205,7 +205,7 @@ func (o *watched) set(t testing.TB, options ...string) {
 
 // waitFlags waits until the Sentinel at addr lists the replicas and the other Sentinels with the
 // given flags, and has received INFO from the replicas.
-func (o *watched) waitShown(t testing.TB, addr, slave, sentinel string) {
+func (o *redisSentinels) waitFlags(t testing.TB, addr, slave, sentinel string) {
 	t.Helper()
 	testkit.Eventually(t, 40*time.Second, "the Sentinel lists the replicas and the other Sentinels", func() error {
 		c, err := testkit.Dial(addr, time.Second)
@@ -241,17 +241,17 @@ func (o *watched) waitShown(t testing.TB, addr, slave, sentinel string) {
 // Sentinel enters TILT mode.
 func TestSentinelPortEqualsRealOne(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, 3, sentinelPortEqualsRealOne)
+	testkit.Tries(t, 3, compareSentinelPorts)
 }
 
-func sentinelPortEqualsRealOne(t testing.TB) {
+func compareSentinelPorts(t testing.TB) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	o := startOracle(t)
 	at := c.WaitWhole(harness.Timeout)
 	seen := map[string]bool{}
-	o.waitShown(t, o.sentinels[0].Addr(), "slave slave", "sentinel sentinel")
-	ours := place{c.Nodes[at].SentinelAddr(), c.Nodes[at].Addr(), downAfter}
-	theirs := place{o.sentinels[0].Addr(), o.servers[0].Addr(), downAfterWell}
+	o.waitFlags(t, o.sentinels[0].Addr(), "slave slave", "sentinel sentinel")
+	ours := endpoint{c.Nodes[at].SentinelAddr(), c.Nodes[at].Addr(), downAfter}
+	theirs := endpoint{o.sentinels[0].Addr(), o.servers[0].Addr(), downAfterHealthy}
 	compareAll(t, ours, theirs, seen)
 
 	theirs.downAfter = downAfter
@@ -260,7 +260,7 @@ func sentinelPortEqualsRealOne(t testing.TB) {
 	o.servers[2].Kill9()
 	o.sentinels[2].Kill9()
 	for _, addr := range []string{theirs.sentinel, ours.sentinel} {
-		o.waitShown(t, addr, "s_down,slave,disconnected slave", "s_down,sentinel,disconnected sentinel")
+		o.waitFlags(t, addr, "s_down,slave,disconnected slave", "s_down,sentinel,disconnected sentinel")
 	}
 	compareAll(t, ours, theirs, seen)
 
@@ -270,12 +270,12 @@ func sentinelPortEqualsRealOne(t testing.TB) {
 	}
 	_, chapter, _ := strings.Cut(string(text), "## Differences from redis-sentinel")
 	for line, list := range documented {
-		for difference, words := range list {
+		for difference, fields := range list {
 			if !seen[line+": "+difference] {
 				t.Errorf("%s: documented difference not observed: %s", line, difference)
 			}
-			if !strings.Contains(chapter, words) {
-				t.Errorf("docs/clients.md does not mention %s, a difference in %s", words, line)
+			if !strings.Contains(chapter, fields) {
+				t.Errorf("docs/clients.md does not mention %s, a difference in %s", fields, line)
 			}
 		}
 	}
@@ -283,19 +283,19 @@ func sentinelPortEqualsRealOne(t testing.TB) {
 
 // endpoint holds the addresses of a Sentinel and its master, and the Sentinel's
 // down-after-milliseconds.
-type place struct{ sentinel, master, downAfter string }
+type endpoint struct{ sentinel, master, downAfter string }
 
 // compareAll compares the replies of two Sentinels and records the documented differences in seen.
 // It retries to filter out transient differences.
-func compareAll(t testing.TB, ours, theirs place, seen map[string]bool) {
+func compareAll(t testing.TB, ours, theirs endpoint, seen map[string]bool) {
 	t.Helper()
-	differences := differencesOf(t, ours, theirs, seen)
+	differences := undocumentedDiffs(t, ours, theirs, seen)
 	for range 2 {
 		if len(differences) == 0 {
 			return
 		}
 		testkit.Pause(t.Context(), time.Second)
-		again := differencesOf(t, ours, theirs, seen)
+		again := undocumentedDiffs(t, ours, theirs, seen)
 		differences = slices.DeleteFunc(differences, func(d string) bool { return !slices.Contains(again, d) })
 	}
 	for _, d := range differences {
@@ -305,15 +305,15 @@ func compareAll(t testing.TB, ours, theirs place, seen map[string]bool) {
 
 // undocumentedDiffs runs sentinelLines on both Sentinels and returns the differences that are not
 // documented.
-func differencesOf(t testing.TB, ours, theirs place, seen map[string]bool) (list []string) {
+func undocumentedDiffs(t testing.TB, ours, theirs endpoint, seen map[string]bool) (list []string) {
 	t.Helper()
 	for _, protocol := range []string{"2", "3"} {
 		got, want := testkit.MustDial(t, ours.sentinel), testkit.MustDial(t, theirs.sentinel)
 		for _, line := range sentinelLines {
 			line = strings.ReplaceAll(line, "PROTOCOL", protocol)
-			a := askSentinel(t, got, line, ours)
-			b := askSentinel(t, want, line, theirs)
-			for _, difference := range compare(outline(a), likeOurs(outline(b))) {
+			a := querySentinel(t, got, line, ours)
+			b := querySentinel(t, want, line, theirs)
+			for _, difference := range diffOutlines(outline(a), normalizeDownAfter(outline(b))) {
 				switch {
 				case documented[documentedLine(line)][difference] != "":
 					seen[documentedLine(line)+": "+difference] = true
@@ -328,9 +328,9 @@ func differencesOf(t testing.TB, ours, theirs place, seen map[string]bool) (list
 }
 
 // normalizeDownAfter replaces the Redis Sentinel's down-after-milliseconds with Holdfast's value.
-func likeOurs(lines []string) []string {
+func normalizeDownAfter(lines []string) []string {
 	for i, line := range lines {
-		if name, ok := strings.CutSuffix(line, " "+downAfterWell); ok && strings.Contains(name, "down-after-milliseconds") {
+		if name, ok := strings.CutSuffix(line, " "+downAfterHealthy); ok && strings.Contains(name, "down-after-milliseconds") {
 			lines[i] = name + " " + downAfter
 		}
 	}
@@ -358,7 +358,7 @@ var sentinelLines = []string{
 
 // querySentinel sends a command line, substituting the master's address for HOSTPORT and
 // down-after-milliseconds for DOWNAFTER.
-func askSentinel(t testing.TB, c *testkit.Client, line string, p place) testkit.Reply {
+func querySentinel(t testing.TB, c *testkit.Client, line string, p endpoint) testkit.Reply {
 	t.Helper()
 	line = strings.NewReplacer("HOSTPORT", strings.ReplaceAll(p.master, ":", " "), "DOWNAFTER", p.downAfter).Replace(line)
 	if err := c.Send(strings.Fields(line)...); err != nil {
@@ -375,13 +375,13 @@ func askSentinel(t testing.TB, c *testkit.Client, line string, p place) testkit.
 // differs.
 func TestSentinelTextsHaveTheFormOfRealOnes(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, 3, sentinelTextsHaveTheFormOfRealOnes)
+	testkit.Tries(t, 3, compareInfoCacheAndHelp)
 }
 
-func sentinelTextsHaveTheFormOfRealOnes(t testing.TB) {
+func compareInfoCacheAndHelp(t testing.TB) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	o := startOracle(t)
-	o.waitShown(t, o.sentinels[0].Addr(), "slave slave", "sentinel sentinel")
+	o.waitFlags(t, o.sentinels[0].Addr(), "slave slave", "sentinel sentinel")
 	testkit.Eventually(t, 20*time.Second, "Redis Sentinel has cached INFO for all instances", func() error {
 		s, err := testkit.Dial(o.sentinels[0].Addr(), time.Second)
 		if err != nil {
@@ -405,7 +405,7 @@ func sentinelTextsHaveTheFormOfRealOnes(t testing.TB) {
 			s := testkit.MustDial(t, addr)
 			s.MustDo(t, "HELLO", protocol)
 			cache := s.MustDo(t, "SENTINEL", "INFO-CACHE", testkit.MasterName)
-			forms[i] = append(forms[i], form(cache), form(s.MustDo(t, "SENTINEL", "HELP").Elems[0]))
+			forms[i] = append(forms[i], replyTypes(cache), replyTypes(s.MustDo(t, "SENTINEL", "HELP").Elems[0]))
 			for at, entry := range cache.Elems[1].Elems {
 				if info := testkit.ParseInfo(string(entry.Elems[1].Text)); info["role"] != map[bool]string{true: "master", false: "slave"}[at == 0] || len(info["run_id"]) != 40 {
 					t.Errorf("entry %d from %s = %v", at, addr, info)
@@ -419,10 +419,10 @@ func sentinelTextsHaveTheFormOfRealOnes(t testing.TB) {
 }
 
 // replyTypes returns the RESP types of a reply and its elements.
-func form(r testkit.Reply) string {
+func replyTypes(r testkit.Reply) string {
 	parts := make([]string, len(r.Elems))
 	for i, e := range r.Elems {
-		parts[i] = form(e)
+		parts[i] = replyTypes(e)
 	}
 	return string(r.Type) + strings.Join(parts, "")
 }
@@ -467,8 +467,8 @@ func TestNewAddressIsAnnouncedAfterRestart(t *testing.T) {
 				return err
 			}
 			shown := strings.Contains(replicas.String(), `$"name" $"192.0.2.7:7000" $"ip" $"192.0.2.7" $"port" $"7000"`)
-			heard := other == n || strings.Contains(sentinels.String(), `$"ip" $"sentinel.example" $"port" $"7001"`)
-			return testkit.Check(shown && heard, "%v\n%v", replicas, sentinels)
+			received := other == n || strings.Contains(sentinels.String(), `$"ip" $"sentinel.example" $"port" $"7001"`)
+			return testkit.Check(shown && received, "%v\n%v", replicas, sentinels)
 		})
 	}
 	role := testkit.MustDial(t, c.Nodes[at].Addr()).MustDo(t, "ROLE")

@@ -17,20 +17,20 @@ import (
 // subscriber describes how a library subscribes to a Sentinel, and how it recognizes a master
 // change, and possibly the new address, in a message.
 type subscriber struct {
-	client  string
-	hello   string // handshake command; P stands for the password
-	listens string
-	reads   func(channel, payload string) (moved bool, to string)
+	client    string
+	hello     string // handshake command; P stands for the password
+	subscribe string
+	parse     func(channel, payload string) (moved bool, to string)
 }
 
 // subscribers models libraries that subscribe to Sentinels but cannot be installed for the tests.
 var subscribers = []subscriber{
 	{"Jedis", "AUTH P", "SUBSCRIBE +switch-master", func(_, payload string) (bool, string) {
-		words := strings.Split(payload, " ")
-		if len(words) <= 3 || words[0] != testkit.MasterName {
+		fields := strings.Split(payload, " ")
+		if len(fields) <= 3 || fields[0] != testkit.MasterName {
 			return false, ""
 		}
-		return true, net.JoinHostPort(words[3], words[4])
+		return true, net.JoinHostPort(fields[3], fields[4])
 	}},
 	{"Lettuce", "HELLO 3 AUTH default P", "PSUBSCRIBE *", func(channel, payload string) (bool, string) {
 		switch channel {
@@ -42,8 +42,8 @@ var subscribers = []subscriber{
 		return false, ""
 	}},
 	{"StackExchange.Redis", "AUTH P", "SUBSCRIBE +switch-master", func(_, payload string) (bool, string) {
-		words := strings.Split(payload, " ")
-		return len(words) >= 3 && words[0] == testkit.MasterName, ""
+		fields := strings.Split(payload, " ")
+		return len(fields) >= 3 && fields[0] == testkit.MasterName, ""
 	}},
 }
 
@@ -54,11 +54,11 @@ func TestSubscribersUnderstandAHandover(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	// After a second election, the message would name an outdated master.
-	testkit.Tries(t, 3, func(t testing.TB) { hearOfHandover(t, deployment.StartHoldfast(t)) })
+	testkit.Tries(t, 3, func(t testing.TB) { checkHandoverMessages(t, deployment.StartHoldfast(t)) })
 }
 
 // checkHandoverMessages subscribes as every library on every node and triggers a handover.
-func hearOfHandover(t testing.TB, s *deployment.System) {
+func checkHandoverMessages(t testing.TB, s *deployment.System) {
 	t.Helper()
 	old := s.WaitSettled(t)
 	type listener struct {
@@ -71,15 +71,15 @@ func hearOfHandover(t testing.TB, s *deployment.System) {
 	for _, m := range s.Machines {
 		for _, sub := range subscribers {
 			c := testkit.MustDial(t, m.Sentinel)
-			c.MustDo(t, transcript{port: "sentinel"}.words(step{send: sub.hello})...)
-			c.MustDo(t, strings.Fields(sub.listens)...)
+			c.MustDo(t, transcript{port: "sentinel"}.args(step{send: sub.hello})...)
+			c.MustDo(t, strings.Fields(sub.subscribe)...)
 			all = append(all, listener{sub, m, c})
 		}
 	}
 	s.Failover(t)
 	at := s.WaitMaster(t, old)
 	for _, l := range all {
-		to, err := l.hear(l.conn)
+		to, err := l.waitForSwitch(l.conn)
 		if err != nil {
 			t.Errorf("%s on %s: %v", l.client, l.machine.Sentinel, err)
 			continue
@@ -95,7 +95,7 @@ func hearOfHandover(t testing.TB, s *deployment.System) {
 }
 
 // waitForSwitch reads messages until the library would recognize one as a master change.
-func (s subscriber) hear(c *testkit.Client) (to string, err error) {
+func (s subscriber) waitForSwitch(c *testkit.Client) (to string, err error) {
 	for {
 		r, err := c.ReadWithin(5 * time.Second)
 		if err != nil {
@@ -105,7 +105,7 @@ func (s subscriber) hear(c *testkit.Client) (to string, err error) {
 			return "", fmt.Errorf("message %v", r)
 		}
 		last := r.Elems[len(r.Elems)-2:]
-		if moved, to := s.reads(string(last[0].Text), string(last[1].Text)); moved {
+		if moved, to := s.parse(string(last[0].Text), string(last[1].Text)); moved {
 			return to, nil
 		}
 	}
@@ -126,12 +126,12 @@ func TestQuestionsWithoutAMaster(t *testing.T) {
 			m.Kill()
 		}
 	}
-	questions := []string{"GET-MASTER-ADDR-BY-NAME", "MASTER", "REPLICAS", "SENTINELS"}
+	queries := []string{"GET-MASTER-ADDR-BY-NAME", "MASTER", "REPLICAS", "SENTINELS"}
 	testkit.Eventually(t, deployment.HealthyTimeout, "the remaining node closes client connections", func() error {
-		for _, q := range questions {
+		for _, q := range queries {
 			r, err := alone.QuerySentinel(q)
-			var refusal testkit.ReplyError
-			if errors.As(err, &refusal) || err == nil && r.Null {
+			var replyErr testkit.ReplyError
+			if errors.As(err, &replyErr) || err == nil && r.Null {
 				t.Errorf("SENTINEL %s without a quorum = %v, %v", q, r, err)
 			}
 			if err == nil {
@@ -140,7 +140,7 @@ func TestQuestionsWithoutAMaster(t *testing.T) {
 		}
 		return nil
 	})
-	for _, q := range questions {
+	for _, q := range queries {
 		if r, err := alone.QuerySentinel(q); err == nil {
 			t.Errorf("node had started closing connections, but SENTINEL %s = %v", q, r)
 		}
@@ -162,25 +162,25 @@ func TestQuestionsDuringAnElection(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	s := deployment.StartHoldfast(t)
-	testkit.Tries(t, harness.Pick(4, 1), func(t testing.TB) { questionsDuringAnElection(t, s) })
+	testkit.Tries(t, harness.Pick(4, 1), func(t testing.TB) { queryDuringElection(t, s) })
 }
 
-func questionsDuringAnElection(t testing.TB, s *deployment.System) {
-	at := wholeAgain(t, s)
+func queryDuringElection(t testing.TB, s *deployment.System) {
+	at := restartAll(t, s)
 	s.Machines[at].Kill()
-	const patience = time.Second // four election timeouts
+	const timeout = time.Second // four election timeouts
 	limit := testkit.Now() + deployment.HealthyTimeout
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, m := range s.Machines {
 		if i == at {
 			continue
 		}
-		asking.Go(func() {
+		wg.Go(func() {
 			for testkit.Now() < limit {
-				began := testkit.Now()
+				start := testkit.Now()
 				r, err := m.Credentials.Query(m.Sentinel, m.Credentials.Sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName)
-				took := testkit.Now() - began
-				if err != nil && took < patience/2 {
+				took := testkit.Now() - start
+				if err != nil && took < timeout/2 {
 					t.Errorf("%s: %v after %v", m.Sentinel, err, took)
 					return
 				}
@@ -193,11 +193,11 @@ func questionsDuringAnElection(t testing.TB, s *deployment.System) {
 			t.Errorf("%s did not report a new master", m.Sentinel)
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 }
 
 // restartAll starts any stopped machines and waits until the system is healthy.
-func wholeAgain(t testing.TB, s *deployment.System) int {
+func restartAll(t testing.TB, s *deployment.System) int {
 	t.Helper()
 	for _, m := range s.Machines {
 		if !m.Running() {
@@ -217,14 +217,14 @@ func TestKilledReplicaIsDisconnectedAtOnce(t *testing.T) {
 	}
 	s := deployment.StartHoldfast(t)
 	testkit.Tries(t, harness.Pick(6, 1), func(t testing.TB) {
-		at := wholeAgain(t, s)
+		at := restartAll(t, s)
 		victim := s.Machines[(at+1)%3]
 		victim.Kill()
 		const soon = 100 * time.Millisecond // far below the election timeout of 250 ms
 		ctx, cancel := harness.WithTimeout(t, soon)
 		defer cancel()
 		for _, m := range []*deployment.Machine{s.Machines[at], s.Machines[(at+2)%3]} {
-			if err := testkit.Poll(ctx, func() error { return showsDisconnected(m, victim) }); err != nil {
+			if err := testkit.Poll(ctx, func() error { return checkDisconnected(m, victim) }); err != nil {
 				t.Errorf("%v after the kill: %v", soon, err)
 			}
 		}
@@ -232,7 +232,7 @@ func TestKilledReplicaIsDisconnectedAtOnce(t *testing.T) {
 }
 
 // checkDisconnected returns an error unless m's Sentinel flags the replica as disconnected.
-func showsDisconnected(m *deployment.Machine, replica *deployment.Machine) error {
+func checkDisconnected(m *deployment.Machine, replica *deployment.Machine) error {
 	r, err := m.QuerySentinel("REPLICAS")
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ func TestSentinelViewOfHealthyCluster(t *testing.T) {
 		}
 		ids := map[string]bool{}
 		for _, n := range c.Nodes {
-			id, err := healthyView(n, c.Nodes[at])
+			id, err := checkHealthyView(n, c.Nodes[at])
 			if err != nil {
 				return fmt.Errorf("%s: %w", n.ID, err)
 			}
@@ -40,7 +40,7 @@ func TestSentinelViewOfHealthyCluster(t *testing.T) {
 
 // checkHealthyView returns the node's Sentinel ID, or an error if its Sentinel port does not report
 // a healthy cluster.
-func healthyView(n, master *testkit.Node) (id string, err error) {
+func checkHealthyView(n, master *testkit.Node) (id string, err error) {
 	if addr, err := testkit.AskSentinel(n.SentinelAddr()); err != nil || addr != master.Addr() {
 		return "", fmt.Errorf("master = %s, %w, want %s", addr, err, master.Addr())
 	}
@@ -55,18 +55,18 @@ func healthyView(n, master *testkit.Node) (id string, err error) {
 		return "", err
 	}
 	port := strconv.Itoa(master.Port)
-	errs := []error{hasFields("master", replies[0], map[string]string{
+	errs := []error{checkFields("master", replies[0], map[string]string{
 		"name": testkit.MasterName, "ip": "127.0.0.1", "port": port, "flags": "master",
 		"role-reported": "master", "num-slaves": "2", "num-other-sentinels": "2", "quorum": "2",
 	})}
 	for _, r := range replies[1].Elems {
-		errs = append(errs, hasFields("replica", r, map[string]string{
+		errs = append(errs, checkFields("replica", r, map[string]string{
 			"flags": "slave", "master-link-status": "ok", "role-reported": "slave", "replica-announced": "1",
 			"master-host": "127.0.0.1", "master-port": port,
 		}))
 	}
 	for _, r := range replies[2].Elems {
-		errs = append(errs, hasFields("Sentinel", r, map[string]string{"flags": "sentinel"}))
+		errs = append(errs, checkFields("Sentinel", r, map[string]string{"flags": "sentinel"}))
 	}
 	quorum, role := replies[3].String(), replies[4].String()
 	errs = append(
@@ -80,7 +80,7 @@ func healthyView(n, master *testkit.Node) (id string, err error) {
 }
 
 // checkFields returns an error unless the instance in r has the fields in want.
-func hasFields(what string, r testkit.Reply, want map[string]string) error {
+func checkFields(what string, r testkit.Reply, want map[string]string) error {
 	got := r.Map()
 	for name, value := range want {
 		if text := string(got[name].Text); text != value {
@@ -92,14 +92,14 @@ func hasFields(what string, r testkit.Reply, want map[string]string) error {
 
 // P8: replies to unknown commands and to client handshake commands match Redis Sentinel's.
 func TestSentinelRepliesEqualRealOnes(t *testing.T) {
-	testkit.Tries(t, 3, sentinelRepliesEqualRealOnes)
+	testkit.Tries(t, 3, compareSentinelReplies)
 }
 
-func sentinelRepliesEqualRealOnes(t testing.TB) {
+func compareSentinelReplies(t testing.TB) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	primary := testkit.StartRedis(t)
-	real1 := testkit.StartSentinel(t, primary, testkit.MasterName)
-	want, got := testkit.MustDial(t, real1.Addr()), testkit.MustDial(t, c.Nodes[0].SentinelAddr())
+	reference := testkit.StartSentinel(t, primary, testkit.MasterName)
+	want, got := testkit.MustDial(t, reference.Addr()), testkit.MustDial(t, c.Nodes[0].SentinelAddr())
 	for _, line := range []string{
 		"PING", "PING hello", "SENTINEL GET-MASTER-ADDR-BY-NAME nobody", "SENTINEL MASTER nobody",
 		"SENTINEL REPLICAS nobody", "SENTINEL SLAVES nobody", "SENTINEL SENTINELS nobody", "SENTINEL CKQUORUM nobody",
@@ -160,22 +160,22 @@ func TestSwitchMasterIsPublished(t *testing.T) {
 		old.Kill9()
 		var wrong []error
 		for i, s := range subscribers {
-			wrong = append(wrong, heardOfSwitch(t, c.Nodes[i], old, s)...)
+			wrong = append(wrong, checkSwitchEvents(t, c.Nodes[i], old, s)...)
 		}
-		var judge testing.TB = test
+		var reporter testing.TB = test
 		if now := harness.MasterTerm(t, c.Nodes[c.WaitMaster(harness.Timeout)]); now != term+1 {
 			t.Logf("term changed from %d to %d", term, now)
-			judge = t
+			reporter = t
 		}
 		for _, err := range wrong {
-			judge.Error(err)
+			reporter.Error(err)
 		}
 	})
 }
 
 // checkSwitchEvents reads n's events after the old master was killed, and returns any errors in
 // them or in n's subsequent replies.
-func heardOfSwitch(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong []error) {
+func checkSwitchEvents(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong []error) {
 	t.Helper()
 	const limit = 15 * time.Second
 	message, err := s.ReadWithin(limit)
@@ -183,7 +183,7 @@ func heardOfSwitch(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong
 		t.Fatalf("%s: %v", n.ID, err)
 	}
 	var addr, role string
-	patiently(t, func() error {
+	retryNetworkErrors(t, func() error {
 		addr, err = testkit.AskSentinel(n.SentinelAddr())
 		return err
 	})
@@ -198,7 +198,7 @@ func heardOfSwitch(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong
 	if message.String() != want {
 		wrong = append(wrong, fmt.Errorf("%s published %v, want %s", n.ID, message, want))
 	}
-	patiently(t, func() error {
+	retryNetworkErrors(t, func() error {
 		role, err = testkit.Role(addr)
 		return err
 	})
@@ -219,10 +219,10 @@ func heardOfSwitch(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong
 }
 
 // retryNetworkErrors calls query until it returns something other than a network error.
-func patiently(t testing.TB, ask func() error) {
+func retryNetworkErrors(t testing.TB, query func() error) {
 	t.Helper()
 	testkit.Eventually(t, 15*time.Second, "a reply", func() error {
-		err := ask()
+		err := query()
 		var failed net.Error
 		if errors.As(err, &failed) || errors.Is(err, io.EOF) {
 			return err

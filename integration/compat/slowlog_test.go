@@ -15,7 +15,7 @@ import (
 )
 
 // redisPyScript prints the replies as redis-py parses them.
-const watchWithPython = `
+const redisPyScript = `
 import redis, sys
 host, port = sys.argv[1].rsplit(":", 1)
 r = redis.Redis(host, int(port), decode_responses=True)
@@ -53,7 +53,7 @@ func TestLibrariesReadWhatWasSlow(t *testing.T) {
 	}
 
 	// The interpreter that Debian's python3-redis is installed for.
-	got := run("/usr/bin/python3", "-c", watchWithPython, addr)
+	got := run("/usr/bin/python3", "-c", redisPyScript, addr)
 	want := "slow True DEBUG SLEEP (4 bytes) (running "
 	if !strings.HasPrefix(got, want) || !strings.HasSuffix(got, "latest ['command'] True\nstats True\nmonitor 0 SET session:* (3 bytes) EX 60\n") {
 		t.Errorf("redis-py printed:\n%s", got)

@@ -22,13 +22,13 @@ func TestTracesOfLibraries(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		c, oracle := harness.StartCluster(t, testkit.ClusterOptions{Size: size}), testkit.StartRedis(t)
 		for _, proto := range []string{"2", "3"} {
-			t.Run(fmt.Sprintf("%d nodes, RESP%s", size, proto), func(t *testing.T) { traces(t, c, oracle, proto) })
+			t.Run(fmt.Sprintf("%d nodes, RESP%s", size, proto), func(t *testing.T) { runTraces(t, c, oracle, proto) })
 		}
 	}
 }
 
 // runTraces runs all traces on a cluster and on redis-server.
-func traces(t *testing.T, c *testkit.Cluster, oracle *testkit.Redis, proto string) {
+func runTraces(t *testing.T, c *testkit.Cluster, oracle *testkit.Redis, proto string) {
 	t.Helper()
 	files, err := filepath.Glob(harness.RepoPath("integration/testdata/traces/*.txt"))
 	if err != nil || len(files) == 0 {
@@ -66,7 +66,7 @@ func compareTraces(t testing.TB, text string, want, got *replay) {
 			t.Fatalf("%s: %v", line, err)
 		}
 		theirs, ours := want.do(t, conn, args), got.do(t, conn, args)
-		if why := differ(strings.ToLower(args[0]), args, theirs, ours); why != "" {
+		if why := diffReplies(strings.ToLower(args[0]), args, theirs, ours); why != "" {
 			t.Errorf("%s: got %v, want %v (%s)", command, ours, theirs, why)
 		}
 	}
@@ -110,7 +110,7 @@ func (r *replay) do(t testing.TB, conn string, args []string) testkit.Reply {
 }
 
 // diffReplies describes how two replies to the same command differ, or returns "" if they match.
-func differ(name string, args []string, want, got testkit.Reply) string {
+func diffReplies(name string, args []string, want, got testkit.Reply) string {
 	switch name {
 	case "info", "time", "wait": // redis-server has no replicas
 		if want.Type == got.Type && len(want.Elems) == len(got.Elems) {
@@ -132,7 +132,7 @@ func differ(name string, args []string, want, got testkit.Reply) string {
 			return "" // the recorded cursor is meaningless here, so accept any valid reply
 		}
 	}
-	if dice.Outcome(args, want) == dice.Outcome(args, got) || timed(name) && near(want, got) {
+	if dice.Outcome(args, want) == dice.Outcome(args, got) || returnsTTL(name) && approxEqual(want, got) {
 		return ""
 	}
 	return "reply"
@@ -151,13 +151,13 @@ func shape(r testkit.Reply) testkit.Reply {
 }
 
 // returnsTTL reports whether a command's reply may contain a TTL or expire time.
-func timed(name string) bool {
+func returnsTTL(name string) bool {
 	return slices.Contains([]string{"ttl", "pttl", "expiretime", "pexpiretime", "exec"}, name)
 }
 
 // approxEqual reports whether two replies are equal, allowing times to differ by less than two
 // seconds.
-func near(a, b testkit.Reply) bool {
+func approxEqual(a, b testkit.Reply) bool {
 	if a.Type != b.Type || len(a.Elems) != len(b.Elems) {
 		return false
 	}
@@ -166,7 +166,7 @@ func near(a, b testkit.Reply) bool {
 		return apart == 0 || max(apart, -apart) < 2000 && a.Int() > 0 && b.Int() > 0
 	}
 	for i := range a.Elems {
-		if !near(a.Elems[i], b.Elems[i]) {
+		if !approxEqual(a.Elems[i], b.Elems[i]) {
 			return false
 		}
 	}
@@ -193,7 +193,7 @@ func TestTraceComparison(t *testing.T) {
 		{"mget", list(number("1"), number("2")), list(number("2"), number("1")), false},
 	}
 	for _, k := range cases {
-		if got := differ(k.name, []string{k.name}, k.want, k.got) == ""; got != k.equal {
+		if got := diffReplies(k.name, []string{k.name}, k.want, k.got) == ""; got != k.equal {
 			t.Errorf("%s: equal(%v, %v) = %v, want %v", k.name, k.want, k.got, got, k.equal)
 		}
 	}

@@ -50,7 +50,7 @@ func (c *cachingClient) next() (testkit.Reply, error) {
 }
 
 // do sends a command and reads its reply.
-func (c *cachingClient) ask(args ...string) (testkit.Reply, error) {
+func (c *cachingClient) do(args ...string) (testkit.Reply, error) {
 	if err := c.Send(args...); err != nil {
 		return testkit.Reply{}, err
 	}
@@ -63,7 +63,7 @@ func (c *cachingClient) ask(args ...string) (testkit.Reply, error) {
 
 // get reads a key and caches the value.
 func (c *cachingClient) get(key string) error {
-	r, err := c.ask("GET", key)
+	r, err := c.do("GET", key)
 	if err == nil {
 		c.cache[key] = string(r.Text)
 	}
@@ -77,14 +77,14 @@ func TestCachesOnAllNodesAreNeverStale(t *testing.T) {
 	harness.Parallel(t)
 	for _, mode := range []string{"redis", "forward"} {
 		t.Run(mode, func(t *testing.T) {
-			testkit.Tries(t, harness.Attempts(), func(try testing.TB) { cachesOnAllNodes(t, try, mode) })
+			testkit.Tries(t, harness.Attempts(), func(try testing.TB) { checkCaches(t, try, mode) })
 		})
 	}
 }
 
 // checkCaches reports stale values to strict. It reports other failures to t, where they can be
 // retried, because an unexpected election closes connections.
-func cachesOnAllNodes(always, t testing.TB, mode string) {
+func checkCaches(strict, t testing.TB, mode string) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", mode}})
 	m := harness.DialMaster(t, c)
@@ -124,13 +124,13 @@ func cachesOnAllNodes(always, t testing.TB, mode string) {
 		group.Wait()
 		harness.WaitEqualInfo(t, c, "raft_applied_index")
 		for i, client := range clients {
-			if _, err := client.ask("PING"); err != nil {
+			if _, err := client.do("PING"); err != nil {
 				t.Fatal(err)
 			}
 			for k, v := range client.cache {
 				kept++
 				if now := string(m.MustDo(t, "GET", k).Text); now != v {
-					always.Errorf("round %d: client of %s has cached %s = %q, want %q", round, nodes[i], k, v, now)
+					strict.Errorf("round %d: client of %s has cached %s = %q, want %q", round, nodes[i], k, v, now)
 				}
 			}
 		}
@@ -221,7 +221,7 @@ func (r rueidisCache) count(keys ...string) (int, error) {
 }
 
 // checkCoherence checks that the cache reflects another client's changes to a key.
-func (r rueidisCache) follows(t testing.TB, m harness.Doer, when string) {
+func (r rueidisCache) checkCoherence(t testing.TB, m harness.Doer, when string) {
 	t.Helper()
 	const limit = harness.Timeout
 	m.MustDo(t, "SET", "k", "1", "EX", "1000")
@@ -263,7 +263,7 @@ func TestRueidisCaches(t *testing.T) {
 	})
 	t.Cleanup(r.Close)
 	m := harness.NewRetryClient(t, c)
-	r.follows(t, m, "initially")
+	r.checkCoherence(t, m, "initially")
 	testkit.Eventually(t, harness.Timeout, "a key that was never set", func() error {
 		_, _, err := r.get("before")
 		return testkit.Check(rueidis.IsRedisNil(err), "%v", err)
@@ -275,7 +275,7 @@ func TestRueidisCaches(t *testing.T) {
 		v, _, err := r.get("before")
 		return testkit.Check(err == nil && v == "changed", "%q, %v", v, err)
 	})
-	r.follows(t, m, "after the failover")
+	r.checkCoherence(t, m, "after the failover")
 	node.Start()
 	c.WaitWhole(harness.Timeout)
 }
@@ -303,10 +303,10 @@ func fieldNames(section string) []string {
 // On a master and on a replica, INFO replication and ROLE have the same fields, order and types as
 // in Redis.
 func TestReplicationInfoEqualsRedis(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), replicationAsByRedis) // retry if the master changes
+	testkit.Tries(t, harness.Attempts(), compareReplicationInfo) // retry if the master changes
 }
 
-func replicationAsByRedis(t testing.TB) {
+func compareReplicationInfo(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	ourMaster := c.WaitWhole(harness.Timeout)

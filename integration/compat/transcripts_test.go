@@ -71,7 +71,7 @@ var transcripts = []transcript{
 		{"HELLO 3 AUTH default P SETNAME app", hello("sentinel", "")},
 		{"CLIENT SETINFO lib-name Lettuce", ok},
 		{"CLIENT SETINFO lib-ver 7.0.0", ok},
-		{"CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none", refusedOrOK},
+		{"CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none", errorOrOK},
 		{"SENTINEL MASTER M", isMaster("ip", "port")},
 		{"SENTINEL REPLICAS M", replicas("ip", "port", "flags")},
 		{"PSUBSCRIBE *", subscribed},
@@ -109,7 +109,7 @@ var transcripts = []transcript{
 		{"PING", is("+PONG")},
 		{"INFO ALL", info("connected_slaves:2", "aof_enabled:")},
 		{"WAIT 0 0", is(":2")},
-		{"WAITAOF 0 0 0", refusedOrArray},
+		{"WAITAOF 0 0 0", errorOrArray},
 	}},
 	{"Redisson", "replica", []step{{"AUTH P", ok}, {"PING", is("+PONG")}, {"GET nothing", isNull}}},
 	{"StackExchange.Redis", "sentinel", []step{
@@ -184,7 +184,7 @@ var transcripts = []transcript{
 	}},
 	{"redis-py 8", "sentinel", []step{
 		{"HELLO 3 AUTH default P", hello("sentinel", "")},
-		{"CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip", refusedOrOK},
+		{"CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip", errorOrOK},
 		{"CLIENT SETNAME app", ok},
 		{"CLIENT SETINFO LIB-NAME redis-py", ok},
 		{"CLIENT SETINFO LIB-VER 8.0.0", ok},
@@ -193,7 +193,7 @@ var transcripts = []transcript{
 	}},
 	{"redis-py 8", "master", []step{
 		{"HELLO 3 AUTH default P", hello("standalone", "master")},
-		{"CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip", refusedOrOK},
+		{"CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip", errorOrOK},
 		{"CLIENT SETINFO LIB-NAME redis-py", ok},
 		{"CLIENT SETINFO LIB-VER 8.0.0", ok},
 		{"SELECT 0", ok},
@@ -235,8 +235,8 @@ func TestTranscriptsOfClients(t *testing.T) {
 	for _, tr := range transcripts {
 		for _, addr := range portsOf(s, tr.port, at) {
 			t.Run(tr.client+"/"+tr.port, func(t *testing.T) {
-				tr.play(t, addr, e, false)
-				tr.play(t, addr, e, true)
+				tr.run(t, addr, e, false)
+				tr.run(t, addr, e, true)
 			})
 		}
 	}
@@ -256,40 +256,40 @@ func portsOf(s *deployment.System, kind string, master int) (list []string) {
 }
 
 // args returns a step's arguments with the placeholders filled in.
-func (tr transcript) words(s step) []string {
-	words := strings.Fields(s.send)
-	for i, w := range words {
+func (tr transcript) args(s step) []string {
+	fields := strings.Fields(s.send)
+	for i, w := range fields {
 		switch w {
 		case "P":
-			words[i] = deployment.DataPassword
+			fields[i] = deployment.DataPassword
 			if tr.port == "sentinel" {
-				words[i] = deployment.SentinelPassword
+				fields[i] = deployment.SentinelPassword
 			}
 		case "M":
-			words[i] = testkit.MasterName
+			fields[i] = testkit.MasterName
 		}
 	}
-	return words
+	return fields
 }
 
 // run sends the transcript's commands on a new connection, optionally as a pipeline.
-func (tr transcript) play(t testing.TB, addr string, e expectation, atOnce bool) {
+func (tr transcript) run(t testing.TB, addr string, e expectation, pipelined bool) {
 	t.Helper()
 	c := testkit.MustDial(t, addr)
 	defer c.Close()
 	e.protocol = 2
-	if atOnce {
+	if pipelined {
 		var all []byte
 		for _, s := range tr.steps {
-			all = testkit.AppendCommand(all, tr.words(s)...)
+			all = testkit.AppendCommand(all, tr.args(s)...)
 		}
 		if err := c.SendBytes(all); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, s := range tr.steps {
-		if !atOnce {
-			if err := c.Send(tr.words(s)...); err != nil {
+		if !pipelined {
+			if err := c.Send(tr.args(s)...); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -298,10 +298,10 @@ func (tr transcript) play(t testing.TB, addr string, e expectation, atOnce bool)
 		}
 		r, err := c.Read()
 		if err != nil {
-			t.Fatalf("%s (pipelined: %v): %v", s.send, atOnce, err)
+			t.Fatalf("%s (pipelined: %v): %v", s.send, pipelined, err)
 		}
 		if err := s.want(e, r); err != nil {
-			t.Errorf("%s (pipelined: %v): %v in %v", s.send, atOnce, err, r)
+			t.Errorf("%s (pipelined: %v): %v in %v", s.send, pipelined, err, r)
 		}
 	}
 }
@@ -321,11 +321,11 @@ func isError(prefix string) check {
 }
 
 // errorOrOK is for commands whose failure the client tolerates.
-func refusedOrOK(_ expectation, r testkit.Reply) error {
+func errorOrOK(_ expectation, r testkit.Reply) error {
 	return testkit.Check(r.Type == '-' || r.String() == "+OK", "want OK or an error")
 }
 
-func refusedOrArray(_ expectation, r testkit.Reply) error {
+func errorOrArray(_ expectation, r testkit.Reply) error {
 	return testkit.Check(r.Type == '-' || r.Type == '*', "want an array or an error")
 }
 
@@ -358,7 +358,7 @@ func info(lines ...string) check {
 }
 
 // mapType returns the RESP type of a map reply in the current protocol.
-func (e expectation) mapped() byte {
+func (e expectation) mapType() byte {
 	if e.protocol == 3 {
 		return '%'
 	}
@@ -373,7 +373,7 @@ func hello(mode, role string) check {
 		version, _ := strconv.Atoi(major)
 		_, hasRole := fields["role"]
 		return errors.Join(
-			testkit.Check(r.Type == e.mapped(), "type %c, want %c", r.Type, e.mapped()),
+			testkit.Check(r.Type == e.mapType(), "type %c, want %c", r.Type, e.mapType()),
 			testkit.Check(fields["proto"].String() == ":"+strconv.Itoa(e.protocol), "proto is %v", fields["proto"]),
 			testkit.Check(fields["id"].Type == ':' && fields["modules"].Type == '*', "id or modules has the wrong type"),
 			testkit.Check(version >= 5, "version %v", fields["version"]),
@@ -395,7 +395,7 @@ func role(want string) check {
 // setting checks for a single name-value pair with the given name.
 func setting(name string) check {
 	return func(e expectation, r testkit.Reply) error {
-		return testkit.Check(r.Type == e.mapped() && len(r.Elems) == 2 && string(r.Elems[0].Text) == name && r.Elems[1].Type == '$', "want %s with its value", name)
+		return testkit.Check(r.Type == e.mapType() && len(r.Elems) == 2 && string(r.Elems[0].Text) == name && r.Elems[1].Type == '$', "want %s with its value", name)
 	}
 }
 
@@ -414,7 +414,7 @@ func masterAddress(e expectation, r testkit.Reply) error {
 
 // instance checks that r is a map of bulk strings that contains the given fields.
 func (e expectation) instance(r testkit.Reply, fields []string) error {
-	if r.Type != e.mapped() || len(r.Elems)%2 != 0 {
+	if r.Type != e.mapType() || len(r.Elems)%2 != 0 {
 		return fmt.Errorf("instance has type %c", r.Type)
 	}
 	if i := slices.IndexFunc(r.Elems, func(v testkit.Reply) bool { return v.Type != '$' }); i >= 0 {

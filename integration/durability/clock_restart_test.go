@@ -36,7 +36,7 @@ func restartWithLog(t testing.TB, size int) {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	wantTimeAtOnce(t, c, harness.Pick(250*time.Millisecond, 100*time.Millisecond))
+	checkTimeDuringStartup(t, c, harness.Pick(250*time.Millisecond, 100*time.Millisecond))
 	for _, n := range c.Nodes {
 		if n.LogContains("far from cluster time") || n.LogContains("cluster time is off") {
 			t.Errorf("%s warned about a correct clock", n.ID)
@@ -46,23 +46,23 @@ func restartWithLog(t testing.TB, size int) {
 
 // checkTimeDuringStartup sends TIME to freshly started nodes until one becomes master. Every reply
 // must be within tolerance of the real time.
-func wantTimeAtOnce(t testing.TB, c *testkit.Cluster, most time.Duration) {
+func checkTimeDuringStartup(t testing.TB, c *testkit.Cluster, tolerance time.Duration) {
 	t.Helper()
-	began := testkit.Now()
+	start := testkit.Now()
 	var worst time.Duration
 	testkit.Eventually(t, time.Minute, "a master", func() error {
 		// Check first, so that the last round of queries includes the master.
 		_, err := c.FindMaster()
 		for _, n := range c.Nodes {
-			off, unanswered := timeOff(func() (testkit.Reply, error) { return harness.Query(n, "TIME") })
-			if unanswered == nil && off.Abs() > worst.Abs() {
+			off, queryErr := timeError(func() (testkit.Reply, error) { return harness.Query(n, "TIME") })
+			if queryErr == nil && off.Abs() > worst.Abs() {
 				worst = off
 			}
 		}
 		return err
 	})
-	t.Logf("master elected after %v; worst TIME error until then: %v", testkit.Now()-began, worst)
-	if worst.Abs() > most {
+	t.Logf("master elected after %v; worst TIME error until then: %v", testkit.Now()-start, worst)
+	if worst.Abs() > tolerance {
 		t.Errorf("TIME was off by %v", worst)
 	}
 }

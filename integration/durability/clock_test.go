@@ -33,7 +33,7 @@ func shiftWall(t testing.TB, n *testkit.Node, ahead time.Duration) {
 }
 
 // waitGauge waits until a metric is within 1 of want.
-func wantGauge(t testing.TB, n *testkit.Node, name string, want float64) {
+func waitGauge(t testing.TB, n *testkit.Node, name string, want float64) {
 	t.Helper()
 	testkit.Eventually(t, 15*time.Second, n.ID+" has "+name, func() error {
 		got, err := harness.Metric(t, n, name)
@@ -43,15 +43,15 @@ func wantGauge(t testing.TB, n *testkit.Node, name string, want float64) {
 
 // waitSkewWarning waits until n has logged a warning about the wall clock of the node with the
 // given ID, which may be n itself.
-func wantWarning(t testing.TB, by *testkit.Node, of string) {
+func waitSkewWarning(t testing.TB, n *testkit.Node, id string) {
 	t.Helper()
-	testkit.Eventually(t, 15*time.Second, by.ID+" warns about the clock of "+of, func() error {
-		text, err := os.ReadFile(by.LogFile())
+	testkit.Eventually(t, 15*time.Second, n.ID+" warns about the clock of "+id, func() error {
+		text, err := os.ReadFile(n.LogFile())
 		if err != nil {
 			return err
 		}
 		for line := range strings.Lines(string(text)) {
-			if strings.Contains(line, "far from cluster time") && strings.Contains(line, of) {
+			if strings.Contains(line, "far from cluster time") && strings.Contains(line, id) {
 				return nil
 			}
 		}
@@ -60,29 +60,29 @@ func wantWarning(t testing.TB, by *testkit.Node, of string) {
 }
 
 // checkClusterTime checks that TIME matches this machine's clock.
-func wantTrueTime(t testing.TB, c *testkit.Cluster) {
+func checkClusterTime(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
-	const most = 250 * time.Millisecond
+	const tolerance = 250 * time.Millisecond
 	m := harness.NewRetryClient(t, c)
-	off, _ := timeOff(func() (testkit.Reply, error) { return m.MustDo(t, "TIME"), nil })
-	if off.Abs() > most {
+	off, _ := timeError(func() (testkit.Reply, error) { return m.MustDo(t, "TIME"), nil })
+	if off.Abs() > tolerance {
 		t.Errorf("TIME is off by %v", off)
 	}
 }
 
 // timeError returns the smallest clock error that is consistent with a TIME reply, which was
 // generated at some point between request and response.
-func timeOff(ask func() (testkit.Reply, error)) (time.Duration, error) {
+func timeError(query func() (testkit.Reply, error)) (time.Duration, error) {
 	before := time.Now()
-	at, err := ask()
+	at, err := query()
 	after := time.Now()
 	if err != nil {
 		return 0, err
 	}
 	seconds, _ := strconv.ParseInt(string(at.Elems[0].Text), 10, 64)
 	micros, _ := strconv.ParseInt(string(at.Elems[1].Text), 10, 64)
-	shown := time.Unix(seconds, micros*1000)
-	return max(shown.Sub(after), min(shown.Sub(before), 0)), nil
+	reported := time.Unix(seconds, micros*1000)
+	return max(reported.Sub(after), min(reported.Sub(before), 0)), nil
 }
 
 // becomeMaster kills masters until the given node is master.
@@ -102,7 +102,7 @@ func becomeMaster(t testing.TB, c *testkit.Cluster, i int) {
 
 // watchExpiryDuring runs act while it watches keys on the master, and returns once all keys should
 // have expired. It reports failures as watchExpiry does.
-func observed(always, t testing.TB, c *testkit.Cluster, spans []lifeSpan, act func()) {
+func watchExpiryDuring(strict, t testing.TB, c *testkit.Cluster, spans []watchedKey, act func()) {
 	t.Helper()
 	var stop atomic.Bool
 	var wait sync.WaitGroup
@@ -110,7 +110,7 @@ func observed(always, t testing.TB, c *testkit.Cluster, spans []lifeSpan, act fu
 		stop.Store(true)
 		wait.Wait()
 	}()
-	wait.Go(func() { watchDeadlines(always, t, &stop, reader{masterOf(c), 250 * time.Millisecond}, spans) })
+	wait.Go(func() { watchExpiry(strict, t, &stop, reader{masterDialer(c), 250 * time.Millisecond}, spans) })
 	act()
 	for _, s := range spans {
 		time.Sleep(s.latest + time.Second - testkit.Now())
@@ -125,12 +125,12 @@ func TestMasterWithAWrongWallClock(t *testing.T) {
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
 		t.Run(off.String(), func(t *testing.T) {
 			harness.Parallel(t)
-			testkit.Tries(t, harness.Attempts(), func(try testing.TB) { masterOff(t, try, off) })
+			testkit.Tries(t, harness.Attempts(), func(try testing.TB) { checkSkewedMaster(t, try, off) })
 		})
 	}
 }
 
-func masterOff(always, t testing.TB, off time.Duration) {
+func checkSkewedMaster(strict, t testing.TB, off time.Duration) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -141,19 +141,19 @@ func masterOff(always, t testing.TB, off time.Duration) {
 		n.Start()
 	}
 	c.WaitWhole(harness.Timeout)
-	wantTrueTime(t, c)
-	spans := spread(t, c, harness.Pick(50, 500), 6*time.Second, 14*time.Second)
-	observed(always, t, c, spans, func() {
+	checkClusterTime(t, c)
+	spans := writeExpiringKeys(t, c, harness.Pick(50, 500), 6*time.Second, 14*time.Second)
+	watchExpiryDuring(strict, t, c, spans, func() {
 		becomeMaster(t, c, 0)
-		wantTrueTime(t, c)
-		wantGauge(t, c.Nodes[0], "holdfast_clock_skew_seconds", off.Seconds())
-		wantGauge(t, c.Nodes[1], `holdfast_peer_clock_skew_seconds{peer="n1"}`, off.Seconds())
-		wantGauge(t, c.Nodes[1], "holdfast_clock_skew_seconds", 0)
-		wantWarning(t, c.Nodes[0], "n1")
+		checkClusterTime(t, c)
+		waitGauge(t, c.Nodes[0], "holdfast_clock_skew_seconds", off.Seconds())
+		waitGauge(t, c.Nodes[1], `holdfast_peer_clock_skew_seconds{peer="n1"}`, off.Seconds())
+		waitGauge(t, c.Nodes[1], "holdfast_clock_skew_seconds", 0)
+		waitSkewWarning(t, c.Nodes[0], "n1")
 	})
-	own := spread(t, c, 40, time.Second, 3*time.Second)
-	observed(always, t, c, own, func() {})
-	wantGauge(t, c.Nodes[0], "holdfast_clock_steps_total", 0)
+	own := writeExpiringKeys(t, c, 40, time.Second, 3*time.Second)
+	watchExpiryDuring(strict, t, c, own, func() {})
+	waitGauge(t, c.Nodes[0], "holdfast_clock_steps_total", 0)
 }
 
 // P4: stepping each node's wall clock an hour forward and back, one node at a time, does not change
@@ -163,24 +163,24 @@ func TestStepsOfWallClocksMoveNoDeadline(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { stepWallClocks(t, try) })
 }
 
-func stepWallClocks(always, t testing.TB) {
+func stepWallClocks(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	hold := harness.Pick(time.Second, 10*time.Second)
-	spans := spread(t, c, 120, time.Second, 8*hold)
-	observed(always, t, c, spans, func() {
+	spans := writeExpiringKeys(t, c, 120, time.Second, 8*hold)
+	watchExpiryDuring(strict, t, c, spans, func() {
 		for _, n := range c.Nodes {
 			for _, off := range []time.Duration{time.Hour, -time.Hour, 0} {
 				shiftWall(t, n, off)
 				time.Sleep(hold)
-				wantTrueTime(t, c)
+				checkClusterTime(t, c)
 			}
 		}
 	})
 	for _, n := range c.Nodes {
-		wantWarning(t, n, n.ID)
-		wantGauge(t, n, "holdfast_clock_steps_total", 0)
-		wantGauge(t, n, "holdfast_clock_agreement", 1)
+		waitSkewWarning(t, n, n.ID)
+		waitGauge(t, n, "holdfast_clock_steps_total", 0)
+		waitGauge(t, n, "holdfast_clock_agreement", 1)
 	}
 }
 
@@ -191,11 +191,11 @@ func TestRestartOfAllFollowsTheMedian(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { restartAll(t, try) })
 }
 
-func restartAll(always, t testing.TB) {
+func restartAll(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
-		spans := spread(t, c, harness.Pick(20, 200), 7*time.Second, 12*time.Second)
+		spans := writeExpiringKeys(t, c, harness.Pick(20, 200), 7*time.Second, 12*time.Second)
 		for _, n := range c.Nodes {
 			n.Kill9()
 		}
@@ -207,8 +207,8 @@ func restartAll(always, t testing.TB) {
 			n.Start()
 		}
 		t.Logf("the master after the restart is %s", c.Nodes[c.WaitWhole(harness.Timeout)].ID)
-		wantTrueTime(t, c)
-		observed(always, t, c, spans, func() {})
+		checkClusterTime(t, c)
+		watchExpiryDuring(strict, t, c, spans, func() {})
 		shiftWall(t, c.Nodes[0], 0)
 	}
 }
@@ -225,11 +225,11 @@ func TestAgreedStepIsFollowedAfterAMinute(t *testing.T) {
 		shiftWall(t, n, 10*time.Second)
 	}
 	time.Sleep(50 * time.Second)
-	wantTrueTime(t, c)
+	checkClusterTime(t, c)
 	time.Sleep(15 * time.Second)
-	wantGauge(t, c.Nodes[2], "holdfast_clock_skew_seconds", -10)
-	wantGauge(t, c.Nodes[0], "holdfast_clock_skew_seconds", 0)
-	wantGauge(t, c.Nodes[i], "holdfast_clock_steps_total", 1)
+	waitGauge(t, c.Nodes[2], "holdfast_clock_skew_seconds", -10)
+	waitGauge(t, c.Nodes[0], "holdfast_clock_skew_seconds", 0)
+	waitGauge(t, c.Nodes[i], "holdfast_clock_steps_total", 1)
 	text, err := os.ReadFile(c.Nodes[i].LogFile())
 	if err != nil || !strings.Contains(string(text), "cluster time steps forward") {
 		t.Errorf("no warning in the log, %v", err)

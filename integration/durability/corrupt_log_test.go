@@ -23,21 +23,21 @@ func TestDamagedLogStopsTheNode(t *testing.T) {
 	m.MustDo(t, "SET", "role", "GUEST")
 	m.MustDo(t, "SET", "other", "v")
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
-	damaged := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
-	damaged.Kill9()
-	changeLog(t, damaged.DataDir, "GUEST", "ADMIN")
-	harness.ExpectStartupFailure(t, damaged, "damaged data")
-	if damaged.LogContains("ADMIN") {
+	corrupt := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
+	corrupt.Kill9()
+	changeLog(t, corrupt.DataDir, "GUEST", "ADMIN")
+	harness.ExpectStartupFailure(t, corrupt, "damaged data")
+	if corrupt.LogContains("ADMIN") {
 		t.Error("log output contains the entry's data")
 	}
 
-	if err := os.RemoveAll(damaged.DataDir); err != nil { // the runbook's repair procedure
+	if err := os.RemoveAll(corrupt.DataDir); err != nil { // the runbook's repair procedure
 		t.Fatal(err)
 	}
-	damaged.Start()
+	corrupt.Start()
 	c.WaitWhole(harness.Timeout)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
-	client, err := testkit.Dial(damaged.Addr(), time.Second)
+	client, err := testkit.Dial(corrupt.Addr(), time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -57,13 +57,13 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 			if got := string(harness.MustQuery(t, n, "GET", "precious").Text); got != "value" {
 				t.Errorf("value after restart = %q", got)
 			}
-			agree(t, c, every)
+			waitDigestsAgree(t, c, every)
 		})
 	}
 }
 
 // waitDigestsAgree writes past a checkpoint and waits until all nodes agree on its digest.
-func agree(t testing.TB, c *testkit.Cluster, every int) {
+func waitDigestsAgree(t testing.TB, c *testkit.Cluster, every int) {
 	t.Helper()
 	m := harness.NewRetryClient(t, c)
 	for i := range 2 * every {

@@ -12,7 +12,7 @@ import (
 )
 
 // waitWritesAccepted waits until the master accepts writes.
-func accepted(t testing.TB, c *testkit.Cluster, limit time.Duration) {
+func waitWritesAccepted(t testing.TB, c *testkit.Cluster, limit time.Duration) {
 	t.Helper()
 	testkit.Eventually(t, limit, "writes are accepted", func() error {
 		i, err := c.FindMaster()
@@ -65,7 +65,7 @@ func lowDisks(t testing.TB) {
 	harness.SetFreeSpace(t, harness.CriticalSpace, replicas[1])
 	harness.WaitWritesRejected(t, c) // every quorum now includes a full disk
 	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
-	accepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c, 15*time.Second)
 
 	harness.SetFreeSpace(t, harness.LowSpace, replicas...)
 	testkit.Eventually(t, 15*time.Second, "commands and scripts that add data are rejected", func() error {
@@ -78,7 +78,7 @@ func lowDisks(t testing.TB) {
 	})
 	m.MustDo(t, "EVAL", "return redis.call('DEL', 'k')", "0")
 	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
-	accepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c, 15*time.Second)
 
 	m.MustDo(t, "SET", "short", "v", "PX", "1500")
 	harness.SetFreeSpace(t, harness.CriticalSpace, replicas...)
@@ -92,10 +92,10 @@ func lowDisks(t testing.TB) {
 	})
 
 	harness.SetFreeSpace(t, harness.AmpleSpace, replicas...)
-	accepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c, 15*time.Second)
 	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes[lead])
 	harness.WaitNewMaster(t, c, lead) // the master hands over to a node with free space
-	accepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c, 15*time.Second)
 
 	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes...)
 	harness.WaitWritesRejected(t, c)
@@ -106,7 +106,7 @@ func lowDisks(t testing.TB) {
 	c.WaitWhole(harness.Timeout)
 	harness.WaitWritesRejected(t, c)
 	harness.SetFreeSpace(t, harness.AmpleSpace, c.Nodes...)
-	accepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c, 15*time.Second)
 	for _, n := range c.Nodes {
 		if _, err := os.Stat(filepath.Join(n.DataDir, "reserve")); err != nil {
 			t.Errorf("reserve file of %s: %v", n.ID, err)
@@ -127,7 +127,7 @@ func TestFullDiskStopsTheNode(t *testing.T) {
 }
 
 // fullDisk reports lost writes to strict, and failures that may be retried to t.
-func fullDisk(always, t testing.TB) {
+func fullDisk(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	lead := c.WaitWhole(harness.Timeout)
@@ -153,15 +153,15 @@ func fullDisk(always, t testing.TB) {
 	if code := full.WaitExit(20 * time.Second); code == 0 || !full.LogContains("level=ERROR", "append to the log: no space left on device") {
 		t.Errorf("node exited with code %d and log\n%s", code, full.Tail(2000))
 	}
-	accepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c, 15*time.Second)
 	if err := os.Remove(filepath.Join(full.DataDir, "faults.json")); err != nil {
 		t.Fatal(err)
 	}
 	full.Start()
 	c.WaitWhole(harness.Timeout)
-	accepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c, 15*time.Second)
 	if got := string(harness.MustQuery(t, full, "GET", "kept").Text); got != "value" {
-		always.Errorf("kept = %q", got)
+		strict.Errorf("kept = %q", got)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestHungDiskIsReplacedWithinFiveSeconds(t *testing.T) {
 
 func hungDisk(t testing.TB) {
 	t.Helper()
-	const bound = 5 * time.Second
+	const limit = 5 * time.Second
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	hung := c.Nodes[c.WaitWhole(harness.Timeout)]
 	idle, writer := testkit.MustDial(t, hung.Addr()), testkit.MustDial(t, hung.Addr())
@@ -183,26 +183,26 @@ func hungDisk(t testing.TB) {
 	testkit.Eventually(t, 15*time.Second, "the disk hangs", func() error {
 		return testkit.Check(hung.LogContains("msg=faults", "hang"), "not yet")
 	})
-	began := testkit.Now()
+	start := testkit.Now()
 	ended := make(chan time.Duration, 2)
 	for _, client := range []*testkit.Client{idle, writer} {
 		go func() {
 			if client == writer {
 				_ = client.Send("SET", "k", "hung")
 			}
-			if err := client.Closed(2 * bound); err != nil {
+			if err := client.Closed(2 * limit); err != nil {
 				t.Error(err)
 			}
-			ended <- testkit.Now() - began
+			ended <- testkit.Now() - start
 		}()
 	}
-	accepted(t, c, bound)
-	took := testkit.Now() - began
-	if took > bound {
+	waitWritesAccepted(t, c, limit)
+	took := testkit.Now() - start
+	if took > limit {
 		t.Errorf("first write on a new master took %v", took)
 	}
 	for range 2 {
-		if closed := <-ended; closed > bound {
+		if closed := <-ended; closed > limit {
 			t.Errorf("hung node closed a client connection only after %v", closed)
 		}
 	}

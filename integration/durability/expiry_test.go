@@ -23,23 +23,23 @@ import (
 // Replaying each node's log shows the index at which each key was removed. The expired key count,
 // applied index and digest that INFO reported on the running nodes must agree with the replay.
 func TestWaveOfExpirations(t *testing.T) {
-	room := 0
+	delay := 0
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) {
-		room += 8
-		waveOfExpirations(t, try, room)
+		delay += 8
+		massExpiry(t, try, delay)
 	})
 }
 
 // massExpiry writes keys that expire delay seconds after the first write. It reports differences
 // between logs to strict. Other failures go to t, where they can be retried, because writes and
 // reads may be slow on a busy machine.
-func waveOfExpirations(always, t testing.TB, room int) {
+func massExpiry(strict, t testing.TB, delay int) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	const keys = 50_000
 	m := harness.NewRetryClient(t, c)
 	m.MustDo(t, "SET", "stays", "here")
-	due := fillWave(t, c, keys, room)
+	expireAt := fillWave(t, c, keys, delay)
 	if got := m.MustDo(t, "DBSIZE").Int(); got != keys+1 {
 		t.Fatalf("%d keys before the wave, want %d", got, keys+1)
 	}
@@ -50,15 +50,15 @@ func waveOfExpirations(always, t testing.TB, room int) {
 				return err
 			}
 			s, _ := strconv.ParseInt(string(at.Elems[0].Text), 10, 64)
-			return testkit.Check(s >= due-seconds, "%d s to go", due-s)
+			return testkit.Check(s >= expireAt-seconds, "%d s to go", expireAt-s)
 		}
 	}
-	watch := recordInfo(t, c)
+	watch := sampleInfo(t, c)
 	limit := 10 * time.Millisecond
 	// Use the spare time to measure the machine's baseline latency.
 	if !harness.Long() && before(3)() != nil {
-		if calm, err := readDuring(t, c, time.Second); err == nil {
-			limit = max(limit, 3*micros(calm.ValueAtQuantile(99)))
+		if baseline, err := readDuring(t, c, time.Second); err == nil {
+			limit = max(limit, 3*micros(baseline.ValueAtQuantile(99)))
 		}
 	}
 	testkit.Eventually(t, time.Minute, "the second before the wave", before(1))
@@ -71,11 +71,11 @@ func waveOfExpirations(always, t testing.TB, room int) {
 			return errors.Join(err, testkit.Check(got.Int() == 1, "%d keys left", got.Int()-1))
 		})
 	}
-	seen := watch.end()
+	seen := watch.finish()
 	if t.Failed() {
 		return // the samples are incomplete
 	}
-	compareWithLogs(always, t, c, seen, keys)
+	compareWithLogs(strict, t, c, seen, keys)
 	if err != nil {
 		t.Errorf("GET during the wave: %v", err)
 	}
@@ -86,38 +86,38 @@ func waveOfExpirations(always, t testing.TB, room int) {
 
 // fillWave writes keys that all expire within the same second, delay seconds from now. It returns
 // that second in cluster time.
-func fillWave(t testing.TB, c *testkit.Cluster, keys, room int) (due int64) {
+func fillWave(t testing.TB, c *testkit.Cluster, keys, delay int) (expireAt int64) {
 	t.Helper()
 	seconds, _ := strconv.ParseInt(string(harness.NewRetryClient(t, c).MustDo(t, "TIME").Elems[0].Text), 10, 64)
-	due = seconds + int64(room)
+	expireAt = seconds + int64(delay)
 	p := workload.Pipeliner{Cluster: c}
 	defer p.Close()
 	for first := 0; first < keys; first += 1000 {
 		var commands [][]string
 		for i := first; i < first+1000; i++ {
-			at := strconv.FormatInt(due*1000+int64(i%1000), 10)
+			at := strconv.FormatInt(expireAt*1000+int64(i%1000), 10)
 			commands = append(commands, []string{"SET", "wave:" + strconv.Itoa(i), "session", "PXAT", at})
 		}
 		testkit.Eventually(t, harness.Timeout, "the keys are written", func() error { return p.Do(commands) })
 	}
-	return due
+	return expireAt
 }
 
 // infoSampler polls INFO on every node.
-type watchers struct {
+type infoSampler struct {
 	stop atomic.Bool
 	wait sync.WaitGroup
-	seen [][]sighting // by node
+	seen [][]sample // by node
 }
 
 // sampleInfo polls INFO on all nodes until finish is called.
-func recordInfo(t testing.TB, c *testkit.Cluster) *watchers {
+func sampleInfo(t testing.TB, c *testkit.Cluster) *infoSampler {
 	t.Helper()
-	w := &watchers{seen: make([][]sighting, len(c.Nodes))}
+	w := &infoSampler{seen: make([][]sample, len(c.Nodes))}
 	for i, n := range c.Nodes {
 		w.wait.Go(func() {
 			var client *testkit.Client
-			look := func() (err error) {
+			poll := func() (err error) {
 				if client == nil {
 					if client, err = testkit.Dial(n.Addr(), 5*time.Second); err != nil {
 						client = nil
@@ -130,29 +130,29 @@ func recordInfo(t testing.TB, c *testkit.Cluster) *watchers {
 					client = nil
 					return err
 				}
-				w.seen[i] = append(w.seen[i], sightingOf(testkit.ParseInfo(string(r.Text))))
+				w.seen[i] = append(w.seen[i], parseSample(testkit.ParseInfo(string(r.Text))))
 				return nil
 			}
 			for !w.stop.Load() {
-				_ = look()
+				_ = poll()
 				time.Sleep(5 * time.Millisecond)
 			}
-			testkit.Eventually(t, harness.Timeout, "a final sample from "+n.ID, look)
+			testkit.Eventually(t, harness.Timeout, "a final sample from "+n.ID, poll)
 			_ = client.Close()
 		})
 	}
-	t.Cleanup(func() { w.end() }) // runs before the nodes are killed
+	t.Cleanup(func() { w.finish() }) // runs before the nodes are killed
 	return w
 }
 
 // finish takes a final sample from each node and returns all samples.
-func (w *watchers) end() [][]sighting {
+func (w *infoSampler) finish() [][]sample {
 	w.stop.Store(true)
 	w.wait.Wait()
 	return w.seen
 }
 
-func sightingOf(info map[string]string) (s sighting) {
+func parseSample(info map[string]string) (s sample) {
 	s.expired, _ = strconv.ParseUint(info["expired_keys"], 10, 64)
 	s.applied, _ = strconv.ParseUint(info["raft_applied_index"], 10, 64)
 	s.digest, _ = strconv.ParseUint(info["raft_digest"], 16, 64)
@@ -162,7 +162,7 @@ func sightingOf(info map[string]string) (s sighting) {
 // compareWithLogs stops the nodes and replays their logs. Every log must remove each key at the
 // same index and agree with the INFO samples; violations go to strict. If no sample was taken in
 // the middle of the wave, it reports that to t.
-func compareWithLogs(always, t testing.TB, c *testkit.Cluster, seen [][]sighting, keys int) {
+func compareWithLogs(strict, t testing.TB, c *testkit.Cluster, seen [][]sample, keys int) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		n.Kill9()
@@ -170,37 +170,37 @@ func compareWithLogs(always, t testing.TB, c *testkit.Cluster, seen [][]sighting
 	var first *logReplay
 	for i, n := range c.Nodes {
 		last := seen[i][len(seen[i])-1]
-		r := replayLog(always, n.DataDir, last.applied)
-		if len(r.gone) != keys || len(r.again) != 0 {
-			always.Errorf("%s: log expired %d keys, %d of them repeatedly; want %d, once each", n.ID, len(r.gone), len(r.again), keys)
+		r := replayLog(strict, n.DataDir, last.applied)
+		if len(r.expiredAt) != keys || len(r.repeated) != 0 {
+			strict.Errorf("%s: log expired %d keys, %d of them repeatedly; want %d, once each", n.ID, len(r.expiredAt), len(r.repeated), keys)
 		}
 		if first == nil {
 			first = r
 		}
-		for key, index := range first.gone {
-			if r.gone[key] != index {
-				always.Fatalf("%s expired at index %d on %s but at %d on %s", key, index, c.Nodes[0].ID, r.gone[key], n.ID)
+		for key, index := range first.expiredAt {
+			if r.expiredAt[key] != index {
+				strict.Fatalf("%s expired at index %d on %s but at %d on %s", key, index, c.Nodes[0].ID, r.expiredAt[key], n.ID)
 			}
 		}
 		if !r.exact(last) || last.expired != uint64(keys) {
-			always.Errorf("%s: last sample = %+v, replay = %+v", n.ID, last, r.points[len(r.points)-1])
+			strict.Errorf("%s: last sample = %+v, replay = %+v", n.ID, last, r.points[len(r.points)-1])
 		}
-		amid, exact := 0, 0
+		during, exact := 0, 0
 		for k, s := range seen[i] {
 			if k > 0 {
 				if err := r.explain(seen[i][k-1], s); err != nil {
-					always.Fatalf("%s: %v", n.ID, err)
+					strict.Fatalf("%s: %v", n.ID, err)
 				}
 			}
 			if s.expired == 0 || s.expired == uint64(keys) {
 				continue
 			}
-			amid++
+			during++
 			if r.exact(s) {
 				exact++
 			}
 		}
-		t.Logf("%s: %d samples, %d during the wave, %d of those matching the replay exactly", n.ID, len(seen[i]), amid, exact)
+		t.Logf("%s: %d samples, %d during the wave, %d of those matching the replay exactly", n.ID, len(seen[i]), during, exact)
 		if exact == 0 {
 			t.Errorf("%s: no sample during the wave matches the replayed digest", n.ID)
 		}
@@ -244,7 +244,7 @@ func readDuring(t testing.TB, c *testkit.Cluster, d time.Duration) (*hdrhistogra
 }
 
 // watchedKey is a key whose expiry is being observed. Times are on the testkit.Now clock.
-type lifeSpan struct {
+type watchedKey struct {
 	key          string
 	earliest     time.Duration // lower bound of its expire time
 	latest       time.Duration // upper bound of its expire time
@@ -263,17 +263,17 @@ func TestDeadlinesAreKept(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			harness.Parallel(t)
-			testkit.Tries(t, harness.Attempts(), func(try testing.TB) { deadlines(t, try, kill) })
+			testkit.Tries(t, harness.Attempts(), func(try testing.TB) { checkExpiry(t, try, kill) })
 		})
 	}
 }
 
 // checkExpiry watches keys on the master and, unless the master is killed, on a replica. It reports
 // failures as watchExpiry does.
-func deadlines(always, t testing.TB, kill bool) {
+func checkExpiry(strict, t testing.TB, kill bool) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	spans := spread(t, c, harness.Pick(100, 500), 2*time.Second, 6*time.Second)
+	spans := writeExpiringKeys(t, c, harness.Pick(100, 500), 2*time.Second, 6*time.Second)
 	var stop atomic.Bool
 	var wait sync.WaitGroup
 	defer func() {
@@ -282,9 +282,9 @@ func deadlines(always, t testing.TB, kill bool) {
 	}()
 	observe := func(at reader) {
 		own := slices.Clone(spans)
-		wait.Go(func() { watchDeadlines(always, t, &stop, at, own) })
+		wait.Go(func() { watchExpiry(strict, t, &stop, at, own) })
 	}
-	observe(reader{masterOf(c), 250 * time.Millisecond})
+	observe(reader{masterDialer(c), 250 * time.Millisecond})
 	if !kill {
 		replica := c.Nodes[(c.WaitMaster(harness.Timeout)+1)%3]
 		testkit.Eventually(t, 10*time.Second, "the replica has all keys", func() error {
@@ -301,7 +301,7 @@ func deadlines(always, t testing.TB, kill bool) {
 
 // masterDialer returns a function that finds the master through the Sentinel ports and connects to
 // it.
-func masterOf(c *testkit.Cluster) func() (*testkit.Client, error) {
+func masterDialer(c *testkit.Cluster) func() (*testkit.Client, error) {
 	sentinels := c.Sentinels()
 	return func() (*testkit.Client, error) {
 		for _, s := range sentinels {
@@ -319,20 +319,20 @@ func masterOf(c *testkit.Cluster) func() (*testkit.Client, error) {
 
 // writeExpiringKeys writes n keys with TTLs that increase from shortest to longest. Half use a
 // relative TTL, and half an absolute time from this machine's clock.
-func spread(t testing.TB, c *testkit.Cluster, n int, shortest, longest time.Duration) []lifeSpan {
+func writeExpiringKeys(t testing.TB, c *testkit.Cluster, n int, shortest, longest time.Duration) []watchedKey {
 	t.Helper()
 	m := harness.NewRetryClient(t, c)
-	spans := make([]lifeSpan, n)
+	spans := make([]watchedKey, n)
 	for i := range spans {
-		life := shortest + (longest-shortest)*time.Duration(i)/time.Duration(n)
+		ttl := shortest + (longest-shortest)*time.Duration(i)/time.Duration(n)
 		key := fmt.Sprintf("due:%d", i)
 		sent := testkit.Now()
-		option, deadline := "PX", life.Milliseconds()
+		option, expiry := "PX", ttl.Milliseconds()
 		if i%2 == 1 {
-			option, deadline = "PXAT", time.Now().Add(life).UnixMilli()
+			option, expiry = "PXAT", time.Now().Add(ttl).UnixMilli()
 		}
-		m.MustDo(t, "SET", key, "here", option, strconv.FormatInt(deadline, 10))
-		spans[i] = lifeSpan{key: key, earliest: sent + life.Truncate(time.Millisecond), latest: testkit.Now() + life}
+		m.MustDo(t, "SET", key, "here", option, strconv.FormatInt(expiry, 10))
+		spans[i] = watchedKey{key: key, earliest: sent + ttl.Truncate(time.Millisecond), latest: testkit.Now() + ttl}
 	}
 	return spans
 }
@@ -346,7 +346,7 @@ type reader struct {
 // watchExpiry reads all keys repeatedly. It reports keys that expire early or reappear to strict.
 // Keys that expire late go to t, where the test can be retried, because a busy machine may cause
 // that.
-func watchDeadlines(always, t testing.TB, stop *atomic.Bool, at reader, spans []lifeSpan) {
+func watchExpiry(strict, t testing.TB, stop *atomic.Bool, at reader, spans []watchedKey) {
 	t.Helper()
 	const early = 250 * time.Millisecond
 	var client *testkit.Client
@@ -372,12 +372,12 @@ func watchDeadlines(always, t testing.TB, stop *atomic.Bool, at reader, spans []
 			readings++
 			switch {
 			case reply.Null && got < s.earliest-early:
-				always.Errorf("%s disappeared %v before its expire time", s.key, s.earliest-got)
+				strict.Errorf("%s disappeared %v before its expire time", s.key, s.earliest-got)
 			case !reply.Null && sent > s.latest+at.late:
 				t.Errorf("%s still existed %v after its expire time", s.key, sent-s.latest)
 			case !reply.Null && s.seenGone && !s.resurrection:
 				s.resurrection = true
-				always.Errorf("%s reappeared", s.key)
+				strict.Errorf("%s reappeared", s.key)
 			}
 			s.seenGone = s.seenGone || reply.Null
 		}

@@ -139,7 +139,7 @@ func TestFilesOfAKilledNodeAreSyncedBeforeTheyAreRead(t *testing.T) {
 			testkit.MustDial(t, n.Addr()).MustDo(t, "SET", "k", "v")
 			n.Kill9()
 			out := filepath.Join(t.TempDir(), "trace")
-			n.Use(traced(t, testkit.Binary(t), out))
+			n.Use(traceWrapper(t, testkit.Binary(t), out))
 			n.Start()
 			c.WaitMaster(harness.Timeout)
 			n.Term(10 * time.Second)
@@ -168,10 +168,10 @@ func TestFilesOfAKilledNodeAreSyncedBeforeTheyAreRead(t *testing.T) {
 }
 
 // traceWrapper returns a script that runs binary and traces its reads and syncs to out.
-func traced(t testing.TB, program, out string) string {
+func traceWrapper(t testing.TB, binary, out string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "traced")
-	script := fmt.Sprintf("#!/bin/sh\nexec strace -D -f -ttt -T -y -o '%s' -e trace=pread64,fsync '%s' \"$@\"\n", out, program)
+	script := fmt.Sprintf("#!/bin/sh\nexec strace -D -f -ttt -T -y -o '%s' -e trace=pread64,fsync '%s' \"$@\"\n", out, binary)
 	if err := os.WriteFile(path, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -217,18 +217,18 @@ type call struct {
 }
 
 var (
-	whole      = regexp.MustCompile(`^(\d+) +(\d+\.\d+) (\w+)\((\d+)<([^>]*)>(.*) = (-?\d+).*<(\d+\.\d+)>$`)
-	unfinished = regexp.MustCompile(`^(\d+) +(\d+\.\d+) (\w+)\((\d+)<([^>]*)>(.*)<unfinished \.\.\.>$`)
-	resumed    = regexp.MustCompile(`^(\d+) +(\d+\.\d+) <\.\.\. (\w+) resumed>(.*) = (-?\d+).*<(\d+\.\d+)>$`)
+	completeCall = regexp.MustCompile(`^(\d+) +(\d+\.\d+) (\w+)\((\d+)<([^>]*)>(.*) = (-?\d+).*<(\d+\.\d+)>$`)
+	unfinished   = regexp.MustCompile(`^(\d+) +(\d+\.\d+) (\w+)\((\d+)<([^>]*)>(.*)<unfinished \.\.\.>$`)
+	resumed      = regexp.MustCompile(`^(\d+) +(\d+\.\d+) <\.\.\. (\w+) resumed>(.*) = (-?\d+).*<(\d+\.\d+)>$`)
 
 	// Asynchronous I/O: submissions to a kernel queue, and their completions.
-	submitted = regexp.MustCompile(`^(\d+) +(\d+\.\d+) io_submit\((\w+), 1, \[\{.*aio_lio_opcode=(\w+), aio_fildes=(\d+)<([^>]*)>(.*)`)
-	hears     = regexp.MustCompile(`^(\d+) +(\d+\.\d+) io_getevents\((\w+), `)
-	heard     = regexp.MustCompile(`^(\d+) +(\d+\.\d+) (io_getevents|<).*\[\{.* res=(-?\d+), .*\) = 1 <(\d+\.\d+)>$`)
+	aioSubmit     = regexp.MustCompile(`^(\d+) +(\d+\.\d+) io_submit\((\w+), 1, \[\{.*aio_lio_opcode=(\w+), aio_fildes=(\d+)<([^>]*)>(.*)`)
+	aioPoll       = regexp.MustCompile(`^(\d+) +(\d+\.\d+) io_getevents\((\w+), `)
+	aioCompletion = regexp.MustCompile(`^(\d+) +(\d+\.\d+) (io_getevents|<).*\[\{.* res=(-?\d+), .*\) = 1 <(\d+\.\d+)>$`)
 )
 
 // aioCalls maps each asynchronous I/O opcode to the equivalent system call.
-var asynchronous = map[string]string{"IOCB_CMD_PWRITE": "pwrite64", "IOCB_CMD_FDSYNC": "fdatasync"}
+var aioCalls = map[string]string{"IOCB_CMD_PWRITE": "pwrite64", "IOCB_CMD_FDSYNC": "fdatasync"}
 
 // calls stops the tracer and returns the calls in order of completion.
 func (tr *tracer) calls(t testing.TB) []call {
@@ -247,22 +247,22 @@ func readCalls(t testing.TB, path string) []call {
 	}
 	defer file.Close()
 	var list []call
-	begun := map[string]call{} // by thread
-	async := operations{underWay: map[string]call{}, listening: map[string]string{}}
+	started := map[string]call{} // by thread
+	async := operations{inFlight: map[string]call{}, polling: map[string]string{}}
 	lines := bufio.NewScanner(file)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
 		line := lines.Text()
 		if k, ok := async.read(line); ok {
 			list = append(list, k)
-		} else if m := whole.FindStringSubmatch(line); m != nil {
+		} else if m := completeCall.FindStringSubmatch(line); m != nil {
 			k := call{name: m[3], start: number(m[2]), fd: m[4], target: m[5], rest: m[6], failed: m[7][0] == '-'}
 			k.end = k.start + number(m[8])
 			list = append(list, k)
 		} else if m := unfinished.FindStringSubmatch(line); m != nil {
-			begun[m[1]] = call{name: m[3], start: number(m[2]), fd: m[4], target: m[5], rest: m[6]}
+			started[m[1]] = call{name: m[3], start: number(m[2]), fd: m[4], target: m[5], rest: m[6]}
 		} else if m := resumed.FindStringSubmatch(line); m != nil {
-			k, ok := begun[m[1]]
+			k, ok := started[m[1]]
 			if !ok || k.name != m[3] {
 				continue
 			}
@@ -279,26 +279,26 @@ func readCalls(t testing.TB, path string) []call {
 
 // operations tracks asynchronous I/O that has not completed.
 type operations struct {
-	underWay  map[string]call   // by kernel queue; each queue runs one operation at a time
-	listening map[string]string // the queue that each thread is polling
+	inFlight map[string]call   // by kernel queue; each queue runs one operation at a time
+	polling  map[string]string // the queue that each thread is polling
 }
 
 // read parses one line. If the line completes an operation, read returns it as a call.
 func (o *operations) read(line string) (call, bool) {
-	if m := submitted.FindStringSubmatch(line); m != nil {
-		o.underWay[m[3]] = call{name: asynchronous[m[4]], start: number(m[2]), fd: m[5], target: m[6], rest: m[7]}
+	if m := aioSubmit.FindStringSubmatch(line); m != nil {
+		o.inFlight[m[3]] = call{name: aioCalls[m[4]], start: number(m[2]), fd: m[5], target: m[6], rest: m[7]}
 		return call{}, false
 	}
-	if m := hears.FindStringSubmatch(line); m != nil {
-		o.listening[m[1]] = m[3]
+	if m := aioPoll.FindStringSubmatch(line); m != nil {
+		o.polling[m[1]] = m[3]
 	}
-	m := heard.FindStringSubmatch(line)
+	m := aioCompletion.FindStringSubmatch(line)
 	if m == nil {
 		return call{}, false
 	}
-	queue := o.listening[m[1]]
-	k, ok := o.underWay[queue]
-	delete(o.underWay, queue)
+	queue := o.polling[m[1]]
+	k, ok := o.inFlight[queue]
+	delete(o.inFlight, queue)
 	// The timestamp is the start of the call, so add its duration.
 	if k.end = number(m[2]); m[3] != "<" {
 		k.end += number(m[5])
@@ -315,7 +315,7 @@ func number(text string) float64 {
 // The strace parser distinguishes a timely sync from a late one.
 func TestTraceReading(t *testing.T) {
 	t.Run("system calls", func(t *testing.T) {
-		readsTrace(t, []string{
+		checkTraceParser(t, []string{
 			`11 100.000100 read(7<socket:[5]>, "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$4\r\nmark\r\n", 4096) = 30 <0.000010>`,
 			`12 100.000200 pwrite64(9</d/log.wal>, "..mark..", 8, 0) = 8 <0.000010>`,
 			`12 100.000300 fdatasync(9</d/log.wal> <unfinished ...>`,
@@ -325,7 +325,7 @@ func TestTraceReading(t *testing.T) {
 		})
 	})
 	t.Run("asynchronous I/O", func(t *testing.T) {
-		readsTrace(t, []string{
+		checkTraceParser(t, []string{
 			`11 100.000100 read(7<socket:[5]>, "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$4\r\nmark\r\n", 4096) = 30 <0.000010>`,
 			`12 100.000200 io_submit(0x7f01, 1, [{aio_data=0, aio_rw_flags=RWF_NOWAIT, aio_lio_opcode=IOCB_CMD_PWRITE, aio_fildes=9</d/log.wal>, aio_buf="..mark..", aio_nbytes=8, aio_offset=0, aio_resfd=11<anon_inode:[eventfd]>}]) = 1 <0.000010>`,
 			`13 100.000220 io_getevents(0x7f01, 1, 1, [{data=0, obj=0x17, res=8, res2=0}], NULL) = 1 <0.000030>`,
@@ -339,7 +339,7 @@ func TestTraceReading(t *testing.T) {
 	})
 }
 
-func readsTrace(t *testing.T, lines []string) {
+func checkTraceParser(t *testing.T, lines []string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "trace")
 	if err := os.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {

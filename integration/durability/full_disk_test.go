@@ -25,7 +25,7 @@ const (
 )
 
 // startOnDisks starts a cluster in which each node has a separate file system.
-func onDisks(t testing.TB) (*testkit.Cluster, []*testkit.Disk) {
+func startOnDisks(t testing.TB) (*testkit.Cluster, []*testkit.Disk) {
 	t.Helper()
 	c := testkit.NewCluster(t, testkit.ClusterOptions{})
 	var disks []*testkit.Disk
@@ -36,14 +36,14 @@ func onDisks(t testing.TB) (*testkit.Cluster, []*testkit.Disk) {
 	c.WaitWhole(harness.Timeout)
 	for _, n := range c.Nodes {
 		testkit.Eventually(t, harness.Timeout, "the reserve file of "+n.ID, func() error {
-			return testkit.Check(reserved(n), "missing")
+			return testkit.Check(hasReserve(n), "missing")
 		})
 	}
 	return c, disks
 }
 
 // hasReserve reports whether a node's reserve file exists.
-func reserved(n *testkit.Node) bool {
+func hasReserve(n *testkit.Node) bool {
 	_, err := os.Stat(filepath.Join(n.DataDir, "reserve"))
 	return err == nil
 }
@@ -56,13 +56,13 @@ func TestFilledDisksRefuseWrites(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
-	c, disks := onDisks(t)
+	c, disks := startOnDisks(t)
 	lead := c.WaitMaster(harness.Timeout)
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "kept", "value")
 
 	disks[lead].Leave(lowSpace)
 	harness.WaitNewMaster(t, c, lead)
-	accepted(t, c, harness.Timeout)
+	waitWritesAccepted(t, c, harness.Timeout)
 
 	for _, d := range disks {
 		d.Leave(lowSpace)
@@ -76,14 +76,14 @@ func TestFilledDisksRefuseWrites(t *testing.T) {
 	c.WaitWhole(harness.Timeout)
 	harness.WaitWritesRejected(t, c)
 	for _, n := range c.Nodes {
-		if !reserved(n) {
+		if !hasReserve(n) {
 			t.Errorf("%s released its reserve", n.ID)
 		}
 	}
 	for _, d := range disks {
 		d.Leave(highSpace)
 	}
-	accepted(t, c, 15*time.Second)
+	waitWritesAccepted(t, c, 15*time.Second)
 }
 
 // P1: if a file system fills up despite the reserve, its node exits with a message when the log
@@ -94,19 +94,19 @@ func TestFilledDiskStopsTheNode(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
-	testkit.Tries(t, harness.Attempts(), filledDisk) // retry if the replica becomes master
+	testkit.Tries(t, harness.Attempts(), fullFileSystem) // retry if the replica becomes master
 }
 
-func filledDisk(t testing.TB) {
+func fullFileSystem(t testing.TB) {
 	t.Helper()
-	c, disks := onDisks(t)
+	c, disks := startOnDisks(t)
 	m := harness.NewRetryClient(t, c)
 	// Use a replica, because a full disk on the master would block writes.
 	at := (c.WaitWhole(harness.Timeout) + 1) % 3
 	full, disk := c.Nodes[at], disks[at]
 	disk.Fill()
 	testkit.Eventually(t, harness.Timeout, "the node releases its reserve", func() error {
-		return testkit.Check(!reserved(full) && full.LogContains("the reserve is given up"), "not yet")
+		return testkit.Check(!hasReserve(full) && full.LogContains("the reserve is given up"), "not yet")
 	})
 	value := strings.Repeat("x", 1<<20)
 	wrote := 0
@@ -131,7 +131,7 @@ func filledDisk(t testing.TB) {
 		got, err := harness.Query(full, "GET", "kept")
 		return errors.Join(err, testkit.Check(string(got.Text) == "value", "got %v", got))
 	})
-	if !reserved(full) {
-		testkit.Eventually(t, harness.Timeout, "the reserve is restored", func() error { return testkit.Check(reserved(full), "missing") })
+	if !hasReserve(full) {
+		testkit.Eventually(t, harness.Timeout, "the reserve is restored", func() error { return testkit.Check(hasReserve(full), "missing") })
 	}
 }

@@ -31,7 +31,7 @@ func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	workload.Fill(t, c, "missed:", missed)
 	t.Logf("replica was ready %v after starting with %d missed writes", harness.TimeRestart(t, follower, harness.Pick(time.Minute, 30*time.Second)), missed)
 	c.WaitWhole(harness.Timeout)
-	sameData(t, c, keys, missed)
+	checkSameData(t, c, keys, missed)
 
 	for _, n := range c.Nodes {
 		n.Kill9()
@@ -42,11 +42,11 @@ func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	}
 	c.WaitWhole(time.Minute)
 	t.Logf("cluster was healthy %v after restarting all nodes", testkit.Now()-started)
-	sameData(t, c, keys, missed)
+	checkSameData(t, c, keys, missed)
 }
 
 // checkSameData checks the key count and a random sample of values on all nodes.
-func sameData(t testing.TB, c *testkit.Cluster, keys, missed int) {
+func checkSameData(t testing.TB, c *testkit.Cluster, keys, missed int) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		testkit.Eventually(t, harness.Timeout, n.ID+" has all keys", func() error {

@@ -26,11 +26,11 @@ type point struct {
 
 // logReplay is the result of applying a node's log to a standalone state machine.
 type logReplay struct {
-	state   *store.Store
-	points  []point           // one per applied entry, in order
-	expired []string          // keys expired by the current entry
-	gone    map[string]uint64 // log index at which each key expired
-	again   []string          // keys that expired more than once
+	state     *store.Store
+	points    []point           // one per applied entry, in order
+	expired   []string          // keys expired by the current entry
+	expiredAt map[string]uint64 // log index at which each key expired
+	repeated  []string          // keys that expired more than once
 }
 
 // Watching implements raftfsm.Watcher.
@@ -53,10 +53,10 @@ func (r *logReplay) Applied(u raftfsm.Update) {
 	}
 	for _, key := range r.expired {
 		p.expired++
-		if _, before := r.gone[key]; before {
-			r.again = append(r.again, key)
+		if _, before := r.expiredAt[key]; before {
+			r.repeated = append(r.repeated, key)
 		}
-		r.gone[key] = u.Index
+		r.expiredAt[key] = u.Index
 	}
 	r.expired = nil
 	p.digest = r.state.Digest()
@@ -100,7 +100,7 @@ func replayLog(t testing.TB, dataDir string, upTo uint64) *logReplay {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &logReplay{state: store.New(16), gone: map[string]uint64{}}
+	r := &logReplay{state: store.New(16), expiredAt: map[string]uint64{}}
 	fsm := raftfsm.New(raftfsm.Config{
 		Store: r.state, Lookup: table.ByName, Clock: &clock.Fake{}, Log: slog.New(slog.DiscardHandler), Sink: r,
 		Watch: []raftfsm.Watcher{r},
@@ -124,11 +124,11 @@ func replayLog(t testing.TB, dataDir string, upTo uint64) *logReplay {
 }
 
 // sample holds fields from one INFO reply of a running node.
-type sighting struct{ expired, applied, digest uint64 }
+type sample struct{ expired, applied, digest uint64 }
 
 // explain returns an error if a sample is inconsistent with the log. Its expired key count must
 // match a state between the previous sample and the entry that was being applied.
-func (r *logReplay) explain(before, s sighting) error {
+func (r *logReplay) explain(before, s sample) error {
 	from, _ := r.after(before.applied)
 	_, to := r.after(s.applied)
 	if s.expired < from.expired || s.expired > to.expired {
@@ -139,46 +139,46 @@ func (r *logReplay) explain(before, s sighting) error {
 
 // exact reports whether a sample, including its digest, matches the state at its index. A sample
 // taken while an entry was being applied does not.
-func (r *logReplay) exact(s sighting) bool {
+func (r *logReplay) exact(s sample) bool {
 	at, _ := r.after(s.applied)
 	return s.digest == at.digest && s.expired == at.expired
 }
 
 // The replay comparison detects a wrong count, a wrong digest and a key that expires twice.
 func TestReplayComparisonFindsDifferences(t *testing.T) {
-	r := &logReplay{state: store.New(1), gone: map[string]uint64{}}
+	r := &logReplay{state: store.New(1), expiredAt: map[string]uint64{}}
 	r.points = []point{{index: 2, digest: 20}, {index: 4, expired: 3, digest: 40}, {index: 9, expired: 7, digest: 90}}
-	good := []struct{ before, now sighting }{
-		{sighting{}, sighting{0, 1, 1}},
-		{sighting{0, 2, 20}, sighting{0, 2, 20}},
-		{sighting{0, 2, 20}, sighting{2, 2, 21}}, // entry 4 is being applied
-		{sighting{0, 2, 20}, sighting{3, 4, 40}},
-		{sighting{3, 4, 40}, sighting{3, 7, 40}}, // only Raft's internal entries lie in between
-		{sighting{3, 4, 40}, sighting{7, 9, 90}},
+	good := []struct{ before, now sample }{
+		{sample{}, sample{0, 1, 1}},
+		{sample{0, 2, 20}, sample{0, 2, 20}},
+		{sample{0, 2, 20}, sample{2, 2, 21}}, // entry 4 is being applied
+		{sample{0, 2, 20}, sample{3, 4, 40}},
+		{sample{3, 4, 40}, sample{3, 7, 40}}, // only Raft's internal entries lie in between
+		{sample{3, 4, 40}, sample{7, 9, 90}},
 	}
 	for _, c := range good {
 		if err := r.explain(c.before, c.now); err != nil {
 			t.Errorf("%+v after %+v: %v", c.now, c.before, err)
 		}
 	}
-	bad := []struct{ before, now sighting }{
-		{sighting{0, 2, 20}, sighting{4, 2, 20}}, // ahead of the log
-		{sighting{3, 4, 40}, sighting{2, 4, 40}}, // behind the log
-		{sighting{7, 9, 90}, sighting{8, 9, 90}},
+	bad := []struct{ before, now sample }{
+		{sample{0, 2, 20}, sample{4, 2, 20}}, // ahead of the log
+		{sample{3, 4, 40}, sample{2, 4, 40}}, // behind the log
+		{sample{7, 9, 90}, sample{8, 9, 90}},
 	}
 	for _, c := range bad {
 		if r.explain(c.before, c.now) == nil {
 			t.Errorf("%+v after %+v was accepted", c.now, c.before)
 		}
 	}
-	if !r.exact(sighting{3, 5, 40}) || r.exact(sighting{3, 5, 41}) || r.exact(sighting{2, 5, 40}) {
+	if !r.exact(sample{3, 5, 40}) || r.exact(sample{3, 5, 41}) || r.exact(sample{2, 5, 40}) {
 		t.Error("exact does not distinguish states")
 	}
 	for index := range uint64(2) {
 		r.Changed(0, []store.Event{{Class: store.ClassExpired, Key: "k"}})
 		r.Applied(raftfsm.Update{Index: 10 + index})
 	}
-	if len(r.again) != 1 || r.points[len(r.points)-1].expired != 9 {
-		t.Errorf("key that expired twice: %v, %+v", r.again, r.points)
+	if len(r.repeated) != 1 || r.points[len(r.points)-1].expired != 9 {
+		t.Errorf("key that expired twice: %v, %+v", r.repeated, r.points)
 	}
 }

@@ -28,8 +28,8 @@ import (
 func TestNewerDataDirectoryIsRefused(t *testing.T) {
 	harness.Parallel(t)
 	for what, c := range map[string]struct {
-		update func(t testing.TB, dir string) // simulates the other release's changes
-		says   string
+		update  func(t testing.TB, dir string) // simulates the other release's changes
+		message string
 	}{
 		"identity": {newerIdentity, "written by a newer release"},
 		"obsolete": {obsoleteIdentity, "written by a pre-release version"},
@@ -49,8 +49,8 @@ func TestNewerDataDirectoryIsRefused(t *testing.T) {
 			c.update(t, n.DataDir)
 			before := contents(t, n.DataDir)
 			for range 2 { // the first failed start must not affect the second
-				harness.ExpectStartupFailure(t, n, c.says)
-				if !n.LogContains("level=ERROR", c.says) {
+				harness.ExpectStartupFailure(t, n, c.message)
+				if !n.LogContains("level=ERROR", c.message) {
 					t.Error("the reason was not logged at level ERROR")
 				}
 				compareContents(t, before, contents(t, n.DataDir))

@@ -47,21 +47,21 @@ func TestSlowFollowerCostsNoLeadership(t *testing.T) {
 // disk. It reports wrong values to test.
 func writeSlowly(t, test testing.TB, master *testkit.Node, length time.Duration) {
 	t.Helper()
-	began := testkit.Now()
+	start := testkit.Now()
 	var done, delayed atomic.Int64
 	var wait sync.WaitGroup
 	for i := range 8 {
 		client := testkit.MustDial(t, master.Addr())
 		wait.Go(func() {
-			for n := int64(1); testkit.Now()-began < length; n++ {
+			for n := int64(1); testkit.Now()-start < length; n++ {
 				sent := testkit.Now()
 				r, err := client.Do("INCR", fmt.Sprintf("slow:%d", i))
 				if err != nil {
-					t.Errorf("after %v: %v, %v", testkit.Now()-began, r, err)
+					t.Errorf("after %v: %v, %v", testkit.Now()-start, r, err)
 					return
 				}
 				if r.Int() != n {
-					test.Errorf("after %v: %v, want %d", testkit.Now()-began, r, n)
+					test.Errorf("after %v: %v, want %d", testkit.Now()-start, r, n)
 					return
 				}
 				if testkit.Now()-sent > 150*time.Millisecond {
@@ -74,8 +74,8 @@ func writeSlowly(t, test testing.TB, master *testkit.Node, length time.Duration)
 	}
 	wait.Wait()
 	t.Logf("%d writes, %d of them delayed by the slow disk", done.Load(), delayed.Load())
-	if least := int64(length / time.Second); delayed.Load() < least {
-		t.Errorf("only %d writes were delayed by the slow disk, want %d", delayed.Load(), least)
+	if want := int64(length / time.Second); delayed.Load() < want {
+		t.Errorf("only %d writes were delayed by the slow disk, want %d", delayed.Load(), want)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestClusterOfOneWaitsForItsDisk(t *testing.T) {
 	n.Stop()
 	testkit.Pause(t.Context(), 2*time.Second)
 	n.Cont()
-	for began := testkit.Now(); testkit.Now()-began < harness.Pick(500*time.Millisecond, 20*time.Second); {
+	for start := testkit.Now(); testkit.Now()-start < harness.Pick(500*time.Millisecond, 20*time.Second); {
 		if got := string(reader.MustDo(t, "GET", "k").Text); got != "old" {
 			t.Fatalf("k = %q while the write is pending", got)
 		}

@@ -63,7 +63,7 @@ func (r *recorder) from(skip int) []string {
 }
 
 // readErr returns the error that stopped the recording, if any.
-func (r *recorder) ended() error {
+func (r *recorder) readErr() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.err
@@ -71,18 +71,18 @@ func (r *recorder) ended() error {
 
 // expectEvents checks that each recorder receives exactly the events in want, in order, after its
 // mark.
-func wants(t testing.TB, what string, after map[*recorder]int, want []string) {
+func expectEvents(t testing.TB, what string, after map[*recorder]int, want []string) {
 	t.Helper()
 	for r, skip := range after {
 		testkit.Eventually(t, harness.Timeout, "events for "+what+" from "+r.node.ID, func() error {
 			got := r.from(skip)
-			if err := r.ended(); err != nil {
+			if err := r.readErr(); err != nil {
 				t.Fatalf("%s: subscription to %s failed after %q: %v", what, r.node.ID, got, err)
 			}
 			return testkit.Check(len(got) >= len(want), "%q", got)
 		})
 	}
-	quiet(t, after)
+	waitQuiescent(t, after)
 	for r, skip := range after {
 		got := r.from(skip)
 		for i, text := range got {
@@ -98,20 +98,20 @@ func wants(t testing.TB, what string, after map[*recorder]int, want []string) {
 
 // waitQuiescent waits until all recorders have received the same number of new events and no more
 // arrive. It gives up silently after a timeout, leaving the caller to report the difference.
-func quiet(t testing.TB, after map[*recorder]int) {
+func waitQuiescent(t testing.TB, after map[*recorder]int) {
 	t.Helper()
-	const while, limit = 300 * time.Millisecond, 10 * time.Second
+	const interval, limit = 300 * time.Millisecond, 10 * time.Second
 	last := -1
-	for began := testkit.Now(); testkit.Now()-began < limit; testkit.Pause(t.Context(), while) {
+	for start := testkit.Now(); testkit.Now()-start < limit; testkit.Pause(t.Context(), interval) {
 		var counts []int
 		for r, skip := range after {
 			counts = append(counts, len(r.from(skip)))
 		}
-		least, most := slices.Min(counts), slices.Max(counts)
-		if least == most && most == last {
+		fewest, highest := slices.Min(counts), slices.Max(counts)
+		if fewest == highest && highest == last {
 			return
 		}
-		last = most
+		last = highest
 	}
 }
 
@@ -142,32 +142,32 @@ func sentinelName(t testing.TB, n, master *testkit.Node) string {
 // joining and leaving. A half-second stall or an unexpected election causes extra events, so the
 // test may need several attempts.
 func TestEventsReportWhatHappens(t *testing.T) {
-	testkit.Tries(t, harness.Pick(5, 2), eventsReportWhatHappens)
+	testkit.Tries(t, harness.Pick(5, 2), checkSentinelEvents)
 }
 
-func eventsReportWhatHappens(t testing.TB) {
+func checkSentinelEvents(t testing.TB) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitMaster(harness.Timeout)
 	m, r, x := c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
 	harness.WaitHealthRecord(t)
 	onM, onX := record(t, m), record(t, x)
 
-	was := marks(onM, onX)
+	before := marks(onM, onX)
 	rs := sentinelName(t, r, m)
 	r.Kill9()
-	wants(t, "replica crash", was, []string{"+sdown " + slave(r, m), "+sdown " + rs})
-	flagged(t, x, "REPLICAS", r.Port, "s_down")
+	expectEvents(t, "replica crash", before, []string{"+sdown " + slave(r, m), "+sdown " + rs})
+	checkFlag(t, x, "REPLICAS", r.Port, "s_down")
 
-	was = marks(onM, onX)
+	before = marks(onM, onX)
 	r.Start()
-	wants(t, "replica restart", was, []string{"+reboot " + slave(r, m), "-sdown " + slave(r, m), "-sdown " + rs})
+	expectEvents(t, "replica restart", before, []string{"+reboot " + slave(r, m), "-sdown " + slave(r, m), "-sdown " + rs})
 	c.WaitWhole(harness.Timeout)
 	testkit.Eventually(t, harness.Timeout, "the master logs the failure and the recovery", func() error {
 		return testkit.Check(m.LogContains("level=WARN", r.ID+" does not answer") && m.LogContains("level=INFO", r.ID+" answers again"), "log: %s", m.Tail(500))
 	})
 	onR := record(t, r)
 
-	was = marks(onX, onR)
+	before = marks(onX, onR)
 	ms := sentinelName(t, m, m)
 	m.Kill9()
 	n := c.Nodes[c.WaitMaster(harness.Timeout)] // r or x
@@ -177,23 +177,23 @@ func eventsReportWhatHappens(t testing.TB) {
 	}
 	crash := failoverEvents(c, m, n, other, true)
 	ms = strings.Replace(ms, fmt.Sprint(" ", m.Port), fmt.Sprint(" ", n.Port), 1)
-	wants(t, "master crash", was, append(crash, "+sdown "+slave(m, n), "+sdown "+ms))
+	expectEvents(t, "master crash", before, append(crash, "+sdown "+slave(m, n), "+sdown "+ms))
 
-	was = marks(onX, onR)
+	before = marks(onX, onR)
 	m.Start()
-	wants(t, "old master restart", was, []string{
+	expectEvents(t, "old master restart", before, []string{
 		"+reboot " + slave(m, n), "-sdown " + slave(m, n), "-sdown " + ms,
 		"+convert-to-slave " + slave(m, n), "+role-change " + slave(m, n) + " new reported role is slave",
 	})
 	c.WaitWhole(harness.Timeout)
 	onM = record(t, m)
-	comesAndGoes(t, c, handsOver(t, c, n, onM, onR, onX), onM, onR, onX)
+	checkMembershipEvents(t, c, checkHandoverEvents(t, c, n, onM, onR, onX), onM, onR, onX)
 }
 
 // checkHandoverEvents triggers a handover, checks its events and returns the new master.
-func handsOver(t testing.TB, c *testkit.Cluster, from *testkit.Node, on ...*recorder) *testkit.Node {
+func checkHandoverEvents(t testing.TB, c *testkit.Cluster, from *testkit.Node, on ...*recorder) *testkit.Node {
 	t.Helper()
-	was := marks(on...)
+	before := marks(on...)
 	testkit.MustDial(t, from.SentinelAddr()).MustDo(t, "SENTINEL", "FAILOVER", testkit.MasterName)
 	var to *testkit.Node
 	testkit.Eventually(t, harness.Timeout, "a new master", func() error {
@@ -210,7 +210,7 @@ func handsOver(t testing.TB, c *testkit.Cluster, from *testkit.Node, on ...*reco
 			other = n
 		}
 	}
-	wants(t, "handover", was, append(failoverEvents(c, from, to, other, false),
+	expectEvents(t, "handover", before, append(failoverEvents(c, from, to, other, false),
 		"+convert-to-slave "+slave(from, to), "+role-change "+slave(from, to)+" new reported role is slave"))
 	return to
 }
@@ -239,7 +239,7 @@ func failoverEvents(c *testkit.Cluster, from, to, other *testkit.Node, crash boo
 
 // checkFlag checks that the SENTINEL subcommand list reports the given flag for the instance on
 // port.
-func flagged(t testing.TB, n *testkit.Node, list string, port int, flag string) {
+func checkFlag(t testing.TB, n *testkit.Node, list string, port int, flag string) {
 	t.Helper()
 	for _, e := range testkit.MustDial(t, n.SentinelAddr()).MustDo(t, "SENTINEL", list, testkit.MasterName).Elems {
 		if f := e.Map(); f["port"].Int() == int64(port) && !strings.Contains(string(f["flags"].Text), flag) {
@@ -249,16 +249,16 @@ func flagged(t testing.TB, n *testkit.Node, list string, port int, flag string) 
 }
 
 // checkMembershipEvents adds a node, removes it again and checks the events.
-func comesAndGoes(t testing.TB, c *testkit.Cluster, master *testkit.Node, on ...*recorder) {
+func checkMembershipEvents(t testing.TB, c *testkit.Cluster, master *testkit.Node, on ...*recorder) {
 	t.Helper()
-	was := marks(on...)
+	before := marks(on...)
 	j := c.NewJoiner("j1", c.Nodes...)
 	j.Start()
 	harness.WaitVoters(t, append([]*testkit.Node{j}, c.Nodes...)...)
 	js := sentinelName(t, j, master)
-	wants(t, "node join", was, []string{"+slave " + slave(j, master), "+sentinel " + js})
+	expectEvents(t, "node join", before, []string{"+slave " + slave(j, master), "+sentinel " + js})
 
-	was = marks(on...)
+	before = marks(on...)
 	testkit.MustDial(t, master.Addr()).MustDo(t, "RAFT", "REMOVE", j.ID)
 	gone := []string{"+sdown " + slave(j, master), "+sdown " + js, "+reset-master " + masterName(master)}
 	for _, n := range c.Nodes {
@@ -269,5 +269,5 @@ func comesAndGoes(t testing.TB, c *testkit.Cluster, master *testkit.Node, on ...
 	for _, n := range c.Nodes {
 		gone = append(gone, "+sentinel "+sentinelName(t, n, master))
 	}
-	wants(t, "node removal", was, gone)
+	expectEvents(t, "node removal", before, gone)
 }

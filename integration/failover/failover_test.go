@@ -18,7 +18,7 @@ func TestKilledMasterLosesNothing(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	var overall []time.Duration
 	acknowledged := 0
-	gaps := gapsOf(t, harness.Pick(3, 20), 0, func(round int) time.Duration {
+	gaps := measureGaps(t, harness.Pick(3, 20), 0, func(round int) time.Duration {
 		ws := workload.StartWriters(t, c, 16, fmt.Sprintf("kill%d", round))
 		time.Sleep(700 * time.Millisecond)
 		old := c.WaitMaster(harness.Timeout)
@@ -46,29 +46,29 @@ func TestKilledMasterLosesNothing(t *testing.T) {
 // measureGaps calls measure once per round and checks the returned write gaps against the P8 limits
 // plus slack. Because the machine may be busy in any round, the short form reruns the worst round a
 // few times and keeps its best result.
-func gapsOf(t testing.TB, rounds int, slack time.Duration, once func(round int) time.Duration) []time.Duration {
+func measureGaps(t testing.TB, rounds int, slack time.Duration, measure func(round int) time.Duration) []time.Duration {
 	t.Helper()
 	gaps := make([]time.Duration, rounds)
 	for round := range gaps {
-		gaps[round] = once(round)
+		gaps[round] = measure(round)
 	}
 	for range harness.Pick(7, 0) {
-		if gapsWithin(gaps, slack) == nil {
+		if checkGaps(gaps, slack) == nil {
 			break
 		}
 		worst := slices.Index(gaps, slices.Max(gaps))
 		t.Logf("gaps %s: repeating round %d", harness.Millis(gaps), worst)
-		gaps[worst] = min(gaps[worst], once(worst))
+		gaps[worst] = min(gaps[worst], measure(worst))
 	}
 	t.Logf("median %v, p95 %v, worst %v", harness.Quantile(gaps, 0.5), harness.Quantile(gaps, 0.95), harness.Quantile(gaps, 1))
-	if err := gapsWithin(gaps, slack); err != nil {
+	if err := checkGaps(gaps, slack); err != nil {
 		t.Error(err)
 	}
 	return gaps
 }
 
 // checkGaps returns an error if the gaps exceed a P8 limit by more than slack.
-func gapsWithin(gaps []time.Duration, slack time.Duration) error {
+func checkGaps(gaps []time.Duration, slack time.Duration) error {
 	limits := []struct {
 		name  string
 		q     float64
@@ -90,10 +90,10 @@ func gapsWithin(gaps []time.Duration, slack time.Duration) error {
 // stale data on its existing connections.
 func TestSuspendedMasterServesNothingOld(t *testing.T) {
 	harness.Parallel(t)
-	suspendedMasterServesNothingOld(t, harness.StartCluster(t, testkit.ClusterOptions{}))
+	checkSuspendedMaster(t, harness.StartCluster(t, testkit.ClusterOptions{}))
 }
 
-func suspendedMasterServesNothingOld(t testing.TB, c *testkit.Cluster) {
+func checkSuspendedMaster(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	harness.DoOnMaster(t, c, "SET", "key", "old")
 	old := c.WaitMaster(harness.Timeout)
@@ -109,7 +109,7 @@ func suspendedMasterServesNothingOld(t testing.TB, c *testkit.Cluster) {
 	// Start over: the readers are now on a replica, which may serve stale data.
 	if c.WaitMaster(harness.Timeout) != old {
 		ws.Stop()
-		suspendedMasterServesNothingOld(t, c)
+		checkSuspendedMaster(t, c)
 		return
 	}
 
@@ -144,8 +144,8 @@ func suspendedMasterServesNothingOld(t testing.TB, c *testkit.Cluster) {
 // returns the number of replies. A stale value fails the test.
 func readUntilClosed(t testing.TB, i int, r *testkit.Client) int {
 	t.Helper()
-	const most = 1000
-	for n := range most {
+	const maxReads = 1000
+	for n := range maxReads {
 		reply, err := r.ReadWithin(2 * time.Second)
 		if err != nil || reply.Err() != nil {
 			return n
@@ -158,5 +158,5 @@ func readUntilClosed(t testing.TB, i int, r *testkit.Client) int {
 			return n + 1
 		}
 	}
-	return most
+	return maxReads
 }

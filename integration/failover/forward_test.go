@@ -23,16 +23,16 @@ func TestScriptsThroughAReplica(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--enable-debug-command", "yes", "--replica-mode", "forward"}})
 	replica := func() string { return c.Nodes[(c.WaitWhole(harness.Timeout)+1)%len(c.Nodes)].Addr() }
 	// ROLE and HELLO report the role.
-	aboutNodes := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
+	nodeSpecific := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
 	// A replica sends invalidations when it applies a change, which may be after the reply, and it
 	// cannot tell which client made the change.
-	aboutNodes = append(aboutNodes, "tracking2", "tracking3", "tracking_own")
+	nodeSpecific = append(nodeSpecific, "tracking2", "tracking3", "tracking_own")
 	for _, path := range differential.ScriptPaths(t) {
 		s, err := script.Parse(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if slices.Contains(aboutNodes, s.Name) {
+		if slices.Contains(nodeSpecific, s.Name) {
 			continue
 		}
 		for _, proto := range []int{2, 3} {
@@ -82,7 +82,7 @@ func TestHandoverUnderForwardedLoad(t *testing.T) {
 // handoverUnderForwardedLoad reports lost or duplicated increments to strict. It reports other
 // failures to t, where they can be retried, because an unexpected election also makes commands
 // fail.
-func handoverUnderForwardedLoad(always, t testing.TB) {
+func handoverUnderForwardedLoad(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	old := c.WaitWhole(harness.Timeout)
@@ -106,7 +106,7 @@ func handoverUnderForwardedLoad(always, t testing.TB) {
 					}
 					r, _, err := p.Do("INCR", key)
 					if err == nil && r.Int() != want {
-						always.Errorf("%s: %v, want %d", key, r, want)
+						strict.Errorf("%s: %v, want %d", key, r, want)
 					}
 					if err != nil || r.Int() != want {
 						failed.Store(key, fmt.Sprintf("%v, %v, want %d", r, err, want))
@@ -138,10 +138,10 @@ func handoverUnderForwardedLoad(always, t testing.TB) {
 // On a forwarding replica, WAIT returns the number of the master's replicas that have this
 // connection's writes.
 func TestWaitThroughAReplica(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), waitThroughAReplica)
+	testkit.Tries(t, harness.Attempts(), checkForwardedWait)
 }
 
-func waitThroughAReplica(t testing.TB) {
+func checkForwardedWait(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	old := c.WaitWhole(harness.Timeout)
@@ -169,17 +169,17 @@ func TestBigAndManyThroughAReplica(t *testing.T) {
 	try := 0
 	testkit.Tries(t, harness.Attempts(), func(once testing.TB) {
 		try++
-		bigAndMany(t, once, testkit.MustDial(once, c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3].Addr()), try)
+		checkLargeRequests(t, once, testkit.MustDial(once, c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3].Addr()), try)
 	})
 }
 
 // checkLargeRequests reports wrong replies to strict, and errors that an election may cause to t.
-func bigAndMany(always, t testing.TB, r *testkit.Client, try int) {
+func checkLargeRequests(strict, t testing.TB, r *testkit.Client, try int) {
 	t.Helper()
 	big := strings.Repeat("x", harness.Pick(3, 20)<<20)
 	r.MustDo(t, "SET", "big", big)
 	if got := r.MustDo(t, "GETEX", "big", "PERSIST"); string(got.Text) != big {
-		always.Errorf("wrote %d bytes, read back %d", len(big), len(got.Text))
+		strict.Errorf("wrote %d bytes, read back %d", len(big), len(got.Text))
 	}
 	var commands [][]string
 	for i := range 5000 {
@@ -192,7 +192,7 @@ func bigAndMany(always, t testing.TB, r *testkit.Client, try int) {
 			t.Fatalf("reply %d is %v", i, err) // later replies depend on this one
 		}
 		if want := int64(i/14 + 1); reply.Int() != want {
-			always.Fatalf("reply %d is %v, want %d", i, reply, want)
+			strict.Fatalf("reply %d is %v, want %d", i, reply, want)
 		}
 	}
 	if err != nil {
@@ -203,10 +203,10 @@ func bigAndMany(always, t testing.TB, r *testkit.Client, try int) {
 // P1, P5: forwarded commands are subject to the master's disk space checks. While space is low,
 // writes are rejected and reads are served, including in transactions.
 func TestShortDisksThroughAReplica(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), shortDisksThroughAReplica) // retry if the master changes
+	testkit.Tries(t, harness.Attempts(), checkForwardedLowDisk) // retry if the master changes
 }
 
-func shortDisksThroughAReplica(t testing.TB) {
+func checkForwardedLowDisk(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
 	lead := c.WaitWhole(harness.Timeout)
@@ -241,10 +241,10 @@ func shortDisksThroughAReplica(t testing.TB) {
 // nodes, and rejects invalid values as the master does. Without forwarding, only the master can
 // change cluster settings.
 func TestConfigThroughAReplica(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), configThroughAReplica) // retry if the master changes
+	testkit.Tries(t, harness.Attempts(), checkForwardedConfig) // retry if the master changes
 }
 
-func configThroughAReplica(t testing.TB) {
+func checkForwardedConfig(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	lead := c.WaitWhole(harness.Timeout)

@@ -26,31 +26,31 @@ func handoverGap() time.Duration { return harness.Pick(500*time.Millisecond, 150
 // connections, so commands fail and go-redis resends those without a reply; the short form
 // therefore allows several attempts. A lost increment always fails the test. So does a duplicated
 // increment or a stale read, unless there was such an election or a slow handover.
-func handingOver(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j *counting)) {
+func runHandoverTest(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j *counterLoad)) {
 	t.Helper()
 	test := t
 	testkit.Tries(t, harness.Pick(4, 1), func(t testing.TB) {
 		c := harness.StartCluster(t, testkit.ClusterOptions{})
 		term := harness.MasterTerm(t, c.Nodes[c.WaitWhole(harness.Timeout)])
-		j := startCounting(t, test, c, 8)
+		j := startCounterLoad(t, test, c, 8)
 		run(t, c, j)
-		j.end()
+		j.finish()
 		now := harness.MasterTerm(t, c.Nodes[c.WaitMaster(harness.Timeout)])
 		t.Logf("term changed from %d to %d with %d handovers", term, now, j.planned)
 		if now != term+j.planned || j.slow {
-			j.judge(t, t, c)
+			j.verify(t, t, c)
 			return
 		}
-		j.judge(t, test, c)
+		j.verify(t, test, c)
 	})
 }
 
 // P8: when the master receives SIGTERM under load, the go-redis failover client with default
 // retries sees no errors, and no command is executed twice.
 func TestStoppedMasterHandsOver(t *testing.T) {
-	handingOver(t, func(t testing.TB, c *testkit.Cluster, j *counting) {
+	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		for range harness.Pick(3, 20) {
-			j.soon(t, func() time.Duration { return j.stopped(t, c) })
+			j.checkGap(t, func() time.Duration { return j.restartMaster(t, c) })
 		}
 		c.WaitWhole(harness.Timeout)
 	})
@@ -58,16 +58,16 @@ func TestStoppedMasterHandsOver(t *testing.T) {
 
 // restartMaster stops the master, restarts it after the handover, and returns the longest gap
 // between replies.
-func (j *counting) stopped(t testing.TB, c *testkit.Cluster) time.Duration {
+func (j *counterLoad) restartMaster(t testing.TB, c *testkit.Cluster) time.Duration {
 	t.Helper()
 	old := c.WaitWhole(harness.Timeout)
-	j.settle(t)
+	j.waitProgress(t)
 	at, before := testkit.Now(), c.Nodes[old].LogLines("handed over")
 	if code := c.Nodes[old].Term(15 * time.Second); code != 0 {
 		t.Errorf("old master exited with code %d", code)
 	}
 	ended := testkit.Now()
-	j.settle(t)
+	j.waitProgress(t)
 	if next := c.WaitMaster(harness.Timeout); next == old {
 		t.Error("master did not change")
 	}
@@ -84,9 +84,9 @@ func (j *counting) stopped(t testing.TB, c *testkit.Cluster) time.Duration {
 // P8: SENTINEL FAILOVER on any node, and FAILOVER TO a given node, hand over without failed or
 // duplicated commands. The old master becomes a replica.
 func TestFailoverCommandsHandOver(t *testing.T) {
-	handingOver(t, func(t testing.TB, c *testkit.Cluster, j *counting) {
+	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		for round := range harness.Pick(3, 12) {
-			j.soon(t, func() time.Duration { return j.failedOver(t, c, round%3) })
+			j.checkGap(t, func() time.Duration { return j.failover(t, c, round%3) })
 		}
 		c.WaitWhole(harness.Timeout)
 	})
@@ -94,14 +94,14 @@ func TestFailoverCommandsHandOver(t *testing.T) {
 
 // failover changes the master with the variant selected by command, and returns the longest gap
 // between replies.
-func (j *counting) failedOver(t testing.TB, c *testkit.Cluster, command int) time.Duration {
+func (j *counterLoad) failover(t testing.TB, c *testkit.Cluster, command int) time.Duration {
 	t.Helper()
 	old := c.WaitWhole(harness.Timeout)
 	target := (old + 1) % len(c.Nodes)
 	if command != 0 {
 		target = -1
 	}
-	return j.change(t, c, old, target, func() {
+	return j.changeMaster(t, c, old, target, func() {
 		switch command {
 		case 0:
 			testkit.MustDial(t, c.Nodes[old].Addr()).MustDo(t, "FAILOVER", "TO", "127.0.0.1", strconv.Itoa(c.Nodes[target].Port))
@@ -116,12 +116,12 @@ func (j *counting) failedOver(t testing.TB, c *testkit.Cluster, command int) tim
 // P8: RAFT TRANSFER hands over to each node in turn without failed or duplicated commands. The
 // target is master by the time the command replies.
 func TestTransferToEachNode(t *testing.T) {
-	handingOver(t, func(t testing.TB, c *testkit.Cluster, j *counting) {
+	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		for range harness.Pick(4, 12) {
-			j.soon(t, func() time.Duration {
+			j.checkGap(t, func() time.Duration {
 				old := c.WaitWhole(harness.Timeout)
 				target := (old + 1) % len(c.Nodes)
-				return j.change(t, c, old, target, func() {
+				return j.changeMaster(t, c, old, target, func() {
 					testkit.MustDial(t, c.Nodes[old].Addr()).MustDo(t, "RAFT", "TRANSFER", c.Nodes[target].ID)
 					if role, err := testkit.Role(c.Nodes[target].Addr()); err != nil || role != "master" {
 						t.Errorf("%v: role of the target after RAFT TRANSFER = %s", err, role)
@@ -136,9 +136,9 @@ func TestTransferToEachNode(t *testing.T) {
 // P8: a handover to a hung node is aborted, and no command fails. If the node hangs just as it
 // starts its election, clients stall as long as after a crash.
 func TestHandoverToAHungNodeIsGivenUp(t *testing.T) {
-	handingOver(t, func(t testing.TB, c *testkit.Cluster, j *counting) {
+	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		old := c.WaitWhole(harness.Timeout)
-		j.settle(t)
+		j.waitProgress(t)
 		m := testkit.MustDial(t, c.Nodes[old].Addr())
 		target := c.Nodes[(old+1)%len(c.Nodes)]
 		at := testkit.Now()
@@ -149,7 +149,7 @@ func TestHandoverToAHungNodeIsGivenUp(t *testing.T) {
 		} else {
 			t.Logf("after %v: %v", (testkit.Now() - at).Round(time.Millisecond), err)
 		}
-		j.settle(t)
+		j.waitProgress(t)
 		if gap := j.gap(at); gap > 2*time.Second {
 			t.Errorf("no replies for %v", gap)
 		}
@@ -161,11 +161,11 @@ func TestHandoverToAHungNodeIsGivenUp(t *testing.T) {
 // P8: a master that is removed from the cluster first hands over, then replies once it has been
 // removed, and then exits.
 func TestRemovedMasterHandsOver(t *testing.T) {
-	handingOver(t, func(t testing.TB, c *testkit.Cluster, j *counting) {
+	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		old := c.WaitWhole(harness.Timeout)
 		node := c.Nodes[old]
 		j.planned++
-		gap := j.change(t, c, old, -1, func() {
+		gap := j.changeMaster(t, c, old, -1, func() {
 			testkit.MustDial(t, node.Addr()).MustDo(t, "RAFT", "REMOVE", node.ID)
 		})
 		if j.slow = gap > handoverGap(); j.slow {
@@ -174,24 +174,24 @@ func TestRemovedMasterHandsOver(t *testing.T) {
 		if code := node.WaitExit(30 * time.Second); code <= 0 {
 			t.Errorf("exit code = %d, want > 0", code)
 		}
-		for _, words := range []string{"handed over", "removed from its cluster"} {
-			if !node.LogContains(words) {
-				t.Errorf("log of the removed node does not contain %q", words)
+		for _, fields := range []string{"handed over", "removed from its cluster"} {
+			if !node.LogContains(fields) {
+				t.Errorf("log of the removed node does not contain %q", fields)
 			}
 		}
 		c.Nodes = slices.Delete(slices.Clone(c.Nodes), old, old+1)
 		harness.WaitVoters(t, c.Nodes...)
-		j.settle(t)
+		j.waitProgress(t)
 	})
 }
 
 // checkGap calls handOver and checks the gap between replies that it returns. The short form allows
 // three attempts for a busy machine.
-func (j *counting) soon(t testing.TB, once func() time.Duration) {
+func (j *counterLoad) checkGap(t testing.TB, handOver func() time.Duration) {
 	t.Helper()
 	for left := harness.Pick(2, 0); ; left-- {
 		j.planned++
-		gap := once()
+		gap := handOver()
 		switch {
 		case gap <= handoverGap():
 			return
@@ -206,16 +206,16 @@ func (j *counting) soon(t testing.TB, once func() time.Duration) {
 
 // changeMaster calls trigger under load and returns the longest gap between replies. target is the
 // expected new master, or -1 for any node except old.
-func (j *counting) change(t testing.TB, c *testkit.Cluster, old, target int, ask func()) time.Duration {
+func (j *counterLoad) changeMaster(t testing.TB, c *testkit.Cluster, old, target int, trigger func()) time.Duration {
 	t.Helper()
-	j.settle(t)
+	j.waitProgress(t)
 	at := testkit.Now()
-	ask()
+	trigger()
 	testkit.Eventually(t, 15*time.Second, "a new master", func() error {
 		next, err := c.FindMaster()
 		return errors.Join(err, testkit.Check(err != nil || next != old && (target < 0 || next == target), "%d is master", next))
 	})
-	j.settle(t)
+	j.waitProgress(t)
 	gap := j.gap(at)
 	t.Logf("longest gap %v, slowest command %v", gap.Round(time.Millisecond), j.slowest(at).Round(time.Millisecond))
 	return gap
@@ -223,61 +223,61 @@ func (j *counting) change(t testing.TB, c *testkit.Cluster, old, target int, ask
 
 // counterLoad runs workers on a go-redis failover client. Each worker increments its own key, both
 // directly and in transactions, and reads it back.
-type counting struct {
+type counterLoad struct {
 	test   testing.TB // receives lost increments, which are never retried
 	client *redis.Client
 	stop   atomic.Bool
 	wait   sync.WaitGroup
 	total  atomic.Int64
 
-	mu     sync.Mutex
-	errs   []string
-	wrong  []string        // duplicated increments and stale reads
-	done   []time.Duration // reply times
-	took   []time.Duration // latency of each reply in done
-	counts map[string]int64
-	doubts map[string]bool // keys for which a command failed
+	mu      sync.Mutex
+	errs    []string
+	wrong   []string        // duplicated increments and stale reads
+	done    []time.Duration // reply times
+	took    []time.Duration // latency of each reply in done
+	counts  map[string]int64
+	inDoubt map[string]bool // keys for which a command failed
 
 	planned int  // number of handovers requested
 	slow    bool // a handover exceeded handoverGap
 }
 
-func startCounting(t, test testing.TB, c *testkit.Cluster, workers int) *counting {
+func startCounterLoad(t, test testing.TB, c *testkit.Cluster, workers int) *counterLoad {
 	t.Helper()
-	j := &counting{test: test, counts: map[string]int64{}, doubts: map[string]bool{}}
+	j := &counterLoad{test: test, counts: map[string]int64{}, inDoubt: map[string]bool{}}
 	j.client = redis.NewFailoverClient(&redis.FailoverOptions{MasterName: testkit.MasterName, SentinelAddrs: c.Sentinels()})
 	for i := range workers {
 		j.wait.Go(func() { j.work(fmt.Sprintf("count:%d", i)) })
 	}
 	t.Cleanup(func() {
-		j.end()
+		j.finish()
 		_ = j.client.Close()
 	})
 	return j
 }
 
 // finish stops the workers and waits for them to exit.
-func (j *counting) end() {
+func (j *counterLoad) finish() {
 	j.stop.Store(true)
 	j.wait.Wait()
 }
 
-func (j *counting) work(key string) {
+func (j *counterLoad) work(key string) {
 	var count int64
 	doubt := false
 	for n := 0; !j.stop.Load(); n++ {
-		began := testkit.Now()
+		start := testkit.Now()
 		want, next, err := j.step(key, n, count)
-		j.answered(began, err)
+		j.recordReply(start, err)
 		low := err == nil && next < want || errors.Is(err, redis.Nil) && count > 0
 		text := fmt.Sprintf("step %d of %s got %d, want %d", n%4, key, next, want)
 		switch {
 		case low && n%4 == readStep:
-			j.saw(text)
+			j.recordWrong(text)
 		case low:
 			j.test.Errorf("lost: %s", text)
 		case err == nil && next > want && !doubt:
-			j.saw(text)
+			j.recordWrong(text)
 		}
 		if err == nil {
 			count = next
@@ -287,11 +287,11 @@ func (j *counting) work(key string) {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.counts[key], j.doubts[key] = count, doubt
+	j.counts[key], j.inDoubt[key] = count, doubt
 }
 
 // recordWrong records an unexpected counter value.
-func (j *counting) saw(text string) {
+func (j *counterLoad) recordWrong(text string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.wrong = append(j.wrong, text)
@@ -301,7 +301,7 @@ func (j *counting) saw(text string) {
 const readStep = 2
 
 // step runs one command and returns the expected and actual counter values.
-func (j *counting) step(key string, n int, count int64) (want, next int64, err error) {
+func (j *counterLoad) step(key string, n int, count int64) (want, next int64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	want = count
@@ -327,7 +327,7 @@ func (j *counting) step(key string, n int, count int64) (want, next int64, err e
 	return want, next, err
 }
 
-func (j *counting) answered(began time.Duration, err error) {
+func (j *counterLoad) recordReply(start time.Duration, err error) {
 	at := testkit.Now()
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -335,12 +335,12 @@ func (j *counting) answered(began time.Duration, err error) {
 		j.errs = append(j.errs, err.Error())
 		return
 	}
-	j.done, j.took = append(j.done, at), append(j.took, at-began)
+	j.done, j.took = append(j.done, at), append(j.took, at-start)
 	j.total.Add(1)
 }
 
 // waitProgress waits until the workers have completed 300 more commands.
-func (j *counting) settle(t testing.TB) {
+func (j *counterLoad) waitProgress(t testing.TB) {
 	t.Helper()
 	from := j.total.Load()
 	testkit.Eventually(t, 20*time.Second, "the workers make progress", func() error {
@@ -349,7 +349,7 @@ func (j *counting) settle(t testing.TB) {
 }
 
 // gap returns the longest interval without a reply since at.
-func (j *counting) gap(at time.Duration) time.Duration {
+func (j *counterLoad) gap(at time.Duration) time.Duration {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	slices.Sort(j.done)
@@ -364,7 +364,7 @@ func (j *counting) gap(at time.Duration) time.Duration {
 }
 
 // slowest returns the highest latency among the commands that completed after at.
-func (j *counting) slowest(at time.Duration) (longest time.Duration) {
+func (j *counterLoad) slowest(at time.Duration) (longest time.Duration) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, d := range j.took[len(j.took)-min(len(j.took), j.since(at)):] {
@@ -374,7 +374,7 @@ func (j *counting) slowest(at time.Duration) (longest time.Duration) {
 }
 
 // since returns the number of replies after at.
-func (j *counting) since(at time.Duration) (n int) {
+func (j *counterLoad) since(at time.Duration) (n int) {
 	for _, d := range j.done {
 		if d > at {
 			n++
@@ -385,7 +385,7 @@ func (j *counting) since(at time.Duration) (n int) {
 
 // verify checks that no command failed and that every counter has the value its worker expects. It
 // reports wrong values to test. Call it after finish.
-func (j *counting) judge(t, test testing.TB, c *testkit.Cluster) {
+func (j *counterLoad) verify(t, test testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	t.Logf("%d commands succeeded, %d failed", j.total.Load(), len(j.errs))
 	for _, e := range j.errs[:min(len(j.errs), 10)] {
@@ -395,8 +395,8 @@ func (j *counting) judge(t, test testing.TB, c *testkit.Cluster) {
 		got := harness.DoOnMaster(t, c, "GET", key).Int()
 		if got < count {
 			j.test.Errorf("lost: %s is %d, want %d", key, got, count)
-		} else if got > count && !j.doubts[key] {
-			j.saw(fmt.Sprintf("%s is %d, want %d", key, got, count))
+		} else if got > count && !j.inDoubt[key] {
+			j.recordWrong(fmt.Sprintf("%s is %d, want %d", key, got, count))
 		}
 	}
 	for _, text := range j.wrong[:min(len(j.wrong), 10)] {

@@ -13,10 +13,10 @@ import (
 )
 
 // leaseFlags returns the flags that enable lease reads.
-func leasing() []string { return []string{"--read-mode", "lease"} }
+func leaseFlags() []string { return []string{"--read-mode", "lease"} }
 
 // leaseStatus returns the lease field of a node's RAFT STATUS.
-func leaseOf(n *testkit.Node) (string, error) {
+func leaseStatus(n *testkit.Node) (string, error) {
 	status, err := harness.Query(n, "RAFT", "STATUS")
 	if err != nil {
 		return "", err
@@ -31,7 +31,7 @@ func waitLease(t testing.TB, c *testkit.Cluster, want string) *testkit.Node {
 	var n *testkit.Node
 	testkit.Eventually(t, harness.Timeout, "the master's lease is "+want, func() error {
 		n = c.Nodes[c.WaitMaster(harness.Timeout)]
-		got, err := leaseOf(n)
+		got, err := leaseStatus(n)
 		return errors.Join(err, testkit.Check(got == want, "%s reports %q", n.ID, got))
 	})
 	return n
@@ -40,16 +40,16 @@ func waitLease(t testing.TB, c *testkit.Cluster, want string) *testkit.Node {
 // P2: with read-mode lease, reads and ROLE need no probe round. Replicas hold no lease, and RAFT
 // STATUS and the metrics report why.
 func TestReadsUseTheLease(t *testing.T) {
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing()})
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { readWithLease(t, try, c) })
-	wantOff(t, "not-master", func() (*testkit.Node, error) {
+	waitLeaseOff(t, "not-master", func() (*testkit.Node, error) {
 		i, err := c.FindMaster()
 		return c.Nodes[(i+1)%len(c.Nodes)], err
 	})
 }
 
 // readWithLease reports wrong values to strict, and failures that may be retried to t.
-func readWithLease(always, t testing.TB, c *testkit.Cluster) {
+func readWithLease(strict, t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	n := waitLease(t, c, "on")
 	r := testkit.MustDial(t, n.Addr())
@@ -62,7 +62,7 @@ func readWithLease(always, t testing.TB, c *testkit.Cluster) {
 	const reads = 2000
 	for range reads / 2 {
 		if got := string(r.MustDo(t, "GET", "key").Text); got != "value" {
-			always.Fatalf("got %q", got)
+			strict.Fatalf("got %q", got)
 		}
 		r.MustDo(t, "ROLE")
 	}
@@ -76,7 +76,7 @@ func readWithLease(always, t testing.TB, c *testkit.Cluster) {
 		t.Errorf("%v lease confirmations and %v probe rounds for %d reads", usedAfter-used, roundsAfter-rounds, reads)
 	}
 	for _, o := range c.Nodes {
-		if got, err := leaseOf(o); o != n && (err != nil || got != "off: this node is not the master") {
+		if got, err := leaseStatus(o); o != n && (err != nil || got != "off: this node is not the master") {
 			t.Errorf("%s: lease status = %q, %v", o.ID, got, err)
 		}
 	}
@@ -84,7 +84,7 @@ func readWithLease(always, t testing.TB, c *testkit.Cluster) {
 
 // waitLeaseOff waits until a node's metrics report that its lease is off for the given reason. It
 // calls node on every poll.
-func wantOff(t testing.TB, reason string, node func() (*testkit.Node, error)) {
+func waitLeaseOff(t testing.TB, reason string, node func() (*testkit.Node, error)) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "the lease is off: "+reason, func() error {
 		n, err := node()
@@ -100,18 +100,18 @@ func wantOff(t testing.TB, reason string, node func() (*testkit.Node, error)) {
 // P2: while one voter has a different election timeout, leases are disabled but reads still work.
 func TestLeaseIsOffWhileAVoterDiffers(t *testing.T) {
 	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing(), NodeArgs: func(i int) []string {
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags(), NodeArgs: func(i int) []string {
 		if i == 2 {
 			return []string{"--election-timeout", "5s"} // this node is never elected
 		}
 		return nil
 	}})
 	waitLease(t, c, "off: n3 has an election timeout of 5s")
-	wantOff(t, "voters", masterNode(c))
+	waitLeaseOff(t, "voters", masterNode(c))
 	harness.NewRetryClient(t, c).MustDo(t, "GET", "key")
 	plain := harness.StartCluster(t, testkit.ClusterOptions{})
 	waitLease(t, plain, "off: read-mode is not lease")
-	wantOff(t, "read-mode", masterNode(plain))
+	waitLeaseOff(t, "read-mode", masterNode(plain))
 }
 
 // masterNode returns a function that finds the master.
@@ -143,16 +143,16 @@ func TestLinearizableWithLeases(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			harness.Parallel(t)
-			c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing()})
+			c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
 			waitLease(t, c, "on")
 			workload.CheckLinearizable(t, c, func() { nemesis(c) })
-			wantUsed(t, c)
+			waitLeaseUsed(t, c)
 		})
 	}
 }
 
 // waitLeaseUsed waits until the master has served a read from its lease.
-func wantUsed(t testing.TB, c *testkit.Cluster) {
+func waitLeaseUsed(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "leases are used", func() error {
 		n := waitLease(t, c, "on")
@@ -165,16 +165,16 @@ func wantUsed(t testing.TB, c *testkit.Cluster) {
 // P2: a master that resumes after a suspension does not serve reads from its expired lease.
 func TestSuspendedMasterWithLeaseServesNothingOld(t *testing.T) {
 	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leasing()})
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
 	waitLease(t, c, "on")
-	suspendedMasterServesNothingOld(t, c)
+	checkSuspendedMaster(t, c)
 }
 
 // P2: with leases, histories are linearizable while the master's CLOCK_BOOTTIME jumps back and
 // forth and the master is partitioned from its peers but not from its clients.
 func TestLinearizableWithLeasesAndJumpingClocks(t *testing.T) {
 	harness.Parallel(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: leasing()})
+	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: leaseFlags()})
 	waitLease(t, c, "on")
 	shift := -time.Minute
 	workload.CheckLinearizable(t, c, func() {
@@ -193,5 +193,5 @@ func TestLinearizableWithLeasesAndJumpingClocks(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond)
 		shift = -shift
 	})
-	wantUsed(t, c)
+	waitLeaseUsed(t, c)
 }

@@ -19,7 +19,7 @@ const (
 	// spinScript loops ARGV[1] times. The modulo operation is slow relative to its nominal cost.
 	spinScript = "local x = 0 for i = 1, tonumber(ARGV[1]) do x = (x + i) % 7 end return 1"
 	// scriptTimeout is how long to wait for a reply that is delayed by a long script.
-	scriptLimit = 5 * time.Minute
+	scriptTimeout = 5 * time.Minute
 )
 
 // scriptCluster starts three nodes with forwarding replicas and returns them with the master first.
@@ -33,7 +33,7 @@ func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.N
 // patientClient connects to n with a timeout that allows for long scripts.
 func patientClient(t testing.TB, n *testkit.Node) *testkit.Client {
 	t.Helper()
-	c, err := testkit.Dial(n.Addr(), scriptLimit)
+	c, err := testkit.Dial(n.Addr(), scriptTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,9 +46,9 @@ func patientClient(t testing.TB, n *testkit.Node) *testkit.Client {
 func spinFor(t *testing.T, d time.Duration, run func(loops string)) {
 	t.Helper()
 	for loops := 1e6; ; {
-		began := testkit.Now()
+		start := testkit.Now()
 		run(strconv.Itoa(int(loops)))
-		switch took := testkit.Now() - began; {
+		switch took := testkit.Now() - start; {
 		case took >= d:
 			t.Logf("%.0f loops took %v", loops, took)
 			return
@@ -85,7 +85,7 @@ func repeatUntilStopped(t *testing.T, pause time.Duration, calls ...func() error
 }
 
 // commandFunc returns a function that sends a command on c and returns its error.
-func succeeds(c *testkit.Client, args ...string) func() error {
+func commandFunc(c *testkit.Client, args ...string) func() error {
 	return func() error {
 		if _, err := c.Do(args...); err != nil {
 			return fmt.Errorf("%v: %w", args, err)
@@ -115,7 +115,7 @@ func healthProbes(t *testing.T, n *testkit.Node) (probes []func() error) {
 					return err
 				}
 				defer c.Close()
-				return succeeds(c, strings.Fields(line)...)()
+				return commandFunc(c, strings.Fields(line)...)()
 			})
 		}
 	}
@@ -140,7 +140,7 @@ func TestLongScriptCausesNoFailover(t *testing.T) {
 			"INCR n", "SET k v PX 50", "GET k", "WATCH k", "BLPOP empty 0.5",
 			"CONFIG SET maxmemory 0", "ACL SETUSER someone",
 		} {
-			calls = append(calls, succeeds(patientClient(t, n), strings.Fields(line)...))
+			calls = append(calls, commandFunc(patientClient(t, n), strings.Fields(line)...))
 		}
 	}
 	stop := repeatUntilStopped(t, 100*time.Millisecond, calls...)
@@ -163,7 +163,7 @@ func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 	client := patientClient(t, nodes[1])
 	client.MustDo(t, "CONFIG", "SET", "replica-mode", "redis")
 
-	stop := repeatUntilStopped(t, time.Millisecond, succeeds(patientClient(t, master), "INCR", "n"))
+	stop := repeatUntilStopped(t, time.Millisecond, commandFunc(patientClient(t, master), "INCR", "n"))
 	spinFor(t, harness.Pick(7*time.Second, 20*time.Second), func(loops string) {
 		client.MustDo(t, "EVAL_RO", spinScript, "0", loops)
 	})
@@ -205,13 +205,13 @@ func TestFailoverWaitsForALongScript(t *testing.T) {
 	c, nodes := scriptCluster(t, "--script-time-limit", "60000")
 	startLongScript(t, nodes[0], 7*time.Second)
 	nodes[0].Kill9()
-	next := c.Nodes[c.WaitMaster(scriptLimit)]
+	next := c.Nodes[c.WaitMaster(scriptTimeout)]
 	term := harness.MasterTerm(t, next)
 	if got := patientClient(t, next).MustDo(t, "GET", "done"); string(got.Text) != "1" {
 		t.Errorf("script ran %s times, want 1", got)
 	}
 	nodes[0].Start()
-	c.WaitWhole(scriptLimit)
+	c.WaitWhole(scriptTimeout)
 	if harness.MasterTerm(t, next) != term || next.LogContains("were not committed") {
 		t.Errorf("new master did not keep its term:\n%s", next.Tail(4000))
 	}
@@ -222,7 +222,7 @@ func TestStoppingMasterFinishesALongScript(t *testing.T) {
 	_, nodes := scriptCluster(t, "--script-time-limit", "60000", "--handover-hold", "250ms")
 	master := nodes[0]
 	client := startLongScript(t, master, harness.Pick(2*time.Second, 10*time.Second))
-	if code := master.Term(scriptLimit); code != 0 || !master.LogContains("has handed over") {
+	if code := master.Term(scriptTimeout); code != 0 || !master.LogContains("has handed over") {
 		t.Errorf("exit code %d, log:\n%s", code, master.Tail(2000))
 	}
 	if reply, err := client.Read(); err != nil || reply.Int() != 1 {
@@ -254,14 +254,14 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 		abort := func(t testing.TB, n *testkit.Node) time.Duration {
 			t.Helper()
 			aborts++
-			began := testkit.Now()
+			start := testkit.Now()
 			replies, err := patientClient(t, n).Pipeline(append(commands, []string{"STRLEN", "none"})...)
 			text := fmt.Sprint(replies)
 			if err != nil || strings.Count(text, string(resp.ErrScriptWork)) != 1 ||
 				!strings.HasSuffix(text, " :0]") || strings.Contains(text, "TRYAGAIN") {
 				t.Fatalf("%s: got %s, %v", name, text, err)
 			}
-			return testkit.Now() - began
+			return testkit.Now() - start
 		}
 		for _, n := range nodes[:2] {
 			// A stall during the first run would mask the throttling.

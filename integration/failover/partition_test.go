@@ -16,7 +16,7 @@ import (
 )
 
 // startNetworked starts a cluster on a network that can be partitioned. It requires a sandbox.
-func networked(t testing.TB, opts testkit.ClusterOptions) (*testkit.Cluster, *testkit.Network) {
+func startNetworked(t testing.TB, opts testkit.ClusterOptions) (*testkit.Cluster, *testkit.Network) {
 	t.Helper()
 	opts.Network = testkit.NewNetwork(t, 3)
 	return harness.StartCluster(t, opts), opts.Network
@@ -49,19 +49,19 @@ var partitions = []partition{
 }
 
 // inject applies the fault for a while, heals the network and lets the cluster run.
-func (p partition) strike(t testing.TB, c *testkit.Cluster, n *testkit.Network, random *rand.Rand) {
+func (p partition) inject(t testing.TB, c *testkit.Cluster, n *testkit.Network, random *rand.Rand) {
 	t.Helper()
 	m := c.WaitMaster(harness.Timeout)
 	a, b := (m+1)%3, (m+2)%3
 	if random.IntN(2) == 1 {
 		a, b = b, a
 	}
-	cut, began := p.paths(n, m, a, b), testkit.Now()
+	cut, start := p.paths(n, m, a, b), testkit.Now()
 	n.MustSet(cut...)
 	if p.kill {
 		c.Nodes[m].Kill9()
 	}
-	for testkit.Now()-began < harness.Pick(600*time.Millisecond, 1500*time.Millisecond) {
+	for testkit.Now()-start < harness.Pick(600*time.Millisecond, 1500*time.Millisecond) {
 		testkit.Pause(t.Context(), time.Duration(20+random.IntN(200))*time.Millisecond)
 		if p.flap {
 			n.MustSet()
@@ -80,13 +80,13 @@ func (p partition) strike(t testing.TB, c *testkit.Cluster, n *testkit.Network, 
 }
 
 // partitionNemesis returns a nemesis that injects the next third of partitions on each call.
-func struck(t testing.TB, c *testkit.Cluster, n *testkit.Network) func() {
+func partitionNemesis(t testing.TB, c *testkit.Cluster, n *testkit.Network) func() {
 	t.Helper()
 	random := rand.New(rand.NewPCG(rand.Uint64(), 0))
 	next := 0
 	return func() {
 		for range len(partitions) / 3 {
-			partitions[next%len(partitions)].strike(t, c, n, random)
+			partitions[next%len(partitions)].inject(t, c, n, random)
 			next++
 		}
 	}
@@ -99,8 +99,8 @@ func TestLinearizableUnderPartitions(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
-	c, n := networked(t, testkit.ClusterOptions{})
-	workload.CheckLinearizable(t, c, struck(t, c, n))
+	c, n := startNetworked(t, testkit.ClusterOptions{})
+	workload.CheckLinearizable(t, c, partitionNemesis(t, c, n))
 }
 
 // P2, P5: histories are also linearizable under partitions when clients use forwarding replicas. In
@@ -111,7 +111,7 @@ func TestForwardedHistoriesAreLinearizableUnderPartitions(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
-	c, n := networked(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
+	c, n := startNetworked(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	stop := make(chan struct{})
 	var wait sync.WaitGroup
 	var counters []*workload.Counter
@@ -120,8 +120,8 @@ func TestForwardedHistoriesAreLinearizableUnderPartitions(t *testing.T) {
 		counters = append(counters, k)
 		wait.Go(func() { k.Run(t, &harness.NodeClient{Addr: node.Addr()}, stop) })
 	}
-	strikes := struck(t, c, n)
-	workload.CheckLinearizableWith(t, c, strikes, func(i int) workload.Client { return &harness.NodeClient{Addr: c.Nodes[i%len(c.Nodes)].Addr()} })
+	nemesis := partitionNemesis(t, c, n)
+	workload.CheckLinearizableWith(t, c, nemesis, func(i int) workload.Client { return &harness.NodeClient{Addr: c.Nodes[i%len(c.Nodes)].Addr()} })
 	close(stop)
 	wait.Wait()
 	m := harness.NewRetryClient(t, c)
@@ -141,10 +141,10 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
-	c, n := networked(t, testkit.ClusterOptions{})
+	c, n := startNetworked(t, testkit.ClusterOptions{})
 	// The short form has few rounds and a busier machine.
 	slack := harness.Pick(300*time.Millisecond, 0)
-	gapsOf(t, harness.Pick(4, 28), slack, func(round int) time.Duration {
+	measureGaps(t, harness.Pick(4, 28), slack, func(round int) time.Duration {
 		old := c.WaitWhole(harness.Timeout)
 		forward := round%4 == 3
 		for _, node := range c.Nodes {
@@ -188,7 +188,7 @@ func TestMasterWhoseEntriesAreLostIsReplaced(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
-	c, n := networked(t, testkit.ClusterOptions{})
+	c, n := startNetworked(t, testkit.ClusterOptions{})
 	old := c.WaitWhole(harness.Timeout)
 	client, moving := testkit.MustDial(t, c.Nodes[old].Addr()), testkit.MustDial(t, c.Nodes[old].Addr())
 	lost := n.Alone(old)
@@ -196,7 +196,7 @@ func TestMasterWhoseEntriesAreLostIsReplaced(t *testing.T) {
 		lost[i].Above = 1200
 	}
 	n.MustSet(lost...)
-	began := testkit.Now()
+	start := testkit.Now()
 	value := strings.Repeat("v", 5000)
 	if err := client.Send("SET", "large", value); err != nil {
 		t.Fatal(err)
@@ -205,12 +205,12 @@ func TestMasterWhoseEntriesAreLostIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "large", value)
-	t.Logf("written after %v", (testkit.Now() - began).Round(time.Millisecond))
+	t.Logf("written after %v", (testkit.Now() - start).Round(time.Millisecond))
 	if now := c.WaitMaster(harness.Timeout); now == old {
 		t.Error("node is still master although it cannot replicate")
 	}
-	for what, asked := range map[string]*testkit.Client{"SET": client, "RAFT TRANSFER": moving} {
-		r, err := asked.ReadWithin(20 * time.Second)
+	for what, conn := range map[string]*testkit.Client{"SET": client, "RAFT TRANSFER": moving} {
+		r, err := conn.ReadWithin(20 * time.Second)
 		t.Logf("%s on the old master: %v, %v", what, r, err)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s received no reply", what)

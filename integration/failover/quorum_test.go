@@ -42,26 +42,26 @@ func lostQuorum(t, test testing.TB, masterSurvives bool) {
 	}
 	killed := testkit.Now()
 	if masterSurvives {
-		if got := refusedWithin(t, killed, reader, "GET", "kept"); got != nil {
+		if got := expectRejected(t, killed, reader, "GET", "kept"); got != nil {
 			t.Errorf("GET without a quorum = %v", got)
 		}
 	}
 	// From here on, no write may succeed.
-	if got := refusedWithin(t, killed, writer, "SET", "kept", "changed"); got != nil {
+	if got := expectRejected(t, killed, writer, "SET", "kept", "changed"); got != nil {
 		test.Errorf("SET without a quorum = %v", got)
 	}
 	time.Sleep(time.Second - (testkit.Now() - killed))
 	for range 20 {
-		judge := t
+		reporter := t
 		if testkit.Now()-killed > 2*time.Second {
-			judge = test
+			reporter = test
 		}
-		namesNoMaster(judge, c)
+		checkNoMaster(reporter, c)
 		time.Sleep(100 * time.Millisecond)
 	}
 	if client, err := testkit.Dial(node.Addr(), 5*time.Second); err == nil && masterSurvives {
 		defer client.Close()
-		if got := refusedWithin(t, testkit.Now(), client, "SET", "kept", "changed"); got != nil {
+		if got := expectRejected(t, testkit.Now(), client, "SET", "kept", "changed"); got != nil {
 			test.Errorf("SET without a quorum = %v", got)
 		}
 	}
@@ -83,7 +83,7 @@ func lostQuorum(t, test testing.TB, masterSurvives bool) {
 
 // expectRejected sends a command that must be rejected, or its connection closed, within one second
 // of since. It returns the reply if the command succeeds instead.
-func refusedWithin(t testing.TB, since time.Duration, client *testkit.Client, args ...string) *testkit.Reply {
+func expectRejected(t testing.TB, since time.Duration, client *testkit.Client, args ...string) *testkit.Reply {
 	t.Helper()
 	reply, err := client.Do(args...)
 	took := testkit.Now() - since
@@ -99,7 +99,7 @@ func refusedWithin(t testing.TB, since time.Duration, client *testkit.Client, ar
 
 // checkNoMaster checks that no port reports a master. SENTINEL MASTER and MASTERS may still list
 // one if they flag it as down.
-func namesNoMaster(t testing.TB, c *testkit.Cluster) {
+func checkNoMaster(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	for _, i := range c.Alive() {
 		n := c.Nodes[i]

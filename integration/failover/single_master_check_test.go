@@ -18,8 +18,8 @@ func (s span) String() string {
 // claim is a reply or event in which one node reports a master. The span of a reply starts when the
 // request was sent, and that of an event when it was received.
 type claim struct {
-	by, says string // node IDs
-	how      string
+	by, master string // node IDs
+	via        string
 	span
 }
 
@@ -31,7 +31,7 @@ type ack struct {
 }
 
 // observations holds everything that the clients saw.
-type sightings struct {
+type observations struct {
 	claims []claim
 	acks   []ack
 	// silent holds, by node, the intervals in which it was suspended or fully partitioned.
@@ -43,11 +43,11 @@ type sightings struct {
 
 // maxAckGap is shorter than any election. If a node acknowledges two writes within this interval,
 // no other node was master in between.
-const runGap = 100 * time.Millisecond
+const maxAckGap = 100 * time.Millisecond
 
 // masterships returns, by node, the intervals in which it was provably master. Such an interval
 // lies between closely spaced, consecutive acknowledgments from that node, outside of any handover.
-func (h *sightings) masterships() map[string][]span {
+func (h *observations) masterships() map[string][]span {
 	acks := slices.Clone(h.acks)
 	slices.SortFunc(acks, func(a, b ack) int { return cmp.Compare(a.value, b.value) })
 	known := map[string][]span{}
@@ -55,7 +55,7 @@ func (h *sightings) masterships() map[string][]span {
 		last := first
 		for next := last + 1; next < len(acks); next++ {
 			a, b := &acks[last], &acks[next]
-			if a.node != b.node || b.value != a.value+1 || b.from-a.to > runGap || overlaps(h.leaving[b.node], b.span) {
+			if a.node != b.node || b.value != a.value+1 || b.from-a.to > maxAckGap || overlaps(h.leaving[b.node], b.span) {
 				break
 			}
 			last = next
@@ -69,7 +69,7 @@ func (h *sightings) masterships() map[string][]span {
 }
 
 // mergeSpans sorts the spans and merges those that overlap.
-func joined(list []span) []span {
+func mergeSpans(list []span) []span {
 	list = slices.Clone(list)
 	slices.SortFunc(list, func(a, b span) int { return cmp.Compare(a.from, b.from) })
 	var out []span
@@ -96,12 +96,12 @@ func within(list []span, s span) bool {
 // check returns the violations of P3: writes accepted by two masters, and claims that were false
 // throughout their span. A claim about another node may be up to maxAge out of date. checked is the
 // number of claims for which the history could have revealed an error.
-func (h *sightings) judge(bound time.Duration) (wrong []string, judged int) {
-	wrong = h.split()
+func (h *observations) check(maxAge time.Duration) (wrong []string, checked int) {
+	wrong = h.splitBrain()
 	known := h.masterships()
 	ids := map[string]bool{}
 	for _, c := range h.claims {
-		ids[c.by], ids[c.says] = true, true
+		ids[c.by], ids[c.master] = true, true
 	}
 	never := map[string][]span{} // intervals in which a node was provably not master
 	var all []span
@@ -112,28 +112,28 @@ func (h *sightings) judge(bound time.Duration) (wrong []string, judged int) {
 				list = append(list, spans...)
 			}
 		}
-		never[id] = joined(list)
+		never[id] = mergeSpans(list)
 		all = append(all, never[id]...)
 	}
-	all = joined(all)
+	all = mergeSpans(all)
 	for _, c := range h.claims {
 		must := c.span
-		if c.by != c.says || c.how == "event" {
-			must.from -= bound
+		if c.by != c.master || c.via == "event" {
+			must.from -= maxAge
 		}
 		if within(all, must) {
-			judged++
+			checked++
 		}
-		if within(never[c.says], must) {
-			wrong = append(wrong, fmt.Sprintf("%s reported at %v via %s that %s is master, but it was not master at any time in %v", c.by, c.span, c.how, c.says, must))
+		if within(never[c.master], must) {
+			wrong = append(wrong, fmt.Sprintf("%s reported at %v via %s that %s is master, but it was not master at any time in %v", c.by, c.span, c.via, c.master, must))
 		}
 	}
-	return wrong, judged
+	return wrong, checked
 }
 
 // splitBrain returns evidence that two masters accepted writes: counter values that were
 // acknowledged twice or out of real-time order.
-func (h *sightings) split() (wrong []string) {
+func (h *observations) splitBrain() (wrong []string) {
 	acks := slices.Clone(h.acks)
 	slices.SortFunc(acks, func(a, b ack) int { return cmp.Compare(a.value, b.value) })
 	latest := span{from: -1}
@@ -196,8 +196,8 @@ func TestJudgeOfMasters(t *testing.T) {
 		"counter value from the future": {extra: []ack{{"a", 400, at(10, 14)}}, wrong: true},
 		"gap from a write in doubt":     {extra: []ack{{"b", 302, at(4100, 4104)}}},
 	} {
-		h := sightings{claims: tt.claims, acks: append(slices.Clone(acks), tt.extra...), silent: tt.silent, leaving: tt.leaving}
-		if wrong, _ := h.judge(500 * ms); (len(wrong) > 0) != tt.wrong {
+		h := observations{claims: tt.claims, acks: append(slices.Clone(acks), tt.extra...), silent: tt.silent, leaving: tt.leaving}
+		if wrong, _ := h.check(500 * ms); (len(wrong) > 0) != tt.wrong {
 			t.Errorf("%s: violations = %q, want some: %t", name, wrong, tt.wrong)
 		}
 	}

@@ -16,14 +16,14 @@ import (
 )
 
 // pollInterval is the time between queries to the same port.
-const askEvery = 5 * time.Millisecond
+const pollInterval = 5 * time.Millisecond
 
 // After replyTimeout the watcher continues on a new connection. It keeps waiting on the old one for
 // up to lateReplyTimeout, because a suspended node replies once it is resumed.
 const (
-	askPatience  = 60 * time.Millisecond
-	leftPatience = 20 * time.Second
-	maxLeft      = 40
+	replyTimeout     = 60 * time.Millisecond
+	lateReplyTimeout = 20 * time.Second
+	maxLateReplies   = 40
 )
 
 // watcher continuously queries every port of a cluster for the master, increments a counter on
@@ -35,17 +35,17 @@ type watcher struct {
 	stop  context.CancelFunc
 	wait  sync.WaitGroup
 
-	mu       sync.Mutex
-	history  sightings
-	errors   []string
-	refusals []refusal
-	switches int
+	mu         sync.Mutex
+	history    observations
+	errors     []string
+	rejections []rejection
+	switches   int
 }
 
 // rejection is a write that a node rejected just after it was announced as master.
-type refusal struct {
-	by, says string // node IDs
-	text     string
+type rejection struct {
+	by, master string // node IDs
+	text       string
 	span
 }
 
@@ -64,34 +64,34 @@ func watch(t testing.TB, nodes []*testkit.Node) *watcher {
 			"SENTINEL REPLICAS mymaster", "INFO sentinel")
 		w.wait.Go(func() { w.listen(n) })
 	}
-	t.Cleanup(w.end)
+	t.Cleanup(w.finish)
 	return w
 }
 
 // finish stops the watcher and waits for its goroutines.
-func (w *watcher) end() {
+func (w *watcher) finish() {
 	w.stop()
 	w.wait.Wait()
 }
 
 // loop sends the queries to addr in rotation until the watcher stops.
-func (w *watcher) loop(n *testkit.Node, addr string, questions ...string) {
+func (w *watcher) loop(n *testkit.Node, addr string, queries ...string) {
 	w.wait.Go(func() {
-		tick := time.NewTicker(askEvery)
+		tick := time.NewTicker(pollInterval)
 		defer tick.Stop()
-		left := make(chan struct{}, maxLeft)
+		late := make(chan struct{}, maxLateReplies)
 		var conn *testkit.Client
 		for i := 0; w.ctx.Err() == nil; i++ {
 			<-tick.C
 			if conn == nil {
 				var err error
-				if conn, err = testkit.Dial(addr, leftPatience); err != nil {
+				if conn, err = testkit.Dial(addr, lateReplyTimeout); err != nil {
 					conn = nil
-					testkit.Pause(w.ctx, 2*askEvery)
+					testkit.Pause(w.ctx, 2*pollInterval)
 					continue
 				}
 			}
-			conn = w.ask(n, conn, strings.Fields(questions[i%len(questions)]), left)
+			conn = w.query(n, conn, strings.Fields(queries[i%len(queries)]), late)
 		}
 		if conn != nil {
 			_ = conn.Close()
@@ -101,20 +101,20 @@ func (w *watcher) loop(n *testkit.Node, addr string, questions ...string) {
 
 // query sends one query and returns the connection to use next, or nil if a new one is needed. A
 // slow reply is left to a separate goroutine.
-func (w *watcher) ask(n *testkit.Node, conn *testkit.Client, args []string, left chan struct{}) *testkit.Client {
+func (w *watcher) query(n *testkit.Node, conn *testkit.Client, args []string, late chan struct{}) *testkit.Client {
 	from := testkit.Now()
 	if conn.Send(args...) != nil {
 		_ = conn.Close()
 		return nil
 	}
-	if !conn.Readable(askPatience) {
+	if !conn.Readable(replyTimeout) {
 		select {
-		case left <- struct{}{}:
+		case late <- struct{}{}:
 		case <-w.ctx.Done():
 		}
 		w.wait.Go(func() {
-			defer func() { <-left; _ = conn.Close() }()
-			if conn.Readable(leftPatience) {
+			defer func() { <-late; _ = conn.Close() }()
+			if conn.Readable(lateReplyTimeout) {
 				_ = w.read(n, conn, args, from)
 			}
 		})
@@ -213,15 +213,15 @@ func mastersIn(n *testkit.Node, args []string, r testkit.Reply) []string {
 // listen receives a node's +switch-master events and immediately writes to each new master.
 func (w *watcher) listen(n *testkit.Node) {
 	for w.ctx.Err() == nil {
-		conn, err := testkit.Dial(n.SentinelAddr(), leftPatience)
+		conn, err := testkit.Dial(n.SentinelAddr(), lateReplyTimeout)
 		if err != nil {
-			testkit.Pause(w.ctx, 2*askEvery)
+			testkit.Pause(w.ctx, 2*pollInterval)
 			continue
 		}
 		if _, err := conn.Do("SUBSCRIBE", "+switch-master"); err == nil {
 			for w.ctx.Err() == nil && !conn.Ended() {
 				if conn.Readable(50 * time.Millisecond) {
-					w.hear(n, conn)
+					w.handleSwitch(n, conn)
 				}
 			}
 		}
@@ -230,15 +230,15 @@ func (w *watcher) listen(n *testkit.Node) {
 }
 
 // handleSwitch handles one +switch-master event.
-func (w *watcher) hear(n *testkit.Node, conn *testkit.Client) {
+func (w *watcher) handleSwitch(n *testkit.Node, conn *testkit.Client) {
 	m, err := conn.Read()
 	now := testkit.Now()
 	if err != nil || len(m.Elems) != 3 {
 		return
 	}
-	words := strings.Fields(string(m.Elems[2].Text))
-	addr := net.JoinHostPort(words[3], words[4])
-	err = writesAt(addr)
+	fields := strings.Fields(string(m.Elems[2].Text))
+	addr := net.JoinHostPort(fields[3], fields[4])
+	err = tryWrite(addr)
 	at := span{now, testkit.Now()}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -246,20 +246,20 @@ func (w *watcher) hear(n *testkit.Node, conn *testkit.Client) {
 	w.history.claims = append(w.history.claims, claim{n.ID, w.ids[addr], "event", span{now, now}})
 	// A connection error proves nothing, because the new master may already have been stopped.
 	if reply := testkit.ReplyError(""); errors.As(err, &reply) && testkit.OutcomeOf(reply) != testkit.Unknown {
-		w.refusals = append(w.refusals, refusal{n.ID, w.ids[addr], err.Error(), at})
+		w.rejections = append(w.rejections, rejection{n.ID, w.ids[addr], err.Error(), at})
 	}
 }
 
 // prematureSwitches returns the +switch-master events after which the new master rejected a write.
 // It excuses a node that had accepted a write shortly before, because that node may have been
 // deposed again before the test read the event.
-func (w *watcher) tooEarly() (wrong []string) {
-	for _, r := range w.refusals {
+func (w *watcher) prematureSwitches() (wrong []string) {
+	for _, r := range w.rejections {
 		taken := slices.ContainsFunc(w.history.acks, func(a ack) bool {
-			return a.node == r.says && a.to > r.from-time.Second && a.to < r.to
+			return a.node == r.master && a.to > r.from-time.Second && a.to < r.to
 		})
 		if !taken {
-			wrong = append(wrong, fmt.Sprintf("%s announced %s at %v, but a write there failed: %s", r.by, r.says, r.from, r.text))
+			wrong = append(wrong, fmt.Sprintf("%s announced %s at %v, but a write there failed: %s", r.by, r.master, r.from, r.text))
 		}
 	}
 	return wrong
@@ -267,16 +267,16 @@ func (w *watcher) tooEarly() (wrong []string) {
 
 // checkCoverage returns an error if there are too few observations for the given number of master
 // changes to be conclusive.
-func (w *watcher) lacks(changes int) error {
+func (w *watcher) checkCoverage(changes int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	_, judged := w.history.judge(claimBound)
-	if judged < 1000*changes || w.switches < 2*changes || len(w.history.masterships()) < 2 {
-		return fmt.Errorf("%d claims, %d of them checkable, and %d +switch-master events", len(w.history.claims), judged, w.switches)
+	_, checked := w.history.check(maxClaimAge)
+	if checked < 1000*changes || w.switches < 2*changes || len(w.history.masterships()) < 2 {
+		return fmt.Errorf("%d claims, %d of them checkable, and %d +switch-master events", len(w.history.claims), checked, w.switches)
 	}
 	for _, n := range w.nodes {
 		for _, how := range []string{"ROLE", "INFO replication", "HELLO", "SENTINEL MASTER", "SENTINEL MASTERS", "SENTINEL REPLICAS", "SENTINEL GET-MASTER-ADDR-BY-NAME", "INFO sentinel", "event"} {
-			if !slices.ContainsFunc(w.history.claims, func(c claim) bool { return c.by == n.ID && c.how == how }) {
+			if !slices.ContainsFunc(w.history.claims, func(c claim) bool { return c.by == n.ID && c.via == how }) {
 				return fmt.Errorf("%s never reported a master via %s", n.ID, how)
 			}
 		}
@@ -285,7 +285,7 @@ func (w *watcher) lacks(changes int) error {
 }
 
 // tryWrite sends one write to addr.
-func writesAt(addr string) error {
+func tryWrite(addr string) error {
 	conn, err := testkit.Dial(addr, time.Second)
 	if err != nil {
 		return err
@@ -297,7 +297,7 @@ func writesAt(addr string) error {
 
 // recordDisturbance records a disturbance of n that lasts until now. A handover counts from start.
 // A silenced node must not have been master since from.
-func (w *watcher) changed(d *disturbance, n *testkit.Node, began, from time.Duration) {
+func (w *watcher) recordDisturbance(d *disturbance, n *testkit.Node, start, from time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := testkit.Now()
@@ -305,17 +305,17 @@ func (w *watcher) changed(d *disturbance, n *testkit.Node, began, from time.Dura
 		w.history.silent[n.ID] = append(w.history.silent[n.ID], span{from, now})
 	}
 	if d.planned {
-		w.history.leaving[n.ID] = append(w.history.leaving[n.ID], span{began, now})
+		w.history.leaving[n.ID] = append(w.history.leaving[n.ID], span{start, now})
 	}
 }
 
 // A disturbance forces a master change: inject applies it to the master and heal reverts it. During
 // a silent disturbance the master does not reply. A planned one is a handover.
 type disturbance struct {
-	name       string
-	silent     bool
-	planned    bool
-	away, back func(t testing.TB, c *testkit.Cluster, n *testkit.Node)
+	name         string
+	silent       bool
+	planned      bool
+	inject, heal func(t testing.TB, c *testkit.Cluster, n *testkit.Node)
 }
 
 func disturbances() []disturbance {
@@ -339,7 +339,7 @@ func disturbances() []disturbance {
 			t.Helper()
 			harness.InjectFaults(t, n, nil)
 		}},
-		{"replica suspended during a failover", false, false, sleepThrough, wake},
+		{"replica suspended during a failover", false, false, suspendReplica, resumeReplica},
 		{"handover", false, true, func(t testing.TB, c *testkit.Cluster, n *testkit.Node) {
 			t.Helper()
 			harness.RetryWhileMaster(t, c, n, func() error {
@@ -362,7 +362,7 @@ func disturbances() []disturbance {
 }
 
 // suspendReplica suspends one replica and makes the other one master.
-func sleepThrough(t testing.TB, c *testkit.Cluster, n *testkit.Node) {
+func suspendReplica(t testing.TB, c *testkit.Cluster, n *testkit.Node) {
 	t.Helper()
 	others := harness.OtherNodes(c, n)
 	others[0].Stop()
@@ -384,10 +384,12 @@ func sleepThrough(t testing.TB, c *testkit.Cluster, n *testkit.Node) {
 }
 
 // resumeReplica undoes suspendReplica.
-func wake(_ testing.TB, c *testkit.Cluster, n *testkit.Node) { harness.OtherNodes(c, n)[0].Cont() }
+func resumeReplica(_ testing.TB, c *testkit.Cluster, n *testkit.Node) {
+	harness.OtherNodes(c, n)[0].Cont()
+}
 
 // maxClaimAge is how stale a claim about another node may be: two election timeouts.
-const claimBound = 500 * time.Millisecond
+const maxClaimAge = 500 * time.Millisecond
 
 // P3: a watcher queries every data and Sentinel port every 5 ms during master crashes, suspensions,
 // partitions, handovers and clean shutdowns. A node that claims to be master was master at some
@@ -403,7 +405,7 @@ func TestOneMasterAtATime(t *testing.T) {
 	changes := 0
 	// A busy machine yields few checkable claims, so allow extra rounds.
 	for round := range rounds + 3 {
-		if round >= rounds && w.lacks(enough) == nil {
+		if round >= rounds && w.checkCoverage(enough) == nil {
 			break
 		}
 		for _, d := range disturbances() {
@@ -411,14 +413,14 @@ func TestOneMasterAtATime(t *testing.T) {
 			changes++
 		}
 	}
-	w.end()
-	wrong, judged := w.history.judge(claimBound)
-	for _, text := range slices.Concat(wrong, w.errors, w.tooEarly()) {
+	w.finish()
+	wrong, checked := w.history.check(maxClaimAge)
+	for _, text := range slices.Concat(wrong, w.errors, w.prematureSwitches()) {
 		t.Error(text)
 	}
 	t.Logf("%d master changes, %d writes, %d claims (%d checkable), %d +switch-master events",
-		changes, len(w.history.acks), len(w.history.claims), judged, w.switches)
-	if err := w.lacks(enough); err != nil {
+		changes, len(w.history.acks), len(w.history.claims), checked, w.switches)
+	if err := w.checkCoverage(enough); err != nil {
 		t.Errorf("too few observations: %v", err)
 	}
 }
@@ -429,8 +431,8 @@ func (w *watcher) disturb(t testing.TB, c *testkit.Cluster, d *disturbance) {
 	old := c.WaitWhole(harness.Timeout)
 	n := c.Nodes[old]
 	testkit.Pause(t.Context(), 300*time.Millisecond)
-	began := testkit.Now()
-	d.away(t, c, n)
+	start := testkit.Now()
+	d.inject(t, c, n)
 	from := testkit.Now()
 	testkit.Eventually(t, harness.Timeout, "a new master after "+d.name, func() error {
 		for i, o := range c.Nodes {
@@ -441,7 +443,7 @@ func (w *watcher) disturb(t testing.TB, c *testkit.Cluster, d *disturbance) {
 		return errors.New("no new master")
 	})
 	testkit.Pause(t.Context(), 1500*time.Millisecond)
-	w.changed(d, n, began, from)
-	d.back(t, c, n)
+	w.recordDisturbance(d, n, start, from)
+	d.heal(t, c, n)
 	c.WaitWhole(harness.Timeout)
 }

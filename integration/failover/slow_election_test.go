@@ -44,14 +44,14 @@ func slowSyncCluster(t *testing.T, delay time.Duration, slow func(i int) bool) *
 func allNodes(int) bool { return true }
 
 // slowDiskTimeout limits an election on very slow disks and a busy machine.
-const slowDiskLimit = 3 * harness.Timeout
+const slowDiskTimeout = 3 * harness.Timeout
 
 // failoverTime kills a node and returns how long it takes until another one acknowledges a write.
 func failoverTime(t *testing.T, c *testkit.Cluster, victim *testkit.Node) time.Duration {
 	t.Helper()
 	victim.Kill9()
-	began := testkit.Now()
-	testkit.Eventually(t, slowDiskLimit, "a write succeeds", func() (err error) {
+	start := testkit.Now()
+	testkit.Eventually(t, slowDiskTimeout, "a write succeeds", func() (err error) {
 		for _, i := range c.Alive() {
 			if _, err = harness.Query(c.Nodes[i], "SET", "k", "v"); err == nil {
 				break
@@ -59,7 +59,7 @@ func failoverTime(t *testing.T, c *testkit.Cluster, victim *testkit.Node) time.D
 		}
 		return err
 	})
-	return testkit.Now() - began
+	return testkit.Now() - start
 }
 
 // P8: a master is elected even if a sync takes twice the election timeout. The log and RAFT STATUS
@@ -67,10 +67,10 @@ func failoverTime(t *testing.T, c *testkit.Cluster, victim *testkit.Node) time.D
 func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
 	harness.Parallel(t)
 	c := slowSyncCluster(t, 500*time.Millisecond, allNodes)
-	old := c.Nodes[c.WaitWhole(slowDiskLimit)]
+	old := c.Nodes[c.WaitWhole(slowDiskTimeout)]
 	t.Logf("failover took %v", failoverTime(t, c, old))
 	old.Start()
-	n := c.Nodes[c.WaitWhole(slowDiskLimit)]
+	n := c.Nodes[c.WaitWhole(slowDiskTimeout)]
 	if !n.LogContains("slow disk delays elections", n.DataDir) {
 		t.Error("log does not report the slow disk")
 	}
@@ -85,7 +85,7 @@ func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
 func TestMasterIsElectedWithOneFastDisk(t *testing.T) {
 	harness.Parallel(t)
 	c := slowSyncCluster(t, 500*time.Millisecond, func(i int) bool { return i > 0 })
-	c.WaitWhole(slowDiskLimit)
+	c.WaitWhole(slowDiskTimeout)
 	c.Nodes[0].Kill9() // the restart discards its disk latency measurements
 	c.Nodes[1].Kill9()
 	c.Nodes[0].Start()

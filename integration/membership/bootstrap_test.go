@@ -18,7 +18,7 @@ import (
 
 // newSeededCluster prepares, without starting them, nodes that are configured with only the first
 // node's address.
-func newGrown(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
+func newSeededCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -29,7 +29,7 @@ func newGrown(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 
 // sentinelFlags returns flags for a sentinel.conf according to which Sentinels on several machines
 // monitor the first master.
-func underWatch(t testing.TB) []string {
+func sentinelFlags(t testing.TB) []string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "sentinel.conf")
 	if err := os.WriteFile(path, []byte("sentinel monitor "+testkit.MasterName+" 192.0.2.1 6379 2\n"), 0o600); err != nil {
@@ -40,7 +40,7 @@ func underWatch(t testing.TB) []string {
 
 // waitBootstrapped waits until all nodes are voters in the same cluster, and returns the cluster
 // ID.
-func waitGrown(t testing.TB, c *testkit.Cluster) string {
+func waitBootstrapped(t testing.TB, c *testkit.Cluster) string {
 	t.Helper()
 	ids := map[string]bool{}
 	testkit.Eventually(t, harness.Timeout, "all nodes are voters in one cluster", func() error {
@@ -68,7 +68,7 @@ func waitGrown(t testing.TB, c *testkit.Cluster) string {
 // lost if the first node is killed right after the third becomes a voter.
 func TestLoneNodeBecomesThree(t *testing.T) {
 	harness.Parallel(t)
-	c := newGrown(t, testkit.ClusterOptions{})
+	c := newSeededCluster(t, testkit.ClusterOptions{})
 	first := c.Nodes[0]
 	first.Start()
 	client := harness.NewRetryClient(t, c)
@@ -76,7 +76,7 @@ func TestLoneNodeBecomesThree(t *testing.T) {
 	ws := workload.StartWriters(t, c, 4, "grow")
 	c.Nodes[1].Start()
 	c.Nodes[2].Start()
-	waitGrown(t, c)
+	waitBootstrapped(t, c)
 	first.Kill9()
 	client.MustDo(t, "SET", "late", "v")
 	ws.Stop()
@@ -100,7 +100,7 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 	for _, order := range harness.Pick([][]int{{0, 1, 2}, {2, 1, 0}}, [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}) {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {
 			harness.Parallel(t)
-			c := newGrown(t, testkit.ClusterOptions{Args: underWatch(t)})
+			c := newSeededCluster(t, testkit.ClusterOptions{Args: sentinelFlags(t)})
 			for i, at := range order {
 				n := c.Nodes[at]
 				n.Start()
@@ -114,7 +114,7 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 					t.Fatalf("%s accepted a write on its own: %v", n.ID, r)
 				}
 			}
-			waitGrown(t, c)
+			waitBootstrapped(t, c)
 			c.WaitWhole(harness.Timeout)
 		})
 	}
@@ -129,11 +129,11 @@ func TestWipedFirstMasterFormsNoSecondCluster(t *testing.T) {
 		return
 	}
 	network := testkit.NewNetwork(t, 3)
-	c := newGrown(t, testkit.ClusterOptions{Network: network, Args: append(underWatch(t), "--bind", "0.0.0.0")})
+	c := newSeededCluster(t, testkit.ClusterOptions{Network: network, Args: append(sentinelFlags(t), "--bind", "0.0.0.0")})
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	id := waitGrown(t, c)
+	id := waitBootstrapped(t, c)
 	ws := workload.StartWriters(t, c, 4, "wiped")
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "k", "v")
 	first := c.Nodes[0]
@@ -150,7 +150,7 @@ func TestWipedFirstMasterFormsNoSecondCluster(t *testing.T) {
 		t.Fatalf("wiped node accepted a write on its own: %v", r)
 	}
 	network.MustSet()
-	if now := waitGrown(t, c); now != id {
+	if now := waitBootstrapped(t, c); now != id {
 		t.Fatalf("cluster ID changed from %s to %s", id, now)
 	}
 	c.Nodes[1].Kill9() // now every write needs the wiped node
@@ -166,26 +166,26 @@ func TestKillsWhileAClusterForms(t *testing.T) {
 	const kills, longest = 8, 500 * time.Millisecond
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
-	draw := rand.New(rand.NewPCG(seed, 0))
+	rng := rand.New(rand.NewPCG(seed, 0))
 	for i := range harness.Pick(1, 50) {
 		var opts testkit.ClusterOptions
-		if draw.IntN(2) == 0 {
-			opts.Args = underWatch(t)
+		if rng.IntN(2) == 0 {
+			opts.Args = sentinelFlags(t)
 		}
 		// A subtest, so that each round's files are removed.
 		t.Run(strconv.Itoa(i), func(t *testing.T) {
-			c := newGrown(t, opts)
+			c := newSeededCluster(t, opts)
 			for _, n := range c.Nodes {
 				n.Start()
 			}
 			ws := workload.StartWriters(t, c, 2, "kills")
 			for range kills {
-				time.Sleep(time.Duration(draw.Int64N(int64(longest))))
-				n := c.Nodes[draw.IntN(len(c.Nodes))]
+				time.Sleep(time.Duration(rng.Int64N(int64(longest))))
+				n := c.Nodes[rng.IntN(len(c.Nodes))]
 				n.Kill9()
 				n.Start()
 			}
-			waitGrown(t, c)
+			waitBootstrapped(t, c)
 			ws.Stop()
 			ws.Verify(t, harness.NewRetryClient(t, c))
 		})
@@ -200,12 +200,12 @@ func TestReplicaOfTakesARunningNodeIn(t *testing.T) {
 	args := []string{"--masterauth", "m"}
 	first := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Grown: true, Args: args}).Nodes[0]
 	second := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Grown: true, Args: args}).Nodes[0]
-	real1 := testkit.StartRedis(t)
+	redis := testkit.StartRedis(t)
 	follow := func(port int) error {
 		_, err := harness.Query(second, "REPLICAOF", "127.0.0.1", strconv.Itoa(port))
 		return err
 	}
-	refused := func(port int, why string) {
+	expectError := func(port int, why string) {
 		t.Helper()
 		if err := follow(port); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("REPLICAOF error = %v, want %q", err, why)
@@ -213,29 +213,29 @@ func TestReplicaOfTakesARunningNodeIn(t *testing.T) {
 	}
 	harness.MustQuery(t, first, "SET", "k", "v")
 	harness.MustQuery(t, second, "SET", "own", "v")
-	refused(first.Port, "data of its own")
+	expectError(first.Port, "data of its own")
 	harness.MustQuery(t, second, "DEL", "own")
-	refused(real1.Port, "Redis server")
-	refused(second.Port, "this node itself")
+	expectError(redis.Port, "Redis server")
+	expectError(second.Port, "this node itself")
 	if err := follow(first.Port); err != nil {
 		t.Fatal(err)
 	}
-	waitGrown(t, &testkit.Cluster{Nodes: []*testkit.Node{first, second}})
+	waitBootstrapped(t, &testkit.Cluster{Nodes: []*testkit.Node{first, second}})
 	if r := harness.MustQuery(t, second, "GET", "k"); string(r.Text) != "v" || !second.Running() {
 		t.Errorf("GET k = %v", r)
 	}
-	refused(real1.Port, "belongs to a cluster")
+	expectError(redis.Port, "belongs to a cluster")
 	if r := harness.MustQuery(t, second, "REPLICAOF", "127.0.0.1", strconv.Itoa(first.Port)); !strings.Contains(r.String(), "Already connected") {
 		t.Errorf("repeated REPLICAOF = %v", r)
 	}
 	if _, err := harness.Query(second, "REPLICAOF", "NO", "ONE"); err == nil || !strings.Contains(err.Error(), "FAILOVER") {
 		t.Errorf("NO ONE: %v", err)
 	}
-	waiting := newGrown(t, testkit.ClusterOptions{Size: 1, Args: append(underWatch(t), args...)}).Nodes[0]
+	waiting := newSeededCluster(t, testkit.ClusterOptions{Size: 1, Args: append(sentinelFlags(t), args...)}).Nodes[0]
 	waiting.Start()
 	testkit.Eventually(t, harness.Timeout, "a node that is waiting to bootstrap accepts REPLICAOF", func() error {
 		_, err := harness.Query(waiting, "REPLICAOF", "127.0.0.1", strconv.Itoa(first.Port))
 		return err
 	})
-	waitGrown(t, &testkit.Cluster{Nodes: []*testkit.Node{first, second, waiting}})
+	waitBootstrapped(t, &testkit.Cluster{Nodes: []*testkit.Node{first, second, waiting}})
 }

@@ -24,7 +24,7 @@ type hosts struct {
 }
 
 // mountHosts makes the names resolve to the network's hosts inside the sandbox.
-func nameHosts(t testing.TB, n *testkit.Network, names []string) hosts {
+func mountHosts(t testing.TB, n *testkit.Network, names []string) hosts {
 	t.Helper()
 	h := hosts{t: t, file: filepath.Join(t.TempDir(), "hosts")}
 	h.write(n, names)
@@ -63,7 +63,7 @@ func TestNamesLeadToNewAddresses(t *testing.T) {
 	}
 	names := []string{"alpha.test", "beta.test", "gamma.test"}
 	n := testkit.NewNetwork(t, len(names))
-	table := nameHosts(t, n, names)
+	table := mountHosts(t, n, names)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Network: n, Names: names})
 	ws := workload.StartWriters(t, c, 4, "moved")
 	for range harness.Pick(1, 3) {
@@ -73,9 +73,9 @@ func TestNamesLeadToNewAddresses(t *testing.T) {
 		n.Move(i)
 		table.write(n, names)
 		c.Nodes[i].Start()
-		began := testkit.Now()
+		start := testkit.Now()
 		c.WaitWhole(harness.Timeout)
-		t.Logf("%s moved from %s to %s: healthy after %v", names[i], old, n.Host(i).Addr(), (testkit.Now() - began).Round(time.Millisecond))
+		t.Logf("%s moved from %s to %s: healthy after %v", names[i], old, n.Host(i).Addr(), (testkit.Now() - start).Round(time.Millisecond))
 	}
 	ws.Stop()
 	ws.Verify(t, harness.NewRetryClient(t, c))
@@ -91,8 +91,8 @@ func TestNamesLeadToNewAddresses(t *testing.T) {
 	for _, node := range c.Nodes {
 		node.Start()
 	}
-	began := testkit.Now()
+	start := testkit.Now()
 	c.WaitWhole(harness.Timeout)
-	t.Logf("all nodes moved: healthy after %v", (testkit.Now() - began).Round(time.Millisecond))
+	t.Logf("all nodes moved: healthy after %v", (testkit.Now() - start).Round(time.Millisecond))
 	ws.Verify(t, harness.NewRetryClient(t, c))
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // retryOnMaster retries a command on the master until it succeeds or done returns true.
-func onMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) bool, args ...string) {
+func retryOnMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) bool, args ...string) {
 	t.Helper()
 	c := &testkit.Cluster{Nodes: nodes}
 	testkit.Eventually(t, harness.Timeout, strings.Join(args, " "), func() error {
@@ -47,26 +47,26 @@ func TestEveryMachineIsReplacedUnderWriters(t *testing.T) {
 }
 
 // replaceEveryMachine reports lost writes to strict, and failures that may be retried to t.
-func replaceEveryMachine(always, t testing.TB) {
+func replaceEveryMachine(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	everyone := *c
 	var fresh []*testkit.Node
-	for i, through := range []*testkit.Node{c.Nodes[1], c.Nodes[2], nil} {
-		if through == nil {
-			through = fresh[0] // the only original node left is the one being replaced
+	for i, seed := range []*testkit.Node{c.Nodes[1], c.Nodes[2], nil} {
+		if seed == nil {
+			seed = fresh[0] // the only original node left is the one being replaced
 		}
-		fresh = append(fresh, c.NewJoiner(fmt.Sprintf("m%d", i+1), through))
+		fresh = append(fresh, c.NewJoiner(fmt.Sprintf("m%d", i+1), seed))
 	}
 	everyone.Nodes = append(append([]*testkit.Node{}, c.Nodes...), fresh...)
 	ws := workload.StartWriters(t, &everyone, 16, "replace")
 	time.Sleep(300 * time.Millisecond)
-	began := testkit.Now()
+	start := testkit.Now()
 	now := append([]*testkit.Node{}, c.Nodes...)
 	for i, old := range c.Nodes {
 		fresh[i].Start()
 		harness.WaitVoters(t, append(append([]*testkit.Node{}, now...), fresh[i])...)
-		onMaster(t, append(append([]*testkit.Node{}, now...), fresh[i]), func(addr string) bool {
+		retryOnMaster(t, append(append([]*testkit.Node{}, now...), fresh[i]), func(addr string) bool {
 			found, err := harness.MemberRoles(addr)
 			return err == nil && found[old.ID] == ""
 		}, "RAFT", "REPLACE", old.ID, fresh[i].ID)
@@ -86,12 +86,12 @@ func replaceEveryMachine(always, t testing.TB) {
 		}
 	}
 	ws.Stop()
-	all, worst := ws.Gaps(began)
+	all, worst := ws.Gaps(start)
 	t.Logf("%d writes acknowledged; longest gap %v overall, %v for the worst of 16 clients; errors %v", ws.Acknowledged(), all, worst, ws.Failures())
 	if worst > harness.Pick(20*time.Second, 2*time.Second) {
 		t.Errorf("a client waited for %v", worst)
 	}
-	ws.Verify(always, harness.NewRetryClient(t, &testkit.Cluster{Nodes: fresh}))
+	ws.Verify(strict, harness.NewRetryClient(t, &testkit.Cluster{Nodes: fresh}))
 }
 
 // P1: a node that loses its disk and restarts with the same command line automatically becomes a
@@ -248,12 +248,12 @@ func TestFiveNodes(t *testing.T) {
 			return err == nil && (found[gone.ID] != "") == want
 		}
 	}
-	onMaster(t, all, member(false), "RAFT", "REMOVE", gone.ID)
+	retryOnMaster(t, all, member(false), "RAFT", "REMOVE", gone.ID)
 	gone.WaitExit(harness.Timeout)
 	if err := os.RemoveAll(gone.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	onMaster(t, all, member(true), "RAFT", "ADD", gone.ID, testkit.Loopback(gone.RaftPort))
+	retryOnMaster(t, all, member(true), "RAFT", "ADD", gone.ID, testkit.Loopback(gone.RaftPort))
 	gone.Start()
 	harness.WaitVoters(t, all...)
 }

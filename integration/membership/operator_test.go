@@ -25,7 +25,7 @@ type pods struct {
 func startPods(t *testing.T, size int) *pods {
 	t.Helper()
 	network := testkit.NewNetwork(t, size)
-	c := newGrown(t, testkit.ClusterOptions{Size: size, Network: network, Args: []string{
+	c := newSeededCluster(t, testkit.ClusterOptions{Size: size, Network: network, Args: []string{
 		"--bind", "0.0.0.0", "--port", podPort, "--raft-port", "16379",
 		"--slaveof", "127.0.0.1", podPort,
 	}})
@@ -82,7 +82,7 @@ func (p *pods) promote(master int, replicas ...int) {
 
 // expectWaiting waits until a pod reports the given reason for having no cluster, and checks that
 // it rejects writes.
-func (p *pods) waitsFor(i int, reason string) {
+func (p *pods) expectWaiting(i int, reason string) {
 	p.t.Helper()
 	testkit.Eventually(p.t, harness.Timeout, "the pod reports that it is waiting", func() error {
 		r, err := harness.Query(p.Nodes[i], "RAFT", "STATUS")
@@ -98,9 +98,9 @@ func (p *pods) waitsFor(i int, reason string) {
 }
 
 // checkData checks that the pods form the cluster with the given ID and still have the test key.
-func (p *pods) wantData(id string) {
+func (p *pods) checkData(id string) {
 	p.t.Helper()
-	if now := waitGrown(p.t, p.Cluster); now != id {
+	if now := waitBootstrapped(p.t, p.Cluster); now != id {
 		p.t.Fatalf("cluster %s was replaced by %s", id, now)
 	}
 	if r := harness.NewRetryClient(p.t, p.Cluster).MustDo(p.t, "GET", "k"); string(r.Text) != "v" {
@@ -121,9 +121,9 @@ func TestOperatorBootstrapsACluster(t *testing.T) {
 		t.Errorf("a new pod does not report its placeholder master:\n%s", info)
 	}
 	p.promote(0)
-	p.waitsFor(0, "second node")
+	p.expectWaiting(0, "second node")
 	p.promote(0, 1, 2)
-	id := waitGrown(t, p.Cluster)
+	id := waitBootstrapped(t, p.Cluster)
 	harness.NewRetryClient(t, p.Cluster).MustDo(t, "SET", "k", "v")
 
 	for _, n := range p.Nodes {
@@ -132,21 +132,21 @@ func TestOperatorBootstrapsACluster(t *testing.T) {
 	for i := range p.Nodes {
 		p.start(i)
 	}
-	p.wantData(id)
+	p.checkData(id)
 
 	p.recreate(0)
 	p.promote(0)
-	p.waitsFor(0, "second node")
+	p.expectWaiting(0, "second node")
 	if err := p.slaveOf(1, 0); err == nil || !strings.Contains(err.Error(), "invited") {
 		t.Fatalf("SLAVEOF a wiped pod on a member: got %v, want an invitation", err)
 	}
-	p.wantData(id)
+	p.checkData(id)
 
 	p.recreate(1)
 	if err := p.slaveOf(1, 2); err != nil {
 		t.Fatal(err)
 	}
-	p.wantData(id)
+	p.checkData(id)
 }
 
 // The operator's commands reconnect pods that have all restarted with new IP addresses.
@@ -157,7 +157,7 @@ func TestOperatorReconnectsMovedPods(t *testing.T) {
 	}
 	p := startPods(t, 3)
 	p.promote(0, 1, 2)
-	id := waitGrown(t, p.Cluster)
+	id := waitBootstrapped(t, p.Cluster)
 	harness.NewRetryClient(t, p.Cluster).MustDo(t, "SET", "k", "v")
 	for i, n := range p.Nodes {
 		n.Kill9()
@@ -174,7 +174,7 @@ func TestOperatorReconnectsMovedPods(t *testing.T) {
 	if err := p.slaveOf(2, p.WaitMaster(harness.Timeout)); err != nil {
 		t.Fatal(err)
 	}
-	p.wantData(id)
+	p.checkData(id)
 }
 
 // P1, P3: two wiped pods do not replace a cluster that still has a surviving member, whichever pod
@@ -186,7 +186,7 @@ func TestOperatorCannotReplaceASurvivor(t *testing.T) {
 	}
 	p := startPods(t, 3)
 	p.promote(0, 1, 2)
-	waitGrown(t, p.Cluster)
+	waitBootstrapped(t, p.Cluster)
 	p.recreate(0, 1)
 
 	testkit.Eventually(t, harness.Timeout, "the survivor accepts SLAVEOF NO ONE", func() error {
@@ -198,7 +198,7 @@ func TestOperatorCannotReplaceASurvivor(t *testing.T) {
 		return err
 	})
 	p.promote(2, 0, 1)
-	p.waitsFor(0, "no master is confirmed")
+	p.expectWaiting(0, "no master is confirmed")
 
 	p.promote(0)
 	if err := p.slaveOf(2, 0); err == nil {
@@ -207,6 +207,6 @@ func TestOperatorCannotReplaceASurvivor(t *testing.T) {
 	if err := p.slaveOf(1, 0); err != nil {
 		t.Fatal(err)
 	}
-	p.waitsFor(1, "forms its cluster first")
-	p.waitsFor(0, "has invited this node")
+	p.expectWaiting(1, "forms its cluster first")
+	p.expectWaiting(0, "has invited this node")
 }

@@ -74,10 +74,10 @@ func deploy(t testing.TB) *redisDeployment {
 		for _, name := range []string{"redis.conf", "sentinel.conf"} {
 			harness.WriteExecutable(t, filepath.Join(root, "etc/redis", name), deployedFile(t, name, host))
 		}
-		keepLogs(t, root)
+		dumpLogsOnFailure(t, root)
 	}
-	folder := issue(pki.Order{Name: "webapp"})
-	files := &deployment.TLSFiles{CA: filepath.Join(folder, pki.AuthorityFile), Cert: filepath.Join(folder, pki.CertFile), Key: filepath.Join(folder, pki.KeyFile)}
+	dir := issue(pki.Order{Name: "webapp"})
+	files := &deployment.TLSFiles{CA: filepath.Join(dir, pki.AuthorityFile), Cert: filepath.Join(dir, pki.CertFile), Key: filepath.Join(dir, pki.KeyFile)}
 	operator := deployment.Login{User: "operator", Password: deployedPasswords["operator"]}
 	d.operator = deployment.Credentials{Data: operator, Sentinel: operator, TLS: files}
 	d.application = deployment.Credentials{Data: deployment.Login{User: "webapp", Password: deployedPasswords["webapp"]}, Sentinel: deployment.Login{User: "webapp", Password: deployedPasswords["lookup"]}, TLS: files}
@@ -103,7 +103,7 @@ func deployedFile(t testing.TB, name, host string) []byte {
 }
 
 // dumpLogsOnFailure logs the tail of a machine's log files if the test fails.
-func keepLogs(t testing.TB, root string) {
+func dumpLogsOnFailure(t testing.TB, root string) {
 	t.Helper()
 	const enough = 4000
 	t.Cleanup(func() {
@@ -137,8 +137,8 @@ func (d *redisDeployment) redis(t testing.TB) *deployment.System {
 	t.Helper()
 	const server, sentinel = "/usr/bin/redis-server", "/usr/bin/redis-sentinel"
 	for _, root := range d.roots {
-		installProgram(t, root, server, server)
-		installProgram(t, root, server, sentinel) // the binary's name selects Sentinel mode
+		installBinary(t, root, server, server)
+		installBinary(t, root, server, sentinel) // the binary's name selects Sentinel mode
 	}
 	s := d.system(t, "Redis", []string{server, "/etc/redis/redis.conf"}, []string{sentinel, "/etc/redis/sentinel.conf"})
 	s.IsRedis = true
@@ -162,7 +162,7 @@ func (d *redisDeployment) holdfast(t testing.TB) *deployment.System {
 }
 
 // installBinary copies a binary and its shared libraries into another root directory.
-func installProgram(t testing.TB, root, from, to string) {
+func installBinary(t testing.TB, root, from, to string) {
 	t.Helper()
 	libraries, err := exec.Command("ldd", from).Output()
 	if err != nil {
@@ -193,7 +193,7 @@ func (d *redisDeployment) startApplication(t testing.TB) *clientlib.Program {
 }
 
 // redisDataDigests returns a digest of each Redis data file on a machine, by path.
-func (d *redisDeployment) foreign(t testing.TB, machine int) map[string]string {
+func (d *redisDeployment) redisDataDigests(t testing.TB, machine int) map[string]string {
 	t.Helper()
 	data := filepath.Join(d.roots[machine], "var/lib/redis")
 	found := map[string]string{}

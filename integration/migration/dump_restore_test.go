@@ -38,7 +38,7 @@ func TestKeysAreCopiedFromRedisAndBack(t *testing.T) {
 	at := c.WaitWhole(harness.Timeout)
 	m := testkit.MustDial(t, c.Nodes[at].Addr())
 	redis.MustDo(t, "SAVE")
-	importFiles(t, filepath.Join(dirOf(t, redis), "dump.rdb"), c.Nodes[at].Addr())
+	importFiles(t, filepath.Join(redisDir(t, redis), "dump.rdb"), c.Nodes[at].Addr())
 
 	m.MustDo(t, "WAIT", "2", "10000")
 	replica := testkit.MustDial(t, c.Nodes[(at+1)%len(c.Nodes)].Addr())
@@ -71,8 +71,8 @@ func copyKeys(t *testing.T, from, to *testkit.Client) {
 			t.Fatal(err)
 		}
 		for pair := range slices.Chunk(replies, 2) {
-			life := strconv.FormatInt(max(pair[0].Int(), 0), 10)
-			writes = append(writes, []string{"RESTORE", reads[2*len(writes)][1], life, string(pair[1].Text), "REPLACE"})
+			ttl := strconv.FormatInt(max(pair[0].Int(), 0), 10)
+			writes = append(writes, []string{"RESTORE", reads[2*len(writes)][1], ttl, string(pair[1].Text), "REPLACE"})
 		}
 		replies, err = to.Pipeline(writes...)
 		if err != nil {

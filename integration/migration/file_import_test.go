@@ -19,7 +19,7 @@ import (
 )
 
 // importCommand returns a "holdfast import" command for the files at path.
-func importing(t testing.TB, path, server string, args ...string) *exec.Cmd {
+func importCommand(t testing.TB, path, server string, args ...string) *exec.Cmd {
 	t.Helper()
 	return exec.CommandContext(t.Context(), testkit.Binary(t), append([]string{"import", "--from-file", path, "--server", server}, args...)...)
 }
@@ -27,13 +27,13 @@ func importing(t testing.TB, path, server string, args ...string) *exec.Cmd {
 // importFiles imports all keys from the files at path.
 func importFiles(t testing.TB, path, server string) {
 	t.Helper()
-	if out, err := importing(t, path, server).CombinedOutput(); err != nil {
+	if out, err := importCommand(t, path, server).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 }
 
 // redisDir returns a Redis server's data directory.
-func dirOf(t testing.TB, redis *testkit.Client) string {
+func redisDir(t testing.TB, redis *testkit.Client) string {
 	t.Helper()
 	return redis.MustDo(t, "CONFIG", "GET", "dir").Strings()[1]
 }
@@ -47,14 +47,14 @@ func TestFilesOfRedisAreImported(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	d := dice.New(*differential.Seed)
 	p := differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, testkit.StartRedis(t, "--appendonly", "yes", "--enable-debug-command", "yes").Addr())}
-	dir := dirOf(t, p.Redis)
+	dir := redisDir(t, p.Redis)
 	check := func(file string) {
 		p.Holdfast.MustDo(t, "FLUSHALL")
 		importFiles(t, filepath.Join(dir, file), c.Nodes[0].Addr())
 		for _, db := range []string{"0", "1", "2"} {
-			keys, why := p.DiffDatabase(t, db)
-			if why != "" {
-				t.Fatalf("%s: %s", file, why)
+			keys, diff := p.DiffDatabase(t, db)
+			if diff != "" {
+				t.Fatalf("%s: %s", file, diff)
 			}
 			for _, key := range keys {
 				if ours, redis := p.Do(t, []string{"PEXPIRETIME", key}); ours[0].Int() != redis[0].Int() {
@@ -106,7 +106,7 @@ func TestImportSurvivesTheMaster(t *testing.T) {
 	}
 	at := c.WaitWhole(harness.Timeout)
 	old := testkit.MustDial(t, c.Nodes[at].Addr())
-	run := importing(t, path, c.Nodes[(at+1)%len(c.Nodes)].Addr())
+	run := importCommand(t, path, c.Nodes[(at+1)%len(c.Nodes)].Addr())
 	var out strings.Builder
 	run.Stdout, run.Stderr = &out, &out
 	if err := run.Start(); err != nil {
@@ -140,7 +140,7 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 	const keys = 20_000
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
-	old, here, server := testkit.MustDial(t, redis.Addr()), harness.DialMaster(t, c), c.Nodes[0].Addr()
+	old, holdfast, server := testkit.MustDial(t, redis.Addr()), harness.DialMaster(t, c), c.Nodes[0].Addr()
 	command := func(args ...string) *exec.Cmd {
 		return exec.CommandContext(t.Context(), testkit.Binary(t), append(append([]string{"import"}, args...), "--server", server)...)
 	}
@@ -148,9 +148,9 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 		out, _ := command(args...).CombinedOutput()
 		return string(out)
 	}
-	began := testkit.Now()
+	start := testkit.Now()
 	run("status")
-	usual := testkit.Now() - began
+	usual := testkit.Now() - start
 	kill := func(times int, args ...string) {
 		t.Helper()
 		cmd := command(args...)
@@ -191,20 +191,20 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 		if _, err := old.Do("INCR", "counter"); err == nil {
 			t.Error("Redis accepts writes after the cutover")
 		}
-		if now := here.MustDo(t, "INCR", "counter").Int(); now != count+2 {
+		if now := holdfast.MustDo(t, "INCR", "counter").Int(); now != count+2 {
 			t.Errorf("counter = %d after %d", now, count+1)
 		}
 		old.MustDo(t, "CONFIG", "SET", "min-replicas-to-write", "0")
 		old.MustDo(t, "SAVE")
-		file := filepath.Join(dirOf(t, old), "dump.rdb")
-		here.MustDo(t, "FLUSHALL")
+		file := filepath.Join(redisDir(t, old), "dump.rdb")
+		holdfast.MustDo(t, "FLUSHALL")
 		kill(4, "--from-file", file)
-		if said := run("--from-file", file, "--replace"); !strings.Contains(said, fmt.Sprint("keys written: ", keys+1)) {
-			t.Error(said)
+		if out := run("--from-file", file, "--replace"); !strings.Contains(out, fmt.Sprint("keys written: ", keys+1)) {
+			t.Error(out)
 		}
-		if n := here.MustDo(t, "DBSIZE").Int(); n != keys+1 {
+		if n := holdfast.MustDo(t, "DBSIZE").Int(); n != keys+1 {
 			t.Errorf("%d keys, want %d", n, keys+1)
 		}
-		here.MustDo(t, "FLUSHALL")
+		holdfast.MustDo(t, "FLUSHALL")
 	}
 }

@@ -17,23 +17,23 @@ import (
 )
 
 // runImport runs a subcommand of "holdfast import" and returns its output.
-func orderImport(t *testing.T, order string, node *testkit.Node, args ...string) (string, error) {
+func runImport(t *testing.T, subcommand string, node *testkit.Node, args ...string) (string, error) {
 	t.Helper()
-	args = append([]string{"import", order, "--server", node.Addr()}, args...)
-	said, err := exec.CommandContext(t.Context(), testkit.Binary(t), args...).CombinedOutput()
-	return string(said), err
+	args = append([]string{"import", subcommand, "--server", node.Addr()}, args...)
+	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), args...).CombinedOutput()
+	return string(out), err
 }
 
 // waitImportPhase waits until node reports one of the given import phases, and returns that phase.
-func importPhase(t *testing.T, node *testkit.Node, phases ...string) (phase string) {
+func waitImportPhase(t *testing.T, node *testkit.Node, phases ...string) (phase string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "the import is "+strings.Join(phases, " or "), func() error {
-		said, err := orderImport(t, "status", node)
-		first, _, _ := strings.Cut(said, "\n")
+		out, err := runImport(t, "status", node)
+		first, _, _ := strings.Cut(out, "\n")
 		if phase = strings.TrimSpace(strings.TrimPrefix(first, "phase:")); slices.Contains(phases, phase) {
 			return nil
 		}
-		return fmt.Errorf("%s (%w)", said, err)
+		return fmt.Errorf("%s (%w)", out, err)
 	})
 	return phase
 }
@@ -111,10 +111,10 @@ func TestClusterTakesOverFromARedis(t *testing.T) {
 	wait.Go(func() { count.run(ctx) })
 	defer func() { stop(); wait.Wait() }()
 
-	if said, err := orderImport(t, "start", c.Nodes[0], "--from", old.Addr()); err != nil || said != "OK\n" {
-		t.Fatalf("start: %s (%v)", said, err)
+	if out, err := runImport(t, "start", c.Nodes[0], "--from", old.Addr()); err != nil || out != "OK\n" {
+		t.Fatalf("start: %s (%v)", out, err)
 	}
-	importPhase(t, c.Nodes[0], "following")
+	waitImportPhase(t, c.Nodes[0], "following")
 	for _, line := range []string{
 		"MULTI", "INCR a", "SELECT 1", "INCR b", "SELECT 0", "INCR b", "EXEC", "SPOP set 2", "PERSIST kept", "SET short v PX 30", "SET gone v", "DEL gone",
 		"RENAME list moved-list", "RENAME moved-list list", "SET moved v", "EXPIRE session:7 1000", "PFADD visits c", "EVAL redis.call('RPUSH','list',ARGV[1]) 0 z",
@@ -124,7 +124,7 @@ func TestClusterTakesOverFromARedis(t *testing.T) {
 	killed := c.Nodes[c.WaitMaster(harness.Timeout)]
 	killed.Kill9()
 	before := count.count.Load()
-	importPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following")
+	waitImportPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following")
 	killed.Start()
 	c.WaitWhole(harness.Timeout)
 	if count.count.Load() == before {
@@ -140,7 +140,7 @@ func TestClusterTakesOverFromARedis(t *testing.T) {
 	}
 	testkit.Pause(t.Context(), delay)
 	killed.Kill9()
-	phase := importPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following", "done")
+	phase := waitImportPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following", "done")
 	t.Logf("killed the master %v into the cutover; import phase is now %s", delay, phase)
 	killed.Start()
 	c.WaitWhole(harness.Timeout)
@@ -149,8 +149,8 @@ func TestClusterTakesOverFromARedis(t *testing.T) {
 			_, err := testkit.MustDial(t, old.Addr()).Do("SET", "moved", "again")
 			return err
 		})
-		if said, err := orderImport(t, "cutover", c.Nodes[1]); err != nil {
-			t.Fatalf("cutover: %s (%v)", said, err)
+		if out, err := runImport(t, "cutover", c.Nodes[1]); err != nil {
+			t.Fatalf("cutover: %s (%v)", out, err)
 		}
 	}
 
@@ -185,42 +185,42 @@ func TestImportsAreRefusedAndAborted(t *testing.T) {
 	harness.Parallel(t)
 	old := testkit.StartRedis(t, "--repl-diskless-sync", "no")
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
-	app, here, node := testkit.MustDial(t, old.Addr()), harness.DialMaster(t, c), c.Nodes[0]
+	app, holdfast, node := testkit.MustDial(t, old.Addr()), harness.DialMaster(t, c), c.Nodes[0]
 	app.MustDo(t, "SET", "k", "v")
 	app.MustDo(t, "XADD", "queue", "*", "f", "v")
-	refused := func(part string) {
+	expectRejected := func(part string) {
 		t.Helper()
-		if said, err := orderImport(t, "start", node, "--from", old.Addr()); err == nil || !strings.Contains(said, part) {
-			t.Errorf("got %q, want %q", said, part)
+		if out, err := runImport(t, "start", node, "--from", old.Addr()); err == nil || !strings.Contains(out, part) {
+			t.Errorf("got %q, want %q", out, part)
 		}
 	}
-	refused("1 × stream")
+	expectRejected("1 × stream")
 	app.MustDo(t, "DEL", "queue")
-	here.MustDo(t, "SET", "own", "v")
-	refused("FLUSHALL")
-	here.MustDo(t, "DEL", "own")
-	if said, err := orderImport(t, "start", node, "--from", old.Addr()); err != nil {
-		t.Fatal(said)
+	holdfast.MustDo(t, "SET", "own", "v")
+	expectRejected("FLUSHALL")
+	holdfast.MustDo(t, "DEL", "own")
+	if out, err := runImport(t, "start", node, "--from", old.Addr()); err != nil {
+		t.Fatal(out)
 	}
-	importPhase(t, node, "following")
-	if _, err := here.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "follows a Redis") {
+	waitImportPhase(t, node, "following")
+	if _, err := holdfast.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "follows a Redis") {
 		t.Errorf("write during the import: %v", err)
 	}
-	if said, err := orderImport(t, "abort", node); err != nil || !strings.Contains(said, "the Redis has the sessions") {
-		t.Fatal(said)
+	if out, err := runImport(t, "abort", node); err != nil || !strings.Contains(out, "the Redis has the sessions") {
+		t.Fatal(out)
 	}
-	importPhase(t, node, "aborted")
-	if _, err := here.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "was aborted") {
+	waitImportPhase(t, node, "aborted")
+	if _, err := holdfast.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "was aborted") {
 		t.Errorf("write after the abort: %v", err)
 	}
-	if said, err := orderImport(t, "abort", node); err != nil || said != "OK\n" {
-		t.Fatal(said)
+	if out, err := runImport(t, "abort", node); err != nil || out != "OK\n" {
+		t.Fatal(out)
 	}
-	importPhase(t, node, "none")
-	if n := here.MustDo(t, "DBSIZE").Int(); n != 0 {
+	waitImportPhase(t, node, "none")
+	if n := holdfast.MustDo(t, "DBSIZE").Int(); n != 0 {
 		t.Errorf("%d keys are left", n)
 	}
-	here.MustDo(t, "SET", "k", "other")
+	holdfast.MustDo(t, "SET", "k", "other")
 	if got := string(app.MustDo(t, "GET", "k").Text); got != "v" {
 		t.Errorf("value on Redis = %s", got)
 	}
@@ -238,10 +238,10 @@ func TestLastPassSurvivesTheMaster(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	app := testkit.MustDial(t, old.Addr())
 	app.MustDo(t, "EVAL", "for i=1,ARGV[1] do redis.call('SET', 's:'..i, 'user '..i, 'EX', 3600) end", "0", fmt.Sprint(keys))
-	if said, err := orderImport(t, "start", c.Nodes[0], "--from", old.Addr()); err != nil {
-		t.Fatal(said)
+	if out, err := runImport(t, "start", c.Nodes[0], "--from", old.Addr()); err != nil {
+		t.Fatal(out)
 	}
-	importPhase(t, c.Nodes[0], "following")
+	waitImportPhase(t, c.Nodes[0], "following")
 	killed := c.Nodes[c.WaitMaster(harness.Timeout)]
 	if err := testkit.MustDial(t, killed.Addr()).Send("IMPORT", "CUTOVER"); err != nil {
 		t.Fatal(err)
@@ -255,8 +255,8 @@ func TestLastPassSurvivesTheMaster(t *testing.T) {
 		_, err := app.Do("SET", "last", "v")
 		return err
 	})
-	if said, err := orderImport(t, "cutover", c.Nodes[c.WaitMaster(harness.Timeout)]); err != nil {
-		t.Fatal(said)
+	if out, err := runImport(t, "cutover", c.Nodes[c.WaitMaster(harness.Timeout)]); err != nil {
+		t.Fatal(out)
 	}
 	if got, want := harness.DialMaster(t, c).MustDo(t, "DBSIZE").Int(), testkit.MustDial(t, old.Addr()).MustDo(t, "DBSIZE").Int(); got != want || got < keys {
 		t.Errorf("cluster has %d keys, Redis has %d", got, want)

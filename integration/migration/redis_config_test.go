@@ -35,8 +35,8 @@ func migrationCommands(t testing.TB) (check, start []string) {
 	t.Helper()
 	var found [][]string
 	for line := range strings.Lines(harness.ReadRepoFile(t, "docs/migration.md")) {
-		if words := strings.Fields(line); len(words) > 0 && words[0] == "holdfast" && words[1] != "import" {
-			found = append(found, words[1:])
+		if fields := strings.Fields(line); len(fields) > 0 && fields[0] == "holdfast" && fields[1] != "import" {
+			found = append(found, fields[1:])
 		}
 	}
 	if len(found) != 2 {
@@ -118,9 +118,9 @@ func TestConfigAcceptsWhatRedisAccepts(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
 	ours, theirs := harness.DialMaster(t, c), testkit.MustDial(t, testkit.StartRedis(t).Addr())
-	own, real7 := ours.MustDo(t, "CONFIG", "GET", "*").Map(), theirs.MustDo(t, "CONFIG", "GET", "*").Map()
-	if len(real7) < 150 {
-		t.Fatalf("Redis reports only %d directives", len(real7))
+	own, reference := ours.MustDo(t, "CONFIG", "GET", "*").Map(), theirs.MustDo(t, "CONFIG", "GET", "*").Map()
+	if len(reference) < 150 {
+		t.Fatalf("Redis reports only %d directives", len(reference))
 	}
 	compare := func(name, value, otherValue string) {
 		_, want := theirs.Do("CONFIG", "SET", name, otherValue)
@@ -128,7 +128,7 @@ func TestConfigAcceptsWhatRedisAccepts(t *testing.T) {
 			t.Errorf("CONFIG SET %s %q = %v, want %v", name, value, got, want)
 		}
 	}
-	for name, value := range real7 {
+	for name, value := range reference {
 		present, known := own[name]
 		if !known {
 			t.Errorf("CONFIG GET lacks %s", name)
@@ -163,7 +163,7 @@ func TestRewrittenFileBringsAnEmptyNodeBack(t *testing.T) {
 		n.Start()
 		nodes = append(nodes, n)
 	}
-	whole := func(what string) {
+	waitHealthy := func(what string) {
 		testkit.Eventually(t, 2*harness.Timeout, what, func() error {
 			var errs []error
 			for _, n := range nodes {
@@ -172,7 +172,7 @@ func TestRewrittenFileBringsAnEmptyNodeBack(t *testing.T) {
 			return errors.Join(errs...)
 		})
 	}
-	whole("three nodes form one cluster")
+	waitHealthy("three nodes form one cluster")
 	changed := slices.ContainsFunc(nodes, func(n *harness.ConfigNode) bool {
 		_, err := testkit.MustDial(t, n.Addr).Do("RAFT", "SECRET", "another-one")
 		return err == nil
@@ -180,7 +180,7 @@ func TestRewrittenFileBringsAnEmptyNodeBack(t *testing.T) {
 	if !changed {
 		t.Fatal("no node accepted RAFT SECRET")
 	}
-	whole("all nodes have the new secret")
+	waitHealthy("all nodes have the new secret")
 	lost := nodes[2]
 	testkit.MustDial(t, lost.Addr).MustDo(t, "CONFIG", "REWRITE")
 	lost.Kill9()
@@ -191,5 +191,5 @@ func TestRewrittenFileBringsAnEmptyNodeBack(t *testing.T) {
 		t.Errorf("%v: config file contains\n%s", err, text)
 	}
 	lost.Start()
-	whole("the wiped node rejoins")
+	waitHealthy("the wiped node rejoins")
 }

@@ -15,14 +15,14 @@ import (
 )
 
 // redisReplica is a Redis server that replicates from a Holdfast node.
-type wayBack struct {
+type redisReplica struct {
 	c     *testkit.Cluster
 	node  int // index of the node it replicates from
 	redis *testkit.Redis
 }
 
 // waitSynced waits until the node has caught up with the master, and Redis with the node.
-func (w *wayBack) settle(t *testing.T) {
+func (w *redisReplica) waitSynced(t *testing.T) {
 	t.Helper()
 	r := testkit.MustDial(t, w.redis.Addr())
 	testkit.Eventually(t, harness.Timeout, "Redis has caught up", func() error {
@@ -32,15 +32,15 @@ func (w *wayBack) settle(t *testing.T) {
 			return err
 		}
 		defer node.Close()
-		here, err := node.Do("INFO", "replication")
+		holdfast, err := node.Do("INFO", "replication")
 		if err != nil {
 			return err
 		}
-		there := r.MustDo(t, "INFO", "replication")
-		index, applied := infoLine(master, "master_repl_offset"), infoLine(here, "master_repl_offset")
-		sent, got := infoLine(here, "redis_stream_offset"), infoLine(there, "slave_repl_offset")
-		up := infoLine(there, "master_link_status")
-		return testkit.Check(index == applied && sent == got && up == "up" && infoLine(here, "redis_stream_id") == infoLine(there, "master_replid"),
+		redisInfo := r.MustDo(t, "INFO", "replication")
+		index, applied := infoLine(master, "master_repl_offset"), infoLine(holdfast, "master_repl_offset")
+		sent, got := infoLine(holdfast, "redis_stream_offset"), infoLine(redisInfo, "slave_repl_offset")
+		up := infoLine(redisInfo, "master_link_status")
+		return testkit.Check(index == applied && sent == got && up == "up" && infoLine(holdfast, "redis_stream_id") == infoLine(redisInfo, "master_replid"),
 			"master at %s, node at %s; stream at %s, Redis at %s; link %s", index, applied, sent, got, up)
 	})
 }
@@ -52,21 +52,21 @@ func infoLine(info testkit.Reply, name string) string {
 }
 
 // compare checks that redis has the same data as the cluster.
-func (w *wayBack) compare(t *testing.T, redis *testkit.Redis) {
+func (w *redisReplica) compare(t *testing.T, redis *testkit.Redis) {
 	t.Helper()
 	p := differential.Pair{Holdfast: harness.DialMaster(t, w.c), Redis: testkit.MustDial(t, redis.Addr())}
 	for _, db := range []string{"0", "1", "2"} {
-		if _, why := p.DiffDatabase(t, db); why != "" {
-			t.Fatal(why)
+		if _, diff := p.DiffDatabase(t, db); diff != "" {
+			t.Fatal(diff)
 		}
 	}
-	if _, why := p.Compare(t, [][]string{{"FCALL_RO", "answer", "0"}}); why != "" {
-		t.Error(why)
+	if _, diff := p.Compare(t, [][]string{{"FCALL_RO", "answer", "0"}}); diff != "" {
+		t.Error(diff)
 	}
 }
 
 // write runs n random commands on the cluster.
-func (w *wayBack) write(t *testing.T, d dice.Dice, n int) {
+func (w *redisReplica) write(t *testing.T, d dice.Dice, n int) {
 	t.Helper()
 	if _, err := harness.DialMaster(t, w.c).Pipeline(d.Commands(n)...); err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func TestARedisFollowsTheCluster(t *testing.T) {
 	harness.Parallel(t)
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	d := dice.New(*differential.Seed)
-	w := wayBack{c: harness.StartCluster(t, testkit.ClusterOptions{}), redis: testkit.StartRedis(t)}
+	w := redisReplica{c: harness.StartCluster(t, testkit.ClusterOptions{}), redis: testkit.StartRedis(t)}
 	app := harness.DialMaster(t, w.c)
 	app.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='answer', callback=function() return 42 end, flags={'no-writes'}}")
 	w.write(t, d, differential.CommandsPerRound)
@@ -90,14 +90,14 @@ func TestARedisFollowsTheCluster(t *testing.T) {
 	conn.MustDo(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(w.c.Nodes[w.node].Port))
 	for range harness.Pick(2, 200) {
 		w.write(t, d, differential.CommandsPerRound)
-		w.settle(t)
+		w.waitSynced(t)
 		w.compare(t, w.redis)
 	}
 
 	w.c.Nodes[first].Kill9()
 	w.write(t, d, differential.CommandsPerRound)
 	w.c.Nodes[first].Start()
-	w.settle(t)
+	w.waitSynced(t)
 	w.compare(t, w.redis)
 	about := testkit.MustDial(t, w.c.Nodes[w.node].Addr())
 	if n := infoLine(about.MustDo(t, "INFO", "stats"), "sync_full"); n != "1" {
@@ -106,7 +106,7 @@ func TestARedisFollowsTheCluster(t *testing.T) {
 
 	about.MustDo(t, "CLIENT", "KILL", "TYPE", "replica")
 	w.write(t, d, differential.CommandsPerRound)
-	w.settle(t)
+	w.waitSynced(t)
 	w.compare(t, w.redis)
 	if n := infoLine(about.MustDo(t, "INFO", "stats"), "sync_partial_ok"); n != "1" {
 		t.Errorf("sync_partial_ok = %s, want 1", n)
@@ -116,7 +116,7 @@ func TestARedisFollowsTheCluster(t *testing.T) {
 	w.write(t, d, differential.CommandsPerRound)
 	w.c.Nodes[w.node].Start()
 	w.c.WaitWhole(harness.Timeout)
-	w.settle(t)
+	w.waitSynced(t)
 	w.compare(t, w.redis)
 
 	file := filepath.Join(t.TempDir(), "dump.rdb")

@@ -17,37 +17,37 @@ import (
 )
 
 // runStandby runs "holdfast standby" and returns its output.
-func orderStandby(t *testing.T, node *testkit.Node, args ...string) (string, error) {
+func runStandby(t *testing.T, node *testkit.Node, args ...string) (string, error) {
 	t.Helper()
 	args = append(append([]string{"standby"}, args...), "--server", node.Addr())
-	said, err := exec.CommandContext(t.Context(), testkit.Binary(t), args...).CombinedOutput()
-	return string(said), err
+	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), args...).CombinedOutput()
+	return string(out), err
 }
 
 // mustRunStandby is like runStandby but fails the test on error.
-func mustOrderStandby(t *testing.T, node *testkit.Node, args ...string) {
+func mustRunStandby(t *testing.T, node *testkit.Node, args ...string) {
 	t.Helper()
-	if said, err := orderStandby(t, node, args...); err != nil {
-		t.Fatalf("standby %s: %s", strings.Join(args, " "), said)
+	if out, err := runStandby(t, node, args...); err != nil {
+		t.Fatalf("standby %s: %s", strings.Join(args, " "), out)
 	}
 }
 
 // waitStandbyPhase waits until node reports the given standby phase.
-func standbyPhase(t *testing.T, node *testkit.Node, phase string) {
+func waitStandbyPhase(t *testing.T, node *testkit.Node, phase string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "the standby is "+phase, func() error {
-		said, err := orderStandby(t, node, "status")
-		first, _, _ := strings.Cut(said, "\n")
-		return testkit.Check(err == nil && strings.TrimSpace(strings.TrimPrefix(first, "phase:")) == phase, "%s (%v)", said, err)
+		out, err := runStandby(t, node, "status")
+		first, _, _ := strings.Cut(out, "\n")
+		return testkit.Check(err == nil && strings.TrimSpace(strings.TrimPrefix(first, "phase:")) == phase, "%s (%v)", out, err)
 	})
 }
 
 // waitStatus waits until the output of "holdfast status" contains want.
-func wantStatus(t *testing.T, node *testkit.Node, want string) {
+func waitStatus(t *testing.T, node *testkit.Node, want string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "the expected status", func() error {
-		said, err := exec.CommandContext(t.Context(), testkit.Binary(t), "status", "--server", node.Addr()).CombinedOutput()
-		return testkit.Check(strings.Contains(string(said), want), "%s (%v)", said, err)
+		out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "status", "--server", node.Addr()).CombinedOutput()
+		return testkit.Check(strings.Contains(string(out), want), "%s (%v)", out, err)
 	})
 }
 
@@ -66,7 +66,7 @@ func (c *incrementer) start(t *testing.T, at *testkit.Node) (stop func()) {
 }
 
 // waitProgress waits for the given number of additional acknowledged increments.
-func (c *incrementer) goesOn(t *testing.T, more int64) {
+func (c *incrementer) waitProgress(t *testing.T, more int64) {
 	t.Helper()
 	before := c.count.Load()
 	testkit.Eventually(t, harness.Timeout, "increments", func() error {
@@ -86,32 +86,32 @@ func TestStandbyTakesOver(t *testing.T) {
 	other := second.Nodes[0]
 	count := &incrementer{}
 	stop := count.start(t, first.Nodes[first.WaitMaster(harness.Timeout)])
-	count.goesOn(t, 10)
+	count.waitProgress(t, 10)
 	app := harness.DialMaster(t, first)
 	app.MustDo(t, "SET", "kept", "v", "EX", "100")
 	app.MustDo(t, "SET", "gone", "v")
 
-	mustOrderStandby(t, other, "start", "--from", first.Nodes[0].Addr())
-	standbyPhase(t, other, "following")
+	mustRunStandby(t, other, "start", "--from", first.Nodes[0].Addr())
+	waitStandbyPhase(t, other, "following")
 	if _, err := harness.DialMaster(t, second).Do("SET", "k", "v"); err == nil || !strings.Contains(err.Error(), "is the standby of the one at") {
 		t.Errorf("write to the standby: %v", err)
 	}
-	wantStatus(t, first.Nodes[0], "The standby at 127.0.0.1 is ")
-	wantStatus(t, other, "it is the standby of the cluster at 127.0.0.1:")
+	waitStatus(t, first.Nodes[0], "The standby at 127.0.0.1 is ")
+	waitStatus(t, other, "it is the standby of the cluster at 127.0.0.1:")
 	killed := first.Nodes[first.WaitMaster(harness.Timeout)]
 	stop() // otherwise an increment may be in doubt
 	killed.Kill9()
 	stop = count.start(t, first.Nodes[first.WaitMaster(harness.Timeout)])
 	// Reaches the standby through a full resync.
 	harness.DialMaster(t, first).MustDo(t, "DEL", "gone")
-	count.goesOn(t, 10)
+	count.waitProgress(t, 10)
 	killed.Start()
 	first.WaitWhole(harness.Timeout)
 
-	var said string
+	var out string
 	testkit.Eventually(t, harness.Timeout, "planned promotion", func() (err error) {
-		said, err = orderStandby(t, other, "promote", "--accept-loss", "0")
-		return testkit.Check(err == nil, "%s", said)
+		out, err = runStandby(t, other, "promote", "--accept-loss", "0")
+		return testkit.Check(err == nil, "%s", out)
 	})
 	if _, err := harness.DialMaster(t, first).Do("INCR", "counter"); err == nil || !strings.Contains(err.Error(), "the sessions are now in the cluster at "+other.Addr()) {
 		t.Errorf("write to the old primary: %v", err)
@@ -121,26 +121,26 @@ func TestStandbyTakesOver(t *testing.T) {
 	}
 	moved := other.Addr()
 	count.addr.Store(&moved) // repoint the client, as an operator would
-	count.goesOn(t, 50)
+	count.waitProgress(t, 50)
 	if wrong := count.wrong.Load(); wrong != nil {
 		t.Error(*wrong)
 	}
 	t.Logf("longest pause: %v", time.Duration(count.worst.Load()))
 
-	mustOrderStandby(t, first.Nodes[0], "start", "--from", other.Addr())
-	standbyPhase(t, first.Nodes[0], "following")
-	count.goesOn(t, 100)
+	mustRunStandby(t, first.Nodes[0], "start", "--from", other.Addr())
+	waitStandbyPhase(t, first.Nodes[0], "following")
+	count.waitProgress(t, 100)
 	other.Kill9()
 	stop()
-	loseNoMoreThanSaid(t, first, count)
+	checkPredictedLoss(t, first, count)
 
 	other.Start()
-	standbyPhase(t, other, "fenced")
-	if said, err := orderStandby(t, other, "start", "--from", first.Nodes[0].Addr()); err == nil || !strings.Contains(said, "--discard") {
-		t.Errorf("a cluster with possibly divergent writes became a standby without --discard: %s", said)
+	waitStandbyPhase(t, other, "fenced")
+	if out, err := runStandby(t, other, "start", "--from", first.Nodes[0].Addr()); err == nil || !strings.Contains(out, "--discard") {
+		t.Errorf("a cluster with possibly divergent writes became a standby without --discard: %s", out)
 	}
-	mustOrderStandby(t, other, "start", "--discard", "--from", first.Nodes[0].Addr())
-	standbyPhase(t, other, "following")
+	mustRunStandby(t, other, "start", "--discard", "--from", first.Nodes[0].Addr())
+	waitStandbyPhase(t, other, "following")
 }
 
 // followerRules returns the ACL rules that the runbook specifies for a standby's replication user.
@@ -157,19 +157,19 @@ func followerRules(t *testing.T) string {
 	return string(found[1])
 }
 
-var saidMissing = regexp.MustCompile(`UP TO (\d+) SECONDS`)
+var predictedLoss = regexp.MustCompile(`UP TO (\d+) SECONDS`)
 
 // checkPredictedLoss promotes a standby whose primary is down, and checks the actual data loss
 // against the predicted loss.
-func loseNoMoreThanSaid(t *testing.T, standby *testkit.Cluster, count *incrementer) {
+func checkPredictedLoss(t *testing.T, standby *testkit.Cluster, count *incrementer) {
 	t.Helper()
-	asked := testkit.Now()
-	order := exec.CommandContext(t.Context(), testkit.Binary(t), "standby", "promote", "--server", standby.Nodes[0].Addr())
-	order.Stdin = strings.NewReader("yes\n")
-	said, err := order.CombinedOutput()
-	found := saidMissing.FindSubmatch(said)
+	promotedAt := testkit.Now()
+	cmd := exec.CommandContext(t.Context(), testkit.Binary(t), "standby", "promote", "--server", standby.Nodes[0].Addr())
+	cmd.Stdin = strings.NewReader("yes\n")
+	out, err := cmd.CombinedOutput()
+	found := predictedLoss.FindSubmatch(out)
 	if err != nil || found == nil {
-		t.Fatalf("promotion without the primary: %s (%v)", said, err)
+		t.Fatalf("promotion without the primary: %s (%v)", out, err)
 	}
 	seconds, _ := strconv.Atoi(string(found[1]))
 	now := harness.DialMaster(t, standby)
@@ -178,7 +178,7 @@ func loseNoMoreThanSaid(t *testing.T, standby *testkit.Cluster, count *increment
 	if int64(acked) <= value {
 		return
 	}
-	if age := asked - count.times[value]; age > time.Duration(seconds)*time.Second {
+	if age := promotedAt - count.times[value]; age > time.Duration(seconds)*time.Second {
 		t.Errorf("lost an increment acknowledged %v earlier, but the predicted loss was %d s", age, seconds)
 	}
 }
@@ -193,14 +193,14 @@ func TestPromotionsEndOneWayOrTheOther(t *testing.T) {
 	from, to := harness.StartCluster(t, testkit.ClusterOptions{}), harness.StartCluster(t, testkit.ClusterOptions{})
 	count := &incrementer{}
 	for round := range 10 {
-		standbyMay := func() error {
-			said, err := orderStandby(t, to.Nodes[0], "start", "--from", from.Nodes[round%3].Addr())
-			return testkit.Check(err == nil, "%s", said)
+		startStandby := func() error {
+			out, err := runStandby(t, to.Nodes[0], "start", "--from", from.Nodes[round%3].Addr())
+			return testkit.Check(err == nil, "%s", out)
 		}
-		testkit.Eventually(t, harness.Timeout, "the other cluster is a standby", standbyMay)
-		standbyPhase(t, to.Nodes[0], "following")
+		testkit.Eventually(t, harness.Timeout, "the other cluster is a standby", startStandby)
+		waitStandbyPhase(t, to.Nodes[0], "following")
 		stop := count.start(t, from.Nodes[from.WaitMaster(harness.Timeout)])
-		count.goesOn(t, 10)
+		count.waitProgress(t, 10)
 		victims := [][]*testkit.Cluster{{from}, {to}, {from, to}}[round%3]
 		var killed []*testkit.Node
 		for _, c := range victims {
@@ -224,17 +224,17 @@ func TestPromotionsEndOneWayOrTheOther(t *testing.T) {
 		to.WaitWhole(harness.Timeout)
 		stop()
 		testkit.Eventually(t, harness.Timeout, "a promotion", func() error {
-			said, err := orderStandby(t, to.Nodes[1], "promote", "--accept-loss", "0")
-			return testkit.Check(err == nil || strings.Contains(said, "promoted already"), "%s", said)
+			out, err := runStandby(t, to.Nodes[1], "promote", "--accept-loss", "0")
+			return testkit.Check(err == nil || strings.Contains(out, "promoted already"), "%s", out)
 		})
 		t.Logf("round %d: killed masters %v into the promotion", round, delay)
 		stop = count.start(t, to.Nodes[to.WaitMaster(harness.Timeout)])
-		count.goesOn(t, 10)
+		count.waitProgress(t, 10)
 		stop()
 		if wrong := count.wrong.Load(); wrong != nil {
 			t.Fatal(*wrong)
 		}
-		standbyPhase(t, from.Nodes[0], "fenced")
+		waitStandbyPhase(t, from.Nodes[0], "fenced")
 		from, to = to, from
 	}
 }

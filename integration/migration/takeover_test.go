@@ -22,7 +22,7 @@ func TestHoldfastStartsFromTheFilesOfADeployment(t *testing.T) {
 	d := deploy(t)
 	s := d.holdfast(t)
 	s.Start(t)
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { d.keepsUsersLoggedIn(t, try, s) })
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { d.checkSessionsSurvive(t, try, s) })
 }
 
 // P1, P8: Holdfast also starts from config files that Redis and Sentinel have used and rewritten
@@ -53,13 +53,13 @@ func TestHoldfastTakesOverFromRedis(t *testing.T) {
 	}
 	var before []map[string]string
 	for i := range redis.Machines {
-		before = append(before, d.foreign(t, i))
+		before = append(before, d.redisDataDigests(t, i))
 	}
 	s := d.holdfast(t)
 	s.Start(t)
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { d.keepsUsersLoggedIn(t, try, s) })
+	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { d.checkSessionsSurvive(t, try, s) })
 	for i, files := range before {
-		if after := d.foreign(t, i); len(files) == 0 || !maps.Equal(files, after) {
+		if after := d.redisDataDigests(t, i); len(files) == 0 || !maps.Equal(files, after) {
 			t.Errorf("%s: Redis data files changed from %v to %v", deployedHosts[i], files, after)
 		}
 	}
@@ -67,7 +67,7 @@ func TestHoldfastTakesOverFromRedis(t *testing.T) {
 
 // checkSessionsSurvive kills and restarts the master while the application is serving users. It
 // reports lost sessions to strict, and failures that may be retried to t.
-func (d *redisDeployment) keepsUsersLoggedIn(always, t testing.TB, s *deployment.System) {
+func (d *redisDeployment) checkSessionsSurvive(strict, t testing.TB, s *deployment.System) {
 	t.Helper()
 	job := d.startApplication(t)
 	old := s.WaitMaster(t, -1)
@@ -78,7 +78,7 @@ func (d *redisDeployment) keepsUsersLoggedIn(always, t testing.TB, s *deployment
 	var seen clientlib.ExpressReport
 	job.Finish(t, &seen)
 	t.Logf("%d pages, %d failed, outages %v ms, errors %v", seen.Pages, seen.Failed, seen.Outages, seen.Errors)
-	seen.CheckSessions(always)
+	seen.CheckSessions(strict)
 	if seen.StillLoggedIn != clientlib.ExpressUsers || seen.Pages < clientlib.ExpressUsers {
 		t.Errorf("%d of %d users are still logged in after %d pages", seen.StillLoggedIn, clientlib.ExpressUsers, seen.Pages)
 	}

@@ -16,28 +16,28 @@ import (
 )
 
 // sourceServer is a Redis or Valkey binary on the PATH.
-type oldServer struct {
+type sourceServer struct {
 	path, name string // name is, for example, "Redis 7.0.15"
 	major      int    // major version of Redis that it is compatible with
 }
 
 // sourceServers returns one redis-server or valkey-server binary on the PATH per version. The short
 // form uses only the first.
-func oldServers(t testing.TB) (list []oldServer) {
+func sourceServers(t testing.TB) (list []sourceServer) {
 	t.Helper()
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
-		for _, program := range []string{"redis-server", "valkey-server"} {
-			path := filepath.Join(dir, program)
+		for _, binary := range []string{"redis-server", "valkey-server"} {
+			path := filepath.Join(dir, binary)
 			about, err := exec.CommandContext(t.Context(), path, "--version").Output()
-			words := strings.Fields(string(about)) // for example, "Redis server v=7.0.15"
-			if err != nil || len(words) < 3 {
+			fields := strings.Fields(string(about)) // for example, "Redis server v=7.0.15"
+			if err != nil || len(fields) < 3 {
 				continue
 			}
-			version := strings.TrimPrefix(words[2], "v=")
+			version := strings.TrimPrefix(fields[2], "v=")
 			first, _, _ := strings.Cut(version, ".")
 			major, err := strconv.Atoi(first)
-			s := oldServer{path, words[0] + " " + version, major}
-			if err == nil && !slices.ContainsFunc(list, func(o oldServer) bool { return o.name == s.name }) {
+			s := sourceServer{path, fields[0] + " " + version, major}
+			if err == nil && !slices.ContainsFunc(list, func(o sourceServer) bool { return o.name == s.name }) {
 				list = append(list, s)
 			}
 		}
@@ -73,20 +73,20 @@ const minNumber = "-9223372036854775808"
 
 // importACL holds the ACL rules that the importer needs on the source, keyed by whether the source
 // is Redis 7 or later. See docs/migration.md.
-var rights = map[bool][]string{
+var importACL = map[bool][]string{
 	true:  {"+psync", "+replconf", "+ping", "+info", "+client", "+config"},
 	false: {"~*", "+psync", "+replconf", "+ping", "+info", "+client", "+config", "+select", "+scan", "+dump", "+pttl", "+exists"},
 }
 
-const applications = "secret of the applications"
+const applicationPassword = "secret of the applications"
 
 const asReplica = "a replica of the cluster"
 
 // versionTest migrates one source server's data to a node and back.
-type versionStory struct {
+type versionTest struct {
 	*testing.T
 	differential.Pair
-	old  oldServer
+	old  sourceServer
 	node *testkit.Node
 	dice dice.Dice
 }
@@ -97,7 +97,7 @@ func TestEveryVersionMovesIn(t *testing.T) {
 	harness.Parallel(t)
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	const user, password = "replicas", "secret of the replicas"
-	for _, old := range oldServers(t) {
+	for _, old := range sourceServers(t) {
 		t.Run(old.name, func(t *testing.T) {
 			c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--masteruser", user, "--masterauth", password}})
 			options := []string{"--appendonly", "yes"}
@@ -105,13 +105,13 @@ func TestEveryVersionMovesIn(t *testing.T) {
 				options = append(options, "--enable-debug-command", "yes")
 			}
 			redis := testkit.StartProgram(t, old.path, options...)
-			s := versionStory{t, differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, redis.Addr())}, old, c.Nodes[0], dice.New(*differential.Seed)}
-			s.Redis.MustDo(t, "CONFIG", "SET", "requirepass", applications)
-			s.Redis.MustDo(t, append([]string{"ACL", "SETUSER", user, "on", ">" + password}, rights[old.major >= 7]...)...)
-			s.moveIn(redis.Addr())
-			s.readFiles()
+			s := versionTest{t, differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, redis.Addr())}, old, c.Nodes[0], dice.New(*differential.Seed)}
+			s.Redis.MustDo(t, "CONFIG", "SET", "requirepass", applicationPassword)
+			s.Redis.MustDo(t, append([]string{"ACL", "SETUSER", user, "on", ">" + password}, importACL[old.major >= 7]...)...)
+			s.importLive(redis.Addr())
+			s.importFiles()
 			if old.major >= 7 {
-				s.follow(c)
+				s.replicate(c)
 			}
 		})
 	}
@@ -120,7 +120,7 @@ func TestEveryVersionMovesIn(t *testing.T) {
 // write runs random commands and newerWrites on a server. It omits scripts before Redis 7.0,
 // because those versions log scripts verbatim in the append-only file, and a script may call
 // commands that fail there but succeed on Holdfast.
-func (s *versionStory) write(to *testkit.Client) {
+func (s *versionTest) write(to *testkit.Client) {
 	s.Helper()
 	lines := slices.DeleteFunc(s.dice.Commands(differential.CommandsPerRound), func(args []string) bool {
 		name := strings.ToUpper(args[0])
@@ -136,34 +136,34 @@ func (s *versionStory) write(to *testkit.Client) {
 }
 
 // run runs "holdfast import".
-func (s *versionStory) run(args ...string) string {
+func (s *versionTest) run(args ...string) string {
 	s.Helper()
 	out, _ := exec.CommandContext(s.Context(), testkit.Binary(s), append(append([]string{"import"}, args...), "--server", s.node.Addr())...).CombinedOutput()
 	return string(out)
 }
 
 // importLive imports from the running server and cuts over.
-func (s *versionStory) moveIn(addr string) {
+func (s *versionTest) importLive(addr string) {
 	s.Helper()
 	s.write(s.Redis)
 	s.Redis.MustDo(s, "XADD", "queue", "*", "f", "v")
-	if said := s.run("start", "--from", addr); !strings.Contains(said, "1 × stream") {
-		s.Fatalf("import of a stream printed %s", said)
+	if out := s.run("start", "--from", addr); !strings.Contains(out, "1 × stream") {
+		s.Fatalf("import of a stream printed %s", out)
 	}
 	s.Redis.MustDo(s, "DEL", "queue")
-	said := s.run("start", "--from", addr)
+	out := s.run("start", "--from", addr)
 	testkit.Eventually(s, harness.Timeout, "the import is following", func() error {
 		status := s.run("status")
-		return testkit.Check(strings.Contains(status, " following\n"), "%s%s", said, status)
+		return testkit.Check(strings.Contains(status, " following\n"), "%s%s", out, status)
 	})
 	s.write(s.Redis)
 	args := []string{"cutover"}
-	said = s.run(args...)
+	out = s.run(args...)
 	if status := s.run("status"); !strings.Contains(status, " done\n") {
-		s.Fatal(said, status)
+		s.Fatal(out, status)
 	}
 	s.Redis = testkit.MustDial(s, addr) // the cutover closed all connections
-	s.Redis.MustDo(s, "AUTH", applications)
+	s.Redis.MustDo(s, "AUTH", applicationPassword)
 	s.compareAll("the running server")
 	if _, err := s.Redis.Do("SET", "late", "v"); err == nil {
 		s.Error("source accepts writes after the cutover")
@@ -171,10 +171,10 @@ func (s *versionStory) moveIn(addr string) {
 }
 
 // importFiles imports the server's RDB and append-only files.
-func (s *versionStory) readFiles() {
+func (s *versionTest) importFiles() {
 	s.Helper()
 	s.Redis.MustDo(s, "CONFIG", "SET", "min-slaves-to-write", "0")
-	dir, aof := dirOf(s, s.Redis), "appendonlydir"
+	dir, aof := redisDir(s, s.Redis), "appendonlydir"
 	if s.old.major < 7 {
 		aof = "appendonly.aof"
 	}
@@ -190,42 +190,42 @@ func (s *versionStory) readFiles() {
 	s.importFile(filepath.Join(dir, aof))
 }
 
-func (s *versionStory) importFile(path string) {
+func (s *versionTest) importFile(path string) {
 	s.Helper()
 	s.Holdfast.MustDo(s, "FLUSHALL")
-	if said := s.run("--from-file", path); !strings.Contains(said, "keys written: ") {
-		s.Fatal(said)
+	if out := s.run("--from-file", path); !strings.Contains(out, "keys written: ") {
+		s.Fatal(out)
 	}
 	s.compareAll(filepath.Base(path))
 }
 
 // replicate makes a server of this version replicate from the cluster.
-func (s *versionStory) follow(c *testkit.Cluster) {
+func (s *versionTest) replicate(c *testkit.Cluster) {
 	s.Helper()
-	w := wayBack{c: c, redis: testkit.StartProgram(s, s.old.path)}
+	w := redisReplica{c: c, redis: testkit.StartProgram(s, s.old.path)}
 	s.Redis = testkit.MustDial(s, w.redis.Addr())
 	s.Redis.MustDo(s, "REPLICAOF", "127.0.0.1", strconv.Itoa(s.node.Port))
-	w.settle(s.T)
+	w.waitSynced(s.T)
 	s.compareAll(asReplica)
 	s.write(s.Holdfast)
-	w.settle(s.T)
+	w.waitSynced(s.T)
 	s.compareAll(asReplica)
 	s.Redis.MustDo(s, "REPLICAOF", "NO", "ONE")
 	s.Redis.MustDo(s, "SET", "own", "v")
 }
 
 // compareAll checks that the cluster and the server have the same data.
-func (s *versionStory) compareAll(what string) {
+func (s *versionTest) compareAll(what string) {
 	s.Helper()
 	for _, db := range []string{"0", "1", "2"} {
-		replies, why := s.Compare(s, [][]string{{"SELECT", db}, {"KEYS", "*"}, {"DBSIZE"}})
-		if why != "" {
-			s.Fatalf("%s, database %s: %s", what, db, why)
+		replies, diff := s.Compare(s, [][]string{{"SELECT", db}, {"KEYS", "*"}, {"DBSIZE"}})
+		if diff != "" {
+			s.Fatalf("%s, database %s: %s", what, db, diff)
 		}
 		for _, key := range replies[1].Strings() {
-			looks := slices.DeleteFunc(differential.InspectCommands(key), func(args []string) bool { return args[0] == "PEXPIRETIME" })
-			if _, why := s.Compare(s, looks); why != "" {
-				s.Fatalf("%s, database %s: %s", what, db, why)
+			inspect := slices.DeleteFunc(differential.InspectCommands(key), func(args []string) bool { return args[0] == "PEXPIRETIME" })
+			if _, diff := s.Compare(s, inspect); diff != "" {
+				s.Fatalf("%s, database %s: %s", what, db, diff)
 			}
 			ours, redis := s.Do(s, []string{"PTTL", key})
 			if d := ours[0].Int() - redis[0].Int(); d > 100 || d < -100 {

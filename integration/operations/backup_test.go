@@ -14,7 +14,7 @@ import (
 )
 
 // markTime returns a cluster time that is after all previous writes and before all later ones.
-func moment(t testing.TB, c *testkit.Client) time.Time {
+func markTime(t testing.TB, c *testkit.Client) time.Time {
 	t.Helper()
 	now := func() int64 {
 		var s, us int64
@@ -29,9 +29,9 @@ func moment(t testing.TB, c *testkit.Client) time.Time {
 }
 
 // exportStrings exports a backup target as of the given time and returns its string keys.
-func exported(t testing.TB, place string, at time.Time) map[string]string {
+func exportStrings(t testing.TB, target string, at time.Time) map[string]string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "export", "--dir", place, "--until", at.UTC().Format(time.RFC3339Nano)).Output()
+	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "export", "--dir", target, "--until", at.UTC().Format(time.RFC3339Nano)).Output()
 	if err != nil {
 		t.Fatalf("export: %v", err)
 	}
@@ -42,32 +42,32 @@ func exported(t testing.TB, place string, at time.Time) map[string]string {
 // exports match a model.
 func TestBackupsGoOnWithTheNextMaster(t *testing.T) {
 	harness.Parallel(t)
-	dice, place := rand.New(rand.NewPCG(16, 47)), testkit.MemoryDir(t)
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", place}})
+	rng, target := rand.New(rand.NewPCG(16, 47)), testkit.MemoryDir(t)
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", target}})
 	at := c.WaitWhole(harness.Timeout)
 	keys := map[string]string{}
-	type instant struct {
+	type point struct {
 		at   time.Time
 		keys map[string]string
 	}
-	var instants []instant
+	var points []point
 	write := func(client *testkit.Client) {
 		for range harness.Pick(10, 100) {
-			for range 1 + dice.IntN(10) {
-				key := fmt.Sprint("k", dice.IntN(50))
-				if dice.IntN(3) == 0 {
+			for range 1 + rng.IntN(10) {
+				key := fmt.Sprint("k", rng.IntN(50))
+				if rng.IntN(3) == 0 {
 					client.MustDo(t, "DEL", key)
 					delete(keys, key)
 					continue
 				}
-				keys[key] = fmt.Sprint("v", dice.Uint32())
+				keys[key] = fmt.Sprint("v", rng.Uint32())
 				client.MustDo(t, "SET", key, keys[key])
 			}
-			instants = append(instants, instant{moment(t, client), maps.Clone(keys)})
+			points = append(points, point{markTime(t, client), maps.Clone(keys)})
 		}
 	}
 	testkit.Eventually(t, harness.Timeout, "the first backup", func() error {
-		out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "verify", place).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "verify", target).CombinedOutput()
 		return testkit.Check(err == nil, "%s", out)
 	})
 	write(testkit.MustDial(t, c.Nodes[at].Addr()))
@@ -81,15 +81,15 @@ func TestBackupsGoOnWithTheNextMaster(t *testing.T) {
 
 	const endOfTime = 4_000_000_000
 	testkit.Eventually(t, harness.Timeout, "the last write is backed up", func() error {
-		return testkit.Check(exported(t, place, time.Unix(endOfTime, 0))["last"] == "one", "not yet")
+		return testkit.Check(exportStrings(t, target, time.Unix(endOfTime, 0))["last"] == "one", "not yet")
 	})
-	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "verify", place).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "verify", target).CombinedOutput()
 	if err != nil || strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "intact, and restored") {
 		t.Errorf("verify: %v\n%s", err, out)
 	}
-	for _, i := range dice.Perm(len(instants))[:harness.Pick(10, 100)] {
-		if got := exported(t, place, instants[i].at); !maps.Equal(got, instants[i].keys) {
-			t.Errorf("point %d: got %v\nwant %v", i, got, instants[i].keys)
+	for _, i := range rng.Perm(len(points))[:harness.Pick(10, 100)] {
+		if got := exportStrings(t, target, points[i].at); !maps.Equal(got, points[i].keys) {
+			t.Errorf("point %d: got %v\nwant %v", i, got, points[i].keys)
 		}
 	}
 	// "backup save" on another machine gets the same data from any node, including on a second run.
@@ -103,7 +103,7 @@ func TestBackupsGoOnWithTheNextMaster(t *testing.T) {
 			if err != nil || strings.Count(string(out), "\n") != 2 { // a header and one backup
 				t.Fatalf("save: %v\n%s", err, out)
 			}
-			got := exported(t, elsewhere, time.Unix(endOfTime, 0))
+			got := exportStrings(t, elsewhere, time.Unix(endOfTime, 0))
 			return testkit.Check(maps.Equal(got, keys), "backup has %v, want %v", got, keys)
 		})
 	}

@@ -19,42 +19,42 @@ type startupCase struct {
 	conf    string
 	files   map[string]string
 	before  string // if set, a node first runs in the directory with this configuration
-	refusal string // substring of the error; empty if the node starts
+	wantErr string // substring of the error; empty if the node starts
 	warning string // substring of the warning about channels; empty if there is none
 }
 
 var startupCases = map[string]startupCase{
 	"defaults":             {},
-	"replicaof, no secret": {conf: "replicaof 192.0.2.1 6379", refusal: "set cluster-secret"},
+	"replicaof, no secret": {conf: "replicaof 192.0.2.1 6379", wantErr: "set cluster-secret"},
 	"replicaof, password":  {conf: "replicaof 192.0.2.1 6379\nmasterauth pw"},
 	"peers, no secret": {
-		conf: "node-id a\npeers a=127.0.0.1:1,b=127.0.0.1:2", refusal: "set cluster-secret",
+		conf: "node-id a\npeers a=127.0.0.1:1,b=127.0.0.1:2", wantErr: "set cluster-secret",
 	},
-	"reserved node id":      {conf: "node-id -", refusal: "reserved"},
-	"missing key file":      {conf: "encryption-key-file @/key", refusal: "encryption key"},
-	"foreign bind address":  {conf: "bind 192.0.2.1", refusal: "cannot assign requested address"},
+	"reserved node id":      {conf: "node-id -", wantErr: "reserved"},
+	"missing key file":      {conf: "encryption-key-file @/key", wantErr: "encryption key"},
+	"foreign bind address":  {conf: "bind 192.0.2.1", wantErr: "cannot assign requested address"},
 	"optional bind address": {conf: "bind 127.0.0.1 -192.0.2.1"},
-	"log directory missing": {conf: "logfile @/no/log", refusal: "logfile"},
+	"log directory missing": {conf: "logfile @/no/log", wantErr: "logfile"},
 	"socket in data dir":    {conf: "unixsocket @/data/s"},
-	"socket dir missing":    {conf: "unixsocket @/no/s", refusal: "unixsocket"},
-	"dir below a file":      {conf: "dir @/redis.conf/data", refusal: "not a directory"},
-	"corrupt run id":        {files: map[string]string{"data/run-id": "x"}, refusal: "40 hex digits"},
+	"socket dir missing":    {conf: "unixsocket @/no/s", wantErr: "unixsocket"},
+	"dir below a file":      {conf: "dir @/redis.conf/data", wantErr: "not a directory"},
+	"corrupt run id":        {files: map[string]string{"data/run-id": "x"}, wantErr: "40 hex digits"},
 	"restart":               {before: "node-id a"},
-	"another node's dir":    {before: "node-id a", conf: "node-id b", refusal: "belongs to node a"},
+	"another node's dir":    {before: "node-id a", conf: "node-id b", wantErr: "belongs to node a"},
 	"another log store": {
-		before: "node-id a", conf: "log-store boltdb", refusal: "cannot be opened as",
+		before: "node-id a", conf: "log-store boltdb", wantErr: "cannot be opened as",
 	},
 	"data, then replicaof": {
 		before: "masterauth pw", conf: "masterauth pw\nreplicaof 192.0.2.1 6379",
-		refusal: "has data of its own",
+		wantErr: "has data of its own",
 	},
 	"plain files, then key": {
-		before: "node-id a", conf: "encryption-key-file @/key", refusal: "not encrypted",
+		before: "node-id a", conf: "encryption-key-file @/key", wantErr: "not encrypted",
 		files: map[string]string{"key": strings.Repeat("5a", 32)},
 	},
 	"Redis 8 module": {conf: "loadmodule /usr/lib/redis/modules/rejson.so"},
 	"Redis Cluster": {
-		conf: "cluster-enabled yes\nmasterauth pw", refusal: "separate writable cluster",
+		conf: "cluster-enabled yes\nmasterauth pw", wantErr: "separate writable cluster",
 	},
 	"Redis Cluster, node-id": {conf: "cluster-enabled yes\nnode-id a"},
 	"Redis Cluster, restart": {before: "node-id a", conf: "cluster-enabled yes"},
@@ -124,7 +124,7 @@ func (tc *startupCase) run(t *testing.T, port int) {
 	if _, after := os.Stat(data); missing != nil && after == nil {
 		t.Error("check-config created the data directory")
 	}
-	tc.judge(t, "check-config", out, err == nil)
+	tc.check(t, "check-config", out, err == nil)
 
 	p.Start()
 	testkit.Eventually(t, harness.Timeout, "the node responds or exits", func() error {
@@ -136,16 +136,16 @@ func (tc *startupCase) run(t *testing.T, port int) {
 	started := p.Running()
 	if started {
 		out, err = check()
-		tc.judge(t, "check-config while the node is running", out, err == nil)
+		tc.check(t, "check-config while the node is running", out, err == nil)
 		p.Term(harness.Timeout)
 	}
-	tc.judge(t, "the node", p.Tail(8<<10), started)
+	tc.check(t, "the node", p.Tail(8<<10), started)
 }
 
-func (tc *startupCase) judge(t *testing.T, who, output string, accepted bool) {
+func (tc *startupCase) check(t *testing.T, who, output string, accepted bool) {
 	t.Helper()
-	if accepted != (tc.refusal == "") || !strings.Contains(output, tc.refusal) {
-		t.Errorf("%s: accepted = %v, want error %q:\n%s", who, accepted, tc.refusal, output)
+	if accepted != (tc.wantErr == "") || !strings.Contains(output, tc.wantErr) {
+		t.Errorf("%s: accepted = %v, want error %q:\n%s", who, accepted, tc.wantErr, output)
 	}
 	warned := strings.Contains(output, "no channel permissions")
 	if warned != (tc.warning != "") || !strings.Contains(output, tc.warning) {

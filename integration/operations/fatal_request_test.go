@@ -210,7 +210,7 @@ func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 	absent, present := c.Nodes[at], []*testkit.Node{c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]}
 	client := testkit.MustDial(t, absent.Addr())
 	client.MustDo(t, "SET", "old", "1")
-	earlier, old := moment(t, client), map[string]string{"old": "1"}
+	earlier, old := markTime(t, client), map[string]string{"old": "1"}
 	sendFatal(t, absent)
 	absent.WaitExit(harness.Timeout)
 	request := superviseUntilPaused(t, present...)

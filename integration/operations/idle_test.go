@@ -21,7 +21,7 @@ const (
 // cpuLimit returns the fraction of a core that a node may use. Other load on the machine makes each
 // wakeup more expensive, so only the long form applies idleCPU. The short form allows the master
 // more than a replica because it wakes up more often.
-func allowed(isMaster bool) float64 {
+func cpuLimit(isMaster bool) float64 {
 	if isMaster {
 		return harness.Pick(0.05, idleCPU)
 	}
@@ -36,10 +36,10 @@ func TestIdleClusterCostsLittle(t *testing.T) {
 	cheap := make([]bool, len(c.Nodes))
 	for turn := range harness.Pick(15, 8) {
 		master := c.WaitMaster(harness.Timeout)
-		before := processorTimes(t, c)
-		began := testkit.Now()
+		before := cpuTimes(t, c)
+		start := testkit.Now()
 		testkit.Pause(t.Context(), span)
-		after, took := processorTimes(t, c), (testkit.Now() - began).Seconds()
+		after, took := cpuTimes(t, c), (testkit.Now() - start).Seconds()
 		if next := c.WaitMaster(harness.Timeout); next != master {
 			t.Logf("interval %d: master changed", turn)
 			continue
@@ -47,7 +47,7 @@ func TestIdleClusterCostsLittle(t *testing.T) {
 		shares := make([]float64, len(c.Nodes))
 		for i := range shares {
 			shares[i] = (after[i] - before[i]) / took
-			cheap[i] = cheap[i] || shares[i] <= allowed(i == master)
+			cheap[i] = cheap[i] || shares[i] <= cpuLimit(i == master)
 		}
 		t.Logf("interval %d, master %s: CPU usage %s", turn, c.Nodes[master].ID, percents(shares))
 		if !slices.Contains(cheap, false) {
@@ -56,7 +56,7 @@ func TestIdleClusterCostsLittle(t *testing.T) {
 	}
 	for i, n := range c.Nodes {
 		if !cheap[i] {
-			t.Errorf("%s always exceeded %.1f%% of a core (%.1f%% as master)", n.ID, 100*allowed(false), 100*allowed(true))
+			t.Errorf("%s always exceeded %.1f%% of a core (%.1f%% as master)", n.ID, 100*cpuLimit(false), 100*cpuLimit(true))
 		}
 		memory, err := testkit.ResidentBytes(n.Pid())
 		if err != nil {
@@ -71,7 +71,7 @@ func TestIdleClusterCostsLittle(t *testing.T) {
 }
 
 // cpuTimes returns each node's CPU time in seconds.
-func processorTimes(t testing.TB, c *testkit.Cluster) []float64 {
+func cpuTimes(t testing.TB, c *testkit.Cluster) []float64 {
 	t.Helper()
 	list := make([]float64, len(c.Nodes))
 	for i, n := range c.Nodes {

@@ -41,11 +41,11 @@ func (m *images) run(dir string, args ...string) string {
 	m.t.Helper()
 	cmd := exec.CommandContext(m.t.Context(), args[0], args[1:]...)
 	cmd.Dir = dir
-	var complaints bytes.Buffer
-	cmd.Stderr = &complaints
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		m.t.Fatalf("%s: %v\n%s%s", strings.Join(args, " "), err, out, &complaints)
+		m.t.Fatalf("%s: %v\n%s%s", strings.Join(args, " "), err, out, &stderr)
 	}
 	return strings.TrimSpace(string(out))
 }
@@ -115,12 +115,12 @@ func TestImagesServe(t *testing.T) {
 		{"docker", m.toolchain()},
 	} {
 		m.make(image.target, image.flags...)
-		m.serves("holdfast:test")
+		m.checkServes("holdfast:test")
 	}
 }
 
 // checkServes starts a container, waits until it is healthy, writes to it and stops it.
-func (m *images) serves(image string) {
+func (m *images) checkServes(image string) {
 	m.t.Helper()
 	var s containerSetup
 	if err := json.Unmarshal([]byte(m.buildah("inspect", "--type", "image", image)), &s); err != nil {

@@ -24,11 +24,11 @@ func TestLargeValues(t *testing.T) {
 	m.MustDo(t, "SET", "small", "untouched")
 
 	for _, size := range []int{33, 61, 80} {
-		refusedLarge(t, c, "SET of "+strconv.Itoa(size)+" MiB", [][]string{{"SET", "small", workload.Blob(2, size*harness.MiB)}})
-		refusedLarge(t, c, "SETRANGE to "+strconv.Itoa(size)+" MiB", [][]string{{"SETRANGE", "small", strconv.Itoa(size * harness.MiB), "x"}})
-		refusedLarge(t, c, "MULTI of "+strconv.Itoa(size)+" SETs of 1 MiB", transaction(size))
+		expectTooLarge(t, c, "SET of "+strconv.Itoa(size)+" MiB", [][]string{{"SET", "small", workload.Blob(2, size*harness.MiB)}})
+		expectTooLarge(t, c, "SETRANGE to "+strconv.Itoa(size)+" MiB", [][]string{{"SETRANGE", "small", strconv.Itoa(size * harness.MiB), "x"}})
+		expectTooLarge(t, c, "MULTI of "+strconv.Itoa(size)+" SETs of 1 MiB", transaction(size))
 	}
-	refusedLarge(t, c, "APPEND beyond 32 MiB", [][]string{{"APPEND", key, workload.Blob(3, 7*harness.MiB)}})
+	expectTooLarge(t, c, "APPEND beyond 32 MiB", [][]string{{"APPEND", key, workload.Blob(3, 7*harness.MiB)}})
 
 	check := func(when string) {
 		t.Helper()
@@ -82,7 +82,7 @@ func transaction(n int) [][]string {
 }
 
 // expectTooLarge sends commands on a new connection and expects an error or a closed connection.
-func refusedLarge(t testing.TB, c *testkit.Cluster, what string, commands [][]string) {
+func expectTooLarge(t testing.TB, c *testkit.Cluster, what string, commands [][]string) {
 	t.Helper()
 	client := harness.DialMaster(t, c)
 	defer client.Close()

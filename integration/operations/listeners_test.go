@@ -54,7 +54,7 @@ func TestClusterOnIPv6(t *testing.T) {
 	if info := string(m.MustDo(t, "INFO", "replication").Text); !strings.Contains(info, "slave0:ip=::1,port=") {
 		t.Errorf("INFO = %s", info)
 	}
-	page(t, c.Nodes[at].MetricsURL()+"/leader")
+	checkHTTPOK(t, c.Nodes[at].MetricsURL()+"/leader")
 
 	c.Nodes[at].Kill9()
 	testkit.Eventually(t, harness.Timeout, "a write after the kill", func() error {
@@ -80,7 +80,7 @@ func hasIPv6(t testing.TB) bool {
 }
 
 // checkHTTPOK checks that url returns status 200.
-func page(t testing.TB, url string) {
+func checkHTTPOK(t testing.TB, url string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
 	if err != nil {

@@ -23,21 +23,21 @@ var policies = []string{
 const oom = "OOM command not allowed when used memory > "
 
 // fullNode is a node that the test keeps filling with data.
-type filled struct {
+type fullNode struct {
 	*testkit.Node
 	master *testkit.Client
 	rounds int
 }
 
 // initialSessions is the number of sessions with a TTL that a fullNode starts with.
-const filledSessions = 1000
+const initialSessions = 1000
 
-func fillNode(t *testing.T, opts testkit.ClusterOptions) *filled {
+func startFullNode(t *testing.T, opts testkit.ClusterOptions) *fullNode {
 	t.Helper()
 	c := harness.StartCluster(t, opts)
-	n := &filled{Node: c.Nodes[0], master: harness.DialMaster(t, c)}
+	n := &fullNode{Node: c.Nodes[0], master: harness.DialMaster(t, c)}
 	var sessions [][]string
-	for i := range filledSessions {
+	for i := range initialSessions {
 		sessions = append(sessions, []string{"SET", fmt.Sprint("session:", i), "user", "EX", "3600"})
 	}
 	replies, err := n.master.Pipeline(sessions...)
@@ -48,9 +48,9 @@ func fillNode(t *testing.T, opts testkit.ClusterOptions) *filled {
 }
 
 // checkSessions fails the test if any of the initial sessions is missing.
-func (n *filled) kept(t *testing.T, when string) {
+func (n *fullNode) checkSessions(t *testing.T, when string) {
 	t.Helper()
-	for i := range filledSessions {
+	for i := range initialSessions {
 		if v := n.master.MustDo(t, "GET", fmt.Sprint("session:", i)); string(v.Text) != "user" {
 			t.Fatalf("%s: session %d is %v", when, i, v)
 		}
@@ -58,7 +58,7 @@ func (n *filled) kept(t *testing.T, when string) {
 }
 
 // fill writes new values of the given size, totaling bytes, and returns how many were rejected.
-func (n *filled) fill(t *testing.T, bytes, size int) (refused int) {
+func (n *fullNode) fill(t *testing.T, bytes, size int) (rejected int) {
 	t.Helper()
 	const clients = 8
 	var wg sync.WaitGroup
@@ -82,27 +82,27 @@ func (n *filled) fill(t *testing.T, bytes, size int) (refused int) {
 					return
 				}
 				mu.Lock()
-				refused++
+				rejected++
 				mu.Unlock()
 			}
 		})
 	}
 	wg.Wait()
 	n.rounds++
-	return refused
+	return rejected
 }
 
 // checkEviction fills the node under an eviction policy and checks that the dataset stays near
 // maxMemory.
-func (n *filled) evicts(t *testing.T, policy string, most, size int) {
+func (n *fullNode) checkEviction(t *testing.T, policy string, maxMemory, size int) {
 	t.Helper()
-	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most), "maxmemory-policy", policy)
-	refused := n.fill(t, 2*most, size)
+	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(maxMemory), "maxmemory-policy", policy)
+	rejected := n.fill(t, 2*maxMemory, size)
 	info := testkit.ParseInfo(string(n.master.MustDo(t, "INFO").Text))
-	if used, _ := strconv.Atoi(info["used_memory_dataset"]); used > most+(4<<20) || info["evicted_keys"] == "0" {
+	if used, _ := strconv.Atoi(info["used_memory_dataset"]); used > maxMemory+(4<<20) || info["evicted_keys"] == "0" {
 		t.Errorf("%s: dataset is %d bytes, %s keys evicted", policy, used, info["evicted_keys"])
 	}
-	t.Logf("%s: %d writes rejected, %s keys evicted so far, peak %d MB", policy, refused, info["evicted_keys"], harness.PeakRSS(t, n.Pid())>>20)
+	t.Logf("%s: %d writes rejected, %s keys evicted so far, peak %d MB", policy, rejected, info["evicted_keys"], harness.PeakRSS(t, n.Pid())>>20)
 }
 
 // Under every policy, a node that is continuously filled rejects writes or evicts keys, and the
@@ -111,24 +111,24 @@ func (n *filled) evicts(t *testing.T, policy string, most, size int) {
 func TestFilledNodesStayWithinTheirMemory(t *testing.T) {
 	harness.Parallel(t)
 	const (
-		limit = 192 << 20
-		most  = 24 << 20
-		size  = 8 << 10
+		limit     = 192 << 20
+		maxMemory = 24 << 20
+		size      = 8 << 10
 	)
-	n := fillNode(t, testkit.ClusterOptions{
+	n := startFullNode(t, testkit.ClusterOptions{
 		Size: 1, Args: []string{"--memory-limit", strconv.Itoa(limit), "--dir", testkit.MemoryDir(t)},
 	})
 	if n.fill(t, 2*limit, size) == 0 {
 		t.Error("no write was rejected without maxmemory")
 	}
-	n.kept(t, "at memory-limit")
-	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most))
-	if n.fill(t, most/4, size) == 0 {
+	n.checkSessions(t, "at memory-limit")
+	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(maxMemory))
+	if n.fill(t, maxMemory/4, size) == 0 {
 		t.Error("no write was rejected with noeviction")
 	}
-	n.kept(t, "noeviction")
+	n.checkSessions(t, "noeviction")
 	for _, policy := range policies[1:] {
-		n.evicts(t, policy, most, size)
+		n.checkEviction(t, policy, maxMemory, size)
 	}
 	if got := harness.PeakRSS(t, n.Pid()); got > limit {
 		t.Errorf("peak memory = %d MB", got>>20)
@@ -143,11 +143,11 @@ func TestFilledNodesAreNotKilled(t *testing.T) {
 	}
 	harness.Parallel(t)
 	const (
-		limit = 128 << 20
-		most  = 16 << 20
-		size  = 64 << 10
+		limit     = 128 << 20
+		maxMemory = 16 << 20
+		size      = 64 << 10
 	)
-	n := fillNode(t, testkit.ClusterOptions{
+	n := startFullNode(t, testkit.ClusterOptions{
 		Size: 1, Path: testkit.InMemoryGroup(t, testkit.Binary(t), limit), Args: []string{"--dir", testkit.DiskDir(t)},
 	})
 	if info := testkit.ParseInfo(string(n.master.MustDo(t, "INFO", "memory").Text)); info["memory_limit"] != strconv.Itoa(limit) {
@@ -156,9 +156,9 @@ func TestFilledNodesAreNotKilled(t *testing.T) {
 	if n.fill(t, 2*limit, size) == 0 {
 		t.Error("no write was rejected")
 	}
-	n.kept(t, "noeviction")
+	n.checkSessions(t, "noeviction")
 	for _, policy := range harness.Pick([]string{"volatile-lru"}, policies[1:]) {
-		n.evicts(t, policy, most, size)
+		n.checkEviction(t, policy, maxMemory, size)
 	}
 	if !n.Running() {
 		t.Fatal("the node was killed")
@@ -178,17 +178,17 @@ func TestFilledNodesAreNotKilled(t *testing.T) {
 // killed partway through. The new master applies the same policy.
 func TestEvictionsGoOnAfterAKill(t *testing.T) {
 	harness.Parallel(t)
-	const most = 4 << 20
+	const maxMemory = 4 << 20
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	c.WaitWhole(harness.Timeout)
-	harness.DialMaster(t, c).MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most), "maxmemory-policy", "allkeys-lru")
+	harness.DialMaster(t, c).MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(maxMemory), "maxmemory-policy", "allkeys-lru")
 	value := strings.Repeat("v", 1000)
 	// write sends three times maxmemory to the current master and kills victim partway through.
 	write := func(round string, victim *testkit.Node) {
 		t.Helper()
 		var m *testkit.Client
-		for i := 0; i < 3*most/len(value); {
-			if victim != nil && i > most/len(value) {
+		for i := 0; i < 3*maxMemory/len(value); {
+			if victim != nil && i > maxMemory/len(value) {
 				victim.Kill9()
 				victim = nil
 			}
@@ -216,7 +216,7 @@ func TestEvictionsGoOnAfterAKill(t *testing.T) {
 	for _, n := range c.Nodes {
 		info := testkit.ParseInfo(string(testkit.MustDial(t, n.Addr()).MustDo(t, "INFO").Text))
 		used, _ := strconv.Atoi(info["used_memory_dataset"])
-		if used > most+(1<<20) || used < most/2 || info["maxmemory"] != strconv.Itoa(most) || info["maxmemory_policy"] != "allkeys-lru" {
+		if used > maxMemory+(1<<20) || used < maxMemory/2 || info["maxmemory"] != strconv.Itoa(maxMemory) || info["maxmemory_policy"] != "allkeys-lru" {
 			t.Errorf("%s: dataset is %d bytes, maxmemory is %s, policy is %s", n.ID, used, info["maxmemory"], info["maxmemory_policy"])
 		}
 	}

@@ -68,7 +68,7 @@ func readText(t testing.TB, path string) string {
 type monitor struct{ url string }
 
 // startPrometheus starts a Prometheus server that scrapes c.
-func prometheus(t testing.TB, c *testkit.Cluster) monitor {
+func startPrometheus(t testing.TB, c *testkit.Cluster) monitor {
 	t.Helper()
 	dir, addr := t.TempDir(), testkit.Loopback(testkit.Ports(t))
 	config := readText(t, filepath.Join(filepath.Dir(rulesFile), "prometheus.yaml"))
@@ -93,7 +93,7 @@ func prometheus(t testing.TB, c *testkit.Cluster) monitor {
 }
 
 // get calls the Prometheus HTTP API and decodes the response into data.
-func (m monitor) ask(t testing.TB, path string, data any) error {
+func (m monitor) get(t testing.TB, path string, data any) error {
 	t.Helper()
 	status, text, err := harness.HTTPGet(t.Context(), m.url+"/api/v1/"+path)
 	if err != nil {
@@ -109,7 +109,7 @@ func (m monitor) ask(t testing.TB, path string, data any) error {
 func (m monitor) query(t testing.TB, expr string) error {
 	t.Helper()
 	var found struct{ Result []any }
-	if err := m.ask(t, "query?query="+url.QueryEscape(expr), &found); err != nil {
+	if err := m.get(t, "query?query="+url.QueryEscape(expr), &found); err != nil {
 		return err
 	}
 	return testkit.Check(len(found.Result) > 0, "%s has no result", expr)
@@ -121,7 +121,7 @@ func (m monitor) alert(t testing.TB, name, peer string) error {
 	var found struct {
 		Alerts []struct{ Labels map[string]string }
 	}
-	if err := m.ask(t, "alerts", &found); err != nil {
+	if err := m.get(t, "alerts", &found); err != nil {
 		return err
 	}
 	for _, a := range found.Alerts {
@@ -137,49 +137,49 @@ func (m monitor) alert(t testing.TB, name, peer string) error {
 func TestMonitoringOfRealNodes(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", t.TempDir()}})
-	m := prometheus(t, c)
+	m := startPrometheus(t, c)
 	stop, clients := make(chan struct{}), testkit.MustDial(t, c.Nodes[c.WaitMaster(harness.Timeout)].Addr())
-	worked := make(chan error, 1)
-	go func() { worked <- traffic(clients, stop) }()
+	trafficErr := make(chan error, 1)
+	go func() { trafficErr <- traffic(clients, stop) }()
 
-	const inTime = 30 * time.Second
+	const timeout = 30 * time.Second
 	for _, expr := range dashboardQueries(t) {
-		testkit.Eventually(t, inTime, "the query has a result", func() error { return m.query(t, expr) })
+		testkit.Eventually(t, timeout, "the query has a result", func() error { return m.query(t, expr) })
 	}
 	var metrics struct {
 		Groups []struct {
 			Rules []struct{ Query, Name string }
 		}
 	}
-	if err := m.ask(t, "rules", &metrics); err != nil || len(metrics.Groups) == 0 {
+	if err := m.get(t, "rules", &metrics); err != nil || len(metrics.Groups) == 0 {
 		t.Fatalf("%+v, %v", metrics, err)
 	}
 	for _, r := range metrics.Groups[0].Rules {
 		for _, name := range regexp.MustCompile(`\b(redis|holdfast)_\w+`).FindAllString(strings.ReplaceAll(r.Query, "holdfast_version", ""), -1) {
 			if name != "holdfast_certificate_expiry_seconds" { // only with TLS
-				testkit.Eventually(t, inTime, r.Name+"'s metrics exist", func() error { return m.query(t, name) })
+				testkit.Eventually(t, timeout, r.Name+"'s metrics exist", func() error { return m.query(t, name) })
 			}
 		}
 	}
 	for _, name := range alarmMetrics(t) {
-		testkit.Eventually(t, inTime, "the metrics for the CloudWatch alarms exist", func() error { return m.query(t, name) })
+		testkit.Eventually(t, timeout, "the metrics for the CloudWatch alarms exist", func() error { return m.query(t, name) })
 	}
 	close(stop)
-	if err := <-worked; err != nil {
+	if err := <-trafficErr; err != nil {
 		t.Error(err)
 	}
 
 	dead := c.Nodes[c.WaitMaster(harness.Timeout)]
 	dead.Kill9()
-	testkit.Eventually(t, inTime, "an alert for the dead master", func() error { return m.alert(t, "HoldfastNodeDown", dead.ID) })
-	testkit.Eventually(t, inTime, "an alert for the lost redundancy", func() error { return m.alert(t, "HoldfastNoSpareNode", "") })
+	testkit.Eventually(t, timeout, "an alert for the dead master", func() error { return m.alert(t, "HoldfastNodeDown", dead.ID) })
+	testkit.Eventually(t, timeout, "an alert for the lost redundancy", func() error { return m.alert(t, "HoldfastNoSpareNode", "") })
 }
 
 // alarmMetrics returns the metrics that the CloudWatch alarms use, and checks that the agent
 // collects them.
 func alarmMetrics(t testing.TB) (list []string) {
 	t.Helper()
-	folder := harness.RepoPath("deploy/cloudwatch") + "/"
+	dir := harness.RepoPath("deploy/cloudwatch") + "/"
 	var agent struct {
 		Logs struct {
 			Collected struct {
@@ -193,11 +193,11 @@ func alarmMetrics(t testing.TB) (list []string) {
 			} `json:"metrics_collected"`
 		}
 	}
-	if err := json.Unmarshal([]byte(readText(t, folder+"agent.json")), &agent); err != nil {
+	if err := json.Unmarshal([]byte(readText(t, dir+"agent.json")), &agent); err != nil {
 		t.Fatal(err)
 	}
 	selected := agent.Logs.Collected.Prometheus.Processor.Declarations[0].Selectors
-	for _, m := range regexp.MustCompile(`MetricName: (\w+)`).FindAllStringSubmatch(readText(t, folder+"alarms.yaml"), -1) {
+	for _, m := range regexp.MustCompile(`MetricName: (\w+)`).FindAllStringSubmatch(readText(t, dir+"alarms.yaml"), -1) {
 		if !slices.ContainsFunc(selected, func(s string) bool { return regexp.MustCompile(s).MatchString(m[1]) }) {
 			t.Errorf("the agent does not collect %s", m[1])
 		}
@@ -211,13 +211,13 @@ func alarmMetrics(t testing.TB) (list []string) {
 
 // traffic sends commands until stop is closed. The INCR fails on purpose.
 func traffic(c *testkit.Client, stop chan struct{}) error {
-	often := time.NewTicker(20 * time.Millisecond)
-	defer often.Stop()
+	ticker := time.NewTicker(20 * time.Millisecond)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-stop:
 			return nil
-		case <-often.C:
+		case <-ticker.C:
 		}
 		if _, err := c.Pipeline([]string{"SET", "session:1", "x", "EX", "1000"}, []string{"GET", "session:1"}, []string{"INCR", "session:1"}); err != nil {
 			return err

@@ -20,11 +20,11 @@ func TestDebianPackageServes(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
-	folder := t.TempDir()
+	dir := t.TempDir()
 	kinds := harness.Pick([]string{"deb"}, []string{"deb", "rpm", "apk"})
-	shell(t, append([]string{harness.RepoPath("deploy/packages/build.sh"), testkit.Binary(t), "v1.2.3", folder}, kinds...)...)
+	shell(t, append([]string{harness.RepoPath("deploy/packages/build.sh"), testkit.Binary(t), "v1.2.3", dir}, kinds...)...)
 	copyOnWrite(t, "/etc", "/usr", "/var")
-	shell(t, "sh", "-c", "dpkg --install "+folder+"/*.deb")
+	shell(t, "sh", "-c", "dpkg --install "+dir+"/*.deb")
 
 	unit := readText(t, "/usr/lib/systemd/system/holdfast.service")
 	user, state := harness.Between(t, unit, "\nUser=", "\n"), "/var/lib/"+harness.Between(t, unit, "\nStateDirectory=", "\n")

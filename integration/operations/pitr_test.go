@@ -21,7 +21,7 @@ import (
 )
 
 // listSessions returns all of a server's sessions with their values and expire times.
-func sessionsOf(t testing.TB, c *testkit.Client) (list []string) {
+func listSessions(t testing.TB, c *testkit.Client) (list []string) {
 	t.Helper()
 	for _, key := range c.MustDo(t, "KEYS", "*").Strings() {
 		value := c.MustDo(t, "TYPE", key).String()
@@ -53,7 +53,7 @@ func TestSecondBeforeFlushAll(t *testing.T) {
 		client.MustDo(t, "HINCRBY", fmt.Sprintf("spring:%d", i/2), "visits", "1")
 	}
 	client.MustDo(t, "DEL", "spring:3") // a logout
-	want := sessionsOf(t, client)
+	want := listSessions(t, client)
 	second := harness.WaitNextSecond(t, client)
 	harness.WaitNextSecond(t, client)
 	client.MustDo(t, "FLUSHALL")
@@ -72,15 +72,15 @@ func TestSecondBeforeFlushAll(t *testing.T) {
 	if err != nil || !strings.Contains(string(out), fmt.Sprintf("FLUSHALL by default: %d, the first at", len(want))) || !strings.Contains(string(out), "errors: 0") {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if got := sessionsOf(t, testkit.MustDial(t, redis.Addr())); !slices.Equal(got, want) {
+	if got := listSessions(t, testkit.MustDial(t, redis.Addr())); !slices.Equal(got, want) {
 		t.Errorf("Redis has %d keys, want %d", len(got), len(want))
 	}
 
-	back := exec.CommandContext(t.Context(), testkit.Binary(t), "restore", "--from", node.DataDir, "--at", second.UTC().Format(time.RFC3339),
+	downgraded := exec.CommandContext(t.Context(), testkit.Binary(t), "restore", "--from", node.DataDir, "--at", second.UTC().Format(time.RFC3339),
 		"--match", "sess:*", "--match", "spring:*", "--server", c.Nodes[at].Addr())
-	out, err = back.CombinedOutput()
-	if says := fmt.Sprintf("%d keys were written. 1 were there already", len(want)-2); err != nil || !strings.Contains(string(out), says) {
-		t.Fatalf("%v, want %q\n%s", err, says, out)
+	out, err = downgraded.CombinedOutput()
+	if summary := fmt.Sprintf("%d keys were written. 1 were there already", len(want)-2); err != nil || !strings.Contains(string(out), summary) {
+		t.Fatalf("%v, want %q\n%s", err, summary, out)
 	}
 	if ended, now := client.MustDo(t, "EXISTS", "sess:0").Int(), client.MustDo(t, "GET", "sess:1").String(); ended != 0 || !strings.Contains(now, "a new login") {
 		t.Errorf("%d logged-out sessions were restored; session created after FLUSHALL = %s", ended, now)
@@ -88,7 +88,7 @@ func TestSecondBeforeFlushAll(t *testing.T) {
 	old := func(session string) bool {
 		return strings.HasPrefix(session, "sess:0 ") || strings.HasPrefix(session, "sess:1 ")
 	}
-	if got := sessionsOf(t, client); !slices.Equal(slices.DeleteFunc(got, old), slices.DeleteFunc(want, old)) {
+	if got := listSessions(t, client); !slices.Equal(slices.DeleteFunc(got, old), slices.DeleteFunc(want, old)) {
 		t.Errorf("the cluster has %d keys, want %d", len(got), len(want))
 	}
 	node.Start()
@@ -96,34 +96,34 @@ func TestSecondBeforeFlushAll(t *testing.T) {
 }
 
 // modelSession models one session as its hash fields. A string value is stored under the field "".
-type modelled struct {
+type modelSession struct {
 	fields   map[string]string
-	deadline int64 // Unix milliseconds; 0 for no TTL
+	expireAt int64 // Unix milliseconds; 0 for no TTL
 }
 
 // applyToModel applies a command from this test, or from an export, to the model.
-func carryOut(state map[string]modelled, words []string) {
-	if len(words) < 2 {
+func applyToModel(state map[string]modelSession, args []string) {
+	if len(args) < 2 {
 		clear(state) // FLUSHALL
 		return
 	}
-	key := words[1]
-	s := modelled{maps.Clone(state[key].fields), state[key].deadline}
-	switch words[0] {
+	key := args[1]
+	s := modelSession{maps.Clone(state[key].fields), state[key].expireAt}
+	switch args[0] {
 	case "SET":
-		s = modelled{fields: map[string]string{"": words[2]}}
-		if len(words) == 5 {
-			s.deadline, _ = strconv.ParseInt(words[4], 10, 64)
+		s = modelSession{fields: map[string]string{"": args[2]}}
+		if len(args) == 5 {
+			s.expireAt, _ = strconv.ParseInt(args[4], 10, 64)
 		}
 	case "HSET":
 		if s.fields == nil {
 			s.fields = map[string]string{}
 		}
-		for pair := range slices.Chunk(words[2:], 2) {
+		for pair := range slices.Chunk(args[2:], 2) {
 			s.fields[pair[0]] = pair[1]
 		}
 	case "PEXPIREAT":
-		s.deadline, _ = strconv.ParseInt(words[2], 10, 64)
+		s.expireAt, _ = strconv.ParseInt(args[2], 10, 64)
 	case "DEL":
 		delete(state, key)
 		return
@@ -136,16 +136,16 @@ func carryOut(state map[string]modelled, words []string) {
 }
 
 // executed is a command and the cluster time of its execution in Unix milliseconds.
-type written struct {
-	at    int64
-	words []string
+type executed struct {
+	at   int64
+	args []string
 }
 
 // randomCommand returns a command typical of a session store. now is cluster time in milliseconds.
-func draw(dice *rand.Rand, now int64) []string {
-	token, hash := fmt.Sprint("sess:", dice.IntN(60)), fmt.Sprint("spring:", dice.IntN(60))
-	deadline := strconv.FormatInt(now+1+dice.Int64N(3000), 10)
-	switch n := dice.IntN(1000); {
+func randomCommand(rng *rand.Rand, now int64) []string {
+	token, hash := fmt.Sprint("sess:", rng.IntN(60)), fmt.Sprint("spring:", rng.IntN(60))
+	deadline := strconv.FormatInt(now+1+rng.Int64N(3000), 10)
+	switch n := rng.IntN(1000); {
 	case n < 2:
 		return []string{"FLUSHALL"}
 	case n < 400:
@@ -157,24 +157,24 @@ func draw(dice *rand.Rand, now int64) []string {
 	case n < 800:
 		return []string{"PEXPIREAT", hash, deadline}
 	}
-	return []string{"DEL", []string{token, hash}[dice.IntN(2)]}
+	return []string{"DEL", []string{token, hash}[rng.IntN(2)]}
 }
 
 // recordRun runs random commands, interspersed with snapshots and a kill, and returns them.
-func recordRun(t *testing.T, node *testkit.Node, dice *rand.Rand, steps int) (run []written) {
+func recordRun(t *testing.T, node *testkit.Node, rng *rand.Rand, steps int) (run []executed) {
 	t.Helper()
 	client, now := testkit.MustDial(t, node.Addr()), time.Now().UnixMilli()
 	for i := range steps {
-		words := draw(dice, now)
+		args := randomCommand(rng, now)
 		// Inside a script, TIME returns the timestamp of the script's log entry.
-		reply := client.MustDo(t, append([]string{"EVAL", "redis.call(unpack(ARGV)) return redis.call('TIME')", "0"}, words...)...).Strings()
+		reply := client.MustDo(t, append([]string{"EVAL", "redis.call(unpack(ARGV)) return redis.call('TIME')", "0"}, args...)...).Strings()
 		seconds, err := strconv.ParseInt(reply[0], 10, 64)
 		micros, bad := strconv.ParseInt(reply[1], 10, 64)
 		if err = errors.Join(err, bad); err != nil {
 			t.Fatal(err)
 		}
 		now = seconds*1000 + micros/1000
-		run = append(run, written{now, words})
+		run = append(run, executed{now, args})
 		switch {
 		case i%(steps/5) == steps/10:
 			client.MustDo(t, "SAVE")
@@ -195,29 +195,29 @@ func recordRun(t *testing.T, node *testkit.Node, dice *rand.Rand, steps int) (ru
 func TestPastStatesEqualAModel(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	dice := rand.New(rand.NewPCG(seed, 0))
+	rng := rand.New(rand.NewPCG(seed, 0))
 	node := harness.StartCluster(t, testkit.ClusterOptions{Size: 1}).Nodes[0]
-	run := recordRun(t, node, dice, harness.Pick(1000, 60_000))
+	run := recordRun(t, node, rng, harness.Pick(1000, 60_000))
 	if code := node.Term(harness.Timeout); code != 0 {
 		t.Fatalf("node exited with code %d", code)
 	}
 	first, last := run[0].at, run[len(run)-1].at
 	for range harness.Pick(2, 20) {
-		at := first + dice.Int64N(last-first+1)
-		want := map[string]modelled{}
+		at := first + rng.Int64N(last-first+1)
+		want := map[string]modelSession{}
 		for _, s := range run {
 			if s.at <= at {
-				maps.DeleteFunc(want, func(_ string, m modelled) bool { return m.deadline != 0 && m.deadline <= s.at })
-				carryOut(want, s.words)
+				maps.DeleteFunc(want, func(_ string, m modelSession) bool { return m.expireAt != 0 && m.expireAt <= s.at })
+				applyToModel(want, s.args)
 			}
 		}
-		maps.DeleteFunc(want, func(_ string, m modelled) bool { return m.deadline != 0 && m.deadline <= at })
+		maps.DeleteFunc(want, func(_ string, m modelSession) bool { return m.expireAt != 0 && m.expireAt <= at })
 		out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "export", "--dir", node.DataDir,
 			"--until", time.UnixMilli(at).UTC().Format(time.RFC3339Nano)).Output()
 		if err != nil {
 			t.Fatalf("%d: %v", at, err)
 		}
-		got := map[string]modelled{}
+		got := map[string]modelSession{}
 		for in := bufio.NewReader(bytes.NewReader(out)); ; {
 			request, err := resp.ReadReply(in, len(out))
 			if errors.Is(err, io.EOF) {
@@ -226,11 +226,11 @@ func TestPastStatesEqualAModel(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var words []string
-			for _, word := range request.Elems() {
-				words = append(words, string(word.Bytes()))
+			var args []string
+			for _, arg := range request.Elems() {
+				args = append(args, string(arg.Bytes()))
 			}
-			carryOut(got, words)
+			applyToModel(got, args)
 		}
 		if fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("export at %d ms has %d keys, want %d:\n%v\n%v", at-first, len(got), len(want), got, want)

@@ -21,8 +21,8 @@ import (
 
 // queryOnce queries a Sentinel port for the master on a new connection from the given local
 // address, and returns the latency.
-func askOnce(addr string, from net.IP) (time.Duration, error) {
-	began := testkit.Now()
+func queryOnce(addr string, from net.IP) (time.Duration, error) {
+	start := testkit.Now()
 	dialer := net.Dialer{Timeout: 5 * time.Second, LocalAddr: &net.TCPAddr{IP: from}}
 	conn, err := dialer.DialContext(context.Background(), "tcp", addr)
 	if err != nil {
@@ -34,13 +34,13 @@ func askOnce(addr string, from net.IP) (time.Duration, error) {
 	if err == nil && len(r.Elems) != 2 {
 		err = fmt.Errorf("unexpected reply %v", r)
 	}
-	return testkit.Now() - began, err
+	return testkit.Now() - start, err
 }
 
 // queryAtRate sends count queries at 1,000 per second and returns their latencies. A busy machine
 // may cause an election, during which connections are closed, so the short form tolerates 10%
 // failures.
-func askOften(t testing.TB, addr string, count int) []time.Duration {
+func queryAtRate(t testing.TB, addr string, count int) []time.Duration {
 	t.Helper()
 	var (
 		mu    sync.Mutex
@@ -48,18 +48,18 @@ func askOften(t testing.TB, addr string, count int) []time.Duration {
 		wg    sync.WaitGroup
 		errs  = map[string]int{}
 	)
-	began := testkit.Now()
+	start := testkit.Now()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for i := range count {
 		// The ticker drops late ticks, so pace the clients by the clock.
-		for testkit.Now()-began < time.Duration(i)*time.Millisecond {
+		for testkit.Now()-start < time.Duration(i)*time.Millisecond {
 			<-tick.C
 		}
 		// A single address would run out of ephemeral ports.
 		from := net.IPv4(127, 0, 0, byte(2+i%8))
 		wg.Go(func() {
-			took, err := askOnce(addr, from)
+			took, err := queryOnce(addr, from)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -73,7 +73,7 @@ func askOften(t testing.TB, addr string, count int) []time.Duration {
 			times = append(times, took)
 		})
 	}
-	took := testkit.Now() - began
+	took := testkit.Now() - start
 	wg.Wait()
 	if failed := count - len(times); failed > harness.Pick(count/10, 0) {
 		t.Errorf("%d of %d queries failed: %v", failed, count, errs)
@@ -105,16 +105,16 @@ func usageOf(t testing.TB, n *testkit.Node) (u usage) {
 // All receive a reply, with a p99 below 10 ms, and no resources leak. The short form allows several
 // attempts for a busy machine.
 func TestSentinelPortServesPassersBy(t *testing.T) {
-	testkit.Tries(t, harness.Pick(4, 1), sentinelPortServesPassersBy)
+	testkit.Tries(t, harness.Pick(4, 1), checkShortConnections)
 }
 
-func sentinelPortServesPassersBy(t testing.TB) {
+func checkShortConnections(t testing.TB) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitWhole(harness.Timeout)
 	for role, n := range map[string]*testkit.Node{"master": c.Nodes[at], "replica": c.Nodes[(at+1)%3]} {
-		askOften(t, n.SentinelAddr(), harness.Pick(1000, 2000)) // warm up buffers and pools
+		queryAtRate(t, n.SentinelAddr(), harness.Pick(1000, 2000)) // warm up buffers and pools
 		before := usageOf(t, n)
-		times := askOften(t, n.SentinelAddr(), harness.Pick(1500, 20_000))
+		times := queryAtRate(t, n.SentinelAddr(), harness.Pick(1500, 20_000))
 		p99 := harness.Quantile(times, 0.99)
 		t.Logf("%s: %d replies, median %v, p99 %v, max %v", role, len(times), harness.Quantile(times, 0.5), p99, harness.Quantile(times, 1))
 		if limit := harness.Pick(2*time.Second, 10*time.Millisecond); p99 > limit {
@@ -134,27 +134,27 @@ func sentinelPortServesPassersBy(t testing.TB) {
 // deliberate 100 ms delay. A long election closes the connections, so the test allows several
 // attempts.
 func TestManySubscribersGetTheMessageInTime(t *testing.T) {
-	testkit.Tries(t, harness.Pick(5, 3), manySubscribersHearInTime)
+	testkit.Tries(t, harness.Pick(5, 3), checkManySubscribers)
 }
 
-func manySubscribersHearInTime(t testing.TB) {
-	const crowd, deaf = 5000, 50
+func checkManySubscribers(t testing.TB) {
+	const subscribers, stalled = 5000, 50
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitWhole(harness.Timeout)
 	harness.WaitHealthRecord(t)
 	old, n := c.Nodes[at], c.Nodes[(at+1)%3]
-	heard := make(chan time.Duration, crowd)
+	notified := make(chan time.Duration, subscribers)
 	var wg sync.WaitGroup
-	for i := range crowd + deaf {
+	for i := range subscribers + stalled {
 		s := testkit.MustDial(t, n.SentinelAddr())
-		if i >= crowd {
+		if i >= subscribers {
 			s.MustDo(t, "PSUBSCRIBE", "*")
 			continue
 		}
 		s.MustDo(t, "SUBSCRIBE", "+switch-master")
 		wg.Go(func() {
 			if m, err := s.ReadWithin(harness.Timeout); err == nil && strings.HasSuffix(m.String(), `"]`) {
-				heard <- testkit.Now()
+				notified <- testkit.Now()
 			}
 		})
 	}
@@ -163,21 +163,21 @@ func manySubscribersHearInTime(t testing.TB) {
 		t.Fatal(err)
 	}
 	old.Kill9()
-	shown := shows(t, n, old)
+	reported := waitReportsNewMaster(t, n, old)
 	wg.Wait()
-	close(heard)
+	close(notified)
 	var times, late []time.Duration
-	for when := range heard {
+	for when := range notified {
 		times = append(times, when)
 	}
-	began := min(shown, harness.Quantile(times, 0))
+	start := min(reported, harness.Quantile(times, 0))
 	for _, when := range times {
-		late = append(late, when-began)
+		late = append(late, when-start)
 	}
 	t.Logf("%d of %d notified: first after %v, median %v, last after %v; node uses %d MB",
-		len(late), crowd, harness.Quantile(late, 0), harness.Quantile(late, 0.5), harness.Quantile(late, 1), memory>>20)
-	if len(late) != crowd {
-		t.Errorf("%d subscribers were not notified", crowd-len(late))
+		len(late), subscribers, harness.Quantile(late, 0), harness.Quantile(late, 0.5), harness.Quantile(late, 1), memory>>20)
+	if len(late) != subscribers {
+		t.Errorf("%d subscribers were not notified", subscribers-len(late))
 	}
 	if limit := harness.Pick(2500*time.Millisecond, 350*time.Millisecond); harness.Quantile(late, 1) > limit {
 		t.Errorf("last subscriber was notified after %v, want at most %v", harness.Quantile(late, 1), limit)
@@ -186,7 +186,7 @@ func manySubscribersHearInTime(t testing.TB) {
 
 // waitReportsNewMaster waits until n's Sentinel port reports a master other than old, and returns
 // that time.
-func shows(t testing.TB, n, old *testkit.Node) time.Duration {
+func waitReportsNewMaster(t testing.TB, n, old *testkit.Node) time.Duration {
 	t.Helper()
 	var client *testkit.Client
 	defer func() {

@@ -55,7 +55,7 @@ func runSessions(t testing.TB, opts sessions.Options, limits sessions.Limits) {
 
 // loadSessions reports wrong replies and lost writes to strict, and failures that may be retried to
 // t.
-func loadSessions(always, t testing.TB, opts sessions.Options, limits sessions.Limits) {
+func loadSessions(strict, t testing.TB, opts sessions.Options, limits sessions.Limits) {
 	t.Helper()
 	opts.Seed, opts.Progress = rand.Uint64(), t.Output()
 	c := testkit.StartCluster(t, testkit.ClusterOptions{})
@@ -67,7 +67,7 @@ func loadSessions(always, t testing.TB, opts sessions.Options, limits sessions.L
 		t.Fatal(err)
 	}
 	for _, failure := range report.Wrong() {
-		always.Error(failure)
+		strict.Error(failure)
 	}
 	for _, failure := range report.Failures(limits) {
 		t.Error(failure)

@@ -47,7 +47,7 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	writer.MustDo(t, "SAVE")
 	follower.Cont()
 	loading := 0
-	for began := testkit.Now(); ; testkit.Pause(t.Context(), time.Millisecond) {
+	for start := testkit.Now(); ; testkit.Pause(t.Context(), time.Millisecond) {
 		r, err := reader.Do("MGET", "session", "0")
 		if err != nil && strings.HasPrefix(err.Error(), "LOADING") {
 			loading++
@@ -56,7 +56,7 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 		} else if r.Elems[1].Null {
 			break
 		}
-		if testkit.Now()-began > 4*harness.Timeout {
+		if testkit.Now()-start > 4*harness.Timeout {
 			t.Fatal("follower did not catch up")
 		}
 	}

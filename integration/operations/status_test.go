@@ -12,7 +12,7 @@ import (
 )
 
 // runStatus runs "holdfast status" against a node.
-func statusOf(t *testing.T, n *testkit.Node) (text string, code int) {
+func runStatus(t *testing.T, n *testkit.Node) (text string, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
 	defer cancel()
@@ -33,7 +33,7 @@ func waitStatus(t *testing.T, n *testkit.Node, code int, parts ...string) string
 	var text string
 	testkit.Eventually(t, harness.Timeout, "holdfast status of "+n.ID, func() error {
 		var got int
-		text, got = statusOf(t, n)
+		text, got = runStatus(t, n)
 		for _, part := range parts {
 			if got != code || !strings.Contains(text, part) {
 				return errors.New(text)
@@ -69,7 +69,7 @@ func TestStatusSaysWhatToDo(t *testing.T) {
 	testkit.Eventually(t, harness.Timeout, "the missing master is logged once", func() error {
 		return testkit.Check(rest[1].LogLines("NO MASTER for ") == 1, "%s", rest[1].Tail(2000))
 	})
-	if text, code := statusOf(t, rest[0]); code != 2 || !strings.Contains(text, "connection refused") {
+	if text, code := runStatus(t, rest[0]); code != 2 || !strings.Contains(text, "connection refused") {
 		t.Errorf("status of a dead node: %d %s", code, text)
 	}
 	first.Start()

@@ -23,13 +23,13 @@ func level(t testing.TB, n *testkit.Node) string {
 // command, and only that command, including in transactions and scripts.
 func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 	t.Helper()
-	refused := "-" + string(resp.ErrLevel)
+	rejected := "-" + string(resp.ErrLevel)
 	steps := []struct{ command, reply string }{
 		{"SET rule a", "+OK"},
-		{"NEWAPPEND rule x", refused},
+		{"NEWAPPEND rule x", rejected},
 		{"APPEND rule b", ":2"},
 		{"MULTI", "+OK"},
-		{"NEWAPPEND rule x", refused},
+		{"NEWAPPEND rule x", rejected},
 		{"EXEC", "-EXECABORT"},
 		{"EVAL return(redis.pcall('newappend','rule','x')) 0", "-" + string(resp.ErrScriptUnknown)},
 		{"GET rule", `$"ab"`},
@@ -102,18 +102,18 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 
-	back := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
-	if code := back.Term(10 * time.Second); code != 0 {
-		t.Fatalf("%s exited with code %d", back.ID, code)
+	downgraded := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
+	if code := downgraded.Term(10 * time.Second); code != 0 {
+		t.Fatalf("%s exited with code %d", downgraded.ID, code)
 	}
-	back.Use(earlier)
-	back.Start()
-	if code := back.WaitExit(20 * time.Second); code == 0 || !back.LogContains("level=ERROR", "needs a newer release") {
-		t.Errorf("downgraded node exited with code %d and log\n%s", code, back.Tail(2000))
+	downgraded.Use(earlier)
+	downgraded.Start()
+	if code := downgraded.WaitExit(20 * time.Second); code == 0 || !downgraded.LogContains("level=ERROR", "needs a newer release") {
+		t.Errorf("downgraded node exited with code %d and log\n%s", code, downgraded.Tail(2000))
 	}
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "after", "v")
-	back.Use(now)
-	back.Start() // replays the level 1 entries under level 1 rules
+	downgraded.Use(now)
+	downgraded.Start() // replays the level 1 entries under level 1 rules
 	c.WaitWhole(harness.Timeout)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 }

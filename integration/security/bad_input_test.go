@@ -37,14 +37,14 @@ type probe struct {
 // withProbe calls run, which sends malicious input, while a probe checks that other clients are
 // unaffected. An election closes the probe's connection, and a busy machine can also cause one, so
 // it allows several attempts.
-func besideProbe(t *testing.T, run func(t testing.TB, c *testkit.Cluster, p *probe)) {
+func withProbe(t *testing.T, run func(t testing.TB, c *testkit.Cluster, p *probe)) {
 	t.Helper()
 	test := t
 	testkit.Tries(t, 6, func(t testing.TB) {
 		c := harness.StartCluster(t, testkit.ClusterOptions{})
 		p := startProbe(t, test, c)
 		run(t, c, p)
-		p.stillWhole(t)
+		p.checkUnharmed(t)
 	})
 }
 
@@ -71,21 +71,21 @@ func startProbe(t, test testing.TB, c *testkit.Cluster) *probe {
 			time.Sleep(time.Millisecond)
 		}
 	})
-	t.Cleanup(p.end)
+	t.Cleanup(p.finish)
 	return p
 }
 
-func (p *probe) end() {
+func (p *probe) finish() {
 	p.stop.Store(true)
 	p.wait.Wait()
 }
 
 // P7: malformed input closes only the sender's connection, on every port of a master or replica.
 func TestMalformedRequestsHarmOnlyTheirSender(t *testing.T) {
-	besideProbe(t, malformedRequestsHarmOnlyTheirSender)
+	withProbe(t, sendMalformedRequests)
 }
 
-func malformedRequestsHarmOnlyTheirSender(t testing.TB, c *testkit.Cluster, _ *probe) {
+func sendMalformedRequests(t testing.TB, c *testkit.Cluster, _ *probe) {
 	requests := map[string]string{
 		"bulk length not a number":  "*1\r\n$x\r\n",
 		"negative bulk length":      "*1\r\n$-5\r\n",
@@ -113,7 +113,7 @@ func malformedRequestsHarmOnlyTheirSender(t testing.TB, c *testkit.Cluster, _ *p
 	defer wait.Wait()
 	send := func(addr string, inputs map[string]string) {
 		for what, bytes := range inputs {
-			wait.Go(func() { hangsUp(t, addr, what, bytes) })
+			wait.Go(func() { expectClose(t, addr, what, bytes) })
 		}
 	}
 	send(c.Nodes[0].Addr(), requests)
@@ -126,7 +126,7 @@ func malformedRequestsHarmOnlyTheirSender(t testing.TB, c *testkit.Cluster, _ *p
 }
 
 // expectClose sends bytes to addr and fails the test unless the server closes the connection.
-func hangsUp(t testing.TB, addr, what, bytes string) {
+func expectClose(t testing.TB, addr, what, bytes string) {
 	t.Helper()
 	client, err := testkit.Dial(addr, 5*time.Second)
 	if err != nil {
@@ -157,12 +157,12 @@ func resident(t testing.TB, c *testkit.Cluster) []int64 {
 
 // checkUnharmed checks that the probe was served and that all nodes are still running with bounded
 // memory growth.
-func (p *probe) stillWhole(t testing.TB) {
+func (p *probe) checkUnharmed(t testing.TB) {
 	t.Helper()
 	testkit.Eventually(t, 10*time.Second, "the probe is served", func() error {
 		return testkit.Check(t.Failed() || p.count.Load() >= 50, "%d round trips", p.count.Load())
 	})
-	p.end()
+	p.finish()
 	p.cluster.WaitWhole(harness.Timeout)
 	t.Logf("probe completed %d round trips, slowest %v", p.count.Load(), time.Duration(p.worst.Load()))
 	for i, rss := range resident(t, p.cluster) {
@@ -177,10 +177,10 @@ func (p *probe) stillWhole(t testing.TB) {
 // P7, P8: unusual but valid requests are served: a million arguments (100,000 in the short form), a
 // command sent byte by byte, empty lines and inline commands.
 func TestUnusualRequestsAreServed(t *testing.T) {
-	besideProbe(t, unusualRequestsAreServed)
+	withProbe(t, sendUnusualRequests)
 }
 
-func unusualRequestsAreServed(t testing.TB, c *testkit.Cluster, _ *probe) {
+func sendUnusualRequests(t testing.TB, c *testkit.Cluster, _ *probe) {
 	m := harness.DialMaster(t, c)
 	many := harness.Pick(100_000, 1_000_000)
 	args := make([]string, many+1)
@@ -219,10 +219,10 @@ func unusualRequestsAreServed(t testing.TB, c *testkit.Cluster, _ *probe) {
 // P7: other clients are unaffected by thousands of idle connections, and by clients that never
 // read, send a partial command or disconnect in the middle of one.
 func TestSlowAndIdleClientsHarmNobody(t *testing.T) {
-	besideProbe(t, slowAndIdleClientsHarmNobody)
+	withProbe(t, runSlowAndIdleClients)
 }
 
-func slowAndIdleClientsHarmNobody(t testing.TB, c *testkit.Cluster, _ *probe) {
+func runSlowAndIdleClients(t testing.TB, c *testkit.Cluster, _ *probe) {
 	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()
 	m := testkit.MustDial(t, addr)
 	m.MustDo(t, "SET", "big", workload.Blob(5, harness.MiB))
@@ -321,23 +321,23 @@ func TestUnauthenticatedClientsGetNothing(t *testing.T) {
 // Both log the reason, and the cluster is unaffected.
 func TestIntrudersAreKeptOut(t *testing.T) {
 	harness.Parallel(t)
-	besideProbe(t, intrudersAreKeptOut)
+	withProbe(t, startIntruders)
 }
 
-func intrudersAreKeptOut(t testing.TB, c *testkit.Cluster, p *probe) {
+func startIntruders(t testing.TB, c *testkit.Cluster, p *probe) {
 	at := c.WaitMaster(harness.Timeout)
 	victim := c.Nodes[(at+1)%3]
 	t.Log("wrong secret")
 	victim.Kill9()
 	intruder := c.NewNode("--node-id", victim.ID, "--raft-port", strconv.Itoa(victim.RaftPort), "--cluster-secret", "not-the-secret")
-	p.staysOut(t, intruder)
+	p.checkExcluded(t, intruder)
 	if intruder.LogContains("not-the-secret") {
 		t.Error("the secret is in the log")
 	}
 	victim.Start()
 	c.WaitWhole(harness.Timeout)
 	t.Log("duplicate node ID")
-	p.staysOut(t, c.NewNode("--node-id", victim.ID))
+	p.checkExcluded(t, c.NewNode("--node-id", victim.ID))
 	if got := c.WaitMaster(harness.Timeout); got != at {
 		t.Errorf("master changed from node %d to node %d", at+1, got+1)
 	}
@@ -351,7 +351,7 @@ func intrudersAreKeptOut(t testing.TB, c *testkit.Cluster, p *probe) {
 
 // checkExcluded starts a node that does not belong to the cluster. The node may exit or keep
 // running, but it must log a warning and must not serve clients.
-func (p *probe) staysOut(t testing.TB, intruder *testkit.Node) {
+func (p *probe) checkExcluded(t testing.TB, intruder *testkit.Node) {
 	t.Helper()
 	intruder.Start()
 	defer intruder.Kill9()
@@ -378,10 +378,10 @@ func (p *probe) staysOut(t testing.TB, intruder *testkit.Node) {
 // or cluster, and leaves the directory unchanged.
 func TestWrongDataDirectoryIsRefused(t *testing.T) {
 	harness.Parallel(t)
-	besideProbe(t, wrongDataDirectoryIsRefused)
+	withProbe(t, useWrongDataDirectories)
 }
 
-func wrongDataDirectoryIsRefused(t testing.TB, c *testkit.Cluster, p *probe) {
+func useWrongDataDirectories(t testing.TB, c *testkit.Cluster, p *probe) {
 	at := c.WaitMaster(harness.Timeout)
 	node, other := c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
 
@@ -396,15 +396,15 @@ func wrongDataDirectoryIsRefused(t testing.TB, c *testkit.Cluster, p *probe) {
 	harness.ExpectStartupFailure(t, c.NewNode("--node-id", other.ID, "--dir", dir), node.ID)
 
 	t.Log("another cluster's directory")
-	strange := testkit.StartCluster(t, testkit.ClusterOptions{})
+	otherCluster := testkit.StartCluster(t, testkit.ClusterOptions{})
 	i := (c.WaitMaster(harness.Timeout) + 2) % 3
-	victim, foreign := c.Nodes[i], strange.Nodes[i]
-	for _, n := range strange.Nodes {
+	victim, foreign := c.Nodes[i], otherCluster.Nodes[i]
+	for _, n := range otherCluster.Nodes {
 		n.Kill9()
 	}
 	victim.Kill9()
 	stranger := c.NewNode("--node-id", victim.ID, "--raft-port", strconv.Itoa(victim.RaftPort), "--dir", foreign.DataDir)
-	p.staysOut(t, stranger)
+	p.checkExcluded(t, stranger)
 	if !stranger.LogContains("cluster") {
 		t.Error("log does not mention the other cluster")
 	}
@@ -442,10 +442,10 @@ func TestTooManyClientsGetAnError(t *testing.T) {
 
 // P7: connections that are reset immediately, on any port, do not affect other clients.
 func TestPortScansHarmNobody(t *testing.T) {
-	besideProbe(t, portScansHarmNobody)
+	withProbe(t, scanPorts)
 }
 
-func portScansHarmNobody(t testing.TB, c *testkit.Cluster, _ *probe) {
+func scanPorts(t testing.TB, c *testkit.Cluster, _ *probe) {
 	for _, n := range c.Nodes {
 		for _, port := range []int{n.Port, n.SentinelPort, n.RaftPort, n.MetricsPort} {
 			for range 200 {

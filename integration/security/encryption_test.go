@@ -34,7 +34,7 @@ func (n encryptedNode) serve(t *testing.T, use func(c *testkit.Client)) {
 }
 
 // expectStartupFailure starts the node and checks that it exits with text in its log.
-func (n encryptedNode) refuses(t *testing.T, text string) {
+func (n encryptedNode) expectStartupFailure(t *testing.T, text string) {
 	t.Helper()
 	n.Start()
 	if code := n.WaitExit(harness.Timeout); code == 0 || !n.LogContains(text) {
@@ -53,7 +53,7 @@ func (n encryptedNode) rekey(t *testing.T, report string, args ...string) {
 
 // exposes reports whether token appears in plaintext in the data directory. It also checks that
 // only the owner can access the files.
-func (n encryptedNode) shows(t *testing.T, token string) (found bool) {
+func (n encryptedNode) exposes(t *testing.T, token string) (found bool) {
 	t.Helper()
 	eachFile(t, n.Dir, func(_ string, text []byte) { found = found || bytes.Contains(text, []byte(token)) })
 	err := filepath.WalkDir(n.Dir, func(path string, e fs.DirEntry, err error) error {
@@ -100,24 +100,24 @@ func TestFilesAreEncryptedLater(t *testing.T) {
 		c.MustDo(t, "SET", "session", token)
 		c.MustDo(t, "SAVE")
 	})
-	if !n.shows(t, token) {
+	if !n.exposes(t, token) {
 		t.Fatal("token not found in unencrypted files")
 	}
 	n.Configure(t, "encryption-key-file "+keys[0])
-	n.refuses(t, "the files are not encrypted")
+	n.expectStartupFailure(t, "the files are not encrypted")
 	n.rekey(t, "The files are encrypted now.")
 	n.serve(t, has)
 
 	n.Configure(t, "encryption-key-file "+keys[1])
-	n.refuses(t, "the files were encrypted with another key")
+	n.expectStartupFailure(t, "the files were encrypted with another key")
 	n.rekey(t, "The files have another key now.", "--old-key", keys[0])
 	n.serve(t, has)
-	if n.shows(t, token) {
+	if n.exposes(t, token) {
 		t.Error("token found in encrypted files")
 	}
 
 	n.Configure(t)
-	n.refuses(t, "set encryption-key-file")
+	n.expectStartupFailure(t, "set encryption-key-file")
 	n.rekey(t, "The files are in plain text now.", "--old-key", keys[1])
 	n.serve(t, has)
 }

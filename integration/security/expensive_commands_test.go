@@ -18,8 +18,8 @@ import (
 // create long strings. A restarted node does not have to repeat this work.
 func TestSmallRequestsThatAreMuchWorkHarmNobody(t *testing.T) {
 	// Without the work limit, the delay is 15 s.
-	bound := harness.Pick(2*time.Second, 500*time.Millisecond)
-	besideProbe(t, func(t testing.TB, c *testkit.Cluster, p *probe) {
+	maxDelay := harness.Pick(2*time.Second, 500*time.Millisecond)
+	withProbe(t, func(t testing.TB, c *testkit.Cluster, p *probe) {
 		workload.Fill(t, c, "key:", 50_000)
 		at := c.WaitWhole(harness.Timeout)
 		m := testkit.MustDial(t, c.Nodes[at].Addr())
@@ -50,7 +50,7 @@ func TestSmallRequestsThatAreMuchWorkHarmNobody(t *testing.T) {
 		if err := errors.Join(err, errors.Join(harness.ReplyErrors(replies)...)); err != nil {
 			t.Fatalf("SETRANGE: %.200v", err)
 		}
-		if worst := time.Duration(p.worst.Load()); worst > bound {
+		if worst := time.Duration(p.worst.Load()); worst > maxDelay {
 			t.Errorf("probe was delayed by %v", worst)
 		}
 		if now := c.WaitWhole(harness.Timeout); now != at {

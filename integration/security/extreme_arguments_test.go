@@ -33,12 +33,12 @@ func repeatedInTransaction(times int, args ...string) [][]string {
 }
 
 // target is a cluster under attack.
-type hostile struct {
+type target struct {
 	*testkit.Cluster
 	client *testkit.Client // connected to the master
 }
 
-func (h *hostile) connect(t *testing.T) {
+func (h *target) connect(t *testing.T) {
 	t.Helper()
 	client, err := testkit.Dial(harness.MasterAddr(h.Cluster), 2*time.Minute)
 	if err != nil {
@@ -50,7 +50,7 @@ func (h *hostile) connect(t *testing.T) {
 
 // expectError sends commands and checks that the last reply, or its last element, is the error
 // want.
-func (h *hostile) refuses(t *testing.T, want resp.Error, commands ...[]string) {
+func (h *target) expectError(t *testing.T, want resp.Error, commands ...[]string) {
 	t.Helper()
 	replies, err := h.client.Pipeline(commands...)
 	if err != nil {
@@ -99,7 +99,7 @@ func TestNoRequestKillsANode(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	harness.Parallel(t)
-	h := &hostile{Cluster: harness.StartCluster(t, testkit.ClusterOptions{
+	h := &target{Cluster: harness.StartCluster(t, testkit.ClusterOptions{
 		Size: harness.Pick(1, 3), Path: limitedBinary(t), Args: []string{"--memory-limit", "400mb", "--election-timeout", "2s"},
 	})}
 	h.connect(t)
@@ -116,7 +116,7 @@ func TestNoRequestKillsANode(t *testing.T) {
 
 // restart checks that all nodes are alive, then kills and restarts them and checks that they serve
 // again.
-func (h *hostile) restart(t *testing.T) {
+func (h *target) restart(t *testing.T) {
 	t.Helper()
 	for _, n := range h.Nodes {
 		if !n.Running() {
@@ -135,7 +135,7 @@ func (h *hostile) restart(t *testing.T) {
 	}
 }
 
-func (h *hostile) attackWithScripts(t *testing.T) {
+func (h *target) attackWithScripts(t *testing.T) {
 	t.Helper()
 	for text, want := range map[string]resp.Error{
 		`local t,o={},{ok=string.rep('x',4e6)..'\n'} for i=1,20000 do t[i]=o end return t`: resp.ErrScriptMemory,
@@ -143,25 +143,25 @@ func (h *hostile) attackWithScripts(t *testing.T) {
 		`for i=1,1e9 do redis.call('SETRANGE', i, 1e6, 'x') end`:                           resp.ErrScriptMemory,
 		`local s='E '..string.rep('\n',5e6) for i=1,1e9 do redis.error_reply(s) end`:       resp.ErrScriptWork,
 	} {
-		h.refuses(t, want, []string{"EVAL", text, "0"})
+		h.expectError(t, want, []string{"EVAL", text, "0"})
 	}
 }
 
-func (h *hostile) attackWithCommands(t *testing.T) {
+func (h *target) attackWithCommands(t *testing.T) {
 	t.Helper()
 	huge := strings.Repeat("x", 8<<20)
 	h.client.MustDo(t, "SET", "huge", huge)
 	h.client.MustDo(t, append([]string{"RPUSH", "list"}, slices.Repeat([]string{"1"}, 2000)...)...)
-	h.refuses(t, resp.ErrWork, []string{"SORT", "list", "BY", "nosort", "GET", huge})
-	h.refuses(t, resp.ErrWork, repeatedInTransaction(1000, "BITFIELD", "huge", "SET", "u1", "0", "0")...)
+	h.expectError(t, resp.ErrWork, []string{"SORT", "list", "BY", "nosort", "GET", huge})
+	h.expectError(t, resp.ErrWork, repeatedInTransaction(1000, "BITFIELD", "huge", "SET", "u1", "0", "0")...)
 	h.client.MustDo(t, "DEL", "huge", "list")
 }
 
-func (h *hostile) attackWithReplies(t *testing.T) {
+func (h *target) attackWithReplies(t *testing.T) {
 	t.Helper()
 	const connections = 40
 	n := h.Nodes[h.WaitMaster(harness.Timeout)]
-	h.refuses(t, resp.ErrWork, repeatedInTransaction(10_000, "INFO", "everything")...)
+	h.expectError(t, resp.ErrWork, repeatedInTransaction(10_000, "INFO", "everything")...)
 	h.client.MustDo(t, "SETRANGE", "huge", "12000000", "x")
 	neverRead(t, n.SentinelAddr(), connections, append([]string{"COMMAND", "DOCS"}, slices.Repeat([]string{"sentinel"}, 1000)...))
 	closeAll := neverRead(t, n.Addr(), connections, []string{"DUMP", "huge"}, []string{"DUMP", "huge"})
@@ -172,14 +172,14 @@ func (h *hostile) attackWithReplies(t *testing.T) {
 
 // attackWithData sends pipelines that pass the memory check as a whole, before any of their
 // commands allocates.
-func (h *hostile) attackWithData(t *testing.T) {
+func (h *target) attackWithData(t *testing.T) {
 	t.Helper()
 	var copies, ranges [][]string
 	for i := range 150 {
 		copies = append(copies, []string{"COPY", "original", fmt.Sprint("copy:", i)})
 		ranges = append(ranges, []string{"SETRANGE", fmt.Sprint("string:", i), "4194304", "x"})
 	}
-	h.refuses(t, resp.ErrMemoryLimit, ranges...)
+	h.expectError(t, resp.ErrMemoryLimit, ranges...)
 	for i := range ranges {
 		h.client.MustDo(t, "DEL", ranges[i][1])
 	}
@@ -187,5 +187,5 @@ func (h *hostile) attackWithData(t *testing.T) {
 		_, err := h.client.Do("SETRANGE", "original", "4194304", "x")
 		return err
 	})
-	h.refuses(t, resp.ErrMemoryLimit, copies...)
+	h.expectError(t, resp.ErrMemoryLimit, copies...)
 }

@@ -15,14 +15,14 @@ import (
 
 // impostor is a node that runs with a member's data directory, ID and address, but lacks one of the
 // credentials that members authenticate with.
-type stranger struct {
-	flags  []string
-	secret bool     // remove the stored secret from the data directory
-	logged []string // fragments of the line that members log about it
+type impostor struct {
+	flags      []string
+	dropSecret bool     // remove the stored secret from the data directory
+	logged     []string // fragments of the line that members log about it
 }
 
 // tlsFlags returns flags for a certificate for hosts that is signed by a new CA.
-func certified(t testing.TB, hosts ...string) (flags []string) {
+func tlsFlags(t testing.TB, hosts ...string) (flags []string) {
 	t.Helper()
 	dir := t.TempDir()
 	authority.New(t).Write(t, dir, authority.Want{Names: hosts})
@@ -38,25 +38,25 @@ func certified(t testing.TB, hosts ...string) (flags []string) {
 func TestStrangersTakeNoPart(t *testing.T) {
 	harness.Parallel(t)
 	const host = "127.0.0.1"
-	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(certified(t, host), "--tls-replication", "yes")})
+	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(tlsFlags(t, host), "--tls-replication", "yes")})
 	distrusted := []string{"TLS between nodes has failed", "from another node"}
-	for name, s := range map[string]stranger{
+	for name, s := range map[string]impostor{
 		"another secret":              {[]string{"--cluster-secret", "guessed"}, true, []string{"refused a connection from another node", "secrets differ"}},
-		"another cluster's authority": {certified(t, host), false, distrusted},
+		"another cluster's authority": {tlsFlags(t, host), false, distrusted},
 		"no TLS":                      {[]string{"--tls-replication", "no"}, false, distrusted},
 	} {
 		t.Log(name)
-		s.takesNoPart(t, c, name)
+		s.checkExcluded(t, c, name)
 	}
 }
 
 // checkExcluded replaces a member with the impostor, writes value and kills the master.
-func (s stranger) takesNoPart(t testing.TB, c *testkit.Cluster, value string) {
+func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) {
 	t.Helper()
 	at := c.WaitWhole(harness.Timeout)
 	master, other, victim := c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
 	victim.Kill9()
-	if s.secret {
+	if s.dropSecret {
 		if err := os.Remove(filepath.Join(victim.DataDir, "secret.json")); err != nil {
 			t.Fatal(err)
 		}

@@ -21,7 +21,7 @@ import (
 )
 
 // canaries holds the secrets that the test gives to a cluster. Each is a distinct random string.
-type planted struct {
+type canaries struct {
 	key, value            string // session tokens
 	secret, nextSecret    string // cluster secrets
 	password, newPassword string // user passwords, set by the config and by ACL SETUSER
@@ -30,7 +30,7 @@ type planted struct {
 	argument              string // used in invalid commands
 }
 
-func plant() (p planted, names map[string]string) {
+func newCanaries() (p canaries, names map[string]string) {
 	names = map[string]string{}
 	for name, field := range map[string]*string{
 		"key": &p.key, "value": &p.value, "secret": &p.secret, "next secret": &p.nextSecret, "password": &p.password,
@@ -43,7 +43,7 @@ func plant() (p planted, names map[string]string) {
 }
 
 // encodings returns the forms in which a secret might appear: raw, hex and base64.
-func forms(secret string) [][]byte {
+func encodings(secret string) [][]byte {
 	list := [][]byte{[]byte(secret), []byte(hex.EncodeToString([]byte(secret)))}
 	for shift := range 3 {
 		text := base64.RawStdEncoding.EncodeToString([]byte(strings.Repeat("-", shift) + secret))
@@ -53,15 +53,15 @@ func forms(secret string) [][]byte {
 }
 
 // scanner searches text and files for secrets. The first word of a location's name is its kind.
-type places struct {
+type scanner struct {
 	secrets map[string]string   // by name
 	found   map[string][]string // locations by secret name
 }
 
-func (p *places) search(place string, text []byte) {
+func (p *scanner) search(location string, text []byte) {
 	for name, secret := range p.secrets {
-		if slices.ContainsFunc(forms(secret), func(form []byte) bool { return bytes.Contains(text, form) }) {
-			p.found[name] = append(p.found[name], place)
+		if slices.ContainsFunc(encodings(secret), func(form []byte) bool { return bytes.Contains(text, form) }) {
+			p.found[name] = append(p.found[name], location)
 		}
 	}
 }
@@ -77,19 +77,19 @@ func TestPlantedSecretsAreFoundNowhere(t *testing.T) {
 	}
 	network := testkit.NewNetwork(t, 3)
 	for _, protected := range []bool{false, true} {
-		found := searched(t, network, protected)
+		found := findSecrets(t, network, protected)
 		for name, list := range found {
 			t.Logf("protected %t: %s found in %s", protected, name, strings.Join(list, ", "))
-			for _, place := range list {
-				kind, _, _ := strings.Cut(place, " ")
+			for _, location := range list {
+				kind, _, _ := strings.Cut(location, " ")
 				if protected || !slices.Contains(inPlainText[kind], name) {
-					t.Errorf("%s leaked into %s", name, place)
+					t.Errorf("%s leaked into %s", name, location)
 				}
 			}
 		}
 		for _, name := range []string{"key", "value"} {
 			for _, kind := range []string{"network", "disk"} {
-				if !protected && !slices.ContainsFunc(found[name], func(place string) bool { return strings.HasPrefix(place, kind) }) {
+				if !protected && !slices.ContainsFunc(found[name], func(location string) bool { return strings.HasPrefix(location, kind) }) {
 					t.Errorf("control failed: %s not found on the %s", name, kind)
 				}
 			}
@@ -105,26 +105,26 @@ var inPlainText = map[string][]string{
 }
 
 // findSecrets runs a cluster that handles all the secrets, and returns where each was found.
-func searched(t *testing.T, network *testkit.Network, protected bool) map[string][]string {
+func findSecrets(t *testing.T, network *testkit.Network, protected bool) map[string][]string {
 	t.Helper()
-	p, names := plant()
+	p, names := newCanaries()
 	args := []string{
 		"--loglevel", "debug", "--replica-mode", "forward", "--cluster-secret", p.secret, "--masterauth", p.masterAuth,
 		"--user", "app on >" + p.password + " ~* &* +@all", "--slowlog-log-slower-than", "0", "--slowlog-max-len", "10000",
 	}
 	if protected {
 		args = append(args, "--tls-replication", "yes", "--encryption-key-file", newKeyFile(t))
-		args = append(args, certified(t, "10.83.0.11", "10.83.0.12", "10.83.0.13")...)
+		args = append(args, tlsFlags(t, "10.83.0.11", "10.83.0.12", "10.83.0.13")...)
 	}
-	at := &places{secrets: names, found: map[string][]string{}}
+	at := &scanner{secrets: names, found: map[string][]string{}}
 	capture := network.Capture()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Network: network, Args: args})
 	m := c.WaitWhole(harness.Timeout)
-	use(t, c, m, &p)
+	useSecrets(t, c, m, &p)
 	for _, n := range c.Nodes {
 		for port, addr := range map[string]string{"data": n.Addr(), "Sentinel": n.SentinelAddr()} {
-			mistakes(t, addr, p.argument)
-			at.search("reports of the "+port+" port of "+n.ID, reports(t, addr))
+			checkErrorsRedacted(t, addr, p.argument)
+			at.search("reports of the "+port+" port of "+n.ID, diagnostics(t, addr))
 		}
 		at.search("metrics of "+n.ID, metricsPages(t, n.MetricsURL()))
 		testkit.MustDial(t, n.Addr()).MustDo(t, "SAVE")
@@ -145,7 +145,7 @@ func searched(t *testing.T, network *testkit.Network, protected bool) map[string
 }
 
 // useSecrets uses the secrets as applications and operators would.
-func use(t *testing.T, c *testkit.Cluster, m int, p *planted) {
+func useSecrets(t *testing.T, c *testkit.Cluster, m int, p *canaries) {
 	t.Helper()
 	for _, n := range c.Nodes { // replicas forward the commands
 		app := testkit.MustDial(t, n.Addr())
@@ -170,16 +170,16 @@ func use(t *testing.T, c *testkit.Cluster, m int, p *planted) {
 
 // checkErrorsRedacted sends every application command with a secret as its arguments. No error may
 // echo the secret, because applications log errors.
-func mistakes(t *testing.T, addr, secret string) {
+func checkErrorsRedacted(t *testing.T, addr, secret string) {
 	t.Helper()
-	client, refusals := testkit.MustDial(t, addr), 0
-	for _, name := range namesOf(client.MustDo(t, "COMMAND").Elems) {
-		words := strings.Split(name, "|")
+	client, rejected := testkit.MustDial(t, addr), 0
+	for _, name := range commandNames(client.MustDo(t, "COMMAND").Elems) {
+		args := strings.Split(name, "|")
 		for range 4 {
-			words = append(words, secret)
-			_, err := client.Do(words...)
+			args = append(args, secret)
+			_, err := client.Do(args...)
 			if refused, ok := errors.AsType[testkit.ReplyError](err); ok {
-				refusals++
+				rejected++
 				if strings.Contains(refused.Error(), secret) {
 					t.Errorf("%s %s: %s", addr, name, refused)
 				}
@@ -204,38 +204,38 @@ func mistakes(t *testing.T, addr, secret string) {
 		}
 		_ = c.Close()
 	}
-	if refusals < 50 {
-		t.Errorf("%s rejected only %d commands", addr, refusals)
+	if rejected < 50 {
+		t.Errorf("%s rejected only %d commands", addr, rejected)
 	}
 }
 
 // commandNames returns the names in a COMMAND reply, except for administrative commands and those
 // that rename a connection or change its reply mode.
-func namesOf(list []testkit.Reply) (names []string) {
+func commandNames(list []testkit.Reply) (names []string) {
 	for _, spec := range list {
 		name, flags := string(spec.Elems[0].Text), spec.Elems[2].Strings()
 		if slices.Contains(flags, "admin") || slices.Contains(flags, "pubsub") || strings.HasPrefix(name, "client|set") || strings.HasPrefix(name, "acl|") {
 			continue
 		}
 		names = append(names, name)
-		names = append(names, namesOf(spec.Elems[9].Elems)...)
+		names = append(names, commandNames(spec.Elems[9].Elems)...)
 	}
 	return names
 }
 
 // diagnostics returns the replies to all diagnostic commands on a port.
-func reports(t *testing.T, addr string) []byte {
+func diagnostics(t *testing.T, addr string) []byte {
 	t.Helper()
 	client := testkit.MustDial(t, addr)
 	client.Record()
-	for _, question := range []string{
+	for _, command := range []string{
 		"SLOWLOG GET -1", "LATENCY DOCTOR", "INFO everything", "CLIENT LIST", "ACL LOG", "ACL LIST", "ACL GETUSER app", "CONFIG GET *", "RAFT STATUS", "ROLE",
 		"SENTINEL MASTERS", "SENTINEL REPLICAS mymaster", "SENTINEL SENTINELS mymaster", "SENTINEL CONFIG GET *", "SENTINEL INFO-CACHE mymaster",
 	} {
-		if _, err := client.Do(strings.Fields(question)...); err != nil {
+		if _, err := client.Do(strings.Fields(command)...); err != nil {
 			// Each port supports only some of these.
 			if _, ok := errors.AsType[testkit.ReplyError](err); !ok {
-				t.Errorf("%s: %v", question, err)
+				t.Errorf("%s: %v", command, err)
 			}
 		}
 	}

@@ -58,10 +58,10 @@ func TestSecretIsMadeOfMasterauth(t *testing.T) {
 	}
 	out.Start()
 	testkit.Eventually(t, harness.Timeout, "the wiped node is rejected", func() error {
-		said := func(n *testkit.Node) bool {
+		logged := func(n *testkit.Node) bool {
 			return n.LogContains("refused a connection from another node", "node="+out.ID, "secrets differ")
 		}
-		return testkit.Check(slices.ContainsFunc(harness.OtherNodes(c, out), said), "no peer logged the rejection")
+		return testkit.Check(slices.ContainsFunc(harness.OtherNodes(c, out), logged), "no peer logged the rejection")
 	})
 	// The master may change in the meantime.
 	testkit.Eventually(t, harness.Timeout, "a replica's error names the master", func() error {

@@ -13,13 +13,13 @@ import (
 )
 
 // persistentClient keeps sending a command after its permission is revoked.
-type insider struct {
-	at      *testkit.Node
-	refused atomic.Int64 // pipelines that received a NOPERM error
+type persistentClient struct {
+	at     *testkit.Node
+	denied atomic.Int64 // pipelines that received a NOPERM error
 }
 
 // run increments a counter in pipelines until ctx is canceled.
-func (i *insider) run(ctx context.Context) {
+func (i *persistentClient) run(ctx context.Context) {
 	pipeline := make([][]string, 8)
 	for k := range pipeline {
 		pipeline[k] = []string{"INCR", "s:n"}
@@ -34,7 +34,7 @@ func (i *insider) run(ctx context.Context) {
 			replies, err = c.Pipeline(pipeline...)
 			for _, r := range replies {
 				if strings.HasPrefix(r.String(), "-NOPERM ") {
-					i.refused.Add(1)
+					i.denied.Add(1)
 					break
 				}
 			}
@@ -59,9 +59,9 @@ func TestNothingForbiddenIsExecuted(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop()
-	var all []*insider
+	var all []*persistentClient
 	for _, n := range c.Nodes {
-		i := &insider{at: n}
+		i := &persistentClient{at: n}
 		all = append(all, i)
 		wg.Go(func() { i.run(ctx) })
 	}
@@ -78,9 +78,9 @@ func TestNothingForbiddenIsExecuted(t *testing.T) {
 		harness.MustQuery(t, where, "ACL", "SETUSER", "app", "-incr")
 		before := count()
 		for _, i := range all {
-			seen := i.refused.Load()
+			seen := i.denied.Load()
 			testkit.Eventually(t, harness.Timeout, "another pipeline is denied", func() error {
-				return testkit.Check(i.refused.Load() > seen+1, "%s has not denied any", i.at.ID)
+				return testkit.Check(i.denied.Load() > seen+1, "%s has not denied any", i.at.ID)
 			})
 		}
 		if after := count(); after != before {

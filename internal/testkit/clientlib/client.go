@@ -33,17 +33,17 @@ type Client struct {
 	key        string // the key that the program increments
 	Counter    int64  // final value of the key; math.MaxInt64 until it is known
 
-	Mu        sync.Mutex
-	Acks      []Ack             // in chronological order; guarded by mu
+	mu        sync.Mutex
+	acks      []ack             // in chronological order; guarded by mu
 	failures  []failure         // in chronological order; guarded by mu
 	responses map[string]string // latest response to each request; guarded by mu
 	exited    bool              // the program has closed its output; guarded by mu
 }
 
-// Ack is an acknowledged increment.
-type Ack struct {
+// ack is an acknowledged increment.
+type ack struct {
 	at    time.Duration
-	Value int64
+	value int64
 }
 
 // failure is a failed increment.
@@ -79,17 +79,17 @@ func runConcurrently(t testing.TB, n int, f func(i int)) {
 // with a new counter. A value that is too low always fails the test.
 func (s *Scenario) startClient(t testing.TB, l Library, sentinels []string, as deployment.Credentials) *Client {
 	t.Helper()
-	const times = 3
+	const attempts = 3
 	for n := 1; ; n++ {
 		c := StartClient(t, l, fmt.Sprintf("counter:%s:%d", l.Name, n), sentinels, as)
-		read, err := c.response("ready", RecoveryTimeout/times)
+		read, err := c.response("ready", RecoveryTimeout/attempts)
 		if err == nil && read == "1" {
 			return c
 		}
 		if count, _ := strconv.Atoi(read); err == nil && count < 1 {
 			s.T.Errorf("%s read %q after its first increment, want 1", l.Name, read)
 		}
-		if n == times {
+		if n == attempts {
 			t.Fatalf("%s read %q after its first increment, want 1 (%v)", l.Name, read, err)
 		}
 		t.Logf("restarting %s: read %q after its first increment (%v)", l.Name, read, err)
@@ -107,7 +107,7 @@ func StartClient(t testing.TB, l Library, key string, sentinels []string, as dep
 		t.Fatal(err)
 	}
 	defer file.Close()
-	c.command = exec.CommandContext(t.Context(), l.command[0], l.command[1:]...)
+	c.command = exec.CommandContext(t.Context(), l.argv[0], l.argv[1:]...)
 	c.command.Stderr = file
 	c.command.Env = append(as.Environ(os.Environ()),
 		"SENTINELS="+strings.Join(sentinels, ","), "MASTER_NAME="+testkit.MasterName, "COUNTER_KEY="+c.key)
@@ -145,41 +145,41 @@ func (c *Client) listen(out io.Reader) {
 	for scanner.Scan() {
 		now := testkit.Now()
 		event, rest, _ := strings.Cut(scanner.Text(), " ")
-		c.Mu.Lock()
+		c.mu.Lock()
 		value, err := strconv.ParseInt(rest, 10, 64)
 		switch {
 		case event == "ack" && err == nil:
-			c.Acks = append(c.Acks, Ack{now, value})
+			c.acks = append(c.acks, ack{now, value})
 		case event == "fail" || event == "ack":
 			c.failures = append(c.failures, failure{now, rest})
 		default:
 			c.responses[event] = rest
 		}
-		c.Mu.Unlock()
+		c.mu.Unlock()
 	}
-	c.Mu.Lock()
+	c.mu.Lock()
 	c.exited = true
-	c.Mu.Unlock()
+	c.mu.Unlock()
 }
 
 // Request sends a request to the program and returns the response. It retries a failed request
 // until the timeout, because most libraries do not retry commands.
-func (c *Client) Request(t testing.TB, order string, limit time.Duration) string {
+func (c *Client) Request(t testing.TB, request string, limit time.Duration) string {
 	t.Helper()
 	const pause = 200 * time.Millisecond
 	for end := testkit.Now() + limit; ; testkit.Pause(t.Context(), pause) {
-		c.Mu.Lock()
-		delete(c.responses, order)
-		c.Mu.Unlock()
-		if _, err := io.WriteString(c.stdin, order+"\n"); err != nil {
-			t.Fatalf("%s: %s: %v", c.Name, order, err)
+		c.mu.Lock()
+		delete(c.responses, request)
+		c.mu.Unlock()
+		if _, err := io.WriteString(c.stdin, request+"\n"); err != nil {
+			t.Fatalf("%s: %s: %v", c.Name, request, err)
 		}
-		answer := c.await(t, order, limit)
-		if !strings.HasPrefix(answer, "fail") {
-			return answer
+		response := c.await(t, request, limit)
+		if !strings.HasPrefix(response, "fail") {
+			return response
 		}
 		if testkit.Now() > end {
-			t.Fatalf("%s: %s: no success within %v: %s", c.Name, order, limit, answer)
+			t.Fatalf("%s: %s: no success within %v: %s", c.Name, request, limit, response)
 		}
 	}
 }
@@ -197,34 +197,34 @@ func (c *Client) Quit(t testing.TB) {
 // await is like response but fails the test on error.
 func (c *Client) await(t testing.TB, event string, limit time.Duration) string {
 	t.Helper()
-	answer, err := c.response(event, limit)
+	response, err := c.response(event, limit)
 	if err != nil {
 		t.Fatalf("%s did not report %s within %v: %v", c.Name, event, limit, err)
 	}
-	return answer
+	return response
 }
 
 // response waits for the program to report event and returns the event's payload.
-func (c *Client) response(event string, limit time.Duration) (answer string, err error) {
+func (c *Client) response(event string, limit time.Duration) (response string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	ended := false
+	exited := false
 	err = testkit.Poll(ctx, func() error {
-		c.Mu.Lock()
-		defer c.Mu.Unlock()
+		c.mu.Lock()
+		defer c.mu.Unlock()
 		var ok bool
-		if answer, ok = c.responses[event]; ok {
+		if response, ok = c.responses[event]; ok {
 			return nil
 		}
-		if ended = c.exited; ended {
+		if exited = c.exited; exited {
 			return nil // no more output will arrive
 		}
 		return errors.New("not yet: " + c.lastFailure())
 	})
-	if ended {
+	if exited {
 		return "", errors.New("program exited: " + c.stderr())
 	}
-	return answer, err
+	return response, err
 }
 
 // stderr returns the tail of the program's standard error.
@@ -243,54 +243,66 @@ func (c *Client) lastFailure() string {
 
 // acknowledged returns the number of acknowledged increments.
 func (c *Client) acknowledged() int {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	return len(c.Acks)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.acks)
+}
+
+// AcknowledgedUpTo returns the number of acknowledged increments with a value of at most limit.
+func (c *Client) AcknowledgedUpTo(limit int64) (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, a := range c.acks {
+		if a.value <= limit {
+			n++
+		}
+	}
+	return n
 }
 
 // Tally returns the number of acknowledged increments and how many of them were lost.
 func (c *Client) Tally() (acknowledged, lost int) {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	return countLost(c.Acks, c.Counter)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return countLost(c.acks, c.Counter)
 }
 
 // last returns the most recently acknowledged value, or 0 if there is none.
 func (c *Client) last() int64 {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	if len(c.Acks) == 0 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.acks) == 0 {
 		return 0
 	}
-	return c.Acks[len(c.Acks)-1].Value
+	return c.acks[len(c.acks)-1].value
 }
 
 // CheckResumed returns an error unless at least n increments were acknowledged after the given
 // time.
 func (c *Client) CheckResumed(after time.Duration, n int) error {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	count := countAfter(c.Acks, after)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	count := countAfter(c.acks, after)
 	return testkit.Check(count >= n, "%s: %d acknowledged, last failure: %s", c.Name, count, c.lastFailure())
 }
 
-func countAfter(acks []Ack, after time.Duration) int {
-	at, _ := slices.BinarySearchFunc(acks, after, func(a Ack, after time.Duration) int { return int(a.at - after) })
+func countAfter(acks []ack, after time.Duration) int {
+	at, _ := slices.BinarySearchFunc(acks, after, func(a ack, after time.Duration) int { return int(a.at - after) })
 	return len(acks) - at
 }
 
 // Outage returns the longest interval without an acknowledgment between from and to.
 func (c *Client) Outage(from, to time.Duration) time.Duration {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	longest, last := time.Duration(0), from
-	for _, a := range c.Acks {
+	for _, a := range c.acks {
 		if a.at > from && a.at <= to {
 			longest = max(longest, a.at-last)
 			last = a.at
 		}
 	}
-	if countAfter(c.Acks, to) == 0 { // the client never recovered
+	if countAfter(c.acks, to) == 0 { // the client never recovered
 		longest = max(longest, to-last)
 	}
 	return longest
@@ -298,8 +310,8 @@ func (c *Client) Outage(from, to time.Duration) time.Duration {
 
 // failed counts the failures between from and to by message.
 func (c *Client) failed(from, to time.Duration) map[string]int {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	sum := map[string]int{}
 	for _, f := range c.failures {
 		if f.at > from && f.at <= to {
@@ -312,7 +324,7 @@ func (c *Client) failed(from, to time.Duration) map[string]int {
 // countLost returns the number of acknowledged increments and how many of them were lost, given the
 // counter's final value end. An increment was lost if its value is acknowledged again later or
 // exceeds the final value.
-func countLost(acks []Ack, end int64) (acknowledged, lost int) {
+func countLost(acks []ack, end int64) (acknowledged, lost int) {
 	var kept []int64
 	drop := func(from int64) {
 		for len(kept) > 0 && kept[len(kept)-1] >= from {
@@ -321,8 +333,8 @@ func countLost(acks []Ack, end int64) (acknowledged, lost int) {
 		}
 	}
 	for _, a := range acks {
-		drop(a.Value)
-		kept = append(kept, a.Value)
+		drop(a.value)
+		kept = append(kept, a.value)
 	}
 	if end < math.MaxInt64 { // the final value is known
 		drop(end + 1)
@@ -333,9 +345,9 @@ func countLost(acks []Ack, end int64) (acknowledged, lost int) {
 // Repeated reports whether an increment was executed twice between from and to, that is, whether
 // the counter grew by more than the number of acknowledged and failed increments.
 func (c *Client) Repeated(from, to time.Duration) bool {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	within := slices.DeleteFunc(slices.Clone(c.Acks), func(a Ack) bool { return a.at < from || a.at > to })
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	within := slices.DeleteFunc(slices.Clone(c.acks), func(a ack) bool { return a.at < from || a.at > to })
 	if len(within) == 0 {
 		return false
 	}
@@ -345,5 +357,5 @@ func (c *Client) Repeated(from, to time.Duration) bool {
 			failures++
 		}
 	}
-	return within[len(within)-1].Value-within[0].Value > int64(len(within)-1+failures)
+	return within[len(within)-1].value-within[0].value > int64(len(within)-1+failures)
 }

@@ -22,9 +22,9 @@ func TestBooksOfACounter(t *testing.T) {
 		{[]int64{1, 2, 3, 9}, 0, 4},
 		{[]int64{1, 2, 3, 2}, math.MaxInt64, 2},
 	} {
-		var acks []Ack
+		var acks []ack
 		for _, v := range k.values {
-			acks = append(acks, Ack{Value: v})
+			acks = append(acks, ack{value: v})
 		}
 		if n, lost := countLost(acks, k.end); lost != k.lost || n != len(k.values) {
 			t.Errorf("%v ending at %d: %d acknowledged, %d lost; want %d and %d", k.values, k.end, n, lost, len(k.values), k.lost)
@@ -38,7 +38,7 @@ func TestOutageOfAClient(t *testing.T) {
 	at := func(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
 	c := &Client{}
 	for _, ms := range []int{10, 90, 110, 400, 410, 900} {
-		c.Acks = append(c.Acks, Ack{at: at(ms)})
+		c.acks = append(c.acks, ack{at: at(ms)})
 	}
 	for _, k := range []struct{ from, to, want int }{
 		{100, 450, 290}, {150, 450, 250}, {405, 900, 490}, {405, 800, 5}, {405, 1500, 600}, {950, 1000, 50},
@@ -69,7 +69,7 @@ func TestVerdictOnAClient(t *testing.T) {
 		at := func(halves int) time.Duration { return time.Duration(halves) * MaxOutage / 2 }
 		c := &Client{}
 		for _, s := range k.acks {
-			c.Acks = append(c.Acks, Ack{at: at(s)})
+			c.acks = append(c.acks, ack{at: at(s)})
 		}
 		for _, s := range k.fails {
 			c.failures = append(c.failures, failure{at: at(s)})

@@ -23,7 +23,7 @@ type Library struct {
 	noReplicas    bool          // the library cannot read from replicas
 	Interval      time.Duration // pause between increments; 0 for the default
 
-	command []string // set by Build
+	argv []string // set by Build
 }
 
 // scriptCommand installs the dependencies of an interpreted program and returns its command line.
@@ -51,10 +51,10 @@ func Build(t testing.TB, libraries []Library) []Library {
 	list := slices.Clone(libraries)
 	for i, l := range list {
 		if !strings.HasPrefix(l.Dir, "go/") {
-			list[i].command = l.scriptCommand(t)
+			list[i].argv = l.scriptCommand(t)
 			continue
 		}
-		list[i].command = append([]string{testkit.Program(t, "integration/clients/"+l.Dir)}, l.Args...)
+		list[i].argv = append([]string{testkit.Program(t, "integration/clients/"+l.Dir)}, l.Args...)
 	}
 	return list
 }

@@ -89,20 +89,20 @@ func (s *Scenario) Run(t testing.TB, libraries []Library) {
 
 // RunStep runs one step of the scenario. It repeats the step, up to stepAttempts times, until every
 // client has passed at least once.
-func (s *Scenario) RunStep(t testing.TB, play func(t testing.TB)) {
+func (s *Scenario) RunStep(t testing.TB, step func(t testing.TB)) {
 	t.Helper()
 	first := len(s.Phases)
 	for n := 1; ; n++ {
-		play(t)
+		step(t)
 		if harness.Long() {
 			return // the phase lasts until the next step starts
 		}
-		late := s.checkPhases(first)
+		err := s.checkPhases(first)
 		s.BeginPhase(phaseIdle)
-		if late == nil || n == stepAttempts {
+		if err == nil || n == stepAttempts {
 			return
 		}
-		t.Logf("repeating step after attempt %d: %v", n, late)
+		t.Logf("repeating step after attempt %d: %v", n, err)
 	}
 }
 
@@ -184,15 +184,15 @@ func (s *Scenario) CheckReplicaReads(t testing.TB, c *Client) {
 	t.Helper()
 	master := s.System.WaitMaster(t, -1)
 	before := s.System.ReplicaReads(t, master)
-	answer := c.Request(t, "replica", RecoveryTimeout)
+	response := c.Request(t, "replica", RecoveryTimeout)
 	if c.noReplicas {
-		if answer != "none" {
-			t.Errorf("%s unexpectedly supports replica reads: %s", c.Name, answer)
+		if response != "none" {
+			t.Errorf("%s unexpectedly supports replica reads: %s", c.Name, response)
 		}
 		return
 	}
-	if n, err := strconv.Atoi(answer); err != nil || n < 1 {
-		t.Errorf("%s read %q from the replicas", c.Name, answer)
+	if n, err := strconv.Atoi(response); err != nil || n < 1 {
+		t.Errorf("%s read %q from the replicas", c.Name, response)
 	}
 	if got := s.System.ReplicaReads(t, master) - before; got == 0 && !c.ReadsNearest {
 		t.Errorf("%s: no read reached a replica", c.Name)
@@ -259,19 +259,19 @@ const noQuorumDuration = 2 * time.Second
 // time, because the pipes also stall when the test machine does.
 func (s *Scenario) waitIdle(t testing.TB) {
 	t.Helper()
-	const looks, limit = 50, 3 * time.Second
+	const polls, limit = 50, 3 * time.Second
 	ctx, cancel := harness.WithTimeout(t, limit)
 	defer cancel()
-	seen, calm := 0, 0
+	seen, idle := 0, 0
 	_ = testkit.Poll(ctx, func() error {
 		sum := 0
 		for _, c := range s.Clients {
 			sum += c.acknowledged()
 		}
-		if calm++; sum > seen {
-			seen, calm = sum, 0
+		if idle++; sum > seen {
+			seen, idle = sum, 0
 		}
-		return testkit.Check(calm >= looks, "idle for %d polls", calm)
+		return testkit.Check(idle >= polls, "idle for %d polls", idle)
 	})
 }
 
@@ -286,10 +286,10 @@ func (s *Scenario) loseQuorum(t testing.TB) {
 		m.Kill()
 	}
 	s.waitIdle(t)
-	dark := testkit.Now()
+	lostAt := testkit.Now()
 	testkit.Pause(t.Context(), noQuorumDuration)
 	for _, c := range s.Clients {
-		if err := c.CheckResumed(dark, 1); err == nil {
+		if err := c.CheckResumed(lostAt, 1); err == nil {
 			s.T.Errorf("%s received an acknowledgment without a quorum", c.Name)
 		}
 	}

@@ -77,19 +77,19 @@ func StartHoldfast(t testing.TB) *System {
 }
 
 // StartHoldfastWith is like StartHoldfast but passes the extra flags nodeArgs(i) to node i.
-func StartHoldfastWith(t testing.TB, own func(i int) []string) *System {
+func StartHoldfastWith(t testing.TB, nodeArgs func(i int) []string) *System {
 	t.Helper()
-	s, _ := StartHoldfastCluster(t, own)
+	s, _ := StartHoldfastCluster(t, nodeArgs)
 	return s
 }
 
 // StartHoldfastCluster is like StartHoldfastWith but also returns the underlying cluster. The
 // cluster's methods do not authenticate.
-func StartHoldfastCluster(t testing.TB, own func(i int) []string) (*System, *testkit.Cluster) {
+func StartHoldfastCluster(t testing.TB, nodeArgs func(i int) []string) (*System, *testkit.Cluster) {
 	t.Helper()
 	c := testkit.NewCluster(t, testkit.ClusterOptions{
 		Args:     []string{"--requirepass", DataPassword, "--sentinel-requirepass", SentinelPassword},
-		NodeArgs: own,
+		NodeArgs: nodeArgs,
 	})
 	s := &System{Name: "Holdfast"}
 	for _, n := range c.Nodes {
@@ -130,11 +130,11 @@ func StartRedis(t testing.TB) *System {
 
 // NewRedisProcess prepares a Redis process with a writable config file. In config, %s stands for
 // the process's directory.
-func NewRedisProcess(t testing.TB, program string, i int, text string) *testkit.Process {
+func NewRedisProcess(t testing.TB, program string, i int, config string) *testkit.Process {
 	t.Helper()
 	dir := t.TempDir()
 	file := filepath.Join(dir, program+".conf")
-	if err := os.WriteFile(file, fmt.Appendf(nil, text, dir), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, config, dir), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return testkit.NewProcess(t, testkit.Command{Name: fmt.Sprintf("%s-%d", program, i+1), Path: program, Args: []string{file}, Dir: dir})
@@ -205,7 +205,7 @@ func (s *System) master() (int, error) {
 
 // WaitMaster waits for a master other than machine old and returns its index. Pass -1 to accept any
 // master.
-func (s *System) WaitMaster(t testing.TB, not int) int {
+func (s *System) WaitMaster(t testing.TB, old int) int {
 	t.Helper()
 	at := -1
 	testkit.Eventually(t, HealthyTimeout, s.Name+" has a new master", func() error {
@@ -213,7 +213,7 @@ func (s *System) WaitMaster(t testing.TB, not int) int {
 		if at, err = s.master(); err != nil {
 			return err
 		}
-		return testkit.Check(at != not, "still the old master")
+		return testkit.Check(at != old, "still the old master")
 	})
 	return at
 }
@@ -259,9 +259,9 @@ func (s *System) checkHealthy(at int) error {
 				return fmt.Errorf("%s: %s is %q, want %q", m.Data, field, info[field], value)
 			}
 		}
-		shown := map[string]string{"flags": "master", "num-slaves": others, "num-other-sentinels": others}
+		master := map[string]string{"flags": "master", "num-slaves": others, "num-other-sentinels": others}
 		replica := map[string]string{"flags": "slave", "master-link-status": "ok", "master-port": port}
-		if err := errors.Join(m.checkSentinelFields("MASTER", shown), m.checkSentinelFields("REPLICAS", replica), m.checkSentinelFields("SENTINELS", map[string]string{"flags": "sentinel"})); err != nil {
+		if err := errors.Join(m.checkSentinelFields("MASTER", master), m.checkSentinelFields("REPLICAS", replica), m.checkSentinelFields("SENTINELS", map[string]string{"flags": "sentinel"})); err != nil {
 			return err
 		}
 	}
@@ -294,23 +294,23 @@ func (m *Machine) checkSentinelFields(command string, want map[string]string) er
 // not OK or the master stays the same, which can happen on a busy machine.
 func (s *System) Failover(t testing.TB) {
 	t.Helper()
-	const times, accepted = 3, 10 * time.Second
+	const attempts, commandTimeout = 3, 10 * time.Second
 	old := s.WaitMaster(t, -1)
 	moved := func() error {
 		at, err := s.master()
 		return errors.Join(err, testkit.Check(at != old, "still the old master"))
 	}
 	// Any Sentinel accepts the command. Use one that runs next to a replica.
-	asked := slices.IndexFunc(s.Machines, func(m *Machine) bool { return m != s.Machines[old] && m.Running() })
-	for range times {
-		testkit.Eventually(t, accepted, s.Name+": SENTINEL FAILOVER", func() error {
-			r, err := s.Machines[asked].QuerySentinel("FAILOVER")
+	target := slices.IndexFunc(s.Machines, func(m *Machine) bool { return m != s.Machines[old] && m.Running() })
+	for range attempts {
+		testkit.Eventually(t, commandTimeout, s.Name+": SENTINEL FAILOVER", func() error {
+			r, err := s.Machines[target].QuerySentinel("FAILOVER")
 			if err == nil && r.String() == "+OK" || moved() == nil {
 				return nil
 			}
 			return errors.Join(err, fmt.Errorf("got reply %v", r))
 		})
-		ctx, cancel := harness.WithTimeout(t, HealthyTimeout/times)
+		ctx, cancel := harness.WithTimeout(t, HealthyTimeout/attempts)
 		err := testkit.Poll(ctx, moved)
 		cancel()
 		if err == nil {

@@ -20,13 +20,13 @@ const CommandsPerRound = 2000
 type Pair struct{ Holdfast, Redis *testkit.Client }
 
 // Do sends the same commands to both servers and returns their replies.
-func (p Pair) Do(t testing.TB, commands ...[]string) (ours, redis []testkit.Reply) {
+func (p Pair) Do(t testing.TB, commands ...[]string) (holdfast, redis []testkit.Reply) {
 	t.Helper()
 	return p.DoEach(t, commands, commands)
 }
 
 // DoEach sends separate command lists to the two servers and returns their replies.
-func (p Pair) DoEach(t testing.TB, toOurs, toRedis [][]string) (ours, redis []testkit.Reply) {
+func (p Pair) DoEach(t testing.TB, toHoldfast, toRedis [][]string) (holdfast, redis []testkit.Reply) {
 	t.Helper()
 	done := make(chan error, 1)
 	go func() {
@@ -34,11 +34,11 @@ func (p Pair) DoEach(t testing.TB, toOurs, toRedis [][]string) (ours, redis []te
 		redis, err = p.Redis.Pipeline(toRedis...)
 		done <- err
 	}()
-	ours, err := p.Holdfast.Pipeline(toOurs...)
+	holdfast, err := p.Holdfast.Pipeline(toHoldfast...)
 	if err2 := <-done; err != nil || err2 != nil {
 		t.Fatalf("Holdfast: %v; redis-server: %v", err, err2)
 	}
-	return ours, redis
+	return holdfast, redis
 }
 
 // Diff flushes both servers, runs the commands and compares the replies and the resulting data. It
@@ -46,23 +46,23 @@ func (p Pair) DoEach(t testing.TB, toOurs, toRedis [][]string) (ours, redis []te
 func (p Pair) Diff(t testing.TB, commands [][]string) string {
 	t.Helper()
 	p.Do(t, []string{"FLUSHALL"}, []string{"SELECT", "0"})
-	if _, why := p.Compare(t, commands); why != "" {
-		return why
+	if _, diff := p.Compare(t, commands); diff != "" {
+		return diff
 	}
 	for _, db := range []string{"0", "1", "2"} {
-		keys, why := p.DiffDatabase(t, db)
-		if why != "" {
-			return why
+		keys, diff := p.DiffDatabase(t, db)
+		if diff != "" {
+			return diff
 		}
-		if why := p.exchange(t, keys); why != "" {
-			return "database " + db + ": " + why
+		if diff := p.exchange(t, keys); diff != "" {
+			return "database " + db + ": " + diff
 		}
-		var looksAtCopies [][]string
+		var inspectCopies [][]string
 		for _, key := range keys {
-			looksAtCopies = append(append(looksAtCopies, InspectCommands(copyKey(key))...), []string{"OBJECT", "ENCODING", copyKey(key)})
+			inspectCopies = append(append(inspectCopies, InspectCommands(copyKey(key))...), []string{"OBJECT", "ENCODING", copyKey(key)})
 		}
-		if _, why := p.Compare(t, looksAtCopies); why != "" {
-			return "database " + db + ", after DUMP and RESTORE: " + why
+		if _, diff := p.Compare(t, inspectCopies); diff != "" {
+			return "database " + db + ", after DUMP and RESTORE: " + diff
 		}
 	}
 	return ""
@@ -70,19 +70,19 @@ func (p Pair) Diff(t testing.TB, commands [][]string) string {
 
 // DiffDatabase selects db and compares its contents. It returns the keys and a description of the
 // first difference, or "" if there is none.
-func (p Pair) DiffDatabase(t testing.TB, db string) (keys []string, why string) {
+func (p Pair) DiffDatabase(t testing.TB, db string) (keys []string, diff string) {
 	t.Helper()
-	replies, why := p.Compare(t, [][]string{{"SELECT", db}, {"DBSIZE"}, {"KEYS", "*"}})
-	if why != "" {
-		return nil, why
+	replies, diff := p.Compare(t, [][]string{{"SELECT", db}, {"DBSIZE"}, {"KEYS", "*"}})
+	if diff != "" {
+		return nil, diff
 	}
 	keys = replies[2].Strings()
-	var looks [][]string
+	var inspect [][]string
 	for _, key := range keys {
-		looks = append(looks, InspectCommands(key)...)
+		inspect = append(inspect, InspectCommands(key)...)
 	}
-	if _, why := p.Compare(t, looks); why != "" {
-		return nil, "database " + db + ": " + why
+	if _, diff := p.Compare(t, inspect); diff != "" {
+		return nil, "database " + db + ": " + diff
 	}
 	return keys, ""
 }
@@ -92,19 +92,19 @@ func (p Pair) DiffDatabase(t testing.TB, db string) (keys []string, why string) 
 // describes the first failed RESTORE, or returns "".
 func (p Pair) exchange(t testing.TB, keys []string) string {
 	t.Helper()
-	var dumps, toOurs, toRedis [][]string
+	var dumps, toHoldfast, toRedis [][]string
 	for _, key := range keys {
 		dumps = append(dumps, []string{"DUMP", key})
 	}
-	ours, redis := p.Do(t, dumps...)
+	holdfast, redis := p.Do(t, dumps...)
 	for i, key := range keys {
-		toOurs = append(toOurs, []string{"RESTORE", copyKey(key), "0", string(redis[i].Text)})
-		toRedis = append(toRedis, []string{"RESTORE", copyKey(key), "0", string(ours[i].Text)})
+		toHoldfast = append(toHoldfast, []string{"RESTORE", copyKey(key), "0", string(redis[i].Text)})
+		toRedis = append(toRedis, []string{"RESTORE", copyKey(key), "0", string(holdfast[i].Text)})
 	}
-	ours, redis = p.DoEach(t, toOurs, toRedis)
+	holdfast, redis = p.DoEach(t, toHoldfast, toRedis)
 	for i, key := range keys {
-		if ours[i].Err() != nil || redis[i].Err() != nil {
-			return fmt.Sprintf("RESTORE of %s: Holdfast %s, redis-server %s", key, ours[i], redis[i])
+		if holdfast[i].Err() != nil || redis[i].Err() != nil {
+			return fmt.Sprintf("RESTORE of %s: Holdfast %s, redis-server %s", key, holdfast[i], redis[i])
 		}
 	}
 	return ""
@@ -114,10 +114,10 @@ func (p Pair) exchange(t testing.TB, keys []string) string {
 // difference.
 func (p Pair) Compare(t testing.TB, commands [][]string) ([]testkit.Reply, string) {
 	t.Helper()
-	ours, redis := p.Do(t, commands...)
+	holdfast, redis := p.Do(t, commands...)
 	for i, args := range commands {
-		if !dice.Agree(args, ours[i], redis[i]) {
-			return nil, fmt.Sprintf("%q:\n got %s\nwant %s", args, dice.Outcome(args, ours[i]), dice.Outcome(args, redis[i]))
+		if !dice.Agree(args, holdfast[i], redis[i]) {
+			return nil, fmt.Sprintf("%q:\n got %s\nwant %s", args, dice.Outcome(args, holdfast[i]), dice.Outcome(args, redis[i]))
 		}
 	}
 	return redis, ""

@@ -157,25 +157,25 @@ func WaitHealthRecord(t testing.TB) {
 
 // ExpectStartupFailure starts n and fails the test unless the node exits with a nonzero code and
 // its log contains message.
-func ExpectStartupFailure(t testing.TB, n *testkit.Node, word string) {
+func ExpectStartupFailure(t testing.TB, n *testkit.Node, message string) {
 	t.Helper()
 	n.Start()
 	if code := n.WaitExit(30 * time.Second); code <= 0 {
 		t.Errorf("exit code = %d, want > 0", code)
 	}
-	if !n.LogContains(word) {
-		t.Errorf("log does not contain %q:\n%s", word, n.Tail(1000))
+	if !n.LogContains(message) {
+		t.Errorf("log does not contain %q:\n%s", message, n.Tail(1000))
 	}
 	t.Logf("output:\n%s", n.Tail(400))
 }
 
 // TimeRestart starts a killed node and returns the time until it is either the master or an
 // up-to-date replica.
-func TimeRestart(t testing.TB, n *testkit.Node, limit time.Duration) time.Duration {
+func TimeRestart(t testing.TB, n *testkit.Node, timeout time.Duration) time.Duration {
 	t.Helper()
 	started := testkit.Now()
 	n.Start()
-	testkit.Eventually(t, limit, n.ID+" is serving again", func() error {
+	testkit.Eventually(t, timeout, n.ID+" is serving again", func() error {
 		client, err := testkit.Dial(n.Addr(), time.Second)
 		if err != nil {
 			return err
@@ -210,8 +210,8 @@ func WaitNextSecond(t testing.TB, c *testkit.Client) time.Time {
 // ClusterTime returns the reply to TIME, truncated to seconds.
 func ClusterTime(t testing.TB, c *testkit.Client) time.Time {
 	t.Helper()
-	words := c.MustDo(t, "TIME").Strings()
-	seconds, err := strconv.ParseInt(words[0], 10, 64)
+	fields := c.MustDo(t, "TIME").Strings()
+	seconds, err := strconv.ParseInt(fields[0], 10, 64)
 	if err != nil {
 		t.Fatal(err)
 	}

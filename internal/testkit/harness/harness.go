@@ -81,7 +81,7 @@ func Sandbox(t *testing.T) bool {
 const MiB = 1 << 20
 
 // WithTimeout derives a context with a timeout from the test's context.
-func WithTimeout(t testing.TB, limit time.Duration) (context.Context, context.CancelFunc) {
+func WithTimeout(t testing.TB, timeout time.Duration) (context.Context, context.CancelFunc) {
 	t.Helper()
-	return context.WithTimeout(t.Context(), limit)
+	return context.WithTimeout(t.Context(), timeout)
 }

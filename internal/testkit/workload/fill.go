@@ -17,7 +17,7 @@ import (
 // Fill writes the keys prefix1 to prefixN over several connections and returns the elapsed time.
 func Fill(t testing.TB, c *testkit.Cluster, prefix string, n int) time.Duration {
 	t.Helper()
-	const clients, atOnce = 8, 500
+	const clients, batchSize = 8, 500
 	started := testkit.Now()
 	failures := make([]error, clients)
 	var wait sync.WaitGroup
@@ -25,9 +25,9 @@ func Fill(t testing.TB, c *testkit.Cluster, prefix string, n int) time.Duration 
 		wait.Go(func() {
 			p := Pipeliner{Cluster: c}
 			defer p.Close()
-			for first := 1 + i*atOnce; first <= n && failures[i] == nil; first += clients * atOnce {
+			for first := 1 + i*batchSize; first <= n && failures[i] == nil; first += clients * batchSize {
 				var commands [][]string
-				for k := first; k < min(first+atOnce, n+1); k++ {
+				for k := first; k < min(first+batchSize, n+1); k++ {
 					key := prefix + strconv.Itoa(k)
 					commands = append(commands, []string{"SET", key, ValueOf(key)})
 				}

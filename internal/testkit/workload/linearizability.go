@@ -109,14 +109,14 @@ const checkTimeout = 2 * time.Minute
 // times out, it records a new history.
 func CheckLinearizableWith(t testing.TB, c *testkit.Cluster, nemesis func(), dial func(i int) Client) {
 	t.Helper()
-	const most = 3
+	const maxAttempts = 3
 	for n := int64(1); ; n++ {
 		h := &history{dial: dial, stop: make(chan struct{})}
-		h.era.Store(n * 1000) // use fresh keys for each history
+		h.epoch.Store(n * 1000) // use fresh keys for each history
 		h.record(t, c, nemesis)
 		verdict, info := porcupine.CheckOperationsVerbose(register, h.ops, checkTimeout)
-		t.Logf("%d operations, %d with unknown outcome: %s", len(h.ops), h.open, verdict)
-		if verdict == porcupine.Unknown && n < most {
+		t.Logf("%d operations, %d with unknown outcome: %s", len(h.ops), h.unknown, verdict)
+		if verdict == porcupine.Unknown && n < maxAttempts {
 			continue
 		}
 		if verdict != porcupine.Ok {
@@ -126,8 +126,8 @@ func CheckLinearizableWith(t testing.TB, c *testkit.Cluster, nemesis func(), dia
 			}
 			t.Errorf("linearizability check: %s; see %s", verdict, path)
 		}
-		if h.open == len(h.ops) || len(h.ops) < 100 {
-			t.Errorf("history is inconclusive: %d operations, %d with unknown outcome", len(h.ops), h.open)
+		if h.unknown == len(h.ops) || len(h.ops) < 100 {
+			t.Errorf("history is inconclusive: %d operations, %d with unknown outcome", len(h.ops), h.unknown)
 		}
 		return
 	}
@@ -136,7 +136,7 @@ func CheckLinearizableWith(t testing.TB, c *testkit.Cluster, nemesis func(), dia
 // record runs the clients and the nemesis, and then reads all keys.
 func (h *history) record(t testing.TB, c *testkit.Cluster, nemesis func()) {
 	t.Helper()
-	seed, first := rand.Uint64(), h.era.Load()
+	seed, first := rand.Uint64(), h.epoch.Load()
 	t.Logf("seed %d", seed)
 	const clients, keys = 8, 4
 	var wait sync.WaitGroup
@@ -145,7 +145,7 @@ func (h *history) record(t testing.TB, c *testkit.Cluster, nemesis func()) {
 	}
 	for range harness.Pick(3, 15) {
 		nemesis()
-		h.era.Add(1)
+		h.epoch.Add(1)
 	}
 	close(h.stop)
 	wait.Wait()
@@ -159,11 +159,11 @@ type history struct {
 	stop chan struct{}
 	// epoch is part of every key and changes after each nemesis run. If keys were reused, the
 	// checker would have to try each unknown outcome at every later position in the history.
-	era atomic.Int64
+	epoch atomic.Int64
 
-	mu   sync.Mutex
-	ops  []porcupine.Operation // guarded by mu
-	open int                   // number of ops with an unknown outcome; guarded by mu
+	mu      sync.Mutex
+	ops     []porcupine.Operation // guarded by mu
+	unknown int                   // number of ops with an unknown outcome; guarded by mu
 }
 
 func (h *history) client(id, keys int, random *rand.Rand) {
@@ -178,7 +178,7 @@ func (h *history) client(id, keys int, random *rand.Rand) {
 		if f.Connect() != nil {
 			continue
 		}
-		a := command{key: keyOf(h.era.Load(), random.IntN(keys))}
+		a := command{key: keyOf(h.epoch.Load(), random.IntN(keys))}
 		switch random.IntN(3) {
 		case 0:
 			a.name = "GET"
@@ -191,7 +191,7 @@ func (h *history) client(id, keys int, random *rand.Rand) {
 	}
 }
 
-func keyOf(era int64, i int) string { return fmt.Sprintf("key%d:%d", era, i) }
+func keyOf(epoch int64, i int) string { return fmt.Sprintf("key%d:%d", epoch, i) }
 
 // do executes one command and records it. Failed reads and rejected commands are left out because
 // they have no effect.
@@ -215,14 +215,14 @@ func (h *history) do(id int, a command, f Client) {
 	defer h.mu.Unlock()
 	h.ops = append(h.ops, op)
 	if err != nil {
-		h.open++
+		h.unknown++
 	}
 }
 
 // finish appends a final read of every key, so that the check detects lost writes.
 func (h *history) finish(t testing.TB, first int64, keys int, c harness.Doer) {
 	t.Helper()
-	for i := range int64(keys) * (h.era.Load() - first + 1) {
+	for i := range int64(keys) * (h.epoch.Load() - first + 1) {
 		key := keyOf(first+i/int64(keys), int(i)%keys)
 		call := testkit.Now()
 		reply := c.MustDo(t, "GET", key)

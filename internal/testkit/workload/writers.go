@@ -24,12 +24,12 @@ type Writers struct {
 
 // Writer is one client of Writers. Its goroutine owns the fields until Writers.Stop returns.
 type Writer struct {
-	Key     string
-	Tried   int
-	Unknown map[int]bool    // writes that were sent but not acknowledged
-	Acks    []time.Duration // acknowledgment times
-	refused int
-	Errors  map[string]int // counts by error message
+	Key      string
+	Tried    int
+	Unknown  map[int]bool    // writes that were sent but not acknowledged
+	Acks     []time.Duration // acknowledgment times
+	rejected int
+	Errors   map[string]int // counts by error message
 }
 
 // StartWriters starts n writers that follow the master and write keys with the given prefix.
@@ -68,7 +68,7 @@ func (w *Writer) run(stop *atomic.Bool, f Client) {
 		w.Errors[err.Error()]++
 		w.Unknown[w.Tried] = true
 		if outcome == testkit.Refused {
-			w.refused++
+			w.rejected++
 			time.Sleep(harness.RetryPause)
 		}
 	}
@@ -111,11 +111,11 @@ func (ws *Writers) Verify(t testing.TB, c harness.Doer) {
 // ReadAll returns the values of the keys prefix1 to prefixN by number. A missing key yields "".
 func ReadAll(t testing.TB, c harness.Doer, prefix string, n int) map[int]string {
 	t.Helper()
-	const atOnce = 1000
+	const batchSize = 1000
 	found := make(map[int]string, n)
-	for first := 1; first <= n; first += atOnce {
+	for first := 1; first <= n; first += batchSize {
 		args := []string{"MGET"}
-		last := min(first+atOnce-1, n)
+		last := min(first+batchSize-1, n)
 		for i := first; i <= last; i++ {
 			args = append(args, prefix+strconv.Itoa(i))
 		}
