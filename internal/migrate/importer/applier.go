@@ -14,28 +14,28 @@ import (
 
 // A Redis tells its replicas commands, and not what these have changed. One command there can be more than an
 // entry of the log may have or may cost, such as SUNIONSTORE of large sets, or a script that changes a million
-// keys. The master carries it out aside: on a store that has only the keys of the command, and shares their
+// keys. The master executes it in a scratch store: one that has only the keys of the command, and shares their
 // values. What differs there afterwards comes through the log in pieces, as keys that are copied do.
 
-// asideWork is what such a step may cost. A Redis takes about ten seconds for that.
-const asideWork = 100 * store.MaxWork
+// scratchWork is what such a step may cost. A Redis takes about ten seconds for that.
+const scratchWork = 100 * store.MaxWork
 
-// repeater applies the steps of the stream.
-type repeater struct{ *Importer }
+// streamApplier applies the steps of the stream.
+type streamApplier struct{ *Importer }
 
-// repeat has steps of the stream applied, in order and each once, whatever they cost.
-func (m repeater) repeat(ctx context.Context, steps []importStep) error {
+// apply applies steps, in order and each once, whatever they cost.
+func (m streamApplier) apply(ctx context.Context, steps []importStep) error {
 	for {
-		done, err := m.carryOut(ctx, steps)
+		done, err := m.execute(ctx, steps)
 		work, size := isStop(err, resp.ErrWork), isStop(err, resp.ErrEntryTooBig)
 		if !work && !size {
 			return err
 		}
 		steps = steps[done:]
 		if size && len(steps) > 1 { // any of them may be the one that is too long
-			err = m.repeat(ctx, steps[:1])
+			err = m.apply(ctx, steps[:1])
 		} else {
-			err = m.carryOutAside(ctx, &steps[0])
+			err = m.executeInScratch(ctx, &steps[0])
 		}
 		if err != nil {
 			return err
@@ -51,21 +51,21 @@ func isStop(err error, why resp.Error) bool {
 }
 
 // copyAgain gives up the place in the stream, so that all keys are copied again. It returns why.
-func (m repeater) copyAgain(ctx context.Context, why error) error {
+func (m streamApplier) copyAgain(ctx context.Context, why error) error {
 	return errors.Join(fmt.Errorf("all keys are copied again: %w", why), m.beginCopy(ctx))
 }
 
 // beginCopy notes that the keys are a mixture from now on.
-func (m repeater) beginCopy(ctx context.Context) error {
+func (m streamApplier) beginCopy(ctx context.Context) error {
 	return m.setPhase(ctx, store.ImportFollowing, store.ImportCopying, func(*store.Import) {})
 }
 
 // maxTogether is how many keys can change at once.
 const maxTogether = 10_000
 
-// carryOutAside applies a step that is too much for the log.
-func (m repeater) carryOutAside(ctx context.Context, s *importStep) error {
-	a, err := m.aside(s.Effects, m.cfg.Memory.Budget())
+// executeInScratch applies a step that is too much for the log.
+func (m streamApplier) executeInScratch(ctx context.Context, s *importStep) error {
+	a, err := m.scratch(s.Effects, m.cfg.Memory.Budget())
 	if err != nil {
 		return err
 	}
@@ -85,8 +85,8 @@ func gatheredAs(n int) []byte { return fmt.Appendf(nil, "%s:%d", gathered, n) }
 
 // atOnce gathers what a step has changed under other names, and then gives all of it its place. So the cluster never
 // has a part of the step. If this node dies, the next master begins with the step again.
-func (m repeater) atOnce(ctx context.Context, s *importStep, a *aside) error {
-	now, most := m.cfg.Store.Import(), m.cfg.Settings.Config().MaxEntryBytes
+func (m streamApplier) atOnce(ctx context.Context, s *importStep, a *scratchStore) error {
+	now, limit := m.cfg.Store.Import(), m.cfg.Settings.Config().MaxEntryBytes
 	c := copier{ctx: ctx, m: m.Importer, offset: now.Offset, db: now.DB}
 	last := importStep{Step: psyncclient.Step{Offset: s.Offset, DB: s.DB}, after: s.after}
 	count := map[int]int{} // of the names in each database
@@ -94,7 +94,7 @@ func (m repeater) atOnce(ctx context.Context, s *importStep, a *aside) error {
 		name := gatheredAs(count[r.DB])
 		count[r.DB]++
 		last.Effects = append(last.Effects, command.Effect{DB: r.DB, Args: [][]byte{[]byte("RENAME"), name, r.Key}})
-		return r.Commands(most, func(args [][]byte) error {
+		return r.Commands(limit, func(args [][]byte) error {
 			args[1] = name
 			return c.put(r.DB, args)
 		})
@@ -108,19 +108,19 @@ func (m repeater) atOnce(ctx context.Context, s *importStep, a *aside) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	_, err = m.carryOut(ctx, []importStep{last})
+	_, err = m.execute(ctx, []importStep{last})
 	return err
 }
 
 // inParts applies a step that changes too many keys for atOnce. Until it is complete the phase is that of a copy: if
 // this node dies meanwhile, the next master copies all keys.
-func (m repeater) inParts(ctx context.Context, s *importStep, a *aside) error {
+func (m streamApplier) inParts(ctx context.Context, s *importStep, a *scratchStore) error {
 	if err := m.beginCopy(ctx); err != nil {
 		return err
 	}
-	most := m.cfg.Settings.Config().MaxEntryBytes
+	limit := m.cfg.Settings.Config().MaxEntryBytes
 	c := copier{ctx: ctx, m: m.Importer, offset: m.cfg.Store.Import().Offset}
-	err := a.differences(func(r *rdb.Record) error { return c.add(r, most) }, func(e command.Effect) error { return c.put(e.DB, e.Args) })
+	err := a.differences(func(r *rdb.Record) error { return c.add(r, limit) }, func(e command.Effect) error { return c.put(e.DB, e.Args) })
 	if err != nil {
 		return err
 	}
@@ -130,8 +130,8 @@ func (m repeater) inParts(ctx context.Context, s *importStep, a *aside) error {
 	return m.setPhase(ctx, store.ImportCopying, store.ImportFollowing, func(now *store.Import) { now.Offset, now.DB = s.Offset, s.DB })
 }
 
-// aside is a store with the keys of some effects.
-type aside struct {
+// scratchStore is a store with the keys of some effects.
+type scratchStore struct {
 	*store.Store
 	names    int              // of keys in the effects, also of those that did not exist
 	keys     []store.Record   // as they were before, each once
@@ -139,11 +139,11 @@ type aside struct {
 	messages []command.Effect // to subscribers
 }
 
-// aside carries out effects aside. It returns nil if that needs other keys than those that the effects name, is
-// too much work even there, or makes more than most bytes.
-func (m repeater) aside(effects []command.Effect, most int64) (*aside, error) {
+// scratch executes effects in a scratch store. It returns nil if that needs other keys than those that the effects name, is
+// too much work even there, or makes more than limit bytes.
+func (m streamApplier) scratch(effects []command.Effect, limit int64) (*scratchStore, error) {
 	databases := m.cfg.Settings.Config().Databases
-	a, taken := &aside{Store: store.New(databases)}, map[keyName]bool{}
+	a, taken := &scratchStore{Store: store.New(databases)}, map[keyName]bool{}
 	for i := range effects {
 		e := &effects[i]
 		spec, err := m.cfg.Table.Lookup(e.Args)
@@ -165,10 +165,10 @@ func (m repeater) aside(effects []command.Effect, most int64) (*aside, error) {
 	var sys store.System
 	m.cfg.Store.View(0, 0, func(r *store.Reader) { sys = r.System() }) // others wait for it, so it is short
 	a.fill(sys, m.cfg.Store.Import())
-	before, left := a.Used(), int64(asideWork)
+	before, left := a.Used(), int64(scratchWork)
 	for i := range effects {
-		switch err := m.runAside(a, &effects[i], &left); {
-		case err == resp.ErrWork, err == "" && a.Used()-before > most: // a short command can make a long value
+		switch err := m.runInScratch(a, &effects[i], &left); {
+		case err == resp.ErrWork, err == "" && a.Used()-before > limit: // a short command can make a long value
 			return nil, nil //nolint:nilnil // see above
 		case err != "":
 			return nil, stopError{string(err)}
@@ -177,8 +177,8 @@ func (m repeater) aside(effects []command.Effect, most int64) (*aside, error) {
 	return a, nil
 }
 
-// runAside carries out one effect. left is what all may still cost. The error is "" if there is none.
-func (m repeater) runAside(a *aside, e *command.Effect, left *int64) resp.Error {
+// runInScratch executes one effect. left is what all may still cost. The error is "" if there is none.
+func (m streamApplier) runInScratch(a *scratchStore, e *command.Effect, left *int64) resp.Error {
 	args := command.ImportStep(a.Import().Change, command.Progress{}, *e)
 	step := command.Call{Spec: m.cfg.Table.ByName(string(args[0])), Args: args}
 	var reply resp.Value
@@ -199,8 +199,8 @@ type keyName struct {
 	key string
 }
 
-// take notes the present keys of an effect, except those that were taken before.
-func (a *aside) take(from *store.Store, spec *command.Spec, e *command.Effect, taken map[keyName]bool) {
+// take notes the current keys of an effect, except those that were taken before.
+func (a *scratchStore) take(from *store.Store, spec *command.Spec, e *command.Effect, taken map[keyName]bool) {
 	const never = 0 // an instant at which no key has expired: the Redis may have prolonged it
 	for _, at := range spec.KeysOf(nil, e.Args) {
 		name := keyName{e.DB, string(e.Args[at.Pos])}
@@ -217,7 +217,7 @@ func (a *aside) take(from *store.Store, spec *command.Spec, e *command.Effect, t
 }
 
 // fill gives the store the keys, and the state on which commands depend.
-func (a *aside) fill(sys store.System, now *store.Import) {
+func (a *scratchStore) fill(sys store.System, now *store.Import) {
 	a.Update(0, 0, func(tx *store.Tx) {
 		tx.ChangeSystem(func(s *store.System) { s.Settings, s.Level, s.HashSeed = sys.Settings, sys.Level, sys.HashSeed })
 		tx.SetImport(now)
@@ -232,7 +232,7 @@ func (a *aside) fill(sys store.System, now *store.Import) {
 
 // differences calls changed with the keys that the effects have changed, and do with what else is to be done. It ends
 // with the first error.
-func (a *aside) differences(changed func(r *rdb.Record) error, do func(e command.Effect) error) error {
+func (a *scratchStore) differences(changed func(r *rdb.Record) error, do func(e command.Effect) error) error {
 	for i := range a.keys {
 		k := &a.keys[i]
 		gone := false

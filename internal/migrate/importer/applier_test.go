@@ -21,7 +21,7 @@ import (
 )
 
 // P1: a Redis does at once what is too much for one entry of the log. The import goes on, and each command is
-// carried out once.
+// executed once.
 func TestHeavyCommandsOfARedisAreRepeated(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t, "--databases", "20")
@@ -66,8 +66,8 @@ func TestHeavyCommandsOfARedisAreRepeated(t *testing.T) {
 		t.Errorf("all keys were copied again: %d", copied)
 	}
 	i.same(app, "DBSIZE", "SCARD one", "SCARD two", "SISMEMBER three member7", "EXISTS l")
-	i.lives(app, "kept", "two")
-	// What exchanges whole databases cannot be carried out aside.
+	i.sameTTLs(app, "kept", "two")
+	// What exchanges whole databases cannot be executed in a scratch store.
 	for _, c := range [][]string{{"MULTI"}, {"INCR", "n"}, {"SWAPDB", "1", "2"}, inter("one", half), inter("four", half), {"EXEC"}} {
 		app.MustDo(t, c...)
 	}
@@ -103,7 +103,7 @@ func TestALateStepIsAppliedOnce(t *testing.T) {
 		end, err := c.End(t.Context())
 		if err == nil {
 			step := psyncclient.Step{Offset: end.Offset, Effects: []command.Effect{{Args: [][]byte{[]byte("INCR"), []byte("n")}}}}
-			_, err = m.carryOut(t.Context(), []importStep{{Step: step, after: m.cfg.Store.Import().Offset}})
+			_, err = m.execute(t.Context(), []importStep{{Step: step, after: m.cfg.Store.Import().Offset}})
 		}
 		applied <- err
 	})
@@ -185,7 +185,7 @@ func stalledImport(t *testing.T, phase store.ImportPhase) *dataCentre {
 
 // P1: a step of the stream is too much for the log while somebody else changes the record of the import. No step
 // gets lost.
-func TestStepsBesideOtherChangesAreCarriedOut(t *testing.T) {
+func TestStepsAlongsideOtherChangesAreExecuted(t *testing.T) {
 	t.Parallel()
 	d := stalledImport(t, store.ImportFollowing)
 	step := func(words ...string) importStep {
@@ -212,22 +212,22 @@ func TestStepsBesideOtherChangesAreCarriedOut(t *testing.T) {
 	for range rounds {
 		steps = append(steps, step("INCR", "n"), step(heavy...), step("INCR", "n"))
 	}
-	err := repeater{d.Importer}.repeat(t.Context(), steps)
+	err := streamApplier{d.Importer}.apply(t.Context(), steps)
 	cancel()
 	others.Wait()
 	if got := string(d.app.MustDo(t, "GET", "n").Text); err != nil || got != fmt.Sprint(2*rounds) {
-		t.Errorf("%s of %d steps were carried out: %v", got, 2*rounds, err)
+		t.Errorf("%s of %d steps were executed: %v", got, 2*rounds, err)
 	}
 	late := step("INCR", "n")
 	late.after = 1 // another master has gone on from there
-	if _, err := d.carryOut(t.Context(), []importStep{late}); !errors.Is(err, errGoneOn) {
+	if _, err := d.execute(t.Context(), []importStep{late}); !errors.Is(err, errGoneOn) {
 		t.Errorf("a step of a former master: %v", err)
 	}
 	// P7: neither short commands that make long values nor many of those take much memory.
 	long := []command.Effect{step("SETRANGE", "a", "600000", "x").Effects[0], step("SETRANGE", "b", "600000", "x").Effects[0]}
-	for most, fits := range map[int64]bool{1 << 20: false, 2 << 20: true} {
-		if a, err := (repeater{d.Importer}).aside(long, most); err != nil || (a != nil) != fits {
-			t.Errorf("with %d bytes: %v, %v", most, a != nil, err)
+	for limit, fits := range map[int64]bool{1 << 20: false, 2 << 20: true} {
+		if a, err := (streamApplier{d.Importer}).scratch(long, limit); err != nil || (a != nil) != fits {
+			t.Errorf("with %d bytes: %v, %v", limit, a != nil, err)
 		}
 	}
 	c := copier{ctx: t.Context(), m: d.Importer}
@@ -248,15 +248,15 @@ func TestLargeCommandsAreThereAsAWhole(t *testing.T) {
 	d := stalledImport(t, store.ImportFollowing)
 	effect := func(line string) command.Effect { return command.Effect{DB: 1, Args: bytes.Fields([]byte(line))} }
 	first := importStep{Step: psyncclient.Step{DB: 1, Effects: []command.Effect{effect("MSET a 1 b 1 gone 1")}}}
-	if _, err := d.carryOut(t.Context(), []importStep{first}); err != nil {
+	if _, err := d.execute(t.Context(), []importStep{first}); err != nil {
 		t.Fatal(err)
 	}
 	d.app.MustDo(t, "SELECT", "1")
-	r := repeater{d.Importer}
+	r := streamApplier{d.Importer}
 	carryOut := func(after int64) error {
 		t.Helper()
 		s := importStep{after: after, Step: psyncclient.Step{Offset: 9, DB: 1, Effects: []command.Effect{effect("MSET a 2 b 2"), effect("DEL gone")}}}
-		a, err := r.aside(s.Effects, 1<<20)
+		a, err := r.scratch(s.Effects, 1<<20)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -297,7 +297,7 @@ func TestLibrariesComeTogether(t *testing.T) {
 	t.Parallel()
 	d := stalledImport(t, store.ImportCopying)
 	var set librarySet
-	load := func(n, size, most int) {
+	load := func(n, size, limit int) {
 		t.Helper()
 		set = librarySet{}
 		for i := range n {
@@ -310,7 +310,7 @@ func TestLibrariesComeTogether(t *testing.T) {
 		if err := d.load(t.Context(), &set, 0); err != nil {
 			t.Fatal(err)
 		}
-		if steps := d.cfg.Store.Import().Change - before; steps > uint64(most) {
+		if steps := d.cfg.Store.Import().Change - before; steps > uint64(limit) {
 			t.Errorf("%d libraries of %d bytes took %d steps", n, size, steps)
 		}
 		if got := len(d.app.MustDo(t, "FUNCTION", "LIST").Elems); got != n {

@@ -23,10 +23,10 @@ import (
 
 var _ adminapi.Importer = (*Importer)(nil)
 
-// Barred is why clients cannot write to the cluster.
+// Barred returns an error if an import or a fence blocks client writes.
 func (m *Importer) Barred() error { return command.Barred(m.cfg.Store.Import(), m.cfg.Store.Fence()) }
 
-// Start looks at everything that the Redis has, and follows it if all of that can be taken.
+// Start inspects the source and starts replicating from it, provided that all its data is supported.
 func (m *Importer) Start(ctx context.Context, from adminapi.ImportSource) (remark string, err error) {
 	if !m.cfg.Cluster.IsMaster() {
 		return "", m.cfg.Cluster.NotMaster("begin an import")
@@ -81,7 +81,7 @@ func (m *Importer) keys() (all int) {
 	return all
 }
 
-// inspect looks at everything that the Redis has, and finds out how it can come here. The error says why it
+// inspect examines everything that the Redis has, and finds out how it can come here. The error says why it
 // cannot.
 func (m *Importer) inspect(ctx context.Context, next *store.Import) (remark string, err error) {
 	server := m.server(next.Source)
@@ -130,7 +130,7 @@ func (o otherServers) ask(ctx context.Context, server *psyncclient.Server, next 
 	if _, err := c.End(ctx); err != nil || next.Way != store.ImportStream {
 		return false, err
 	}
-	if majorVersion(about) < 7 { // they send lives instead of deadlines
+	if majorVersion(about) < 7 { // they send TTLs instead of deadlines
 		return false, psyncclient.ErrRefused
 	}
 	if _, err := readFence(ctx, c, server.Addr); psyncclient.IsReply(err) { // without its settings there is no cut-over
@@ -213,7 +213,7 @@ func (l *losses) err() error {
 var errLarge = errors.New("value of more than max-entry-bytes")
 
 // refuses is why a record cannot be taken, "" if it can.
-func (m *Importer) refuses(r *rdb.Record, databases int, most int64) string {
+func (m *Importer) refuses(r *rdb.Record, databases int, limit int64) string {
 	switch {
 	case r.Lost != "":
 		return r.Lost
@@ -222,12 +222,12 @@ func (m *Importer) refuses(r *rdb.Record, databases int, most int64) string {
 	case r.DB >= databases:
 		return "key in a database that the cluster does not have (see databases)"
 	}
-	err := r.Commands(most, func(args [][]byte) error {
+	err := r.Commands(limit, func(args [][]byte) error {
 		size := int64(0)
 		for _, a := range args {
 			size += int64(len(a))
 		}
-		if size > most {
+		if size > limit {
 			return errLarge
 		}
 		return nil
@@ -255,8 +255,7 @@ func (m *Importer) refusesLibrary(code []byte) string {
 	return ""
 }
 
-// Abort ends the import and removes what it has copied. The old installation takes writes again, if it was
-// fenced.
+// Abort cancels the import, deletes the imported keys, and lifts any fence on the source.
 func (m *Importer) Abort(ctx context.Context) (remark string, err error) {
 	if m.cfg.Store.Import().IsStandby() {
 		return "", errIsStandby
@@ -269,7 +268,7 @@ func (m *Importer) abort(ctx context.Context) (remark string, err error) {
 	if !m.cfg.Cluster.IsMaster() {
 		return "", m.cfg.Cluster.NotMaster("end an import")
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*adminBound)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*adminTimeout)
 	defer cancel()
 	pass, err := m.turn(ctx)
 	if err != nil {
@@ -352,10 +351,10 @@ var phases = map[store.ImportPhase]struct{ name, next string }{
 		"then this cluster takes writes without them, and servers that cannot be reached are forgotten."},
 }
 
-// behindBound is how long Status waits for the Redis.
-const behindBound = time.Second
+// lagTimeout is how long Status waits for the Redis.
+const lagTimeout = time.Second
 
-// Status says how far the import is. Only the master knows whether it is connected.
+// Status reports the progress of the import. Only the master reports the connection state.
 func (m *Importer) Status(ctx context.Context) []adminapi.Pair {
 	now := m.cfg.Store.Import()
 	switch {
@@ -404,16 +403,16 @@ func (m *Importer) progress(ctx context.Context, now *store.Import) (list []admi
 			Name: "cut-over", Value: fmt.Sprintf("nobody can write for about %v, in which all keys are read once more", m.passTakes()),
 		}}
 	}
-	behind, err := m.behind(ctx, now)
+	behind, err := m.lagBytes(ctx, now)
 	if err != nil {
 		return []adminapi.Pair{{Name: "trouble", Value: err.Error()}}
 	}
 	return []adminapi.Pair{{Name: "bytes-behind", Value: strconv.FormatInt(behind, 10)}}
 }
 
-// behind is how much of the stream of the Redis is not applied yet, in bytes.
-func (m *Importer) behind(ctx context.Context, now *store.Import) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, behindBound)
+// lagBytes is how much of the stream of the Redis is not applied yet, in bytes.
+func (m *Importer) lagBytes(ctx context.Context, now *store.Import) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	c, err := m.server(now.Source).Connect(ctx)
 	if err != nil {

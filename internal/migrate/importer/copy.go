@@ -22,7 +22,7 @@ func (m *Importer) copy(ctx context.Context, link *psyncclient.Link, began int64
 	err := m.change(ctx, func(now *store.Import) error {
 		switch {
 		case now.Phase == store.ImportFenced:
-			return errors.New("all keys are sent anew, so the cut-over must end first")
+			return errors.New("all keys are sent again, so the cut-over must end first")
 		case !now.Follows():
 			return errImportEnded
 		}
@@ -43,13 +43,13 @@ func (m *Importer) copy(ctx context.Context, link *psyncclient.Link, began int64
 	m.cfg.Store.View(0, 0, func(r *store.Reader) { before = r.System().Ops })
 	c := copier{ctx: ctx, m: m, offset: link.Place().Offset}
 	libraries := librarySet{}
-	most := m.cfg.Settings.Config().MaxEntryBytes
-	if err := link.Copy(most, func(r *rdb.Record) error {
+	limit := m.cfg.Settings.Config().MaxEntryBytes
+	if err := link.Copy(limit, func(r *rdb.Record) error {
 		if r.Library != nil {
 			return libraries.add(r.Library)
 		}
 		c.keys++
-		return c.add(r, most)
+		return c.add(r, limit)
 	}); err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (m *Importer) copy(ctx context.Context, link *psyncclient.Link, began int64
 	if err := m.load(ctx, &libraries, c.offset); err != nil {
 		return err
 	}
-	if err := c.sweep(before, link); err != nil {
+	if err := c.deleteStale(before, link); err != nil {
 		return err
 	}
 	return m.setPhase(ctx, store.ImportCopying, store.ImportFollowing, func(now *store.Import) { now.Complete = began })
@@ -77,20 +77,20 @@ type copier struct {
 	total  int // of all steps
 }
 
-// Bounds of a copy. A step holds up clients for some milliseconds at most.
+// Limits of a copy. A step holds up clients for some milliseconds at most.
 const (
 	stepEffects = 64
 	stepBytes   = 128 << 10
 	copySteps   = 16 // that are submitted together, unless there is a long value
 )
 
-func (c *copier) add(r *rdb.Record, most int64) error {
+func (c *copier) add(r *rdb.Record, limit int64) error {
 	if r.Lost != "" {
 		return stopError{"the Redis has a key that cannot be taken: " + r.Lost}
 	}
 	var first [][]byte
 	n := 0
-	err := r.Commands(most, func(args [][]byte) error {
+	err := r.Commands(limit, func(args [][]byte) error {
 		switch n++; n {
 		case 1:
 			first = args
@@ -117,7 +117,7 @@ func (c *copier) add(r *rdb.Record, most int64) error {
 // until then.
 var gathered = []byte("holdfast:gathered")
 
-// put adds a command to the steps. When there are enough of them, they are carried out.
+// put adds a command to the steps. When there are enough of them, they are executed.
 func (c *copier) put(db int, args [][]byte) error {
 	size := 0
 	for _, a := range args {
@@ -141,7 +141,7 @@ func (c *copier) put(db int, args [][]byte) error {
 }
 
 func (c *copier) flush() error {
-	_, err := c.m.carryOut(c.ctx, c.steps)
+	_, err := c.m.execute(c.ctx, c.steps)
 	c.steps, c.total = nil, 0
 	return err
 }

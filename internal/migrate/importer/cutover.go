@@ -30,12 +30,12 @@ import (
 // docs/adr/0050-cutover.md says what a kill leaves between any two of these steps.
 
 const (
-	// pauseFor is how long the Redis holds up writes. The cluster must have taken over within cutBound,
+	// pauseFor is how long the Redis holds up writes. The cluster must have taken over within cutoverTimeout,
 	// so that clients notice a pause and no error.
-	pauseFor = 4 * time.Second
-	cutBound = 3 * time.Second
-	// adminBound is for the questions to a Redis around a cut-over.
-	adminBound = 5 * time.Second
+	pauseFor       = 4 * time.Second
+	cutoverTimeout = 3 * time.Second
+	// adminTimeout is for the requests to a Redis around a cut-over.
+	adminTimeout = 5 * time.Second
 )
 
 // oldServer is a server of the old installation during a cut-over.
@@ -44,14 +44,14 @@ type oldServer struct {
 	before fence
 }
 
-// Cutover has the cluster take over from the Redis. If that does not succeed, the Redis takes writes again:
-// after cutBound at the latest, if it sends its changes.
+// Cutover fences the source and starts accepting writes. If it fails, the source accepts writes
+// again; for a source that streams its changes, this takes at most cutoverTimeout.
 func (m *Importer) Cutover(ctx context.Context, say adminapi.CutoverOptions) error {
 	if !m.cfg.Cluster.IsMaster() {
 		return m.cfg.Cluster.NotMaster("cut over")
 	}
 	ctx = context.WithoutCancel(ctx) // it ends whatever the client does
-	soon, cancel := context.WithTimeout(ctx, adminBound+cutBound)
+	soon, cancel := context.WithTimeout(ctx, adminTimeout+cutoverTimeout)
 	defer cancel()
 	pass, err := m.turn(soon)
 	if err != nil {
@@ -63,14 +63,14 @@ func (m *Importer) Cutover(ctx context.Context, say adminapi.CutoverOptions) err
 	case now.IsStandby():
 		return errIsStandby
 	case say.AcceptLoss:
-		return m.seize(soon, now)
+		return m.forceCutover(soon, now)
 	case now != nil && now.Way != store.ImportStream:
-		return m.cutScanned(ctx, now, say.Stopped)
+		return m.cutoverScanned(ctx, now, say.Stopped)
 	case say.Stopped:
 		return errors.New("the cluster has every change at once: applications need not be stopped")
 	}
 	c := cutover{m}
-	if err := c.mayCut(now); err != nil {
+	if err := c.mayCutOver(now); err != nil {
 		return err
 	}
 	old, err := c.holdAll(soon, now)
@@ -110,13 +110,13 @@ func (m cutover) noteFences(ctx context.Context, old []oldServer) error {
 				list = append(list, s.before)
 			}
 		}
-		return beginCut(now, list)
+		return beginCutover(now, list)
 	})
 }
 
-// beginCut notes in the record of an import that a cut-over begins, and which servers will refuse writes. If it
-// fails, the import goes on where it was. So all keys must be here: the source may have begun to send them anew.
-func beginCut(now *store.Import, list []fence) error {
+// beginCutover notes in the record of an import that a cut-over begins, and which servers will refuse writes. If it
+// fails, the import goes on where it was. So all keys must be here: the source may have begun to send them again.
+func beginCutover(now *store.Import, list []fence) error {
 	if now.Phase != store.ImportFollowing {
 		return errIncomplete
 	}
@@ -172,9 +172,9 @@ func (m cutover) holdAll(ctx context.Context, now *store.Import) (old []oldServe
 	return old, nil
 }
 
-// mayCut returns why there can be no cut-over now. If the Redis cannot be reached, it says what a cut-over
+// mayCutOver returns why there can be no cut-over now. If the Redis cannot be reached, it says what a cut-over
 // without it would cost.
-func (m cutover) mayCut(now *store.Import) error {
+func (m cutover) mayCutOver(now *store.Import) error {
 	switch {
 	case now == nil, now.Phase == store.ImportAborted:
 		return errNoImport
@@ -206,9 +206,9 @@ func hasClient(ctx context.Context, c *psyncclient.Client, name string) (bool, e
 	return strings.Contains(string(list.Bytes()), " name="+name), err
 }
 
-// take fences the old servers, waits for the rest of the stream, and has the cluster take the writes.
+// take fences the old servers, waits for the rest of the stream, and makes the cluster take the writes.
 func (m cutover) take(ctx context.Context, old []oldServer) error {
-	ctx, cancel := context.WithTimeout(ctx, cutBound)
+	ctx, cancel := context.WithTimeout(ctx, cutoverTimeout)
 	defer cancel()
 	for _, s := range old[1:] {
 		if _, err := setFence(ctx, s.Client, closedFence(s.before.Addr)); err != nil {
@@ -241,7 +241,7 @@ func (m cutover) take(ctx context.Context, old []oldServer) error {
 	})
 }
 
-// awaitAll waits until everything is applied that the Redis has sent until now, and returns the place behind that.
+// awaitAll waits until everything is applied that the Redis has sent until now, and returns the offset after that.
 func (m *Importer) awaitAll(ctx context.Context, c *psyncclient.Client) (end psyncclient.Place, err error) {
 	if end, err = c.End(ctx); err != nil {
 		return end, err
@@ -258,7 +258,7 @@ func (m *Importer) awaitAll(ctx context.Context, c *psyncclient.Client) (end psy
 // takeBack ends a cut-over that has failed with an error. It returns nil if the cluster has taken over
 // after all.
 func (m *Importer) takeBack(ctx context.Context, failed error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), adminBound)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), adminTimeout)
 	defer cancel()
 	switch err := m.unfence(ctx); {
 	case err == nil:
@@ -277,13 +277,13 @@ func (m *Importer) takeBack(ctx context.Context, failed error) error {
 func (m *Importer) release(ctx context.Context, now *store.Import) error {
 	m.releasing.Lock() // the connections of this node are clients there, too
 	defer m.releasing.Unlock()
-	if present := m.cfg.Store.Import(); present != nil && present.Phase == store.ImportDone {
+	if current := m.cfg.Store.Import(); current != nil && current.Phase == store.ImportDone {
 		return nil
 	}
 	if now.IsStandby() {
 		return standby{m}.tell(ctx, now)
 	}
-	ctx, cancel := context.WithTimeout(ctx, adminBound)
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	if err := m.inform(ctx, now); err != nil { // also if the Redis has ended: no old replica may become master
 		return err

@@ -84,12 +84,12 @@ func TestARedisThatNeverReturnsIsForgotten(t *testing.T) {
 	i.here.MustDo(t, "SET", "k", "v")
 }
 
-// P1: a Redis may begin to send all keys anew while a cut-over is prepared. If that began nevertheless and failed,
+// P1: a Redis may begin to send all keys again while a cut-over is prepared. If that began nevertheless and failed,
 // the import would go on as if all keys were here.
 func TestACutoverNeedsAllKeys(t *testing.T) {
 	for phase := store.ImportCopying; phase <= store.ImportAborted; phase++ {
 		now := store.Import{Phase: phase}
-		if err := beginCut(&now, nil); (err == nil) != (phase == store.ImportFollowing) || err != nil && now.Phase != phase {
+		if err := beginCutover(&now, nil); (err == nil) != (phase == store.ImportFollowing) || err != nil && now.Phase != phase {
 			t.Errorf("phase %d: %v", phase, err)
 		}
 	}
@@ -127,7 +127,7 @@ func TestALastPassThatStandsStillIsGivenUp(t *testing.T) {
 		go func() {
 			for range 10 {
 				<-time.After(standstill / 2)
-				m.looked.Add(1)
+				m.keysScanned.Add(1)
 			}
 		}()
 		began := time.Now()

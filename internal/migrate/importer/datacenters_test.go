@@ -128,9 +128,9 @@ func TestClustersHearOfPromotionsHoursLater(t *testing.T) {
 	first, second, third := neighbour(t), neighbour(t), neighbour(t)
 	second.follow(t, first)
 	second.leave(t)
-	second.seize(t)
+	second.forcePromote(t)
 	third.follow(t, second)
-	third.seize(t)
+	third.forcePromote(t)
 	third.date(t.Context(), second.addr) // it still follows, and must not change what the promotion has noted
 	if moves := third.cfg.Store.Import().Standby.Moves; moves != 2 {
 		t.Errorf("the sessions have moved %d times, want 2", moves)
@@ -153,13 +153,13 @@ func TestStandbysTellTheSourceOfALostSource(t *testing.T) {
 	first, second, third := neighbour(t), neighbour(t), neighbour(t)
 	second.follow(t, first)
 	second.leave(t)
-	second.seize(t)
+	second.forcePromote(t)
 	unreached := second.cfg.Store.Import().Sentinel
 	third.follow(t, second)
 	third.leave(t)
-	third.seize(t)
+	third.forcePromote(t)
 	third.alter(t, func(now *store.Import) {
-		now.Standby.Unaware = parseUnaware(strings.ReplaceAll(formatUnaware(now.Standby.Unaware), strings.Join(unreached, ","), first.addr), 0)
+		now.Standby.Unaware = parseUnfenced(strings.ReplaceAll(formatUnfenced(now.Standby.Unaware), strings.Join(unreached, ","), first.addr), 0)
 	}) // it returns
 	testkit.Eventually(t, soon, "the first cluster has heard", func() error {
 		now := third.cfg.Store.Import()
@@ -178,7 +178,7 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 	first, second, third := neighbour(t), neighbour(t), neighbour(t)
 	second.follow(t, first)
 	second.leave(t)
-	second.seize(t)
+	second.forcePromote(t)
 	unreached := second.cfg.Store.Import().Sentinel
 	third.follow(t, second)
 	for _, move := range [][2]*dataCentre{{second, third}, {third, second}} {
@@ -188,13 +188,13 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 		move[0].follow(t, move[1])
 	}
 	second.alter(t, func(now *store.Import) {
-		now.Standby.Unaware = parseUnaware(strings.ReplaceAll(formatUnaware(now.Standby.Unaware), strings.Join(unreached, ","), first.addr), 0)
+		now.Standby.Unaware = parseUnfenced(strings.ReplaceAll(formatUnfenced(now.Standby.Unaware), strings.Join(unreached, ","), first.addr), 0)
 	}) // it returns
 	second.told(t)
 	first.refuses(t, second.addr)
 
 	// Then the second one is lost, and the first takes over again. The third may hear of it late, and tells what was before.
-	before := unaware{ID: first.cfg.Cluster.ID(), Nodes: []string{first.addr}, Since: second.cfg.Store.Import().Complete}
+	before := unfencedCluster{ID: first.cfg.Cluster.ID(), Nodes: []string{first.addr}, Since: second.cfg.Store.Import().Complete}
 	fence := &store.Fence{Where: second.addr, Cluster: second.cfg.Cluster.ID(), Moves: second.cfg.Store.Import().Standby.Moves}
 	first.lose(t)
 	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.cfg.Store.Fence().At}); err != nil {
@@ -211,7 +211,7 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 func TestAddressesOfADataCentreAreAskedAtOnce(t *testing.T) {
 	t.Parallel()
 	asks := neighbour(t)
-	testkit.Tries(t, 5, func(t testing.TB) { // a slow machine needs longer than findBound
+	testkit.Tries(t, 5, func(t testing.TB) { // a slow machine needs longer than findTimeout
 		const nodes = 3
 		var asked sync.WaitGroup
 		asked.Add(nodes)

@@ -37,8 +37,8 @@ func fenceOf(c *otherCluster) fence {
 
 // someNodes are the last few of a list of addresses.
 func someNodes(nodes []string) []string {
-	const most = 5
-	return nodes[max(0, len(nodes)-most):]
+	const limit = 5
+	return nodes[max(0, len(nodes)-limit):]
 }
 
 // remedy is what an operator sends to the server, so that it takes writes again.
@@ -72,7 +72,7 @@ func isOpen(now *store.Import) bool {
 	return now != nil && now.Phase == store.ImportFenced || len(openFences(now)) > 0
 }
 
-// openFences are the servers that may refuse writes, and are to take them again unless a cut-over under way ends well.
+// openFences are the servers that may refuse writes, and are to take them again unless a cut-over in flight ends well.
 func openFences(now *store.Import) []fence {
 	switch {
 	case now == nil:
@@ -89,7 +89,7 @@ func leftFences(list []fence, cluster string) []fence {
 	return without(list, func(f fence) bool { return f.Cluster == cluster })
 }
 
-// mayRefuse reports whether the present source may refuse writes because of a cut-over that has not ended.
+// mayRefuse reports whether the current source may refuse writes because of a cut-over that has not ended.
 func mayRefuse(now *store.Import) bool {
 	return now.Phase == store.ImportFenced || slices.ContainsFunc(now.Fence, func(f fence) bool { return f.Cluster == now.Cluster })
 }
@@ -236,7 +236,7 @@ func (m *Importer) free(ctx context.Context, list []fence) error {
 
 // freeOne has one server take writes again, and notes that.
 func (m *Importer) freeOne(ctx context.Context, f fence) error {
-	ctx, cancel := context.WithTimeout(ctx, adminBound)
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	open := m.reopen
 	if f.Cluster != "" {
@@ -314,9 +314,9 @@ func (m *Importer) ReconcileFences(ctx context.Context) error {
 // turn waits until nobody else changes the old installation. The caller calls pass afterwards.
 func (m *Importer) turn(ctx context.Context) (pass func(), err error) {
 	select {
-	case m.cutting <- struct{}{}:
-		return func() { <-m.cutting }, nil
+	case m.cutoverTurn <- struct{}{}:
+		return func() { <-m.cutoverTurn }, nil
 	case <-ctx.Done():
-		return nil, errors.New("a cut-over is under way")
+		return nil, errors.New("a cutover is in progress")
 	}
 }

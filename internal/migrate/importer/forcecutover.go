@@ -25,9 +25,9 @@ func (m *Importer) missing(now *store.Import) string {
 	return fmt.Sprintf("what it has done in the last %d s may be missing here%s", age, mixed)
 }
 
-// seize has the cluster take the writes though the Redis cannot be reached. If it runs nevertheless, it is
+// forceCutover makes the cluster take the writes though the Redis cannot be reached. If it runs nevertheless, it is
 // fenced and its clients are closed as soon as it can be reached.
-func (m *Importer) seize(ctx context.Context, now *store.Import) error {
+func (m *Importer) forceCutover(ctx context.Context, now *store.Import) error {
 	switch {
 	case now == nil, now.Phase == store.ImportAborted:
 		return errNoImport
@@ -67,7 +67,7 @@ func (m *Importer) seize(ctx context.Context, now *store.Import) error {
 	return nil
 }
 
-// leftovers ends the present connection, and removes what was gathered there and will never be complete.
+// leftovers ends the current connection, and removes what was gathered there and will never be complete.
 func (m *Importer) leftovers() []command.Effect {
 	m.disconnect()
 	m.writing.Lock() // what is on its way
@@ -87,7 +87,7 @@ func (m *Importer) leftovers() []command.Effect {
 
 // answers reports whether a server replies, with an error or without.
 func (o otherServers) answers(ctx context.Context, addr string) bool {
-	ctx, cancel := context.WithTimeout(ctx, sentinelBound)
+	ctx, cancel := context.WithTimeout(ctx, sentinelTimeout)
 	defer cancel()
 	c, err := o.server(addr).Connect(ctx)
 	if err != nil {
@@ -98,14 +98,14 @@ func (o otherServers) answers(ctx context.Context, addr string) bool {
 	return err == nil || psyncclient.IsReply(err)
 }
 
-// cutScanned has the cluster take over from a Redis whose keys are read again and again. Nobody may write
+// cutoverScanned makes the cluster take over from a Redis whose keys are read again and again. Nobody may write
 // there during the last pass. If the Redis cannot refuse writes, the operator says that nobody does.
-func (m *Importer) cutScanned(ctx context.Context, now *store.Import, stopped bool) error {
+func (m *Importer) cutoverScanned(ctx context.Context, now *store.Import, stopped bool) error {
 	c := cutover{m}
-	if err := c.mayCut(now); err != nil {
+	if err := c.mayCutOver(now); err != nil {
 		return err
 	}
-	soon, cancel := context.WithTimeout(ctx, adminBound+cutBound)
+	soon, cancel := context.WithTimeout(ctx, adminTimeout+cutoverTimeout)
 	defer cancel()
 	old, err := c.holdAll(soon, now)
 	defer closeAll(old)
@@ -139,19 +139,19 @@ func (m *Importer) cutScanned(ctx context.Context, now *store.Import, stopped bo
 	return m.endCutover(ctx, m.await(last))
 }
 
-// standstill is how long the last pass may look at no key, because a server hangs or this node is short of
+// standstill is how long the last pass may scan no key, because a server hangs or this node is short of
 // memory. Nobody can write meanwhile.
 const standstill = 15 * time.Second
 
 // await waits for the last pass.
 func (m *Importer) await(last lastPass) error {
-	for seen := m.looked.Load(); ; {
+	for seen := m.keysScanned.Load(); ; {
 		select {
 		case err := <-last:
 			return err
 		case <-time.After(standstill):
 		}
-		now := m.looked.Load()
+		now := m.keysScanned.Load()
 		if now == seen {
 			m.disconnect()
 			return fmt.Errorf("no key could be read for %v", standstill)

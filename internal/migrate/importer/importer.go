@@ -26,24 +26,24 @@ import (
 // An Importer is safe for concurrent use.
 type Importer struct {
 	otherServers
-	hint   chan struct{} // there may be something to do
+	notify chan struct{} // there may be something to do
 	fenced chan struct{} // there may be servers that ReconcileFences has to change
 
-	starting  sync.Mutex    // held while an import is started
-	writing   sync.Mutex    // held while the record of the import changes
-	releasing sync.Mutex    // held while the clients of the old servers are closed
-	cutting   chan struct{} // has an element while somebody has the turn
+	starting    sync.Mutex    // held while an import is started
+	writing     sync.Mutex    // held while the record of the import changes
+	releasing   sync.Mutex    // held while the clients of the old servers are closed
+	cutoverTurn chan struct{} // has an element while somebody has the turn
 
-	scans    *scanner                           // of run; nil before the first pass
-	last     atomic.Pointer[lastPass]           // the one that ends a cut-over; nil if there is none
-	lastTook atomic.Int64                       // how long the last whole pass took, ns
-	looked   atomic.Int64                       // keys that passes have looked at
-	complete atomic.Int64                       // see store.Import.Complete; 0 if the record knows better
-	session  atomic.Pointer[context.CancelFunc] // ends the present connection
-	reached  atomic.Int64                       // everything before this offset has been applied; notReached without a connection
-	moved    wake.Signal                        // rung when reached changes
-	trouble  atomic.Pointer[string]             // why there is no connection; nil if there is one
-	informed atomic.Int64                       // clock.Boot when the old Sentinels were asked last
+	scans       *scanner                           // of run; nil before the first pass
+	last        atomic.Pointer[lastPass]           // the one that ends a cut-over; nil if there is none
+	lastTook    atomic.Int64                       // how long the last whole pass took, ns
+	keysScanned atomic.Int64                       // keys that passes have scanned
+	complete    atomic.Int64                       // see store.Import.Complete; 0 if the record knows better
+	session     atomic.Pointer[context.CancelFunc] // ends the current connection
+	reached     atomic.Int64                       // everything before this offset has been applied; notReached without a connection
+	moved       wake.Signal                        // rung when reached changes
+	trouble     atomic.Pointer[string]             // why there is no connection; nil if there is one
+	informed    atomic.Int64                       // clock.Boot when the old Sentinels were asked last
 }
 
 // notReached is before every offset.
@@ -79,7 +79,7 @@ func (e stopError) Error() string { return e.reason }
 // New returns an Importer. It is idle until Run and ReconcileFences are started.
 func New(cfg Config) *Importer {
 	m := &Importer{otherServers: otherServers{&cfg}}
-	m.hint, m.fenced, m.cutting = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	m.notify, m.fenced, m.cutoverTurn = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	m.reached.Store(notReached)
 	return m
 }
@@ -89,7 +89,7 @@ func (m *Importer) Refresh() {
 	if m.cfg.Cluster.IsMaster() {
 		now := m.cfg.Store.Import()
 		if now.Follows() || now != nil && now.Phase == store.ImportTaken || m.due(now) {
-			wake.Notify(m.hint)
+			wake.Notify(m.notify)
 		}
 		if isOpen(now) {
 			wake.Notify(m.fenced)
@@ -100,7 +100,7 @@ func (m *Importer) Refresh() {
 	m.last.Load().end(errNotMaster)
 }
 
-// disconnect ends the present connection. The next one begins with what the log says then.
+// disconnect ends the current connection. The next one begins with what the log says then.
 func (m *Importer) disconnect() {
 	if end := m.session.Load(); end != nil {
 		(*end)()
@@ -114,7 +114,7 @@ func (m *Importer) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-m.hint:
+		case <-m.notify:
 		}
 		if !m.cfg.Cluster.IsMaster() {
 			continue
@@ -132,7 +132,7 @@ func (m *Importer) Run(ctx context.Context) error {
 			}
 			clock.Pause(ctx, wait)
 			wait = min(2*wait, copyRetry)
-			wake.Notify(m.hint)
+			wake.Notify(m.notify)
 		}
 	}
 }
@@ -185,8 +185,8 @@ func nameOf(now *store.Import) string {
 
 // follow applies what the Redis sends until the connection ends.
 func (m *Importer) follow(ctx context.Context) error {
-	began := m.cfg.Log.Now() // before present: a former master may lack what was written after that
-	now, err := m.present(ctx)
+	began := m.cfg.Log.Now() // before currentImport: a former master may lack what was written after that
+	now, err := m.currentImport(ctx)
 	if err != nil || !now.Follows() {
 		return err
 	}
@@ -227,7 +227,7 @@ func (m *Importer) follow(ctx context.Context) error {
 		link.Ack(link.Place().Offset)
 		steps, err := link.Next()
 		if errors.Is(err, psyncclient.ErrStream) {
-			return repeater{m}.copyAgain(ctx, err)
+			return streamApplier{m}.copyAgain(ctx, err)
 		}
 		if err != nil {
 			return cmp.Or(ctx.Err(), err)
@@ -237,7 +237,7 @@ func (m *Importer) follow(ctx context.Context) error {
 			list[i] = importStep{Step: s, after: applied}
 			applied = s.Offset
 		}
-		if err := (repeater{m}).repeat(ctx, list); err != nil {
+		if err := (streamApplier{m}).apply(ctx, list); err != nil {
 			return err
 		}
 	}
@@ -256,8 +256,8 @@ func (m *Importer) resume(ctx context.Context, offset int64, history string) err
 	})
 }
 
-// present is the import with the Redis that has the role of the master now.
-func (m *Importer) present(ctx context.Context) (*store.Import, error) {
+// currentImport is the import with the Redis that has the role of the master now.
+func (m *Importer) currentImport(ctx context.Context) (*store.Import, error) {
 	now := m.cfg.Store.Import()
 	if !now.Follows() {
 		return now, nil
@@ -270,7 +270,7 @@ func (m *Importer) present(ctx context.Context) (*store.Import, error) {
 	return m.cfg.Store.Import(), err
 }
 
-// whereabouts is the address of the present master, and addresses that lead there.
+// whereabouts is the address of the current master, and addresses that lead there.
 func (m *Importer) whereabouts(ctx context.Context, now *store.Import) (source string, nodes []string, err error) {
 	if !now.IsStandby() {
 		source, err = m.locate(ctx, now)
@@ -319,7 +319,7 @@ func (m *Importer) date(ctx context.Context, source string) error {
 			if !now.Follows() { // it has taken over meanwhile, and has its own number of moves
 				return errImportEnded
 			}
-			now.Complete, now.Standby.Mark, now.Standby.Moves, now.Standby.Ahead = max(now.Complete, at), end.Mark, other.moves, max(0, other.least)
+			now.Complete, now.Standby.Mark, now.Standby.Moves, now.Standby.Ahead = max(now.Complete, at), end.Mark, other.moves, max(0, other.minAhead)
 			now.Standby.Unaware = other.tells
 			return nil
 		}); err != nil {
@@ -361,8 +361,8 @@ type importStep struct {
 	keys  int64 // copied so far; 0 leaves the number
 }
 
-// carryOut has steps applied, in order and each once. It returns how many were, before the first that was not.
-func (m *Importer) carryOut(ctx context.Context, steps []importStep) (done int, err error) {
+// execute applies steps, in order and each once. It returns how many were, before the first that was not.
+func (m *Importer) execute(ctx context.Context, steps []importStep) (done int, err error) {
 	if len(steps) == 0 {
 		return 0, nil
 	}
@@ -405,7 +405,7 @@ func (m *Importer) awaitMemory(ctx context.Context) error {
 }
 
 // change has the record of the import changed. fn gets a copy of the record. It may be called again, if a step
-// from before was still on its way. Effects are carried out with the change.
+// from before was still on its way. Effects are executed with the change.
 func (m *Importer) change(ctx context.Context, fn func(now *store.Import) error, effects ...command.Effect) error {
 	return m.replace(ctx, func(now *store.Import) (*store.Import, error) {
 		if now == nil {
@@ -452,7 +452,7 @@ func (m *Importer) confirm(ctx context.Context) error {
 	return m.change(ctx, func(*store.Import) error { return nil })
 }
 
-// replace is change for an import that begins or ends. Effects are carried out with that.
+// replace is change for an import that begins or ends. Effects are executed with that.
 func (m *Importer) replace(ctx context.Context, fn func(now *store.Import) (*store.Import, error), effects ...command.Effect) error {
 	m.writing.Lock()
 	defer m.writing.Unlock()

@@ -25,14 +25,14 @@ func (s *librarySet) add(code []byte) error {
 }
 
 // load puts libraries in place of those that the cluster has: all at once, so that it never has a part of them. offset
-// is the present one of the import. Only if they are too much work together, which takes about 2 MiB of code, they
+// is the current one of the import. Only if they are too much work together, which takes about 2 MiB of code, they
 // come one after the other.
 func (m *Importer) load(ctx context.Context, set *librarySet, offset int64) error {
 	step := func(effects ...command.Effect) importStep {
 		return importStep{Step: psyncclient.Step{Offset: offset, Effects: effects}, after: offset}
 	}
 	effects := append(emptying()[1:], set.loads...)
-	_, err := m.carryOut(ctx, []importStep{step(effects...)})
+	_, err := m.execute(ctx, []importStep{step(effects...)})
 	if !isStop(err, resp.ErrWork) {
 		return err
 	}
@@ -40,6 +40,6 @@ func (m *Importer) load(ctx context.Context, set *librarySet, offset int64) erro
 	for i, e := range effects {
 		steps[i] = step(e)
 	}
-	_, err = m.carryOut(ctx, steps)
+	_, err = m.execute(ctx, steps)
 	return err
 }

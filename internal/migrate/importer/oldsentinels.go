@@ -24,10 +24,10 @@ import (
 
 const (
 	helloChannel = "__sentinel__:hello"
-	// sentinelsEvery is how often the master looks whether the old Sentinels name it.
+	// sentinelsEvery is how often the master polls whether the old Sentinels name it.
 	sentinelsEvery = time.Second
-	// sentinelBound is for one of them.
-	sentinelBound = time.Second
+	// sentinelTimeout is for one of them.
+	sentinelTimeout = time.Second
 	// epochsAhead is how much newer the cluster is than the last master of which a Sentinel knows. It may
 	// take part in a failover, which has a newer epoch, too.
 	epochsAhead = 16
@@ -90,7 +90,7 @@ func (o otherServers) replicas(ctx context.Context, now *store.Import) (list []s
 }
 
 func (o otherServers) replicasAt(ctx context.Context, addr, name string) (list []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, sentinelBound)
+	ctx, cancel := context.WithTimeout(ctx, sentinelTimeout)
 	defer cancel()
 	c, err := o.sentinelAt(addr).Connect(ctx)
 	if err != nil {
@@ -110,10 +110,10 @@ func (o otherServers) replicasAt(ctx context.Context, addr, name string) (list [
 // that is another one.
 func (o otherServers) locate(ctx context.Context, now *store.Import) (string, error) {
 	if now.Name == "" && now.Way != store.ImportCluster {
-		return o.masterBehind(ctx, now.Source)
+		return o.upstreamMaster(ctx, now.Source)
 	}
 	for _, addr := range now.Sentinel {
-		ctx, cancel := context.WithTimeout(ctx, sentinelBound)
+		ctx, cancel := context.WithTimeout(ctx, sentinelTimeout)
 		master, _, err := o.discover(ctx, addr, now.Name)
 		cancel()
 		if err == nil {
@@ -123,41 +123,41 @@ func (o otherServers) locate(ctx context.Context, now *store.Import) (string, er
 	return now.Source, nil
 }
 
-// masterBehind is the master that a Redis has got since the import began, because an operator has changed their
+// upstreamMaster is the master that a Redis has got since the import began, because an operator has changed their
 // parts: applications write there now. Mostly there is none, and it is the address itself.
-func (o otherServers) masterBehind(ctx context.Context, addr string) (string, error) {
+func (o otherServers) upstreamMaster(ctx context.Context, addr string) (string, error) {
 	const longest = 4 // chain of replicas
 	at := addr
 	for range longest {
 		c, err := o.server(at).Connect(ctx)
 		if err != nil {
-			return "", behindError(addr, at, err)
+			return "", upstreamError(addr, at, err)
 		}
 		about, err := c.Info(ctx, "default")
 		_ = c.Close()
 		switch {
 		case err != nil:
-			return "", behindError(addr, at, err)
+			return "", upstreamError(addr, at, err)
 		case about["holdfast_version"] != "":
-			return "", behindError(addr, at, errors.New("that is no Redis; IMPORT ABORT ends the import"))
+			return "", upstreamError(addr, at, errors.New("that is no Redis; IMPORT ABORT ends the import"))
 		case about["role"] != "slave":
 			return at, nil
 		}
 		at = net.JoinHostPort(about["master_host"], about["master_port"])
 	}
-	return "", behindError(addr, at, errors.New("there are too many replicas of replicas"))
+	return "", upstreamError(addr, at, errors.New("there are too many replicas of replicas"))
 }
 
-// behindError is why the master at an address cannot be followed. It has taken the part of the Redis at addr, unless
+// upstreamError is why the master at an address cannot be followed. It has taken the part of the Redis at addr, unless
 // that is the same.
-func behindError(addr, at string, err error) error {
+func upstreamError(addr, at string, err error) error {
 	if at == addr {
 		return err
 	}
 	return fmt.Errorf("the Redis at %s has become a replica of %s: %w", addr, at, err)
 }
 
-// due reports whether the master has to look at the old Sentinels again.
+// due reports whether the master has to poll the old Sentinels again.
 func (m *Importer) due(now *store.Import) bool {
 	return now != nil && now.Phase == store.ImportDone && now.Name != "" &&
 		m.cfg.Clock.Boot()-time.Duration(m.informed.Load()) >= sentinelsEvery
@@ -179,7 +179,7 @@ func (m *Importer) inform(ctx context.Context, now *store.Import) error {
 }
 
 func (o otherServers) informOne(ctx context.Context, addr string, now *store.Import, self *store.Member) error {
-	ctx, cancel := context.WithTimeout(ctx, sentinelBound)
+	ctx, cancel := context.WithTimeout(ctx, sentinelTimeout)
 	defer cancel()
 	c, err := o.sentinelAt(addr).Connect(ctx)
 	if err != nil {
@@ -240,7 +240,7 @@ func (o otherServers) leadHere(ctx context.Context, c *psyncclient.Client, addr,
 	return nil
 }
 
-// concerns reports whether a Sentinel that names this address must hear of the present master. If an
+// concerns reports whether a Sentinel that names this address must hear of the current master. If an
 // operator has set another address, that stays.
 func (o otherServers) concerns(now *store.Import, named string) bool {
 	if named == now.Source || isFenced(now, named) {

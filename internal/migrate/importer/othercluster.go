@@ -42,14 +42,14 @@ type otherState struct {
 	follows string // the address of the master that it follows, "" if it is no standby
 	moves   uint64 // see store.Import
 	history string // of its log; recovery from the files of one node begins another one
-	tells   []unaware
-	// Cluster time here is least to ahead ms ahead of that there. What lies between is how long the answer took.
-	least, ahead int64
+	tells   []unfencedCluster
+	// Cluster time here is minAhead to ahead ms ahead of that there. What lies between is how long the answer took.
+	minAhead, ahead int64
 }
 
 const (
-	// findBound is for one address that may lead to the master of the other cluster.
-	findBound = 2 * time.Second
+	// findTimeout is for one address that may lead to the master of the other cluster.
+	findTimeout = 2 * time.Second
 	// maxNodes limits the addresses that are stored for the other cluster and that are sent to it.
 	maxNodes = adminapi.MaxNodes
 )
@@ -110,7 +110,7 @@ func (o otherServers) find(ctx context.Context, known []string, id string) (*oth
 
 // lead goes from server to server until one says that it is the master.
 func (o otherServers) lead(ctx context.Context, addr, id string) (other *otherCluster, replicas []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, findBound)
+	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
 	const hops = 3
 	for range hops {
@@ -163,8 +163,8 @@ func (c *otherCluster) ask(ctx context.Context, instant func() int64) error {
 	c.fence, errs[0] = strconv.ParseUint(pairs["fence"], 10, 64)
 	c.moves, errs[1] = strconv.ParseUint(pairs["moves"], 10, 64)
 	at, errs[2] = time.Parse(time.RFC3339, pairs["time"])
-	c.least, c.ahead = asked-at.UnixMilli(), instant()-at.UnixMilli()
-	c.tells = parseUnaware(pairs["tells"], c.least)
+	c.minAhead, c.ahead = asked-at.UnixMilli(), instant()-at.UnixMilli()
+	c.tells = parseUnfenced(pairs["tells"], c.minAhead)
 	return errors.Join(errs[:]...)
 }
 
@@ -247,7 +247,7 @@ func (s standby) isHere(ctx context.Context, other *otherCluster) bool {
 	if slices.ContainsFunc(named, func(addr string) bool { return slices.Contains(here, addr) }) {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, findBound)
+	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
 	c, err := s.find(ctx, strings.Fields(other.where), s.cfg.Cluster.ID())
 	if err != nil {

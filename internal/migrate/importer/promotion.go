@@ -31,8 +31,8 @@ import (
 // other one until it has heard.
 
 const (
-	// promoteBound is for a whole promotion.
-	promoteBound = 12 * time.Second
+	// promoteTimeout is for a whole promotion.
+	promoteTimeout = 12 * time.Second
 	// silentFor is how long no master must answer until writes may be lost: an election there is shorter.
 	silentFor = 3 * time.Second
 )
@@ -46,20 +46,20 @@ var errStranger = errors.New("an operator has fenced this cluster, and has not s
 
 var errBehind = errors.New("the other cluster answers, and not all of its keys are here yet: try again in a moment")
 
-// Promote has this cluster take over from the one that it follows.
+// Promote makes this cluster take over from the one that it follows.
 func (s standby) Promote(ctx context.Context, say adminapi.PromoteOptions) error {
 	if !s.cfg.Cluster.IsMaster() {
 		return s.cfg.Cluster.NotMaster("promote the standby")
 	}
 	ctx = context.WithoutCancel(ctx) // it ends whatever the client does
-	wait, cancel := context.WithTimeout(ctx, promoteBound)
+	wait, cancel := context.WithTimeout(ctx, promoteTimeout)
 	defer cancel()
 	pass, err := s.turn(wait)
 	if err != nil {
 		return err
 	}
 	defer pass()
-	soon, cancel := context.WithTimeout(ctx, promoteBound) // the turn may have come late
+	soon, cancel := context.WithTimeout(ctx, promoteTimeout) // the turn may have come late
 	defer cancel()
 	now := s.cfg.Store.Import()
 	switch fence := s.cfg.Store.Fence(); {
@@ -90,26 +90,26 @@ func (s standby) byPlan(ctx context.Context, say adminapi.PromoteOptions) error 
 		return err
 	}
 	defer other.Close()
-	if err := early(other.least, say); err != nil {
+	if err := early(other.minAhead, say); err != nil {
 		return err
 	}
-	order, fences := s.fenceOrder(other), []fence{fenceOf(other)}
+	request, fences := s.fenceRequest(other), []fence{fenceOf(other)}
 	if other.where != "" { // an operator has set the fence, and it stays if the promotion fails
-		order, fences = append(order, "FORKED", "SINCE", other.there(s.cfg.Log.Now())), nil
+		request, fences = append(request, "FORKED", "SINCE", other.there(s.cfg.Log.Now())), nil
 	}
 	err = s.change(ctx, func(now *store.Import) error {
 		now.Standby.Unaware = other.tells
-		return beginCut(now, slices.Concat(fences, leftFences(now.Fence, now.Cluster)))
+		return beginCutover(now, slices.Concat(fences, leftFences(now.Fence, now.Cluster)))
 	})
 	var mark string
 	if err == nil {
-		mark, err = s.takeOver(ctx, other.Client, order)
+		mark, err = s.takeOver(ctx, other.Client, request)
 	}
 	if err != nil {
 		return s.takeBack(ctx, err)
 	}
 	other.fence++ // if somebody else has changed it since, it gets no mark
-	if _, err = other.Do(ctx, append(s.fenceOrder(other), "MARK", mark)...); err == nil && len(other.tells) == 0 {
+	if _, err = other.Do(ctx, append(s.fenceRequest(other), "MARK", mark)...); err == nil && len(other.tells) == 0 {
 		err = s.finish(ctx, s.cfg.Store.Import())
 	}
 	if err != nil {
@@ -118,12 +118,12 @@ func (s standby) byPlan(ctx context.Context, say adminapi.PromoteOptions) error 
 	return nil
 }
 
-// fenceOrder are the words that fence another cluster, because the sessions are here.
-func (s standby) fenceOrder(other *otherCluster) []string {
+// fenceRequest are the words that fence another cluster, because the sessions are here.
+func (s standby) fenceRequest(other *otherCluster) []string {
 	return []string{"STANDBY", "FENCE", s.here(), "CLUSTER", s.cfg.Cluster.ID(), "AFTER", other.after()}
 }
 
-// awaitSource waits until the cluster follows the present master of the other one, and connects to that. If no
+// awaitSource waits until the cluster follows the current master of the other one, and connects to that. If no
 // master answers, the error is errSilent. The caller closes the connection.
 func (s standby) awaitSource(ctx context.Context) (*otherCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, silentFor)
@@ -165,15 +165,15 @@ func (s standby) follows(ctx context.Context, now *store.Import, other *otherClu
 	return nil
 }
 
-// takeOver fences the other cluster with an order, waits for the rest of its stream, and has this one take the
+// takeOver fences the other cluster with a request, waits for the rest of its stream, and has this one take the
 // writes. mark is how this one names the state that both have then.
-func (s standby) takeOver(ctx context.Context, c *psyncclient.Client, order []string) (mark string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, cutBound)
+func (s standby) takeOver(ctx context.Context, c *psyncclient.Client, request []string) (mark string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, cutoverTimeout)
 	defer cancel()
 	if _, err := s.awaitAll(ctx, c); err != nil { // before the fence, so that the pause is short
 		return "", err
 	}
-	if _, err := c.Do(ctx, order...); err != nil {
+	if _, err := c.Do(ctx, request...); err != nil {
 		return "", err
 	}
 	if _, err := s.awaitAll(ctx, c); err != nil {
@@ -197,7 +197,7 @@ func take(now *store.Import) {
 	now.Phase = store.ImportTaken
 	now.Standby.Moves++
 	earlier := now.Standby.Unaware // these must refuse writes, also if a promotion from there has failed
-	now.Fence = without(now.Fence, func(f fence) bool { return isUnaware(earlier, f.Cluster) })
+	now.Fence = without(now.Fence, func(f fence) bool { return isUnfenced(earlier, f.Cluster) })
 }
 
 // here are the data ports of this cluster, as STANDBY FENCE takes them.
@@ -241,7 +241,7 @@ func early(ahead int64, say adminapi.PromoteOptions) error {
 // alone has this cluster take the writes, whatever the other one does, which has not answered. What that one has
 // accepted since some instant may be missing.
 func (s standby) alone(ctx context.Context, silent error, say adminapi.PromoteOptions) error {
-	ctx, cancel := context.WithTimeout(ctx, cutBound)
+	ctx, cancel := context.WithTimeout(ctx, cutoverTimeout)
 	defer cancel()
 	return s.change(ctx, func(now *store.Import) error {
 		if !now.Follows() {
@@ -278,11 +278,11 @@ func (s standby) reclaim(ctx context.Context, f *store.Fence, say adminapi.Promo
 	}
 	where, _, _ := strings.Cut(f.Where, " ")
 	err := s.replace(context.WithoutCancel(ctx), func(now *store.Import) (*store.Import, error) {
-		earlier := without(unawareOf(now), func(u unaware) bool { return u.ID == f.Cluster })
+		earlier := without(unfencedOf(now), func(u unfencedCluster) bool { return u.ID == f.Cluster })
 		return &store.Import{
 			Phase: store.ImportTaken, Way: store.ImportStandby, Source: where, Sentinel: strings.Fields(f.Where), Cluster: f.Cluster, Complete: f.At,
 			Fence:   leftFences(openFences(now), f.Cluster),
-			Standby: store.StandbyState{Forked: true, Moves: f.Moves + 1, Unaware: latestUnaware(earlier)},
+			Standby: store.StandbyState{Forked: true, Moves: f.Moves + 1, Unaware: latestUnfenced(earlier)},
 		}, nil
 	})
 	if err == nil && s.cfg.Store.Fence().Stands() {
@@ -333,7 +333,7 @@ func (s standby) tell(ctx context.Context, now *store.Import) error {
 
 func (s standby) tellSource(ctx context.Context, now *store.Import, fence *store.Fence) error {
 	if fence.Stands() {
-		return s.passOn(ctx, unaware{ID: now.Cluster, Nodes: now.Sentinel, Since: now.Complete}, fence)
+		return s.passOn(ctx, unfencedCluster{ID: now.Cluster, Nodes: now.Sentinel, Since: now.Complete}, fence)
 	}
 	other, err := s.find(ctx, now.Sentinel, now.Cluster)
 	if err != nil {
@@ -348,7 +348,7 @@ func unreached(err error) error {
 }
 
 // passOn has a cluster refuse writes that knows nothing of the one that has the sessions by now. f says which one that is.
-func (s standby) passOn(ctx context.Context, u unaware, f *store.Fence) error {
+func (s standby) passOn(ctx context.Context, u unfencedCluster, f *store.Fence) error {
 	if u.ID == f.Cluster { // the sessions are there again
 		return nil
 	}
@@ -381,12 +381,12 @@ func (s standby) close(ctx context.Context, other *otherCluster, now *store.Impo
 	switch {
 	case s.cfg.Store.Fence().Stands():
 		return nil
-	case isUnaware(other.tells, s.cfg.Cluster.ID()) && other.moves > now.Standby.Moves: // it has taken over since, and perhaps cannot say so
+	case isUnfenced(other.tells, s.cfg.Cluster.ID()) && other.moves > now.Standby.Moves: // it has taken over since, and perhaps cannot say so
 		return s.Fence(ctx, adminapi.FenceRequest{Addrs: other.nodes, Cluster: other.id, Forked: true, Since: now.Complete})
 	case !now.Standby.Forked && other.where != "" && !other.forked:
 		return nil // it has refused writes since the promotion
 	}
-	_, err := other.Do(ctx, append(s.fenceOrder(other), "FORKED", "SINCE", other.there(now.Complete))...)
+	_, err := other.Do(ctx, append(s.fenceRequest(other), "FORKED", "SINCE", other.there(now.Complete))...)
 	if err == nil {
 		s.cfg.Logger.Info("the other cluster refuses writes, because this one has taken over", "cluster", now.Source)
 	}

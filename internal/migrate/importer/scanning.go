@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A managed service lets nobody follow it as a replica, a Redis before 7.0 sends its replicas lives instead
+// A managed service lets nobody follow it as a replica, a Redis before 7.0 sends its replicas TTLs instead
 // of deadlines, and a Redis Cluster has several masters. From these the keys are read with SCAN, DUMP and
 // PTTL. Each pass reads all keys, writes here what differs from the pass before, and removes what is gone
 // there. SCAN may miss what changes meanwhile. So nobody must write during the last pass, which ends the
@@ -174,7 +174,7 @@ func (l *lastPass) end(err error) {
 // scan makes one pass after the other until ctx ends or the cluster has taken over.
 func (m *Importer) scan(ctx context.Context) error {
 	for {
-		now, err := m.present(ctx)
+		now, err := m.currentImport(ctx)
 		if err != nil || !now.Follows() || now.Phase == store.ImportStopped {
 			return err
 		}
@@ -229,8 +229,8 @@ func (s *scanner) pass(ctx context.Context, now *store.Import) error {
 	defer from.close()
 	began := s.m.cfg.Log.Now()
 	c := copier{ctx: ctx, m: s.m}
-	most := s.m.cfg.Settings.Config().MaxEntryBytes
-	changed := map[uint64]keyState{} // known, once the steps have been carried out
+	limit := s.m.cfg.Settings.Config().MaxEntryBytes
+	changed := map[uint64]keyState{} // known, once the steps have been executed
 	flush := func() error {
 		if err := c.flush(); err != nil {
 			return err
@@ -242,16 +242,16 @@ func (s *scanner) pass(ctx context.Context, now *store.Import) error {
 	if err := s.libraries(ctx, from); err != nil {
 		return err
 	}
-	err = from.each(ctx, most, s.m.cfg.Log.Now, func(r *rdb.Record) error {
+	err = from.each(ctx, limit, s.m.cfg.Log.Now, func(r *rdb.Record) error {
 		c.keys++
-		s.m.looked.Add(1)
+		s.m.keysScanned.Add(1)
 		key, now := s.state(r)
 		if old, ok := s.known[key]; ok && old.value == now.value && near(old.deadline, now.deadline) {
 			return nil
 		}
 		delete(s.known, key) // until it is certain that the cluster has the new one
 		changed[key] = now
-		if err := c.add(r, most); err != nil {
+		if err := c.add(r, limit); err != nil {
 			return err
 		}
 		if len(changed) < stepEffects*copySteps {
@@ -303,8 +303,8 @@ func (o otherServers) sameLayout(ctx context.Context, now *store.Import, from *o
 }
 
 // each calls fn with every key that is there all the time, and perhaps with others. The record is fn's. now
-// is the present cluster time in ms.
-func (o *origin) each(ctx context.Context, most int64, now func() int64, fn func(r *rdb.Record) error) error {
+// is the current cluster time in ms.
+func (o *origin) each(ctx context.Context, limit int64, now func() int64, fn func(r *rdb.Record) error) error {
 	for i, c := range o.servers {
 		space, err := c.Info(ctx, "keyspace")
 		if err != nil {
@@ -315,7 +315,7 @@ func (o *origin) each(ctx context.Context, most int64, now func() int64, fn func
 			if err != nil {
 				continue
 			}
-			in := keyReader{c, db, most, now}
+			in := keyReader{c, db, limit, now}
 			if err := in.each(ctx, fn); err != nil {
 				return fmt.Errorf("%s: %w", o.addrs[i], err)
 			}
@@ -336,9 +336,9 @@ func use(ctx context.Context, c *psyncclient.Client, db int) error {
 // keyReader reads the keys of one database of one server.
 type keyReader struct {
 	*psyncclient.Client
-	db   int
-	most int64        // bytes of a value
-	now  func() int64 // cluster time, ms
+	db       int
+	maxBytes int64        // bytes of a value
+	now      func() int64 // cluster time, ms
 }
 
 // each is origin.each for this database.
@@ -371,28 +371,28 @@ func (in *keyReader) read(ctx context.Context, keys []resp.Value, fn func(r *rdb
 		asks[i] = []string{"PTTL", string(key.Bytes())}
 		asks[len(keys)+i] = []string{"DUMP", string(key.Bytes())}
 	}
-	lives, sent, read := make([]int64, len(keys)), in.now(), int64(0)
+	ttls, sent, read := make([]int64, len(keys)), in.now(), int64(0)
 	return in.Ask(ctx, asks, func(i int, reply resp.Value) error {
 		switch {
 		case reply.IsError():
 			return resp.Error(reply.Bytes())
 		case i == 0:
-			read = (sent + in.now()) / 2 // when the Redis has looked, about
+			read = (sent + in.now()) / 2 // when the Redis has read them, about
 		}
 		if i < len(keys) {
-			lives[i] = reply.Int64()
+			ttls[i] = reply.Int64()
 			return nil
 		}
-		if i -= len(keys); len(reply.Bytes()) == 0 || lives[i] == -2 {
+		if i -= len(keys); len(reply.Bytes()) == 0 || ttls[i] == -2 {
 			return nil // the key has gone since
 		}
-		r, err := rdb.Dumped(reply.Bytes(), in.most)
+		r, err := rdb.Dumped(reply.Bytes(), in.maxBytes)
 		if err != nil {
 			return err
 		}
 		r.DB, r.Key = in.db, keys[i].Bytes()
-		if lives[i] >= 0 {
-			r.Deadline = read + lives[i]
+		if ttls[i] >= 0 {
+			r.Deadline = read + ttls[i]
 		}
 		return fn(&r)
 	})
@@ -441,7 +441,7 @@ func (s *scanner) removeAt(ctx context.Context, c *psyncclient.Client, db int, k
 		if reply.IsError() {
 			return resp.Error(reply.Bytes())
 		}
-		s.m.looked.Add(1)
+		s.m.keysScanned.Add(1)
 		if reply.Int64() == 0 {
 			gone.Effects = append(gone.Effects, command.Effect{DB: db, Args: [][]byte{[]byte("DEL"), keys[i]}})
 			key, _ := s.state(&rdb.Record{DB: db, Key: keys[i]})
@@ -452,7 +452,7 @@ func (s *scanner) removeAt(ctx context.Context, c *psyncclient.Client, db int, k
 	if err != nil || len(gone.Effects) == 0 {
 		return err
 	}
-	_, err = s.m.carryOut(ctx, []importStep{gone})
+	_, err = s.m.execute(ctx, []importStep{gone})
 	return err
 }
 

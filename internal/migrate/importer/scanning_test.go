@@ -44,14 +44,14 @@ func (i *importing) same(old *testkit.Client, reads ...string) {
 	}
 }
 
-// lives fails unless the keys end at the same time in both, within 100 ms. However long the answers
+// sameTTLs fails unless the keys end at the same time in both, within 100 ms. However long the answers
 // take, that of the node lies between two of the Redis.
-func (i *importing) lives(old *testkit.Client, keys ...string) {
+func (i *importing) sameTTLs(old *testkit.Client, keys ...string) {
 	i.Helper()
 	for _, key := range keys {
 		before, got, after := old.MustDo(i, "PTTL", key).Int(), i.here.MustDo(i, "PTTL", key).Int(), old.MustDo(i, "PTTL", key).Int()
 		if got > before+100 || got < after-100 {
-			i.Errorf("%s lives for %d ms, in the Redis for %d to %d", key, got, after, before)
+			i.Errorf("%s has a TTL of %d ms, in the Redis for %d to %d", key, got, after, before)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func TestKeysAreReadWherePSYNCIsRefused(t *testing.T) {
 	was := testkit.MustDial(t, old.Addr())
 	i.same(was, "DBSIZE", "EXISTS session:1 list", "GET session:2", "TTL session:4", "HMGET hash f g", "LRANGE other-list 0 -1", "SCARD set",
 		"ZRANGE sorted 0 -1 WITHSCORES", "FCALL_RO answer 0")
-	i.lives(was, "session:0", "session:2", "session:3", "session:499")
+	i.sameTTLs(was, "session:0", "session:2", "session:3", "session:499")
 	i.here.MustDo(t, "SELECT", "3")
 	was.MustDo(t, "SELECT", "3")
 	i.same(was, "GET other")

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// standby has the cluster follow another one, usually in another data centre, so that it can take over.
+// standby makes the cluster follow another one, usually in another data centre, so that it can take over.
 // That is an import which lasts, and whose source can be fenced through its own log. See
 // docs/adr/0049-standby.md.
 type standby struct{ *Importer }
@@ -26,9 +26,9 @@ type standby struct{ *Importer }
 // Standby returns the implementation of the STANDBY command.
 func (m *Importer) Standby() adminapi.Standby { return standby{m} }
 
-// heardBound is how long a cluster waits until the one that it wants to follow knows that it has heard of the
+// heardTimeout is how long a cluster waits until the one that it wants to follow knows that it has heard of the
 // promotion there.
-const heardBound = 5 * time.Second
+const heardTimeout = 5 * time.Second
 
 var (
 	errNoStandby = errors.New("this cluster is no standby")
@@ -37,7 +37,7 @@ var (
 	errUnheard   = errors.New("it has taken over from this cluster, and does not know yet that this one has heard of it. Try again; if it cannot reach this cluster, send it STANDBY STOP")
 )
 
-// Follow has the cluster follow another one.
+// Follow makes the cluster follow another one.
 func (s standby) Follow(ctx context.Context, from []string, discard bool) error {
 	switch {
 	case !s.cfg.Cluster.IsMaster():
@@ -47,7 +47,7 @@ func (s standby) Follow(ctx context.Context, from []string, discard bool) error 
 	}
 	defer s.starting.Unlock()
 	now := s.cfg.Store.Import()
-	tells := unawareOf(now)
+	tells := unfencedOf(now)
 	if now != nil && now.Phase < store.ImportDone && len(tells) == 0 {
 		return fmt.Errorf("this cluster has to do with %s already: see STANDBY STATUS and IMPORT STATUS", now.Source)
 	}
@@ -64,10 +64,10 @@ func (s standby) Follow(ctx context.Context, from []string, discard bool) error 
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	defer other.Close()
-	if slices.ContainsFunc(tells, func(u unaware) bool { return !isUnaware(other.tells, u.ID) }) {
+	if slices.ContainsFunc(tells, func(u unfencedCluster) bool { return !isUnfenced(other.tells, u.ID) }) {
 		return errors.New(untold(now))
 	}
-	next := &store.Import{Phase: store.ImportCopying, Way: store.ImportStandby, Source: other.addr, Sentinel: other.nodes, Cluster: other.id, Standby: store.StandbyState{Moves: other.moves, Ahead: max(0, other.least), Unaware: other.tells}}
+	next := &store.Import{Phase: store.ImportCopying, Way: store.ImportStandby, Source: other.addr, Sentinel: other.nodes, Cluster: other.id, Standby: store.StandbyState{Moves: other.moves, Ahead: max(0, other.minAhead), Unaware: other.tells}}
 	switch {
 	case !full:
 	case fence.Cluster == other.id: // it has all that is here, or an operator gives the rest up
@@ -87,7 +87,7 @@ func (s standby) Follow(ctx context.Context, from []string, discard bool) error 
 
 // source connects to the master of a cluster that this one can follow. The caller closes the connection.
 func (s standby) source(ctx context.Context, from string) (*otherCluster, error) {
-	wait, cancel := context.WithTimeout(ctx, heardBound)
+	wait, cancel := context.WithTimeout(ctx, heardTimeout)
 	defer cancel()
 	for {
 		other, err := s.find(ctx, strings.Fields(from), "")
@@ -121,7 +121,7 @@ func (s standby) mayFollow(ctx context.Context, other *otherCluster) error {
 	switch {
 	case other.follows != "":
 		return errors.New("it is a standby itself")
-	case isUnaware(other.tells, s.cfg.Cluster.ID()): // it would do so again after a promotion here, and nobody would take writes
+	case isUnfenced(other.tells, s.cfg.Cluster.ID()): // it would do so again after a promotion here, and nobody would take writes
 		return errUnheard
 	}
 	if err := s.current(ctx, other); err != nil {
@@ -184,10 +184,10 @@ var standbyPhases = map[store.ImportPhase]struct{ name, next string }{
 
 // untold says that the cluster from which this one has taken over, or one before that, has not heard of it.
 func untold(now *store.Import) string {
-	return fmt.Sprintf("What runs at %s has not heard that its sessions have moved, and may take writes. If nothing of that exists any more, send STANDBY STOP here.", unawareAt(now))
+	return fmt.Sprintf("What runs at %s has not heard that its sessions have moved, and may take writes. If nothing of that exists any more, send STANDBY STOP here.", unfencedAddrs(now))
 }
 
-// Status says which part this cluster has beside another one. Other clusters read it, too.
+// Status says which role this cluster has alongside another one. Other clusters read it, too.
 func (s standby) Status() []adminapi.Pair {
 	var list pairList
 	fence, now := s.cfg.Store.Fence(), s.cfg.Store.Import()
@@ -255,7 +255,7 @@ func (s standby) phase(list *pairList, now *store.Import) {
 	}
 	list.add("phase", phase.name)
 	if now.Phase == store.ImportTaken {
-		list.add("tells", formatUnaware(unawareOf(now)))
+		list.add("tells", formatUnfenced(unfencedOf(now)))
 	}
 	if now.Follows() {
 		list.add("follows", now.Source)
@@ -299,7 +299,7 @@ func partOf(now *store.Import, fence *store.Fence, at int64) *status.Standby {
 		}
 		return s
 	case now.IsStandby() && now.Phase == store.ImportTaken:
-		return &status.Standby{Part: status.Promoted, Other: unawareAt(now)}
+		return &status.Standby{Part: status.Promoted, Other: unfencedAddrs(now)}
 	case now != nil && now.Phase == store.ImportTaken:
 		return &status.Standby{Part: status.Imported, Other: now.Source}
 	case now != nil && now.Phase == store.ImportAborted && !now.IsStandby():

@@ -101,7 +101,7 @@ func TestNobodyHearsOfAPromotionThatIsOver(t *testing.T) {
 	}
 }
 
-// dataCentre is a cluster of one node beside others.
+// dataCentre is a cluster of one node alongside others.
 type dataCentre struct {
 	standby
 	addr string
@@ -141,7 +141,7 @@ func (d *dataCentre) agrees() adminapi.PromoteOptions {
 // isAbout reports whether an instant of one cluster, ms, is one of another cluster of this machine.
 func isAbout(at, other int64) bool { return at-other < 1000 && other-at < soon.Milliseconds() }
 
-// leave has the cluster follow nobody, and tell nobody of a promotion, until it is sent back to the other one.
+// leave makes the cluster follow nobody, and tell nobody of a promotion, until it is sent back to the other one.
 func (d *dataCentre) leave(t *testing.T) {
 	t.Helper()
 	d.alter(t, func(now *store.Import) { now.Sentinel = []string{testkit.Loopback(testkit.Ports(t))} })
@@ -155,8 +155,8 @@ func (d *dataCentre) promote(t *testing.T) {
 	}
 }
 
-// seize has the cluster take over from one that does not answer.
-func (d *dataCentre) seize(t *testing.T) {
+// forcePromote makes the cluster take over from one that does not answer.
+func (d *dataCentre) forcePromote(t *testing.T) {
 	t.Helper()
 	if err := d.alone(t.Context(), errSilent, d.agrees()); err != nil {
 		t.Fatal(err)

@@ -46,24 +46,24 @@ func (p *turns) has(t *testing.T, d *dataCentre) error {
 	return testkit.Check(maps.Equal(got, p.want), "it has %v, want %v, after\n%s", got, p.want, strings.Join(p.said, "\n"))
 }
 
-// order has an operator do something at the cluster that does not have the sessions.
-func (p *turns) order(t *testing.T, r *rand.Rand) {
+// step has an operator do something at the cluster that does not have the sessions.
+func (p *turns) step(t *testing.T, r *rand.Rand) {
 	t.Helper()
 	next, now := p.both[1-p.holder], p.both[p.holder]
 	if r.IntN(3) == 0 {
 		go next.disconnect() // at any moment from now on
 	}
-	order, err := "stop", error(nil)
+	request, err := "stop", error(nil)
 	switch r.IntN(5) {
 	case 0, 1:
-		order, err = "promote", next.Promote(t.Context(), adminapi.PromoteOptions{})
+		request, err = "promote", next.Promote(t.Context(), adminapi.PromoteOptions{})
 	case 2, 3:
-		order, err = "start", next.Follow(t.Context(), []string{now.addr}, false)
+		request, err = "start", next.Follow(t.Context(), []string{now.addr}, false)
 	case 4:
 		_, err = next.Stop(t.Context())
 	}
-	p.said = append(p.said, fmt.Sprintf("%s at %s: %v", order, next.addr, err))
-	if order != "promote" || err != nil {
+	p.said = append(p.said, fmt.Sprintf("%s at %s: %v", request, next.addr, err))
+	if request != "promote" || err != nil {
 		return
 	}
 	now.refuses(t, next.addr)
@@ -87,7 +87,7 @@ func TestClustersTakeTurns(t *testing.T) {
 	p.both[1].follow(t, p.both[0])
 	for range steps {
 		p.write(t, r)
-		p.order(t, r)
+		p.step(t, r)
 	}
 	p.write(t, r)
 	last := p.both[1-p.holder]

@@ -11,22 +11,22 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// unaware is a cluster from which the sessions have moved while it could not be reached. It takes writes when it
+// unfencedCluster is a cluster from which the sessions have moved while it could not be reached. It takes writes when it
 // returns, until it hears of that from the cluster that has taken over. If that one is lost, too, its standby tells
 // both: it has learned before who has not heard.
-type unaware = store.UnawareCluster
+type unfencedCluster = store.UnawareCluster
 
 const (
-	// maxUnaware is how many clusters are remembered, the latest first.
-	maxUnaware = 3
-	// maxUnawareText bounds what another cluster says about them, in bytes.
-	maxUnawareText = 5 << 10
+	// maxUnfenced is how many clusters are remembered, the latest first.
+	maxUnfenced = 3
+	// maxUnfencedBytes limits what another cluster says about them, in bytes.
+	maxUnfencedBytes = 5 << 10
 )
 
-// parseUnaware reads what another cluster says. ahead is by how much cluster time here is
+// parseUnfenced reads what another cluster says. ahead is by how much cluster time here is
 // ahead of that in the text, ms.
-func parseUnaware(text string, ahead int64) (list []unaware) {
-	if len(text) > maxUnawareText {
+func parseUnfenced(text string, ahead int64) (list []unfencedCluster) {
+	if len(text) > maxUnfencedBytes {
 		return nil
 	}
 	for f := range slices.Chunk(strings.Fields(text), 3) {
@@ -34,42 +34,44 @@ func parseUnaware(text string, ahead int64) (list []unaware) {
 			break
 		}
 		if at, err := time.Parse(time.RFC3339, f[2]); err == nil {
-			list = append(list, unaware{ID: f[0], Nodes: strings.Split(f[1], ","), Since: at.UnixMilli() + ahead})
+			list = append(list, unfencedCluster{ID: f[0], Nodes: strings.Split(f[1], ","), Since: at.UnixMilli() + ahead})
 		}
 	}
-	return latestUnaware(list)
+	return latestUnfenced(list)
 }
 
-// latestUnaware are the clusters of a list that are remembered.
-func latestUnaware(list []unaware) []unaware { return list[:min(len(list), maxUnaware)] }
+// latestUnfenced are the clusters of a list that are remembered.
+func latestUnfenced(list []unfencedCluster) []unfencedCluster {
+	return list[:min(len(list), maxUnfenced)]
+}
 
-func formatUnaware(list []unaware) string {
+func formatUnfenced(list []unfencedCluster) string {
 	var words []string
-	for _, u := range latestUnaware(list) {
+	for _, u := range latestUnfenced(list) {
 		words = append(words, u.ID, strings.Join(u.Nodes, ","), clock.FormatMilli(u.Since))
 	}
 	return strings.Join(words, " ")
 }
 
-// isUnaware reports whether a cluster is in a list.
-func isUnaware(list []unaware, id string) bool {
-	return slices.ContainsFunc(list, func(u unaware) bool { return u.ID == id })
+// isUnfenced reports whether a cluster is in a list.
+func isUnfenced(list []unfencedCluster, id string) bool {
+	return slices.ContainsFunc(list, func(u unfencedCluster) bool { return u.ID == id })
 }
 
-// unawareOf are the clusters that this one has to tell that it has taken over, none if it has not.
-func unawareOf(now *store.Import) []unaware {
+// unfencedOf are the clusters that this one has to tell that it has taken over, none if it has not.
+func unfencedOf(now *store.Import) []unfencedCluster {
 	if !now.IsStandby() || now.Phase != store.ImportTaken {
 		return nil
 	}
 	list := now.Standby.Unaware
 	if len(now.Sentinel) > 0 {
-		list = append([]unaware{{ID: now.Cluster, Nodes: someNodes(now.Sentinel), Since: now.Complete}}, list...)
+		list = append([]unfencedCluster{{ID: now.Cluster, Nodes: someNodes(now.Sentinel), Since: now.Complete}}, list...)
 	}
 	return list
 }
 
-// unawareAt are addresses of these clusters, for people.
-func unawareAt(now *store.Import) string {
+// unfencedAddrs are addresses of these clusters, for people.
+func unfencedAddrs(now *store.Import) string {
 	var at []string
 	if len(now.Sentinel) > 0 {
 		at = append(at, now.Source)
@@ -90,7 +92,7 @@ func (s standby) tellEarlier(ctx context.Context, now *store.Import, fence *stor
 		err := s.passOn(ctx, u, fence)
 		if err == nil {
 			err = s.noteHeard(ctx, now, func(next *store.Import) {
-				next.Standby.Unaware = without(next.Standby.Unaware, func(other unaware) bool { return other.ID == u.ID && other.Since == u.Since })
+				next.Standby.Unaware = without(next.Standby.Unaware, func(other unfencedCluster) bool { return other.ID == u.ID && other.Since == u.Since })
 			})
 		}
 		errs = append(errs, err)
