@@ -29,13 +29,12 @@ const (
 	// crashes may have had another cause.
 	fatalPause = 5 * time.Minute
 
-	skipKind     = "skip"          // connections on which RAFT SKIP asks the other nodes
-	skipTimeout  = 5 * time.Second // for one round of questions
-	maxSkipBytes = 4 << 10         // of a question or an answer
+	skipKind     = "skip"          // connection kind for RAFT SKIP requests
+	skipTimeout  = 5 * time.Second // per round of requests
+	maxSkipBytes = 4 << 10         // maximum size of a request or response
 )
 
-// Handler connects the guard against requests that kill the process with the state machine
-// and the other nodes, and implements RAFT SKIP. See docs/adr/0053-fatal-requests.md.
+// Handler connects an applyguard.Guard to the state machine and to the other nodes.
 type Handler struct {
 	*applyguard.Guard // nil until Open
 
@@ -55,7 +54,7 @@ func New(lookup func(name string) *command.Spec, log *slog.Logger, stop func(err
 	return &Handler{lookup: lookup, log: log, stop: stop}
 }
 
-// Open opens the guard in the data directory, which node has locked.
+// Open opens the guard in dir, the data directory that node has locked.
 func (h *Handler) Open(node *cluster.Node, dir string) (err error) {
 	h.raft = node
 	if node.View().Cluster == "" { // any record refers to a former cluster's log
@@ -69,21 +68,21 @@ func (h *Handler) Open(node *cluster.Node, dir string) (err error) {
 	return node.Handle(skipKind, h.serve)
 }
 
-// Run keeps a paused node from blocking the others. When ctx ends it ends the pause, because Raft
-// waits for the state machine.
+// Run keeps a paused node from blocking the cluster. When ctx is canceled it ends the pause,
+// because Raft cannot shut down while the state machine is blocked.
 func (h *Handler) Run(ctx context.Context) error {
 	for clock.Pause(ctx, time.Second) {
 		if r, paused := h.Paused(); paused {
-			h.yieldLeadership(ctx, r)
+			h.transferLeadership(ctx, r)
 		}
 	}
 	h.Stop()
 	return nil
 }
 
-// yieldLeadership transfers the leadership to a node that has applied the request, if there is
-// one. A paused node can win an election, but cannot serve as master.
-func (h *Handler) yieldLeadership(ctx context.Context, r applyguard.Request) {
+// transferLeadership hands leadership to a node that has applied the request, if there is one. A
+// paused node can win an election but cannot serve as master.
+func (h *Handler) transferLeadership(ctx context.Context, r applyguard.Request) {
 	v := h.raft.View()
 	for _, id := range v.Voters {
 		if p := v.Peer(id); v.RaftLeader && p != nil && p.Contact && p.Applied >= r.Index() {
@@ -98,14 +97,15 @@ func (h *Handler) yieldLeadership(ctx context.Context, r applyguard.Request) {
 	}
 }
 
-// SnapshotTaken syncs the marker: from now on the node cannot undo what it has applied.
+// SnapshotTaken syncs the apply marker, because entries covered by a snapshot cannot be undone.
 func (h *Handler) SnapshotTaken() {
 	if err := h.Sync(); err != nil {
 		h.log.Warn("cannot sync the apply marker", "err", err)
 	}
 }
 
-// Admit pauses before a fatal request, and marks the requests that the cluster has skipped.
+// Admit pauses before a fatal request. It returns the entry's data with the skipped requests
+// marked.
 func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
 	skipped, err := h.Guard.Admit(l.Term, l.Index, func(r applyguard.Request) bool {
 		return h.report(l, r)
@@ -120,7 +120,7 @@ func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
 	return data, err
 }
 
-// report logs a unit on which this node has died twice, and reports whether it can be skipped.
+// report logs a unit that has crashed this node twice, and reports whether it can be skipped.
 func (h *Handler) report(l *raft.Log, r applyguard.Request) bool {
 	at, _ := raftfsm.EntryTime(l.Data) // the entry has been decoded before
 	info, ok := raftfsm.DescribeRequest(h.lookup, l.Data, r.Unit())
@@ -136,7 +136,7 @@ func (h *Handler) report(l *raft.Log, r applyguard.Request) bool {
 	return true
 }
 
-// PausedBefore is the ID of the request before which the node is paused, "" if it is not.
+// PausedBefore returns the ID of the request before which the node is paused, or "".
 func (h *Handler) PausedBefore() string {
 	if r, paused := h.Paused(); paused {
 		return r.String()
@@ -144,7 +144,7 @@ func (h *Handler) PausedBefore() string {
 	return ""
 }
 
-// Local returns the decisions that this node passes on.
+// Local returns the skip decisions that this node gossips to its peers.
 func (h *Handler) Local() []byte { return h.Decisions() }
 
 // Merge stores the decisions of another node. A node that has applied a skipped request stops.
@@ -170,15 +170,15 @@ func (h *Handler) decide(r applyguard.Request) (added bool, err error) {
 	return added, err
 }
 
-// skipQuestion asks a node to agree that a request is skipped. See applyguard.Guard.Prepare.
-type skipQuestion struct {
+// skipRequest asks a node to agree to skipping a request. See applyguard.Guard.Prepare.
+type skipRequest struct {
 	Request applyguard.Request
 	Pin     bool
 }
 
-type skipAnswer struct {
+type skipResponse struct {
 	Applied bool   // the node has applied the request
-	Refusal string // why the node does not agree; "" if it does
+	Refusal string // reason for disagreeing; "" if the node agrees
 }
 
 // SkipRequest implements RAFT SKIP. Every member must agree, except those that the operator has declared
@@ -192,23 +192,24 @@ func (h *Handler) SkipRequest(ctx context.Context, id string, down []string) err
 	if err := checkDown(&v, down); err != nil {
 		return err
 	}
-	if err := h.round(ctx, &v, skipQuestion{r, false}, down); err != nil {
+	if err := h.round(ctx, &v, skipRequest{r, false}, down); err != nil {
 		return fmt.Errorf("request not skipped: %w", err)
 	}
-	if err = h.round(ctx, &v, skipQuestion{r, true}, down); err == nil {
+	if err = h.round(ctx, &v, skipRequest{r, true}, down); err == nil {
 		_, err = h.decide(r)
 	}
 	if err != nil {
 		return fmt.Errorf("nodes stay paused until RAFT SKIP succeeds: %w", err)
 	}
 	// The handshake of each new connection carries the decision.
-	if err := h.round(ctx, &v, skipQuestion{r, false}, down); err != nil {
+	if err := h.round(ctx, &v, skipRequest{r, false}, down); err != nil {
 		h.log.Warn("some nodes will learn of the skipped request when they reconnect", "err", err)
 	}
 	return nil
 }
 
-// checkDown refuses a list of absent nodes without which the others are no majority.
+// checkDown verifies that the nodes declared down are other members, and that the remaining voters
+// form a quorum.
 func checkDown(v *cluster.View, down []string) error {
 	for _, id := range down {
 		member := slices.ContainsFunc(v.Members, func(m cluster.Member) bool { return m.ID == id })
@@ -216,35 +217,35 @@ func checkDown(v *cluster.View, down []string) error {
 			return fmt.Errorf("WITHOUT takes the IDs of other members, and %.64q is not one", id)
 		}
 	}
-	present := slices.DeleteFunc(slices.Clone(v.Voters), func(id string) bool { return slices.Contains(down, id) })
-	if len(present) <= len(v.Voters)/2 {
+	remaining := slices.DeleteFunc(slices.Clone(v.Voters), func(id string) bool { return slices.Contains(down, id) })
+	if len(remaining) <= len(v.Voters)/2 {
 		return errors.New("request not skipped: a majority of the voters must agree")
 	}
 	return nil
 }
 
-// round asks all members in parallel. Those that are declared down need not answer, but it counts
-// if one of them says that it has applied the request.
+// round sends q to all members in parallel. Members that are declared down need not respond, but
+// the round still fails if one of them reports that it has applied the request.
 func (h *Handler) round(
-	ctx context.Context, v *cluster.View, q skipQuestion, down []string,
+	ctx context.Context, v *cluster.View, q skipRequest, down []string,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, skipTimeout)
 	defer cancel()
-	answers := make([]skipAnswer, len(v.Members))
+	responses := make([]skipResponse, len(v.Members))
 	var wg sync.WaitGroup
 	for i, m := range v.Members {
 		wg.Go(func() {
 			if m.ID == v.Self {
-				answers[i] = h.answer(q)
-			} else if h.ask(ctx, m.ID, q, &answers[i]) != nil {
-				answers[i].Refusal = "does not answer: start it, or add WITHOUT " + m.ID
+				responses[i] = h.respond(q)
+			} else if h.call(ctx, m.ID, q, &responses[i]) != nil {
+				responses[i].Refusal = "does not answer: start it, or add WITHOUT " + m.ID
 			}
 		})
 	}
 	wg.Wait()
 	var refusals []string
 	for i, m := range v.Members {
-		switch a := answers[i]; {
+		switch a := responses[i]; {
 		case a.Applied:
 			return fmt.Errorf("%s has applied the request: see holdfast runbook crash-loop", m.ID)
 		case a.Refusal != "" && !slices.Contains(down, m.ID):
@@ -257,7 +258,7 @@ func (h *Handler) round(
 	return nil
 }
 
-func (h *Handler) ask(ctx context.Context, id string, q skipQuestion, a *skipAnswer) error {
+func (h *Handler) call(ctx context.Context, id string, q skipRequest, a *skipResponse) error {
 	conn, err := h.raft.Dial(ctx, id, skipKind)
 	if err != nil {
 		return err
@@ -270,19 +271,19 @@ func (h *Handler) ask(ctx context.Context, id string, q skipQuestion, a *skipAns
 	return json.NewDecoder(io.LimitReader(conn, maxSkipBytes)).Decode(a)
 }
 
-// serve answers the question of another node.
+// serve handles a skip request from another node.
 func (h *Handler) serve(conn net.Conn, _ string) {
 	defer time.AfterFunc(skipTimeout, func() { _ = conn.Close() }).Stop()
-	var q skipQuestion
+	var q skipRequest
 	if json.NewDecoder(io.LimitReader(conn, maxSkipBytes)).Decode(&q) == nil {
-		_ = json.NewEncoder(conn).Encode(h.answer(q)) // the other node reports a missing answer
+		_ = json.NewEncoder(conn).Encode(h.respond(q)) // the peer reports a missing response
 	}
 }
 
-func (h *Handler) answer(q skipQuestion) skipAnswer {
+func (h *Handler) respond(q skipRequest) skipResponse {
 	err := h.Prepare(q.Request, q.Pin)
 	if err == nil {
-		return skipAnswer{}
+		return skipResponse{}
 	}
-	return skipAnswer{Applied: errors.Is(err, applyguard.ErrApplied), Refusal: err.Error()}
+	return skipResponse{Applied: errors.Is(err, applyguard.ErrApplied), Refusal: err.Error()}
 }

@@ -17,97 +17,103 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Place is a place in the stream of a Redis. The zero Place is before everything.
+// Position is a position in a Redis replication stream. The zero Position requests a full sync.
 type Place struct {
-	History string // the identity of the stream
-	Offset  int64  // bytes before it
-	DB      int    // selected there
-	// Mark is how a Holdfast cluster names its state at this place. If another node of it has to send all keys,
-	// it leaves out those that have not changed since. "" for a Redis.
+	History string // replication ID
+	Offset  int64  // replication offset
+	DB      int    // selected database
+	// Mark identifies a Holdfast cluster's state at this position, and is empty for Redis. If
+	// another node of that cluster must do a full sync, it omits the keys that have not changed
+	// since the mark.
 	Mark string
-	Keys int // that the state of Mark has; no more can be left out
-	// Clock is the time of the cluster that follows, ms. What ended there before may be missing in its keys.
+	Keys int // number of keys at Mark, which limits how many can be omitted
+	// Clock is the replica's cluster time in ms. Keys that expired before then may be missing from
+	// the replica.
 	Clock int64
 }
 
-// Link gets what a Redis sends to a replica. Its methods are for one goroutine, but for Ack and Close.
+// Link is a replication connection to a Redis server. Only Ack and Close are safe for concurrent
+// use.
 type Link struct {
-	// Full says that the Redis sends all keys first: call Copy before Next. Changes says that it leaves out
-	// those for which Unchanged is true.
+	// Full indicates a full sync: call Copy before Next. Changes indicates that the sync omits the
+	// keys for which Unchanged reports true.
 	Full, Changes bool
 
-	unchanged struct { // is complete when Copy has returned
+	unchanged struct { // complete once Copy has returned
 		seed  string
-		names []uint64 // in order
+		names []uint64 // sorted
 	}
-	known  int // see Place.Keys
+	known  int // see Position.Keys
 	client *Client
 	in     *resp.Reader
 	at     Place
 	stream stream
-	acked  atomic.Int64 // -1 while the keys are copied
-	silent *time.Timer  // closes the connection
-	end    func()       // ends beat
+	acked  atomic.Int64 // -1 during the full sync
+	idle   *time.Timer  // closes an idle connection
+	cancel func()       // stops ackLoop
 	ended  sync.WaitGroup
 }
 
 const (
 	ackEvery = time.Second
-	// silence is how long a Redis may send nothing. Usually it sends PING every ten seconds.
-	silence = 60 * time.Second
-	// valkeyVersion is a version of Valkey whose RDB package rdb reads.
+	// idleTimeout is how long the server may send nothing. By default it sends PING every ten
+	// seconds.
+	idleTimeout = 60 * time.Second
+	// valkeyVersion is a Valkey version whose RDB format package rdb can read.
 	valkeyVersion = "9.0.0"
 )
 
-// Follow begins to follow the Redis from a place on, or with all its keys if it cannot go on from
-// there. most bounds the memory of a command or a transaction, in bytes: a longer one is ErrStream. The caller
-// closes the Link. Until then the Redis hears from it every second.
-func (s *Server) Follow(ctx context.Context, from Place, most int64) (*Link, error) {
+// Follow starts replicating at from, falling back to a full sync if the server cannot continue
+// there. A command or transaction larger than limit bytes causes ErrStream. The Link acknowledges
+// its offset every second until the caller closes it.
+func (s *Server) Follow(ctx context.Context, from Place, limit int64) (*Link, error) {
 	c, err := s.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	l := &Link{client: c, at: from, known: from.Keys}
-	if err := l.begin(ctx); err != nil {
+	if err := l.handshake(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	limits := resp.DefaultLimits()
-	limits.MaxQuery, limits.MaxArgs = int(most), int(most/wordSize) // a Redis takes more arguments than we do
+	// Redis accepts more arguments than Holdfast.
+	limits.MaxQuery, limits.MaxArgs = int(limit), int(limit/argSize)
 	l.in = resp.NewReader(c.in, limits)
-	l.stream.db, l.stream.most = l.at.DB, most
+	l.stream.db, l.stream.limit = l.at.DB, limit
 	l.acked.Store(l.at.Offset)
 	if l.Full {
 		l.acked.Store(-1)
 	}
-	l.silent = time.AfterFunc(silence, func() { _ = c.Close() })
-	ctx, l.end = context.WithCancel(ctx)
+	l.idle = time.AfterFunc(idleTimeout, func() { _ = c.Close() })
+	ctx, l.cancel = context.WithCancel(ctx)
 	context.AfterFunc(ctx, func() { _ = c.Close() })
-	l.ended.Go(func() { l.beat(ctx) })
+	l.ended.Go(func() { l.ackLoop(ctx) })
 	return l, nil
 }
 
-// ErrRefused is a server that has no stream for replicas, or not for this user.
-var ErrRefused = errors.New("it refuses to be followed")
+// ErrRefused means that the server does not support replication, or denies it to this user.
+var ErrRefused = errors.New("the server refuses replication")
 
-// refused wraps ErrRefused around the reply of such a server.
-func refused(err error) error {
+// wrapRefusal wraps err in ErrRefused if it is an unknown-command or permission error.
+func wrapRefusal(err error) error {
 	if reply, ok := errors.AsType[resp.Error](err); ok && (strings.HasPrefix(string(reply), "ERR unknown command") || strings.HasPrefix(string(reply), "NOPERM")) {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	return err
 }
 
-// begin asks for the stream.
-func (l *Link) begin(ctx context.Context) error {
+// handshake requests the replication stream.
+func (l *Link) handshake(ctx context.Context) error {
 	if _, err := l.client.Do(ctx, "REPLCONF", "capa", "eof", "capa", "psync2", "capa", "holdfast-lives"); err != nil {
-		return refused(err)
+		return wrapRefusal(err)
 	}
 	if l.at.Mark != "" {
 		if _, err := l.client.Do(ctx, "REPLCONF", "holdfast-since", l.at.Mark, "holdfast-clock", strconv.FormatInt(l.at.Clock, 10)); err != nil {
 			return err
 		}
 	}
-	// Valkey 9 sends fields with deadlines to those replicas only that say that they know them. Redis lacks this.
+	// Valkey 9 sends hash field TTLs only to replicas that declare a recent version. Redis rejects
+	// this option.
 	if _, err := l.client.Do(ctx, "REPLCONF", "version", valkeyVersion); err != nil && !IsReply(err) {
 		return err
 	}
@@ -117,45 +123,45 @@ func (l *Link) begin(ctx context.Context) error {
 	}
 	reply, err := l.client.Do(ctx, "PSYNC", history, strconv.FormatInt(next, 10))
 	if err != nil {
-		return refused(err)
+		return wrapRefusal(err)
 	}
-	words := strings.Fields(string(reply.Bytes()))
+	fields := strings.Fields(string(reply.Bytes()))
 	switch {
-	case len(words) > 2 && words[0] == "FULLRESYNC":
-		l.Full, l.Changes = true, len(words) == 4 && words[3] == "CHANGES"
-		l.at = Place{History: words[1]}
-		l.at.Offset, err = strconv.ParseInt(words[2], 10, 64)
+	case len(fields) > 2 && fields[0] == "FULLRESYNC":
+		l.Full, l.Changes = true, len(fields) == 4 && fields[3] == "CHANGES"
+		l.at = Place{History: fields[1]}
+		l.at.Offset, err = strconv.ParseInt(fields[2], 10, 64)
 		return err
-	case len(words) > 0 && len(words) < 3 && words[0] == "CONTINUE" && l.at.History != "":
-		if len(words) == 2 { // it has become master since
-			l.at.History = words[1]
+	case len(fields) > 0 && len(fields) < 3 && fields[0] == "CONTINUE" && l.at.History != "":
+		if len(fields) == 2 { // the server was promoted and has a new replication ID
+			l.at.History = fields[1]
 		}
 		return nil
 	}
-	return errors.New("its answer to PSYNC makes no sense")
+	return errors.New("invalid reply to PSYNC")
 }
 
-// Place is where the next command begins.
+// Position returns the position of the next command.
 func (l *Link) Place() Place { return l.at }
 
-// Copy calls each with all keys and libraries of the Redis. most bounds the size of a value, in bytes. It
-// ends with the error of each, if there is one.
-func (l *Link) Copy(most int64, each func(r *rdb.Record) error) error {
-	if err := l.client.skipLines(l.silent); err != nil {
+// Copy reads the full sync and calls each for every key and function library, stopping at the first
+// error. limit is the maximum size of a value in bytes.
+func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
+	if err := l.client.skipLines(l.idle); err != nil {
 		return err
 	}
-	line, err := l.client.in.ReadSlice('\n') // no more than the buffer has
+	line, err := l.client.in.ReadSlice('\n') // limited to the buffer size
 	if err != nil {
 		return err
 	}
 	size, ok := strings.CutPrefix(strings.TrimRight(string(line), "\r\n"), "$")
 	if !ok {
-		return errors.New("the copy does not begin as one")
+		return errors.New("invalid header of the full sync")
 	}
 	mark, marked := strings.CutPrefix(size, "EOF:")
-	in := rdb.NewStream(l.client.in, most)
+	in := rdb.NewStream(l.client.in, limit)
 	for {
-		l.silent.Reset(silence)
+		l.idle.Reset(idleTimeout)
 		r, err := in.Next()
 		if errors.Is(err, io.EOF) {
 			break
@@ -163,7 +169,7 @@ func (l *Link) Copy(most int64, each func(r *rdb.Record) error) error {
 		switch {
 		case err != nil:
 		case r.Unchanged != nil:
-			if len(l.unchanged.names) <= l.known { // otherwise it is certain that they do not fit
+			if len(l.unchanged.names) <= l.known { // any excess already proves a mismatch
 				l.unchanged.names = append(l.unchanged.names, r.Unchanged...)
 			}
 		default:
@@ -181,14 +187,14 @@ func (l *Link) Copy(most int64, each func(r *rdb.Record) error) error {
 			return err
 		}
 		if string(end) != mark {
-			return errors.New("the copy does not end as announced")
+			return errors.New("invalid EOF marker after the full sync")
 		}
 	}
 	l.Ack(l.at.Offset)
-	return l.report() // the Redis sends nothing more before
+	return l.sendAck() // Redis waits for this before it streams commands
 }
 
-// Unchanged reports whether a key is there that the copy has left out.
+// Unchanged reports whether the full sync omitted the key because it has not changed.
 func (l *Link) Unchanged(db int, key string) bool {
 	if len(l.unchanged.names) == 0 {
 		return false
@@ -197,11 +203,12 @@ func (l *Link) Unchanged(db int, key string) bool {
 	return found
 }
 
-// LeftOut is how many keys the copy has left out.
+// Omitted returns the number of keys that the full sync omitted.
 func (l *Link) LeftOut() int { return len(l.unchanged.names) }
 
-// Next waits for more of the stream, and returns what it has changed. That may be nothing. The
-// arguments are valid until the next call. The error is ErrStream if another connection would not get further.
+// Next blocks until more of the stream arrives and returns the resulting steps, which may be none.
+// Their arguments are valid until the next call. It returns ErrStream if reconnecting would not
+// help.
 func (l *Link) Next() ([]Step, error) {
 	commands, err := l.in.ReadPipeline()
 	if IsReply(err) || errors.Is(err, resp.ErrQueryLimit) {
@@ -210,7 +217,7 @@ func (l *Link) Next() ([]Step, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.silent.Reset(silence)
+	l.idle.Reset(idleTimeout)
 	steps, err := l.stream.steps(l.at.Offset, commands)
 	for i := range commands {
 		l.at.Offset += int64(commands[i].Size)
@@ -219,17 +226,17 @@ func (l *Link) Next() ([]Step, error) {
 	return steps, err
 }
 
-// Ack says that everything before an offset has been kept. The Redis shows it as the state of the
-// replica.
+// Ack records that everything before offset has been stored. The server reports it as the replica's
+// offset.
 func (l *Link) Ack(offset int64) { l.acked.Store(offset) }
 
-// beat reports to the Redis until ctx ends.
-func (l *Link) beat(ctx context.Context) {
+// ackLoop sends acknowledgments until ctx is canceled.
+func (l *Link) ackLoop(ctx context.Context) {
 	t := time.NewTicker(ackEvery)
 	defer t.Stop()
 	for {
-		if l.report() != nil {
-			return // Next gets the error, too
+		if l.sendAck() != nil {
+			return // Next sees the error as well
 		}
 		select {
 		case <-ctx.Done():
@@ -239,9 +246,9 @@ func (l *Link) beat(ctx context.Context) {
 	}
 }
 
-// report tells the Redis what was acknowledged.
-func (l *Link) report() error {
-	text := []byte{'\n'} // a sign of life during the copy
+// sendAck sends the acknowledged offset.
+func (l *Link) sendAck() error {
+	text := []byte{'\n'} // keepalive during the full sync
 	if offset := l.acked.Load(); offset >= 0 {
 		text = resp.AppendRequest(nil, "REPLCONF", "ACK", strconv.FormatInt(offset, 10))
 	}
@@ -249,17 +256,17 @@ func (l *Link) report() error {
 	return err
 }
 
-// Close ends the connection.
+// Close closes the connection.
 func (l *Link) Close() {
-	l.end()
-	l.silent.Stop()
+	l.cancel()
+	l.idle.Stop()
 	_ = l.client.Close()
 	l.ended.Wait()
 }
 
-// Step is what a Redis has done at once: a command or a transaction.
+// Step is an atomic change on the source: one command or one transaction.
 type Step struct {
 	Effects []command.Effect
-	Offset  int64 // behind it
-	DB      int   // selected there
+	Offset  int64 // stream offset after the step
+	DB      int   // selected database after the step
 }

@@ -15,16 +15,16 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// A Redis with much data writes a file before it sends its copy. Meanwhile it sends an empty line now and
-// then, for however long that takes.
-func TestSignsOfLifeKeepTheConnection(t *testing.T) {
+// A server with a large dataset writes an RDB file before sending it, and sends only newlines in
+// the meantime, however long that takes.
+func TestKeepalivesPreventTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		link := sent(t, func(to io.Writer) {
+		link := fakeLink(t, func(to io.Writer) {
 			for range 30 {
 				<-time.After(10 * time.Second)
 				_, _ = io.WriteString(to, "\n")
 			}
-			_, _ = io.WriteString(to, "$18\r\n"+empty)
+			_, _ = io.WriteString(to, "$18\r\n"+emptyRDB)
 		})
 		if err := link.Copy(1<<20, func(*rdb.Record) error { return nil }); err != nil {
 			t.Error(err)
@@ -32,11 +32,12 @@ func TestSignsOfLifeKeepTheConnection(t *testing.T) {
 	})
 }
 
-// empty is an RDB file without keys.
-const empty = "REDIS0009\xff\x00\x00\x00\x00\x00\x00\x00\x00"
+// emptyRDB is an RDB file without keys.
+const emptyRDB = "REDIS0009\xff\x00\x00\x00\x00\x00\x00\x00\x00"
 
-// sent is a link to a server that answers PSYNC with a copy, which send writes.
-func sent(t *testing.T, send func(to io.Writer)) *Link {
+// fakeLink returns a link to a fake server that responds to PSYNC with the full sync that send
+// writes.
+func fakeLink(t *testing.T, send func(to io.Writer)) *Link {
 	t.Helper()
 	here, there := net.Pipe()
 	go func() {
@@ -57,14 +58,14 @@ func sent(t *testing.T, send func(to io.Writer)) *Link {
 	return link
 }
 
-// P7: a server that means harm has this one keep no more than it needs.
-func TestLinksKeepLittle(t *testing.T) {
+// P7: a malicious server cannot make the client buffer unbounded data.
+func TestLinkMemoryIsBounded(t *testing.T) {
 	nothing := func(*rdb.Record) error { return nil }
-	endless := sent(t, func(to io.Writer) { _, _ = io.WriteString(to, "$"+strings.Repeat("1", 2*bufferSize)) })
+	endless := fakeLink(t, func(to io.Writer) { _, _ = io.WriteString(to, "$"+strings.Repeat("1", 2*bufferSize)) })
 	if err := endless.Copy(1<<20, nothing); !errors.Is(err, bufio.ErrBufferFull) {
-		t.Errorf("a line without an end: %v", err)
+		t.Errorf("unterminated line: %v", err)
 	}
-	many := sent(t, func(to io.Writer) {
+	many := fakeLink(t, func(to io.Writer) {
 		f := rdb.NewFile(to, false, false)
 		_, _ = io.WriteString(to, "$1\r\n")
 		for range 100 {
@@ -74,13 +75,13 @@ func TestLinksKeepLittle(t *testing.T) {
 		_, _ = io.WriteString(to, "*2\r\n$3\r\nSET\r\n$2000\r\n")
 	})
 	if err := many.Copy(1<<20, nothing); err != nil || many.LeftOut() != 10 {
-		t.Errorf("%d keys are left out of a copy for a server without any: %v", many.LeftOut(), err)
+		t.Errorf("recorded %d omitted keys, want 10: %v", many.LeftOut(), err)
 	}
 	if _, err := many.Next(); !errors.Is(err, ErrStream) {
-		t.Errorf("a command that is too long: %v", err)
+		t.Errorf("oversized command: %v", err)
 	}
-	s := stream{most: 1 << 10}
+	s := stream{limit: 1 << 10}
 	if _, err := s.steps(0, commands("MULTI", "SET k "+strings.Repeat("v", 500), "SET k "+strings.Repeat("v", 500))); !errors.Is(err, ErrStream) {
-		t.Errorf("a transaction that is too long: %v", err)
+		t.Errorf("oversized transaction: %v", err)
 	}
 }

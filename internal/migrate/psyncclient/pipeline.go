@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Ask sends commands together and calls each with every reply, in order. An error reply is a value like
-// others. It ends with the error of each, if there is one, and the client is of no more use then.
+// Pipeline sends commands in one batch and calls each for every reply in order, including error
+// replies. If each returns an error, Pipeline returns it and the client becomes unusable.
 func (c *Client) Ask(ctx context.Context, commands [][]string, each func(i int, reply resp.Value) error) error {
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	var out []byte

@@ -1,5 +1,5 @@
-// Package psyncclient follows a Redis as its replicas do: first it gets all keys, and then every command
-// that changes them, each with its place in the stream. It does not know what becomes of them.
+// Package psyncclient implements the replica side of Redis replication. It receives a full sync and
+// then the stream of writes with their offsets, and leaves applying them to the caller.
 package psyncclient
 
 import (
@@ -16,34 +16,34 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Server is a Redis, and how to log in there.
+// Server holds the address and credentials of a Redis server.
 type Server struct {
 	Addr           string // host:port
-	User, Password string // there is no login without a password
+	User, Password string // AUTH is skipped if Password is empty
 	Dial           func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// IsReply reports whether an error is an answer of a server, and not a failure to reach it.
+// IsReply reports whether err is an error reply from the server rather than a connection failure.
 func IsReply(err error) bool {
 	_, ok := errors.AsType[resp.Error](err)
 	return ok
 }
 
-// Client asks a Redis. It is for one goroutine at a time.
+// Client is a connection to a Redis server. It is not safe for concurrent use.
 type Client struct {
 	conn net.Conn
 	in   *bufio.Reader
 }
 
 const (
-	connectBound = 3 * time.Second // for the connection and the login together
-	maxReply     = 64 << 20        // bytes of a reply
-	bufferSize   = 64 << 10
+	connectTimeout = 3 * time.Second // covers dialing and authentication
+	maxReply       = 64 << 20        // in bytes
+	bufferSize     = 64 << 10
 )
 
-// Connect connects to the server and logs in. The caller closes the connection.
+// Connect connects and authenticates. The caller must close the client.
 func (s *Server) Connect(ctx context.Context) (*Client, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectBound)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, err := s.Dial(ctx, "tcp", s.Addr)
 	if err != nil {
@@ -63,12 +63,12 @@ func (s *Server) Connect(ctx context.Context) (*Client, error) {
 	case err == nil, ok && strings.Contains(string(refused), "without any password configured"):
 		return c, nil
 	case ok:
-		err = fmt.Errorf("it refuses the login: %w", err)
+		err = fmt.Errorf("authentication failed: %w", err)
 	}
 	return nil, errors.Join(err, c.Close())
 }
 
-// Close closes the connection. It may be called again, and beside other calls.
+// Close closes the connection. It may be called repeatedly, and concurrently with other methods.
 func (c *Client) Close() error {
 	if err := c.conn.Close(); !errors.Is(err, net.ErrClosed) {
 		return err
@@ -76,8 +76,8 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Do sends a command and returns the reply. An error reply is an error of type resp.Error. If ctx ends
-// before, the connection is closed.
+// Do sends a command and returns the reply. An error reply is returned as a resp.Error. Canceling
+// ctx closes the connection.
 func (c *Client) Do(ctx context.Context, args ...string) (resp.Value, error) {
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	if _, err := c.conn.Write(resp.AppendRequest(nil, args...)); err != nil {
@@ -93,30 +93,30 @@ func (c *Client) Do(ctx context.Context, args ...string) (resp.Value, error) {
 	return reply, nil
 }
 
-// reply reads a reply. If the server has hung, the connection is closed.
+// reply reads one reply. It closes the connection if the server stays silent for idleTimeout.
 func (c *Client) reply() (resp.Value, error) {
-	silent := time.AfterFunc(silence, func() { _ = c.Close() })
-	defer silent.Stop()
-	if err := c.skipLines(silent); err != nil {
+	idle := time.AfterFunc(idleTimeout, func() { _ = c.Close() })
+	defer idle.Stop()
+	if err := c.skipLines(idle); err != nil {
 		return resp.None, err
 	}
 	return resp.ReadReply(c.in, maxReply)
 }
 
-// skipLines passes over the empty lines that a Redis sends to a replica while that has to wait. Each of
-// them starts the timer anew.
-func (c *Client) skipLines(silent *time.Timer) error {
+// skipLines discards the newlines that Redis sends to a waiting replica as keepalives. Each one
+// resets the idle timer.
+func (c *Client) skipLines(idle *time.Timer) error {
 	for {
 		next, err := c.in.Peek(1)
 		if err != nil || next[0] != '\n' {
 			return err
 		}
-		_, _ = c.in.Discard(1) // it is there
-		silent.Reset(silence)
+		_, _ = c.in.Discard(1) // cannot fail after Peek
+		idle.Reset(idleTimeout)
 	}
 }
 
-// Info are the lines of a section of INFO by their names.
+// Info returns the fields of an INFO section.
 func (c *Client) Info(ctx context.Context, section string) (map[string]string, error) {
 	reply, err := c.Do(ctx, "INFO", section)
 	if err != nil {
@@ -131,27 +131,28 @@ func (c *Client) Info(ctx context.Context, section string) (map[string]string, e
 	return lines, nil
 }
 
-// ErrNoMaster is the error of End if the server is no master.
-var ErrNoMaster = errors.New("it is no master")
+// ErrNoMaster is returned by End if the server is not a master.
+var ErrNoMaster = errors.New("the server is not a master")
 
-// End is the present end of the stream that the Redis sends to its replicas.
+// End returns the current end of the server's replication stream.
 func (c *Client) End(ctx context.Context) (Place, error) {
 	info, err := c.Info(ctx, "replication")
 	if err != nil {
 		return Place{}, err
 	}
 	if role := info["role"]; role != "master" {
-		return Place{}, fmt.Errorf("%w, but has the role %q", ErrNoMaster, role)
+		return Place{}, fmt.Errorf("%w: its role is %q", ErrNoMaster, role)
 	}
 	end, offset := Place{History: info["master_replid"]}, info["master_repl_offset"]
-	if id, ok := info["holdfast_stream_id"]; ok { // what it shows to its own clients is about its own nodes
+	// Holdfast's master_repl_offset refers to the Raft log instead.
+	if id, ok := info["holdfast_stream_id"]; ok {
 		end.History, offset, end.Mark = id, info["holdfast_stream_offset"], info["holdfast_stream_mark"]
 	}
 	end.Offset, err = strconv.ParseInt(offset, 10, 64)
 	return end, err
 }
 
-// Setting is the value of a directive.
+// Setting returns the value of a configuration directive.
 func (c *Client) Setting(ctx context.Context, name string) (string, error) {
 	reply, err := c.Do(ctx, "CONFIG", "GET", name)
 	if err != nil {
@@ -159,7 +160,7 @@ func (c *Client) Setting(ctx context.Context, name string) (string, error) {
 	}
 	pair := reply.Elems()
 	if len(pair) != 2 {
-		return "", fmt.Errorf("CONFIG GET does not know %s", name)
+		return "", fmt.Errorf("CONFIG GET returned no value for %s", name)
 	}
 	return string(pair[1].Bytes()), nil
 }

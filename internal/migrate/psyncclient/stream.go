@@ -10,34 +10,34 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// stream makes steps of the commands that a Redis sends to its replicas.
+// stream groups the commands of a replication stream into steps.
 type stream struct {
 	db    int
-	multi bool             // a transaction has begun
-	queue []command.Effect // of it; they have memory of their own
-	size  int64            // of queue, in bytes
-	most  int64            // that size may be
+	multi bool             // inside a transaction
+	queue []command.Effect // copies of the transaction's commands
+	size  int64            // size of queue in bytes
+	limit int64            // limit for size
 }
 
-// maxDB bounds the numbers of databases.
+// maxDB is the highest accepted database number.
 const maxDB = 1 << 20
 
-// What a transaction takes beside the texts of its arguments, in bytes.
+// Memory overhead of a queued transaction, in bytes.
 const (
 	commandSize = 64
-	wordSize    = 32 // of an argument
+	argSize     = 32 // per argument
 )
 
-// ErrStream is a stream that cannot be read from this place on. All keys must be copied instead.
-var ErrStream = errors.New("the commands of the Redis make no sense, or are too long")
+// ErrStream means that the stream cannot be read past this position, so a full sync is required.
+var ErrStream = errors.New("the replication stream contains an invalid or oversized command")
 
-// steps returns the steps that end with one of the commands, which begin at an offset. Their arguments
-// alias those of the commands, except in transactions.
+// steps returns the steps completed by commands, which start at offset. Outside transactions, their
+// arguments alias those of commands.
 func (s *stream) steps(offset int64, commands []resp.Command) ([]Step, error) {
 	var list []Step
 	for i := range commands {
 		offset += int64(commands[i].Size)
-		effects, err := s.take(commands[i].Args)
+		effects, err := s.process(commands[i].Args)
 		if err != nil {
 			return nil, err
 		}
@@ -48,48 +48,48 @@ func (s *stream) steps(offset int64, commands []resp.Command) ([]Step, error) {
 	return list, nil
 }
 
-// take returns what a command changes, which is nothing before the end of a transaction.
-func (s *stream) take(args [][]byte) ([]command.Effect, error) {
+// process returns the effects of a command. Inside a transaction they are deferred until EXEC.
+func (s *stream) process(args [][]byte) ([]command.Effect, error) {
 	if act, ok := controls[strings.ToLower(string(args[0]))]; ok {
 		return act(s, args)
 	}
 	var effects []command.Effect
 	for _, args := range command.Settled(args) {
 		if s.multi {
-			args = s.own(args)
+			args = s.retain(args)
 		}
 		effects = append(effects, command.Effect{DB: s.db, Args: args})
 	}
 	if !s.multi {
 		return effects, nil
 	}
-	if s.queue = append(s.queue, effects...); s.size > s.most {
+	if s.queue = append(s.queue, effects...); s.size > s.limit {
 		return nil, ErrStream
 	}
 	return nil, nil
 }
 
-// own is a copy of arguments of the present transaction, and counts it.
-func (s *stream) own(args [][]byte) [][]byte {
+// retain copies args for the current transaction and accounts for their size.
+func (s *stream) retain(args [][]byte) [][]byte {
 	s.size += commandSize
 	own := make([][]byte, len(args))
 	for i, a := range args {
 		own[i] = bytes.Clone(a)
-		s.size += wordSize + int64(len(a))
+		s.size += argSize + int64(len(a))
 	}
 	return own
 }
 
-// controls are the commands that are about the stream itself.
+// controls holds the commands that control the stream and do not change data.
 var controls = map[string]func(s *stream, args [][]byte) ([]command.Effect, error){
 	"ping":     func(*stream, [][]byte) ([]command.Effect, error) { return nil, nil },
 	"replconf": func(*stream, [][]byte) ([]command.Effect, error) { return nil, nil },
-	"select":   (*stream).choose,
+	"select":   (*stream).selectDB,
 	"multi":    (*stream).begin,
 	"exec":     (*stream).end,
 }
 
-func (s *stream) choose(args [][]byte) ([]command.Effect, error) {
+func (s *stream) selectDB(args [][]byte) ([]command.Effect, error) {
 	if len(args) != 2 {
 		return nil, ErrStream
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// commands are lines as commands of a stream, each ten bytes long.
+// commands converts lines to stream commands with a size of ten bytes each.
 func commands(lines ...string) (list []resp.Command) {
 	for _, line := range lines {
 		list = append(list, resp.Command{Args: bytes.Fields([]byte(line)), Size: 10})
@@ -29,8 +29,8 @@ func show(steps []Step) string {
 	return b.String()
 }
 
-// Newer servers pass on commands that Holdfast lacks, and conditions that were met.
-func TestNewerCommandsAreSettled(t *testing.T) {
+// Newer servers replicate commands that Holdfast lacks, and conditions that were already met.
+func TestNewerCommandsAreRewritten(t *testing.T) {
 	var s stream
 	got, err := s.steps(0, commands("SET k v IFEQ w KEEPTTL", "MSETEX 2 a 1 b 2 xx PXAT 9"))
 	if want := "10/0: 0 SET k v KEEPTTL;\n20/0: 0 SET a 1 PXAT 9; 0 SET b 2 PXAT 9;\n"; err != nil || show(got) != want {
@@ -38,10 +38,10 @@ func TestNewerCommandsAreSettled(t *testing.T) {
 	}
 }
 
-// P1: a step is what the Redis did at once, in the database that was selected, and ends where the next
-// one begins. A transaction may arrive in parts, whose memory is used again.
-func TestStreamIsCutIntoSteps(t *testing.T) {
-	s := stream{most: 1 << 10}
+// P1: a step is one atomic change in the selected database, and ends where the next one starts. A
+// transaction may arrive in several reads that reuse the same buffer.
+func TestStreamIsSplitIntoSteps(t *testing.T) {
+	s := stream{limit: 1 << 10}
 	first := commands("SELECT 3", "INCR a", "PING", "multi", "INCR b", "SELECT 4")
 	got, err := s.steps(100, first)
 	if want := "120/3: 3 INCR a;\n"; err != nil || show(got) != want {
@@ -54,10 +54,10 @@ func TestStreamIsCutIntoSteps(t *testing.T) {
 	}
 	for _, line := range []string{"EXEC", "SELECT x", "SELECT -1", "SELECT"} {
 		if got, err := s.steps(0, commands(line)); err == nil {
-			t.Errorf("%s gives %s", line, show(got))
+			t.Errorf("%s: got %s, want an error", line, show(got))
 		}
 	}
 	if _, err := s.steps(0, commands("MULTI", "MULTI")); err == nil {
-		t.Error("a transaction begins within another one")
+		t.Error("nested MULTI was accepted")
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// changes are the keys that commands may have changed, in any database.
+// changes is the set of keys, in any database, that commands may have modified.
 type changes struct {
 	table *command.Table
 	seed  maphash.Seed
-	names map[uint64]struct{} // their hashes: one that is there by chance does no harm
+	names map[uint64]struct{} // key hashes; a collision is harmless
 	all   *bool               // any key may have changed
 }
 
@@ -26,13 +26,13 @@ func (c changes) has(key []byte) bool {
 
 func (c changes) add(key []byte) { c.names[maphash.Bytes(c.seed, key)] = struct{}{} }
 
-// note adds the keys of a command.
-func (c changes) note(args [][]byte) error {
+// record adds the keys of a command.
+func (c changes) record(args [][]byte) error {
 	for _, args := range command.Settled(args) {
 		spec, err := c.table.Lookup(args)
 		switch {
 		case err != nil:
-			if at := keyOfUnknown(args); at > 0 {
+			if at := unknownKeyPos(args); at > 0 {
 				c.add(args[at])
 			}
 		case spec.NamesAllKeys(args):
@@ -46,8 +46,9 @@ func (c changes) note(args [][]byte) error {
 	return nil
 }
 
-// keyOfUnknown is the place of the key in a command that Holdfast lacks, such as XADD; 0 if there is none.
-func keyOfUnknown(args [][]byte) int {
+// unknownKeyPos returns the position of the key in an unsupported command such as XADD, or 0 if
+// there is none.
+func unknownKeyPos(args [][]byte) int {
 	at := 1
 	if strings.EqualFold(string(args[0]), "xgroup") {
 		at = 2

@@ -1,7 +1,6 @@
-// Package redisfiles reads what Redis and Valkey keep on their disks: an RDB file, an append-only
-// file, or the directory of one. It yields the keys as records of package rdb, and changes no file.
+// Package redisfiles reads the persistence files of Redis and Valkey: an RDB file, an append-only
+// file (AOF), or an AOF directory. It yields the keys as rdb records and never modifies the files.
 //
-// An append-only file has commands, many of which depend on what was there before, such as INCR.
-// They are carried out here first, on a store in memory, so that the records are the result: who
-// writes them elsewhere can repeat that after an error.
+// Many AOF commands, such as INCR, depend on the previous value. They are first executed against an
+// in-memory store, so the records hold final values and the caller can safely retry writing them.
 package redisfiles

@@ -18,54 +18,52 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// maxValue bounds what a key may have, in bytes, and also a command of an append-only file. It is the
-// longest string in Redis.
+// maxValue is the maximum size of a value or an AOF command. It equals the Redis string limit.
 const maxValue = 512 << 20
 
-// bufferSize is for reading files.
 const bufferSize = 1 << 20
 
-// Data is what the files have. It is for one goroutine at a time.
+// Data is an open set of Redis files. It is not safe for concurrent use.
 type Data struct {
-	rdb      *os.File // nil if the keys are in replayed
+	rdb      *os.File // nil for an AOF
 	replayed *replay
-	notes    map[string]string
-	remarks  []string
+	metadata map[string]string
+	warnings []string
 }
 
-// Open opens an RDB file, an append-only file, the directory of one, or its manifest. It reads an
-// append-only file as a whole. That takes as much memory as the keys that its commands have changed.
+// Open opens an RDB file, an AOF, an AOF directory, or an AOF manifest. An AOF is replayed
+// immediately, which needs enough memory for all keys that its commands modify.
 func Open(ctx context.Context, path string) (*Data, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
 	if info.IsDir() {
-		if path, err = manifestIn(path); err != nil {
+		if path, err = findManifest(path); err != nil {
 			return nil, err
 		}
 	}
-	if strings.HasSuffix(path, manifestEnd) {
+	if strings.HasSuffix(path, manifestSuffix) {
 		parts, err := readManifest(path)
 		if err != nil {
 			return nil, err
 		}
-		return replayed(ctx, parts)
+		return replayFiles(ctx, parts)
 	}
 	f, err := os.Open(path) //nolint:gosec // the caller's file
 	if err != nil {
 		return nil, err
 	}
 	d := &Data{rdb: f}
-	isLog, err := d.isLog(ctx)
-	if err == nil && !isLog {
+	isAOF, err := d.isAOF(ctx)
+	if err == nil && !isAOF {
 		return d, nil
 	}
-	_ = f.Close() // it was only read
+	_ = f.Close() // read-only
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	return replayed(ctx, []string{path})
+	return replayFiles(ctx, []string{path})
 }
 
 // Close closes the files.
@@ -77,14 +75,14 @@ func (d *Data) Close() error {
 	return d.rdb.Close()
 }
 
-// Notes are what the server has written about itself, such as redis-ver; see rdb.Stream.
-func (d *Data) Notes() map[string]string { return d.notes }
+// Metadata returns the server's auxiliary fields, such as redis-ver; see rdb.Stream.
+func (d *Data) Notes() map[string]string { return d.metadata }
 
-// Remarks are sentences about the files that an operator should know.
-func (d *Data) Remarks() []string { return d.remarks }
+// Warnings returns messages about the files for the operator.
+func (d *Data) Remarks() []string { return d.warnings }
 
-// Records calls do with all records and returns the first error, of reading or of do. It can be
-// called again.
+// Records calls do for each record and returns the first error from reading or from do. It may be
+// called repeatedly.
 func (d *Data) Records(ctx context.Context, do func(r *rdb.Record) error) error {
 	if d.rdb == nil {
 		return d.replayed.records(ctx, do)
@@ -107,7 +105,7 @@ func (d *Data) Records(ctx context.Context, do func(r *rdb.Record) error) error 
 	}
 }
 
-// stream reads the RDB file from its beginning.
+// stream reads the RDB file from the start.
 func (d *Data) stream(ctx context.Context) (*rdb.Stream, error) {
 	if _, err := d.rdb.Seek(0, io.SeekStart); err != nil {
 		return nil, err
@@ -115,9 +113,9 @@ func (d *Data) stream(ctx context.Context) (*rdb.Stream, error) {
 	return rdb.NewStream(bufio.NewReaderSize(&source{ctx: ctx, in: d.rdb}, bufferSize), maxValue), nil
 }
 
-// isLog reports whether the file is an append-only one. Those of Redis 4 and later begin as an RDB
-// file, which says so.
-func (d *Data) isLog(ctx context.Context) (bool, error) {
+// isAOF reports whether the file is an AOF. Since Redis 4, an AOF may start with an RDB preamble,
+// which identifies itself in an auxiliary field.
+func (d *Data) isAOF(ctx context.Context) (bool, error) {
 	var head [1]byte
 	if _, err := d.rdb.ReadAt(head[:], 0); err != nil && !errors.Is(err, io.EOF) {
 		return false, err
@@ -132,27 +130,26 @@ func (d *Data) isLog(ctx context.Context) (bool, error) {
 	if _, err := s.Next(); err != nil && !errors.Is(err, io.EOF) {
 		return false, err
 	}
-	d.notes = s.Notes()
-	return d.notes["aof-preamble"] == "1" || d.notes["aof-base"] == "1", nil
+	d.metadata = s.Notes()
+	return d.metadata["aof-preamble"] == "1" || d.metadata["aof-base"] == "1", nil
 }
 
-// manifestEnd is how the names of manifests end.
-const manifestEnd = ".manifest"
+const manifestSuffix = ".manifest"
 
-// manifestIn is the path of the only manifest in a directory.
-func manifestIn(dir string) (string, error) {
-	found, err := fs.Glob(os.DirFS(dir), "*"+manifestEnd)
+// findManifest returns the path of the only manifest in dir.
+func findManifest(dir string) (string, error) {
+	found, err := fs.Glob(os.DirFS(dir), "*"+manifestSuffix)
 	if err != nil {
 		return "", err
 	}
 	if len(found) != 1 {
-		return "", fmt.Errorf("%s: there are %d files *%s, and not one: name the file to import", dir, len(found), manifestEnd)
+		return "", fmt.Errorf("%s: found %d files named *%s, expected one: specify the file to import", dir, len(found), manifestSuffix)
 	}
 	return filepath.Join(dir, found[0]), nil
 }
 
-// readManifest returns the paths of the files that make up an append-only file, in order. Each line
-// has pairs of a name and a value: file NAME seq NUMBER type b|i|h.
+// readManifest returns the paths of the files that make up an AOF, in order. Each line consists of
+// name-value pairs: file NAME seq NUMBER type b|i|h.
 func readManifest(path string) (parts []string, err error) {
 	text, err := os.ReadFile(path) //nolint:gosec // the caller's file
 	if err != nil {
@@ -166,7 +163,7 @@ func readManifest(path string) (parts []string, err error) {
 	for line := range strings.Lines(string(text)) {
 		words, err := redisconf.Split(line)
 		if err != nil || len(words)%2 != 0 {
-			return nil, fmt.Errorf("%s: a line cannot be read", path)
+			return nil, fmt.Errorf("%s: invalid manifest line", path)
 		}
 		if strings.HasPrefix(line, "#") || len(words) == 0 {
 			continue
@@ -178,7 +175,7 @@ func readManifest(path string) (parts []string, err error) {
 		seq, err := strconv.Atoi(about["seq"])
 		name := about["file"]
 		if err != nil || name == "" || name != filepath.Base(name) {
-			return nil, fmt.Errorf("%s: a line cannot be read", path)
+			return nil, fmt.Errorf("%s: invalid manifest line", path)
 		}
 		p := part{filepath.Join(filepath.Dir(path), name), seq}
 		switch about["type"] {
@@ -189,7 +186,7 @@ func readManifest(path string) (parts []string, err error) {
 		}
 	}
 	if len(base) > 1 || len(base)+len(later) == 0 {
-		return nil, fmt.Errorf("%s: it names %d base files and %d others", path, len(base), len(later))
+		return nil, fmt.Errorf("%s: invalid manifest with %d base files and %d incremental files", path, len(base), len(later))
 	}
 	slices.SortStableFunc(later, func(a, b part) int { return cmp.Compare(a.seq, b.seq) })
 	for _, p := range slices.Concat(base, later) {
@@ -198,9 +195,9 @@ func readManifest(path string) (parts []string, err error) {
 	return parts, nil
 }
 
-// source reads until ctx ends, and counts.
+// source is a reader that counts bytes and fails once ctx is canceled.
 type source struct {
-	ctx  context.Context //nolint:containedctx // reading has no other way to end
+	ctx  context.Context //nolint:containedctx // Read takes no context
 	in   io.Reader
 	read int64
 }

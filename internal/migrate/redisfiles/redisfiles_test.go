@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// commands are lines as an append-only file has them.
+// commands encodes lines in AOF format.
 func commands(lines ...string) string {
 	var b []byte
 	for _, line := range lines {
@@ -25,8 +25,8 @@ func commands(lines ...string) string {
 	return string(b)
 }
 
-// place writes files into a new directory and returns its path.
-func place(t *testing.T, files map[string]string) string {
+// writeFiles writes files to a new directory and returns its path.
+func writeFiles(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range files {
@@ -37,21 +37,21 @@ func place(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// read returns the records of the files at path, such as "0 key 1000 [a b]", in order, and the number of
-// remarks.
-func read(t *testing.T, path string) (list []string, remarks int, err error) {
+// read returns the sorted records at path, formatted like "0 key 1000 [a b]", and the number of
+// warnings.
+func read(t *testing.T, path string) (list []string, warnings int, err error) {
 	t.Helper()
 	return readUntil(t.Context(), path)
 }
 
-// readUntil is read until ctx ends.
-func readUntil(ctx context.Context, path string) (list []string, remarks int, err error) {
+// readUntil is like read, with a context.
+func readUntil(ctx context.Context, path string) (list []string, warnings int, err error) {
 	data, err := redisfiles.Open(ctx, path)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer data.Close()
-	for range 2 { // they can be read again
+	for range 2 { // Records can be called again
 		list = nil
 		err = data.Records(ctx, func(r *rdb.Record) error {
 			if r.Lost != "" || r.Library != nil {
@@ -77,8 +77,8 @@ func readUntil(ctx context.Context, path string) (list []string, remarks int, er
 	return list, len(data.Remarks()), nil
 }
 
-// The records are what the commands of an append-only file have led to.
-func TestCommandsAreCarriedOut(t *testing.T) {
+// The records reflect the state after all AOF commands.
+func TestAOFCommandsAreReplayed(t *testing.T) {
 	for name, c := range map[string]struct {
 		file string
 		want []string
@@ -87,17 +87,17 @@ func TestCommandsAreCarriedOut(t *testing.T) {
 			"#TS:1700000000\r\n" + commands("SELECT 0", "INCR n", "INCR n") + "#TS:1700000001\r\n" + commands("RPUSH l a", "LPUSH l b", "SELECT 3", "SET k v"),
 			[]string{"0 l 0 [b a]", "0 n 0 [2]", "3 k 0 [v]"},
 		},
-		"deadlines":    {commands("SET past v PXAT 1000", "SET k v", "PEXPIREAT k 4102444800123", "INCR past2"), []string{"0 k 4102444800123 [v]", "0 past 1000 [v]", "0 past2 0 [1]"}},
+		"expire times": {commands("SET past v PXAT 1000", "SET k v", "PEXPIREAT k 4102444800123", "INCR past2"), []string{"0 k 4102444800123 [v]", "0 past 1000 [v]", "0 past2 0 [1]"}},
 		"transactions": {commands("MULTI", "INCR n", "SELECT 1", "INCR n", "EXEC", "INCR n"), []string{"0 n 0 [1]", "1 n 0 [2]"}},
 		"scripts":      {commands("EVAL return(redis.call('incr',KEYS[1])) 1 n"), []string{"0 n 0 [1]"}},
 		"streams": {
 			commands("XADD s 1-1 f v", "RENAME s t", "XADD gone 1-1 f v", "DEL gone", "XGROUP CREATE other g 0 MKSTREAM", "JSON.SET j $ 1", "PUBLISH c m"),
 			[]string{"stream", "stream", `value of the command "JSON.SET"`},
 		},
-		"impossible": {commands("RPUSH l a", "INCR l"), []string{"0 l 0 [a]", `command "INCR" that cannot be repeated`}},
+		"impossible": {commands("RPUSH l a", "INCR l"), []string{"0 l 0 [a]", `command "INCR" that cannot be replayed`}},
 		"new commands": {
 			commands("MSETEX 2 a 1 b 2 xx PXAT 4102444800123", "SET a 3 ifeq 1 keepttl", "DELEX b ifeq 2", "SET k v nx", "MSETEX 9 a", "MSETEX", "DELEX"),
-			[]string{"0 a 4102444800123 [3]", "0 k 0 [v]", `command "DELEX" that cannot be repeated`, `command "MSETEX" that cannot be repeated`, `value of the command "MSETEX"`},
+			[]string{"0 a 4102444800123 [3]", "0 k 0 [v]", `command "DELEX" that cannot be replayed`, `command "MSETEX" that cannot be replayed`, `value of the command "MSETEX"`},
 		},
 		"new options": {
 			commands("SET a 3", "SET b 1", "BITOP DIFF c a b", "ZADD z 5 m", "ZUNIONSTORE n 1 z AGGREGATE COUNT"),
@@ -106,65 +106,65 @@ func TestCommandsAreCarriedOut(t *testing.T) {
 		"flushed":        {commands("SET a 1", "SELECT 1", "SET b 1", "FLUSHALL", "SET c 1"), []string{"1 c 0 [1]"}},
 		"empty commands": {"", nil},
 	} {
-		dir := place(t, map[string]string{"appendonly.aof": "#\r\n" + c.file})
-		if got, remarks, err := read(t, filepath.Join(dir, "appendonly.aof")); err != nil || remarks != 0 || !slices.Equal(got, c.want) {
-			t.Errorf("%s: got %q, %d remarks, %v, want %q", name, got, remarks, err, c.want)
+		dir := writeFiles(t, map[string]string{"appendonly.aof": "#\r\n" + c.file})
+		if got, warnings, err := read(t, filepath.Join(dir, "appendonly.aof")); err != nil || warnings != 0 || !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, %d warnings, %v, want %q", name, got, warnings, err, c.want)
 		}
 	}
 }
 
-// Before 7.0 Redis writes how long a restored key lives. That counts from when the file is read.
-func TestRestoredKeysLive(t *testing.T) {
-	const payload = "\x00\x01v\n\x00\x91\b\xce\xb2\x198\x8a\xce" // of redis-server 7.0
+// Before 7.0, Redis logs RESTORE with a relative TTL, which starts when the file is read.
+func TestRestoreWithRelativeTTL(t *testing.T) {
+	const payload = "\x00\x01v\n\x00\x91\b\xce\xb2\x198\x8a\xce" // from redis-server 7.0
 	var b []byte
 	for _, c := range [][]string{{"a", "0"}, {"b", "100000"}, {"c", "100000", "REPLACE"}, {"d", "4102444800123", "absttl"}} {
 		b = resp.AppendRequest(b, append([]string{"RESTORE", c[0], c[1], payload}, c[2:]...)...)
 	}
 	before := clock.System{}.WallMilli()
-	got, remarks, err := read(t, filepath.Join(place(t, map[string]string{"appendonly.aof": string(b)}), "appendonly.aof"))
-	if err != nil || remarks != 0 || len(got) != 4 {
-		t.Fatal(got, remarks, err)
+	got, warnings, err := read(t, filepath.Join(writeFiles(t, map[string]string{"appendonly.aof": string(b)}), "appendonly.aof"))
+	if err != nil || warnings != 0 || len(got) != 4 {
+		t.Fatal(got, warnings, err)
 	}
 	for i, end := range []int64{0, before + 100_000, before + 100_000, 4102444800123} {
 		var at int64
 		if _, err := fmt.Sscan(strings.Fields(got[i])[2], &at); err != nil || at < end || at > end+60_000 {
-			t.Errorf("%s, want an end at %d (%v)", got[i], end, err)
+			t.Errorf("%s, want expire time %d (%v)", got[i], end, err)
 		}
 	}
 }
 
-// As in Redis, the last command may be incomplete, and so may the last transaction. Nothing else may.
-func TestOnlyTheEndMayBeMissing(t *testing.T) {
+// As in Redis, only the last command or transaction may be truncated.
+func TestOnlyLastCommandMayBeTruncated(t *testing.T) {
 	const manifest = "file a.1.base.aof seq 1 type b\nfile a.0.incr.aof seq 0 type h\nfile a.1.incr.aof seq 1 type i\nfile \"a 2.aof\" seq 2 type i\n"
 	first, second := commands("INCR n"), commands("INCR n", "MULTI", "INCR n", "EXEC")
 	for _, cut := range []int{0, 1, 9, len(first) - 1, len(first), len(first) + 3, len(second) - 1} {
-		dir := place(t, map[string]string{"a.manifest": manifest, "a.1.base.aof": first, "a.1.incr.aof": first, "a 2.aof": second[:cut]})
+		dir := writeFiles(t, map[string]string{"a.manifest": manifest, "a.1.base.aof": first, "a.1.incr.aof": first, "a 2.aof": second[:cut]})
 		want := "0 n 0 [2]"
 		if cut >= len(first) {
 			want = "0 n 0 [3]"
 		}
 		whole := cut == 0 || cut == len(first)
-		if got, remarks, err := read(t, dir); err != nil || !slices.Equal(got, []string{want}) || (remarks == 0) != whole {
-			t.Fatalf("after %d bytes: got %q, %d remarks, %v, want %s", cut, got, remarks, err, want)
+		if got, warnings, err := read(t, dir); err != nil || !slices.Equal(got, []string{want}) || (warnings == 0) != whole {
+			t.Fatalf("after %d bytes: got %q, %d warnings, %v, want %s", cut, got, warnings, err, want)
 		}
 	}
 	for name, files := range map[string]map[string]string{
-		"unexpected EOF":       {"a.manifest": manifest, "a.1.base.aof": first, "a.1.incr.aof": first[:9], "a 2.aof": second},
-		"damaged at byte 21":   {"a.manifest": "file f seq 1 type i", "f": first + "garbage\r\n" + second},
-		"no such file":         {"a.manifest": manifest},
-		"a line cannot":        {"a.manifest": "file ../f seq 1 type i", "f": first},
-		"2 base files":         {"a.manifest": "file f seq 1 type b\nfile f seq 2 type b", "f": first},
-		"there are 0 files":    {"f": first},
-		"there are 2 files":    {"a.manifest": "", "b.manifest": ""},
-		"only databases below": {"a.manifest": "file f seq 1 type i", "f": commands("SELECT 999")},
+		"unexpected EOF":        {"a.manifest": manifest, "a.1.base.aof": first, "a.1.incr.aof": first[:9], "a 2.aof": second},
+		"corrupt at byte 21":    {"a.manifest": "file f seq 1 type i", "f": first + "garbage\r\n" + second},
+		"no such file":          {"a.manifest": manifest},
+		"invalid manifest line": {"a.manifest": "file ../f seq 1 type i", "f": first},
+		"2 base files":          {"a.manifest": "file f seq 1 type b\nfile f seq 2 type b", "f": first},
+		"found 0 files":         {"f": first},
+		"found 2 files":         {"a.manifest": "", "b.manifest": ""},
+		"only databases below":  {"a.manifest": "file f seq 1 type i", "f": commands("SELECT 999")},
 	} {
-		if _, _, err := read(t, place(t, files)); err == nil || !strings.Contains(err.Error(), name) {
+		if _, _, err := read(t, writeFiles(t, files)); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("got %v, want %s", err, name)
 		}
 	}
 }
 
-// baseFile is an RDB file, and the same as the beginning of an append-only file.
+// baseFile returns an RDB file, and the same file marked as an AOF preamble.
 func baseFile(t *testing.T) (text, base string) {
 	t.Helper()
 	b, err := os.ReadFile("../../redis/rdb/testdata/redis-7.0.rdb")
@@ -176,25 +176,25 @@ func baseFile(t *testing.T) (text, base string) {
 	return string(b), base[:len(base)-8] + strings.Repeat("\x00", 8) // no checksum
 }
 
-// busy is a context whose owner does something whenever somebody asks whether it has ended.
-type busy struct {
+// hookContext calls do on every call to Err.
+type hookContext struct {
 	context.Context
 	do func()
 }
 
-func (b busy) Err() error {
+func (b hookContext) Err() error {
 	b.do()
 	return b.Context.Err()
 }
 
-// A file is read several times, and the Redis may append to it meanwhile, or put a new one in its place. The keys
-// are those of one moment nevertheless.
-func TestFilesMayChangeMeanwhile(t *testing.T) {
+// A file is read several times, and Redis may append to it or replace it in between. The records
+// must still reflect a single point in time.
+func TestConcurrentFileChanges(t *testing.T) {
 	_, base := baseFile(t)
-	for at := 0; ; at++ { // the reading before which it changes
-		path := filepath.Join(place(t, map[string]string{"appendonly.aof": base + commands("RPUSH list c")}), "appendonly.aof")
+	for at := 0; ; at++ { // the read before which the file changes
+		path := filepath.Join(writeFiles(t, map[string]string{"appendonly.aof": base + commands("RPUSH list c")}), "appendonly.aof")
 		seen := 0
-		got, _, err := readUntil(busy{t.Context(), func() {
+		got, _, err := readUntil(hookContext{t.Context(), func() {
 			if seen++; seen != at+1 {
 				return
 			}
@@ -218,11 +218,11 @@ func TestFilesMayChangeMeanwhile(t *testing.T) {
 	}
 }
 
-// An append-only file may begin as an RDB file, whose end is then the first command. An RDB file alone is
-// read as it is.
+// An AOF may start with an RDB preamble, followed directly by commands. A plain RDB file is read
+// unchanged.
 func TestBaseFilesAreRead(t *testing.T) {
 	text, base := baseFile(t)
-	dir := place(t, map[string]string{
+	dir := writeFiles(t, map[string]string{
 		"dump.rdb": text, "appendonly.aof": base + commands("INCR number", "RENAME stream s2", "DEL s2", "RPUSH list c"),
 		"moved.aof":  base + commands("SELECT 0", "MOVE number 3", "SWAPDB 0 3", "FUNCTION FLUSH"),
 		"script.aof": base + commands("SELECT 3", "EVAL return(redis.call('append','other','x')) 0"),
@@ -245,14 +245,15 @@ func TestBaseFilesAreRead(t *testing.T) {
 	}
 }
 
-// Redis has carried out every command, so none is too much work. Keys that no command names stay in the file.
-func TestHeavyCommandsAreRepeated(t *testing.T) {
+// Redis has already executed every command, so no work limit applies. Keys that no command touches
+// are not loaded into memory.
+func TestExpensiveCommandsAreReplayed(t *testing.T) {
 	var members, again strings.Builder
 	for n := range 1000 {
 		fmt.Fprint(&members, " member", n)
 		again.WriteString(" s")
 	}
-	dir := place(t, map[string]string{"appendonly.aof": commands("SADD s"+members.String(), "SINTERSTORE one"+again.String(), "RENAME one two", "DEL s")})
+	dir := writeFiles(t, map[string]string{"appendonly.aof": commands("SADD s"+members.String(), "SINTERSTORE one"+again.String(), "RENAME one two", "DEL s")})
 	if got, _, err := read(t, filepath.Join(dir, "appendonly.aof")); err != nil || len(got) != 1 || !strings.HasPrefix(got[0], "0 two 0 [member") {
 		t.Errorf("%d records, %v", len(got), err)
 	}

@@ -22,38 +22,38 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// databases is how many there are at most.
+// databases is the maximum number of databases.
 const databases = 256
 
-// beginning is the instant at which all commands are carried out, ms. Redis expires no key while it
-// reads its files: they say when a key was removed.
-const beginning = 1
+// replayTime is the time, in ms, at which all commands execute. Like Redis, the replay expires no
+// keys, because the AOF records their deletion explicitly.
+const replayTime = 1
 
-// replay is the state that the commands of append-only files make. Keys that no command has changed since the
-// files were written anew stay there.
+// replay holds the state that results from an AOF. Keys that were not modified since the last
+// rewrite stay on disk.
 type replay struct {
 	parts   []part
 	changed changes
 	table   *command.Table
 	store   *store.Store
 	db      int
-	queue   [][][]byte // of the present transaction
+	queue   [][][]byte // commands of the current transaction
 	multi   bool
-	// lost stands at the beginning of strings that replace values which cannot be taken. The reason is
-	// behind it. So such a key can be renamed or removed as any other.
-	lost    string
-	refused map[string]int // commands that could not be repeated, by name
-	notes   map[string]string
+	// lost is the prefix of the placeholder strings that stand in for unsupported values. It is
+	// followed by the reason. Placeholders can be renamed or deleted like any other key.
+	lost     string
+	failed   map[string]int // number of commands that could not be replayed, by name
+	metadata map[string]string
 }
 
-// part is an open file. A Redis that runs may append to it, or remove it. Only what it had at first is read, each
-// time again.
+// part is an open AOF file. A running Redis server may append to it or delete it, so every pass
+// reads only up to the initial size.
 type part struct {
 	*os.File
 	size int64
 }
 
-// openParts opens files. The caller closes them, also after an error.
+// openParts opens files. The caller must close them, even after an error.
 func openParts(paths []string) (list []part, err error) {
 	for _, path := range paths {
 		f, err := os.Open(path) //nolint:gosec // the caller's file
@@ -72,16 +72,16 @@ func openParts(paths []string) (list []part, err error) {
 
 func closeParts(list []part) {
 	for _, f := range list {
-		_ = f.Close() // it was only read
+		_ = f.Close() // read-only
 	}
 }
 
-// replayed reads the files of one append-only file, in order.
-func replayed(ctx context.Context, paths []string) (*Data, error) {
+// replayFiles replays the files of an AOF in order.
+func replayFiles(ctx context.Context, paths []string) (*Data, error) {
 	parts, err := openParts(paths)
 	var d *Data
 	if err == nil {
-		d, err = replayedParts(ctx, parts)
+		d, err = replayParts(ctx, parts)
 	}
 	if err != nil {
 		closeParts(parts)
@@ -90,22 +90,22 @@ func replayed(ctx context.Context, paths []string) (*Data, error) {
 	return d, nil
 }
 
-func replayedParts(ctx context.Context, parts []part) (*Data, error) {
+func replayParts(ctx context.Context, parts []part) (*Data, error) {
 	table, err := command.Join(command.DataSpecs())
 	if err != nil {
 		return nil, err
 	}
-	p := &replay{parts: parts, changed: newChanges(table), table: table, store: store.New(databases), lost: "lost " + rand.Text() + " ", refused: map[string]int{}}
-	p.store.Update(beginning, 0, func(tx *store.Tx) {
+	p := &replay{parts: parts, changed: newChanges(table), table: table, store: store.New(databases), lost: "lost " + rand.Text() + " ", failed: map[string]int{}}
+	p.store.Update(replayTime, 0, func(tx *store.Tx) {
 		tx.Begin(0)
 		tx.ChangeSystem(func(s *store.System) {
 			s.Settings = store.Settings{Databases: databases, MaxEntryBytes: maxValue, MaxBulkBytes: maxValue}
-			s.Level = math.MaxInt // no other node takes part, so every command is available
+			s.Level = math.MaxInt // there are no peers, so every command is available
 		})
 	})
 	for _, f := range parts {
-		// The next loop reports a missing end.
-		if err := p.read(ctx, f, nobody, p.changed.note); err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
+		// The next loop reports truncation.
+		if err := p.read(ctx, f, skipRecord, p.changed.record); err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil, fmt.Errorf("%s: %w", f.Name(), err)
 		}
 	}
@@ -117,40 +117,40 @@ func replayedParts(ctx context.Context, parts []part) (*Data, error) {
 			err = io.ErrUnexpectedEOF
 		}
 		if errors.Is(err, io.ErrUnexpectedEOF) && i == len(parts)-1 {
-			d.remarks = append(d.remarks, "The end of "+filepath.Base(f.Name())+" is missing. Redis would start without its last command, too.")
+			d.warnings = append(d.warnings, filepath.Base(f.Name())+" is truncated. Its last command is ignored, as it would be by Redis.")
 			err = nil
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", f.Name(), err)
 		}
 	}
-	d.notes = p.notes
+	d.metadata = p.metadata
 	return d, nil
 }
 
-// read calls base with the keys at the beginning of a file, and then run with each command. The error is
-// io.ErrUnexpectedEOF if the file ends within a command.
+// read calls base for each key in the file's RDB preamble, and then run for each command. It
+// returns io.ErrUnexpectedEOF if the file ends in the middle of a command.
 func (p *replay) read(ctx context.Context, f part, base func(r *rdb.Record) error, run func(args [][]byte) error) error {
 	src := &source{ctx: ctx, in: io.NewSectionReader(f, 0, f.size)}
 	in := bufio.NewReaderSize(src, bufferSize)
 	if head, _ := in.Peek(1); len(head) > 0 && head[0] != '*' && head[0] != '#' {
-		if err := p.base(in, base); err != nil {
+		if err := p.readPreamble(in, base); err != nil {
 			return err
 		}
 	}
 	for {
 		at := src.read - int64(in.Buffered())
-		args, err := next(in)
+		args, err := readCommand(in)
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil
 		case errors.Is(err, resp.ErrMalformed):
-			return fmt.Errorf("damaged at byte %d; redis-check-aof says more", at)
+			return fmt.Errorf("corrupt at byte %d; run redis-check-aof for details", at)
 		case err != nil:
 			return err
 		}
 		if len(args) > 0 {
-			if err := run(args); errors.Is(err, errEnough) {
+			if err := run(args); errors.Is(err, errStop) {
 				return nil
 			} else if err != nil {
 				return fmt.Errorf("at byte %d: %w", at, err)
@@ -159,57 +159,56 @@ func (p *replay) read(ctx context.Context, f part, base func(r *rdb.Record) erro
 	}
 }
 
-// next reads a command. It returns none for a line that only says when the next one was written.
-func next(in *bufio.Reader) (args [][]byte, err error) {
+// readCommand reads one command. It returns nil for a timestamp annotation.
+func readCommand(in *bufio.Reader) (args [][]byte, err error) {
 	first, err := in.Peek(1)
 	if err != nil {
 		return nil, err
 	}
 	if first[0] == '#' {
 		_, err := in.ReadSlice('\n')
-		return nil, ended(err)
+		return nil, noEOF(err)
 	}
 	request, err := resp.ReadReply(in, maxValue)
 	if err != nil {
-		return nil, ended(err)
+		return nil, noEOF(err)
 	}
 	if request.Kind() != resp.KindArray || len(request.Elems()) == 0 {
 		return nil, resp.ErrMalformed
 	}
-	for _, word := range request.Elems() {
-		if word.Kind() != resp.KindBulk {
+	for _, arg := range request.Elems() {
+		if arg.Kind() != resp.KindBulk {
 			return nil, resp.ErrMalformed
 		}
-		args = append(args, word.Bytes())
+		args = append(args, arg.Bytes())
 	}
 	return args, nil
 }
 
-// ended is an error of reading within a command.
-func ended(err error) error {
+// noEOF converts io.EOF to io.ErrUnexpectedEOF.
+func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
 	return err
 }
 
-// nobody wants the keys at the beginning of a file.
-func nobody(*rdb.Record) error { return nil }
+func skipRecord(*rdb.Record) error { return nil }
 
-// errEnough ends the reading of a file.
-var errEnough = errors.New("enough")
+// errStop stops reading a file early.
+var errStop = errors.New("enough")
 
-// base calls do with the keys at the beginning of an append-only file.
-func (p *replay) base(in *bufio.Reader, do func(r *rdb.Record) error) error {
+// readPreamble calls do for each key in an RDB preamble.
+func (p *replay) readPreamble(in *bufio.Reader, do func(r *rdb.Record) error) error {
 	s := rdb.NewStream(in, maxValue)
 	for {
 		r, err := s.Next()
-		p.notes = s.Notes()
+		p.metadata = s.Notes()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
-			// Unlike a missing command, a missing key is no end that Redis would accept.
+			// Redis tolerates a truncated command, but not a truncated preamble.
 			return fmt.Errorf("%w: %s", rdb.ErrFormat, err.Error())
 		}
 		if r.DB >= databases {
@@ -221,18 +220,18 @@ func (p *replay) base(in *bufio.Reader, do func(r *rdb.Record) error) error {
 	}
 }
 
-// stays reports whether a record of the beginning of a file is still as it is there.
-func (p *replay) stays(r *rdb.Record) bool { return r.Library == nil && !p.changed.has(r.Key) }
+// isUnmodified reports whether no command affects a preamble record.
+func (p *replay) isUnmodified(r *rdb.Record) bool { return r.Library == nil && !p.changed.has(r.Key) }
 
-// load takes over a record that commands may have changed.
+// load adds a preamble record to the store if commands may modify it.
 func (p *replay) load(r *rdb.Record) error {
-	if p.stays(r) {
+	if p.isUnmodified(r) {
 		return nil
 	}
 	p.db = r.DB
-	defer func() { p.db = 0 }() // where the first command finds itself
+	defer func() { p.db = 0 }() // commands start in database 0
 	if r.Lost != "" {
-		p.lose(r.Key, r.Lost)
+		p.markLost(r.Key, r.Lost)
 		return nil
 	}
 	return r.Commands(maxValue, func(args [][]byte) error {
@@ -243,7 +242,7 @@ func (p *replay) load(r *rdb.Record) error {
 
 var errDatabase = fmt.Errorf("only databases below %d can be read", databases)
 
-// run carries out a command, or keeps it until its transaction is complete.
+// run executes a command, or queues it until its transaction is complete.
 func (p *replay) run(args [][]byte) error {
 	switch strings.ToLower(string(args[0])) {
 	case "multi":
@@ -272,111 +271,112 @@ func (p *replay) run(args [][]byte) error {
 		return nil
 	}
 	for _, args := range command.Settled(args) {
-		p.apply(untilWhen(args))
+		p.apply(withAbsoluteTTL(args))
 	}
 	return nil
 }
 
-// untilWhen gives RESTORE an instant in place of a life, which Redis writes before 7.0. That begins when the
-// file is read.
-func untilWhen(args [][]byte) [][]byte {
+// withAbsoluteTTL converts the relative TTL of a RESTORE, as logged before Redis 7.0, to an expire
+// time. The TTL starts when the file is read.
+func withAbsoluteTTL(args [][]byte) [][]byte {
 	if len(args) < 4 || !strings.EqualFold(string(args[0]), "restore") {
 		return args
 	}
-	life, err := strconv.ParseInt(string(args[2]), 10, 64)
+	ttl, err := strconv.ParseInt(string(args[2]), 10, 64)
 	until := []byte("ABSTTL")
-	if err != nil || life <= 0 || slices.ContainsFunc(args[4:], func(o []byte) bool { return bytes.EqualFold(o, until) }) {
+	if err != nil || ttl <= 0 || slices.ContainsFunc(args[4:], func(o []byte) bool { return bytes.EqualFold(o, until) }) {
 		return args
 	}
-	end := strconv.AppendInt(nil, clock.System{}.WallMilli()+life, 10)
+	end := strconv.AppendInt(nil, clock.System{}.WallMilli()+ttl, 10)
 	return slices.Concat(args[:2], [][]byte{end}, args[3:], [][]byte{until})
 }
 
-// anyWork is more than any command costs. A Redis has carried it out, and here nobody waits.
-const anyWork = math.MaxInt64 / 2
+// unlimitedWork exceeds the cost of any command. Redis has already executed it, and no client is
+// waiting.
+const unlimitedWork = math.MaxInt64 / 2
 
-// apply carries out a command.
 func (p *replay) apply(args [][]byte) {
 	spec, err := p.table.Lookup(args)
 	if err != nil {
-		p.unknown(args)
+		p.handleUnsupported(args)
 		return
 	}
 	failed := spec.Do.Check(args) != nil
 	if !failed {
 		c := command.Call{Spec: spec, DB: p.db, Args: args}
-		p.store.Update(beginning, 0, func(tx *store.Tx) {
-			tx.Spend(-anyWork)
+		p.store.Update(replayTime, 0, func(tx *store.Tx) {
+			tx.Spend(-unlimitedWork)
 			failed = c.Write(tx, command.Unobserved{}).IsError()
 		})
 	}
 	if failed {
-		p.refused[strings.ToUpper(spec.Name)]++
+		p.failed[strings.ToUpper(spec.Name)]++
 	}
 }
 
-// unknown notes that a key has what Holdfast does not know.
-func (p *replay) unknown(args [][]byte) {
-	const enough = 32 // letters of a name
-	name := strings.ToUpper(string(args[0][:min(len(args[0]), enough)]))
+// handleUnsupported marks the key of an unsupported command as lost.
+func (p *replay) handleUnsupported(args [][]byte) {
+	const maxName = 32 // maximum length of a reported command name
+	name := strings.ToUpper(string(args[0][:min(len(args[0]), maxName)]))
 	reason := fmt.Sprintf("value of the command %q", name)
 	if strings.HasPrefix(name, "X") {
 		reason = "stream"
 	}
-	switch at := keyOfUnknown(args); {
+	switch at := unknownKeyPos(args); {
 	case name == "PUBLISH", name == "SPUBLISH":
 	case at == 0:
-		p.refused[name]++
+		p.failed[name]++
 	default:
-		p.lose(args[at], reason)
+		p.markLost(args[at], reason)
 	}
 }
 
-// lose gives a key a string that says why its value cannot be taken. Its deadline stays.
-func (p *replay) lose(key []byte, reason string) {
+// markLost replaces a key's value with a placeholder that records the reason. The TTL is preserved.
+func (p *replay) markLost(key []byte, reason string) {
 	p.apply([][]byte{[]byte("SET"), key, []byte(p.lost + reason), []byte("KEEPTTL")})
 }
 
-// records calls do with all libraries and keys.
+// records calls do for all libraries and keys.
 func (p *replay) records(ctx context.Context, do func(r *rdb.Record) error) error {
-	if err := p.refusals(do); err != nil {
+	if err := p.failureRecords(do); err != nil {
 		return err
 	}
-	if err := p.recordsThere(ctx, do); err != nil {
+	if err := p.unmodifiedRecords(ctx, do); err != nil {
 		return err
 	}
-	return p.recordsMade(ctx, do)
+	return p.replayedRecords(ctx, do)
 }
 
-// recordsThere reads the keys again that no command has changed since the last rewrite.
-func (p *replay) recordsThere(ctx context.Context, do func(r *rdb.Record) error) error {
+// unmodifiedRecords rereads the keys that were not modified since the last rewrite.
+func (p *replay) unmodifiedRecords(ctx context.Context, do func(r *rdb.Record) error) error {
 	for _, f := range p.parts {
 		err := p.read(ctx, f, func(r *rdb.Record) error {
-			if p.stays(r) {
+			if p.isUnmodified(r) {
 				return do(r)
 			}
 			return nil
-		}, func([][]byte) error { return errEnough })
-		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) { // the first command may be the one that is not whole
+		}, func([][]byte) error { return errStop })
+		// The first command may be truncated.
+		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
 			return err
 		}
 	}
 	return nil
 }
 
-// recordsMade calls do with the libraries and keys that commands have left.
-func (p *replay) recordsMade(ctx context.Context, do func(r *rdb.Record) error) error {
-	const together = 100
+// replayedRecords calls do for the libraries and keys in the store.
+func (p *replay) replayedRecords(ctx context.Context, do func(r *rdb.Record) error) error {
+	const batchSize = 100
 	var batch []rdb.Record
-	p.store.View(beginning, 0, func(r *store.Reader) {
+	p.store.View(replayTime, 0, func(r *store.Reader) {
 		for _, code := range r.Scripts().All(store.ScriptLibrary) {
 			batch = append(batch, rdb.Record{Library: []byte(code)})
 		}
 	})
 	for db := range databases {
 		for cursor := uint64(0); ; {
-			p.store.View(beginning, db, func(r *store.Reader) {
-				cursor = r.Scan(cursor, together, func(e *store.Entry) { batch = append(batch, p.record(r, e)) })
+			p.store.View(replayTime, db, func(r *store.Reader) {
+				cursor = r.Scan(cursor, batchSize, func(e *store.Entry) { batch = append(batch, p.record(r, e)) })
 			})
 			for i := range batch {
 				if err := errors.Join(ctx.Err(), do(&batch[i])); err != nil {
@@ -392,10 +392,10 @@ func (p *replay) recordsMade(ctx context.Context, do func(r *rdb.Record) error) 
 	return nil
 }
 
-// refusals calls do for each command that could not be repeated.
-func (p *replay) refusals(do func(r *rdb.Record) error) error {
-	for name, n := range p.refused {
-		r := rdb.Record{Lost: fmt.Sprintf("command %q that cannot be repeated", name)}
+// failureRecords calls do for each command that could not be replayed.
+func (p *replay) failureRecords(do func(r *rdb.Record) error) error {
+	for name, n := range p.failed {
+		r := rdb.Record{Lost: fmt.Sprintf("command %q that cannot be replayed", name)}
 		for range n {
 			if err := do(&r); err != nil {
 				return err

@@ -1,9 +1,9 @@
-// Package backup keeps the past of clusters in a folder or in a bucket: whole states, and the log
-// behind them. It knows neither nodes, nor what states and entries mean.
+// Package backup stores the snapshots and logs of clusters in a directory or an S3 bucket. It
+// treats their contents as opaque.
 //
-// A backup is unbroken. It begins with a state, and grows by files with the next entries of the log.
-// Now and then a later state is added, from which a restore is faster. The name of each file says what
-// it holds and which file comes before, so no list is kept that could be wrong. See
+// A backup is a contiguous history: it starts with a snapshot and grows by log files. Later
+// snapshots are added periodically to speed up restores. Each file name describes the file's
+// contents and identifies its predecessor, so there is no index that could become inconsistent. See
 // docs/adr/0047-backups.md.
 package backup
 
@@ -13,39 +13,41 @@ import (
 	"io"
 )
 
-// Entry is a committed entry of the log.
+// Entry is a committed log entry.
 type Entry struct {
 	Index, Term uint64
-	Type        uint8 // as raft numbers them
+	Type        uint8 // a raft.LogType
 	Data        []byte
-	At          int64 // cluster time, ms; 0 if the entry has none
+	At          int64 // cluster time in ms; 0 if the entry has none
 }
 
-// State is a whole state.
+// Snapshot is a complete copy of the replicated state.
 type State struct {
-	Index, Term uint64 // of the last entry in it; 0 for the empty state before the first entry
-	At          int64  // cluster time, ms
+	Index, Term uint64 // of the last included entry; 0 for the empty initial state
+	At          int64  // cluster time in ms
 	Contents    io.ReadCloser
 }
 
-// Source is the log of a node, with its states.
+// Source provides a node's log and snapshots.
 type Source interface {
-	// Last is the index of the last committed entry.
+	// Last returns the index of the last committed entry.
 	Last() uint64
-	// Entry reads a committed entry. If the log does not have it, the error is ErrGone.
+	// Entry reads a committed entry. It returns ErrGone if the log does not contain it.
 	Entry(index uint64) (Entry, error)
-	// State opens a state that is as new as possible. The caller closes its contents. With again the last
-	// one will do: it could not be saved, and a new one costs the node much.
+	// Snapshot opens a snapshot that is as recent as possible. The caller must close its contents.
+	// If again is set, the previous snapshot could not be saved and may be reused, since taking a
+	// new one is expensive.
 	State(ctx context.Context, again bool) (*State, error)
-	// Past opens the last state that the node has from before an entry, or else the first one after it. The
-	// caller closes its contents. If the log does not lead on from any state, the error is ErrGone.
+	// SnapshotBefore opens the last retained snapshot before index, or else the first one after it.
+	// The caller must close its contents. It returns ErrGone if the log continues from none of
+	// them.
 	Past(index uint64) (*State, error)
 }
 
-// Errors of reading.
+// Errors returned when reading.
 var (
-	// ErrGone is an entry that the log does not have any more.
-	ErrGone = errors.New("the log does not have this entry any more")
-	// ErrDamaged is a file that is not what was written.
-	ErrDamaged = errors.New("damaged backup")
+	// ErrGone means that an entry is no longer in the log.
+	ErrGone = errors.New("entry is no longer in the log")
+	// ErrCorrupt means that a file differs from what was written.
+	ErrDamaged = errors.New("corrupt backup")
 )

@@ -22,21 +22,21 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// began is the cluster time of the first entry, ms. Each entry comes a second after the one before.
-const began = 1_800_000_000_000
+// startTime is the cluster time of the first entry, in ms. Entries are one second apart.
+const startTime = 1_800_000_000_000
 
-func timeOf(index uint64) int64 { return began + 1000*int64(index) }
+func timeOf(index uint64) int64 { return startTime + 1000*int64(index) }
 
-// history is a log whose entry i has the data "entry i". Its state is the number of entries, and many
-// bytes behind it if it is large.
+// history is a fake Source whose entry i contains "entry i". Its snapshot is the number of entries,
+// followed by padding.
 type history struct {
 	first, last uint64
 	term        uint64
 	large       int
-	low         bool     // there is no space for a state
-	made        int      // states that have cost the node something
-	broken      bool     // no entry can be read
-	kept        []uint64 // the indexes of its old states, in order
+	low         bool     // taking a snapshot fails for lack of disk space
+	made        int      // number of new snapshots taken
+	broken      bool     // reading entries fails
+	kept        []uint64 // indexes of the retained snapshots, ascending
 }
 
 func (h *history) Last() uint64 { return h.last }
@@ -75,9 +75,9 @@ func (h *history) Past(index uint64) (*backup.State, error) {
 
 func (h *history) state(index uint64) string { return fmt.Sprint(index, strings.Repeat("s", h.large)) }
 
-// check compares the state before an instant, and the log behind it, with the history.
-func (h *history) check(place backup.Store, keys backup.Keys, at int64) error {
-	all, err := backup.List(context.Background(), place)
+// check compares the last backed-up snapshot before at, and the subsequent log, with h.
+func (h *history) check(target backup.Store, keys backup.Keys, at int64) error {
+	all, err := backup.List(context.Background(), target)
 	if err != nil {
 		return err
 	}
@@ -85,9 +85,9 @@ func (h *history) check(place backup.Store, keys backup.Keys, at int64) error {
 	if err != nil {
 		return err
 	}
-	p := b.Before(at, place, keys)
+	p := b.Before(at, target, keys)
 	if p.At > at || p.At != timeOf(p.Index) {
-		return fmt.Errorf("for %d: the state of %d at %d", at, p.Index, p.At)
+		return fmt.Errorf("time %d: got snapshot %d at %d", at, p.Index, p.At)
 	}
 	contents, err := p.State(context.Background())
 	if err != nil {
@@ -95,7 +95,7 @@ func (h *history) check(place backup.Store, keys backup.Keys, at int64) error {
 	}
 	defer contents.Close()
 	if text, err := io.ReadAll(contents); err != nil || string(text) != h.state(p.Index) {
-		return errors.Join(err, fmt.Errorf("the state of %d is wrong", p.Index))
+		return errors.Join(err, fmt.Errorf("snapshot %d has the wrong contents", p.Index))
 	}
 	next := p.Index + 1
 	err = p.Each(context.Background(), func(e *backup.Entry) error {
@@ -111,10 +111,10 @@ func (h *history) check(place backup.Store, keys backup.Keys, at int64) error {
 	return err
 }
 
-// unreliable is a store whose writes fail, before or after they were carried out.
+// unreliable is a store whose writes randomly fail, either before or after taking effect.
 type unreliable struct {
 	backup.Store
-	dice *rand.Rand
+	rng *rand.Rand
 }
 
 var (
@@ -123,7 +123,7 @@ var (
 )
 
 func (u unreliable) Write(ctx context.Context, name string, contents []byte) error {
-	switch u.dice.IntN(6) {
+	switch u.rng.IntN(6) {
 	case 0:
 		return errStore
 	case 1:
@@ -132,66 +132,66 @@ func (u unreliable) Write(ctx context.Context, name string, contents []byte) err
 	return u.Store.Write(ctx, name, contents)
 }
 
-func open(t *testing.T, place string) backup.Store {
+func open(t *testing.T, target string) backup.Store {
 	t.Helper()
-	s, err := backup.Open(place)
+	s, err := backup.Open(target)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-// writer saves to place. It complains to a journal.
-func writer(place backup.Store, journal io.Writer) *backup.Writer {
-	return &backup.Writer{Store: place, Cluster: "c1", Release: "test", Every: 50 * time.Second, Log: slog.New(slog.NewTextHandler(journal, nil))}
+// writer returns a Writer that saves to target and logs to logs.
+func writer(target backup.Store, logs io.Writer) *backup.Writer {
+	return &backup.Writer{Store: target, Cluster: "c1", Release: "test", Every: 50 * time.Second, Log: slog.New(slog.NewTextHandler(logs, nil))}
 }
 
-// Property: whenever writers are killed, take over from each other, or save at the same time, and
-// however often the store fails, the backup has no gap.
+// The backup has no gap, no matter when writers crash, replace each other or run concurrently, and
+// how often the store fails.
 func TestWritersLeaveNoGap(t *testing.T) {
 	for seed := range uint64(8) {
-		dice := rand.New(rand.NewPCG(seed, 47))
+		rng := rand.New(rand.NewPCG(seed, 47))
 		dir := testkit.MemoryDir(t)
-		place := open(t, dir)
-		var journal bytes.Buffer
+		target := open(t, dir)
+		var logs bytes.Buffer
 		h := &history{first: 1, last: 3, term: 1}
 		nodes := []*backup.Writer{nil, nil, nil}
 		for range 100 {
-			i := dice.IntN(len(nodes))
-			if nodes[i] == nil || dice.IntN(8) == 0 { // the node was started again
-				nodes[i] = writer(unreliable{place, dice}, &journal)
+			i := rng.IntN(len(nodes))
+			if nodes[i] == nil || rng.IntN(8) == 0 { // simulate a restart
+				nodes[i] = writer(unreliable{target, rng}, &logs)
 			}
 			if _, err := nodes[i].Save(t.Context(), h); err != nil && !errors.Is(err, errStore) {
 				t.Fatal(err)
 			}
-			h.last += dice.Uint64N(8)
+			h.last += rng.Uint64N(8)
 		}
-		if _, err := writer(place, &journal).Save(t.Context(), h); err != nil {
+		if _, err := writer(target, &logs).Save(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
-		all, err := backup.List(t.Context(), place)
+		all, err := backup.List(t.Context(), target)
 		if err != nil || len(all) == 0 {
 			t.Fatal(all, err)
 		}
 		from := slices.MinFunc(all, func(a, b backup.Backup) int { return int(a.From - b.From) }).From
 		for range 20 {
-			if err := h.check(place, nil, from+dice.Int64N(timeOf(h.last)-from+1)); err != nil {
+			if err := h.check(target, nil, from+rng.Int64N(timeOf(h.last)-from+1)); err != nil {
 				t.Errorf("seed %d: %v", seed, err)
 			}
 		}
-		if strings.Contains(journal.String(), "gap") {
-			t.Errorf("seed %d: %s", seed, journal.String())
+		if strings.Contains(logs.String(), "gap") {
+			t.Errorf("seed %d: %s", seed, logs.String())
 		}
 	}
 }
 
-// While a node cannot make a state, its log is saved all the same. Another state is tried after a while.
-func TestTheLogIsSavedWithoutAState(t *testing.T) {
-	place := open(t, testkit.MemoryDir(t))
-	var journal bytes.Buffer
-	w, h := writer(place, &journal), &history{first: 1, last: 10, term: 1, low: true}
+// The log is still saved while the node cannot take a snapshot, and the snapshot is retried later.
+func TestLogIsSavedWithoutSnapshot(t *testing.T) {
+	target := open(t, testkit.MemoryDir(t))
+	var logs bytes.Buffer
+	w, h := writer(target, &logs), &history{first: 1, last: 10, term: 1, low: true}
 	if _, err := w.Save(t.Context(), h); err == nil {
-		t.Error("a backup has begun without a state")
+		t.Error("backup started without a snapshot")
 	}
 	for _, step := range []struct {
 		last   uint64
@@ -202,34 +202,34 @@ func TestTheLogIsSavedWithoutAState(t *testing.T) {
 		if _, err := w.Save(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
-		all, err := backup.List(t.Context(), place)
+		all, err := backup.List(t.Context(), target)
 		if err != nil || len(all) != 1 || all[0].States() != step.states || all[0].To != timeOf(h.last) {
 			t.Errorf("at %d: %+v, %v", step.last, all, err)
 		}
 	}
-	if n := strings.Count(journal.String(), "the disk is low"); n != 1 {
-		t.Errorf("said %d times: %s", n, journal.String())
+	if n := strings.Count(logs.String(), "the disk is low"); n != 1 {
+		t.Errorf("logged %d times: %s", n, logs.String())
 	}
 }
 
-// picky is a store that refuses files with some word in their names.
-type picky struct {
+// rejectingStore rejects writes to files whose names contain word.
+type rejectingStore struct {
 	backup.Store
 	word string
 }
 
-func (p *picky) Write(ctx context.Context, name string, contents []byte) error {
+func (p *rejectingStore) Write(ctx context.Context, name string, contents []byte) error {
 	if strings.Contains(name, p.word) {
 		return errStore
 	}
 	return p.Store.Write(ctx, name, contents)
 }
 
-// A store that can be listed but takes no state, because it is full or forbids writing, costs the node one
-// state and not one with each attempt. The log is saved nevertheless, if the store takes that.
-func TestARefusedStateIsMadeOnce(t *testing.T) {
-	place := &picky{open(t, testkit.MemoryDir(t)), "part-"}
-	w, h := writer(place, io.Discard), &history{first: 1, last: 10, term: 1}
+// If the store can be listed but rejects snapshots, for example because it is full, the node takes
+// one snapshot rather than one per attempt. The log is still saved if the store accepts it.
+func TestRejectedSnapshotIsTakenOnce(t *testing.T) {
+	target := &rejectingStore{open(t, testkit.MemoryDir(t)), "part-"}
+	w, h := writer(target, io.Discard), &history{first: 1, last: 10, term: 1}
 	for range 5 {
 		if _, err := w.Save(t.Context(), h); !errors.Is(err, errStore) {
 			t.Errorf("got %v", err)
@@ -237,37 +237,37 @@ func TestARefusedStateIsMadeOnce(t *testing.T) {
 		h.last++
 	}
 	if h.made != 1 {
-		t.Errorf("%d states were made", h.made)
+		t.Errorf("took %d snapshots, want 1", h.made)
 	}
-	place.word = "nothing"
+	target.word = "nothing"
 	if whole, err := w.Save(t.Context(), h); !whole || err != nil {
 		t.Error(whole, err)
 	}
-	place.word = "part-"
+	target.word = "part-"
 	for range 5 {
 		h.last += 60
 		if _, err := w.Save(t.Context(), h); err != nil {
 			t.Error(err)
 		}
-		if err := h.check(place, nil, timeOf(h.last)); err != nil {
+		if err := h.check(target, nil, timeOf(h.last)); err != nil {
 			t.Error(err)
 		}
 	}
 	if h.made != 2 {
-		t.Errorf("%d states were made", h.made)
+		t.Errorf("took %d snapshots, want 2", h.made)
 	}
 }
 
-// A store that takes the parts of a state and not its end gets each part once, however often that is tried.
-// If somebody has removed them meanwhile, they are written again.
+// If the store accepts a snapshot's parts but not its manifest, retries do not upload the parts
+// again, unless they were deleted in the meantime.
 func TestPartsAreSavedOnce(t *testing.T) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := testkit.MemoryDir(t)
-	place := &picky{open(t, dir), "state-"}
-	w, h := writer(place, io.Discard), &history{first: 1, last: 10, term: 1, large: backup.PieceBytes + 1}
+	target := &rejectingStore{open(t, dir), "state-"}
+	w, h := writer(target, io.Discard), &history{first: 1, last: 10, term: 1, large: backup.PieceBytes + 1}
 	w.To = []age.Recipient{key.Recipient()}
 	for range 4 {
 		if _, err := w.Save(t.Context(), h); !errors.Is(err, errStore) {
@@ -280,54 +280,54 @@ func TestPartsAreSavedOnce(t *testing.T) {
 	if err := os.Remove(paths(t, dir)[0]); err != nil {
 		t.Fatal(err)
 	}
-	place.word = "nothing"
+	target.word = "nothing"
 	if _, err := w.Save(t.Context(), h); err == nil {
-		t.Error("a state without its first part is taken for a whole one")
+		t.Error("snapshot without its first part was accepted as complete")
 	}
 	if whole, err := w.Save(t.Context(), h); !whole || err != nil {
 		t.Error(whole, err)
 	}
-	if err := h.check(place, backup.Keys{key}, timeOf(10)); err != nil {
+	if err := h.check(target, backup.Keys{key}, timeOf(10)); err != nil {
 		t.Error(err)
 	}
 }
 
-// A master saves a state, and ends before the log has more. What the next one saves belongs to the same backup.
-func TestTheLogGoesOnBehindAState(t *testing.T) {
-	place := open(t, testkit.MemoryDir(t))
+// If a master stops right after saving a snapshot, the next master continues the same backup.
+func TestLogContinuesAfterSnapshot(t *testing.T) {
+	target := open(t, testkit.MemoryDir(t))
 	h := &history{first: 1, last: 10, term: 1}
 	const day = 24 * 3600                                             // entries
-	for _, last := range []uint64{10, 10 + day, 20 + day, 30 + day} { // with a state on each day
+	for _, last := range []uint64{10, 10 + day, 20 + day, 30 + day} { // one snapshot per day
 		h.last = last
-		w := writer(place, io.Discard)
+		w := writer(target, io.Discard)
 		w.Every = day * time.Second
 		if _, err := w.Save(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
 	}
-	all, err := backup.List(t.Context(), place)
+	all, err := backup.List(t.Context(), target)
 	if err != nil || len(all) != 1 || all[0].States() != 2 || all[0].To != timeOf(h.last) {
 		t.Fatalf("%d backups, %v", len(all), err)
 	}
 	for _, at := range []uint64{20, 10 + day, 15 + day, 25 + day} {
-		if err := h.check(place, nil, timeOf(at)); err != nil {
+		if err := h.check(target, nil, timeOf(at)); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// If somebody empties the place of backups, such as a rule of the bucket for old files, the writer notices that
-// its log leads on from nothing.
-func TestRemovedBackupsBeginAgain(t *testing.T) {
+// If the files are deleted externally, for example by a bucket lifecycle rule, the writer notices
+// and starts a new backup.
+func TestDeletedBackupRestarts(t *testing.T) {
 	dir := testkit.MemoryDir(t)
-	place := open(t, dir)
-	var journal bytes.Buffer
-	w, h := writer(place, &journal), &history{first: 1, last: 10, term: 1}
+	target := open(t, dir)
+	var logs bytes.Buffer
+	w, h := writer(target, &logs), &history{first: 1, last: 10, term: 1}
 	for range 3 {
 		if _, err := w.Save(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
-		if err := h.check(place, nil, timeOf(h.last)); err != nil {
+		if err := h.check(target, nil, timeOf(h.last)); err != nil {
 			t.Error(err)
 		}
 		if err := os.RemoveAll(filepath.Join(dir, "c1")); err != nil {
@@ -335,32 +335,32 @@ func TestRemovedBackupsBeginAgain(t *testing.T) {
 		}
 		h.last += 3
 	}
-	if n := strings.Count(journal.String(), "the backup is gone"); n != 2 {
-		t.Errorf("said %d times: %s", n, journal.String())
+	if n := strings.Count(logs.String(), "backup files were deleted"); n != 2 {
+		t.Errorf("logged %d times: %s", n, logs.String())
 	}
 }
 
-// A new master that cannot read its log at first goes on with the backup later.
-func TestABackupOutlivesABrokenDisk(t *testing.T) {
-	place := open(t, testkit.MemoryDir(t))
+// A new master that initially cannot read its log continues the backup later.
+func TestBackupResumesAfterReadError(t *testing.T) {
+	target := open(t, testkit.MemoryDir(t))
 	h := &history{first: 1, last: 10, term: 1}
-	if _, err := writer(place, io.Discard).Save(t.Context(), h); err != nil {
+	if _, err := writer(target, io.Discard).Save(t.Context(), h); err != nil {
 		t.Fatal(err)
 	}
-	w := writer(place, io.Discard)
+	w := writer(target, io.Discard)
 	for _, h.broken = range []bool{true, false} {
 		if _, err := w.Save(t.Context(), h); errors.Is(err, errDisk) != h.broken {
 			t.Errorf("got %v", err)
 		}
 		h.last++
 	}
-	if all, err := backup.List(t.Context(), place); err != nil || len(all) != 1 {
+	if all, err := backup.List(t.Context(), target); err != nil || len(all) != 1 {
 		t.Errorf("%+v, %v", all, err)
 	}
 }
 
-// Names that somebody has made up cannot lead a reader around in a circle.
-func TestNamesLeadInNoCircle(t *testing.T) {
+// Forged file names cannot send a reader into a cycle.
+func TestForgedNamesCauseNoCycle(t *testing.T) {
 	dir := testkit.MemoryDir(t)
 	a, b, none := strings.Repeat("a", 32), strings.Repeat("b", 32), strings.Repeat("0", 32)
 	for _, name := range []string{
@@ -378,7 +378,7 @@ func TestNamesLeadInNoCircle(t *testing.T) {
 	}
 }
 
-// paths are the files below a directory.
+// paths returns all files under dir.
 func paths(t *testing.T, dir string) (list []string) {
 	t.Helper()
 	err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
@@ -393,9 +393,9 @@ func paths(t *testing.T, dir string) (list []string) {
 	return list
 }
 
-// One flipped bit in any file, a file with another name, and a missing file are noticed when the backup
-// is read, with and without encryption. Only the owner can read the files.
-func TestOneFlippedBitIsRefused(t *testing.T) {
+// Reading a backup detects a flipped bit, a renamed file and a missing file, with and without
+// encryption. Files are readable only by their owner.
+func TestCorruptionIsDetected(t *testing.T) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
@@ -410,9 +410,9 @@ func TestOneFlippedBitIsRefused(t *testing.T) {
 	}
 	for name, secret := range map[string]bool{"plain text": false, "encrypted": true} {
 		t.Run(name, func(t *testing.T) {
-			dir, dice := testkit.MemoryDir(t), rand.New(rand.NewPCG(3, 47))
-			place := open(t, dir)
-			w, keys := writer(place, io.Discard), backup.Keys(nil)
+			dir, rng := testkit.MemoryDir(t), rand.New(rand.NewPCG(3, 47))
+			target := open(t, dir)
+			w, keys := writer(target, io.Discard), backup.Keys(nil)
 			if secret {
 				w.To, err = backup.Recipients(key.Recipient().String())
 				if err == nil {
@@ -431,11 +431,11 @@ func TestOneFlippedBitIsRefused(t *testing.T) {
 			}
 			h.last -= 10
 			at := timeOf(h.last)
-			if err := h.check(place, keys, at); err != nil {
+			if err := h.check(target, keys, at); err != nil {
 				t.Fatal(err)
 			}
 			files := paths(t, dir)
-			if len(files) != 5 { // a state in two parts, and the log twice
+			if len(files) != 5 { // a manifest, two parts and two log files
 				t.Errorf("got %q", files)
 			}
 			for _, path := range files {
@@ -447,15 +447,15 @@ func TestOneFlippedBitIsRefused(t *testing.T) {
 					t.Errorf("%s: %v, %v", path, info.Mode(), err)
 				}
 				if secret != bytes.HasPrefix(whole, []byte("age-encryption")) && !strings.Contains(path, "state-") {
-					t.Errorf("%s begins with %q", path, whole[:20])
+					t.Errorf("%s starts with %q", path, whole[:20])
 				}
 				for range flips {
 					bad := bytes.Clone(whole)
-					bad[dice.IntN(len(bad))] ^= 1 << dice.IntN(8)
+					bad[rng.IntN(len(bad))] ^= 1 << rng.IntN(8)
 					if err := os.WriteFile(path, bad, 0o600); err != nil {
 						t.Fatal(err)
 					}
-					if err := h.check(place, keys, at); !errors.Is(err, backup.ErrDamaged) {
+					if err := h.check(target, keys, at); !errors.Is(err, backup.ErrDamaged) {
 						t.Errorf("%s: %v", path, err)
 					}
 				}
@@ -466,22 +466,22 @@ func TestOneFlippedBitIsRefused(t *testing.T) {
 				if err := os.Rename(path, other); err != nil {
 					t.Fatal(err)
 				}
-				if all, err := backup.List(t.Context(), place); err != nil || len(all) == 1 && all[0].To == at && h.check(place, keys, at) == nil {
-					t.Errorf("nobody has noticed that %s has another name: %v", path, err)
+				if all, err := backup.List(t.Context(), target); err != nil || len(all) == 1 && all[0].To == at && h.check(target, keys, at) == nil {
+					t.Errorf("renaming %s was not detected: %v", path, err)
 				}
 				if err := os.Rename(other, path); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if secret {
-				if err := h.check(place, nil, at); !errors.Is(err, backup.ErrEncrypted) {
+				if err := h.check(target, nil, at); !errors.Is(err, backup.ErrEncrypted) {
 					t.Errorf("without a key: %v", err)
 				}
 				other, err := age.GenerateX25519Identity()
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := h.check(place, backup.Keys{other}, at); err == nil || errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), "decrypt") {
+				if err := h.check(target, backup.Keys{other}, at); err == nil || errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), "decrypt") {
 					t.Errorf("with another key: %v", err)
 				}
 			}
@@ -489,12 +489,12 @@ func TestOneFlippedBitIsRefused(t *testing.T) {
 	}
 }
 
-// A folder may have files of others. They are neither read nor removed.
-func TestOtherFilesStay(t *testing.T) {
+// Unrelated files in the directory are neither read nor deleted.
+func TestUnrelatedFilesAreIgnored(t *testing.T) {
 	dir := testkit.MemoryDir(t)
-	place := open(t, dir)
+	target := open(t, dir)
 	h := &history{first: 1, last: 10, term: 1}
-	if _, err := writer(place, io.Discard).Save(t.Context(), h); err != nil {
+	if _, err := writer(target, io.Discard).Save(t.Context(), h); err != nil {
 		t.Fatal(err)
 	}
 	mine := map[string]bool{}
@@ -505,16 +505,16 @@ func TestOtherFilesStay(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := h.check(place, nil, timeOf(10)); err != nil {
+	if err := h.check(target, nil, timeOf(10)); err != nil {
 		t.Error(err)
 	}
-	if _, err := backup.PruneAll(t.Context(), place, time.Millisecond); err != nil {
+	if _, err := backup.PruneAll(t.Context(), target, time.Millisecond); err != nil {
 		t.Error(err)
 	}
 	for _, path := range paths(t, dir) {
 		delete(mine, path)
 	}
 	if len(mine) > 0 {
-		t.Errorf("%q are gone", slices.Collect(maps.Keys(mine)))
+		t.Errorf("%q were deleted", slices.Collect(maps.Keys(mine)))
 	}
 }

@@ -11,59 +11,58 @@ import (
 	"strings"
 )
 
-// Backup is an unbroken part of a cluster's past. Each instant from From to To can be restored.
+// Backup is a contiguous part of a cluster's history. Any time between From and To can be restored.
 type Backup struct {
-	Cluster  string // its id
-	From, To int64  // cluster time, ms
-	Bytes    int64  // as stored
-	Copied   bool   // its last entries may never have been committed; see Writer
+	Cluster  string // cluster ID
+	From, To int64  // cluster time in ms
+	Bytes    int64  // stored size
+	Copied   bool   // the last entries may be uncommitted; see Writer.Copied
 
-	states []state // the oldest first
-	log    []file  // behind the first state, in order
+	snapshots []storedSnapshot // oldest first
+	log       []file           // log files after the first snapshot, in order
 }
 
-// state is a complete state with its parts in order.
-type state struct {
+// storedSnapshot is the manifest of a complete snapshot, with its parts in order.
+type storedSnapshot struct {
 	file
 	parts []file
 }
 
-// States is how many whole states the backup has. A restore begins with one.
-func (b *Backup) States() int { return len(b.states) }
+// Snapshots returns the number of complete snapshots in the backup.
+func (b *Backup) States() int { return len(b.snapshots) }
 
-// last is the end of the backup: a log file, or the only state.
+// last returns the backup's last log file or, if there is none, its last snapshot.
 func (b *Backup) last() *file {
 	if len(b.log) == 0 {
-		return &b.states[len(b.states)-1].file
+		return &b.snapshots[len(b.snapshots)-1].file
 	}
 	return &b.log[len(b.log)-1]
 }
 
-// files are all files of the backup.
 func (b *Backup) files() []file {
 	list := slices.Clone(b.log)
-	for _, s := range b.states {
+	for _, s := range b.snapshots {
 		list = append(append(list, s.file), s.parts...)
 	}
 	return list
 }
 
-// List returns the backups in a store, the oldest first. It reads no file.
+// List returns the backups in a store, oldest first. It only reads file names.
 func List(ctx context.Context, s Store) ([]Backup, error) {
-	files, err := listed(ctx, s, "", nil)
+	files, err := appendFiles(ctx, s, "", nil)
 	if err != nil {
 		return nil, err
 	}
 	return backupsOf(files), nil
 }
 
-// Gap is a time of which a cluster has no backup, although it has some from before and after.
+// Gap is a period between two backups of a cluster that neither covers.
 type Gap struct {
 	Cluster  string
-	From, To int64 // cluster time, ms
+	From, To int64 // cluster time in ms
 }
 
-// Gaps returns the gaps between backups, the oldest first. The list is ordered as that of List.
+// Gaps returns the gaps between backups, oldest first. The list must be sorted as List returns it.
 func Gaps(list []Backup) (gaps []Gap) {
 	end := map[string]int64{} // by cluster
 	for i := range list {
@@ -76,32 +75,32 @@ func Gaps(list []Backup) (gaps []Gap) {
 	return gaps
 }
 
-// ends returns the backups of a cluster, the one that ends last first. It knows only the last state of each, and
-// the log behind it: to read more names takes long if there are years of them.
-func ends(ctx context.Context, s Store, cluster string, copied bool) (all []*Backup, err error) {
+// listTails returns a cluster's backups, sorted by descending end time. Each contains only its last
+// snapshot and the subsequent log, because listing years of files would be slow.
+func listTails(ctx context.Context, s Store, cluster string, copied bool) (all []*Backup, err error) {
 	clusters, err := s.Dirs(ctx, "")
 	for _, id := range clusters {
 		if id != cluster && !strings.HasPrefix(id, cluster+apartMark) {
 			continue
 		}
-		dirs, bad := dirsOf(ctx, s, id, copied)
+		dirs, bad := backupDirs(ctx, s, id, copied)
 		err = errors.Join(err, bad)
 		for _, dir := range dirs {
-			b, bad := end(ctx, s, dir)
+			b, bad := listTail(ctx, s, dir)
 			if err = errors.Join(err, bad); b != nil {
 				all = append(all, b)
 			}
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list the backups: %w", err)
+		return nil, fmt.Errorf("list backups: %w", err)
 	}
 	slices.SortStableFunc(all, func(a, b *Backup) int { return cmp.Compare(b.To, a.To) })
 	return all, nil
 }
 
-// dirsOf returns the directories of a cluster's backups, the oldest first.
-func dirsOf(ctx context.Context, s Store, cluster string, copied bool) (dirs []string, err error) {
+// backupDirs returns the directories of a cluster's backups, oldest first.
+func backupDirs(ctx context.Context, s Store, cluster string, copied bool) (dirs []string, err error) {
 	names, err := s.Dirs(ctx, cluster)
 	for _, name := range names {
 		if isCopied(name) == copied {
@@ -111,8 +110,8 @@ func dirsOf(ctx context.Context, s Store, cluster string, copied bool) (dirs []s
 	return dirs, err
 }
 
-// end is ends for one backup, of which dir is the directory.
-func end(ctx context.Context, s Store, dir string) (*Backup, error) {
+// listTail is like listTails for the single backup in dir.
+func listTail(ctx context.Context, s Store, dir string) (*Backup, error) {
 	days, err := s.Dirs(ctx, dir)
 	var files []file
 	for _, day := range slices.Backward(days) {
@@ -120,23 +119,23 @@ func end(ctx context.Context, s Store, dir string) (*Backup, error) {
 			return nil, err
 		}
 		later := len(files)
-		if files, err = listed(ctx, s, dir+"/"+day, files); err != nil {
+		if files, err = appendFiles(ctx, s, dir+"/"+day, files); err != nil {
 			return nil, err
 		}
-		if !slices.ContainsFunc(files[later:], func(f file) bool { return f.kind == kindState }) {
+		if !slices.ContainsFunc(files[later:], func(f file) bool { return f.kind == kindManifest }) {
 			continue
 		}
 		if all := backupsOf(files); len(all) > 0 {
 			last := &all[len(all)-1]
-			last.From, _ = begun(dir)
+			last.From, _ = parseBackupDir(dir)
 			return last, nil
 		}
 	}
 	return nil, err
 }
 
-// listed appends the files below a directory of a store, "" for all.
-func listed(ctx context.Context, s Store, dir string, files []file) ([]file, error) {
+// appendFiles appends the backup files under dir, or in the whole store if dir is empty.
+func appendFiles(ctx context.Context, s Store, dir string, files []file) ([]file, error) {
 	err := s.List(ctx, dir, func(name string, size int64) {
 		if f, ok := parse(name); ok {
 			f.size = size
@@ -144,7 +143,7 @@ func listed(ctx context.Context, s Store, dir string, files []file) ([]file, err
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list the backups: %w", err)
+		return nil, fmt.Errorf("list backups: %w", err)
 	}
 	return files, nil
 }
@@ -166,21 +165,21 @@ func backupsOf(files []file) (all []Backup) {
 	return all
 }
 
-// chains are the files of one directory, from which its backups follow. There is more than one only if
-// files are missing.
+// chains links the files of one directory into backups. There is more than one backup only if files
+// are missing.
 type chains struct {
-	states []file
-	parts  map[sum]file
-	log    []file
-	next   map[sum]int    // the place in log of the file behind another one
-	fresh  map[uint64]int // the same for the file behind a state, by its first entry
-	reach  []uint64       // by place in log: the last index to which the files behind lead
+	snapshots []file
+	parts     map[sum]file
+	log       []file
+	next      map[sum]int    // position in log of a file's successor
+	fresh     map[uint64]int // position in log of a file without predecessor, by first entry
+	reach     []uint64       // by position in log: the last index reachable through successors
 }
 
 func (c *chains) add(f file) {
 	switch f.kind {
-	case kindState:
-		c.states = append(c.states, f)
+	case kindManifest:
+		c.snapshots = append(c.snapshots, f)
 	case kindPart:
 		c.parts[f.sum] = f
 	case kindLog:
@@ -188,47 +187,48 @@ func (c *chains) add(f file) {
 	}
 }
 
-// link finds out which log file comes behind which. Two nodes may have saved the same entries for a
-// moment, each its own files: then the way that leads further is taken.
+// link determines the successor of each log file. If two nodes briefly saved the same entries in
+// separate files, the chain that reaches further wins.
 func (c *chains) link() {
 	slices.SortFunc(c.log, func(a, b file) int { return cmp.Or(cmp.Compare(b.first, a.first), bytes.Compare(a.sum[:], b.sum[:])) })
 	c.next, c.fresh, c.reach = map[sum]int{}, map[uint64]int{}, make([]uint64, len(c.log))
-	for i := range c.log { // those behind come first
+	for i := range c.log { // successors come first
 		f := &c.log[i]
 		c.reach[i] = f.last
-		if next, ok := c.after(f); ok {
+		if next, ok := c.successor(f); ok {
 			c.reach[i] = c.reach[next]
 		}
-		if f.before == none {
-			note(c, i, c.fresh, f.first)
+		if f.before == noSum {
+			keepLongest(c, i, c.fresh, f.first)
 		} else {
-			note(c, i, c.next, f.before)
+			keepLongest(c, i, c.next, f.before)
 		}
 	}
 }
 
-// note keeps the file of those with the same key that leads furthest.
-func note[K comparable](c *chains, i int, among map[K]int, key K) {
+// keepLongest records file i under key, unless another file with that key reaches at least as far.
+func keepLongest[K comparable](c *chains, i int, among map[K]int, key K) {
 	if other, ok := among[key]; !ok || c.reach[i] > c.reach[other] {
 		among[key] = i
 	}
 }
 
-// after is the place of the log file behind another one. That names the file before, unless it was written by a
-// master that has found a state where the log ended: then it names none, and follows the state.
-func (c *chains) after(f *file) (at int, ok bool) {
+// successor returns the position of the log file after f. A successor normally names f as its
+// predecessor. If its writer found a snapshot at the end of the log, it names none and follows the
+// snapshot instead.
+func (c *chains) successor(f *file) (at int, ok bool) {
 	at, ok = c.next[f.sum]
 	ok = ok && c.log[at].first == f.last+1
 	fresh, is := c.fresh[f.last+1]
 	if is && (!ok || c.reach[fresh] > c.reach[at]) &&
-		slices.ContainsFunc(c.states, func(s file) bool { return s.last == f.last && s.term == f.term }) {
+		slices.ContainsFunc(c.snapshots, func(s file) bool { return s.last == f.last && s.term == f.term }) {
 		return fresh, true
 	}
 	return at, ok
 }
 
-// behind are the log files behind a state, as far as they go.
-func (c *chains) behind(s *file) (way []file) {
+// logAfter returns the longest chain of log files after snapshot s.
+func (c *chains) logAfter(s *file) (chain []file) {
 	at := -1
 	for i := range c.log {
 		f := &c.log[i]
@@ -238,16 +238,16 @@ func (c *chains) behind(s *file) (way []file) {
 	}
 	for ok := at >= 0; ok; {
 		f := c.log[at]
-		way = append(way, f)
-		at, ok = c.after(&f)
+		chain = append(chain, f)
+		at, ok = c.successor(&f)
 	}
-	return way
+	return chain
 }
 
-// complete returns a state with its parts, if they are all there.
-func (c *chains) complete(f file) (s state, ok bool) {
+// complete returns the snapshot with manifest f, if all its parts exist.
+func (c *chains) complete(f file) (s storedSnapshot, ok bool) {
 	s.file = f
-	for before, n := f.before, f.first; before != none || n > 0; n-- {
+	for before, n := f.before, f.first; before != noSum || n > 0; n-- {
 		part, ok := c.parts[before]
 		if !ok || part.first != n || part.last != f.last {
 			return s, false
@@ -259,8 +259,8 @@ func (c *chains) complete(f file) (s state, ok bool) {
 	return s, true
 }
 
-// leadsTo reports whether a state can be one to which the log of a backup leads. It is not if a copy of the cluster
-// has saved it there, see Writer.separate.
+// leadsTo reports whether snapshot s is consistent with the backup's log. It is not if a clone of
+// the cluster saved it; see Writer.detectClone.
 func (b *Backup) leadsTo(s *file) bool {
 	at, _ := slices.BinarySearchFunc(b.log, s.last, func(f file, last uint64) int { return cmp.Compare(f.last, last) })
 	return !slices.ContainsFunc(b.log[max(at-1, 0):min(at+1, len(b.log))], func(f file) bool { return f.contradicts(s) })
@@ -268,14 +268,14 @@ func (b *Backup) leadsTo(s *file) bool {
 
 func (c *chains) backups() (all []Backup) {
 	c.link()
-	slices.SortFunc(c.states, func(a, b file) int { return cmp.Or(cmp.Compare(a.last, b.last), bytes.Compare(a.sum[:], b.sum[:])) })
-	for _, f := range c.states {
+	slices.SortFunc(c.snapshots, func(a, b file) int { return cmp.Or(cmp.Compare(a.last, b.last), bytes.Compare(a.sum[:], b.sum[:])) })
+	for _, f := range c.snapshots {
 		s, ok := c.complete(f)
 		if !ok {
 			continue
 		}
 		if len(all) == 0 || f.last > all[len(all)-1].last().last {
-			b := Backup{Cluster: f.cluster(), From: f.at, Copied: isCopied(f.dir), log: c.behind(&f)}
+			b := Backup{Cluster: f.cluster(), From: f.at, Copied: isCopied(f.dir), log: c.logAfter(&f)}
 			for i := range b.log {
 				b.Bytes += b.log[i].size
 			}
@@ -285,7 +285,7 @@ func (c *chains) backups() (all []Backup) {
 		if !b.leadsTo(&f) {
 			continue
 		}
-		b.states = append(b.states, s)
+		b.snapshots = append(b.snapshots, s)
 		b.To = max(f.at, b.last().at)
 		b.Bytes += f.size
 		for i := range s.parts {

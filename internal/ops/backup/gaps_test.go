@@ -9,15 +9,15 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A log that does not reach back to the backup, or that is another one, begins a new backup. The time
-// between them cannot be restored, and that is said, also by the next master. It is as short as the log allows.
+// A log that no longer reaches back to the backup, or that has diverged, starts a new backup. The
+// gap is as short as the log allows, and is also reported by the next master.
 func TestGapsAreReported(t *testing.T) {
-	for name, change := range map[string]func(h *history) (said string, gap int64){
-		"the log was cut": func(h *history) (string, int64) {
+	for name, change := range map[string]func(h *history) (logged string, gap int64){
+		"compacted log": func(h *history) (string, int64) {
 			h.first, h.last = 20, 30
 			return "the backup has a gap", timeOf(30)
 		},
-		"the log was cut behind a state": func(h *history) (string, int64) {
+		"compacted log with a retained snapshot": func(h *history) (string, int64) {
 			h.first, h.last, h.kept = 20, 30, []uint64{5, 19, 25}
 			return "the backup has a gap", timeOf(19)
 		},
@@ -27,7 +27,7 @@ func TestGapsAreReported(t *testing.T) {
 		},
 		"an older disk": func(h *history) (string, int64) {
 			h.last = 11
-			return "set back", 0
+			return "rolled back", 0
 		},
 		"another timeline": func(h *history) (string, int64) {
 			h.last, h.term = 30, 2
@@ -35,42 +35,42 @@ func TestGapsAreReported(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			place := open(t, testkit.MemoryDir(t))
-			var journal bytes.Buffer
+			target := open(t, testkit.MemoryDir(t))
+			var logs bytes.Buffer
 			h := &history{first: 1, last: 10, term: 1}
 			for _, h.last = range []uint64{10, 12} {
-				if _, err := writer(place, &journal).Save(t.Context(), h); err != nil || journal.Len() > 0 {
-					t.Fatal(err, journal.String())
+				if _, err := writer(target, &logs).Save(t.Context(), h); err != nil || logs.Len() > 0 {
+					t.Fatal(err, logs.String())
 				}
 			}
-			said, end := change(h)
+			logged, end := change(h)
 			var gap backup.Gap
 			if end != 0 {
 				gap = backup.Gap{Cluster: "c1", From: timeOf(12), To: end}
 			}
 			for range 2 { // masters
-				w := writer(place, &journal)
+				w := writer(target, &logs)
 				if _, err := w.Save(t.Context(), h); err != nil || w.Gap() != gap {
 					t.Errorf("%v, the gap is %+v, want %+v", err, w.Gap(), gap)
 				}
 			}
-			if lines := strings.Count(journal.String(), "\n"); !strings.Contains(journal.String(), said) || lines != min(1, len(said)) {
-				t.Errorf("logged is %q", journal.String())
+			if lines := strings.Count(logs.String(), "\n"); !strings.Contains(logs.String(), logged) || lines != min(1, len(logged)) {
+				t.Errorf("logged %q", logs.String())
 			}
-			all, err := backup.List(t.Context(), place)
+			all, err := backup.List(t.Context(), target)
 			if err != nil || len(all) != 2 {
 				t.Fatalf("%+v, %v", all, err)
 			}
 			if gaps := backup.Gaps(all); (len(gaps) > 0) != (end != 0) || end != 0 && gaps[0] != gap {
-				t.Errorf("listed are %+v, want %+v", gaps, gap)
+				t.Errorf("Gaps() = %+v, want %+v", gaps, gap)
 			}
 			if h.last < 30 {
 				return
 			}
-			if _, err := backup.Choose(all, timeOf(15)); end != 0 && (err == nil || !strings.Contains(err.Error(), "no backup has")) {
+			if _, err := backup.Choose(all, timeOf(15)); end != 0 && (err == nil || !strings.Contains(err.Error(), "no backup covers")) {
 				t.Errorf("in the gap: %v", err)
 			}
-			if err := h.check(place, nil, timeOf(31)); err != nil {
+			if err := h.check(target, nil, timeOf(31)); err != nil {
 				t.Error(err)
 			}
 		})

@@ -12,53 +12,55 @@ import (
 	"unique"
 )
 
-// kind is what a file is.
+// kind is the type of a backup file.
 type kind string
 
 const (
-	kindState kind = "state" // says that a state is complete
-	kindPart  kind = "part"  // a part of a state
-	kindLog   kind = "log"   // entries of the log
+	kindManifest kind = "state" // manifest that marks a snapshot as complete
+	kindPart     kind = "part"  // chunk of a snapshot
+	kindLog      kind = "log"   // log entries
 )
 
-// file is what the name of a file says:
+// file holds the fields of a file name:
 //
 //	CLUSTER/BACKUP/DAY/KIND-FIRST-LAST-TERM-TIME-BEFORE-SUM
 //
-// A backup can go on for years, with thousands of files a day. The day, which is that of the time, has a
-// directory of its own, so that nobody must read all names to find the last ones.
+// A backup can span years, with thousands of files per day. Each day has its own directory, so that
+// the latest files can be found without listing all of them.
 type file struct {
 	dir  string // CLUSTER/BACKUP
 	kind kind
-	// first and last are the indexes of the entries in a log file. Of a state, last is the index of its
-	// last entry. first is then the number of a part, from 1 on, or how many parts the state has.
+	// In a log file, first and last are entry indexes. In a snapshot, last is the index of the last
+	// included entry, and first is the 1-based part number or, in the manifest, the number of
+	// parts.
 	first, last uint64
-	term        uint64 // of the entry last
-	at          int64  // its cluster time, ms
-	before      sum    // of the file before: of the log, or the last part; none for the first
-	sum         sum    // of the contents, as they are stored
+	term        uint64 // term of the last entry
+	at          int64  // cluster time of the last entry, in ms
+	before      sum    // checksum of the previous log file or part; noSum for the first
+	sum         sum    // checksum of the stored contents
 
-	unfinished bool  // the folder's own file for a write that has not ended
-	size       int64 // bytes; not in the name
+	unfinished bool  // temporary file of an incomplete write
+	size       int64 // in bytes; not part of the name
 }
 
 const (
 	timeInNames = "20060102T150405.000Z"
 	dayInNames  = len("20060102")
-	unfinished  = ".tmp" // what durable.WriteFile adds
+	unfinished  = ".tmp" // suffix used by durable.WriteFile
 )
 
-// copiedMark ends the name of a backup that a Writer with Copied has made.
+// copiedMark is the name suffix of backups made by a Writer with Copied set.
 const copiedMark = "-copy"
 
 func isCopied(backup string) bool { return strings.HasSuffix(backup, copiedMark) }
 
-// aloneMark ends the name of a backup that a cluster has begun because another one with the same id has added to
-// the backup from before. What that one has from then on may be of the other cluster.
+// aloneMark is the name suffix of a backup that a cluster started because a clone with the same ID
+// wrote to its previous backup. From that point on, the previous backup may contain the clone's
+// data.
 const aloneMark = "-alone"
 
-// precedes reports which of two backups of clusters with the same id, which both grow, keeps the id. The other
-// cluster goes aside.
+// precedes reports whether the writer of dir keeps the cluster ID when it and the writer of other
+// are both active under that ID.
 func precedes(dir, other string) bool {
 	if alone := strings.HasSuffix(dir, aloneMark); alone != strings.HasSuffix(other, aloneMark) {
 		return alone
@@ -66,25 +68,26 @@ func precedes(dir, other string) bool {
 	return dir < other
 }
 
-// begun are the time, ms, and the index of the state with which the backup in a directory has begun.
-func begun(dir string) (at int64, index uint64) {
-	words := strings.Split(path.Base(dir), "-")
-	when, err := time.Parse(timeInNames, words[0])
-	if err != nil || len(words) < 2 {
-		return 0, 0 // somebody has made up the name
+// parseBackupDir returns the time, in ms, and the index of the first snapshot of the backup in dir.
+func parseBackupDir(dir string) (at int64, index uint64) {
+	fields := strings.Split(path.Base(dir), "-")
+	when, err := time.Parse(timeInNames, fields[0])
+	if err != nil || len(fields) < 2 {
+		return 0, 0 // not a name that a Writer creates
 	}
-	index, _ = strconv.ParseUint(words[1], 10, 64)
+	index, _ = strconv.ParseUint(fields[1], 10, 64)
 	return when.UnixMilli(), index
 }
 
-// apartMark stands between the id of a cluster and the time from which on it has saved apart; see Writer.separate.
+// apartMark separates a cluster ID from the time at which a clone switched to its own backup ID;
+// see Writer.detectClone.
 const apartMark = ".apart-"
 
-// sum is the beginning of a SHA-256.
+// sum is a truncated SHA-256 hash.
 type sum [16]byte
 
-// none is in the place of a sum if there is no file before.
-var none sum
+// noSum marks a file without a predecessor.
+var noSum sum
 
 func sumOf(contents []byte) sum {
 	whole := sha256.Sum256(contents)
@@ -94,10 +97,10 @@ func sumOf(contents []byte) sum {
 func nameOf(at int64) string { return time.UnixMilli(at).UTC().Format(timeInNames) }
 func dayOf(at int64) string  { return nameOf(at)[:dayInNames] }
 
-// day is the directory of the file.
+// day returns the file's directory.
 func (f *file) day() string { return f.dir + "/" + dayOf(f.at) }
 
-// head is the name without the sum. The contents begin with it.
+// head returns the name without the checksum, which is also the file's first line.
 func (f *file) head() string {
 	return fmt.Sprintf("%s/%s-%012d-%012d-%d-%s-%x", f.day(), f.kind, f.first, f.last, f.term, nameOf(f.at), f.before)
 }
@@ -110,36 +113,38 @@ func (f *file) name() string {
 	return name
 }
 
-// parse reads a name. Other names than ours are of files that do not belong here. There may be millions, so
-// the file holds no part of its name.
+// parse parses a file name and reports whether it is a backup file. The result does not retain
+// name, because there may be millions of files.
 func parse(name string) (f file, ok bool) {
 	whole, tmp := strings.CutSuffix(name, unfinished)
 	day, base := path.Split(whole)
-	words := strings.Split(base, "-")
-	kinds := []kind{kindState, kindPart, kindLog}
-	known := slices.Index(kinds, kind(words[0]))
-	if len(words) != 7 || known < 0 {
+	fields := strings.Split(base, "-")
+	kinds := []kind{kindManifest, kindPart, kindLog}
+	known := slices.Index(kinds, kind(fields[0]))
+	if len(fields) != 7 || known < 0 {
 		return f, false
 	}
 	f = file{dir: unique.Make(path.Dir(path.Clean(day))).Value(), kind: kinds[known], unfinished: tmp}
 	for i, number := range []*uint64{&f.first, &f.last, &f.term} {
-		*number, _ = strconv.ParseUint(words[1+i], 10, 64) // what is wrong shows below
+		*number, _ = strconv.ParseUint(fields[1+i], 10, 64) // the round trip below catches errors
 	}
-	at, _ := time.Parse(timeInNames, words[4])
+	at, _ := time.Parse(timeInNames, fields[4])
 	f.at = at.UnixMilli()
 	for i, s := range []*sum{&f.before, &f.sum} {
-		text, _ := hex.DecodeString(words[5+i])
+		text, _ := hex.DecodeString(fields[5+i])
 		copy(s[:], text)
 	}
-	forward := f.kind != kindLog || 0 < f.first && f.first <= f.last // otherwise log files could lead in a circle
+	// Prevents cycles among log files.
+	forward := f.kind != kindLog || 0 < f.first && f.first <= f.last
 	return f, forward && strings.Count(f.dir, "/") == 1 && f.name() == name
 }
 
-// contradicts reports whether two files cannot be of the same log: neither time nor term go back in one.
+// contradicts reports whether two files cannot belong to the same log, in which neither time nor
+// term ever decreases.
 func (f *file) contradicts(other *file) bool {
 	return f.last <= other.last && (f.at > other.at || f.term > other.term) ||
 		f.last >= other.last && (f.at < other.at || f.term < other.term)
 }
 
-// cluster is the id of the cluster that the file is of.
+// cluster returns the ID of the cluster that wrote the file.
 func (f *file) cluster() string { return path.Dir(f.dir) }

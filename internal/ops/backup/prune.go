@@ -13,14 +13,14 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Prune removes what is not needed to restore the last keep of a cluster. It removes nothing of others: a
-// cluster that was restored to try it out saves beside the real one, and both have the same past. The time
-// counts back from the newest backup, so that nothing is lost when no new ones are made. It returns how
-// many files it has removed. It can be interrupted and called again.
+// Prune deletes the files of a cluster that are not needed to restore the retention period keep,
+// and returns their number. The period is measured back from the newest backup, so nothing is lost
+// when backups stop. Other clusters are never affected, even a trial restore that shares this
+// cluster's history. Prune can be interrupted and called again.
 func Prune(ctx context.Context, s Store, cluster string, keep time.Duration) (removed int, err error) {
-	backups, err := takeStock(ctx, s, cluster, keep)
+	backups, err := takeInventory(ctx, s, cluster, keep)
 	if err != nil {
-		return 0, fmt.Errorf("list the backups: %w", err)
+		return 0, fmt.Errorf("list backups: %w", err)
 	}
 	for _, b := range backups {
 		n, err := b.prune(ctx, s)
@@ -32,11 +32,11 @@ func Prune(ctx context.Context, s Store, cluster string, keep time.Duration) (re
 	return removed, nil
 }
 
-// PruneAll is Prune for each cluster that has saved there.
+// PruneAll calls Prune for each cluster in the store.
 func PruneAll(ctx context.Context, s Store, keep time.Duration) (removed int, err error) {
 	clusters, err := s.Dirs(ctx, "")
 	if err != nil {
-		return 0, fmt.Errorf("list the backups: %w", err)
+		return 0, fmt.Errorf("list backups: %w", err)
 	}
 	for _, cluster := range clusters {
 		n, err := Prune(ctx, s, cluster, keep)
@@ -48,12 +48,12 @@ func PruneAll(ctx context.Context, s Store, keep time.Duration) (removed int, er
 	return removed, nil
 }
 
-// remove removes files, several at the same time: a bucket takes long to answer, and has thousands of
-// them for each day. It returns how many it has removed.
+// remove deletes files and returns how many it deleted. It works concurrently, because buckets have
+// high latency and hold thousands of files per day.
 func remove(ctx context.Context, s Store, files []file) (int, error) {
 	var wg sync.WaitGroup
 	var next, removed atomic.Int64
-	errs := make([]error, together)
+	errs := make([]error, concurrency)
 	for i := range errs {
 		wg.Go(func() {
 			for errs[i] == nil {
@@ -62,7 +62,7 @@ func remove(ctx context.Context, s Store, files []file) (int, error) {
 					return
 				}
 				if errs[i] = ctx.Err(); errs[i] != nil {
-					return // there may be millions
+					return // stop early: there may be millions of files
 				}
 				if errs[i] = s.Remove(ctx, files[at].name()); errs[i] == nil {
 					removed.Add(1)
@@ -74,25 +74,25 @@ func remove(ctx context.Context, s Store, files []file) (int, error) {
 	return int(removed.Load()), errors.Join(errs...)
 }
 
-// leftoverAfter is the age from which on the beginning of a backup is removed that was never finished. A
-// younger one may still be written.
+// leftoverAfter is the age at which a backup without a complete snapshot is deleted. A younger one
+// may still be in progress.
 const leftoverAfter = 24 * time.Hour
 
-// stock is what a backup has, without the files of the log: there may be millions.
-type stock struct {
-	dir    string
-	states []file // with their parts
-	last   int64  // the latest time of a file, ms
-	// base is the index of the state with which the needed part begins, 0 if all is needed, and the largest
-	// number if nothing is. What is not needed has no later time than until, ms.
+// inventory describes a backup without its log files, of which there may be millions.
+type inventory struct {
+	dir       string
+	snapshots []file // manifests and parts
+	last      int64  // time of the latest file, in ms
+	// base is the index of the oldest snapshot to retain: 0 to retain everything, and
+	// math.MaxUint64 to retain nothing. No obsolete file is later than until, in ms.
 	base  uint64
 	until int64
 }
 
-// takeStock looks through the backups of a cluster, of which the last keep is needed.
-func takeStock(ctx context.Context, s Store, cluster string, keep time.Duration) (all []*stock, err error) {
+// takeInventory lists a cluster's backups and determines what the retention period keep requires.
+func takeInventory(ctx context.Context, s Store, cluster string, keep time.Duration) (all []*inventory, err error) {
 	var times []int64
-	byDir := map[string]*stock{}
+	byDir := map[string]*inventory{}
 	err = s.List(ctx, cluster, func(name string, _ int64) {
 		f, ok := parse(name)
 		if !ok {
@@ -100,30 +100,31 @@ func takeStock(ctx context.Context, s Store, cluster string, keep time.Duration)
 		}
 		b := byDir[f.dir]
 		if b == nil {
-			b = &stock{dir: f.dir}
+			b = &inventory{dir: f.dir}
 			byDir[f.dir], all = b, append(all, b)
 		}
 		times, b.last = append(times, f.at), max(b.last, f.at)
 		if f.kind != kindLog {
-			b.states = append(b.states, f)
+			b.snapshots = append(b.snapshots, f)
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
 	slices.Sort(times)
-	// since is the earliest time with a file that is not older than age.
+	// since returns the time of the earliest file that is at most age old.
 	since := func(age time.Duration) int64 { return times[len(times)-clock.Recent(times, age.Milliseconds())] }
 	for _, b := range all {
-		b.decide(since(keep), since(leftoverAfter))
+		b.plan(since(keep), since(leftoverAfter))
 	}
 	return all, nil
 }
 
-// decide finds out what is needed to restore every instant since a time. A part may be missing in the list for
-// a moment: then a state is not complete, and everything behind the one before stays.
-func (b *stock) decide(since, leftover int64) {
-	whole := backupsOf(b.states) // one for each state, as there is no log between them
+// plan determines what is needed to restore any time from since on. If a part is temporarily
+// missing from the listing, its snapshot counts as incomplete and everything from the previous
+// snapshot on is retained.
+func (b *inventory) plan(since, leftover int64) {
+	whole := backupsOf(b.snapshots) // one per snapshot, since no log connects them
 	if len(whole) == 0 {
 		since = min(since, leftover)
 	}
@@ -138,10 +139,12 @@ func (b *stock) decide(since, leftover int64) {
 	}
 }
 
-func (b *stock) needs(f file) bool { return f.last > b.base || f.last == b.base && f.kind != kindLog }
+func (b *inventory) needs(f file) bool {
+	return f.last > b.base || f.last == b.base && f.kind != kindLog
+}
 
-// prune removes what is not needed, the oldest days first.
-func (b *stock) prune(ctx context.Context, s Store) (removed int, err error) {
+// prune deletes obsolete files, oldest day first.
+func (b *inventory) prune(ctx context.Context, s Store) (removed int, err error) {
 	if b.base == 0 {
 		return 0, nil
 	}
@@ -153,14 +156,14 @@ func (b *stock) prune(ctx context.Context, s Store) (removed int, err error) {
 		if day > dayOf(b.until) {
 			break
 		}
-		files, err := listed(ctx, s, b.dir+"/"+day, nil)
+		files, err := appendFiles(ctx, s, b.dir+"/"+day, nil)
 		if err != nil {
 			return removed, err
 		}
 		old := slices.DeleteFunc(files, b.needs)
-		// Without its own file a state does not count any more, so that nobody misses the rest.
+		// Delete manifests first, so that readers never see a snapshot with missing parts.
 		for _, states := range []bool{true, false} {
-			some := slices.DeleteFunc(slices.Clone(old), func(f file) bool { return (f.kind == kindState) != states })
+			some := slices.DeleteFunc(slices.Clone(old), func(f file) bool { return (f.kind == kindManifest) != states })
 			n, err := remove(ctx, s, some)
 			removed += n
 			if err != nil {

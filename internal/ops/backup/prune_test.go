@@ -17,15 +17,15 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// troubled is a store that hides a file, and removes only so many.
-type troubled struct {
+// faultyStore hides one file from listings and fails after a number of deletions.
+type faultyStore struct {
 	backup.Store
 	hides   string
 	removes int64
 	tried   atomic.Int64
 }
 
-func (s *troubled) List(ctx context.Context, dir string, found func(name string, size int64)) error {
+func (s *faultyStore) List(ctx context.Context, dir string, found func(name string, size int64)) error {
 	return s.Store.List(ctx, dir, func(name string, size int64) {
 		if path.Base(name) != s.hides {
 			found(name, size)
@@ -33,19 +33,19 @@ func (s *troubled) List(ctx context.Context, dir string, found func(name string,
 	})
 }
 
-func (s *troubled) Remove(ctx context.Context, name string) error {
+func (s *faultyStore) Remove(ctx context.Context, name string) error {
 	if s.tried.Add(1) > s.removes {
 		return errStore
 	}
 	return s.Store.Remove(ctx, name)
 }
 
-// A clock that jumps ahead by a year, for the whole cluster, makes no backup old.
-func TestAJumpingClockRemovesNothing(t *testing.T) {
-	place := open(t, testkit.MemoryDir(t))
+// A cluster-wide clock jump of one year does not make any backup obsolete.
+func TestClockJumpPrunesNothing(t *testing.T) {
+	target := open(t, testkit.MemoryDir(t))
 	h := &history{first: 1, last: 100, term: 1}
 	for h.last < 2000 {
-		if _, err := writer(place, io.Discard).Save(t.Context(), h); err != nil {
+		if _, err := writer(target, io.Discard).Save(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
 		h.last += 100
@@ -53,22 +53,22 @@ func TestAJumpingClockRemovesNothing(t *testing.T) {
 	late := jumped(h, h.last)
 	for range 5 {
 		h.last += 100
-		if _, err := writer(place, io.Discard).Save(t.Context(), late); err != nil {
+		if _, err := writer(target, io.Discard).Save(t.Context(), late); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if n, err := backup.Prune(t.Context(), place, "c1", time.Hour); n != 0 || err != nil {
+	if n, err := backup.Prune(t.Context(), target, "c1", time.Hour); n != 0 || err != nil {
 		t.Errorf("%d files, %v", n, err)
 	}
-	if n, err := backup.Prune(t.Context(), place, "c1", 20*time.Minute); n == 0 || err != nil {
+	if n, err := backup.Prune(t.Context(), target, "c1", 20*time.Minute); n == 0 || err != nil {
 		t.Errorf("%d files, %v", n, err)
 	}
-	if err := h.check(place, nil, timeOf(1500)); err != nil {
+	if err := h.check(target, nil, timeOf(1500)); err != nil {
 		t.Error(err)
 	}
 }
 
-// retimed is a log with other times.
+// retimed is a log with custom entry times.
 type retimed struct {
 	*history
 	at func(index uint64) int64
@@ -94,7 +94,7 @@ func (r *retimed) Past(index uint64) (*backup.State, error) {
 	return s, err
 }
 
-// jumped is a log whose clock is a year ahead from an entry on.
+// jumped returns a log whose clock is a year ahead from index from on.
 func jumped(h *history, from uint64) *retimed {
 	return &retimed{h, func(index uint64) int64 {
 		if index < from {
@@ -104,13 +104,13 @@ func jumped(h *history, from uint64) *retimed {
 	}}
 }
 
-// Property: what is pruned is not needed for the time that is kept, and no more than a state and the
-// log behind it is kept from before. What an interrupted writer has left goes, too, after a day.
-func TestPruneKeepsTheTime(t *testing.T) {
+// Pruning preserves the retention period, and at most one older snapshot with its log. Leftovers of
+// an interrupted writer are deleted after a day.
+func TestPrunePreservesRetentionPeriod(t *testing.T) {
 	const day = 24 * 3600 // entries
 	dir := testkit.MemoryDir(t)
-	place := open(t, dir)
-	w := writer(place, io.Discard)
+	target := open(t, dir)
+	w := writer(target, io.Discard)
 	w.Every = 12 * time.Hour
 	h := &history{first: 1, last: 10, term: 1, large: 10}
 	for range 20 {
@@ -120,17 +120,17 @@ func TestPruneKeepsTheTime(t *testing.T) {
 		h.last += day / 6
 	}
 	h.last -= day / 6
-	if n, err := backup.Prune(t.Context(), place, "c2", time.Hour); n != 0 || err != nil {
-		t.Errorf("of another cluster: %d files, %v", n, err)
+	if n, err := backup.Prune(t.Context(), target, "c2", time.Hour); n != 0 || err != nil {
+		t.Errorf("pruning another cluster: %d files, %v", n, err)
 	}
 	files := paths(t, dir)
-	seen := &reading{Store: place}
+	seen := &countingStore{Store: target}
 	w.Store = seen
 	if _, err := w.Save(t.Context(), h); err != nil {
 		t.Error(err)
 	}
 	if n := int(seen.names.Load()); n != 0 {
-		t.Errorf("a master that goes on has read %d names", n)
+		t.Errorf("continuing master listed %d files, want 0", n)
 	}
 	next := writer(seen, io.Discard)
 	next.Every = w.Every
@@ -138,10 +138,10 @@ func TestPruneKeepsTheTime(t *testing.T) {
 		t.Error(err)
 	}
 	if n := int(seen.names.Load()); n == 0 || n > len(files)/2 {
-		t.Errorf("a new master has read %d of %d names, although only those of the last day matter", n, len(files))
+		t.Errorf("new master listed %d of %d files, want only those of the last day", n, len(files))
 	}
 	part := files[slices.IndexFunc(files, func(path string) bool { return strings.Contains(path, "part-") })]
-	left := part[:len(part)-4] + "0000" // with another sum
+	left := part[:len(part)-4] + "0000" // different checksum
 	for _, path := range []string{left, part + ".tmp"} {
 		if err := os.WriteFile(path, nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -150,41 +150,41 @@ func TestPruneKeepsTheTime(t *testing.T) {
 	whole := func() {
 		t.Helper()
 		for at := timeOf(h.last - day); at <= timeOf(h.last); at += 4 * 3_600_000 {
-			if err := h.check(place, nil, at); err != nil {
+			if err := h.check(target, nil, at); err != nil {
 				t.Error(err)
 			}
 		}
 	}
 	for _, path := range files {
-		if strings.Contains(path, "part-") { // the store does not list it for a moment
-			if _, err := backup.Prune(t.Context(), &troubled{Store: place, hides: filepath.Base(path), removes: 1}, "c1", 24*time.Hour); err != nil && !errors.Is(err, errStore) {
+		if strings.Contains(path, "part-") { // temporarily missing from the listing
+			if _, err := backup.Prune(t.Context(), &faultyStore{Store: target, hides: filepath.Base(path), removes: 1}, "c1", 24*time.Hour); err != nil && !errors.Is(err, errStore) {
 				t.Error(err)
 			}
 			whole()
 		}
 	}
-	for removed := 1; removed > 0; whole() { // it is killed after each file
+	for removed := 1; removed > 0; whole() { // interrupted after each file
 		var err error
-		if removed, err = backup.Prune(t.Context(), &troubled{Store: place, removes: 1}, "c1", 24*time.Hour); err != nil && !errors.Is(err, errStore) {
+		if removed, err = backup.Prune(t.Context(), &faultyStore{Store: target, removes: 1}, "c1", 24*time.Hour); err != nil && !errors.Is(err, errStore) {
 			t.Fatal(err)
 		}
 	}
-	if err := h.check(place, nil, timeOf(h.last-day-day/2-1)); err == nil || !strings.Contains(err.Error(), "the backups go back to") {
-		t.Errorf("before the time: %v", err)
+	if err := h.check(target, nil, timeOf(h.last-day-day/2-1)); err == nil || !strings.Contains(err.Error(), "the backups only go back to") {
+		t.Errorf("before the retention period: %v", err)
 	}
 	for _, path := range paths(t, dir) {
 		if path == left || strings.HasSuffix(path, ".tmp") {
-			t.Errorf("%s is still there", path)
+			t.Errorf("%s was not deleted", path)
 		}
 	}
-	if n, err := backup.Prune(t.Context(), place, "c1", 24*time.Hour); n != 0 || err != nil {
-		t.Errorf("again: %d files, %v", n, err)
+	if n, err := backup.Prune(t.Context(), target, "c1", 24*time.Hour); n != 0 || err != nil {
+		t.Errorf("second run: %d files, %v", n, err)
 	}
-	w = writer(place, io.Discard)
+	w = writer(target, io.Discard)
 	if _, err := w.Save(t.Context(), h); err != nil {
 		t.Error(err)
 	}
-	if list, err := backup.List(t.Context(), place); err != nil || len(list) != 1 {
+	if list, err := backup.List(t.Context(), target); err != nil || len(list) != 1 {
 		t.Errorf("%+v, %v", list, err)
 	}
 }

@@ -10,26 +10,28 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Past is a state in a store, with the log behind it.
+// RestorePoint is a stored snapshot together with the subsequent log.
 type Past struct {
 	Cluster     string
-	Index, Term uint64 // of the last entry in the state; 0 for the empty state before the first entry
-	At          int64  // cluster time of the state, ms
+	Index, Term uint64 // of the snapshot's last entry; 0 for the empty initial state
+	At          int64  // cluster time of the snapshot, in ms
 
 	store Store
 	keys  Keys
-	state state
+	state storedSnapshot
 	log   []file
 }
 
-// Choose returns the backup from which an instant can be restored. An instant after the end of the
-// last one is that end. One that has the instant and is not Copied comes first, then the one that ends last:
-// it knows the most about what came later. See also continues.
+// Choose returns the backup from which time at can be restored. A time after the last backup
+// selects that backup. Choose prefers a backup that covers the time and is not Copied, and then the
+// one that ends last, because it records the most subsequent changes. See also Backup.continues.
 func Choose(list []Backup, at int64) (*Backup, error) {
 	var best *Backup
-	next := int64(0) // the beginning of the first backup that is later
+	next := int64(0) // start of the first later backup
 	for i := range list {
 		switch b := &list[i]; {
 		case b.From > at:
@@ -44,17 +46,17 @@ func Choose(list []Backup, at int64) (*Backup, error) {
 	case best != nil && (best.To >= at || next == 0):
 		return best, nil
 	case best != nil:
-		return nil, fmt.Errorf("no backup has %s: one ends at %s, and the next begins at %s", instant(at), instant(best.To), instant(next))
+		return nil, fmt.Errorf("no backup covers %s: one ends at %s, and the next starts at %s", clock.FormatMilli(at), clock.FormatMilli(best.To), clock.FormatMilli(next))
 	case next != 0:
-		return nil, fmt.Errorf("the backups go back to %s, not to %s", instant(next), instant(at))
+		return nil, fmt.Errorf("the backups only go back to %s, not to %s", clock.FormatMilli(next), clock.FormatMilli(at))
 	}
 	return nil, errors.New("there are no backups")
 }
 
-// better reports whether an instant is restored from b rather than from another backup. Both begin before.
+// better reports whether b is preferable to other for restoring time at. Both must start before at.
 func (b *Backup) better(other *Backup, at int64) bool {
-	switch sure := b.sure(at); {
-	case sure != other.sure(at):
+	switch sure := b.covers(at); {
+	case sure != other.covers(at):
 		return sure
 	case sure && b.Cluster == other.Cluster && !b.continues(other) && !other.continues(b):
 		if alone := strings.HasSuffix(b.last().dir, aloneMark); alone != strings.HasSuffix(other.last().dir, aloneMark) {
@@ -65,25 +67,22 @@ func (b *Backup) better(other *Backup, at int64) bool {
 	return b.To > other.To
 }
 
-// sure reports whether the backup has an instant, and all it has was committed.
-func (b *Backup) sure(at int64) bool { return b.To >= at && !b.Copied }
+// covers reports whether the backup extends to time at and contains only committed entries.
+func (b *Backup) covers(at int64) bool { return b.To >= at && !b.Copied }
 
-// continues reports whether b can be of the same log as a backup that has ended before. It is not if the disks of
-// all nodes were set back to an earlier copy: then the same indexes come once more, later. The cluster goes on from
-// the time of the copy, so that its new backup seems to have what has happened after that, and has not.
+// continues reports whether b can belong to the same log as an earlier backup. It cannot if all
+// disks were rolled back, because the same indexes then recur at later times. Cluster time resumes
+// from the rollback point, so the new backup appears to cover a period whose writes it lacks.
 func (b *Backup) continues(ended *Backup) bool {
 	end := ended.last()
 	return b.To >= ended.To && !slices.ContainsFunc(b.files(), func(f file) bool { return f.contradicts(end) })
 }
 
-// instant writes a cluster time, ms.
-func instant(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
-
-// Pasts returns the states of a backup, the oldest first, each with the log behind it up to the end of
-// the backup. keys decrypt them.
+// RestorePoints returns the backup's snapshots, oldest first, each with the log up to the end of
+// the backup. keys are used to decrypt them.
 func (b *Backup) Pasts(s Store, keys Keys) []Past {
-	list := make([]Past, len(b.states))
-	for i, st := range b.states {
+	list := make([]Past, len(b.snapshots))
+	for i, st := range b.snapshots {
 		log := b.log
 		for len(log) > 0 && log[0].last <= st.last {
 			log = log[1:]
@@ -93,8 +92,7 @@ func (b *Backup) Pasts(s Store, keys Keys) []Past {
 	return list
 }
 
-// Before returns the last state of a backup that is not later than an instant. There is one if the
-// backup begins before.
+// Before returns the last restore point at or before time at, or the first one if all are later.
 func (b *Backup) Before(at int64, s Store, keys Keys) *Past {
 	list := b.Pasts(s, keys)
 	for len(list) > 1 && list[len(list)-1].At > at {
@@ -103,23 +101,24 @@ func (b *Backup) Before(at int64, s Store, keys Keys) *Past {
 	return &list[len(list)-1]
 }
 
-// description is the payload of a state's own file.
-type description struct {
+// manifest is the payload of the file that marks a snapshot as complete.
+type manifest struct {
 	Format  int    `json:"format"`
-	Release string `json:"release"` // that has written it
-	// Streams are the parts of the keyspace, each with a state and a log of its own. This release has one.
+	Release string `json:"release"` // release that wrote the snapshot
+	// Streams is the number of keyspace partitions, each with its own snapshot and log. It is
+	// always 1 in this release.
 	Streams int `json:"streams"`
 }
 
 const format = 2
 
-// State checks the description of the state, and returns its contents. The caller closes them.
+// Open validates the manifest and returns the snapshot's contents, which the caller must close.
 func (p *Past) State(ctx context.Context) (io.ReadCloser, error) {
 	for payload, err := range read(ctx, p.store, []file{p.state.file}, p.keys.unpack) {
 		if err != nil {
 			return nil, err
 		}
-		var d description
+		var d manifest
 		if err := json.Unmarshal(payload, &d); err != nil {
 			return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, p.state.name(), err)
 		}
@@ -128,23 +127,23 @@ func (p *Past) State(ctx context.Context) (io.ReadCloser, error) {
 				"is no longer supported; export it with that version", d.Release)
 		}
 		if d.Format != format || d.Streams != 1 {
-			return nil, fmt.Errorf("the backup needs a newer release: %s has written it", d.Release)
+			return nil, fmt.Errorf("the backup needs a newer release: it was written by %s", d.Release)
 		}
 	}
 	next, stop := iter.Pull2(read(ctx, p.store, p.state.parts, p.keys.unpack))
-	return &contents{next: next, stop: stop}, nil
+	return &partReader{next: next, stop: stop}, nil
 }
 
-// contents are those of a state, from its parts.
-type contents struct {
+// partReader concatenates the parts of a snapshot.
+type partReader struct {
 	next func() ([]byte, error, bool)
 	stop func()
 	rest []byte
 	err  error
 }
 
-// Read reads on.
-func (c *contents) Read(to []byte) (int, error) {
+// Read implements io.Reader.
+func (c *partReader) Read(to []byte) (int, error) {
 	for len(c.rest) == 0 && c.err == nil {
 		part, err, more := c.next()
 		c.rest, c.err = part, err
@@ -160,14 +159,14 @@ func (c *contents) Read(to []byte) (int, error) {
 	return 0, c.err
 }
 
-// Close ends the reading.
-func (c *contents) Close() error {
+// Close cancels outstanding reads.
+func (c *partReader) Close() error {
 	c.stop()
 	return nil
 }
 
-// Each calls fn with the entries behind the state, in order. It stops at the first error and returns
-// it. The data of an entry may be kept.
+// Each calls fn for each entry after the snapshot, in order, and returns the first error. fn may
+// retain the entry's data.
 func (p *Past) Each(ctx context.Context, fn func(e *Entry) error) error {
 	i := 0
 	for payload, err := range read(ctx, p.store, p.log, p.keys.unpack) {
@@ -189,11 +188,12 @@ func (p *Past) Each(ctx context.Context, fn func(e *Entry) error) error {
 }
 
 const (
-	together  = 16 // requests at the same time: a bucket takes long to answer
-	readBound = 5 * time.Minute
+	concurrency = 16 // concurrent requests, to hide bucket latency
+	readTimeout = 5 * time.Minute
 )
 
-// read returns what open makes of the stored contents of files, in order. It ends at the first error.
+// read fetches files concurrently and yields the result of open for each, in order. It stops at the
+// first error.
 func read(ctx context.Context, s Store, files []file, open func(f *file, stored []byte) ([]byte, error)) iter.Seq2[[]byte, error] {
 	type result struct {
 		payload []byte
@@ -213,7 +213,7 @@ func read(ctx context.Context, s Store, files []file, open func(f *file, stored 
 				results[i] <- result{stored, err}
 			}()
 		}
-		for i := range min(together, len(files)) {
+		for i := range min(concurrency, len(files)) {
 			begin(i)
 		}
 		for i := range files {
@@ -222,15 +222,15 @@ func read(ctx context.Context, s Store, files []file, open func(f *file, stored 
 			if !yield(r.payload, r.err) || r.err != nil {
 				return
 			}
-			if i+together < len(files) {
-				begin(i + together)
+			if i+concurrency < len(files) {
+				begin(i + concurrency)
 			}
 		}
 	}
 }
 
 func readOne(ctx context.Context, s Store, f *file) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, readBound)
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	stored, err := s.Read(ctx, f.name())
 	if err != nil {
@@ -239,7 +239,7 @@ func readOne(ctx context.Context, s Store, f *file) ([]byte, error) {
 	return stored, nil
 }
 
-// Check compares all files of a backup with their sums. It needs no key.
+// Check verifies the checksums of all files in the backup. It needs no key.
 func (b *Backup) Check(ctx context.Context, s Store) error {
 	for _, err := range read(ctx, s, b.files(), func(f *file, stored []byte) ([]byte, error) { return nil, check(f, stored) }) {
 		if err != nil {

@@ -13,61 +13,74 @@ import (
 	"time"
 
 	"filippo.io/age"
+
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// PieceBytes is how much of a state is in a file, before it is compressed, and how much of the log makes
-// a file worth its while.
+// ChunkBytes is the uncompressed size of a snapshot part, and the amount of log that justifies
+// writing a file early.
 const PieceBytes = 8 << 20
 
-// logBytes is how much of the log is in a file, unless one entry is larger. It is more than PieceBytes,
-// so that not every large file is followed by a tiny one.
+// logBytes is the target size of a log file, unless a single entry is larger. It exceeds ChunkBytes
+// so that large files are not routinely followed by tiny ones.
 const logBytes = PieceBytes + PieceBytes/4
 
-// Writer brings backups of one cluster up to date. Its fields are set before the first call. It is for
-// one goroutine.
+// Writer keeps one cluster's backups up to date. Set its exported fields before the first call to
+// Save. It is not safe for concurrent use.
 type Writer struct {
 	Store   Store
-	Cluster string // its id; Save adds to it if a copy of the cluster saves there, too
-	Release string // of this program
+	Cluster string // cluster ID; Save appends a suffix if this cluster turns out to be a clone
+	Release string // Holdfast version, recorded in manifests
 	Every   time.Duration
-	To      []age.Recipient // who can read the backup; nil for everybody
-	// Copied says that the log comes from the files of one node. Its last entries may never have been
-	// committed: the node may have been cut off from the others. So such backups are kept apart from those
-	// that a cluster saves itself.
+	To      []age.Recipient // encryption recipients; nil for no encryption
+	// Copied indicates that the log comes from the files of a single node. Its last entries may be
+	// uncommitted if the node was partitioned, so such backups are kept separate from those that a
+	// cluster saves itself.
 	Copied bool
 	Log    *slog.Logger
 
-	known bool   // what the store has was read, and is still there
-	dir   string // of the backup that grows, "" for none
-	tip   file   // its last log file, or its state
-	state file   // its last state
-	later int64  // cluster time, ms, before which no other state is tried
-	again bool   // the last state could not be saved
-	parts []part // of that state, which are saved
-	ended file   // the end of the backup that this log does not continue, until another one has begun
-	gap   Gap    // the last one; zero if there is none
+	known    bool   // the store has been listed and the backup still exists
+	dir      string // directory of the current backup, or ""
+	tip      file   // its last log file or snapshot
+	snapshot file   // its last snapshot
+	ended    file   // end of a backup that this log does not continue, until a new one starts
+	gap      Gap    // most recent gap, or zero
 
-	own    uint64 // the last entry that another writer has saved before this one went on, 0 if this one has begun
-	split  uint64 // the first entry that another cluster has added differently, until another backup has begun
-	look   int64  // cluster time, ms, before which separate does not look again
-	latest int64  // the latest time, ms, up to which all files are known not to be of another cluster
-	beside int    // how often it has found another cluster, one look after the other
+	retry retryState
+	clone cloneState
 }
 
-// part is a part of a state that is not complete yet.
+// retryState carries a failed snapshot upload over to the next attempt.
+type retryState struct {
+	notBefore int64  // cluster time of the next attempt, in ms
+	again     bool   // the last snapshot could not be saved
+	parts     []part // its parts that were saved
+}
+
+// cloneState is used to detect another cluster that saves under the same ID.
+type cloneState struct {
+	resumedAt uint64 // last entry saved by the previous writer; 0 if this one started the backup
+	split     uint64 // first entry at which the clone diverged, until a new backup starts
+	nextCheck int64  // cluster time of the next check, in ms
+	latest    int64  // time in ms up to which no file belongs to a clone
+	sightings int    // consecutive checks that found a clone
+}
+
+// part is a saved chunk of an incomplete snapshot.
 type part struct {
 	file
-	plain sum // the sum before it was encrypted
+	plain sum // checksum before encryption
 }
 
-// Save saves all committed entries that the store does not have yet, and a state if the last one is
-// older than Every. It goes on where this or another writer has ended. If the log does not reach back
-// so far, it reports the gap and begins a new backup. It returns whether it has saved a state. After an
-// error it can be called again.
+// Save saves all committed entries that the store lacks, and a snapshot if the last one is older
+// than Every. It resumes where this or another writer stopped. If the log no longer reaches back
+// that far, it logs the gap and starts a new backup. Save reports whether it saved a snapshot, and
+// may be called again after an error.
 func (w *Writer) Save(ctx context.Context, from Source) (whole bool, err error) {
 	if w.dir != "" {
-		_, err := w.Store.Read(ctx, w.state.name())
-		w.known = err == nil // otherwise somebody may have removed the backup: without a state the log is of no use
+		_, err := w.Store.Read(ctx, w.snapshot.name())
+		// The backup may have been deleted; the log is useless without a snapshot.
+		w.known = err == nil
 	}
 	if !w.known {
 		if err := w.resume(ctx, from); err != nil {
@@ -85,131 +98,132 @@ func (w *Writer) Save(ctx context.Context, from Source) (whole bool, err error) 
 		}
 	}
 	if w.dir != "" {
-		if err := w.separate(ctx, from); err != nil {
+		if err := w.detectClone(ctx, from); err != nil {
 			return false, err
 		}
 	}
-	if w.dir != "" && (w.tip.at-w.state.at < w.Every.Milliseconds() || w.tip.at < w.later) {
+	if w.dir != "" && (w.tip.at-w.snapshot.at < w.Every.Milliseconds() || w.tip.at < w.retry.notBefore) {
 		return false, nil
 	}
-	whole, err = w.saveState(ctx, from)
+	whole, err = w.saveSnapshot(ctx, from)
 	if w.dir == "" || whole || err == nil || errors.Is(err, ErrGone) || ctx.Err() != nil {
 		return whole, err
 	}
-	w.Log.Warn("the backup gets no new state for now. The log is saved", "err", err)
-	w.later = w.tip.at + stateRetry.Milliseconds()
+	w.Log.Warn("cannot back up a snapshot; the log is still being saved", "err", err)
+	w.retry.notBefore = w.tip.at + snapshotRetry.Milliseconds()
 	return false, w.saveLog(ctx, from)
 }
 
-// stateRetry is the time between two attempts to save a state, which cost the node and the store much.
-const stateRetry = 10 * time.Minute
+// snapshotRetry is the interval between attempts to save a snapshot, which are expensive for both
+// the node and the store.
+const snapshotRetry = 10 * time.Minute
 
-// lookEvery is the time between two looks for another cluster, ms. They read the names of a day.
-const lookEvery = 60_000
+// cloneCheckMilli is the interval between checks for a clone. Each check lists a day's files.
+const cloneCheckMilli = 60_000
 
-// separate finds out whether another cluster with the same id saves to the same place, and parts from it. That happens
-// if somebody copies the disks of all nodes, and starts both. A master that was just replaced may not know the newest
-// entries, so two looks must find the same. Backups that do not precede this one do not matter: the other cluster goes
-// aside.
-func (w *Writer) separate(ctx context.Context, from Source) error {
-	if w.tip.at < w.look {
+// detectClone checks whether another cluster with the same ID saves to the same location, and
+// separates from it if so. This happens when all disks are copied and both clusters run. A master
+// that was just deposed may lack the newest entries, so two consecutive checks must agree. Backups
+// that do not precede this one are ignored, because their writer is the one that must move.
+func (w *Writer) detectClone(ctx context.Context, from Source) error {
+	if w.tip.at < w.clone.nextCheck {
 		return nil
 	}
-	w.look = w.tip.at + lookEvery
-	latest, found := w.latest, false
-	dirs, err := dirsOf(ctx, w.Store, w.Cluster, w.Copied)
+	w.clone.nextCheck = w.tip.at + cloneCheckMilli
+	latest, found := w.clone.latest, false
+	dirs, err := backupDirs(ctx, w.Store, w.Cluster, w.Copied)
 	for _, dir := range dirs {
 		days, bad := w.Store.Dirs(ctx, dir)
-		if bad != nil || len(days) == 0 || days[len(days)-1] < dayOf(w.latest) || dir != w.dir && precedes(w.dir, dir) {
+		if bad != nil || len(days) == 0 || days[len(days)-1] < dayOf(w.clone.latest) || dir != w.dir && precedes(w.dir, dir) {
 			err = errors.Join(err, bad)
 			continue
 		}
-		files, bad := listed(ctx, w.Store, dir+"/"+days[len(days)-1], nil)
+		files, bad := appendFiles(ctx, w.Store, dir+"/"+days[len(days)-1], nil)
 		err = errors.Join(err, bad)
 		for i := range files {
 			latest = max(latest, files[i].at)
-			found = found || files[i].at > w.latest && foreign(from, &files[i])
+			found = found || files[i].at > w.clone.latest && isForeign(from, &files[i])
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("look for other writers: %w", err)
+		return fmt.Errorf("check for other writers: %w", err)
 	}
-	if w.beside++; !found {
-		w.beside, w.latest = 0, latest
+	if w.clone.sightings++; !found {
+		w.clone.sightings, w.clone.latest = 0, latest
 	}
-	if w.beside < 2 {
+	if w.clone.sightings < 2 {
 		return nil
 	}
-	return w.part(ctx, from)
+	return w.separate(ctx, from)
 }
 
-// foreign reports whether a file is of another log, or newer than this one.
-func foreign(from Source, f *file) bool {
+// isForeign reports whether f belongs to a different log or extends past the end of from.
+func isForeign(from Source, f *file) bool {
 	if f.last > from.Last() {
 		return true
 	}
-	same, err := has(from, f)
+	same, err := containsFile(from, f)
 	return err == nil && !same
 }
 
-// part parts this cluster from another one with the same id. Each begins a backup that has all it has saved since
-// they have gone different ways, so that neither hides anything of the other. The cluster that has saved the last
-// thing that both have keeps its id: the other one was started from a copy. Neither may have done so, if both were
-// started then. Nobody can tell which is the copy, and both get another id.
-func (w *Writer) part(ctx context.Context, from Source) error {
+// separate ends the backup that this cluster shares with a clone. Each cluster starts a new backup
+// from the point of divergence, so neither hides the other's data. The cluster that saved the last
+// common entry is the original and keeps its ID. If both were restarted at that point, neither can
+// be identified as the original and both get a new ID.
+func (w *Writer) separate(ctx context.Context, from Source) error {
 	days, err := w.Store.Dirs(ctx, w.dir)
 	var files []file
 	for _, day := range days[max(0, len(days)-2):] {
 		if err == nil {
-			files, err = listed(ctx, w.Store, w.dir+"/"+day, files)
+			files, err = appendFiles(ctx, w.Store, w.dir+"/"+day, files)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("look for other writers: %w", err)
+		return fmt.Errorf("check for other writers: %w", err)
 	}
-	_, first := begun(w.dir)
-	w.split = first + 1
+	_, first := parseBackupDir(w.dir)
+	w.clone.split = first + 1
 	shared := false
 	for i := range files {
-		if f := &files[i]; f.kind == kindLog && foreign(from, f) && (!shared || f.first < w.split) {
-			w.split, shared = f.first, true
+		if f := &files[i]; f.kind == kindLog && isForeign(from, f) && (!shared || f.first < w.clone.split) {
+			w.clone.split, shared = f.first, true
 		}
 	}
-	w.dir, w.beside = "", 0
-	const both = "another cluster with the same id and the same past saves backups to the same place: one of them is a copy of the other's disks. "
-	if shared && w.split-1 > w.own {
-		w.Log.Warn(both + "This one has saved there first. It begins a new backup, and the other one goes aside")
+	w.dir, w.clone.sightings = "", 0
+	const both = "a cluster with the same ID and history saves to this backup location, so one is a clone of the other; "
+	if shared && w.clone.split-1 > w.clone.resumedAt {
+		w.Log.Warn(both + "starting a new backup, and the other cluster will change its backup ID")
 		return nil
 	}
 	w.Cluster += apartMark + nameOf(w.tip.at)
-	w.Log.Warn(both+"This one goes on apart. To restore what it has saved since they differ, name it with --cluster", "cluster", w.Cluster)
+	w.Log.Warn(both+"continuing under a new backup ID, which later restores must pass as --cluster", "cluster", w.Cluster)
 	return nil
 }
 
-// resume finds the backup that can go on. It need not be the last one: if the disks of the cluster were set back,
-// the backup from before ends later for a while.
+// resume finds the backup that this log continues. It need not be the latest one: after a disk
+// rollback, the earlier backup temporarily ends later.
 func (w *Writer) resume(ctx context.Context, from Source) error {
-	all, err := ends(ctx, w.Store, w.Cluster, w.Copied)
+	all, err := listTails(ctx, w.Store, w.Cluster, w.Copied)
 	if err != nil {
 		return err
 	}
 	had := w.dir != ""
 	w.dir = ""
 	if len(all) > 0 {
-		w.latest = max(w.latest, all[0].To)
+		w.clone.latest = max(w.clone.latest, all[0].To)
 	}
 	for _, b := range all {
 		tip := b.last()
-		same, err := has(from, tip)
+		same, err := containsFile(from, tip)
 		if err != nil && !errors.Is(err, ErrGone) {
 			return err
 		}
 		if same {
 			if !had || tip.sum != w.tip.sum {
-				w.own = tip.last
+				w.clone.resumedAt = tip.last
 			}
-			w.Cluster, w.dir, w.tip, w.state = b.Cluster, tip.dir, *tip, b.states[len(b.states)-1].file
-			w.split, w.ended = 0, file{}
+			w.Cluster, w.dir, w.tip, w.snapshot = b.Cluster, tip.dir, *tip, b.snapshots[len(b.snapshots)-1].file
+			w.clone.split, w.ended = 0, file{}
 			w.gap = lastGap(all, w.Cluster)
 			return nil
 		}
@@ -218,12 +232,12 @@ func (w *Writer) resume(ctx context.Context, from Source) error {
 	case len(all) > 0:
 		w.ended = *all[0].last()
 	case had:
-		w.Log.Warn("the backup is gone: somebody has removed its files. A new backup begins")
+		w.Log.Warn("backup files were deleted externally; starting a new backup")
 	}
 	return nil
 }
 
-// lastGap is the last gap between the backups of a cluster, zero if there is none.
+// lastGap returns the most recent gap in a cluster's backups, or zero.
 func lastGap(all []*Backup, cluster string) (last Gap) {
 	var own []Backup
 	for _, b := range all {
@@ -238,33 +252,36 @@ func lastGap(all []*Backup, cluster string) (last Gap) {
 	return last
 }
 
-// Gap is the last time that the backups of the cluster lack, as far as the last Save knows. It is zero if there is none.
+// Gap returns the most recent gap in the cluster's backups as of the last Save, or zero.
 func (w *Writer) Gap() Gap { return w.gap }
 
-// began notes that a new backup has begun with a state, and says what lies between it and the one from before.
-func (w *Writer) began(made *file) {
+// startBackup records that a new backup has started with a snapshot, and logs any discontinuity
+// with the previous one.
+func (w *Writer) startBackup(snap *file) {
 	end := w.ended
-	w.dir, w.tip, w.latest = made.dir, *made, max(w.latest, made.at)
-	w.ended, w.own, w.split = file{}, 0, 0
+	w.dir, w.tip, w.clone.latest = snap.dir, *snap, max(w.clone.latest, snap.at)
+	w.ended, w.clone.resumedAt, w.clone.split = file{}, 0, 0
 	switch {
-	case end.at == 0, end.last == made.last && end.term == made.term:
-	case end.at < made.at:
-		w.gap = Gap{w.Cluster, end.at, made.at}
-		w.Log.Warn("the backup has a gap: the log does not have the entries of that time any more. No second of it can be restored",
-			"from", instant(end.at), "to", instant(made.at))
+	case end.at == 0, end.last == snap.last && end.term == snap.term:
+	case end.at < snap.at:
+		w.gap = Gap{w.Cluster, end.at, snap.at}
+		w.Log.Warn("the backup has a gap that cannot be restored, because the log no longer contains those entries",
+			"from", clock.FormatMilli(end.at), "to", clock.FormatMilli(snap.at))
 	default:
-		w.Log.Warn("a new backup begins: the log does not continue the one from before, as if the disks of all nodes were set back",
-			"ended", instant(end.at), "from", instant(made.at))
+		w.Log.Warn("starting a new backup because the log does not continue the previous one; the disks may have been rolled back",
+			"ended", clock.FormatMilli(end.at), "from", clock.FormatMilli(snap.at))
 	}
 }
 
-// maxBehind is how many entries a new master may have written before its clock reaches that of the last one.
+// maxBehind is the number of entries that a new master may write before its clock catches up with
+// its predecessor's.
 const maxBehind = 100
 
-// has reports whether a log has the last entry of a file. As in raft, both then have the same entries up to there. The
-// term alone does not say so: if the disks of all nodes were set back to an earlier copy, the same terms come once
-// more, at another time. If the log does not have the entry any more, or not yet, the error is ErrGone.
-func has(from Source, f *file) (bool, error) {
+// containsFile reports whether the log contains the last entry of f, which implies, as in Raft,
+// that all earlier entries match. Comparing terms is not enough, because terms recur at different
+// times after all disks are rolled back. It returns ErrGone if the entry is outside the log's
+// range.
+func containsFile(from Source, f *file) (bool, error) {
 	if f.last == 0 {
 		return true, nil
 	}
@@ -272,11 +289,11 @@ func has(from Source, f *file) (bool, error) {
 	if err != nil || e.Term != f.term {
 		return false, err
 	}
-	// The time of a file is the latest one up to there, and some entries have none.
+	// A file's time is the maximum over all entries so far, and some entries have no time.
 	for index := f.last - 1; e.At < f.at && index > 0 && f.last-index <= maxBehind; index-- {
 		e, err = from.Entry(index)
 		if errors.Is(err, ErrGone) {
-			return true, nil // nothing says otherwise
+			return true, nil // no evidence of divergence
 		}
 		if err != nil {
 			return false, err
@@ -285,10 +302,10 @@ func has(from Source, f *file) (bool, error) {
 	return e.At == f.at, nil
 }
 
-// saveLog saves the entries behind the tip.
+// saveLog saves the entries after the tip.
 func (w *Writer) saveLog(ctx context.Context, from Source) error {
 	for end := from.Last(); w.tip.last < end; {
-		next := file{dir: w.dir, kind: kindLog, first: w.tip.last + 1, last: w.tip.last, at: w.tip.at, before: none}
+		next := file{dir: w.dir, kind: kindLog, first: w.tip.last + 1, last: w.tip.last, at: w.tip.at, before: noSum}
 		if w.tip.kind == kindLog {
 			next.before = w.tip.sum
 		}
@@ -312,101 +329,101 @@ func (w *Writer) saveLog(ctx context.Context, from Source) error {
 	return nil
 }
 
-// saveState saves a state that is newer than the last one: its parts, and then the file that makes it
-// complete. It returns whether there is one.
-func (w *Writer) saveState(ctx context.Context, from Source) (whole bool, err error) {
+// saveSnapshot saves a snapshot that is newer than the last one: first its parts, then its
+// manifest. It reports whether it saved one.
+func (w *Writer) saveSnapshot(ctx context.Context, from Source) (whole bool, err error) {
 	s, err := w.open(ctx, from)
 	if err != nil {
-		return false, fmt.Errorf("no state for the backup: %w", err)
+		return false, fmt.Errorf("open snapshot for backup: %w", err)
 	}
-	w.again = false
+	w.retry.again = false
 	defer s.Contents.Close()
 	if w.dir != "" {
-		if err := w.saveLog(ctx, from); err != nil || s.Index <= w.state.last {
+		if err := w.saveLog(ctx, from); err != nil || s.Index <= w.snapshot.last {
 			return false, err
 		}
-		if w.tip.last < s.Index { // the log has a gap before the state
+		if w.tip.last < s.Index { // the log has a gap before the snapshot
 			w.dir = ""
 		}
 	}
-	made := file{dir: w.dir, kind: kindState, last: s.Index, term: s.Term, at: s.At, before: none}
+	snap := file{dir: w.dir, kind: kindManifest, last: s.Index, term: s.Term, at: s.At, before: noSum}
 	if w.dir == "" {
-		made.dir = fmt.Sprintf("%s/%s-%d", w.Cluster, nameOf(s.At), s.Index)
+		snap.dir = fmt.Sprintf("%s/%s-%d", w.Cluster, nameOf(s.At), s.Index)
 		switch {
 		case w.Copied:
-			made.dir += copiedMark
-		case w.split > 0:
-			made.dir += fmt.Sprintf("-%d%s", w.split, aloneMark)
+			snap.dir += copiedMark
+		case w.clone.split > 0:
+			snap.dir += fmt.Sprintf("-%d%s", w.clone.split, aloneMark)
 		}
 	}
-	w.again = true
-	if err := w.saveParts(ctx, &made, s.Contents, from); err != nil {
+	w.retry.again = true
+	if err := w.saveParts(ctx, &snap, s.Contents, from); err != nil {
 		return false, err
 	}
-	text, err := json.Marshal(description{Format: format, Release: w.Release, Streams: 1})
+	text, err := json.Marshal(manifest{Format: format, Release: w.Release, Streams: 1})
 	if err == nil {
-		err = w.write(ctx, &made, text)
+		err = w.write(ctx, &snap, text)
 	}
 	if err == nil {
-		err = w.verify(ctx, &made)
+		err = w.verify(ctx, &snap)
 	}
 	if err != nil {
 		return false, err
 	}
 	if w.dir == "" {
-		w.began(&made)
+		w.startBackup(&snap)
 	}
-	w.state, w.again, w.parts = made, false, nil
+	w.snapshot, w.retry.again, w.retry.parts = snap, false, nil
 	return true, w.saveLog(ctx, from)
 }
 
-// open opens the state that is to be saved. If a new backup has to begin where another one has ended, that is not a
-// new state, but one from before, if the log leads on from there: so the gap is as short as possible.
+// open opens the snapshot to save. When a new backup must start where another ended, it prefers a
+// retained snapshot from which the log continues, to keep the gap as short as possible.
 func (w *Writer) open(ctx context.Context, from Source) (*State, error) {
-	if w.dir != "" || w.split == 0 && w.ended.at == 0 {
-		return from.State(ctx, w.again)
+	if w.dir != "" || w.clone.split == 0 && w.ended.at == 0 {
+		return from.State(ctx, w.retry.again)
 	}
-	s, err := from.Past(max(w.split, w.ended.last+1))
+	s, err := from.Past(max(w.clone.split, w.ended.last+1))
 	if err != nil {
-		return from.State(ctx, w.again)
+		return from.State(ctx, w.retry.again)
 	}
 	at := file{last: s.Index, term: s.Term, at: s.At}
-	if w.split > 0 || s.Index >= w.ended.last && !at.contradicts(&w.ended) {
+	if w.clone.split > 0 || s.Index >= w.ended.last && !at.contradicts(&w.ended) {
 		return s, nil
 	}
 	if err := s.Contents.Close(); err != nil {
 		return nil, err
 	}
-	return from.State(ctx, w.again)
+	return from.State(ctx, w.retry.again)
 }
 
-// verify checks that the store lists the whole state. Parts from an earlier attempt may have been removed
-// since.
-func (w *Writer) verify(ctx context.Context, made *file) error {
-	files, err := listed(ctx, w.Store, made.day(), nil)
+// verify checks that the store lists the complete snapshot, since parts from an earlier attempt may
+// have been deleted.
+func (w *Writer) verify(ctx context.Context, snap *file) error {
+	files, err := appendFiles(ctx, w.Store, snap.day(), nil)
 	if err != nil {
-		return fmt.Errorf("list the backups: %w", err)
+		return fmt.Errorf("list backups: %w", err)
 	}
 	for _, b := range backupsOf(files) {
-		if slices.ContainsFunc(b.states, func(s state) bool { return s.sum == made.sum }) {
+		if slices.ContainsFunc(b.snapshots, func(s storedSnapshot) bool { return s.sum == snap.sum }) {
 			return nil
 		}
 	}
-	w.parts = nil
-	return errors.New("the store does not list the state that was written")
+	w.retry.parts = nil
+	return errors.New("the store does not list the snapshot that was just written")
 }
 
-// saveParts saves the parts of a state, and notes them in its own file. It leaves out those that the last
-// attempt has saved. Meanwhile it saves the log, which must not wait for a large state.
-func (w *Writer) saveParts(ctx context.Context, made *file, contents io.Reader, from Source) error {
-	for piece := new(bytes.Buffer); ; piece.Reset() {
-		n, err := io.CopyN(piece, contents, PieceBytes)
+// saveParts saves the parts of a snapshot and records them in its manifest, skipping those that the
+// last attempt saved. It saves the log between parts, so that a large snapshot does not delay it.
+func (w *Writer) saveParts(ctx context.Context, snap *file, contents io.Reader, from Source) error {
+	for chunk := new(bytes.Buffer); ; chunk.Reset() {
+		n, err := io.CopyN(chunk, contents, PieceBytes)
 		last := errors.Is(err, io.EOF)
 		if err != nil && !last {
-			return fmt.Errorf("read the state for the backup: %w", err)
+			return fmt.Errorf("read snapshot for backup: %w", err)
 		}
 		if n > 0 {
-			if err := w.savePart(ctx, made, piece.Bytes()); err != nil {
+			if err := w.savePart(ctx, snap, chunk.Bytes()); err != nil {
 				return err
 			}
 		}
@@ -421,29 +438,29 @@ func (w *Writer) saveParts(ctx context.Context, made *file, contents io.Reader, 
 	}
 }
 
-// savePart saves the next part of a state, unless the last attempt has saved it.
-func (w *Writer) savePart(ctx context.Context, made *file, piece []byte) error {
-	next, at := part{*made, sumOf(piece)}, int(made.first)
-	next.kind, next.first = kindPart, made.first+1
-	if at >= len(w.parts) || next.plain != w.parts[at].plain || next.head() != w.parts[at].head() {
-		if err := w.write(ctx, &next.file, piece); err != nil {
+// savePart saves the next part of a snapshot, unless the last attempt saved it.
+func (w *Writer) savePart(ctx context.Context, snap *file, chunk []byte) error {
+	next, at := part{*snap, sumOf(chunk)}, int(snap.first)
+	next.kind, next.first = kindPart, snap.first+1
+	if at >= len(w.retry.parts) || next.plain != w.retry.parts[at].plain || next.head() != w.retry.parts[at].head() {
+		if err := w.write(ctx, &next.file, chunk); err != nil {
 			return err
 		}
-		w.parts = append(w.parts[:at], next)
+		w.retry.parts = append(w.retry.parts[:at], next)
 	}
-	made.first, made.before = next.first, w.parts[at].sum
+	snap.first, snap.before = next.first, w.retry.parts[at].sum
 	return nil
 }
 
-// write writes a file, and sets its sum.
+// write stores a file and sets its checksum and size.
 func (w *Writer) write(ctx context.Context, f *file, payload []byte) error {
 	stored, err := pack(f, payload, w.To)
 	if err != nil {
-		return fmt.Errorf("file for the backup: %w", err)
+		return fmt.Errorf("encode backup file: %w", err)
 	}
 	f.sum, f.size = sumOf(stored), int64(len(stored))
 	if err := w.Store.Write(ctx, f.name(), stored); err != nil {
-		return fmt.Errorf("write to the backup: %w", err)
+		return fmt.Errorf("write backup file: %w", err)
 	}
 	return nil
 }

@@ -20,40 +20,40 @@ import (
 // MaxEntryBytes is the highest allowed value of max-entry-bytes.
 const MaxEntryBytes = 60 << 20
 
-// memory keeps the process within memory-limit: a master that comes near it refuses data. See
-// docs/adr/0042-memory.md.
+// Memory keeps the process within memory-limit by making the master reject new data as usage
+// approaches the limit. See docs/adr/0042-memory.md.
 type Memory struct {
-	log        *slog.Logger
-	settings   *config.Settings
-	state      *store.Store
-	machine    int64           // the limit of the control group, 0 for none
-	pacer      *memlimit.Pacer // nil if the process belongs to another program
-	beat       chan struct{}   // time has passed
-	peersShort func() bool     // too many of the other nodes are short of memory
+	log      *slog.Logger
+	settings *config.Settings
+	state    *store.Store
+	machine  int64           // cgroup memory limit, 0 for none
+	pacer    *memlimit.Pacer // nil if the node is embedded in another application
+	beat     chan struct{}   // signaled on each heartbeat
+	peersLow func() bool     // reports whether too many other nodes are low on memory
 
-	limit atomic.Int64 // in force, bytes, 0 for none
+	limit atomic.Int64 // effective limit in bytes, 0 for none
 
-	// The rest belongs to the goroutine of run.
-	meter *memlimit.Meter
-	cycle uint64 // the last garbage collection that was seen
-	then  int64  // what keys and values took then, at least
-	last  int64  // what they took at the last look
-	short bool   // as it was logged
+	// The remaining fields are owned by the Run goroutine.
+	meter    *memlimit.Meter
+	cycle    uint64 // most recent GC cycle observed
+	dataAtGC int64  // lower bound of the dataset size at that cycle
+	lastData int64  // dataset size at the previous measurement
+	low      bool   // low memory has been logged
 }
 
 // NewMemory returns a Memory that has taken its first measurement. If ownsProcess is set, it also
-// paces the garbage collector. peersShort reports whether too many other nodes are low on memory.
+// paces the garbage collector. peersLow reports whether too many other nodes are low on memory.
 func NewMemory(
-	log *slog.Logger, settings *config.Settings, state *store.Store, ownsProcess bool, peersShort func() bool,
+	log *slog.Logger, settings *config.Settings, state *store.Store, ownsProcess bool, peersLow func() bool,
 ) *Memory {
 	m := &Memory{
 		log: log, settings: settings, state: state, machine: MachineMemory(), beat: make(chan struct{}, 1),
-		meter: memlimit.NewMeter(), peersShort: peersShort,
+		meter: memlimit.NewMeter(), peersLow: peersLow,
 	}
 	if ownsProcess {
 		m.pacer = &memlimit.Pacer{KeepPercent: os.Getenv("GOGC") != "", KeepLimit: os.Getenv("GOMEMLIMIT") != ""}
 	}
-	m.look()
+	m.measure()
 	return m
 }
 
@@ -61,15 +61,15 @@ func NewMemory(
 func MachineMemory() int64 { return memlimit.Limit() }
 
 const (
-	// memoryBeats is how many beats lie between two looks, for a quarter of a second.
+	// memoryBeats is the number of heartbeats between measurements, about 250 ms.
 	memoryBeats = 3
-	// fullPercent of the limit are in use when memory is short. The rest is for garbage, and for what
-	// comes until the next collection shows it.
+	// fullPercent is the share of the limit above which memory is low. The rest is headroom for
+	// garbage and for allocations that only the next GC cycle reveals.
 	fullPercent = 75
-	// unsurePercent of the limit may be counted twice.
+	// unsurePercent is the share of the limit that may be double-counted before a GC is forced.
 	unsurePercent = 5
-	// roomyPercent are in use when the log says that there is memory again.
-	roomyPercent = 70
+	// recoveredPercent is the share of the limit below which recovery is logged.
+	recoveredPercent = 70
 )
 
 // Beat signals that a heartbeat interval has passed. It does not block.
@@ -81,7 +81,7 @@ func (m *Memory) Limit() int64 { return m.limit.Load() }
 // CheckScripts returns an error if the script memory limit in c is too high for this machine.
 func (m *Memory) CheckScripts(c *config.Config) error { return c.CheckScriptMemory(m.machine) }
 
-// run looks until ctx ends.
+// Run measures memory usage periodically until ctx is canceled.
 func (m *Memory) Run(ctx context.Context) error {
 	for beats := 1; ; beats++ {
 		select {
@@ -89,15 +89,15 @@ func (m *Memory) Run(ctx context.Context) error {
 			return nil
 		case <-m.beat:
 			if beats%memoryBeats == 0 {
-				m.look()
+				m.measure()
 			}
 		}
 	}
 }
 
-// look measures what the process needs, and says how much keys and values may take until the next
-// look. Garbage does not count: the runtime frees it before the limit is reached.
-func (m *Memory) look() {
+// measure estimates the memory in use and sets how far the dataset may grow until the next
+// measurement. Garbage is not counted, because the runtime frees it before the limit is reached.
+func (m *Memory) measure() {
 	limit := m.settings.Config().EffectiveMemoryLimit(m.machine)
 	m.limit.Store(limit)
 	inUse, data := m.inUse()
@@ -109,47 +109,48 @@ func (m *Memory) look() {
 		return
 	}
 	full := limit / 100 * fullPercent
-	if inUse > full && data-m.then > limit/100*unsurePercent {
-		runtime.GC() // after a snapshot was restored, for example, much is counted twice
+	if inUse > full && data-m.dataAtGC > limit/100*unsurePercent {
+		runtime.GC() // much is double-counted after a snapshot restore, for example
 		inUse, data = m.inUse()
 	}
 	m.state.SetCeiling(data + full - inUse)
-	switch facts := []any{"in_use", inUse, "limit", limit}; {
-	case !m.short && inUse > full:
-		m.short = true
-		m.log.Error("memory is short: the master takes only writes that remove data while it, or too many other nodes, are short of memory", facts...)
-	case m.short && inUse < limit/100*roomyPercent:
-		m.short = false
-		m.log.Info("there is memory again", facts...)
+	switch attrs := []any{"in_use", inUse, "limit", limit}; {
+	case !m.low && inUse > full:
+		m.low = true
+		m.log.Error("memory is low: the master accepts only writes that delete data while it or too many other nodes are low on memory", attrs...)
+	case m.low && inUse < limit/100*recoveredPercent:
+		m.low = false
+		m.log.Info("memory usage is back to normal", attrs...)
 	}
 }
 
-// inUse is what the process needs, and what of that are keys and values. The whole is known as of the
-// last garbage collection. Keys and values have grown or shrunk since by a known amount, or less.
+// inUse returns the memory that the process needs, and the dataset's share of it. The total is
+// known only as of the last GC cycle, so it is adjusted by an upper bound of the dataset's growth
+// since then.
 func (m *Memory) inUse() (all, data int64) {
 	need := m.meter.Read()
 	data = m.state.Used()
-	if need.Cycle != m.cycle { // it was somewhere between the last look and this one
-		m.cycle, m.then = need.Cycle, min(m.last, data)
+	if need.Cycle != m.cycle { // the cycle ran since the previous measurement
+		m.cycle, m.dataAtGC = need.Cycle, min(m.lastData, data)
 	}
-	m.last = data
+	m.lastData = data
 	// Copies of a key share memory only until the next restart, so they count in full.
-	return max(need.Live+data-m.then, data) + need.Other, data
+	return max(need.Live+data-m.dataAtGC, data) + need.Other, data
 }
 
-// refusal is why a master takes no data at this moment, nil if it does.
+// Refusal returns the error with which the master currently rejects new data, or nil.
 func (m *Memory) Refusal() error {
 	switch {
 	case m.state.Pressure() == store.OutOfMemory:
 		return resp.ErrOOM
-	case m.state.Crowded() || m.peersShort():
+	case m.state.Crowded() || m.peersLow():
 		return resp.ErrMemoryLimit
 	}
 	return nil
 }
 
-// ReplyBudget bounds the replies that wait for slow clients. It applies separately to encoded
-// replies and to those that are not encoded yet, and is part of memory-limit.
+// ReplyBudget returns the maximum size of the replies queued for slow clients. It applies
+// separately to encoded and unencoded replies, and counts toward memory-limit.
 func (m *Memory) ReplyBudget() int64 {
 	const minBytes, maxBytes, share = 16 << 20, 512 << 20, 16
 	if limit := m.limit.Load(); limit > 0 {
@@ -158,6 +159,6 @@ func (m *Memory) ReplyBudget() int64 {
 	return maxBytes
 }
 
-// budget bounds what the requests of all clients may take together. It is part of memory-limit, but
-// leaves room for the largest request.
+// Budget returns the maximum total size of all clients' requests. It counts toward memory-limit,
+// but is never smaller than the largest allowed request.
 func (m *Memory) Budget() int64 { return max(MaxEntryBytes, m.ReplyBudget()) }

@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Keys and values that came since the last look, as when a snapshot is restored, and that the last
-// garbage collection has found, do not count twice: the node would refuse writes with half its memory
-// free.
+// Data that was added since the last measurement, as in a snapshot restore, and that the last GC
+// cycle has already seen must not be counted twice. Otherwise the node would reject writes with
+// half its memory free.
 func TestRestoredDataIsCountedOnce(t *testing.T) {
 	const size, limit = 128 << 20, 320 << 20
 	c := config.Default()
@@ -26,7 +26,7 @@ func TestRestoredDataIsCountedOnce(t *testing.T) {
 		}
 	})
 	runtime.GC()
-	if m.look(); state.Crowded() {
-		t.Errorf("memory is short with %d of %d bytes in use", state.Used(), limit)
+	if m.measure(); state.Crowded() {
+		t.Errorf("memory is low with %d of %d bytes in use", state.Used(), limit)
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 )
 
-// ownFiles is how many open files the node needs itself: for the log and snapshots, and for the
-// connections of other nodes and of the metrics port.
-const ownFiles = 768
+// reservedFiles is the number of file descriptors reserved for the log, snapshots, peer connections
+// and the metrics port.
+const reservedFiles = 768
 
-// fileLimit returns how many files this process may open.
+// fileLimit returns the process's limit on open files.
 func fileLimit() int {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil || limit.Cur > math.MaxInt32 {
@@ -26,15 +26,15 @@ func MaxHandshakes() int { return handshakeLimit(fileLimit()) }
 // handshakeLimit returns how many concurrent TLS handshakes a process with this file limit allows.
 func handshakeLimit(files int) int { return max(1, min(listen.MaxHandshakes, files/8)) }
 
-// ClientFiles is how many of the files that this process may open are left to clients.
+// ClientFiles returns the number of file descriptors available for client connections.
 func ClientFiles() int {
 	all := fileLimit()
-	return all - min(ownFiles+handshakeLimit(all), all/2)
+	return all - min(reservedFiles+handshakeLimit(all), all/2)
 }
 
-// share is how many clients each port may serve, so that together they need no more than the given
-// number of files. The data port takes precedence, but leaves the Sentinel port a quarter. Each
-// port serves at least one client.
+// SplitClients divides the available file descriptors between the data port and the Sentinel port,
+// up to wanted for each. The data port takes precedence but leaves a quarter to the Sentinel port.
+// Each port gets at least one.
 func SplitClients(wanted, files int) (data, sentinel int) {
 	data = min(wanted, files-min(wanted, files/4))
 	return max(1, data), max(1, min(wanted, files-data))

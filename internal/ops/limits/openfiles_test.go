@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// The ports share what there is: never more than all of it, everything wanted if that
-// fits, and neither port goes without.
-func TestPortsShareTheFiles(t *testing.T) {
+// The ports never exceed the available descriptors, get what they want if it fits, and get at least
+// one each.
+func TestSplitClients(t *testing.T) {
 	for _, tc := range []struct{ wanted, files, data, sentinel int }{
 		{10_000, math.MaxInt32, 10_000, 10_000},
 		{10_000, 20_000, 10_000, 10_000},
@@ -23,6 +23,6 @@ func TestPortsShareTheFiles(t *testing.T) {
 		}
 	}
 	if n := ClientFiles(); n < 1 {
-		t.Errorf("%d files are left to clients", n)
+		t.Errorf("ClientFiles() = %d, want at least 1", n)
 	}
 }

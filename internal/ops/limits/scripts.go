@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// throttleFactor is the ratio of all time to the time that an aborted script may use.
+	// throttleFactor limits a script that keeps being aborted to one tenth of the elapsed time.
 	throttleFactor = 10
 	// abortLogInterval is the minimum time between two log lines about aborted scripts.
 	abortLogInterval = 10 * time.Second
@@ -33,7 +33,7 @@ type ScriptMonitor struct {
 	// Timeouts is the clock of all timeouts that wait for a state machine. It is paused while a
 	// script runs on any node.
 	Timeouts clock.Pausable
-	remote   bool // Timeouts is paused for another node; owned by the goroutine of roles
+	remote   bool // Timeouts is paused for another node; owned by the caller of SetRemote
 
 	active    atomic.Int32 // scripts that are running on this node
 	lastStart atomic.Int64 // clock.Mono
@@ -79,12 +79,12 @@ func (m *ScriptMonitor) ScriptEnded(run command.ScriptRun) {
 	m.Timeouts.Resume()
 	m.active.Add(-1)
 	if run.Abort != "" && (!run.Replicated || m.master()) {
-		m.aborted(run)
+		m.recordAbort(run)
 	}
 }
 
-// aborted counts, throttles and logs an aborted script.
-func (m *ScriptMonitor) aborted(run command.ScriptRun) {
+// recordAbort counts, throttles and logs an aborted script.
+func (m *ScriptMonitor) recordAbort(run command.ScriptRun) {
 	limit, count := "script-time-limit", &m.timeAborts
 	switch run.Abort {
 	case resp.ErrScriptMemory:
@@ -130,7 +130,7 @@ func (m *ScriptMonitor) Throttled(c *command.Call) bool {
 	return clock.Mono() < m.mu.until[name]
 }
 
-// Unthrottle lets all scripts run again at once.
+// Unthrottle immediately lets all scripts run again.
 func (m *ScriptMonitor) Unthrottle() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -171,7 +171,7 @@ type Bypassable[T any] struct{ last atomic.Pointer[T] }
 func (b *Bypassable[T]) Get(m *ScriptMonitor, read func() T) (value T) {
 	fresh := make(chan T, 1)
 	if !m.holdsStore() {
-		go func() { // ends when the lock is available
+		go func() { // exits once the lock is available
 			v := read()
 			b.last.Store(&v)
 			fresh <- v

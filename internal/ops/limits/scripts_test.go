@@ -54,7 +54,7 @@ func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
 			t.Helper()
 			testkit.Pause(t.Context(), d-time.Millisecond)
 			if !m.Throttled(eval) || !m.Throttled(bySHA) || m.Throttled(other) {
-				t.Errorf("not exactly the aborted script is throttled for %v", d)
+				t.Errorf("want only the aborted script to be throttled for %v", d)
 			}
 			testkit.Pause(t.Context(), time.Millisecond)
 			if m.Throttled(eval) {
@@ -83,12 +83,12 @@ func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
 	})
 }
 
-// A script that has escaped its time limit no longer excuses the node from health checks.
+// Health checks no longer bypass a script that has escaped its time limit.
 func TestHungScriptIsNotBypassed(t *testing.T) {
 	var m ScriptMonitor
 	m.ScriptStarted()
 	m.lastStart.Add(-int64(hungScript))
 	if m.holdsStore() {
-		t.Error("a hung script still excuses the node")
+		t.Error("holdsStore() = true for a hung script")
 	}
 }

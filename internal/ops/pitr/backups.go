@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// SaveBackup brings the backups of a cluster up to date with the files of a node that does not run.
-// Cluster and Copied of the writer are set here.
+// SaveBackup updates a cluster's backups from the files of a stopped node. It sets w.Cluster and
+// w.Copied.
 func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
 	h, err := cluster.OpenHistory(o.Config.Dir, o.Config.EncryptionKeyFile, o.Log)
 	if err != nil {
@@ -43,29 +43,29 @@ func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
 	_, err = w.Save(ctx, &logSource{
 		last:  func() uint64 { return last },
 		entry: withSkips(h.Entry, record.Skipped, o.Table),
-		state: func(context.Context, bool) (*raft.SnapshotMeta, io.ReadCloser, error) {
+		newest: func(context.Context, bool) (*raft.SnapshotMeta, io.ReadCloser, error) {
 			return h.Snapshots().OpenNewest()
 		},
-		past: func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
+		before: func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 			return h.Snapshots().OpenPast(index, h.First())
 		},
-		messages: raftfsm.NewBlanker(o.Table.ByName),
+		redactor: raftfsm.NewBlanker(o.Table.ByName),
 	})
 	return err
 }
 
-// pastBackup is a past state in a backup, with the log behind it.
-type pastBackup struct {
+// backupHistory is a history that reads a snapshot and the subsequent log from a backup.
+type backupHistory struct {
 	*backup.Past
-	ctx context.Context // ends the reading
+	ctx context.Context // cancels reads
 }
 
-var _ history = pastBackup{}
+var _ history = backupHistory{}
 
-// openBackup opens the backup that has the wanted instant. If that is later than the last backup, the
-// end of that one is wanted from then on.
+// openBackup opens the backup that covers p.At. If p.At is later than the last backup, it is moved
+// to the end of that backup.
 func openBackup(ctx context.Context, p *Target) (history, error) {
-	place, err := backup.Open(p.Dir)
+	location, err := backup.Open(p.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -73,61 +73,61 @@ func openBackup(ctx context.Context, p *Target) (history, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := backup.List(ctx, place)
+	all, err := backup.List(ctx, location)
 	if err != nil {
 		return nil, err
 	}
 	if len(all) == 0 {
-		return nil, fmt.Errorf("%s holds neither the files of a node nor backups", p.Dir)
+		return nil, fmt.Errorf("%s contains neither a node's data files nor backups", p.Dir)
 	}
 	all = slices.DeleteFunc(all, func(b backup.Backup) bool {
 		return p.Cluster != "" && p.Cluster != b.Cluster && p.Cluster != cluster.BaseID(b.Cluster)
 	})
-	if found := clustersOf(all); len(found) > 1 {
-		return nil, fmt.Errorf("%s has backups of several clusters: --cluster must name one of %s", p.Dir, strings.Join(found, ", "))
+	if found := baseIDs(all); len(found) > 1 {
+		return nil, fmt.Errorf("%s contains backups of several clusters: use --cluster to select one of %s", p.Dir, strings.Join(found, ", "))
 	}
 	b, err := p.choose(all)
 	if err != nil {
 		return nil, err
 	}
 	for i := range all {
-		p.unseen = p.unseen || all[i].To > b.To
+		p.laterBackups = p.laterBackups || all[i].To > b.To
 	}
 	if end := time.UnixMilli(b.To); p.At.After(end) {
-		p.At = end // nothing has expired since: the log does not say so
+		p.At = end // the log records no expirations after this point
 	}
-	return pastBackup{b.Before(p.At.UnixMilli(), place, keys), ctx}, nil
+	return backupHistory{b.Before(p.At.UnixMilli(), location, keys), ctx}, nil
 }
 
-// choose returns the backup from which the wanted instant can be restored. A cluster that was restored to
-// try it out may have saved beside the one that it comes from: then the whole id must name one of them.
+// choose returns the backup from which p.At can be restored. A trial restore may have saved backups
+// alongside those of the original cluster; p.Cluster must then be the full ID of one of them.
 func (p *Target) choose(all []backup.Backup) (*backup.Backup, error) {
 	at := p.At.UnixMilli()
 	b, err := backup.Choose(all, at)
 	if err != nil {
 		return nil, err
 	}
-	beside := slices.IndexFunc(all, func(other backup.Backup) bool {
+	overlap := slices.IndexFunc(all, func(other backup.Backup) bool {
 		return other.Cluster != b.Cluster && other.From <= min(at, b.To) && other.To > b.From
 	})
-	if beside < 0 {
+	if overlap < 0 {
 		return b, nil
 	}
 	named := slices.DeleteFunc(slices.Clone(all), func(b backup.Backup) bool { return b.Cluster != p.Cluster })
 	if len(named) == 0 {
-		other := &all[beside]
+		other := &all[overlap]
 		if other.From > b.From {
 			other, b = b, other
 		}
-		return nil, fmt.Errorf("two clusters with the same past have saved at the same time: --cluster must name %s, which has saved from %s to %s, "+
-			"or %s, from %s to %s. One of them is a copy of the other",
+		return nil, fmt.Errorf("two clusters with a common history saved backups at the same time, so one is a copy of the other: use --cluster to select %s (%s to %s) "+
+			"or %s (%s to %s)",
 			other.Cluster, clock.FormatMilli(other.From), clock.FormatMilli(other.To), b.Cluster, clock.FormatMilli(b.From), clock.FormatMilli(b.To))
 	}
 	return backup.Choose(named, at)
 }
 
-// clustersOf are the ids with which the clusters of some backups were formed.
-func clustersOf(all []backup.Backup) (ids []string) {
+// baseIDs returns the distinct bootstrap IDs of the clusters that made the backups.
+func baseIDs(all []backup.Backup) (ids []string) {
 	for i := range all {
 		if id := cluster.BaseID(all[i].Cluster); !slices.Contains(ids, id) {
 			ids = append(ids, id)
@@ -136,9 +136,9 @@ func clustersOf(all []backup.Backup) (ids []string) {
 	return ids
 }
 
-func (b pastBackup) id() string { return b.Cluster }
+func (b backupHistory) id() string { return b.Cluster }
 
-func (b pastBackup) begin(_ *Target, r *raftfsm.Replay) (next uint64, err error) {
+func (b backupHistory) restore(_ *Target, r *raftfsm.Replay) (next uint64, err error) {
 	contents, err := b.State(b.ctx)
 	if err != nil {
 		return 0, err
@@ -149,36 +149,36 @@ func (b pastBackup) begin(_ *Target, r *raftfsm.Replay) (next uint64, err error)
 	return b.Index + 1, r.Begin(contents, b.Index, b.Term)
 }
 
-// Each calls fn with the entries behind the state.
-func (b pastBackup) Each(_ uint64, fn func(e *raft.Log) error) error {
+// Each calls fn for each entry after the snapshot.
+func (b backupHistory) Each(_ uint64, fn func(e *raft.Log) error) error {
 	return b.Past.Each(b.ctx, func(e *backup.Entry) error {
 		return fn(&raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Type), Data: e.Data})
 	})
 }
 
-// Close does nothing: files are open only while they are read.
-func (pastBackup) Close() error { return nil }
+// Close does nothing, because files are open only while being read.
+func (backupHistory) Close() error { return nil }
 
-// VerifyBackup reads all files of a backup. If it can decrypt them, it also restores each state aside
-// and applies the log behind it, which must lead to the next state.
-func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, place backup.Store, keys backup.Keys) error {
-	var digest uint64 // to which the log before a state leads
-	list := b.Pasts(place, keys)
+// VerifyBackup restores each snapshot of a backup into a scratch store and applies the subsequent
+// log, which must produce the next snapshot. Encrypted backups require keys.
+func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, location backup.Store, keys backup.Keys) error {
+	var digest uint64 // result of applying the log up to the next snapshot
+	list := b.Pasts(location, keys)
 	for i := range list {
-		from, r := pastBackup{&list[i], ctx}, raftfsm.NewReplay(o.Table.ByName, o.Log, raftfsm.Wanted{At: math.MaxInt64})
-		next, err := from.begin(nil, r)
+		from, r := backupHistory{&list[i], ctx}, raftfsm.NewReplay(o.Table.ByName, o.Log, raftfsm.Wanted{At: math.MaxInt64})
+		next, err := from.restore(nil, r)
 		if err == nil && i > 0 && r.Digest() != digest {
-			err = fmt.Errorf("%w: the state of %s is not what the log before it leads to", backup.ErrDamaged, clock.FormatMilli(from.At))
+			err = fmt.Errorf("%w: the snapshot of %s does not match the preceding log", backup.ErrDamaged, clock.FormatMilli(from.At))
 		}
 		if err == nil {
 			err = from.Each(next, func(e *raft.Log) error {
 				if i+1 < len(list) && e.Index > list[i+1].Index {
-					return errNextState
+					return errNextSnapshot
 				}
 				return r.Apply(e)
 			})
 		}
-		if err != nil && !errors.Is(err, errNextState) {
+		if err != nil && !errors.Is(err, errNextSnapshot) {
 			return err
 		}
 		digest = r.Digest()
@@ -186,5 +186,5 @@ func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, place backu
 	return nil
 }
 
-// errNextState ends the way from one state to the next.
-var errNextState = errors.New("the log has reached the next state")
+// errNextSnapshot stops the replay at the next snapshot.
+var errNextSnapshot = errors.New("the log has reached the next snapshot")

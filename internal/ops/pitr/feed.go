@@ -12,88 +12,89 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/backup"
 )
 
-// Feed gives the log and the state of this node to programs on other machines, which save them.
+// Feed serves this node's log and snapshots in chunks to remote backup clients. It is safe for
+// concurrent use.
 type Feed struct {
 	raft *cluster.Node
 
-	mu    sync.Mutex // held while a part is read
-	from  *logSource
-	state *backup.State // that a program reads; nil if none does
-	at    int64         // how much of it was read
-	idle  *time.Timer   // closes the state
+	mu       sync.Mutex // held while a chunk is read
+	from     *logSource
+	snapshot *backup.State // snapshot being read, or nil
+	offset   int64         // bytes of it read so far
+	idle     *time.Timer   // closes an abandoned snapshot
 }
 
 var _ adminapi.BackupSource = (*Feed)(nil)
 
 const (
-	partBytes = 1 << 20
-	// longestIdle is the time after which a state is closed that nobody reads any more. It takes space on
-	// the disk.
-	longestIdle = 5 * time.Minute
+	chunkBytes = 1 << 20
+	// idleTimeout is how long an unread snapshot stays open. An open snapshot occupies disk space.
+	idleTimeout = 5 * time.Minute
 )
 
-// errOtherReader is why a part of a state is refused.
-var errOtherReader = errors.New("the state is not open any more: another program reads one, or this one was too slow")
+var errOtherReader = errors.New("the snapshot is no longer open: another client is reading one, or this client was too slow")
 
 // NewFeed returns a Feed that reads from l.
 func NewFeed(l *Log) *Feed { return &Feed{raft: l.Raft, from: l.source()} }
 
-// ReadLog returns committed entries. The log may have lost them, or not have them yet.
+// ReadLog returns committed entries starting at from. The chunk is empty if they have been
+// compacted or are not committed yet.
 func (p *Feed) ReadLog(from uint64) (adminapi.LogChunk, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	part := adminapi.LogChunk{Cluster: p.raft.View().Cluster, Last: p.from.Last()}
-	for size := 0; from <= part.Last && size < partBytes; from++ {
+	chunk := adminapi.LogChunk{Cluster: p.raft.View().Cluster, Last: p.from.Last()}
+	for size := 0; from <= chunk.Last && size < chunkBytes; from++ {
 		e, err := p.from.Entry(from)
 		if errors.Is(err, backup.ErrGone) {
 			break
 		}
 		if err != nil {
-			return part, err
+			return chunk, err
 		}
-		part.Entries = append(part.Entries, adminapi.LogEntry{Term: e.Term, Type: e.Type, At: e.At, Data: e.Data})
+		chunk.Entries = append(chunk.Entries, adminapi.LogEntry{Term: e.Term, Type: e.Type, At: e.At, Data: e.Data})
 		size += len(e.Data)
 	}
-	return part, nil
+	return chunk, nil
 }
 
-// ReadSnapshot returns the next part of a state.
-func (p *Feed) ReadSnapshot(ctx context.Context, offset int64) (part adminapi.SnapshotChunk, err error) {
+// ReadSnapshot returns the chunk at offset. Offset 0 opens the newest snapshot, which must then be
+// read sequentially.
+func (p *Feed) ReadSnapshot(ctx context.Context, offset int64) (chunk adminapi.SnapshotChunk, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if offset == 0 {
 		if err := p.open(ctx); err != nil {
-			return part, err
+			return chunk, err
 		}
 	}
-	if p.state == nil || offset != p.at {
-		return part, errOtherReader
+	if p.snapshot == nil || offset != p.offset {
+		return chunk, errOtherReader
 	}
-	p.idle.Reset(longestIdle)
-	data := make([]byte, partBytes)
-	n, err := io.ReadFull(p.state.Contents, data)
-	p.at += int64(n)
-	part = adminapi.SnapshotChunk{Index: p.state.Index, Term: p.state.Term, At: p.state.At, Data: data[:n]}
+	p.idle.Reset(idleTimeout)
+	data := make([]byte, chunkBytes)
+	n, err := io.ReadFull(p.snapshot.Contents, data)
+	p.offset += int64(n)
+	chunk = adminapi.SnapshotChunk{Index: p.snapshot.Index, Term: p.snapshot.Term, At: p.snapshot.At, Data: data[:n]}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = nil
 	}
 	if n == 0 || err != nil {
 		err = errors.Join(err, p.closeLocked())
 	}
-	return part, err
+	return chunk, err
 }
 
-// open opens the newest state. A program that still reads another one has to begin again.
+// open opens the newest snapshot. A client that is still reading another one must start over.
 func (p *Feed) open(ctx context.Context) error {
 	err := p.closeLocked()
 	if err == nil {
-		p.state, err = p.from.State(ctx, false)
+		p.snapshot, err = p.from.State(ctx, false)
 	}
 	if err != nil {
-		p.state = nil
+		p.snapshot = nil
 		return err
 	}
-	p.at, p.idle = 0, time.AfterFunc(longestIdle, func() { _ = p.Close() }) // it was only read
+	p.offset, p.idle = 0, time.AfterFunc(idleTimeout, func() { _ = p.Close() }) // read-only
 	return nil
 }
 
@@ -105,11 +106,11 @@ func (p *Feed) Close() error {
 }
 
 func (p *Feed) closeLocked() error {
-	if p.state == nil {
+	if p.snapshot == nil {
 		return nil
 	}
 	p.idle.Stop()
-	s := p.state
-	p.state = nil
+	s := p.snapshot
+	p.snapshot = nil
 	return s.Contents.Close()
 }

@@ -25,35 +25,37 @@ type Log struct {
 	Skipped func(term, index uint64) []int // returns the units of an entry that RAFT SKIP has skipped
 }
 
-// source is the log of this node, as far as it has been applied. A later entry may contain a
-// fatal request that is yet to be skipped.
+// source returns a reader of the log up to the last applied entry. A later entry may contain a
+// fatal request that has yet to be skipped.
 func (l *Log) source() *logSource {
 	return &logSource{
 		last: func() uint64 {
 			return min(l.Raft.Committed(), max(l.FSM.Applied(), l.Raft.Stats().SnapshotIndex))
 		},
 		entry:    withSkips(l.Raft.Entry, l.Skipped, l.Table),
-		state:    l.Raft.State,
-		past:     l.Raft.Past,
-		messages: raftfsm.NewBlanker(l.Table.ByName),
+		newest:   l.Raft.State,
+		before:   l.Raft.Past,
+		redactor: raftfsm.NewBlanker(l.Table.ByName),
 	}
 }
 
-// logSource is the log of a node, for backups. It is for one goroutine.
+// logSource implements backup.Source for a node's log. It is not safe for concurrent use.
 type logSource struct {
-	last     func() uint64
-	entry    readEntry
-	state    func(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error) // nil if there is none
-	past     func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error)                    // nil if there is none
-	messages *raftfsm.Redactor
+	last  func() uint64
+	entry readEntry
+	// Nil metadata if there is no snapshot.
+	newest func(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error)
+	// Likewise.
+	before   func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error)
+	redactor *raftfsm.Redactor
 }
 
 var _ backup.Source = (*logSource)(nil)
 
-// Last is the index of the last committed entry.
+// Last returns the index of the last committed entry.
 func (s *logSource) Last() uint64 { return s.last() }
 
-// Entry reads an entry, without the contents of published messages.
+// Entry reads an entry and redacts the payloads of published messages.
 func (s *logSource) Entry(index uint64) (backup.Entry, error) {
 	var from raft.Log
 	if err := s.entry(index, &from); err != nil {
@@ -64,30 +66,30 @@ func (s *logSource) Entry(index uint64) (backup.Entry, error) {
 	}
 	e := backup.Entry{Index: from.Index, Term: from.Term, Type: uint8(from.Type)}
 	if from.Type != raft.LogCommand {
-		return e, nil // members do not concern a backup
+		return e, nil // backups do not record membership
 	}
 	var err error
 	if e.At, err = raftfsm.EntryTime(from.Data); err == nil {
-		e.Data, err = s.messages.Blank(from.Data)
+		e.Data, err = s.redactor.Blank(from.Data)
 	}
 	return e, err
 }
 
-// State opens the newest snapshot. Without one it is the empty state before the first entry.
+// Snapshot opens the newest snapshot, or the empty initial state if there is none.
 func (s *logSource) State(ctx context.Context, again bool) (*backup.State, error) {
-	return s.opened(s.state(ctx, again))
+	return s.wrap(s.newest(ctx, again))
 }
 
-// Past opens an old snapshot.
-func (s *logSource) Past(index uint64) (*backup.State, error) { return s.opened(s.past(index)) }
+// SnapshotBefore opens a retained snapshot; see backup.Source.
+func (s *logSource) Past(index uint64) (*backup.State, error) { return s.wrap(s.before(index)) }
 
-// opened is the state in a snapshot that was opened.
-func (s *logSource) opened(m *raft.SnapshotMeta, contents io.ReadCloser, err error) (*backup.State, error) {
+// wrap converts an open Raft snapshot to the backup representation.
+func (s *logSource) wrap(m *raft.SnapshotMeta, contents io.ReadCloser, err error) (*backup.State, error) {
 	if err != nil {
 		return nil, err
 	}
 	if m == nil {
-		return s.beginning()
+		return s.initialState()
 	}
 	var head bytes.Buffer
 	at, err := raftfsm.SnapshotTime(io.TeeReader(contents, &head))
@@ -100,7 +102,7 @@ func (s *logSource) opened(m *raft.SnapshotMeta, contents io.ReadCloser, err err
 	}{io.MultiReader(&head, contents), contents}}, nil
 }
 
-func (s *logSource) beginning() (*backup.State, error) {
+func (s *logSource) initialState() (*backup.State, error) {
 	for index := uint64(1); ; index++ {
 		e, err := s.Entry(index)
 		if err != nil {

@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/backup"
 )
 
-// slowStore is a store that lists nothing before it answers.
+// slowStore is an empty store whose List blocks until release is closed.
 type slowStore struct {
 	backup.Store
-	answers chan struct{}
+	release chan struct{}
 }
 
 func (s *slowStore) List(context.Context, string, func(string, int64)) error {
-	<-s.answers
+	<-s.release
 	return nil
 }
 
@@ -26,15 +26,15 @@ func TestPruneDoesNotBlock(t *testing.T) {
 	c := config.Default()
 	c.Backup.Keep = time.Millisecond
 	s := NewScheduler(SchedulerConfig{Settings: config.NewSettings(c), Log: slog.New(slog.DiscardHandler)})
-	slow := &slowStore{answers: make(chan struct{})}
+	slow := &slowStore{release: make(chan struct{})}
 	s.prune(t.Context(), &backup.Writer{Store: slow, Cluster: "c"})
-	close(slow.answers)
-	s.old <- struct{}{} // waits for the background goroutine
+	close(slow.release)
+	s.pruning <- struct{}{} // waits for the background goroutine
 }
 
-// A copy of a cluster that was restored to try it out saves beside the real one, with the same past. Whose
-// keys a restore gets is for the operator to say.
-func TestACopyOfAClusterIsNotTakenForIt(t *testing.T) {
+// A trial restore saves backups alongside the original cluster, and both share a history. The
+// operator must choose which one to restore.
+func TestOverlappingClustersRequireAChoice(t *testing.T) {
 	all := []backup.Backup{{Cluster: "c", From: 10, To: 90}, {Cluster: "c.copy", From: 50, To: 95}, {Cluster: "c.next", From: 100, To: 200}}
 	for _, c := range []struct {
 		at   int64

@@ -32,44 +32,43 @@ type Offline struct {
 	Log    *slog.Logger
 }
 
-// Target says which past state is wanted.
+// Target selects the point in time and the keys to restore.
 type Target struct {
-	// Dir is where it comes from: the data directory of a node that does not run, a copy of that, or the
-	// place of backups.
+	// Dir is the source: the data directory of a stopped node, a copy of one, or a backup location.
 	Dir string
-	// Cluster is whose backups are wanted, "" if there are those of one cluster only. The id with which
-	// it was formed stands for all that it has got since.
+	// Cluster selects whose backups to use, and may be empty if there is only one cluster. A
+	// bootstrap ID also matches all IDs derived from it.
 	Cluster  string
-	Identity string    // file with the age key of encrypted backups, "" for none
+	Identity string    // age key file for encrypted backups, or ""
 	At       time.Time // in cluster time
-	Match    []string  // patterns of keys, all keys if there are none
-	// Removed are commands whose removals after At are not taken back: COMMAND or COMMAND:USER. "none" takes
-	// everything back.
+	Match    []string  // key patterns; empty selects all keys
+	// Removed lists the commands, as COMMAND or COMMAND:USER, whose deletions after At are
+	// preserved. "none" undoes all deletions.
 	Removed []string
-	// Shift adds the time since At to all deadlines.
+	// Shift adds the time elapsed since At to all expire times.
 	Shift bool
-	// IgnoreLater leaves the log after At unexecuted, so later deletions are unknown.
+	// IgnoreLater skips the log after At, so later deletions are unknown.
 	IgnoreLater bool
-	// Into is set if the keys are for a cluster that runs.
+	// Into is set if the keys are restored into a running cluster.
 	Into *LiveCluster
 
-	stopAt uint64 // see raftfsm.Wanted
-	unseen bool   // there are later backups, which do not continue the one that is used
+	stopAt       uint64 // see raftfsm.Wanted
+	laterBackups bool   // later backups exist but do not continue the chosen one
 }
 
-// LiveCluster is what matters of a cluster that runs.
+// LiveCluster describes the running cluster into which keys are restored.
 type LiveCluster struct {
-	Now       time.Time // its time
-	MaxBytes  int64     // of an argument of a command
+	Now       time.Time // current cluster time
+	MaxBytes  int64     // maximum size of a command argument
 	Databases int
-	// All also gives the keys that were there at the end of the log. Their users may have ended such
-	// sessions since.
+	// All includes keys that still existed at the end of the log, although their users may have
+	// logged out since.
 	All bool
 }
 
-// Export writes the keys of a past state as commands that Redis loads. Those for a cluster that runs
-// change no key that is there. It only reads the directory. It returns their number. The report is for
-// people: what the state is, and what has removed keys since.
+// Export writes the keys at the target time as Redis commands, without modifying the source.
+// Commands for a running cluster never overwrite existing keys. Export returns the number of keys,
+// and a report for the operator that lists the deletions since the target time.
 func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64, report string, err error) {
 	h, r, err := o.replay(ctx, &p)
 	if err != nil {
@@ -79,8 +78,8 @@ func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64
 	switch {
 	case p.Into == nil:
 		n.Keys, err = r.WriteCommands(to)
-	case p.undecided(r) != nil:
-		return 0, p.removals(r), errors.Join(p.undecided(r), h.Close())
+	case p.checkRemovals(r) != nil:
+		return 0, p.deletionReport(r), errors.Join(p.checkRemovals(r), h.Close())
 	default:
 		n, err = r.WriteRestores(to, p.Into.Databases, p.Into.MaxBytes)
 	}
@@ -89,28 +88,28 @@ func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64
 	}
 	report = p.report(r, n.Keys)
 	if n.Large > 0 {
-		report += fmt.Sprintf("%s keys are left out, because their values are too large for one command: export them with --match, and load that.\n", humanize.Comma(n.Large))
+		report += fmt.Sprintf("%s keys were skipped because their values are too large for one command: export them with --match and load the result.\n", humanize.Comma(n.Large))
 	}
 	if n.Elsewhere > 0 {
-		report += fmt.Sprintf("%s keys are left out, because the cluster has only %d databases.\n", humanize.Comma(n.Elsewhere), p.Into.Databases)
+		report += fmt.Sprintf("%s keys were skipped because the cluster has only %d databases.\n", humanize.Comma(n.Elsewhere), p.Into.Databases)
 	}
 	if n.Present > 0 {
-		report += fmt.Sprintf("%s keys are left alone, because they were still there at the end of the log. --with-present writes them, too.\n", humanize.Comma(n.Present))
+		report += fmt.Sprintf("%s keys were skipped because they still existed at the end of the log. Use --with-present to include them.\n", humanize.Comma(n.Present))
 	}
 	return n.Keys, report, nil
 }
 
-// Restore makes the data directory of cfg, which must be new, that of a node that is a cluster of its
-// own and has a past state. Users, settings and scripts are the latest ones, or those of the past if
-// withSystem is set. The report is for people.
+// Restore creates a single-node cluster with the state at the target time in c.Dir, which must be
+// new. Users, settings and scripts are the latest ones, unless withSystem is set, in which case
+// they are restored as well. The report is for the operator.
 func (o Offline) Restore(ctx context.Context, c cluster.Config, p Target, withSystem bool) (report string, err error) {
 	h, r, err := o.replay(ctx, &p)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, h.Close()) }()
-	if err := p.undecided(r); err != nil {
-		return p.removals(r), err
+	if err := p.checkRemovals(r); err != nil {
+		return p.deletionReport(r), err
 	}
 	var keys int64
 	index, term := r.Place()
@@ -125,24 +124,24 @@ func (o Offline) Restore(ctx context.Context, c cluster.Config, p Target, withSy
 		return "", err
 	}
 	return p.report(r, keys) + fmt.Sprintf(`
-%s holds node %s, a cluster of its own. Start it. Empty the directories of all other nodes, and start
-them. Those that have peers in their settings do not join by themselves: send this node RAFT ADD ID
-HOST:PORT, with their raft-port.
+%s now holds node %s as a single-node cluster. Start this node, then empty the data directories of
+all other nodes and start them. Nodes configured with peers do not join automatically: add each with
+RAFT ADD ID HOST:PORT, using its raft-port.
 `, c.Dir, c.NodeID), nil
 }
 
-// history is where a past state comes from.
+// A history is a source of snapshots and log entries: a node's files or a backup.
 type history interface {
-	id() string // of the cluster
-	// begin restores the last state from before the wanted instant, and returns the index of the next
-	// entry.
-	begin(p *Target, r *raftfsm.Replay) (next uint64, err error)
-	// Each calls fn with the entries from index first on, in order, until it returns an error.
+	id() string // cluster ID
+	// restore loads the last snapshot before the target time into r and returns the index of the
+	// next entry.
+	restore(p *Target, r *raftfsm.Replay) (next uint64, err error)
+	// Each calls fn for each entry from index first on, in order, until fn returns an error.
 	Each(first uint64, fn func(e *raft.Log) error) error
 	Close() error
 }
 
-// open opens the files of a node, or backups.
+// open opens p.Dir as a node's data directory or, failing that, as a backup location.
 func (o Offline) open(ctx context.Context, p *Target) (history, error) {
 	h, err := cluster.OpenHistory(p.Dir, o.Config.EncryptionKeyFile, o.Log)
 	switch {
@@ -156,20 +155,20 @@ func (o Offline) open(ctx context.Context, p *Target) (history, error) {
 		return nil, errors.Join(err, h.Close())
 	}
 	p.stopAt = record.Blocked()
-	return pastNode{h, record, o.Table}, nil
+	return nodeHistory{h, record, o.Table}, nil
 }
 
-// replay follows the log of the past. The history must be closed if there is no error.
+// replay restores a snapshot and applies the subsequent log. On success, the caller must close h.
 func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.Replay, err error) {
 	now := clock.System{}.WallMilli()
-	if end := time.UnixMilli(now).Add(time.Minute); p.At.After(end) { // clocks differ
-		p.At = end // the latest state is meant, and nothing has expired since
+	if end := time.UnixMilli(now).Add(time.Minute); p.At.After(end) { // allow for clock skew
+		p.At = end // a future time selects the latest state and must not expire keys
 	}
 	if h, err = o.open(ctx, p); err != nil {
 		return nil, nil, err
 	}
-	r = raftfsm.NewReplay(o.Table.ByName, o.Log, p.wanted(now))
-	next, err := h.begin(p, r)
+	r = raftfsm.NewReplay(o.Table.ByName, o.Log, p.replayOptions(now))
+	next, err := h.restore(p, r)
 	if err == nil {
 		err = h.Each(next, func(e *raft.Log) error { return cmp.Or(ctx.Err(), r.Apply(e)) })
 	}
@@ -179,9 +178,9 @@ func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.R
 	return h, r, nil
 }
 
-// wanted is what a replay must know. now is this machine's time, ms.
-func (p *Target) wanted(now int64) raftfsm.Wanted {
-	w := raftfsm.Wanted{At: p.At.UnixMilli(), Key: p.wants, Stays: p.staysRemoved, StopAt: p.stopAt}
+// replayOptions converts p for raftfsm. now is the local time in milliseconds.
+func (p *Target) replayOptions(now int64) raftfsm.Wanted {
+	w := raftfsm.Wanted{At: p.At.UnixMilli(), Key: p.matchesKey, Stays: p.keepsRemoved, StopAt: p.stopAt}
 	if p.IgnoreLater {
 		w.StopAt = 1
 	}
@@ -195,15 +194,15 @@ func (p *Target) wanted(now int64) raftfsm.Wanted {
 	return w
 }
 
-// pastNode are the files of a node that does not run.
-type pastNode struct {
+// nodeHistory is a history that reads the files of a stopped node.
+type nodeHistory struct {
 	*cluster.History
 	record *applyguard.Record
 	table  *command.Table
 }
 
-// Each calls fn with the entries from index first on, in which skipped requests are marked.
-func (h pastNode) Each(first uint64, fn func(e *raft.Log) error) error {
+// Each calls fn for each entry from index first on, with skipped requests marked.
+func (h nodeHistory) Each(first uint64, fn func(e *raft.Log) error) error {
 	return h.History.Each(first, func(e *raft.Log) (err error) {
 		e.Data, err = raftfsm.MarkSkipped(h.table.ByName, e.Data, h.record.Skipped(e.Term, e.Index))
 		if err != nil {
@@ -213,24 +212,24 @@ func (h pastNode) Each(first uint64, fn func(e *raft.Log) error) error {
 	})
 }
 
-func (h pastNode) id() string { return h.Cluster }
+func (h nodeHistory) id() string { return h.Cluster }
 
-// begin restores the last undamaged snapshot from before the instant. Without one the log must go back to
-// the beginning of the cluster.
-func (h pastNode) begin(p *Target, r *raftfsm.Replay) (next uint64, err error) {
+// restore loads the last intact snapshot before the target time. If there is none, the log must be
+// complete from its first entry.
+func (h nodeHistory) restore(p *Target, r *raftfsm.Replay) (next uint64, err error) {
 	list, err := h.Snapshots().List()
 	if err != nil {
 		return 0, fmt.Errorf("snapshots: %w", err)
 	}
-	var reach int64 // the earliest state that can be had
-	var damage error
+	var earliest int64 // earliest restorable time
+	var corruption error
 	for _, m := range list {
 		if h.First() > m.Index+1 {
-			break // entries behind this snapshot are not kept any more
+			break // the entries after this snapshot are no longer retained
 		}
 		at, err := snapshotTime(h, m)
 		if err == nil {
-			reach = at
+			earliest = at
 			if at > p.At.UnixMilli() {
 				continue
 			}
@@ -238,20 +237,20 @@ func (h pastNode) begin(p *Target, r *raftfsm.Replay) (next uint64, err error) {
 				return m.Index + 1, nil
 			}
 		}
-		damage = errors.Join(damage, fmt.Errorf("snapshot %s: %w", m.ID, err))
+		corruption = errors.Join(corruption, fmt.Errorf("snapshot %s: %w", m.ID, err))
 	}
 	if h.First() == 1 {
-		if reach, err = beginning(h); err != nil || reach <= p.At.UnixMilli() {
+		if earliest, err = firstEntryTime(h); err != nil || earliest <= p.At.UnixMilli() {
 			return 1, err
 		}
 	}
-	if reach == 0 {
-		return 0, cmp.Or(damage, errors.New("the files hold no state"))
+	if earliest == 0 {
+		return 0, cmp.Or(corruption, errors.New("the data directory contains no restorable state"))
 	}
-	return 0, errors.Join(fmt.Errorf("the files go back to %s, not to %s", clock.FormatMilli(reach), clock.FormatMilli(p.At.UnixMilli())), damage)
+	return 0, errors.Join(fmt.Errorf("the data directory only goes back to %s, not to %s", clock.FormatMilli(earliest), clock.FormatMilli(p.At.UnixMilli())), corruption)
 }
 
-func restoreInto(r *raftfsm.Replay, h pastNode, m *raft.SnapshotMeta) error {
+func restoreInto(r *raftfsm.Replay, h nodeHistory, m *raft.SnapshotMeta) error {
 	_, from, err := h.Snapshots().Open(m.ID)
 	if err != nil {
 		return err
@@ -259,7 +258,7 @@ func restoreInto(r *raftfsm.Replay, h pastNode, m *raft.SnapshotMeta) error {
 	return r.Begin(from, m.Index, m.Term)
 }
 
-func snapshotTime(h pastNode, m *raft.SnapshotMeta) (int64, error) {
+func snapshotTime(h nodeHistory, m *raft.SnapshotMeta) (int64, error) {
 	from, err := h.Snapshots().Peek(m)
 	if err != nil {
 		return 0, err
@@ -268,8 +267,8 @@ func snapshotTime(h pastNode, m *raft.SnapshotMeta) (int64, error) {
 	return at, errors.Join(err, from.Close())
 }
 
-// beginning is the cluster time, ms, of the first entry with commands.
-func beginning(h pastNode) (at int64, err error) {
+// firstEntryTime returns the cluster time, in milliseconds, of the first command entry.
+func firstEntryTime(h nodeHistory) (at int64, err error) {
 	found := errors.New("found")
 	err = h.Each(1, func(e *raft.Log) (err error) {
 		if e.Type != raft.LogCommand {
@@ -286,30 +285,29 @@ func beginning(h pastNode) (at int64, err error) {
 	return 0, cmp.Or(err, errors.New("the log is empty"))
 }
 
-// wants reports whether a key is wanted.
-func (p *Target) wants(key string) bool {
+func (p *Target) matchesKey(key string) bool {
 	return len(p.Match) == 0 || slices.ContainsFunc(p.Match, func(pattern string) bool { return glob.Match(pattern, key) })
 }
 
-// staysRemoved reports whether the keys that a user has removed with a command stay removed.
-func (p *Target) staysRemoved(user, cmd string) bool {
-	return slices.ContainsFunc(p.Removed, func(word string) bool { return names(word, user, cmd) })
+// keepsRemoved reports whether the deletions that user made with cmd are preserved.
+func (p *Target) keepsRemoved(user, cmd string) bool {
+	return slices.ContainsFunc(p.Removed, func(pattern string) bool { return matchesRemoval(pattern, user, cmd) })
 }
 
-// takeAll in Removed takes everything back.
-const takeAll = "none"
+// keepNone is the value of Removed that undoes all deletions.
+const keepNone = "none"
 
-// names reports whether a word of Removed means what a user has removed with a command.
-func names(word, user, cmd string) bool {
-	name, who, one := strings.Cut(word, ":")
+// matchesRemoval reports whether an element of Removed matches the deletions by user with cmd.
+func matchesRemoval(pattern, user, cmd string) bool {
+	name, who, one := strings.Cut(pattern, ":")
 	return strings.EqualFold(name, cmd) && (!one || who == user)
 }
 
-// undecided is why nothing is restored: it would take back what users and applications have removed, such
-// as sessions that have ended, and nobody has said whether it should.
-func (p *Target) undecided(r *raftfsm.Replay) error {
+// checkRemovals returns an error if the restore would undo deletions, such as logouts, and the
+// operator has not specified which of them to preserve.
+func (p *Target) checkRemovals(r *raftfsm.Replay) error {
 	list := r.Removals()
-	wrong := p.meansNone(list)
+	wrong := p.firstUnmatched(list)
 	if len(p.Removed) > 0 && wrong == "" {
 		return nil
 	}
@@ -318,36 +316,35 @@ func (p *Target) undecided(r *raftfsm.Replay) error {
 		switch {
 		case x.User == "" && x.Command != raftfsm.Imported || x.Whole || x.Stays:
 		case wrong != "":
-			return fmt.Errorf("nothing was written: --keep-removed %s names none of these removals, and %s would be taken back", wrong, by(x))
+			return fmt.Errorf("nothing was written: --keep-removed %s matches none of these deletions, and %s would be undone", wrong, describeRemoval(x))
 		default:
-			word := x.Command
+			pattern := x.Command
 			if x.User != "" {
-				word += ":" + x.User
+				pattern += ":" + x.User
 			}
-			return fmt.Errorf("nothing was written: say which of these removals were no mistake, for example --keep-removed %s. "+
-				"Such keys stay removed. --keep-removed none takes everything back", word)
+			return fmt.Errorf("nothing was written: specify which of these deletions were intentional, for example --keep-removed %s. "+
+				"Those keys stay deleted. Use --keep-removed none to undo all deletions", pattern)
 		}
 	}
 	return nil
 }
 
-// meansNone is the first word of Removed that names no removal, "" if there is none.
-func (p *Target) meansNone(list []raftfsm.Removal) string {
-	for _, word := range p.Removed {
-		if !strings.EqualFold(word, takeAll) && !slices.ContainsFunc(list, func(x raftfsm.Removal) bool { return names(word, x.User, x.Command) }) {
-			return word
+// firstUnmatched returns the first element of Removed that matches no deletion, or "".
+func (p *Target) firstUnmatched(list []raftfsm.Removal) string {
+	for _, pattern := range p.Removed {
+		if !strings.EqualFold(pattern, keepNone) && !slices.ContainsFunc(list, func(x raftfsm.Removal) bool { return matchesRemoval(pattern, x.User, x.Command) }) {
+			return pattern
 		}
 	}
 	return ""
 }
 
-// report says what the state is, and what has removed keys since.
 func (p *Target) report(r *raftfsm.Replay, keys int64) string {
-	return fmt.Sprintf("%s keys as they were at %s. ", humanize.Comma(keys), clock.FormatMilli(p.At.UnixMilli())) + p.removals(r)
+	return fmt.Sprintf("%s keys as they were at %s. ", humanize.Comma(keys), clock.FormatMilli(p.At.UnixMilli())) + p.deletionReport(r)
 }
 
-// removals says what has removed keys since.
-func (p *Target) removals(r *raftfsm.Replay) string {
+// deletionReport lists the commands that deleted keys after the target time.
+func (p *Target) deletionReport(r *raftfsm.Replay) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "The log ends at %s.\n", clock.FormatMilli(r.End()))
 	if n := r.Ignored(); n > 0 {
@@ -358,31 +355,31 @@ func (p *Target) removals(r *raftfsm.Replay) string {
 		fmt.Fprintf(&b, "%s later log entries were not executed because %s.\n"+
 			"Logouts and password changes in those entries are not taken into account.\n", humanize.Comma(n), why)
 	}
-	if p.unseen {
-		b.WriteString("There are later backups, but not of all the time until then. So what has removed keys later, such as\n" +
-			"logouts, is not known here, and neither are passwords that were changed later.\n")
+	if p.laterBackups {
+		b.WriteString("There are later backups, but they do not continue this one. Later deletions, such as logouts,\n" +
+			"and later password changes are therefore not taken into account.\n")
 	}
 	removals := r.Removals()
 	if len(removals) == 0 {
-		b.WriteString("Since then nothing has removed keys, except their deadlines.\n")
+		b.WriteString("No keys were deleted after that time, except by expiration.\n")
 		return b.String()
 	}
-	fmt.Fprintf(&b, "This has removed keys since %s. What was there then is there again, unless it says otherwise:\n", clock.FormatMilli(p.At.UnixMilli()))
+	fmt.Fprintf(&b, "Deletions since %s, which are undone unless noted otherwise:\n", clock.FormatMilli(p.At.UnixMilli()))
 	for _, x := range removals {
-		fmt.Fprintf(&b, "  %s: %s, the first at %s", by(&x), humanize.Comma(x.Keys), clock.FormatMilli(x.First))
+		fmt.Fprintf(&b, "  %s: %s, the first at %s", describeRemoval(&x), humanize.Comma(x.Keys), clock.FormatMilli(x.First))
 		if x.Stays {
-			b.WriteString("; they stay removed")
+			b.WriteString("; they stay deleted")
 		}
 		b.WriteString("\n")
 	}
 	return b.String()
 }
 
-// by says who has removed keys, and how.
-func by(x *raftfsm.Removal) string {
+// describeRemoval names the command and the user that deleted keys.
+func describeRemoval(x *raftfsm.Removal) string {
 	switch {
 	case x.Command == raftfsm.Imported:
-		return x.Command + " (by the Redis or the cluster that this one followed)"
+		return x.Command + " (replicated from the import source or the primary cluster)"
 	case x.User == "":
 		return x.Command
 	}

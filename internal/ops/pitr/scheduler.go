@@ -13,32 +13,32 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// backups has the master save the log of the cluster every few seconds, and now and then its state. What
-// is saved already, the next master reads from the names of the files: nothing about backups is
-// replicated. See docs/adr/0047-backups.md.
+// Scheduler runs continuous backups on the master: it saves the log every few seconds and a
+// snapshot periodically. No backup state is replicated; a new master derives the progress from the
+// file names. See docs/adr/0047-backups.md.
 type Scheduler struct {
-	cfg  SchedulerConfig
-	hint chan struct{} // it is time to save
-	old  chan struct{} // full while old backups are removed
+	cfg     SchedulerConfig
+	due     chan struct{} // signals that a save is due
+	pruning chan struct{} // semaphore, held while pruning
 
 	mu struct {
 		sync.Mutex
-		saved  time.Duration      // clock.Boot: what was committed before is saved, as far as this master knows; 0 on other nodes
-		begun  time.Duration      // when the last attempt began
-		bytes  uint64             // of the log at that time
-		first  bool               // the next attempt is the first one of this master
-		gap    backup.Gap         // the last one that this master knows
-		failed bool               // the last attempt has failed
-		warned time.Duration      // when that was logged last, 0 if it was not
-		term   context.Context    // of this mastership, or of the last one
-		end    context.CancelFunc // ends it
+		saved   time.Duration      // clock.Boot before which all commits are saved; 0 unless master
+		started time.Duration      // start of the last attempt
+		bytes   uint64             // log size at that time
+		first   bool               // the next attempt is this master's first
+		gap     backup.Gap         // most recent gap known to this master
+		failed  bool               // the last attempt failed
+		warned  time.Duration      // time of the last warning, or 0
+		term    context.Context    // lasts for the current or last mastership
+		end     context.CancelFunc // cancels term
 	}
 }
 
 const (
-	saveEvery       = 10 * time.Second
-	backupPatience  = 30 * time.Second // before trouble is logged
-	backupWarnEvery = 10 * time.Minute
+	saveEvery = 10 * time.Second
+	warnAfter = 30 * time.Second // how long failures last before they are logged
+	warnEvery = 10 * time.Minute
 )
 
 // SchedulerConfig configures a Scheduler.
@@ -54,15 +54,15 @@ type SchedulerConfig struct {
 // NewScheduler returns a Scheduler. It saves nothing until Run and Refresh are called.
 func NewScheduler(cfg SchedulerConfig) *Scheduler {
 	if cfg.Writer.Store != nil && cfg.Writer.To == nil && cfg.Settings.Config().EncryptionKeyFile != "" {
-		cfg.Log.Warn("backups are in plain text, although this node encrypts its files: set backup-recipient")
+		cfg.Log.Warn("backups are unencrypted although this node encrypts its files: set backup-recipient")
 	}
-	s := &Scheduler{cfg: cfg, hint: make(chan struct{}, 1), old: make(chan struct{}, 1)}
+	s := &Scheduler{cfg: cfg, due: make(chan struct{}, 1), pruning: make(chan struct{}, 1)}
 	s.mu.end = func() {}
 	return s
 }
 
-// NewWriter is a writer as the configuration says, without a Store if there are no backups. Nothing is
-// asked or written yet.
+// NewWriter returns a writer for the backup directives in c, without performing any I/O. Its Store
+// is nil if backups are disabled.
 func NewWriter(c *config.Config) (w backup.Writer, err error) {
 	if c.Backup.To == "" {
 		return w, nil
@@ -77,7 +77,7 @@ func NewWriter(c *config.Config) (w backup.Writer, err error) {
 	return w, nil
 }
 
-// look is called when the role of the node may have changed, and with each beat.
+// Refresh must be called on every heartbeat and whenever the node's role may have changed.
 func (s *Scheduler) Refresh() {
 	if s.cfg.Writer.Store == nil {
 		return
@@ -91,61 +91,63 @@ func (s *Scheduler) Refresh() {
 		s.mu.end()
 	case s.mu.saved == 0:
 		s.mu.saved, s.mu.first, s.mu.failed, s.mu.warned = now, true, false, 0
-		wake.Notify(s.hint)
-	case now-s.mu.begun >= saveEvery, bytes-s.mu.bytes >= backup.PieceBytes && !s.mu.failed:
-		wake.Notify(s.hint)
+		wake.Notify(s.due)
+	case now-s.mu.started >= saveEvery, bytes-s.mu.bytes >= backup.PieceBytes && !s.mu.failed:
+		wake.Notify(s.due)
 	}
 }
 
-// run saves while this node is master, until ctx ends.
+// Run saves backups while this node is the master, until ctx is canceled.
 func (s *Scheduler) Run(ctx context.Context) error {
 	var w backup.Writer
 	from := s.cfg.Source.source()
 	for {
 		select {
 		case <-ctx.Done():
-			s.old <- struct{}{}
+			s.pruning <- struct{}{}
 			return nil
-		case <-s.hint:
+		case <-s.due:
 		}
-		term, first, master := s.begin(ctx)
+		term, first, master := s.startAttempt(ctx)
 		if !master {
 			continue
 		}
-		if first { // others may have saved something since
+		if first { // other masters may have saved in the meantime
 			w = s.cfg.Writer
 			w.Cluster = s.cfg.Source.Raft.View().Cluster
 		}
 		whole, err := w.Save(term, from)
-		if warned := s.ended(term, err, w.Gap()); whole || warned { // it may have failed because the store is full
+		// A failure may mean that the store is full.
+		if warned := s.finishAttempt(term, err, w.Gap()); whole || warned {
 			s.prune(term, &w)
 		}
 	}
 }
 
-// prune removes what backup-keep does not ask for, in the background: these can be millions of files, and the log
-// must be saved meanwhile.
+// prune deletes backups older than backup-keep. It runs in the background, because there may be
+// millions of files and the log must be saved in the meantime.
 func (s *Scheduler) prune(ctx context.Context, w *backup.Writer) {
 	keep := s.cfg.Settings.Config().Backup.Keep
 	if keep == 0 {
 		return
 	}
 	select {
-	case s.old <- struct{}{}:
+	case s.pruning <- struct{}{}:
 	default:
-		return // the last time has not ended
+		return // the previous run is still in progress
 	}
-	place, cluster := w.Store, w.Cluster
+	location, cluster := w.Store, w.Cluster
 	go func() {
-		defer func() { <-s.old }()
-		if _, err := backup.Prune(ctx, place, cluster, keep); err != nil && ctx.Err() == nil {
-			s.cfg.Log.Warn("old backups cannot be removed", "err", err)
+		defer func() { <-s.pruning }()
+		if _, err := backup.Prune(ctx, location, cluster, keep); err != nil && ctx.Err() == nil {
+			s.cfg.Log.Warn("cannot delete old backups", "err", err)
 		}
 	}()
 }
 
-// begin begins an attempt if this node is master. term ends with the mastership.
-func (s *Scheduler) begin(ctx context.Context) (term context.Context, first, master bool) {
+// startAttempt starts an attempt if this node is the master. term is canceled when the node loses
+// that role.
+func (s *Scheduler) startAttempt(ctx context.Context) (term context.Context, first, master bool) {
 	now, bytes := s.cfg.Clock.Boot(), s.cfg.Source.Raft.LogBytes()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,53 +158,55 @@ func (s *Scheduler) begin(ctx context.Context) (term context.Context, first, mas
 		s.mu.end()
 		s.mu.term, s.mu.end = context.WithCancel(ctx)
 	}
-	s.mu.begun, s.mu.bytes = now, bytes
+	s.mu.started, s.mu.bytes = now, bytes
 	return s.mu.term, first, true
 }
 
-// ended notes how an attempt has ended. It logs trouble that lasts, and returns whether it has done so.
-func (s *Scheduler) ended(term context.Context, err error, gap backup.Gap) (warned bool) {
+// finishAttempt records the outcome of an attempt. It logs persistent failures and reports whether
+// it did.
+func (s *Scheduler) finishAttempt(term context.Context, err error, gap backup.Gap) (warned bool) {
 	if term.Err() != nil {
-		return false // another node goes on
+		return false // another node takes over
 	}
 	now := s.cfg.Clock.Boot()
 	s.mu.Lock()
 	s.mu.failed, s.mu.gap = err != nil, gap
 	again := err == nil && s.mu.warned != 0
-	warn := err != nil && now-s.mu.saved >= backupPatience && (s.mu.warned == 0 || now-s.mu.warned >= backupWarnEvery)
+	warn := err != nil && now-s.mu.saved >= warnAfter && (s.mu.warned == 0 || now-s.mu.warned >= warnEvery)
 	switch {
 	case err == nil:
-		s.mu.saved, s.mu.warned = s.mu.begun, 0
+		s.mu.saved, s.mu.warned = s.mu.started, 0
 	case warn:
 		s.mu.warned = now
 	}
 	s.mu.Unlock()
 	switch {
 	case warn:
-		s.cfg.Log.Warn("no backup can be saved", "err", err)
+		s.cfg.Log.Warn("cannot save backup", "err", err)
 	case again:
-		s.cfg.Log.Info("backups are saved again")
+		s.cfg.Log.Info("backups have resumed")
 	}
 	return warn
 }
 
-// gapMatters is for how long after its end a gap in the backups is reported, ms.
-const gapMatters = 24 * 3600 * 1000
+// gapReportMilli is how long a gap is reported after it ends.
+const gapReportMilli = 24 * 3600 * 1000
 
-// gap is the last time that the backups lack, if it ended within the last day. It is zero if there is none, and on
-// all nodes but the master.
+// Gap returns the most recent gap in the backups if it ended within the last day. It returns zero
+// if there is none or this node is not the master.
 func (s *Scheduler) Gap() (gap backup.Gap) {
 	now := s.cfg.Source.FSM.Time()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.saved != 0 && now-s.mu.gap.To < gapMatters {
+	if s.mu.saved != 0 && now-s.mu.gap.To < gapReportMilli {
 		gap = s.mu.gap
 	}
 	return gap
 }
 
-// age is the time since the last moment of which everything is saved. Only the master of a cluster with
-// backups knows it. A new master counts from its own beginning until it has saved something.
+// Age returns the age of the most recent point up to which everything is backed up. It is known
+// only on the master, and only if backups are enabled. Until its first save, a new master counts
+// from its promotion.
 func (s *Scheduler) Age() (age time.Duration, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,13 +16,15 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
-// The contents of a file are its name without the sum, a line feed, and the payload. That of a state
-// is JSON. Others are compressed, and the whole file is encrypted with age if there are recipients.
+// A file consists of its name without the checksum, a line feed, and the payload. A manifest's
+// payload is JSON. Other payloads are compressed, and the whole file is then encrypted with age if
+// there are recipients.
 
-// encrypted is how files that age has encrypted begin.
-const encrypted = "age-encryption.org/"
+// ageHeader is the prefix of age-encrypted files.
+const ageHeader = "age-encryption.org/"
 
-// Making these costs more than most files. They are safe for concurrent use.
+// The codecs are shared because creating one costs more than processing a typical file. They are
+// safe for concurrent use.
 var (
 	encoder = sync.OnceValues(func() (*zstd.Encoder, error) {
 		return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest))
@@ -32,10 +34,10 @@ var (
 	})
 )
 
-// pack returns the contents of a file.
+// pack encodes a file for storage.
 func pack(f *file, payload []byte, to []age.Recipient) ([]byte, error) {
 	contents := append([]byte(f.head()), '\n')
-	if f.kind == kindState {
+	if f.kind == kindManifest {
 		return append(contents, payload...), nil
 	}
 	z, err := encoder()
@@ -57,20 +59,20 @@ func pack(f *file, payload []byte, to []age.Recipient) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// check compares the contents of a file with its sum.
+// check verifies a file's checksum.
 func check(f *file, contents []byte) error {
 	if sumOf(contents) != f.sum {
-		return fmt.Errorf("%w: %s is not what was written", ErrDamaged, f.name())
+		return fmt.Errorf("%w: checksum mismatch in %s", ErrDamaged, f.name())
 	}
 	return nil
 }
 
-// unpack checks the contents of a file and returns the payload.
+// unpack verifies and decodes a stored file, and returns its payload.
 func (keys Keys) unpack(f *file, contents []byte) ([]byte, error) {
 	if err := check(f, contents); err != nil {
 		return nil, err
 	}
-	if bytes.HasPrefix(contents, []byte(encrypted)) {
+	if bytes.HasPrefix(contents, []byte(ageHeader)) {
 		if len(keys) == 0 {
 			return nil, ErrEncrypted
 		}
@@ -84,9 +86,9 @@ func (keys Keys) unpack(f *file, contents []byte) ([]byte, error) {
 	}
 	head, payload, _ := bytes.Cut(contents, []byte("\n"))
 	if string(head) != f.head() {
-		return nil, fmt.Errorf("%w: %s has another name inside", ErrDamaged, f.name())
+		return nil, fmt.Errorf("%w: the header of %s does not match its name", ErrDamaged, f.name())
 	}
-	if f.kind == kindState {
+	if f.kind == kindManifest {
 		return payload, nil
 	}
 	z, err := decoder()
@@ -99,26 +101,26 @@ func (keys Keys) unpack(f *file, contents []byte) ([]byte, error) {
 	return payload, nil
 }
 
-// ErrEncrypted is why a backup cannot be read without a key.
-var ErrEncrypted = errors.New("the backup is encrypted: --identity must name the file with the age key")
+// ErrEncrypted is returned when an encrypted backup is read without a key.
+var ErrEncrypted = errors.New("the backup is encrypted: pass the age key file with --identity")
 
-// Recipients reads the public keys of those who can read a backup, separated by spaces.
-func Recipients(words string) ([]age.Recipient, error) {
-	if strings.TrimSpace(words) == "" {
+// Recipients parses a space-separated list of age public keys.
+func Recipients(fields string) ([]age.Recipient, error) {
+	if strings.TrimSpace(fields) == "" {
 		return nil, nil
 	}
-	return age.ParseRecipients(strings.NewReader(strings.Join(strings.Fields(words), "\n")))
+	return age.ParseRecipients(strings.NewReader(strings.Join(strings.Fields(fields), "\n")))
 }
 
 // Keys decrypt backups.
 type Keys []age.Identity
 
-// Identities reads a file with the keys that decrypt a backup. Without a path there are none.
+// Identities reads the age keys in a file. It returns nil if path is empty.
 func Identities(path string) (Keys, error) {
 	if path == "" {
 		return nil, nil
 	}
-	f, err := os.Open(path) //nolint:gosec // the operator's file
+	f, err := os.Open(path) //nolint:gosec // the path comes from the operator
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +151,7 @@ func entries(f *file, payload []byte, fn func(e *Entry) error) error {
 		}
 	}
 	if !r.Done() {
-		return fmt.Errorf("%w: %s does not hold its entries", ErrDamaged, f.name())
+		return fmt.Errorf("%w: %s does not contain the expected entries", ErrDamaged, f.name())
 	}
 	return nil
 }

@@ -1,0 +1,136 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/holdfast/holdfast/internal/sys/durable"
+)
+
+// Store is a backup location. Implementations are safe for concurrent use.
+type Store interface {
+	// List calls found with the name and size of each file under dir, or in the whole store if dir
+	// is empty. It may report many unrelated files.
+	List(ctx context.Context, dir string, found func(name string, size int64)) error
+	// Dirs returns the sorted names of the subdirectories of dir, or of the root if dir is empty.
+	Dirs(ctx context.Context, dir string) ([]string, error)
+	// Read returns the contents of a file.
+	Read(ctx context.Context, name string) ([]byte, error)
+	// Write atomically creates or replaces a file.
+	Write(ctx context.Context, name string, contents []byte) error
+	// Remove deletes a file.
+	Remove(ctx context.Context, name string) error
+}
+
+// maxFile is the maximum file size: the largest log entry plus overhead.
+const maxFile = 72 << 20
+
+// Open opens a backup location, which is a directory path or a bucket URL.
+func Open(target string) (Store, error) {
+	switch {
+	case target == "":
+		return nil, errors.New("a backup location is required: a directory or a bucket URL")
+	case strings.Contains(target, "://"):
+		return openBucket(target)
+	}
+	return &timeoutStore{directory(target), make(chan struct{}, concurrency)}, nil
+}
+
+// directory is a Store in the file system. Its files are readable only by their owner.
+type directory string
+
+func (f directory) path(name string) string {
+	return filepath.Join(string(f), filepath.FromSlash(name))
+}
+
+// List implements Store. A missing directory is treated as empty.
+func (f directory) List(ctx context.Context, dir string, found func(name string, size int64)) error {
+	err := filepath.WalkDir(f.path(dir), func(path string, entry fs.DirEntry, err error) error {
+		if err = cmp.Or(err, ctx.Err()); err != nil || entry.IsDir() {
+			return err
+		}
+		info, err := entry.Info()
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil // deleted concurrently
+		}
+		if err != nil {
+			return err
+		}
+		name, err := filepath.Rel(string(f), path)
+		found(filepath.ToSlash(name), info.Size())
+		return err
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return err
+}
+
+// Dirs implements Store. A missing directory is treated as empty.
+func (f directory) Dirs(_ context.Context, dir string) (names []string, err error) {
+	entries, err := os.ReadDir(f.path(dir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, entry := range entries {
+		if entry.IsDir() {
+			names = append(names, entry.Name())
+		}
+	}
+	return names, err
+}
+
+// Read implements Store.
+func (f directory) Read(_ context.Context, name string) ([]byte, error) {
+	info, err := os.Stat(f.path(name))
+	if err != nil {
+		return nil, err
+	}
+	if info.Size() > maxFile {
+		return nil, fmt.Errorf("%w: %s has %d bytes", ErrDamaged, name, info.Size())
+	}
+	return os.ReadFile(f.path(name))
+}
+
+// minFreeBytes is the space that backups leave free on their volume, which may also hold a node's
+// files. The node rejects writes at a quarter of this. Both thresholds are lower on small volumes.
+const minFreeBytes = 1 << 30
+
+// Write implements Store. It fails rather than fill the volume.
+func (f directory) Write(_ context.Context, name string, contents []byte) error {
+	path := f.path(name)
+	dir := filepath.Dir(path)
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		err = errors.Join(os.MkdirAll(dir, 0o700), durable.Sync(filepath.Dir(dir)), durable.Sync(string(f)))
+		if err != nil {
+			return err
+		}
+	}
+	var volume syscall.Statfs_t
+	if err := syscall.Statfs(dir, &volume); err != nil {
+		return err
+	}
+	if block := uint64(volume.Bsize); volume.Bavail*block < min(volume.Blocks*block/4, minFreeBytes) {
+		return fmt.Errorf("%w: backups leave 1 GiB or a quarter of the volume free, whichever is less", syscall.ENOSPC)
+	}
+	return durable.WriteFile(path, contents)
+}
+
+// Remove deletes a file and any parent directories that become empty.
+func (f directory) Remove(_ context.Context, name string) error {
+	path := f.path(name)
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for dir := filepath.Dir(path); dir != filepath.Clean(string(f)) && os.Remove(dir) == nil; {
+		dir = filepath.Dir(dir)
+	}
+	return nil
+}
