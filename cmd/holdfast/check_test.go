@@ -46,7 +46,7 @@ func TestCheckConfig(t *testing.T) {
 	unfit := place("unfit.conf", "user a on >s3cret db=1\ntls-port 6380\ntls-cert-file /nowhere.crt\ntls-key-file /nowhere.key\nbackup-to s3://bucket\n")
 	o = runProgram(t, nil, nil, "check-config", unfit)
 	if o.code == exitOK || !strings.Contains(o.stderr, "user a: rules about databases") || !strings.Contains(o.stderr, "/nowhere.crt") ||
-		!strings.Contains(o.stderr, "backup-to: a bucket is named like") {
+		!strings.Contains(o.stderr, "backup-to: the bucket URL must have the form") {
 		t.Errorf("users, certificates and backups: %+v", o)
 	}
 	if o := runProgram(t, nil, nil, "check-config", redis, wrong); o.code == exitOK || !strings.Contains(o.stderr, "one configuration file and one sentinel.conf") {

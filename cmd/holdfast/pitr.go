@@ -13,12 +13,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 )
 
 // pitrOptions holds the flags that export and restore share.
 type pitrOptions struct {
-	past          node.Past
+	past          pitr.Target
 	timeFlag      string // name of the flag that sets at
 	at, deadlines string
 }
@@ -183,6 +183,6 @@ func (p program) restoreOnline(ctx context.Context, o *restoreOptions, args []st
 	}
 	cfg := config.Default()
 	cfg.EncryptionKeyFile = o.keyFile
-	o.past.Into = &node.Running{All: o.withPresent}
+	o.past.Into = &pitr.LiveCluster{All: o.withPresent}
 	return p.bringBack(ctx, &o.server, cfg, o.past)
 }

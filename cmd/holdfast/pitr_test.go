@@ -7,14 +7,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 )
 
 // export and restore get what their arguments say. The keys are alone on the standard output.
 func TestPastArguments(t *testing.T) {
 	at := time.Date(2026, 12, 17, 20, 14, 3, 0, time.UTC)
 	o := runProgram(t, nil, nil, "export", "--dir", "d", "--until", "2026-12-17T20:14:03Z", "--match", "a", "--match=b", "--keep-removed", "DEL:app")
-	want := node.Past{Dir: "d", At: at, Match: []string{"a", "b"}, Removed: []string{"DEL:app"}}
+	want := pitr.Target{Dir: "d", At: at, Match: []string{"a", "b"}, Removed: []string{"DEL:app"}}
 	if o.code != exitOK || o.stdout != "keys" || o.stderr != "report" || fmt.Sprint(o.past) != fmt.Sprint(want) {
 		t.Errorf("export: got %+v", o)
 	}

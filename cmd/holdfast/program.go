@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 )
 
 // Exit codes.
@@ -34,8 +34,8 @@ type program struct {
 	// rekey makes the files of a node as cfg says. oldKeyFile has their present key.
 	rekey func(cfg *config.Config, logger *slog.Logger, oldKeyFile string) (report string, err error)
 	// export writes the keys of a past state to a writer, and restore makes a data directory of it.
-	export  func(ctx context.Context, cfg *config.Config, logger *slog.Logger, p node.Past, to io.Writer) (keys int64, report string, err error)
-	restore func(ctx context.Context, cfg *config.Config, logger *slog.Logger, p node.Past, withSystem bool) (report string, err error)
+	export  func(ctx context.Context, cfg *config.Config, logger *slog.Logger, p pitr.Target, to io.Writer) (keys int64, report string, err error)
+	restore func(ctx context.Context, cfg *config.Config, logger *slog.Logger, p pitr.Target, withSystem bool) (report string, err error)
 }
 
 // warnings is where subcommands log what is wrong.

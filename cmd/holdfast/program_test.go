@@ -17,7 +17,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 )
 
 // outcome is the result of one run of the program.
@@ -26,7 +26,7 @@ type outcome struct {
 	stdout, stderr string
 	cfg            *config.Config // what serve was given, nil if it was not called
 	accept, oldKey string         // of recover, of rekey
-	past           node.Past      // of export and restore
+	past           pitr.Target    // of export and restore
 }
 
 // runProgram runs the program with a serve that records its configuration and returns err.
@@ -49,12 +49,12 @@ func runProgram(t *testing.T, environ []string, err error, args ...string) outco
 			o.oldKey = oldKeyFile
 			return "with " + cfg.EncryptionKeyFile, err
 		},
-		export: func(_ context.Context, _ *config.Config, _ *slog.Logger, past node.Past, to io.Writer) (int64, string, error) {
+		export: func(_ context.Context, _ *config.Config, _ *slog.Logger, past pitr.Target, to io.Writer) (int64, string, error) {
 			o.past = past
 			_, _ = io.WriteString(to, "keys")
 			return 1, "report", err
 		},
-		restore: func(_ context.Context, cfg *config.Config, _ *slog.Logger, past node.Past, withSystem bool) (string, error) {
+		restore: func(_ context.Context, cfg *config.Config, _ *slog.Logger, past pitr.Target, withSystem bool) (string, error) {
 			o.past = past
 			return fmt.Sprint(cfg.Dir, " with system ", withSystem), err
 		},

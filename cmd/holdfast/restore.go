@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -24,7 +24,7 @@ type answered struct {
 }
 
 // bringBack sends the keys to the master, and counts its replies meanwhile.
-func (p program) bringBack(ctx context.Context, s *server, cfg *config.Config, past node.Past) (report string, err error) {
+func (p program) bringBack(ctx context.Context, s *server, cfg *config.Config, past pitr.Target) (report string, err error) {
 	w := &writer{server: *s, environ: p.environ, known: []string{s.addr}}
 	if err := w.connect(ctx); err != nil {
 		return "", err

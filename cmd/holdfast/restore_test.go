@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/node"
+	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -56,7 +56,7 @@ func TestKeysAreBroughtBack(t *testing.T) {
 			}
 			return master(command, "")
 		})
-		p := program{stderr: io.Discard, export: func(_ context.Context, _ *config.Config, _ *slog.Logger, _ node.Past, to io.Writer) (int64, string, error) {
+		p := program{stderr: io.Discard, export: func(_ context.Context, _ *config.Config, _ *slog.Logger, _ pitr.Target, to io.Writer) (int64, string, error) {
 			for i := range c.keys {
 				if _, err := to.Write(resp.AppendRequest(nil, "RESTORE", fmt.Sprint(i))); err != nil {
 					return 0, "", err
@@ -64,7 +64,7 @@ func TestKeysAreBroughtBack(t *testing.T) {
 			}
 			return int64(c.keys), "", nil
 		}}
-		report, err := p.bringBack(t.Context(), &server{addr: l.Addr().String()}, config.Default(), node.Past{Into: &node.Running{}})
+		report, err := p.bringBack(t.Context(), &server{addr: l.Addr().String()}, config.Default(), pitr.Target{Into: &pitr.LiveCluster{}})
 		if !strings.Contains(report, c.says) || c.says == "" && report != "" || (err == nil) != (c.fails == "") || err != nil && !regexp.MustCompile(c.fails).MatchString(err.Error()) {
 			t.Errorf("%d keys: got %q, %v; want %q, %q", c.keys, report, err, c.says, c.fails)
 		}

@@ -32,7 +32,7 @@ const (
 // instance is the running node as systemd sees it.
 type instance interface {
 	Ready(ctx context.Context) error
-	Majority() bool
+	HasQuorum() bool
 	Alive(within time.Duration) error
 }
 
@@ -137,7 +137,7 @@ func (s *systemd) awaitReady(ctx context.Context, n instance) {
 		case <-extend.C:
 			s.notify(extendTimeout(extendBy, "waiting: "+err.Error()))
 		case <-limit.C:
-			if !n.Majority() {
+			if !n.HasQuorum() {
 				s.notify(daemon.SdNotifyReady + "\nSTATUS=waiting for a quorum")
 				return
 			}

@@ -121,7 +121,7 @@ func (f *fake) Ready(context.Context) error {
 	return f.ready
 }
 
-func (f *fake) Majority() bool {
+func (f *fake) HasQuorum() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.majority

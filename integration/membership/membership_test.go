@@ -186,7 +186,7 @@ func TestRecoveryFromALostMajority(t *testing.T) {
 		return string(out), err
 	}
 	text, err := recoverNode()
-	_, consent, found := strings.Cut(text, "To consent, add ")
+	_, consent, found := strings.Cut(text, "To confirm, add ")
 	if err == nil || !found || !strings.Contains(text, "The members are n1, n2, n3") {
 		t.Fatalf("recover without confirmation: %v\n%s", err, text)
 	}

@@ -138,7 +138,7 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 		}
 	}
 	_, both := listed(t, place)
-	if _, err := m.exported(pitr.Target{Dir: place, At: instants[0].at, Cluster: both[len(both)-1].Cluster}); err == nil || !strings.Contains(err.Error(), "the backups go back to") {
+	if _, err := m.exported(pitr.Target{Dir: place, At: instants[0].at, Cluster: both[len(both)-1].Cluster}); err == nil || !strings.Contains(err.Error(), "the backups only go back to") {
 		t.Errorf("the new cluster before its beginning: %v", err)
 	}
 	if _, report, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: place, At: instants[0].at}, io.Discard); err != nil || !strings.Contains(report, "There are later backups") {

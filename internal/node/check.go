@@ -17,10 +17,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Check returns the reasons why this user could not start a node with this configuration on this
-// machine, and the warnings that the node would log. It runs the validation of Open but changes
-// nothing. Because the server to be replaced usually still runs, Check ignores that a port or the
-// data directory is in use, and it does not read the log or the snapshots.
+// Check reports why the current user could not start a node with configuration c on this machine,
+// and the warnings that the node would log. It runs the validation of Open but changes nothing.
+// Because the server being replaced is usually still running, Check ignores ports and data
+// directories that are in use, and it does not read the log or the snapshots.
 func Check(c *config.Config) (warnings []string, err error) {
 	_, usersErr := users.Read(c)
 	_, backups := pitr.NewWriter(c)
@@ -29,7 +29,7 @@ func Check(c *config.Config) (warnings []string, err error) {
 	return users.Warnings(c), errors.Join(err, checkCluster(*c), checkListeners(c), checkLogFile(c))
 }
 
-// checkCluster checks the node's id, its cluster settings and its data directory.
+// checkCluster checks the node ID, the cluster settings and the data directory.
 func checkCluster(c config.Config) error {
 	id, err := fixedNodeID(&c)
 	if err != nil {

@@ -74,7 +74,7 @@ func TestWaitReadySaysWhatIsMissing(t *testing.T) {
 	if err := i.WaitReady(ctx); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, monitor.ErrNotReady) {
 		t.Errorf("got %v", err)
 	}
-	if i.Majority() {
+	if i.HasQuorum() {
 		t.Error("one of three is a majority")
 	}
 }
@@ -108,8 +108,8 @@ func Run(ctx context.Context, cfg *config.Config, log *slog.Logger, version stri
 func TestLoneNodeHasQuorumAndIsAlive(t *testing.T) {
 	t.Parallel()
 	i := opened(t, Config{Directives: local(t), Data: Disabled(), Sentinel: Disabled(), Metrics: Disabled()})
-	if err := i.Alive(soon); err != nil || !i.Majority() {
-		t.Errorf("Alive() = %v, Majority() = %t", err, i.Majority())
+	if err := i.Alive(soon); err != nil || !i.HasQuorum() {
+		t.Errorf("Alive() = %v, HasQuorum() = %t", err, i.HasQuorum())
 	}
 }
 

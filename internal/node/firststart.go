@@ -17,16 +17,15 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/registry"
 )
 
-// loneNode is the id of a node that was given none and is not to meet any others.
+// defaultNodeID is the ID of a standalone node without a node-id directive.
 const loneNode = "n1"
 
-// drawnHost is the maximum length of the host name in a generated id. The end is kept, because the
-// pods of a StatefulSet differ there.
+// maxHostInID is the maximum length of the host name in a generated ID. The suffix is kept, because
+// that is where the pods of a StatefulSet differ.
 const drawnHost = 40
 
-// nodeID is the id of the node that the directives describe. One that was given no id has the one in
-// its directory, or else a new one: the name of the machine, and the beginning of the run id. A node
-// that has lost its directory so gets another id.
+// nodeID returns the configured or stored node ID, or generates one from the host name and the run
+// ID. A node that loses its data directory therefore gets a new ID.
 func nodeID(c *config.Config) (string, error) {
 	if id, err := fixedNodeID(c); id != "" || err != nil {
 		return id, err
@@ -38,7 +37,7 @@ func nodeID(c *config.Config) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	host, _ := os.Hostname() // an id needs none
+	host, _ := os.Hostname() // the host name is optional
 	return drawnID(host, run), nil
 }
 
@@ -48,7 +47,7 @@ var errRedisClusterFiles = errors.New("cluster-enabled is set, but nothing names
 	"every node, or node-id on the first node and replicaof on the others; a single node needs " +
 	"only node-id. Then import the data of each old primary with \"holdfast import --from-file\"")
 
-// fixedNodeID returns the id that the directives or the data directory determine, or "" if the node
+// fixedNodeID returns the ID determined by the directives or the data directory, or "" if the node
 // must generate one. It changes nothing.
 func fixedNodeID(c *config.Config) (string, error) {
 	switch id := cmp.Or(c.NodeID, cluster.StoredID(c.Dir)); {
@@ -71,16 +70,16 @@ func drawnID(host, run string) string {
 	return cmp.Or(host[max(0, len(host)-drawnHost):], "node") + "-" + run[:8]
 }
 
-// together reports whether an empty node must not form a cluster alone. Its sentinel.conf says that
-// several machines watch a master that others reach: if this is the first master, and it has lost
-// its disk, the others still have the data.
+// needsPeerToBootstrap reports whether an empty node must not bootstrap a cluster alone. That is
+// the case if its sentinel.conf has several machines monitor a non-local master: this node may be
+// the original master that has lost its disk, while the others still have the data.
 func together(c *config.Config) bool {
 	host, _, err := net.SplitHostPort(c.Monitor.Addr)
 	return err == nil && len(c.Peers) == 0 && len(c.Join) == 0 && c.ReplicaOf == "" && c.Monitor.Quorum >= 2 && !registry.IsLocalHost(host)
 }
 
-// raftAnnounce is where the other nodes reach this one, as far as the directives say it. If they do
-// not, package cluster learns it from connections.
+// raftAnnounce returns the configured Raft address to advertise. If it returns "", package cluster
+// learns the address from connections.
 func raftAnnounce(c *config.Config) string {
 	switch {
 	case c.RaftAnnounce != "":
@@ -93,8 +92,7 @@ func raftAnnounce(c *config.Config) string {
 	return ""
 }
 
-// foreignFiles are the files that Redis has left in the data directory, the one that was written last
-// first. A node keeps its own beside them.
+// findRedisFiles returns the files that Redis left in the data directory, newest first.
 func foreignFiles(s *config.Settings) (found []string) {
 	dir := s.Config().Dir
 	for _, directive := range []string{"dbfilename", "appendfilename", "appenddirname"} {
@@ -111,9 +109,9 @@ func foreignFiles(s *config.Settings) (found []string) {
 	return found
 }
 
-// written is when a file, or the newest one of a directory, was written.
+// lastModified returns the modification time of a file, or of the newest file in a directory.
 func written(path string) (last time.Time) {
-	inside, _ := filepath.Glob(filepath.Join(path, "*")) // the pattern is right unless the path has brackets
+	inside, _ := filepath.Glob(filepath.Join(path, "*")) // fails only if path contains brackets
 	for _, path := range append(inside, path) {
 		if info, err := os.Stat(path); err == nil && info.ModTime().After(last) {
 			last = info.ModTime()
@@ -122,8 +120,7 @@ func written(path string) (last time.Time) {
 	return last
 }
 
-// importCommand is the command that writes the keys of a file of Redis in the data directory to this
-// node's cluster.
+// importCommand returns the command line that imports a Redis file from the data directory.
 func importCommand(c *config.Config, file string) string {
 	path := filepath.Join(c.Dir, file)
 	if abs, err := filepath.Abs(path); err == nil {
@@ -132,12 +129,12 @@ func importCommand(c *config.Config, file string) string {
 	return "holdfast import --from-file " + path + ownServer(c)
 }
 
-// followCommand is the command by which this node's cluster takes over from a running Redis.
+// followCommand returns the command line that starts a live import from a Redis server.
 func followCommand(c *config.Config, redis string) string {
 	return "holdfast import start --from " + redis + ownServer(c)
 }
 
-// ownServer are the flags that name this node to "holdfast import".
+// serverFlags returns the flags that point "holdfast import" at this node.
 func ownServer(c *config.Config) string {
 	port, secure := c.Port, ""
 	if port == 0 {

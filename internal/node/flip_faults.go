@@ -4,5 +4,5 @@ package node
 
 import "github.com/holdfast/holdfast/store"
 
-// flip damages one value of the state, in builds with the tag "faults".
+// flip returns the fault injection hook that corrupts one value.
 func flip(s *store.Store) func(db int, key []byte) bool { return s.Flip }

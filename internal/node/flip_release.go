@@ -4,5 +4,5 @@ package node
 
 import "github.com/holdfast/holdfast/store"
 
-// flip is nil: releases cannot damage their state.
+// flip returns nil, because release builds have no fault injection.
 func flip(*store.Store) func(db int, key []byte) bool { return nil }

@@ -8,12 +8,12 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/forward"
 )
 
-// forwardKind names the connections on which nodes forward units. Another wire format needs
-// another kind: a node refuses a kind that it does not know.
+// forwardKind is the connection kind on which nodes forward units. A new wire format needs a new
+// kind, because nodes reject kinds that they do not know.
 const forwardKind = "forward1"
 
-// openRelay builds the relay from this node's data port to the master, and the server for the
-// relays of the other nodes.
+// openRelay builds the relay from this node's data port to the master, and the server that handles
+// the other nodes' relays.
 func (n *Node) openRelay(table *command.Table) error {
 	executor := forward.NewExecutor(forward.ExecutorConfig{
 		FSM: n.fsm, Proposer: n.proposer, Timeouts: &n.monitor.Timeouts, Log: n.log,

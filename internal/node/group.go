@@ -7,26 +7,26 @@ import (
 	"sync"
 )
 
-// group is goroutines that stop together.
+// group is a set of goroutines that stop together.
 type group struct {
 	ctx   context.Context
 	stop  context.CancelFunc
-	ended func() // called when a goroutine ends
+	ended func() // called when any goroutine returns
 	wg    sync.WaitGroup
 
 	mu   sync.Mutex
-	errs []error // of the goroutines that failed, guarded by mu
+	errs []error // guarded by mu
 }
 
-// newGroup returns a group that stops when ctx ends. ended is called when a goroutine ends, for any
-// reason: each needs the others.
+// newGroup returns a group that stops when ctx is canceled. onExit is called when any goroutine
+// returns, even without an error, because the goroutines depend on each other.
 func newGroup(ctx context.Context, ended func()) *group {
 	g := &group{ended: ended}
 	g.ctx, g.stop = context.WithCancel(ctx)
 	return g
 }
 
-// start runs a goroutine until the group stops. Its errors begin with the name.
+// start runs a goroutine until the group stops. Its error is prefixed with name.
 func (g *group) start(name string, run func(ctx context.Context) error) {
 	g.wg.Go(func() {
 		if err := run(g.ctx); err != nil {
@@ -38,15 +38,14 @@ func (g *group) start(name string, run func(ctx context.Context) error) {
 	})
 }
 
-// failed reports whether a goroutine has ended with an error.
+// failed reports whether any goroutine has returned an error.
 func (g *group) failed() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.errs) > 0
 }
 
-// wait stops the group, waits until all goroutines have ended, and returns their errors in the
-// order in which they came.
+// wait stops the group, waits for all goroutines, and returns their errors in order of occurrence.
 func (g *group) wait() error {
 	g.stop()
 	g.wg.Wait()

@@ -17,34 +17,32 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Config is what Open makes a node from. The zero Config is a cluster of one with the
-// default directives: its data in ./data, on the ports of Redis.
+// Config holds the arguments of Open. The zero value is a single-node cluster with the default
+// directives.
 type Config struct {
-	// Directives are the node's settings; nil for config.Default. Open takes a copy, so that
-	// several nodes can be opened from variations of one. What the copy refers to must not be
-	// changed any more.
+	// Directives are the node's settings, or nil for config.Default. Open makes a shallow copy, so
+	// the slices and pointers in it must not be modified afterward.
 	Directives *config.Config
-	// Data, Sentinel and Metrics are where clients connect. Directives such as unixsocket,
-	// bind and those of announced addresses apply to all of them. Ports with TLS are opened as the
-	// directives say, whatever stands here.
+	// Data, Sentinel and Metrics select where clients connect. They do not affect the TLS ports and
+	// the Unix socket, which always follow the directives.
 	Data, Sentinel, Metrics Endpoint
-	// Raft is where the other nodes connect; nil for raft-port. Open takes the listeners over.
-	// Their address must be the one in peers or raft-announce.
+	// Raft, if not nil, replaces raft-port. Open takes ownership of the listeners. Their address
+	// must match peers or raft-announce.
 	Raft []net.Listener
-	// Log is the logger, nil for none.
+	// Log may be nil to disable logging.
 	Log *slog.Logger
-	// Version is what INFO and the metrics show as this node's, "embedded" if empty.
+	// Version is reported in INFO and the metrics. It defaults to "embedded".
 	Version string
-	// OwnsProcess says that the process runs nothing else: the node then sets when Go collects garbage,
-	// unless the environment does.
+	// OwnsProcess indicates that nothing else runs in the process. The node then paces the garbage
+	// collector, unless GOGC or GOMEMLIMIT override that.
 	OwnsProcess bool
-	// Supervisor is what watches the process, such as "systemd", for INFO; "" for nothing.
+	// Supervisor names the process supervisor for INFO, such as "systemd". It may be empty.
 	Supervisor string
 	// Clock replaces the system clock in tests.
 	Clock clock.Clock
 }
 
-// directives are the node's own copy of its settings.
+// directives returns a validated copy of the settings.
 func (c *Config) directives() (*config.Config, error) {
 	if c.Version == "" {
 		c.Version = "embedded"
@@ -66,7 +64,7 @@ func (c *Config) logger() *slog.Logger {
 	return c.Log
 }
 
-// listeners are those the program has given.
+// listeners returns all listeners supplied by the caller.
 func (c *Config) listeners() []net.Listener {
 	return slices.Concat(c.Data.given, c.Sentinel.given, c.Metrics.given, c.Raft)
 }
@@ -74,17 +72,16 @@ func (c *Config) listeners() []net.Listener {
 // CloseListeners closes the listeners in c. It is for callers that fail before they reach Open.
 func (c *Config) CloseListeners() { listen.Close(c.listeners()) }
 
-// Instance is a node that runs inside this program. Its methods are safe for
-// concurrent use, Close included.
+// Instance is a handle to a running node. All methods are safe for concurrent use.
 type Instance struct {
 	node *Node
 	stop context.CancelFunc
-	done chan struct{} // closed when the node has ended
-	err  error         // why it has ended, nil after Close or SHUTDOWN; read after done
+	done chan struct{} // closed when the node has stopped
+	err  error         // cause of the stop, nil after Close or SHUTDOWN; valid once done is closed
 }
 
-// Open starts a node, which serves until Close. It returns once the node has its data directory
-// and listens; WaitReady waits until clients are served. When Open fails, nothing is left open.
+// Open starts a node that runs until Close. It returns once the node has locked its data directory
+// and is listening. On failure, it leaves nothing open.
 func Open(cfg Config) (*Instance, error) {
 	n, err := open(&cfg)
 	if err != nil {
@@ -99,24 +96,20 @@ func Open(cfg Config) (*Instance, error) {
 	return i, nil
 }
 
-// Close stops the node as SIGTERM stops the process. When it returns, commands under way are
-// answered, connections and listeners are closed, and the data directory is free. The error is
-// why the node stopped by itself, if it did; a RestartError after REPLICAOF. Further calls do nothing
-// and return the same.
+// Close stops the node gracefully and releases its resources. It returns the cause if the node had
+// already failed, or a RestartError after REPLICAOF. Subsequent calls return the same result.
 func (i *Instance) Close() error {
 	i.stop()
 	<-i.done
 	return i.err
 }
 
-// Done is closed when the node has ended: after Close, after SHUTDOWN, or because it could not
-// go on. Close returns the reason.
+// Done returns a channel that is closed when the node has stopped. Close returns the cause.
 func (i *Instance) Done() <-chan struct{} { return i.done }
 
 var errEnded = errors.New("the node has stopped")
 
-// Ready returns nil if this node has caught up with its cluster and knows the master, which may
-// be itself.
+// Ready returns nil if the node has caught up with its cluster and a master is known.
 func (i *Instance) Ready(ctx context.Context) error {
 	select {
 	case <-i.done:
@@ -126,11 +119,10 @@ func (i *Instance) Ready(ctx context.Context) error {
 	}
 }
 
-// readyPause is how often WaitReady looks.
 const readyPause = 5 * time.Millisecond
 
-// WaitReady waits until Ready returns nil. If ctx or the node ends before, the error says what
-// was missing.
+// WaitReady blocks until Ready returns nil. If ctx is canceled or the node stops first, the error
+// explains why the node was not ready.
 func (i *Instance) WaitReady(ctx context.Context) error {
 	every := time.NewTicker(readyPause)
 	defer every.Stop()
@@ -149,44 +141,41 @@ func (i *Instance) WaitReady(ctx context.Context) error {
 	}
 }
 
-// Leader returns nil if a majority has confirmed, after the call began, that this node is the
+// VerifyMaster returns nil if a quorum confirms, after the call starts, that this node is the
 // master.
 func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.status.VerifyMaster(ctx) }
 
-// Majority reports whether this node has contact with enough others to serve.
-func (i *Instance) Majority() bool { return i.node.raft.View().Quorum }
+// HasQuorum reports whether this node is in contact with a quorum.
+func (i *Instance) HasQuorum() bool { return i.node.raft.View().Quorum }
 
-// Alive returns nil if the node has looked at its cluster within the given time. It waits until
-// the state can be read, unless a long script holds it. The node may still be without a master.
+// Alive returns nil if the node has refreshed its role within the given time and its store can be
+// locked, or is held by a long script. It does not require a master.
 func (i *Instance) Alive(within time.Duration) error { return i.node.status.Alive(within) }
 
-// Dial connects to the data port without any network. It needs none of the node's listeners.
-// Such a client counts as one of this machine. Client libraries take Dial as their dialer. It
-// fails with net.ErrClosed after Close.
+// Dial opens an in-process connection to the data port, which counts as a local client. It returns
+// net.ErrClosed after Close.
 func (i *Instance) Dial(ctx context.Context) (net.Conn, error) {
 	return i.node.sockets.inProcess.Dial(ctx)
 }
 
-// Handler serves the status page at /, /metrics, /healthz, /readyz and /leader in an HTTP server
-// of the program's own.
+// Handler returns the HTTP handler of the metrics port.
 func (i *Instance) Handler() http.Handler { return adminhttp.Handler(i.node.page()) }
 
 // Importer returns the node's importer, for the tests of that package.
 func (i *Instance) Importer() *importer.Importer { return i.node.imports }
 
-// DataAddr is where applications connect: the first address if there are several, nil if there
-// is none. With tls-port that may be the only port.
+// DataAddr returns the first address of the data port, or else of tls-port, or nil.
 func (i *Instance) DataAddr() net.Addr { return first(i.node.sockets.data, i.node.sockets.dataTLS) }
 
-// SentinelAddr is where Sentinel-aware clients connect; see DataAddr.
+// SentinelAddr is like DataAddr for the Sentinel port.
 func (i *Instance) SentinelAddr() net.Addr {
 	return first(i.node.sockets.sentinel, i.node.sockets.sentinelTLS)
 }
 
-// MetricsAddr is where the HTTP pages are; see DataAddr.
+// MetricsAddr returns the first address of the metrics port, or nil.
 func (i *Instance) MetricsAddr() net.Addr { return first(i.node.sockets.metrics) }
 
-// RaftAddr is where the other nodes connect, nil in a cluster of one.
+// RaftAddr returns the address to which other nodes connect, or nil in a single-node cluster.
 func (i *Instance) RaftAddr() net.Addr { return i.node.raft.Addr() }
 
 func first(lists ...[]net.Listener) net.Addr {

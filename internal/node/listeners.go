@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/limits"
 )
 
-// Endpoint says where a node listens for one of its ports. The zero Endpoint is what the
-// directives say.
+// Endpoint selects where a node listens for one of its ports. The zero value follows the
+// directives.
 type Endpoint struct {
 	mode  endpointMode
 	given []net.Listener
@@ -33,32 +33,30 @@ const (
 	given
 )
 
-// Disabled is an endpoint that nobody can connect to.
+// Disabled returns an Endpoint that does not listen.
 func Disabled() Endpoint { return Endpoint{mode: disabled} }
 
-// AnyPort is a port that the kernel chooses, the same one on every address of bind.
+// AnyPort returns an Endpoint on a kernel-chosen port, the same on all bind addresses.
 func AnyPort() Endpoint { return Endpoint{mode: anyPort} }
 
-// On is listeners of the program. Open takes them over, and closes them even if it fails. The
-// node announces the port of the first one to clients, and its address unless that is a
-// wildcard. The directives replica-announce-ip, replica-announce-port and those of the Sentinel
-// port take precedence.
+// Listeners returns an Endpoint that serves the given listeners, which Open closes even if it
+// fails. The first one determines the advertised address, unless the announce directives override
+// it.
 func Listeners(listeners ...net.Listener) Endpoint { return Endpoint{mode: given, given: listeners} }
 
-// sockets are what a node listens on for its clients.
+// sockets holds a node's client listeners.
 type sockets struct {
 	data, sentinel, metrics []net.Listener
-	// dataTLS and sentinelTLS are for clients that use TLS. All are of type *listen.Secure.
+	// dataTLS and sentinelTLS serve TLS clients. All elements are of type *listen.Secure.
 	dataTLS, sentinelTLS []net.Listener
-	// cluster and clusterTLS are for clients of Redis Cluster.
+	// cluster and clusterTLS serve Redis Cluster clients.
 	cluster, clusterTLS []net.Listener
 	unix                net.Listener // nil without unixsocket
 	inProcess           *listen.InProcess
-	outage              *listen.InProcess // connections to the Sentinel port without a majority
-	given               []net.Listener    // by the program, for any port
+	outage              *listen.InProcess // Sentinel connections accepted without a quorum
+	given               []net.Listener    // supplied by the caller, for any port
 }
 
-// all are all sockets.
 func (s *sockets) all() []net.Listener {
 	list := slices.Concat(s.data, s.sentinel, s.metrics, s.dataTLS, s.sentinelTLS, s.cluster, s.clusterTLS, s.given)
 	if s.unix != nil {
@@ -92,7 +90,7 @@ func (s *sockets) ports(c *config.Config, cfg *Config) []clientPort {
 	}
 }
 
-// listen opens everything that clients reach, and puts the ports into the directives.
+// listen opens all client listeners and records the bound ports in the settings.
 func (n *Node) listen(cfg *Config) error {
 	c := n.settings.Config()
 	s := &n.sockets
@@ -100,12 +98,13 @@ func (n *Node) listen(cfg *Config) error {
 		var err error
 		*p.open, err = p.end.listen(p.addrs, p.port)
 		if p.open == &s.metrics && p.port == config.Default().MetricsPort && errors.Is(err, syscall.EADDRINUSE) {
-			// Machines that ran Redis often have an exporter there, and their files name no such port.
-			n.log.Warn("another program has the default metrics port: this node serves no metrics; choose another one with metrics-port", "err", err)
+			// Former Redis hosts often run an exporter on this port, and their config files do not
+			// set metrics-port.
+			n.log.Warn("metrics are disabled because the default metrics port is in use; set metrics-port to another port", "err", err)
 			continue
 		}
 		if errors.Is(err, syscall.EADDRINUSE) {
-			err = fmt.Errorf("%w: stop the program that listens there; is it Redis, Sentinel or another node?", err)
+			err = fmt.Errorf("%w: stop the process that listens there, which may be Redis, Sentinel or another node", err)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
@@ -130,7 +129,7 @@ func (n *Node) listen(cfg *Config) error {
 	n.settings.Adopt(func(c *config.Config) {
 		c.Port, c.SentinelPort, c.MetricsPort = listen.PortOf(s.data), listen.PortOf(s.sentinel), listen.PortOf(s.metrics)
 		if c.ReplicaAnnounceIP != "" {
-			return // for both ports
+			return // applies to both ports
 		}
 		c.ReplicaAnnounceIP = hostOf(&cfg.Data)
 		c.SentinelAnnounceIP = cmp.Or(c.SentinelAnnounceIP, hostOf(&cfg.Sentinel))
@@ -138,7 +137,7 @@ func (n *Node) listen(cfg *Config) error {
 	return nil
 }
 
-// listen opens an endpoint whose directives say port.
+// listen opens the endpoint. addrs and port come from the directives.
 func (e *Endpoint) listen(addrs []config.BindAddress, port int) ([]net.Listener, error) {
 	switch e.mode {
 	case disabled:
@@ -155,8 +154,8 @@ func (e *Endpoint) listen(addrs []config.BindAddress, port int) ([]net.Listener,
 	return listen.Port(context.Background(), addrs, port)
 }
 
-// hostOf is the address of the program's first listener, "" if there is none or it listens on
-// every address.
+// hostOf returns the IP address of the first caller-supplied listener, or "" if there is none or
+// the address is a wildcard.
 func hostOf(e *Endpoint) string {
 	if e.mode == given && len(e.given) > 0 {
 		if addr, ok := e.given[0].Addr().(*net.TCPAddr); ok && len(addr.IP) > 0 && !addr.IP.IsUnspecified() {
@@ -167,7 +166,7 @@ func hostOf(e *Endpoint) string {
 	return ""
 }
 
-// failedHandshakes is how many clients have failed to begin TLS.
+// failedHandshakes returns the number of failed client TLS handshakes.
 func (s *sockets) failedHandshakes() (n int64) {
 	for _, l := range slices.Concat(s.dataTLS, s.sentinelTLS, s.clusterTLS) {
 		n += l.(*listen.Secure).Failed.Load()
@@ -182,7 +181,7 @@ type listener struct {
 	serve func(ctx context.Context, l net.Listener) error
 }
 
-// served are the open sockets with the functions that serve them.
+// servedListeners pairs each open listener with the function that serves it.
 func (n *Node) served() []listener {
 	var list []listener
 	add := func(name string, serve func(ctx context.Context, l net.Listener) error, socks ...net.Listener) {
@@ -199,19 +198,19 @@ func (n *Node) served() []listener {
 	if n.sockets.unix != nil {
 		add("unixsocket", data, n.sockets.unix)
 	}
-	add("own program", n.data.Serve, n.sockets.inProcess)
+	add("in-process clients", n.data.Serve, n.sockets.inProcess)
 	add("cluster-client-port", n.data.ServeCluster, n.sockets.cluster...)
 	add("cluster-client-tls-port", n.data.ServeCluster, n.sockets.clusterTLS...)
 	for _, l := range n.sockets.sentinel {
 		add("sentinel port", n.sentinel.Serve, quorumListener{l, n.roles.HasQuorum, n.advertiser.CheckClient, n.sockets.outage.Pass})
 	}
-	add("sentinel port without a majority", n.outage.Serve, n.sockets.outage)
+	add("sentinel port without quorum", n.outage.Serve, n.sockets.outage)
 	add("sentinel-tls-port", n.sentinel.Serve, n.sockets.sentinelTLS...)
 	add("metrics port", adminhttp.New(n.page()).Run, n.sockets.metrics...)
 	return list
 }
 
-// page is what the metrics port serves.
+// httpConfig returns the configuration of the metrics port's handler.
 func (n *Node) page() adminhttp.Config {
 	return adminhttp.Config{
 		Metrics: n.status.Registry(), Status: n.status.Page, TLS: n.metricsTLS(), Ready: n.status.Ready, Leader: n.status.VerifyMaster, Log: n.log,
@@ -229,13 +228,14 @@ func (n *Node) metricsTLS() *adminhttp.TLS {
 	}
 }
 
-// quorumListener closes connections at once while this node has no contact with a majority, so
-// that clients of the Sentinel port ask another node.
+// quorumListener closes new connections immediately while this node has no quorum, so that Sentinel
+// clients try another node.
 type quorumListener struct {
 	net.Listener
 	quorum   func() bool
 	accepted func(conn net.Conn) // called for each connection to serve
-	outage   func(conn net.Conn) // takes those from this machine that come without a majority; nil closes them
+	// Receives local connections while there is no quorum; if nil, they are closed.
+	outage func(conn net.Conn)
 }
 
 // Accept returns the next connection to serve.
@@ -253,6 +253,6 @@ func (l quorumListener) Accept() (net.Conn, error) {
 			l.outage(conn)
 			continue
 		}
-		_ = conn.Close() // refused
+		_ = conn.Close() // rejected
 	}
 }

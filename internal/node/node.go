@@ -1,5 +1,5 @@
-// Package node builds the parts of a node, connects them, and starts and stops them in order. It
-// also decides what clients see when the leadership changes.
+// Package node builds the components of a node, connects them, and starts and stops them in order.
+// Applications embed a node through the root package instead.
 package node
 
 import (
@@ -41,7 +41,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Node is one node of a cluster.
+// Node holds all components of a running node. Only this package refers to it.
 type Node struct {
 	core
 	front
@@ -49,11 +49,11 @@ type Node struct {
 	log      *slog.Logger
 	version  string
 	settings *config.Settings
-	givenID  string // node-id as it was given, "" if the node has chosen its id
-	// replicaOf is replicaof as it was at startup; REPLICAOF changes the directive in settings.
+	givenID  string // configured node-id; "" if the ID was stored or generated
+	// replicaOf is the replicaof directive at startup. REPLICAOF later changes the one in settings.
 	replicaOf string
 	clock     clock.Clock
-	started   time.Duration // by clock.Boot
+	started   time.Duration // clock.Boot at startup
 
 	roles      *failover.Roles
 	controller *failover.Controller
@@ -64,23 +64,24 @@ type Node struct {
 	events     *discovery.Events
 	timings    *monitor.Timings
 	delays     *latency.Events // for LATENCY
-	ticking    chan struct{}   // time has passed: keys may be due
+	ticking    chan struct{}   // wakes the proposer to check for expired keys
 	reaping    chan struct{}   // wakes reapWaiters
 	stopping   *stopping
 	rewriting  sync.Mutex // held while configuration files are written
 	settling   sync.Mutex // held while replicated settings change
 }
 
-// core is the replicated state, and what changes and observes it.
+// core holds the replicated state and the components that modify or observe it.
 type core struct {
 	state       *store.Store
 	fsm         *raftfsm.FSM
 	proposer    *raftfsm.Proposer
 	raft        *cluster.Node
-	relay       *forward.Relay // from the data port to the Proposer of the master
+	relay       *forward.Relay // routes client commands to the master's Proposer
 	audit       *digestcheck.Auditor
 	snapshots   *pitr.Snapshots
-	scripts     scripts
+	table       *command.Table
+	restored    chan struct{} // wakes precompileScripts
 	monitor     *limits.ScriptMonitor
 	wallClocks  *registry.WallClocks
 	advertiser  *registry.Advertiser
@@ -91,35 +92,35 @@ type core struct {
 	fatal       *crashloop.Handler
 	past        *pitr.Feed
 	replication registry.Replication
-	upstream    *psyncserver.Upstream // serves replicas of Redis
+	upstream    *psyncserver.Upstream // serves PSYNC to Redis replicas and standbys
 	certs       certs.Ports
 
 	settingsCheck *registry.SettingsCheck
 }
 
-// front is what clients reach.
+// front holds the client-facing components.
 type front struct {
 	data      *respserver.Server
 	sentinel  *respserver.Server
-	outage    *respserver.Server      // of the Sentinel port, while there is no majority
-	hub       *pubsub.Hub             // of the Sentinel port
-	channels  *pubsub.Hub             // of the data port
-	messages  *notify.Feed            // from the log to channels
-	tracked   *tracking.Table         // by clients of the data port
-	waits     *respserver.Waits       // of them
-	cluster   discovery.ClusterSource // for clients of Redis Cluster
+	outage    *respserver.Server      // serves the Sentinel port while there is no quorum
+	hub       *pubsub.Hub             // Pub/Sub on the Sentinel port
+	channels  *pubsub.Hub             // Pub/Sub on the data port
+	messages  *notify.Feed            // publishes messages from the log to channels
+	tracked   *tracking.Table         // keys tracked for client-side caching
+	waits     *respserver.Waits       // blocked clients
+	cluster   discovery.ClusterSource // topology for Redis Cluster clients
 	options   *discovery.Options
 	discovery *discovery.Source
 	sockets   sockets
 
-	supervisor string // what watches the process, for INFO
+	supervisor string // process supervisor, for INFO
 	memory     *limits.Memory
-	files      int          // open files left to clients
-	clients    atomic.Int64 // that the data port may serve, as logged last
+	files      int          // file descriptors available for clients
+	clients    atomic.Int64 // last logged client limit of the data port
 }
 
-// serve runs the node until ctx ends or a part fails, and closes what open has opened. After
-// REPLICAOF the error is a RestartError.
+// serve runs the node until ctx is canceled or a component fails, and then closes it. After
+// REPLICAOF it returns a RestartError.
 func (n *Node) serve(ctx context.Context) error {
 	err := errors.Join(n.run(ctx), n.close())
 	if next := n.stopping.next.Load(); next != nil && err == nil {
@@ -128,8 +129,8 @@ func (n *Node) serve(ctx context.Context) error {
 	return err
 }
 
-// open builds the parts and listens. The node serves nobody yet. If open fails, nothing stays
-// open.
+// open builds the components and opens the listeners, but does not start serving. On failure, it
+// leaves nothing open.
 func open(cfg *Config) (*Node, error) {
 	c, err := cfg.directives()
 	if err != nil {
@@ -152,8 +153,8 @@ func open(cfg *Config) (*Node, error) {
 	n.delays = latency.NewEvents(func() int64 { return n.clock.WallMilli() / 1000 })
 	n.timings = monitor.NewTimings(n.delays)
 	if files := foreignFiles(n.settings); len(files) > 0 {
-		n.log.Info("the data directory has files of Redis: they stay as they are, and their keys are not read; "+
-			"to have the keys here: "+importCommand(c, files[0]), "dir", c.Dir, "files", files)
+		n.log.Info("ignoring Redis data files in the data directory; "+
+			"to import their keys, run: "+importCommand(c, files[0]), "dir", c.Dir, "files", files)
 	}
 	n.supervisor = cfg.Supervisor
 	n.sockets.given = cfg.listeners()
@@ -163,7 +164,7 @@ func open(cfg *Config) (*Node, error) {
 	return n, nil
 }
 
-// build builds the parts, from the bottom up.
+// build creates the components in dependency order.
 func (n *Node) build(cfg *Config) error {
 	c := n.settings.Config()
 	n.started = n.clock.Boot()
@@ -203,7 +204,8 @@ func (n *Node) build(cfg *Config) error {
 	if err := n.openMonitor(); err != nil {
 		return err
 	}
-	if err := n.openServers(n.settings.Config(), table); err != nil { // with the ports that are listened on
+	// The settings now contain the bound ports.
+	if err := n.openServers(n.settings.Config(), table); err != nil {
 		return err
 	}
 	n.openFailover()
@@ -220,7 +222,7 @@ func (n *Node) build(cfg *Config) error {
 	return nil
 }
 
-// buildParts builds the parts that need neither the disk nor the network.
+// buildInMemory creates the components that need neither the disk nor the network.
 func (n *Node) buildParts(c *config.Config) {
 	n.state = store.New(c.Databases)
 	n.advertiser = registry.NewAdvertiser(n.log, n.settings)
@@ -240,7 +242,7 @@ func (n *Node) buildParts(c *config.Config) {
 	})
 	n.tracked = tracking.New(tracking.Limits{})
 	n.waits = respserver.NewWaits(respserver.WaitsConfig{
-		Process: n.waitingProcess, End: n.endWait, Timeouts: &n.monitor.Timeouts,
+		Process: n.processID, End: n.endWait, Timeouts: &n.monitor.Timeouts,
 	})
 	n.files = limits.ClientFiles()
 	n.stopping = newStopping(n.log)
@@ -249,7 +251,7 @@ func (n *Node) buildParts(c *config.Config) {
 	n.events = discovery.NewEvents(n.settings, n.members, n.hub, n.clock)
 }
 
-// close closes what build has opened, and the listeners of the program. The parts have ended.
+// close releases what build opened, and the caller's listeners. All components must have stopped.
 func (n *Node) close() error {
 	listen.Close(n.sockets.all())
 	if n.raft == nil {
@@ -266,24 +268,24 @@ func (n *Node) close() error {
 	return n.fatal.Close()
 }
 
-// bound is how long this node waits for the log on its own behalf.
+// commitTimeout returns how long the node waits for its own proposals to commit.
 func (n *Node) bound() time.Duration { return n.settings.Config().CommitTimeout() }
 
-// withTimeout is context.WithTimeout for a wait that depends on a state machine. Time in which a
-// script runs on any node does not count.
+// withTimeout is like context.WithTimeout for waits that depend on a state machine. The timeout is
+// paused while a script runs on any node.
 func (n *Node) withTimeout(
 	ctx context.Context, d time.Duration,
 ) (context.Context, context.CancelFunc) {
 	return n.monitor.Timeouts.WithTimeout(ctx, d)
 }
 
-// masterBound is how long a node may be named as master after its last confirmation: two election
-// timeouts.
+// masterTimeout returns how long a node may still be reported as master after its last
+// confirmation.
 func (n *Node) masterBound() time.Duration { return n.settings.Config().MasterTimeout() }
 
-// run runs the parts until ctx ends, SHUTDOWN is received, or a part fails. Then a master hands
-// over to another node. What clients reach stops first, so that their last commands can still be
-// committed.
+// run runs the components until ctx is canceled, SHUTDOWN is received, or a component fails. A
+// master then hands over to another node. The client-facing servers stop first, so that their last
+// commands can still commit.
 func (n *Node) run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -298,7 +300,7 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("member sync", n.memberSync.Run)
 	inner.start("waiters", n.reapWaiters)
 	inner.start("users", n.users.Run)
-	inner.start("scripts", n.scripts.run)
+	inner.start("scripts", n.precompileScripts)
 	inner.start("imports", n.imports.Run)
 	inner.start("fences", n.imports.ReconcileFences)
 	inner.start("backups", n.backups.Run)
@@ -310,7 +312,7 @@ func (n *Node) run(ctx context.Context) error {
 	inner.start("memory", n.memory.Run)
 	inner.start("stopping", n.stopping.wait)
 	for port, k := range n.certs.All() {
-		inner.start("certificates of the "+port+" port", k.Run)
+		inner.start(port+" port certificates", k.Run)
 	}
 	outer := newGroup(context.WithoutCancel(ctx), stop)
 	for _, l := range n.served() {
@@ -318,8 +320,9 @@ func (n *Node) run(ctx context.Context) error {
 	}
 	<-ctx.Done()
 	n.log.Info("stopping")
-	if !inner.failed() && !n.stopping.now.Load() { // a failed node may hold damaged data, and must not serve it
-		n.handovers.BeforeShutdown() //nolint:contextcheck // it begins when ctx has ended, and has bounds of its own
+	// A failed node may hold corrupt data and must not serve it.
+	if !inner.failed() && !n.stopping.now.Load() {
+		n.handovers.BeforeShutdown() //nolint:contextcheck // runs after ctx is canceled, with its own timeouts
 	}
 	err := outer.wait()
 	n.upstream.Close()

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Rekey makes the files of a node that is stopped as the configuration says: encrypted with the key
-// in encryption-key-file, or in plain text without one. oldKeyFile has the key with which they are
-// encrypted now, "" if they are not. The report says what was done, for people.
+// Rekey re-encrypts the files of a stopped node with the key in encryption-key-file, or decrypts
+// them if that directive is unset. oldKeyFile holds the current key, and is empty if the files are
+// unencrypted. The report is for the operator.
 func Rekey(cfg *config.Config, log *slog.Logger, oldKeyFile string) (report string, err error) {
 	report, err = cluster.Rekey(cluster.Config{Dir: cfg.Dir, EncryptionKeyFile: cfg.EncryptionKeyFile, Logger: log}, oldKeyFile)
 	if err != nil {
@@ -26,12 +26,6 @@ func Rekey(cfg *config.Config, log *slog.Logger, oldKeyFile string) (report stri
 	}
 	return report + "\n", nil
 }
-
-// Past and Running are the former names of the pitr types.
-type (
-	Past    = pitr.Target
-	Running = pitr.LiveCluster
-)
 
 // Recover turns a stopped node into a single-node cluster. See [pitr.Recover].
 func Recover(cfg *config.Config, log *slog.Logger, accept string) (report string, err error) {
@@ -97,7 +91,7 @@ func offline(cfg *config.Config, log *slog.Logger) (pitr.Offline, error) {
 	return pitr.Offline{Config: cfg, Table: table, Log: log}, err
 }
 
-// stoppedConfig is the configuration of a node that does not run, whose files are to be changed.
+// stoppedConfig returns the cluster configuration for modifying the files of a stopped node.
 func stoppedConfig(cfg *config.Config, log *slog.Logger) (c cluster.Config, err error) {
 	table, err := logTable()
 	if err != nil {
@@ -111,7 +105,7 @@ func stoppedConfig(cfg *config.Config, log *slog.Logger) (c cluster.Config, err 
 		NodeID: id, Dir: cfg.Dir, Announce: cfg.AnnouncedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
 		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
-		// Only to check that the snapshot can be restored.
+		// Used only to verify that the snapshot can be restored.
 		FSM: raftfsm.New(raftfsm.Config{Store: store.New(cfg.Databases), Lookup: table.ByName, Clock: clock.System{}, Log: log}),
 	}
 	for _, p := range cfg.Peers {

@@ -117,7 +117,7 @@ func TestPastStates(t *testing.T) {
 					t.Errorf("%q is not in the report:\n%s", line, report)
 				}
 			}
-			if _, _, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at.Add(-time.Hour)}, &out); err == nil || !strings.Contains(err.Error(), "the files go back to") {
+			if _, _, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at.Add(-time.Hour)}, &out); err == nil || !strings.Contains(err.Error(), "the data directory only goes back to") {
 				t.Errorf("an instant before the cluster: %v", err)
 			}
 			again := &member{tb: t, cfg: m.cfg}

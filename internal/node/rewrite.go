@@ -12,8 +12,8 @@ import (
 
 var errNoFile = errors.New("The server is running without a config file") //nolint:staticcheck // Redis's wording
 
-// Rewrite writes what CONFIG SET has changed into the files that the node was started with, and what
-// a node without its disk needs to come back with them: the users, and the secret between nodes.
+// Rewrite implements CONFIG REWRITE. Besides the changed directives it writes the users and the
+// cluster secret, which a node needs in order to rejoin after losing its disk.
 func (c configCommand) Rewrite() error {
 	directives := c.Config()
 	if directives.File == "" {
@@ -23,9 +23,9 @@ func (c configCommand) Rewrite() error {
 	defer c.n.rewriting.Unlock()
 	users := c.n.state.Users()
 	if c.n.roles.Role().Loading {
-		users = nil // they may be old
+		users = nil // they may be stale
 	}
-	err := durable.UpdateFile(directives.File, func(text []byte) []byte { return c.Settings.Rewrite(text, c.n.kept(users)) })
+	err := durable.UpdateFile(directives.File, func(text []byte) []byte { return c.Settings.Rewrite(text, c.n.replicatedConfig(users)) })
 	if err == nil && users != nil && directives.ACLFile == "" {
 		c.n.users.Saved(users)
 	}
@@ -38,8 +38,8 @@ func (c configCommand) Rewrite() error {
 	return nil
 }
 
-// kept is what the cluster has agreed on and the configuration file should have.
-func (n *Node) kept(users *acl.Users) (k config.Kept) {
+// replicatedConfig returns the replicated state that belongs in the configuration file.
+func (n *Node) replicatedConfig(users *acl.Users) (k config.Kept) {
 	if users != nil {
 		for u := range users.All() {
 			k.Users = append(k.Users, strings.Split(u.String(), " ")[1:])

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// logTable has the commands that can be in the log, for who only reads that.
+// logTable returns the command table for offline log readers.
 func logTable() (*command.Table, error) {
 	table, err := dataTable(nil, &adminapi.Config{})
 	if err != nil {
@@ -27,7 +27,7 @@ func logTable() (*command.Table, error) {
 	return table, nil
 }
 
-// dataTable joins the commands of the data port, and of the one for clients of Redis Cluster.
+// dataTable returns the command table of the data port and the Redis Cluster port.
 func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, error) {
 	var table *command.Table
 	table, err := command.Join(
@@ -46,7 +46,7 @@ func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, e
 	return table, err
 }
 
-// sentinelTable joins the commands of the Sentinel port.
+// sentinelTable returns the command table of the Sentinel port.
 func sentinelTable(src sentinelapi.Source, settings sentinelapi.Settings) (*command.Table, error) {
 	var table *command.Table
 	table, err := command.Join(
@@ -57,14 +57,14 @@ func sentinelTable(src sentinelapi.Source, settings sentinelapi.Settings) (*comm
 	return table, err
 }
 
-// openServers builds the two servers. They serve nobody yet.
+// openServers builds the data and Sentinel servers without starting them.
 func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 	sentinel, err := sentinelTable(n.discovery, n.options)
 	if err != nil {
-		return fmt.Errorf("command table of the Sentinel port: %w", err)
+		return fmt.Errorf("Sentinel command table: %w", err)
 	}
 	if names := stillScripted(data, cfg.Renamed); len(names) > 0 {
-		n.log.Warn("rename-command does not keep scripts from calling commands by their original names; the rules of users do, such as -flushall", "commands", strings.Join(names, " "))
+		n.log.Warn("scripts can still call renamed commands by their original names; block them with ACL rules such as -flushall", "commands", strings.Join(names, " "))
 	}
 	dataTuning, sentinelTuning := n.tunings(cfg)
 	self := respserver.Identity{
@@ -90,13 +90,13 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 	}
 	n.sentinel = respserver.New(port)
 	if port.Table, err = discovery.OutageTable(n.discovery, n.options); err != nil {
-		return fmt.Errorf("command table for outages: %w", err)
+		return fmt.Errorf("Sentinel outage command table: %w", err)
 	}
 	n.outage = respserver.New(port)
 	return nil
 }
 
-// stillScripted are those of the renamed commands that scripts can call. In Redis they cannot.
+// scriptableRenamed returns the renamed commands that scripts can still call, unlike in Redis.
 func stillScripted(table *command.Table, renamed []config.Rename) (names []string) {
 	for _, r := range renamed {
 		if s := table.ByName(r.From); s != nil && s.Scriptable() {
@@ -120,7 +120,7 @@ func (n *Node) adminConfig() adminapi.Config {
 	}
 }
 
-// dataPort is what the server of the data port is built from.
+// dataPortConfig returns the configuration of the data port's server.
 func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserver.Identity, tuning respserver.Tuning) respserver.Config {
 	return respserver.Config{
 		Table:       table,
@@ -164,12 +164,12 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 	}
 }
 
-// sentinelBudget bounds the memory for the requests of all clients of the Sentinel port, for their
-// subscriptions, and for what they want to track, in bytes each. Replies that they do not read get
-// a quarter of it. Often anybody can reach that port.
+// sentinelBudget limits the memory, in bytes, that all Sentinel clients together may use for each
+// of requests, subscriptions and tracking. Unread replies get a quarter of it. The limit is low
+// because the port is often unauthenticated.
 const sentinelBudget = 32 << 20
 
-// state is the state machine as the data port reads it.
+// dataSource is the data port's view of the state machine.
 type state struct {
 	*raftfsm.FSM
 	relay *forward.Relay
@@ -177,7 +177,7 @@ type state struct {
 
 var _ respserver.Data = state{}
 
-// Expire has the removal of due keys committed.
+// Expire commits the deletion of expired keys.
 func (s state) Expire(ctx context.Context, victims []store.ExpiredKey) error {
 	return s.relay.Expire(ctx, victims)
 }

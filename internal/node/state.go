@@ -26,8 +26,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// openState builds the state machine, the raft node and the Proposer. own are the listeners for
-// the other nodes, nil for raft-port.
+// openState builds the state machine, the Raft node and the Proposer. If listeners is nil, the node
+// listens on raft-port.
 func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.Table) error {
 	n.fatal = crashloop.New(table.ByName, n.log, n.stopping.fail)
 	n.fsm = raftfsm.New(raftfsm.Config{
@@ -50,7 +50,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 		Clocks:    func() raftfsm.Clocks { return n.wallClocks.Voters() },
 
 		Checkpoints: raftfsm.Checkpoints{Every: uint64(cfg.DigestEvery), Take: func(index uint64, freeze func() *store.Frozen) {
-			if !n.roles.Role().Loading { // a node that catches up is not compared
+			if !n.roles.Role().Loading { // digests are not compared while catching up
 				n.audit.Take(index, freeze)
 			}
 		}},
@@ -79,7 +79,7 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 	return nil
 }
 
-// openBackups builds the parts that read the log for backups.
+// openBackups builds the components that read the log for backups.
 func (n *Node) openBackups(table *command.Table, w backup.Writer) {
 	log := &pitr.Log{Raft: n.raft, FSM: n.fsm, Table: table, Skipped: n.fatal.Skipped}
 	w.Release, w.Log = n.version, n.log
@@ -112,9 +112,9 @@ func (n *Node) deniedInScript(origin int64, c *command.Call, why acl.Denial, obj
 	n.data.DeniedInScript(origin, c, why, object)
 }
 
-// clusterID is the id that the cluster got when it was formed, "" before that.
+// clusterID returns the ID assigned to the cluster at bootstrap, or "" before that.
 func (n *Node) clusterID() string {
-	if n.raft == nil { // Open restores the snapshot
+	if n.raft == nil { // cluster.Open is still restoring the snapshot
 		return ""
 	}
 	return cluster.BaseID(n.raft.View().Cluster)
@@ -151,9 +151,9 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	}
 	c.Lease = cfg.ReadMode == config.ReadLease
 	c.Log.Keep, c.Log.Times = cfg.LogKeep, storedTimes{}
-	c.Log.MaxEntryBytes = limits.MaxEntryBytes // the cluster's setting may be any below
+	c.Log.MaxEntryBytes = limits.MaxEntryBytes // the cluster may set any lower value
 	c.Log.Check = raftfsm.CheckEntry
-	c.Log.DatasetBytes = n.state.Used // the pings to other nodes wait for it
+	c.Log.DatasetBytes = n.state.Used // pings to peers block on this call
 	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
 	c.Space = cluster.SpaceConfig{Mark: lowDisk, Reserve: diskReserve}
 	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, source{n}, n.clock, n.log
@@ -180,29 +180,29 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 }
 
 const (
-	lowDisk     = 256 << 20 // a disk is low when less is free, the reserve left out
-	diskReserve = 128 << 20 // two segments of the log
+	lowDisk     = 256 << 20 // free space, excluding the reserve, below which the disk is low
+	diskReserve = 128 << 20 // two log segments
 )
 
-// source is what the cluster asks of the node above it.
+// clusterSource reports this node's state to package cluster.
 type source struct{ n *Node }
 
 var _ cluster.Source = source{}
 
-// Established is the term in which this node serves as master, 0 if it does not. A master that
-// does not serve must not be named.
+// Established returns the term in which this node serves as master, or 0. A leader that is not
+// serving must not be reported as master.
 func (s source) Established() uint64 { return s.n.roles.ServingTerm() }
 
-// Applied is the log index that the state has reached.
+// Applied returns the index of the last applied entry.
 func (s source) Applied() uint64 { return s.n.fsm.Applied() }
 
-// Info is this node's record for the other nodes.
+// Info returns this node's encoded member record.
 func (s source) Info() []byte { return s.n.members.Encode(s.n.settingsCheck.Hashes()) }
 
-// Time is the present cluster time, ms, and whether this node knows it.
+// Time returns the current cluster time in ms, and whether it is known.
 func (s source) Time() (instant int64, known bool) { return s.n.fsm.Instant(), s.n.fsm.TimeKnown() }
 
-// Crowded reports whether this node is short of memory.
+// Crowded reports whether this node is low on memory.
 func (s source) Crowded() bool { return s.n.state.Crowded() }
 
 // storedTimes reads cluster time from entries and snapshots.
@@ -215,13 +215,13 @@ func (storedTimes) Snapshot(from io.Reader) (int64, error) { return raftfsm.Snap
 
 var _ raftfsm.Sink = (*Node)(nil)
 
-// Applied is called after each applied entry, on the state machine's goroutine. What the entry has
-// changed is in force when those who wait for the entry learn that it was applied.
+// Applied runs on the state machine's goroutine after each entry is applied. The entry's effects
+// are in place before its proposer is notified.
 func (n *Node) Applied(u raftfsm.Update) {
 	n.fatal.Reached(u.Term, u.Index)
 	if u.Restored {
-		n.closeTracking() // clients that came after restoring
-		wake.Notify(n.scripts.restored)
+		n.closeTracking() // clients that connected during the restore
+		wake.Notify(n.restored)
 	}
 	if !u.SystemChanged {
 		return
@@ -236,17 +236,17 @@ func (n *Node) Applied(u raftfsm.Update) {
 	n.roles.Notify()
 }
 
-// restoring is called before a snapshot replaces the state. Clients that track keys would miss the
-// changes in between, and subscribers the messages.
+// beforeRestore runs before a snapshot replaces the state. It disconnects tracking clients and
+// subscribers, which would miss the skipped invalidations and messages.
 func (n *Node) restoring() {
 	n.log.Info("restoring snapshot")
 	n.messages.Skip()
 	n.closeTracking()
 }
 
-// closeTracking closes the clients that track keys or are subscribed.
+// closeTracking disconnects the clients that track keys or have subscriptions.
 func (n *Node) closeTracking() {
-	if n.data != nil { // otherwise nobody is served yet
+	if n.data != nil { // nil during startup
 		n.data.CloseTracking()
 	}
 }

@@ -14,39 +14,38 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// stopping is how a node is stopped from within: by SHUTDOWN, or because it cannot go on.
+// stopper stops a node from within, on SHUTDOWN, REPLICAOF or a fatal error.
 type stopping struct {
 	log    *slog.Logger
-	save   func(ctx context.Context) error // makes a snapshot
+	save   func(ctx context.Context) error // takes a snapshot
 	failed chan error
 	asked  chan struct{}
-	now    atomic.Bool                   // SHUTDOWN NOW: without a handover
-	next   atomic.Pointer[config.Config] // with which REPLICAOF has the node start anew; nil if it has not
+	now    atomic.Bool                   // SHUTDOWN NOW: skip the handover
+	next   atomic.Pointer[config.Config] // configuration to restart with after REPLICAOF, or nil
 }
 
 func newStopping(log *slog.Logger) *stopping {
 	return &stopping{log: log, failed: make(chan error, 1), asked: make(chan struct{}, 1)}
 }
 
-// errState is why a node stops whose state machine cannot go on.
-var errState = errors.New("the state machine cannot go on")
+var errState = errors.New("the state machine cannot continue")
 
 // fail stops the node.
 func (s *stopping) fail(err error) {
 	select {
 	case s.failed <- fmt.Errorf("%w: %w", errState, err):
-	default: // it is stopping already
+	default: // already stopping
 	}
 }
 
-// wait returns when the node has to stop, with the reason if it cannot go on.
+// wait blocks until the node must stop. It returns the cause if that is a failure.
 func (s *stopping) wait(ctx context.Context) error {
 	select {
 	case err := <-s.failed:
 		return err
 	case <-s.asked:
 		if next := s.next.Load(); next != nil {
-			s.log.Info("REPLICAOF received: starting anew", "replicaof", next.ReplicaOf)
+			s.log.Info("REPLICAOF received: restarting", "replicaof", next.ReplicaOf)
 			return nil
 		}
 		s.log.Info("SHUTDOWN received")
@@ -56,26 +55,26 @@ func (s *stopping) wait(ctx context.Context) error {
 	}
 }
 
-// restart stops the node, which then starts with other directives.
+// restart stops the node so that it can be reopened with next.
 func (s *stopping) restart(next *config.Config) {
 	s.next.Store(next)
 	wake.Notify(s.asked)
 }
 
-// saveBound bounds the snapshot of SHUTDOWN SAVE.
-const saveBound = 5 * time.Minute
+// saveTimeout limits the snapshot taken by SHUTDOWN SAVE.
+const saveTimeout = 5 * time.Minute
 
-// shutdown is SHUTDOWN: the node stops as after SIGTERM. It makes a snapshot only if it is
-// asked to: the log holds everything.
+// shutdown implements SHUTDOWN, which acts like SIGTERM. It takes a snapshot only on request,
+// because the log already holds all data.
 func (s *stopping) shutdown(mode respserver.ShutdownMode) error {
 	if mode.Abort {
 		return resp.ErrNoShutdown
 	}
 	if mode.Save {
-		ctx, cancel := context.WithTimeout(context.Background(), saveBound)
+		ctx, cancel := context.WithTimeout(context.Background(), saveTimeout)
 		defer cancel()
 		if err := s.save(ctx); err != nil && !mode.Force {
-			s.log.Error("SHUTDOWN SAVE cannot make a snapshot", "err", err)
+			s.log.Error("SHUTDOWN SAVE cannot take a snapshot", "err", err)
 			return resp.ErrShutdown
 		}
 	}

@@ -14,17 +14,17 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// waitingProcess is this process in the names of calls that wait.
-func (n *Node) waitingProcess() uint64 { return n.raft.View().Process }
+// processID returns the number that identifies this process in waiter IDs.
+func (n *Node) processID() uint64 { return n.raft.View().Process }
 
-// endWait has the master end a call that waits for a client of this node.
+// endWait asks the master to remove the waiter of one of this node's clients.
 func (n *Node) endWait(ctx context.Context, id store.WaitID) error {
-	words := []string{orderEndWait, strconv.FormatUint(id.Process, 10), strconv.FormatUint(id.Seq, 10)}
-	_, err := n.relay.Order(ctx, n.order, words)
+	args := []string{orderEndWait, strconv.FormatUint(id.Process, 10), strconv.FormatUint(id.Seq, 10)}
+	_, err := n.relay.Order(ctx, n.order, args)
 	return err
 }
 
-// endWaitHere ends a call that waits, as the master.
+// endWaitHere handles an endWait request on the master.
 func (n *Node) endWaitHere(ctx context.Context, process, seq string) error {
 	p, err := strconv.ParseUint(process, 10, 64)
 	s, err2 := strconv.ParseUint(seq, 10, 64)
@@ -78,12 +78,12 @@ func (n *Node) reapWaiters(ctx context.Context) error {
 	}
 }
 
-// endWaits ends calls that wait for nobody: they would take elements that nobody gets. Each node
-// looks for its own, which are left if a client has gone and the log could not say so in time. The
-// master also ends those of processes that are gone.
+// endWaits removes orphaned waiters, which would otherwise pop elements that no client receives.
+// Each node removes those of its own clients that disconnected while the log was unavailable. The
+// master also removes those of dead processes.
 func (n *Node) endWaits(ctx context.Context) {
 	v := n.raft.View()
-	ctx, cancel := context.WithTimeout(ctx, n.masterBound()) // the rest follows at the next look
+	ctx, cancel := context.WithTimeout(ctx, n.masterBound()) // the next run handles the rest
 	defer cancel()
 	gone := map[uint64]bool{}
 	for _, id := range n.state.WaitIDs() {
@@ -103,7 +103,7 @@ func (n *Node) endWaits(ctx context.Context) {
 	}
 	for process := range gone {
 		if n.proposer.EndWaits(ctx, store.WaitID{Process: process}) == nil {
-			n.log.Info("a node that does not answer has lost its clients that waited for elements")
+			n.log.Info("removed the blocked clients of an unresponsive node")
 		}
 	}
 }

@@ -21,7 +21,7 @@ func TestCallsWithoutAClientEnd(t *testing.T) {
 			if err := m.dial().Send("BLPOP", "k", "0"); err != nil {
 				t.Fatal(err)
 			}
-			id := store.WaitID{Process: m.node.waitingProcess(), Seq: 1 << 40}
+			id := store.WaitID{Process: m.node.processID(), Seq: 1 << 40}
 			left = append(left, id)
 			b := command.NewBatch()
 			b.Requests = []command.Request{{Wait: id, Call: command.Call{

@@ -181,8 +181,8 @@ type skipResponse struct {
 	Refusal string // reason for disagreeing; "" if the node agrees
 }
 
-// SkipRequest implements RAFT SKIP. Every member must agree, except those that the operator has declared
-// down. The first round changes nothing, so a refusal leaves no node pinned.
+// SkipRequest implements RAFT SKIP. Every member must agree, except those that the operator has
+// declared down. The first round changes nothing, so a refusal leaves no node pinned.
 func (h *Handler) SkipRequest(ctx context.Context, id string, down []string) error {
 	r, err := applyguard.ParseRequest(id)
 	if err != nil {
