@@ -121,22 +121,10 @@ func TestFilledNodesStayWithinTheirMemory(t *testing.T) {
 	if n.fill(t, 2*limit, size) == 0 {
 		t.Error("no write was rejected without maxmemory")
 	}
-<<<<<<< ours
 	n.checkSessions(t, "at memory-limit")
 	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(maxMemory))
 	if n.fill(t, maxMemory/4, size) == 0 {
 		t.Error("no write was rejected with noeviction")
-||||||| base
-	n.kept(t, "memory is short")
-	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most))
-	if n.fill(t, most/4, size) == 0 {
-		t.Error("noeviction refuses nothing")
-=======
-	n.kept(t, "memory is low")
-	n.master.MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(most))
-	if n.fill(t, most/4, size) == 0 {
-		t.Error("noeviction refuses nothing")
->>>>>>> theirs
 	}
 	n.checkSessions(t, "noeviction")
 	for _, policy := range policies[1:] {
