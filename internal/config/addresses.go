@@ -13,27 +13,26 @@ import (
 type BindAddress struct {
 	Network string // "tcp4" or "tcp6" for an IP address, "tcp" for a name
 	Host    string // IP address or name, without brackets
-	// Optional says that the node starts without it if the machine lacks the address.
+	// Optional lets the node start even if the machine does not have the address.
 	Optional bool
 }
 
-// Address is host:port for net.Listen.
+// Address returns the host:port string for net.Listen.
 func (b BindAddress) Address(port int) string { return net.JoinHostPort(b.Host, strconv.Itoa(port)) }
 
-// wildcard reports whether it means every address of its family.
-func (b BindAddress) wildcard() bool { return b.Host == "0.0.0.0" || b.Host == "::" }
+// isWildcard reports whether b matches every address of its family.
+func (b BindAddress) isWildcard() bool { return b.Host == "0.0.0.0" || b.Host == "::" }
 
-// loopback reports whether only this machine reaches it.
-func (b BindAddress) loopback() bool {
+func (b BindAddress) isLoopback() bool {
 	return b.Host == "localhost" || net.ParseIP(b.Host).IsLoopback()
 }
 
-// BindAddresses are the addresses in bind: "*" is every IPv4 address, "::*" every IPv6 address,
-// and a minus in front makes one optional. Listen on each with its own Network: otherwise the
-// socket for every IPv6 address would take the port on IPv4, too.
+// BindAddresses parses the bind directive: "*" is every IPv4 address, "::*" every IPv6 address, and
+// a leading "-" marks an address as optional. Listen on each with its Network, or the IPv6 wildcard
+// socket also claims the IPv4 port.
 func (c *Config) BindAddresses() []BindAddress { return parseBinds(c.Bind) }
 
-// SentinelBindAddresses are those of the Sentinel port.
+// SentinelBindAddresses is like BindAddresses for the Sentinel port.
 func (c *Config) SentinelBindAddresses() []BindAddress {
 	if len(c.SentinelBind) == 0 {
 		return c.BindAddresses()
@@ -43,14 +42,14 @@ func (c *Config) SentinelBindAddresses() []BindAddress {
 
 func parseBinds(words []string) []BindAddress {
 	list := make([]BindAddress, len(words))
-	for i, word := range words {
-		list[i] = parseBind(word)
+	for i, arg := range words {
+		list[i] = parseBind(arg)
 	}
 	return list
 }
 
-func parseBind(word string) BindAddress {
-	host, optional := strings.CutPrefix(word, "-")
+func parseBind(arg string) BindAddress {
+	host, optional := strings.CutPrefix(arg, "-")
 	switch host {
 	case "*":
 		host = "0.0.0.0"
@@ -71,10 +70,10 @@ func parseBind(word string) BindAddress {
 // bindList is the kind of bind.
 type bindList struct {
 	field    func(c *Config) *[]string
-	optional bool // it may be empty
+	optional bool // the list may be empty
 }
 
-// maxBind is how many addresses Redis accepts.
+// maxBind is Redis's limit on the number of bind addresses.
 const maxBind = 16
 
 func (bindList) name() string           { return "address …" }
@@ -87,13 +86,13 @@ func (b bindList) set(c *Config, words []string) error {
 		return nil
 	}
 	if len(words) == 0 {
-		return errors.New("at least one address is needed")
+		return errors.New("at least one address is required")
 	}
 	if len(words) > maxBind {
 		return errors.New("too many bind addresses specified")
 	}
-	for _, word := range words {
-		if host := parseBind(word).Host; host == "" || checkHost(host) != nil {
+	for _, arg := range words {
+		if host := parseBind(arg).Host; host == "" || checkHost(host) != nil {
 			return errors.New("every address must be an IP address, a host name, * or ::*")
 		}
 	}
@@ -101,8 +100,8 @@ func (b bindList) set(c *Config, words []string) error {
 	return nil
 }
 
-// LocalHost is a host at which programs of this machine reach the node: loopback if it listens
-// there, otherwise the first address that is not optional.
+// LocalHost returns a host at which local processes can reach the node: loopback if it binds a
+// wildcard address, otherwise the first address that is not optional.
 func (c *Config) LocalHost() string {
 	list := c.BindAddresses()
 	if slices.ContainsFunc(list, func(b BindAddress) bool { return b.Host == "0.0.0.0" }) {
@@ -117,30 +116,29 @@ func (c *Config) LocalHost() string {
 	return list[0].Host
 }
 
-// AnnouncedData is the address of the data port that clients are given: the announced host and
-// port, or else the host at which the other nodes reach this one, and the port that it listens
-// on. That is the one with TLS if there is no other.
+// AdvertisedData returns the data port address that is advertised to clients. It defaults to the
+// host that peers use and the listening port, or the TLS port if there is no plaintext port.
 func (c *Config) AnnouncedData() (host string, port int) {
-	port, _ = c.announced(c.ReplicaAnnouncePort, c.Port, c.TLS.Port)
+	port, _ = c.advertisedPorts(c.ReplicaAnnouncePort, c.Port, c.TLS.Port)
 	return cmp.Or(c.ReplicaAnnounceIP, c.ownHost()), port
 }
 
-// AnnouncedSentinel is the address of the Sentinel port that clients are given. Without directives
-// of its own it has the host of the data port.
+// AdvertisedSentinel returns the Sentinel port address that is advertised to clients. The host
+// defaults to that of AdvertisedData.
 func (c *Config) AnnouncedSentinel() (host string, port int) {
 	data, _ := c.AnnouncedData()
-	port, _ = c.announced(c.SentinelAnnouncePort, c.SentinelPort, c.SentinelTLS.Port)
+	port, _ = c.advertisedPorts(c.SentinelAnnouncePort, c.SentinelPort, c.SentinelTLS.Port)
 	return cmp.Or(c.SentinelAnnounceIP, data), port
 }
 
-// AnnouncedTLS are the ports that clients with TLS are given, 0 where there is none.
+// AdvertisedTLS returns the ports that are advertised to TLS clients, or 0 if disabled.
 func (c *Config) AnnouncedTLS() (data, sentinel int) {
-	_, data = c.announced(c.ReplicaAnnouncePort, c.Port, c.TLS.Port)
-	_, sentinel = c.announced(c.SentinelAnnouncePort, c.SentinelPort, c.SentinelTLS.Port)
+	_, data = c.advertisedPorts(c.ReplicaAnnouncePort, c.Port, c.TLS.Port)
+	_, sentinel = c.advertisedPorts(c.SentinelAnnouncePort, c.SentinelPort, c.SentinelTLS.Port)
 	return data, sentinel
 }
 
-// ClusterPorts are the ports for clients of Redis Cluster, without TLS and with it; 0 for none.
+// ClusterPorts returns the plaintext and TLS ports for Redis Cluster clients, or 0 if disabled.
 func (c *Config) ClusterPorts() (plain, secure int) {
 	if c.ClusterEnabled && c.ClusterClientPort == 0 && c.ClusterClientTLSPort == 0 {
 		return c.Port, c.TLS.Port
@@ -148,7 +146,7 @@ func (c *Config) ClusterPorts() (plain, secure int) {
 	return c.ClusterClientPort, c.ClusterClientTLSPort
 }
 
-// AnnouncedCluster are the ports that these clients are given.
+// AdvertisedCluster returns the ports that are advertised to Redis Cluster clients.
 func (c *Config) AnnouncedCluster() (plain, secure int) {
 	plain, secure = c.ClusterPorts()
 	if plain != 0 {
@@ -160,9 +158,9 @@ func (c *Config) AnnouncedCluster() (plain, secure int) {
 	return plain, secure
 }
 
-// announced are the ports that clients are given for one that listens without TLS, with TLS, or
-// both. As in Redis, a port to announce stands for the one with which nodes would replicate.
-func (c *Config) announced(port, plain, secure int) (either, withTLS int) {
+// advertisedPorts applies the announce-port override, port, to a pair of listening ports. As in
+// Redis, it replaces whichever port replication would use.
+func (c *Config) advertisedPorts(port, plain, secure int) (either, withTLS int) {
 	switch {
 	case port == 0:
 	case secure != 0 && (plain == 0 || c.NodesUseTLS()):
@@ -173,7 +171,7 @@ func (c *Config) announced(port, plain, secure int) (either, withTLS int) {
 	return cmp.Or(plain, secure), secure
 }
 
-// AnnouncedRaft is the host:port where the other nodes reach this one.
+// AdvertisedRaft returns the host:port at which peers reach this node.
 func (c *Config) AnnouncedRaft() string {
 	if c.RaftAnnounce != "" {
 		return c.RaftAnnounce
@@ -184,7 +182,7 @@ func (c *Config) AnnouncedRaft() string {
 	return net.JoinHostPort(c.ownHost(), strconv.Itoa(c.RaftPort))
 }
 
-// self is this node's entry in peers.
+// self returns this node's entry in peers.
 func (c *Config) self() (Peer, bool) {
 	i := slices.IndexFunc(c.Peers, func(p Peer) bool { return p.ID == c.NodeID })
 	if i < 0 {
@@ -193,9 +191,9 @@ func (c *Config) self() (Peer, bool) {
 	return c.Peers[i], true
 }
 
-// ownHost is the host of this machine as far as the directives say: the one at which the other
-// nodes reach it, else an address that it listens on, preferably one that other machines reach, else the
-// one under which a sentinel.conf watches it, else loopback.
+// ownHost derives this machine's host from the directives. In order of preference, it is the host
+// that peers use, a non-loopback bind address, a loopback bind address, the address monitored in
+// sentinel.conf, or 127.0.0.1.
 func (c *Config) ownHost() string {
 	addr := c.RaftAnnounce
 	if p, ok := c.self(); ok && addr == "" {
@@ -207,15 +205,15 @@ func (c *Config) ownHost() string {
 	local := ""
 	for _, b := range c.BindAddresses() {
 		switch {
-		case b.wildcard():
-		case !b.loopback():
+		case b.isWildcard():
+		case !b.isLoopback():
 			return b.Host
 		default:
 			local = cmp.Or(local, b.Host)
 		}
 	}
 	if local == "" && c.Monitor.Here {
-		local, _, _ = net.SplitHostPort(c.Monitor.Addr) // it has the form
+		local, _, _ = net.SplitHostPort(c.Monitor.Addr) // already validated
 	}
 	return cmp.Or(local, "127.0.0.1")
 }

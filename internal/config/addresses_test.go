@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// Each word of bind becomes an address with the network that listens on nothing else.
+// Each bind argument maps to an address and the narrowest matching network.
 func TestBindAddresses(t *testing.T) {
 	c, err := fromFile("bind * -::* 127.0.0.1 ::1 [::1] -fe80::1%eth0 node.example")
 	if err != nil {
@@ -33,21 +33,21 @@ func TestBindAddresses(t *testing.T) {
 	}
 	for _, line := range []string{"bind -", "bind a/b", "bind 1:2", "bind" + strings.Repeat(" h", 17)} {
 		if _, err := fromFile(line); err == nil {
-			t.Errorf("%s is accepted", line)
+			t.Errorf("%s was accepted", line)
 		}
 	}
 }
 
-// Clients and nodes are given the announced address; without one, the best that
-// other directives hold.
-func TestAnnouncedAddresses(t *testing.T) {
+// An explicit announce directive wins; otherwise the address is derived from other directives.
+func TestAdvertisedAddresses(t *testing.T) {
 	const cluster = "\nnode-id b\ncluster-secret s\npeers a=10.0.0.1:1,b=[2001:db8::2]:2\n"
 	for _, c := range []struct {
 		text, data, sentinel, raft string
 	}{
 		{"", "127.0.0.1 6379", "127.0.0.1 26379", "127.0.0.1:16379"},
 		{"bind * 192.0.2.7 192.0.2.8", "192.0.2.7 6379", "192.0.2.7 26379", "192.0.2.7:16379"},
-		{"bind 127.0.0.1 -::1 192.0.2.7", "192.0.2.7 6379", "192.0.2.7 26379", "192.0.2.7:16379"}, // a usual line of redis.conf
+		// Common in redis.conf.
+		{"bind 127.0.0.1 -::1 192.0.2.7", "192.0.2.7 6379", "192.0.2.7 26379", "192.0.2.7:16379"},
 		{"bind ::1 127.0.0.1", "::1 6379", "::1 26379", "[::1]:16379"},
 		{"bind 192.0.2.7" + cluster, "2001:db8::2 6379", "2001:db8::2 26379", "[2001:db8::2]:2"},
 		{"raft-announce db.example:9" + cluster, "db.example 6379", "db.example 26379", "db.example:9"},
@@ -58,21 +58,21 @@ func TestAnnouncedAddresses(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", c.text, err)
 		}
-		if s := place(got.AnnouncedData()); s != c.data {
-			t.Errorf("%q: data port announced as %s, want %s", c.text, s, c.data)
+		if s := location(got.AnnouncedData()); s != c.data {
+			t.Errorf("%q: data port advertised as %s, want %s", c.text, s, c.data)
 		}
-		if s := place(got.AnnouncedSentinel()); s != c.sentinel {
-			t.Errorf("%q: Sentinel port announced as %s, want %s", c.text, s, c.sentinel)
+		if s := location(got.AnnouncedSentinel()); s != c.sentinel {
+			t.Errorf("%q: Sentinel port advertised as %s, want %s", c.text, s, c.sentinel)
 		}
 		if s := got.AnnouncedRaft(); s != c.raft {
-			t.Errorf("%q: raft port announced as %s, want %s", c.text, s, c.raft)
+			t.Errorf("%q: raft port advertised as %s, want %s", c.text, s, c.raft)
 		}
 	}
 }
 
-// Clients with TLS are given other ports than the rest. A port to announce stands for the one with TLS
-// if there is no other, or if the nodes use TLS, as in Redis.
-func TestAnnouncedPortsWithTLS(t *testing.T) {
+// TLS clients are told the TLS ports. As in Redis, an announce-port directive overrides the TLS
+// port if that is the only port or if the nodes use TLS.
+func TestAdvertisedPortsWithTLS(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                       "6379 26379, with TLS 0 0",
 		"tls-port 6380\nsentinel-tls-port 26380": "6379 26379, with TLS 6380 26380",
@@ -94,8 +94,8 @@ func TestAnnouncedPortsWithTLS(t *testing.T) {
 	}
 }
 
-// The Sentinel port uses TLS as the data port does, unless its own directives say something else.
-func TestTLSOfTheSentinelPort(t *testing.T) {
+// The Sentinel port inherits the data port's TLS settings unless it overrides them.
+func TestSentinelPortInheritsTLS(t *testing.T) {
 	const data = "tls-cert-file /d.crt\ntls-key-file /d.key\ntls-key-file-pass p\ntls-ca-cert-dir /ca\ntls-auth-clients no\ntls-protocols TLSv1.3\n"
 	same := config.TLS{CertFile: "/d.crt", KeyFile: "/d.key", KeyFilePass: "p", CACertDir: "/ca", AuthClients: "no", Protocols: "TLSv1.3"}
 	own := same
@@ -114,7 +114,7 @@ func TestTLSOfTheSentinelPort(t *testing.T) {
 	}
 }
 
-// The node's own ports are asked where they listen.
+// LocalHost returns an address that the node listens on.
 func TestLocalHost(t *testing.T) {
 	for bind, want := range map[string]string{
 		"* -::*": "127.0.0.1", "::*": "::1", "192.0.2.7 ::1": "192.0.2.7", "-192.0.2.7 192.0.2.8": "192.0.2.8",
@@ -127,9 +127,9 @@ func TestLocalHost(t *testing.T) {
 	}
 }
 
-func place(host string, port int) string { return fmt.Sprintf("%s %d", host, port) }
+func location(host string, port int) string { return fmt.Sprintf("%s %d", host, port) }
 
-// master-name takes one name or several, by commas or blanks, and is shown by commas.
+// master-name accepts a comma- or space-separated list and is shown comma-separated.
 func TestMasterNames(t *testing.T) {
 	for text, want := range map[string][]string{
 		"":                      {"mymaster"},

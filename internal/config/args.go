@@ -8,24 +8,24 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// Args reads a command line: the paths of files, and --directive value or --directive=value, in any
-// order. As with redis-server, a directive of Redis that takes several words takes all up to the
-// next flag: --bind 127.0.0.1 ::1. No error contains a value, which may be secret.
+// Args parses a command line of file paths and --directive value or --directive=value flags, in any
+// order. As in redis-server, a multi-argument Redis directive consumes everything up to the next
+// flag: --bind 127.0.0.1 ::1. Errors never contain values, which may be secret.
 func Args(args []string) (files []string, flags []Setting, err error) {
 	for len(args) > 0 {
-		word := args[0]
+		arg := args[0]
 		args = args[1:]
-		if !strings.HasPrefix(word, "-") {
-			files = append(files, word)
+		if !strings.HasPrefix(arg, "-") {
+			files = append(files, arg)
 			continue
 		}
-		name, value, joined := strings.Cut(strings.TrimPrefix(word, "--"), "=")
-		if !strings.HasPrefix(word, "--") || name == "" {
-			return nil, nil, errors.New("a flag is a directive behind two dashes: --port 6379")
+		name, value, joined := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
+		if !strings.HasPrefix(arg, "--") || name == "" {
+			return nil, nil, errors.New("directives start with two dashes: --port 6379")
 		}
-		many, known := takesWords(name)
+		many, known := flagArity(name)
 		if !known {
-			return nil, nil, fmt.Errorf("flags: %w", Unknown(name))
+			return nil, nil, fmt.Errorf("flags: %w", unknownDirective(name))
 		}
 		if !joined {
 			if len(args) == 0 {
@@ -35,7 +35,7 @@ func Args(args []string) (files []string, flags []Setting, err error) {
 			for many && n < len(args) && !strings.HasPrefix(args[n], "--") {
 				n++
 			}
-			value = oneString(args[:n])
+			value = joinArgs(args[:n])
 			args = args[n:]
 		}
 		flags = append(flags, Setting{name, value})
@@ -43,21 +43,21 @@ func Args(args []string) (files []string, flags []Setting, err error) {
 	return files, flags, nil
 }
 
-// takesWords reports whether there is a directive of this name, and whether redis-server takes
-// several words for it.
-func takesWords(name string) (many, known bool) {
-	if lower := strings.ToLower(name); lower == includeWord || lower == loadModule {
+// flagArity reports whether the directive exists and whether its flag takes multiple arguments.
+func flagArity(name string) (many, known bool) {
+	if lower := strings.ToLower(name); lower == includeKeyword || lower == loadModule {
 		return lower == loadModule, true
 	}
-	theirs, ok := redisconf.Find(name)
+	redis, ok := redisconf.Find(name)
 	if d := find(name); d != nil {
 		return ok && d.kind.multi() || d.Name == "user" || d.Name == "rename-command", true
 	}
-	return ok && theirs.Takes == redisconf.Words, ok
+	return ok && redis.Takes == redisconf.Words, ok
 }
 
-// oneString is the value that words make. A single word may itself hold several.
-func oneString(words []string) string {
+// joinArgs combines arguments into one value. A single argument is left unquoted, because it may
+// already be a list.
+func joinArgs(words []string) string {
 	if len(words) == 1 {
 		return words[0]
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// Flags are read as redis-server reads them, and files may stand between them.
+// Flags follow redis-server's syntax and may be interleaved with files.
 func TestArgs(t *testing.T) {
 	files, flags, err := config.Args([]string{
 		"redis.conf", "--daemonize", "no", "--supervised", "systemd", "other.conf", "--bind", "127.0.0.1", "-::1",

@@ -1,7 +1,7 @@
-// Package config holds the directives of a node: their names, grammar, defaults and limits, the
-// sources they are read from, and the values in force. Names and grammar are those of redis.conf
-// where Redis has the directive (redis.io/docs/management/config). The package opens no file and no
-// socket, and does not know what a directive is used for.
+// Package config defines a node's directives, loads them from files, the environment and flags, and
+// holds their current values. Names and syntax follow redis.conf wherever Redis has the directive
+// (redis.io/docs/management/config). The package does no I/O of its own and does not act on the
+// values.
 package config
 
 import (
@@ -9,140 +9,142 @@ import (
 	"time"
 )
 
-// Config is the value of every directive. It never changes after Load or Settings have returned
-// it, so that any goroutine may read it. Its slices are shared and never changed in place.
+// Config holds the value of every directive. Once returned by Load or Settings it is immutable,
+// including its slices, so any goroutine may read it.
 type Config struct {
-	// Where clients connect.
+	// Client listeners.
 	Port                int      // data port, 0 for none
 	Bind                []string // addresses to listen on, as written; see BindAddresses
-	ProtectedMode       bool     // without a password, refuse clients that are not on this machine
-	UnixSocket          string   // path of a socket that serves like the data port, "" for none
-	UnixSocketPerm      int      // permissions of UnixSocket, 0 for those the process's umask leaves
-	RequirePass         string   // password of the data port, "" for none
-	ReplicaAnnounceIP   string   // host that clients are given, "" for what AnnouncedData finds
-	ReplicaAnnouncePort int      // port that clients are given, 0 for Port
+	ProtectedMode       bool     // reject non-local clients if no password is set
+	UnixSocket          string   // socket path that serves like the data port, "" for none
+	UnixSocketPerm      int      // mode of UnixSocket; 0 applies the umask
+	RequirePass         string   // data port password, "" for none
+	ReplicaAnnounceIP   string   // advertised host; see AdvertisedData for the default
+	ReplicaAnnouncePort int      // advertised port, 0 for Port
 
-	// What a client may use.
+	// Client limits.
 	MaxClients              int
-	Timeout                 time.Duration // idle clients are closed after it, 0 for never
+	Timeout                 time.Duration // idle timeout, 0 for none
 	TCPKeepAlive            time.Duration // 0 for none
-	ProtoMaxBulkLen         int64         // largest argument, bytes; at most MaxEntryBytes
-	ClientQueryBufferLimit  int64         // bytes a client may have sent that are not carried out yet
+	ProtoMaxBulkLen         int64         // maximum argument size in bytes; at most MaxEntryBytes
+	ClientQueryBufferLimit  int64         // maximum bytes of unexecuted input per client
 	ClientOutputBufferLimit OutputLimits
 	Databases               int
 	TrackingTableMaxKeys    int
-	EnableDebugCommand      string // "no", "yes", or "local" for clients on this machine
+	EnableDebugCommand      string // DebugNo, DebugYes or DebugLocal
 
 	// Memory.
-	MaxMemory        int64  // bytes of keys and values, 0 for any number
-	MaxMemoryPolicy  string // NoEviction, or which keys are removed beyond MaxMemory
+	MaxMemory        int64  // dataset limit in bytes, 0 for none
+	MaxMemoryPolicy  string // NoEviction or an eviction policy
 	MaxMemorySamples int
 	LFULogFactor     int
 	LFUDecayTime     int   // minutes, 0 for never
-	MemoryLimit      int64 // bytes of the process, 0 for none, or LimitOfMachine
+	MemoryLimit      int64 // process limit in bytes, 0 for none, or MemoryLimitAuto
 
 	// Scripts and functions.
 	ScriptTimeLimit   int   // nominal ms
 	ScriptMemoryLimit int64 // bytes
 
-	// Clients of Redis Cluster.
-	ClusterEnabled                          bool // the data port serves only them
-	ClusterClientPort, ClusterClientTLSPort int  // ports of their own, 0 for none
-	// ClusterAnnounceIP is the host that they are given, "" for that of the data port, and
-	// ClusterAnnounceHostname a name beside it. ClusterEndpoint says which of them they connect to.
+	// Redis Cluster clients.
+	ClusterEnabled                          bool // the data port serves only cluster clients
+	ClusterClientPort, ClusterClientTLSPort int  // dedicated ports, 0 for none
+	// ClusterAnnounceIP is the advertised host ("" for that of the data port) and
+	// ClusterAnnounceHostname an additional name. ClusterEndpoint selects which one clients use.
 	ClusterAnnounceIP, ClusterAnnounceHostname, ClusterEndpoint string
-	ClusterAnnouncePort, ClusterAnnounceTLSPort                 int // that they are given, 0 for the above
+	// Advertised ports, 0 for the listening ports.
+	ClusterAnnouncePort, ClusterAnnounceTLSPort int
 
 	// The Sentinel port.
 	SentinelPort int      // 0 for none
-	SentinelBind []string // like Bind, nil for the same
-	// SentinelProtected: without a password, refuse clients that are not on this machine.
+	SentinelBind []string // nil to use Bind
+	// SentinelProtected rejects non-local clients if no password is set.
 	SentinelProtected    bool
 	SentinelRequirePass  string   // "" for none
-	SentinelAnnounceIP   string   // "" for the data port's
+	SentinelAnnounceIP   string   // "" for the data port's host
 	SentinelAnnouncePort int      // 0 for SentinelPort
-	MasterNames          []string // under which Sentinel clients ask for the master, at least one
-	// SentinelResolveHostnames replaces announced names by their addresses, unless
+	MasterNames          []string // names that Sentinel clients query; never empty
+	// SentinelResolveHostnames advertises IP addresses instead of host names, unless
 	// SentinelAnnounceHostnames is set.
 	SentinelResolveHostnames, SentinelAnnounceHostnames bool
 
 	// The cluster.
-	NodeID          string   // "" for one that the node chooses; never with peers
-	Peers           []Peer   // all nodes, this one included; none for a cluster of one
-	Join            []string // host:port of raft ports of a cluster that this node joins, instead of Peers
+	NodeID          string   // "" to generate one; required with Peers
+	Peers           []Peer   // all nodes including this one; empty for a single-node cluster
+	Join            []string // Raft addresses of an existing cluster; excludes Peers
 	RaftPort        int
-	RaftAnnounce    string // host:port where the others reach RaftPort, "" for what AnnouncedRaft finds
+	RaftAnnounce    string // advertised Raft address; see AdvertisedRaft for the default
 	ClusterSecret   string
 	ElectionTimeout time.Duration
-	MaxEntryBytes   int64         // largest log entry
-	NotifyEvents    string        // letters of the keyspace events that subscribers get, "" for none
+	MaxEntryBytes   int64         // maximum log entry size
+	NotifyEvents    string        // keyspace event classes to publish, "" for none
 	ReadMode        string        // ReadQuorum, ReadLease or ReadLocal
 	ReplicaMode     string        // ReplicaRedis or ReplicaForward
-	ReplicaPriority int           // as the next master; lower is preferred, 0 means never
-	LogKeep         time.Duration // how far back the log and old snapshots go
+	ReplicaPriority int           // failover preference; lower is preferred, 0 means never
+	LogKeep         time.Duration // retention of the log and old snapshots
 	HandoverHold    time.Duration // how long the old master serves its clients after a handover
 	LogStore        string        // LogStoreWAL or LogStoreBolt
-	DigestEvery     int           // log entries between two comparisons of the nodes' states, 0 for none
+	DigestEvery     int           // log entries between digest checks; 0 disables them
 
 	// Users and TLS.
-	Users            [][]string // of the data port: name and rules, in their order
-	SentinelUsers    [][]string // of the Sentinel port
+	Users            [][]string // data port users, each a name followed by its rules
+	SentinelUsers    [][]string // Sentinel port users
 	ACLFile          string     // "" for none
 	SentinelACLFile  string
-	ACLLogMaxLen     int      // refusals that ACL LOG remembers
+	ACLLogMaxLen     int      // maximum entries in ACL LOG
 	ACLPubSubDefault string   // ResetChannels or AllChannels
-	Renamed          []Rename // commands of the data port
-	MasterUser       string   // how Redis's replicas log in to their master
+	Renamed          []Rename // renamed data port commands
+	MasterUser       string   // user for authenticating to a replication source
 	MasterAuth       string
 	TLS              TLS
 	SentinelTLS      TLS
-	// TLSReplication or TLSCluster: the nodes use TLS among themselves.
+	// Either TLSReplication or TLSCluster enables TLS between nodes.
 	TLSReplication, TLSCluster bool
 	MetricsTLS                 bool
-	EncryptionKeyFile          string // key of the files on disk, "" for files in plain text
+	EncryptionKeyFile          string // key for encryption at rest, "" for none
 
 	Watching Watching
 	Backup   Backup
 
-	// A cluster as Redis and Sentinel describe it.
+	// Settings from a Redis and Sentinel deployment.
 	SentinelConfig string // path of a sentinel.conf, "" for none
-	ReplicaOf      string // "host port" of the data port of a node whose cluster this one joins
+	ReplicaOf      string // "host port" of the data port of a node whose cluster to join
 	Monitor        Monitor
-	// Foreign are directives of Redis that have no effect here and were set, by name, for CONFIG GET.
+	// Foreign holds the Redis directives that were set but have no effect, sorted by name, for
+	// CONFIG GET.
 	Foreign []Setting
 
 	// The process.
 	Dir         string
 	MetricsPort int // 0 for none
 	Supervised  string
-	Daemonize   bool   // go into the background
+	Daemonize   bool
 	PidFile     string // "" for none
 	LogLevel    string
 	LogFile     string // "" for standard error
 
-	// Verbosity, if not nil, is the level of the process's logger, which Settings changes with
-	// loglevel. It is no directive: the builder of the logger sets it.
+	// Verbosity, if not nil, is the process logger's level, which Settings keeps in sync with
+	// loglevel. It is not a directive; the code that creates the logger sets it.
 	Verbosity *slog.LevelVar
-	// ACLPubSubDefaultSet says that a source sets acl-pubsub-default, even if to its default.
+	// ACLPubSubDefaultSet is true if acl-pubsub-default was set explicitly, even to its default.
 	ACLPubSubDefaultSet bool
-	// Warnings are remarks about accepted values, for the log at start.
+	// Warnings about accepted values are logged at startup.
 	Warnings []string
-	// Unused are the accepted directives without an effect, for the log at start.
+	// Unused lists the accepted directives that have no effect. They are logged at startup.
 	Unused []Unused
-	// File is the path of the configuration file, which CONFIG REWRITE changes; "" for none.
+	// File is the config file that CONFIG REWRITE updates, or "" if there is none.
 	File string
 }
 
 // The values of read-mode.
 const (
-	ReadQuorum = "quorum" // a read is confirmed by a majority
-	ReadLease  = "lease"  // the same, but without a message while the master's lease holds
-	ReadLocal  = "local"  // a read is answered from this node's state, which may be old
+	ReadQuorum = "quorum" // a quorum confirms each read
+	ReadLease  = "lease"  // like ReadQuorum, but skips the round trip while the lease is valid
+	ReadLocal  = "local"  // reads use local state, which may be stale
 )
 
 // The values of replica-mode.
 const (
-	ReplicaRedis   = "redis"   // a replica answers reads by itself and refuses writes
+	ReplicaRedis   = "redis"   // a replica serves reads locally and rejects writes
 	ReplicaForward = "forward" // a replica forwards commands to the master
 )
 
@@ -163,42 +165,41 @@ const (
 const (
 	SupervisedNo      = "no"
 	SupervisedSystemd = "systemd"
-	SupervisedUpstart = "upstart" // no longer in use; like no
-	SupervisedAuto    = "auto"    // by systemd if it provides a socket for notifications
+	SupervisedUpstart = "upstart" // obsolete; treated as SupervisedNo
+	SupervisedAuto    = "auto"    // systemd, if it provides a notification socket
 )
 
-// Default is the configuration without any setting: a cluster of one with its
-// data in ./data. The result is the caller's.
+// Default returns a new Config with all defaults: a single-node cluster with its data in ./data.
 func Default() *Config {
-	c := unsettled()
-	c.settle()
+	c := tableDefaults()
+	c.finalize()
 	return c
 }
 
-// unsettled holds the defaults of the table.
-func unsettled() *Config {
+// tableDefaults returns the defaults from the directive table, before finalize.
+func tableDefaults() *Config {
 	c := new(Config)
 	for i := range directives {
 		d := &directives[i]
 		if err := d.assign(c, d.Default); err != nil {
-			panic("config: default of " + d.Name + ": " + err.Error()) //nolint:forbidigo // the table contradicts itself; a test sees it
+			panic("config: default of " + d.Name + ": " + err.Error()) //nolint:forbidigo // a bug in the table, which tests catch
 		}
 	}
 	return c
 }
 
-// settle sets the values that follow from other directives.
-func (c *Config) settle() {
+// finalize derives the values that depend on other directives.
+func (c *Config) finalize() {
 	if c.ProtoMaxBulkLen > c.MaxEntryBytes {
 		c.ProtoMaxBulkLen = c.MaxEntryBytes
-		c.Warnings = append(c.Warnings, "proto-max-bulk-len is above max-entry-bytes, which is used instead")
+		c.Warnings = append(c.Warnings, "proto-max-bulk-len exceeds max-entry-bytes; using max-entry-bytes instead")
 	}
 	if warning := EvictionWarning(c.MaxMemory, c.MaxMemoryPolicy); warning != "" {
 		c.Warnings = append(c.Warnings, warning)
 	}
 }
 
-// Common returns the directives that are set on each node and should be equal on all.
+// Common returns the per-node directives that should be equal on all nodes.
 func (c *Config) Common() (list []Setting) {
 	for i := range directives {
 		if d := &directives[i]; d.Common {
@@ -208,8 +209,8 @@ func (c *Config) Common() (list []Setting) {
 	return list
 }
 
-// SlogLevel is the level of a logger for a value of loglevel. Redis's notice is slog's Info, and
-// its verbose lies between Debug and Info.
+// SlogLevel maps a loglevel value to a slog level. Redis's notice is Info, and verbose is between
+// Debug and Info.
 func SlogLevel(loglevel string) slog.Level {
 	switch loglevel {
 	case "debug":

@@ -14,33 +14,37 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the generated document instead of comparing with it")
 
+// In preamble and foreignText, ~ stands for a backquote.
 const preamble = `# Configuration
 
 <!-- Generated from the table in internal/config/directives.go by "make docs"; do not edit. -->
 
-A node needs no setting: it is then a cluster of one with its data in ` + "`./data`" + `. Every directive below can be given in three ways;
-a later one wins over an earlier one:
+Without any configuration, a node forms a single-node cluster with its data in ~./data~. You can set
+each directive in three ways, listed in order of increasing precedence:
 
-1. a line of a configuration file, which is the first argument: ` + "`holdfast /etc/holdfast.conf`" + `. Lines have the form ` + "`name value`" + `, with the
-   comments and quotes of redis.conf;
-2. an environment variable: ` + "`HOLDFAST_`" + ` and the name in capitals with ` + "`_` for `-`" + `, such as ` + "`HOLDFAST_CLUSTER_SECRET`" + `. An empty variable counts
-   as not set, and so do the variables Kubernetes makes for services whose names begin with holdfast;
-3. a flag: ` + "`--port 6380`" + `.
+1. In a config file, passed as the first argument: ~holdfast /etc/holdfast.conf~. Lines have the
+   form ~name value~, with comments and quoting as in redis.conf.
+2. In an environment variable: ~HOLDFAST_~ followed by the name in uppercase with ~_~ for ~-~, such as
+   ~HOLDFAST_CLUSTER_SECRET~. Empty variables are ignored, as are those that Kubernetes injects for
+   services whose names start with holdfast.
+3. As a flag: ~--port 6380~.
 
-Unknown names are refused, and the nearest name is suggested. Sizes take Redis's units: ` + "`1k` is 1000 bytes, `1kb` 1024, and so on with `m`, `mb`, `g`, `gb`" + `.
+Unknown names are rejected with a suggestion. Sizes use Redis's units: ~1k~ is 1000 bytes and ~1kb~ is
+1024, and likewise for ~m~, ~mb~, ~g~ and ~gb~. ~holdfast help directives~ prints a summary of this page.
 
-*At run time* says whether CONFIG SET changes the directive while the node runs; such a change lasts until the node restarts. *Cluster* says that all
-nodes use one value: the one the first master was started with, until CONFIG SET changes it for all.
-*The same on every node* is for you to see to: send CONFIG SET to each. Nodes compare these values and warn (` + "`holdfast_settings_differ`" + `).
+*At run time* means that CONFIG SET can change the directive until the next restart. *Cluster* means
+that all nodes use one value: the first master's, until CONFIG SET changes it on all nodes. *Same on
+every node* means that you must keep the values equal yourself, by sending CONFIG SET to each node.
+Nodes compare these values and warn about differences (~holdfast_settings_differ~).
 
-Directives that Redis has and Holdfast lacks are accepted, and listed at the end. How a node starts with the files of an existing installation
-is described in [migration.md](migration.md).
+Redis directives that Holdfast does not have are accepted; they are listed at the end. To start a node
+with the config files of an existing installation, see [migration.md](migration.md).
 `
 
-// document is the whole text of docs/configuration.md.
+// document returns the contents of docs/configuration.md.
 func document() string {
 	var b strings.Builder
-	b.WriteString(preamble)
+	b.WriteString(strings.ReplaceAll(preamble, "~", "`"))
 	group := ""
 	for _, d := range config.Directives() {
 		if d.Group != group {
@@ -60,7 +64,7 @@ func document() string {
 			b.WriteString(" · cluster")
 		}
 		if d.Common {
-			b.WriteString(" · the same on every node")
+			b.WriteString(" · same on every node")
 		}
 		if d.Secret {
 			b.WriteString(" · never logged")
@@ -69,11 +73,11 @@ func document() string {
 			b.WriteString(" · not shown by CONFIG GET")
 		}
 		if len(d.Aliases) > 0 {
-			fmt.Fprintf(&b, " · also `%s`", strings.Join(d.Aliases, "`, `"))
+			fmt.Fprintf(&b, " · alias `%s`", strings.Join(d.Aliases, "`, `"))
 		}
 		b.WriteString("\n")
 	}
-	b.WriteString(foreignText)
+	b.WriteString(strings.ReplaceAll(foreignText, "~", "`"))
 	for _, reason := range reasons() {
 		fmt.Fprintf(&b, "\n**%s.** %s\n", strings.ToUpper(reason.text[:1])+reason.text[1:], strings.Join(reason.names, ", "))
 	}
@@ -81,16 +85,19 @@ func document() string {
 }
 
 const foreignText = `
-## Directives of Redis without an effect here
+## Redis directives that have no effect
 
-A node accepts every directive of Redis 6 to 8, Valkey 7 to 9 and their Sentinels, so that it starts with files written for them. Those below change
-nothing, for the reason above each list. The log at start names the ones that a file sets. CONFIG GET shows them, and CONFIG SET accepts them. Of what is
-not built yet, such as ` + "`syslog-enabled`" + `, CONFIG GET shows the value that the node acts by, and the log warns.
-A ` + "`loadmodule`" + ` line for a module that is bundled with Redis 8 (redisbloom.so,
-redisearch.so, redistimeseries.so, rejson.so) is ignored with a warning, and the module's commands
-are unknown. With any other module a node does not start.
+A node accepts every directive of Redis 6 to 8, Valkey 7 to 9 and their Sentinels, so it can start
+with their config files. The directives below have no effect, for the reason given before each list.
+The node logs those that are set at startup. CONFIG GET shows them and CONFIG SET accepts them. For
+unimplemented features such as ~syslog-enabled~, CONFIG GET shows the value in effect, and the node
+logs a warning.
 
-` + "`--include FILE`" + ` reads a file at the position of the flag, as in Redis.
+A ~loadmodule~ line for a module that is bundled with Redis 8 (redisbloom.so, redisearch.so,
+redistimeseries.so, rejson.so) is ignored with a warning, and the module's commands are unknown. Any
+other module prevents the node from starting.
+
+~--include FILE~ reads a file at the position of the flag, as in Redis.
 `
 
 type reason struct {
@@ -98,7 +105,7 @@ type reason struct {
 	names []string
 }
 
-// reasons are the directives of Redis without an effect, by reason.
+// reasons groups the foreign directives by the reason that they have no effect.
 func reasons() (list []reason) {
 	for d := range redisconf.All() {
 		if d.Fate() == redisconf.Served {
@@ -121,12 +128,12 @@ func yesNo(b bool) string {
 	return "no"
 }
 
-// docs/configuration.md says what the table says.
+// docs/configuration.md matches the directive table.
 func TestConfigurationDocument(t *testing.T) {
 	testkit.CheckDocument(t, "configuration.md", document(), *rewrite)
 }
 
-// Every directive says what it is for, and names, aliases and variables are unique.
+// Every directive is documented, and names, aliases and environment variables are unique.
 func TestTableIsComplete(t *testing.T) {
 	seen := map[string]bool{}
 	for _, d := range config.Directives() {
@@ -134,19 +141,19 @@ func TestTableIsComplete(t *testing.T) {
 			t.Errorf("%s: incomplete", d.Name)
 		}
 		if d.Hidden && !d.Secret {
-			t.Errorf("%s: hidden and no secret", d.Name)
+			t.Errorf("%s: Hidden requires Secret", d.Name)
 		}
 		for _, name := range append([]string{d.Name}, d.Aliases...) {
 			if seen[name] || name != strings.ToLower(name) || strings.Contains(name, "_") {
-				t.Errorf("%s: not a name of its own in lower case", name)
+				t.Errorf("%s: name must be unique, lowercase and without underscores", name)
 			}
 			seen[name] = true
 		}
 	}
 }
 
-// The directives Redis does not know, and those it does, all exist.
-func TestDirectivesOfTheRelease(t *testing.T) {
+// The table contains exactly the released directives.
+func TestReleasedDirectives(t *testing.T) {
 	const names = `port bind dir requirepass maxclients timeout tcp-keepalive databases proto-max-bulk-len client-query-buffer-limit
 		client-output-buffer-limit replica-announce-ip replica-announce-port loglevel logfile protected-mode enable-debug-command
 		node-id peers join sentinel-port sentinel-requirepass sentinel-announce-ip sentinel-announce-port

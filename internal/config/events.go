@@ -5,36 +5,35 @@ import (
 	"strings"
 )
 
-// The letters of notify-keyspace-events, in the order in which CONFIG GET shows them. A stands for
-// all of maxEvents.
+// The event classes of notify-keyspace-events, in CONFIG GET order. "A" is short for allEvents.
 const (
-	maxEvents   = "g$lshzxetd"
+	allEvents   = "g$lshzxetd"
 	otherEvents = "nKEm"
-	// laterEvents are letters of Redis 8 and Valkey 9 for events that there are none of here.
-	laterEvents = "ocaSTIV"
+	// unsupportedEvents are Redis 8 and Valkey 9 classes that Holdfast never publishes.
+	unsupportedEvents = "ocaSTIV"
 )
 
-// events is the kind of notify-keyspace-events.
-func events(field func(c *Config) *string) kind {
-	return scalar[string]{label: "letters", field: field, parse: parseEvents, text: func(v string) string { return v }}
+// eventsKind is the kind of notify-keyspace-events.
+func eventsKind(field func(c *Config) *string) kind {
+	return scalar[string]{label: "letters", field: field, parse: parseEvents, format: func(v string) string { return v }}
 }
 
-// parseEvents puts the letters in order, and leaves out those that change nothing.
-func parseEvents(word string) (string, error) {
-	if strings.Trim(word, "A"+maxEvents+otherEvents+laterEvents) != "" {
+// parseEvents normalizes the class letters and drops those that have no effect.
+func parseEvents(arg string) (string, error) {
+	if strings.Trim(arg, "A"+allEvents+otherEvents+unsupportedEvents) != "" {
 		return "", errors.New("Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.") //nolint:staticcheck // Redis's wording
 	}
 	chosen := func(letters string) string {
 		return strings.Map(func(letter rune) rune {
-			if strings.ContainsRune(word, letter) {
+			if strings.ContainsRune(arg, letter) {
 				return letter
 			}
 			return -1
 		}, letters)
 	}
-	most := chosen(maxEvents)
-	if most == maxEvents || strings.Contains(word, "A") {
-		most = "A"
+	classes := chosen(allEvents)
+	if classes == allEvents || strings.Contains(arg, "A") {
+		classes = "A"
 	}
-	return most + chosen(otherEvents), nil
+	return classes + chosen(otherEvents), nil
 }

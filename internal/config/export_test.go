@@ -1,4 +1,4 @@
 package config
 
-// ValueOf is the value of a directive, secrets too.
+// ValueOf returns a directive's value, even if it is secret.
 func ValueOf(d Directive, c *Config) string { return d.kind.get(c) }

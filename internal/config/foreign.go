@@ -11,24 +11,23 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// Directives that Redis has and Holdfast lacks are accepted: files that were written for Redis
-// start a node. Config.Foreign keeps their values for CONFIG GET.
+// Foreign directives are those that Redis has and Holdfast lacks. They are accepted so that
+// existing config files work, and Config.Foreign stores their values for CONFIG GET.
 
-// Unused are directives of Redis that are set and change nothing, all for one reason.
+// Unused is a group of Redis directives that were set but have no effect, for the same reason.
 type Unused struct {
 	Reason string
-	NotYet bool // they will mean something in a later version
+	NotYet bool // support is planned
 	Names  []string
 }
 
-// unused is one of them.
 type unused struct {
 	name string
 	why  *redisconf.Reason
 }
 
-// grouped puts directives with the same reason together, in the order in which the reasons came.
-func grouped(all []unused) (list []Unused) {
+// groupByReason groups directives by reason, in order of first appearance.
+func groupByReason(all []unused) (list []Unused) {
 	for _, u := range all {
 		i := slices.IndexFunc(list, func(l Unused) bool { return l.Reason == u.why.Text })
 		if i < 0 {
@@ -42,8 +41,8 @@ func grouped(all []unused) (list []Unused) {
 	return list
 }
 
-// foreign accepts a directive that has no effect here.
-func (l *loader) foreign(f *redisconf.Directive, words []string) (becomes string, err error) {
+// foreign accepts a foreign directive and returns its status for check-config.
+func (l *loader) foreign(f *redisconf.Directive, words []string) (status string, err error) {
 	value, err := parseForeign(f, words)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", f.Name, err)
@@ -52,26 +51,26 @@ func (l *loader) foreign(f *redisconf.Directive, words []string) (becomes string
 		l.c.setForeign(f.Name, value)
 		return "", nil
 	}
-	if f.Name == saveName && value != "" { // each line adds to those before
-		value = strings.TrimSpace(l.c.kept(f) + " " + value)
+	if f.Name == saveName && value != "" { // save lines are cumulative
+		value = strings.TrimSpace(l.c.storedValue(f) + " " + value)
 	}
 	l.c.setForeign(f.Name, value)
 	l.unused = append(l.unused, unused{f.Name, f.Why})
 	return label(f.Why), nil
 }
 
-// Lines of redis.conf that set no value.
+// Keywords in redis.conf that do not set a value.
 const (
-	includeWord = "include"
-	loadModule  = "loadmodule"
+	includeKeyword = "include"
+	loadModule     = "loadmodule"
 )
 
 // bundledModules are the modules that the default redis.conf of Redis 8 loads.
 var bundledModules = []string{"redisbloom.so", "redisearch.so", "redistimeseries.so", "rejson.so"}
 
-// module accepts a loadmodule line for a bundled module, which says nothing about what applications
-// use. Any other module was loaded on purpose, so it is refused.
-func (l *loader) module(words []string) (becomes string, err error) {
+// module ignores a loadmodule line for a bundled module, which is loaded by default and may well be
+// unused. Any other module was added deliberately, so it is an error.
+func (l *loader) module(words []string) (status string, err error) {
 	if len(words) == 0 {
 		return "", fmt.Errorf("%s: %w", loadModule, errCount)
 	}
@@ -85,7 +84,7 @@ func (l *loader) module(words []string) (becomes string, err error) {
 	return "no effect: " + why, nil
 }
 
-// label is a reason in a table.
+// label formats a reason for the check-config table.
 func label(why *redisconf.Reason) string {
 	switch why.Fate {
 	case redisconf.Exceeded:
@@ -97,13 +96,12 @@ func label(why *redisconf.Reason) string {
 	}
 }
 
-// saveName is the directive whose lines add up.
 const saveName = "save"
 
-// setForeign keeps the value of a directive of Redis.
+// setForeign stores the value of a foreign directive.
 func (c *Config) setForeign(name, value string) {
 	c.Foreign = slices.Clone(c.Foreign)
-	i, found := c.placeOf(name)
+	i, found := c.foreignIndex(name)
 	if found {
 		c.Foreign[i].Value = value
 		return
@@ -111,31 +109,31 @@ func (c *Config) setForeign(name, value string) {
 	c.Foreign = slices.Insert(c.Foreign, i, Setting{name, value})
 }
 
-// placeOf is the place of a directive in Foreign, or where it belongs.
-func (c *Config) placeOf(name string) (i int, found bool) {
+// foreignIndex returns the index of a directive in Foreign, or its insertion point.
+func (c *Config) foreignIndex(name string) (i int, found bool) {
 	return slices.BinarySearchFunc(c.Foreign, name, func(s Setting, name string) int { return strings.Compare(s.Name, name) })
 }
 
-// kept is the value that a file or CONFIG SET has given to a directive of Redis, or its default.
-func (c *Config) kept(f *redisconf.Directive) string {
-	if i, found := c.placeOf(f.Name); found {
+// storedValue returns the configured value of a foreign directive, or its default.
+func (c *Config) storedValue(f *redisconf.Directive) string {
+	if i, found := c.foreignIndex(f.Name); found {
 		return c.Foreign[i].Value
 	}
 	return f.Default
 }
 
-// foreignValue is what CONFIG GET shows. Nothing can switch on what is not built yet, so the value
-// that the node acts by is shown.
+// foreignValue returns the value for CONFIG GET. For an unimplemented feature, that is the value in
+// effect rather than the configured one.
 func (c *Config) foreignValue(f *redisconf.Directive) string {
 	if f.Holds && f.Fate() == redisconf.NotYet {
 		return f.Default
 	}
-	return c.kept(f)
+	return c.storedValue(f)
 }
 
-// setLater is the change of such a directive by CONFIG SET.
-func (c *Config) setLater(f *redisconf.Directive, value string) error {
-	words, err := valueWords(f, value)
+// updateForeign applies CONFIG SET to a foreign directive.
+func (c *Config) updateForeign(f *redisconf.Directive, value string) error {
+	words, err := splitValue(f, value)
 	if err != nil {
 		return err
 	}
@@ -147,8 +145,8 @@ func (c *Config) setLater(f *redisconf.Directive, value string) error {
 	return nil
 }
 
-// NotYet returns those of the settings that a node accepts although what they ask for is not built
-// yet.
+// Unimplemented returns the names of the settings that are accepted but request an unimplemented
+// feature.
 func NotYet(list []Setting) (names []string) {
 	for _, s := range list {
 		if f, ok := redisconf.Find(s.Name); ok && f.Fate() == redisconf.NotYet && (!f.Holds || s.Value != f.Default) {
@@ -158,15 +156,15 @@ func NotYet(list []Setting) (names []string) {
 	return names
 }
 
-// valueWords splits a value that was given as one string.
-func valueWords(f *redisconf.Directive, value string) ([]string, error) {
+// splitValue splits a single-string value into arguments.
+func splitValue(f *redisconf.Directive, value string) ([]string, error) {
 	if f.Takes != redisconf.Words || value == "" {
 		return []string{value}, nil
 	}
 	return redisconf.Split(value)
 }
 
-// parseForeign checks a value as Redis does, and returns it as CONFIG GET shows it.
+// parseForeign validates a value as Redis does and returns it in CONFIG GET form.
 func parseForeign(f *redisconf.Directive, words []string) (string, error) {
 	if f.Takes == redisconf.Words {
 		if check := checks[f.Name]; check != nil {
@@ -177,25 +175,26 @@ func parseForeign(f *redisconf.Directive, words []string) (string, error) {
 	if len(words) != 1 {
 		return "", errCount
 	}
-	word := words[0]
+	arg := words[0]
 	switch f.Takes {
 	case redisconf.Text:
-		return word, nil
+		return arg, nil
 	case redisconf.Number:
-		return word, numeral(word, 0)
+		return arg, checkInteger(arg, 0)
 	case redisconf.Signed:
-		return word, numeral(word, math.MinInt64)
+		return arg, checkInteger(arg, math.MinInt64)
 	case redisconf.Size:
-		n, err := parseMemory(strings.TrimSuffix(word, "%")) // maxmemory-clients takes a share, too
-		if err == nil && !strings.HasSuffix(word, "%") {
-			word = fmt.Sprint(n)
+		// Maxmemory-clients also accepts a percentage.
+		n, err := parseMemory(strings.TrimSuffix(arg, "%"))
+		if err == nil && !strings.HasSuffix(arg, "%") {
+			arg = fmt.Sprint(n)
 		}
-		return word, err
+		return arg, err
 	case redisconf.YesNo, redisconf.Words:
 	}
 	options := strings.Split(string(f.Takes), "|")
 	for _, option := range options {
-		if strings.EqualFold(option, word) {
+		if strings.EqualFold(option, arg) {
 			return option, nil
 		}
 	}
@@ -205,15 +204,15 @@ func parseForeign(f *redisconf.Directive, words []string) (string, error) {
 	return "", errors.New("argument(s) must be one of the following: " + strings.Join(options, ", "))
 }
 
-func numeral(word string, least int64) error {
-	_, err := parseInteger(word, least, math.MaxInt64)
+func checkInteger(arg string, lowest int64) error {
+	_, err := parseInteger(arg, lowest, math.MaxInt64)
 	return err
 }
 
-// checks are those of directives with several words.
+// checks holds validators for multi-argument directives.
 var checks = map[string]func(words []string) error{saveName: checkSave}
 
-// checkSave accepts pairs of seconds and changes, and nothing at all.
+// checkSave accepts "" or pairs of seconds and changes.
 func checkSave(words []string) error {
 	if len(words) == 1 && words[0] == "" {
 		return nil
@@ -222,8 +221,8 @@ func checkSave(words []string) error {
 	if len(words) == 0 || len(words)%2 != 0 {
 		return err
 	}
-	for _, word := range words {
-		if numeral(word, 0) != nil {
+	for _, arg := range words {
+		if checkInteger(arg, 0) != nil {
 			return err
 		}
 	}

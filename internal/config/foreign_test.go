@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// defaultsOf is a file with every directive that a version of Redis or Valkey shows, and the names in
-// it.
+// defaultsOf returns a config file with all defaults of a Redis or Valkey version, and the
+// directive names in it.
 func defaultsOf(t *testing.T, version string) (text string, names []string) {
 	t.Helper()
 	file, err := os.ReadFile(filepath.Join("testdata", version+".conf"))
@@ -26,18 +26,18 @@ func defaultsOf(t *testing.T, version string) (text string, names []string) {
 	return string(file), names
 }
 
-// A file with every directive of Redis or Valkey at its default starts a node. Each line is
-// honoured or explained. CONFIG GET knows each name, and `*` lists those of Redis 7.2.
-func TestEveryDirectiveOfRedisIsAccepted(t *testing.T) {
-	for version, least := range map[string]int{"redis-7.2": 190, "redis-8.8": 210, "valkey-9.1": 230} {
+// A file with every Redis or Valkey default loads, and each line is honored or explained. CONFIG
+// GET knows every name, and `*` lists all those of Redis 7.2.
+func TestEveryRedisDirectiveIsAccepted(t *testing.T) {
+	for version, lowest := range map[string]int{"redis-7.2": 190, "redis-8.8": 210, "valkey-9.1": 230} {
 		text, names := defaultsOf(t, version)
 		c, rows, err := config.Explain(files(map[string]string{"holdfast.conf": text}))
 		if err != nil {
 			t.Errorf("%s: %v", version, err)
 			continue
 		}
-		if len(names) < least || len(rows) != len(names) {
-			t.Errorf("%s: %d names and %d rows, want %d or more", version, len(names), len(rows), least)
+		if len(names) < lowest || len(rows) != len(names) {
+			t.Errorf("%s: %d names and %d rows, want %d or more", version, len(names), len(rows), lowest)
 		}
 		s := config.NewSettings(c)
 		all := s.Get("*")
@@ -53,8 +53,8 @@ func TestEveryDirectiveOfRedisIsAccepted(t *testing.T) {
 	}
 }
 
-// What came with Valkey 9.2 and Redis 8.12 is accepted, too, and CONFIG GET shows no password.
-func TestNewerDirectivesOfRedis(t *testing.T) {
+// Directives added in Valkey 9.2 and Redis 8.12 are accepted, and CONFIG GET hides their passwords.
+func TestNewerRedisDirectives(t *testing.T) {
 	text := `forkless-infrastructure-enabled yes
 forkless-policy prefer-forkless
 rdbcompression lz4
@@ -88,8 +88,8 @@ tls-alt-key-file-pass s3cret
 	}
 }
 
-// Directives without an effect are grouped by the reason, and what is not built yet is told apart.
-// Nothing is said about values that a node has anyway.
+// Directives without effect are grouped by reason, with unimplemented ones flagged. Values that
+// match Holdfast's behavior are not reported.
 func TestUnusedDirectivesAreListedOnce(t *testing.T) {
 	c, err := fromFile("appendonly yes\nappendfsync everysec\nsave 900 1\nsave 300 10\nmaxmemory 0\nsyslog-enabled yes\nport 1\nhz 20\n")
 	if err != nil {
@@ -110,12 +110,12 @@ func TestUnusedDirectivesAreListedOnce(t *testing.T) {
 	}
 }
 
-// What cannot work here refuses to start, with file and line.
-func TestWhatCannotWorkIsRefused(t *testing.T) {
+// Unsupported or invalid lines are rejected with their file and line number.
+func TestUnsupportedLinesAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		"loadmodule /a/b.so x":     "holdfast.conf:1: loadmodule: Holdfast cannot load modules",
-		"role reader ~a +@read":    "holdfast.conf:1: role: roles are not built yet",
-		"sentinel monitor a b 1 2": "holdfast.conf:1: sentinel: this line belongs into the file that sentinel-config names",
+		"role reader ~a +@read":    "holdfast.conf:1: role: ACL roles are not supported yet",
+		"sentinel monitor a b 1 2": "holdfast.conf:1: sentinel: this line belongs in the sentinel-config file",
 		"appendfsync sometimes":    "holdfast.conf:1: appendfsync: argument(s) must be one of the following: everysec, always, no",
 		"save 900":                 "holdfast.conf:1: save: Invalid save parameters",
 		"hz fast":                  "holdfast.conf:1: hz: argument couldn't be parsed into an integer",
@@ -125,9 +125,9 @@ func TestWhatCannotWorkIsRefused(t *testing.T) {
 	}
 }
 
-// CONFIG SET accepts what Redis accepts. CONFIG GET shows what a node acts by, so it shows no value
-// of something that is not built yet.
-func TestSettingWhatHasNoEffect(t *testing.T) {
+// CONFIG SET accepts whatever Redis accepts, but for unimplemented features CONFIG GET shows the
+// value in effect.
+func TestSetForeignDirectives(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	if err := set(s, "maxmemory-clients", "1gb", "HZ", "50", "slave-lazy-flush", "yes", "port", "6379"); err != nil {
 		t.Fatal(err)
@@ -139,12 +139,12 @@ func TestSettingWhatHasNoEffect(t *testing.T) {
 	}
 	missed := config.NotYet([]config.Setting{{Name: "MaxMemory-Clients", Value: "1gb"}, {Name: "hz", Value: "50"}, {Name: "latency-monitor-threshold", Value: "0"}})
 	if !slices.Equal(missed, []string{"maxmemory-clients"}) {
-		t.Errorf("reported as not built yet: %v", missed)
+		t.Errorf("reported as unimplemented: %v", missed)
 	}
 }
 
-// A file can include others, by name or pattern. Relative paths begin at dir once it is set, the
-// last line counts, and errors name the included file.
+// Files can be included by name or glob. Relative paths are resolved against dir once it is set,
+// the last value wins, and errors name the included file.
 func TestIncludes(t *testing.T) {
 	texts := map[string]string{
 		"holdfast.conf":     "port 1\ninclude first.conf\ndir /data\ninclude \"more/*.conf\"\nlogfile a.log\n",
@@ -216,8 +216,7 @@ func TestBundledModulesAreIgnored(t *testing.T) {
 	}
 }
 
-// The raft port follows from the port of the data, unless it is given.
-func TestRaftPortFollowsTheDataPort(t *testing.T) {
+func TestRaftPortIsDerivedFromDataPort(t *testing.T) {
 	for text, want := range map[string]int{
 		"": 16379, "port 7000": 17000, "port 0\ntls-port 6380": 16380, "port 60000": 50000,
 		"port 7000\nraft-port 5": 5, "port 0": 16379, "port 6379\nport 0\ntls-port 7001": 17001,

@@ -12,22 +12,22 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// quote writes a word so that the grammar of redis.conf gives it back.
-func quote(word string) string {
+// quote escapes an argument in redis.conf syntax.
+func quote(arg string) string {
 	var b strings.Builder
-	for i := range len(word) {
-		fmt.Fprintf(&b, `\x%02x`, word[i])
+	for i := range len(arg) {
+		fmt.Fprintf(&b, `\x%02x`, arg[i])
 	}
 	return `"` + b.String() + `"`
 }
 
-// dump is a configuration file that says the same as c.
+// dump returns a config file that is equivalent to c.
 func dump(c *config.Config) string {
 	var b strings.Builder
 	line := func(name string, words ...string) {
 		b.WriteString(name)
-		for _, word := range words {
-			b.WriteString(" " + quote(word))
+		for _, arg := range words {
+			b.WriteString(" " + quote(arg))
 		}
 		b.WriteString("\n")
 	}
@@ -38,7 +38,7 @@ func dump(c *config.Config) string {
 			continue
 		}
 		if d.Kind() == "path" && d.Name != "dir" && !filepath.IsAbs(value) && c.Dir != config.Default().Dir && value != "" {
-			value, _ = filepath.Rel(c.Dir, value) // as it was before it became relative to dir
+			value, _ = filepath.Rel(c.Dir, value) // undo the resolution against dir
 		}
 		if d.Name != "dir" || value != config.Default().Dir {
 			line(d.Name, value)
@@ -63,8 +63,7 @@ func dump(c *config.Config) string {
 	return b.String()
 }
 
-// No file makes the reader panic; an accepted one is valid and comes back the
-// same from its own dump; a refused one is refused with its place.
+// The loader never panics, and an accepted file is valid and round-trips through dump.
 func FuzzFile(f *testing.F) {
 	for _, seed := range []string{
 		"", "port 1", "PORT 1\r\n#x\n", `requirepass "\x41\n\"" `, "bind * -::* ::1", "bind",
@@ -83,7 +82,7 @@ func FuzzFile(f *testing.F) {
 		}
 		again, err := fromFile(dump(c))
 		if err != nil {
-			t.Fatalf("dump refused: %v\n%s", err, dump(c))
+			t.Fatalf("dump rejected: %v\n%s", err, dump(c))
 		}
 		c.Warnings, again.Warnings = nil, nil
 		c.Unused, again.Unused = nil, nil
@@ -94,8 +93,8 @@ func FuzzFile(f *testing.F) {
 	})
 }
 
-// accepted reports whether a file was accepted. If so it gives a valid configuration, and otherwise an
-// error.
+// accepted reports whether loading succeeded, and checks that the result is either a valid
+// configuration or an error.
 func accepted(t *testing.T, c *config.Config, err error) bool {
 	t.Helper()
 	if err != nil {
@@ -105,13 +104,12 @@ func accepted(t *testing.T, c *config.Config, err error) bool {
 		return false
 	}
 	if err := c.Validate(); err != nil {
-		t.Fatalf("accepted and not valid: %v", err)
+		t.Fatalf("accepted but invalid: %v", err)
 	}
 	return true
 }
 
-// No sentinel.conf makes the reader panic. An accepted one gives a valid configuration, and a refused one
-// an error.
+// The sentinel.conf loader never panics and returns either a valid configuration or an error.
 func FuzzSentinelFile(f *testing.F) {
 	for _, seed := range []string{
 		"port 0\nTLS-PORT 26379\ntls-auth-clients optional\nbind ::1", "requirepass \"a b\"\nuser default off\nuser x on >p &* +@all",
@@ -128,7 +126,7 @@ func FuzzSentinelFile(f *testing.F) {
 	})
 }
 
-// No values given to CONFIG SET make it panic or leave an invalid configuration.
+// CONFIG SET never panics or leaves an invalid configuration.
 func FuzzSet(f *testing.F) {
 	for _, d := range config.Directives() {
 		f.Add(d.Name, d.Default)
@@ -141,7 +139,7 @@ func FuzzSet(f *testing.F) {
 		before := s.Config()
 		if err := set(s, name, value); err != nil {
 			if s.Config() != before {
-				t.Fatalf("refused (%v) and changed", err)
+				t.Fatalf("rejected (%v), but the configuration changed", err)
 			}
 			return
 		}

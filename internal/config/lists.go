@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// OutputLimit bounds the replies that wait for a client to read them.
+// OutputLimit limits a client's output buffer.
 type OutputLimit struct {
-	Hard    int64         // bytes at which the client is closed at once, 0 for no limit
-	Soft    int64         // bytes at which it is closed after SoftFor, 0 for no limit
+	Hard    int64         // bytes at which the client is disconnected immediately, 0 for no limit
+	Soft    int64         // bytes at which the client is disconnected after SoftFor, 0 for no limit
 	SoftFor time.Duration // how long Soft may be exceeded
 }
 
-// OutputLimits are the limits by class of client.
+// OutputLimits holds the output buffer limits per client class.
 type OutputLimits struct {
 	Normal, Replica, PubSub OutputLimit
 }
 
-// class is the limit of a class, nil if there is no class of this name.
+// class returns the limit of the named class, or nil if the name is unknown.
 func (l *OutputLimits) class(name string) *OutputLimit {
 	switch strings.ToLower(name) {
 	case "normal":
@@ -36,10 +36,10 @@ func (l *OutputLimits) class(name string) *OutputLimit {
 }
 
 // outputLimits is the kind of client-output-buffer-limit. A value changes only the classes that it
-// names, so that each can have a line of its own.
+// names, so each class can have its own line.
 type outputLimits struct{}
 
-// Errors of Redis about client-output-buffer-limit.
+// Redis's errors for client-output-buffer-limit.
 var (
 	errLimitCount = errors.New("Wrong number of arguments in buffer limit configuration.")                   //nolint:staticcheck // Redis's wording
 	errLimitClass = errors.New("Invalid client class specified in buffer limit configuration.")              //nolint:staticcheck // Redis's wording
@@ -84,21 +84,21 @@ func (outputLimits) set(c *Config, words []string) error {
 // maxSoftSeconds is the largest number of seconds Redis accepts, 68 years.
 const maxSoftSeconds = 1<<31 - 1
 
-// items are the parts of a list that are separated by commas or blanks. A comma at the end adds none.
-func items(words []string) []string {
+// splitList splits a comma- or space-separated list, ignoring empty items.
+func splitList(words []string) []string {
 	return strings.FieldsFunc(strings.Join(words, ","), func(r rune) bool { return r == ',' })
 }
 
-// Peer is one node of the list in peers.
+// Peer is one entry of the peers directive.
 type Peer struct {
 	ID   string
-	Addr string // host:port of its raft port
+	Addr string // host:port of the Raft port
 }
 
-// peerList is the kind of peers: id=host:port, separated by commas or blanks.
+// peerList is the kind of peers: a comma- or space-separated list of id=host:port.
 type peerList struct{}
 
-// maxPeers bounds the list: more voters make every write slower.
+// maxPeers limits the cluster size, because more voters make every write slower.
 const maxPeers = 9
 
 func (peerList) name() string { return "id=host:port,…" }
@@ -114,7 +114,7 @@ func (peerList) get(c *Config) string {
 
 func (peerList) set(c *Config, words []string) error {
 	var peers []Peer
-	for _, item := range items(words) {
+	for _, item := range splitList(words) {
 		p, err := parsePeer(item)
 		if err != nil {
 			return err
@@ -125,7 +125,7 @@ func (peerList) set(c *Config, words []string) error {
 		peers = append(peers, p)
 	}
 	if len(peers) > maxPeers {
-		return fmt.Errorf("at most %d nodes", maxPeers)
+		return fmt.Errorf("at most %d nodes are allowed", maxPeers)
 	}
 	c.Peers = peers
 	return nil
@@ -145,10 +145,10 @@ func parsePeer(item string) (Peer, error) {
 	return Peer{ID: id, Addr: addr}, nil
 }
 
-// nameList is the kind of master-name: names, separated by commas or blanks.
+// nameList is the kind of master-name: a comma- or space-separated list of names.
 type nameList struct{}
 
-// maxNames bounds the list: each name costs an entry in replies and a copy of events.
+// maxNames limits the list, because each name adds an entry to replies and a copy of each event.
 const maxNames = 16
 
 func (nameList) name() string         { return "name,…" }
@@ -157,7 +157,7 @@ func (nameList) get(c *Config) string { return strings.Join(c.MasterNames, ",") 
 
 func (nameList) set(c *Config, words []string) error {
 	var names []string
-	for _, name := range items(words) {
+	for _, name := range splitList(words) {
 		if err := checkMasterName(name); err != nil {
 			return err
 		}
@@ -167,25 +167,25 @@ func (nameList) set(c *Config, words []string) error {
 		names = append(names, name)
 	}
 	if len(names) == 0 || len(names) > maxNames {
-		return fmt.Errorf("between 1 and %d names are needed", maxNames)
+		return fmt.Errorf("between 1 and %d names are required", maxNames)
 	}
 	c.MasterNames = names
 	return nil
 }
 
 func checkMasterName(name string) error {
-	const longest = 128
-	ok := len(name) <= longest
+	const maxLen = 128
+	ok := len(name) <= maxLen
 	for _, r := range name {
 		ok = ok && r > ' ' && r <= '~'
 	}
 	if !ok {
-		return fmt.Errorf("names of at most %d printable characters without blanks are needed", longest)
+		return fmt.Errorf("a name must be at most %d printable characters, without spaces", maxLen)
 	}
 	return nil
 }
 
-// joinList is the kind of join: host:port, separated by commas or blanks.
+// joinList is the kind of join: a comma- or space-separated list of host:port.
 type joinList struct{}
 
 func (joinList) name() string         { return "host:port,…" }
@@ -194,37 +194,36 @@ func (joinList) get(c *Config) string { return strings.Join(c.Join, ",") }
 
 func (joinList) set(c *Config, words []string) error {
 	var list []string
-	for _, addr := range items(words) {
+	for _, addr := range splitList(words) {
 		if err := checkAddr(addr); err != nil {
 			return fmt.Errorf("'%s': %w", addr, err)
 		}
 		list = append(list, addr)
 	}
 	if len(list) > maxPeers {
-		return fmt.Errorf("at most %d nodes", maxPeers)
+		return fmt.Errorf("at most %d nodes are allowed", maxPeers)
 	}
 	c.Join = list
 	return nil
 }
 
-// checkID accepts the id of a node: letters, digits, underscore, dot and minus.
 func checkID(id string) error {
-	const longest = 64
-	ok := id != "" && len(id) <= longest
+	const maxLen = 64
+	ok := id != "" && len(id) <= maxLen
 	for _, r := range id {
 		ok = ok && (r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_.-", r))
 	}
 	if !ok {
-		return fmt.Errorf("a node id has 1 to %d letters, digits, '_', '.' or '-'", longest)
+		return fmt.Errorf("a node id must be 1 to %d letters, digits, '_', '.' or '-'", maxLen)
 	}
 	return nil
 }
 
-// checkAddr accepts host:port, an IPv6 host in brackets.
+// checkAddr accepts host:port, with IPv6 hosts in brackets.
 func checkAddr(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		return errors.New("must have the form host:port, an IPv6 address in brackets")
+		return errors.New("must have the form host:port, with IPv6 addresses in brackets")
 	}
 	if host == "" {
 		return errors.New("the host is missing")
@@ -241,8 +240,8 @@ func checkAddr(addr string) error {
 
 // checkHost accepts "", an IP address or a host name.
 func checkHost(host string) error {
-	const longest = 253 // of a DNS name
-	if len(host) > longest || strings.ContainsAny(host, " \t\r\n,=[]/\"'\x00") {
+	const maxLen = 253 // maximum length of a DNS name
+	if len(host) > maxLen || strings.ContainsAny(host, " \t\r\n,=[]/\"'\x00") {
 		return errors.New("must be an IP address or a host name")
 	}
 	if strings.Contains(host, ":") && net.ParseIP(withoutZone(host)) == nil {

@@ -15,32 +15,32 @@ type Setting struct {
 	Name, Value string
 }
 
-// Sources are where a configuration comes from. Later ones win: defaults, File, the file that
-// sentinel-config names, Environ, Flags; within one, what stands later.
+// Sources lists the inputs of a configuration. Precedence increases in this order: defaults, File,
+// the sentinel-config file, Environ, Flags. Within a source, the last value wins.
 type Sources struct {
-	File    string    // path of a configuration file, "" for none
+	File    string    // config file path, "" for none
 	Lines   []string  // additional lines in the syntax of File, read after it
-	Environ []string  // NAME=value, as os.Environ gives it; HOLDFAST_… concern us
-	Flags   []Setting // of the command line, in its order
-	// Hosts are the names and addresses of this machine. They tell which one of several masters in a
-	// sentinel.conf is this node's.
+	Environ []string  // as from os.Environ; only HOLDFAST_* variables are used
+	Flags   []Setting // in command-line order
+	// Hosts are this machine's names and addresses. They identify this node's master if
+	// sentinel.conf monitors several.
 	Hosts []string
-	// ReadFile reads the files; os.ReadFile, or something else in tests.
+	// ReadFile is os.ReadFile, except in tests.
 	ReadFile func(path string) ([]byte, error)
-	// Glob finds the files that an include with wildcards means; filepath.Glob, or nil.
+	// Glob expands wildcards in include lines. It is filepath.Glob or nil.
 	Glob func(pattern string) ([]string, error)
 }
 
-// Load reads all sources and returns the validated configuration. The error lists all problems,
-// one a line, each with its place. It contains no secret.
+// Load reads all sources and returns the validated configuration. The error lists every problem
+// with its location, one per line, and contains no secrets.
 func Load(src Sources) (*Config, error) {
 	c, _, err := Explain(src)
 	return c, err
 }
 
-// Explain is Load, and also says what becomes of each line of the files.
+// Explain is like Load but also reports how each config file line was handled.
 func Explain(src Sources) (*Config, []Row, error) {
-	l := loader{src: src, c: unsettled(), given: map[string]bool{}}
+	l := loader{src: src, c: tableDefaults(), explicit: map[string]bool{}}
 	if err := l.load(); err != nil {
 		return nil, l.rows, err
 	}
@@ -53,25 +53,26 @@ func Explain(src Sources) (*Config, []Row, error) {
 	return l.c, l.rows, nil
 }
 
-// Row is what becomes of one line of a file.
+// Row describes how one config file line was handled.
 type Row struct {
 	Place   string // file:line
-	Name    string // of the directive, without its value
-	Becomes string // "" if the node has a directive of this name that means the same
+	Name    string // directive name, without the value
+	Becomes string // "" if the directive is supported under the same name
 }
 
 // loader reads the sources into a configuration.
 type loader struct {
-	src     Sources
-	c       *Config
-	given   map[string]bool // own directives that a source has set
-	masters []*monitored    // of the sentinel.conf, in its order
-	unused  []unused
-	rows    []Row
-	errs    []error
+	src      Sources
+	c        *Config
+	explicit map[string]bool // native directives that were set explicitly
+	masters  []*monitored    // from sentinel.conf, in file order
+	unused   []unused
+	rows     []Row
+	errs     []error
 }
 
-// load reads everything. It returns an error if a file cannot be read, and keeps all others.
+// load reads all sources. It returns an error if a file is unreadable and collects other errors in
+// l.errs.
 func (l *loader) load() error {
 	if l.src.File != "" {
 		if err := l.readFile(l.src.File, l.mainLine); err != nil {
@@ -100,15 +101,15 @@ func (l *loader) load() error {
 		return nil
 	}
 	l.chooseMaster()
-	l.followDataPort()
-	l.c.settle()
-	l.c.ACLPubSubDefaultSet = l.given["acl-pubsub-default"]
-	l.c.Unused = grouped(l.unused)
+	l.deriveRaftPort()
+	l.c.finalize()
+	l.c.ACLPubSubDefaultSet = l.explicit["acl-pubsub-default"]
+	l.c.Unused = groupByReason(l.unused)
 	return nil
 }
 
-// readFile gives each line of a file to put.
-func (l *loader) readFile(path string, put func(line redisconf.Line) (becomes string, err error)) error {
+// readFile passes each line of a file to put.
+func (l *loader) readFile(path string, put func(line redisconf.Line) (status string, err error)) error {
 	lines, err := l.files().Lines(path)
 	if err != nil {
 		return err
@@ -117,22 +118,22 @@ func (l *loader) readFile(path string, put func(line redisconf.Line) (becomes st
 	return nil
 }
 
-// files returns the reader of configuration files.
+// files returns the config file reader.
 func (l *loader) files() redisconf.Files {
 	files := redisconf.Files{Read: l.src.ReadFile, Glob: l.src.Glob}
 	if files.Read == nil {
 		files.Read = func(string) ([]byte, error) {
-			return nil, errors.New("the program that starts the node reads no files")
+			return nil, errors.New("reading config files is not supported by this application")
 		}
 	}
 	return files
 }
 
-// include reads the files that --include names. As in Redis, their lines take the place of the
-// flag, and relative paths start at dir if it was set before.
+// include reads the files named by --include. As in Redis, their lines take effect at the position
+// of the flag, and relative paths are resolved against dir if it is already set.
 func (l *loader) include(pattern string) error {
 	dir, sentinel := "", l.c.SentinelConfig
-	if l.given["dir"] {
+	if l.explicit["dir"] {
 		dir = l.c.Dir
 	}
 	lines, err := l.files().Include(pattern, dir)
@@ -140,65 +141,67 @@ func (l *loader) include(pattern string) error {
 		return err
 	}
 	l.putLines(lines, dir, l.mainLine)
-	if l.c.SentinelConfig != sentinel { // that file is read before the flags
+	if l.c.SentinelConfig != sentinel { // that file has already been read
 		return errors.New("set sentinel-config in the main file or with its own flag")
 	}
 	return nil
 }
 
-// putLines passes each line to put. Relative paths start at dir, unless a line sets another.
+// putLines passes each line to put. Relative paths are resolved against dir, unless a line
+// overrides it.
 func (l *loader) putLines(
-	lines []redisconf.Line, dir string, put func(line redisconf.Line) (becomes string, err error),
+	lines []redisconf.Line, dir string, put func(line redisconf.Line) (status string, err error),
 ) {
-	before := l.given
-	l.given = map[string]bool{}
+	before := l.explicit
+	l.explicit = map[string]bool{}
 	for _, line := range lines {
-		becomes, err := "", line.Err
+		status, err := "", line.Err
 		if err == nil {
-			becomes, err = put(line)
+			status, err = put(line)
 		}
 		if err != nil {
 			l.errs = append(l.errs, fmt.Errorf("%s: %w", line.Place(), err))
-			becomes = "refused: " + err.Error()
+			status = "rejected: " + err.Error()
 		} else if line.Words[0] == "dir" {
 			dir = line.Words[1]
 		}
-		l.rows = append(l.rows, Row{Place: line.Place(), Name: nameOf(line), Becomes: becomes})
+		l.rows = append(l.rows, Row{Place: line.Place(), Name: nameOf(line), Becomes: status})
 	}
 	if dir != "" {
 		l.rebase(dir)
 	}
 	for name := range before {
-		l.given[name] = true
+		l.explicit[name] = true
 	}
 }
 
-// nameOf is the name of the directive in a line, "?" if it may be part of a misplaced secret.
+// nameOf returns the line's directive name, or "?" if it might be a misplaced secret.
 func nameOf(line redisconf.Line) string {
 	if len(line.Words) == 0 || !looksLikeName(line.Words[0]) {
 		return "?"
 	}
-	if line.Words[0] == sentinelWord && len(line.Words) > 1 && looksLikeName(line.Words[1]) {
-		return sentinelWord + " " + strings.ToLower(line.Words[1])
+	if line.Words[0] == sentinelKeyword && len(line.Words) > 1 && looksLikeName(line.Words[1]) {
+		return sentinelKeyword + " " + strings.ToLower(line.Words[1])
 	}
 	return line.Words[0]
 }
 
-// rebase makes relative paths of the last file relative to the dir that it sets, as Redis does.
+// rebase resolves the last file's relative paths against dir, as Redis does.
 func (l *loader) rebase(dir string) {
 	for i := range directives {
 		d := &directives[i]
-		if !l.given[d.Name] || d.kind.name() != pathKind || d.Name == "dir" {
+		if !l.explicit[d.Name] || d.kind.name() != pathLabel || d.Name == "dir" {
 			continue
 		}
 		if path := d.kind.get(l.c); path != "" && !filepath.IsAbs(path) {
-			_ = d.kind.set(l.c, []string{filepath.Join(dir, path)}) // a wrong one is found by Validate
+			// Validate reports invalid paths.
+			_ = d.kind.set(l.c, []string{filepath.Join(dir, path)})
 		}
 	}
 }
 
-// mainLine reads a line of the configuration file.
-func (l *loader) mainLine(line redisconf.Line) (becomes string, err error) {
+// mainLine applies a line of the main config file.
+func (l *loader) mainLine(line redisconf.Line) (status string, err error) {
 	name, words := line.Words[0], line.Words[1:]
 	if d := find(name); d != nil {
 		return "", l.put(d, words)
@@ -208,41 +211,41 @@ func (l *loader) mainLine(line redisconf.Line) (becomes string, err error) {
 	}
 	f, ok := redisconf.Find(name)
 	if !ok {
-		return "", Unknown(name)
+		return "", unknownDirective(name)
 	}
 	return l.foreign(f, words)
 }
 
-// put sets an own directive.
+// put sets a native directive.
 func (l *loader) put(d *Directive, words []string) error {
-	l.given[d.Name] = true
+	l.explicit[d.Name] = true
 	if err := d.kind.set(l.c, words); err != nil {
 		return fmt.Errorf("%s: %w", d.Name, err)
 	}
 	return nil
 }
 
-// given is a value from the environment or the command line.
-type given struct {
+// override is a setting from the environment or the command line.
+type override struct {
 	Setting
-	place string
+	location string
 }
 
-// read reads one value from the environment or the command line.
-func (l *loader) read(s given) {
+// read applies an override and records any error.
+func (l *loader) read(s override) {
 	if err := l.assign(s.Setting); err != nil {
-		l.errs = append(l.errs, fmt.Errorf("%s: %w", s.place, err))
+		l.errs = append(l.errs, fmt.Errorf("%s: %w", s.location, err))
 	}
 }
 
 // assign applies a setting whose value is a single string.
 func (l *loader) assign(s Setting) error {
 	if d := find(s.Name); d != nil {
-		l.given[d.Name] = true
+		l.explicit[d.Name] = true
 		return d.assign(l.c, s.Value)
 	}
 	switch strings.ToLower(s.Name) {
-	case includeWord:
+	case includeKeyword:
 		return l.include(s.Value)
 	case loadModule:
 		words, err := redisconf.Split(s.Value)
@@ -253,24 +256,24 @@ func (l *loader) assign(s Setting) error {
 	}
 	f, ok := redisconf.Find(s.Name)
 	if !ok {
-		return Unknown(s.Name)
+		return unknownDirective(s.Name)
 	}
-	words, err := valueWords(f, s.Value)
+	words, err := splitValue(f, s.Value)
 	if err == nil {
 		_, err = l.foreign(f, words)
 	}
 	return err
 }
 
-// followDataPort derives raft-port from the data port, unless it is given.
-func (l *loader) followDataPort() {
+// deriveRaftPort derives raft-port from the data port, unless it was set explicitly.
+func (l *loader) deriveRaftPort() {
 	const distance, highest = 10000, 65535
 	port := l.c.Port
 	if port == 0 {
 		port = l.c.TLS.Port
 	}
 	switch {
-	case l.given["raft-port"] || port == 0:
+	case l.explicit["raft-port"] || port == 0:
 	case port+distance <= highest:
 		l.c.RaftPort = port + distance
 	default:
@@ -278,35 +281,34 @@ func (l *loader) followDataPort() {
 	}
 }
 
-// envPrefix begins the names of our variables.
 const envPrefix = "HOLDFAST_"
 
-// envTests are variables that only the tests read. The processes that they start inherit them.
+// envTests are variables for the test suite, which the nodes that it starts inherit.
 var envTests = []string{"HOLDFAST_BIN", "HOLDFAST_FULL"}
 
-// EnvName is the environment variable of a directive.
+// EnvName returns the name of the environment variable for a directive.
 func EnvName(directive string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(directive, "-", "_"))
 }
 
-// environSettings are the variables HOLDFAST_… without empty ones.
-func environSettings(environ []string) (list []given) {
+// environSettings returns the non-empty HOLDFAST_* variables as overrides.
+func environSettings(environ []string) (list []override) {
 	for _, entry := range environ {
 		name, value, _ := strings.Cut(entry, "=")
-		if !strings.HasPrefix(name, envPrefix) || slices.Contains(envTests, name) || value == "" || serviceLink(name, value) {
+		if !strings.HasPrefix(name, envPrefix) || slices.Contains(envTests, name) || value == "" || isServiceLink(name, value) {
 			continue
 		}
 		directive := strings.ToLower(strings.ReplaceAll(name[len(envPrefix):], "_", "-"))
-		list = append(list, given{Setting{Name: directive, Value: value}, "environment variable " + name})
+		list = append(list, override{Setting{Name: directive, Value: value}, "environment variable " + name})
 	}
 	return list
 }
 
-// serviceLink reports whether a variable is one that Kubernetes sets in every pod for a service
-// whose name begins with "holdfast": HOLDFAST_SERVICE_HOST, HOLDFAST_PORT=tcp://10.0.0.1:6379,
-// HOLDFAST_PORT_6379_TCP_ADDR and so on (kubernetes.io/docs/concepts/services-networking/service,
-// environment variables).
-func serviceLink(name, value string) bool {
+// isServiceLink reports whether Kubernetes injected the variable for a service whose name starts
+// with "holdfast": HOLDFAST_SERVICE_HOST, HOLDFAST_PORT=tcp://10.0.0.1:6379,
+// HOLDFAST_PORT_6379_TCP_ADDR and so on (see "Environment variables" in
+// kubernetes.io/docs/concepts/services-networking/service).
+func isServiceLink(name, value string) bool {
 	for _, scheme := range []string{"tcp://", "udp://", "sctp://"} {
 		if strings.HasPrefix(value, scheme) {
 			return true
@@ -320,10 +322,10 @@ func serviceLink(name, value string) bool {
 	return ok && number != "" && strings.Trim(number, "0123456789") == ""
 }
 
-func flagSettings(flags []Setting) []given {
-	list := make([]given, len(flags))
+func flagSettings(flags []Setting) []override {
+	list := make([]override, len(flags))
 	for i, f := range flags {
-		list[i] = given{f, "flag --" + f.Name}
+		list[i] = override{f, "flag --" + f.Name}
 	}
 	return list
 }

@@ -18,7 +18,7 @@ func fromFile(text string) (*config.Config, error) {
 	return config.Load(files(map[string]string{"holdfast.conf": text}))
 }
 
-// files are sources with these files. The configuration file is holdfast.conf.
+// files returns sources backed by the given files, with holdfast.conf as the main file.
 func files(texts map[string]string) config.Sources {
 	return config.Sources{
 		File: "holdfast.conf",
@@ -41,7 +41,6 @@ func files(texts map[string]string) config.Sources {
 	}
 }
 
-// mustLoad fails the test if the sources are refused.
 func mustLoad(t *testing.T, src config.Sources) *config.Config {
 	t.Helper()
 	c, err := config.Load(src)
@@ -51,7 +50,7 @@ func mustLoad(t *testing.T, src config.Sources) *config.Config {
 	return c
 }
 
-// wantError fails the test unless err holds every one of the texts.
+// wantError fails the test unless err contains all of the substrings.
 func wantError(t *testing.T, err error, texts ...string) {
 	t.Helper()
 	if err == nil {
@@ -64,9 +63,8 @@ func wantError(t *testing.T, err error, texts ...string) {
 	}
 }
 
-// Without any setting a node is a cluster of one with its data in ./data, on the
-// ports of Redis and Sentinel.
-func TestDefaultsAreAClusterOfOne(t *testing.T) {
+// The default is a single-node cluster in ./data on the standard Redis and Sentinel ports.
+func TestDefaultIsSingleNodeCluster(t *testing.T) {
 	c := mustLoad(t, config.Sources{})
 	if c.Port != 6379 || c.SentinelPort != 26379 || c.RaftPort != 16379 || c.MetricsPort != 9121 {
 		t.Errorf("got ports %d %d %d %d", c.Port, c.SentinelPort, c.RaftPort, c.MetricsPort)
@@ -84,12 +82,12 @@ func TestDefaultsAreAClusterOfOne(t *testing.T) {
 		t.Errorf("got max-entry-bytes %d proto-max-bulk-len %d", c.MaxEntryBytes, c.ProtoMaxBulkLen)
 	}
 	if len(c.Warnings) != 0 {
-		t.Errorf("got warnings %q for no setting", c.Warnings)
+		t.Errorf("got warnings %q for the defaults", c.Warnings)
 	}
 }
 
-// The three-node cluster on one machine needs exactly these flags.
-func TestFlagsOfAThreeNodeCluster(t *testing.T) {
+// These flags are enough for a three-node cluster on one machine.
+func TestThreeNodeClusterFlags(t *testing.T) {
 	c := mustLoad(t, config.Sources{Flags: []config.Setting{
 		{Name: "node-id", Value: "n2"},
 		{Name: "dir", Value: "D2"},
@@ -109,7 +107,7 @@ func TestFlagsOfAThreeNodeCluster(t *testing.T) {
 	}
 }
 
-// A later source wins over an earlier one, and within one the later line.
+// Later sources override earlier ones, and later lines override earlier lines.
 func TestLaterSourceWins(t *testing.T) {
 	src := files(map[string]string{"holdfast.conf": "port 1\nport 2\ntimeout 2\nmaxclients 2\ndatabases 2\n"})
 	src.Environ = []string{"HOLDFAST_TIMEOUT=3", "HOLDFAST_MAXCLIENTS=3", "PATH=/bin", "HOLDFAST_DATABASES="}
@@ -123,8 +121,7 @@ func TestLaterSourceWins(t *testing.T) {
 	}
 }
 
-// Every directive can be set by its variable.
-func TestEveryDirectiveHasAVariable(t *testing.T) {
+func TestEveryDirectiveHasEnvironmentVariable(t *testing.T) {
 	for _, d := range config.Directives() {
 		name := config.EnvName(d.Name)
 		_, err := config.Load(config.Sources{Environ: []string{name + "=\x00 no directive accepts this \x00"}})
@@ -135,13 +132,13 @@ func TestEveryDirectiveHasAVariable(t *testing.T) {
 			continue
 		}
 		if err == nil || !strings.Contains(err.Error(), "environment variable "+name+": ") || strings.Contains(err.Error(), "unknown directive") {
-			t.Errorf("%s: got %v, want a complaint about its value", name, err)
+			t.Errorf("%s: got %v, want an invalid value error", name, err)
 		}
 	}
 }
 
-// Unknown names are refused wherever they stand, with the nearest name.
-func TestUnknownNamesAreRefusedWithASuggestion(t *testing.T) {
+// Unknown names are rejected in every source, with a suggestion.
+func TestUnknownNamesAreRejectedWithSuggestion(t *testing.T) {
 	for name, load := range map[string]func() error{
 		"holdfast.conf:2: unknown directive 'raft-prot'; did you mean 'raft-port'?": func() error {
 			_, err := fromFile("port 1\nraft-prot 5\n")
@@ -166,12 +163,12 @@ func TestUnknownNamesAreRefusedWithASuggestion(t *testing.T) {
 	}
 }
 
-// An error names its source and line, and it lists all problems.
-func TestErrorsNameTheirPlace(t *testing.T) {
+// The error lists every problem with its source and line.
+func TestErrorsIncludeLocation(t *testing.T) {
 	_, err := fromFile("# comment\n\n  port 70000\r\nbind\nrequirepass a b\nloglevel loud\nport \"1\n")
 	want := []string{
 		"holdfast.conf:3: port: argument must be between 0 and 65535 inclusive",
-		"holdfast.conf:4: bind: at least one address is needed",
+		"holdfast.conf:4: bind: at least one address is required",
 		"holdfast.conf:5: requirepass: wrong number of arguments",
 		"holdfast.conf:6: loglevel: argument(s) must be one of the following: debug, verbose, notice, warning, nothing",
 		"holdfast.conf:7: unbalanced quotes",
@@ -188,8 +185,8 @@ func TestErrorsNameTheirPlace(t *testing.T) {
 	}
 }
 
-// No error repeats a secret, however the secret came to stand in the wrong place.
-func TestErrorsHoldNoSecret(t *testing.T) {
+// Errors never echo a secret, wherever it was misplaced.
+func TestErrorsContainNoSecrets(t *testing.T) {
 	const secret = "hunter2-S3cret"
 	for _, text := range []string{
 		"requirepass " + secret + " x",
@@ -213,7 +210,7 @@ func TestErrorsHoldNoSecret(t *testing.T) {
 	}
 }
 
-// The grammar of a line is that of redis.conf.
+// Lines follow redis.conf syntax.
 func TestLineGrammar(t *testing.T) {
 	for line, want := range map[string]string{
 		`logfile plain`:           "plain",
@@ -250,16 +247,15 @@ func value(c *config.Config) string {
 	return c.LogFile
 }
 
-// A byte order mark, Windows line ends and a missing last line end do no harm.
-func TestFilesOfOtherEditors(t *testing.T) {
+// A byte order mark, CRLF line endings and a missing final newline are accepted.
+func TestBOMAndCRLFAreAccepted(t *testing.T) {
 	c, err := fromFile("\ufeffport 1\r\n# x\r\ntimeout 2")
 	if err != nil || c.Port != 1 || c.Timeout != 2*time.Second {
 		t.Errorf("got %v, %v", c, err)
 	}
 }
 
-// What Kubernetes puts into the environment for services named holdfast… is not
-// taken for directives; what looks similar and is none of it is refused.
+// Kubernetes service variables are ignored, but similar unknown variables are rejected.
 func TestServiceLinksAreNotDirectives(t *testing.T) {
 	c := mustLoad(t, config.Sources{Environ: []string{
 		"HOLDFAST_PORT=tcp://10.0.0.1:6379",

@@ -5,10 +5,10 @@ import (
 	"strconv"
 )
 
-// NoEviction is the value of maxmemory-policy with which no key is removed for want of memory.
+// NoEviction is the maxmemory-policy that never evicts keys.
 const NoEviction = "noeviction"
 
-// LimitOfMachine is the value of MemoryLimit for the limit that a container or a service has.
+// MemoryLimitAuto is the MemoryLimit value that selects the process's cgroup limit.
 const LimitOfMachine = -1
 
 const groupMemory = "Memory"
@@ -16,61 +16,62 @@ const groupMemory = "Memory"
 var memoryDirectives = []Directive{
 	{
 		Name: "maxmemory", Group: groupMemory, Default: "0", Mutable: true, Replicated: true,
-		Short: "How much keys and values may take.",
-		Long: "Beyond it `maxmemory-policy` decides. 0 is any number of bytes. As in Redis this is about the data set; `memory-limit` is about the process. " +
-			"INFO shows what counts as `used_memory_dataset`.",
-		kind: memories(func(c *Config) *int64 { return &c.MaxMemory }, 0, math.MaxInt64),
+		Short: "Maximum size of keys and values.",
+		Long: "Above the limit, `maxmemory-policy` applies. 0 means no limit. " +
+			"As in Redis, this limits the dataset, which INFO reports as `used_memory_dataset`; use `memory-limit` to limit the process.",
+		kind: memoryKind(func(c *Config) *int64 { return &c.MaxMemory }, 0, math.MaxInt64),
 	},
 	{
 		Name: "maxmemory-policy", Group: groupMemory, Default: NoEviction, Mutable: true, Replicated: true,
-		Short: "What happens beyond `maxmemory`.",
-		Long: "With `noeviction` commands that add data are refused. The others remove keys: all (`allkeys`) or those with a deadline (`volatile`); " +
-			"the least recently used first (`lru`), the least often used (`lfu`), any (`random`), or those that end first (`ttl`). " +
-			"**A session that is removed logs its user out**, so use them for caches only.",
-		kind: choices(func(c *Config) *string { return &c.MaxMemoryPolicy },
+		Short: "What to do when `maxmemory` is exceeded.",
+		Long: "`noeviction` rejects commands that add data. " +
+			"The other policies evict from all keys (`allkeys`) or keys with a TTL (`volatile`), choosing the least recently used (`lru`), the least frequently used (`lfu`), random keys (`random`), or those that expire first (`ttl`). " +
+			"**Evicting a session logs its user out**, so use eviction only for caches.",
+		kind: enumKind(func(c *Config) *string { return &c.MaxMemoryPolicy },
 			"volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl", "allkeys-lru", "allkeys-lfu", "allkeys-random", NoEviction),
 	},
 	{
 		Name: "maxmemory-samples", Group: groupMemory, Default: "5", Mutable: true, Common: true,
-		Short: "How many keys are looked at for each one that is removed.",
-		Long:  "More find better ones and take longer. More than 64 count as 64.",
-		kind:  integers(func(c *Config) *int { return &c.MaxMemorySamples }, 1, math.MaxInt32),
+		Short: "Number of keys sampled per eviction.",
+		Long:  "Higher values are more accurate but slower. Values above 64 are treated as 64.",
+		kind:  intKind(func(c *Config) *int { return &c.MaxMemorySamples }, 1, math.MaxInt32),
 	},
 	{
 		Name: "lfu-log-factor", Group: groupMemory, Default: "10", Mutable: true, Common: true,
-		Short: "How slowly the frequency of a key grows with its use.",
-		Long:  "Each node counts for itself in how many seconds it has used a key. OBJECT FREQ shows the result, 0 to 255.",
-		kind:  integers(func(c *Config) *int { return &c.LFULogFactor }, 0, math.MaxInt32),
+		Short: "How slowly a key's LFU counter grows with use.",
+		Long:  "Each node independently counts the seconds in which it accessed a key. OBJECT FREQ shows the counter, from 0 to 255.",
+		kind:  intKind(func(c *Config) *int { return &c.LFULogFactor }, 0, math.MaxInt32),
 	},
 	{
 		Name: "lfu-decay-time", Group: groupMemory, Default: "1", Mutable: true, Common: true,
-		Short: "Minutes without use after which the frequency of a key falls by 1.",
-		Long:  "0 is never.",
-		kind:  integers(func(c *Config) *int { return &c.LFUDecayTime }, 0, math.MaxInt32),
+		Short: "Idle minutes after which a key's LFU counter is decremented.",
+		Long:  "0 disables decay.",
+		kind:  intKind(func(c *Config) *int { return &c.LFUDecayTime }, 0, math.MaxInt32),
 	},
 	{
 		Name: "memory-limit", Group: groupMemory, Default: "auto", Mutable: true,
-		Short: "How much memory the process may take.",
-		Long: "`auto` is the limit of the container or service (its control group), if there is one; 0 is none. Everything counts: keys and values, garbage, what clients have sent or not read yet, " +
-			"and a snapshot that is being made. Before the limit is reached, the master refuses commands that add data, so that the machine has no reason to kill the process. Nothing is removed. " +
-			"The master does so as well if too many other nodes report that they are short of memory. The limit of Go's runtime (GOMEMLIMIT) follows, unless the environment sets one.",
-		kind: memoryLimits(func(c *Config) *int64 { return &c.MemoryLimit }),
+		Short: "Maximum memory of the process.",
+		Long: "`auto` uses the cgroup limit of the container or service, if any; 0 means no limit. " +
+			"The limit covers everything: keys and values, garbage, client buffers and snapshots in progress. " +
+			"As usage approaches the limit, the master rejects commands that add data, to avoid an OOM kill; no keys are evicted. " +
+			"It also does so if too many other nodes report low memory. GOMEMLIMIT is set accordingly, unless the environment sets it.",
+		kind: memoryLimitKind(func(c *Config) *int64 { return &c.MemoryLimit }),
 	},
 }
 
-// memoryLimits is a number of bytes, or auto for LimitOfMachine.
-func memoryLimits(field func(c *Config) *int64) kind {
+// memoryLimitKind accepts a byte count, or "auto" for MemoryLimitAuto.
+func memoryLimitKind(field func(c *Config) *int64) kind {
 	const auto = "auto"
-	k, _ := memories(field, 0, math.MaxInt64).(scalar[int64])
+	k, _ := memoryKind(field, 0, math.MaxInt64).(scalar[int64])
 	k.label = "memory, or auto"
 	parse := k.parse
-	k.parse = func(word string) (int64, error) {
-		if word == auto {
+	k.parse = func(arg string) (int64, error) {
+		if arg == auto {
 			return LimitOfMachine, nil
 		}
-		return parse(word)
+		return parse(arg)
 	}
-	k.text = func(v int64) string {
+	k.format = func(v int64) string {
 		if v == LimitOfMachine {
 			return auto
 		}
@@ -79,12 +80,12 @@ func memoryLimits(field func(c *Config) *int64) kind {
 	return k
 }
 
-// EvictionWarning says what a maxmemory-policy that removes keys beyond maxMemory bytes means, "" if no
-// key can be removed. No policy is NoEviction.
+// EvictionWarning returns a warning if the settings allow keys to be evicted, and "" otherwise. An
+// empty policy means NoEviction.
 func EvictionWarning(maxMemory int64, policy string) string {
 	if maxMemory == 0 || policy == "" || policy == NoEviction {
 		return ""
 	}
-	return "maxmemory-policy " + policy + " removes keys beyond maxmemory: users whose sessions are among them are logged out; " +
-		"with noeviction writes are refused instead"
+	return "maxmemory-policy " + policy + " evicts keys above maxmemory, which logs out the users of evicted sessions; " +
+		"use noeviction to reject writes instead"
 }

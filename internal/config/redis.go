@@ -7,39 +7,40 @@ import (
 	"time"
 )
 
-// Monitor is what a sentinel.conf says of the cluster.
+// Monitor holds the sentinel.conf settings for this cluster's master.
 type Monitor struct {
-	Addr   string // host:port of the first master's data port; "" without a sentinel.conf
-	Here   bool   // this address is an IP address of this machine, with a port of this node
-	Quorum int    // Sentinels that must agree that a master is down
-	// What SENTINEL MASTER shows, 0 for its defaults. The nodes do not use it.
+	Addr   string // data port address of the initial master; "" without a sentinel.conf
+	Here   bool   // Addr is a local IP address and one of this node's ports
+	Quorum int    // number of Sentinels that must agree that the master is down
+	// These are only reported by SENTINEL MASTER; 0 selects its default.
 	DownAfter, FailoverTimeout time.Duration
 	ParallelSyncs              int
 }
 
-const groupRedis = "A cluster as Redis describes it"
+const groupRedis = "Redis and Sentinel compatibility"
 
 var redisDirectives = []Directive{
 	{
 		Name: "sentinel-config", Group: groupRedis,
-		Short: "A sentinel.conf that describes the cluster and the Sentinel port.",
-		Long: "Its lines about ports, addresses, users and TLS hold for the Sentinel port. `sentinel monitor` gives `master-name`; of several masters " +
-			"it is the one whose address, or a replica's, is this node's or that of its `replicaof`. See [migration.md](migration.md).",
-		kind: paths(func(c *Config) *string { return &c.SentinelConfig }),
+		Short: "Path of a sentinel.conf that configures the cluster and the Sentinel port.",
+		Long: "Its port, address, user and TLS settings apply to the Sentinel port. `sentinel monitor` sets `master-name`. " +
+			"If the file monitors several masters, the node selects the one whose master or replica address matches its own address or its `replicaof`. " +
+			"See [migration.md](migration.md).",
+		kind: pathKind(func(c *Config) *string { return &c.SentinelConfig }),
 	},
 	{
 		Name: "rename-command", Group: groupRedis, Secret: true, Hidden: true,
-		Short: "A command of the data port and the name that clients must use for it.",
-		Long:  "It can be given several times. An empty name (`\"\"`) disables the command. Scripts still call it by its original name, unlike in Redis: the rules of users, such as `-flushall`, hold for them, too.",
-		kind:  renames{},
+		Short: "Rename or disable a command on the data port.",
+		Long: "Can be repeated. An empty name (`\"\"`) disables the command. " +
+			"Unlike in Redis, scripts can still call it by its original name; use ACL rules such as `-flushall`, which also apply to scripts.",
+		kind: renames{},
 	},
 	{
 		Name: "replicaof", Aliases: []string{"slaveof"}, Group: groupRedis,
-		Short: "Host and data port of a node whose cluster this node joins.",
-		Long: "It is for the first start of a node. The node waits until another one answers there, and sends nothing that changes a server: there may be a real Redis. " +
-			"Later starts ignore the directive, because the data directory says to which cluster the node belongs. " +
-			"A node that names itself waits for REPLICAOF; see " +
-			"[migration.md](migration.md#kubernetes-operators).",
+		Short: "Host and data port of a node whose cluster to join.",
+		Long: "Used only at first start; after that, the data directory determines the cluster. " +
+			"The node waits for a Holdfast node at that address and sends no commands that modify the server, in case it is a real Redis server. " +
+			"A node that names itself waits for REPLICAOF; see [migration.md](migration.md#kubernetes-operators).",
 		kind: hostPort{},
 	},
 }
@@ -57,18 +58,18 @@ func (hostPort) set(c *Config, words []string) error {
 		c.ReplicaOf = ""
 		return nil
 	case len(words) != 2:
-		return errors.New("a host and a port are needed")
+		return errors.New("a host and a port are required")
 	}
 	c.ReplicaOf = words[0] + " " + words[1]
 	return nil
 }
 
-// Rename is another name for a command.
+// Rename is one rename-command directive.
 type Rename struct {
-	From, To string // in lower case; To is "" if the command is disabled
+	From, To string // lowercase; To is "" if the command is disabled
 }
 
-// renames is a list to which each line of rename-command adds one.
+// renames is the kind of rename-command. Each line appends to the list.
 type renames struct{}
 
 func (renames) name() string       { return "command name" }
@@ -84,7 +85,7 @@ func (renames) set(c *Config, words []string) error {
 	}
 	r := Rename{From: strings.ToLower(words[0]), To: strings.ToLower(words[1])}
 	if slices.ContainsFunc(c.Renamed, func(o Rename) bool { return o.From == r.From || r.To != "" && o.To == r.To }) {
-		return errors.New("two lines have the same name")
+		return errors.New("the command or its new name is already used by another line")
 	}
 	c.Renamed = append(slices.Clip(c.Renamed), r)
 	return nil

@@ -8,18 +8,18 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// Kept is what CONFIG REWRITE writes besides the directives, so that a node that has lost its disk
-// can come back with its file.
+// ClusterState is the replicated state that CONFIG REWRITE saves along with the directives, so that
+// a node that loses its disk can rejoin using only its config file.
 type Kept struct {
-	// Users are those of the data port: name and rules, passwords as #hash. They replace the lines
-	// user and requirepass. With nil these stay as they are.
+	// Users are the data port users, each a name followed by rules with hashed passwords. They
+	// replace the user and requirepass lines. If nil, those lines are left unchanged.
 	Users [][]string
-	// ClusterSecret is the secret of the cluster, "" if the file does not need it.
+	// ClusterSecret is "" if the file does not need to contain the secret.
 	ClusterSecret string
 }
 
-// remember notes which directives Rewrite has to write.
-func (s *Settings) remember(list changes) {
+// recordChanges records the directives that Rewrite must write.
+func (s *Settings) recordChanges(list changes) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, ch := range list {
@@ -30,13 +30,13 @@ func (s *Settings) remember(list changes) {
 	}
 }
 
-func (s *Settings) remembered() []string {
+func (s *Settings) changedNames() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.mu.changed)
 }
 
-// directive is the name in the table or the dictionary.
+// directive returns the canonical name of the changed directive.
 func (ch *change) directive() string {
 	if ch.d != nil {
 		return ch.d.Name
@@ -44,31 +44,30 @@ func (ch *change) directive() string {
 	return ch.foreign.Name
 }
 
-// Rewrite returns the text of the configuration file with the values that CONFIG SET has changed.
-// All other lines stay as they are, comments too. A line that a later include could overrule moves
-// to the end.
-func (s *Settings) Rewrite(text []byte, kept Kept) []byte {
+// Rewrite updates config file contents with the values changed by CONFIG SET. It preserves all
+// other lines, including comments. A line that a later include could override moves to the end.
+func (s *Settings) Rewrite(text []byte, state Kept) []byte {
 	c := s.Config()
 	var edits []edit
-	for _, name := range s.remembered() {
-		if !c.inSentinelFile(name) && (name != "requirepass" || kept.Users == nil) {
+	for _, name := range s.changedNames() {
+		if !c.inSentinelFile(name) && (name != "requirepass" || state.Users == nil) {
 			edits = append(edits, c.edit(name))
 		}
 	}
-	if kept.ClusterSecret != "" {
-		edits = append(edits, edit{matches: named("cluster-secret"), line: redisconf.Join("cluster-secret", kept.ClusterSecret)})
+	if state.ClusterSecret != "" {
+		edits = append(edits, edit{matches: matchNames("cluster-secret"), line: redisconf.Join("cluster-secret", state.ClusterSecret)})
 	}
-	if kept.Users != nil && c.ACLFile == "" {
-		edits = append(edits, userEdits(kept.Users)...)
+	if state.Users != nil && c.ACLFile == "" {
+		edits = append(edits, userEdits(state.Users)...)
 	}
 	return rewrite(text, edits)
 }
 
-// RewriteSentinel does the same for the file that sentinel-config names.
+// RewriteSentinel is like Rewrite for the sentinel-config file.
 func (s *Settings) RewriteSentinel(text []byte) []byte {
 	c := s.Config()
 	var edits []edit
-	for _, name := range s.remembered() {
+	for _, name := range s.changedNames() {
 		if c.inSentinelFile(name) {
 			edits = append(edits, c.sentinelEdit(name))
 		}
@@ -76,65 +75,66 @@ func (s *Settings) RewriteSentinel(text []byte) []byte {
 	return rewrite(text, edits)
 }
 
-// inSentinelFile reports whether the sentinel.conf, if there is one, decides the directive.
+// inSentinelFile reports whether the directive belongs in a configured sentinel.conf.
 func (c *Config) inSentinelFile(name string) bool {
 	return c.SentinelConfig != "" && strings.HasPrefix(name, "sentinel-")
 }
 
-// sentinelName is how a sentinel.conf writes one of our directives.
+// sentinelName returns the sentinel.conf spelling of a native directive.
 func sentinelName(name string) string {
-	for theirs, ours := range ownPort {
-		if ours == name {
-			return theirs
+	for redis, native := range sentinelPortNames {
+		if native == name {
+			return redis
 		}
 	}
 	short := strings.TrimPrefix(name, "sentinel-")
 	if _, ok := redisconf.FindSub(short); ok {
-		return sentinelWord + " " + short
+		return sentinelKeyword + " " + short
 	}
 	return short // tls-…
 }
 
-// edit replaces the lines that it matches by one, or removes them.
+// edit replaces all matching lines with a single line, or removes them.
 type edit struct {
 	matches func(words []string) bool
-	line    string // "" for none
+	line    string // "" to remove
 }
 
-// edit writes the value of a directive.
+// edit returns the edit that writes a directive's current value.
 func (c *Config) edit(directive string) edit {
-	names, value := c.written(directive)
-	return edit{matches: named(names...), line: names[0] + " " + value}
+	names, value := c.fileForm(directive)
+	return edit{matches: matchNames(names...), line: names[0] + " " + value}
 }
 
-// sentinelEdit does the same in a sentinel.conf, where the directive may have a name of two words.
+// sentinelEdit is like edit for sentinel.conf, where a name may consist of two words.
 func (c *Config) sentinelEdit(directive string) edit {
 	name := sentinelName(directive)
-	_, value := c.written(directive)
-	return edit{matches: named(name), line: name + " " + value}
+	_, value := c.fileForm(directive)
+	return edit{matches: matchNames(name), line: name + " " + value}
 }
 
-// written are the names of a directive, and its value as a file has it. In a file relative paths may begin at
-// its dir, while those of CONFIG SET begin where the process is.
-func (c *Config) written(directive string) (names []string, value string) {
+// fileForm returns a directive's names and its value in config file syntax. It makes paths
+// absolute, because a file resolves them against its dir, whereas CONFIG SET uses the working
+// directory.
+func (c *Config) fileForm(directive string) (names []string, value string) {
 	many := false
 	if d := find(directive); d != nil {
 		names, value, many = append([]string{d.Name}, d.Aliases...), d.kind.get(c), d.kind.multi()
-		if path, err := filepath.Abs(value); d.kind.name() == pathKind && value != "" && err == nil {
+		if path, err := filepath.Abs(value); d.kind.name() == pathLabel && value != "" && err == nil {
 			value = path
 		}
 	} else if f, ok := redisconf.Find(directive); ok {
-		names, value, many = append([]string{f.Name}, strings.Fields(f.Alias)...), c.kept(f), f.Takes == redisconf.Words
+		names, value, many = append([]string{f.Name}, strings.Fields(f.Alias)...), c.storedValue(f), f.Takes == redisconf.Words
 	}
 	words := []string{value}
 	if parts, err := redisconf.Split(value); many && len(parts) > 0 && err == nil {
-		words = parts // and no end of a line between them
+		words = parts // also drops newlines between arguments
 	}
 	return names, redisconf.Join(words...)
 }
 
-// named matches lines that begin with one of the names.
-func named(names ...string) func(words []string) bool {
+// matchNames returns a matcher for lines that start with one of the names.
+func matchNames(names ...string) func(words []string) bool {
 	return func(words []string) bool {
 		return slices.ContainsFunc(names, func(name string) bool {
 			first, second, two := strings.Cut(name, " ")
@@ -143,7 +143,7 @@ func named(names ...string) func(words []string) bool {
 	}
 }
 
-// userEdits write the users, and remove others and requirepass.
+// userEdits returns edits that write users and remove all other user and requirepass lines.
 func userEdits(users [][]string) []edit {
 	var edits []edit
 	for _, user := range users {
@@ -154,14 +154,14 @@ func userEdits(users [][]string) []edit {
 			line: "user " + redisconf.Join(user...),
 		})
 	}
-	return append(edits, edit{matches: named("user", "requirepass")})
+	return append(edits, edit{matches: matchNames("user", "requirepass")})
 }
 
-// rewrite makes the edits. Of several edits that match a line the first counts.
+// rewrite applies the edits. If several match a line, the first one wins.
 func rewrite(text []byte, edits []edit) []byte {
 	lines := slices.Collect(strings.Lines(string(text)))
-	which := make([]int, len(lines)) // the edit that matches each line, -1 for none
-	last := make([]int, len(edits))  // the line that gets the new value, -1 for the end
+	which := make([]int, len(lines)) // per line: the matching edit, or -1
+	last := make([]int, len(edits))  // per edit: the line to replace, or -1 to append
 	for i := range last {
 		last[i] = -1
 	}
@@ -193,10 +193,10 @@ func rewrite(text []byte, edits []edit) []byte {
 	return []byte(appendEdits(b.String(), edits, last))
 }
 
-// rewritten stands above lines that CONFIG REWRITE has added.
-const rewritten = "# Written by CONFIG REWRITE"
+// rewriteMarker precedes the lines that CONFIG REWRITE appends.
+const rewriteMarker = "# Written by CONFIG REWRITE"
 
-// appendEdits adds the lines that had no place in the text.
+// appendEdits appends the edits that did not replace an existing line.
 func appendEdits(text string, edits []edit, last []int) string {
 	var added []string
 	for i, e := range edits {
@@ -210,8 +210,8 @@ func appendEdits(text string, edits []edit, last []int) string {
 	if text != "" && !strings.HasSuffix(text, "\n") {
 		text += "\n"
 	}
-	if !strings.Contains(text, rewritten) {
-		text += rewritten + "\n"
+	if !strings.Contains(text, rewriteMarker) {
+		text += rewriteMarker + "\n"
 	}
 	return text + strings.Join(added, "\n") + "\n"
 }

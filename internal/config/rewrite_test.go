@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// rewritten is the text of a configuration file after CONFIG SET with names and values in turn, and
-// CONFIG REWRITE.
-func rewritten(t *testing.T, text string, kept config.Kept, words ...string) string {
+// rewriteMarker returns the config file after CONFIG SET with the given name-value pairs and CONFIG
+// REWRITE.
+func rewriteMarker(t *testing.T, text string, state config.Kept, words ...string) string {
 	t.Helper()
 	c, err := fromFile(text)
 	if err != nil {
@@ -20,11 +20,11 @@ func rewritten(t *testing.T, text string, kept config.Kept, words ...string) str
 	if err := set(s, words...); err != nil {
 		t.Fatal(err)
 	}
-	return string(s.Rewrite([]byte(text), kept))
+	return string(s.Rewrite([]byte(text), state))
 }
 
-// CONFIG REWRITE changes the lines of what CONFIG SET has changed, and no others: comments and order
-// stay. A node with the new file has the new values.
+// CONFIG REWRITE touches only the directives changed by CONFIG SET, and the new file loads with the
+// new values.
 func TestRewriteKeepsCommentsAndOrder(t *testing.T) {
 	const before = `# of the team
 port 7000
@@ -50,23 +50,23 @@ maxclients 7
 masterauth "a \"b\""
 maxmemory-clients 1073741824
 `
-	got := rewritten(t, before, config.Kept{}, "timeout", "9", "replica-priority", "6", "hz", "50",
+	got := rewriteMarker(t, before, config.Kept{}, "timeout", "9", "replica-priority", "6", "hz", "50",
 		"client-output-buffer-limit", "normal 1mb 0 0", "masterauth", `a "b"`, "maxmemory-clients", "1gb")
 	if got != after {
 		t.Errorf("got\n%s\nwant\n%s", got, after)
 	}
 	c, err := fromFile(got)
 	if err != nil || c.Timeout.Seconds() != 9 || c.MasterAuth != `a "b"` || c.ReplicaPriority != 6 {
-		t.Errorf("the new file gives %+v, %v", c, err)
+		t.Errorf("the new file loads as %+v, %v", c, err)
 	}
-	if again := rewritten(t, got, config.Kept{}, "timeout", "9"); again != after {
-		t.Errorf("the second time gives\n%s", again)
+	if again := rewriteMarker(t, got, config.Kept{}, "timeout", "9"); again != after {
+		t.Errorf("the second rewrite produced\n%s", again)
 	}
 }
 
-// Whatever CONFIG SET accepts, the new file has the same value, and nothing else. A relative path is the same
-// file as before, although dir stands in the file.
-func TestRewrittenFilesSayTheSame(t *testing.T) {
+// Every value that CONFIG SET accepts survives a rewrite and reload. Relative paths still name the
+// same file even though the config file sets dir.
+func TestRewriteRoundTrips(t *testing.T) {
 	const before = "dir /data\n"
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	for _, known := range config.NewSettings(config.Default()).Get("*") {
@@ -82,7 +82,7 @@ func TestRewrittenFilesSayTheSame(t *testing.T) {
 			text := string(s.Rewrite([]byte(before), config.Kept{}))
 			c, err = fromFile(text)
 			if err != nil {
-				t.Errorf("%s %q makes a file that cannot be read: %v", known.Name, value, err)
+				t.Errorf("%s %q produces an invalid file: %v", known.Name, value, err)
 				continue
 			}
 			want, got := get(s, known.Name), get(config.NewSettings(c), known.Name)
@@ -93,7 +93,7 @@ func TestRewrittenFilesSayTheSame(t *testing.T) {
 	}
 }
 
-// A line that a later include could overrule moves behind it.
+// A line that a later include could override moves after the include.
 func TestRewrittenLinesWinOverIncludes(t *testing.T) {
 	src := files(map[string]string{"holdfast.conf": "timeout 1\ninclude a.conf\nport 5\n", "a.conf": "timeout 2\n"})
 	s := config.NewSettings(mustLoad(t, src))
@@ -106,11 +106,11 @@ func TestRewrittenLinesWinOverIncludes(t *testing.T) {
 	}
 }
 
-// The users of the cluster take the place of those in the file, with hashes instead of passwords, and
-// the secret between nodes is added. With a file of users, users belong there.
-func TestRewriteKeepsWhatAnEmptyNodeNeeds(t *testing.T) {
+// The cluster's users replace those in the file, with hashed passwords, and the cluster secret is
+// added. With an aclfile, users are not written.
+func TestRewriteSavesUsersAndClusterSecret(t *testing.T) {
 	const before = "requirepass s3cret\nuser old on >x\nuser App on >s3cret ~*\nmasterauth m\nhz 10\n"
-	kept := config.Kept{
+	state := config.Kept{
 		Users:         [][]string{{"default", "on", "#0123", "~*", "&*", "+@all"}, {"App", "off", "-@all", "(~a", "+get)"}},
 		ClusterSecret: "4567",
 	}
@@ -121,17 +121,17 @@ hz 50
 cluster-secret 4567
 user default on #0123 ~* &* +@all
 `
-	if got := rewritten(t, before, kept, "hz", "50"); got != after {
+	if got := rewriteMarker(t, before, state, "hz", "50"); got != after {
 		t.Errorf("got\n%s\nwant\n%s", got, after)
 	}
 	const filed = "aclfile /users\nrequirepass s3cret\n"
-	if got := rewritten(t, filed, config.Kept{Users: kept.Users}, "hz", "10"); got != filed+"# Written by CONFIG REWRITE\nhz 10\n" {
-		t.Errorf("with a file of users:\n%s", got)
+	if got := rewriteMarker(t, filed, config.Kept{Users: state.Users}, "hz", "10"); got != filed+"# Written by CONFIG REWRITE\nhz 10\n" {
+		t.Errorf("with an aclfile:\n%s", got)
 	}
 }
 
-// Changes about the Sentinel port go into the sentinel.conf if there is one, in its words.
-func TestRewriteOfASentinelFile(t *testing.T) {
+// Sentinel port changes go to sentinel.conf, in that file's syntax.
+func TestRewriteSentinelFile(t *testing.T) {
 	const redis, sentinel = "port 1\n", "port 2\nsentinel Announce-IP 10.0.0.1 # no comment\nrequirepass a\n"
 	s := config.NewSettings(mustLoad(t, both(redis, "port 2\nsentinel Announce-IP 10.0.0.1\nrequirepass a\n")))
 	if err := set(s, "sentinel-announce-ip", "10.0.0.2", "sentinel-requirepass", "b", "sentinel-tls-protocols", "TLSv1.3"); err != nil {

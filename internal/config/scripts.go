@@ -19,25 +19,22 @@ var scriptDirectives = []Directive{
 		Name: "script-time-limit", Group: groupScripts, Default: "1000",
 		Mutable: true, Replicated: true,
 		Short: "Nominal milliseconds after which a script is aborted and rolled back.",
-		Long: "Work is counted, not timed, so that all nodes abort a script at the same " +
-			"instruction; the real time depends on the machine. Other clients wait while a " +
-			"script runs. `busy-reply-threshold` and `lua-time-limit` neither lower nor raise " +
-			"this limit. See [scripts.md](scripts.md#time-limit).",
-		kind: integers(func(c *Config) *int { return &c.ScriptTimeLimit }, 1, maxScriptMilli),
+		Long: "Work is counted rather than timed, so that all nodes abort a script at the same instruction; the real time depends on the machine. " +
+			"Other clients wait while a script runs. `busy-reply-threshold` and `lua-time-limit` do not affect this limit. See [scripts.md](scripts.md#time-limit).",
+		kind: intKind(func(c *Config) *int { return &c.ScriptTimeLimit }, 1, maxScriptMilli),
 	},
 	{
 		Name: "script-memory-limit", Group: groupScripts, Default: "64mb",
 		Mutable: true, Replicated: true,
 		Short: "Memory that a script may use before it is aborted and rolled back.",
-		Long: "At least 8mb. A value above the default is refused if it exceeds a quarter of " +
-			"the node's `memory-limit`.",
-		kind: memories(func(c *Config) *int64 { return &c.ScriptMemoryLimit },
+		Long:  "At least 8mb. A value above the default is rejected if it exceeds a quarter of the node's `memory-limit`.",
+		kind: memoryKind(func(c *Config) *int64 { return &c.ScriptMemoryLimit },
 			minScriptMemory, maxScriptMemory),
 	},
 }
 
-// EffectiveMemoryLimit returns memory-limit in bytes, or 0 if there is none. machine is the limit
-// of the process's control group, which `auto` stands for.
+// EffectiveMemoryLimit returns memory-limit in bytes, or 0 if there is none. The value auto selects
+// machine, the process's cgroup limit.
 func (c *Config) EffectiveMemoryLimit(machine int64) int64 {
 	if c.MemoryLimit == LimitOfMachine {
 		return machine

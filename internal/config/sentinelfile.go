@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	sentinelConfig = "sentinel-config" // the directive that names the file
-	sentinelWord   = "sentinel"        // begins lines of it
+	sentinelConfig  = "sentinel-config" // the directive that names the file
+	sentinelKeyword = "sentinel"        // prefix of Sentinel-specific lines
 )
 
-// ownPort are the directives of a sentinel.conf that hold for the Sentinel port, and ours for the
-// same.
-var ownPort = map[string]string{
+// sentinelPortNames maps the sentinel.conf directives that configure the Sentinel port to their
+// native names.
+var sentinelPortNames = map[string]string{
 	"port":           "sentinel-port",
 	"bind":           "sentinel-bind",
 	"protected-mode": "sentinel-protected-mode",
@@ -28,34 +28,34 @@ var ownPort = map[string]string{
 	"aclfile":        "sentinel-aclfile",
 }
 
-// onlyMain is why other directives of a sentinel.conf have no effect.
-var onlyMain = &redisconf.Reason{Fate: redisconf.Meaningless, Text: "in sentinel.conf: the process has one value, that of the main file"}
+// onlyMain is the reason that other sentinel.conf directives have no effect.
+var onlyMain = &redisconf.Reason{Fate: redisconf.Meaningless, Text: "in sentinel.conf: the value in the main config file applies to the whole process"}
 
-// monitored is one master of a sentinel.conf. Lines about it may come before the one that monitors it.
+// monitored is one master in sentinel.conf. Its options may precede its monitor line.
 type monitored struct {
-	name    string
-	place   string   // of the first line that names it
-	nodes   []string // host:port of the master and of its replicas
-	Monitor          // without Addr until the line has come that monitors it
+	name     string
+	location string   // location of the first line that names the master
+	nodes    []string // host:port of the master and its replicas
+	Monitor           // Addr is empty until the monitor line is read
 }
 
-// IsSentinelFile reports whether the text is that of a sentinel.conf, and not of a redis.conf.
+// IsSentinelFile reports whether text is a sentinel.conf rather than a redis.conf.
 func IsSentinelFile(text []byte) bool {
 	for line := range strings.Lines(string(text)) {
-		if words := strings.Fields(line); len(words) > 0 && strings.EqualFold(words[0], sentinelWord) {
+		if fields := strings.Fields(line); len(fields) > 0 && strings.EqualFold(fields[0], sentinelKeyword) {
 			return true
 		}
 	}
 	return false
 }
 
-// readSentinelFile reads a sentinel.conf. Without a bind line a Sentinel listens everywhere, and
-// without tls-auth-clients it wants certificates.
+// readSentinelFile reads a sentinel.conf with Sentinel's defaults: listen on all addresses and
+// require client certificates.
 func (l *loader) readSentinelFile(path string) error {
-	if !l.given["sentinel-bind"] {
+	if !l.explicit["sentinel-bind"] {
 		l.c.SentinelBind = []string{"*", "-::*"}
 	}
-	if !l.given["sentinel-tls-auth-clients"] {
+	if !l.explicit["sentinel-tls-auth-clients"] {
 		l.c.SentinelTLS.AuthClients = AuthYes
 	}
 	if err := l.readFile(path, l.sentinelLine); err != nil {
@@ -63,27 +63,27 @@ func (l *loader) readSentinelFile(path string) error {
 	}
 	for _, m := range l.masters {
 		if m.Addr == "" {
-			l.errs = append(l.errs, fmt.Errorf("%s: no line monitors a master of this name", m.place))
+			l.errs = append(l.errs, fmt.Errorf("%s: no sentinel monitor line defines this master", m.location))
 		}
 	}
 	return nil
 }
 
-// sentinelLine reads a line of a sentinel.conf.
-func (l *loader) sentinelLine(line redisconf.Line) (becomes string, err error) {
-	name, words := line.Words[0], line.Words[1:]
-	if name == sentinelWord {
-		return l.subLine(line.Place(), words)
+// sentinelLine applies a line of sentinel.conf.
+func (l *loader) sentinelLine(line redisconf.Line) (status string, err error) {
+	name, fields := line.Words[0], line.Words[1:]
+	if name == sentinelKeyword {
+		return l.subLine(line.Place(), fields)
 	}
-	own, mapped := ownPort[name]
+	own, mapped := sentinelPortNames[name]
 	if !mapped && strings.HasPrefix(name, "tls-") {
 		own = "sentinel-" + name
 	}
 	if d := find(own); own != "" && d != nil {
-		return d.Name, l.put(d, words)
+		return d.Name, l.put(d, fields)
 	}
 	if f, ok := redisconf.Find(name); ok {
-		if len(words) == 0 {
+		if len(fields) == 0 {
 			return "", fmt.Errorf("%s: %w", name, errCount)
 		}
 		if f.Why == nil {
@@ -94,28 +94,28 @@ func (l *loader) sentinelLine(line redisconf.Line) (becomes string, err error) {
 		return label(f.Why), nil
 	}
 	if strings.HasPrefix(name, "sentinel-") && find(name) != nil {
-		return "", l.put(find(name), words)
+		return "", l.put(find(name), fields)
 	}
-	return "", Unknown(name)
+	return "", unknownDirective(name)
 }
 
-// subLine reads a line that begins with "sentinel". place is where it is.
-func (l *loader) subLine(place string, words []string) (becomes string, err error) {
-	if len(words) == 0 {
-		return "", errors.New("sentinel: a setting is needed")
+// subLine applies a line that starts with "sentinel".
+func (l *loader) subLine(location string, fields []string) (status string, err error) {
+	if len(fields) == 0 {
+		return "", errors.New("sentinel: missing setting name")
 	}
-	sub, ok := redisconf.FindSub(words[0])
+	sub, ok := redisconf.FindSub(fields[0])
 	if !ok {
 		return "", errors.New("sentinel: unknown setting")
 	}
-	args := words[1:]
+	args := fields[1:]
 	if len(args) < sub.Args {
 		return "", fmt.Errorf("sentinel %s: %w", sub.Name, errCount)
 	}
 	if sub.Name == "monitor" {
-		return "master-name", l.monitor(place, args)
+		return "master-name", l.monitor(location, args)
 	}
-	if sub.Why == nil { // the node has a directive of the same name
+	if sub.Why == nil { // maps to a native directive
 		own := find("sentinel-" + sub.Name)
 		return own.Name, l.put(own, args)
 	}
@@ -123,22 +123,22 @@ func (l *loader) subLine(place string, words []string) (becomes string, err erro
 	if !sub.Master {
 		return label(sub.Why), nil
 	}
-	if err := l.master(place, args[0]).note(sub.Name, args[1:]); err != nil {
+	if err := l.master(location, args[0]).setOption(sub.Name, args[1:]); err != nil {
 		return "", fmt.Errorf("sentinel %s: %w", sub.Name, err)
 	}
 	return label(sub.Why), nil
 }
 
-// monitor reads the name, host, port and quorum of a master.
-func (l *loader) monitor(place string, args []string) error {
+// monitor parses a master's name, host, port and quorum.
+func (l *loader) monitor(location string, args []string) error {
 	addr := net.JoinHostPort(args[1], args[2])
 	quorum, err := parseInteger(args[3], 1, 1<<31-1)
 	err = errors.Join(checkMasterName(args[0]), checkAddr(addr), err)
-	m := l.master(place, args[0])
+	m := l.master(location, args[0])
 	if err == nil && m.Addr != "" {
-		err = errors.New("two masters have the same name")
+		err = errors.New("duplicate master name")
 	}
-	m.Addr, m.Quorum = addr, int(quorum) // also a wrong one, which is reported once
+	m.Addr, m.Quorum = addr, int(quorum) // even if invalid, so that the error is reported only once
 	m.nodes = append(m.nodes, addr)
 	if err != nil {
 		return fmt.Errorf("sentinel monitor: %w", err)
@@ -146,22 +146,22 @@ func (l *loader) monitor(place string, args []string) error {
 	return nil
 }
 
-// master is the one of this name, which the line at the place may be the first to have.
-func (l *loader) master(place, name string) *monitored {
+// master returns the named master, creating it on first mention.
+func (l *loader) master(location, name string) *monitored {
 	i := slices.IndexFunc(l.masters, func(m *monitored) bool { return m.name == name })
 	if i < 0 {
 		i = len(l.masters)
-		l.masters = append(l.masters, &monitored{name: name, place: place})
+		l.masters = append(l.masters, &monitored{name: name, location: location})
 	}
 	return l.masters[i]
 }
 
-// note keeps what the file says of a master.
-func (m *monitored) note(name string, args []string) error {
-	const longest = 1 << 50 // ms, so that it fits a time.Duration
+// setOption records a per-master option.
+func (m *monitored) setOption(name string, args []string) error {
+	const maxLen = 1 << 50 // ns; keeps the value within time.Duration
 	switch name {
 	case "down-after-milliseconds", "failover-timeout":
-		n, err := parseInteger(args[0], 1, longest/int64(time.Millisecond))
+		n, err := parseInteger(args[0], 1, maxLen/int64(time.Millisecond))
 		d := time.Duration(n) * time.Millisecond
 		if err == nil && name == "failover-timeout" {
 			m.FailoverTimeout = d
@@ -181,53 +181,54 @@ func (m *monitored) note(name string, args []string) error {
 	return nil
 }
 
-// chooseMaster finds this node's master among those of the sentinel.conf: the only one, or those
-// that master-name names, or the one of replicaof, or the one whose address, or that of a replica, is
-// this node's.
+// chooseMaster selects this node's master from sentinel.conf. In order of preference, that is the
+// one in master-name, the only one, the one at the replicaof address, or the one that lists this
+// node as master or replica.
 func (l *loader) chooseMaster() {
 	if len(l.masters) == 0 {
 		return
 	}
-	mine := l.masters
-	switch named := l.given["master-name"]; {
+	selected := l.masters
+	switch named := l.explicit["master-name"]; {
 	case named:
-		mine = l.masterWith(func(m *monitored) bool { return slices.Contains(l.c.MasterNames, m.name) })
-	case len(mine) > 1:
-		if mine = l.masterAt(l.followed()); len(mine) == 0 {
-			mine = l.masterAt(l.ownAddresses())
+		selected = l.filterMasters(func(m *monitored) bool { return slices.Contains(l.c.MasterNames, m.name) })
+	case len(selected) > 1:
+		if selected = l.mastersAt(l.replicaOfAddresses()); len(selected) == 0 {
+			selected = l.mastersAt(l.ownAddresses())
 		}
-		if len(mine) == 0 {
-			l.errs = append(l.errs, fmt.Errorf("sentinel monitor: none of the %d masters has an address of this node or of its replicaof; name its master with master-name", len(l.masters)))
+		if len(selected) == 0 {
+			l.errs = append(l.errs, fmt.Errorf("sentinel monitor: none of the %d masters matches this node's address or its replicaof; select one with master-name", len(l.masters)))
 		}
 	}
-	if len(mine) == 0 {
+	if len(selected) == 0 {
 		return
 	}
-	l.c.Monitor = mine[0].Monitor
-	host, _, _ := net.SplitHostPort(l.c.Monitor.Addr) // a wrong one was reported
+	l.c.Monitor = selected[0].Monitor
+	// An invalid address has already been reported.
+	host, _, _ := net.SplitHostPort(l.c.Monitor.Addr)
 	l.c.Monitor.Here = net.ParseIP(host) != nil && slices.Contains(l.ownAddresses(), l.c.Monitor.Addr)
-	if !l.given["master-name"] {
+	if !l.explicit["master-name"] {
 		l.c.MasterNames = nil
-		for _, m := range mine {
+		for _, m := range selected {
 			l.c.MasterNames = append(l.c.MasterNames, m.name)
 		}
 	}
 }
 
-// masterWith are the masters for which is returns true: several names can mean one.
-func (l *loader) masterWith(is func(m *monitored) bool) []*monitored {
-	return slices.DeleteFunc(slices.Clone(l.masters), func(m *monitored) bool { return !is(m) })
+// filterMasters returns all masters that match; several names can refer to the same server.
+func (l *loader) filterMasters(match func(m *monitored) bool) []*monitored {
+	return slices.DeleteFunc(slices.Clone(l.masters), func(m *monitored) bool { return !match(m) })
 }
 
-// masterAt are those with one of the addresses, or with a replica there.
-func (l *loader) masterAt(addrs []string) []*monitored {
-	return l.masterWith(func(m *monitored) bool {
+// mastersAt returns the masters that have a master or replica address in addrs.
+func (l *loader) mastersAt(addrs []string) []*monitored {
+	return l.filterMasters(func(m *monitored) bool {
 		return slices.ContainsFunc(m.nodes, func(addr string) bool { return slices.Contains(addrs, strings.ToLower(addr)) })
 	})
 }
 
-// followed is the address in replicaof, in lower case.
-func (l *loader) followed() []string {
+// replicaOfAddresses returns the replicaof address in lowercase, if there is one.
+func (l *loader) replicaOfAddresses() []string {
 	host, port, ok := strings.Cut(l.c.ReplicaOf, " ")
 	if !ok {
 		return nil
@@ -235,15 +236,15 @@ func (l *loader) followed() []string {
 	return []string{strings.ToLower(net.JoinHostPort(host, port))}
 }
 
-// ownAddresses are the host:port in lower case at which a sentinel.conf can know this node.
+// ownAddresses returns every lowercase host:port under which sentinel.conf might list this node.
 func (l *loader) ownAddresses() (list []string) {
 	c := l.c
 	hosts := slices.Clone(l.src.Hosts)
 	for _, b := range c.BindAddresses() {
 		hosts = append(hosts, b.Host)
 	}
-	announced, port := c.AnnouncedData()
-	hosts = append(hosts, announced)
+	advertised, port := c.AnnouncedData()
+	hosts = append(hosts, advertised)
 	for _, host := range hosts {
 		for _, p := range []int{port, c.Port, c.TLS.Port} {
 			list = append(list, strings.ToLower(net.JoinHostPort(host, strconv.Itoa(p))))

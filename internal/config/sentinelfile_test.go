@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// both are sources with a redis.conf and a sentinel.conf, on a machine with an address.
+// both returns sources with a redis.conf, a sentinel.conf and fixed local host addresses.
 func both(redis, sentinel string) config.Sources {
 	src := files(map[string]string{"holdfast.conf": redis, "/etc/sentinel.conf": sentinel})
 	src.Hosts = []string{"db1", "10.0.0.1", "127.0.0.1"}
@@ -17,8 +17,8 @@ func both(redis, sentinel string) config.Sources {
 	return src
 }
 
-// Each of the two files holds for its own port.
-func TestTwoFilesOneProcess(t *testing.T) {
+// redis.conf configures the data port, and sentinel.conf the Sentinel port.
+func TestRedisAndSentinelFilesCombine(t *testing.T) {
 	src := both(
 		"port 0\ntls-port 6379\nbind 10.0.0.1\nrequirepass a\nuser x on\ntls-cert-file /d.crt\ndir /data\nlogfile /r.log\n",
 		`bind 127.0.0.1
@@ -47,10 +47,10 @@ sentinel known-replica sessions 10.0.0.1 6379
 		t.Errorf("ports and certificates: %d, %+v, %+v", c.SentinelPort, c.SentinelTLS, c.TLS)
 	}
 	if c.SentinelRequirePass != "b" || c.RequirePass != "a" || len(c.Users) != 1 || len(c.SentinelUsers) != 2 {
-		t.Errorf("users %v, of the Sentinel port %v", c.Users, c.SentinelUsers)
+		t.Errorf("users %v, Sentinel users %v", c.Users, c.SentinelUsers)
 	}
 	if !slices.Equal(c.Bind, []string{"10.0.0.1"}) || !slices.Equal(c.SentinelBind, []string{"127.0.0.1"}) || !c.SentinelProtected {
-		t.Errorf("bind %v, of the Sentinel port %v, protected %v", c.Bind, c.SentinelBind, c.SentinelProtected)
+		t.Errorf("bind %v, Sentinel bind %v, protected %v", c.Bind, c.SentinelBind, c.SentinelProtected)
 	}
 	if c.Dir != "/data" || c.LogFile != "/r.log" || !c.SentinelResolveHostnames || c.SentinelAnnounceIP != "192.0.2.1" {
 		t.Errorf("got %+v", c)
@@ -61,9 +61,9 @@ sentinel known-replica sessions 10.0.0.1 6379
 	}
 }
 
-// Of several masters in a sentinel.conf a node serves those whose address, or that of a replica, is
-// its own or that of its replicaof.
-func TestOneOfSeveralMasters(t *testing.T) {
+// With several masters in sentinel.conf, a node selects those that list its own address or its
+// replicaof address.
+func TestMasterSelection(t *testing.T) {
 	const masters = "sentinel monitor a 10.0.0.1 6379 2\nsentinel monitor b 10.0.0.1 6380 2\nsentinel monitor c Host.example 6379 2\n" +
 		"sentinel known-replica c 10.0.0.1 7000\n"
 	for redis, want := range map[string]string{
@@ -81,38 +81,37 @@ func TestOneOfSeveralMasters(t *testing.T) {
 		}
 	}
 	_, err := config.Load(both("port 9", masters))
-	wantError(t, err, "none of the 3 masters has an address of this node")
+	wantError(t, err, "none of the 3 masters matches this node's address")
 }
 
-// A node that listens everywhere, and has no others that reach it, is found where its sentinel.conf
-// watches it.
-func TestWatchedAddressIsAnnounced(t *testing.T) {
+// A standalone node with a wildcard bind advertises the address that sentinel.conf monitors.
+func TestMonitoredAddressIsAdvertised(t *testing.T) {
 	for monitored, want := range map[string]string{
 		"10.0.0.1 6379": "10.0.0.1 6379",
-		"10.0.0.1 7":    "127.0.0.1 6379", // another server of this machine
+		"10.0.0.1 7":    "127.0.0.1 6379", // another server on this machine
 		"10.0.0.9 6379": "127.0.0.1 6379", // another machine
 		"db1 6379":      "127.0.0.1 6379",
 	} {
 		c := mustLoad(t, both("", "sentinel monitor m "+monitored+" 1"))
-		if got := place(c.AnnouncedData()); got != want {
-			t.Errorf("monitored at %s: announced as %s, want %s", monitored, got, want)
+		if got := location(c.AnnouncedData()); got != want {
+			t.Errorf("monitored at %s: advertised as %s, want %s", monitored, got, want)
 		}
 	}
 	c := mustLoad(t, both("bind 127.0.0.1", "sentinel monitor m 10.0.0.1 6379 1"))
-	if got := place(c.AnnouncedData()); got != "127.0.0.1 6379" {
-		t.Errorf("it announces %s, where it does not listen", got)
+	if got := location(c.AnnouncedData()); got != "127.0.0.1 6379" {
+		t.Errorf("advertised %s, which the node does not listen on", got)
 	}
 }
 
-// Problems of a sentinel.conf are refused with file and line. Without a value of the file.
-func TestWrongLinesOfASentinelFile(t *testing.T) {
+// Invalid sentinel.conf lines are rejected with their file and line number, without echoing values.
+func TestInvalidSentinelLines(t *testing.T) {
 	for line, want := range map[string]string{
-		"sentinel":                    "sentinel: a setting is needed",
+		"sentinel":                    "sentinel: missing setting name",
 		"sentinel monitro a b 1 1":    "sentinel: unknown setting",
 		"sentinel monitor a b 1":      "sentinel monitor: wrong number of arguments",
 		"sentinel monitor a b 0 1":    "sentinel monitor: the port must be between",
 		"sentinel monitor a b 1 0":    "sentinel monitor: argument must be between 1 and",
-		"sentinel auth-pass a s3cret": "no line monitors a master of this name",
+		"sentinel auth-pass a s3cret": "no sentinel monitor line defines this master",
 		"nosuch s3cret":               "unknown directive 'nosuch'",
 		"port s3cret":                 "sentinel-port: argument couldn't be parsed",
 		"sentinel monitor a b 1 1\nsentinel down-after-milliseconds a 0": "sentinel down-after-milliseconds: argument must be between 1 and",

@@ -13,57 +13,57 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// Settings are the directives in force on a running node, for CONFIG GET and CONFIG SET
+// Settings holds a running node's current configuration and implements CONFIG GET and CONFIG SET
 // (redis.io/commands/config-set). It is safe for concurrent use.
 type Settings struct {
-	current atomic.Pointer[Config] // replaced, never changed in place
+	current atomic.Pointer[Config] // copy-on-write
 
 	mu struct {
-		sync.Mutex                 // held to replace current; never while calling out
-		watchers   []func(*Config) // appended to only
+		sync.Mutex                 // serializes updates of current; never held during callbacks
+		watchers   []func(*Config) // append-only
 		submit     Submit
-		changed    []string // names that Set was given, for Rewrite
+		changed    []string // directives changed by Set, for Rewrite
 	}
 }
 
-// NewSettings starts with c, and owns it.
+// NewSettings returns Settings that take ownership of c.
 func NewSettings(c *Config) *Settings {
 	s := new(Settings)
 	s.current.Store(c)
 	return s
 }
 
-// Config is the present configuration, which must not be changed. It costs one atomic load:
-// call it again for each use instead of keeping the result.
+// Config returns the current configuration, which must not be modified. It costs one atomic load,
+// so call it on each use instead of caching the result.
 func (s *Settings) Config() *Config { return s.current.Load() }
 
-// Submit submits replicated directives to the cluster: those that Set was given, with their values
-// in next. It returns nil once Adopt has put them in force.
+// Submit proposes the replicated directives in list to the cluster; next holds their parsed values.
+// It returns nil once Adopt has applied them.
 type Submit func(ctx context.Context, next *Config, list []Setting) error
 
-// OnChange has fn called after every change. No lock is held, and calls may overlap, but the last
-// one to end has got the newest configuration. fn must depend on nothing else.
+// OnChange registers fn to be called after every change, with no lock held. Calls may overlap, but
+// the last one to return has seen the latest configuration, so fn must depend only on its argument.
 func (s *Settings) OnChange(fn func(c *Config)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.watchers = append(s.mu.watchers, fn)
 }
 
-// OnSubmit has fn called when Set is given replicated directives. Without it they cannot be
-// changed.
+// OnSubmit registers the function through which Set changes replicated directives. Without one,
+// they are immutable.
 func (s *Settings) OnSubmit(fn Submit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.submit = fn
 }
 
-// Get returns the directives whose names match a glob pattern, in any case, ordered by name. Those
-// of Redis without an effect here are included. Passwords are shown as empty texts.
+// Get returns the directives that match a case-insensitive glob pattern, sorted by name. It
+// includes foreign directives and returns secrets as empty strings.
 func (s *Settings) Get(pattern string) []Setting {
 	c := s.Config()
 	var found []Setting
 	work := glob.Work(matchWork)
-	for _, item := range shown() {
+	for _, item := range allItems() {
 		if item.hidden && !strings.EqualFold(pattern, item.name) {
 			continue
 		}
@@ -74,19 +74,18 @@ func (s *Settings) Get(pattern string) []Setting {
 	return found
 }
 
-// matchWork bounds the steps of matching patterns in one Get. What is left after them does not
-// match.
+// matchWork limits the glob matching work in one Get. Once it is used up, nothing else matches.
 const matchWork = 1 << 22
 
-// item is one line CONFIG GET can show.
+// item is one entry of a CONFIG GET reply.
 type item struct {
 	name   string
 	get    func(c *Config) string
-	hidden bool // it is shown only if a client asks for exactly this name
+	hidden bool // returned only for an exact name, not for a pattern
 }
 
-// shown are all lines that CONFIG GET can show, ordered by name. They must not be changed.
-var shown = sync.OnceValue(func() []item {
+// allItems returns every CONFIG GET entry, sorted by name. Callers must not modify the result.
+var allItems = sync.OnceValue(func() []item {
 	var list []item
 	for i := range directives {
 		d := &directives[i]
@@ -116,11 +115,10 @@ var shown = sync.OnceValue(func() []item {
 	return list
 })
 
-// Set changes all of the directives, or none and returns an error in the words of Redis. The
-// error's text has no code in front; it is ERR.
+// Set changes all of the directives or none. Errors use Redis's wording, without the ERR prefix.
 //
-// Values of replicated directives are only submitted: Adopt puts them in force when they come
-// out of the log. If ctx ends before that, Set returns, and the change may still happen.
+// Replicated directives are only submitted; Adopt applies them once they are committed. If ctx is
+// done before then, Set returns and the change may still take effect.
 func (s *Settings) Set(ctx context.Context, list []Setting) error {
 	changes, err := resolve(list)
 	if err != nil {
@@ -136,7 +134,7 @@ func (s *Settings) Set(ctx context.Context, list []Setting) error {
 			return err
 		}
 	}
-	defer s.remember(changes)
+	defer s.recordChanges(changes)
 	if len(own) == 0 {
 		return nil
 	}
@@ -147,8 +145,7 @@ func (s *Settings) Set(ctx context.Context, list []Setting) error {
 	return nil
 }
 
-// Preview is the configuration that Set would make. It changes nothing. The error is that of
-// Set.
+// Preview returns the configuration or error that Set would produce, without changing anything.
 func (s *Settings) Preview(list []Setting) (*Config, error) {
 	changes, err := resolve(list)
 	if err != nil {
@@ -157,14 +154,14 @@ func (s *Settings) Preview(list []Setting) (*Config, error) {
 	return changes.apply(s.Config())
 }
 
-// IsReplicated reports whether all nodes use one value of the directive with this name.
+// IsReplicated reports whether the named directive has one cluster-wide value.
 func IsReplicated(name string) bool {
 	d := find(name)
 	return d != nil && d.Replicated
 }
 
-// Adopt puts values in force that are not set by Set, such as those of the cluster. fn
-// changes a copy of the present configuration.
+// Adopt applies values that do not come from Set, such as replicated ones. It passes fn a copy of
+// the current configuration to modify.
 func (s *Settings) Adopt(fn func(c *Config)) {
 	_ = s.replace(func(c *Config) (*Config, error) {
 		next := *c
@@ -187,12 +184,12 @@ func (s *Settings) submit(ctx context.Context, replicated changes, next *Config)
 		err = fn(ctx, next, list)
 	}
 	if err != nil {
-		return failed(replicated[0].name, err)
+		return setError(replicated[0].name, err)
 	}
 	return nil
 }
 
-// replace replaces the present configuration by what fn makes of it.
+// replace atomically swaps the current configuration for fn's result.
 func (s *Settings) replace(fn func(c *Config) (*Config, error)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -207,8 +204,8 @@ func (s *Settings) replace(fn func(c *Config) (*Config, error)) error {
 	return nil
 }
 
-// notify calls the watchers. If the configuration changes meanwhile it calls them again: those who
-// changed it may have called them before, and an older one must not be the last.
+// notify calls the watchers, and repeats if the configuration changed in the meantime. Otherwise a
+// slow call could deliver a stale configuration after a newer one.
 func (s *Settings) notify() {
 	s.mu.Lock()
 	watchers := slices.Clone(s.mu.watchers)
@@ -223,28 +220,28 @@ func (s *Settings) notify() {
 
 // change is a directive and its new value.
 type change struct {
-	name    string // as the client wrote it
+	name    string // as spelled by the client
 	value   string
 	d       *Directive
-	foreign *redisconf.Directive // if d is nil: one of Redis that has no effect here
+	foreign *redisconf.Directive // set if d is nil
 }
 
 type changes []change
 
-// Errors of CONFIG SET about a directive.
+// Per-directive errors of CONFIG SET.
 var (
 	errImmutable = errors.New("can't set immutable config")
 	errProtected = errors.New("can't set protected config")
-	errRestart   = errors.New("a new value takes a restart: write it into the configuration file")
+	errRestart   = errors.New("changing this value requires a restart; set it in the config file")
 	errDuplicate = errors.New("duplicate parameter")
 )
 
-func failed(name string, err error) error {
+func setError(name string, err error) error {
 	return fmt.Errorf("CONFIG SET failed (possibly related to argument '%s') - %w", name, err)
 }
 
-// resolve finds the directives. It looks at no value: Redis reports a name that cannot be set
-// before a value that is wrong.
+// resolve looks up the directives without parsing their values, because Redis reports an unsettable
+// name before an invalid value.
 func resolve(settings []Setting) (changes, error) {
 	list := make(changes, 0, len(settings))
 	for _, s := range settings {
@@ -255,56 +252,56 @@ func resolve(settings []Setting) (changes, error) {
 				return nil, fmt.Errorf("Unknown option or number of arguments for CONFIG SET - '%s'", ch.name)
 			}
 		}
-		if err := ch.possible(); err != nil {
-			return nil, failed(ch.name, err)
+		if err := ch.checkSettable(); err != nil {
+			return nil, setError(ch.name, err)
 		}
 		if slices.ContainsFunc(list, func(o change) bool { return o.d == ch.d && o.foreign == ch.foreign }) {
-			return nil, failed(ch.name, errDuplicate)
+			return nil, setError(ch.name, errDuplicate)
 		}
 		list = append(list, ch)
 	}
 	return list, nil
 }
 
-// possible returns an error if the directive cannot be set. Some cannot change here while the node
-// runs, and can in Redis: setting them to the value that they have is possible.
-func (ch *change) possible() error {
-	theirs, known := redisconf.Find(ch.name)
+// checkSettable returns an error if the directive cannot be set. Directives that are mutable in
+// Redis but not here pass, because setting them to their current value is allowed.
+func (ch *change) checkSettable() error {
+	redis, known := redisconf.Find(ch.name)
 	switch {
-	case known && theirs.Protected:
+	case known && redis.Protected:
 		return errProtected
 	case ch.d != nil && ch.d.Mutable:
 		return nil
-	case !known || theirs.Fixed:
+	case !known || redis.Fixed:
 		return errImmutable
 	}
 	return nil
 }
 
-// apply is c with all changes made.
+// apply returns a copy of c with the changes applied.
 func (list changes) apply(c *Config) (*Config, error) {
 	next := *c
 	for _, ch := range list {
 		if ch.d == nil {
-			if err := next.setLater(ch.foreign, ch.value); err != nil {
-				return nil, failed(ch.name, err)
+			if err := next.updateForeign(ch.foreign, ch.value); err != nil {
+				return nil, setError(ch.name, err)
 			}
 			continue
 		}
 		if err := ch.d.assign(&next, ch.value); err != nil {
-			return nil, failed(ch.name, err)
+			return nil, setError(ch.name, err)
 		}
 		if !ch.d.Mutable && ch.d.kind.get(&next) != ch.d.kind.get(c) {
-			return nil, failed(ch.name, errRestart)
+			return nil, setError(ch.name, errRestart)
 		}
 		if err := next.validateSizes(); err != nil {
-			return nil, failed(ch.name, errRange(minBulk, next.MaxEntryBytes))
+			return nil, setError(ch.name, errRange(minBulk, next.MaxEntryBytes))
 		}
 	}
 	return &next, nil
 }
 
-// split separates the changes of this node's own directives from those of replicated ones.
+// split separates node-local changes from replicated ones.
 func (list changes) split() (own, replicated changes) {
 	for _, ch := range list {
 		if ch.d != nil && ch.d.Replicated {

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// set is CONFIG SET with names and values in turn.
+// set runs CONFIG SET with name-value pairs.
 func set(s *config.Settings, words ...string) error {
 	var list []config.Setting
 	for pair := range slices.Chunk(words, 2) {
@@ -23,7 +23,7 @@ func set(s *config.Settings, words ...string) error {
 	return s.Set(context.Background(), list)
 }
 
-// get is the value CONFIG GET shows for a name, "<none>" if it shows nothing.
+// get returns the CONFIG GET value for a name, or "<none>".
 func get(s *config.Settings, name string) string {
 	if got := s.Get(name); len(got) == 1 {
 		return got[0].Value
@@ -31,8 +31,8 @@ func get(s *config.Settings, name string) string {
 	return "<none>"
 }
 
-// The errors of CONFIG SET are those redis-server 7.0.15 gives.
-func TestSetRefusesAsRedisDoes(t *testing.T) {
+// CONFIG SET errors match redis-server 7.0.15.
+func TestSetErrorsMatchRedis(t *testing.T) {
 	const about = "CONFIG SET failed (possibly related to argument '%s') - %s"
 	for _, c := range []struct {
 		words []string
@@ -56,7 +56,7 @@ func TestSetRefusesAsRedisDoes(t *testing.T) {
 		{[]string{"io-threads", "4"}, fmt.Sprintf(about, "io-threads", "can't set immutable config")},
 		{[]string{"maxmemory", "much"}, fmt.Sprintf(about, "maxmemory", "argument must be a memory value")},
 		{[]string{"notify-keyspace-events", "?"}, fmt.Sprintf(about, "notify-keyspace-events", "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.")},
-		{[]string{"port", "6380"}, fmt.Sprintf(about, "port", "a new value takes a restart: write it into the configuration file")},
+		{[]string{"port", "6380"}, fmt.Sprintf(about, "port", "changing this value requires a restart; set it in the config file")},
 		{[]string{"cluster-secret", "x"}, fmt.Sprintf(about, "cluster-secret", "can't set immutable config")},
 	} {
 		s := config.NewSettings(config.Default())
@@ -70,15 +70,14 @@ func TestSetRefusesAsRedisDoes(t *testing.T) {
 	}
 }
 
-// CONFIG SET makes all changes or none.
 func TestSetIsAllOrNothing(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	before := s.Config()
 	if err := set(s, "maxclients", "5", "sentinel-requirepass", "p", "timeout", "x"); err == nil {
-		t.Fatal("a wrong value is accepted")
+		t.Fatal("an invalid value was accepted")
 	}
 	if s.Config() != before {
-		t.Error("a refused CONFIG SET replaced the configuration")
+		t.Error("a rejected CONFIG SET replaced the configuration")
 	}
 	if err := set(s, "maxclients", "5", "Sentinel-RequirePass", "p", "timeout", "7", "hz", "10"); err != nil {
 		t.Fatal(err)
@@ -87,11 +86,11 @@ func TestSetIsAllOrNothing(t *testing.T) {
 		t.Errorf("got %d %q %v", c.MaxClients, c.SentinelRequirePass, c.Timeout)
 	}
 	if before.MaxClients != 10000 || before.SentinelRequirePass != "" {
-		t.Error("a configuration that was given out has changed")
+		t.Error("a previously returned Config was modified")
 	}
 }
 
-// CONFIG GET takes a name or a pattern in any case, and answers in the order of names.
+// CONFIG GET matches names and patterns case-insensitively and sorts by name.
 func TestGet(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	for pattern, want := range map[string][]config.Setting{
@@ -117,7 +116,7 @@ func TestGet(t *testing.T) {
 	}
 }
 
-// The secret of the cluster is never shown. Passwords are shown as empty texts.
+// CONFIG GET omits the cluster secret and shows passwords as empty strings.
 func TestGetShowsNoSecret(t *testing.T) {
 	c := config.Default()
 	c.ClusterSecret, c.RequirePass, c.MasterAuth = "hidden", "hidden", "hidden"
@@ -137,8 +136,8 @@ func TestGetShowsNoSecret(t *testing.T) {
 	}
 }
 
-// Whatever CONFIG GET shows of a directive that can be changed, CONFIG SET accepts.
-func TestGetAndSetSpeakTheSameLanguage(t *testing.T) {
+// CONFIG SET accepts the CONFIG GET value of every mutable directive.
+func TestSetAcceptsGetOutput(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	s.OnSubmit(func(context.Context, *config.Config, []config.Setting) error { return nil })
 	before := s.Get("*")
@@ -155,9 +154,8 @@ func TestGetAndSetSpeakTheSameLanguage(t *testing.T) {
 	}
 }
 
-// Watchers see the new configuration, with no lock held, and the logger's level has moved by then.
-// A watcher that is overtaken by another change is called again: what it does last must follow from
-// the newest configuration.
+// Watchers run without a lock, after the log level is updated. A watcher that races with another
+// change is called again, so its last call sees the latest configuration.
 func TestWatchersSeeChanges(t *testing.T) {
 	c := config.Default()
 	c.Verbosity = new(slog.LevelVar)
@@ -169,7 +167,7 @@ func TestWatchersSeeChanges(t *testing.T) {
 		if now.LogLevel != "debug" || c.Verbosity.Level() != slog.LevelDebug {
 			t.Errorf("got %q, logger at %v", now.LogLevel, c.Verbosity.Level())
 		}
-		if calls == 1 { // would block for ever under a lock
+		if calls == 1 { // would deadlock if a lock were held
 			if err := set(s, "timeout", "1"); err != nil {
 				t.Error(err)
 			}
@@ -180,47 +178,46 @@ func TestWatchersSeeChanges(t *testing.T) {
 		t.Errorf("%d calls, %v, the last with timeout %v; want 3", calls, err, timeout)
 	}
 	if err := set(s, "loglevel", "loud"); err == nil || calls != 3 {
-		t.Errorf("%d calls after a refused change, %v", calls, err)
+		t.Errorf("%d calls after a rejected change, %v", calls, err)
 	}
 }
 
-// A replicated directive changes only with the cluster's consent, and only when its new value
-// comes out of the log.
+// A replicated directive changes only after the cluster has committed the new value.
 func TestReplicatedDirectives(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	if err := set(s, "proto-max-bulk-len", "2mb"); err == nil {
-		t.Error("accepted without a cluster to ask")
+		t.Error("accepted without a Submit function")
 	}
 	no := errors.New("no majority")
 	s.OnSubmit(func(context.Context, *config.Config, []config.Setting) error { return no })
 	if err := set(s, "timeout", "3", "proto-max-bulk-len", "2mb"); !errors.Is(err, no) || s.Config().Timeout != 0 {
-		t.Errorf("got %v, timeout %v; want the cluster's refusal and no change", err, s.Config().Timeout)
+		t.Errorf("got %v, timeout %v; want the Submit error and no change", err, s.Config().Timeout)
 	}
-	var asked int64
+	var submitted int64
 	var list []config.Setting
 	s.OnSubmit(func(_ context.Context, next *config.Config, all []config.Setting) error {
-		asked, list = next.ProtoMaxBulkLen, all
+		submitted, list = next.ProtoMaxBulkLen, all
 		return nil
 	})
-	if err := set(s, "timeout", "3"); err != nil || asked != 0 {
-		t.Errorf("the cluster was asked about timeout: %v", err)
+	if err := set(s, "timeout", "3"); err != nil || submitted != 0 {
+		t.Errorf("timeout was submitted to the cluster: %v", err)
 	}
 	before := s.Config().ProtoMaxBulkLen
-	if err := set(s, "timeout", "4", "proto-max-bulk-len", "2mb"); err != nil || asked != 2<<20 || s.Config().Timeout != 4*time.Second {
-		t.Errorf("got %v, asked for %d, timeout %v", err, asked, s.Config().Timeout)
+	if err := set(s, "timeout", "4", "proto-max-bulk-len", "2mb"); err != nil || submitted != 2<<20 || s.Config().Timeout != 4*time.Second {
+		t.Errorf("got %v, submitted %d, timeout %v", err, submitted, s.Config().Timeout)
 	}
 	if got := s.Config().ProtoMaxBulkLen; got != before {
-		t.Errorf("CONFIG SET has stored %d by itself", got)
+		t.Errorf("CONFIG SET stored %d before it was committed", got)
 	}
 	want := []config.Setting{{Name: "proto-max-bulk-len", Value: strconv.FormatInt(before, 10)}}
 	if err := set(s, "timeout", "4", "PROTO-max-bulk-len", want[0].Value); err != nil || !slices.Equal(list, want) {
-		t.Errorf("got %v, asked for %v; a value that is in force here may not be elsewhere", err, list)
+		t.Errorf("got %v, submitted %v; an unchanged value must still be submitted", err, list)
 	}
 	err := set(s, "proto-max-bulk-len", "1gb")
 	wantError(t, err, "argument must be between 1048576 and 33554432 inclusive")
 }
 
-// What Set would make can be seen before, with its errors.
+// Preview returns Set's result or error without applying it.
 func TestPreview(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	before := s.Config()
@@ -234,11 +231,11 @@ func TestPreview(t *testing.T) {
 		}
 	}
 	if _, err := s.Preview([]config.Setting{{Name: "timeout", Value: "x"}}); err == nil {
-		t.Error("a wrong value is previewed")
+		t.Error("Preview accepted an invalid value")
 	}
 }
 
-// Values decided elsewhere replace the node's own.
+// Adopt overrides local values and notifies watchers.
 func TestAdopt(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	old := s.Config()
@@ -250,8 +247,7 @@ func TestAdopt(t *testing.T) {
 	}
 }
 
-// Changes made at the same time are all kept.
-func TestConcurrentChangesAreAllKept(t *testing.T) {
+func TestConcurrentChangesAreNotLost(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	var wg sync.WaitGroup
 	for _, pair := range [][2]string{
@@ -273,9 +269,8 @@ func TestConcurrentChangesAreAllKept(t *testing.T) {
 	}
 }
 
-// CONFIG GET shows the letters of notify-keyspace-events in the order of Redis, whatever the order
-// in which they were given, and A for all that it stands for.
-func TestEventsAreShownAsByRedis(t *testing.T) {
+// CONFIG GET normalizes notify-keyspace-events as Redis does, including the A shorthand.
+func TestKeyspaceEventsAreNormalized(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	s.OnSubmit(func(_ context.Context, next *config.Config, _ []config.Setting) error {
 		s.Adopt(func(c *config.Config) { c.NotifyEvents = next.NotifyEvents })

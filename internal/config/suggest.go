@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// Unknown is the error for a name that no directive has. It suggests the nearest one. It contains
-// the name only if that looks like one: otherwise it may be part of a misplaced secret.
-func Unknown(name string) error {
+// unknownDirective returns the error for an unknown name, with a suggestion if possible. It omits
+// anything that does not look like a name, because that could be a misplaced secret.
+func unknownDirective(name string) error {
 	if !looksLikeName(name) {
 		return errors.New("unknown directive")
 	}
-	if why, ok := elsewhere[strings.ToLower(name)]; ok {
+	if why, ok := unknownReasons[strings.ToLower(name)]; ok {
 		return fmt.Errorf("%s: %s", strings.ToLower(name), why)
 	}
 	if best := nearest(strings.ToLower(name)); best != "" {
@@ -21,35 +21,35 @@ func Unknown(name string) error {
 	return fmt.Errorf("unknown directive '%s'", name)
 }
 
-// elsewhere are words of Redis that are no directive in this place.
-var elsewhere = map[string]string{
-	loadModule:   "Holdfast cannot load modules",
-	"role":       "roles are not built yet; give their rules to each user",
-	sentinelWord: "this line belongs into the file that sentinel-config names",
+// unknownReasons explains Redis keywords that are not valid directives here.
+var unknownReasons = map[string]string{
+	loadModule:      "Holdfast cannot load modules",
+	"role":          "ACL roles are not supported yet; add the role's rules to each user",
+	sentinelKeyword: "this line belongs in the sentinel-config file",
 }
 
 func looksLikeName(name string) bool {
-	const longest = 40
-	ok := name != "" && len(name) <= longest
+	const maxLen = 40
+	ok := name != "" && len(name) <= maxLen
 	for _, r := range name {
 		ok = ok && (r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r == '-' || r == '_')
 	}
 	return ok
 }
 
-// nearest is the directive that is meant by name, "" if that is not clear.
+// nearest returns the directive most similar to name, or "" if none is close.
 func nearest(name string) string {
-	best, least := "", max(2, len(name)/3)+1
+	best, lowest := "", max(2, len(name)/3)+1
 	for i := range directives {
-		if n := distance(name, directives[i].Name); n < least {
-			best, least = directives[i].Name, n
+		if n := distance(name, directives[i].Name); n < lowest {
+			best, lowest = directives[i].Name, n
 		}
 	}
 	return best
 }
 
-// distance is how many insertions, deletions, replacements and swaps of
-// neighbours turn a into b (the optimal string alignment distance).
+// distance returns the optimal string alignment distance between a and b: the number of insertions,
+// deletions, substitutions and adjacent transpositions.
 func distance(a, b string) int {
 	var before, above []int // the last two rows
 	row := make([]int, len(b)+1)

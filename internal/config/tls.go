@@ -6,27 +6,27 @@ import (
 	"strings"
 )
 
-// TLS is how one port uses TLS. The names are those of redis.conf.
+// TLS holds the TLS settings of one port, named as in redis.conf.
 type TLS struct {
 	Port        int    // 0 for none
-	CertFile    string // certificate, with those between it and the CA's, PEM
-	KeyFile     string // its private key, PEM
-	KeyFilePass string // "" for a key that is not encrypted
-	// The same for connections that this node opens; "" for the above.
+	CertFile    string // PEM certificate chain
+	KeyFile     string // PEM private key
+	KeyFilePass string // "" if the key is not encrypted
+	// For outgoing connections; "" to use the server certificate.
 	ClientCertFile, ClientKeyFile, ClientKeyFilePass string
 
-	CACertFile, CACertDir string // who signs the certificates of others
+	CACertFile, CACertDir string // CAs for verifying clients and peers
 
 	AuthClients string // AuthYes, AuthNo or AuthOptional
 	Protocols   string // "TLSv1.2 TLSv1.3", "" for both
-	Ciphers     string // of TLS 1.2, in the words of OpenSSL; "" for Go's choice
+	Ciphers     string // TLS 1.2 cipher list in OpenSSL syntax; "" for Go's default
 }
 
 // NodesUseTLS reports whether the connections between nodes use TLS.
 func (c *Config) NodesUseTLS() bool { return c.TLSReplication || c.TLSCluster }
 
-// SentinelPortTLS is how the Sentinel port uses TLS: as its own directives say, and where they say
-// nothing, like the data port.
+// SentinelPortTLS returns the Sentinel port's TLS settings, inheriting unset ones from the data
+// port.
 func (c *Config) SentinelPortTLS() TLS {
 	t, data := c.SentinelTLS, &c.TLS
 	if t.CertFile == "" && t.KeyFile == "" {
@@ -42,90 +42,91 @@ func (c *Config) SentinelPortTLS() TLS {
 
 // The values of tls-auth-clients.
 const (
-	AuthYes      = "yes"      // clients need a certificate
-	AuthNo       = "no"       // none is asked for
-	AuthOptional = "optional" // one that is shown must be valid
+	AuthYes      = "yes"      // a client certificate is required
+	AuthNo       = "no"       // no client certificate is requested
+	AuthOptional = "optional" // a client certificate is verified if presented
 )
 
 const groupTLS = "TLS"
 
-// tlsDirectives are those of one port.
+// tlsDirectives returns the TLS directives for one port.
 func tlsDirectives(port string, of func(c *Config) *TLS) []Directive {
 	text := func(field func(t *TLS) *string) kind {
-		return texts("text", func(c *Config) *string { return field(of(c)) }, nil)
+		return stringKind("text", func(c *Config) *string { return field(of(c)) }, nil)
 	}
 	path := func(field func(t *TLS) *string) kind {
-		return paths(func(c *Config) *string { return field(of(c)) })
+		return pathKind(func(c *Config) *string { return field(of(c)) })
 	}
 	return []Directive{
 		{
 			Name: "tls-port", Default: "0",
-			Short: "Port on which " + port + " serves clients with TLS.",
-			Long:  "0 listens on none. It can be open beside the port without TLS, or instead of it.",
-			kind:  ports(func(c *Config) *int { return &of(c).Port }),
+			Short: "TLS listener for " + port + ".",
+			Long:  "0 disables it. It can be used alongside or instead of the plaintext port.",
+			kind:  portKind(func(c *Config) *int { return &of(c).Port }),
 		},
 		{
-			Name: "tls-cert-file", Short: "Certificate, PEM.",
-			Long: "With the certificates between it and the authority's behind it. The files of this and the following directives are read again when they change; connections stay open.",
+			Name: "tls-cert-file", Short: "Server certificate, in PEM format.",
+			Long: "Append any intermediate certificates. Certificate and key files are reloaded when they change, without closing connections.",
 			kind: path(func(t *TLS) *string { return &t.CertFile }),
 		},
-		{Name: "tls-key-file", Short: "Private key of the certificate, PEM.", kind: path(func(t *TLS) *string { return &t.KeyFile })},
-		{Name: "tls-key-file-pass", Secret: true, Hidden: true, Short: "Password of the private key.", kind: text(func(t *TLS) *string { return &t.KeyFilePass })},
+		{Name: "tls-key-file", Short: "Private key of the server certificate, in PEM format.", kind: path(func(t *TLS) *string { return &t.KeyFile })},
+		{Name: "tls-key-file-pass", Secret: true, Hidden: true, Short: "Passphrase of the private key.", kind: text(func(t *TLS) *string { return &t.KeyFilePass })},
 		{
-			Name: "tls-ca-cert-file", Short: "Certificates of the authorities that sign those of clients and nodes, PEM.",
+			Name: "tls-ca-cert-file", Short: "CA certificates for verifying clients and nodes, in PEM format.",
 			kind: path(func(t *TLS) *string { return &t.CACertFile }),
 		},
-		{Name: "tls-ca-cert-dir", Short: "Directory of such certificates.", kind: path(func(t *TLS) *string { return &t.CACertDir })},
+		{Name: "tls-ca-cert-dir", Short: "Directory of CA certificates.", kind: path(func(t *TLS) *string { return &t.CACertDir })},
 		{
-			Name: "tls-auth-clients", Default: AuthYes, Short: "Whether clients need a certificate.",
-			Long: "With `optional` they need none, but one that they show must be valid.",
-			kind: choices(func(c *Config) *string { return &of(c).AuthClients }, AuthYes, AuthNo, AuthOptional),
+			Name: "tls-auth-clients", Default: AuthYes, Short: "Whether clients must present a certificate.",
+			Long: "With `optional`, a certificate is not required but is verified if presented.",
+			kind: enumKind(func(c *Config) *string { return &of(c).AuthClients }, AuthYes, AuthNo, AuthOptional),
 		},
 		{
-			Name: "tls-protocols", Short: "Versions of TLS that are accepted.",
-			Long: "`TLSv1.2` and `TLSv1.3`, separated by a blank, or one of them. Without it both are.",
+			Name: "tls-protocols", Short: "Accepted TLS versions.",
+			Long: "`TLSv1.2`, `TLSv1.3`, or both separated by a space. The default is both.",
 			kind: text(func(t *TLS) *string { return &t.Protocols }),
 		},
 		{
-			Name: "tls-ciphers", Short: "Cipher suites of TLS 1.2 that are accepted.",
-			Long: "A list in the words of OpenSSL, such as `ECDHE+AESGCM:!SHA`. Suites that Go does not have are ignored. The suites of TLS 1.3 cannot be chosen; all of them are safe.",
+			Name: "tls-ciphers", Short: "Accepted TLS 1.2 cipher suites.",
+			Long: "Uses OpenSSL syntax, such as `ECDHE+AESGCM:!SHA`. Suites that Go does not implement are ignored. TLS 1.3 suites are not configurable; all of them are secure.",
 			kind: text(func(t *TLS) *string { return &t.Ciphers }),
 		},
 	}
 }
 
-// dialDirectives are about the certificate with which a node connects to others.
+// dialDirectives configure the client certificate for outgoing connections.
 var dialDirectives = []Directive{
 	{
-		Name: "tls-client-cert-file", Short: "Certificate for connections that this node opens.",
-		Long: "Without it the one of `tls-cert-file`.",
-		kind: paths(func(c *Config) *string { return &c.TLS.ClientCertFile }),
+		Name: "tls-client-cert-file", Short: "Client certificate for outgoing connections.",
+		Long: "Defaults to `tls-cert-file`.",
+		kind: pathKind(func(c *Config) *string { return &c.TLS.ClientCertFile }),
 	},
-	{Name: "tls-client-key-file", Short: "Private key of that certificate.", kind: paths(func(c *Config) *string { return &c.TLS.ClientKeyFile })},
+	{Name: "tls-client-key-file", Short: "Private key of the client certificate.", kind: pathKind(func(c *Config) *string { return &c.TLS.ClientKeyFile })},
 	{
-		Name: "tls-client-key-file-pass", Secret: true, Hidden: true, Short: "Password of that private key.",
-		kind: texts("text", func(c *Config) *string { return &c.TLS.ClientKeyFilePass }, nil),
+		Name: "tls-client-key-file-pass", Secret: true, Hidden: true, Short: "Passphrase of the client certificate's private key.",
+		kind: stringKind("text", func(c *Config) *string { return &c.TLS.ClientKeyFilePass }, nil),
 	},
 }
 
-// sentinelTLSDirectives are those of the Sentinel port. Those that are not given are as on the data
-// port.
+// sentinelTLSDirectives returns the Sentinel port's TLS directives, which default to the data
+// port's values.
 func sentinelTLSDirectives() []Directive {
 	list := tlsDirectives("the Sentinel port", func(c *Config) *TLS { return &c.SentinelTLS })
 	for i := range list {
 		d := &list[i]
 		if d.Name == "tls-auth-clients" {
-			d.Default, d.kind = "", choices(func(c *Config) *string { return &c.SentinelTLS.AuthClients }, "", AuthYes, AuthNo, AuthOptional)
+			d.Default, d.kind = "", enumKind(func(c *Config) *string { return &c.SentinelTLS.AuthClients }, "", AuthYes, AuthNo, AuthOptional)
 		}
 		if d.Name != "tls-port" {
-			d.Long = "Without it that of the data port. " + d.Long
+			d.Long = "Defaults to the data port's value. " + d.Long
 		}
 		d.Name = "sentinel-" + d.Name
 	}
 	return list
 }
 
-// transportDirectives are all about TLS. Those about files and rules can change at run time.
+// transportDirectives lists all TLS directives. The per-port ones are mutable, except for the port
+// numbers.
 var transportDirectives = func() []Directive {
 	list := slices.Concat(
 		tlsDirectives("the data port", func(c *Config) *TLS { return &c.TLS }), dialDirectives, sentinelTLSDirectives(),
@@ -143,19 +144,19 @@ var transportDirectives = func() []Directive {
 var nodeTLSDirectives = []Directive{
 	{
 		Name: "tls-replication", Default: "no",
-		Short: "Whether the nodes use TLS among themselves.",
-		Long:  "It must be the same on every node: to change it, stop all of them first. Both sides show their certificates, which an authority of `tls-ca-cert-file` or `tls-ca-cert-dir` must have signed. With `replicaof` the data port of the other node is asked with TLS, too.",
-		kind:  flags(func(c *Config) *bool { return &c.TLSReplication }),
+		Short: "Use TLS between nodes.",
+		Long:  "Must be the same on every node, so stop all nodes before changing it. Both sides present a certificate signed by a CA in `tls-ca-cert-file` or `tls-ca-cert-dir`. It also applies to the connection to the `replicaof` address.",
+		kind:  boolKind(func(c *Config) *bool { return &c.TLSReplication }),
 	},
 	{
 		Name: "tls-cluster", Default: "no",
-		Short: "The same as `tls-replication`.",
-		kind:  flags(func(c *Config) *bool { return &c.TLSCluster }),
+		Short: "Equivalent to `tls-replication`.",
+		kind:  boolKind(func(c *Config) *bool { return &c.TLSCluster }),
 	},
 	{
 		Name: "metrics-tls", Default: "no",
-		Short: "Whether the metrics port uses TLS.",
-		Long:  "It has the certificate of the data port. With `tls-auth-clients yes` /metrics and the status page are only for clients with a certificate; the pages for health checks need none.",
-		kind:  flags(func(c *Config) *bool { return &c.MetricsTLS }),
+		Short: "Use TLS on the metrics port.",
+		Long:  "Uses the data port's certificate. With `tls-auth-clients yes`, /metrics and the status page require a client certificate; the health check endpoints do not.",
+		kind:  boolKind(func(c *Config) *bool { return &c.MetricsTLS }),
 	},
 }

@@ -10,7 +10,7 @@ const (
 	AllChannels   = "allchannels"
 )
 
-// maxACLLog bounds the memory of ACL LOG.
+// maxACLLog limits the memory used by ACL LOG.
 const maxACLLog = 1 << 20
 
 const groupUsers = "Users"
@@ -18,54 +18,52 @@ const groupUsers = "Users"
 var userDirectives = []Directive{
 	{
 		Name: "user", Group: groupUsers, Secret: true, Hidden: true,
-		Short: "A user of the data port: its name and its rules, as ACL SETUSER takes them.",
-		Long:  "It can be given several times.",
-		kind:  userLines(func(c *Config) *[][]string { return &c.Users }),
+		Short: "ACL user for the data port: a name followed by rules, as in ACL SETUSER.",
+		Long:  "Can be repeated.",
+		kind:  usersKind(func(c *Config) *[][]string { return &c.Users }),
 	},
 	{
 		Name: "aclfile", Group: groupUsers,
-		Short: "File of users, one line each, that ACL LOAD and ACL SAVE use.",
-		kind:  paths(func(c *Config) *string { return &c.ACLFile }),
+		Short: "ACL file with one user per line, used by ACL LOAD and ACL SAVE.",
+		kind:  pathKind(func(c *Config) *string { return &c.ACLFile }),
 	},
 	{
 		Name: "acllog-max-len", Group: groupUsers, Default: "128", Mutable: true,
-		Short: "How many refused commands and logins ACL LOG remembers.",
-		kind:  integers(func(c *Config) *int { return &c.ACLLogMaxLen }, 0, maxACLLog),
+		Short: "Maximum number of denied commands and failed logins in ACL LOG.",
+		kind:  intKind(func(c *Config) *int { return &c.ACLLogMaxLen }, 0, maxACLLog),
 	},
 	{
 		Name: "acl-pubsub-default", Group: groupUsers, Default: ResetChannels, Mutable: true,
-		Short: "Whether a new user may use all channels or none.",
-		Long: "Redis 6 granted all channels. Unless this directive is set, the node warns about " +
-			"configured users whose rules do not mention channels.",
-		kind: choices(func(c *Config) *string { return &c.ACLPubSubDefault }, ResetChannels, AllChannels),
+		Short: "Whether new users can access all channels or none.",
+		Long:  "Redis 6 granted all channels. Unless this directive is set, the node warns about configured users whose rules do not mention channels.",
+		kind:  enumKind(func(c *Config) *string { return &c.ACLPubSubDefault }, ResetChannels, AllChannels),
 	},
 	{
 		Name: "sentinel-acl-user", Group: groupUsers, Secret: true, Hidden: true,
-		Short: "A user of the Sentinel port, written like `user`.",
-		Long:  "It can be given several times.",
-		kind:  userLines(func(c *Config) *[][]string { return &c.SentinelUsers }),
+		Short: "ACL user for the Sentinel port, with the same syntax as `user`.",
+		Long:  "Can be repeated.",
+		kind:  usersKind(func(c *Config) *[][]string { return &c.SentinelUsers }),
 	},
 	{
 		Name: "sentinel-aclfile", Group: groupUsers,
-		Short: "File of users of the Sentinel port, one line each.",
-		kind:  paths(func(c *Config) *string { return &c.SentinelACLFile }),
+		Short: "ACL file for the Sentinel port, with one user per line.",
+		kind:  pathKind(func(c *Config) *string { return &c.SentinelACLFile }),
 	},
 	{
 		Name: "masteruser", Aliases: []string{"primaryuser"}, Group: groupUsers, Mutable: true,
-		Short: "User as which the replicas of Redis log in to their master.",
-		Long:  "Holdfast's nodes need no such user.",
-		kind:  texts("text", func(c *Config) *string { return &c.MasterUser }, nil),
+		Short: "User that a Redis replica uses to authenticate to its master.",
+		Long:  "Holdfast nodes do not need it to replicate within a cluster.",
+		kind:  stringKind("text", func(c *Config) *string { return &c.MasterUser }, nil),
 	},
 	{
 		Name: "masterauth", Aliases: []string{"primaryauth"}, Group: groupUsers, Mutable: true, Secret: true, Hidden: true,
-		Short: "Password with which the replicas of Redis log in to their master.",
-		kind:  texts("text", func(c *Config) *string { return &c.MasterAuth }, nil),
+		Short: "Password that a Redis replica uses to authenticate to its master.",
+		kind:  stringKind("text", func(c *Config) *string { return &c.MasterAuth }, nil),
 	},
 }
 
-// userLines is a list to which each line adds one: the name and the rules of a user. Of several with
-// one name the last counts.
-func userLines(field func(c *Config) *[][]string) kind { return users{field} }
+// usersKind is a list of users, one name and its rules per line. The last line for a name wins.
+func usersKind(field func(c *Config) *[][]string) kind { return users{field} }
 
 type users struct {
 	field func(c *Config) *[][]string

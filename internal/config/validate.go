@@ -7,13 +7,12 @@ import (
 	"strings"
 )
 
-// Validate checks each value, and the values against each other. The error lists all problems, one
-// a line.
+// Validate checks each value and their consistency. The error lists every problem, one per line.
 func (c *Config) Validate() error {
 	return errors.Join(c.validateValues(), c.validateCluster(), c.validatePorts(), c.validateSizes())
 }
 
-// validateValues has every directive parse the value that it would show.
+// validateValues checks that every value survives a round trip through its parser.
 func (c *Config) validateValues() error {
 	var errs []error
 	scratch := *c
@@ -38,53 +37,51 @@ func (c *Config) validateCluster() error {
 	}
 	var errs []error
 	if _, ok := c.self(); !ok {
-		errs = append(errs, c.notListed())
+		errs = append(errs, c.errNotInPeers())
 	}
 	if c.RaftPort == 0 {
-		errs = append(errs, errors.New("raft-port: a cluster needs one"))
+		errs = append(errs, errors.New("raft-port: must not be 0 in a multi-node cluster"))
 	}
 	return errors.Join(errs...)
 }
 
-// validateReplicaOf checks a node that joins the cluster of another one.
 func (c *Config) validateReplicaOf() error {
 	var errs []error
 	if len(c.Peers)+len(c.Join) > 0 {
-		errs = append(errs, errors.New("replicaof: it names the cluster to join, and so do peers and join; only one of them can be given"))
+		errs = append(errs, errors.New("replicaof: cannot be combined with peers or join"))
 	}
 	if c.RaftPort == 0 {
-		errs = append(errs, errors.New("raft-port: a cluster needs one"))
+		errs = append(errs, errors.New("raft-port: must not be 0 in a multi-node cluster"))
 	}
 	return errors.Join(errs...)
 }
 
-// validateJoin checks a node that a running cluster is to take in.
 func (c *Config) validateJoin() error {
 	var errs []error
 	if len(c.Peers) > 0 {
-		errs = append(errs, errors.New("join: peers form a new cluster and join enters one; only one of them can be given"))
+		errs = append(errs, errors.New("join: cannot be combined with peers, which bootstraps a new cluster"))
 	}
 	if c.RaftPort == 0 {
-		errs = append(errs, errors.New("raft-port: a cluster needs one"))
+		errs = append(errs, errors.New("raft-port: must not be 0 in a multi-node cluster"))
 	}
-	if c.RaftAnnounce == "" && !slices.ContainsFunc(c.BindAddresses(), func(b BindAddress) bool { return !b.wildcard() }) {
-		errs = append(errs, errors.New("raft-announce: a node that joins has to say where the others reach it, as bind names no address"))
+	if c.RaftAnnounce == "" && !slices.ContainsFunc(c.BindAddresses(), func(b BindAddress) bool { return !b.isWildcard() }) {
+		errs = append(errs, errors.New("raft-announce: required with join if bind has only wildcard addresses"))
 	}
 	return errors.Join(errs...)
 }
 
-func (c *Config) notListed() error {
+func (c *Config) errNotInPeers() error {
 	ids := make([]string, len(c.Peers))
 	for i, p := range c.Peers {
 		ids[i] = p.ID
 	}
 	if c.NodeID == "" {
-		return fmt.Errorf("node-id: one of the ids in peers is needed: %s", strings.Join(ids, ", "))
+		return fmt.Errorf("node-id: must be set to one of the ids in peers: %s", strings.Join(ids, ", "))
 	}
 	return fmt.Errorf("node-id: '%s' is not in peers, which lists %s", c.NodeID, strings.Join(ids, ", "))
 }
 
-// validatePorts refuses one port for two purposes: all listen on the same addresses.
+// validatePorts rejects duplicate ports, because all listeners share the same addresses.
 func (c *Config) validatePorts() error {
 	var errs []error
 	used := map[int]string{}
@@ -102,7 +99,7 @@ func (c *Config) validatePorts() error {
 		{"metrics-port", c.MetricsPort},
 	} {
 		if other, taken := used[p.port]; taken && p.port != 0 {
-			errs = append(errs, fmt.Errorf("%s: %d is %s already", p.name, p.port, other))
+			errs = append(errs, fmt.Errorf("%s: %d is already used by %s", p.name, p.port, other))
 		}
 		used[p.port] = p.name
 	}
@@ -111,7 +108,7 @@ func (c *Config) validatePorts() error {
 
 func (c *Config) validateSizes() error {
 	if c.ProtoMaxBulkLen > c.MaxEntryBytes {
-		return fmt.Errorf("proto-max-bulk-len: at most max-entry-bytes, which is %d", c.MaxEntryBytes)
+		return fmt.Errorf("proto-max-bulk-len: must not exceed max-entry-bytes (%d)", c.MaxEntryBytes)
 	}
 	return nil
 }

@@ -8,30 +8,30 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// What no directive can check alone is refused, naming the directive.
+// Inconsistent or invalid settings are rejected, and the error names the directive.
 func TestValidate(t *testing.T) {
 	const peers = "peers a=h:1,b=h:2\n"
 	for text, want := range map[string]string{
-		peers + "cluster-secret s":                                     "node-id: one of the ids in peers is needed: a, b",
+		peers + "cluster-secret s":                                     "node-id: must be set to one of the ids in peers: a, b",
 		peers + "cluster-secret s\nnode-id c":                          "node-id: 'c' is not in peers, which lists a, b",
-		peers + "cluster-secret s\nnode-id a\nraft-port 0":             "raft-port: a cluster needs one",
-		peers + "node-id a\ncluster-secret s\njoin h:1\nbind 10.0.0.1": "join: peers form a new cluster",
-		"join h:1\ncluster-secret s\nnode-id d":                        "raft-announce: a node that joins has to say",
-		"join h:1\ncluster-secret s\nnode-id d\nraft-port 0":           "raft-port: a cluster needs one",
+		peers + "cluster-secret s\nnode-id a\nraft-port 0":             "raft-port: must not be 0 in a multi-node cluster",
+		peers + "node-id a\ncluster-secret s\njoin h:1\nbind 10.0.0.1": "join: cannot be combined with peers",
+		"join h:1\ncluster-secret s\nnode-id d":                        "raft-announce: required with join",
+		"join h:1\ncluster-secret s\nnode-id d\nraft-port 0":           "raft-port: must not be 0 in a multi-node cluster",
 		"join h:1,nowhere\ncluster-secret s\nnode-id d":                "'nowhere': must have the form host:port",
-		"port 26379":                                    "sentinel-port: 26379 is port already",
-		"metrics-port 6379":                             "metrics-port: 6379 is port already",
-		"raft-port 5\nsentinel-port 5":                  "raft-port: 5 is sentinel-port already",
-		"node-id 'a b'":                                 "a node id has",
-		"node-id " + strings.Repeat("x", 65):            "a node id has",
+		"port 26379":                                    "sentinel-port: 26379 is already used by port",
+		"metrics-port 6379":                             "metrics-port: 6379 is already used by port",
+		"raft-port 5\nsentinel-port 5":                  "raft-port: 5 is already used by sentinel-port",
+		"node-id 'a b'":                                 "a node id must be",
+		"node-id " + strings.Repeat("x", 65):            "a node id must be",
 		"master-name a,b,a":                             "the name 'a' is listed twice",
 		"master-name ''":                                "between 1 and 16 names",
 		"master-name ,":                                 "between 1 and 16 names",
-		"master-name caf\u00e9":                         "names of at most 128 printable characters",
-		"master-name " + strings.Repeat("x", 129):       "names of at most 128 printable characters",
+		"master-name caf\u00e9":                         "must be at most 128 printable characters",
+		"master-name " + strings.Repeat("x", 129):       "must be at most 128 printable characters",
 		"master-name a,b,c,d,e,f,g,h,i,j,k,l,m,n,o,p,q": "between 1 and 16 names",
 		"sentinel-announce-hostnames maybe":             "argument must be 'yes' or 'no'",
-		"dir ''":                                        "a path is needed",
+		"dir ''":                                        "must be a valid path",
 		"raft-announce h":                               "must have the form host:port",
 		"replica-announce-ip 'a b'":                     "must be an IP address or a host name",
 		"sentinel-announce-ip 10.0.0.1:5":               "must be an IP address or a host name",
@@ -40,13 +40,12 @@ func TestValidate(t *testing.T) {
 		wantError(t, err, want)
 	}
 	if _, err := fromFile("port 0\nsentinel-port 0\nmetrics-port 0\nraft-port 0"); err != nil {
-		t.Errorf("ports that are off are no conflict: %v", err)
+		t.Errorf("disabled ports must not conflict: %v", err)
 	}
 }
 
-// An argument cannot be larger than a log entry; a file made for Redis that
-// allows larger ones is accepted with a warning.
-func TestBulkLengthIsCappedByTheEntry(t *testing.T) {
+// An argument must fit in a log entry, so a larger proto-max-bulk-len is capped with a warning.
+func TestBulkLengthIsCappedByEntrySize(t *testing.T) {
 	c, err := fromFile("proto-max-bulk-len 512mb\nmax-entry-bytes 16mb")
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +54,7 @@ func TestBulkLengthIsCappedByTheEntry(t *testing.T) {
 		t.Errorf("got %d, warnings %q", c.ProtoMaxBulkLen, c.Warnings)
 	}
 	c.ProtoMaxBulkLen++
-	wantError(t, c.Validate(), "proto-max-bulk-len: at most max-entry-bytes, which is 16777216")
+	wantError(t, c.Validate(), "proto-max-bulk-len: must not exceed max-entry-bytes (16777216)")
 }
 
 // The levels keep Redis's order on slog's scale.

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 )
 
-// Errors of values, in the words of Redis if it has them.
+// Value errors, in Redis's wording where Redis has an equivalent.
 var (
 	errCount    = errors.New("wrong number of arguments")
 	errInteger  = errors.New("argument couldn't be parsed into an integer")
@@ -21,27 +21,27 @@ var (
 	errDuration = errors.New("argument must be a duration such as 250ms or 1s")
 )
 
-// kind converts between a directive's words and a field of Config.
+// kind converts between a directive's arguments and a Config field.
 type kind interface {
-	name() string // describes the accepted values, for documents
-	// set parses words into c. On an error c is as it was.
+	name() string // describes the accepted values in the documentation
+	// set parses args into c. On error, c is unchanged.
 	set(c *Config, words []string) error
-	// get is the value as CONFIG GET shows it; set accepts it again.
+	// get returns the value in CONFIG GET form, which set accepts.
 	get(c *Config) string
-	// multi reports whether a value may have several words.
+	// multi reports whether the directive accepts multiple arguments.
 	multi() bool
 }
 
-// scalar is a directive of one word kept in one field.
+// scalar is the kind of a single-argument directive stored in one field.
 type scalar[T any] struct {
-	label string
-	field func(c *Config) *T
-	parse func(word string) (T, error)
-	text  func(v T) string
+	label  string
+	field  func(c *Config) *T
+	parse  func(arg string) (T, error)
+	format func(v T) string
 }
 
 func (s scalar[T]) name() string         { return s.label }
-func (s scalar[T]) get(c *Config) string { return s.text(*s.field(c)) }
+func (s scalar[T]) get(c *Config) string { return s.format(*s.field(c)) }
 func (s scalar[T]) multi() bool          { return false }
 
 func (s scalar[T]) set(c *Config, words []string) error {
@@ -56,26 +56,26 @@ func (s scalar[T]) set(c *Config, words []string) error {
 	return nil
 }
 
-// integers is a whole number from lo to hi.
-func integers(field func(c *Config) *int, lo, hi int) kind {
+// intKind accepts an integer in [lo, hi].
+func intKind(field func(c *Config) *int, lo, hi int) kind {
 	return scalar[int]{
 		label: fmt.Sprintf("number, %d to %d", lo, hi),
 		field: field,
-		parse: func(word string) (int, error) {
-			n, err := parseInteger(word, int64(lo), int64(hi))
+		parse: func(arg string) (int, error) {
+			n, err := parseInteger(arg, int64(lo), int64(hi))
 			return int(n), err
 		},
-		text: strconv.Itoa,
+		format: strconv.Itoa,
 	}
 }
 
-// octals is an octal number from 0 to hi, written without a prefix.
-func octals(field func(c *Config) *int, hi int) kind {
+// octalKind accepts an unprefixed octal number in [0, hi].
+func octalKind(field func(c *Config) *int, hi int) kind {
 	return scalar[int]{
 		label: fmt.Sprintf("octal number, 0 to %o", hi),
 		field: field,
-		parse: func(word string) (int, error) {
-			n, err := strconv.ParseUint(word, 8, 63)
+		parse: func(arg string) (int, error) {
+			n, err := strconv.ParseUint(arg, 8, 63)
 			switch {
 			case errors.Is(err, strconv.ErrRange) || err == nil && n > uint64(hi): // hi is a permission mask
 				return 0, fmt.Errorf("argument must be between 0 and %o inclusive", hi)
@@ -84,38 +84,38 @@ func octals(field func(c *Config) *int, hi int) kind {
 			}
 			return int(n), nil
 		},
-		text: func(v int) string { return strconv.FormatInt(int64(v), 8) },
+		format: func(v int) string { return strconv.FormatInt(int64(v), 8) },
 	}
 }
 
-// ports is a TCP port, 0 for none.
-func ports(field func(c *Config) *int) kind {
+// portKind accepts a TCP port or 0.
+func portKind(field func(c *Config) *int) kind {
 	const highest = 65535
-	k, _ := integers(field, 0, highest).(scalar[int])
+	k, _ := intKind(field, 0, highest).(scalar[int])
 	k.label = "port"
 	return k
 }
 
-// seconds is a whole number of seconds, as Redis writes its timeouts.
-func seconds(field func(c *Config) *time.Duration) kind {
+// secondsKind accepts an integer number of seconds, like Redis's timeouts.
+func secondsKind(field func(c *Config) *time.Duration) kind {
 	return scalar[time.Duration]{
 		label: "seconds",
 		field: field,
-		parse: func(word string) (time.Duration, error) {
-			n, err := parseInteger(word, 0, math.MaxInt32)
+		parse: func(arg string) (time.Duration, error) {
+			n, err := parseInteger(arg, 0, math.MaxInt32)
 			return time.Duration(n) * time.Second, err
 		},
-		text: func(v time.Duration) string { return strconv.FormatInt(int64(v/time.Second), 10) },
+		format: func(v time.Duration) string { return strconv.FormatInt(int64(v/time.Second), 10) },
 	}
 }
 
-// durations is a number with its unit, from lo to hi.
-func durations(field func(c *Config) *time.Duration, lo, hi time.Duration) kind {
+// durationKind accepts a Go duration in [lo, hi].
+func durationKind(field func(c *Config) *time.Duration, lo, hi time.Duration) kind {
 	return scalar[time.Duration]{
 		label: fmt.Sprintf("duration, %v to %v", lo, hi),
 		field: field,
-		parse: func(word string) (time.Duration, error) {
-			d, err := time.ParseDuration(word)
+		parse: func(arg string) (time.Duration, error) {
+			d, err := time.ParseDuration(arg)
 			if err != nil {
 				return 0, errDuration
 			}
@@ -124,33 +124,33 @@ func durations(field func(c *Config) *time.Duration, lo, hi time.Duration) kind 
 			}
 			return d, nil
 		},
-		text: time.Duration.String,
+		format: time.Duration.String,
 	}
 }
 
-// memories is a number of bytes from lo to hi, with Redis's units.
-func memories(field func(c *Config) *int64, lo, hi int64) kind {
+// memoryKind accepts a byte count in [lo, hi], with Redis's units.
+func memoryKind(field func(c *Config) *int64, lo, hi int64) kind {
 	return scalar[int64]{
 		label: "memory",
 		field: field,
-		parse: func(word string) (int64, error) {
-			n, err := parseMemory(word)
+		parse: func(arg string) (int64, error) {
+			n, err := parseMemory(arg)
 			if err != nil {
 				return 0, err
 			}
-			return n, within(n, lo, hi)
+			return n, checkRange(n, lo, hi)
 		},
-		text: func(v int64) string { return strconv.FormatInt(v, 10) },
+		format: func(v int64) string { return strconv.FormatInt(v, 10) },
 	}
 }
 
-// flags is yes or no.
-func flags(field func(c *Config) *bool) kind {
+// boolKind accepts yes or no.
+func boolKind(field func(c *Config) *bool) kind {
 	return scalar[bool]{
 		label: "yes or no",
 		field: field,
-		parse: func(word string) (bool, error) {
-			switch strings.ToLower(word) {
+		parse: func(arg string) (bool, error) {
+			switch strings.ToLower(arg) {
 			case "yes":
 				return true, nil
 			case "no":
@@ -158,7 +158,7 @@ func flags(field func(c *Config) *bool) kind {
 			}
 			return false, errYesNo
 		},
-		text: func(v bool) string {
+		format: func(v bool) string {
 			if v {
 				return "yes"
 			}
@@ -167,59 +167,61 @@ func flags(field func(c *Config) *bool) kind {
 	}
 }
 
-// choices is one of the given words. If the first one is "" the value can be empty, too.
-func choices(field func(c *Config) *string, values ...string) kind {
+// enumKind accepts one of values. To allow an empty value, put "" first.
+func enumKind(field func(c *Config) *string, values ...string) kind {
 	label := strings.TrimPrefix(strings.Join(values, ", "), ", ")
 	return scalar[string]{
 		label: label,
 		field: field,
-		parse: func(word string) (string, error) {
+		parse: func(arg string) (string, error) {
 			for _, v := range values {
-				if strings.EqualFold(v, word) {
+				if strings.EqualFold(v, arg) {
 					return v, nil
 				}
 			}
 			return "", errors.New("argument(s) must be one of the following: " + label)
 		},
-		text: func(v string) string { return v },
+		format: func(v string) string { return v },
 	}
 }
 
-// pathKind is the label of texts that are paths.
-const pathKind = "path"
+// pathLabel is the label of directives that hold a path.
+const pathLabel = "path"
 
-// texts is any text that check, if not nil, accepts. The errors of check must not contain the text,
-// which may be secret.
-func texts(label string, field func(c *Config) *string, check func(string) error) kind {
+// stringKind accepts any string that passes check, which may be nil. Errors from check must not
+// contain the string, because it may be secret.
+func stringKind(label string, field func(c *Config) *string, check func(string) error) kind {
 	return scalar[string]{
 		label: label,
 		field: field,
-		parse: func(word string) (string, error) {
+		parse: func(arg string) (string, error) {
 			if check == nil {
-				return word, nil
+				return arg, nil
 			}
-			return word, check(word)
+			return arg, check(arg)
 		},
-		text: func(v string) string { return v },
+		format: func(v string) string { return v },
 	}
 }
 
-// paths is the path of a file or directory, or "".
-func paths(field func(c *Config) *string) kind { return texts(pathKind, field, checkOptionalPath) }
+// pathKind accepts a path or "".
+func pathKind(field func(c *Config) *string) kind {
+	return stringKind(pathLabel, field, checkOptionalPath)
+}
 
-// parseInteger reads a whole number from lo to hi.
-func parseInteger(word string, lo, hi int64) (int64, error) {
-	n, ok := decimal.Parse(word)
+// parseInteger parses an integer in [lo, hi].
+func parseInteger(arg string, lo, hi int64) (int64, error) {
+	n, ok := decimal.Parse(arg)
 	if ok {
-		return n, within(n, lo, hi)
+		return n, checkRange(n, lo, hi)
 	}
-	if _, err := strconv.ParseInt(word, 10, 64); errors.Is(err, strconv.ErrRange) {
+	if _, err := strconv.ParseInt(arg, 10, 64); errors.Is(err, strconv.ErrRange) {
 		return 0, errRange(lo, hi)
 	}
 	return 0, errInteger
 }
 
-func within(n, lo, hi int64) error {
+func checkRange(n, lo, hi int64) error {
 	if n < lo || n > hi {
 		return errRange(lo, hi)
 	}
@@ -230,17 +232,17 @@ func errRange(lo, hi int64) error {
 	return fmt.Errorf("argument must be between %d and %d inclusive", lo, hi)
 }
 
-// parseMemory reads a number of bytes. As in redis.conf, k, m and g are powers of 1000, and kb, mb
-// and gb are powers of 1024. A value beyond an int64 becomes the largest one.
-func parseMemory(word string) (int64, error) {
-	digits := strings.TrimRight(word, "bBkKmMgG")
-	unit, ok := memoryUnit(strings.ToLower(word[len(digits):]))
+// parseMemory parses a byte count. As in redis.conf, k, m and g are powers of 1000, and kb, mb and
+// gb are powers of 1024. Values that overflow saturate at math.MaxInt64.
+func parseMemory(arg string) (int64, error) {
+	digits := strings.TrimRight(arg, "bBkKmMgG")
+	unit, ok := memoryUnit(strings.ToLower(arg[len(digits):]))
 	if !ok || digits == "" || strings.Trim(digits, "0123456789") != "" {
 		return 0, errMemory
 	}
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if err != nil || n > math.MaxInt64/unit {
-		return math.MaxInt64, nil //nolint:nilerr // only too many digits are left as a reason
+		return math.MaxInt64, nil //nolint:nilerr // the only possible error is overflow
 	}
 	return n * unit, nil
 }

@@ -33,14 +33,14 @@ func TestMemoryUnits(t *testing.T) {
 	for _, text := range []string{"''", "mb", "-1mb", "+2mb", "1.5mb", "2 mb", "2bm", "2kbb", "2tb", "0x100000", "1_048_576"} {
 		_, err := fromFile("client-query-buffer-limit " + text)
 		if err == nil {
-			t.Errorf("%s is accepted", text)
+			t.Errorf("%s was accepted", text)
 		}
 	}
 	_, err := fromFile("client-query-buffer-limit 1kb")
 	wantError(t, err, "argument must be between 1048576 and 9223372036854775807 inclusive")
 }
 
-// Numbers are written in one way only, as Redis reads them.
+// Integers must be in canonical form, as in Redis.
 func TestIntegers(t *testing.T) {
 	for _, text := range []string{"x", "''", "+1", "01", "1.0", "0x10", "' 1'", "1_0"} {
 		_, err := fromFile("timeout " + text)
@@ -60,7 +60,7 @@ func TestIntegers(t *testing.T) {
 	}
 }
 
-// A duration needs its unit and stays within sensible bounds.
+// A duration needs a unit and must be within range.
 func TestDurations(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"50ms": 50 * time.Millisecond, "1s": time.Second, "10s": 10 * time.Second, "0.5s": 500 * time.Millisecond,
@@ -79,8 +79,8 @@ func TestDurations(t *testing.T) {
 	}
 }
 
-// Choices and yes/no are read in any case.
-func TestWordsInAnyCase(t *testing.T) {
+// Enum and boolean values are case-insensitive.
+func TestValuesAreCaseInsensitive(t *testing.T) {
 	c, err := fromFile("protected-mode NO\nloglevel Warning\nread-mode LOCAL\nlog-store BoltDB\nenable-debug-command Local\n")
 	if err != nil {
 		t.Fatal(err)
@@ -92,8 +92,8 @@ func TestWordsInAnyCase(t *testing.T) {
 	wantError(t, err, "argument must be 'yes' or 'no'")
 }
 
-// The limits of the classes that a line does not name stay, so lines add up.
-func TestOutputBufferLimitsAddUp(t *testing.T) {
+// A line leaves the classes that it does not name unchanged, so lines are cumulative.
+func TestOutputBufferLimitsAreCumulative(t *testing.T) {
 	c, err := fromFile("client-output-buffer-limit pubsub 1mb 2k 3\nclient-output-buffer-limit Normal 4gb 0 0 replica 5 6 7\n")
 	if err != nil {
 		t.Fatal(err)
@@ -120,7 +120,7 @@ func TestOutputBufferLimitsAddUp(t *testing.T) {
 	}
 }
 
-// Peers may be separated by commas or blanks, and have IPv6 addresses in brackets.
+// Peers are separated by commas or spaces, with IPv6 addresses in brackets.
 func TestPeers(t *testing.T) {
 	const rest = "\nnode-id a\ncluster-secret s\n"
 	want := []config.Peer{{ID: "a", Addr: "db-1.example:1"}, {ID: "b_2.c", Addr: "[2001:db8::1]:65535"}, {ID: "c", Addr: "[fe80::1%eth0]:2"}}
@@ -135,15 +135,15 @@ func TestPeers(t *testing.T) {
 	}
 	for line, text := range map[string]string{
 		"a":                 "'a' must have the form id=host:port",
-		"a=h":               "node 'a': must have the form host:port, an IPv6 address in brackets",
-		"a=2001:db8::1:5":   "node 'a': must have the form host:port, an IPv6 address in brackets",
+		"a=h":               "node 'a': must have the form host:port, with IPv6 addresses in brackets",
+		"a=2001:db8::1:5":   "node 'a': must have the form host:port, with IPv6 addresses in brackets",
 		"a=[2001:db8::x]:5": "must be an IP address or a host name",
 		"a=:5":              "the host is missing",
 		"a=h:0":             "the port must be between 1 and 65535 inclusive",
 		"a=h:65536":         "the port must be between 1 and 65535 inclusive",
 		"a=h:x":             "the port must be between 1 and 65535 inclusive",
-		"=h:1":              "a node id has 1 to 64 letters, digits, '_', '.' or '-'",
-		"ä=h:1":             "a node id has",
+		"=h:1":              "a node id must be 1 to 64 letters, digits, '_', '.' or '-'",
+		"ä=h:1":             "a node id must be",
 		"a=h:1,a=i:1":       "id or address of 'a=i:1' is listed twice",
 		"a=h:1,b=h:1":       "id or address of 'b=h:1' is listed twice",
 		"a=h\x00:1":         "must be an IP address or a host name",

@@ -77,7 +77,7 @@ func TestPolicyOfTheClusterIsWarnedOf(t *testing.T) {
 		check.registry.SetSystem(&store.System{Settings: s})
 		check.Compare(&cluster.View{Ready: true})
 		check.Compare(&cluster.View{Ready: true})
-		if got := strings.Count(log.String(), "users whose sessions are among them are logged out"); got != 0 != warned || got > 1 {
+		if got := strings.Count(log.String(), "logs out the users of evicted sessions"); got != 0 != warned || got > 1 {
 			t.Errorf("policy %q: got %d warnings", policy, got)
 		}
 	}

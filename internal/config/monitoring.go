@@ -1,0 +1,140 @@
+package config
+
+import (
+	"errors"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/holdfast/holdfast/internal/redis/redisconf"
+)
+
+// Monitoring holds the settings for SLOWLOG, MONITOR and LATENCY.
+type Watching struct {
+	SlowerThan   time.Duration // SLOWLOG threshold, inclusive; negative disables it
+	SlowKept     int           // maximum SLOWLOG entries
+	SlowArgs     int           // maximum arguments per entry
+	SlowBytes    int           // maximum bytes per argument
+	Arguments    string        // ArgumentsHidden, ArgumentsKeys or ArgumentsAll
+	Threshold    time.Duration // LATENCY threshold, inclusive; 0 disables it
+	Distribution bool          // report per-command latency distributions
+	Percentiles  []float64     // percentiles reported by INFO
+}
+
+// The values of shown-arguments.
+const (
+	ArgumentsHidden = "none" // key prefixes and value lengths
+	ArgumentsKeys   = "keys" // full keys and value lengths
+	ArgumentsAll    = "all"  // everything except passwords
+)
+
+const groupMonitoring = "Slow commands"
+
+var monitoringDirectives = []Directive{
+	{
+		Name: "slowlog-log-slower-than", Group: groupMonitoring, Default: "10000", Mutable: true,
+		Short: "Threshold in microseconds for recording a command in SLOWLOG.",
+		Long: "Measured from reading the command to replying, so it includes waiting time; see [the runbook](runbook.md#a-command-was-slow). " +
+			"0 records all commands, and -1 disables SLOWLOG.",
+		kind: timeUnitKind(func(c *Config) *time.Duration { return &c.Watching.SlowerThan }, time.Microsecond, -1),
+	},
+	{
+		Name: "slowlog-max-len", Group: groupMonitoring, Default: "128", Mutable: true,
+		Short: "Maximum number of SLOWLOG entries.",
+		kind:  intKind(func(c *Config) *int { return &c.Watching.SlowKept }, 0, math.MaxInt),
+	},
+	{
+		Name: "slowlog-entry-max-argc", Group: groupMonitoring, Default: "32", Mutable: true,
+		Short: "Maximum number of arguments per SLOWLOG entry, including the command name.",
+		kind:  intKind(func(c *Config) *int { return &c.Watching.SlowArgs }, minSlowArgs, math.MaxInt32),
+	},
+	{
+		Name: "slowlog-entry-max-string-len", Group: groupMonitoring, Default: "128", Mutable: true,
+		Short: "Maximum bytes per argument in a SLOWLOG entry.",
+		kind:  intKind(func(c *Config) *int { return &c.Watching.SlowBytes }, 1, math.MaxInt32),
+	},
+	{
+		Name: "shown-arguments", Group: groupMonitoring, Default: ArgumentsHidden, Mutable: true,
+		Short: "How much of keys and values SLOWLOG and MONITOR reveal.",
+		Long: "Command names, options and counts are always shown; passwords never are. " +
+			"Because session IDs and session data are secrets, `none` shows a key only up to its first colon and a value only as its length. " +
+			"`keys` shows full keys, and `all` also shows values.",
+		kind: enumKind(func(c *Config) *string { return &c.Watching.Arguments }, ArgumentsHidden, ArgumentsKeys, ArgumentsAll),
+	},
+	{
+		Name: "latency-monitor-threshold", Group: groupMonitoring, Default: "0", Mutable: true,
+		Short: "Threshold in milliseconds for recording a LATENCY event.",
+		Long:  "Events cover commands, log writes, snapshots and master changes. 0 disables the latency monitor.",
+		kind:  timeUnitKind(func(c *Config) *time.Duration { return &c.Watching.Threshold }, time.Millisecond, 0),
+	},
+	{
+		Name: "latency-tracking", Group: groupMonitoring, Default: "yes", Mutable: true,
+		Short: "Report per-command latency distributions in INFO latencystats and LATENCY HISTOGRAM.",
+		kind:  boolKind(func(c *Config) *bool { return &c.Watching.Distribution }),
+	},
+	{
+		Name: "latency-tracking-info-percentiles", Group: groupMonitoring, Default: "50 99 99.9", Mutable: true,
+		Short: "Percentiles reported by INFO latencystats.",
+		kind:  percentiles{},
+	},
+}
+
+// minSlowArgs allows for the command name and the count of omitted arguments.
+const minSlowArgs = 2
+
+// timeUnitKind accepts an integer number of the given unit, at least lo.
+func timeUnitKind(field func(c *Config) *time.Duration, unit time.Duration, lo int64) kind {
+	limit := math.MaxInt64 / int64(unit)
+	return scalar[time.Duration]{
+		label: map[time.Duration]string{time.Microsecond: "microseconds", time.Millisecond: "milliseconds"}[unit],
+		field: field,
+		parse: func(arg string) (time.Duration, error) {
+			n, err := parseInteger(arg, lo, math.MaxInt64)
+			return time.Duration(min(n, limit)) * unit, err
+		},
+		format: func(v time.Duration) string { return strconv.FormatInt(int64(v/unit), 10) },
+	}
+}
+
+// percentiles is the kind of latency-tracking-info-percentiles: numbers from 0 to 100.
+type percentiles struct{}
+
+func (percentiles) name() string { return "numbers, 0 to 100" }
+func (percentiles) multi() bool  { return true }
+
+func (percentiles) get(c *Config) string {
+	words := make([]string, len(c.Watching.Percentiles))
+	for i, p := range c.Watching.Percentiles {
+		words[i] = strconv.FormatFloat(p, 'g', -1, 64)
+	}
+	return strings.Join(words, " ")
+}
+
+func (percentiles) set(c *Config, words []string) error {
+	var list []float64
+	for _, arg := range words {
+		if arg == "" && len(words) == 1 {
+			break
+		}
+		p, err := strconv.ParseFloat(arg, 64)
+		if err != nil || !(p >= 0 && p <= 100) {
+			return errPercentile
+		}
+		list = append(list, p)
+	}
+	c.Watching.Percentiles = list
+	return nil
+}
+
+var errPercentile = errors.New("the percentiles must be numbers from 0 to 100")
+
+// IsSecret reports whether a directive's value must not be shown. That includes unknown names,
+// which may be misspelled password directives.
+func IsSecret(name string) bool {
+	if d := find(name); d != nil {
+		return d.Secret
+	}
+	_, known := redisconf.Find(name)
+	return !known
+}
