@@ -8,62 +8,61 @@ import (
 	"time"
 )
 
-// lines passes log lines on in the background. A terminal that was stopped, a pipe that nobody reads and
-// a disk that hangs would otherwise hold up each goroutine that logs something, and so the whole node.
-// Lines for which there is no room are lost, and their number is logged. Only Write is safe for concurrent
-// use.
-type lines struct {
+// asyncWriter writes log lines in the background, so that a stopped terminal, an unread pipe or a
+// hung disk cannot block the node. If its queue is full, it drops lines and logs how many. Only
+// Write is safe for concurrent use.
+type asyncWriter struct {
 	out     io.Writer
-	waiting chan []byte // nil is the last one
-	lost    atomic.Int64
-	ended   chan struct{}
+	queue   chan []byte // nil marks the end
+	dropped atomic.Int64
+	done    chan struct{}
 }
 
 const (
-	maxLines   = 4096            // that wait
-	linesBound = 2 * time.Second // for the last ones to be written
+	maxLines     = 4096            // queue capacity
+	flushTimeout = 2 * time.Second // for writing the queued lines on close
 )
 
-func newLines(out io.Writer) *lines {
-	l := &lines{out: out, waiting: make(chan []byte, maxLines), ended: make(chan struct{})}
-	go l.run() // ends with close, or with the process if out hangs then
-	return l
+func newAsyncWriter(out io.Writer) *asyncWriter {
+	w := &asyncWriter{out: out, queue: make(chan []byte, maxLines), done: make(chan struct{})}
+	go w.run() // exits on close, or with the process if out is blocked
+	return w
 }
 
-// Write takes a line. It never waits and never fails.
-func (l *lines) Write(line []byte) (int, error) {
+// Write queues a line. It never blocks or fails.
+func (w *asyncWriter) Write(line []byte) (int, error) {
 	select {
-	case l.waiting <- bytes.Clone(line):
+	case w.queue <- bytes.Clone(line):
 	default:
-		l.lost.Add(1)
+		w.dropped.Add(1)
 	}
 	return len(line), nil
 }
 
-func (l *lines) run() {
-	defer close(l.ended)
-	for line := range l.waiting {
+func (w *asyncWriter) run() {
+	defer close(w.done)
+	for line := range w.queue {
 		if line == nil {
 			return
 		}
-		_, _ = l.out.Write(line) // there is no place to report it
-		if n := l.lost.Swap(0); n > 0 {
-			slog.New(slog.NewTextHandler(l.out, nil)).Warn("lines of the log are missing: they were not taken in time", "lines", n)
+		_, _ = w.out.Write(line) // there is nowhere to report the error
+		if n := w.dropped.Swap(0); n > 0 {
+			slog.New(slog.NewTextHandler(w.out, nil)).Warn("dropped log lines because the output was blocked", "lines", n)
 		}
 	}
 }
 
-// close writes what is waiting. It reports whether out was in time. Call it once.
-func (l *lines) close() bool {
-	limit := time.NewTimer(linesBound)
+// close flushes the queue and reports whether that finished in time. Call it only once.
+func (w *asyncWriter) close() bool {
+	limit := time.NewTimer(flushTimeout)
 	defer limit.Stop()
 	select {
-	case l.waiting <- nil:
+	case w.queue <- nil:
 	case <-limit.C:
 		return false
 	}
 	select {
-	case <-l.ended:
+	case <-w.done:
 		return true
 	case <-limit.C:
 		return false

@@ -6,48 +6,48 @@ import (
 	"testing"
 )
 
-// stopped is a reader of the log that has stopped until it is closed.
-type stopped struct {
-	begun chan struct{} // gets one element for the first line
-	goOn  chan struct{}
-	got   []string
+// blockedWriter blocks all writes until resume is closed.
+type blockedWriter struct {
+	started chan struct{} // signaled by the first write
+	resume  chan struct{}
+	got     []string
 }
 
-func (s *stopped) Write(line []byte) (int, error) {
+func (s *blockedWriter) Write(line []byte) (int, error) {
 	select {
-	case s.begun <- struct{}{}:
+	case s.started <- struct{}{}:
 	default:
 	}
-	<-s.goOn
+	<-s.resume
 	s.got = append(s.got, string(line))
 	return len(line), nil
 }
 
-// P7: who logs does not wait for a reader that has stopped. When that goes on it gets what has waited, and
-// learns how much is missing.
-func TestLoggingDoesNotWait(t *testing.T) {
+// P7: logging does not block on a stalled reader. When the reader resumes, it gets the queued lines
+// and a count of the dropped ones.
+func TestLoggingDoesNotBlock(t *testing.T) {
 	const extra = 10
-	out := &stopped{begun: make(chan struct{}, 1), goOn: make(chan struct{})}
-	l := newLines(out)
+	out := &blockedWriter{started: make(chan struct{}, 1), resume: make(chan struct{})}
+	l := newAsyncWriter(out)
 	write := func(i int) {
 		if n, err := fmt.Fprintf(l, "line %d", i); n == 0 || err != nil {
 			t.Error(n, err)
 		}
 	}
 	write(0)
-	<-out.begun
+	<-out.started
 	for i := range maxLines + extra {
 		write(1 + i)
 	}
-	close(out.goOn)
+	close(out.resume)
 	if !l.close() {
 		t.Fatal("the last lines were not written")
 	}
-	write(0) // changes nothing any more
+	write(0) // ignored after close
 	if n, last := len(out.got), fmt.Sprint("line ", maxLines); n != maxLines+2 || out.got[0] != "line 0" || out.got[n-1] != last {
-		t.Fatalf("read %d lines, the last one %q", n, out.got[n-1])
+		t.Fatalf("read %d lines, ending with %q", n, out.got[n-1])
 	}
 	if want := fmt.Sprintf("lines=%d", extra); !strings.Contains(out.got[1], want) {
-		t.Errorf("%q does not say %q", out.got[1], want)
+		t.Errorf("%q does not contain %q", out.got[1], want)
 	}
 }

@@ -15,18 +15,18 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/backup"
 )
 
-// stateEvery is how much time lies between two whole states that save adds.
-const stateEvery = 24 * time.Hour
+// snapshotInterval is the time between the full snapshots that save adds.
+const snapshotInterval = 24 * time.Hour
 
 // backupCall holds the arguments of a "holdfast backup" subcommand.
 type backupCall struct {
 	prog       program
-	place      backup.Store
+	store      backup.Store
 	cfg        *config.Config // of a stopped node; if Dir is empty, save reads from server
 	server     server
 	recipients []string
 	identity   string
-	keep       time.Duration
+	retention  time.Duration
 }
 
 func (p program) backupCommand() *cobra.Command {
@@ -49,7 +49,7 @@ the checksums are verified unless --identity is given.`,
 		Short:   "Delete backup files that are outside the retention period",
 		Example: "  holdfast backup prune /backups --keep 168h",
 	})
-	prune.Flags().DurationVar(&c.keep, "keep", 0, "retain everything needed to restore the last `DURATION`")
+	prune.Flags().DurationVar(&c.retention, "keep", 0, "retain everything needed to restore the last `DURATION`")
 	return commandGroup(&cobra.Command{
 		Use:   "backup",
 		Short: "List, verify, prune or save backups",
@@ -76,7 +76,7 @@ keep backups that no node can modify.` + connectionHelp,
 	set.StringVar(&c.cfg.Dir, "from", "", "read the data directory `DIR` instead of --server")
 	set.StringVar(&c.cfg.EncryptionKeyFile, "encryption-key-file", "", "key `FILE` of an encrypted data directory")
 	set.StringArrayVar(&c.recipients, "recipient", nil, "encrypt to this age public `KEY` (repeatable)")
-	c.server.flags(set)
+	c.server.addFlags(set)
 	return cmd
 }
 
@@ -86,7 +86,7 @@ func (c *backupCall) subcommand(run func(ctx context.Context) error, cmd *cobra.
 		if len(args) != 1 {
 			return usagef("expected one argument: the backup location")
 		}
-		if c.place, err = backup.Open(args[0]); err != nil {
+		if c.store, err = backup.Open(args[0]); err != nil {
 			return usageError{err}
 		}
 		return run(cmd.Context())
@@ -95,68 +95,68 @@ func (c *backupCall) subcommand(run func(ctx context.Context) error, cmd *cobra.
 }
 
 func (c *backupCall) list(ctx context.Context) error {
-	all, err := backup.List(ctx, c.place)
+	all, err := backup.List(ctx, c.store)
 	if err != nil {
 		return err
 	}
 	table := tabwriter.NewWriter(c.prog.stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "FROM\tTO\tSTATES\tMB\tCLUSTER")
+	fmt.Fprintln(table, "FROM\tTO\tSNAPSHOTS\tMB\tCLUSTER")
 	for i := range all {
 		b := &all[i]
-		fmt.Fprintf(table, "%s\t%s\t%d\t%.1f\t%s\n", second(b.From), second(b.To), b.States(), float64(b.Bytes)/1e6, b.Cluster)
+		fmt.Fprintf(table, "%s\t%s\t%d\t%.1f\t%s\n", formatSeconds(b.From), formatSeconds(b.To), b.States(), float64(b.Bytes)/1e6, b.Cluster)
 	}
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	c.gaps(all)
+	c.printGaps(all)
 	return nil
 }
 
-// gaps says of which times there is no backup.
-func (c *backupCall) gaps(all []backup.Backup) {
+// printGaps prints the time ranges that no backup covers.
+func (c *backupCall) printGaps(all []backup.Backup) {
 	for _, gap := range backup.Gaps(all) {
-		fmt.Fprintf(c.prog.stdout, "%s to %s: there is no backup of %s\n", second(gap.From), second(gap.To), gap.Cluster)
+		fmt.Fprintf(c.prog.stdout, "%s to %s: no backup of cluster %s\n", formatSeconds(gap.From), formatSeconds(gap.To), gap.Cluster)
 	}
 }
 
-// second is cluster time, ms, as --at takes it.
-func second(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+// formatSeconds formats a cluster time in ms in the form that --at accepts.
+func formatSeconds(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
 func (c *backupCall) verify(ctx context.Context) error {
 	keys, err := backup.Identities(c.identity)
 	if err != nil {
 		return err
 	}
-	all, err := backup.List(ctx, c.place)
+	all, err := backup.List(ctx, c.store)
 	if err == nil && len(all) == 0 {
-		err = errors.New("there are no backups")
+		err = errors.New("no backups found")
 	}
 	if err != nil {
 		return err
 	}
-	logger := c.prog.warnings()
-	c.gaps(all)
+	logger := c.prog.warningLogger()
+	c.printGaps(all)
 	for i := range all {
-		b, done := &all[i], "intact, and restored in memory"
-		err := node.VerifyBackup(ctx, b, c.place, keys, logger)
+		b, done := &all[i], "intact, restored in memory"
+		err := node.VerifyBackup(ctx, b, c.store, keys, logger)
 		if errors.Is(err, backup.ErrEncrypted) {
-			done = "the checksums match; it is encrypted, so --identity is needed to restore it in memory"
-			err = b.Check(ctx, c.place)
+			done = "checksums match; pass --identity to decrypt and restore it in memory"
+			err = b.Check(ctx, c.store)
 		}
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(c.prog.stdout, "%s to %s: %s\n", second(b.From), second(b.To), done)
+		fmt.Fprintf(c.prog.stdout, "%s to %s: %s\n", formatSeconds(b.From), formatSeconds(b.To), done)
 	}
 	return nil
 }
 
 func (c *backupCall) prune(ctx context.Context) error {
-	if c.keep <= 0 {
+	if c.retention <= 0 {
 		return usagef("--keep needs a duration such as 168h")
 	}
-	removed, err := backup.PruneAll(ctx, c.place, c.keep)
-	fmt.Fprintf(c.prog.stdout, "%d files were removed\n", removed)
+	removed, err := backup.PruneAll(ctx, c.store, c.retention)
+	fmt.Fprintf(c.prog.stdout, "removed %d files\n", removed)
 	return err
 }
 
@@ -165,11 +165,11 @@ func (c *backupCall) save(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("--recipient: %w", err)
 	}
-	logger := c.prog.warnings()
-	w := &backup.Writer{Store: c.place, Release: c.prog.version, Every: stateEvery, To: to, Log: logger}
+	logger := c.prog.warningLogger()
+	w := &backup.Writer{Store: c.store, Release: c.prog.version, Every: snapshotInterval, To: to, Log: logger}
 	if c.cfg.Dir != "" {
 		if err = node.SaveBackup(ctx, c.cfg, logger, w); err == nil {
-			fmt.Fprint(c.prog.stdout, filesOfOne)
+			fmt.Fprint(c.prog.stdout, offlineBackupNote)
 		}
 	} else {
 		err = c.saveRunning(ctx, w)
@@ -180,9 +180,9 @@ func (c *backupCall) save(ctx context.Context) error {
 	return c.list(ctx)
 }
 
-// filesOfOne is what to know about a backup that was made of the files of a node.
-const filesOfOne = `Saved are the files of one node. If it had lost the others before it was stopped, its last entries are
-writes that the cluster has never acknowledged. So they are kept apart from what the cluster saves itself.
+// offlineBackupNote is printed after a backup from a stopped node's data directory.
+const offlineBackupNote = `This backup comes from a single node's files. If that node lost contact with the cluster before it
+stopped, its last entries were never acknowledged, so it is stored separately from the cluster's backups.
 `
 
 // saveRunning saves the log of a running node.

@@ -11,91 +11,91 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// young is a log with one entry and an empty state.
-type young struct{}
+// shortLog is a log with one entry and an empty snapshot.
+type shortLog struct{}
 
-func (young) Last() uint64 { return 1 }
+func (shortLog) Last() uint64 { return 1 }
 
-func (young) Entry(uint64) (backup.Entry, error) {
-	return backup.Entry{Index: 1, Term: 1, Type: 1, At: 1_800_000_000_000}, nil // raft's own
+func (shortLog) Entry(uint64) (backup.Entry, error) {
+	// A Raft-internal entry.
+	return backup.Entry{Index: 1, Term: 1, Type: 1, At: 1_800_000_000_000}, nil
 }
 
-func (young) State(context.Context, bool) (*backup.State, error) {
+func (shortLog) State(context.Context, bool) (*backup.State, error) {
 	return &backup.State{At: 1_800_000_000_000, Contents: io.NopCloser(strings.NewReader(""))}, nil
 }
 
-func (young) Past(uint64) (*backup.State, error) { return nil, backup.ErrGone }
+func (shortLog) Past(uint64) (*backup.State, error) { return nil, backup.ErrGone }
 
-// grown is the same log later. Entries are missing.
-type grown struct{ young }
+// compactedLog is shortLog at a later time, with the intervening entries missing.
+type compactedLog struct{ shortLog }
 
-func (grown) Last() uint64 { return 9 }
+func (compactedLog) Last() uint64 { return 9 }
 
-func (grown) Entry(index uint64) (backup.Entry, error) {
+func (compactedLog) Entry(index uint64) (backup.Entry, error) {
 	if index < 9 {
 		return backup.Entry{}, backup.ErrGone
 	}
 	return backup.Entry{Index: 9, Term: 1, Type: 1, At: 1_800_000_060_000}, nil
 }
 
-func (grown) State(context.Context, bool) (*backup.State, error) {
+func (compactedLog) State(context.Context, bool) (*backup.State, error) {
 	return &backup.State{Index: 9, Term: 1, At: 1_800_000_060_000, Contents: io.NopCloser(strings.NewReader(""))}, nil
 }
 
-// A gap in the backups is listed.
 func TestGapsAreListed(t *testing.T) {
-	place := testkit.MemoryDir(t)
-	store, err := backup.Open(place)
+	location := testkit.MemoryDir(t)
+	store, err := backup.Open(location)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, from := range []backup.Source{young{}, grown{}} {
+	for _, from := range []backup.Source{shortLog{}, compactedLog{}} {
 		w := backup.Writer{Store: store, Cluster: "c1", Log: slog.New(slog.DiscardHandler)}
 		if _, err := w.Save(t.Context(), from); err != nil {
 			t.Fatal(err)
 		}
 	}
-	const gap = "2027-01-15T08:00:00Z to 2027-01-15T08:01:00Z: there is no backup of c1"
+	const gap = "2027-01-15T08:00:00Z to 2027-01-15T08:01:00Z: no backup of cluster c1"
 	for _, command := range []string{"list", "verify"} {
-		if o := runProgram(t, nil, nil, "backup", command, place); !strings.Contains(o.stdout, gap) {
+		if o := runProgram(t, nil, nil, "backup", command, location); !strings.Contains(o.stdout, gap) {
 			t.Errorf("%s: got %+v", command, o)
 		}
 	}
 }
 
-// The subcommands of backup find the backups, and say what is wrong with their arguments.
+// The backup subcommands operate on a backup location and reject invalid arguments.
 func TestBackupArguments(t *testing.T) {
-	place := testkit.MemoryDir(t)
-	store, err := backup.Open(place)
+	location := testkit.MemoryDir(t)
+	store, err := backup.Open(location)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w := backup.Writer{Store: store, Cluster: "c1", Log: slog.New(slog.DiscardHandler)}
-	if _, err := w.Save(t.Context(), young{}); err != nil {
+	if _, err := w.Save(t.Context(), shortLog{}); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
 		args string
 		code int
-		says string
+		want string
 	}{
-		{"list PLACE", exitOK, "2027-01-15T08:00:00Z  2027-01-15T08:00:00Z  1       0.0  c1"},
-		{"verify PLACE", exitOK, "2027-01-15T08:00:00Z to 2027-01-15T08:00:00Z: intact"},
-		{"prune PLACE --keep 1h", exitOK, "0 files were removed"},
+		{"list LOCATION", exitOK, "2027-01-15T08:00:00Z  2027-01-15T08:00:00Z  1          0.0  c1"},
+		{"verify LOCATION", exitOK, "2027-01-15T08:00:00Z to 2027-01-15T08:00:00Z: intact"},
+		{"prune LOCATION --keep 1h", exitOK, "removed 0 files"},
 		{"help", exitOK, "holdfast backup prune"},
 		{"--help", exitOK, "holdfast backup prune"},
-		{"verify PLACE/none", exitFailed, "there are no backups"},
-		{"verify PLACE --identity PLACE/none", exitFailed, "no such file"},
-		{"save PLACE --from PLACE/none", exitFailed, "holds no node of a cluster"},
-		{"save PLACE --from PLACE --recipient hunter2", exitFailed, "--recipient"},
+		{"verify LOCATION/none", exitFailed, "no backups found"},
+		{"verify LOCATION --identity LOCATION/none", exitFailed, "no such file"},
+		{"save LOCATION --from LOCATION/none", exitFailed, "holds no node of a cluster"},
+		{"save LOCATION --from LOCATION --recipient hunter2", exitFailed, "--recipient"},
 		{"", exitUsage, "expected a subcommand: list, verify, prune, save"},
 		{"list", exitUsage, "expected one argument: the backup location"},
-		{"prune PLACE", exitUsage, "--keep needs a duration"},
-		{"save PLACE --server 127.0.0.1:1", exitFailed, "refused"},
-		{"list PLACE --such 1", exitUsage, "--such"},
+		{"prune LOCATION", exitUsage, "--keep needs a duration"},
+		{"save LOCATION --server 127.0.0.1:1", exitFailed, "refused"},
+		{"list LOCATION --such 1", exitUsage, "--such"},
 	} {
-		args := append([]string{"backup"}, strings.Fields(strings.ReplaceAll(c.args, "PLACE", place))...)
-		if o := runProgram(t, nil, nil, args...); o.code != c.code || !strings.Contains(o.stdout+o.stderr, c.says) {
+		args := append([]string{"backup"}, strings.Fields(strings.ReplaceAll(c.args, "LOCATION", location))...)
+		if o := runProgram(t, nil, nil, args...); o.code != c.code || !strings.Contains(o.stdout+o.stderr, c.want) {
 			t.Errorf("%s: got %+v", c.args, o)
 		}
 	}

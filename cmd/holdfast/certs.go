@@ -16,14 +16,14 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// certDays is what most programs accept at most of an authority that is not public.
+	// certDays is the longest validity that most clients accept from a private CA.
 	certDays = 825
-	// installed is where the printed lines expect the files of a node.
-	installed = "/etc/holdfast"
+	// installDir is where the printed instructions put a node's files.
+	installDir = "/etc/holdfast"
 )
 
-// certsOrder is what the arguments of "holdfast certs" ask for.
-type certsOrder struct {
+// certsOptions holds the flags of "holdfast certs".
+type certsOptions struct {
 	dir                   string
 	nodes, clients        []string
 	days                  int
@@ -31,7 +31,7 @@ type certsOrder struct {
 }
 
 func (p program) certsCommand() *cobra.Command {
-	var o certsOrder
+	var o certsOptions
 	cmd := &cobra.Command{
 		Use:   "certs",
 		Short: "Create or renew TLS certificates for nodes and clients",
@@ -61,11 +61,11 @@ files and renew again.`,
 	return cmd
 }
 
-// run makes the certificates and says what to do with them.
-func (o certsOrder) run(out io.Writer, now time.Time) error {
-	orders := o.named()
-	if len(orders) == 0 && pki.Empty(o.dir) {
-		return fmt.Errorf("there are no certificates in %s to renew; to make some: --node n1=10.0.0.1 --client app", o.dir)
+// run issues the certificates and prints installation instructions.
+func (o certsOptions) run(out io.Writer, now time.Time) error {
+	requests := o.requests()
+	if len(requests) == 0 && pki.Empty(o.dir) {
+		return fmt.Errorf("no certificates in %s to renew; to create some, pass for example --node n1=10.0.0.1 --client app", o.dir)
 	}
 	authority, err := pki.OpenAuthority(o.dir, now)
 	if err != nil {
@@ -77,54 +77,53 @@ func (o certsOrder) run(out io.Writer, now time.Time) error {
 			return err
 		}
 	}
-	if len(orders) == 0 || o.newAuthority {
-		present, err := authority.Present()
+	if len(requests) == 0 || o.newAuthority {
+		existing, err := authority.Present()
 		if err != nil {
 			return err
 		}
-		orders = merge(present, orders)
+		requests = merge(existing, requests)
 	}
 	var list []pki.Issued
-	for _, order := range orders {
-		order.Life, order.NewKey = time.Duration(o.days)*day, o.newKeys
-		issued, err := authority.Issue(order)
+	for _, request := range requests {
+		request.Life, request.NewKey = time.Duration(o.days)*day, o.newKeys
+		issued, err := authority.Issue(request)
 		if err != nil {
 			return err
 		}
 		list = append(list, issued)
 	}
-	report(out, authority, list, fresh)
+	printIssued(out, authority, list, fresh)
 	return nil
 }
 
-// named returns the orders for the nodes and clients of the command line.
-func (o certsOrder) named() (orders []pki.Order) {
+// requests returns the certificate requests for the --node and --client flags.
+func (o certsOptions) requests() (requests []pki.Order) {
 	for _, node := range o.nodes {
 		name, addresses, given := strings.Cut(node, "=")
-		order := pki.Order{Name: name, Node: true}
+		request := pki.Order{Name: name, Node: true}
 		if given {
-			order.Addresses = strings.Split(addresses, ",")
+			request.Addresses = strings.Split(addresses, ",")
 		}
-		orders = append(orders, order)
+		requests = append(requests, request)
 	}
 	for _, name := range o.clients {
-		orders = append(orders, pki.Order{Name: name})
+		requests = append(requests, pki.Order{Name: name})
 	}
-	return orders
+	return requests
 }
 
-// merge returns the present orders, replaced by named ones of the same name, and the other named
-// ones.
-func merge(present, named []pki.Order) []pki.Order {
-	present = slices.DeleteFunc(present, func(p pki.Order) bool {
+// merge combines two lists of requests; named overrides entries of existing with the same name.
+func merge(existing, named []pki.Order) []pki.Order {
+	existing = slices.DeleteFunc(existing, func(p pki.Order) bool {
 		return slices.ContainsFunc(named, func(n pki.Order) bool { return n.Name == p.Name })
 	})
-	return append(present, named...)
+	return append(existing, named...)
 }
 
-// report says what was made and what to do with it.
-func report(out io.Writer, authority *pki.Authority, list []pki.Issued, fresh bool) {
-	short := false // the authority ends before the certificates would
+// printIssued lists the issued certificates and explains how to install them.
+func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fresh bool) {
+	short := false // validity was cut short by the CA's expiry
 	for _, c := range list {
 		kind := "client"
 		if c.Node {
@@ -135,31 +134,31 @@ func report(out io.Writer, authority *pki.Authority, list []pki.Issued, fresh bo
 		short = short || !c.Until.Before(authority.Until())
 	}
 	if short {
-		fmt.Fprint(out, "\nThe authority ends on that day, too. Replace it in time: --new-authority\n")
+		fmt.Fprint(out, "\nThe CA expires on the same day. Replace it before then with --new-authority.\n")
 	}
 	if authority.Made() {
-		fmt.Fprintf(out, "\nThe authority is new. Its private key is %s.\nWhoever has that file can make certificates that your nodes accept: keep it off the nodes.\n", authority.KeyPath())
+		fmt.Fprintf(out, "\nCreated a new CA. Its private key is %s.\nAnyone with that file can issue certificates that your nodes accept, so keep it off the nodes.\n", authority.KeyPath())
 	}
 	if previous := authority.Previous(); previous != "" {
-		fmt.Fprintf(out, "\nThe authority before it is still trusted. When all folders are copied, remove\n%s.* and renew again.\n", strings.TrimSuffix(previous, ".crt"))
+		fmt.Fprintf(out, "\nThe previous CA is still trusted. After installing all the new files, delete\n%s.* and renew again.\n", strings.TrimSuffix(previous, ".crt"))
 	}
-	fmt.Fprint(out, "\nCopy the files of each node to its machine. Only the user of holdfast should read tls.key:\n")
+	fmt.Fprint(out, "\nCopy each node's files to its machine, and make tls.key readable only by the holdfast user:\n")
 	for _, c := range list {
 		if c.Node {
-			fmt.Fprintf(out, "  scp %s/* %s:%s/\n", c.Folder, c.Addresses[0], installed)
+			fmt.Fprintf(out, "  scp %s/* %s:%s/\n", c.Folder, c.Addresses[0], installDir)
 		}
 	}
 	if fresh {
-		reportSettings(out, list)
+		printTLSSetup(out, list)
 		return
 	}
-	fmt.Fprint(out, "Running nodes take the new files without a restart.\n")
+	fmt.Fprint(out, "Running nodes reload the new files without a restart.\n")
 }
 
-// reportSettings says how nodes and clients use their first certificates.
-func reportSettings(out io.Writer, list []pki.Issued) {
+// printTLSSetup explains how to configure nodes and clients for TLS.
+func printTLSSetup(out io.Writer, list []pki.Issued) {
 	fmt.Fprint(out, "\nAdd these lines to the configuration of every node:\n")
-	for _, line := range secureLines {
+	for _, line := range tlsOnlyDirectives {
 		fmt.Fprintf(out, "  %s\n", line)
 	}
 	host := "HOST"
@@ -168,19 +167,19 @@ func reportSettings(out io.Writer, list []pki.Issued) {
 	}
 	if at := slices.IndexFunc(list, func(c pki.Issued) bool { return !c.Node }); at >= 0 {
 		file := func(name string) string { return path.Join(list[at].Folder, name) }
-		fmt.Fprintf(out, "\nA client needs the files of its folder:\n  redis-cli --tls --cacert %s --cert %s --key %s -h %s\n",
+		fmt.Fprintf(out, "\nClients connect with the files in their directory:\n  redis-cli --tls --cacert %s --cert %s --key %s -h %s\n",
 			file(pki.AuthorityFile), file(pki.CertFile), file(pki.KeyFile), host)
 	}
 }
 
-// secureLines are the directives of a node that speaks TLS only.
-var secureLines = []string{
+// tlsOnlyDirectives configure a node to accept only TLS connections.
+var tlsOnlyDirectives = []string{
 	"port 0",
 	"tls-port 6379",
 	"sentinel-port 0",
 	"sentinel-tls-port 26379",
 	"tls-replication yes",
-	"tls-cert-file " + installed + "/" + pki.CertFile,
-	"tls-key-file " + installed + "/" + pki.KeyFile,
-	"tls-ca-cert-file " + installed + "/" + pki.AuthorityFile,
+	"tls-cert-file " + installDir + "/" + pki.CertFile,
+	"tls-key-file " + installDir + "/" + pki.KeyFile,
+	"tls-ca-cert-file " + installDir + "/" + pki.AuthorityFile,
 }

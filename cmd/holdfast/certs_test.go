@@ -9,9 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// One command makes the certificates of a cluster and its clients. Its output has the lines for the
-// configuration, which the node understands. Another command renews everything.
-func TestCertificatesOfAClusterAreOneCommand(t *testing.T) {
+// One command issues all certificates and prints valid directives for them. Another renews them.
+func TestCertsIssuesAndRenews(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	o := runProgram(t, nil, nil, "certs", "--dir", dir, "--node", "n1=10.0.0.1,n1.example", "--node", "n2=10.0.0.2", "--client", "app")
 	if o.code != exitOK || o.cfg != nil {
@@ -19,7 +18,7 @@ func TestCertificatesOfAClusterAreOneCommand(t *testing.T) {
 	}
 	for _, want := range []string{"10.0.0.1 n1.example\n", "scp " + dir + "/n2/* 10.0.0.2:", "--cacert " + dir + "/app/ca.crt", "keep it off the nodes"} {
 		if !strings.Contains(o.stdout, want) {
-			t.Errorf("the output lacks %q:\n%s", want, o.stdout)
+			t.Errorf("output is missing %q:\n%s", want, o.stdout)
 		}
 	}
 	_, lines, _ := strings.Cut(o.stdout, "configuration of every node:\n")
@@ -29,8 +28,8 @@ func TestCertificatesOfAClusterAreOneCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg, err := config.Load(config.Sources{File: file, ReadFile: os.ReadFile})
-	if err != nil || cfg.TLS.Port != 6379 || cfg.TLS.KeyFile != installed+"/tls.key" || !cfg.TLSReplication {
-		t.Errorf("the lines for the configuration give %+v, %v", cfg, err)
+	if err != nil || cfg.TLS.Port != 6379 || cfg.TLS.KeyFile != installDir+"/tls.key" || !cfg.TLSReplication {
+		t.Errorf("the printed directives load as %+v, %v", cfg, err)
 	}
 
 	o = runProgram(t, nil, nil, "certs", "--dir", dir)
@@ -43,8 +42,8 @@ func TestCertificatesOfAClusterAreOneCommand(t *testing.T) {
 	}
 }
 
-// Wrong arguments, and a directory with nothing to renew, are explained, and make no files.
-func TestWrongArgumentsMakeNoCertificates(t *testing.T) {
+// Invalid arguments and an empty directory produce an error and no files.
+func TestCertsRejectsInvalidArguments(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	for want, args := range map[string][]string{
 		"no certificates in " + dir: {},
@@ -57,7 +56,7 @@ func TestWrongArgumentsMakeNoCertificates(t *testing.T) {
 		}
 	}
 	if _, err := os.Stat(dir); err == nil {
-		t.Error("a directory was made")
+		t.Error("a directory was created")
 	}
 	if o := runProgram(t, nil, nil, "certs", "help"); o.code != exitOK || !strings.Contains(o.stdout, "--new-authority") {
 		t.Errorf("got exit code %d and %q", o.code, o.stdout)

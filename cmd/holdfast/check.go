@@ -28,10 +28,10 @@ summarize the resulting node. Exits with 2 if a node would not start.`,
 }
 
 func (p program) checkConfig(_ context.Context, args []string) error {
-	cfg, rows, err := p.explained(args)
+	cfg, rows, err := p.explainFiles(args)
 	table := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
-		fmt.Fprintf(table, "%s\t%s\t%s\n", row.Place, row.Name, cmp.Or(row.Becomes, "honoured"))
+		fmt.Fprintf(table, "%s\t%s\t%s\n", row.Place, row.Name, cmp.Or(row.Becomes, "honored"))
 	}
 	_ = table.Flush()
 	if err == nil {
@@ -47,27 +47,27 @@ func (p program) checkConfig(_ context.Context, args []string) error {
 	return nil
 }
 
-// explained loads the files among the arguments: one configuration file, one sentinel.conf, or both.
-func (p program) explained(args []string) (*config.Config, []config.Row, error) {
+// explainFiles loads a config file, a sentinel.conf or both, telling them apart by their contents.
+func (p program) explainFiles(args []string) (*config.Config, []config.Row, error) {
 	files, flags, err := config.Args(args)
 	if err != nil {
 		return nil, nil, err
 	}
-	src := p.machine()
+	src := p.baseSources()
 	sentinel := ""
 	for _, path := range files {
 		text, err := os.ReadFile(path) //nolint:gosec // the caller's file
 		if err != nil {
 			return nil, nil, err
 		}
-		place := &src.File
+		location := &src.File
 		if config.IsSentinelFile(text) {
-			place = &sentinel
+			location = &sentinel
 		}
-		if *place != "" {
-			return nil, nil, errors.New("one configuration file and one sentinel.conf can be checked together")
+		if *location != "" {
+			return nil, nil, errors.New("expected at most one config file and one sentinel.conf")
 		}
-		*place = path
+		*location = path
 	}
 	if sentinel != "" {
 		src.Flags = []config.Setting{{Name: "sentinel-config", Value: sentinel}}
@@ -76,14 +76,14 @@ func (p program) explained(args []string) (*config.Config, []config.Row, error) 
 	return config.Explain(src)
 }
 
-// describe says what a node with this configuration is.
+// describe prints a summary of the node that cfg configures.
 func describe(w io.Writer, cfg *config.Config) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(table, "\ndata port\t%s\n", ports(cfg.Port, cfg.TLS.Port))
-	fmt.Fprintf(table, "Sentinel port\t%s\n", ports(cfg.SentinelPort, cfg.SentinelTLS.Port))
-	fmt.Fprintf(table, "port for Redis Cluster\t%s\n", ports(cfg.ClusterPorts()))
-	fmt.Fprintf(table, "raft port\t%s; the nodes must reach each other there\n", ports(cfg.RaftPort, 0))
-	fmt.Fprintf(table, "metrics port\t%s\n", ports(cfg.MetricsPort, 0))
+	fmt.Fprintf(table, "\ndata port\t%s\n", formatPorts(cfg.Port, cfg.TLS.Port))
+	fmt.Fprintf(table, "Sentinel port\t%s\n", formatPorts(cfg.SentinelPort, cfg.SentinelTLS.Port))
+	fmt.Fprintf(table, "Redis Cluster port\t%s\n", formatPorts(cfg.ClusterPorts()))
+	fmt.Fprintf(table, "raft port\t%s; must be reachable from the other nodes\n", formatPorts(cfg.RaftPort, 0))
+	fmt.Fprintf(table, "metrics port\t%s\n", formatPorts(cfg.MetricsPort, 0))
 	fmt.Fprintf(table, "master name\t%s\n", strings.Join(cfg.MasterNames, ", "))
 	if cfg.ReplicaOf != "" {
 		fmt.Fprintf(table, "joins the cluster of\t%s\n", cfg.ReplicaOf)
@@ -94,8 +94,8 @@ func describe(w io.Writer, cfg *config.Config) {
 	}
 }
 
-// ports describes the port without TLS and the one with it; 0 is none.
-func ports(plain, secure int) string {
+// formatPorts describes a plaintext and a TLS port, where 0 means disabled.
+func formatPorts(plain, secure int) string {
 	var list []string
 	if plain != 0 {
 		list = append(list, strconv.Itoa(plain))

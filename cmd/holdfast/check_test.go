@@ -8,48 +8,48 @@ import (
 	"testing"
 )
 
-// check-config explains each line of a redis.conf and a sentinel.conf, in any order, and the node
-// that they make. It starts none.
+// check-config explains each line of a redis.conf and a sentinel.conf, given in either order,
+// without starting a node.
 func TestCheckConfig(t *testing.T) {
 	dir := t.TempDir()
-	place := func(name, text string) string {
+	location := func(name, text string) string {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		return path
 	}
-	redis := place("redis.conf", "port 7000\nappendfsync everysec\nrequirepass s3cret\nsyslog-enabled yes\nreplicaof 10.0.0.1 7000\n")
-	sentinel := place("sentinel.conf", "port 27000\nsentinel monitor sessions 10.0.0.1 7000 2\nsentinel auth-pass sessions s3cret\n")
+	redis := location("redis.conf", "port 7000\nappendfsync everysec\nrequirepass s3cret\nsyslog-enabled yes\nreplicaof 10.0.0.1 7000\n")
+	sentinel := location("sentinel.conf", "port 27000\nsentinel monitor sessions 10.0.0.1 7000 2\nsentinel auth-pass sessions s3cret\n")
 	o := runProgram(t, nil, nil, "check-config", sentinel, redis, "--metrics-port", "0")
 	if o.code != exitOK || o.cfg != nil || o.stderr != "" {
 		t.Fatalf("got %+v", o)
 	}
 	for _, want := range []string{
-		`redis.conf:1 +port +honoured`, `redis.conf:2 +appendfsync +exceeded: every write`, `redis.conf:4 +syslog-enabled +not yet`,
+		`redis.conf:1 +port +honored`, `redis.conf:2 +appendfsync +exceeded: every write`, `redis.conf:4 +syslog-enabled +not yet`,
 		`sentinel.conf:1 +port +sentinel-port`, `sentinel.conf:2 +sentinel monitor +master-name`, `sentinel.conf:3 +sentinel auth-pass +no effect`,
 		`data port +7000`, `Sentinel port +27000`, `raft port +17000`, `metrics port +none`, `master name +sessions`, `joins the cluster of +10.0.0.1 7000`,
 	} {
 		if !regexp.MustCompile(want).MatchString(o.stdout) {
-			t.Errorf("the output lacks %q:\n%s", want, o.stdout)
+			t.Errorf("output is missing %q:\n%s", want, o.stdout)
 		}
 	}
 	if strings.Contains(o.stdout, "s3cret") {
-		t.Errorf("the output has a password:\n%s", o.stdout)
+		t.Errorf("output contains a password:\n%s", o.stdout)
 	}
-	wrong := place("wrong.conf", "port 7000\nprot 5\nloadmodule /a.so\n")
+	wrong := location("wrong.conf", "port 7000\nprot 5\nloadmodule /a.so\n")
 	o = runProgram(t, nil, nil, "check-config", wrong)
-	if o.code == exitOK || !strings.Contains(o.stdout, "honoured") || !strings.Contains(o.stderr, wrong+":2: unknown directive 'prot'") ||
+	if o.code == exitOK || !strings.Contains(o.stdout, "honored") || !strings.Contains(o.stderr, wrong+":2: unknown directive 'prot'") ||
 		!strings.Contains(o.stderr, wrong+":3: loadmodule") {
 		t.Errorf("got %+v", o)
 	}
-	unfit := place("unfit.conf", "user a on >s3cret db=1\ntls-port 6380\ntls-cert-file /nowhere.crt\ntls-key-file /nowhere.key\nbackup-to s3://bucket\n")
-	o = runProgram(t, nil, nil, "check-config", unfit)
+	invalid := location("unfit.conf", "user a on >s3cret db=1\ntls-port 6380\ntls-cert-file /nowhere.crt\ntls-key-file /nowhere.key\nbackup-to s3://bucket\n")
+	o = runProgram(t, nil, nil, "check-config", invalid)
 	if o.code == exitOK || !strings.Contains(o.stderr, "user a: rules about databases") || !strings.Contains(o.stderr, "/nowhere.crt") ||
 		!strings.Contains(o.stderr, "backup-to: the bucket URL must have the form") {
 		t.Errorf("users, certificates and backups: %+v", o)
 	}
-	if o := runProgram(t, nil, nil, "check-config", redis, wrong); o.code == exitOK || !strings.Contains(o.stderr, "one configuration file and one sentinel.conf") {
-		t.Errorf("two of a kind: %+v", o)
+	if o := runProgram(t, nil, nil, "check-config", redis, wrong); o.code == exitOK || !strings.Contains(o.stderr, "one config file and one sentinel.conf") {
+		t.Errorf("two config files: %+v", o)
 	}
 }

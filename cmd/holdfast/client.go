@@ -18,13 +18,12 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// server is the running node that a subcommand speaks to. The flags are those of redis-cli, as far
-// as it has them.
+// server holds the connection flags for a running node. Flag names follow redis-cli where possible.
 type server struct {
-	addr, user           string
-	tls, insecure        bool
-	authority, cert, key string // files
-	name                 string // in the certificate, "" for the host of addr
+	addr, user        string
+	tls, insecure     bool
+	caCert, cert, key string // file paths
+	name              string // TLS server name; "" for the host in addr
 }
 
 // connectionHelp ends the help text of commands that connect to a node.
@@ -35,19 +34,19 @@ The password is read from REDISCLI_AUTH or, if that is unset, HOLDFAST_REQUIREPA
 const (
 	defaultServer = "127.0.0.1:6379"
 	defaultPort   = "6379"
-	maxAnswer     = 80 << 20 // bytes of a reply; the largest are entries of the log
+	maxReplyBytes = 80 << 20 // the largest replies contain log entries
 )
 
-// passwords are the environment variables that may have the password, the first one first. A node
-// that is set up by its environment has the second one, so that commands work beside it as they are.
-var passwords = [...]string{"REDISCLI_AUTH", config.EnvName("requirepass")}
+// passwordVars are the environment variables that supply the password, in order of precedence. The
+// second lets commands run unchanged in a node's own environment.
+var passwordVars = [...]string{"REDISCLI_AUTH", config.EnvName("requirepass")}
 
-// flags adds the flags of a server to a subcommand.
-func (s *server) flags(set *pflag.FlagSet) {
+// addFlags registers the connection flags.
+func (s *server) addFlags(set *pflag.FlagSet) {
 	set.StringVar(&s.addr, "server", defaultServer, "data port of any node, as `HOST:PORT`")
 	set.StringVar(&s.user, "user", "", "authenticate as the ACL user `NAME`")
 	set.BoolVar(&s.tls, "tls", false, "connect with TLS")
-	set.StringVar(&s.authority, "cacert", "", "TLS CA certificate `FILE` (default: system roots)")
+	set.StringVar(&s.caCert, "cacert", "", "TLS CA certificate `FILE` (default: system roots)")
 	set.StringVar(&s.cert, "cert", "", "TLS client certificate `FILE`")
 	set.StringVar(&s.key, "key", "", "TLS client private key `FILE`")
 	set.StringVar(&s.name, "sni", "", "TLS server `NAME` (default: the --server host)")
@@ -60,12 +59,11 @@ func (s *server) attach(cmd *cobra.Command, run func(ctx context.Context) error)
 	cmd.Args = noArgs
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return run(cmd.Context()) }
 	cmd.Flags().SortFlags = false
-	s.flags(cmd.Flags())
+	s.addFlags(cmd.Flags())
 	return cmd
 }
 
-// dial connects to the server and logs in, with the password in environ if there is one. The caller
-// closes the connection.
+// dial connects and authenticates. The caller must close the connection.
 func (s *server) dial(ctx context.Context, environ []string) (*connection, error) {
 	addr := s.addr
 	if _, _, err := net.SplitHostPort(addr); err != nil {
@@ -75,7 +73,7 @@ func (s *server) dial(ctx context.Context, environ []string) (*connection, error
 		DialContext(ctx context.Context, network, addr string) (net.Conn, error)
 	} = new(net.Dialer)
 	if s.tls {
-		secure, err := s.secure()
+		secure, err := s.tlsConfig()
 		if err != nil {
 			return nil, err
 		}
@@ -83,27 +81,26 @@ func (s *server) dial(ctx context.Context, environ []string) (*connection, error
 	}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return nil, hint(err, s.tls)
+		return nil, withRemedy(err, s.tls)
 	}
 	c := &connection{conn, bufio.NewReader(conn), s.tls}
 	if err := s.login(ctx, c, environ); err != nil {
-		_ = c.Close() // nothing else was sent
+		_ = c.Close() // the login error takes precedence
 		return nil, err
 	}
 	return c, nil
 }
 
-// secure is how to use TLS.
-func (s *server) secure() (*tls.Config, error) {
-	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: s.name, InsecureSkipVerify: s.insecure} //nolint:gosec // only if asked for
-	if s.authority != "" {
-		text, err := os.ReadFile(s.authority)
+func (s *server) tlsConfig() (*tls.Config, error) {
+	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: s.name, InsecureSkipVerify: s.insecure} //nolint:gosec // only with --insecure
+	if s.caCert != "" {
+		text, err := os.ReadFile(s.caCert)
 		if err != nil {
 			return nil, err
 		}
 		c.RootCAs = x509.NewCertPool()
 		if !c.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("there is no certificate in %s", s.authority)
+			return nil, fmt.Errorf("no certificate found in %s", s.caCert)
 		}
 	}
 	if s.cert != "" || s.key != "" {
@@ -116,10 +113,10 @@ func (s *server) secure() (*tls.Config, error) {
 	return c, nil
 }
 
-// login logs in if there is a password or a user.
+// login authenticates if a password or user is set.
 func (s *server) login(ctx context.Context, c *connection, environ []string) error {
 	password := ""
-	for _, name := range passwords {
+	for _, name := range passwordVars {
 		for _, entry := range environ {
 			if value, ok := strings.CutPrefix(entry, name+"="); ok {
 				password = cmp.Or(password, value)
@@ -131,32 +128,32 @@ func (s *server) login(ctx context.Context, c *connection, environ []string) err
 	}
 	_, err := c.do(ctx, "AUTH", cmp.Or(s.user, "default"), password)
 	if err != nil && s.user == "" && strings.Contains(err.Error(), "without any password configured") {
-		return nil // the variable is there for another server
+		return nil // the variable is meant for another server
 	}
 	return err
 }
 
-// connection is a connection to a server. It is for one goroutine at a time.
+// connection is a client connection to a node. It is not safe for concurrent use.
 type connection struct {
 	net.Conn
 	in     *bufio.Reader
-	secure bool // it uses TLS
+	secure bool // uses TLS
 }
 
-// do sends a command and returns the reply. An error reply is returned as an error of type
-// resp.Error. When ctx ends, the connection is closed.
+// do sends a command and returns the reply, or a resp.Error for an error reply. Canceling ctx
+// closes the connection.
 func (c *connection) do(ctx context.Context, args ...string) (resp.Value, error) {
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	_, err := c.Write(resp.AppendRequest(nil, args...))
 	if err != nil {
 		return resp.None, cmp.Or(ctx.Err(), err)
 	}
-	reply, err := resp.ReadReply(c.in, maxAnswer)
+	reply, err := resp.ReadReply(c.in, maxReplyBytes)
 	switch {
 	case err != nil:
-		return resp.None, cmp.Or(ctx.Err(), hint(err, c.secure))
+		return resp.None, cmp.Or(ctx.Err(), withRemedy(err, c.secure))
 	case reply.IsError():
-		return resp.None, hint(resp.Error(reply.Bytes()), c.secure)
+		return resp.None, withRemedy(resp.Error(reply.Bytes()), c.secure)
 	}
 	return reply, nil
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast/holdfast/internal/security/pki"
 )
 
-// answering serves connections of l with answers, and returns a function that returns the commands
-// received so far.
-func answering(t *testing.T, l net.Listener, answer func(command string) resp.Value) (received func() []string) {
+// serveFake serves l with a fake handler and returns a function that drains the commands received
+// so far.
+func serveFake(t *testing.T, l net.Listener, handler func(command string) resp.Value) (received func() []string) {
 	t.Helper()
 	commands := make(chan string, 100)
 	go func() {
@@ -35,13 +35,13 @@ func answering(t *testing.T, l net.Listener, answer func(command string) resp.Va
 					if err != nil {
 						return
 					}
-					var words []string
+					var fields []string
 					for _, w := range request.Elems() {
-						words = append(words, string(w.Bytes()))
+						fields = append(fields, string(w.Bytes()))
 					}
-					line := strings.Join(words, " ")
+					line := strings.Join(fields, " ")
 					commands <- line
-					if _, err := conn.Write(answer(line).Append(nil, 2)); err != nil {
+					if _, err := conn.Write(handler(line).Append(nil, 2)); err != nil {
 						return
 					}
 				}
@@ -57,12 +57,12 @@ func answering(t *testing.T, l net.Listener, answer func(command string) resp.Va
 	}
 }
 
-// asked has a subcommand with the given flags ask a server for PING.
-func asked(t *testing.T, environ []string, args ...string) error {
+// ping connects with the given flags and sends PING.
+func ping(t *testing.T, environ []string, args ...string) error {
 	t.Helper()
 	var s server
 	set := pflag.NewFlagSet("test", pflag.ContinueOnError)
-	s.flags(set)
+	s.addFlags(set)
 	if err := set.Parse(args); err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func asked(t *testing.T, environ []string, args ...string) error {
 	return err
 }
 
-func listening(t *testing.T) net.Listener {
+func listen(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -86,11 +86,10 @@ func listening(t *testing.T) net.Listener {
 	return l
 }
 
-// The password comes from the environment, for the default user or the given one. Errors of the
-// server are returned.
-func TestSubcommandsLogIn(t *testing.T) {
-	l := listening(t)
-	commands := answering(t, l, func(command string) resp.Value {
+// The password comes from the environment, and authentication errors are returned.
+func TestSubcommandsAuthenticate(t *testing.T) {
+	l := listen(t)
+	commands := serveFake(t, l, func(command string) resp.Value {
 		if strings.HasSuffix(command, "wrong") {
 			return resp.Err(resp.Error("WRONGPASS no"))
 		}
@@ -110,7 +109,7 @@ func TestSubcommandsLogIn(t *testing.T) {
 		{[]string{"REDISCLI_AUTH=wrong"}, nil, []string{"AUTH default wrong"}, "WRONGPASS no. Set the environment variable REDISCLI_AUTH"},
 		{[]string{"REDISCLI_AUTH=needless"}, nil, []string{"AUTH default needless", "PING"}, ""},
 	} {
-		err := asked(t, c.environ, append(c.args, "--server", l.Addr().String())...)
+		err := ping(t, c.environ, append(c.args, "--server", l.Addr().String())...)
 		if got := commands(); !slices.Equal(got, c.want) {
 			t.Errorf("%q %q: the server got %q, want %q", c.environ, c.args, got, c.want)
 		}
@@ -120,15 +119,15 @@ func TestSubcommandsLogIn(t *testing.T) {
 	}
 }
 
-// With --tls the server must have a certificate of the authority, and may want one.
+// With --tls, the server's certificate is verified and a client certificate can be presented.
 func TestSubcommandsUseTLS(t *testing.T) {
 	dir := t.TempDir()
 	authority, err := pki.OpenAuthority(dir, time.UnixMilli(time.Now().UnixMilli()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, order := range []pki.Order{{Name: "n1", Node: true, Addresses: []string{"127.0.0.1"}, Life: time.Hour}, {Name: "app", Life: time.Hour}} {
-		if _, err := authority.Issue(order); err != nil {
+	for _, request := range []pki.Order{{Name: "n1", Node: true, Addresses: []string{"127.0.0.1"}, Life: time.Hour}, {Name: "app", Life: time.Hour}} {
+		if _, err := authority.Issue(request); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -137,18 +136,18 @@ func TestSubcommandsUseTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := tls.NewListener(listening(t), &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert})
-	answering(t, l, func(string) resp.Value { return resp.Simple("OK") })
+	l := tls.NewListener(listen(t), &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert})
+	serveFake(t, l, func(string) resp.Value { return resp.Simple("OK") })
 	own := []string{"--server", l.Addr().String(), "--tls", "--cert", filepath.Join(dir, "app", "tls.crt"), "--key", filepath.Join(dir, "app", "tls.key")}
 	for want, args := range map[string][]string{
 		"":                                 append(slices.Clone(own), "--cacert", node("ca.crt")),
 		"certificate signed by unknown":    own,
-		"there is no certificate in":       append(slices.Clone(own), "--cacert", node("tls.key")),
+		"no certificate found in":          append(slices.Clone(own), "--cacert", node("tls.key")),
 		"certificate is valid for local":   append(slices.Clone(own), "--cacert", node("ca.crt"), "--sni", "elsewhere"),
 		"remote error: tls: certificate r": {"--server", l.Addr().String(), "--tls", "--insecure"},
 		"If this port uses TLS, add --tls": {"--server", l.Addr().String()},
 	} {
-		if err := asked(t, nil, args...); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := ping(t, nil, args...); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", args, err, want)
 		}
 	}

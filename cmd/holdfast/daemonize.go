@@ -16,28 +16,28 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// inBackground in the environment says that the process is a node in the background. It reports on
-// startedFile that it has started.
+// daemonVariable is set in the environment of the daemonized child process, which reports a
+// successful start on readyFD.
 const (
-	inBackground = "BACKGROUND_HOLDFAST"
-	startedFile  = 3 // the first of exec.Cmd.ExtraFiles
+	daemonVariable = "BACKGROUND_HOLDFAST"
+	readyFD        = 3 // the first of exec.Cmd.ExtraFiles
 )
 
-// leaves reports whether the node is to go into the background. As with Redis it does not if systemd
-// watches the process.
-func (p program) leaves(cfg *config.Config) bool {
-	watched := cfg.Supervised != config.SupervisedNo && lookup(p.environ, socketVariable) != ""
-	return cfg.Daemonize && !watched && lookup(p.environ, inBackground) == ""
+// shouldDaemonize reports whether to run in the background. Like Redis, it ignores daemonize under
+// systemd supervision.
+func (p program) shouldDaemonize(cfg *config.Config) bool {
+	supervised := cfg.Supervised != config.SupervisedNo && lookup(p.environ, socketVariable) != ""
+	return cfg.Daemonize && !supervised && lookup(p.environ, daemonVariable) == ""
 }
 
-// background starts the node in a process and a session of its own. It returns when that node
-// listens, or has failed; the result is the exit code. The node has said why in logFile, or to the
-// terminal if that is empty.
-func (p program) background(ctx context.Context, logFile string) int {
+// daemonize starts the node in a new process and session, waits until it is listening or has
+// failed, and returns the exit code. The child logs any failure to logFile, or to the terminal if
+// logFile is "".
+func (p program) daemonize(ctx context.Context, logFile string) int {
 	err := p.detach(ctx)
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
 		if logFile != "" {
-			fmt.Fprintf(p.stderr, "holdfast: the node has not started; the end of %s says why\n", logFile)
+			fmt.Fprintf(p.stderr, "holdfast: the node failed to start; see the end of %s\n", logFile)
 		}
 		return failed.ExitCode()
 	}
@@ -54,8 +54,8 @@ func (p program) detach(ctx context.Context) error {
 		return err
 	}
 	defer started.Close()
-	cmd := exec.CommandContext(ctx, os.Args[0], p.args...) //nolint:gosec // this program
-	cmd.Env = append(slices.Clip(p.environ), inBackground+"=yes")
+	cmd := exec.CommandContext(ctx, os.Args[0], p.args...) //nolint:gosec // re-executes this binary
+	cmd.Env = append(slices.Clip(p.environ), daemonVariable+"=yes")
 	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = os.Stdout, os.Stderr, []*os.File{report}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	err = cmd.Start()
@@ -69,10 +69,10 @@ func (p program) detach(ctx context.Context) error {
 	return cmd.Wait()
 }
 
-// hasStarted lets go of the terminal if this is a node in the background, and ends the process that
-// has started it.
-func hasStarted(environ []string) error {
-	if lookup(environ, inBackground) == "" {
+// releaseParent detaches a daemonized node from the terminal and lets the parent process exit. It
+// does nothing in the foreground.
+func releaseParent(environ []string) error {
+	if lookup(environ, daemonVariable) == "" {
 		return nil
 	}
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
@@ -80,24 +80,24 @@ func hasStarted(environ []string) error {
 		return err
 	}
 	defer null.Close()
-	for standard := range startedFile {
-		if err := unix.Dup2(int(null.Fd()), standard); err != nil {
+	for fd := range readyFD {
+		if err := unix.Dup2(int(null.Fd()), fd); err != nil {
 			return err
 		}
 	}
-	report := os.NewFile(startedFile, "started")
+	report := os.NewFile(readyFD, "started")
 	_, err = report.Write([]byte{1})
 	return errors.Join(err, report.Close())
 }
 
-// writePid writes the id of this process into the file, "" for none, and returns what removes it. A
-// node runs without the file, too.
+// writePid writes the pidfile, unless path is "", and returns a function that removes it. Failure
+// is only logged.
 func writePid(path string, log *slog.Logger) (remove func()) {
 	if path == "" {
 		return func() {}
 	}
-	const everybody = 0o644
-	if err := os.WriteFile(path, []byte(strconv.Itoa(os.Getpid())+"\n"), everybody); err != nil {
+	const worldReadable = 0o644
+	if err := os.WriteFile(path, []byte(strconv.Itoa(os.Getpid())+"\n"), worldReadable); err != nil {
 		log.Warn("cannot write the pidfile", "err", err)
 		return func() {}
 	}

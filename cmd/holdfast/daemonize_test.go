@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// With daemonize the command ends when the node listens. The node goes on without its terminal until
-// SIGTERM, and its pidfile exists as long as it runs.
-func TestDaemonizedNodes(t *testing.T) {
+// With daemonize, the command returns once the node is listening. The detached node runs until
+// SIGTERM and then removes its pidfile.
+func TestDaemonize(t *testing.T) {
 	dir, port := t.TempDir(), testkit.Ports(t)
 	pidfile := filepath.Join(dir, "pid")
 	run := func(more ...string) (output string, err error) {
@@ -28,7 +28,7 @@ func TestDaemonizedNodes(t *testing.T) {
 		}, more...)
 		cmd := exec.CommandContext(t.Context(), os.Args[0], args...)
 		cmd.Env = append(os.Environ(), asProgram+"=1")
-		out, err := cmd.CombinedOutput() // ends when the node has let go of the output
+		out, err := cmd.CombinedOutput() // returns once the node has detached from the output
 		return string(out), err
 	}
 	if out, err := run("--pidfile", pidfile); err != nil || !strings.Contains(out, "msg=starting") {
@@ -43,21 +43,21 @@ func TestDaemonizedNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = syscall.Kill(pid, syscall.SIGKILL) })
-	testkit.MustDial(t, testkit.Loopback(port)) // it listens
+	testkit.MustDial(t, testkit.Loopback(port)) // already listening
 	if session, err := syscall.Getpgid(pid); err != nil || session != pid {
 		t.Errorf("process %d is in group %d, %v", pid, session, err)
 	}
 	if out, err := run(); err == nil || !strings.Contains(out, "in use") {
-		t.Errorf("a second node with the same directory ended with %v:\n%s", err, out)
+		t.Errorf("a second node in the same directory exited with %v:\n%s", err, out)
 	}
 	logFile := filepath.Join(dir, "log")
-	if out, err := run("--logfile", logFile); err == nil || !strings.Contains(out, "the end of "+logFile+" says why") {
-		t.Errorf("with a log file it ended with %v:\n%s", err, out)
+	if out, err := run("--logfile", logFile); err == nil || !strings.Contains(out, "see the end of "+logFile) {
+		t.Errorf("with a log file, the command exited with %v:\n%s", err, out)
 	}
 	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, 10*time.Second, "the end of the node", func() error {
+	testkit.Eventually(t, 10*time.Second, "node shutdown", func() error {
 		if _, err := os.Stat(pidfile); !errors.Is(err, fs.ErrNotExist) {
 			return errors.New("the pidfile exists")
 		}

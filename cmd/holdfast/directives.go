@@ -80,7 +80,7 @@ func (p program) loadConfig(args []string) (*config.Config, error) {
 	if len(files) > 1 {
 		return nil, usagef("expected at most one config file; directives start with two dashes: --port 6379")
 	}
-	src := p.machine()
+	src := p.baseSources()
 	src.Flags = flags
 	if len(files) == 1 {
 		src.File = files[0]
@@ -92,17 +92,17 @@ func (p program) loadConfig(args []string) (*config.Config, error) {
 	return cfg, nil
 }
 
-// machine are the sources without files and flags.
-func (p program) machine() config.Sources {
-	return config.Sources{Environ: p.environ, Hosts: ownHosts(), ReadFile: os.ReadFile, Glob: filepath.Glob}
+// baseSources returns the configuration sources that do not depend on the arguments.
+func (p program) baseSources() config.Sources {
+	return config.Sources{Environ: p.environ, Hosts: localHosts(), ReadFile: os.ReadFile, Glob: filepath.Glob}
 }
 
-// ownHosts are the name and the addresses of this machine, as far as they can be found out.
-func ownHosts() (hosts []string) {
+// localHosts returns this machine's host name and IP addresses, on a best-effort basis.
+func localHosts() (hosts []string) {
 	if name, err := os.Hostname(); err == nil {
 		hosts = append(hosts, name)
 	}
-	addrs, _ := net.InterfaceAddrs() // without them the directives must name the master
+	addrs, _ := net.InterfaceAddrs() // on error, master-name must select the master
 	for _, addr := range addrs {
 		if ip, ok := addr.(*net.IPNet); ok {
 			hosts = append(hosts, ip.IP.String())

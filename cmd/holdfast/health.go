@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// healthLimit bounds each question.
-const healthLimit = 3 * time.Second
+// healthTimeout applies to each endpoint.
+const healthTimeout = 3 * time.Second
 
 func (p program) healthcheckCommand() *cobra.Command {
 	return withDirectives(&cobra.Command{
@@ -36,10 +36,10 @@ func (p program) healthcheck(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := check(ctx, cfg, "/healthz"); err != nil {
+	if err := checkEndpoint(ctx, cfg, "/healthz"); err != nil {
 		return fmt.Errorf("not healthy: %w", err)
 	}
-	if err := check(ctx, cfg, "/readyz"); err != nil {
+	if err := checkEndpoint(ctx, cfg, "/readyz"); err != nil {
 		fmt.Fprintf(p.stdout, "healthy, but not ready: %v\n", err)
 	} else {
 		fmt.Fprintln(p.stdout, "healthy")
@@ -47,13 +47,13 @@ func (p program) healthcheck(ctx context.Context, args []string) error {
 	return nil
 }
 
-// check returns nil if GET of a path on the metrics port answers 200. It asks again if the node closes
-// the connection without an answer: a node with many connections does so.
-func check(ctx context.Context, cfg *config.Config, path string) error {
+// checkEndpoint returns nil if a GET of path on the metrics port returns 200. It retries if the
+// connection is closed without a response, which happens when the port has too many connections.
+func checkEndpoint(ctx context.Context, cfg *config.Config, path string) error {
 	if cfg.MetricsPort == 0 {
 		return errors.New("healthcheck needs the metrics port, but metrics-port is 0")
 	}
-	ctx, cancel := context.WithTimeout(ctx, healthLimit)
+	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 	scheme := "http"
 	if cfg.MetricsTLS {
@@ -61,25 +61,24 @@ func check(ctx context.Context, cfg *config.Config, path string) error {
 	}
 	url := scheme + "://" + net.JoinHostPort(cfg.LocalHost(), strconv.Itoa(cfg.MetricsPort)) + path
 	for {
-		err := ask(ctx, url)
-		if !errors.Is(err, errUnanswered) || ctx.Err() != nil {
+		err := httpGet(ctx, url)
+		if !errors.Is(err, errNoResponse) || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-// errUnanswered says that the connection was closed without an answer.
-var errUnanswered = errors.New("no answer")
+var errNoResponse = errors.New("no response")
 
-// ask returns nil if GET url answers 200.
-func ask(ctx context.Context, url string) error {
+// httpGet returns nil if a GET of url returns 200.
+func httpGet(ctx context.Context, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 	if err != nil {
 		return err
 	}
-	client := http.Client{Transport: &http.Transport{ // uses no proxy
+	client := http.Client{Transport: &http.Transport{ // bypasses any proxy
 		DisableKeepAlives: true,
-		// Certificates seldom name the loopback address, and only the status of the answer counts.
+		// Certificates rarely cover the loopback address, and only the status code matters.
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // see above
 	}}
 	resp, err := client.Do(req)
@@ -87,12 +86,12 @@ func ask(ctx context.Context, url string) error {
 		if op := new(net.OpError); errors.As(err, &op) && op.Op == "dial" {
 			return err
 		}
-		return fmt.Errorf("%w: %w", errUnanswered, err)
+		return fmt.Errorf("%w: %w", errNoResponse, err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		const enough = 512
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, enough))
+		const limit = 512
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, limit))
 		return fmt.Errorf("%s: %s", resp.Status, text)
 	}
 	return nil

@@ -19,15 +19,15 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// importOrder is what the arguments of "holdfast import" ask for.
-type importOrder struct {
+// importOptions holds the flags of "holdfast import".
+type importOptions struct {
 	path                string
 	replace, acceptLoss bool
 	server              server
 }
 
 func (p program) importCommand() *cobra.Command {
-	var o importOrder
+	var o importOptions
 	cmd := &cobra.Command{
 		Use:   "import --from-file PATH",
 		Short: "Import data from Redis files or a running Redis server",
@@ -58,9 +58,9 @@ success, 1 on failure and 2 for invalid arguments.`,
 	})
 }
 
-// run looks at everything before it writes anything.
-func (o importOrder) run(ctx context.Context, p program) error {
-	yieldMemory()
+// run validates all records before it writes any.
+func (o importOptions) run(ctx context.Context, p program) error {
+	preferOOMKill()
 	w := &writer{server: o.server, environ: p.environ, known: []string{o.server.addr}}
 	if err := w.connect(ctx); err != nil {
 		return err
@@ -75,41 +75,40 @@ func (o importOrder) run(ctx context.Context, p program) error {
 		return err
 	}
 	defer data.Close()
-	c := census{target: t, lost: map[string]int{}}
+	c := recordStats{target: t, lost: map[string]int{}}
 	if err := data.Records(ctx, c.add); err != nil {
 		return fmt.Errorf("%s: %w", o.path, err)
 	}
 	c.report(p.stdout, o.path, data)
 	switch {
 	case len(c.lost) > 0 && !o.acceptLoss:
-		return errors.New("nothing was written; to go on without what cannot be taken, add --accept-loss")
+		return errors.New("nothing was written because some data cannot be imported; add --accept-loss to skip it")
 	case t.hasKeys && !o.replace:
-		return errors.New("nothing was written, because the cluster has keys; to replace those of the same name, add --replace")
+		return errors.New("nothing was written because the cluster is not empty; add --replace to overwrite existing keys")
 	}
-	began := clock.System{}.Boot()
+	start := clock.System{}.Boot()
 	written, err := o.copy(ctx, p, data, w, t)
-	took := (clock.System{}.Boot() - began).Seconds()
+	took := (clock.System{}.Boot() - start).Seconds()
 	if err != nil {
-		return fmt.Errorf("after %d keys: %w; repeat it with --replace", written, err)
+		return fmt.Errorf("failed after %d keys: %w; retry with --replace", written, err)
 	}
 	fmt.Fprintf(p.stdout, "keys written: %d, in %.1f s\n", written, took)
 	return nil
 }
 
-// Bounds of what is written together. An error has all of it repeated.
+// Limits of a batch. After an error, the whole batch is retried.
 const (
-	recordsTogether = 10_000
-	bytesTogether   = 4 << 20
+	maxBatchRecords = 10_000
+	maxBatchBytes   = 4 << 20
 )
 
-// progressEvery is the time between two lines about the progress.
-const progressEvery = 10 * time.Second
+const progressInterval = 10 * time.Second
 
-// copy writes all that can be taken, and returns the number of keys.
-func (o importOrder) copy(ctx context.Context, p program, data *redisfiles.Data, w *writer, t target) (written int, err error) {
+// copy writes all importable records and returns the number of keys written.
+func (o importOptions) copy(ctx context.Context, p program, data *redisfiles.Data, w *writer, t target) (written int, err error) {
 	var batch []rdb.Record
 	size := 0
-	shown := clock.System{}.Boot()
+	lastProgress := clock.System{}.Boot()
 	flush := func() error {
 		if err := w.write(ctx, batch, t.maxBytes); err != nil {
 			return err
@@ -120,18 +119,18 @@ func (o importOrder) copy(ctx context.Context, p program, data *redisfiles.Data,
 			}
 		}
 		batch, size = batch[:0], 0
-		if now := (clock.System{}).Boot(); now-shown > progressEvery {
-			shown = now
+		if now := (clock.System{}).Boot(); now-lastProgress > progressInterval {
+			lastProgress = now
 			fmt.Fprintf(p.stdout, "keys written: %d so far\n", written)
 		}
 		return nil
 	}
 	err = data.Records(ctx, func(r *rdb.Record) error {
-		if t.expired(r) || o.acceptLoss && t.refuses(r) != "" {
+		if t.expired(r) || o.acceptLoss && t.rejectReason(r) != "" {
 			return nil
 		}
 		batch = append(batch, *r)
-		if size += len(r.Payload); len(batch) < recordsTogether && size < bytesTogether {
+		if size += len(r.Payload); len(batch) < maxBatchRecords && size < maxBatchBytes {
 			return nil
 		}
 		return flush()
@@ -142,24 +141,23 @@ func (o importOrder) copy(ctx context.Context, p program, data *redisfiles.Data,
 	return written, err
 }
 
-// target is what an import must know about the cluster.
+// target holds the cluster's limits and state that affect an import.
 type target struct {
 	databases int
-	maxBytes  int64 // of an element
-	now       int64 // ms since 1970, by its clock
+	maxBytes  int64 // maximum size of an element
+	now       int64 // cluster time, in Unix ms
 	hasKeys   bool
 }
 
-// expired reports whether a key is due.
 func (t *target) expired(r *rdb.Record) bool { return r.Deadline != 0 && r.Deadline <= t.now }
 
-// refuses says why the cluster cannot take a record, "" if it can.
-func (t *target) refuses(r *rdb.Record) string {
+// rejectReason returns why a record cannot be imported, or "" if it can.
+func (t *target) rejectReason(r *rdb.Record) string {
 	if r.Lost != "" {
 		return r.Lost
 	}
 	if r.DB >= t.databases {
-		return fmt.Sprintf("key of database %d, where the cluster has %d databases", r.DB, t.databases)
+		return fmt.Sprintf("key in database %d (the cluster has %d databases)", r.DB, t.databases)
 	}
 	err := r.Commands(t.maxBytes, func(args [][]byte) error {
 		for _, arg := range args {
@@ -171,30 +169,29 @@ func (t *target) refuses(r *rdb.Record) string {
 	})
 	switch {
 	case errors.Is(err, rdb.ErrTooLarge):
-		return fmt.Sprintf("value with more than %d bytes in one piece", t.maxBytes)
+		return fmt.Sprintf("string or element larger than %d bytes", t.maxBytes)
 	case err != nil:
-		return "damaged value"
+		return "corrupt value"
 	}
 	return ""
 }
 
-// kindNames are the types of values.
 var kindNames = [...]string{rdb.String: "strings", rdb.List: "lists", rdb.Set: "sets", rdb.SortedSet: "sorted sets", rdb.Hash: "hashes"}
 
-// census counts records.
-type census struct {
+// recordStats counts records by type and outcome.
+type recordStats struct {
 	target             target
 	kinds              [len(kindNames)]int
 	libraries, expired int
-	lost               map[string]int // by the reason
+	lost               map[string]int // by reason
 }
 
-func (c *census) add(r *rdb.Record) error {
+func (c *recordStats) add(r *rdb.Record) error {
 	if c.target.expired(r) {
 		c.expired++
 		return nil
 	}
-	if reason := c.target.refuses(r); reason != "" {
+	if reason := c.target.rejectReason(r); reason != "" {
 		c.lost[reason]++
 		return nil
 	}
@@ -206,8 +203,8 @@ func (c *census) add(r *rdb.Record) error {
 	return nil
 }
 
-// report says what the files have.
-func (c *census) report(out io.Writer, path string, data *redisfiles.Data) {
+// report prints a summary of the files' contents.
+func (c *recordStats) report(out io.Writer, path string, data *redisfiles.Data) {
 	notes := data.Notes()
 	fmt.Fprint(out, path)
 	for _, server := range []string{"redis", "valkey"} {
@@ -230,19 +227,19 @@ func (c *census) report(out io.Writer, path string, data *redisfiles.Data) {
 	for kind, n := range c.kinds {
 		line(n, kindNames[kind])
 	}
-	line(c.libraries, "libraries of functions")
-	line(c.expired, "expired, and left out")
+	line(c.libraries, "function libraries")
+	line(c.expired, "expired (skipped)")
 	if len(c.lost) > 0 {
-		fmt.Fprintln(out, "This cannot be taken:")
+		fmt.Fprintln(out, "Cannot be imported:")
 		for _, reason := range slices.Sorted(maps.Keys(c.lost)) {
 			line(c.lost[reason], reason)
 		}
 	}
 }
 
-// target asks the master what an import must know.
+// target queries the master for its limits and state.
 func (w *writer) target(ctx context.Context) (t target, err error) {
-	// Without the right to select a database, keys would end in another one.
+	// Check the permission for SELECT up front; without it, keys would go to the wrong database.
 	if _, err := w.conn.do(ctx, "SELECT", "0"); err != nil {
 		return t, err
 	}
@@ -280,15 +277,15 @@ func (w *writer) target(ctx context.Context) (t target, err error) {
 	return t, nil
 }
 
-// passing are the first words of errors after which a command can be repeated.
-var passing = []string{"READONLY", "INDOUBT", "MASTERDOWN", "LOADING", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED"}
+// retryableCodes are the error prefixes after which a command can be retried.
+var retryableCodes = []string{"READONLY", "INDOUBT", "MASTERDOWN", "LOADING", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED"}
 
-// passes reports whether an error may be gone at the next attempt, perhaps at another node.
-func passes(err error) bool {
-	refused := resp.Error("")
-	if !errors.As(err, &refused) {
-		return true // the connection has ended
+// isRetryable reports whether a retry, possibly on another node, may succeed.
+func isRetryable(err error) bool {
+	replyErr := resp.Error("")
+	if !errors.As(err, &replyErr) {
+		return true // connection error
 	}
-	word, _, _ := strings.Cut(string(refused), " ")
-	return slices.Contains(passing, word)
+	word, _, _ := strings.Cut(string(replyErr), " ")
+	return slices.Contains(retryableCodes, word)
 }

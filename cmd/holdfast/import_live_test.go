@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// The subcommands about a running Redis go to the master, whichever node they are given.
-func TestImportOfARunningRedisGoesToTheMaster(t *testing.T) {
-	master, replica := listening(t), listening(t)
-	asked := answering(t, master, func(line string) resp.Value {
+// The live import subcommands are sent to the master, even if --server is a replica.
+func TestLiveImportCommandsGoToMaster(t *testing.T) {
+	master, replica := listen(t), listen(t)
+	requests := serveFake(t, master, func(line string) resp.Value {
 		switch line {
 		case "IMPORT start old:1":
 			return resp.Simple("OK, but look out")
@@ -23,13 +23,13 @@ func TestImportOfARunningRedisGoesToTheMaster(t *testing.T) {
 	})
 	host, port, _ := net.SplitHostPort(master.Addr().String())
 	n, _ := strconv.ParseInt(port, 10, 64)
-	answering(t, replica, func(string) resp.Value {
+	serveFake(t, replica, func(string) resp.Value {
 		return resp.Array(resp.BulkString("slave"), resp.BulkString(host), resp.Int(n), resp.BulkString("connected"), resp.Int(0))
 	})
 	for _, c := range []struct {
 		args string
 		code int
-		says string
+		want string
 	}{
 		{"start --from old:1", exitOK, "OK, but look out\n"},
 		{"status", exitOK, "phase:        following\n"},
@@ -52,12 +52,12 @@ func TestImportOfARunningRedisGoesToTheMaster(t *testing.T) {
 			args = append(args, "--server", replica.Addr().String())
 		}
 		o := runProgram(t, nil, nil, args...)
-		if o.code != c.code || !strings.Contains(o.stdout+o.stderr, c.says) {
-			t.Errorf("%s: exit code %d, said %q%q", c.args, o.code, o.stdout, o.stderr)
+		if o.code != c.code || !strings.Contains(o.stdout+o.stderr, c.want) {
+			t.Errorf("%s: exit code %d, output %q%q", c.args, o.code, o.stdout, o.stderr)
 		}
 	}
-	if got := strings.Join(asked(), ","); got != "IMPORT start old:1,IMPORT status,IMPORT cutover,IMPORT start SENTINEL s:1 shop,IMPORT start CLUSTER c:1,"+
+	if got := strings.Join(requests(), ","); got != "IMPORT start old:1,IMPORT status,IMPORT cutover,IMPORT start SENTINEL s:1 shop,IMPORT start CLUSTER c:1,"+
 		"IMPORT start old:2 BYSCAN,IMPORT cutover STOPPED,IMPORT cutover ACCEPTLOSS" {
-		t.Errorf("the master was asked %s", got)
+		t.Errorf("the master received %s", got)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// imported runs "holdfast import" and returns its exit code and all that it has written.
-func imported(t *testing.T, args ...string) (code int, out string) {
+// runImport runs "holdfast import" and returns its exit code and combined output.
+func runImport(t *testing.T, args ...string) (code int, out string) {
 	t.Helper()
 	var b bytes.Buffer
 	p := program{args: append([]string{"import"}, args...), stdout: &b, stderr: &b}
@@ -21,8 +21,8 @@ func imported(t *testing.T, args ...string) (code int, out string) {
 	return code, b.String()
 }
 
-// dumped is an append-only file with the given commands.
-func dumped(t *testing.T, commands ...string) string {
+// writeAOF creates an append-only file with the given commands.
+func writeAOF(t *testing.T, commands ...string) string {
 	t.Helper()
 	var b []byte
 	for _, c := range commands {
@@ -35,8 +35,8 @@ func dumped(t *testing.T, commands ...string) string {
 	return path
 }
 
-// master answers as the master of a cluster, which may have keys.
-func master(command, keyspace string) resp.Value {
+// masterReply replies like a master with the given INFO keyspace section.
+func masterReply(command, keyspace string) resp.Value {
 	switch {
 	case command == "ROLE":
 		return resp.Array(resp.BulkString("master"), resp.Int(0), resp.Array())
@@ -50,67 +50,66 @@ func master(command, keyspace string) resp.Value {
 	return resp.OK
 }
 
-// writes are the names of commands that change something, each with its key.
+// writes returns the name and first argument of each RESTORE, SELECT and FUNCTION command.
 func writes(commands []string) (list []string) {
 	for _, c := range commands {
-		if words := strings.Fields(c); words[0] == "RESTORE" || words[0] == "SELECT" || words[0] == "FUNCTION" {
-			list = append(list, strings.Join(words[:2], " "))
+		if fields := strings.Fields(c); fields[0] == "RESTORE" || fields[0] == "SELECT" || fields[0] == "FUNCTION" {
+			list = append(list, strings.Join(fields[:2], " "))
 		}
 	}
 	return list
 }
 
-// Nothing is written unless all can be, or the operator has consented.
-func TestImportAsksFirst(t *testing.T) {
-	all := dumped(t, "SET k v PXAT 1800000001000", "SET due v PXAT 1800000000000", "SELECT 1", "RPUSH l a")
-	some := dumped(t, "SET k v", "XADD s 1-1 f v", "SET long "+strings.Repeat("v", 101), "SELECT 4", "SET k v")
+// Nothing is written unless everything can be imported or the operator has confirmed.
+func TestImportRequiresConfirmation(t *testing.T) {
+	all := writeAOF(t, "SET k v PXAT 1800000001000", "SET due v PXAT 1800000000000", "SELECT 1", "RPUSH l a")
+	some := writeAOF(t, "SET k v", "XADD s 1-1 f v", "SET long "+strings.Repeat("v", 101), "SELECT 4", "SET k v")
 	for _, c := range []struct {
 		name, keyspace string
 		args           []string
 		code           int
-		said           []string
+		want           []string
 		writes         []string
 	}{
-		{"all", "", []string{all}, exitOK, []string{"strings: 1", "lists: 1", "expired, and left out: 1", "keys written: 2"}, []string{"SELECT 0", "RESTORE k", "SELECT 1", "RESTORE l"}},
+		{"all", "", []string{all}, exitOK, []string{"strings: 1", "lists: 1", "expired (skipped): 1", "keys written: 2"}, []string{"SELECT 0", "RESTORE k", "SELECT 1", "RESTORE l"}},
 		{"keys", "db0:keys=1", []string{all}, exitFailed, []string{"--replace"}, nil},
 		{"keys, replaced", "db0:keys=1", []string{all, "--replace"}, exitOK, nil, []string{"SELECT 0", "RESTORE k", "SELECT 1", "RESTORE l"}},
-		{"loss", "", []string{some}, exitFailed, []string{"stream: 1", "value with more than 100 bytes in one piece: 1", "key of database 4, where the cluster has 4 databases: 1", "--accept-loss"}, nil},
+		{"loss", "", []string{some}, exitFailed, []string{"stream: 1", "string or element larger than 100 bytes: 1", "key in database 4 (the cluster has 4 databases): 1", "--accept-loss"}, nil},
 		{"loss, accepted", "", []string{some, "--accept-loss"}, exitOK, []string{"keys written: 1"}, []string{"SELECT 0", "RESTORE k"}},
 		{"no such file", "", []string{"/none"}, exitFailed, []string{"no such file"}, nil},
 	} {
-		l := listening(t)
-		received := answering(t, l, func(command string) resp.Value { return master(command, c.keyspace) })
-		code, out := imported(t, append([]string{"--server", l.Addr().String(), "--from-file"}, c.args...)...)
+		l := listen(t)
+		received := serveFake(t, l, func(command string) resp.Value { return masterReply(command, c.keyspace) })
+		code, out := runImport(t, append([]string{"--server", l.Addr().String(), "--from-file"}, c.args...)...)
 		if code != c.code {
 			t.Errorf("%s: exit code %d, want %d:\n%s", c.name, code, c.code, out)
 		}
-		for _, want := range c.said {
+		for _, want := range c.want {
 			if !strings.Contains(out, want) {
 				t.Errorf("%s: %q is not in\n%s", c.name, want, out)
 			}
 		}
-		want := append([]string{"SELECT 0"}, c.writes...) // it asks whether it may
+		want := append([]string{"SELECT 0"}, c.writes...) // the permission check
 		if got := writes(received()); !slices.Equal(got, want) {
-			t.Errorf("%s: it wrote %q, want %q", c.name, got, want)
+			t.Errorf("%s: wrote %q, want %q", c.name, got, want)
 		}
 	}
 	for _, args := range [][]string{nil, {"--from-file"}, {"--from-file", "x", "y"}, {"--none"}} {
-		if code, out := imported(t, args...); code != exitUsage || !strings.Contains(out, "import --help") {
+		if code, out := runImport(t, args...); code != exitUsage || !strings.Contains(out, "import --help") {
 			t.Errorf("%q: exit code %d, %s", args, code, out)
 		}
 	}
-	if code, out := imported(t, "help"); code != exitOK || !strings.Contains(out, "--from-file") {
+	if code, out := runImport(t, "help"); code != exitOK || !strings.Contains(out, "--from-file") {
 		t.Errorf("help: exit code %d, %s", code, out)
 	}
 }
 
-// When the mastership moves, the import finds the new master and repeats there what may not have been
-// written, from the first command of a key on.
+// After a failover, the import finds the new master and resends the batch that was in doubt.
 func TestImportFollowsTheMaster(t *testing.T) {
 	var moved atomic.Bool
-	first, second := listening(t), listening(t)
+	first, second := listen(t), listen(t)
 	other := strings.Split(second.Addr().String(), ":")
-	answering(t, first, func(command string) resp.Value {
+	serveFake(t, first, func(command string) resp.Value {
 		switch {
 		case command == "ROLE" && moved.Load():
 			return resp.Array(resp.BulkString("slave"), resp.BulkString(other[0]), resp.BulkString(other[1]), resp.BulkString("connected"), resp.Int(0))
@@ -118,10 +117,10 @@ func TestImportFollowsTheMaster(t *testing.T) {
 			moved.Store(true)
 			return resp.Err(resp.ErrReadOnly)
 		}
-		return master(command, "")
+		return masterReply(command, "")
 	})
-	received := answering(t, second, func(command string) resp.Value { return master(command, "") })
-	code, out := imported(t, "--server", first.Addr().String(), "--from-file", dumped(t, "SET a 1", "SET b 2"))
+	received := serveFake(t, second, func(command string) resp.Value { return masterReply(command, "") })
+	code, out := runImport(t, "--server", first.Addr().String(), "--from-file", writeAOF(t, "SET a 1", "SET b 2"))
 	got := writes(received())
 	slices.Sort(got)
 	if want := []string{"RESTORE a", "RESTORE b", "SELECT 0"}; code != exitOK || !slices.Equal(got, want) {

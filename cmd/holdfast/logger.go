@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// newLogger returns the logger of the process. It writes text lines to standard error, or appends
-// them to logfile. cfg.Verbosity changes the level later. done closes the file.
+// newLogger returns the process logger, which writes to stderr or appends to logfile. Its level
+// follows cfg.Verbosity. Call done to flush and close the log.
 func newLogger(cfg *config.Config, stderr io.Writer) (logger *slog.Logger, done func(), err error) {
 	out, closeFile := stderr, func() {}
 	if cfg.LogFile != "" {
@@ -22,7 +22,7 @@ func newLogger(cfg *config.Config, stderr io.Writer) (logger *slog.Logger, done 
 	}
 	cfg.Verbosity = new(slog.LevelVar)
 	cfg.Verbosity.Set(config.SlogLevel(cfg.LogLevel))
-	l := newLines(out)
+	l := newAsyncWriter(out)
 	done = func() {
 		if l.close() {
 			closeFile()

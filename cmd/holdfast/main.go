@@ -1,6 +1,6 @@
-// Command holdfast runs one node of a cluster that stores sessions. The node speaks the Redis
-// protocol on the data port and on the Sentinel port. This package handles arguments, logger,
-// signals and exit code; package node does the rest.
+// Command holdfast runs a node of a Redis-compatible session store and provides its administration
+// commands. This package handles arguments, logging, signals and exit codes; package node runs the
+// server.
 package main
 
 import (
@@ -16,10 +16,10 @@ import (
 var version = "dev"
 
 func main() {
-	// As Redis does: the node goes on when its terminal or the reader of its log ends.
+	// Like Redis, keep running if the terminal or the log reader goes away.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	context.AfterFunc(ctx, stop) // a second signal kills the process immediately
 	p := program{
 		args:    os.Args[1:],
 		environ: os.Environ(),
@@ -27,7 +27,7 @@ func main() {
 		stdin:   os.Stdin,
 		stdout:  os.Stdout,
 		stderr:  os.Stderr,
-		serve:   serving{environ: os.Environ()}.run,
+		serve:   nodeRunner{environ: os.Environ()}.run,
 		recover: node.Recover,
 		rekey:   node.Rekey,
 		export:  node.Export,

@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// sendToMaster completes cmd as a command that sends one request to the master and prints the reply.
+// sendToMaster completes cmd as a command that sends one request to the master and prints the
+// reply.
 func (p program) sendToMaster(cmd *cobra.Command, build func() (request []string, err error)) *cobra.Command {
 	var s server
 	return s.attach(cmd, func(ctx context.Context) error {
@@ -20,7 +21,7 @@ func (p program) sendToMaster(cmd *cobra.Command, build func() (request []string
 		if err != nil {
 			return err
 		}
-		return p.printReply(s.askMaster(ctx, p.environ, request...))
+		return p.printReply(s.doOnMaster(ctx, p.environ, request...))
 	})
 }
 
@@ -51,8 +52,8 @@ func (p program) printReply(reply resp.Value, err error) error {
 	return nil
 }
 
-// askMaster sends a command to the master of the cluster to which the server belongs.
-func (s *server) askMaster(ctx context.Context, environ []string, words ...string) (resp.Value, error) {
+// doOnMaster sends a command to the master of the server's cluster.
+func (s *server) doOnMaster(ctx context.Context, environ []string, args ...string) (resp.Value, error) {
 	c, err := s.dial(ctx, environ)
 	if err != nil {
 		return resp.None, err
@@ -67,10 +68,10 @@ func (s *server) askMaster(ctx context.Context, environ []string, words ...strin
 		master.addr = net.JoinHostPort(string(r[1].Bytes()), fmt.Sprint(r[2].Int64()))
 		other, err := master.dial(ctx, environ)
 		if err != nil {
-			return resp.None, fmt.Errorf("the master cannot be reached: %w", err)
+			return resp.None, fmt.Errorf("cannot reach the master: %w", err)
 		}
 		_ = c.Close()
 		c = other
 	}
-	return c.do(ctx, words...)
+	return c.do(ctx, args...)
 }

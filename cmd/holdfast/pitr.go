@@ -84,9 +84,9 @@ encrypted, also set --encryption-key-file.`,
 		if err != nil {
 			return err
 		}
-		yieldMemory()
+		preferOOMKill()
 		o.past.Dir = cfg.Dir
-		_, report, err := p.export(ctx, cfg, p.warnings(), o.past, p.stdout)
+		_, report, err := p.export(ctx, cfg, p.warningLogger(), o.past, p.stdout)
 		fmt.Fprint(p.stderr, report)
 		return err
 	})
@@ -127,7 +127,7 @@ func (p program) restoreCommand() *cobra.Command {
 	offline.BoolVar(&o.withSystem, "with-system", false, "also roll back users, settings and scripts (--dir only)")
 	online.BoolVar(&o.withPresent, "with-present", false, "include keys that SOURCE never deleted (--server only)")
 	online.StringVar(&o.keyFile, "encryption-key-file", "", "key `FILE` of an encrypted data directory")
-	o.server.flags(online)
+	o.server.addFlags(online)
 	online.Lookup("server").DefValue = "" // it selects the mode, so it has no default
 	cmd := withDirectives(&cobra.Command{
 		Use:   "restore --from SOURCE --at TIME (--server HOST:PORT | --dir NEW) [flags]",
@@ -151,7 +151,7 @@ func (p program) restoreCommand() *cobra.Command {
 		if err = cmp.Or(err, o.validate()); err != nil {
 			return err
 		}
-		yieldMemory()
+		preferOOMKill()
 		report, err := run(cmd.Context(), &o, rest)
 		fmt.Fprint(p.stdout, report)
 		return err
@@ -159,7 +159,7 @@ func (p program) restoreCommand() *cobra.Command {
 	return cmd
 }
 
-var errNoSource = errors.New("--from must name a stopped node's data directory or a backup location")
+var errMissingFrom = errors.New("--from must name a stopped node's data directory or a backup location")
 
 // restoreOffline creates the data directory of a new cluster.
 func (p program) restoreOffline(ctx context.Context, o *restoreOptions, args []string) (report string, err error) {
@@ -168,9 +168,9 @@ func (p program) restoreOffline(ctx context.Context, o *restoreOptions, args []s
 		return "", err
 	}
 	if o.past.Dir == "" {
-		return "", errNoSource
+		return "", errMissingFrom
 	}
-	return p.restore(ctx, cfg, p.warnings(), o.past, o.withSystem)
+	return p.restore(ctx, cfg, p.warningLogger(), o.past, o.withSystem)
 }
 
 // restoreOnline writes keys to a running cluster over client connections.
@@ -179,10 +179,10 @@ func (p program) restoreOnline(ctx context.Context, o *restoreOptions, args []st
 		return "", usagef("unknown flag or argument; --server excludes config files, directives, --with-system and --ignore-later")
 	}
 	if o.past.Dir == "" {
-		return "", usageError{errNoSource}
+		return "", usageError{errMissingFrom}
 	}
 	cfg := config.Default()
 	cfg.EncryptionKeyFile = o.keyFile
 	o.past.Into = &pitr.LiveCluster{All: o.withPresent}
-	return p.bringBack(ctx, &o.server, cfg, o.past)
+	return p.restoreKeys(ctx, &o.server, cfg, o.past)
 }

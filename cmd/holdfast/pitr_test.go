@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/pitr"
 )
 
-// export and restore get what their arguments say. The keys are alone on the standard output.
-func TestPastArguments(t *testing.T) {
+// export and restore pass their flags through, and export writes only keys to stdout.
+func TestPITRArguments(t *testing.T) {
 	at := time.Date(2026, 12, 17, 20, 14, 3, 0, time.UTC)
 	o := runProgram(t, nil, nil, "export", "--dir", "d", "--until", "2026-12-17T20:14:03Z", "--match", "a", "--match=b", "--keep-removed", "DEL:app")
 	want := pitr.Target{Dir: "d", At: at, Match: []string{"a", "b"}, Removed: []string{"DEL:app"}}
@@ -26,7 +26,7 @@ func TestPastArguments(t *testing.T) {
 		err  error
 		args string
 		code int
-		says string
+		want string
 	}{
 		{nil, "export", exitUsage, "--until needs a time such as"},
 		{nil, "restore --from d --at yesterday", exitUsage, "--at needs a time such as"},
@@ -35,9 +35,9 @@ func TestPastArguments(t *testing.T) {
 		{nil, "restore --from d --server=a", exitUsage, "--at needs a time such as"},
 		{nil, "restore --from d --at 2026-12-17T20:14:03Z --server=a --deadlines no", exitUsage, "--deadlines must be keep or shift"},
 		{nil, "export --until 2026-12-17T20:14:03Z --no-such-thing 1", exitUsage, "no-such-thing"},
-		{errors.New("damaged"), "export --until 2026-12-17T20:14:03Z", exitFailed, "holdfast: export: damaged"},
+		{errors.New("corrupt"), "export --until 2026-12-17T20:14:03Z", exitFailed, "holdfast: export: corrupt"},
 	} {
-		if o := runProgram(t, nil, wrong.err, strings.Fields(wrong.args)...); o.code != wrong.code || !strings.Contains(o.stderr, wrong.says) {
+		if o := runProgram(t, nil, wrong.err, strings.Fields(wrong.args)...); o.code != wrong.code || !strings.Contains(o.stderr, wrong.want) {
 			t.Errorf("%s: got %+v", wrong.args, o)
 		}
 	}

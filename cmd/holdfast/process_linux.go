@@ -9,18 +9,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forbidDumps keeps the memory of the process, which has passwords and tokens in it, off the disk.
-// The limit alone does not stop a program that the kernel gives dumps to. Other processes of the
-// same user then cannot read the memory either.
-func forbidDumps() error {
+// disableCoreDumps keeps passwords and tokens in the process's memory off the disk. RLIMIT_CORE
+// alone does not stop dumps that are piped to a handler. Clearing the dumpable flag does, and also
+// stops other processes of the same user from reading the memory.
+func disableCoreDumps() error {
 	return errors.Join(
 		unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{}),
 		unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0))
 }
 
-// yieldMemory has the kernel end this process first if memory runs out. It is for commands that need much
-// of it, because a node may run on the same machine.
-func yieldMemory() {
+// preferOOMKill makes this process the OOM killer's first choice. Memory-hungry commands call it to
+// protect a node on the same machine.
+func preferOOMKill() {
 	const first = "1000"
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(first), 0) // without it the kernel chooses
+	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(first), 0) // best effort
 }

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// The memory of a node that crashes is not written to the disk, even if the system would do so.
-func TestCrashLeavesNoDump(t *testing.T) {
+// A crashing node leaves no core dump, even if core dumps are enabled.
+func TestCrashLeavesNoCoreDump(t *testing.T) {
 	for name, crashed := range map[string]func() *exec.Cmd{
 		"another process": func() *exec.Cmd {
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", "ulimit -c unlimited; cd "+t.TempDir()+"; kill -ABRT $$")
@@ -20,7 +20,7 @@ func TestCrashLeavesNoDump(t *testing.T) {
 			return cmd
 		},
 		"a node": func() *exec.Cmd {
-			cmd := started(t, "ulimit -c unlimited; cd "+t.TempDir()+"; export GOTRACEBACK=crash;", "--port", "0", "--sentinel-port", "0", "--metrics-port", "0")
+			cmd := startProcess(t, "ulimit -c unlimited; cd "+t.TempDir()+"; export GOTRACEBACK=crash;", "--port", "0", "--sentinel-port", "0", "--metrics-port", "0")
 			if err := cmd.Process.Signal(syscall.SIGABRT); err != nil {
 				t.Fatal(err)
 			}
@@ -29,7 +29,7 @@ func TestCrashLeavesNoDump(t *testing.T) {
 	} {
 		var exit *exec.ExitError
 		if err := crashed().Wait(); !errors.As(err, &exit) {
-			t.Fatalf("%s ended with %v", name, err)
+			t.Fatalf("%s exited with %v", name, err)
 		}
 		status, ok := exit.Sys().(syscall.WaitStatus)
 		if !ok || !status.Signaled() {
@@ -37,9 +37,9 @@ func TestCrashLeavesNoDump(t *testing.T) {
 		}
 		switch {
 		case name == "a node" && status.CoreDump():
-			t.Error("there is a dump")
+			t.Error("the node dumped core")
 		case name != "a node" && !status.CoreDump():
-			t.Skip("this machine writes no dumps")
+			t.Skip("core dumps are disabled on this machine")
 		}
 	}
 }

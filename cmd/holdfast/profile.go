@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// A program built with the tag "profile" writes where its processor time goes, every few seconds, to the
-// folder that PROFILES names. "make profile" makes default.pgo of that, by which "go build" optimizes.
+// Builds with the "profile" tag continuously write CPU profiles to the directory in $PROFILES.
+// "make profile" merges them into default.pgo for profile-guided optimization.
 func init() {
 	go func() {
 		for n := 0; ; n++ {
@@ -23,7 +23,7 @@ func init() {
 	}()
 }
 
-// profile writes what the next seconds show. The file gets its name when it is complete.
+// profile records one CPU profile and renames the file once it is complete.
 func profile(path string) error {
 	const length = 2 * time.Second
 	file, err := os.Create(path + ".tmp")

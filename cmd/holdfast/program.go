@@ -14,32 +14,31 @@ import (
 // Exit codes.
 const (
 	exitOK     = 0
-	exitFailed = 1 // the node ended with an error, or is not healthy
-	exitUsage  = 2 // arguments or configuration are wrong
+	exitFailed = 1 // the command failed, or the node is unhealthy
+	exitUsage  = 2 // invalid arguments or configuration
 )
 
-// program is the process as a value, so that tests can run it.
+// program holds the process's inputs, outputs and dependencies, so that tests can replace them.
 type program struct {
-	args    []string // without the program's name
+	args    []string // os.Args[1:]
 	environ []string
 	version string
 	stdin   io.Reader
 	stdout  io.Writer
 	stderr  io.Writer
-	// serve runs a node until ctx ends or the node fails, and returns the error.
+	// serve runs a node until ctx is done or the node fails.
 	serve func(ctx context.Context, cfg *config.Config, logger *slog.Logger, version string) error
-	// recover makes a node a cluster of its own if accept is the id of that cluster. The report
-	// says what it has found or done.
+	// recover turns a node into a single-node cluster, provided that accept is its cluster ID.
 	recover func(cfg *config.Config, logger *slog.Logger, accept string) (report string, err error)
-	// rekey makes the files of a node as cfg says. oldKeyFile has their present key.
+	// rekey re-encrypts a node's files from the key in oldKeyFile to the one in cfg.
 	rekey func(cfg *config.Config, logger *slog.Logger, oldKeyFile string) (report string, err error)
-	// export writes the keys of a past state to a writer, and restore makes a data directory of it.
+	// export writes the keys as of a point in time; restore creates a data directory from them.
 	export  func(ctx context.Context, cfg *config.Config, logger *slog.Logger, p pitr.Target, to io.Writer) (keys int64, report string, err error)
 	restore func(ctx context.Context, cfg *config.Config, logger *slog.Logger, p pitr.Target, withSystem bool) (report string, err error)
 }
 
-// warnings is where subcommands log what is wrong.
-func (p program) warnings() *slog.Logger {
+// warningLogger returns the logger for subcommands, which prints only warnings and errors.
+func (p program) warningLogger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(p.stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
@@ -49,14 +48,14 @@ func (p program) runServer(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	if p.leaves(cfg) {
-		return exitError(p.background(ctx, cfg.LogFile))
+	if p.shouldDaemonize(cfg) {
+		return exitError(p.daemonize(ctx, cfg.LogFile))
 	}
-	return exitError(p.node(ctx, cfg))
+	return exitError(p.runForeground(ctx, cfg))
 }
 
-// node serves until ctx ends.
-func (p program) node(ctx context.Context, cfg *config.Config) int {
+// runForeground runs a node until ctx is done and returns the exit code.
+func (p program) runForeground(ctx context.Context, cfg *config.Config) int {
 	logger, done, err := newLogger(cfg, p.stderr)
 	if err != nil {
 		fmt.Fprintf(p.stderr, "holdfast: logfile: %v\n", err)
@@ -64,7 +63,7 @@ func (p program) node(ctx context.Context, cfg *config.Config) int {
 	}
 	defer done()
 	logger.Info("starting", "version", p.version, "dir", cfg.Dir,
-		"port", ports(cfg.Port, cfg.TLS.Port), "sentinel-port", ports(cfg.SentinelPort, cfg.SentinelTLS.Port))
+		"port", formatPorts(cfg.Port, cfg.TLS.Port), "sentinel-port", formatPorts(cfg.SentinelPort, cfg.SentinelTLS.Port))
 	for _, warning := range cfg.Warnings {
 		logger.Warn(warning)
 	}
@@ -77,14 +76,14 @@ func (p program) node(ctx context.Context, cfg *config.Config) int {
 	return exitOK
 }
 
-// logUnused lists the directives that are accepted and change nothing, with the reasons.
+// logUnused logs the directives that were accepted but have no effect.
 func logUnused(logger *slog.Logger, list []config.Unused) {
 	for _, u := range list {
 		names := strings.Join(u.Names, " ")
 		if u.NotYet {
-			logger.Warn("directives without an effect yet: "+u.Reason, "directives", names)
+			logger.Warn("ignoring unimplemented directives: "+u.Reason, "directives", names)
 			continue
 		}
-		logger.Info("directives without an effect: "+u.Reason, "directives", names)
+		logger.Info("directives have no effect: "+u.Reason, "directives", names)
 	}
 }

@@ -24,12 +24,12 @@ import (
 type outcome struct {
 	code           int
 	stdout, stderr string
-	cfg            *config.Config // what serve was given, nil if it was not called
-	accept, oldKey string         // of recover, of rekey
-	past           pitr.Target    // of export and restore
+	cfg            *config.Config // passed to serve; nil if it was not called
+	accept, oldKey string         // passed to recover and rekey
+	past           pitr.Target    // passed to export and restore
 }
 
-// runProgram runs the program with a serve that records its configuration and returns err.
+// runProgram runs the command line with stubs that record their arguments and return err.
 func runProgram(t *testing.T, environ []string, err error, args ...string) outcome {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
@@ -81,18 +81,18 @@ func TestArgumentsReachTheNode(t *testing.T) {
 	}
 }
 
-// Wrong arguments give exit code 2 and a message that repeats no value. No node is started.
-func TestWrongArguments(t *testing.T) {
+// Invalid arguments exit with 2 without starting a node or echoing values.
+func TestInvalidArguments(t *testing.T) {
 	for want, args := range map[string][]string{
 		"flags: unknown directive 'prot'; did you mean 'port'?":    {"--prot", "hunter2"},
 		"flag --port needs a value":                                {"--port"},
 		"flag --port: argument couldn't be parsed":                 {"--port", "hunter2"},
-		"directives start with two dashes":                  {"-requirepass=hunter2"},
+		"directives start with two dashes":                         {"-requirepass=hunter2"},
 		"flags: unknown directive\n":                               {"--hunter2"},
 		"expected at most one config file":                         {"requirepass", "hunter2"},
 		"configuration file: open ":                                {filepath.Join(t.TempDir(), "gone")},
-		"node-id: must be set to one of the ids in peers: a":            {"--peers", "a=h:1"},
-		"sentinel-port: 6379 is already used by port":                      {"--sentinel-port", "6379"},
+		"node-id: must be set to one of the ids in peers: a":       {"--peers", "a=h:1"},
+		"sentinel-port: 6379 is already used by port":              {"--sentinel-port", "6379"},
 		"environment variable HOLDFAST_PORT: argument ":            {"--timeout", "1"},
 		"no such command or file 'statsu'; did you mean 'status'?": {"statsu"},
 		"'check-confg'; did you mean 'check-config'?":              {"check-confg", "redis.conf"},
@@ -108,8 +108,8 @@ func TestWrongArguments(t *testing.T) {
 	}
 }
 
-// If the node ends with an error, that is logged, and the exit code is 1.
-func TestAFailedNodeFailsTheProcess(t *testing.T) {
+// A node failure is logged and exits with 1.
+func TestNodeFailureSetsExitCode(t *testing.T) {
 	o := runProgram(t, nil, errors.New("the disk is gone"))
 	if o.code != exitFailed || !strings.Contains(o.stderr, `err="the disk is gone"`) {
 		t.Errorf("got exit code %d and %q", o.code, o.stderr)
@@ -119,8 +119,7 @@ func TestAFailedNodeFailsTheProcess(t *testing.T) {
 	}
 }
 
-// The log obeys loglevel and its changes, goes to logfile, and has warnings about the
-// configuration.
+// The logger honors loglevel and logfile, and logs configuration warnings.
 func TestLogger(t *testing.T) {
 	o := runProgram(t, nil, nil, "--loglevel", "debug", "--proto-max-bulk-len", "1gb")
 	if !strings.Contains(o.stderr, "msg=served by=v1.2.3") || !strings.Contains(o.stderr, "level=WARN") {
@@ -143,23 +142,22 @@ func TestLogger(t *testing.T) {
 	}
 }
 
-// recover gets the value of --accept-loss and the configuration, prints its report in any case, and
-// starts no node.
+// recover receives --accept-loss and the configuration, and prints its report even on error.
 func TestRecoverCommand(t *testing.T) {
 	o := runProgram(t, nil, nil, "recover", "--dir", "d", "--accept-loss=abc.1")
 	if o.code != exitOK || o.cfg != nil || o.accept != "abc.1" || o.stdout != "report of d" {
-		t.Errorf("with consent: %+v", o)
+		t.Errorf("with --accept-loss: %+v", o)
 	}
 	o = runProgram(t, nil, errors.New("nothing was changed"), "recover", "--dir", "d")
 	if o.code != exitFailed || o.accept != "" || o.stdout != "report of d" || !strings.Contains(o.stderr, "nothing was changed") {
-		t.Errorf("without consent: %+v", o)
+		t.Errorf("without --accept-loss: %+v", o)
 	}
 	if o := runProgram(t, nil, nil, "recover", "--accept-loss"); o.code != exitUsage {
-		t.Errorf("consent to nothing: %+v", o)
+		t.Errorf("--accept-loss without a value: %+v", o)
 	}
 }
 
-// version and help start no node. help lists every directive.
+// version and help do not start a node, and "help directives" lists every directive.
 func TestVersionAndHelp(t *testing.T) {
 	if o := runProgram(t, nil, nil, "version"); o.code != exitOK || o.cfg != nil || !strings.HasPrefix(o.stdout, "holdfast v1.2.3 (go") {
 		t.Errorf("got %+v", o)
@@ -170,7 +168,7 @@ func TestVersionAndHelp(t *testing.T) {
 	}
 	for _, d := range config.Directives() {
 		if !strings.Contains(o.stdout, "--"+d.Name+" ") {
-			t.Errorf("help lacks %s", d.Name)
+			t.Errorf("help is missing %s", d.Name)
 		}
 	}
 	for args, topic := range map[string]string{
@@ -184,13 +182,13 @@ func TestVersionAndHelp(t *testing.T) {
 	}
 }
 
-// healthcheck asks /healthz at the address where the node listens, IPv6 included, and returns the
-// result as its exit code.
+// healthcheck queries /healthz at the node's bind address, IPv4 or IPv6, and reports the result in
+// its exit code.
 func TestHealthcheck(t *testing.T) {
 	status := http.StatusOK
-	asked := map[string]bool{}
+	requests := map[string]bool{}
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked[r.URL.Path] = true
+		requests[r.URL.Path] = true
 		if r.URL.Path == "/readyz" {
 			http.Error(w, "NO MASTER", http.StatusServiceUnavailable)
 			return
@@ -209,8 +207,8 @@ func TestHealthcheck(t *testing.T) {
 		_, port, _ := net.SplitHostPort(listener.Addr().String())
 		environ := []string{"HOLDFAST_METRICS_PORT=" + port, "HOLDFAST_BIND=" + host, "http_proxy=http://192.0.2.1:1"}
 		status = http.StatusOK
-		if o := runProgram(t, environ, nil, "healthcheck"); o.code != exitOK || o.cfg != nil || !asked["/healthz"] || !strings.Contains(o.stdout, "healthy, but not ready: 503 Service Unavailable: NO MASTER") {
-			t.Errorf("%s: got %+v, asked for %v", host, o, asked)
+		if o := runProgram(t, environ, nil, "healthcheck"); o.code != exitOK || o.cfg != nil || !requests["/healthz"] || !strings.Contains(o.stdout, "healthy, but not ready: 503 Service Unavailable: NO MASTER") {
+			t.Errorf("%s: got %+v, requested %v", host, o, requests)
 		}
 		status = http.StatusServiceUnavailable
 		if o := runProgram(t, environ, nil, "healthcheck"); o.code != exitFailed || !strings.Contains(o.stderr, "503 Service Unavailable: because") {
@@ -218,7 +216,7 @@ func TestHealthcheck(t *testing.T) {
 		}
 		server.Close()
 		if o := runProgram(t, nil, nil, "healthcheck", "--bind", host, "--metrics-port", port); o.code != exitFailed {
-			t.Errorf("%s: got %+v from a node that is gone", host, o)
+			t.Errorf("%s: got %+v from a stopped node", host, o)
 		}
 	}
 	if o := runProgram(t, nil, nil, "healthcheck", "--metrics-port", strconv.Itoa(0)); o.code != exitFailed {
@@ -226,7 +224,7 @@ func TestHealthcheck(t *testing.T) {
 	}
 }
 
-// healthcheck works with metrics-tls, although certificates seldom name the loopback address.
+// healthcheck works with metrics-tls, although certificates rarely cover the loopback address.
 func TestHealthcheckWithTLS(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
@@ -240,26 +238,25 @@ func TestHealthcheckWithTLS(t *testing.T) {
 	}
 }
 
-// busyPort closes the first connections that it accepts, as a port with too many connections does.
+// busyPort closes the first few connections, like a port at its connection limit.
 type busyPort struct {
 	net.Listener
-	ended int
+	done int
 }
 
 func (p *busyPort) Accept() (net.Conn, error) {
-	const enough = 3
+	const limit = 3
 	for {
 		conn, err := p.Listener.Accept()
-		if err != nil || p.ended == enough {
+		if err != nil || p.done == limit {
 			return conn, err
 		}
-		p.ended++
+		p.done++
 		_ = conn.Close()
 	}
 }
 
-// healthcheck asks again if its connection was closed without an answer.
-func TestHealthcheckGetsThroughACrowd(t *testing.T) {
+func TestHealthcheckRetriesDroppedConnections(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	server.Listener = &busyPort{Listener: server.Listener}
 	server.Start()

@@ -11,32 +11,34 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// hinted is an error of a connection, with what the operator can do about it.
-type hinted struct {
+// remedyError is a connection error with advice for the operator.
+type remedyError struct {
 	error
-	hint string
+	remedy string
 }
 
-func (h hinted) Error() string { return strings.TrimSuffix(h.error.Error(), ".") + ". " + h.hint }
+func (h remedyError) Error() string {
+	return strings.TrimSuffix(h.error.Error(), ".") + ". " + h.remedy
+}
 
-func (h hinted) Unwrap() error { return h.error }
+func (h remedyError) Unwrap() error { return h.error }
 
-// alertExpired is the TLS alert of a server that refuses a certificate because it has ended.
+// alertExpired is the TLS certificate_expired alert.
 const alertExpired = 45
 
-// hint adds what to do about an error, if that is known. secure says that the connection uses TLS.
-func hint(err error, secure bool) error {
-	refused, _ := errors.AsType[resp.Error](err)
+// withRemedy adds advice to errors with a known cause. secure is true for TLS connections.
+func withRemedy(err error, secure bool) error {
+	replyErr, _ := errors.AsType[resp.Error](err)
 	invalid, _ := errors.AsType[x509.CertificateInvalidError](err)
 	switch {
-	case strings.HasPrefix(string(refused), "NOAUTH "), strings.HasPrefix(string(refused), "WRONGPASS "):
-		return hinted{err, "Set the environment variable REDISCLI_AUTH to the password, and name its user with --user."}
+	case strings.HasPrefix(string(replyErr), "NOAUTH "), strings.HasPrefix(string(replyErr), "WRONGPASS "):
+		return remedyError{err, "Set the environment variable REDISCLI_AUTH to the password, and pass --user for a non-default user."}
 	case invalid.Cert != nil && invalid.Reason == x509.Expired:
-		return hinted{err, "Renew the certificate: \"holdfast runbook a-certificate-ends\" says how. Until then this works with --insecure."}
+		return remedyError{err, "Renew the node's certificate; see \"holdfast runbook a-certificate-ends\". Until then, use --insecure."}
 	case secure && strings.HasSuffix(err.Error(), tls.AlertError(alertExpired).Error()):
-		return hinted{err, "The certificate in --cert has ended: \"holdfast runbook a-certificate-ends\" says how to renew it. Until then a browser shows the same on the metrics-port of each node, 9121."}
+		return remedyError{err, "The certificate in --cert has expired; see \"holdfast runbook a-certificate-ends\". Until it is renewed, use the status page on any node's metrics-port (default 9121)."}
 	case !secure && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
-		return hinted{err, "If this port uses TLS, add --tls, --cacert, --cert and --key."}
+		return remedyError{err, "If this port uses TLS, add --tls, --cacert, --cert and --key."}
 	}
 	return err
 }

@@ -6,13 +6,14 @@ import (
 	"testing"
 )
 
-// A client whose own certificate has ended can ask no node. The hint says where the status is all the same.
-func TestHintForAnEndedClientCertificate(t *testing.T) {
-	refused := errors.New("remote error: tls: expired certificate")
-	if got := hint(refused, true).Error(); !strings.Contains(got, "a-certificate-ends") || !strings.Contains(got, "metrics-port") {
+// An expired client certificate locks the operator out of every node, so the error points to the
+// status page.
+func TestRemedyForExpiredClientCertificate(t *testing.T) {
+	replyErr := errors.New("remote error: tls: expired certificate")
+	if got := withRemedy(replyErr, true).Error(); !strings.Contains(got, "a-certificate-ends") || !strings.Contains(got, "metrics-port") {
 		t.Error(got)
 	}
-	if got := hint(refused, false); !errors.Is(got, refused) || got.Error() != refused.Error() {
+	if got := withRemedy(replyErr, false); !errors.Is(got, replyErr) || got.Error() != replyErr.Error() {
 		t.Errorf("without TLS: %v", got)
 	}
 }

@@ -10,45 +10,44 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/backup"
 )
 
-// remoteLog is the log of a running node, which is read with RAFT READ.
+// remoteLog reads a running node's log with RAFT READ.
 type remoteLog struct {
-	ctx     context.Context // of all requests
+	ctx     context.Context // applies to all requests
 	conn    *connection
 	cluster string
-	last    uint64         // the last committed entry, as the node has said first
-	read    []backup.Entry // that the node has sent last
+	last    uint64         // commit index in the first response
+	batch   []backup.Entry // the most recently fetched batch
 }
 
 var _ backup.Source = (*remoteLog)(nil)
 
-// errAnswer is an answer that is not of the expected form.
-var errAnswer = errors.New("the server's answer cannot be understood")
+var errMalformedReply = errors.New("malformed reply from the server")
 
-// openLog asks a node for its cluster, and how far its log goes.
+// openLog fetches the node's cluster ID and commit index.
 func openLog(ctx context.Context, conn *connection) (*remoteLog, error) {
 	r := &remoteLog{ctx: ctx, conn: conn}
-	last, err := r.ask(1)
+	last, err := r.fetch(1)
 	r.last = last
 	return r, err
 }
 
-// ask reads entries from an index on. It returns the index of the last committed one.
-func (r *remoteLog) ask(index uint64) (last uint64, err error) {
+// fetch reads a batch of entries starting at index and returns the commit index.
+func (r *remoteLog) fetch(index uint64) (last uint64, err error) {
 	reply, err := r.conn.do(r.ctx, "RAFT", "READ", strconv.FormatUint(index, 10))
 	if err != nil {
 		return 0, err
 	}
 	parts := reply.Elems()
 	if len(parts) != 3 {
-		return 0, errAnswer
+		return 0, errMalformedReply
 	}
-	r.cluster, r.read = string(parts[0].Bytes()), nil
+	r.cluster, r.batch = string(parts[0].Bytes()), nil
 	for i, entry := range parts[2].Elems() {
 		fields := entry.Elems()
 		if len(fields) != 4 {
-			return 0, errAnswer
+			return 0, errMalformedReply
 		}
-		r.read = append(r.read, backup.Entry{
+		r.batch = append(r.batch, backup.Entry{
 			Index: index + uint64(i), Term: uint64(fields[0].Int64()), Type: uint8(fields[1].Int64()),
 			At: fields[2].Int64(), Data: fields[3].Bytes(),
 		})
@@ -56,72 +55,71 @@ func (r *remoteLog) ask(index uint64) (last uint64, err error) {
 	return uint64(parts[1].Int64()), nil
 }
 
-// Last is the index of the last entry that is to be saved.
+// Last returns the index of the last entry to save.
 func (r *remoteLog) Last() uint64 { return r.last }
 
-// Entry returns an entry, and reads on if it has not been sent yet.
+// Entry returns the entry at index, fetching a new batch if necessary.
 func (r *remoteLog) Entry(index uint64) (backup.Entry, error) {
-	if len(r.read) == 0 || index < r.read[0].Index || index > r.read[len(r.read)-1].Index {
-		if _, err := r.ask(index); err != nil {
+	if len(r.batch) == 0 || index < r.batch[0].Index || index > r.batch[len(r.batch)-1].Index {
+		if _, err := r.fetch(index); err != nil {
 			return backup.Entry{}, err
 		}
 	}
-	if len(r.read) == 0 {
+	if len(r.batch) == 0 {
 		return backup.Entry{}, backup.ErrGone
 	}
-	return r.read[index-r.read[0].Index], nil
+	return r.batch[index-r.batch[0].Index], nil
 }
 
-// State has the node make a snapshot, and reads that.
+// State makes the node take a snapshot and returns a reader for it.
 func (r *remoteLog) State(context.Context, bool) (*backup.State, error) {
-	s := &remoteState{log: r}
+	s := &remoteSnapshot{log: r}
 	err := s.next()
 	if err != nil {
 		return nil, err
 	}
-	// The log goes on meanwhile, and must reach the state.
+	// The log has advanced in the meantime, and the backup must extend to the snapshot.
 	r.last = max(r.last, s.state.Index)
 	s.state.Contents = s
 	return &s.state, nil
 }
 
-// Past returns ErrGone: a running node sends only new states.
+// Past returns ErrGone, because a running node serves only new snapshots.
 func (r *remoteLog) Past(uint64) (*backup.State, error) { return nil, backup.ErrGone }
 
-// remoteState reads a state from a node.
-type remoteState struct {
+// remoteSnapshot streams a snapshot from a node.
+type remoteSnapshot struct {
 	log    *remoteLog
 	state  backup.State
 	offset int64
 	rest   []byte
-	ended  bool
+	done   bool
 }
 
-// next gets the next part.
-func (s *remoteState) next() error {
+// next fetches the next chunk.
+func (s *remoteSnapshot) next() error {
 	reply, err := s.log.conn.do(s.log.ctx, "RAFT", "READ", "STATE", strconv.FormatInt(s.offset, 10))
 	if err != nil {
-		return fmt.Errorf("read the state: %w", err)
+		return fmt.Errorf("read snapshot: %w", err)
 	}
 	fields := reply.Elems()
 	if len(fields) != 4 {
-		return errAnswer
+		return errMalformedReply
 	}
 	s.state.Index, s.state.Term, s.state.At = uint64(fields[0].Int64()), uint64(fields[1].Int64()), fields[2].Int64()
 	s.rest = fields[3].Bytes()
 	s.offset += int64(len(s.rest))
-	s.ended = len(s.rest) == 0
+	s.done = len(s.rest) == 0
 	return nil
 }
 
-// Read reads on.
-func (s *remoteState) Read(to []byte) (int, error) {
-	if len(s.rest) == 0 && !s.ended {
+func (s *remoteSnapshot) Read(to []byte) (int, error) {
+	if len(s.rest) == 0 && !s.done {
 		if err := s.next(); err != nil {
 			return 0, err
 		}
 	}
-	if s.ended {
+	if s.done {
 		return 0, io.EOF
 	}
 	n := copy(to, s.rest)
@@ -129,5 +127,5 @@ func (s *remoteState) Read(to []byte) (int, error) {
 	return n, nil
 }
 
-// Close does nothing: the node closes the state after a while.
-func (s *remoteState) Close() error { return nil }
+// Close does nothing; the node releases the snapshot after a timeout.
+func (s *remoteSnapshot) Close() error { return nil }

@@ -47,7 +47,7 @@ func (p program) repair(args []string, op func(*config.Config, *slog.Logger, str
 	if err != nil {
 		return err
 	}
-	report, err := op(cfg, p.warnings(), value)
+	report, err := op(cfg, p.warningLogger(), value)
 	fmt.Fprint(p.stdout, report)
 	return err
 }

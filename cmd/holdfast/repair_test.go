@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// rekey gets the file of the old key, in both forms of the argument, and the configuration, which
-// says how the files should be. Its error gives exit code 1.
+// rekey receives --old-key in either syntax, plus the configuration. An error exits with 1.
 func TestRekeyArguments(t *testing.T) {
 	for _, old := range [][]string{{"--old-key", "a"}, {"--old-key=a"}} {
 		args := append([]string{"rekey", "--encryption-key-file", "b"}, old...)

@@ -15,16 +15,16 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// answered counts the replies to the commands of Export.
-type answered struct {
-	there  int64 // keys that are there already
-	failed int64
-	first  error // why a key was not written
-	cut    error // why a connection has ended before the last reply
+// replyCounts summarizes the replies to the exported commands.
+type replyCounts struct {
+	existing int64 // keys that already existed
+	failed   int64
+	firstErr error // first error reply
+	connErr  error // why a connection closed before its last reply
 }
 
-// bringBack sends the keys to the master, and counts its replies meanwhile.
-func (p program) bringBack(ctx context.Context, s *server, cfg *config.Config, past pitr.Target) (report string, err error) {
+// restoreKeys streams the exported keys to the master and counts the replies.
+func (p program) restoreKeys(ctx context.Context, s *server, cfg *config.Config, past pitr.Target) (report string, err error) {
 	w := &writer{server: *s, environ: p.environ, known: []string{s.addr}}
 	if err := w.connect(ctx); err != nil {
 		return "", err
@@ -35,67 +35,68 @@ func (p program) bringBack(ctx context.Context, s *server, cfg *config.Config, p
 		return "", err
 	}
 	past.Into.Now, past.Into.MaxBytes, past.Into.Databases = time.UnixMilli(t.now), t.maxBytes, t.databases
-	l := &lanes{ctx: ctx, to: w, pieces: make(chan []byte), broken: make(chan error, laneCount), ended: make(chan answered, laneCount)}
-	keys, report, err := p.export(ctx, cfg, p.warnings(), past, l)
-	got := l.end(err)
-	if err == nil || !errors.Is(got.cut, net.ErrClosed) {
-		err = errors.Join(err, got.cut)
+	pool := &connPool{ctx: ctx, to: w, chunks: make(chan []byte), broken: make(chan error, poolSize), done: make(chan replyCounts, poolSize)}
+	keys, report, err := p.export(ctx, cfg, p.warningLogger(), past, pool)
+	got := pool.finish(err)
+	if err == nil || !errors.Is(got.connErr, net.ErrClosed) {
+		err = errors.Join(err, got.connErr)
 	}
 	switch {
-	case err != nil && l.conns == nil: // nothing was sent
+	case err != nil && pool.conns == nil: // nothing was sent
 		return report, err
 	case err != nil:
-		return report, fmt.Errorf("only a part of the keys may have been written; run the command again, soon: it writes the others: %w", err)
+		return report, fmt.Errorf("the restore may be incomplete; run the command again promptly to write the remaining keys: %w", err)
 	}
-	report += fmt.Sprintf("%d keys were written. %d were there already, and were left as they are.\n", keys-got.there-got.failed, got.there)
-	if got.first != nil {
-		return report, fmt.Errorf("%d keys were not written: %w; run the command again, soon", got.failed, got.first)
+	report += fmt.Sprintf("%d keys were written. %d already existed and were left unchanged.\n", keys-got.existing-got.failed, got.existing)
+	if got.firstErr != nil {
+		return report, fmt.Errorf("%d keys were not written: %w; run the command again promptly", got.failed, got.firstErr)
 	}
 	return report, nil
 }
 
-// laneCount is how many connections carry the keys. The master writes what it has read from one of them to the
-// log before it reads on, so others must keep it busy.
-const laneCount = 8
+// poolSize is the number of parallel connections. The master logs each connection's commands before
+// reading more from it, so it takes several to keep the master busy.
+const poolSize = 8
 
-// lanes spread the commands of Export over several connections. These are opened for the first command: it
-// takes long to make, and meanwhile another node may have become master. They end with ctx.
-type lanes struct {
+// connPool spreads exported commands over several connections, which close when ctx is done. It
+// connects on the first write, because the export takes a while to start and the master may change
+// in the meantime.
+type connPool struct {
 	ctx    context.Context
 	to     *writer
 	conns  []*connection
-	pieces chan []byte
-	broken chan error    // takes why a connection does not take any more
-	ended  chan answered // takes the sum of each connection
+	chunks chan []byte
+	broken chan error       // receives write errors
+	done   chan replyCounts // receives each connection's counts
 }
 
-func (l *lanes) open() error {
-	if err := l.to.connect(l.ctx); err != nil {
+func (p *connPool) open() error {
+	if err := p.to.connect(p.ctx); err != nil {
 		return err
 	}
-	master := l.to.server
-	master.addr = l.to.known[0]
-	for range laneCount {
-		c, err := master.dial(l.ctx, l.to.environ)
+	master := p.to.server
+	master.addr = p.to.known[0]
+	for range poolSize {
+		c, err := master.dial(p.ctx, p.to.environ)
 		if err != nil {
 			return err
 		}
-		l.conns = append(l.conns, c)
-		go func() { l.ended <- c.count() }()
+		p.conns = append(p.conns, c)
+		go func() { p.done <- c.countReplies() }()
 		go func() {
-			if err := l.carry(c); err != nil {
-				l.broken <- errors.Join(err, c.Close())
+			if err := p.send(c); err != nil {
+				p.broken <- errors.Join(err, c.Close())
 			}
 		}()
 	}
-	context.AfterFunc(l.ctx, l.close)
+	context.AfterFunc(p.ctx, p.close)
 	return nil
 }
 
-// carry sends pieces until there are no more.
-func (l *lanes) carry(c *connection) error {
-	for piece := range l.pieces {
-		if _, err := c.Write(piece); err != nil {
+// send writes chunks to c until the channel is closed, then a final PING.
+func (p *connPool) send(c *connection) error {
+	for chunk := range p.chunks {
+		if _, err := c.Write(chunk); err != nil {
 			return err
 		}
 	}
@@ -103,65 +104,65 @@ func (l *lanes) carry(c *connection) error {
 	return err
 }
 
-// Write has one of the connections send whole commands.
-func (l *lanes) Write(commands []byte) (int, error) {
-	if l.conns == nil {
-		if err := l.open(); err != nil {
+// Write sends a chunk of complete commands on any one connection.
+func (p *connPool) Write(commands []byte) (int, error) {
+	if p.conns == nil {
+		if err := p.open(); err != nil {
 			return 0, err
 		}
 	}
 	select {
-	case l.pieces <- bytes.Clone(commands):
+	case p.chunks <- bytes.Clone(commands):
 		return len(commands), nil
-	case err := <-l.broken:
+	case err := <-p.broken:
 		return 0, err
 	}
 }
 
-// end waits for all replies, unless nothing more matters because of an error, and closes the connections.
-func (l *lanes) end(err error) (sum answered) {
+// finish waits for all replies, or aborts if err is not nil, and closes the connections.
+func (p *connPool) finish(err error) (sum replyCounts) {
 	if err != nil {
-		l.close()
+		p.close()
 	}
-	close(l.pieces)
-	for range l.conns {
-		got := <-l.ended
-		sum.there, sum.failed = sum.there+got.there, sum.failed+got.failed
-		sum.first = cmp.Or(sum.first, got.first)
-		if sum.cut == nil || errors.Is(sum.cut, net.ErrClosed) {
-			sum.cut = cmp.Or(got.cut, sum.cut)
+	close(p.chunks)
+	for range p.conns {
+		got := <-p.done
+		sum.existing, sum.failed = sum.existing+got.existing, sum.failed+got.failed
+		sum.firstErr = cmp.Or(sum.firstErr, got.firstErr)
+		if sum.connErr == nil || errors.Is(sum.connErr, net.ErrClosed) {
+			sum.connErr = cmp.Or(got.connErr, sum.connErr)
 		}
 	}
-	l.close()
+	p.close()
 	return sum
 }
 
-func (l *lanes) close() {
-	for _, c := range l.conns {
-		_ = c.Close() // what matters was answered
+func (p *connPool) close() {
+	for _, c := range p.conns {
+		_ = c.Close() // no replies of interest are outstanding
 	}
 }
 
-// lastReply is what the server answers to the last command.
+// lastReply is the argument of the final PING, which marks the end of the replies.
 const lastReply = "end"
 
-// count reads the replies up to the last one.
-func (c *connection) count() (got answered) {
+// countReplies reads replies up to and including lastReply.
+func (c *connection) countReplies() (got replyCounts) {
 	for {
-		reply, err := resp.ReadReply(c.in, maxAnswer)
+		reply, err := resp.ReadReply(c.in, maxReplyBytes)
 		switch {
 		case err != nil:
-			got.cut = err
+			got.connErr = err
 			return got
 		case !reply.IsError():
 			if string(reply.Bytes()) == lastReply {
 				return got
 			}
 		case strings.HasPrefix(string(reply.Bytes()), "BUSYKEY"):
-			got.there++
+			got.existing++
 		default:
 			got.failed++
-			got.first = cmp.Or(got.first, error(resp.Error(reply.Bytes())))
+			got.firstErr = cmp.Or(got.firstErr, error(resp.Error(reply.Bytes())))
 		}
 	}
 }

@@ -15,46 +15,46 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Keys go back to a running cluster over several connections. Each is counted once, whatever the server says
-// about it. If the connections end, so does the command.
-func TestKeysAreBroughtBack(t *testing.T) {
+// An online restore counts each key exactly once, whatever the reply, and fails if the connections
+// close.
+func TestOnlineRestoreCountsKeys(t *testing.T) {
 	for _, c := range []struct {
 		keys        int
 		server      func(command string) resp.Value
-		says, fails string
+		want, fails string
 	}{
-		{30, func(string) resp.Value { return resp.OK }, "30 keys were written. 0 were there already", ""},
+		{30, func(string) resp.Value { return resp.OK }, "30 keys were written. 0 already existed", ""},
 		{30, func(command string) resp.Value {
 			if strings.HasSuffix(command, "7") {
 				return resp.Err(resp.Error("BUSYKEY Target key name already exists."))
 			}
 			return resp.OK
-		}, "27 keys were written. 3 were there already", ""},
+		}, "27 keys were written. 3 already existed", ""},
 		{30, func(command string) resp.Value {
 			if strings.HasSuffix(command, "7") {
 				return resp.Err(resp.Error("OOM command not allowed"))
 			}
 			return resp.OK
-		}, "27 keys were written. 0 were there already", "3 keys were not written: OOM"},
+		}, "27 keys were written. 0 already existed", "3 keys were not written: OOM"},
 		{1_000_000, func(string) resp.Value {
-			runtime.Goexit() // which closes the connection
+			runtime.Goexit() // closes the connection
 			return resp.None
 		}, "", "EOF|reset|broken pipe"},
 		{30, func(string) resp.Value {
 			runtime.Goexit() // after the last key was sent
 			return resp.None
-		}, "", "only a part of the keys .* run the command again"},
+		}, "", "may be incomplete; run the command again"},
 		{0, func(string) resp.Value { return resp.OK }, "0 keys were written", ""},
 	} {
-		l := listening(t)
-		answering(t, l, func(command string) resp.Value {
+		l := listen(t)
+		serveFake(t, l, func(command string) resp.Value {
 			switch {
 			case strings.HasPrefix(command, "RESTORE"):
 				return c.server(command)
 			case command == "PING "+lastReply:
 				return resp.BulkString(lastReply)
 			}
-			return master(command, "")
+			return masterReply(command, "")
 		})
 		p := program{stderr: io.Discard, export: func(_ context.Context, _ *config.Config, _ *slog.Logger, _ pitr.Target, to io.Writer) (int64, string, error) {
 			for i := range c.keys {
@@ -64,9 +64,9 @@ func TestKeysAreBroughtBack(t *testing.T) {
 			}
 			return int64(c.keys), "", nil
 		}}
-		report, err := p.bringBack(t.Context(), &server{addr: l.Addr().String()}, config.Default(), pitr.Target{Into: &pitr.LiveCluster{}})
-		if !strings.Contains(report, c.says) || c.says == "" && report != "" || (err == nil) != (c.fails == "") || err != nil && !regexp.MustCompile(c.fails).MatchString(err.Error()) {
-			t.Errorf("%d keys: got %q, %v; want %q, %q", c.keys, report, err, c.says, c.fails)
+		report, err := p.restoreKeys(t.Context(), &server{addr: l.Addr().String()}, config.Default(), pitr.Target{Into: &pitr.LiveCluster{}})
+		if !strings.Contains(report, c.want) || c.want == "" && report != "" || (err == nil) != (c.fails == "") || err != nil && !regexp.MustCompile(c.fails).MatchString(err.Error()) {
+			t.Errorf("%d keys: got %q, %v; want %q, %q", c.keys, report, err, c.want, c.fails)
 		}
 	}
 }

@@ -31,7 +31,7 @@ a log line. Without arguments, list the sections.`,
 				return p.searchRunbook(wanted)
 			}
 			cmd.Printf("%s\nSections:\n", cmd.UsageString())
-			p.list(sections(docs.Runbook))
+			p.printSections(sections(docs.Runbook))
 			return nil
 		},
 	}
@@ -42,10 +42,10 @@ func (p program) searchRunbook(wanted string) error {
 	var found []section
 	for _, s := range sections(docs.Runbook) {
 		switch {
-		case s.name == linkTo(wanted):
+		case s.name == anchor(wanted):
 			fmt.Fprint(p.stdout, s.text)
 			return nil
-		case s.explains(flat(wanted)):
+		case s.matches(normalize(wanted)):
 			found = append(found, s)
 		}
 	}
@@ -55,42 +55,42 @@ func (p program) searchRunbook(wanted string) error {
 	case 1:
 		fmt.Fprint(p.stdout, found[0].text)
 	default:
-		fmt.Fprintln(p.stdout, "Several sections say that. Choose one:")
-		p.list(found)
+		fmt.Fprintln(p.stdout, "Several sections match. Choose one:")
+		p.printSections(found)
 	}
 	return nil
 }
 
-func (p program) list(sections []section) {
+func (p program) printSections(sections []section) {
 	for _, s := range sections {
 		fmt.Fprintln(p.stdout, "  holdfast runbook", s.name)
 	}
 }
 
-// section is a heading with what follows it, up to the next one.
+// section is a Markdown heading and the text up to the next one.
 type section struct {
-	name string // as links have it
+	name string // link anchor
 	text string
 }
 
-// explains reports whether the section has a text, or quotes a part of it: lines of the log also have
-// names and numbers.
-func (s *section) explains(wanted string) bool {
-	text := flat(s.text)
+// matches reports whether the section contains wanted or quotes part of it. The latter finds log
+// lines, which also contain variable names and numbers.
+func (s *section) matches(wanted string) bool {
+	text := normalize(s.text)
 	return strings.Contains(text, wanted) || slices.ContainsFunc(quotation.FindAllStringSubmatch(text, -1), func(m []string) bool {
 		return strings.Contains(wanted, m[1])
 	})
 }
 
-// quotation is what the runbook quotes of the program: at least two words.
+// quotation matches a quoted message of at least two words.
 var quotation = regexp.MustCompile(`"([^" ]+ [^"]+)"`)
 
-// sections are those of a Markdown document that say something.
+// sections returns the non-empty sections of a Markdown document.
 func sections(markdown string) (list []section) {
 	var s section
-	said, code := false, false
+	hasText, code := false, false
 	end := func() {
-		if said && s.name != "" {
+		if hasText && s.name != "" {
 			list = append(list, s)
 		}
 	}
@@ -101,18 +101,18 @@ func sections(markdown string) (list []section) {
 		}
 		if !code && strings.HasPrefix(line, "##") {
 			end()
-			s, said = section{linkTo(strings.TrimLeft(text, "# ")), line}, false
+			s, hasText = section{anchor(strings.TrimLeft(text, "# ")), line}, false
 			continue
 		}
 		s.text += line
-		said = said || text != ""
+		hasText = hasText || text != ""
 	}
 	end()
 	return list
 }
 
-// linkTo is what a link to a heading has behind its "#".
-func linkTo(heading string) string {
+// anchor returns the link anchor for a heading.
+func anchor(heading string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
 		case r == ' ':
@@ -124,5 +124,5 @@ func linkTo(heading string) string {
 	}, heading)
 }
 
-// flat is a text in which line breaks and capitals make no difference.
-func flat(text string) string { return strings.ToLower(strings.Join(strings.Fields(text), " ")) }
+// normalize folds case and whitespace.
+func normalize(text string) string { return strings.ToLower(strings.Join(strings.Fields(text), " ")) }

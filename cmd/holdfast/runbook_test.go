@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A section is found by its name or heading, and by a message of the log that it explains.
+// A section can be found by its anchor, its heading, or a log message that it quotes.
 func TestRunbook(t *testing.T) {
 	for _, c := range []struct {
 		args  string
@@ -17,7 +17,7 @@ func TestRunbook(t *testing.T) {
 		{"A clock is wrong", exitOK, "### A clock is wrong\n"},
 		{"the reserve is given up", exitOK, "### The disk fills\n"},
 		{"level=ERROR msg=\"the disk is low, and almost full: the reserve is given up, so that\" free=18550784", exitOK, "### The disk fills\n"},
-		{"certificate", exitOK, "Several sections say that."},
+		{"certificate", exitOK, "Several sections match."},
 		{"no such text anywhere", exitFailed, "holdfast: runbook: no match for 'no such text anywhere'"},
 	} {
 		got := runProgram(t, nil, nil, append([]string{"runbook"}, strings.Fields(c.args)...)...)

@@ -10,51 +10,51 @@ import (
 	"github.com/holdfast/holdfast/internal/node"
 )
 
-// serving runs a node and keeps systemd informed, if the environment names its socket.
-type serving struct {
+// nodeRunner runs a node and reports its state to systemd or a waiting parent process.
+type nodeRunner struct {
 	environ []string
-	started bool // the process that has started this one was told
+	started bool // the parent process has already been released
 }
 
-// run runs a node until ctx ends or the node fails, and returns the error. A node that REPLICAOF
-// takes into another cluster is opened again.
-func (s serving) run(ctx context.Context, cfg *config.Config, log *slog.Logger, version string) error {
+// run runs a node until ctx is done or the node fails. It restarts the node if REPLICAOF moves it
+// to another cluster.
+func (s nodeRunner) run(ctx context.Context, cfg *config.Config, log *slog.Logger, version string) error {
 	for {
-		err := s.open(ctx, cfg, log, version)
-		again, ok := errors.AsType[*node.RestartError](err)
+		err := s.runOnce(ctx, cfg, log, version)
+		restart, ok := errors.AsType[*node.RestartError](err)
 		if !ok {
 			return err
 		}
-		cfg, s.started = again.Directives, true
+		cfg, s.started = restart.Directives, true
 	}
 }
 
-// open opens a node and runs it until it ends.
-func (s serving) open(ctx context.Context, cfg *config.Config, log *slog.Logger, version string) error {
-	if err := forbidDumps(); err != nil {
-		log.Warn("a crash could write passwords and tokens to the disk", "err", err)
+// runOnce opens a node and runs it until it stops.
+func (s nodeRunner) runOnce(ctx context.Context, cfg *config.Config, log *slog.Logger, version string) error {
+	if err := disableCoreDumps(); err != nil {
+		log.Warn("cannot disable core dumps; a crash could write passwords and tokens to disk", "err", err)
 	}
 	manager, err := newSystemd(cfg.Supervised, log)
 	if err != nil {
-		log.Warn("systemd gets no notifications", "err", err)
+		log.Warn("systemd notifications are disabled", "err", err)
 	}
 	opened := node.Config{Directives: cfg, Log: log, Version: version, OwnsProcess: true}
 	if manager != nil {
 		opened.Supervisor = config.SupervisedSystemd
 	}
-	n, err := node.Open(opened) //nolint:contextcheck // opening ends by itself
+	n, err := node.Open(opened) //nolint:contextcheck // Open is not cancelable
 	if err != nil {
 		return err
 	}
 	defer writePid(cfg.PidFile, log)()
 	if !s.started {
-		if err := hasStarted(s.environ); err != nil {
-			log.Warn("the node stays connected to its terminal", "err", err)
+		if err := releaseParent(s.environ); err != nil {
+			log.Warn("cannot detach from the terminal", "err", err)
 		}
 	}
-	follow, stop := context.WithCancel(ctx)
-	var followed sync.WaitGroup
-	followed.Go(func() { manager.follow(follow, n) })
+	monitorCtx, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { manager.monitor(monitorCtx, n) })
 	select {
 	case <-ctx.Done():
 		manager.stopping()
@@ -62,6 +62,6 @@ func (s serving) open(ctx context.Context, cfg *config.Config, log *slog.Logger,
 	}
 	stop()
 	err = n.Close()
-	followed.Wait()
+	wg.Wait()
 	return err
 }

@@ -121,20 +121,21 @@ the promotion requires --early.`,
 	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "accept losing up to `SECONDS` of writes; -1 prompts")
 	cmd.Flags().BoolVar(&o.early, "early", false, "promote even if sessions would expire early")
 	return o.attach(cmd, func(ctx context.Context) error {
-		reply, err := o.askMaster(ctx, p.environ, o.request()...)
-		if refused, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(refused), noSource) {
-			reply, err = p.promoteAlone(ctx, &o, refused)
+		reply, err := o.doOnMaster(ctx, p.environ, o.request()...)
+		if replyErr, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(replyErr), noSource) {
+			reply, err = p.forcePromote(ctx, &o, replyErr)
 		}
 		return p.printReply(reply, err)
 	})
 }
 
-// noSource is how the error of a promotion begins that would lose writes.
+// noSource is the error prefix of a promotion that could lose writes.
 const noSource = "NOSOURCE "
 
-// promoteAlone has the cluster take over although the other one does not answer, if that is wanted.
-func (p program) promoteAlone(ctx context.Context, o *promoteOptions, refused resp.Error) (resp.Value, error) {
-	reply, err := o.askMaster(ctx, p.environ, "STANDBY", "STATUS")
+// forcePromote promotes the standby without the unreachable primary, if the operator accepts the
+// potential loss.
+func (p program) forcePromote(ctx context.Context, o *promoteOptions, replyErr resp.Error) (resp.Value, error) {
+	reply, err := o.doOnMaster(ctx, p.environ, "STANDBY", "STATUS")
 	if err != nil {
 		return resp.None, err
 	}
@@ -145,25 +146,25 @@ func (p program) promoteAlone(ctx context.Context, o *promoteOptions, refused re
 	since := at["complete-until"]
 	missing, err := strconv.ParseInt(at["seconds-behind"], 10, 64)
 	if _, bad := time.Parse(time.RFC3339, since); bad != nil || err != nil {
-		return resp.None, refused
+		return resp.None, replyErr
 	}
-	reason, _, _ := strings.Cut(strings.TrimPrefix(string(refused), noSource), " Everything ")
+	reason, _, _ := strings.Cut(strings.TrimPrefix(string(replyErr), noSource), " Everything ")
 	if o.maxLoss < 0 {
-		fmt.Fprintf(p.stdout, `The other cluster cannot stop its writes first: %s
+		fmt.Fprintf(p.stdout, `Cannot fence the primary cluster: %s
 
-Everything that the other cluster had acknowledged at %s is here.
-UP TO %d SECONDS OF WRITES MAY BE MISSING: what it has accepted since then.
+This cluster has every write that the primary acknowledged up to %s.
+UP TO %d SECONDS OF WRITES MAY BE MISSING: any that the primary accepted after that time.
 
-Until the other cluster hears of the promotion it accepts writes, too, if it still runs. This one tells it
-as soon as it can be reached. If you can reach it now, stop its nodes, or have it refuse writes first:
+If the primary is still running, it keeps accepting writes until this cluster can reach and fence it.
+If you can reach the primary now, stop its nodes or fence it first:
   holdfast standby fence --server %s --to %s --cluster %s --since %s
 
-Type "yes" to promote this cluster nevertheless: `, reason, since, missing, cmp.Or(at["follows"], strings.Fields(at["sessions-at"] + " HOST:PORT")[0]), at["this-cluster"], at["cluster"], cmp.Or(at["fence-since"], since))
+Type "yes" to promote this cluster anyway: `, reason, since, missing, cmp.Or(at["follows"], strings.Fields(at["sessions-at"] + " HOST:PORT")[0]), at["this-cluster"], at["cluster"], cmp.Or(at["fence-since"], since))
 		if line, _ := bufio.NewReader(p.stdin).ReadString('\n'); strings.TrimSpace(line) != "yes" {
 			return resp.None, errors.New("nothing was changed")
 		}
 	} else if missing > o.maxLoss {
 		return resp.None, fmt.Errorf("nothing was changed: %d seconds of writes may be missing. %s", missing, reason)
 	}
-	return o.askMaster(ctx, p.environ, o.request("SINCE", since)...)
+	return o.doOnMaster(ctx, p.environ, o.request("SINCE", since)...)
 }

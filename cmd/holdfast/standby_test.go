@@ -8,11 +8,11 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// A promotion that may lose writes happens only if the operator agrees to the number of seconds, and then to
-// the instant that was shown.
-func TestPromotionsAskBeforeWritesAreLost(t *testing.T) {
-	l := listening(t)
-	asked := answering(t, l, func(line string) resp.Value {
+// A promotion that may lose writes requires confirmation, and is then tied to the timestamp that
+// was shown.
+func TestPromoteConfirmsDataLoss(t *testing.T) {
+	l := listen(t)
+	requests := serveFake(t, l, func(line string) resp.Value {
 		switch line {
 		case "ROLE":
 			return resp.Array(resp.BulkString("master"), resp.Int(0), resp.Array())
@@ -33,7 +33,7 @@ func TestPromotionsAskBeforeWritesAreLost(t *testing.T) {
 	for _, c := range []struct {
 		args, typed string
 		code        int
-		says        string
+		want        string
 	}{
 		{"promote", "yes\n", exitOK, "UP TO 12 SECONDS"},
 		{"promote --early", "yes\n", exitOK, "--since 2026-12-24T01:00:00.250Z\n"},
@@ -56,11 +56,11 @@ func TestPromotionsAskBeforeWritesAreLost(t *testing.T) {
 			args = append(args, "--server", l.Addr().String())
 		}
 		p := program{args: args, stdin: strings.NewReader(c.typed), stdout: &out, stderr: &out}
-		if code := p.run(t.Context()); code != c.code || !strings.Contains(out.String(), c.says) {
-			t.Errorf("%s: exit code %d, said %q", c.args, code, out.String())
+		if code := p.run(t.Context()); code != c.code || !strings.Contains(out.String(), c.want) {
+			t.Errorf("%s: exit code %d, output %q", c.args, code, out.String())
 		}
 	}
-	if n := strings.Count(strings.Join(asked(), "\n"), "SINCE"); n != 3 {
-		t.Errorf("%d promotions without the other cluster, want 3", n)
+	if n := strings.Count(strings.Join(requests(), "\n"), "SINCE"); n != 3 {
+		t.Errorf("%d promotions without the primary, want 3", n)
 	}
 }

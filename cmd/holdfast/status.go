@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	askBound  = 5 * time.Second // for one node
-	tryBound  = time.Second     // for each of the others
-	watchTime = 2 * time.Second
-	newScreen = "\x1b[H\x1b[2J"
+	statusTimeout     = 5 * time.Second // for the node in --server
+	peerStatusTimeout = time.Second     // for each of its peers
+	watchInterval     = 2 * time.Second
+	clearScreen       = "\x1b[H\x1b[2J"
 )
 
 func (p program) statusCommand() *cobra.Command {
@@ -43,31 +43,31 @@ Exit codes:
 	cmd.Flags().BoolVar(&watch, "watch", false, "refresh every two seconds until interrupted")
 	return s.attach(cmd, func(ctx context.Context) error {
 		for {
-			text, level := p.look(ctx, &s, asJSON)
+			text, level := p.pollStatus(ctx, &s, asJSON)
 			if watch && !asJSON {
-				text = newScreen + text
+				text = clearScreen + text
 			}
 			fmt.Fprint(p.stdout, text)
-			if !watch || !clock.Pause(ctx, watchTime) {
+			if !watch || !clock.Pause(ctx, watchInterval) {
 				return exitError(level)
 			}
 		}
 	})
 }
 
-// look asks the server once and returns what to print.
-func (p program) look(ctx context.Context, s *server, asJSON bool) (text string, level status.Level) {
-	c, err := p.ask(ctx, s, askBound)
+// pollStatus queries the server once and returns the text to print.
+func (p program) pollStatus(ctx context.Context, s *server, asJSON bool) (text string, level status.Level) {
+	c, err := p.fetchStatus(ctx, s, statusTimeout)
 	note := ""
 	switch {
 	case err != nil:
-		c = &status.Cluster{Verdict: status.Verdict{Level: status.NoService, Advice: s.addr + " does not say how the cluster is: " + err.Error()}}
-		if _, known := errors.AsType[hinted](err); !known {
-			c.Verdict.Advice = strings.TrimSuffix(c.Verdict.Advice, ".") + ". Ask another node: --server HOST:PORT."
+		c = &status.Cluster{Verdict: status.Verdict{Level: status.NoService, Advice: "Cannot get the cluster status from " + s.addr + ": " + err.Error()}}
+		if _, known := errors.AsType[remedyError](err); !known {
+			c.Verdict.Advice = strings.TrimSuffix(c.Verdict.Advice, ".") + ". Try another node with --server HOST:PORT."
 		}
 	case c.ID != "" && !c.Quorum:
-		if other := p.elsewhere(ctx, s, c); other != nil {
-			note = c.Seen + ", which you asked, has lost contact with the others.\n"
+		if other := p.statusFromPeers(ctx, s, c); other != nil {
+			note = c.Seen + " has lost contact with the other nodes; showing another node's view.\n"
 			c = other
 		}
 	}
@@ -84,25 +84,24 @@ func (p program) look(ctx context.Context, s *server, asJSON bool) (text string,
 	return note + c.Text(), c.Verdict.Level
 }
 
-// elsewhere asks the nodes that the server has lost. One of them may see a master. It returns nil if
-// none does.
-func (p program) elsewhere(ctx context.Context, s *server, c *status.Cluster) *status.Cluster {
+// statusFromPeers queries the nodes that the server cannot reach and returns the first status that
+// has a master, or nil.
+func (p program) statusFromPeers(ctx context.Context, s *server, c *status.Cluster) *status.Cluster {
 	for i := range c.Nodes {
 		if c.Nodes[i].Answers || c.Nodes[i].Address == "" {
 			continue
 		}
 		other := *s
 		other.addr = c.Nodes[i].Address
-		if seen, err := p.ask(ctx, &other, tryBound); err == nil && seen.Master != "" && seen.ID == c.ID {
+		if seen, err := p.fetchStatus(ctx, &other, peerStatusTimeout); err == nil && seen.Master != "" && seen.ID == c.ID {
 			return seen
 		}
 	}
 	return nil
 }
 
-// ask asks one node.
-func (p program) ask(ctx context.Context, s *server, bound time.Duration) (*status.Cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, bound)
+func (p program) fetchStatus(ctx context.Context, s *server, timeout time.Duration) (*status.Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := s.dial(ctx, p.environ)
 	if err != nil {
@@ -110,8 +109,8 @@ func (p program) ask(ctx context.Context, s *server, bound time.Duration) (*stat
 	}
 	defer conn.Close()
 	reply, err := conn.do(ctx, "RAFT", "STATUS", "JSON")
-	if refused, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(refused), "ERR ") {
-		return nil, fmt.Errorf("it is no node of Holdfast: %w", refused)
+	if replyErr, ok := errors.AsType[resp.Error](err); ok && strings.HasPrefix(string(replyErr), "ERR ") {
+		return nil, fmt.Errorf("not a Holdfast node: %w", replyErr)
 	}
 	if err != nil {
 		return nil, err

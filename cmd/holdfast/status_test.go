@@ -9,15 +9,15 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// statusServer is a server that answers c to the question for the status.
+// statusServer starts a fake node that replies to RAFT STATUS JSON with c.
 func statusServer(t *testing.T, c *status.Cluster) (addr string) {
 	t.Helper()
 	text, err := json.Marshal(c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := listening(t)
-	answering(t, l, func(command string) resp.Value {
+	l := listen(t)
+	serveFake(t, l, func(command string) resp.Value {
 		if command != "RAFT STATUS JSON" {
 			return resp.Err(resp.ErrSyntax)
 		}
@@ -26,8 +26,7 @@ func statusServer(t *testing.T, c *status.Cluster) (addr string) {
 	return l.Addr().String()
 }
 
-// status prints the advice of the node and returns its level as the exit code. With --json it prints
-// what the node has answered.
+// status prints the node's advice, or its reply with --json, and exits with the verdict level.
 func TestStatusCommand(t *testing.T) {
 	c := &status.Cluster{ID: "c", Quorum: true, Seen: "n1", Verdict: status.Verdict{Level: status.Degraded, Advice: "Start n2."}}
 	addr := statusServer(t, c)
@@ -47,12 +46,12 @@ func TestStatusCommand(t *testing.T) {
 	}
 }
 
-// A server that does not answer, or is something else, means that there is no service.
-func TestStatusOfOtherServers(t *testing.T) {
-	l := listening(t)
+// An unreachable or non-Holdfast server is reported as no service.
+func TestStatusOfUnavailableServer(t *testing.T) {
+	l := listen(t)
 	addr := l.Addr().String()
-	answering(t, l, func(string) resp.Value { return resp.Err(resp.Error("ERR unknown command 'RAFT'")) })
-	if o := runProgram(t, nil, nil, "status", "--server", addr); o.code != 2 || !strings.Contains(o.stdout, "it is no node of Holdfast") {
+	serveFake(t, l, func(string) resp.Value { return resp.Err(resp.Error("ERR unknown command 'RAFT'")) })
+	if o := runProgram(t, nil, nil, "status", "--server", addr); o.code != 2 || !strings.Contains(o.stdout, "not a Holdfast node") {
 		t.Errorf("got %+v", o)
 	}
 	_ = l.Close()
@@ -61,8 +60,8 @@ func TestStatusOfOtherServers(t *testing.T) {
 	}
 }
 
-// A node that is cut off knows no master. The others, whom it names, may have one.
-func TestStatusOfANodeThatIsCutOff(t *testing.T) {
+// If the queried node is partitioned, status asks its peers for a master.
+func TestStatusOfPartitionedNode(t *testing.T) {
 	well := status.Verdict{Advice: "All is well."}
 	other := statusServer(t, &status.Cluster{ID: "c", Quorum: true, Seen: "n2", Master: "n2", Verdict: well})
 	foreign := statusServer(t, &status.Cluster{ID: "d", Quorum: true, Seen: "n3", Master: "n3"})
@@ -71,7 +70,7 @@ func TestStatusOfANodeThatIsCutOff(t *testing.T) {
 		Nodes: []status.Node{{ID: "n1", Answers: true}, {ID: "n3", Address: foreign}, {ID: "n2", Address: other}},
 	})
 	o := runProgram(t, nil, nil, "status", "--server", cut)
-	if want := "n1, which you asked, has lost contact with the others.\nAll is well.\n"; o.code != 0 || !strings.HasPrefix(o.stdout, want) {
+	if want := "n1 has lost contact with the other nodes; showing another node's view.\nAll is well.\n"; o.code != 0 || !strings.HasPrefix(o.stdout, want) {
 		t.Errorf("got %+v, want %q", o, want)
 	}
 }

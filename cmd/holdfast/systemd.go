@@ -17,31 +17,31 @@ import (
 const socketVariable = "NOTIFY_SOCKET"
 
 const (
-	// checkEvery is the time between two checks whether the node is ready.
+	// checkEvery is the readiness polling interval.
 	checkEvery = 100 * time.Millisecond
-	// A slow start asks for extendBy more time every extendEvery.
+	// During a slow start, the startup timeout is extended by extendBy every extendEvery.
 	extendEvery = 5 * time.Second
 	extendBy    = 30 * time.Second
-	// openLimit is how long reading the data directory may take.
-	openLimit = 15 * time.Minute
-	// majorityLimit is how long a starting node waits for a majority. Then it counts as started
-	// all the same, because the other nodes may be started only after this one.
-	majorityLimit = 10 * time.Second
+	// openTimeout is the time allowed for loading the data directory.
+	openTimeout = 15 * time.Minute
+	// quorumTimeout is how long a starting node waits for a quorum. It then reports readiness
+	// anyway, because the other nodes may be waiting for this one to start.
+	quorumTimeout = 10 * time.Second
 )
 
-// instance is the running node as systemd sees it.
+// instance is the part of a node that the systemd notifier monitors.
 type instance interface {
 	Ready(ctx context.Context) error
 	HasQuorum() bool
 	Alive(within time.Duration) error
 }
 
-// systemd sends the state of the node to the service manager. A nil one sends nothing.
+// systemd reports a node's state to the service manager. A nil *systemd does nothing.
 type systemd struct {
 	log      *slog.Logger
-	watchdog time.Duration // systemd restarts the process after this silence; 0 for never
+	watchdog time.Duration // WatchdogSec of the service; 0 if disabled
 
-	checkEvery, extendEvery, majorityLimit time.Duration
+	checkEvery, extendEvery, quorumTimeout time.Duration
 }
 
 var errNoSystemd = errors.New("supervised is systemd, but " + socketVariable + " is not set: the service needs Type=notify")
@@ -52,7 +52,7 @@ func newSystemd(supervised string, log *slog.Logger) (*systemd, error) {
 	if supervised == config.SupervisedNo {
 		return nil, nil //nolint:nilnil // a nil notifier does nothing
 	}
-	sent, err := daemon.SdNotify(false, extendTimeout(openLimit, "loading the data directory"))
+	sent, err := daemon.SdNotify(false, extendTimeout(openTimeout, "loading the data directory"))
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", socketVariable, err)
@@ -64,11 +64,11 @@ func newSystemd(supervised string, log *slog.Logger) (*systemd, error) {
 	watchdog, _ := daemon.SdWatchdogEnabled(false) // invalid variables disable the watchdog
 	return &systemd{
 		log: log, watchdog: max(watchdog, 0),
-		checkEvery: checkEvery, extendEvery: extendEvery, majorityLimit: majorityLimit,
+		checkEvery: checkEvery, extendEvery: extendEvery, quorumTimeout: quorumTimeout,
 	}, nil
 }
 
-// lookup returns the value of a variable, "" if it is not set.
+// lookup returns the value of an environment variable, or "" if it is unset.
 func lookup(environ []string, name string) string {
 	for _, entry := range environ {
 		if value, ok := strings.CutPrefix(entry, name+"="); ok {
@@ -78,7 +78,7 @@ func lookup(environ []string, name string) string {
 	return ""
 }
 
-// notify sends one datagram. The node can run without systemd, so an error is only logged.
+// notify sends a state update. Errors are only logged, because the node can run without systemd.
 func (s *systemd) notify(state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
 		s.log.Debug("cannot notify systemd", "err", err)
@@ -90,9 +90,8 @@ func extendTimeout(by time.Duration, status string) string {
 	return fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=%s", by.Microseconds(), status)
 }
 
-// follow notifies systemd when the node is ready, and then regularly that it is alive, until ctx
-// ends.
-func (s *systemd) follow(ctx context.Context, n instance) {
+// monitor reports readiness and then pings the watchdog until ctx is done.
+func (s *systemd) monitor(ctx context.Context, n instance) {
 	if s == nil {
 		return
 	}
@@ -100,7 +99,7 @@ func (s *systemd) follow(ctx context.Context, n instance) {
 	if s.watchdog == 0 {
 		return
 	}
-	every := time.NewTicker(s.watchdog / 2) // as sd_watchdog_enabled(3) advises
+	every := time.NewTicker(s.watchdog / 2) // as sd_watchdog_enabled(3) recommends
 	defer every.Stop()
 	for {
 		select {
@@ -109,21 +108,21 @@ func (s *systemd) follow(ctx context.Context, n instance) {
 		case <-every.C:
 		}
 		if err := n.Alive(s.watchdog); err != nil {
-			s.log.Error("the node does not respond: not notifying systemd's watchdog", "err", err)
+			s.log.Error("node is unresponsive; skipping systemd watchdog ping", "err", err)
 			continue
 		}
 		s.notify(daemon.SdNotifyWatchdog)
 	}
 }
 
-// awaitReady notifies systemd when the node is ready, or when it has waited long enough for a
-// majority. Until then it asks for more time.
+// awaitReady extends the startup timeout until the node is ready or has waited quorumTimeout
+// without a quorum, then reports readiness.
 func (s *systemd) awaitReady(ctx context.Context, n instance) {
 	check := time.NewTicker(s.checkEvery)
 	defer check.Stop()
 	extend := time.NewTicker(s.extendEvery)
 	defer extend.Stop()
-	limit := time.NewTimer(s.majorityLimit)
+	limit := time.NewTimer(s.quorumTimeout)
 	defer limit.Stop()
 	for {
 		err := n.Ready(ctx)
@@ -141,13 +140,12 @@ func (s *systemd) awaitReady(ctx context.Context, n instance) {
 				s.notify(daemon.SdNotifyReady + "\nSTATUS=waiting for a quorum")
 				return
 			}
-			limit.Reset(s.majorityLimit)
+			limit.Reset(s.quorumTimeout)
 		case <-check.C:
 		}
 	}
 }
 
-// stopping notifies systemd that the node is stopping.
 func (s *systemd) stopping() {
 	if s != nil {
 		s.notify(daemon.SdNotifyStopping)

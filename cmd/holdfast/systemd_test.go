@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// manager is systemd as a service sees it: a socket for notifications.
+// manager is a fake systemd notification socket.
 type manager struct {
 	t    *testing.T
 	conn *net.UnixConn
@@ -47,7 +47,7 @@ func newManager(t *testing.T) *manager {
 	return &manager{t, conn, path}
 }
 
-// next returns the next notification, "" if there is none within limit.
+// next returns the next notification, or "" if none arrives within limit.
 func (m *manager) next(limit time.Duration) string {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), limit)
@@ -63,7 +63,7 @@ func (m *manager) next(limit time.Duration) string {
 	return string(buf[:n])
 }
 
-// until reads notifications up to one that begins with want.
+// until reads notifications until one starts with want.
 func (m *manager) until(want string) {
 	m.t.Helper()
 	var got []string
@@ -73,13 +73,12 @@ func (m *manager) until(want string) {
 			return
 		}
 		if got = append(got, text); text == "" {
-			m.t.Fatalf("got notices %q, want %s", got, want)
+			m.t.Fatalf("got notifications %q, want %s", got, want)
 		}
 	}
 }
 
-// A service of Type=notify notifies systemd when it reads its data, when it is ready, regularly for
-// the watchdog, and when it stops.
+// A Type=notify service reports loading, readiness, watchdog pings and shutdown.
 func TestSystemdIsNotified(t *testing.T) {
 	m := newManager(t)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "--dir", t.TempDir(), "--port", "0", "--sentinel-port", "0", "--metrics-port", "0")
@@ -97,45 +96,45 @@ func TestSystemdIsNotified(t *testing.T) {
 	}
 	m.until("STOPPING=1")
 	if err := cmd.Wait(); err != nil {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("the node exited with %v", err)
 	}
 }
 
-// fake is a node whose state the test sets.
-type fake struct {
-	mu              sync.Mutex
-	ready, alive    error
-	majority        bool
-	asked, patience time.Duration
+// fakeNode is an instance whose state the test controls.
+type fakeNode struct {
+	mu           sync.Mutex
+	ready, alive error
+	majority     bool
+	timeout, got time.Duration
 }
 
-func (f *fake) set(change func(f *fake)) {
+func (f *fakeNode) set(change func(f *fakeNode)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change(f)
 }
 
-func (f *fake) Ready(context.Context) error {
+func (f *fakeNode) Ready(context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.ready
 }
 
-func (f *fake) HasQuorum() bool {
+func (f *fakeNode) HasQuorum() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.majority
 }
 
-func (f *fake) Alive(within time.Duration) error {
+func (f *fakeNode) Alive(within time.Duration) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked = within
+	f.timeout = within
 	return f.alive
 }
 
-// following sends the notifications of a fake node, with times of milliseconds instead of seconds.
-func following(t *testing.T, f *fake, environ ...string) *manager {
+// startMonitor monitors a fake node, with intervals shortened to milliseconds.
+func startMonitor(t *testing.T, f *fakeNode, environ ...string) *manager {
 	t.Helper()
 	m := newManager(t)
 	setenv(t, append(environ, "NOTIFY_SOCKET="+m.path)...)
@@ -144,12 +143,12 @@ func following(t *testing.T, f *fake, environ ...string) *manager {
 		t.Fatal(err)
 	}
 	m.until("EXTEND_TIMEOUT_USEC=900000000")
-	s.checkEvery, s.extendEvery, s.majorityLimit = time.Millisecond, 10*time.Millisecond, 200*time.Millisecond
+	s.checkEvery, s.extendEvery, s.quorumTimeout = time.Millisecond, 10*time.Millisecond, 200*time.Millisecond
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		s.follow(ctx, f)
+		s.monitor(ctx, f)
 	}()
 	t.Cleanup(func() {
 		cancel()
@@ -158,43 +157,42 @@ func following(t *testing.T, f *fake, environ ...string) *manager {
 	return m
 }
 
-// A node asks for more time while it catches up, and is ready when it serves, however long that
-// takes.
-func TestStartLastsUntilTheNodeServes(t *testing.T) {
-	f := &fake{ready: errors.New("not yet"), majority: true}
-	m := following(t, f)
-	for range 30 { // longer than without a majority
+// A node that is catching up keeps extending the startup timeout until it is ready.
+func TestStartupExtendsUntilReady(t *testing.T) {
+	f := &fakeNode{ready: errors.New("not yet"), majority: true}
+	m := startMonitor(t, f)
+	for range 30 { // longer than the quorum timeout
 		if text := m.next(20 * time.Second); text != "EXTEND_TIMEOUT_USEC=30000000\nSTATUS=waiting: not yet" {
 			t.Fatalf("got %q", text)
 		}
 	}
-	f.set(func(f *fake) { f.ready = nil })
+	f.set(func(f *fakeNode) { f.ready = nil })
 	m.until("READY=1")
 }
 
-// Without a majority a node is ready after a while, because the other nodes may be started only
-// after this one.
-func TestStartEndsWithoutAMajority(t *testing.T) {
-	m := following(t, &fake{ready: errors.New("not yet")})
+// Without a quorum, a node eventually reports readiness, because the other nodes may be waiting for
+// it to start.
+func TestStartupCompletesWithoutQuorum(t *testing.T) {
+	m := startMonitor(t, &fakeNode{ready: errors.New("not yet")})
 	m.until("READY=1\nSTATUS=waiting for a quorum")
 }
 
-// The watchdog gets no notifications while a node is stuck, and gets them again when it recovers.
-func TestWatchdogOfAStuckNode(t *testing.T) {
-	f := &fake{}
-	m := following(t, f, "WATCHDOG_USEC=20000", "WATCHDOG_PID="+strconv.Itoa(os.Getpid()))
+// Watchdog pings stop while the node is stuck and resume when it recovers.
+func TestWatchdogStopsWhileNodeIsStuck(t *testing.T) {
+	f := &fakeNode{}
+	m := startMonitor(t, f, "WATCHDOG_USEC=20000", "WATCHDOG_PID="+strconv.Itoa(os.Getpid()))
 	m.until("WATCHDOG=1")
-	f.set(func(f *fake) { f.alive = errors.New("stuck") })
-	for m.next(200*time.Millisecond) != "" { // those under way
+	f.set(func(f *fakeNode) { f.alive = errors.New("stuck") })
+	for m.next(200*time.Millisecond) != "" { // drain pings in flight
 	}
-	f.set(func(f *fake) { f.alive = nil })
+	f.set(func(f *fakeNode) { f.alive = nil })
 	m.until("WATCHDOG=1")
-	if f.set(func(f *fake) { f.patience = f.asked }); f.patience != 20*time.Millisecond {
-		t.Errorf("asked for %v", f.patience)
+	if f.set(func(f *fakeNode) { f.got = f.timeout }); f.got != 20*time.Millisecond {
+		t.Errorf("Alive was called with %v", f.got)
 	}
 }
 
-// Notifications are sent depending on the directive supervised and the socket.
+// Notifications depend on the supervised directive and NOTIFY_SOCKET.
 func TestSupervised(t *testing.T) {
 	m := newManager(t)
 	here, nowhere := "NOTIFY_SOCKET="+m.path, "NOTIFY_SOCKET="+filepath.Join(t.TempDir(), "none")
@@ -217,11 +215,11 @@ func TestSupervised(t *testing.T) {
 			t.Errorf("%+v: got %v, %v", c, s, err)
 		}
 		s.stopping() // a nil notifier does nothing
-		s.follow(t.Context(), &fake{})
+		s.monitor(t.Context(), &fakeNode{})
 	}
 }
 
-// The watchdog's timeout is in microseconds. That of another process is ignored.
+// WATCHDOG_USEC is in microseconds and is ignored if WATCHDOG_PID names another process.
 func TestWatchdogVariables(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"WATCHDOG_USEC=30000000":                30 * time.Second,

@@ -15,22 +15,22 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// writer writes records to the master of a cluster, also while another node becomes master.
+// writer writes records to a cluster's master, following it across failovers.
 type writer struct {
 	server  server
 	environ []string
-	known   []string // the addresses of nodes
+	known   []string // node addresses; the master is first
 	conn    *connection
-	pending []byte // commands that were not sent yet
-	count   int    // of these
+	pending []byte // commands not yet sent
+	count   int    // number of commands in pending
 }
 
 const (
-	patience    = time.Minute            // without a master
-	pause       = 100 * time.Millisecond // between two attempts
-	dialLimit   = 3 * time.Second
-	answerLimit = 30 * time.Second // for the commands that are sent together
-	maxCommands = 10_000           // of these
+	retryTimeout  = time.Minute // how long to retry without a master
+	retryInterval = 100 * time.Millisecond
+	dialTimeout   = 3 * time.Second
+	replyTimeout  = 30 * time.Second // for the replies to one pipeline
+	maxCommands   = 10_000           // per pipeline
 )
 
 func (w *writer) close() {
@@ -40,11 +40,11 @@ func (w *writer) close() {
 	}
 }
 
-// connect connects to the master. It asks the known nodes who that is, and learns about others.
+// connect finds and connects to the master, discovering other nodes along the way.
 func (w *writer) connect(ctx context.Context) error {
 	w.close()
 	var failed error
-	for i := 0; i < len(w.known); i++ { // grows meanwhile
+	for i := 0; i < len(w.known); i++ { // try may append to w.known
 		err := w.try(ctx, w.known[i])
 		if err == nil {
 			w.known[0], w.known[i] = w.known[i], w.known[0]
@@ -55,12 +55,11 @@ func (w *writer) connect(ctx context.Context) error {
 	return failed
 }
 
-// errNoMaster is the answer of a node that is not the master.
-var errNoMaster = errors.New("no node is master at the moment")
+var errNoMaster = errors.New("the cluster currently has no master")
 
-// try connects to a node, and keeps the connection if that is the master.
+// try connects to a node and keeps the connection if the node is the master.
 func (w *writer) try(ctx context.Context, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, dialLimit)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	s := w.server
 	s.addr = addr
@@ -72,18 +71,18 @@ func (w *writer) try(ctx context.Context, addr string) error {
 	if parts := role.Elems(); err == nil && len(parts) >= 3 {
 		if string(parts[0].Bytes()) == "master" {
 			for _, replica := range parts[2].Elems() {
-				w.learn(replica.Elems())
+				w.addNode(replica.Elems())
 			}
 			w.conn = conn
 			return nil
 		}
-		w.learn(parts[1:])
+		w.addNode(parts[1:])
 	}
 	return errors.Join(cmp.Or(err, errNoMaster), conn.Close())
 }
 
-// learn adds a node to the known ones. parts begin with its host and its port.
-func (w *writer) learn(parts []resp.Value) {
+// addNode records a node address from a ROLE reply. parts starts with the host and port.
+func (w *writer) addNode(parts []resp.Value) {
 	if len(parts) < 2 {
 		return
 	}
@@ -97,22 +96,22 @@ func (w *writer) learn(parts []resp.Value) {
 	}
 }
 
-// write gives the keys their values. After an error that passes it begins again with the first record:
-// the first command of each replaces what is there. most is as in rdb.Record.Commands.
-func (w *writer) write(ctx context.Context, records []rdb.Record, most int64) error {
-	end := clock.System{}.Boot() + patience
+// write stores the records. After a retryable error it starts over, which is safe because each
+// record's first command replaces the key. maxBytes is passed to rdb.Record.Commands.
+func (w *writer) write(ctx context.Context, records []rdb.Record, maxBytes int64) error {
+	end := clock.System{}.Boot() + retryTimeout
 	for {
-		err := w.attempt(ctx, records, most)
+		err := w.attempt(ctx, records, maxBytes)
 		if err == nil {
 			return nil
 		}
 		for {
-			if ctx.Err() != nil || !passes(err) || (clock.System{}).Boot() > end {
+			if ctx.Err() != nil || !isRetryable(err) || (clock.System{}).Boot() > end {
 				return cmp.Or(ctx.Err(), err)
 			}
 			select {
 			case <-ctx.Done():
-			case <-time.After(pause):
+			case <-time.After(retryInterval):
 			}
 			if err = w.connect(ctx); err == nil {
 				break
@@ -121,12 +120,12 @@ func (w *writer) write(ctx context.Context, records []rdb.Record, most int64) er
 	}
 }
 
-func (w *writer) attempt(ctx context.Context, records []rdb.Record, most int64) error {
+func (w *writer) attempt(ctx context.Context, records []rdb.Record, maxBytes int64) error {
 	w.pending, w.count = w.pending[:0], 0
 	db := -1
 	add := func(args [][]byte) error {
 		w.pending = appendCommand(w.pending, args)
-		if w.count++; w.count < maxCommands && len(w.pending) < bytesTogether {
+		if w.count++; w.count < maxCommands && len(w.pending) < maxBatchBytes {
 			return nil
 		}
 		return w.flush(ctx)
@@ -139,7 +138,7 @@ func (w *writer) attempt(ctx context.Context, records []rdb.Record, most int64) 
 				return err
 			}
 		}
-		if err := r.Commands(most, add); err != nil {
+		if err := r.Commands(maxBytes, add); err != nil {
 			return err
 		}
 	}
@@ -147,29 +146,29 @@ func (w *writer) attempt(ctx context.Context, records []rdb.Record, most int64) 
 }
 
 func appendCommand(dst []byte, args [][]byte) []byte {
-	words := make([]resp.Value, len(args))
+	elems := make([]resp.Value, len(args))
 	for i, arg := range args {
-		words[i] = resp.Bulk(arg)
+		elems[i] = resp.Bulk(arg)
 	}
-	return resp.Array(words...).Append(dst, 2)
+	return resp.Array(elems...).Append(dst, 2)
 }
 
-// flush sends the pending commands and returns the first error among the replies. The connection can
-// then not be used any more.
+// flush sends the pending commands and returns the first error reply. After an error, the
+// connection is unusable.
 func (w *writer) flush(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = w.conn.Close() })()
 	if _, err := w.conn.Write(w.pending); err != nil {
 		return err
 	}
 	for range w.count {
-		reply, err := resp.ReadReply(w.conn.in, maxAnswer)
+		reply, err := resp.ReadReply(w.conn.in, maxReplyBytes)
 		if err != nil {
 			return err
 		}
 		if reply.IsError() {
-			return fmt.Errorf("the cluster refuses a key: %w", resp.Error(reply.Bytes()))
+			return fmt.Errorf("the cluster rejected a key: %w", resp.Error(reply.Bytes()))
 		}
 	}
 	w.pending, w.count = w.pending[:0], 0

@@ -84,7 +84,7 @@ func TestBackupsGoOnWithTheNextMaster(t *testing.T) {
 		return testkit.Check(exportStrings(t, target, time.Unix(endOfTime, 0))["last"] == "one", "not yet")
 	})
 	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "verify", target).CombinedOutput()
-	if err != nil || strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "intact, and restored") {
+	if err != nil || strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "intact, restored") {
 		t.Errorf("verify: %v\n%s", err, out)
 	}
 	for _, i := range rng.Perm(len(points))[:harness.Pick(10, 100)] {

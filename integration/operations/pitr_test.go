@@ -79,7 +79,7 @@ func TestSecondBeforeFlushAll(t *testing.T) {
 	downgraded := exec.CommandContext(t.Context(), testkit.Binary(t), "restore", "--from", node.DataDir, "--at", second.UTC().Format(time.RFC3339),
 		"--match", "sess:*", "--match", "spring:*", "--server", c.Nodes[at].Addr())
 	out, err = downgraded.CombinedOutput()
-	if summary := fmt.Sprintf("%d keys were written. 1 were there already", len(want)-2); err != nil || !strings.Contains(string(out), summary) {
+	if summary := fmt.Sprintf("%d keys were written. 1 already existed", len(want)-2); err != nil || !strings.Contains(string(out), summary) {
 		t.Fatalf("%v, want %q\n%s", err, summary, out)
 	}
 	if ended, now := client.MustDo(t, "EXISTS", "sess:0").Int(), client.MustDo(t, "GET", "sess:1").String(); ended != 0 || !strings.Contains(now, "a new login") {

@@ -40,9 +40,9 @@ func (c *Config) SentinelBindAddresses() []BindAddress {
 	return parseBinds(c.SentinelBind)
 }
 
-func parseBinds(words []string) []BindAddress {
-	list := make([]BindAddress, len(words))
-	for i, arg := range words {
+func parseBinds(args []string) []BindAddress {
+	list := make([]BindAddress, len(args))
+	for i, arg := range args {
 		list[i] = parseBind(arg)
 	}
 	return list
@@ -80,23 +80,23 @@ func (bindList) name() string           { return "address …" }
 func (bindList) multi() bool            { return true }
 func (b bindList) get(c *Config) string { return strings.Join(*b.field(c), " ") }
 
-func (b bindList) set(c *Config, words []string) error {
-	if len(words) == 0 && b.optional {
+func (b bindList) set(c *Config, args []string) error {
+	if len(args) == 0 && b.optional {
 		*b.field(c) = nil
 		return nil
 	}
-	if len(words) == 0 {
+	if len(args) == 0 {
 		return errors.New("at least one address is required")
 	}
-	if len(words) > maxBind {
+	if len(args) > maxBind {
 		return errors.New("too many bind addresses specified")
 	}
-	for _, arg := range words {
+	for _, arg := range args {
 		if host := parseBind(arg).Host; host == "" || checkHost(host) != nil {
 			return errors.New("every address must be an IP address, a host name, * or ::*")
 		}
 	}
-	*b.field(c) = slices.Clone(words)
+	*b.field(c) = slices.Clone(args)
 	return nil
 }
 

@@ -57,9 +57,9 @@ func flagArity(name string) (many, known bool) {
 
 // joinArgs combines arguments into one value. A single argument is left unquoted, because it may
 // already be a list.
-func joinArgs(words []string) string {
-	if len(words) == 1 {
-		return words[0]
+func joinArgs(args []string) string {
+	if len(args) == 1 {
+		return args[0]
 	}
-	return redisconf.Join(words...)
+	return redisconf.Join(args...)
 }

@@ -48,8 +48,8 @@ var backupDirectives = []Directive{
 }
 
 // checkRecipients rejects anything but public keys, in particular a pasted secret key.
-func checkRecipients(words string) error {
-	for arg := range strings.FieldsSeq(words) {
+func checkRecipients(args string) error {
+	for arg := range strings.FieldsSeq(args) {
 		if !strings.HasPrefix(arg, "age1") {
 			return errors.New("must be an age public key, which starts with age1")
 		}

@@ -40,11 +40,11 @@ func (d *Directive) assign(c *Config, value string) error {
 	if !d.kind.multi() {
 		return d.kind.set(c, []string{value})
 	}
-	words, err := redisconf.Split(value)
+	args, err := redisconf.Split(value)
 	if err != nil {
 		return err
 	}
-	return d.kind.set(c, words)
+	return d.kind.set(c, args)
 }
 
 // Directives returns a copy of the directive table, in documentation order.

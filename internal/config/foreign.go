@@ -42,8 +42,8 @@ func groupByReason(all []unused) (list []Unused) {
 }
 
 // foreign accepts a foreign directive and returns its status for check-config.
-func (l *loader) foreign(f *redisconf.Directive, words []string) (status string, err error) {
-	value, err := parseForeign(f, words)
+func (l *loader) foreign(f *redisconf.Directive, args []string) (status string, err error) {
+	value, err := parseForeign(f, args)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", f.Name, err)
 	}
@@ -70,11 +70,11 @@ var bundledModules = []string{"redisbloom.so", "redisearch.so", "redistimeseries
 
 // module ignores a loadmodule line for a bundled module, which is loaded by default and may well be
 // unused. Any other module was added deliberately, so it is an error.
-func (l *loader) module(words []string) (status string, err error) {
-	if len(words) == 0 {
+func (l *loader) module(args []string) (status string, err error) {
+	if len(args) == 0 {
 		return "", fmt.Errorf("%s: %w", loadModule, errCount)
 	}
-	name := filepath.Base(words[0])
+	name := filepath.Base(args[0])
 	if !slices.Contains(bundledModules, name) {
 		return "", errors.New("loadmodule: Holdfast cannot load modules; " +
 			"remove the line if no application uses the module's commands")
@@ -133,11 +133,11 @@ func (c *Config) foreignValue(f *redisconf.Directive) string {
 
 // updateForeign applies CONFIG SET to a foreign directive.
 func (c *Config) updateForeign(f *redisconf.Directive, value string) error {
-	words, err := splitValue(f, value)
+	args, err := splitValue(f, value)
 	if err != nil {
 		return err
 	}
-	parsed, err := parseForeign(f, words)
+	parsed, err := parseForeign(f, args)
 	if err != nil {
 		return err
 	}
@@ -165,17 +165,17 @@ func splitValue(f *redisconf.Directive, value string) ([]string, error) {
 }
 
 // parseForeign validates a value as Redis does and returns it in CONFIG GET form.
-func parseForeign(f *redisconf.Directive, words []string) (string, error) {
+func parseForeign(f *redisconf.Directive, args []string) (string, error) {
 	if f.Takes == redisconf.Words {
 		if check := checks[f.Name]; check != nil {
-			return strings.Join(words, " "), check(words)
+			return strings.Join(args, " "), check(args)
 		}
-		return strings.Join(words, " "), nil
+		return strings.Join(args, " "), nil
 	}
-	if len(words) != 1 {
+	if len(args) != 1 {
 		return "", errCount
 	}
-	arg := words[0]
+	arg := args[0]
 	switch f.Takes {
 	case redisconf.Text:
 		return arg, nil
@@ -210,18 +210,18 @@ func checkInteger(arg string, lowest int64) error {
 }
 
 // checks holds validators for multi-argument directives.
-var checks = map[string]func(words []string) error{saveName: checkSave}
+var checks = map[string]func(args []string) error{saveName: checkSave}
 
 // checkSave accepts "" or pairs of seconds and changes.
-func checkSave(words []string) error {
-	if len(words) == 1 && words[0] == "" {
+func checkSave(args []string) error {
+	if len(args) == 1 && args[0] == "" {
 		return nil
 	}
 	err := errors.New("Invalid save parameters") //nolint:staticcheck // Redis's wording
-	if len(words) == 0 || len(words)%2 != 0 {
+	if len(args) == 0 || len(args)%2 != 0 {
 		return err
 	}
-	for _, arg := range words {
+	for _, arg := range args {
 		if checkInteger(arg, 0) != nil {
 			return err
 		}

@@ -24,9 +24,9 @@ func quote(arg string) string {
 // dump returns a config file that is equivalent to c.
 func dump(c *config.Config) string {
 	var b strings.Builder
-	line := func(name string, words ...string) {
+	line := func(name string, args ...string) {
 		b.WriteString(name)
-		for _, arg := range words {
+		for _, arg := range args {
 			b.WriteString(" " + quote(arg))
 		}
 		b.WriteString("\n")
@@ -54,11 +54,11 @@ func dump(c *config.Config) string {
 		line("rename-command", r.From, r.To)
 	}
 	for _, s := range c.Foreign {
-		words := []string{s.Value}
+		args := []string{s.Value}
 		if d, _ := redisconf.Find(s.Name); d.Takes == redisconf.Words && s.Value != "" {
-			words = strings.Fields(s.Value)
+			args = strings.Fields(s.Value)
 		}
-		line(s.Name, words...)
+		line(s.Name, args...)
 	}
 	return b.String()
 }

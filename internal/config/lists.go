@@ -58,13 +58,13 @@ func (l OutputLimit) text() string {
 	return fmt.Sprintf("%d %d %d", l.Hard, l.Soft, int64(l.SoftFor/time.Second))
 }
 
-func (outputLimits) set(c *Config, words []string) error {
+func (outputLimits) set(c *Config, args []string) error {
 	const group = 4 // class, hard, soft, seconds
-	if len(words)%group != 0 {
+	if len(args)%group != 0 {
 		return errLimitCount
 	}
 	next := c.ClientOutputBufferLimit
-	for four := range slices.Chunk(words, group) {
+	for four := range slices.Chunk(args, group) {
 		limit := next.class(four[0])
 		if limit == nil {
 			return errLimitClass
@@ -85,8 +85,8 @@ func (outputLimits) set(c *Config, words []string) error {
 const maxSoftSeconds = 1<<31 - 1
 
 // splitList splits a comma- or space-separated list, ignoring empty items.
-func splitList(words []string) []string {
-	return strings.FieldsFunc(strings.Join(words, ","), func(r rune) bool { return r == ',' })
+func splitList(args []string) []string {
+	return strings.FieldsFunc(strings.Join(args, ","), func(r rune) bool { return r == ',' })
 }
 
 // Peer is one entry of the peers directive.
@@ -112,9 +112,9 @@ func (peerList) get(c *Config) string {
 	return strings.Join(list, ",")
 }
 
-func (peerList) set(c *Config, words []string) error {
+func (peerList) set(c *Config, args []string) error {
 	var peers []Peer
-	for _, item := range splitList(words) {
+	for _, item := range splitList(args) {
 		p, err := parsePeer(item)
 		if err != nil {
 			return err
@@ -155,9 +155,9 @@ func (nameList) name() string         { return "name,…" }
 func (nameList) multi() bool          { return true }
 func (nameList) get(c *Config) string { return strings.Join(c.MasterNames, ",") }
 
-func (nameList) set(c *Config, words []string) error {
+func (nameList) set(c *Config, args []string) error {
 	var names []string
-	for _, name := range splitList(words) {
+	for _, name := range splitList(args) {
 		if err := checkMasterName(name); err != nil {
 			return err
 		}
@@ -192,9 +192,9 @@ func (joinList) name() string         { return "host:port,…" }
 func (joinList) multi() bool          { return true }
 func (joinList) get(c *Config) string { return strings.Join(c.Join, ",") }
 
-func (joinList) set(c *Config, words []string) error {
+func (joinList) set(c *Config, args []string) error {
 	var list []string
-	for _, addr := range splitList(words) {
+	for _, addr := range splitList(args) {
 		if err := checkAddr(addr); err != nil {
 			return fmt.Errorf("'%s': %w", addr, err)
 		}

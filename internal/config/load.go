@@ -202,24 +202,24 @@ func (l *loader) rebase(dir string) {
 
 // mainLine applies a line of the main config file.
 func (l *loader) mainLine(line redisconf.Line) (status string, err error) {
-	name, words := line.Words[0], line.Words[1:]
+	name, args := line.Words[0], line.Words[1:]
 	if d := find(name); d != nil {
-		return "", l.put(d, words)
+		return "", l.put(d, args)
 	}
 	if name == loadModule {
-		return l.module(words)
+		return l.module(args)
 	}
 	f, ok := redisconf.Find(name)
 	if !ok {
 		return "", unknownDirective(name)
 	}
-	return l.foreign(f, words)
+	return l.foreign(f, args)
 }
 
 // put sets a native directive.
-func (l *loader) put(d *Directive, words []string) error {
+func (l *loader) put(d *Directive, args []string) error {
 	l.explicit[d.Name] = true
-	if err := d.kind.set(l.c, words); err != nil {
+	if err := d.kind.set(l.c, args); err != nil {
 		return fmt.Errorf("%s: %w", d.Name, err)
 	}
 	return nil
@@ -248,9 +248,9 @@ func (l *loader) assign(s Setting) error {
 	case includeKeyword:
 		return l.include(s.Value)
 	case loadModule:
-		words, err := redisconf.Split(s.Value)
+		args, err := redisconf.Split(s.Value)
 		if err == nil {
-			_, err = l.module(words)
+			_, err = l.module(args)
 		}
 		return err
 	}
@@ -258,9 +258,9 @@ func (l *loader) assign(s Setting) error {
 	if !ok {
 		return unknownDirective(s.Name)
 	}
-	words, err := splitValue(f, s.Value)
+	args, err := splitValue(f, s.Value)
 	if err == nil {
-		_, err = l.foreign(f, words)
+		_, err = l.foreign(f, args)
 	}
 	return err
 }

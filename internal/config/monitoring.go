@@ -104,17 +104,17 @@ func (percentiles) name() string { return "numbers, 0 to 100" }
 func (percentiles) multi() bool  { return true }
 
 func (percentiles) get(c *Config) string {
-	words := make([]string, len(c.Watching.Percentiles))
+	args := make([]string, len(c.Watching.Percentiles))
 	for i, p := range c.Watching.Percentiles {
-		words[i] = strconv.FormatFloat(p, 'g', -1, 64)
+		args[i] = strconv.FormatFloat(p, 'g', -1, 64)
 	}
-	return strings.Join(words, " ")
+	return strings.Join(args, " ")
 }
 
-func (percentiles) set(c *Config, words []string) error {
+func (percentiles) set(c *Config, args []string) error {
 	var list []float64
-	for _, arg := range words {
-		if arg == "" && len(words) == 1 {
+	for _, arg := range args {
+		if arg == "" && len(args) == 1 {
 			break
 		}
 		p, err := strconv.ParseFloat(arg, 64)

@@ -52,15 +52,15 @@ func (hostPort) name() string         { return "host port" }
 func (hostPort) multi() bool          { return true }
 func (hostPort) get(c *Config) string { return c.ReplicaOf }
 
-func (hostPort) set(c *Config, words []string) error {
+func (hostPort) set(c *Config, args []string) error {
 	switch {
-	case len(words) == 0, len(words) == 1 && words[0] == "", len(words) == 2 && words[0] == "no" && words[1] == "one":
+	case len(args) == 0, len(args) == 1 && args[0] == "", len(args) == 2 && args[0] == "no" && args[1] == "one":
 		c.ReplicaOf = ""
 		return nil
-	case len(words) != 2:
+	case len(args) != 2:
 		return errors.New("a host and a port are required")
 	}
-	c.ReplicaOf = words[0] + " " + words[1]
+	c.ReplicaOf = args[0] + " " + args[1]
 	return nil
 }
 
@@ -76,14 +76,14 @@ func (renames) name() string       { return "command name" }
 func (renames) multi() bool        { return true }
 func (renames) get(*Config) string { return "" }
 
-func (renames) set(c *Config, words []string) error {
-	if len(words) == 0 || len(words) == 1 && words[0] == "" {
+func (renames) set(c *Config, args []string) error {
+	if len(args) == 0 || len(args) == 1 && args[0] == "" {
 		return nil
 	}
-	if len(words) != 2 || words[0] == "" {
+	if len(args) != 2 || args[0] == "" {
 		return errCount
 	}
-	r := Rename{From: strings.ToLower(words[0]), To: strings.ToLower(words[1])}
+	r := Rename{From: strings.ToLower(args[0]), To: strings.ToLower(args[1])}
 	if slices.ContainsFunc(c.Renamed, func(o Rename) bool { return o.From == r.From || r.To != "" && o.To == r.To }) {
 		return errors.New("the command or its new name is already used by another line")
 	}

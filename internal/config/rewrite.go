@@ -96,7 +96,7 @@ func sentinelName(name string) string {
 
 // edit replaces all matching lines with a single line, or removes them.
 type edit struct {
-	matches func(words []string) bool
+	matches func(args []string) bool
 	line    string // "" to remove
 }
 
@@ -126,19 +126,19 @@ func (c *Config) fileForm(directive string) (names []string, value string) {
 	} else if f, ok := redisconf.Find(directive); ok {
 		names, value, many = append([]string{f.Name}, strings.Fields(f.Alias)...), c.storedValue(f), f.Takes == redisconf.Words
 	}
-	words := []string{value}
+	args := []string{value}
 	if parts, err := redisconf.Split(value); many && len(parts) > 0 && err == nil {
-		words = parts // also drops newlines between arguments
+		args = parts // also drops newlines between arguments
 	}
-	return names, redisconf.Join(words...)
+	return names, redisconf.Join(args...)
 }
 
 // matchNames returns a matcher for lines that start with one of the names.
-func matchNames(names ...string) func(words []string) bool {
-	return func(words []string) bool {
+func matchNames(names ...string) func(args []string) bool {
+	return func(args []string) bool {
 		return slices.ContainsFunc(names, func(name string) bool {
 			first, second, two := strings.Cut(name, " ")
-			return strings.EqualFold(words[0], first) && (!two || len(words) > 1 && strings.EqualFold(words[1], second))
+			return strings.EqualFold(args[0], first) && (!two || len(args) > 1 && strings.EqualFold(args[1], second))
 		})
 	}
 }
@@ -148,8 +148,8 @@ func userEdits(users [][]string) []edit {
 	var edits []edit
 	for _, user := range users {
 		edits = append(edits, edit{
-			matches: func(words []string) bool {
-				return strings.EqualFold(words[0], "user") && len(words) > 1 && len(user) > 0 && words[1] == user[0]
+			matches: func(args []string) bool {
+				return strings.EqualFold(args[0], "user") && len(args) > 1 && len(user) > 0 && args[1] == user[0]
 			},
 			line: "user " + redisconf.Join(user...),
 		})
@@ -167,17 +167,17 @@ func rewrite(text []byte, edits []edit) []byte {
 	}
 	for n, line := range lines {
 		which[n] = -1
-		words, err := redisconf.Split(strings.TrimPrefix(line, "\ufeff"))
-		if err != nil || len(words) == 0 || strings.HasPrefix(words[0], "#") {
+		args, err := redisconf.Split(strings.TrimPrefix(line, "\ufeff"))
+		if err != nil || len(args) == 0 || strings.HasPrefix(args[0], "#") {
 			continue
 		}
-		if strings.EqualFold(words[0], "include") {
+		if strings.EqualFold(args[0], "include") {
 			for i := range last {
 				last[i] = -1
 			}
 			continue
 		}
-		if which[n] = slices.IndexFunc(edits, func(e edit) bool { return e.matches(words) }); which[n] >= 0 {
+		if which[n] = slices.IndexFunc(edits, func(e edit) bool { return e.matches(args) }); which[n] >= 0 {
 			last[which[n]] = n
 		}
 	}

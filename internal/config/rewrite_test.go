@@ -10,14 +10,14 @@ import (
 
 // rewriteMarker returns the config file after CONFIG SET with the given name-value pairs and CONFIG
 // REWRITE.
-func rewriteMarker(t *testing.T, text string, state config.Kept, words ...string) string {
+func rewriteMarker(t *testing.T, text string, state config.Kept, args ...string) string {
 	t.Helper()
 	c, err := fromFile(text)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := config.NewSettings(c)
-	if err := set(s, words...); err != nil {
+	if err := set(s, args...); err != nil {
 		t.Fatal(err)
 	}
 	return string(s.Rewrite([]byte(text), state))
@@ -68,7 +68,7 @@ maxmemory-clients 1073741824
 // same file even though the config file sets dir.
 func TestRewriteRoundTrips(t *testing.T) {
 	const before = "dir /data\n"
-	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	args := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	for _, known := range config.NewSettings(config.Default()).Get("*") {
 		for _, value := range []string{"7", "yes", "hostname", `a\ "b' #c`, "\"0\nport 1\" 2 3", "normal 1mb 1mb 5", "TLSv1.3", "tls/node.crt"} {
 			c, err := fromFile(before)
@@ -86,7 +86,7 @@ func TestRewriteRoundTrips(t *testing.T) {
 				continue
 			}
 			want, got := get(s, known.Name), get(config.NewSettings(c), known.Name)
-			if path, err := filepath.Abs(want); words(got) != words(want) && (got != path || err != nil) {
+			if path, err := filepath.Abs(want); args(got) != args(want) && (got != path || err != nil) {
 				t.Errorf("%s %q becomes %q", known.Name, want, got)
 			}
 		}

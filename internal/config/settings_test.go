@@ -15,9 +15,9 @@ import (
 )
 
 // set runs CONFIG SET with name-value pairs.
-func set(s *config.Settings, words ...string) error {
+func set(s *config.Settings, args ...string) error {
 	var list []config.Setting
-	for pair := range slices.Chunk(words, 2) {
+	for pair := range slices.Chunk(args, 2) {
 		list = append(list, config.Setting{Name: pair[0], Value: pair[1]})
 	}
 	return s.Set(context.Background(), list)
@@ -35,8 +35,8 @@ func get(s *config.Settings, name string) string {
 func TestSetErrorsMatchRedis(t *testing.T) {
 	const about = "CONFIG SET failed (possibly related to argument '%s') - %s"
 	for _, c := range []struct {
-		words []string
-		want  string
+		args []string
+		want string
 	}{
 		{[]string{"foo", "bar"}, "Unknown option or number of arguments for CONFIG SET - 'foo'"},
 		{[]string{"timeout", "10", "foo", "bar"}, "Unknown option or number of arguments for CONFIG SET - 'foo'"},
@@ -61,11 +61,11 @@ func TestSetErrorsMatchRedis(t *testing.T) {
 	} {
 		s := config.NewSettings(config.Default())
 		before := s.Config()
-		if err := set(s, c.words...); err == nil || err.Error() != c.want {
-			t.Errorf("%q: got %v, want %s", c.words, err, c.want)
+		if err := set(s, c.args...); err == nil || err.Error() != c.want {
+			t.Errorf("%q: got %v, want %s", c.args, err, c.want)
 		}
 		if s.Config() != before {
-			t.Errorf("%q changed something", c.words)
+			t.Errorf("%q changed something", c.args)
 		}
 	}
 }

@@ -73,12 +73,12 @@ func (users) name() string       { return "name rule …" }
 func (users) multi() bool        { return true }
 func (users) get(*Config) string { return "" } // rules may contain passwords
 
-func (u users) set(c *Config, words []string) error {
-	if len(words) == 0 || len(words) == 1 && words[0] == "" {
+func (u users) set(c *Config, args []string) error {
+	if len(args) == 0 || len(args) == 1 && args[0] == "" {
 		return nil
 	}
 	list := u.field(c)
-	others := slices.DeleteFunc(slices.Clone(*list), func(user []string) bool { return user[0] == words[0] })
-	*list = append(others, words)
+	others := slices.DeleteFunc(slices.Clone(*list), func(user []string) bool { return user[0] == args[0] })
+	*list = append(others, args)
 	return nil
 }

@@ -25,7 +25,7 @@ var (
 type kind interface {
 	name() string // describes the accepted values in the documentation
 	// set parses args into c. On error, c is unchanged.
-	set(c *Config, words []string) error
+	set(c *Config, args []string) error
 	// get returns the value in CONFIG GET form, which set accepts.
 	get(c *Config) string
 	// multi reports whether the directive accepts multiple arguments.
@@ -44,11 +44,11 @@ func (s scalar[T]) name() string         { return s.label }
 func (s scalar[T]) get(c *Config) string { return s.format(*s.field(c)) }
 func (s scalar[T]) multi() bool          { return false }
 
-func (s scalar[T]) set(c *Config, words []string) error {
-	if len(words) != 1 {
+func (s scalar[T]) set(c *Config, args []string) error {
+	if len(args) != 1 {
 		return errCount
 	}
-	v, err := s.parse(words[0])
+	v, err := s.parse(args[0])
 	if err != nil {
 		return err
 	}
