@@ -157,13 +157,13 @@ func startSetup(t testing.TB, d setup) *deployment.System {
 // P8: the README's production setup, taken verbatim, serves applications on another host. Every
 // client library finds the master through the Sentinel ports, writes, and recovers after the master
 // is killed. Subscribers receive +switch-master, and no acknowledged increment is lost.
-func TestAnotherHostUsesTheSetupOfREADME(t *testing.T) {
+func TestREADMESetupServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
 	testSetup(t, readmeSetup, clientlib.All())
 }
 
 // P8: the setup in deploy/compose.yaml serves applications on another host.
-func TestComposedSetupServesAnotherHost(t *testing.T) {
+func TestComposeSetupServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
 	testSetup(t, composeSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
 }

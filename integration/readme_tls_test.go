@@ -164,7 +164,7 @@ var tlsLibraries = harness.Pick(
 // host authenticate over TLS. The nodes first require client certificates and later make them
 // optional. All clients keep working through a master crash, a rotation of the certificates and the
 // CA, and a handover.
-func TestSecuredSetupOfREADMEServesAnotherHost(t *testing.T) {
+func TestREADMESetupWithTLS(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
 		t.Skip("starts processes")

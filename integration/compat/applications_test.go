@@ -68,7 +68,7 @@ func runExpressWithKills(strict, t testing.TB) {
 }
 
 // P8: no page request fails during a rolling restart.
-func TestExpressServesOverARollingRestart(t *testing.T) {
+func TestExpressSurvivesRollingRestart(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { runExpressWithRestarts(t, try) })
 }
 

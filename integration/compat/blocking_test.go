@@ -39,7 +39,7 @@ func startBlocked(t testing.TB, n *testkit.Node, args ...string) *testkit.Client
 }
 
 // Blocked clients are served in FIFO order, whichever node they are connected to.
-func TestClientsOfAllNodesWaitInOneQueue(t *testing.T) {
+func TestBlockedClientsShareOneQueue(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	at := c.WaitWhole(harness.Timeout)
@@ -65,7 +65,7 @@ func TestClientsOfAllNodesWaitInOneQueue(t *testing.T) {
 
 // Jobs pushed after a forwarding replica was killed do not go to the workers that were blocked on it.
 // The first push races with the master noticing the closed connection, as it does in Redis.
-func TestWorkersOfAKilledReplicaTakeNoJobs(t *testing.T) {
+func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, 3, func(t testing.TB) {
 		const workers = 20
@@ -90,7 +90,7 @@ func TestWorkersOfAKilledReplicaTakeNoJobs(t *testing.T) {
 }
 
 // Changing the cluster secret replaces the connections between nodes. Workers stay blocked.
-func TestWorkersStayBlockedThroughASecretChange(t *testing.T) {
+func TestWorkersStayBlockedDuringSecretRotation(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, 3, func(t testing.TB) { // an unexpected election unblocks them
 		c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -160,7 +160,7 @@ func (s *consumers) goRedis(client *redis.Client) (failures []error) {
 // handover and a master crash. Each element is delivered at most once. A handover loses no elements
 // and causes no go-redis errors. A crash may lose an element along with the connection it was being
 // sent on.
-func TestQueuesThroughChangesOfTheMaster(t *testing.T) {
+func TestQueuesSurviveMasterChanges(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	c.WaitWhole(harness.Timeout)

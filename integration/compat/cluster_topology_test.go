@@ -305,7 +305,7 @@ var clusterScripts = []string{
 
 // Key accesses in scripts are subject to the same slot checks as in Redis Cluster, including inside
 // transactions and on a forwarding replica.
-func TestScriptsOfClusterClientsUseOneSlot(t *testing.T) {
+func TestClusterModeScriptsUseOneSlot(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
 		t.Skip("starts processes")

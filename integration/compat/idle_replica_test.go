@@ -11,7 +11,7 @@ import (
 )
 
 // On an idle cluster, replicas and client-side caches reflect each write immediately.
-func TestIdleClusterIsUpToDate(t *testing.T) {
+func TestIdleReplicasAreUpToDate(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{NodeArgs: func(int) []string { return []string{"--dir", testkit.MemoryDir(t)} }})
 	at := c.WaitWhole(harness.Timeout)
 	replicas := []string{c.Nodes[(at+1)%3].Addr(), c.Nodes[(at+2)%3].Addr()}

@@ -13,7 +13,7 @@ import (
 )
 
 // P8: a replica rejects writes and replies to other commands like a Redis replica.
-func TestReplicaRepliesEqualRealOnes(t *testing.T) {
+func TestReplicaRepliesMatchRedis(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -83,7 +83,7 @@ func sections(text string) map[string][]string {
 // P8: INFO has Redis's sections plus "# Raft", and contains the fields that clients and tools read.
 // A section that exists in Redis has no additional fields, except for those in holdfastFields or
 // with "holdfast" in their name.
-func TestInfoFieldsAreRedisOnes(t *testing.T) {
+func TestInfoFieldsMatchRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -158,7 +158,7 @@ var holdfastFields = []string{"go_version", "node_id", "pending_output_bytes", "
 
 // The metrics port serves metrics under the names that Redis dashboards use, and health endpoints
 // for load balancers. Every healthy node is live and ready, and exactly one is the leader.
-func TestMetricsAndHealthPages(t *testing.T) {
+func TestMetricsAndHealthEndpoints(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

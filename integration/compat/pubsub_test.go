@@ -195,7 +195,7 @@ func subscribePython(t testing.TB, n *testkit.Node) func() []string {
 // Spring Session can enable keyspace events at startup, and the setting survives a failover.
 // Accessing an expired key publishes its event immediately, without waiting for the master's next
 // expiry scan.
-func TestSpringSessionHearsOfExpiredSessions(t *testing.T) {
+func TestSpringSessionReceivesExpiredEvents(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkSpringSession(t) })
 }
@@ -282,7 +282,7 @@ func (w *eventSession) Events() ([]string, error) {
 }
 
 // Every command publishes the same keyspace events as in redis-server.
-func TestSubscribersGetTheEventsOfAllCommands(t *testing.T) {
+func TestKeyspaceEventsMatchRedis(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--enable-debug-command", "yes", "--notify-keyspace-events", "KEA"}})
 	addr := c.Nodes[c.WaitMaster(harness.Timeout)].Addr()

@@ -239,7 +239,7 @@ func (o *redisSentinels) waitFlags(t testing.TB, addr, slave, sentinel string) {
 // redis-sentinel's, in RESP2 and RESP3, both when all nodes are healthy and when one is down.
 // docs/clients.md lists the exceptions. The test retries if either master changes or a Redis
 // Sentinel enters TILT mode.
-func TestSentinelPortEqualsRealOne(t *testing.T) {
+func TestSentinelPortMatchesRedis(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, 3, compareSentinelPorts)
 }
@@ -373,7 +373,7 @@ func querySentinel(t testing.TB, c *testkit.Client, line string, p endpoint) tes
 
 // Replies to INFO-CACHE and HELP have the same structure as Redis Sentinel's, although the text
 // differs.
-func TestSentinelTextsHaveTheFormOfRealOnes(t *testing.T) {
+func TestSentinelInfoCacheAndHelpMatchRedis(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, 3, compareInfoCacheAndHelp)
 }
@@ -430,7 +430,7 @@ func replyTypes(r testkit.Reply) string {
 // P8: after a node restarts with new advertised addresses, all nodes report those addresses to
 // clients while continuing to use the old ones among themselves. Clients outside a container
 // network depend on this.
-func TestNewAddressIsAnnouncedAfterRestart(t *testing.T) {
+func TestNewAddressIsAdvertisedAfterRestart(t *testing.T) {
 	files := make([]string, 3)
 	dir := t.TempDir()
 	c := harness.StartCluster(t, testkit.ClusterOptions{NodeArgs: func(i int) []string {

@@ -49,7 +49,7 @@ var subscribers = []subscriber{
 
 // P3, P8: after a handover, every node publishes a message that each modeled library recognizes,
 // and a subsequent query returns the new master.
-func TestSubscribersUnderstandAHandover(t *testing.T) {
+func TestSubscribersRecognizeHandover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -114,7 +114,7 @@ func (s subscriber) waitForSwitch(c *testkit.Client) (to string, err error) {
 // P3, P8: without a quorum, a query for the master never returns null or an error reply, and soon
 // stops returning an address. The node closes or refuses connections instead, which makes every
 // library try the next Sentinel. Queries succeed again once the quorum is restored.
-func TestQuestionsWithoutAMaster(t *testing.T) {
+func TestSentinelQueriesWithoutQuorum(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -157,7 +157,7 @@ func TestQuestionsWithoutAMaster(t *testing.T) {
 // first the old master, for as long as it may be reported, then the new one. On a busy machine the
 // election may outlast a query's timeout, so the short form needs only one success in four
 // attempts.
-func TestQuestionsDuringAnElection(t *testing.T) {
+func TestSentinelQueriesDuringElection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -211,7 +211,7 @@ func restartAll(t testing.TB, s *deployment.System) int {
 // queries them when its replica connection closes. If the replica still looked healthy, node-redis
 // would block all commands while trying to reconnect to it. The short form needs only one success
 // in several attempts, to tolerate a busy machine.
-func TestKilledReplicaIsDisconnectedAtOnce(t *testing.T) {
+func TestKilledReplicaIsReportedDisconnected(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -91,7 +91,7 @@ func checkFields(what string, r testkit.Reply, want map[string]string) error {
 }
 
 // P8: replies to unknown commands and to client handshake commands match Redis Sentinel's.
-func TestSentinelRepliesEqualRealOnes(t *testing.T) {
+func TestSentinelRepliesMatchRedis(t *testing.T) {
 	testkit.Tries(t, 3, compareSentinelReplies)
 }
 
@@ -235,7 +235,7 @@ func retryNetworkErrors(t testing.TB, query func() error) {
 // disconnected, like Redis Sentinel. Otherwise a library that queries after losing its connection
 // would be sent back to the dead node, where some would wait forever. The short form needs only one
 // success in several attempts, to tolerate a busy machine.
-func TestKilledMasterIsDisconnectedAtOnce(t *testing.T) {
+func TestKilledMasterIsReportedDisconnected(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	testkit.Tries(t, harness.Pick(6, 1), func(t testing.TB) {
 		for _, n := range c.Nodes {

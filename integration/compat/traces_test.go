@@ -18,7 +18,7 @@ import (
 
 // P8: command traces recorded from session libraries produce the same replies as on redis-server,
 // in RESP2 and RESP3, on a single node and on the master of three. TTLs may differ slightly.
-func TestTracesOfLibraries(t *testing.T) {
+func TestLibraryTraces(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		c, oracle := harness.StartCluster(t, testkit.ClusterOptions{Size: size}), testkit.StartRedis(t)
 		for _, proto := range []string{"2", "3"} {

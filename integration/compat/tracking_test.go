@@ -302,7 +302,7 @@ func fieldNames(section string) []string {
 
 // On a master and on a replica, INFO replication and ROLE have the same fields, order and types as
 // in Redis.
-func TestReplicationInfoEqualsRedis(t *testing.T) {
+func TestReplicationInfoMatchesRedis(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), compareReplicationInfo) // retry if the master changes
 }
 

@@ -219,7 +219,7 @@ var transcripts = []transcript{
 
 // P8: the libraries in transcripts receive the replies that their parsers require, with and without
 // pipelining.
-func TestTranscriptsOfClients(t *testing.T) {
+func TestClientTranscripts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -13,7 +13,7 @@ import (
 // P4: after all nodes restart, cluster time is correct from the first reply, however long the log
 // replay and the first append take. Sessions expire on time, and no node warns about a correct
 // clock. The short form uses a slow disk instead of a long log.
-func TestTimeIsRightAfterARestart(t *testing.T) {
+func TestTimeIsCorrectAfterRestart(t *testing.T) {
 	// The short form leaves three nodes to TestRestartAndCatchUpWithManyKeys.
 	for _, size := range harness.Pick([]int{1}, []int{1, 3}) {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {

@@ -158,7 +158,7 @@ func checkSkewedMaster(strict, t testing.TB, off time.Duration) {
 
 // P4: stepping each node's wall clock an hour forward and back, one node at a time, does not change
 // when keys expire.
-func TestStepsOfWallClocksMoveNoDeadline(t *testing.T) {
+func TestWallClockStepsDoNotAffectExpiry(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { stepWallClocks(t, try) })
 }
@@ -186,7 +186,7 @@ func stepWallClocks(strict, t testing.TB) {
 
 // P4: after all nodes restart, cluster time follows the median of their wall clocks, whichever node
 // is master. A single clock that is an hour off has no effect.
-func TestRestartOfAllFollowsTheMedian(t *testing.T) {
+func TestFullRestartFollowsMedianClock(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { restartAll(t, try) })
 }

@@ -13,7 +13,7 @@ import (
 
 // P1, P6: if the log of a stopped replica is corrupted, the node refuses to start and reports the
 // location. The procedure in docs/runbook.md repairs it.
-func TestDamagedLogStopsTheNode(t *testing.T) {
+func TestCorruptLogStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
 		t.Skip("starts processes")

@@ -22,7 +22,7 @@ import (
 //
 // Replaying each node's log shows the index at which each key was removed. The expired key count,
 // applied index and digest that INFO reported on the running nodes must agree with the replay.
-func TestWaveOfExpirations(t *testing.T) {
+func TestMassExpiry(t *testing.T) {
 	delay := 0
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) {
 		delay += 8
@@ -254,7 +254,7 @@ type watchedKey struct {
 
 // P4: a key is readable until 250 ms before its expire time. It is gone within 250 ms after it on
 // the master and within 1 s on a replica, and never reappears. The same holds across a failover.
-func TestDeadlinesAreKept(t *testing.T) {
+func TestKeysExpireOnTime(t *testing.T) {
 	harness.Parallel(t)
 	for _, kill := range []bool{false, true} {
 		name := "steady"

@@ -129,7 +129,7 @@ func syncedAt(list []call, dir, marker string) (at float64, file string, ok bool
 
 // P1: a killed process may leave votes and entries that were written but not synced. The next
 // process treats them as durable, so it must sync all files before reading them.
-func TestFilesOfAKilledNodeAreSyncedBeforeTheyAreRead(t *testing.T) {
+func TestFilesAreSyncedBeforeReadAfterCrash(t *testing.T) {
 	harness.Parallel(t)
 	for _, logStore := range []string{"wal", "boltdb"} {
 		t.Run(logStore, func(t *testing.T) {
@@ -313,7 +313,7 @@ func number(text string) float64 {
 }
 
 // The strace parser distinguishes a timely sync from a late one.
-func TestTraceReading(t *testing.T) {
+func TestStraceParser(t *testing.T) {
 	t.Run("system calls", func(t *testing.T) {
 		checkTraceParser(t, []string{
 			`11 100.000100 read(7<socket:[5]>, "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$4\r\nmark\r\n", 4096) = 30 <0.000010>`,

@@ -51,7 +51,7 @@ func hasReserve(n *testkit.Node) bool {
 // P1, P5: when the master's file system drops below the free space threshold, the master hands
 // over. When all nodes' file systems do, writes are rejected, but reads are served, a new master
 // can be elected and the reserve is kept. Writes resume once space is freed.
-func TestFilledDisksRefuseWrites(t *testing.T) {
+func TestFullFileSystemsRejectWrites(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
 		return
@@ -89,7 +89,7 @@ func TestFilledDisksRefuseWrites(t *testing.T) {
 // P1: if a file system fills up despite the reserve, its node exits with a message when the log
 // needs more space. The others keep serving, and no acknowledged write is lost. Once space is
 // freed, the node can restart and catch up.
-func TestFilledDiskStopsTheNode(t *testing.T) {
+func TestFullFileSystemStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
 		return

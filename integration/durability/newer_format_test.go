@@ -25,7 +25,7 @@ import (
 
 // P1, P7: a node rejects a data directory whose identity file, snapshot or log was written by a
 // newer release. It exits with a message and a nonzero code, and leaves the directory unchanged.
-func TestNewerDataDirectoryIsRefused(t *testing.T) {
+func TestNewerDataDirectoryIsRejected(t *testing.T) {
 	harness.Parallel(t)
 	for what, c := range map[string]struct {
 		update  func(t testing.TB, dir string) // simulates the other release's changes

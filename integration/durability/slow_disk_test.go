@@ -16,7 +16,7 @@ import (
 // takes 200 ms to sync once a second, the master keeps its role and clients see no errors. A busy
 // machine may cause an election, so the short form allows several attempts. Each is shorter than
 // the last, because a slow sync that causes elections does so within seconds.
-func TestSlowFollowerCostsNoLeadership(t *testing.T) {
+func TestSlowFollowerCausesNoElection(t *testing.T) {
 	test, tries := t, 0
 	testkit.Tries(t, harness.Pick(6, 1), func(t testing.TB) {
 		tries++
@@ -82,7 +82,7 @@ func writeSlowly(t, test testing.TB, master *testkit.Node, length time.Duration)
 // When the disk of a single-node cluster hangs, the node keeps its clients connected as Redis does,
 // even if it is also suspended, because no other node could take over. Reads are served, and writes
 // wait and then succeed. In the long form the hang outlasts every command timeout.
-func TestClusterOfOneWaitsForItsDisk(t *testing.T) {
+func TestSingleNodeWaitsForHungDisk(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Tags: []string{"faults"}})
 	n := c.Nodes[0]

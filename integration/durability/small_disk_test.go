@@ -13,7 +13,7 @@ import (
 
 // P1: a node on a small disk can overwrite the same 16 MB with more data than its log could hold,
 // because the log is truncated in time. The data survives a kill.
-func TestSmallVolumeGoesOn(t *testing.T) {
+func TestSmallVolumeKeepsAcceptingWrites(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
 		return

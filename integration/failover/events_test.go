@@ -141,7 +141,7 @@ func sentinelName(t testing.TB, n, master *testkit.Node) string {
 // payloads. The test covers a replica restart, a master crash and restart, a handover, and a node
 // joining and leaving. A half-second stall or an unexpected election causes extra events, so the
 // test may need several attempts.
-func TestEventsReportWhatHappens(t *testing.T) {
+func TestSentinelEvents(t *testing.T) {
 	testkit.Tries(t, harness.Pick(5, 2), checkSentinelEvents)
 }
 

@@ -88,7 +88,7 @@ func checkGaps(gaps []time.Duration, slack time.Duration) error {
 
 // P1, P2, P3: suspending the master for 5 s loses no writes. After it resumes, it does not serve
 // stale data on its existing connections.
-func TestSuspendedMasterServesNothingOld(t *testing.T) {
+func TestSuspendedMasterServesNoStaleReads(t *testing.T) {
 	harness.Parallel(t)
 	checkSuspendedMaster(t, harness.StartCluster(t, testkit.ClusterOptions{}))
 }

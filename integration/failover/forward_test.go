@@ -18,7 +18,7 @@ import (
 
 // With replica-mode forward, a replica replies like the master in RESP2 and RESP3, except to
 // commands about the node itself.
-func TestScriptsThroughAReplica(t *testing.T) {
+func TestForwardedScripts(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--enable-debug-command", "yes", "--replica-mode", "forward"}})
 	replica := func() string { return c.Nodes[(c.WaitWhole(harness.Timeout)+1)%len(c.Nodes)].Addr() }
@@ -137,7 +137,7 @@ func handoverUnderForwardedLoad(strict, t testing.TB) {
 
 // On a forwarding replica, WAIT returns the number of the master's replicas that have this
 // connection's writes.
-func TestWaitThroughAReplica(t *testing.T) {
+func TestForwardedWait(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), checkForwardedWait)
 }
 
@@ -164,7 +164,7 @@ func checkForwardedWait(t testing.TB) {
 }
 
 // A replica forwards large values and long pipelines completely and in order.
-func TestBigAndManyThroughAReplica(t *testing.T) {
+func TestForwardedLargeValuesAndPipelines(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	try := 0
 	testkit.Tries(t, harness.Attempts(), func(once testing.TB) {
@@ -202,7 +202,7 @@ func checkLargeRequests(strict, t testing.TB, r *testkit.Client, try int) {
 
 // P1, P5: forwarded commands are subject to the master's disk space checks. While space is low,
 // writes are rejected and reads are served, including in transactions.
-func TestShortDisksThroughAReplica(t *testing.T) {
+func TestForwardedWritesWithLowDisk(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), checkForwardedLowDisk) // retry if the master changes
 }
 
@@ -240,7 +240,7 @@ func checkForwardedLowDisk(t testing.TB) {
 // On a forwarding replica, CONFIG SET applies node settings locally and cluster settings on all
 // nodes, and rejects invalid values as the master does. Without forwarding, only the master can
 // change cluster settings.
-func TestConfigThroughAReplica(t *testing.T) {
+func TestForwardedConfigSet(t *testing.T) {
 	testkit.Tries(t, harness.Attempts(), checkForwardedConfig) // retry if the master changes
 }
 

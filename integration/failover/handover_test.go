@@ -135,7 +135,7 @@ func TestTransferToEachNode(t *testing.T) {
 
 // P8: a handover to a hung node is aborted, and no command fails. If the node hangs just as it
 // starts its election, clients stall as long as after a crash.
-func TestHandoverToAHungNodeIsGivenUp(t *testing.T) {
+func TestHandoverToAHungNodeIsAborted(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		old := c.WaitWhole(harness.Timeout)
 		j.waitProgress(t)

@@ -98,7 +98,7 @@ func waitLeaseOff(t testing.TB, reason string, node func() (*testkit.Node, error
 }
 
 // P2: while one voter has a different election timeout, leases are disabled but reads still work.
-func TestLeaseIsOffWhileAVoterDiffers(t *testing.T) {
+func TestLeaseIsOffWithMismatchedElectionTimeouts(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags(), NodeArgs: func(i int) []string {
 		if i == 2 {
@@ -163,7 +163,7 @@ func waitLeaseUsed(t testing.TB, c *testkit.Cluster) {
 }
 
 // P2: a master that resumes after a suspension does not serve reads from its expired lease.
-func TestSuspendedMasterWithLeaseServesNothingOld(t *testing.T) {
+func TestSuspendedMasterWithLeaseServesNoStaleReads(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
 	waitLease(t, c, "on")

@@ -11,7 +11,7 @@ import (
 
 // P1, P6, P8: a script's writes are replicated, and loaded scripts and functions survive a
 // failover. Replicas run read-only scripts.
-func TestScriptsSurviveTheMaster(t *testing.T) {
+func TestScriptsSurviveFailover(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 3})
 	at := c.WaitWhole(harness.Timeout)
 	m := testkit.MustDial(t, c.Nodes[at].Addr())

@@ -183,7 +183,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 
 // P8: if the network drops the master's large packets, its heartbeats arrive but its entries do
 // not. Another node then becomes master and accepts the write.
-func TestMasterWhoseEntriesAreLostIsReplaced(t *testing.T) {
+func TestMasterThatCannotReplicateIsReplaced(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
 		return

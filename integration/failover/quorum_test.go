@@ -17,7 +17,7 @@ import (
 // second node returns, the cluster serves again with no data lost. A busy machine may miss the
 // one-second limit, so the short form allows several attempts. A successful write, or a master that
 // is still reported later, always fails the test.
-func TestLostQuorumIsRefusedAndReturns(t *testing.T) {
+func TestQuorumLossAndRecovery(t *testing.T) {
 	for _, survivor := range []string{"master", "replica"} {
 		t.Run(survivor, func(t *testing.T) {
 			harness.Parallel(t)
@@ -139,7 +139,7 @@ func masterFlags(sentinel string) []string {
 
 // P1, P4: acknowledged writes and TTLs survive when all nodes are killed and restarted in any
 // order.
-func TestAllKilledComesBackInAnyOrder(t *testing.T) {
+func TestFullRestartInAnyOrder(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	orders := [][]int{{0, 1, 2}, {2, 0, 1}, {1, 2, 0}, {2, 1, 0}, {0, 2, 1}, {1, 0, 2}}

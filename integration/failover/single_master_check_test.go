@@ -150,7 +150,7 @@ func (h *observations) splitBrain() (wrong []string) {
 }
 
 // The P3 checker reports violations and nothing else.
-func TestJudgeOfMasters(t *testing.T) {
+func TestSingleMasterChecker(t *testing.T) {
 	const ms = time.Millisecond
 	at := func(from, to int) span { return span{time.Duration(from) * ms, time.Duration(to) * ms} }
 	var acks []ack

@@ -66,7 +66,7 @@ func waitBootstrapped(t testing.TB, c *testkit.Cluster) string {
 
 // P1: writes acknowledged by a single node reach all three after two more nodes join. Nothing is
 // lost if the first node is killed right after the third becomes a voter.
-func TestLoneNodeBecomesThree(t *testing.T) {
+func TestSingleNodeGrowsToThree(t *testing.T) {
 	harness.Parallel(t)
 	c := newSeededCluster(t, testkit.ClusterOptions{})
 	first := c.Nodes[0]
@@ -123,7 +123,7 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 // P1, P3: the first master of three loses its disk and restarts with the same configuration. While
 // it is unreachable it waits without serving clients. It then rejoins the existing cluster as a
 // voter.
-func TestWipedFirstMasterFormsNoSecondCluster(t *testing.T) {
+func TestWipedFirstMasterDoesNotBootstrapAgain(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
 		return
@@ -161,7 +161,7 @@ func TestWipedFirstMasterFormsNoSecondCluster(t *testing.T) {
 
 // P1, P3: nodes that are killed at random times during bootstrap still form a single cluster and
 // lose no acknowledged write.
-func TestKillsWhileAClusterForms(t *testing.T) {
+func TestKillsDuringBootstrap(t *testing.T) {
 	harness.Parallel(t)
 	const kills, longest = 8, 500 * time.Millisecond
 	seed := uint64(time.Now().UnixNano())
@@ -195,7 +195,7 @@ func TestKillsWhileAClusterForms(t *testing.T) {
 // P1: REPLICAOF makes a running, empty node join another cluster without a restart. It is rejected
 // if the node has data or if the target is a Redis server. It also works on a node that is still
 // waiting to bootstrap.
-func TestReplicaOfTakesARunningNodeIn(t *testing.T) {
+func TestReplicaOfJoinsRunningNode(t *testing.T) {
 	harness.Parallel(t)
 	args := []string{"--masterauth", "m"}
 	first := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Grown: true, Args: args}).Nodes[0]

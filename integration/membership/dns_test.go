@@ -56,7 +56,7 @@ func (h hosts) write(n *testkit.Network, names []string) {
 // P8: a node that returns with a new address is reachable without restarting its peers, because
 // they resolve its name on every dial. The test moves the master under write load. The long form
 // does so repeatedly and then moves all nodes together. Go caches /etc/hosts for five seconds.
-func TestNamesLeadToNewAddresses(t *testing.T) {
+func TestHostNamesResolveToNewAddresses(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
 		return

@@ -41,7 +41,7 @@ func retryOnMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) b
 // P1, P8: under load from 16 writers, each of three nodes is replaced by an empty node with a new
 // ID and address. No write is lost, no client waits more than 2 s and no other node restarts. The
 // old nodes log their removal and exit.
-func TestEveryMachineIsReplacedUnderWriters(t *testing.T) {
+func TestEveryNodeIsReplacedUnderLoad(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { replaceEveryMachine(t, try) })
 }
@@ -96,7 +96,7 @@ func replaceEveryMachine(strict, t testing.TB) {
 
 // P1: a node that loses its disk and restarts with the same command line automatically becomes a
 // voter again and recovers all data.
-func TestWipedDiskComesBackByItself(t *testing.T) {
+func TestWipedNodeRejoinsAutomatically(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	ws := workload.StartWriters(t, c, 4, "wipe")
@@ -121,7 +121,7 @@ func TestWipedDiskComesBackByItself(t *testing.T) {
 
 // P1: while its two peers are down, a wiped node neither bootstraps a cluster nor serves clients,
 // and it logs what it is waiting for. When the peers return, it rejoins them and no data is lost.
-func TestWipedNodeAloneFormsNothing(t *testing.T) {
+func TestWipedNodeAloneDoesNotBootstrap(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "precious", "v")
@@ -159,7 +159,7 @@ func TestWipedNodeAloneFormsNothing(t *testing.T) {
 // After two of three disks are lost permanently, a confirmed "holdfast recover" turns the third
 // node into a single-node cluster that keeps its data. Empty nodes can join the new cluster, but a
 // returning node of the old cluster cannot.
-func TestRecoveryFromALostMajority(t *testing.T) {
+func TestRecoveryFromLostQuorum(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	testkit.Eventually(t, harness.Timeout, "all nodes have the key", func() error {

@@ -45,7 +45,7 @@ var maxCutoverOutage = harness.Pick(30*time.Second, 5*time.Second)
 // applied once, and the outage is under 5 s. The application then follows a failover in the
 // cluster. Finally, after an accidental FLUSHALL, "holdfast restore" recovers the state of the
 // preceding second.
-func TestApplicationsMoveIn(t *testing.T) {
+func TestApplicationsSurviveCutover(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
 		t.Skip("starts processes")

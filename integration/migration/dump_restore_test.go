@@ -15,7 +15,7 @@ import (
 
 // Keys of all types survive a round trip: they are imported from a Redis RDB file, then copied from
 // a replica back to Redis with SCAN, PTTL, DUMP and RESTORE, as migration tools do.
-func TestKeysAreCopiedFromRedisAndBack(t *testing.T) {
+func TestDumpRestoreRoundTrip(t *testing.T) {
 	old := differential.StartRedis(t)
 	redis := testkit.MustDial(t, old.Addr())
 	for i := range 50 {

@@ -41,7 +41,7 @@ func redisDir(t testing.TB, redis *testkit.Client) string {
 // P3: importing the files of a Redis server that has run random commands reproduces its data, with
 // expire times equal to the millisecond. The append-only file consists of a base file and later
 // commands.
-func TestFilesOfRedisAreImported(t *testing.T) {
+func TestRedisFilesAreImported(t *testing.T) {
 	harness.Parallel(t)
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
@@ -85,7 +85,7 @@ func TestFilesOfRedisAreImported(t *testing.T) {
 
 // P1, P2: if the master is killed during a file import, the import continues on the new master. No
 // key is missing and no element is duplicated.
-func TestImportSurvivesTheMaster(t *testing.T) {
+func TestFileImportSurvivesFailover(t *testing.T) {
 	harness.Parallel(t)
 	const keys, long, length = 20_000, 20, 12_000
 	c := harness.StartCluster(t, testkit.ClusterOptions{})

@@ -86,7 +86,7 @@ var importedReads = []string{
 // P1, P4: a cluster replicates from a live Redis server and then takes over. Its master is killed
 // once during replication and once during the cutover. Each acknowledged increment is applied once,
 // and all keys keep their values and expire times.
-func TestClusterTakesOverFromARedis(t *testing.T) {
+func TestLiveImportAndCutover(t *testing.T) {
 	harness.Parallel(t)
 	old := testkit.StartRedis(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -181,7 +181,7 @@ func TestClusterTakesOverFromARedis(t *testing.T) {
 
 // P1: an import starts only if all data can be imported, and rejects client writes while it runs.
 // Aborting it leaves Redis unchanged and the cluster empty.
-func TestImportsAreRefusedAndAborted(t *testing.T) {
+func TestImportIsRejectedOrAborted(t *testing.T) {
 	harness.Parallel(t)
 	old := testkit.StartRedis(t, "--repl-diskless-sync", "no")
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})
@@ -229,7 +229,7 @@ func TestImportsAreRefusedAndAborted(t *testing.T) {
 
 // P1: if the cluster's master dies during the cutover's final scan, Redis accepts writes again, and
 // the next cutover misses none of them.
-func TestLastPassSurvivesTheMaster(t *testing.T) {
+func TestFinalScanSurvivesFailover(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("long form only; unit tests cover the cutover steps")
 	}

@@ -150,7 +150,7 @@ func TestConfigAcceptsWhatRedisAccepts(t *testing.T) {
 
 // P1: a node that loses its disk after a cluster secret rotation can rejoin using the file written
 // by CONFIG REWRITE.
-func TestRewrittenFileBringsAnEmptyNodeBack(t *testing.T) {
+func TestWipedNodeRejoinsWithRewrittenConfig(t *testing.T) {
 	harness.Parallel(t)
 	var nodes []*harness.ConfigNode
 	for range 3 {

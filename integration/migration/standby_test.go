@@ -186,7 +186,7 @@ func checkPredictedLoss(t *testing.T, standby *testkit.Cluster, count *increment
 // P1: if the master of either cluster, or of both, dies during a promotion, then either the standby
 // has taken over or the primary is still the writer. No acknowledged increment is lost or
 // duplicated.
-func TestPromotionsEndOneWayOrTheOther(t *testing.T) {
+func TestInterruptedPromotionIsAtomic(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("takes minutes; long form only")
 	}

@@ -14,7 +14,7 @@ import (
 // P1, P8: on three machines provisioned for Redis and Sentinel, Holdfast forms a cluster from the
 // existing config files alone. An application on another machine connects through the Sentinel
 // ports with TLS and its own ACL user. No user is logged out when the master is killed.
-func TestHoldfastStartsFromTheFilesOfADeployment(t *testing.T) {
+func TestStartFromRedisDeployment(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
 		return
@@ -29,7 +29,7 @@ func TestHoldfastStartsFromTheFilesOfADeployment(t *testing.T) {
 // after a failover, which proves that the test's files are valid for Redis. Redis's data files are
 // left untouched. The test mostly waits for Sentinel to be ready for a failover, so it runs only in
 // the long form.
-func TestHoldfastTakesOverFromRedis(t *testing.T) {
+func TestStartFromUsedRedisDeployment(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("long form only")
 	}

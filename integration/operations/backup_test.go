@@ -40,7 +40,7 @@ func exportStrings(t testing.TB, target string, at time.Time) map[string]string 
 
 // Backups continue without a gap after the master is killed and after a handover, and point-in-time
 // exports match a model.
-func TestBackupsGoOnWithTheNextMaster(t *testing.T) {
+func TestBackupsContinueAfterFailover(t *testing.T) {
 	harness.Parallel(t)
 	rng, target := rand.New(rand.NewPCG(16, 47)), testkit.MemoryDir(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", target}})

@@ -260,7 +260,7 @@ func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 
 // RAFT SKIP is rejected if another node has applied the request, even if that node is declared
 // down. Rebuilding the crashing node repairs the cluster.
-func TestSkipIsRefusedOnceApplied(t *testing.T) {
+func TestSkipIsRejectedOnceApplied(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{}, 0)
 	sendFatal(t, c.Nodes[c.WaitMaster(harness.Timeout)])

@@ -30,7 +30,7 @@ func cpuLimit(isMaster bool) float64 {
 
 // An idle node uses at most 2% of a core and 60 MiB. Each node needs to pass only one of several
 // measurements.
-func TestIdleClusterCostsLittle(t *testing.T) {
+func TestIdleClusterResourceUsage(t *testing.T) {
 	const span = 4 * time.Second
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	cheap := make([]bool, len(c.Nodes))

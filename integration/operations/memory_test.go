@@ -108,7 +108,7 @@ func (n *fullNode) checkEviction(t *testing.T, policy string, maxMemory, size in
 // Under every policy, a node that is continuously filled rejects writes or evicts keys, and the
 // process never exceeds memory-limit. Neither noeviction nor memory-limit evicts sessions that have
 // a TTL.
-func TestFilledNodesStayWithinTheirMemory(t *testing.T) {
+func TestFullNodeStaysWithinMemoryLimit(t *testing.T) {
 	harness.Parallel(t)
 	const (
 		limit     = 192 << 20
@@ -137,7 +137,7 @@ func TestFilledNodesStayWithinTheirMemory(t *testing.T) {
 
 // A node detects its cgroup's memory limit and stays within it, so the kernel does not kill it. The
 // cgroup also counts dirty pages of the files that the node writes.
-func TestFilledNodesAreNotKilled(t *testing.T) {
+func TestFullNodeIsNotOOMKilled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -176,7 +176,7 @@ func TestFilledNodesAreNotKilled(t *testing.T) {
 
 // P6: all nodes evict the same keys while clients write more than maxmemory, even if the master is
 // killed partway through. The new master applies the same policy.
-func TestEvictionsGoOnAfterAKill(t *testing.T) {
+func TestEvictionContinuesAfterFailover(t *testing.T) {
 	harness.Parallel(t)
 	const maxMemory = 4 << 20
 	c := harness.StartCluster(t, testkit.ClusterOptions{})

@@ -23,7 +23,7 @@ var (
 )
 
 // Each alert has a test case in which it fires, one in which it does not, and a runbook section.
-func TestAlertsFireWhenTheyShould(t *testing.T) {
+func TestAlertRules(t *testing.T) {
 	harness.Parallel(t)
 	tests := filepath.Join(filepath.Dir(rulesFile), "rules_test.yaml")
 	shell(t, "promtool", "test", "rules", tests)
@@ -134,7 +134,7 @@ func (m monitor) alert(t testing.TB, name, peer string) error {
 
 // Prometheus scrapes real nodes using the files in deploy/prometheus. Every dashboard query has a
 // result, every metric used by a rule exists, and a dead master raises an alert.
-func TestMonitoringOfRealNodes(t *testing.T) {
+func TestPrometheusScrapesCluster(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", t.TempDir()}})
 	m := startPrometheus(t, c)

@@ -41,7 +41,7 @@ func listSessions(t testing.TB, c *testkit.Client) (list []string) {
 // After an accidental FLUSHALL, one node's files restore every session of the preceding second with
 // its expire time, both into Redis and into the cluster, while the other two nodes keep serving.
 // Logins and logouts since the FLUSHALL take precedence.
-func TestSecondBeforeFlushAll(t *testing.T) {
+func TestRestoreAfterFlushAll(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitWhole(harness.Timeout)
@@ -192,7 +192,7 @@ func recordRun(t *testing.T, node *testkit.Node, rng *rand.Rand, steps int) (run
 }
 
 // Exports at random points in time of a recorded run match a model.
-func TestPastStatesEqualAModel(t *testing.T) {
+func TestPointInTimeExportsMatchModel(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))

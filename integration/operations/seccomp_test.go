@@ -14,7 +14,7 @@ import (
 
 // P1: a node works and loses no data when a seccomp filter denies one of the less common system
 // calls. It logs the missing feature once.
-func TestRefusedSystemCalls(t *testing.T) {
+func TestDeniedSystemCalls(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
 		t.Skip("starts processes")

@@ -104,7 +104,7 @@ func usageOf(t testing.TB, n *testkit.Node) (u usage) {
 // P7, P8: 1,000 clients per second connect to one Sentinel port, query the master and disconnect.
 // All receive a reply, with a p99 below 10 ms, and no resources leak. The short form allows several
 // attempts for a busy machine.
-func TestSentinelPortServesPassersBy(t *testing.T) {
+func TestSentinelPortServesShortConnections(t *testing.T) {
 	testkit.Tries(t, harness.Pick(4, 1), checkShortConnections)
 }
 
@@ -133,7 +133,7 @@ func checkShortConnections(t testing.TB) {
 // reporting the new master, even though some other subscribers never read. That includes a
 // deliberate 100 ms delay. A long election closes the connections, so the test allows several
 // attempts.
-func TestManySubscribersGetTheMessageInTime(t *testing.T) {
+func TestManySubscribersAreNotifiedInTime(t *testing.T) {
 	testkit.Tries(t, harness.Pick(5, 3), checkManySubscribers)
 }
 

@@ -32,7 +32,7 @@ func TestSessionLoadLosesNothing(t *testing.T) {
 }
 
 // P1, P4: short-lived sessions expire on time under load and during a failover, and none reappears.
-func TestSessionsEndUnderLoad(t *testing.T) {
+func TestSessionsExpireUnderLoad(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
 		t.Skip("starts processes")

@@ -46,7 +46,7 @@ func waitStatus(t *testing.T, n *testkit.Node, code int, parts ...string) string
 
 // As first one node and then a second one fail, each survivor reports how many nodes are up, which
 // ones to start and why the master changed.
-func TestStatusSaysWhatToDo(t *testing.T) {
+func TestStatusSuggestsRemedies(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	for _, n := range c.Nodes {

@@ -81,7 +81,7 @@ func (p *probe) finish() {
 }
 
 // P7: malformed input closes only the sender's connection, on every port of a master or replica.
-func TestMalformedRequestsHarmOnlyTheirSender(t *testing.T) {
+func TestMalformedRequestsAreIsolated(t *testing.T) {
 	withProbe(t, sendMalformedRequests)
 }
 
@@ -218,7 +218,7 @@ func sendUnusualRequests(t testing.TB, c *testkit.Cluster, _ *probe) {
 
 // P7: other clients are unaffected by thousands of idle connections, and by clients that never
 // read, send a partial command or disconnect in the middle of one.
-func TestSlowAndIdleClientsHarmNobody(t *testing.T) {
+func TestSlowAndIdleClientsAreIsolated(t *testing.T) {
 	withProbe(t, runSlowAndIdleClients)
 }
 
@@ -262,7 +262,7 @@ func runSlowAndIdleClients(t testing.TB, c *testkit.Cluster, _ *probe) {
 
 // P7: before AUTH, commands are rejected, and a request with more than 10 arguments or 16 KiB
 // closes the connection.
-func TestUnauthenticatedClientsGetNothing(t *testing.T) {
+func TestUnauthenticatedClientsAreRejected(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -319,7 +319,7 @@ func TestUnauthenticatedClientsGetNothing(t *testing.T) {
 
 // P1, P7: neither a node with the wrong secret nor a duplicate of a running node's ID can join.
 // Both log the reason, and the cluster is unaffected.
-func TestIntrudersAreKeptOut(t *testing.T) {
+func TestIntrudersCannotJoin(t *testing.T) {
 	harness.Parallel(t)
 	withProbe(t, startIntruders)
 }
@@ -376,7 +376,7 @@ func (p *probe) checkExcluded(t testing.TB, intruder *testkit.Node) {
 
 // P1, P7: a node refuses to start with a data directory that is in use or belongs to another node
 // or cluster, and leaves the directory unchanged.
-func TestWrongDataDirectoryIsRefused(t *testing.T) {
+func TestWrongDataDirectoryIsRejected(t *testing.T) {
 	harness.Parallel(t)
 	withProbe(t, useWrongDataDirectories)
 }
@@ -422,7 +422,7 @@ func copyDir(t testing.TB, from string) string {
 }
 
 // P7: clients in excess of maxclients receive an error.
-func TestTooManyClientsGetAnError(t *testing.T) {
+func TestMaxClientsIsEnforced(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--maxclients", "50"}})
 	addr := c.Nodes[0].Addr()
 	refused := 0
@@ -441,7 +441,7 @@ func TestTooManyClientsGetAnError(t *testing.T) {
 }
 
 // P7: connections that are reset immediately, on any port, do not affect other clients.
-func TestPortScansHarmNobody(t *testing.T) {
+func TestPortScansAreHarmless(t *testing.T) {
 	withProbe(t, scanPorts)
 }
 

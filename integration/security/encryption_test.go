@@ -85,7 +85,7 @@ func newKeyFile(t testing.TB) string {
 // P1, P7: an existing data directory can be encrypted, rekeyed and decrypted as described in
 // docs/runbook.md. With a wrong or missing key, the node refuses to start, logs the reason and
 // loses no data.
-func TestFilesAreEncryptedLater(t *testing.T) {
+func TestEncryptRekeyAndDecrypt(t *testing.T) {
 	harness.Parallel(t)
 	n, token := encryptedNode{harness.NewConfigNode(t)}, "token"+rand.Text()
 	has := func(c *testkit.Client) {

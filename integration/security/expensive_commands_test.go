@@ -16,7 +16,7 @@ import (
 // P7, P8: small but expensive requests neither delay other clients nor cause an election. The test
 // sends a transaction that scans the database 300 times, and a pipeline of short commands that
 // create long strings. A restarted node does not have to repeat this work.
-func TestSmallRequestsThatAreMuchWorkHarmNobody(t *testing.T) {
+func TestExpensiveCommandsDoNotStallClients(t *testing.T) {
 	// Without the work limit, the delay is 15 s.
 	maxDelay := harness.Pick(2*time.Second, 500*time.Millisecond)
 	withProbe(t, func(t testing.TB, c *testkit.Cluster, p *probe) {

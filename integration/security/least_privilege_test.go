@@ -14,7 +14,7 @@ import (
 
 // P7: an application works with least-privilege users on both ports. Each user is unknown on the
 // other port, and the default user is disabled.
-func TestApplicationsWorkWithSmallUsers(t *testing.T) {
+func TestLeastPrivilegeUsers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -58,7 +58,7 @@ func TestApplicationsWorkWithSmallUsers(t *testing.T) {
 
 // P7: with the ACL user from docs/users.md, Spring Session can store sessions and receive their
 // events, but cannot access any other keys or channels.
-func TestSpringSessionWorksWithItsUser(t *testing.T) {
+func TestSpringSessionWithDocumentedUser(t *testing.T) {
 	rules := harness.Between(t, harness.ReadRepoFile(t, "docs/users.md"), "\nuser web ", "\n")
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--user", "web " + rules, "--notify-keyspace-events", "Egx"}})
 	c.WaitWhole(harness.Timeout)

@@ -35,7 +35,7 @@ func tlsFlags(t testing.TB, hosts ...string) (flags []string) {
 // P1, P3, P7: a node with the wrong secret, a certificate from another CA or no certificate can
 // neither replicate nor vote, even if it has a member's identity otherwise. Members log the
 // rejection once rather than on every attempt.
-func TestStrangersTakeNoPart(t *testing.T) {
+func TestImpostorsCannotReplicateOrVote(t *testing.T) {
 	harness.Parallel(t)
 	const host = "127.0.0.1"
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(tlsFlags(t, host), "--tls-replication", "yes")})

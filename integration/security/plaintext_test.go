@@ -70,7 +70,7 @@ func (p *scanner) search(location string, text []byte) {
 // from TLS traffic between nodes and from an encrypted data directory, and never appear in logs,
 // metrics, errors or diagnostic replies. As a control, the same search finds the tokens on the
 // network and on disk when TLS and encryption are off.
-func TestPlantedSecretsAreFoundNowhere(t *testing.T) {
+func TestSecretsDoNotLeak(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
 		return

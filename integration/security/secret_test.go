@@ -18,7 +18,7 @@ import (
 // P1, P7: nodes without cluster-secret derive it from masterauth, and keep working after masterauth
 // is edited in their config files. A node that then loses its disk knows only the new password, and
 // is rejected until RAFT SECRET on the master accepts it. No password is logged.
-func TestSecretIsMadeOfMasterauth(t *testing.T) {
+func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 	harness.Parallel(t)
 	dir := t.TempDir()
 	file := func(i int) string { return filepath.Join(dir, fmt.Sprintf("n%d.conf", i+1)) }
@@ -97,7 +97,7 @@ func TestSecretIsMadeOfMasterauth(t *testing.T) {
 
 // P1, P8: the cluster secret is rotated repeatedly while clients write to the master and through a
 // replica. No write is lost, no command fails and the master does not change.
-func TestClientsDoNotNoticeNewSecrets(t *testing.T) {
+func TestSecretRotationUnderLoad(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	at := c.WaitWhole(harness.Timeout)

@@ -50,7 +50,7 @@ func (i *persistentClient) run(ctx context.Context) {
 
 // P7: once ACL SETUSER has replied, the master executes nothing that the new rules forbid, whether
 // it comes from an already authenticated connection or is forwarded by another node.
-func TestNothingForbiddenIsExecuted(t *testing.T) {
+func TestRevokedPermissionAppliesImmediately(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	c.WaitWhole(harness.Timeout)
 	admin := harness.NewRetryClient(t, c)
@@ -92,7 +92,7 @@ func TestNothingForbiddenIsExecuted(t *testing.T) {
 
 // P1, P6: ACL changes, including deletions, are replicated to all nodes. They survive failovers,
 // snapshots and restarts, and reach nodes that join later.
-func TestUsersSurvive(t *testing.T) {
+func TestUsersSurviveFailoverAndRestart(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	c.WaitWhole(harness.Timeout)

@@ -8,7 +8,7 @@ import (
 
 // An acknowledged value counts as lost if it recurs or exceeds the final value. A skipped value is
 // not a loss: that increment was executed without being acknowledged.
-func TestBooksOfACounter(t *testing.T) {
+func TestCountLost(t *testing.T) {
 	for _, k := range []struct {
 		values []int64
 		end    int64
@@ -34,7 +34,7 @@ func TestBooksOfACounter(t *testing.T) {
 
 // An outage lasts from the fault or an acknowledgment until the next acknowledgment or the end of
 // the phase.
-func TestOutageOfAClient(t *testing.T) {
+func TestClientOutage(t *testing.T) {
 	at := func(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
 	c := &Client{}
 	for _, ms := range []int{10, 90, 110, 400, 410, 900} {
@@ -51,7 +51,7 @@ func TestOutageOfAClient(t *testing.T) {
 
 // A long outage, or a failure during a handover, is reported only if it occurs in every attempt at
 // the phase.
-func TestVerdictOnAClient(t *testing.T) {
+func TestCheckPhase(t *testing.T) {
 	for _, k := range []struct {
 		name  string
 		acks  []int // in units of MaxOutage/2

@@ -8,7 +8,7 @@ import (
 )
 
 // The model accepts a linearizable history and rejects a stale read.
-func TestRegisterModelRefusesStaleReads(t *testing.T) {
+func TestRegisterModelRejectsStaleReads(t *testing.T) {
 	set := porcupine.Operation{Input: command{"SET", "k", 5}, Output: result{}, Call: 1, Return: 2}
 	lost := porcupine.Operation{Input: command{"INCR", "k", 0}, Output: result{unknown: true}, Call: 3, Return: math.MaxInt64}
 	read := func(value int64) porcupine.Operation {
