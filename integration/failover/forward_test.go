@@ -26,7 +26,7 @@ func TestForwardedScripts(t *testing.T) {
 	nodeSpecific := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
 	// A replica sends invalidations when it applies a change, which may be after the reply, and it
 	// cannot tell which client made the change.
-	nodeSpecific = append(nodeSpecific, "tracking2", "tracking3", "tracking_own")
+	nodeSpecific = append(nodeSpecific, "tracking2", "tracking3", "tracking_noloop")
 	for _, path := range differential.ScriptPaths(t) {
 		s, err := script.Parse(path)
 		if err != nil {
