@@ -109,7 +109,7 @@ func checkUserPermissions(t testing.TB, s *clientlib.Scenario, as deployment.Cre
 		{m.Sentinel, as.Sentinel, "SHUTDOWN", false},
 	} {
 		_, err := as.Query(k.port, k.login, strings.Fields(k.command)...)
-		if refused := err != nil && strings.Contains(err.Error(), "NOPERM"); refused == k.allowed || k.allowed && err != nil {
+		if denied := err != nil && strings.Contains(err.Error(), "NOPERM"); denied == k.allowed || k.allowed && err != nil {
 			t.Errorf("%s as %s: error %v, want allowed = %v", k.command, k.login.User, err, k.allowed)
 		}
 	}

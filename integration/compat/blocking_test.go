@@ -63,8 +63,8 @@ func TestBlockedClientsShareOneQueue(t *testing.T) {
 	}
 }
 
-// Jobs pushed after a forwarding replica was killed do not go to the workers that were blocked on it.
-// The first push races with the master noticing the closed connection, as it does in Redis.
+// Jobs pushed after a forwarding replica was killed do not go to the workers that were blocked on
+// it. The first push races with the master noticing the closed connection, as it does in Redis.
 func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Tries(t, 3, func(t testing.TB) {
@@ -214,20 +214,20 @@ func runQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (l
 	}
 	python.Await(t, "started", harness.Timeout, &struct{}{})
 
-	var ended atomic.Bool
-	acknowledged, refused := map[string]bool{}, map[string]bool{}
+	var done atomic.Bool
+	acknowledged, rejected := map[string]bool{}, map[string]bool{}
 	var producer sync.WaitGroup
 	producer.Go(func() {
 		f := testkit.NewFollower(c.Sentinels(), time.Second)
 		defer f.Close()
-		for i := 0; !ended.Load(); i++ {
+		for i := 0; !done.Load(); i++ {
 			if err := f.Connect(); err != nil {
 				time.Sleep(harness.RetryPause)
 				continue
 			}
 			element := fmt.Sprintf("%s-%d", name, i)
 			_, outcome, err := f.Do("RPUSH", queues[i%2], element)
-			acknowledged[element], refused[element] = err == nil, err != nil && outcome == testkit.Refused
+			acknowledged[element], rejected[element] = err == nil, err != nil && outcome == testkit.Refused
 			time.Sleep(time.Millisecond)
 		}
 	})
@@ -235,7 +235,7 @@ func runQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (l
 	disrupt()
 	c.WaitWhole(harness.Timeout)
 	time.Sleep(500 * time.Millisecond)
-	ended.Store(true)
+	done.Store(true)
 	producer.Wait()
 	s.stop.Store(true)
 	s.wait.Wait()
@@ -254,8 +254,8 @@ func runQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (l
 		left.MustDo(t, "DEL", queue)
 	}
 	for element, n := range s.taken {
-		if n > 1 || refused[element] {
-			t.Errorf("%s was delivered %d times; push rejected: %v", element, n, refused[element])
+		if n > 1 || rejected[element] {
+			t.Errorf("%s was delivered %d times; push rejected: %v", element, n, rejected[element])
 		}
 	}
 	for element, ok := range acknowledged {

@@ -120,7 +120,7 @@ var varying = []struct {
 func (s *shard) query(t testing.TB, c *testkit.Client, call ...string) string {
 	t.Helper()
 	r, err := c.Do(call...)
-	if refused := testkit.ReplyError(""); err != nil && !errors.As(err, &refused) {
+	if replyErr := testkit.ReplyError(""); err != nil && !errors.As(err, &replyErr) {
 		t.Fatalf("%s: %v", call, err)
 	}
 	text := s.normalize(r).String()

@@ -99,8 +99,8 @@ func (r *replay) do(t testing.TB, conn string, args []string) testkit.Reply {
 		r.conns[conn] = c
 	}
 	reply, err := c.Do(args...)
-	var answer testkit.ReplyError
-	if err != nil && !errors.As(err, &answer) {
+	var replyErr testkit.ReplyError
+	if err != nil && !errors.As(err, &replyErr) {
 		if !errors.Is(err, io.EOF) {
 			t.Errorf("%v: %v", args, err)
 		}

@@ -184,7 +184,7 @@ func hungDisk(t testing.TB) {
 		return testkit.Check(hung.LogContains("msg=faults", "hang"), "not yet")
 	})
 	start := testkit.Now()
-	ended := make(chan time.Duration, 2)
+	closedAfter := make(chan time.Duration, 2)
 	for _, client := range []*testkit.Client{idle, writer} {
 		go func() {
 			if client == writer {
@@ -193,7 +193,7 @@ func hungDisk(t testing.TB) {
 			if err := client.Closed(2 * limit); err != nil {
 				t.Error(err)
 			}
-			ended <- testkit.Now() - start
+			closedAfter <- testkit.Now() - start
 		}()
 	}
 	waitWritesAccepted(t, c, limit)
@@ -202,7 +202,7 @@ func hungDisk(t testing.TB) {
 		t.Errorf("first write on a new master took %v", took)
 	}
 	for range 2 {
-		if closed := <-ended; closed > limit {
+		if closed := <-closedAfter; closed > limit {
 			t.Errorf("hung node closed a client connection only after %v", closed)
 		}
 	}

@@ -325,7 +325,7 @@ func writeExpiringKeys(t testing.TB, c *testkit.Cluster, n int, shortest, longes
 	spans := make([]watchedKey, n)
 	for i := range spans {
 		ttl := shortest + (longest-shortest)*time.Duration(i)/time.Duration(n)
-		key := fmt.Sprintf("due:%d", i)
+		key := fmt.Sprintf("expiring:%d", i)
 		sent := testkit.Now()
 		option, expiry := "PX", ttl.Milliseconds()
 		if i%2 == 1 {

@@ -113,8 +113,8 @@ func replayLog(t testing.TB, dataDir string, upTo uint64) *logReplay {
 		if entry.Type != raft.LogCommand {
 			continue
 		}
-		if answer := fsm.Apply(&entry); answer != nil {
-			t.Fatalf("entry %d: %v", i, answer)
+		if result := fsm.Apply(&entry); result != nil {
+			t.Fatalf("entry %d: %v", i, result)
 		}
 	}
 	if len(r.points) == 0 {

@@ -129,11 +129,11 @@ func checkSuspendedMaster(t testing.TB, c *testkit.Cluster) {
 	}
 	time.Sleep(5*time.Second - (testkit.Now() - stopped))
 	node.Cont()
-	answered := 0
+	served := 0
 	for i, r := range readers {
-		answered += readUntilClosed(t, i, r)
+		served += readUntilClosed(t, i, r)
 	}
-	t.Logf("%d reads on %d connections succeeded after SIGCONT; the rest were rejected or disconnected", answered, len(readers))
+	t.Logf("%d reads on %d connections succeeded after SIGCONT; the rest were rejected or disconnected", served, len(readers))
 	time.Sleep(500 * time.Millisecond)
 	ws.Stop()
 	ws.Verify(t, harness.MasterClient{Cluster: c})

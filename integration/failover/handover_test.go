@@ -66,7 +66,7 @@ func (j *counterLoad) restartMaster(t testing.TB, c *testkit.Cluster) time.Durat
 	if code := c.Nodes[old].Term(15 * time.Second); code != 0 {
 		t.Errorf("old master exited with code %d", code)
 	}
-	ended := testkit.Now()
+	exited := testkit.Now()
 	j.waitProgress(t)
 	if next := c.WaitMaster(harness.Timeout); next == old {
 		t.Error("master did not change")
@@ -76,7 +76,7 @@ func (j *counterLoad) restartMaster(t testing.TB, c *testkit.Cluster) time.Durat
 	}
 	gap := j.gap(at)
 	t.Logf("stopped after %v, longest gap %v, slowest command %v",
-		(ended - at).Round(time.Millisecond), gap.Round(time.Millisecond), j.slowest(at).Round(time.Millisecond))
+		(exited - at).Round(time.Millisecond), gap.Round(time.Millisecond), j.slowest(at).Round(time.Millisecond))
 	c.Nodes[old].Start()
 	return gap
 }

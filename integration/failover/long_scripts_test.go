@@ -173,8 +173,8 @@ func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 	}
 }
 
-// startLongScript sends a script that increments "done" and runs for about d, and returns its client
-// once the script is running.
+// startLongScript sends a script that increments "done" and runs for about d, and returns its
+// client once the script is running.
 func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testkit.Client {
 	t.Helper()
 	client, other := patientClient(t, master), patientClient(t, master)

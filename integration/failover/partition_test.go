@@ -127,7 +127,7 @@ func TestForwardedHistoriesAreLinearizableUnderPartitions(t *testing.T) {
 	m := harness.NewRetryClient(t, c)
 	for i, k := range counters {
 		value := m.MustDo(t, "GET", k.Key).Int()
-		t.Logf("via %s: %d increments acknowledged, %d in doubt, %d rejected; counter = %d", c.Nodes[i].ID, k.Done, k.Unknown, k.Refused, value)
+		t.Logf("via %s: %d increments acknowledged, %d in doubt, %d rejected; counter = %d", c.Nodes[i].ID, k.Done, k.Unknown, k.Rejected, value)
 		if value < k.Done || value > k.Done+k.Unknown || k.Done == 0 {
 			t.Errorf("counter = %d after %d acknowledged increments and %d in doubt", value, k.Done, k.Unknown)
 		}

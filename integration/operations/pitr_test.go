@@ -46,9 +46,9 @@ func TestRestoreAfterFlushAll(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	at := c.WaitWhole(harness.Timeout)
 	client := testkit.MustDial(t, c.Nodes[at].Addr())
-	deadline := time.Now().Add(time.Hour).UnixMilli()
+	expireAt := time.Now().Add(time.Hour).UnixMilli()
 	for i := range 40 {
-		client.MustDo(t, "SET", fmt.Sprintf("sess:%d", i), fmt.Sprintf("user %d\r\n\x00", i), "PXAT", fmt.Sprint(deadline+int64(i)))
+		client.MustDo(t, "SET", fmt.Sprintf("sess:%d", i), fmt.Sprintf("user %d\r\n\x00", i), "PXAT", fmt.Sprint(expireAt+int64(i)))
 		client.MustDo(t, "HSET", fmt.Sprintf("spring:%d", i), "name", fmt.Sprint(i), "visits", "1")
 		client.MustDo(t, "HINCRBY", fmt.Sprintf("spring:%d", i/2), "visits", "1")
 	}
@@ -82,8 +82,8 @@ func TestRestoreAfterFlushAll(t *testing.T) {
 	if summary := fmt.Sprintf("%d keys were written. 1 already existed", len(want)-2); err != nil || !strings.Contains(string(out), summary) {
 		t.Fatalf("%v, want %q\n%s", err, summary, out)
 	}
-	if ended, now := client.MustDo(t, "EXISTS", "sess:0").Int(), client.MustDo(t, "GET", "sess:1").String(); ended != 0 || !strings.Contains(now, "a new login") {
-		t.Errorf("%d logged-out sessions were restored; session created after FLUSHALL = %s", ended, now)
+	if loggedOut, now := client.MustDo(t, "EXISTS", "sess:0").Int(), client.MustDo(t, "GET", "sess:1").String(); loggedOut != 0 || !strings.Contains(now, "a new login") {
+		t.Errorf("%d logged-out sessions were restored; session created after FLUSHALL = %s", loggedOut, now)
 	}
 	old := func(session string) bool {
 		return strings.HasPrefix(session, "sess:0 ") || strings.HasPrefix(session, "sess:1 ")
@@ -144,18 +144,18 @@ type executed struct {
 // randomCommand returns a command typical of a session store. now is cluster time in milliseconds.
 func randomCommand(rng *rand.Rand, now int64) []string {
 	token, hash := fmt.Sprint("sess:", rng.IntN(60)), fmt.Sprint("spring:", rng.IntN(60))
-	deadline := strconv.FormatInt(now+1+rng.Int64N(3000), 10)
+	expireAt := strconv.FormatInt(now+1+rng.Int64N(3000), 10)
 	switch n := rng.IntN(1000); {
 	case n < 2:
 		return []string{"FLUSHALL"}
 	case n < 400:
-		return []string{"SET", token, strconv.Itoa(n), "PXAT", deadline}
+		return []string{"SET", token, strconv.Itoa(n), "PXAT", expireAt}
 	case n < 500:
 		return []string{"SET", token, fmt.Sprint(n, "\r\n\x00")}
 	case n < 700:
 		return []string{"HSET", hash, fmt.Sprint("field", n%7), strconv.Itoa(n)}
 	case n < 800:
-		return []string{"PEXPIREAT", hash, deadline}
+		return []string{"PEXPIREAT", hash, expireAt}
 	}
 	return []string{"DEL", []string{token, hash}[rng.IntN(2)]}
 }

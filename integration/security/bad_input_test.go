@@ -425,18 +425,18 @@ func copyDir(t testing.TB, from string) string {
 func TestMaxClientsIsEnforced(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--maxclients", "50"}})
 	addr := c.Nodes[0].Addr()
-	refused := 0
+	rejected := 0
 	for range 80 {
 		client := testkit.MustDial(t, addr)
 		if _, err := client.Do("PING"); err != nil {
 			if !strings.Contains(err.Error(), "max number of clients") && !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("unexpected error: %v", err)
 			}
-			refused++
+			rejected++
 		}
 	}
-	if refused < 30 || refused > 40 {
-		t.Errorf("%d of 80 clients were rejected with maxclients 50", refused)
+	if rejected < 30 || rejected > 40 {
+		t.Errorf("%d of 80 clients were rejected with maxclients 50", rejected)
 	}
 }
 

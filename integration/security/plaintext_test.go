@@ -178,10 +178,10 @@ func checkErrorsRedacted(t *testing.T, addr, secret string) {
 		for range 4 {
 			args = append(args, secret)
 			_, err := client.Do(args...)
-			if refused, ok := errors.AsType[testkit.ReplyError](err); ok {
+			if replyErr, ok := errors.AsType[testkit.ReplyError](err); ok {
 				rejected++
-				if strings.Contains(refused.Error(), secret) {
-					t.Errorf("%s %s: %s", addr, name, refused)
+				if strings.Contains(replyErr.Error(), secret) {
+					t.Errorf("%s %s: %s", addr, name, replyErr)
 				}
 			} else if err != nil { // the command closed the connection
 				client = testkit.MustDial(t, addr)

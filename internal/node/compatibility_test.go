@@ -212,7 +212,7 @@ key specifications have no notes. These parts differ:
 
 var (
 	// fromSource is the first line of a trace that was not captured.
-	fromSource = regexp.MustCompile(`^# Commands of (.*), from (?:its|their) source:`)
+	fromSource = regexp.MustCompile(`^# Commands sent by (.*), taken from the source code\.`)
 	connection = regexp.MustCompile(` \(\d\)`) // its number in the trace
 )
 

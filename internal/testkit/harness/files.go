@@ -27,8 +27,8 @@ func ReadRepoFile(t testing.TB, path string) string {
 func Between(t testing.TB, text, begin, end string) string {
 	t.Helper()
 	_, rest, found := strings.Cut(text, begin)
-	inside, _, ended := strings.Cut(rest, end)
-	if !found || !ended {
+	inside, _, terminated := strings.Cut(rest, end)
+	if !found || !terminated {
 		t.Fatalf("no text between %q and %q", begin, end)
 	}
 	return inside

@@ -10,8 +10,8 @@ import (
 
 // Counter tracks a key that a single client increments, and counts the outcomes.
 type Counter struct {
-	Key                    string
-	Done, Unknown, Refused int64
+	Key                     string
+	Done, Unknown, Rejected int64
 }
 
 // Run increments the key until stop is closed. Each reply must exceed the previous one and must not
@@ -37,7 +37,7 @@ func (k *Counter) Run(t testing.TB, p *harness.NodeClient, stop chan struct{}) {
 		case outcome == testkit.Unknown:
 			k.Unknown++
 		default:
-			k.Refused++
+			k.Rejected++
 		}
 	}
 }
