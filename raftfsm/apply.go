@@ -11,29 +11,30 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// applier applies the units of entries to the store. It belongs to the FSM's goroutine. Its
-// callbacks are bound once, so that a command allocates no closure.
+// applier applies the units of an entry to the store. It is owned by the FSM goroutine.
 type applier struct {
 	store   *store.Store
 	lookup  func(name string) *command.Spec
 	onPanic func(c *command.Call)
-	onCall  func(c *command.Call, reply resp.Value, work int64) // by a script
-	// onDenied is set only while the requests of an entry that this node proposed are applied.
+	// Called for each command that a script runs.
+	onCall func(c *command.Call, reply resp.Value, work int64)
+	// onDenied is set only while applying the requests of an entry that this node proposed.
 	onDenied func(c *command.Call, why acl.Denial, object []byte)
 
-	update   func(tx *store.Tx)    // applies unit
-	view     func(r *store.Reader) // runs read
-	unit     *unit                 // of update
-	read     *command.Call         // of view
-	reply    resp.Value            // of either
-	level    int                   // of the entry being applied
-	work     int64                 // that its units have cost so far
-	readWork int64                 // of the reads in its transactions, which only this node runs
+	update func(tx *store.Tx)    // applies unit
+	view   func(r *store.Reader) // runs read
+	unit   *unit                 // argument of update
+	read   *command.Call         // argument of view
+	reply  resp.Value            // result of update or view
+	level  int                   // apply level of the current entry
+	work   int64                 // work used by the current entry so far
+	// Work used by the reads in its transactions, which run only on this node.
+	readWork int64
 	warmer   func(r *store.Reader) // prefetches keys
-	keys     [][]byte              // of warmer; reused
+	keys     [][]byte              // argument of prefetch; reused
 	counts   struct{ commands, reads, expired, evicted uint64 }
-	ended    []endedWait  // by the present unit; reused
-	laps     latency.Laps // of the commands of an entry that this node has proposed
+	ended    []endedWait  // waiters released by the current unit; reused
+	laps     latency.Laps // times the commands of an entry that this node proposed
 
 	witness *witness // nil except in a Replay
 }
@@ -54,13 +55,13 @@ func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic
 
 var _ command.Observer = (*applier)(nil)
 
-// Panicked is called by a command that panics.
+// Panicked is called when a command panics.
 func (a *applier) Panicked(c *command.Call) { a.onPanic(c) }
 
-// Ran measures a command of a transaction that a client of this node has sent.
+// Ran records the latency of a command in a local client's transaction.
 func (a *applier) Ran(x *command.Exec, i int, work int64) { x.Note(i, a.laps.End(work)) }
 
-// Called is called after a command that a script has called.
+// Called is called after each command that a script runs.
 func (a *applier) Called(c *command.Call, reply resp.Value, work int64) {
 	if a.witness != nil {
 		a.witness.ran(c)
@@ -75,32 +76,32 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 	}
 }
 
-// entryWork is the work after which the rest of an entry is left out: 16,000 keys, or one large
-// value. Few entries reach it.
+// maxEntryWork is the work after which the rest of an entry is deferred: about 16,000 keys or one
+// large value. Few entries reach it.
 const entryWork = 16 << 20
 
-// Reads in transactions cannot end an entry early, because the other nodes do not run them.
-// Instead, once they have used entryReadWork, each further transaction of the entry may use only
+// Reads in transactions cannot cut an entry short, because the other nodes do not run them.
+// Instead, once they have used entryReadWork, each further transaction in the entry may use only
 // minReadWork for reads.
 const (
 	entryReadWork = 2 * store.MaxWork
 	minReadWork   = 200_000
 )
 
-// begin prepares for an entry of a level, which is at most Level.
+// begin resets the applier for a new entry. level must not exceed Level.
 func (a *applier) begin(level uint64) { a.level, a.work, a.readWork = int(level), 0, 0 }
 
-// full reports whether the rest of the entry must be left out. All nodes agree on that, and the
-// node that proposed the entry proposes the rest again.
+// exhausted reports whether the entry has used up its work budget. The result is the same on all
+// nodes; the proposing node proposes the remaining requests again.
 func (a *applier) full() bool { return a.work > entryWork }
 
-// Keys are prefetched for groups of units, if the group has enough of them.
+// Keys are prefetched for prefetchUnits units at a time, if there are at least minPrefetchKeys.
 const (
 	warmUnits = 64
 	warmFrom  = 4
 )
 
-// warm prefetches the keys of the commands among the units that use the database of the first one.
+// prefetch loads into the CPU cache the keys of the commands that use the first unit's database.
 func (a *applier) warm(units []unit, stamp int64) {
 	a.keys = a.keys[:0]
 	for i := range units {
@@ -118,13 +119,13 @@ func (a *applier) warm(units []unit, stamp int64) {
 	clear(a.keys)
 }
 
-// tickVictims is how many keys a tick or an eviction removes under one hold of the store's lock. Each may be the
-// first change of its shard after a freeze, which copies the shard. Another number means another
-// count of operations, and so needs a new apply level.
+// removalsPerLock is the number of keys that a tick or eviction removes per acquisition of the
+// store lock. Each removal may be the first write to its shard after a freeze, which copies the
+// shard. The value affects the operation count, so changing it requires a new apply level.
 const tickVictims = 16
 
-// applyUnit applies one unit at a stamp (ms) and returns its reply and events. A tick takes the
-// store's lock several times, and so does an eviction: their removals do not depend on each other.
+// applyUnit applies one unit at timestamp (ms) and returns its reply and events. Ticks and
+// evictions release the store lock between chunks, because their removals are independent.
 func (a *applier) applyUnit(u *unit, stamp int64, seed uint64) (resp.Value, []store.Event) {
 	if u.kind != unitTick && u.kind != unitEviction || len(u.victims)+len(u.evictees) <= tickVictims {
 		return a.applyLocked(u, stamp, seed)
@@ -144,7 +145,7 @@ func (a *applier) applyUnit(u *unit, stamp int64, seed uint64) (resp.Value, []st
 	return resp.None, events
 }
 
-// applyLocked applies a unit under one hold of the store's lock.
+// applyAtomically applies a unit in a single store update.
 func (a *applier) applyLocked(u *unit, stamp int64, seed uint64) (resp.Value, []store.Event) {
 	a.unit = u
 	events := a.store.Update(stamp, seed, a.update)
@@ -155,11 +156,10 @@ func (a *applier) applyLocked(u *unit, stamp int64, seed uint64) (resp.Value, []
 	return a.takeReply(), events
 }
 
-// readBeside answers a read that travels beside an entry, at its place among the entry's units. It
-// runs on this node only, and so must change nothing. A key that is due at the stamp is absent to
-// the read, although its removal may still have to come. That is safe: the stamp is committed, and
-// no node reads at an earlier instant, so no later reply shows the key again. due reports whether
-// there was such a key.
+// readInline executes an inline read at its position among the entry's units. It runs only on this
+// node, so it must not modify the store. Keys that have expired by timestamp are hidden even if
+// their removal is still pending, and sawExpired reports whether there were any. Hiding them is
+// safe because the timestamp is committed and no node reads at an earlier time.
 func (a *applier) readBeside(c *command.Call, stamp int64) (reply resp.Value, due bool) {
 	a.read = c
 	victims := a.store.View(stamp, c.DB, a.view)
@@ -210,7 +210,6 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 	return resp.None
 }
 
-// write runs a command.
 func (a *applier) write(tx *store.Tx, c *command.Call) resp.Value {
 	reply := c.Write(tx, a)
 	crashFault(c)
@@ -220,12 +219,12 @@ func (a *applier) write(tx *store.Tx, c *command.Call) resp.Value {
 	return reply
 }
 
-// exec runs a transaction under one hold of the lock, unless a watched key has changed or become
-// due. A command that fails does not stop the others.
+// exec runs a transaction atomically, unless a watched key has changed or expired. A failing
+// command does not stop the others.
 //
-// The node that answers the client has the whole transaction, and runs its reads between the
-// writes. The other nodes have the writes only: the reads have no effect on tx, whatever they cost
-// and however they end.
+// The node that replies to the client has the full transaction and runs its reads between the
+// writes. The other nodes see only the writes, so neither the cost nor the outcome of a read may
+// affect tx.
 func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
 	for i := range x.watch {
 		w := &x.watch[i]
@@ -234,7 +233,7 @@ func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
 		}
 		tx.Begin(w.DB)
 		tx.Spend(store.LookWork)
-		tx.Peek(w.Key) // removes it if it is due, which changes its version
+		tx.Peek(w.Key) // removes the key if it has expired, which changes its version
 		if !tx.Unchanged(w.Key, w.Version) {
 			return resp.NullArray
 		}
@@ -286,8 +285,8 @@ func (a *applier) evict(tx *store.Tx, keys []store.EvictedKey) {
 	}
 }
 
-// establish sets the system state when a cluster begins. The calls that waited at the master before
-// end.
+// establish releases the previous master's waiters and, in a new cluster, initializes the system
+// state.
 func (a *applier) establish(tx *store.Tx, e establishment) {
 	tx.Begin(0)
 	a.endWaits(tx, store.WaitID{})
@@ -306,7 +305,7 @@ func (a *applier) settings(tx *store.Tx, u *unit) {
 	tx.ChangeSystem(func(s *store.System) {
 		before := s.Settings
 		s.Settings = u.settings
-		s.Settings.Databases = before.Databases // fixed at formation
+		s.Settings.Databases = before.Databases // fixed at bootstrap
 	})
 }
 

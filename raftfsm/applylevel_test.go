@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// levels keeps the levels of the entries that a state machine was given.
+// levelRecorder records the apply level of each entry passed to the FSM.
 type levels struct {
 	loopback.FSM
 	seen []uint64
@@ -23,21 +23,20 @@ func (l *levels) Apply(e *raft.Log) any {
 	return l.FSM.Apply(e)
 }
 
-// Entries are of the first level until the cluster's was raised by an entry, which is
-// of the new one already, as all after it are. A level that is not higher, or that
-// this release does not speak, is refused.
-func TestEntriesAreOfTheClustersLevel(t *testing.T) {
+// Entries use level 1 until an entry raises the cluster's level; that entry and all later ones use
+// the new level. A level that is not higher, or is unsupported, is rejected.
+func TestEntriesUseClusterLevel(t *testing.T) {
 	r := newFSM(t)
 	l := &levels{FSM: r.fsm}
 	r.runOver(l)
 	r.establish(1)
 	r.submit(set("a", "1"))
 	if got := r.fsm.Level(); got != 1 {
-		t.Fatalf("level %d at the start", got)
+		t.Fatalf("initial level is %d, want 1", got)
 	}
 	for _, level := range []int{0, 1, raftfsm.Level + 1} {
 		if r.prop.RaiseLevel(t.Context(), level) == nil {
-			t.Errorf("level %d was taken", level)
+			t.Errorf("level %d was accepted", level)
 		}
 	}
 	before := r.fsm.Digest()
@@ -45,32 +44,30 @@ func TestEntriesAreOfTheClustersLevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r.fsm.Level() != 2 || r.fsm.Digest() == before {
-		t.Errorf("level %d, not in the digest", r.fsm.Level())
+		t.Errorf("level is %d, want 2 and a changed digest", r.fsm.Level())
 	}
 	r.submit(set("b", "1"))
 	if updates := r.heard(4); !updates[2].SystemChanged || updates[3].SystemChanged {
-		t.Error("the sink does not hear of the level")
+		t.Error("the sink was not notified of the level change")
 	}
 	want := []uint64{1, 1, 2, 2}
 	for i, level := range want {
 		if l.seen[i] != level {
-			t.Errorf("levels of entries %v, want %v", l.seen, want)
+			t.Errorf("entry levels are %v, want %v", l.seen, want)
 			break
 		}
 	}
 	if r.prop.RaiseLevel(t.Context(), 2) == nil {
-		t.Error("raised again to the same")
+		t.Error("raising to the current level succeeded")
 	}
 	r.alone(func() {
 		if err := r.apply(50, raftfsm.Entry(wall, 1, set("c", "1"))); err != nil || r.fsm.Level() != 2 {
-			t.Errorf("an entry of an earlier level under way: %v, level %d", err, r.fsm.Level())
+			t.Errorf("applying an in-flight entry of the previous level: %v, level %d", err, r.fsm.Level())
 		}
 	})
 }
 
-// The level goes with snapshots: the state restored from one has it, and the same
-// digest.
-func TestSnapshotsCarryTheLevel(t *testing.T) {
+func TestSnapshotPreservesLevel(t *testing.T) {
 	for _, level := range []int{1, 2} {
 		r := newMaster(t)
 		r.submit(set("a", "1"))
@@ -87,13 +84,12 @@ func TestSnapshotsCarryTheLevel(t *testing.T) {
 			t.Errorf("level %d became %d, digests %x and %x", level, twin.fsm.Level(), r.fsm.Digest(), twin.fsm.Digest())
 		}
 		if got := raftfsm.New(raftfsm.Config{Store: twin.store, Lookup: raftfsm.Lookup, Clock: twin.clock, Log: quiet()}).Level(); got != level {
-			t.Errorf("a state machine over that state has level %d", got)
+			t.Errorf("new FSM on the restored store has level %d", got)
 		}
 	}
 }
 
-// A level is raised by an established master only.
-func TestReplicaRaisesNoLevel(t *testing.T) {
+func TestReplicaCannotRaiseLevel(t *testing.T) {
 	r := newRig(t)
 	if err := r.prop.RaiseLevel(t.Context(), 2); !errors.Is(err, raftfsm.ErrRefused) {
 		t.Errorf("got %v", err)

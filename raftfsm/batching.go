@@ -7,31 +7,31 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// An entry costs every node a sync, several messages and wake-ups, whatever it holds. So it is
-// best to put many requests into one entry. While an entry is on its way, small batches gather.
-// When it was applied, the connections that it answered get some time to send their next requests.
-// See docs/adr/0010-group-commit.md.
+// Every entry costs each node an fsync, several messages and wakeups regardless of its size, so it
+// pays to put many requests into one entry. Small batches accumulate while an entry is in flight.
+// After it is applied, the Proposer lingers briefly so that the clients that just received replies
+// can send their next requests. See docs/adr/0010-group-commit.md.
 
 const (
-	// fullBytes is the size from which on waiting requests do not wait for the entry under way. At
-	// this size an entry of their own costs little in comparison.
+	// flushBytes is the queue size at which requests are sent without waiting for the entry in
+	// flight. At this size the fixed cost of an entry is negligible.
 	fullBytes = 128 << 10
-	// longestWait bounds the wait for connections that were just answered.
+	// maxLinger limits the wait for clients that just received replies.
 	longestWait = 2 * time.Millisecond
-	// maxSkips is how many entries are sent without a wait after many waits in vain.
+	// maxSkips caps the backoff, in entries sent without lingering, after lingering has timed out.
 	maxSkips = 64
 )
 
-// batching decides when waiting requests become an entry. It is guarded by the Proposer's lock.
+// batching decides when queued requests become an entry. It is guarded by the Proposer's lock.
 type batching struct {
-	expected int           // how many batches to wait for, 0 for none
-	until    time.Duration // clock.Mono at which the wait ends
-	timer    *time.Timer   // wakes Run at that time
-	skips    int           // how many entries are sent without a wait
-	vain     int           // skips after the last wait in vain
+	expected int           // number of batches to linger for; 0 if not lingering
+	until    time.Duration // clock.Mono at which lingering ends
+	timer    *time.Timer   // wakes Run at until
+	skips    int           // remaining entries to send without lingering
+	vain     int           // value of skips after the last timeout
 }
 
-// ready reports whether requests may be sent now; flying entries are on their way.
+// ready reports whether the queued requests may be sent, given the number of entries in flight.
 func (c *batching) ready(q *partQueue, flying int) bool {
 	switch {
 	case len(q.parts) == 0:
@@ -48,19 +48,17 @@ func (c *batching) ready(q *partQueue, flying int) bool {
 	case clock.Mono() < c.until:
 		return false
 	}
-	// These connections do not send their next request as soon as they are answered. They must not
-	// be delayed for the chance that they do.
+	// These clients do not send their next request right after a reply, so lingering only adds
+	// latency. Back off.
 	c.vain = min(2*c.vain+1, maxSkips)
 	c.expected, c.skips = 0, c.vain
 	return true
 }
 
-// end ends a wait.
 func (c *batching) end() { c.expected = 0 }
 
-// begin begins a wait, when no entry is on its way any more. batches is how many were answered or
-// waited meanwhile: with all of them the next entry is worth sending. took is how long the last one
-// needed.
+// linger starts waiting for the given number of batches once no entry is in flight. batches counts
+// those that were just replied to or queued meanwhile; took is the latency of the last entry.
 func (c *batching) begin(batches int, took time.Duration, wake func()) {
 	if c.skips > 0 {
 		c.skips--
@@ -75,22 +73,22 @@ func (c *batching) begin(batches int, took time.Duration, wake func()) {
 	c.timer.Reset(wait)
 }
 
-// partQueue is the queue of client requests, in order of arrival. Parts that are known to be much
-// work stand behind all others, and take turns with them.
+// partQueue holds client requests in arrival order. Parts that are known to be expensive (heavy)
+// are queued behind all others (light) and alternate with them.
 type partQueue struct {
 	parts []queued
-	heavy int // how many parts of that kind there are
-	bytes int // encoded size of them all
+	heavy int // number of heavy parts
+	bytes int // total encoded size
 }
 
-// queued is a part that waits for an entry, with the encoded size of its requests.
+// queued is a queued part with the encoded size of its requests.
 type queued struct {
 	part
 	size int
-	rank int // scratch of giveTurnLocked
+	rank int // scratch space for giveTurnLocked
 }
 
-// push adds a part behind those of its kind.
+// push appends a part to the light or heavy section of the queue.
 func (q *partQueue) push(t part, size int) {
 	at := len(q.parts) - q.heavy
 	if t.most > 0 {
@@ -107,10 +105,10 @@ func (q *partQueue) insert(at int, t part, size int) {
 	q.bytes += size
 }
 
-// light are the parts that may share an entry.
+// light returns the parts that may share an entry.
 func (q *partQueue) light() []queued { return q.parts[:len(q.parts)-q.heavy] }
 
-// drop removes n parts of one kind, beginning with the one at from.
+// drop removes n parts starting at index from.
 func (q *partQueue) drop(from, n int) {
 	for _, t := range q.parts[from : from+n] {
 		q.bytes -= t.size

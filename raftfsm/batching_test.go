@@ -16,16 +16,15 @@ func queueOf(sizes ...int) *partQueue {
 	return q
 }
 
-// landing is the state after an entry that had 3 batches together with those beside it.
+// lingering makes c linger for three batches.
 func landing(c *batching) *batching {
 	c.begin(3, time.Millisecond, func() {})
-	c.until = clock.Mono() + time.Hour // not reached in the test
+	c.until = clock.Mono() + time.Hour // never reached in the test
 	return c
 }
 
-// Property: while an entry is on its way, only what is big is sent beside it. An empty queue is
-// never sent.
-func TestSmallBatchesGatherWhileAnEntryFlies(t *testing.T) {
+// While an entry is in flight, only a large queue is sent. An empty queue is never sent.
+func TestSmallBatchesAccumulateWhileEntryInFlight(t *testing.T) {
 	var c batching
 	for _, tc := range []struct {
 		q      *partQueue
@@ -40,40 +39,40 @@ func TestSmallBatchesGatherWhileAnEntryFlies(t *testing.T) {
 		{queueOf(fullBytes-1, 1), 1, true},
 	} {
 		if got := c.ready(tc.q, tc.flying); got != tc.want {
-			t.Errorf("%d bytes in %d parts beside %d: ready is %v", tc.q.bytes, len(tc.q.parts), tc.flying, got)
+			t.Errorf("%d bytes in %d parts with %d entries in flight: ready = %v", tc.q.bytes, len(tc.q.parts), tc.flying, got)
 		}
 	}
 }
 
-// Property: after an entry was applied, the next one waits until as many batches are there as there
-// were then, but not if it is big, and not for longer than was asked for.
-func TestNextEntryWaitsForThoseJustAnswered(t *testing.T) {
+// After an entry is applied, the next one waits for the same number of batches, unless it is large
+// or the linger time has passed.
+func TestNextEntryLingersForRepliedClients(t *testing.T) {
 	c := landing(&batching{})
 	if c.ready(queueOf(1, 1), 0) {
-		t.Error("sent with one batch missing")
+		t.Error("ready with one batch missing")
 	}
 	if !c.ready(queueOf(fullBytes), 0) {
-		t.Error("a big one waits")
+		t.Error("a large queue is not ready")
 	}
 	if !c.ready(queueOf(1, 1, 1), 0) {
-		t.Error("not sent with all batches there")
+		t.Error("not ready although all batches arrived")
 	}
 	c.end()
 	landing(c).until = clock.Mono() - 1
 	if !c.ready(queueOf(1), 0) {
-		t.Error("waits longer than until")
+		t.Error("still lingering after the deadline")
 	}
 	c.end()
 	if !c.ready(queueOf(1), 0) {
-		t.Error("waits although nothing has landed since the last entry")
+		t.Error("lingering although no entry was applied since the last send")
 	}
 }
 
-// Property: the wait takes at most twice the time of the last entry. Run is woken at its end.
-func TestWaitIsBounded(t *testing.T) {
+// Lingering lasts at most twice the last entry's latency, and then wakes Run.
+func TestLingerIsBounded(t *testing.T) {
 	var c batching
 	woken := make(chan struct{}, 1)
-	for range 2 { // the timer is made once and used again
+	for range 2 { // the second round reuses the timer
 		c.begin(1000, 100*time.Microsecond, func() { woken <- struct{}{} })
 		<-woken
 		if !c.ready(queueOf(1), 0) {
@@ -84,24 +83,24 @@ func TestWaitIsBounded(t *testing.T) {
 	began := clock.Mono()
 	c.begin(1000, time.Hour, func() {})
 	if most := clock.Mono() + longestWait; c.until < began+longestWait || c.until > most {
-		t.Errorf("waits until %v, at %v", c.until, began)
+		t.Errorf("lingers until %v, started at %v", c.until, began)
 	}
 }
 
-// Property: waits in vain get rarer, down to one in 65 entries. One that was worth it makes them as
-// frequent as at first. It makes no difference how often ready is called before an entry is sent.
-func TestWaitsInVainGetRare(t *testing.T) {
+// After timeouts, lingering backs off to once in 65 entries; one success resets the backoff.
+// Repeated calls to ready before a send make no difference.
+func TestLingerBacksOffAfterTimeouts(t *testing.T) {
 	var c batching
 	send := func(q *partQueue) {
 		t.Helper()
 		for range 3 {
 			if !c.ready(q, 0) {
-				t.Fatal("not sent")
+				t.Fatal("not ready")
 			}
 		}
 		c.end()
 	}
-	between := func() (n int) { // entries between one wait and the next
+	between := func() (n int) { // counts the entries between two lingers
 		for {
 			c.begin(3, time.Millisecond, func() {})
 			if c.expected > 0 {
@@ -118,17 +117,16 @@ func TestWaitsInVainGetRare(t *testing.T) {
 		send(queueOf(1))
 	}
 	if want := []int{0, 1, 3, 7, 15, 31, 63, 64, 64}; !slices.Equal(got, want) {
-		t.Errorf("%v entries between waits, want %v", got, want)
+		t.Errorf("%v entries between lingers, want %v", got, want)
 	}
 	between()
 	send(queueOf(1, 1, 1))
 	if n := between(); n != 0 {
-		t.Errorf("%d entries without a wait after one that was worth it", n)
+		t.Errorf("skipped %d entries after a successful linger, want 0", n)
 	}
 }
 
-// Property: the line knows the size of what is in it, whatever is pushed and dropped.
-func TestLineKnowsItsSize(t *testing.T) {
+func TestQueueTracksItsSize(t *testing.T) {
 	q := queueOf(1, 20, 300, 4000)
 	q.drop(0, 0)
 	if q.bytes != 4321 {

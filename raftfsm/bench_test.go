@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// BenchmarkSet is small SETs from 50 connections through Proposer, loopback raft
-// and state machine.
+// BenchmarkSet measures small SETs from 50 connections through the Proposer, a loopback Raft and
+// the FSM.
 func BenchmarkSet(b *testing.B) {
 	for _, pipeline := range []int{1, 16} {
 		b.Run(fmt.Sprintf("pipeline=%d", pipeline), func(b *testing.B) {
@@ -51,7 +51,7 @@ func BenchmarkSet(b *testing.B) {
 	}
 }
 
-// BenchmarkApply is the state machine alone, on entries of 100 SETs.
+// BenchmarkApply measures the FSM alone, with entries of 100 SETs.
 func BenchmarkApply(b *testing.B) {
 	r := newFSMOn(b, clock.System{})
 	var logs []*raft.Log
@@ -74,7 +74,7 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// BenchmarkSizeOf is what every command pays for the limit on entries.
+// BenchmarkSizeOf measures the per-command cost of enforcing max-entry-bytes.
 func BenchmarkSizeOf(b *testing.B) {
 	q := set("key:1", strings.Repeat("v", 512))
 	for b.Loop() {
@@ -82,7 +82,7 @@ func BenchmarkSizeOf(b *testing.B) {
 	}
 }
 
-// benchStream is the stream of n keys of 512 bytes with deadlines.
+// benchSnapshot returns a snapshot of n keys with 512-byte values and TTLs.
 func benchStream(b *testing.B, n int) []byte {
 	b.Helper()
 	r := newFSMOn(b, clock.System{})
@@ -97,7 +97,7 @@ func benchStream(b *testing.B, n int) []byte {
 	return r.snapshot()
 }
 
-// BenchmarkRestore is restoring 200,000 keys of 512 bytes.
+// BenchmarkRestore restores 200,000 keys with 512-byte values.
 func BenchmarkRestore(b *testing.B) {
 	stream := benchStream(b, 200_000)
 	b.SetBytes(int64(len(stream)))
@@ -109,7 +109,7 @@ func BenchmarkRestore(b *testing.B) {
 	}
 }
 
-// BenchmarkPersist is writing 200,000 keys of 512 bytes.
+// BenchmarkPersist writes 200,000 keys with 512-byte values.
 func BenchmarkPersist(b *testing.B) {
 	r := newFSMOn(b, clock.System{})
 	stream := benchStream(b, 200_000)
@@ -129,12 +129,12 @@ func BenchmarkPersist(b *testing.B) {
 	}
 }
 
-// discardSink is a raft.SnapshotSink that keeps nothing.
+// discardSink is a raft.SnapshotSink that discards its input.
 type discardSink struct{ memorySink }
 
 func (*discardSink) Write(p []byte) (int, error) { return len(p), nil }
 
-// BenchmarkExport is stripping a stream of 200,000 keys to its commands.
+// BenchmarkExport converts a snapshot of 200,000 keys to RESP commands.
 func BenchmarkExport(b *testing.B) {
 	stream := benchStream(b, 200_000)
 	b.SetBytes(int64(len(stream)))
@@ -145,7 +145,7 @@ func BenchmarkExport(b *testing.B) {
 	}
 }
 
-// BenchmarkView is a read by the state machine's instant.
+// BenchmarkView measures a read at the current cluster time.
 func BenchmarkView(b *testing.B) {
 	r := newFSMOn(b, clock.System{})
 	r.apply(1, raftfsm.Entry(1000, 1, set("k", "v")))

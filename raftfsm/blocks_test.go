@@ -16,17 +16,17 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// block is one block of a stream.
+// block is one block of a snapshot.
 type block struct {
 	kind    byte
 	sum     uint32 // as written
 	payload []byte
 }
 
-// magicSize is what comes before the first block.
+// magicSize is the size of the magic and format version.
 const magicSize = len(streamMagic) + 1
 
-// blocksOf cuts a sound stream into its blocks.
+// splitBlocks splits a valid snapshot into its blocks.
 func blocksOf(stream []byte) (list []block) {
 	for rest := stream[magicSize:]; len(rest) > 0; {
 		n := binary.LittleEndian.Uint32(rest[1:])
@@ -36,8 +36,8 @@ func blocksOf(stream []byte) (list []block) {
 	return list
 }
 
-// joined writes blocks as a stream, with the checksums they have, or, sealed, with
-// right ones, as somebody would who wants to deceive.
+// joinBlocks assembles blocks into a snapshot. With fixSums it recomputes the checksums, as an
+// attacker would.
 func joined(list []block, sealed bool) []byte {
 	out := append([]byte(streamMagic), streamFormat)
 	for place, b := range list {
@@ -54,11 +54,11 @@ func joined(list []block, sealed bool) []byte {
 	return out
 }
 
-// Resealed is a changed stream with right checksums.
+// FixChecksums returns a modified snapshot with recomputed checksums.
 func Resealed(stream []byte) []byte { return joined(blocksOf(stream), true) }
 
-// manyBlocks is the stream of a state whose keys take several blocks, and the
-// state's digest. Some records end with their block.
+// manyBlocks returns a snapshot whose keys span several blocks, and its digest. Some records end
+// exactly at a block boundary.
 func manyBlocks(t *testing.T) ([]byte, uint64) {
 	t.Helper()
 	st := store.New(2)
@@ -77,8 +77,8 @@ func manyBlocks(t *testing.T) ([]byte, uint64) {
 	return buf.Bytes(), f.Digest()
 }
 
-// A snapshot leaves no garbage for each key: collections cost a large state much.
-func TestSnapshotLeavesLittleGarbage(t *testing.T) {
+// Garbage collection is expensive with a large data set.
+func TestSnapshotDoesNotAllocatePerKey(t *testing.T) {
 	const keys = 5000
 	st := store.New(1)
 	for i := range keys {
@@ -99,8 +99,8 @@ func TestSnapshotLeavesLittleGarbage(t *testing.T) {
 	}
 }
 
-// restored is what becomes of a stream: the digest of the state, or an error that
-// left the state as it was.
+// tryRestore restores a snapshot and returns the resulting digest. It checks that an error leaves
+// the state unchanged.
 func restored(t *testing.T, stream []byte) (uint64, error) {
 	t.Helper()
 	st := store.New(2)
@@ -108,14 +108,14 @@ func restored(t *testing.T, stream []byte) (uint64, error) {
 	f := New(Config{Store: st, Lookup: Lookup, Clock: &clock.Fake{}, Log: slog.New(slog.DiscardHandler)})
 	err := f.Restore(io.NopCloser(bytes.NewReader(stream)))
 	if err != nil && (st.Digest() != before || f.Applied() != 0) {
-		t.Fatalf("a refused stream has changed the state: %v", err)
+		t.Fatalf("a rejected snapshot changed the state: %v", err)
 	}
 	return st.Digest(), err
 }
 
-// Property: P6. No block can be lost, doubled, moved, cut or renamed unseen, although
-// each of those that are left has its right checksum.
-func TestBlocksKeepTheirPlaces(t *testing.T) {
+// Lost, duplicated, reordered and relabeled blocks and truncation are detected, even though each
+// remaining block keeps its original checksum (P6).
+func TestBlockSequenceIsVerified(t *testing.T) {
 	testkit.NoRace(t)
 	stream, digest := manyBlocks(t)
 	list := blocksOf(stream)
@@ -123,7 +123,7 @@ func TestBlocksKeepTheirPlaces(t *testing.T) {
 		t.Fatalf("only %d blocks", len(list))
 	}
 	if got, err := restored(t, joined(list, false)); err != nil || got != digest {
-		t.Fatalf("the sound one: %x, %v", got, err)
+		t.Fatalf("valid snapshot: digest %x, error %v", got, err)
 	}
 	refuse := func(what string, damaged []block) {
 		t.Helper()
@@ -133,12 +133,12 @@ func TestBlocksKeepTheirPlaces(t *testing.T) {
 	}
 	for i := range list {
 		refuse(fmt.Sprint("without block ", i), slices.Delete(slices.Clone(list), i, i+1))
-		refuse(fmt.Sprint("block twice: ", i), slices.Insert(slices.Clone(list), i, list[i]))
-		refuse(fmt.Sprint("ends before block ", i), list[:i])
+		refuse(fmt.Sprint("duplicate block ", i), slices.Insert(slices.Clone(list), i, list[i]))
+		refuse(fmt.Sprint("truncated before block ", i), list[:i])
 		if i > 0 {
 			swapped := slices.Clone(list)
 			swapped[i-1], swapped[i] = swapped[i], swapped[i-1]
-			refuse(fmt.Sprint("swapped with the one before: ", i), swapped)
+			refuse(fmt.Sprint("swapped with its predecessor: block ", i), swapped)
 		}
 		for _, kind := range []byte{blockHeader, blockSystem, blockSide, blockData, blockTrailer, 0} {
 			if kind != list[i].kind {
@@ -150,9 +150,8 @@ func TestBlocksKeepTheirPlaces(t *testing.T) {
 	}
 }
 
-// Property: P6. Right checksums over wrong contents do not give a wrong state: what is restored has
-// the digest of the original, or nothing is restored.
-func TestSealedDamageGivesTheStateOrNone(t *testing.T) {
+// Corrupt contents with valid checksums either restore the original state or are rejected (P6).
+func TestValidChecksumsCannotHideCorruption(t *testing.T) {
 	testkit.NoRace(t)
 	stream, digest := manyBlocks(t)
 	list := blocksOf(stream)
@@ -163,19 +162,19 @@ func TestSealedDamageGivesTheStateOrNone(t *testing.T) {
 		case err == nil && got == digest:
 			same++
 		case err == nil:
-			t.Errorf("%s: a state with another digest was taken", what)
+			t.Errorf("%s: restored a state with a different digest", what)
 		case !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) && !errors.Is(err, ErrObsolete):
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	try("nothing", list)
 	if same != 1 {
-		t.Fatal("the sound one was refused")
+		t.Fatal("the valid snapshot was rejected")
 	}
 	for i := range list {
 		payload := list[i].payload
 		try(fmt.Sprint("without block ", i), slices.Delete(slices.Clone(list), i, i+1))
-		try(fmt.Sprint("block twice: ", i), slices.Insert(slices.Clone(list), i, list[i]))
+		try(fmt.Sprint("duplicate block ", i), slices.Insert(slices.Clone(list), i, list[i]))
 		for _, other := range [][]byte{
 			payload[1:], payload[:len(payload)-1], append(bytes.Clone(payload), 0), append([]byte{0}, payload...), payload[:1],
 			bytes.Repeat([]byte{0xff}, min(len(payload), 1000)), make([]byte, min(len(payload), 1000)),
@@ -191,7 +190,7 @@ func TestSealedDamageGivesTheStateOrNone(t *testing.T) {
 			try(fmt.Sprintf("byte %d of block %d", at, i), changed)
 		}
 	}
-	// Only how the bytes are cut into blocks may differ without anybody minding.
+	// Only the block boundaries may change without affecting the result.
 	halved := slices.Clone(list)
 	for i := len(halved) - 1; i >= 0; i-- {
 		if b := halved[i]; b.kind == blockData {
@@ -200,15 +199,14 @@ func TestSealedDamageGivesTheStateOrNone(t *testing.T) {
 		}
 	}
 	before := same
-	try("in other cuts", halved)
+	try("different block boundaries", halved)
 	if same != before+1 {
-		t.Error("the same bytes in smaller blocks were refused")
+		t.Error("the same data in smaller blocks was rejected")
 	}
 }
 
-// Property: P7. A length that no block has is refused before anything is read or
-// any memory is given to it.
-func TestImpossibleBlockLengthsAreRefused(t *testing.T) {
+// An invalid block length is rejected before the payload is read or allocated (P7).
+func TestInvalidBlockLengthIsRejected(t *testing.T) {
 	stream := sampleStream(t)
 	for _, length := range []uint32{0, maxPayload + 1, 1 << 31, 1<<32 - 1} {
 		damaged := bytes.Clone(stream)
@@ -223,7 +221,7 @@ func TestImpossibleBlockLengthsAreRefused(t *testing.T) {
 			t.Fatalf("length %d: %d bytes were read", length, read)
 		}
 		runtime.ReadMemStats(&after)
-		if got := after.TotalAlloc - before.TotalAlloc; got > maxPayload/2 { // of everything that runs
+		if got := after.TotalAlloc - before.TotalAlloc; got > maxPayload/2 { // process-wide
 			t.Errorf("length %d: %d bytes were allocated", length, got)
 		}
 	}

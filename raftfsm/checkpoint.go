@@ -2,24 +2,24 @@ package raftfsm
 
 import "github.com/holdfast/holdfast/store"
 
-// Checkpoints say when the state is compared with that of the other nodes. All nodes do so at the
-// same entries, without an exchange: where the index passes a multiple of Every. For large states
-// Every is doubled until there are at most checkpointBytes of keys and values for each multiple of
-// it. So computing digests never costs more than a fixed share of the work on the log.
+// Checkpoints configures when the state is compared across nodes. All nodes pick the same entries
+// without coordination: those at which the index crosses a multiple of Every. The interval is
+// doubled until the data set is at most checkpointBytes per Every entries, so digests never cost
+// more than a fixed share of the work of applying the log.
 type Checkpoints struct {
-	// Every is a number of log entries; 0 for no checkpoints.
+	// Every is the interval in log entries; 0 disables checkpoints.
 	Every uint64
-	// Take is called after the entry with the given index, on the FSM's goroutine; it must be
-	// quick. To use the state it calls freeze before it returns, and releases the view later. It is
-	// also called after an entry with a command that panicked.
+	// Take is called on the FSM goroutine after the entry at index, and must return quickly. To use
+	// the state, it calls freeze before returning and releases the view later. It is also called
+	// after an entry in which a command panicked.
 	Take func(index uint64, freeze func() *store.Frozen)
 }
 
-// checkpointBytes is how much of keys and values one multiple of Every pays for. Their digest takes
-// some 50 ms of one processor.
+// checkpointBytes is the amount of data that may be digested per Every entries. Digesting it takes
+// about 50 ms of CPU time.
 const checkpointBytes = 64 << 20
 
-// passes reports whether there is a checkpoint behind before, up to index, in a state of some size.
+// crossed reports whether there is a checkpoint in (before, index] for a data set of size used.
 func (c *Checkpoints) passes(before, index uint64, used func() int64) bool {
 	if c.Every == 0 || before/c.Every == index/c.Every {
 		return false
@@ -31,8 +31,8 @@ func (c *Checkpoints) passes(before, index uint64, used func() int64) bool {
 	return before/every != index/every
 }
 
-// checkpoint offers the state for comparison, if the entry that was just applied is a checkpoint.
-// before is the index of the entry before it.
+// checkpoint calls Take if the entry just applied is a checkpoint. before is the index of the
+// previous entry.
 func (f *FSM) checkpoint(before uint64) {
 	suspect := f.suspect
 	f.suspect = false
@@ -44,5 +44,4 @@ func (f *FSM) checkpoint(before uint64) {
 	}
 }
 
-// used is the memory of keys and values, in bytes.
 func (f *FSM) used() int64 { return f.cfg.Store.Stats(0).UsedBytes }

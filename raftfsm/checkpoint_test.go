@@ -11,10 +11,10 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// place is a checkpoint that a state machine has offered.
+// checkpoint records a call to Checkpoints.Take.
 type place struct{ index, digest uint64 }
 
-// watched returns a state machine whose checkpoints are added to the list.
+// newWithCheckpoints returns an FSM that appends its checkpoints to the given list.
 func watched(t *testing.T, every uint64, places *[]place) *rig {
 	t.Helper()
 	r := &rig{t: t, store: store.New(16), sink: &sink{}}
@@ -37,7 +37,7 @@ type logged struct {
 	data  []byte
 }
 
-// logOf is a random log of n entries, some of whose indexes raft keeps for itself.
+// randomLog returns n random entries, with gaps for Raft's internal entries.
 func logOf(rnd *rand.Rand, n int) []logged {
 	log := []logged{{1, raftfsm.EstablishEntry(wall, "c1", settings)}}
 	for i := 1; i < n; i++ {
@@ -48,10 +48,9 @@ func logOf(rnd *rand.Rand, n int) []logged {
 	return log
 }
 
-// Nodes that apply the same log have the same checkpoints with the same digests,
-// however often they were restored from snapshots on the way; those of a node with a
-// multiple of the distance are among them.
-func TestCheckpointsAreAtEqualPlaces(t *testing.T) {
+// Nodes that apply the same log take the same checkpoints with the same digests, however often they
+// restore snapshots. A node with a multiple of the interval takes a subset of them.
+func TestCheckpointsAgreeAcrossNodes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 8))
 	log := logOf(rnd, 900)
 	var straight, restored, wider []place
@@ -78,18 +77,18 @@ func TestCheckpointsAreAtEqualPlaces(t *testing.T) {
 		t.Errorf("restored: %v\nwant %v", restored, straight)
 	}
 	if len(wider) < 5 {
-		t.Errorf("%d checkpoints of the wider distance", len(wider))
+		t.Errorf("only %d checkpoints with the longer interval", len(wider))
 	}
 	for _, p := range wider {
 		if !slices.Contains(straight, p) {
-			t.Errorf("%v is nowhere among the narrow ones", p)
+			t.Errorf("checkpoint %v is missing with the shorter interval", p)
 		}
 	}
 }
 
-// The distance doubles with the size of the state, and places of a bigger state are
-// places of a smaller one, so that nodes on both sides of a limit still meet.
-func TestCheckpointsGoFurtherApartWithTheState(t *testing.T) {
+// The interval doubles with the data size, so the checkpoints of a larger state are a subset of
+// those of a smaller one, and nodes on either side of a threshold still have some in common.
+func TestCheckpointIntervalGrowsWithDataSize(t *testing.T) {
 	c := raftfsm.Checkpoints{Every: 10}
 	count := func(used int64) (n int) {
 		for i := uint64(1); i <= 640; i++ {
@@ -105,19 +104,18 @@ func TestCheckpointsGoFurtherApartWithTheState(t *testing.T) {
 		}
 	}
 	if raftfsm.Passes(&c, 3, 9, 0) || !raftfsm.Passes(&c, 9, 25, 0) || raftfsm.Passes(&raftfsm.Checkpoints{}, 0, 1<<40, 0) {
-		t.Error("a checkpoint stands where no multiple was passed, or is missing where one was")
+		t.Error("checkpoints do not match the multiples of the interval")
 	}
 }
 
-// After a command that panicked the state is offered at once.
-func TestPanicLeadsToACheckpoint(t *testing.T) {
+func TestPanicTriggersCheckpoint(t *testing.T) {
 	var places []place
 	r := watched(t, 1_000_000, &places)
 	r.run()
 	r.establish(1)
 	r.submit(set("k", "v"))
 	if len(places) != 0 {
-		t.Fatalf("a checkpoint without reason: %v", places)
+		t.Fatalf("unexpected checkpoint: %v", places)
 	}
 	b := r.submit(req(raftfsm.SpecBoom, "k"))
 	if got := endings(b); !strings.Contains(got[0], "internal error") {

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// appendInt writes a number that is almost always small and never negative. A negative one takes
-// ten bytes.
+// appendInt appends n as an unsigned varint. It is meant for small values; a negative one takes ten
+// bytes.
 func appendInt[T ~int | ~int64](dst []byte, n T) []byte {
 	return binary.AppendUvarint(dst, uint64(n))
 }
@@ -20,7 +20,7 @@ type decoder struct{ codec.Reader }
 
 func decode(b []byte) decoder { return decoder{codec.Reader{Rest: b}} }
 
-// db reads the number of a database. The applier checks whether the store has it.
+// db reads a database number. The applier checks that the database exists.
 func (d *decoder) db() int {
 	n := d.Uvarint()
 	if n > maxDatabases {
@@ -30,7 +30,7 @@ func (d *decoder) db() int {
 	return int(n)
 }
 
-// maxDatabases bounds the number of databases in encoded bytes.
+// maxDatabases is the largest database number or count that the decoder accepts.
 const maxDatabases = 1 << 16
 
 func appendSettings(dst []byte, s store.Settings) []byte {
@@ -58,7 +58,7 @@ func (d *decoder) settings() store.Settings {
 }
 
 func (d *decoder) victims() []store.ExpiredKey {
-	const least = 3 // bytes of one
+	const least = 3 // minimum encoded size of one key
 	n := d.Count()
 	list := make([]store.ExpiredKey, 0, min(n, len(d.Rest)/least))
 	for range n {
@@ -71,7 +71,7 @@ func (d *decoder) victims() []store.ExpiredKey {
 }
 
 func (d *decoder) evictees() []store.EvictedKey {
-	const least = 1 + 8 + 1 // bytes of one
+	const least = 1 + 8 + 1 // minimum encoded size of one key
 	n := d.Count()
 	keys := make([]store.EvictedKey, 0, min(n, len(d.Rest)/least))
 	for range n {
@@ -107,13 +107,13 @@ func (d *decoder) member() store.Member {
 	}
 }
 
-// Flags of a node's health.
+// Health flags.
 const (
 	healthDown    = 1
 	healthDeposed = 2
 )
 
-// appendHealth writes nodes in order of their ids.
+// appendHealth appends the nodes' health, sorted by node ID.
 func appendHealth(dst []byte, health map[string]store.Health) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(health)))
 	for _, id := range slices.Sorted(maps.Keys(health)) {

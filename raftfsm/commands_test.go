@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// product is the table of the commands that clients have.
+// dataTable returns the table of the real data commands.
 func product(tb testing.TB) *command.Table {
 	tb.Helper()
 	table, err := command.Join(command.DataSpecs())
@@ -27,9 +27,8 @@ func product(tb testing.TB) *command.Table {
 	return table
 }
 
-// phrases are commands with %k for a key, %n for a number, %v for a value, %t for
-// an instant and %m for many elements. %h, %l, %s and %z are mostly hashes, lists,
-// sets and sorted sets.
+// templates are commands in which %k is a key, %n a number, %v a value, %t a timestamp and %m a
+// list of elements. %h, %l, %s and %z are keys that usually hold a hash, list, set and sorted set.
 var phrases = strings.Split(`set %k %v|set %k %v px %n|set %k %v pxat %t get|set %k %v nx|set %k %v keepttl xx
 setex %k %n %v|psetex %k %n %v|setnx %k %v|getset %k %v|mset %k %v %k %v|msetnx %k %v %k %v
 incr %k|decrby %k %n|incrbyfloat %k 1.5|getdel %k|getex %k px %n|getex %k persist|append %k %v
@@ -41,7 +40,7 @@ hpexpire %h %n fields 2 %n %n|hpersist %h fields 1 %n|hgetdel %h fields 1 %n
 hgetall %h|lpop %l|smembers %s|zrange %z 0 -1|hlen %h
 get %k|mget %k %k|strlen %k|getrange %k 0 %n|exists %k|type %k|pttl %k|dbsize`, "\n")
 
-// phrase is a random write command of the product as a request.
+// randomWrite returns a random write request.
 func phrase(tb testing.TB, table *command.Table, rnd *rand.Rand, now int64) command.Request {
 	tb.Helper()
 	for {
@@ -87,7 +86,7 @@ func anyPhrase(tb testing.TB, table *command.Table, rnd *rand.Rand, now int64) c
 	return command.Request{Call: command.Call{Spec: spec, DB: rnd.IntN(2), Args: args}}
 }
 
-// newProduct is a state machine with the product's commands.
+// newFSMWithTable returns an FSM that uses the real commands in table.
 func newProduct(tb testing.TB, table *command.Table) *rig {
 	tb.Helper()
 	r := newFSM(tb)
@@ -103,12 +102,11 @@ func newProduct(tb testing.TB, table *command.Table) *rig {
 	return r
 }
 
-// Property: P6 and the copying rule, over every command that clients have: a
-// node whose entries are overwritten once applied, a node that restores a
-// snapshot in between, and a node that does neither hold the same bytes.
-func TestProductCommandsCopyWhatTheyKeep(t *testing.T) {
+// For all data commands, the state is byte-identical whether or not entries are overwritten after
+// being applied, and whether or not snapshots are restored along the way (P6).
+func TestCommandsCopyRetainedArguments(t *testing.T) {
 	table := product(t)
-	seed := uint64(time.Now().UnixNano()) // a seed, no clock
+	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	plain, scribbled, restored := newProduct(t, table), newProduct(t, table), newProduct(t, table)
@@ -148,9 +146,8 @@ func TestProductCommandsCopyWhatTheyKeep(t *testing.T) {
 	}
 }
 
-// Property: every command of the product that changes the state, and every
-// reader, can be found by its canonical name, as an entry names it.
-func TestProductCommandsAreFoundByTheirNames(t *testing.T) {
+// Entries identify commands by canonical name, so every read and write command must resolve by it.
+func TestCommandsAreFoundByCanonicalName(t *testing.T) {
 	table := product(t)
 	n := 0
 	for spec := range table.Each() {
@@ -167,9 +164,8 @@ func TestProductCommandsAreFoundByTheirNames(t *testing.T) {
 	}
 }
 
-// Property: what the product replies does not alias the entry either: the
-// replies of a batch are as good after raft's memory is gone.
-func TestProductRepliesDoNotAliasTheEntry(t *testing.T) {
+// Replies stay valid after Raft reuses the entry's memory.
+func TestRepliesDoNotAliasEntry(t *testing.T) {
 	table := product(t)
 	r := newProduct(t, table)
 	overwrite := &overwriting{fsm: r.fsm}
@@ -192,7 +188,7 @@ func TestProductRepliesDoNotAliasTheEntry(t *testing.T) {
 	}
 }
 
-// overwriting is a state machine whose entries are overwritten once applied.
+// overwriting wraps an FSM and overwrites each entry after it is applied.
 type overwriting struct{ fsm *raftfsm.FSM }
 
 func (o *overwriting) Apply(l *raft.Log) any {
@@ -203,10 +199,9 @@ func (o *overwriting) Apply(l *raft.Log) any {
 	return reply
 }
 
-// Property: P6. A read inside a transaction removes the due keys it meets, so it
-// meets the same ones on every node, whatever a node was asked before: RANDOMKEY
-// too.
-func TestReadsInTransactionsMeetTheSameDueKeysEverywhere(t *testing.T) {
+// A read inside a transaction, even RANDOMKEY, has the same effect on expired keys on every node,
+// regardless of the reads that the node served before (P6).
+func TestReadsInTransactionsAreDeterministic(t *testing.T) {
 	table := product(t)
 	asked, idle := newProduct(t, table), newProduct(t, table)
 	random := command.Request{Call: command.Call{Spec: table.ByName("randomkey"), Args: [][]byte{[]byte("randomkey")}}}
@@ -217,21 +212,20 @@ func TestReadsInTransactionsMeetTheSameDueKeysEverywhere(t *testing.T) {
 	for _, r := range []*rig{asked, idle} {
 		r.apply(1, raftfsm.Entry(wall, 1, reqs...))
 	}
-	for range 5 { // only one of them has clients
+	for range 5 { // only one node serves reads
 		asked.fsm.View(0, func(rd *store.Reader) { random.Spec.Do.Read(rd, random.Args) })
 	}
 	for _, r := range []*rig{asked, idle} {
 		r.apply(2, raftfsm.Entry(wall+2000, 7, transaction(nil, random, random, random, random)))
 	}
 	if asked.fsm.Digest() != idle.fsm.Digest() {
-		t.Fatal("RANDOMKEY removed other keys on a node that had been asked before")
+		t.Fatal("RANDOMKEY removed different keys on a node that had served reads")
 	}
 }
 
-// Property: P4. What a read of this node has hidden as due, a listing of the
-// keys right after does not show: on a replica at the instant of its reads; on
-// the master, whose reads wait for the removal, once that is committed.
-func TestListingsShowNoKeyThatWasSeenDue(t *testing.T) {
+// KEYS does not list a key that a read on the same node has hidden as expired (P4). A replica hides
+// it by cluster time; the master, whose reads wait for the removal, once that is committed.
+func TestKeysOmitsKeysHiddenAsExpired(t *testing.T) {
 	table := product(t)
 	keys := table.ByName("keys")
 	list := func(r *rig) string {
@@ -245,11 +239,11 @@ func TestListingsShowNoKeyThatWasSeenDue(t *testing.T) {
 	set := phraseOf(t, table, "set k v pxat", end)
 	r.apply(2, raftfsm.Entry(r.fsm.Instant(), 1, set))
 	if got := list(r); got != "*1\r\n$1\r\nk\r\n" {
-		t.Fatalf("before the deadline: %q", got)
+		t.Fatalf("before expiration: %q", got)
 	}
 	r.clock.Advance(time.Second)
 	if r.value("k") != null {
-		t.Fatal("the replica shows a due key")
+		t.Fatal("the replica returns an expired key")
 	}
 	if got := list(r); got != "*0\r\n" {
 		t.Errorf("the replica lists a key that it has hidden: %q", got)
@@ -272,7 +266,7 @@ func TestListingsShowNoKeyThatWasSeenDue(t *testing.T) {
 	}
 }
 
-// phraseOf is a command of the product: words, and a number after them.
+// requestWithNumber returns the request for a command line with n appended as the last argument.
 func phraseOf(tb testing.TB, table *command.Table, words string, n int64) command.Request {
 	tb.Helper()
 	var args [][]byte

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// dice returns a source of chance whose seed is logged.
+// newRand returns a random source and logs its seed.
 func dice(t *testing.T) *rand.Rand {
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
@@ -29,12 +29,12 @@ func dice(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 0))
 }
 
-// pausing is a master whose state machine stops in the middle of an entry.
+// pausing is a master whose FSM blocks in the middle of an entry.
 type pausing struct {
 	*rig
-	pause  command.Request // where it stops
-	paused chan struct{}   // closed when it has
-	goOn   chan struct{}   // to be closed
+	pause  command.Request // the request that blocks
+	paused chan struct{}   // closed once the FSM is blocked
+	goOn   chan struct{}   // close to unblock the FSM
 }
 
 func newPausing(t *testing.T) pausing {
@@ -52,17 +52,16 @@ func newPausing(t *testing.T) pausing {
 	return p
 }
 
-// Property: P5. An entry that is being applied when leadership ends is answered as
-// what it is, executed; StepDown does not wait for it, and what comes behind it
-// ends at once.
-func TestStepDownAmidAnEntry(t *testing.T) {
+// An entry that is being applied when leadership ends is reported as executed. StepDown does not
+// wait for it, and later requests fail immediately (P5).
+func TestStepDownDuringApply(t *testing.T) {
 	r := newPausing(t)
 	inside := batch(set("a", "1"), r.pause, incr("n"), get("a"))
 	r.prop.Submit(inside)
 	<-r.paused
 	behind, waiting := batch(set("b", fat)), batch(set("c", "1"))
 	r.prop.Submit(behind)
-	eventually(t, "the second entry is on its way", func() bool { return r.prop.Stats().Flying == 2 && r.loop.Waiting() == 1 })
+	eventually(t, "the second entry is in flight", func() bool { return r.prop.Stats().Flying == 2 && r.loop.Waiting() == 1 })
 	r.prop.Submit(waiting)
 
 	r.prop.StepDown()
@@ -73,7 +72,7 @@ func TestStepDownAmidAnEntry(t *testing.T) {
 	wantEndings(t, r.submit(incr("n")), refused)
 	select {
 	case <-inside.Done():
-		t.Fatal("the entry has ended before it was applied")
+		t.Fatal("the batch completed before its entry was applied")
 	default:
 	}
 	close(r.goOn)
@@ -82,14 +81,13 @@ func TestStepDownAmidAnEntry(t *testing.T) {
 	r.establish(r.loop.Elect())
 	wantEndings(t, r.submit(get("c"), incr("n")), null, ":2\r\n")
 	if r.value("b") != fat {
-		t.Error("what was in doubt has not happened")
+		t.Error("the in-doubt write was not applied")
 	}
 }
 
-// Property: P5. A master may step down and be established again while one of its entries is being
-// applied. Nothing is lost: if the first part of a batch belongs to the earlier term, the rest is
-// refused.
-func TestRestOfABatchDoesNotCrossTerms(t *testing.T) {
+// A master may step down and be reestablished while one of its entries is being applied. If the
+// first part of a batch belongs to the earlier term, the remainder is rejected (P5).
+func TestBatchRemainderDoesNotCrossTerms(t *testing.T) {
 	r := newPausing(t)
 	reqs := []command.Request{r.pause}
 	for range 1500 {
@@ -101,7 +99,7 @@ func TestRestOfABatchDoesNotCrossTerms(t *testing.T) {
 	r.prop.StepDown()
 	again := make(chan error, 1)
 	go func() { again <- r.prop.Establish(t.Context(), r.loop.Elect()) }()
-	eventually(t, "the establishing entry is behind", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "the establishing entry is queued", func() bool { return r.loop.Waiting() == 1 })
 	close(r.goOn)
 	waitDone(t, long)
 	if err := <-again; err != nil {
@@ -114,16 +112,16 @@ func TestRestOfABatchDoesNotCrossTerms(t *testing.T) {
 	wantEndings(t, r.submit(incr("n")), ":1024\r\n")
 }
 
-// Property: P5. An establishing entry whose leader has stepped down meanwhile does not open the
-// gate when it is applied, and Establish returns an error.
-func TestStepDownGivesUpEstablishing(t *testing.T) {
+// If the leader steps down before its establishing entry is applied, the gate stays closed and
+// Establish returns an error (P5).
+func TestStepDownAbandonsEstablish(t *testing.T) {
 	r := newRig(t)
 	r.loop.Hold()
 	ended := make(chan error, 1)
 	go func() { ended <- r.prop.Establish(t.Context(), 1) }()
 	eventually(t, "in flight", func() bool { return r.loop.Waiting() == 1 })
 	r.prop.StepDown()
-	r.prop.StepDown() // again is no news
+	r.prop.StepDown() // idempotent
 	if err := <-ended; !errors.Is(err, raftfsm.ErrUnknown) {
 		t.Fatal(err)
 	}
@@ -137,14 +135,13 @@ func TestStepDownGivesUpEstablishing(t *testing.T) {
 	wantEndings(t, r.submit(set("k", "v")), ok)
 }
 
-// stuck is a raft that takes no entry until the test lets it: its queue is full.
+// stuck is a Raft whose queue can be made full, so that Apply blocks until the test releases it.
 type stuck struct {
 	loop *loopback.Loop
 	full atomic.Bool
 	goOn chan struct{}
 }
 
-// Apply waits for room.
 func (s *stuck) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	if s.full.Load() {
 		<-s.goOn
@@ -152,9 +149,9 @@ func (s *stuck) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	return s.loop.Apply(cmd, timeout)
 }
 
-// Property: P5, P8. StepDown ends everything also while raft takes nothing, including an
-// establishing entry that waits for its turn. Nothing of it is left in the next term.
-func TestStepDownWhileRaftTakesNothing(t *testing.T) {
+// StepDown completes everything even while Raft accepts nothing, including a queued establishing
+// entry. Nothing carries over into the next term (P5, P8).
+func TestStepDownWhileRaftIsBlocked(t *testing.T) {
 	r, jam := newFSM(t), &stuck{goOn: make(chan struct{})}
 	r.run(func(c *raftfsm.ProposerConfig) {
 		jam.loop = r.loop
@@ -164,7 +161,7 @@ func TestStepDownWhileRaftTakesNothing(t *testing.T) {
 	jam.full.Store(true)
 	handed, waiting := batch(set("a", "1")), batch(set("b", "1"))
 	r.prop.Submit(handed)
-	eventually(t, "it is handed to raft", func() bool { return r.prop.Stats().Entries == 2 })
+	eventually(t, "the entry is handed to Raft", func() bool { return r.prop.Stats().Entries == 2 })
 	r.prop.Submit(waiting)
 	r.prop.StepDown()
 	waitDone(t, handed)
@@ -175,7 +172,7 @@ func TestStepDownWhileRaftTakesNothing(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- r.prop.Establish(t.Context(), 1) }()
 		eventually(t, "Establish returns", func() bool {
-			r.prop.StepDown() // perhaps before it has begun
+			r.prop.StepDown() // may run before Establish has started
 			return len(ended) == 1
 		})
 		if err := <-ended; !errors.Is(err, raftfsm.ErrRefused) {
@@ -186,13 +183,14 @@ func TestStepDownWhileRaftTakesNothing(t *testing.T) {
 	close(jam.goOn)
 	r.establish(r.loop.Elect())
 	wantEndings(t, r.submit(get("a"), get("b"), incr("n")), "$1\r\n1\r\n", null, ":1\r\n")
-	if entries := r.prop.Stats().Entries; entries != 4 { // two that establish, the one in doubt, this one
+	// Two establishing entries, the in-doubt one, and this one.
+	if entries := r.prop.Stats().Entries; entries != 4 {
 		t.Fatalf("%d entries were proposed", entries)
 	}
 }
 
-// Property: P8. Entries that raft has forgotten hold up others for no longer than the time limit.
-func TestWaitingRequestsGoOnBehindForgottenEntries(t *testing.T) {
+// Entries that Raft never resolves delay other requests by at most the timeout (P8).
+func TestQueuedRequestsProceedAfterLostEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, began := newMaster(t), time.Now()
 		var lost []*command.Batch
@@ -208,7 +206,7 @@ func TestWaitingRequestsGoOnBehindForgottenEntries(t *testing.T) {
 			waitDone(t, b)
 		}
 		if took := time.Since(began); took > 6*time.Second { // the limit is 5 s
-			t.Errorf("they waited for %v", took)
+			t.Errorf("requests waited for %v", took)
 		}
 		wantEndings(t, lost[0], late)
 		wantEndings(t, lost[1], late)
@@ -216,10 +214,9 @@ func TestWaitingRequestsGoOnBehindForgottenEntries(t *testing.T) {
 	})
 }
 
-// Property: an entry that is applied long after its requests ended in doubt does
-// what was asked, and touches neither the batch nor the memory of its arguments,
-// which belong to the submitter again.
-func TestLateEntryTouchesNothingOfTheSubmitter(t *testing.T) {
+// An entry applied long after its requests timed out executes the original commands. It touches
+// neither the batch nor its argument memory, which the submitter may have reused.
+func TestLateEntryDoesNotTouchBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newMaster(t)
 		r.loop.Hold()
@@ -245,10 +242,9 @@ func TestLateEntryTouchesNothingOfTheSubmitter(t *testing.T) {
 	})
 }
 
-// Property: P5, P2. At whatever moment leadership ends, a batch ends as executed up
-// to some request, in doubt up to another, and refused from there on; at most one
-// entry of it is in doubt; and what is in the state fits.
-func TestBatchEndsInOrderAtAnyMoment(t *testing.T) {
+// Whenever leadership ends, a batch consists of executed, then in-doubt, then rejected requests. At
+// most one of its entries is in doubt, and the state matches the outcomes (P2, P5).
+func TestBatchOutcomesAreOrdered(t *testing.T) {
 	rnd := dice(t)
 	r := newMaster(t)
 	const length = 2600 // three entries
@@ -276,7 +272,7 @@ func TestBatchEndsInOrderAtAnyMoment(t *testing.T) {
 			x := &b.Requests[i]
 			order := map[command.Outcome]int{command.Replied: 0, command.InDoubt: 1, command.Refused: 2}
 			if order[x.Outcome] < order[last] {
-				t.Fatalf("round %d: request %d ended with %v behind one with %v", round, i, x.Outcome, last)
+				t.Fatalf("round %d: request %d has outcome %v after outcome %v", round, i, x.Outcome, last)
 			}
 			last = x.Outcome
 			count[last]++
@@ -288,27 +284,27 @@ func TestBatchEndsInOrderAtAnyMoment(t *testing.T) {
 		r.establish(r.loop.Elect())
 		n, _ := strconv.Atoi(r.value(name))
 		if n < count[command.Replied] || n > count[command.Replied]+count[command.InDoubt] || count[command.InDoubt] > 1024 {
-			t.Fatalf("round %d: %d executed, %d in doubt, %d refused; the counter is %d", round,
+			t.Fatalf("round %d: %d executed, %d in doubt, %d rejected; counter is %d", round,
 				count[command.Replied], count[command.InDoubt], count[command.Refused], n)
 		}
 	}
 }
 
-// flaky is a raft on which everything goes wrong from time to time.
+// flaky is a Raft that fails randomly in every possible way.
 type flaky struct {
 	loop *loopback.Loop
 	mu   sync.Mutex
 	rnd  *rand.Rand // guarded by mu
 }
 
-// swallowed is a future that says an entry was applied, which it was not.
+// swallowed is a future that falsely reports that an entry was applied.
 type swallowed struct{}
 
 func (swallowed) Error() error  { return nil }
 func (swallowed) Response() any { return nil }
 func (swallowed) Index() uint64 { return 1 }
 
-// Apply hands on three of four entries; something happens to the others.
+// Apply injects a fault into one in four entries.
 func (f *flaky) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -332,10 +328,9 @@ func (f *flaky) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	return f.loop.Apply(cmd, timeout)
 }
 
-// Property: P5. On a raft on which anything goes wrong at any time, every request
-// and every operation of the server itself ends exactly once, what was answered has
-// happened, what was refused has not, and the counts add up.
-func TestEndingsAreTrueOnAFlakyRaft(t *testing.T) {
+// Under random Raft failures, every request and operation completes exactly once, acknowledged
+// writes are applied, rejected ones are not, and the statistics add up (P5).
+func TestOutcomesAreAccurateOnFlakyRaft(t *testing.T) {
 	rnd := dice(t)
 	r := newFSM(t)
 	shaky := &flaky{rnd: rnd}
@@ -358,7 +353,7 @@ func TestEndingsAreTrueOnAFlakyRaft(t *testing.T) {
 		}
 	})
 	done := make(chan struct{})
-	care.Go(func() { // what the node does: establish whenever it is not
+	care.Go(func() { // reestablish whenever the gate closes, as a node does
 		for {
 			select {
 			case <-done:
@@ -380,13 +375,13 @@ func TestEndingsAreTrueOnAFlakyRaft(t *testing.T) {
 	})
 }
 
-// books are the replies that the writers of counters got.
+// ledger records the outcomes seen by writers that increment counters.
 type books struct {
-	replied, unsure []int // by writer, one of which each counter is
+	replied, unsure []int // indexed by writer; each has its own counter
 	submitted       atomic.Uint64
 }
 
-// write starts writers that count, with a read in between, until each has had enough successes.
+// write starts writers that alternate increments and reads until each has enough successes.
 func (r *rig) write(wait *sync.WaitGroup, writers, enough int) *books {
 	k := &books{replied: make([]int, writers), unsure: make([]int, writers)}
 	for w := range writers {
@@ -413,7 +408,7 @@ func (r *rig) write(wait *sync.WaitGroup, writers, enough int) *books {
 	return k
 }
 
-// check waits until everything was applied, and compares the counters with the replies.
+// check waits until everything is applied and compares the counters with the outcomes.
 func (k *books) check(t *testing.T, r *rig) {
 	t.Helper()
 	eventually(t, "everything is applied", func() bool { return r.loop.Waiting() == 0 })
@@ -428,6 +423,6 @@ func (k *books) check(t *testing.T, r *rig) {
 	}
 	t.Logf("%d replied, %d in doubt", sure, open)
 	if sure == 0 || open == 0 {
-		t.Error("nothing was replied, or nothing went wrong: the test shows nothing")
+		t.Error("vacuous test: no successes or no failures")
 	}
 }

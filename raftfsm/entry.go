@@ -12,63 +12,61 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Level is the apply level of this release: the highest one whose entries it applies. After the
-// first release, any change to the result of an entry, and any new kind of unit, needs a new level.
-// Entries are written at the level of the cluster, which an entry raises once every node supports
-// the higher one.
+// Level is the highest apply level that this release supports. After the first release, any change
+// to the result of an entry, and any new kind of unit, requires a new level. Entries are written at
+// the cluster's level, which is raised by a log entry once every node supports the higher one.
 const Level = command.Level
 
-// firstLevel is the level of a cluster that was never raised.
+// firstLevel is the initial apply level of a cluster.
 const firstLevel = 1
 
-// entryFormat is the version of the encoding, the first byte of every entry.
+// entryFormat is the encoding version, stored in the first byte of every entry.
 const entryFormat = 2
 
-// unitKind is what a unit of an entry is. The numbers are part of the format.
+// unitKind identifies the type of a unit. The values are part of the log format.
 type unitKind byte
 
 const (
 	unitCommand   unitKind = 1  // one command
 	unitExec      unitKind = 2  // a transaction without its reads
-	unitTick      unitKind = 3  // due keys to remove
+	unitTick      unitKind = 3  // expired keys to remove
 	unitEstablish unitKind = 4  // the first entry of a term
 	unitMember    unitKind = 5  // a node's addresses
 	unitSettings  unitKind = 6  // replicated settings
 	unitLevel     unitKind = 7  // raises the cluster's level to that of the entry
 	unitHealth    unitKind = 8  // the health of all nodes
-	unitEviction  unitKind = 9  // keys to remove because memory is short
-	unitWait      unitKind = 10 // one command that waits if it finds nothing
-	unitEndWaits  unitKind = 11 // ends calls that wait
+	unitEviction  unitKind = 9  // keys to evict
+	unitWait      unitKind = 10 // a blocking command
+	unitEndWaits  unitKind = 11 // cancels waiters
 )
 
 // Errors that stop a node before it applies an entry.
 var (
-	// ErrNewerEntry is an entry, or a command in it, of a newer release.
-	ErrNewerEntry = errors.New("raftfsm: log entry needs a newer release")
-	// ErrBadEntry is an entry that no release has written.
-	ErrBadEntry = errors.New("raftfsm: damaged log entry")
-	// ErrObsolete is a log entry or snapshot in a format that was dropped before the first release.
+	// ErrNewerEntry means that an entry, or a command in it, was written by a newer release.
+	ErrNewerEntry = errors.New("raftfsm: log entry requires a newer release")
+	// ErrBadEntry means that an entry is malformed.
+	ErrBadEntry = errors.New("raftfsm: corrupt log entry")
+	// ErrObsolete means that a log entry or snapshot uses an unsupported pre-release format.
 	ErrObsolete = errors.New("raftfsm: written by a pre-release version of Holdfast whose format " +
 		"is no longer supported; export the data with that version and load it into a new cluster")
 )
 
-// proposalID names a proposal: the process that made it, by a random number, and its place among
-// that process's proposals. The FSM of the same process finds by it the requests that wait for the
-// entry.
+// proposalID identifies a proposal by a random process ID and a per-process sequence number. The
+// proposing process's FSM uses it to find the requests that are waiting for the entry.
 type proposalID struct{ process, seq uint64 }
 
-// entryHead is what all units of an entry share.
+// entryHeader holds the fields shared by all units of an entry.
 type entryHead struct {
 	level            uint64
 	stamp            int64 // cluster time, ms
 	seed             uint64
 	proposal         proposalID
-	users            []string // who calls the commands of the entry
+	users            []string // ACL users of the entry's commands
 	noMemory, noDisk bool     // see ProposerConfig.Short
 }
 
-// establishment is the body of a term's first entry. Only the first one of a cluster sets more than
-// the node.
+// establishment is the payload of an establishing entry. Fields other than node take effect only in
+// the cluster's first such entry.
 type establishment struct {
 	node      string
 	clusterID string
@@ -76,47 +74,48 @@ type establishment struct {
 	settings  store.Settings
 }
 
-// rare holds the bodies of the units that are not plain commands, so that a unit stays small.
+// unitPayload holds the payloads of all units other than plain commands, to keep unit small.
 type rare struct {
 	watch     []command.Watched
 	queue     []command.Call
-	whole     *command.Exec // the transaction with its reads, on the node that answers the client
+	whole     *command.Exec // the transaction including its reads; set only on the proposing node
 	victims   []store.ExpiredKey
 	evictees  []store.EvictedKey
 	establish establishment
 	member    store.Member
 	settings  store.Settings
 	health    map[string]store.Health
-	wait      store.WaitID // of unitWait and unitEndWaits; without Seq all of the process
+	// For unitWait and unitEndWaits; a zero Seq means all waiters of the process.
+	wait store.WaitID
 }
 
 // unit is one decoded unit. Its bytes alias the entry.
 type unit struct {
 	kind    unitKind
 	skipped bool         // see unitSkipped
-	offset  int32        // of the unit's first byte in the entry
-	cmd     command.Call // of unitCommand and unitWait
+	offset  int32        // position of the unit's first byte in the entry
+	cmd     command.Call // for unitCommand and unitWait
 	*rare
 }
 
-// isRequest reports whether the unit is a request of a client. These come last in an entry.
+// isRequest reports whether the unit is a client request. Requests come last in an entry.
 func (u *unit) isRequest() bool {
 	return u.kind == unitCommand || u.kind == unitWait || u.kind == unitExec
 }
 
-// sizeOfNumber is how many bytes a user's number or the length of a name takes, at most.
+// maxUserVarint is the maximum encoded size of a user number or a user name's length.
 const sizeOfNumber = 2
 
-// headSize bounds the encoded size of everything before the first unit, the names of users left out.
+// maxHeaderSize is the maximum encoded size of an entry header, excluding user names.
 const headSize = 1 + 5*binary.MaxVarintLen64 + 16 + 2*sizeOfNumber
 
-// SizeOf is the size in bytes of a log entry that carries r alone, which max-entry-bytes limits. It
-// is at most a hundred bytes too high. It is pure and costs a few nanoseconds for each argument. A
-// read is not in the entry, so its size is that of an empty one. The reads of a transaction count,
-// although the entry omits them.
+// SizeOf returns the size in bytes of a log entry containing only r, for comparison with
+// max-entry-bytes. It overestimates by at most 100 bytes and costs a few nanoseconds per argument.
+// A read is not logged, so its size is that of an empty entry. Reads inside a transaction are
+// counted although the entry omits them.
 func SizeOf(r *command.Request) int { return headSize + len(r.User) + unitSize(r) }
 
-// unitSize is the size of r in an entry, 0 for a read. The reads of a transaction are included.
+// unitSize returns the encoded size of r, or 0 for a read. Reads inside a transaction are counted.
 func unitSize(r *command.Request) int {
 	switch {
 	case r.Exec != nil:
@@ -142,10 +141,10 @@ func callSize(c *command.Call) int {
 	return size
 }
 
-// carries reports whether a command of a transaction is in the entry.
+// isLogged reports whether a queued command of a transaction is written to the log.
 func carries(q *command.Call) bool { return q.Spec.Do.Route != command.RouteRead }
 
-// carried is how many commands of a transaction are in the entry.
+// countLogged returns the number of commands in x that are written to the log.
 func carried(x *command.Exec) (n int) {
 	for i := range x.Queue {
 		if carries(&x.Queue[i]) {
@@ -168,7 +167,7 @@ func execSize(x *command.Exec) int {
 	return size
 }
 
-// appendHead begins an entry of the given number of units.
+// appendHeader appends the header of an entry with the given number of units.
 func appendHead(dst []byte, h entryHead, units int) []byte {
 	dst = append(dst, entryFormat)
 	dst = binary.AppendUvarint(dst, h.level)
@@ -183,8 +182,7 @@ func appendHead(dst []byte, h entryHead, units int) []byte {
 	return binary.AppendUvarint(dst, uint64(units))
 }
 
-// appendRequest appends r, which must not be a read, as one unit of an entry with this head. The
-// names of its users must be there.
+// appendRequest appends r as one unit. r must not be a read, and h must already list its users.
 func appendRequest(dst []byte, r *command.Request, h *entryHead) []byte {
 	if r.MayWait() {
 		return appendCall(appendWait(dst, unitWait, r.Wait), &r.Call, h)
@@ -204,10 +202,10 @@ func appendRequest(dst []byte, r *command.Request, h *entryHead) []byte {
 	return dst
 }
 
-// noUser replaces the user's number if the server itself calls the command.
+// noUser is the user number of commands issued by the server itself.
 const noUser = 0
 
-// addUsers adds the names of users of r that the entry does not have yet.
+// addUsers adds the users of r that the header does not list yet.
 func (h *entryHead) addUsers(r *command.Request) {
 	h.addUser(r.User)
 	if r.Exec != nil {
@@ -223,7 +221,8 @@ func (h *entryHead) addUser(name string) {
 	}
 }
 
-// numberOf is the number of a user in an entry: its place, from 1 on. Often the last one is wanted.
+// userNumber returns the 1-based position of name in users, or noUser. It searches backward because
+// the most recently added user is the most likely match.
 func numberOf(name string, users []string) uint64 {
 	for i := len(users); i > 0; i-- {
 		if users[i-1] == name {
@@ -233,15 +232,14 @@ func numberOf(name string, users []string) uint64 {
 	return noUser
 }
 
-// Bits beside the number of a user.
+// Flags stored in the low bits of the user number.
 const (
 	callShort     = 1
 	callClustered = 2
 )
 
-// appendCall appends a command. Its first word is not in the log: the decoder takes
-// that of the canonical name, so that apply cannot depend on how a client spelled it. The
-// last bits of the user's number are Short and Clustered.
+// appendCall appends a command. Args[0] is not logged: the decoder derives it from the canonical
+// name, so that the result cannot depend on how the client spelled the command.
 func appendCall(dst []byte, c *command.Call, h *entryHead) []byte {
 	dst = codec.AppendBytes(dst, c.Spec.FullName())
 	dst = appendInt(dst, c.DB)
@@ -260,7 +258,7 @@ func appendCall(dst []byte, c *command.Call, h *entryHead) []byte {
 	return dst
 }
 
-// appendWait begins a unit about a call that waits.
+// appendWait appends the kind and waiter ID of a unitWait or unitEndWaits.
 func appendWait(dst []byte, kind unitKind, id store.WaitID) []byte {
 	dst = binary.LittleEndian.AppendUint64(append(dst, byte(kind)), id.Process)
 	return binary.LittleEndian.AppendUint64(dst, id.Seq)
@@ -300,10 +298,10 @@ func appendEviction(dst []byte, keys []store.EvictedKey) []byte {
 	return dst
 }
 
-// tickOverhead bounds the encoded size of a tick without its victims.
+// tickOverhead is the maximum encoded size of a tick, excluding its keys.
 const tickOverhead = 1 + binary.MaxVarintLen64
 
-// victimSize is the exact encoded size of a victim.
+// expiredKeySize returns the exact encoded size of v.
 func victimSize(v *store.ExpiredKey) int {
 	return codec.Len(uint64(v.DB)) + codec.BytesLen(len(v.Key)) + codec.Len(uint64(v.Deadline))
 }
@@ -317,24 +315,24 @@ func appendEstablish(dst []byte, e establishment) []byte {
 	return appendSettings(dst, e.settings)
 }
 
-// entryDecoder decodes entries into memory of its own: what decode returned is valid until the next
-// decode. It is for one goroutine.
+// entryDecoder decodes entries into reusable buffers, so a result is valid only until the next
+// decode. It is not safe for concurrent use.
 type entryDecoder struct {
 	lookup  func(name string) *command.Spec
-	names   map[string]known  // names seen, so that a lookup costs no allocation
-	users   map[string]string // the same for names of users
-	callers []string          // the users of the entry
+	names   map[string]known  // caches lookup, so that known names cost no allocation
+	users   map[string]string // interned user names
+	callers []string          // users of the current entry
 	units   []unit
-	args    [][]byte // arena of all argument lists
+	args    [][]byte // arena for all argument lists
 }
 
-// known is a spec with the first word of its arguments.
+// cachedSpec is a command spec with its Args[0].
 type known struct {
 	spec *command.Spec
 	word []byte
 }
 
-// maxArena is the number of argument headers kept between entries.
+// maxArena is the largest arena capacity retained between entries.
 const maxArena = 1 << 16
 
 func newEntryDecoder(lookup func(name string) *command.Spec) *entryDecoder {
@@ -375,10 +373,9 @@ func (x *entryDecoder) decode(data []byte) (entryHead, []unit, error) {
 	return h, x.units, nil
 }
 
-// maxKnownUsers is how many names of users are kept from one entry to the next.
+// maxCachedUsers limits the number of interned user names.
 const maxKnownUsers = 1024
 
-// readUsers reads the names of the users of an entry.
 func (x *entryDecoder) readUsers(d *decoder) {
 	n := d.Count()
 	if n > maxRequests {
@@ -418,15 +415,15 @@ func (u *unit) allowed(level uint64) bool {
 	}
 }
 
-// CheckEntry returns why this release cannot apply an entry of the log, as far as its first bytes
-// show it: nil, or an error that wraps ErrNewerEntry, ErrObsolete or ErrBadEntry. It is pure.
+// CheckEntry checks from an entry's format and level whether this release can apply it. It returns
+// nil or an error that wraps ErrNewerEntry, ErrObsolete or ErrBadEntry.
 func CheckEntry(data []byte) error {
 	d := decode(data)
 	_, err := d.release()
 	return err
 }
 
-// release reads the beginning of an entry, which says what releases can read the rest.
+// version reads and checks the format and apply level at the start of an entry.
 func (d *decoder) release() (level uint64, err error) {
 	switch format := d.Byte(); {
 	case d.Bad || format == 0:
@@ -434,19 +431,19 @@ func (d *decoder) release() (level uint64, err error) {
 	case format < entryFormat:
 		return 0, ErrObsolete
 	case format > entryFormat:
-		return 0, fmt.Errorf("%w: format %d, this one reads %d", ErrNewerEntry, format, entryFormat)
+		return 0, fmt.Errorf("%w: format %d, this release supports %d", ErrNewerEntry, format, entryFormat)
 	}
 	level = d.Uvarint()
 	switch {
 	case level > Level:
-		return 0, fmt.Errorf("%w: apply level %d, this one has %d", ErrNewerEntry, level, Level)
+		return 0, fmt.Errorf("%w: apply level %d, this release supports %d", ErrNewerEntry, level, Level)
 	case level == 0:
 		return 0, ErrBadEntry
 	}
 	return level, nil
 }
 
-// release forgets the last entry, so that its bytes can be freed.
+// release drops the references to the last entry, so that it can be garbage collected.
 func (x *entryDecoder) release() {
 	clear(x.units)
 	clear(x.args)
@@ -490,7 +487,7 @@ func (x *entryDecoder) unit(d *decoder) (unit, error) {
 		err := x.wait(d, &u)
 		return u, err
 	default:
-		return u, fmt.Errorf("%w: unit of kind %d", ErrNewerEntry, u.kind)
+		return u, fmt.Errorf("%w: unknown unit kind %d", ErrNewerEntry, u.kind)
 	}
 	if d.Bad {
 		return u, ErrBadEntry
@@ -498,7 +495,7 @@ func (x *entryDecoder) unit(d *decoder) (unit, error) {
 	return u, nil
 }
 
-// wait reads a unit about calls that wait.
+// wait decodes a unitWait or unitEndWaits.
 func (x *entryDecoder) wait(d *decoder, u *unit) (err error) {
 	u.wait = store.WaitID{Process: d.Fixed64(), Seq: d.Fixed64()}
 	if d.Bad || u.wait.Process == 0 {
@@ -559,7 +556,7 @@ func (x *entryDecoder) call(d *decoder) (command.Call, error) {
 	return c, nil
 }
 
-// find returns the command with a canonical name, which must run in apply.
+// find returns the command with the given canonical name, which must be applicable.
 func (x *entryDecoder) find(name []byte) (known, error) {
 	if k, ok := x.names[string(name)]; ok {
 		return k, nil
@@ -573,12 +570,12 @@ func (x *entryDecoder) find(name []byte) (known, error) {
 	return k, nil
 }
 
-// runs reports whether a command can be in an entry.
+// isApplicable reports whether the FSM can execute the command.
 func runs(spec *command.Spec) bool {
 	return spec != nil && (spec.Do.Logged() || spec.Do.Route == command.RouteRead)
 }
 
-// firstWord is a copy of the part of a canonical name before the bar.
+// baseName returns a copy of a canonical name without its "|subcommand" suffix.
 func firstWord(name []byte) []byte {
 	for i, c := range name {
 		if c == '|' {

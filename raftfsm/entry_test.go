@@ -18,7 +18,7 @@ func words(w ...string) [][]byte {
 	return args
 }
 
-// sampleRequests are requests of every shape a log can carry.
+// sampleRequests returns requests of every shape that an entry can hold.
 func sampleRequests() []command.Request {
 	return []command.Request{
 		{Call: command.Call{Spec: SpecSet, DB: 3, Args: words("SeT", "key", "")}},
@@ -35,9 +35,9 @@ func sampleRequests() []command.Request {
 	}
 }
 
-// sampleEntry is an entry with a unit of every kind.
+// sampleEntry returns an entry with a unit of every kind.
 func sampleEntry() []byte {
-	const own = 8 // units that are no requests
+	const own = 8 // units that are not requests
 	h := entryHead{level: Level, stamp: 1_700_000_000_000, seed: 1 << 63, proposal: proposalID{process: 7, seq: 300}}
 	reqs := append(sampleRequests(), command.Request{
 		Call: command.Call{Spec: SpecTake, DB: 1, User: "app", Args: words("take", "k")},
@@ -68,7 +68,7 @@ func sampleEntry() []byte {
 	return data
 }
 
-// encodeUnits encodes what a decoder made of an entry.
+// encodeUnits re-encodes a decoded entry.
 func encodeUnits(h entryHead, units []unit) []byte {
 	dst := appendHead(nil, h, len(units))
 	for i := range units {
@@ -108,25 +108,24 @@ func encodeUnits(h entryHead, units []unit) []byte {
 	return dst
 }
 
-// Property: encoding what was decoded gives the same bytes.
 func TestEntryRoundTrip(t *testing.T) {
 	x := newEntryDecoder(Lookup)
-	for range 2 { // also in used memory
+	for range 2 { // the second round reuses the decoder's buffers
 		data := sampleEntry()
 		h, units, err := x.decode(data)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if h.stamp != 1_700_000_000_000 || h.seed != 1<<63 || h.proposal != (proposalID{7, 300}) || len(units) < 10 {
-			t.Fatalf("head %+v, %d units", h, len(units))
+			t.Fatalf("header %+v, %d units", h, len(units))
 		}
 		if !bytes.Equal(encodeUnits(h, units), data) {
-			t.Fatal("another encoding")
+			t.Fatal("re-encoded entry differs")
 		}
 	}
 }
 
-// Property: SizeOf is never below the size of the entry, and close to it.
+// SizeOf is a close upper bound on the size of the entry.
 func TestSizeOfBoundsTheEntry(t *testing.T) {
 	for i, r := range sampleRequests() {
 		r.User = strings.Repeat("u", 10*i)
@@ -142,25 +141,24 @@ func TestSizeOfBoundsTheEntry(t *testing.T) {
 	}
 }
 
-// Property: every prefix of an entry, and an entry with a byte more, is an
-// error and no panic.
-func TestCutEntryIsAnError(t *testing.T) {
+// Every proper prefix of an entry, and an entry with a trailing byte, causes an error and no panic.
+func TestTruncatedEntryIsRejected(t *testing.T) {
 	x := newEntryDecoder(Lookup)
 	data := sampleEntry()
 	for n := range len(data) {
 		if n > 400 && n < len(data)-400 {
-			continue // within one long value
+			continue // skip the inside of the long value
 		}
 		if _, _, err := x.decode(data[:n]); !errors.Is(err, ErrBadEntry) {
-			t.Fatalf("cut at %d: %v", n, err)
+			t.Fatalf("truncated at %d: %v", n, err)
 		}
 	}
 	if _, _, err := x.decode(append(data, 0)); !errors.Is(err, ErrBadEntry) {
-		t.Fatalf("a byte more: %v", err)
+		t.Fatalf("trailing byte: %v", err)
 	}
 }
 
-// Property: a length that is not there costs no memory.
+// Counts that exceed the available data do not cause allocations.
 func TestHugeCountsAllocateNothing(t *testing.T) {
 	x := newEntryDecoder(Lookup)
 	huge := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}
@@ -190,9 +188,8 @@ func TestHugeCountsAllocateNothing(t *testing.T) {
 	}
 }
 
-// Property: a number in a longer form than needed is refused: equal entries are
-// equal bytes.
-func TestLongFormOfNumberIsRefused(t *testing.T) {
+// Encodings are canonical, so equal entries have equal bytes.
+func TestNonMinimalVarintIsRejected(t *testing.T) {
 	d := decode([]byte{0x81, 0x00})
 	if d.Uvarint(); !d.Bad {
 		t.Fatal("accepted")
@@ -203,8 +200,7 @@ func TestLongFormOfNumberIsRefused(t *testing.T) {
 	}
 }
 
-// Property: the decoder does not keep an entry's bytes once it is released.
-func TestReleaseForgetsTheEntry(t *testing.T) {
+func TestReleaseDropsReferencesToEntry(t *testing.T) {
 	x := newEntryDecoder(Lookup)
 	if _, _, err := x.decode(sampleEntry()); err != nil {
 		t.Fatal(err)
@@ -212,12 +208,12 @@ func TestReleaseForgetsTheEntry(t *testing.T) {
 	x.release()
 	for _, a := range x.args[:cap(x.args)] {
 		if a != nil {
-			t.Fatal("an argument is kept")
+			t.Fatal("an argument is still referenced")
 		}
 	}
 	for _, u := range x.units[:cap(x.units)] {
 		if u.kind != 0 || u.rare != nil || u.cmd.Args != nil {
-			t.Fatal("a unit is kept")
+			t.Fatal("a unit is still referenced")
 		}
 	}
 }
@@ -239,7 +235,7 @@ func FuzzEntry(f *testing.F) {
 			return
 		}
 		if !bytes.Equal(encodeUnits(h, units), data) {
-			t.Fatal("another encoding")
+			t.Fatal("re-encoded entry differs")
 		}
 	})
 }

@@ -7,32 +7,32 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Keys are evicted by the entries of the writes that need the room. So the data set exceeds
-// maxmemory by what a few entries add at most, and evictions cost no entry of their own. The master
-// chooses the keys; the entry names them, so that every node removes the same. See
-// docs/adr/0042-memory.md.
+// Evictions piggyback on the entries of the writes that need the space. The data set therefore
+// exceeds maxmemory by at most what a few entries add, and evictions need no extra entries. The
+// master chooses the keys and lists them in the entry, so that every node removes the same ones.
+// See docs/adr/0042-memory.md.
 
 const (
-	// maxEvicted is how many keys one entry evicts: as many as its requests can need room for, unless
-	// these are large. Choosing and removing them takes some 10 ms.
+	// maxEvicted is the most keys that one entry evicts: enough to make space for its requests,
+	// unless they are large. Choosing and removing that many takes about 10 ms.
 	maxEvicted = 4096
-	// defaultSamples is the default of maxmemory-samples.
+	// defaultSamples is the default value of maxmemory-samples.
 	defaultSamples = 5
 )
 
-// shrinking is how far the data set has come back to maxmemory.
+// evictionProgress tracks how close eviction has brought the data set to maxmemory.
 type shrinking struct {
 	limit  int64 // maxmemory
-	excess int64 // the least by which keys have exceeded that limit, bytes
+	excess int64 // smallest excess over limit seen so far, in bytes
 }
 
-// evict chooses the keys that f evicts. If these are not enough, the next entries evict more. Requests
-// go on meanwhile if the limit is new and lower: that may take minutes. But if it is the data set that
-// has grown, they wait: it could grow faster than keys are evicted.
+// evict chooses the keys for f to evict; if they are not enough, later entries evict more. If the
+// excess comes from lowering maxmemory, requests continue meanwhile, because catching up may take
+// minutes. If it comes from growth, requests wait, because writes could outpace eviction.
 func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 	if f.establishes() {
 		p.shrinks = shrinking{}
-		return nil // the state may lack entries of the master before
+		return nil // the state may still lack entries from the previous master
 	}
 	if p.evicting() {
 		return nil // the same keys would be chosen again
@@ -56,14 +56,14 @@ func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 	return keys
 }
 
-// evicting reports whether an entry under way evicts keys.
+// evicting reports whether an entry in flight evicts keys.
 func (p *Proposer) evicting() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.ContainsFunc(p.mu.flying, func(f *proposal) bool { return f.evicts })
 }
 
-// relieve has keys evicted although no request comes that needs the room.
+// requestEviction triggers any necessary eviction even if no writes arrive.
 func (p *Proposer) relieve() {
 	if p.cfg.FSM.cfg.Store.Pressure() != store.MustEvict {
 		return

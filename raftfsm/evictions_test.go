@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// newLimited is a master whose keys may take most bytes.
+// newLimited returns a master with the given maxmemory settings.
 func newLimited(t *testing.T, policy string, most int64) *rig {
 	t.Helper()
 	r := newMaster(t)
@@ -34,9 +34,9 @@ func (r *rig) limit(policy string, most int64) {
 	}
 }
 
-// The data set never exceeds maxmemory by more than what two entries add, however much is written and
-// however large the values are, and other nodes evict the same keys from the log.
-func TestWritesMakeTheirOwnRoom(t *testing.T) {
+// The data set never exceeds maxmemory by more than two entries add, regardless of write volume and
+// value size, and followers evict the same keys.
+func TestWritesEvictToMakeSpace(t *testing.T) {
 	testkit.NoRace(t)
 	const most = 4 << 20
 	r := newLimited(t, "allkeys-lru", most)
@@ -51,7 +51,7 @@ func TestWritesMakeTheirOwnRoom(t *testing.T) {
 		}
 		r.submit(reqs...)
 		if used, slack := r.store.Used(), 2*int64(n*(size+300)); used > most+slack {
-			t.Fatalf("after %d batches keys take %d bytes", i+1, used)
+			t.Fatalf("after %d batches, keys use %d bytes", i+1, used)
 		}
 	}
 	follower := newFSM(t)
@@ -64,13 +64,13 @@ func TestWritesMakeTheirOwnRoom(t *testing.T) {
 		t.Errorf("evicted %d keys of 29,406", evicted)
 	}
 	if follower.fsm.Digest() != r.fsm.Digest() {
-		t.Error("another node has evicted other keys")
+		t.Error("the follower evicted different keys")
 	}
-	eventually(t, "this node counts as many", func() bool { return r.fsm.Stats().Evicted == evicted })
+	eventually(t, "the master reports the same eviction count", func() bool { return r.fsm.Stats().Evicted == evicted })
 }
 
-// After a value that needs the room of more keys than one entry evicts, requests wait until there is
-// room again. The first one is on its way before that is known.
+// After a value that displaces more keys than one entry can evict, requests wait until there is
+// space again. The first request is already in flight by the time that is known.
 func TestRequestsWaitForEvictions(t *testing.T) {
 	const most = 8 << 20
 	r := newLimited(t, "allkeys-random", most)
@@ -85,11 +85,11 @@ func TestRequestsWaitForEvictions(t *testing.T) {
 	r.submit(set("first", "v"))
 	r.submit(set("second", "v"))
 	if used := r.store.Used(); used > most+1000 {
-		t.Errorf("keys take %d bytes when the second request is answered", used)
+		t.Errorf("keys use %d bytes when the second request completes", used)
 	}
 }
 
-// shrink has keys take ten times as much as they may.
+// shrink fills the store and lowers maxmemory to a tenth of the data size.
 func (r *rig) shrink() (most int64) {
 	r.t.Helper()
 	for i := range 40 {
@@ -104,13 +104,13 @@ func (r *rig) shrink() (most int64) {
 	return most
 }
 
-// Requests go on while the data set shrinks to a new limit, which can take long.
-func TestRequestsGoOnBelowALowerLimit(t *testing.T) {
+// Requests are not held up while the data set shrinks to a new limit, which can take a long time.
+func TestRequestsProceedAfterLoweringMaxmemory(t *testing.T) {
 	r := newLimited(t, "", 0)
 	r.shrink()
 	r.loop.Hold()
 	first := r.send(set("first", "v"))
-	eventually(t, "an entry is on its way", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "an entry is in flight", func() bool { return r.loop.Waiting() == 1 })
 	second := r.send(set("second", "v"))
 	r.loop.Release()
 	waitDone(t, first)
@@ -129,43 +129,42 @@ func TestRequestsGoOnBelowALowerLimit(t *testing.T) {
 	eventually(t, "keys are evicted", func() bool { return r.fsm.Stats().Evicted > 0 })
 }
 
-// A pause, as for a handover, does not wait until the data set has shrunk.
+// A pause, such as for a handover, does not wait until the data set has shrunk.
 func TestPauseDoesNotWaitForEvictions(t *testing.T) {
 	r := newLimited(t, "", 0)
 	most := r.shrink()
 	r.loop.Hold()
 	first := r.send(set("first", "v"))
-	eventually(t, "an entry is on its way", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "an entry is in flight", func() bool { return r.loop.Waiting() == 1 })
 	paused := make(chan error, 1)
 	go func() { paused <- r.prop.Pause(t.Context()) }()
-	eventually(t, "it refuses", r.refuses)
+	eventually(t, "the Proposer rejects new work", r.refuses)
 	r.loop.Release()
 	if err := <-paused; err != nil {
 		t.Fatal(err)
 	}
 	waitDone(t, first)
 	if used := r.store.Used(); used <= most {
-		t.Errorf("the pause has waited until keys take %d bytes", used)
+		t.Errorf("the pause waited until keys used only %d bytes", used)
 	}
 }
 
-// The first entry of a term evicts nothing: the new master may not have applied what the one before has
-// evicted, or a higher limit.
-func TestNewMastersKnowTheStateBeforeTheyEvict(t *testing.T) {
+// A new master may not yet have applied its predecessor's evictions, or a higher limit.
+func TestEstablishingEntryEvictsNothing(t *testing.T) {
 	r := newLimited(t, "", 0)
 	r.shrink()
 	r.prop.StepDown()
 	r.establish(r.loop.Elect())
 	if n := r.fsm.Stats().Evicted; n != 0 {
-		t.Errorf("the first entry has evicted %d keys", n)
+		t.Errorf("the establishing entry evicted %d keys", n)
 	}
-	r.submit(set("k", "v")) // answered before the evictions are counted
-	eventually(t, "the next one evicts", func() bool { return r.fsm.Stats().Evicted > 0 })
+	r.submit(set("k", "v")) // completes before the evictions are counted
+	eventually(t, "the next entry evicts", func() bool { return r.fsm.Stats().Evicted > 0 })
 }
 
-// P6: an entry that removes very many due keys leaves out requests, but not its evictions: the node that
-// has proposed it carries these out.
-func TestEvictionsAreNeverLeftOut(t *testing.T) {
+// An entry whose tick exhausts the work budget defers its requests but not its evictions, because
+// the proposing node executes those (P6).
+func TestEvictionsAreNeverDeferred(t *testing.T) {
 	const due = 60_000
 	r := newFSM(t)
 	entry := func(index uint64, data []byte) {
@@ -196,12 +195,12 @@ func TestEvictionsAreNeverLeftOut(t *testing.T) {
 	}
 	entry(index, raftfsm.SweepEntry(wall+1, victims, chosen...))
 	if n := r.fsm.Stats(); n.Expired != due || n.Evicted != 1 {
-		t.Errorf("%d keys have expired, and %d are evicted", n.Expired, n.Evicted)
+		t.Errorf("%d keys expired and %d were evicted", n.Expired, n.Evicted)
 	}
 }
 
-// A lower limit is reached without any write.
-func TestIdleMastersEvict(t *testing.T) {
+// A lowered limit is reached without any writes.
+func TestIdleMasterEvicts(t *testing.T) {
 	r := newLimited(t, "", 0)
 	var reqs []command.Request
 	for i := range 1000 {
@@ -217,19 +216,18 @@ func TestIdleMastersEvict(t *testing.T) {
 	}()
 	const most = 50_000
 	r.limit("allkeys-lfu", most)
-	eventually(t, "keys take less than the limit", func() bool { return r.store.Used() <= most })
+	eventually(t, "memory use is below the limit", func() bool { return r.store.Used() <= most })
 	if r.store.Used() < most-1000 {
 		t.Errorf("only %d bytes are left", r.store.Used())
 	}
 }
 
-// Snapshots contain maxmemory and its policy.
-func TestSnapshotsCarryMaxmemory(t *testing.T) {
+func TestSnapshotPreservesMaxmemory(t *testing.T) {
 	r, twin := newLimited(t, "allkeys-lru", 1000), newFSM(t)
 	if err := twin.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
 	if got := twin.settled; got.MaxMemory != 1000 || got.Policy != "allkeys-lru" || twin.fsm.Digest() != r.fsm.Digest() {
-		t.Errorf("a snapshot has %+v", got)
+		t.Errorf("restored settings: %+v", got)
 	}
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Commands of the tests. They are no more than what the state machine needs to
-// be exercised with; those of the product have tests of their own.
+// Minimal commands for exercising the FSM. The real commands have their own tests.
 var (
-	SpecSet    = write("set", applySet)       // SET key value [PXAT deadline]
+	SpecSet    = write("set", applySet)       // SET key value [PXAT time]
 	SpecDel    = write("del", applyDel)       // DEL key
 	SpecIncr   = write("incr", applyIncr)     // INCR key
-	SpecExpire = write("pexpireat", applyEnd) // PEXPIREAT key deadline
-	SpecRandom = write("random", applyRandom) // RANDOM key: sets it to a random number
-	SpecBoom   = write("boom", applyBoom)     // BOOM key: sets it, then panics
+	SpecExpire = write("pexpireat", applyEnd) // PEXPIREAT key time
+	SpecRandom = write("random", applyRandom) // RANDOM key: sets key to a random number
+	SpecBoom   = write("boom", applyBoom)     // BOOM key: sets key, then panics
 	SpecSub    = container("config", write("put", applySet))
-	SpecFields = write("fields", applyFields) // FIELDS key deadline name …: sets fields with a deadline
+	// FIELDS key time name …: sets hash fields that expire at time.
+	SpecFields = write("fields", applyFields)
 	SpecTake   = &command.Spec{Name: "take", Do: command.Handler{Route: command.RouteWrite, Apply: applyDel, Wait: waitForNothing}}
 	SpecGet    = &command.Spec{Name: "get", Do: command.Handler{Route: command.RouteRead, Read: readGet}}
 	SpecLen    = &command.Spec{Name: "dbsize", Do: command.Handler{Route: command.RouteRead, Read: readLen}}
@@ -30,7 +30,7 @@ var (
 	SpecPing   = &command.Spec{Name: "ping", Do: command.Handler{Route: command.RouteLocal}}
 )
 
-// Lookup finds the commands of the tests.
+// Lookup finds the test commands.
 func Lookup(name string) *command.Spec {
 	for _, s := range []*command.Spec{
 		SpecSet, SpecDel, SpecIncr, SpecExpire, SpecRandom, SpecBoom, SpecFields, SpecTake, SpecGet, SpecLen, SpecBad,
@@ -123,8 +123,7 @@ func readBoom(_ *store.Reader, args [][]byte) resp.Value {
 	return resp.Int(int64(args[len(args)][0]))
 }
 
-// Entry encodes one entry of plain requests, as a Proposer of another process
-// would have.
+// Entry encodes an entry of requests, as if proposed by another process.
 func Entry(stamp int64, seed uint64, reqs ...command.Request) []byte {
 	h := entryHead{level: 1, stamp: stamp, seed: seed}
 	for i := range reqs {
@@ -142,7 +141,7 @@ func TickEntry(stamp int64, victims ...store.ExpiredKey) []byte {
 	return appendTick(appendHead(nil, entryHead{level: 1, stamp: stamp}, 1), victims)
 }
 
-// SweepEntry encodes an entry that removes due keys and evicts others.
+// SweepEntry encodes an entry with a tick and an eviction.
 func SweepEntry(stamp int64, victims []store.ExpiredKey, keys ...store.EvictedKey) []byte {
 	return appendEviction(appendTick(appendHead(nil, entryHead{level: 1, stamp: stamp}, 2), victims), keys)
 }
@@ -153,8 +152,7 @@ func EstablishEntry(stamp int64, clusterID string, s store.Settings) []byte {
 		establishment{node: "n1", clusterID: clusterID, hashSeed: [2]uint64{1, 2}, settings: s})
 }
 
-// StreamOfLevel is the stream of an empty state as a release of that apply
-// level would write it.
+// SnapshotAtLevel returns an empty snapshot as written by a release with the given apply level.
 func StreamOfLevel(level uint64) []byte {
 	var buf bytes.Buffer
 	f := store.New(1).Freeze()
@@ -165,19 +163,19 @@ func StreamOfLevel(level uint64) []byte {
 	return buf.Bytes()
 }
 
-// WaitingTicks is how many ticks wait for an entry.
+// WaitingTicks returns the number of queued ticks.
 func WaitingTicks(p *Proposer) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.mu.ticks)
 }
 
-// Passes reports whether there is a checkpoint between two indexes in a state of some size.
+// Crossed exposes Checkpoints.crossed.
 func Passes(c *Checkpoints, before, index uint64, used int64) bool {
 	return c.passes(before, index, func() int64 { return used })
 }
 
-// LevelOf is the level an entry is of.
+// LevelOf returns the apply level of an entry.
 func LevelOf(entry []byte) uint64 {
 	d := decode(entry)
 	level, _ := d.release()
@@ -190,8 +188,8 @@ func ExecEntry(c command.Call) []byte {
 	return appendCall(append(appendHead(nil, h, 1), byte(unitExec), 0, 1), &c, &h)
 }
 
-// Export reads a snapshot stream from r, verifies it, and writes its keys to w as RESP commands: an
-// append-only file that Redis can load. What was written is complete only if Export returns nil.
+// Export verifies the snapshot in r and writes its keys to w as an append-only file that Redis can
+// load. The output is complete only if Export returns nil.
 func Export(w io.Writer, r io.Reader) error {
 	return readStream(r, visitor{command: func(cmd []byte) error {
 		_, err := w.Write(cmd)

@@ -9,13 +9,13 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// faultKey is the key on which a write kills this process; "" for none.
+// faultKey, if set, is a key whose modification kills the process.
 var faultKey = os.Getenv("FAULT_CRASH_KEY")
 
 // crashFault kills the process in the middle of a request, as the OOM killer would.
 func crashFault(c *command.Call) {
 	if faultKey != "" && string(c.Spec.FirstKey(c.Args)) == faultKey {
-		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // cannot fail for the own process
+		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // cannot fail for the current process
 		select {}
 	}
 }

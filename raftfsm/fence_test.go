@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P1, P6: behind a fence no client writes, not even by a script or a transaction, and everybody hears where
-// the sessions are. A change of the fence that was made for an earlier one does nothing. Snapshots have the
-// fence, too.
-func TestNobodyWritesBehindAFence(t *testing.T) {
+// A fenced cluster rejects all client writes, including scripts and transactions, with an error
+// that names the new cluster. A fence update based on a stale version has no effect, and snapshots
+// preserve the fence (P1, P6).
+func TestFenceRejectsClientWrites(t *testing.T) {
 	r := newImportRig(t)
 	wantEndings(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
 	write, script := call(t, r.table, "set k v"), words(t, r.table, "eval", "return redis.pcall('set', 'k', 'other').err", "0")
@@ -28,7 +28,7 @@ func TestNobodyWritesBehindAFence(t *testing.T) {
 	late := "-" + string(resp.ErrFenceMoved) + "\r\n"
 	wantEndings(t, r.submit(set(1, "b:1"), set(0, "b:1 b:2"), set(0, "")), late, ok, late)
 	if r.store.Waiting() != 0 {
-		t.Error("a call still waits for an element that nobody can bring")
+		t.Error("a waiter is still blocked on a fenced cluster")
 	}
 	got := endings(r.submit(write, script, transaction(nil, write)))
 	for _, answer := range got {
@@ -41,16 +41,16 @@ func TestNobodyWritesBehindAFence(t *testing.T) {
 		t.Fatal(err)
 	}
 	if twin.fsm.Digest() != r.fsm.Digest() || *twin.store.Fence() != *r.store.Fence() {
-		t.Error("a snapshot has another fence")
+		t.Error("the restored fence differs")
 	}
 	wantEndings(t, r.submit(set(1, "")), ok)
 	wantEndings(t, r.submit(write), ok)
 	r.replay(r.table)
 }
 
-// A fenced cluster can follow the one that has its sessions, although it has keys. That ends the fence, and a
-// fence that was meant for it before does nothing.
-func TestFencedClustersCanFollow(t *testing.T) {
+// A fenced cluster can follow the cluster that replaced it even though it has keys. That lifts the
+// fence, and a fence update issued earlier has no effect.
+func TestFencedClusterCanBecomeStandby(t *testing.T) {
 	r := newImportRig(t)
 	wantEndings(t, r.submit(r.step(1, "set k v")), ok)
 	wantEndings(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
@@ -66,6 +66,6 @@ func TestFencedClustersCanFollow(t *testing.T) {
 		t.Errorf("fenced: %v, k is %s", r.store.Fence().Stands(), r.value("k"))
 	}
 	wantEndings(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
-	wantEndings(t, r.submit(write), "-"+string(resp.Fenced("b:1"))+"\r\n") // it has stopped to follow
+	wantEndings(t, r.submit(write), "-"+string(resp.Fenced("b:1"))+"\r\n") // no longer a standby
 	r.replay(r.table)
 }

@@ -1,7 +1,7 @@
-// Package raftfsm defines what a log entry means: the encoding of entries, the state machine that
-// applies them to the store, the Proposer that makes them of client requests, the ticks that remove
-// due keys, and the stream that carries a snapshot. It knows one method of raft (Applier) and
-// nothing of sockets, clusters and files.
+// Package raftfsm implements the replicated state machine: the log entry encoding, the FSM that
+// applies entries to the store, the Proposer that batches client requests into entries, key
+// expiration ticks, and the snapshot format. It calls Raft only through Applier and does not deal
+// with sockets, membership or files.
 package raftfsm
 
 import (
@@ -21,78 +21,76 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Update is what one log entry, or a restored snapshot, has changed.
+// Update describes the effect of one log entry or restored snapshot.
 type Update struct {
 	Index, Term uint64
-	// SystemChanged says that settings, members or their health may have changed.
+	// SystemChanged is set if settings, members or their health may have changed.
 	SystemChanged bool
-	// Establishing says that this is the first entry of a master's term, and Master which node that
-	// is.
+	// Establishing is set for the first entry of a master's term; Master is that node's ID.
 	Establishing bool
 	Master       string
-	// Restored says that a snapshot has replaced the whole state.
+	// Restored is set if a snapshot replaced the state.
 	Restored bool
 }
 
-// Sink gets every applied entry in index order, on the FSM's goroutine and with no lock held. It
-// must be quick.
+// Sink is notified of every applied entry in index order, on the FSM goroutine with no lock held.
+// It must return quickly.
 type Sink interface {
 	Applied(u Update)
 }
 
-// Watcher gets the changes of each unit.
+// Watcher receives the keyspace events of each unit.
 type Watcher interface {
-	// Watching reports whether anybody needs the changes. It is called after each unit that changed
-	// something, under no lock, and must be one atomic load.
+	// Watching reports whether events are currently needed. It is called without locks after each
+	// unit that changed something, and must cost no more than an atomic load.
 	Watching() bool
-	// Changed gets the events of one unit, and then those of the calls that have waited for it, if
-	// Watching says so: on the FSM's goroutine, in order,
-	// after the store's lock was released and before the unit's request is answered. origin is that
-	// of its batch, 0 if it came from elsewhere. events are valid during the call only.
+	// Changed receives the events of a unit, then those of the waiters that it unblocked. It is
+	// called in order on the FSM goroutine, after the store lock is released and before the request
+	// is completed. origin is the batch's Origin, or 0 if the request did not come from this node.
+	// events is valid only during the call.
 	Changed(origin int64, events []store.Event)
 }
 
-// Waits are the calls that wait for the clients of nodes. Their endings come on the FSM's
-// goroutine, after the events of the unit that has ended them.
+// Waits is notified when waiters (blocked commands such as BLPOP) complete. Its methods are called
+// on the FSM goroutine, after the events of the unit that released the waiter.
 type Waits interface {
-	// Ended says how a call has ended that may be of a client of this node: Replied, or Refused if it
-	// has taken nothing and never will.
+	// Ended reports the outcome of a waiter, which may belong to any node: Replied, or Refused if
+	// it consumed nothing and never will.
 	Ended(id store.WaitID, o command.Outcome, reply resp.Value)
-	// Lost says that calls may have ended without a call of Ended.
+	// Lost reports that waiters may have completed without a call to Ended.
 	Lost()
 }
 
-// Config is what an FSM is built of. Store, Lookup, Clock and Log must be set.
+// Config configures an FSM. Store, Lookup, Clock and Log are required.
 type Config struct {
 	Store  *store.Store
-	Lookup func(name string) *command.Spec // by canonical name; nil if there is none
+	Lookup func(name string) *command.Spec // finds a command by canonical name, or returns nil
 	Clock  clock.Clock
 	Log    *slog.Logger
 	Sink   Sink
 	Watch  []Watcher
-	// Settle is called with the replicated settings whenever they may have changed: on the FSM's
-	// goroutine, between the changes before and behind them. It may be nil.
+	// OnSettings, if set, is called whenever the replicated settings may have changed. It runs on
+	// the FSM goroutine, in log order with the keyspace events.
 	Settle func(s store.Settings)
 	Waits  Waits // may be nil
-	// Called gets the commands that scripts of this node's clients have called, with what they have cost: on
-	// the FSM's goroutine, under the store's lock. reader is the connection if its client keeps what the
-	// script reads, otherwise 0. It must be quick, and may be nil.
+	// Called, if set, receives each command run by a local client's script, with its cost. It runs
+	// on the FSM goroutine under the store lock and must return quickly. reader is the connection
+	// ID if the client caches what the script reads, and 0 otherwise.
 	Called func(reader int64, c *command.Call, reply resp.Value, work int64)
-	// Denied gets the ACL denials of scripts in the entries that this node proposed, under the same
-	// conditions as Called. origin is the connection, or 0 if another node forwarded the script.
+	// Denied receives the ACL denials of scripts in the entries that this node proposed, under the
+	// same conditions as Called. origin is the connection ID, or 0 if another node forwarded the
+	// script.
 	Denied func(origin int64, c *command.Call, why acl.Denial, object []byte)
-	// Fatal is called once, on the FSM's goroutine, with the reason why this node can apply no
-	// further entry. The node must stop.
+	// Fatal is called once, on the FSM goroutine, if the FSM cannot apply further entries. The node
+	// must then stop.
 	Fatal func(err error)
-	// Restoring is called before a restored snapshot replaces the state, once it is known to be
-	// good.
+	// Restoring is called after a snapshot has been verified and before it replaces the state.
 	Restoring func()
-	// ClusterID, if set and not empty, must be that of a snapshot to restore.
+	// ClusterID, if set, returns the cluster ID that snapshots must have; "" accepts any.
 	ClusterID func() string
-	// Clocks returns the recent wall clocks of the voters. If it is nil, this node is the only
-	// voter. Safe for concurrent use.
-	Clocks func() Clocks
-	// Checkpoints are where the state is compared with that of other nodes.
+	// Clocks returns recent samples of the voters' wall clocks and must be safe for concurrent use.
+	// If it is nil, this node is the only voter.
+	Clocks      func() Clocks
 	Checkpoints Checkpoints
 	Guard       Guard // may be nil
 }
@@ -104,30 +102,31 @@ type FSM struct {
 	flights *flights
 	time    *stamper
 	mark    mark
-	begun   atomic.Uint64 // the index of the entry that is being applied, or of the last one
-	level   atomic.Uint64 // of the cluster
+	begun   atomic.Uint64 // index of the entry being applied, or of the last one applied
+	level   atomic.Uint64 // the cluster's apply level
 	stats   fsmStats
 
 	expensiveRead, frozenRead sync.Mutex // see View and ViewFrozen
 
-	// The rest belongs to raft's FSM goroutine.
+	// The remaining fields are owned by Raft's FSM goroutine.
 	decoder *entryDecoder
 	applier *applier
-	stamp   int64  // largest applied, equal to the store's
-	index   uint64 // of the entry being applied
-	term    uint64 // of the last applied entry
-	origin  int64  // of the request being carried out
-	reader  int64  // the same if that request is Cached, otherwise 0
-	suspect bool   // a command of the entry being applied has panicked
-	due     bool   // a read beside the entry has met a key whose removal is not committed
-	halted  error  // why no entry is applied any more
+	stamp   int64 // highest timestamp applied; equals the store's
+	index   uint64
+	term    uint64 // term of the last applied entry
+	origin  int64  // connection that sent the current request
+	reader  int64  // origin if that request is Cached, otherwise 0
+	suspect bool   // a command in the entry panicked
+	due     bool   // an inline read saw an expired key whose removal is not committed yet
+	halted  error  // if set, no further entries are applied
 
-	onDenied func(c *command.Call, why acl.Denial, object []byte) // denied, bound once; or nil
+	// F.denied, bound once; nil without Config.Denied.
+	onDenied func(c *command.Call, why acl.Denial, object []byte)
 }
 
 var _ raft.FSM = (*FSM)(nil)
 
-// New returns an FSM for the store, which may have a state already.
+// New returns an FSM for cfg.Store, which need not be empty.
 func New(cfg Config) *FSM {
 	if cfg.Guard == nil {
 		cfg.Guard = noGuard{}
@@ -155,21 +154,19 @@ func New(cfg Config) *FSM {
 	return f
 }
 
-// settle reports the replicated settings.
 func (f *FSM) settle(sys *store.System) {
 	if f.cfg.Settle != nil {
 		f.cfg.Settle(sys.Settings)
 	}
 }
 
-// levelOf is the apply level of a cluster.
 func levelOf(sys *store.System) uint64 { return uint64(max(sys.Level, firstLevel)) }
 
-// Level is the apply level of the cluster, as far as this node has applied the log.
+// Level returns the cluster's apply level as of the last applied entry.
 func (f *FSM) Level() int { return int(f.level.Load()) }
 
-// Apply applies one log entry and answers the requests that wait for it on this node. Its result is
-// nil, or the error that stopped the node.
+// Apply applies one log entry and completes the local requests that are waiting for it. It returns
+// nil, or the error that halted the FSM.
 func (f *FSM) Apply(l *raft.Log) any {
 	if f.halted != nil {
 		return f.halted
@@ -199,7 +196,7 @@ func (f *FSM) Apply(l *raft.Log) any {
 	return nil
 }
 
-// halt stops the FSM for good.
+// halt stops the FSM permanently.
 func (f *FSM) halt(err error) error {
 	f.halted = err
 	f.cfg.Log.Error("state machine stopped", "err", err)
@@ -209,11 +206,10 @@ func (f *FSM) halt(err error) error {
 	return err
 }
 
-// run applies the units of one entry, until they have cost too much for one. If this process has
-// proposed the entry, the requests that wait for it are ended one by one, and the reads beside it
-// run at their places.
+// run applies the units of one entry until its work budget is exhausted. If this process proposed
+// the entry, run also completes each request as it is applied and executes the inline reads.
 func (f *FSM) run(h *entryHead, units []unit, p *proposal, u *Update) {
-	if len(units) == 0 { // the stamp still counts
+	if len(units) == 0 { // still advance cluster time
 		f.cfg.Store.Update(f.stamp, h.seed, func(*store.Tx) {})
 	}
 	next := 0
@@ -239,14 +235,14 @@ func (f *FSM) run(h *entryHead, units []unit, p *proposal, u *Update) {
 			f.deliver(p, &p.parts[i], step)
 		}
 	}
-	// Other nodes do not know opUnits. So they, too, leave out nothing but requests.
+	// Other nodes do not know opUnits, so they recognize the units that may be deferred by kind.
 	for next < len(units) && (!f.applier.full() || !units[next].isRequest()) {
 		step(nil)
 	}
 }
 
-// deliver applies the requests of one part and ends each. If the entry has cost too much before,
-// the part ends with what was applied.
+// deliver applies and completes the requests of one part. If the entry's work budget runs out, it
+// truncates the part to the requests that were applied.
 func (f *FSM) deliver(p *proposal, t *part, step func(whole *command.Exec) resp.Value) {
 	f.origin, f.applier.onDenied = t.batch.Origin, f.onDenied
 	for i := t.from; i < t.to; i++ {
@@ -282,7 +278,7 @@ func (f *FSM) deliver(p *proposal, t *part, step func(whole *command.Exec) resp.
 // step applies one unit.
 func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	if x.skipped {
-		f.cfg.Store.Update(f.stamp, seed, func(*store.Tx) {}) // the stamp still counts
+		f.cfg.Store.Update(f.stamp, seed, func(*store.Tx) {}) // still advance cluster time
 		return resp.Err(resp.ErrSkipped)
 	}
 	switch x.kind {
@@ -296,7 +292,8 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	reply, events := f.applier.applyUnit(x, f.stamp, seed)
 	f.report(f.origin, events)
 	switch waiting := f.cfg.Store.Waiting() > 0; {
-	case waiting && command.Barred(f.cfg.Store.Import(), f.cfg.Store.Fence()) != nil: // nobody brings elements for them
+	// Writes are disabled, so the waiters would never be served.
+	case waiting && command.Barred(f.cfg.Store.Import(), f.cfg.Store.Fence()) != nil:
 		f.cfg.Store.Update(f.stamp, seed, func(tx *store.Tx) { f.applier.endWaits(tx, store.WaitID{}) })
 	case waiting:
 		f.report(0, f.applier.serve(events, f.stamp, seed))
@@ -305,7 +302,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	switch x.kind {
 	case unitEstablish:
 		f.resize()
-		fallthrough // the first one brings the cluster's settings
+		fallthrough // the first establishing entry carries the cluster's settings
 	case unitSettings:
 		sys := f.system()
 		f.settle(&sys)
@@ -316,8 +313,8 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	return reply
 }
 
-// report tells those who watch what has changed. origin is the connection of this node that did it,
-// 0 for others.
+// report counts events and passes them to the watchers. origin is the local connection that caused
+// them, or 0.
 func (f *FSM) report(origin int64, events []store.Event) {
 	if len(events) == 0 {
 		return
@@ -338,8 +335,8 @@ func (f *FSM) report(origin int64, events []store.Event) {
 	}
 }
 
-// resize gives the store as many databases as the cluster has, if this node was started with
-// another number. There are no keys yet when that is needed.
+// resize adopts the cluster's database count if this node was started with a different one. The
+// store is still empty when that happens.
 func (f *FSM) resize() {
 	sys := f.system()
 	if n := sys.Settings.Databases; n > 0 && n != f.databases() {
@@ -349,9 +346,8 @@ func (f *FSM) resize() {
 	}
 }
 
-// publish announces the applied entry: to the Proposer's gate, to the Sink, to those that wait for the
-// index, and to the Proposer, in this order. So what the Sink changes is in force when those who wait
-// for the entry continue.
+// publish announces an applied entry to the Proposer's gate, the Sink, WaitApplied callers and the
+// Proposer, in that order, so that the Sink's changes are visible to anyone waiting for the entry.
 func (f *FSM) publish(p *proposal, u *Update) {
 	f.account()
 	if u.Establishing && p != nil {
@@ -369,7 +365,6 @@ func (f *FSM) publish(p *proposal, u *Update) {
 	}
 }
 
-// account updates the counts.
 func (f *FSM) account() {
 	f.stats.entries.Add(1)
 	f.stats.commands.Store(f.applier.counts.commands)
@@ -379,8 +374,8 @@ func (f *FSM) account() {
 	f.stats.work.Add(uint64(f.applier.work))
 }
 
-// called passes on what a script has called, if its client is connected to this node. A panic there is a
-// matter of this node: if it undid the script, the nodes would differ.
+// called reports a command run by a local client's script. It recovers from panics, because rolling
+// back the script on this node alone would make the replicas diverge.
 func (f *FSM) called(c *command.Call, reply resp.Value, work int64) {
 	if f.origin == 0 {
 		return
@@ -389,7 +384,7 @@ func (f *FSM) called(c *command.Call, reply resp.Value, work int64) {
 	f.cfg.Called(f.reader, c, reply, work)
 }
 
-// denied passes on an ACL denial inside a script. As in called, a panic must not affect the script.
+// denied reports an ACL denial inside a script. As in called, a panic must not affect the script.
 func (f *FSM) denied(c *command.Call, why acl.Denial, object []byte) {
 	defer f.recoverAccounting(c)
 	f.cfg.Denied(f.origin, c, why, object)
@@ -399,37 +394,37 @@ func (f *FSM) denied(c *command.Call, why acl.Denial, object []byte) {
 func (f *FSM) recoverAccounting(c *command.Call) {
 	if recover() != nil {
 		f.stats.panics.Add(1)
-		f.cfg.Log.Error("accounting for a command of a script panicked", "cmd", c.Spec.FullName(), "place", crash.Place())
+		f.cfg.Log.Error("script command accounting panicked", "cmd", c.Spec.FullName(), "location", crash.Place())
 	}
 }
 
-// panicked counts and logs a panic in a command, without its arguments.
+// panicked counts and logs a panic in a command. The arguments are not logged.
 func (f *FSM) panicked(c *command.Call) {
 	f.stats.panics.Add(1)
 	f.suspect = true
-	f.cfg.Log.Error("command panicked and was undone", "cmd", c.Spec.FullName(), "place", crash.Place(), "index", f.index)
+	f.cfg.Log.Error("command panicked and was rolled back", "cmd", c.Spec.FullName(), "location", crash.Place(), "index", f.index)
 }
 
-// Applied is the index of the last applied log entry. Entries that never reach a state machine are
-// not counted.
+// Applied returns the index of the last applied log entry, ignoring entries that Raft does not pass
+// to the FSM.
 func (f *FSM) Applied() uint64 { return f.mark.index.Load() }
 
-// Answered is an index that covers everything this node has answered. Requests end while their
-// entry is applied, so it is that entry's index, or else Applied.
+// RepliedIndex returns an index that covers every reply this node has sent. Requests complete while
+// their entry is being applied, so it may be ahead of Applied.
 func (f *FSM) Answered() uint64 { return max(f.begun.Load(), f.mark.index.Load()) }
 
-// WaitApplied returns nil once the entry with the index has been applied, or ctx's error.
+// WaitApplied blocks until the entry at index has been applied or ctx is done.
 func (f *FSM) WaitApplied(ctx context.Context, index uint64) error { return f.mark.wait(ctx, index) }
 
-// Instant is the present cluster time in ms, the instant of reads. It never goes back.
+// Now returns the current cluster time in ms, at which reads execute. It never decreases.
 func (f *FSM) Instant() int64 { return f.time.instant() }
 
-// View runs fn with a handle for reading database db at the present instant, and returns the due
-// keys that fn met: see store.Store.View.
+// View runs fn with a reader for database db at the current cluster time and returns the expired
+// keys that fn encountered; see store.Store.View.
 //
 // Any number of cheap reads run concurrently, but expensive ones run one at a time, which bounds
 // their memory and how long a write waits for them. The cost of a read is not known in advance, so
-// fn first runs with a small budget, and runs again in its turn if it exceeds that.
+// fn first runs with a small budget and is rerun as an expensive read if it exceeds that.
 func (f *FSM) View(db int, fn func(r *store.Reader)) []store.ExpiredKey {
 	if victims, ok := f.cfg.Store.TryView(f.time.instant(), db, fn); ok {
 		return victims
@@ -449,10 +444,10 @@ func (f *FSM) ViewFrozen(fn func(view *store.Frozen)) {
 	fn(view)
 }
 
-// Freeze returns a view of the present state, which the caller releases. Its instant is that of
-// View, so that it lists no key that a read has hidden. On the master its instant is the last
-// stamp: keys that are due then are due for every later master too, while later ones count only
-// once their removal is committed.
+// Freeze returns a frozen view of the current state, which the caller must release. On a replica
+// the view uses the current cluster time, like View, so it never lists a key that a read has
+// hidden. On the master it uses the last applied timestamp: keys expired by then are expired for
+// every later master too, while others disappear only once their removal is committed.
 func (f *FSM) Freeze() *store.Frozen {
 	view := f.cfg.Store.Freeze()
 	if f.time.leading.Load() {
@@ -461,7 +456,8 @@ func (f *FSM) Freeze() *store.Frozen {
 	return view.At(f.time.instant())
 }
 
-// Digest is the digest of the logical state. Nodes that applied the same entries have equal ones.
+// Digest returns a checksum of the logical state. It is equal on nodes that applied the same
+// entries.
 func (f *FSM) Digest() uint64 { return f.cfg.Store.Digest() }
 
 func (f *FSM) system() (sys store.System) {
@@ -474,19 +470,19 @@ func (f *FSM) databases() (n int) {
 	return n
 }
 
-// Stats are counts since the start, for INFO and metrics.
+// Stats holds counters since startup, for INFO and metrics.
 type Stats struct {
-	Entries  uint64 // applied
-	Commands uint64 // applied, transactions' commands included
-	Reads    uint64 // that ran beside an entry
-	Expired  uint64 // keys removed because their deadline had come
-	Evicted  uint64 // keys removed because memory was short
-	Panics   uint64 // in commands, contained
-	Steps    uint64 // of cluster time to that of a majority of wall clocks
-	Work     uint64 // that applying the entries took: a million is about a millisecond
+	Entries  uint64 // entries applied
+	Commands uint64 // commands applied, including those in transactions
+	Reads    uint64 // inline reads
+	Expired  uint64 // keys expired
+	Evicted  uint64 // keys evicted
+	Panics   uint64 // recovered panics in commands
+	Steps    uint64 // large corrections of cluster time toward the majority of wall clocks
+	Work     uint64 // work spent applying entries; a million is about 1 ms
 }
 
-// Stats returns the counts.
+// Stats returns the FSM's counters.
 func (f *FSM) Stats() Stats {
 	_, steps := f.time.figures()
 	return Stats{
@@ -501,10 +497,10 @@ func (f *FSM) Stats() Stats {
 	}
 }
 
-// fsmStats are the counts for readers. They are updated once per entry.
+// fsmStats holds the counters that Stats reads. They are updated once per entry.
 type fsmStats struct{ entries, commands, reads, expired, evicted, panics, work atomic.Uint64 }
 
-// mark is the applied index, with those that wait for it. Safe for concurrent use.
+// watermark is an applied index that can be waited on. It is safe for concurrent use.
 type mark struct {
 	index atomic.Uint64
 	mu    sync.Mutex
@@ -516,7 +512,7 @@ type wait struct {
 	done  chan struct{}
 }
 
-// reach moves the mark and wakes those that waited for it.
+// advance sets the index and wakes the goroutines waiting for it.
 func (m *mark) reach(index uint64) {
 	m.mu.Lock()
 	m.index.Store(index)

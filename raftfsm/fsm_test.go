@@ -12,28 +12,25 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Property: a batch's replies are those of its commands run in order, including the reads between
-// writes.
-func TestBatchRunsInOrderWithReadsAtTheirPlaces(t *testing.T) {
+func TestBatchRunsInOrderWithInlineReads(t *testing.T) {
 	r := newMaster(t)
 	b := r.submit(get("k"), set("k", "1"), get("k"), incr("k"), get("k"), req(raftfsm.SpecDel, "k"), get("k"))
 	wantEndings(t, b, null, ok, "$1\r\n1\r\n", ":2\r\n", "$1\r\n2\r\n", ":1\r\n", null)
-	eventually(t, "all are counted", func() bool {
+	eventually(t, "all commands are counted", func() bool {
 		s := r.fsm.Stats()
 		return s.Commands == 3 && s.Reads == 4
 	})
 }
 
-// Property: a batch of reads alone is answered too: its place is an entry
-// without commands.
-func TestBatchOfReadsAloneIsAnswered(t *testing.T) {
+// A batch of reads is executed inline with an empty entry.
+func TestReadOnlyBatchCompletes(t *testing.T) {
 	r := newMaster(t)
 	wantEndings(t, r.submit(get("k"), req(raftfsm.SpecLen)), null, ":0\r\n")
 }
 
-// Property: P6. All nodes that apply the same entries have the same digest. Some of the commands
-// draw random numbers or panic.
-func TestReplicaOfTheLogHasTheSameDigest(t *testing.T) {
+// Nodes that apply the same entries have the same digest, even if commands use randomness or panic
+// (P6).
+func TestSameLogGivesSameDigest(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Keep()
 	r.submit(set("a", "1"), req(raftfsm.SpecRandom, "b"), req(raftfsm.SpecRandom, "c"), req(raftfsm.SpecBoom, "a"))
@@ -60,12 +57,12 @@ func TestReplicaOfTheLogHasTheSameDigest(t *testing.T) {
 		}
 	}
 	if r.value("b") == r.value("c") {
-		t.Fatal("two commands of one entry drew the same number")
+		t.Fatal("two commands in one entry got the same random number")
 	}
 }
 
-// Property: a panic in a command undoes only that command, is answered as an internal error, and
-// does not stop the others, on every node alike.
+// A panicking command is rolled back and returns an internal error without affecting other
+// commands.
 func TestPanicIsContained(t *testing.T) {
 	r := newMaster(t)
 	internal := "-ERR internal error\r\n"
@@ -85,8 +82,7 @@ func TestPanicIsContained(t *testing.T) {
 	}
 }
 
-// Property: a transaction runs only if its watched keys are as they were; a key
-// that has become due counts as changed.
+// A transaction runs only if its watched keys are unchanged. Expiration counts as a change.
 func TestExecComparesWatchedVersions(t *testing.T) {
 	r := newMaster(t)
 	version := func(key string) (v uint64) {
@@ -116,9 +112,9 @@ func TestExecComparesWatchedVersions(t *testing.T) {
 	}
 }
 
-// Property: P4. Inside apply a key that is due at the stamp is removed on touch, with its event. To
-// a read beside the entry it is absent, and no later read shows it again.
-func TestDueKeyIsGoneInApply(t *testing.T) {
+// A write removes a key that has expired by the entry's timestamp and emits its event. An inline
+// read sees the key as absent, and so do all later reads (P4).
+func TestExpiredKeyIsAbsentDuringApply(t *testing.T) {
 	r := newMaster(t)
 	end := r.fsm.Instant() + 1000
 	r.submit(setUntil("touched", end), setUntil("read", end))
@@ -131,23 +127,23 @@ func TestDueKeyIsGoneInApply(t *testing.T) {
 	wantEndings(t, r.submit(req(raftfsm.SpecExpire, "read", "0"), get("read")), ":0\r\n", null)
 }
 
-// Property: a stamp below an earlier one counts as the earlier one.
-func TestStampNeverGoesBack(t *testing.T) {
+// An entry with an older timestamp is applied at the highest timestamp seen so far.
+func TestTimestampNeverDecreases(t *testing.T) {
 	r := newFSM(t)
 	r.apply(1, raftfsm.Entry(5000, 1, setUntil("k", 6000)))
 	r.apply(2, raftfsm.Entry(7000, 1))
 	r.apply(3, raftfsm.Entry(5500, 1, incr("k")))
 	if got := r.value("k"); got != "1" {
-		t.Fatalf("k is %q: a key that was due came back", got)
+		t.Fatalf("k is %q: an expired key reappeared", got)
 	}
 	if r.fsm.Instant() < 7000 {
-		t.Fatalf("instant %d", r.fsm.Instant())
+		t.Fatalf("cluster time is %d", r.fsm.Instant())
 	}
 }
 
-// Property: a node stops before applying an entry it does not understand, says
-// so once, and applies nothing after it.
-func TestEntryThatIsNotUnderstoodStopsTheNode(t *testing.T) {
+// The FSM halts before an entry that it cannot decode, reports the error, and applies nothing
+// afterward.
+func TestUndecodableEntryHaltsFSM(t *testing.T) {
 	good := raftfsm.Entry(1000, 1, set("k", "v"))
 	newer := slices.Clone(good)
 	newer[0]++
@@ -175,15 +171,14 @@ func TestEntryThatIsNotUnderstoodStopsTheNode(t *testing.T) {
 			t.Errorf("%s: got %v, reported %v", name, err, r.fatal)
 		}
 		if r.apply(2, good) == nil || r.fsm.Applied() != 0 || r.fsm.Digest() != before {
-			t.Errorf("%s: went on", name)
+			t.Errorf("%s: the FSM kept applying entries", name)
 		}
 		if _, err := r.fsm.Snapshot(); err == nil {
-			t.Errorf("%s: a stopped node took a snapshot", name)
+			t.Errorf("%s: a halted FSM took a snapshot", name)
 		}
 	}
 }
 
-// Property: a database the store does not have is an error, not a panic.
 func TestUnknownDatabaseIsAnError(t *testing.T) {
 	r := newMaster(t)
 	bad := set("k", "v")
@@ -191,7 +186,7 @@ func TestUnknownDatabaseIsAnError(t *testing.T) {
 	wantEndings(t, r.submit(bad, set("k", "v")), "-ERR DB index is out of range\r\n", ok)
 }
 
-// Property: nothing in the store aliases the entry: raft's memory can be freed.
+// The store must not alias the entry, so that Raft's memory can be freed.
 func TestStateDoesNotAliasTheEntry(t *testing.T) {
 	r := newFSM(t)
 	data := raftfsm.Entry(1000, 1, set("key", "value"), transaction(nil, set("other", "thing")))
@@ -204,8 +199,7 @@ func TestStateDoesNotAliasTheEntry(t *testing.T) {
 	}
 }
 
-// Property: the Sink hears of every entry once, in order, and of what it needs.
-func TestSinkHearsEveryEntryInOrder(t *testing.T) {
+func TestSinkReceivesEveryEntryInOrder(t *testing.T) {
 	r := newMaster(t)
 	for range 20 {
 		r.submit(set("k", "v"))
@@ -223,7 +217,7 @@ func TestSinkHearsEveryEntryInOrder(t *testing.T) {
 	}
 }
 
-// Property: WaitApplied returns when the index is reached, and gives up with ctx.
+// WaitApplied returns when the index is reached or the context is canceled.
 func TestWaitAppliedWaitsForTheIndex(t *testing.T) {
 	r := newFSM(t)
 	done := make(chan error, 1)
@@ -245,12 +239,11 @@ func TestWaitAppliedWaitsForTheIndex(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	if err := r.fsm.WaitApplied(ctx, 3); err != nil {
-		t.Fatal("an index already reached needs no waiting")
+		t.Fatal("WaitApplied failed for an index that is already applied")
 	}
 }
 
-// Property: the first establishing entry gives the store as many databases as
-// the cluster has, whatever the node was started with.
+// The first establishing entry sets the database count, overriding the node's own configuration.
 func TestFirstEstablishingEntrySeedsTheState(t *testing.T) {
 	r := newFSM(t)
 	few := settings

@@ -9,15 +9,14 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Establish proposes the establishing entry of this node as leader of term. It returns nil
-// once the entry has been applied here as an entry of that term: from then on the gate is open
-// and the Proposer takes requests. Any other result leaves the gate shut. If the gate is open
-// for the term already, nothing is proposed.
+// Establish proposes this node's establishing entry for term. It returns nil once the entry has
+// been applied locally in that term, which opens the gate: the Proposer then accepts requests. On
+// error the gate stays closed. Establish does nothing if the gate is already open for term.
 func (p *Proposer) Establish(ctx context.Context, term uint64) error {
 	if p.Established() == term {
 		return nil
 	}
-	p.StepDown() // an earlier term may have left something behind
+	p.StepDown() // discard anything left over from an earlier term
 
 	x := newOp(unitEstablish)
 	x.term = term
@@ -41,8 +40,8 @@ func (p *Proposer) Establish(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// opened is called by the FSM when it has applied an establishing entry of this process, in
-// the given term. It opens the gate unless that was shut since the entry was proposed.
+// opened is called by the FSM after it applies an establishing entry of this process in term. It
+// opens the gate, unless the gate was closed after the entry was proposed.
 func (p *Proposer) opened(f *proposal, term uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,15 +53,15 @@ func (p *Proposer) opened(f *proposal, term uint64) {
 	wake.Notify(p.due)
 }
 
-// StepDown shuts the gate at once. Requests that wait are refused. Those that raft has, and
-// that are not being applied, are in doubt. The next Establish opens the gate.
+// StepDown closes the gate immediately. Queued requests are rejected; those already handed to Raft
+// and not yet being applied are in doubt. The next Establish reopens the gate.
 func (p *Proposer) StepDown() {
 	p.mu.Lock()
 	left := p.shutLocked()
 	var flying []*proposal
 	for _, f := range p.mu.flying {
 		switch {
-		case !f.sent: // Run notices before it sends it
+		case !f.sent: // Run will see the new epoch before sending it
 			flying = append(flying, f)
 		case f.give():
 			f.timer.Stop()
@@ -74,8 +73,8 @@ func (p *Proposer) StepDown() {
 	p.endLeftovers(left)
 }
 
-// shut shuts the gate if it has not been shut since era, and refuses requests that wait. Those
-// that raft has end as raft says.
+// closeGate closes the gate and rejects queued requests, unless the gate was already closed since
+// epoch. Raft determines the outcome of proposals in flight.
 func (p *Proposer) shut(era uint64) {
 	p.mu.Lock()
 	var left leftovers
@@ -86,14 +85,14 @@ func (p *Proposer) shut(era uint64) {
 	p.endLeftovers(left)
 }
 
-// leftovers are what must be ended when the gate is shut.
+// leftovers holds the work that must be failed after the gate closes.
 type leftovers struct {
 	queue  []queued
 	ops    []*op
-	flying []*proposal // given up
+	flying []*proposal // already abandoned
 }
 
-// shutLocked shuts the gate and returns what waited for it.
+// closeGateLocked closes the gate and returns everything that was queued.
 func (p *Proposer) shutLocked() leftovers {
 	p.mu.open, p.mu.evict, p.mu.behind = false, false, false
 	p.mu.turns = turns{}
@@ -108,7 +107,7 @@ func (p *Proposer) shutLocked() leftovers {
 	return left
 }
 
-// endLeftovers refuses what has waited. What raft has is in doubt.
+// failLeftovers rejects queued work and completes the proposals in flight as in doubt.
 func (p *Proposer) endLeftovers(left leftovers) {
 	for _, q := range left.queue {
 		p.refuse(q.part)
@@ -122,9 +121,9 @@ func (p *Proposer) endLeftovers(left leftovers) {
 	}
 }
 
-// Expire commits the removal of the victims, at most 512 in one entry, and returns nil once it
-// is applied here. Victims of several calls share entries. A victim whose deadline has
-// changed, or that is not due yet, stays.
+// Expire commits the removal of keys, at most 512 per entry, and returns nil once it is applied
+// locally. Concurrent calls share entries. A key is not removed if its expire time has changed or
+// has not been reached.
 func (p *Proposer) Expire(ctx context.Context, victims []store.ExpiredKey) error {
 	ops := ticksOf(victims)
 	p.mu.Lock()
@@ -143,24 +142,24 @@ func (p *Proposer) Expire(ctx context.Context, victims []store.ExpiredKey) error
 	return nil
 }
 
-// PutMember records m for the node m.ID, and returns nil once that is applied here.
+// PutMember records m for node m.ID and waits until that is applied locally.
 func (p *Proposer) PutMember(ctx context.Context, m store.Member) error {
 	return p.put(ctx, appendMember([]byte{byte(unitMember)}, m))
 }
 
-// PutSettings changes the replicated settings, all but the number of databases, and returns
-// nil once that is applied here. They must be valid.
+// PutSettings replaces the replicated settings, except for the database count, and waits until that
+// is applied locally. The settings must be valid.
 func (p *Proposer) PutSettings(ctx context.Context, s store.Settings) error {
 	return p.put(ctx, appendSettings([]byte{byte(unitSettings)}, s))
 }
 
-// PutHealth records the health of all nodes, and returns nil once that is applied here.
+// PutHealth records the health of all nodes and waits until that is applied locally.
 func (p *Proposer) PutHealth(ctx context.Context, health map[string]store.Health) error {
 	return p.put(ctx, appendHealth([]byte{byte(unitHealth)}, health))
 }
 
-// RaiseLevel raises the cluster's apply level, and returns nil once that is applied here. Every
-// node must know the level: one that does not stops before it applies the entry.
+// RaiseLevel raises the cluster's apply level and waits until that is applied locally. Every node
+// must support the level; a node that does not will stop before applying the entry.
 func (p *Proposer) RaiseLevel(ctx context.Context, level int) error {
 	if level > Level || level <= p.cfg.FSM.Level() {
 		return fmt.Errorf("apply level %d is not between %d and %d", level, p.cfg.FSM.Level()+1, Level)
@@ -170,14 +169,14 @@ func (p *Proposer) RaiseLevel(ctx context.Context, level int) error {
 	return p.carryOut(ctx, x)
 }
 
-// put has an encoded unit applied.
+// put commits an encoded unit.
 func (p *Proposer) put(ctx context.Context, unit []byte) error {
 	x := newOp(unitKind(unit[0]))
 	x.unit = unit
 	return p.carryOut(ctx, x)
 }
 
-// carryOut has an encoded operation applied.
+// execute queues an encoded operation and waits for its result.
 func (p *Proposer) carryOut(ctx context.Context, x *op) error {
 	x.size = len(x.unit)
 	p.mu.Lock()
@@ -200,7 +199,7 @@ func (p *Proposer) wait(ctx context.Context, x *op) error {
 	}
 }
 
-// Established is the term for which the gate is open, 0 while it is shut.
+// Established returns the term for which the gate is open, or 0 if it is closed.
 func (p *Proposer) Established() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,14 +9,13 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// healthOf is what a state has recorded.
+// recordedHealth returns the node health in the replicated state.
 func (r *rig) healthOf() (health map[string]store.Health) {
 	r.fsm.View(0, func(rd *store.Reader) { health = rd.System().Health })
 	return health
 }
 
-// A master records the health of all nodes at once.
-// Snapshots carry it, and the digest is of it.
+// PutHealth replaces the health of all nodes. Snapshots and the digest include it.
 func TestHealthIsRecorded(t *testing.T) {
 	r := newMaster(t)
 	first := map[string]store.Health{"n1": {Process: 7}, "n2": {Down: true, Deposed: true, Process: 1 << 63}}
@@ -25,32 +24,31 @@ func TestHealthIsRecorded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := r.healthOf(); !maps.Equal(got, first) || r.fsm.Digest() == before {
-		t.Errorf("recorded is %v", got)
+		t.Errorf("recorded health: %v", got)
 	}
 	if u := r.heard(2); !u[1].SystemChanged {
-		t.Error("the sink does not hear of it")
+		t.Error("the sink was not notified of the health change")
 	}
 	twin := newFSM(t)
 	if err := twin.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
 	if got := twin.healthOf(); !maps.Equal(got, first) || twin.fsm.Digest() != r.fsm.Digest() {
-		t.Errorf("restored is %v", got)
+		t.Errorf("restored health: %v", got)
 	}
 	if err := r.prop.PutHealth(t.Context(), map[string]store.Health{"n3": {}}); err != nil {
 		t.Fatal(err)
 	}
 	if got := r.healthOf(); len(got) != 1 {
-		t.Errorf("another record is added instead of taking its place: %v", got)
+		t.Errorf("health was merged instead of replaced: %v", got)
 	}
 	r.prop.StepDown()
 	if err := r.prop.PutHealth(t.Context(), first); !errors.Is(err, raftfsm.ErrRefused) {
-		t.Errorf("no master any more: %v", err)
+		t.Errorf("after stepping down: %v", err)
 	}
 }
 
-// An establishing entry says whose it is, and records with the same entry how the new
-// master sees the nodes.
+// An establishing entry names the new master and records its view of the nodes' health.
 func TestEstablishingEntryRecordsHealth(t *testing.T) {
 	seen := map[string]store.Health{"n1": {Process: 1}, "n2": {Down: true, Deposed: true}}
 	r := newMaster(t, func(c *raftfsm.ProposerConfig) { c.Health = func() map[string]store.Health { return seen } })
@@ -60,14 +58,14 @@ func TestEstablishingEntryRecordsHealth(t *testing.T) {
 	r.prop.StepDown()
 	r.establish(r.loop.Elect())
 	if got := r.healthOf(); !maps.Equal(got, seen) {
-		t.Errorf("recorded is %v", got)
+		t.Errorf("recorded health: %v", got)
 	}
 	u := r.heard(2)
 	if last := u[len(u)-1]; last.Index != 2 || last.Master != "n1" || !last.Establishing {
-		t.Errorf("the sink heard %+v", u)
+		t.Errorf("the sink received %+v", u)
 	}
 	r.submit(set("a", "1"))
 	if got := r.heard(3); got[2].Master != "" {
-		t.Errorf("another entry is %s's", got[2].Master)
+		t.Errorf("an ordinary entry names master %s", got[2].Master)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// smallEntry is an entry with a unit of every kind and no long value.
+// smallEntry returns an entry with several kinds of units and no long values.
 func smallEntry() []byte {
 	reqs := []command.Request{
 		{Call: command.Call{Spec: SpecSet, DB: 3, Args: words("SET", "key", "v")}},
@@ -38,8 +38,8 @@ func smallEntry() []byte {
 	return data
 }
 
-// hostileNumbers are encoded numbers that a length, a count or a database must not
-// be trusted with, and encodings that no encoder writes.
+// hostileNumbers returns varints that are dangerous as a length, count or database number, and some
+// invalid encodings.
 func hostileNumbers() [][]byte {
 	var list [][]byte
 	for _, n := range []uint64{
@@ -50,8 +50,8 @@ func hostileNumbers() [][]byte {
 	return append(list, []byte{0x80, 0x00}, bytes.Repeat([]byte{0xff}, 11), bytes.Repeat([]byte{0x80}, 9))
 }
 
-// hostileEntries calls try with entries in which a hostile number stands at each
-// place in turn, instead of a byte or between two.
+// hostileEntries calls try with entries in which each hostile number replaces, or is inserted
+// before, each byte in turn.
 func hostileEntries(try func(what string, data []byte)) {
 	sound := smallEntry()
 	for at := range sound {
@@ -59,15 +59,14 @@ func hostileEntries(try func(what string, data []byte)) {
 			for instead := range 2 {
 				data := append(bytes.Clone(sound[:at]), number...)
 				data = append(data, sound[at+instead:]...)
-				try(fmt.Sprintf("%x at byte %d, instead of %d", number, at, instead), data)
+				try(fmt.Sprintf("%x at byte %d, replacing %d bytes", number, at, instead), data)
 			}
 		}
 	}
 }
 
-// Property: P7. Whatever number stands in an entry, decoding it ends with an error
-// or with units that encode to the same bytes, and takes no more memory than a small
-// multiple of the entry.
+// Whatever numbers an entry contains, decoding either fails or round-trips, and allocates no more
+// than a small multiple of the entry's size (P7).
 func TestHostileNumbersInEntries(t *testing.T) {
 	x := newEntryDecoder(Lookup)
 	tried, accepted := 0, 0
@@ -78,7 +77,7 @@ func TestHostileNumbersInEntries(t *testing.T) {
 		h, units, err := x.decode(data)
 		switch {
 		case err == nil && !bytes.Equal(encodeUnits(h, units), data):
-			t.Errorf("%s: taken for another entry", what)
+			t.Errorf("%s: re-encoded entry differs", what)
 		case err == nil:
 			accepted++
 		case !errors.Is(err, ErrBadEntry) && !errors.Is(err, ErrNewerEntry) && !errors.Is(err, ErrObsolete):
@@ -87,18 +86,17 @@ func TestHostileNumbersInEntries(t *testing.T) {
 	})
 	runtime.ReadMemStats(&after)
 	used := int(after.TotalAlloc-before.TotalAlloc) / tried
-	t.Logf("%d entries, %d of them taken, %d bytes of memory each", tried, accepted, used)
+	t.Logf("%d entries, %d accepted, %d bytes allocated per entry", tried, accepted, used)
 	if accepted < 100 || accepted > tried/4 {
-		t.Errorf("%d of %d were taken: the test shows little", accepted, tried)
+		t.Errorf("%d of %d entries accepted: the test is not meaningful", accepted, tried)
 	}
 	if used > 50*len(smallEntry()) {
-		t.Errorf("%d bytes of memory for an entry of %d", used, len(smallEntry()))
+		t.Errorf("allocated %d bytes for an entry of %d bytes", used, len(smallEntry()))
 	}
 }
 
-// Property: P6, P7. An entry that can be decoded can be applied, whatever it holds,
-// and means the same to every node.
-func TestHostileEntriesMeanTheSameEverywhere(t *testing.T) {
+// Any entry that decodes can be applied, with the same result on every node (P6, P7).
+func TestHostileEntriesApplyDeterministically(t *testing.T) {
 	a, b := newQuiet(), newQuiet()
 	x := newEntryDecoder(Lookup)
 	index := uint64(0)

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// importRig is a master whose cluster follows a Redis.
+// importRig is a master whose cluster is importing from a Redis server.
 type importRig struct {
 	*rig
 	table *command.Table
@@ -40,7 +40,7 @@ func newImportRig(t *testing.T) *importRig {
 	return r
 }
 
-// begin has the cluster, which has no import, follow a Redis.
+// begin starts an import.
 func (r *importRig) begin() {
 	r.t.Helper()
 	wantEndings(r.t, r.submit(r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportFollowing, Source: "old:6379"}))), ok)
@@ -50,7 +50,7 @@ func (r *importRig) request(user string, args [][]byte) command.Request {
 	r.t.Helper()
 	spec := r.table.ByName(string(args[0]))
 	if spec == nil {
-		r.t.Fatalf("there is no %s", args[0])
+		r.t.Fatalf("unknown command %s", args[0])
 	}
 	return command.Request{Call: command.Call{Spec: spec, Args: args, User: user}}
 }
@@ -62,15 +62,15 @@ func effects(lines ...string) (list []command.Effect) {
 	return list
 }
 
-// step is the next step of the import, which carries out some commands.
+// step returns the next import step, which executes the given commands.
 func (r *importRig) step(offset int64, lines ...string) command.Request {
 	r.t.Helper()
 	return r.request("", command.ImportStep(r.store.Import().Change, command.Progress{Offset: offset}, effects(lines...)...))
 }
 
-// P1, P6: a step of an import happens once, whatever is sent again, and either all of its commands are
-// carried out or none. The other nodes and snapshots have the same.
-func TestStepsOfAnImportHappenOnce(t *testing.T) {
+// An import step is applied atomically and only once, even if it is resent. Other nodes and
+// snapshots end up with the same state (P1, P6).
+func TestImportStepsApplyExactlyOnce(t *testing.T) {
 	r := newImportRig(t)
 	first := r.step(10, "incr n", "incr n")
 	wantEndings(t, r.submit(first, first), ok, moved)
@@ -87,14 +87,15 @@ func TestStepsOfAnImportHappenOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	if twin.fsm.Digest() != r.fsm.Digest() || twin.store.Import().Encode() != r.store.Import().Encode() {
-		t.Error("a snapshot has another import")
+		t.Error("the restored import state differs")
 	}
 	r.replay(r.table)
 }
 
-// P1: the source has carried out a transaction already, so the cluster cannot refuse it for what it costs. One
-// RENAME of a large set there is a transaction that adds its members here.
-func TestStepsOfAnImportMayCostMuch(t *testing.T) {
+// The source has already executed the transaction, so the cluster cannot reject it as too expensive
+// (P1). A single RENAME of a large set on the source arrives as a transaction that adds all its
+// members.
+func TestImportStepsAreExemptFromWorkLimit(t *testing.T) {
 	testkit.NoRace(t)
 	r := newImportRig(t)
 	lines := []string{"del s"}
@@ -110,9 +111,9 @@ func TestStepsOfAnImportMayCostMuch(t *testing.T) {
 	r.replay(r.table)
 }
 
-// P4, P6: a Redis that lets a script set a deadline before 1970 sends it as it is. The key has ended, and
-// other nodes can read the snapshots.
-func TestDeadlinesOfAnImportMayBeBefore1970(t *testing.T) {
+// Redis replicates a script's expire time before 1970 unchanged. The key expires, and snapshots
+// remain readable (P4, P6).
+func TestImportAcceptsExpireTimesBefore1970(t *testing.T) {
 	r := newImportRig(t)
 	wantEndings(t, r.submit(r.step(1, "set a v", "pexpireat a -5", "set b v", "expireat b 0", "set c v", "expire c -1", "copy a d")), ok)
 	for _, key := range []string{"a", "b", "c", "d"} {
@@ -125,14 +126,14 @@ func TestDeadlinesOfAnImportMayBeBefore1970(t *testing.T) {
 		t.Fatal(err)
 	}
 	if twin.fsm.Digest() != r.fsm.Digest() {
-		t.Error("the restored state has another digest")
+		t.Error("the restored digest differs")
 	}
 	r.replay(r.table)
 }
 
-// P1, P4: while the cluster follows a Redis its keys do not expire: the Redis may have prolonged them.
-// Afterwards they do.
-func TestKeysOfAnImportEndWhenTheRedisSaysSo(t *testing.T) {
+// Keys are not removed by expiration during an import, because the source may have extended their
+// TTLs. They expire normally afterward (P1, P4).
+func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	r := newImportRig(t)
 	end := r.fsm.Instant() + 100
 	until := fmt.Sprint(end)
@@ -147,23 +148,23 @@ func TestKeysOfAnImportEndWhenTheRedisSaysSo(t *testing.T) {
 	late := fmt.Sprint(end + 1)
 	wantEndings(t, r.submit(r.step(2, "persist kept", "pexpireat prolonged "+fmt.Sprint(end+10_000), "set late v pxat "+late, "persist late")), ok)
 	if victims, _ := r.store.Due(nil, r.fsm.Instant(), 10); len(victims) > 0 {
-		t.Errorf("%v are due", victims)
+		t.Errorf("%v are reported as expired", victims)
 	}
 	if r.value("kept") != "v" || r.value("prolonged") != "v" || r.value("late") != "v" {
-		t.Error("a key is gone that the Redis has prolonged")
+		t.Error("a key whose TTL the source extended is missing")
 	}
 	done := *r.store.Import()
 	done.Phase = store.ImportDone
 	wantEndings(t, r.submit(r.request("", command.ImportSet(done.Change, &done))), ok)
 	if victims, _ := r.store.Due(nil, r.fsm.Instant(), 10); len(victims) != 1 || victims[0].Key != "due" {
-		t.Errorf("%v are due after the import, want the key that nobody has prolonged", victims)
+		t.Errorf("%v are expired after the import, want only the key whose TTL was not extended", victims)
 	}
 	r.replay(r.table)
 }
 
-// P1: while the cluster follows a Redis nobody else changes a key, not even by a script, a transaction
-// or an eviction. An import never begins on top of keys.
-func TestOnlyTheRedisWritesDuringAnImport(t *testing.T) {
+// During an import only the source can modify keys; client commands, scripts and transactions are
+// rejected. An import cannot start on a non-empty cluster (P1).
+func TestOnlySourceWritesDuringImport(t *testing.T) {
 	r := newImportRig(t)
 	wantEndings(t, r.submit(r.step(1, "set k v")), ok)
 	write, script := call(t, r.table, "set k other"), words(t, r.table, "eval", "return redis.pcall('set', 'k', 'other').err", "0")
@@ -180,25 +181,26 @@ func TestOnlyTheRedisWritesDuringAnImport(t *testing.T) {
 	r.replay(r.table)
 }
 
-// A call that waits when an import begins ends, as on a server that becomes a replica: nobody would give
-// it what the Redis puts there.
-func TestNobodyWaitsDuringAnImport(t *testing.T) {
+// Starting an import releases blocked clients, as Redis does when it becomes a replica, because
+// imported elements would never be delivered to them.
+func TestImportReleasesWaiters(t *testing.T) {
 	r := newImportRig(t)
 	wantEndings(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
 	wait := call(t, r.table, "blpop q 0")
 	wait.Wait = store.WaitID{Process: 1, Seq: 1}
 	if r.submit(wait); r.store.Waiting() != 1 {
-		t.Fatal("the call does not wait")
+		t.Fatal("the command did not block")
 	}
 	r.begin()
 	if r.store.Waiting() != 0 {
-		t.Error("the call still waits")
+		t.Error("the waiter is still blocked")
 	}
 	r.replay(r.table)
 }
 
-// The stream of a Redis brings data. A client of that Redis must not become a user of the cluster by it.
-func TestNoRedisMakesUsers(t *testing.T) {
+// The replication stream imports only data, so a client of the source cannot use it to create a
+// user in the cluster.
+func TestImportCannotCreateUsers(t *testing.T) {
 	r := newImportRig(t)
 	r.submit(r.request("", bytes.Fields([]byte(strings.Join(command.ShareUsers(command.UsersMissing, nil), " ")))))
 	got := endings(r.submit(r.step(1, "acl setuser eve on nopass +@all ~*")))
@@ -207,9 +209,9 @@ func TestNoRedisMakesUsers(t *testing.T) {
 	}
 }
 
-// P6: the master has a newer release than the others, and knows a command of the Redis that they refuse. So it refuses
-// that, too, until all nodes have the apply level of the command.
-func TestNodesOfTwoReleasesImportTheSame(t *testing.T) {
+// A master with a newer release rejects a source command that the other nodes do not support, until
+// the cluster reaches that command's apply level (P6).
+func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 	r := newImportRig(t)
 	got := endings(r.submit(r.step(1, "set k v", "next")))
 	if !strings.Contains(got[0], "next, which has no counterpart") || r.value("k") != null {
@@ -217,9 +219,9 @@ func TestNodesOfTwoReleasesImportTheSame(t *testing.T) {
 	}
 }
 
-// P1: a restored cluster is another one. It takes writes, and does not cut over from a Redis or close the
-// clients there.
-func TestRestoredClustersImportNothing(t *testing.T) {
+// A restored cluster is a new cluster: it accepts writes and must not cut over from the original's
+// source or disconnect its clients (P1).
+func TestRestoredClusterHasNoImport(t *testing.T) {
 	r := newImportRig(t)
 	wantEndings(t, r.submit(r.step(1, "set k v")), ok)
 	past := raftfsm.NewReplay(r.table.ByName, quiet(), raftfsm.Wanted{At: r.fsm.Instant()})
@@ -237,6 +239,6 @@ func TestRestoredClustersImportNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if now := again.store.Import(); now != nil {
-		t.Errorf("it has the import %+v", *now)
+		t.Errorf("the restored cluster has import %+v", *now)
 	}
 }

@@ -29,7 +29,7 @@ func (f onRead) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// follower returns a state machine with one key.
+// follower returns an FSM with one key.
 func follower(t *testing.T) *rig {
 	t.Helper()
 	r := newFSM(t)
@@ -37,7 +37,7 @@ func follower(t *testing.T) *rig {
 	return r
 }
 
-// putWideHash stores a hash with n fields of 64 KiB that have a deadline.
+// putWideHash stores a hash with n expiring fields of 64 KiB each.
 func putWideHash(s *store.Store, n int, deadline int64) {
 	s.Update(0, 0, func(tx *store.Tx) {
 		tx.Begin(0)
@@ -76,13 +76,13 @@ func TestInstallDropsTheOldKeysBeforeLoading(t *testing.T) {
 	}
 }
 
-// A damaged snapshot is refused while the old keys are still there.
+// A corrupt snapshot is rejected before the old keys are dropped.
 func TestInstallVerifiesBeforeDropping(t *testing.T) {
 	leader := filled(t)
 	good := leader.snapshot()
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)/2] ^= 1
-	leader.alone(func() { // corrupts the leader's memory, so the checksums are right
+	leader.alone(func() { // corrupt the leader's memory, so that the checksums are valid
 		leader.store.Update(0, 0, func(tx *store.Tx) {
 			tx.Begin(0)
 			tx.Peek([]byte("k")).Value().Bytes()[0] ^= 1
@@ -110,7 +110,7 @@ func TestFailedLoadStopsTheNode(t *testing.T) {
 	}
 }
 
-// The load does not begin while a frozen view keeps the old keys in memory.
+// Loading does not start while a frozen view pins the old keys in memory.
 func TestInstallWaitsForFrozenViews(t *testing.T) {
 	r, stream := follower(t), filled(t).snapshot()
 	view, released := r.store.Freeze(), make(chan struct{})

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P7: however many clients send expensive reads, only one of them runs at a time.
+// However many clients send expensive reads, only one runs at a time (P7).
 func TestExpensiveReadsRunOneAtATime(t *testing.T) {
 	r := newProduct(t, product(t))
 	var running, most atomic.Int64
@@ -39,9 +39,9 @@ func TestExpensiveReadsRunOneAtATime(t *testing.T) {
 	}
 }
 
-// P7: the replies that scripts make for one pipeline are not all in memory at the same time. What comes
-// behind much of them is refused, to be sent again.
-func TestLongRepliesOfScriptsPutOffTheRest(t *testing.T) {
+// The memory held by a pipeline's script replies is bounded: once it exceeds the limit, the
+// remaining requests are rejected so that they can be resubmitted (P7).
+func TestLargeScriptRepliesDeferRestOfPipeline(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
 	var requests []command.Request
@@ -55,13 +55,13 @@ func TestLongRepliesOfScriptsPutOffTheRest(t *testing.T) {
 			held += len(q.Reply.Bytes())
 			done++
 		} else if q.Outcome != command.Refused || string(q.Reply.Bytes()) != string(resp.ErrPutOff) {
-			t.Errorf("request %d ended with %s", i, q.Reply.Bytes())
+			t.Errorf("request %d failed with %s", i, q.Reply.Bytes())
 		}
 	}
 	if held == 0 || held > 64<<20 {
-		t.Errorf("replies of %d bytes wait for the end of the pipeline", held)
+		t.Errorf("the pipeline holds %d bytes of replies", held)
 	}
 	if n := r.value("n"); n != strconv.Itoa(done) {
-		t.Errorf("%s scripts have run, and %d were answered", n, done)
+		t.Errorf("%s scripts ran, but %d got replies", n, done)
 	}
 }

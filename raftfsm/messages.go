@@ -7,20 +7,20 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// Redactor takes the contents of published messages out of log entries. It is for one goroutine.
+// Redactor removes Pub/Sub message payloads from log entries. It is not safe for concurrent use.
 type Redactor struct{ decoder *entryDecoder }
 
-// NewBlanker returns a Blanker. lookup finds the commands, as in Config.
+// NewRedactor returns a Redactor. lookup is as in Config.
 func NewBlanker(lookup func(name string) *command.Spec) *Redactor {
 	return &Redactor{newEntryDecoder(lookup)}
 }
 
-// publishing is in the names of all commands that send messages.
+// publishMarker is a substring of the name of every command that publishes a message.
 const publishing = "publish"
 
-// Blank returns an entry with zeros in the place of the messages. They have the same length, so that
-// applying the entry costs the same. Messages of scripts stay. data is not changed, and is returned if
-// it has no messages.
+// Redact returns the entry with its message payloads zeroed. Lengths are preserved, so applying the
+// entry costs the same work. Messages published by scripts are not redacted. data is not modified,
+// and is returned as is if it contains no messages.
 func (b *Redactor) Blank(data []byte) ([]byte, error) {
 	if !bytes.Contains(data, []byte(publishing)) {
 		return data, nil
@@ -28,9 +28,9 @@ func (b *Redactor) Blank(data []byte) ([]byte, error) {
 	data = bytes.Clone(data)
 	_, units, err := b.decoder.decode(data)
 	if err != nil {
-		return nil, fmt.Errorf("entry for a backup: %w", err)
+		return nil, fmt.Errorf("redacting log entry: %w", err)
 	}
-	for i := range units { // their arguments are in data
+	for i := range units { // the arguments alias data
 		switch u := &units[i]; u.kind {
 		case unitCommand:
 			blank(&u.cmd)

@@ -9,8 +9,9 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// Messages come at their places among the changes, with numbers that grow. They are in no snapshot.
-func TestMessagesAreNoPartOfTheState(t *testing.T) {
+// Published messages are ordered with the keyspace events and get increasing sequence numbers, but
+// never appear in snapshots.
+func TestMessagesAreNotPartOfState(t *testing.T) {
 	table, err := command.Join(command.DataSpecs(), command.PublishSpecs())
 	if err != nil {
 		t.Fatal(err)
@@ -24,24 +25,24 @@ func TestMessagesAreNoPartOfTheState(t *testing.T) {
 	call := func(words ...string) command.Request { return req(table.ByName(words[0]), words[1:]...) }
 	b := r.submit(call("set", "a", "1"), call("publish", "c", "m1"), call("set", "b", "1"), call("spublish", "c", "m2"))
 	if got, want := r.watch.take(), []string{"0 set(a)", "0 m1(c)", "0 set(b)", "0 m2(c)"}; !slices.Equal(got, want) {
-		t.Errorf("heard %q, want %q", got, want)
+		t.Errorf("received %q, want %q", got, want)
 	}
 	if first, second := b.Requests[1].Reply.Int64(), b.Requests[3].Reply.Int64(); first <= 0 || second <= first {
-		t.Errorf("the messages have the numbers %d and %d", first, second)
+		t.Errorf("message sequence numbers are %d and %d", first, second)
 	}
 	if stream := r.snapshot(); bytes.Contains(stream, []byte("m1")) || bytes.Contains(stream, []byte("m2")) {
 		t.Error("a message is in the snapshot")
 	}
 }
 
-// notify-keyspace-events is replicated, in force after the entry that changes it, and part of
-// snapshots.
+// notify-keyspace-events is replicated, takes effect after the entry that changes it, and is
+// preserved by snapshots.
 func TestEventsAreAReplicatedSetting(t *testing.T) {
 	chosen := settings
 	chosen.NotifyEvents = "gxE"
 	r := newMaster(t)
 	if err := r.prop.PutSettings(t.Context(), chosen); err != nil || r.settled != chosen {
-		t.Fatalf("%v, reported are %+v", err, r.settled)
+		t.Fatalf("error %v, reported settings %+v", err, r.settled)
 	}
 	other := newFSM(t)
 	if err := other.restore(r.snapshot()); err != nil {
@@ -52,8 +53,8 @@ func TestEventsAreAReplicatedSetting(t *testing.T) {
 	}
 }
 
-// Backups get entries without the contents of messages. These lead to the same state.
-func TestEntriesWithoutMessages(t *testing.T) {
+// Backups store entries with redacted messages, which must produce the same state.
+func TestRedactedEntriesGiveSameState(t *testing.T) {
 	table, err := command.Join(command.DataSpecs(), command.PublishSpecs())
 	if err != nil {
 		t.Fatal(err)
@@ -66,7 +67,7 @@ func TestEntriesWithoutMessages(t *testing.T) {
 		t.Errorf("got %q, %v", blank, err)
 	}
 	if n := bytes.Count(entry, []byte("hidden")); n != 2 {
-		t.Errorf("the log's own entry has %d messages left", n)
+		t.Errorf("the original entry was modified: %d messages left", n)
 	}
 	var digests []uint64
 	for _, data := range [][]byte{entry, blank} {

@@ -6,14 +6,15 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// An entry consists of operations of the server itself, and of whole batches of requests as long as
-// they fit. What is too big to share an entry travels alone. So no entry is larger than
-// max-entry-bytes, which limits every single request and every key.
+// An entry holds the server's own operations, followed by as many whole request batches as fit.
+// Anything too large to share an entry is sent alone, so no entry exceeds max-entry-bytes, which
+// limits each request and each key.
 
-// fillLocked puts what is waiting into f. There are few operations, and they come first, so that
-// neither they nor requests wait for the other. Where both have no room they take turns.
+// fillLocked moves queued work into f. Operations are few and go first, so normally neither they
+// nor requests delay the other. If both do not fit, they alternate.
 func (p *Proposer) fillLocked(f *proposal) {
-	if p.mu.behind && p.mu.pause == nil || p.awaitsTurnLocked() { // see evict; a pause waits for the requests
+	// See evict; a pause must drain the requests.
+	if p.mu.behind && p.mu.pause == nil || p.awaitsTurnLocked() {
 		f.ops, _ = p.takeOpsLocked(maxOpBytes, true)
 		return
 	}
@@ -31,8 +32,8 @@ func (p *Proposer) fillLocked(f *proposal) {
 	p.mu.requestsFirst = len(f.parts) == 0 && len(p.mu.queue.parts) > 0
 }
 
-// takeOpsLocked takes operations of the server itself that need at most room bytes: members and
-// settings, and ticks up to the victims of one. If must is set, the first one may need more.
+// takeOpsLocked dequeues up to space bytes of operations, including at most one entry's worth of
+// ticks. If force is set, the first operation is taken even if it does not fit.
 func (p *Proposer) takeOpsLocked(room int, must bool) (ops []*op, size int) {
 	take := func(from *[]*op) {
 		x := (*from)[0]
@@ -54,10 +55,9 @@ func (p *Proposer) takeOpsLocked(room int, must bool) (ops []*op, size int) {
 	return ops, size
 }
 
-// takePartsLocked takes client requests that need at most room bytes. It takes whole batches as
-// long as they fit. If not even the first one fits, it takes the beginning of that; if must is set,
-// that is one request at least. Requests that are known to be much work take turns with all others,
-// a piece at a time.
+// takePartsLocked dequeues up to space bytes of client requests. It takes whole batches while they
+// fit, or else a prefix of the first batch, which has at least one request if force is set. Heavy
+// parts alternate with light ones, one chunk at a time.
 func (p *Proposer) takePartsLocked(room int, must bool) (parts []part, size int) {
 	light := p.mu.queue.light()
 	if owed := p.mu.turns.owed; owed > 0 {
@@ -89,7 +89,7 @@ func (p *Proposer) takePartsLocked(room int, must bool) (parts []part, size int)
 	return parts, size
 }
 
-// takePieceLocked takes as much as fits of the part at a place of the queue.
+// takeChunkLocked dequeues as much as fits of the part at the given queue index.
 func (p *Proposer) takePieceLocked(at, room int, must bool) ([]part, int) {
 	head, size := cut(p.mu.queue.parts[at].part, room, must)
 	if head.from == head.to {
@@ -99,8 +99,8 @@ func (p *Proposer) takePieceLocked(at, room int, must bool) ([]part, int) {
 	return []part{head}, size
 }
 
-// cut is the beginning of t that needs at most room bytes and is not too much work. It may be
-// empty, unless must is set.
+// prefix returns the longest prefix of t that fits in space bytes and within t's request limit. It
+// may be empty unless force is set.
 func cut(t part, room int, must bool) (head part, size int) {
 	most := maxRequests
 	if t.most > 0 {
@@ -118,9 +118,9 @@ func cut(t part, room int, must bool) (head part, size int) {
 	return t, size
 }
 
-// measure is the encoded size of the requests of t, and of the largest. The reads of transactions
-// count, which bounds the reads beside one entry too. measure also sets how much of t one entry may
-// have: a request that is much work is the last one of its entry.
+// measure returns the total and largest encoded size of the requests in t. Reads in transactions
+// are counted, which also limits the inline reads per entry. measure lowers t.limit so that an
+// expensive request is the last of its entry.
 func (t *part) measure() (sum, largest int) {
 	for i := t.from; i < t.to; i++ {
 		r := &t.batch.Requests[i]
@@ -133,8 +133,8 @@ func (t *part) measure() (sum, largest int) {
 	return sum, largest
 }
 
-// dropGone leaves out the calls that may wait whose clients have disconnected: nobody would get the
-// element. f was not sent yet.
+// dropDisconnected rejects the blocking commands in f whose clients have disconnected, because an
+// element popped for them would be lost. f must not have been sent.
 func (p *Proposer) dropGone(f *proposal) {
 	var gone []part
 	f.parts = slices.DeleteFunc(f.parts, func(t part) bool {
@@ -150,8 +150,8 @@ func (p *Proposer) dropGone(f *proposal) {
 	}
 }
 
-// ticksOf makes ticks of victims. Each is small enough to share an entry, unless a single victim is
-// not.
+// newTicks splits keys into ticks, each small enough to share an entry unless a single key is too
+// large.
 func ticksOf(victims []store.ExpiredKey) []*op {
 	var ticks []*op
 	for len(victims) > 0 {

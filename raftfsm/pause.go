@@ -2,16 +2,15 @@ package raftfsm
 
 import "context"
 
-// pause is a time in which the Proposer takes nothing, although its gate is open.
+// pause is a period in which the Proposer accepts nothing although its gate is open.
 type pause struct {
-	rested chan struct{} // closed once nothing is waiting or on its way, or the pause is over
+	rested chan struct{} // closed when nothing is queued or in flight, or the pause ends
 	closed bool
 }
 
-// Pause makes the Proposer refuse all that is submitted from now on, ticks included. It returns nil
-// once everything from before was applied: the log does not grow any more. It returns an error if
-// the gate is shut, or was shut meanwhile, or ctx has ended. Resume ends the pause, and so does
-// shutting the gate.
+// Pause makes the Proposer reject all new work, including ticks. It returns nil once all earlier
+// work has been applied, so that the log no longer grows. It returns an error if the gate is or
+// becomes closed, or if ctx is done. Resume or closing the gate ends the pause.
 func (p *Proposer) Pause(ctx context.Context) error {
 	x := &pause{rested: make(chan struct{})}
 	p.mu.Lock()
@@ -35,7 +34,7 @@ func (p *Proposer) Pause(ctx context.Context) error {
 	return nil
 }
 
-// Resume makes the Proposer take requests again, if its gate is still open.
+// Resume makes the Proposer accept requests again, if its gate is still open.
 func (p *Proposer) Resume() {
 	p.mu.Lock()
 	p.resumeLocked()
@@ -57,10 +56,10 @@ func (x *pause) end() {
 	}
 }
 
-// takesLocked reports whether requests and operations are taken.
+// acceptsLocked reports whether new requests and operations are accepted.
 func (p *Proposer) takesLocked() bool { return p.mu.open && p.mu.pause == nil }
 
-// restLocked ends the wait of Pause when nothing is left.
+// checkDrainedLocked unblocks Pause if no work remains.
 func (p *Proposer) restLocked() {
 	left := len(p.mu.flying) + len(p.mu.queue.parts) + len(p.mu.ops) + len(p.mu.ticks)
 	if p.mu.pause != nil && left == 0 {

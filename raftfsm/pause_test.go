@@ -12,18 +12,18 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// While a Proposer pauses, what it had taken is applied, what comes is refused, ticks included, and
-// nothing more is proposed. Afterwards it takes requests again.
-func TestPauseBringsTheLogToRest(t *testing.T) {
+// During a pause, accepted work is applied, new work including ticks is rejected, and nothing more
+// is proposed. Resume accepts requests again.
+func TestPauseDrainsProposer(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Keep()
 	r.loop.Hold()
 	before := r.send(incr("a"))
-	eventually(t, "the entry is on its way", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "the entry is in flight", func() bool { return r.loop.Waiting() == 1 })
 	second := r.send(incr("a"))
 	paused := make(chan error, 1)
 	go func() { paused <- r.prop.Pause(t.Context()) }()
-	eventually(t, "it refuses", func() bool {
+	eventually(t, "the Proposer rejects new work", func() bool {
 		return r.refuses()
 	})
 	if err := r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "a"}}); !errors.Is(err, raftfsm.ErrRefused) {
@@ -31,7 +31,7 @@ func TestPauseBringsTheLogToRest(t *testing.T) {
 	}
 	select {
 	case err := <-paused:
-		t.Fatalf("Pause returned %v with an entry on its way", err)
+		t.Fatalf("Pause returned %v with an entry in flight", err)
 	case <-time.After(20 * time.Millisecond):
 	}
 	r.loop.Release()
@@ -46,7 +46,7 @@ func TestPauseBringsTheLogToRest(t *testing.T) {
 	during := r.submit(incr("a"))
 	wantEndings(t, during, refused)
 	if err := r.prop.Pause(t.Context()); !errors.Is(err, raftfsm.ErrRefused) {
-		t.Errorf("a pause within a pause: %v", err)
+		t.Errorf("nested pause: %v", err)
 	}
 	if n := len(r.loop.Log()); n != entries {
 		t.Errorf("%d entries were proposed during the pause", n-entries)
@@ -56,8 +56,7 @@ func TestPauseBringsTheLogToRest(t *testing.T) {
 	wantEndings(t, after, ":3\r\n")
 }
 
-// Where no other node can become master a write that takes long is not given up.
-func TestLoneMasterGivesNoWriteUp(t *testing.T) {
+func TestSoleVoterNeverTimesOutWrites(t *testing.T) {
 	var asked atomic.Int64
 	r := newMaster(t, func(c *raftfsm.ProposerConfig) {
 		c.Timeout = 5 * time.Millisecond
@@ -65,36 +64,36 @@ func TestLoneMasterGivesNoWriteUp(t *testing.T) {
 	})
 	r.loop.Hold()
 	b := r.send(incr("a"))
-	eventually(t, "the entry is on its way", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "the entry is in flight", func() bool { return r.loop.Waiting() == 1 })
 	before := asked.Load()
-	eventually(t, "its time is up, again and again", func() bool { return asked.Load() > before+3 })
+	eventually(t, "the timeout fires repeatedly", func() bool { return asked.Load() > before+3 })
 	wantEndings(t, b, "pending")
 	r.loop.Release()
 	waitDone(t, b)
 	wantEndings(t, b, ":1\r\n")
 }
 
-// A pause that does not come to rest in time, or in which the gate is shut, is none;
-// the next establishing ends it.
+// Pause fails if the Proposer does not drain in time or the gate closes. The pause does not outlast
+// the next Establish.
 func TestPauseEndsWithTheGate(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Hold()
 	flying := r.send(incr("a"))
-	eventually(t, "the entry is on its way", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "the entry is in flight", func() bool { return r.loop.Waiting() == 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if err := r.prop.Pause(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Pause with a hanging raft: %v", err)
+		t.Errorf("Pause with Raft stalled: %v", err)
 	}
 	r.prop.Resume()
 	paused := make(chan error, 1)
 	go func() { paused <- r.prop.Pause(t.Context()) }()
-	eventually(t, "it refuses", func() bool {
+	eventually(t, "the Proposer rejects new work", func() bool {
 		return r.refuses()
 	})
 	r.prop.StepDown()
 	if err := <-paused; !errors.Is(err, raftfsm.ErrRefused) {
-		t.Errorf("Pause over a lost leadership: %v", err)
+		t.Errorf("Pause after losing leadership: %v", err)
 	}
 	waitDone(t, flying)
 	wantEndings(t, flying, doubt)
@@ -104,9 +103,8 @@ func TestPauseEndsWithTheGate(t *testing.T) {
 	wantEndings(t, again, ":1\r\n")
 }
 
-// What a client has been answered is covered by the index of the moment: a reply can
-// come while its entry is being applied.
-func TestAnsweredCoversEveryReply(t *testing.T) {
+// A reply can arrive while its entry is still being applied, and RepliedIndex must cover it.
+func TestRepliedIndexCoversEveryReply(t *testing.T) {
 	r := newMaster(t)
 	for range 200 {
 		r.submit(incr("a"))
@@ -127,7 +125,7 @@ func (r *rig) send(reqs ...command.Request) *command.Batch {
 	return b
 }
 
-// refuses reports whether the Proposer takes nothing, without waiting for what it takes.
+// rejects reports, without blocking, whether the Proposer rejects new work.
 func (r *rig) refuses() bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

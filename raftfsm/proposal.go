@@ -12,69 +12,70 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Endings of the operations that are not client requests.
+// Errors returned for operations other than client requests.
 var (
-	// ErrRefused says that the operation was not and will not be executed: this node is not
-	// established as master.
-	ErrRefused = errors.New("raftfsm: refused, this node is not established as master")
-	// ErrUnknown says that the operation may or may not have been executed: leadership was lost on
-	// the way, or no majority confirmed it in time.
-	ErrUnknown = errors.New("raftfsm: outcome unknown, leadership was lost on the way or no majority has confirmed it in time")
+	// ErrRefused means that the operation was not and will not be executed, because this node is
+	// not the established master.
+	ErrRefused = errors.New("raftfsm: rejected: this node is not the established master")
+	// ErrUnknown means that the operation may or may not have been executed, because leadership was
+	// lost or a quorum did not confirm it in time.
+	ErrUnknown = errors.New("raftfsm: outcome unknown: leadership was lost or the commit timed out")
 )
 
-// part is a run of requests of one batch that travel in one proposal.
+// part is a contiguous range of a batch's requests that is sent in one proposal.
 type part struct {
 	batch    *command.Batch
 	from, to int // requests [from, to)
-	all      int // length of the batch, which belongs to the submitter again after the last ending
-	// most is how many of its requests may be in one entry, because they are known to be much work;
-	// 0 for any number.
+	all      int // batch length, cached because the submitter reuses the batch once it completes
+	// limit is the maximum number of requests per entry if they are known to be expensive, and 0
+	// otherwise.
 	most int
-	// stopped says that the entry had cost too much before all of the part was carried out. to is
-	// where it ends now.
+	// truncated is set if the entry's work budget ran out within the part; to is then the index of
+	// the first request that was not applied.
 	stopped bool
-	// held is the memory of the replies to the batch so far, which is kept until the batch is done.
+	// held is the memory used by the batch's replies so far, which are retained until it completes.
 	held int64
 }
 
-// op is an operation of the server itself: a tick, the establishing entry, a member, settings. Its
-// ending is delivered once on done.
+// op is an operation issued by the server itself, such as a tick, an establishing entry or a
+// settings change. Its result is sent once on done.
 type op struct {
 	kind    unitKind
-	victims []store.ExpiredKey // of a tick
-	unit    []byte             // of a member, settings or a level, encoded
-	size    int                // encoded, at most; of the establishing entry, which travels alone, 0
-	term    uint64             // of the establishing entry: the term that it begins
-	level   uint64             // that the cluster has from this entry on; 0 to leave it
-	done    chan error         // buffered for the one ending
+	victims []store.ExpiredKey // keys of a tick
+	unit    []byte             // encoded unit, except for ticks and establishing entries
+	// Maximum encoded size; 0 for an establishing entry, which is sent alone.
+	size  int
+	term  uint64     // term of an establishing entry
+	level uint64     // new apply level of the cluster; 0 if unchanged
+	done  chan error // has capacity 1
 }
 
 func newOp(kind unitKind) *op { return &op{kind: kind, done: make(chan error, 1)} }
 
-// proposal is one entry on its way, with those that wait for it. The FSM claims it before it
-// applies it; the Proposer gives it up. Only the first of them ends its requests, and the other
-// must not touch them any more.
+// proposal is an entry in flight together with the requests and operations waiting for it. Either
+// the FSM claims it or the Proposer abandons it; whichever is first completes its requests, and the
+// other must not touch them.
 type proposal struct {
 	id      proposalID
 	ops     []*op
-	opUnits int  // units of the entry that belong to ops or evict keys; they come first
-	evicts  bool // it evicts keys; guarded by the Proposer's lock
+	opUnits int  // number of leading units that belong to ops or evict keys
+	evicts  bool // the entry evicts keys
 	parts   []part
-	// hasRequests says that parts was not empty when the proposal was made. Unlike parts, it may be
-	// read under the Proposer's lock while the proposal is being sent.
+	// hasRequests records whether parts was initially non-empty. Unlike parts, it may be read under
+	// the Proposer's lock while the proposal is being sent.
 	hasRequests bool
 	state       atomic.Uint32
-	beside      int           // batches that were waiting when it was applied
-	since       time.Duration // clock.Mono when it was sent, guarded by the Proposer's lock
-	due         bool          // a read beside it has met a due key; set before it is applied
-	late        bool          // it was given up because its time was over; belongs to who gives it up
-	sent        bool          // guarded by the Proposer's lock
-	era         uint64        // the Proposer's era in which it was built
-	timer       *clock.Timer  // ends it in doubt; set when sent, guarded by the Proposer's lock
+	beside      int           // batches queued when the FSM claimed the proposal
+	since       time.Duration // clock.Mono when the entry was handed to Raft
+	due         bool          // an inline read saw an expired key; set before Proposer.applied
+	late        bool          // owned by the goroutine that abandons the proposal
+	sent        bool
+	era         uint64       // the gate's epoch when the proposal was built
+	timer       *clock.Timer // fails the proposal as in doubt; set when sent
 
-	claimedAt time.Duration // clock.Mono when the FSM began to apply it; guarded like timer
-	expensive *requestKind  // of the request that exhausted the entry's work budget, if any
-	turn      bool          // it has the parts that were owed a turn; guarded like timer
+	claimedAt time.Duration // clock.Mono when the FSM started applying the entry
+	expensive *requestKind  // the request that exhausted the entry's work budget, if any
+	turn      bool          // the entry holds the parts that were owed a turn
 }
 
 const (
@@ -83,17 +84,17 @@ const (
 	flightEnded
 )
 
-// claim reports whether the caller is the one that applies the proposal.
+// claim reports whether the caller won the right to apply the proposal.
 func (p *proposal) claim() bool { return p.state.CompareAndSwap(flightOpen, flightClaimed) }
 
-// give reports whether the caller is the one that ends the proposal, which is not applied then.
+// abandon reports whether the caller won the right to fail the proposal.
 func (p *proposal) give() bool { return p.state.CompareAndSwap(flightOpen, flightEnded) }
 
-// establishes reports whether it is the first entry of a term.
+// establishes reports whether the proposal is an establishing entry.
 func (p *proposal) establishes() bool { return len(p.ops) > 0 && p.ops[0].kind == unitEstablish }
 
-// end ends everything in the proposal as o says, Refused or InDoubt. The caller has given it up.
-// The rest of a batch that was to follow is refused by the caller.
+// end completes an abandoned proposal with outcome o, which is Refused or InDoubt. The caller must
+// reject the remainder of any split batch.
 func (p *proposal) end(o command.Outcome) {
 	reply, err := endingReply(o), ErrRefused
 	if o == command.InDoubt {
@@ -110,14 +111,14 @@ func (p *proposal) end(o command.Outcome) {
 	}
 }
 
-// end ends the requests of the part.
+// end completes the part's requests.
 func (t *part) end(o command.Outcome, reply resp.Value) {
 	for i := t.from; i < t.to; i++ {
 		t.batch.End(i, o, reply)
 	}
 }
 
-// rest is what follows the part in its batch.
+// rest returns the remainder of the batch after t.
 func (t *part) rest() part {
 	rest := part{batch: t.batch, from: t.to, to: t.all, all: t.all, held: t.held}
 	switch done := t.to - t.from; {
@@ -140,14 +141,14 @@ func endingReply(o command.Outcome) resp.Value {
 	return resp.Err(resp.ErrReadOnly)
 }
 
-// flights are the proposals of this process that raft has and that are not ended. The FSM finds
-// there who waits for an entry. Safe for concurrent use.
+// proposalTable holds this process's unfinished proposals, so that the FSM can find the requests
+// waiting for an entry. It is safe for concurrent use.
 type flights struct {
 	mu   sync.Mutex
 	open map[proposalID]*proposal // guarded by mu
-	// claimed is called before a proposal is applied, and applied after that. opened is called in
-	// between if it was an establishing entry. All run on the FSM's goroutine. They are set once by
-	// NewProposer, guarded by mu.
+	// claimed and applied are called before and after a proposal is applied, and opened in between
+	// for an establishing entry. All run on the FSM goroutine. NewProposer sets them once, under
+	// mu.
 	claimed func(p *proposal)
 	applied func(p *proposal)
 	opened  func(p *proposal, term uint64)
@@ -167,8 +168,8 @@ func (f *flights) remove(p *proposal) {
 	f.mu.Unlock()
 }
 
-// claim claims the proposal with that number. It returns nil if this process did not make it or has
-// given it up.
+// claim removes and claims the proposal with the given ID. It returns nil if the proposal belongs
+// to another process or was abandoned.
 func (f *flights) claim(id proposalID) *proposal {
 	f.mu.Lock()
 	p := f.open[id]

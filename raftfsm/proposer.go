@@ -22,102 +22,101 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Applier is what the Proposer needs of raft.
+// Applier is the part of Raft that the Proposer uses.
 type Applier interface {
-	// Apply hands an entry to raft; see raft.Raft.Apply. timeout bounds the wait until raft takes
-	// it.
+	// Apply submits an entry to Raft, waiting at most timeout for it to be enqueued; see
+	// raft.Raft.Apply.
 	Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture
 }
 
-// Limits of one entry, and of entries on their way.
+// Limits on the size and number of entries in flight.
 const (
-	maxRequests = 1024      // client requests in one entry, with the reads beside it
-	maxBytes    = 512 << 10 // encoded size; a bigger request travels alone
-	maxVictims  = 512       // keys one tick removes
-	maxOps      = 64        // operations of the server itself in one entry, ticks left out
-	maxOpBytes  = 128 << 10 // their encoded size beside requests; a bigger one travels alone
-	maxFlying   = 2         // more would make batches smaller, not commits faster
+	maxRequests = 1024      // client requests per entry, including inline reads
+	maxBytes    = 512 << 10 // encoded size; a larger request is sent alone
+	maxVictims  = 512       // keys removed per tick
+	maxOps      = 64        // operations per entry, excluding ticks
+	maxOpBytes  = 128 << 10 // encoded size of the operations; a larger one is sent alone
+	maxFlying   = 2         // more would shrink batches without speeding up commits
 
-	// mostBytes is the size that no entry may exceed: the log store cannot read larger ones.
-	// Requests above max-entry-bytes, which is smaller, should have been refused before they were
-	// submitted.
+	// hardMaxBytes is the largest entry that the log store can read back. Requests above
+	// max-entry-bytes, which is lower, should have been rejected before Submit.
 	mostBytes = 61 << 20
 )
 
-// ProposerConfig is what a Proposer is built of. FSM, Applier and Log must be set.
+// ProposerConfig configures a Proposer. FSM, Applier and Log are required.
 type ProposerConfig struct {
 	FSM     *FSM
 	Applier Applier
 	Log     *slog.Logger
 	NodeID  string
-	// Timeout is how long a proposal may take. Then its outcome is unknown: raft's futures may
-	// never resolve. 5 s if zero.
+	// Timeout is the time after which a proposal is considered in doubt, since Raft's futures may
+	// never resolve. The default is 5 s.
 	Timeout time.Duration
-	// Timeouts is the clock on which Timeout is measured; nil for real time.
+	// Timeouts is the clock that measures Timeout; nil means real time.
 	Timeouts *clock.Pausable
-	// Throttled, if set, reports whether a call must not run yet. Its batch is then refused with
-	// resp.ErrScriptThrottled, as far as it has not run. It must be cheap.
+	// Throttled, if set, reports whether a call must not run yet. The unexecuted requests of its
+	// batch then fail with resp.ErrScriptThrottled. It must be cheap.
 	Throttled func(c *command.Call) bool
-	// Alone, if set, reports whether no other node can become master. Then a proposal has no time
-	// limit: it waits for as long as the disk takes.
+	// Alone, if set, reports whether no other node can become the master. In that case proposals do
+	// not time out, however slow the disk is.
 	Alone func() bool
-	// ClusterID, Settings and HashSeed are the first system state of a new cluster. ClusterID is
-	// called when this node becomes master: the cluster was formed by then. HashSeed is random if
-	// it is zero.
+	// ClusterID, Settings and HashSeed form the initial system state of a new cluster. ClusterID is
+	// called when this node becomes the master, which is after bootstrap. A zero HashSeed is
+	// replaced by a random one.
 	ClusterID func() string
 	HashSeed  [2]uint64
 	Settings  store.Settings
-	// Health, if set, is the health of all nodes as this one sees it when it becomes master. The
-	// establishing entry records it. It must not block.
+	// Health, if set, returns this node's view of the health of all nodes, for the establishing
+	// entry. It must not block.
 	Health func() map[string]store.Health
-	// Short, if set, reports whether memory or disk space is short. Then scripts must not add data.
-	// If memory is short, no other command of a client may either. It must be cheap.
+	// Short, if set, reports whether memory or disk space is low. Scripts may not add data in
+	// either case, and no client command may if memory is low. It must be cheap.
 	Short     func() (memory, disk bool)
-	TickEvery time.Duration // how long RunTicks waits at most; 100 ms if zero
-	Samples   func() int    // maxmemory-samples; 5 if it is nil
+	TickEvery time.Duration // maximum interval between checks in RunTicks; default 100 ms
+	Samples   func() int    // returns maxmemory-samples; default 5
 }
 
-// Proposer makes log entries of what connections submit. Only it calls raft's Apply. One goroutine
-// (Run) takes all that is waiting and proposes it as one entry. At most two entries are on their
-// way. All methods are safe for concurrent use.
+// Proposer turns submitted requests into log entries and is the only caller of Raft's Apply. A
+// single goroutine (Run) proposes everything that is queued as one entry, with at most two entries
+// in flight. All methods are safe for concurrent use.
 //
-// Two entries on their way never contain requests of the same batch. If a batch does not fit into
-// an entry, its rest waits until the first part was applied, and is refused if that was not. So no
-// request overtakes an earlier one of the same connection that is refused.
+// Two entries in flight never contain requests from the same batch. If a batch does not fit into
+// one entry, the remainder waits until the first part is applied and is rejected if that fails. A
+// request therefore never executes after an earlier one from the same connection was rejected.
 type Proposer struct {
 	cfg     ProposerConfig
-	process uint64        // random; names this process in proposals
-	wake    chan struct{} // a hint for Run
-	due     chan struct{} // keys may be due, since the gate was opened or a read has met one; for RunTicks
+	process uint64        // random ID of this process in proposals
+	wake    chan struct{} // wakes Run
+	due     chan struct{} // wakes RunTicks when the gate opens or a read sees an expired key
 	stats   proposerStats
-	evictor *store.Evictor // of Run
-	shrinks shrinking      // of Run
+	evictor *store.Evictor // owned by Run
+	shrinks shrinking      // owned by Run
 
 	mu struct {
 		sync.Mutex
-		open     bool   // established: client requests are taken
-		closed   bool   // Run has ended
-		era      uint64 // counts openings and closings of the gate
-		term     uint64 // of the last opening
+		open     bool   // the gate is open: client requests are accepted
+		closed   bool   // Run has returned
+		era      uint64 // incremented whenever the gate closes
+		term     uint64 // term in which the gate last opened
 		seq      uint64
 		queue    partQueue
 		batching batching
 		ticks    []*op
-		ops      []*op // members and settings
-		first    *op   // the establishing entry waiting to be sent
+		ops      []*op // operations other than ticks
+		first    *op   // establishing entry waiting to be sent
 		flying   []*proposal
-		pause    *pause // nil unless nothing more is taken
+		pause    *pause // nil unless paused
 
-		requestsFirst bool // the last entry had no room for the request that was next
-		heavyNext     bool // it is the turn of the requests that are much work
+		requestsFirst bool // the last entry had no space for the next request
+		heavyNext     bool // the next entry belongs to the heavy parts
 		turns         turns
 
-		evict  bool // an entry is due even if all it does is to evict keys
-		behind bool // evict, and requests wait for that
+		evict  bool // send an entry to evict keys even if nothing is queued
+		behind bool // requests must wait for eviction to catch up
 	}
 }
 
-// NewProposer returns the Proposer for an FSM, which can have only one.
+// NewProposer returns the Proposer for cfg.FSM. An FSM can have only one.
 func NewProposer(cfg ProposerConfig) *Proposer {
 	cfg.Timeout = cmp.Or(cfg.Timeout, 5*time.Second)
 	if cfg.Alone == nil {
@@ -143,9 +142,9 @@ func random64() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// Submit takes the requests of b, which must not be empty, and ends each of them exactly once:
-// Replied; Refused, if this node is not established as master or its leadership ended before the
-// request was sent; InDoubt, if it ended after that. Submit does not wait for raft.
+// Submit queues the requests of b, which must not be empty, without waiting for Raft. Each request
+// is completed exactly once: as Replied; as Refused if this node is not the established master or
+// loses leadership before sending the request; or as InDoubt if it loses leadership afterward.
 func (p *Proposer) Submit(b *command.Batch) {
 	b.Start()
 	all := part{batch: b, to: len(b.Requests), all: len(b.Requests)}
@@ -173,8 +172,8 @@ func (p *Proposer) Submit(b *command.Batch) {
 	}
 }
 
-// admit returns why a batch can never be proposed. An entry that no log store can hold, or that no
-// state machine can apply, would stop every node.
+// admit returns an error if b can never be proposed. An entry that the log cannot store or the FSM
+// cannot apply would stop every node.
 func (p *Proposer) admit(b *command.Batch, largest int) error {
 	if largest > mostBytes {
 		return resp.ErrEntryTooBig
@@ -192,20 +191,20 @@ func (p *Proposer) admit(b *command.Batch, largest int) error {
 			return resp.ErrLevel
 		}
 		if !known {
-			p.cfg.Log.Error("refused a command that cannot be replicated", "cmd", r.Spec.FullName())
+			p.cfg.Log.Error("rejected a command that cannot be replicated", "cmd", r.Spec.FullName())
 			return resp.ErrInternal
 		}
 	}
 	return nil
 }
 
-// knows reports whether the FSM, and so that of every node, finds the command.
+// isKnown reports whether the FSM, and thus every node's FSM, can look up the command.
 func (p *Proposer) knows(spec *command.Spec) bool {
 	return runs(spec) && p.cfg.FSM.cfg.Lookup(spec.FullName()) == spec
 }
 
-// Run proposes until ctx ends. Then what is waiting is refused, what is on its way is in doubt, and
-// nothing is taken any more.
+// Run proposes entries until ctx is done. It then rejects queued work, completes proposals in
+// flight as in doubt, and closes the gate permanently.
 func (p *Proposer) Run(ctx context.Context) error {
 	for {
 		next := p.next()
@@ -225,10 +224,10 @@ func (p *Proposer) Run(ctx context.Context) error {
 	}
 }
 
-// hint wakes Run. Several hints may wake it once.
+// notify wakes Run. Notifications are coalesced.
 func (p *Proposer) hint() { wake.Notify(p.wake) }
 
-// readyLocked reports whether something is waiting that can be sent now.
+// readyLocked reports whether any queued work can be sent now.
 func (p *Proposer) readyLocked() bool {
 	switch {
 	case len(p.mu.flying) >= maxFlying:
@@ -252,7 +251,7 @@ func (p *Proposer) readyLocked() bool {
 	return !p.awaitsTurnLocked() && p.mu.batching.ready(&p.mu.queue, len(p.mu.flying))
 }
 
-// next makes a proposal of what is waiting. It returns nil if nothing can be sent now.
+// next builds a proposal from the queued work. It returns nil if nothing can be sent now.
 func (p *Proposer) next() *proposal {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -275,7 +274,7 @@ func (p *Proposer) next() *proposal {
 	return f
 }
 
-// propose hands a proposal to raft, and starts a goroutine that waits for its ending.
+// propose hands a proposal to Raft and starts a goroutine that waits for the result.
 func (p *Proposer) propose(f *proposal) {
 	p.dropGone(f)
 	p.dropThrottled(f)
@@ -297,15 +296,15 @@ func (p *Proposer) propose(f *proposal) {
 	p.stats.bytes.Add(uint64(len(data)))
 	wait := p.cfg.Timeout / 2
 	if p.cfg.Alone() {
-		wait = 0 // until raft takes it
+		wait = 0 // no enqueue timeout
 	}
 	future := p.cfg.Applier.Apply(data, wait)
 	go p.await(f, future)
 }
 
-// encode makes the entry of a proposal, which evicts keys. The slice belongs to raft afterwards.
+// encode returns the entry for f, with an eviction of keys. Raft takes ownership of the slice.
 func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
-	h := entryHead{level: p.levelOf(f.ops), proposal: f.id, seed: rand.Uint64()} //nolint:gosec // it need not be unpredictable
+	h := entryHead{level: p.levelOf(f.ops), proposal: f.id, seed: rand.Uint64()} //nolint:gosec // need not be unpredictable
 	if f.establishes() {
 		h.stamp = p.cfg.FSM.time.first(p.cfg.FSM.clocks())
 	} else {
@@ -335,8 +334,7 @@ func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
 	return data
 }
 
-// levelOf is the level of an entry with these operations: that of the cluster, or a higher one that
-// the operations begin.
+// levelOf returns the apply level for an entry with ops: the cluster's level, unless ops raise it.
 func (p *Proposer) levelOf(ops []*op) uint64 {
 	level := p.cfg.FSM.level.Load()
 	for _, x := range ops {
@@ -345,7 +343,7 @@ func (p *Proposer) levelOf(ops []*op) uint64 {
 	return level
 }
 
-// eachUnit calls fn with the requests that have a unit in the entry, in order.
+// eachUnit calls fn, in order, for each request that is logged as a unit.
 func (f *proposal) eachUnit(fn func(r *command.Request)) {
 	for _, t := range f.parts {
 		for i := t.from; i < t.to; i++ {
@@ -364,7 +362,7 @@ func (f *proposal) requests() (n int) {
 	return n
 }
 
-// encodeOps encodes the server's own operations, all ticks as one.
+// encodeOps encodes the operations, merging all ticks into one unit.
 func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
 	var victims []store.ExpiredKey
 	for _, x := range ops {
@@ -393,8 +391,8 @@ func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
 	return data, units
 }
 
-// launch marks the proposal as sent and starts its time limit. It reports false if the gate was
-// shut since the proposal was made.
+// launch marks f as sent and starts its timeout. It returns false if the gate has closed since f
+// was built.
 func (p *Proposer) launch(f *proposal) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -407,7 +405,7 @@ func (p *Proposer) launch(f *proposal) bool {
 	return true
 }
 
-// overdue gives up a proposal whose time is over, unless no other node could become master anyway.
+// onTimeout abandons f, unless no other node could become the master anyway.
 func (p *Proposer) overdue(f *proposal) {
 	if p.cfg.Alone() {
 		p.mu.Lock()
@@ -424,7 +422,6 @@ func (p *Proposer) overdue(f *proposal) {
 	}
 }
 
-// removeLocked removes the proposal from those on their way.
 func (p *Proposer) removeLocked(f *proposal) {
 	for i, x := range p.mu.flying {
 		if x == f {
@@ -434,13 +431,12 @@ func (p *Proposer) removeLocked(f *proposal) {
 	}
 }
 
-// await ends a proposal that the FSM does not apply. It outlives Run if raft never resolves the
-// future.
+// await fails f if the FSM does not apply it. It outlives Run if Raft never resolves the future.
 func (p *Proposer) await(f *proposal, future raft.ApplyFuture) {
 	err := future.Error()
 	if err == nil {
-		// The FSM has applied the entry and ended the proposal, unless it has stopped or did not
-		// know it.
+		// The FSM has normally completed the proposal by now, unless it has halted or did not
+		// recognize the entry.
 		if p.fail(f, command.InDoubt) {
 			p.shut(f.era)
 		}
@@ -452,9 +448,8 @@ func (p *Proposer) await(f *proposal, future raft.ApplyFuture) {
 	}
 }
 
-// endingOf is what an error of raft's Apply says about the entry. index is that of the future: raft
-// has given one to every entry that it has begun to store. After an unexpected error the outcome is
-// unknown.
+// outcomeOf classifies an error from Raft's Apply. index is the future's index, which is nonzero
+// once Raft has started storing the entry. An unexpected error leaves the entry in doubt.
 func endingOf(err error, index uint64) command.Outcome {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader),
@@ -467,8 +462,8 @@ func endingOf(err error, index uint64) command.Outcome {
 	}
 }
 
-// fail ends a proposal that was not applied, and reports whether it did. Somebody else may have
-// ended it before.
+// fail abandons f and completes it with outcome o. It returns false if f was already claimed or
+// abandoned.
 func (p *Proposer) fail(f *proposal, o command.Outcome) bool {
 	if !f.give() {
 		return false
@@ -477,7 +472,7 @@ func (p *Proposer) fail(f *proposal, o command.Outcome) bool {
 	return true
 }
 
-// ended removes a proposal that was given up from those on their way, and ends it.
+// retire stops tracking an abandoned proposal and completes it.
 func (p *Proposer) ended(f *proposal, o command.Outcome) {
 	p.cfg.FSM.flights.remove(f)
 	p.mu.Lock()
@@ -488,7 +483,7 @@ func (p *Proposer) ended(f *proposal, o command.Outcome) {
 	p.hint()
 }
 
-// end ends a proposal that was given up, and refuses what was to follow it.
+// end completes an abandoned proposal and rejects the remainder of its batches.
 func (p *Proposer) end(f *proposal, o command.Outcome) {
 	if o == command.InDoubt {
 		p.stats.inDoubt.Add(uint64(f.requests()))
@@ -515,7 +510,7 @@ func (p *Proposer) claimed(f *proposal) {
 	p.mu.Unlock()
 }
 
-// applied is called by the FSM after it has applied a proposal and ended its requests.
+// applied is called by the FSM after it has applied a proposal and completed its requests.
 func (p *Proposer) applied(f *proposal) {
 	p.stats.requests.Add(uint64(f.requests()))
 	p.mu.Lock()
@@ -526,7 +521,7 @@ func (p *Proposer) applied(f *proposal) {
 	}
 	open := p.mu.open && f.era == p.mu.era
 	var refused, putOff []part
-	waiting := 0 // parts of which nothing was carried out; they go before all that came later
+	waiting := 0 // number of parts that did not run at all; they return to the head of the queue
 	for i := range f.parts {
 		rest := f.parts[i].rest()
 		if rest.from == rest.to {
@@ -565,21 +560,21 @@ func (p *Proposer) applied(f *proposal) {
 	p.hint()
 }
 
-// ProposerStats are counts since the start, and the present load.
+// ProposerStats holds counters since startup and the current load.
 type ProposerStats struct {
 	Entries, Bytes   uint64 // proposed
 	Requests         uint64 // client requests applied
-	Refused, InDoubt uint64 // client requests that ended that way
-	Timeouts         uint64 // proposals raft did not resolve in time
+	Refused, InDoubt uint64 // client requests with these outcomes
+	Timeouts         uint64 // proposals that Raft did not resolve in time
 	Ticks            uint64 // proposed
-	Queued, Flying   int    // batches waiting, entries on their way
+	Queued, Flying   int    // batches queued, entries in flight
 }
 
 type proposerStats struct {
 	entries, bytes, requests, refused, inDoubt, timeouts, ticks atomic.Uint64
 }
 
-// Stats returns the counts.
+// Stats returns the Proposer's statistics.
 func (p *Proposer) Stats() ProposerStats {
 	p.mu.Lock()
 	queued, flying := len(p.mu.queue.parts), len(p.mu.flying)

@@ -20,8 +20,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Property: what is not established refuses everything at once.
-func TestNothingIsTakenBeforeEstablishing(t *testing.T) {
+func TestEverythingIsRejectedBeforeEstablish(t *testing.T) {
 	r := newRig(t)
 	wantEndings(t, r.submit(set("k", "v"), get("k")), refused, refused)
 	for name, err := range map[string]error{
@@ -38,21 +37,21 @@ func TestNothingIsTakenBeforeEstablishing(t *testing.T) {
 	}
 }
 
-// Property: the establishing entry seeds the state, opens the gate, and shows
-// the term; an entry of another term than asked for does not open it.
+// The establishing entry opens the gate and sets the established term, but only if it is applied in
+// the requested term.
 func TestEstablishOpensTheGateForItsTermOnly(t *testing.T) {
 	r := newRig(t)
 	if err := r.prop.Establish(t.Context(), 7); !errors.Is(err, raftfsm.ErrRefused) {
-		t.Fatalf("term 7 of a raft in term 1: %v", err)
+		t.Fatalf("establishing term 7 while Raft is in term 1: %v", err)
 	}
 	wantEndings(t, r.submit(set("k", "v")), refused)
 	r.establish(1)
-	r.establish(1) // again is no news
+	r.establish(1) // idempotent
 	wantEndings(t, r.submit(set("k", "v")), ok)
 	if r.prop.Established() != 1 {
 		t.Fatalf("term %d", r.prop.Established())
 	}
-	// Requests end while their entry is applied.
+	// Requests complete before their entry is fully applied.
 	eventually(t, "three entries applied", func() bool { return r.fsm.Applied() == 3 })
 	r.establish(r.loop.Elect())
 	if r.prop.Established() != 2 {
@@ -60,8 +59,8 @@ func TestEstablishOpensTheGateForItsTermOnly(t *testing.T) {
 	}
 }
 
-// giveUpEstablishing returns a rig whose establishing entry is applied after its
-// caller has stopped waiting for it, as behind a long backlog.
+// cancelEstablish returns a rig whose establishing entry is applied after the caller has stopped
+// waiting, as happens behind a long backlog.
 func giveUpEstablishing(t *testing.T) *rig {
 	t.Helper()
 	r := newRig(t)
@@ -78,8 +77,7 @@ func giveUpEstablishing(t *testing.T) *rig {
 	return r
 }
 
-// Property: an Establish that was given up does not open the gate later.
-func TestEstablishGivenUpLeavesTheGateShut(t *testing.T) {
+func TestCanceledEstablishLeavesGateClosed(t *testing.T) {
 	r := giveUpEstablishing(t)
 	if err := r.fsm.WaitApplied(t.Context(), 1); err != nil {
 		t.Fatal(err)
@@ -89,13 +87,13 @@ func TestEstablishGivenUpLeavesTheGateShut(t *testing.T) {
 	wantEndings(t, r.submit(set("k", "v")), ok)
 }
 
-// Property: P5. Every way an entry can end without being applied here ends its
-// requests as refused only if it is sure that they are not executed.
-func TestEndingMatrix(t *testing.T) {
+// A Raft error rejects the requests only if they certainly were not executed; otherwise they are in
+// doubt (P5).
+func TestOutcomeForEachRaftError(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want string
-		shut bool // leadership is over: nothing more is taken
+		shut bool // the error closes the gate
 	}{
 		{raft.ErrNotLeader, refused, true},
 		{raft.ErrEnqueueTimeout, refused, false},
@@ -112,16 +110,15 @@ func TestEndingMatrix(t *testing.T) {
 			t.Errorf("%v: executed", c.err)
 		}
 		if c.shut {
-			eventually(t, "gate shut", func() bool { return endings(r.submit(set("k", "v")))[0] == refused })
+			eventually(t, "the gate is closed", func() bool { return endings(r.submit(set("k", "v")))[0] == refused })
 			r.establish(r.loop.Elect())
 		}
 		wantEndings(t, r.submit(set("k", "v")), ok)
 	}
 }
 
-// Property: an entry that raft never resolves ends in doubt after the bound, and
-// its place is free again.
-func TestForgottenEntryEndsInDoubt(t *testing.T) {
+// An entry that Raft never resolves is in doubt after the timeout, and frees its in-flight slot.
+func TestUnresolvedEntryTimesOutInDoubt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newMaster(t)
 		for range 3 {
@@ -129,29 +126,29 @@ func TestForgottenEntryEndsInDoubt(t *testing.T) {
 			wantEndings(t, r.submit(set("k", "v")), late)
 		}
 		wantEndings(t, r.submit(set("k", "v")), ok)
-		eventually(t, "its place is free", func() bool { return r.prop.Stats().Flying == 0 }) // it is answered before it has landed
+		// The reply precedes the bookkeeping.
+		eventually(t, "no entry is in flight", func() bool { return r.prop.Stats().Flying == 0 })
 		if s := r.prop.Stats(); s.Timeouts != 3 || s.InDoubt != 3 {
 			t.Fatalf("%+v", s)
 		}
 	})
 }
 
-// Property: a state machine that has stopped leaves its requests in doubt, not
-// waiting.
-func TestStoppedStateMachineLeavesRequestsInDoubt(t *testing.T) {
+func TestHaltedFSMLeavesRequestsInDoubt(t *testing.T) {
 	r := newMaster(t)
-	r.loop.Apply(raftfsm.Entry(1, 1, req(&command.Spec{Name: "future"}, "k")), 0) // of a newer node
+	// As if from a newer release.
+	r.loop.Apply(raftfsm.Entry(1, 1, req(&command.Spec{Name: "future"}, "k")), 0)
 	wantEndings(t, r.submit(set("k", "v")), doubt)
-	eventually(t, "gate shut", func() bool { return endings(r.submit(set("k", "v")))[0] == refused })
+	eventually(t, "the gate is closed", func() bool { return endings(r.submit(set("k", "v")))[0] == refused })
 	if !errors.Is(r.fatal, raftfsm.ErrNewerEntry) {
 		t.Fatal(r.fatal)
 	}
 }
 
-// fat is a value big enough for an entry beside another one.
+// fat is a value large enough to be sent while another entry is in flight.
 var fat = strings.Repeat("f", 130<<10)
 
-// Property: at most two entries are on their way. What arrives meanwhile shares the next one.
+// At most two entries are in flight. Requests that arrive meanwhile share the next entry.
 func TestTwoEntriesInFlight(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Hold()
@@ -176,19 +173,19 @@ func TestTwoEntriesInFlight(t *testing.T) {
 	for i, b := range waiting {
 		waitDone(t, b)
 		if got := endings(b)[0]; got != fmt.Sprintf(":%d\r\n", i+1) {
-			t.Errorf("request %d ended %q", i, got)
+			t.Errorf("request %d: got %q", i, got)
 		}
 	}
 	waitDone(t, fatter)
-	if s := r.prop.Stats(); s.Entries != 4 { // the establishing one, two, and one for all the rest
+	// The establishing entry, two large ones, and one for the rest.
+	if s := r.prop.Stats(); s.Entries != 4 {
 		t.Fatalf("%+v", s)
 	}
 }
 
-// Property: P5 at a loss of leadership: what was not sent is refused, what was
-// sent is in doubt, both at once; nothing is ended twice, and nothing is taken
-// until the next establishing entry.
-func TestStepDownEndsEverythingAtOnce(t *testing.T) {
+// On loss of leadership, unsent requests are rejected and sent ones are in doubt, immediately and
+// exactly once. Nothing is accepted until the next establishing entry (P5).
+func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Hold()
 	sent := []*command.Batch{batch(set("a", "1"), get("a")), batch(set("b", fat))}
@@ -213,16 +210,15 @@ func TestStepDownEndsEverythingAtOnce(t *testing.T) {
 	}
 	wantEndings(t, r.submit(set("d", "1")), refused)
 
-	r.loop.Release() // what was in doubt happens after all
+	r.loop.Release() // the in-doubt entries are applied after all
 	r.establish(r.loop.Elect())
 	if r.value("a") != "1" || r.value("b") != fat || r.value("c") != null {
-		t.Fatal("not what was promised")
+		t.Fatal("the state does not match the outcomes")
 	}
 	wantEndings(t, r.submit(set("d", "1")), ok)
 }
 
-// Property: a batch too long for one entry keeps its order over several, and
-// two of its entries are never in flight together.
+// A batch that spans several entries keeps its order, and never has two entries in flight.
 func TestLongBatchKeepsItsOrder(t *testing.T) {
 	r := newMaster(t)
 	var reqs []command.Request
@@ -239,15 +235,15 @@ func TestLongBatchKeepsItsOrder(t *testing.T) {
 			t.Fatalf("get %d: %q", i, got)
 		}
 	}
-	eventually(t, "all are counted", func() bool { return r.prop.Stats().Requests == 6000 })
+	eventually(t, "all requests are counted", func() bool { return r.prop.Stats().Requests == 6000 })
 	if s := r.prop.Stats(); s.Entries < 7 {
 		t.Fatalf("%+v", s)
 	}
 }
 
-// Property: after the refusal of one entry nothing later of the same batch is
-// executed; other connections go on.
-func TestRefusalIsNotOvertaken(t *testing.T) {
+// After one entry is rejected, no later request of the same batch executes. Other connections are
+// unaffected.
+func TestRejectedRequestIsNotOvertaken(t *testing.T) {
 	for _, c := range []struct {
 		err   error
 		first string
@@ -271,9 +267,7 @@ func TestRefusalIsNotOvertaken(t *testing.T) {
 	}
 }
 
-// Property: after the first part of a batch is in doubt, what was not sent is
-// refused.
-func TestRestOfBatchInDoubtIsRefused(t *testing.T) {
+func TestRemainderOfInDoubtBatchIsRejected(t *testing.T) {
 	r := newMaster(t)
 	var reqs []command.Request
 	for range 1500 {
@@ -286,7 +280,7 @@ func TestRestOfBatchInDoubtIsRefused(t *testing.T) {
 	}
 }
 
-// Property: entries stay within their limits, and a bigger request travels alone.
+// Entries stay within their size limit, and a larger request is sent alone.
 func TestEntriesStayWithinTheirLimits(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Keep()
@@ -294,8 +288,8 @@ func TestEntriesStayWithinTheirLimits(t *testing.T) {
 	big := strings.Repeat("x", 200<<10)
 	var waiting []*command.Batch
 	for _, reqs := range [][]command.Request{
-		{set("x", fat)}, {set("x", fat)}, // take both places
-		{set("a", big)}, {set("b", big)}, {set("c", big)}, // two go together
+		{set("x", fat)}, {set("x", fat)}, // occupy both in-flight slots
+		{set("a", big)}, {set("b", big)}, {set("c", big)}, // two fit into one entry
 		{set("d", strings.Repeat(big, 5))}, // alone
 		{set("e", big), set("f", big), set("g", big), set("h", "1")}, {incr("n")},
 	} {
@@ -314,29 +308,28 @@ func TestEntriesStayWithinTheirLimits(t *testing.T) {
 	for _, l := range r.loop.Log() {
 		sizes = append(sizes, len(l.Data)>>10)
 	}
-	// The last batch may go beside the second part of the long one or before it.
+	// The last batch may share an entry with the second part of the long batch, or precede it.
 	if got := fmt.Sprint(sizes); got != "[130 130 400 200 1000 400 0 200]" && got != "[130 130 400 200 1000 400 200]" {
 		t.Fatalf("entries of %v KiB", sizes)
 	}
 	if len(r.value("g")) != len(big) || r.value("h") != "1" {
-		t.Fatal("the long batch is not whole")
+		t.Fatal("the long batch was not applied completely")
 	}
 }
 
-// Property: what no log store can hold is refused, with the whole batch.
-func TestImpossibleRequestIsRefused(t *testing.T) {
+// A request too large for the log store is rejected along with its whole batch.
+func TestOversizedRequestIsRejected(t *testing.T) {
 	r := newMaster(t)
 	tooBig := "refused " + text(resp.Err(resp.ErrEntryTooBig))
 	wantEndings(t, r.submit(set("a", "1"), set("k", strings.Repeat("x", 61<<20))), tooBig, tooBig)
 	wantEndings(t, r.submit(get("a")), null)
 }
 
-// Property: what no state machine could apply is refused before it can stop
-// every node.
-func TestCommandThatCannotBeReplicatedIsRefused(t *testing.T) {
+// A command that the FSM could not apply is rejected before it can halt every node.
+func TestUnreplicableCommandIsRejected(t *testing.T) {
 	r := newMaster(t)
 	internal := "refused " + text(resp.Err(resp.ErrInternal))
-	copied := *raftfsm.SpecSet // not the one the table has
+	copied := *raftfsm.SpecSet // not the spec that Lookup returns
 	for _, bad := range []command.Request{
 		req(raftfsm.SpecPing), req(raftfsm.SpecSub), req(&copied, "k", "v"), req(&command.Spec{Name: "future", Do: raftfsm.SpecSet.Do}, "k", "v"),
 		transaction(nil, set("k", "v"), req(raftfsm.SpecPing)),
@@ -344,15 +337,14 @@ func TestCommandThatCannotBeReplicatedIsRefused(t *testing.T) {
 		wantEndings(t, r.submit(set("k", "v"), bad), internal, internal)
 	}
 	if r.value("k") != null || r.fatal != nil {
-		t.Fatal("not refused as a whole")
+		t.Fatal("the batch was not rejected as a whole")
 	}
 	wantEndings(t, r.submit(set("k", "v")), ok)
 }
 
-// Property: under any race of submitting, losing and regaining leadership, every
-// request ends exactly once, what was replied has happened, and what was refused
-// has not.
-func TestEndingsAreTrueUnderRaces(t *testing.T) {
+// When submissions race with losing and regaining leadership, every request completes exactly once,
+// acknowledged writes are applied, and rejected ones are not.
+func TestOutcomesAreAccurateUnderRaces(t *testing.T) {
 	r := newMaster(t)
 	var wg sync.WaitGroup
 	books := r.write(&wg, 8, 100)
@@ -365,7 +357,7 @@ func TestEndingsAreTrueUnderRaces(t *testing.T) {
 				return
 			default:
 			}
-			if i%2 == 0 { // end it while an entry is on its way, unless the writers have finished
+			if i%2 == 0 { // lose leadership with an entry in flight, unless the writers are done
 				r.loop.Hold()
 				for n := 0; n < 1000 && r.loop.Waiting() == 0; n++ {
 					runtime.Gosched()
@@ -391,8 +383,7 @@ func TestEndingsAreTrueUnderRaces(t *testing.T) {
 	books.check(t, r)
 }
 
-// Property: ended is ended: after Run has returned everything is refused.
-func TestRunEndsEverything(t *testing.T) {
+func TestEverythingIsRejectedAfterRunReturns(t *testing.T) {
 	r := newFSM(t)
 	var prop *raftfsm.Proposer
 	t.Run("life", func(t *testing.T) {
@@ -408,9 +399,9 @@ func TestRunEndsEverything(t *testing.T) {
 	}
 }
 
-// Property: victims asked for by several callers go together, 512 in a tick, and
-// only those due with an unchanged deadline are removed.
-func TestExpireRemovesWhatIsDue(t *testing.T) {
+// Keys are removed in ticks of up to 512, and only if they have expired and their expire time is
+// unchanged.
+func TestExpireRemovesOnlyExpiredKeys(t *testing.T) {
 	r := newMaster(t)
 	end := r.fsm.Instant() + 1000
 	var reqs []command.Request
@@ -427,7 +418,7 @@ func TestExpireRemovesWhatIsDue(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := r.fsm.Stats().Expired; got != 0 {
-		t.Fatalf("%d keys removed before their time", got)
+		t.Fatalf("%d keys were removed before they expired", got)
 	}
 	r.clock.Advance(time.Second)
 	if err := r.prop.Expire(t.Context(), victims); err != nil {
@@ -437,14 +428,14 @@ func TestExpireRemovesWhatIsDue(t *testing.T) {
 		t.Fatalf("%d keys removed", got)
 	}
 	if r.value("moved") != "v" {
-		t.Fatal("a key whose deadline was moved is gone")
+		t.Fatal("a key whose TTL was extended was removed")
 	}
 	if got := r.prop.Stats().Ticks; got != 6 {
 		t.Fatalf("%d ticks", got)
 	}
 }
 
-// Property: members and settings are replicated; the number of databases stays.
+// Members and settings are replicated, but the database count cannot change.
 func TestMembersAndSettingsAreReplicated(t *testing.T) {
 	r := newMaster(t)
 	m := store.Member{ID: "n2", RunID: "abc", DataHost: "::1", DataPort: 6379, SentinelHost: "h", SentinelPort: 26379, Version: "v", Level: 1}
@@ -462,19 +453,19 @@ func TestMembersAndSettingsAreReplicated(t *testing.T) {
 	})
 }
 
-// Property: P8. A node is established exactly while its gate is open. So no client is led to a
-// master that refuses every write, and the node sees that it must establish the term again.
-func TestEstablishedWhileTheGateIsOpenOnly(t *testing.T) {
+// Established is nonzero exactly while the gate is open, so clients are not routed to a master that
+// rejects every write, and the node knows when to reestablish the term (P8).
+func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 	r := giveUpEstablishing(t)
 	r.heard(1)
 	if got := r.prop.Established(); got != 0 {
-		t.Fatalf("established in term %d behind a shut gate", got)
+		t.Fatalf("established in term %d although the gate is closed", got)
 	}
 	r.establish(1)
 	if got := r.prop.Established(); got != 1 {
 		t.Fatalf("established in term %d", got)
 	}
-	r.prop.StepDown() // contact with the majority was lost for a moment
+	r.prop.StepDown() // as after briefly losing the quorum
 	if got := r.prop.Established(); got != 0 {
 		t.Fatalf("established in term %d after stepping down", got)
 	}
@@ -482,12 +473,11 @@ func TestEstablishedWhileTheGateIsOpenOnly(t *testing.T) {
 	wantEndings(t, r.submit(set("k", "v")), ok)
 	r.loop.Fail(raft.ErrNotLeader)
 	wantEndings(t, r.submit(set("k", "w")), refused)
-	eventually(t, "the gate is shut", func() bool { return r.prop.Established() == 0 })
+	eventually(t, "the gate is closed", func() bool { return r.prop.Established() == 0 })
 }
 
-// Property: P7. Neither the removal of keys with long names nor a tick beside a
-// big request makes an entry that a log store would refuse, which would stop
-// every node; and neither of the two keeps the other waiting for ever.
+// Neither expiring long keys nor combining a tick with a large request produces an entry too large
+// for the log store, which would halt every node. Ticks and requests do not starve each other (P7).
 func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	r := newMaster(t)
 	end := r.fsm.Instant() + 1000
@@ -504,7 +494,7 @@ func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	r.loop.Keep()
 	r.loop.Hold()
 	var first []*command.Batch
-	for i := range 2 { // take both places, so that the rest meets
+	for i := range 2 { // occupy both in-flight slots, so that the rest queues up
 		b := batch(set("n", fat))
 		r.prop.Submit(b)
 		first = append(first, b)
@@ -530,7 +520,7 @@ func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	for i, l := range r.loop.Log() {
 		switch n := len(l.Data); {
 		case n > 5<<20+1000:
-			t.Errorf("entry %d has %d bytes: something big does not travel alone", i, n)
+			t.Errorf("entry %d has %d bytes: a large unit was not sent alone", i, n)
 		case n > 5<<20:
 			alone++
 		case n > 512<<10:

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// peer is a node of a raft in memory.
+// peer is a node of an in-memory Raft cluster.
 type peer struct {
 	*rig
 	id    raft.ServerID
@@ -26,8 +26,7 @@ type peer struct {
 	snaps *raft.InmemSnapshotStore
 }
 
-// inMemory returns three nodes connected in memory. What follows leadership is
-// a few lines of the test.
+// newCluster returns three nodes connected in memory. The test itself reacts to leadership changes.
 func inMemory(t *testing.T) []*peer {
 	t.Helper()
 	var peers []*peer
@@ -80,7 +79,7 @@ func (p *peer) cutOff(peers []*peer) {
 	}
 }
 
-// follow runs the Proposer and establishes it in every term its raft wins.
+// follow runs the Proposer and establishes it in every term that the node wins.
 func (p *peer) follow() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -108,7 +107,7 @@ func (p *peer) follow() {
 	})
 }
 
-// master waits for a node that takes a write.
+// master waits for a node that accepts a write.
 func master(t *testing.T, peers []*peer) *peer {
 	t.Helper()
 	var m *peer
@@ -124,10 +123,9 @@ func master(t *testing.T, peers []*peer) *peer {
 	return m
 }
 
-// Property: P1 and P5 on the real raft: through partitions of the master,
-// transfers and snapshots, no replied write is lost, no refused one happens, and
-// all nodes end with the same digest.
-func TestOnRealRaftEndingsAreTrue(t *testing.T) {
+// Across master partitions, leadership transfers and snapshots on real Raft, no acknowledged write
+// is lost, no rejected write is applied, and all nodes end with the same digest (P1, P5).
+func TestOutcomesAreAccurateOnRealRaft(t *testing.T) {
 	peers := inMemory(t)
 	const writers = 6
 	var replied, unsure [writers]int
@@ -148,7 +146,7 @@ func TestOnRealRaftEndingsAreTrue(t *testing.T) {
 				peers[i%len(peers)].prop.Submit(b)
 				waitDone(t, b)
 				if b.Requests[0].Outcome == command.Refused {
-					<-time.After(time.Millisecond) // somebody has to be elected meanwhile
+					<-time.After(time.Millisecond) // allow time for an election
 				}
 				for k := range b.Requests {
 					switch b.Requests[k].Outcome {
@@ -180,7 +178,7 @@ func TestOnRealRaftEndingsAreTrue(t *testing.T) {
 	eventually(t, "a writer is served", served.Load)
 	close(stop)
 	wg.Wait()
-	m := master(t, peers) // of now: it has applied all that was replied
+	m := master(t, peers) // the current master has applied every acknowledged write
 	for w := range writers {
 		n, _ := strconv.Atoi(m.value(fmt.Sprint(w)))
 		if n < replied[w] || n > replied[w]+unsure[w] {
@@ -191,13 +189,14 @@ func TestOnRealRaftEndingsAreTrue(t *testing.T) {
 		a, b, c := peers[0].fsm, peers[1].fsm, peers[2].fsm
 		return a.Applied() == b.Applied() && b.Applied() == c.Applied() && a.Digest() == b.Digest() && b.Digest() == c.Digest()
 	})
-	eventually(t, "a snapshot of a state at rest", func() bool { // a late establishing entry may come between
+	// A late establishing entry may intervene.
+	eventually(t, "a snapshot matches the idle state", func() bool {
 		return restoreAside(t, m)
 	})
 }
 
-// restoreAside restores the last snapshot of a node into a fresh one and reports whether the two
-// are equal.
+// snapshotMatches takes a snapshot of p, restores it into a fresh FSM and reports whether the
+// digests match.
 func restoreAside(t *testing.T, p *peer) bool {
 	t.Helper()
 	if err := p.raft.Snapshot().Error(); err != nil {
@@ -218,9 +217,8 @@ func restoreAside(t *testing.T, p *peer) bool {
 	return twin.fsm.Digest() == p.fsm.Digest()
 }
 
-// Property: P5. When raft is shut down under load every request ends, none as
-// executed that is not.
-func TestShutdownOfRaftEndsEveryRequest(t *testing.T) {
+// When Raft shuts down under load, every request completes and none is falsely acknowledged (P5).
+func TestRaftShutdownCompletesEveryRequest(t *testing.T) {
 	peers := inMemory(t)
 	m := master(t, peers)
 	var batches []*command.Batch

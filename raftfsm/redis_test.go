@@ -16,13 +16,13 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// startRedis starts a real redis-server that loads what is in dir, and returns
-// a way to ask it.
+// startRedis starts a real redis-server that loads the data in dir, and returns a function that
+// sends it commands.
 func startRedis(t *testing.T, dir string) func(words ...string) string {
 	t.Helper()
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
-		t.Skip("no redis-server here")
+		t.Skip("redis-server is not installed")
 	}
 	socket := filepath.Join(dir, "s")
 	cmd := exec.Command(path, "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "",
@@ -40,12 +40,12 @@ func startRedis(t *testing.T, dir string) func(words ...string) string {
 		}
 	})
 	var conn net.Conn
-	eventually(t, "redis-server answers", func() bool {
+	eventually(t, "redis-server accepts connections", func() bool {
 		conn, err = net.Dial("unix", socket)
 		return err == nil
 	})
 	t.Cleanup(func() { _ = conn.Close() })
-	if err := conn.SetDeadline(time.Now().Add(20 * time.Second)); err != nil { // clock of the test
+	if err := conn.SetDeadline(time.Now().Add(20 * time.Second)); err != nil { // real time
 		t.Fatal(err)
 	}
 	ask := func(words ...string) string {
@@ -74,11 +74,11 @@ func startRedis(t *testing.T, dir string) func(words ...string) string {
 	return ask
 }
 
-// Property: the data part of a snapshot is an append-only file that a real
-// Redis loads, with databases, binary contents and deadlines.
+// The data section of a snapshot is an append-only file that Redis can load, including databases,
+// binary values and TTLs.
 func TestRealRedisLoadsAnExport(t *testing.T) {
 	r := newMaster(t)
-	deadline := time.Now().Add(time.Hour).UnixMilli() // clock of the real server
+	deadline := time.Now().Add(time.Hour).UnixMilli() // redis-server uses real time
 	there := setUntil("until", deadline)
 	there.DB = 15
 	binary := "\x00\r\n$5\xff"

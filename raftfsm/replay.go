@@ -17,41 +17,41 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Replay applies a log once more, from its beginning or from a snapshot, and keeps the state as it
-// was at an instant of cluster time. It goes on to the end of the log and counts what has removed
-// keys after that instant. It is for one goroutine.
+// Replay reapplies a log, from the start or from a snapshot, for point-in-time recovery. It
+// captures the state at a target time, then continues to the end of the log and counts the keys
+// removed after that time by user and command. It is not safe for concurrent use.
 type Replay struct {
 	fsm   *FSM
 	state *store.Store
 	want  Wanted
 
-	then        *store.Frozen // the state at want.At; nil before an entry that is later
-	index, term uint64        // of the last entry
+	then        *store.Frozen // state at opts.At; nil until a later entry is seen
+	index, term uint64        // position of the last entry
 
-	ignored int64 // entries that Wanted.StopAt has left out
-	present int64 // keys that Wanted.Missing has left out
+	ignored int64 // entries skipped because of opts.StopAt
+	present int64 // keys omitted because of opts.Missing
 
-	keys  []int // by database, before the present Update
+	keys  []int // key count per database before the current update
 	sums  map[removalKind]*Removal
 	ended map[dbKey]bool // keys that stay removed
 }
 
-// Wanted says which keys of which past state a Replay gives. Functions may be nil.
+// ReplayOptions selects the point in time and the keys that a Replay recovers. The functions may be
+// nil.
 type Wanted struct {
-	At  int64                 // ms of cluster time
-	Key func(key string) bool // false for keys that are not wanted
-	// Stays reports whether the keys that a user has removed with a command after At stay removed. That is
-	// not possible for whole databases.
+	At  int64                 // target time: cluster time in ms
+	Key func(key string) bool // reports whether to recover key
+	// Stays reports whether keys that user removed with cmd after At stay removed. It does not
+	// apply to flushed databases.
 	Stays func(user, cmd string) bool
-	// Missing leaves out the keys that are there at the end of the log.
+	// Missing omits keys that still exist at the end of the log.
 	Missing bool
-	// Later is added to all deadlines, ms.
+	// Later is added to all expire times, in ms.
 	Later int64
-	// Now leaves out the keys whose deadlines have passed by then, ms, with Later added. 0 leaves out
-	// none.
+	// Now, if nonzero, omits keys that have expired by that time (ms), after adding Later.
 	Now int64
-	// StopAt is the index of an entry that may kill the process; 0 for none. It and its successors
-	// are executed only as far as the state at At needs them.
+	// StopAt, if nonzero, is the index of an entry that may crash the process. That entry and later
+	// ones are executed only if the state at At depends on them.
 	StopAt uint64
 }
 
@@ -62,21 +62,22 @@ type dbKey struct {
 	key string
 }
 
-// Removal says how many of the wanted keys a user has removed with a command.
+// Removal counts the selected keys that one user removed with one command.
 type Removal struct {
-	User    string // "" for the server itself, and with Imported
-	Command string // "DEL", for example, also within a transaction or a script; "EVICTION" if memory was short
+	User    string // "" for the server itself and for Imported
+	Command string // such as "DEL", even inside a transaction or script; "EVICTION" for evictions
 	Keys    int64
-	First   int64 // cluster time of the first one, ms
-	Whole   bool  // whole databases were emptied
-	Stays   bool  // the keys are left out of the state, so that they stay removed
+	First   int64 // cluster time of the first removal, in ms
+	Whole   bool  // entire databases were flushed
+	Stays   bool  // the keys are omitted from the recovered state
 }
 
-// Imported is the Command of removals by a Redis or another cluster, while this one followed it. It passes on what has
-// become of its keys, and not who has done that: these are logouts, deadlines and evictions there.
+// Imported is the Command of removals replicated from an import source or primary cluster. The
+// source does not report who removed a key, so these include its logouts, expirations and
+// evictions.
 const Imported = "IMPORT"
 
-// NewReplay returns a replay. lookup finds the commands, as in Config.
+// NewReplay returns a Replay with an empty state. lookup is as in Config.
 func NewReplay(lookup func(name string) *command.Spec, log *slog.Logger, want Wanted) *Replay {
 	if want.Key == nil {
 		want.Key = func(string) bool { return true }
@@ -89,7 +90,7 @@ func NewReplay(lookup func(name string) *command.Spec, log *slog.Logger, want Wa
 	return r
 }
 
-// SnapshotTime reads from the beginning of a snapshot at which cluster time, ms, it was made.
+// SnapshotTime reads a snapshot's header and returns its cluster time in ms.
 func SnapshotTime(from io.Reader) (int64, error) {
 	b, err := openStream(from)
 	if err != nil {
@@ -99,8 +100,8 @@ func SnapshotTime(from io.Reader) (int64, error) {
 	return h.clock, err
 }
 
-// EntryTime is the cluster time, ms, that a log entry carries. Its commands were carried out then, or
-// at the time of an earlier entry if that is later.
+// EntryTime returns the timestamp of a log entry, in ms of cluster time. Its commands executed at
+// that time, or at the timestamp of an earlier entry if that is later.
 func EntryTime(data []byte) (int64, error) {
 	d := decode(data)
 	if _, err := d.release(); err != nil {
@@ -113,9 +114,9 @@ func EntryTime(data []byte) (int64, error) {
 	return stamp, nil
 }
 
-// Begin restores the snapshot with which the replay begins, and closes it. Its time must not be
-// later than the instant of the replay. Without Begin the replay begins with an empty state. After an
-// error another snapshot can be tried.
+// Begin restores the base snapshot, which must not be newer than the target time, and closes from.
+// Without Begin, the replay starts from an empty state. After an error, Begin may be called again
+// with another snapshot.
 func (r *Replay) Begin(from io.ReadCloser, index, term uint64) error {
 	if err := r.fsm.Restore(from); err != nil {
 		return err
@@ -149,23 +150,23 @@ func (r *Replay) Apply(e *raft.Log) error {
 	return nil
 }
 
-// freeze keeps the present state, and watches removals from now on.
+// freeze captures the current state and starts tracking removals.
 func (r *Replay) freeze() {
 	r.then = r.state.Freeze().At(r.want.At)
 	r.keys = r.lengths(nil)
 	r.fsm.applier.witness = &witness{saw: r.saw}
 }
 
-// Digest is the digest of the state after the last entry.
+// Digest returns the digest of the state after the last entry.
 func (r *Replay) Digest() uint64 { return r.fsm.Digest() }
 
-// End is the cluster time, ms, of the last entry.
+// End returns the cluster time of the last entry, in ms.
 func (r *Replay) End() int64 { return r.fsm.stamp }
 
-// Ignored is the number of entries at the end of the log that Wanted.StopAt has left out.
+// Ignored returns the number of trailing entries skipped because of ReplayOptions.StopAt.
 func (r *Replay) Ignored() int64 { return r.ignored }
 
-// lengths appends the number of keys of each database.
+// appendKeyCounts appends the number of keys in each database to list.
 func (r *Replay) lengths(list []int) []int {
 	r.state.View(0, 0, func(rd *store.Reader) {
 		for db := range rd.Databases() {
@@ -176,8 +177,8 @@ func (r *Replay) lengths(list []int) []int {
 	return list
 }
 
-// saw counts the keys that an Update has removed. Those that have expired do not count: they would not
-// be there in any case.
+// countRemovals counts the keys removed by one store update. Expired keys are not counted, because
+// they would be gone in any case.
 func (r *Replay) saw(authors []author, events []store.Event) {
 	for i := range events {
 		for len(authors) > 0 && authors[0].to <= i {
@@ -199,8 +200,8 @@ func (r *Replay) saw(authors []author, events []store.Event) {
 	r.keys = r.lengths(r.keys[:0])
 }
 
-// removes reports whether event i is that a key has gone. A hash that has lost its last field to a
-// deadline has expired.
+// isRemoval reports whether events[i] removed a key. A hash whose last field expired counts as
+// expired, not removed.
 func removes(events []store.Event, i int) bool {
 	e := &events[i]
 	switch e.Name {
@@ -213,7 +214,6 @@ func removes(events []store.Event, i int) bool {
 	return e.Class == store.ClassEvicted
 }
 
-// removed adds to the removals of a kind.
 func (r *Replay) removed(kind removalKind, keys int64, whole bool) *Removal {
 	sum := r.sums[kind]
 	if sum == nil {
@@ -225,7 +225,7 @@ func (r *Replay) removed(kind removalKind, keys int64, whole bool) *Removal {
 	return sum
 }
 
-// Removals are what has removed keys after the instant of the replay, the most keys first.
+// Removals returns the removals after the target time, largest first.
 func (r *Replay) Removals() []Removal {
 	list := make([]Removal, 0, len(r.sums))
 	for _, sum := range r.sums {
@@ -237,8 +237,7 @@ func (r *Replay) Removals() []Removal {
 	return list
 }
 
-// each calls fn once for every wanted key of the state at the instant of the replay, database by
-// database.
+// each calls fn for every selected key of the state at the target time, in database order.
 func (r *Replay) each(fn func(rec *store.Record) error) error {
 	if r.then == nil {
 		r.freeze()
@@ -267,15 +266,14 @@ func (r *Replay) each(fn func(rec *store.Record) error) error {
 	return nil
 }
 
-// remains reports whether a key is there at the end of the log.
+// stillExists reports whether the key exists at the end of the log.
 func (r *Replay) remains(rec *store.Record) (found bool) {
 	r.state.View(r.fsm.stamp, rec.DB, func(rd *store.Reader) { found = rd.Peek([]byte(rec.Key)) != nil })
 	return found
 }
 
-// WriteCommands writes the wanted keys as commands that Redis loads, from 7.4 on if fields of hashes
-// have deadlines, and returns their number. It can be called once, as an alternative to the other
-// methods that write.
+// WriteCommands writes the selected keys as Redis commands and returns the number of keys. Hash
+// field TTLs require Redis 7.4. Only one of the Write methods may be called, and only once.
 func (r *Replay) WriteCommands(to io.Writer) (keys int64, err error) {
 	_, err = r.write(to, math.MaxInt, func(w *keyWriter, rec *store.Record) {
 		keys++
@@ -284,17 +282,17 @@ func (r *Replay) WriteCommands(to io.Writer) (keys int64, err error) {
 	return keys, err
 }
 
-// Restores says how many keys WriteRestores has written and left out.
+// RestoreStats counts the keys that WriteRestores wrote and omitted.
 type Restores struct {
 	Keys      int64
-	Large     int64 // left out because their values are too large
-	Elsewhere int64 // left out because there is no such database
-	Present   int64 // left out because of Wanted.Missing
+	Large     int64 // omitted because the value is too large
+	Elsewhere int64 // omitted because the database does not exist
+	Present   int64 // omitted because of ReplayOptions.Missing
 }
 
-// WriteRestores is WriteCommands with one RESTORE for each key, which changes no key that is there.
-// They are for a server with so many databases, and with arguments of at most so many bytes. What is
-// written at a time can go to any connection.
+// WriteRestores is like WriteCommands but writes one RESTORE per key, which never overwrites an
+// existing key. databases and maxArgBytes are the limits of the target server. Each write to the
+// writer is self-contained, so it can be sent on any connection.
 func (r *Replay) WriteRestores(to io.Writer, databases int, most int64) (n Restores, err error) {
 	n.Elsewhere, err = r.write(to, databases, func(w *keyWriter, rec *store.Record) {
 		payload := command.Payload(rec.Value, 0)
@@ -310,13 +308,13 @@ func (r *Replay) WriteRestores(to io.Writer, databases int, most int64) (n Resto
 }
 
 const (
-	pieceBytes = 64 << 10 // what is written at a time
-	keyBytes   = 4 << 20  // of a large key
+	pieceBytes = 64 << 10 // flush threshold between keys
+	keyBytes   = 4 << 20  // flush threshold within a large key
 )
 
-// write calls put with every wanted key of so many databases, and returns how many others have. The databases are
-// selected already. Whole commands are written at a time. The first one selects a database, unless they belong to
-// a large key of which others were written.
+// write calls put for every selected key in the first databases and returns the number of keys in
+// higher-numbered ones. Each write holds whole commands and starts with a SELECT, unless it
+// continues a large key.
 func (r *Replay) write(to io.Writer, databases int, put func(w *keyWriter, rec *store.Record)) (elsewhere int64, err error) {
 	var out []byte
 	last := -1 // the selected database
@@ -352,11 +350,11 @@ func (r *Replay) write(to io.Writer, databases int, put func(w *keyWriter, rec *
 	return elsewhere, cmp.Or(bad, err)
 }
 
-// Place is where the log ends, which is also the place of the snapshot that WriteSnapshot writes.
+// Position returns the index and term of the last entry, which WriteSnapshot also records.
 func (r *Replay) Place() (index, term uint64) { return r.index, r.term }
 
-// WriteSnapshot writes a snapshot with the wanted keys. Users, settings and scripts are those at the
-// end of the log, or those of the same instant as the keys if withSystem is set.
+// WriteSnapshot writes a snapshot with the selected keys. Users, settings and scripts are taken
+// from the end of the log, or from the target time if withSystem is set.
 func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err error) {
 	if r.then == nil {
 		r.freeze()
@@ -367,7 +365,7 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 	if then := r.then.System(); withSystem {
 		sys.Settings, sys.Shared, sys.Users, sys.Scripts = then.Settings, then.Shared, then.Users, then.Scripts
 	}
-	sys.Import, sys.Fence = nil, nil // these are about the cluster that had the log
+	sys.Import, sys.Fence = nil, nil // these apply only to the original cluster
 	built := store.New(r.fsm.databases())
 	built.LoadSystem(sys)
 	for db := range r.fsm.databases() {

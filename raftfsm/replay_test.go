@@ -22,10 +22,10 @@ import (
 type recorded struct {
 	entries []*raft.Log
 	stamps  []int64
-	states  []map[string]int64 // deadlines by key, 0 for none
+	states  []map[string]int64 // expire time by key; 0 for none
 }
 
-// add appends an entry and what its commands do to the model.
+// add appends an entry and applies change to the model.
 func (l *recorded) add(stamp int64, change func(state map[string]int64), reqs ...command.Request) {
 	state := map[string]int64{}
 	if n := len(l.states); n > 0 {
@@ -48,7 +48,7 @@ func (l *recorded) add(stamp int64, change func(state map[string]int64), reqs ..
 	l.stamps, l.states = append(l.stamps, stamp), append(l.states, state)
 }
 
-// at is the model's state at an instant.
+// at returns the model's state at the given time.
 func (l *recorded) at(now int64) map[string]int64 {
 	state := map[string]int64{}
 	for i, stamp := range l.stamps {
@@ -61,12 +61,13 @@ func (l *recorded) at(now int64) map[string]int64 {
 	return state
 }
 
-// record makes a log of a minute with writes, removals and deadlines.
+// record generates a minute of log with writes, deletions and TTLs.
 func record(dice *rand.Rand) *recorded {
 	l := &recorded{}
 	l.entries = append(l.entries, &raft.Log{Index: 1, Term: 1, Type: raft.LogCommand, Data: raftfsm.EstablishEntry(wall, "c1", settings)})
 	l.stamps, l.states = append(l.stamps, wall), append(l.states, map[string]int64{})
-	for stamp := int64(wall); stamp < wall+60_000; stamp += dice.Int64N(300) { // some share a stamp
+	// Some entries share a timestamp.
+	for stamp := int64(wall); stamp < wall+60_000; stamp += dice.Int64N(300) {
 		key := fmt.Sprintf("k%d", dice.IntN(50))
 		switch deadline := stamp + 1 + dice.Int64N(20_000); dice.IntN(4) {
 		case 0:
@@ -80,7 +81,7 @@ func record(dice *rand.Rand) *recorded {
 	return l
 }
 
-// replay is a replay of the whole log, from a snapshot if there is one.
+// replay replays the whole log, starting from snapshot if it is not nil.
 func (l *recorded) replay(t *testing.T, want raftfsm.Wanted, snapshot []byte, from int) *raftfsm.Replay {
 	t.Helper()
 	r := raftfsm.NewReplay(raftfsm.Lookup, quiet(), want)
@@ -97,7 +98,7 @@ func (l *recorded) replay(t *testing.T, want raftfsm.Wanted, snapshot []byte, fr
 	return r
 }
 
-// contents are the keys of a state machine with their deadlines.
+// contents returns the keys in the store with their expire times.
 func (r *rig) contents() map[string]int64 {
 	state := map[string]int64{}
 	view := r.store.Freeze()
@@ -111,9 +112,9 @@ func (r *rig) contents() map[string]int64 {
 	return state
 }
 
-// Property: a replay gives the state of every instant that a model gives, from the beginning of the
-// log and from a snapshot, as a snapshot and as commands.
-func TestReplaysGiveThePast(t *testing.T) {
+// A replay reproduces the model's state at any point in time, starting from an empty state or a
+// snapshot, and whether it writes a snapshot or commands.
+func TestReplayMatchesModel(t *testing.T) {
 	dice := rand.New(rand.NewPCG(16, 46))
 	l := record(dice)
 	half := len(l.entries) / 2
@@ -125,7 +126,7 @@ func TestReplaysGiveThePast(t *testing.T) {
 	}
 	snapshot := r.snapshot()
 	if at, err := raftfsm.SnapshotTime(bytes.NewReader(snapshot)); err != nil || at != l.stamps[half-1] {
-		t.Errorf("the snapshot is of %d, %v, want %d", at, err, l.stamps[half-1])
+		t.Errorf("snapshot time is %d, %v; want %d", at, err, l.stamps[half-1])
 	}
 	for range 20 {
 		until := wall + dice.Int64N(61_000)
@@ -146,7 +147,7 @@ func TestReplaysGiveThePast(t *testing.T) {
 			t.Errorf("at %d: got %v\nwant %v", until, got, want)
 		}
 		if index, _ := past.Place(); again.fsm.Applied() != index || index != uint64(len(l.entries)) {
-			t.Errorf("the restored state is at %d of %d", again.fsm.Applied(), index)
+			t.Errorf("the restored state is at index %d, want %d", again.fsm.Applied(), index)
 		}
 		var commands bytes.Buffer
 		n, err := l.replay(t, raftfsm.Wanted{At: until, Key: func(key string) bool { return key == "k1" }}, nil, 0).WriteCommands(&commands)
@@ -157,7 +158,7 @@ func TestReplaysGiveThePast(t *testing.T) {
 	}
 }
 
-// callsOf returns what finds commands, and what makes requests of them.
+// dataCommands returns a lookup function for the data commands and a request builder.
 func callsOf(t *testing.T) (lookup func(name string) *command.Spec, call func(name string, words ...string) command.Request) {
 	t.Helper()
 	table, err := command.Join(command.DataSpecs())
@@ -167,7 +168,7 @@ func callsOf(t *testing.T) (lookup func(name string) *command.Spec, call func(na
 	return table.ByName, func(name string, words ...string) command.Request { return req(table.ByName(name), words...) }
 }
 
-// past applies the whole log.
+// replayAll replays the whole log with the given commands.
 func (l *recorded) past(t *testing.T, lookup func(name string) *command.Spec, want raftfsm.Wanted) *raftfsm.Replay {
 	t.Helper()
 	r := raftfsm.NewReplay(lookup, quiet(), want)
@@ -179,12 +180,13 @@ func (l *recorded) past(t *testing.T, lookup func(name string) *command.Spec, wa
 	return r
 }
 
-// Keys that were removed after the instant are counted by user and command, also those of transactions
-// and scripts, and stay removed if that is wanted. Deadlines do not count.
-func TestReplaysCountRemovals(t *testing.T) {
+// Keys removed after the target time are counted by user and command, including in transactions and
+// scripts, and stay removed if requested. Expirations are not counted.
+func TestReplayCountsRemovals(t *testing.T) {
 	lookup, call := callsOf(t)
 	l := &recorded{}
-	l.add(1000, nil, call("mset", "a", "v", "b", "v", "c", "v", "d", "v", "e", "v", "f", "v", "g", "v")) // by app, as every second entry
+	// Entries alternate between users app and admin.
+	l.add(1000, nil, call("mset", "a", "v", "b", "v", "c", "v", "d", "v", "e", "v", "f", "v", "g", "v"))
 	l.add(1000, nil, call("set", "short", "v", "PXAT", "1500"))
 	l.add(2000, nil, call("del", "a", "missing"))
 	l.add(3000, nil, call("unlink", "b"))
@@ -198,7 +200,8 @@ func TestReplaysCountRemovals(t *testing.T) {
 		Stays: func(user, cmd string) bool { return user == "admin" && cmd == "UNLINK" },
 	})
 	want := []raftfsm.Removal{
-		{User: "app", Command: "FLUSHALL", Keys: 5, First: 4000, Whole: true}, // with the one that is due
+		// Includes the expired key.
+		{User: "app", Command: "FLUSHALL", Keys: 5, First: 4000, Whole: true},
 		{User: "app", Command: "DEL", Keys: 2, First: 2000},
 		{User: "admin", Command: "UNLINK", Keys: 2, First: 3000, Stays: true},
 		{User: "app", Command: "RENAME", Keys: 1, First: 3100},
@@ -212,10 +215,10 @@ func TestReplaysCountRemovals(t *testing.T) {
 	}
 }
 
-// For a cluster that runs, a replay leaves out what the end of the log still has: if that is missing in
-// the cluster, somebody has removed it since. Keys can get the time back that has passed, with their
-// fields; without it those that have expired stay away.
-func TestReplaysForARunningCluster(t *testing.T) {
+// When restoring into a running cluster, a replay omits keys that still exist at the end of the
+// log: if the cluster lacks them, they were removed deliberately since. Key and field TTLs can be
+// extended by the elapsed time; otherwise expired keys are omitted.
+func TestReplayForRunningCluster(t *testing.T) {
 	lookup, call := callsOf(t)
 	l := &recorded{}
 	l.add(1000, nil, call("mset", "stays", "v", "lost", "v"), call("set", "short", "v", "PXAT", "5000"))
@@ -260,7 +263,7 @@ func TestReplaysForARunningCluster(t *testing.T) {
 	}
 }
 
-// deadlines are the keys and fields of a state machine that have deadlines, in order, and other keys.
+// expireTimes returns a sorted listing of all keys, with the expire times of keys and hash fields.
 func (r *rig) deadlines() string {
 	var list []string
 	view := r.store.Freeze()

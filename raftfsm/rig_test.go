@@ -20,12 +20,12 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// wall is where the fake clock of the tests begins, ms.
+// wall is the start time of the fake clock, in ms.
 const wall = 1_700_000_000_000
 
 var settings = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, ScriptTimeLimitMilli: 21}
 
-// rig is a state machine, a Proposer and a raft of one node.
+// rig combines an FSM, a Proposer and a single-node loopback Raft.
 type rig struct {
 	t     testing.TB
 	clock *clock.Fake
@@ -38,21 +38,21 @@ type rig struct {
 	waits *waitEndings
 	fatal error
 
-	settled store.Settings // the replicated settings, as reported last
-	called  func()         // for each command that a script of a client of this node has called; may be nil
+	settled store.Settings // the settings last passed to OnSettings
+	called  func()         // if set, called for each command run by a local client's script
 }
 
-// update is what an entry has changed, with its events.
+// update is an Update with the entry's events.
 type update struct {
 	raftfsm.Update
 	Events []store.Event
 }
 
-// sink keeps what it hears.
+// sink records the updates that it receives.
 type sink struct {
 	mu      sync.Mutex
 	updates []update
-	events  []store.Event // of the present entry
+	events  []store.Event // events of the current entry
 }
 
 func (s *sink) Watching() bool { return true }
@@ -66,11 +66,11 @@ func (s *sink) Applied(u raftfsm.Update) {
 	s.events = nil
 }
 
-// heard is what the sink heard, once that goes up to an index.
+// updatesThrough waits until the sink has received the entry at index and returns all its updates.
 func (r *rig) heard(index uint64) []update {
 	r.t.Helper()
 	var got []update
-	eventually(r.t, "the sink hears of the entry", func() bool {
+	eventually(r.t, "the sink receives the entry", func() bool {
 		r.sink.mu.Lock()
 		defer r.sink.mu.Unlock()
 		got = r.sink.updates
@@ -81,13 +81,13 @@ func (r *rig) heard(index uint64) []update {
 
 func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// newFSM returns a state machine over an empty store, on a clock moved by hand.
+// newFSM returns an FSM with an empty store and a fake clock.
 func newFSM(tb testing.TB) *rig {
 	tb.Helper()
 	return newFSMWith(tb, raftfsm.Lookup)
 }
 
-// newFSMWith is newFSM with commands that lookup finds.
+// newFSMWith is like newFSM but uses the given command lookup.
 func newFSMWith(tb testing.TB, lookup func(name string) *command.Spec) *rig {
 	tb.Helper()
 	c := &clock.Fake{}
@@ -98,8 +98,7 @@ func newFSMWith(tb testing.TB, lookup func(name string) *command.Spec) *rig {
 	return r
 }
 
-// newFSMOn returns a state machine on the given clock, that knows some more
-// commands.
+// newFSMOn returns an FSM with the given clock and additional commands.
 func newFSMOn(tb testing.TB, c clock.Clock, more ...*command.Spec) *rig {
 	tb.Helper()
 	return newFSMOf(tb, c, func(name string) *command.Spec {
@@ -131,13 +130,13 @@ func newRig(tb testing.TB, change ...func(*raftfsm.ProposerConfig)) *rig {
 	return r
 }
 
-// run starts a Proposer over the state machine; it ends with the test.
+// run starts a Proposer that stops when the test ends.
 func (r *rig) run(change ...func(*raftfsm.ProposerConfig)) {
 	r.t.Helper()
 	r.runOver(r.fsm, change...)
 }
 
-// runOver is run with a state machine between raft and the rig's.
+// runOver is like run but lets the test wrap the FSM.
 func (r *rig) runOver(applies loopback.FSM, change ...func(*raftfsm.ProposerConfig)) {
 	r.t.Helper()
 	r.loop = loopback.New(applies)
@@ -176,7 +175,7 @@ func (r *rig) establish(term uint64) {
 	}
 }
 
-// req is a request of the words in database 0.
+// req returns a request for database 0.
 func req(spec *command.Spec, words ...string) command.Request {
 	args := [][]byte{[]byte(spec.Name)}
 	for _, w := range words {
@@ -206,7 +205,7 @@ func batch(reqs ...command.Request) *command.Batch {
 	return b
 }
 
-// submit sends the requests and waits for their endings.
+// submit submits the requests and waits for them to complete.
 func (r *rig) submit(reqs ...command.Request) *command.Batch {
 	r.t.Helper()
 	b := batch(reqs...)
@@ -220,14 +219,14 @@ func waitDone(tb testing.TB, b *command.Batch) {
 	select {
 	case <-b.Done():
 	case <-time.After(20 * time.Second):
-		tb.Fatal("a batch never ended")
+		tb.Fatal("timed out waiting for a batch to complete")
 	}
 }
 
-// text is a reply as it goes over the wire.
+// wire returns the RESP2 encoding of a reply.
 func text(v resp.Value) string { return string(v.Append(nil, 2)) }
 
-// endings is the outcomes and replies of a batch, one word each.
+// outcomes returns one string per request with its outcome and reply.
 func endings(b *command.Batch) []string {
 	var out []string
 	for i := range b.Requests {
@@ -261,7 +260,7 @@ const (
 	null    = "$-1\r\n"
 )
 
-// value is what a key of database 0 holds now, null if nothing.
+// value returns the value of a key in database 0, or null.
 func (r *rig) value(key string) string {
 	v := null
 	r.fsm.View(0, func(rd *store.Reader) {
@@ -272,12 +271,12 @@ func (r *rig) value(key string) string {
 	return v
 }
 
-// apply applies one entry as raft would.
+// apply applies one entry as Raft would.
 func (r *rig) apply(index uint64, data []byte) any {
 	return r.fsm.Apply(&raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: data})
 }
 
-// alone runs fn as raft would run it, not beside Apply.
+// exclusively runs fn so that it does not overlap with Apply, as Raft would.
 func (r *rig) alone(fn func()) {
 	if r.loop != nil {
 		r.loop.Do(fn)
@@ -286,7 +285,7 @@ func (r *rig) alone(fn func()) {
 	fn()
 }
 
-// freeze is a snapshot of the present state, to be persisted and released.
+// freeze returns a snapshot of the current state, which the caller must release.
 func (r *rig) freeze() raft.FSMSnapshot {
 	r.t.Helper()
 	var snap raft.FSMSnapshot
@@ -298,7 +297,7 @@ func (r *rig) freeze() raft.FSMSnapshot {
 	return snap
 }
 
-// snapshot is the stream of the present state.
+// snapshot returns the encoded snapshot of the current state.
 func (r *rig) snapshot() []byte {
 	r.t.Helper()
 	snap := r.freeze()
@@ -315,7 +314,7 @@ func (r *rig) restore(stream []byte) (err error) {
 	return err
 }
 
-// memorySink is a raft.SnapshotSink in memory.
+// memorySink is an in-memory raft.SnapshotSink.
 type memorySink struct {
 	bytes.Buffer
 	cancelled, closed bool
@@ -336,8 +335,8 @@ func eventually(tb testing.TB, what string, cond func() bool) {
 		select {
 		case <-poll.C:
 		case <-deadline.C:
-			if !cond() { // the machine may have stood still
-				tb.Fatalf("never happened: %s", what)
+			if !cond() { // the machine may have stalled
+				tb.Fatalf("timed out waiting until %s", what)
 			}
 			return
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// words is a command as a request, from its words.
+// newRequest returns the request with the given arguments.
 func words(t testing.TB, table *command.Table, args ...string) command.Request {
 	t.Helper()
 	list := make([][]byte, len(args))
@@ -25,25 +25,25 @@ func words(t testing.TB, table *command.Table, args ...string) command.Request {
 	return command.Request{Call: command.Call{Spec: spec, Args: list}}
 }
 
-// hostile are scripts that would never end, or need more memory than there is.
+// hostile holds scripts that never terminate or that exhaust memory.
 var hostile = map[string]string{
-	"loops":                  "while true do end",
-	"loops and catches":      "while true do pcall(function() while true do end end) end",
-	"loops over commands":    "while true do redis.call('incr', 'n') end",
-	"doubles a string":       "local s = 'x' for i = 1, 40 do s = s .. s end return #s",
-	"repeats a string":       "return #string.rep('x', 2^31 - 1)",
-	"nests tables":           "local t = {} while true do t = {t, t} end",
-	"returns a nested table": "local t = {} for i = 1, 60 do t = {t, t} end return t",
-	"fills a table":          "local t = {} for i = 1, 1e9 do t[i] = i end",
-	"calls without end":      "local function f() return f() end return f()",
-	"matches":                "return string.find(string.rep('a', 400), '.-.-.-.-.-b')",
-	"sorts with a lie":       "local t = {} for i = 1, 1e5 do t[i] = i end while true do pcall(table.sort, t, function() return true end) end",
-	"makes coroutines":       "while true do coroutine.wrap(function() coroutine.yield() end)() end",
-	"stores much":            "local s = string.rep('x', 1e6) for i = 1, 1e9 do redis.call('set', 'k' .. i, s) end",
+	"loops":                            "while true do end",
+	"loops and catches":                "while true do pcall(function() while true do end end) end",
+	"loops over commands":              "while true do redis.call('incr', 'n') end",
+	"doubles a string":                 "local s = 'x' for i = 1, 40 do s = s .. s end return #s",
+	"repeats a string":                 "return #string.rep('x', 2^31 - 1)",
+	"nests tables":                     "local t = {} while true do t = {t, t} end",
+	"returns a nested table":           "local t = {} for i = 1, 60 do t = {t, t} end return t",
+	"fills a table":                    "local t = {} for i = 1, 1e9 do t[i] = i end",
+	"recurses forever":                 "local function f() return f() end return f()",
+	"matches":                          "return string.find(string.rep('a', 400), '.-.-.-.-.-b')",
+	"sorts with an invalid comparator": "local t = {} for i = 1, 1e5 do t[i] = i end while true do pcall(table.sort, t, function() return true end) end",
+	"creates coroutines":               "while true do coroutine.wrap(function() coroutine.yield() end)() end",
+	"stores large values":              "local s = string.rep('x', 1e6) for i = 1, 1e9 do redis.call('set', 'k' .. i, s) end",
 }
 
-// P6, P7: scripts that would never end stop at the same place on all nodes, and leave no effect.
-func TestHostileScriptsStopAndLeaveNothing(t *testing.T) {
+// Runaway scripts are aborted at the same point on all nodes and have no effect (P6, P7).
+func TestRunawayScriptsAreRolledBack(t *testing.T) {
 	testkit.NoRace(t)
 	table := product(t)
 	r := newCounting(t, table)
@@ -52,19 +52,18 @@ func TestHostileScriptsStopAndLeaveNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := r.submit(words(t, table, "eval", "redis.call('set', 'left', 'behind') "+text, "0"))
 			if got := resp.Error(b.Requests[0].Reply.Bytes()); got != resp.ErrScriptWork && got != resp.ErrScriptMemory {
-				t.Errorf("the script answers %.100s", got)
+				t.Errorf("the script returned %.100s", got)
 			}
 			if r.value("left") != null || r.value("n") != "1" {
-				t.Error("the script has left something behind")
+				t.Error("the aborted script modified a key")
 			}
 		})
 	}
 	r.replay(table)
 }
 
-// P6: a script does the same on all nodes, and also on one that has begun with a snapshot. That one
-// knows the script.
-func TestScriptsDoTheSameEverywhere(t *testing.T) {
+// A script has the same effect on all nodes, and loaded scripts survive a snapshot restore (P6).
+func TestScriptsAreDeterministic(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
 	const text = `local t = {} for i = 1, 20 do t[tostring(math.random(1e9))] = i end
@@ -83,7 +82,7 @@ func TestScriptsDoTheSameEverywhere(t *testing.T) {
 	wantEndings(t, b, ":160\r\n", ":2\r\n", ":3\r\n")
 }
 
-// P1: whatever the names of a library and its functions are, snapshots can be read.
+// Snapshots remain readable however long the names of a library and its functions are (P1).
 func TestLibrariesWithLongNamesAreInSnapshots(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
@@ -96,7 +95,7 @@ func TestLibrariesWithLongNamesAreInSnapshots(t *testing.T) {
 	wantEndings(t, r.submit(words(t, table, "fcall", strings.Repeat("F", 100_000), "0")), ":3\r\n")
 }
 
-// A script in a transaction is one of its commands: what others did stands, whatever becomes of it.
+// A script in a transaction is one command: if it is aborted, the other commands still take effect.
 func TestScriptsInTransactions(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
@@ -106,9 +105,9 @@ func TestScriptsInTransactions(t *testing.T) {
 	r.replay(table)
 }
 
-// While memory is short scripts add nothing, on any node, unless they have written before or say that
-// they may.
-func TestScriptsAddNothingWhileMemoryIsShort(t *testing.T) {
+// While memory is low, scripts cannot add data on any node, unless they have already written or
+// declare allow-oom.
+func TestScriptsCannotAddDataWhenMemoryIsLow(t *testing.T) {
 	table := product(t)
 	short := false
 	r := newProduct(t, table)
@@ -125,9 +124,9 @@ func TestScriptsAddNothingWhileMemoryIsShort(t *testing.T) {
 	r.replay(table)
 }
 
-// P7: a command that adds data is refused if memory has become short since its connection admitted
-// it. A transaction with such a command is refused as a whole.
-func TestCommandsAddNothingWhileMemoryIsShort(t *testing.T) {
+// A command that adds data is rejected if memory became low after its connection admitted it. A
+// transaction containing such a command is rejected as a whole (P7).
+func TestCommandsCannotAddDataWhenMemoryIsLow(t *testing.T) {
 	table := product(t)
 	r := newProduct(t, table)
 	r.run(func(c *raftfsm.ProposerConfig) { c.Short = func() (memory, disk bool) { return true, false } })
@@ -142,23 +141,23 @@ func TestCommandsAddNothingWhileMemoryIsShort(t *testing.T) {
 	b := r.submit(asClient("set k v"), asClient("del deleted"), transaction(nil, asClient("del kept"), asClient("set k v")))
 	wantEndings(t, b, "-"+string(resp.ErrMemoryLimit)+"\r\n", ":1\r\n", "-"+string(resp.ExecAborted(resp.ErrMemoryLimit))+"\r\n")
 	if r.value("k") != null || r.value("kept") != "1" {
-		t.Error("a refused command has changed a key")
+		t.Error("a rejected command changed a key")
 	}
 	r.replay(table)
 }
 
-// P6: how a node accounts for the scripts of its clients changes nothing that they do, even if it panics.
-func TestAccountingUndoesNoScript(t *testing.T) {
+// Node-local accounting must not change the result of a script, even if it panics (P6).
+func TestAccountingPanicDoesNotAffectScript(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
-	r.called = func() { panic("a defect") }
+	r.called = func() { panic("injected bug") }
 	b := batch(words(t, table, "eval", "redis.call('set', 'a', '1') return redis.call('incr', 'a')", "0"))
 	b.Origin = 1
 	r.prop.Submit(b)
 	waitDone(t, b)
 	wantEndings(t, b, ":2\r\n")
 	if got := r.fsm.Stats().Panics; got != 2 {
-		t.Errorf("%d panics are counted", got)
+		t.Errorf("counted %d panics, want 2", got)
 	}
 	r.replay(table)
 }

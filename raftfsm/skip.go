@@ -11,11 +11,10 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// Guard watches the state machine for requests that kill the process. It is called on the FSM's
-// goroutine.
+// Guard detects requests that crash the process. Its methods are called on the FSM goroutine.
 type Guard interface {
 	// Admit is called before an entry is applied, and may block. It returns the data to apply in
-	// place of l.Data. After an error the FSM applies nothing any more.
+	// place of l.Data. An error halts the FSM.
 	Admit(l *raft.Log) ([]byte, error)
 	// Executing and Executed bracket each unit of the entry. Units are numbered from 0.
 	Executing(unit int)
@@ -63,8 +62,8 @@ type RequestInfo struct {
 	User    string // "" for the server itself
 }
 
-// DescribeRequest describes a unit of an entry. It returns false if the unit is not a client's
-// request, but an operation of the server, or if it does not exist.
+// DescribeRequest describes a unit of an entry. It returns false if the unit does not exist or is
+// not a client request.
 func DescribeRequest(lookup func(string) *command.Spec, data []byte, unit int) (RequestInfo, bool) {
 	_, all, err := newEntryDecoder(lookup).decode(data)
 	if err != nil || unit >= len(all) || !all[unit].isRequest() {

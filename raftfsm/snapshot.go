@@ -16,15 +16,15 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Errors of restoring an undamaged snapshot.
+// Errors for intact snapshots that must not be restored.
 var (
-	// ErrForeign is a snapshot of another cluster.
-	ErrForeign = errors.New("raftfsm: the snapshot is of another cluster")
-	// ErrStale is a snapshot that is older than the state.
-	ErrStale = errors.New("raftfsm: the snapshot is older than the state")
+	// ErrForeign means that the snapshot belongs to another cluster.
+	ErrForeign = errors.New("raftfsm: snapshot belongs to another cluster")
+	// ErrStale means that the snapshot is older than the current state.
+	ErrStale = errors.New("raftfsm: snapshot is older than the current state")
 )
 
-// Snapshot returns the present state as a value that can be written later. It costs O(1).
+// Snapshot captures the current state in O(1) time, to be written later.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	if f.halted != nil {
 		return nil, f.halted
@@ -45,32 +45,32 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	}, nil
 }
 
-// snapshot is a state that is written to a file.
+// snapshot implements raft.FSMSnapshot for a frozen view.
 type snapshot struct {
 	frozen *store.Frozen
 	head   streamHead
 	log    *slog.Logger
 }
 
-// Persist writes the state to the sink, in pieces of 1 MiB, and closes it.
+// Persist writes the state to sink in 1 MiB blocks and closes it.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	n, err := writeStream(sink, s.head, s.frozen)
 	if err != nil {
-		return errors.Join(fmt.Errorf("writing a snapshot: %w", err), sink.Cancel())
+		return errors.Join(fmt.Errorf("writing snapshot: %w", err), sink.Cancel())
 	}
 	if err := sink.Close(); err != nil {
-		return fmt.Errorf("closing a snapshot: %w", err)
+		return fmt.Errorf("closing snapshot: %w", err)
 	}
 	s.log.Info("snapshot written", "index", s.head.index, "term", s.head.term, "bytes", n)
 	return nil
 }
 
-// Release ends the frozen view.
+// Release releases the frozen view.
 func (s *snapshot) Release() { s.frozen.Release() }
 
-// Restore replaces the current state with the snapshot in r, which is verified first: a damaged
-// snapshot, or one older than the current state, is refused and changes nothing. One of a newer
-// release stops the node, like an entry of such a release.
+// Restore replaces the current state with the snapshot in r, which is verified first: a corrupt or
+// stale snapshot is rejected and changes nothing. A snapshot from a newer release stops the node,
+// as an entry from a newer release does.
 //
 // If r can be reopened, as snapshot files can, the current keys are dropped between verifying and
 // loading, so that memory never holds two data sets. An error after that point stops the node.
@@ -80,9 +80,9 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	}
 	h, built, err := f.load(r)
 	if err = errors.Join(err, r.Close()); err != nil {
-		err = fmt.Errorf("restoring a snapshot: %w", err)
+		err = fmt.Errorf("restoring snapshot: %w", err)
 		if errors.Is(err, ErrNewerStream) || f.cfg.Store.Unloaded() {
-			return f.halt(err) // raft would go on with the state before it
+			return f.halt(err) // otherwise Raft would continue with the old state
 		}
 		return err
 	}
@@ -109,7 +109,7 @@ type reopener interface {
 	Reopen() (io.ReadCloser, error)
 }
 
-// load builds the state of a snapshot, and calls Restoring once the snapshot is known to be good.
+// load builds a store from a snapshot, and calls Config.Restoring once the snapshot is verified.
 func (f *FSM) load(r io.ReadCloser) (streamHead, *store.Store, error) {
 	source := r
 	if w, ok := r.(raft.ReadCloserWrapper); ok {
@@ -138,9 +138,9 @@ func (f *FSM) load(r io.ReadCloser) (streamHead, *store.Store, error) {
 }
 
 const (
-	// maxVerifiedValue is the size, in bytes of its elements, of the largest collection that is
-	// built just to verify a snapshot. With a larger one the digest is compared only during the
-	// load.
+	// maxVerifiedValue is the total element size, in bytes, of the largest collection that is built
+	// just to verify a snapshot. If there is a larger one, the digest is checked only while
+	// loading.
 	maxVerifiedValue = 16 << 20
 	// unpinTimeout limits the wait for frozen views of the old keys, such as a snapshot that this
 	// node is still writing.
@@ -162,7 +162,7 @@ func (f *FSM) unload() {
 	runtime.GC()
 }
 
-// rebuild reads a stream into a new store. With verifyOnly the keys are checked but not kept.
+// rebuild reads a snapshot into a new store. With verifyOnly, keys are checked but not stored.
 func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (streamHead, *store.Store, error) {
 	var head streamHead
 	var built *store.Store
@@ -180,7 +180,7 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (streamHead, *store.Store, e
 		},
 		system: func(sys store.System) error {
 			if sys.ClusterID != head.clusterID {
-				return fmt.Errorf("%w: two cluster ids", ErrBadStream)
+				return fmt.Errorf("%w: cluster IDs in header and system state differ", ErrBadStream)
 			}
 			if head.level > firstLevel {
 				sys.Level = int(head.level) // at most Level
@@ -217,7 +217,7 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (streamHead, *store.Store, e
 		},
 		trailer: func(digest uint64) error {
 			if !skipped && built.Digest() != digest {
-				return fmt.Errorf("%w: the state's digest is not the writer's", ErrBadStream)
+				return fmt.Errorf("%w: digest mismatch", ErrBadStream)
 			}
 			return nil
 		},
@@ -225,14 +225,14 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (streamHead, *store.Store, e
 	return head, built, err
 }
 
-// admit returns why a state must not replace the present one.
+// admit returns an error if the snapshot must not replace the current state.
 func (f *FSM) admit(h streamHead) error {
 	own := f.system().ClusterID
 	if own == "" && f.cfg.ClusterID != nil {
 		own = f.cfg.ClusterID()
 	}
 	if own != "" && h.clusterID != "" && own != h.clusterID {
-		return fmt.Errorf("%w: %q, this one is %q", ErrForeign, h.clusterID, own)
+		return fmt.Errorf("%w: snapshot cluster ID %q, local cluster ID %q", ErrForeign, h.clusterID, own)
 	}
 	if h.index < f.mark.index.Load() {
 		return fmt.Errorf("%w: index %d, applied %d", ErrStale, h.index, f.mark.index.Load())

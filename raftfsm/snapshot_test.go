@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// filled is a state with something of everything.
+// filled returns a master whose state has a bit of everything.
 func filled(tb testing.TB) *rig {
 	tb.Helper()
 	r := newMaster(tb)
@@ -31,8 +31,7 @@ func filled(tb testing.TB) *rig {
 	return r
 }
 
-// Property: P6. A restored state has the digest, the index, the clock and the
-// watched versions of the one it was made of.
+// A restored state has the same digest, index, cluster time and key versions as the original (P6).
 func TestRestoredStateEqualsTheOriginal(t *testing.T) {
 	r := filled(t)
 	stream := r.snapshot()
@@ -55,29 +54,28 @@ func TestRestoredStateEqualsTheOriginal(t *testing.T) {
 		}
 	}
 	if twin.fsm.Instant() < r.fsm.Instant() {
-		t.Error("the clock went back")
+		t.Error("cluster time went backward")
 	}
 	if !bytes.Equal(twin.snapshot(), stream) {
-		t.Error("the restored state writes another stream")
+		t.Error("the restored state produces a different snapshot")
 	}
 	u := twin.sink.updates
 	if len(u) != 1 || !u[0].Restored || !u[0].SystemChanged || len(u[0].Events) != 0 {
-		t.Errorf("sink heard %+v", u)
+		t.Errorf("the sink received %+v", u)
 	}
 }
 
-// Property: an empty node's snapshot restores too.
-func TestEmptyStateIsASnapshot(t *testing.T) {
+func TestEmptySnapshotRestores(t *testing.T) {
 	r := newFSM(t)
 	if err := newFSM(t).restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// mustRefuse checks that a stream is refused and nothing has changed.
+// mustReject checks that restoring a snapshot fails and changes nothing.
 func mustRefuse(t *testing.T, r *rig, stream []byte, what string, want ...error) {
 	t.Helper()
-	r.alone(func() {}) // the tail of the last Apply
+	r.alone(func() {}) // wait for the last Apply to return
 	digest, applied, heard := r.fsm.Digest(), r.fsm.Applied(), len(r.sink.updates)
 	err := r.restore(stream)
 	if err == nil {
@@ -93,24 +91,24 @@ func mustRefuse(t *testing.T, r *rig, stream []byte, what string, want ...error)
 	}
 }
 
-// Property: a stream cut anywhere, or with any bit flipped, or longer than it
-// should be, is refused and changes nothing.
-func TestDamagedStreamIsRefused(t *testing.T) {
+// A snapshot that is truncated anywhere, has any bit flipped or has trailing data is rejected and
+// changes nothing.
+func TestCorruptSnapshotIsRejected(t *testing.T) {
 	testkit.NoRace(t)
 	stream := filled(t).snapshot()
 	r := newFSM(t)
 	r.apply(1, raftfsm.Entry(1000, 1, set("mine", "1")))
 	for n := range stream {
-		mustRefuse(t, r, stream[:n], fmt.Sprint("cut at ", n), raftfsm.ErrBadStream)
+		mustRefuse(t, r, stream[:n], fmt.Sprint("truncated at ", n), raftfsm.ErrBadStream)
 	}
-	mustRefuse(t, r, append(bytes.Clone(stream), 0), "a byte more", raftfsm.ErrBadStream)
+	mustRefuse(t, r, append(bytes.Clone(stream), 0), "trailing byte", raftfsm.ErrBadStream)
 	mustRefuse(t, r, append(bytes.Clone(stream), stream...), "twice", raftfsm.ErrBadStream)
 	for i := range stream {
 		for bit := range 8 {
 			flipped := bytes.Clone(stream)
 			flipped[i] ^= 1 << bit
 			into := r
-			if i == len("HOLDFAST") { // the format: it may stop the node as a newer one
+			if i == len("HOLDFAST") { // the format version may look newer, which halts the FSM
 				into = newFSM(t)
 			}
 			mustRefuse(t, into, flipped, fmt.Sprintf("bit %d of byte %d", bit, i))
@@ -121,8 +119,7 @@ func TestDamagedStreamIsRefused(t *testing.T) {
 	}
 }
 
-// Property: a stream of a newer release is refused as such.
-func TestNewerStreamIsRefused(t *testing.T) {
+func TestNewerSnapshotIsRejected(t *testing.T) {
 	stream := filled(t).snapshot()
 	format := bytes.Clone(stream)
 	format[8]++
@@ -133,10 +130,10 @@ func TestNewerStreamIsRefused(t *testing.T) {
 	mustRefuse(t, newFSM(t), obsolete, "obsolete format", raftfsm.ErrObsolete)
 }
 
-// Property: P7. A newer release's snapshot stops the node: raft would go on with the
-// snapshot before it, or be sent this one again and again. A damaged one does not,
-// for the one before it is right.
-func TestNewerStreamStopsTheNode(t *testing.T) {
+// A snapshot from a newer release halts the FSM, because Raft would otherwise fall back to the
+// previous snapshot or receive this one repeatedly. A corrupt snapshot does not, since falling back
+// is correct then (P7).
+func TestNewerSnapshotHaltsFSM(t *testing.T) {
 	old := filled(t)
 	before := old.snapshot()
 	old.submit(set("k", "newer"))
@@ -145,30 +142,29 @@ func TestNewerStreamStopsTheNode(t *testing.T) {
 	damaged := newFSM(t)
 	mustRefuse(t, damaged, stream[:len(stream)-1], "damaged", raftfsm.ErrBadStream)
 	if damaged.fatal != nil {
-		t.Fatalf("a damaged snapshot stopped the node: %v", damaged.fatal)
+		t.Fatalf("a corrupt snapshot halted the FSM: %v", damaged.fatal)
 	}
 	if err := damaged.restore(before); err != nil {
 		t.Fatal(err)
 	}
 
 	r := newFSM(t)
-	stream[8]++ // the format
+	stream[8]++ // the format version
 	mustRefuse(t, r, stream, "newer", raftfsm.ErrNewerStream)
 	if !errors.Is(r.fatal, raftfsm.ErrNewerStream) {
-		t.Fatalf("the node was stopped with %v", r.fatal)
+		t.Fatalf("the FSM halted with %v", r.fatal)
 	}
-	mustRefuse(t, r, before, "the one before", raftfsm.ErrNewerStream)
+	mustRefuse(t, r, before, "previous snapshot", raftfsm.ErrNewerStream)
 	if r.apply(1, raftfsm.Entry(1000, 1, set("k", "v"))) == nil {
 		t.Fatal("an entry was applied")
 	}
 }
 
-// Property: a state older than the present one, or of another cluster, is refused.
-func TestForeignAndStaleSnapshotsAreRefused(t *testing.T) {
+func TestForeignAndStaleSnapshotsAreRejected(t *testing.T) {
 	r := filled(t)
 	old := r.snapshot()
 	if err := r.restore(old); err != nil {
-		t.Fatalf("the present state again: %v", err)
+		t.Fatalf("restoring the current state: %v", err)
 	}
 	r.submit(set("k", "newer"))
 	mustRefuse(t, r, old, "stale", raftfsm.ErrStale)
@@ -178,7 +174,7 @@ func TestForeignAndStaleSnapshotsAreRefused(t *testing.T) {
 	mustRefuse(t, foreign, old, "foreign", raftfsm.ErrForeign)
 }
 
-// Property: if the stream cannot be read to its end, nothing changes, and the error says why.
+// A read error is returned and leaves the state unchanged.
 func TestFailingReaderChangesNothing(t *testing.T) {
 	stream := filled(t).snapshot()
 	r := newFSM(t)
@@ -194,7 +190,7 @@ type failing struct{ err error }
 func (f failing) Read([]byte) (int, error)  { return 0, f.err }
 func (f failing) Write([]byte) (int, error) { return 0, f.err }
 
-// failingSink fails to be written to.
+// failingSink fails every write.
 type failingSink struct {
 	memorySink
 	err error
@@ -202,20 +198,17 @@ type failingSink struct {
 
 func (f *failingSink) Write([]byte) (int, error) { return 0, f.err }
 
-// Property: a snapshot that cannot be written is cancelled, not closed.
-func TestSnapshotThatCannotBeWrittenIsCancelled(t *testing.T) {
+func TestFailedPersistCancelsSink(t *testing.T) {
 	r := filled(t)
 	snap := r.freeze()
 	defer snap.Release()
 	full := &failingSink{err: errors.New("disk full")}
 	if err := snap.Persist(full); !errors.Is(err, full.err) || !full.cancelled || full.closed {
-		t.Fatalf("%v, cancelled %v, closed %v", err, full.cancelled, full.closed)
+		t.Fatalf("%v, canceled %v, closed %v", err, full.cancelled, full.closed)
 	}
 }
 
-// Property: a snapshot holds the state of its moment, whatever is written
-// before it is persisted.
-func TestSnapshotHoldsTheStateOfItsMoment(t *testing.T) {
+func TestSnapshotIgnoresLaterWrites(t *testing.T) {
 	r := filled(t)
 	snap := r.freeze()
 	digest, index := r.fsm.Digest(), r.fsm.Applied()
@@ -230,11 +223,11 @@ func TestSnapshotHoldsTheStateOfItsMoment(t *testing.T) {
 		t.Fatal(err)
 	}
 	if twin.fsm.Digest() != digest || twin.fsm.Applied() != index || twin.value("k") != "v" {
-		t.Fatal("the snapshot is of another moment")
+		t.Fatal("the snapshot includes later writes")
 	}
 }
 
-// Property: values and keys of every size around the size of a block survive.
+// Keys and values with sizes around the block size survive a round trip.
 func TestRecordsMayCrossBlocks(t *testing.T) {
 	testkit.NoRace(t)
 	r := newFSM(t)
@@ -251,6 +244,6 @@ func TestRecordsMayCrossBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if twin.fsm.Digest() != r.fsm.Digest() || len(twin.value("k8")) != 9<<20 {
-		t.Fatal("not the same state")
+		t.Fatal("the restored state differs")
 	}
 }

@@ -8,26 +8,26 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// stamper gives cluster time: the instants of reads, and the stamps of entries. What it gives
-// never goes back. It is safe for concurrent use.
+// clusterClock provides cluster time for reads and entry timestamps. Its results never decrease. It
+// is safe for concurrent use.
 //
-// Cluster time is clock.Boot plus an offset. Everything that is learned about the time is kept
-// as such an offset, because an offset stays true however late it is used.
+// Cluster time is clock.Boot plus an offset. Every time sample is stored as such an offset, because
+// an offset does not go stale.
 //
-// An entry is applied some time after it was stamped, after a restart perhaps days. So its
-// stamp says only that the present is not earlier: it can move the estimate forward, but does
-// not make it trusted. The estimate is trusted after one of these:
-//   - the confirmed master has sent its time (observe);
-//   - another node whose estimate is trusted has sent its time (vouched);
-//   - an establishing entry of this node was applied (established).
+// An entry may be applied long after it was created, even days after a restart. Its timestamp is
+// therefore only a lower bound: it can advance the estimate but does not make it trusted. The
+// estimate becomes trusted when:
+//   - the confirmed master sends its time (observeMaster);
+//   - another node with a trusted estimate sends its time (observePeer); or
+//   - an establishing entry of this node is applied (established).
 //
-// A follower whose estimate is ahead of the master's time goes back slowly. A master makes the
-// stamps itself: only steer, which follows the voters' wall clocks, moves its offset.
+// A follower whose estimate is ahead of the master's slews back. The master assigns timestamps
+// itself, and only steer, which tracks the voters' wall clocks, changes its offset.
 type stamper struct {
 	clock  clock.Clock
 	offset atomic.Int64 // ns; cluster time minus clock.Boot
-	floor  atomic.Int64 // ms; the largest instant or stamp that was given or applied
-	// leading says that this node is the established master and makes the stamps.
+	floor  atomic.Int64 // ms; the highest time returned or applied
+	// leading is set while this node is the established master and assigns timestamps.
 	leading atomic.Bool
 
 	mu struct {
@@ -35,38 +35,38 @@ type stamper struct {
 		observed   bool
 		observedAt time.Duration // clock.Boot when the confirmed master last sent its time
 		trusted    bool
-		based      bool  // a stamp was applied or restored
-		dated      int64 // the offset that gave the last establishing entry its stamp
+		based      bool  // a timestamp was applied or restored
+		dated      int64 // offset used for the last establishing entry
 
 		steering steering
-		reading  reading // the last one
-		// loose says that this node became master without a trusted estimate or a
-		// majority of wall clocks that agree. It follows the first such majority at once.
+		reading  reading // most recent reading
+		// provisional is set if this node became the master with neither a trusted estimate nor a
+		// majority of agreeing wall clocks. It then follows the first such majority immediately.
 		loose bool
-		steps uint64 // how often cluster time has followed a difference beyond tolerance
+		steps uint64 // number of corrections larger than tolerance
 	}
 }
 
 const (
-	// masterShift bounds how fast the estimate goes back to the master's time: by an eighth
-	// (2^-3) of the elapsed time. That is more than slewPart allows the master itself.
+	// masterShift limits slewing back to the master's time to 1/8 (2^-3) of the elapsed time, which
+	// is faster than slewDivisor lets the master itself slew.
 	masterShift = 3
-	// backMost bounds how far one answer of the master moves the estimate back.
+	// maxBackStep limits how far one response from the master moves the estimate back.
 	backMost = 50 * time.Millisecond
 )
 
 func newStamper(c clock.Clock) *stamper {
 	s := &stamper{clock: c}
-	s.offset.Store(-int64(c.Boot())) // cluster time is 0 until the first stamp
+	s.offset.Store(-int64(c.Boot())) // cluster time starts at 0 until the first timestamp
 	return s
 }
 
-// instant is the present cluster time in ms. It is never below an earlier result.
+// now returns the current cluster time in ms. It never decreases.
 func (s *stamper) instant() int64 {
 	return s.raise((int64(s.clock.Boot()) + s.offset.Load()) / int64(time.Millisecond))
 }
 
-// raise makes the floor at least n and returns it.
+// raise raises the floor to at least n and returns the new floor.
 func (s *stamper) raise(n int64) int64 {
 	for {
 		floor := s.floor.Load()
@@ -79,7 +79,7 @@ func (s *stamper) raise(n int64) int64 {
 	}
 }
 
-// applied records the stamp of an entry that was applied, or of a snapshot that was restored.
+// applied records the timestamp of an applied entry or restored snapshot.
 func (s *stamper) applied(stamp int64) {
 	s.raise(stamp)
 	s.mu.Lock()
@@ -88,17 +88,16 @@ func (s *stamper) applied(stamp int64) {
 	s.notBeforeLocked(stamp, s.clock.Boot())
 }
 
-// notBeforeLocked moves the estimate forward if it is behind stamp. The present was stamp at
-// boot, by clock.Boot, or earlier.
+// notBeforeLocked advances the estimate so that it is at least timestamp at clock.Boot time boot.
 func (s *stamper) notBeforeLocked(stamp int64, boot time.Duration) {
 	if s.leading.Load() {
-		return // this node made the stamp, and has steered its estimate since
+		return // this node assigned the timestamp and may have steered its estimate since
 	}
 	s.offset.Store(max(s.offset.Load(), stamp*int64(time.Millisecond)-int64(boot)))
 }
 
-// observe records a cluster time that the confirmed master sent between asked, by clock.Boot,
-// and now.
+// observeMaster records a cluster time that the confirmed master sent between requestedAt
+// (clock.Boot) and now.
 func (s *stamper) observe(stamp int64, asked time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,8 +115,8 @@ func (s *stamper) observe(stamp int64, asked time.Duration) {
 	}
 }
 
-// vouched records a cluster time that another node with a trusted estimate sent between asked,
-// by clock.Boot, and now. It counts only while this node's own estimate is not trusted.
+// observePeer records a cluster time that a peer with a trusted estimate sent between requestedAt
+// (clock.Boot) and now. It is ignored once this node's estimate is trusted.
 func (s *stamper) vouched(stamp int64, asked time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,8 +127,8 @@ func (s *stamper) vouched(stamp int64, asked time.Duration) {
 	s.mu.trusted = true
 }
 
-// first is the stamp of an establishing entry: the present cluster time. If the estimate is not
-// trusted and the median of the voters' wall clocks is later, first is that median.
+// establishingTime returns the timestamp for an establishing entry: the current cluster time, or
+// the median of the voters' wall clocks if that is later and the estimate is not trusted.
 func (s *stamper) first(c Clocks) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,8 +141,8 @@ func (s *stamper) first(c Clocks) int64 {
 	return max(s.instant(), (int64(s.clock.Boot())+s.mu.dated)/int64(time.Millisecond))
 }
 
-// established records that an establishing entry of this node was applied. The offset behind
-// its stamp is now the cluster's, including the time it took to write and apply the entry.
+// established records that an establishing entry of this node was applied. It adopts the offset
+// behind that entry's timestamp, so the time spent committing the entry is not lost.
 func (s *stamper) established() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,8 +150,8 @@ func (s *stamper) established() {
 	s.offset.Store(max(s.offset.Load(), s.mu.dated))
 }
 
-// dated reports whether first has all it can be made from, and whether it has enough. It does
-// not have enough before the first entry of a cluster if no majority of clocks is known.
+// readiness reports whether establishingTime has all possible inputs, and whether it has enough. It
+// lacks enough only before a cluster's first entry, while a majority of clocks is unknown.
 func (s *stamper) dated(c Clocks) (all, enough bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,8 +160,7 @@ func (s *stamper) dated(c Clocks) (all, enough bool) {
 	return all, all || r.known || s.mu.based
 }
 
-// steer compares the estimate with the voters' wall clocks. While this node makes the stamps,
-// the estimate follows them.
+// steer compares the estimate with the voters' wall clocks and, on the master, corrects it.
 func (s *stamper) steer(c Clocks) (reading, correction) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -188,14 +186,14 @@ func (s *stamper) steer(c Clocks) (reading, correction) {
 	return r, move
 }
 
-// figures are the last reading and the number of steps.
+// stats returns the last reading and the number of steps.
 func (s *stamper) figures() (reading, uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.reading, s.mu.steps
 }
 
-// known reports whether the estimate is trusted.
+// isTrusted reports whether the estimate is trusted.
 func (s *stamper) known() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,11 +13,11 @@ const morning = 1_700_000_000_000 // ms
 func newTestStamper() (*clock.Fake, *stamper) {
 	c := &clock.Fake{}
 	c.SetWall(morning)
-	c.Advance(100 * time.Hour) // BOOTTIME is not 0
+	c.Advance(100 * time.Hour) // make clock.Boot nonzero
 	return c, newStamper(c)
 }
 
-// walls are wall clocks at the given distances from a fake clock's.
+// walls returns wall clocks at the given offsets from the fake clock.
 func walls(c *clock.Fake, voters int, ahead ...time.Duration) Clocks {
 	list := Clocks{Voters: voters}
 	for _, d := range ahead {
@@ -29,12 +29,12 @@ func walls(c *clock.Fake, voters int, ahead ...time.Duration) Clocks {
 func wantInstant(t *testing.T, s *stamper, want int64) {
 	t.Helper()
 	if got := s.instant(); got != want {
-		t.Fatalf("instant %d, want %d (%+d)", got, want, got-want)
+		t.Fatalf("cluster time is %d, want %d (%+d)", got, want, got-want)
 	}
 }
 
-// Property: cluster time is the largest stamp heard and BOOTTIME since.
-func TestClusterTimeGoesOnWithBoottime(t *testing.T) {
+// Cluster time is the highest timestamp seen plus the boot clock time elapsed since.
+func TestClusterTimeAdvancesWithBootClock(t *testing.T) {
 	c, s := newTestStamper()
 	wantInstant(t, s, 0)
 	s.applied(morning)
@@ -45,8 +45,8 @@ func TestClusterTimeGoesOnWithBoottime(t *testing.T) {
 	wantInstant(t, s, morning+90)
 }
 
-// Property: it never goes back, whatever is heard, and goes forward at once.
-func TestClusterTimeNeverGoesBack(t *testing.T) {
+// Cluster time ignores older timestamps and jumps forward to newer ones immediately.
+func TestClusterTimeNeverDecreases(t *testing.T) {
 	c, s := newTestStamper()
 	s.applied(morning)
 	s.observe(morning, c.Boot())
@@ -56,18 +56,18 @@ func TestClusterTimeNeverGoesBack(t *testing.T) {
 		s.observe(heard, c.Boot())
 		c.Advance(time.Millisecond)
 		if now := s.instant(); now < last {
-			t.Fatalf("step %d: from %d back to %d", i, last, now)
+			t.Fatalf("step %d: time went back from %d to %d", i, last, now)
 		} else {
 			last = now
 		}
 	}
 	if last < morning+7000 {
-		t.Fatalf("%d: a later stamp was not followed", last)
+		t.Fatalf("cluster time %d did not advance to a later timestamp", last)
 	}
 }
 
-// Property: on the master the time an entry takes to be applied is not lost:
-// a thousand slow entries leave the clock where BOOTTIME says.
+// Commit latency does not slow the master's cluster time: after a thousand slow entries it still
+// matches the boot clock.
 func TestMasterDoesNotLoseTimeToLatency(t *testing.T) {
 	c, s := master(t)
 	start := s.instant()
@@ -79,12 +79,11 @@ func TestMasterDoesNotLoseTimeToLatency(t *testing.T) {
 	wantInstant(t, s, start+10_000)
 }
 
-// Property: on a replica whose oscillator is fast, the master's time pulls the clock
-// back, so that it does not run away.
-func TestReplicaFollowsTheMasterInTheLongRun(t *testing.T) {
+// The master's time corrects a replica whose clock runs fast.
+func TestReplicaClockDoesNotDrift(t *testing.T) {
 	c, s := newTestStamper()
 	master := int64(morning)
-	for range 3600 { // an hour; ours runs 100 ppm fast, entries and answers take 5 ms
+	for range 3600 { // one hour; the replica runs 100 ppm fast, and messages take 5 ms
 		master += 1000
 		c.Advance(time.Second + 100*time.Microsecond)
 		s.applied(master - 5)
@@ -95,12 +94,11 @@ func TestReplicaFollowsTheMasterInTheLongRun(t *testing.T) {
 	}
 }
 
-// Property: old entries and answers that were long on their way do not pull a trusted
-// clock back.
-func TestWhatIsLateDoesNotPullTheClockBack(t *testing.T) {
+// Old entries and delayed responses do not pull a trusted estimate back.
+func TestDelayedMessagesDoNotSlowClock(t *testing.T) {
 	c, s := newTestStamper()
 	s.observe(morning, c.Boot())
-	c.Advance(time.Hour) // cut off
+	c.Advance(time.Hour) // partitioned
 	start := s.instant()
 	for i := range int64(10_000) {
 		s.applied(morning + i)
@@ -110,43 +108,44 @@ func TestWhatIsLateDoesNotPullTheClockBack(t *testing.T) {
 	wantInstant(t, s, start+10_000)
 }
 
-// Property: a node that only replayed old entries takes the median of the wall
-// clocks when it becomes master, unless that is behind the state.
-func TestUntrustedClockTakesTheMedian(t *testing.T) {
+// A node that has only replayed old entries adopts the median wall clock when it becomes the
+// master, unless that is behind the state.
+func TestUntrustedClockUsesMedian(t *testing.T) {
 	c, s := newTestStamper()
 	for i := range int64(1000) { // a day's entries in a second
 		s.applied(morning - 86_400_000 + i*86_400)
 		c.Advance(time.Millisecond)
 	}
 	for name, ahead := range map[string][]time.Duration{
-		"equal":                     {0, 0, 0},
-		"two heard":                 {0, time.Minute},
-		"own clock ahead":           {time.Hour, 0, 0},
-		"own clock behind":          {-time.Hour, 0, 0},
-		"ahead, the third is gone":  {time.Hour, 0},
-		"one ahead, another behind": {time.Hour, 0, -time.Hour},
+		"equal":                      {0, 0, 0},
+		"two clocks known":           {0, time.Minute},
+		"own clock ahead":            {time.Hour, 0, 0},
+		"own clock behind":           {-time.Hour, 0, 0},
+		"ahead, third clock unknown": {time.Hour, 0},
+		"one ahead, another behind":  {time.Hour, 0, -time.Hour},
 	} {
 		if got := s.first(walls(c, 3, ahead...)); got != c.WallMilli() {
-			t.Errorf("%s: %d ms from the right time", name, got-c.WallMilli())
+			t.Errorf("%s: off by %d ms", name, got-c.WallMilli())
 		}
 	}
 	state := s.instant()
 	for name, clocks := range map[string]Clocks{
-		"the clocks are behind":    walls(c, 3, -1000*time.Hour, -1000*time.Hour, -1000*time.Hour),
-		"one may be right":         walls(c, 3, 0, -1000*time.Hour),
-		"only our own was heard":   walls(c, 3, time.Hour),
-		"there is no clock at all": {},
+		"the clocks are behind": walls(c, 3, -1000*time.Hour, -1000*time.Hour, -1000*time.Hour),
+		"one may be right":      walls(c, 3, 0, -1000*time.Hour),
+		"only own clock known":  walls(c, 3, time.Hour),
+		"no clocks known":       {},
 	} {
 		if got := s.first(clocks); got != state {
-			t.Errorf("%s: stamp %d, the state says %d", name, got, state)
+			t.Errorf("%s: timestamp is %d, want the state's time %d", name, got, state)
 		}
 	}
 }
 
-// Property: P4. A replay is never taken for live entries, not even where it takes as long
-// as the writes did: after a restart of all nodes the time they were down counts.
+// Replayed entries are never mistaken for live ones, even if the replay runs at the original pace,
+// so downtime counts after a full cluster restart (P4).
 func TestReplayIsNotTrusted(t *testing.T) {
-	for _, election := range []time.Duration{0, 20 * time.Second} { // after the first entry, or a snapshot
+	// Delay after the first entry or a snapshot.
+	for _, election := range []time.Duration{0, 20 * time.Second} {
 		for _, every := range []time.Duration{time.Millisecond, 100 * time.Millisecond, 200 * time.Millisecond} {
 			c, s := newTestStamper()
 			s.applied(morning - 86_400_000)
@@ -156,16 +155,15 @@ func TestReplayIsNotTrusted(t *testing.T) {
 				c.Advance(every)
 			}
 			if got := s.first(walls(c, 3, 0, 0)); got != c.WallMilli() {
-				t.Errorf("%v for each entry: stamp %d, wall clock %d", every, got, c.WallMilli())
+				t.Errorf("%v per entry: timestamp %d, wall clock %d", every, got, c.WallMilli())
 			}
 		}
 	}
 }
 
-// Property: P4. The time between the making of an establishing entry and its applying, in
-// which the log is replayed and the entry written, counts; also for a node whose attempts
-// before were given up.
-func TestTimeUntilTheEstablishingEntryIsAppliedCounts(t *testing.T) {
+// The time between creating and applying an establishing entry, spent replaying the log and writing
+// the entry, counts toward cluster time, even after abandoned attempts (P4).
+func TestEstablishLatencyCountsTowardClusterTime(t *testing.T) {
 	c, s := newTestStamper()
 	for range 3 {
 		stamp := s.first(walls(c, 3, 0, time.Hour, 0))
@@ -175,32 +173,31 @@ func TestTimeUntilTheEstablishingEntryIsAppliedCounts(t *testing.T) {
 		}
 		s.applied(stamp)
 		if late := c.WallMilli() - s.instant(); late != 5000 {
-			t.Fatalf("a replica is %d ms late", late)
+			t.Fatalf("the replica is %d ms behind", late)
 		}
 	}
 	s.established()
 	wantInstant(t, s, c.WallMilli())
 }
 
-// Property: P4. A node that follows a live master takes over its clock, however
-// wrong its own wall clock is.
+// A node that has followed a live master keeps the master's time, however wrong its own wall clock
+// is (P4).
 func TestTrustedClockIgnoresTheWallClock(t *testing.T) {
 	for name, hear := range map[string]func(c *clock.Fake, s *stamper){
 		"observed":    func(c *clock.Fake, s *stamper) { s.observe(morning, c.Boot()) },
-		"vouched for": func(c *clock.Fake, s *stamper) { s.vouched(morning, c.Boot()) },
+		"from a peer": func(c *clock.Fake, s *stamper) { s.vouched(morning, c.Boot()) },
 	} {
 		c, s := newTestStamper()
 		hear(c, s)
 		c.Advance(time.Minute)
 		c.SetWall(morning + 86_400_000)
 		if off := s.first(walls(c, 3, 0, 0, 0)) - morning - 60_000; off != 0 {
-			t.Errorf("%s: the stamp is %d ms off", name, off)
+			t.Errorf("%s: timestamp is off by %d ms", name, off)
 		}
 	}
 }
 
-// Property: instants given out to many goroutines at once never go back for any.
-func TestInstantsAreMonotoneForEveryGoroutine(t *testing.T) {
+func TestClusterTimeIsMonotonicAcrossGoroutines(t *testing.T) {
 	c, s := newTestStamper()
 	s.observe(morning, c.Boot())
 	var wg sync.WaitGroup
@@ -210,7 +207,7 @@ func TestInstantsAreMonotoneForEveryGoroutine(t *testing.T) {
 			for range 5000 {
 				now := s.instant()
 				if now < last {
-					t.Errorf("from %d back to %d", last, now)
+					t.Errorf("time went back from %d to %d", last, now)
 					return
 				}
 				last = now

@@ -5,51 +5,49 @@ import (
 	"time"
 )
 
-// Clocks are the wall clocks of the voters, as far as this node has lately received them.
+// Clocks holds recent samples of the voters' wall clocks.
 type Clocks struct {
-	Voters int // in the configuration
-	// Walls are the known clocks in no order, with this node's own if it is a voter. Each is
-	// the time since the Unix epoch minus clock.Boot of this node.
+	Voters int // number of voters in the configuration
+	// Walls holds the known clocks in any order, including this node's if it is a voter. Each is
+	// the time since the Unix epoch minus this node's clock.Boot.
 	Walls []time.Duration
 }
 
 const (
-	// tolerance is how far clocks that agree may be apart. Cluster time follows such a
-	// difference at once. A larger one means that a clock was set wrong or has stepped.
+	// tolerance is the largest difference between clocks that agree. Cluster time starts correcting
+	// such a difference immediately. A larger one means that a clock is wrong or has stepped.
 	tolerance = time.Second
-	// slewPart bounds a slew to one tenth of the elapsed time, so that deadlines come at most
-	// a tenth early or late meanwhile.
+	// slewDivisor limits slewing to a tenth of the elapsed time, so that TTLs run at most 10% fast
+	// or slow meanwhile.
 	slewPart = 10
-	// slewOver is how long it takes to make up for a small difference. It is long, so that
-	// noise in single readings hardly moves cluster time.
+	// slewPeriod is the time over which a small difference is corrected. It is long so that noise
+	// in individual readings barely moves cluster time.
 	slewOver = 5 * time.Second
-	// slewLongest is the longest time between two readings that counts, so that cluster time
-	// does not jump after a pause of the process.
+	// maxSlewInterval caps the time counted between two readings, so that cluster time does not
+	// jump after the process was paused.
 	slewLongest = time.Second
-	// patience is how long a majority must agree on the same difference beyond tolerance
-	// before cluster time follows. Sessions must not end because clocks are set one after
-	// the other, or are set wrong for a moment.
+	// stepDelay is how long a majority must agree on the same difference beyond tolerance before
+	// cluster time follows. It keeps sessions from expiring while clocks are set one after another
+	// or are briefly wrong.
 	patience = time.Minute
 )
 
-// reading compares the voters' wall clocks with an estimate of cluster time.
+// reading is a comparison of the voters' wall clocks with an estimate of cluster time.
 type reading struct {
 	known bool // a majority of the clocks is known
-	whole bool // all are known
-	// ahead is how far the median of all clocks is ahead of the estimate, negative if it is
-	// behind. If several medians are possible, because clocks are unknown or their number is
-	// even, it is the one nearest to the estimate.
+	whole bool // all clocks are known
+	// ahead is the median of all clocks minus the estimate. If several medians are possible,
+	// because clocks are unknown or their number is even, the one nearest to the estimate is used.
 	ahead time.Duration
-	// agreed says that a majority of all clocks is within tolerance of the median.
+	// agreed is set if a majority of all clocks is within tolerance of the median.
 	agreed bool
 }
 
-// read compares the clocks with an estimate, which is clock.Boot plus offset.
+// read compares the clocks with the estimate clock.Boot plus offset.
 //
-// An unknown clock may show any time. The median is lowest if all unknown clocks are far
-// behind, and highest if all are far ahead. The estimate is certainly wrong only if it is
-// outside of these bounds. So one clock alone never moves cluster time, even if others are
-// unreachable.
+// An unknown clock may show any time, so the median is lowest if all unknown clocks are far behind
+// and highest if all are far ahead. The estimate is certainly wrong only outside that range. A
+// single clock therefore never moves cluster time, even if others are unreachable.
 func (c Clocks) read(offset time.Duration) reading {
 	known := make([]time.Duration, 0, 8)
 	for _, w := range c.Walls {
@@ -73,24 +71,24 @@ func (c Clocks) read(offset time.Duration) reading {
 	return r
 }
 
-// steering decides how cluster time follows the wall clocks. It reads no clock itself.
+// steering decides how cluster time follows the wall clocks. It does not read any clock.
 type steering struct {
 	at     time.Duration // clock.Boot of the last reading
 	far    bool          // a majority agrees that cluster time is off by more than tolerance
-	since  time.Duration // clock.Boot when it began to agree
-	median time.Duration // of the wall clocks, minus clock.Boot, in the last such reading
+	since  time.Duration // clock.Boot when that agreement started
+	median time.Duration // median wall clock minus clock.Boot in the last such reading
 	begun  bool          // cluster time is following that median
 }
 
-// correction is how cluster time reacts to a reading.
+// correction is the adjustment that results from a reading.
 type correction struct {
-	move    time.Duration // how far the estimate moves now
-	waiting bool          // a majority has begun to agree on a difference beyond tolerance
-	step    bool          // cluster time begins to follow such a difference
+	move    time.Duration // amount to add to the estimate
+	waiting bool          // a majority just started to agree on a difference beyond tolerance
+	step    bool          // cluster time starts following such a difference
 }
 
-// next decides about a reading of the estimate, which is clock.Boot plus offset. Cluster time
-// follows a difference beyond tolerance after a majority has agreed on it for the time wait.
+// next returns the correction for a reading of the estimate boot plus offset. A difference beyond
+// tolerance is followed only after a majority has agreed on it for the duration wait.
 func (s *steering) next(boot, offset time.Duration, r reading, wait time.Duration) correction {
 	elapsed := max(0, min(boot-s.at, slewLongest))
 	s.at = boot
@@ -118,9 +116,10 @@ func (s *steering) next(boot, offset time.Duration, r reading, wait time.Duratio
 	return c
 }
 
-// slew is how far an estimate moves, after the elapsed time, to make up for a difference.
+// slew returns how far to move an estimate toward a clock that is ahead, given the elapsed time.
 func slew(ahead, elapsed time.Duration) time.Duration {
 	most := elapsed / slewPart
-	part := int64(max(-slewOver, min(ahead, slewOver))) * int64(elapsed) / int64(slewOver) // no overflow: both are bounded
+	// Cannot overflow: both factors are bounded.
+	part := int64(max(-slewOver, min(ahead, slewOver))) * int64(elapsed) / int64(slewOver)
 	return max(-most, min(time.Duration(part), most))
 }

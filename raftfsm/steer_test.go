@@ -8,10 +8,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// beat is how often the tests steer: in whole ms, as fake clocks go.
+// beat is the steering interval in tests. Fake clocks advance in whole milliseconds.
 const beat = 60 * time.Millisecond
 
-// master is a stamper that is established and agrees with its fake wall clock.
+// master returns the clock of an established master that agrees with its fake wall clock.
 func master(t *testing.T) (*clock.Fake, *stamper) {
 	t.Helper()
 	c, s := newTestStamper()
@@ -22,8 +22,8 @@ func master(t *testing.T) (*clock.Fake, *stamper) {
 	return c, s
 }
 
-// steered lets the time pass while clocks at the given distances from the fake wall
-// clock are heard, and returns how far cluster time is ahead of that clock.
+// steerFor steers for the duration d with wall clocks at the given offsets from the fake clock, and
+// returns how far cluster time is ahead of that clock.
 func steered(c *clock.Fake, s *stamper, d time.Duration, voters int, ahead ...time.Duration) time.Duration {
 	for range d / beat {
 		c.Advance(beat)
@@ -43,9 +43,8 @@ func within(t *testing.T, what string, got, want, most time.Duration) {
 	}
 }
 
-// Property: the reading is what holds of the median whatever the clocks say that were
-// not heard. It is checked against all that they could say.
-func TestReadingHoldsWhateverIsNotHeard(t *testing.T) {
+// The reading is consistent with every value that the unknown clocks could have.
+func TestReadingHoldsForAnyUnknownClocks(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 7))
 	far := []time.Duration{-1000 * time.Hour, 1000 * time.Hour}
 	for range 20_000 {
@@ -57,7 +56,7 @@ func TestReadingHoldsWhateverIsNotHeard(t *testing.T) {
 		}
 		got := c.read(0)
 		if got.known != (heard > voters/2) || got.whole != (heard == voters) {
-			t.Fatalf("%d of %d heard: %+v", heard, voters, got)
+			t.Fatalf("%d of %d clocks known: %+v", heard, voters, got)
 		}
 		if !got.known {
 			if got != (reading{}) {
@@ -75,7 +74,7 @@ func TestReadingHoldsWhateverIsNotHeard(t *testing.T) {
 	}
 }
 
-// complete fills in the clocks that were not heard.
+// complete fills in the unknown clocks.
 func complete(c Clocks, with time.Duration) Clocks {
 	walls := append([]time.Duration(nil), c.Walls...)
 	for len(walls) < c.Voters {
@@ -94,17 +93,17 @@ func (c Clocks) sorted() []time.Duration {
 	return list
 }
 
-// Property: P4. One clock alone moves nothing, wherever it is, whichever it is, and
-// whichever other one is silent.
-func TestOneClockAloneMovesNothing(t *testing.T) {
+// One wrong clock never moves cluster time, whichever node it belongs to and whichever node is
+// unreachable (P4).
+func TestSingleClockCannotMoveClusterTime(t *testing.T) {
 	for _, off := range []time.Duration{
 		-time.Hour, -2 * time.Second, -900 * time.Millisecond, 900 * time.Millisecond, 2 * time.Second, time.Hour,
 	} {
 		for name, heard := range map[string][]time.Duration{
-			"the master's":          {off, 0, 0},
-			"another's":             {0, 0, off},
-			"one silent":            {0, off},
-			"alone with its master": {off},
+			"master's clock":   {off, 0, 0},
+			"another's":        {0, 0, off},
+			"one unreachable":  {0, off},
+			"only clock known": {off},
 		} {
 			c, s := master(t)
 			within(t, name, steered(c, s, 5*time.Minute, 3, heard...), 0, time.Millisecond)
@@ -115,15 +114,14 @@ func TestOneClockAloneMovesNothing(t *testing.T) {
 	}
 }
 
-// Property: clocks of which no majority agrees move nothing.
-func TestClocksThatDisagreeMoveNothing(t *testing.T) {
+func TestDisagreeingClocksDoNotMoveClusterTime(t *testing.T) {
 	c, s := master(t)
 	within(t, "scattered", steered(c, s, 5*time.Minute, 3, 3*time.Second, 10*time.Second, 20*time.Second), 0, time.Millisecond)
 	within(t, "near and scattered", steered(c, s, time.Minute, 3, -time.Hour, 900*time.Millisecond, time.Hour), 0, time.Millisecond)
 }
 
-// Property: small differences are slewed away, whichever way, and cluster time stays
-// where the clocks are.
+// Small differences in either direction are slewed away, and cluster time then stays with the
+// clocks.
 func TestSmallDifferencesAreSlewedAway(t *testing.T) {
 	for _, off := range []time.Duration{-900 * time.Millisecond, -20 * time.Millisecond, 20 * time.Millisecond, 900 * time.Millisecond} {
 		c, s := master(t)
@@ -135,8 +133,8 @@ func TestSmallDifferencesAreSlewedAway(t *testing.T) {
 	}
 }
 
-// Property: between two looks the estimate moves by a tenth of the time at most,
-// whatever the clocks say, unless a step was agreed on; and instants never go back.
+// Between two readings the estimate moves by at most a tenth of the elapsed time, unless a majority
+// agreed on a step, and cluster time never decreases.
 func TestSlewIsBoundedAndTimeNeverGoesBack(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 9))
 	for range 200 {
@@ -149,7 +147,7 @@ func TestSlewIsBoundedAndTimeNeverGoesBack(t *testing.T) {
 			}
 			passed := time.Duration(r.Int64N(int64(2 * beat)))
 			if r.IntN(100) == 0 {
-				passed = 10 * time.Second // a pause of the process
+				passed = 10 * time.Second // the process was paused
 			}
 			c.Advance(passed)
 			before := s.offset.Load()
@@ -163,20 +161,20 @@ func TestSlewIsBoundedAndTimeNeverGoesBack(t *testing.T) {
 			}
 			now := s.instant()
 			if now < last {
-				t.Fatalf("from %d back to %d", last, now)
+				t.Fatalf("time went back from %d to %d", last, now)
 			}
 			last = now
 		}
 	}
 }
 
-// Property: a majority that agrees on more than a second is waited on for a minute;
-// then cluster time steps to where it is, once.
-func TestAgreedDifferenceForwardIsAStepAfterAMinute(t *testing.T) {
+// If a majority agrees for a minute that it is more than a second ahead, cluster time steps forward
+// once.
+func TestLargeForwardDifferenceStepsAfterDelay(t *testing.T) {
 	for name, heard := range map[string][]time.Duration{
-		"all":               {time.Hour, time.Hour, time.Hour},
-		"two of three":      {time.Hour, time.Hour, 0},
-		"two, one is quiet": {time.Hour + 300*time.Millisecond, time.Hour},
+		"all":                {time.Hour, time.Hour, time.Hour},
+		"two of three":       {time.Hour, time.Hour, 0},
+		"two, third unknown": {time.Hour + 300*time.Millisecond, time.Hour},
 	} {
 		c, s := master(t)
 		within(t, name, steered(c, s, patience-2*time.Second, 3, heard...), 0, 0)
@@ -188,8 +186,8 @@ func TestAgreedDifferenceForwardIsAStepAfterAMinute(t *testing.T) {
 	}
 }
 
-// Property: the minute begins anew when the agreement ends or is about another time,
-// so that clocks that are set and put right again end no session.
+// The delay restarts when the agreement ends or changes, so clocks that are briefly set wrong do
+// not expire sessions.
 func TestAgreementMustLast(t *testing.T) {
 	c, s := master(t)
 	for range 10 {
@@ -201,16 +199,16 @@ func TestAgreementMustLast(t *testing.T) {
 	within(t, "after ten rounds", skewOf(c, s), 0, 0)
 }
 
-// Property: cluster time never goes back: an agreed difference backward is made up
-// for by going slower by a tenth, counted as one step, until it is level.
-func TestAgreedDifferenceBackwardIsASlew(t *testing.T) {
+// Cluster time never decreases, so it runs 10% slower until it matches a majority that is behind.
+// That counts as one step.
+func TestLargeBackwardDifferenceIsSlewed(t *testing.T) {
 	c, s := master(t)
 	last := s.instant()
 	off := -10 * time.Second
 	within(t, "waiting", steered(c, s, patience-time.Second, 3, off, off, off), 0, 0)
 	within(t, "half way", steered(c, s, 51*time.Second, 3, off, off, off), off/2, 100*time.Millisecond)
 	if now := s.instant(); now < last+100_000 {
-		t.Errorf("in 111 s cluster time went on by %d ms", now-last)
+		t.Errorf("cluster time advanced by %d ms in 111 s", now-last)
 	}
 	within(t, "level", steered(c, s, 2*time.Minute, 3, off, off, off), off, 5*time.Millisecond)
 	if _, steps := s.figures(); steps != 1 {
@@ -218,37 +216,36 @@ func TestAgreedDifferenceBackwardIsASlew(t *testing.T) {
 	}
 }
 
-// Property: a master that had to begin without clocks it could believe follows the
-// first majority at once, and waits for later ones as any other.
-func TestMasterWithoutTheTimeFollowsTheFirstMajority(t *testing.T) {
+// A master that started without a reliable time follows the first majority immediately, and applies
+// the usual delay to later ones.
+func TestProvisionalMasterFollowsFirstMajority(t *testing.T) {
 	c, s := newTestStamper()
 	s.applied(morning)
 	s.applied(s.first(walls(c, 3, 0, -200*time.Hour)))
 	s.established()
 	s.leading.Store(true)
 	if got := skewOf(c, s); got > -99*time.Hour {
-		t.Fatalf("cluster time is %v ahead: it had nothing to go by", got)
+		t.Fatalf("cluster time is %v ahead although there was no time source", got)
 	}
-	within(t, "the third is heard", steered(c, s, 2*beat, 3, 0, -200*time.Hour, 0), 0, time.Millisecond)
+	within(t, "third clock known", steered(c, s, 2*beat, 3, 0, -200*time.Hour, 0), 0, time.Millisecond)
 	within(t, "another", steered(c, s, 30*time.Second, 3, time.Hour, time.Hour, time.Hour), 0, time.Millisecond)
 }
 
-// Property: only the master steers.
 func TestReplicaDoesNotSteer(t *testing.T) {
 	c, s := master(t)
 	s.leading.Store(false)
 	within(t, "replica", steered(c, s, 5*time.Minute, 3, 500*time.Millisecond, 500*time.Millisecond, 500*time.Millisecond), 0, 0)
 }
 
-// Property: while the master slows down, entries in its hands do not take that back,
-// and a replica that hears of it four times per election timeout stays with it.
+// While the master slews back, entries in flight do not undo the correction, and a replica that
+// samples its time four times per election timeout keeps up.
 func TestReplicaFollowsASlowingMaster(t *testing.T) {
 	for name, busy := range map[string]bool{"idle": false, "busy": true} {
 		t.Run(name, func(t *testing.T) {
 			c, m := master(t)
 			replica := newStamper(c)
 			replica.observe(m.instant(), c.Boot())
-			for range 2000 { // two minutes, the last one of them slower
+			for range 2000 { // two minutes, slewing during the second
 				for range 6 {
 					stamp := m.instant()
 					c.Advance(beat / 6)
@@ -268,9 +265,9 @@ func TestReplicaFollowsASlowingMaster(t *testing.T) {
 	}
 }
 
-// Property: a node asks for more until it knows all that a stamp can be made from: it
-// followed cluster time, or a majority agrees, or there is no other clock to hear.
-func TestDatedKnowsWhenToWait(t *testing.T) {
+// A node has all inputs for a timestamp once its estimate is trusted, a majority agrees, or every
+// clock is known.
+func TestClockReadiness(t *testing.T) {
 	c, s := newTestStamper()
 	check := func(what string, clocks Clocks, all, enough bool) {
 		t.Helper()
@@ -283,9 +280,9 @@ func TestDatedKnowsWhenToWait(t *testing.T) {
 	check("two agree", walls(c, 3, 0, 0), true, true)
 	check("two differ", walls(c, 3, 0, time.Hour), false, true)
 	check("three differ", walls(c, 3, 0, time.Hour, -time.Hour), true, true)
-	check("the only one", walls(c, 1, 0), true, true)
+	check("single voter", walls(c, 1, 0), true, true)
 	s.applied(morning)
-	check("own, with a state", walls(c, 3, 0), false, true)
+	check("own clock and restored state", walls(c, 3, 0), false, true)
 	s.vouched(morning, c.Boot())
 	check("known", Clocks{}, true, true)
 }

@@ -11,39 +11,38 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A stream carries a whole state. Snapshots and exports consist of one.
+// The snapshot format, which exports also use, holds the complete state:
 //
 //	magic, format version
-//	block H: cluster id, incarnation, index, term, level, clock, databases
-//	block S: the system state
-//	block R: the shared records
-//	blocks L: the scripts and functions
-//	blocks W: the calls that wait
+//	block H: cluster ID, incarnation, index, term, level, clock, databases
+//	block S: system state
+//	block R: shared records
+//	blocks L: scripts and functions
+//	blocks W: waiters
 //	blocks V: side state of each database (epoch, removals)
-//	blocks D: the keys, as RESP commands with their versions beside them
-//	block E: counts and digest
+//	blocks D: keys, as RESP commands with their versions
+//	block E: key counts and digest
 //
-// A block is its kind, the length of its payload, a checksum, and the payload. The checksum is a
-// CRC-32C over the other parts and the number of blocks before. The payloads of neighbouring blocks
-// of one kind are one run of bytes: a record may begin in one and end in the next. A record of a D
-// block is
+// A block consists of its kind, payload length, checksum and payload. The checksum is a CRC-32C of
+// the other fields and the block's sequence number. The payloads of consecutive blocks of one kind
+// are concatenated, so a record may span blocks. A record in a D block is
 //
-//	kind, version of the key, length, RESP command
+//	kind, key version, length, RESP command
 //
-// where the command is SELECT n or one that rebuilds a key or a part of it (stream_keys.go). The
-// commands alone are an append-only file that Redis can load, from 7.4 on if fields have deadlines.
+// where the command is SELECT or rebuilds all or part of a key (see snapshot_keys.go). The commands
+// alone form an append-only file that Redis can load; hash field TTLs require Redis 7.4.
 const (
 	streamMagic  = "HOLDFAST"
 	streamFormat = 2
 
 	blockHead   = 9       // kind, length, CRC
-	maxPayload  = 1 << 20 // bytes in a block, its head included when written
-	maxRecord   = 1 << 30 // bytes of one command; values are far smaller
+	maxPayload  = 1 << 20 // bytes per block; the writer counts the header too
+	maxRecord   = 1 << 30 // bytes per command; values are far smaller
 	maxRemovals = 1 << 24 // buckets in a side state
 	maxMembers  = 1 << 12
 )
 
-// Kinds of block.
+// Block kinds.
 const (
 	blockHeader  byte = 'H'
 	blockSystem  byte = 'S'
@@ -55,35 +54,35 @@ const (
 	blockTrailer byte = 'E'
 )
 
-// Kinds of record in a data block.
+// Record kinds in data blocks.
 const (
 	recordSelect byte = 1
 	recordKey    byte = 2 // the first command of a key
-	recordMore   byte = 3 // a further command of the same key
+	recordMore   byte = 3 // a subsequent command for the same key
 )
 
-// Errors of reading a stream.
+// Errors returned when reading a snapshot.
 var (
-	// ErrNewerStream is a stream of a newer release.
-	ErrNewerStream = errors.New("raftfsm: the stream needs a newer release")
-	// ErrBadStream is a stream that is cut short, damaged, or none at all.
-	ErrBadStream = errors.New("raftfsm: damaged stream")
+	// ErrNewerSnapshot means that the snapshot was written by a newer release.
+	ErrNewerStream = errors.New("raftfsm: snapshot requires a newer release")
+	// ErrBadSnapshot means that the input is truncated, corrupt or not a snapshot.
+	ErrBadStream = errors.New("raftfsm: corrupt snapshot")
 )
 
-// streamHead says which state a stream holds.
+// snapshotHeader identifies the state in a snapshot.
 type streamHead struct {
 	clusterID   string
-	incarnation uint64 // 0 until a cluster can begin again from a backup
-	index, term uint64 // of the last entry in the state
-	level       uint64 // apply level of the cluster
+	incarnation uint64 // reserved for clusters restarted from a backup; always 0
+	index, term uint64 // last applied entry
+	level       uint64 // the cluster's apply level
 	clock       int64  // cluster time, ms
 	databases   int
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// blockSum is the checksum of a block. It covers the block's place in the stream, so that a lost,
-// doubled or moved block is noticed.
+// blockSum returns the checksum of a block. It covers the sequence number, so that lost, duplicated
+// and reordered blocks are detected.
 func blockSum(head []byte, payload []byte, place uint64) uint32 {
 	sum := crc32.Update(0, castagnoli, head[:5])
 	sum = crc32.Update(sum, castagnoli, payload)
@@ -92,12 +91,11 @@ func blockSum(head []byte, payload []byte, place uint64) uint32 {
 	return crc32.Update(sum, castagnoli, p[:])
 }
 
-// blockWriter cuts what is written to it into blocks. After an error it writes nothing more and
-// keeps the error.
+// blockWriter splits its input into blocks. The first error is sticky and stops all output.
 type blockWriter struct {
 	w     io.Writer
-	block []byte // head and payload so far
-	place uint64 // blocks written
+	block []byte // header and payload of the current block
+	place uint64 // number of blocks written
 	bytes int64
 	err   error
 }
@@ -115,7 +113,7 @@ func (b *blockWriter) out(p []byte) {
 	}
 }
 
-// begin ends the block being written. The next ones are of the given kind.
+// begin flushes the current block and sets the kind of the following ones.
 func (b *blockWriter) begin(kind byte) {
 	b.flush()
 	b.block[0] = kind
@@ -144,14 +142,14 @@ func (b *blockWriter) write(p []byte) {
 	}
 }
 
-// record writes a record of a data block.
+// record writes a data record.
 func (b *blockWriter) record(kind byte, version uint64, cmd []byte) {
 	head := binary.AppendUvarint(append(make([]byte, 0, 1+2*binary.MaxVarintLen64), kind), version)
 	b.write(binary.AppendUvarint(head, uint64(len(cmd))))
 	b.write(cmd)
 }
 
-// writeStream writes the frozen state to w and returns how many bytes that took.
+// writeSnapshot writes the frozen state to w and returns the number of bytes written.
 func writeStream(w io.Writer, h streamHead, f *store.Frozen) (int64, error) {
 	b := newBlockWriter(w)
 	b.begin(blockHeader)
@@ -180,8 +178,8 @@ func writeStream(w io.Writer, h streamHead, f *store.Frozen) (int64, error) {
 	return b.bytes, b.err
 }
 
-// writeShared writes nothing if the cluster has not begun to keep users. Otherwise it writes the
-// shared records: their number, and for each
+// writeShared writes nothing if the cluster does not store users yet. Otherwise it writes the
+// number of shared records and, for each,
 //
 //	kind, deleted, version, name, contents
 func writeShared(b *blockWriter, list *store.SharedRecords) {
@@ -202,11 +200,11 @@ func writeShared(b *blockWriter, list *store.SharedRecords) {
 	b.write(rec)
 }
 
-// writeScripts writes the scripts and functions: for each
+// writeScripts writes each script and function as
 //
-//	kind, last use, name, text
+//	kind, last use, name, source
 //
-// There is no block if there are none.
+// The block is omitted if there are none.
 func writeScripts(b *blockWriter, list *store.Scripts) {
 	b.begin(blockScripts)
 	var rec []byte
@@ -240,7 +238,7 @@ func encodeStreamHead(h streamHead) []byte {
 	return appendInt(dst, h.databases)
 }
 
-// encodeSystem encodes the system state, with the members in the order of their ids.
+// encodeSystem encodes the system state, with members sorted by ID.
 func encodeSystem(sys store.System) []byte {
 	dst := codec.AppendBytes(nil, sys.ClusterID)
 	dst = binary.LittleEndian.AppendUint64(dst, sys.HashSeed[0])

@@ -11,43 +11,44 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A key is one record if it holds a string, and otherwise as many as its elements need:
+// A string key is one record; a collection uses as many as its elements need:
 //
-//	SET key value [PXAT deadline]
-//	HSET key field value …       HPEXPIREAT key deadline FIELDS 1 field
+//	SET key value [PXAT time]
+//	HSET key field value …       HPEXPIREAT key time FIELDS 1 field
 //	RPUSH key item …
 //	SADD key member …
 //	ZADD key score member …
-//	PEXPIREAT key deadline
+//	PEXPIREAT key time
 //
-// The first one has the kind recordKey, the others have the kind recordMore.
+// The first record of a key has kind recordKey and the others recordMore.
 
-// Limits of one command, so that neither side needs memory for a whole collection.
+// Per-command limits, so that neither writer nor reader has to buffer an entire collection.
 const (
-	maxWords     = 128 // of elements
+	maxWords     = 128 // arguments after the key
 	maxWordBytes = 64 << 10
 )
 
-// keyWriter makes the records of keys.
+// keyWriter encodes keys as records.
 type keyWriter struct {
-	put   func(kind byte, version uint64, cmd []byte) // takes a record; cmd is valid during the call
-	cmd   []byte                                      // the command of the present record
-	words [][]byte                                    // of elements, for the next command
-	size  int                                         // of words
+	// Receives each record; cmd is valid only during the call.
+	put   func(kind byte, version uint64, cmd []byte)
+	cmd   []byte   // buffer for the current record's command
+	words [][]byte // pending element arguments
+	size  int      // total size of args
 
-	// Of the key that is being written.
+	// State of the key being written.
 	name    string
 	version uint64
-	kind    byte // of the next record
+	kind    byte // kind of the next record
 }
 
-// database makes the record that says to which database the next keys belong.
+// database writes the record that selects the database of the following keys.
 func (w *keyWriter) database(db int) {
 	w.record(recordSelect, 0, "SELECT", strconv.Itoa(db))
 }
 
-// record makes a record of a command with the words name, first, and the others. It is called for every
-// key of a snapshot, so it leaves no garbage.
+// record writes the command "name first args...". It runs for every key in a snapshot, so it must
+// not allocate.
 func (w *keyWriter) record(kind byte, version uint64, name, first string, words ...[]byte) {
 	w.cmd = append(strconv.AppendInt(append(w.cmd[:0], '*'), int64(2+len(words)), 10), '\r', '\n')
 	w.cmd = resp.AppendBulk(resp.AppendBulk(w.cmd, name), first)
@@ -56,18 +57,17 @@ func (w *keyWriter) record(kind byte, version uint64, name, first string, words 
 	}
 	w.put(kind, version, w.cmd)
 	if cap(w.cmd) > maxPayload {
-		w.cmd = nil // do not keep the memory of one big value
+		w.cmd = nil // do not retain the buffer of an unusually large value
 	}
 }
 
-// command writes a command that rebuilds a part of the key.
+// command writes a command that rebuilds part of the current key.
 func (w *keyWriter) command(name string, words ...[]byte) {
 	w.record(w.kind, w.version, name, w.name, words...)
 	w.kind = recordMore
 }
 
-// add adds the words of an element to the command that is being gathered, and writes it if it is
-// long enough.
+// add appends an element's arguments to the pending command, flushing that first if it is full.
 func (w *keyWriter) add(name string, words ...[]byte) {
 	if len(w.words)+len(words) > maxWords || w.size > maxWordBytes {
 		w.end(name)
@@ -141,28 +141,28 @@ func (w *keyWriter) hash(h collection.Hash) {
 
 // keyReader rebuilds keys from their records.
 type keyReader struct {
-	seed uint64 // of the values
+	seed uint64 // hash seed for values
 	done func(rec store.Record) error
-	// oversized is the callback of the same name in visitor.
+	// see visitor.oversized
 	oversized func()
 
-	size int // of the current key's commands; counted only with oversized
+	size int // total size of the current key's commands; tracked only if oversized is set
 	rec  store.Record
-	open bool // rec is not complete until another key begins
+	open bool // rec is being built; it is complete when the next key starts
 	typ  store.Type
-	hash collection.Hash // the one that typ says is being built
+	hash collection.Hash // typ selects the collection being built
 	list collection.List
 	set  collection.Set
 	zset collection.SortedSet
 }
 
-// begin begins a key with its first command.
+// begin starts a key with its first command.
 func (k *keyReader) begin(db int, version uint64, words [][]byte) error {
 	if err := k.end(); err != nil {
 		return err
 	}
 	if len(words) < 3 {
-		return fmt.Errorf("%w: a key without a value", ErrBadStream)
+		return fmt.Errorf("%w: key has no value", ErrBadStream)
 	}
 	k.size = 0
 	k.open, k.rec = true, store.Record{DB: db, Key: string(words[1]), Version: version}
@@ -180,30 +180,30 @@ func (k *keyReader) begin(db int, version uint64, words [][]byte) error {
 	case "ZADD":
 		k.typ, k.zset = store.TypeSortedSet, collection.SortedSetOf(empty, k.seed)
 	default:
-		return fmt.Errorf("%w: a key of an unknown type", ErrNewerStream)
+		return fmt.Errorf("%w: unknown key type", ErrNewerStream)
 	}
 	return k.more(words)
 }
 
-// parseSet fills the record with the key that a SET sets.
+// parseSet fills the current record from a SET command.
 func (k *keyReader) parseSet(words [][]byte) (err error) {
 	if len(words) == 5 && string(words[3]) == "PXAT" {
 		k.rec.Deadline, err = strconv.ParseInt(string(words[4]), 10, 64)
 	}
 	if err != nil || len(words) != 3 && (len(words) != 5 || k.rec.Deadline <= 0) {
-		return fmt.Errorf("%w: not a SET", ErrBadStream)
+		return fmt.Errorf("%w: malformed SET command", ErrBadStream)
 	}
 	k.rec.Value = store.StringValue(bytes.Clone(words[2]))
 	return nil
 }
 
-// more adds a further command of the key.
+// extend applies another command to the current key.
 func (k *keyReader) more(words [][]byte) (err error) {
 	if k.skips(words) {
 		return nil
 	}
 	if !k.open || k.typ == store.TypeString || len(words) < 3 || string(words[1]) != k.rec.Key {
-		return fmt.Errorf("%w: a part of no key", ErrBadStream)
+		return fmt.Errorf("%w: continuation record does not match the current key", ErrBadStream)
 	}
 	ok := false
 	switch name, args := string(words[0]), words[2:]; {
@@ -231,12 +231,13 @@ func (k *keyReader) more(words [][]byte) (err error) {
 		ok = k.members(args)
 	}
 	if err != nil || !ok {
-		return fmt.Errorf("%w: a part of a key does not make sense", ErrBadStream)
+		return fmt.Errorf("%w: malformed collection record", ErrBadStream)
 	}
 	return nil
 }
 
-// skips counts a command, and reports whether the key is abandoned because it is oversized.
+// skipOversized adds a command to the key's size and reports whether the key is too large to
+// verify.
 func (k *keyReader) skips(words [][]byte) bool {
 	if k.oversized == nil {
 		return false
@@ -279,7 +280,7 @@ func (k *keyReader) members(args [][]byte) bool {
 	return true
 }
 
-// end passes on the key that was being built.
+// end emits the key being built, if any.
 func (k *keyReader) end() error {
 	if !k.open {
 		return nil

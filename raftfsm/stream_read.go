@@ -14,45 +14,45 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// blockReader reads the blocks of a stream and returns nothing whose checksum is wrong. It
-// allocates at most a block more than has arrived, whatever lengths the stream contains.
+// blockReader reads a snapshot's blocks and returns only data with a valid checksum. It never
+// allocates more than one block beyond what it has read, whatever lengths the input claims.
 type blockReader struct {
 	r     io.Reader
-	kind  byte   // of the present block
-	rest  []byte // of its payload
+	kind  byte   // kind of the current block
+	rest  []byte // unread payload of the current block
 	block []byte
-	joint []byte // bytes gathered from several blocks
+	joint []byte // buffer for data that spans blocks
 	place uint64
 }
 
-// maxJoint is how much memory for gathering is kept from one take to the next.
+// maxScratch is the largest scratch buffer retained between calls to take.
 const maxJoint = 4 << 20
 
-// openStream checks the magic and the format, and reads the first block.
+// openSnapshot checks the magic and format version, and reads the first block.
 func openStream(r io.Reader) (*blockReader, error) {
 	var magic [len(streamMagic) + 1]byte
 	if _, err := io.ReadFull(r, magic[:]); err != nil {
 		return nil, cutShort(err)
 	}
 	if string(magic[:len(streamMagic)]) != streamMagic {
-		return nil, fmt.Errorf("%w: it does not begin as one", ErrBadStream)
+		return nil, fmt.Errorf("%w: bad magic number", ErrBadStream)
 	}
 	switch format := magic[len(streamMagic)]; {
 	case format < streamFormat:
 		return nil, ErrObsolete
 	case format > streamFormat:
-		return nil, fmt.Errorf("%w: format %d, this one reads %d", ErrNewerStream, format, streamFormat)
+		return nil, fmt.Errorf("%w: format %d, this release supports %d", ErrNewerStream, format, streamFormat)
 	}
 	b := &blockReader{r: r}
 	return b, b.load()
 }
 
-// cutShort is the error of a stream that ends too early, or cannot be read.
+// readError wraps a read error, reporting EOF as a truncated snapshot.
 func cutShort(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: it is cut short", ErrBadStream)
+		return fmt.Errorf("%w: unexpected end of data", ErrBadStream)
 	}
-	return fmt.Errorf("raftfsm: reading a stream: %w", err)
+	return fmt.Errorf("raftfsm: reading snapshot: %w", err)
 }
 
 // load reads and verifies the next block.
@@ -63,7 +63,7 @@ func (b *blockReader) load() error {
 	}
 	n := binary.LittleEndian.Uint32(head[1:])
 	if n == 0 || n > maxPayload {
-		return fmt.Errorf("%w: block %d has an impossible length", ErrBadStream, b.place)
+		return fmt.Errorf("%w: block %d has an invalid length", ErrBadStream, b.place)
 	}
 	if int(n) > len(b.block) {
 		b.block = make([]byte, n)
@@ -73,14 +73,14 @@ func (b *blockReader) load() error {
 		return cutShort(err)
 	}
 	if blockSum(head[:], payload, b.place) != binary.LittleEndian.Uint32(head[5:]) {
-		return fmt.Errorf("%w: checksum of block %d is wrong", ErrBadStream, b.place)
+		return fmt.Errorf("%w: checksum mismatch in block %d", ErrBadStream, b.place)
 	}
 	b.kind, b.rest = head[0], payload
 	b.place++
 	return nil
 }
 
-// more reports whether the run of blocks of the given kind goes on.
+// more reports whether more data of the given block kind follows.
 func (b *blockReader) more(kind byte) (bool, error) {
 	if len(b.rest) == 0 && b.kind != blockTrailer {
 		if err := b.load(); err != nil {
@@ -90,7 +90,8 @@ func (b *blockReader) more(kind byte) (bool, error) {
 	return b.kind == kind && len(b.rest) > 0, nil
 }
 
-// take is the next n bytes of the run of blocks. They are valid until the next take.
+// take returns the next n bytes, which may span blocks of the current kind. The result is valid
+// until the next call.
 func (b *blockReader) take(n int) ([]byte, error) {
 	if n <= len(b.rest) {
 		p := b.rest[:n]
@@ -99,7 +100,7 @@ func (b *blockReader) take(n int) ([]byte, error) {
 	}
 	kind := b.kind
 	if b.joint = b.joint[:0]; cap(b.joint) > maxJoint {
-		b.joint = nil // do not keep the memory of one big value
+		b.joint = nil // do not retain the buffer of an unusually large value
 	}
 	for {
 		m := min(n-len(b.joint), len(b.rest))
@@ -111,12 +112,12 @@ func (b *blockReader) take(n int) ([]byte, error) {
 		if ok, err := b.more(kind); err != nil {
 			return nil, err
 		} else if !ok {
-			return nil, fmt.Errorf("%w: a record runs over its blocks", ErrBadStream)
+			return nil, fmt.Errorf("%w: record extends past the end of its section", ErrBadStream)
 		}
 	}
 }
 
-// uvarint reads a number of at most most.
+// uvarint reads a varint that must not exceed limit.
 func (b *blockReader) uvarint(most uint64) (uint64, error) {
 	var n uint64
 	for shift := uint(0); shift < 64; shift += 7 {
@@ -127,22 +128,21 @@ func (b *blockReader) uvarint(most uint64) (uint64, error) {
 		n |= uint64(p[0]&0x7f) << shift
 		if p[0] < 0x80 {
 			if n > most {
-				return 0, fmt.Errorf("%w: a number is too large", ErrBadStream)
+				return 0, fmt.Errorf("%w: value out of range", ErrBadStream)
 			}
 			return n, nil
 		}
 	}
-	return 0, fmt.Errorf("%w: a number is too long", ErrBadStream)
+	return 0, fmt.Errorf("%w: varint overflows 64 bits", ErrBadStream)
 }
 
-// whole is a decoder for the present block, which must be of the given kind and not go on in the
-// next one.
+// single returns a decoder for a section that consists of one block of the given kind.
 func (b *blockReader) whole(kind byte) (decoder, error) {
 	if b.kind != kind || len(b.rest) == 0 {
 		if ok, err := b.more(kind); err != nil {
 			return decoder{}, err
 		} else if !ok {
-			return decoder{}, fmt.Errorf("%w: a block %c is missing", ErrBadStream, kind)
+			return decoder{}, fmt.Errorf("%w: missing block %c", ErrBadStream, kind)
 		}
 	}
 	d := decode(b.rest)
@@ -150,40 +150,39 @@ func (b *blockReader) whole(kind byte) (decoder, error) {
 	return d, nil
 }
 
-// close checks that the block had exactly what was read.
+// close checks that the block was decoded without errors or trailing bytes.
 func (d *decoder) close(kind byte) error {
 	if !d.Done() {
-		return fmt.Errorf("%w: block %c does not make sense", ErrBadStream, kind)
+		return fmt.Errorf("%w: malformed block %c", ErrBadStream, kind)
 	}
 	return nil
 }
 
-// visitor gets what a stream holds, in its order. An error of one of its functions ends the
-// reading. Any function may be nil.
+// visitor receives the contents of a snapshot in order. Any function may be nil; an error stops the
+// read.
 type visitor struct {
 	head   func(h streamHead) error
 	system func(sys store.System) error
 	shared func(list iter.Seq2[store.SharedID, store.Shared]) error
-	// scripts gets the scripts and functions, if there are any.
+	// scripts receives the scripts and functions, if there are any.
 	scripts func(list []store.Script) error
-	// waiter gets a call that waits, as the log had it, and the operation since which it does. lookup
-	// finds its command. Without both such calls are passed over.
+	// waiter receives a blocked command in its logged form, and the operation count at which it
+	// blocked. It requires lookup. If it is nil, waiters are skipped.
 	waiter func(id store.WaitID, c *command.Call, since uint64) error
 	lookup func(name string) *command.Spec
 	side   func(db int, s store.Side) error
-	// command gets each data command as it stands in the stream, valid during the call only. key
-	// gets the key that the command sets, if it is not a SELECT.
+	// command receives each raw data command, valid only during the call. key receives each rebuilt
+	// key.
 	command func(cmd []byte) error
 	key     func(rec store.Record) error
 	// oversized, if set, is called instead of key for a collection whose elements exceed
 	// maxVerifiedValue. It may be called more than once for a key.
 	oversized func()
-	// trailer gets the digest at the end.
-	trailer func(digest uint64) error
+	trailer   func(digest uint64) error
 }
 
-// readStream reads a stream to its end, verifies it and passes its parts to v. They are complete
-// only if it returns nil.
+// readSnapshot reads and verifies a snapshot, passing its contents to v. They are complete only if
+// it returns nil.
 func readStream(r io.Reader, v visitor) error {
 	b, err := openStream(r)
 	if err != nil {
@@ -244,7 +243,7 @@ func (b *blockReader) readHead() (streamHead, error) {
 		databases:   d.db(),
 	}
 	if !d.Bad && h.level > Level {
-		return h, fmt.Errorf("%w: apply level %d, this one has %d", ErrNewerStream, h.level, Level)
+		return h, fmt.Errorf("%w: apply level %d, this release supports %d", ErrNewerStream, h.level, Level)
 	}
 	if h.databases == 0 || h.clock < 0 {
 		d.Fail()
@@ -285,7 +284,6 @@ func (b *blockReader) readSystem(visit func(sys store.System) error) error {
 	return call(visit, sys)
 }
 
-// readShared reads the shared records.
 func (b *blockReader) readShared(visit func(list iter.Seq2[store.SharedID, store.Shared]) error) error {
 	if ok, err := b.more(blockShared); err != nil || !ok {
 		return err
@@ -312,7 +310,7 @@ func (b *blockReader) readSharedRecord() (id store.SharedID, rec store.Shared, e
 	}
 	id.Kind, rec.Deleted = store.SharedKind(p[0]), p[1] != 0
 	if id.Kind != store.SharedUser {
-		return id, rec, fmt.Errorf("%w: shared record of kind %d", ErrNewerStream, id.Kind)
+		return id, rec, fmt.Errorf("%w: unknown shared record kind %d", ErrNewerStream, id.Kind)
 	}
 	if rec.Version, err = b.uvarint(math.MaxUint64); err != nil {
 		return id, rec, err
@@ -324,7 +322,6 @@ func (b *blockReader) readSharedRecord() (id store.SharedID, rec store.Shared, e
 	return id, rec, err
 }
 
-// readScripts reads the scripts and functions.
 func (b *blockReader) readScripts(visit func(list []store.Script) error) error {
 	var list []store.Script
 	for {
@@ -361,7 +358,7 @@ func (b *blockReader) readScript() (x store.Script, err error) {
 	return x, err
 }
 
-// text reads a text of at most most bytes.
+// readString reads a string of at most limit bytes.
 func (b *blockReader) text(most uint64) (string, error) {
 	n, err := b.uvarint(most)
 	if err != nil {
@@ -377,7 +374,7 @@ func (b *blockReader) readSides(databases int, visit func(db int, s store.Side) 
 		if ok, err := b.more(blockSide); err != nil {
 			return err
 		} else if !ok {
-			return fmt.Errorf("%w: side state is missing", ErrBadStream)
+			return fmt.Errorf("%w: missing side state", ErrBadStream)
 		}
 		s, err := b.readSide(db)
 		if err != nil {
@@ -418,7 +415,7 @@ func (b *blockReader) readSide(db int) (store.Side, error) {
 	return s, nil
 }
 
-// readData reads the keys and counts them by database. seed is that of their values.
+// readData reads the keys and counts them per database. seed is the hash seed for values.
 func (b *blockReader) readData(counts []uint64, seed uint64, v *visitor) error {
 	db := -1
 	keys := keyReader{seed: seed, done: v.key, oversized: v.oversized}
@@ -440,21 +437,21 @@ func (b *blockReader) readData(counts []uint64, seed uint64, v *visitor) error {
 		}
 		words, err := parseCommand(cmd, room[:0])
 		if err != nil {
-			return fmt.Errorf("%w: not a command", err)
+			return fmt.Errorf("%w: malformed command", err)
 		}
 		switch kind {
 		case recordSelect:
 			db, err = parseSelect(words, len(counts))
 		case recordKey:
 			if db < 0 {
-				return fmt.Errorf("%w: a key without a database", ErrBadStream)
+				return fmt.Errorf("%w: key precedes the first SELECT", ErrBadStream)
 			}
 			counts[db]++
 			err = keys.begin(db, version, words)
 		case recordMore:
 			err = keys.more(words)
 		default:
-			err = fmt.Errorf("%w: record of kind %d", ErrNewerStream, kind)
+			err = fmt.Errorf("%w: unknown record kind %d", ErrNewerStream, kind)
 		}
 		if err != nil {
 			return err
@@ -462,7 +459,7 @@ func (b *blockReader) readData(counts []uint64, seed uint64, v *visitor) error {
 	}
 }
 
-func (b *blockReader) readRecord() (kind byte, version uint64, cmd []byte, err error) { //nolint:revive // the three parts of a record
+func (b *blockReader) readRecord() (kind byte, version uint64, cmd []byte, err error) { //nolint:revive // a record has three fields
 	p, err := b.take(1)
 	if err != nil {
 		return 0, 0, nil, err
@@ -479,7 +476,7 @@ func (b *blockReader) readRecord() (kind byte, version uint64, cmd []byte, err e
 	return kind, version, cmd, err
 }
 
-// parseCommand splits a RESP command into its words, which alias it. It accepts exactly what
+// parseCommand splits a RESP command into arguments that alias cmd. It accepts exactly what
 // keyWriter writes.
 func parseCommand(cmd []byte, words [][]byte) ([][]byte, error) {
 	n, cmd, ok := parseLength(cmd, '*')
@@ -503,7 +500,7 @@ func parseCommand(cmd []byte, words [][]byte) ([][]byte, error) {
 	return words, nil
 }
 
-// parseLength reads a line of a mark and a number.
+// parseLength parses a RESP length line that starts with prefix.
 func parseLength(in []byte, mark byte) (n int, rest []byte, ok bool) {
 	if len(in) == 0 || in[0] != mark {
 		return 0, nil, false
@@ -520,16 +517,16 @@ func parseLength(in []byte, mark byte) (n int, rest []byte, ok bool) {
 
 func parseSelect(words [][]byte, databases int) (int, error) {
 	if len(words) != 2 || string(words[0]) != "SELECT" {
-		return 0, fmt.Errorf("%w: not a SELECT", ErrBadStream)
+		return 0, fmt.Errorf("%w: malformed SELECT command", ErrBadStream)
 	}
 	db, err := strconv.ParseUint(string(words[1]), 10, 16)
 	if err != nil || db >= uint64(databases) {
-		return 0, fmt.Errorf("%w: no such database", ErrBadStream)
+		return 0, fmt.Errorf("%w: database number out of range", ErrBadStream)
 	}
 	return int(db), nil
 }
 
-// readTrailer compares the counts and returns the digest. Nothing may follow.
+// readTrailer verifies the key counts and returns the digest. The input must end there.
 func (b *blockReader) readTrailer(counts []uint64) (uint64, error) {
 	d, err := b.whole(blockTrailer)
 	if err != nil {
@@ -549,7 +546,7 @@ func (b *blockReader) readTrailer(counts []uint64) (uint64, error) {
 	}
 	var one [1]byte
 	if n, err := io.ReadFull(b.r, one[:]); n != 0 {
-		return 0, fmt.Errorf("%w: something follows its end", ErrBadStream)
+		return 0, fmt.Errorf("%w: unexpected data after the trailer", ErrBadStream)
 	} else if !errors.Is(err, io.EOF) {
 		return 0, cutShort(err)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// sampleStream is the stream of a small state.
+// sampleSnapshot returns the snapshot of a small state.
 func sampleStream(tb testing.TB) []byte {
 	tb.Helper()
 	st := store.New(3)
@@ -40,13 +40,12 @@ func sampleStream(tb testing.TB) []byte {
 	return buf.Bytes()
 }
 
-// Property: the stream contains everything it was given, in its order.
-func TestStreamHoldsWhatWasWritten(t *testing.T) {
+func TestSnapshotContentsAreInOrder(t *testing.T) {
 	var parts []string
 	err := readStream(bytes.NewReader(sampleStream(t)), visitor{
 		head: func(h streamHead) error {
 			if h != (streamHead{clusterID: "c1", index: 9, term: 2, level: 1, clock: 5000, databases: 3}) {
-				t.Errorf("head %+v", h)
+				t.Errorf("header %+v", h)
 			}
 			parts = append(parts, "head")
 			return nil
@@ -88,8 +87,7 @@ func TestStreamHoldsWhatWasWritten(t *testing.T) {
 	}
 }
 
-// Property: an error of a visitor ends the reading and is what is returned.
-func TestVisitorEndsTheReading(t *testing.T) {
+func TestVisitorErrorStopsReading(t *testing.T) {
 	enough := errors.New("enough")
 	for i, v := range []visitor{
 		{head: func(streamHead) error { return enough }},
@@ -105,7 +103,7 @@ func TestVisitorEndsTheReading(t *testing.T) {
 	}
 }
 
-// forge writes a stream of blocks with right checksums and any contents.
+// forge builds a snapshot from arbitrary block contents, with valid checksums.
 func forge(blocks ...any) []byte {
 	var buf bytes.Buffer
 	b := newBlockWriter(&buf)
@@ -117,12 +115,13 @@ func forge(blocks ...any) []byte {
 	return buf.Bytes()
 }
 
-// Property: contents that make no sense are refused even under right checksums,
-// and a length never leads to more memory than the stream has bytes.
-func TestForgedStreamIsRefused(t *testing.T) {
+// Malformed contents are rejected even with valid checksums, and a forged length never causes a
+// large allocation.
+func TestMalformedSnapshotIsRejected(t *testing.T) {
 	head := encodeStreamHead(streamHead{level: 1, databases: 1})
 	system := encodeSystem(store.System{})
-	members := len(system) - 4 // its count, before those of health, import and fence
+	// Offset of the member count, which precedes health, import and fence.
+	members := len(system) - 4
 	side := appendSide(nil, 0, store.Side{})
 	end := encodeTrailer([]uint64{0}, 0)
 	one := encodeTrailer([]uint64{1}, 0)
@@ -136,43 +135,43 @@ func TestForgedStreamIsRefused(t *testing.T) {
 	}
 	sound := more("HSET k f v", "HPEXPIREAT k 5 FIELDS 1 f")
 	if err := readStream(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, sound, blockTrailer, one)), visitor{}); err != nil {
-		t.Fatalf("the sound one with a hash: %v", err)
+		t.Fatalf("valid snapshot with a hash: %v", err)
 	}
 	if err := readStream(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockSide, side, blockTrailer, end)), visitor{}); err != nil {
-		t.Fatalf("the sound one: %v", err)
+		t.Fatalf("valid snapshot: %v", err)
 	}
 	for name, stream := range map[string][]byte{
-		"no head":       forge(blockSystem, system, blockSide, side, blockTrailer, end),
-		"no system":     forge(blockHeader, head, blockSide, side, blockTrailer, end),
-		"no side":       forge(blockHeader, head, blockSystem, system, blockTrailer, end),
-		"no trailer":    forge(blockHeader, head, blockSystem, system, blockSide, side),
-		"long head":     forge(blockHeader, append(bytes.Clone(head), 0), blockSystem, system, blockSide, side, blockTrailer, end),
-		"no databases":  forge(blockHeader, encodeStreamHead(streamHead{level: 1}), blockSystem, system, blockTrailer, end),
-		"two sides":     forge(blockHeader, head, blockSystem, system, blockSide, append(bytes.Clone(side), side...), blockTrailer, end),
-		"wrong side":    forge(blockHeader, head, blockSystem, system, blockSide, appendSide(nil, 1, store.Side{}), blockTrailer, end),
-		"many removals": forge(blockHeader, head, blockSystem, system, blockSide, []byte{0, 0, 0xff, 0xff, 0xff, 7}, blockTrailer, end),
-		"wrong count":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockTrailer, one),
-		"other block":   forge(blockHeader, head, blockSystem, system, blockSide, side, byte('?'), end, blockTrailer, end),
-		"no select":     forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, record(recordKey, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
-		"no such db":    forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, record(recordSelect, "*2\r\n$6\r\nSELECT\r\n$1\r\n1\r\n"), blockTrailer, end),
-		"other command": forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*3\r\n$4\r\nHSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
-		"other record":  forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(9, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
-		"short command": forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9\r\nv\r\n"), blockTrailer, one),
-		"odd hash":      forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("HSET k f v g")), blockTrailer, one),
-		"field twice":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("HSET k f v f v")), blockTrailer, one),
-		"member twice":  forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("SADD k a a")), blockTrailer, one),
-		"no score":      forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("ZADD k nan a")), blockTrailer, one),
-		"no member":     forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("ZADD k 1 a 2")), blockTrailer, one),
-		"more of none":  forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordMore, commandOf("SADD k a")), blockTrailer, end),
-		"more of a SET": forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SET k v", "PEXPIREAT k 5"), blockTrailer, one),
-		"another key":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SADD k a", "SADD l b"), blockTrailer, one),
-		"another type":  forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SADD k a", "RPUSH k b"), blockTrailer, one),
-		"no such field": forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("HSET k f v", "HPEXPIREAT k 5 FIELDS 1 g"), blockTrailer, one),
-		"field's end":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("HSET k f v", "HPEXPIREAT k 0 FIELDS 1 f"), blockTrailer, one),
-		"key's end":     forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("HSET k f v", "PEXPIREAT k -5"), blockTrailer, one),
-		"bad deadline":  forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$2\r\n-1\r\n"), blockTrailer, one),
-		"huge record":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, []byte{recordKey, 1, 0xff, 0xff, 0xff, 0xff, 3}, blockTrailer, one),
-		"many members":  forge(blockHeader, head, blockSystem, append(system[:members:members], 0xff, 0xff, 3), blockSide, side, blockTrailer, end),
+		"no head":               forge(blockSystem, system, blockSide, side, blockTrailer, end),
+		"no system":             forge(blockHeader, head, blockSide, side, blockTrailer, end),
+		"no side":               forge(blockHeader, head, blockSystem, system, blockTrailer, end),
+		"no trailer":            forge(blockHeader, head, blockSystem, system, blockSide, side),
+		"long head":             forge(blockHeader, append(bytes.Clone(head), 0), blockSystem, system, blockSide, side, blockTrailer, end),
+		"no databases":          forge(blockHeader, encodeStreamHead(streamHead{level: 1}), blockSystem, system, blockTrailer, end),
+		"two sides":             forge(blockHeader, head, blockSystem, system, blockSide, append(bytes.Clone(side), side...), blockTrailer, end),
+		"wrong side":            forge(blockHeader, head, blockSystem, system, blockSide, appendSide(nil, 1, store.Side{}), blockTrailer, end),
+		"many removals":         forge(blockHeader, head, blockSystem, system, blockSide, []byte{0, 0, 0xff, 0xff, 0xff, 7}, blockTrailer, end),
+		"wrong count":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockTrailer, one),
+		"other block":           forge(blockHeader, head, blockSystem, system, blockSide, side, byte('?'), end, blockTrailer, end),
+		"no select":             forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, record(recordKey, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
+		"no such db":            forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, record(recordSelect, "*2\r\n$6\r\nSELECT\r\n$1\r\n1\r\n"), blockTrailer, end),
+		"other command":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*3\r\n$4\r\nHSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
+		"other record":          forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(9, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
+		"short command":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9\r\nv\r\n"), blockTrailer, one),
+		"odd hash":              forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("HSET k f v g")), blockTrailer, one),
+		"field twice":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("HSET k f v f v")), blockTrailer, one),
+		"member twice":          forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("SADD k a a")), blockTrailer, one),
+		"no score":              forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("ZADD k nan a")), blockTrailer, one),
+		"no member":             forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("ZADD k 1 a 2")), blockTrailer, one),
+		"orphan continuation":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordMore, commandOf("SADD k a")), blockTrailer, end),
+		"continued SET":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SET k v", "PEXPIREAT k 5"), blockTrailer, one),
+		"another key":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SADD k a", "SADD l b"), blockTrailer, one),
+		"another type":          forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SADD k a", "RPUSH k b"), blockTrailer, one),
+		"no such field":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("HSET k f v", "HPEXPIREAT k 5 FIELDS 1 g"), blockTrailer, one),
+		"bad field expire time": forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("HSET k f v", "HPEXPIREAT k 0 FIELDS 1 f"), blockTrailer, one),
+		"bad key expire time":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("HSET k f v", "PEXPIREAT k -5"), blockTrailer, one),
+		"bad PXAT":              forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$2\r\n-1\r\n"), blockTrailer, one),
+		"huge record":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, []byte{recordKey, 1, 0xff, 0xff, 0xff, 0xff, 3}, blockTrailer, one),
+		"many members":          forge(blockHeader, head, blockSystem, append(system[:members:members], 0xff, 0xff, 3), blockSide, side, blockTrailer, end),
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -182,13 +181,13 @@ func TestForgedStreamIsRefused(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if used := after.TotalAlloc - before.TotalAlloc; used > 4<<20 {
-			t.Errorf("%s: %d bytes of memory", name, used)
+			t.Errorf("%s: allocated %d bytes", name, used)
 		}
 	}
 }
 
-// Property: Export writes nothing but RESP commands, and returns an error if the stream is damaged.
-func TestExportIsTheCommandsAlone(t *testing.T) {
+// Export writes nothing but RESP commands, and fails if the snapshot is corrupt.
+func TestExportWritesOnlyCommands(t *testing.T) {
 	stream := sampleStream(t)
 	var out bytes.Buffer
 	if err := Export(&out, bytes.NewReader(stream)); err != nil {
@@ -211,11 +210,11 @@ func TestExportIsTheCommandsAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := Export(closed, bytes.NewReader(sampleStream(t))); err == nil {
-		t.Fatal("a writer that fails went unnoticed")
+		t.Fatal("the write error was not reported")
 	}
 }
 
-// commandOf is a command as it stands in a stream.
+// encodeCommand returns the RESP encoding of a command line.
 func commandOf(line string) string {
 	list := strings.Split(line, " ")
 	cmd := fmt.Appendf(nil, "*%d\r\n", len(list))
@@ -237,7 +236,7 @@ func FuzzStream(f *testing.F) {
 	})
 }
 
-// FuzzStreamContents fuzzes what stands under right checksums.
+// FuzzSnapshotContents fuzzes block contents, with valid checksums.
 func FuzzStreamContents(f *testing.F) {
 	head := encodeStreamHead(streamHead{level: 1, databases: 2})
 	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.Side{}), 1, store.Side{Removals: []uint64{0, 5}}),

@@ -7,11 +7,11 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// Property: apply sees the canonical name as the first word, however the client
-// spelled it, and the container's of a subcommand.
-func TestFirstWordIsCanonical(t *testing.T) {
+// The decoded Args[0] is the canonical command name regardless of the client's spelling; for a
+// subcommand it is the container's name.
+func TestCommandNameIsCanonical(t *testing.T) {
 	if _, err := command.Join([]*command.Spec{SpecSub}); err != nil {
-		t.Log(err) // it need not be presentable to clients
+		t.Log(err) // the spec need not be valid for clients
 	}
 	put := SpecSub.Sub[0]
 	if put.FullName() != "config|put" {
@@ -31,9 +31,9 @@ func TestFirstWordIsCanonical(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := string(units[0].cmd.Args[0]); got != "set" {
-		t.Errorf("first word %q", got)
+		t.Errorf("Args[0] is %q", got)
 	}
 	if got := string(bytes.Join(units[1].cmd.Args, []byte(" "))); got != "config put v" {
-		t.Errorf("words %q", got)
+		t.Errorf("Args are %q", got)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// removals is how often each key was removed.
+// removals returns how often each key expired.
 func (r *rig) removals() map[string]int {
 	count := map[string]int{}
 	r.sink.mu.Lock()
@@ -27,35 +27,34 @@ func (r *rig) removals() map[string]int {
 	return count
 }
 
-// Property: P4. If raft holds a tick for long, its keys are removed as soon as raft works again,
-// and none twice.
-func TestTicksGoOnAfterRaftWasStuck(t *testing.T) {
+// If Raft stalls a tick, its keys are removed as soon as Raft recovers, and only once (P4).
+func TestTicksResumeAfterRaftStall(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, r *rig) {
 		t.Helper()
 		for i := range 600 { // more than one tick
 			r.submit(setUntil(fmt.Sprint(i), r.fsm.Instant()+100))
 		}
 		r.loop.Hold()
-		pass(12 * time.Second) // twice the time after which a proposal is given up
+		pass(12 * time.Second) // more than twice the proposal timeout
 		if n := len(r.removals()); n != 0 {
-			t.Fatalf("%d keys went while raft was stuck", n)
+			t.Fatalf("%d keys expired while Raft was stalled", n)
 		}
 		r.loop.Release()
 		pass(150 * time.Millisecond)
 		if n := r.fsm.Stats().Expired; n != 600 {
-			t.Errorf("%d keys are gone, want 600", n)
+			t.Errorf("%d keys expired, want 600", n)
 		}
 		for key, n := range r.removals() {
 			if n != 1 {
-				t.Errorf("%s went %d times", key, n)
+				t.Errorf("%s expired %d times", key, n)
 			}
 		}
 	})
 }
 
-// Property: P4. Ticks that were lost with the leadership are proposed again at once by the next
-// master, and by nobody before.
-func TestTicksGoOnAfterLosingLeadership(t *testing.T) {
+// Ticks lost with leadership are proposed again as soon as there is a new master, and not before
+// (P4).
+func TestTicksResumeAfterLeadershipChange(t *testing.T) {
 	for _, committed := range []bool{false, true} {
 		inBubble(t, 0, func(t *testing.T, r *rig) {
 			t.Helper()
@@ -70,21 +69,21 @@ func TestTicksGoOnAfterLosingLeadership(t *testing.T) {
 			entries := r.prop.Stats().Entries
 			pass(time.Second)
 			if got := r.prop.Stats().Entries; got != entries {
-				t.Errorf("%d entries were proposed behind a shut gate", got-entries)
+				t.Errorf("%d entries were proposed with the gate closed", got-entries)
 			}
 			r.loop.Release()
 			r.establish(r.loop.Elect())
 			pass(60 * time.Millisecond)
 			if r.removals()["k"] != 1 {
-				t.Errorf("committed %v: the key went %d times", committed, r.removals()["k"])
+				t.Errorf("committed %v: the key expired %d times", committed, r.removals()["k"])
 			}
 		})
 	}
 }
 
-// Property: P4. A session that is prolonged while its end is already on the way
-// stays: the tick is behind in the log and names the old deadline.
-func TestProlongedKeyOutlivesTheTickOnItsWay(t *testing.T) {
+// A key whose TTL is extended just ahead of a tick survives, because the tick comes later in the
+// log and carries the old expire time (P4).
+func TestExtendedKeySurvivesTickInFlight(t *testing.T) {
 	inBubble(t, 100*time.Millisecond, func(t *testing.T, r *rig) {
 		t.Helper()
 		end := r.fsm.Instant() + 1000
@@ -94,7 +93,7 @@ func TestProlongedKeyOutlivesTheTickOnItsWay(t *testing.T) {
 		r.prop.Submit(b)
 		pass(90 * time.Millisecond)
 		if ticks := r.prop.Stats().Ticks; ticks == 0 {
-			t.Fatal("no tick is on its way")
+			t.Fatal("no tick is in flight")
 		}
 		waitDone(t, b)
 		wantEndings(t, b, ":1\r\n")
@@ -109,9 +108,9 @@ func TestProlongedKeyOutlivesTheTickOnItsWay(t *testing.T) {
 	})
 }
 
-// Property: the loop of the ticks ends with its context even if raft does not answer, and the tick
-// on its way still removes its keys.
-func TestTickLoopEndsWhileRaftIsStuck(t *testing.T) {
+// RunTicks returns on cancellation even if Raft is stalled, and the tick in flight still removes
+// its keys.
+func TestRunTicksReturnsWhileRaftIsStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newFSMOn(t, bubbleClock{start: time.Now()})
 		r.run()
@@ -130,7 +129,7 @@ func TestTickLoopEndsWhileRaftIsStuck(t *testing.T) {
 				t.Error(err)
 			}
 		default:
-			t.Error("the loop waits for raft")
+			t.Error("RunTicks is blocked on Raft")
 		}
 		r.loop.Release()
 		synctest.Wait()
@@ -140,11 +139,10 @@ func TestTickLoopEndsWhileRaftIsStuck(t *testing.T) {
 	})
 }
 
-// Property: P4. A key that a read beside an entry has found gone is gone for every
-// node that has applied the entry, before its removal is in the log: on a replica
-// whose own clock is hours behind, after a restore, and for the commands of a master
-// whose stamps are behind. None of them brings it back.
-func TestKeyGoneToARidingReadStaysGone(t *testing.T) {
+// Once an inline read has seen a key as expired, no node that applied the entry brings it back,
+// even before its removal is logged: not a replica whose clock is hours behind, not a restored
+// node, and not a command with an older timestamp (P4).
+func TestKeyHiddenFromInlineReadStaysHidden(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Keep()
 	end := r.fsm.Instant() + 1000
@@ -152,10 +150,10 @@ func TestKeyGoneToARidingReadStaysGone(t *testing.T) {
 	r.clock.Advance(time.Second)
 	wantEndings(t, r.submit(set("x", "1"), get("k"), get("k")), ok, null, null)
 	if n := r.fsm.Stats().Expired; n != 0 {
-		t.Fatalf("%d keys were removed: the test shows nothing", n)
+		t.Fatalf("vacuous test: %d keys were already removed", n)
 	}
 	if got := r.value("k"); got != null {
-		t.Errorf("the master shows %q", got)
+		t.Errorf("the master returns %q", got)
 	}
 
 	replica, restored := newFSMOn(t, &clock.Fake{}), newFSMOn(t, &clock.Fake{})
@@ -163,7 +161,7 @@ func TestKeyGoneToARidingReadStaysGone(t *testing.T) {
 	log := r.loop.Log()
 	for i, l := range log {
 		if i == len(log)-1 && replica.value("k") != "v" {
-			t.Errorf("a replica shows %q before it has applied the entry", replica.value("k"))
+			t.Errorf("the replica returns %q before applying the entry", replica.value("k"))
 		}
 		replica.fsm.Apply(l)
 	}
@@ -173,11 +171,11 @@ func TestKeyGoneToARidingReadStaysGone(t *testing.T) {
 	next := log[len(log)-1].Index + 1
 	for name, node := range map[string]*rig{"replica": replica, "restored": restored} {
 		if got := node.value("k"); got != null {
-			t.Errorf("%s: shows %q", name, got)
+			t.Errorf("%s: returns %q", name, got)
 		}
 		node.apply(next, raftfsm.Entry(wall, 1, req(raftfsm.SpecExpire, "k", fmt.Sprint(end+1_000_000))))
 		if got, n := node.value("k"), node.removals()["k"]; got != null || n != 1 {
-			t.Errorf("%s: %q, and %d removals, after a command that prolongs it", name, got, n)
+			t.Errorf("%s: value %q and %d removals after extending the TTL", name, got, n)
 		}
 	}
 	if replica.fsm.Digest() != restored.fsm.Digest() {
@@ -185,10 +183,9 @@ func TestKeyGoneToARidingReadStaysGone(t *testing.T) {
 	}
 }
 
-// Property: P4. A read beside an entry looks at the entry's instant and not at the
-// present one: a key that became due while the entry was on its way is shown, for a
-// later master could show it too.
-func TestRidingReadLooksAtTheStamp(t *testing.T) {
+// An inline read uses the entry's timestamp rather than the current time. It returns a key that
+// expired while the entry was in flight, because a later master could return it too (P4).
+func TestInlineReadUsesEntryTimestamp(t *testing.T) {
 	r := newMaster(t)
 	r.submit(setUntil("k", r.fsm.Instant()+1000))
 	r.clock.Advance(999 * time.Millisecond)
@@ -203,12 +200,12 @@ func TestRidingReadLooksAtTheStamp(t *testing.T) {
 	wantEndings(t, r.submit(set("x", "2"), get("k")), ok, null)
 }
 
-// Property: P4. A read between writes that meets a due key is answered without its removal, which
-// is proposed right after that, and not when time has passed.
-func TestReadsBesideAnEntryHaveDueKeysRemoved(t *testing.T) {
+// An inline read that sees an expired key does not wait for its removal, which is proposed
+// immediately afterward (P4).
+func TestInlineReadTriggersExpiration(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, r *rig) {
 		t.Helper()
-		r.submit(setUntil("k", r.fsm.Instant()+130)) // between two looks for due keys
+		r.submit(setUntil("k", r.fsm.Instant()+130)) // expires between two expire cycles
 		pass(140 * time.Millisecond)
 		before := r.fsm.Instant()
 		b := batch(set("a", "1"), get("k"), set("b", "1"))

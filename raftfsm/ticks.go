@@ -8,18 +8,17 @@ import (
 )
 
 const (
-	// sweepVictims is how many due keys are taken at once: the victims of two ticks, so that one is
-	// committed while the other is applied.
+	// expireBatch is the number of expired keys collected at a time: two ticks' worth, so that one
+	// tick is committed while the other is applied.
 	sweepVictims = 2 * maxVictims
-	// sweepSteps is how often one sweep moves the timing wheel without finding a due key. Each time
-	// takes the store's lock for a bounded time.
+	// maxWheelSteps limits how often one cycle advances the timing wheel without finding an expired
+	// key. Each step holds the store lock for a bounded time.
 	sweepSteps = 64
 )
 
-// RunTicks removes due keys until ctx ends. On the master it looks for them with every beat, or
-// after TickEvery without one, and proposes their removal; while there are more it goes on at once.
-// On every other node it only moves the timing wheel to the present. beats may be nil; they spare
-// an idle node a timer.
+// RunTicks removes expired keys until ctx is done. It checks on every beat, or after TickEvery
+// without one. The master proposes removals until no expired keys remain; other nodes only advance
+// the timing wheel. beats, which may be nil, saves an idle node a separate timer wakeup.
 func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 	alone := time.NewTimer(p.cfg.TickEvery)
 	defer alone.Stop()
@@ -37,7 +36,7 @@ func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 	}
 }
 
-// sweep removes what is due now.
+// expireCycle removes the keys that have expired by now.
 func (p *Proposer) sweep(ctx context.Context, buf []store.ExpiredKey) {
 	now, st := p.cfg.FSM.Instant(), p.cfg.FSM.cfg.Store
 	if p.Established() == 0 {
@@ -55,7 +54,7 @@ func (p *Proposer) sweep(ctx context.Context, buf []store.ExpiredKey) {
 			steps++
 			continue
 		}
-		// After a refusal another node removes them, or this one later.
+		// After an error, a later cycle or another master removes the keys.
 		if err := p.Expire(ctx, victims); err != nil || done {
 			return
 		}

@@ -20,10 +20,10 @@ func (b bubbleClock) WallMilli() int64     { return time.Now().UnixMilli() }
 func (b bubbleClock) Boot() time.Duration  { return time.Since(b.start) + time.Hour }
 func (b bubbleClock) Exact() time.Duration { return b.Boot() }
 
-// pass lets the bubble's time pass.
+// sleep advances the bubble's time by d.
 func pass(d time.Duration) { <-time.After(d) }
 
-// inBubble runs fn with a master whose ticks run, in a time of its own.
+// inBubble runs fn in a synctest bubble with a master that runs RunTicks.
 func inBubble(t *testing.T, delay time.Duration, fn func(t *testing.T, r *rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -42,7 +42,7 @@ func inBubble(t *testing.T, delay time.Duration, fn func(t *testing.T, r *rig)) 
 	})
 }
 
-// expired is the index of the entry that removed each key.
+// expired returns the index of the entry that removed each expired key.
 func (r *rig) expired() map[string]uint64 {
 	at := map[string]uint64{}
 	r.sink.mu.Lock()
@@ -57,9 +57,8 @@ func (r *rig) expired() map[string]uint64 {
 	return at
 }
 
-// Property: P4. On an idle master no key outlives its deadline by 100 ms, and
-// none is removed before it.
-func TestTicksEndKeysOnTime(t *testing.T) {
+// On an idle master, keys are removed within 100 ms of their expire time and never before it (P4).
+func TestKeysExpireOnTime(t *testing.T) {
 	inBubble(t, 2*time.Millisecond, func(t *testing.T, r *rig) {
 		t.Helper()
 		now := r.fsm.Instant()
@@ -74,22 +73,22 @@ func TestTicksEndKeysOnTime(t *testing.T) {
 				_, ended := gone[fmt.Sprint(i)]
 				deadline := now + 1000 + i*37
 				if ended && instant < deadline {
-					t.Fatalf("key %d ended %d ms early", i, deadline-instant)
+					t.Fatalf("key %d expired %d ms early", i, deadline-instant)
 				}
 				if !ended && instant > deadline+100 {
-					t.Fatalf("key %d outlived its deadline by %d ms", i, instant-deadline)
+					t.Fatalf("key %d outlived its expire time by %d ms", i, instant-deadline)
 				}
 			}
 		}
 		if len(r.expired()) != 40 {
-			t.Fatalf("%d keys ended", len(r.expired()))
+			t.Fatalf("%d keys expired", len(r.expired()))
 		}
 	})
 }
 
-// Property: a backlog of due keys is removed at once, at most 512 in an entry, and client requests
-// wait for no more than the entries on their way.
-func TestBacklogOfDueKeysYieldsToClients(t *testing.T) {
+// A backlog of expired keys is removed promptly, at most 512 per entry, and client requests wait
+// only for the entries in flight.
+func TestExpirationBacklogYieldsToClients(t *testing.T) {
 	inBubble(t, time.Millisecond, func(t *testing.T, r *rig) {
 		t.Helper()
 		const keys = 50_000
@@ -106,7 +105,7 @@ func TestBacklogOfDueKeysYieldsToClients(t *testing.T) {
 			r.submit(set("client", "v"))
 			worst = max(worst, time.Since(start))
 			if late := r.fsm.Instant() - end; late > 1000 {
-				t.Fatalf("%d of %d keys ended after %d ms", len(r.expired()), keys, late)
+				t.Fatalf("%d of %d keys expired after %d ms", len(r.expired()), keys, late)
 			}
 		}
 		if worst > 5*time.Millisecond {
@@ -124,8 +123,7 @@ func TestBacklogOfDueKeysYieldsToClients(t *testing.T) {
 	})
 }
 
-// Property: each key is removed at the same index on every node, by the tick.
-func TestKeysEndAtTheSameIndexEverywhere(t *testing.T) {
+func TestKeysExpireAtSameIndexOnAllNodes(t *testing.T) {
 	inBubble(t, time.Millisecond, func(t *testing.T, r *rig) {
 		t.Helper()
 		r.loop.Keep()
@@ -142,19 +140,19 @@ func TestKeysEndAtTheSameIndexEverywhere(t *testing.T) {
 		}
 		here, there := r.expired(), twin.expired()
 		if len(here) != 2000 || len(there) != 2000 {
-			t.Fatalf("%d and %d keys ended", len(here), len(there))
+			t.Fatalf("%d and %d keys expired", len(here), len(there))
 		}
 		for k, index := range here {
 			if there[k] != index {
-				t.Fatalf("key %s ended at %d and at %d", k, index, there[k])
+				t.Fatalf("key %s expired at index %d and at index %d", k, index, there[k])
 			}
 		}
 	})
 }
 
-// Property: a node that is not master proposes nothing and removes nothing, but
-// keeps up with the deadlines: as master it needs no time to find what is due.
-func TestFollowerOnlyKeepsUp(t *testing.T) {
+// A follower neither proposes nor removes anything, but keeps its timing wheel current, so it finds
+// expired keys immediately if it becomes the master.
+func TestFollowerOnlyAdvancesTimingWheel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newFSMOn(t, bubbleClock{start: time.Now()})
 		r.run()
@@ -179,15 +177,15 @@ func TestFollowerOnlyKeepsUp(t *testing.T) {
 		}
 		met := r.fsm.View(0, func(rd *store.Reader) {
 			if rd.Find([]byte("5")) != nil || rd.Find([]byte("900")) == nil {
-				t.Error("reads do not see the instant")
+				t.Error("reads do not use the current cluster time")
 			}
 		})
 		if !slices.ContainsFunc(met, func(v store.ExpiredKey) bool { return v.Key == "5" }) {
-			t.Errorf("victims %v", met)
+			t.Errorf("expired keys: %v", met)
 		}
 		victims, ready := r.store.Due(nil, r.fsm.Instant(), 10_000)
 		if !ready || len(victims) < 600 {
-			t.Fatalf("the first look finds %d of 600 due keys, done %v", len(victims), ready)
+			t.Fatalf("the first scan found %d of 600 expired keys, done %v", len(victims), ready)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 // exhausts its work budget. The Proposer then reorders the queue, so that other clients go before
 // the requests that are likely to be expensive as well. See docs/adr/0059-long-scripts.md.
 
-// slowApply is how long an entry may be applied before it is assumed to be expensive.
+// slowApply is the apply time after which an entry is assumed to be expensive.
 const slowApply = 10 * time.Millisecond
 
 // turns is the Proposer's state for scheduling around expensive requests. It is guarded by the
@@ -26,7 +26,7 @@ type turns struct {
 // requestKind identifies requests that are likely to have a similar cost.
 type requestKind struct {
 	spec   *command.Spec
-	script string // text, SHA-1 or function name, if spec runs scripts
+	script string // source, SHA-1 or function name, if spec runs scripts
 }
 
 // kindOf returns the kind of r. A transaction has the kind of its first script, if there is one.
@@ -66,7 +66,7 @@ func (k *requestKind) rank(t *part) int {
 	return rank
 }
 
-// giveTurnLocked reorders the queue after f was applied, if f ended with an expensive request.
+// giveTurnLocked reorders the queue after f is applied, if f ended with an expensive request.
 func (p *Proposer) giveTurnLocked(f *proposal) {
 	if f.expensive == nil {
 		if len(f.parts) > 0 && !f.turn {
@@ -111,8 +111,8 @@ func (p *Proposer) throttled(t *part) bool {
 	return false
 }
 
-// dropThrottled refuses the parts of f whose script was aborted while they were queued, together
-// with the rest of their batches. f was not sent yet.
+// dropThrottled rejects the parts of f whose script was aborted while they were queued, along with
+// the rest of their batches. f must not have been sent.
 func (p *Proposer) dropThrottled(f *proposal) {
 	f.parts = slices.DeleteFunc(f.parts, func(t part) bool {
 		if !p.throttled(&t) {

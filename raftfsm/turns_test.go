@@ -35,8 +35,8 @@ func (r *rig) fromClient(requests ...command.Request) *command.Batch {
 	return b
 }
 
-// P7: a cheap request that arrives during an expensive script runs before the next expensive one,
-// although those were queued earlier.
+// A cheap request that arrives during an expensive script runs before the next expensive one, even
+// though that was queued earlier (P7).
 func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 	testkit.NoRace(t)
 	table := product(t)
@@ -48,7 +48,7 @@ func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		expensive func(i int) command.Request
-		pipelined int // of the runs; the others have a connection each
+		pipelined int // runs sent in one pipeline; the others use a connection each
 		cheap     command.Request
 	}{
 		"many connections":      {same, 0, set},
@@ -61,7 +61,7 @@ func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 			queued := make(chan *command.Batch, runs)
 			var cheap *command.Batch
 			ran := 0
-			r.called = func() { // on the state machine's goroutine, at the start of each script
+			r.called = func() { // runs on the FSM goroutine at the start of each script
 				if ran++; ran == 1 {
 					var pipeline []command.Request
 					for i := range c.pipelined {
@@ -75,7 +75,7 @@ func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 					}
 					close(queued)
 				} else if len(cheap.Done()) == 0 {
-					t.Errorf("script %d runs before the request that arrived during the previous one", ran)
+					t.Errorf("script %d ran before the request that arrived during the previous one", ran)
 				}
 				cheap = r.fromClient(c.cheap)
 			}
@@ -90,8 +90,8 @@ func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 	}
 }
 
-// Calls that were queued when their script was aborted are refused with the rest of their batch,
-// and so are later ones. Other requests go on.
+// Calls that were queued when their script was aborted are rejected with the rest of their batch,
+// and so are later calls. Other requests proceed.
 func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
 	testkit.NoRace(t)
 	table := product(t)
@@ -114,13 +114,13 @@ func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
 	for _, got := range [][]command.Request{pipeline.Requests[1:], retry.Requests, later.Requests} {
 		for _, q := range got {
 			if q.Outcome != command.Refused || resp.Error(q.Reply.Bytes()) != resp.ErrScriptThrottled {
-				t.Errorf("%s ended with %q", q.Spec.Name, text(q.Reply))
+				t.Errorf("%s returned %q", q.Spec.Name, text(q.Reply))
 			}
 		}
 	}
 }
 
-// A proposal does not time out while the clock of timeouts is paused.
+// A proposal does not time out while the timeout clock is paused.
 func TestProposalsWaitWhileTimeoutsArePaused(t *testing.T) {
 	const timeout = 10 * time.Millisecond
 	var timeouts clock.Pausable

@@ -18,13 +18,13 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// chapter is a run of requests at one instant, after the clock has moved.
+// phase is a group of requests that execute at the same time, after the clock advances.
 type chapter struct {
 	after time.Duration
 	reqs  []command.Request
 }
 
-// someChapters are random ones over few keys, so that everything meets.
+// randomPhases generates phases over a small key space, so that requests interact.
 func someChapters(rnd *rand.Rand, chapters int) []chapter {
 	key := func() string { return fmt.Sprint("k", rnd.IntN(12)) }
 	now := int64(wall + 3_600_000)
@@ -66,20 +66,20 @@ func someChapters(rnd *rand.Rand, chapters int) []chapter {
 			}
 			c.reqs = append(c.reqs, one())
 		}
-		// The last of a chapter is a write, so that all runs end at one stamp.
+		// End each phase with a write, so that all runs end at the same timestamp.
 		c.reqs = append(c.reqs, incr("chapter"))
 		out = append(out, c)
 	}
 	return out
 }
 
-// story is what clients ask of a cluster.
+// scenario is a client workload.
 type story struct {
 	lookup   func(name string) *command.Spec
 	chapters []chapter
 }
 
-// drawnStory has random commands of the product on all types, some of which end keys and fields soon.
+// randomScenario generates real commands on all data types, some of which set short TTLs.
 func drawnStory(tb testing.TB, seed uint64, chapters int) story {
 	tb.Helper()
 	table, d := productTable(tb), drawn.New(seed)
@@ -105,7 +105,7 @@ func drawnStory(tb testing.TB, seed uint64, chapters int) story {
 	return s
 }
 
-// drawnRequest is a command in words, if it is one about the state and not malformed.
+// parseRequest returns the request for args, or false if the command is malformed or node-local.
 func drawnRequest(table *command.Table, words []string) (command.Request, bool) {
 	args := make([][]byte, len(words))
 	for i, word := range words {
@@ -118,8 +118,8 @@ func drawnRequest(table *command.Table, words []string) (command.Request, bool) 
 	return command.Request{Call: command.Call{Spec: spec, Args: args}}, true
 }
 
-// chancy reports whether the reply depends on the random numbers of an entry. The command may be in a
-// script.
+// usesRandomness reports whether the reply depends on the entry's random seed. The command may be
+// inside a script.
 func chancy(words []string) bool {
 	return slices.ContainsFunc(words, func(word string) bool {
 		word = strings.ToUpper(word)
@@ -127,8 +127,8 @@ func chancy(words []string) bool {
 	})
 }
 
-// play runs the story on a master. cut divides the requests of each chapter into batches, and pause
-// is called between batches. What was seen are the replies and, sorted, the events of each chapter.
+// play runs the scenario on a master. cut splits each phase's requests into batches, and pause is
+// called between batches. seen holds the replies and the sorted events of each phase.
 func (s *story) play(t *testing.T, cut func(reqs []command.Request) [][]command.Request, pause func(r *rig)) (r *rig, seen []string) {
 	t.Helper()
 	r = newFSMWith(t, s.lookup)
@@ -153,7 +153,7 @@ func (s *story) play(t *testing.T, cut func(reqs []command.Request) [][]command.
 	return r, seen
 }
 
-// events are the events of all entries that were applied, in their order.
+// events returns the events of all applied entries, in order.
 func (r *rig) events() (all []string) {
 	r.alone(func() {
 		for _, u := range r.sink.updates {
@@ -165,10 +165,9 @@ func (r *rig) events() (all []string) {
 	return all
 }
 
-// Property: P6. The same requests applied straight, in other cuts, and with
-// snapshot and restore between any two entries, give the same replies, events and
-// digest.
-func TestTwinsAgree(t *testing.T) {
+// The same requests produce the same replies, events and digest however they are batched, and with
+// a snapshot restored between any two entries (P6).
+func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	testkit.NoRace(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -207,15 +206,15 @@ func TestTwinsAgree(t *testing.T) {
 				}
 			}
 			if len(got) != len(want) || other.fsm.Digest() != straight.fsm.Digest() {
-				t.Fatalf("%s, round %d: another digest, or %d replies and events, want %d", name, round, len(got), len(want))
+				t.Fatalf("%s, round %d: digest differs, or got %d replies and events, want %d", name, round, len(got), len(want))
 			}
 		}
 		s.replay(t, straight, rnd)
 	}
 }
 
-// replay applies the master's log on a fresh node, which at some index restores the snapshot of
-// another one.
+// replay applies the master's log to a fresh node that starts from another node's snapshot at a
+// random index.
 func (s *story) replay(t *testing.T, master *rig, rnd *rand.Rand) {
 	t.Helper()
 	log := append([]*raft.Log{{Index: 1, Term: 1, Data: raftfsm.EstablishEntry(wall, "c1", settings)}}, master.loop.Log()...)
@@ -235,10 +234,10 @@ func (s *story) replay(t *testing.T, master *rig, rnd *rand.Rand) {
 		all.fsm.Apply(l)
 	}
 	if second.fsm.Digest() != all.fsm.Digest() || !bytes.Equal(second.snapshot(), all.snapshot()) {
-		t.Fatalf("restored at entry %d of %d: not the same state", at, len(log))
+		t.Fatalf("restored at entry %d of %d: state differs", at, len(log))
 	}
 	if events := all.events(); !slices.Equal(events, master.events()) || !slices.Equal(events, append(first.events(), second.events()...)) {
-		t.Fatalf("restored at entry %d of %d: not the same events", at, len(log))
+		t.Fatalf("restored at entry %d of %d: events differ", at, len(log))
 	}
 	var a, b map[string]store.Member
 	master.fsm.View(0, func(r *store.Reader) { a = r.System().Members })

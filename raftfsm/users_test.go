@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// usersRig is a master whose cluster keeps users, with the commands of the product.
+// usersRig is a master with replicated users and the real commands.
 type usersRig struct {
 	*rig
 	table *command.Table
@@ -32,10 +32,10 @@ func newUsersRig(t testing.TB) *usersRig {
 	return r
 }
 
-// tooEarly is the answer while the cluster keeps no users.
+// tooEarly is the reply before the cluster's users are initialized.
 const tooEarly = "-" + string(resp.ErrLoading) + "\r\n"
 
-// share is the operation that gives the cluster these users.
+// share returns the request that loads users into the cluster.
 func (r *usersRig) share(mode string, users ...*acl.User) command.Request {
 	words := command.ShareUsers(mode, users)
 	args := make([][]byte, len(words))
@@ -45,7 +45,7 @@ func (r *usersRig) share(mode string, users ...*acl.User) command.Request {
 	return command.Request{Call: command.Call{Spec: r.table.ByName(words[0]), Args: args}}
 }
 
-// as is a command of a user, in words.
+// as returns the request for a command line sent by user.
 func (r *usersRig) as(user, line string) command.Request {
 	r.t.Helper()
 	args := bytes.Fields([]byte(line))
@@ -66,10 +66,9 @@ const (
 	noUsers = denied + "acl|setuser' command\r\n"
 )
 
-// P7: the state machine checks each command by the users that it has at that place of the log. What
-// follows a change of a user in the same entry is checked by the new rules, also in transactions and
-// in reads that run beside the entry.
-func TestCommandsAreCheckedWhereTheyRun(t *testing.T) {
+// The FSM checks each command against the users at its position in the log. Commands after a user
+// change in the same entry follow the new rules, including transactions and inline reads (P7).
+func TestACLIsCheckedAtApplyTime(t *testing.T) {
 	r := newUsersRig(t)
 	wantEndings(t, r.submit(
 		r.as("default", "ACL SETUSER app on >secret ~* +@all"),
@@ -89,9 +88,8 @@ func TestCommandsAreCheckedWhereTheyRun(t *testing.T) {
 	}
 }
 
-// P6: users go with snapshots, with their deletions. Both states have one digest, which depends on
-// the users.
-func TestSnapshotsCarryUsers(t *testing.T) {
+// Snapshots preserve users and their deletions, and the digest covers them (P6).
+func TestSnapshotPreservesUsers(t *testing.T) {
 	r := newUsersRig(t)
 	before := r.fsm.Digest()
 	r.submit(r.as("default", "ACL SETUSER app on >secret ~* +@all"), r.as("default", "ACL SETUSER gone on"), r.as("default", "ACL DELUSER gone"))
@@ -104,24 +102,25 @@ func TestSnapshotsCarryUsers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if twin.fsm.Digest() != r.fsm.Digest() {
-		t.Error("the restored state has another digest")
+		t.Error("the restored digest differs")
 	}
 	users := twin.store.Users()
 	if app := users.Find("app"); app == nil || !app.Accepts(acl.Hash("secret")) || users.Find("gone") != nil || users.Find("default") == nil {
-		t.Error("the restored state has other users")
+		t.Error("the restored users differ")
 	}
 	if bytes.Contains(stream, []byte("secret")) {
-		t.Error("a snapshot has a password")
+		t.Error("the snapshot contains a plaintext password")
 	}
 	f := twin.fsm.Freeze()
 	defer f.Release()
 	if sum, err := f.Recompute(func() error { return nil }); err != nil || sum != f.Digest() {
-		t.Errorf("computed again the digest is %x, %v, not %x", sum, err, f.Digest())
+		t.Errorf("recomputed digest is %x, %v; want %x", sum, err, f.Digest())
 	}
 }
 
-// A file of users adds those that nobody has set or deleted. With "only" it replaces all.
-func TestUsersOfFiles(t *testing.T) {
+// Loading a file adds the users that were never set or deleted. In "only" mode it replaces all
+// users.
+func TestLoadingUsersFromFile(t *testing.T) {
 	r := newUsersRig(t)
 	user := func(name string, rules ...string) *acl.User {
 		u, err := acl.New(name).With(rules...)
@@ -144,19 +143,19 @@ func TestUsersOfFiles(t *testing.T) {
 	r.submit(r.as("", "ACL SETUSER a off"), r.as("", "ACL SETUSER b on"), r.as("", "ACL DELUSER b"))
 	share(command.UsersMissing, user("a", "on"), user("b", "on"), user("c", "on"), user("default", "off"))
 	if got := names(); got != "a=off c=on default=off" {
-		t.Errorf("with the missing ones the cluster has %s", got)
+		t.Errorf("users after adding the missing ones: %s", got)
 	}
 	share(command.UsersOnly, user("b", "on"))
 	if got := names(); got != "b=on default=on" {
-		t.Errorf("with those of the file only the cluster has %s", got)
+		t.Errorf("users after replacing all: %s", got)
 	}
 	share(command.UsersMissing, user("a", "on"), user("c", "on"))
 	if got := names(); got != "b=on default=on" {
-		t.Errorf("a file has brought users back: %s", got)
+		t.Errorf("loading a file restored deleted users: %s", got)
 	}
 }
 
-// BenchmarkManyUsers is a file of 10,000 users, which is the most, that becomes that of the cluster.
+// BenchmarkManyUsers loads a file with the maximum of 10,000 users.
 func BenchmarkManyUsers(b *testing.B) {
 	var list []*acl.User
 	for i := range 9_999 {

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// putValues puts a value of each type with n elements into database 0. If until is not 0, every
-// fifth field of the hash has a deadline from then on, and the list as a whole has that one.
+// putValues stores a value of each type with n elements in database 0. If until is nonzero, the
+// list expires at that time and every fifth hash field at or shortly after it.
 func putValues(s *store.Store, n int, until int64) {
 	s.Update(0, 0, func(tx *store.Tx) {
 		tx.Begin(0)
@@ -42,7 +42,7 @@ func putValues(s *store.Store, n int, until int64) {
 	})
 }
 
-// Property: P6. A snapshot holds values of all types and sizes, with the deadlines of their fields.
+// Snapshots preserve values of all types and sizes, including hash field TTLs (P6).
 func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 	r := newMaster(t)
 	until := r.fsm.Instant() + 10_000
@@ -55,7 +55,7 @@ func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if twin.fsm.Digest() != r.fsm.Digest() || !bytes.Equal(twin.snapshot(), stream) {
-		t.Fatal("the restored state is another one")
+		t.Fatal("the restored state differs")
 	}
 	due := func(s *store.Store, now int64) string {
 		victims, _ := s.Due(nil, now, 1000)
@@ -64,7 +64,7 @@ func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 				tx.Expire(v)
 			}
 		})
-		return fmt.Sprintf("%d victims, digest %x", len(victims), s.Digest())
+		return fmt.Sprintf("%d expired keys, digest %x", len(victims), s.Digest())
 	}
 	for _, now := range []int64{until - 1, until, until + 20, until + 50} {
 		if got, want := due(twin.store, now), due(r.store, now); got != want {
@@ -73,7 +73,6 @@ func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 	}
 }
 
-// Property: a real Redis loads exported values of all types.
 func TestRealRedisLoadsValuesOfAllTypes(t *testing.T) {
 	r := newMaster(t)
 	for _, n := range []int{1, 300} {

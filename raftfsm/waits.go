@@ -12,18 +12,20 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A call that waits, such as BLPOP, is in the state of every node from its entry on. The unit that
-// adds an element serves it, on every node in the same way: so no later command gets the element
-// first. A timeout is one more entry. Whichever comes first in the log decides.
+// A blocked command such as BLPOP (a waiter) becomes part of the replicated state when its entry is
+// applied. The unit that adds an element also serves the waiter, identically on every node, so no
+// later command can take the element first. A timeout is another entry; whichever comes first in
+// the log wins.
 
-// endedWait is a call that waits no longer.
+// endedWait is the outcome of a released waiter.
 type endedWait struct {
 	id      store.WaitID
 	outcome command.Outcome
 	reply   resp.Value
 }
 
-// wait runs a call, and has it wait if it finds nothing. Then there is no reply yet.
+// wait runs a blocking command. If no data is available, it registers a waiter and returns
+// resp.None.
 func (a *applier) wait(tx *store.Tx, u *unit) resp.Value {
 	reply := a.write(tx, &u.cmd)
 	if reply.Kind() != resp.KindNull && reply.Kind() != resp.KindNullArray {
@@ -35,7 +37,7 @@ func (a *applier) wait(tx *store.Tx, u *unit) resp.Value {
 	return resp.None
 }
 
-// endWaits ends one call that waits, all of a process, or all there are.
+// endWaits cancels one waiter, all waiters of a process (zero Seq), or all waiters (zero id).
 func (a *applier) endWaits(tx *store.Tx, id store.WaitID) {
 	ended := []store.WaitID{id}
 	if id.Seq == 0 {
@@ -48,10 +50,10 @@ func (a *applier) endWaits(tx *store.Tx, id store.WaitID) {
 	}
 }
 
-// serve has the calls that wait take what the events say is there, and returns their own events. As
-// in Redis, the keys are served in the order in which they changed, and at each the first call
-// first. What these calls add to other keys is served afterwards. Each call has a limit of work of
-// its own, and ends: so there are at most as many steps as calls that waited.
+// serve runs the waiters that events unblock and returns the resulting events. As in Redis, keys
+// are served in the order in which they changed, and each key's waiters in FIFO order. Elements
+// that waiters push to other keys are served afterward. Each waiter has its own work budget and is
+// released when it runs, so the number of steps is bounded by the number of waiters.
 func (a *applier) serve(events []store.Event, stamp int64, seed uint64) (all []store.Event) {
 	for len(events) > 0 {
 		var next []store.Event
@@ -77,7 +79,7 @@ func (a *applier) serve(events []store.Event, stamp int64, seed uint64) (all []s
 	return all
 }
 
-// serveNext runs the call whose turn it is at a place, and reports whether there was one.
+// serveNext runs the first waiter on p and reports whether there was one.
 func (a *applier) serveNext(tx *store.Tx, p store.Place) bool {
 	w := tx.NextWaiter(p)
 	if w == nil {
@@ -91,7 +93,7 @@ func (a *applier) serveNext(tx *store.Tx, p store.Place) bool {
 	return true
 }
 
-// endWaits reports the calls that the last unit has ended.
+// endWaits reports the waiters released by the last unit.
 func (f *FSM) endWaits() {
 	ended := f.applier.ended
 	if len(ended) == 0 {
@@ -106,17 +108,17 @@ func (f *FSM) endWaits() {
 	f.applier.ended = ended[:0]
 }
 
-// EndWaits ends a call that waits, or all of a process if id has no Seq. It returns nil once that
-// is applied here. Those that were served before have their replies.
+// EndWaits cancels a waiter, or all waiters of a process if id.Seq is 0, and waits until that is
+// applied locally. Waiters that were served first keep their replies.
 func (p *Proposer) EndWaits(ctx context.Context, id store.WaitID) error {
 	return p.put(ctx, appendWait(nil, unitEndWaits, id))
 }
 
-// writeWaiters writes the calls that wait: for each
+// writeWaiters writes each waiter as
 //
-//	name, since, database, user, command, number of arguments, arguments
+//	ID, since, database, user, command, argument count, arguments
 //
-// There is no block if none waits.
+// The block is omitted if there are none.
 func writeWaiters(b *blockWriter, list []*store.Waiter) {
 	b.begin(blockWaits)
 	for _, w := range list {
@@ -132,7 +134,6 @@ func writeWaiters(b *blockWriter, list []*store.Waiter) {
 	}
 }
 
-// readWaiters reads the calls that wait.
 func (b *blockReader) readWaiters(databases int, v *visitor) error {
 	for {
 		if ok, err := b.more(blockWaits); !ok || err != nil {
@@ -180,7 +181,7 @@ func (b *blockReader) readWaiter(databases int, v *visitor) error {
 	}
 	c.Spec = v.lookup(name)
 	if c.Spec == nil || c.Spec.Do.Wait == nil || !c.Spec.Accepts(len(c.Args)) || c.Spec.Do.Check(c.Args) != nil {
-		return fmt.Errorf("%w: a call waits that cannot", ErrBadStream)
+		return fmt.Errorf("%w: waiter is not a valid blocking command", ErrBadStream)
 	}
 	return v.waiter(id, &c, since)
 }

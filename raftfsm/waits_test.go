@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// waitEndings keeps how calls have ended that waited.
+// waitRecorder records the outcomes of waiters.
 type waitEndings struct {
 	mu   sync.Mutex
 	list []string
@@ -43,7 +43,7 @@ func (w *waitEndings) Lost() {
 	w.lost++
 }
 
-// take returns the endings since the last call. The calls of one unit may end in any order.
+// take returns the outcomes since the last call. Waiters released by one unit may be in any order.
 func (w *waitEndings) take() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -52,7 +52,7 @@ func (w *waitEndings) take() []string {
 	return list
 }
 
-// waitRig is a master with the commands of the product.
+// waitRig is a master with the real commands.
 type waitRig struct {
 	*rig
 	table *command.Table
@@ -77,14 +77,14 @@ func productTable(tb testing.TB) *command.Table {
 	return table
 }
 
-// elect makes the node master of the next term.
+// elect makes the node the master of the next term.
 func (r *waitRig) elect() {
 	r.t.Helper()
 	r.loop.Elect()
 	r.establish(r.loop.Term())
 }
 
-// request is a command in words. It waits, under a number, if that is not 0.
+// request returns the request for a command line. A nonzero seq allows it to block.
 func (r *waitRig) request(seq uint64, line string) command.Request {
 	r.t.Helper()
 	args := bytes.Fields([]byte(line))
@@ -99,7 +99,7 @@ func (r *waitRig) request(seq uint64, line string) command.Request {
 	return q
 }
 
-// do submits a command and returns its ending.
+// do submits a command and returns its outcome.
 func (r *waitRig) do(seq uint64, line string) string {
 	r.t.Helper()
 	b := r.submit(r.request(seq, line))
@@ -109,7 +109,7 @@ func (r *waitRig) do(seq uint64, line string) string {
 	return endings(b)[0]
 }
 
-// recomputed reports whether the digest is that of the contents.
+// digestIsValid reports whether the incremental digest matches a full recomputation.
 func (r *rig) recomputed() bool {
 	f := r.store.Freeze()
 	defer f.Release()
@@ -117,9 +117,10 @@ func (r *rig) recomputed() bool {
 	return err == nil && sum == f.Digest()
 }
 
-// A call that finds nothing waits in the state, and the unit that adds an element serves it, before
-// any later command. It has one ending: an element, or nothing when it was told to end.
-func TestCallsWaitInTheState(t *testing.T) {
+// A blocking command that finds nothing becomes a waiter in the replicated state, and the unit that
+// adds an element serves it before any later command. It completes exactly once: with an element,
+// or with nothing if it is canceled.
+func TestWaitersAreReplicated(t *testing.T) {
 	r := newWaitRig(t)
 	step := func(seq uint64, line, reply string, ended ...string) {
 		t.Helper()
@@ -127,7 +128,7 @@ func TestCallsWaitInTheState(t *testing.T) {
 			t.Errorf("%s: %q, want %q", line, got, reply)
 		}
 		if got := r.waits.take(); !slices.Equal(got, ended) {
-			t.Errorf("%s: ended %q, want %q", line, got, ended)
+			t.Errorf("%s: released %q, want %q", line, got, ended)
 		}
 	}
 	x := "*2\r\n$1\r\nk\r\n$1\r\nx\r\n"
@@ -145,22 +146,22 @@ func TestCallsWaitInTheState(t *testing.T) {
 		step(seq, "BLPOP k 0", "waits")
 	}
 	if got := r.store.WaitIDs(); len(got) != 6 || !slices.Contains(got, store.WaitID{Process: 2, Seq: 7}) {
-		t.Errorf("%v wait, want 6 calls", got)
+		t.Errorf("waiters are %v, want 6", got)
 	}
 	if err := r.prop.EndWaits(t.Context(), store.WaitID{Process: 2}); err != nil { // 4 and 7
 		t.Fatal(err)
 	}
 	if got := r.waits.take(); len(got) != 2 || r.store.Waiting() != 4 {
-		t.Errorf("ended %q, and %d wait", got, r.store.Waiting())
+		t.Errorf("released %q, %d still waiting", got, r.store.Waiting())
 	}
 	r.elect()
 	if got := r.waits.take(); len(got) != 4 || r.store.Waiting() != 0 || !r.recomputed() {
-		t.Errorf("a new master: ended %q, and %d wait", got, r.store.Waiting())
+		t.Errorf("after an election: released %q, %d still waiting", got, r.store.Waiting())
 	}
 }
 
-// P5: nothing is taken for a client that has gone before its entry was proposed.
-func TestGoneClientsTakeNothing(t *testing.T) {
+// No element is popped for a client that disconnected before its entry was proposed (P5).
+func TestDisconnectedClientPopsNothing(t *testing.T) {
 	r := newWaitRig(t)
 	r.do(0, "RPUSH k x")
 	b := batch(r.request(1, "BLPOP k 0"))
@@ -168,12 +169,11 @@ func TestGoneClientsTakeNothing(t *testing.T) {
 	r.prop.Submit(b)
 	waitDone(t, b)
 	if got := r.do(0, "LPOP k"); got != "$1\r\nx\r\n" {
-		t.Errorf("the element is gone: %q", got)
+		t.Errorf("the element was lost: %q", got)
 	}
 }
 
-// How many calls wait is bounded, and so is their memory.
-func TestWaitingCallsAreBounded(t *testing.T) {
+func TestWaiterMemoryIsBounded(t *testing.T) {
 	r := newWaitRig(t)
 	long := "BLPOP " + strings.Repeat("k", 5<<20) + " 0"
 	seq := uint64(1)
@@ -183,32 +183,32 @@ func TestWaitingCallsAreBounded(t *testing.T) {
 		}
 	}
 	if seq < 2 || seq > 7 {
-		t.Errorf("%d calls with 10 MiB each wait", seq-1)
+		t.Errorf("%d waiters of 10 MiB each were accepted", seq-1)
 	}
 	if got := r.do(99, "BLPOP k 0"); got != "waits" {
-		t.Errorf("a short one: %q", got)
+		t.Errorf("small waiter: %q", got)
 	}
 }
 
-// P7: large calls leave room for small ones, whose number alone is bounded.
-func TestLargeCallsKeepNobodyFromWaiting(t *testing.T) {
+// Small waiters are limited only by count, so large ones cannot crowd them out (P7).
+func TestLargeWaitersLeaveSpaceForSmallOnes(t *testing.T) {
 	r := newWaitRig(t)
 	seq := uint64(1)
 	for size := 8 << 20; size > store.WaiterShare; size /= 2 {
 		for ; r.do(seq, "BLPOP "+strings.Repeat("k", size)+" 0") == "waits"; seq++ {
 			if seq > 1000 {
-				t.Fatal("there is no limit")
+				t.Fatal("large waiters are not limited")
 			}
 		}
 	}
 	if got := r.do(seq+1, "BLPOP k 0"); got != "waits" {
-		t.Errorf("a small call after %d large ones: %q", seq, got)
+		t.Errorf("small waiter after %d large ones: %q", seq, got)
 	}
 }
 
-// P7: SWAPDB looks at every key for which somebody waits. That counts as work, so few of them share
-// an entry.
-func TestSwappingDatabasesWithManyWaitsIsBounded(t *testing.T) {
+// SWAPDB checks every key that has a waiter. That counts as work, so few SWAPDB commands share an
+// entry (P7).
+func TestSwapDBWithManyWaitersIsBounded(t *testing.T) {
 	r := newWaitRig(t)
 	var keys strings.Builder
 	for i := range 50_000 {
@@ -225,16 +225,16 @@ func TestSwappingDatabasesWithManyWaitsIsBounded(t *testing.T) {
 	}
 	for i, got := range endings(r.submit(swaps...)) {
 		if got != ok {
-			t.Fatalf("number %d: %q", i, got)
+			t.Fatalf("request %d: %q", i, got)
 		}
 	}
 	if n := r.fsm.Stats().Entries - before; n < 20 {
-		t.Errorf("100 times SWAPDB took %d entries", n)
+		t.Errorf("100 SWAPDB commands used only %d entries", n)
 	}
 }
 
-// Property: no call waits for what is there, whatever command has brought it.
-func TestNobodyWaitsForWhatIsThere(t *testing.T) {
+// No waiter stays blocked on a key that has elements, whichever command added them.
+func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
 	testkit.NoRace(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -261,7 +261,7 @@ func TestNobodyWaitsForWhatIsThere(t *testing.T) {
 			for _, key := range w.Keys {
 				r.fsm.View(w.DB, func(rd *store.Reader) {
 					if e := rd.Peek([]byte(key)); e != nil && e.Value().Type() == w.Type {
-						t.Fatalf("after %q in database %d: %s waits at %s in %d, which has elements", line, q.DB, w.Command, key, w.DB)
+						t.Fatalf("after %q in database %d: %s is blocked on non-empty key %s in database %d", line, q.DB, w.Command, key, w.DB)
 					}
 				})
 			}
@@ -269,16 +269,16 @@ func TestNobodyWaitsForWhatIsThere(t *testing.T) {
 		f.Release()
 	}
 	if waited < 100 {
-		t.Errorf("only %d calls have waited", waited)
+		t.Errorf("only %d commands blocked", waited)
 	}
 }
 
-// act is a step of a random story: some requests, of which one may wait, or an operation.
+// action is one step of a random scenario: some requests, a blocking command or an operation.
 type act struct {
-	seq   uint64 // of a call that waits, or that is to end
+	seq   uint64 // waiter to create or cancel
 	lines []string
 	ends  bool
-	term  bool // another master
+	term  bool // start a new term
 }
 
 func waitStory(rnd *rand.Rand, length int) (story []act) {
@@ -310,7 +310,7 @@ func waitStory(rnd *rand.Rand, length int) (story []act) {
 	return story
 }
 
-// tell plays a story. whole says whether the requests of an act travel together.
+// play runs a scenario. whole reports whether an action's requests are sent as one batch.
 func (r *waitRig) tell(story []act, whole func() bool, pause func()) (seen []string) {
 	r.t.Helper()
 	for _, a := range story {
@@ -342,10 +342,9 @@ func (r *waitRig) tell(story []act, whole func() bool, pause func()) (seen []str
 	return seen
 }
 
-// Property: P6. With calls that wait, too, the same requests give the same replies, endings and
-// digest when they are applied straight, in other entries, with snapshots in between, and on
-// another node.
-func TestTwinsWithWaitingCallsAgree(t *testing.T) {
+// With waiters too, the same requests produce the same replies, outcomes and digest regardless of
+// batching and snapshots, and on another node (P6).
+func TestWaitersAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	testkit.NoRace(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -372,16 +371,17 @@ func TestTwinsWithWaitingCallsAgree(t *testing.T) {
 			}
 		}
 		if twin.fsm.Digest() != straight.fsm.Digest() || !straight.recomputed() {
-			t.Fatalf("round %d: another digest", round)
+			t.Fatalf("round %d: digest differs", round)
 		}
 		straight.replayWaits(rnd)
 	}
 	if served < 20 {
-		t.Errorf("only %d calls got elements after they had waited", served)
+		t.Errorf("only %d waiters were served", served)
 	}
 }
 
-// replayWaits applies the master's log on another node, which restores a snapshot at some entry.
+// replayWaits applies the master's log to another node that starts from a snapshot at a random
+// entry.
 func (r *waitRig) replayWaits(rnd *rand.Rand) {
 	r.t.Helper()
 	log := append([]*raft.Log{{Index: 1, Term: 1, Data: raftfsm.EstablishEntry(wall, "c1", settings)}}, r.loop.Log()...)
@@ -394,7 +394,7 @@ func (r *waitRig) replayWaits(rnd *rand.Rand) {
 			}
 			first.waits.take()
 			if second.waits.lost != 1 {
-				r.t.Error("the clients of a node that has missed entries were not told")
+				r.t.Error("restoring a snapshot did not call Waits.Lost")
 			}
 		}
 		if first.fsm.Apply(l); i >= at {
@@ -405,23 +405,23 @@ func (r *waitRig) replayWaits(rnd *rand.Rand) {
 	slices.Sort(a)
 	slices.Sort(b)
 	if !slices.Equal(a, b) || first.fsm.Digest() != second.fsm.Digest() || !bytes.Equal(first.snapshot(), second.snapshot()) {
-		r.t.Fatalf("restored at entry %d of %d: not the same state", at, len(log))
+		r.t.Fatalf("restored at entry %d of %d: state differs", at, len(log))
 	}
 }
 
-// A snapshot with a call that cannot wait is refused.
-func TestSnapshotsWithImpossibleWaitsAreRefused(t *testing.T) {
+func TestSnapshotWithInvalidWaiterIsRejected(t *testing.T) {
 	r := newWaitRig(t)
 	r.do(1, "BLPOP k 0")
 	good := r.snapshot()
 	if !bytes.Contains(good, []byte("\x05blpop\x03")) {
-		t.Fatal("the call is not in the snapshot")
+		t.Fatal("the waiter is not in the snapshot")
 	}
 	for _, name := range []string{"rpush", "nosuc", "brpop"} {
 		twin := newFSMWith(t, r.table.ByName)
 		err := twin.restore(raftfsm.Resealed(bytes.Replace(good, []byte("\x05blpop\x03"), []byte("\x05"+name+"\x03"), 1)))
 		if err == nil {
-			t.Errorf("a call of %s waits", name) // also one that can: the digest is another one
+			// Brpop is a valid waiter, but changes the digest.
+			t.Errorf("restored a waiter for %s", name)
 		}
 		if twin.store.Waiting() != 0 {
 			t.Error("the state has changed")

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// watcher keeps the changes that it gets.
+// watcher records the events that it receives.
 type watcher struct {
 	mu       sync.Mutex
 	watching bool
@@ -46,10 +46,10 @@ func (w *watcher) take() []string {
 	return heard
 }
 
-// A watcher gets the changes of each unit before the unit is answered, with the connection that
-// submitted it, or without one if that was on another node. While it does not watch, it is asked at
-// most once for each unit and gets nothing.
-func TestWatcherHearsBeforeTheAnswer(t *testing.T) {
+// A watcher receives each unit's events before the request completes, with the originating
+// connection if that is local. While it is not watching, it is polled at most once per unit and
+// receives nothing.
+func TestWatcherIsNotifiedBeforeReply(t *testing.T) {
 	r := newMaster(t)
 	w := r.watch
 	w.mu.Lock()
@@ -58,7 +58,7 @@ func TestWatcherHearsBeforeTheAnswer(t *testing.T) {
 	check := func(what string, want ...string) {
 		t.Helper()
 		if got := w.take(); !slices.Equal(got, want) {
-			t.Errorf("%s: heard %q, want %q", what, got, want)
+			t.Errorf("%s: received %q, want %q", what, got, want)
 		}
 	}
 	b := batch(set("a", "1"), get("a"), req(raftfsm.SpecIncr, "a"), set("n", "1"), set("a", "2"))
@@ -75,7 +75,7 @@ func TestWatcherHearsBeforeTheAnswer(t *testing.T) {
 	r.prop.Submit(b)
 	waitDone(t, b)
 	if answered != 0 {
-		t.Errorf("%d requests were answered before the watcher heard of the first", answered)
+		t.Errorf("%d requests completed before the watcher was first notified", answered)
 	}
 	check("a batch", "7 set(a)", "7 set(n)", "7 set(a)")
 
@@ -83,14 +83,14 @@ func TestWatcherHearsBeforeTheAnswer(t *testing.T) {
 	check("a transaction without an origin", "0 set(x)", "0 set(y)")
 
 	r.submit(setUntil("due", r.fsm.Instant()+1000))
-	check("a key with a deadline", "0 set(due)")
+	check("a key with a TTL", "0 set(due)")
 
 	w.mu.Lock()
 	w.watching, w.asked = false, 0
 	w.mu.Unlock()
 	r.submit(set("a", "3"), set("b", "3"), get("a"))
-	check("nobody watches")
+	check("not watching")
 	if w.asked > 2 {
-		t.Errorf("asked %d times about two changes", w.asked)
+		t.Errorf("Watching was called %d times for two changes", w.asked)
 	}
 }

@@ -5,28 +5,27 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// author is a command that has changed something within an Update of the state.
+// author is a command that produced events within a store update.
 type author struct {
 	user, cmd string
-	to        int // where its events end, and those of the next author begin
+	to        int // index just past the command's last event
 }
 
-// witness sees what each Update of the state has changed, and which command has done it. Only a Replay
-// has one.
+// changeTracker attributes the events of each store update to commands. Only Replay uses it.
 type witness struct {
-	tx      *store.Tx // of the present Update
+	tx      *store.Tx // the current update
 	authors []author
 	saw     func(authors []author, events []store.Event)
 }
 
-// begin prepares for an Update.
+// begin resets the tracker for a new update.
 func (w *witness) begin(tx *store.Tx) { w.tx, w.authors = tx, w.authors[:0] }
 
-// ran is called after each command. Those that a script has called come before the script.
+// ran is called after each command. Commands run by a script are reported before the script itself.
 func (w *witness) ran(c *command.Call) {
 	n := w.tx.Noted()
 	for len(w.authors) > 0 && w.authors[len(w.authors)-1].to > n {
-		w.authors = w.authors[:len(w.authors)-1] // the script was undone
+		w.authors = w.authors[:len(w.authors)-1] // the script was rolled back
 	}
 	if len(w.authors) == 0 && n > 0 || len(w.authors) > 0 && w.authors[len(w.authors)-1].to < n {
 		name := c.Spec.FullName()
@@ -37,7 +36,7 @@ func (w *witness) ran(c *command.Call) {
 	}
 }
 
-// ended is called after the Update with its events.
+// end reports the events of the finished update.
 func (w *witness) ended(events []store.Event) {
 	if len(events) > 0 {
 		w.saw(w.authors, events)

@@ -15,13 +15,13 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// tooMuch is the reply to what costs more than one command or transaction may.
+// tooMuch is the reply to a command or transaction that exceeds the work limit.
 const tooMuch = "-" + string(resp.ErrWork) + "\r\n"
 
-// far is the largest offset that the settings of the tests allow SETRANGE.
+// maxOffset is the largest SETRANGE offset that the test settings allow.
 const far = 32<<20 - 1
 
-// newCounting is a master with the product's commands, in a cluster that counts work.
+// newMasterWithTable returns a master that uses the real commands and retains its log.
 func newCounting(t *testing.T, table *command.Table) *rig {
 	t.Helper()
 	r := newProduct(t, table)
@@ -31,7 +31,7 @@ func newCounting(t *testing.T, table *command.Table) *rig {
 	return r
 }
 
-// call is a command of the product as a request, from its words.
+// call returns the request for a command line.
 func call(t *testing.T, table *command.Table, line string) command.Request {
 	t.Helper()
 	var args [][]byte
@@ -53,7 +53,7 @@ func calls(t *testing.T, table *command.Table, lines ...string) (reqs []command.
 	return reqs
 }
 
-// replay applies the log of a master on a node that has no clients, and compares the two.
+// replay applies the master's log to a node without clients and compares the digests.
 func (r *rig) replay(table *command.Table) *rig {
 	r.t.Helper()
 	other := newProduct(r.t, table)
@@ -63,15 +63,15 @@ func (r *rig) replay(table *command.Table) *rig {
 		}
 	}
 	if other.fsm.Digest() != r.fsm.Digest() {
-		r.t.Error("a node that answered nobody has another state")
+		r.t.Error("the replica's state differs from the master's")
 	}
 	return other
 }
 
-// Property: P6. The reads of a transaction see the writes before them, and leave nothing behind. A
-// due key is absent to them and is not removed. Neither their cost nor a panic changes what a later
-// write does. A node without clients runs none of them.
-func TestReadsInTransactionsLeaveNothingBehind(t *testing.T) {
+// Reads in a transaction see the preceding writes and have no side effects: they hide an expired
+// key without removing it, and neither their cost nor a panic affects later writes. Replicas do not
+// run them (P6).
+func TestReadsInTransactionsHaveNoSideEffects(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
 	end := r.fsm.Instant() + 1000
@@ -84,7 +84,7 @@ func TestReadsInTransactionsLeaveNothingBehind(t *testing.T) {
 	wantEndings(t, b, "*9\r\n"+ok+null+":0\r\n$1\r\n1\r\n$1\r\na\r\n*1\r\n$1\r\na\r\n-ERR value is not an integer or out of range\r\n:2\r\n$1\r\n2\r\n")
 	r.fsm.View(0, func(rd *store.Reader) {
 		if rd.Len() != 2 {
-			t.Errorf("%d keys: a read has removed one that is due", rd.Len())
+			t.Errorf("%d keys: a read removed an expired key", rd.Len())
 		}
 	})
 	eventually(t, "the reads are counted", func() bool { return r.fsm.Stats().Reads == 7 })
@@ -93,12 +93,11 @@ func TestReadsInTransactionsLeaveNothingBehind(t *testing.T) {
 	}
 	other := r.replay(table)
 	if other.fsm.Digest() == before || other.fsm.Stats().Reads != 0 {
-		t.Errorf("a node that answers nobody made %d reads", other.fsm.Stats().Reads)
+		t.Errorf("the replica executed %d reads", other.fsm.Stats().Reads)
 	}
 }
 
-// Property: a transaction leaves the same behind with and without its reads.
-func TestTransactionsMeanTheSameWithoutTheirReads(t *testing.T) {
+func TestReadsDoNotChangeTransactionEffect(t *testing.T) {
 	table := product(t)
 	with, without := newCounting(t, table), newCounting(t, table)
 	writes := calls(t, table, "set a 1", "append a 2", "incr a", "del b")
@@ -112,24 +111,22 @@ func TestTransactionsMeanTheSameWithoutTheirReads(t *testing.T) {
 		without.submit(transaction(nil, writes...))
 	}
 	if with.fsm.Digest() != without.fsm.Digest() {
-		t.Error("reads have changed the state")
+		t.Error("reads changed the state")
 	}
 	if a, b := with.loop.Log(), without.loop.Log(); len(a[3].Data) != len(b[3].Data) {
 		t.Errorf("an entry has %d bytes with reads and %d without", len(a[3].Data), len(b[3].Data))
 	}
 }
 
-// Property: a panic in a read between the writes of a transaction concerns its reply only.
-func TestPanicInAReadSparesTheWritesAfterIt(t *testing.T) {
+func TestReadPanicDoesNotAffectLaterWrites(t *testing.T) {
 	r := newMaster(t)
 	b := r.submit(transaction(nil, set("a", "1"), req(raftfsm.SpecBad), incr("a")))
 	wantEndings(t, b, "*3\r\n"+ok+"-"+string(resp.ErrInternal)+"\r\n:2\r\n")
 }
 
-// Property: P7. What a transaction may cost is bounded, by the same count on all nodes: the
-// command that passes the bound leaves nothing behind, those before it stand, and those
-// after it are not even tried.
-func TestTransactionsHaveABound(t *testing.T) {
+// A transaction's work is limited identically on all nodes. The command that exceeds the limit is
+// rolled back, earlier ones take effect, and later ones are not attempted (P7).
+func TestTransactionWorkIsLimited(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
 	lines := []string{"set a 1"}
@@ -145,14 +142,14 @@ func TestTransactionsHaveABound(t *testing.T) {
 	b := r.submit(transaction(nil, calls(t, table, append(lines, "set b 1")...)...))
 	wantEndings(t, b, want+tooMuch)
 	if r.value("a") != "1" || r.value("b") != null || r.value("k3") != null {
-		t.Error("something else stands than what was answered")
+		t.Error("the state does not match the replies")
 	}
 	r.replay(table)
 }
 
-// Property: P7. Commands that name more keys than one may are refused before they are run,
-// and so are the writes after them in a transaction.
-func TestCommandsHaveABound(t *testing.T) {
+// A command with too many keys is rejected before it runs, and so are later writes in the same
+// transaction (P7).
+func TestCommandWorkIsLimited(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
 	pairs := strings.Repeat(" k v", store.MaxWork/store.KeyWork+1)
@@ -161,9 +158,9 @@ func TestCommandsHaveABound(t *testing.T) {
 	r.replay(table)
 }
 
-// Property: P7. Numbers of thousands of digits are slow to calculate with, and emptied
-// databases to begin anew: they are counted as what they are.
-func TestSlowCommandsOfFewWordsAreCounted(t *testing.T) {
+// Arithmetic on numbers with thousands of digits and reinitializing flushed databases are slow, and
+// are charged accordingly (P7).
+func TestShortButSlowCommandsCountAsWork(t *testing.T) {
 	table := product(t)
 	for _, lines := range [][]string{
 		{"incrbyfloat n 1e4900"},
@@ -183,13 +180,14 @@ func TestSlowCommandsOfFewWordsAreCounted(t *testing.T) {
 			}
 		}
 		if refused < len(all)/2 {
-			t.Errorf("%q: %d of %d were refused", lines, refused, len(all))
+			t.Errorf("%q: only %d of %d were rejected", lines, refused, len(all))
 		}
 	}
 }
 
-// P7: the reads of all transactions in one entry are bounded together, but cheap ones are never refused.
-func TestReadsOfAnEntryHaveABound(t *testing.T) {
+// The reads of all transactions in an entry share a work limit, but cheap reads are never rejected
+// (P7).
+func TestReadWorkPerEntryIsLimited(t *testing.T) {
 	testkit.NoRace(t)
 	table := product(t)
 	r := newCounting(t, table)
@@ -202,19 +200,19 @@ func TestReadsOfAnEntryHaveABound(t *testing.T) {
 	for _, q := range r.submit(requests...).Requests {
 		replies := q.Reply.Elems()
 		if replies[0].IsError() || replies[1].IsError() {
-			t.Fatalf("EXEC answers %.200s", text(q.Reply))
+			t.Fatalf("EXEC returned %.200s", text(q.Reply))
 		}
 		if !replies[2].IsError() {
 			counted++
 		}
 	}
 	if counted < 2 || counted > 7 {
-		t.Errorf("one entry has read 30 MB %d times", counted)
+		t.Errorf("one entry read 30 MB %d times", counted)
 	}
 }
 
-// Property: P7. Reads of a transaction have a bound of their own.
-func TestReadsInTransactionsHaveABound(t *testing.T) {
+// A transaction's reads have a work limit separate from that of its writes (P7).
+func TestReadWorkPerTransactionIsLimited(t *testing.T) {
 	testkit.NoRace(t)
 	table := product(t)
 	r := newCounting(t, table)
@@ -235,26 +233,26 @@ func TestReadsInTransactionsHaveABound(t *testing.T) {
 		if !v.IsError() && len(v.Elems()) == keys+1 {
 			answered++
 		} else if text(v) != tooMuch {
-			t.Fatalf("KEYS is answered with %.60s", text(v))
+			t.Fatalf("KEYS returned %.60s", text(v))
 		}
 	}
 	if answered == 0 || answered > most {
-		t.Errorf("%d of %d searches were carried out", answered, 2*most)
+		t.Errorf("%d of %d KEYS commands succeeded", answered, 2*most)
 	}
 	if text(reply[2*most+1]) != ok || r.value("b") != "1" {
-		t.Error("what the reads cost has kept a write from being carried out")
+		t.Error("the cost of the reads prevented a write")
 	}
 }
 
-// Property: P7. One entry carries out a bounded amount of work, and what is left of it waits
-// for the next: nothing is refused or done twice, and a client with one small command waits
-// for one of the others' large ones, not for all.
+// Each entry does a bounded amount of work and defers the rest to the next, without rejecting or
+// repeating anything. A client with one small command waits for one expensive command of other
+// clients, not for all of them (P7).
 func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 	testkit.NoRace(t)
 	table := product(t)
 	for name, line := range map[string]string{
-		"known by its words":     fmt.Sprintf("setrange big %d x", far),
-		"known by the work only": "copy big k replace",
+		"known by its words":            fmt.Sprintf("cost known from the arguments", far),
+		"cost known only after running": "copy big k replace",
 	} {
 		r := newCounting(t, table)
 		r.submit(call(t, table, fmt.Sprintf("setrange big %d x", far)))
@@ -262,7 +260,7 @@ func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 		r.loop.Hold()
 		first := batch(call(t, table, "incr n"))
 		r.prop.Submit(first)
-		eventually(t, "an entry is on its way", func() bool { return r.loop.Waiting() == 1 })
+		eventually(t, "an entry is in flight", func() bool { return r.loop.Waiting() == 1 })
 
 		const many = 8
 		var large []*command.Batch
@@ -280,7 +278,7 @@ func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 		r.loop.Release()
 		waitDone(t, small)
 		if got := endings(small)[0]; !slices.Contains([]string{":2\r\n", ":3\r\n", ":4\r\n"}, got) {
-			t.Errorf("%s: before a small command, others had counted to %q", name, got)
+			t.Errorf("%s: the small command ran too late: counter %q", name, got)
 		}
 		for _, b := range large {
 			waitDone(t, b)
@@ -291,7 +289,7 @@ func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 			}
 		}
 		if got := r.value("n"); got != fmt.Sprint(2*many+2) {
-			t.Errorf("%s: %s of %d were counted", name, got, 2*many+2)
+			t.Errorf("%s: counter is %s, want %d", name, got, 2*many+2)
 		}
 		if n := r.fsm.Applied() - applied; n < 2*many || n > 6*many {
 			t.Errorf("%s: %d entries", name, n)
@@ -300,27 +298,26 @@ func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 	}
 }
 
-// Property: P5. What an entry had no room for is refused, not in doubt, when the
-// leadership ends before it could be proposed again.
-func TestWhatAnEntryLeftIsRefusedWithTheLeadership(t *testing.T) {
+// Requests deferred from an entry are rejected, not in doubt, if leadership is lost before they are
+// proposed again (P5).
+func TestDeferredRequestsAreRejectedOnLeadershipLoss(t *testing.T) {
 	table := product(t)
 	r := newCounting(t, table)
 	r.submit(call(t, table, fmt.Sprintf("setrange big %d x", far)))
 	b := batch(calls(t, table, "copy big k", "incr n", "incr n")...)
 	r.loop.Hold()
 	r.prop.Submit(b)
-	eventually(t, "the entry is on its way", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "the entry is in flight", func() bool { return r.loop.Waiting() == 1 })
 	r.loop.Fail(raft.ErrNotLeader)
 	r.loop.Release()
 	waitDone(t, b)
 	wantEndings(t, b, ":1\r\n", refused, refused)
 	if r.value("n") != null {
-		t.Error("carried out, though refused")
+		t.Error("a rejected request was executed")
 	}
 }
 
-// Property: an entry has no place for reads.
-func TestEntriesHaveNoReads(t *testing.T) {
+func TestEntryContainingReadIsRejected(t *testing.T) {
 	for _, entry := range [][]byte{raftfsm.Entry(1, 1, get("k")), raftfsm.ExecEntry(get("k").Call)} {
 		r := newFSM(t)
 		if r.apply(1, entry) == nil {
