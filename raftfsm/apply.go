@@ -16,40 +16,45 @@ type applier struct {
 	store   *store.Store
 	lookup  func(name string) *command.Spec
 	onPanic func(c *command.Call)
-	// Called for each command that a script runs.
+	// onCall is called for each command that a script runs.
 	onCall func(c *command.Call, reply resp.Value, work int64)
 	// onDenied is set only while applying the requests of an entry that this node proposed.
 	onDenied func(c *command.Call, why acl.Denial, object []byte)
 
-	update func(tx *store.Tx)    // applies unit
-	view   func(r *store.Reader) // runs read
-	unit   *unit                 // argument of update
-	read   *command.Call         // argument of view
-	reply  resp.Value            // result of update or view
-	level  int                   // apply level of the current entry
-	work   int64                 // work used by the current entry so far
-	// Work used by the reads in its transactions, which run only on this node.
+	level int   // apply level of the current entry
+	work  int64 // work used by the current entry so far
+	// readWork is the work used by reads in transactions, which run only on this node.
 	readWork int64
-	warmer   func(r *store.Reader) // prefetches keys
-	keys     [][]byte              // argument of prefetch; reused
 	counts   struct{ commands, reads, expired, evicted uint64 }
 	ended    []endedWait  // waiters released by the current unit; reused
 	laps     latency.Laps // times the commands of an entry that this node proposed
 
 	witness *witness // nil except in a Replay
+
+	// cb holds the store callbacks with their arguments and result. They are bound once, so that
+	// executing a command does not allocate a closure.
+	cb struct {
+		update func(tx *store.Tx)    // applies unit
+		view   func(r *store.Reader) // runs read
+		warmer func(r *store.Reader) // prefetches keys
+		unit   *unit                 // argument of update
+		read   *command.Call         // argument of view
+		keys   [][]byte              // argument of prefetch; reused
+		reply  resp.Value            // result of update or view
+	}
 }
 
 func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic func(c *command.Call)) *applier {
 	a := &applier{store: st, lookup: lookup, onPanic: onPanic, onCall: func(*command.Call, resp.Value, int64) {}}
-	a.update = func(tx *store.Tx) {
+	a.cb.update = func(tx *store.Tx) {
 		if a.witness != nil {
 			a.witness.begin(tx)
 		}
-		a.reply = a.runUnit(tx, a.unit)
+		a.cb.reply = a.runUnit(tx, a.cb.unit)
 		a.work += tx.Work()
 	}
-	a.view = func(r *store.Reader) { a.reply = a.runRead(r, a.read) }
-	a.warmer = func(r *store.Reader) { r.Warm(a.keys) }
+	a.cb.view = func(r *store.Reader) { a.cb.reply = a.runRead(r, a.cb.read) }
+	a.cb.warmer = func(r *store.Reader) { r.Warm(a.cb.keys) }
 	return a
 }
 
@@ -103,20 +108,20 @@ const (
 
 // prefetch loads into the CPU cache the keys of the commands that use the first unit's database.
 func (a *applier) warm(units []unit, stamp int64) {
-	a.keys = a.keys[:0]
+	a.cb.keys = a.cb.keys[:0]
 	for i := range units {
 		u := &units[i]
 		if u.kind != unitCommand || u.skipped || u.cmd.DB != units[0].cmd.DB {
 			continue
 		}
 		if key := u.cmd.Spec.FirstKey(u.cmd.Args); key != nil {
-			a.keys = append(a.keys, key)
+			a.cb.keys = append(a.cb.keys, key)
 		}
 	}
-	if len(a.keys) >= warmFrom {
-		a.store.View(stamp, units[0].cmd.DB, a.warmer)
+	if len(a.cb.keys) >= warmFrom {
+		a.store.View(stamp, units[0].cmd.DB, a.cb.warmer)
 	}
-	clear(a.keys)
+	clear(a.cb.keys)
 }
 
 // removalsPerLock is the number of keys that a tick or eviction removes per acquisition of the
@@ -147,12 +152,12 @@ func (a *applier) applyUnit(u *unit, stamp int64, seed uint64) (resp.Value, []st
 
 // applyAtomically applies a unit in a single store update.
 func (a *applier) applyLocked(u *unit, stamp int64, seed uint64) (resp.Value, []store.Event) {
-	a.unit = u
-	events := a.store.Update(stamp, seed, a.update)
+	a.cb.unit = u
+	events := a.store.Update(stamp, seed, a.cb.update)
 	if a.witness != nil {
 		a.witness.ended(events)
 	}
-	a.unit = nil
+	a.cb.unit = nil
 	return a.takeReply(), events
 }
 
@@ -161,15 +166,15 @@ func (a *applier) applyLocked(u *unit, stamp int64, seed uint64) (resp.Value, []
 // their removal is still pending, and sawExpired reports whether there were any. Hiding them is
 // safe because the timestamp is committed and no node reads at an earlier time.
 func (a *applier) readBeside(c *command.Call, stamp int64) (reply resp.Value, due bool) {
-	a.read = c
-	victims := a.store.View(stamp, c.DB, a.view)
-	a.read = nil
+	a.cb.read = c
+	victims := a.store.View(stamp, c.DB, a.cb.view)
+	a.cb.read = nil
 	return a.takeReply(), len(victims) > 0
 }
 
 func (a *applier) takeReply() resp.Value {
-	reply := a.reply
-	a.reply = resp.None
+	reply := a.cb.reply
+	a.cb.reply = resp.None
 	return reply
 }
 

@@ -34,13 +34,13 @@ func (c *Checkpoints) passes(before, index uint64, used func() int64) bool {
 // checkpoint calls Take if the entry just applied is a checkpoint. before is the index of the
 // previous entry.
 func (f *FSM) checkpoint(before uint64) {
-	suspect := f.suspect
-	f.suspect = false
+	suspect := f.cur.suspect
+	f.cur.suspect = false
 	if f.cfg.Checkpoints.Take == nil {
 		return
 	}
-	if suspect || f.cfg.Checkpoints.passes(before, f.index, f.used) {
-		f.cfg.Checkpoints.Take(f.index, f.cfg.Store.Freeze)
+	if suspect || f.cfg.Checkpoints.passes(before, f.cur.index, f.used) {
+		f.cfg.Checkpoints.Take(f.cur.index, f.cfg.Store.Freeze)
 	}
 }
 

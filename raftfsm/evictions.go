@@ -49,8 +49,8 @@ func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 	}
 	p.shrinks.excess = min(p.shrinks.excess, excess)
 	p.mu.Lock()
-	f.evicts = len(keys) > 0
-	p.mu.evict = f.evicts && size < excess
+	f.sched.evicts = len(keys) > 0
+	p.mu.evict = f.sched.evicts && size < excess
 	p.mu.behind = p.mu.evict && excess-size > p.shrinks.excess
 	p.mu.Unlock()
 	return keys
@@ -60,7 +60,7 @@ func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 func (p *Proposer) evicting() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.mu.flying, func(f *proposal) bool { return f.evicts })
+	return slices.ContainsFunc(p.mu.flying, func(f *proposal) bool { return f.sched.evicts })
 }
 
 // requestEviction triggers any necessary eviction even if no writes arrive.

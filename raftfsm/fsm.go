@@ -106,22 +106,26 @@ type FSM struct {
 	level   atomic.Uint64 // the cluster's apply level
 	stats   fsmStats
 
-	expensiveRead, frozenRead sync.Mutex // see View and ViewFrozen
+	reads struct{ expensive, frozen sync.Mutex } // see View and ViewFrozen
 
 	// The remaining fields are owned by Raft's FSM goroutine.
 	decoder *entryDecoder
 	applier *applier
-	stamp   int64 // highest timestamp applied; equals the store's
-	index   uint64
+	stamp   int64  // highest timestamp applied; equals the store's
 	term    uint64 // term of the last applied entry
-	origin  int64  // connection that sent the current request
-	reader  int64  // origin if that request is Cached, otherwise 0
-	suspect bool   // a command in the entry panicked
-	due     bool   // an inline read saw an expired key whose removal is not committed yet
 	halted  error  // if set, no further entries are applied
 
-	// F.denied, bound once; nil without Config.Denied.
+	// onDenied is f.denied, bound once; nil without Config.Denied.
 	onDenied func(c *command.Call, why acl.Denial, object []byte)
+
+	// cur describes the entry being applied.
+	cur struct {
+		index   uint64
+		origin  int64 // connection that sent the current request
+		reader  int64 // origin if that request is Cached, otherwise 0
+		suspect bool  // a command in the entry panicked
+		due     bool  // an inline read saw an expired key whose removal is not committed yet
+	}
 }
 
 var _ raft.FSM = (*FSM)(nil)
@@ -184,7 +188,7 @@ func (f *FSM) Apply(l *raft.Log) any {
 	if p != nil {
 		f.flights.claimed(p)
 	}
-	f.index, f.stamp = l.Index, max(f.stamp, head.stamp)
+	f.cur.index, f.stamp = l.Index, max(f.stamp, head.stamp)
 	f.begun.Store(l.Index)
 	u := Update{Index: l.Index, Term: l.Term}
 	f.applier.begin(head.level)
@@ -244,19 +248,19 @@ func (f *FSM) run(h *entryHead, units []unit, p *proposal, u *Update) {
 // deliver applies and completes the requests of one part. If the entry's work budget runs out, it
 // truncates the part to the requests that were applied.
 func (f *FSM) deliver(p *proposal, t *part, step func(whole *command.Exec) resp.Value) {
-	f.origin, f.applier.onDenied = t.batch.Origin, f.onDenied
+	f.cur.origin, f.applier.onDenied = t.batch.Origin, f.onDenied
 	for i := t.from; i < t.to; i++ {
 		if f.applier.full() {
 			t.to, t.stopped = i, true
 			break
 		}
 		r := &t.batch.Requests[i]
-		if f.reader = 0; r.Cached {
-			f.reader = f.origin
+		if f.cur.reader = 0; r.Cached {
+			f.cur.reader = f.cur.origin
 		}
 		if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
 			reply, due := f.applier.readBeside(&r.Call, f.stamp)
-			f.due = f.due || due
+			f.cur.due = f.cur.due || due
 			t.batch.End(i, command.Replied, reply)
 		} else {
 			before := f.applier.work
@@ -272,7 +276,7 @@ func (f *FSM) deliver(p *proposal, t *part, step func(whole *command.Exec) resp.
 			t.batch.End(i, outcome, reply)
 		}
 	}
-	f.origin, f.applier.onDenied = 0, nil
+	f.cur.origin, f.applier.onDenied = 0, nil
 }
 
 // step applies one unit.
@@ -290,7 +294,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction:
 	}
 	reply, events := f.applier.applyUnit(x, f.stamp, seed)
-	f.report(f.origin, events)
+	f.report(f.cur.origin, events)
 	switch waiting := f.cfg.Store.Waiting() > 0; {
 	// Writes are disabled, so the waiters would never be served.
 	case waiting && command.Barred(f.cfg.Store.Import(), f.cfg.Store.Fence()) != nil:
@@ -360,7 +364,7 @@ func (f *FSM) publish(p *proposal, u *Update) {
 	}
 	f.mark.reach(u.Index)
 	if p != nil {
-		p.due, f.due = f.due, false
+		p.due, f.cur.due = f.cur.due, false
 		f.flights.applied(p)
 	}
 }
@@ -377,17 +381,17 @@ func (f *FSM) account() {
 // called reports a command run by a local client's script. It recovers from panics, because rolling
 // back the script on this node alone would make the replicas diverge.
 func (f *FSM) called(c *command.Call, reply resp.Value, work int64) {
-	if f.origin == 0 {
+	if f.cur.origin == 0 {
 		return
 	}
 	defer f.recoverAccounting(c)
-	f.cfg.Called(f.reader, c, reply, work)
+	f.cfg.Called(f.cur.reader, c, reply, work)
 }
 
 // denied reports an ACL denial inside a script. As in called, a panic must not affect the script.
 func (f *FSM) denied(c *command.Call, why acl.Denial, object []byte) {
 	defer f.recoverAccounting(c)
-	f.cfg.Denied(f.origin, c, why, object)
+	f.cfg.Denied(f.cur.origin, c, why, object)
 }
 
 // recoverAccounting logs a panic in the accounting for a script's command. It must be deferred.
@@ -401,8 +405,8 @@ func (f *FSM) recoverAccounting(c *command.Call) {
 // panicked counts and logs a panic in a command. The arguments are not logged.
 func (f *FSM) panicked(c *command.Call) {
 	f.stats.panics.Add(1)
-	f.suspect = true
-	f.cfg.Log.Error("command panicked and was rolled back", "cmd", c.Spec.FullName(), "location", crash.Place(), "index", f.index)
+	f.cur.suspect = true
+	f.cfg.Log.Error("command panicked and was rolled back", "cmd", c.Spec.FullName(), "location", crash.Place(), "index", f.cur.index)
 }
 
 // Applied returns the index of the last applied log entry, ignoring entries that Raft does not pass
@@ -429,16 +433,16 @@ func (f *FSM) View(db int, fn func(r *store.Reader)) []store.ExpiredKey {
 	if victims, ok := f.cfg.Store.TryView(f.time.instant(), db, fn); ok {
 		return victims
 	}
-	f.expensiveRead.Lock()
-	defer f.expensiveRead.Unlock()
+	f.reads.expensive.Lock()
+	defer f.reads.expensive.Unlock()
 	return f.cfg.Store.View(f.time.instant(), db, fn)
 }
 
 // ViewFrozen runs fn with a view from Freeze. Calls run one at a time, because each may build a
 // reply that lists the whole database.
 func (f *FSM) ViewFrozen(fn func(view *store.Frozen)) {
-	f.frozenRead.Lock()
-	defer f.frozenRead.Unlock()
+	f.reads.frozen.Lock()
+	defer f.reads.frozen.Unlock()
 	view := f.Freeze()
 	defer view.Release()
 	fn(view)

@@ -61,10 +61,10 @@ func (p *Proposer) StepDown() {
 	var flying []*proposal
 	for _, f := range p.mu.flying {
 		switch {
-		case !f.sent: // Run will see the new epoch before sending it
+		case !f.sched.sent: // Run will see the new epoch before sending it
 			flying = append(flying, f)
 		case f.give():
-			f.timer.Stop()
+			f.sched.timer.Stop()
 			left.flying = append(left.flying, f)
 		}
 	}

@@ -20,7 +20,7 @@ func (p *Proposer) fillLocked(f *proposal) {
 	}
 	first := p.mu.requestsFirst
 	p.mu.requestsFirst = false
-	f.turn = p.mu.turns.owed > 0
+	f.sched.turn = p.mu.turns.owed > 0
 	var size int
 	if first {
 		f.parts, size = p.takePartsLocked(maxBytes, true)

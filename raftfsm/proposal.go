@@ -58,24 +58,28 @@ func newOp(kind unitKind) *op { return &op{kind: kind, done: make(chan error, 1)
 type proposal struct {
 	id      proposalID
 	ops     []*op
-	opUnits int  // number of leading units that belong to ops or evict keys
-	evicts  bool // the entry evicts keys
+	opUnits int // number of leading units that belong to ops or evict keys
 	parts   []part
 	// hasRequests records whether parts was initially non-empty. Unlike parts, it may be read under
 	// the Proposer's lock while the proposal is being sent.
 	hasRequests bool
 	state       atomic.Uint32
-	beside      int           // batches queued when the FSM claimed the proposal
-	since       time.Duration // clock.Mono when the entry was handed to Raft
-	due         bool          // an inline read saw an expired key; set before Proposer.applied
-	late        bool          // owned by the goroutine that abandons the proposal
-	sent        bool
-	era         uint64       // the gate's epoch when the proposal was built
-	timer       *clock.Timer // fails the proposal as in doubt; set when sent
+	due         bool   // an inline read saw an expired key; set before Proposer.applied
+	late        bool   // owned by the goroutine that abandons the proposal
+	era         uint64 // the gate's epoch when the proposal was built
 
-	claimedAt time.Duration // clock.Mono when the FSM started applying the entry
-	expensive *requestKind  // the request that exhausted the entry's work budget, if any
-	turn      bool          // the entry holds the parts that were owed a turn
+	expensive *requestKind // the request that exhausted the entry's work budget, if any
+
+	// sched is the scheduling state, guarded by the Proposer's lock.
+	sched struct {
+		sent      bool
+		since     time.Duration // clock.Mono when the entry was handed to Raft
+		timer     *clock.Timer  // fails the proposal as in doubt; set when sent
+		claimedAt time.Duration // clock.Mono when the FSM started applying the entry
+		beside    int           // batches queued when the FSM claimed the proposal
+		evicts    bool          // the entry evicts keys
+		turn      bool          // the entry holds the parts that were owed a turn
+	}
 }
 
 const (

@@ -400,8 +400,8 @@ func (p *Proposer) launch(f *proposal) bool {
 		p.removeLocked(f)
 		return false
 	}
-	f.sent, f.since = true, clock.Mono()
-	f.timer = p.cfg.Timeouts.AfterFunc(p.cfg.Timeout, func() { p.overdue(f) })
+	f.sched.sent, f.sched.since = true, clock.Mono()
+	f.sched.timer = p.cfg.Timeouts.AfterFunc(p.cfg.Timeout, func() { p.overdue(f) })
 	return true
 }
 
@@ -411,7 +411,7 @@ func (p *Proposer) overdue(f *proposal) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if f.state.Load() == flightOpen {
-			f.timer.Reset(p.cfg.Timeout)
+			f.sched.timer.Reset(p.cfg.Timeout)
 		}
 		return
 	}
@@ -477,7 +477,7 @@ func (p *Proposer) ended(f *proposal, o command.Outcome) {
 	p.cfg.FSM.flights.remove(f)
 	p.mu.Lock()
 	p.removeLocked(f)
-	f.timer.Stop()
+	f.sched.timer.Stop()
 	p.mu.Unlock()
 	p.end(f, o)
 	p.hint()
@@ -506,7 +506,7 @@ func (p *Proposer) refuse(t part) {
 // claimed is called by the FSM before it applies a proposal.
 func (p *Proposer) claimed(f *proposal) {
 	p.mu.Lock()
-	f.beside, f.claimedAt = len(p.mu.queue.parts), clock.Mono()
+	f.sched.beside, f.sched.claimedAt = len(p.mu.queue.parts), clock.Mono()
 	p.mu.Unlock()
 }
 
@@ -514,10 +514,10 @@ func (p *Proposer) claimed(f *proposal) {
 func (p *Proposer) applied(f *proposal) {
 	p.stats.requests.Add(uint64(f.requests()))
 	p.mu.Lock()
-	f.timer.Stop()
+	f.sched.timer.Stop()
 	p.removeLocked(f)
 	if len(p.mu.flying) == 0 && len(f.parts) > 0 {
-		p.mu.batching.begin(len(f.parts)+f.beside, clock.Mono()-f.since, p.hint)
+		p.mu.batching.begin(len(f.parts)+f.sched.beside, clock.Mono()-f.sched.since, p.hint)
 	}
 	open := p.mu.open && f.era == p.mu.era
 	var refused, putOff []part

@@ -90,7 +90,7 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	if f.cfg.Waits != nil {
 		f.cfg.Waits.Lost()
 	}
-	f.index, f.term = h.index, h.term
+	f.cur.index, f.term = h.index, h.term
 	sys := f.system()
 	f.stamp = sys.Stamp
 	f.level.Store(levelOf(&sys))

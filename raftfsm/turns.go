@@ -69,7 +69,7 @@ func (k *requestKind) rank(t *part) int {
 // giveTurnLocked reorders the queue after f is applied, if f ended with an expensive request.
 func (p *Proposer) giveTurnLocked(f *proposal) {
 	if f.expensive == nil {
-		if len(f.parts) > 0 && !f.turn {
+		if len(f.parts) > 0 && !f.sched.turn {
 			p.mu.turns.congested = false
 		}
 		return
@@ -84,7 +84,7 @@ func (p *Proposer) giveTurnLocked(f *proposal) {
 	p.mu.turns = turns{congested: true}
 	// Otherwise the next entry starts with these parts anyway. A turn that proved expensive earns
 	// no further turn, so that the heavy parts cannot starve.
-	if p.mu.queue.heavy > 0 && p.mu.heavyNext && !f.turn {
+	if p.mu.queue.heavy > 0 && p.mu.heavyNext && !f.sched.turn {
 		p.mu.turns.owed = unrelated
 	}
 }
@@ -93,7 +93,7 @@ func (p *Proposer) giveTurnLocked(f *proposal) {
 // may be expensive. A second entry would fix their order before giveTurnLocked can change it.
 func (p *Proposer) awaitsTurnLocked() bool {
 	return slices.ContainsFunc(p.mu.flying, func(f *proposal) bool {
-		slow := f.claimedAt != 0 && clock.Mono()-f.claimedAt > slowApply
+		slow := f.sched.claimedAt != 0 && clock.Mono()-f.sched.claimedAt > slowApply
 		return f.hasRequests && (p.mu.turns.congested || slow)
 	})
 }

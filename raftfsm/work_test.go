@@ -251,7 +251,7 @@ func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 	testkit.NoRace(t)
 	table := product(t)
 	for name, line := range map[string]string{
-		"known by its words":            fmt.Sprintf("cost known from the arguments", far),
+		"cost known from the arguments": fmt.Sprintf("setrange big %d x", far),
 		"cost known only after running": "copy big k replace",
 	} {
 		r := newCounting(t, table)
