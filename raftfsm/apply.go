@@ -29,32 +29,32 @@ type applier struct {
 	ended    []endedWait  // waiters released by the current unit; reused
 	laps     latency.Laps // times the commands of an entry that this node proposed
 
-	witness *witness // nil except in a Replay
+	tracker *changeTracker // nil except in a Replay
 
 	// cb holds the store callbacks with their arguments and result. They are bound once, so that
 	// executing a command does not allocate a closure.
 	cb struct {
-		update func(tx *store.Tx)    // applies unit
-		view   func(r *store.Reader) // runs read
-		warmer func(r *store.Reader) // prefetches keys
-		unit   *unit                 // argument of update
-		read   *command.Call         // argument of view
-		keys   [][]byte              // argument of prefetch; reused
-		reply  resp.Value            // result of update or view
+		update   func(tx *store.Tx)    // applies unit
+		view     func(r *store.Reader) // runs read
+		prefetch func(r *store.Reader) // prefetches keys
+		unit     *unit                 // argument of update
+		read     *command.Call         // argument of view
+		keys     [][]byte              // argument of prefetch; reused
+		reply    resp.Value            // result of update or view
 	}
 }
 
 func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic func(c *command.Call)) *applier {
 	a := &applier{store: st, lookup: lookup, onPanic: onPanic, onCall: func(*command.Call, resp.Value, int64) {}}
 	a.cb.update = func(tx *store.Tx) {
-		if a.witness != nil {
-			a.witness.begin(tx)
+		if a.tracker != nil {
+			a.tracker.begin(tx)
 		}
 		a.cb.reply = a.runUnit(tx, a.cb.unit)
 		a.work += tx.Work()
 	}
 	a.cb.view = func(r *store.Reader) { a.cb.reply = a.runRead(r, a.cb.read) }
-	a.cb.warmer = func(r *store.Reader) { r.Warm(a.cb.keys) }
+	a.cb.prefetch = func(r *store.Reader) { r.Warm(a.cb.keys) }
 	return a
 }
 
@@ -68,8 +68,8 @@ func (a *applier) Ran(x *command.Exec, i int, work int64) { x.Note(i, a.laps.End
 
 // Called is called after each command that a script runs.
 func (a *applier) Called(c *command.Call, reply resp.Value, work int64) {
-	if a.witness != nil {
-		a.witness.ran(c)
+	if a.tracker != nil {
+		a.tracker.ran(c)
 	}
 	a.onCall(c, reply, work)
 }
@@ -83,7 +83,7 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 
 // maxEntryWork is the work after which the rest of an entry is deferred: about 16,000 keys or one
 // large value. Few entries reach it.
-const entryWork = 16 << 20
+const maxEntryWork = 16 << 20
 
 // Reads in transactions cannot cut an entry short, because the other nodes do not run them.
 // Instead, once they have used entryReadWork, each further transaction in the entry may use only
@@ -98,16 +98,16 @@ func (a *applier) begin(level uint64) { a.level, a.work, a.readWork = int(level)
 
 // exhausted reports whether the entry has used up its work budget. The result is the same on all
 // nodes; the proposing node proposes the remaining requests again.
-func (a *applier) full() bool { return a.work > entryWork }
+func (a *applier) exhausted() bool { return a.work > maxEntryWork }
 
 // Keys are prefetched for prefetchUnits units at a time, if there are at least minPrefetchKeys.
 const (
-	warmUnits = 64
-	warmFrom  = 4
+	prefetchUnits   = 64
+	minPrefetchKeys = 4
 )
 
 // prefetch loads into the CPU cache the keys of the commands that use the first unit's database.
-func (a *applier) warm(units []unit, stamp int64) {
+func (a *applier) prefetch(units []unit, timestamp int64) {
 	a.cb.keys = a.cb.keys[:0]
 	for i := range units {
 		u := &units[i]
@@ -118,8 +118,8 @@ func (a *applier) warm(units []unit, stamp int64) {
 			a.cb.keys = append(a.cb.keys, key)
 		}
 	}
-	if len(a.cb.keys) >= warmFrom {
-		a.store.View(stamp, units[0].cmd.DB, a.cb.warmer)
+	if len(a.cb.keys) >= minPrefetchKeys {
+		a.store.View(timestamp, units[0].cmd.DB, a.cb.prefetch)
 	}
 	clear(a.cb.keys)
 }
@@ -127,35 +127,35 @@ func (a *applier) warm(units []unit, stamp int64) {
 // removalsPerLock is the number of keys that a tick or eviction removes per acquisition of the
 // store lock. Each removal may be the first write to its shard after a freeze, which copies the
 // shard. The value affects the operation count, so changing it requires a new apply level.
-const tickVictims = 16
+const removalsPerLock = 16
 
 // applyUnit applies one unit at timestamp (ms) and returns its reply and events. Ticks and
 // evictions release the store lock between chunks, because their removals are independent.
-func (a *applier) applyUnit(u *unit, stamp int64, seed uint64) (resp.Value, []store.Event) {
-	if u.kind != unitTick && u.kind != unitEviction || len(u.victims)+len(u.evictees) <= tickVictims {
-		return a.applyLocked(u, stamp, seed)
+func (a *applier) applyUnit(u *unit, timestamp int64, seed uint64) (resp.Value, []store.Event) {
+	if u.kind != unitTick && u.kind != unitEviction || len(u.expired)+len(u.evicted) <= removalsPerLock {
+		return a.applyAtomically(u, timestamp, seed)
 	}
 	var events []store.Event
-	piece := unit{kind: u.kind, rare: &rare{}}
+	chunk := unit{kind: u.kind, unitPayload: &unitPayload{}}
 	apply := func() {
-		_, more := a.applyLocked(&piece, stamp, seed)
+		_, more := a.applyAtomically(&chunk, timestamp, seed)
 		events = append(events, more...)
 	}
-	for piece.victims = range slices.Chunk(u.victims, tickVictims) {
+	for chunk.expired = range slices.Chunk(u.expired, removalsPerLock) {
 		apply()
 	}
-	for piece.evictees = range slices.Chunk(u.evictees, tickVictims) {
+	for chunk.evicted = range slices.Chunk(u.evicted, removalsPerLock) {
 		apply()
 	}
 	return resp.None, events
 }
 
 // applyAtomically applies a unit in a single store update.
-func (a *applier) applyLocked(u *unit, stamp int64, seed uint64) (resp.Value, []store.Event) {
+func (a *applier) applyAtomically(u *unit, timestamp int64, seed uint64) (resp.Value, []store.Event) {
 	a.cb.unit = u
-	events := a.store.Update(stamp, seed, a.cb.update)
-	if a.witness != nil {
-		a.witness.ended(events)
+	events := a.store.Update(timestamp, seed, a.cb.update)
+	if a.tracker != nil {
+		a.tracker.end(events)
 	}
 	a.cb.unit = nil
 	return a.takeReply(), events
@@ -165,11 +165,11 @@ func (a *applier) applyLocked(u *unit, stamp int64, seed uint64) (resp.Value, []
 // node, so it must not modify the store. Keys that have expired by timestamp are hidden even if
 // their removal is still pending, and sawExpired reports whether there were any. Hiding them is
 // safe because the timestamp is committed and no node reads at an earlier time.
-func (a *applier) readBeside(c *command.Call, stamp int64) (reply resp.Value, due bool) {
+func (a *applier) readInline(c *command.Call, timestamp int64) (reply resp.Value, sawExpired bool) {
 	a.cb.read = c
-	victims := a.store.View(stamp, c.DB, a.cb.view)
+	expired := a.store.View(timestamp, c.DB, a.cb.view)
 	a.cb.read = nil
-	return a.takeReply(), len(victims) > 0
+	return a.takeReply(), len(expired) > 0
 }
 
 func (a *applier) takeReply() resp.Value {
@@ -194,11 +194,11 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 	case unitEndWaits:
 		a.endWaits(tx, u.wait)
 	case unitExec:
-		return a.exec(tx, u.rare)
+		return a.exec(tx, u.unitPayload)
 	case unitTick:
-		a.tick(tx, u.victims)
+		a.tick(tx, u.expired)
 	case unitEviction:
-		a.evict(tx, u.evictees)
+		a.evict(tx, u.evicted)
 	case unitEstablish:
 		a.establish(tx, u.establish)
 	case unitMember:
@@ -218,8 +218,8 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 func (a *applier) write(tx *store.Tx, c *command.Call) resp.Value {
 	reply := c.Write(tx, a)
 	crashFault(c)
-	if a.witness != nil {
-		a.witness.ran(c)
+	if a.tracker != nil {
+		a.tracker.ran(c)
 	}
 	return reply
 }
@@ -230,7 +230,7 @@ func (a *applier) write(tx *store.Tx, c *command.Call) resp.Value {
 // The node that replies to the client has the full transaction and runs its reads between the
 // writes. The other nodes see only the writes, so neither the cost nor the outcome of a read may
 // affect tx.
-func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
+func (a *applier) exec(tx *store.Tx, x *unitPayload) resp.Value {
 	for i := range x.watch {
 		w := &x.watch[i]
 		if w.DB >= tx.Databases() {
@@ -249,34 +249,34 @@ func (a *applier) exec(tx *store.Tx, x *rare) resp.Value {
 		}
 	}
 	a.counts.commands += uint64(len(x.queue))
-	if x.whole == nil {
+	if x.full == nil {
 		replies := make([]resp.Value, len(x.queue))
 		for i := range x.queue {
 			replies[i] = a.write(tx, &x.queue[i])
 		}
 		return resp.Array(replies...)
 	}
-	replies := make([]resp.Value, len(x.whole.Queue))
-	beside, next := tx.Beside(min(max(entryReadWork-a.readWork, minReadWork), store.MaxWork)), 0
-	for i := range x.whole.Queue {
-		before := tx.Work() + beside.Work()
-		if c := &x.whole.Queue[i]; !carries(c) {
-			replies[i] = a.runRead(beside, c)
+	replies := make([]resp.Value, len(x.full.Queue))
+	reader, next := tx.Beside(min(max(entryReadWork-a.readWork, minReadWork), store.MaxWork)), 0
+	for i := range x.full.Queue {
+		before := tx.Work() + reader.Work()
+		if c := &x.full.Queue[i]; !isLogged(c) {
+			replies[i] = a.runRead(reader, c)
 		} else {
 			replies[i] = a.write(tx, &x.queue[next])
 			next++
 		}
-		a.Ran(x.whole, i, tx.Work()+beside.Work()-before)
+		a.Ran(x.full, i, tx.Work()+reader.Work()-before)
 	}
-	a.readWork += beside.Work()
+	a.readWork += reader.Work()
 	return resp.Array(replies...)
 }
 
-func (a *applier) tick(tx *store.Tx, victims []store.ExpiredKey) {
+func (a *applier) tick(tx *store.Tx, keys []store.ExpiredKey) {
 	tx.Begin(0)
-	for i := range victims {
-		if victims[i].DB < tx.Databases() {
-			tx.Expire(victims[i])
+	for i := range keys {
+		if keys[i].DB < tx.Databases() {
+			tx.Expire(keys[i])
 		}
 	}
 }

@@ -13,12 +13,12 @@ import (
 )
 
 // levelRecorder records the apply level of each entry passed to the FSM.
-type levels struct {
+type levelRecorder struct {
 	loopback.FSM
 	seen []uint64
 }
 
-func (l *levels) Apply(e *raft.Log) any {
+func (l *levelRecorder) Apply(e *raft.Log) any {
 	l.seen = append(l.seen, raftfsm.LevelOf(e.Data))
 	return l.FSM.Apply(e)
 }
@@ -27,7 +27,7 @@ func (l *levels) Apply(e *raft.Log) any {
 // the new level. A level that is not higher, or is unsupported, is rejected.
 func TestEntriesUseClusterLevel(t *testing.T) {
 	r := newFSM(t)
-	l := &levels{FSM: r.fsm}
+	l := &levelRecorder{FSM: r.fsm}
 	r.runOver(l)
 	r.establish(1)
 	r.submit(set("a", "1"))
@@ -47,7 +47,7 @@ func TestEntriesUseClusterLevel(t *testing.T) {
 		t.Errorf("level is %d, want 2 and a changed digest", r.fsm.Level())
 	}
 	r.submit(set("b", "1"))
-	if updates := r.heard(4); !updates[2].SystemChanged || updates[3].SystemChanged {
+	if updates := r.updatesThrough(4); !updates[2].SystemChanged || updates[3].SystemChanged {
 		t.Error("the sink was not notified of the level change")
 	}
 	want := []uint64{1, 1, 2, 2}
@@ -60,7 +60,7 @@ func TestEntriesUseClusterLevel(t *testing.T) {
 	if r.prop.RaiseLevel(t.Context(), 2) == nil {
 		t.Error("raising to the current level succeeded")
 	}
-	r.alone(func() {
+	r.exclusively(func() {
 		if err := r.apply(50, raftfsm.Entry(wall, 1, set("c", "1"))); err != nil || r.fsm.Level() != 2 {
 			t.Errorf("applying an in-flight entry of the previous level: %v, level %d", err, r.fsm.Level())
 		}

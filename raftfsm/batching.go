@@ -15,9 +15,9 @@ import (
 const (
 	// flushBytes is the queue size at which requests are sent without waiting for the entry in
 	// flight. At this size the fixed cost of an entry is negligible.
-	fullBytes = 128 << 10
+	flushBytes = 128 << 10
 	// maxLinger limits the wait for clients that just received replies.
-	longestWait = 2 * time.Millisecond
+	maxLinger = 2 * time.Millisecond
 	// maxSkips caps the backoff, in entries sent without lingering, after lingering has timed out.
 	maxSkips = 64
 )
@@ -28,43 +28,43 @@ type batching struct {
 	until    time.Duration // clock.Mono at which lingering ends
 	timer    *time.Timer   // wakes Run at until
 	skips    int           // remaining entries to send without lingering
-	vain     int           // value of skips after the last timeout
+	backoff  int           // value of skips after the last timeout
 }
 
 // ready reports whether the queued requests may be sent, given the number of entries in flight.
-func (c *batching) ready(q *partQueue, flying int) bool {
+func (c *batching) ready(q *partQueue, inFlight int) bool {
 	switch {
 	case len(q.parts) == 0:
 		return false
-	case q.bytes >= fullBytes:
+	case q.bytes >= flushBytes:
 		return true
-	case flying > 0:
+	case inFlight > 0:
 		return false
 	case c.expected == 0:
 		return true
 	case len(q.parts) >= c.expected:
-		c.expected, c.vain = 0, 0
+		c.expected, c.backoff = 0, 0
 		return true
 	case clock.Mono() < c.until:
 		return false
 	}
 	// These clients do not send their next request right after a reply, so lingering only adds
 	// latency. Back off.
-	c.vain = min(2*c.vain+1, maxSkips)
-	c.expected, c.skips = 0, c.vain
+	c.backoff = min(2*c.backoff+1, maxSkips)
+	c.expected, c.skips = 0, c.backoff
 	return true
 }
 
-func (c *batching) end() { c.expected = 0 }
+func (c *batching) stop() { c.expected = 0 }
 
 // linger starts waiting for the given number of batches once no entry is in flight. batches counts
 // those that were just replied to or queued meanwhile; took is the latency of the last entry.
-func (c *batching) begin(batches int, took time.Duration, wake func()) {
+func (c *batching) linger(batches int, took time.Duration, wake func()) {
 	if c.skips > 0 {
 		c.skips--
 		return
 	}
-	wait := min(2*took, longestWait)
+	wait := min(2*took, maxLinger)
 	c.expected, c.until = batches, clock.Mono()+wait
 	if c.timer == nil {
 		c.timer = time.AfterFunc(wait, wake)
@@ -91,14 +91,14 @@ type queued struct {
 // push appends a part to the light or heavy section of the queue.
 func (q *partQueue) push(t part, size int) {
 	at := len(q.parts) - q.heavy
-	if t.most > 0 {
+	if t.limit > 0 {
 		at = len(q.parts)
 	}
 	q.insert(at, t, size)
 }
 
 func (q *partQueue) insert(at int, t part, size int) {
-	if t.most > 0 {
+	if t.limit > 0 {
 		q.heavy++
 	}
 	q.parts = slices.Insert(q.parts, at, queued{part: t, size: size})
@@ -112,7 +112,7 @@ func (q *partQueue) light() []queued { return q.parts[:len(q.parts)-q.heavy] }
 func (q *partQueue) drop(from, n int) {
 	for _, t := range q.parts[from : from+n] {
 		q.bytes -= t.size
-		if t.most > 0 {
+		if t.limit > 0 {
 			q.heavy--
 		}
 	}

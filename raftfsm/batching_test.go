@@ -17,8 +17,8 @@ func queueOf(sizes ...int) *partQueue {
 }
 
 // lingering makes c linger for three batches.
-func landing(c *batching) *batching {
-	c.begin(3, time.Millisecond, func() {})
+func lingering(c *batching) *batching {
+	c.linger(3, time.Millisecond, func() {})
 	c.until = clock.Mono() + time.Hour // never reached in the test
 	return c
 }
@@ -35,8 +35,8 @@ func TestSmallBatchesAccumulateWhileEntryInFlight(t *testing.T) {
 		{queueOf(), 1, false},
 		{queueOf(100), 0, true},
 		{queueOf(100, 100, 100), 1, false},
-		{queueOf(fullBytes - 1), 1, false},
-		{queueOf(fullBytes-1, 1), 1, true},
+		{queueOf(flushBytes - 1), 1, false},
+		{queueOf(flushBytes-1, 1), 1, true},
 	} {
 		if got := c.ready(tc.q, tc.flying); got != tc.want {
 			t.Errorf("%d bytes in %d parts with %d entries in flight: ready = %v", tc.q.bytes, len(tc.q.parts), tc.flying, got)
@@ -47,22 +47,22 @@ func TestSmallBatchesAccumulateWhileEntryInFlight(t *testing.T) {
 // After an entry is applied, the next one waits for the same number of batches, unless it is large
 // or the linger time has passed.
 func TestNextEntryLingersForRepliedClients(t *testing.T) {
-	c := landing(&batching{})
+	c := lingering(&batching{})
 	if c.ready(queueOf(1, 1), 0) {
 		t.Error("ready with one batch missing")
 	}
-	if !c.ready(queueOf(fullBytes), 0) {
+	if !c.ready(queueOf(flushBytes), 0) {
 		t.Error("a large queue is not ready")
 	}
 	if !c.ready(queueOf(1, 1, 1), 0) {
 		t.Error("not ready although all batches arrived")
 	}
-	c.end()
-	landing(c).until = clock.Mono() - 1
+	c.stop()
+	lingering(c).until = clock.Mono() - 1
 	if !c.ready(queueOf(1), 0) {
 		t.Error("still lingering after the deadline")
 	}
-	c.end()
+	c.stop()
 	if !c.ready(queueOf(1), 0) {
 		t.Error("lingering although no entry was applied since the last send")
 	}
@@ -73,7 +73,7 @@ func TestLingerIsBounded(t *testing.T) {
 	var c batching
 	woken := make(chan struct{}, 1)
 	for range 2 { // the second round reuses the timer
-		c.begin(1000, 100*time.Microsecond, func() { woken <- struct{}{} })
+		c.linger(1000, 100*time.Microsecond, func() { woken <- struct{}{} })
 		<-woken
 		if !c.ready(queueOf(1), 0) {
 			t.Fatal("woken too early")
@@ -81,8 +81,8 @@ func TestLingerIsBounded(t *testing.T) {
 		c.skips = 0
 	}
 	began := clock.Mono()
-	c.begin(1000, time.Hour, func() {})
-	if most := clock.Mono() + longestWait; c.until < began+longestWait || c.until > most {
+	c.linger(1000, time.Hour, func() {})
+	if limit := clock.Mono() + maxLinger; c.until < began+maxLinger || c.until > limit {
 		t.Errorf("lingers until %v, started at %v", c.until, began)
 	}
 }
@@ -98,11 +98,11 @@ func TestLingerBacksOffAfterTimeouts(t *testing.T) {
 				t.Fatal("not ready")
 			}
 		}
-		c.end()
+		c.stop()
 	}
 	between := func() (n int) { // counts the entries between two lingers
 		for {
-			c.begin(3, time.Millisecond, func() {})
+			c.linger(3, time.Millisecond, func() {})
 			if c.expected > 0 {
 				return n
 			}

@@ -83,7 +83,7 @@ func BenchmarkSizeOf(b *testing.B) {
 }
 
 // benchSnapshot returns a snapshot of n keys with 512-byte values and TTLs.
-func benchStream(b *testing.B, n int) []byte {
+func benchSnapshot(b *testing.B, n int) []byte {
 	b.Helper()
 	r := newFSMOn(b, clock.System{})
 	value := strings.Repeat("v", 512)
@@ -99,11 +99,11 @@ func benchStream(b *testing.B, n int) []byte {
 
 // BenchmarkRestore restores 200,000 keys with 512-byte values.
 func BenchmarkRestore(b *testing.B) {
-	stream := benchStream(b, 200_000)
-	b.SetBytes(int64(len(stream)))
+	encoded := benchSnapshot(b, 200_000)
+	b.SetBytes(int64(len(encoded)))
 	for b.Loop() {
 		r := newFSMOn(b, clock.System{})
-		if err := r.restore(stream); err != nil {
+		if err := r.restore(encoded); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -112,11 +112,11 @@ func BenchmarkRestore(b *testing.B) {
 // BenchmarkPersist writes 200,000 keys with 512-byte values.
 func BenchmarkPersist(b *testing.B) {
 	r := newFSMOn(b, clock.System{})
-	stream := benchStream(b, 200_000)
-	if err := r.restore(stream); err != nil {
+	encoded := benchSnapshot(b, 200_000)
+	if err := r.restore(encoded); err != nil {
 		b.Fatal(err)
 	}
-	b.SetBytes(int64(len(stream)))
+	b.SetBytes(int64(len(encoded)))
 	for b.Loop() {
 		snap, err := r.fsm.Snapshot()
 		if err != nil {
@@ -136,10 +136,10 @@ func (*discardSink) Write(p []byte) (int, error) { return len(p), nil }
 
 // BenchmarkExport converts a snapshot of 200,000 keys to RESP commands.
 func BenchmarkExport(b *testing.B) {
-	stream := benchStream(b, 200_000)
-	b.SetBytes(int64(len(stream)))
+	encoded := benchSnapshot(b, 200_000)
+	b.SetBytes(int64(len(encoded)))
 	for b.Loop() {
-		if err := raftfsm.Export(io.Discard, bytes.NewReader(stream)); err != nil {
+		if err := raftfsm.Export(io.Discard, bytes.NewReader(encoded)); err != nil {
 			b.Fatal(err)
 		}
 	}

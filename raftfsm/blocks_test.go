@@ -24,29 +24,29 @@ type block struct {
 }
 
 // magicSize is the size of the magic and format version.
-const magicSize = len(streamMagic) + 1
+const magicSize = len(snapshotMagic) + 1
 
 // splitBlocks splits a valid snapshot into its blocks.
-func blocksOf(stream []byte) (list []block) {
-	for rest := stream[magicSize:]; len(rest) > 0; {
+func splitBlocks(encoded []byte) (list []block) {
+	for rest := encoded[magicSize:]; len(rest) > 0; {
 		n := binary.LittleEndian.Uint32(rest[1:])
-		list = append(list, block{rest[0], binary.LittleEndian.Uint32(rest[5:]), rest[blockHead : blockHead+n]})
-		rest = rest[blockHead+n:]
+		list = append(list, block{rest[0], binary.LittleEndian.Uint32(rest[5:]), rest[blockHeadSize : blockHeadSize+n]})
+		rest = rest[blockHeadSize+n:]
 	}
 	return list
 }
 
 // joinBlocks assembles blocks into a snapshot. With fixSums it recomputes the checksums, as an
 // attacker would.
-func joined(list []block, sealed bool) []byte {
-	out := append([]byte(streamMagic), streamFormat)
-	for place, b := range list {
-		head := make([]byte, blockHead)
+func joinBlocks(list []block, fixSums bool) []byte {
+	out := append([]byte(snapshotMagic), snapshotFormat)
+	for seq, b := range list {
+		head := make([]byte, blockHeadSize)
 		head[0] = b.kind
 		binary.LittleEndian.PutUint32(head[1:], uint32(len(b.payload)))
 		sum := b.sum
-		if sealed {
-			sum = blockSum(head, b.payload, uint64(place))
+		if fixSums {
+			sum = blockSum(head, b.payload, uint64(seq))
 		}
 		binary.LittleEndian.PutUint32(head[5:], sum)
 		out = append(append(out, head...), b.payload...)
@@ -55,7 +55,7 @@ func joined(list []block, sealed bool) []byte {
 }
 
 // FixChecksums returns a modified snapshot with recomputed checksums.
-func Resealed(stream []byte) []byte { return joined(blocksOf(stream), true) }
+func FixChecksums(encoded []byte) []byte { return joinBlocks(splitBlocks(encoded), true) }
 
 // manyBlocks returns a snapshot whose keys span several blocks, and its digest. Some records end
 // exactly at a block boundary.
@@ -71,7 +71,7 @@ func manyBlocks(t *testing.T) ([]byte, uint64) {
 	var buf bytes.Buffer
 	f := st.Freeze()
 	defer f.Release()
-	if _, err := writeStream(&buf, streamHead{index: 9, term: 2, level: 1, clock: 5000, databases: 2}, f); err != nil {
+	if _, err := writeSnapshot(&buf, snapshotHeader{index: 9, term: 2, level: 1, clock: 5000, databases: 2}, f); err != nil {
 		t.Fatal(err)
 	}
 	return buf.Bytes(), f.Digest()
@@ -87,26 +87,26 @@ func TestSnapshotDoesNotAllocatePerKey(t *testing.T) {
 			tx.Set(fmt.Appendf(nil, "key %d", i), store.StringValue([]byte("session")), int64(i%2)*9000)
 		})
 	}
-	made := testing.AllocsPerRun(1, func() {
+	got := testing.AllocsPerRun(1, func() {
 		f := st.Freeze()
 		defer f.Release()
-		if _, err := writeStream(io.Discard, streamHead{level: 1, databases: 1}, f); err != nil {
+		if _, err := writeSnapshot(io.Discard, snapshotHeader{level: 1, databases: 1}, f); err != nil {
 			t.Fatal(err)
 		}
 	})
-	if made > keys/10 {
-		t.Errorf("%v allocations for %d keys", made, keys)
+	if got > keys/10 {
+		t.Errorf("%v allocations for %d keys", got, keys)
 	}
 }
 
 // tryRestore restores a snapshot and returns the resulting digest. It checks that an error leaves
 // the state unchanged.
-func restored(t *testing.T, stream []byte) (uint64, error) {
+func tryRestore(t *testing.T, encoded []byte) (uint64, error) {
 	t.Helper()
 	st := store.New(2)
 	before := st.Digest()
 	f := New(Config{Store: st, Lookup: Lookup, Clock: &clock.Fake{}, Log: slog.New(slog.DiscardHandler)})
-	err := f.Restore(io.NopCloser(bytes.NewReader(stream)))
+	err := f.Restore(io.NopCloser(bytes.NewReader(encoded)))
 	if err != nil && (st.Digest() != before || f.Applied() != 0) {
 		t.Fatalf("a rejected snapshot changed the state: %v", err)
 	}
@@ -117,34 +117,34 @@ func restored(t *testing.T, stream []byte) (uint64, error) {
 // remaining block keeps its original checksum (P6).
 func TestBlockSequenceIsVerified(t *testing.T) {
 	testkit.NoRace(t)
-	stream, digest := manyBlocks(t)
-	list := blocksOf(stream)
+	encoded, digest := manyBlocks(t)
+	list := splitBlocks(encoded)
 	if len(list) < 7 {
 		t.Fatalf("only %d blocks", len(list))
 	}
-	if got, err := restored(t, joined(list, false)); err != nil || got != digest {
+	if got, err := tryRestore(t, joinBlocks(list, false)); err != nil || got != digest {
 		t.Fatalf("valid snapshot: digest %x, error %v", got, err)
 	}
-	refuse := func(what string, damaged []block) {
+	mustFail := func(what string, corrupt []block) {
 		t.Helper()
-		if _, err := restored(t, joined(damaged, false)); !errors.Is(err, ErrBadStream) {
+		if _, err := tryRestore(t, joinBlocks(corrupt, false)); !errors.Is(err, ErrBadSnapshot) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	for i := range list {
-		refuse(fmt.Sprint("without block ", i), slices.Delete(slices.Clone(list), i, i+1))
-		refuse(fmt.Sprint("duplicate block ", i), slices.Insert(slices.Clone(list), i, list[i]))
-		refuse(fmt.Sprint("truncated before block ", i), list[:i])
+		mustFail(fmt.Sprint("without block ", i), slices.Delete(slices.Clone(list), i, i+1))
+		mustFail(fmt.Sprint("duplicate block ", i), slices.Insert(slices.Clone(list), i, list[i]))
+		mustFail(fmt.Sprint("truncated before block ", i), list[:i])
 		if i > 0 {
 			swapped := slices.Clone(list)
 			swapped[i-1], swapped[i] = swapped[i], swapped[i-1]
-			refuse(fmt.Sprint("swapped with its predecessor: block ", i), swapped)
+			mustFail(fmt.Sprint("swapped with its predecessor: block ", i), swapped)
 		}
 		for _, kind := range []byte{blockHeader, blockSystem, blockSide, blockData, blockTrailer, 0} {
 			if kind != list[i].kind {
 				renamed := slices.Clone(list)
 				renamed[i].kind = kind
-				refuse(fmt.Sprintf("block %d as %c", i, kind), renamed)
+				mustFail(fmt.Sprintf("block %d as %c", i, kind), renamed)
 			}
 		}
 	}
@@ -153,17 +153,17 @@ func TestBlockSequenceIsVerified(t *testing.T) {
 // Corrupt contents with valid checksums either restore the original state or are rejected (P6).
 func TestValidChecksumsCannotHideCorruption(t *testing.T) {
 	testkit.NoRace(t)
-	stream, digest := manyBlocks(t)
-	list := blocksOf(stream)
+	encoded, digest := manyBlocks(t)
+	list := splitBlocks(encoded)
 	same := 0
-	try := func(what string, damaged []block) {
+	try := func(what string, corrupt []block) {
 		t.Helper()
-		switch got, err := restored(t, joined(damaged, true)); {
+		switch got, err := tryRestore(t, joinBlocks(corrupt, true)); {
 		case err == nil && got == digest:
 			same++
 		case err == nil:
 			t.Errorf("%s: restored a state with a different digest", what)
-		case !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) && !errors.Is(err, ErrObsolete):
+		case !errors.Is(err, ErrBadSnapshot) && !errors.Is(err, ErrNewerSnapshot) && !errors.Is(err, ErrObsolete):
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -207,17 +207,17 @@ func TestValidChecksumsCannotHideCorruption(t *testing.T) {
 
 // An invalid block length is rejected before the payload is read or allocated (P7).
 func TestInvalidBlockLengthIsRejected(t *testing.T) {
-	stream := sampleStream(t)
+	encoded := sampleSnapshot(t)
 	for _, length := range []uint32{0, maxPayload + 1, 1 << 31, 1<<32 - 1} {
-		damaged := bytes.Clone(stream)
-		binary.LittleEndian.PutUint32(damaged[magicSize+1:], length)
+		corrupt := bytes.Clone(encoded)
+		binary.LittleEndian.PutUint32(corrupt[magicSize+1:], length)
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		r := bytes.NewReader(damaged)
-		if _, err := openStream(r); !errors.Is(err, ErrBadStream) {
+		r := bytes.NewReader(corrupt)
+		if _, err := openSnapshot(r); !errors.Is(err, ErrBadSnapshot) {
 			t.Fatalf("length %d: %v", length, err)
 		}
-		if read := len(damaged) - r.Len(); read > magicSize+blockHead {
+		if read := len(corrupt) - r.Len(); read > magicSize+blockHeadSize {
 			t.Fatalf("length %d: %d bytes were read", length, read)
 		}
 		runtime.ReadMemStats(&after)

@@ -20,7 +20,7 @@ type Checkpoints struct {
 const checkpointBytes = 64 << 20
 
 // crossed reports whether there is a checkpoint in (before, index] for a data set of size used.
-func (c *Checkpoints) passes(before, index uint64, used func() int64) bool {
+func (c *Checkpoints) crossed(before, index uint64, used func() int64) bool {
 	if c.Every == 0 || before/c.Every == index/c.Every {
 		return false
 	}
@@ -34,14 +34,14 @@ func (c *Checkpoints) passes(before, index uint64, used func() int64) bool {
 // checkpoint calls Take if the entry just applied is a checkpoint. before is the index of the
 // previous entry.
 func (f *FSM) checkpoint(before uint64) {
-	suspect := f.cur.suspect
-	f.cur.suspect = false
+	suspect := f.cur.panicked
+	f.cur.panicked = false
 	if f.cfg.Checkpoints.Take == nil {
 		return
 	}
-	if suspect || f.cfg.Checkpoints.passes(before, f.cur.index, f.used) {
+	if suspect || f.cfg.Checkpoints.crossed(before, f.cur.index, f.usedBytes) {
 		f.cfg.Checkpoints.Take(f.cur.index, f.cfg.Store.Freeze)
 	}
 }
 
-func (f *FSM) used() int64 { return f.cfg.Store.Stats(0).UsedBytes }
+func (f *FSM) usedBytes() int64 { return f.cfg.Store.Stats(0).UsedBytes }

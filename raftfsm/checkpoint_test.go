@@ -12,10 +12,10 @@ import (
 )
 
 // checkpoint records a call to Checkpoints.Take.
-type place struct{ index, digest uint64 }
+type checkpoint struct{ index, digest uint64 }
 
 // newWithCheckpoints returns an FSM that appends its checkpoints to the given list.
-func watched(t *testing.T, every uint64, places *[]place) *rig {
+func newWithCheckpoints(t *testing.T, every uint64, checkpoints *[]checkpoint) *rig {
 	t.Helper()
 	r := &rig{t: t, store: store.New(16), sink: &sink{}}
 	clocked := newFSM(t)
@@ -25,7 +25,7 @@ func watched(t *testing.T, every uint64, places *[]place) *rig {
 		Checkpoints: raftfsm.Checkpoints{Every: every, Take: func(index uint64, freeze func() *store.Frozen) {
 			view := freeze()
 			defer view.Release()
-			*places = append(*places, place{index, view.Digest()})
+			*checkpoints = append(*checkpoints, checkpoint{index, view.Digest()})
 		}},
 	})
 	return r
@@ -38,7 +38,7 @@ type logged struct {
 }
 
 // randomLog returns n random entries, with gaps for Raft's internal entries.
-func logOf(rnd *rand.Rand, n int) []logged {
+func randomLog(rnd *rand.Rand, n int) []logged {
 	log := []logged{{1, raftfsm.EstablishEntry(wall, "c1", settings)}}
 	for i := 1; i < n; i++ {
 		request := set(fmt.Sprint("k", rnd.IntN(50)), fmt.Sprint(rnd.Uint64()))
@@ -52,10 +52,10 @@ func logOf(rnd *rand.Rand, n int) []logged {
 // restore snapshots. A node with a multiple of the interval takes a subset of them.
 func TestCheckpointsAgreeAcrossNodes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 8))
-	log := logOf(rnd, 900)
-	var straight, restored, wider []place
-	a, c := watched(t, 50, &straight), watched(t, 150, &wider)
-	b := watched(t, 50, &restored)
+	log := randomLog(rnd, 900)
+	var straight, restored, wider []checkpoint
+	a, c := newWithCheckpoints(t, 50, &straight), newWithCheckpoints(t, 150, &wider)
+	b := newWithCheckpoints(t, 50, &restored)
 	for _, e := range log {
 		for _, r := range []*rig{a, b, c} {
 			if err := r.apply(e.index, e.data); err != nil {
@@ -63,9 +63,9 @@ func TestCheckpointsAgreeAcrossNodes(t *testing.T) {
 			}
 		}
 		if rnd.IntN(100) == 0 {
-			stream := b.snapshot()
-			b = watched(t, 50, &restored)
-			if err := b.restore(stream); err != nil {
+			encoded := b.snapshot()
+			b = newWithCheckpoints(t, 50, &restored)
+			if err := b.restore(encoded); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -92,7 +92,7 @@ func TestCheckpointIntervalGrowsWithDataSize(t *testing.T) {
 	c := raftfsm.Checkpoints{Every: 10}
 	count := func(used int64) (n int) {
 		for i := uint64(1); i <= 640; i++ {
-			if raftfsm.Passes(&c, i-1, i, used) {
+			if raftfsm.Crossed(&c, i-1, i, used) {
 				n++
 			}
 		}
@@ -103,28 +103,28 @@ func TestCheckpointIntervalGrowsWithDataSize(t *testing.T) {
 			t.Errorf("%d checkpoints with %d bytes, want %d", got, used, want)
 		}
 	}
-	if raftfsm.Passes(&c, 3, 9, 0) || !raftfsm.Passes(&c, 9, 25, 0) || raftfsm.Passes(&raftfsm.Checkpoints{}, 0, 1<<40, 0) {
+	if raftfsm.Crossed(&c, 3, 9, 0) || !raftfsm.Crossed(&c, 9, 25, 0) || raftfsm.Crossed(&raftfsm.Checkpoints{}, 0, 1<<40, 0) {
 		t.Error("checkpoints do not match the multiples of the interval")
 	}
 }
 
 func TestPanicTriggersCheckpoint(t *testing.T) {
-	var places []place
-	r := watched(t, 1_000_000, &places)
+	var checkpoints []checkpoint
+	r := newWithCheckpoints(t, 1_000_000, &checkpoints)
 	r.run()
 	r.establish(1)
 	r.submit(set("k", "v"))
-	if len(places) != 0 {
-		t.Fatalf("unexpected checkpoint: %v", places)
+	if len(checkpoints) != 0 {
+		t.Fatalf("unexpected checkpoint: %v", checkpoints)
 	}
 	b := r.submit(req(raftfsm.SpecBoom, "k"))
-	if got := endings(b); !strings.Contains(got[0], "internal error") {
+	if got := outcomes(b); !strings.Contains(got[0], "internal error") {
 		t.Fatal(got)
 	}
-	r.heard(3)
+	r.updatesThrough(3)
 	r.submit(set("k", "w"))
-	r.heard(4)
-	if len(places) != 1 || places[0].index != 3 {
-		t.Errorf("checkpoints %v, want one at 3", places)
+	r.updatesThrough(4)
+	if len(checkpoints) != 1 || checkpoints[0].index != 3 {
+		t.Errorf("checkpoints %v, want one at 3", checkpoints)
 	}
 }

@@ -57,10 +57,10 @@ func (d *decoder) settings() store.Settings {
 	}
 }
 
-func (d *decoder) victims() []store.ExpiredKey {
-	const least = 3 // minimum encoded size of one key
+func (d *decoder) expiredKeys() []store.ExpiredKey {
+	const minSize = 3 // minimum encoded size of one key
 	n := d.Count()
-	list := make([]store.ExpiredKey, 0, min(n, len(d.Rest)/least))
+	list := make([]store.ExpiredKey, 0, min(n, len(d.Rest)/minSize))
 	for range n {
 		list = append(list, store.ExpiredKey{DB: d.db(), Key: d.Text(), Deadline: d.Int64()})
 		if d.Bad {
@@ -70,10 +70,10 @@ func (d *decoder) victims() []store.ExpiredKey {
 	return list
 }
 
-func (d *decoder) evictees() []store.EvictedKey {
-	const least = 1 + 8 + 1 // minimum encoded size of one key
+func (d *decoder) evictedKeys() []store.EvictedKey {
+	const minSize = 1 + 8 + 1 // minimum encoded size of one key
 	n := d.Count()
-	keys := make([]store.EvictedKey, 0, min(n, len(d.Rest)/least))
+	keys := make([]store.EvictedKey, 0, min(n, len(d.Rest)/minSize))
 	for range n {
 		keys = append(keys, store.EvictedKey{DB: d.db(), Hash: d.Fixed64(), Version: d.Uvarint()})
 		if d.Bad {

@@ -18,7 +18,7 @@ import (
 )
 
 // dataTable returns the table of the real data commands.
-func product(tb testing.TB) *command.Table {
+func dataTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	table, err := command.Join(command.DataSpecs())
 	if err != nil {
@@ -29,7 +29,7 @@ func product(tb testing.TB) *command.Table {
 
 // templates are commands in which %k is a key, %n a number, %v a value, %t a timestamp and %m a
 // list of elements. %h, %l, %s and %z are keys that usually hold a hash, list, set and sorted set.
-var phrases = strings.Split(`set %k %v|set %k %v px %n|set %k %v pxat %t get|set %k %v nx|set %k %v keepttl xx
+var templates = strings.Split(`set %k %v|set %k %v px %n|set %k %v pxat %t get|set %k %v nx|set %k %v keepttl xx
 setex %k %n %v|psetex %k %n %v|setnx %k %v|getset %k %v|mset %k %v %k %v|msetnx %k %v %k %v
 incr %k|decrby %k %n|incrbyfloat %k 1.5|getdel %k|getex %k px %n|getex %k persist|append %k %v
 setrange %k %n %v|del %k %k|unlink %k|expire %k %n|pexpire %k %n gt|pexpireat %k %t|persist %k
@@ -41,18 +41,18 @@ hgetall %h|lpop %l|smembers %s|zrange %z 0 -1|hlen %h
 get %k|mget %k %k|strlen %k|getrange %k 0 %n|exists %k|type %k|pttl %k|dbsize`, "\n")
 
 // randomWrite returns a random write request.
-func phrase(tb testing.TB, table *command.Table, rnd *rand.Rand, now int64) command.Request {
+func randomWrite(tb testing.TB, table *command.Table, rnd *rand.Rand, now int64) command.Request {
 	tb.Helper()
 	for {
-		if r := anyPhrase(tb, table, rnd, now); r.Spec.Do.Route != command.RouteRead {
+		if r := randomRequest(tb, table, rnd, now); r.Spec.Do.Route != command.RouteRead {
 			return r
 		}
 	}
 }
 
-func anyPhrase(tb testing.TB, table *command.Table, rnd *rand.Rand, now int64) command.Request {
+func randomRequest(tb testing.TB, table *command.Table, rnd *rand.Rand, now int64) command.Request {
 	tb.Helper()
-	line := phrases[rnd.IntN(len(phrases))]
+	line := templates[rnd.IntN(len(templates))]
 	all := strings.Split(line, "|")
 	var args [][]byte
 	for w := range strings.FieldsSeq(all[rnd.IntN(len(all))]) {
@@ -87,7 +87,7 @@ func anyPhrase(tb testing.TB, table *command.Table, rnd *rand.Rand, now int64) c
 }
 
 // newFSMWithTable returns an FSM that uses the real commands in table.
-func newProduct(tb testing.TB, table *command.Table) *rig {
+func newFSMWithTable(tb testing.TB, table *command.Table) *rig {
 	tb.Helper()
 	r := newFSM(tb)
 	r.fsm = raftfsm.New(raftfsm.Config{
@@ -105,17 +105,17 @@ func newProduct(tb testing.TB, table *command.Table) *rig {
 // For all data commands, the state is byte-identical whether or not entries are overwritten after
 // being applied, and whether or not snapshots are restored along the way (P6).
 func TestCommandsCopyRetainedArguments(t *testing.T) {
-	table := product(t)
+	table := dataTable(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 1))
-	plain, scribbled, restored := newProduct(t, table), newProduct(t, table), newProduct(t, table)
+	plain, scribbled, restored := newFSMWithTable(t, table), newFSMWithTable(t, table), newFSMWithTable(t, table)
 	now := int64(wall)
 	for index := uint64(2); index <= 600; index++ {
 		now += rnd.Int64N(60)
 		var reqs []command.Request
 		for range 1 + rnd.IntN(5) {
-			reqs = append(reqs, phrase(t, table, rnd, now))
+			reqs = append(reqs, randomWrite(t, table, rnd, now))
 		}
 		data := raftfsm.Entry(now, index, reqs...)
 		for _, r := range []*rig{plain, restored} {
@@ -148,7 +148,7 @@ func TestCommandsCopyRetainedArguments(t *testing.T) {
 
 // Entries identify commands by canonical name, so every read and write command must resolve by it.
 func TestCommandsAreFoundByCanonicalName(t *testing.T) {
-	table := product(t)
+	table := dataTable(t)
 	n := 0
 	for spec := range table.Each() {
 		if spec.Do.Apply == nil && spec.Do.Read == nil {
@@ -166,23 +166,23 @@ func TestCommandsAreFoundByCanonicalName(t *testing.T) {
 
 // Replies stay valid after Raft reuses the entry's memory.
 func TestRepliesDoNotAliasEntry(t *testing.T) {
-	table := product(t)
-	r := newProduct(t, table)
+	table := dataTable(t)
+	r := newFSMWithTable(t, table)
 	overwrite := &overwriting{fsm: r.fsm}
 	r.runOver(overwrite)
 	r.establish(1)
 	rnd := rand.New(rand.NewPCG(3, 4))
-	other := newProduct(t, table)
+	other := newFSMWithTable(t, table)
 	other.run()
 	other.establish(1)
 	for range 300 {
 		var a, b []command.Request
 		for range 4 {
-			q := anyPhrase(t, table, rnd, r.fsm.Instant())
+			q := randomRequest(t, table, rnd, r.fsm.Instant())
 			a, b = append(a, q), append(b, q)
 		}
-		want := endings(other.submit(b...))
-		wantEndings(t, r.submit(a...), want...)
+		want := outcomes(other.submit(b...))
+		wantOutcomes(t, r.submit(a...), want...)
 		r.clock.Advance(10 * time.Millisecond)
 		other.clock.Advance(10 * time.Millisecond)
 	}
@@ -202,23 +202,23 @@ func (o *overwriting) Apply(l *raft.Log) any {
 // A read inside a transaction, even RANDOMKEY, has the same effect on expired keys on every node,
 // regardless of the reads that the node served before (P6).
 func TestReadsInTransactionsAreDeterministic(t *testing.T) {
-	table := product(t)
-	asked, idle := newProduct(t, table), newProduct(t, table)
+	table := dataTable(t)
+	requestedAt, idle := newFSMWithTable(t, table), newFSMWithTable(t, table)
 	random := command.Request{Call: command.Call{Spec: table.ByName("randomkey"), Args: [][]byte{[]byte("randomkey")}}}
 	var reqs []command.Request
 	for i := range 200 {
-		reqs = append(reqs, phraseOf(t, table, fmt.Sprintf("set k%d v pxat", i), wall+1000+int64(i)%2*100_000))
+		reqs = append(reqs, requestWithNumber(t, table, fmt.Sprintf("set k%d v pxat", i), wall+1000+int64(i)%2*100_000))
 	}
-	for _, r := range []*rig{asked, idle} {
+	for _, r := range []*rig{requestedAt, idle} {
 		r.apply(1, raftfsm.Entry(wall, 1, reqs...))
 	}
 	for range 5 { // only one node serves reads
-		asked.fsm.View(0, func(rd *store.Reader) { random.Spec.Do.Read(rd, random.Args) })
+		requestedAt.fsm.View(0, func(rd *store.Reader) { random.Spec.Do.Read(rd, random.Args) })
 	}
-	for _, r := range []*rig{asked, idle} {
+	for _, r := range []*rig{requestedAt, idle} {
 		r.apply(2, raftfsm.Entry(wall+2000, 7, transaction(nil, random, random, random, random)))
 	}
-	if asked.fsm.Digest() != idle.fsm.Digest() {
+	if requestedAt.fsm.Digest() != idle.fsm.Digest() {
 		t.Fatal("RANDOMKEY removed different keys on a node that had served reads")
 	}
 }
@@ -226,17 +226,17 @@ func TestReadsInTransactionsAreDeterministic(t *testing.T) {
 // KEYS does not list a key that a read on the same node has hidden as expired (P4). A replica hides
 // it by cluster time; the master, whose reads wait for the removal, once that is committed.
 func TestKeysOmitsKeysHiddenAsExpired(t *testing.T) {
-	table := product(t)
+	table := dataTable(t)
 	keys := table.ByName("keys")
 	list := func(r *rig) string {
 		f := r.fsm.Freeze()
 		defer f.Release()
-		return text(keys.Do.Frozen(f, 0, [][]byte{[]byte("keys"), []byte("*")}))
+		return wire(keys.Do.Frozen(f, 0, [][]byte{[]byte("keys"), []byte("*")}))
 	}
-	r := newProduct(t, table)
+	r := newFSMWithTable(t, table)
 	r.apply(1, raftfsm.EstablishEntry(wall, "c1", settings))
 	end := r.fsm.Instant() + 1000
-	set := phraseOf(t, table, "set k v pxat", end)
+	set := requestWithNumber(t, table, "set k v pxat", end)
 	r.apply(2, raftfsm.Entry(r.fsm.Instant(), 1, set))
 	if got := list(r); got != "*1\r\n$1\r\nk\r\n" {
 		t.Fatalf("before expiration: %q", got)
@@ -249,11 +249,11 @@ func TestKeysOmitsKeysHiddenAsExpired(t *testing.T) {
 		t.Errorf("the replica lists a key that it has hidden: %q", got)
 	}
 
-	m := newProduct(t, table)
+	m := newFSMWithTable(t, table)
 	m.run()
 	m.establish(1)
 	end = m.fsm.Instant() + 1000
-	m.submit(phraseOf(t, table, "set k v pxat", end))
+	m.submit(requestWithNumber(t, table, "set k v pxat", end))
 	m.clock.Advance(time.Second)
 	if got := list(m); got != "*1\r\n$1\r\nk\r\n" {
 		t.Errorf("the master hides a key whose removal is not committed: %q", got)
@@ -267,10 +267,10 @@ func TestKeysOmitsKeysHiddenAsExpired(t *testing.T) {
 }
 
 // requestWithNumber returns the request for a command line with n appended as the last argument.
-func phraseOf(tb testing.TB, table *command.Table, words string, n int64) command.Request {
+func requestWithNumber(tb testing.TB, table *command.Table, line string, n int64) command.Request {
 	tb.Helper()
 	var args [][]byte
-	for _, w := range append(strings.Fields(words), fmt.Sprint(n)) {
+	for _, w := range append(strings.Fields(line), fmt.Sprint(n)) {
 		args = append(args, []byte(w))
 	}
 	spec, err := table.Lookup(args)

@@ -56,9 +56,9 @@ var (
 type proposalID struct{ process, seq uint64 }
 
 // entryHeader holds the fields shared by all units of an entry.
-type entryHead struct {
+type entryHeader struct {
 	level            uint64
-	stamp            int64 // cluster time, ms
+	timestamp        int64 // cluster time, ms
 	seed             uint64
 	proposal         proposalID
 	users            []string // ACL users of the entry's commands
@@ -75,12 +75,12 @@ type establishment struct {
 }
 
 // unitPayload holds the payloads of all units other than plain commands, to keep unit small.
-type rare struct {
+type unitPayload struct {
 	watch     []command.Watched
 	queue     []command.Call
-	whole     *command.Exec // the transaction including its reads; set only on the proposing node
-	victims   []store.ExpiredKey
-	evictees  []store.EvictedKey
+	full      *command.Exec // the transaction including its reads; set only on the proposing node
+	expired   []store.ExpiredKey
+	evicted   []store.EvictedKey
 	establish establishment
 	member    store.Member
 	settings  store.Settings
@@ -95,7 +95,7 @@ type unit struct {
 	skipped bool         // see unitSkipped
 	offset  int32        // position of the unit's first byte in the entry
 	cmd     command.Call // for unitCommand and unitWait
-	*rare
+	*unitPayload
 }
 
 // isRequest reports whether the unit is a client request. Requests come last in an entry.
@@ -104,16 +104,16 @@ func (u *unit) isRequest() bool {
 }
 
 // maxUserVarint is the maximum encoded size of a user number or a user name's length.
-const sizeOfNumber = 2
+const maxUserVarint = 2
 
 // maxHeaderSize is the maximum encoded size of an entry header, excluding user names.
-const headSize = 1 + 5*binary.MaxVarintLen64 + 16 + 2*sizeOfNumber
+const maxHeaderSize = 1 + 5*binary.MaxVarintLen64 + 16 + 2*maxUserVarint
 
 // SizeOf returns the size in bytes of a log entry containing only r, for comparison with
 // max-entry-bytes. It overestimates by at most 100 bytes and costs a few nanoseconds per argument.
 // A read is not logged, so its size is that of an empty entry. Reads inside a transaction are
 // counted although the entry omits them.
-func SizeOf(r *command.Request) int { return headSize + len(r.User) + unitSize(r) }
+func SizeOf(r *command.Request) int { return maxHeaderSize + len(r.User) + unitSize(r) }
 
 // unitSize returns the encoded size of r, or 0 for a read. Reads inside a transaction are counted.
 func unitSize(r *command.Request) int {
@@ -142,12 +142,12 @@ func callSize(c *command.Call) int {
 }
 
 // isLogged reports whether a queued command of a transaction is written to the log.
-func carries(q *command.Call) bool { return q.Spec.Do.Route != command.RouteRead }
+func isLogged(q *command.Call) bool { return q.Spec.Do.Route != command.RouteRead }
 
 // countLogged returns the number of commands in x that are written to the log.
-func carried(x *command.Exec) (n int) {
+func countLogged(x *command.Exec) (n int) {
 	for i := range x.Queue {
-		if carries(&x.Queue[i]) {
+		if isLogged(&x.Queue[i]) {
 			n++
 		}
 	}
@@ -168,10 +168,10 @@ func execSize(x *command.Exec) int {
 }
 
 // appendHeader appends the header of an entry with the given number of units.
-func appendHead(dst []byte, h entryHead, units int) []byte {
+func appendHeader(dst []byte, h entryHeader, units int) []byte {
 	dst = append(dst, entryFormat)
 	dst = binary.AppendUvarint(dst, h.level)
-	dst = appendInt(dst, h.stamp)
+	dst = appendInt(dst, h.timestamp)
 	dst = binary.LittleEndian.AppendUint64(dst, h.seed)
 	dst = binary.LittleEndian.AppendUint64(dst, h.proposal.process)
 	dst = binary.AppendUvarint(dst, h.proposal.seq)
@@ -183,7 +183,7 @@ func appendHead(dst []byte, h entryHead, units int) []byte {
 }
 
 // appendRequest appends r as one unit. r must not be a read, and h must already list its users.
-func appendRequest(dst []byte, r *command.Request, h *entryHead) []byte {
+func appendRequest(dst []byte, r *command.Request, h *entryHeader) []byte {
 	if r.MayWait() {
 		return appendCall(appendWait(dst, unitWait, r.Wait), &r.Call, h)
 	}
@@ -193,9 +193,9 @@ func appendRequest(dst []byte, r *command.Request, h *entryHead) []byte {
 	}
 	dst = append(dst, byte(unitExec))
 	dst = appendWatch(dst, r.Exec.Watch)
-	dst = binary.AppendUvarint(dst, uint64(carried(r.Exec)))
+	dst = binary.AppendUvarint(dst, uint64(countLogged(r.Exec)))
 	for i := range r.Exec.Queue {
-		if q := &r.Exec.Queue[i]; carries(q) {
+		if q := &r.Exec.Queue[i]; isLogged(q) {
 			dst = appendCall(dst, q, h)
 		}
 	}
@@ -206,7 +206,7 @@ func appendRequest(dst []byte, r *command.Request, h *entryHead) []byte {
 const noUser = 0
 
 // addUsers adds the users of r that the header does not list yet.
-func (h *entryHead) addUsers(r *command.Request) {
+func (h *entryHeader) addUsers(r *command.Request) {
 	h.addUser(r.User)
 	if r.Exec != nil {
 		for i := range r.Exec.Queue {
@@ -215,15 +215,15 @@ func (h *entryHead) addUsers(r *command.Request) {
 	}
 }
 
-func (h *entryHead) addUser(name string) {
-	if numberOf(name, h.users) == noUser && name != "" {
+func (h *entryHeader) addUser(name string) {
+	if userNumber(name, h.users) == noUser && name != "" {
 		h.users = append(h.users, name)
 	}
 }
 
 // userNumber returns the 1-based position of name in users, or noUser. It searches backward because
 // the most recently added user is the most likely match.
-func numberOf(name string, users []string) uint64 {
+func userNumber(name string, users []string) uint64 {
 	for i := len(users); i > 0; i-- {
 		if users[i-1] == name {
 			return uint64(i)
@@ -240,10 +240,10 @@ const (
 
 // appendCall appends a command. Args[0] is not logged: the decoder derives it from the canonical
 // name, so that the result cannot depend on how the client spelled the command.
-func appendCall(dst []byte, c *command.Call, h *entryHead) []byte {
+func appendCall(dst []byte, c *command.Call, h *entryHeader) []byte {
 	dst = codec.AppendBytes(dst, c.Spec.FullName())
 	dst = appendInt(dst, c.DB)
-	user := numberOf(c.User, h.users) << 2
+	user := userNumber(c.User, h.users) << 2
 	if c.Short || h.noMemory && c.User != "" || (h.noMemory || h.noDisk) && c.Spec.Do.Script != nil {
 		user |= callShort
 	}
@@ -275,11 +275,11 @@ func appendWatch(dst []byte, watch []command.Watched) []byte {
 	return dst
 }
 
-func appendTick(dst []byte, victims []store.ExpiredKey) []byte {
+func appendTick(dst []byte, keys []store.ExpiredKey) []byte {
 	dst = append(dst, byte(unitTick))
-	dst = binary.AppendUvarint(dst, uint64(len(victims)))
-	for i := range victims {
-		v := &victims[i]
+	dst = binary.AppendUvarint(dst, uint64(len(keys)))
+	for i := range keys {
+		v := &keys[i]
 		dst = appendInt(dst, v.DB)
 		dst = codec.AppendBytes(dst, v.Key)
 		dst = appendInt(dst, v.Deadline)
@@ -302,7 +302,7 @@ func appendEviction(dst []byte, keys []store.EvictedKey) []byte {
 const tickOverhead = 1 + binary.MaxVarintLen64
 
 // expiredKeySize returns the exact encoded size of v.
-func victimSize(v *store.ExpiredKey) int {
+func expiredKeySize(v *store.ExpiredKey) int {
 	return codec.Len(uint64(v.DB)) + codec.BytesLen(len(v.Key)) + codec.Len(uint64(v.Deadline))
 }
 
@@ -319,38 +319,38 @@ func appendEstablish(dst []byte, e establishment) []byte {
 // decode. It is not safe for concurrent use.
 type entryDecoder struct {
 	lookup  func(name string) *command.Spec
-	names   map[string]known  // caches lookup, so that known names cost no allocation
-	users   map[string]string // interned user names
-	callers []string          // users of the current entry
+	names   map[string]cachedSpec // caches lookup, so that known names cost no allocation
+	users   map[string]string     // interned user names
+	callers []string              // users of the current entry
 	units   []unit
 	args    [][]byte // arena for all argument lists
 }
 
 // cachedSpec is a command spec with its Args[0].
-type known struct {
+type cachedSpec struct {
 	spec *command.Spec
-	word []byte
+	name []byte
 }
 
 // maxArena is the largest arena capacity retained between entries.
 const maxArena = 1 << 16
 
 func newEntryDecoder(lookup func(name string) *command.Spec) *entryDecoder {
-	return &entryDecoder{lookup: lookup, names: map[string]known{}, users: map[string]string{}}
+	return &entryDecoder{lookup: lookup, names: map[string]cachedSpec{}, users: map[string]string{}}
 }
 
 // decode decodes an entry. The units alias both the decoder and data. An error wraps ErrNewerEntry
 // or ErrBadEntry.
-func (x *entryDecoder) decode(data []byte) (entryHead, []unit, error) {
+func (x *entryDecoder) decode(data []byte) (entryHeader, []unit, error) {
 	x.release()
 	d := decode(data)
-	level, err := d.release()
+	level, err := d.version()
 	if err != nil {
-		return entryHead{}, nil, err
+		return entryHeader{}, nil, err
 	}
-	h := entryHead{level: level, stamp: d.Int64(), seed: d.Fixed64()}
+	h := entryHeader{level: level, timestamp: d.Int64(), seed: d.Fixed64()}
 	h.proposal = proposalID{process: d.Fixed64(), seq: d.Uvarint()}
-	if h.stamp < 0 {
+	if h.timestamp < 0 {
 		d.Fail()
 	}
 	x.readUsers(&d)
@@ -360,21 +360,21 @@ func (x *entryDecoder) decode(data []byte) (entryHead, []unit, error) {
 		u, err := x.unit(&d)
 		u.offset = int32(offset)
 		if err != nil {
-			return entryHead{}, nil, err
+			return entryHeader{}, nil, err
 		}
 		if !u.allowed(h.level) || u.skipped && !u.isRequest() {
-			return entryHead{}, nil, ErrBadEntry
+			return entryHeader{}, nil, ErrBadEntry
 		}
 		x.units = append(x.units, u)
 	}
 	if !d.Done() {
-		return entryHead{}, nil, ErrBadEntry
+		return entryHeader{}, nil, ErrBadEntry
 	}
 	return h, x.units, nil
 }
 
 // maxCachedUsers limits the number of interned user names.
-const maxKnownUsers = 1024
+const maxCachedUsers = 1024
 
 func (x *entryDecoder) readUsers(d *decoder) {
 	n := d.Count()
@@ -384,13 +384,13 @@ func (x *entryDecoder) readUsers(d *decoder) {
 	}
 	for range n {
 		b := d.Bytes()
-		if len(b) == 0 || len(b) > acl.MaxName || numberOf(string(b), x.callers) != noUser {
+		if len(b) == 0 || len(b) > acl.MaxName || userNumber(string(b), x.callers) != noUser {
 			d.Fail()
 			return
 		}
 		name, known := x.users[string(b)]
 		if !known {
-			if len(x.users) >= maxKnownUsers {
+			if len(x.users) >= maxCachedUsers {
 				clear(x.users)
 			}
 			name = string(b)
@@ -402,14 +402,14 @@ func (x *entryDecoder) readUsers(d *decoder) {
 
 // allowed reports whether an entry of the given level can contain the unit.
 func (u *unit) allowed(level uint64) bool {
-	refused := func(c command.Call) bool { return !c.Spec.Do.Logged() || c.Spec.Level > int(level) }
+	invalid := func(c command.Call) bool { return !c.Spec.Do.Logged() || c.Spec.Level > int(level) }
 	switch u.kind {
 	case unitWait:
-		return u.cmd.Spec.Do.Wait != nil && !refused(u.cmd)
+		return u.cmd.Spec.Do.Wait != nil && !invalid(u.cmd)
 	case unitCommand:
-		return !refused(u.cmd)
+		return !invalid(u.cmd)
 	case unitExec:
-		return !slices.ContainsFunc(u.queue, refused)
+		return !slices.ContainsFunc(u.queue, invalid)
 	default:
 		return true
 	}
@@ -419,12 +419,12 @@ func (u *unit) allowed(level uint64) bool {
 // nil or an error that wraps ErrNewerEntry, ErrObsolete or ErrBadEntry.
 func CheckEntry(data []byte) error {
 	d := decode(data)
-	_, err := d.release()
+	_, err := d.version()
 	return err
 }
 
 // version reads and checks the format and apply level at the start of an entry.
-func (d *decoder) release() (level uint64, err error) {
+func (d *decoder) version() (level uint64, err error) {
 	switch format := d.Byte(); {
 	case d.Bad || format == 0:
 		return 0, ErrBadEntry
@@ -464,12 +464,12 @@ func (x *entryDecoder) unit(d *decoder) (unit, error) {
 		u.cmd, err = x.call(d)
 		return u, err
 	}
-	u.rare = &rare{}
+	u.unitPayload = &unitPayload{}
 	switch u.kind {
 	case unitExec:
-		return u, x.exec(d, u.rare)
+		return u, x.exec(d, u.unitPayload)
 	case unitTick:
-		u.victims = d.victims()
+		u.expired = d.expiredKeys()
 	case unitEstablish:
 		u.establish = establishment{node: d.Text(), clusterID: d.Text()}
 		u.establish.hashSeed = [2]uint64{d.Fixed64(), d.Fixed64()}
@@ -479,7 +479,7 @@ func (x *entryDecoder) unit(d *decoder) (unit, error) {
 	case unitSettings:
 		u.settings = d.settings()
 	case unitEviction:
-		u.evictees = d.evictees()
+		u.evicted = d.evictedKeys()
 	case unitLevel:
 	case unitHealth:
 		u.health = d.health()
@@ -507,7 +507,7 @@ func (x *entryDecoder) wait(d *decoder, u *unit) (err error) {
 	return err
 }
 
-func (x *entryDecoder) exec(d *decoder, r *rare) error {
+func (x *entryDecoder) exec(d *decoder, r *unitPayload) error {
 	for range d.Count() {
 		r.watch = append(r.watch, command.Watched{DB: d.db(), Key: d.Bytes(), Version: d.Uvarint()})
 		if d.Bad {
@@ -545,7 +545,7 @@ func (x *entryDecoder) call(d *decoder) (command.Call, error) {
 	}
 	c.Spec = k.spec
 	from := len(x.args)
-	x.args = append(x.args, k.word)
+	x.args = append(x.args, k.name)
 	for range n {
 		x.args = append(x.args, d.Bytes())
 		if d.Bad {
@@ -557,26 +557,26 @@ func (x *entryDecoder) call(d *decoder) (command.Call, error) {
 }
 
 // find returns the command with the given canonical name, which must be applicable.
-func (x *entryDecoder) find(name []byte) (known, error) {
+func (x *entryDecoder) find(name []byte) (cachedSpec, error) {
 	if k, ok := x.names[string(name)]; ok {
 		return k, nil
 	}
 	spec := x.lookup(string(name))
-	if !runs(spec) || spec.FullName() != string(name) {
-		return known{}, fmt.Errorf("%w: unknown command %.64q", ErrNewerEntry, name)
+	if !isApplicable(spec) || spec.FullName() != string(name) {
+		return cachedSpec{}, fmt.Errorf("%w: unknown command %.64q", ErrNewerEntry, name)
 	}
-	k := known{spec: spec, word: firstWord(name)}
+	k := cachedSpec{spec: spec, name: baseName(name)}
 	x.names[string(name)] = k
 	return k, nil
 }
 
 // isApplicable reports whether the FSM can execute the command.
-func runs(spec *command.Spec) bool {
+func isApplicable(spec *command.Spec) bool {
 	return spec != nil && (spec.Do.Logged() || spec.Do.Route == command.RouteRead)
 }
 
 // baseName returns a copy of a canonical name without its "|subcommand" suffix.
-func firstWord(name []byte) []byte {
+func baseName(name []byte) []byte {
 	for i, c := range name {
 		if c == '|' {
 			return append([]byte(nil), name[:i]...)

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-func words(w ...string) [][]byte {
+func byteArgs(w ...string) [][]byte {
 	var args [][]byte
 	for _, s := range w {
 		args = append(args, []byte(s))
@@ -21,15 +21,15 @@ func words(w ...string) [][]byte {
 // sampleRequests returns requests of every shape that an entry can hold.
 func sampleRequests() []command.Request {
 	return []command.Request{
-		{Call: command.Call{Spec: SpecSet, DB: 3, Args: words("SeT", "key", "")}},
-		{Call: command.Call{Spec: SpecSet, Args: words("set", strings.Repeat("k", 300), strings.Repeat("v", 70000))}},
-		{Call: command.Call{Spec: SpecDel, DB: 15, Args: words("DEL", "\x00\xff")}},
+		{Call: command.Call{Spec: SpecSet, DB: 3, Args: byteArgs("SeT", "key", "")}},
+		{Call: command.Call{Spec: SpecSet, Args: byteArgs("set", strings.Repeat("k", 300), strings.Repeat("v", 70000))}},
+		{Call: command.Call{Spec: SpecDel, DB: 15, Args: byteArgs("DEL", "\x00\xff")}},
 		{Call: command.Call{Spec: SpecExec}, Exec: &command.Exec{}},
 		{Call: command.Call{Spec: SpecExec}, Exec: &command.Exec{
 			Watch: []command.Watched{{DB: 2, Key: []byte("w"), Version: 1 << 60}, {Key: []byte{}}},
 			Queue: []command.Call{
-				{Spec: SpecGet, DB: 1, Args: words("GET", "k")},
-				{Spec: SpecIncr, Args: words("incr", "n")},
+				{Spec: SpecGet, DB: 1, Args: byteArgs("GET", "k")},
+				{Spec: SpecIncr, Args: byteArgs("incr", "n")},
 			},
 		}},
 	}
@@ -38,9 +38,9 @@ func sampleRequests() []command.Request {
 // sampleEntry returns an entry with a unit of every kind.
 func sampleEntry() []byte {
 	const own = 8 // units that are not requests
-	h := entryHead{level: Level, stamp: 1_700_000_000_000, seed: 1 << 63, proposal: proposalID{process: 7, seq: 300}}
+	h := entryHeader{level: Level, timestamp: 1_700_000_000_000, seed: 1 << 63, proposal: proposalID{process: 7, seq: 300}}
 	reqs := append(sampleRequests(), command.Request{
-		Call: command.Call{Spec: SpecTake, DB: 1, User: "app", Args: words("take", "k")},
+		Call: command.Call{Spec: SpecTake, DB: 1, User: "app", Args: byteArgs("take", "k")},
 		Wait: store.WaitID{Process: 7, Seq: 1 << 40},
 	})
 	reqs[0].User, reqs[1].User, reqs[2].User = "app", "admin", "app"
@@ -48,7 +48,7 @@ func sampleEntry() []byte {
 	for i := range reqs {
 		h.addUsers(&reqs[i])
 	}
-	data := appendHead(nil, h, len(reqs)+own)
+	data := appendHeader(nil, h, len(reqs)+own)
 	data = appendTick(data, []store.ExpiredKey{{DB: 1, Key: "k", Deadline: 5}, {Key: "", Deadline: 1 << 40}})
 	data = appendEstablish(data, establishment{
 		node: "n1", clusterID: "c", hashSeed: [2]uint64{1, 2}, settings: store.Settings{Databases: 16, MaxEntryBytes: 1},
@@ -69,8 +69,8 @@ func sampleEntry() []byte {
 }
 
 // encodeUnits re-encodes a decoded entry.
-func encodeUnits(h entryHead, units []unit) []byte {
-	dst := appendHead(nil, h, len(units))
+func encodeUnits(h entryHeader, units []unit) []byte {
+	dst := appendHeader(nil, h, len(units))
 	for i := range units {
 		at := len(dst)
 		switch u := &units[i]; u.kind {
@@ -83,7 +83,7 @@ func encodeUnits(h entryHead, units []unit) []byte {
 				dst = appendCall(dst, &u.queue[k], &h)
 			}
 		case unitTick:
-			dst = appendTick(dst, u.victims)
+			dst = appendTick(dst, u.expired)
 		case unitEstablish:
 			dst = appendEstablish(dst, u.establish)
 		case unitMember:
@@ -91,7 +91,7 @@ func encodeUnits(h entryHead, units []unit) []byte {
 		case unitSettings:
 			dst = appendSettings(append(dst, byte(unitSettings)), u.settings)
 		case unitEviction:
-			dst = appendEviction(dst, u.evictees)
+			dst = appendEviction(dst, u.evicted)
 		case unitLevel:
 			dst = append(dst, byte(unitLevel))
 		case unitWait:
@@ -116,7 +116,7 @@ func TestEntryRoundTrip(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if h.stamp != 1_700_000_000_000 || h.seed != 1<<63 || h.proposal != (proposalID{7, 300}) || len(units) < 10 {
+		if h.timestamp != 1_700_000_000_000 || h.seed != 1<<63 || h.proposal != (proposalID{7, 300}) || len(units) < 10 {
 			t.Fatalf("header %+v, %d units", h, len(units))
 		}
 		if !bytes.Equal(encodeUnits(h, units), data) {
@@ -129,13 +129,13 @@ func TestEntryRoundTrip(t *testing.T) {
 func TestSizeOfBoundsTheEntry(t *testing.T) {
 	for i, r := range sampleRequests() {
 		r.User = strings.Repeat("u", 10*i)
-		h := entryHead{level: Level, stamp: 1 << 62, seed: 1, proposal: proposalID{1, 1 << 63}}
+		h := entryHeader{level: Level, timestamp: 1 << 62, seed: 1, proposal: proposalID{1, 1 << 63}}
 		h.addUsers(&r)
-		data := appendRequest(appendHead(nil, h, 1024), &r, &h)
+		data := appendRequest(appendHeader(nil, h, 1024), &r, &h)
 		if size := SizeOf(&r); size < len(data) || size > len(data)+100 {
 			t.Errorf("request %d: size %d, encoded %d", i, size, len(data))
 		}
-		if n := len(appendRequest(nil, &r, &entryHead{level: firstLevel})); n > unitSize(&r) || r.Exec == nil && n != unitSize(&r) {
+		if n := len(appendRequest(nil, &r, &entryHeader{level: firstLevel})); n > unitSize(&r) || r.Exec == nil && n != unitSize(&r) {
 			t.Errorf("request %d: unit size %d, encoded %d", i, unitSize(&r), n)
 		}
 	}
@@ -162,7 +162,7 @@ func TestTruncatedEntryIsRejected(t *testing.T) {
 func TestHugeCountsAllocateNothing(t *testing.T) {
 	x := newEntryDecoder(Lookup)
 	huge := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}
-	head := appendHead(nil, entryHead{level: 1}, 1)
+	head := appendHeader(nil, entryHeader{level: 1}, 1)
 	for name, unit := range map[string][]byte{
 		"units":   nil,
 		"tick":    append([]byte{byte(unitTick)}, huge...),
@@ -212,7 +212,7 @@ func TestReleaseDropsReferencesToEntry(t *testing.T) {
 		}
 	}
 	for _, u := range x.units[:cap(x.units)] {
-		if u.kind != 0 || u.rare != nil || u.cmd.Args != nil {
+		if u.kind != 0 || u.unitPayload != nil || u.cmd.Args != nil {
 			t.Fatal("a unit is still referenced")
 		}
 	}

@@ -21,7 +21,7 @@ const (
 )
 
 // evictionProgress tracks how close eviction has brought the data set to maxmemory.
-type shrinking struct {
+type evictionProgress struct {
 	limit  int64 // maxmemory
 	excess int64 // smallest excess over limit seen so far, in bytes
 }
@@ -31,15 +31,15 @@ type shrinking struct {
 // minutes. If it comes from growth, requests wait, because writes could outpace eviction.
 func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 	if f.establishes() {
-		p.shrinks = shrinking{}
+		p.eviction = evictionProgress{}
 		return nil // the state may still lack entries from the previous master
 	}
 	if p.evicting() {
 		return nil // the same keys would be chosen again
 	}
 	st := p.cfg.FSM.cfg.Store
-	if limit := st.MaxMemory(); limit != p.shrinks.limit {
-		p.shrinks = shrinking{limit: limit, excess: math.MaxInt64}
+	if limit := st.MaxMemory(); limit != p.eviction.limit {
+		p.eviction = evictionProgress{limit: limit, excess: math.MaxInt64}
 	}
 	var keys []store.EvictedKey
 	var size, excess int64
@@ -47,11 +47,11 @@ func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 		excess = p.evictor.Excess()
 		keys, size = p.evictor.Choose(p.cfg.FSM.Instant(), excess, maxEvicted, p.cfg.Samples())
 	}
-	p.shrinks.excess = min(p.shrinks.excess, excess)
+	p.eviction.excess = min(p.eviction.excess, excess)
 	p.mu.Lock()
 	f.sched.evicts = len(keys) > 0
 	p.mu.evict = f.sched.evicts && size < excess
-	p.mu.behind = p.mu.evict && excess-size > p.shrinks.excess
+	p.mu.evictBehind = p.mu.evict && excess-size > p.eviction.excess
 	p.mu.Unlock()
 	return keys
 }
@@ -60,16 +60,16 @@ func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 func (p *Proposer) evicting() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.mu.flying, func(f *proposal) bool { return f.sched.evicts })
+	return slices.ContainsFunc(p.mu.inFlight, func(f *proposal) bool { return f.sched.evicts })
 }
 
 // requestEviction triggers any necessary eviction even if no writes arrive.
-func (p *Proposer) relieve() {
+func (p *Proposer) requestEviction() {
 	if p.cfg.FSM.cfg.Store.Pressure() != store.MustEvict {
 		return
 	}
 	p.mu.Lock()
-	p.mu.evict = p.mu.evict || p.takesLocked()
+	p.mu.evict = p.mu.evict || p.acceptsLocked()
 	p.mu.Unlock()
-	p.hint()
+	p.notify()
 }

@@ -17,18 +17,18 @@ import (
 )
 
 // newLimited returns a master with the given maxmemory settings.
-func newLimited(t *testing.T, policy string, most int64) *rig {
+func newLimited(t *testing.T, policy string, limit int64) *rig {
 	t.Helper()
 	r := newMaster(t)
 	r.loop.Keep()
-	r.limit(policy, most)
+	r.limit(policy, limit)
 	return r
 }
 
-func (r *rig) limit(policy string, most int64) {
+func (r *rig) limit(policy string, limit int64) {
 	r.t.Helper()
 	s := settings
-	s.MaxMemory, s.Policy = most, policy
+	s.MaxMemory, s.Policy = limit, policy
 	if err := r.prop.PutSettings(r.t.Context(), s); err != nil {
 		r.t.Fatal(err)
 	}
@@ -38,8 +38,8 @@ func (r *rig) limit(policy string, most int64) {
 // value size, and followers evict the same keys.
 func TestWritesEvictToMakeSpace(t *testing.T) {
 	testkit.NoRace(t)
-	const most = 4 << 20
-	r := newLimited(t, "allkeys-lru", most)
+	const limit = 4 << 20
+	r := newLimited(t, "allkeys-lru", limit)
 	for i := range 300 {
 		size, n := 300, 100
 		if i%50 == 49 {
@@ -50,7 +50,7 @@ func TestWritesEvictToMakeSpace(t *testing.T) {
 			reqs = append(reqs, set(fmt.Sprint("k", i, ".", k), strings.Repeat("v", size)))
 		}
 		r.submit(reqs...)
-		if used, slack := r.store.Used(), 2*int64(n*(size+300)); used > most+slack {
+		if used, slack := r.store.Used(), 2*int64(n*(size+300)); used > limit+slack {
 			t.Fatalf("after %d batches, keys use %d bytes", i+1, used)
 		}
 	}
@@ -72,8 +72,8 @@ func TestWritesEvictToMakeSpace(t *testing.T) {
 // After a value that displaces more keys than one entry can evict, requests wait until there is
 // space again. The first request is already in flight by the time that is known.
 func TestRequestsWaitForEvictions(t *testing.T) {
-	const most = 8 << 20
-	r := newLimited(t, "allkeys-random", most)
+	const limit = 8 << 20
+	r := newLimited(t, "allkeys-random", limit)
 	for i := range 40 {
 		var reqs []command.Request
 		for k := range 1000 {
@@ -84,13 +84,13 @@ func TestRequestsWaitForEvictions(t *testing.T) {
 	r.submit(set("large", strings.Repeat("v", 6<<20)))
 	r.submit(set("first", "v"))
 	r.submit(set("second", "v"))
-	if used := r.store.Used(); used > most+1000 {
+	if used := r.store.Used(); used > limit+1000 {
 		t.Errorf("keys use %d bytes when the second request completes", used)
 	}
 }
 
 // shrink fills the store and lowers maxmemory to a tenth of the data size.
-func (r *rig) shrink() (most int64) {
+func (r *rig) shrink() (limit int64) {
 	r.t.Helper()
 	for i := range 40 {
 		var reqs []command.Request
@@ -99,9 +99,9 @@ func (r *rig) shrink() (most int64) {
 		}
 		r.submit(reqs...)
 	}
-	most = r.store.Used() / 10
-	r.limit("allkeys-lru", most)
-	return most
+	limit = r.store.Used() / 10
+	r.limit("allkeys-lru", limit)
+	return limit
 }
 
 // Requests are not held up while the data set shrinks to a new limit, which can take a long time.
@@ -132,19 +132,19 @@ func TestRequestsProceedAfterLoweringMaxmemory(t *testing.T) {
 // A pause, such as for a handover, does not wait until the data set has shrunk.
 func TestPauseDoesNotWaitForEvictions(t *testing.T) {
 	r := newLimited(t, "", 0)
-	most := r.shrink()
+	limit := r.shrink()
 	r.loop.Hold()
 	first := r.send(set("first", "v"))
 	eventually(t, "an entry is in flight", func() bool { return r.loop.Waiting() == 1 })
 	paused := make(chan error, 1)
 	go func() { paused <- r.prop.Pause(t.Context()) }()
-	eventually(t, "the Proposer rejects new work", r.refuses)
+	eventually(t, "the Proposer rejects new work", r.rejects)
 	r.loop.Release()
 	if err := <-paused; err != nil {
 		t.Fatal(err)
 	}
 	waitDone(t, first)
-	if used := r.store.Used(); used <= most {
+	if used := r.store.Used(); used <= limit {
 		t.Errorf("the pause waited until keys used only %d bytes", used)
 	}
 }
@@ -183,17 +183,17 @@ func TestEvictionsAreNeverDeferred(t *testing.T) {
 	entry(3, raftfsm.Entry(wall, 1, set("evicted", "v")))
 	chosen, _ := store.NewEvictor(r.store, 1).Choose(wall, 1, 1, 1)
 	var reqs []command.Request
-	var victims []store.ExpiredKey
+	var expired []store.ExpiredKey
 	for i := range due {
 		reqs = append(reqs, setUntil(fmt.Sprint(i), wall+1))
-		victims = append(victims, store.ExpiredKey{Key: fmt.Sprint(i), Deadline: wall + 1})
+		expired = append(expired, store.ExpiredKey{Key: fmt.Sprint(i), Deadline: wall + 1})
 	}
 	index := uint64(4)
 	for chunk := range slices.Chunk(reqs, 10_000) {
 		entry(index, raftfsm.Entry(wall, 1, chunk...))
 		index++
 	}
-	entry(index, raftfsm.SweepEntry(wall+1, victims, chosen...))
+	entry(index, raftfsm.SweepEntry(wall+1, expired, chosen...))
 	if n := r.fsm.Stats(); n.Expired != due || n.Evicted != 1 {
 		t.Errorf("%d keys expired and %d were evicted", n.Expired, n.Evicted)
 	}
@@ -214,10 +214,10 @@ func TestIdleMasterEvicts(t *testing.T) {
 		cancel()
 		<-ended
 	}()
-	const most = 50_000
-	r.limit("allkeys-lfu", most)
-	eventually(t, "memory use is below the limit", func() bool { return r.store.Used() <= most })
-	if r.store.Used() < most-1000 {
+	const limit = 50_000
+	r.limit("allkeys-lfu", limit)
+	eventually(t, "memory use is below the limit", func() bool { return r.store.Used() <= limit })
+	if r.store.Used() < limit-1000 {
 		t.Errorf("only %d bytes are left", r.store.Used())
 	}
 }
@@ -227,7 +227,7 @@ func TestSnapshotPreservesMaxmemory(t *testing.T) {
 	if err := twin.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	if got := twin.settled; got.MaxMemory != 1000 || got.Policy != "allkeys-lru" || twin.fsm.Digest() != r.fsm.Digest() {
+	if got := twin.settings; got.MaxMemory != 1000 || got.Policy != "allkeys-lru" || twin.fsm.Digest() != r.fsm.Digest() {
 		t.Errorf("restored settings: %+v", got)
 	}
 }

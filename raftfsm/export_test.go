@@ -13,12 +13,12 @@ import (
 
 // Minimal commands for exercising the FSM. The real commands have their own tests.
 var (
-	SpecSet    = write("set", applySet)       // SET key value [PXAT time]
-	SpecDel    = write("del", applyDel)       // DEL key
-	SpecIncr   = write("incr", applyIncr)     // INCR key
-	SpecExpire = write("pexpireat", applyEnd) // PEXPIREAT key time
-	SpecRandom = write("random", applyRandom) // RANDOM key: sets key to a random number
-	SpecBoom   = write("boom", applyBoom)     // BOOM key: sets key, then panics
+	SpecSet    = write("set", applySet)          // SET key value [PXAT time]
+	SpecDel    = write("del", applyDel)          // DEL key
+	SpecIncr   = write("incr", applyIncr)        // INCR key
+	SpecExpire = write("pexpireat", applyExpire) // PEXPIREAT key time
+	SpecRandom = write("random", applyRandom)    // RANDOM key: sets key to a random number
+	SpecBoom   = write("boom", applyBoom)        // BOOM key: sets key, then panics
 	SpecSub    = container("config", write("put", applySet))
 	// FIELDS key time name …: sets hash fields that expire at time.
 	SpecFields = write("fields", applyFields)
@@ -51,11 +51,11 @@ func container(name string, sub ...*command.Spec) *command.Spec {
 }
 
 func applySet(tx *store.Tx, args [][]byte) resp.Value {
-	deadline := int64(0)
+	expireTime := int64(0)
 	if len(args) == 5 {
-		deadline, _ = strconv.ParseInt(string(args[4]), 10, 64)
+		expireTime, _ = strconv.ParseInt(string(args[4]), 10, 64)
 	}
-	tx.Set(args[1], store.StringValue(append([]byte{}, args[2]...)), deadline)
+	tx.Set(args[1], store.StringValue(append([]byte{}, args[2]...)), expireTime)
 	tx.Notify(store.ClassString, "set", args[1])
 	return resp.OK
 }
@@ -74,13 +74,13 @@ func applyIncr(tx *store.Tx, args [][]byte) resp.Value {
 	return resp.Int(n)
 }
 
-func applyEnd(tx *store.Tx, args [][]byte) resp.Value {
+func applyExpire(tx *store.Tx, args [][]byte) resp.Value {
 	e := tx.Find(args[1])
 	if e == nil {
 		return resp.Zero
 	}
-	deadline, _ := strconv.ParseInt(string(args[2]), 10, 64)
-	tx.SetDeadline(e, deadline)
+	expireTime, _ := strconv.ParseInt(string(args[2]), 10, 64)
+	tx.SetDeadline(e, expireTime)
 	return resp.One
 }
 
@@ -96,9 +96,9 @@ func applyFields(tx *store.Tx, args [][]byte) resp.Value {
 	if e != nil && e.Value().Type() == store.TypeHash {
 		h = tx.Hash(e)
 	}
-	deadline, _ := strconv.ParseInt(string(args[2]), 10, 64)
+	expireTime, _ := strconv.ParseInt(string(args[2]), 10, 64)
 	for _, name := range args[3:] {
-		h.Set(collection.Field{Name: name, Deadline: deadline})
+		h.Set(collection.Field{Name: name, Deadline: expireTime})
 	}
 	n := h.Len()
 	tx.Set(args[1], store.CollectionValue(store.TypeHash, h.Body()), store.KeepDeadline)
@@ -124,12 +124,12 @@ func readBoom(_ *store.Reader, args [][]byte) resp.Value {
 }
 
 // Entry encodes an entry of requests, as if proposed by another process.
-func Entry(stamp int64, seed uint64, reqs ...command.Request) []byte {
-	h := entryHead{level: 1, stamp: stamp, seed: seed}
+func Entry(timestamp int64, seed uint64, reqs ...command.Request) []byte {
+	h := entryHeader{level: 1, timestamp: timestamp, seed: seed}
 	for i := range reqs {
 		h.addUsers(&reqs[i])
 	}
-	data := appendHead(nil, h, len(reqs))
+	data := appendHeader(nil, h, len(reqs))
 	for i := range reqs {
 		data = appendRequest(data, &reqs[i], &h)
 	}
@@ -137,27 +137,27 @@ func Entry(stamp int64, seed uint64, reqs ...command.Request) []byte {
 }
 
 // TickEntry encodes an entry with one tick.
-func TickEntry(stamp int64, victims ...store.ExpiredKey) []byte {
-	return appendTick(appendHead(nil, entryHead{level: 1, stamp: stamp}, 1), victims)
+func TickEntry(timestamp int64, expired ...store.ExpiredKey) []byte {
+	return appendTick(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 1), expired)
 }
 
 // SweepEntry encodes an entry with a tick and an eviction.
-func SweepEntry(stamp int64, victims []store.ExpiredKey, keys ...store.EvictedKey) []byte {
-	return appendEviction(appendTick(appendHead(nil, entryHead{level: 1, stamp: stamp}, 2), victims), keys)
+func SweepEntry(timestamp int64, expired []store.ExpiredKey, keys ...store.EvictedKey) []byte {
+	return appendEviction(appendTick(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 2), expired), keys)
 }
 
 // EstablishEntry encodes an establishing entry.
-func EstablishEntry(stamp int64, clusterID string, s store.Settings) []byte {
-	return appendEstablish(appendHead(nil, entryHead{level: 1, stamp: stamp}, 1),
+func EstablishEntry(timestamp int64, clusterID string, s store.Settings) []byte {
+	return appendEstablish(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 1),
 		establishment{node: "n1", clusterID: clusterID, hashSeed: [2]uint64{1, 2}, settings: s})
 }
 
 // SnapshotAtLevel returns an empty snapshot as written by a release with the given apply level.
-func StreamOfLevel(level uint64) []byte {
+func SnapshotAtLevel(level uint64) []byte {
 	var buf bytes.Buffer
 	f := store.New(1).Freeze()
 	defer f.Release()
-	if _, err := writeStream(&buf, streamHead{level: level, databases: 1}, f); err != nil {
+	if _, err := writeSnapshot(&buf, snapshotHeader{level: level, databases: 1}, f); err != nil {
 		panic(err)
 	}
 	return buf.Bytes()
@@ -171,27 +171,27 @@ func WaitingTicks(p *Proposer) int {
 }
 
 // Crossed exposes Checkpoints.crossed.
-func Passes(c *Checkpoints, before, index uint64, used int64) bool {
-	return c.passes(before, index, func() int64 { return used })
+func Crossed(c *Checkpoints, before, index uint64, used int64) bool {
+	return c.crossed(before, index, func() int64 { return used })
 }
 
 // LevelOf returns the apply level of an entry.
 func LevelOf(entry []byte) uint64 {
 	d := decode(entry)
-	level, _ := d.release()
+	level, _ := d.version()
 	return level
 }
 
 // ExecEntry encodes an entry with a transaction of one command, even if the command is a read.
 func ExecEntry(c command.Call) []byte {
-	h := entryHead{level: 1, stamp: 1}
-	return appendCall(append(appendHead(nil, h, 1), byte(unitExec), 0, 1), &c, &h)
+	h := entryHeader{level: 1, timestamp: 1}
+	return appendCall(append(appendHeader(nil, h, 1), byte(unitExec), 0, 1), &c, &h)
 }
 
 // Export verifies the snapshot in r and writes its keys to w as an append-only file that Redis can
 // load. The output is complete only if Export returns nil.
 func Export(w io.Writer, r io.Reader) error {
-	return readStream(r, visitor{command: func(cmd []byte) error {
+	return readSnapshot(r, visitor{command: func(cmd []byte) error {
 		_, err := w.Write(cmd)
 		return err
 	}})

@@ -14,10 +14,10 @@ import (
 // preserve the fence (P1, P6).
 func TestFenceRejectsClientWrites(t *testing.T) {
 	r := newImportRig(t)
-	wantEndings(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
-	write, script := call(t, r.table, "set k v"), words(t, r.table, "eval", "return redis.pcall('set', 'k', 'other').err", "0")
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
+	write, script := call(t, r.table, "set k v"), newRequest(t, r.table, "eval", "return redis.pcall('set', 'k', 'other').err", "0")
 	write.User, script.User = "app", "app"
-	wantEndings(t, r.submit(write), ok)
+	wantOutcomes(t, r.submit(write), ok)
 	wait := call(t, r.table, "blpop q 0")
 	wait.Wait = store.WaitID{Process: 1, Seq: 1}
 	r.submit(wait)
@@ -26,25 +26,25 @@ func TestFenceRejectsClientWrites(t *testing.T) {
 		return r.request("", command.FenceSet(number, &store.Fence{Where: where}))
 	}
 	late := "-" + string(resp.ErrFenceMoved) + "\r\n"
-	wantEndings(t, r.submit(set(1, "b:1"), set(0, "b:1 b:2"), set(0, "")), late, ok, late)
+	wantOutcomes(t, r.submit(set(1, "b:1"), set(0, "b:1 b:2"), set(0, "")), late, ok, late)
 	if r.store.Waiting() != 0 {
 		t.Error("a waiter is still blocked on a fenced cluster")
 	}
-	got := endings(r.submit(write, script, transaction(nil, write)))
+	got := outcomes(r.submit(write, script, transaction(nil, write)))
 	for _, answer := range got {
 		if !strings.Contains(answer, "READONLY") || !strings.Contains(answer, "b:1, b:2") {
 			t.Errorf("got %q", answer)
 		}
 	}
-	twin := newProduct(t, r.table)
+	twin := newFSMWithTable(t, r.table)
 	if err := twin.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
 	if twin.fsm.Digest() != r.fsm.Digest() || *twin.store.Fence() != *r.store.Fence() {
 		t.Error("the restored fence differs")
 	}
-	wantEndings(t, r.submit(set(1, "")), ok)
-	wantEndings(t, r.submit(write), ok)
+	wantOutcomes(t, r.submit(set(1, "")), ok)
+	wantOutcomes(t, r.submit(write), ok)
 	r.replay(r.table)
 }
 
@@ -52,20 +52,20 @@ func TestFenceRejectsClientWrites(t *testing.T) {
 // fence, and a fence update issued earlier has no effect.
 func TestFencedClusterCanBecomeStandby(t *testing.T) {
 	r := newImportRig(t)
-	wantEndings(t, r.submit(r.step(1, "set k v")), ok)
-	wantEndings(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
+	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
 	follow := r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportCopying, Source: "b:1", Way: store.ImportStandby}))
-	wantEndings(t, r.submit(follow), "-"+string(resp.ErrImportFull)+"\r\n")
+	wantOutcomes(t, r.submit(follow), "-"+string(resp.ErrImportFull)+"\r\n")
 	fence := r.request("", command.FenceSet(0, &store.Fence{Where: "b:1"}))
-	wantEndings(t, r.submit(fence, follow), ok, ok)
-	wantEndings(t, r.submit(r.request("", command.FenceSet(1, &store.Fence{Where: "b:1"}))), "-"+string(resp.ErrFenceMoved)+"\r\n")
+	wantOutcomes(t, r.submit(fence, follow), ok, ok)
+	wantOutcomes(t, r.submit(r.request("", command.FenceSet(1, &store.Fence{Where: "b:1"}))), "-"+string(resp.ErrFenceMoved)+"\r\n")
 	write := call(t, r.table, "set k v")
 	write.User = "app"
-	wantEndings(t, r.submit(write), "-"+string(resp.StandbyOf("b:1"))+"\r\n")
+	wantOutcomes(t, r.submit(write), "-"+string(resp.StandbyOf("b:1"))+"\r\n")
 	if r.store.Fence().Stands() || r.value("k") != "v" {
 		t.Errorf("fenced: %v, k is %s", r.store.Fence().Stands(), r.value("k"))
 	}
-	wantEndings(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
-	wantEndings(t, r.submit(write), "-"+string(resp.Fenced("b:1"))+"\r\n") // no longer a standby
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
+	wantOutcomes(t, r.submit(write), "-"+string(resp.Fenced("b:1"))+"\r\n") // no longer a standby
 	r.replay(r.table)
 }

@@ -98,33 +98,33 @@ type Config struct {
 // FSM is the state machine. Raft calls Apply, Snapshot and Restore on one goroutine. All other
 // methods are safe for concurrent use.
 type FSM struct {
-	cfg     Config
-	flights *flights
-	time    *stamper
-	mark    mark
-	begun   atomic.Uint64 // index of the entry being applied, or of the last one applied
-	level   atomic.Uint64 // the cluster's apply level
-	stats   fsmStats
+	cfg       Config
+	proposals *proposalTable
+	time      *clusterClock
+	applied   watermark
+	applying  atomic.Uint64 // index of the entry being applied, or of the last one applied
+	level     atomic.Uint64 // the cluster's apply level
+	stats     fsmStats
 
 	reads struct{ expensive, frozen sync.Mutex } // see View and ViewFrozen
 
 	// The remaining fields are owned by Raft's FSM goroutine.
-	decoder *entryDecoder
-	applier *applier
-	stamp   int64  // highest timestamp applied; equals the store's
-	term    uint64 // term of the last applied entry
-	halted  error  // if set, no further entries are applied
+	decoder   *entryDecoder
+	applier   *applier
+	timestamp int64  // highest timestamp applied; equals the store's
+	term      uint64 // term of the last applied entry
+	halted    error  // if set, no further entries are applied
 
 	// onDenied is f.denied, bound once; nil without Config.Denied.
 	onDenied func(c *command.Call, why acl.Denial, object []byte)
 
 	// cur describes the entry being applied.
 	cur struct {
-		index   uint64
-		origin  int64 // connection that sent the current request
-		reader  int64 // origin if that request is Cached, otherwise 0
-		suspect bool  // a command in the entry panicked
-		due     bool  // an inline read saw an expired key whose removal is not committed yet
+		index      uint64
+		origin     int64 // connection that sent the current request
+		reader     int64 // origin if that request is Cached, otherwise 0
+		panicked   bool  // a command in the entry panicked
+		sawExpired bool  // an inline read saw an expired key whose removal is not committed yet
 	}
 }
 
@@ -136,10 +136,10 @@ func New(cfg Config) *FSM {
 		cfg.Guard = noGuard{}
 	}
 	f := &FSM{
-		cfg:     cfg,
-		flights: newFlights(),
-		time:    newStamper(cfg.Clock),
-		decoder: newEntryDecoder(cfg.Lookup),
+		cfg:       cfg,
+		proposals: newProposalTable(),
+		time:      newClusterClock(cfg.Clock),
+		decoder:   newEntryDecoder(cfg.Lookup),
 	}
 	f.applier = newApplier(cfg.Store, cfg.Lookup, f.panicked)
 	if cfg.Called != nil {
@@ -151,14 +151,14 @@ func New(cfg Config) *FSM {
 	sys := f.system()
 	f.level.Store(levelOf(&sys))
 	if sys.Stamp > 0 {
-		f.stamp = sys.Stamp
+		f.timestamp = sys.Stamp
 		f.time.applied(sys.Stamp)
 	}
-	f.settle(&sys)
+	f.reportSettings(&sys)
 	return f
 }
 
-func (f *FSM) settle(sys *store.System) {
+func (f *FSM) reportSettings(sys *store.System) {
 	if f.cfg.Settle != nil {
 		f.cfg.Settle(sys.Settings)
 	}
@@ -184,18 +184,18 @@ func (f *FSM) Apply(l *raft.Log) any {
 	if err != nil {
 		return f.halt(fmt.Errorf("log entry %d: %w", l.Index, err))
 	}
-	p := f.flights.claim(head.proposal)
+	p := f.proposals.claim(head.proposal)
 	if p != nil {
-		f.flights.claimed(p)
+		f.proposals.claimed(p)
 	}
-	f.cur.index, f.stamp = l.Index, max(f.stamp, head.stamp)
-	f.begun.Store(l.Index)
+	f.cur.index, f.timestamp = l.Index, max(f.timestamp, head.timestamp)
+	f.applying.Store(l.Index)
 	u := Update{Index: l.Index, Term: l.Term}
 	f.applier.begin(head.level)
 	f.run(&head, units, p, &u)
 	f.decoder.release()
-	f.checkpoint(f.mark.index.Load())
-	f.time.applied(f.stamp)
+	f.checkpoint(f.applied.index.Load())
+	f.time.applied(f.timestamp)
 	f.publish(p, &u)
 	return nil
 }
@@ -212,17 +212,17 @@ func (f *FSM) halt(err error) error {
 
 // run applies the units of one entry until its work budget is exhausted. If this process proposed
 // the entry, run also completes each request as it is applied and executes the inline reads.
-func (f *FSM) run(h *entryHead, units []unit, p *proposal, u *Update) {
+func (f *FSM) run(h *entryHeader, units []unit, p *proposal, u *Update) {
 	if len(units) == 0 { // still advance cluster time
-		f.cfg.Store.Update(f.stamp, h.seed, func(*store.Tx) {})
+		f.cfg.Store.Update(f.timestamp, h.seed, func(*store.Tx) {})
 	}
 	next := 0
-	step := func(whole *command.Exec) resp.Value {
-		if next%warmUnits == 0 {
-			f.applier.warm(units[next:min(next+warmUnits, len(units))], f.stamp)
+	step := func(full *command.Exec) resp.Value {
+		if next%prefetchUnits == 0 {
+			f.applier.prefetch(units[next:min(next+prefetchUnits, len(units))], f.timestamp)
 		}
-		if whole != nil {
-			units[next].whole = whole
+		if full != nil {
+			units[next].full = full
 		}
 		f.cfg.Guard.Executing(next)
 		reply := f.step(&units[next], h.seed+uint64(next), u)
@@ -240,18 +240,18 @@ func (f *FSM) run(h *entryHead, units []unit, p *proposal, u *Update) {
 		}
 	}
 	// Other nodes do not know opUnits, so they recognize the units that may be deferred by kind.
-	for next < len(units) && (!f.applier.full() || !units[next].isRequest()) {
+	for next < len(units) && (!f.applier.exhausted() || !units[next].isRequest()) {
 		step(nil)
 	}
 }
 
 // deliver applies and completes the requests of one part. If the entry's work budget runs out, it
 // truncates the part to the requests that were applied.
-func (f *FSM) deliver(p *proposal, t *part, step func(whole *command.Exec) resp.Value) {
+func (f *FSM) deliver(p *proposal, t *part, step func(full *command.Exec) resp.Value) {
 	f.cur.origin, f.applier.onDenied = t.batch.Origin, f.onDenied
 	for i := t.from; i < t.to; i++ {
-		if f.applier.full() {
-			t.to, t.stopped = i, true
+		if f.applier.exhausted() {
+			t.to, t.truncated = i, true
 			break
 		}
 		r := &t.batch.Requests[i]
@@ -259,15 +259,15 @@ func (f *FSM) deliver(p *proposal, t *part, step func(whole *command.Exec) resp.
 			f.cur.reader = f.cur.origin
 		}
 		if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
-			reply, due := f.applier.readBeside(&r.Call, f.stamp)
-			f.cur.due = f.cur.due || due
+			reply, due := f.applier.readInline(&r.Call, f.timestamp)
+			f.cur.sawExpired = f.cur.sawExpired || due
 			t.batch.End(i, command.Replied, reply)
 		} else {
 			before := f.applier.work
 			reply, outcome := step(r.Exec), command.Replied
 			r.Ran = f.applier.laps.End(f.applier.work - before)
 			t.held += reply.Memory()
-			if f.applier.full() {
+			if f.applier.exhausted() {
 				p.expensive = kindOf(r)
 			}
 			if reply.Kind() == resp.KindNone {
@@ -282,7 +282,7 @@ func (f *FSM) deliver(p *proposal, t *part, step func(whole *command.Exec) resp.
 // step applies one unit.
 func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	if x.skipped {
-		f.cfg.Store.Update(f.stamp, seed, func(*store.Tx) {}) // still advance cluster time
+		f.cfg.Store.Update(f.timestamp, seed, func(*store.Tx) {}) // still advance cluster time
 		return resp.Err(resp.ErrSkipped)
 	}
 	switch x.kind {
@@ -293,14 +293,14 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 		u.SystemChanged = true
 	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction:
 	}
-	reply, events := f.applier.applyUnit(x, f.stamp, seed)
+	reply, events := f.applier.applyUnit(x, f.timestamp, seed)
 	f.report(f.cur.origin, events)
 	switch waiting := f.cfg.Store.Waiting() > 0; {
 	// Writes are disabled, so the waiters would never be served.
 	case waiting && command.Barred(f.cfg.Store.Import(), f.cfg.Store.Fence()) != nil:
-		f.cfg.Store.Update(f.stamp, seed, func(tx *store.Tx) { f.applier.endWaits(tx, store.WaitID{}) })
+		f.cfg.Store.Update(f.timestamp, seed, func(tx *store.Tx) { f.applier.endWaits(tx, store.WaitID{}) })
 	case waiting:
-		f.report(0, f.applier.serve(events, f.stamp, seed))
+		f.report(0, f.applier.serve(events, f.timestamp, seed))
 	}
 	f.endWaits()
 	switch x.kind {
@@ -309,7 +309,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 		fallthrough // the first establishing entry carries the cluster's settings
 	case unitSettings:
 		sys := f.system()
-		f.settle(&sys)
+		f.reportSettings(&sys)
 	case unitLevel:
 		f.level.Store(uint64(f.applier.level))
 	case unitCommand, unitWait, unitEndWaits, unitExec, unitTick, unitEviction, unitMember, unitHealth:
@@ -353,23 +353,23 @@ func (f *FSM) resize() {
 // publish announces an applied entry to the Proposer's gate, the Sink, WaitApplied callers and the
 // Proposer, in that order, so that the Sink's changes are visible to anyone waiting for the entry.
 func (f *FSM) publish(p *proposal, u *Update) {
-	f.account()
+	f.updateStats()
 	if u.Establishing && p != nil {
 		f.time.established()
-		f.flights.opened(p, u.Term)
+		f.proposals.opened(p, u.Term)
 	}
 	f.term = u.Term
 	if f.cfg.Sink != nil {
 		f.cfg.Sink.Applied(*u)
 	}
-	f.mark.reach(u.Index)
+	f.applied.advance(u.Index)
 	if p != nil {
-		p.due, f.cur.due = f.cur.due, false
-		f.flights.applied(p)
+		p.sawExpired, f.cur.sawExpired = f.cur.sawExpired, false
+		f.proposals.applied(p)
 	}
 }
 
-func (f *FSM) account() {
+func (f *FSM) updateStats() {
 	f.stats.entries.Add(1)
 	f.stats.commands.Store(f.applier.counts.commands)
 	f.stats.reads.Store(f.applier.counts.reads)
@@ -405,23 +405,23 @@ func (f *FSM) recoverAccounting(c *command.Call) {
 // panicked counts and logs a panic in a command. The arguments are not logged.
 func (f *FSM) panicked(c *command.Call) {
 	f.stats.panics.Add(1)
-	f.cur.suspect = true
+	f.cur.panicked = true
 	f.cfg.Log.Error("command panicked and was rolled back", "cmd", c.Spec.FullName(), "location", crash.Place(), "index", f.cur.index)
 }
 
 // Applied returns the index of the last applied log entry, ignoring entries that Raft does not pass
 // to the FSM.
-func (f *FSM) Applied() uint64 { return f.mark.index.Load() }
+func (f *FSM) Applied() uint64 { return f.applied.index.Load() }
 
 // RepliedIndex returns an index that covers every reply this node has sent. Requests complete while
 // their entry is being applied, so it may be ahead of Applied.
-func (f *FSM) Answered() uint64 { return max(f.begun.Load(), f.mark.index.Load()) }
+func (f *FSM) Answered() uint64 { return max(f.applying.Load(), f.applied.index.Load()) }
 
 // WaitApplied blocks until the entry at index has been applied or ctx is done.
-func (f *FSM) WaitApplied(ctx context.Context, index uint64) error { return f.mark.wait(ctx, index) }
+func (f *FSM) WaitApplied(ctx context.Context, index uint64) error { return f.applied.wait(ctx, index) }
 
 // Now returns the current cluster time in ms, at which reads execute. It never decreases.
-func (f *FSM) Instant() int64 { return f.time.instant() }
+func (f *FSM) Instant() int64 { return f.time.now() }
 
 // View runs fn with a reader for database db at the current cluster time and returns the expired
 // keys that fn encountered; see store.Store.View.
@@ -430,12 +430,12 @@ func (f *FSM) Instant() int64 { return f.time.instant() }
 // their memory and how long a write waits for them. The cost of a read is not known in advance, so
 // fn first runs with a small budget and is rerun as an expensive read if it exceeds that.
 func (f *FSM) View(db int, fn func(r *store.Reader)) []store.ExpiredKey {
-	if victims, ok := f.cfg.Store.TryView(f.time.instant(), db, fn); ok {
-		return victims
+	if expired, ok := f.cfg.Store.TryView(f.time.now(), db, fn); ok {
+		return expired
 	}
 	f.reads.expensive.Lock()
 	defer f.reads.expensive.Unlock()
-	return f.cfg.Store.View(f.time.instant(), db, fn)
+	return f.cfg.Store.View(f.time.now(), db, fn)
 }
 
 // ViewFrozen runs fn with a view from Freeze. Calls run one at a time, because each may build a
@@ -457,7 +457,7 @@ func (f *FSM) Freeze() *store.Frozen {
 	if f.time.leading.Load() {
 		return view
 	}
-	return view.At(f.time.instant())
+	return view.At(f.time.now())
 }
 
 // Digest returns a checksum of the logical state. It is equal on nodes that applied the same
@@ -488,7 +488,7 @@ type Stats struct {
 
 // Stats returns the FSM's counters.
 func (f *FSM) Stats() Stats {
-	_, steps := f.time.figures()
+	_, steps := f.time.stats()
 	return Stats{
 		Steps:    steps,
 		Entries:  f.stats.entries.Load(),
@@ -505,19 +505,19 @@ func (f *FSM) Stats() Stats {
 type fsmStats struct{ entries, commands, reads, expired, evicted, panics, work atomic.Uint64 }
 
 // watermark is an applied index that can be waited on. It is safe for concurrent use.
-type mark struct {
+type watermark struct {
 	index atomic.Uint64
 	mu    sync.Mutex
-	waits map[*wait]struct{} // guarded by mu
+	waits map[*indexWaiter]struct{} // guarded by mu
 }
 
-type wait struct {
+type indexWaiter struct {
 	index uint64
 	done  chan struct{}
 }
 
 // advance sets the index and wakes the goroutines waiting for it.
-func (m *mark) reach(index uint64) {
+func (m *watermark) advance(index uint64) {
 	m.mu.Lock()
 	m.index.Store(index)
 	for w := range m.waits {
@@ -529,18 +529,18 @@ func (m *mark) reach(index uint64) {
 	m.mu.Unlock()
 }
 
-func (m *mark) wait(ctx context.Context, index uint64) error {
+func (m *watermark) wait(ctx context.Context, index uint64) error {
 	if m.index.Load() >= index {
 		return nil
 	}
-	w := &wait{index: index, done: make(chan struct{})}
+	w := &indexWaiter{index: index, done: make(chan struct{})}
 	m.mu.Lock()
 	if m.index.Load() >= index {
 		m.mu.Unlock()
 		return nil
 	}
 	if m.waits == nil {
-		m.waits = map[*wait]struct{}{}
+		m.waits = map[*indexWaiter]struct{}{}
 	}
 	m.waits[w] = struct{}{}
 	m.mu.Unlock()

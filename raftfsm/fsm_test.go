@@ -15,7 +15,7 @@ import (
 func TestBatchRunsInOrderWithInlineReads(t *testing.T) {
 	r := newMaster(t)
 	b := r.submit(get("k"), set("k", "1"), get("k"), incr("k"), get("k"), req(raftfsm.SpecDel, "k"), get("k"))
-	wantEndings(t, b, null, ok, "$1\r\n1\r\n", ":2\r\n", "$1\r\n2\r\n", ":1\r\n", null)
+	wantOutcomes(t, b, null, ok, "$1\r\n1\r\n", ":2\r\n", "$1\r\n2\r\n", ":1\r\n", null)
 	eventually(t, "all commands are counted", func() bool {
 		s := r.fsm.Stats()
 		return s.Commands == 3 && s.Reads == 4
@@ -25,7 +25,7 @@ func TestBatchRunsInOrderWithInlineReads(t *testing.T) {
 // A batch of reads is executed inline with an empty entry.
 func TestReadOnlyBatchCompletes(t *testing.T) {
 	r := newMaster(t)
-	wantEndings(t, r.submit(get("k"), req(raftfsm.SpecLen)), null, ":0\r\n")
+	wantOutcomes(t, r.submit(get("k"), req(raftfsm.SpecLen)), null, ":0\r\n")
 }
 
 // Nodes that apply the same entries have the same digest, even if commands use randomness or panic
@@ -66,14 +66,14 @@ func TestSameLogGivesSameDigest(t *testing.T) {
 func TestPanicIsContained(t *testing.T) {
 	r := newMaster(t)
 	internal := "-ERR internal error\r\n"
-	wantEndings(t, r.submit(set("k", "before"), req(raftfsm.SpecBoom, "k"), get("k"), req(raftfsm.SpecBad, "k"), incr("n")),
+	wantOutcomes(t, r.submit(set("k", "before"), req(raftfsm.SpecBoom, "k"), get("k"), req(raftfsm.SpecBad, "k"), incr("n")),
 		ok, internal, "$6\r\nbefore\r\n", internal, ":1\r\n")
-	wantEndings(t, r.submit(transaction(nil, set("k", "in exec"), req(raftfsm.SpecBoom, "k"), get("k"))),
+	wantOutcomes(t, r.submit(transaction(nil, set("k", "in exec"), req(raftfsm.SpecBoom, "k"), get("k"))),
 		"*3\r\n"+ok+internal+"$7\r\nin exec\r\n")
 	if got := r.fsm.Stats().Panics; got != 3 {
 		t.Fatalf("%d panics counted, want 3", got)
 	}
-	for _, u := range r.heard(3) {
+	for _, u := range r.updatesThrough(3) {
 		for _, e := range u.Events {
 			if e.Key == "k" && e.Name != "set" {
 				t.Fatalf("event %+v", e)
@@ -95,18 +95,18 @@ func TestExecComparesWatchedVersions(t *testing.T) {
 	aborted := "*-1\r\n"
 
 	w := watch("absent")
-	wantEndings(t, r.submit(transaction(w, set("k", "1"))), "*1\r\n"+ok)
+	wantOutcomes(t, r.submit(transaction(w, set("k", "1"))), "*1\r\n"+ok)
 	w = watch("k")
-	wantEndings(t, r.submit(transaction(w, incr("k"))), "*1\r\n:2\r\n")
-	wantEndings(t, r.submit(transaction(w, incr("k"))), aborted)
+	wantOutcomes(t, r.submit(transaction(w, incr("k"))), "*1\r\n:2\r\n")
+	wantOutcomes(t, r.submit(transaction(w, incr("k"))), aborted)
 	w = watch("absent")
 	r.submit(set("absent", "x"))
-	wantEndings(t, r.submit(transaction(w, incr("k"))), aborted)
+	wantOutcomes(t, r.submit(transaction(w, incr("k"))), aborted)
 
 	r.submit(setUntil("due", r.fsm.Instant()+1000))
 	w = watch("due")
 	r.clock.Advance(time.Second)
-	wantEndings(t, r.submit(transaction(w, incr("k"))), aborted)
+	wantOutcomes(t, r.submit(transaction(w, incr("k"))), aborted)
 	if r.value("k") != "2" {
 		t.Fatalf("k is %s", r.value("k"))
 	}
@@ -119,12 +119,12 @@ func TestExpiredKeyIsAbsentDuringApply(t *testing.T) {
 	end := r.fsm.Instant() + 1000
 	r.submit(setUntil("touched", end), setUntil("read", end))
 	r.clock.Advance(time.Second)
-	wantEndings(t, r.submit(get("read"), req(raftfsm.SpecExpire, "touched", "0"), get("touched"), get("read")), null, ":0\r\n", null, null)
-	last := r.heard(3)[2]
+	wantOutcomes(t, r.submit(get("read"), req(raftfsm.SpecExpire, "touched", "0"), get("touched"), get("read")), null, ":0\r\n", null, null)
+	last := r.updatesThrough(3)[2]
 	if len(last.Events) != 1 || last.Events[0].Name != "expired" || last.Events[0].Key != "touched" {
 		t.Fatalf("events %+v", last.Events)
 	}
-	wantEndings(t, r.submit(req(raftfsm.SpecExpire, "read", "0"), get("read")), ":0\r\n", null)
+	wantOutcomes(t, r.submit(req(raftfsm.SpecExpire, "read", "0"), get("read")), ":0\r\n", null)
 }
 
 // An entry with an older timestamp is applied at the highest timestamp seen so far.
@@ -183,7 +183,7 @@ func TestUnknownDatabaseIsAnError(t *testing.T) {
 	r := newMaster(t)
 	bad := set("k", "v")
 	bad.DB = 16
-	wantEndings(t, r.submit(bad, set("k", "v")), "-ERR DB index is out of range\r\n", ok)
+	wantOutcomes(t, r.submit(bad, set("k", "v")), "-ERR DB index is out of range\r\n", ok)
 }
 
 // The store must not alias the entry, so that Raft's memory can be freed.
@@ -207,7 +207,7 @@ func TestSinkReceivesEveryEntryInOrder(t *testing.T) {
 	if err := r.prop.PutMember(t.Context(), store.Member{ID: "n1"}); err != nil {
 		t.Fatal(err)
 	}
-	for i, u := range r.heard(22) {
+	for i, u := range r.updatesThrough(22) {
 		if u.Index != uint64(i+1) || u.Term != 1 || u.Establishing != (i == 0) || u.SystemChanged != (i == 0 || i == 21) {
 			t.Fatalf("update %d: %+v", i, u)
 		}

@@ -21,17 +21,17 @@ func (p *Proposer) Establish(ctx context.Context, term uint64) error {
 	x := newOp(unitEstablish)
 	x.term = term
 	p.mu.Lock()
-	if p.mu.closed || p.mu.first != nil {
+	if p.mu.closed || p.mu.establish != nil {
 		p.mu.Unlock()
 		return ErrRefused
 	}
-	p.mu.first = x
-	era := p.mu.era
+	p.mu.establish = x
+	epoch := p.mu.epoch
 	p.mu.Unlock()
-	p.hint()
+	p.notify()
 
 	if err := p.wait(ctx, x); err != nil {
-		p.shut(era)
+		p.closeGate(epoch)
 		return err
 	}
 	if p.Established() != term {
@@ -45,78 +45,78 @@ func (p *Proposer) Establish(ctx context.Context, term uint64) error {
 func (p *Proposer) opened(f *proposal, term uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if f.era != p.mu.era || p.mu.closed || len(f.ops) == 0 || f.ops[0].term != term {
+	if f.epoch != p.mu.epoch || p.mu.closed || len(f.ops) == 0 || f.ops[0].term != term {
 		return
 	}
 	p.mu.open, p.mu.term = true, term
 	p.cfg.FSM.time.leading.Store(true)
-	wake.Notify(p.due)
+	wake.Notify(p.expireNow)
 }
 
 // StepDown closes the gate immediately. Queued requests are rejected; those already handed to Raft
 // and not yet being applied are in doubt. The next Establish reopens the gate.
 func (p *Proposer) StepDown() {
 	p.mu.Lock()
-	left := p.shutLocked()
-	var flying []*proposal
-	for _, f := range p.mu.flying {
+	left := p.closeGateLocked()
+	var inFlight []*proposal
+	for _, f := range p.mu.inFlight {
 		switch {
 		case !f.sched.sent: // Run will see the new epoch before sending it
-			flying = append(flying, f)
-		case f.give():
+			inFlight = append(inFlight, f)
+		case f.abandon():
 			f.sched.timer.Stop()
-			left.flying = append(left.flying, f)
+			left.inFlight = append(left.inFlight, f)
 		}
 	}
-	p.mu.flying = flying
+	p.mu.inFlight = inFlight
 	p.mu.Unlock()
-	p.endLeftovers(left)
+	p.failLeftovers(left)
 }
 
 // closeGate closes the gate and rejects queued requests, unless the gate was already closed since
 // epoch. Raft determines the outcome of proposals in flight.
-func (p *Proposer) shut(era uint64) {
+func (p *Proposer) closeGate(epoch uint64) {
 	p.mu.Lock()
 	var left leftovers
-	if p.mu.era == era {
-		left = p.shutLocked()
+	if p.mu.epoch == epoch {
+		left = p.closeGateLocked()
 	}
 	p.mu.Unlock()
-	p.endLeftovers(left)
+	p.failLeftovers(left)
 }
 
 // leftovers holds the work that must be failed after the gate closes.
 type leftovers struct {
-	queue  []queued
-	ops    []*op
-	flying []*proposal // already abandoned
+	queue    []queued
+	ops      []*op
+	inFlight []*proposal // already abandoned
 }
 
 // closeGateLocked closes the gate and returns everything that was queued.
-func (p *Proposer) shutLocked() leftovers {
-	p.mu.open, p.mu.evict, p.mu.behind = false, false, false
+func (p *Proposer) closeGateLocked() leftovers {
+	p.mu.open, p.mu.evict, p.mu.evictBehind = false, false, false
 	p.mu.turns = turns{}
-	p.mu.era++
+	p.mu.epoch++
 	p.resumeLocked()
 	p.cfg.FSM.time.leading.Store(false)
 	left := leftovers{queue: p.mu.queue.parts, ops: append(p.mu.ticks, p.mu.ops...)}
-	if p.mu.first != nil {
-		left.ops = append(left.ops, p.mu.first)
+	if p.mu.establish != nil {
+		left.ops = append(left.ops, p.mu.establish)
 	}
-	p.mu.queue, p.mu.ticks, p.mu.ops, p.mu.first = partQueue{}, nil, nil, nil
+	p.mu.queue, p.mu.ticks, p.mu.ops, p.mu.establish = partQueue{}, nil, nil, nil
 	return left
 }
 
 // failLeftovers rejects queued work and completes the proposals in flight as in doubt.
-func (p *Proposer) endLeftovers(left leftovers) {
+func (p *Proposer) failLeftovers(left leftovers) {
 	for _, q := range left.queue {
-		p.refuse(q.part)
+		p.reject(q.part)
 	}
 	for _, x := range left.ops {
 		x.done <- ErrRefused
 	}
-	for _, f := range left.flying {
-		p.cfg.FSM.flights.remove(f)
+	for _, f := range left.inFlight {
+		p.cfg.FSM.proposals.remove(f)
 		p.end(f, command.InDoubt)
 	}
 }
@@ -124,16 +124,16 @@ func (p *Proposer) endLeftovers(left leftovers) {
 // Expire commits the removal of keys, at most 512 per entry, and returns nil once it is applied
 // locally. Concurrent calls share entries. A key is not removed if its expire time has changed or
 // has not been reached.
-func (p *Proposer) Expire(ctx context.Context, victims []store.ExpiredKey) error {
-	ops := ticksOf(victims)
+func (p *Proposer) Expire(ctx context.Context, keys []store.ExpiredKey) error {
+	ops := newTicks(keys)
 	p.mu.Lock()
-	if !p.takesLocked() {
+	if !p.acceptsLocked() {
 		p.mu.Unlock()
 		return ErrRefused
 	}
 	p.mu.ticks = append(p.mu.ticks, ops...)
 	p.mu.Unlock()
-	p.hint()
+	p.notify()
 	for _, x := range ops {
 		if err := p.wait(ctx, x); err != nil {
 			return err
@@ -166,27 +166,27 @@ func (p *Proposer) RaiseLevel(ctx context.Context, level int) error {
 	}
 	x := newOp(unitLevel)
 	x.unit, x.level = []byte{byte(unitLevel)}, uint64(level)
-	return p.carryOut(ctx, x)
+	return p.execute(ctx, x)
 }
 
 // put commits an encoded unit.
 func (p *Proposer) put(ctx context.Context, unit []byte) error {
 	x := newOp(unitKind(unit[0]))
 	x.unit = unit
-	return p.carryOut(ctx, x)
+	return p.execute(ctx, x)
 }
 
 // execute queues an encoded operation and waits for its result.
-func (p *Proposer) carryOut(ctx context.Context, x *op) error {
+func (p *Proposer) execute(ctx context.Context, x *op) error {
 	x.size = len(x.unit)
 	p.mu.Lock()
-	if !p.takesLocked() {
+	if !p.acceptsLocked() {
 		p.mu.Unlock()
 		return ErrRefused
 	}
 	p.mu.ops = append(p.mu.ops, x)
 	p.mu.Unlock()
-	p.hint()
+	p.notify()
 	return p.wait(ctx, x)
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // recordedHealth returns the node health in the replicated state.
-func (r *rig) healthOf() (health map[string]store.Health) {
+func (r *rig) recordedHealth() (health map[string]store.Health) {
 	r.fsm.View(0, func(rd *store.Reader) { health = rd.System().Health })
 	return health
 }
@@ -23,23 +23,23 @@ func TestHealthIsRecorded(t *testing.T) {
 	if err := r.prop.PutHealth(t.Context(), first); err != nil {
 		t.Fatal(err)
 	}
-	if got := r.healthOf(); !maps.Equal(got, first) || r.fsm.Digest() == before {
+	if got := r.recordedHealth(); !maps.Equal(got, first) || r.fsm.Digest() == before {
 		t.Errorf("recorded health: %v", got)
 	}
-	if u := r.heard(2); !u[1].SystemChanged {
+	if u := r.updatesThrough(2); !u[1].SystemChanged {
 		t.Error("the sink was not notified of the health change")
 	}
 	twin := newFSM(t)
 	if err := twin.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	if got := twin.healthOf(); !maps.Equal(got, first) || twin.fsm.Digest() != r.fsm.Digest() {
+	if got := twin.recordedHealth(); !maps.Equal(got, first) || twin.fsm.Digest() != r.fsm.Digest() {
 		t.Errorf("restored health: %v", got)
 	}
 	if err := r.prop.PutHealth(t.Context(), map[string]store.Health{"n3": {}}); err != nil {
 		t.Fatal(err)
 	}
-	if got := r.healthOf(); len(got) != 1 {
+	if got := r.recordedHealth(); len(got) != 1 {
 		t.Errorf("health was merged instead of replaced: %v", got)
 	}
 	r.prop.StepDown()
@@ -52,20 +52,20 @@ func TestHealthIsRecorded(t *testing.T) {
 func TestEstablishingEntryRecordsHealth(t *testing.T) {
 	seen := map[string]store.Health{"n1": {Process: 1}, "n2": {Down: true, Deposed: true}}
 	r := newMaster(t, func(c *raftfsm.ProposerConfig) { c.Health = func() map[string]store.Health { return seen } })
-	if u := r.heard(1); u[0].Master != "n1" || !u[0].Establishing || !maps.Equal(r.healthOf(), seen) {
-		t.Errorf("in the first term: %+v, %v", u[0], r.healthOf())
+	if u := r.updatesThrough(1); u[0].Master != "n1" || !u[0].Establishing || !maps.Equal(r.recordedHealth(), seen) {
+		t.Errorf("in the first term: %+v, %v", u[0], r.recordedHealth())
 	}
 	r.prop.StepDown()
 	r.establish(r.loop.Elect())
-	if got := r.healthOf(); !maps.Equal(got, seen) {
+	if got := r.recordedHealth(); !maps.Equal(got, seen) {
 		t.Errorf("recorded health: %v", got)
 	}
-	u := r.heard(2)
+	u := r.updatesThrough(2)
 	if last := u[len(u)-1]; last.Index != 2 || last.Master != "n1" || !last.Establishing {
 		t.Errorf("the sink received %+v", u)
 	}
 	r.submit(set("a", "1"))
-	if got := r.heard(3); got[2].Master != "" {
+	if got := r.updatesThrough(3); got[2].Master != "" {
 		t.Errorf("an ordinary entry names master %s", got[2].Master)
 	}
 }

@@ -20,20 +20,20 @@ import (
 // smallEntry returns an entry with several kinds of units and no long values.
 func smallEntry() []byte {
 	reqs := []command.Request{
-		{Call: command.Call{Spec: SpecSet, DB: 3, Args: words("SET", "key", "v")}},
-		{Call: command.Call{Spec: SpecIncr, Args: words("INCR", "n")}},
+		{Call: command.Call{Spec: SpecSet, DB: 3, Args: byteArgs("SET", "key", "v")}},
+		{Call: command.Call{Spec: SpecIncr, Args: byteArgs("INCR", "n")}},
 		{Call: command.Call{Spec: SpecExec}, Exec: &command.Exec{
 			Watch: []command.Watched{{DB: 2, Key: []byte("w")}},
-			Queue: []command.Call{{Spec: SpecGet, DB: 1, Args: words("GET", "k")}, {Spec: SpecRandom, Args: words("RANDOM", "r")}},
+			Queue: []command.Call{{Spec: SpecGet, DB: 1, Args: byteArgs("GET", "k")}, {Spec: SpecRandom, Args: byteArgs("RANDOM", "r")}},
 		}},
 	}
-	data := appendHead(nil, entryHead{level: 1, stamp: 1000, seed: 5, proposal: proposalID{process: 7, seq: 3}}, len(reqs)+4)
+	data := appendHeader(nil, entryHeader{level: 1, timestamp: 1000, seed: 5, proposal: proposalID{process: 7, seq: 3}}, len(reqs)+4)
 	data = appendTick(data, []store.ExpiredKey{{DB: 1, Key: "k", Deadline: 5}, {Key: "", Deadline: 1 << 40}})
 	data = appendEstablish(data, establishment{node: "n1", clusterID: "c", settings: store.Settings{Databases: 16}})
 	data = appendMember(append(data, byte(unitMember)), store.Member{ID: "n1", DataPort: 6379})
 	data = appendSettings(append(data, byte(unitSettings)), store.Settings{MaxBulkBytes: 512 << 20})
 	for i := range reqs {
-		data = appendRequest(data, &reqs[i], &entryHead{level: 1})
+		data = appendRequest(data, &reqs[i], &entryHeader{level: 1})
 	}
 	return data
 }
@@ -53,12 +53,12 @@ func hostileNumbers() [][]byte {
 // hostileEntries calls try with entries in which each hostile number replaces, or is inserted
 // before, each byte in turn.
 func hostileEntries(try func(what string, data []byte)) {
-	sound := smallEntry()
-	for at := range sound {
+	valid := smallEntry()
+	for at := range valid {
 		for _, number := range hostileNumbers() {
 			for instead := range 2 {
-				data := append(bytes.Clone(sound[:at]), number...)
-				data = append(data, sound[at+instead:]...)
+				data := append(bytes.Clone(valid[:at]), number...)
+				data = append(data, valid[at+instead:]...)
 				try(fmt.Sprintf("%x at byte %d, replacing %d bytes", number, at, instead), data)
 			}
 		}

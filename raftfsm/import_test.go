@@ -35,7 +35,7 @@ func newImportRig(t *testing.T) *importRig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &importRig{newCounting(t, table), table}
+	r := &importRig{newMasterWithTable(t, table), table}
 	r.begin()
 	return r
 }
@@ -43,7 +43,7 @@ func newImportRig(t *testing.T) *importRig {
 // begin starts an import.
 func (r *importRig) begin() {
 	r.t.Helper()
-	wantEndings(r.t, r.submit(r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportFollowing, Source: "old:6379"}))), ok)
+	wantOutcomes(r.t, r.submit(r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportFollowing, Source: "old:6379"}))), ok)
 }
 
 func (r *importRig) request(user string, args [][]byte) command.Request {
@@ -73,16 +73,16 @@ func (r *importRig) step(offset int64, lines ...string) command.Request {
 func TestImportStepsApplyExactlyOnce(t *testing.T) {
 	r := newImportRig(t)
 	first := r.step(10, "incr n", "incr n")
-	wantEndings(t, r.submit(first, first), ok, moved)
-	wantEndings(t, r.submit(first), moved)
+	wantOutcomes(t, r.submit(first, first), ok, moved)
+	wantOutcomes(t, r.submit(first), moved)
 	fails := r.submit(r.step(20, "incr n", "lpush n x"), r.step(20, "xadd s * a b"), r.step(20, "select 1"))
-	if got := endings(fails); !strings.HasPrefix(got[0], "-WRONGTYPE") || !strings.Contains(got[1], "xadd") {
+	if got := outcomes(fails); !strings.HasPrefix(got[0], "-WRONGTYPE") || !strings.Contains(got[1], "xadd") {
 		t.Errorf("got %q", got)
 	}
 	if now := r.store.Import(); r.value("n") != "2" || now.Offset != 10 {
 		t.Errorf("n is %s at offset %d, want 2 at 10", r.value("n"), now.Offset)
 	}
-	twin := newProduct(t, r.table)
+	twin := newFSMWithTable(t, r.table)
 	if err := twin.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestImportStepsAreExemptFromWorkLimit(t *testing.T) {
 		}
 		lines = append(lines, string(line))
 	}
-	wantEndings(t, r.submit(r.step(1, lines...)), ok)
+	wantOutcomes(t, r.submit(r.step(1, lines...)), ok)
 	r.replay(r.table)
 }
 
@@ -115,13 +115,13 @@ func TestImportStepsAreExemptFromWorkLimit(t *testing.T) {
 // remain readable (P4, P6).
 func TestImportAcceptsExpireTimesBefore1970(t *testing.T) {
 	r := newImportRig(t)
-	wantEndings(t, r.submit(r.step(1, "set a v", "pexpireat a -5", "set b v", "expireat b 0", "set c v", "expire c -1", "copy a d")), ok)
+	wantOutcomes(t, r.submit(r.step(1, "set a v", "pexpireat a -5", "set b v", "expireat b 0", "set c v", "expire c -1", "copy a d")), ok)
 	for _, key := range []string{"a", "b", "c", "d"} {
 		if got := r.value(key); got != null {
 			t.Errorf("%s is %s", key, got)
 		}
 	}
-	twin := newProduct(t, r.table)
+	twin := newFSMWithTable(t, r.table)
 	if err := twin.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +137,7 @@ func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	r := newImportRig(t)
 	end := r.fsm.Instant() + 100
 	until := fmt.Sprint(end)
-	wantEndings(t, r.submit(r.step(1, "set kept v pxat "+until, "set prolonged v pxat "+until, "set due v pxat "+until)), ok)
+	wantOutcomes(t, r.submit(r.step(1, "set kept v pxat "+until, "set prolonged v pxat "+until, "set due v pxat "+until)), ok)
 	r.clock.Advance(time.Second)
 	if err := r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "kept", Deadline: end}}); err != nil {
 		t.Fatal(err)
@@ -146,18 +146,18 @@ func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 		t.Error("a reader sees a key that has expired")
 	}
 	late := fmt.Sprint(end + 1)
-	wantEndings(t, r.submit(r.step(2, "persist kept", "pexpireat prolonged "+fmt.Sprint(end+10_000), "set late v pxat "+late, "persist late")), ok)
-	if victims, _ := r.store.Due(nil, r.fsm.Instant(), 10); len(victims) > 0 {
-		t.Errorf("%v are reported as expired", victims)
+	wantOutcomes(t, r.submit(r.step(2, "persist kept", "pexpireat prolonged "+fmt.Sprint(end+10_000), "set late v pxat "+late, "persist late")), ok)
+	if expired, _ := r.store.Due(nil, r.fsm.Instant(), 10); len(expired) > 0 {
+		t.Errorf("%v are reported as expired", expired)
 	}
 	if r.value("kept") != "v" || r.value("prolonged") != "v" || r.value("late") != "v" {
 		t.Error("a key whose TTL the source extended is missing")
 	}
 	done := *r.store.Import()
 	done.Phase = store.ImportDone
-	wantEndings(t, r.submit(r.request("", command.ImportSet(done.Change, &done))), ok)
-	if victims, _ := r.store.Due(nil, r.fsm.Instant(), 10); len(victims) != 1 || victims[0].Key != "due" {
-		t.Errorf("%v are expired after the import, want only the key whose TTL was not extended", victims)
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(done.Change, &done))), ok)
+	if expired, _ := r.store.Due(nil, r.fsm.Instant(), 10); len(expired) != 1 || expired[0].Key != "due" {
+		t.Errorf("%v are expired after the import, want only the key whose TTL was not extended", expired)
 	}
 	r.replay(r.table)
 }
@@ -166,18 +166,18 @@ func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 // rejected. An import cannot start on a non-empty cluster (P1).
 func TestOnlySourceWritesDuringImport(t *testing.T) {
 	r := newImportRig(t)
-	wantEndings(t, r.submit(r.step(1, "set k v")), ok)
-	write, script := call(t, r.table, "set k other"), words(t, r.table, "eval", "return redis.pcall('set', 'k', 'other').err", "0")
+	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)
+	write, script := call(t, r.table, "set k other"), newRequest(t, r.table, "eval", "return redis.pcall('set', 'k', 'other').err", "0")
 	write.User, script.User = "app", "app"
 	exec := transaction(nil, write)
-	got := endings(r.submit(write, script, exec))
+	got := outcomes(r.submit(write, script, exec))
 	if got[0] != follows || !strings.Contains(got[1], "READONLY") || !strings.Contains(got[2], "READONLY") || r.value("k") != "v" {
 		t.Errorf("got %q, and k is %s", got, r.value("k"))
 	}
-	wantEndings(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
-	wantEndings(t, r.submit(write), ok)
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
+	wantOutcomes(t, r.submit(write), ok)
 	again := r.submit(r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportCopying, Source: "old:6379"})))
-	wantEndings(t, again, "-"+string(resp.ErrImportFull)+"\r\n")
+	wantOutcomes(t, again, "-"+string(resp.ErrImportFull)+"\r\n")
 	r.replay(r.table)
 }
 
@@ -185,7 +185,7 @@ func TestOnlySourceWritesDuringImport(t *testing.T) {
 // imported elements would never be delivered to them.
 func TestImportReleasesWaiters(t *testing.T) {
 	r := newImportRig(t)
-	wantEndings(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
 	wait := call(t, r.table, "blpop q 0")
 	wait.Wait = store.WaitID{Process: 1, Seq: 1}
 	if r.submit(wait); r.store.Waiting() != 1 {
@@ -203,7 +203,7 @@ func TestImportReleasesWaiters(t *testing.T) {
 func TestImportCannotCreateUsers(t *testing.T) {
 	r := newImportRig(t)
 	r.submit(r.request("", bytes.Fields([]byte(strings.Join(command.ShareUsers(command.UsersMissing, nil), " ")))))
-	got := endings(r.submit(r.step(1, "acl setuser eve on nopass +@all ~*")))
+	got := outcomes(r.submit(r.step(1, "acl setuser eve on nopass +@all ~*")))
 	if !strings.Contains(got[0], "no counterpart") || r.store.Users().Find("eve") != nil {
 		t.Errorf("got %q", got)
 	}
@@ -213,7 +213,7 @@ func TestImportCannotCreateUsers(t *testing.T) {
 // the cluster reaches that command's apply level (P6).
 func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 	r := newImportRig(t)
-	got := endings(r.submit(r.step(1, "set k v", "next")))
+	got := outcomes(r.submit(r.step(1, "set k v", "next")))
 	if !strings.Contains(got[0], "next, which has no counterpart") || r.value("k") != null {
 		t.Errorf("got %q, and k is %s", got, r.value("k"))
 	}
@@ -223,19 +223,19 @@ func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 // source or disconnect its clients (P1).
 func TestRestoredClusterHasNoImport(t *testing.T) {
 	r := newImportRig(t)
-	wantEndings(t, r.submit(r.step(1, "set k v")), ok)
-	past := raftfsm.NewReplay(r.table.ByName, quiet(), raftfsm.Wanted{At: r.fsm.Instant()})
+	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)
+	replay := raftfsm.NewReplay(r.table.ByName, quiet(), raftfsm.Wanted{At: r.fsm.Instant()})
 	for _, l := range r.loop.Log() {
-		if err := past.Apply(l); err != nil {
+		if err := replay.Apply(l); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var stream bytes.Buffer
-	if n, err := past.WriteSnapshot(&stream, true); err != nil || n != 1 {
+	var encoded bytes.Buffer
+	if n, err := replay.WriteSnapshot(&encoded, true); err != nil || n != 1 {
 		t.Fatalf("%d keys, %v", n, err)
 	}
-	again := newProduct(t, r.table)
-	if err := again.restore(stream.Bytes()); err != nil {
+	again := newFSMWithTable(t, r.table)
+	if err := again.restore(encoded.Bytes()); err != nil {
 		t.Fatal(err)
 	}
 	if now := again.store.Import(); now != nil {

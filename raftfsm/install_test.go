@@ -38,12 +38,12 @@ func follower(t *testing.T) *rig {
 }
 
 // putWideHash stores a hash with n expiring fields of 64 KiB each.
-func putWideHash(s *store.Store, n int, deadline int64) {
+func putWideHash(s *store.Store, n int, expireTime int64) {
 	s.Update(0, 0, func(tx *store.Tx) {
 		tx.Begin(0)
 		h := tx.Hash(nil)
 		for i := range n {
-			h.Set(collection.Field{Name: fmt.Append(nil, i), Value: make([]byte, 64<<10), Deadline: deadline})
+			h.Set(collection.Field{Name: fmt.Append(nil, i), Value: make([]byte, 64<<10), Deadline: expireTime})
 		}
 		tx.Set([]byte("wide"), store.CollectionValue(store.TypeHash, h.Body()), 0)
 	})
@@ -55,19 +55,19 @@ func TestInstallDropsTheOldKeysBeforeLoading(t *testing.T) {
 	for name, fields := range map[string]int{"small": 1, "oversized": 300} {
 		t.Run(name, func(t *testing.T) {
 			leader, r := filled(t), follower(t)
-			deadline := leader.fsm.Instant() + 3_600_000
-			leader.alone(func() {
-				putValues(leader.store, 1000, deadline)
-				putWideHash(leader.store, fields, deadline)
+			expireTime := leader.fsm.Instant() + 3_600_000
+			leader.exclusively(func() {
+				putValues(leader.store, 1000, expireTime)
+				putWideHash(leader.store, fields, expireTime)
 			})
-			stream, checked := leader.snapshot(), false
+			encoded, checked := leader.snapshot(), false
 			check := onRead(func() {
 				checked = true
 				if used := r.store.Used(); used != 0 || !r.store.Unloaded() {
 					t.Errorf("at the start of the load: %d bytes of keys, unloaded %t", used, r.store.Unloaded())
 				}
 			})
-			err := r.fsm.Restore(snapshotFile{bytes.NewReader(stream), io.MultiReader(check, bytes.NewReader(stream))})
+			err := r.fsm.Restore(snapshotFile{bytes.NewReader(encoded), io.MultiReader(check, bytes.NewReader(encoded))})
 			if err != nil || !checked || r.store.Unloaded() || r.fsm.Digest() != leader.fsm.Digest() {
 				t.Errorf("error %v, second pass %t, unloaded %t, digest %x, want %x",
 					err, checked, r.store.Unloaded(), r.fsm.Digest(), leader.fsm.Digest())
@@ -82,19 +82,19 @@ func TestInstallVerifiesBeforeDropping(t *testing.T) {
 	good := leader.snapshot()
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)/2] ^= 1
-	leader.alone(func() { // corrupt the leader's memory, so that the checksums are valid
+	leader.exclusively(func() { // corrupt the leader's memory, so that the checksums are valid
 		leader.store.Update(0, 0, func(tx *store.Tx) {
 			tx.Begin(0)
 			tx.Peek([]byte("k")).Value().Bytes()[0] ^= 1
 		})
 	})
-	for name, stream := range map[string][]byte{
+	for name, encoded := range map[string][]byte{
 		"truncated": good[:len(good)-1], "flipped bit": flipped, "wrong digest": leader.snapshot(),
 	} {
 		r := follower(t)
 		digest := r.fsm.Digest()
-		err := r.fsm.Restore(snapshotFile{bytes.NewReader(stream), bytes.NewReader(stream)})
-		if !errors.Is(err, raftfsm.ErrBadStream) || r.fatal != nil || r.store.Unloaded() || r.fsm.Digest() != digest {
+		err := r.fsm.Restore(snapshotFile{bytes.NewReader(encoded), bytes.NewReader(encoded)})
+		if !errors.Is(err, raftfsm.ErrBadSnapshot) || r.fatal != nil || r.store.Unloaded() || r.fsm.Digest() != digest {
 			t.Errorf("%s: error %v, fatal %v, unloaded %t", name, err, r.fatal, r.store.Unloaded())
 		}
 	}
@@ -112,7 +112,7 @@ func TestFailedLoadStopsTheNode(t *testing.T) {
 
 // Loading does not start while a frozen view pins the old keys in memory.
 func TestInstallWaitsForFrozenViews(t *testing.T) {
-	r, stream := follower(t), filled(t).snapshot()
+	r, encoded := follower(t), filled(t).snapshot()
 	view, released := r.store.Freeze(), make(chan struct{})
 	check := onRead(func() {
 		select {
@@ -123,7 +123,7 @@ func TestInstallWaitsForFrozenViews(t *testing.T) {
 	})
 	done := make(chan error)
 	go func() {
-		done <- r.fsm.Restore(snapshotFile{bytes.NewReader(stream), io.MultiReader(check, bytes.NewReader(stream))})
+		done <- r.fsm.Restore(snapshotFile{bytes.NewReader(encoded), io.MultiReader(check, bytes.NewReader(encoded))})
 	}()
 	eventually(t, "the keys are dropped", r.store.Unloaded)
 	keys := 0

@@ -22,7 +22,7 @@ func TestMessagesAreNotPartOfState(t *testing.T) {
 	r.watch.mu.Lock()
 	r.watch.watching = true
 	r.watch.mu.Unlock()
-	call := func(words ...string) command.Request { return req(table.ByName(words[0]), words[1:]...) }
+	call := func(args ...string) command.Request { return req(table.ByName(args[0]), args[1:]...) }
 	b := r.submit(call("set", "a", "1"), call("publish", "c", "m1"), call("set", "b", "1"), call("spublish", "c", "m2"))
 	if got, want := r.watch.take(), []string{"0 set(a)", "0 m1(c)", "0 set(b)", "0 m2(c)"}; !slices.Equal(got, want) {
 		t.Errorf("received %q, want %q", got, want)
@@ -30,7 +30,7 @@ func TestMessagesAreNotPartOfState(t *testing.T) {
 	if first, second := b.Requests[1].Reply.Int64(), b.Requests[3].Reply.Int64(); first <= 0 || second <= first {
 		t.Errorf("message sequence numbers are %d and %d", first, second)
 	}
-	if stream := r.snapshot(); bytes.Contains(stream, []byte("m1")) || bytes.Contains(stream, []byte("m2")) {
+	if encoded := r.snapshot(); bytes.Contains(encoded, []byte("m1")) || bytes.Contains(encoded, []byte("m2")) {
 		t.Error("a message is in the snapshot")
 	}
 }
@@ -41,15 +41,15 @@ func TestEventsAreAReplicatedSetting(t *testing.T) {
 	chosen := settings
 	chosen.NotifyEvents = "gxE"
 	r := newMaster(t)
-	if err := r.prop.PutSettings(t.Context(), chosen); err != nil || r.settled != chosen {
-		t.Fatalf("error %v, reported settings %+v", err, r.settled)
+	if err := r.prop.PutSettings(t.Context(), chosen); err != nil || r.settings != chosen {
+		t.Fatalf("error %v, reported settings %+v", err, r.settings)
 	}
 	other := newFSM(t)
 	if err := other.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	if other.fsm.Digest() != r.fsm.Digest() || other.settled != chosen {
-		t.Errorf("a restored node has %+v", other.settled)
+	if other.fsm.Digest() != r.fsm.Digest() || other.settings != chosen {
+		t.Errorf("a restored node has %+v", other.settings)
 	}
 }
 
@@ -59,7 +59,7 @@ func TestRedactedEntriesGiveSameState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	call := func(words ...string) command.Request { return req(table.ByName(words[0]), words[1:]...) }
+	call := func(args ...string) command.Request { return req(table.ByName(args[0]), args[1:]...) }
 	entry := raftfsm.Entry(wall, 1, call("set", "a", "kept"), call("publish", "news", "hidden"),
 		transaction(nil, call("spublish", "news", "hidden"), call("set", "b", "publish")))
 	blank, err := raftfsm.NewBlanker(table.ByName).Blank(entry)

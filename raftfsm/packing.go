@@ -14,7 +14,7 @@ import (
 // nor requests delay the other. If both do not fit, they alternate.
 func (p *Proposer) fillLocked(f *proposal) {
 	// See evict; a pause must drain the requests.
-	if p.mu.behind && p.mu.pause == nil || p.awaitsTurnLocked() {
+	if p.mu.evictBehind && p.mu.pause == nil || p.awaitsTurnLocked() {
 		f.ops, _ = p.takeOpsLocked(maxOpBytes, true)
 		return
 	}
@@ -34,20 +34,20 @@ func (p *Proposer) fillLocked(f *proposal) {
 
 // takeOpsLocked dequeues up to space bytes of operations, including at most one entry's worth of
 // ticks. If force is set, the first operation is taken even if it does not fit.
-func (p *Proposer) takeOpsLocked(room int, must bool) (ops []*op, size int) {
+func (p *Proposer) takeOpsLocked(space int, force bool) (ops []*op, size int) {
 	take := func(from *[]*op) {
 		x := (*from)[0]
 		(*from)[0] = nil
 		*from = (*from)[1:]
 		ops, size = append(ops, x), size+x.size
 	}
-	fits := func(x *op) bool { return size+x.size <= room || must && len(ops) == 0 }
+	fits := func(x *op) bool { return size+x.size <= space || force && len(ops) == 0 }
 	for len(p.mu.ops) > 0 && len(ops) < maxOps && fits(p.mu.ops[0]) {
 		take(&p.mu.ops)
 	}
-	victims := 0
+	keys := 0
 	for len(p.mu.ticks) > 0 && fits(p.mu.ticks[0]) {
-		if victims += len(p.mu.ticks[0].victims); victims > maxVictims {
+		if keys += len(p.mu.ticks[0].keys); keys > maxTickKeys {
 			break
 		}
 		take(&p.mu.ticks)
@@ -58,19 +58,19 @@ func (p *Proposer) takeOpsLocked(room int, must bool) (ops []*op, size int) {
 // takePartsLocked dequeues up to space bytes of client requests. It takes whole batches while they
 // fit, or else a prefix of the first batch, which has at least one request if force is set. Heavy
 // parts alternate with light ones, one chunk at a time.
-func (p *Proposer) takePartsLocked(room int, must bool) (parts []part, size int) {
+func (p *Proposer) takePartsLocked(space int, force bool) (parts []part, size int) {
 	light := p.mu.queue.light()
 	if owed := p.mu.turns.owed; owed > 0 {
 		light, p.mu.turns.owed = light[:min(owed, len(light))], 0
 	} else if p.mu.queue.heavy > 0 && (p.mu.heavyNext || len(light) == 0) {
-		parts, size = p.takePieceLocked(len(light), room, must)
+		parts, size = p.takeChunkLocked(len(light), space, force)
 		p.mu.heavyNext = len(parts) == 0
 		return parts, size
 	}
 	taken, count := 0, 0
 	for ; taken < len(light); taken++ {
 		count += light[taken].to - light[taken].from
-		if count > maxRequests || size+light[taken].size > room {
+		if count > maxRequests || size+light[taken].size > space {
 			break
 		}
 		size += light[taken].size
@@ -83,15 +83,15 @@ func (p *Proposer) takePartsLocked(room int, must bool) (parts []part, size int)
 		}
 		p.mu.queue.drop(0, taken)
 	case len(light) > 0:
-		parts, size = p.takePieceLocked(0, room, must)
+		parts, size = p.takeChunkLocked(0, space, force)
 	}
 	p.mu.heavyNext = len(parts) > 0
 	return parts, size
 }
 
 // takeChunkLocked dequeues as much as fits of the part at the given queue index.
-func (p *Proposer) takePieceLocked(at, room int, must bool) ([]part, int) {
-	head, size := cut(p.mu.queue.parts[at].part, room, must)
+func (p *Proposer) takeChunkLocked(at, space int, force bool) ([]part, int) {
+	head, size := prefix(p.mu.queue.parts[at].part, space, force)
 	if head.from == head.to {
 		return nil, 0
 	}
@@ -101,15 +101,15 @@ func (p *Proposer) takePieceLocked(at, room int, must bool) ([]part, int) {
 
 // prefix returns the longest prefix of t that fits in space bytes and within t's request limit. It
 // may be empty unless force is set.
-func cut(t part, room int, must bool) (head part, size int) {
-	most := maxRequests
-	if t.most > 0 {
-		most = min(most, t.most)
+func prefix(t part, space int, force bool) (head part, size int) {
+	limit := maxRequests
+	if t.limit > 0 {
+		limit = min(limit, t.limit)
 	}
 	for i := t.from; i < t.to; i++ {
 		n := unitSize(&t.batch.Requests[i])
-		bound := must && i == t.from
-		if !bound && (size+n > room || i-t.from >= most) {
+		forced := force && i == t.from
+		if !forced && (size+n > space || i-t.from >= limit) {
 			t.to = i
 			break
 		}
@@ -126,8 +126,8 @@ func (t *part) measure() (sum, largest int) {
 		r := &t.batch.Requests[i]
 		n := unitSize(r)
 		sum, largest = sum+n, max(largest, n)
-		if r.Heavy() && (t.most == 0 || i-t.from < t.most) {
-			t.most = i - t.from + 1
+		if r.Heavy() && (t.limit == 0 || i-t.from < t.limit) {
+			t.limit = i - t.from + 1
 		}
 	}
 	return sum, largest
@@ -135,7 +135,7 @@ func (t *part) measure() (sum, largest int) {
 
 // dropDisconnected rejects the blocking commands in f whose clients have disconnected, because an
 // element popped for them would be lost. f must not have been sent.
-func (p *Proposer) dropGone(f *proposal) {
+func (p *Proposer) dropDisconnected(f *proposal) {
 	var gone []part
 	f.parts = slices.DeleteFunc(f.parts, func(t part) bool {
 		waits := t.batch.Requests[t.from].MayWait()
@@ -146,28 +146,28 @@ func (p *Proposer) dropGone(f *proposal) {
 		return true
 	})
 	for _, t := range gone {
-		p.refuse(t)
+		p.reject(t)
 	}
 }
 
 // newTicks splits keys into ticks, each small enough to share an entry unless a single key is too
 // large.
-func ticksOf(victims []store.ExpiredKey) []*op {
+func newTicks(keys []store.ExpiredKey) []*op {
 	var ticks []*op
-	for len(victims) > 0 {
+	for len(keys) > 0 {
 		n, size := 0, tickOverhead
-		for ; n < min(len(victims), maxVictims); n++ {
-			more := victimSize(&victims[n])
+		for ; n < min(len(keys), maxTickKeys); n++ {
+			more := expiredKeySize(&keys[n])
 			if n > 0 && size+more > maxOpBytes {
 				break
 			}
 			size += more
 		}
 		x := newOp(unitTick)
-		x.victims = append([]store.ExpiredKey(nil), victims[:n]...)
+		x.keys = append([]store.ExpiredKey(nil), keys[:n]...)
 		x.size = size
 		ticks = append(ticks, x)
-		victims = victims[n:]
+		keys = keys[n:]
 	}
 	return ticks
 }

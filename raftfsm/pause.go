@@ -4,25 +4,25 @@ import "context"
 
 // pause is a period in which the Proposer accepts nothing although its gate is open.
 type pause struct {
-	rested chan struct{} // closed when nothing is queued or in flight, or the pause ends
-	closed bool
+	drained chan struct{} // closed when nothing is queued or in flight, or the pause ends
+	closed  bool
 }
 
 // Pause makes the Proposer reject all new work, including ticks. It returns nil once all earlier
 // work has been applied, so that the log no longer grows. It returns an error if the gate is or
 // becomes closed, or if ctx is done. Resume or closing the gate ends the pause.
 func (p *Proposer) Pause(ctx context.Context) error {
-	x := &pause{rested: make(chan struct{})}
+	x := &pause{drained: make(chan struct{})}
 	p.mu.Lock()
-	if !p.takesLocked() {
+	if !p.acceptsLocked() {
 		p.mu.Unlock()
 		return ErrRefused
 	}
 	p.mu.pause = x
 	p.mu.Unlock()
-	p.hint()
+	p.notify()
 	select {
-	case <-x.rested:
+	case <-x.drained:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -39,7 +39,7 @@ func (p *Proposer) Resume() {
 	p.mu.Lock()
 	p.resumeLocked()
 	p.mu.Unlock()
-	p.hint()
+	p.notify()
 }
 
 func (p *Proposer) resumeLocked() {
@@ -52,16 +52,16 @@ func (p *Proposer) resumeLocked() {
 func (x *pause) end() {
 	if !x.closed {
 		x.closed = true
-		close(x.rested)
+		close(x.drained)
 	}
 }
 
 // acceptsLocked reports whether new requests and operations are accepted.
-func (p *Proposer) takesLocked() bool { return p.mu.open && p.mu.pause == nil }
+func (p *Proposer) acceptsLocked() bool { return p.mu.open && p.mu.pause == nil }
 
 // checkDrainedLocked unblocks Pause if no work remains.
-func (p *Proposer) restLocked() {
-	left := len(p.mu.flying) + len(p.mu.queue.parts) + len(p.mu.ops) + len(p.mu.ticks)
+func (p *Proposer) checkDrainedLocked() {
+	left := len(p.mu.inFlight) + len(p.mu.queue.parts) + len(p.mu.ops) + len(p.mu.ticks)
 	if p.mu.pause != nil && left == 0 {
 		p.mu.pause.end()
 	}

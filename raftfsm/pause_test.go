@@ -24,7 +24,7 @@ func TestPauseDrainsProposer(t *testing.T) {
 	paused := make(chan error, 1)
 	go func() { paused <- r.prop.Pause(t.Context()) }()
 	eventually(t, "the Proposer rejects new work", func() bool {
-		return r.refuses()
+		return r.rejects()
 	})
 	if err := r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "a"}}); !errors.Is(err, raftfsm.ErrRefused) {
 		t.Errorf("a tick during a pause: %v", err)
@@ -40,11 +40,11 @@ func TestPauseDrainsProposer(t *testing.T) {
 	}
 	waitDone(t, before)
 	waitDone(t, second)
-	wantEndings(t, before, ":1\r\n")
-	wantEndings(t, second, ":2\r\n")
+	wantOutcomes(t, before, ":1\r\n")
+	wantOutcomes(t, second, ":2\r\n")
 	entries := len(r.loop.Log())
 	during := r.submit(incr("a"))
-	wantEndings(t, during, refused)
+	wantOutcomes(t, during, refused)
 	if err := r.prop.Pause(t.Context()); !errors.Is(err, raftfsm.ErrRefused) {
 		t.Errorf("nested pause: %v", err)
 	}
@@ -53,24 +53,24 @@ func TestPauseDrainsProposer(t *testing.T) {
 	}
 	r.prop.Resume()
 	after := r.submit(incr("a"))
-	wantEndings(t, after, ":3\r\n")
+	wantOutcomes(t, after, ":3\r\n")
 }
 
 func TestSoleVoterNeverTimesOutWrites(t *testing.T) {
-	var asked atomic.Int64
+	var requestedAt atomic.Int64
 	r := newMaster(t, func(c *raftfsm.ProposerConfig) {
 		c.Timeout = 5 * time.Millisecond
-		c.Alone = func() bool { asked.Add(1); return true }
+		c.Alone = func() bool { requestedAt.Add(1); return true }
 	})
 	r.loop.Hold()
 	b := r.send(incr("a"))
 	eventually(t, "the entry is in flight", func() bool { return r.loop.Waiting() == 1 })
-	before := asked.Load()
-	eventually(t, "the timeout fires repeatedly", func() bool { return asked.Load() > before+3 })
-	wantEndings(t, b, "pending")
+	before := requestedAt.Load()
+	eventually(t, "the timeout fires repeatedly", func() bool { return requestedAt.Load() > before+3 })
+	wantOutcomes(t, b, "pending")
 	r.loop.Release()
 	waitDone(t, b)
-	wantEndings(t, b, ":1\r\n")
+	wantOutcomes(t, b, ":1\r\n")
 }
 
 // Pause fails if the Proposer does not drain in time or the gate closes. The pause does not outlast
@@ -78,7 +78,7 @@ func TestSoleVoterNeverTimesOutWrites(t *testing.T) {
 func TestPauseEndsWithTheGate(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Hold()
-	flying := r.send(incr("a"))
+	inFlight := r.send(incr("a"))
 	eventually(t, "the entry is in flight", func() bool { return r.loop.Waiting() == 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
@@ -89,18 +89,18 @@ func TestPauseEndsWithTheGate(t *testing.T) {
 	paused := make(chan error, 1)
 	go func() { paused <- r.prop.Pause(t.Context()) }()
 	eventually(t, "the Proposer rejects new work", func() bool {
-		return r.refuses()
+		return r.rejects()
 	})
 	r.prop.StepDown()
 	if err := <-paused; !errors.Is(err, raftfsm.ErrRefused) {
 		t.Errorf("Pause after losing leadership: %v", err)
 	}
-	waitDone(t, flying)
-	wantEndings(t, flying, doubt)
+	waitDone(t, inFlight)
+	wantOutcomes(t, inFlight, doubt)
 	r.loop.Release()
 	r.establish(r.loop.Elect())
 	again := r.submit(incr("b"))
-	wantEndings(t, again, ":1\r\n")
+	wantOutcomes(t, again, ":1\r\n")
 }
 
 // A reply can arrive while its entry is still being applied, and RepliedIndex must cover it.
@@ -126,7 +126,7 @@ func (r *rig) send(reqs ...command.Request) *command.Batch {
 }
 
 // rejects reports, without blocking, whether the Proposer rejects new work.
-func (r *rig) refuses() bool {
+func (r *rig) rejects() bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return errors.Is(r.prop.PutSettings(ctx, settings), raftfsm.ErrRefused)

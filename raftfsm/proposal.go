@@ -26,13 +26,13 @@ var (
 type part struct {
 	batch    *command.Batch
 	from, to int // requests [from, to)
-	all      int // batch length, cached because the submitter reuses the batch once it completes
+	total    int // batch length, cached because the submitter reuses the batch once it completes
 	// limit is the maximum number of requests per entry if they are known to be expensive, and 0
 	// otherwise.
-	most int
+	limit int
 	// truncated is set if the entry's work budget ran out within the part; to is then the index of
 	// the first request that was not applied.
-	stopped bool
+	truncated bool
 	// held is the memory used by the batch's replies so far, which are retained until it completes.
 	held int64
 }
@@ -40,9 +40,9 @@ type part struct {
 // op is an operation issued by the server itself, such as a tick, an establishing entry or a
 // settings change. Its result is sent once on done.
 type op struct {
-	kind    unitKind
-	victims []store.ExpiredKey // keys of a tick
-	unit    []byte             // encoded unit, except for ticks and establishing entries
+	kind unitKind
+	keys []store.ExpiredKey // keys of a tick
+	unit []byte             // encoded unit, except for ticks and establishing entries
 	// Maximum encoded size; 0 for an establishing entry, which is sent alone.
 	size  int
 	term  uint64     // term of an establishing entry
@@ -64,19 +64,19 @@ type proposal struct {
 	// the Proposer's lock while the proposal is being sent.
 	hasRequests bool
 	state       atomic.Uint32
-	due         bool   // an inline read saw an expired key; set before Proposer.applied
-	late        bool   // owned by the goroutine that abandons the proposal
-	era         uint64 // the gate's epoch when the proposal was built
+	sawExpired  bool   // an inline read saw an expired key; set before Proposer.applied
+	timedOut    bool   // owned by the goroutine that abandons the proposal
+	epoch       uint64 // the gate's epoch when the proposal was built
 
 	expensive *requestKind // the request that exhausted the entry's work budget, if any
 
 	// sched is the scheduling state, guarded by the Proposer's lock.
 	sched struct {
 		sent      bool
-		since     time.Duration // clock.Mono when the entry was handed to Raft
+		sentAt    time.Duration // clock.Mono when the entry was handed to Raft
 		timer     *clock.Timer  // fails the proposal as in doubt; set when sent
 		claimedAt time.Duration // clock.Mono when the FSM started applying the entry
-		beside    int           // batches queued when the FSM claimed the proposal
+		queued    int           // batches queued when the FSM claimed the proposal
 		evicts    bool          // the entry evicts keys
 		turn      bool          // the entry holds the parts that were owed a turn
 	}
@@ -92,7 +92,7 @@ const (
 func (p *proposal) claim() bool { return p.state.CompareAndSwap(flightOpen, flightClaimed) }
 
 // abandon reports whether the caller won the right to fail the proposal.
-func (p *proposal) give() bool { return p.state.CompareAndSwap(flightOpen, flightEnded) }
+func (p *proposal) abandon() bool { return p.state.CompareAndSwap(flightOpen, flightEnded) }
 
 // establishes reports whether the proposal is an establishing entry.
 func (p *proposal) establishes() bool { return len(p.ops) > 0 && p.ops[0].kind == unitEstablish }
@@ -100,11 +100,11 @@ func (p *proposal) establishes() bool { return len(p.ops) > 0 && p.ops[0].kind =
 // end completes an abandoned proposal with outcome o, which is Refused or InDoubt. The caller must
 // reject the remainder of any split batch.
 func (p *proposal) end(o command.Outcome) {
-	reply, err := endingReply(o), ErrRefused
+	reply, err := outcomeReply(o), ErrRefused
 	if o == command.InDoubt {
 		err = ErrUnknown
 	}
-	if p.late {
+	if p.timedOut {
 		reply = resp.Err(resp.ErrLate)
 	}
 	for i := range p.parts {
@@ -124,21 +124,21 @@ func (t *part) end(o command.Outcome, reply resp.Value) {
 
 // rest returns the remainder of the batch after t.
 func (t *part) rest() part {
-	rest := part{batch: t.batch, from: t.to, to: t.all, all: t.all, held: t.held}
+	rest := part{batch: t.batch, from: t.to, to: t.total, total: t.total, held: t.held}
 	switch done := t.to - t.from; {
-	case t.stopped && done > 0:
-		rest.most = done
-	case t.stopped:
-		rest.most = t.most
+	case t.truncated && done > 0:
+		rest.limit = done
+	case t.truncated:
+		rest.limit = t.limit
 	default:
-		rest.most = 2 * t.most
+		rest.limit = 2 * t.limit
 	}
 	return rest
 }
 
 var throttledReply = resp.Err(resp.ErrScriptThrottled)
 
-func endingReply(o command.Outcome) resp.Value {
+func outcomeReply(o command.Outcome) resp.Value {
 	if o == command.InDoubt {
 		return resp.Err(resp.ErrInDoubt)
 	}
@@ -147,7 +147,7 @@ func endingReply(o command.Outcome) resp.Value {
 
 // proposalTable holds this process's unfinished proposals, so that the FSM can find the requests
 // waiting for an entry. It is safe for concurrent use.
-type flights struct {
+type proposalTable struct {
 	mu   sync.Mutex
 	open map[proposalID]*proposal // guarded by mu
 	// claimed and applied are called before and after a proposal is applied, and opened in between
@@ -158,15 +158,15 @@ type flights struct {
 	opened  func(p *proposal, term uint64)
 }
 
-func newFlights() *flights { return &flights{open: map[proposalID]*proposal{}} }
+func newProposalTable() *proposalTable { return &proposalTable{open: map[proposalID]*proposal{}} }
 
-func (f *flights) add(p *proposal) {
+func (f *proposalTable) add(p *proposal) {
 	f.mu.Lock()
 	f.open[p.id] = p
 	f.mu.Unlock()
 }
 
-func (f *flights) remove(p *proposal) {
+func (f *proposalTable) remove(p *proposal) {
 	f.mu.Lock()
 	delete(f.open, p.id)
 	f.mu.Unlock()
@@ -174,7 +174,7 @@ func (f *flights) remove(p *proposal) {
 
 // claim removes and claims the proposal with the given ID. It returns nil if the proposal belongs
 // to another process or was abandoned.
-func (f *flights) claim(id proposalID) *proposal {
+func (f *proposalTable) claim(id proposalID) *proposal {
 	f.mu.Lock()
 	p := f.open[id]
 	delete(f.open, id)

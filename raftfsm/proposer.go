@@ -33,14 +33,14 @@ type Applier interface {
 const (
 	maxRequests = 1024      // client requests per entry, including inline reads
 	maxBytes    = 512 << 10 // encoded size; a larger request is sent alone
-	maxVictims  = 512       // keys removed per tick
+	maxTickKeys = 512       // keys removed per tick
 	maxOps      = 64        // operations per entry, excluding ticks
 	maxOpBytes  = 128 << 10 // encoded size of the operations; a larger one is sent alone
-	maxFlying   = 2         // more would shrink batches without speeding up commits
+	maxInFlight = 2         // more would shrink batches without speeding up commits
 
 	// hardMaxBytes is the largest entry that the log store can read back. Requests above
 	// max-entry-bytes, which is lower, should have been rejected before Submit.
-	mostBytes = 61 << 20
+	hardMaxBytes = 61 << 20
 )
 
 // ProposerConfig configures a Proposer. FSM, Applier and Log are required.
@@ -84,35 +84,35 @@ type ProposerConfig struct {
 // one entry, the remainder waits until the first part is applied and is rejected if that fails. A
 // request therefore never executes after an earlier one from the same connection was rejected.
 type Proposer struct {
-	cfg     ProposerConfig
-	process uint64        // random ID of this process in proposals
-	wake    chan struct{} // wakes Run
-	due     chan struct{} // wakes RunTicks when the gate opens or a read sees an expired key
-	stats   proposerStats
-	evictor *store.Evictor // owned by Run
-	shrinks shrinking      // owned by Run
+	cfg       ProposerConfig
+	process   uint64        // random ID of this process in proposals
+	wake      chan struct{} // wakes Run
+	expireNow chan struct{} // wakes RunTicks when the gate opens or a read sees an expired key
+	stats     proposerStats
+	evictor   *store.Evictor   // owned by Run
+	eviction  evictionProgress // owned by Run
 
 	mu struct {
 		sync.Mutex
-		open     bool   // the gate is open: client requests are accepted
-		closed   bool   // Run has returned
-		era      uint64 // incremented whenever the gate closes
-		term     uint64 // term in which the gate last opened
-		seq      uint64
-		queue    partQueue
-		batching batching
-		ticks    []*op
-		ops      []*op // operations other than ticks
-		first    *op   // establishing entry waiting to be sent
-		flying   []*proposal
-		pause    *pause // nil unless paused
+		open      bool   // the gate is open: client requests are accepted
+		closed    bool   // Run has returned
+		epoch     uint64 // incremented whenever the gate closes
+		term      uint64 // term in which the gate last opened
+		seq       uint64
+		queue     partQueue
+		batching  batching
+		ticks     []*op
+		ops       []*op // operations other than ticks
+		establish *op   // establishing entry waiting to be sent
+		inFlight  []*proposal
+		pause     *pause // nil unless paused
 
 		requestsFirst bool // the last entry had no space for the next request
 		heavyNext     bool // the next entry belongs to the heavy parts
 		turns         turns
 
-		evict  bool // send an entry to evict keys even if nothing is queued
-		behind bool // requests must wait for eviction to catch up
+		evict       bool // send an entry to evict keys even if nothing is queued
+		evictBehind bool // requests must wait for eviction to catch up
 	}
 }
 
@@ -127,9 +127,9 @@ func NewProposer(cfg ProposerConfig) *Proposer {
 	if cfg.Samples == nil {
 		cfg.Samples = func() int { return defaultSamples }
 	}
-	p := &Proposer{cfg: cfg, process: random64(), wake: make(chan struct{}, 1), due: make(chan struct{}, 1)}
+	p := &Proposer{cfg: cfg, process: random64(), wake: make(chan struct{}, 1), expireNow: make(chan struct{}, 1)}
 	p.evictor = store.NewEvictor(cfg.FSM.cfg.Store, random64())
-	fl := cfg.FSM.flights
+	fl := cfg.FSM.proposals
 	fl.mu.Lock()
 	fl.applied, fl.opened, fl.claimed = p.applied, p.opened, p.claimed
 	fl.mu.Unlock()
@@ -147,7 +147,7 @@ func random64() uint64 {
 // loses leadership before sending the request; or as InDoubt if it loses leadership afterward.
 func (p *Proposer) Submit(b *command.Batch) {
 	b.Start()
-	all := part{batch: b, to: len(b.Requests), all: len(b.Requests)}
+	all := part{batch: b, to: len(b.Requests), total: len(b.Requests)}
 	size, largest := all.measure()
 	if err := p.admit(b, largest); err != nil {
 		p.stats.refused.Add(uint64(all.to))
@@ -159,32 +159,32 @@ func (p *Proposer) Submit(b *command.Batch) {
 		return
 	}
 	p.mu.Lock()
-	if !p.takesLocked() {
+	if !p.acceptsLocked() {
 		p.mu.Unlock()
-		p.refuse(all)
+		p.reject(all)
 		return
 	}
 	p.mu.queue.push(all, size)
 	ready := p.readyLocked()
 	p.mu.Unlock()
 	if ready {
-		p.hint()
+		p.notify()
 	}
 }
 
 // admit returns an error if b can never be proposed. An entry that the log cannot store or the FSM
 // cannot apply would stop every node.
 func (p *Proposer) admit(b *command.Batch, largest int) error {
-	if largest > mostBytes {
+	if largest > hardMaxBytes {
 		return resp.ErrEntryTooBig
 	}
 	for i := range b.Requests {
 		r := &b.Requests[i]
-		known, level := r.Exec != nil || p.knows(r.Spec), r.Spec.Level
+		known, level := r.Exec != nil || p.isKnown(r.Spec), r.Spec.Level
 		if r.Exec != nil {
 			for k := range r.Exec.Queue {
 				spec := r.Exec.Queue[k].Spec
-				known, level = known && p.knows(spec), max(level, spec.Level)
+				known, level = known && p.isKnown(spec), max(level, spec.Level)
 			}
 		}
 		if level > p.cfg.FSM.Level() {
@@ -199,8 +199,8 @@ func (p *Proposer) admit(b *command.Batch, largest int) error {
 }
 
 // isKnown reports whether the FSM, and thus every node's FSM, can look up the command.
-func (p *Proposer) knows(spec *command.Spec) bool {
-	return runs(spec) && p.cfg.FSM.cfg.Lookup(spec.FullName()) == spec
+func (p *Proposer) isKnown(spec *command.Spec) bool {
+	return isApplicable(spec) && p.cfg.FSM.cfg.Lookup(spec.FullName()) == spec
 }
 
 // Run proposes entries until ctx is done. It then rejects queued work, completes proposals in
@@ -225,14 +225,14 @@ func (p *Proposer) Run(ctx context.Context) error {
 }
 
 // notify wakes Run. Notifications are coalesced.
-func (p *Proposer) hint() { wake.Notify(p.wake) }
+func (p *Proposer) notify() { wake.Notify(p.wake) }
 
 // readyLocked reports whether any queued work can be sent now.
 func (p *Proposer) readyLocked() bool {
 	switch {
-	case len(p.mu.flying) >= maxFlying:
+	case len(p.mu.inFlight) >= maxInFlight:
 		return false
-	case p.mu.first != nil:
+	case p.mu.establish != nil:
 		return true
 	case !p.mu.open:
 		return false
@@ -241,14 +241,14 @@ func (p *Proposer) readyLocked() bool {
 		return true
 	}
 	if p.mu.evict && p.mu.pause == nil {
-		if len(p.mu.flying) == 0 {
+		if len(p.mu.inFlight) == 0 {
 			return true
 		}
-		if p.mu.behind {
+		if p.mu.evictBehind {
 			return false
 		}
 	}
-	return !p.awaitsTurnLocked() && p.mu.batching.ready(&p.mu.queue, len(p.mu.flying))
+	return !p.awaitsTurnLocked() && p.mu.batching.ready(&p.mu.queue, len(p.mu.inFlight))
 }
 
 // next builds a proposal from the queued work. It returns nil if nothing can be sent now.
@@ -256,27 +256,27 @@ func (p *Proposer) next() *proposal {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.readyLocked() {
-		p.restLocked()
+		p.checkDrainedLocked()
 		return nil
 	}
-	f := &proposal{era: p.mu.era}
-	if p.mu.first != nil {
-		f.ops = []*op{p.mu.first}
-		p.mu.first = nil
+	f := &proposal{epoch: p.mu.epoch}
+	if p.mu.establish != nil {
+		f.ops = []*op{p.mu.establish}
+		p.mu.establish = nil
 	} else {
 		p.fillLocked(f)
 		f.hasRequests = len(f.parts) > 0
-		p.mu.batching.end()
+		p.mu.batching.stop()
 	}
 	p.mu.seq++
 	f.id = proposalID{process: p.process, seq: p.mu.seq}
-	p.mu.flying = append(p.mu.flying, f)
+	p.mu.inFlight = append(p.mu.inFlight, f)
 	return f
 }
 
 // propose hands a proposal to Raft and starts a goroutine that waits for the result.
 func (p *Proposer) propose(f *proposal) {
-	p.dropGone(f)
+	p.dropDisconnected(f)
 	p.dropThrottled(f)
 	keys := p.evict(f)
 	if len(f.ops)+len(f.parts)+len(keys) == 0 {
@@ -286,9 +286,9 @@ func (p *Proposer) propose(f *proposal) {
 		return
 	}
 	data := p.encode(f, keys)
-	p.cfg.FSM.flights.add(f)
+	p.cfg.FSM.proposals.add(f)
 	if !p.launch(f) {
-		p.cfg.FSM.flights.remove(f)
+		p.cfg.FSM.proposals.remove(f)
 		p.end(f, command.Refused)
 		return
 	}
@@ -304,22 +304,22 @@ func (p *Proposer) propose(f *proposal) {
 
 // encode returns the entry for f, with an eviction of keys. Raft takes ownership of the slice.
 func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
-	h := entryHead{level: p.levelOf(f.ops), proposal: f.id, seed: rand.Uint64()} //nolint:gosec // need not be unpredictable
+	h := entryHeader{level: p.levelOf(f.ops), proposal: f.id, seed: rand.Uint64()} //nolint:gosec // need not be unpredictable
 	if f.establishes() {
-		h.stamp = p.cfg.FSM.time.first(p.cfg.FSM.clocks())
+		h.timestamp = p.cfg.FSM.time.establishingTime(p.cfg.FSM.clocks())
 	} else {
-		h.stamp = p.cfg.FSM.time.instant()
+		h.timestamp = p.cfg.FSM.time.now()
 	}
 	if p.cfg.Short != nil {
 		h.noMemory, h.noDisk = p.cfg.Short()
 	}
-	var own []byte
-	own, f.opUnits = p.encodeOps(f.ops)
+	var ops []byte
+	ops, f.opUnits = p.encodeOps(f.ops)
 	if len(keys) > 0 {
-		own = appendEviction(own, keys)
+		ops = appendEviction(ops, keys)
 		f.opUnits++
 	}
-	units, size := f.opUnits, headSize+len(own)
+	units, size := f.opUnits, maxHeaderSize+len(ops)
 	f.eachUnit(func(r *command.Request) {
 		units++
 		size += unitSize(r)
@@ -328,8 +328,8 @@ func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
 	for _, name := range h.users {
 		size += codec.BytesLen(len(name))
 	}
-	data := appendHead(make([]byte, 0, size), h, units)
-	data = append(data, own...)
+	data := appendHeader(make([]byte, 0, size), h, units)
+	data = append(data, ops...)
 	f.eachUnit(func(r *command.Request) { data = appendRequest(data, r, &h) })
 	return data
 }
@@ -364,11 +364,11 @@ func (f *proposal) requests() (n int) {
 
 // encodeOps encodes the operations, merging all ticks into one unit.
 func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
-	var victims []store.ExpiredKey
+	var expired []store.ExpiredKey
 	for _, x := range ops {
 		switch x.kind {
 		case unitTick:
-			victims = append(victims, x.victims...)
+			expired = append(expired, x.keys...)
 			continue
 		case unitEstablish:
 			data = appendEstablish(data, establishment{
@@ -383,8 +383,8 @@ func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
 		}
 		units++
 	}
-	if len(victims) > 0 {
-		data = appendTick(data, victims)
+	if len(expired) > 0 {
+		data = appendTick(data, expired)
 		units++
 		p.stats.ticks.Add(1)
 	}
@@ -396,17 +396,17 @@ func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
 func (p *Proposer) launch(f *proposal) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if f.era != p.mu.era {
+	if f.epoch != p.mu.epoch {
 		p.removeLocked(f)
 		return false
 	}
-	f.sched.sent, f.sched.since = true, clock.Mono()
-	f.sched.timer = p.cfg.Timeouts.AfterFunc(p.cfg.Timeout, func() { p.overdue(f) })
+	f.sched.sent, f.sched.sentAt = true, clock.Mono()
+	f.sched.timer = p.cfg.Timeouts.AfterFunc(p.cfg.Timeout, func() { p.onTimeout(f) })
 	return true
 }
 
 // onTimeout abandons f, unless no other node could become the master anyway.
-func (p *Proposer) overdue(f *proposal) {
+func (p *Proposer) onTimeout(f *proposal) {
 	if p.cfg.Alone() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -416,16 +416,16 @@ func (p *Proposer) overdue(f *proposal) {
 		return
 	}
 	p.stats.timeouts.Add(1)
-	if f.give() {
-		f.late = true
-		p.ended(f, command.InDoubt)
+	if f.abandon() {
+		f.timedOut = true
+		p.retire(f, command.InDoubt)
 	}
 }
 
 func (p *Proposer) removeLocked(f *proposal) {
-	for i, x := range p.mu.flying {
+	for i, x := range p.mu.inFlight {
 		if x == f {
-			p.mu.flying = append(p.mu.flying[:i], p.mu.flying[i+1:]...)
+			p.mu.inFlight = append(p.mu.inFlight[:i], p.mu.inFlight[i+1:]...)
 			return
 		}
 	}
@@ -438,19 +438,19 @@ func (p *Proposer) await(f *proposal, future raft.ApplyFuture) {
 		// The FSM has normally completed the proposal by now, unless it has halted or did not
 		// recognize the entry.
 		if p.fail(f, command.InDoubt) {
-			p.shut(f.era)
+			p.closeGate(f.epoch)
 		}
 		return
 	}
-	p.fail(f, endingOf(err, future.Index()))
+	p.fail(f, outcomeOf(err, future.Index()))
 	if !errors.Is(err, raft.ErrEnqueueTimeout) && !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		p.shut(f.era)
+		p.closeGate(f.epoch)
 	}
 }
 
 // outcomeOf classifies an error from Raft's Apply. index is the future's index, which is nonzero
 // once Raft has started storing the entry. An unexpected error leaves the entry in doubt.
-func endingOf(err error, index uint64) command.Outcome {
+func outcomeOf(err error, index uint64) command.Outcome {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader),
 		errors.Is(err, raft.ErrEnqueueTimeout),
@@ -465,22 +465,22 @@ func endingOf(err error, index uint64) command.Outcome {
 // fail abandons f and completes it with outcome o. It returns false if f was already claimed or
 // abandoned.
 func (p *Proposer) fail(f *proposal, o command.Outcome) bool {
-	if !f.give() {
+	if !f.abandon() {
 		return false
 	}
-	p.ended(f, o)
+	p.retire(f, o)
 	return true
 }
 
 // retire stops tracking an abandoned proposal and completes it.
-func (p *Proposer) ended(f *proposal, o command.Outcome) {
-	p.cfg.FSM.flights.remove(f)
+func (p *Proposer) retire(f *proposal, o command.Outcome) {
+	p.cfg.FSM.proposals.remove(f)
 	p.mu.Lock()
 	p.removeLocked(f)
 	f.sched.timer.Stop()
 	p.mu.Unlock()
 	p.end(f, o)
-	p.hint()
+	p.notify()
 }
 
 // end completes an abandoned proposal and rejects the remainder of its batches.
@@ -492,21 +492,21 @@ func (p *Proposer) end(f *proposal, o command.Outcome) {
 	}
 	f.end(o)
 	for i := range f.parts {
-		p.refuse(f.parts[i].rest())
+		p.reject(f.parts[i].rest())
 	}
 }
 
-func (p *Proposer) refuse(t part) {
+func (p *Proposer) reject(t part) {
 	if t.from < t.to {
 		p.stats.refused.Add(uint64(t.to - t.from))
-		t.end(command.Refused, endingReply(command.Refused))
+		t.end(command.Refused, outcomeReply(command.Refused))
 	}
 }
 
 // claimed is called by the FSM before it applies a proposal.
 func (p *Proposer) claimed(f *proposal) {
 	p.mu.Lock()
-	f.sched.beside, f.sched.claimedAt = len(p.mu.queue.parts), clock.Mono()
+	f.sched.queued, f.sched.claimedAt = len(p.mu.queue.parts), clock.Mono()
 	p.mu.Unlock()
 }
 
@@ -516,11 +516,11 @@ func (p *Proposer) applied(f *proposal) {
 	p.mu.Lock()
 	f.sched.timer.Stop()
 	p.removeLocked(f)
-	if len(p.mu.flying) == 0 && len(f.parts) > 0 {
-		p.mu.batching.begin(len(f.parts)+f.sched.beside, clock.Mono()-f.sched.since, p.hint)
+	if len(p.mu.inFlight) == 0 && len(f.parts) > 0 {
+		p.mu.batching.linger(len(f.parts)+f.sched.queued, clock.Mono()-f.sched.sentAt, p.notify)
 	}
-	open := p.mu.open && f.era == p.mu.era
-	var refused, putOff []part
+	open := p.mu.open && f.epoch == p.mu.epoch
+	var rejected, deferred []part
 	waiting := 0 // number of parts that did not run at all; they return to the head of the queue
 	for i := range f.parts {
 		rest := f.parts[i].rest()
@@ -528,15 +528,15 @@ func (p *Proposer) applied(f *proposal) {
 			continue
 		}
 		if !open {
-			refused = append(refused, rest)
+			rejected = append(rejected, rest)
 			continue
 		}
 		if rest.held > command.MaxHeld {
-			putOff = append(putOff, rest)
+			deferred = append(deferred, rest)
 			continue
 		}
 		size, _ := rest.measure()
-		if rest.most == 0 && f.parts[i].stopped {
+		if rest.limit == 0 && f.parts[i].truncated {
 			p.mu.queue.insert(waiting, rest, size)
 			waiting++
 			continue
@@ -545,19 +545,19 @@ func (p *Proposer) applied(f *proposal) {
 	}
 	p.giveTurnLocked(f)
 	p.mu.Unlock()
-	for _, t := range refused {
-		p.refuse(t)
+	for _, t := range rejected {
+		p.reject(t)
 	}
-	for _, t := range putOff {
+	for _, t := range deferred {
 		t.end(command.Refused, resp.Err(resp.ErrPutOff))
 	}
 	for _, x := range f.ops {
 		x.done <- nil
 	}
-	if f.due {
-		wake.Notify(p.due)
+	if f.sawExpired {
+		wake.Notify(p.expireNow)
 	}
-	p.hint()
+	p.notify()
 }
 
 // ProposerStats holds counters since startup and the current load.
@@ -577,7 +577,7 @@ type proposerStats struct {
 // Stats returns the Proposer's statistics.
 func (p *Proposer) Stats() ProposerStats {
 	p.mu.Lock()
-	queued, flying := len(p.mu.queue.parts), len(p.mu.flying)
+	queued, inFlight := len(p.mu.queue.parts), len(p.mu.inFlight)
 	p.mu.Unlock()
 	return ProposerStats{
 		Entries:  p.stats.entries.Load(),
@@ -588,6 +588,6 @@ func (p *Proposer) Stats() ProposerStats {
 		Timeouts: p.stats.timeouts.Load(),
 		Ticks:    p.stats.ticks.Load(),
 		Queued:   queued,
-		Flying:   flying,
+		Flying:   inFlight,
 	}
 }

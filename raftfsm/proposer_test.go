@@ -22,7 +22,7 @@ import (
 
 func TestEverythingIsRejectedBeforeEstablish(t *testing.T) {
 	r := newRig(t)
-	wantEndings(t, r.submit(set("k", "v"), get("k")), refused, refused)
+	wantOutcomes(t, r.submit(set("k", "v"), get("k")), refused, refused)
 	for name, err := range map[string]error{
 		"expire":   r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", Deadline: 1}}),
 		"member":   r.prop.PutMember(t.Context(), store.Member{ID: "n1"}),
@@ -44,10 +44,10 @@ func TestEstablishOpensTheGateForItsTermOnly(t *testing.T) {
 	if err := r.prop.Establish(t.Context(), 7); !errors.Is(err, raftfsm.ErrRefused) {
 		t.Fatalf("establishing term 7 while Raft is in term 1: %v", err)
 	}
-	wantEndings(t, r.submit(set("k", "v")), refused)
+	wantOutcomes(t, r.submit(set("k", "v")), refused)
 	r.establish(1)
 	r.establish(1) // idempotent
-	wantEndings(t, r.submit(set("k", "v")), ok)
+	wantOutcomes(t, r.submit(set("k", "v")), ok)
 	if r.prop.Established() != 1 {
 		t.Fatalf("term %d", r.prop.Established())
 	}
@@ -61,7 +61,7 @@ func TestEstablishOpensTheGateForItsTermOnly(t *testing.T) {
 
 // cancelEstablish returns a rig whose establishing entry is applied after the caller has stopped
 // waiting, as happens behind a long backlog.
-func giveUpEstablishing(t *testing.T) *rig {
+func cancelEstablish(t *testing.T) *rig {
 	t.Helper()
 	r := newRig(t)
 	r.loop.Hold()
@@ -78,22 +78,22 @@ func giveUpEstablishing(t *testing.T) *rig {
 }
 
 func TestCanceledEstablishLeavesGateClosed(t *testing.T) {
-	r := giveUpEstablishing(t)
+	r := cancelEstablish(t)
 	if err := r.fsm.WaitApplied(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
-	wantEndings(t, r.submit(set("k", "v")), refused)
+	wantOutcomes(t, r.submit(set("k", "v")), refused)
 	r.establish(1)
-	wantEndings(t, r.submit(set("k", "v")), ok)
+	wantOutcomes(t, r.submit(set("k", "v")), ok)
 }
 
 // A Raft error rejects the requests only if they certainly were not executed; otherwise they are in
 // doubt (P5).
 func TestOutcomeForEachRaftError(t *testing.T) {
 	for _, c := range []struct {
-		err  error
-		want string
-		shut bool // the error closes the gate
+		err    error
+		want   string
+		closes bool // the error closes the gate
 	}{
 		{raft.ErrNotLeader, refused, true},
 		{raft.ErrEnqueueTimeout, refused, false},
@@ -105,15 +105,15 @@ func TestOutcomeForEachRaftError(t *testing.T) {
 	} {
 		r := newMaster(t)
 		r.loop.Fail(c.err)
-		wantEndings(t, r.submit(set("k", "v"), get("k")), c.want, c.want)
+		wantOutcomes(t, r.submit(set("k", "v"), get("k")), c.want, c.want)
 		if r.value("k") != null {
 			t.Errorf("%v: executed", c.err)
 		}
-		if c.shut {
-			eventually(t, "the gate is closed", func() bool { return endings(r.submit(set("k", "v")))[0] == refused })
+		if c.closes {
+			eventually(t, "the gate is closed", func() bool { return outcomes(r.submit(set("k", "v")))[0] == refused })
 			r.establish(r.loop.Elect())
 		}
-		wantEndings(t, r.submit(set("k", "v")), ok)
+		wantOutcomes(t, r.submit(set("k", "v")), ok)
 	}
 }
 
@@ -123,9 +123,9 @@ func TestUnresolvedEntryTimesOutInDoubt(t *testing.T) {
 		r := newMaster(t)
 		for range 3 {
 			r.loop.Forget()
-			wantEndings(t, r.submit(set("k", "v")), late)
+			wantOutcomes(t, r.submit(set("k", "v")), late)
 		}
-		wantEndings(t, r.submit(set("k", "v")), ok)
+		wantOutcomes(t, r.submit(set("k", "v")), ok)
 		// The reply precedes the bookkeeping.
 		eventually(t, "no entry is in flight", func() bool { return r.prop.Stats().Flying == 0 })
 		if s := r.prop.Stats(); s.Timeouts != 3 || s.InDoubt != 3 {
@@ -138,8 +138,8 @@ func TestHaltedFSMLeavesRequestsInDoubt(t *testing.T) {
 	r := newMaster(t)
 	// As if from a newer release.
 	r.loop.Apply(raftfsm.Entry(1, 1, req(&command.Spec{Name: "future"}, "k")), 0)
-	wantEndings(t, r.submit(set("k", "v")), doubt)
-	eventually(t, "the gate is closed", func() bool { return endings(r.submit(set("k", "v")))[0] == refused })
+	wantOutcomes(t, r.submit(set("k", "v")), doubt)
+	eventually(t, "the gate is closed", func() bool { return outcomes(r.submit(set("k", "v")))[0] == refused })
 	if !errors.Is(r.fatal, raftfsm.ErrNewerEntry) {
 		t.Fatal(r.fatal)
 	}
@@ -172,7 +172,7 @@ func TestTwoEntriesInFlight(t *testing.T) {
 	r.loop.Release()
 	for i, b := range waiting {
 		waitDone(t, b)
-		if got := endings(b)[0]; got != fmt.Sprintf(":%d\r\n", i+1) {
+		if got := outcomes(b)[0]; got != fmt.Sprintf(":%d\r\n", i+1) {
 			t.Errorf("request %d: got %q", i, got)
 		}
 	}
@@ -202,20 +202,20 @@ func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 	waitDone(t, sent[0])
 	waitDone(t, sent[1])
 	waitDone(t, unsent)
-	wantEndings(t, sent[0], doubt, doubt)
-	wantEndings(t, sent[1], doubt)
-	wantEndings(t, unsent, refused)
+	wantOutcomes(t, sent[0], doubt, doubt)
+	wantOutcomes(t, sent[1], doubt)
+	wantOutcomes(t, unsent, refused)
 	if err := <-expire; !errors.Is(err, raftfsm.ErrRefused) {
 		t.Fatal(err)
 	}
-	wantEndings(t, r.submit(set("d", "1")), refused)
+	wantOutcomes(t, r.submit(set("d", "1")), refused)
 
 	r.loop.Release() // the in-doubt entries are applied after all
 	r.establish(r.loop.Elect())
 	if r.value("a") != "1" || r.value("b") != fat || r.value("c") != null {
 		t.Fatal("the state does not match the outcomes")
 	}
-	wantEndings(t, r.submit(set("d", "1")), ok)
+	wantOutcomes(t, r.submit(set("d", "1")), ok)
 }
 
 // A batch that spans several entries keeps its order, and never has two entries in flight.
@@ -228,10 +228,10 @@ func TestLongBatchKeepsItsOrder(t *testing.T) {
 	b := r.submit(reqs...)
 	for i := range 3000 {
 		n := strconv.Itoa(i + 1)
-		if got := text(b.Requests[2*i].Reply); got != ":"+n+"\r\n" {
+		if got := wire(b.Requests[2*i].Reply); got != ":"+n+"\r\n" {
 			t.Fatalf("incr %d: %q", i, got)
 		}
-		if got := text(b.Requests[2*i+1].Reply); got != fmt.Sprintf("$%d\r\n%s\r\n", len(n), n) {
+		if got := wire(b.Requests[2*i+1].Reply); got != fmt.Sprintf("$%d\r\n%s\r\n", len(n), n) {
 			t.Fatalf("get %d: %q", i, got)
 		}
 	}
@@ -255,7 +255,7 @@ func TestRejectedRequestIsNotOvertaken(t *testing.T) {
 		}
 		r.loop.Fail(c.err)
 		b := r.submit(reqs...)
-		for i, e := range endings(b) {
+		for i, e := range outcomes(b) {
 			if e != refused {
 				t.Fatalf("request %d: %q", i, e)
 			}
@@ -263,7 +263,7 @@ func TestRejectedRequestIsNotOvertaken(t *testing.T) {
 		if r.value("n") != null {
 			t.Fatalf("n is %s", r.value("n"))
 		}
-		wantEndings(t, r.submit(incr("n")), ":1\r\n")
+		wantOutcomes(t, r.submit(incr("n")), ":1\r\n")
 	}
 }
 
@@ -274,7 +274,7 @@ func TestRemainderOfInDoubtBatchIsRejected(t *testing.T) {
 		reqs = append(reqs, incr("n"))
 	}
 	r.loop.Fail(raft.ErrLeadershipLost)
-	got := endings(r.submit(reqs...))
+	got := outcomes(r.submit(reqs...))
 	if got[0] != doubt || got[1023] != doubt || got[1024] != refused || got[1499] != refused {
 		t.Fatalf("%q %q %q %q", got[0], got[1023], got[1024], got[1499])
 	}
@@ -320,26 +320,26 @@ func TestEntriesStayWithinTheirLimits(t *testing.T) {
 // A request too large for the log store is rejected along with its whole batch.
 func TestOversizedRequestIsRejected(t *testing.T) {
 	r := newMaster(t)
-	tooBig := "refused " + text(resp.Err(resp.ErrEntryTooBig))
-	wantEndings(t, r.submit(set("a", "1"), set("k", strings.Repeat("x", 61<<20))), tooBig, tooBig)
-	wantEndings(t, r.submit(get("a")), null)
+	tooBig := "refused " + wire(resp.Err(resp.ErrEntryTooBig))
+	wantOutcomes(t, r.submit(set("a", "1"), set("k", strings.Repeat("x", 61<<20))), tooBig, tooBig)
+	wantOutcomes(t, r.submit(get("a")), null)
 }
 
 // A command that the FSM could not apply is rejected before it can halt every node.
 func TestUnreplicableCommandIsRejected(t *testing.T) {
 	r := newMaster(t)
-	internal := "refused " + text(resp.Err(resp.ErrInternal))
+	internal := "refused " + wire(resp.Err(resp.ErrInternal))
 	copied := *raftfsm.SpecSet // not the spec that Lookup returns
 	for _, bad := range []command.Request{
 		req(raftfsm.SpecPing), req(raftfsm.SpecSub), req(&copied, "k", "v"), req(&command.Spec{Name: "future", Do: raftfsm.SpecSet.Do}, "k", "v"),
 		transaction(nil, set("k", "v"), req(raftfsm.SpecPing)),
 	} {
-		wantEndings(t, r.submit(set("k", "v"), bad), internal, internal)
+		wantOutcomes(t, r.submit(set("k", "v"), bad), internal, internal)
 	}
 	if r.value("k") != null || r.fatal != nil {
 		t.Fatal("the batch was not rejected as a whole")
 	}
-	wantEndings(t, r.submit(set("k", "v")), ok)
+	wantOutcomes(t, r.submit(set("k", "v")), ok)
 }
 
 // When submissions race with losing and regaining leadership, every request completes exactly once,
@@ -347,7 +347,7 @@ func TestUnreplicableCommandIsRejected(t *testing.T) {
 func TestOutcomesAreAccurateUnderRaces(t *testing.T) {
 	r := newMaster(t)
 	var wg sync.WaitGroup
-	books := r.write(&wg, 8, 100)
+	results := r.write(&wg, 8, 100)
 	stop := make(chan struct{})
 	var chaos sync.WaitGroup
 	chaos.Go(func() {
@@ -380,7 +380,7 @@ func TestOutcomesAreAccurateUnderRaces(t *testing.T) {
 	close(stop)
 	chaos.Wait()
 	r.establish(r.loop.Elect())
-	books.check(t, r)
+	results.check(t, r)
 }
 
 func TestEverythingIsRejectedAfterRunReturns(t *testing.T) {
@@ -393,7 +393,7 @@ func TestEverythingIsRejectedAfterRunReturns(t *testing.T) {
 		prop = r.prop
 	})
 	r.t = t
-	wantEndings(t, r.submit(set("k", "v")), refused)
+	wantOutcomes(t, r.submit(set("k", "v")), refused)
 	if err := prop.Establish(t.Context(), 1); !errors.Is(err, raftfsm.ErrRefused) {
 		t.Fatal(err)
 	}
@@ -405,23 +405,23 @@ func TestExpireRemovesOnlyExpiredKeys(t *testing.T) {
 	r := newMaster(t)
 	end := r.fsm.Instant() + 1000
 	var reqs []command.Request
-	var victims []store.ExpiredKey
+	var keys []store.ExpiredKey
 	for i := range 1200 {
 		reqs = append(reqs, setUntil(fmt.Sprint(i), end))
-		victims = append(victims, store.ExpiredKey{Key: fmt.Sprint(i), Deadline: end})
+		keys = append(keys, store.ExpiredKey{Key: fmt.Sprint(i), Deadline: end})
 	}
 	reqs = append(reqs, setUntil("moved", end+5000))
 	r.submit(reqs...)
-	victims = append(victims, store.ExpiredKey{Key: "moved", Deadline: end}, store.ExpiredKey{Key: "none", Deadline: end}, store.ExpiredKey{DB: 99, Key: "x", Deadline: 1})
+	keys = append(keys, store.ExpiredKey{Key: "moved", Deadline: end}, store.ExpiredKey{Key: "none", Deadline: end}, store.ExpiredKey{DB: 99, Key: "x", Deadline: 1})
 
-	if err := r.prop.Expire(t.Context(), victims); err != nil {
+	if err := r.prop.Expire(t.Context(), keys); err != nil {
 		t.Fatal(err)
 	}
 	if got := r.fsm.Stats().Expired; got != 0 {
 		t.Fatalf("%d keys were removed before they expired", got)
 	}
 	r.clock.Advance(time.Second)
-	if err := r.prop.Expire(t.Context(), victims); err != nil {
+	if err := r.prop.Expire(t.Context(), keys); err != nil {
 		t.Fatal(err)
 	}
 	if got := r.fsm.Stats().Expired; got != 1200 {
@@ -456,8 +456,8 @@ func TestMembersAndSettingsAreReplicated(t *testing.T) {
 // Established is nonzero exactly while the gate is open, so clients are not routed to a master that
 // rejects every write, and the node knows when to reestablish the term (P8).
 func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
-	r := giveUpEstablishing(t)
-	r.heard(1)
+	r := cancelEstablish(t)
+	r.updatesThrough(1)
 	if got := r.prop.Established(); got != 0 {
 		t.Fatalf("established in term %d although the gate is closed", got)
 	}
@@ -470,9 +470,9 @@ func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 		t.Fatalf("established in term %d after stepping down", got)
 	}
 	r.establish(1)
-	wantEndings(t, r.submit(set("k", "v")), ok)
+	wantOutcomes(t, r.submit(set("k", "v")), ok)
 	r.loop.Fail(raft.ErrNotLeader)
-	wantEndings(t, r.submit(set("k", "w")), refused)
+	wantOutcomes(t, r.submit(set("k", "w")), refused)
 	eventually(t, "the gate is closed", func() bool { return r.prop.Established() == 0 })
 }
 
@@ -481,15 +481,15 @@ func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	r := newMaster(t)
 	end := r.fsm.Instant() + 1000
-	var victims []store.ExpiredKey
+	var keys []store.ExpiredKey
 	for i := range 40 {
 		key := fmt.Sprint(i) + strings.Repeat("k", 100<<10)
 		r.submit(setUntil(key, end))
-		victims = append(victims, store.ExpiredKey{Key: key, Deadline: end})
+		keys = append(keys, store.ExpiredKey{Key: key, Deadline: end})
 	}
 	huge := strings.Repeat("h", 5<<20)
 	r.submit(setUntil(huge, end))
-	victims = append(victims, store.ExpiredKey{Key: huge, Deadline: end})
+	keys = append(keys, store.ExpiredKey{Key: huge, Deadline: end})
 	r.clock.Advance(time.Second)
 	r.loop.Keep()
 	r.loop.Hold()
@@ -503,7 +503,7 @@ func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	big := batch(set("big", strings.Repeat("x", 5<<20)), set("small", "1"))
 	r.prop.Submit(big)
 	expired := make(chan error, 1)
-	go func() { expired <- r.prop.Expire(t.Context(), victims) }()
+	go func() { expired <- r.prop.Expire(t.Context(), keys) }()
 	eventually(t, "ticks are waiting", func() bool { return raftfsm.WaitingTicks(r.prop) > 0 })
 	r.loop.Release()
 	if err := <-expired; err != nil {
@@ -512,7 +512,7 @@ func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	for _, b := range append(first, big) {
 		waitDone(t, b)
 	}
-	wantEndings(t, big, ok, ok)
+	wantOutcomes(t, big, ok, ok)
 	if got := r.fsm.Stats().Expired; got != 41 {
 		t.Fatalf("%d keys removed", got)
 	}

@@ -27,7 +27,7 @@ type peer struct {
 }
 
 // newCluster returns three nodes connected in memory. The test itself reacts to leadership changes.
-func inMemory(t *testing.T) []*peer {
+func newCluster(t *testing.T) []*peer {
 	t.Helper()
 	var peers []*peer
 	var voters []raft.Server
@@ -72,7 +72,7 @@ func (p *peer) connect(peers []*peer) {
 	}
 }
 
-func (p *peer) cutOff(peers []*peer) {
+func (p *peer) isolate(peers []*peer) {
 	p.trans.DisconnectAll()
 	for _, q := range peers {
 		q.trans.Disconnect(p.trans.LocalAddr())
@@ -113,7 +113,7 @@ func master(t *testing.T, peers []*peer) *peer {
 	var m *peer
 	eventually(t, "a master", func() bool {
 		for _, p := range peers {
-			if p.raft.State() == raft.Leader && endings(p.submit(set("probe", "1")))[0] == ok {
+			if p.raft.State() == raft.Leader && outcomes(p.submit(set("probe", "1")))[0] == ok {
 				m = p
 				return true
 			}
@@ -126,9 +126,9 @@ func master(t *testing.T, peers []*peer) *peer {
 // Across master partitions, leadership transfers and snapshots on real Raft, no acknowledged write
 // is lost, no rejected write is applied, and all nodes end with the same digest (P1, P5).
 func TestOutcomesAreAccurateOnRealRaft(t *testing.T) {
-	peers := inMemory(t)
+	peers := newCluster(t)
 	const writers = 6
-	var replied, unsure [writers]int
+	var replied, inDoubt [writers]int
 	var served atomic.Bool
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -154,7 +154,7 @@ func TestOutcomesAreAccurateOnRealRaft(t *testing.T) {
 						replied[w]++
 						served.Store(true)
 					case command.InDoubt:
-						unsure[w]++
+						inDoubt[w]++
 					default:
 					}
 				}
@@ -167,7 +167,7 @@ func TestOutcomesAreAccurateOnRealRaft(t *testing.T) {
 			t.Log(err)
 		}
 		if round%2 == 0 {
-			m.cutOff(peers)
+			m.isolate(peers)
 			eventually(t, "stepped down", func() bool { return m.raft.State() != raft.Leader })
 			m.connect(peers)
 		} else if err := m.raft.LeadershipTransfer().Error(); err != nil {
@@ -181,8 +181,8 @@ func TestOutcomesAreAccurateOnRealRaft(t *testing.T) {
 	m := master(t, peers) // the current master has applied every acknowledged write
 	for w := range writers {
 		n, _ := strconv.Atoi(m.value(fmt.Sprint(w)))
-		if n < replied[w] || n > replied[w]+unsure[w] {
-			t.Errorf("writer %d: %d replied, %d in doubt, counter %d", w, replied[w], unsure[w], n)
+		if n < replied[w] || n > replied[w]+inDoubt[w] {
+			t.Errorf("writer %d: %d replied, %d in doubt, counter %d", w, replied[w], inDoubt[w], n)
 		}
 	}
 	eventually(t, "equal digests", func() bool {
@@ -191,13 +191,13 @@ func TestOutcomesAreAccurateOnRealRaft(t *testing.T) {
 	})
 	// A late establishing entry may intervene.
 	eventually(t, "a snapshot matches the idle state", func() bool {
-		return restoreAside(t, m)
+		return snapshotMatches(t, m)
 	})
 }
 
 // snapshotMatches takes a snapshot of p, restores it into a fresh FSM and reports whether the
 // digests match.
-func restoreAside(t *testing.T, p *peer) bool {
+func snapshotMatches(t *testing.T, p *peer) bool {
 	t.Helper()
 	if err := p.raft.Snapshot().Error(); err != nil {
 		t.Fatal(err)
@@ -206,12 +206,12 @@ func restoreAside(t *testing.T, p *peer) bool {
 	if err != nil || len(metas) == 0 {
 		t.Fatal("no snapshot", err)
 	}
-	_, stream, err := p.snaps.Open(metas[0].ID)
+	_, encoded, err := p.snaps.Open(metas[0].ID)
 	if err != nil {
 		t.Fatal(err)
 	}
 	twin := newFSM(t)
-	if err := twin.fsm.Restore(stream); err != nil {
+	if err := twin.fsm.Restore(encoded); err != nil {
 		t.Fatal(err)
 	}
 	return twin.fsm.Digest() == p.fsm.Digest()
@@ -219,7 +219,7 @@ func restoreAside(t *testing.T, p *peer) bool {
 
 // When Raft shuts down under load, every request completes and none is falsely acknowledged (P5).
 func TestRaftShutdownCompletesEveryRequest(t *testing.T) {
-	peers := inMemory(t)
+	peers := newCluster(t)
 	m := master(t, peers)
 	var batches []*command.Batch
 	for i := range 200 {

@@ -18,7 +18,7 @@ import (
 
 // startRedis starts a real redis-server that loads the data in dir, and returns a function that
 // sends it commands.
-func startRedis(t *testing.T, dir string) func(words ...string) string {
+func startRedis(t *testing.T, dir string) func(args ...string) string {
 	t.Helper()
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
@@ -48,10 +48,10 @@ func startRedis(t *testing.T, dir string) func(words ...string) string {
 	if err := conn.SetDeadline(time.Now().Add(20 * time.Second)); err != nil { // real time
 		t.Fatal(err)
 	}
-	ask := func(words ...string) string {
+	ask := func(args ...string) string {
 		t.Helper()
-		buf := redcon.AppendArray(nil, len(words))
-		for _, w := range words {
+		buf := redcon.AppendArray(nil, len(args))
+		for _, w := range args {
 			buf = redcon.AppendBulkString(buf, w)
 		}
 		if _, err := conn.Write(buf); err != nil {
@@ -78,8 +78,8 @@ func startRedis(t *testing.T, dir string) func(words ...string) string {
 // binary values and TTLs.
 func TestRealRedisLoadsAnExport(t *testing.T) {
 	r := newMaster(t)
-	deadline := time.Now().Add(time.Hour).UnixMilli() // redis-server uses real time
-	there := setUntil("until", deadline)
+	expireTime := time.Now().Add(time.Hour).UnixMilli() // redis-server uses real time
+	there := setUntil("until", expireTime)
 	there.DB = 15
 	binary := "\x00\r\n$5\xff"
 	r.submit(set("k", "v"), set(binary, binary), set("", ""), there, set("n", "1"), incr("n"), set("big", strings.Repeat("x", 3<<20)))
@@ -104,7 +104,7 @@ func TestRealRedisLoadsAnExport(t *testing.T) {
 		{"SELECT 15", "OK"},
 		{"DBSIZE", "1"},
 		{"GET until", "v"},
-		{"PEXPIRETIME until", fmt.Sprint(deadline)},
+		{"PEXPIRETIME until", fmt.Sprint(expireTime)},
 	} {
 		if got := ask(strings.SplitN(c.ask, " ", 2)...); got != c.want {
 			t.Errorf("%q: got %q, want %q", c.ask, got, c.want)

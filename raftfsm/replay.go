@@ -23,17 +23,17 @@ import (
 type Replay struct {
 	fsm   *FSM
 	state *store.Store
-	want  Wanted
+	opts  Wanted
 
-	then        *store.Frozen // state at opts.At; nil until a later entry is seen
+	target      *store.Frozen // state at opts.At; nil until a later entry is seen
 	index, term uint64        // position of the last entry
 
-	ignored int64 // entries skipped because of opts.StopAt
-	present int64 // keys omitted because of opts.Missing
+	ignored  int64 // entries skipped because of opts.StopAt
+	existing int64 // keys omitted because of opts.Missing
 
-	keys  []int // key count per database before the current update
-	sums  map[removalKind]*Removal
-	ended map[dbKey]bool // keys that stay removed
+	keys    []int // key count per database before the current update
+	sums    map[removalKind]*Removal
+	removed map[dbKey]bool // keys that stay removed
 }
 
 // ReplayOptions selects the point in time and the keys that a Replay recovers. The functions may be
@@ -78,25 +78,25 @@ type Removal struct {
 const Imported = "IMPORT"
 
 // NewReplay returns a Replay with an empty state. lookup is as in Config.
-func NewReplay(lookup func(name string) *command.Spec, log *slog.Logger, want Wanted) *Replay {
-	if want.Key == nil {
-		want.Key = func(string) bool { return true }
+func NewReplay(lookup func(name string) *command.Spec, log *slog.Logger, opts Wanted) *Replay {
+	if opts.Key == nil {
+		opts.Key = func(string) bool { return true }
 	}
-	if want.Stays == nil {
-		want.Stays = func(string, string) bool { return false }
+	if opts.Stays == nil {
+		opts.Stays = func(string, string) bool { return false }
 	}
-	r := &Replay{state: store.New(1), want: want, sums: map[removalKind]*Removal{}, ended: map[dbKey]bool{}}
+	r := &Replay{state: store.New(1), opts: opts, sums: map[removalKind]*Removal{}, removed: map[dbKey]bool{}}
 	r.fsm = New(Config{Store: r.state, Lookup: lookup, Clock: clock.System{}, Log: log})
 	return r
 }
 
 // SnapshotTime reads a snapshot's header and returns its cluster time in ms.
 func SnapshotTime(from io.Reader) (int64, error) {
-	b, err := openStream(from)
+	b, err := openSnapshot(from)
 	if err != nil {
 		return 0, err
 	}
-	h, err := b.readHead()
+	h, err := b.readHeader()
 	return h.clock, err
 }
 
@@ -104,14 +104,14 @@ func SnapshotTime(from io.Reader) (int64, error) {
 // that time, or at the timestamp of an earlier entry if that is later.
 func EntryTime(data []byte) (int64, error) {
 	d := decode(data)
-	if _, err := d.release(); err != nil {
+	if _, err := d.version(); err != nil {
 		return 0, err
 	}
-	stamp := d.Int64()
+	timestamp := d.Int64()
 	if d.Bad {
 		return 0, ErrBadEntry
 	}
-	return stamp, nil
+	return timestamp, nil
 }
 
 // Begin restores the base snapshot, which must not be newer than the target time, and closes from.
@@ -131,16 +131,16 @@ func (r *Replay) Apply(e *raft.Log) error {
 	if e.Type != raft.LogCommand {
 		return nil
 	}
-	if r.then == nil {
-		stamp, err := EntryTime(e.Data)
+	if r.target == nil {
+		timestamp, err := EntryTime(e.Data)
 		if err != nil {
 			return fmt.Errorf("log entry %d: %w", e.Index, err)
 		}
-		if stamp > r.want.At {
+		if timestamp > r.opts.At {
 			r.freeze()
 		}
 	}
-	if r.then != nil && r.want.StopAt != 0 && e.Index >= r.want.StopAt {
+	if r.target != nil && r.opts.StopAt != 0 && e.Index >= r.opts.StopAt {
 		r.ignored++
 		return nil
 	}
@@ -152,22 +152,22 @@ func (r *Replay) Apply(e *raft.Log) error {
 
 // freeze captures the current state and starts tracking removals.
 func (r *Replay) freeze() {
-	r.then = r.state.Freeze().At(r.want.At)
-	r.keys = r.lengths(nil)
-	r.fsm.applier.witness = &witness{saw: r.saw}
+	r.target = r.state.Freeze().At(r.opts.At)
+	r.keys = r.appendKeyCounts(nil)
+	r.fsm.applier.tracker = &changeTracker{report: r.countRemovals}
 }
 
 // Digest returns the digest of the state after the last entry.
 func (r *Replay) Digest() uint64 { return r.fsm.Digest() }
 
 // End returns the cluster time of the last entry, in ms.
-func (r *Replay) End() int64 { return r.fsm.stamp }
+func (r *Replay) End() int64 { return r.fsm.timestamp }
 
 // Ignored returns the number of trailing entries skipped because of ReplayOptions.StopAt.
 func (r *Replay) Ignored() int64 { return r.ignored }
 
 // appendKeyCounts appends the number of keys in each database to list.
-func (r *Replay) lengths(list []int) []int {
+func (r *Replay) appendKeyCounts(list []int) []int {
 	r.state.View(0, 0, func(rd *store.Reader) {
 		for db := range rd.Databases() {
 			rd.Use(db)
@@ -179,7 +179,7 @@ func (r *Replay) lengths(list []int) []int {
 
 // countRemovals counts the keys removed by one store update. Expired keys are not counted, because
 // they would be gone in any case.
-func (r *Replay) saw(authors []author, events []store.Event) {
+func (r *Replay) countRemovals(authors []author, events []store.Event) {
 	for i := range events {
 		for len(authors) > 0 && authors[0].to <= i {
 			authors = authors[1:]
@@ -190,19 +190,19 @@ func (r *Replay) saw(authors []author, events []store.Event) {
 		}
 		switch e := &events[i]; {
 		case e.Class == store.ClassFlushed && e.Name == "flush" && e.DB < len(r.keys) && r.keys[e.DB] > 0:
-			r.removed(kind, int64(r.keys[e.DB]), true)
-		case removes(events, i) && r.want.Key(e.Key):
-			if r.removed(kind, 1, false).Stays {
-				r.ended[dbKey{e.DB, e.Key}] = true
+			r.addRemoval(kind, int64(r.keys[e.DB]), true)
+		case isRemoval(events, i) && r.opts.Key(e.Key):
+			if r.addRemoval(kind, 1, false).Stays {
+				r.removed[dbKey{e.DB, e.Key}] = true
 			}
 		}
 	}
-	r.keys = r.lengths(r.keys[:0])
+	r.keys = r.appendKeyCounts(r.keys[:0])
 }
 
 // isRemoval reports whether events[i] removed a key. A hash whose last field expired counts as
 // expired, not removed.
-func removes(events []store.Event, i int) bool {
+func isRemoval(events []store.Event, i int) bool {
 	e := &events[i]
 	switch e.Name {
 	case "del":
@@ -214,11 +214,11 @@ func removes(events []store.Event, i int) bool {
 	return e.Class == store.ClassEvicted
 }
 
-func (r *Replay) removed(kind removalKind, keys int64, whole bool) *Removal {
+func (r *Replay) addRemoval(kind removalKind, keys int64, flush bool) *Removal {
 	sum := r.sums[kind]
 	if sum == nil {
-		sum = &Removal{User: kind.user, Command: kind.cmd, First: r.fsm.stamp, Whole: whole}
-		sum.Stays = !whole && r.want.Stays(kind.user, kind.cmd)
+		sum = &Removal{User: kind.user, Command: kind.cmd, First: r.fsm.timestamp, Whole: flush}
+		sum.Stays = !flush && r.opts.Stays(kind.user, kind.cmd)
 		r.sums[kind] = sum
 	}
 	sum.Keys += keys
@@ -239,22 +239,22 @@ func (r *Replay) Removals() []Removal {
 
 // each calls fn for every selected key of the state at the target time, in database order.
 func (r *Replay) each(fn func(rec *store.Record) error) error {
-	if r.then == nil {
+	if r.target == nil {
 		r.freeze()
 	}
-	defer r.then.Release()
-	sys := r.then.System()
+	defer r.target.Release()
+	sys := r.target.System()
 	seed := sys.ValueSeed()
-	for db := range r.then.Databases() {
-		err := r.then.Each(db, func(rec store.Record) error {
-			if !rec.Live(r.want.At) || r.ended[dbKey{db, rec.Key}] || !r.want.Key(rec.Key) {
+	for db := range r.target.Databases() {
+		err := r.target.Each(db, func(rec store.Record) error {
+			if !rec.Live(r.opts.At) || r.removed[dbKey{db, rec.Key}] || !r.opts.Key(rec.Key) {
 				return nil
 			}
-			if r.want.Missing && r.remains(&rec) {
-				r.present++
+			if r.opts.Missing && r.stillExists(&rec) {
+				r.existing++
 				return nil
 			}
-			if rec = rec.Later(r.want.At, r.want.Later, seed); !rec.Live(r.want.Now) {
+			if rec = rec.Later(r.opts.At, r.opts.Later, seed); !rec.Live(r.opts.Now) {
 				return nil
 			}
 			return fn(&rec)
@@ -267,8 +267,8 @@ func (r *Replay) each(fn func(rec *store.Record) error) error {
 }
 
 // stillExists reports whether the key exists at the end of the log.
-func (r *Replay) remains(rec *store.Record) (found bool) {
-	r.state.View(r.fsm.stamp, rec.DB, func(rd *store.Reader) { found = rd.Peek([]byte(rec.Key)) != nil })
+func (r *Replay) stillExists(rec *store.Record) (found bool) {
+	r.state.View(r.fsm.timestamp, rec.DB, func(rd *store.Reader) { found = rd.Peek([]byte(rec.Key)) != nil })
 	return found
 }
 
@@ -293,22 +293,22 @@ type Restores struct {
 // WriteRestores is like WriteCommands but writes one RESTORE per key, which never overwrites an
 // existing key. databases and maxArgBytes are the limits of the target server. Each write to the
 // writer is self-contained, so it can be sent on any connection.
-func (r *Replay) WriteRestores(to io.Writer, databases int, most int64) (n Restores, err error) {
+func (r *Replay) WriteRestores(to io.Writer, databases int, maxArgBytes int64) (n Restores, err error) {
 	n.Elsewhere, err = r.write(to, databases, func(w *keyWriter, rec *store.Record) {
 		payload := command.Payload(rec.Value, 0)
-		if int64(len(payload)) > most {
+		if int64(len(payload)) > maxArgBytes {
 			n.Large++
 			return
 		}
 		n.Keys++
 		w.record(recordKey, 0, "RESTORE", rec.Key, strconv.AppendInt(nil, rec.Deadline, 10), payload, []byte("ABSTTL"))
 	})
-	n.Present = r.present
+	n.Present = r.existing
 	return n, err
 }
 
 const (
-	pieceBytes = 64 << 10 // flush threshold between keys
+	chunkBytes = 64 << 10 // flush threshold between keys
 	keyBytes   = 4 << 20  // flush threshold within a large key
 )
 
@@ -329,7 +329,7 @@ func (r *Replay) write(to io.Writer, databases int, put func(w *keyWriter, rec *
 			flush()
 		}
 	}}
-	bad := r.each(func(rec *store.Record) error {
+	eachErr := r.each(func(rec *store.Record) error {
 		if rec.DB >= databases {
 			elsewhere++
 			return nil
@@ -339,15 +339,15 @@ func (r *Replay) write(to io.Writer, databases int, put func(w *keyWriter, rec *
 			w.database(last)
 		}
 		put(&w, rec)
-		if len(out) >= pieceBytes {
+		if len(out) >= chunkBytes {
 			flush()
 		}
 		return err
 	})
-	if bad == nil && len(out) > 0 {
+	if eachErr == nil && len(out) > 0 {
 		flush()
 	}
-	return elsewhere, cmp.Or(bad, err)
+	return elsewhere, cmp.Or(eachErr, err)
 }
 
 // Position returns the index and term of the last entry, which WriteSnapshot also records.
@@ -356,14 +356,14 @@ func (r *Replay) Place() (index, term uint64) { return r.index, r.term }
 // WriteSnapshot writes a snapshot with the selected keys. Users, settings and scripts are taken
 // from the end of the log, or from the target time if withSystem is set.
 func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err error) {
-	if r.then == nil {
+	if r.target == nil {
 		r.freeze()
 	}
 	last := r.state.Freeze()
 	defer last.Release()
 	sys := last.System()
-	if then := r.then.System(); withSystem {
-		sys.Settings, sys.Shared, sys.Users, sys.Scripts = then.Settings, then.Shared, then.Users, then.Scripts
+	if target := r.target.System(); withSystem {
+		sys.Settings, sys.Shared, sys.Users, sys.Scripts = target.Settings, target.Shared, target.Users, target.Scripts
 	}
 	sys.Import, sys.Fence = nil, nil // these apply only to the original cluster
 	built := store.New(r.fsm.databases())
@@ -381,7 +381,7 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 	}
 	view := built.Freeze()
 	defer view.Release()
-	_, err = writeStream(to, streamHead{
+	_, err = writeSnapshot(to, snapshotHeader{
 		clusterID: sys.ClusterID, index: r.index, term: r.term, level: levelOf(&sys), clock: sys.Stamp, databases: r.fsm.databases(),
 	}, view)
 	return keys, err

@@ -20,13 +20,13 @@ import (
 
 // recorded is a log, with a model of the state after each entry.
 type recorded struct {
-	entries []*raft.Log
-	stamps  []int64
-	states  []map[string]int64 // expire time by key; 0 for none
+	entries    []*raft.Log
+	timestamps []int64
+	states     []map[string]int64 // expire time by key; 0 for none
 }
 
 // add appends an entry and applies change to the model.
-func (l *recorded) add(stamp int64, change func(state map[string]int64), reqs ...command.Request) {
+func (l *recorded) add(timestamp int64, change func(state map[string]int64), reqs ...command.Request) {
 	state := map[string]int64{}
 	if n := len(l.states); n > 0 {
 		maps.Copy(state, l.states[n-1])
@@ -43,39 +43,39 @@ func (l *recorded) add(stamp int64, change func(state map[string]int64), reqs ..
 		}
 	}
 	index := uint64(len(l.entries) + 1)
-	data := raftfsm.Entry(stamp, index, reqs...)
+	data := raftfsm.Entry(timestamp, index, reqs...)
 	l.entries = append(l.entries, &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: data})
-	l.stamps, l.states = append(l.stamps, stamp), append(l.states, state)
+	l.timestamps, l.states = append(l.timestamps, timestamp), append(l.states, state)
 }
 
 // at returns the model's state at the given time.
 func (l *recorded) at(now int64) map[string]int64 {
 	state := map[string]int64{}
-	for i, stamp := range l.stamps {
-		if stamp <= now {
+	for i, timestamp := range l.timestamps {
+		if timestamp <= now {
 			state = l.states[i]
 		}
 	}
 	state = maps.Clone(state)
-	maps.DeleteFunc(state, func(_ string, deadline int64) bool { return deadline != 0 && deadline <= now })
+	maps.DeleteFunc(state, func(_ string, expireTime int64) bool { return expireTime != 0 && expireTime <= now })
 	return state
 }
 
 // record generates a minute of log with writes, deletions and TTLs.
-func record(dice *rand.Rand) *recorded {
+func record(rnd *rand.Rand) *recorded {
 	l := &recorded{}
 	l.entries = append(l.entries, &raft.Log{Index: 1, Term: 1, Type: raft.LogCommand, Data: raftfsm.EstablishEntry(wall, "c1", settings)})
-	l.stamps, l.states = append(l.stamps, wall), append(l.states, map[string]int64{})
+	l.timestamps, l.states = append(l.timestamps, wall), append(l.states, map[string]int64{})
 	// Some entries share a timestamp.
-	for stamp := int64(wall); stamp < wall+60_000; stamp += dice.Int64N(300) {
-		key := fmt.Sprintf("k%d", dice.IntN(50))
-		switch deadline := stamp + 1 + dice.Int64N(20_000); dice.IntN(4) {
+	for timestamp := int64(wall); timestamp < wall+60_000; timestamp += rnd.Int64N(300) {
+		key := fmt.Sprintf("k%d", rnd.IntN(50))
+		switch expireTime := timestamp + 1 + rnd.Int64N(20_000); rnd.IntN(4) {
 		case 0:
-			l.add(stamp, func(s map[string]int64) { delete(s, key) }, req(raftfsm.SpecDel, key))
+			l.add(timestamp, func(s map[string]int64) { delete(s, key) }, req(raftfsm.SpecDel, key))
 		case 1:
-			l.add(stamp, func(s map[string]int64) { s[key] = deadline }, setUntil(key, deadline))
+			l.add(timestamp, func(s map[string]int64) { s[key] = expireTime }, setUntil(key, expireTime))
 		default:
-			l.add(stamp, func(s map[string]int64) { s[key] = 0 }, set(key, "v"))
+			l.add(timestamp, func(s map[string]int64) { s[key] = 0 }, set(key, "v"))
 		}
 	}
 	return l
@@ -115,8 +115,8 @@ func (r *rig) contents() map[string]int64 {
 // A replay reproduces the model's state at any point in time, starting from an empty state or a
 // snapshot, and whether it writes a snapshot or commands.
 func TestReplayMatchesModel(t *testing.T) {
-	dice := rand.New(rand.NewPCG(16, 46))
-	l := record(dice)
+	rnd := rand.New(rand.NewPCG(16, 46))
+	l := record(rnd)
 	half := len(l.entries) / 2
 	r := newFSM(t)
 	for _, e := range l.entries[:half] {
@@ -125,28 +125,28 @@ func TestReplayMatchesModel(t *testing.T) {
 		}
 	}
 	snapshot := r.snapshot()
-	if at, err := raftfsm.SnapshotTime(bytes.NewReader(snapshot)); err != nil || at != l.stamps[half-1] {
-		t.Errorf("snapshot time is %d, %v; want %d", at, err, l.stamps[half-1])
+	if at, err := raftfsm.SnapshotTime(bytes.NewReader(snapshot)); err != nil || at != l.timestamps[half-1] {
+		t.Errorf("snapshot time is %d, %v; want %d", at, err, l.timestamps[half-1])
 	}
 	for range 20 {
-		until := wall + dice.Int64N(61_000)
+		until := wall + rnd.Int64N(61_000)
 		want := l.at(until)
-		past := l.replay(t, raftfsm.Wanted{At: until}, nil, 0)
-		if until >= l.stamps[half-1] {
-			past = l.replay(t, raftfsm.Wanted{At: until}, snapshot, half)
+		replay := l.replay(t, raftfsm.Wanted{At: until}, nil, 0)
+		if until >= l.timestamps[half-1] {
+			replay = l.replay(t, raftfsm.Wanted{At: until}, snapshot, half)
 		}
-		var stream bytes.Buffer
-		if n, err := past.WriteSnapshot(&stream, false); err != nil || int(n) != len(want) {
+		var encoded bytes.Buffer
+		if n, err := replay.WriteSnapshot(&encoded, false); err != nil || int(n) != len(want) {
 			t.Fatalf("at %d: %d keys, %v, want %d", until, n, err, len(want))
 		}
 		again := newFSM(t)
-		if err := again.restore(stream.Bytes()); err != nil {
+		if err := again.restore(encoded.Bytes()); err != nil {
 			t.Fatal(err)
 		}
 		if got := again.contents(); !maps.Equal(got, want) {
 			t.Errorf("at %d: got %v\nwant %v", until, got, want)
 		}
-		if index, _ := past.Place(); again.fsm.Applied() != index || index != uint64(len(l.entries)) {
+		if index, _ := replay.Place(); again.fsm.Applied() != index || index != uint64(len(l.entries)) {
 			t.Errorf("the restored state is at index %d, want %d", again.fsm.Applied(), index)
 		}
 		var commands bytes.Buffer
@@ -159,17 +159,17 @@ func TestReplayMatchesModel(t *testing.T) {
 }
 
 // dataCommands returns a lookup function for the data commands and a request builder.
-func callsOf(t *testing.T) (lookup func(name string) *command.Spec, call func(name string, words ...string) command.Request) {
+func dataCommands(t *testing.T) (lookup func(name string) *command.Spec, call func(name string, argv ...string) command.Request) {
 	t.Helper()
 	table, err := command.Join(command.DataSpecs())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return table.ByName, func(name string, words ...string) command.Request { return req(table.ByName(name), words...) }
+	return table.ByName, func(name string, argv ...string) command.Request { return req(table.ByName(name), argv...) }
 }
 
 // replayAll replays the whole log with the given commands.
-func (l *recorded) past(t *testing.T, lookup func(name string) *command.Spec, want raftfsm.Wanted) *raftfsm.Replay {
+func (l *recorded) replayAll(t *testing.T, lookup func(name string) *command.Spec, want raftfsm.Wanted) *raftfsm.Replay {
 	t.Helper()
 	r := raftfsm.NewReplay(lookup, quiet(), want)
 	for _, e := range l.entries {
@@ -183,7 +183,7 @@ func (l *recorded) past(t *testing.T, lookup func(name string) *command.Spec, wa
 // Keys removed after the target time are counted by user and command, including in transactions and
 // scripts, and stay removed if requested. Expirations are not counted.
 func TestReplayCountsRemovals(t *testing.T) {
-	lookup, call := callsOf(t)
+	lookup, call := dataCommands(t)
 	l := &recorded{}
 	// Entries alternate between users app and admin.
 	l.add(1000, nil, call("mset", "a", "v", "b", "v", "c", "v", "d", "v", "e", "v", "f", "v", "g", "v"))
@@ -195,7 +195,7 @@ func TestReplayCountsRemovals(t *testing.T) {
 	l.add(3300, nil, call("hset", "hash", "field", "v"), call("hpexpireat", "hash", "3350", "FIELDS", "1", "field"))
 	l.add(3400, nil, call("hset", "hash", "other", "v"))
 	l.add(4000, nil, call("flushall"))
-	r := l.past(t, lookup, raftfsm.Wanted{
+	r := l.replayAll(t, lookup, raftfsm.Wanted{
 		At: 1000, Key: func(key string) bool { return key != "f" },
 		Stays: func(user, cmd string) bool { return user == "admin" && cmd == "UNLINK" },
 	})
@@ -219,12 +219,12 @@ func TestReplayCountsRemovals(t *testing.T) {
 // log: if the cluster lacks them, they were removed deliberately since. Key and field TTLs can be
 // extended by the elapsed time; otherwise expired keys are omitted.
 func TestReplayForRunningCluster(t *testing.T) {
-	lookup, call := callsOf(t)
+	lookup, call := dataCommands(t)
 	l := &recorded{}
 	l.add(1000, nil, call("mset", "stays", "v", "lost", "v"), call("set", "short", "v", "PXAT", "5000"))
 	l.add(1000, nil, call("hset", "hash", "late", "v", "soon", "v", "gone", "v", "plain", "v"))
-	for name, deadline := range map[string]string{"late": "90000", "soon": "5000", "gone": "1500"} {
-		l.add(1000, nil, call("hpexpireat", "hash", deadline, "FIELDS", "1", name))
+	for name, expireTime := range map[string]string{"late": "90000", "soon": "5000", "gone": "1500"} {
+		l.add(1000, nil, call("hpexpireat", "hash", expireTime, "FIELDS", "1", name))
 	}
 	l.add(3000, nil, call("del", "lost", "short", "hash"))
 	for _, c := range []struct {
@@ -237,41 +237,41 @@ func TestReplayForRunningCluster(t *testing.T) {
 		{raftfsm.Wanted{Missing: true, Now: 8000, Later: 6000}, "hash late 96000 soon 11000, lost, short 11000"},
 	} {
 		c.want.At = 2000
-		r := l.past(t, lookup, c.want)
-		var stream bytes.Buffer
-		if _, err := r.WriteSnapshot(&stream, false); err != nil {
+		r := l.replayAll(t, lookup, c.want)
+		var encoded bytes.Buffer
+		if _, err := r.WriteSnapshot(&encoded, false); err != nil {
 			t.Fatal(err)
 		}
 		again := newFSM(t)
-		if err := again.restore(stream.Bytes()); err != nil {
+		if err := again.restore(encoded.Bytes()); err != nil {
 			t.Fatal(err)
 		}
-		if got := again.deadlines(); got != c.keys {
+		if got := again.expireTimes(); got != c.keys {
 			t.Errorf("%+v: got %s, want %s", c.want, got, c.keys)
 		}
 		want := raftfsm.Restores{Keys: int64(strings.Count(c.keys, ",")), Large: 1}
 		if c.want.Missing {
 			want.Present = 1
 		}
-		if n, err := l.past(t, lookup, c.want).WriteRestores(io.Discard, 1, 20); err != nil || n != want {
+		if n, err := l.replayAll(t, lookup, c.want).WriteRestores(io.Discard, 1, 20); err != nil || n != want {
 			t.Errorf("%+v: %+v, %v, want %+v", c.want, n, err, want)
 		}
 		var out bytes.Buffer
-		if n, err := l.past(t, lookup, c.want).WriteRestores(&out, 0, 20); err != nil || n.Elsewhere != want.Keys+want.Large || out.Len() > 0 {
+		if n, err := l.replayAll(t, lookup, c.want).WriteRestores(&out, 0, 20); err != nil || n.Elsewhere != want.Keys+want.Large || out.Len() > 0 {
 			t.Errorf("%+v, without databases: %+v, %v, %q", c.want, n, err, out.String())
 		}
 	}
 }
 
 // expireTimes returns a sorted listing of all keys, with the expire times of keys and hash fields.
-func (r *rig) deadlines() string {
+func (r *rig) expireTimes() string {
 	var list []string
 	view := r.store.Freeze()
 	defer view.Release()
 	_ = view.Each(0, func(rec store.Record) error { // never fails
-		words := []string{rec.Key}
+		argv := []string{rec.Key}
 		if rec.Deadline != 0 {
-			words = append(words, fmt.Sprint(rec.Deadline))
+			argv = append(argv, fmt.Sprint(rec.Deadline))
 		}
 		if rec.Value.Type() == store.TypeHash {
 			h := collection.HashOf(rec.Value.Body(), 0)
@@ -282,9 +282,9 @@ func (r *rig) deadlines() string {
 				}
 			}
 			slices.Sort(fields)
-			words = append(words, fields...)
+			argv = append(argv, fields...)
 		}
-		list = append(list, strings.Join(words, " "))
+		list = append(list, strings.Join(argv, " "))
 		return nil
 	})
 	slices.Sort(list)

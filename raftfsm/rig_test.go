@@ -35,11 +35,11 @@ type rig struct {
 	prop  *raftfsm.Proposer
 	sink  *sink
 	watch *watcher
-	waits *waitEndings
+	waits *waitRecorder
 	fatal error
 
-	settled store.Settings // the settings last passed to OnSettings
-	called  func()         // if set, called for each command run by a local client's script
+	settings store.Settings // the settings last passed to OnSettings
+	called   func()         // if set, called for each command run by a local client's script
 }
 
 // update is an Update with the entry's events.
@@ -67,7 +67,7 @@ func (s *sink) Applied(u raftfsm.Update) {
 }
 
 // updatesThrough waits until the sink has received the entry at index and returns all its updates.
-func (r *rig) heard(index uint64) []update {
+func (r *rig) updatesThrough(index uint64) []update {
 	r.t.Helper()
 	var got []update
 	eventually(r.t, "the sink receives the entry", func() bool {
@@ -113,11 +113,11 @@ func newFSMOn(tb testing.TB, c clock.Clock, more ...*command.Spec) *rig {
 
 func newFSMOf(tb testing.TB, c clock.Clock, lookup func(name string) *command.Spec) *rig {
 	tb.Helper()
-	r := &rig{t: tb, store: store.New(16), sink: &sink{}, watch: &watcher{}, waits: &waitEndings{}}
+	r := &rig{t: tb, store: store.New(16), sink: &sink{}, watch: &watcher{}, waits: &waitRecorder{}}
 	r.fsm = raftfsm.New(raftfsm.Config{
 		Store: r.store, Lookup: lookup, Clock: c, Log: quiet(), Sink: r.sink, Watch: []raftfsm.Watcher{r.sink, r.watch}, Waits: r.waits,
 		Fatal:  func(err error) { r.fatal = err },
-		Settle: func(s store.Settings) { r.settled = s },
+		Settle: func(s store.Settings) { r.settings = s },
 	})
 	return r
 }
@@ -176,9 +176,9 @@ func (r *rig) establish(term uint64) {
 }
 
 // req returns a request for database 0.
-func req(spec *command.Spec, words ...string) command.Request {
+func req(spec *command.Spec, argv ...string) command.Request {
 	args := [][]byte{[]byte(spec.Name)}
-	for _, w := range words {
+	for _, w := range argv {
 		args = append(args, []byte(w))
 	}
 	return command.Request{Call: command.Call{Spec: spec, Args: args}}
@@ -187,8 +187,8 @@ func req(spec *command.Spec, words ...string) command.Request {
 func set(key, value string) command.Request { return req(raftfsm.SpecSet, key, value) }
 func get(key string) command.Request        { return req(raftfsm.SpecGet, key) }
 func incr(key string) command.Request       { return req(raftfsm.SpecIncr, key) }
-func setUntil(key string, deadline int64) command.Request {
-	return req(raftfsm.SpecSet, key, "v", "PXAT", fmt.Sprint(deadline))
+func setUntil(key string, expireTime int64) command.Request {
+	return req(raftfsm.SpecSet, key, "v", "PXAT", fmt.Sprint(expireTime))
 }
 
 func transaction(watch []command.Watched, queue ...command.Request) command.Request {
@@ -224,19 +224,19 @@ func waitDone(tb testing.TB, b *command.Batch) {
 }
 
 // wire returns the RESP2 encoding of a reply.
-func text(v resp.Value) string { return string(v.Append(nil, 2)) }
+func wire(v resp.Value) string { return string(v.Append(nil, 2)) }
 
 // outcomes returns one string per request with its outcome and reply.
-func endings(b *command.Batch) []string {
+func outcomes(b *command.Batch) []string {
 	var out []string
 	for i := range b.Requests {
 		switch r := &b.Requests[i]; r.Outcome {
 		case command.Replied:
-			out = append(out, text(r.Reply))
+			out = append(out, wire(r.Reply))
 		case command.Refused:
-			out = append(out, "refused "+text(r.Reply))
+			out = append(out, "refused "+wire(r.Reply))
 		case command.InDoubt:
-			out = append(out, "doubt "+text(r.Reply))
+			out = append(out, "doubt "+wire(r.Reply))
 		default:
 			out = append(out, "pending")
 		}
@@ -244,9 +244,9 @@ func endings(b *command.Batch) []string {
 	return out
 }
 
-func wantEndings(tb testing.TB, b *command.Batch, want ...string) {
+func wantOutcomes(tb testing.TB, b *command.Batch, want ...string) {
 	tb.Helper()
-	got := endings(b)
+	got := outcomes(b)
 	if fmt.Sprintf("%q", got) != fmt.Sprintf("%q", want) {
 		tb.Fatalf("got  %q\nwant %q", got, want)
 	}
@@ -277,7 +277,7 @@ func (r *rig) apply(index uint64, data []byte) any {
 }
 
 // exclusively runs fn so that it does not overlap with Apply, as Raft would.
-func (r *rig) alone(fn func()) {
+func (r *rig) exclusively(fn func()) {
 	if r.loop != nil {
 		r.loop.Do(fn)
 		return
@@ -290,7 +290,7 @@ func (r *rig) freeze() raft.FSMSnapshot {
 	r.t.Helper()
 	var snap raft.FSMSnapshot
 	var err error
-	r.alone(func() { snap, err = r.fsm.Snapshot() })
+	r.exclusively(func() { snap, err = r.fsm.Snapshot() })
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -309,32 +309,32 @@ func (r *rig) snapshot() []byte {
 	return buf.Bytes()
 }
 
-func (r *rig) restore(stream []byte) (err error) {
-	r.alone(func() { err = r.fsm.Restore(io.NopCloser(bytes.NewReader(stream))) })
+func (r *rig) restore(encoded []byte) (err error) {
+	r.exclusively(func() { err = r.fsm.Restore(io.NopCloser(bytes.NewReader(encoded))) })
 	return err
 }
 
 // memorySink is an in-memory raft.SnapshotSink.
 type memorySink struct {
 	bytes.Buffer
-	cancelled, closed bool
+	canceled, closed bool
 }
 
 func (m *memorySink) ID() string    { return "memory" }
-func (m *memorySink) Cancel() error { m.cancelled = true; return nil }
+func (m *memorySink) Cancel() error { m.canceled = true; return nil }
 func (m *memorySink) Close() error  { m.closed = true; return nil }
 
 // eventually waits until cond holds.
 func eventually(tb testing.TB, what string, cond func() bool) {
 	tb.Helper()
-	deadline := time.NewTimer(20 * time.Second)
-	defer deadline.Stop()
+	timeout := time.NewTimer(20 * time.Second)
+	defer timeout.Stop()
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
 	for !cond() {
 		select {
 		case <-poll.C:
-		case <-deadline.C:
+		case <-timeout.C:
 			if !cond() { // the machine may have stalled
 				tb.Fatalf("timed out waiting until %s", what)
 			}

@@ -12,7 +12,7 @@ import (
 )
 
 // newRequest returns the request with the given arguments.
-func words(t testing.TB, table *command.Table, args ...string) command.Request {
+func newRequest(t testing.TB, table *command.Table, args ...string) command.Request {
 	t.Helper()
 	list := make([][]byte, len(args))
 	for i, a := range args {
@@ -45,12 +45,12 @@ var hostile = map[string]string{
 // Runaway scripts are aborted at the same point on all nodes and have no effect (P6, P7).
 func TestRunawayScriptsAreRolledBack(t *testing.T) {
 	testkit.NoRace(t)
-	table := product(t)
-	r := newCounting(t, table)
-	r.submit(words(t, table, "set", "n", "1"))
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
+	r.submit(newRequest(t, table, "set", "n", "1"))
 	for name, text := range hostile {
 		t.Run(name, func(t *testing.T) {
-			b := r.submit(words(t, table, "eval", "redis.call('set', 'left', 'behind') "+text, "0"))
+			b := r.submit(newRequest(t, table, "eval", "redis.call('set', 'left', 'behind') "+text, "0"))
 			if got := resp.Error(b.Requests[0].Reply.Bytes()); got != resp.ErrScriptWork && got != resp.ErrScriptMemory {
 				t.Errorf("the script returned %.100s", got)
 			}
@@ -64,71 +64,71 @@ func TestRunawayScriptsAreRolledBack(t *testing.T) {
 
 // A script has the same effect on all nodes, and loaded scripts survive a snapshot restore (P6).
 func TestScriptsAreDeterministic(t *testing.T) {
-	table := product(t)
-	r := newCounting(t, table)
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
 	const text = `local t = {} for i = 1, 20 do t[tostring(math.random(1e9))] = i end
 		for k, v in pairs(t) do redis.call('rpush', KEYS[1], k, v, tostring({}), redis.call('randomkey') or '') end
 		return redis.call('llen', KEYS[1])`
-	b := r.submit(words(t, table, "eval", text, "1", "list"), words(t, table, "script", "load", "return 2"),
-		words(t, table, "function", "load", "#!lua name=l\nredis.register_function('f', function() return 3 end)"))
-	wantEndings(t, b, ":80\r\n", "$40\r\n"+script.SHA1("return 2")+"\r\n", "$1\r\nl\r\n")
+	b := r.submit(newRequest(t, table, "eval", text, "1", "list"), newRequest(t, table, "script", "load", "return 2"),
+		newRequest(t, table, "function", "load", "#!lua name=l\nredis.register_function('f', function() return 3 end)"))
+	wantOutcomes(t, b, ":80\r\n", "$40\r\n"+script.SHA1("return 2")+"\r\n", "$1\r\nl\r\n")
 	r.replay(table)
 
 	if err := r.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	b = r.submit(words(t, table, "evalsha", script.SHA1(text), "1", "list"),
-		words(t, table, "evalsha", strings.ToUpper(script.SHA1("return 2")), "0"), words(t, table, "fcall", "f", "0"))
-	wantEndings(t, b, ":160\r\n", ":2\r\n", ":3\r\n")
+	b = r.submit(newRequest(t, table, "evalsha", script.SHA1(text), "1", "list"),
+		newRequest(t, table, "evalsha", strings.ToUpper(script.SHA1("return 2")), "0"), newRequest(t, table, "fcall", "f", "0"))
+	wantOutcomes(t, b, ":160\r\n", ":2\r\n", ":3\r\n")
 }
 
 // Snapshots remain readable however long the names of a library and its functions are (P1).
 func TestLibrariesWithLongNamesAreInSnapshots(t *testing.T) {
-	table := product(t)
-	r := newCounting(t, table)
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
 	name := strings.Repeat("n", 100_000)
 	code := "#!lua name=" + name + "\nredis.register_function(('f'):rep(100000), function() return 3 end)"
-	wantEndings(t, r.submit(words(t, table, "function", "load", code)), "$100000\r\n"+name+"\r\n")
+	wantOutcomes(t, r.submit(newRequest(t, table, "function", "load", code)), "$100000\r\n"+name+"\r\n")
 	if err := r.restore(r.snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	wantEndings(t, r.submit(words(t, table, "fcall", strings.Repeat("F", 100_000), "0")), ":3\r\n")
+	wantOutcomes(t, r.submit(newRequest(t, table, "fcall", strings.Repeat("F", 100_000), "0")), ":3\r\n")
 }
 
 // A script in a transaction is one command: if it is aborted, the other commands still take effect.
 func TestScriptsInTransactions(t *testing.T) {
-	table := product(t)
-	r := newCounting(t, table)
-	b := r.submit(transaction(nil, words(t, table, "set", "a", "1"), words(t, table, "eval", "redis.call('incr','a') while true do end", "0"),
-		words(t, table, "incr", "a"), words(t, table, "eval_ro", "return redis.call('get', 'a')", "0")))
-	wantEndings(t, b, "*4\r\n"+ok+"-"+string(resp.ErrScriptWork)+"\r\n:2\r\n$1\r\n2\r\n")
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
+	b := r.submit(transaction(nil, newRequest(t, table, "set", "a", "1"), newRequest(t, table, "eval", "redis.call('incr','a') while true do end", "0"),
+		newRequest(t, table, "incr", "a"), newRequest(t, table, "eval_ro", "return redis.call('get', 'a')", "0")))
+	wantOutcomes(t, b, "*4\r\n"+ok+"-"+string(resp.ErrScriptWork)+"\r\n:2\r\n$1\r\n2\r\n")
 	r.replay(table)
 }
 
 // While memory is low, scripts cannot add data on any node, unless they have already written or
 // declare allow-oom.
 func TestScriptsCannotAddDataWhenMemoryIsLow(t *testing.T) {
-	table := product(t)
+	table := dataTable(t)
 	short := false
-	r := newProduct(t, table)
+	r := newFSMWithTable(t, table)
 	r.run(func(c *raftfsm.ProposerConfig) { c.Short = func() (memory, disk bool) { return short, false } })
 	r.loop.Keep()
 	r.establish(1)
 	const adds = "return redis.pcall('set', 'k', 'v')"
 	short = true
-	b := r.submit(words(t, table, "eval", adds, "0"), words(t, table, "eval", "redis.call('del', 'k') "+adds, "0"),
-		words(t, table, "eval", "#!lua\n"+adds, "0"), words(t, table, "eval", "#!lua flags=allow-oom\n"+adds, "0"))
-	wantEndings(t, b, "-"+string(resp.ErrOOM)+"\r\n", ok, "-"+string(resp.ErrScriptOOM)+"\r\n", ok)
+	b := r.submit(newRequest(t, table, "eval", adds, "0"), newRequest(t, table, "eval", "redis.call('del', 'k') "+adds, "0"),
+		newRequest(t, table, "eval", "#!lua\n"+adds, "0"), newRequest(t, table, "eval", "#!lua flags=allow-oom\n"+adds, "0"))
+	wantOutcomes(t, b, "-"+string(resp.ErrOOM)+"\r\n", ok, "-"+string(resp.ErrScriptOOM)+"\r\n", ok)
 	short = false
-	wantEndings(t, r.submit(words(t, table, "eval", adds, "0")), ok)
+	wantOutcomes(t, r.submit(newRequest(t, table, "eval", adds, "0")), ok)
 	r.replay(table)
 }
 
 // A command that adds data is rejected if memory became low after its connection admitted it. A
 // transaction containing such a command is rejected as a whole (P7).
 func TestCommandsCannotAddDataWhenMemoryIsLow(t *testing.T) {
-	table := product(t)
-	r := newProduct(t, table)
+	table := dataTable(t)
+	r := newFSMWithTable(t, table)
 	r.run(func(c *raftfsm.ProposerConfig) { c.Short = func() (memory, disk bool) { return true, false } })
 	r.loop.Keep()
 	r.establish(1)
@@ -139,7 +139,7 @@ func TestCommandsCannotAddDataWhenMemoryIsLow(t *testing.T) {
 	}
 	r.submit(call(t, table, "set kept 1"), call(t, table, "set deleted 1"))
 	b := r.submit(asClient("set k v"), asClient("del deleted"), transaction(nil, asClient("del kept"), asClient("set k v")))
-	wantEndings(t, b, "-"+string(resp.ErrMemoryLimit)+"\r\n", ":1\r\n", "-"+string(resp.ExecAborted(resp.ErrMemoryLimit))+"\r\n")
+	wantOutcomes(t, b, "-"+string(resp.ErrMemoryLimit)+"\r\n", ":1\r\n", "-"+string(resp.ExecAborted(resp.ErrMemoryLimit))+"\r\n")
 	if r.value("k") != null || r.value("kept") != "1" {
 		t.Error("a rejected command changed a key")
 	}
@@ -148,14 +148,14 @@ func TestCommandsCannotAddDataWhenMemoryIsLow(t *testing.T) {
 
 // Node-local accounting must not change the result of a script, even if it panics (P6).
 func TestAccountingPanicDoesNotAffectScript(t *testing.T) {
-	table := product(t)
-	r := newCounting(t, table)
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
 	r.called = func() { panic("injected bug") }
-	b := batch(words(t, table, "eval", "redis.call('set', 'a', '1') return redis.call('incr', 'a')", "0"))
+	b := batch(newRequest(t, table, "eval", "redis.call('set', 'a', '1') return redis.call('incr', 'a')", "0"))
 	b.Origin = 1
 	r.prop.Submit(b)
 	waitDone(t, b)
-	wantEndings(t, b, ":2\r\n")
+	wantOutcomes(t, b, ":2\r\n")
 	if got := r.fsm.Stats().Panics; got != 2 {
 		t.Errorf("counted %d panics, want 2", got)
 	}

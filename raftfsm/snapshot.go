@@ -34,9 +34,9 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	return &snapshot{
 		frozen: frozen,
 		log:    f.cfg.Log,
-		head: streamHead{
+		head: snapshotHeader{
 			clusterID: sys.ClusterID,
-			index:     f.mark.index.Load(),
+			index:     f.applied.index.Load(),
 			term:      f.term,
 			level:     levelOf(&sys),
 			clock:     sys.Stamp,
@@ -48,13 +48,13 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 // snapshot implements raft.FSMSnapshot for a frozen view.
 type snapshot struct {
 	frozen *store.Frozen
-	head   streamHead
+	head   snapshotHeader
 	log    *slog.Logger
 }
 
 // Persist writes the state to sink in 1 MiB blocks and closes it.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
-	n, err := writeStream(sink, s.head, s.frozen)
+	n, err := writeSnapshot(sink, s.head, s.frozen)
 	if err != nil {
 		return errors.Join(fmt.Errorf("writing snapshot: %w", err), sink.Cancel())
 	}
@@ -81,7 +81,7 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	h, built, err := f.load(r)
 	if err = errors.Join(err, r.Close()); err != nil {
 		err = fmt.Errorf("restoring snapshot: %w", err)
-		if errors.Is(err, ErrNewerStream) || f.cfg.Store.Unloaded() {
+		if errors.Is(err, ErrNewerSnapshot) || f.cfg.Store.Unloaded() {
 			return f.halt(err) // otherwise Raft would continue with the old state
 		}
 		return err
@@ -92,14 +92,14 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	}
 	f.cur.index, f.term = h.index, h.term
 	sys := f.system()
-	f.stamp = sys.Stamp
+	f.timestamp = sys.Stamp
 	f.level.Store(levelOf(&sys))
-	f.time.applied(f.stamp)
-	f.settle(&sys)
+	f.time.applied(f.timestamp)
+	f.reportSettings(&sys)
 	if f.cfg.Sink != nil {
 		f.cfg.Sink.Applied(Update{Index: h.index, Term: h.term, SystemChanged: true, Restored: true})
 	}
-	f.mark.reach(h.index)
+	f.applied.advance(h.index)
 	f.cfg.Log.Info("snapshot restored", "index", h.index, "term", h.term)
 	return nil
 }
@@ -110,7 +110,7 @@ type reopener interface {
 }
 
 // load builds a store from a snapshot, and calls Config.Restoring once the snapshot is verified.
-func (f *FSM) load(r io.ReadCloser) (streamHead, *store.Store, error) {
+func (f *FSM) load(r io.ReadCloser) (snapshotHeader, *store.Store, error) {
 	source := r
 	if w, ok := r.(raft.ReadCloserWrapper); ok {
 		source = w.WrappedReadCloser()
@@ -152,9 +152,9 @@ const (
 func (f *FSM) unload() {
 	poll := time.NewTicker(unpinPoll)
 	defer poll.Stop()
-	deadline := clock.Mono() + unpinTimeout
+	giveUpAt := clock.Mono() + unpinTimeout
 	for pinned := f.cfg.Store.Unload(); pinned(); <-poll.C {
-		if clock.Mono() > deadline {
+		if clock.Mono() > giveUpAt {
 			f.cfg.Log.Warn("the old keys are still being read; loading the snapshot needs extra memory")
 			break
 		}
@@ -163,24 +163,24 @@ func (f *FSM) unload() {
 }
 
 // rebuild reads a snapshot into a new store. With verifyOnly, keys are checked but not stored.
-func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (streamHead, *store.Store, error) {
-	var head streamHead
+func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (snapshotHeader, *store.Store, error) {
+	var head snapshotHeader
 	var built *store.Store
 	load, skipped := (*store.Store).LoadRecord, false
 	var oversized func()
 	if verifyOnly {
 		load, oversized = (*store.Store).SumRecord, func() { skipped = true }
 	}
-	err := readStream(r, visitor{
+	err := readSnapshot(r, visitor{
 		oversized: oversized,
 		lookup:    f.cfg.Lookup,
-		head: func(h streamHead) error {
+		head: func(h snapshotHeader) error {
 			head = h
 			return f.admit(h)
 		},
 		system: func(sys store.System) error {
 			if sys.ClusterID != head.clusterID {
-				return fmt.Errorf("%w: cluster IDs in header and system state differ", ErrBadStream)
+				return fmt.Errorf("%w: cluster IDs in header and system state differ", ErrBadSnapshot)
 			}
 			if head.level > firstLevel {
 				sys.Level = int(head.level) // at most Level
@@ -191,13 +191,13 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (streamHead, *store.Store, e
 		},
 		shared: func(list iter.Seq2[store.SharedID, store.Shared]) error {
 			if err := built.LoadShared(list); err != nil {
-				return fmt.Errorf("%w: %w", ErrBadStream, err)
+				return fmt.Errorf("%w: %w", ErrBadSnapshot, err)
 			}
 			return nil
 		},
 		scripts: func(list []store.Script) error {
 			if err := built.LoadScripts(list); err != nil {
-				return fmt.Errorf("%w: %w", ErrBadStream, err)
+				return fmt.Errorf("%w: %w", ErrBadSnapshot, err)
 			}
 			return nil
 		},
@@ -217,7 +217,7 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (streamHead, *store.Store, e
 		},
 		trailer: func(digest uint64) error {
 			if !skipped && built.Digest() != digest {
-				return fmt.Errorf("%w: digest mismatch", ErrBadStream)
+				return fmt.Errorf("%w: digest mismatch", ErrBadSnapshot)
 			}
 			return nil
 		},
@@ -226,16 +226,16 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (streamHead, *store.Store, e
 }
 
 // admit returns an error if the snapshot must not replace the current state.
-func (f *FSM) admit(h streamHead) error {
-	own := f.system().ClusterID
-	if own == "" && f.cfg.ClusterID != nil {
-		own = f.cfg.ClusterID()
+func (f *FSM) admit(h snapshotHeader) error {
+	local := f.system().ClusterID
+	if local == "" && f.cfg.ClusterID != nil {
+		local = f.cfg.ClusterID()
 	}
-	if own != "" && h.clusterID != "" && own != h.clusterID {
-		return fmt.Errorf("%w: snapshot cluster ID %q, local cluster ID %q", ErrForeign, h.clusterID, own)
+	if local != "" && h.clusterID != "" && local != h.clusterID {
+		return fmt.Errorf("%w: snapshot cluster ID %q, local cluster ID %q", ErrForeign, h.clusterID, local)
 	}
-	if h.index < f.mark.index.Load() {
-		return fmt.Errorf("%w: index %d, applied %d", ErrStale, h.index, f.mark.index.Load())
+	if h.index < f.applied.index.Load() {
+		return fmt.Errorf("%w: index %d, applied %d", ErrStale, h.index, f.applied.index.Load())
 	}
 	return nil
 }

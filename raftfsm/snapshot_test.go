@@ -34,9 +34,9 @@ func filled(tb testing.TB) *rig {
 // A restored state has the same digest, index, cluster time and key versions as the original (P6).
 func TestRestoredStateEqualsTheOriginal(t *testing.T) {
 	r := filled(t)
-	stream := r.snapshot()
+	encoded := r.snapshot()
 	twin := newFSM(t)
-	if err := twin.restore(stream); err != nil {
+	if err := twin.restore(encoded); err != nil {
 		t.Fatal(err)
 	}
 	if twin.fsm.Digest() != r.fsm.Digest() || twin.fsm.Applied() != r.fsm.Applied() {
@@ -56,7 +56,7 @@ func TestRestoredStateEqualsTheOriginal(t *testing.T) {
 	if twin.fsm.Instant() < r.fsm.Instant() {
 		t.Error("cluster time went backward")
 	}
-	if !bytes.Equal(twin.snapshot(), stream) {
+	if !bytes.Equal(twin.snapshot(), encoded) {
 		t.Error("the restored state produces a different snapshot")
 	}
 	u := twin.sink.updates
@@ -73,11 +73,11 @@ func TestEmptySnapshotRestores(t *testing.T) {
 }
 
 // mustReject checks that restoring a snapshot fails and changes nothing.
-func mustRefuse(t *testing.T, r *rig, stream []byte, what string, want ...error) {
+func mustReject(t *testing.T, r *rig, encoded []byte, what string, want ...error) {
 	t.Helper()
-	r.alone(func() {}) // wait for the last Apply to return
-	digest, applied, heard := r.fsm.Digest(), r.fsm.Applied(), len(r.sink.updates)
-	err := r.restore(stream)
+	r.exclusively(func() {}) // wait for the last Apply to return
+	digest, applied, seen := r.fsm.Digest(), r.fsm.Applied(), len(r.sink.updates)
+	err := r.restore(encoded)
 	if err == nil {
 		t.Fatalf("%s: accepted", what)
 	}
@@ -86,7 +86,7 @@ func mustRefuse(t *testing.T, r *rig, stream []byte, what string, want ...error)
 			t.Fatalf("%s: %v", what, err)
 		}
 	}
-	if r.fsm.Digest() != digest || r.fsm.Applied() != applied || len(r.sink.updates) != heard {
+	if r.fsm.Digest() != digest || r.fsm.Applied() != applied || len(r.sink.updates) != seen {
 		t.Fatalf("%s: the failed restore changed the state", what)
 	}
 }
@@ -95,39 +95,39 @@ func mustRefuse(t *testing.T, r *rig, stream []byte, what string, want ...error)
 // changes nothing.
 func TestCorruptSnapshotIsRejected(t *testing.T) {
 	testkit.NoRace(t)
-	stream := filled(t).snapshot()
+	encoded := filled(t).snapshot()
 	r := newFSM(t)
 	r.apply(1, raftfsm.Entry(1000, 1, set("mine", "1")))
-	for n := range stream {
-		mustRefuse(t, r, stream[:n], fmt.Sprint("truncated at ", n), raftfsm.ErrBadStream)
+	for n := range encoded {
+		mustReject(t, r, encoded[:n], fmt.Sprint("truncated at ", n), raftfsm.ErrBadSnapshot)
 	}
-	mustRefuse(t, r, append(bytes.Clone(stream), 0), "trailing byte", raftfsm.ErrBadStream)
-	mustRefuse(t, r, append(bytes.Clone(stream), stream...), "twice", raftfsm.ErrBadStream)
-	for i := range stream {
+	mustReject(t, r, append(bytes.Clone(encoded), 0), "trailing byte", raftfsm.ErrBadSnapshot)
+	mustReject(t, r, append(bytes.Clone(encoded), encoded...), "twice", raftfsm.ErrBadSnapshot)
+	for i := range encoded {
 		for bit := range 8 {
-			flipped := bytes.Clone(stream)
+			flipped := bytes.Clone(encoded)
 			flipped[i] ^= 1 << bit
 			into := r
 			if i == len("HOLDFAST") { // the format version may look newer, which halts the FSM
 				into = newFSM(t)
 			}
-			mustRefuse(t, into, flipped, fmt.Sprintf("bit %d of byte %d", bit, i))
+			mustReject(t, into, flipped, fmt.Sprintf("bit %d of byte %d", bit, i))
 		}
 	}
-	if err := r.restore(stream); err != nil {
+	if err := r.restore(encoded); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestNewerSnapshotIsRejected(t *testing.T) {
-	stream := filled(t).snapshot()
-	format := bytes.Clone(stream)
+	encoded := filled(t).snapshot()
+	format := bytes.Clone(encoded)
 	format[8]++
-	mustRefuse(t, newFSM(t), format, "format", raftfsm.ErrNewerStream)
-	mustRefuse(t, newFSM(t), raftfsm.StreamOfLevel(raftfsm.Level+1), "level", raftfsm.ErrNewerStream)
-	obsolete := raftfsm.StreamOfLevel(1)
+	mustReject(t, newFSM(t), format, "format", raftfsm.ErrNewerSnapshot)
+	mustReject(t, newFSM(t), raftfsm.SnapshotAtLevel(raftfsm.Level+1), "level", raftfsm.ErrNewerSnapshot)
+	obsolete := raftfsm.SnapshotAtLevel(1)
 	obsolete[len("HOLDFAST")]--
-	mustRefuse(t, newFSM(t), obsolete, "obsolete format", raftfsm.ErrObsolete)
+	mustReject(t, newFSM(t), obsolete, "obsolete format", raftfsm.ErrObsolete)
 }
 
 // A snapshot from a newer release halts the FSM, because Raft would otherwise fall back to the
@@ -137,24 +137,24 @@ func TestNewerSnapshotHaltsFSM(t *testing.T) {
 	old := filled(t)
 	before := old.snapshot()
 	old.submit(set("k", "newer"))
-	stream := old.snapshot()
+	encoded := old.snapshot()
 
-	damaged := newFSM(t)
-	mustRefuse(t, damaged, stream[:len(stream)-1], "damaged", raftfsm.ErrBadStream)
-	if damaged.fatal != nil {
-		t.Fatalf("a corrupt snapshot halted the FSM: %v", damaged.fatal)
+	corrupt := newFSM(t)
+	mustReject(t, corrupt, encoded[:len(encoded)-1], "damaged", raftfsm.ErrBadSnapshot)
+	if corrupt.fatal != nil {
+		t.Fatalf("a corrupt snapshot halted the FSM: %v", corrupt.fatal)
 	}
-	if err := damaged.restore(before); err != nil {
+	if err := corrupt.restore(before); err != nil {
 		t.Fatal(err)
 	}
 
 	r := newFSM(t)
-	stream[8]++ // the format version
-	mustRefuse(t, r, stream, "newer", raftfsm.ErrNewerStream)
-	if !errors.Is(r.fatal, raftfsm.ErrNewerStream) {
+	encoded[8]++ // the format version
+	mustReject(t, r, encoded, "newer", raftfsm.ErrNewerSnapshot)
+	if !errors.Is(r.fatal, raftfsm.ErrNewerSnapshot) {
 		t.Fatalf("the FSM halted with %v", r.fatal)
 	}
-	mustRefuse(t, r, before, "previous snapshot", raftfsm.ErrNewerStream)
+	mustReject(t, r, before, "previous snapshot", raftfsm.ErrNewerSnapshot)
 	if r.apply(1, raftfsm.Entry(1000, 1, set("k", "v"))) == nil {
 		t.Fatal("an entry was applied")
 	}
@@ -167,19 +167,19 @@ func TestForeignAndStaleSnapshotsAreRejected(t *testing.T) {
 		t.Fatalf("restoring the current state: %v", err)
 	}
 	r.submit(set("k", "newer"))
-	mustRefuse(t, r, old, "stale", raftfsm.ErrStale)
+	mustReject(t, r, old, "stale", raftfsm.ErrStale)
 
 	foreign := newFSM(t)
 	foreign.apply(1, raftfsm.EstablishEntry(1000, "another", settings))
-	mustRefuse(t, foreign, old, "foreign", raftfsm.ErrForeign)
+	mustReject(t, foreign, old, "foreign", raftfsm.ErrForeign)
 }
 
 // A read error is returned and leaves the state unchanged.
 func TestFailingReaderChangesNothing(t *testing.T) {
-	stream := filled(t).snapshot()
+	encoded := filled(t).snapshot()
 	r := newFSM(t)
 	broken := errors.New("broken disk")
-	err := r.fsm.Restore(io.NopCloser(io.MultiReader(bytes.NewReader(stream[:len(stream)/2]), failing{broken})))
+	err := r.fsm.Restore(io.NopCloser(io.MultiReader(bytes.NewReader(encoded[:len(encoded)/2]), failing{broken})))
 	if !errors.Is(err, broken) || r.fsm.Applied() != 0 {
 		t.Fatal(err)
 	}
@@ -203,8 +203,8 @@ func TestFailedPersistCancelsSink(t *testing.T) {
 	snap := r.freeze()
 	defer snap.Release()
 	full := &failingSink{err: errors.New("disk full")}
-	if err := snap.Persist(full); !errors.Is(err, full.err) || !full.cancelled || full.closed {
-		t.Fatalf("%v, canceled %v, closed %v", err, full.cancelled, full.closed)
+	if err := snap.Persist(full); !errors.Is(err, full.err) || !full.canceled || full.closed {
+		t.Fatalf("%v, canceled %v, closed %v", err, full.canceled, full.closed)
 	}
 }
 

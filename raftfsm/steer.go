@@ -19,23 +19,23 @@ const (
 	tolerance = time.Second
 	// slewDivisor limits slewing to a tenth of the elapsed time, so that TTLs run at most 10% fast
 	// or slow meanwhile.
-	slewPart = 10
+	slewDivisor = 10
 	// slewPeriod is the time over which a small difference is corrected. It is long so that noise
 	// in individual readings barely moves cluster time.
-	slewOver = 5 * time.Second
+	slewPeriod = 5 * time.Second
 	// maxSlewInterval caps the time counted between two readings, so that cluster time does not
 	// jump after the process was paused.
-	slewLongest = time.Second
+	maxSlewInterval = time.Second
 	// stepDelay is how long a majority must agree on the same difference beyond tolerance before
 	// cluster time follows. It keeps sessions from expiring while clocks are set one after another
 	// or are briefly wrong.
-	patience = time.Minute
+	stepDelay = time.Minute
 )
 
 // reading is a comparison of the voters' wall clocks with an estimate of cluster time.
 type reading struct {
-	known bool // a majority of the clocks is known
-	whole bool // all clocks are known
+	known    bool // a majority of the clocks is known
+	complete bool // all clocks are known
 	// ahead is the median of all clocks minus the estimate. If several medians are possible,
 	// because clocks are unknown or their number is even, the one nearest to the estimate is used.
 	ahead time.Duration
@@ -58,7 +58,7 @@ func (c Clocks) read(offset time.Duration) reading {
 	if c.Voters == 0 || unknown < 0 || len(known) <= c.Voters/2 {
 		return reading{}
 	}
-	r := reading{known: true, whole: unknown == 0}
+	r := reading{known: true, complete: unknown == 0}
 	lowest, highest := known[(c.Voters-1)/2-unknown], known[c.Voters/2]
 	r.ahead = max(lowest, min(highest, 0))
 	near := 0
@@ -73,11 +73,11 @@ func (c Clocks) read(offset time.Duration) reading {
 
 // steering decides how cluster time follows the wall clocks. It does not read any clock.
 type steering struct {
-	at     time.Duration // clock.Boot of the last reading
-	far    bool          // a majority agrees that cluster time is off by more than tolerance
-	since  time.Duration // clock.Boot when that agreement started
-	median time.Duration // median wall clock minus clock.Boot in the last such reading
-	begun  bool          // cluster time is following that median
+	at        time.Duration // clock.Boot of the last reading
+	far       bool          // a majority agrees that cluster time is off by more than tolerance
+	since     time.Duration // clock.Boot when that agreement started
+	median    time.Duration // median wall clock minus clock.Boot in the last such reading
+	following bool          // cluster time is following that median
 }
 
 // correction is the adjustment that results from a reading.
@@ -90,7 +90,7 @@ type correction struct {
 // next returns the correction for a reading of the estimate boot plus offset. A difference beyond
 // tolerance is followed only after a majority has agreed on it for the duration wait.
 func (s *steering) next(boot, offset time.Duration, r reading, wait time.Duration) correction {
-	elapsed := max(0, min(boot-s.at, slewLongest))
+	elapsed := max(0, min(boot-s.at, maxSlewInterval))
 	s.at = boot
 	switch {
 	case !r.agreed:
@@ -102,14 +102,14 @@ func (s *steering) next(boot, offset time.Duration, r reading, wait time.Duratio
 	}
 	median, again := offset+r.ahead, s.far
 	if !s.far || (median-s.median).Abs() > tolerance {
-		s.far, s.begun, s.since, again = true, false, boot, false
+		s.far, s.following, s.since, again = true, false, boot, false
 	}
 	s.median = median
 	if boot-s.since < wait {
 		return correction{waiting: !again}
 	}
-	c := correction{step: !s.begun, move: slew(r.ahead, elapsed)}
-	s.begun = true
+	c := correction{step: !s.following, move: slew(r.ahead, elapsed)}
+	s.following = true
 	if r.ahead > 0 {
 		c.move = r.ahead
 	}
@@ -118,8 +118,8 @@ func (s *steering) next(boot, offset time.Duration, r reading, wait time.Duratio
 
 // slew returns how far to move an estimate toward a clock that is ahead, given the elapsed time.
 func slew(ahead, elapsed time.Duration) time.Duration {
-	most := elapsed / slewPart
+	limit := elapsed / slewDivisor
 	// Cannot overflow: both factors are bounded.
-	part := int64(max(-slewOver, min(ahead, slewOver))) * int64(elapsed) / int64(slewOver)
-	return max(-most, min(time.Duration(part), most))
+	part := int64(max(-slewPeriod, min(ahead, slewPeriod))) * int64(elapsed) / int64(slewPeriod)
+	return max(-limit, min(time.Duration(part), limit))
 }

@@ -12,10 +12,10 @@ import (
 const beat = 60 * time.Millisecond
 
 // master returns the clock of an established master that agrees with its fake wall clock.
-func master(t *testing.T) (*clock.Fake, *stamper) {
+func master(t *testing.T) (*clock.Fake, *clusterClock) {
 	t.Helper()
-	c, s := newTestStamper()
-	s.applied(s.first(walls(c, 3, 0, 0, 0)))
+	c, s := newTestClock()
+	s.applied(s.establishingTime(walls(c, 3, 0, 0, 0)))
 	s.established()
 	s.leading.Store(true)
 	s.steer(walls(c, 3, 0, 0, 0))
@@ -24,7 +24,7 @@ func master(t *testing.T) (*clock.Fake, *stamper) {
 
 // steerFor steers for the duration d with wall clocks at the given offsets from the fake clock, and
 // returns how far cluster time is ahead of that clock.
-func steered(c *clock.Fake, s *stamper, d time.Duration, voters int, ahead ...time.Duration) time.Duration {
+func steerFor(c *clock.Fake, s *clusterClock, d time.Duration, voters int, ahead ...time.Duration) time.Duration {
 	for range d / beat {
 		c.Advance(beat)
 		s.steer(walls(c, voters, ahead...))
@@ -32,14 +32,14 @@ func steered(c *clock.Fake, s *stamper, d time.Duration, voters int, ahead ...ti
 	return skewOf(c, s)
 }
 
-func skewOf(c *clock.Fake, s *stamper) time.Duration {
-	return time.Duration(s.instant()-c.WallMilli()) * time.Millisecond
+func skewOf(c *clock.Fake, s *clusterClock) time.Duration {
+	return time.Duration(s.now()-c.WallMilli()) * time.Millisecond
 }
 
-func within(t *testing.T, what string, got, want, most time.Duration) {
+func within(t *testing.T, what string, got, want, limit time.Duration) {
 	t.Helper()
-	if (got - want).Abs() > most {
-		t.Errorf("%s: cluster time is %v ahead, want %v within %v", what, got, want, most)
+	if (got - want).Abs() > limit {
+		t.Errorf("%s: cluster time is %v ahead, want %v within %v", what, got, want, limit)
 	}
 }
 
@@ -49,14 +49,14 @@ func TestReadingHoldsForAnyUnknownClocks(t *testing.T) {
 	far := []time.Duration{-1000 * time.Hour, 1000 * time.Hour}
 	for range 20_000 {
 		voters := 1 + r.IntN(7)
-		heard := r.IntN(voters + 1)
+		seen := r.IntN(voters + 1)
 		c := Clocks{Voters: voters}
-		for range heard {
+		for range seen {
 			c.Walls = append(c.Walls, time.Duration(r.Int64N(9)-4)*time.Second)
 		}
 		got := c.read(0)
-		if got.known != (heard > voters/2) || got.whole != (heard == voters) {
-			t.Fatalf("%d of %d clocks known: %+v", heard, voters, got)
+		if got.known != (seen > voters/2) || got.complete != (seen == voters) {
+			t.Fatalf("%d of %d clocks known: %+v", seen, voters, got)
 		}
 		if !got.known {
 			if got != (reading{}) {
@@ -99,15 +99,15 @@ func TestSingleClockCannotMoveClusterTime(t *testing.T) {
 	for _, off := range []time.Duration{
 		-time.Hour, -2 * time.Second, -900 * time.Millisecond, 900 * time.Millisecond, 2 * time.Second, time.Hour,
 	} {
-		for name, heard := range map[string][]time.Duration{
+		for name, seen := range map[string][]time.Duration{
 			"master's clock":   {off, 0, 0},
 			"another's":        {0, 0, off},
 			"one unreachable":  {0, off},
 			"only clock known": {off},
 		} {
 			c, s := master(t)
-			within(t, name, steered(c, s, 5*time.Minute, 3, heard...), 0, time.Millisecond)
-			if _, steps := s.figures(); steps != 0 {
+			within(t, name, steerFor(c, s, 5*time.Minute, 3, seen...), 0, time.Millisecond)
+			if _, steps := s.stats(); steps != 0 {
 				t.Errorf("%s %v: %d steps", name, off, steps)
 			}
 		}
@@ -116,8 +116,8 @@ func TestSingleClockCannotMoveClusterTime(t *testing.T) {
 
 func TestDisagreeingClocksDoNotMoveClusterTime(t *testing.T) {
 	c, s := master(t)
-	within(t, "scattered", steered(c, s, 5*time.Minute, 3, 3*time.Second, 10*time.Second, 20*time.Second), 0, time.Millisecond)
-	within(t, "near and scattered", steered(c, s, time.Minute, 3, -time.Hour, 900*time.Millisecond, time.Hour), 0, time.Millisecond)
+	within(t, "scattered", steerFor(c, s, 5*time.Minute, 3, 3*time.Second, 10*time.Second, 20*time.Second), 0, time.Millisecond)
+	within(t, "near and scattered", steerFor(c, s, time.Minute, 3, -time.Hour, 900*time.Millisecond, time.Hour), 0, time.Millisecond)
 }
 
 // Small differences in either direction are slewed away, and cluster time then stays with the
@@ -125,11 +125,11 @@ func TestDisagreeingClocksDoNotMoveClusterTime(t *testing.T) {
 func TestSmallDifferencesAreSlewedAway(t *testing.T) {
 	for _, off := range []time.Duration{-900 * time.Millisecond, -20 * time.Millisecond, 20 * time.Millisecond, 900 * time.Millisecond} {
 		c, s := master(t)
-		got := steered(c, s, 5*time.Second, 3, off, off, off)
+		got := steerFor(c, s, 5*time.Second, 3, off, off, off)
 		if off > 0 && got > off*3/4 || off < 0 && got < off*3/4 {
 			t.Errorf("%v: moved by %v in five seconds: too fast", off, got)
 		}
-		within(t, "after a minute", steered(c, s, time.Minute, 3, off, off, off), off, 2*time.Millisecond)
+		within(t, "after a minute", steerFor(c, s, time.Minute, 3, off, off, off), off, 2*time.Millisecond)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestSlewIsBoundedAndTimeNeverGoesBack(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 9))
 	for range 200 {
 		c, s := master(t)
-		last := s.instant()
+		last := s.now()
 		var off [3]time.Duration
 		for range 500 {
 			if r.IntN(20) == 0 {
@@ -151,15 +151,15 @@ func TestSlewIsBoundedAndTimeNeverGoesBack(t *testing.T) {
 			}
 			c.Advance(passed)
 			before := s.offset.Load()
-			_, made := s.steer(walls(c, 3, off[:1+r.IntN(3)]...))
+			_, got := s.steer(walls(c, 3, off[:1+r.IntN(3)]...))
 			moved := time.Duration(s.offset.Load() - before)
-			if made.move != moved {
-				t.Fatalf("moved by %v, want %v", moved, made.move)
+			if got.move != moved {
+				t.Fatalf("moved by %v, want %v", moved, got.move)
 			}
-			if moved.Abs() > min(passed, slewLongest)/slewPart && !made.step {
+			if moved.Abs() > min(passed, maxSlewInterval)/slewDivisor && !got.step {
 				t.Fatalf("moved by %v in %v", moved, passed)
 			}
-			now := s.instant()
+			now := s.now()
 			if now < last {
 				t.Fatalf("time went back from %d to %d", last, now)
 			}
@@ -171,16 +171,16 @@ func TestSlewIsBoundedAndTimeNeverGoesBack(t *testing.T) {
 // If a majority agrees for a minute that it is more than a second ahead, cluster time steps forward
 // once.
 func TestLargeForwardDifferenceStepsAfterDelay(t *testing.T) {
-	for name, heard := range map[string][]time.Duration{
+	for name, seen := range map[string][]time.Duration{
 		"all":                {time.Hour, time.Hour, time.Hour},
 		"two of three":       {time.Hour, time.Hour, 0},
 		"two, third unknown": {time.Hour + 300*time.Millisecond, time.Hour},
 	} {
 		c, s := master(t)
-		within(t, name, steered(c, s, patience-2*time.Second, 3, heard...), 0, 0)
-		within(t, name, steered(c, s, 4*time.Second, 3, heard...), time.Hour, 300*time.Millisecond)
-		steered(c, s, time.Minute, 3, heard...)
-		if _, steps := s.figures(); steps != 1 {
+		within(t, name, steerFor(c, s, stepDelay-2*time.Second, 3, seen...), 0, 0)
+		within(t, name, steerFor(c, s, 4*time.Second, 3, seen...), time.Hour, 300*time.Millisecond)
+		steerFor(c, s, time.Minute, 3, seen...)
+		if _, steps := s.stats(); steps != 1 {
 			t.Errorf("%s: %d steps", name, steps)
 		}
 	}
@@ -191,10 +191,10 @@ func TestLargeForwardDifferenceStepsAfterDelay(t *testing.T) {
 func TestAgreementMustLast(t *testing.T) {
 	c, s := master(t)
 	for range 10 {
-		steered(c, s, 50*time.Second, 3, time.Hour, time.Hour, 0)
-		steered(c, s, time.Second, 3, time.Hour, 0, 0)
-		steered(c, s, 50*time.Second, 3, 0, 2*time.Hour, 2*time.Hour)
-		steered(c, s, 50*time.Second, 3, 3*time.Hour, 0, 3*time.Hour)
+		steerFor(c, s, 50*time.Second, 3, time.Hour, time.Hour, 0)
+		steerFor(c, s, time.Second, 3, time.Hour, 0, 0)
+		steerFor(c, s, 50*time.Second, 3, 0, 2*time.Hour, 2*time.Hour)
+		steerFor(c, s, 50*time.Second, 3, 3*time.Hour, 0, 3*time.Hour)
 	}
 	within(t, "after ten rounds", skewOf(c, s), 0, 0)
 }
@@ -203,15 +203,15 @@ func TestAgreementMustLast(t *testing.T) {
 // That counts as one step.
 func TestLargeBackwardDifferenceIsSlewed(t *testing.T) {
 	c, s := master(t)
-	last := s.instant()
+	last := s.now()
 	off := -10 * time.Second
-	within(t, "waiting", steered(c, s, patience-time.Second, 3, off, off, off), 0, 0)
-	within(t, "half way", steered(c, s, 51*time.Second, 3, off, off, off), off/2, 100*time.Millisecond)
-	if now := s.instant(); now < last+100_000 {
+	within(t, "waiting", steerFor(c, s, stepDelay-time.Second, 3, off, off, off), 0, 0)
+	within(t, "half way", steerFor(c, s, 51*time.Second, 3, off, off, off), off/2, 100*time.Millisecond)
+	if now := s.now(); now < last+100_000 {
 		t.Errorf("cluster time advanced by %d ms in 111 s", now-last)
 	}
-	within(t, "level", steered(c, s, 2*time.Minute, 3, off, off, off), off, 5*time.Millisecond)
-	if _, steps := s.figures(); steps != 1 {
+	within(t, "level", steerFor(c, s, 2*time.Minute, 3, off, off, off), off, 5*time.Millisecond)
+	if _, steps := s.stats(); steps != 1 {
 		t.Errorf("%d steps", steps)
 	}
 }
@@ -219,22 +219,22 @@ func TestLargeBackwardDifferenceIsSlewed(t *testing.T) {
 // A master that started without a reliable time follows the first majority immediately, and applies
 // the usual delay to later ones.
 func TestProvisionalMasterFollowsFirstMajority(t *testing.T) {
-	c, s := newTestStamper()
-	s.applied(morning)
-	s.applied(s.first(walls(c, 3, 0, -200*time.Hour)))
+	c, s := newTestClock()
+	s.applied(baseTime)
+	s.applied(s.establishingTime(walls(c, 3, 0, -200*time.Hour)))
 	s.established()
 	s.leading.Store(true)
 	if got := skewOf(c, s); got > -99*time.Hour {
 		t.Fatalf("cluster time is %v ahead although there was no time source", got)
 	}
-	within(t, "third clock known", steered(c, s, 2*beat, 3, 0, -200*time.Hour, 0), 0, time.Millisecond)
-	within(t, "another", steered(c, s, 30*time.Second, 3, time.Hour, time.Hour, time.Hour), 0, time.Millisecond)
+	within(t, "third clock known", steerFor(c, s, 2*beat, 3, 0, -200*time.Hour, 0), 0, time.Millisecond)
+	within(t, "another", steerFor(c, s, 30*time.Second, 3, time.Hour, time.Hour, time.Hour), 0, time.Millisecond)
 }
 
 func TestReplicaDoesNotSteer(t *testing.T) {
 	c, s := master(t)
 	s.leading.Store(false)
-	within(t, "replica", steered(c, s, 5*time.Minute, 3, 500*time.Millisecond, 500*time.Millisecond, 500*time.Millisecond), 0, 0)
+	within(t, "replica", steerFor(c, s, 5*time.Minute, 3, 500*time.Millisecond, 500*time.Millisecond, 500*time.Millisecond), 0, 0)
 }
 
 // While the master slews back, entries in flight do not undo the correction, and a replica that
@@ -243,22 +243,22 @@ func TestReplicaFollowsASlowingMaster(t *testing.T) {
 	for name, busy := range map[string]bool{"idle": false, "busy": true} {
 		t.Run(name, func(t *testing.T) {
 			c, m := master(t)
-			replica := newStamper(c)
-			replica.observe(m.instant(), c.Boot())
+			replica := newClusterClock(c)
+			replica.observeMaster(m.now(), c.Boot())
 			for range 2000 { // two minutes, slewing during the second
 				for range 6 {
-					stamp := m.instant()
+					timestamp := m.now()
 					c.Advance(beat / 6)
 					if busy {
-						m.applied(stamp)
-						replica.applied(stamp)
+						m.applied(timestamp)
+						replica.applied(timestamp)
 					}
 				}
 				m.steer(walls(c, 3, -20*time.Second, -20*time.Second, 0))
-				replica.observe(m.instant(), c.Boot())
+				replica.observeMaster(m.now(), c.Boot())
 			}
 			within(t, "master", skewOf(c, m), -6*time.Second, 200*time.Millisecond)
-			if ahead := replica.instant() - m.instant(); ahead < -15 || ahead > 15 {
+			if ahead := replica.now() - m.now(); ahead < -15 || ahead > 15 {
 				t.Errorf("the replica is %d ms ahead of the master", ahead)
 			}
 		})
@@ -268,10 +268,10 @@ func TestReplicaFollowsASlowingMaster(t *testing.T) {
 // A node has all inputs for a timestamp once its estimate is trusted, a majority agrees, or every
 // clock is known.
 func TestClockReadiness(t *testing.T) {
-	c, s := newTestStamper()
+	c, s := newTestClock()
 	check := func(what string, clocks Clocks, all, enough bool) {
 		t.Helper()
-		if gotAll, gotEnough := s.dated(clocks); gotAll != all || gotEnough != enough {
+		if gotAll, gotEnough := s.readiness(clocks); gotAll != all || gotEnough != enough {
 			t.Errorf("%s: %v %v, want %v %v", what, gotAll, gotEnough, all, enough)
 		}
 	}
@@ -281,8 +281,8 @@ func TestClockReadiness(t *testing.T) {
 	check("two differ", walls(c, 3, 0, time.Hour), false, true)
 	check("three differ", walls(c, 3, 0, time.Hour, -time.Hour), true, true)
 	check("single voter", walls(c, 1, 0), true, true)
-	s.applied(morning)
+	s.applied(baseTime)
 	check("own clock and restored state", walls(c, 3, 0), false, true)
-	s.vouched(morning, c.Boot())
+	s.observePeer(baseTime, c.Boot())
 	check("known", Clocks{}, true, true)
 }

@@ -24,8 +24,8 @@ func TestCommandNameIsCanonical(t *testing.T) {
 		return Lookup(name)
 	})
 	data := Entry(1, 1,
-		command.Request{Call: command.Call{Spec: SpecSet, Args: words("SET", "k", "v")}},
-		command.Request{Call: command.Call{Spec: put, Args: words("CONFIG", "put", "v")}})
+		command.Request{Call: command.Call{Spec: SpecSet, Args: byteArgs("SET", "k", "v")}},
+		command.Request{Call: command.Call{Spec: put, Args: byteArgs("CONFIG", "put", "v")}})
 	_, units, err := x.decode(data)
 	if err != nil {
 		t.Fatal(err)

@@ -35,12 +35,12 @@ func TestTicksResumeAfterRaftStall(t *testing.T) {
 			r.submit(setUntil(fmt.Sprint(i), r.fsm.Instant()+100))
 		}
 		r.loop.Hold()
-		pass(12 * time.Second) // more than twice the proposal timeout
+		sleep(12 * time.Second) // more than twice the proposal timeout
 		if n := len(r.removals()); n != 0 {
 			t.Fatalf("%d keys expired while Raft was stalled", n)
 		}
 		r.loop.Release()
-		pass(150 * time.Millisecond)
+		sleep(150 * time.Millisecond)
 		if n := r.fsm.Stats().Expired; n != 600 {
 			t.Errorf("%d keys expired, want 600", n)
 		}
@@ -60,20 +60,20 @@ func TestTicksResumeAfterLeadershipChange(t *testing.T) {
 			t.Helper()
 			r.submit(setUntil("k", r.fsm.Instant()+100))
 			r.loop.Hold()
-			pass(170 * time.Millisecond)
+			sleep(170 * time.Millisecond)
 			if r.loop.Waiting() != 1 {
 				t.Fatalf("%d entries are in flight, want the tick", r.loop.Waiting())
 			}
 			r.prop.StepDown()
 			r.loop.Lose(committed)
 			entries := r.prop.Stats().Entries
-			pass(time.Second)
+			sleep(time.Second)
 			if got := r.prop.Stats().Entries; got != entries {
 				t.Errorf("%d entries were proposed with the gate closed", got-entries)
 			}
 			r.loop.Release()
 			r.establish(r.loop.Elect())
-			pass(60 * time.Millisecond)
+			sleep(60 * time.Millisecond)
 			if r.removals()["k"] != 1 {
 				t.Errorf("committed %v: the key expired %d times", committed, r.removals()["k"])
 			}
@@ -88,20 +88,20 @@ func TestExtendedKeySurvivesTickInFlight(t *testing.T) {
 		t.Helper()
 		end := r.fsm.Instant() + 1000
 		r.submit(setUntil("k", end), setUntil("other", end))
-		pass(time.Duration(end-10-r.fsm.Instant()) * time.Millisecond)
+		sleep(time.Duration(end-10-r.fsm.Instant()) * time.Millisecond)
 		b := batch(req(raftfsm.SpecExpire, "k", fmt.Sprint(end+5000)))
 		r.prop.Submit(b)
-		pass(90 * time.Millisecond)
+		sleep(90 * time.Millisecond)
 		if ticks := r.prop.Stats().Ticks; ticks == 0 {
 			t.Fatal("no tick is in flight")
 		}
 		waitDone(t, b)
-		wantEndings(t, b, ":1\r\n")
-		pass(time.Second)
+		wantOutcomes(t, b, ":1\r\n")
+		sleep(time.Second)
 		if r.value("k") != "v" || r.removals()["k"] != 0 || r.removals()["other"] != 1 {
 			t.Errorf("k is %q, removals %v", r.value("k"), r.removals())
 		}
-		pass(5 * time.Second)
+		sleep(5 * time.Second)
 		if r.value("k") != null || r.removals()["k"] != 1 {
 			t.Errorf("k is %q, removals %v", r.value("k"), r.removals())
 		}
@@ -120,7 +120,7 @@ func TestRunTicksReturnsWhileRaftIsStalled(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- r.prop.RunTicks(ctx, nil) }()
-		pass(200 * time.Millisecond)
+		sleep(200 * time.Millisecond)
 		cancel()
 		synctest.Wait()
 		select {
@@ -148,7 +148,7 @@ func TestKeyHiddenFromInlineReadStaysHidden(t *testing.T) {
 	end := r.fsm.Instant() + 1000
 	r.submit(setUntil("k", end))
 	r.clock.Advance(time.Second)
-	wantEndings(t, r.submit(set("x", "1"), get("k"), get("k")), ok, null, null)
+	wantOutcomes(t, r.submit(set("x", "1"), get("k"), get("k")), ok, null, null)
 	if n := r.fsm.Stats().Expired; n != 0 {
 		t.Fatalf("vacuous test: %d keys were already removed", n)
 	}
@@ -196,8 +196,8 @@ func TestInlineReadUsesEntryTimestamp(t *testing.T) {
 	r.clock.Advance(time.Hour)
 	r.loop.Release()
 	waitDone(t, b)
-	wantEndings(t, b, ok, "$1\r\nv\r\n")
-	wantEndings(t, r.submit(set("x", "2"), get("k")), ok, null)
+	wantOutcomes(t, b, ok, "$1\r\nv\r\n")
+	wantOutcomes(t, r.submit(set("x", "2"), get("k")), ok, null)
 }
 
 // An inline read that sees an expired key does not wait for its removal, which is proposed
@@ -206,12 +206,12 @@ func TestInlineReadTriggersExpiration(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, r *rig) {
 		t.Helper()
 		r.submit(setUntil("k", r.fsm.Instant()+130)) // expires between two expire cycles
-		pass(140 * time.Millisecond)
+		sleep(140 * time.Millisecond)
 		before := r.fsm.Instant()
 		b := batch(set("a", "1"), get("k"), set("b", "1"))
 		r.prop.Submit(b)
 		waitDone(t, b)
-		wantEndings(t, b, "+OK\r\n", null, "+OK\r\n")
+		wantOutcomes(t, b, "+OK\r\n", null, "+OK\r\n")
 		synctest.Wait()
 		if r.removals()["k"] != 1 || r.fsm.Instant() != before {
 			t.Errorf("the key was removed %d times within %d ms", r.removals()["k"], r.fsm.Instant()-before)

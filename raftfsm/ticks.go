@@ -10,44 +10,44 @@ import (
 const (
 	// expireBatch is the number of expired keys collected at a time: two ticks' worth, so that one
 	// tick is committed while the other is applied.
-	sweepVictims = 2 * maxVictims
+	expireBatch = 2 * maxTickKeys
 	// maxWheelSteps limits how often one cycle advances the timing wheel without finding an expired
 	// key. Each step holds the store lock for a bounded time.
-	sweepSteps = 64
+	maxWheelSteps = 64
 )
 
 // RunTicks removes expired keys until ctx is done. It checks on every beat, or after TickEvery
 // without one. The master proposes removals until no expired keys remain; other nodes only advance
 // the timing wheel. beats, which may be nil, saves an idle node a separate timer wakeup.
 func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
-	alone := time.NewTimer(p.cfg.TickEvery)
-	defer alone.Stop()
-	buf := make([]store.ExpiredKey, 0, sweepVictims)
+	timer := time.NewTimer(p.cfg.TickEvery)
+	defer timer.Stop()
+	buf := make([]store.ExpiredKey, 0, expireBatch)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-p.due:
+		case <-p.expireNow:
 		case <-beats:
-		case <-alone.C:
+		case <-timer.C:
 		}
-		p.sweep(ctx, buf)
-		alone.Reset(p.cfg.TickEvery)
+		p.expireCycle(ctx, buf)
+		timer.Reset(p.cfg.TickEvery)
 	}
 }
 
 // expireCycle removes the keys that have expired by now.
-func (p *Proposer) sweep(ctx context.Context, buf []store.ExpiredKey) {
+func (p *Proposer) expireCycle(ctx context.Context, buf []store.ExpiredKey) {
 	now, st := p.cfg.FSM.Instant(), p.cfg.FSM.cfg.Store
 	if p.Established() == 0 {
-		for steps := 0; steps < sweepSteps && !st.Advance(now); steps++ {
+		for steps := 0; steps < maxWheelSteps && !st.Advance(now); steps++ {
 		}
 		return
 	}
-	p.relieve()
-	for steps := 0; steps < sweepSteps; {
-		victims, done := st.Due(buf[:0], now, sweepVictims)
-		if len(victims) == 0 {
+	p.requestEviction()
+	for steps := 0; steps < maxWheelSteps; {
+		expired, done := st.Due(buf[:0], now, expireBatch)
+		if len(expired) == 0 {
 			if done {
 				return
 			}
@@ -55,7 +55,7 @@ func (p *Proposer) sweep(ctx context.Context, buf []store.ExpiredKey) {
 			continue
 		}
 		// After an error, a later cycle or another master removes the keys.
-		if err := p.Expire(ctx, victims); err != nil || done {
+		if err := p.Expire(ctx, expired); err != nil || done {
 			return
 		}
 	}

@@ -21,7 +21,7 @@ func (b bubbleClock) Boot() time.Duration  { return time.Since(b.start) + time.H
 func (b bubbleClock) Exact() time.Duration { return b.Boot() }
 
 // sleep advances the bubble's time by d.
-func pass(d time.Duration) { <-time.After(d) }
+func sleep(d time.Duration) { <-time.After(d) }
 
 // inBubble runs fn in a synctest bubble with a master that runs RunTicks.
 func inBubble(t *testing.T, delay time.Duration, fn func(t *testing.T, r *rig)) {
@@ -66,17 +66,17 @@ func TestKeysExpireOnTime(t *testing.T) {
 			r.submit(setUntil(fmt.Sprint(i), now+1000+i*37))
 		}
 		for range 300 {
-			pass(10 * time.Millisecond)
+			sleep(10 * time.Millisecond)
 			synctest.Wait()
-			gone, instant := r.expired(), r.fsm.Instant()
+			gone, current := r.expired(), r.fsm.Instant()
 			for i := range int64(40) {
 				_, ended := gone[fmt.Sprint(i)]
-				deadline := now + 1000 + i*37
-				if ended && instant < deadline {
-					t.Fatalf("key %d expired %d ms early", i, deadline-instant)
+				expireTime := now + 1000 + i*37
+				if ended && current < expireTime {
+					t.Fatalf("key %d expired %d ms early", i, expireTime-current)
 				}
-				if !ended && instant > deadline+100 {
-					t.Fatalf("key %d outlived its expire time by %d ms", i, instant-deadline)
+				if !ended && current > expireTime+100 {
+					t.Fatalf("key %d outlived its expire time by %d ms", i, current-expireTime)
 				}
 			}
 		}
@@ -98,7 +98,7 @@ func TestExpirationBacklogYieldsToClients(t *testing.T) {
 			reqs = append(reqs, setUntil(fmt.Sprint(i), end))
 		}
 		r.submit(reqs...)
-		pass(time.Duration(end-r.fsm.Instant()) * time.Millisecond)
+		sleep(time.Duration(end-r.fsm.Instant()) * time.Millisecond)
 		var worst time.Duration
 		for len(r.expired()) < keys {
 			start := time.Now()
@@ -131,7 +131,7 @@ func TestKeysExpireAtSameIndexOnAllNodes(t *testing.T) {
 		for i := range int64(2000) {
 			r.submit(setUntil(fmt.Sprint(i), now+3000+i%7*100))
 		}
-		pass(20 * time.Second)
+		sleep(20 * time.Second)
 		synctest.Wait()
 		twin := newFSMOn(t, bubbleClock{start: time.Now()})
 		twin.apply(1, raftfsm.EstablishEntry(0, "c1", settings))
@@ -170,7 +170,7 @@ func TestFollowerOnlyAdvancesTimingWheel(t *testing.T) {
 		for i := range uint64(1000) {
 			r.apply(i+2, raftfsm.Entry(start, 1, setUntil(fmt.Sprint(i), start+int64(i)*60_000)))
 		}
-		pass(10 * time.Hour)
+		sleep(10 * time.Hour)
 		synctest.Wait()
 		if n := len(r.expired()); n != 0 || r.prop.Stats().Entries != 0 {
 			t.Fatalf("%d keys removed, %d entries proposed", n, r.prop.Stats().Entries)
@@ -183,9 +183,9 @@ func TestFollowerOnlyAdvancesTimingWheel(t *testing.T) {
 		if !slices.ContainsFunc(met, func(v store.ExpiredKey) bool { return v.Key == "5" }) {
 			t.Errorf("expired keys: %v", met)
 		}
-		victims, ready := r.store.Due(nil, r.fsm.Instant(), 10_000)
-		if !ready || len(victims) < 600 {
-			t.Fatalf("the first scan found %d of 600 expired keys, done %v", len(victims), ready)
+		expired, ready := r.store.Due(nil, r.fsm.Instant(), 10_000)
+		if !ready || len(expired) < 600 {
+			t.Fatalf("the first scan found %d of 600 expired keys, done %v", len(expired), ready)
 		}
 	})
 }

@@ -17,22 +17,26 @@ func (f *FSM) clocks() Clocks {
 // ObserveMasterTime records a cluster time (ms) from the confirmed master, requested at clock.Boot
 // time requestedAt. This node's estimate is trusted from then on, so it does not need wall clocks
 // if it becomes the master.
-func (f *FSM) Observe(clusterTime int64, asked time.Duration) { f.time.observe(clusterTime, asked) }
+func (f *FSM) Observe(clusterTime int64, requestedAt time.Duration) {
+	f.time.observeMaster(clusterTime, requestedAt)
+}
 
 // ObservePeerTime records a cluster time (ms) from a replica whose TimeKnown is true, requested at
 // clock.Boot time requestedAt. It is ignored once this node's TimeKnown is true.
-func (f *FSM) Vouched(clusterTime int64, asked time.Duration) { f.time.vouched(clusterTime, asked) }
+func (f *FSM) Vouched(clusterTime int64, requestedAt time.Duration) {
+	f.time.observePeer(clusterTime, requestedAt)
+}
 
 // TimeKnown reports whether Now can be trusted. After startup it is false until another node sends
 // its time or this node becomes the master.
-func (f *FSM) TimeKnown() bool { return f.time.known() }
+func (f *FSM) TimeKnown() bool { return f.time.isTrusted() }
 
 // Time returns the current cluster time in ms, or the local wall clock while TimeKnown is false.
 func (f *FSM) Time() int64 {
-	if !f.time.known() {
+	if !f.time.isTrusted() {
 		return f.cfg.Clock.WallMilli()
 	}
-	return f.time.instant()
+	return f.time.now()
 }
 
 // ClusterClock returns cluster time minus clock.Boot, for comparison with wall clocks.
@@ -41,7 +45,7 @@ func (f *FSM) ClusterClock() time.Duration { return time.Duration(f.time.offset.
 // ClockReadiness reports whether this node has all possible inputs for an establishing entry's
 // timestamp, and whether it has enough of them. Waiting briefly for more clocks is worthwhile,
 // because a wrong timestamp forces cluster time to step later.
-func (f *FSM) Dated() (all, enough bool) { return f.time.dated(f.clocks()) }
+func (f *FSM) Dated() (all, enough bool) { return f.time.readiness(f.clocks()) }
 
 // Steering is a comparison of cluster time with the voters' wall clocks.
 type Steering struct {
@@ -62,17 +66,17 @@ func (f *FSM) Steer() {
 	switch {
 	case c.waiting:
 		f.cfg.Log.Warn("cluster time differs from a majority of wall clocks and will be corrected if this persists",
-			"off_by", r.ahead, "in", patience)
+			"off_by", r.ahead, "in", stepDelay)
 	case c.step && r.ahead > 0:
 		f.cfg.Log.Warn("stepping cluster time forward to match a majority of wall clocks", "by", r.ahead)
 	case c.step:
 		f.cfg.Log.Warn("cluster time is ahead of a majority of wall clocks; slowing it by 10% until they match",
-			"by", -r.ahead, "for", -r.ahead*slewPart)
+			"by", -r.ahead, "for", -r.ahead*slewDivisor)
 	}
 }
 
 // Steering returns the result of the last Steer.
 func (f *FSM) Steering() Steering {
-	r, _ := f.time.figures()
+	r, _ := f.time.stats()
 	return Steering{Ahead: r.ahead, Agreed: r.agreed}
 }

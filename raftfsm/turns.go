@@ -92,7 +92,7 @@ func (p *Proposer) giveTurnLocked(f *proposal) {
 // awaitsTurnLocked reports whether queued requests must wait for the entry in flight, because it
 // may be expensive. A second entry would fix their order before giveTurnLocked can change it.
 func (p *Proposer) awaitsTurnLocked() bool {
-	return slices.ContainsFunc(p.mu.flying, func(f *proposal) bool {
+	return slices.ContainsFunc(p.mu.inFlight, func(f *proposal) bool {
 		slow := f.sched.claimedAt != 0 && clock.Mono()-f.sched.claimedAt > slowApply
 		return f.hasRequests && (p.mu.turns.congested || slow)
 	})
@@ -118,7 +118,7 @@ func (p *Proposer) dropThrottled(f *proposal) {
 		if !p.throttled(&t) {
 			return false
 		}
-		t.to = t.all
+		t.to = t.total
 		t.end(command.Refused, throttledReply)
 		return true
 	})

@@ -21,7 +21,7 @@ func newWithShortScripts(
 	t *testing.T, table *command.Table, change ...func(*raftfsm.ProposerConfig),
 ) *rig {
 	t.Helper()
-	r := newProduct(t, table)
+	r := newFSMWithTable(t, table)
 	r.run(append(change, func(c *raftfsm.ProposerConfig) { c.Settings.ScriptTimeLimitMilli = 20 })...)
 	r.establish(1)
 	return r
@@ -39,12 +39,12 @@ func (r *rig) fromClient(requests ...command.Request) *command.Batch {
 // though that was queued earlier (P7).
 func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 	testkit.NoRace(t)
-	table := product(t)
+	table := dataTable(t)
 	const runs = 8
-	set, cheapScript := words(t, table, "set", "k", "v"), words(t, table, "eval", "return 1", "0")
-	same := func(int) command.Request { return words(t, table, "eval", endlessScript, "0") }
+	set, cheapScript := newRequest(t, table, "set", "k", "v"), newRequest(t, table, "eval", "return 1", "0")
+	same := func(int) command.Request { return newRequest(t, table, "eval", endlessScript, "0") }
 	distinct := func(i int) command.Request {
-		return words(t, table, "eval", endlessScript+" --"+strconv.Itoa(i), "0")
+		return newRequest(t, table, "eval", endlessScript+" --"+strconv.Itoa(i), "0")
 	}
 	for name, c := range map[string]struct {
 		expensive func(i int) command.Request
@@ -94,12 +94,12 @@ func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 // and so are later calls. Other requests proceed.
 func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
 	testkit.NoRace(t)
-	table := product(t)
+	table := dataTable(t)
 	var aborted atomic.Bool
 	r := newWithShortScripts(t, table, func(c *raftfsm.ProposerConfig) {
 		c.Throttled = func(c *command.Call) bool { return c.RunsScript() && aborted.Load() }
 	})
-	eval, incr := words(t, table, "eval", endlessScript, "0"), words(t, table, "incr", "n")
+	eval, incr := newRequest(t, table, "eval", endlessScript, "0"), newRequest(t, table, "incr", "n")
 	var retry, other *command.Batch
 	r.called = func() {
 		retry, other = r.fromClient(eval, incr), r.fromClient(incr)
@@ -109,12 +109,12 @@ func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
 	waitDone(t, pipeline)
 	waitDone(t, retry)
 	waitDone(t, other)
-	wantEndings(t, other, ":1\r\n")
+	wantOutcomes(t, other, ":1\r\n")
 	later := r.submit(eval)
 	for _, got := range [][]command.Request{pipeline.Requests[1:], retry.Requests, later.Requests} {
 		for _, q := range got {
 			if q.Outcome != command.Refused || resp.Error(q.Reply.Bytes()) != resp.ErrScriptThrottled {
-				t.Errorf("%s returned %q", q.Spec.Name, text(q.Reply))
+				t.Errorf("%s returned %q", q.Spec.Name, wire(q.Reply))
 			}
 		}
 	}
@@ -127,7 +127,7 @@ func TestProposalsWaitWhileTimeoutsArePaused(t *testing.T) {
 	timeouts.Pause()
 	r := newMaster(t, func(c *raftfsm.ProposerConfig) { c.Timeout, c.Timeouts = timeout, &timeouts })
 	r.loop.SetDelay(10 * timeout)
-	wantEndings(t, r.submit(incr("n")), ":1\r\n")
+	wantOutcomes(t, r.submit(incr("n")), ":1\r\n")
 
 	timeouts.Resume()
 	r.loop.Hold()

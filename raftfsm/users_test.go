@@ -28,7 +28,7 @@ func newUsersRig(t testing.TB) *usersRig {
 	r := &usersRig{newFSMWith(t, table.ByName), table}
 	r.run()
 	r.establish(1)
-	wantEndings(t, r.submit(r.as("default", "ACL SETUSER app on"), r.as("", "ACL DELUSER app"), r.share(command.UsersMissing)), tooEarly, tooEarly, ok)
+	wantOutcomes(t, r.submit(r.as("default", "ACL SETUSER app on"), r.as("", "ACL DELUSER app"), r.share(command.UsersMissing)), tooEarly, tooEarly, ok)
 	return r
 }
 
@@ -37,12 +37,12 @@ const tooEarly = "-" + string(resp.ErrLoading) + "\r\n"
 
 // share returns the request that loads users into the cluster.
 func (r *usersRig) share(mode string, users ...*acl.User) command.Request {
-	words := command.ShareUsers(mode, users)
-	args := make([][]byte, len(words))
-	for i, w := range words {
+	argv := command.ShareUsers(mode, users)
+	args := make([][]byte, len(argv))
+	for i, w := range argv {
 		args[i] = []byte(w)
 	}
-	return command.Request{Call: command.Call{Spec: r.table.ByName(words[0]), Args: args}}
+	return command.Request{Call: command.Call{Spec: r.table.ByName(argv[0]), Args: args}}
 }
 
 // as returns the request for a command line sent by user.
@@ -70,7 +70,7 @@ const (
 // change in the same entry follow the new rules, including transactions and inline reads (P7).
 func TestACLIsCheckedAtApplyTime(t *testing.T) {
 	r := newUsersRig(t)
-	wantEndings(t, r.submit(
+	wantOutcomes(t, r.submit(
 		r.as("default", "ACL SETUSER app on >secret ~* +@all"),
 		r.as("app", "SET k v"),
 		r.as("app", "GET k"),
@@ -97,8 +97,8 @@ func TestSnapshotPreservesUsers(t *testing.T) {
 		t.Error("the digest does not depend on users")
 	}
 	twin := newFSMWith(t, r.table.ByName)
-	stream := r.snapshot()
-	if err := twin.restore(stream); err != nil {
+	encoded := r.snapshot()
+	if err := twin.restore(encoded); err != nil {
 		t.Fatal(err)
 	}
 	if twin.fsm.Digest() != r.fsm.Digest() {
@@ -108,7 +108,7 @@ func TestSnapshotPreservesUsers(t *testing.T) {
 	if app := users.Find("app"); app == nil || !app.Accepts(acl.Hash("secret")) || users.Find("gone") != nil || users.Find("default") == nil {
 		t.Error("the restored users differ")
 	}
-	if bytes.Contains(stream, []byte("secret")) {
+	if bytes.Contains(encoded, []byte("secret")) {
 		t.Error("the snapshot contains a plaintext password")
 	}
 	f := twin.fsm.Freeze()
@@ -131,7 +131,7 @@ func TestLoadingUsersFromFile(t *testing.T) {
 	}
 	share := func(mode string, users ...*acl.User) {
 		t.Helper()
-		wantEndings(t, r.submit(r.share(mode, users...)), ok)
+		wantOutcomes(t, r.submit(r.share(mode, users...)), ok)
 	}
 	names := func() string {
 		var list []string
@@ -168,6 +168,6 @@ func BenchmarkManyUsers(b *testing.B) {
 	r := newUsersRig(b)
 	share := r.share(command.UsersOnly, list...)
 	for b.Loop() {
-		wantEndings(b, r.submit(share), ok)
+		wantOutcomes(b, r.submit(share), ok)
 	}
 }

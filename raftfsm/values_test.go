@@ -33,11 +33,11 @@ func putValues(s *store.Store, n int, until int64) {
 		for t, b := range map[store.Type]collection.Body{
 			store.TypeHash: h.Body(), store.TypeList: l.Body(), store.TypeSet: set.Body(), store.TypeSortedSet: z.Body(),
 		} {
-			key, deadline := fmt.Append(nil, t, ":", n), int64(0)
+			key, expireTime := fmt.Append(nil, t, ":", n), int64(0)
 			if t == store.TypeList {
-				deadline = until
+				expireTime = until
 			}
-			tx.Set(key, store.CollectionValue(t, b), deadline)
+			tx.Set(key, store.CollectionValue(t, b), expireTime)
 		}
 	})
 }
@@ -49,22 +49,22 @@ func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 	for _, n := range []int{1, 2, 64, 65, 1000} {
 		putValues(r.store, n, until)
 	}
-	stream := r.snapshot()
+	encoded := r.snapshot()
 	twin := newFSM(t)
-	if err := twin.restore(stream); err != nil {
+	if err := twin.restore(encoded); err != nil {
 		t.Fatal(err)
 	}
-	if twin.fsm.Digest() != r.fsm.Digest() || !bytes.Equal(twin.snapshot(), stream) {
+	if twin.fsm.Digest() != r.fsm.Digest() || !bytes.Equal(twin.snapshot(), encoded) {
 		t.Fatal("the restored state differs")
 	}
 	due := func(s *store.Store, now int64) string {
-		victims, _ := s.Due(nil, now, 1000)
+		expired, _ := s.Due(nil, now, 1000)
 		s.Update(now, 1, func(tx *store.Tx) {
-			for _, v := range victims {
+			for _, v := range expired {
 				tx.Expire(v)
 			}
 		})
-		return fmt.Sprintf("%d expired keys, digest %x", len(victims), s.Digest())
+		return fmt.Sprintf("%d expired keys, digest %x", len(expired), s.Digest())
 	}
 	for _, now := range []int64{until - 1, until, until + 20, until + 50} {
 		if got, want := due(twin.store, now), due(r.store, now); got != want {

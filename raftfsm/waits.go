@@ -54,22 +54,22 @@ func (a *applier) endWaits(tx *store.Tx, id store.WaitID) {
 // are served in the order in which they changed, and each key's waiters in FIFO order. Elements
 // that waiters push to other keys are served afterward. Each waiter has its own work budget and is
 // released when it runs, so the number of steps is bounded by the number of waiters.
-func (a *applier) serve(events []store.Event, stamp int64, seed uint64) (all []store.Event) {
+func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all []store.Event) {
 	for len(events) > 0 {
 		var next []store.Event
-		places, work := a.store.Awaited(events)
+		keys, work := a.store.Awaited(events)
 		a.work += work
-		for _, p := range places {
+		for _, p := range keys {
 			for served := true; served; {
-				taken := a.store.Update(stamp, seed, func(tx *store.Tx) {
-					if a.witness != nil {
-						a.witness.begin(tx)
+				taken := a.store.Update(timestamp, seed, func(tx *store.Tx) {
+					if a.tracker != nil {
+						a.tracker.begin(tx)
 					}
 					served = a.serveNext(tx, p)
 					a.work += tx.Work()
 				})
-				if a.witness != nil {
-					a.witness.ended(taken)
+				if a.tracker != nil {
+					a.tracker.end(taken)
 				}
 				next = append(next, taken...)
 			}
@@ -160,10 +160,10 @@ func (b *blockReader) readWaiter(databases int, v *visitor) error {
 		return err
 	}
 	c := command.Call{DB: int(db)}
-	if c.User, err = b.text(store.MaxSharedName); err != nil {
+	if c.User, err = b.readString(store.MaxSharedName); err != nil {
 		return err
 	}
-	name, err := b.text(store.MaxSharedName)
+	name, err := b.readString(store.MaxSharedName)
 	if err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func (b *blockReader) readWaiter(databases int, v *visitor) error {
 			return err
 		}
 		var arg string
-		arg, err = b.text(store.MaxWaiterBytes)
+		arg, err = b.readString(store.MaxWaiterBytes)
 		c.Args = append(c.Args, []byte(arg))
 	}
 	if err != nil || v.waiter == nil {
@@ -181,7 +181,7 @@ func (b *blockReader) readWaiter(databases int, v *visitor) error {
 	}
 	c.Spec = v.lookup(name)
 	if c.Spec == nil || c.Spec.Do.Wait == nil || !c.Spec.Accepts(len(c.Args)) || c.Spec.Do.Check(c.Args) != nil {
-		return fmt.Errorf("%w: waiter is not a valid blocking command", ErrBadStream)
+		return fmt.Errorf("%w: waiter is not a valid blocking command", ErrBadSnapshot)
 	}
 	return v.waiter(id, &c, since)
 }

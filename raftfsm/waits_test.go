@@ -21,30 +21,30 @@ import (
 )
 
 // waitRecorder records the outcomes of waiters.
-type waitEndings struct {
+type waitRecorder struct {
 	mu   sync.Mutex
 	list []string
 	lost int
 }
 
-func (w *waitEndings) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
+func (w *waitRecorder) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	how := "nothing"
 	if o == command.Replied {
-		how = text(reply)
+		how = wire(reply)
 	}
 	w.list = append(w.list, fmt.Sprintf("%d: %s", id.Seq, how))
 }
 
-func (w *waitEndings) Lost() {
+func (w *waitRecorder) Lost() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.lost++
 }
 
 // take returns the outcomes since the last call. Waiters released by one unit may be in any order.
-func (w *waitEndings) take() []string {
+func (w *waitRecorder) take() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	list := w.list
@@ -60,7 +60,7 @@ type waitRig struct {
 
 func newWaitRig(tb testing.TB) *waitRig {
 	tb.Helper()
-	table := productTable(tb)
+	table := fullTable(tb)
 	r := &waitRig{newFSMWith(tb, table.ByName), table}
 	r.run()
 	r.loop.Keep()
@@ -68,7 +68,7 @@ func newWaitRig(tb testing.TB) *waitRig {
 	return r
 }
 
-func productTable(tb testing.TB) *command.Table {
+func fullTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	table, err := command.Join(command.DataSpecs(), command.InternalSpecs())
 	if err != nil {
@@ -106,11 +106,11 @@ func (r *waitRig) do(seq uint64, line string) string {
 	if b.Requests[0].Outcome == command.Waiting {
 		return "waits"
 	}
-	return endings(b)[0]
+	return outcomes(b)[0]
 }
 
 // digestIsValid reports whether the incremental digest matches a full recomputation.
-func (r *rig) recomputed() bool {
+func (r *rig) digestIsValid() bool {
 	f := r.store.Freeze()
 	defer f.Release()
 	sum, err := f.Recompute(func() error { return nil })
@@ -155,7 +155,7 @@ func TestWaitersAreReplicated(t *testing.T) {
 		t.Errorf("released %q, %d still waiting", got, r.store.Waiting())
 	}
 	r.elect()
-	if got := r.waits.take(); len(got) != 4 || r.store.Waiting() != 0 || !r.recomputed() {
+	if got := r.waits.take(); len(got) != 4 || r.store.Waiting() != 0 || !r.digestIsValid() {
 		t.Errorf("after an election: released %q, %d still waiting", got, r.store.Waiting())
 	}
 }
@@ -223,7 +223,7 @@ func TestSwapDBWithManyWaitersIsBounded(t *testing.T) {
 	for range 100 {
 		swaps = append(swaps, r.request(0, "SWAPDB 0 1"))
 	}
-	for i, got := range endings(r.submit(swaps...)) {
+	for i, got := range outcomes(r.submit(swaps...)) {
 		if got != ok {
 			t.Fatalf("request %d: %q", i, got)
 		}
@@ -245,7 +245,7 @@ func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
 		if d.IntN(3) == 0 {
 			line = strings.Fields([]string{"BLPOP l1 x1 l2 0", "BZPOPMIN z1 z2 0", "BLMOVE l3 l1 LEFT LEFT 0", "BZPOPMAX x1 z3 0"}[d.IntN(4)])
 		}
-		q, ok := drawnRequest(r.table, line)
+		q, ok := parseRequest(r.table, line)
 		if !ok {
 			continue
 		}
@@ -274,29 +274,29 @@ func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
 }
 
 // action is one step of a random scenario: some requests, a blocking command or an operation.
-type act struct {
+type action struct {
 	seq   uint64 // waiter to create or cancel
 	lines []string
 	ends  bool
 	term  bool // start a new term
 }
 
-func waitStory(rnd *rand.Rand, length int) (story []act) {
-	of := func(words ...string) string { return words[rnd.IntN(len(words))] }
+func randomActions(rnd *rand.Rand, length int) (actions []action) {
+	of := func(choices ...string) string { return choices[rnd.IntN(len(choices))] }
 	key := func() string { return of("a", "b", "c", "d") }
-	for seq := uint64(1); len(story) < length; seq++ {
+	for seq := uint64(1); len(actions) < length; seq++ {
 		switch rnd.IntN(12) {
 		case 0, 1, 2:
-			story = append(story, act{seq: seq, lines: []string{of("BLPOP ", "BRPOP ", "BZPOPMIN ") + key() + " " + key() + " 0"}})
+			actions = append(actions, action{seq: seq, lines: []string{of("BLPOP ", "BRPOP ", "BZPOPMIN ") + key() + " " + key() + " 0"}})
 		case 3:
-			story = append(story, act{seq: seq, lines: []string{"BLMOVE " + key() + " " + key() + " LEFT RIGHT 0"}})
+			actions = append(actions, action{seq: seq, lines: []string{"BLMOVE " + key() + " " + key() + " LEFT RIGHT 0"}})
 		case 4:
-			story = append(story, act{seq: seq, lines: []string{"BLMPOP 0 2 " + key() + " " + key() + " LEFT COUNT 2"}})
+			actions = append(actions, action{seq: seq, lines: []string{"BLMPOP 0 2 " + key() + " " + key() + " LEFT COUNT 2"}})
 		case 5:
-			story = append(story, act{seq: 1 + rnd.Uint64N(seq), ends: true})
+			actions = append(actions, action{seq: 1 + rnd.Uint64N(seq), ends: true})
 		case 6:
 			if rnd.IntN(10) == 0 {
-				story = append(story, act{term: true})
+				actions = append(actions, action{term: true})
 			}
 		default:
 			var lines []string
@@ -304,16 +304,16 @@ func waitStory(rnd *rand.Rand, length int) (story []act) {
 				lines = append(lines, of("RPUSH "+key()+" x y", "RPUSH "+key()+" z", "LPOP "+key(), "ZADD "+key()+" 1 m 2 n", "DEL "+key(), "SET "+key()+" v",
 					"RENAME "+key()+" "+key(), "SWAPDB 0 1", "INCR n"))
 			}
-			story = append(story, act{lines: lines})
+			actions = append(actions, action{lines: lines})
 		}
 	}
-	return story
+	return actions
 }
 
 // play runs a scenario. whole reports whether an action's requests are sent as one batch.
-func (r *waitRig) tell(story []act, whole func() bool, pause func()) (seen []string) {
+func (r *waitRig) play(actions []action, full func() bool, pause func()) (seen []string) {
 	r.t.Helper()
-	for _, a := range story {
+	for _, a := range actions {
 		switch {
 		case a.term:
 			r.elect()
@@ -323,12 +323,12 @@ func (r *waitRig) tell(story []act, whole func() bool, pause func()) (seen []str
 			}
 		case a.seq != 0:
 			seen = append(seen, r.do(a.seq, a.lines[0]))
-		case whole():
+		case full():
 			var reqs []command.Request
 			for _, line := range a.lines {
 				reqs = append(reqs, r.request(0, line))
 			}
-			seen = append(seen, endings(r.submit(reqs...))...)
+			seen = append(seen, outcomes(r.submit(reqs...))...)
 		default:
 			for _, line := range a.lines {
 				seen = append(seen, r.do(0, line))
@@ -351,11 +351,11 @@ func TestWaitersAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	served := 0
 	for round := range uint64(10) {
 		rnd := rand.New(rand.NewPCG(seed, round))
-		story := waitStory(rnd, 120)
+		actions := randomActions(rnd, 120)
 		straight := newWaitRig(t)
-		want := straight.tell(story, func() bool { return true }, func() {})
+		want := straight.play(actions, func() bool { return true }, func() {})
 		twin := newWaitRig(t)
-		got := twin.tell(story, func() bool { return rnd.IntN(2) == 0 }, func() {
+		got := twin.play(actions, func() bool { return rnd.IntN(2) == 0 }, func() {
 			if rnd.IntN(5) == 0 {
 				if err := twin.restore(twin.snapshot()); err != nil {
 					t.Fatal(err)
@@ -370,7 +370,7 @@ func TestWaitersAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 				served++
 			}
 		}
-		if twin.fsm.Digest() != straight.fsm.Digest() || !straight.recomputed() {
+		if twin.fsm.Digest() != straight.fsm.Digest() || !straight.digestIsValid() {
 			t.Fatalf("round %d: digest differs", round)
 		}
 		straight.replayWaits(rnd)
@@ -418,7 +418,7 @@ func TestSnapshotWithInvalidWaiterIsRejected(t *testing.T) {
 	}
 	for _, name := range []string{"rpush", "nosuc", "brpop"} {
 		twin := newFSMWith(t, r.table.ByName)
-		err := twin.restore(raftfsm.Resealed(bytes.Replace(good, []byte("\x05blpop\x03"), []byte("\x05"+name+"\x03"), 1)))
+		err := twin.restore(raftfsm.FixChecksums(bytes.Replace(good, []byte("\x05blpop\x03"), []byte("\x05"+name+"\x03"), 1)))
 		if err == nil {
 			// Brpop is a valid waiter, but changes the digest.
 			t.Errorf("restored a waiter for %s", name)

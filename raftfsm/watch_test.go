@@ -15,15 +15,15 @@ import (
 type watcher struct {
 	mu       sync.Mutex
 	watching bool
-	asked    int
-	heard    []string
+	polls    int
+	events   []string
 	on       func() // called by Changed
 }
 
 func (w *watcher) Watching() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.asked++
+	w.polls++
 	return w.watching
 }
 
@@ -31,7 +31,7 @@ func (w *watcher) Changed(origin int64, events []store.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, e := range events {
-		w.heard = append(w.heard, fmt.Sprintf("%d %s(%s)", origin, e.Name, e.Key))
+		w.events = append(w.events, fmt.Sprintf("%d %s(%s)", origin, e.Name, e.Key))
 	}
 	if w.on != nil {
 		w.on()
@@ -41,9 +41,9 @@ func (w *watcher) Changed(origin int64, events []store.Event) {
 func (w *watcher) take() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	heard := w.heard
-	w.heard = nil
-	return heard
+	seen := w.events
+	w.events = nil
+	return seen
 }
 
 // A watcher receives each unit's events before the request completes, with the originating
@@ -86,11 +86,11 @@ func TestWatcherIsNotifiedBeforeReply(t *testing.T) {
 	check("a key with a TTL", "0 set(due)")
 
 	w.mu.Lock()
-	w.watching, w.asked = false, 0
+	w.watching, w.polls = false, 0
 	w.mu.Unlock()
 	r.submit(set("a", "3"), set("b", "3"), get("a"))
 	check("not watching")
-	if w.asked > 2 {
-		t.Errorf("Watching was called %d times for two changes", w.asked)
+	if w.polls > 2 {
+		t.Errorf("Watching was called %d times for two changes", w.polls)
 	}
 }

@@ -19,12 +19,12 @@ import (
 const tooMuch = "-" + string(resp.ErrWork) + "\r\n"
 
 // maxOffset is the largest SETRANGE offset that the test settings allow.
-const far = 32<<20 - 1
+const maxOffset = 32<<20 - 1
 
 // newMasterWithTable returns a master that uses the real commands and retains its log.
-func newCounting(t *testing.T, table *command.Table) *rig {
+func newMasterWithTable(t *testing.T, table *command.Table) *rig {
 	t.Helper()
-	r := newProduct(t, table)
+	r := newFSMWithTable(t, table)
 	r.run()
 	r.loop.Keep()
 	r.establish(1)
@@ -56,7 +56,7 @@ func calls(t *testing.T, table *command.Table, lines ...string) (reqs []command.
 // replay applies the master's log to a node without clients and compares the digests.
 func (r *rig) replay(table *command.Table) *rig {
 	r.t.Helper()
-	other := newProduct(r.t, table)
+	other := newFSMWithTable(r.t, table)
 	for _, l := range r.loop.Log() {
 		if err := other.fsm.Apply(l); err != nil {
 			r.t.Fatal(err)
@@ -72,16 +72,16 @@ func (r *rig) replay(table *command.Table) *rig {
 // key without removing it, and neither their cost nor a panic affects later writes. Replicas do not
 // run them (P6).
 func TestReadsInTransactionsHaveNoSideEffects(t *testing.T) {
-	table := product(t)
-	r := newCounting(t, table)
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
 	end := r.fsm.Instant() + 1000
-	r.submit(phraseOf(t, table, "set due v pxat", end))
+	r.submit(requestWithNumber(t, table, "set due v pxat", end))
 	before := r.replay(table).fsm.Digest()
 	r.clock.Advance(2 * 1e9)
 
 	reads := calls(t, table, "get due", "exists due", "get a", "randomkey", "keys *", "getrange a 0 x")
 	b := r.submit(transaction(nil, slices.Concat(calls(t, table, "set a 1"), reads, calls(t, table, "incr a"), reads[2:3])...))
-	wantEndings(t, b, "*9\r\n"+ok+null+":0\r\n$1\r\n1\r\n$1\r\na\r\n*1\r\n$1\r\na\r\n-ERR value is not an integer or out of range\r\n:2\r\n$1\r\n2\r\n")
+	wantOutcomes(t, b, "*9\r\n"+ok+null+":0\r\n$1\r\n1\r\n$1\r\na\r\n*1\r\n$1\r\na\r\n-ERR value is not an integer or out of range\r\n:2\r\n$1\r\n2\r\n")
 	r.fsm.View(0, func(rd *store.Reader) {
 		if rd.Len() != 2 {
 			t.Errorf("%d keys: a read removed an expired key", rd.Len())
@@ -98,8 +98,8 @@ func TestReadsInTransactionsHaveNoSideEffects(t *testing.T) {
 }
 
 func TestReadsDoNotChangeTransactionEffect(t *testing.T) {
-	table := product(t)
-	with, without := newCounting(t, table), newCounting(t, table)
+	table := dataTable(t)
+	with, without := newMasterWithTable(t, table), newMasterWithTable(t, table)
 	writes := calls(t, table, "set a 1", "append a 2", "incr a", "del b")
 	costly := calls(t, table, "keys *", "mget a b c", "randomkey")
 	var mixed []command.Request
@@ -121,26 +121,26 @@ func TestReadsDoNotChangeTransactionEffect(t *testing.T) {
 func TestReadPanicDoesNotAffectLaterWrites(t *testing.T) {
 	r := newMaster(t)
 	b := r.submit(transaction(nil, set("a", "1"), req(raftfsm.SpecBad), incr("a")))
-	wantEndings(t, b, "*3\r\n"+ok+"-"+string(resp.ErrInternal)+"\r\n:2\r\n")
+	wantOutcomes(t, b, "*3\r\n"+ok+"-"+string(resp.ErrInternal)+"\r\n:2\r\n")
 }
 
 // A transaction's work is limited identically on all nodes. The command that exceeds the limit is
 // rolled back, earlier ones take effect, and later ones are not attempted (P7).
 func TestTransactionWorkIsLimited(t *testing.T) {
-	table := product(t)
-	r := newCounting(t, table)
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
 	lines := []string{"set a 1"}
 	want := "*8\r\n" + ok
 	for i := range 6 {
-		lines = append(lines, fmt.Sprintf("setrange k%d %d x", i, far))
+		lines = append(lines, fmt.Sprintf("setrange k%d %d x", i, maxOffset))
 		if i < 3 {
-			want += fmt.Sprintf(":%d\r\n", far+1)
+			want += fmt.Sprintf(":%d\r\n", maxOffset+1)
 		} else {
 			want += tooMuch
 		}
 	}
 	b := r.submit(transaction(nil, calls(t, table, append(lines, "set b 1")...)...))
-	wantEndings(t, b, want+tooMuch)
+	wantOutcomes(t, b, want+tooMuch)
 	if r.value("a") != "1" || r.value("b") != null || r.value("k3") != null {
 		t.Error("the state does not match the replies")
 	}
@@ -150,24 +150,24 @@ func TestTransactionWorkIsLimited(t *testing.T) {
 // A command with too many keys is rejected before it runs, and so are later writes in the same
 // transaction (P7).
 func TestCommandWorkIsLimited(t *testing.T) {
-	table := product(t)
-	r := newCounting(t, table)
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
 	pairs := strings.Repeat(" k v", store.MaxWork/store.KeyWork+1)
 	b := r.submit(transaction(nil, calls(t, table, "set k 1", "mset"+pairs, "set b 1")...), call(t, table, "msetnx"+pairs), call(t, table, "get k"))
-	wantEndings(t, b, "*3\r\n"+ok+tooMuch+tooMuch, tooMuch, "$1\r\n1\r\n")
+	wantOutcomes(t, b, "*3\r\n"+ok+tooMuch+tooMuch, tooMuch, "$1\r\n1\r\n")
 	r.replay(table)
 }
 
 // Arithmetic on numbers with thousands of digits and reinitializing flushed databases are slow, and
 // are charged accordingly (P7).
 func TestShortButSlowCommandsCountAsWork(t *testing.T) {
-	table := product(t)
+	table := dataTable(t)
 	for _, lines := range [][]string{
 		{"incrbyfloat n 1e4900"},
 		{"set k v", "flushall"},
 		{"set k v", "del k", "flushdb"},
 	} {
-		r := newCounting(t, table)
+		r := newMasterWithTable(t, table)
 		var all []command.Request
 		for range 2000 {
 			all = append(all, calls(t, table, lines...)...)
@@ -175,7 +175,7 @@ func TestShortButSlowCommandsCountAsWork(t *testing.T) {
 		b := r.submit(transaction(nil, all...))
 		refused := 0
 		for _, v := range b.Requests[0].Reply.Elems() {
-			if text(v) == tooMuch {
+			if wire(v) == tooMuch {
 				refused++
 			}
 		}
@@ -189,8 +189,8 @@ func TestShortButSlowCommandsCountAsWork(t *testing.T) {
 // (P7).
 func TestReadWorkPerEntryIsLimited(t *testing.T) {
 	testkit.NoRace(t)
-	table := product(t)
-	r := newCounting(t, table)
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
 	r.submit(call(t, table, "setrange large 30000000 x"), call(t, table, "set small 1"))
 	var requests []command.Request
 	for range 20 {
@@ -200,7 +200,7 @@ func TestReadWorkPerEntryIsLimited(t *testing.T) {
 	for _, q := range r.submit(requests...).Requests {
 		replies := q.Reply.Elems()
 		if replies[0].IsError() || replies[1].IsError() {
-			t.Fatalf("EXEC returned %.200s", text(q.Reply))
+			t.Fatalf("EXEC returned %.200s", wire(q.Reply))
 		}
 		if !replies[2].IsError() {
 			counted++
@@ -214,32 +214,32 @@ func TestReadWorkPerEntryIsLimited(t *testing.T) {
 // A transaction's reads have a work limit separate from that of its writes (P7).
 func TestReadWorkPerTransactionIsLimited(t *testing.T) {
 	testkit.NoRace(t)
-	table := product(t)
-	r := newCounting(t, table)
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
 	const keys = 30_000
 	lines := make([]string, 0, keys)
 	for i := range keys {
 		lines = append(lines, fmt.Sprintf("set key:%d v", i))
 	}
 	r.submit(calls(t, table, lines...)...)
-	most := store.MaxWork / (keys * store.LookWork) / 2
+	limit := store.MaxWork / (keys * store.LookWork) / 2
 	queue := calls(t, table, "set a 1")
-	for range 2 * most {
+	for range 2 * limit {
 		queue = append(queue, call(t, table, "keys *"))
 	}
 	reply := r.submit(transaction(nil, append(queue, calls(t, table, "set b 1")...)...)).Requests[0].Reply.Elems()
 	answered := 0
-	for _, v := range reply[1 : 2*most+1] {
+	for _, v := range reply[1 : 2*limit+1] {
 		if !v.IsError() && len(v.Elems()) == keys+1 {
 			answered++
-		} else if text(v) != tooMuch {
-			t.Fatalf("KEYS returned %.60s", text(v))
+		} else if wire(v) != tooMuch {
+			t.Fatalf("KEYS returned %.60s", wire(v))
 		}
 	}
-	if answered == 0 || answered > most {
-		t.Errorf("%d of %d KEYS commands succeeded", answered, 2*most)
+	if answered == 0 || answered > limit {
+		t.Errorf("%d of %d KEYS commands succeeded", answered, 2*limit)
 	}
-	if text(reply[2*most+1]) != ok || r.value("b") != "1" {
+	if wire(reply[2*limit+1]) != ok || r.value("b") != "1" {
 		t.Error("the cost of the reads prevented a write")
 	}
 }
@@ -249,13 +249,13 @@ func TestReadWorkPerTransactionIsLimited(t *testing.T) {
 // clients, not for all of them (P7).
 func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 	testkit.NoRace(t)
-	table := product(t)
+	table := dataTable(t)
 	for name, line := range map[string]string{
-		"cost known from the arguments": fmt.Sprintf("setrange big %d x", far),
+		"cost known from the arguments": fmt.Sprintf("setrange big %d x", maxOffset),
 		"cost known only after running": "copy big k replace",
 	} {
-		r := newCounting(t, table)
-		r.submit(call(t, table, fmt.Sprintf("setrange big %d x", far)))
+		r := newMasterWithTable(t, table)
+		r.submit(call(t, table, fmt.Sprintf("setrange big %d x", maxOffset)))
 		applied := r.fsm.Applied()
 		r.loop.Hold()
 		first := batch(call(t, table, "incr n"))
@@ -277,14 +277,14 @@ func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 		r.prop.Submit(small)
 		r.loop.Release()
 		waitDone(t, small)
-		if got := endings(small)[0]; !slices.Contains([]string{":2\r\n", ":3\r\n", ":4\r\n"}, got) {
+		if got := outcomes(small)[0]; !slices.Contains([]string{":2\r\n", ":3\r\n", ":4\r\n"}, got) {
 			t.Errorf("%s: the small command ran too late: counter %q", name, got)
 		}
 		for _, b := range large {
 			waitDone(t, b)
 			for i := range b.Requests {
 				if b.Requests[i].Outcome != command.Replied || b.Requests[i].Reply.IsError() {
-					t.Fatalf("%s: %s", name, endings(b)[i])
+					t.Fatalf("%s: %s", name, outcomes(b)[i])
 				}
 			}
 		}
@@ -301,9 +301,9 @@ func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 // Requests deferred from an entry are rejected, not in doubt, if leadership is lost before they are
 // proposed again (P5).
 func TestDeferredRequestsAreRejectedOnLeadershipLoss(t *testing.T) {
-	table := product(t)
-	r := newCounting(t, table)
-	r.submit(call(t, table, fmt.Sprintf("setrange big %d x", far)))
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
+	r.submit(call(t, table, fmt.Sprintf("setrange big %d x", maxOffset)))
 	b := batch(calls(t, table, "copy big k", "incr n", "incr n")...)
 	r.loop.Hold()
 	r.prop.Submit(b)
@@ -311,7 +311,7 @@ func TestDeferredRequestsAreRejectedOnLeadershipLoss(t *testing.T) {
 	r.loop.Fail(raft.ErrNotLeader)
 	r.loop.Release()
 	waitDone(t, b)
-	wantEndings(t, b, ":1\r\n", refused, refused)
+	wantOutcomes(t, b, ":1\r\n", refused, refused)
 	if r.value("n") != null {
 		t.Error("a rejected request was executed")
 	}

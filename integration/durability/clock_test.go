@@ -231,7 +231,7 @@ func TestAgreedStepIsFollowedAfterAMinute(t *testing.T) {
 	waitGauge(t, c.Nodes[0], "holdfast_clock_skew_seconds", 0)
 	waitGauge(t, c.Nodes[i], "holdfast_clock_steps_total", 1)
 	text, err := os.ReadFile(c.Nodes[i].LogFile())
-	if err != nil || !strings.Contains(string(text), "cluster time steps forward") {
+	if err != nil || !strings.Contains(string(text), "stepping cluster time forward") {
 		t.Errorf("no warning in the log, %v", err)
 	}
 }

@@ -33,8 +33,8 @@ func TestNewerDataDirectoryIsRejected(t *testing.T) {
 	}{
 		"identity": {newerIdentity, "written by a newer release"},
 		"obsolete": {obsoleteIdentity, "written by a pre-release version"},
-		"snapshot": {newerSnapshot, "needs a newer release"},
-		"entry":    {newerEntry, "needs a newer release"},
+		"snapshot": {newerSnapshot, "requires a newer release"},
+		"entry":    {newerEntry, "requires a newer release"},
 	} {
 		t.Run(what, func(t *testing.T) {
 			cluster := harness.StartCluster(t, testkit.ClusterOptions{Size: 1})

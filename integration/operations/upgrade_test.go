@@ -108,7 +108,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	downgraded.Use(earlier)
 	downgraded.Start()
-	if code := downgraded.WaitExit(20 * time.Second); code == 0 || !downgraded.LogContains("level=ERROR", "needs a newer release") {
+	if code := downgraded.WaitExit(20 * time.Second); code == 0 || !downgraded.LogContains("level=ERROR", "requires a newer release") {
 		t.Errorf("downgraded node exited with code %d and log\n%s", code, downgraded.Tail(2000))
 	}
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "after", "v")

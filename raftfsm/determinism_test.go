@@ -19,18 +19,18 @@ import (
 )
 
 // phase is a group of requests that execute at the same time, after the clock advances.
-type chapter struct {
+type phase struct {
 	after time.Duration
 	reqs  []command.Request
 }
 
 // randomPhases generates phases over a small key space, so that requests interact.
-func someChapters(rnd *rand.Rand, chapters int) []chapter {
+func randomPhases(rnd *rand.Rand, phases int) []phase {
 	key := func() string { return fmt.Sprint("k", rnd.IntN(12)) }
 	now := int64(wall + 3_600_000)
-	var out []chapter
-	for range chapters {
-		c := chapter{after: time.Duration(rnd.IntN(400)) * time.Millisecond}
+	var out []phase
+	for range phases {
+		c := phase{after: time.Duration(rnd.IntN(400)) * time.Millisecond}
 		now += c.after.Milliseconds()
 		for range 1 + rnd.IntN(12) {
 			one := func() command.Request {
@@ -74,42 +74,42 @@ func someChapters(rnd *rand.Rand, chapters int) []chapter {
 }
 
 // scenario is a client workload.
-type story struct {
-	lookup   func(name string) *command.Spec
-	chapters []chapter
+type scenario struct {
+	lookup func(name string) *command.Spec
+	phases []phase
 }
 
 // randomScenario generates real commands on all data types, some of which set short TTLs.
-func drawnStory(tb testing.TB, seed uint64, chapters int) story {
+func randomScenario(tb testing.TB, seed uint64, phases int) scenario {
 	tb.Helper()
-	table, d := productTable(tb), drawn.New(seed)
-	s := story{lookup: table.ByName}
-	for range chapters {
-		c := chapter{after: time.Duration(d.IntN(400)) * time.Millisecond}
+	table, d := fullTable(tb), drawn.New(seed)
+	s := scenario{lookup: table.ByName}
+	for range phases {
+		c := phase{after: time.Duration(d.IntN(400)) * time.Millisecond}
 		for range 1 + d.IntN(40) {
-			words := d.Command()
+			argv := d.Command()
 			if d.IntN(10) == 0 {
-				words = strings.Fields([]string{
+				argv = strings.Fields([]string{
 					fmt.Sprintf("PEXPIRE %c1 %d", "sbplhxz"[d.IntN(7)], d.IntN(900)),
 					fmt.Sprintf("HPEXPIRE h1 %d FIELDS 3 a b c", d.IntN(900)),
 				}[d.IntN(2)])
 			}
-			if r, ok := drawnRequest(table, words); ok && !chancy(words) {
+			if r, ok := parseRequest(table, argv); ok && !usesRandomness(argv) {
 				r.DB = d.IntN(2)
 				c.reqs = append(c.reqs, r)
 			}
 		}
 		c.reqs = append(c.reqs, req(table.ByName("incr"), "chapter"))
-		s.chapters = append(s.chapters, c)
+		s.phases = append(s.phases, c)
 	}
 	return s
 }
 
 // parseRequest returns the request for args, or false if the command is malformed or node-local.
-func drawnRequest(table *command.Table, words []string) (command.Request, bool) {
-	args := make([][]byte, len(words))
-	for i, word := range words {
-		args[i] = []byte(word)
+func parseRequest(table *command.Table, argv []string) (command.Request, bool) {
+	args := make([][]byte, len(argv))
+	for i, arg := range argv {
+		args[i] = []byte(arg)
 	}
 	spec, err := table.Lookup(args)
 	if err != nil || spec.Do.Route == command.RouteLocal || spec.Do.Check(args) != nil {
@@ -120,30 +120,30 @@ func drawnRequest(table *command.Table, words []string) (command.Request, bool) 
 
 // usesRandomness reports whether the reply depends on the entry's random seed. The command may be
 // inside a script.
-func chancy(words []string) bool {
-	return slices.ContainsFunc(words, func(word string) bool {
-		word = strings.ToUpper(word)
-		return strings.Contains(word, "RAND") || word == "SPOP" || word == "FREQ"
+func usesRandomness(argv []string) bool {
+	return slices.ContainsFunc(argv, func(arg string) bool {
+		arg = strings.ToUpper(arg)
+		return strings.Contains(arg, "RAND") || arg == "SPOP" || arg == "FREQ"
 	})
 }
 
 // play runs the scenario on a master. cut splits each phase's requests into batches, and pause is
 // called between batches. seen holds the replies and the sorted events of each phase.
-func (s *story) play(t *testing.T, cut func(reqs []command.Request) [][]command.Request, pause func(r *rig)) (r *rig, seen []string) {
+func (s *scenario) play(t *testing.T, cut func(reqs []command.Request) [][]command.Request, pause func(r *rig)) (r *rig, seen []string) {
 	t.Helper()
 	r = newFSMWith(t, s.lookup)
 	r.run()
 	r.establish(1)
 	r.loop.Keep()
 	before := 0
-	for _, c := range s.chapters {
+	for _, c := range s.phases {
 		r.clock.Advance(c.after)
 		for _, reqs := range cut(c.reqs) {
-			seen = append(seen, endings(r.submit(slices.Clone(reqs)...))...)
+			seen = append(seen, outcomes(r.submit(slices.Clone(reqs)...))...)
 			pause(r)
 		}
-		victims, _ := r.store.Due(nil, r.fsm.Instant(), 100)
-		if err := r.prop.Expire(t.Context(), victims); err != nil {
+		expired, _ := r.store.Due(nil, r.fsm.Instant(), 100)
+		if err := r.prop.Expire(t.Context(), expired); err != nil {
 			t.Fatal(err)
 		}
 		events := r.events()
@@ -155,7 +155,7 @@ func (s *story) play(t *testing.T, cut func(reqs []command.Request) [][]command.
 
 // events returns the events of all applied entries, in order.
 func (r *rig) events() (all []string) {
-	r.alone(func() {
+	r.exclusively(func() {
 		for _, u := range r.sink.updates {
 			for _, e := range u.Events {
 				all = append(all, fmt.Sprint(e))
@@ -173,14 +173,14 @@ func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	t.Logf("seed %d", seed)
 	for round := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, round))
-		s := story{lookup: raftfsm.Lookup}
+		s := scenario{lookup: raftfsm.Lookup}
 		if round%4 == 3 {
-			s = drawnStory(t, rnd.Uint64(), 30)
+			s = randomScenario(t, rnd.Uint64(), 30)
 		} else {
-			s.chapters = someChapters(rnd, 30)
+			s.phases = randomPhases(rnd, 30)
 		}
-		whole := func(reqs []command.Request) [][]command.Request { return [][]command.Request{reqs} }
-		pieces := func(reqs []command.Request) (cuts [][]command.Request) {
+		full := func(reqs []command.Request) [][]command.Request { return [][]command.Request{reqs} }
+		chunks := func(reqs []command.Request) (cuts [][]command.Request) {
 			for len(reqs) > 0 {
 				n := 1 + rnd.IntN(len(reqs))
 				cuts = append(cuts, reqs[:n])
@@ -188,7 +188,7 @@ func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 			}
 			return cuts
 		}
-		straight, want := s.play(t, whole, func(*rig) {})
+		straight, want := s.play(t, full, func(*rig) {})
 		for name, pause := range map[string]func(r *rig){
 			"cut": func(*rig) {},
 			"restored": func(r *rig) {
@@ -199,7 +199,7 @@ func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 				}
 			},
 		} {
-			other, got := s.play(t, pieces, pause)
+			other, got := s.play(t, chunks, pause)
 			for i := range min(len(got), len(want)) {
 				if got[i] != want[i] {
 					t.Fatalf("%s, round %d: reply or event %d is %q, want %q", name, round, i, got[i], want[i])
@@ -215,7 +215,7 @@ func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 
 // replay applies the master's log to a fresh node that starts from another node's snapshot at a
 // random index.
-func (s *story) replay(t *testing.T, master *rig, rnd *rand.Rand) {
+func (s *scenario) replay(t *testing.T, master *rig, rnd *rand.Rand) {
 	t.Helper()
 	log := append([]*raft.Log{{Index: 1, Term: 1, Data: raftfsm.EstablishEntry(wall, "c1", settings)}}, master.loop.Log()...)
 	at := rnd.IntN(len(log))

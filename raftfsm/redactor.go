@@ -16,13 +16,13 @@ func NewBlanker(lookup func(name string) *command.Spec) *Redactor {
 }
 
 // publishMarker is a substring of the name of every command that publishes a message.
-const publishing = "publish"
+const publishMarker = "publish"
 
 // Redact returns the entry with its message payloads zeroed. Lengths are preserved, so applying the
 // entry costs the same work. Messages published by scripts are not redacted. data is not modified,
 // and is returned as is if it contains no messages.
 func (b *Redactor) Blank(data []byte) ([]byte, error) {
-	if !bytes.Contains(data, []byte(publishing)) {
+	if !bytes.Contains(data, []byte(publishMarker)) {
 		return data, nil
 	}
 	data = bytes.Clone(data)
@@ -33,10 +33,10 @@ func (b *Redactor) Blank(data []byte) ([]byte, error) {
 	for i := range units { // the arguments alias data
 		switch u := &units[i]; u.kind {
 		case unitCommand:
-			blank(&u.cmd)
+			redact(&u.cmd)
 		case unitExec:
 			for j := range u.queue {
-				blank(&u.queue[j])
+				redact(&u.queue[j])
 			}
 		default:
 		}
@@ -45,7 +45,7 @@ func (b *Redactor) Blank(data []byte) ([]byte, error) {
 	return data, nil
 }
 
-func blank(c *command.Call) {
+func redact(c *command.Call) {
 	if c.Spec.Publishes() {
 		clear(c.Args[len(c.Args)-1])
 	}

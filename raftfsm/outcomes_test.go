@@ -22,7 +22,7 @@ import (
 )
 
 // newRand returns a random source and logs its seed.
-func dice(t *testing.T) *rand.Rand {
+func newRand(t *testing.T) *rand.Rand {
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -34,15 +34,15 @@ type pausing struct {
 	*rig
 	pause  command.Request // the request that blocks
 	paused chan struct{}   // closed once the FSM is blocked
-	goOn   chan struct{}   // close to unblock the FSM
+	resume chan struct{}   // close to unblock the FSM
 }
 
 func newPausing(t *testing.T) pausing {
 	t.Helper()
-	p := pausing{paused: make(chan struct{}), goOn: make(chan struct{})}
+	p := pausing{paused: make(chan struct{}), resume: make(chan struct{})}
 	spec := &command.Spec{Name: "pause", Do: command.Handler{Route: command.RouteRead, Read: func(*store.Reader, [][]byte) resp.Value {
 		close(p.paused)
-		<-p.goOn
+		<-p.resume
 		return resp.OK
 	}}}
 	p.pause = req(spec)
@@ -67,19 +67,19 @@ func TestStepDownDuringApply(t *testing.T) {
 	r.prop.StepDown()
 	waitDone(t, behind)
 	waitDone(t, waiting)
-	wantEndings(t, behind, doubt)
-	wantEndings(t, waiting, refused)
-	wantEndings(t, r.submit(incr("n")), refused)
+	wantOutcomes(t, behind, doubt)
+	wantOutcomes(t, waiting, refused)
+	wantOutcomes(t, r.submit(incr("n")), refused)
 	select {
 	case <-inside.Done():
 		t.Fatal("the batch completed before its entry was applied")
 	default:
 	}
-	close(r.goOn)
+	close(r.resume)
 	waitDone(t, inside)
-	wantEndings(t, inside, ok, ok, ":1\r\n", "$1\r\n1\r\n")
+	wantOutcomes(t, inside, ok, ok, ":1\r\n", "$1\r\n1\r\n")
 	r.establish(r.loop.Elect())
-	wantEndings(t, r.submit(get("c"), incr("n")), null, ":2\r\n")
+	wantOutcomes(t, r.submit(get("c"), incr("n")), null, ":2\r\n")
 	if r.value("b") != fat {
 		t.Error("the in-doubt write was not applied")
 	}
@@ -100,16 +100,16 @@ func TestBatchRemainderDoesNotCrossTerms(t *testing.T) {
 	again := make(chan error, 1)
 	go func() { again <- r.prop.Establish(t.Context(), r.loop.Elect()) }()
 	eventually(t, "the establishing entry is queued", func() bool { return r.loop.Waiting() == 1 })
-	close(r.goOn)
+	close(r.resume)
 	waitDone(t, long)
 	if err := <-again; err != nil {
 		t.Fatal(err)
 	}
-	got := endings(long)
+	got := outcomes(long)
 	if got[1023] != ":1023\r\n" || got[1024] != refused || got[1500] != refused {
 		t.Fatalf("%q %q %q", got[1023], got[1024], got[1500])
 	}
-	wantEndings(t, r.submit(incr("n")), ":1024\r\n")
+	wantOutcomes(t, r.submit(incr("n")), ":1024\r\n")
 }
 
 // If the leader steps down before its establishing entry is applied, the gate stays closed and
@@ -126,25 +126,25 @@ func TestStepDownAbandonsEstablish(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.loop.Release()
-	r.heard(1)
+	r.updatesThrough(1)
 	if r.prop.Established() != 0 {
 		t.Fatal("the gate is open")
 	}
-	wantEndings(t, r.submit(set("k", "v")), refused)
+	wantOutcomes(t, r.submit(set("k", "v")), refused)
 	r.establish(1)
-	wantEndings(t, r.submit(set("k", "v")), ok)
+	wantOutcomes(t, r.submit(set("k", "v")), ok)
 }
 
 // stuck is a Raft whose queue can be made full, so that Apply blocks until the test releases it.
 type stuck struct {
-	loop *loopback.Loop
-	full atomic.Bool
-	goOn chan struct{}
+	loop   *loopback.Loop
+	full   atomic.Bool
+	resume chan struct{}
 }
 
 func (s *stuck) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	if s.full.Load() {
-		<-s.goOn
+		<-s.resume
 	}
 	return s.loop.Apply(cmd, timeout)
 }
@@ -152,7 +152,7 @@ func (s *stuck) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 // StepDown completes everything even while Raft accepts nothing, including a queued establishing
 // entry. Nothing carries over into the next term (P5, P8).
 func TestStepDownWhileRaftIsBlocked(t *testing.T) {
-	r, jam := newFSM(t), &stuck{goOn: make(chan struct{})}
+	r, jam := newFSM(t), &stuck{resume: make(chan struct{})}
 	r.run(func(c *raftfsm.ProposerConfig) {
 		jam.loop = r.loop
 		c.Applier = jam
@@ -166,8 +166,8 @@ func TestStepDownWhileRaftIsBlocked(t *testing.T) {
 	r.prop.StepDown()
 	waitDone(t, handed)
 	waitDone(t, waiting)
-	wantEndings(t, handed, doubt)
-	wantEndings(t, waiting, refused)
+	wantOutcomes(t, handed, doubt)
+	wantOutcomes(t, waiting, refused)
 	for range 2 {
 		ended := make(chan error, 1)
 		go func() { ended <- r.prop.Establish(t.Context(), 1) }()
@@ -180,9 +180,9 @@ func TestStepDownWhileRaftIsBlocked(t *testing.T) {
 		}
 	}
 	jam.full.Store(false)
-	close(jam.goOn)
+	close(jam.resume)
 	r.establish(r.loop.Elect())
-	wantEndings(t, r.submit(get("a"), get("b"), incr("n")), "$1\r\n1\r\n", null, ":1\r\n")
+	wantOutcomes(t, r.submit(get("a"), get("b"), incr("n")), "$1\r\n1\r\n", null, ":1\r\n")
 	// Two establishing entries, the in-doubt one, and this one.
 	if entries := r.prop.Stats().Entries; entries != 4 {
 		t.Fatalf("%d entries were proposed", entries)
@@ -208,9 +208,9 @@ func TestQueuedRequestsProceedAfterLostEntries(t *testing.T) {
 		if took := time.Since(began); took > 6*time.Second { // the limit is 5 s
 			t.Errorf("requests waited for %v", took)
 		}
-		wantEndings(t, lost[0], late)
-		wantEndings(t, lost[1], late)
-		wantEndings(t, waiting, ":1\r\n")
+		wantOutcomes(t, lost[0], late)
+		wantOutcomes(t, lost[1], late)
+		wantOutcomes(t, waiting, ":1\r\n")
 	})
 }
 
@@ -226,7 +226,7 @@ func TestLateEntryDoesNotTouchBatch(t *testing.T) {
 		b := batch(first, get("k"))
 		r.prop.Submit(b)
 		waitDone(t, b)
-		wantEndings(t, b, late, late)
+		wantOutcomes(t, b, late, late)
 
 		copy(value, "XXXXX")
 		b.Reset()
@@ -234,7 +234,7 @@ func TestLateEntryDoesNotTouchBatch(t *testing.T) {
 		r.prop.Submit(b)
 		r.loop.Release()
 		waitDone(t, b)
-		wantEndings(t, b, ":1\r\n", ":2\r\n", "$5\r\nasked\r\n")
+		wantOutcomes(t, b, ":1\r\n", ":2\r\n", "$5\r\nasked\r\n")
 		eventually(t, "both entries are applied", func() bool { return r.value("n") == "2" })
 		if r.value("k") != "asked" {
 			t.Fatalf("k is %q", r.value("k"))
@@ -245,7 +245,7 @@ func TestLateEntryDoesNotTouchBatch(t *testing.T) {
 // Whenever leadership ends, a batch consists of executed, then in-doubt, then rejected requests. At
 // most one of its entries is in doubt, and the state matches the outcomes (P2, P5).
 func TestBatchOutcomesAreOrdered(t *testing.T) {
-	rnd := dice(t)
+	rnd := newRand(t)
 	r := newMaster(t)
 	const length = 2600 // three entries
 	for round := range 60 {
@@ -276,8 +276,8 @@ func TestBatchOutcomesAreOrdered(t *testing.T) {
 			}
 			last = x.Outcome
 			count[last]++
-			if last == command.Replied && text(x.Reply) != fmt.Sprintf(":%d\r\n", i+1) {
-				t.Fatalf("round %d: request %d got %q", round, i, text(x.Reply))
+			if last == command.Replied && wire(x.Reply) != fmt.Sprintf(":%d\r\n", i+1) {
+				t.Fatalf("round %d: request %d got %q", round, i, wire(x.Reply))
 			}
 		}
 		r.prop.StepDown()
@@ -331,7 +331,7 @@ func (f *flaky) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 // Under random Raft failures, every request and operation completes exactly once, acknowledged
 // writes are applied, rejected ones are not, and the statistics add up (P5).
 func TestOutcomesAreAccurateOnFlakyRaft(t *testing.T) {
-	rnd := dice(t)
+	rnd := newRand(t)
 	r := newFSM(t)
 	shaky := &flaky{rnd: rnd}
 	r.run(func(c *raftfsm.ProposerConfig) {
@@ -339,8 +339,8 @@ func TestOutcomesAreAccurateOnFlakyRaft(t *testing.T) {
 		c.Applier, c.Timeout = shaky, 15*time.Millisecond
 	})
 	const writers, enough = 6, 100
-	var work, care sync.WaitGroup
-	books := r.write(&work, writers, enough)
+	var work, monitor sync.WaitGroup
+	results := r.write(&work, writers, enough)
 	work.Go(func() {
 		for i := range enough {
 			err := r.prop.PutMember(t.Context(), store.Member{ID: "n1", DataPort: i + 1})
@@ -353,7 +353,7 @@ func TestOutcomesAreAccurateOnFlakyRaft(t *testing.T) {
 		}
 	})
 	done := make(chan struct{})
-	care.Go(func() { // reestablish whenever the gate closes, as a node does
+	monitor.Go(func() { // reestablish whenever the gate closes, as a node does
 		for {
 			select {
 			case <-done:
@@ -367,23 +367,23 @@ func TestOutcomesAreAccurateOnFlakyRaft(t *testing.T) {
 	})
 	work.Wait()
 	close(done)
-	care.Wait()
-	books.check(t, r)
+	monitor.Wait()
+	results.check(t, r)
 	eventually(t, "the counts add up", func() bool {
 		s := r.prop.Stats()
-		return s.Requests+s.Refused+s.InDoubt == books.submitted.Load() && s.Flying+s.Queued == 0
+		return s.Requests+s.Refused+s.InDoubt == results.submitted.Load() && s.Flying+s.Queued == 0
 	})
 }
 
 // ledger records the outcomes seen by writers that increment counters.
-type books struct {
-	replied, unsure []int // indexed by writer; each has its own counter
-	submitted       atomic.Uint64
+type ledger struct {
+	replied, inDoubt []int // indexed by writer; each has its own counter
+	submitted        atomic.Uint64
 }
 
 // write starts writers that alternate increments and reads until each has enough successes.
-func (r *rig) write(wait *sync.WaitGroup, writers, enough int) *books {
-	k := &books{replied: make([]int, writers), unsure: make([]int, writers)}
+func (r *rig) write(wait *sync.WaitGroup, writers, enough int) *ledger {
+	k := &ledger{replied: make([]int, writers), inDoubt: make([]int, writers)}
 	for w := range writers {
 		wait.Go(func() {
 			b := command.NewBatch()
@@ -398,7 +398,7 @@ func (r *rig) write(wait *sync.WaitGroup, writers, enough int) *books {
 					case command.Replied:
 						k.replied[w]++
 					case command.InDoubt:
-						k.unsure[w]++
+						k.inDoubt[w]++
 					default:
 					}
 				}
@@ -409,17 +409,17 @@ func (r *rig) write(wait *sync.WaitGroup, writers, enough int) *books {
 }
 
 // check waits until everything is applied and compares the counters with the outcomes.
-func (k *books) check(t *testing.T, r *rig) {
+func (k *ledger) check(t *testing.T, r *rig) {
 	t.Helper()
 	eventually(t, "everything is applied", func() bool { return r.loop.Waiting() == 0 })
 	r.loop.Do(func() {})
 	sure, open := 0, 0
 	for w := range k.replied {
 		n, _ := strconv.Atoi(r.value(fmt.Sprint(w)))
-		if n < k.replied[w] || n > k.replied[w]+k.unsure[w] {
-			t.Errorf("writer %d: %d replied, %d in doubt, counter %d", w, k.replied[w], k.unsure[w], n)
+		if n < k.replied[w] || n > k.replied[w]+k.inDoubt[w] {
+			t.Errorf("writer %d: %d replied, %d in doubt, counter %d", w, k.replied[w], k.inDoubt[w], n)
 		}
-		sure, open = sure+k.replied[w], open+k.unsure[w]
+		sure, open = sure+k.replied[w], open+k.inDoubt[w]
 	}
 	t.Logf("%d replied, %d in doubt", sure, open)
 	if sure == 0 || open == 0 {

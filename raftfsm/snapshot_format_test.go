@@ -14,7 +14,7 @@ import (
 )
 
 // sampleSnapshot returns the snapshot of a small state.
-func sampleStream(tb testing.TB) []byte {
+func sampleSnapshot(tb testing.TB) []byte {
 	tb.Helper()
 	st := store.New(3)
 	st.Update(5000, 1, func(tx *store.Tx) {
@@ -33,8 +33,8 @@ func sampleStream(tb testing.TB) []byte {
 	var buf bytes.Buffer
 	f := st.Freeze()
 	defer f.Release()
-	h := streamHead{clusterID: "c1", index: 9, term: 2, level: 1, clock: 5000, databases: 3}
-	if _, err := writeStream(&buf, h, f); err != nil {
+	h := snapshotHeader{clusterID: "c1", index: 9, term: 2, level: 1, clock: 5000, databases: 3}
+	if _, err := writeSnapshot(&buf, h, f); err != nil {
 		tb.Fatal(err)
 	}
 	return buf.Bytes()
@@ -42,9 +42,9 @@ func sampleStream(tb testing.TB) []byte {
 
 func TestSnapshotContentsAreInOrder(t *testing.T) {
 	var parts []string
-	err := readStream(bytes.NewReader(sampleStream(t)), visitor{
-		head: func(h streamHead) error {
-			if h != (streamHead{clusterID: "c1", index: 9, term: 2, level: 1, clock: 5000, databases: 3}) {
+	err := readSnapshot(bytes.NewReader(sampleSnapshot(t)), visitor{
+		head: func(h snapshotHeader) error {
+			if h != (snapshotHeader{clusterID: "c1", index: 9, term: 2, level: 1, clock: 5000, databases: 3}) {
 				t.Errorf("header %+v", h)
 			}
 			parts = append(parts, "head")
@@ -90,14 +90,14 @@ func TestSnapshotContentsAreInOrder(t *testing.T) {
 func TestVisitorErrorStopsReading(t *testing.T) {
 	enough := errors.New("enough")
 	for i, v := range []visitor{
-		{head: func(streamHead) error { return enough }},
+		{head: func(snapshotHeader) error { return enough }},
 		{system: func(store.System) error { return enough }},
 		{side: func(int, store.Side) error { return enough }},
 		{command: func([]byte) error { return enough }},
 		{key: func(store.Record) error { return enough }},
 		{trailer: func(uint64) error { return enough }},
 	} {
-		if err := readStream(bytes.NewReader(sampleStream(t)), v); !errors.Is(err, enough) {
+		if err := readSnapshot(bytes.NewReader(sampleSnapshot(t)), v); !errors.Is(err, enough) {
 			t.Errorf("visitor %d: %v", i, err)
 		}
 	}
@@ -118,7 +118,7 @@ func forge(blocks ...any) []byte {
 // Malformed contents are rejected even with valid checksums, and a forged length never causes a
 // large allocation.
 func TestMalformedSnapshotIsRejected(t *testing.T) {
-	head := encodeStreamHead(streamHead{level: 1, databases: 1})
+	head := encodeSnapshotHeader(snapshotHeader{level: 1, databases: 1})
 	system := encodeSystem(store.System{})
 	// Offset of the member count, which precedes health, import and fence.
 	members := len(system) - 4
@@ -131,22 +131,22 @@ func TestMalformedSnapshotIsRejected(t *testing.T) {
 	pick := record(recordSelect, "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n")
 	data := func(kind byte, cmd string) []byte { return append(bytes.Clone(pick), record(kind, cmd)...) }
 	more := func(first, second string) []byte {
-		return append(data(recordKey, commandOf(first)), record(recordMore, commandOf(second))...)
+		return append(data(recordKey, encodeCommand(first)), record(recordMore, encodeCommand(second))...)
 	}
-	sound := more("HSET k f v", "HPEXPIREAT k 5 FIELDS 1 f")
-	if err := readStream(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, sound, blockTrailer, one)), visitor{}); err != nil {
+	valid := more("HSET k f v", "HPEXPIREAT k 5 FIELDS 1 f")
+	if err := readSnapshot(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, valid, blockTrailer, one)), visitor{}); err != nil {
 		t.Fatalf("valid snapshot with a hash: %v", err)
 	}
-	if err := readStream(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockSide, side, blockTrailer, end)), visitor{}); err != nil {
+	if err := readSnapshot(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockSide, side, blockTrailer, end)), visitor{}); err != nil {
 		t.Fatalf("valid snapshot: %v", err)
 	}
-	for name, stream := range map[string][]byte{
+	for name, encoded := range map[string][]byte{
 		"no head":               forge(blockSystem, system, blockSide, side, blockTrailer, end),
 		"no system":             forge(blockHeader, head, blockSide, side, blockTrailer, end),
 		"no side":               forge(blockHeader, head, blockSystem, system, blockTrailer, end),
 		"no trailer":            forge(blockHeader, head, blockSystem, system, blockSide, side),
 		"long head":             forge(blockHeader, append(bytes.Clone(head), 0), blockSystem, system, blockSide, side, blockTrailer, end),
-		"no databases":          forge(blockHeader, encodeStreamHead(streamHead{level: 1}), blockSystem, system, blockTrailer, end),
+		"no databases":          forge(blockHeader, encodeSnapshotHeader(snapshotHeader{level: 1}), blockSystem, system, blockTrailer, end),
 		"two sides":             forge(blockHeader, head, blockSystem, system, blockSide, append(bytes.Clone(side), side...), blockTrailer, end),
 		"wrong side":            forge(blockHeader, head, blockSystem, system, blockSide, appendSide(nil, 1, store.Side{}), blockTrailer, end),
 		"many removals":         forge(blockHeader, head, blockSystem, system, blockSide, []byte{0, 0, 0xff, 0xff, 0xff, 7}, blockTrailer, end),
@@ -157,12 +157,12 @@ func TestMalformedSnapshotIsRejected(t *testing.T) {
 		"other command":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*3\r\n$4\r\nHSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
 		"other record":          forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(9, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
 		"short command":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9\r\nv\r\n"), blockTrailer, one),
-		"odd hash":              forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("HSET k f v g")), blockTrailer, one),
-		"field twice":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("HSET k f v f v")), blockTrailer, one),
-		"member twice":          forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("SADD k a a")), blockTrailer, one),
-		"no score":              forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("ZADD k nan a")), blockTrailer, one),
-		"no member":             forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, commandOf("ZADD k 1 a 2")), blockTrailer, one),
-		"orphan continuation":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordMore, commandOf("SADD k a")), blockTrailer, end),
+		"odd hash":              forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, encodeCommand("HSET k f v g")), blockTrailer, one),
+		"field twice":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, encodeCommand("HSET k f v f v")), blockTrailer, one),
+		"member twice":          forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, encodeCommand("SADD k a a")), blockTrailer, one),
+		"no score":              forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, encodeCommand("ZADD k nan a")), blockTrailer, one),
+		"no member":             forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, encodeCommand("ZADD k 1 a 2")), blockTrailer, one),
+		"orphan continuation":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordMore, encodeCommand("SADD k a")), blockTrailer, end),
 		"continued SET":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SET k v", "PEXPIREAT k 5"), blockTrailer, one),
 		"another key":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SADD k a", "SADD l b"), blockTrailer, one),
 		"another type":          forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SADD k a", "RPUSH k b"), blockTrailer, one),
@@ -175,9 +175,9 @@ func TestMalformedSnapshotIsRejected(t *testing.T) {
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		err := readStream(bytes.NewReader(stream), visitor{})
+		err := readSnapshot(bytes.NewReader(encoded), visitor{})
 		runtime.ReadMemStats(&after)
-		if !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) && !errors.Is(err, ErrObsolete) {
+		if !errors.Is(err, ErrBadSnapshot) && !errors.Is(err, ErrNewerSnapshot) && !errors.Is(err, ErrObsolete) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if used := after.TotalAlloc - before.TotalAlloc; used > 4<<20 {
@@ -188,9 +188,9 @@ func TestMalformedSnapshotIsRejected(t *testing.T) {
 
 // Export writes nothing but RESP commands, and fails if the snapshot is corrupt.
 func TestExportWritesOnlyCommands(t *testing.T) {
-	stream := sampleStream(t)
+	encoded := sampleSnapshot(t)
 	var out bytes.Buffer
-	if err := Export(&out, bytes.NewReader(stream)); err != nil {
+	if err := Export(&out, bytes.NewReader(encoded)); err != nil {
 		t.Fatal(err)
 	}
 	want := "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n" +
@@ -198,8 +198,8 @@ func TestExportWritesOnlyCommands(t *testing.T) {
 	if out.String() != want {
 		t.Fatalf("got %q", out.String())
 	}
-	stream[len(stream)-1] ^= 1
-	if err := Export(&out, bytes.NewReader(stream)); !errors.Is(err, ErrBadStream) {
+	encoded[len(encoded)-1] ^= 1
+	if err := Export(&out, bytes.NewReader(encoded)); !errors.Is(err, ErrBadSnapshot) {
 		t.Fatal(err)
 	}
 	closed, err := os.Open(os.DevNull)
@@ -209,13 +209,13 @@ func TestExportWritesOnlyCommands(t *testing.T) {
 	if err := closed.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := Export(closed, bytes.NewReader(sampleStream(t))); err == nil {
+	if err := Export(closed, bytes.NewReader(sampleSnapshot(t))); err == nil {
 		t.Fatal("the write error was not reported")
 	}
 }
 
 // encodeCommand returns the RESP encoding of a command line.
-func commandOf(line string) string {
+func encodeCommand(line string) string {
 	list := strings.Split(line, " ")
 	cmd := fmt.Appendf(nil, "*%d\r\n", len(list))
 	for _, w := range list {
@@ -224,36 +224,36 @@ func commandOf(line string) string {
 	return string(cmd)
 }
 
-func FuzzStream(f *testing.F) {
-	f.Add(sampleStream(f))
-	f.Add(StreamOfLevel(1))
-	f.Add(StreamOfLevel(2))
+func FuzzSnapshot(f *testing.F) {
+	f.Add(sampleSnapshot(f))
+	f.Add(SnapshotAtLevel(1))
+	f.Add(SnapshotAtLevel(2))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		err := readStream(bytes.NewReader(data), visitor{})
-		if err != nil && !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) && !errors.Is(err, ErrObsolete) {
+		err := readSnapshot(bytes.NewReader(data), visitor{})
+		if err != nil && !errors.Is(err, ErrBadSnapshot) && !errors.Is(err, ErrNewerSnapshot) && !errors.Is(err, ErrObsolete) {
 			t.Fatal(err)
 		}
 	})
 }
 
 // FuzzSnapshotContents fuzzes block contents, with valid checksums.
-func FuzzStreamContents(f *testing.F) {
-	head := encodeStreamHead(streamHead{level: 1, databases: 2})
+func FuzzSnapshotContents(f *testing.F) {
+	head := encodeSnapshotHeader(snapshotHeader{level: 1, databases: 2})
 	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.Side{}), 1, store.Side{Removals: []uint64{0, 5}}),
 		append([]byte{recordSelect, 0, 23}, "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"...), encodeTrailer([]uint64{0, 0}, 1))
 	var data []byte
 	for i, line := range []string{
 		"SELECT 0", "HSET h f 1 g 2", "HPEXPIREAT h 9 FIELDS 1 f", "RPUSH l 1 2", "PEXPIREAT l 9", "SADD s a b", "ZADD z 1 a -inf b", "ZADD z 2.5 c",
 	} {
-		cmd := commandOf(line)
+		cmd := encodeCommand(line)
 		data = append(data, appendInt([]byte{[]byte{recordSelect, recordKey, recordMore, recordKey, recordMore, recordKey, recordKey, recordMore}[i], 1}, len(cmd))...)
 		data = append(data, cmd...)
 	}
 	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.Side{}), 1, store.Side{}), data, encodeTrailer([]uint64{4, 0}, 1))
 	f.Fuzz(func(t *testing.T, head, system, side, data, end []byte) {
-		stream := forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data, blockTrailer, end)
-		err := readStream(bytes.NewReader(stream), visitor{})
-		if err != nil && !errors.Is(err, ErrBadStream) && !errors.Is(err, ErrNewerStream) && !errors.Is(err, ErrObsolete) {
+		encoded := forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data, blockTrailer, end)
+		err := readSnapshot(bytes.NewReader(encoded), visitor{})
+		if err != nil && !errors.Is(err, ErrBadSnapshot) && !errors.Is(err, ErrNewerSnapshot) && !errors.Is(err, ErrObsolete) {
 			t.Fatal(err)
 		}
 	})

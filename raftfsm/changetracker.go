@@ -12,17 +12,17 @@ type author struct {
 }
 
 // changeTracker attributes the events of each store update to commands. Only Replay uses it.
-type witness struct {
+type changeTracker struct {
 	tx      *store.Tx // the current update
 	authors []author
-	saw     func(authors []author, events []store.Event)
+	report  func(authors []author, events []store.Event)
 }
 
 // begin resets the tracker for a new update.
-func (w *witness) begin(tx *store.Tx) { w.tx, w.authors = tx, w.authors[:0] }
+func (w *changeTracker) begin(tx *store.Tx) { w.tx, w.authors = tx, w.authors[:0] }
 
 // ran is called after each command. Commands run by a script are reported before the script itself.
-func (w *witness) ran(c *command.Call) {
+func (w *changeTracker) ran(c *command.Call) {
 	n := w.tx.Noted()
 	for len(w.authors) > 0 && w.authors[len(w.authors)-1].to > n {
 		w.authors = w.authors[:len(w.authors)-1] // the script was rolled back
@@ -37,8 +37,8 @@ func (w *witness) ran(c *command.Call) {
 }
 
 // end reports the events of the finished update.
-func (w *witness) ended(events []store.Event) {
+func (w *changeTracker) end(events []store.Event) {
 	if len(events) > 0 {
-		w.saw(w.authors, events)
+		w.report(w.authors, events)
 	}
 }

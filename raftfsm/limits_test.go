@@ -14,8 +14,8 @@ import (
 
 // However many clients send expensive reads, only one runs at a time (P7).
 func TestExpensiveReadsRunOneAtATime(t *testing.T) {
-	r := newProduct(t, product(t))
-	var running, most atomic.Int64
+	r := newFSMWithTable(t, dataTable(t))
+	var running, limit atomic.Int64
 	var all sync.WaitGroup
 	for range 50 {
 		all.Go(func() {
@@ -24,7 +24,7 @@ func TestExpensiveReadsRunOneAtATime(t *testing.T) {
 					return
 				}
 				now := running.Add(1)
-				for before := most.Load(); now > before && !most.CompareAndSwap(before, now); before = most.Load() {
+				for before := limit.Load(); now > before && !limit.CompareAndSwap(before, now); before = limit.Load() {
 				}
 				for range 100 {
 					runtime.Gosched()
@@ -34,7 +34,7 @@ func TestExpensiveReadsRunOneAtATime(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if n := most.Load(); n != 1 {
+	if n := limit.Load(); n != 1 {
 		t.Errorf("%d expensive reads ran at the same time", n)
 	}
 }
@@ -42,11 +42,11 @@ func TestExpensiveReadsRunOneAtATime(t *testing.T) {
 // The memory held by a pipeline's script replies is bounded: once it exceeds the limit, the
 // remaining requests are rejected so that they can be resubmitted (P7).
 func TestLargeScriptRepliesDeferRestOfPipeline(t *testing.T) {
-	table := product(t)
-	r := newCounting(t, table)
+	table := dataTable(t)
+	r := newMasterWithTable(t, table)
 	var requests []command.Request
 	for range 20 {
-		requests = append(requests, words(t, table, "eval", "redis.call('incr', 'n') return ('x'):rep(1e7)", "0"))
+		requests = append(requests, newRequest(t, table, "eval", "redis.call('incr', 'n') return ('x'):rep(1e7)", "0"))
 	}
 	b := r.submit(requests...)
 	held, done := 0, 0

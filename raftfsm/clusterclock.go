@@ -23,7 +23,7 @@ import (
 //
 // A follower whose estimate is ahead of the master's slews back. The master assigns timestamps
 // itself, and only steer, which tracks the voters' wall clocks, changes its offset.
-type stamper struct {
+type clusterClock struct {
 	clock  clock.Clock
 	offset atomic.Int64 // ns; cluster time minus clock.Boot
 	floor  atomic.Int64 // ms; the highest time returned or applied
@@ -32,18 +32,18 @@ type stamper struct {
 
 	mu struct {
 		sync.Mutex
-		observed   bool
-		observedAt time.Duration // clock.Boot when the confirmed master last sent its time
-		trusted    bool
-		based      bool  // a timestamp was applied or restored
-		dated      int64 // offset used for the last establishing entry
+		observed        bool
+		observedAt      time.Duration // clock.Boot when the confirmed master last sent its time
+		trusted         bool
+		hasTimestamp    bool  // a timestamp was applied or restored
+		establishOffset int64 // offset used for the last establishing entry
 
 		steering steering
 		reading  reading // most recent reading
 		// provisional is set if this node became the master with neither a trusted estimate nor a
 		// majority of agreeing wall clocks. It then follows the first such majority immediately.
-		loose bool
-		steps uint64 // number of corrections larger than tolerance
+		provisional bool
+		steps       uint64 // number of corrections larger than tolerance
 	}
 }
 
@@ -52,22 +52,22 @@ const (
 	// is faster than slewDivisor lets the master itself slew.
 	masterShift = 3
 	// maxBackStep limits how far one response from the master moves the estimate back.
-	backMost = 50 * time.Millisecond
+	maxBackStep = 50 * time.Millisecond
 )
 
-func newStamper(c clock.Clock) *stamper {
-	s := &stamper{clock: c}
+func newClusterClock(c clock.Clock) *clusterClock {
+	s := &clusterClock{clock: c}
 	s.offset.Store(-int64(c.Boot())) // cluster time starts at 0 until the first timestamp
 	return s
 }
 
 // now returns the current cluster time in ms. It never decreases.
-func (s *stamper) instant() int64 {
+func (s *clusterClock) now() int64 {
 	return s.raise((int64(s.clock.Boot()) + s.offset.Load()) / int64(time.Millisecond))
 }
 
 // raise raises the floor to at least n and returns the new floor.
-func (s *stamper) raise(n int64) int64 {
+func (s *clusterClock) raise(n int64) int64 {
 	for {
 		floor := s.floor.Load()
 		if n <= floor {
@@ -80,25 +80,25 @@ func (s *stamper) raise(n int64) int64 {
 }
 
 // applied records the timestamp of an applied entry or restored snapshot.
-func (s *stamper) applied(stamp int64) {
-	s.raise(stamp)
+func (s *clusterClock) applied(timestamp int64) {
+	s.raise(timestamp)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.based = true
-	s.notBeforeLocked(stamp, s.clock.Boot())
+	s.mu.hasTimestamp = true
+	s.notBeforeLocked(timestamp, s.clock.Boot())
 }
 
 // notBeforeLocked advances the estimate so that it is at least timestamp at clock.Boot time boot.
-func (s *stamper) notBeforeLocked(stamp int64, boot time.Duration) {
+func (s *clusterClock) notBeforeLocked(timestamp int64, boot time.Duration) {
 	if s.leading.Load() {
 		return // this node assigned the timestamp and may have steered its estimate since
 	}
-	s.offset.Store(max(s.offset.Load(), stamp*int64(time.Millisecond)-int64(boot)))
+	s.offset.Store(max(s.offset.Load(), timestamp*int64(time.Millisecond)-int64(boot)))
 }
 
 // observeMaster records a cluster time that the confirmed master sent between requestedAt
 // (clock.Boot) and now.
-func (s *stamper) observe(stamp int64, asked time.Duration) {
+func (s *clusterClock) observeMaster(timestamp int64, requestedAt time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	boot := s.clock.Boot()
@@ -107,61 +107,61 @@ func (s *stamper) observe(stamp int64, asked time.Duration) {
 		elapsed = boot - s.mu.observedAt
 	}
 	s.mu.observed, s.mu.observedAt = true, boot
-	s.mu.trusted, s.mu.loose = true, false
-	s.notBeforeLocked(stamp, boot)
-	most := stamp*int64(time.Millisecond) - int64(asked)
-	if offset := s.offset.Load(); offset > most && !s.leading.Load() {
-		s.offset.Store(max(most, offset-int64(min(elapsed>>masterShift, backMost))))
+	s.mu.trusted, s.mu.provisional = true, false
+	s.notBeforeLocked(timestamp, boot)
+	limit := timestamp*int64(time.Millisecond) - int64(requestedAt)
+	if offset := s.offset.Load(); offset > limit && !s.leading.Load() {
+		s.offset.Store(max(limit, offset-int64(min(elapsed>>masterShift, maxBackStep))))
 	}
 }
 
 // observePeer records a cluster time that a peer with a trusted estimate sent between requestedAt
 // (clock.Boot) and now. It is ignored once this node's estimate is trusted.
-func (s *stamper) vouched(stamp int64, asked time.Duration) {
+func (s *clusterClock) observePeer(timestamp int64, requestedAt time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.trusted {
 		return
 	}
-	s.notBeforeLocked(stamp, (asked+s.clock.Boot())/2)
+	s.notBeforeLocked(timestamp, (requestedAt+s.clock.Boot())/2)
 	s.mu.trusted = true
 }
 
 // establishingTime returns the timestamp for an establishing entry: the current cluster time, or
 // the median of the voters' wall clocks if that is later and the estimate is not trusted.
-func (s *stamper) first(c Clocks) int64 {
+func (s *clusterClock) establishingTime(c Clocks) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.dated = s.offset.Load()
+	s.mu.establishOffset = s.offset.Load()
 	if !s.mu.trusted {
-		r := c.read(time.Duration(s.mu.dated))
-		s.mu.loose = !r.agreed
-		s.mu.dated += int64(max(r.ahead, 0))
+		r := c.read(time.Duration(s.mu.establishOffset))
+		s.mu.provisional = !r.agreed
+		s.mu.establishOffset += int64(max(r.ahead, 0))
 	}
-	return max(s.instant(), (int64(s.clock.Boot())+s.mu.dated)/int64(time.Millisecond))
+	return max(s.now(), (int64(s.clock.Boot())+s.mu.establishOffset)/int64(time.Millisecond))
 }
 
 // established records that an establishing entry of this node was applied. It adopts the offset
 // behind that entry's timestamp, so the time spent committing the entry is not lost.
-func (s *stamper) established() {
+func (s *clusterClock) established() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.trusted = true
-	s.offset.Store(max(s.offset.Load(), s.mu.dated))
+	s.offset.Store(max(s.offset.Load(), s.mu.establishOffset))
 }
 
 // readiness reports whether establishingTime has all possible inputs, and whether it has enough. It
 // lacks enough only before a cluster's first entry, while a majority of clocks is unknown.
-func (s *stamper) dated(c Clocks) (all, enough bool) {
+func (s *clusterClock) readiness(c Clocks) (all, enough bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := c.read(time.Duration(s.offset.Load()))
-	all = s.mu.trusted || r.agreed || r.whole
-	return all, all || r.known || s.mu.based
+	all = s.mu.trusted || r.agreed || r.complete
+	return all, all || r.known || s.mu.hasTimestamp
 }
 
 // steer compares the estimate with the voters' wall clocks and, on the master, corrects it.
-func (s *stamper) steer(c Clocks) (reading, correction) {
+func (s *clusterClock) steer(c Clocks) (reading, correction) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	boot, offset := s.clock.Boot(), s.offset.Load()
@@ -171,8 +171,8 @@ func (s *stamper) steer(c Clocks) (reading, correction) {
 		s.mu.steering = steering{at: boot}
 		return r, correction{}
 	}
-	wait := patience
-	if s.mu.loose {
+	wait := stepDelay
+	if s.mu.provisional {
 		wait = 0
 	}
 	move := s.mu.steering.next(boot, time.Duration(offset), r, wait)
@@ -180,21 +180,21 @@ func (s *stamper) steer(c Clocks) (reading, correction) {
 		s.mu.steps++
 	}
 	if r.agreed {
-		s.mu.loose = false
+		s.mu.provisional = false
 	}
 	s.offset.Store(offset + int64(move.move))
 	return r, move
 }
 
 // stats returns the last reading and the number of steps.
-func (s *stamper) figures() (reading, uint64) {
+func (s *clusterClock) stats() (reading, uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.reading, s.mu.steps
 }
 
 // isTrusted reports whether the estimate is trusted.
-func (s *stamper) known() bool {
+func (s *clusterClock) isTrusted() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.trusted

@@ -17,66 +17,66 @@ import (
 // blockReader reads a snapshot's blocks and returns only data with a valid checksum. It never
 // allocates more than one block beyond what it has read, whatever lengths the input claims.
 type blockReader struct {
-	r     io.Reader
-	kind  byte   // kind of the current block
-	rest  []byte // unread payload of the current block
-	block []byte
-	joint []byte // buffer for data that spans blocks
-	place uint64
+	r       io.Reader
+	kind    byte   // kind of the current block
+	rest    []byte // unread payload of the current block
+	block   []byte
+	scratch []byte // buffer for data that spans blocks
+	seq     uint64
 }
 
 // maxScratch is the largest scratch buffer retained between calls to take.
-const maxJoint = 4 << 20
+const maxScratch = 4 << 20
 
 // openSnapshot checks the magic and format version, and reads the first block.
-func openStream(r io.Reader) (*blockReader, error) {
-	var magic [len(streamMagic) + 1]byte
+func openSnapshot(r io.Reader) (*blockReader, error) {
+	var magic [len(snapshotMagic) + 1]byte
 	if _, err := io.ReadFull(r, magic[:]); err != nil {
-		return nil, cutShort(err)
+		return nil, readError(err)
 	}
-	if string(magic[:len(streamMagic)]) != streamMagic {
-		return nil, fmt.Errorf("%w: bad magic number", ErrBadStream)
+	if string(magic[:len(snapshotMagic)]) != snapshotMagic {
+		return nil, fmt.Errorf("%w: bad magic number", ErrBadSnapshot)
 	}
-	switch format := magic[len(streamMagic)]; {
-	case format < streamFormat:
+	switch format := magic[len(snapshotMagic)]; {
+	case format < snapshotFormat:
 		return nil, ErrObsolete
-	case format > streamFormat:
-		return nil, fmt.Errorf("%w: format %d, this release supports %d", ErrNewerStream, format, streamFormat)
+	case format > snapshotFormat:
+		return nil, fmt.Errorf("%w: format %d, this release supports %d", ErrNewerSnapshot, format, snapshotFormat)
 	}
 	b := &blockReader{r: r}
 	return b, b.load()
 }
 
 // readError wraps a read error, reporting EOF as a truncated snapshot.
-func cutShort(err error) error {
+func readError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: unexpected end of data", ErrBadStream)
+		return fmt.Errorf("%w: unexpected end of data", ErrBadSnapshot)
 	}
 	return fmt.Errorf("raftfsm: reading snapshot: %w", err)
 }
 
 // load reads and verifies the next block.
 func (b *blockReader) load() error {
-	var head [blockHead]byte
+	var head [blockHeadSize]byte
 	if _, err := io.ReadFull(b.r, head[:]); err != nil {
-		return cutShort(err)
+		return readError(err)
 	}
 	n := binary.LittleEndian.Uint32(head[1:])
 	if n == 0 || n > maxPayload {
-		return fmt.Errorf("%w: block %d has an invalid length", ErrBadStream, b.place)
+		return fmt.Errorf("%w: block %d has an invalid length", ErrBadSnapshot, b.seq)
 	}
 	if int(n) > len(b.block) {
 		b.block = make([]byte, n)
 	}
 	payload := b.block[:n]
 	if _, err := io.ReadFull(b.r, payload); err != nil {
-		return cutShort(err)
+		return readError(err)
 	}
-	if blockSum(head[:], payload, b.place) != binary.LittleEndian.Uint32(head[5:]) {
-		return fmt.Errorf("%w: checksum mismatch in block %d", ErrBadStream, b.place)
+	if blockSum(head[:], payload, b.seq) != binary.LittleEndian.Uint32(head[5:]) {
+		return fmt.Errorf("%w: checksum mismatch in block %d", ErrBadSnapshot, b.seq)
 	}
 	b.kind, b.rest = head[0], payload
-	b.place++
+	b.seq++
 	return nil
 }
 
@@ -99,26 +99,26 @@ func (b *blockReader) take(n int) ([]byte, error) {
 		return p, nil
 	}
 	kind := b.kind
-	if b.joint = b.joint[:0]; cap(b.joint) > maxJoint {
-		b.joint = nil // do not retain the buffer of an unusually large value
+	if b.scratch = b.scratch[:0]; cap(b.scratch) > maxScratch {
+		b.scratch = nil // do not retain the buffer of an unusually large value
 	}
 	for {
-		m := min(n-len(b.joint), len(b.rest))
-		b.joint = append(b.joint, b.rest[:m]...)
+		m := min(n-len(b.scratch), len(b.rest))
+		b.scratch = append(b.scratch, b.rest[:m]...)
 		b.rest = b.rest[m:]
-		if len(b.joint) == n {
-			return b.joint, nil
+		if len(b.scratch) == n {
+			return b.scratch, nil
 		}
 		if ok, err := b.more(kind); err != nil {
 			return nil, err
 		} else if !ok {
-			return nil, fmt.Errorf("%w: record extends past the end of its section", ErrBadStream)
+			return nil, fmt.Errorf("%w: record extends past the end of its section", ErrBadSnapshot)
 		}
 	}
 }
 
 // uvarint reads a varint that must not exceed limit.
-func (b *blockReader) uvarint(most uint64) (uint64, error) {
+func (b *blockReader) uvarint(limit uint64) (uint64, error) {
 	var n uint64
 	for shift := uint(0); shift < 64; shift += 7 {
 		p, err := b.take(1)
@@ -127,22 +127,22 @@ func (b *blockReader) uvarint(most uint64) (uint64, error) {
 		}
 		n |= uint64(p[0]&0x7f) << shift
 		if p[0] < 0x80 {
-			if n > most {
-				return 0, fmt.Errorf("%w: value out of range", ErrBadStream)
+			if n > limit {
+				return 0, fmt.Errorf("%w: value out of range", ErrBadSnapshot)
 			}
 			return n, nil
 		}
 	}
-	return 0, fmt.Errorf("%w: varint overflows 64 bits", ErrBadStream)
+	return 0, fmt.Errorf("%w: varint overflows 64 bits", ErrBadSnapshot)
 }
 
 // single returns a decoder for a section that consists of one block of the given kind.
-func (b *blockReader) whole(kind byte) (decoder, error) {
+func (b *blockReader) single(kind byte) (decoder, error) {
 	if b.kind != kind || len(b.rest) == 0 {
 		if ok, err := b.more(kind); err != nil {
 			return decoder{}, err
 		} else if !ok {
-			return decoder{}, fmt.Errorf("%w: missing block %c", ErrBadStream, kind)
+			return decoder{}, fmt.Errorf("%w: missing block %c", ErrBadSnapshot, kind)
 		}
 	}
 	d := decode(b.rest)
@@ -153,7 +153,7 @@ func (b *blockReader) whole(kind byte) (decoder, error) {
 // close checks that the block was decoded without errors or trailing bytes.
 func (d *decoder) close(kind byte) error {
 	if !d.Done() {
-		return fmt.Errorf("%w: malformed block %c", ErrBadStream, kind)
+		return fmt.Errorf("%w: malformed block %c", ErrBadSnapshot, kind)
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (d *decoder) close(kind byte) error {
 // visitor receives the contents of a snapshot in order. Any function may be nil; an error stops the
 // read.
 type visitor struct {
-	head   func(h streamHead) error
+	head   func(h snapshotHeader) error
 	system func(sys store.System) error
 	shared func(list iter.Seq2[store.SharedID, store.Shared]) error
 	// scripts receives the scripts and functions, if there are any.
@@ -183,12 +183,12 @@ type visitor struct {
 
 // readSnapshot reads and verifies a snapshot, passing its contents to v. They are complete only if
 // it returns nil.
-func readStream(r io.Reader, v visitor) error {
-	b, err := openStream(r)
+func readSnapshot(r io.Reader, v visitor) error {
+	b, err := openSnapshot(r)
 	if err != nil {
 		return err
 	}
-	h, err := b.readHead()
+	h, err := b.readHeader()
 	if err != nil {
 		return err
 	}
@@ -228,12 +228,12 @@ func call[T any](fn func(T) error, arg T) error {
 	return fn(arg)
 }
 
-func (b *blockReader) readHead() (streamHead, error) {
-	d, err := b.whole(blockHeader)
+func (b *blockReader) readHeader() (snapshotHeader, error) {
+	d, err := b.single(blockHeader)
 	if err != nil {
-		return streamHead{}, err
+		return snapshotHeader{}, err
 	}
-	h := streamHead{
+	h := snapshotHeader{
 		clusterID:   d.Text(),
 		incarnation: d.Uvarint(),
 		index:       d.Uvarint(),
@@ -243,7 +243,7 @@ func (b *blockReader) readHead() (streamHead, error) {
 		databases:   d.db(),
 	}
 	if !d.Bad && h.level > Level {
-		return h, fmt.Errorf("%w: apply level %d, this release supports %d", ErrNewerStream, h.level, Level)
+		return h, fmt.Errorf("%w: apply level %d, this release supports %d", ErrNewerSnapshot, h.level, Level)
 	}
 	if h.databases == 0 || h.clock < 0 {
 		d.Fail()
@@ -252,7 +252,7 @@ func (b *blockReader) readHead() (streamHead, error) {
 }
 
 func (b *blockReader) readSystem(visit func(sys store.System) error) error {
-	d, err := b.whole(blockSystem)
+	d, err := b.single(blockSystem)
 	if err != nil {
 		return err
 	}
@@ -310,15 +310,15 @@ func (b *blockReader) readSharedRecord() (id store.SharedID, rec store.Shared, e
 	}
 	id.Kind, rec.Deleted = store.SharedKind(p[0]), p[1] != 0
 	if id.Kind != store.SharedUser {
-		return id, rec, fmt.Errorf("%w: unknown shared record kind %d", ErrNewerStream, id.Kind)
+		return id, rec, fmt.Errorf("%w: unknown shared record kind %d", ErrNewerSnapshot, id.Kind)
 	}
 	if rec.Version, err = b.uvarint(math.MaxUint64); err != nil {
 		return id, rec, err
 	}
-	if id.Name, err = b.text(store.MaxSharedName); err != nil {
+	if id.Name, err = b.readString(store.MaxSharedName); err != nil {
 		return id, rec, err
 	}
-	rec.Contents, err = b.text(store.MaxSharedContents)
+	rec.Contents, err = b.readString(store.MaxSharedContents)
 	return id, rec, err
 }
 
@@ -351,16 +351,16 @@ func (b *blockReader) readScript() (x store.Script, err error) {
 	if x.Used, err = b.uvarint(math.MaxUint64); err != nil {
 		return x, err
 	}
-	if x.Name, err = b.text(store.MaxScriptBytes); err != nil {
+	if x.Name, err = b.readString(store.MaxScriptBytes); err != nil {
 		return x, err
 	}
-	x.Text, err = b.text(store.MaxScriptBytes)
+	x.Text, err = b.readString(store.MaxScriptBytes)
 	return x, err
 }
 
 // readString reads a string of at most limit bytes.
-func (b *blockReader) text(most uint64) (string, error) {
-	n, err := b.uvarint(most)
+func (b *blockReader) readString(limit uint64) (string, error) {
+	n, err := b.uvarint(limit)
 	if err != nil {
 		return "", err
 	}
@@ -374,7 +374,7 @@ func (b *blockReader) readSides(databases int, visit func(db int, s store.Side) 
 		if ok, err := b.more(blockSide); err != nil {
 			return err
 		} else if !ok {
-			return fmt.Errorf("%w: missing side state", ErrBadStream)
+			return fmt.Errorf("%w: missing side state", ErrBadSnapshot)
 		}
 		s, err := b.readSide(db)
 		if err != nil {
@@ -393,7 +393,7 @@ func (b *blockReader) readSide(db int) (store.Side, error) {
 	var s store.Side
 	got, err := b.uvarint(maxDatabases)
 	if err == nil && got != uint64(db) {
-		err = fmt.Errorf("%w: side state out of order", ErrBadStream)
+		err = fmt.Errorf("%w: side state out of order", ErrBadSnapshot)
 	}
 	if err != nil {
 		return s, err
@@ -419,7 +419,7 @@ func (b *blockReader) readSide(db int) (store.Side, error) {
 func (b *blockReader) readData(counts []uint64, seed uint64, v *visitor) error {
 	db := -1
 	keys := keyReader{seed: seed, done: v.key, oversized: v.oversized}
-	var room [maxWords + 4][]byte
+	var buf [maxArgs + 4][]byte
 	for {
 		ok, err := b.more(blockData)
 		if err != nil {
@@ -435,23 +435,23 @@ func (b *blockReader) readData(counts []uint64, seed uint64, v *visitor) error {
 		if err != nil {
 			return err
 		}
-		words, err := parseCommand(cmd, room[:0])
+		args, err := parseCommand(cmd, buf[:0])
 		if err != nil {
 			return fmt.Errorf("%w: malformed command", err)
 		}
 		switch kind {
 		case recordSelect:
-			db, err = parseSelect(words, len(counts))
+			db, err = parseSelect(args, len(counts))
 		case recordKey:
 			if db < 0 {
-				return fmt.Errorf("%w: key precedes the first SELECT", ErrBadStream)
+				return fmt.Errorf("%w: key precedes the first SELECT", ErrBadSnapshot)
 			}
 			counts[db]++
-			err = keys.begin(db, version, words)
+			err = keys.begin(db, version, args)
 		case recordMore:
-			err = keys.more(words)
+			err = keys.extend(args)
 		default:
-			err = fmt.Errorf("%w: unknown record kind %d", ErrNewerStream, kind)
+			err = fmt.Errorf("%w: unknown record kind %d", ErrNewerSnapshot, kind)
 		}
 		if err != nil {
 			return err
@@ -478,31 +478,31 @@ func (b *blockReader) readRecord() (kind byte, version uint64, cmd []byte, err e
 
 // parseCommand splits a RESP command into arguments that alias cmd. It accepts exactly what
 // keyWriter writes.
-func parseCommand(cmd []byte, words [][]byte) ([][]byte, error) {
+func parseCommand(cmd []byte, args [][]byte) ([][]byte, error) {
 	n, cmd, ok := parseLength(cmd, '*')
-	if !ok || n > cap(words) {
-		return nil, ErrBadStream
+	if !ok || n > cap(args) {
+		return nil, ErrBadSnapshot
 	}
 	for range n {
 		var size int
 		if size, cmd, ok = parseLength(cmd, '$'); !ok || len(cmd) < 2 || size > len(cmd)-2 {
-			return nil, ErrBadStream
+			return nil, ErrBadSnapshot
 		}
-		words = append(words, cmd[:size:size])
+		args = append(args, cmd[:size:size])
 		if string(cmd[size:size+2]) != "\r\n" {
-			return nil, ErrBadStream
+			return nil, ErrBadSnapshot
 		}
 		cmd = cmd[size+2:]
 	}
 	if len(cmd) != 0 {
-		return nil, ErrBadStream
+		return nil, ErrBadSnapshot
 	}
-	return words, nil
+	return args, nil
 }
 
 // parseLength parses a RESP length line that starts with prefix.
-func parseLength(in []byte, mark byte) (n int, rest []byte, ok bool) {
-	if len(in) == 0 || in[0] != mark {
+func parseLength(in []byte, marker byte) (n int, rest []byte, ok bool) {
+	if len(in) == 0 || in[0] != marker {
 		return 0, nil, false
 	}
 	i := 1
@@ -515,20 +515,20 @@ func parseLength(in []byte, mark byte) (n int, rest []byte, ok bool) {
 	return n, in[i+2:], true
 }
 
-func parseSelect(words [][]byte, databases int) (int, error) {
-	if len(words) != 2 || string(words[0]) != "SELECT" {
-		return 0, fmt.Errorf("%w: malformed SELECT command", ErrBadStream)
+func parseSelect(args [][]byte, databases int) (int, error) {
+	if len(args) != 2 || string(args[0]) != "SELECT" {
+		return 0, fmt.Errorf("%w: malformed SELECT command", ErrBadSnapshot)
 	}
-	db, err := strconv.ParseUint(string(words[1]), 10, 16)
+	db, err := strconv.ParseUint(string(args[1]), 10, 16)
 	if err != nil || db >= uint64(databases) {
-		return 0, fmt.Errorf("%w: database number out of range", ErrBadStream)
+		return 0, fmt.Errorf("%w: database number out of range", ErrBadSnapshot)
 	}
 	return int(db), nil
 }
 
 // readTrailer verifies the key counts and returns the digest. The input must end there.
 func (b *blockReader) readTrailer(counts []uint64) (uint64, error) {
-	d, err := b.whole(blockTrailer)
+	d, err := b.single(blockTrailer)
 	if err != nil {
 		return 0, err
 	}
@@ -546,9 +546,9 @@ func (b *blockReader) readTrailer(counts []uint64) (uint64, error) {
 	}
 	var one [1]byte
 	if n, err := io.ReadFull(b.r, one[:]); n != 0 {
-		return 0, fmt.Errorf("%w: unexpected data after the trailer", ErrBadStream)
+		return 0, fmt.Errorf("%w: unexpected data after the trailer", ErrBadSnapshot)
 	} else if !errors.Is(err, io.EOF) {
-		return 0, cutShort(err)
+		return 0, readError(err)
 	}
 	return digest, nil
 }

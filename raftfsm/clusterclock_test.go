@@ -8,13 +8,13 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-const morning = 1_700_000_000_000 // ms
+const baseTime = 1_700_000_000_000 // ms
 
-func newTestStamper() (*clock.Fake, *stamper) {
+func newTestClock() (*clock.Fake, *clusterClock) {
 	c := &clock.Fake{}
-	c.SetWall(morning)
+	c.SetWall(baseTime)
 	c.Advance(100 * time.Hour) // make clock.Boot nonzero
-	return c, newStamper(c)
+	return c, newClusterClock(c)
 }
 
 // walls returns wall clocks at the given offsets from the fake clock.
@@ -26,42 +26,42 @@ func walls(c *clock.Fake, voters int, ahead ...time.Duration) Clocks {
 	return list
 }
 
-func wantInstant(t *testing.T, s *stamper, want int64) {
+func wantNow(t *testing.T, s *clusterClock, want int64) {
 	t.Helper()
-	if got := s.instant(); got != want {
+	if got := s.now(); got != want {
 		t.Fatalf("cluster time is %d, want %d (%+d)", got, want, got-want)
 	}
 }
 
 // Cluster time is the highest timestamp seen plus the boot clock time elapsed since.
 func TestClusterTimeAdvancesWithBootClock(t *testing.T) {
-	c, s := newTestStamper()
-	wantInstant(t, s, 0)
-	s.applied(morning)
-	wantInstant(t, s, morning)
+	c, s := newTestClock()
+	wantNow(t, s, 0)
+	s.applied(baseTime)
+	wantNow(t, s, baseTime)
 	c.Advance(90 * time.Millisecond)
-	wantInstant(t, s, morning+90)
+	wantNow(t, s, baseTime+90)
 	c.SetWall(1)
-	wantInstant(t, s, morning+90)
+	wantNow(t, s, baseTime+90)
 }
 
 // Cluster time ignores older timestamps and jumps forward to newer ones immediately.
 func TestClusterTimeNeverDecreases(t *testing.T) {
-	c, s := newTestStamper()
-	s.applied(morning)
-	s.observe(morning, c.Boot())
-	last := s.instant()
-	for i, heard := range []int64{5, morning - 1000, morning + 7000, morning, morning + 6000, 0} {
-		s.applied(heard)
-		s.observe(heard, c.Boot())
+	c, s := newTestClock()
+	s.applied(baseTime)
+	s.observeMaster(baseTime, c.Boot())
+	last := s.now()
+	for i, seen := range []int64{5, baseTime - 1000, baseTime + 7000, baseTime, baseTime + 6000, 0} {
+		s.applied(seen)
+		s.observeMaster(seen, c.Boot())
 		c.Advance(time.Millisecond)
-		if now := s.instant(); now < last {
+		if now := s.now(); now < last {
 			t.Fatalf("step %d: time went back from %d to %d", i, last, now)
 		} else {
 			last = now
 		}
 	}
-	if last < morning+7000 {
+	if last < baseTime+7000 {
 		t.Fatalf("cluster time %d did not advance to a later timestamp", last)
 	}
 }
@@ -70,50 +70,50 @@ func TestClusterTimeNeverDecreases(t *testing.T) {
 // matches the boot clock.
 func TestMasterDoesNotLoseTimeToLatency(t *testing.T) {
 	c, s := master(t)
-	start := s.instant()
+	start := s.now()
 	for range 1000 {
-		stamp := s.instant()
+		timestamp := s.now()
 		c.Advance(10 * time.Millisecond)
-		s.applied(stamp)
+		s.applied(timestamp)
 	}
-	wantInstant(t, s, start+10_000)
+	wantNow(t, s, start+10_000)
 }
 
 // The master's time corrects a replica whose clock runs fast.
 func TestReplicaClockDoesNotDrift(t *testing.T) {
-	c, s := newTestStamper()
-	master := int64(morning)
+	c, s := newTestClock()
+	master := int64(baseTime)
 	for range 3600 { // one hour; the replica runs 100 ppm fast, and messages take 5 ms
 		master += 1000
 		c.Advance(time.Second + 100*time.Microsecond)
 		s.applied(master - 5)
-		s.observe(master, c.Boot()-5*time.Millisecond)
+		s.observeMaster(master, c.Boot()-5*time.Millisecond)
 	}
-	if ahead := s.instant() - master; ahead > 6 || ahead < 0 {
+	if ahead := s.now() - master; ahead > 6 || ahead < 0 {
 		t.Fatalf("%d ms ahead after an hour", ahead)
 	}
 }
 
 // Old entries and delayed responses do not pull a trusted estimate back.
 func TestDelayedMessagesDoNotSlowClock(t *testing.T) {
-	c, s := newTestStamper()
-	s.observe(morning, c.Boot())
+	c, s := newTestClock()
+	s.observeMaster(baseTime, c.Boot())
 	c.Advance(time.Hour) // partitioned
-	start := s.instant()
+	start := s.now()
 	for i := range int64(10_000) {
-		s.applied(morning + i)
+		s.applied(baseTime + i)
 		c.Advance(time.Millisecond)
-		s.observe(start+i-400, c.Boot()-500*time.Millisecond)
+		s.observeMaster(start+i-400, c.Boot()-500*time.Millisecond)
 	}
-	wantInstant(t, s, start+10_000)
+	wantNow(t, s, start+10_000)
 }
 
 // A node that has only replayed old entries adopts the median wall clock when it becomes the
 // master, unless that is behind the state.
 func TestUntrustedClockUsesMedian(t *testing.T) {
-	c, s := newTestStamper()
+	c, s := newTestClock()
 	for i := range int64(1000) { // a day's entries in a second
-		s.applied(morning - 86_400_000 + i*86_400)
+		s.applied(baseTime - 86_400_000 + i*86_400)
 		c.Advance(time.Millisecond)
 	}
 	for name, ahead := range map[string][]time.Duration{
@@ -124,18 +124,18 @@ func TestUntrustedClockUsesMedian(t *testing.T) {
 		"ahead, third clock unknown": {time.Hour, 0},
 		"one ahead, another behind":  {time.Hour, 0, -time.Hour},
 	} {
-		if got := s.first(walls(c, 3, ahead...)); got != c.WallMilli() {
+		if got := s.establishingTime(walls(c, 3, ahead...)); got != c.WallMilli() {
 			t.Errorf("%s: off by %d ms", name, got-c.WallMilli())
 		}
 	}
-	state := s.instant()
+	state := s.now()
 	for name, clocks := range map[string]Clocks{
 		"the clocks are behind": walls(c, 3, -1000*time.Hour, -1000*time.Hour, -1000*time.Hour),
 		"one may be right":      walls(c, 3, 0, -1000*time.Hour),
 		"only own clock known":  walls(c, 3, time.Hour),
 		"no clocks known":       {},
 	} {
-		if got := s.first(clocks); got != state {
+		if got := s.establishingTime(clocks); got != state {
 			t.Errorf("%s: timestamp is %d, want the state's time %d", name, got, state)
 		}
 	}
@@ -147,14 +147,14 @@ func TestReplayIsNotTrusted(t *testing.T) {
 	// Delay after the first entry or a snapshot.
 	for _, election := range []time.Duration{0, 20 * time.Second} {
 		for _, every := range []time.Duration{time.Millisecond, 100 * time.Millisecond, 200 * time.Millisecond} {
-			c, s := newTestStamper()
-			s.applied(morning - 86_400_000)
+			c, s := newTestClock()
+			s.applied(baseTime - 86_400_000)
 			c.Advance(election)
 			for i := range int64(600) { // a minute of yesterday's entries
-				s.applied(morning - 86_400_000 + i*100)
+				s.applied(baseTime - 86_400_000 + i*100)
 				c.Advance(every)
 			}
-			if got := s.first(walls(c, 3, 0, 0)); got != c.WallMilli() {
+			if got := s.establishingTime(walls(c, 3, 0, 0)); got != c.WallMilli() {
 				t.Errorf("%v per entry: timestamp %d, wall clock %d", every, got, c.WallMilli())
 			}
 		}
@@ -164,48 +164,48 @@ func TestReplayIsNotTrusted(t *testing.T) {
 // The time between creating and applying an establishing entry, spent replaying the log and writing
 // the entry, counts toward cluster time, even after abandoned attempts (P4).
 func TestEstablishLatencyCountsTowardClusterTime(t *testing.T) {
-	c, s := newTestStamper()
+	c, s := newTestClock()
 	for range 3 {
-		stamp := s.first(walls(c, 3, 0, time.Hour, 0))
+		timestamp := s.establishingTime(walls(c, 3, 0, time.Hour, 0))
 		for i := range int64(1000) { // yesterday's entries
-			s.applied(morning - 86_400_000 + i)
+			s.applied(baseTime - 86_400_000 + i)
 			c.Advance(5 * time.Millisecond)
 		}
-		s.applied(stamp)
-		if late := c.WallMilli() - s.instant(); late != 5000 {
+		s.applied(timestamp)
+		if late := c.WallMilli() - s.now(); late != 5000 {
 			t.Fatalf("the replica is %d ms behind", late)
 		}
 	}
 	s.established()
-	wantInstant(t, s, c.WallMilli())
+	wantNow(t, s, c.WallMilli())
 }
 
 // A node that has followed a live master keeps the master's time, however wrong its own wall clock
 // is (P4).
 func TestTrustedClockIgnoresTheWallClock(t *testing.T) {
-	for name, hear := range map[string]func(c *clock.Fake, s *stamper){
-		"observed":    func(c *clock.Fake, s *stamper) { s.observe(morning, c.Boot()) },
-		"from a peer": func(c *clock.Fake, s *stamper) { s.vouched(morning, c.Boot()) },
+	for name, hear := range map[string]func(c *clock.Fake, s *clusterClock){
+		"observed":    func(c *clock.Fake, s *clusterClock) { s.observeMaster(baseTime, c.Boot()) },
+		"from a peer": func(c *clock.Fake, s *clusterClock) { s.observePeer(baseTime, c.Boot()) },
 	} {
-		c, s := newTestStamper()
+		c, s := newTestClock()
 		hear(c, s)
 		c.Advance(time.Minute)
-		c.SetWall(morning + 86_400_000)
-		if off := s.first(walls(c, 3, 0, 0, 0)) - morning - 60_000; off != 0 {
+		c.SetWall(baseTime + 86_400_000)
+		if off := s.establishingTime(walls(c, 3, 0, 0, 0)) - baseTime - 60_000; off != 0 {
 			t.Errorf("%s: timestamp is off by %d ms", name, off)
 		}
 	}
 }
 
 func TestClusterTimeIsMonotonicAcrossGoroutines(t *testing.T) {
-	c, s := newTestStamper()
-	s.observe(morning, c.Boot())
+	c, s := newTestClock()
+	s.observeMaster(baseTime, c.Boot())
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
 			last := int64(0)
 			for range 5000 {
-				now := s.instant()
+				now := s.now()
 				if now < last {
 					t.Errorf("time went back from %d to %d", last, now)
 					return

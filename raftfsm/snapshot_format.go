@@ -32,14 +32,14 @@ import (
 // where the command is SELECT or rebuilds all or part of a key (see snapshot_keys.go). The commands
 // alone form an append-only file that Redis can load; hash field TTLs require Redis 7.4.
 const (
-	streamMagic  = "HOLDFAST"
-	streamFormat = 2
+	snapshotMagic  = "HOLDFAST"
+	snapshotFormat = 2
 
-	blockHead   = 9       // kind, length, CRC
-	maxPayload  = 1 << 20 // bytes per block; the writer counts the header too
-	maxRecord   = 1 << 30 // bytes per command; values are far smaller
-	maxRemovals = 1 << 24 // buckets in a side state
-	maxMembers  = 1 << 12
+	blockHeadSize = 9       // kind, length, CRC
+	maxPayload    = 1 << 20 // bytes per block; the writer counts the header too
+	maxRecord     = 1 << 30 // bytes per command; values are far smaller
+	maxRemovals   = 1 << 24 // buckets in a side state
+	maxMembers    = 1 << 12
 )
 
 // Block kinds.
@@ -64,13 +64,13 @@ const (
 // Errors returned when reading a snapshot.
 var (
 	// ErrNewerSnapshot means that the snapshot was written by a newer release.
-	ErrNewerStream = errors.New("raftfsm: snapshot requires a newer release")
+	ErrNewerSnapshot = errors.New("raftfsm: snapshot requires a newer release")
 	// ErrBadSnapshot means that the input is truncated, corrupt or not a snapshot.
-	ErrBadStream = errors.New("raftfsm: corrupt snapshot")
+	ErrBadSnapshot = errors.New("raftfsm: corrupt snapshot")
 )
 
 // snapshotHeader identifies the state in a snapshot.
-type streamHead struct {
+type snapshotHeader struct {
 	clusterID   string
 	incarnation uint64 // reserved for clusters restarted from a backup; always 0
 	index, term uint64 // last applied entry
@@ -83,11 +83,11 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // blockSum returns the checksum of a block. It covers the sequence number, so that lost, duplicated
 // and reordered blocks are detected.
-func blockSum(head []byte, payload []byte, place uint64) uint32 {
+func blockSum(head []byte, payload []byte, seq uint64) uint32 {
 	sum := crc32.Update(0, castagnoli, head[:5])
 	sum = crc32.Update(sum, castagnoli, payload)
 	var p [8]byte
-	binary.LittleEndian.PutUint64(p[:], place)
+	binary.LittleEndian.PutUint64(p[:], seq)
 	return crc32.Update(sum, castagnoli, p[:])
 }
 
@@ -95,14 +95,14 @@ func blockSum(head []byte, payload []byte, place uint64) uint32 {
 type blockWriter struct {
 	w     io.Writer
 	block []byte // header and payload of the current block
-	place uint64 // number of blocks written
+	seq   uint64 // number of blocks written
 	bytes int64
 	err   error
 }
 
 func newBlockWriter(w io.Writer) *blockWriter {
-	b := &blockWriter{w: w, block: make([]byte, blockHead, maxPayload)}
-	b.out(append([]byte(streamMagic), streamFormat))
+	b := &blockWriter{w: w, block: make([]byte, blockHeadSize, maxPayload)}
+	b.out(append([]byte(snapshotMagic), snapshotFormat))
 	return b
 }
 
@@ -120,15 +120,15 @@ func (b *blockWriter) begin(kind byte) {
 }
 
 func (b *blockWriter) flush() {
-	payload := b.block[blockHead:]
+	payload := b.block[blockHeadSize:]
 	if len(payload) == 0 {
 		return
 	}
 	binary.LittleEndian.PutUint32(b.block[1:], uint32(len(payload)))
-	binary.LittleEndian.PutUint32(b.block[5:], blockSum(b.block, payload, b.place))
+	binary.LittleEndian.PutUint32(b.block[5:], blockSum(b.block, payload, b.seq))
 	b.out(b.block)
-	b.place++
-	b.block = b.block[:blockHead]
+	b.seq++
+	b.block = b.block[:blockHeadSize]
 }
 
 func (b *blockWriter) write(p []byte) {
@@ -150,10 +150,10 @@ func (b *blockWriter) record(kind byte, version uint64, cmd []byte) {
 }
 
 // writeSnapshot writes the frozen state to w and returns the number of bytes written.
-func writeStream(w io.Writer, h streamHead, f *store.Frozen) (int64, error) {
+func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error) {
 	b := newBlockWriter(w)
 	b.begin(blockHeader)
-	b.write(encodeStreamHead(h))
+	b.write(encodeSnapshotHeader(h))
 	b.begin(blockSystem)
 	b.write(encodeSystem(f.System()))
 	writeShared(b, f.System().Shared)
@@ -228,7 +228,7 @@ func writeKeys(b *blockWriter, f *store.Frozen, db int) (n uint64, err error) {
 	return n, err
 }
 
-func encodeStreamHead(h streamHead) []byte {
+func encodeSnapshotHeader(h snapshotHeader) []byte {
 	dst := codec.AppendBytes(nil, h.clusterID)
 	dst = binary.AppendUvarint(dst, h.incarnation)
 	dst = binary.AppendUvarint(dst, h.index)

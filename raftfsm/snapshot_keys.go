@@ -24,17 +24,17 @@ import (
 
 // Per-command limits, so that neither writer nor reader has to buffer an entire collection.
 const (
-	maxWords     = 128 // arguments after the key
-	maxWordBytes = 64 << 10
+	maxArgs     = 128 // arguments after the key
+	maxArgBytes = 64 << 10
 )
 
 // keyWriter encodes keys as records.
 type keyWriter struct {
 	// Receives each record; cmd is valid only during the call.
-	put   func(kind byte, version uint64, cmd []byte)
-	cmd   []byte   // buffer for the current record's command
-	words [][]byte // pending element arguments
-	size  int      // total size of args
+	put  func(kind byte, version uint64, cmd []byte)
+	cmd  []byte   // buffer for the current record's command
+	args [][]byte // pending element arguments
+	size int      // total size of args
 
 	// State of the key being written.
 	name    string
@@ -49,11 +49,11 @@ func (w *keyWriter) database(db int) {
 
 // record writes the command "name first args...". It runs for every key in a snapshot, so it must
 // not allocate.
-func (w *keyWriter) record(kind byte, version uint64, name, first string, words ...[]byte) {
-	w.cmd = append(strconv.AppendInt(append(w.cmd[:0], '*'), int64(2+len(words)), 10), '\r', '\n')
+func (w *keyWriter) record(kind byte, version uint64, name, first string, args ...[]byte) {
+	w.cmd = append(strconv.AppendInt(append(w.cmd[:0], '*'), int64(2+len(args)), 10), '\r', '\n')
 	w.cmd = resp.AppendBulk(resp.AppendBulk(w.cmd, name), first)
-	for _, word := range words {
-		w.cmd = resp.AppendBulk(w.cmd, word)
+	for _, arg := range args {
+		w.cmd = resp.AppendBulk(w.cmd, arg)
 	}
 	w.put(kind, version, w.cmd)
 	if cap(w.cmd) > maxPayload {
@@ -62,39 +62,39 @@ func (w *keyWriter) record(kind byte, version uint64, name, first string, words 
 }
 
 // command writes a command that rebuilds part of the current key.
-func (w *keyWriter) command(name string, words ...[]byte) {
-	w.record(w.kind, w.version, name, w.name, words...)
+func (w *keyWriter) command(name string, args ...[]byte) {
+	w.record(w.kind, w.version, name, w.name, args...)
 	w.kind = recordMore
 }
 
 // add appends an element's arguments to the pending command, flushing that first if it is full.
-func (w *keyWriter) add(name string, words ...[]byte) {
-	if len(w.words)+len(words) > maxWords || w.size > maxWordBytes {
+func (w *keyWriter) add(name string, args ...[]byte) {
+	if len(w.args)+len(args) > maxArgs || w.size > maxArgBytes {
 		w.end(name)
 	}
-	w.words = append(w.words, words...)
-	for _, word := range words {
-		w.size += len(word)
+	w.args = append(w.args, args...)
+	for _, arg := range args {
+		w.size += len(arg)
 	}
 }
 
 func (w *keyWriter) end(name string) {
-	w.command(name, w.words...)
-	clear(w.words)
-	w.words, w.size = w.words[:0], 0
+	w.command(name, w.args...)
+	clear(w.args)
+	w.args, w.size = w.args[:0], 0
 }
 
 // key writes the records of a key.
 func (w *keyWriter) key(rec *store.Record) {
 	w.name, w.version, w.kind = rec.Key, rec.Version, recordKey
-	deadline := strconv.AppendInt(make([]byte, 0, 20), rec.Deadline, 10)
+	expireTime := strconv.AppendInt(make([]byte, 0, 20), rec.Deadline, 10)
 	body := rec.Value.Body()
 	switch rec.Value.Type() {
 	case store.TypeString:
 		if rec.Deadline == 0 {
 			w.command("SET", rec.Value.Bytes())
 		} else {
-			w.command("SET", rec.Value.Bytes(), []byte("PXAT"), deadline)
+			w.command("SET", rec.Value.Bytes(), []byte("PXAT"), expireTime)
 		}
 		return
 	case store.TypeHash:
@@ -120,7 +120,7 @@ func (w *keyWriter) key(rec *store.Record) {
 	case store.TypeNone:
 	}
 	if rec.Deadline != 0 {
-		w.command("PEXPIREAT", deadline)
+		w.command("PEXPIREAT", expireTime)
 	}
 }
 
@@ -157,20 +157,20 @@ type keyReader struct {
 }
 
 // begin starts a key with its first command.
-func (k *keyReader) begin(db int, version uint64, words [][]byte) error {
+func (k *keyReader) begin(db int, version uint64, args [][]byte) error {
 	if err := k.end(); err != nil {
 		return err
 	}
-	if len(words) < 3 {
-		return fmt.Errorf("%w: key has no value", ErrBadStream)
+	if len(args) < 3 {
+		return fmt.Errorf("%w: key has no value", ErrBadSnapshot)
 	}
 	k.size = 0
-	k.open, k.rec = true, store.Record{DB: db, Key: string(words[1]), Version: version}
+	k.open, k.rec = true, store.Record{DB: db, Key: string(args[1]), Version: version}
 	var empty collection.Body
-	switch name := string(words[0]); name {
+	switch name := string(args[0]); name {
 	case "SET":
 		k.typ = store.TypeString
-		return k.parseSet(words)
+		return k.parseSet(args)
 	case "HSET":
 		k.typ, k.hash = store.TypeHash, collection.HashOf(empty, k.seed)
 	case "RPUSH":
@@ -180,70 +180,70 @@ func (k *keyReader) begin(db int, version uint64, words [][]byte) error {
 	case "ZADD":
 		k.typ, k.zset = store.TypeSortedSet, collection.SortedSetOf(empty, k.seed)
 	default:
-		return fmt.Errorf("%w: unknown key type", ErrNewerStream)
+		return fmt.Errorf("%w: unknown key type", ErrNewerSnapshot)
 	}
-	return k.more(words)
+	return k.extend(args)
 }
 
 // parseSet fills the current record from a SET command.
-func (k *keyReader) parseSet(words [][]byte) (err error) {
-	if len(words) == 5 && string(words[3]) == "PXAT" {
-		k.rec.Deadline, err = strconv.ParseInt(string(words[4]), 10, 64)
+func (k *keyReader) parseSet(args [][]byte) (err error) {
+	if len(args) == 5 && string(args[3]) == "PXAT" {
+		k.rec.Deadline, err = strconv.ParseInt(string(args[4]), 10, 64)
 	}
-	if err != nil || len(words) != 3 && (len(words) != 5 || k.rec.Deadline <= 0) {
-		return fmt.Errorf("%w: malformed SET command", ErrBadStream)
+	if err != nil || len(args) != 3 && (len(args) != 5 || k.rec.Deadline <= 0) {
+		return fmt.Errorf("%w: malformed SET command", ErrBadSnapshot)
 	}
-	k.rec.Value = store.StringValue(bytes.Clone(words[2]))
+	k.rec.Value = store.StringValue(bytes.Clone(args[2]))
 	return nil
 }
 
 // extend applies another command to the current key.
-func (k *keyReader) more(words [][]byte) (err error) {
-	if k.skips(words) {
+func (k *keyReader) extend(args [][]byte) (err error) {
+	if k.skipOversized(args) {
 		return nil
 	}
-	if !k.open || k.typ == store.TypeString || len(words) < 3 || string(words[1]) != k.rec.Key {
-		return fmt.Errorf("%w: continuation record does not match the current key", ErrBadStream)
+	if !k.open || k.typ == store.TypeString || len(args) < 3 || string(args[1]) != k.rec.Key {
+		return fmt.Errorf("%w: continuation record does not match the current key", ErrBadSnapshot)
 	}
 	ok := false
-	switch name, args := string(words[0]), words[2:]; {
+	switch name, rest := string(args[0]), args[2:]; {
 	case name == "PEXPIREAT":
-		k.rec.Deadline, err = strconv.ParseInt(string(args[0]), 10, 64)
-		ok = len(args) == 1 && k.rec.Deadline > 0
+		k.rec.Deadline, err = strconv.ParseInt(string(rest[0]), 10, 64)
+		ok = len(rest) == 1 && k.rec.Deadline > 0
 	case name == "HSET" && k.typ == store.TypeHash:
-		ok = len(args)%2 == 0
-		for pair := range slices.Chunk(args, 2) {
+		ok = len(rest)%2 == 0
+		for pair := range slices.Chunk(rest, 2) {
 			ok = ok && k.hash.Set(collection.Field{Name: pair[0], Value: pair[1]})
 		}
 	case name == "HPEXPIREAT" && k.typ == store.TypeHash:
-		ok = k.fieldDeadline(args)
+		ok = k.setFieldExpireTime(rest)
 	case name == "RPUSH" && k.typ == store.TypeList:
 		ok = true
-		for _, item := range args {
+		for _, item := range rest {
 			k.list.Insert(k.list.Len(), item)
 		}
 	case name == "SADD" && k.typ == store.TypeSet:
 		ok = true
-		for _, member := range args {
+		for _, member := range rest {
 			ok = ok && k.set.Add(member)
 		}
 	case name == "ZADD" && k.typ == store.TypeSortedSet:
-		ok = k.members(args)
+		ok = k.addMembers(rest)
 	}
 	if err != nil || !ok {
-		return fmt.Errorf("%w: malformed collection record", ErrBadStream)
+		return fmt.Errorf("%w: malformed collection record", ErrBadSnapshot)
 	}
 	return nil
 }
 
 // skipOversized adds a command to the key's size and reports whether the key is too large to
 // verify.
-func (k *keyReader) skips(words [][]byte) bool {
+func (k *keyReader) skipOversized(args [][]byte) bool {
 	if k.oversized == nil {
 		return false
 	}
-	for _, word := range words {
-		k.size += len(word)
+	for _, arg := range args {
+		k.size += len(arg)
 	}
 	if k.size <= maxVerifiedValue {
 		return false
@@ -253,21 +253,21 @@ func (k *keyReader) skips(words [][]byte) bool {
 	return true
 }
 
-func (k *keyReader) fieldDeadline(args [][]byte) bool {
+func (k *keyReader) setFieldExpireTime(args [][]byte) bool {
 	if len(args) != 4 {
 		return false
 	}
-	deadline, err := strconv.ParseInt(string(args[0]), 10, 64)
+	expireTime, err := strconv.ParseInt(string(args[0]), 10, 64)
 	f, found := k.hash.Get(args[3])
-	if err != nil || deadline <= 0 || !found {
+	if err != nil || expireTime <= 0 || !found {
 		return false
 	}
-	f.Deadline = deadline
+	f.Deadline = expireTime
 	f.Value = bytes.Clone(f.Value)
 	return !k.hash.Set(f)
 }
 
-func (k *keyReader) members(args [][]byte) bool {
+func (k *keyReader) addMembers(args [][]byte) bool {
 	if len(args)%2 != 0 {
 		return false
 	}
