@@ -1,6 +1,6 @@
-// Package applyguard detects a request whose execution kills the process, pauses the state machine
-// before that request, and stores the cluster's decisions to skip such requests. It does not know
-// what log entries contain. See docs/adr/0053-fatal-requests.md.
+// Package applyguard detects a request whose execution crashes the process, pauses the state
+// machine before that request, and stores the cluster's decisions to skip such requests. It treats
+// log entries as opaque. See docs/adr/0053-fatal-requests.md.
 package applyguard
 
 import (
@@ -22,34 +22,34 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// Reasons why a request cannot be skipped, or an entry cannot be applied.
+// Errors returned when a request cannot be skipped or an entry cannot be applied.
 var (
 	ErrApplied   = errors.New("has applied the request")
 	ErrNotPaused = errors.New("is not paused before the request")
 	ErrStopped   = errors.New("the node stopped while it was paused before a fatal request")
 )
 
-// Guard tracks the state machine of a running node. The position is written to a shared memory
-// mapping, which costs no system call and outlives a process that is killed.
+// Guard tracks the state machine's position in the log. The position is written to a shared memory
+// mapping, which needs no system call and survives a killed process.
 //
-// Admit, Executing, Executed and Reached are for the state machine's goroutine. The other methods
-// are safe for concurrent use.
+// Admit, Executing, Executed and Reached must be called on the state machine's goroutine. The other
+// methods are safe for concurrent use.
 type Guard struct {
 	dir     string
 	pause   time.Duration
 	mapping []byte
-	words   *[markerWords]atomic.Uint64 // the same memory
+	words   *[markerWords]atomic.Uint64 // aliases mapping
 	wake    chan struct{}               // signals that a pause may be over
 
 	mu       sync.Mutex
-	record   Record      // guarded by mu, like the following
-	admitted Request     // the entry that was admitted last, without a unit
+	record   Record      // guarded by mu, like the fields below
+	admitted Request     // last admitted entry, with unit 0
 	retry    *time.Timer // ends the pause; nil unless the state machine is paused
 	stopped  bool
 }
 
 // Open opens the record in a data directory, which the caller must have locked. pause is how long
-// the state machine waits for an operator before it tries a fatal request again.
+// the state machine waits for an operator before retrying a fatal request.
 func Open(dir string, pause time.Duration) (*Guard, error) {
 	record, err := Read(dir)
 	if err != nil {
@@ -98,8 +98,8 @@ func (g *Guard) storeRecord() {
 }
 
 // Admit is called before an entry is applied, and returns the units to skip. If the entry contains
-// a request on which the node has died twice, Admit calls fatal. If that returns true, Admit blocks
-// until the request is skipped, the pause is over, or Stop is called, which yields ErrStopped.
+// a request that has crashed the node twice, Admit calls fatal. If fatal returns true, Admit blocks
+// until the request is skipped, the pause expires, or Stop is called, which yields ErrStopped.
 func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([]int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -113,7 +113,7 @@ func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([
 		}
 		g.retry = nil
 		if g.stopped {
-			if !g.record.pinned { // a clean restart is how an operator asks for another attempt
+			if !g.record.pinned { // an operator requests a retry by restarting cleanly
 				g.words[wordCrashes].Store(min(g.record.Crashes, 1))
 			}
 			return nil, ErrStopped
@@ -124,7 +124,7 @@ func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([
 	return g.record.Skipped(term, index), nil
 }
 
-// waitLocked releases the lock until a wakeup or the end of the pause, and reports which occurred.
+// waitLocked releases the lock until it is woken or the pause expires, and reports which occurred.
 func (g *Guard) waitLocked() (expired bool) {
 	retry := g.retry.C
 	g.mu.Unlock()
@@ -143,7 +143,7 @@ func (g *Guard) advance(term, pos uint64) {
 	g.words[wordTerm].Store(term)
 }
 
-// Executing records that a unit of the admitted entry begins.
+// Executing records that a unit of the admitted entry is starting.
 func (g *Guard) Executing(unit int) { g.words[wordPos].Store(g.admitted.Pos | uint64(unit)<<1) }
 
 // Executed records that the unit has finished.
@@ -155,7 +155,7 @@ func (g *Guard) Reached(term, index uint64) { g.advance(term, index<<indexShift|
 // Sync makes the position durable.
 func (g *Guard) Sync() error { return durable.Sync(filepath.Join(g.dir, markerFile)) }
 
-// Paused returns the request before which the state machine is paused, if it is.
+// Paused returns the request before which the state machine is paused, if any.
 func (g *Guard) Paused() (r Request, paused bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -177,9 +177,9 @@ func (g *Guard) appliedLocked(r Request) bool {
 	return now.compare(r) > 0 || g.record.furthest.compare(r) > 0
 }
 
-// Prepare returns nil if this node agrees to skip r, or has skipped it. It agrees only if it has
-// never applied r and is paused before it; otherwise the error is ErrApplied or ErrNotPaused.
-// Agreeing restarts the pause. With pin the pause lasts, also across restarts, until r is skipped.
+// Prepare returns nil if this node agrees to skip r or has already skipped it. It agrees only if it
+// has never applied r and is paused before it; otherwise the error is ErrApplied or ErrNotPaused.
+// Agreeing restarts the pause. With pin, the pause lasts until r is skipped, even across restarts.
 func (g *Guard) Prepare(r Request, pin bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -201,8 +201,8 @@ func (g *Guard) Prepare(r Request, pin bool) error {
 }
 
 // Skip durably stores the decision to skip r and reports whether it was new. The error wraps
-// ErrApplied if this node has applied r: its state then differs from that of the cluster. While
-// the entry of r is being applied, the outcome is open and the error wraps ErrNotPaused.
+// ErrApplied if this node has applied r, in which case its state has diverged from the cluster's.
+// While r's entry is being applied, the outcome is undecided and the error wraps ErrNotPaused.
 func (g *Guard) Skip(r Request) (added bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -231,7 +231,7 @@ func (g *Guard) Skip(r Request) (added bool, err error) {
 
 const (
 	requestBytes = 16
-	maxAnnounced = 128 // decisions, so that they fit into a handshake
+	maxAnnounced = 128 // limits the decisions sent in a handshake
 )
 
 // Decisions encodes the latest decisions for other nodes, in at most 2 KiB.
@@ -253,7 +253,7 @@ func ParseDecisions(b []byte) (list []Request) {
 	return list
 }
 
-// Stop ends the current pause, and prevents any other.
+// Stop ends the current pause and prevents further ones.
 func (g *Guard) Stop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -261,5 +261,5 @@ func (g *Guard) Stop() {
 	wake.Notify(g.wake)
 }
 
-// Close releases the mapping. No method may be running or be called afterwards.
+// Close releases the mapping. No other method may be called concurrently or afterward.
 func (g *Guard) Close() error { return unix.Munmap(g.mapping) }

@@ -21,7 +21,7 @@ func request(t *testing.T, id string) applyguard.Request {
 	return r
 }
 
-// start opens the guard of a new process. The old one needs no cleanup, as after a kill.
+// start opens the guard of a new process without closing the previous one, as after a kill.
 func start(tb testing.TB, dir string) *applyguard.Guard {
 	tb.Helper()
 	g, err := applyguard.Open(dir, pause)
@@ -56,7 +56,7 @@ func admitInBackground(g *applyguard.Guard, r applyguard.Request) <-chan admissi
 	return done
 }
 
-// crash runs one process for each request, which dies while executing it.
+// crash simulates one process per request that crashes while executing it.
 func crash(t *testing.T, dir string, requests ...applyguard.Request) {
 	t.Helper()
 	for _, r := range requests {
@@ -68,8 +68,8 @@ func crash(t *testing.T, dir string, requests ...applyguard.Request) {
 	}
 }
 
-// Two kills during an innocent request only delay the node, and only once.
-func TestPauseEndsByItself(t *testing.T) {
+// Two kills during a harmless request only delay the node, and only once.
+func TestPauseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, r := t.TempDir(), request(t, "3-10-2")
 		crash(t, dir, request(t, "3-10-1"), r, r)
@@ -83,15 +83,15 @@ func TestPauseEndsByItself(t *testing.T) {
 	})
 }
 
-// A node agrees only while it is paused before that very request. Once pinned it does not execute
-// the request, whatever time passes and however it is restarted.
+// A node agrees to skip a request only while it is paused before it. Once pinned, it never executes
+// the request, regardless of elapsed time and restarts.
 func TestPinnedNodeWaitsForTheDecision(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, r := t.TempDir(), request(t, "3-10-2")
 		crash(t, dir, r, r)
 		g := start(t, dir)
 		if err := g.Prepare(r, true); !errors.Is(err, applyguard.ErrNotPaused) {
-			t.Fatalf("before the node has reached the request: %v", err)
+			t.Fatalf("before the node reached the request: %v", err)
 		}
 		done := admitInBackground(g, r)
 		if err := g.Prepare(request(t, "3-10-3"), true); !errors.Is(err, applyguard.ErrNotPaused) {
@@ -104,7 +104,7 @@ func TestPinnedNodeWaitsForTheDecision(t *testing.T) {
 		if a := <-done; !errors.Is(a.err, applyguard.ErrStopped) {
 			t.Fatalf("after Stop: %+v", a)
 		}
-		crash(t, dir, request(t, "3-9-0")) // on the way there
+		crash(t, dir, request(t, "3-9-0")) // crashes before reaching r
 
 		g = start(t, dir)
 		done = admitInBackground(g, r)
@@ -121,12 +121,12 @@ func TestPinnedNodeWaitsForTheDecision(t *testing.T) {
 		}
 		got := applyguard.ParseDecisions(g.Decisions())
 		if !slices.Equal(got, []applyguard.Request{r}) {
-			t.Errorf("the decisions are %v", got)
+			t.Errorf("decisions are %v", got)
 		}
 	})
 }
 
-// A node remembers that it has applied a request, even while it replays its log and crashes on it.
+// A node remembers that it applied a request, even if it crashes on it while replaying its log.
 func TestAppliedRequestIsNeverSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, r := t.TempDir(), request(t, "3-10-2")
@@ -150,7 +150,7 @@ func TestAppliedRequestIsNeverSkipped(t *testing.T) {
 	})
 }
 
-func TestMalformedRequestIDsAreRefused(t *testing.T) {
+func TestMalformedRequestIDsAreRejected(t *testing.T) {
 	for _, id := range []string{
 		"", "1", "1-2", "1-2-3-4", "1-0-0", "1-2-x", "1-2-32768", "1-281474976710657-0", "-1-2-3",
 	} {
@@ -160,7 +160,7 @@ func TestMalformedRequestIDsAreRefused(t *testing.T) {
 	}
 }
 
-// BenchmarkEntry is the overhead for an entry of ten requests.
+// BenchmarkEntry measures the overhead for an entry with ten requests.
 func BenchmarkEntry(b *testing.B) {
 	g, index := start(b, b.TempDir()), uint64(0)
 	for b.Loop() {

@@ -24,11 +24,12 @@ const (
 	skippedFormat = 1
 )
 
-// A position is the progress of the state machine in one word, so that one store updates it:
+// A position encodes the state machine's progress in one word, so that it is updated atomically:
 //
 //	log index (48 bits), unit (15 bits), 0 while the unit is executing or 1 once it has finished
 //
-// With all low bits set the whole entry has been applied. Entries have far fewer than 2^15 units.
+// If all low bits are set, the whole entry has been applied. Entries have far fewer than 2^15
+// units.
 const (
 	indexShift = 16
 	entryDone  = 1<<indexShift - 1
@@ -41,13 +42,13 @@ type Request struct {
 	Pos  uint64 `json:"position"`
 }
 
-// Index is the log index of the request's entry.
+// Index returns the log index of the request's entry.
 func (r Request) Index() uint64 { return r.Pos >> indexShift }
 
-// Unit is the number of the request within its entry, from 0.
+// Unit returns the zero-based position of the request within its entry.
 func (r Request) Unit() int { return int(r.Pos & entryDone >> 1) }
 
-// String is the form in which operators see the request: term-index-unit.
+// String returns the request ID shown to operators: term-index-unit.
 func (r Request) String() string { return fmt.Sprintf("%d-%d-%d", r.Term, r.Index(), r.Unit()) }
 
 // ParseRequest parses the result of Request.String.
@@ -72,11 +73,11 @@ func (r Request) compare(other Request) int {
 
 func (r Request) in(term, index uint64) bool { return r.Term == term && r.Index() == index }
 
-// The words of the marker file, in native byte order.
+// Layout of the marker file, in 64-bit words of native byte order.
 const (
-	wordTerm = iota // the position of the running process, or of the last one
+	wordTerm = iota // position of the running or most recent process
 	wordPos
-	wordFurthestTerm // the furthest position of all earlier processes
+	wordFurthestTerm // furthest position of all earlier processes
 	wordFurthestPos
 	wordSuspectTerm
 	wordSuspectPos
@@ -87,10 +88,10 @@ const (
 	markerBytes = 8 * markerWords
 )
 
-// Record is what the data directory of a node says about the requests that the node has executed.
+// Record is a node's persistent history of executed, fatal and skipped requests.
 type Record struct {
-	// Suspect is the request during which the process has died, Crashes times. Crashes is 0 if
-	// there is none, or if the node has since applied the request.
+	// Suspect is the request during which the process has crashed Crashes times. Crashes is 0 if
+	// there is no suspect or the node has since applied it.
 	Suspect Request
 	Crashes uint64
 
@@ -104,7 +105,7 @@ type skippedObject struct {
 	Skipped []Request `json:"skipped"`
 }
 
-// Read returns the record of a stopped node. It is empty if the directory has none.
+// Read returns the record of a stopped node, or an empty record if the directory has none.
 func Read(dir string) (*Record, error) {
 	var stored skippedObject
 	err := raftlog.ReadObject(filepath.Join(dir, skippedFile), skippedFormat, &stored)
@@ -128,7 +129,7 @@ func Read(dir string) (*Record, error) {
 	return r, nil
 }
 
-// addProcess accounts for a process that ended at the given position.
+// addProcess accounts for a process that exited at the given position.
 func (r *Record) addProcess(last Request) {
 	if last.compare(r.furthest) > 0 {
 		r.furthest = last
@@ -140,15 +141,15 @@ func (r *Record) addProcess(last Request) {
 	case !executing:
 	case last == r.Suspect:
 		r.Crashes++
-	case !r.Fatal(): // a kill on the way to a fatal request does not clear it
+	case !r.Fatal(): // a crash before reaching a fatal request does not clear it
 		r.Suspect, r.Crashes = last, 1
 	}
 }
 
-// Fatal reports whether the node has died at least twice on Suspect.
+// Fatal reports whether the node has crashed at least twice on Suspect.
 func (r *Record) Fatal() bool { return r.Crashes >= 2 }
 
-// Blocked is the index of the entry on which the node has died without ever getting past it, or 0.
+// Blocked returns the index of an entry that crashed the node and that it never got past, or 0.
 func (r *Record) Blocked() uint64 {
 	if r.furthest.compare(r.Suspect) > 0 {
 		return 0

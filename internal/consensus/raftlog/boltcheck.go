@@ -14,15 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// checkBolt refuses a damaged bolt file before bolt opens it, for two reasons. A file has two
-// headers, written in turn. If the newer one is damaged bolt silently uses the older one, and so
-// forgets the last vote or the last entries. Other damage makes bolt panic in a goroutine of its
-// own, which ends the process. A header is smaller than a sector, so a crash leaves none half
-// written.
+// checkBolt validates a bbolt file before bbolt opens it, for two reasons. First, a file has two
+// meta pages that are written alternately; if the newer one is corrupt, bbolt silently falls back
+// to the older one and loses the last commit. Second, other corruption makes bbolt panic in a
+// background goroutine, which kills the process. A meta page's contents fit in one sector, so a
+// crash cannot tear them.
 func checkBolt(path string) (err error) {
-	f, err := os.Open(path) //nolint:gosec // in our own directory
+	f, err := os.Open(path) //nolint:gosec // in the data directory
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // bolt makes it
+		return nil // bbolt will create it
 	}
 	if err != nil {
 		return err
@@ -43,8 +43,8 @@ func checkBolt(path string) (err error) {
 	return nil
 }
 
-// The layout of bolt's files: each page begins with a header. In the first two pages a boltMeta
-// follows, in the others a table of elements.
+// bbolt's file layout. Every page starts with a header, followed by a boltMeta in the first two
+// pages and by an element table in the others.
 const (
 	boltMagic      = 0xED0CDAED
 	boltPageHead   = 16
@@ -54,29 +54,29 @@ const (
 	boltBucketHead = 16
 )
 
-// boltBuckets are the names of all buckets that the stores make. A store would replace a missing
-// one by an empty one.
+// boltBuckets lists every bucket that the stores create. Names are checked because a store would
+// silently replace a missing bucket with an empty one.
 var boltBuckets = []string{"conf", "logs", metadb.MetaBucket, metadb.StableBucket}
 
-// boltMeta is a header of a file.
+// boltMeta is the content of a meta page.
 type boltMeta struct {
 	Magic, Version, PageSize, Flags uint32
 	Root, Sequence, Freelist, Pages uint64
 	Transaction, Sum                uint64
 }
 
-// boltPages are the pages that belong to one header.
+// boltPages walks the page tree of one meta page.
 type boltPages struct {
 	data []byte
 	size int
-	end  uint64          // the first page that is not used
-	seen map[uint64]bool // a page has one place in the tree
-	last []byte          // key in the bucket
+	end  uint64          // first unused page
+	seen map[uint64]bool // each page may appear only once in the tree
+	last []byte          // previous key in the current bucket
 }
 
-var errPage = fmt.Errorf("%w: a page has changed", ErrDamaged)
+var errPage = fmt.Errorf("%w: invalid bbolt page", ErrDamaged)
 
-// checkPages checks both headers, and the tree of the newer one.
+// checkPages checks both meta pages and the tree of the newer one.
 func checkPages(data []byte) error {
 	newest, err := readMeta(data)
 	if err != nil {
@@ -100,14 +100,14 @@ func readMeta(page []byte) (m boltMeta, err error) {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	sum := fnv.New64a()
-	_, _ = sum.Write(text[:n-8]) // it has no errors
+	_, _ = sum.Write(text[:n-8]) // never fails
 	if m.Magic != boltMagic || m.Sum != sum.Sum64() {
-		return m, fmt.Errorf("%w: the checksum of a header does not match", ErrDamaged)
+		return m, fmt.Errorf("%w: bbolt meta page checksum mismatch", ErrDamaged)
 	}
 	return m, nil
 }
 
-// visit checks a page and those below it. It panics if something is out of range, see guarded.
+// visit checks a page and its descendants. It panics on out-of-range offsets; see recoverCorrupt.
 func (p *boltPages) visit(id uint64) error {
 	if id < 2 || id >= p.end || p.seen[id] {
 		return errPage
@@ -121,8 +121,8 @@ func (p *boltPages) visit(id uint64) error {
 	return p.elements(page[:(more+1)*p.size])
 }
 
-// elements checks the contents of a page, or of a small bucket within one: the keys are in order,
-// and each is followed by its value and then by the next key.
+// elements checks a page or inline bucket: keys must be sorted, and keys and values must be
+// contiguous.
 func (p *boltPages) elements(page []byte) error {
 	kind, count := binary.NativeEndian.Uint16(page[8:]), int(binary.NativeEndian.Uint16(page[10:]))
 	if kind != boltBranch && kind != boltLeaf {

@@ -6,13 +6,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// cache keeps the newest entries in memory, so that nothing is read from disk for followers that
-// keep up. Both the number of entries and their bytes are limited.
+// cache holds the newest entries in memory, so that replicating to up-to-date followers needs no
+// disk reads. It is limited by both entry count and bytes.
 type cache struct {
 	mu       sync.RWMutex
-	slots    []*raft.Log // by index modulo length
-	oldest   uint64      // the lowest index that may be in a slot
-	next     uint64      // the index after the newest, 0 while empty
+	slots    []*raft.Log // indexed by log index modulo length
+	oldest   uint64      // lowest index that may be cached
+	next     uint64      // index after the newest entry; 0 if empty
 	bytes    int64
 	maxBytes int64
 }
@@ -28,7 +28,7 @@ func newCache(entries int, maxBytes int64) *cache {
 
 func (c *cache) slot(index uint64) **raft.Log { return &c.slots[index%uint64(len(c.slots))] }
 
-// get copies the entry at index into into, if it is here.
+// get copies the entry at index to into and reports whether it was cached.
 func (c *cache) get(index uint64, into *raft.Log) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -40,7 +40,7 @@ func (c *cache) get(index uint64, into *raft.Log) bool {
 	return true
 }
 
-// add takes entries that are in the log. They must not be changed afterwards.
+// add caches entries, which must not be modified afterward.
 func (c *cache) add(entries []*raft.Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,7 +54,7 @@ func (c *cache) add(entries []*raft.Log) {
 			c.evict()
 		}
 		if c.oldest == c.next {
-			continue // bigger than everything that may be kept
+			continue // the entry alone exceeds maxBytes
 		}
 		*c.slot(e.Index) = e
 		c.bytes += int64(len(e.Data))

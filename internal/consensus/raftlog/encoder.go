@@ -9,21 +9,21 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// encoder encodes entries for the write-ahead log. raft-wal v0.4.2 would encode each one into new
-// memory, which is garbage a moment later: as much as all the data. So raft-wal gets the numbers of the
-// entries only, and the newest segment gets the whole ones from memory that is used again. It is for
-// one append at a time.
+// encoder encodes WAL entries into a reusable buffer. raft-wal v0.4.2 would allocate a buffer per
+// entry, creating as much garbage as there is data. To avoid that, raft-wal is given stubs that
+// hold only the index, and the tail segment substitutes the real encodings. An encoder supports one
+// append at a time.
 type encoder struct {
 	codec wal.BinaryCodec
-	whole []*raft.Log // of the append under way
-	bare  []*raft.Log // with their numbers
+	whole []*raft.Log // entries of the append in progress
+	bare  []*raft.Log // index-only placeholders
 	buf   bytes.Buffer
 }
 
-// maxHead is more than an encoded entry takes beside its data and extensions.
+// maxEntryOverhead is an upper bound on an entry's encoded size excluding data and extensions.
 const maxHead = 64
 
-// take keeps entries for the append that follows, and returns what raft-wal gets instead.
+// stage saves entries for the next append and returns the stubs to pass to raft-wal.
 func (e *encoder) take(entries []*raft.Log) []*raft.Log {
 	e.whole = entries
 	for len(e.bare) < len(entries) {
@@ -35,10 +35,10 @@ func (e *encoder) take(entries []*raft.Log) []*raft.Log {
 	return e.bare[:len(entries)]
 }
 
-// encode fills in the entries that were taken. They stay valid until done.
+// encode replaces the data in list with the staged entries. It stays valid until done is called.
 func (e *encoder) encode(list []types.LogEntry) error {
-	if len(list) != len(e.whole) { // bare entries must never be written
-		return fmt.Errorf("raft-wal appends %d entries instead of %d", len(list), len(e.whole))
+	if len(list) != len(e.whole) { // stubs must never reach the disk
+		return fmt.Errorf("raft-wal appended %d entries, want %d", len(list), len(e.whole))
 	}
 	size := 0
 	for _, x := range e.whole {
@@ -55,21 +55,21 @@ func (e *encoder) encode(list []types.LogEntry) error {
 	return nil
 }
 
-// done forgets the entries.
+// done releases the staged entries.
 func (e *encoder) done() {
 	e.whole = nil
 	if e.buf.Reset(); e.buf.Cap() > keptBuffer {
-		*e = encoder{} // many small entries make bare large, too
+		*e = encoder{} // also drops stubs, which many small entries make large
 	}
 }
 
-// tail is the newest segment.
+// tail is the segment being appended to.
 type tail struct {
 	types.SegmentWriter
 	entries *encoder
 }
 
-// Append writes the entries that the encoder has taken. list has their numbers.
+// Append writes the staged entries in place of the stubs in list.
 func (t tail) Append(list []types.LogEntry) error {
 	if err := t.entries.encode(list); err != nil {
 		return err

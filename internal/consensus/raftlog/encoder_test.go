@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Every part of every entry is read as it was appended, while segments are filled, cut off at both ends
-// and opened again, and although appends of all sizes use the same memory.
-func TestAppendsDoNotMix(t *testing.T) {
+// Entries of all sizes are read back intact across segment rotation, truncation at both ends and
+// reopening, although all appends share one buffer.
+func TestEncoderBufferReuseIsSafe(t *testing.T) {
 	const small = 64 << 10
 	dir := t.TempDir()
 	open := func() Store {
@@ -61,7 +61,7 @@ func TestAppendsDoNotMix(t *testing.T) {
 			e := want[i]
 			if got.Index != i || got.Term != e.Term || got.Type != e.Type || !got.AppendedAt.Equal(e.AppendedAt) ||
 				!bytes.Equal(got.Data, e.Data) || !bytes.Equal(got.Extensions, e.Extensions) {
-				t.Fatalf("entry %d is another one", i)
+				t.Fatalf("entry %d differs from what was appended", i)
 			}
 		}
 	}

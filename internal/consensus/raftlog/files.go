@@ -7,26 +7,26 @@ import (
 	"path/filepath"
 )
 
-// Names in raft's directory. Another kind of store for the log may have other names.
+// File names in the Raft directory. Other log store kinds may use other names.
 const (
 	stableFile  = "stable.db"
-	snapshotDir = "snapshots" // raft's name
+	snapshotDir = "snapshots" // chosen by hashicorp/raft
 	boltFile    = "log.db"
 	walDir      = "wal"
-	keyFile     = "key.json" // only if the files are encrypted
+	keyFile     = "key.json" // exists only with encryption at rest
 
 	unfinishedSuffix = ".tmp"
 )
 
-// leftovers match what a killed process can leave and nobody reads any more, beside unfinished
-// snapshots. Package walfs removes the segment that was being prepared.
+// leftovers matches the temporary files that a killed process can leave behind, other than
+// unfinished snapshots. Package walfs removes its own preallocated segment.
 var leftovers = []string{
-	"*" + unfinishedSuffix, // bolt's file and the stable file
+	"*" + unfinishedSuffix, // the bbolt and stable files
 	snapshotDir + "/*/*" + unfinishedSuffix,
 	walDir + "/" + copyDir,
 }
 
-// Clean removes what a killed process has left in raft's directory.
+// Clean removes the temporary files that a killed process left in the Raft directory.
 func Clean(dir string) error {
 	errs := []error{removeUnfinished(filepath.Join(dir, snapshotDir), nil, os.RemoveAll)}
 	for _, pattern := range leftovers {
@@ -39,8 +39,8 @@ func Clean(dir string) error {
 	return errors.Join(errs...)
 }
 
-// Found reports which files there are in raft's directory: those with the term and vote, and those
-// with the log, of whichever kind.
+// DetectFiles reports whether the Raft directory contains a stable store (term and vote) and a log
+// of any kind.
 func Found(dir string) (vote, log bool, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -48,7 +48,7 @@ func Found(dir string) (vote, log bool, err error) {
 		case stableFile:
 			vote = true
 		case snapshotDir, keyFile:
-		default: // an empty directory is where a log was
+		default: // an empty directory does not count as a log
 			log = log || !e.IsDir() || !isEmpty(filepath.Join(dir, e.Name()))
 		}
 	}

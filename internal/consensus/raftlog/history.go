@@ -17,19 +17,19 @@ import (
 	"github.com/holdfast/holdfast/internal/security/seal"
 )
 
-// History is what raft's directory of a node that does not run holds: snapshots, and the log. The
-// stores write to their directory when they are opened. So they get another one, with links to the
-// files that they only read and a copy of the last segment. The node's directory stays as it is.
-// History is for one goroutine.
+// History gives read-only access to the snapshots and log of a stopped node. Because the stores
+// write to their directory when opened, it opens them in a temporary directory with symlinks to the
+// immutable files and a copy of the tail segment, leaving the node's directory untouched. It is not
+// safe for concurrent use.
 type History struct {
 	snapshots   *Snapshots
 	log         Store
-	first, last uint64 // of the entries that lead to the newest state; see span
-	links       string // the other directory
+	first, last uint64 // range of usable entries; see findRange
+	links       string // the temporary directory
 }
 
-// OpenHistory opens the files in raft's directory. kind is that of the log. master is the
-// operator's key, nil for plain text. Close must be called in the end.
+// OpenHistory opens the Raft directory dir, whose log has the given kind. master is the master key,
+// or nil for plaintext. The caller must call Close.
 func OpenHistory(kind, dir string, master *seal.Key, log hclog.Logger) (*History, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -48,7 +48,7 @@ func OpenHistory(kind, dir string, master *seal.Key, log hclog.Logger) (*History
 
 func (h *History) open(kind, dir string, master *seal.Key, log hclog.Logger) error {
 	if _, found, err := Found(dir); err != nil || !found {
-		return errors.Join(err, fmt.Errorf("%s holds no log", dir))
+		return errors.Join(err, fmt.Errorf("%s contains no Raft log", dir))
 	}
 	if err := h.link(dir); err != nil {
 		return err
@@ -68,8 +68,9 @@ func (h *History) open(kind, dir string, master *seal.Key, log hclog.Logger) err
 	return h.span()
 }
 
-// span finds out which entries lead to the newest state. These are none if the node was stopped while it
-// installed a snapshot of its leader: then the log ends before the snapshot, or is another one.
+// findRange determines which entries lead to the newest state. There are none if the node stopped
+// while installing a snapshot from the leader, because the log then ends before the snapshot or
+// conflicts with it.
 func (h *History) span() error {
 	list, err := h.snapshots.List()
 	if err != nil {
@@ -86,7 +87,7 @@ func (h *History) span() error {
 	if leads && h.first <= newest.Index {
 		var e raft.Log
 		if err := h.log.GetLog(newest.Index, &e); err != nil {
-			return fmt.Errorf("read entry %d of the log: %w", newest.Index, err)
+			return fmt.Errorf("read log entry %d: %w", newest.Index, err)
 		}
 		leads = e.Term == newest.Term
 	}
@@ -96,7 +97,7 @@ func (h *History) span() error {
 	return nil
 }
 
-// link links to the key and the snapshots.
+// link creates symlinks to the key file and the snapshots.
 func (h *History) link(dir string) error {
 	if _, err := os.Lstat(filepath.Join(dir, keyFile)); err == nil {
 		if err := os.Symlink(filepath.Join(dir, keyFile), filepath.Join(h.links, keyFile)); err != nil {
@@ -140,8 +141,8 @@ func (h *History) openLog(kind, dir string, log hclog.Logger) (Store, error) {
 	return openWAL(to, copyBytes, log)
 }
 
-// linkSegments copies the list of segments and the last one, to which a store may write, and links
-// to the others.
+// linkSegments copies the segment list and the tail segment, which a store may modify, and symlinks
+// the sealed segments.
 func linkSegments(from, to string) error {
 	err := errors.Join(os.Mkdir(to, 0o700), copyFile(filepath.Join(to, metadb.FileName), filepath.Join(from, metadb.FileName)))
 	if err != nil {
@@ -167,40 +168,39 @@ func linkSegments(from, to string) error {
 }
 
 func copyFile(to, from string) error {
-	text, err := os.ReadFile(from) //nolint:gosec // a node's file of some MiB
+	text, err := os.ReadFile(from) //nolint:gosec // a file of a few MiB in the data directory
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(to, text, 0o600) //nolint:gosec // the directory of links is ours
+	return os.WriteFile(to, text, 0o600) //nolint:gosec // in the private temporary directory
 }
 
-// Snapshots are the snapshots, to be listed and opened.
+// Snapshots returns the snapshot store, for listing and opening snapshots.
 func (h *History) Snapshots() *Snapshots { return h.snapshots }
 
-// First is the index of the first entry from which on the log has all that lead to the newest state. It
-// is 0 if there are neither entries nor snapshots.
+// First returns the first index of the contiguous entries that lead to the newest state, or 0 if
+// there are neither entries nor snapshots.
 func (h *History) First() uint64 { return h.first }
 
-// Last is the index of the last entry of the log, 0 if the log is empty.
+// Last returns the index of the last log entry, or 0 if the log is empty.
 func (h *History) Last() (uint64, error) { return h.log.LastIndex() }
 
-// Entry reads an entry. One that the log does not have is raft.ErrLogNotFound.
+// Entry reads an entry. It returns raft.ErrLogNotFound if the log does not contain it.
 func (h *History) Entry(index uint64, into *raft.Log) error { return entryOf(h.log, index, into) }
 
-// entryOf reads an entry from a disk.
+// readEntry reads an entry from a store and normalizes not-found errors.
 func entryOf(disk Store, index uint64, into *raft.Log) error {
 	err := disk.GetLog(index, into)
 	if isNotFound(err) {
 		return raft.ErrLogNotFound
 	}
 	if err != nil {
-		return fmt.Errorf("read entry %d of the log: %w", index, err)
+		return fmt.Errorf("read log entry %d: %w", index, err)
 	}
 	return nil
 }
 
-// Each calls fn with the entries of the log from index first on, in order. It stops at the first
-// error and returns it.
+// Each calls fn for each entry from index first on, in order, and stops at the first error.
 func (h *History) Each(first uint64, fn func(e *raft.Log) error) error {
 	for i := first; i <= h.last; i++ {
 		e := new(raft.Log)
@@ -214,7 +214,7 @@ func (h *History) Each(first uint64, fn func(e *raft.Log) error) error {
 	return nil
 }
 
-// Close closes the files and removes the links.
+// Close closes the stores and removes the temporary directory.
 func (h *History) Close() error {
 	var err error
 	if h.log != nil {

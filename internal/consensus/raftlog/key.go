@@ -10,38 +10,36 @@ import (
 	"github.com/holdfast/holdfast/internal/security/seal"
 )
 
-// The files in raft's directory are encrypted with a key of their own. It is stored beside them,
-// encrypted with the master key, which the operator keeps elsewhere. So another master key needs
-// one small write. See docs/adr/0033-encryption.md.
+// The files in the Raft directory are encrypted with a data key. It is stored alongside them,
+// wrapped with the master key, which the operator keeps elsewhere. Rotating the master key
+// therefore takes one small write. See docs/adr/0033-encryption.md.
 
-// What the key of the files is used for.
+// Labels for deriving subkeys from the data key.
 const (
 	forEntries   = "entries"
 	forSnapshots = "snapshots"
 	forVotes     = "votes"
 )
 
-// keyFormat is the format of keyFile.
+// keyFormat is the format version of keyFile.
 const keyFormat = 1
 
-// wrapped is what keyFile holds.
+// wrappedKey is the content of keyFile.
 type wrapped struct {
 	Format int    `json:"format"`
-	Key    []byte `json:"key"` // encrypted with the master key
+	Key    []byte `json:"key"` // the data key, encrypted with the master key
 }
 
-// errOtherKey says that the master key is not the right one.
-var errOtherKey = errors.New("the files were encrypted with another key: set encryption-key-file to that one")
+var errOtherKey = errors.New("the data files were encrypted with a different key: set encryption-key-file to that key")
 
-// ErrNoKey says that the files are encrypted and no master key was given.
-var ErrNoKey = errors.New("the files are encrypted, and no key is given: set encryption-key-file")
+// ErrNoKey means that the files are encrypted but no master key was provided.
+var ErrNoKey = errors.New("the data files are encrypted but no key is configured: set encryption-key-file")
 
-// errPlain says that a master key was given and the files are not encrypted.
-var errPlain = errors.New(`the files are not encrypted, but encryption-key-file is set: stop the node and run "holdfast rekey"`)
+var errPlain = errors.New(`the data files are not encrypted but encryption-key-file is set: stop the node and run "holdfast rekey"`)
 
-// OpenKey returns the key of the files in raft's directory, nil if they are in plain text. master
-// is the operator's key, nil for none. If there are no files yet and master is given, OpenKey draws
-// the key and stores it. Otherwise it changes nothing.
+// OpenKey returns the data key of the Raft directory, or nil if the files are plaintext. master is
+// the master key, or nil for none. If the directory has no files yet and master is set, OpenKey
+// generates and stores a data key; otherwise it writes nothing.
 func OpenKey(dir string, master *seal.Key) (*seal.Key, error) {
 	key, err := StoredKey(dir, master)
 	if key != nil || master == nil || err != nil {
@@ -51,7 +49,7 @@ func OpenKey(dir string, master *seal.Key) (*seal.Key, error) {
 	return key, writeKey(dir, master, key)
 }
 
-// StoredKey is OpenKey without changes to the directory: it returns nil if there are no files yet.
+// StoredKey is like OpenKey but never writes. It returns nil if there are no files yet.
 func StoredKey(dir string, master *seal.Key) (*seal.Key, error) {
 	w, err := readKey(dir)
 	switch {
@@ -62,7 +60,7 @@ func StoredKey(dir string, master *seal.Key) (*seal.Key, error) {
 	case w != nil:
 		return w.open(dir, master)
 	case master == nil:
-		return nil, nil //nolint:nilnil // plain text has no key
+		return nil, nil //nolint:nilnil // plaintext has no key
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -76,13 +74,13 @@ func StoredKey(dir string, master *seal.Key) (*seal.Key, error) {
 	return nil, nil //nolint:nilnil // no key has been generated yet
 }
 
-// readKey reads the encrypted key, nil if there is none.
+// readKey reads the wrapped key, or returns nil if there is none.
 func readKey(dir string) (*wrapped, error) {
 	w := new(wrapped)
 	err := ReadObject(filepath.Join(dir, keyFile), keyFormat, w)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, nil //nolint:nilnil // see above
+		return nil, nil //nolint:nilnil // no key file
 	case err != nil:
 		return nil, err
 	}
@@ -97,7 +95,7 @@ func (w *wrapped) open(dir string, master *seal.Key) (*seal.Key, error) {
 	return key, nil
 }
 
-// writeKey stores a key, encrypted with the master key.
+// writeKey stores key, wrapped with the master key.
 func writeKey(dir string, master, key *seal.Key) error {
 	return WriteObject(filepath.Join(dir, keyFile), wrapped{keyFormat, master.Wrap(key, []byte(keyFile))})
 }

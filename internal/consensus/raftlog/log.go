@@ -1,6 +1,6 @@
-// Package raftlog keeps what raft stores on disk: the log, the term and the vote, and snapshots.
-// Everything in the files has a checksum, and after the first error nothing more is written. The
-// package does not know other nodes, nor what log entries mean.
+// Package raftlog implements Raft's persistent storage: the log, the term and vote, and snapshots.
+// All data is checksummed, and nothing is written after the first I/O error. The package treats log
+// entries as opaque and does not communicate with other nodes.
 package raftlog
 
 import (
@@ -18,66 +18,69 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// entryOverhead is how much larger than a command an entry may be, so that raft's own entries,
-// such as configurations, fit as well.
+// entryOverhead is how far an entry may exceed Config.MaxBytes, so that Raft's own entries, such as
+// configurations, always fit.
 const entryOverhead = 64 << 10
 
-// Config is how a Log works. Callbacks may be nil, except Fail, and are called by raft's
-// goroutines.
+// Config configures a Log. The callbacks run on Raft's goroutines; all but Fail may be nil.
 type Config struct {
-	MaxBytes  int64         // largest command
-	SlowAfter time.Duration // an append that takes longer is slow
+	MaxBytes  int64         // maximum command size
+	SlowAfter time.Duration // latency above which an append counts as slow
 	Clock     clock.Clock
 
-	Fail          func(error)            // stops the node; called at most a few times
-	Check         func(cmd []byte) error // why this release cannot apply a command
-	Appended      func(took time.Duration)
-	Slow          func(took time.Duration)                 // more than one append in a thousand is slow
-	Configuration func(index uint64, c raft.Configuration) // raft is about to use it
-	Cut           func(first uint64)                       // the log is about to end before first
-	// Oldest is the first entry that is to be kept on disk even if raft needs it no more; see past.go.
-	// Nil keeps no such entries.
+	Fail     func(error)            // stops the node; may be called a few times
+	Check    func(cmd []byte) error // returns an error if this release cannot apply cmd
+	Appended func(took time.Duration)
+	// Called if more than one append in a thousand is slow.
+	Slow func(took time.Duration)
+	// Called before Raft adopts a configuration.
+	Configuration func(index uint64, c raft.Configuration)
+	// Called before the entries from first on are removed.
+	Cut func(first uint64)
+	// Oldest returns the first entry to retain on disk even if Raft no longer needs it; see
+	// retention.go. If it is nil, no extra entries are retained.
 	Oldest func() uint64
-	// AtOnce is how many old entries are removed at a time, 0 for all. Appends wait meanwhile.
+	// TrimBatch is the number of old entries removed at a time, or 0 for all. Appends are blocked
+	// during each batch.
 	AtOnce uint64
 
-	// A leader that cannot commit anything alone sends entries before they are on its own disk.
-	// Without these callbacks every append waits for the disk.
-	Leads       func() bool // this node is raft's leader
-	NeedsOthers func() bool // every majority has another node in it
+	// A leader that cannot commit alone replicates entries before they reach its own disk. Without
+	// these callbacks, every append waits for the disk.
+	Leads       func() bool // reports whether this node is the Raft leader
+	NeedsOthers func() bool // reports whether every quorum includes another node
 }
 
-// Log is raft's log. It measures appends, keeps recent entries in memory, and writes behind raft
-// where that is safe (see writebehind.go). At the first error it stops the node: after a failed
-// fsync nobody knows what the disk holds. It is safe for concurrent use.
+// Log implements raft.LogStore. It measures appends, caches recent entries and writes behind where
+// that is safe (see writebehind.go). The first error stops the node, because the disk's contents
+// are unknown after a failed fsync. It is safe for concurrent use.
 type Log struct {
 	cfg    Config
 	disk   Store
 	cache  *cache
 	behind writeBehind
-	hidden atomic.Uint64 // the last entry that raft needs no more, 0 if that is not known
+	hidden atomic.Uint64 // last entry that Raft no longer needs; 0 if unknown
 
-	started atomic.Bool  // raft's goroutines have started, or are about to
-	failed  atomic.Bool  // an operation has failed; nothing is written any more
-	since   atomic.Int64 // clock.Boot at the start of the append under way; 0 if there is none
-	size    atomic.Int64 // bytes of commands in the last append that was begun
+	started atomic.Bool  // Raft's goroutines may be running
+	failed  atomic.Bool  // an operation failed; no further writes are allowed
+	since   atomic.Int64 // clock.Boot when the append in progress started; 0 if none
+	size    atomic.Int64 // command bytes in the most recent append
 
 	mu struct {
 		sync.Mutex
 		Stats
 		recent   latencies
-		lastSlow uint64 // Appends at the last slow one
+		lastSlow uint64 // value of Appends at the last slow append
 	}
 }
 
-// Stats are about appends to the log.
+// Stats holds statistics about log appends.
 type Stats struct {
 	Appends, Entries uint64
-	Bytes            uint64 // of commands
+	Bytes            uint64 // command bytes appended
 	Slow             uint64 // appends that took longer than Config.SlowAfter
 	Time             time.Duration
-	Outstanding      time.Duration // for how long an append has been under way, 0 if there is none
-	SinceSnapshot    int64         // bytes of commands
+	Outstanding      time.Duration // age of the append in progress; 0 if none
+	SinceSnapshot    int64         // command bytes not covered by a snapshot
 }
 
 var (
@@ -85,23 +88,23 @@ var (
 	_ raft.MonotonicLogStore = (*Log)(nil)
 )
 
-// New is the log in a store, which it owns from then on.
+// New returns a Log backed by disk, and takes ownership of it.
 func New(disk Store, cfg Config) *Log {
 	return &Log{cfg: cfg, disk: disk, cache: newCache(cacheEntries, cacheBytes)}
 }
 
-// Close closes the files. Nothing may be under way.
+// Close closes the store. No other call may be in progress.
 func (l *Log) Close() error { return l.disk.Close() }
 
-// Start says that raft's goroutines may call from now on. A failure then ends the goroutine that
-// sees it, because raft would panic.
+// Start signals that Raft's goroutines may now call the log. From then on a failed read exits the
+// calling goroutine, because Raft would panic on the error.
 func (l *Log) Start() { l.started.Store(true) }
 
-// IsMonotonic reports to raft that the log has no gaps: before a leader's snapshot is installed, all
-// entries are removed.
+// IsMonotonic tells Raft that the log cannot have gaps, so that it removes all entries when it
+// installs a snapshot.
 func (l *Log) IsMonotonic() bool { return true }
 
-// FirstIndex returns the index of the first entry for raft, 0 for none.
+// FirstIndex returns the first index visible to Raft, or 0 if the log is empty.
 func (l *Log) FirstIndex() (uint64, error) {
 	first, err := l.disk.FirstIndex()
 	if first > 0 {
@@ -110,7 +113,7 @@ func (l *Log) FirstIndex() (uint64, error) {
 	return first, err
 }
 
-// LastIndex returns the index of the last entry, 0 for none.
+// LastIndex returns the index of the last entry, or 0 if the log is empty.
 func (l *Log) LastIndex() (uint64, error) {
 	if err := l.Await(math.MaxUint64); err != nil {
 		return 0, err
@@ -118,17 +121,17 @@ func (l *Log) LastIndex() (uint64, error) {
 	return l.disk.LastIndex()
 }
 
-// GetLog reads an entry. A damaged one stops the node.
+// GetLog reads an entry. A corrupt entry stops the node.
 func (l *Log) GetLog(index uint64, into *raft.Log) error {
 	if index <= l.hidden.Load() {
 		if l.started.Load() {
-			return raft.ErrLogNotFound // raft compares
+			return raft.ErrLogNotFound // Raft compares errors with ==
 		}
-		// Raft begins with an older snapshot than expected, because newer ones are damaged.
+		// Raft is starting from an older snapshot than expected, because newer ones are corrupt.
 		l.hidden.Store(index - 1)
 	}
-	// Only a leader may read what is not on disk yet: a follower acknowledges an entry that it
-	// finds here.
+	// Only a leader may read entries that are not yet on disk, because a follower acknowledges any
+	// entry that it finds in its log.
 	var err error
 	if l.behind.first.Load() != 0 && !l.cfg.Leads() {
 		err = l.Await(index)
@@ -141,12 +144,12 @@ func (l *Log) GetLog(index uint64, into *raft.Log) error {
 		err = l.read(index, into)
 	}
 	if isNotFound(err) && !l.needed(index) {
-		return raft.ErrLogNotFound // raft compares
+		return raft.ErrLogNotFound // Raft compares errors with ==
 	}
 	if err != nil {
-		err = l.fail(fmt.Errorf("read entry %d of the log: %w", index, err))
+		err = l.fail(fmt.Errorf("read log entry %d: %w", index, err))
 		if l.started.Load() {
-			runtime.Goexit() // the deferred calls, ours and raft's, are run
+			runtime.Goexit() // runs the deferred calls, including Raft's
 		}
 		return err
 	}
@@ -156,18 +159,19 @@ func (l *Log) GetLog(index uint64, into *raft.Log) error {
 	return l.replay(into)
 }
 
-// needed reports whether an entry must be there. While raft starts, nothing is cut off the log.
+// mustExist reports whether a missing entry indicates corruption. That is certain only during
+// startup, when the log is not being truncated.
 func (l *Log) needed(index uint64) bool {
 	first, err := l.disk.FirstIndex()
 	last, bad := l.disk.LastIndex()
 	return err == nil && bad == nil && first <= index && index <= last && !l.started.Load()
 }
 
-// replay looks at an entry behind the last snapshot, which raft reads when it starts.
+// replay checks and accounts for an entry after the last snapshot, which Raft reads at startup.
 func (l *Log) replay(e *raft.Log) error {
 	if e.Type == raft.LogCommand && l.cfg.Check != nil {
 		if err := l.cfg.Check(e.Data); err != nil {
-			return l.fail(fmt.Errorf("entry %d of the log: %w", e.Index, err))
+			return l.fail(fmt.Errorf("log entry %d: %w", e.Index, err))
 		}
 	}
 	l.configured(e)
@@ -183,8 +187,8 @@ func (l *Log) configured(e *raft.Log) {
 	}
 }
 
-// read reads an entry from the disk, once it is there. If it is cut off the log meanwhile it is
-// not found: raft-wal v0.4.2 can close its file during the read.
+// read waits for an entry to reach the disk and reads it. If the entry is truncated concurrently it
+// is reported as not found, because raft-wal v0.4.2 may close its file during the read.
 func (l *Log) read(index uint64, into *raft.Log) error {
 	if err := l.Await(index); err != nil {
 		return err
@@ -202,19 +206,19 @@ func (l *Log) read(index uint64, into *raft.Log) error {
 // StoreLog appends one entry.
 func (l *Log) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs appends entries. It returns when they are on disk, or earlier if this node leads (see
-// writebehind.go). There is no time limit: an append that is carried out after it was given up
-// would spoil the log.
+// StoreLogs appends entries. It returns once they are on disk, or earlier on a leader (see
+// writebehind.go). There is no timeout, because an abandoned append that completed later would
+// corrupt the log.
 func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if l.failed.Load() {
 		return errBroken
 	}
 	for _, e := range entries {
 		if err := checkSigned(e); err != nil { // it was intact when it arrived
-			return l.fail(fmt.Errorf("append entry %d to the log: %w", e.Index, err))
+			return l.fail(fmt.Errorf("append log entry %d: %w", e.Index, err))
 		}
 		if n := int64(len(e.Data)); n > l.cfg.MaxBytes+entryOverhead {
-			return l.fail(fmt.Errorf("entry %d has %d bytes; %d can be read again", e.Index, n, l.cfg.MaxBytes))
+			return l.fail(fmt.Errorf("log entry %d has %d bytes, exceeding the limit of %d", e.Index, n, l.cfg.MaxBytes))
 		}
 		l.configured(e)
 	}
@@ -233,13 +237,13 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if err := l.write(entries, size); err != nil {
 		return err
 	}
-	if !ahead { // adding them twice would empty the cache first
+	if !ahead { // adding them twice would flush the cache
 		l.cache.add(entries)
 	}
 	return nil
 }
 
-// write appends entries with size bytes of commands to the log on disk.
+// write appends entries, holding size bytes of commands, to the store.
 func (l *Log) write(entries []*raft.Log, size int64) error {
 	if l.failed.Load() {
 		return errBroken
@@ -262,8 +266,8 @@ func (l *Log) write(entries []*raft.Log, size int64) error {
 	return nil
 }
 
-// count records an append. It reports whether this one was slow and another one of the last
-// thousand was.
+// record updates the statistics for an append. It reports whether the append was slow and was not
+// the only slow one among the last thousand.
 func (l *Log) count(entries int, size int64, took time.Duration) (slow bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -282,7 +286,7 @@ func (l *Log) count(entries int, size int64, took time.Duration) (slow bool) {
 	return slow
 }
 
-// DeleteRange removes entries, both ends included.
+// DeleteRange removes the entries from first to last, inclusive.
 func (l *Log) DeleteRange(first, last uint64) error {
 	if l.failed.Load() {
 		return errBroken
@@ -298,33 +302,33 @@ func (l *Log) DeleteRange(first, last uint64) error {
 	if err == nil && l.cfg.Cut != nil {
 		l.cfg.Cut(first)
 	}
-	if first <= l.hidden.Load()+1 { // nothing is left, so the entries before are of no use
+	if first <= l.hidden.Load()+1 { // no visible entries remain, so the hidden ones are useless
 		first = min(first, 1)
 		l.hidden.Store(0)
 	}
 	return l.remove(first, last)
 }
 
-// remove removes entries from the disk.
+// remove deletes entries from the store.
 func (l *Log) remove(first, last uint64) error {
 	if err := l.disk.DeleteRange(first, last); err != nil {
-		return l.fail(fmt.Errorf("truncate the log from %d to %d: %w", first, last, err))
+		return l.fail(fmt.Errorf("delete log entries %d to %d: %w", first, last, err))
 	}
 	return nil
 }
 
-// errBroken is why nothing is stored any more.
-var errBroken = errors.New("an earlier write has failed")
+// errBroken is returned for all writes after a failure.
+var errBroken = errors.New("an earlier write failed")
 
-// fail stops the node and returns err. Nothing is written from then on: after a failed fsync the
-// next one may succeed without the data of the failed one.
+// fail stops the node and returns err. Nothing is written afterward, because an fsync that follows
+// a failed one may succeed even though the earlier data was lost.
 func (l *Log) fail(err error) error {
 	l.failed.Store(true)
 	l.cfg.Fail(err)
 	return err
 }
 
-// Outstanding is for how long an append has been under way, 0 if there is none.
+// Outstanding returns the age of the append in progress, or 0 if there is none.
 func (l *Log) Outstanding() time.Duration {
 	since := l.since.Load()
 	if since == 0 {
@@ -333,14 +337,14 @@ func (l *Log) Outstanding() time.Duration {
 	return l.cfg.Clock.Boot() - time.Duration(since)
 }
 
-// Hangs reports whether the append under way takes longer than limit, and the time that a slow disk needs
-// for so many bytes.
+// Stalled reports whether the append in progress has exceeded limit plus the time that a slow disk
+// needs for its size.
 func (l *Log) Hangs(limit time.Duration) bool {
-	const slowDisk = 32 << 20 // bytes a second
+	const slowDisk = 32 << 20 // bytes per second
 	return l.Outstanding() > limit+time.Duration(l.size.Load())*time.Second/slowDisk
 }
 
-// Stats returns the counters.
+// Stats returns the append statistics.
 func (l *Log) Stats() Stats {
 	outstanding := l.Outstanding()
 	l.mu.Lock()
@@ -350,7 +354,7 @@ func (l *Log) Stats() Stats {
 	return s
 }
 
-// Slowest is the 99.9th percentile of the last 2,000 appends.
+// LatencyP999 returns the 99.9th percentile latency of the last 2,000 appends.
 func (l *Log) Slowest() time.Duration {
 	l.mu.Lock()
 	last := l.mu.recent
@@ -358,17 +362,17 @@ func (l *Log) Slowest() time.Duration {
 	return last.p999()
 }
 
-// Snapshotted says that a snapshot has covered so many bytes of commands.
+// Snapshotted records that a snapshot has covered the given number of command bytes.
 func (l *Log) Snapshotted(bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.SinceSnapshot = max(0, l.mu.SinceSnapshot-bytes)
 }
 
-// latencies are those of the last appends.
+// latencies is a ring buffer of recent append latencies.
 type latencies struct {
 	ring [2000]time.Duration
-	n    uint64 // how many were ever added
+	n    uint64 // total number added
 }
 
 func (l *latencies) add(d time.Duration) {
@@ -376,9 +380,9 @@ func (l *latencies) add(d time.Duration) {
 	l.n++
 }
 
-// p999 is the longest of them without the slowest thousandth; 0 before the first.
+// p999 returns the 99.9th percentile, or 0 if the ring is empty.
 func (l *latencies) p999() time.Duration {
-	n := min(int(l.n), len(l.ring)) // the ring is short
+	n := min(int(l.n), len(l.ring))
 	if n == 0 {
 		return 0
 	}

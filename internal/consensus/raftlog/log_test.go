@@ -17,13 +17,12 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// segmentBytes is the size of the log's files in tests.
+// segmentBytes is the WAL segment size in tests.
 const segmentBytes = 8 << 20
 
-// encrypted behind a kind of store means that its entries are encrypted.
+// encrypted is a suffix for a store kind that enables encryption with testKey.
 const encrypted = " encrypted"
 
-// testKey encrypts them.
 var testKey = seal.NewKey()
 
 func openStore(kind, dir string) (Store, error) {
@@ -43,7 +42,7 @@ func mustStore(t *testing.T, kind, dir string) Store {
 	return disk
 }
 
-// mustOpen opens a log of a kind; failed gets the first error that stops the node.
+// mustOpen opens a log of the given kind. failed receives the first fatal error.
 func mustOpen(t *testing.T, kind, dir string, failed *error) *Log {
 	t.Helper()
 	l := New(mustStore(t, kind, dir), Config{
@@ -72,16 +71,16 @@ func entries(from, to uint64) (list []*raft.Log) {
 	return list
 }
 
-// Entries are read back from memory and from disk, and after reopening, from both
-// stores; what is not there is raft's own error.
-func TestLogStoresKeepEntries(t *testing.T) {
+// Both stores return entries from the cache, from disk and after reopening, and report missing ones
+// with raft.ErrLogNotFound.
+func TestEntriesRoundTrip(t *testing.T) {
 	for _, kind := range []string{WAL, Bolt, WAL + encrypted, Bolt + encrypted} {
 		t.Run(kind, func(t *testing.T) {
 			dir := t.TempDir()
 			var failed error
 			s := mustOpen(t, kind, dir, &failed)
 			if !s.IsMonotonic() {
-				t.Error("there may be gaps")
+				t.Error("the log is not monotonic")
 			}
 			must(t, s.StoreLogs(entries(1, 30)))
 			must(t, s.DeleteRange(1, 5))
@@ -95,8 +94,8 @@ func TestLogStoresKeepEntries(t *testing.T) {
 					}
 				}
 				var l raft.Log
-				if err := s.GetLog(40, &l); err != raft.ErrLogNotFound { //nolint:errorlint // raft compares
-					t.Errorf("a missing entry is %v", err)
+				if err := s.GetLog(40, &l); err != raft.ErrLogNotFound { //nolint:errorlint // Raft compares with ==
+					t.Errorf("reading a missing entry: %v", err)
 				}
 				if first, err := s.FirstIndex(); err != nil || first != 6 {
 					t.Errorf("first is %d, %v", first, err)
@@ -111,14 +110,14 @@ func TestLogStoresKeepEntries(t *testing.T) {
 			defer s.disk.Close()
 			check()
 			if failed != nil {
-				t.Errorf("the node would have stopped: %v", failed)
+				t.Errorf("unexpected fatal error: %v", failed)
 			}
 		})
 	}
 }
 
-// Appending leaves no garbage for the bytes of the entries: collections cost a large heap much.
-func TestAppendingLeavesLittleGarbage(t *testing.T) {
+// Garbage collection is expensive with a large heap.
+func TestAppendDoesNotAllocateForData(t *testing.T) {
 	const size, times = 10_000, 50
 	s := mustOpen(t, WAL, t.TempDir(), new(error)).disk
 	defer s.Close()
@@ -132,18 +131,18 @@ func TestAppendingLeavesLittleGarbage(t *testing.T) {
 	}
 	runtime.ReadMemStats(&after)
 	if made := after.TotalAlloc - before.TotalAlloc; made > times*size/2 {
-		t.Errorf("%d bytes for %d bytes of entries", made, 2*times*size)
+		t.Errorf("allocated %d bytes for %d bytes of entries", made, 2*times*size)
 	}
 }
 
-// An entry that could not be read again is not written, and stops the node.
+// An entry too large to be read back is not written, and stops the node.
 func TestOversizedEntryStopsTheNode(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
 	defer s.disk.Close()
 	must(t, s.StoreLog(&raft.Log{Index: 1, Data: make([]byte, 1<<10+entryOverhead)}))
 	if failed != nil {
-		t.Fatal("an entry with the overhead was refused:", failed)
+		t.Fatal("an entry within the overhead allowance was rejected:", failed)
 	}
 	if err := s.StoreLog(&raft.Log{Index: 2, Data: make([]byte, 1<<10+entryOverhead+1)}); err == nil || failed == nil {
 		t.Errorf("got %v, stopped with %v", err, failed)
@@ -169,8 +168,8 @@ func (b brokenStore) StoreLogs([]*raft.Log) error {
 
 func (b brokenStore) GetLog(uint64, *raft.Log) error { return b.err }
 
-// P1: after an append has failed nothing is appended or cut off, even if the disk
-// would take it again: what the failed one had written may be lost without a word.
+// After a failed append, nothing is appended or truncated even if the disk recovers, because the
+// failed write may have been silently lost (P1).
 func TestNothingIsAppendedAfterAFailure(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
@@ -179,7 +178,7 @@ func TestNothingIsAppendedAfterAFailure(t *testing.T) {
 	sound := s.disk
 	s.disk = brokenStore{Store: sound, err: errors.New("input/output error")}
 	if err := s.StoreLogs(entries(4, 4)); err == nil || failed == nil {
-		t.Fatal("the failure is not seen")
+		t.Fatal("the failure was not reported")
 	}
 	s.disk = sound
 	if err := s.StoreLogs(entries(4, 4)); !errors.Is(err, errBroken) {
@@ -193,7 +192,7 @@ func TestNothingIsAppendedAfterAFailure(t *testing.T) {
 	}
 }
 
-// Any error of the log stops the node and reaches raft.
+// Any log error stops the node and is returned to Raft.
 func TestLogErrorsStopTheNode(t *testing.T) {
 	broken := errors.New("input/output error")
 	for name, act := range map[string]func(*Log) error{
@@ -215,8 +214,8 @@ func TestLogErrorsStopTheNode(t *testing.T) {
 	}
 }
 
-// A damaged entry ends raft's goroutine once raft runs, and is an error before.
-func TestDamagedEntryEndsRaftsGoroutine(t *testing.T) {
+// Once Raft is running, reading a corrupt entry exits the calling goroutine.
+func TestCorruptEntryExitsRaftGoroutine(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
 	defer s.disk.Close()
@@ -234,25 +233,25 @@ func TestDamagedEntryEndsRaftsGoroutine(t *testing.T) {
 	}
 }
 
-// An entry that is cut off while it is read was not damaged.
-func TestEntryCutOffUnderAReadIsNotFound(t *testing.T) {
+// An entry that is truncated while being read is not treated as corrupt.
+func TestEntryTruncatedDuringReadIsNotFound(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
 	defer s.disk.Close()
 	must(t, s.StoreLogs(entries(1, 9)))
 	must(t, s.DeleteRange(1, 4))
 	s.disk = brokenStore{s.disk, os.ErrClosed, nil}
-	if err := s.GetLog(4, new(raft.Log)); err != raft.ErrLogNotFound || failed != nil { //nolint:errorlint // raft compares
-		t.Errorf("cut off: %v, stopped with %v", err, failed)
+	if err := s.GetLog(4, new(raft.Log)); err != raft.ErrLogNotFound || failed != nil { //nolint:errorlint // Raft compares with ==
+		t.Errorf("truncated entry: %v, stopped with %v", err, failed)
 	}
 	s.cache.clear()
 	if err := s.GetLog(5, new(raft.Log)); err == nil || failed == nil {
-		t.Errorf("still there: %v, stopped with %v", err, failed)
+		t.Errorf("remaining entry: %v, stopped with %v", err, failed)
 	}
 }
 
-// While an append hangs, outstanding grows; afterwards it is 0 again. A large one may take longer until it
-// counts as hanging.
+// Outstanding grows while an append is blocked and returns to 0 afterward. A large append is
+// allowed more time before it counts as stalled.
 func TestOutstandingGrowsWhileAppendHangs(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
@@ -271,16 +270,16 @@ func TestOutstandingGrowsWhileAppendHangs(t *testing.T) {
 		t.Errorf("outstanding is %v", got)
 	}
 	if s.Hangs(3*time.Second-1) || !s.Hangs(2400*time.Millisecond) {
-		t.Error("a large append may take half a second longer, and no more")
+		t.Error("a 16 MiB append should be allowed exactly 500 ms extra")
 	}
 	close(block)
 	must(t, <-done)
 	if got := s.Outstanding(); got != 0 {
-		t.Errorf("outstanding is %v afterwards", got)
+		t.Errorf("outstanding is %v after the append", got)
 	}
 }
 
-// A slow append is reported if it is the second of a thousand, and counted always.
+// Every slow append is counted, but it is reported only if it is the second within a thousand.
 func TestSlowAppendsAreReported(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
@@ -298,11 +297,11 @@ func TestSlowAppendsAreReported(t *testing.T) {
 	s.cfg.SlowAfter = -1
 	must(t, s.StoreLogs(entries(1000, 1000)))
 	if got := s.Stats(); reports != 1 || got.Slow != 2 || got.Appends != 1000 {
-		t.Errorf("%d reports, figures %+v", reports, got)
+		t.Errorf("%d reports, stats %+v", reports, got)
 	}
 }
 
-// The bytes that lead to a snapshot are counted, those before a restart included.
+// The bytes since the last snapshot are counted, including those appended before a restart.
 func TestBytesSinceSnapshotAreCounted(t *testing.T) {
 	dir := t.TempDir()
 	var failed error
@@ -332,8 +331,8 @@ func TestBytesSinceSnapshotAreCounted(t *testing.T) {
 	}
 }
 
-// Whatever is added and cleared, the cache gives either the entry that was added
-// last at an index or none, and holds no more bytes than it may.
+// For any sequence of operations, the cache returns the latest entry for an index or nothing, and
+// stays within its byte limit.
 func TestCacheAgreesWithModel(t *testing.T) {
 	const maxBytes = 500
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -345,7 +344,7 @@ func TestCacheAgreesWithModel(t *testing.T) {
 		case 0:
 			c.clear()
 		case 1:
-			next = 1 + rng.Uint64N(next) // a tail was replaced
+			next = 1 + rng.Uint64N(next) // replace the tail
 		case 2:
 			next += rng.Uint64N(40)
 		default:
@@ -363,55 +362,54 @@ func TestCacheAgreesWithModel(t *testing.T) {
 			if c.get(i, &l) {
 				held += int64(len(l.Data))
 				if model[i] == nil || len(model[i].Data) != len(l.Data) || l.Index != i {
-					t.Fatalf("index %d gives %d bytes of %d", i, len(l.Data), l.Index)
+					t.Fatalf("index %d returned %d bytes of entry %d", i, len(l.Data), l.Index)
 				}
 			}
 		}
 		if held > maxBytes || c.bytes > maxBytes || c.bytes < held {
-			t.Fatalf("holds %d, counts %d", held, c.bytes)
+			t.Fatalf("cache holds %d bytes but accounts for %d", held, c.bytes)
 		}
 	}
 }
 
-// Entries that keep up are served from memory: the newest is there at once.
-func TestCacheHoldsTheNewest(t *testing.T) {
+func TestCacheHoldsNewestEntries(t *testing.T) {
 	c := newCache(16, 1<<20)
 	for i := uint64(1); i < 100; i++ {
 		c.add(entries(i, i))
 		for j := max(i, 16) - 15; j <= i; j++ {
 			if !c.get(j, new(raft.Log)) {
-				t.Fatalf("at %d the entry %d is missing", i, j)
+				t.Fatalf("after adding entry %d, entry %d is missing", i, j)
 			}
 		}
 	}
 }
 
-// The 99.9th percentile passes over one append in a thousand, and forgets.
-func TestSlowestAppends(t *testing.T) {
+// The percentile ignores the slowest append in a thousand, and old samples age out.
+func TestLatencyP999(t *testing.T) {
 	var l latencies
 	if got := l.p999(); got != 0 {
-		t.Errorf("of nothing: %v", got)
+		t.Errorf("no samples: %v", got)
 	}
 	l.add(3)
 	if got := l.p999(); got != 3 {
-		t.Errorf("of one: %v", got)
+		t.Errorf("one sample: %v", got)
 	}
 	for range 1998 {
 		l.add(1)
 	}
 	l.add(9)
 	if got := l.p999(); got != 1 {
-		t.Errorf("with two slow ones of 2000: %v", got)
+		t.Errorf("two slow samples in 2000: %v", got)
 	}
-	l.add(8) // in the place of the first
+	l.add(8) // overwrites the first sample
 	l.add(7)
 	if got := l.p999(); got != 7 {
-		t.Errorf("with three: %v", got)
+		t.Errorf("three slow samples: %v", got)
 	}
 	for range 2000 {
 		l.add(2)
 	}
 	if got := l.p999(); got != 2 {
-		t.Errorf("of the last: %v", got)
+		t.Errorf("after the slow samples aged out: %v", got)
 	}
 }

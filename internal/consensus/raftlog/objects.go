@@ -13,12 +13,12 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// The small files of a node are JSON objects, so that people can read them. The member "format" is
-// the version of their contents. The last member is the checksum of the text before it.
+// A node's small metadata files are JSON objects, so that they are human-readable. The "format"
+// member is the format version, and the last member is a checksum of all preceding bytes.
 const sumMember = `"sum": "`
 
-// WriteObject replaces the object in a file by v, which needs a member "format". After a crash either
-// the old object or the new one is there.
+// WriteObject atomically and durably replaces the file at path with v, which must have a "format"
+// member.
 func WriteObject(path string, v any) error {
 	text, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
@@ -27,10 +27,10 @@ func WriteObject(path string, v any) error {
 	return durable.WriteFile(path, signObject(text))
 }
 
-// ReadObject reads into v what WriteObject has written. latest is the latest format that this release
-// knows; others are refused. If there is no file, the error is fs.ErrNotExist.
+// ReadObject reads a file written by WriteObject into v. It rejects any format other than latest.
+// If the file does not exist, the error wraps fs.ErrNotExist.
 func ReadObject(path string, latest int, v any) error {
-	text, err := os.ReadFile(path) //nolint:gosec // in our own directory
+	text, err := os.ReadFile(path) //nolint:gosec // in the data directory
 	if err != nil {
 		return err
 	}
@@ -59,11 +59,11 @@ func parseObject(text []byte, latest int, v any) error {
 	return nil
 }
 
-// CheckFormat refuses every format but the latest.
+// CheckFormat returns an error unless format equals latest.
 func CheckFormat(format, latest int) error {
 	switch {
 	case format > latest:
-		return fmt.Errorf("format %d was written by a newer release; this one knows %d", format, latest)
+		return fmt.Errorf("format %d was written by a newer release; this release supports format %d", format, latest)
 	case format < 1:
 		return fmt.Errorf("%w: format %d", ErrDamaged, format)
 	case format < latest:
@@ -73,39 +73,40 @@ func CheckFormat(format, latest int) error {
 	return nil
 }
 
-// signObject adds the checksum to an object that has members.
+// signObject appends the checksum member to a non-empty JSON object.
 func signObject(text []byte) []byte {
 	text = bytes.TrimSpace(bytes.TrimSuffix(bytes.TrimSpace(text), []byte("}")))
 	text = append(bytes.Clone(text), ",\n  "...)
 	return fmt.Appendf(text, `%s%08x"`+"\n}\n", sumMember, crc32.Checksum(text, castagnoli))
 }
 
-// checkObject compares an object with its checksum.
+// checkObject verifies an object's checksum.
 func checkObject(text []byte) error {
 	at := bytes.LastIndex(text, []byte(sumMember))
 	if at >= 0 && bytes.HasPrefix(text[at+len(sumMember):], fmt.Appendf(nil, "%08x", crc32.Checksum(text[:at], castagnoli))) {
 		return nil
 	}
-	return fmt.Errorf("%w: the checksum is missing or does not match", ErrDamaged)
+	return fmt.Errorf("%w: missing or incorrect checksum", ErrDamaged)
 }
 
-// signDescription adds a checksum to the description of the snapshot in dir, if it has none.
+// signMeta adds a checksum to the metadata of the snapshot in dir, if it has none.
 func signDescription(dir string) error {
 	path := filepath.Join(dir, descriptionFile)
-	text, err := os.ReadFile(path) //nolint:gosec // in our own directory
+	text, err := os.ReadFile(path) //nolint:gosec // in the data directory
 	if err != nil || bytes.Contains(text, []byte(sumMember)) {
 		return err
 	}
 	return durable.WriteFile(path, signObject(text))
 }
 
-// checkDescriptions compares the descriptions of all snapshots in dir with their checksums.
+// checkMetas verifies the metadata checksums of all snapshots in dir.
 func checkDescriptions(dir string) error {
 	names, err := fs.Glob(os.DirFS(dir), "*/"+descriptionFile)
 	for _, name := range names {
 		path := filepath.Join(dir, name)
-		text, bad := os.ReadFile(path)                             //nolint:gosec // in our own directory
-		if bad == nil && bytes.Contains(text, []byte(sumMember)) { // raft writes it, and it is signed later
+		text, bad := os.ReadFile(path) //nolint:gosec // in the data directory
+		// Raft writes the file; the checksum is added afterward.
+		if bad == nil && bytes.Contains(text, []byte(sumMember)) {
 			bad = checkObject(text)
 		}
 		if bad != nil {

@@ -14,22 +14,21 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/walfs"
 )
 
-// The log on disk can begin before the log that raft sees. The entries before are hidden from raft:
-// it has a snapshot that replaces them, and a follower that lacks them gets that snapshot, which is
-// faster. They are kept because any state of the past can be made again from an old snapshot and the
-// entries behind it. See docs/adr/0046-the-past.md.
+// The log on disk can start earlier than the log that Raft sees. The earlier entries are hidden
+// from Raft, which has a snapshot that covers them and sends it to lagging followers because that
+// is faster. They are retained for point-in-time recovery, which rebuilds any earlier state from an
+// old snapshot and the entries after it. See docs/adr/0046-the-past.md.
 
-// hide hides the entries up to last from raft, and removes those that the past does not need.
+// hide hides the entries up to last from Raft and removes those outside the retention window.
 func (l *Log) hide(last uint64) error {
 	l.hidden.Store(max(last, l.hidden.Load()))
 	return l.Trim()
 }
 
-// Hide hides the entries up to last from raft. It is called before raft starts.
+// Hide hides the entries up to last from Raft. It must be called before Raft starts.
 func (l *Log) Hide(last uint64) { l.hidden.Store(last) }
 
-// Trim removes the hidden entries that are not needed any more: all before Config.Oldest. It may be
-// called at any time.
+// Trim removes the hidden entries before Config.Oldest. It may be called at any time.
 func (l *Log) Trim() error {
 	last := l.hidden.Load()
 	if l.cfg.Oldest != nil {
@@ -37,7 +36,7 @@ func (l *Log) Trim() error {
 	}
 	first, err := l.disk.FirstIndex()
 	if err != nil {
-		return l.fail(fmt.Errorf("look for the first entry of the log: %w", err))
+		return l.fail(fmt.Errorf("read first log index: %w", err))
 	}
 	if first == 0 || first > last {
 		return nil
@@ -50,10 +49,11 @@ func (l *Log) Trim() error {
 	return l.remove(first, last)
 }
 
-// ForgetLost removes from the list of a write-ahead log the segments that are gone or damaged, and those
-// before them, if all their entries come before the one that is needed. It returns how many there were.
-// Their files are large and old, so somebody may have removed them to free space. The log could not be
-// opened then, although it needs them for the past only. dir is raft's directory, and no log is open in it.
+// DropLostSegments removes missing or corrupt WAL segments, and all earlier ones, from the segment
+// list, provided that they end before index needed. It returns the number removed. Old segments are
+// large, so an operator may have deleted them to free space, which would otherwise prevent opening
+// the log although only point-in-time recovery needs them. dir is the Raft directory, whose log
+// must not be open.
 func ForgetLost(dir string, needed uint64) (lost int, err error) {
 	dir = filepath.Join(dir, walDir)
 	if !isThere(dir) {
@@ -89,8 +89,9 @@ func ForgetLost(dir string, needed uint64) (lost int, err error) {
 	return lost, list.CommitState(state)
 }
 
-// Past reads an entry for a backup, also one that is hidden from raft. If the log does not have it any
-// more, the error is raft.ErrLogNotFound. An error does not stop the node. The data must not be changed.
+// ReadRetained reads an entry for a backup, even if it is hidden from Raft. It returns
+// raft.ErrLogNotFound if the entry has been removed. Errors do not stop the node. The caller must
+// not modify the data.
 func (l *Log) Past(index uint64, into *raft.Log) error {
 	if l.cache.get(index, into) {
 		return Check(into, index)
@@ -100,18 +101,19 @@ func (l *Log) Past(index uint64, into *raft.Log) error {
 	}
 	err := entryOf(l.disk, index, into)
 	if first, bad := l.disk.FirstIndex(); err != nil && bad == nil && index < first {
-		return raft.ErrLogNotFound // removed during the read, see read
+		return raft.ErrLogNotFound // removed during the read; see Log.read
 	}
 	return err
 }
 
-// Segments is how many files a write-ahead log has in raft's directory.
+// Segments returns the number of WAL segment files in the Raft directory.
 func Segments(dir string) int {
-	names, _ := fs.Glob(os.DirFS(filepath.Join(dir, walDir)), "*.wal") // the pattern is right
+	names, _ := fs.Glob(os.DirFS(filepath.Join(dir, walDir)), "*.wal") // the pattern is valid
 	return len(names)
 }
 
-// BoltSize is the size of bolt's file in raft's directory, 0 if there is none. It never gets smaller.
+// BoltSize returns the size of the bbolt log file in the Raft directory, or 0 if there is none. The
+// file never shrinks.
 func BoltSize(dir string) int64 {
 	info, err := os.Stat(filepath.Join(dir, boltFile))
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// removing is a log that knows how many entries were removed at a time.
+// deleteRecorder is a store that records the largest DeleteRange.
 type removing struct {
 	Store
 	most uint64
@@ -22,8 +22,8 @@ func (r *removing) DeleteRange(first, last uint64) error {
 	return r.Store.DeleteRange(first, last)
 }
 
-// Entries that raft needs no more stay on disk as long as the past needs them, and raft does not see
-// them. When nothing is left for raft, they go, too.
+// Entries that Raft has deleted stay on disk, hidden from Raft, for as long as retention requires.
+// They are removed too when Raft deletes its entire log.
 func TestHiddenEntries(t *testing.T) {
 	for _, kind := range []string{WAL, Bolt} {
 		t.Run(kind, func(t *testing.T) {
@@ -39,14 +39,14 @@ func TestHiddenEntries(t *testing.T) {
 				seen, err := s.FirstIndex()
 				hidden, bad := s.disk.FirstIndex()
 				if err != nil || bad != nil || seen != want || hidden != wantHidden {
-					t.Errorf("the first entry is %d, with hidden ones %d, %v, %v; want %d, %d", seen, hidden, err, bad, want, wantHidden)
+					t.Errorf("first visible index %d, first stored index %d, errors %v, %v; want %d, %d", seen, hidden, err, bad, want, wantHidden)
 				}
 			}
 			must(t, s.StoreLogs(entries(1, 30)))
 			must(t, s.DeleteRange(1, 10))
 			firsts(11, 1)
 			s.Start()
-			if err := s.GetLog(10, new(raft.Log)); err != raft.ErrLogNotFound { //nolint:errorlint // raft compares
+			if err := s.GetLog(10, new(raft.Log)); err != raft.ErrLogNotFound { //nolint:errorlint // Raft compares with ==
 				t.Errorf("a hidden entry: %v", err)
 			}
 			oldest = 5
@@ -56,12 +56,12 @@ func TestHiddenEntries(t *testing.T) {
 			must(t, s.DeleteRange(11, 20))
 			firsts(21, 21)
 			if removals.most != 3 {
-				t.Errorf("appends have waited until %d entries were removed", removals.most)
+				t.Errorf("removed up to %d entries at a time, want 3", removals.most)
 			}
 			oldest = 21
 			must(t, s.DeleteRange(21, 22))
 			firsts(23, 21)
-			must(t, s.DeleteRange(28, 30)) // another leader has other entries
+			must(t, s.DeleteRange(28, 30)) // conflicts with a new leader's log
 			firsts(23, 21)
 			must(t, s.DeleteRange(23, 27)) // a leader's snapshot replaces the log
 			firsts(0, 0)
@@ -74,8 +74,8 @@ func TestHiddenEntries(t *testing.T) {
 	}
 }
 
-// Files of the log that somebody has removed are missed only if entries in them are needed.
-func TestLostFilesOfThePast(t *testing.T) {
+// Deleted segment files are tolerated unless their entries are needed.
+func TestDropLostSegments(t *testing.T) {
 	raftDir := t.TempDir()
 	dir := filepath.Join(raftDir, walDir)
 	must(t, os.Mkdir(dir, 0o700))
@@ -86,20 +86,20 @@ func TestLostFilesOfThePast(t *testing.T) {
 	must(t, w.Close())
 	list, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil || len(list) < 4 {
-		t.Fatalf("there are %v, %v", list, err)
+		t.Fatalf("segments: %v, %v", list, err)
 	}
 	must(t, os.Remove(list[1]))
 	if lost, err := ForgetLost(raftDir, 2); lost != 0 || err != nil {
-		t.Errorf("%d files are forgotten that are needed, %v", lost, err)
+		t.Errorf("dropped %d segments that are needed, %v", lost, err)
 	}
 	if lost, err := ForgetLost(raftDir, 40); lost != 2 || err != nil {
-		t.Errorf("%d files are forgotten, %v", lost, err)
+		t.Errorf("dropped %d segments, %v; want 2", lost, err)
 	}
 	w = mustWAL(t, dir)
 	first, bad := w.FirstIndex()
 	last, err := w.LastIndex()
 	if err = errors.Join(bad, err); first < 3 || last != 40 || err != nil {
-		t.Errorf("the log goes from %d to %d, %v", first, last, err)
+		t.Errorf("the log spans %d to %d, %v", first, last, err)
 	}
 	for i := first; i <= last; i++ {
 		var e raft.Log
@@ -108,8 +108,7 @@ func TestLostFilesOfThePast(t *testing.T) {
 	must(t, w.Close())
 }
 
-// The name of the data directory may have characters with a meaning in patterns.
-func TestOddNamesOfDirectories(t *testing.T) {
+func TestDirectoryNameWithGlobCharacters(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data[1]*", "raft")
 	must(t, os.MkdirAll(dir, 0o700))
 	disk, err := OpenStore(WAL, dir, segmentBytes, nil, hclog.NewNullLogger())
@@ -125,11 +124,11 @@ func TestOddNamesOfDirectories(t *testing.T) {
 	must(t, err)
 	defer h.Close()
 	if list, err := h.Snapshots().List(); err != nil || len(list) != 1 || Segments(dir) != 1 {
-		t.Errorf("there are %d snapshots, %v, and %d files of the log", len(list), err, Segments(dir))
+		t.Errorf("%d snapshots, %v, and %d segments; want one of each", len(list), err, Segments(dir))
 	}
 	path := filepath.Join(dir, snapshotDir, sink.ID(), descriptionFile)
 	must(t, os.WriteFile(path, bytes.Replace(mustRead(t, path), []byte("1"), []byte("2"), 1), 0o600))
 	if _, err := OpenSnapshots(dir, nil, hclog.NewNullLogger()); !errors.Is(err, ErrDamaged) {
-		t.Errorf("a damaged description: %v", err)
+		t.Errorf("corrupt metadata: %v", err)
 	}
 }

@@ -16,44 +16,43 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Rekeying says how the files in raft's directory are to be encrypted from now on. The node does
-// not run.
+// RekeyOptions describes an encryption change for the Raft directory of a stopped node.
 type Rekeying struct {
-	Dir          string // raft's directory
+	Dir          string // the Raft directory
 	SegmentBytes int    // see OpenStore
 	Log          hclog.Logger
 
-	// Lean leaves out what the node keeps for the past only. All files are written anew, beside the old
-	// ones, and there may be no space for that.
+	// Lean omits the data retained only for point-in-time recovery. All files are rewritten
+	// alongside the old ones, and the disk may be too small for a full copy.
 	Lean bool
 
-	Old *seal.Key // the present master key, nil if it is not known
-	New *seal.Key // the next master key, nil for plain text
+	Old *seal.Key // current master key; nil if unknown
+	New *seal.Key // new master key; nil for plaintext
 }
 
-// Rekeyed is what Rekey has done.
+// RekeyResult describes the change that Rekey made.
 type Rekeyed int
 
-// What Rekey can do.
+// Results of Rekey.
 const (
-	Unchanged Rekeyed = iota // everything was as it should be
-	Wrapped                  // the key of the files is encrypted with another master key
-	Encrypted                // the files were in plain text
-	Decrypted                // the files are in plain text now
+	Unchanged Rekeyed = iota // the files already matched the configuration
+	Wrapped                  // the data key was rewrapped with a new master key
+	Encrypted                // plaintext files were encrypted
+	Decrypted                // encrypted files were decrypted
 )
 
-// String says it to people.
+// String returns a message for the operator.
 func (r Rekeyed) String() string {
 	return [...]string{
-		"Nothing was changed: the files are as the configuration says.",
-		"The files have another key now.",
-		"The files are encrypted now.",
-		"The files are in plain text now.",
+		"Nothing to do: the data files already match the configuration.",
+		"The master key has been changed.",
+		"The data files are now encrypted.",
+		"The data files are now unencrypted.",
 	}[r]
 }
 
-// Rekey encrypts or decrypts the files, or changes the master key. After a crash the files are as
-// they were or as they should be; CompleteRekey must be called before they are used.
+// Rekey encrypts or decrypts the files, or rotates the master key. The change is atomic, but after
+// a crash CompleteRekey must be called before the files are used.
 func Rekey(r Rekeying) (Rekeyed, error) {
 	w, err := readKey(r.Dir)
 	switch {
@@ -70,7 +69,7 @@ func Rekey(r Rekeying) (Rekeyed, error) {
 		}
 	}
 	if r.Old == nil {
-		return Unchanged, errors.New("the files are encrypted with another key: name its file with --old-key")
+		return Unchanged, errors.New("the data files are encrypted with a different key: pass its key file with --old-key")
 	}
 	key, err := w.open(r.Dir, r.Old)
 	switch {
@@ -82,14 +81,14 @@ func Rekey(r Rekeying) (Rekeyed, error) {
 	return Decrypted, r.rewrite(key, nil)
 }
 
-// Suffixes of raft's directory while the files are rewritten.
+// Suffixes of the Raft directory during a rewrite.
 const (
-	rewrittenSuffix = ".rewritten" // the new files, complete when the other directory exists
-	replacedSuffix  = ".replaced"  // the old files
+	rewrittenSuffix = ".rewritten" // new files; complete once the .replaced directory exists
+	replacedSuffix  = ".replaced"  // old files
 )
 
-// rewrite writes all files anew, and puts the new directory in the place of the old one. So nothing
-// that was written in plain text is left, as it would be in unused parts of the files.
+// rewrite copies all data into a new directory and swaps it in. Rewriting in place could leave
+// plaintext in unused parts of the files.
 func (r *Rekeying) rewrite(from, to *seal.Key) error {
 	fresh := r.Dir + rewrittenSuffix
 	err := errors.Join(os.RemoveAll(fresh), os.Mkdir(fresh, 0o700))
@@ -117,12 +116,12 @@ func (r *Rekeying) rewrite(from, to *seal.Key) error {
 	return CompleteRekey(r.Dir)
 }
 
-// CompleteRekey completes what a killed process has begun in Rekey, or takes it back.
+// CompleteRekey finishes or rolls back a Rekey that was interrupted by a crash.
 func CompleteRekey(dir string) error {
 	fresh, old := dir+rewrittenSuffix, dir+replacedSuffix
 	if isThere(old) && !isThere(dir) {
 		next := fresh
-		if !isThere(fresh) { // a crash of the machine can only lose both changes of names
+		if !isThere(fresh) { // a machine crash can only lose both renames together
 			next = old
 		}
 		if err := errors.Join(durable.Sync(filepath.Dir(dir)), os.Rename(next, dir)); err != nil {
@@ -147,7 +146,7 @@ func copyStable(fresh, dir string, to, from *seal.Key) (err error) {
 	if !isThere(filepath.Join(dir, stableFile)) {
 		return nil
 	}
-	returned := func(error) {} // failures are returned too
+	returned := func(error) {} // errors are also returned
 	old, err := OpenStable(dir, from, returned)
 	if err != nil {
 		return err
@@ -161,7 +160,7 @@ func copyStable(fresh, dir string, to, from *seal.Key) (err error) {
 	return next.update(func(h *hardState) { *h = old.state() })
 }
 
-// copyLog copies the entries of the log, if there is one.
+// copyLog copies the log, if there is one.
 func (r *Rekeying) copyLog(fresh string, from, to *seal.Key) (err error) {
 	if _, log, err := Found(r.Dir); err != nil || !log {
 		return err
@@ -193,7 +192,7 @@ func (r *Rekeying) copyLog(fresh string, from, to *seal.Key) (err error) {
 	return copyStore(disk, old, needed)
 }
 
-// copyStore appends to one log the entries of another one from index needed on.
+// copyStore appends the entries from index needed on from one store to another.
 func copyStore(to, from Store, needed uint64) error {
 	first, err := from.FirstIndex()
 	if err != nil {
@@ -203,13 +202,13 @@ func copyStore(to, from Store, needed uint64) error {
 	if err != nil || last == 0 {
 		return err
 	}
-	const beside = 256 // what an entry counts for beside its data
+	const beside = 256 // estimated memory per entry, excluding its data
 	var batch []*raft.Log
 	size := 0
 	for i := max(first, min(needed, last)); i <= last; i++ {
 		e := new(raft.Log)
 		if err := from.GetLog(i, e); err != nil {
-			return fmt.Errorf("read entry %d of the log: %w", i, err)
+			return fmt.Errorf("read log entry %d: %w", i, err)
 		}
 		batch = append(batch, e)
 		if size += len(e.Data) + beside; size < copyBytes && i < last {
@@ -223,7 +222,7 @@ func copyStore(to, from Store, needed uint64) error {
 	return nil
 }
 
-// copySnapshots copies the snapshots under new names.
+// copySnapshots copies the snapshots, which get new IDs.
 func (r *Rekeying) copySnapshots(fresh string, from, to *seal.Key) error {
 	old, err := OpenSnapshots(r.Dir, from, r.Log)
 	if err != nil {
@@ -241,7 +240,7 @@ func (r *Rekeying) copySnapshots(fresh string, from, to *seal.Key) error {
 	if r.Lean {
 		list = list[:min(MinSnapshots, len(list))]
 	}
-	for _, m := range slices.Backward(list) { // the latest one comes last
+	for _, m := range slices.Backward(list) { // oldest first
 		if err := copySnapshot(snaps, old, m.ID); err != nil {
 			return fmt.Errorf("snapshot %s: %w", m.ID, err)
 		}
@@ -255,7 +254,7 @@ func copySnapshot(to, from *Snapshots, id string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, text.Close()) }()
-	_, trans := raft.NewInmemTransport("") // it encodes addresses as the one between nodes does
+	_, trans := raft.NewInmemTransport("") // encodes addresses like the real transport
 	sink, err := to.Create(m.Version, m.Index, m.Term, m.Configuration, m.ConfigurationIndex, trans)
 	if err != nil {
 		return err

@@ -20,11 +20,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// token is what must not be found on the disk.
+// token is a secret that must not appear in encrypted files.
 const token = "token-of-a-session-5f1c"
 
-// filled is a node's directory for raft with the token in every file that may be encrypted. master is
-// its key, nil for plain text.
+// filled returns a Raft directory with token in every file that can be encrypted. master is nil for
+// plaintext.
 func filled(t *testing.T, kind string, master *seal.Key) (dir string) {
 	t.Helper()
 	dir = filepath.Join(testkit.MemoryDir(t), "raft")
@@ -57,12 +57,12 @@ func filled(t *testing.T, kind string, master *seal.Key) (dir string) {
 
 var members = raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "10.0.0.1:7000"}}}
 
-// contentsAt is a snapshot of several chunks.
+// contentsAt returns snapshot contents that span several encryption chunks.
 func contentsAt(index uint64) string {
 	return strings.Repeat(fmt.Sprintf("%s at %d ", token, index), 5000)
 }
 
-// mustBeWhole reads everything that filled has written.
+// mustBeIntact verifies everything that filled wrote.
 func mustBeWhole(t *testing.T, kind, dir string, master *seal.Key) {
 	t.Helper()
 	key, err := OpenKey(dir, master)
@@ -70,7 +70,7 @@ func mustBeWhole(t *testing.T, kind, dir string, master *seal.Key) {
 	stable, err := OpenStable(dir, key, func(error) {})
 	must(t, err)
 	if voted, candidate := stable.Vote(); stable.Term() != 7 || voted != 7 || candidate != token {
-		t.Errorf("the term is %d, with a vote in %d for %s", stable.Term(), voted, candidate)
+		t.Errorf("term %d, vote in term %d for %s", stable.Term(), voted, candidate)
 	}
 	must(t, stable.Close())
 	disk, err := OpenStore(kind, dir, segmentBytes, key, hclog.NewNullLogger())
@@ -79,7 +79,7 @@ func mustBeWhole(t *testing.T, kind, dir string, master *seal.Key) {
 	first, _ := disk.FirstIndex()
 	last, err := disk.LastIndex()
 	if err != nil || first != 5 || last != 2005 {
-		t.Errorf("the log goes from %d to %d, %v", first, last, err)
+		t.Errorf("the log spans %d to %d, %v", first, last, err)
 	}
 	for i := first; i <= last; i++ {
 		var e raft.Log
@@ -100,12 +100,12 @@ func mustBeWhole(t *testing.T, kind, dir string, master *seal.Key) {
 		text, err := io.ReadAll(from)
 		must(t, errors.Join(err, from.Close()))
 		if string(text) != contentsAt(m.Index) || m.Size != int64(len(text)) || m.ConfigurationIndex != 5 || len(m.Configuration.Servers) != 1 {
-			t.Errorf("snapshot %d has %d bytes, and says %d", m.Index, len(text), m.Size)
+			t.Errorf("snapshot %d has %d bytes, but its metadata reports %d", m.Index, len(text), m.Size)
 		}
 	}
 }
 
-// showing are the files at dir, and beside it, in which the token can be read.
+// filesWithToken returns the files in dir and its siblings that contain token in plaintext.
 func showing(t *testing.T, dir string) (list []string) {
 	t.Helper()
 	must(t, filepath.WalkDir(filepath.Dir(dir), func(path string, e fs.DirEntry, err error) error {
@@ -121,8 +121,8 @@ func showing(t *testing.T, dir string) (list []string) {
 	return list
 }
 
-// With a key no file shows what it holds, without one the log and the snapshots do. Files can be
-// encrypted, get another master key, and be decrypted, and stay whole. Each change can be repeated.
+// Encrypted files do not reveal their contents, while plaintext files do. Encrypting, rotating the
+// master key and decrypting all preserve the data and are idempotent.
 func TestRekeyChangesHowFilesAreEncrypted(t *testing.T) {
 	one, two := seal.NewKey(), seal.NewKey()
 	for _, kind := range []string{WAL, Bolt} {
@@ -136,7 +136,7 @@ func TestRekeyChangesHowFilesAreEncrypted(t *testing.T) {
 				r.Old, r.New = step.old, step.next
 				for _, want := range []Rekeyed{step.want, Unchanged} {
 					if got, err := Rekey(r); err != nil || got != want {
-						t.Fatalf("%v: did %v, %v", step, got, err)
+						t.Fatalf("%v: got %v, %v", step, got, err)
 					}
 				}
 				if shown := showing(t, dir); (len(shown) == 0) != (step.next != nil) {
@@ -151,15 +151,16 @@ func TestRekeyChangesHowFilesAreEncrypted(t *testing.T) {
 	}
 }
 
-// A wrong key, none, or one for files in plain text is refused, and no file changes.
-func TestWrongKeyIsRefused(t *testing.T) {
+// A wrong key, a missing key and a key for plaintext files are all rejected without changing any
+// file.
+func TestWrongKeyIsRejected(t *testing.T) {
 	key := seal.NewKey()
 	for name, c := range map[string]struct {
 		is, given *seal.Key
 		want      string
 	}{
 		"none":       {key, nil, "set encryption-key-file"},
-		"another":    {key, seal.NewKey(), "another key"},
+		"another":    {key, seal.NewKey(), "different key"},
 		"plain text": {nil, key, "holdfast rekey"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -170,7 +171,7 @@ func TestWrongKeyIsRefused(t *testing.T) {
 			}
 			if c.is != nil {
 				if _, err := Rekey(Rekeying{Dir: dir, Old: c.given, New: c.given}); err == nil {
-					t.Error("the key can be changed without the old one")
+					t.Error("the key was changed without the old key")
 				}
 			}
 			after := mustFiles(t, dir)
@@ -183,18 +184,18 @@ func TestWrongKeyIsRefused(t *testing.T) {
 	}
 }
 
-// A process can be killed between any two changes of names. The next start finds either the old
-// files or the new ones, whole, and nothing else.
+// If the process is killed between any two renames, the next start finds either the old or the new
+// files intact, and no leftovers.
 func TestInterruptedRekeyIsCompleted(t *testing.T) {
 	old, next := seal.NewKey(), seal.NewKey()
 	for name, c := range map[string]struct {
-		rename map[string]string // from the state in which both directories are complete
+		rename map[string]string // renames applied to the two complete directories
 		want   *seal.Key
 	}{
 		"while writing":      {map[string]string{"old": "raft", "next": "raft" + rewrittenSuffix}, old},
-		"between the names":  {map[string]string{"old": "raft" + replacedSuffix, "next": "raft" + rewrittenSuffix}, next},
+		"between renames":    {map[string]string{"old": "raft" + replacedSuffix, "next": "raft" + rewrittenSuffix}, next},
 		"before the removal": {map[string]string{"old": "raft" + replacedSuffix, "next": "raft"}, next},
-		"long after":         {map[string]string{"next": "raft"}, next},
+		"after completion":   {map[string]string{"next": "raft"}, next},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()
@@ -206,23 +207,23 @@ func TestInterruptedRekeyIsCompleted(t *testing.T) {
 			must(t, CompleteRekey(dir))
 			mustBeWhole(t, WAL, dir, c.want)
 			if left, err := os.ReadDir(root); err != nil || len(left) != 1 {
-				t.Errorf("%v is left, %v", left, err)
+				t.Errorf("leftover files: %v, %v", left, err)
 			}
 		})
 	}
 }
 
-// A rewriting that fails leaves the files as they are.
 func TestFailedRekeyChangesNothing(t *testing.T) {
 	dir := filled(t, WAL, nil)
-	states, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", "state.bin")) // the pattern is right
+	// The pattern is valid.
+	states, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", "state.bin"))
 	must(t, os.WriteFile(states[0], []byte("damaged"), 0o600))
 	before := mustFiles(t, filepath.Dir(dir))
 	if _, err := Rekey(Rekeying{Dir: dir, SegmentBytes: segmentBytes, New: testKey, Log: hclog.NewNullLogger()}); err == nil {
-		t.Fatal("a damaged snapshot was copied")
+		t.Fatal("a corrupt snapshot was copied")
 	}
 	after := mustFiles(t, filepath.Dir(dir))
-	for path := range before { // opening a log writes its list of segments
+	for path := range before { // opening a log rewrites its segment list
 		if !bytes.Equal(before[path], after[path]) && filepath.Ext(path) != ".db" {
 			t.Errorf("%s has changed", path)
 		}
@@ -232,9 +233,9 @@ func TestFailedRekeyChangesNothing(t *testing.T) {
 	}
 }
 
-// An encrypted entry is not believed in the place, the term or the type of another one, and neither
-// is one in plain text.
-func TestEntriesCannotBeExchanged(t *testing.T) {
+// An encrypted entry is rejected if its index, term, type or data was changed, and so is a
+// plaintext entry.
+func TestEncryptedEntriesAreAuthenticated(t *testing.T) {
 	dir := t.TempDir()
 	disk, err := openStore(Bolt+encrypted, dir)
 	must(t, err)
@@ -262,12 +263,12 @@ func TestEntriesCannotBeExchanged(t *testing.T) {
 	}
 }
 
-// An encrypted snapshot cannot be read with the description of another one.
-func TestSnapshotsCannotBeExchanged(t *testing.T) {
+func TestEncryptedSnapshotIsBoundToMetadata(t *testing.T) {
 	dir := filled(t, WAL, testKey)
 	key, err := OpenKey(dir, testKey)
 	must(t, err)
-	metas, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", descriptionFile)) // the pattern is right
+	// The pattern is valid.
+	metas, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", descriptionFile))
 	text, err := os.ReadFile(metas[1])
 	must(t, err)
 	text = bytes.Replace(text[:bytes.LastIndex(text, []byte(","))], []byte("10.0.0.1"), []byte("10.0.0.9"), 1)
@@ -281,17 +282,16 @@ func TestSnapshotsCannotBeExchanged(t *testing.T) {
 	}
 }
 
-// Nobody but the owner can read any file that the package makes.
-func TestFilesAreForTheirOwner(t *testing.T) {
+func TestFilesAreOwnerOnly(t *testing.T) {
 	for _, kind := range []string{WAL, Bolt} {
 		dir := filled(t, kind, testKey)
 		if changed, err := durable.Restrict(dir); changed || err != nil {
-			t.Errorf("%s: some were for others, %v", kind, err)
+			t.Errorf("%s: some files were accessible to other users, %v", kind, err)
 		}
 	}
 }
 
-// Whatever the file of the key holds, it is read or refused with an error.
+// FuzzKeyFile checks that arbitrary key files cause errors rather than panics.
 func FuzzKeyFile(f *testing.F) {
 	f.Add([]byte(`{"format":1,"key":""}`))
 	f.Add(signObject([]byte(`{"format":1,"key":"AAAA"}`)))
@@ -299,13 +299,13 @@ func FuzzKeyFile(f *testing.F) {
 		w := new(wrapped)
 		if parseObject(text, keyFormat, w) == nil {
 			if _, err := w.open("", testKey); err == nil {
-				t.Error("it was opened")
+				t.Error("a forged key was unwrapped")
 			}
 		}
 	})
 }
 
-// What encryption costs an append of one entry and of a batch.
+// BenchmarkAppend measures the cost of encryption for single and batched appends.
 func BenchmarkAppend(b *testing.B) {
 	for _, kind := range []string{WAL, WAL + encrypted} {
 		for _, n := range []int{1, 16} {
@@ -330,8 +330,8 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// Without space for everything, the files that are written anew hold what the node needs.
-func TestLeanRekeyLeavesOutThePast(t *testing.T) {
+// A lean rekey copies only the entries that the node itself needs.
+func TestLeanRekeyOmitsRetainedEntries(t *testing.T) {
 	dir := filled(t, WAL, nil)
 	done, err := Rekey(Rekeying{Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger(), Lean: true, New: seal.NewKey()})
 	if err != nil || done != Encrypted {
@@ -341,7 +341,7 @@ func TestLeanRekeyLeavesOutThePast(t *testing.T) {
 	defer w.Close()
 	first, _ := w.FirstIndex()
 	last, err := w.LastIndex()
-	if err != nil || first != 7 || last != 2005 { // the older one of two snapshots ends at 6
-		t.Errorf("the log goes from %d to %d, %v", first, last, err)
+	if err != nil || first != 7 || last != 2005 { // the older snapshot ends at index 6
+		t.Errorf("the log spans %d to %d, %v", first, last, err)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Outdated reports whether the log is from before the installation of a leader's snapshot: it ends
-// before the snapshot's last entry, or has another entry in its place.
+// Outdated reports whether the log predates the installation of snapshot s, that is, whether it
+// ends before the snapshot's index or has a different term there.
 func (l *Log) Outdated(s *raft.SnapshotMeta) (bool, error) {
 	last, err := l.disk.LastIndex()
 	if err != nil || last < s.Index {
@@ -16,12 +16,12 @@ func (l *Log) Outdated(s *raft.SnapshotMeta) (bool, error) {
 	var e raft.Log
 	err = l.read(s.Index, &e)
 	if errors.Is(err, raft.ErrLogNotFound) {
-		return false, nil // the log begins behind it
+		return false, nil // the log starts after the snapshot
 	}
 	return e.Term != s.Term, err
 }
 
-// Clear removes all entries in one step.
+// Clear removes all entries atomically.
 func (l *Log) Clear() error {
 	first, err := l.disk.FirstIndex()
 	if err != nil {
@@ -34,8 +34,8 @@ func (l *Log) Clear() error {
 	return l.disk.DeleteRange(first, last)
 }
 
-// Continue appends the first entry of a new term, unless it is there already. A log that does not
-// lead up to the entry is from before a snapshot, and is removed.
+// Continue appends the first entry of a new term, unless it is already present. If the log does not
+// end just before the entry, it predates a snapshot and is cleared first.
 func (l *Log) Continue(e *raft.Log) error {
 	last, err := l.disk.LastIndex()
 	if err != nil {

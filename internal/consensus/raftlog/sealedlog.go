@@ -8,25 +8,25 @@ import (
 	"github.com/holdfast/holdfast/internal/security/seal"
 )
 
-// sealedLog is a log on disk whose entries are encrypted. Index, term and type stay readable, but
-// they cannot be changed either. The frames of the files stay as they are, because their last block
-// is written again and again.
+// sealedLog is a store that encrypts each entry. Index, term and type stay readable but are
+// authenticated. The files' framing is not encrypted, because their last block is rewritten
+// repeatedly.
 type sealedLog struct {
 	diskLog
 	key *seal.Key
-	buf []byte // for StoreLogs, which is not called concurrently
+	buf []byte // reused by StoreLogs, which is not called concurrently
 }
 
 // sealedMark replaces the checksum of an encrypted entry.
 const sealedMark = "\x01"
 
-// keptBuffer limits what is kept in memory between two appends.
+// maxIdleBuffer is the largest buffer retained between appends.
 const keptBuffer = 1 << 20
 
 // StoreLog appends an entry.
 func (l *sealedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs appends entries, and leaves them as they are.
+// StoreLogs encrypts and appends entries without modifying them.
 func (l *sealedLog) StoreLogs(entries []*raft.Log) error {
 	size := int(bytesOf(entries)) + len(entries)*seal.Overhead
 	if cap(l.buf) < size {
@@ -49,18 +49,18 @@ func (l *sealedLog) StoreLogs(entries []*raft.Log) error {
 	return l.Store.StoreLogs(list)
 }
 
-// GetLog reads an entry. Its checksum, for the other nodes, is computed anew.
+// GetLog reads and decrypts an entry, and recomputes its checksum for replication.
 func (l *sealedLog) GetLog(index uint64, into *raft.Log) error {
 	if err := l.read(index, into); err != nil {
 		return err
 	}
 	if string(into.Extensions) != sealedMark {
-		return fmt.Errorf("%w: the entry (term %d) is not encrypted", ErrDamaged, into.Term)
+		return fmt.Errorf("%w: entry (term %d) is not encrypted", ErrDamaged, into.Term)
 	}
 	head := headOf(into)
 	plain, err := l.key.Open(into.Data, head[:])
 	if err != nil {
-		return fmt.Errorf("%w: the entry (term %d): %w", ErrDamaged, into.Term, err)
+		return fmt.Errorf("%w: entry (term %d): %w", ErrDamaged, into.Term, err)
 	}
 	into.Data, into.Extensions = plain, nil
 	Sign([]*raft.Log{into})

@@ -13,13 +13,13 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// segmentList is the list of the log's segments. raft-wal removes segments that are not in the
-// list, and its own list has no checksum. The file has the same format, so raft-wal can read it.
+// segmentList is a raft-wal MetaStore with a checksum. raft-wal deletes segments that are missing
+// from the list, but its own implementation has no checksum. The file format is compatible.
 type segmentList struct{ db *bbolt.DB }
 
 var _ types.MetaStore = (*segmentList)(nil)
 
-// Load opens the list in dir, or makes it.
+// Load opens or creates the segment list in dir.
 func (l *segmentList) Load(dir string) (state types.PersistentState, err error) {
 	err = guarded(func() (err error) { state, err = l.load(dir); return err })
 	return state, err
@@ -30,7 +30,7 @@ func (l *segmentList) load(dir string) (state types.PersistentState, err error) 
 	if err := checkBolt(path); err != nil {
 		return state, err
 	}
-	var first metadb.BoltMetaDB // it makes the file so that a crash does not damage it
+	var first metadb.BoltMetaDB // creates the file crash-safely
 	_, err = first.Load(dir)
 	if err = errors.Join(err, first.Close()); err != nil {
 		return state, err
@@ -65,13 +65,13 @@ func (l *segmentList) CommitState(state types.PersistentState) error {
 	})
 }
 
-// errNoStable is why nothing else is kept here: Stable has the term and the vote.
-var errNoStable = errors.New("not kept here")
+// errNoStable is returned by the stable store methods, because Stable holds the term and vote.
+var errNoStable = errors.New("the segment list does not implement a stable store")
 
-// GetStable fails.
+// GetStable always fails.
 func (*segmentList) GetStable([]byte) ([]byte, error) { return nil, errNoStable }
 
-// SetStable fails.
+// SetStable always fails.
 func (*segmentList) SetStable(_, _ []byte) error { return errNoStable }
 
 // Close closes the file.

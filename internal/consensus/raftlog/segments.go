@@ -15,18 +15,17 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// segments are the files of the write-ahead log. They correct a mistake of raft-wal v0.4.2. It
-// seals a full segment first, and makes the next one a moment later. If the process is killed in
-// between, or during the write that seals, the log is opened with a sealed tail and refuses every
-// append from then on.
+// segments manages the WAL's segment files and works around a bug in raft-wal v0.4.2, which seals a
+// full segment before creating the next one. If the process is killed in between, or during the
+// sealing write, the log reopens with a sealed tail and rejects all appends.
 type segments struct {
 	*segment.Filer
 	dir     string
-	failed  firstError // to make the successor
-	entries encoder    // of those that are appended
+	failed  firstError // first failure to create the next segment
+	entries encoder    // encodes appended entries
 }
 
-// firstError keeps the first of several errors.
+// firstError records the first non-nil error.
 type firstError struct{ err atomic.Pointer[error] }
 
 func (f *firstError) note(err error) error {
@@ -36,14 +35,14 @@ func (f *firstError) note(err error) error {
 	return err
 }
 
-// Create makes a new segment. If that fails raft-wal only logs it, and refuses the next append
-// because the segment is sealed: see walStore.cause.
+// Create creates a segment. On failure raft-wal only logs the error and rejects the next append
+// because the tail is sealed, so the error is recorded for walStore.cause.
 func (s *segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	w, err := s.Filer.Create(info)
 	return tail{w, &s.entries}, s.failed.note(err)
 }
 
-// watchedList is the list of segments, which is written before a new one is made.
+// watchedList records errors from updating the segment list, which precedes creating a segment.
 type watchedList struct {
 	types.MetaStore
 	failed *firstError
@@ -54,7 +53,7 @@ func (m watchedList) CommitState(state types.PersistentState) error {
 	return m.failed.note(m.MetaStore.CommitState(state))
 }
 
-// Where a tail is copied to, and how much is written at once.
+// Temporary directory and batch size for copying a tail segment.
 const (
 	copyDir   = "unsealed"
 	copyBytes = 1 << 20
@@ -66,9 +65,9 @@ func newSegments(dir string, files types.VFS) *segments {
 
 func (s *segments) copies() string { return filepath.Join(s.dir, copyDir) }
 
-// RecoverTail opens the newest segment for appends. If it is sealed, its entries are copied to a
-// new file of the same name without the seal. The next append seals that file, and the next
-// segment is made as usual.
+// RecoverTail opens the newest segment for appending. If it is sealed, it is replaced by an
+// unsealed copy. The next append seals the copy, and raft-wal then creates the next segment as
+// usual.
 func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
 	if err := s.checkTail(info); err != nil {
 		return nil, err
@@ -85,22 +84,22 @@ func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 		err = s.unseal(info)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("sealed segment from entry %d: %w", info.BaseIndex, err)
+		return nil, fmt.Errorf("unseal segment starting at entry %d: %w", info.BaseIndex, err)
 	}
 	w, err = s.Filer.RecoverTail(info)
 	return tail{w, &s.entries}, err
 }
 
-// unseal replaces a segment by one with the same entries. A crash leaves the old file or the new
-// one.
+// unseal atomically replaces a sealed segment with an unsealed copy.
 func (s *segments) unseal(info types.SegmentInfo) (err error) {
 	path := filepath.Join(s.dir, segment.FileName(info))
 	old, err := os.Stat(path)
 	if err != nil {
 		return err
 	}
-	info.MinIndex = info.BaseIndex                  // truncated entries keep their place
-	info.SizeLimit = uint32(old.Size()) + copyBytes // so large that it is not sealed
+	// Include truncated entries, so that offsets stay the same.
+	info.MinIndex = info.BaseIndex
+	info.SizeLimit = uint32(old.Size()) + copyBytes // large enough not to be sealed
 	if err := errors.Join(os.RemoveAll(s.copies()), os.Mkdir(s.copies(), 0o700)); err != nil {
 		return err
 	}
@@ -138,7 +137,7 @@ func (s *segments) copyTail(info types.SegmentInfo) (err error) {
 	return copyEntries(to, from, info.BaseIndex)
 }
 
-// copyEntries appends to one segment the entries of another one from index first on.
+// copyEntries appends the entries from index first on from one segment to another.
 func copyEntries(to, from types.SegmentWriter, first uint64) error {
 	var batch []types.LogEntry
 	size := 0

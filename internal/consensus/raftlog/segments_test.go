@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/walfs"
 )
 
-// big is an entry of which eight fill a segment.
+// big returns an entry that fills an eighth of a segment.
 func big(i uint64) *raft.Log {
 	return &raft.Log{Index: i, Term: 1, Data: bytes.Repeat([]byte{byte(i)}, segmentBytes/8)}
 }
@@ -31,7 +31,7 @@ func mustWAL(t *testing.T, dir string) Store {
 	return w
 }
 
-// mustHold closes a log after it was seen to have the entries up to last, and no more.
+// mustHold checks that the log contains exactly the entries up to last, and closes it.
 func mustHold(t *testing.T, w Store, last uint64) {
 	t.Helper()
 	if got, err := w.LastIndex(); got != last || err != nil {
@@ -48,9 +48,8 @@ func mustHold(t *testing.T, w Store, last uint64) {
 	}
 }
 
-// sealTail appends entry i to the last segment of a closed log so that it seals it, as
-// a node does that is killed before the next one is made. It returns the file and where
-// it was written.
+// sealTail appends entry i to a closed log so that it seals the tail, as if the node were killed
+// before creating the next segment. It returns the file and the byte range written.
 func sealTail(t *testing.T, dir string, i uint64) (path string, from, to int64) {
 	t.Helper()
 	var meta metadb.BoltMetaDB
@@ -91,17 +90,17 @@ func mustRead(t *testing.T, path string) []byte {
 	return b
 }
 
-// A log that ended between the write that seals a segment and the making of the next
-// one goes on, and so does one that ended in the middle of that write.
+// The log recovers from a crash between sealing a segment and creating the next one, and from a
+// crash during the sealing write.
 func TestSealedTailIsOpenedForAppends(t *testing.T) {
 	tests := []struct {
 		name   string
 		before uint64 // entries in the segment
 		torn   func(from, to int64) (at int64, bytes int)
-		kept   bool // the entry that seals
+		kept   bool // the sealing entry survives
 	}{
 		{"complete", 5, nil, true},
-		{"complete, of one entry", 0, nil, true},
+		{"complete, single entry", 0, nil, true},
 		{"a sector is missing", 5, func(from, _ int64) (int64, int) { return from/512*512 + 2*512, 512 }, false},
 		{"the end is missing", 5, func(_, to int64) (int64, int) { return (to - 1) / 512 * 512, 512 }, false},
 		{"a sector of the only entry is missing", 0, func(int64, int64) (int64, int) { return 4096, 512 }, false},
@@ -140,7 +139,7 @@ func TestSealedTailIsOpenedForAppends(t *testing.T) {
 	}
 }
 
-// spoil makes zeros of a part of what was written between two places of a file.
+// tear zeroes part of the write between offsets from and to.
 func spoil(t *testing.T, path string, from, to int64, torn func(from, to int64) (int64, int)) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -154,19 +153,20 @@ func spoil(t *testing.T, path string, from, to int64, torn func(from, to int64) 
 	must(t, f.Close())
 }
 
-// A log whose next segment cannot be made says why, not that the last one is sealed.
-func TestFirstErrorOfASegmentIsReported(t *testing.T) {
+// If the next segment cannot be created, appends report that error rather than ErrSealed.
+func TestSegmentCreationErrorIsReported(t *testing.T) {
 	const fill = 8
 	dir := t.TempDir()
 	w := mustWAL(t, dir)
 	next := types.SegmentInfo{ID: 1, BaseIndex: fill + 1}
-	must(t, os.Mkdir(filepath.Join(dir, segment.FileName(next)), 0o750)) // in its way
+	// Blocks the file's creation.
+	must(t, os.Mkdir(filepath.Join(dir, segment.FileName(next)), 0o750))
 	for i := uint64(1); i <= fill; i++ {
 		must(t, w.StoreLog(big(i)))
 	}
 	for range 2 {
 		if err := w.StoreLog(big(fill + 1)); !errors.Is(err, os.ErrExist) {
-			t.Errorf("an append is refused because of %v", err)
+			t.Errorf("append failed with %v, want ErrExist", err)
 		}
 	}
 	must(t, w.Close())

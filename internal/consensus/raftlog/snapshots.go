@@ -21,33 +21,33 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Snapshots are raft's snapshots, each in a directory of its own. They correct two things in the
-// store of raft v1.7.3: the remains of a snapshot that failed are removed, and the description of a
-// snapshot, with the members and the place in the log, has a checksum too. The contents can be
-// encrypted. Snapshots are safe for concurrent use.
+// Snapshots is a raft.SnapshotStore with one directory per snapshot. It extends the file store of
+// hashicorp/raft v1.7.3 by removing the remains of failed snapshots, checksumming the metadata
+// (configuration and log position), and optionally encrypting the contents. It is safe for
+// concurrent use.
 type Snapshots struct {
 	*raft.FileSnapshotStore
-	// Keep says how many snapshots to keep of a list, the newest first; nil keeps two. It is set before
-	// the first snapshot is made, and called after each.
+	// Keep returns how many snapshots to retain, given the list sorted newest first; nil retains
+	// two. It must be set before the first snapshot is created, and is called after each one.
 	Keep func(list []*raft.SnapshotMeta) int
 
 	dir     string
-	key     *seal.Key   // nil for plain text
+	key     *seal.Key   // nil for plaintext
 	stopped atomic.Bool // see Stop
 
-	mu     sync.Mutex     // held until a new snapshot's name is in inUse
-	inUse  map[string]int // by name: 1 while it is written, and 1 for each reader
-	opened string         // the snapshot that was opened last
+	mu     sync.Mutex     // held by Create until the new snapshot is in inUse
+	inUse  map[string]int // number of writers and readers, by snapshot ID
+	opened string         // ID of the most recently opened snapshot
 }
 
-// MinSnapshots is how many snapshots a node needs for itself. If the newest one is damaged, it uses
-// the other one.
+// MinSnapshots is the number of snapshots that a node needs, so that it can fall back to the older
+// one if the newest is corrupt.
 const MinSnapshots = 2
 
-// OpenSnapshots opens the snapshots in raft's directory. They are encrypted with key, which OpenKey
-// has returned.
+// OpenSnapshots opens the snapshot store in the Raft directory. key is the data key from OpenKey.
 func OpenSnapshots(raftDir string, key *seal.Key, log hclog.Logger) (*Snapshots, error) {
-	store, err := raft.NewFileSnapshotStoreWithLogger(raftDir, math.MaxInt, log) // prune removes them
+	// Retention is handled by prune.
+	store, err := raft.NewFileSnapshotStoreWithLogger(raftDir, math.MaxInt, log)
 	if err != nil {
 		return nil, fmt.Errorf("snapshots: %w", err)
 	}
@@ -55,12 +55,12 @@ func OpenSnapshots(raftDir string, key *seal.Key, log hclog.Logger) (*Snapshots,
 	if key != nil {
 		s.key = key.For(forSnapshots)
 	}
-	_, err = durable.Restrict(s.dir) // raft has made it
+	_, err = durable.Restrict(s.dir) // created by Raft with default permissions
 	return s, errors.Join(err, checkDescriptions(s.dir))
 }
 
-// Create begins a snapshot.
-func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //nolint:revive // raft's interface
+// Create starts a new snapshot.
+func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //nolint:revive // implements raft.SnapshotStore
 	c raft.Configuration, configIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
 	s.mu.Lock()
@@ -86,28 +86,27 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //n
 	return begun, nil
 }
 
-// errStopped is why a snapshot is not finished.
-var errStopped = errors.New("the node stops")
+var errStopped = errors.New("the node is shutting down")
 
-// Stop has the snapshots that are being written fail at their next write. raft ends only when they have ended,
-// and the next process makes others.
+// Stop makes the snapshots in progress fail at their next write, because Raft's shutdown waits for
+// them.
 func (s *Snapshots) Stop() { s.stopped.Store(true) }
 
-// clean removes the remains of snapshots that are in use no more. The lock is held.
+// cleanLocked removes incomplete and deleted snapshots that are no longer in use.
 func (s *Snapshots) clean() error {
 	if s.stopped.Load() {
-		return removeUnfinished(s.dir, s.inUse, os.RemoveAll) // nothing waits for the disk any more
+		return removeUnfinished(s.dir, s.inUse, os.RemoveAll) // no need to throttle during shutdown
 	}
 	return removeUnfinished(s.dir, s.inUse, durable.Remove)
 }
 
-// contextOf is what an encrypted snapshot belongs to. It cannot be read with another description.
+// associatedData returns the data that binds an encrypted snapshot to its metadata.
 func contextOf(m *raft.SnapshotMeta) []byte {
 	text := fmt.Appendf(nil, "%s %d %d %d ", m.ID, m.Index, m.Term, m.ConfigurationIndex)
 	return append(text, raft.EncodeConfiguration(m.Configuration)...)
 }
 
-// Open returns the description and the contents of a snapshot. They can be read to the end even if the
+// Open returns a snapshot's metadata and contents. The contents remain readable even if the
 // snapshot is removed meanwhile.
 func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	s.mu.Lock()
@@ -119,7 +118,7 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		return nil, nil, errors.Join(err, s.ended(id))
 	}
 	if s.key != nil {
-		m.Size = seal.PlainSize(m.Size) // raft sends so many bytes
+		m.Size = seal.PlainSize(m.Size) // Raft sends exactly this many bytes
 		from = s.plain(m, from)
 	}
 	return m, &reader{ReadCloser: from, store: s, meta: m, end: sync.OnceValue(func() error { return s.ended(id) })}, nil
@@ -130,16 +129,17 @@ type reader struct {
 	io.ReadCloser
 	store *Snapshots
 	meta  *raft.SnapshotMeta
-	end   func() error // has an effect once
+	end   func() error // idempotent
 }
 
-// Reopen returns a second reader of the same snapshot, from its beginning. The caller closes it.
+// Reopen returns a new reader for the same snapshot. The caller must close it.
 func (r *reader) Reopen() (io.ReadCloser, error) { return r.store.Peek(r.meta) }
 
-// Close ends the reading. raft calls it after a state machine has; that is an error and changes nothing.
+// Close closes the reader. Raft calls it again after the FSM has; the second call returns an error
+// and has no effect.
 func (r *reader) Close() error { return errors.Join(r.ReadCloser.Close(), r.end()) }
 
-// plain decrypts the contents of a snapshot.
+// decrypt returns a reader for the plaintext of a snapshot.
 func (s *Snapshots) plain(m *raft.SnapshotMeta, from io.ReadCloser) io.ReadCloser {
 	return struct {
 		io.Reader
@@ -147,8 +147,8 @@ func (s *Snapshots) plain(m *raft.SnapshotMeta, from io.ReadCloser) io.ReadClose
 	}{s.key.Reader(from, contextOf(m)), from}
 }
 
-// Peek returns the contents of a snapshot of the list. Open first reads and checks all of them; Peek is
-// for who needs only the beginning, and can check that.
+// Peek returns the contents of a listed snapshot. Unlike Open, it does not verify the whole file
+// first, so it suits callers that read only the beginning and verify it themselves.
 func (s *Snapshots) Peek(m *raft.SnapshotMeta) (io.ReadCloser, error) {
 	f, err := os.Open(filepath.Join(s.dir, m.ID, contentsFile))
 	if err != nil || s.key == nil {
@@ -157,8 +157,7 @@ func (s *Snapshots) Peek(m *raft.SnapshotMeta) (io.ReadCloser, error) {
 	return s.plain(m, f), nil
 }
 
-// OpenNewest returns the description and the contents of the newest snapshot. The description is nil if
-// there is none.
+// OpenNewest opens the newest snapshot. The metadata is nil if there is none.
 func (s *Snapshots) OpenNewest() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	list, err := s.List()
 	if err != nil || len(list) == 0 {
@@ -167,9 +166,9 @@ func (s *Snapshots) OpenNewest() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return s.Open(list[0].ID)
 }
 
-// OpenPast opens the newest snapshot from before an entry, or else the oldest one. A log that begins with
-// the entry first must lead on from it. The description is nil if there is none: if first is 1, the log
-// leads on from the empty state.
+// OpenBefore opens the newest snapshot that precedes index, or else the oldest one, considering
+// only snapshots that a log starting at first can continue from. The metadata is nil if there is
+// none; if first is 1, the log can then be replayed from an empty state.
 func (s *Snapshots) OpenPast(index, first uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	list, err := s.List()
 	if err != nil {
@@ -185,8 +184,7 @@ func (s *Snapshots) OpenPast(index, first uint64) (*raft.SnapshotMeta, io.ReadCl
 	return s.Open(list[at].ID)
 }
 
-// ended says that a snapshot is not written any more, or that one reader has ended. It removes the remains
-// of snapshots that are in use no more.
+// release drops a writer's or reader's reference to a snapshot and removes unused leftovers.
 func (s *Snapshots) ended(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -201,32 +199,32 @@ func (s *Snapshots) RemoveOld() error {
 	return s.removeBehind(func([]*raft.SnapshotMeta) int { return 1 })
 }
 
-// removeBehind removes all snapshots but the newest ones; keep says how many of a list.
+// retain removes all but the newest keep(list) snapshots.
 func (s *Snapshots) removeBehind(keep func(list []*raft.SnapshotMeta) int) error {
 	list, err := s.List()
 	if err != nil {
-		return nil //nolint:nilerr // it shows when raft needs the snapshot
+		return nil //nolint:nilerr // reported when Raft needs a snapshot
 	}
 	return s.remove(list[min(keep(list), len(list)):])
 }
 
-// remove removes snapshots. One that is being read goes when its last reader ends. Others may have removed
-// some of the list already: a new snapshot and a disk that is low have the same ones removed.
+// remove deletes snapshots; one that is being read is deleted when its last reader closes. Some may
+// already be gone, because pruning and low-disk cleanup can pick the same snapshots.
 func (s *Snapshots) remove(list []*raft.SnapshotMeta) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range list {
 		path := filepath.Join(s.dir, m.ID)
-		if bad := os.Rename(path, path+unfinishedSuffix); !errors.Is(bad, fs.ErrNotExist) { // raft ignores this name
+		// Raft ignores this suffix.
+		if bad := os.Rename(path, path+unfinishedSuffix); !errors.Is(bad, fs.ErrNotExist) {
 			err = errors.Join(err, bad)
 		}
 	}
 	return errors.Join(err, s.clean())
 }
 
-// RemoveNewer removes the snapshots of a list that are newer than the one that was opened last, and
-// returns their names. Raft opens the newest one first when it starts, and an older one only if that is
-// damaged.
+// RemoveNewer removes the snapshots in list that are newer than the most recently opened one, and
+// returns their IDs. At startup Raft opens an older snapshot only if the newer ones are corrupt.
 func (s *Snapshots) RemoveNewer(list []*raft.SnapshotMeta) (names []string, err error) {
 	s.mu.Lock()
 	begun := s.opened
@@ -241,7 +239,7 @@ func (s *Snapshots) RemoveNewer(list []*raft.SnapshotMeta) (names []string, err 
 	return names, s.remove(list[:at])
 }
 
-// RemoveFrom removes the snapshots that hold an entry.
+// RemoveFrom removes the snapshots that include the entry at index.
 func (s *Snapshots) RemoveFrom(index uint64) error {
 	list, err := s.List()
 	if err != nil {
@@ -250,7 +248,7 @@ func (s *Snapshots) RemoveFrom(index uint64) error {
 	return s.remove(slices.DeleteFunc(list, func(m *raft.SnapshotMeta) bool { return m.Index < index }))
 }
 
-// prune removes the snapshots that are not needed any more.
+// prune applies the retention policy.
 func (s *Snapshots) prune() error {
 	if s.Keep != nil {
 		return s.removeBehind(s.Keep)
@@ -262,10 +260,10 @@ func (s *Snapshots) prune() error {
 type snapshotSink struct {
 	raft.SnapshotSink
 	store  *Snapshots
-	sealed *seal.Writer // encrypts; nil for plain text
+	sealed *seal.Writer // nil for plaintext
 	steady durable.Steady
-	pruned bool         // Close has removed older snapshots
-	end    func() error // has an effect once
+	pruned bool         // Close has already pruned older snapshots
+	end    func() error // idempotent
 }
 
 // Write appends to the snapshot.
@@ -280,7 +278,7 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 	return s.SnapshotSink.Write(p)
 }
 
-// Close finishes the snapshot. It may be called again.
+// Close finishes the snapshot. It may be called more than once.
 func (s *snapshotSink) Close() error {
 	if s.sealed != nil {
 		if err := s.sealed.Close(); err != nil {
@@ -291,7 +289,7 @@ func (s *snapshotSink) Close() error {
 	if err == nil {
 		err = signDescription(filepath.Join(s.store.dir, s.ID()))
 		if errors.Is(err, fs.ErrNotExist) {
-			err = nil // newer ones have replaced it already
+			err = nil // already pruned in favor of newer snapshots
 		}
 	}
 	if err == nil && !s.pruned {
@@ -301,18 +299,18 @@ func (s *snapshotSink) Close() error {
 	return errors.Join(err, s.end())
 }
 
-// Cancel gives the snapshot up.
+// Cancel abandons the snapshot.
 func (s *snapshotSink) Cancel() error {
 	return errors.Join(s.SnapshotSink.Cancel(), s.end())
 }
 
-// Raft's names for the files of a snapshot. One without a description was being removed.
+// File names in a snapshot directory. A directory without metadata is a partly removed snapshot.
 const (
 	descriptionFile = "meta.json"
 	contentsFile    = "state.bin"
 )
 
-// snapshotName matches the directories that raft makes. It writes a snapshot under the longer name.
+// snapshotName matches Raft's snapshot directories, which end in .tmp while being written.
 var snapshotName = regexp.MustCompile(`^\d+-\d+-\d+(\.tmp)?$`)
 
 // removeUnfinished removes the incomplete snapshots in dir, except those in use.

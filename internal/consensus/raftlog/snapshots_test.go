@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// What is left of snapshots that failed goes with the next one that ends, however it
-// ends. One that is being written stays, and so does what is no snapshot.
+// The remains of failed snapshots are removed when the next snapshot ends, whatever its outcome.
+// Snapshots in progress and unrelated files are left alone.
 func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	s, err := OpenSnapshots(dir, nil, hclog.NewNullLogger())
@@ -35,10 +35,10 @@ func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 	index := uint64(3)
 	for name, end := range map[string]func() error{
 		"finished": begin(1).Close,
-		"given up": begin(2).Cancel,
+		"canceled": begin(2).Cancel,
 		"refused": func() error {
 			if sink, err := s.Create(99, 3, 1, raft.Configuration{}, 1, trans); err == nil {
-				t.Errorf("a snapshot of an unknown version: %v", sink.ID())
+				t.Errorf("created snapshot %v with an unknown version", sink.ID())
 			}
 			return nil
 		},
@@ -51,7 +51,7 @@ func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 				must(t, os.MkdirAll(filepath.Dir(path), 0o700))
 				must(t, os.WriteFile(path, nil, 0o600))
 			}
-			index++ // raft's names have only the millisecond beside it
+			index++ // otherwise IDs differ only by their millisecond timestamp
 			written := begin(index)
 			must(t, end())
 			for _, name := range left {
@@ -66,19 +66,19 @@ func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 			}
 			must(t, written.Close())
 			if list, err := s.List(); err != nil || len(list) == 0 || list[0].ID != written.ID() {
-				t.Errorf("the one that was being written is not the latest of %v, %v", list, err)
+				t.Errorf("the snapshot in progress is not the newest of %v, %v", list, err)
 			}
 		})
 	}
 }
 
-// A snapshot that is being sent or read is complete to its end, although newer ones have replaced it.
-// It goes with its last reader.
-func TestSnapshotsStayWhileTheyAreRead(t *testing.T) {
+// A snapshot stays fully readable after newer ones replace it, and is removed when its last reader
+// closes.
+func TestOpenSnapshotSurvivesPruning(t *testing.T) {
 	s, err := OpenSnapshots(t.TempDir(), nil, hclog.NewNullLogger())
 	must(t, err)
 	_, trans := raft.NewInmemTransport("")
-	state := make([]byte, 17<<20) // more than what a removed file keeps for a moment
+	state := make([]byte, 17<<20) // large enough that removal truncates the file first
 	made := func(index uint64) {
 		t.Helper()
 		sink, err := s.Create(1, index, 1, raft.Configuration{}, 1, trans)
@@ -96,7 +96,7 @@ func TestSnapshotsStayWhileTheyAreRead(t *testing.T) {
 	}
 	must(t, one.Close())
 	if err := one.Close(); err == nil {
-		t.Error("closed twice")
+		t.Error("the second Close succeeded")
 	}
 	if got, err := io.ReadAll(other); err != nil || len(got) != len(state) {
 		t.Errorf("read %d bytes of %d: %v", len(got), len(state), err)
@@ -104,10 +104,11 @@ func TestSnapshotsStayWhileTheyAreRead(t *testing.T) {
 	must(t, other.Close())
 	list, err := s.List()
 	if err != nil || len(list) != MinSnapshots {
-		t.Fatalf("there are %v, %v", list, err)
+		t.Fatalf("snapshots: %v, %v", list, err)
 	}
-	must(t, errors.Join(s.remove(list[1:]), s.remove(list[1:]))) // two may look for old ones at the same time
+	// Two callers may pick the same snapshots.
+	must(t, errors.Join(s.remove(list[1:]), s.remove(list[1:])))
 	if list, err := os.ReadDir(s.dir); err != nil || len(list) != 1 {
-		t.Errorf("there are %v, %v", list, err)
+		t.Errorf("directory entries: %v, %v", list, err)
 	}
 }

@@ -15,31 +15,31 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Stable keeps raft's term and vote. raft writes a vote in two steps, and a crash between them
-// would leave the new term with the old candidate. Here the first step is only remembered, and the
-// second one writes both. Every change is durable when its method returns, at the cost of one
-// sync. It is safe for concurrent use.
+// Stable is a raft.StableStore for the term and vote. Raft stores a vote in two steps, and a crash
+// between them would pair the new term with the old candidate, so Stable buffers the first step and
+// writes both with the second. Every change is durable on return and costs one sync. It is safe for
+// concurrent use.
 type Stable struct {
-	// MayVote says why a vote must not be given; nil allows every vote. It is set before raft runs.
+	// MayVote, if set, can veto a vote by returning an error. It must be set before Raft starts.
 	MayVote func(term uint64, candidate string) error
-	// Synced is called with the duration of each write. It may be nil, is set before raft runs, and
-	// must not call the Stable.
+	// Synced, if set, is called with the duration of each write. It must be set before Raft starts
+	// and must not call back into the Stable.
 	Synced func(took time.Duration)
 
 	stop    func(error)   // stops the node
-	started atomic.Bool   // raft's goroutines have started, or are about to
+	started atomic.Bool   // Raft's goroutines may be running
 	writing atomic.Bool   // see Writing
-	staged  atomic.Uint64 // the term of the next vote
+	staged  atomic.Uint64 // buffered term of the next vote
 
 	mu struct {
 		sync.Mutex
 		file   recordFile
-		state  hardState // on disk
-		failed bool      // a write has failed; nothing is written any more
+		state  hardState // as stored on disk
+		failed bool      // a write failed; no further writes are allowed
 	}
 }
 
-// The keys that raft uses. No others are supported.
+// The keys that Raft uses. No others are supported.
 const (
 	keyTerm          = "CurrentTerm"
 	keyVoteTerm      = "LastVoteTerm"
@@ -50,9 +50,9 @@ func unknownKey(k []byte) error { return fmt.Errorf("stable store: unknown key %
 
 var _ raft.StableStore = (*Stable)(nil)
 
-// OpenStable opens the store in raft's directory, or makes it. It refuses a vote that is ahead of
-// the term, because a node stores a term before it votes in it. The values are encrypted with key,
-// which OpenKey has returned. stop is called when a write fails.
+// OpenStable opens or creates the store in the Raft directory. It rejects a vote that is ahead of
+// the current term, because a node always stores a term before voting in it. key is the data key
+// from OpenKey. stop is called if a write fails.
 func OpenStable(dir string, key *seal.Key, stop func(error)) (*Stable, error) {
 	if key != nil {
 		key = key.For(forVotes)
@@ -64,7 +64,7 @@ func OpenStable(dir string, key *seal.Key, stop func(error)) (*Stable, error) {
 	}
 	h, err := file.load()
 	if err == nil && h.vote.term > h.term {
-		err = fmt.Errorf("there is a vote for term %d, but the current term is %d: this is not the state this node left", h.vote.term, h.term)
+		err = fmt.Errorf("stored vote for term %d is ahead of the current term %d: the file was modified or replaced", h.vote.term, h.term)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), file.Close())
@@ -75,8 +75,8 @@ func OpenStable(dir string, key *seal.Key, stop func(error)) (*Stable, error) {
 	return s, nil
 }
 
-// Start says that raft's goroutines may call from now on. If the term cannot be stored, the
-// goroutine that stores it ends, because raft would panic.
+// Start signals that Raft's goroutines may now call the store. From then on a failure to store the
+// term exits the calling goroutine, because Raft would panic on the error.
 func (s *Stable) Start() { s.started.Store(true) }
 
 func (s *Stable) state() hardState {
@@ -85,19 +85,19 @@ func (s *Stable) state() hardState {
 	return s.mu.state
 }
 
-// Term is the current term.
+// Term returns the current term.
 func (s *Stable) Term() uint64 { return s.state().term }
 
 // SetTerm stores the current term.
 func (s *Stable) SetTerm(term uint64) error {
 	err := s.update(func(h *hardState) { h.term = term })
 	if err != nil && s.started.Load() {
-		runtime.Goexit() // raft's deferred calls are run
+		runtime.Goexit() // runs Raft's deferred calls
 	}
 	return err
 }
 
-// Vote is the last vote; its term is 0 if there was none.
+// Vote returns the last vote, with term 0 if there was none.
 func (s *Stable) Vote() (term uint64, candidate string) {
 	v := s.state().vote
 	return v.term, v.candidate
@@ -107,16 +107,16 @@ func (s *Stable) Vote() (term uint64, candidate string) {
 // leader not to vote. It is 0 if none was stored.
 func (s *Stable) LeasePromise() uint64 { return s.state().promise }
 
-// SetLeasePromise stores what LeasePromise returns.
+// SetLeasePromise stores the value that LeasePromise returns.
 func (s *Stable) SetLeasePromise(millis uint64) error {
 	return s.update(func(h *hardState) { h.promise = millis })
 }
 
-// Writing reports whether a write is in flight. Unlike the other methods, it never waits for one.
+// Writing reports whether a write is in progress. Unlike the other methods, it never blocks.
 func (s *Stable) Writing() bool { return s.writing.Load() }
 
-// Set stores the candidate of a vote together with its term. A vote that must not be given is
-// refused with an error, and the node still runs.
+// Set stores the candidate of a vote together with its buffered term. If MayVote vetoes the vote,
+// Set returns the error without stopping the node.
 func (s *Stable) Set(k, val []byte) error {
 	if string(k) != keyVoteCandidate {
 		return unknownKey(k)
@@ -124,7 +124,7 @@ func (s *Stable) Set(k, val []byte) error {
 	if len(val) > maxCandidate {
 		return fmt.Errorf("stable store: candidate name exceeds %d bytes", maxCandidate)
 	}
-	v := vote{s.staged.Load(), string(val)} // one goroutine of raft stores both parts
+	v := vote{s.staged.Load(), string(val)} // Raft stores both parts from one goroutine
 	if s.MayVote != nil {
 		if err := s.MayVote(v.term, v.candidate); err != nil {
 			return err
@@ -133,7 +133,7 @@ func (s *Stable) Set(k, val []byte) error {
 	return s.update(func(h *hardState) { h.vote = v })
 }
 
-// Get returns the candidate of the last vote, empty if there was none.
+// Get returns the candidate of the last vote, or an empty slice if there was none.
 func (s *Stable) Get(k []byte) ([]byte, error) {
 	if string(k) != keyVoteCandidate {
 		return nil, unknownKey(k)
@@ -141,7 +141,7 @@ func (s *Stable) Get(k []byte) ([]byte, error) {
 	return []byte(s.state().vote.candidate), nil
 }
 
-// SetUint64 stores the current term. The term of a vote is remembered until its candidate comes.
+// SetUint64 stores the current term, or buffers the term of a vote until Set stores the candidate.
 func (s *Stable) SetUint64(k []byte, val uint64) error {
 	switch string(k) {
 	case keyVoteTerm:
@@ -153,7 +153,7 @@ func (s *Stable) SetUint64(k []byte, val uint64) error {
 	return unknownKey(k)
 }
 
-// GetUint64 returns the current term or the term of the last vote, 0 if there is none.
+// GetUint64 returns the current term or the term of the last vote, or 0 if there is none.
 func (s *Stable) GetUint64(k []byte) (uint64, error) {
 	switch string(k) {
 	case keyVoteTerm:
@@ -164,9 +164,9 @@ func (s *Stable) GetUint64(k []byte) (uint64, error) {
 	return 0, unknownKey(k)
 }
 
-// update changes the state and writes it, unless it is the same as before. The first write that
-// fails stops the node and is the last one: the contents of the disk are unknown then, and the next
-// sync may not report an error.
+// update applies change and writes the state if it differs. The first failed write stops the node
+// and blocks all later writes, because the disk's contents are unknown and the next sync may not
+// report an error.
 func (s *Stable) update(change func(h *hardState)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -194,7 +194,7 @@ func (s *Stable) update(change func(h *hardState)) error {
 	return nil
 }
 
-// Close closes the file, after a write that is in flight.
+// Close waits for a write in progress and closes the file.
 func (s *Stable) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,7 +19,7 @@ func mustStable(t *testing.T, dir string) *Stable {
 	return s
 }
 
-// read is the vote as raft sees it.
+// read returns the vote through the raft.StableStore interface.
 func (s *Stable) read(t *testing.T) (term uint64, candidate string) {
 	t.Helper()
 	term, err := s.GetUint64([]byte(keyVoteTerm))
@@ -33,15 +33,15 @@ func (s *Stable) read(t *testing.T) (term uint64, candidate string) {
 	return term, string(c)
 }
 
-// A crash between the two steps in which raft stores a vote leaves the old vote
-// whole: never the new term with the old candidate.
-func TestVoteIsStoredWhole(t *testing.T) {
+// A crash between the two steps in which Raft stores a vote leaves the old vote intact, never the
+// new term with the old candidate.
+func TestVoteIsStoredAtomically(t *testing.T) {
 	dir := t.TempDir()
 	s := mustStable(t, dir)
 	must(t, s.SetUint64([]byte(keyTerm), 5))
 	must(t, s.SetUint64([]byte(keyVoteTerm), 4))
 	must(t, s.Set([]byte(keyVoteCandidate), []byte("n1")))
-	must(t, s.SetUint64([]byte(keyVoteTerm), 5)) // and then the crash
+	must(t, s.SetUint64([]byte(keyVoteTerm), 5)) // crash after this step
 	must(t, s.Close())
 
 	s = mustStable(t, dir)
@@ -61,8 +61,7 @@ func TestVoteIsStoredWhole(t *testing.T) {
 	}
 }
 
-// The current term is on disk when SetUint64 returns, votes or not.
-func TestCurrentTermIsDurableAtOnce(t *testing.T) {
+func TestCurrentTermIsDurableOnReturn(t *testing.T) {
 	dir := t.TempDir()
 	s := mustStable(t, dir)
 	must(t, s.SetUint64([]byte(keyTerm), 41))
@@ -74,8 +73,8 @@ func TestCurrentTermIsDurableAtOnce(t *testing.T) {
 	}
 }
 
-// A vote ahead of the term cannot have come about: the node refuses to start on it.
-func TestVoteAheadOfTermRefusesToOpen(t *testing.T) {
+// A vote ahead of the current term is impossible, so the store refuses to open.
+func TestVoteAheadOfTermIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	s := mustStable(t, dir)
 	must(t, s.SetUint64([]byte(keyTerm), 3))
@@ -111,8 +110,8 @@ func TestTermAndVoteCostOneSyncEach(t *testing.T) {
 	}
 }
 
-// P1: a truncated file is not mistaken for that of a node that has never voted.
-func TestTruncatedStableFileIsRefused(t *testing.T) {
+// A truncated file is not mistaken for that of a node that has never voted (P1).
+func TestTruncatedStableFileIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	must(t, mustStable(t, dir).Close())
 	for _, size := range []int64{hardStateBytes, crc32.Size, 0} {
@@ -123,8 +122,8 @@ func TestTruncatedStableFileIsRefused(t *testing.T) {
 	}
 }
 
-// A failed write of the term stops the node, and ends the goroutine of raft that
-// would panic otherwise.
+// A failure to store the term stops the node and exits Raft's goroutine, which would otherwise
+// panic.
 func TestFailedTermStopsTheNode(t *testing.T) {
 	var failed error
 	s, err := OpenStable(t.TempDir(), nil, func(err error) { failed = err })
@@ -142,12 +141,12 @@ func TestFailedTermStopsTheNode(t *testing.T) {
 		t.Errorf("returned %v, failed with %v", returned, failed)
 	}
 	if err := s.Set([]byte(keyVoteCandidate), []byte("n1")); err == nil {
-		t.Error("a failed vote is no error")
+		t.Error("a failed vote write returned no error")
 	}
 }
 
-// P1: after one write that failed none succeeds, although the disk seems to be well
-// again: nobody knows what it holds.
+// After one failed write all later ones fail, even if the disk recovers, because its contents are
+// unknown (P1).
 func TestNothingIsStoredAfterAFailure(t *testing.T) {
 	dir := t.TempDir()
 	s := mustStable(t, dir)
@@ -160,7 +159,7 @@ func TestNothingIsStoredAfterAFailure(t *testing.T) {
 	must(t, err)
 	s.mu.file = back
 	defer s.Close()
-	must(t, s.SetUint64([]byte(keyVoteTerm), 2)) // is only remembered
+	must(t, s.SetUint64([]byte(keyVoteTerm), 2)) // only buffered
 	if s.Set([]byte(keyVoteCandidate), []byte("n1")) == nil || s.SetUint64([]byte(keyTerm), 3) == nil || s.SetLeasePromise(1) == nil {
 		t.Error("a write succeeded after a failure")
 	}

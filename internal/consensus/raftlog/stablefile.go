@@ -15,16 +15,16 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// The stable file is a single record that is overwritten in place, so a change costs one
-// fdatasync. The record is smaller than a disk sector, which is written atomically. If a device
-// tears it anyway, the checksum fails and the node refuses to start: falling back to an older copy
-// could let it vote twice in a term.
+// The stable file is a single record that is overwritten in place, so a change costs one fdatasync.
+// The record is smaller than a disk sector, which is written atomically. If a device tears it
+// anyway, the checksum fails and the node refuses to start: falling back to an older copy could let
+// it vote twice in a term.
 //
-//	term, term of the vote, lease promise   8 bytes each, big-endian
-//	candidate                               maxCandidate bytes, padded with zeros
-//	CRC-32C                                 4 bytes
+//	term, vote term, lease promise   8 bytes each, big-endian
+//	candidate                        maxCandidate bytes, padded with zeros
+//	CRC-32C                          4 bytes
 //
-// With encryption at rest the record is sealed instead of checksummed.
+// With encryption at rest, the record is sealed instead of checksummed.
 const (
 	maxCandidate   = 128
 	hardStateBytes = 3*8 + maxCandidate
@@ -46,10 +46,10 @@ type vote struct {
 // recordFile is the open stable file. It is not safe for concurrent use.
 type recordFile struct {
 	*os.File
-	key *seal.Key // nil for plain text
+	key *seal.Key // nil for plaintext
 }
 
-// openRecordFile opens the file at path. If there is none, it creates one with the zero state.
+// openRecordFile opens the file at path, creating it with the zero state if necessary.
 func openRecordFile(path string, key *seal.Key) (recordFile, error) {
 	f := recordFile{key: key}
 	_, err := os.Stat(path)

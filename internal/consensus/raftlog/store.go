@@ -19,20 +19,20 @@ import (
 	"github.com/holdfast/holdfast/internal/security/seal"
 )
 
-// The kinds of stores for the log.
+// Log store kinds.
 const (
 	WAL  = "wal"
 	Bolt = "boltdb"
 )
 
-// Store is a log on disk.
+// Store is an on-disk log store.
 type Store interface {
 	raft.LogStore
 	io.Closer
 }
 
-// OpenStore opens the log in raft's directory, or makes it. The files of a write-ahead log get
-// segmentBytes each. The entries are encrypted with key, which OpenKey has returned.
+// OpenStore opens or creates the log in the Raft directory. segmentBytes is the size of each WAL
+// segment, and key is the data key from OpenKey.
 func OpenStore(kind, dir string, segmentBytes int, key *seal.Key, log hclog.Logger) (Store, error) {
 	disk, err := openDisk(kind, dir, segmentBytes, log)
 	if err != nil {
@@ -41,7 +41,7 @@ func OpenStore(kind, dir string, segmentBytes int, key *seal.Key, log hclog.Logg
 	return checked(disk, key), nil
 }
 
-// checked is a log on disk that checks what is read, and encrypts it if key is not nil.
+// withIntegrity wraps a store so that entries are checksummed, or encrypted if key is not nil.
 func checked(disk Store, key *seal.Key) Store {
 	if key != nil {
 		return &sealedLog{diskLog: diskLog{disk}, key: key.For(forEntries)}
@@ -60,7 +60,7 @@ func openDisk(kind, dir string, segmentBytes int, log hclog.Logger) (Store, erro
 	return openWAL(path, segmentBytes, log)
 }
 
-// walStore is a write-ahead log with the file system under it.
+// walStore is a raft-wal log together with its file system.
 type walStore struct {
 	*wal.WAL
 	files    *walfs.FS
@@ -73,7 +73,7 @@ func openWAL(path string, segmentBytes int, log hclog.Logger) (Store, error) {
 		return nil, err
 	}
 	if lacks := files.Lacks(); lacks != "" {
-		log.Warn("the log is slower than it could be: the kernel, a sandbox or the file system refuses calls", "refused", lacks)
+		log.Warn("WAL is using slower I/O because the kernel, sandbox or file system lacks a feature", "unavailable", lacks)
 	}
 	segments, list := newSegments(path, files), &segmentList{}
 	w, err := wal.Open(path, wal.WithLogger(log), wal.WithSegmentSize(segmentBytes),
@@ -87,16 +87,16 @@ func openWAL(path string, segmentBytes int, log hclog.Logger) (Store, error) {
 // StoreLog appends one entry.
 func (s *walStore) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs appends entries. It is not called concurrently.
+// StoreLogs appends entries. It must not be called concurrently.
 func (s *walStore) StoreLogs(entries []*raft.Log) error {
 	defer s.segments.entries.done()
 	return s.cause(s.WAL.StoreLogs(s.segments.entries.take(entries)))
 }
 
-// cause is why there is no next segment, if err says only that the last one is full.
+// cause replaces an ErrSealed with the error that prevented creating the next segment.
 func (s *walStore) cause(err error) error {
 	if first := s.segments.failed.err.Load(); errors.Is(err, wal.ErrSealed) && first != nil {
-		return fmt.Errorf("the next segment cannot be made: %w", *first)
+		return fmt.Errorf("create next WAL segment: %w", *first)
 	}
 	return err
 }
@@ -104,8 +104,8 @@ func (s *walStore) cause(err error) error {
 // Close closes the log.
 func (s *walStore) Close() error { return errors.Join(s.WAL.Close(), s.files.Close()) }
 
-// openBolt opens a bolt file. A new one gets its name when it is complete, because bolt cannot
-// open a file whose making was interrupted.
+// openBolt opens or creates a bbolt file. A new file is initialized under a temporary name, because
+// bbolt cannot open a file whose creation was interrupted.
 func openBolt(path string) (*raftboltdb.BoltStore, error) {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return boltAt(path)
@@ -121,7 +121,7 @@ func openBolt(path string) (*raftboltdb.BoltStore, error) {
 	return boltAt(path)
 }
 
-// boltAt opens or makes a bolt file.
+// boltAt validates and opens the bbolt file at path, creating it if necessary.
 func boltAt(path string) (*raftboltdb.BoltStore, error) {
 	if err := checkBolt(path); err != nil {
 		return nil, err
@@ -133,8 +133,8 @@ func boltAt(path string) (*raftboltdb.BoltStore, error) {
 	})
 }
 
-// boltOptions do without the list of free pages, which would be written with every commit. bolt
-// finds free pages again when it opens the file.
+// boltOptions disables syncing the freelist, which would otherwise be written on every commit.
+// bbolt rebuilds it when it opens the file.
 func boltOptions() *bbolt.Options {
 	return &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: time.Second}
 }

@@ -11,20 +11,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Every entry of the log has a checksum in raft.Log.Extensions, which raft sends and stores with
-// the entry. The leader computes it when it appends the entry. A follower checks it before it
-// stores the entry, and every node checks it whenever it reads the entry. So an entry is not
-// applied, sent or served if a byte of it has changed in memory, on the network or on a disk.
+// Every log entry carries a checksum in raft.Log.Extensions, which Raft replicates and stores with
+// the entry. The leader computes it on append, a follower verifies it before storing the entry, and
+// every node verifies it on each read. An entry that was corrupted in memory, on the network or on
+// disk is therefore never applied, replicated or served.
 
-// sumSize is how many bytes a checksum takes.
+// sumSize is the size of a checksum in bytes.
 const sumSize = 4
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrDamaged says that data are not what was written. docs/runbook.md has a section with this name.
-var ErrDamaged = errors.New("damaged data")
+// ErrCorrupt means that stored data failed verification. See "Damaged data" in docs/runbook.md.
+var ErrDamaged = errors.New("corrupt data")
 
-// headOf is everything in an entry beside its data that raft and the state machine use.
+// encodeHeader returns the fields, other than the data, that Raft and the state machine depend on.
 func headOf(e *raft.Log) (head [17]byte) {
 	binary.BigEndian.PutUint64(head[:], e.Index)
 	binary.BigEndian.PutUint64(head[8:], e.Term)
@@ -32,26 +32,26 @@ func headOf(e *raft.Log) (head [17]byte) {
 	return head
 }
 
-// sumOf is the checksum of an entry.
 func sumOf(e *raft.Log) uint32 {
 	head := headOf(e)
 	return crc32.Update(crc32.Checksum(head[:], castagnoli), castagnoli, e.Data)
 }
 
-// Check compares an entry, which was read or received as the one at index, with its checksum.
+// Check verifies the checksum of an entry that was read or received for index.
 func Check(e *raft.Log, index uint64) error {
 	switch {
 	case e.Index != index:
-		return fmt.Errorf("%w: entry %d is in its place", ErrDamaged, e.Index)
+		return fmt.Errorf("%w: found entry %d instead", ErrDamaged, e.Index)
 	case string(e.Extensions) == sealedMark:
-		return fmt.Errorf("%w: the entry (term %d) is encrypted, but there is no %s", ErrDamaged, e.Term, keyFile)
+		return fmt.Errorf("%w: entry (term %d) is encrypted, but %s is missing", ErrDamaged, e.Term, keyFile)
 	case len(e.Extensions) != sumSize || binary.BigEndian.Uint32(e.Extensions) != sumOf(e):
-		return fmt.Errorf("%w: the checksum of the entry (term %d) does not match", ErrDamaged, e.Term)
+		return fmt.Errorf("%w: checksum mismatch in entry (term %d)", ErrDamaged, e.Term)
 	}
 	return nil
 }
 
-// checkSigned checks an entry that is to be appended. The leader's own have no checksum yet.
+// checkSigned verifies an entry before it is appended. The leader's new entries have no checksum
+// yet.
 func checkSigned(e *raft.Log) error {
 	if len(e.Extensions) == 0 {
 		return nil
@@ -74,30 +74,30 @@ func Sign(entries []*raft.Log) {
 	}
 }
 
-// diskLog is a log on disk, with the errors that its users expect.
+// diskLog wraps a store and classifies its read errors.
 type diskLog struct{ Store }
 
-// IsMonotonic reports whether the store refuses gaps.
+// IsMonotonic reports whether the store disallows gaps.
 func (l diskLog) IsMonotonic() bool {
 	m, ok := l.Store.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
 }
 
-// read reads an entry as it is stored. One that cannot be decoded, or has another index, is
-// damaged, unless the system could not read it.
+// read reads an entry as stored. A decoding failure or wrong index is reported as corruption, but a
+// system call error is not.
 func (l diskLog) read(index uint64, into *raft.Log) error {
 	err := guarded(func() error { return l.GetLog(index, into) })
 	var refused syscall.Errno
 	switch {
 	case err == nil && into.Index != index:
-		return fmt.Errorf("%w: entry %d is in its place", ErrDamaged, into.Index)
+		return fmt.Errorf("%w: found entry %d instead", ErrDamaged, into.Index)
 	case err == nil, isNotFound(err), errors.Is(err, ErrDamaged), errors.As(err, &refused):
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrDamaged, err)
 }
 
-// signedLog is a log on disk in which every entry has a checksum, and which checks what is read.
+// signedLog is a store that checksums entries on write and verifies them on read.
 type signedLog struct{ diskLog }
 
 var _, _ raft.MonotonicLogStore = signedLog{}, (*sealedLog)(nil)
@@ -119,13 +119,13 @@ func (l signedLog) GetLog(index uint64, into *raft.Log) error {
 	return Check(into, index)
 }
 
-// isNotFound reports whether an error of a store says that it lacks an entry.
+// isNotFound reports whether err means that a store does not contain an entry.
 func isNotFound(err error) bool {
 	return errors.Is(err, raft.ErrLogNotFound) || err != nil && err.Error() == raft.ErrLogNotFound.Error()
 }
 
-// guarded calls f, which reads bolt files. If a file is damaged bolt panics, or reads beyond its
-// end; guarded returns that as an error.
+// recoverCorrupt calls f, which reads bbolt files. On a corrupt file bbolt panics or reads out of
+// bounds; recoverCorrupt converts both into an error.
 func guarded(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {

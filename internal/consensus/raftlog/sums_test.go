@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// mustFiles reads all files in dir. Segments of the log are cut to what is used of them.
+// mustFiles reads all files in dir, truncating WAL segments to the part in use.
 func mustFiles(t *testing.T, dir string) map[string][]byte {
 	t.Helper()
 	files := map[string][]byte{}
@@ -32,8 +32,8 @@ func mustFiles(t *testing.T, dir string) map[string][]byte {
 	return files
 }
 
-// eachChange calls look after each change of one byte, one of step, of the files in dir. Bytes
-// that are zero are mostly unused, and few of them are changed.
+// eachChange flips a bit in every step-th byte of the files in dir, calling check after each. It
+// skips most zero bytes, which are usually unused.
 func eachChange(t *testing.T, dir string, step int, look func(change string)) {
 	t.Helper()
 	files := mustFiles(t, dir)
@@ -53,11 +53,12 @@ func eachChange(t *testing.T, dir string, step int, look func(change string)) {
 	}
 }
 
-// P1: whatever byte of a log on disk changes, an entry is read as it was written or not at all,
-// and none is missing without an error. The only exception is the byte that ends the last write:
-// without it that write looks as if it had been cut short.
-func TestChangedByteInTheLogIsNotBelieved(t *testing.T) {
-	for kind, step := range map[string]int{WAL: 13, Bolt: 1, WAL + encrypted: 31} { // one is opened more slowly
+// Whichever byte of the log is corrupted, every entry is either read back intact or causes an error
+// (P1). The only exception is the byte that ends the last write, whose loss is indistinguishable
+// from a torn write.
+func TestLogCorruptionIsDetected(t *testing.T) {
+	// The WAL is slower to open.
+	for kind, step := range map[string]int{WAL: 13, Bolt: 1, WAL + encrypted: 31} {
 		t.Run(kind, func(t *testing.T) {
 			dir := testkit.MemoryDir(t)
 			var failed error
@@ -79,13 +80,13 @@ func TestChangedByteInTheLogIsNotBelieved(t *testing.T) {
 				}
 			})
 			if refused < 20 || short > 1 {
-				t.Errorf("%d changes were refused, %d looked like a write that was cut short", refused, short)
+				t.Errorf("%d corruptions were detected, %d looked like torn writes", refused, short)
 			}
 		})
 	}
 }
 
-// readAll reads a log of entries and returns the last index.
+// readAll verifies all entries of a log and returns the last index.
 func readAll(t *testing.T, kind, dir string) (last uint64, err error) {
 	t.Helper()
 	back, err := openStore(kind, dir)
@@ -102,14 +103,14 @@ func readAll(t *testing.T, kind, dir string) (last uint64, err error) {
 			return 0, err
 		}
 		if string(e.Data) != fmt.Sprintf("entry %d", i) || e.Term != 1 || e.Type != raft.LogCommand {
-			t.Errorf("entry %d is believed: %+v", i, e)
+			t.Errorf("corrupt entry %d was accepted: %+v", i, e)
 		}
 	}
 	return last, nil
 }
 
-// P1: a changed byte does not make a node forget its term or its vote.
-func TestChangedByteInTheVoteIsNotBelieved(t *testing.T) {
+// A corrupt byte never makes a node silently lose its term or vote (P1).
+func TestStableFileCorruptionIsDetected(t *testing.T) {
 	for name, key := range map[string]*seal.Key{"plain": nil, "encrypted": testKey} {
 		t.Run(name, func(t *testing.T) { changeVote(t, key) })
 	}
@@ -138,6 +139,6 @@ func changeVote(t *testing.T, key *seal.Key) {
 		t.Errorf("%s: accepted as %v", change, s.state())
 	})
 	if refused < 8 {
-		t.Errorf("%d changes were refused", refused)
+		t.Errorf("only %d corruptions were detected", refused)
 	}
 }

@@ -17,25 +17,24 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/walfs"
 )
 
-// When raft-wal cannot read the end of its newest segment, it takes that for a write that was
-// interrupted, and drops it. One changed byte would so remove all acknowledged entries behind it.
-// Therefore the writes in the segment are checked first. Only the last one can have been
-// interrupted. A disk writes whole sectors, and the file was full of zeros before, so at least one
-// whole sector of that write is zero.
+// If raft-wal cannot parse the end of its newest segment, it assumes a torn write and discards the
+// rest, so one flipped byte could drop all later acknowledged entries. The segment is therefore
+// verified first. Only the last write can be torn, and because disks write whole sectors and the
+// file was zero-filled, a torn write contains at least one all-zero sector.
 
 const (
 	walHeader  = 32  // bytes before the first frame of a segment
-	frameAlign = 8   // frames begin at multiples of it; their headers have this size too
-	sectorSize = 512 // the smallest that disks have
+	frameAlign = 8   // frame alignment, and also the size of a frame header
+	sectorSize = 512 // smallest sector size of any disk
 )
 
-// checkTail refuses the newest segment of the log if it is damaged. The remains of an interrupted
-// write are overwritten with zeros.
+// checkTail returns an error if the newest segment is corrupt. It zeroes the remains of a torn
+// write.
 func (s *segments) checkTail(info types.SegmentInfo) error {
 	path := filepath.Join(s.dir, segment.FileName(info))
-	data, err := os.ReadFile(path) //nolint:gosec // in our own directory
+	data, err := os.ReadFile(path) //nolint:gosec // in the data directory
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // raft-wal makes it
+		return nil // raft-wal will create it
 	}
 	if err != nil {
 		return err
@@ -50,12 +49,12 @@ func (s *segments) checkTail(info types.SegmentInfo) error {
 		return nil
 	}
 	if !interrupted(data, good, good+len(rest)) || commitBehind(data, good) {
-		return fmt.Errorf("%w in %s behind byte %d", ErrDamaged, path, good)
+		return fmt.Errorf("%w in %s after byte %d", ErrDamaged, path, good)
 	}
 	return clearRange(path, int64(good), len(rest))
 }
 
-// nextCommit finds the end of the write that begins at from, 0 if there is none, and reports
+// nextCommit returns the end of the write that starts at from, or 0 if there is none, and reports
 // whether its checksum matches.
 func nextCommit(data []byte, from int) (end int, ok bool) {
 	at := cmp.Or(from, walHeader)
@@ -73,7 +72,7 @@ func nextCommit(data []byte, from int) (end int, ok bool) {
 	return 0, false
 }
 
-// interrupted reports whether a sector, or the end, of the write between two places is missing.
+// isTorn reports whether the write in data[from:to] is missing a sector or its commit frame.
 func interrupted(data []byte, from, to int) bool {
 	to = (to + frameAlign - 1) / frameAlign * frameAlign
 	if to > len(data) || data[to-frameAlign] != segment.FrameCommit {
@@ -89,8 +88,8 @@ func interrupted(data []byte, from, to int) bool {
 	return false
 }
 
-// commitBehind reports whether a later write was completed; then the one at from was completed
-// too. Part of a value can look like the end of a write, so the work is limited.
+// hasLaterCommit reports whether a later write completed, which implies that the one at from did
+// too. Values can resemble commit frames, so the amount of scanning is limited.
 func commitBehind(data []byte, from int) bool {
 	for at, left := from, 1<<30; at+frameAlign <= len(data) && left > 0; at += frameAlign {
 		if data[at] != segment.FrameCommit {
@@ -106,7 +105,7 @@ func commitBehind(data []byte, from int) bool {
 }
 
 func clearRange(path string, at int64, size int) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0) //nolint:gosec // in our own directory
+	f, err := os.OpenFile(path, os.O_WRONLY, 0) //nolint:gosec // in the data directory
 	if err != nil {
 		return err
 	}

@@ -7,31 +7,31 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leader can send an entry to the followers while its own disk still writes it, if the entry
-// counts as committed only when a majority has it on disk (Ongaro, Consensus: Bridging Theory and
-// Practice, 10.2.1). raft does one after the other, and counts the leader itself as soon as
-// StoreLogs has returned. So StoreLogs returns at once if every majority needs another node's
-// answer, and the transport holds such answers until Await says that the entry is on the leader's
+// A leader may replicate an entry while writing it to its own disk, as long as the entry commits
+// only once a majority has it on disk (Ongaro, Consensus: Bridging Theory and Practice, 10.2.1).
+// hashicorp/raft does these steps sequentially and counts the leader as soon as StoreLogs returns.
+// So StoreLogs returns immediately if every quorum needs another node's acknowledgment, and the
+// transport delays those acknowledgments until Await confirms that the entry is on the leader's
 // disk too. See docs/adr/0019-write-behind.md.
 
-// behindBytes limits the commands that may wait for the disk without raft waiting.
+// maxPendingBytes limits the command bytes that may be queued for the disk without blocking Raft.
 const behindBytes = 4 << 20
 
-// writeBehind is what raft takes for written and the disk has not got yet.
+// writeBehind queues entries that Raft considers written but that are not on disk yet.
 type writeBehind struct {
-	first atomic.Uint64 // the lowest such index; 0 if there is none
+	first atomic.Uint64 // lowest pending index; 0 if none
 
 	mu      sync.Mutex
-	moved   sync.Cond   // first has changed, or a write has failed; usable after the first take
-	waiting []*raft.Log // to be written next, in order
-	bytes   int64       // of the commands that are waiting or being written
-	last    uint64      // the highest index that was ever taken
-	writing bool        // write runs
-	broken  bool        // a write has failed: first stays where it is
+	moved   sync.Cond   // signals a change of first or a failure; initialized by enqueue
+	waiting []*raft.Log // next entries to write, in order
+	bytes   int64       // command bytes queued or being written
+	last    uint64      // highest index ever enqueued
+	writing bool        // the writer goroutine is running
+	broken  bool        // a write failed; first no longer advances
 }
 
-// take accepts entries that will be written soon. It reports false if too many are waiting or a
-// write has failed. write is started in a goroutine, which ends when nothing is waiting.
+// enqueue queues entries for writing, starting write in a goroutine if none is running. It returns
+// false if the queue is full or a write has failed.
 func (b *writeBehind) take(entries []*raft.Log, size int64, write func()) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -52,8 +52,8 @@ func (b *writeBehind) take(entries []*raft.Log, size int64, write func()) bool {
 	return true
 }
 
-// next returns what to write now that the previous batch, of size bytes, is on disk. nil ends the
-// writing.
+// next returns the next batch to write, after the previous one of size bytes has reached the disk.
+// An empty result stops the writer.
 func (b *writeBehind) next(size int64) []*raft.Log {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -69,7 +69,7 @@ func (b *writeBehind) next(size int64) []*raft.Log {
 	return batch
 }
 
-// abandon ends the writing after a failure: what is waiting never reaches the disk.
+// abandon stops the writer after a failure. Queued entries are never written.
 func (b *writeBehind) abandon() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -77,15 +77,15 @@ func (b *writeBehind) abandon() {
 	b.moved.Broadcast()
 }
 
-// wait returns when no entry up to index, of those taken before the call, is waiting any more. It
-// reports whether all of them are on disk.
+// wait blocks until no previously enqueued entry up to index is pending, and reports whether all of
+// them reached the disk.
 func (b *writeBehind) wait(index uint64) bool {
 	if first := b.first.Load(); first == 0 || first > index {
 		return true
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	index = min(index, b.last) // entries that come meanwhile are not waited for
+	index = min(index, b.last) // do not wait for entries enqueued later
 	for b.writing {
 		if first := b.first.Load(); first == 0 || first > index {
 			return true
@@ -96,7 +96,7 @@ func (b *writeBehind) wait(index uint64) bool {
 	return first == 0 || first > index
 }
 
-// Await returns when the log is on disk up to index, or with an error if it never will be.
+// Await blocks until the log is durable up to index. It returns an error if it never will be.
 func (l *Log) Await(index uint64) error {
 	if !l.behind.wait(index) {
 		return errBroken
@@ -104,7 +104,7 @@ func (l *Log) Await(index uint64) error {
 	return nil
 }
 
-// catchUp writes until nothing is waiting.
+// flush writes queued entries until the queue is empty.
 func (l *Log) catchUp() {
 	var written int64
 	for {
@@ -120,8 +120,8 @@ func (l *Log) catchUp() {
 	}
 }
 
-// mayWriteBehind reports whether raft may continue before entries are on disk: they are commands,
-// and this node leads voters of whom it alone is no majority.
+// mayWriteBehind reports whether Raft may proceed before entries are on disk, which requires that
+// all are commands and that this node is a leader that cannot commit alone.
 func (l *Log) mayWriteBehind(entries []*raft.Log) bool {
 	for _, e := range entries {
 		if e.Type != raft.LogCommand {

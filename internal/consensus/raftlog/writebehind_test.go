@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// gatedStore appends only what it is let to, one call for each value in gate.
+// gatedStore blocks each append until it receives a value from gate.
 type gatedStore struct {
 	Store
 	gate chan error
@@ -29,7 +29,7 @@ func (g *gatedStore) StoreLogs(entries []*raft.Log) error {
 	return nil
 }
 
-// leading is a store of a leader who needs others, before a gate, with entry 1 in it.
+// leading returns a gated log, containing entry 1, of a leader that cannot commit alone.
 func leading(t *testing.T, failed *error) (*Log, *gatedStore) {
 	t.Helper()
 	s := mustOpen(t, WAL, t.TempDir(), failed)
@@ -51,15 +51,15 @@ func (g *gatedStore) waits(t *testing.T, what string, f func() error) {
 	select {
 	case err := <-done:
 		t.Fatalf("%s did not wait: %v", what, err)
-	case <-time.After(20 * time.Millisecond): // f would have had time to end
+	case <-time.After(20 * time.Millisecond): // long enough for f to return if it did not block
 	}
 	g.gate <- nil
 	must(t, <-done)
 }
 
-// P1: a leader continues before its commands are on disk, can read them, and knows when they are on
-// disk. Callers that must not continue wait.
-func TestLeaderGoesOnBeforeItsDisk(t *testing.T) {
+// A leader proceeds before its commands are on disk and can read them, while operations that need
+// them to be durable wait (P1).
+func TestLeaderWritesBehind(t *testing.T) {
 	for name, wait := range map[string]func(s *Log) error{
 		"settle":        func(s *Log) error { return s.Await(2) },
 		"last index":    func(s *Log) error { _, err := s.LastIndex(); return err },
@@ -87,9 +87,9 @@ func TestLeaderGoesOnBeforeItsDisk(t *testing.T) {
 	}
 }
 
-// P1: when StoreLogs returns, everything is on disk that is no command, that a follower appends, or
-// that a leader can commit alone, and all entries before it.
-func TestOthersWaitForTheirDisk(t *testing.T) {
+// StoreLogs waits for the disk, including all earlier entries, if an entry is not a command, the
+// node is a follower, or the leader can commit alone (P1).
+func TestWriteBehindIsLimitedToLeaderCommands(t *testing.T) {
 	no := func() bool { return false }
 	for name, change := range map[string]func(s *Log, e *raft.Log){
 		"configuration": func(_ *Log, e *raft.Log) {
@@ -111,7 +111,7 @@ func TestOthersWaitForTheirDisk(t *testing.T) {
 			g.gate <- nil
 			select {
 			case <-done:
-				t.Fatal("it did not wait")
+				t.Fatal("StoreLogs did not wait for the disk")
 			case g.gate <- nil:
 			}
 			must(t, <-done)
@@ -119,21 +119,21 @@ func TestOthersWaitForTheirDisk(t *testing.T) {
 				t.Errorf("durable up to %d, stopped with %v", g.last.Load(), failed)
 			}
 			if !s.cache.get(2, new(raft.Log)) || !s.cache.get(3, new(raft.Log)) {
-				t.Error("followers that lack the last entries must wait for the disk, too")
+				t.Error("the latest entries are not cached")
 			}
 		})
 	}
 }
 
-// P1: when waiting entries cannot be written the node stops, Await does not say that they are on
-// disk, and nothing is appended any more.
-func TestFailureBehindIsFinal(t *testing.T) {
+// If queued entries cannot be written, the node stops, Await fails, and no further appends are
+// accepted (P1).
+func TestWriteBehindFailureIsPermanent(t *testing.T) {
 	var failed error
 	s, g := leading(t, &failed)
 	must(t, s.StoreLogs(entries(2, 2)))
 	g.gate <- errors.New("input/output error")
 	if err := s.Await(2); !errors.Is(err, errBroken) || failed == nil {
-		t.Fatalf("settled with %v, stopped with %v", err, failed)
+		t.Fatalf("Await returned %v, stopped with %v", err, failed)
 	}
 	must(t, s.Await(1))
 	if err := s.StoreLogs(entries(3, 3)); !errors.Is(err, errBroken) {
@@ -147,9 +147,8 @@ func TestFailureBehindIsFinal(t *testing.T) {
 	}
 }
 
-// P1: an append that began when the disk failed does not make the failed entries look as if they
-// were on disk.
-func TestNothingIsLeftBehindAFailure(t *testing.T) {
+// An append that races with a disk failure must not make the failed entries appear durable (P1).
+func TestEnqueueAfterFailureIsRejected(t *testing.T) {
 	var b writeBehind
 	none := func() {}
 	if !b.take(entries(2, 3), 2, none) || len(b.next(0)) != 2 {
@@ -157,9 +156,9 @@ func TestNothingIsLeftBehindAFailure(t *testing.T) {
 	}
 	b.abandon()
 	if b.take(entries(4, 4), 1, none) {
-		t.Error("an entry was taken after the failure")
+		t.Error("an entry was accepted after the failure")
 		b.next(0)
-		b.abandon() // as its write fails as well
+		b.abandon() // its write would fail too
 	}
 	for index, want := range map[uint64]bool{1: true, 2: false, 3: false, 4: false} {
 		if b.wait(index) != want {
@@ -168,9 +167,9 @@ func TestNothingIsLeftBehindAFailure(t *testing.T) {
 	}
 }
 
-// In any mixture of appends, waits and reads: what Await has promised is on disk, and the log is
-// what was appended, in order.
-func TestBehindAgreesWithModel(t *testing.T) {
+// For any mix of appends, waits and reads, entries are durable once Await returns, and the log
+// matches the appends in order.
+func TestWriteBehindAgreesWithModel(t *testing.T) {
 	var failed error
 	s, g := leading(t, &failed)
 	done := make(chan struct{})
@@ -195,7 +194,7 @@ func TestBehindAgreesWithModel(t *testing.T) {
 		index := 1 + rand.Uint64N(last)
 		waiters.Go(func() {
 			if err := s.Await(index); err != nil || g.last.Load() < index {
-				t.Errorf("settled %d with %v, durable up to %d", index, err, g.last.Load())
+				t.Errorf("Await(%d) returned %v, durable up to %d", index, err, g.last.Load())
 			}
 		})
 		var l raft.Log

@@ -15,28 +15,28 @@ import (
 )
 
 const (
-	block       = 4096 // the unit of direct I/O: no disk has larger sectors
+	block       = 4096 // direct I/O alignment; no disk has larger sectors
 	bufferBytes = 1 << 20
 
-	maxDeclined = 16 // failed attempts in a row before a file gives up asynchronous writes
+	maxDeclined = 16 // consecutive declined writes before a file stops using asynchronous I/O
 )
 
-// file is a segment. One goroutine writes; any number of them may read what is synced.
+// file is a segment file. One goroutine writes; any number may read synced data.
 type file struct {
 	dir    *FS
 	r      *os.File // reads through the page cache
 	w      *os.File
 	direct bool // w bypasses the page cache
 
-	end      int64  // there are only zeros from here on
-	buf      []byte // for writes; page-aligned
-	tailAt   int64  // the offset of the block that buf still begins with, -1 for none
-	readyAt  int64  // when end reaches this, the next segment is prepared
-	declined int    // writes in a row that could not be asynchronous
-	unsynced bool   // the name of the file is not synced
+	end      int64  // the file contains only zeros from this offset on
+	buf      []byte // page-aligned write buffer
+	tailAt   int64  // file offset of the block cached at the start of buf; -1 if none
+	readyAt  int64  // value of end at which the next segment is preallocated
+	declined int    // consecutive writes that could not be asynchronous
+	unsynced bool   // the directory entry has not been synced yet
 }
 
-// findEnd sets end behind the last byte that is not zero, where raft-wal will write.
+// findEnd sets end just past the last nonzero byte, where raft-wal will continue writing.
 func (f *file) findEnd() error {
 	for f.end > 0 {
 		n := min(f.end, bufferBytes)
@@ -52,8 +52,8 @@ func (f *file) findEnd() error {
 	return nil
 }
 
-// Written returns the length of b without the zeros at its end. A segment mostly consists of these,
-// so it compares whole blocks.
+// Written returns the length of b without trailing zeros. It compares whole blocks because a
+// segment is often mostly zeros.
 func Written(b []byte) int {
 	var zeros [block]byte
 	for len(b) >= block && bytes.Equal(b[len(b)-block:], zeros[:]) {
@@ -62,10 +62,10 @@ func Written(b []byte) int {
 	return len(bytes.TrimRight(b, "\x00"))
 }
 
-// ReadAt reads as os.File does.
+// ReadAt implements io.ReaderAt.
 func (f *file) ReadAt(p []byte, at int64) (int, error) { return f.r.ReadAt(p, at) }
 
-// WriteAt writes as os.File does. Zeros may fill the last block.
+// WriteAt implements io.WriterAt. It may pad the last block with zeros.
 func (f *file) WriteAt(p []byte, at int64) (int, error) {
 	if !f.direct {
 		n, err := f.w.WriteAt(p, at)
@@ -84,14 +84,14 @@ func (f *file) WriteAt(p []byte, at int64) (int, error) {
 	return done, nil
 }
 
-// writeBlocks writes as much of p as fits into the buffer, in whole blocks. It writes the bytes
-// around p in the first and the last block again.
+// writeBlocks writes as much of p as fits into the buffer, in whole blocks, rewriting the existing
+// bytes around p in the first and last block.
 func (f *file) writeBlocks(p []byte, at int64) (int, error) {
 	first := at - at%block
 	before := int(at - first)
 	n := min(len(p), len(f.buf)-before)
 	end := at + int64(n)
-	last := (end + block - 1) / block * block // behind the last block
+	last := (end + block - 1) / block * block // end of the last block
 	if err := f.load(first, before); err != nil {
 		return 0, err
 	}
@@ -131,7 +131,7 @@ func (f *file) forget(at int64) {
 	_ = unix.Fadvise(int(f.r.Fd()), at, 0, unix.FADV_DONTNEED) // without it writes are only slower
 }
 
-// load makes the buffer begin with the n bytes that the file has at offset first.
+// load fills the start of the buffer with the n bytes at file offset first.
 func (f *file) load(first int64, n int) error {
 	if n == 0 || f.tailAt == first {
 		return nil
@@ -139,7 +139,7 @@ func (f *file) load(first int64, n int) error {
 	return f.read(f.buf[:n], first)
 }
 
-// loadRest fills the last block with what the file has behind end.
+// loadRest fills the rest of the last block with the file's contents after end.
 func (f *file) loadRest(first, end, last int64) error {
 	rest := f.buf[end-first : last-first]
 	if end < f.end {
@@ -149,7 +149,7 @@ func (f *file) loadRest(first, end, last int64) error {
 	return nil
 }
 
-// read fills p, with zeros behind the end of the file.
+// read fills p, padding with zeros past the end of the file.
 func (f *file) read(p []byte, at int64) error {
 	n, err := f.r.ReadAt(p, at)
 	if errors.Is(err, io.EOF) {
@@ -159,8 +159,8 @@ func (f *file) read(p []byte, at int64) error {
 	return err
 }
 
-// keepTail moves the last block to the front of the buffer if it is not full: the next write begins
-// in it.
+// keepTail moves a partial last block to the front of the buffer, because the next write starts in
+// it.
 func (f *file) keepTail(first, end int64) {
 	f.tailAt = -1
 	if end%block == 0 {
@@ -170,7 +170,7 @@ func (f *file) keepTail(first, end int64) {
 	copy(f.buf[:block], f.buf[f.tailAt-first:])
 }
 
-// wrote updates end, and has the next segment prepared in time.
+// wrote updates end and triggers preallocation of the next segment.
 func (f *file) wrote(end int64) {
 	f.end = max(f.end, end)
 	if f.readyAt > 0 && f.end >= f.readyAt {
@@ -179,7 +179,7 @@ func (f *file) wrote(end int64) {
 	}
 }
 
-// Sync syncs the contents of the file, and its name if necessary.
+// Sync syncs the file's contents and, if necessary, its directory entry.
 func (f *file) Sync() error {
 	if err := f.syncData(); err != nil {
 		return f.failed("fdatasync", err)

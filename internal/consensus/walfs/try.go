@@ -11,15 +11,15 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
-// tryName is the name of the file for the trials.
+// probeName is the name of the temporary file used for feature probing.
 const tryName = "try"
 
-// Lacks names the features that the kernel, a sandbox or the file system refuses; "" if there are
-// none. The log works without them, but more slowly.
+// Unavailable lists the I/O features that the kernel, a sandbox or the file system does not
+// support, or returns "" if there are none. The log works without them, but more slowly.
 func (d *FS) Lacks() string { return strings.Join(d.lacks, "; ") }
 
-// try finds out which features are refused. It ignores a full disk, of which the first write to the
-// log will report.
+// probe detects unavailable features. It ignores a full disk, which the first log write will
+// report.
 func (d *FS) try() error {
 	path := filepath.Join(d.path, tryName)
 	if err := os.RemoveAll(path); err != nil {
@@ -39,7 +39,7 @@ func (d *FS) try() error {
 	return errors.Join(err, os.RemoveAll(path), syscall.Munmap(p))
 }
 
-// refused reports whether err means that a feature is refused, and records that.
+// noteUnavailable reports whether err means that a feature is unavailable, and records it if so.
 func (d *FS) refused(what string, err error) bool {
 	if err == nil || durable.Full(err) || errors.Is(err, rawio.ErrNotBegun) {
 		return false
@@ -48,9 +48,9 @@ func (d *FS) refused(what string, err error) bool {
 	return true
 }
 
-// tryAllocation creates the file with one block.
+// probeAllocation creates the probe file with one block.
 func (d *FS) tryAllocation(path string, p []byte) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode) //nolint:gosec // a fixed name in our own directory
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode) //nolint:gosec // a fixed name in the data directory
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,6 @@ func (d *FS) tryAllocation(path string, p []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// tryDirect writes with direct I/O.
 func (d *FS) tryDirect(path string, p []byte) {
 	f, err := d.openWriter(path)
 	if err == nil {
@@ -69,7 +68,6 @@ func (d *FS) tryDirect(path string, p []byte) {
 	d.buffered = d.refused("direct I/O (O_DIRECT)", err)
 }
 
-// tryAsync writes and syncs with asynchronous I/O.
 func (d *FS) tryAsync(path string, p []byte) {
 	const what = "asynchronous I/O"
 	disk, err := rawio.NewDisk()
@@ -88,7 +86,7 @@ func (d *FS) tryAsync(path string, p []byte) {
 		err = errors.Join(err, f.Close())
 	}
 	if d.refused(what, err) {
-		_ = disk.Close() // it is not used
+		_ = disk.Close() // never used
 		return
 	}
 	d.disk = disk

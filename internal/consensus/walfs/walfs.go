@@ -1,13 +1,13 @@
-// Package walfs is the file system of the raft log. It writes raft-wal's files so that a commit
-// costs one write and one flush of the disk.
+// Package walfs is the file system layer for raft-wal. It writes segments so that a commit costs
+// one write and one disk flush.
 //
-// Segments are written with direct I/O. The page cache would be of no use, because package cluster
-// caches the newest entries. While one segment is filled, the next one is prepared: a synced file
-// of zeros. Later writes change neither its size nor its extents, so fdatasync has no metadata to
-// write.
+// Segments are written with direct I/O; the page cache would not help, because package raftlog
+// caches the newest entries. While one segment fills up, the next is preallocated as a synced,
+// zero-filled file. Later writes change neither its size nor its extents, so fdatasync has no
+// metadata to write.
 //
-// Without direct I/O, or while no segment is ready, the package uses plain writes and new files,
-// which is slower.
+// Without direct I/O, or when no preallocated segment is ready, the package falls back to buffered
+// writes and new files, which is slower.
 package walfs
 
 import (
@@ -28,32 +28,32 @@ import (
 )
 
 const (
-	readyName = "next.ready" // the prepared segment
+	readyName = "next.ready" // the preallocated segment
 	fileMode  = 0o600
 
-	zeroBytes = 256 << 10 // the preparation of a segment writes this much
+	zeroBytes = 256 << 10 // preallocation writes this much every zeroEvery
 	zeroEvery = 2 * time.Millisecond
 )
 
-// FS is raft-wal's file system for one directory. Its methods are for raft-wal,
-// which calls those that change the directory from one goroutine at a time.
+// FS implements raft-wal's VFS for one directory. raft-wal calls the methods that modify the
+// directory from one goroutine at a time.
 type FS struct {
 	plain
 	path     string
-	disk     *rawio.Disk // nil where asynchronous I/O is refused
-	buffered bool        // direct I/O is refused
-	lacks    []string    // see Lacks
+	disk     *rawio.Disk // nil if asynchronous I/O is unavailable
+	buffered bool        // direct I/O is unavailable
+	lacks    []string    // see Unavailable
 
 	mu     sync.Mutex
-	ready  uint64 // size of the prepared segment, 0 for none
-	making bool   // one is being prepared
+	ready  uint64 // size of the preallocated segment; 0 if none
+	making bool   // a preallocation is in progress
 	closed bool
-	gone   []string // paths of segments that are being removed, in turn
+	gone   []string // queue of segment paths to remove
 	stop   chan struct{}
 	wg     sync.WaitGroup
 }
 
-// plain is raft-wal's own file system: it lists, and opens for reading.
+// plain is raft-wal's default file system, used for listing and reading.
 type plain = *fs.FS
 
 var _ types.VFS = (*FS)(nil)
@@ -61,7 +61,7 @@ var _ types.VFS = (*FS)(nil)
 // New returns the file system for the segments in dir, which must exist.
 func New(dir string) (*FS, error) {
 	d := &FS{plain: fs.New(), path: dir, stop: make(chan struct{})}
-	if err := d.removeReady(); err != nil { // its preparation may not have ended
+	if err := d.removeReady(); err != nil { // it may be incomplete
 		return nil, err
 	}
 	return d, d.try()
@@ -75,8 +75,8 @@ func (d *FS) removeReady() error {
 	return err
 }
 
-// Close ends the preparation of a segment, removes the prepared one, and completes the removal of others.
-// Files stay open. Call it once.
+// Close cancels preallocation, removes the preallocated segment and finishes pending deletions. It
+// does not close open files, and must be called only once.
 func (d *FS) Close() error {
 	d.mu.Lock()
 	d.closed = true
@@ -90,14 +90,14 @@ func (d *FS) Close() error {
 	return err
 }
 
-// Create creates a segment of size bytes, all zeros. It uses the prepared one if that has the size.
-// The segment is durable after its first Sync.
+// Create creates a zero-filled segment of size bytes, using the preallocated one if its size
+// matches. The segment is durable after its first Sync.
 func (d *FS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	if dir != d.path {
 		return nil, fmt.Errorf("create %s: not in %s", name, d.path)
 	}
 	if size > math.MaxInt32 {
-		return nil, fmt.Errorf("create %s: %d bytes, at most %d", name, size, math.MaxInt32)
+		return nil, fmt.Errorf("create %s: size %d exceeds the maximum of %d bytes", name, size, math.MaxInt32)
 	}
 	path := filepath.Join(dir, name)
 	taken, err := d.takeReady(path, size)
@@ -118,7 +118,7 @@ func (d *FS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	return f, nil
 }
 
-// takeReady renames the prepared segment to path, and reports whether there was one of that size.
+// takeReady renames the preallocated segment to path, and reports whether one of that size existed.
 func (d *FS) takeReady(path string, size uint64) (bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -132,9 +132,9 @@ func (d *FS) takeReady(path string, size uint64) (bool, error) {
 	return true, os.Rename(filepath.Join(d.path, readyName), path)
 }
 
-// allocate creates a file of zeros, and reserves the disk space if the file system supports that.
+// allocate creates a zero-filled file, reserving disk space if the file system supports it.
 func allocate(path string, size int64) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode) //nolint:gosec // a name of raft-wal's in its own directory
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode) //nolint:gosec // a segment in the data directory
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func allocate(path string, size int64) error {
 	return nil
 }
 
-// OpenWriter opens an existing segment for more writes.
+// OpenWriter opens an existing segment for writing.
 func (d *FS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	path := filepath.Join(dir, name)
 	info, err := os.Stat(path)
@@ -164,8 +164,9 @@ func (d *FS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return f, f.findEnd()
 }
 
-// Delete removes a segment in the background, because appends wait for raft-wal meanwhile. Errors do
-// not matter: the segment is in no list any more, so it is removed when the log is opened again.
+// Delete removes a segment in the background, because raft-wal blocks appends during the call.
+// Errors are ignored: the segment is no longer listed, so it is removed when the log is next
+// opened.
 func (d *FS) Delete(dir, name string) error {
 	path := filepath.Join(dir, name)
 	d.mu.Lock()
@@ -179,9 +180,9 @@ func (d *FS) Delete(dir, name string) error {
 	return nil
 }
 
-// removeGone removes segments until none is left. After Close nothing waits for the disk any more, so the
-// rest goes at once. It ends under the same hold of the lock that has emptied the list: Delete starts the next
-// goroutine from then on.
+// removeQueued removes segments until the queue is empty. After Close it no longer throttles,
+// because there are no appends to protect. It exits while still holding the lock under which the
+// queue became empty, so that Delete reliably starts the next goroutine.
 func (d *FS) removeGone() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -198,7 +199,7 @@ func (d *FS) removeGone() {
 }
 
 func (d *FS) open(path string, end int64) (*file, error) {
-	r, err := os.Open(path) //nolint:gosec // a name of raft-wal's in its own directory
+	r, err := os.Open(path) //nolint:gosec // a segment in the data directory
 	if err != nil {
 		return nil, err
 	}
@@ -213,23 +214,23 @@ func (d *FS) open(path string, end int64) (*file, error) {
 	return f, nil
 }
 
-// openWriter opens a file for direct I/O, or for plain writes if direct I/O is refused.
+// openWriter opens a file for direct I/O if that is available, and for buffered writes otherwise.
 func (d *FS) openWriter(path string) (*os.File, error) {
 	flags := os.O_WRONLY
 	if !d.buffered {
 		flags |= syscall.O_DIRECT
 	}
-	return os.OpenFile(path, flags, 0) //nolint:gosec // as above
+	return os.OpenFile(path, flags, 0) //nolint:gosec // a segment in the data directory
 }
 
-// alignedBuffer returns page-aligned memory, as direct I/O needs it.
+// alignedBuffer returns page-aligned memory, as direct I/O requires.
 func alignedBuffer(size int) ([]byte, error) {
 	return syscall.Mmap(-1, 0, size, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 }
 
-// prepare prepares a segment in the background, unless there is one of that size or another
-// preparation has not ended. It replaces one of another size. Errors do not matter: Create can do
-// without.
+// prepare preallocates a segment in the background, unless one of that size is ready or a
+// preallocation is in progress. It replaces one of a different size. Errors are ignored, because
+// Create works without a preallocated segment.
 func (d *FS) prepare(size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -250,7 +251,7 @@ func (d *FS) prepare(size int64) {
 
 var errStopped = errors.New("stopped")
 
-// makeReady writes a file of zeros, a little at a time so that it does not delay appends.
+// makeReady writes a zero-filled file, throttled so that it does not delay appends.
 func (d *FS) makeReady(size int64) (err error) {
 	if err := d.removeReady(); err != nil {
 		return err

@@ -23,7 +23,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-const size = 256 << 10 // of the segments in these tests
+const size = 256 << 10 // segment size in these tests
 
 func newDirectory(tb testing.TB) *FS {
 	tb.Helper()
@@ -33,7 +33,7 @@ func newDirectory(tb testing.TB) *FS {
 	}
 	tb.Cleanup(func() {
 		if d.wg.Wait(); !d.closed {
-			_ = d.Close() // of the test
+			_ = d.Close() // best-effort cleanup
 		}
 	})
 	return d
@@ -71,7 +71,7 @@ func reopen(tb testing.TB, d *FS, f *file) *file {
 	return g
 }
 
-// Segments are written with direct I/O wherever a plain program can do that.
+// Segments use direct I/O if the file system supports it.
 func TestWritesAreDirect(t *testing.T) {
 	d := newDirectory(t)
 	f := create(t, d, "a")
@@ -81,7 +81,7 @@ func TestWritesAreDirect(t *testing.T) {
 	}
 	want := allowsDirect(t, filepath.Join(d.path, "plain"))
 	if got := flags&unix.O_DIRECT != 0; got != want || f.direct != want {
-		t.Errorf("opened with O_DIRECT: %v, written in blocks: %v; the file system allows it: %v", got, f.direct, want)
+		t.Errorf("O_DIRECT flag: %v, block writes: %v; supported by the file system: %v", got, f.direct, want)
 	}
 }
 
@@ -102,14 +102,14 @@ func allowsDirect(t *testing.T, path string) bool {
 	return err == nil
 }
 
-// A segment has the same contents as a plain file after the same writes: in any pieces, after
-// reopening, with and without direct and asynchronous I/O.
-func FuzzFileIsLikeAFile(f *testing.F) {
+// FuzzFileMatchesPlainFile checks that a segment has the same contents as a plain file after the
+// same writes, across reopening and with or without direct and asynchronous I/O.
+func FuzzFileMatchesPlainFile(f *testing.F) {
 	f.Add([]byte{10, 0, 1, 200, 10, 3, 255, 255, 9, 1, 4, 0})
 	f.Add([]byte{0, 16, 0, 16, 0, 16, 1, 0, 255, 2, 0, 1})
-	disk, err := rawio.NewDisk() // one for all: to make and to end one takes 20 ms
+	disk, err := rawio.NewDisk() // shared, because setup and teardown take 20 ms
 	if err == nil {
-		f.Cleanup(func() { _ = disk.Close() }) // at the end
+		f.Cleanup(func() { _ = disk.Close() })
 	}
 	noise := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(noise) // never fails
@@ -136,7 +136,7 @@ func FuzzFileIsLikeAFile(f *testing.F) {
 				n := (int(ops[i]) + 1) * (int(ops[i+1])/4 + 1)
 				at := next
 				switch ops[i+1] % 4 {
-				case 0: // somewhere else
+				case 0: // random offset
 					at = random.IntN(size)
 				case 1:
 					if way.direct {
@@ -163,16 +163,16 @@ func FuzzFileIsLikeAFile(f *testing.F) {
 				t.Fatal(n, err)
 			}
 			if !bytes.Equal(got[:len(model)], model) {
-				t.Fatal("the file holds something else")
+				t.Fatal("file contents differ from the model")
 			}
 			if len(bytes.Trim(got[len(model):], "\x00")) > 0 {
-				t.Fatal("something lies behind the end")
+				t.Fatal("nonzero data after the end")
 			}
 		}
 	})
 }
 
-// Bytes that writes skip stay zero, even right behind a whole block.
+// Bytes skipped by writes stay zero, even directly after a full block.
 func TestGapsAreZero(t *testing.T) {
 	f := create(t, newDirectory(t), "gap")
 	want := make([]byte, 6*block)
@@ -188,21 +188,21 @@ func TestGapsAreZero(t *testing.T) {
 	}
 	got := make([]byte, len(want))
 	if _, err := f.ReadAt(got, 0); err != nil || !bytes.Equal(got, want) {
-		t.Fatal("something lies in the gap", err)
+		t.Fatal("nonzero data in the gap", err)
 	}
 }
 
-// The zeros at the end are found, whether they begin within a block or with one.
-func TestWrittenEndsBeforeTheZeros(t *testing.T) {
+// Trailing zeros are found whether or not they start at a block boundary.
+func TestWrittenExcludesTrailingZeros(t *testing.T) {
 	b := make([]byte, 3*block+7)
 	if got := Written(b); got != 0 {
-		t.Errorf("of zeros %d bytes are written", got)
+		t.Errorf("Written of all zeros = %d, want 0", got)
 	}
 	for _, last := range []int{0, 6, 7, 8, block - 1, block, 2*block + 6, 2*block + 7, len(b) - 1} {
 		clear(b)
 		b[last] = 1
 		if got := Written(b); got != last+1 {
-			t.Errorf("%d bytes are written, want %d", got, last+1)
+			t.Errorf("Written = %d, want %d", got, last+1)
 		}
 	}
 }
@@ -216,16 +216,16 @@ func TestLargeWrite(t *testing.T) {
 	}
 	got := make([]byte, len(p))
 	if _, err := f.ReadAt(got, 777); err != nil || !bytes.Equal(got, p) {
-		t.Fatal("not what was written", err)
+		t.Fatal("data read back differs", err)
 	}
 	if f = reopen(t, f.dir, f); f.end != int64(777+len(p)) {
-		t.Fatalf("the end was found at %d, not %d", f.end, 777+len(p))
+		t.Fatalf("end is %d, want %d", f.end, 777+len(p))
 	}
 }
 
-// After a quarter of a segment was written, the next one is prepared, with zeros and of the same
-// size. Create uses it.
-func TestNextSegmentIsPrepared(t *testing.T) {
+// Once a quarter of a segment is written, a zero-filled segment of the same size is preallocated,
+// and Create uses it.
+func TestNextSegmentIsPreallocated(t *testing.T) {
 	d := newDirectory(t)
 	f := create(t, d, "1")
 	for range 2 {
@@ -234,13 +234,13 @@ func TestNextSegmentIsPrepared(t *testing.T) {
 		}
 	}
 	if d.wg.Wait(); d.ready != 0 {
-		t.Fatal("made too early")
+		t.Fatal("preallocated too early")
 	}
 	if _, err := f.WriteAt([]byte("x"), size/4); err != nil {
 		t.Fatal(err)
 	}
 	if d.wg.Wait(); d.ready != size {
-		t.Fatal("not made")
+		t.Fatal("no segment was preallocated")
 	}
 	ready, err := os.Stat(filepath.Join(d.path, readyName))
 	if err != nil || ready.Size() != size {
@@ -248,24 +248,24 @@ func TestNextSegmentIsPrepared(t *testing.T) {
 	}
 	g := create(t, d, "2")
 	if info, err := g.r.Stat(); err != nil || !os.SameFile(info, ready) {
-		t.Fatal("not the one that was ready", err)
+		t.Fatal("Create did not use the preallocated segment", err)
 	}
 	if _, err := os.Stat(filepath.Join(d.path, readyName)); !errors.Is(err, os.ErrNotExist) {
-		t.Fatal("it still has its old name", err)
+		t.Fatal("the preallocated file was not renamed", err)
 	}
 	text, err := os.ReadFile(g.w.Name())
 	if err != nil || len(bytes.Trim(text, "\x00")) > 0 {
 		t.Fatal("not all zeros", err)
 	}
-	if h := create(t, d, "3"); h.end != 0 { // nothing is ready: it is made on the spot
+	// Nothing is preallocated, so the file is created on demand.
+	if h := create(t, d, "3"); h.end != 0 {
 		t.Fatal(h.end)
 	}
 }
 
-// A prepared segment of another size is replaced.
 func TestSegmentOfAnotherSizeIsReplaced(t *testing.T) {
 	d := newDirectory(t)
-	d.prepare(2 * size) // after the restart of a log whose last segment has grown
+	d.prepare(2 * size) // as after reopening a log whose last segment outgrew its size
 	d.wg.Wait()
 	d.prepare(size)
 	d.wg.Wait()
@@ -275,7 +275,7 @@ func TestSegmentOfAnotherSizeIsReplaced(t *testing.T) {
 	}
 }
 
-// A segment whose preparation was interrupted is not used, and no segment overwrites another.
+// A partly preallocated segment is not used, and Create never overwrites an existing segment.
 func TestOldFilesAreLeftAlone(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, readyName), []byte("half"), 0o600); err != nil {
@@ -286,7 +286,7 @@ func TestOldFilesAreLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, readyName)); !errors.Is(err, os.ErrNotExist) {
-		t.Error("it is still there")
+		t.Error("the partial segment was not removed")
 	}
 	create(t, d, "1")
 	for _, ready := range []bool{false, true} {
@@ -299,7 +299,7 @@ func TestOldFilesAreLeftAlone(t *testing.T) {
 		}
 	}
 	if _, err := d.Create(t.TempDir(), "2", size); err == nil {
-		t.Error("a segment in another directory was made")
+		t.Error("created a segment in another directory")
 	}
 	if _, err := d.OpenWriter(dir, "2"); !errors.Is(err, os.ErrNotExist) {
 		t.Error(err)
@@ -309,12 +309,11 @@ func TestOldFilesAreLeftAlone(t *testing.T) {
 	}
 	d.prepare(size)
 	if d.wg.Wait(); d.ready != 0 {
-		t.Error("made after Close")
+		t.Error("preallocated a segment after Close")
 	}
 }
 
-// Close does not wait until a large segment is prepared.
-func TestCloseEndsThePreparation(t *testing.T) {
+func TestCloseCancelsPreallocation(t *testing.T) {
 	d := newDirectory(t)
 	d.prepare(1 << 30)
 	if err := d.Close(); err != nil {
@@ -325,8 +324,8 @@ func TestCloseEndsThePreparation(t *testing.T) {
 	}
 }
 
-// Segments are removed in the background, in turn. After Close none of them is left.
-func TestDeletedSegmentsGo(t *testing.T) {
+// Segments are removed in the background, and none remain after Close.
+func TestDeletedSegmentsAreRemoved(t *testing.T) {
 	d := newDirectory(t)
 	for _, name := range []string{"1", "2", "3"} {
 		create(t, d, name)
@@ -347,8 +346,8 @@ func TestDeletedSegmentsGo(t *testing.T) {
 	}
 }
 
-// A segment can be deleted at the moment at which the removal of the one before it ends.
-func TestSegmentsAreDeletedOneAfterAnother(t *testing.T) {
+// Delete may be called just as the removal of the previous segment finishes.
+func TestDeleteRacesWithPreviousRemoval(t *testing.T) {
 	d := newDirectory(t)
 	const files = 500
 	for i := range files {
@@ -375,8 +374,8 @@ func TestSegmentsAreDeletedOneAfterAnother(t *testing.T) {
 	}
 }
 
-// P1. If the process is killed at any moment, the log has every stored entry, and accepts more.
-func TestLogSurvivesAtAnyMoment(t *testing.T) {
+// Whenever the process is killed, the log has every stored entry and accepts more (P1).
+func TestLogSurvivesKill(t *testing.T) {
 	dir := t.TempDir()
 	open := func(dir string) (*wal.WAL, *FS) {
 		files, err := New(dir)
@@ -433,7 +432,7 @@ func TestLogSurvivesAtAnyMoment(t *testing.T) {
 	}
 }
 
-// copyLog copies the files of a log, except for a segment in preparation.
+// copyLog copies the files of a log, except for the preallocated segment.
 func copyLog(t *testing.T, dir string) string {
 	t.Helper()
 	to := t.TempDir()
@@ -463,7 +462,7 @@ func entry(i uint64) []byte {
 	return p
 }
 
-// BenchmarkAppend appends and syncs 8 KiB with raft-wal's own file system and with this one.
+// BenchmarkAppend appends and syncs 8 KiB with raft-wal's default file system and with FS.
 func BenchmarkAppend(b *testing.B) {
 	const size = 64 << 20
 	for name, open := range map[string]func(dir string) types.VFS{
@@ -500,9 +499,8 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// After a restart the last segment is still written asynchronously, although it was read through
-// the page cache meanwhile. A busy disk may decline
-// some writes.
+// After a restart the tail segment is still written asynchronously, even though it was read through
+// the page cache. A busy disk may decline some writes.
 func TestReopenedSegmentIsWrittenAsynchronously(t *testing.T) {
 	const (
 		large  = 8 << 20
@@ -525,10 +523,11 @@ func TestReopenedSegmentIsWrittenAsynchronously(t *testing.T) {
 			}
 		}
 		if f.declined > 0 {
-			t.Skip("the disk takes no asynchronous writes, also not before a restart")
+			t.Skip("the disk does not accept asynchronous writes")
 		}
 		f = reopen(t, d, f)
-		if _, err := io.Copy(io.Discard, io.NewSectionReader(f, 0, before+block)); err != nil { // as raft-wal looks for the end
+		// As raft-wal does to find the end.
+		if _, err := io.Copy(io.Discard, io.NewSectionReader(f, 0, before+block)); err != nil {
 			t.Fatal(err)
 		}
 		for i := range int64(after) {
