@@ -26,7 +26,7 @@ func TestCorruptLogStopsTheNode(t *testing.T) {
 	corrupt := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
 	corrupt.Kill9()
 	changeLog(t, corrupt.DataDir, "GUEST", "ADMIN")
-	harness.ExpectStartupFailure(t, corrupt, "damaged data")
+	harness.ExpectStartupFailure(t, corrupt, "corrupt data")
 	if corrupt.LogContains("ADMIN") {
 		t.Error("log output contains the entry's data")
 	}

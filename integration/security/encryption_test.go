@@ -104,13 +104,13 @@ func TestEncryptRekeyAndDecrypt(t *testing.T) {
 		t.Fatal("token not found in unencrypted files")
 	}
 	n.Configure(t, "encryption-key-file "+keys[0])
-	n.expectStartupFailure(t, "the files are not encrypted")
-	n.rekey(t, "The files are encrypted now.")
+	n.expectStartupFailure(t, "the data files are not encrypted")
+	n.rekey(t, "The data files are now encrypted.")
 	n.serve(t, has)
 
 	n.Configure(t, "encryption-key-file "+keys[1])
-	n.expectStartupFailure(t, "the files were encrypted with another key")
-	n.rekey(t, "The files have another key now.", "--old-key", keys[0])
+	n.expectStartupFailure(t, "the data files were encrypted with a different key")
+	n.rekey(t, "The master key has been changed.", "--old-key", keys[0])
 	n.serve(t, has)
 	if n.exposes(t, token) {
 		t.Error("token found in encrypted files")
@@ -118,7 +118,7 @@ func TestEncryptRekeyAndDecrypt(t *testing.T) {
 
 	n.Configure(t)
 	n.expectStartupFailure(t, "set encryption-key-file")
-	n.rekey(t, "The files are in plain text now.", "--old-key", keys[1])
+	n.rekey(t, "The data files are now unencrypted.", "--old-key", keys[1])
 	n.serve(t, has)
 }
 

@@ -230,8 +230,8 @@ func (g *Guard) Skip(r Request) (added bool, err error) {
 }
 
 const (
-	requestBytes = 16
-	maxAnnounced = 128 // limits the decisions sent in a handshake
+	requestBytes  = 16
+	maxAdvertised = 128 // limits the decisions sent in a handshake
 )
 
 // Decisions encodes the latest decisions for other nodes, in at most 2 KiB.
@@ -239,7 +239,7 @@ func (g *Guard) Decisions() (b []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	list := g.record.skipped
-	for _, r := range list[max(0, len(list)-maxAnnounced):] {
+	for _, r := range list[max(0, len(list)-maxAdvertised):] {
 		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, r.Term), r.Pos)
 	}
 	return b

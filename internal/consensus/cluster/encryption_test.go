@@ -120,7 +120,7 @@ func TestNodeRefusesWrongKey(t *testing.T) {
 	right := m.cfg.EncryptionKeyFile
 	for file, want := range map[string]string{
 		"":                               "set encryption-key-file",
-		mustKey(t, "\x02"):               "another key",
+		mustKey(t, "\x02"):               "different key",
 		mustKey(t, "p"):                  "must be random",
 		filepath.Join(m.cfg.Dir, "gone"): "no such file",
 	} {

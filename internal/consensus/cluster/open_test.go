@@ -68,7 +68,7 @@ func TestOpenRefuses(t *testing.T) {
 	edit(t, dir, func(id map[string]any) { id["format"] = 1 })
 	refuse("obsolete format", "pre-release version", func(*cluster.Config) {})
 	edit(t, dir, func(id map[string]any) { id["format"] = 2; id["stage"] = "half" })
-	refuse("damaged", "damaged", func(*cluster.Config) {})
+	refuse("damaged", "corrupt", func(*cluster.Config) {})
 	edit(t, dir, func(id map[string]any) { id["stage"] = "formed" })
 	move := func(from, to string) {
 		if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {

@@ -37,7 +37,7 @@ func checkBolt(path string) (err error) {
 		return fmt.Errorf("map %s: %w", path, err)
 	}
 	defer func() { err = errors.Join(err, unix.Munmap(data)) }()
-	if err := guarded(func() error { return checkPages(data) }); err != nil {
+	if err := recoverCorrupt(func() error { return checkPages(data) }); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
@@ -94,13 +94,13 @@ func checkPages(data []byte) error {
 }
 
 func readMeta(page []byte) (m boltMeta, err error) {
-	text := page[boltPageHead:]
-	n, err := binary.Decode(text, binary.NativeEndian, &m)
+	data := page[boltPageHead:]
+	n, err := binary.Decode(data, binary.NativeEndian, &m)
 	if err != nil {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	sum := fnv.New64a()
-	_, _ = sum.Write(text[:n-8]) // never fails
+	_, _ = sum.Write(data[:n-8]) // never fails
 	if m.Magic != boltMagic || m.Sum != sum.Sum64() {
 		return m, fmt.Errorf("%w: bbolt meta page checksum mismatch", ErrDamaged)
 	}
@@ -117,8 +117,8 @@ func (p *boltPages) visit(id uint64) error {
 	if binary.NativeEndian.Uint64(page) != id {
 		return errPage
 	}
-	more := int(binary.NativeEndian.Uint32(page[12:]))
-	return p.elements(page[:(more+1)*p.size])
+	overflow := int(binary.NativeEndian.Uint32(page[12:]))
+	return p.elements(page[:(overflow+1)*p.size])
 }
 
 // elements checks a page or inline bucket: keys must be sorted, and keys and values must be

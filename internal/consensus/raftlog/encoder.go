@@ -14,38 +14,38 @@ import (
 // hold only the index, and the tail segment substitutes the real encodings. An encoder supports one
 // append at a time.
 type encoder struct {
-	codec wal.BinaryCodec
-	whole []*raft.Log // entries of the append in progress
-	bare  []*raft.Log // index-only placeholders
-	buf   bytes.Buffer
+	codec  wal.BinaryCodec
+	staged []*raft.Log // entries of the append in progress
+	stubs  []*raft.Log // index-only placeholders
+	buf    bytes.Buffer
 }
 
 // maxEntryOverhead is an upper bound on an entry's encoded size excluding data and extensions.
-const maxHead = 64
+const maxEntryOverhead = 64
 
 // stage saves entries for the next append and returns the stubs to pass to raft-wal.
-func (e *encoder) take(entries []*raft.Log) []*raft.Log {
-	e.whole = entries
-	for len(e.bare) < len(entries) {
-		e.bare = append(e.bare, new(raft.Log))
+func (e *encoder) stage(entries []*raft.Log) []*raft.Log {
+	e.staged = entries
+	for len(e.stubs) < len(entries) {
+		e.stubs = append(e.stubs, new(raft.Log))
 	}
 	for i, x := range entries {
-		e.bare[i].Index = x.Index
+		e.stubs[i].Index = x.Index
 	}
-	return e.bare[:len(entries)]
+	return e.stubs[:len(entries)]
 }
 
 // encode replaces the data in list with the staged entries. It stays valid until done is called.
 func (e *encoder) encode(list []types.LogEntry) error {
-	if len(list) != len(e.whole) { // stubs must never reach the disk
-		return fmt.Errorf("raft-wal appended %d entries, want %d", len(list), len(e.whole))
+	if len(list) != len(e.staged) { // stubs must never reach the disk
+		return fmt.Errorf("raft-wal appended %d entries, want %d", len(list), len(e.staged))
 	}
 	size := 0
-	for _, x := range e.whole {
-		size += len(x.Data) + len(x.Extensions) + maxHead
+	for _, x := range e.staged {
+		size += len(x.Data) + len(x.Extensions) + maxEntryOverhead
 	}
 	e.buf.Grow(size)
-	for i, x := range e.whole {
+	for i, x := range e.staged {
 		from := e.buf.Len()
 		if err := e.codec.Encode(x, &e.buf); err != nil {
 			return err
@@ -57,8 +57,8 @@ func (e *encoder) encode(list []types.LogEntry) error {
 
 // done releases the staged entries.
 func (e *encoder) done() {
-	e.whole = nil
-	if e.buf.Reset(); e.buf.Cap() > keptBuffer {
+	e.staged = nil
+	if e.buf.Reset(); e.buf.Cap() > maxIdleBuffer {
 		*e = encoder{} // also drops stubs, which many small entries make large
 	}
 }

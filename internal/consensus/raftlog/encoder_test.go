@@ -23,12 +23,12 @@ func TestEncoderBufferReuseIsSafe(t *testing.T) {
 	s := open()
 	defer func() { must(t, s.Close()) }()
 	random := rand.New(rand.NewPCG(1, 2))
-	some := func(most int) []byte {
-		return bytes.Repeat([]byte{byte(random.Uint32())}, random.IntN(most))
+	some := func(limit int) []byte {
+		return bytes.Repeat([]byte{byte(random.Uint32())}, random.IntN(limit))
 	}
 	want, first, next := map[uint64]*raft.Log{}, uint64(100), uint64(100)
 	for range 400 {
-		switch most := []int{10, 1000, small, 2 * keptBuffer}[random.IntN(40)/13]; random.IntN(12) {
+		switch limit := []int{10, 1000, small, 2 * maxIdleBuffer}[random.IntN(40)/13]; random.IntN(12) {
 		case 0:
 			must(t, s.Close())
 			s = open()
@@ -45,7 +45,7 @@ func TestEncoderBufferReuseIsSafe(t *testing.T) {
 			for range 1 + random.IntN(5) {
 				e := &raft.Log{
 					Index: next, Term: random.Uint64(), Type: raft.LogType(random.IntN(6)),
-					Data: some(most), Extensions: some(20), AppendedAt: time.Unix(random.Int64N(1<<32), 5).UTC(),
+					Data: some(limit), Extensions: some(20), AppendedAt: time.Unix(random.Int64N(1<<32), 5).UTC(),
 				}
 				want[next] = e
 				list = append(list, e)

@@ -25,7 +25,7 @@ type History struct {
 	snapshots   *Snapshots
 	log         Store
 	first, last uint64 // range of usable entries; see findRange
-	links       string // the temporary directory
+	tmpDir      string // the temporary directory
 }
 
 // OpenHistory opens the Raft directory dir, whose log has the given kind. master is the master key,
@@ -35,11 +35,11 @@ func OpenHistory(kind, dir string, master *seal.Key, log hclog.Logger) (*History
 	if err != nil {
 		return nil, err
 	}
-	links, err := os.MkdirTemp("", "holdfast-history-")
+	tmpDir, err := os.MkdirTemp("", "holdfast-history-")
 	if err != nil {
 		return nil, err
 	}
-	h := &History{links: links}
+	h := &History{tmpDir: tmpDir}
 	if err := h.open(kind, dir, master, log); err != nil {
 		return nil, errors.Join(err, h.Close())
 	}
@@ -53,25 +53,25 @@ func (h *History) open(kind, dir string, master *seal.Key, log hclog.Logger) err
 	if err := h.link(dir); err != nil {
 		return err
 	}
-	key, err := OpenKey(h.links, master)
+	key, err := OpenKey(h.tmpDir, master)
 	if err != nil {
 		return err
 	}
-	if h.snapshots, err = OpenSnapshots(h.links, key, log); err != nil {
+	if h.snapshots, err = OpenSnapshots(h.tmpDir, key, log); err != nil {
 		return err
 	}
 	disk, err := h.openLog(kind, dir, log)
 	if err != nil {
 		return fmt.Errorf("log: %w", err)
 	}
-	h.log = checked(disk, key)
-	return h.span()
+	h.log = withIntegrity(disk, key)
+	return h.findRange()
 }
 
 // findRange determines which entries lead to the newest state. There are none if the node stopped
 // while installing a snapshot from the leader, because the log then ends before the snapshot or
 // conflicts with it.
-func (h *History) span() error {
+func (h *History) findRange() error {
 	list, err := h.snapshots.List()
 	if err != nil {
 		return err
@@ -83,15 +83,15 @@ func (h *History) span() error {
 		return err
 	}
 	newest := list[0]
-	leads := h.last >= newest.Index
-	if leads && h.first <= newest.Index {
+	continues := h.last >= newest.Index
+	if continues && h.first <= newest.Index {
 		var e raft.Log
 		if err := h.log.GetLog(newest.Index, &e); err != nil {
 			return fmt.Errorf("read log entry %d: %w", newest.Index, err)
 		}
-		leads = e.Term == newest.Term
+		continues = e.Term == newest.Term
 	}
-	if !leads {
+	if !continues {
 		h.first, h.last = newest.Index+1, newest.Index
 	}
 	return nil
@@ -100,7 +100,7 @@ func (h *History) span() error {
 // link creates symlinks to the key file and the snapshots.
 func (h *History) link(dir string) error {
 	if _, err := os.Lstat(filepath.Join(dir, keyFile)); err == nil {
-		if err := os.Symlink(filepath.Join(dir, keyFile), filepath.Join(h.links, keyFile)); err != nil {
+		if err := os.Symlink(filepath.Join(dir, keyFile), filepath.Join(h.tmpDir, keyFile)); err != nil {
 			return err
 		}
 	}
@@ -110,7 +110,7 @@ func (h *History) link(dir string) error {
 		if !snapshotName.MatchString(name) || strings.HasSuffix(name, unfinishedSuffix) {
 			continue
 		}
-		to := filepath.Join(h.links, snapshotDir)
+		to := filepath.Join(h.tmpDir, snapshotDir)
 		err = errors.Join(err, os.MkdirAll(filepath.Join(to, name), 0o700), os.Symlink(filepath.Join(dir, snapshotDir, file), filepath.Join(to, file)))
 	}
 	return err
@@ -126,17 +126,17 @@ func (h *History) openLog(kind, dir string, log hclog.Logger) (Store, error) {
 		options.ReadOnly = true
 		return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options, MsgpackUseNewTimeFormat: true})
 	}
-	from, to := filepath.Join(dir, walDir), filepath.Join(h.links, walDir)
+	from, to := filepath.Join(dir, walDir), filepath.Join(h.tmpDir, walDir)
 	if err := linkSegments(from, to); err != nil {
 		return nil, err
 	}
 	disk, err := openWAL(to, copyBytes, log)
-	list, bad := h.snapshots.List()
-	if err == nil || bad != nil || len(list) == 0 {
+	list, otherErr := h.snapshots.List()
+	if err == nil || otherErr != nil || len(list) == 0 {
 		return disk, err
 	}
-	if lost, bad := ForgetLost(h.links, list[0].Index+1); lost == 0 || bad != nil {
-		return nil, errors.Join(err, bad)
+	if lost, otherErr := ForgetLost(h.tmpDir, list[0].Index+1); lost == 0 || otherErr != nil {
+		return nil, errors.Join(err, otherErr)
 	}
 	return openWAL(to, copyBytes, log)
 }
@@ -168,11 +168,11 @@ func linkSegments(from, to string) error {
 }
 
 func copyFile(to, from string) error {
-	text, err := os.ReadFile(from) //nolint:gosec // a file of a few MiB in the data directory
+	data, err := os.ReadFile(from) //nolint:gosec // a file of a few MiB in the data directory
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(to, text, 0o600) //nolint:gosec // in the private temporary directory
+	return os.WriteFile(to, data, 0o600) //nolint:gosec // in the private temporary directory
 }
 
 // Snapshots returns the snapshot store, for listing and opening snapshots.
@@ -186,10 +186,10 @@ func (h *History) First() uint64 { return h.first }
 func (h *History) Last() (uint64, error) { return h.log.LastIndex() }
 
 // Entry reads an entry. It returns raft.ErrLogNotFound if the log does not contain it.
-func (h *History) Entry(index uint64, into *raft.Log) error { return entryOf(h.log, index, into) }
+func (h *History) Entry(index uint64, into *raft.Log) error { return readEntry(h.log, index, into) }
 
 // readEntry reads an entry from a store and normalizes not-found errors.
-func entryOf(disk Store, index uint64, into *raft.Log) error {
+func readEntry(disk Store, index uint64, into *raft.Log) error {
 	err := disk.GetLog(index, into)
 	if isNotFound(err) {
 		return raft.ErrLogNotFound
@@ -220,5 +220,5 @@ func (h *History) Close() error {
 	if h.log != nil {
 		err = h.log.Close()
 	}
-	return errors.Join(err, os.RemoveAll(h.links))
+	return errors.Join(err, os.RemoveAll(h.tmpDir))
 }

@@ -25,17 +25,17 @@ const (
 const keyFormat = 1
 
 // wrappedKey is the content of keyFile.
-type wrapped struct {
+type wrappedKey struct {
 	Format int    `json:"format"`
 	Key    []byte `json:"key"` // the data key, encrypted with the master key
 }
 
-var errOtherKey = errors.New("the data files were encrypted with a different key: set encryption-key-file to that key")
+var errWrongKey = errors.New("the data files were encrypted with a different key: set encryption-key-file to that key")
 
 // ErrNoKey means that the files are encrypted but no master key was provided.
 var ErrNoKey = errors.New("the data files are encrypted but no key is configured: set encryption-key-file")
 
-var errPlain = errors.New(`the data files are not encrypted but encryption-key-file is set: stop the node and run "holdfast rekey"`)
+var errNotEncrypted = errors.New(`the data files are not encrypted but encryption-key-file is set: stop the node and run "holdfast rekey"`)
 
 // OpenKey returns the data key of the Raft directory, or nil if the files are plaintext. master is
 // the master key, or nil for none. If the directory has no files yet and master is set, OpenKey
@@ -68,15 +68,15 @@ func StoredKey(dir string, master *seal.Key) (*seal.Key, error) {
 	}
 	for _, e := range entries {
 		if !e.IsDir() || !isEmpty(filepath.Join(dir, e.Name())) {
-			return nil, fmt.Errorf("%s: %w", dir, errPlain)
+			return nil, fmt.Errorf("%s: %w", dir, errNotEncrypted)
 		}
 	}
 	return nil, nil //nolint:nilnil // no key has been generated yet
 }
 
 // readKey reads the wrapped key, or returns nil if there is none.
-func readKey(dir string) (*wrapped, error) {
-	w := new(wrapped)
+func readKey(dir string) (*wrappedKey, error) {
+	w := new(wrappedKey)
 	err := ReadObject(filepath.Join(dir, keyFile), keyFormat, w)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -87,15 +87,15 @@ func readKey(dir string) (*wrapped, error) {
 	return w, nil
 }
 
-func (w *wrapped) open(dir string, master *seal.Key) (*seal.Key, error) {
+func (w *wrappedKey) open(dir string, master *seal.Key) (*seal.Key, error) {
 	key, err := master.Unwrap(w.Key, []byte(keyFile))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", dir, errOtherKey)
+		return nil, fmt.Errorf("%s: %w", dir, errWrongKey)
 	}
 	return key, nil
 }
 
 // writeKey stores key, wrapped with the master key.
 func writeKey(dir string, master, key *seal.Key) error {
-	return WriteObject(filepath.Join(dir, keyFile), wrapped{keyFormat, master.Wrap(key, []byte(keyFile))})
+	return WriteObject(filepath.Join(dir, keyFile), wrappedKey{keyFormat, master.Wrap(key, []byte(keyFile))})
 }

@@ -60,10 +60,10 @@ type Log struct {
 	behind writeBehind
 	hidden atomic.Uint64 // last entry that Raft no longer needs; 0 if unknown
 
-	started atomic.Bool  // Raft's goroutines may be running
-	failed  atomic.Bool  // an operation failed; no further writes are allowed
-	since   atomic.Int64 // clock.Boot when the append in progress started; 0 if none
-	size    atomic.Int64 // command bytes in the most recent append
+	started     atomic.Bool  // Raft's goroutines may be running
+	failed      atomic.Bool  // an operation failed; no further writes are allowed
+	appendStart atomic.Int64 // clock.Boot when the append in progress started; 0 if none
+	size        atomic.Int64 // command bytes in the most recent append
 
 	mu struct {
 		sync.Mutex
@@ -143,7 +143,7 @@ func (l *Log) GetLog(index uint64, into *raft.Log) error {
 	case err == nil:
 		err = l.read(index, into)
 	}
-	if isNotFound(err) && !l.needed(index) {
+	if isNotFound(err) && !l.mustExist(index) {
 		return raft.ErrLogNotFound // Raft compares errors with ==
 	}
 	if err != nil {
@@ -161,10 +161,10 @@ func (l *Log) GetLog(index uint64, into *raft.Log) error {
 
 // mustExist reports whether a missing entry indicates corruption. That is certain only during
 // startup, when the log is not being truncated.
-func (l *Log) needed(index uint64) bool {
+func (l *Log) mustExist(index uint64) bool {
 	first, err := l.disk.FirstIndex()
-	last, bad := l.disk.LastIndex()
-	return err == nil && bad == nil && first <= index && index <= last && !l.started.Load()
+	last, otherErr := l.disk.LastIndex()
+	return err == nil && otherErr == nil && first <= index && index <= last && !l.started.Load()
 }
 
 // replay checks and accounts for an entry after the last snapshot, which Raft reads at startup.
@@ -174,14 +174,14 @@ func (l *Log) replay(e *raft.Log) error {
 			return l.fail(fmt.Errorf("log entry %d: %w", e.Index, err))
 		}
 	}
-	l.configured(e)
+	l.reportConfiguration(e)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.SinceSnapshot += int64(len(e.Data))
 	return nil
 }
 
-func (l *Log) configured(e *raft.Log) {
+func (l *Log) reportConfiguration(e *raft.Log) {
 	if e.Type == raft.LogConfiguration && l.cfg.Configuration != nil {
 		l.cfg.Configuration(e.Index, raft.DecodeConfiguration(e.Data))
 	}
@@ -197,7 +197,7 @@ func (l *Log) read(index uint64, into *raft.Log) error {
 	if err == nil {
 		return nil
 	}
-	if first, bad := l.disk.FirstIndex(); bad == nil && index < first {
+	if first, otherErr := l.disk.FirstIndex(); otherErr == nil && index < first {
 		return raft.ErrLogNotFound
 	}
 	return err
@@ -220,14 +220,14 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		if n := int64(len(e.Data)); n > l.cfg.MaxBytes+entryOverhead {
 			return l.fail(fmt.Errorf("log entry %d has %d bytes, exceeding the limit of %d", e.Index, n, l.cfg.MaxBytes))
 		}
-		l.configured(e)
+		l.reportConfiguration(e)
 	}
 	Sign(entries)
-	size := bytesOf(entries)
-	ahead := l.mayWriteBehind(entries)
-	if ahead {
+	size := dataSize(entries)
+	async := l.mayWriteBehind(entries)
+	if async {
 		l.cache.add(entries)
-		if l.behind.take(entries, size, l.catchUp) {
+		if l.behind.enqueue(entries, size, l.flush) {
 			return nil
 		}
 	}
@@ -237,7 +237,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if err := l.write(entries, size); err != nil {
 		return err
 	}
-	if !ahead { // adding them twice would flush the cache
+	if !async { // adding them twice would flush the cache
 		l.cache.add(entries)
 	}
 	return nil
@@ -249,18 +249,18 @@ func (l *Log) write(entries []*raft.Log, size int64) error {
 		return errBroken
 	}
 	l.size.Store(size)
-	l.since.Store(int64(l.cfg.Clock.Boot()))
-	began := clock.Mono()
+	l.appendStart.Store(int64(l.cfg.Clock.Boot()))
+	start := clock.Mono()
 	err := l.disk.StoreLogs(entries)
-	took := clock.Mono() - began
-	l.since.Store(0)
+	took := clock.Mono() - start
+	l.appendStart.Store(0)
 	if err != nil {
 		return l.fail(fmt.Errorf("append to the log: %w", err))
 	}
 	if l.cfg.Appended != nil {
 		l.cfg.Appended(took)
 	}
-	if l.count(len(entries), size, took) && l.cfg.Slow != nil {
+	if l.record(len(entries), size, took) && l.cfg.Slow != nil {
 		l.cfg.Slow(took)
 	}
 	return nil
@@ -268,7 +268,7 @@ func (l *Log) write(entries []*raft.Log, size int64) error {
 
 // record updates the statistics for an append. It reports whether the append was slow and was not
 // the only slow one among the last thousand.
-func (l *Log) count(entries int, size int64, took time.Duration) (slow bool) {
+func (l *Log) record(entries int, size int64, took time.Duration) (slow bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.Appends++
@@ -330,7 +330,7 @@ func (l *Log) fail(err error) error {
 
 // Outstanding returns the age of the append in progress, or 0 if there is none.
 func (l *Log) Outstanding() time.Duration {
-	since := l.since.Load()
+	since := l.appendStart.Load()
 	if since == 0 {
 		return 0
 	}
@@ -386,7 +386,7 @@ func (l *latencies) p999() time.Duration {
 	if n == 0 {
 		return 0
 	}
-	const rare = 1000
+	const perMille = 1000
 	sorted := slices.Sorted(slices.Values(l.ring[:n]))
-	return sorted[n-1-n/rare]
+	return sorted[n-1-n/perMille]
 }

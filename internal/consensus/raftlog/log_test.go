@@ -130,8 +130,8 @@ func TestAppendDoesNotAllocateForData(t *testing.T) {
 		add(3 + 2*i)
 	}
 	runtime.ReadMemStats(&after)
-	if made := after.TotalAlloc - before.TotalAlloc; made > times*size/2 {
-		t.Errorf("allocated %d bytes for %d bytes of entries", made, 2*times*size)
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > times*size/2 {
+		t.Errorf("allocated %d bytes for %d bytes of entries", allocated, 2*times*size)
 	}
 }
 
@@ -175,12 +175,12 @@ func TestNothingIsAppendedAfterAFailure(t *testing.T) {
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
 	defer s.disk.Close()
 	must(t, s.StoreLogs(entries(1, 3)))
-	sound := s.disk
-	s.disk = brokenStore{Store: sound, err: errors.New("input/output error")}
+	healthy := s.disk
+	s.disk = brokenStore{Store: healthy, err: errors.New("input/output error")}
 	if err := s.StoreLogs(entries(4, 4)); err == nil || failed == nil {
 		t.Fatal("the failure was not reported")
 	}
-	s.disk = sound
+	s.disk = healthy
 	if err := s.StoreLogs(entries(4, 4)); !errors.Is(err, errBroken) {
 		t.Errorf("append: %v", err)
 	}
@@ -262,7 +262,7 @@ func TestOutstandingGrowsWhileAppendHangs(t *testing.T) {
 	s.cfg.MaxBytes, s.cfg.Clock, s.disk = 16<<20, now, brokenStore{s.disk, nil, block}
 	done := make(chan error)
 	go func() { done <- s.StoreLogs([]*raft.Log{{Index: 1, Term: 1, Data: make([]byte, 16<<20)}}) }()
-	for s.since.Load() == 0 {
+	for s.appendStart.Load() == 0 {
 		<-time.After(time.Millisecond)
 	}
 	now.Advance(3 * time.Second)

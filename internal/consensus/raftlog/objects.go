@@ -20,40 +20,40 @@ const sumMember = `"sum": "`
 // WriteObject atomically and durably replaces the file at path with v, which must have a "format"
 // member.
 func WriteObject(path string, v any) error {
-	text, err := json.MarshalIndent(v, "", "  ")
+	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(path, signObject(text))
+	return durable.WriteFile(path, signObject(data))
 }
 
 // ReadObject reads a file written by WriteObject into v. It rejects any format other than latest.
 // If the file does not exist, the error wraps fs.ErrNotExist.
 func ReadObject(path string, latest int, v any) error {
-	text, err := os.ReadFile(path) //nolint:gosec // in the data directory
+	data, err := os.ReadFile(path) //nolint:gosec // in the data directory
 	if err != nil {
 		return err
 	}
-	if err := parseObject(text, latest, v); err != nil {
+	if err := parseObject(data, latest, v); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
 }
 
-func parseObject(text []byte, latest int, v any) error {
+func parseObject(data []byte, latest int, v any) error {
 	var head struct {
 		Format int `json:"format"`
 	}
-	if err := json.Unmarshal(text, &head); err != nil {
+	if err := json.Unmarshal(data, &head); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if err := CheckFormat(head.Format, latest); err != nil {
 		return err
 	}
-	if err := checkObject(text); err != nil {
+	if err := checkObject(data); err != nil {
 		return err
 	}
-	if err := json.Unmarshal(text, v); err != nil {
+	if err := json.Unmarshal(data, v); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return nil
@@ -74,43 +74,43 @@ func CheckFormat(format, latest int) error {
 }
 
 // signObject appends the checksum member to a non-empty JSON object.
-func signObject(text []byte) []byte {
-	text = bytes.TrimSpace(bytes.TrimSuffix(bytes.TrimSpace(text), []byte("}")))
-	text = append(bytes.Clone(text), ",\n  "...)
-	return fmt.Appendf(text, `%s%08x"`+"\n}\n", sumMember, crc32.Checksum(text, castagnoli))
+func signObject(data []byte) []byte {
+	data = bytes.TrimSpace(bytes.TrimSuffix(bytes.TrimSpace(data), []byte("}")))
+	data = append(bytes.Clone(data), ",\n  "...)
+	return fmt.Appendf(data, `%s%08x"`+"\n}\n", sumMember, crc32.Checksum(data, castagnoli))
 }
 
 // checkObject verifies an object's checksum.
-func checkObject(text []byte) error {
-	at := bytes.LastIndex(text, []byte(sumMember))
-	if at >= 0 && bytes.HasPrefix(text[at+len(sumMember):], fmt.Appendf(nil, "%08x", crc32.Checksum(text[:at], castagnoli))) {
+func checkObject(data []byte) error {
+	at := bytes.LastIndex(data, []byte(sumMember))
+	if at >= 0 && bytes.HasPrefix(data[at+len(sumMember):], fmt.Appendf(nil, "%08x", crc32.Checksum(data[:at], castagnoli))) {
 		return nil
 	}
 	return fmt.Errorf("%w: missing or incorrect checksum", ErrDamaged)
 }
 
 // signMeta adds a checksum to the metadata of the snapshot in dir, if it has none.
-func signDescription(dir string) error {
-	path := filepath.Join(dir, descriptionFile)
-	text, err := os.ReadFile(path) //nolint:gosec // in the data directory
-	if err != nil || bytes.Contains(text, []byte(sumMember)) {
+func signMeta(dir string) error {
+	path := filepath.Join(dir, metaFile)
+	data, err := os.ReadFile(path) //nolint:gosec // in the data directory
+	if err != nil || bytes.Contains(data, []byte(sumMember)) {
 		return err
 	}
-	return durable.WriteFile(path, signObject(text))
+	return durable.WriteFile(path, signObject(data))
 }
 
 // checkMetas verifies the metadata checksums of all snapshots in dir.
-func checkDescriptions(dir string) error {
-	names, err := fs.Glob(os.DirFS(dir), "*/"+descriptionFile)
+func checkMetas(dir string) error {
+	names, err := fs.Glob(os.DirFS(dir), "*/"+metaFile)
 	for _, name := range names {
 		path := filepath.Join(dir, name)
-		text, bad := os.ReadFile(path) //nolint:gosec // in the data directory
+		data, otherErr := os.ReadFile(path) //nolint:gosec // in the data directory
 		// Raft writes the file; the checksum is added afterward.
-		if bad == nil && bytes.Contains(text, []byte(sumMember)) {
-			bad = checkObject(text)
+		if otherErr == nil && bytes.Contains(data, []byte(sumMember)) {
+			otherErr = checkObject(data)
 		}
-		if bad != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", path, bad))
+		if otherErr != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", path, otherErr))
 		}
 	}
 	return err

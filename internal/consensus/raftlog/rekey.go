@@ -31,18 +31,18 @@ type Rekeying struct {
 }
 
 // RekeyResult describes the change that Rekey made.
-type Rekeyed int
+type RekeyResult int
 
 // Results of Rekey.
 const (
-	Unchanged Rekeyed = iota // the files already matched the configuration
-	Wrapped                  // the data key was rewrapped with a new master key
-	Encrypted                // plaintext files were encrypted
-	Decrypted                // encrypted files were decrypted
+	Unchanged RekeyResult = iota // the files already matched the configuration
+	Wrapped                      // the data key was rewrapped with a new master key
+	Encrypted                    // plaintext files were encrypted
+	Decrypted                    // encrypted files were decrypted
 )
 
 // String returns a message for the operator.
-func (r Rekeyed) String() string {
+func (r RekeyResult) String() string {
 	return [...]string{
 		"Nothing to do: the data files already match the configuration.",
 		"The master key has been changed.",
@@ -53,7 +53,7 @@ func (r Rekeyed) String() string {
 
 // Rekey encrypts or decrypts the files, or rotates the master key. The change is atomic, but after
 // a crash CompleteRekey must be called before the files are used.
-func Rekey(r Rekeying) (Rekeyed, error) {
+func Rekey(r Rekeying) (RekeyResult, error) {
 	w, err := readKey(r.Dir)
 	switch {
 	case err != nil:
@@ -119,16 +119,16 @@ func (r *Rekeying) rewrite(from, to *seal.Key) error {
 // CompleteRekey finishes or rolls back a Rekey that was interrupted by a crash.
 func CompleteRekey(dir string) error {
 	fresh, old := dir+rewrittenSuffix, dir+replacedSuffix
-	if isThere(old) && !isThere(dir) {
+	if exists(old) && !exists(dir) {
 		next := fresh
-		if !isThere(fresh) { // a machine crash can only lose both renames together
+		if !exists(fresh) { // a machine crash can only lose both renames together
 			next = old
 		}
 		if err := errors.Join(durable.Sync(filepath.Dir(dir)), os.Rename(next, dir)); err != nil {
 			return err
 		}
 	}
-	if isThere(old) {
+	if exists(old) {
 		if err := errors.Join(durable.Sync(filepath.Dir(dir)), os.RemoveAll(old)); err != nil {
 			return err
 		}
@@ -136,23 +136,23 @@ func CompleteRekey(dir string) error {
 	return os.RemoveAll(fresh)
 }
 
-func isThere(path string) bool {
+func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // copyStable copies the term and the vote.
 func copyStable(fresh, dir string, to, from *seal.Key) (err error) {
-	if !isThere(filepath.Join(dir, stableFile)) {
+	if !exists(filepath.Join(dir, stableFile)) {
 		return nil
 	}
-	returned := func(error) {} // errors are also returned
-	old, err := OpenStable(dir, from, returned)
+	ignore := func(error) {} // errors are also returned
+	old, err := OpenStable(dir, from, ignore)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, old.Close()) }()
-	next, err := OpenStable(fresh, to, returned)
+	next, err := OpenStable(fresh, to, ignore)
 	if err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (r *Rekeying) copyLog(fresh string, from, to *seal.Key) (err error) {
 		return err
 	}
 	kind := WAL
-	if isThere(filepath.Join(r.Dir, boltFile)) {
+	if exists(filepath.Join(r.Dir, boltFile)) {
 		kind = Bolt
 	}
 	old, err := OpenStore(kind, r.Dir, r.SegmentBytes, from, r.Log)
@@ -202,7 +202,7 @@ func copyStore(to, from Store, needed uint64) error {
 	if err != nil || last == 0 {
 		return err
 	}
-	const beside = 256 // estimated memory per entry, excluding its data
+	const overhead = 256 // estimated memory per entry, excluding its data
 	var batch []*raft.Log
 	size := 0
 	for i := max(first, min(needed, last)); i <= last; i++ {
@@ -211,7 +211,7 @@ func copyStore(to, from Store, needed uint64) error {
 			return fmt.Errorf("read log entry %d: %w", i, err)
 		}
 		batch = append(batch, e)
-		if size += len(e.Data) + beside; size < copyBytes && i < last {
+		if size += len(e.Data) + overhead; size < copyBytes && i < last {
 			continue
 		}
 		if err := to.StoreLogs(batch); err != nil {
@@ -249,17 +249,17 @@ func (r *Rekeying) copySnapshots(fresh string, from, to *seal.Key) error {
 }
 
 func copySnapshot(to, from *Snapshots, id string) (err error) {
-	m, text, err := from.Open(id)
+	m, data, err := from.Open(id)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, text.Close()) }()
+	defer func() { err = errors.Join(err, data.Close()) }()
 	_, trans := raft.NewInmemTransport("") // encodes addresses like the real transport
 	sink, err := to.Create(m.Version, m.Index, m.Term, m.Configuration, m.ConfigurationIndex, trans)
 	if err != nil {
 		return err
 	}
-	if _, err := io.Copy(sink, text); err != nil {
+	if _, err := io.Copy(sink, data); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	return sink.Close()

@@ -63,7 +63,7 @@ func contentsAt(index uint64) string {
 }
 
 // mustBeIntact verifies everything that filled wrote.
-func mustBeWhole(t *testing.T, kind, dir string, master *seal.Key) {
+func mustBeIntact(t *testing.T, kind, dir string, master *seal.Key) {
 	t.Helper()
 	key, err := OpenKey(dir, master)
 	must(t, err)
@@ -97,23 +97,23 @@ func mustBeWhole(t *testing.T, kind, dir string, master *seal.Key) {
 	for _, m := range list {
 		m, from, err := snaps.Open(m.ID)
 		must(t, err)
-		text, err := io.ReadAll(from)
+		data, err := io.ReadAll(from)
 		must(t, errors.Join(err, from.Close()))
-		if string(text) != contentsAt(m.Index) || m.Size != int64(len(text)) || m.ConfigurationIndex != 5 || len(m.Configuration.Servers) != 1 {
-			t.Errorf("snapshot %d has %d bytes, but its metadata reports %d", m.Index, len(text), m.Size)
+		if string(data) != contentsAt(m.Index) || m.Size != int64(len(data)) || m.ConfigurationIndex != 5 || len(m.Configuration.Servers) != 1 {
+			t.Errorf("snapshot %d has %d bytes, but its metadata reports %d", m.Index, len(data), m.Size)
 		}
 	}
 }
 
 // filesWithToken returns the files in dir and its siblings that contain token in plaintext.
-func showing(t *testing.T, dir string) (list []string) {
+func filesWithToken(t *testing.T, dir string) (list []string) {
 	t.Helper()
 	must(t, filepath.WalkDir(filepath.Dir(dir), func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
 		}
-		text, err := os.ReadFile(path)
-		if bytes.Contains(text, []byte(token)) {
+		data, err := os.ReadFile(path)
+		if bytes.Contains(data, []byte(token)) {
 			list = append(list, path)
 		}
 		return err
@@ -131,21 +131,21 @@ func TestRekeyChangesHowFilesAreEncrypted(t *testing.T) {
 			r := Rekeying{Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger()}
 			for _, step := range []struct {
 				old, next *seal.Key
-				want      Rekeyed
+				want      RekeyResult
 			}{{nil, nil, Unchanged}, {nil, one, Encrypted}, {one, two, Wrapped}, {nil, two, Unchanged}, {two, nil, Decrypted}} {
 				r.Old, r.New = step.old, step.next
-				for _, want := range []Rekeyed{step.want, Unchanged} {
+				for _, want := range []RekeyResult{step.want, Unchanged} {
 					if got, err := Rekey(r); err != nil || got != want {
 						t.Fatalf("%v: got %v, %v", step, got, err)
 					}
 				}
-				if shown := showing(t, dir); (len(shown) == 0) != (step.next != nil) {
-					t.Errorf("%v: the token is in %v", step, shown)
+				if exposed := filesWithToken(t, dir); (len(exposed) == 0) != (step.next != nil) {
+					t.Errorf("%v: the token is in %v", step, exposed)
 				}
-				mustBeWhole(t, kind, dir, step.next)
+				mustBeIntact(t, kind, dir, step.next)
 			}
-			if shown := showing(t, dir); len(shown) < 4 { // the log, two snapshots and the vote
-				t.Errorf("the token is only in %v", shown)
+			if exposed := filesWithToken(t, dir); len(exposed) < 4 { // the log, two snapshots and the vote
+				t.Errorf("the token is only in %v", exposed)
 			}
 		})
 	}
@@ -175,8 +175,8 @@ func TestWrongKeyIsRejected(t *testing.T) {
 				}
 			}
 			after := mustFiles(t, dir)
-			for path, text := range before {
-				if !bytes.Equal(after[path], text) || len(after) != len(before) {
+			for path, data := range before {
+				if !bytes.Equal(after[path], data) || len(after) != len(before) {
 					t.Errorf("%s has changed", path)
 				}
 			}
@@ -205,7 +205,7 @@ func TestInterruptedRekeyIsCompleted(t *testing.T) {
 			}
 			dir := filepath.Join(root, "raft")
 			must(t, CompleteRekey(dir))
-			mustBeWhole(t, WAL, dir, c.want)
+			mustBeIntact(t, WAL, dir, c.want)
 			if left, err := os.ReadDir(root); err != nil || len(left) != 1 {
 				t.Errorf("leftover files: %v, %v", left, err)
 			}
@@ -268,11 +268,11 @@ func TestEncryptedSnapshotIsBoundToMetadata(t *testing.T) {
 	key, err := OpenKey(dir, testKey)
 	must(t, err)
 	// The pattern is valid.
-	metas, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", descriptionFile))
-	text, err := os.ReadFile(metas[1])
+	metas, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", metaFile))
+	data, err := os.ReadFile(metas[1])
 	must(t, err)
-	text = bytes.Replace(text[:bytes.LastIndex(text, []byte(","))], []byte("10.0.0.1"), []byte("10.0.0.9"), 1)
-	must(t, durable.WriteFile(metas[1], signObject(text)))
+	data = bytes.Replace(data[:bytes.LastIndex(data, []byte(","))], []byte("10.0.0.1"), []byte("10.0.0.9"), 1)
+	must(t, durable.WriteFile(metas[1], signObject(data)))
 	snaps, err := OpenSnapshots(dir, key, hclog.NewNullLogger())
 	must(t, err)
 	_, from, err := snaps.Open(filepath.Base(filepath.Dir(metas[1])))
@@ -295,9 +295,9 @@ func TestFilesAreOwnerOnly(t *testing.T) {
 func FuzzKeyFile(f *testing.F) {
 	f.Add([]byte(`{"format":1,"key":""}`))
 	f.Add(signObject([]byte(`{"format":1,"key":"AAAA"}`)))
-	f.Fuzz(func(t *testing.T, text []byte) {
-		w := new(wrapped)
-		if parseObject(text, keyFormat, w) == nil {
+	f.Fuzz(func(t *testing.T, data []byte) {
+		w := new(wrappedKey)
+		if parseObject(data, keyFormat, w) == nil {
 			if _, err := w.open("", testKey); err == nil {
 				t.Error("a forged key was unwrapped")
 			}

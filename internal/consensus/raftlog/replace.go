@@ -42,8 +42,8 @@ func (l *Log) Continue(e *raft.Log) error {
 		return err
 	}
 	if last == e.Index {
-		var there raft.Log
-		if err := l.disk.GetLog(last, &there); err != nil || there.Term == e.Term {
+		var existing raft.Log
+		if err := l.disk.GetLog(last, &existing); err != nil || existing.Term == e.Term {
 			return err
 		}
 	}

@@ -21,21 +21,21 @@ type sealedLog struct {
 const sealedMark = "\x01"
 
 // maxIdleBuffer is the largest buffer retained between appends.
-const keptBuffer = 1 << 20
+const maxIdleBuffer = 1 << 20
 
 // StoreLog appends an entry.
 func (l *sealedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
 // StoreLogs encrypts and appends entries without modifying them.
 func (l *sealedLog) StoreLogs(entries []*raft.Log) error {
-	size := int(bytesOf(entries)) + len(entries)*seal.Overhead
+	size := int(dataSize(entries)) + len(entries)*seal.Overhead
 	if cap(l.buf) < size {
 		l.buf = make([]byte, 0, size)
 	}
 	buf := l.buf[:0]
 	sealed, list := make([]raft.Log, len(entries)), make([]*raft.Log, len(entries))
 	for i, e := range entries {
-		head, from := headOf(e), len(buf)
+		head, from := encodeHeader(e), len(buf)
 		buf = l.key.Seal(buf, e.Data, head[:])
 		sealed[i] = raft.Log{
 			Index: e.Index, Term: e.Term, Type: e.Type, AppendedAt: e.AppendedAt,
@@ -43,7 +43,7 @@ func (l *sealedLog) StoreLogs(entries []*raft.Log) error {
 		}
 		list[i] = &sealed[i]
 	}
-	if cap(l.buf) > keptBuffer {
+	if cap(l.buf) > maxIdleBuffer {
 		l.buf = nil
 	}
 	return l.Store.StoreLogs(list)
@@ -57,7 +57,7 @@ func (l *sealedLog) GetLog(index uint64, into *raft.Log) error {
 	if string(into.Extensions) != sealedMark {
 		return fmt.Errorf("%w: entry (term %d) is not encrypted", ErrDamaged, into.Term)
 	}
-	head := headOf(into)
+	head := encodeHeader(into)
 	plain, err := l.key.Open(into.Data, head[:])
 	if err != nil {
 		return fmt.Errorf("%w: entry (term %d): %w", ErrDamaged, into.Term, err)

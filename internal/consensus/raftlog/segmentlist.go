@@ -21,7 +21,7 @@ var _ types.MetaStore = (*segmentList)(nil)
 
 // Load opens or creates the segment list in dir.
 func (l *segmentList) Load(dir string) (state types.PersistentState, err error) {
-	err = guarded(func() (err error) { state, err = l.load(dir); return err })
+	err = recoverCorrupt(func() (err error) { state, err = l.load(dir); return err })
 	return state, err
 }
 
@@ -42,11 +42,11 @@ func (l *segmentList) load(dir string) (state types.PersistentState, err error) 
 		return state, err
 	}
 	err = l.db.View(func(tx *bbolt.Tx) error {
-		text := tx.Bucket([]byte(metadb.MetaBucket)).Get([]byte(metadb.MetaKey))
-		if text == nil {
+		data := tx.Bucket([]byte(metadb.MetaBucket)).Get([]byte(metadb.MetaKey))
+		if data == nil {
 			return nil
 		}
-		return errors.Join(checkObject(text), json.Unmarshal(text, &state))
+		return errors.Join(checkObject(data), json.Unmarshal(data, &state))
 	})
 	if err != nil {
 		return state, fmt.Errorf("%s: %w", path, err)
@@ -56,12 +56,12 @@ func (l *segmentList) load(dir string) (state types.PersistentState, err error) 
 
 // CommitState replaces the list.
 func (l *segmentList) CommitState(state types.PersistentState) error {
-	text, err := json.Marshal(state)
+	data, err := json.Marshal(state)
 	if err != nil {
 		return err
 	}
 	return l.db.Update(func(tx *bbolt.Tx) error {
-		return tx.Bucket([]byte(metadb.MetaBucket)).Put([]byte(metadb.MetaKey), signObject(text))
+		return tx.Bucket([]byte(metadb.MetaBucket)).Put([]byte(metadb.MetaKey), signObject(data))
 	})
 }
 

@@ -120,7 +120,7 @@ func TestSealedTailIsOpenedForAppends(t *testing.T) {
 				last++
 			}
 			if tt.torn != nil {
-				spoil(t, path, from, to, tt.torn)
+				tear(t, path, from, to, tt.torn)
 			}
 			must(t, os.MkdirAll(filepath.Join(dir, copyDir, "left"), 0o750))
 			w = mustWAL(t, dir)
@@ -140,7 +140,7 @@ func TestSealedTailIsOpenedForAppends(t *testing.T) {
 }
 
 // tear zeroes part of the write between offsets from and to.
-func spoil(t *testing.T, path string, from, to int64, torn func(from, to int64) (int64, int)) {
+func tear(t *testing.T, path string, from, to int64, torn func(from, to int64) (int64, int)) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {

@@ -56,7 +56,7 @@ func OpenSnapshots(raftDir string, key *seal.Key, log hclog.Logger) (*Snapshots,
 		s.key = key.For(forSnapshots)
 	}
 	_, err = durable.Restrict(s.dir) // created by Raft with default permissions
-	return s, errors.Join(err, checkDescriptions(s.dir))
+	return s, errors.Join(err, checkMetas(s.dir))
 }
 
 // Create starts a new snapshot.
@@ -67,23 +67,23 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //n
 	defer s.mu.Unlock()
 	sink, err := s.FileSnapshotStore.Create(version, index, term, c, configIndex, trans)
 	if err != nil {
-		return nil, errors.Join(err, s.clean())
+		return nil, errors.Join(err, s.cleanLocked())
 	}
 	s.inUse[sink.ID()]++
-	begun := &snapshotSink{SnapshotSink: sink, store: s}
-	begun.end = sync.OnceValue(func() error { return errors.Join(begun.steady.Close(), s.ended(sink.ID())) })
+	wrapper := &snapshotSink{SnapshotSink: sink, store: s}
+	wrapper.release = sync.OnceValue(func() error { return errors.Join(wrapper.steady.Close(), s.release(sink.ID())) })
 	path := filepath.Join(s.dir, sink.ID()+unfinishedSuffix)
-	begun.steady.Path = filepath.Join(path, contentsFile)
+	wrapper.steady.Path = filepath.Join(path, contentsFile)
 	if _, err := durable.Restrict(path); err != nil {
 		delete(s.inUse, sink.ID())
 		return nil, errors.Join(err, sink.Cancel())
 	}
 	if s.key != nil {
-		begun.sealed = s.key.Writer(sink, contextOf(&raft.SnapshotMeta{
+		wrapper.sealed = s.key.Writer(sink, associatedData(&raft.SnapshotMeta{
 			ID: sink.ID(), Index: index, Term: term, Configuration: c, ConfigurationIndex: configIndex,
 		}))
 	}
-	return begun, nil
+	return wrapper, nil
 }
 
 var errStopped = errors.New("the node is shutting down")
@@ -93,7 +93,7 @@ var errStopped = errors.New("the node is shutting down")
 func (s *Snapshots) Stop() { s.stopped.Store(true) }
 
 // cleanLocked removes incomplete and deleted snapshots that are no longer in use.
-func (s *Snapshots) clean() error {
+func (s *Snapshots) cleanLocked() error {
 	if s.stopped.Load() {
 		return removeUnfinished(s.dir, s.inUse, os.RemoveAll) // no need to throttle during shutdown
 	}
@@ -101,9 +101,9 @@ func (s *Snapshots) clean() error {
 }
 
 // associatedData returns the data that binds an encrypted snapshot to its metadata.
-func contextOf(m *raft.SnapshotMeta) []byte {
-	text := fmt.Appendf(nil, "%s %d %d %d ", m.ID, m.Index, m.Term, m.ConfigurationIndex)
-	return append(text, raft.EncodeConfiguration(m.Configuration)...)
+func associatedData(m *raft.SnapshotMeta) []byte {
+	data := fmt.Appendf(nil, "%s %d %d %d ", m.ID, m.Index, m.Term, m.ConfigurationIndex)
+	return append(data, raft.EncodeConfiguration(m.Configuration)...)
 }
 
 // Open returns a snapshot's metadata and contents. The contents remain readable even if the
@@ -115,21 +115,21 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	s.mu.Unlock()
 	m, from, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
-		return nil, nil, errors.Join(err, s.ended(id))
+		return nil, nil, errors.Join(err, s.release(id))
 	}
 	if s.key != nil {
 		m.Size = seal.PlainSize(m.Size) // Raft sends exactly this many bytes
-		from = s.plain(m, from)
+		from = s.decrypt(m, from)
 	}
-	return m, &reader{ReadCloser: from, store: s, meta: m, end: sync.OnceValue(func() error { return s.ended(id) })}, nil
+	return m, &reader{ReadCloser: from, store: s, meta: m, release: sync.OnceValue(func() error { return s.release(id) })}, nil
 }
 
 // reader reads a snapshot.
 type reader struct {
 	io.ReadCloser
-	store *Snapshots
-	meta  *raft.SnapshotMeta
-	end   func() error // idempotent
+	store   *Snapshots
+	meta    *raft.SnapshotMeta
+	release func() error // idempotent
 }
 
 // Reopen returns a new reader for the same snapshot. The caller must close it.
@@ -137,14 +137,14 @@ func (r *reader) Reopen() (io.ReadCloser, error) { return r.store.Peek(r.meta) }
 
 // Close closes the reader. Raft calls it again after the FSM has; the second call returns an error
 // and has no effect.
-func (r *reader) Close() error { return errors.Join(r.ReadCloser.Close(), r.end()) }
+func (r *reader) Close() error { return errors.Join(r.ReadCloser.Close(), r.release()) }
 
 // decrypt returns a reader for the plaintext of a snapshot.
-func (s *Snapshots) plain(m *raft.SnapshotMeta, from io.ReadCloser) io.ReadCloser {
+func (s *Snapshots) decrypt(m *raft.SnapshotMeta, from io.ReadCloser) io.ReadCloser {
 	return struct {
 		io.Reader
 		io.Closer
-	}{s.key.Reader(from, contextOf(m)), from}
+	}{s.key.Reader(from, associatedData(m)), from}
 }
 
 // Peek returns the contents of a listed snapshot. Unlike Open, it does not verify the whole file
@@ -154,7 +154,7 @@ func (s *Snapshots) Peek(m *raft.SnapshotMeta) (io.ReadCloser, error) {
 	if err != nil || s.key == nil {
 		return f, err
 	}
-	return s.plain(m, f), nil
+	return s.decrypt(m, f), nil
 }
 
 // OpenNewest opens the newest snapshot. The metadata is nil if there is none.
@@ -185,22 +185,22 @@ func (s *Snapshots) OpenPast(index, first uint64) (*raft.SnapshotMeta, io.ReadCl
 }
 
 // release drops a writer's or reader's reference to a snapshot and removes unused leftovers.
-func (s *Snapshots) ended(name string) error {
+func (s *Snapshots) release(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.inUse[name]--; s.inUse[name] == 0 {
 		delete(s.inUse, name)
 	}
-	return s.clean()
+	return s.cleanLocked()
 }
 
 // RemoveOld removes all but the newest snapshot.
 func (s *Snapshots) RemoveOld() error {
-	return s.removeBehind(func([]*raft.SnapshotMeta) int { return 1 })
+	return s.retain(func([]*raft.SnapshotMeta) int { return 1 })
 }
 
 // retain removes all but the newest keep(list) snapshots.
-func (s *Snapshots) removeBehind(keep func(list []*raft.SnapshotMeta) int) error {
+func (s *Snapshots) retain(keep func(list []*raft.SnapshotMeta) int) error {
 	list, err := s.List()
 	if err != nil {
 		return nil //nolint:nilerr // reported when Raft needs a snapshot
@@ -216,20 +216,20 @@ func (s *Snapshots) remove(list []*raft.SnapshotMeta) (err error) {
 	for _, m := range list {
 		path := filepath.Join(s.dir, m.ID)
 		// Raft ignores this suffix.
-		if bad := os.Rename(path, path+unfinishedSuffix); !errors.Is(bad, fs.ErrNotExist) {
-			err = errors.Join(err, bad)
+		if otherErr := os.Rename(path, path+unfinishedSuffix); !errors.Is(otherErr, fs.ErrNotExist) {
+			err = errors.Join(err, otherErr)
 		}
 	}
-	return errors.Join(err, s.clean())
+	return errors.Join(err, s.cleanLocked())
 }
 
 // RemoveNewer removes the snapshots in list that are newer than the most recently opened one, and
 // returns their IDs. At startup Raft opens an older snapshot only if the newer ones are corrupt.
 func (s *Snapshots) RemoveNewer(list []*raft.SnapshotMeta) (names []string, err error) {
 	s.mu.Lock()
-	begun := s.opened
+	opened := s.opened
 	s.mu.Unlock()
-	at := slices.IndexFunc(list, func(m *raft.SnapshotMeta) bool { return m.ID == begun })
+	at := slices.IndexFunc(list, func(m *raft.SnapshotMeta) bool { return m.ID == opened })
 	if at <= 0 {
 		return nil, nil
 	}
@@ -251,19 +251,19 @@ func (s *Snapshots) RemoveFrom(index uint64) error {
 // prune applies the retention policy.
 func (s *Snapshots) prune() error {
 	if s.Keep != nil {
-		return s.removeBehind(s.Keep)
+		return s.retain(s.Keep)
 	}
-	return s.removeBehind(func([]*raft.SnapshotMeta) int { return MinSnapshots })
+	return s.retain(func([]*raft.SnapshotMeta) int { return MinSnapshots })
 }
 
 // snapshotSink is a snapshot that is being written.
 type snapshotSink struct {
 	raft.SnapshotSink
-	store  *Snapshots
-	sealed *seal.Writer // nil for plaintext
-	steady durable.Steady
-	pruned bool         // Close has already pruned older snapshots
-	end    func() error // idempotent
+	store   *Snapshots
+	sealed  *seal.Writer // nil for plaintext
+	steady  durable.Steady
+	pruned  bool         // Close has already pruned older snapshots
+	release func() error // idempotent
 }
 
 // Write appends to the snapshot.
@@ -287,7 +287,7 @@ func (s *snapshotSink) Close() error {
 	}
 	err := s.SnapshotSink.Close()
 	if err == nil {
-		err = signDescription(filepath.Join(s.store.dir, s.ID()))
+		err = signMeta(filepath.Join(s.store.dir, s.ID()))
 		if errors.Is(err, fs.ErrNotExist) {
 			err = nil // already pruned in favor of newer snapshots
 		}
@@ -296,18 +296,18 @@ func (s *snapshotSink) Close() error {
 		s.pruned = true
 		err = s.store.prune()
 	}
-	return errors.Join(err, s.end())
+	return errors.Join(err, s.release())
 }
 
 // Cancel abandons the snapshot.
 func (s *snapshotSink) Cancel() error {
-	return errors.Join(s.SnapshotSink.Cancel(), s.end())
+	return errors.Join(s.SnapshotSink.Cancel(), s.release())
 }
 
 // File names in a snapshot directory. A directory without metadata is a partly removed snapshot.
 const (
-	descriptionFile = "meta.json"
-	contentsFile    = "state.bin"
+	metaFile     = "meta.json"
+	contentsFile = "state.bin"
 )
 
 // snapshotName matches Raft's snapshot directories, which end in .tmp while being written.
@@ -326,8 +326,8 @@ func removeUnfinished(dir string, inUse map[string]int, remove func(path string)
 		}
 		path := filepath.Join(dir, e.Name())
 		if !unfinished {
-			_, bad := os.Stat(filepath.Join(path, descriptionFile))
-			unfinished = errors.Is(bad, fs.ErrNotExist)
+			_, otherErr := os.Stat(filepath.Join(path, metaFile))
+			unfinished = errors.Is(otherErr, fs.ErrNotExist)
 		}
 		if unfinished {
 			err = errors.Join(err, remove(path))

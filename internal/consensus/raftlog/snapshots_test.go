@@ -79,20 +79,20 @@ func TestOpenSnapshotSurvivesPruning(t *testing.T) {
 	must(t, err)
 	_, trans := raft.NewInmemTransport("")
 	state := make([]byte, 17<<20) // large enough that removal truncates the file first
-	made := func(index uint64) {
+	create := func(index uint64) {
 		t.Helper()
 		sink, err := s.Create(1, index, 1, raft.Configuration{}, 1, trans)
 		must(t, err)
 		_, err = sink.Write(state)
 		must(t, errors.Join(err, sink.Close(), sink.Close()))
 	}
-	made(1)
+	create(1)
 	_, one, err := s.OpenNewest()
 	must(t, err)
 	_, other, err := s.OpenNewest()
 	must(t, err)
 	for index := range uint64(3) {
-		made(2 + index)
+		create(2 + index)
 	}
 	must(t, one.Close())
 	if err := one.Close(); err == nil {

@@ -175,7 +175,7 @@ func (s *Stable) update(change func(h *hardState)) error {
 	if next == s.mu.state {
 		return nil
 	}
-	began, err := clock.Mono(), errBroken
+	start, err := clock.Mono(), errBroken
 	if !s.mu.failed {
 		s.writing.Store(true)
 		err = s.mu.file.store(next)
@@ -189,7 +189,7 @@ func (s *Stable) update(change func(h *hardState)) error {
 	}
 	s.mu.state = next
 	if s.Synced != nil {
-		s.Synced(clock.Mono() - began)
+		s.Synced(clock.Mono() - start)
 	}
 	return nil
 }

@@ -38,11 +38,11 @@ func OpenStore(kind, dir string, segmentBytes int, key *seal.Key, log hclog.Logg
 	if err != nil {
 		return nil, err
 	}
-	return checked(disk, key), nil
+	return withIntegrity(disk, key), nil
 }
 
 // withIntegrity wraps a store so that entries are checksummed, or encrypted if key is not nil.
-func checked(disk Store, key *seal.Key) Store {
+func withIntegrity(disk Store, key *seal.Key) Store {
 	if key != nil {
 		return &sealedLog{diskLog: diskLog{disk}, key: key.For(forEntries)}
 	}
@@ -72,8 +72,8 @@ func openWAL(path string, segmentBytes int, log hclog.Logger) (Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if lacks := files.Lacks(); lacks != "" {
-		log.Warn("WAL is using slower I/O because the kernel, sandbox or file system lacks a feature", "unavailable", lacks)
+	if missing := files.Unavailable(); missing != "" {
+		log.Warn("WAL is using slower I/O because the kernel, sandbox or file system lacks a feature", "unavailable", missing)
 	}
 	segments, list := newSegments(path, files), &segmentList{}
 	w, err := wal.Open(path, wal.WithLogger(log), wal.WithSegmentSize(segmentBytes),
@@ -90,7 +90,7 @@ func (s *walStore) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.
 // StoreLogs appends entries. It must not be called concurrently.
 func (s *walStore) StoreLogs(entries []*raft.Log) error {
 	defer s.segments.entries.done()
-	return s.cause(s.WAL.StoreLogs(s.segments.entries.take(entries)))
+	return s.cause(s.WAL.StoreLogs(s.segments.entries.stage(entries)))
 }
 
 // cause replaces an ErrSealed with the error that prevented creating the next segment.
@@ -111,11 +111,11 @@ func openBolt(path string) (*raftboltdb.BoltStore, error) {
 		return boltAt(path)
 	}
 	unfinished := path + unfinishedSuffix
-	made, err := boltAt(unfinished)
+	created, err := boltAt(unfinished)
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(made.Close(), os.Rename(unfinished, path)); err != nil {
+	if err := errors.Join(created.Close(), os.Rename(unfinished, path)); err != nil {
 		return nil, err
 	}
 	return boltAt(path)

@@ -48,7 +48,7 @@ func (s *segments) checkTail(info types.SegmentInfo) error {
 	if len(rest) == 0 {
 		return nil
 	}
-	if !interrupted(data, good, good+len(rest)) || commitBehind(data, good) {
+	if !isTorn(data, good, good+len(rest)) || hasLaterCommit(data, good) {
 		return fmt.Errorf("%w in %s after byte %d", ErrDamaged, path, good)
 	}
 	return clearRange(path, int64(good), len(rest))
@@ -73,7 +73,7 @@ func nextCommit(data []byte, from int) (end int, ok bool) {
 }
 
 // isTorn reports whether the write in data[from:to] is missing a sector or its commit frame.
-func interrupted(data []byte, from, to int) bool {
+func isTorn(data []byte, from, to int) bool {
 	to = (to + frameAlign - 1) / frameAlign * frameAlign
 	if to > len(data) || data[to-frameAlign] != segment.FrameCommit {
 		return true
@@ -90,7 +90,7 @@ func interrupted(data []byte, from, to int) bool {
 
 // hasLaterCommit reports whether a later write completed, which implies that the one at from did
 // too. Values can resemble commit frames, so the amount of scanning is limited.
-func commitBehind(data []byte, from int) bool {
+func hasLaterCommit(data []byte, from int) bool {
 	for at, left := from, 1<<30; at+frameAlign <= len(data) && left > 0; at += frameAlign {
 		if data[at] != segment.FrameCommit {
 			continue

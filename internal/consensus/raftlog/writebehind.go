@@ -15,7 +15,7 @@ import (
 // disk too. See docs/adr/0019-write-behind.md.
 
 // maxPendingBytes limits the command bytes that may be queued for the disk without blocking Raft.
-const behindBytes = 4 << 20
+const maxPendingBytes = 4 << 20
 
 // writeBehind queues entries that Raft considers written but that are not on disk yet.
 type writeBehind struct {
@@ -32,10 +32,10 @@ type writeBehind struct {
 
 // enqueue queues entries for writing, starting write in a goroutine if none is running. It returns
 // false if the queue is full or a write has failed.
-func (b *writeBehind) take(entries []*raft.Log, size int64, write func()) bool {
+func (b *writeBehind) enqueue(entries []*raft.Log, size int64, write func()) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.broken || b.bytes+size > behindBytes {
+	if b.broken || b.bytes+size > maxPendingBytes {
 		return false
 	}
 	b.waiting = append(b.waiting, entries...)
@@ -105,14 +105,14 @@ func (l *Log) Await(index uint64) error {
 }
 
 // flush writes queued entries until the queue is empty.
-func (l *Log) catchUp() {
+func (l *Log) flush() {
 	var written int64
 	for {
 		batch := l.behind.next(written)
 		if len(batch) == 0 {
 			return
 		}
-		written = bytesOf(batch)
+		written = dataSize(batch)
 		if l.write(batch, written) != nil {
 			l.behind.abandon()
 			return
@@ -131,7 +131,7 @@ func (l *Log) mayWriteBehind(entries []*raft.Log) bool {
 	return l.cfg.Leads != nil && l.cfg.Leads() && l.cfg.NeedsOthers()
 }
 
-func bytesOf(entries []*raft.Log) (n int64) {
+func dataSize(entries []*raft.Log) (n int64) {
 	for _, e := range entries {
 		n += int64(len(e.Data))
 	}

@@ -33,7 +33,7 @@ func (g *gatedStore) StoreLogs(entries []*raft.Log) error {
 func leading(t *testing.T, failed *error) (*Log, *gatedStore) {
 	t.Helper()
 	s := mustOpen(t, WAL, t.TempDir(), failed)
-	s.cfg.MaxBytes, s.cache = behindBytes, newCache(64, 2*behindBytes)
+	s.cfg.MaxBytes, s.cache = maxPendingBytes, newCache(64, 2*maxPendingBytes)
 	t.Cleanup(func() { _ = s.disk.Close() })
 	must(t, s.StoreLogs(entries(1, 1)))
 	g := &gatedStore{Store: s.disk, gate: make(chan error)}
@@ -98,7 +98,7 @@ func TestWriteBehindIsLimitedToLeaderCommands(t *testing.T) {
 		"barrier":    func(_ *Log, e *raft.Log) { e.Type = raft.LogBarrier },
 		"follower":   func(s *Log, _ *raft.Log) { s.cfg.Leads = no },
 		"alone":      func(s *Log, _ *raft.Log) { s.cfg.NeedsOthers = no },
-		"many bytes": func(_ *Log, e *raft.Log) { e.Data = make([]byte, behindBytes+1) },
+		"many bytes": func(_ *Log, e *raft.Log) { e.Data = make([]byte, maxPendingBytes+1) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var failed error
@@ -151,11 +151,11 @@ func TestWriteBehindFailureIsPermanent(t *testing.T) {
 func TestEnqueueAfterFailureIsRejected(t *testing.T) {
 	var b writeBehind
 	none := func() {}
-	if !b.take(entries(2, 3), 2, none) || len(b.next(0)) != 2 {
+	if !b.enqueue(entries(2, 3), 2, none) || len(b.next(0)) != 2 {
 		t.Fatal("entries 2 and 3 are not being written")
 	}
 	b.abandon()
-	if b.take(entries(4, 4), 1, none) {
+	if b.enqueue(entries(4, 4), 1, none) {
 		t.Error("an entry was accepted after the failure")
 		b.next(0)
 		b.abandon() // its write would fail too

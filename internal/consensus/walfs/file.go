@@ -119,15 +119,15 @@ func (f *file) put(p []byte, at int64) error {
 			return f.failed("write", err)
 		}
 		f.declined++
-		f.forget(at)
+		f.dropCache(at)
 	}
 	_, err := f.w.WriteAt(p, at)
 	return err
 }
 
-// forget drops the file from the page cache from offset at on, because an asynchronous write to
+// dropCache drops the file from the page cache from offset at on, because an asynchronous write to
 // cached pages would have to wait. findEnd has read them.
-func (f *file) forget(at int64) {
+func (f *file) dropCache(at int64) {
 	_ = unix.Fadvise(int(f.r.Fd()), at, 0, unix.FADV_DONTNEED) // without it writes are only slower
 }
 

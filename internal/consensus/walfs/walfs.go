@@ -39,18 +39,18 @@ const (
 // directory from one goroutine at a time.
 type FS struct {
 	plain
-	path     string
-	disk     *rawio.Disk // nil if asynchronous I/O is unavailable
-	buffered bool        // direct I/O is unavailable
-	lacks    []string    // see Unavailable
+	path        string
+	disk        *rawio.Disk // nil if asynchronous I/O is unavailable
+	buffered    bool        // direct I/O is unavailable
+	unavailable []string    // see Unavailable
 
-	mu     sync.Mutex
-	ready  uint64 // size of the preallocated segment; 0 if none
-	making bool   // a preallocation is in progress
-	closed bool
-	gone   []string // queue of segment paths to remove
-	stop   chan struct{}
-	wg     sync.WaitGroup
+	mu        sync.Mutex
+	ready     uint64 // size of the preallocated segment; 0 if none
+	preparing bool   // a preallocation is in progress
+	closed    bool
+	removals  []string // queue of segment paths to remove
+	stop      chan struct{}
+	wg        sync.WaitGroup
 }
 
 // plain is raft-wal's default file system, used for listing and reading.
@@ -64,7 +64,7 @@ func New(dir string) (*FS, error) {
 	if err := d.removeReady(); err != nil { // it may be incomplete
 		return nil, err
 	}
-	return d, d.try()
+	return d, d.probe()
 }
 
 func (d *FS) removeReady() error {
@@ -174,8 +174,8 @@ func (d *FS) Delete(dir, name string) error {
 	if d.closed {
 		return os.Remove(path)
 	}
-	if d.gone = append(d.gone, path); len(d.gone) == 1 {
-		d.wg.Go(d.removeGone)
+	if d.removals = append(d.removals, path); len(d.removals) == 1 {
+		d.wg.Go(d.removeQueued)
 	}
 	return nil
 }
@@ -183,18 +183,18 @@ func (d *FS) Delete(dir, name string) error {
 // removeQueued removes segments until the queue is empty. After Close it no longer throttles,
 // because there are no appends to protect. It exits while still holding the lock under which the
 // queue became empty, so that Delete reliably starts the next goroutine.
-func (d *FS) removeGone() {
+func (d *FS) removeQueued() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for len(d.gone) > 0 {
-		path, remove := d.gone[0], durable.Remove
+	for len(d.removals) > 0 {
+		path, remove := d.removals[0], durable.Remove
 		if d.closed {
 			remove = os.Remove
 		}
 		d.mu.Unlock()
 		_ = remove(path)
 		d.mu.Lock()
-		d.gone = d.gone[1:]
+		d.removals = d.removals[1:]
 	}
 }
 
@@ -234,15 +234,15 @@ func alignedBuffer(size int) ([]byte, error) {
 func (d *FS) prepare(size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.closed || d.making || d.ready == uint64(size) {
+	if d.closed || d.preparing || d.ready == uint64(size) {
 		return
 	}
-	d.making, d.ready = true, 0
+	d.preparing, d.ready = true, 0
 	d.wg.Go(func() {
 		err := d.makeReady(size)
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.making = false
+		d.preparing = false
 		if err == nil {
 			d.ready = uint64(size)
 		}

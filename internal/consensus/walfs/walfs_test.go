@@ -114,14 +114,14 @@ func FuzzFileMatchesPlainFile(f *testing.F) {
 	noise := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(noise) // never fails
 	f.Fuzz(func(t *testing.T, ops []byte) {
-		for _, way := range []struct{ direct, async bool }{{true, true}, {true, false}, {false, true}} {
+		for _, mode := range []struct{ direct, async bool }{{true, true}, {true, false}, {false, true}} {
 			d := &FS{plain: fs.New(), path: t.TempDir(), stop: make(chan struct{})}
-			if way.async {
+			if mode.async {
 				d.disk = disk
 			}
 			g := create(t, d, "f")
 			t.Cleanup(d.wg.Wait)
-			g.direct = g.direct && way.direct
+			g.direct = g.direct && mode.direct
 			if !g.direct {
 				w, err := os.OpenFile(g.w.Name(), os.O_WRONLY, 0)
 				if err != nil {
@@ -139,7 +139,7 @@ func FuzzFileMatchesPlainFile(f *testing.F) {
 				case 0: // random offset
 					at = random.IntN(size)
 				case 1:
-					if way.direct {
+					if mode.direct {
 						g = reopen(t, g.dir, g)
 					}
 				}
@@ -253,8 +253,8 @@ func TestNextSegmentIsPreallocated(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(d.path, readyName)); !errors.Is(err, os.ErrNotExist) {
 		t.Fatal("the preallocated file was not renamed", err)
 	}
-	text, err := os.ReadFile(g.w.Name())
-	if err != nil || len(bytes.Trim(text, "\x00")) > 0 {
+	data, err := os.ReadFile(g.w.Name())
+	if err != nil || len(bytes.Trim(data, "\x00")) > 0 {
 		t.Fatal("not all zeros", err)
 	}
 	// Nothing is preallocated, so the file is created on demand.
@@ -358,7 +358,7 @@ func TestDeleteRacesWithPreviousRemoval(t *testing.T) {
 	removing := func() bool {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		return len(d.gone) > 0
+		return len(d.removals) > 0
 	}
 	for i := range files {
 		if err := d.Delete(d.path, strconv.Itoa(i)); err != nil {

@@ -12,13 +12,13 @@ import (
 )
 
 // deleteRecorder is a store that records the largest DeleteRange.
-type removing struct {
+type deleteRecorder struct {
 	Store
-	most uint64
+	largest uint64
 }
 
-func (r *removing) DeleteRange(first, last uint64) error {
-	r.most = max(r.most, last-first+1)
+func (r *deleteRecorder) DeleteRange(first, last uint64) error {
+	r.largest = max(r.largest, last-first+1)
 	return r.Store.DeleteRange(first, last)
 }
 
@@ -32,14 +32,14 @@ func TestHiddenEntries(t *testing.T) {
 			defer s.disk.Close()
 			oldest := uint64(1)
 			s.cfg.Oldest, s.cfg.AtOnce = func() uint64 { return oldest }, 3
-			removals := &removing{Store: s.disk}
+			removals := &deleteRecorder{Store: s.disk}
 			s.disk = removals
 			firsts := func(want, wantHidden uint64) {
 				t.Helper()
 				seen, err := s.FirstIndex()
-				hidden, bad := s.disk.FirstIndex()
-				if err != nil || bad != nil || seen != want || hidden != wantHidden {
-					t.Errorf("first visible index %d, first stored index %d, errors %v, %v; want %d, %d", seen, hidden, err, bad, want, wantHidden)
+				hidden, otherErr := s.disk.FirstIndex()
+				if err != nil || otherErr != nil || seen != want || hidden != wantHidden {
+					t.Errorf("first visible index %d, first stored index %d, errors %v, %v; want %d, %d", seen, hidden, err, otherErr, want, wantHidden)
 				}
 			}
 			must(t, s.StoreLogs(entries(1, 30)))
@@ -55,8 +55,8 @@ func TestHiddenEntries(t *testing.T) {
 			oldest = 25
 			must(t, s.DeleteRange(11, 20))
 			firsts(21, 21)
-			if removals.most != 3 {
-				t.Errorf("removed up to %d entries at a time, want 3", removals.most)
+			if removals.largest != 3 {
+				t.Errorf("removed up to %d entries at a time, want 3", removals.largest)
 			}
 			oldest = 21
 			must(t, s.DeleteRange(21, 22))
@@ -96,9 +96,9 @@ func TestDropLostSegments(t *testing.T) {
 		t.Errorf("dropped %d segments, %v; want 2", lost, err)
 	}
 	w = mustWAL(t, dir)
-	first, bad := w.FirstIndex()
+	first, otherErr := w.FirstIndex()
 	last, err := w.LastIndex()
-	if err = errors.Join(bad, err); first < 3 || last != 40 || err != nil {
+	if err = errors.Join(otherErr, err); first < 3 || last != 40 || err != nil {
 		t.Errorf("the log spans %d to %d, %v", first, last, err)
 	}
 	for i := first; i <= last; i++ {
@@ -126,7 +126,7 @@ func TestDirectoryNameWithGlobCharacters(t *testing.T) {
 	if list, err := h.Snapshots().List(); err != nil || len(list) != 1 || Segments(dir) != 1 {
 		t.Errorf("%d snapshots, %v, and %d segments; want one of each", len(list), err, Segments(dir))
 	}
-	path := filepath.Join(dir, snapshotDir, sink.ID(), descriptionFile)
+	path := filepath.Join(dir, snapshotDir, sink.ID(), metaFile)
 	must(t, os.WriteFile(path, bytes.Replace(mustRead(t, path), []byte("1"), []byte("2"), 1), 0o600))
 	if _, err := OpenSnapshots(dir, nil, hclog.NewNullLogger()); !errors.Is(err, ErrDamaged) {
 		t.Errorf("corrupt metadata: %v", err)

@@ -56,7 +56,7 @@ func (l *Log) Trim() error {
 // must not be open.
 func ForgetLost(dir string, needed uint64) (lost int, err error) {
 	dir = filepath.Join(dir, walDir)
-	if !isThere(dir) {
+	if !exists(dir) {
 		return 0, nil
 	}
 	files, err := walfs.New(dir)
@@ -75,10 +75,10 @@ func ForgetLost(dir string, needed uint64) (lost int, err error) {
 		if s.SealTime.IsZero() || s.MaxIndex >= needed {
 			break
 		}
-		r, bad := filer.Open(s)
-		if bad == nil {
+		r, otherErr := filer.Open(s)
+		if otherErr == nil {
 			err = errors.Join(err, r.Close())
-		} else if errors.Is(bad, fs.ErrNotExist) || errors.Is(bad, types.ErrCorrupt) {
+		} else if errors.Is(otherErr, fs.ErrNotExist) || errors.Is(otherErr, types.ErrCorrupt) {
 			lost = i + 1
 		}
 	}
@@ -99,8 +99,8 @@ func (l *Log) Past(index uint64, into *raft.Log) error {
 	if err := l.Await(index); err != nil {
 		return err
 	}
-	err := entryOf(l.disk, index, into)
-	if first, bad := l.disk.FirstIndex(); err != nil && bad == nil && index < first {
+	err := readEntry(l.disk, index, into)
+	if first, otherErr := l.disk.FirstIndex(); err != nil && otherErr == nil && index < first {
 		return raft.ErrLogNotFound // removed during the read; see Log.read
 	}
 	return err

@@ -34,7 +34,7 @@ func mustFiles(t *testing.T, dir string) map[string][]byte {
 
 // eachChange flips a bit in every step-th byte of the files in dir, calling check after each. It
 // skips most zero bytes, which are usually unused.
-func eachChange(t *testing.T, dir string, step int, look func(change string)) {
+func eachChange(t *testing.T, dir string, step int, check func(change string)) {
 	t.Helper()
 	files := mustFiles(t, dir)
 	for path, data := range files {
@@ -45,7 +45,7 @@ func eachChange(t *testing.T, dir string, step int, look func(change string)) {
 			changed := bytes.Clone(data)
 			changed[at] ^= 1 << (at / step % 8)
 			must(t, os.WriteFile(path, changed, 0o600))
-			look(fmt.Sprintf("%s, byte %d", filepath.Base(path), at))
+			check(fmt.Sprintf("%s, byte %d", filepath.Base(path), at))
 			for path, data := range files {
 				must(t, os.WriteFile(path, data, 0o600))
 			}
@@ -67,20 +67,20 @@ func TestLogCorruptionIsDetected(t *testing.T) {
 				must(t, s.StoreLogs(entries(i, i+2)))
 			}
 			must(t, s.disk.Close())
-			refused, short := 0, 0
+			detected, short := 0, 0
 			eachChange(t, dir, step, func(change string) {
 				last, err := readAll(t, kind, dir)
 				switch {
 				case err != nil:
-					refused++
+					detected++
 				case last == 6 && strings.Contains(change, ".wal"):
 					short++
 				case last != 9:
 					t.Errorf("%s: the log ends with %d", change, last)
 				}
 			})
-			if refused < 20 || short > 1 {
-				t.Errorf("%d corruptions were detected, %d looked like torn writes", refused, short)
+			if detected < 20 || short > 1 {
+				t.Errorf("%d corruptions were detected, %d looked like torn writes", detected, short)
 			}
 		})
 	}
@@ -128,17 +128,17 @@ func changeVote(t *testing.T, key *seal.Key) {
 		must(t, s.Set([]byte(keyVoteCandidate), fmt.Appendf(nil, "n%d", i)))
 	}
 	must(t, s.Close())
-	refused := 0
+	detected := 0
 	eachChange(t, dir, 1, func(change string) {
 		s, err := open()
 		if err != nil {
-			refused++
+			detected++
 			return
 		}
 		defer s.Close()
 		t.Errorf("%s: accepted as %v", change, s.state())
 	})
-	if refused < 8 {
-		t.Errorf("only %d corruptions were detected", refused)
+	if detected < 8 {
+		t.Errorf("only %d corruptions were detected", detected)
 	}
 }

@@ -25,15 +25,15 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 var ErrDamaged = errors.New("corrupt data")
 
 // encodeHeader returns the fields, other than the data, that Raft and the state machine depend on.
-func headOf(e *raft.Log) (head [17]byte) {
+func encodeHeader(e *raft.Log) (head [17]byte) {
 	binary.BigEndian.PutUint64(head[:], e.Index)
 	binary.BigEndian.PutUint64(head[8:], e.Term)
 	head[16] = byte(e.Type)
 	return head
 }
 
-func sumOf(e *raft.Log) uint32 {
-	head := headOf(e)
+func checksum(e *raft.Log) uint32 {
+	head := encodeHeader(e)
 	return crc32.Update(crc32.Checksum(head[:], castagnoli), castagnoli, e.Data)
 }
 
@@ -44,7 +44,7 @@ func Check(e *raft.Log, index uint64) error {
 		return fmt.Errorf("%w: found entry %d instead", ErrDamaged, e.Index)
 	case string(e.Extensions) == sealedMark:
 		return fmt.Errorf("%w: entry (term %d) is encrypted, but %s is missing", ErrDamaged, e.Term, keyFile)
-	case len(e.Extensions) != sumSize || binary.BigEndian.Uint32(e.Extensions) != sumOf(e):
+	case len(e.Extensions) != sumSize || binary.BigEndian.Uint32(e.Extensions) != checksum(e):
 		return fmt.Errorf("%w: checksum mismatch in entry (term %d)", ErrDamaged, e.Term)
 	}
 	return nil
@@ -69,7 +69,7 @@ func Sign(entries []*raft.Log) {
 		if sums == nil {
 			sums = make([]byte, 0, sumSize*len(entries))
 		}
-		sums = binary.BigEndian.AppendUint32(sums, sumOf(e))
+		sums = binary.BigEndian.AppendUint32(sums, checksum(e))
 		e.Extensions = sums[len(sums)-sumSize:]
 	}
 }
@@ -86,12 +86,12 @@ func (l diskLog) IsMonotonic() bool {
 // read reads an entry as stored. A decoding failure or wrong index is reported as corruption, but a
 // system call error is not.
 func (l diskLog) read(index uint64, into *raft.Log) error {
-	err := guarded(func() error { return l.GetLog(index, into) })
-	var refused syscall.Errno
+	err := recoverCorrupt(func() error { return l.GetLog(index, into) })
+	var errno syscall.Errno
 	switch {
 	case err == nil && into.Index != index:
 		return fmt.Errorf("%w: found entry %d instead", ErrDamaged, into.Index)
-	case err == nil, isNotFound(err), errors.Is(err, ErrDamaged), errors.As(err, &refused):
+	case err == nil, isNotFound(err), errors.Is(err, ErrDamaged), errors.As(err, &errno):
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -126,7 +126,7 @@ func isNotFound(err error) bool {
 
 // recoverCorrupt calls f, which reads bbolt files. On a corrupt file bbolt panics or reads out of
 // bounds; recoverCorrupt converts both into an error.
-func guarded(f func() error) (err error) {
+func recoverCorrupt(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {

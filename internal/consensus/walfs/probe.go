@@ -12,16 +12,16 @@ import (
 )
 
 // probeName is the name of the temporary file used for feature probing.
-const tryName = "try"
+const probeName = "try"
 
 // Unavailable lists the I/O features that the kernel, a sandbox or the file system does not
 // support, or returns "" if there are none. The log works without them, but more slowly.
-func (d *FS) Lacks() string { return strings.Join(d.lacks, "; ") }
+func (d *FS) Unavailable() string { return strings.Join(d.unavailable, "; ") }
 
 // probe detects unavailable features. It ignores a full disk, which the first log write will
 // report.
-func (d *FS) try() error {
-	path := filepath.Join(d.path, tryName)
+func (d *FS) probe() error {
+	path := filepath.Join(d.path, probeName)
 	if err := os.RemoveAll(path); err != nil {
 		return err
 	}
@@ -29,10 +29,10 @@ func (d *FS) try() error {
 	if err != nil {
 		return err
 	}
-	err = d.tryAllocation(path, p)
+	err = d.probeAllocation(path, p)
 	if err == nil {
-		d.tryDirect(path, p)
-		d.tryAsync(path, p)
+		d.probeDirect(path, p)
+		d.probeAsync(path, p)
 	} else if durable.Full(err) {
 		err = nil
 	}
@@ -40,39 +40,39 @@ func (d *FS) try() error {
 }
 
 // noteUnavailable reports whether err means that a feature is unavailable, and records it if so.
-func (d *FS) refused(what string, err error) bool {
+func (d *FS) noteUnavailable(what string, err error) bool {
 	if err == nil || durable.Full(err) || errors.Is(err, rawio.ErrNotBegun) {
 		return false
 	}
-	d.lacks = append(d.lacks, what+": "+err.Error())
+	d.unavailable = append(d.unavailable, what+": "+err.Error())
 	return true
 }
 
 // probeAllocation creates the probe file with one block.
-func (d *FS) tryAllocation(path string, p []byte) error {
+func (d *FS) probeAllocation(path string, p []byte) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode) //nolint:gosec // a fixed name in the data directory
 	if err != nil {
 		return err
 	}
-	d.refused("allocation", durable.Allocate(f, block))
+	d.noteUnavailable("allocation", durable.Allocate(f, block))
 	_, err = f.Write(p)
 	return errors.Join(err, f.Close())
 }
 
-func (d *FS) tryDirect(path string, p []byte) {
+func (d *FS) probeDirect(path string, p []byte) {
 	f, err := d.openWriter(path)
 	if err == nil {
 		_, err = f.WriteAt(p, 0)
 		err = errors.Join(err, f.Close())
 	}
-	d.buffered = d.refused("direct I/O (O_DIRECT)", err)
+	d.buffered = d.noteUnavailable("direct I/O (O_DIRECT)", err)
 }
 
-func (d *FS) tryAsync(path string, p []byte) {
+func (d *FS) probeAsync(path string, p []byte) {
 	const what = "asynchronous I/O"
 	disk, err := rawio.NewDisk()
 	if err != nil {
-		d.refused(what, err)
+		d.noteUnavailable(what, err)
 		return
 	}
 	f, err := d.openWriter(path)
@@ -85,7 +85,7 @@ func (d *FS) tryAsync(path string, p []byte) {
 	if f != nil {
 		err = errors.Join(err, f.Close())
 	}
-	if d.refused(what, err) {
+	if d.noteUnavailable(what, err) {
 		_ = disk.Close() // never used
 		return
 	}
