@@ -9,8 +9,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"syscall"
 
+	"github.com/holdfast/holdfast/internal/consensus/walfs"
 	"github.com/holdfast/holdfast/internal/security/seal"
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
@@ -106,9 +106,5 @@ func (f recordFile) store(h hardState) error {
 	if _, err := f.WriteAt(f.encode(h), 0); err != nil {
 		return err
 	}
-	for {
-		if err := syscall.Fdatasync(int(f.Fd())); !errors.Is(err, syscall.EINTR) {
-			return os.NewSyscallError("fdatasync", err)
-		}
-	}
+	return os.NewSyscallError("fdatasync", walfs.Datasync(f.File))
 }

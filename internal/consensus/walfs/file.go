@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/holdfast/holdfast/internal/sys/durable"
 	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
@@ -119,16 +117,11 @@ func (f *file) put(p []byte, at int64) error {
 			return f.failed("write", err)
 		}
 		f.declined++
-		f.dropCache(at)
+		// An asynchronous write would block on cached pages, such as those that findEnd has read.
+		dropCache(f.r, at)
 	}
 	_, err := f.w.WriteAt(p, at)
 	return err
-}
-
-// dropCache drops the file from the page cache from offset at on, because an asynchronous write to
-// cached pages would have to wait. findEnd has read them.
-func (f *file) dropCache(at int64) {
-	_ = unix.Fadvise(int(f.r.Fd()), at, 0, unix.FADV_DONTNEED) // without it writes are only slower
 }
 
 // load fills the start of the buffer with the n bytes at file offset first.
@@ -199,11 +192,7 @@ func (f *file) syncData() error {
 			return err
 		}
 	}
-	for {
-		if err := syscall.Fdatasync(int(f.w.Fd())); !errors.Is(err, syscall.EINTR) {
-			return err
-		}
-	}
+	return Datasync(f.w)
 }
 
 func (f *file) failed(op string, err error) error {

@@ -60,6 +60,10 @@ func (d *FS) probeAllocation(path string, p []byte) error {
 }
 
 func (d *FS) probeDirect(path string, p []byte) {
+	if directFlag == 0 {
+		d.buffered = d.noteUnavailable("direct I/O", errors.ErrUnsupported)
+		return
+	}
 	f, err := d.openWriter(path)
 	if err == nil {
 		_, err = f.WriteAt(p, 0)

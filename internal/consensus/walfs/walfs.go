@@ -218,7 +218,7 @@ func (d *FS) open(path string, end int64) (*file, error) {
 func (d *FS) openWriter(path string) (*os.File, error) {
 	flags := os.O_WRONLY
 	if !d.buffered {
-		flags |= syscall.O_DIRECT
+		flags |= directFlag
 	}
 	return os.OpenFile(path, flags, 0) //nolint:gosec // a segment in the data directory
 }

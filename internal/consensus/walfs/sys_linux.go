@@ -1,0 +1,27 @@
+//go:build !portable
+
+package walfs
+
+import (
+	"errors"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// directFlag is the open flag for direct I/O.
+const directFlag = unix.O_DIRECT
+
+// Datasync flushes the contents of f to disk, skipping metadata that is not needed to read them.
+func Datasync(f *os.File) error {
+	for {
+		if err := unix.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {
+			return err
+		}
+	}
+}
+
+// dropCache evicts f from the page cache from offset at on.
+func dropCache(f *os.File, at int64) {
+	_ = unix.Fadvise(int(f.Fd()), at, 0, unix.FADV_DONTNEED) // a failure only slows down writes
+}
