@@ -43,7 +43,7 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 			if code := n.WaitExit(30 * time.Second); code == 0 {
 				t.Error("corrupt node exited with code 0")
 			}
-			if !n.LogContains("level=ERROR", "the state of this node is damaged", "at log index") {
+			if !n.LogContains("level=ERROR", "this node's state is corrupt", "at log index") {
 				t.Errorf("node did not log why it exited:\n%s", n.Tail(2000))
 			}
 			if err := os.Remove(filepath.Join(n.DataDir, "faults.json")); err != nil {

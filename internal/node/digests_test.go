@@ -89,7 +89,7 @@ func TestOddNodeStops(t *testing.T) {
 					for _, m := range all {
 						_, _ = m.do("SET", "k", "v") // only the master takes it
 					}
-					if strings.Contains(odd.log.String(), "is damaged") {
+					if strings.Contains(odd.log.String(), "is corrupt") {
 						break
 					}
 				}

@@ -1,7 +1,6 @@
-// Package digestcheck compares the state of this node with that of the other nodes. At the
-// same entries of the log each node computes the digest of its contents and sends it to
-// the others. A node stops when most nodes have another digest than it has. The package
-// does not know what the state means, and it changes nothing.
+// Package digestcheck detects divergence between nodes. At agreed log indexes, each node computes a
+// digest of its state and exchanges it with its peers. A node stops if a majority has a different
+// digest. The package treats the state as opaque and never modifies it.
 package digestcheck
 
 import (
@@ -22,71 +21,71 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Config is what an Auditor is built of. All fields are required.
+// Config configures a Checker. All fields are required.
 type Config struct {
-	Self    string // the id of this node
+	Self    string // this node's ID
 	Cluster *cluster.Node
-	Bound   time.Duration   // how long an exchange with another node may take
-	Stop    func(err error) // stops this node, because its state is damaged
+	Bound   time.Duration   // timeout for one exchange with a peer
+	Stop    func(err error) // stops this node because its state is corrupt
 	Log     *slog.Logger
 }
 
-// Auditor compares digests. It is safe for concurrent use.
+// Checker computes and compares digests. It is safe for concurrent use.
 type Auditor struct {
 	cfg   Config
-	busy  atomic.Bool // a checkpoint is being examined, or none are taken any more
+	busy  atomic.Bool // a checkpoint is being processed, or the Checker has stopped
 	taken chan checkpoint
 
 	mu struct {
 		sync.Mutex
 		own    recent
-		others map[string]recent // by node
-		alarm  string            // the differences that were logged last, "" for none
+		others map[string]recent // by node ID
+		alarm  string            // last logged mismatch; "" if none
 		stats  Stats
 	}
 }
 
 var _ adminapi.DigestSource = (*Auditor)(nil)
 
-// Stats are figures for metrics.
+// Stats holds statistics for metrics.
 type Stats struct {
-	Checkpoints uint64        // at which this node has computed its digest
-	Index       uint64        // log index of the last one
-	Took        time.Duration // to compute the last digest
-	Agreed      uint64        // log index of the last one at which most nodes had the same digest
-	Differs     bool          // a node had another digest at the last one that was compared
+	Checkpoints uint64        // number of digests computed
+	Index       uint64        // log index of the last checkpoint
+	Took        time.Duration // time spent computing the last digest
+	Agreed      uint64        // last log index at which a majority had this node's digest
+	Differs     bool          // the last comparison found a mismatch
 }
 
-// checkpoint is a state to examine.
+// checkpoint is a frozen state whose digest is to be computed.
 type checkpoint struct {
 	index uint64
 	view  *store.Frozen
 }
 
-// New returns an Auditor that compares nothing before Run.
+// New returns a Checker, which does nothing until Run is called.
 func New(cfg Config) *Auditor {
 	a := &Auditor{cfg: cfg, taken: make(chan checkpoint, 1)}
 	a.mu.others = map[string]recent{}
 	return a
 }
 
-// Take freezes the state after the entry with the given index, to examine it. It skips
-// the checkpoint while it examines an earlier one. Only one goroutine calls it.
+// Take freezes the state at the given log index and queues it for checking. It skips the checkpoint
+// if an earlier one is still being processed. It must not be called concurrently.
 func (a *Auditor) Take(index uint64, freeze func() *store.Frozen) {
 	if a.busy.CompareAndSwap(false, true) {
-		a.taken <- checkpoint{index, freeze()} // there is room: nothing else is being examined
+		a.taken <- checkpoint{index, freeze()} // never blocks, because busy was false
 	}
 }
 
 const (
-	// exchangePeriod is the time between two exchanges with nodes whose digest for the last
-	// checkpoint is missing.
+	// exchangePeriod is the retry interval for peers whose digest for the last checkpoint is
+	// missing.
 	exchangePeriod = time.Second
-	// maxExchanges is how often these nodes are asked after one checkpoint.
+	// maxExchanges limits the number of attempts per checkpoint.
 	maxExchanges = 60
 )
 
-// Run examines checkpoints until ctx ends.
+// Run processes checkpoints until ctx is done.
 func (a *Auditor) Run(ctx context.Context) error {
 	every := time.NewTicker(exchangePeriod)
 	defer every.Stop()
@@ -108,7 +107,7 @@ func (a *Auditor) Run(ctx context.Context) error {
 	}
 }
 
-// close ends the taking of checkpoints.
+// close stops accepting checkpoints and releases a queued one.
 func (a *Auditor) close() {
 	if !a.busy.Swap(true) {
 		return
@@ -120,14 +119,14 @@ func (a *Auditor) close() {
 	}
 }
 
-// examine computes the digest of a state.
+// examine computes and records the digest of a checkpoint.
 func (a *Auditor) examine(ctx context.Context, c checkpoint) {
 	defer a.busy.Store(false)
 	defer c.view.Release()
 	began := clock.Mono()
 	computed, err := c.view.Recompute(ctx.Err)
 	if err != nil {
-		return // the node stops
+		return // the node is shutting down
 	}
 	a.mu.Lock()
 	a.mu.own = a.mu.own.add(digests{index: c.index, running: c.view.Digest(), computed: computed})
@@ -137,24 +136,23 @@ func (a *Auditor) examine(ctx context.Context, c checkpoint) {
 	a.compare()
 }
 
-// ErrDamaged is why a node stops whose state differs from that of most nodes.
-var ErrDamaged = errors.New("the state of this node is damaged: its digest differs from that of most nodes")
+// ErrCorrupt stops a node whose state differs from the majority's.
+var ErrDamaged = errors.New("this node's state is corrupt: its digest differs from the majority's")
 
-// compare compares the digests of all remembered checkpoints. It logs new differences, and
-// stops this node if most nodes have another digest.
+// compare compares the digests of all recent checkpoints. It logs new mismatches, and stops this
+// node if a majority has a different digest.
 func (a *Auditor) compare() {
 	differences, outvoted := a.evaluate(a.cfg.Cluster.View().Voters)
 	if differences != "" {
-		a.cfg.Log.Error("digests differ: the memory or the state of a node is damaged", "digests", differences)
+		a.cfg.Log.Error("digests differ: a node's memory or state is corrupt", "digests", differences)
 	}
 	if outvoted != "" {
 		a.cfg.Stop(fmt.Errorf("%w: %s", ErrDamaged, outvoted))
 	}
 }
 
-// evaluate returns the differences that were not logged before, and why this node must stop;
-// either is "" if there is no reason. Only the last checkpoint for which there is something to
-// compare can raise an alarm.
+// evaluate returns any mismatch not yet logged and any reason why this node must stop; each is ""
+// if there is none. Only the latest checkpoint with something to compare can raise an alarm.
 func (a *Auditor) evaluate(voters []string) (differences, outvoted string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -182,7 +180,7 @@ func (a *Auditor) evaluate(voters []string) (differences, outvoted string) {
 	return differences, outvoted
 }
 
-// othersAtLocked are the digests of the other nodes at a log index.
+// othersAtLocked returns the peers' digests at a log index.
 func (a *Auditor) othersAtLocked(index uint64) map[string]digests {
 	others := map[string]digests{}
 	for id, list := range a.mu.others {
@@ -193,33 +191,33 @@ func (a *Auditor) othersAtLocked(index uint64) map[string]digests {
 	return others
 }
 
-// describe lists the digests at one index, for people.
+// describe formats the digests at one index for a log message.
 func describe(self string, own digests, others map[string]digests) string {
-	texts := []string{fmt.Sprintf("at log index %d this node, %s, has %s", own.index, self, own)}
+	texts := []string{fmt.Sprintf("at log index %d this node (%s) has %s", own.index, self, own)}
 	for _, id := range slices.Sorted(maps.Keys(others)) {
 		texts = append(texts, fmt.Sprintf("%s has %s", id, others[id]))
 	}
 	return strings.Join(texts, "; ")
 }
 
-// String is the digest for people.
+// String formats the digest for a log message.
 func (d digests) String() string {
 	if d.running == d.computed {
 		return hex64(d.computed)
 	}
-	return hex64(d.computed) + " (its running digest is " + hex64(d.running) + ": its memory is damaged)"
+	return hex64(d.computed) + " (incremental digest is " + hex64(d.running) + ": memory is corrupt)"
 }
 
 func hex64(n uint64) string { return fmt.Sprintf("%016x", n) }
 
-// Stats returns the figures.
+// Stats returns the current statistics.
 func (a *Auditor) Stats() Stats {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.mu.stats
 }
 
-// Digests is what RAFT DIGEST shows: the comparison at the last checkpoint.
+// Digests returns the comparison at the last checkpoint, for RAFT DIGEST.
 func (a *Auditor) Digests() adminapi.DigestStatus {
 	voters := a.cfg.Cluster.View().Voters
 	a.mu.Lock()

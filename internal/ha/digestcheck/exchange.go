@@ -9,11 +9,10 @@ import (
 	"time"
 )
 
-// Kind names the connections on which nodes exchange digests.
+// Kind is the peer connection kind for digest exchanges.
 const Kind = "digest"
 
-// exchange sends this node's digests to the nodes whose digest for the last checkpoint is
-// missing, and receives theirs.
+// exchange swaps digests with each peer whose digest for the last checkpoint is missing.
 func (a *Auditor) exchange(ctx context.Context) {
 	a.mu.Lock()
 	own, ok := a.mu.own.latest()
@@ -31,7 +30,7 @@ func (a *Auditor) exchange(ctx context.Context) {
 			continue
 		}
 		if err := a.exchangeWith(ctx, p.ID); err != nil {
-			a.cfg.Log.Debug("cannot exchange digests", "node", p.ID, "err", err)
+			a.cfg.Log.Debug("digest exchange failed", "node", p.ID, "err", err)
 		}
 	}
 	a.compare()
@@ -44,15 +43,15 @@ func (a *Auditor) exchangeWith(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // bounds what follows
-	defer func() { _ = conn.Close() }()                         // nothing is left to lose
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // enforces the timeout
+	defer func() { _ = conn.Close() }()
 	if err := a.send(conn); err != nil {
 		return err
 	}
 	return a.receive(conn, id)
 }
 
-// Serve answers another node that exchanges digests.
+// Serve handles a digest exchange started by a peer.
 func (a *Auditor) Serve(conn net.Conn, id string) {
 	defer time.AfterFunc(a.cfg.Bound, func() { _ = conn.Close() }).Stop()
 	err := a.receive(conn, id)
@@ -61,12 +60,12 @@ func (a *Auditor) Serve(conn net.Conn, id string) {
 		a.compare()
 	}
 	if err != nil {
-		a.cfg.Log.Debug("cannot exchange digests", "node", id, "err", err)
+		a.cfg.Log.Debug("digest exchange failed", "node", id, "err", err)
 	}
 }
 
-// format is the version of the exchange and of the digest itself. Releases that compute
-// digests differently cannot be compared.
+// format versions both the protocol and the digest algorithm, because digests from different
+// algorithms cannot be compared.
 const format = 1
 
 const digestSize = 3 * 8
@@ -85,7 +84,7 @@ func (a *Auditor) send(w io.Writer) error {
 	return err
 }
 
-// receive reads the digests of another node and remembers them.
+// receive reads and stores a peer's digests.
 func (a *Auditor) receive(r io.Reader, id string) error {
 	list, err := readDigests(r)
 	if err != nil {
@@ -99,9 +98,9 @@ func (a *Auditor) receive(r io.Reader, id string) error {
 	return nil
 }
 
-var errFormat = errors.New("another release, whose digests cannot be compared")
+var errFormat = errors.New("peer runs a release with an incompatible digest format")
 
-// readDigests reads what send has written.
+// readDigests decodes the output of send.
 func readDigests(r io.Reader) (recent, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {

@@ -5,25 +5,25 @@ import (
 	"slices"
 )
 
-// digests are those of one node after one entry of the log.
+// digests holds one node's digests at one log index.
 type digests struct {
 	index    uint64
-	running  uint64 // updated with every change
-	computed uint64 // from the contents; it differs from running if memory is damaged
+	running  uint64 // maintained incrementally on every change
+	computed uint64 // recomputed from the contents; differs from running if memory is corrupt
 }
 
-// verdict is what the digests of several nodes at one index say.
+// verdict is the result of comparing several nodes' digests at one index.
 type verdict struct {
-	agree    []string // other nodes with this node's digest, in order
-	differ   []string // other nodes with another one, in order
-	majority bool     // most voters have this node's digest
-	// outvoted: most voters have one digest, and this node has another one. This can only
-	// be true of a minority of the voters.
+	agree    []string // peers with the same digest, sorted
+	differ   []string // peers with a different digest, sorted
+	majority bool     // a majority of voters has this node's digest
+	// outvoted is set if a majority of voters agrees on a different digest. Only a minority of
+	// voters can be outvoted.
 	outvoted bool
 }
 
-// judge compares the computed digest of this node, self, with those of the others. self need
-// not be a voter.
+// judge compares the computed digest of node self, which need not be a voter, with those of its
+// peers.
 func judge(self string, own digests, others map[string]digests, voters []string) verdict {
 	var v verdict
 	votes := map[uint64]int{}
@@ -53,14 +53,14 @@ func judge(self string, own digests, others map[string]digests, voters []string)
 	return v
 }
 
-// recent are the digests of one node at its last checkpoints, the newest last.
+// recent holds one node's digests at its last checkpoints, oldest first.
 type recent []digests
 
-// maxRecent is how many checkpoints are remembered of each node. A node that is behind by
-// more of them cannot be compared.
+// maxRecent is the number of checkpoints stored per node. A node that lags by more cannot be
+// compared.
 const maxRecent = 8
 
-// add adds one. It replaces an earlier one for the same index.
+// add inserts d, replacing any entry with the same index.
 func (r recent) add(d digests) recent {
 	r = slices.DeleteFunc(r, func(x digests) bool { return x.index == d.index })
 	r = append(r, d)
@@ -68,7 +68,7 @@ func (r recent) add(d digests) recent {
 	return r[max(0, len(r)-maxRecent):]
 }
 
-// at is the one for an index.
+// at returns the digests at index.
 func (r recent) at(index uint64) (digests, bool) {
 	i := slices.IndexFunc(r, func(d digests) bool { return d.index == index })
 	if i < 0 {
@@ -77,7 +77,6 @@ func (r recent) at(index uint64) (digests, bool) {
 	return r[i], true
 }
 
-// latest is the newest one.
 func (r recent) latest() (digests, bool) {
 	if len(r) == 0 {
 		return digests{}, false

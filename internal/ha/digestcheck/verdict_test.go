@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// at7 are the digests at index 7 of a node whose memory is not damaged.
+// at7 returns the digests of a node with intact memory at index 7.
 func at7(digest uint64) digests { return digests{index: 7, running: digest, computed: digest} }
 
-// A node has to stop exactly if most voters have one digest and it another one.
-// Anything else that differs is an alarm, and never a reason for most nodes to stop.
+// A node stops if and only if a majority of voters agrees on a different digest. Any other mismatch
+// only raises an alarm.
 func TestVerdicts(t *testing.T) {
 	three, five := []string{"a", "b", "c"}, []string{"a", "b", "c", "d", "e"}
 	for name, c := range map[string]struct {
@@ -22,22 +22,22 @@ func TestVerdicts(t *testing.T) {
 		voters []string
 		want   string
 	}{
-		"alone":                  {at7(1), nil, []string{"a"}, "majority"},
-		"no answers":             {at7(1), nil, three, ""},
-		"another index":          {at7(1), map[string]digests{"b": {index: 8, computed: 2}}, three, ""},
-		"one agrees":             {at7(1), map[string]digests{"b": at7(1)}, three, "majority agree b"},
-		"all agree":              {at7(1), map[string]digests{"b": at7(1), "c": at7(1)}, three, "majority agree b,c"},
-		"the odd one is another": {at7(1), map[string]digests{"b": at7(1), "c": at7(2)}, three, "majority agree b differ c"},
-		"the odd one is this":    {at7(1), map[string]digests{"b": at7(2), "c": at7(2)}, three, "outvoted differ b,c"},
-		"three opinions":         {at7(1), map[string]digests{"b": at7(2), "c": at7(3)}, three, "differ b,c"},
-		"two differ":             {at7(1), map[string]digests{"b": at7(2)}, three, "differ b"},
-		"two voters differ":      {at7(1), map[string]digests{"b": at7(2)}, []string{"a", "b"}, "differ b"},
-		"two of five differ":     {at7(1), map[string]digests{"b": at7(2), "c": at7(2)}, five, "differ b,c"},
-		"three of five":          {at7(1), map[string]digests{"b": at7(2), "c": at7(2), "d": at7(2)}, five, "outvoted differ b,c,d"},
-		"no vote of its own":     {at7(1), map[string]digests{"b": at7(2), "c": at7(2)}, []string{"b", "c", "d"}, "outvoted differ b,c"},
-		"no voters yet":          {at7(1), map[string]digests{"b": at7(2)}, nil, "differ b"},
-		"only a non-voter":       {at7(1), map[string]digests{"b": at7(1), "x": at7(2), "y": at7(2)}, three, "majority agree b differ x,y"},
-		"record damaged":         {digests{7, 9, 1}, map[string]digests{"b": at7(1)}, three, "majority agree b"},
+		"alone":                    {at7(1), nil, []string{"a"}, "majority"},
+		"no responses":             {at7(1), nil, three, ""},
+		"another index":            {at7(1), map[string]digests{"b": {index: 8, computed: 2}}, three, ""},
+		"one agrees":               {at7(1), map[string]digests{"b": at7(1)}, three, "majority agree b"},
+		"all agree":                {at7(1), map[string]digests{"b": at7(1), "c": at7(1)}, three, "majority agree b,c"},
+		"a peer diverges":          {at7(1), map[string]digests{"b": at7(1), "c": at7(2)}, three, "majority agree b differ c"},
+		"this node diverges":       {at7(1), map[string]digests{"b": at7(2), "c": at7(2)}, three, "outvoted differ b,c"},
+		"three different digests":  {at7(1), map[string]digests{"b": at7(2), "c": at7(3)}, three, "differ b,c"},
+		"two differ":               {at7(1), map[string]digests{"b": at7(2)}, three, "differ b"},
+		"two voters differ":        {at7(1), map[string]digests{"b": at7(2)}, []string{"a", "b"}, "differ b"},
+		"two of five differ":       {at7(1), map[string]digests{"b": at7(2), "c": at7(2)}, five, "differ b,c"},
+		"three of five":            {at7(1), map[string]digests{"b": at7(2), "c": at7(2), "d": at7(2)}, five, "outvoted differ b,c,d"},
+		"this node is not a voter": {at7(1), map[string]digests{"b": at7(2), "c": at7(2)}, []string{"b", "c", "d"}, "outvoted differ b,c"},
+		"no voters yet":            {at7(1), map[string]digests{"b": at7(2)}, nil, "differ b"},
+		"only a non-voter":         {at7(1), map[string]digests{"b": at7(1), "x": at7(2), "y": at7(2)}, three, "majority agree b differ x,y"},
+		"running digest corrupt":   {digests{7, 9, 1}, map[string]digests{"b": at7(1)}, three, "majority agree b"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := judge("a", c.own, c.others, c.voters)
@@ -61,7 +61,7 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-// Whatever digests the nodes have, those that stop are fewer than half of the voters.
+// For any digests, fewer than half of the voters stop.
 func TestOnlyAMinorityEverStops(t *testing.T) {
 	for size := 1; size <= 5; size++ {
 		var voters []string
@@ -90,7 +90,7 @@ func TestOnlyAMinorityEverStops(t *testing.T) {
 	}
 }
 
-// The last few checkpoints of a node are kept, in order, each once.
+// The last few checkpoints are stored in order and without duplicates.
 func TestRecentDigests(t *testing.T) {
 	var r recent
 	for _, index := range []uint64{5, 3, 9, 7, 3, 11, 13, 15, 17, 19, 1} {
@@ -100,17 +100,17 @@ func TestRecentDigests(t *testing.T) {
 		t.Errorf("got %v", r)
 	}
 	if d, ok := r.latest(); !ok || d.index != 19 {
-		t.Errorf("the latest is %v", d)
+		t.Errorf("latest = %v", d)
 	}
 	if d, ok := r.at(7); !ok || d.computed != 14 {
-		t.Errorf("at 7 is %v", d)
+		t.Errorf("at(7) = %v", d)
 	}
 	if _, ok := r.at(4); ok {
-		t.Error("found what nobody added")
+		t.Error("found an index that was never added")
 	}
 }
 
-// A node reads what another one sends. It refuses anything else, and never reads beyond the limits.
+// readDigests decodes the output of send, and rejects truncated, oversized and incompatible input.
 func TestDigestExchange(t *testing.T) {
 	a := New(Config{})
 	for i := range uint64(20) {
@@ -127,17 +127,17 @@ func TestDigestExchange(t *testing.T) {
 	}
 	for n := range len(whole) {
 		if _, err := readDigests(bytes.NewReader(whole[:n])); err == nil {
-			t.Errorf("%d of %d bytes were enough", n, len(whole))
+			t.Errorf("accepted %d of %d bytes", n, len(whole))
 		}
 	}
 	for _, head := range [][]byte{{format + 1, 1}, {format, maxRecent + 1}, {0, 0}} {
 		if _, err := readDigests(bytes.NewReader(append(head, make([]byte, 1000)...))); err == nil {
-			t.Errorf("% x was taken", head)
+			t.Errorf("header % x was accepted", head)
 		}
 	}
 }
 
-// FuzzReadDigests: no bytes of another node do harm.
+// FuzzReadDigests checks that arbitrary input never causes a panic or too many digests.
 func FuzzReadDigests(f *testing.F) {
 	f.Add(binary.BigEndian.AppendUint64([]byte{format, 1}, 1))
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// P7: a frame that is large for the network between two nodes does not end their
-// connection, and with it what other clients have under way, as long as it is taken.
-func TestLargeFramesMayTakeTheirTime(t *testing.T) {
+// A frame that takes long to transmit does not close the connection, and with it other clients'
+// requests, as long as the peer keeps reading (P7).
+func TestLargeFrameSurvivesSlowNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		const pieces = 4
@@ -35,33 +35,32 @@ func TestLargeFramesMayTakeTheirTime(t *testing.T) {
 		}
 		_ = here.Close()
 		if got := <-read; got != pieces*writePiece {
-			t.Errorf("%d bytes have arrived", got)
+			t.Errorf("%d bytes arrived", got)
 		}
 	})
 }
 
-// A node that takes nothing is given up.
-func TestSilentReadersAreGivenUp(t *testing.T) {
+func TestWriteTimesOutIfPeerDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		defer func() { _ = there.Close() }()
 		began := time.Now()
 		if _, err := (bounded{here, writeBound}).Write(make([]byte, writeBuffer)); err == nil {
-			t.Error("it was written")
+			t.Error("the write succeeded")
 		}
 		if took := time.Since(began); took != writeBound {
-			t.Errorf("after %v", took)
+			t.Errorf("timed out after %v", took)
 		}
 	})
 }
 
-// P5: behind commands that are put off nothing is carried out, also if it did not fit into the same frame.
-func TestNothingOvertakesWhatIsPutOff(t *testing.T) {
+// Nothing after a deferred command executes, even if it did not fit into the same frame (P5).
+func TestDeferredCommandsAreNotOvertaken(t *testing.T) {
 	r := newRelayRig(t)
 	r.SetRoute(ToMaster)
 	b := r.submit(append([]string{"long"}, make([]string, maxUnits)...)...)
 	r.want(b, command.Replied, command.Refused)
 	if got := r.nodes["n2"].executed(); len(got) != 1 || b.Requests[maxUnits].Outcome != command.Refused {
-		t.Errorf("%d commands were carried out", len(got))
+		t.Errorf("%d commands were executed", len(got))
 	}
 }

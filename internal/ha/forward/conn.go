@@ -19,24 +19,24 @@ import (
 )
 
 var (
-	// ErrRefused says that nothing was done and nothing will be: the question was never sent, or
-	// the other node is not the master. It may be repeated.
-	ErrRefused = errors.New("forward: refused, nothing was done")
-	// ErrUnknown says that the question was sent and no answer came.
-	ErrUnknown = errors.New("forward: no answer, the outcome is unknown")
+	// ErrRefused means that the request was not and will not be executed, because it was never sent
+	// or the peer is not the master. It is safe to retry.
+	ErrRefused = errors.New("forward: request rejected and not executed")
+	// ErrUnknown means that the request was sent but no response arrived.
+	ErrUnknown = errors.New("forward: no response, outcome unknown")
 )
 
 const (
 	writeBuffer = 64 << 10
-	// writeBound is how long the other node may take to read writePiece bytes.
+	// writeTimeout is how long the peer may take to read writeChunk bytes.
 	writeBound = 5 * time.Second
 	writePiece = 4 << 20
-	// answerBound is how long an answer may take. It is longer than the bound of a proposal.
+	// responseTimeout limits the wait for a response. It is longer than the proposal timeout.
 	answerBound = 8 * time.Second
 )
 
-// Conn sends questions to another node over one connection, in the order in which they are asked,
-// and without waiting for answers in between. All methods are safe for concurrent use.
+// Conn sends pipelined requests to a peer over one connection, in the order in which they are
+// issued. All methods are safe for concurrent use.
 type Conn struct {
 	conn     net.Conn
 	timeouts *clock.Pausable
@@ -48,29 +48,29 @@ type Conn struct {
 		sync.Mutex
 		closed  bool
 		id      uint64
-		queue   []*question          // not sent
-		sent    map[uint64]*question // not answered
-		bytes   int                  // of the questions in sent
-		answers uint64               // so far
-		writing bool                 // a question has left the queue and may not be among the sent ones yet
-		settled chan struct{}        // closed when no question is left; nil unless Retire waits for that
+		queue   []*question          // not yet sent
+		sent    map[uint64]*question // awaiting a response
+		bytes   int                  // total size of the requests in sent
+		answers uint64               // number of responses received
+		writing bool                 // a request has left queue and may not be in sent yet
+		settled chan struct{}        // closed when no requests remain; nil unless Retire is waiting
 	}
 }
 
-// question is a question and its answer. done is closed when answer or err is there.
+// request is a request and its response. done is closed once response or err is set.
 type question struct {
 	kind    byte
 	encode  func(dst []byte) []byte
 	id      uint64
-	size    int    // encoded; set before it is sent
-	answers uint64 // of the Conn when it was sent; guarded by its lock
+	size    int    // encoded size; set before sending
+	answers uint64 // the Conn's response count at send time; guarded by its lock
 	done    chan struct{}
 	answer  frame
 	err     error
 }
 
-// NewConn takes conn over. Close it. timeouts is the clock that limits the wait for the results of
-// commands; nil for real time.
+// NewConn takes ownership of conn and returns a Conn, which the caller must close. timeouts is the
+// clock for command timeouts; nil means real time.
 func NewConn(conn net.Conn, timeouts *clock.Pausable) *Conn {
 	c := &Conn{conn: conn, timeouts: timeouts, wake: make(chan struct{}, 1)}
 	c.mu.sent = map[uint64]*question{}
@@ -79,17 +79,17 @@ func NewConn(conn net.Conn, timeouts *clock.Pausable) *Conn {
 	return c
 }
 
-// Broken reports whether the connection has ended.
+// Broken reports whether the connection has failed or been closed.
 func (c *Conn) Broken() bool { return c.dead.Load() }
 
-// Close ends the connection and waits for its goroutines. Questions that were sent and not answered
-// end with ErrUnknown, questions that were not sent with ErrRefused.
+// Close closes the connection and waits for its goroutines. Requests awaiting a response fail with
+// ErrUnknown, and unsent ones with ErrRefused.
 func (c *Conn) Close() {
 	c.fail()
 	c.wg.Wait()
 }
 
-// Retire closes the connection when all questions are answered, after bound at the latest.
+// Retire closes the connection once all requests have completed, or after timeout.
 func (c *Conn) Retire(bound time.Duration) {
 	settled := make(chan struct{})
 	c.mu.Lock()
@@ -105,7 +105,7 @@ func (c *Conn) Retire(bound time.Duration) {
 	c.Close()
 }
 
-// settleLocked notifies Retire if no question is left.
+// checkIdleLocked notifies Retire if no requests remain.
 func (c *Conn) settleLocked() {
 	if c.mu.settled != nil && !c.mu.writing && len(c.mu.queue) == 0 && len(c.mu.sent) == 0 {
 		close(c.mu.settled)
@@ -113,7 +113,7 @@ func (c *Conn) settleLocked() {
 	}
 }
 
-// fail ends the connection and all its questions.
+// fail closes the connection and fails all its requests.
 func (c *Conn) fail() {
 	c.mu.Lock()
 	if c.mu.closed {
@@ -126,7 +126,7 @@ func (c *Conn) fail() {
 	c.mu.queue, c.mu.sent, c.mu.writing = nil, nil, false
 	c.settleLocked()
 	c.mu.Unlock()
-	_ = c.conn.Close() // an error changes nothing
+	_ = c.conn.Close() // nothing useful can be done with an error
 	wake.Notify(c.wake)
 	for _, x := range queue {
 		x.end(frame{}, ErrRefused)
@@ -141,7 +141,7 @@ func (x *question) end(answer frame, err error) {
 	close(x.done)
 }
 
-// ask queues a question; encode is called at most once, before it has ended.
+// enqueue queues a request. encode is called at most once, before the request completes.
 func (c *Conn) ask(kind byte, encode func(dst []byte) []byte) *question {
 	x := &question{kind: kind, encode: encode, done: make(chan struct{})}
 	c.mu.Lock()
@@ -158,7 +158,7 @@ func (c *Conn) ask(kind byte, encode func(dst []byte) []byte) *question {
 	return x
 }
 
-// next is the question to send, nil if there is none.
+// next dequeues the next request to send, or returns nil.
 func (c *Conn) next() *question {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -173,8 +173,8 @@ func (c *Conn) next() *question {
 	return x
 }
 
-// sending records that a question is about to be sent: its outcome is unknown until it is answered.
-// It returns false if the connection is closed.
+// markSent records that a request is about to be sent, so its outcome is unknown until the response
+// arrives. It returns false if the connection is closed.
 func (c *Conn) sending(x *question) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -186,15 +186,15 @@ func (c *Conn) sending(x *question) bool {
 	return true
 }
 
-// overtaken reports whether the question was sent and is not answered, while questions have been
-// answered since: the connection works. The requests in the question are no longer read.
+// overtaken reports whether x is still awaiting its response although other responses have arrived
+// since it was sent, which shows that the connection works. Its batch is no longer being read.
 func (c *Conn) overtaken(x *question) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.sent[x.id] == x && c.mu.answers > x.answers
 }
 
-// write sends questions until the connection ends.
+// write sends requests until the connection is closed.
 func (c *Conn) write() {
 	defer c.fail()
 	w := bufio.NewWriterSize(bounded{c.conn, writeBound}, writeBuffer)
@@ -220,9 +220,9 @@ func (c *Conn) write() {
 	}
 }
 
-// post sends an encoded question, which has room for its head in front. It returns false if the
-// connection has ended. A question that is too large is refused here: the other node would close
-// the connection, and with it end all other questions.
+// post sends an encoded request, which starts with space for its header. It returns false if the
+// connection is closed. An oversized request is rejected locally, because the peer would close the
+// connection and fail all other requests.
 func (c *Conn) post(w *bufio.Writer, x *question, buf []byte) bool {
 	x.size = len(buf) - headLen
 	switch {
@@ -238,9 +238,9 @@ func (c *Conn) post(w *bufio.Writer, x *question, buf []byte) bool {
 	return err == nil
 }
 
-// awaitRoom waits until the other node will read a question of size bytes. Sending it earlier would
-// stall the connection while a long script delays the answers, and a stalled connection is closed.
-// It returns false if the connection has ended.
+// awaitCapacity waits until the peer is ready to read a request of size bytes. Sending it earlier
+// would stall the connection while a long script delays the responses, and a stalled connection is
+// closed. It returns false if the connection is closed.
 func (c *Conn) awaitRoom(w *bufio.Writer, size int) bool {
 	for {
 		c.mu.Lock()
@@ -256,16 +256,16 @@ func (c *Conn) awaitRoom(w *bufio.Writer, size int) bool {
 	}
 }
 
-// bounded closes a connection whose other end does not read. Each piece of a large frame has the
-// bound for itself.
+// timeoutConn closes a connection whose peer stops reading. The timeout applies to each chunk of a
+// large frame separately.
 type bounded struct {
 	net.Conn
 	bound time.Duration
 }
 
-// Write writes p.
+// Write implements io.Writer.
 func (b bounded) Write(p []byte) (n int, err error) {
-	t := time.AfterFunc(b.bound, func() { _ = b.Close() }) // the write fails then
+	t := time.AfterFunc(b.bound, func() { _ = b.Close() }) // makes the write fail
 	defer t.Stop()
 	for err == nil && n < len(p) {
 		t.Reset(b.bound)
@@ -276,7 +276,7 @@ func (b bounded) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// read takes answers until the connection ends.
+// read receives responses until the connection is closed.
 func (c *Conn) read() {
 	defer c.fail()
 	r := bufio.NewReader(c.conn)
@@ -291,20 +291,20 @@ func (c *Conn) read() {
 		if x != nil {
 			c.mu.bytes -= x.size
 		}
-		if c.mu.writing { // awaitRoom may be waiting
+		if c.mu.writing { // awaitCapacity may be waiting
 			wake.Notify(c.wake)
 		}
 		c.mu.answers++
 		c.settleLocked()
 		c.mu.Unlock()
 		if x == nil {
-			return // there was no such question
+			return // response to an unknown request
 		}
 		x.end(f, nil)
 	}
 }
 
-// wait returns the body of the answer, which must be of the wanted kind.
+// wait returns the body of the response, which must be of kind want.
 func (x *question) wait(ctx context.Context, want byte) ([]byte, error) {
 	select {
 	case <-x.done:
@@ -324,7 +324,7 @@ func (x *question) wait(ctx context.Context, want byte) ([]byte, error) {
 	return nil, ErrUnknown
 }
 
-// number asks a question that is answered by a number.
+// number sends a request whose response is a number.
 func (c *Conn) number(ctx context.Context, kind byte, encode func(dst []byte) []byte) (uint64, error) {
 	body, err := c.ask(kind, encode).wait(ctx, answerNumber)
 	if err != nil {
@@ -339,23 +339,22 @@ func (c *Conn) number(ctx context.Context, kind byte, encode func(dst []byte) []
 
 func nothing(dst []byte) []byte { return dst }
 
-// Index returns a log index that covers everything that the master had answered when the call
-// began. The master has confirmed that it is the master.
+// Index returns a read index: a log index that covers every reply the master had sent when the call
+// started. The master confirms its leadership first.
 func (c *Conn) Index(ctx context.Context) (uint64, error) { return c.number(ctx, askIndex, nothing) }
 
-// Expire has the master commit the removal of due keys, and returns the log index that its state
-// has reached then.
+// Expire asks the master to commit the removal of expired keys, and returns its applied index
+// afterward.
 func (c *Conn) Expire(ctx context.Context, victims []store.ExpiredKey) (uint64, error) {
 	return c.number(ctx, askExpire, func(dst []byte) []byte { return appendVictims(dst, victims) })
 }
 
-// AwaitMaster returns the term of the other node once that is the established and confirmed
-// master.
+// AwaitMaster waits until the peer is the established and confirmed master, and returns its term.
 func (c *Conn) AwaitMaster(ctx context.Context) (term uint64, err error) {
 	return c.number(ctx, askMaster, nothing)
 }
 
-// Versions returns the versions of keys for WATCH, as the confirmed master has them.
+// Versions returns the confirmed master's versions of keys, for WATCH.
 func (c *Conn) Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, error) {
 	body, err := c.ask(askVersions, func(dst []byte) []byte { return appendCall(dst, db, keys) }).wait(ctx, answerNumbers)
 	if err != nil {
@@ -377,34 +376,35 @@ func (c *Conn) Acked(ctx context.Context, index uint64) (uint64, error) {
 	return c.number(ctx, askAcked, func(dst []byte) []byte { return binary.AppendUvarint(dst, index) })
 }
 
-// HandOver has the master begin to hand over its leadership, to the target if that is not empty. An
-// error of type resp.Error is meant for the client.
+// HandOver asks the master to start a handover, to target if that is not empty. An error of type
+// resp.Error is meant for the client.
 func (c *Conn) HandOver(ctx context.Context, target string) error {
 	_, err := c.number(ctx, askHandover, func(dst []byte) []byte { return append(dst, target...) })
 	return err
 }
 
-// Conceal has the other node conceal for a while that it is the master, once it is.
+// Conceal asks the peer to temporarily hide from clients that it has become the master.
 func (c *Conn) Conceal(ctx context.Context) error {
 	_, err := c.number(ctx, askConceal, nothing)
 	return err
 }
 
-// Announce has the other node announce that it is the master.
+// Announce asks the peer to reveal to clients that it is the master.
 func (c *Conn) Announce(ctx context.Context) error {
 	_, err := c.number(ctx, askAnnounce, nothing)
 	return err
 }
 
-// HoldAnswers has the other node hold its answers about the master, for a moment, until it knows
-// one of a later term.
+// HoldAnswers asks the peer to briefly delay its replies to master queries until it learns of a
+// master with a later term.
 func (c *Conn) HoldAnswers(ctx context.Context, term uint64) error {
 	_, err := c.number(ctx, askHold, func(dst []byte) []byte { return binary.AppendUvarint(dst, term) })
 	return err
 }
 
-// Order has the master carry out an order, which this package does not interpret, and returns a log
-// index that covers it. An error of type resp.Error is meant for the client.
+// CallMaster asks the master to execute an administrative request, which this package does not
+// interpret, and returns a log index that covers it. An error of type resp.Error is meant for the
+// client.
 func (c *Conn) Order(ctx context.Context, words ...string) (index uint64, err error) {
 	return c.number(ctx, askOrder, func(dst []byte) []byte {
 		for _, w := range words {
@@ -414,14 +414,14 @@ func (c *Conn) Order(ctx context.Context, words ...string) (index uint64, err er
 	})
 }
 
-// Part is the requests of a batch that are sent in one frame.
+// Part is the range of a batch's requests that is sent in one frame.
 type Part struct {
 	From, To int // requests [From, To) of the batch
 	call     *question
 }
 
-// Send queues the requests of b from number from on, as many as one frame takes. It reads them
-// until the part has ended.
+// Send queues as many requests of b as fit into one frame, starting at index from. They must not be
+// modified until the part completes.
 func (c *Conn) Send(b *command.Batch, from int) *Part {
 	p := &Part{From: from, To: cut(b.Requests, from)}
 	p.call = c.ask(askUnits, func(dst []byte) []byte {
@@ -434,9 +434,9 @@ func (c *Conn) Send(b *command.Batch, from int) *Part {
 	return p
 }
 
-// Wait returns how each request of the part has ended, and the log index that the master's state
-// had reached by then. If none of them was or will be executed, the error is ErrRefused or of type
-// resp.Error; otherwise it is ErrUnknown. The time to wait is bounded.
+// Wait returns the result of each request in the part, and the master's log index at that point.
+// The error is ErrRefused or a resp.Error if none of the requests was or will be executed, and
+// ErrUnknown otherwise. Wait times out eventually.
 func (p *Part) Wait(c *Conn) (index uint64, list []Ending, err error) {
 	ctx, cancel := c.timeouts.WithTimeout(context.Background(), answerBound)
 	defer cancel()
@@ -453,10 +453,10 @@ func (p *Part) Wait(c *Conn) (index uint64, list []Ending, err error) {
 	if c.overtaken(p.call) {
 		return 0, nil, ErrUnknown
 	}
-	c.fail() // the other node does not read or answer, or its answer is malformed
+	c.fail() // the peer is unresponsive or sent a malformed response
 	<-p.call.done
 	if errors.Is(p.call.err, ErrRefused) {
-		return 0, nil, ErrRefused // it had not been sent
+		return 0, nil, ErrRefused // it was never sent
 	}
 	return 0, nil, ErrUnknown
 }

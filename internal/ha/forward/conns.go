@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// conns are the connections to other nodes, one for each.
+// conns holds one connection per peer.
 type conns struct {
 	mu     sync.Mutex
 	open   map[string]*Conn
 	closed bool
 }
 
-// ready is the connection to a node, nil if there is none or it has ended.
+// get returns the live connection to a peer, or nil.
 func (l *conns) ready(id string) *Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -22,8 +22,8 @@ func (l *conns) ready(id string) *Conn {
 	return nil
 }
 
-// keep makes c the connection to a node. If there is one already, it closes c and returns
-// that one. It returns nil once all are closed.
+// add stores c as the connection to a peer and returns it. If a live one already exists, add closes
+// c and returns that one instead. It returns nil after close.
 func (l *conns) keep(id string, c *Conn) *Conn {
 	l.mu.Lock()
 	old := l.open[id]
@@ -43,9 +43,8 @@ func (l *conns) keep(id string, c *Conn) *Conn {
 	return c
 }
 
-// retire has later questions go over new connections, and waits until the old ones have closed, each
-// after its last answer or after bound. It calls replace for each node before closing its
-// connection.
+// retire switches later requests to new connections and waits for the old ones to close, each after
+// its last response or after timeout. It calls replace for each peer before closing its connection.
 func (l *conns) retire(bound time.Duration, replace func(id string)) {
 	l.mu.Lock()
 	old := l.open
@@ -65,7 +64,7 @@ func (l *conns) retire(bound time.Duration, replace func(id string)) {
 	wg.Wait()
 }
 
-// close closes all, for good.
+// close closes all connections and rejects new ones.
 func (l *conns) close() {
 	l.mu.Lock()
 	l.closed = true

@@ -11,37 +11,35 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// delivery is a batch on its way to the master.
+// delivery is a batch being forwarded to the master.
 type delivery struct {
 	relay *Relay
 	batch *command.Batch
-	all   int           // requests of the batch, which is not ours once the last one has ended
-	from  int           // the first request that has not ended
-	until time.Duration // clock.Mono; no attempt begins after it
-	since time.Duration // clock.Mono when the batch came, or when the last part ended
-	wait  time.Duration // before the last attempt
+	all   int           // batch length, cached because the batch is reused once it completes
+	from  int           // first request that has not completed
+	until time.Duration // clock.Mono after which no new attempt starts
+	since time.Duration // clock.Mono when the batch arrived or its last part completed
+	wait  time.Duration // most recent backoff
 	conn  *Conn
-	part  *Part // nil if nothing is sent
-	// shares says that this node must have the result before the client has it: who may log in here,
-	// for example.
+	part  *Part // nil if nothing is in flight
+	// shares is set if this node must apply the result before replying, as for ACL changes.
 	shares bool
 }
 
-// late reports whether the client may have given up: it has waited for a while, or learns of
-// a new master. Only then does the end of its side of the connection mean that it has:
-// other clients end their side when they have sent everything, and read the replies.
+// late reports whether the client may have given up, because it has waited a while or is being told
+// about a new master. Only then does a half-closed connection mean that the client is gone; other
+// clients half-close after sending everything and still read the replies.
 func (d *delivery) late() bool {
 	return d.relay.cfg.HandingOver() || clock.Mono() > d.since+lateAfter
 }
 
-// waits reports whether the batch is a call that may wait, such as BLPOP. It must take nothing for
-// a client that has gone.
+// blocks reports whether the batch is a blocking command such as BLPOP, which must not pop an
+// element for a disconnected client.
 func (d *delivery) waits() bool { return d.batch.Requests[0].MayWait() }
 
-// abandoned reports whether the client has disconnected, and ends the requests that wait if
-// so. Clients disconnect when they learn of a new master, and repeat their commands there:
-// what waits here must not be executed as well. The client's later requests are in doubt with
-// it, as after every unknown outcome.
+// abandoned reports whether the client has disconnected, and if so completes the remaining requests
+// as in doubt. Clients disconnect when they learn of a new master and retry their commands there,
+// so the copies waiting here must not execute as well.
 func (d *delivery) abandoned() bool {
 	if d.batch.Abandoned == nil || !d.batch.Abandoned() {
 		return false
@@ -50,7 +48,7 @@ func (d *delivery) abandoned() bool {
 	return true
 }
 
-// run ends every request of the batch.
+// run forwards the batch until every request has completed.
 func (d *delivery) run() {
 	for d.from < d.all {
 		if d.part == nil && !d.send() {
@@ -77,15 +75,15 @@ func (d *delivery) run() {
 	}
 }
 
-// onlyReads reports whether the part can be carried out twice, because it changes nothing.
+// onlyReads reports whether the part is read-only and thus safe to execute twice.
 func (d *delivery) onlyReads() bool {
 	return !slices.ContainsFunc(d.batch.Requests[d.from:d.part.To], func(r command.Request) bool {
 		return r.Exec != nil || r.Spec.Do.Route != command.RouteRead
 	})
 }
 
-// await waits for the log up to index if the batch needs that. The master has answered: if this node
-// lags too far behind, the client has its answer first.
+// await waits until index is applied locally, if the batch requires that. The command has already
+// succeeded, so the client gets its reply even if this node lags and the wait times out.
 func (d *delivery) await(index uint64) {
 	if d.shares {
 		ctx, cancel := d.relay.cfg.Timeouts.WithTimeout(d.relay.ctx, masterBound)
@@ -94,16 +92,16 @@ func (d *delivery) await(index uint64) {
 	}
 }
 
-// pause waits before refused requests are sent again, longer each time. During a handover the
-// old master is named for a while, and refuses everything.
+// backoff waits, exponentially longer each time, before resending rejected requests. During a
+// handover the old master is still reported for a while and rejects everything.
 func (d *delivery) pause() {
 	d.relay.stats.retries.Add(1)
 	d.wait = min(max(2*d.wait, retryPause), maxRetryPause)
 	clock.Pause(d.relay.ctx, d.wait)
 }
 
-// send sends the requests that have not ended, and refuses them if no master takes them in
-// time. It returns false if nothing was sent on a connection.
+// send sends the remaining requests, or rejects them if no master is reachable in time. It returns
+// false if nothing was sent over a connection.
 func (d *delivery) send() bool {
 	r := d.relay
 	ctx, cancel := context.WithTimeout(r.ctx, max(0, d.until-clock.Mono()))
@@ -123,9 +121,9 @@ func (d *delivery) send() bool {
 	return true
 }
 
-// take ends the requests of the part as the master says. Requests that were refused because
-// the node is not the master are sent again, unless one before them is in doubt or the client
-// has waited for too long.
+// complete completes the part's requests with the master's results. Requests rejected because the
+// peer is not the master are retried, unless an earlier one is in doubt or the client has waited
+// too long.
 func (d *delivery) take(list []Ending) {
 	doubt := false
 	for i, e := range list {
@@ -141,7 +139,8 @@ func (d *delivery) take(list []Ending) {
 			return
 		}
 		if e.Outcome == command.Refused && resubmitted(resp.Error(e.Reply.Bytes())) {
-			d.end(d.all, e.Outcome, e.Reply) // with what is not sent yet: it must not come before
+			// Include the unsent requests, which must not overtake it.
+			d.end(d.all, e.Outcome, e.Reply)
 			return
 		}
 		doubt = doubt || e.Outcome == command.InDoubt
@@ -153,12 +152,12 @@ func (d *delivery) take(list []Ending) {
 	}
 }
 
-// resubmitted reports whether the client's connection submits a request again after this refusal.
+// resubmitted reports whether the client connection resubmits a request after this error.
 func resubmitted(why resp.Error) bool {
 	return why == resp.ErrPutOff || why == resp.ErrScriptThrottled
 }
 
-// notMaster reports whether all requests were refused because the node is not the master.
+// notMaster reports whether all requests were rejected because the peer is not the master.
 func notMaster(list []Ending) bool {
 	for _, e := range list {
 		if e.Outcome != command.Refused || string(e.Reply.Bytes()) != string(resp.ErrReadOnly) {
@@ -168,7 +167,7 @@ func notMaster(list []Ending) bool {
 	return true
 }
 
-// refuse refuses the requests that have not ended.
+// reject rejects the remaining requests.
 func (d *delivery) refuse() {
 	for d.from < d.all {
 		why := resp.ErrReadOnly
@@ -179,7 +178,7 @@ func (d *delivery) refuse() {
 	}
 }
 
-// end ends the requests before number to.
+// end completes the requests before index to.
 func (d *delivery) end(to int, o command.Outcome, reply resp.Value) {
 	for d.from < to {
 		d.from++

@@ -1,16 +1,17 @@
-// Package forward brings what clients ask of this node to the master, over a connection between
-// nodes. Commands and transactions travel as units. For a read of this node's own state, the master
-// says which log index the state must have reached. The package does not know who the master is,
-// and it knows neither Raft nor clients.
+// Package forward forwards client commands to the master over a peer connection. Commands and
+// transactions are sent as units. For a local read, the master supplies the log index that this
+// node must apply first. The package is told who the master is, and does not depend on Raft or on
+// client connections.
 //
-// A Relay decides where the commands of clients go. It uses one Conn for each other node, and a
-// Server answers there.
+// A Relay decides where client commands go. It keeps one Conn per peer, and a Server on the peer
+// handles the requests.
 //
 // A unit carries its database and, for a transaction, the versions of its watched keys. The master
-// checks again what the first node has checked. Replies travel in a form that holds for both
-// protocol versions.
+// repeats the checks that the forwarding node made. Replies are encoded independently of the RESP
+// version.
 //
-// A request ends in one of three ways. Replied: here is the reply. Refused: it was not executed and
-// never will be, so that it may be sent again, to this or another node. In doubt: it was sent and
-// not answered, so that it may have been executed.
+// A request has one of three outcomes:
+//   - Replied: it was executed, and its reply is returned.
+//   - Refused: it was not and will not be executed, so it can be retried on any node.
+//   - InDoubt: it was sent but no response arrived, so it may have been executed.
 package forward

@@ -23,15 +23,15 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// fakeMaster records what reaches it, and ends batches with the given outcome.
+// fakeMaster records the batches that it receives and completes them with the given outcome.
 type fakeMaster struct {
 	mu      sync.Mutex
 	batches []*command.Batch
-	held    []*command.Batch // of these, not ended yet
-	hold    bool             // batches are not ended
+	held    []*command.Batch // batches that are not completed yet
+	hold    bool             // hold batches instead of completing them
 	outcome command.Outcome
 	reply   func(r *command.Request) resp.Value
-	refuses bool // all but batches
+	refuses bool // fail all requests other than batches
 }
 
 var _ forward.Master = (*fakeMaster)(nil)
@@ -100,7 +100,7 @@ func (m *fakeMaster) Versions(_ context.Context, db int, keys [][]byte) ([]uint6
 	return list, m.err()
 }
 
-// rig is a connection to a server over a fake master.
+// rig is a connection to a server backed by a fake master.
 type rig struct {
 	*forward.Conn
 	master    *fakeMaster
@@ -108,7 +108,7 @@ type rig struct {
 	timeouts  clock.Pausable
 	concealed []bool
 	held      []uint64
-	asked     []string // HandOver
+	asked     []string // arguments of HandOver and administrative requests
 }
 
 func table(tb testing.TB) *command.Table {
@@ -124,7 +124,7 @@ func table(tb testing.TB) *command.Table {
 	return t
 }
 
-// connect returns a rig whose master echoes the last word of each command.
+// connect returns a rig whose master echoes the last argument of each command.
 func connect(tb testing.TB) *rig {
 	tb.Helper()
 	r := &rig{master: &fakeMaster{outcome: command.Replied, reply: func(r *command.Request) resp.Value {
@@ -169,7 +169,7 @@ func connect(tb testing.TB) *rig {
 	return r
 }
 
-// call is a request for a command as clients write it.
+// call returns the request for a command line.
 func call(tb testing.TB, line string) command.Request {
 	tb.Helper()
 	var args [][]byte
@@ -189,9 +189,9 @@ func batch(reqs ...command.Request) *command.Batch {
 	return b
 }
 
-// Units arrive as they were sent, transactions with their watched keys, and replies
-// come back of the same kind, with an index that covers them.
-func TestUnitsAndRepliesTravel(t *testing.T) {
+// Units arrive unchanged, including the watched keys of transactions, and replies come back with
+// their type and a covering index.
+func TestUnitsAndRepliesRoundTrip(t *testing.T) {
 	r := connect(t)
 	queued := call(t, "SET k w")
 	b := batch(call(t, "SET a 1"), call(t, "GET b"), command.Request{Call: command.Call{Spec: queued.Spec, User: "other"}, Exec: &command.Exec{
@@ -220,8 +220,8 @@ func TestUnitsAndRepliesTravel(t *testing.T) {
 	}
 }
 
-// A batch that is too large for one frame travels in parts; a large request is alone.
-func TestBatchesAreCut(t *testing.T) {
+// A batch too large for one frame is sent in parts, and a large request is sent alone.
+func TestLargeBatchIsSplit(t *testing.T) {
 	r := connect(t)
 	big := call(t, "SET big x")
 	big.Args[2] = make([]byte, 9<<20)
@@ -231,7 +231,7 @@ func TestBatchesAreCut(t *testing.T) {
 		p := r.Send(b, from)
 		_, list, err := p.Wait(r.Conn)
 		if err != nil || len(list) != p.To-p.From {
-			t.Fatalf("%d endings, %v", len(list), err)
+			t.Fatalf("%d results, %v", len(list), err)
 		}
 		from = p.To
 		parts = append(parts, from)
@@ -241,8 +241,7 @@ func TestBatchesAreCut(t *testing.T) {
 	}
 }
 
-// Refused and in doubt come back as what they are.
-func TestOutcomesTravel(t *testing.T) {
+func TestOutcomesArePreserved(t *testing.T) {
 	for _, o := range []command.Outcome{command.Refused, command.InDoubt} {
 		r := connect(t)
 		r.master.outcome = o
@@ -252,7 +251,7 @@ func TestOutcomesTravel(t *testing.T) {
 	}
 }
 
-// What was sent when the connection ends is unknown; what was not, refused.
+// When the connection breaks, sent requests are in doubt and unsent ones are rejected.
 func TestBrokenConnectionLeavesWhatWasSentInDoubt(t *testing.T) {
 	r := connect(t)
 	r.master.hold = true
@@ -265,7 +264,7 @@ func TestBrokenConnectionLeavesWhatWasSentInDoubt(t *testing.T) {
 		t.Errorf("sent: %v", err)
 	}
 	if !r.Broken() {
-		t.Error("the connection does not know that it is broken")
+		t.Error("the connection is not marked as broken")
 	}
 	if _, _, err := r.Send(batch(call(t, "SET a 1")), 0).Wait(r.Conn); !errors.Is(err, forward.ErrRefused) {
 		t.Errorf("not sent: %v", err)
@@ -275,32 +274,31 @@ func TestBrokenConnectionLeavesWhatWasSentInDoubt(t *testing.T) {
 	}
 }
 
-// P5, P7: what takes too long, as reading very much may, is in doubt by itself: what others
-// have under way on the connection is answered.
-func TestSlowAnswersHarmNobodyElse(t *testing.T) {
+// A request that times out, such as a very large read, is in doubt on its own; other requests on
+// the connection still succeed (P5, P7).
+func TestSlowResponseDoesNotAffectOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := connect(t)
 		r.master.hold = true
 		slow := r.Send(batch(call(t, "SET a 1")), 0)
 		synctest.Wait()
 		if n, err := r.Acked(t.Context(), 1); n != 2 || err != nil {
-			t.Errorf("another one: %d, %v", n, err)
+			t.Errorf("concurrent request: %d, %v", n, err)
 		}
 		if _, _, err := slow.Wait(r.Conn); !errors.Is(err, forward.ErrUnknown) {
-			t.Errorf("the slow one: %v", err)
+			t.Errorf("slow request: %v", err)
 		}
 		if r.Broken() {
-			t.Error("the connection has ended")
+			t.Error("the connection was closed")
 		}
-		r.master.release() // the late answer is nobody's
+		r.master.release() // the late response is discarded
 		if _, list, err := r.Send(batch(call(t, "SET b 1")), 0).Wait(r.Conn); err != nil || list[0].Outcome != command.Replied {
-			t.Errorf("the next one: %v, %v", list, err)
+			t.Errorf("next request: %v, %v", list, err)
 		}
 	})
 }
 
-// A connection on which nothing is answered is given up.
-func TestDeafConnectionsAreGivenUp(t *testing.T) {
+func TestUnresponsiveConnectionIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := connect(t)
 		r.master.hold = true
@@ -310,8 +308,8 @@ func TestDeafConnectionsAreGivenUp(t *testing.T) {
 	})
 }
 
-// The other questions are answered, and refused by a node that is not the master.
-func TestOtherQuestions(t *testing.T) {
+// Requests other than commands succeed on the master and are rejected by other nodes.
+func TestControlRequests(t *testing.T) {
 	r := connect(t)
 	ctx := t.Context()
 	ask := func() []string {
@@ -328,7 +326,7 @@ func TestOtherQuestions(t *testing.T) {
 	}
 	r.master.refuses = true
 	if got := fmt.Sprint(ask()); got != "[0 true 0 true 0 true [] true]" {
-		t.Errorf("refused: got %s", got)
+		t.Errorf("not the master: got %s", got)
 	}
 	if n, err := r.Acked(ctx, 9); n != 10 || err != nil {
 		t.Errorf("acked %d, %v", n, err)
@@ -340,24 +338,24 @@ func TestOtherQuestions(t *testing.T) {
 		t.Errorf("HoldAnswers: %v, %v", r.held, err)
 	}
 	if err := r.HandOver(ctx, "n3"); !errors.Is(err, resp.ErrFailoverBusy) || fmt.Sprint(r.asked) != "[n3]" {
-		t.Errorf("handover: %v, asked %v", err, r.asked)
+		t.Errorf("HandOver: %v, arguments %v", err, r.asked)
 	}
 	if index, err := r.Order(ctx, "remove", "n1", ""); index != 9 || err != nil || fmt.Sprintf("%q", r.asked) != `["n3" "remove" "n1" ""]` {
-		t.Errorf("order: %d, %v, asked %q", index, err, r.asked)
+		t.Errorf("administrative request: %d, %v, arguments %q", index, err, r.asked)
 	}
 	if _, err := r.Order(ctx); !errors.Is(err, forward.ErrRefused) {
-		t.Errorf("an order that is not taken: %v", err)
+		t.Errorf("rejected administrative request: %v", err)
 	}
 }
 
-// A unit that no client of the master could have asked for is refused for good, and
-// nothing of the frame is carried out.
-func TestUnitsAreCheckedAgain(t *testing.T) {
+// A unit that the master would not accept from a client is rejected permanently, and nothing in its
+// frame is executed.
+func TestMasterRevalidatesUnits(t *testing.T) {
 	for name, spoil := range map[string]func(r *command.Request){
-		"a database that is not there": func(r *command.Request) { r.DB = 16 },
-		"an unknown command":           func(r *command.Request) { r.Args[0] = []byte("nosuch") },
-		"too few arguments":            func(r *command.Request) { r.Args = r.Args[:2] },
-		"a malformed argument":         func(r *command.Request) { r.Args = append(r.Args, []byte("PX"), []byte("zero")) },
+		"nonexistent database": func(r *command.Request) { r.DB = 16 },
+		"an unknown command":   func(r *command.Request) { r.Args[0] = []byte("nosuch") },
+		"too few arguments":    func(r *command.Request) { r.Args = r.Args[:2] },
+		"a malformed argument": func(r *command.Request) { r.Args = append(r.Args, []byte("PX"), []byte("zero")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := connect(t)
@@ -368,33 +366,31 @@ func TestUnitsAreCheckedAgain(t *testing.T) {
 				t.Errorf("got %v", err)
 			}
 			if r.master.seen() != 0 {
-				t.Error("something was carried out")
+				t.Error("a command was executed")
 			}
 			if _, _, err := r.Send(batch(call(t, "SET a 1")), 0).Wait(r.Conn); err != nil {
-				t.Errorf("the connection is of no use any more: %v", err)
+				t.Errorf("the connection is no longer usable: %v", err)
 			}
 		})
 	}
 }
 
-// P7: once the cluster has users, a unit that does not name its user is not carried out. The sender has
-// yet to apply that there are users, and sends it again. A name must not be empty: that is the server
-// itself.
-func TestUnitsNameTheirUsers(t *testing.T) {
+// A unit with an empty user name is not executed, because that name denotes the server itself (P7).
+func TestUnitWithoutUserIsRejected(t *testing.T) {
 	r := connect(t)
 	nobody := call(t, "SET a 1")
 	nobody.User = ""
 	if _, _, err := r.Send(batch(nobody), 0).Wait(r.Conn); !errors.Is(err, forward.ErrUnknown) || !r.Broken() {
-		t.Errorf("as the server itself: %v", err)
+		t.Errorf("empty user name: %v", err)
 	}
 	if r.master.seen() != 0 {
-		t.Error("something was carried out")
+		t.Error("a command was executed")
 	}
 }
 
-// A reply that fits no frame is left out: a read is refused, anything else in doubt.
-func TestRepliesThatDoNotFit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // copying takes no time
+// If a reply does not fit into a frame, a read is rejected and a write is in doubt.
+func TestOversizedRepliesAreDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // copying takes no virtual time
 		r := connect(t)
 		huge := make([]byte, 70<<20)
 		r.master.reply = func(*command.Request) resp.Value { return resp.Bulk(huge) }
@@ -408,12 +404,12 @@ func TestRepliesThatDoNotFit(t *testing.T) {
 			}
 		}
 		if string(list[1].Reply.Bytes()) != string(resp.ErrReplyTooBig) {
-			t.Errorf("the read says %q", list[1].Reply.Bytes())
+			t.Errorf("the read returned %q", list[1].Reply.Bytes())
 		}
 	})
 }
 
-// served is the near end of a connection that a server answers for m; done is closed at its end.
+// serve returns the client end of a connection served for m. done is closed when Serve returns.
 func served(t *testing.T, m *fakeMaster) (near net.Conn, done <-chan struct{}) {
 	t.Helper()
 	server := forward.NewServer(forward.Config{
@@ -430,9 +426,9 @@ func served(t *testing.T, m *fakeMaster) (near net.Conn, done <-chan struct{}) {
 	return near, ended
 }
 
-// P7: large values that many clients read together, which the state has once, are copied
-// one after the other while they are sent: a master has no memory for all the copies.
-func TestLargeAnswersAreNotCopiedBeforeTheirTurn(t *testing.T) {
+// When many clients read the same large value, the master copies it for one reply at a time as it
+// sends them, because it has no memory for all the copies (P7).
+func TestLargeResponsesAreEncodedIncrementally(t *testing.T) {
 	const questions, units = 10, 6
 	value := make([]byte, 8<<20)
 	m := &fakeMaster{outcome: command.Replied, reply: func(*command.Request) resp.Value { return resp.Bulk(value) }}
@@ -451,15 +447,15 @@ func TestLargeAnswersAreNotCopiedBeforeTheirTurn(t *testing.T) {
 	}
 	runtime.ReadMemStats(&after)
 	if most := uint64(questions * len(value)); after.TotalAlloc-before.TotalAlloc > most {
-		t.Errorf("%d MiB for two answers on their way, want at most %d", (after.TotalAlloc-before.TotalAlloc)>>20, most>>20)
+		t.Errorf("allocated %d MiB for two responses, want at most %d", (after.TotalAlloc-before.TotalAlloc)>>20, most>>20)
 	}
 	_ = near.Close()
 	<-done
 }
 
-// P7: a command that fits no frame, which a read may be, is refused before it is sent:
-// what others have under way on the connection goes on.
-func TestCommandsThatDoNotFit(t *testing.T) {
+// A command too large for a frame, which a read can be, is rejected before it is sent, so other
+// requests on the connection are unaffected (P7).
+func TestOversizedCommandIsRejectedLocally(t *testing.T) {
 	r := connect(t)
 	r.master.hold = true
 	first := r.Send(batch(call(t, "SET a 1")), 0)
@@ -472,38 +468,38 @@ func TestCommandsThatDoNotFit(t *testing.T) {
 		huge.Args = append(huge.Args, key)
 	}
 	if _, _, err := r.Send(batch(huge), 0).Wait(r.Conn); !errors.Is(err, resp.ErrRequestTooBig) {
-		t.Errorf("the large one: %v", err)
+		t.Errorf("oversized command: %v", err)
 	}
 	r.master.release()
 	if _, list, err := first.Wait(r.Conn); err != nil || list[0].Outcome != command.Replied {
-		t.Errorf("the one before it: %v, %v", list, err)
+		t.Errorf("earlier command: %v, %v", list, err)
 	}
 	if r.Broken() {
-		t.Error("the connection has ended")
+		t.Error("the connection was closed")
 	}
 }
 
-// P7: no bytes harm a server: it ends the connection, at once and without memory for
-// what a header only announces.
-func TestHostileFramesEndTheConnection(t *testing.T) {
+// The server closes the connection immediately on malformed input, without allocating the memory
+// that a header claims (P7).
+func TestMalformedFrameClosesConnection(t *testing.T) {
 	frame := func(kind byte, body string) []byte {
 		b := binary.BigEndian.AppendUint32(nil, uint32(len(body)))
 		return append(binary.BigEndian.AppendUint64(append(b, kind), 1), body...)
 	}
-	const unit = "\x01\x00\x03app" // the first of one, which is a call by app
+	const unit = "\x01\x00\x03app" // one unit: a call by user app
 	for name, bytes := range map[string][]byte{
-		"a huge frame":         append(binary.BigEndian.AppendUint32(nil, 1<<31), make([]byte, 9)...),
-		"an unknown kind":      frame('?', ""),
-		"no units":             frame('U', "\x00"),
-		"too many units":       frame('U', "\xff\xff\xff\x7f"),
-		"a unit of no kind":    frame('U', "\x01\x12\x03app"),
-		"a call without words": frame('U', unit+"\x00\x00"),
-		"a local command":      frame('U', unit+"\x00\x01\x04exec"),
-		"more than was said":   frame('U', unit+"\x00\x02\x03get\x01k!"),
-		"endless watches":      frame('U', "\x01\x01\x03app\xff\xff\xff\xff\x0f"),
-		"victims cut short":    frame('X', "\x05\x00\x01k\x02"),
-		"an index cut short":   frame('A', "\x80"),
-		"keys cut short":       frame('K', "\x00\x09"),
+		"a huge frame":           append(binary.BigEndian.AppendUint32(nil, 1<<31), make([]byte, 9)...),
+		"an unknown kind":        frame('?', ""),
+		"no units":               frame('U', "\x00"),
+		"too many units":         frame('U', "\xff\xff\xff\x7f"),
+		"invalid unit kind":      frame('U', "\x01\x12\x03app"),
+		"call without arguments": frame('U', unit+"\x00\x00"),
+		"a local command":        frame('U', unit+"\x00\x01\x04exec"),
+		"trailing data":          frame('U', unit+"\x00\x02\x03get\x01k!"),
+		"huge watch count":       frame('U', "\x01\x01\x03app\xff\xff\xff\xff\x0f"),
+		"truncated expired keys": frame('X', "\x05\x00\x01k\x02"),
+		"truncated index":        frame('A', "\x80"),
+		"truncated keys":         frame('K', "\x00\x09"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := &fakeMaster{outcome: command.Replied}
@@ -511,14 +507,14 @@ func TestHostileFramesEndTheConnection(t *testing.T) {
 			if err := near.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
 				t.Fatal(err)
 			}
-			_, _ = near.Write(bytes) // the end may come first
+			_, _ = near.Write(bytes) // the server may close first
 			answer := make([]byte, 1024)
 			n, err := near.Read(answer)
 			if !errors.Is(err, io.EOF) {
-				t.Errorf("the connection is still served: %q, %v", answer[:n], err)
+				t.Errorf("the connection is still open: %q, %v", answer[:n], err)
 			}
 			if m.seen() != 0 {
-				t.Error("something was carried out")
+				t.Error("a command was executed")
 			}
 			_ = near.Close()
 			<-done
@@ -526,14 +522,13 @@ func TestHostileFramesEndTheConnection(t *testing.T) {
 	}
 }
 
-// An answer nobody has asked for, or that cannot be read, ends the connection; what
-// waits is in doubt.
-func TestHostileAnswersEndTheConnection(t *testing.T) {
+// An unsolicited or malformed response closes the connection and leaves pending requests in doubt.
+func TestMalformedResponseClosesConnection(t *testing.T) {
 	for name, answer := range map[string]string{
-		"another number":   "\x00\x00\x00\x00u\x00\x00\x00\x00\x00\x00\x00\x09",
-		"too few endings":  "\x00\x00\x00\x02u\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00",
-		"a strange ending": "\x00\x00\x00\x04u\x00\x00\x00\x00\x00\x00\x00\x01\x00\x01\x09\x05",
-		"a number":         "\x00\x00\x00\x01n\x00\x00\x00\x00\x00\x00\x00\x01\x05",
+		"unknown request ID":  "\x00\x00\x00\x00u\x00\x00\x00\x00\x00\x00\x00\x09",
+		"too few results":     "\x00\x00\x00\x02u\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00",
+		"invalid outcome":     "\x00\x00\x00\x04u\x00\x00\x00\x00\x00\x00\x00\x01\x00\x01\x09\x05",
+		"wrong response kind": "\x00\x00\x00\x01n\x00\x00\x00\x00\x00\x00\x00\x01\x05",
 	} {
 		t.Run(name, func(t *testing.T) {
 			near, far := net.Pipe()

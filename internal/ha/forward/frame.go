@@ -8,55 +8,54 @@ import (
 	"slices"
 )
 
-// The kinds of frames. Questions are upper case. Each has one answer, with the same number.
+// Frame kinds. Requests are upper case, and each gets one response with the same ID.
 const (
-	askUnits    = 'U' // commands and transactions
-	askIndex    = 'I' // the log index that a linearizable read needs
-	askExpire   = 'X' // remove due keys
-	askMaster   = 'M' // answer when you are master
-	askAcked    = 'A' // how many replicas have the log up to an index
-	askHandover = 'H' // hand over the leadership
-	askVersions = 'K' // the versions of keys for WATCH
-	askConceal  = 'V' // conceal for a while that you are the master
-	askAnnounce = 'W' // announce that you are the master
-	askHold     = 'S' // hold answers about the master, for a moment, until one of a later term is known
-	askOrder    = 'O' // carry out an order
+	askUnits    = 'U' // execute commands and transactions
+	askIndex    = 'I' // get the read index for a linearizable read
+	askExpire   = 'X' // remove expired keys
+	askMaster   = 'M' // wait until the peer is the master
+	askAcked    = 'A' // count the replicas that have the log up to an index
+	askHandover = 'H' // start a handover
+	askVersions = 'K' // get key versions for WATCH
+	askConceal  = 'V' // temporarily hide the new master from clients
+	askAnnounce = 'W' // reveal the new master to clients
+	askHold     = 'S' // delay master queries until a later term's master is known
+	askOrder    = 'O' // execute an administrative request
 
-	answerEndings = 'u' // an ending for each unit
-	answerNumber  = 'n' // done; a number
-	answerNumbers = 'v' // done; numbers
-	answerRefused = 'r' // nothing was done: this node is not the master
-	answerError   = 'e' // nothing was done, and repeating it is useless; an error
+	answerEndings = 'u' // one result per unit
+	answerNumber  = 'n' // success, with a number
+	answerNumbers = 'v' // success, with a list of numbers
+	answerRefused = 'r' // not executed: this node is not the master
+	answerError   = 'e' // not executed and not worth retrying; has an error message
 )
 
 const (
-	headLen = 4 + 1 + 8 // length of the body, kind, number
+	headLen = 4 + 1 + 8 // body length, kind, ID
 
-	// maxQuestion is enough for the largest log entry, and what a transaction carries beside it.
+	// maxRequest fits the largest log entry plus a transaction's inline reads.
 	maxQuestion = 64 << 20
-	// maxAnswer bounds an answer. A read whose reply does not fit is refused.
+	// maxResponse limits the size of a response. A read whose reply does not fit is rejected.
 	maxAnswer = 128 << 20
-	// firstRead is how much memory is allocated for a body before any of it arrives.
+	// firstRead is the most memory allocated for a body before any of it arrives.
 	firstRead = 64 << 10
 )
 
-// errFrame ends a connection with malformed frames.
 var errFrame = errors.New("malformed frame")
 
-// frame is one message. Its body belongs to the reader.
+// frame is one message. The receiver owns its body.
 type frame struct {
 	kind byte
 	id   uint64
 	body []byte
 }
 
-// appendHead appends the head of a frame with a body of n bytes.
+// appendHead appends the header of a frame with an n-byte body.
 func appendHead(dst []byte, kind byte, id uint64, n int) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(n)) // bounded by maxAnswer
+	dst = binary.BigEndian.AppendUint32(dst, uint32(n)) // at most maxResponse
 	return binary.BigEndian.AppendUint64(append(dst, kind), id)
 }
 
-// readFrame reads a frame whose body has at most most bytes. It allocates memory as the bytes
+// readFrame reads a frame with a body of at most limit bytes. It allocates memory only as the bytes
 // arrive.
 func readFrame(r *bufio.Reader, most int) (frame, error) {
 	var head [headLen]byte

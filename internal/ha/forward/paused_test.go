@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/forward"
 )
 
-// P5: while the clock of timeouts is paused, commands wait for as long as the master takes, even if
-// there are more of them than the master reads at once.
+// While the timeout clock is paused, commands wait as long as the master takes, even if there are
+// more of them than the master reads at a time (P5).
 func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := connect(t)

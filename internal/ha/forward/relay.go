@@ -13,63 +13,64 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Route is where a Relay sends the commands of clients.
+// Route is the destination to which a Relay sends client commands.
 type Route uint8
 
-// The routes.
+// Routes.
 const (
-	Here     Route = iota // to this node's Proposer, which refuses them unless this node is the master
-	Parked                // nowhere yet: they wait while the leadership is handed over
-	ToMaster              // to the master, whichever node that is
+	Here     Route = iota // the local Proposer, which rejects them unless this node is the master
+	Parked                // hold them until the handover ends
+	ToMaster              // the current master
 )
 
 const (
-	// masterBound is how long a command waits for a master that takes it.
+	// masterTimeout is how long a command waits for a master that accepts it.
 	masterBound = 2 * time.Second
-	// retryPause is the time between the first two attempts. It doubles up to maxRetryPause.
+	// retryPause is the initial delay between attempts. It doubles up to maxRetryPause.
 	retryPause    = 2 * time.Millisecond
 	maxRetryPause = 16 * time.Millisecond
-	// lateAfter is how long a client waits at least before it gives up: hardly any has a
-	// shorter timeout.
+	// lateAfter is the earliest that a client is assumed to give up; few have a shorter timeout.
 	lateAfter = 100 * time.Millisecond
-	// renewBound is how long Renew waits for answers.
+	// renewTimeout is how long Renew waits for outstanding responses.
 	renewBound = time.Second
 )
 
-// RelayConfig is what a Relay is built of. All fields are required.
+// RelayConfig configures a Relay. All fields except Timeouts are required.
 type RelayConfig struct {
-	Self string // the id of this node
+	Self string // this node's ID
 
 	// The following functions serve clients while this node is the master.
 	Submit  func(b *command.Batch)
 	Expire  func(ctx context.Context, victims []store.ExpiredKey) error
-	Confirm func(ctx context.Context) error // that this node is the master
-	Acked   func(index uint64) int64        // how many replicas have the log up to index
-	// Versions are the versions of keys for WATCH.
+	Confirm func(ctx context.Context) error // confirms that this node is the master
+	Acked   func(index uint64) int64        // counts the replicas that have the log up to index
+	// Versions returns the versions of keys for WATCH.
 	Versions func(ctx context.Context, db int, keys [][]byte) ([]uint64, error)
 
-	Applied     func(ctx context.Context, index uint64) error // waits until this node's state has reached index
-	Master      func() string                                 // id of the master, "" while it is unknown
-	HandingOver func() bool                                   // this node hands over its leadership, or has just done so
+	// Waits until index is applied locally.
+	Applied func(ctx context.Context, index uint64) error
+	// Returns the master's ID, or "" if unknown.
+	Master func() string
+	// Reports an ongoing or recent handover from this node.
+	HandingOver func() bool
 	Dial        func(ctx context.Context, id string) (net.Conn, error)
-	DialBound   time.Duration   // a master that cannot be reached within it will soon be replaced
-	Timeouts    *clock.Pausable // limits the waits for a state machine; nil for real time
+	DialBound   time.Duration   // a master unreachable for this long will soon be replaced
+	Timeouts    *clock.Pausable // clock for waits on a state machine; nil means real time
 }
 
-// Relay takes the commands of the data port's clients to where they are carried out. On the
-// master that is the log. While the leadership is handed over they are parked. Afterwards,
-// and always in replica-mode forward, they are forwarded to the master. A Relay is safe for
-// concurrent use.
+// Relay routes the commands of data port clients. On the master they go to the log, and during a
+// handover they are parked. After a handover, and always with replica-mode forward, they are
+// forwarded to the master. A Relay is safe for concurrent use.
 //
-// A read is sent again if its answer does not come. Another command is sent again only if it was
-// certainly not executed: because it was never sent, or because a node refused it that is not the
-// master. This node answers reads from its own state, once that has reached what the master had
+// A forwarded read is retried if no response arrives. Other commands are retried only if they
+// certainly were not executed, because they were never sent or were rejected by a node that is not
+// the master. Local reads are served once this node has applied everything that the master had
 // applied when the read arrived.
 type Relay struct {
 	cfg     RelayConfig
-	ctx     context.Context // ends with the Relay
+	ctx     context.Context // canceled by Close
 	stop    context.CancelFunc
-	wg      sync.WaitGroup // deliveries
+	wg      sync.WaitGroup // running deliveries
 	written atomic.Uint64
 	stats   struct{ forwarded, retries atomic.Uint64 }
 
@@ -82,7 +83,7 @@ type Relay struct {
 	conns conns
 }
 
-// NewRelay returns a Relay with the route Here. Close it.
+// NewRelay returns a Relay with the route Here. The caller must close it.
 func NewRelay(cfg RelayConfig) *Relay {
 	r := &Relay{cfg: cfg}
 	r.ctx, r.stop = context.WithCancel(context.Background())
@@ -90,7 +91,7 @@ func NewRelay(cfg RelayConfig) *Relay {
 	return r
 }
 
-// Close ends deliveries and waits for them. Later commands go to the Proposer.
+// Close cancels deliveries and waits for them. Later commands go to the local Proposer.
 func (r *Relay) Close() {
 	r.stop()
 	r.SetRoute(Here)
@@ -101,25 +102,25 @@ func (r *Relay) Close() {
 	r.wg.Wait()
 }
 
-// RelayStats are counts since the start.
+// RelayStats holds counters since startup.
 type RelayStats struct {
-	Forwarded uint64 // batches
-	Retries   uint64 // attempts after a node refused that was not the master
+	Forwarded uint64 // batches forwarded
+	Retries   uint64 // retries after a rejection by a non-master
 }
 
-// Stats returns the counts.
+// Stats returns the Relay's counters.
 func (r *Relay) Stats() RelayStats {
 	return RelayStats{Forwarded: r.stats.forwarded.Load(), Retries: r.stats.retries.Load()}
 }
 
-// Route is the present route.
+// Route returns the current route.
 func (r *Relay) Route() Route {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.mu.route
 }
 
-// SetRoute changes the route. Parked commands take the new one first.
+// SetRoute changes the route. Parked commands are sent on the new route before any others.
 func (r *Relay) SetRoute(to Route) {
 	if r.Route() == to {
 		return
@@ -142,14 +143,15 @@ func (r *Relay) SetRoute(to Route) {
 	}
 }
 
-// dropped ends a parked batch if its client has disconnected.
+// dropIfAbandoned completes a parked batch if its client has disconnected, and reports whether it
+// did.
 func dropped(b *command.Batch) bool {
 	b.Start()
 	d := delivery{batch: b, all: len(b.Requests)}
 	return d.abandoned()
 }
 
-// Submit takes a batch on the present route.
+// Submit sends a batch on the current route.
 func (r *Relay) Submit(b *command.Batch) {
 	r.mu.RLock()
 	if r.mu.route != Parked {
@@ -167,7 +169,7 @@ func (r *Relay) Submit(b *command.Batch) {
 	r.mu.parked = append(r.mu.parked, b)
 }
 
-// sendLocked sends a batch here or to the master. It does not wait.
+// sendLocked submits a batch locally or forwards it to the master, without blocking.
 func (r *Relay) sendLocked(b *command.Batch) {
 	if r.mu.route == Here && !b.Elsewhere {
 		r.cfg.Submit(b)
@@ -182,13 +184,13 @@ func (r *Relay) sendLocked(b *command.Batch) {
 	r.stats.forwarded.Add(1)
 	if id := r.cfg.Master(); id != r.cfg.Self {
 		if d.conn = r.conns.ready(id); d.conn != nil {
-			d.part = d.conn.Send(b, 0) // under the lock: batches stay in order
+			d.part = d.conn.Send(b, 0) // sent under the lock to keep batches in order
 		}
 	}
 	r.wg.Go(d.run)
 }
 
-// wrote records a log index that covers what has been answered.
+// wrote raises the index that Written returns.
 func (r *Relay) wrote(index uint64) {
 	for {
 		old := r.written.Load()
@@ -198,16 +200,17 @@ func (r *Relay) wrote(index uint64) {
 	}
 }
 
-// Written is a log index that covers every command that was forwarded and answered.
+// Written returns a log index that covers every forwarded command that has completed.
 func (r *Relay) Written() uint64 { return r.written.Load() }
 
-// Acknowledged is how many replicas have the log up to index, as far as the master knows.
+// Acknowledged returns the number of replicas that have the log up to index, according to the
+// master.
 func (r *Relay) Acknowledged(ctx context.Context, index uint64) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, masterBound)
 	defer cancel()
 	conn, self := r.Reach(ctx)
 	switch {
-	case self: // it was not the master when the client began to wait
+	case self: // this node became the master after the client started waiting
 		return r.cfg.Acked(index), nil
 	case conn == nil:
 		return 0, ErrRefused
@@ -216,7 +219,7 @@ func (r *Relay) Acknowledged(ctx context.Context, index uint64) (int64, error) {
 	return int64(n), err
 }
 
-// Versions are the versions of keys for WATCH, as the master has them.
+// Versions returns the master's versions of keys, for WATCH.
 func (r *Relay) Versions(ctx context.Context, db int, keys [][]byte) (list []uint64, err error) {
 	err = r.persist(ctx, func(ctx context.Context) error {
 		conn, self := r.Reach(ctx)
@@ -233,22 +236,22 @@ func (r *Relay) Versions(ctx context.Context, db int, keys [][]byte) (list []uin
 	return list, err
 }
 
-// Confirm returns nil once this node's state holds everything that the master had answered
-// when the call began.
+// Confirm returns nil once the local state includes every write that the master had acknowledged
+// when the call started.
 func (r *Relay) Confirm(ctx context.Context) error {
 	return r.cover(ctx, r.cfg.Confirm, (*Conn).Index)
 }
 
-// Expire returns nil once the removal of due keys is committed and applied here.
+// Expire returns nil once the removal of the expired keys is committed and applied locally.
 func (r *Relay) Expire(ctx context.Context, victims []store.ExpiredKey) error {
 	here := func(ctx context.Context) error { return r.cfg.Expire(ctx, victims) }
 	return r.cover(ctx, here, func(c *Conn, ctx context.Context) (uint64, error) {
-		return c.Expire(ctx, victims) // it may be repeated: a key is removed once
+		return c.Expire(ctx, victims) // safe to retry, because removal is idempotent
 	})
 }
 
-// cover calls here if this node is the master. Otherwise it asks the master for a log index,
-// and waits until this node's state has reached it. It repeats both until one succeeds.
+// syncWithMaster calls local if this node is the master. Otherwise it calls remote to get a log
+// index from the master and waits until that is applied locally. It retries until masterTimeout.
 func (r *Relay) cover(ctx context.Context, here func(ctx context.Context) error, ask func(c *Conn, ctx context.Context) (uint64, error)) error {
 	if r.Route() == Here {
 		err := here(ctx)
@@ -258,7 +261,7 @@ func (r *Relay) cover(ctx context.Context, here func(ctx context.Context) error,
 	}
 	return r.persist(ctx, func(ctx context.Context) error {
 		if r.Route() != ToMaster {
-			return here(ctx) // this node may be the master still, or again
+			return here(ctx) // this node may still, or again, be the master
 		}
 		conn, self := r.Reach(ctx)
 		switch {
@@ -275,8 +278,8 @@ func (r *Relay) cover(ctx context.Context, here func(ctx context.Context) error,
 	})
 }
 
-// Order has the master carry out an order; here does so if this node is the master. It is
-// repeated while it is refused with ErrRefused. An unknown outcome is final.
+// CallMaster executes an administrative request on the master, using local if this node is the
+// master. It retries after ErrRefused, but not if the outcome is unknown.
 func (r *Relay) Order(ctx context.Context, here func(ctx context.Context, words []string) (uint64, error), words []string) (index uint64, err error) {
 	taken, cancel := context.WithTimeout(ctx, masterBound)
 	defer cancel()
@@ -296,11 +299,11 @@ func (r *Relay) Order(ctx context.Context, here func(ctx context.Context, words 
 	}
 }
 
-// persist repeats an attempt, which must be harmless to repeat, until it succeeds.
+// retry calls try, which must be idempotent, until it succeeds or masterTimeout elapses.
 func (r *Relay) persist(ctx context.Context, try func(ctx context.Context) error) error {
 	ctx, cancel := r.cfg.Timeouts.WithTimeout(ctx, masterBound)
 	defer cancel()
-	defer context.AfterFunc(r.ctx, cancel)() //nolint:contextcheck // the Relay's end ends it, too
+	defer context.AfterFunc(r.ctx, cancel)() //nolint:contextcheck // also canceled by Close
 	for {
 		err := try(ctx)
 		if err == nil || !clock.Pause(ctx, retryPause) {
@@ -309,9 +312,9 @@ func (r *Relay) persist(ctx context.Context, try func(ctx context.Context) error
 	}
 }
 
-// Reach returns a connection to the master, or self if this node is the master, or neither if
-// none is found before ctx ends. It looks less and less often: without a master all clients
-// may wait here, and the nodes need the processors to elect one.
+// Reach returns a connection to the master, or self if this node is the master, or neither if ctx
+// is done first. It polls with backoff, because during an outage every client may be waiting here
+// while the nodes need CPU for the election.
 func (r *Relay) Reach(ctx context.Context) (conn *Conn, self bool) {
 	for wait := retryPause; ; wait = min(2*wait, maxRetryPause) {
 		switch id := r.cfg.Master(); id {
@@ -329,7 +332,7 @@ func (r *Relay) Reach(ctx context.Context) (conn *Conn, self bool) {
 	}
 }
 
-// Connect returns a connection to a node, nil if there is none. The Relay owns it.
+// Connect returns a connection to a peer, or nil if dialing fails. The Relay owns the connection.
 func (r *Relay) Connect(ctx context.Context, id string) *Conn {
 	if conn := r.conns.ready(id); conn != nil {
 		return conn
@@ -343,11 +346,11 @@ func (r *Relay) Connect(ctx context.Context, id string) *Conn {
 	return r.conns.keep(id, NewConn(raw, r.cfg.Timeouts))
 }
 
-// Renew replaces the connections to the other nodes, and returns when the old ones are closed. No
-// command fails by this, if its answer comes within a second.
+// Renew replaces all peer connections and returns once the old ones are closed. Commands in flight
+// are unaffected if their responses arrive within a second.
 func (r *Relay) Renew() { r.conns.retire(renewBound, r.reconnect) }
 
-// reconnect opens a connection to a node and waits until that node serves it. A master unblocks the
+// reconnect opens a connection to a peer and waits until the peer serves it. A master unblocks the
 // clients of a node that has no connection left, so the old one must not close earlier.
 func (r *Relay) reconnect(id string) {
 	ctx, cancel := context.WithTimeout(r.ctx, renewBound)
@@ -357,12 +360,12 @@ func (r *Relay) reconnect(id string) {
 	}
 }
 
-// Disconnect closes the connection to a node that no longer answers pings, if there is one.
-// What was sent on it is in doubt at once: the network would report the loss only after
-// seconds, when there is another master already.
+// Disconnect closes any connection to a peer that has stopped responding to pings. Requests in
+// flight are in doubt immediately; the network would report the loss only seconds later, when there
+// is already a new master.
 func (r *Relay) Disconnect(id string) {
 	r.conns.mu.Lock()
-	defer r.conns.mu.Unlock() // Close waits for what is begun before it closes conns
+	defer r.conns.mu.Unlock() // orders wg.Go before the wait in Close
 	if c := r.conns.open[id]; c != nil {
 		delete(r.conns.open, id)
 		r.wg.Go(c.Close)

@@ -16,12 +16,11 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// soon bounds everything that takes milliseconds on an idle machine.
+// soon is the timeout for operations that take milliseconds on an idle machine.
 const soon = 20 * time.Second
 
 var errElsewhere = errors.New("this node is not the master")
 
-// stringTable is a table of commands.
 func stringTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	t, err := command.Join(command.StringSpecs())
@@ -31,7 +30,7 @@ func stringTable(tb testing.TB) *command.Table {
 	return t
 }
 
-// words are the arguments of a command.
+// byteArgs converts strings to command arguments.
 func words(list ...string) [][]byte {
 	args := make([][]byte, len(list))
 	for i, w := range list {
@@ -40,22 +39,22 @@ func words(list ...string) [][]byte {
 	return args
 }
 
-// call is a command with its arguments.
+// call returns a call of the named command.
 func call(tb testing.TB, name string, args ...string) command.Call {
 	tb.Helper()
 	return command.Call{Spec: stringTable(tb).ByName(name), Args: words(append([]string{name}, args...)...), User: "app"}
 }
 
-// far is another node, as units reach it.
+// fakePeer is a remote node that receives forwarded units.
 type far struct {
 	mu      sync.Mutex
 	got     []string
 	outcome command.Outcome
 	index   uint64
-	pending []*command.Batch // never answered
+	pending []*command.Batch // batches that are never completed
 }
 
-// release ends what was never answered.
+// release completes the pending batches.
 func (f *far) release() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -88,7 +87,7 @@ func (f *far) Submit(b *command.Batch) {
 		f.pending = append(f.pending, b)
 		return
 	}
-	putOff := false // behind the key "long"
+	putOff := false // defer everything after the key "long"
 	for i, n := 0, len(b.Requests); i < n; i++ {
 		if f.outcome == command.Refused || putOff {
 			why := resp.ErrReadOnly
@@ -113,27 +112,27 @@ func (f *far) Versions(_ context.Context, _ int, keys [][]byte) ([]uint64, error
 	return make([]uint64, len(keys)), nil
 }
 
-// holds waits until there is something that is never answered: it is under way.
+// awaitPending waits until the peer has a pending batch.
 func (f *far) holds(tb testing.TB) {
 	tb.Helper()
-	testkit.Eventually(tb, soon, "the other node has it", func() error {
+	testkit.Eventually(tb, soon, "the peer has a pending batch", func() error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		return testkit.Check(len(f.pending) > 0, "it does not")
+		return testkit.Check(len(f.pending) > 0, "no pending batch")
 	})
 }
 
-// relayRig is a relay of node n1 between its own Proposer and others.
+// relayRig is the Relay of node n1, with a fake local Proposer and fake peers.
 type relayRig struct {
 	*Relay
 	tb        testing.TB
 	nodes     map[string]*far
 	master    atomic.Pointer[string]
-	here      []string // what its own Proposer got
+	here      []string // keys submitted to the local Proposer
 	waited    atomic.Uint64
 	handsOver atomic.Bool
 	conns     sync.Map
-	deaf      sync.Map // ids of nodes that nothing reaches
+	deaf      sync.Map // IDs of unreachable nodes
 }
 
 func newRelayRig(tb testing.TB) *relayRig {
@@ -176,7 +175,7 @@ func newRelayRig(tb testing.TB) *relayRig {
 				Master:       f, Table: stringTable(tb), Databases: func() int { return 16 },
 				Answered: func() uint64 { return 77 }, Log: slog.New(slog.DiscardHandler),
 			})
-			go server.Serve(there, "n1") //nolint:contextcheck // it ends with the connection
+			go server.Serve(there, "n1") //nolint:contextcheck // returns when the connection closes
 			return near, nil
 		},
 	})
@@ -191,7 +190,7 @@ func newRelayRig(tb testing.TB) *relayRig {
 
 func (r *relayRig) follow(id string) { r.master.Store(&id) }
 
-// submit sends SETs of keys in one batch.
+// submit submits one batch with a SET for each key.
 func (r *relayRig) submit(keys ...string) *command.Batch {
 	r.tb.Helper()
 	b := r.setOf(keys...)
@@ -199,7 +198,7 @@ func (r *relayRig) submit(keys ...string) *command.Batch {
 	return b
 }
 
-// setOf is a batch of SETs of keys.
+// setBatch returns a batch with a SET for each key.
 func (r *relayRig) setOf(keys ...string) *command.Batch {
 	r.tb.Helper()
 	b := command.NewBatch()
@@ -214,7 +213,7 @@ func (r *relayRig) wait(b *command.Batch) {
 	select {
 	case <-b.Done():
 	case <-time.After(soon):
-		r.tb.Fatal("a batch never ended")
+		r.tb.Fatal("timed out waiting for a batch to complete")
 	}
 }
 
@@ -223,25 +222,25 @@ func (r *relayRig) want(b *command.Batch, want ...command.Outcome) {
 	r.wait(b)
 	for i, o := range want {
 		if got := b.Requests[i].Outcome; got != o {
-			r.tb.Errorf("request %d ended with outcome %d, want %d", i, got, o)
+			r.tb.Errorf("request %d has outcome %d, want %d", i, got, o)
 		}
 	}
 }
 
-// Parked commands take the next route, in order: here or to the master.
-func TestParkedCommandsTakeTheNextRoute(t *testing.T) {
+// Parked commands are sent in order on the next route, whether local or remote.
+func TestParkedCommandsUseNextRoute(t *testing.T) {
 	for w, name := range map[Route]string{Here: "here", ToMaster: "remote"} {
 		t.Run(name, func(t *testing.T) {
 			r := newRelayRig(t)
 			r.SetRoute(ToMaster)
-			r.want(r.submit("warm"), command.Replied) // the connection is there
+			r.want(r.submit("warm"), command.Replied) // establishes the connection
 			r.SetRoute(Parked)
 			var all []*command.Batch
 			for _, k := range []string{"a", "b", "c"} {
 				all = append(all, r.submit(k))
 			}
 			if len(r.here) > 0 || len(r.nodes["n2"].executed()) > 1 {
-				t.Error("something was carried out")
+				t.Error("a parked command was executed")
 			}
 			r.SetRoute(w)
 			all = append(all, r.submit("d"))
@@ -253,34 +252,34 @@ func TestParkedCommandsTakeTheNextRoute(t *testing.T) {
 				got = r.nodes["n2"].executed()[1:]
 			}
 			if len(got) != 4 || got[0] != "a" || got[1] != "b" || got[2] != "c" || got[3] != "d" {
-				t.Errorf("%v were carried out", got)
+				t.Errorf("executed %v", got)
 			}
 		})
 	}
 }
 
-// A command that a node refuses, because it is not the master, goes to the master, once.
-func TestRefusedCommandsAreSentAgain(t *testing.T) {
+// A command rejected by a non-master is executed exactly once on the master.
+func TestRejectedCommandsAreRetried(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Refused)
 	r.SetRoute(ToMaster)
 	b := r.submit("a", "b")
-	testkit.Eventually(t, soon, "it was refused", func() error {
+	testkit.Eventually(t, soon, "the batch is retried", func() error {
 		return testkit.Check(r.stats.retries.Load() > 0, "not yet")
 	})
 	r.follow("n3")
 	r.want(b, command.Replied, command.Replied)
 	if got := r.nodes["n3"].executed(); len(got) != 2 || len(r.nodes["n2"].executed()) != 0 {
-		t.Errorf("n3 has carried out %v", got)
+		t.Errorf("n3 executed %v", got)
 	}
 	if r.Written() != 77 {
-		t.Errorf("written up to %d", r.Written())
+		t.Errorf("Written = %d, want 77", r.Written())
 	}
 }
 
-// P5: a command that was sent and not answered is in doubt, and nothing of its batch is
-// sent to another node.
-func TestUnansweredCommandsAreInDoubt(t *testing.T) {
+// A command that was sent without a response is in doubt, and no part of its batch is sent to
+// another node (P5).
+func TestCommandsWithoutResponseAreInDoubt(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Pending)
 	r.SetRoute(ToMaster)
@@ -292,13 +291,13 @@ func TestUnansweredCommandsAreInDoubt(t *testing.T) {
 	_ = there.(net.Conn).Close()
 	r.want(b, command.InDoubt, command.InDoubt)
 	if got := r.nodes["n3"].executed(); len(got) != 0 {
-		t.Errorf("n3 has carried out %v", got)
+		t.Errorf("n3 executed %v", got)
 	}
 }
 
-// P8: reads whose answer does not come are sent to the next master. Some session libraries take an
-// error for an empty session, and log the user out.
-func TestUnansweredReadsAreSentAgain(t *testing.T) {
+// Reads that get no response are retried on the next master (P8). Some session libraries treat an
+// error as an empty session and log the user out.
+func TestReadsWithoutResponseAreRetried(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Pending)
 	r.SetRoute(ToMaster)
@@ -312,12 +311,13 @@ func TestUnansweredReadsAreSentAgain(t *testing.T) {
 	_ = there.(net.Conn).Close()
 	r.want(b, command.Replied, command.Replied)
 	if got := r.nodes["n3"].executed(); len(got) != 2 {
-		t.Errorf("n3 has carried out %v", got)
+		t.Errorf("n3 executed %v", got)
 	}
 }
 
-// P8: a connection that is replaced is kept until its last answer, and later commands take the new one.
-func TestRenewLosesNoAnswer(t *testing.T) {
+// A replaced connection stays open until its last response, while later commands use the new one
+// (P8).
+func TestRenewLosesNoResponse(t *testing.T) {
 	r := newRelayRig(t)
 	r.SetRoute(ToMaster)
 	r.want(r.submit("first"), command.Replied)
@@ -332,12 +332,12 @@ func TestRenewLosesNoAnswer(t *testing.T) {
 		r.Relay.conns.retire(soon, r.reconnect)
 	}()
 	testkit.Eventually(t, soon, "there is a new connection", func() error {
-		return testkit.Check(r.Connect(t.Context(), "n2") != old, "there is none")
+		return testkit.Check(r.Connect(t.Context(), "n2") != old, "no new connection")
 	})
 	n2.set(command.Replied)
 	r.want(r.submit("later"), command.Replied)
 	if old.Broken() {
-		t.Error("the old connection is closed before its last answer")
+		t.Error("the old connection closed before its last response")
 	}
 	n2.release()
 	r.wait(waiting)
@@ -347,9 +347,9 @@ func TestRenewLosesNoAnswer(t *testing.T) {
 	}
 }
 
-// P5, P8: what was sent to a node that stops answering is in doubt at once, and is not sent again.
-// Later commands go to the next master.
-func TestLostNodesAreNotWaitedFor(t *testing.T) {
+// Requests sent to a node that stops responding are in doubt immediately and are not retried. Later
+// commands go to the next master (P5, P8).
+func TestDisconnectFailsRequestsImmediately(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Pending)
 	r.SetRoute(ToMaster)
@@ -357,44 +357,43 @@ func TestLostNodesAreNotWaitedFor(t *testing.T) {
 	b := r.submit("a", "b")
 	r.nodes["n2"].holds(t)
 	r.follow("n3")
-	r.Disconnect("n3") // there is no connection to it yet
+	r.Disconnect("n3") // not connected yet, so no effect
 	select {
 	case <-b.Done():
-		t.Fatal("it has ended while the master may still answer")
+		t.Fatal("the batch completed while the master could still respond")
 	case <-time.After(20 * time.Millisecond):
 	}
 	r.Disconnect("n2")
 	r.want(b, command.InDoubt, command.InDoubt)
 	r.want(r.submit("c"), command.Replied)
 	if got := r.nodes["n3"].executed(); len(got) != 1 || got[0] != "c" {
-		t.Errorf("n3 has carried out %v", got)
+		t.Errorf("n3 executed %v", got)
 	}
 }
 
-// P8: a master that cannot be reached is soon given up for the next one.
-func TestDeadMastersAreNotDialedForLong(t *testing.T) {
+// The Relay soon abandons an unreachable master for the next one (P8).
+func TestDialToDeadMasterTimesOut(t *testing.T) {
 	testkit.Tries(t, 5, func(t testing.TB) {
 		r := newRelayRig(t)
 		r.cfg.DialBound = 50 * time.Millisecond
 		r.deaf.Store("n2", true)
 		r.SetRoute(ToMaster)
 		b := r.submit("a")
-		testkit.Pause(t.Context(), 20*time.Millisecond) // it is dialed
+		testkit.Pause(t.Context(), 20*time.Millisecond) // let the dial start
 		r.follow("n3")
-		testkit.Within(t, masterBound/2, "the next master's answer", func() { r.want(b, command.Replied) })
+		testkit.Within(t, masterBound/2, "the next master's response", func() { r.want(b, command.Replied) })
 	})
 }
 
-// What is in doubt on the master is in doubt for the client.
-func TestDoubtIsForwarded(t *testing.T) {
+func TestInDoubtOutcomeReachesClient(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.InDoubt)
 	r.SetRoute(ToMaster)
 	r.want(r.submit("a", "b"), command.InDoubt, command.InDoubt)
 }
 
-// If no master is found in time commands are refused. Reads get another error than writes.
-func TestWithoutMasterCommandsAreRefused(t *testing.T) {
+// If no master is found in time, commands are rejected, with different errors for reads and writes.
+func TestCommandsAreRejectedWithoutMaster(t *testing.T) {
 	t.Parallel()
 	r := newRelayRig(t)
 	r.follow("")
@@ -412,21 +411,22 @@ func TestWithoutMasterCommandsAreRefused(t *testing.T) {
 		}
 	}
 	if err := r.Confirm(t.Context()); err == nil {
-		t.Error("a read is fresh without a master")
+		t.Error("Confirm succeeded without a master")
 	}
 	if _, err := r.Acknowledged(t.Context(), 1); !errors.Is(err, ErrRefused) {
 		t.Errorf("acknowledged: %v", err)
 	}
 }
 
-// attempts is how many attempts a command may make that has waited since then.
+// maxAttempts returns the number of attempts allowed for a command that has waited since the given
+// time.
 func attempts(since time.Duration) int64 {
 	return 20 + int64((testkit.Now()-since)/(maxRetryPause*2/3))
 }
 
-// P8: commands that wait for a master leave the processors to the election.
-func TestWaitingForAMasterCostsLittle(t *testing.T) {
-	testkit.Tries(t, 3, func(t testing.TB) { // it waits for masterBound
+// Commands that wait for a master leave the CPU to the election (P8).
+func TestWaitingForMasterBacksOff(t *testing.T) {
+	testkit.Tries(t, 3, func(t testing.TB) { // the command waits at most masterTimeout
 		r := newRelayRig(t)
 		r.follow("")
 		r.SetRoute(ToMaster)
@@ -439,15 +439,15 @@ func TestWaitingForAMasterCostsLittle(t *testing.T) {
 		b := r.submit("a")
 		testkit.Pause(t.Context(), 320*time.Millisecond)
 		if got := looks.Load(); got > attempts(began) {
-			t.Errorf("%d looks for a master", got)
+			t.Errorf("polled for the master %d times", got)
 		}
 		r.follow("n2")
 		r.want(b, command.Replied)
 	})
 }
 
-// P8: so do commands that are refused again and again, because the old master is still named.
-func TestAskingAnOldMasterCostsLittle(t *testing.T) {
+// Commands that the old master keeps rejecting also back off (P8).
+func TestRetriesOnOldMasterBackOff(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Refused)
 	r.SetRoute(ToMaster)
@@ -461,9 +461,9 @@ func TestAskingAnOldMasterCostsLittle(t *testing.T) {
 	r.want(b, command.Replied)
 }
 
-// P8: a client is refused in time, too, when the named node is not the master any more and no
-// majority can elect another.
-func TestNobodyIsAskedForEver(t *testing.T) {
+// A command is rejected in time even if the reported master has stepped down and no quorum can
+// elect another (P8).
+func TestRetriesEventuallyTimeOut(t *testing.T) {
 	t.Parallel()
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Refused)
@@ -471,13 +471,13 @@ func TestNobodyIsAskedForEver(t *testing.T) {
 	began := testkit.Now()
 	r.want(r.submit("a"), command.Refused)
 	if took := testkit.Now() - began; took < masterBound {
-		t.Errorf("refused after %v", took)
+		t.Errorf("rejected after only %v", took)
 	}
 }
 
-// A node that becomes master executes the commands that it was about to forward.
-func TestNewMasterTakesItsOwnCommands(t *testing.T) {
-	testkit.Tries(t, 3, func(t testing.TB) { // it waits for masterBound
+// A node that becomes the master executes the commands that it was about to forward.
+func TestNewMasterExecutesPendingCommands(t *testing.T) {
+	testkit.Tries(t, 3, func(t testing.TB) { // the command waits at most masterTimeout
 		r := newRelayRig(t)
 		r.follow("")
 		r.SetRoute(ToMaster)
@@ -485,12 +485,12 @@ func TestNewMasterTakesItsOwnCommands(t *testing.T) {
 		r.follow("n1")
 		r.want(b, command.Replied)
 		if len(r.here) != 1 {
-			t.Errorf("%v were carried out here", r.here)
+			t.Errorf("executed %v locally", r.here)
 		}
 	})
 }
 
-// WAIT on a node that forwards counts the replicas, too, if that node becomes the master.
+// WAIT still counts replicas if the forwarding node itself becomes the master.
 func TestNewMasterCountsItsOwnReplicas(t *testing.T) {
 	r := newRelayRig(t)
 	r.SetRoute(ToMaster)
@@ -500,8 +500,8 @@ func TestNewMasterCountsItsOwnReplicas(t *testing.T) {
 	}
 }
 
-// P8: parked commands of a client that has disconnected are not executed on any route: it has
-// repeated them.
+// Parked commands of a disconnected client are not executed on any route, because the client has
+// retried them elsewhere (P8).
 func TestAbandonedCommandsAreDropped(t *testing.T) {
 	for w, name := range map[Route]string{Here: "here", ToMaster: "remote"} {
 		t.Run(name, func(t *testing.T) {
@@ -513,21 +513,21 @@ func TestAbandonedCommandsAreDropped(t *testing.T) {
 			r.SetRoute(w)
 			r.want(b, command.InDoubt)
 			if got := append(r.nodes["n2"].executed(), r.here...); len(got) != 0 {
-				t.Errorf("%v were carried out", got)
+				t.Errorf("executed %v", got)
 			}
 		})
 	}
 }
 
-// A client may end its side of the connection when it has sent everything. Its commands are
-// executed, except during a handover: then it may have gone to the new master. A call that may wait must
-// take nothing for a client that has gone.
+// A client may half-close its connection after sending everything, and its commands still execute.
+// The exceptions are a handover, when it may have moved to the new master, and blocking commands,
+// which must not pop an element for a client that is gone.
 func TestHalfClosedClientsAreServed(t *testing.T) {
 	story := func(t testing.TB, parting bool, wait store.WaitID, want command.Outcome) {
 		r := newRelayRig(t)
 		r.handsOver.Store(parting)
 		r.SetRoute(ToMaster)
-		for range 2 { // before there is a connection to the master, and with one
+		for range 2 { // without and with an existing connection to the master
 			b := r.setOf("a")
 			b.Requests[0].Wait = wait
 			b.Abandoned = func() bool { return true }
@@ -537,13 +537,13 @@ func TestHalfClosedClientsAreServed(t *testing.T) {
 	}
 	story(t, true, store.WaitID{}, command.InDoubt)
 	story(t, false, store.WaitID{Process: 1, Seq: 1}, command.InDoubt)
-	testkit.Tries(t, 10, func(t testing.TB) { // after lateAfter it might have given up
+	testkit.Tries(t, 10, func(t testing.TB) { // after lateAfter the client counts as gone
 		story(t, false, store.WaitID{}, command.Replied)
 	})
 }
 
-// P8: nor are commands executed that wait for a master when their client disconnects.
-func TestCommandsAbandonedOnTheWayAreDropped(t *testing.T) {
+// Commands that are waiting for a master when their client disconnects are not executed (P8).
+func TestCommandsAbandonedDuringRetryAreDropped(t *testing.T) {
 	for name, unsent := range map[string]func(r *relayRig){
 		"refused":   func(r *relayRig) { r.nodes["n2"].set(command.Refused) },
 		"no master": func(r *relayRig) { r.follow("") },
@@ -561,18 +561,18 @@ func TestCommandsAbandonedOnTheWayAreDropped(t *testing.T) {
 			r.follow("n3")
 			r.want(b, command.InDoubt)
 			if got := r.nodes["n3"].executed(); len(got) != 0 {
-				t.Errorf("%v were carried out", got)
+				t.Errorf("executed %v", got)
 			}
 		})
 	}
 }
 
-// Reads, and the removal of due keys, wait until this node's state has reached the master's index.
+// Confirm and Expire wait until the master's index is applied locally.
 func TestReadsWaitForTheMastersIndex(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].index = 1234
 	if err := r.Confirm(t.Context()); !errors.Is(err, errElsewhere) {
-		t.Errorf("on a node that is no master: %v", err)
+		t.Errorf("with route Here on a non-master: %v", err)
 	}
 	r.SetRoute(ToMaster)
 	if err := r.Confirm(t.Context()); err != nil || r.waited.Load() != 1234 {

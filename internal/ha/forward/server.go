@@ -16,48 +16,48 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Master carries out what other nodes forward, if this node is the master. It forwards nothing
-// itself. It is safe for concurrent use.
+// Master executes forwarded requests if this node is the master; it never forwards them again.
+// Implementations must be safe for concurrent use.
 type Master interface {
-	// Submit takes a batch to the log, as respserver's Submitter does.
+	// Submit proposes a batch, like respserver's Submitter.
 	Submit(b *command.Batch)
-	// Index returns a log index that covers everything this node has answered as master before the
-	// call, once a majority has confirmed that it still is the master.
+	// Index confirms leadership with a quorum and returns a log index that covers every reply sent
+	// before the call.
 	Index(ctx context.Context) (uint64, error)
-	// Expire commits the removal of due keys and returns the log index after it.
+	// Expire commits the removal of expired keys and returns the resulting log index.
 	Expire(ctx context.Context, victims []store.ExpiredKey) (uint64, error)
-	// Versions returns the versions of keys for WATCH, once this node is confirmed as master.
+	// Versions confirms leadership and returns the versions of keys, for WATCH.
 	Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, error)
-	// Await returns the term of this node once it is the confirmed master.
+	// Await waits until this node is the confirmed master and returns its term.
 	Await(ctx context.Context) (uint64, error)
 }
 
-// Config is what a Server is built of.
+// Config configures a Server.
 type Config struct {
 	Master    Master
 	Table     *command.Table
-	Databases func() int               // how many there are
-	Answered  func() uint64            // a log index that covers what this node has answered
-	Acked     func(index uint64) int64 // how many replicas have the log up to index
-	// HandOver begins to hand over the leadership, to the target if that is not empty. An error of
-	// type resp.Error is meant for the client.
+	Databases func() int               // returns the number of databases
+	Answered  func() uint64            // returns a log index that covers this node's replies
+	Acked     func(index uint64) int64 // counts the replicas that have the log up to index
+	// HandOver starts a handover, to target if that is not empty. An error of type resp.Error is
+	// meant for the client.
 	HandOver func(target string) error
-	Conceal  func(on bool) // conceals that this node is the master, or announces it
-	// HoldAnswers holds this node's answers about the master, for a moment, until it knows one of a
-	// later term.
+	Conceal  func(on bool) // hides or reveals that this node is the master
+	// HoldAnswers briefly delays replies to master queries until a master with a later term is
+	// known.
 	HoldAnswers func(term uint64)
-	// Order carries out an order, and returns a log index that covers it. Its errors are like those
-	// of HandOver.
+	// Execute runs an administrative request and returns a log index that covers it. Errors are as
+	// for HandOver.
 	Order func(ctx context.Context, words []string) (uint64, error)
 	// Disconnected is called when the last connection from a node has closed, and again once the
 	// requests from that connection have finished. It may block.
 	Disconnected func(peer string)
 	Log          *slog.Logger
-	// Timeouts is the clock that limits the time to answer a question; nil for real time.
+	// Timeouts is the clock for request timeouts; nil means real time.
 	Timeouts *clock.Pausable
 }
 
-// Server answers other nodes. It is safe for concurrent use.
+// Server handles requests from peers. It is safe for concurrent use.
 type Server struct {
 	cfg Config
 
@@ -67,7 +67,7 @@ type Server struct {
 	}
 }
 
-// NewServer returns a server.
+// NewServer returns a Server.
 func NewServer(cfg Config) *Server {
 	s := &Server{cfg: cfg}
 	s.mu.conns = map[string]int{}
@@ -83,16 +83,16 @@ func (s *Server) addConns(peer string, delta int) int {
 }
 
 const (
-	// maxOpen and maxOpenBytes bound the questions of one connection that are not answered yet. No
-	// more are read meanwhile.
+	// maxOpen and maxOpenBytes limit the outstanding requests per connection. Reading pauses at the
+	// limit.
 	maxOpen       = 4096
 	maxOpenBytes  = 256 << 20
-	questionBound = 5 * time.Second // to answer a question that is neither a unit nor an order
-	orderBound    = 3 * time.Minute // to carry out an order
+	questionBound = 5 * time.Second // for requests other than units and administrative requests
+	orderBound    = 3 * time.Minute // for administrative requests
 )
 
-// Serve answers the questions of another node until the connection ends, and waits for the answers
-// that are under way. These have bounds of their own.
+// Serve handles a peer's requests until the connection closes, then waits for the requests in
+// progress, which have their own timeouts.
 func (s *Server) Serve(conn net.Conn, peer string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &peerConn{srv: s, out: bounded{conn, writeBound}, ctx: ctx}
@@ -100,9 +100,9 @@ func (s *Server) Serve(conn net.Conn, peer string) {
 	s.addConns(peer, 1)
 	err := p.read(bufio.NewReader(conn))
 	if s.addConns(peer, -1) == 0 {
-		s.cfg.Disconnected(peer) // first, because it races with the next push
+		s.cfg.Disconnected(peer) // call it promptly, because it races with the next push
 	}
-	_ = conn.Close() // the other node does not read the answers any more
+	_ = conn.Close() // the peer no longer reads responses
 	cancel()
 	p.wg.Wait()
 	if s.addConns(peer, 0) == 0 {
@@ -113,7 +113,7 @@ func (s *Server) Serve(conn net.Conn, peer string) {
 	}
 }
 
-// peerConn is one connection.
+// peerConn is the server side of one connection.
 type peerConn struct {
 	srv *Server
 	out bounded
@@ -124,16 +124,16 @@ type peerConn struct {
 	mu    struct {
 		sync.Mutex
 		room        sync.Cond
-		open, bytes int // of questions that are not answered
+		open, bytes int // count and size of outstanding requests
 	}
 }
 
-// hasRoom reports whether a question of n bytes may join the open ones, which total openBytes.
+// hasCapacity reports whether a request of n bytes may join the open ones, which total openBytes.
 func hasRoom(open, openBytes, n int) bool {
 	return open == 0 || open < maxOpen && openBytes+n <= maxOpenBytes
 }
 
-// enter waits until there is room for a question of n bytes.
+// acquire waits until there is capacity for a request of n bytes.
 func (p *peerConn) enter(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -171,15 +171,14 @@ func (p *peerConn) read(r *bufio.Reader) error {
 	}
 }
 
-// answer is the answer to a question.
+// response is the response to a request.
 type answer struct {
 	kind  byte
 	body  []byte
-	large *endings // instead of a long body
+	large *endings // set instead of body for large results
 }
 
-// begin begins to carry out a question; finish waits for the answer. Questions are begun in the
-// order in which they arrive.
+// begin starts executing a request; finish waits for its response. Requests start in arrival order.
 func (p *peerConn) begin(f *frame) (finish func() answer, err error) {
 	m := p.srv.cfg.Master
 	d := decode(f.body)
@@ -216,8 +215,8 @@ func (p *peerConn) begin(f *frame) (finish func() answer, err error) {
 	return nil, errFrame
 }
 
-// units submits a batch. If this node would refuse one of the units from a client, it refuses all
-// for good: the sender has another release, or a defect.
+// units submits a batch. If this node would reject one of the units from a client, it rejects all
+// of them permanently, because the sender must have a different release or a bug.
 func (p *peerConn) units(d *decoder) (finish func() answer, err error) {
 	b, err := d.units()
 	if known, ok := errors.AsType[resp.Error](err); ok {
@@ -228,7 +227,7 @@ func (p *peerConn) units(d *decoder) (finish func() answer, err error) {
 	}
 	p.srv.cfg.Master.Submit(b)
 	return func() answer {
-		<-b.Done() // a proposal has a bound
+		<-b.Done() // proposals time out on their own
 		e := endingsOf(p.srv.cfg.Answered(), b)
 		if e.size > writeBuffer {
 			return answer{kind: answerEndings, large: &e}
@@ -237,7 +236,7 @@ func (p *peerConn) units(d *decoder) (finish func() answer, err error) {
 	}, nil
 }
 
-// versions answers with the versions of keys.
+// versions handles a request for key versions.
 func (p *peerConn) versions(d *decoder) (finish func() answer, err error) {
 	db, keys, err := d.keys()
 	if err != nil {
@@ -258,7 +257,7 @@ func (p *peerConn) versions(d *decoder) (finish func() answer, err error) {
 	}, nil
 }
 
-// number answers with the result of get.
+// number responds with the result of get.
 func (p *peerConn) number(bound time.Duration, get func(ctx context.Context) (uint64, error)) func() answer {
 	return func() answer {
 		ctx, cancel := p.srv.cfg.Timeouts.WithTimeout(p.ctx, bound)
@@ -274,17 +273,17 @@ func (p *peerConn) number(bound time.Duration, get func(ctx context.Context) (ui
 	}
 }
 
-// reply writes an answer. If that fails the connection ends.
+// reply writes a response, and closes the connection if that fails.
 func (p *peerConn) reply(id uint64, a answer) {
 	p.write.Lock()
 	defer p.write.Unlock()
 	if err := p.send(id, &a); err != nil {
-		_ = p.out.Close() // read ends
+		_ = p.out.Close() // also stops read
 	}
 }
 
-// send writes an answer. The caller holds the lock write, so that only one long answer is encoded
-// at a time.
+// send writes a response. The caller holds p.write, so only one large response is encoded at a
+// time.
 func (p *peerConn) send(id uint64, a *answer) error {
 	if a.large != nil {
 		w := bufio.NewWriterSize(p.out, writeBuffer)

@@ -13,37 +13,36 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Units on the wire. All numbers are varints, and all strings have their length before them.
+// Wire format. Numbers are varints and strings are length-prefixed.
 //
 //	keys     database count key…
 //	units    count unit…
-//	         8 more if a script in it runs for a client of Redis Cluster
 //	unit     0 user call | 1 user watches calls | 4 user wait call
-//	wait     process number
-//	call     database words
+//	         (plus 8 if a script in it runs for a Redis Cluster client)
+//	wait     process sequence
+//	call     database arguments
 //	watches  count (database key version)…
 //	calls    count call…
-//	endings  index count (outcome reply)…
+//	results  index count (outcome reply)…
 //
-// A call is the words that a client sent. The node that runs them looks up the command itself: what
-// the command may do there does not depend on the sender. It also checks what the user may do, by the
-// users that it has itself.
+// A call holds the arguments as the client sent them. The executing node looks up the command and
+// checks the user's permissions itself, so that neither depends on the sender.
 const (
 	unitCall = 0
 	unitExec = 1
-	// unitWait is added if the call may wait, under the name that comes next.
+	// unitWait marks a blocking command. Its waiter ID follows the user.
 	unitWait = 4
-	// unitClustered is added if a script runs for a client of Redis Cluster.
+	// unitClustered marks a script that runs for a Redis Cluster client.
 	unitClustered = 8
 )
 
 const (
-	maxUnits = 1024      // in one frame
-	manySize = 512 << 10 // bytes of a frame after which no unit is added
+	maxUnits = 1024      // per frame
+	manySize = 512 << 10 // frame size beyond which no unit is added
 	execName = "exec"
 )
 
-// clustered reports whether a script in a request runs for a client of Redis Cluster.
+// clustered reports whether r contains a script that runs for a Redis Cluster client.
 func clustered(r *command.Request) bool {
 	return r.Any(func(c *command.Call) bool { return c.Clustered })
 }
@@ -90,7 +89,7 @@ func appendCall(dst []byte, db int, args [][]byte) []byte {
 	return dst
 }
 
-// sizeOf is about how many bytes a request takes.
+// sizeOf estimates the encoded size of r.
 func sizeOf(r *command.Request) int {
 	const number = 3
 	size := number + len(r.User) + sizeOfArgs(r.Args)
@@ -113,8 +112,8 @@ func sizeOfArgs(args [][]byte) int {
 	return size
 }
 
-// cut is the end of the requests that go into one frame, beginning with the one at from. A large
-// one is alone.
+// frameEnd returns the index after the last request that fits into a frame starting at from. A
+// large request is sent alone.
 func cut(requests []command.Request, from int) int {
 	size := 0
 	for i := from; i < len(requests); i++ {
@@ -126,21 +125,20 @@ func cut(requests []command.Request, from int) int {
 	return len(requests)
 }
 
-// errUnit says that bytes are no units.
 var errUnit = errors.New("malformed units")
 
 // decoder reads the fields of a frame.
 type decoder struct {
 	codec.Reader
-	why       error // what is wrong, if it is more than errUnit says
+	why       error // more specific error than errUnit, if any
 	table     *command.Table
 	databases int
-	clustered bool // scripts of the unit run for a client of Redis Cluster
+	clustered bool // the current unit's scripts run for a Redis Cluster client
 }
 
 func decode(b []byte) decoder { return decoder{Reader: codec.Reader{Rest: b}} }
 
-// refuse ends the reading, for a reason.
+// reject stops decoding and records the reason.
 func (d *decoder) refuse(why error) {
 	if !d.Bad {
 		d.why = why
@@ -148,7 +146,7 @@ func (d *decoder) refuse(why error) {
 	d.Fail()
 }
 
-// err is why the reading has ended, nil if it has not.
+// err returns the decoding error, if any.
 func (d *decoder) err() error {
 	if !d.Bad {
 		return nil
@@ -156,7 +154,7 @@ func (d *decoder) err() error {
 	return cmp.Or(d.why, errUnit)
 }
 
-// words are all texts that are left.
+// args decodes the remaining strings.
 func (d *decoder) words() (list []string) {
 	for len(d.Rest) > 0 {
 		list = append(list, d.Text())
@@ -173,7 +171,7 @@ func (d *decoder) db() int {
 	return int(n)
 }
 
-// units are the requests of a frame. They alias it.
+// units decodes the requests of a frame. They alias its body.
 func (d *decoder) units() (*command.Batch, error) {
 	n := d.Count()
 	if n == 0 || n > maxUnits {
@@ -199,7 +197,7 @@ func (d *decoder) unit() (r command.Request) {
 	d.clustered = kind&unitClustered != 0
 	kind &^= unitWait | unitClustered
 	if user == "" || len(user) > acl.MaxName {
-		d.Fail() // only the server itself has no name, and it sends orders
+		d.Fail() // an empty name denotes the server, which sends administrative requests instead
 	}
 	if waits {
 		r.Wait = store.WaitID{Process: d.Uvarint(), Seq: d.Uvarint()}
@@ -243,7 +241,7 @@ func (d *decoder) exec(user string) *command.Exec {
 	return x
 }
 
-// keys are a database and keys of it.
+// keys decodes a database number and a list of keys.
 func (d *decoder) keys() (db int, keys [][]byte, err error) {
 	db = d.db()
 	for range d.Count() {
@@ -255,8 +253,7 @@ func (d *decoder) keys() (db int, keys [][]byte, err error) {
 	return db, keys, nil
 }
 
-// call is a command that reads or changes the state: nothing else is forwarded. After a mistake it
-// has no spec.
+// call decodes a command, which must read or write the keyspace. On error its Spec is nil.
 func (d *decoder) call(user string) command.Call {
 	c := command.Call{DB: d.db(), User: user}
 	n := d.Count()
@@ -284,26 +281,25 @@ func (d *decoder) call(user string) command.Call {
 	return c
 }
 
-// Ending is how one forwarded request ended.
+// Result is the outcome and reply of one forwarded request.
 type Ending struct {
-	Outcome command.Outcome // not Pending
+	Outcome command.Outcome // never Pending
 	Reply   resp.Value
 }
 
-// endings are how the requests of a batch ended, with the log index that the state had reached by
-// then.
+// results holds the results of a batch and a log index that covers them.
 type endings struct {
 	index uint64
 	list  []Ending
-	size  int // encoded, in bytes
+	size  int // encoded size in bytes
 }
 
-// endingsOf are those of b, which is done. A reply that has no room is left out: a read is then
-// refused, and everything else is in doubt. The room is measured in the memory that the receiver needs
-// for the decoded replies, which is more than the frame.
+// resultsOf returns the results of the completed batch b. A reply that does not fit is dropped: a
+// read is then rejected, and anything else is in doubt. Size is measured as the memory that the
+// receiver needs for the decoded replies, which exceeds the frame size.
 func endingsOf(index uint64, b *command.Batch) endings {
-	const rest = 256      // bytes that every request to come may need
-	const valueBytes = 64 // of a decoded value, besides its text
+	const rest = 256      // bytes reserved for each remaining request
+	const valueBytes = 64 // memory per decoded value, excluding its payload
 	room := int64(maxAnswer - rest*len(b.Requests))
 	e := endings{index: index, list: make([]Ending, len(b.Requests)), size: 2 * binary.MaxVarintLen64}
 	for i := range b.Requests {
@@ -322,14 +318,14 @@ func endingsOf(index uint64, b *command.Batch) endings {
 	return e
 }
 
-// appendHead appends what comes before the list.
+// appendHead appends the index and the result count.
 func (e *endings) appendHead(dst []byte) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(dst, e.index), uint64(len(e.list)))
 }
 
 func (e *Ending) append(dst []byte) []byte { return e.Reply.AppendWire(append(dst, byte(e.Outcome))) }
 
-// encode returns all in one piece.
+// encode returns the encoding in a single buffer.
 func (e *endings) encode() []byte {
 	dst := e.appendHead(make([]byte, 0, e.size))
 	for i := range e.list {
@@ -338,8 +334,8 @@ func (e *endings) encode() []byte {
 	return dst
 }
 
-// write encodes and writes one ending after the other. The replies share their memory with the
-// store: to encode them all at once could take many times as much.
+// write encodes and writes the results one at a time. The replies share memory with the store, so
+// encoding them all at once could use many times as much.
 func (e *endings) write(w *bufio.Writer) error {
 	buf := e.appendHead(nil)
 	_, err := w.Write(buf)
@@ -350,7 +346,7 @@ func (e *endings) write(w *bufio.Writer) error {
 	return errors.Join(err, w.Flush())
 }
 
-// unfit is the ending of a request whose reply is too long.
+// oversized returns the result for a request whose reply is too large.
 func unfit(r *command.Request) Ending {
 	if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
 		return Ending{command.Refused, resp.Err(resp.ErrReplyTooBig)}
@@ -358,7 +354,7 @@ func unfit(r *command.Request) Ending {
 	return Ending{command.InDoubt, resp.Err(resp.ErrInDoubt)}
 }
 
-// parseEndings parses the endings of n requests. Replies alias b.
+// parseResults parses the results of n requests. The replies alias b.
 func parseEndings(b []byte, n int) (index uint64, list []Ending, err error) {
 	d := decode(b)
 	index = d.Uvarint()
@@ -383,7 +379,6 @@ func parseEndings(b []byte, n int) (index uint64, list []Ending, err error) {
 	return index, list, nil
 }
 
-// appendVictims appends keys to remove.
 func appendVictims(dst []byte, victims []store.ExpiredKey) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(victims)))
 	for i := range victims {
@@ -394,7 +389,7 @@ func appendVictims(dst []byte, victims []store.ExpiredKey) []byte {
 	return dst
 }
 
-// victims are the keys of a frame.
+// expiredKeys decodes the output of appendExpiredKeys.
 func (d *decoder) victims() ([]store.ExpiredKey, error) {
 	var list []store.ExpiredKey
 	for range d.Count() {

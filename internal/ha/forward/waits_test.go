@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A call that may wait travels with its name, and so does the ending that it waits. Such a name is
-// refused for other commands.
-func TestWaitsTravel(t *testing.T) {
+// A blocking command is forwarded with its waiter ID and returns the Waiting outcome. A waiter ID
+// on any other command is rejected.
+func TestBlockingCommandIsForwarded(t *testing.T) {
 	r := connect(t)
 	r.master.outcome = command.Waiting
 	id := store.WaitID{Process: 1 << 63, Seq: 300}
@@ -19,11 +19,11 @@ func TestWaitsTravel(t *testing.T) {
 		t.Errorf("%v, %v", list, err)
 	}
 	if got := r.master.batches[0].Requests[0]; got.Wait != id || got.User != "app" || len(got.Args) != 3 {
-		t.Errorf("arrived %+v", got)
+		t.Errorf("received %+v", got)
 	}
 	wrong := call(t, "SET a 1")
 	wrong.Wait = id
 	if _, _, err := r.Send(batch(wrong), 0).Wait(r.Conn); err == nil || r.master.seen() != 1 {
-		t.Errorf("SET waits: %v", err)
+		t.Errorf("SET with a waiter ID: %v", err)
 	}
 }
