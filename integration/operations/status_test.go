@@ -50,7 +50,7 @@ func TestStatusSuggestsRemedies(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	for _, n := range c.Nodes {
-		waitStatus(t, n, 0, "All is well: ", "3 of 3 nodes answer. 1 of them may fail.\n")
+		waitStatus(t, n, 0, "Healthy: ", "3 of 3 nodes responding. The cluster tolerates 1 node failure.\n")
 	}
 	first := c.Nodes[c.WaitMaster(harness.Timeout)]
 	first.Kill9()
@@ -61,10 +61,10 @@ func TestStatusSuggestsRemedies(t *testing.T) {
 		}
 	}
 	for _, n := range rest {
-		waitStatus(t, n, 1, first.ID+" has not answered", " Start it. If one more node fails, there is no master.\n", " is master: "+first.ID+" has ")
+		waitStatus(t, n, 1, first.ID+" has not responded", " Start it. One more node failure will cause an outage.\n", " is master: "+first.ID+" ")
 	}
 	rest[0].Kill9()
-	want := "1 of 3 nodes answers, 2 are needed. Start " + min(first.ID, rest[0].ID) + " or " + max(first.ID, rest[0].ID) + ". Nothing acknowledged is lost.\n"
+	want := "1 of 3 nodes responding, 2 required. Start " + min(first.ID, rest[0].ID) + " or " + max(first.ID, rest[0].ID) + ". No acknowledged writes are lost.\n"
 	waitStatus(t, rest[1], 2, "NO MASTER", want)
 	testkit.Eventually(t, harness.Timeout, "the missing master is logged once", func() error {
 		return testkit.Check(rest[1].LogLines("NO MASTER for ") == 1, "%s", rest[1].Tail(2000))
@@ -73,5 +73,5 @@ func TestStatusSuggestsRemedies(t *testing.T) {
 		t.Errorf("status of a dead node: %d %s", code, text)
 	}
 	first.Start()
-	waitStatus(t, rest[1], 1, rest[0].ID+" has not answered")
+	waitStatus(t, rest[1], 1, rest[0].ID+" has not responded")
 }

@@ -32,7 +32,7 @@ func TestStatusPage(t *testing.T) {
 		}
 		return testkit.Check(len(page.Trend.Memory) > 0 && len(page.Masters) == 1, "%s", text)
 	})
-	if advice := page.Cluster.Verdict.Advice; advice != "All is well: n1 is master. No other node could take over from it." {
+	if advice := page.Cluster.Verdict.Advice; advice != "Healthy: n1 is master. A single node tolerates no failures." {
 		t.Error(advice)
 	}
 	if row := page.Table[1]; row[0] != "n1" || row[1] != status.Master || row[2] != m.data() || row[3] != "test" || row[4] != "now" || row[6] == "-" || row[7] == "-" || !strings.HasSuffix(row[10], " ago") {

@@ -2,68 +2,69 @@ package status
 
 import "fmt"
 
-// Standby is the part that a cluster has beside another one, usually in another data centre, or beside a Redis
-// whose data it takes over.
+// Standby describes the cluster's relationship to another cluster, usually in another data center,
+// or to a Redis server from which it imports data.
 type Standby struct {
-	Part  string `json:"part"`  // one of those below
-	Other string `json:"other"` // addresses of the other cluster, or of the Redis
-	// Behind is for how long a follower may lack writes of the other cluster, ms; nil during the first copy.
+	Part  string `json:"part"`  // one of the role constants below
+	Other string `json:"other"` // addresses of the other cluster or the Redis server
+	// Behind is a follower's replication lag in ms; nil during the initial sync.
 	Behind  *int64 `json:"behind-ms"`
-	Copying bool   `json:"copying"` // it cannot take over yet: the keys are not complete
-	Stopped bool   `json:"stopped"` // it has met something that it cannot take over
-	// Ahead is how far cluster time is ahead of that in the other cluster, ms; 0 if it is behind.
+	Copying bool   `json:"copying"` // the initial sync is running, so promotion is not possible
+	Stopped bool   `json:"stopped"` // replication stopped on data that it cannot apply
+	// Ahead is how far cluster time is ahead of the other cluster's, in ms; 0 if it is behind.
 	Ahead int64 `json:"clock-ahead-ms"`
 }
 
-// MaxAhead is how far cluster time may be ahead of that in the other cluster when a standby takes over, ms: each may be
-// wrong by a second. Deadlines are instants of the other one's time, so sessions end so much earlier.
+// MaxAhead is how far, in ms, a standby's cluster time may be ahead of the primary's at promotion;
+// each may be off by a second. Expire times use the primary's clock, so sessions expire early by
+// the difference.
 const MaxAhead = 2 * wrongClock
 
-// The parts.
+// Values of Standby.Role.
 const (
-	Follower = "follower" // it takes no writes
-	Importer = "importer" // it takes no writes: it follows a Redis
-	Fenced   = "fenced"   // it takes no writes any more: the sessions are in the other cluster
-	Promoted = "promoted" // it has taken over, and the other one has not heard of that
-	Aborted  = "aborted"  // it takes no writes: the sessions are in a Redis whose import was aborted
-	Imported = "imported" // it has taken over from a Redis that cannot be told to refuse writes
+	Follower = "follower" // read-only standby of another cluster
+	Importer = "importer" // read-only while importing from a Redis server
+	Fenced   = "fenced"   // read-only because the other cluster has taken over
+	Promoted = "promoted" // has taken over, but the old primary is not fenced yet
+	Aborted  = "aborted"  // read-only: the import was aborted and Redis has the sessions
+	Imported = "imported" // has taken over from a Redis server that is not fenced yet
 )
 
-// Copy is a standby that follows a node.
+// StandbyLink is a standby cluster that replicates from a node.
 type Copy struct {
 	Host   string `json:"host"`
-	Behind int64  `json:"behind-bytes"` // that it has not acknowledged yet
+	Behind int64  `json:"behind-bytes"` // bytes not acknowledged yet
 }
 
-// longBehind is for how long a follower may lack writes before something is to be done.
+// maxStandbyLag is the replication lag at which a standby counts as degraded.
 const longBehind = 30 * second
 
 func aborted(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Part != Aborted {
 		return ""
 	}
-	return fmt.Sprintf("WRITES ARE REFUSED: the import from the Redis at %s was aborted, and that has the sessions. Lead applications there. \"holdfast import start\" begins another import, and \"holdfast import abort\" has this cluster take writes without them.", c.Standby.Other)
+	return fmt.Sprintf("WRITES REJECTED: the import from Redis at %s was aborted, and that server holds the sessions. Point applications at it. Run \"holdfast import start\" to import again, or \"holdfast import abort\" to accept writes here without those sessions.", c.Standby.Other)
 }
 
 func fenced(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Part != Fenced {
 		return ""
 	}
-	return fmt.Sprintf("WRITES ARE REFUSED: the sessions are now in the cluster at %s. Lead applications there. \"holdfast standby start\" makes this cluster the standby of that one. If that one is lost, \"holdfast standby promote\" has this one take over.", c.Standby.Other)
+	return fmt.Sprintf("WRITES REJECTED: the sessions have moved to the cluster at %s. Point applications at it. Run \"holdfast standby start\" to make this cluster its standby, or \"holdfast standby promote\" to take over if it is lost.", c.Standby.Other)
 }
 
 func unheard(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Part != Promoted {
 		return ""
 	}
-	return fmt.Sprintf("The cluster at %s has not heard that this one has taken over, and may accept writes as well. Stop it, or send it \"holdfast standby fence\".", c.Standby.Other)
+	return fmt.Sprintf("The old primary at %s has not been fenced since this cluster was promoted, and may still accept writes. Stop it, or run \"holdfast standby fence\" against it.", c.Standby.Other)
 }
 
 func unreached(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Part != Imported {
 		return ""
 	}
-	return fmt.Sprintf("The Redis at %s has not answered since this cluster took over, and may accept writes when it returns. If it exists no more, \"holdfast import abort\" has this cluster forget it.", c.Standby.Other)
+	return fmt.Sprintf("The Redis server at %s has not responded since the cutover, and may accept writes when it comes back. If it is gone for good, run \"holdfast import abort\" to forget it.", c.Standby.Other)
 }
 
 func stopped(c *Cluster) string {
@@ -71,9 +72,9 @@ func stopped(c *Cluster) string {
 	case s == nil || !s.Stopped:
 		return ""
 	case s.Part == Importer:
-		return fmt.Sprintf("This cluster takes no writes, and its import from the Redis at %s has stopped. \"holdfast import status\" says why. Leave applications with the Redis, and send \"holdfast import abort\".", s.Other)
+		return fmt.Sprintf("This cluster is read-only, and its import from Redis at %s has stopped. See \"holdfast import status\" for the reason. Keep applications on Redis and run \"holdfast import abort\".", s.Other)
 	default:
-		return fmt.Sprintf("This standby takes no writes, and does not follow the cluster at %s any more. \"holdfast standby status\" says why. Send it \"holdfast standby stop\", and \"holdfast standby start\".", s.Other)
+		return fmt.Sprintf("This standby is read-only, and has stopped replicating from the cluster at %s. See \"holdfast standby status\" for the reason, then run \"holdfast standby stop\" and \"holdfast standby start\".", s.Other)
 	}
 }
 
@@ -81,21 +82,22 @@ func lagging(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Behind == nil || *c.Standby.Behind < longBehind {
 		return ""
 	}
-	return fmt.Sprintf("This standby has not had all writes of the cluster at %s%s. \"holdfast standby status\" says why. If that cluster is lost, \"holdfast standby promote\" has this one take over.", c.Standby.Other, since(*c.Standby.Behind))
+	return fmt.Sprintf("This standby has been lagging behind the primary at %s%s. See \"holdfast standby status\" for the reason. If the primary is lost, run \"holdfast standby promote\" to take over.", c.Standby.Other, since(*c.Standby.Behind))
 }
 
 func hurried(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Ahead <= MaxAhead {
 		return ""
 	}
-	return fmt.Sprintf("The time of this standby is %s of that of the cluster at %s, so sessions would end early after a promotion. Set the clocks of both right.", offset(c.Standby.Ahead), c.Standby.Other)
+	return fmt.Sprintf("This standby's clock is %s of the primary at %s, so sessions would expire early after a promotion. Correct the clocks of both clusters.", offset(c.Standby.Ahead), c.Standby.Other)
 }
 
-// calm is what to say if nothing is wrong. If clients cannot write here, it says so first.
+// healthyAdvice returns the advice if there is no problem. If the cluster is read-only, that comes
+// first.
 func (c *Cluster) calm() string {
-	text := "All is well: "
+	text := "Healthy: "
 	if c.Standby != nil {
-		text = "This cluster takes no writes: " + c.Standby.follows() + " "
+		text = "This cluster is read-only: " + c.Standby.follows() + " "
 	}
 	text += c.wellness()
 	for i := range c.Nodes {
@@ -106,16 +108,16 @@ func (c *Cluster) calm() string {
 	return text
 }
 
-// follows says whom the cluster follows, and what can be done.
+// describe explains what the cluster replicates from, and the next step.
 func (s *Standby) follows() string {
 	switch {
 	case s.Part == Importer && s.Copying:
-		return fmt.Sprintf("it copies the keys of the Redis at %s. Leave applications there meanwhile.", s.Other)
+		return fmt.Sprintf("it is copying keys from Redis at %s. Keep applications on Redis for now.", s.Other)
 	case s.Part == Importer:
-		return fmt.Sprintf("it follows the Redis at %s. When applications can be moved, \"holdfast import cutover\" has it take over.", s.Other)
+		return fmt.Sprintf("it is replicating from Redis at %s. Run \"holdfast import cutover\" when you are ready to move applications.", s.Other)
 	case s.Copying:
-		return fmt.Sprintf("it copies the keys of the cluster at %s, to be its standby. Leave applications there.", s.Other)
+		return fmt.Sprintf("it is copying keys from the cluster at %s to become its standby. Keep applications on the primary.", s.Other)
 	default:
-		return fmt.Sprintf("it is the standby of the cluster at %s, and %s behind. If that one is lost, or is to be stopped, \"holdfast standby promote\" has this one take over.", s.Other, span(*s.Behind))
+		return fmt.Sprintf("it is the standby of the cluster at %s, %s behind. To fail over or switch over, run \"holdfast standby promote\".", s.Other, span(*s.Behind))
 	}
 }

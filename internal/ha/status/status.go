@@ -1,5 +1,5 @@
-// Package status says how a cluster is, and what to do about it. All of that follows from one
-// value, Cluster, which package node fills in. The package knows no clock, socket or node.
+// Package status assesses a cluster's health and recommends what to do. Everything is derived from
+// a Cluster value that the caller fills in; the package performs no I/O and reads no clock.
 package status
 
 import (
@@ -8,36 +8,37 @@ import (
 	"slices"
 )
 
-// Cluster is a cluster as one of its nodes sees it. Its JSON is what RAFT STATUS JSON answers.
+// Cluster is one node's view of the cluster. Its JSON form is the reply to RAFT STATUS JSON.
 type Cluster struct {
 	Verdict Verdict `json:"verdict"`
-	Seen    string  `json:"seen-by"`      // the node that looks
-	At      int64   `json:"at"`           // cluster time, ms since the epoch; 0 while it is not known
-	ID      string  `json:"cluster"`      // "" before the cluster is formed
-	Waiting string  `json:"waiting"`      // what that node waits for before it is a full member, for people
-	Master  string  `json:"master"`       // "" if none is known
-	Gone    int64   `json:"no-master-ms"` // for how long none has been known
-	Quorum  bool    `json:"quorum"`       // a majority answers
-	// Nodes are all members in the order of their ids.
+	Seen    string  `json:"seen-by"`      // the reporting node
+	At      int64   `json:"at"`           // cluster time in Unix ms; 0 if unknown
+	ID      string  `json:"cluster"`      // "" before bootstrap
+	Waiting string  `json:"waiting"`      // what the reporting node needs to become a full member
+	Master  string  `json:"master"`       // "" if unknown
+	Gone    int64   `json:"no-master-ms"` // time without a known master
+	Quorum  bool    `json:"quorum"`       // a majority is responding
+	// Nodes lists all members, sorted by ID.
 	Nodes []Node `json:"nodes"`
-	// Masters are the last changes of the master, the latest first.
+	// Masters lists the recent master changes, newest first.
 	Masters []Change `json:"masters"`
-	// Standby is the part of this cluster beside another one; nil if there is none.
+	// Standby is the cluster's role in an import or standby pair; nil if it has none.
 	Standby *Standby `json:"standby"`
 }
 
-// Node is one node. Of a node that does not answer, this is what was known last.
+// Node is the status of one node. For an unresponsive node it holds the last known values.
 type Node struct {
 	ID      string `json:"id"`
-	Role    string `json:"role"` // one of those below
+	Role    string `json:"role"` // Master, Replica, Learner or Down
 	Votes   bool   `json:"votes"`
 	Answers bool   `json:"answers"`
-	Silent  int64  `json:"silent-ms"` // since its last answer, or since the start of the node that looks
-	Address string `json:"address"`   // of its data port; "" if not known
-	Version string `json:"version"`   // "" if not known
-	Ready   bool   `json:"ready"`     // it has caught up since its start
-	Applied uint64 `json:"applied"`   // log index that its state has reached
-	Behind  uint64 `json:"behind"`    // how many entries of the log that is behind the master, or the furthest node
+	// Since its last response, or since the reporting node started.
+	Silent  int64  `json:"silent-ms"`
+	Address string `json:"address"` // data port address; "" if unknown
+	Version string `json:"version"` // "" if unknown
+	Ready   bool   `json:"ready"`   // has caught up since it started
+	Applied uint64 `json:"applied"` // last applied log index
+	Behind  uint64 `json:"behind"`  // entries behind the most advanced node
 
 	Health Health `json:"-"` // flattened into the node's JSON object
 }
@@ -59,62 +60,65 @@ func (n *Node) flat() any {
 
 // Health holds the measurements and faults that a node reports about itself.
 type Health struct {
-	Free  *int64 `json:"disk-free"`          // bytes on the disk of its data directory; nil if not known
-	Low   bool   `json:"disk-low"`           // too little of that is free
-	Clock *int64 `json:"clock-ahead-ms"`     // its wall clock minus cluster time; nil if not known
-	Cert  *int64 `json:"certificate-ends-s"` // until the first of its certificates ends; nil if not known or without TLS
+	Free  *int64 `json:"disk-free"`      // free bytes for the data directory; nil if unknown
+	Low   bool   `json:"disk-low"`       // free space is below the threshold
+	Clock *int64 `json:"clock-ahead-ms"` // wall clock minus cluster time; nil if unknown
+	// Time to the first expiry; nil if unknown or without TLS.
+	Cert *int64 `json:"certificate-ends-s"`
 
-	// SlowSync is how long a sync takes, in ms, if the disk is too slow for election-timeout;
-	// otherwise 0.
+	// SlowSync is the sync latency in ms if the disk is too slow for election-timeout, otherwise 0.
 	SlowSync int64 `json:"slow-sync-ms"`
 
-	// Past is for how long every state of the node can be made again from its files; nil if not known.
+	// Restorable is how far back point-in-time recovery can go with the node's files; nil if
+	// unknown.
 	Past *int64 `json:"restorable-ms"`
-	// Backup is the age of the last backup, ms; nil if the node is not master, or saves none.
+	// Backup is the age of the last backup in ms; nil unless the node is the master and makes
+	// backups.
 	Backup *int64 `json:"backup-age-ms"`
-	// Gap is the last time that the backups lack; nil if the node is not master, or none ended within a day.
+	// Gap is the most recent gap in the backups; nil unless the node is the master and a gap ended
+	// within the last day.
 	Gap *Gap `json:"backup-gap"`
 
-	Refuses string `json:"refuses"` // what it refuses as master, one of those below; "" for nothing
-	Blocked bool   `json:"blocked"` // as leader it gets entries to no majority, although small messages arrive
-	Differs bool   `json:"differs"` // it has found a node with another digest
-	// Paused is the ID of a request that has crashed the node twice, and before which it is paused.
+	Refuses string `json:"refuses"` // a Refuses constant, or "" if all writes are accepted
+	Blocked bool   `json:"blocked"` // entries reach no quorum, although small messages do
+	Differs bool   `json:"differs"` // a digest mismatch was detected
+	// Paused is the ID of a request that crashed the node twice and before which it is paused.
 	Paused string `json:"paused-before,omitempty"`
 
-	Standbys []Copy `json:"standbys"` // other clusters that follow this node
+	Standbys []Copy `json:"standbys"` // standby clusters that replicate from this node
 }
 
-// Gap is a time of which there is no backup, ms since the epoch.
+// Gap is a period that no backup covers, in Unix ms.
 type Gap struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
 }
 
-// The roles of a node.
+// Node roles.
 const (
 	Master  = "master"
 	Replica = "replica"
-	Learner = "learner" // it follows without a vote
-	Down    = "down"    // it does not answer
+	Learner = "learner" // a non-voting replica
+	Down    = "down"    // not responding
 )
 
-// What a master refuses, and why.
+// Values of Health.Refuses: which writes the master rejects, and why.
 const (
-	RefusesData   = "data: disk"      // writes that add data, because of a low disk
-	RefusesWrites = "writes: disk"    // all writes, because of a full disk
-	RefusesMemory = "data: memory"    // writes that add data, because memory-limit is near
-	RefusesKeys   = "data: maxmemory" // the same, because maxmemory is reached
+	RefusesData   = "data: disk"      // writes that add data; disk space is low
+	RefusesWrites = "writes: disk"    // all writes; the disk is full
+	RefusesMemory = "data: memory"    // writes that add data; close to memory-limit
+	RefusesKeys   = "data: maxmemory" // writes that add data; maxmemory is reached
 )
 
-// Change is a change of the master.
+// Change records a change of master.
 type Change struct {
 	Term   uint64 `json:"term"`
 	Master string `json:"master"`
-	At     int64  `json:"at"`     // cluster time, ms since the epoch
-	Why    string `json:"reason"` // "" if not known
+	At     int64  `json:"at"`     // cluster time in Unix ms
+	Why    string `json:"reason"` // "" if unknown
 }
 
-// String is the change as nodes log it.
+// String formats the change as it appears in the log.
 func (c Change) String() string {
 	if c.Why == "" {
 		return c.Master + " is master"
@@ -122,11 +126,11 @@ func (c Change) String() string {
 	return c.Master + " is master: " + c.Why
 }
 
-// maxChanges is how many changes of the master are remembered.
+// maxChanges is the number of master changes to retain.
 const maxChanges = 8
 
-// Merge joins lists of changes that several nodes remember: one change for each term, the latest
-// first. A change with a reason takes precedence.
+// Merge combines the change lists of several nodes into one change per term, newest first. A change
+// with a reason takes precedence.
 func Merge(lists ...[]Change) []Change {
 	all := slices.Concat(lists...)
 	slices.SortStableFunc(all, func(a, b Change) int {
@@ -136,7 +140,7 @@ func Merge(lists ...[]Change) []Change {
 	return all[:min(len(all), maxChanges)]
 }
 
-// Find is the node with the given id, nil if there is none.
+// Find returns the node with the given ID, or nil.
 func (c *Cluster) Find(id string) *Node {
 	for i := range c.Nodes {
 		if c.Nodes[i].ID == id {
@@ -146,7 +150,7 @@ func (c *Cluster) Find(id string) *Node {
 	return nil
 }
 
-// voters are how many nodes have a vote, how many of them answer, and how many must.
+// voters returns the number of voters, how many of them respond, and the quorum size.
 func (c *Cluster) voters() (all, answer, needed int) {
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; n.Votes {
@@ -159,7 +163,7 @@ func (c *Cluster) voters() (all, answer, needed int) {
 	return all, answer, all/2 + 1
 }
 
-// which are the ids of the nodes for which is is true.
+// nodeIDs returns the IDs of the nodes that satisfy match.
 func (c *Cluster) which(is func(n *Node) bool) (ids []string) {
 	for i := range c.Nodes {
 		if is(&c.Nodes[i]) {

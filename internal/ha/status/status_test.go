@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/status"
 )
 
-// cluster is a healthy cluster of nodes n1, n2 …, seen by n1, whose master is the last one. Then
-// change is called.
+// cluster returns a healthy cluster of nodes n1, n2, …, as seen by n1 and with the last node as
+// master, after applying change.
 func cluster(size int, change func(c *status.Cluster)) *status.Cluster {
 	c := &status.Cluster{Seen: "n1", ID: "c", Quorum: true, Master: "n" + string(rune('0'+size))}
 	for i := range size {
@@ -26,15 +26,15 @@ func cluster(size int, change func(c *status.Cluster)) *status.Cluster {
 	return c
 }
 
-// lost has the nodes with these numbers not answer.
+// markDown marks the nodes with the given numbers as unresponsive.
 func lost(c *status.Cluster, since int64, numbers ...int) {
 	for _, i := range numbers {
 		c.Nodes[i-1].Answers, c.Nodes[i-1].Silent, c.Nodes[i-1].Role = false, since, status.Down
 	}
 }
 
-// The advice for each situation. What is worse comes first.
-func TestEachSituationHasItsAdvice(t *testing.T) {
+// Each problem has its own advice, and the most severe one takes precedence.
+func TestAdviceForEachProblem(t *testing.T) {
 	runbook, err := os.ReadFile("../../../docs/runbook.md")
 	if err != nil {
 		t.Fatal(err)
@@ -47,32 +47,32 @@ func TestEachSituationHasItsAdvice(t *testing.T) {
 		level  status.Level
 		want   string
 	}{
-		{"all answer", 3, func(*status.Cluster) {}, status.Well, "All is well: n3 is master, and 3 of 3 nodes answer. 1 of them may fail."},
-		{"two nodes", 2, func(*status.Cluster) {}, status.Well, "All is well: n2 is master, and 2 of 2 nodes answer. None of them may fail: add a node."},
-		{"one node", 1, func(*status.Cluster) {}, status.Well, "All is well: n1 is master. No other node could take over from it."},
+		{"all responding", 3, func(*status.Cluster) {}, status.Well, "Healthy: n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure."},
+		{"two nodes", 2, func(*status.Cluster) {}, status.Well, "Healthy: n2 is master, 2 of 2 nodes responding. The cluster tolerates no node failure: add a node."},
+		{"one node", 1, func(*status.Cluster) {}, status.Well, "Healthy: n1 is master. A single node tolerates no failures."},
 		{
-			"not formed", 1, func(c *status.Cluster) { c.ID, c.Master, c.Waiting = "", "", "waiting for n2" },
+			"not bootstrapped", 1, func(c *status.Cluster) { c.ID, c.Master, c.Waiting = "", "", "waiting for n2" },
 			status.NoService, "NO CLUSTER yet. Waiting for n2.",
 		},
 		{
-			"two of three gone", 3, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 42_700; lost(c, 42_900, 2, 3) },
-			status.NoService, "NO MASTER for 42 s: 1 of 3 nodes answers, 2 are needed. Start n2 or n3. Nothing acknowledged is lost.",
+			"two of three down", 3, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 42_700; lost(c, 42_900, 2, 3) },
+			status.NoService, "NO MASTER for 42 s: 1 of 3 nodes responding, 2 required. Start n2 or n3. No acknowledged writes are lost.",
 		},
 		{
-			"one of two gone, a moment ago", 2, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 400; lost(c, 700, 2) },
-			status.NoService, "NO MASTER: 1 of 2 nodes answers, 2 are needed. Start n2. Nothing acknowledged is lost.",
+			"one of two just went down", 2, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 400; lost(c, 700, 2) },
+			status.NoService, "NO MASTER: 1 of 2 nodes responding, 2 required. Start n2. No acknowledged writes are lost.",
 		},
 		{
-			"four of five gone", 5, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 300_000; lost(c, 1, 2, 3, 4, 5) },
-			status.NoService, "NO MASTER for 5 min: 1 of 5 nodes answers, 3 are needed. Start 2 of n2, n3, n4 and n5. Nothing acknowledged is lost.",
+			"four of five down", 5, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 300_000; lost(c, 1, 2, 3, 4, 5) },
+			status.NoService, "NO MASTER for 5 min: 1 of 5 nodes responding, 3 required. Start 2 of n2, n3, n4 and n5. No acknowledged writes are lost.",
 		},
 		{
 			"election", 3, func(c *status.Cluster) { c.Master, c.Gone = "", 2000; lost(c, 2000, 3) },
-			status.NoService, "NO MASTER for 2 s: 2 of 3 nodes answer, which is enough to elect one. Wait a few seconds. Nothing acknowledged is lost.",
+			status.NoService, "NO MASTER for 2 s: 2 of 3 nodes responding, enough to elect one. Wait a few seconds. No acknowledged writes are lost.",
 		},
 		{
-			"no end of elections", 3, func(c *status.Cluster) { c.Master, c.Gone = "", 90_000 },
-			status.NoService, "NO MASTER for 90 s, although 3 of 3 nodes answer. The end of each node's log says why none becomes master. Nothing acknowledged is lost.",
+			"endless elections", 3, func(c *status.Cluster) { c.Master, c.Gone = "", 90_000 },
+			status.NoService, "NO MASTER for 90 s, despite 3 of 3 nodes responding. Check each node's log for the reason that elections fail. No acknowledged writes are lost.",
 		},
 		{
 			"an election on slow disks", 3, func(c *status.Cluster) {
@@ -81,12 +81,12 @@ func TestEachSituationHasItsAdvice(t *testing.T) {
 			status.NoService, "NO MASTER for 6 s. Slow disk: a sync takes 500 ms on n1 and 480 ms on n3. Use a faster disk, ",
 		},
 		{"a slow disk", 3, func(c *status.Cluster) { c.Nodes[1].Health.SlowSync = 100 }, status.Degraded, "Slow disk: a sync takes 100 ms on n2. "},
-		{"large packets are lost", 3, func(c *status.Cluster) { c.Nodes[2].Health.Blocked = true }, status.NoService, "WRITES STAND STILL: "},
+		{"large packets are lost", 3, func(c *status.Cluster) { c.Nodes[2].Health.Blocked = true }, status.NoService, "WRITES STALLED: "},
 		{
 			"disk full", 3, func(c *status.Cluster) {
 				c.Nodes[2].Health.Refuses, c.Nodes[2].Health.Low, c.Nodes[2].Health.Free = status.RefusesWrites, true, new(int64(12_300_000))
 			},
-			status.NoService, "ALL WRITES ARE REFUSED: the disk of n3 has 12 MB free. Free space there, or enlarge the disk. Writes then go on by themselves.",
+			status.NoService, "ALL WRITES REJECTED: the disk on n3 has 12 MB free. Free up space or enlarge the disk; writes then resume automatically.",
 		},
 		{
 			"disks low", 3, func(c *status.Cluster) {
@@ -95,113 +95,113 @@ func TestEachSituationHasItsAdvice(t *testing.T) {
 					c.Nodes[i].Health.Low, c.Nodes[i].Health.Free = true, nil
 				}
 			},
-			status.NoService, "NEW DATA IS REFUSED: the disk of n1 has too little space and the disk of n2 has too little space. ",
+			status.NoService, "NEW DATA REJECTED: the disk on n1 has too little space and the disk on n2 has too little space. ",
 		},
-		{"memory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesMemory }, status.NoService, "NEW DATA IS REFUSED: the nodes have almost used the memory"},
-		{"maxmemory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesKeys }, status.NoService, "NEW DATA IS REFUSED: maxmemory is reached."},
-		{"digests differ", 3, func(c *status.Cluster) { c.Nodes[0].Health.Differs = true }, status.Degraded, "The nodes' data differs: "},
+		{"memory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesMemory }, status.NoService, "NEW DATA REJECTED: memory usage is close to memory-limit"},
+		{"maxmemory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesKeys }, status.NoService, "NEW DATA REJECTED: maxmemory is reached."},
+		{"digests differ", 3, func(c *status.Cluster) { c.Nodes[0].Health.Differs = true }, status.Degraded, "Data has diverged: "},
 		{
-			"one of three gone", 3, func(c *status.Cluster) { lost(c, 42_000, 2) },
-			status.Degraded, "n2 has not answered for 42 s. Start it. If one more node fails, there is no master.",
-		},
-		{
-			"one of five gone, and a clock is wrong", 5, func(c *status.Cluster) { lost(c, 7_200_000, 2); c.Nodes[3].Health.Clock = new(int64(9000)) },
-			status.Degraded, "n2 has not answered for 2 h. Start it. Meanwhile 1 more may fail.",
+			"one of three down", 3, func(c *status.Cluster) { lost(c, 42_000, 2) },
+			status.Degraded, "n2 has not responded for 42 s. Start it. One more node failure will cause an outage.",
 		},
 		{
-			"two of five gone", 5, func(c *status.Cluster) { lost(c, 200_000_000, 2, 3) },
-			status.Degraded, "n2 and n3 have not answered for 2 days. Start them. If one more node fails, there is no master.",
+			"one of five down, and a clock is wrong", 5, func(c *status.Cluster) { lost(c, 7_200_000, 2); c.Nodes[3].Health.Clock = new(int64(9000)) },
+			status.Degraded, "n2 has not responded for 2 h. Start it. The cluster still tolerates 1 node failure.",
+		},
+		{
+			"two of five down", 5, func(c *status.Cluster) { lost(c, 200_000_000, 2, 3) },
+			status.Degraded, "n2 and n3 have not responded for 2 days. Start them. One more node failure will cause an outage.",
 		},
 		{
 			"a node starts", 3, func(c *status.Cluster) { c.Nodes[1].Ready, c.Nodes[1].Behind = false, 1234 },
-			status.Degraded, "n2 catches up with the cluster, and is 1234 entries behind. Wait before you stop another node.",
+			status.Degraded, "n2 is catching up and is 1234 entries behind. Wait for it before stopping another node.",
 		},
 		{
 			"a disk is low", 3, func(c *status.Cluster) {
 				c.Nodes[1].Health.Low, c.Nodes[1].Health.Free = true, new(int64(1_250_000_000))
 			},
-			status.Degraded, "The disk of n2 has 1.2 GB free. Free space there, or enlarge the disk, before writes are refused.",
+			status.Degraded, "The disk on n2 has 1.2 GB free. Free up space or enlarge the disk before writes are rejected.",
 		},
 		{
 			"two of three clocks are wrong", 3, func(c *status.Cluster) {
 				c.Nodes[0].Health.Clock, c.Nodes[2].Health.Clock = new(int64(3600_100)), new(int64(3600_000))
 			},
-			status.Degraded, "The clocks of n1 and n3 are 60 min ahead, and cluster time follows a majority within a minute. If they are wrong, set one of them right at once: ",
+			status.Degraded, "The clocks of n1 and n3 are 60 min ahead, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, ",
 		},
 		{
-			"nodes refuse each other", 3, func(c *status.Cluster) { lost(c, 8000, 2); c.Nodes[0].Health.Cert = new(int64(-8)) },
-			status.Degraded, "n2 has not answered for 8 s. A certificate of n1 has ended, so the nodes refuse each other. Renew it: ",
+			"expired certificate, one node down", 3, func(c *status.Cluster) { lost(c, 8000, 2); c.Nodes[0].Health.Cert = new(int64(-8)) },
+			status.Degraded, "n2 has not responded for 8 s. A certificate of n1 has expired, so the nodes cannot connect to each other. Renew it: ",
 		},
 		{
-			"all refuse each other", 3, func(c *status.Cluster) {
+			"expired certificate, no quorum", 3, func(c *status.Cluster) {
 				c.Quorum, c.Master, c.Gone = false, "", 8000
 				lost(c, 8000, 2, 3)
 				c.Nodes[0].Health.Cert = new(int64(-8))
 			},
-			status.NoService, "NO MASTER for 8 s: 1 of 3 nodes answers, 2 are needed. A certificate of n1 has ended, so the nodes refuse each other. Renew it: ",
+			status.NoService, "NO MASTER for 8 s: 1 of 3 nodes responding, 2 required. A certificate of n1 has expired, so the nodes cannot connect to each other. Renew it: ",
 		},
 		{"a clock is wrong by an hour", 3, func(c *status.Cluster) { c.Nodes[1].Health.Clock = new(int64(7_199_995)) }, status.Degraded, "The clock of n2 is 2 h ahead. "},
 		{"a clock is wrong", 3, func(c *status.Cluster) { c.Nodes[1].Health.Clock = new(int64(-3200)) }, status.Degraded, "The clock of n2 is 3 s behind. "},
-		{"a certificate ends", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(6*86400 + 5)) }, status.Degraded, "A certificate of n2 ends in 6 days. "},
-		{"a certificate has ended", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(-5)) }, status.Degraded, "A certificate of n2 has ended. "},
+		{"a certificate expires soon", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(6*86400 + 5)) }, status.Degraded, "A certificate of n2 expires in 6 days. "},
+		{"a certificate has expired", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(-5)) }, status.Degraded, "A certificate of n2 has expired. "},
 		{
 			"a standby", 3, func(c *status.Cluster) {
 				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Behind: new(int64(1200))}
 			},
-			status.Well, `This cluster takes no writes: it is the standby of the cluster at a:1, and 1 s behind. If that one is lost, or is to be stopped, "holdfast standby promote" has this one take over. n3 is master, and 3 of 3 nodes answer. 1 of them may fail.`,
+			status.Well, `This cluster is read-only: it is the standby of the cluster at a:1, 1 s behind. To fail over or switch over, run "holdfast standby promote". n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure.`,
 		},
 		{
 			"a cluster with a standby", 3, func(c *status.Cluster) { c.Nodes[2].Health.Standbys = []status.Copy{{Host: "10.1.0.1", Behind: 1200}} },
-			status.Well, "All is well: n3 is master, and 3 of 3 nodes answer. 1 of them may fail. The standby at 10.1.0.1 is 1.2 kB behind.",
+			status.Well, "Healthy: n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure. The standby at 10.1.0.1 is 1.2 kB behind.",
 		},
 		{
-			"a first copy", 1, func(c *status.Cluster) {
+			"initial sync", 1, func(c *status.Cluster) {
 				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Copying: true}
 			},
-			status.Well, "This cluster takes no writes: it copies the keys of the cluster at a:1, to be its standby. Leave applications there. n1 is master.",
+			status.Well, "This cluster is read-only: it is copying keys from the cluster at a:1 to become its standby. Keep applications on the primary. n1 is master.",
 		},
 		{
 			"a standby that has stopped", 1, func(c *status.Cluster) {
 				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Stopped: true, Behind: new(int64(42_000))}
 			},
-			status.Degraded, "This standby takes no writes, and does not follow the cluster at a:1 any more. ",
+			status.Degraded, "This standby is read-only, and has stopped replicating from the cluster at a:1. ",
 		},
 		{
-			"an import begins", 1, func(c *status.Cluster) {
+			"import starting", 1, func(c *status.Cluster) {
 				c.Standby = &status.Standby{Part: status.Importer, Other: "old:1", Copying: true}
 			},
-			status.Well, "This cluster takes no writes: it copies the keys of the Redis at old:1. ",
+			status.Well, "This cluster is read-only: it is copying keys from Redis at old:1. ",
 		},
 		{
 			"an import", 1, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Importer, Other: "old:1"} },
-			status.Well, `This cluster takes no writes: it follows the Redis at old:1. When applications can be moved, "holdfast import cutover" has it take over. n1 is master.`,
+			status.Well, `This cluster is read-only: it is replicating from Redis at old:1. Run "holdfast import cutover" when you are ready to move applications. n1 is master.`,
 		},
 		{
 			"an import that has stopped", 1, func(c *status.Cluster) {
 				c.Standby = &status.Standby{Part: status.Importer, Other: "old:1", Stopped: true}
 			},
-			status.Degraded, "This cluster takes no writes, and its import from the Redis at old:1 has stopped. ",
+			status.Degraded, "This cluster is read-only, and its import from Redis at old:1 has stopped. ",
 		},
 		{
 			"a standby without its source", 3, func(c *status.Cluster) {
 				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Behind: new(int64(42_000))}
 			},
-			status.Degraded, "This standby has not had all writes of the cluster at a:1 for 42 s. ",
+			status.Degraded, "This standby has been lagging behind the primary at a:1 for 42 s. ",
 		},
 		{
 			"a standby whose clocks are ahead", 3, func(c *status.Cluster) {
 				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Behind: new(int64(900)), Ahead: 3_600_000}
 			},
-			status.Degraded, "The time of this standby is 60 min ahead of that of the cluster at a:1, so sessions would end early after a promotion. ",
+			status.Degraded, "This standby's clock is 60 min ahead of the primary at a:1, so sessions would expire early after a promotion. ",
 		},
-		{"promoted alone", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Promoted, Other: "a:1"} }, status.Degraded, "The cluster at a:1 has not heard that this one has taken over, "},
-		{"import from a Redis that is gone", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Imported, Other: "old:1"} }, status.Degraded, "The Redis at old:1 has not answered since this cluster took over, "},
-		{"aborted import", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Aborted, Other: "old:1"} }, status.NoService, "WRITES ARE REFUSED: the import from the Redis at old:1 was aborted"},
-		{"fenced", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Fenced, Other: "b:1, b:2"} }, status.NoService, "WRITES ARE REFUSED: the sessions are now in the cluster at b:1, b:2. "},
-		{"a gap", 3, func(c *status.Cluster) { c.Nodes[2].Health.Gap = &status.Gap{From: 0, To: 7_200_000} }, status.Degraded, "The backups lack 2 h, from 1970-01-01 00:00:00Z to 1970-01-01 02:00:00Z"},
-		{"backups fail", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(720_000)) }, status.Degraded, "The last backup is 12 min old. The log of n3 says why"},
-		{"backups work", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(9_000)) }, status.Well, "All is well"},
-		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(80 * 86400)) }, status.Well, "All is well"},
+		{"promoted without fencing", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Promoted, Other: "a:1"} }, status.Degraded, "The old primary at a:1 has not been fenced since this cluster was promoted, "},
+		{"import from an unreachable source", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Imported, Other: "old:1"} }, status.Degraded, "The Redis server at old:1 has not responded since the cutover, "},
+		{"aborted import", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Aborted, Other: "old:1"} }, status.NoService, "WRITES REJECTED: the import from Redis at old:1 was aborted"},
+		{"fenced", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Fenced, Other: "b:1, b:2"} }, status.NoService, "WRITES REJECTED: the sessions have moved to the cluster at b:1, b:2. "},
+		{"a gap", 3, func(c *status.Cluster) { c.Nodes[2].Health.Gap = &status.Gap{From: 0, To: 7_200_000} }, status.Degraded, "The backups have a gap of 2 h, from 1970-01-01 00:00:00Z to 1970-01-01 02:00:00Z"},
+		{"backups fail", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(720_000)) }, status.Degraded, "The last backup is 12 min old. Check the log of n3"},
+		{"backups work", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(9_000)) }, status.Well, "Healthy"},
+		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(80 * 86400)) }, status.Well, "Healthy"},
 	} {
 		got := cluster(s.size, s.change).Judge()
 		if (got.Runbook == "") != (s.level == status.Well) || got.Runbook != "" && !strings.Contains(headings, got.Runbook+"\n") {
@@ -213,8 +213,8 @@ func TestEachSituationHasItsAdvice(t *testing.T) {
 	}
 }
 
-// The text has the advice, a line for each node, and the last masters with their reasons. Nothing in
-// it controls a terminal.
+// The text contains the advice, a row per node, and the recent master changes with their reasons.
+// Control characters are replaced.
 func TestText(t *testing.T) {
 	c := cluster(3, func(c *status.Cluster) {
 		lost(c, 42_000, 1)
@@ -223,10 +223,10 @@ func TestText(t *testing.T) {
 		c.Nodes[1].Health.Past = new(int64(84_000_000))
 		c.Nodes[2].Health.Backup = new(int64(9_400))
 		c.At = 1_766_500_000_000
-		c.Masters = []status.Change{{Term: 7, Master: "n3", At: 1_766_499_000_000, Why: "n1 has not answered for 260 ms"}}
+		c.Masters = []status.Change{{Term: 7, Master: "n3", At: 1_766_499_000_000, Why: "n1 did not respond for 260 ms"}}
 	})
 	c.Verdict = c.Judge()
-	want := `n1 has not answered for 42 s. Start it. If one more node fails, there is no master.
+	want := `n1 has not responded for 42 s. Start it. One more node failure will cause an outage.
 More: holdfast runbook a-node-is-down
 
 NODE  ROLE     ADDRESS        VERSION   LAST SEEN  BEHIND  DISK FREE  CLOCK   CERTIFICATE  BACKUP   RESTORE FROM
@@ -234,17 +234,17 @@ n1    down     -              -         42 s ago   0       -          -       - 
 n2    replica  10.0.0.2:6379  1.2?[31m  now        0       20 GB      +0.0 s  81 days      -        23 h ago
 n3    master   -              -         now        0       20 GB      +0.0 s  -            9 s ago  -
 
-as n1 sees it at 2025-12-23 14:26:40Z
+reported by n1 at 2025-12-23 14:26:40Z
 
-last masters
-2025-12-23 14:10:00Z  n3 is master: n1 has not answered for 260 ms
+recent master changes
+2025-12-23 14:10:00Z  n3 is master: n1 did not respond for 260 ms
 `
 	if got := c.Text(); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
 
-// Nodes remember different changes of the master, and not all know the reasons.
+// Nodes record different master changes, and not all of them know the reasons.
 func TestMergeKeepsTheReasons(t *testing.T) {
 	var long []status.Change
 	for term := uint64(20); term > 8; term-- {

@@ -8,8 +8,7 @@ import (
 	"unicode"
 )
 
-// Text is the status for people: the advice, a line for each node, and the last changes of the
-// master.
+// Text renders the status for operators: the advice, a table of nodes, and recent master changes.
 func (c *Cluster) Text() string {
 	var b strings.Builder
 	fmt.Fprintln(&b, printable(c.Verdict.Advice))
@@ -24,14 +23,14 @@ func (c *Cluster) Text() string {
 		}
 		fmt.Fprintln(table, strings.Join(row[:], "\t"))
 	}
-	_ = table.Flush() // into memory
-	fmt.Fprintf(&b, "\nas %s sees it", printable(c.Seen))
+	_ = table.Flush() // a strings.Builder cannot fail
+	fmt.Fprintf(&b, "\nreported by %s", printable(c.Seen))
 	if c.At != 0 {
 		fmt.Fprintf(&b, " at %s", instant(c.At))
 	}
 	b.WriteString("\n")
 	if len(c.Masters) > 0 {
-		b.WriteString("\nlast masters\n")
+		b.WriteString("\nrecent master changes\n")
 	}
 	for _, line := range c.Changes() {
 		fmt.Fprintln(&b, printable(line))
@@ -39,7 +38,7 @@ func (c *Cluster) Text() string {
 	return b.String()
 }
 
-// Changes are the last changes of the master as lines, the latest first.
+// Changes returns one line per recent master change, newest first.
 func (c *Cluster) Changes() []string {
 	lines := make([]string, len(c.Masters))
 	for i, m := range c.Masters {
@@ -48,10 +47,10 @@ func (c *Cluster) Changes() []string {
 	return lines
 }
 
-// Row is a row of the table of nodes.
+// Row is a row of the node table.
 type Row [11]string
 
-// Table has the titles of its columns, and a row for each node.
+// Table returns a header row followed by one row per node.
 func (c *Cluster) Table() []Row {
 	rows := []Row{{"NODE", "ROLE", "ADDRESS", "VERSION", "LAST SEEN", "BEHIND", "DISK FREE", "CLOCK", "CERTIFICATE", "BACKUP", "RESTORE FROM"}}
 	for i := range c.Nodes {
@@ -60,10 +59,10 @@ func (c *Cluster) Table() []Row {
 	return rows
 }
 
-// farOff is how wrong a clock is whose difference is shown in larger units.
+// largeSkew is the clock skew from which larger units are shown.
 const farOff = 100 * second
 
-// row is what the table says of a node. "-" stands for what is not known.
+// row returns the node's table row, with "-" for unknown values.
 func (n *Node) row() Row {
 	cells := Row{n.ID, n.Role, n.Address, n.Version, "now", fmt.Sprint(n.Behind)}
 	if !n.Answers {
@@ -79,7 +78,7 @@ func (n *Node) row() Row {
 		}
 	}
 	if n.Health.Cert != nil {
-		cells[8] = "ended"
+		cells[8] = "expired"
 		if *n.Health.Cert > 0 {
 			cells[8] = span(*n.Health.Cert * second)
 		}
@@ -98,10 +97,10 @@ func (n *Node) row() Row {
 	return cells
 }
 
-// instant is cluster time for people.
+// formatTime formats a cluster time in UTC.
 func instant(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05Z") }
 
-// printable is text without what would control a terminal.
+// printable replaces unprintable characters, so that text cannot control a terminal.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {

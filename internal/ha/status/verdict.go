@@ -8,35 +8,35 @@ import (
 	"time"
 )
 
-// Level is how bad things are. It is the exit code of "holdfast status".
+// Level is the severity of a verdict, and the exit code of "holdfast status".
 type Level int
 
-// The levels.
+// Severity levels.
 const (
 	Well      Level = iota
-	Degraded        // clients are served, but something is to be done
-	NoService       // there is no master, or it refuses writes
+	Degraded        // clients are served, but action is needed
+	NoService       // there is no master, or it rejects writes
 )
 
-// Verdict is how a cluster is, in a few words, and what to do.
+// Verdict summarizes the cluster's health and the recommended action.
 type Verdict struct {
 	Level   Level  `json:"level"`
 	Advice  string `json:"advice"`
-	Runbook string `json:"runbook"` // the section of docs/runbook.md that says more; "" if all is well
+	Runbook string `json:"runbook"` // section of docs/runbook.md; "" if healthy
 }
 
 const (
 	second = int64(1000) // ms
 	day    = int64(24 * 60 * 60)
 
-	longElection  = 10 * second // an election that takes longer needs help
+	longElection  = 10 * second // an election that takes longer needs attention
 	lateBackup    = 300 * second
-	wrongClock    = second   // as in the log of the nodes
-	certificateIn = 14 * day // s before its end in which a certificate should be renewed
+	wrongClock    = second   // same threshold as the nodes' log warning
+	certificateIn = 14 * day // seconds before expiry to start warning
 )
 
-// situations are what can be wrong, the worst first. Each returns what to do, "" if all is well. The
-// section is that of the runbook.
+// checks lists the possible problems, most severe first, each with its runbook section. A check
+// returns its advice, or "" if the problem is absent.
 var situations = []struct {
 	level   Level
 	section string
@@ -72,7 +72,7 @@ var situations = []struct {
 	{Degraded, "no-backup-can-be-saved", backupGap},
 }
 
-// Judge returns the advice for the worst that is wrong.
+// Judge returns the verdict for the most severe problem.
 func (c *Cluster) Judge() Verdict {
 	for _, s := range situations {
 		if advice := s.advise(c); advice != "" {
@@ -82,16 +82,16 @@ func (c *Cluster) Judge() Verdict {
 	return Verdict{Level: Well, Advice: c.calm()}
 }
 
-// wellness says how many nodes may fail.
+// faultTolerance describes the master and how many node failures the cluster tolerates.
 func (c *Cluster) wellness() string {
 	all, answer, needed := c.voters()
 	switch spare := answer - needed; {
 	case all == 1:
-		return c.Master + " is master. No other node could take over from it."
+		return c.Master + " is master. A single node tolerates no failures."
 	case spare == 0:
-		return fmt.Sprintf("%s is master, and %s. None of them may fail: add a node.", c.Master, answering(answer, all))
+		return fmt.Sprintf("%s is master, %s. The cluster tolerates no node failure: add a node.", c.Master, answering(answer, all))
 	default:
-		return fmt.Sprintf("%s is master, and %s. %d of them may fail.", c.Master, answering(answer, all), spare)
+		return fmt.Sprintf("%s is master, %s. The cluster tolerates %s.", c.Master, answering(answer, all), failures(spare))
 	}
 }
 
@@ -118,10 +118,11 @@ func noMajority(c *Cluster) string {
 	case missing < len(down):
 		start = fmt.Sprintf("%d of %s", missing, list(down, "and"))
 	}
-	return fmt.Sprintf("NO MASTER%s: %s, %d are needed. %s Nothing acknowledged is lost.", since(c.Gone), answering(answer, all), needed, c.remedy("Start "+start+"."))
+	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s No acknowledged writes are lost.", since(c.Gone), answering(answer, all), needed, c.remedy("Start "+start+"."))
 }
 
-// refused is advice about nodes that do not answer, if they may run and be refused.
+// ifCertExpired limits a check for unresponsive nodes to the case that a certificate has expired,
+// in which the nodes may be running but unable to connect.
 func refused(advise func(c *Cluster) string) func(c *Cluster) string {
 	return func(c *Cluster) string {
 		if len(c.ended()) == 0 {
@@ -131,21 +132,22 @@ func refused(advise func(c *Cluster) string) func(c *Cluster) string {
 	}
 }
 
-// ended are the nodes with a certificate that has ended.
+// expiredCerts returns the IDs of the nodes with an expired certificate.
 func (c *Cluster) ended() []string {
 	return c.which(func(n *Node) bool { return n.Health.Cert != nil && *n.Health.Cert <= 0 })
 }
 
-// remedy is what to do about nodes that do not answer: start them, unless they may run and be refused.
+// remedy returns the advice for unresponsive nodes: start, unless an expired certificate is the
+// likely cause.
 func (c *Cluster) remedy(start string) string {
 	if ended := c.ended(); len(ended) > 0 {
-		return "A certificate of " + list(ended, "and") + " has ended, so the nodes refuse each other. " + renewal
+		return "A certificate of " + list(ended, "and") + " has expired, so the nodes cannot connect to each other. " + renewal
 	}
 	return start
 }
 
-// renewal says how to renew certificates.
-const renewal = "Renew it: \"holdfast certs help\" says how."
+// renewAdvice explains how to renew certificates.
+const renewal = "Renew it: see \"holdfast certs --help\"."
 
 func noMaster(c *Cluster) string {
 	all, answer, _ := c.voters()
@@ -153,19 +155,19 @@ func noMaster(c *Cluster) string {
 	case c.Master != "":
 		return ""
 	case c.Gone < longElection:
-		return fmt.Sprintf("NO MASTER%s: %s, which is enough to elect one. Wait a few seconds. Nothing acknowledged is lost.", since(c.Gone), answering(answer, all))
+		return fmt.Sprintf("NO MASTER%s: %s, enough to elect one. Wait a few seconds. No acknowledged writes are lost.", since(c.Gone), answering(answer, all))
 	}
-	return fmt.Sprintf("NO MASTER%s, although %s. The end of each node's log says why none becomes master. Nothing acknowledged is lost.", since(c.Gone), answering(answer, all))
+	return fmt.Sprintf("NO MASTER%s, despite %s. Check each node's log for the reason that elections fail. No acknowledged writes are lost.", since(c.Gone), answering(answer, all))
 }
 
 func blocked(c *Cluster) string {
 	if len(c.which(func(n *Node) bool { return n.Health.Blocked })) == 0 {
 		return ""
 	}
-	return "WRITES STAND STILL: entries of the log reach no majority, although small messages do. Have the network between the nodes carry large packets (MTU)."
+	return "WRITES STALLED: log entries are not reaching a quorum, although small messages are. Check the MTU of the network between the nodes."
 }
 
-// refusal is what the master refuses, "" for nothing.
+// masterRejects returns the master's Health.Refuses.
 func (c *Cluster) refusal() string {
 	if master := c.Find(c.Master); master != nil {
 		return master.Health.Refuses
@@ -176,9 +178,9 @@ func (c *Cluster) refusal() string {
 func refusingForDisk(c *Cluster) string {
 	switch c.refusal() {
 	case RefusesData:
-		return "NEW DATA IS REFUSED: " + c.shortDisks() + ". Free space there, or enlarge the disk. Writes then go on by themselves."
+		return "NEW DATA REJECTED: " + c.shortDisks() + ". Free up space or enlarge the disk; writes then resume automatically."
 	case RefusesWrites:
-		return "ALL WRITES ARE REFUSED: " + c.shortDisks() + ". Free space there, or enlarge the disk. Writes then go on by themselves."
+		return "ALL WRITES REJECTED: " + c.shortDisks() + ". Free up space or enlarge the disk; writes then resume automatically."
 	}
 	return ""
 }
@@ -186,28 +188,28 @@ func refusingForDisk(c *Cluster) string {
 func refusingForMemory(c *Cluster) string {
 	switch c.refusal() {
 	case RefusesMemory:
-		return "NEW DATA IS REFUSED: the nodes have almost used the memory that memory-limit gives them. Give them more, or remove keys."
+		return "NEW DATA REJECTED: memory usage is close to memory-limit. Raise the limit or delete keys."
 	case RefusesKeys:
-		return "NEW DATA IS REFUSED: maxmemory is reached. Raise it, have maxmemory-policy evict keys, or remove some."
+		return "NEW DATA REJECTED: maxmemory is reached. Raise it, enable eviction with maxmemory-policy, or delete keys."
 	}
 	return ""
 }
 
-// shortDisks says which disks have too little space.
+// describeLowDisks lists the nodes that are low on disk space.
 func (c *Cluster) shortDisks() string {
 	var parts []string
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; n.Health.Low {
-			parts = append(parts, "the disk of "+n.ID+" has "+free(n))
+			parts = append(parts, "the disk on "+n.ID+" has "+free(n))
 		}
 	}
 	if len(parts) == 0 {
-		return "too little disk space is left on most nodes"
+		return "a majority of the nodes is low on disk space"
 	}
 	return list(parts, "and")
 }
 
-// fatalRequest returns the advice of paused if the request stops the service.
+// fatalRequest returns the advice of paused if the request causes an outage.
 func fatalRequest(c *Cluster) string {
 	_, _, needed := c.voters()
 	if c.pausesMajority() || c.Master == "" && c.votersPast(c.pausedBefore()) < needed {
@@ -216,8 +218,9 @@ func fatalRequest(c *Cluster) string {
 	return ""
 }
 
-// paused names the nodes that have crashed twice on the same request, and the remedy. Whether there
-// is a master does not decide that: paused nodes vote, and acknowledge entries for a while.
+// paused names the nodes that crashed twice on the same request, and the remedy. The remedy does
+// not depend on whether there is a master, because paused nodes still vote and acknowledge entries
+// for a while.
 func paused(c *Cluster) string {
 	request := c.pausedBefore()
 	if request == "" {
@@ -235,7 +238,7 @@ func paused(c *Cluster) string {
 		remedy = "It was applied by " + list(survivors, "and") + ", so it cannot be skipped, and " +
 			"too few nodes are left to rebuild the others. Stop all nodes, run \"holdfast " +
 			"recover\" on " + list(survivors, "or") + ", start that node, and send it " +
-			"RAFT SNAPSHOT before you add the others. Writes that its log lacks are lost, even " +
+			"RAFT SNAPSHOT before you add the others. Writes missing from its log are lost, even " +
 			"acknowledged ones: read the runbook first."
 	default:
 		remedy = "It was applied by " + list(survivors, "and") + ", so it cannot be skipped. " +
@@ -258,12 +261,12 @@ func (c *Cluster) pausesMajority() bool {
 	return all-len(c.which(func(n *Node) bool { return n.Votes && n.Health.Paused != "" })) < needed
 }
 
-// votersPast counts the voters that answer and have applied a request.
+// votersPast counts the responding voters that have applied a request.
 func (c *Cluster) votersPast(request string) int {
 	return len(c.which(func(n *Node) bool { return n.Votes && n.Answers && n.hasApplied(request) }))
 }
 
-// hasApplied reports whether the node has applied the log entry of a request, TERM-INDEX-UNIT.
+// hasApplied reports whether the node has applied the entry of a request with ID TERM-INDEX-UNIT.
 func (n *Node) hasApplied(request string) bool {
 	var term, index uint64
 	_, err := fmt.Sscanf(request, "%d-%d-", &term, &index)
@@ -274,7 +277,7 @@ func damaged(c *Cluster) string {
 	if len(c.which(func(n *Node) bool { return n.Health.Differs })) == 0 {
 		return ""
 	}
-	return "The nodes' data differs: the memory of one of them is damaged. RAFT DIGEST says which: start that one with an empty data directory, on another machine."
+	return "Data has diverged: one node's memory is corrupt. Identify the node with RAFT DIGEST, then restart it on another machine with an empty data directory."
 }
 
 func silent(c *Cluster) string {
@@ -293,17 +296,17 @@ func silent(c *Cluster) string {
 		has, it = "have", "them"
 	}
 	_, answer, needed := c.voters()
-	risk := "If one more node fails, there is no master."
+	risk := "One more node failure will cause an outage."
 	if spare := answer - needed; spare > 0 {
-		risk = fmt.Sprintf("Meanwhile %d more may fail.", spare)
+		risk = "The cluster still tolerates " + failures(spare) + "."
 	}
-	return fmt.Sprintf("%s %s not answered%s. %s %s", list(ids, "and"), has, since(longest), c.remedy("Start "+it+"."), risk)
+	return fmt.Sprintf("%s %s not responded%s. %s %s", list(ids, "and"), has, since(longest), c.remedy("Start "+it+"."), risk)
 }
 
 func catchingUp(c *Cluster) string {
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; !n.Ready {
-			return fmt.Sprintf("%s catches up with the cluster, and is %d entries behind. Wait before you stop another node.", n.ID, n.Behind)
+			return fmt.Sprintf("%s is catching up and is %d entries behind. Wait for it before stopping another node.", n.ID, n.Behind)
 		}
 	}
 	return ""
@@ -313,7 +316,7 @@ func lowDisk(c *Cluster) string {
 	if len(c.which(func(n *Node) bool { return n.Health.Low })) == 0 {
 		return ""
 	}
-	return sentence(c.shortDisks()) + ". Free space there, or enlarge the disk, before writes are refused."
+	return sentence(c.shortDisks()) + ". Free up space or enlarge the disk before writes are rejected."
 }
 
 // slowDisk names the nodes whose disks are too slow for the election timeout.
@@ -330,16 +333,16 @@ func slowDisk(c *Cluster) string {
 	return "Slow disk: a sync takes " + list(parts, "and") + ". Use a faster disk, or raise election-timeout to four times the sync time."
 }
 
-// slowElection reports slow disks as the likely reason why there is no master.
+// slowElection reports slow disks as the likely reason that there is no master.
 func slowElection(c *Cluster) string {
 	advice := slowDisk(c)
 	if c.Master != "" || advice == "" {
 		return ""
 	}
-	return fmt.Sprintf("NO MASTER%s. %s Nothing acknowledged is lost.", since(c.Gone), advice)
+	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes are lost.", since(c.Gone), advice)
 }
 
-// clocksAgree: a majority of the clocks shows another time than the cluster, which will follow them.
+// majoritySkew reports a majority of clocks that differ from cluster time, which will follow them.
 func clocksAgree(c *Cluster) string {
 	_, _, needed := c.voters()
 	for i := range c.Nodes {
@@ -351,7 +354,7 @@ func clocksAgree(c *Cluster) string {
 			return n.Votes && n.Health.Clock != nil && *n.Health.Clock-*first <= wrongClock && *first-*n.Health.Clock <= wrongClock
 		})
 		if len(alike) >= max(needed, 2) {
-			return fmt.Sprintf("The clocks of %s are %s, and cluster time follows a majority within a minute. If they are wrong, set one of them right at once: sessions end by that time.", list(alike, "and"), offset(*first))
+			return fmt.Sprintf("The clocks of %s are %s, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, because sessions expire by cluster time.", list(alike, "and"), offset(*first))
 		}
 	}
 	return ""
@@ -363,7 +366,7 @@ func clockOff(c *Cluster) string {
 		if n.Health.Clock == nil || *n.Health.Clock >= -wrongClock && *n.Health.Clock <= wrongClock {
 			continue
 		}
-		return fmt.Sprintf("The clock of %s is %s. Set it right, and have NTP keep it so.", n.ID, offset(*n.Health.Clock))
+		return fmt.Sprintf("The clock of %s is %s. Correct it and keep it synchronized with NTP.", n.ID, offset(*n.Health.Clock))
 	}
 	return ""
 }
@@ -373,9 +376,9 @@ func certificateEnds(c *Cluster) string {
 		switch n := &c.Nodes[i]; {
 		case n.Health.Cert == nil || *n.Health.Cert > certificateIn:
 		case *n.Health.Cert <= 0:
-			return fmt.Sprintf("A certificate of %s has ended. %s", n.ID, renewal)
+			return fmt.Sprintf("A certificate of %s has expired. %s", n.ID, renewal)
 		default:
-			return fmt.Sprintf("A certificate of %s ends in %s. %s", n.ID, span(*n.Health.Cert*second), renewal)
+			return fmt.Sprintf("A certificate of %s expires in %s. %s", n.ID, span(*n.Health.Cert*second), renewal)
 		}
 	}
 	return ""
@@ -386,7 +389,7 @@ func oldBackup(c *Cluster) string {
 	if master == nil || master.Health.Backup == nil || *master.Health.Backup < lateBackup {
 		return ""
 	}
-	return fmt.Sprintf("The last backup is %s old. The log of %s says why no other can be saved.", span(*master.Health.Backup), master.ID)
+	return fmt.Sprintf("The last backup is %s old. Check the log of %s for the reason that backups fail.", span(*master.Health.Backup), master.ID)
 }
 
 func backupGap(c *Cluster) string {
@@ -395,17 +398,20 @@ func backupGap(c *Cluster) string {
 		return ""
 	}
 	gap := *master.Health.Gap
-	return fmt.Sprintf("The backups lack %s, from %s to %s: the log of that time was gone when it could be saved. Raise log-keep if their store may be down for so long again.",
+	return fmt.Sprintf("The backups have a gap of %s, from %s to %s, because those log entries were deleted before they could be saved. Raise log-keep if the backup target may be down that long again.",
 		span(gap.To-gap.From), instant(gap.From), instant(gap.To))
 }
 
-// answering says how many voters answer.
+// responding describes how many voters respond.
 func answering(answer, all int) string {
-	verb := "nodes answer"
-	if answer == 1 {
-		verb = "nodes answers"
+	return fmt.Sprintf("%d of %d nodes responding", answer, all)
+}
+
+func failures(n int) string {
+	if n == 1 {
+		return "1 node failure"
 	}
-	return fmt.Sprintf("%d of %d %s", answer, all, verb)
+	return fmt.Sprintf("%d node failures", n)
 }
 
 // list joins names: "n1, n2 or n3".
@@ -417,7 +423,7 @@ func list(names []string, last string) string {
 	return strings.Join(names[:end], ", ") + " " + last + " " + names[end]
 }
 
-// sentence begins a text with a capital and ends it without a full stop.
+// sentence capitalizes text and removes a trailing period.
 func sentence(text string) string {
 	if text == "" {
 		return ""
@@ -425,7 +431,7 @@ func sentence(text string) string {
 	return strings.ToUpper(text[:1]) + strings.TrimSuffix(text[1:], ".")
 }
 
-// since says for how long something lasts, "" if it has just begun.
+// forDuration returns " for D", or "" if the duration is under a second.
 func since(ms int64) string {
 	if ms < second {
 		return ""
@@ -433,8 +439,7 @@ func since(ms int64) string {
 	return " for " + span(ms)
 }
 
-// span is a time in its largest whole unit, such that it is at least 2 of them where that is
-// possible.
+// formatDuration formats ms in the largest unit that yields a value of at least 2.
 func span(ms int64) string {
 	d := time.Duration(ms) * time.Millisecond
 	for _, u := range []struct {
@@ -451,16 +456,16 @@ func span(ms int64) string {
 	return fmt.Sprint(int64(d/time.Second), " s")
 }
 
-// offset says how far a clock is from cluster time.
+// formatSkew formats a clock's offset from cluster time.
 func offset(ms int64) string {
-	ms = (ms + second*int64(cmp.Compare(ms, 0))/2) / second * second // or an hour would be 59 min
+	// Round, so that an hour is not shown as 59 min.
+	ms = (ms + second*int64(cmp.Compare(ms, 0))/2) / second * second
 	if ms < 0 {
 		return span(-ms) + " behind"
 	}
 	return span(ms) + " ahead"
 }
 
-// free is the free space on a node's disk.
 func free(n *Node) string {
 	if n.Health.Free == nil {
 		return "too little space"
@@ -468,7 +473,7 @@ func free(n *Node) string {
 	return size(*n.Health.Free) + " free"
 }
 
-// size is a number of bytes in the largest unit of which there is at least one.
+// formatBytes formats a size in decimal units.
 func size(bytes int64) string {
 	const k = 1000
 	value, units := float64(bytes), []string{"B", "kB", "MB", "GB", "TB"}

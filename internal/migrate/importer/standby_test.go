@@ -361,7 +361,7 @@ func TestStatusSaysThatNobodyCanWrite(t *testing.T) {
 				c := status.Cluster{ID: "c", Quorum: true, Master: "n1", Nodes: []status.Node{{ID: "n1", Votes: true, Answers: true, Ready: true}}}
 				c.Standby = partOf(now, fence, 1000)
 				said := c.Judge().Advice
-				says := strings.Contains(said, "takes no writes") || strings.HasPrefix(said, "WRITES ARE REFUSED")
+				says := strings.Contains(said, "is read-only") || strings.HasPrefix(said, "WRITES REJECTED")
 				if barred := command.Barred(now, fence) != nil; barred != says {
 					t.Errorf("phase %d, way %d, fence %v: clients cannot write: %v, and it says %q", phase, way, fence, barred, said)
 				}
