@@ -32,9 +32,9 @@ type Config struct {
 
 // Checker computes and compares digests. It is safe for concurrent use.
 type Auditor struct {
-	cfg   Config
-	busy  atomic.Bool // a checkpoint is being processed, or the Checker has stopped
-	taken chan checkpoint
+	cfg     Config
+	busy    atomic.Bool // a checkpoint is being processed, or the Checker has stopped
+	pending chan checkpoint
 
 	mu struct {
 		sync.Mutex
@@ -64,7 +64,7 @@ type checkpoint struct {
 
 // New returns a Checker, which does nothing until Run is called.
 func New(cfg Config) *Auditor {
-	a := &Auditor{cfg: cfg, taken: make(chan checkpoint, 1)}
+	a := &Auditor{cfg: cfg, pending: make(chan checkpoint, 1)}
 	a.mu.others = map[string]recent{}
 	return a
 }
@@ -73,7 +73,7 @@ func New(cfg Config) *Auditor {
 // if an earlier one is still being processed. It must not be called concurrently.
 func (a *Auditor) Take(index uint64, freeze func() *store.Frozen) {
 	if a.busy.CompareAndSwap(false, true) {
-		a.taken <- checkpoint{index, freeze()} // never blocks, because busy was false
+		a.pending <- checkpoint{index, freeze()} // never blocks, because busy was false
 	}
 }
 
@@ -95,7 +95,7 @@ func (a *Auditor) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case c := <-a.taken:
+		case c := <-a.pending:
 			a.examine(ctx, c)
 			left = maxExchanges
 		case <-every.C:
@@ -113,7 +113,7 @@ func (a *Auditor) close() {
 		return
 	}
 	select {
-	case c := <-a.taken:
+	case c := <-a.pending:
 		c.view.Release()
 	default:
 	}
@@ -123,7 +123,7 @@ func (a *Auditor) close() {
 func (a *Auditor) examine(ctx context.Context, c checkpoint) {
 	defer a.busy.Store(false)
 	defer c.view.Release()
-	began := clock.Mono()
+	start := clock.Mono()
 	computed, err := c.view.Recompute(ctx.Err)
 	if err != nil {
 		return // the node is shutting down
@@ -131,7 +131,7 @@ func (a *Auditor) examine(ctx context.Context, c checkpoint) {
 	a.mu.Lock()
 	a.mu.own = a.mu.own.add(digests{index: c.index, running: c.view.Digest(), computed: computed})
 	a.mu.stats.Checkpoints++
-	a.mu.stats.Index, a.mu.stats.Took = c.index, clock.Mono()-began
+	a.mu.stats.Index, a.mu.stats.Took = c.index, clock.Mono()-start
 	a.mu.Unlock()
 	a.compare()
 }
@@ -193,11 +193,11 @@ func (a *Auditor) othersAtLocked(index uint64) map[string]digests {
 
 // describe formats the digests at one index for a log message.
 func describe(self string, own digests, others map[string]digests) string {
-	texts := []string{fmt.Sprintf("at log index %d this node (%s) has %s", own.index, self, own)}
+	parts := []string{fmt.Sprintf("at log index %d this node (%s) has %s", own.index, self, own)}
 	for _, id := range slices.Sorted(maps.Keys(others)) {
-		texts = append(texts, fmt.Sprintf("%s has %s", id, others[id]))
+		parts = append(parts, fmt.Sprintf("%s has %s", id, others[id]))
 	}
-	return strings.Join(texts, "; ")
+	return strings.Join(parts, "; ")
 }
 
 // String formats the digest for a log message.

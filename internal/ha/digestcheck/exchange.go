@@ -110,13 +110,13 @@ func readDigests(r io.Reader) (recent, error) {
 		return nil, errFormat
 	}
 	var body [maxRecent * digestSize]byte
-	text := body[:int(head[1])*digestSize]
-	if _, err := io.ReadFull(r, text); err != nil {
+	data := body[:int(head[1])*digestSize]
+	if _, err := io.ReadFull(r, data); err != nil {
 		return nil, err
 	}
 	var list recent
-	for ; len(text) > 0; text = text[digestSize:] {
-		word := func(i int) uint64 { return binary.BigEndian.Uint64(text[8*i:]) }
+	for ; len(data) > 0; data = data[digestSize:] {
+		word := func(i int) uint64 { return binary.BigEndian.Uint64(data[8*i:]) }
 		list = list.add(digests{index: word(0), running: word(1), computed: word(2)})
 	}
 	return list, nil

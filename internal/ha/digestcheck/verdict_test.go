@@ -140,8 +140,8 @@ func TestDigestExchange(t *testing.T) {
 // FuzzReadDigests checks that arbitrary input never causes a panic or too many digests.
 func FuzzReadDigests(f *testing.F) {
 	f.Add(binary.BigEndian.AppendUint64([]byte{format, 1}, 1))
-	f.Fuzz(func(t *testing.T, text []byte) {
-		if list, err := readDigests(bytes.NewReader(text)); err == nil && len(list) > maxRecent {
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if list, err := readDigests(bytes.NewReader(data)); err == nil && len(list) > maxRecent {
 			t.Errorf("%d digests", len(list))
 		}
 	})

@@ -29,10 +29,10 @@ var (
 const (
 	writeBuffer = 64 << 10
 	// writeTimeout is how long the peer may take to read writeChunk bytes.
-	writeBound = 5 * time.Second
-	writePiece = 4 << 20
+	writeTimeout = 5 * time.Second
+	writeChunk   = 4 << 20
 	// responseTimeout limits the wait for a response. It is longer than the proposal timeout.
-	answerBound = 8 * time.Second
+	responseTimeout = 8 * time.Second
 )
 
 // Conn sends pipelined requests to a peer over one connection, in the order in which they are
@@ -46,34 +46,34 @@ type Conn struct {
 
 	mu struct {
 		sync.Mutex
-		closed  bool
-		id      uint64
-		queue   []*question          // not yet sent
-		sent    map[uint64]*question // awaiting a response
-		bytes   int                  // total size of the requests in sent
-		answers uint64               // number of responses received
-		writing bool                 // a request has left queue and may not be in sent yet
-		settled chan struct{}        // closed when no requests remain; nil unless Retire is waiting
+		closed    bool
+		id        uint64
+		queue     []*request          // not yet sent
+		sent      map[uint64]*request // awaiting a response
+		bytes     int                 // total size of the requests in sent
+		responses uint64              // number of responses received
+		writing   bool                // a request has left queue and may not be in sent yet
+		idle      chan struct{}       // closed when no requests remain; nil unless Retire is waiting
 	}
 }
 
 // request is a request and its response. done is closed once response or err is set.
-type question struct {
-	kind    byte
-	encode  func(dst []byte) []byte
-	id      uint64
-	size    int    // encoded size; set before sending
-	answers uint64 // the Conn's response count at send time; guarded by its lock
-	done    chan struct{}
-	answer  frame
-	err     error
+type request struct {
+	kind      byte
+	encode    func(dst []byte) []byte
+	id        uint64
+	size      int    // encoded size; set before sending
+	responses uint64 // the Conn's response count at send time; guarded by its lock
+	done      chan struct{}
+	response  frame
+	err       error
 }
 
 // NewConn takes ownership of conn and returns a Conn, which the caller must close. timeouts is the
 // clock for command timeouts; nil means real time.
 func NewConn(conn net.Conn, timeouts *clock.Pausable) *Conn {
 	c := &Conn{conn: conn, timeouts: timeouts, wake: make(chan struct{}, 1)}
-	c.mu.sent = map[uint64]*question{}
+	c.mu.sent = map[uint64]*request{}
 	c.wg.Go(c.write)
 	c.wg.Go(c.read)
 	return c
@@ -90,26 +90,26 @@ func (c *Conn) Close() {
 }
 
 // Retire closes the connection once all requests have completed, or after timeout.
-func (c *Conn) Retire(bound time.Duration) {
-	settled := make(chan struct{})
+func (c *Conn) Retire(timeout time.Duration) {
+	idle := make(chan struct{})
 	c.mu.Lock()
-	c.mu.settled = settled
-	c.settleLocked()
+	c.mu.idle = idle
+	c.checkIdleLocked()
 	c.mu.Unlock()
-	t := time.NewTimer(bound)
+	t := time.NewTimer(timeout)
 	defer t.Stop()
 	select {
-	case <-settled:
+	case <-idle:
 	case <-t.C:
 	}
 	c.Close()
 }
 
 // checkIdleLocked notifies Retire if no requests remain.
-func (c *Conn) settleLocked() {
-	if c.mu.settled != nil && !c.mu.writing && len(c.mu.queue) == 0 && len(c.mu.sent) == 0 {
-		close(c.mu.settled)
-		c.mu.settled = nil
+func (c *Conn) checkIdleLocked() {
+	if c.mu.idle != nil && !c.mu.writing && len(c.mu.queue) == 0 && len(c.mu.sent) == 0 {
+		close(c.mu.idle)
+		c.mu.idle = nil
 	}
 }
 
@@ -124,7 +124,7 @@ func (c *Conn) fail() {
 	c.dead.Store(true)
 	queue, sent := c.mu.queue, c.mu.sent
 	c.mu.queue, c.mu.sent, c.mu.writing = nil, nil, false
-	c.settleLocked()
+	c.checkIdleLocked()
 	c.mu.Unlock()
 	_ = c.conn.Close() // nothing useful can be done with an error
 	wake.Notify(c.wake)
@@ -136,14 +136,14 @@ func (c *Conn) fail() {
 	}
 }
 
-func (x *question) end(answer frame, err error) {
-	x.answer, x.err = answer, err
+func (x *request) end(res frame, err error) {
+	x.response, x.err = res, err
 	close(x.done)
 }
 
 // enqueue queues a request. encode is called at most once, before the request completes.
-func (c *Conn) ask(kind byte, encode func(dst []byte) []byte) *question {
-	x := &question{kind: kind, encode: encode, done: make(chan struct{})}
+func (c *Conn) enqueue(kind byte, encode func(dst []byte) []byte) *request {
+	x := &request{kind: kind, encode: encode, done: make(chan struct{})}
 	c.mu.Lock()
 	if c.mu.closed {
 		c.mu.Unlock()
@@ -159,12 +159,12 @@ func (c *Conn) ask(kind byte, encode func(dst []byte) []byte) *question {
 }
 
 // next dequeues the next request to send, or returns nil.
-func (c *Conn) next() *question {
+func (c *Conn) next() *request {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.writing = len(c.mu.queue) > 0; !c.mu.writing {
 		c.mu.queue = nil
-		c.settleLocked()
+		c.checkIdleLocked()
 		return nil
 	}
 	x := c.mu.queue[0]
@@ -175,29 +175,29 @@ func (c *Conn) next() *question {
 
 // markSent records that a request is about to be sent, so its outcome is unknown until the response
 // arrives. It returns false if the connection is closed.
-func (c *Conn) sending(x *question) bool {
+func (c *Conn) markSent(x *request) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.closed {
 		return false
 	}
-	c.mu.sent[x.id], x.answers = x, c.mu.answers
+	c.mu.sent[x.id], x.responses = x, c.mu.responses
 	c.mu.bytes += x.size
 	return true
 }
 
 // overtaken reports whether x is still awaiting its response although other responses have arrived
 // since it was sent, which shows that the connection works. Its batch is no longer being read.
-func (c *Conn) overtaken(x *question) bool {
+func (c *Conn) overtaken(x *request) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.sent[x.id] == x && c.mu.answers > x.answers
+	return c.mu.sent[x.id] == x && c.mu.responses > x.responses
 }
 
 // write sends requests until the connection is closed.
 func (c *Conn) write() {
 	defer c.fail()
-	w := bufio.NewWriterSize(bounded{c.conn, writeBound}, writeBuffer)
+	w := bufio.NewWriterSize(timeoutConn{c.conn, writeTimeout}, writeBuffer)
 	var buf []byte
 	for {
 		x := c.next()
@@ -223,13 +223,13 @@ func (c *Conn) write() {
 // post sends an encoded request, which starts with space for its header. It returns false if the
 // connection is closed. An oversized request is rejected locally, because the peer would close the
 // connection and fail all other requests.
-func (c *Conn) post(w *bufio.Writer, x *question, buf []byte) bool {
+func (c *Conn) post(w *bufio.Writer, x *request, buf []byte) bool {
 	x.size = len(buf) - headLen
 	switch {
-	case x.size > maxQuestion:
+	case x.size > maxRequest:
 		x.end(frame{}, resp.ErrRequestTooBig)
 		return true
-	case !c.awaitRoom(w, x.size), !c.sending(x):
+	case !c.awaitCapacity(w, x.size), !c.markSent(x):
 		x.end(frame{}, ErrRefused)
 		return false
 	}
@@ -241,12 +241,12 @@ func (c *Conn) post(w *bufio.Writer, x *question, buf []byte) bool {
 // awaitCapacity waits until the peer is ready to read a request of size bytes. Sending it earlier
 // would stall the connection while a long script delays the responses, and a stalled connection is
 // closed. It returns false if the connection is closed.
-func (c *Conn) awaitRoom(w *bufio.Writer, size int) bool {
+func (c *Conn) awaitCapacity(w *bufio.Writer, size int) bool {
 	for {
 		c.mu.Lock()
-		room := hasRoom(len(c.mu.sent), c.mu.bytes, size)
+		ok := hasCapacity(len(c.mu.sent), c.mu.bytes, size)
 		c.mu.Unlock()
-		if room {
+		if ok {
 			return true
 		}
 		if w.Flush() != nil {
@@ -258,19 +258,19 @@ func (c *Conn) awaitRoom(w *bufio.Writer, size int) bool {
 
 // timeoutConn closes a connection whose peer stops reading. The timeout applies to each chunk of a
 // large frame separately.
-type bounded struct {
+type timeoutConn struct {
 	net.Conn
-	bound time.Duration
+	timeout time.Duration
 }
 
 // Write implements io.Writer.
-func (b bounded) Write(p []byte) (n int, err error) {
-	t := time.AfterFunc(b.bound, func() { _ = b.Close() }) // makes the write fail
+func (b timeoutConn) Write(p []byte) (n int, err error) {
+	t := time.AfterFunc(b.timeout, func() { _ = b.Close() }) // makes the write fail
 	defer t.Stop()
 	for err == nil && n < len(p) {
-		t.Reset(b.bound)
+		t.Reset(b.timeout)
 		var more int
-		more, err = b.Conn.Write(p[n:min(len(p), n+writePiece)])
+		more, err = b.Conn.Write(p[n:min(len(p), n+writeChunk)])
 		n += more
 	}
 	return n, err
@@ -281,7 +281,7 @@ func (c *Conn) read() {
 	defer c.fail()
 	r := bufio.NewReader(c.conn)
 	for {
-		f, err := readFrame(r, maxAnswer)
+		f, err := readFrame(r, maxResponse)
 		if err != nil {
 			return
 		}
@@ -294,8 +294,8 @@ func (c *Conn) read() {
 		if c.mu.writing { // awaitCapacity may be waiting
 			wake.Notify(c.wake)
 		}
-		c.mu.answers++
-		c.settleLocked()
+		c.mu.responses++
+		c.checkIdleLocked()
 		c.mu.Unlock()
 		if x == nil {
 			return // response to an unknown request
@@ -305,7 +305,7 @@ func (c *Conn) read() {
 }
 
 // wait returns the body of the response, which must be of kind want.
-func (x *question) wait(ctx context.Context, want byte) ([]byte, error) {
+func (x *request) wait(ctx context.Context, want byte) ([]byte, error) {
 	select {
 	case <-x.done:
 	case <-ctx.Done():
@@ -314,19 +314,19 @@ func (x *question) wait(ctx context.Context, want byte) ([]byte, error) {
 	switch {
 	case x.err != nil:
 		return nil, x.err
-	case x.answer.kind == want:
-		return x.answer.body, nil
-	case x.answer.kind == answerRefused:
+	case x.response.kind == want:
+		return x.response.body, nil
+	case x.response.kind == respRejected:
 		return nil, ErrRefused
-	case x.answer.kind == answerError:
-		return nil, resp.Error(x.answer.body)
+	case x.response.kind == respError:
+		return nil, resp.Error(x.response.body)
 	}
 	return nil, ErrUnknown
 }
 
 // number sends a request whose response is a number.
 func (c *Conn) number(ctx context.Context, kind byte, encode func(dst []byte) []byte) (uint64, error) {
-	body, err := c.ask(kind, encode).wait(ctx, answerNumber)
+	body, err := c.enqueue(kind, encode).wait(ctx, respNumber)
 	if err != nil {
 		return 0, err
 	}
@@ -337,26 +337,26 @@ func (c *Conn) number(ctx context.Context, kind byte, encode func(dst []byte) []
 	return n, nil
 }
 
-func nothing(dst []byte) []byte { return dst }
+func emptyBody(dst []byte) []byte { return dst }
 
 // Index returns a read index: a log index that covers every reply the master had sent when the call
 // started. The master confirms its leadership first.
-func (c *Conn) Index(ctx context.Context) (uint64, error) { return c.number(ctx, askIndex, nothing) }
+func (c *Conn) Index(ctx context.Context) (uint64, error) { return c.number(ctx, reqIndex, emptyBody) }
 
 // Expire asks the master to commit the removal of expired keys, and returns its applied index
 // afterward.
-func (c *Conn) Expire(ctx context.Context, victims []store.ExpiredKey) (uint64, error) {
-	return c.number(ctx, askExpire, func(dst []byte) []byte { return appendVictims(dst, victims) })
+func (c *Conn) Expire(ctx context.Context, keys []store.ExpiredKey) (uint64, error) {
+	return c.number(ctx, reqExpire, func(dst []byte) []byte { return appendExpiredKeys(dst, keys) })
 }
 
 // AwaitMaster waits until the peer is the established and confirmed master, and returns its term.
 func (c *Conn) AwaitMaster(ctx context.Context) (term uint64, err error) {
-	return c.number(ctx, askMaster, nothing)
+	return c.number(ctx, reqMaster, emptyBody)
 }
 
 // Versions returns the confirmed master's versions of keys, for WATCH.
 func (c *Conn) Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, error) {
-	body, err := c.ask(askVersions, func(dst []byte) []byte { return appendCall(dst, db, keys) }).wait(ctx, answerNumbers)
+	body, err := c.enqueue(reqVersions, func(dst []byte) []byte { return appendCall(dst, db, keys) }).wait(ctx, respNumbers)
 	if err != nil {
 		return nil, err
 	}
@@ -373,41 +373,41 @@ func (c *Conn) Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, e
 
 // Acked returns how many replicas have acknowledged the master's log up to index.
 func (c *Conn) Acked(ctx context.Context, index uint64) (uint64, error) {
-	return c.number(ctx, askAcked, func(dst []byte) []byte { return binary.AppendUvarint(dst, index) })
+	return c.number(ctx, reqAcked, func(dst []byte) []byte { return binary.AppendUvarint(dst, index) })
 }
 
 // HandOver asks the master to start a handover, to target if that is not empty. An error of type
 // resp.Error is meant for the client.
 func (c *Conn) HandOver(ctx context.Context, target string) error {
-	_, err := c.number(ctx, askHandover, func(dst []byte) []byte { return append(dst, target...) })
+	_, err := c.number(ctx, reqHandover, func(dst []byte) []byte { return append(dst, target...) })
 	return err
 }
 
 // Conceal asks the peer to temporarily hide from clients that it has become the master.
 func (c *Conn) Conceal(ctx context.Context) error {
-	_, err := c.number(ctx, askConceal, nothing)
+	_, err := c.number(ctx, reqConceal, emptyBody)
 	return err
 }
 
 // Announce asks the peer to reveal to clients that it is the master.
 func (c *Conn) Announce(ctx context.Context) error {
-	_, err := c.number(ctx, askAnnounce, nothing)
+	_, err := c.number(ctx, reqAnnounce, emptyBody)
 	return err
 }
 
 // HoldAnswers asks the peer to briefly delay its replies to master queries until it learns of a
 // master with a later term.
 func (c *Conn) HoldAnswers(ctx context.Context, term uint64) error {
-	_, err := c.number(ctx, askHold, func(dst []byte) []byte { return binary.AppendUvarint(dst, term) })
+	_, err := c.number(ctx, reqHold, func(dst []byte) []byte { return binary.AppendUvarint(dst, term) })
 	return err
 }
 
 // CallMaster asks the master to execute an administrative request, which this package does not
 // interpret, and returns a log index that covers it. An error of type resp.Error is meant for the
 // client.
-func (c *Conn) Order(ctx context.Context, words ...string) (index uint64, err error) {
-	return c.number(ctx, askOrder, func(dst []byte) []byte {
-		for _, w := range words {
+func (c *Conn) Order(ctx context.Context, args ...string) (index uint64, err error) {
+	return c.number(ctx, reqAdmin, func(dst []byte) []byte {
+		for _, w := range args {
 			dst = codec.AppendBytes(dst, w)
 		}
 		return dst
@@ -417,14 +417,14 @@ func (c *Conn) Order(ctx context.Context, words ...string) (index uint64, err er
 // Part is the range of a batch's requests that is sent in one frame.
 type Part struct {
 	From, To int // requests [From, To) of the batch
-	call     *question
+	call     *request
 }
 
 // Send queues as many requests of b as fit into one frame, starting at index from. They must not be
 // modified until the part completes.
 func (c *Conn) Send(b *command.Batch, from int) *Part {
-	p := &Part{From: from, To: cut(b.Requests, from)}
-	p.call = c.ask(askUnits, func(dst []byte) []byte {
+	p := &Part{From: from, To: frameEnd(b.Requests, from)}
+	p.call = c.enqueue(reqUnits, func(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, uint64(p.To-p.From))
 		for i := p.From; i < p.To; i++ {
 			dst = appendUnit(dst, &b.Requests[i])
@@ -437,12 +437,12 @@ func (c *Conn) Send(b *command.Batch, from int) *Part {
 // Wait returns the result of each request in the part, and the master's log index at that point.
 // The error is ErrRefused or a resp.Error if none of the requests was or will be executed, and
 // ErrUnknown otherwise. Wait times out eventually.
-func (p *Part) Wait(c *Conn) (index uint64, list []Ending, err error) {
-	ctx, cancel := c.timeouts.WithTimeout(context.Background(), answerBound)
+func (p *Part) Wait(c *Conn) (index uint64, list []Result, err error) {
+	ctx, cancel := c.timeouts.WithTimeout(context.Background(), responseTimeout)
 	defer cancel()
-	body, err := p.call.wait(ctx, answerEndings)
+	body, err := p.call.wait(ctx, respResults)
 	if err == nil {
-		index, list, err = parseEndings(body, p.To-p.From)
+		index, list, err = parseResults(body, p.To-p.From)
 	}
 	if err == nil || errors.Is(err, ErrRefused) {
 		return index, list, err

@@ -13,7 +13,7 @@ type conns struct {
 }
 
 // get returns the live connection to a peer, or nil.
-func (l *conns) ready(id string) *Conn {
+func (l *conns) get(id string) *Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if c := l.open[id]; c != nil && !c.Broken() {
@@ -24,7 +24,7 @@ func (l *conns) ready(id string) *Conn {
 
 // add stores c as the connection to a peer and returns it. If a live one already exists, add closes
 // c and returns that one instead. It returns nil after close.
-func (l *conns) keep(id string, c *Conn) *Conn {
+func (l *conns) add(id string, c *Conn) *Conn {
 	l.mu.Lock()
 	old := l.open[id]
 	drop := old
@@ -45,7 +45,7 @@ func (l *conns) keep(id string, c *Conn) *Conn {
 
 // retire switches later requests to new connections and waits for the old ones to close, each after
 // its last response or after timeout. It calls replace for each peer before closing its connection.
-func (l *conns) retire(bound time.Duration, replace func(id string)) {
+func (l *conns) retire(timeout time.Duration, replace func(id string)) {
 	l.mu.Lock()
 	old := l.open
 	if !l.closed {
@@ -58,7 +58,7 @@ func (l *conns) retire(bound time.Duration, replace func(id string)) {
 			if !c.Broken() {
 				replace(id)
 			}
-			c.Retire(bound)
+			c.Retire(timeout)
 		})
 	}
 	wg.Wait()

@@ -15,7 +15,7 @@ import (
 type delivery struct {
 	relay *Relay
 	batch *command.Batch
-	all   int           // batch length, cached because the batch is reused once it completes
+	total int           // batch length, cached because the batch is reused once it completes
 	from  int           // first request that has not completed
 	until time.Duration // clock.Mono after which no new attempt starts
 	since time.Duration // clock.Mono when the batch arrived or its last part completed
@@ -35,7 +35,7 @@ func (d *delivery) late() bool {
 
 // blocks reports whether the batch is a blocking command such as BLPOP, which must not pop an
 // element for a disconnected client.
-func (d *delivery) waits() bool { return d.batch.Requests[0].MayWait() }
+func (d *delivery) blocks() bool { return d.batch.Requests[0].MayWait() }
 
 // abandoned reports whether the client has disconnected, and if so completes the remaining requests
 // as in doubt. Clients disconnect when they learn of a new master and retry their commands there,
@@ -44,13 +44,13 @@ func (d *delivery) abandoned() bool {
 	if d.batch.Abandoned == nil || !d.batch.Abandoned() {
 		return false
 	}
-	d.end(d.all, command.InDoubt, resp.Err(resp.ErrInDoubt))
+	d.end(d.total, command.InDoubt, resp.Err(resp.ErrInDoubt))
 	return true
 }
 
 // run forwards the batch until every request has completed.
 func (d *delivery) run() {
-	for d.from < d.all {
+	for d.from < d.total {
 		if d.part == nil && !d.send() {
 			return
 		}
@@ -60,16 +60,16 @@ func (d *delivery) run() {
 		case err == nil:
 			d.relay.wrote(index)
 			d.await(index)
-			d.take(list)
+			d.complete(list)
 		case coded:
-			d.end(d.all, command.Refused, resp.Err(final))
+			d.end(d.total, command.Refused, resp.Err(final))
 		case errors.Is(err, ErrUnknown) && d.onlyReads():
-			d.pause()
+			d.backoff()
 		case errors.Is(err, ErrUnknown):
 			d.end(d.part.To, command.InDoubt, resp.Err(resp.ErrInDoubt))
-			d.refuse()
+			d.reject()
 		default:
-			d.pause()
+			d.backoff()
 		}
 		d.part = nil
 	}
@@ -86,7 +86,7 @@ func (d *delivery) onlyReads() bool {
 // succeeded, so the client gets its reply even if this node lags and the wait times out.
 func (d *delivery) await(index uint64) {
 	if d.shares {
-		ctx, cancel := d.relay.cfg.Timeouts.WithTimeout(d.relay.ctx, masterBound)
+		ctx, cancel := d.relay.cfg.Timeouts.WithTimeout(d.relay.ctx, masterTimeout)
 		defer cancel()
 		_ = d.relay.cfg.Applied(ctx, index)
 	}
@@ -94,7 +94,7 @@ func (d *delivery) await(index uint64) {
 
 // backoff waits, exponentially longer each time, before resending rejected requests. During a
 // handover the old master is still reported for a while and rejects everything.
-func (d *delivery) pause() {
+func (d *delivery) backoff() {
 	d.relay.stats.retries.Add(1)
 	d.wait = min(max(2*d.wait, retryPause), maxRetryPause)
 	clock.Pause(d.relay.ctx, d.wait)
@@ -108,13 +108,13 @@ func (d *delivery) send() bool {
 	defer cancel()
 	conn, self := r.Reach(ctx)
 	switch {
-	case (d.waits() || d.late()) && d.abandoned():
+	case (d.blocks() || d.late()) && d.abandoned():
 		return false
 	case self && d.from == 0:
 		r.cfg.Submit(d.batch)
 		return false
 	case conn == nil:
-		d.refuse()
+		d.reject()
 		return false
 	}
 	d.conn, d.part = conn, conn.Send(d.batch, d.from)
@@ -124,23 +124,23 @@ func (d *delivery) send() bool {
 // complete completes the part's requests with the master's results. Requests rejected because the
 // peer is not the master are retried, unless an earlier one is in doubt or the client has waited
 // too long.
-func (d *delivery) take(list []Ending) {
+func (d *delivery) complete(list []Result) {
 	doubt := false
 	for i, e := range list {
 		if e.Outcome == command.Refused && !doubt && notMaster(list[i:]) {
 			if i > 0 {
 				d.since = clock.Mono()
 			}
-			if clock.Mono() >= d.since+masterBound {
-				d.refuse()
+			if clock.Mono() >= d.since+masterTimeout {
+				d.reject()
 				return
 			}
-			d.pause()
+			d.backoff()
 			return
 		}
 		if e.Outcome == command.Refused && resubmitted(resp.Error(e.Reply.Bytes())) {
 			// Include the unsent requests, which must not overtake it.
-			d.end(d.all, e.Outcome, e.Reply)
+			d.end(d.total, e.Outcome, e.Reply)
 			return
 		}
 		doubt = doubt || e.Outcome == command.InDoubt
@@ -148,7 +148,7 @@ func (d *delivery) take(list []Ending) {
 	}
 	d.since = clock.Mono()
 	if doubt {
-		d.refuse()
+		d.reject()
 	}
 }
 
@@ -158,7 +158,7 @@ func resubmitted(why resp.Error) bool {
 }
 
 // notMaster reports whether all requests were rejected because the peer is not the master.
-func notMaster(list []Ending) bool {
+func notMaster(list []Result) bool {
 	for _, e := range list {
 		if e.Outcome != command.Refused || string(e.Reply.Bytes()) != string(resp.ErrReadOnly) {
 			return false
@@ -168,8 +168,8 @@ func notMaster(list []Ending) bool {
 }
 
 // reject rejects the remaining requests.
-func (d *delivery) refuse() {
-	for d.from < d.all {
+func (d *delivery) reject() {
+	for d.from < d.total {
 		why := resp.ErrReadOnly
 		if r := &d.batch.Requests[d.from]; r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
 			why = resp.ErrMasterDown

@@ -31,7 +31,7 @@ type fakeMaster struct {
 	hold    bool             // hold batches instead of completing them
 	outcome command.Outcome
 	reply   func(r *command.Request) resp.Value
-	refuses bool // fail all requests other than batches
+	rejects bool // fail all requests other than batches
 }
 
 var _ forward.Master = (*fakeMaster)(nil)
@@ -79,7 +79,7 @@ var errNo = errors.New("no")
 func (m *fakeMaster) err() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.refuses {
+	if m.rejects {
 		return errNo
 	}
 	return nil
@@ -88,8 +88,8 @@ func (m *fakeMaster) err() error {
 func (m *fakeMaster) Index(context.Context) (uint64, error) { return 7, m.err() }
 func (m *fakeMaster) Await(context.Context) (uint64, error) { return 3, m.err() }
 
-func (m *fakeMaster) Expire(_ context.Context, victims []store.ExpiredKey) (uint64, error) {
-	return uint64(len(victims)) + 100, m.err()
+func (m *fakeMaster) Expire(_ context.Context, keys []store.ExpiredKey) (uint64, error) {
+	return uint64(len(keys)) + 100, m.err()
 }
 
 func (m *fakeMaster) Versions(_ context.Context, db int, keys [][]byte) ([]uint64, error) {
@@ -145,8 +145,8 @@ func connect(tb testing.TB) *rig {
 		},
 		Conceal:     func(on bool) { r.concealed = append(r.concealed, on) },
 		HoldAnswers: func(term uint64) { r.held = append(r.held, term) },
-		Order: func(_ context.Context, words []string) (uint64, error) {
-			if r.asked = append(r.asked, words...); len(words) == 0 {
+		Order: func(_ context.Context, args []string) (uint64, error) {
+			if r.asked = append(r.asked, args...); len(args) == 0 {
 				return 0, errors.New("this node is not the master")
 			}
 			return 9, nil
@@ -173,8 +173,8 @@ func connect(tb testing.TB) *rig {
 func call(tb testing.TB, line string) command.Request {
 	tb.Helper()
 	var args [][]byte
-	for word := range strings.FieldsSeq(line) {
-		args = append(args, []byte(word))
+	for arg := range strings.FieldsSeq(line) {
+		args = append(args, []byte(arg))
 	}
 	spec, err := table(tb).Lookup(args)
 	if err != nil {
@@ -324,7 +324,7 @@ func TestControlRequests(t *testing.T) {
 	if got := fmt.Sprint(ask()); got != "[7 false 3 false 102 false [2000 2001] false]" {
 		t.Errorf("got %s", got)
 	}
-	r.master.refuses = true
+	r.master.rejects = true
 	if got := fmt.Sprint(ask()); got != "[0 true 0 true 0 true [] true]" {
 		t.Errorf("not the master: got %s", got)
 	}
@@ -351,7 +351,7 @@ func TestControlRequests(t *testing.T) {
 // A unit that the master would not accept from a client is rejected permanently, and nothing in its
 // frame is executed.
 func TestMasterRevalidatesUnits(t *testing.T) {
-	for name, spoil := range map[string]func(r *command.Request){
+	for name, corrupt := range map[string]func(r *command.Request){
 		"nonexistent database": func(r *command.Request) { r.DB = 16 },
 		"an unknown command":   func(r *command.Request) { r.Args[0] = []byte("nosuch") },
 		"too few arguments":    func(r *command.Request) { r.Args = r.Args[:2] },
@@ -360,9 +360,9 @@ func TestMasterRevalidatesUnits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := connect(t)
 			b := batch(call(t, "SET a 1"), call(t, "SET a 1"))
-			spoil(&b.Requests[1])
-			var known resp.Error
-			if _, _, err := r.Send(b, 0).Wait(r.Conn); !errors.As(err, &known) {
+			corrupt(&b.Requests[1])
+			var coded resp.Error
+			if _, _, err := r.Send(b, 0).Wait(r.Conn); !errors.As(err, &coded) {
 				t.Errorf("got %v", err)
 			}
 			if r.master.seen() != 0 {
@@ -378,9 +378,9 @@ func TestMasterRevalidatesUnits(t *testing.T) {
 // A unit with an empty user name is not executed, because that name denotes the server itself (P7).
 func TestUnitWithoutUserIsRejected(t *testing.T) {
 	r := connect(t)
-	nobody := call(t, "SET a 1")
-	nobody.User = ""
-	if _, _, err := r.Send(batch(nobody), 0).Wait(r.Conn); !errors.Is(err, forward.ErrUnknown) || !r.Broken() {
+	anonymous := call(t, "SET a 1")
+	anonymous.User = ""
+	if _, _, err := r.Send(batch(anonymous), 0).Wait(r.Conn); !errors.Is(err, forward.ErrUnknown) || !r.Broken() {
 		t.Errorf("empty user name: %v", err)
 	}
 	if r.master.seen() != 0 {
@@ -410,7 +410,7 @@ func TestOversizedRepliesAreDropped(t *testing.T) {
 }
 
 // serve returns the client end of a connection served for m. done is closed when Serve returns.
-func served(t *testing.T, m *fakeMaster) (near net.Conn, done <-chan struct{}) {
+func serve(t *testing.T, m *fakeMaster) (near net.Conn, done <-chan struct{}) {
 	t.Helper()
 	server := forward.NewServer(forward.Config{
 		Disconnected: func(string) {},
@@ -429,16 +429,16 @@ func served(t *testing.T, m *fakeMaster) (near net.Conn, done <-chan struct{}) {
 // When many clients read the same large value, the master copies it for one reply at a time as it
 // sends them, because it has no memory for all the copies (P7).
 func TestLargeResponsesAreEncodedIncrementally(t *testing.T) {
-	const questions, units = 10, 6
+	const requests, units = 10, 6
 	value := make([]byte, 8<<20)
 	m := &fakeMaster{outcome: command.Replied, reply: func(*command.Request) resp.Value { return resp.Bulk(value) }}
-	near, done := served(t, m)
+	near, done := serve(t, m)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	body := string(rune(units)) + strings.Repeat("\x00\x03app\x00\x02\x03get\x01k", units)
-	question := append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), 'U', 0, 0, 0, 0, 0, 0, 0, 1)
-	for range questions {
-		if _, err := near.Write(append(question, body...)); err != nil {
+	req := append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), 'U', 0, 0, 0, 0, 0, 0, 0, 1)
+	for range requests {
+		if _, err := near.Write(append(req, body...)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -446,8 +446,8 @@ func TestLargeResponsesAreEncodedIncrementally(t *testing.T) {
 		t.Fatal(err)
 	}
 	runtime.ReadMemStats(&after)
-	if most := uint64(questions * len(value)); after.TotalAlloc-before.TotalAlloc > most {
-		t.Errorf("allocated %d MiB for two responses, want at most %d", (after.TotalAlloc-before.TotalAlloc)>>20, most>>20)
+	if limit := uint64(requests * len(value)); after.TotalAlloc-before.TotalAlloc > limit {
+		t.Errorf("allocated %d MiB for two responses, want at most %d", (after.TotalAlloc-before.TotalAlloc)>>20, limit>>20)
 	}
 	_ = near.Close()
 	<-done
@@ -503,15 +503,15 @@ func TestMalformedFrameClosesConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := &fakeMaster{outcome: command.Replied}
-			near, done := served(t, m)
+			near, done := serve(t, m)
 			if err := near.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
 				t.Fatal(err)
 			}
 			_, _ = near.Write(bytes) // the server may close first
-			answer := make([]byte, 1024)
-			n, err := near.Read(answer)
+			res := make([]byte, 1024)
+			n, err := near.Read(res)
 			if !errors.Is(err, io.EOF) {
-				t.Errorf("the connection is still open: %q, %v", answer[:n], err)
+				t.Errorf("the connection is still open: %q, %v", res[:n], err)
 			}
 			if m.seen() != 0 {
 				t.Error("a command was executed")
@@ -524,7 +524,7 @@ func TestMalformedFrameClosesConnection(t *testing.T) {
 
 // An unsolicited or malformed response closes the connection and leaves pending requests in doubt.
 func TestMalformedResponseClosesConnection(t *testing.T) {
-	for name, answer := range map[string]string{
+	for name, res := range map[string]string{
 		"unknown request ID":  "\x00\x00\x00\x00u\x00\x00\x00\x00\x00\x00\x00\x09",
 		"too few results":     "\x00\x00\x00\x02u\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00",
 		"invalid outcome":     "\x00\x00\x00\x04u\x00\x00\x00\x00\x00\x00\x00\x01\x00\x01\x09\x05",
@@ -538,7 +538,7 @@ func TestMalformedResponseClosesConnection(t *testing.T) {
 			if _, err := far.Read(buf); err != nil {
 				t.Fatal(err)
 			}
-			_, _ = far.Write([]byte(answer))
+			_, _ = far.Write([]byte(res))
 			if _, _, err := p.Wait(c); !errors.Is(err, forward.ErrUnknown) {
 				t.Errorf("got %v", err)
 			}

@@ -10,32 +10,32 @@ import (
 
 // Frame kinds. Requests are upper case, and each gets one response with the same ID.
 const (
-	askUnits    = 'U' // execute commands and transactions
-	askIndex    = 'I' // get the read index for a linearizable read
-	askExpire   = 'X' // remove expired keys
-	askMaster   = 'M' // wait until the peer is the master
-	askAcked    = 'A' // count the replicas that have the log up to an index
-	askHandover = 'H' // start a handover
-	askVersions = 'K' // get key versions for WATCH
-	askConceal  = 'V' // temporarily hide the new master from clients
-	askAnnounce = 'W' // reveal the new master to clients
-	askHold     = 'S' // delay master queries until a later term's master is known
-	askOrder    = 'O' // execute an administrative request
+	reqUnits    = 'U' // execute commands and transactions
+	reqIndex    = 'I' // get the read index for a linearizable read
+	reqExpire   = 'X' // remove expired keys
+	reqMaster   = 'M' // wait until the peer is the master
+	reqAcked    = 'A' // count the replicas that have the log up to an index
+	reqHandover = 'H' // start a handover
+	reqVersions = 'K' // get key versions for WATCH
+	reqConceal  = 'V' // temporarily hide the new master from clients
+	reqAnnounce = 'W' // reveal the new master to clients
+	reqHold     = 'S' // delay master queries until a later term's master is known
+	reqAdmin    = 'O' // execute an administrative request
 
-	answerEndings = 'u' // one result per unit
-	answerNumber  = 'n' // success, with a number
-	answerNumbers = 'v' // success, with a list of numbers
-	answerRefused = 'r' // not executed: this node is not the master
-	answerError   = 'e' // not executed and not worth retrying; has an error message
+	respResults  = 'u' // one result per unit
+	respNumber   = 'n' // success, with a number
+	respNumbers  = 'v' // success, with a list of numbers
+	respRejected = 'r' // not executed: this node is not the master
+	respError    = 'e' // not executed and not worth retrying; has an error message
 )
 
 const (
 	headLen = 4 + 1 + 8 // body length, kind, ID
 
 	// maxRequest fits the largest log entry plus a transaction's inline reads.
-	maxQuestion = 64 << 20
+	maxRequest = 64 << 20
 	// maxResponse limits the size of a response. A read whose reply does not fit is rejected.
-	maxAnswer = 128 << 20
+	maxResponse = 128 << 20
 	// firstRead is the most memory allocated for a body before any of it arrives.
 	firstRead = 64 << 10
 )
@@ -57,14 +57,14 @@ func appendHead(dst []byte, kind byte, id uint64, n int) []byte {
 
 // readFrame reads a frame with a body of at most limit bytes. It allocates memory only as the bytes
 // arrive.
-func readFrame(r *bufio.Reader, most int) (frame, error) {
+func readFrame(r *bufio.Reader, limit int) (frame, error) {
 	var head [headLen]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return frame{}, err
 	}
 	f := frame{kind: head[4], id: binary.BigEndian.Uint64(head[5:])}
 	size := int(binary.BigEndian.Uint32(head[:]))
-	if size > most {
+	if size > limit {
 		return frame{}, errFrame
 	}
 	f.body = make([]byte, 0, min(size, firstRead))

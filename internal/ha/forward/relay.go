@@ -25,14 +25,14 @@ const (
 
 const (
 	// masterTimeout is how long a command waits for a master that accepts it.
-	masterBound = 2 * time.Second
+	masterTimeout = 2 * time.Second
 	// retryPause is the initial delay between attempts. It doubles up to maxRetryPause.
 	retryPause    = 2 * time.Millisecond
 	maxRetryPause = 16 * time.Millisecond
 	// lateAfter is the earliest that a client is assumed to give up; few have a shorter timeout.
 	lateAfter = 100 * time.Millisecond
 	// renewTimeout is how long Renew waits for outstanding responses.
-	renewBound = time.Second
+	renewTimeout = time.Second
 )
 
 // RelayConfig configures a Relay. All fields except Timeouts are required.
@@ -41,7 +41,7 @@ type RelayConfig struct {
 
 	// The following functions serve clients while this node is the master.
 	Submit  func(b *command.Batch)
-	Expire  func(ctx context.Context, victims []store.ExpiredKey) error
+	Expire  func(ctx context.Context, keys []store.ExpiredKey) error
 	Confirm func(ctx context.Context) error // confirms that this node is the master
 	Acked   func(index uint64) int64        // counts the replicas that have the log up to index
 	// Versions returns the versions of keys for WATCH.
@@ -137,7 +137,7 @@ func (r *Relay) SetRoute(to Route) {
 	parked := r.mu.parked
 	r.mu.parked = nil
 	for _, b := range parked {
-		if !dropped(b) {
+		if !dropIfAbandoned(b) {
 			r.sendLocked(b)
 		}
 	}
@@ -145,9 +145,9 @@ func (r *Relay) SetRoute(to Route) {
 
 // dropIfAbandoned completes a parked batch if its client has disconnected, and reports whether it
 // did.
-func dropped(b *command.Batch) bool {
+func dropIfAbandoned(b *command.Batch) bool {
 	b.Start()
-	d := delivery{batch: b, all: len(b.Requests)}
+	d := delivery{batch: b, total: len(b.Requests)}
 	return d.abandoned()
 }
 
@@ -177,13 +177,13 @@ func (r *Relay) sendLocked(b *command.Batch) {
 	}
 	b.Start()
 	now := clock.Mono()
-	d := delivery{relay: r, batch: b, all: len(b.Requests), until: now + masterBound, since: now, shares: b.Shares()}
-	if (d.waits() || r.cfg.HandingOver()) && d.abandoned() {
+	d := delivery{relay: r, batch: b, total: len(b.Requests), until: now + masterTimeout, since: now, shares: b.Shares()}
+	if (d.blocks() || r.cfg.HandingOver()) && d.abandoned() {
 		return
 	}
 	r.stats.forwarded.Add(1)
 	if id := r.cfg.Master(); id != r.cfg.Self {
-		if d.conn = r.conns.ready(id); d.conn != nil {
+		if d.conn = r.conns.get(id); d.conn != nil {
 			d.part = d.conn.Send(b, 0) // sent under the lock to keep batches in order
 		}
 	}
@@ -206,7 +206,7 @@ func (r *Relay) Written() uint64 { return r.written.Load() }
 // Acknowledged returns the number of replicas that have the log up to index, according to the
 // master.
 func (r *Relay) Acknowledged(ctx context.Context, index uint64) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, masterBound)
+	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
 	defer cancel()
 	conn, self := r.Reach(ctx)
 	switch {
@@ -221,7 +221,7 @@ func (r *Relay) Acknowledged(ctx context.Context, index uint64) (int64, error) {
 
 // Versions returns the master's versions of keys, for WATCH.
 func (r *Relay) Versions(ctx context.Context, db int, keys [][]byte) (list []uint64, err error) {
-	err = r.persist(ctx, func(ctx context.Context) error {
+	err = r.retry(ctx, func(ctx context.Context) error {
 		conn, self := r.Reach(ctx)
 		switch {
 		case self:
@@ -239,38 +239,38 @@ func (r *Relay) Versions(ctx context.Context, db int, keys [][]byte) (list []uin
 // Confirm returns nil once the local state includes every write that the master had acknowledged
 // when the call started.
 func (r *Relay) Confirm(ctx context.Context) error {
-	return r.cover(ctx, r.cfg.Confirm, (*Conn).Index)
+	return r.syncWithMaster(ctx, r.cfg.Confirm, (*Conn).Index)
 }
 
 // Expire returns nil once the removal of the expired keys is committed and applied locally.
-func (r *Relay) Expire(ctx context.Context, victims []store.ExpiredKey) error {
-	here := func(ctx context.Context) error { return r.cfg.Expire(ctx, victims) }
-	return r.cover(ctx, here, func(c *Conn, ctx context.Context) (uint64, error) {
-		return c.Expire(ctx, victims) // safe to retry, because removal is idempotent
+func (r *Relay) Expire(ctx context.Context, keys []store.ExpiredKey) error {
+	local := func(ctx context.Context) error { return r.cfg.Expire(ctx, keys) }
+	return r.syncWithMaster(ctx, local, func(c *Conn, ctx context.Context) (uint64, error) {
+		return c.Expire(ctx, keys) // safe to retry, because removal is idempotent
 	})
 }
 
 // syncWithMaster calls local if this node is the master. Otherwise it calls remote to get a log
 // index from the master and waits until that is applied locally. It retries until masterTimeout.
-func (r *Relay) cover(ctx context.Context, here func(ctx context.Context) error, ask func(c *Conn, ctx context.Context) (uint64, error)) error {
+func (r *Relay) syncWithMaster(ctx context.Context, local func(ctx context.Context) error, remote func(c *Conn, ctx context.Context) (uint64, error)) error {
 	if r.Route() == Here {
-		err := here(ctx)
+		err := local(ctx)
 		if err == nil || r.Route() == Here {
 			return err
 		}
 	}
-	return r.persist(ctx, func(ctx context.Context) error {
+	return r.retry(ctx, func(ctx context.Context) error {
 		if r.Route() != ToMaster {
-			return here(ctx) // this node may still, or again, be the master
+			return local(ctx) // this node may still, or again, be the master
 		}
 		conn, self := r.Reach(ctx)
 		switch {
 		case self:
-			return here(ctx)
+			return local(ctx)
 		case conn == nil:
 			return ErrRefused
 		}
-		index, err := ask(conn, ctx)
+		index, err := remote(conn, ctx)
 		if err != nil {
 			return err
 		}
@@ -280,28 +280,28 @@ func (r *Relay) cover(ctx context.Context, here func(ctx context.Context) error,
 
 // CallMaster executes an administrative request on the master, using local if this node is the
 // master. It retries after ErrRefused, but not if the outcome is unknown.
-func (r *Relay) Order(ctx context.Context, here func(ctx context.Context, words []string) (uint64, error), words []string) (index uint64, err error) {
-	taken, cancel := context.WithTimeout(ctx, masterBound)
+func (r *Relay) Order(ctx context.Context, local func(ctx context.Context, args []string) (uint64, error), args []string) (index uint64, err error) {
+	findCtx, cancel := context.WithTimeout(ctx, masterTimeout)
 	defer cancel()
 	for {
-		conn, self := r.Reach(taken)
+		conn, self := r.Reach(findCtx)
 		switch {
 		case self:
-			index, err = here(ctx, words)
+			index, err = local(ctx, args)
 		case conn == nil:
 			return 0, ErrRefused
 		default:
-			index, err = conn.Order(ctx, words...)
+			index, err = conn.Order(ctx, args...)
 		}
-		if !errors.Is(err, ErrRefused) || !clock.Pause(taken, retryPause) {
+		if !errors.Is(err, ErrRefused) || !clock.Pause(findCtx, retryPause) {
 			return index, err
 		}
 	}
 }
 
 // retry calls try, which must be idempotent, until it succeeds or masterTimeout elapses.
-func (r *Relay) persist(ctx context.Context, try func(ctx context.Context) error) error {
-	ctx, cancel := r.cfg.Timeouts.WithTimeout(ctx, masterBound)
+func (r *Relay) retry(ctx context.Context, try func(ctx context.Context) error) error {
+	ctx, cancel := r.cfg.Timeouts.WithTimeout(ctx, masterTimeout)
 	defer cancel()
 	defer context.AfterFunc(r.ctx, cancel)() //nolint:contextcheck // also canceled by Close
 	for {
@@ -334,7 +334,7 @@ func (r *Relay) Reach(ctx context.Context) (conn *Conn, self bool) {
 
 // Connect returns a connection to a peer, or nil if dialing fails. The Relay owns the connection.
 func (r *Relay) Connect(ctx context.Context, id string) *Conn {
-	if conn := r.conns.ready(id); conn != nil {
+	if conn := r.conns.get(id); conn != nil {
 		return conn
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.DialBound)
@@ -343,17 +343,17 @@ func (r *Relay) Connect(ctx context.Context, id string) *Conn {
 	if err != nil {
 		return nil
 	}
-	return r.conns.keep(id, NewConn(raw, r.cfg.Timeouts))
+	return r.conns.add(id, NewConn(raw, r.cfg.Timeouts))
 }
 
 // Renew replaces all peer connections and returns once the old ones are closed. Commands in flight
 // are unaffected if their responses arrive within a second.
-func (r *Relay) Renew() { r.conns.retire(renewBound, r.reconnect) }
+func (r *Relay) Renew() { r.conns.retire(renewTimeout, r.reconnect) }
 
 // reconnect opens a connection to a peer and waits until the peer serves it. A master unblocks the
 // clients of a node that has no connection left, so the old one must not close earlier.
 func (r *Relay) reconnect(id string) {
-	ctx, cancel := context.WithTimeout(r.ctx, renewBound)
+	ctx, cancel := context.WithTimeout(r.ctx, renewTimeout)
 	defer cancel()
 	if conn := r.Connect(ctx, id); conn != nil {
 		_, _ = conn.Acked(ctx, 0) // only the round trip matters

@@ -31,7 +31,7 @@ func stringTable(tb testing.TB) *command.Table {
 }
 
 // byteArgs converts strings to command arguments.
-func words(list ...string) [][]byte {
+func byteArgs(list ...string) [][]byte {
 	args := make([][]byte, len(list))
 	for i, w := range list {
 		args[i] = []byte(w)
@@ -42,11 +42,11 @@ func words(list ...string) [][]byte {
 // call returns a call of the named command.
 func call(tb testing.TB, name string, args ...string) command.Call {
 	tb.Helper()
-	return command.Call{Spec: stringTable(tb).ByName(name), Args: words(append([]string{name}, args...)...), User: "app"}
+	return command.Call{Spec: stringTable(tb).ByName(name), Args: byteArgs(append([]string{name}, args...)...), User: "app"}
 }
 
 // fakePeer is a remote node that receives forwarded units.
-type far struct {
+type fakePeer struct {
 	mu      sync.Mutex
 	got     []string
 	outcome command.Outcome
@@ -55,7 +55,7 @@ type far struct {
 }
 
 // release completes the pending batches.
-func (f *far) release() {
+func (f *fakePeer) release() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, b := range f.pending {
@@ -65,21 +65,21 @@ func (f *far) release() {
 	}
 }
 
-var _ Master = (*far)(nil)
+var _ Master = (*fakePeer)(nil)
 
-func (f *far) set(o command.Outcome) {
+func (f *fakePeer) set(o command.Outcome) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.outcome = o
 }
 
-func (f *far) executed() []string {
+func (f *fakePeer) executed() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return append([]string(nil), f.got...)
 }
 
-func (f *far) Submit(b *command.Batch) {
+func (f *fakePeer) Submit(b *command.Batch) {
 	b.Start()
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -103,17 +103,17 @@ func (f *far) Submit(b *command.Batch) {
 	}
 }
 
-func (f *far) Index(context.Context) (uint64, error) { return f.index, nil }
-func (f *far) Await(context.Context) (uint64, error) { return 1, nil }
+func (f *fakePeer) Index(context.Context) (uint64, error) { return f.index, nil }
+func (f *fakePeer) Await(context.Context) (uint64, error) { return 1, nil }
 
-func (f *far) Expire(context.Context, []store.ExpiredKey) (uint64, error) { return f.index, nil }
+func (f *fakePeer) Expire(context.Context, []store.ExpiredKey) (uint64, error) { return f.index, nil }
 
-func (f *far) Versions(_ context.Context, _ int, keys [][]byte) ([]uint64, error) {
+func (f *fakePeer) Versions(_ context.Context, _ int, keys [][]byte) ([]uint64, error) {
 	return make([]uint64, len(keys)), nil
 }
 
 // awaitPending waits until the peer has a pending batch.
-func (f *far) holds(tb testing.TB) {
+func (f *fakePeer) awaitPending(tb testing.TB) {
 	tb.Helper()
 	testkit.Eventually(tb, soon, "the peer has a pending batch", func() error {
 		f.mu.Lock()
@@ -125,19 +125,19 @@ func (f *far) holds(tb testing.TB) {
 // relayRig is the Relay of node n1, with a fake local Proposer and fake peers.
 type relayRig struct {
 	*Relay
-	tb        testing.TB
-	nodes     map[string]*far
-	master    atomic.Pointer[string]
-	here      []string // keys submitted to the local Proposer
-	waited    atomic.Uint64
-	handsOver atomic.Bool
-	conns     sync.Map
-	deaf      sync.Map // IDs of unreachable nodes
+	tb          testing.TB
+	nodes       map[string]*fakePeer
+	master      atomic.Pointer[string]
+	here        []string // keys submitted to the local Proposer
+	waited      atomic.Uint64
+	handsOver   atomic.Bool
+	conns       sync.Map
+	unreachable sync.Map // IDs of unreachable nodes
 }
 
 func newRelayRig(tb testing.TB) *relayRig {
 	tb.Helper()
-	r := &relayRig{tb: tb, nodes: map[string]*far{"n2": {outcome: command.Replied}, "n3": {outcome: command.Replied}}}
+	r := &relayRig{tb: tb, nodes: map[string]*fakePeer{"n2": {outcome: command.Replied}, "n3": {outcome: command.Replied}}}
 	r.follow("n2")
 	r.Relay = NewRelay(RelayConfig{
 		Self: "n1", DialBound: time.Second,
@@ -159,7 +159,7 @@ func newRelayRig(tb testing.TB) *relayRig {
 		Master:      func() string { return *r.master.Load() },
 		HandingOver: r.handsOver.Load,
 		Dial: func(ctx context.Context, id string) (net.Conn, error) {
-			if _, cut := r.deaf.Load(id); cut {
+			if _, cut := r.unreachable.Load(id); cut {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
@@ -193,13 +193,13 @@ func (r *relayRig) follow(id string) { r.master.Store(&id) }
 // submit submits one batch with a SET for each key.
 func (r *relayRig) submit(keys ...string) *command.Batch {
 	r.tb.Helper()
-	b := r.setOf(keys...)
+	b := r.setBatch(keys...)
 	r.Submit(b)
 	return b
 }
 
 // setBatch returns a batch with a SET for each key.
-func (r *relayRig) setOf(keys ...string) *command.Batch {
+func (r *relayRig) setBatch(keys ...string) *command.Batch {
 	r.tb.Helper()
 	b := command.NewBatch()
 	for _, k := range keys {
@@ -285,7 +285,7 @@ func TestCommandsWithoutResponseAreInDoubt(t *testing.T) {
 	r.SetRoute(ToMaster)
 	r.Connect(t.Context(), "n2")
 	b := r.submit("a", "b")
-	r.nodes["n2"].holds(t)
+	r.nodes["n2"].awaitPending(t)
 	there, _ := r.conns.Load("n2")
 	r.follow("n3")
 	_ = there.(net.Conn).Close()
@@ -305,7 +305,7 @@ func TestReadsWithoutResponseAreRetried(t *testing.T) {
 	b := command.NewBatch()
 	b.Requests = []command.Request{{Call: call(t, "get", "a")}, {Call: call(t, "get", "b")}}
 	r.Submit(b)
-	r.nodes["n2"].holds(t)
+	r.nodes["n2"].awaitPending(t)
 	there, _ := r.conns.Load("n2")
 	r.follow("n3")
 	_ = there.(net.Conn).Close()
@@ -325,7 +325,7 @@ func TestRenewLosesNoResponse(t *testing.T) {
 	n2 := r.nodes["n2"]
 	n2.set(command.Pending)
 	waiting := r.submit("waiting")
-	n2.holds(t)
+	n2.awaitPending(t)
 	renewed := make(chan struct{})
 	go func() {
 		defer close(renewed)
@@ -355,7 +355,7 @@ func TestDisconnectFailsRequestsImmediately(t *testing.T) {
 	r.SetRoute(ToMaster)
 	r.Connect(t.Context(), "n2")
 	b := r.submit("a", "b")
-	r.nodes["n2"].holds(t)
+	r.nodes["n2"].awaitPending(t)
 	r.follow("n3")
 	r.Disconnect("n3") // not connected yet, so no effect
 	select {
@@ -376,12 +376,12 @@ func TestDialToDeadMasterTimesOut(t *testing.T) {
 	testkit.Tries(t, 5, func(t testing.TB) {
 		r := newRelayRig(t)
 		r.cfg.DialBound = 50 * time.Millisecond
-		r.deaf.Store("n2", true)
+		r.unreachable.Store("n2", true)
 		r.SetRoute(ToMaster)
 		b := r.submit("a")
 		testkit.Pause(t.Context(), 20*time.Millisecond) // let the dial start
 		r.follow("n3")
-		testkit.Within(t, masterBound/2, "the next master's response", func() { r.want(b, command.Replied) })
+		testkit.Within(t, masterTimeout/2, "the next master's response", func() { r.want(b, command.Replied) })
 	})
 }
 
@@ -420,7 +420,7 @@ func TestCommandsAreRejectedWithoutMaster(t *testing.T) {
 
 // maxAttempts returns the number of attempts allowed for a command that has waited since the given
 // time.
-func attempts(since time.Duration) int64 {
+func maxAttempts(since time.Duration) int64 {
 	return 20 + int64((testkit.Now()-since)/(maxRetryPause*2/3))
 }
 
@@ -430,15 +430,15 @@ func TestWaitingForMasterBacksOff(t *testing.T) {
 		r := newRelayRig(t)
 		r.follow("")
 		r.SetRoute(ToMaster)
-		var looks atomic.Int64
+		var polls atomic.Int64
 		r.cfg.Master = func() string {
-			looks.Add(1)
+			polls.Add(1)
 			return *r.master.Load()
 		}
-		began := testkit.Now()
+		start := testkit.Now()
 		b := r.submit("a")
 		testkit.Pause(t.Context(), 320*time.Millisecond)
-		if got := looks.Load(); got > attempts(began) {
+		if got := polls.Load(); got > maxAttempts(start) {
 			t.Errorf("polled for the master %d times", got)
 		}
 		r.follow("n2")
@@ -451,10 +451,10 @@ func TestRetriesOnOldMasterBackOff(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Refused)
 	r.SetRoute(ToMaster)
-	began := testkit.Now()
+	start := testkit.Now()
 	b := r.submit("a")
 	testkit.Pause(t.Context(), 320*time.Millisecond)
-	if got := r.stats.retries.Load(); int64(got) > attempts(began) {
+	if got := r.stats.retries.Load(); int64(got) > maxAttempts(start) {
 		t.Errorf("%d attempts", got)
 	}
 	r.follow("n3")
@@ -468,9 +468,9 @@ func TestRetriesEventuallyTimeOut(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Refused)
 	r.SetRoute(ToMaster)
-	began := testkit.Now()
+	start := testkit.Now()
 	r.want(r.submit("a"), command.Refused)
-	if took := testkit.Now() - began; took < masterBound {
+	if took := testkit.Now() - start; took < masterTimeout {
 		t.Errorf("rejected after only %v", took)
 	}
 }
@@ -507,7 +507,7 @@ func TestAbandonedCommandsAreDropped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRelayRig(t)
 			r.SetRoute(Parked)
-			b := r.setOf("a")
+			b := r.setBatch("a")
 			b.Abandoned = func() bool { return true }
 			r.Submit(b)
 			r.SetRoute(w)
@@ -523,22 +523,22 @@ func TestAbandonedCommandsAreDropped(t *testing.T) {
 // The exceptions are a handover, when it may have moved to the new master, and blocking commands,
 // which must not pop an element for a client that is gone.
 func TestHalfClosedClientsAreServed(t *testing.T) {
-	story := func(t testing.TB, parting bool, wait store.WaitID, want command.Outcome) {
+	scenario := func(t testing.TB, handingOver bool, wait store.WaitID, want command.Outcome) {
 		r := newRelayRig(t)
-		r.handsOver.Store(parting)
+		r.handsOver.Store(handingOver)
 		r.SetRoute(ToMaster)
 		for range 2 { // without and with an existing connection to the master
-			b := r.setOf("a")
+			b := r.setBatch("a")
 			b.Requests[0].Wait = wait
 			b.Abandoned = func() bool { return true }
 			r.Submit(b)
 			r.want(b, want)
 		}
 	}
-	story(t, true, store.WaitID{}, command.InDoubt)
-	story(t, false, store.WaitID{Process: 1, Seq: 1}, command.InDoubt)
+	scenario(t, true, store.WaitID{}, command.InDoubt)
+	scenario(t, false, store.WaitID{Process: 1, Seq: 1}, command.InDoubt)
 	testkit.Tries(t, 10, func(t testing.TB) { // after lateAfter the client counts as gone
-		story(t, false, store.WaitID{}, command.Replied)
+		scenario(t, false, store.WaitID{}, command.Replied)
 	})
 }
 
@@ -553,7 +553,7 @@ func TestCommandsAbandonedDuringRetryAreDropped(t *testing.T) {
 			unsent(r)
 			r.SetRoute(ToMaster)
 			var gone atomic.Bool
-			b := r.setOf("a")
+			b := r.setBatch("a")
 			b.Abandoned = gone.Load
 			r.Submit(b)
 			gone.Store(true)
@@ -582,7 +582,7 @@ func TestReadsWaitForTheMastersIndex(t *testing.T) {
 	if err := r.Expire(t.Context(), []store.ExpiredKey{{Key: "a"}}); err != nil || r.waited.Load() != 1234 {
 		t.Errorf("%v, waited for %d", err, r.waited.Load())
 	}
-	if list, err := r.Versions(t.Context(), 0, words("a", "b")); err != nil || len(list) != 2 {
+	if list, err := r.Versions(t.Context(), 0, byteArgs("a", "b")); err != nil || len(list) != 2 {
 		t.Errorf("versions %v, %v", list, err)
 	}
 }

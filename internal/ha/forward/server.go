@@ -25,7 +25,7 @@ type Master interface {
 	// before the call.
 	Index(ctx context.Context) (uint64, error)
 	// Expire commits the removal of expired keys and returns the resulting log index.
-	Expire(ctx context.Context, victims []store.ExpiredKey) (uint64, error)
+	Expire(ctx context.Context, keys []store.ExpiredKey) (uint64, error)
 	// Versions confirms leadership and returns the versions of keys, for WATCH.
 	Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, error)
 	// Await waits until this node is the confirmed master and returns its term.
@@ -48,7 +48,7 @@ type Config struct {
 	HoldAnswers func(term uint64)
 	// Execute runs an administrative request and returns a log index that covers it. Errors are as
 	// for HandOver.
-	Order func(ctx context.Context, words []string) (uint64, error)
+	Order func(ctx context.Context, args []string) (uint64, error)
 	// Disconnected is called when the last connection from a node has closed, and again once the
 	// requests from that connection have finished. It may block.
 	Disconnected func(peer string)
@@ -85,18 +85,18 @@ func (s *Server) addConns(peer string, delta int) int {
 const (
 	// maxOpen and maxOpenBytes limit the outstanding requests per connection. Reading pauses at the
 	// limit.
-	maxOpen       = 4096
-	maxOpenBytes  = 256 << 20
-	questionBound = 5 * time.Second // for requests other than units and administrative requests
-	orderBound    = 3 * time.Minute // for administrative requests
+	maxOpen        = 4096
+	maxOpenBytes   = 256 << 20
+	requestTimeout = 5 * time.Second // for requests other than units and administrative requests
+	adminTimeout   = 3 * time.Minute // for administrative requests
 )
 
 // Serve handles a peer's requests until the connection closes, then waits for the requests in
 // progress, which have their own timeouts.
 func (s *Server) Serve(conn net.Conn, peer string) {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &peerConn{srv: s, out: bounded{conn, writeBound}, ctx: ctx}
-	p.mu.room.L = &p.mu
+	p := &peerConn{srv: s, out: timeoutConn{conn, writeTimeout}, ctx: ctx}
+	p.mu.capacity.L = &p.mu
 	s.addConns(peer, 1)
 	err := p.read(bufio.NewReader(conn))
 	if s.addConns(peer, -1) == 0 {
@@ -116,100 +116,100 @@ func (s *Server) Serve(conn net.Conn, peer string) {
 // peerConn is the server side of one connection.
 type peerConn struct {
 	srv *Server
-	out bounded
+	out timeoutConn
 	ctx context.Context
 	wg  sync.WaitGroup
 
 	write sync.Mutex // held while a frame is written
 	mu    struct {
 		sync.Mutex
-		room        sync.Cond
+		capacity    sync.Cond
 		open, bytes int // count and size of outstanding requests
 	}
 }
 
 // hasCapacity reports whether a request of n bytes may join the open ones, which total openBytes.
-func hasRoom(open, openBytes, n int) bool {
+func hasCapacity(open, openBytes, n int) bool {
 	return open == 0 || open < maxOpen && openBytes+n <= maxOpenBytes
 }
 
 // acquire waits until there is capacity for a request of n bytes.
-func (p *peerConn) enter(n int) {
+func (p *peerConn) acquire(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for !hasRoom(p.mu.open, p.mu.bytes, n) {
-		p.mu.room.Wait()
+	for !hasCapacity(p.mu.open, p.mu.bytes, n) {
+		p.mu.capacity.Wait()
 	}
 	p.mu.open++
 	p.mu.bytes += n
 }
 
-func (p *peerConn) leave(n int) {
+func (p *peerConn) release(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.open--
 	p.mu.bytes -= n
-	p.mu.room.Broadcast()
+	p.mu.capacity.Broadcast()
 }
 
 func (p *peerConn) read(r *bufio.Reader) error {
 	for {
-		f, err := readFrame(r, maxQuestion)
+		f, err := readFrame(r, maxRequest)
 		if err != nil {
 			return err
 		}
-		p.enter(len(f.body))
+		p.acquire(len(f.body))
 		finish, err := p.begin(&f)
 		if err != nil {
-			p.leave(len(f.body))
+			p.release(len(f.body))
 			return err
 		}
 		p.wg.Go(func() {
-			defer p.leave(len(f.body))
+			defer p.release(len(f.body))
 			p.reply(f.id, finish())
 		})
 	}
 }
 
 // response is the response to a request.
-type answer struct {
+type response struct {
 	kind  byte
 	body  []byte
-	large *endings // set instead of body for large results
+	large *results // set instead of body for large results
 }
 
 // begin starts executing a request; finish waits for its response. Requests start in arrival order.
-func (p *peerConn) begin(f *frame) (finish func() answer, err error) {
+func (p *peerConn) begin(f *frame) (finish func() response, err error) {
 	m := p.srv.cfg.Master
 	d := decode(f.body)
 	d.table, d.databases = p.srv.cfg.Table, p.srv.cfg.Databases()
 	switch f.kind {
-	case askUnits:
+	case reqUnits:
 		return p.units(&d)
-	case askIndex:
-		return p.number(questionBound, m.Index), nil
-	case askMaster:
-		return p.number(questionBound, m.Await), nil
-	case askExpire:
-		victims, err := d.victims()
-		return p.number(questionBound, func(ctx context.Context) (uint64, error) { return m.Expire(ctx, victims) }), err
-	case askAcked:
+	case reqIndex:
+		return p.number(requestTimeout, m.Index), nil
+	case reqMaster:
+		return p.number(requestTimeout, m.Await), nil
+	case reqExpire:
+		keys, err := d.expiredKeys()
+		return p.number(requestTimeout, func(ctx context.Context) (uint64, error) { return m.Expire(ctx, keys) }), err
+	case reqAcked:
 		index := d.Uvarint()
-		return p.number(questionBound, func(context.Context) (uint64, error) { return uint64(p.srv.cfg.Acked(index)), nil }), d.err()
-	case askConceal, askAnnounce:
-		p.srv.cfg.Conceal(f.kind == askConceal)
-		return p.number(questionBound, func(context.Context) (uint64, error) { return 0, nil }), nil
-	case askHold:
+		return p.number(requestTimeout, func(context.Context) (uint64, error) { return uint64(p.srv.cfg.Acked(index)), nil }), d.err()
+	case reqConceal, reqAnnounce:
+		p.srv.cfg.Conceal(f.kind == reqConceal)
+		return p.number(requestTimeout, func(context.Context) (uint64, error) { return 0, nil }), nil
+	case reqHold:
 		if term := d.Uvarint(); !d.Bad {
 			p.srv.cfg.HoldAnswers(term)
 		}
-		return p.number(questionBound, func(context.Context) (uint64, error) { return 0, nil }), d.err()
-	case askHandover:
-		return p.number(questionBound, func(context.Context) (uint64, error) { return 0, p.srv.cfg.HandOver(string(f.body)) }), nil
-	case askOrder:
-		words := d.words()
-		return p.number(orderBound, func(ctx context.Context) (uint64, error) { return p.srv.cfg.Order(ctx, words) }), d.err()
-	case askVersions:
+		return p.number(requestTimeout, func(context.Context) (uint64, error) { return 0, nil }), d.err()
+	case reqHandover:
+		return p.number(requestTimeout, func(context.Context) (uint64, error) { return 0, p.srv.cfg.HandOver(string(f.body)) }), nil
+	case reqAdmin:
+		args := d.args()
+		return p.number(adminTimeout, func(ctx context.Context) (uint64, error) { return p.srv.cfg.Order(ctx, args) }), d.err()
+	case reqVersions:
 		return p.versions(&d)
 	}
 	return nil, errFrame
@@ -217,64 +217,64 @@ func (p *peerConn) begin(f *frame) (finish func() answer, err error) {
 
 // units submits a batch. If this node would reject one of the units from a client, it rejects all
 // of them permanently, because the sender must have a different release or a bug.
-func (p *peerConn) units(d *decoder) (finish func() answer, err error) {
+func (p *peerConn) units(d *decoder) (finish func() response, err error) {
 	b, err := d.units()
-	if known, ok := errors.AsType[resp.Error](err); ok {
-		return func() answer { return answer{kind: answerError, body: []byte(known)} }, nil
+	if coded, ok := errors.AsType[resp.Error](err); ok {
+		return func() response { return response{kind: respError, body: []byte(coded)} }, nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	p.srv.cfg.Master.Submit(b)
-	return func() answer {
+	return func() response {
 		<-b.Done() // proposals time out on their own
-		e := endingsOf(p.srv.cfg.Answered(), b)
+		e := resultsOf(p.srv.cfg.Answered(), b)
 		if e.size > writeBuffer {
-			return answer{kind: answerEndings, large: &e}
+			return response{kind: respResults, large: &e}
 		}
-		return answer{kind: answerEndings, body: e.encode()}
+		return response{kind: respResults, body: e.encode()}
 	}, nil
 }
 
 // versions handles a request for key versions.
-func (p *peerConn) versions(d *decoder) (finish func() answer, err error) {
+func (p *peerConn) versions(d *decoder) (finish func() response, err error) {
 	db, keys, err := d.keys()
 	if err != nil {
 		return nil, err
 	}
-	return func() answer {
-		ctx, cancel := p.srv.cfg.Timeouts.WithTimeout(p.ctx, questionBound)
+	return func() response {
+		ctx, cancel := p.srv.cfg.Timeouts.WithTimeout(p.ctx, requestTimeout)
 		defer cancel()
 		list, err := p.srv.cfg.Master.Versions(ctx, db, keys)
 		if err != nil {
-			return answer{kind: answerRefused}
+			return response{kind: respRejected}
 		}
 		var body []byte
 		for _, v := range list {
 			body = binary.AppendUvarint(body, v)
 		}
-		return answer{kind: answerNumbers, body: body}
+		return response{kind: respNumbers, body: body}
 	}, nil
 }
 
 // number responds with the result of get.
-func (p *peerConn) number(bound time.Duration, get func(ctx context.Context) (uint64, error)) func() answer {
-	return func() answer {
-		ctx, cancel := p.srv.cfg.Timeouts.WithTimeout(p.ctx, bound)
+func (p *peerConn) number(timeout time.Duration, get func(ctx context.Context) (uint64, error)) func() response {
+	return func() response {
+		ctx, cancel := p.srv.cfg.Timeouts.WithTimeout(p.ctx, timeout)
 		defer cancel()
 		n, err := get(ctx)
-		if known, ok := errors.AsType[resp.Error](err); ok {
-			return answer{kind: answerError, body: []byte(known)}
+		if coded, ok := errors.AsType[resp.Error](err); ok {
+			return response{kind: respError, body: []byte(coded)}
 		}
 		if err != nil {
-			return answer{kind: answerRefused}
+			return response{kind: respRejected}
 		}
-		return answer{kind: answerNumber, body: binary.AppendUvarint(nil, n)}
+		return response{kind: respNumber, body: binary.AppendUvarint(nil, n)}
 	}
 }
 
 // reply writes a response, and closes the connection if that fails.
-func (p *peerConn) reply(id uint64, a answer) {
+func (p *peerConn) reply(id uint64, a response) {
 	p.write.Lock()
 	defer p.write.Unlock()
 	if err := p.send(id, &a); err != nil {
@@ -284,7 +284,7 @@ func (p *peerConn) reply(id uint64, a answer) {
 
 // send writes a response. The caller holds p.write, so only one large response is encoded at a
 // time.
-func (p *peerConn) send(id uint64, a *answer) error {
+func (p *peerConn) send(id uint64, a *response) error {
 	if a.large != nil {
 		w := bufio.NewWriterSize(p.out, writeBuffer)
 		if _, err := w.Write(appendHead(nil, a.kind, id, a.large.size)); err != nil {

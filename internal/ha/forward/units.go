@@ -37,9 +37,9 @@ const (
 )
 
 const (
-	maxUnits = 1024      // per frame
-	manySize = 512 << 10 // frame size beyond which no unit is added
-	execName = "exec"
+	maxUnits    = 1024      // per frame
+	frameTarget = 512 << 10 // frame size beyond which no unit is added
+	execName    = "exec"
 )
 
 // clustered reports whether r contains a script that runs for a Redis Cluster client.
@@ -114,11 +114,11 @@ func sizeOfArgs(args [][]byte) int {
 
 // frameEnd returns the index after the last request that fits into a frame starting at from. A
 // large request is sent alone.
-func cut(requests []command.Request, from int) int {
+func frameEnd(requests []command.Request, from int) int {
 	size := 0
 	for i := from; i < len(requests); i++ {
 		size += sizeOf(&requests[i])
-		if i > from && (i-from == maxUnits || size > manySize) {
+		if i > from && (i-from == maxUnits || size > frameTarget) {
 			return i
 		}
 	}
@@ -139,7 +139,7 @@ type decoder struct {
 func decode(b []byte) decoder { return decoder{Reader: codec.Reader{Rest: b}} }
 
 // reject stops decoding and records the reason.
-func (d *decoder) refuse(why error) {
+func (d *decoder) reject(why error) {
 	if !d.Bad {
 		d.why = why
 	}
@@ -155,7 +155,7 @@ func (d *decoder) err() error {
 }
 
 // args decodes the remaining strings.
-func (d *decoder) words() (list []string) {
+func (d *decoder) args() (list []string) {
 	for len(d.Rest) > 0 {
 		list = append(list, d.Text())
 	}
@@ -165,7 +165,7 @@ func (d *decoder) words() (list []string) {
 func (d *decoder) db() int {
 	n := d.Uvarint()
 	if n >= uint64(d.databases) {
-		d.refuse(resp.ErrDBIndex)
+		d.reject(resp.ErrDBIndex)
 		return 0
 	}
 	return int(n)
@@ -206,7 +206,7 @@ func (d *decoder) unit() (r command.Request) {
 	case unitCall:
 		if r.Call = d.call(user); r.Spec != nil {
 			if err := r.Spec.Do.Check(r.Args); err != nil {
-				d.refuse(err)
+				d.reject(err)
 			}
 			if waits && (r.Spec.Do.Wait == nil || r.Wait.Process == 0) {
 				d.Fail()
@@ -272,7 +272,7 @@ func (d *decoder) call(user string) command.Call {
 	spec, err := d.table.Lookup(c.Args)
 	switch {
 	case err != nil:
-		d.refuse(err)
+		d.reject(err)
 	case spec.Do.Route == command.RouteLocal:
 		d.Fail()
 	default:
@@ -282,34 +282,34 @@ func (d *decoder) call(user string) command.Call {
 }
 
 // Result is the outcome and reply of one forwarded request.
-type Ending struct {
+type Result struct {
 	Outcome command.Outcome // never Pending
 	Reply   resp.Value
 }
 
 // results holds the results of a batch and a log index that covers them.
-type endings struct {
+type results struct {
 	index uint64
-	list  []Ending
+	list  []Result
 	size  int // encoded size in bytes
 }
 
 // resultsOf returns the results of the completed batch b. A reply that does not fit is dropped: a
 // read is then rejected, and anything else is in doubt. Size is measured as the memory that the
 // receiver needs for the decoded replies, which exceeds the frame size.
-func endingsOf(index uint64, b *command.Batch) endings {
+func resultsOf(index uint64, b *command.Batch) results {
 	const rest = 256      // bytes reserved for each remaining request
 	const valueBytes = 64 // memory per decoded value, excluding its payload
-	room := int64(maxAnswer - rest*len(b.Requests))
-	e := endings{index: index, list: make([]Ending, len(b.Requests)), size: 2 * binary.MaxVarintLen64}
+	space := int64(maxResponse - rest*len(b.Requests))
+	e := results{index: index, list: make([]Result, len(b.Requests)), size: 2 * binary.MaxVarintLen64}
 	for i := range b.Requests {
 		r := &b.Requests[i]
-		x := Ending{r.Outcome, r.Reply}
-		room += rest
-		if size := x.Reply.Size(valueBytes, room); x.Outcome == command.Replied && size > room {
-			x, room = unfit(r), room-rest
+		x := Result{r.Outcome, r.Reply}
+		space += rest
+		if size := x.Reply.Size(valueBytes, space); x.Outcome == command.Replied && size > space {
+			x, space = oversized(r), space-rest
 		} else {
-			room -= size
+			space -= size
 		}
 		e.list[i] = x
 		e.size += 1 + x.Reply.WireSize()
@@ -319,14 +319,14 @@ func endingsOf(index uint64, b *command.Batch) endings {
 }
 
 // appendHead appends the index and the result count.
-func (e *endings) appendHead(dst []byte) []byte {
+func (e *results) appendHead(dst []byte) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(dst, e.index), uint64(len(e.list)))
 }
 
-func (e *Ending) append(dst []byte) []byte { return e.Reply.AppendWire(append(dst, byte(e.Outcome))) }
+func (e *Result) append(dst []byte) []byte { return e.Reply.AppendWire(append(dst, byte(e.Outcome))) }
 
 // encode returns the encoding in a single buffer.
-func (e *endings) encode() []byte {
+func (e *results) encode() []byte {
 	dst := e.appendHead(make([]byte, 0, e.size))
 	for i := range e.list {
 		dst = e.list[i].append(dst)
@@ -336,7 +336,7 @@ func (e *endings) encode() []byte {
 
 // write encodes and writes the results one at a time. The replies share memory with the store, so
 // encoding them all at once could use many times as much.
-func (e *endings) write(w *bufio.Writer) error {
+func (e *results) write(w *bufio.Writer) error {
 	buf := e.appendHead(nil)
 	_, err := w.Write(buf)
 	for i := 0; err == nil && i < len(e.list); i++ {
@@ -347,15 +347,15 @@ func (e *endings) write(w *bufio.Writer) error {
 }
 
 // oversized returns the result for a request whose reply is too large.
-func unfit(r *command.Request) Ending {
+func oversized(r *command.Request) Result {
 	if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
-		return Ending{command.Refused, resp.Err(resp.ErrReplyTooBig)}
+		return Result{command.Refused, resp.Err(resp.ErrReplyTooBig)}
 	}
-	return Ending{command.InDoubt, resp.Err(resp.ErrInDoubt)}
+	return Result{command.InDoubt, resp.Err(resp.ErrInDoubt)}
 }
 
 // parseResults parses the results of n requests. The replies alias b.
-func parseEndings(b []byte, n int) (index uint64, list []Ending, err error) {
+func parseResults(b []byte, n int) (index uint64, list []Result, err error) {
 	d := decode(b)
 	index = d.Uvarint()
 	if count := d.Uvarint(); d.Bad || count != uint64(n) {
@@ -365,7 +365,7 @@ func parseEndings(b []byte, n int) (index uint64, list []Ending, err error) {
 		if len(d.Rest) == 0 {
 			return 0, nil, errUnit
 		}
-		e := Ending{Outcome: command.Outcome(d.Rest[0])}
+		e := Result{Outcome: command.Outcome(d.Rest[0])}
 		v, size, err := resp.ParseWire(d.Rest[1:])
 		if err != nil || e.Outcome < command.Replied || e.Outcome > command.Waiting {
 			return 0, nil, errUnit
@@ -379,10 +379,10 @@ func parseEndings(b []byte, n int) (index uint64, list []Ending, err error) {
 	return index, list, nil
 }
 
-func appendVictims(dst []byte, victims []store.ExpiredKey) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(victims)))
-	for i := range victims {
-		v := &victims[i]
+func appendExpiredKeys(dst []byte, keys []store.ExpiredKey) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(keys)))
+	for i := range keys {
+		v := &keys[i]
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(v.DB)), uint64(len(v.Key)))
 		dst = binary.AppendVarint(append(dst, v.Key...), v.Deadline)
 	}
@@ -390,7 +390,7 @@ func appendVictims(dst []byte, victims []store.ExpiredKey) []byte {
 }
 
 // expiredKeys decodes the output of appendExpiredKeys.
-func (d *decoder) victims() ([]store.ExpiredKey, error) {
+func (d *decoder) expiredKeys() ([]store.ExpiredKey, error) {
 	var list []store.ExpiredKey
 	for range d.Count() {
 		v := store.ExpiredKey{DB: d.db(), Key: d.Text()}

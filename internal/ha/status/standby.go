@@ -18,7 +18,7 @@ type Standby struct {
 // MaxAhead is how far, in ms, a standby's cluster time may be ahead of the primary's at promotion;
 // each may be off by a second. Expire times use the primary's clock, so sessions expire early by
 // the difference.
-const MaxAhead = 2 * wrongClock
+const MaxAhead = 2 * maxClockSkew
 
 // Values of Standby.Role.
 const (
@@ -37,7 +37,7 @@ type Copy struct {
 }
 
 // maxStandbyLag is the replication lag at which a standby counts as degraded.
-const longBehind = 30 * second
+const maxStandbyLag = 30 * second
 
 func aborted(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Part != Aborted {
@@ -53,21 +53,21 @@ func fenced(c *Cluster) string {
 	return fmt.Sprintf("WRITES REJECTED: the sessions have moved to the cluster at %s. Point applications at it. Run \"holdfast standby start\" to make this cluster its standby, or \"holdfast standby promote\" to take over if it is lost.", c.Standby.Other)
 }
 
-func unheard(c *Cluster) string {
+func unfencedPrimary(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Part != Promoted {
 		return ""
 	}
 	return fmt.Sprintf("The old primary at %s has not been fenced since this cluster was promoted, and may still accept writes. Stop it, or run \"holdfast standby fence\" against it.", c.Standby.Other)
 }
 
-func unreached(c *Cluster) string {
+func unfencedSource(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Part != Imported {
 		return ""
 	}
 	return fmt.Sprintf("The Redis server at %s has not responded since the cutover, and may accept writes when it comes back. If it is gone for good, run \"holdfast import abort\" to forget it.", c.Standby.Other)
 }
 
-func stopped(c *Cluster) string {
+func replicationStopped(c *Cluster) string {
 	switch s := c.Standby; {
 	case s == nil || !s.Stopped:
 		return ""
@@ -79,37 +79,37 @@ func stopped(c *Cluster) string {
 }
 
 func lagging(c *Cluster) string {
-	if c.Standby == nil || c.Standby.Behind == nil || *c.Standby.Behind < longBehind {
+	if c.Standby == nil || c.Standby.Behind == nil || *c.Standby.Behind < maxStandbyLag {
 		return ""
 	}
-	return fmt.Sprintf("This standby has been lagging behind the primary at %s%s. See \"holdfast standby status\" for the reason. If the primary is lost, run \"holdfast standby promote\" to take over.", c.Standby.Other, since(*c.Standby.Behind))
+	return fmt.Sprintf("This standby has been lagging behind the primary at %s%s. See \"holdfast standby status\" for the reason. If the primary is lost, run \"holdfast standby promote\" to take over.", c.Standby.Other, forDuration(*c.Standby.Behind))
 }
 
-func hurried(c *Cluster) string {
+func standbyClockAhead(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Ahead <= MaxAhead {
 		return ""
 	}
-	return fmt.Sprintf("This standby's clock is %s of the primary at %s, so sessions would expire early after a promotion. Correct the clocks of both clusters.", offset(c.Standby.Ahead), c.Standby.Other)
+	return fmt.Sprintf("This standby's clock is %s of the primary at %s, so sessions would expire early after a promotion. Correct the clocks of both clusters.", formatSkew(c.Standby.Ahead), c.Standby.Other)
 }
 
 // healthyAdvice returns the advice if there is no problem. If the cluster is read-only, that comes
 // first.
-func (c *Cluster) calm() string {
+func (c *Cluster) healthyAdvice() string {
 	text := "Healthy: "
 	if c.Standby != nil {
-		text = "This cluster is read-only: " + c.Standby.follows() + " "
+		text = "This cluster is read-only: " + c.Standby.describe() + " "
 	}
-	text += c.wellness()
+	text += c.faultTolerance()
 	for i := range c.Nodes {
 		for _, s := range c.Nodes[i].Health.Standbys {
-			text += fmt.Sprintf(" The standby at %s is %s behind.", s.Host, size(s.Behind))
+			text += fmt.Sprintf(" The standby at %s is %s behind.", s.Host, formatBytes(s.Behind))
 		}
 	}
 	return text
 }
 
 // describe explains what the cluster replicates from, and the next step.
-func (s *Standby) follows() string {
+func (s *Standby) describe() string {
 	switch {
 	case s.Part == Importer && s.Copying:
 		return fmt.Sprintf("it is copying keys from Redis at %s. Keep applications on Redis for now.", s.Other)
@@ -118,6 +118,6 @@ func (s *Standby) follows() string {
 	case s.Copying:
 		return fmt.Sprintf("it is copying keys from the cluster at %s to become its standby. Keep applications on the primary.", s.Other)
 	default:
-		return fmt.Sprintf("it is the standby of the cluster at %s, %s behind. To fail over or switch over, run \"holdfast standby promote\".", s.Other, span(*s.Behind))
+		return fmt.Sprintf("it is the standby of the cluster at %s, %s behind. To fail over or switch over, run \"holdfast standby promote\".", s.Other, formatDuration(*s.Behind))
 	}
 }

@@ -151,22 +151,22 @@ func (c *Cluster) Find(id string) *Node {
 }
 
 // voters returns the number of voters, how many of them respond, and the quorum size.
-func (c *Cluster) voters() (all, answer, needed int) {
+func (c *Cluster) voters() (all, up, needed int) {
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; n.Votes {
 			all++
 			if n.Answers {
-				answer++
+				up++
 			}
 		}
 	}
-	return all, answer, all/2 + 1
+	return all, up, all/2 + 1
 }
 
 // nodeIDs returns the IDs of the nodes that satisfy match.
-func (c *Cluster) which(is func(n *Node) bool) (ids []string) {
+func (c *Cluster) nodeIDs(match func(n *Node) bool) (ids []string) {
 	for i := range c.Nodes {
-		if is(&c.Nodes[i]) {
+		if match(&c.Nodes[i]) {
 			ids = append(ids, c.Nodes[i].ID)
 		}
 	}

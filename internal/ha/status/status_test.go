@@ -27,7 +27,7 @@ func cluster(size int, change func(c *status.Cluster)) *status.Cluster {
 }
 
 // markDown marks the nodes with the given numbers as unresponsive.
-func lost(c *status.Cluster, since int64, numbers ...int) {
+func markDown(c *status.Cluster, since int64, numbers ...int) {
 	for _, i := range numbers {
 		c.Nodes[i-1].Answers, c.Nodes[i-1].Silent, c.Nodes[i-1].Role = false, since, status.Down
 	}
@@ -55,19 +55,19 @@ func TestAdviceForEachProblem(t *testing.T) {
 			status.NoService, "NO CLUSTER yet. Waiting for n2.",
 		},
 		{
-			"two of three down", 3, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 42_700; lost(c, 42_900, 2, 3) },
+			"two of three down", 3, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 42_700; markDown(c, 42_900, 2, 3) },
 			status.NoService, "NO MASTER for 42 s: 1 of 3 nodes responding, 2 required. Start n2 or n3. No acknowledged writes are lost.",
 		},
 		{
-			"one of two just went down", 2, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 400; lost(c, 700, 2) },
+			"one of two just went down", 2, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 400; markDown(c, 700, 2) },
 			status.NoService, "NO MASTER: 1 of 2 nodes responding, 2 required. Start n2. No acknowledged writes are lost.",
 		},
 		{
-			"four of five down", 5, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 300_000; lost(c, 1, 2, 3, 4, 5) },
+			"four of five down", 5, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 300_000; markDown(c, 1, 2, 3, 4, 5) },
 			status.NoService, "NO MASTER for 5 min: 1 of 5 nodes responding, 3 required. Start 2 of n2, n3, n4 and n5. No acknowledged writes are lost.",
 		},
 		{
-			"election", 3, func(c *status.Cluster) { c.Master, c.Gone = "", 2000; lost(c, 2000, 3) },
+			"election", 3, func(c *status.Cluster) { c.Master, c.Gone = "", 2000; markDown(c, 2000, 3) },
 			status.NoService, "NO MASTER for 2 s: 2 of 3 nodes responding, enough to elect one. Wait a few seconds. No acknowledged writes are lost.",
 		},
 		{
@@ -101,15 +101,15 @@ func TestAdviceForEachProblem(t *testing.T) {
 		{"maxmemory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesKeys }, status.NoService, "NEW DATA REJECTED: maxmemory is reached."},
 		{"digests differ", 3, func(c *status.Cluster) { c.Nodes[0].Health.Differs = true }, status.Degraded, "Data has diverged: "},
 		{
-			"one of three down", 3, func(c *status.Cluster) { lost(c, 42_000, 2) },
+			"one of three down", 3, func(c *status.Cluster) { markDown(c, 42_000, 2) },
 			status.Degraded, "n2 has not responded for 42 s. Start it. One more node failure will cause an outage.",
 		},
 		{
-			"one of five down, and a clock is wrong", 5, func(c *status.Cluster) { lost(c, 7_200_000, 2); c.Nodes[3].Health.Clock = new(int64(9000)) },
+			"one of five down, and a clock is wrong", 5, func(c *status.Cluster) { markDown(c, 7_200_000, 2); c.Nodes[3].Health.Clock = new(int64(9000)) },
 			status.Degraded, "n2 has not responded for 2 h. Start it. The cluster still tolerates 1 node failure.",
 		},
 		{
-			"two of five down", 5, func(c *status.Cluster) { lost(c, 200_000_000, 2, 3) },
+			"two of five down", 5, func(c *status.Cluster) { markDown(c, 200_000_000, 2, 3) },
 			status.Degraded, "n2 and n3 have not responded for 2 days. Start them. One more node failure will cause an outage.",
 		},
 		{
@@ -129,13 +129,13 @@ func TestAdviceForEachProblem(t *testing.T) {
 			status.Degraded, "The clocks of n1 and n3 are 60 min ahead, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, ",
 		},
 		{
-			"expired certificate, one node down", 3, func(c *status.Cluster) { lost(c, 8000, 2); c.Nodes[0].Health.Cert = new(int64(-8)) },
+			"expired certificate, one node down", 3, func(c *status.Cluster) { markDown(c, 8000, 2); c.Nodes[0].Health.Cert = new(int64(-8)) },
 			status.Degraded, "n2 has not responded for 8 s. A certificate of n1 has expired, so the nodes cannot connect to each other. Renew it: ",
 		},
 		{
 			"expired certificate, no quorum", 3, func(c *status.Cluster) {
 				c.Quorum, c.Master, c.Gone = false, "", 8000
-				lost(c, 8000, 2, 3)
+				markDown(c, 8000, 2, 3)
 				c.Nodes[0].Health.Cert = new(int64(-8))
 			},
 			status.NoService, "NO MASTER for 8 s: 1 of 3 nodes responding, 2 required. A certificate of n1 has expired, so the nodes cannot connect to each other. Renew it: ",
@@ -217,7 +217,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 // Control characters are replaced.
 func TestText(t *testing.T) {
 	c := cluster(3, func(c *status.Cluster) {
-		lost(c, 42_000, 1)
+		markDown(c, 42_000, 1)
 		c.Nodes[0].Health.Free, c.Nodes[0].Health.Clock = nil, nil
 		c.Nodes[1].Address, c.Nodes[1].Version, c.Nodes[1].Health.Cert = "10.0.0.2:6379", "1.2\x1b[31m", new(int64(7_000_000))
 		c.Nodes[1].Health.Past = new(int64(84_000_000))
@@ -283,7 +283,7 @@ func TestRemedyForFatalRequest(t *testing.T) {
 				case 'a':
 					c.Nodes[i].Applied = 100
 				default:
-					lost(c, 5000, i+1)
+					markDown(c, 5000, i+1)
 				}
 			}
 		})

@@ -26,7 +26,7 @@ func (c *Cluster) Text() string {
 	_ = table.Flush() // a strings.Builder cannot fail
 	fmt.Fprintf(&b, "\nreported by %s", printable(c.Seen))
 	if c.At != 0 {
-		fmt.Fprintf(&b, " at %s", instant(c.At))
+		fmt.Fprintf(&b, " at %s", formatTime(c.At))
 	}
 	b.WriteString("\n")
 	if len(c.Masters) > 0 {
@@ -42,7 +42,7 @@ func (c *Cluster) Text() string {
 func (c *Cluster) Changes() []string {
 	lines := make([]string, len(c.Masters))
 	for i, m := range c.Masters {
-		lines[i] = instant(m.At) + "  " + m.String()
+		lines[i] = formatTime(m.At) + "  " + m.String()
 	}
 	return lines
 }
@@ -60,34 +60,34 @@ func (c *Cluster) Table() []Row {
 }
 
 // largeSkew is the clock skew from which larger units are shown.
-const farOff = 100 * second
+const largeSkew = 100 * second
 
 // row returns the node's table row, with "-" for unknown values.
 func (n *Node) row() Row {
 	cells := Row{n.ID, n.Role, n.Address, n.Version, "now", fmt.Sprint(n.Behind)}
 	if !n.Answers {
-		cells[4] = span(n.Silent) + " ago"
+		cells[4] = formatDuration(n.Silent) + " ago"
 	}
 	if n.Health.Free != nil {
-		cells[6] = size(*n.Health.Free)
+		cells[6] = formatBytes(*n.Health.Free)
 	}
 	if n.Health.Clock != nil {
 		cells[7] = fmt.Sprintf("%+.1f s", float64(*n.Health.Clock)/float64(second))
-		if *n.Health.Clock <= -farOff || *n.Health.Clock >= farOff {
-			cells[7] = offset(*n.Health.Clock)
+		if *n.Health.Clock <= -largeSkew || *n.Health.Clock >= largeSkew {
+			cells[7] = formatSkew(*n.Health.Clock)
 		}
 	}
 	if n.Health.Cert != nil {
 		cells[8] = "expired"
 		if *n.Health.Cert > 0 {
-			cells[8] = span(*n.Health.Cert * second)
+			cells[8] = formatDuration(*n.Health.Cert * second)
 		}
 	}
 	if n.Health.Backup != nil {
-		cells[9] = span(*n.Health.Backup) + " ago"
+		cells[9] = formatDuration(*n.Health.Backup) + " ago"
 	}
 	if n.Health.Past != nil {
-		cells[10] = span(*n.Health.Past) + " ago"
+		cells[10] = formatDuration(*n.Health.Past) + " ago"
 	}
 	for i := range cells {
 		if cells[i] == "" {
@@ -98,7 +98,7 @@ func (n *Node) row() Row {
 }
 
 // formatTime formats a cluster time in UTC.
-func instant(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05Z") }
+func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05Z") }
 
 // printable replaces unprintable characters, so that text cannot control a terminal.
 func printable(text string) string {

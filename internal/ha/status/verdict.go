@@ -29,73 +29,73 @@ const (
 	second = int64(1000) // ms
 	day    = int64(24 * 60 * 60)
 
-	longElection  = 10 * second // an election that takes longer needs attention
-	lateBackup    = 300 * second
-	wrongClock    = second   // same threshold as the nodes' log warning
-	certificateIn = 14 * day // seconds before expiry to start warning
+	longElection    = 10 * second // an election that takes longer needs attention
+	maxBackupAge    = 300 * second
+	maxClockSkew    = second   // same threshold as the nodes' log warning
+	certWarnSeconds = 14 * day // seconds before expiry to start warning
 )
 
 // checks lists the possible problems, most severe first, each with its runbook section. A check
 // returns its advice, or "" if the problem is absent.
-var situations = []struct {
+var checks = []struct {
 	level   Level
 	section string
 	advise  func(c *Cluster) string
 }{
-	{NoService, "no-master", unformed},
+	{NoService, "no-master", notBootstrapped},
 	{NoService, "crash-loop", fatalRequest},
-	{NoService, "a-certificate-ends", refused(noMajority)},
-	{NoService, "no-master", noMajority},
+	{NoService, "a-certificate-ends", ifCertExpired(noQuorum)},
+	{NoService, "no-master", noQuorum},
 	{NoService, "slow-disk", slowElection},
 	{NoService, "no-master", noMaster},
-	{NoService, "the-network-loses-large-packets", blocked},
+	{NoService, "the-network-loses-large-packets", writesStalled},
 	{NoService, "take-over-from-a-running-redis", aborted},
 	{NoService, "the-other-data-centre", fenced},
-	{NoService, "the-disk-fills", refusingForDisk},
-	{NoService, "memory-is-short", refusingForMemory},
-	{Degraded, "digests-differ", damaged},
+	{NoService, "the-disk-fills", diskRejection},
+	{NoService, "memory-is-short", memoryRejection},
+	{Degraded, "digests-differ", diverged},
 	{Degraded, "crash-loop", paused},
-	{Degraded, "the-other-data-centre", unheard},
-	{Degraded, "take-over-from-a-running-redis", unreached},
-	{Degraded, "the-other-data-centre", stopped},
+	{Degraded, "the-other-data-centre", unfencedPrimary},
+	{Degraded, "take-over-from-a-running-redis", unfencedSource},
+	{Degraded, "the-other-data-centre", replicationStopped},
 	{Degraded, "the-other-data-centre", lagging},
-	{Degraded, "the-other-data-centre", hurried},
-	{Degraded, "a-clock-is-wrong", clocksAgree},
-	{Degraded, "a-certificate-ends", refused(silent)},
-	{Degraded, "a-node-is-down", silent},
+	{Degraded, "the-other-data-centre", standbyClockAhead},
+	{Degraded, "a-clock-is-wrong", majoritySkew},
+	{Degraded, "a-certificate-ends", ifCertExpired(unresponsive)},
+	{Degraded, "a-node-is-down", unresponsive},
 	{Degraded, "a-replica-is-behind", catchingUp},
 	{Degraded, "the-disk-fills", lowDisk},
 	{Degraded, "slow-disk", slowDisk},
-	{Degraded, "a-clock-is-wrong", clockOff},
-	{Degraded, "a-certificate-ends", certificateEnds},
+	{Degraded, "a-clock-is-wrong", clockSkew},
+	{Degraded, "a-certificate-ends", certExpiry},
 	{Degraded, "no-backup-can-be-saved", oldBackup},
 	{Degraded, "no-backup-can-be-saved", backupGap},
 }
 
 // Judge returns the verdict for the most severe problem.
 func (c *Cluster) Judge() Verdict {
-	for _, s := range situations {
+	for _, s := range checks {
 		if advice := s.advise(c); advice != "" {
 			return Verdict{s.level, advice, s.section}
 		}
 	}
-	return Verdict{Level: Well, Advice: c.calm()}
+	return Verdict{Level: Well, Advice: c.healthyAdvice()}
 }
 
 // faultTolerance describes the master and how many node failures the cluster tolerates.
-func (c *Cluster) wellness() string {
-	all, answer, needed := c.voters()
-	switch spare := answer - needed; {
+func (c *Cluster) faultTolerance() string {
+	all, up, needed := c.voters()
+	switch spare := up - needed; {
 	case all == 1:
 		return c.Master + " is master. A single node tolerates no failures."
 	case spare == 0:
-		return fmt.Sprintf("%s is master, %s. The cluster tolerates no node failure: add a node.", c.Master, answering(answer, all))
+		return fmt.Sprintf("%s is master, %s. The cluster tolerates no node failure: add a node.", c.Master, responding(up, all))
 	default:
-		return fmt.Sprintf("%s is master, %s. The cluster tolerates %s.", c.Master, answering(answer, all), failures(spare))
+		return fmt.Sprintf("%s is master, %s. The cluster tolerates %s.", c.Master, responding(up, all), failures(spare))
 	}
 }
 
-func unformed(c *Cluster) string {
+func notBootstrapped(c *Cluster) string {
 	switch {
 	case c.ID != "":
 		return ""
@@ -105,27 +105,27 @@ func unformed(c *Cluster) string {
 	return "NO CLUSTER yet. " + sentence(c.Waiting) + "."
 }
 
-func noMajority(c *Cluster) string {
-	all, answer, needed := c.voters()
-	if c.Quorum || answer >= needed {
+func noQuorum(c *Cluster) string {
+	all, up, needed := c.voters()
+	if c.Quorum || up >= needed {
 		return ""
 	}
-	down := c.which(func(n *Node) bool { return n.Votes && !n.Answers })
-	start := list(down, "and")
-	switch missing := needed - answer; {
+	down := c.nodeIDs(func(n *Node) bool { return n.Votes && !n.Answers })
+	start := joinNames(down, "and")
+	switch missing := needed - up; {
 	case missing == 1:
-		start = list(down, "or")
+		start = joinNames(down, "or")
 	case missing < len(down):
-		start = fmt.Sprintf("%d of %s", missing, list(down, "and"))
+		start = fmt.Sprintf("%d of %s", missing, joinNames(down, "and"))
 	}
-	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s No acknowledged writes are lost.", since(c.Gone), answering(answer, all), needed, c.remedy("Start "+start+"."))
+	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s No acknowledged writes are lost.", forDuration(c.Gone), responding(up, all), needed, c.remedy("Start "+start+"."))
 }
 
 // ifCertExpired limits a check for unresponsive nodes to the case that a certificate has expired,
 // in which the nodes may be running but unable to connect.
-func refused(advise func(c *Cluster) string) func(c *Cluster) string {
+func ifCertExpired(advise func(c *Cluster) string) func(c *Cluster) string {
 	return func(c *Cluster) string {
-		if len(c.ended()) == 0 {
+		if len(c.expiredCerts()) == 0 {
 			return ""
 		}
 		return advise(c)
@@ -133,60 +133,60 @@ func refused(advise func(c *Cluster) string) func(c *Cluster) string {
 }
 
 // expiredCerts returns the IDs of the nodes with an expired certificate.
-func (c *Cluster) ended() []string {
-	return c.which(func(n *Node) bool { return n.Health.Cert != nil && *n.Health.Cert <= 0 })
+func (c *Cluster) expiredCerts() []string {
+	return c.nodeIDs(func(n *Node) bool { return n.Health.Cert != nil && *n.Health.Cert <= 0 })
 }
 
 // remedy returns the advice for unresponsive nodes: start, unless an expired certificate is the
 // likely cause.
 func (c *Cluster) remedy(start string) string {
-	if ended := c.ended(); len(ended) > 0 {
-		return "A certificate of " + list(ended, "and") + " has expired, so the nodes cannot connect to each other. " + renewal
+	if expired := c.expiredCerts(); len(expired) > 0 {
+		return "A certificate of " + joinNames(expired, "and") + " has expired, so the nodes cannot connect to each other. " + renewAdvice
 	}
 	return start
 }
 
 // renewAdvice explains how to renew certificates.
-const renewal = "Renew it: see \"holdfast certs --help\"."
+const renewAdvice = "Renew it: see \"holdfast certs --help\"."
 
 func noMaster(c *Cluster) string {
-	all, answer, _ := c.voters()
+	all, up, _ := c.voters()
 	switch {
 	case c.Master != "":
 		return ""
 	case c.Gone < longElection:
-		return fmt.Sprintf("NO MASTER%s: %s, enough to elect one. Wait a few seconds. No acknowledged writes are lost.", since(c.Gone), answering(answer, all))
+		return fmt.Sprintf("NO MASTER%s: %s, enough to elect one. Wait a few seconds. No acknowledged writes are lost.", forDuration(c.Gone), responding(up, all))
 	}
-	return fmt.Sprintf("NO MASTER%s, despite %s. Check each node's log for the reason that elections fail. No acknowledged writes are lost.", since(c.Gone), answering(answer, all))
+	return fmt.Sprintf("NO MASTER%s, despite %s. Check each node's log for the reason that elections fail. No acknowledged writes are lost.", forDuration(c.Gone), responding(up, all))
 }
 
-func blocked(c *Cluster) string {
-	if len(c.which(func(n *Node) bool { return n.Health.Blocked })) == 0 {
+func writesStalled(c *Cluster) string {
+	if len(c.nodeIDs(func(n *Node) bool { return n.Health.Blocked })) == 0 {
 		return ""
 	}
 	return "WRITES STALLED: log entries are not reaching a quorum, although small messages are. Check the MTU of the network between the nodes."
 }
 
 // masterRejects returns the master's Health.Refuses.
-func (c *Cluster) refusal() string {
+func (c *Cluster) masterRejects() string {
 	if master := c.Find(c.Master); master != nil {
 		return master.Health.Refuses
 	}
 	return ""
 }
 
-func refusingForDisk(c *Cluster) string {
-	switch c.refusal() {
+func diskRejection(c *Cluster) string {
+	switch c.masterRejects() {
 	case RefusesData:
-		return "NEW DATA REJECTED: " + c.shortDisks() + ". Free up space or enlarge the disk; writes then resume automatically."
+		return "NEW DATA REJECTED: " + c.describeLowDisks() + ". Free up space or enlarge the disk; writes then resume automatically."
 	case RefusesWrites:
-		return "ALL WRITES REJECTED: " + c.shortDisks() + ". Free up space or enlarge the disk; writes then resume automatically."
+		return "ALL WRITES REJECTED: " + c.describeLowDisks() + ". Free up space or enlarge the disk; writes then resume automatically."
 	}
 	return ""
 }
 
-func refusingForMemory(c *Cluster) string {
-	switch c.refusal() {
+func memoryRejection(c *Cluster) string {
+	switch c.masterRejects() {
 	case RefusesMemory:
 		return "NEW DATA REJECTED: memory usage is close to memory-limit. Raise the limit or delete keys."
 	case RefusesKeys:
@@ -196,17 +196,17 @@ func refusingForMemory(c *Cluster) string {
 }
 
 // describeLowDisks lists the nodes that are low on disk space.
-func (c *Cluster) shortDisks() string {
+func (c *Cluster) describeLowDisks() string {
 	var parts []string
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; n.Health.Low {
-			parts = append(parts, "the disk on "+n.ID+" has "+free(n))
+			parts = append(parts, "the disk on "+n.ID+" has "+formatFree(n))
 		}
 	}
 	if len(parts) == 0 {
 		return "a majority of the nodes is low on disk space"
 	}
-	return list(parts, "and")
+	return joinNames(parts, "and")
 }
 
 // fatalRequest returns the advice of paused if the request causes an outage.
@@ -226,8 +226,8 @@ func paused(c *Cluster) string {
 	if request == "" {
 		return ""
 	}
-	ids := c.which(func(n *Node) bool { return n.Health.Paused == request })
-	survivors := c.which(func(n *Node) bool { return n.hasApplied(request) })
+	ids := c.nodeIDs(func(n *Node) bool { return n.Health.Paused == request })
+	survivors := c.nodeIDs(func(n *Node) bool { return n.hasApplied(request) })
 	var remedy string
 	switch _, _, needed := c.voters(); {
 	case len(survivors) == 0:
@@ -235,13 +235,13 @@ func paused(c *Cluster) string {
 	case c.votersPast(request) >= needed:
 		remedy = "A majority has applied it, so rebuild the paused node."
 	case c.pausesMajority():
-		remedy = "It was applied by " + list(survivors, "and") + ", so it cannot be skipped, and " +
+		remedy = "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped, and " +
 			"too few nodes are left to rebuild the others. Stop all nodes, run \"holdfast " +
-			"recover\" on " + list(survivors, "or") + ", start that node, and send it " +
+			"recover\" on " + joinNames(survivors, "or") + ", start that node, and send it " +
 			"RAFT SNAPSHOT before you add the others. Writes missing from its log are lost, even " +
 			"acknowledged ones: read the runbook first."
 	default:
-		remedy = "It was applied by " + list(survivors, "and") + ", so it cannot be skipped. " +
+		remedy = "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped. " +
 			"Start any node that is down, and wait until each has applied it or is paused."
 	}
 	return fmt.Sprintf("Request %s has crashed %s twice. %s", request, strings.Join(ids, ", "), remedy)
@@ -258,12 +258,12 @@ func (c *Cluster) pausedBefore() string {
 // pausesMajority reports whether every majority includes a paused node.
 func (c *Cluster) pausesMajority() bool {
 	all, _, needed := c.voters()
-	return all-len(c.which(func(n *Node) bool { return n.Votes && n.Health.Paused != "" })) < needed
+	return all-len(c.nodeIDs(func(n *Node) bool { return n.Votes && n.Health.Paused != "" })) < needed
 }
 
 // votersPast counts the responding voters that have applied a request.
 func (c *Cluster) votersPast(request string) int {
-	return len(c.which(func(n *Node) bool { return n.Votes && n.Answers && n.hasApplied(request) }))
+	return len(c.nodeIDs(func(n *Node) bool { return n.Votes && n.Answers && n.hasApplied(request) }))
 }
 
 // hasApplied reports whether the node has applied the entry of a request with ID TERM-INDEX-UNIT.
@@ -273,14 +273,14 @@ func (n *Node) hasApplied(request string) bool {
 	return err == nil && n.Applied >= index
 }
 
-func damaged(c *Cluster) string {
-	if len(c.which(func(n *Node) bool { return n.Health.Differs })) == 0 {
+func diverged(c *Cluster) string {
+	if len(c.nodeIDs(func(n *Node) bool { return n.Health.Differs })) == 0 {
 		return ""
 	}
 	return "Data has diverged: one node's memory is corrupt. Identify the node with RAFT DIGEST, then restart it on another machine with an empty data directory."
 }
 
-func silent(c *Cluster) string {
+func unresponsive(c *Cluster) string {
 	var ids []string
 	var longest int64
 	for i := range c.Nodes {
@@ -295,12 +295,12 @@ func silent(c *Cluster) string {
 	if len(ids) > 1 {
 		has, it = "have", "them"
 	}
-	_, answer, needed := c.voters()
+	_, up, needed := c.voters()
 	risk := "One more node failure will cause an outage."
-	if spare := answer - needed; spare > 0 {
+	if spare := up - needed; spare > 0 {
 		risk = "The cluster still tolerates " + failures(spare) + "."
 	}
-	return fmt.Sprintf("%s %s not responded%s. %s %s", list(ids, "and"), has, since(longest), c.remedy("Start "+it+"."), risk)
+	return fmt.Sprintf("%s %s not responded%s. %s %s", joinNames(ids, "and"), has, forDuration(longest), c.remedy("Start "+it+"."), risk)
 }
 
 func catchingUp(c *Cluster) string {
@@ -313,10 +313,10 @@ func catchingUp(c *Cluster) string {
 }
 
 func lowDisk(c *Cluster) string {
-	if len(c.which(func(n *Node) bool { return n.Health.Low })) == 0 {
+	if len(c.nodeIDs(func(n *Node) bool { return n.Health.Low })) == 0 {
 		return ""
 	}
-	return sentence(c.shortDisks()) + ". Free up space or enlarge the disk before writes are rejected."
+	return sentence(c.describeLowDisks()) + ". Free up space or enlarge the disk before writes are rejected."
 }
 
 // slowDisk names the nodes whose disks are too slow for the election timeout.
@@ -330,7 +330,7 @@ func slowDisk(c *Cluster) string {
 	if len(parts) == 0 {
 		return ""
 	}
-	return "Slow disk: a sync takes " + list(parts, "and") + ". Use a faster disk, or raise election-timeout to four times the sync time."
+	return "Slow disk: a sync takes " + joinNames(parts, "and") + ". Use a faster disk, or raise election-timeout to four times the sync time."
 }
 
 // slowElection reports slow disks as the likely reason that there is no master.
@@ -339,46 +339,46 @@ func slowElection(c *Cluster) string {
 	if c.Master != "" || advice == "" {
 		return ""
 	}
-	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes are lost.", since(c.Gone), advice)
+	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes are lost.", forDuration(c.Gone), advice)
 }
 
 // majoritySkew reports a majority of clocks that differ from cluster time, which will follow them.
-func clocksAgree(c *Cluster) string {
+func majoritySkew(c *Cluster) string {
 	_, _, needed := c.voters()
 	for i := range c.Nodes {
 		first := c.Nodes[i].Health.Clock
-		if first == nil || *first >= -wrongClock && *first <= wrongClock {
+		if first == nil || *first >= -maxClockSkew && *first <= maxClockSkew {
 			continue
 		}
-		alike := c.which(func(n *Node) bool {
-			return n.Votes && n.Health.Clock != nil && *n.Health.Clock-*first <= wrongClock && *first-*n.Health.Clock <= wrongClock
+		alike := c.nodeIDs(func(n *Node) bool {
+			return n.Votes && n.Health.Clock != nil && *n.Health.Clock-*first <= maxClockSkew && *first-*n.Health.Clock <= maxClockSkew
 		})
 		if len(alike) >= max(needed, 2) {
-			return fmt.Sprintf("The clocks of %s are %s, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, because sessions expire by cluster time.", list(alike, "and"), offset(*first))
+			return fmt.Sprintf("The clocks of %s are %s, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, because sessions expire by cluster time.", joinNames(alike, "and"), formatSkew(*first))
 		}
 	}
 	return ""
 }
 
-func clockOff(c *Cluster) string {
+func clockSkew(c *Cluster) string {
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
-		if n.Health.Clock == nil || *n.Health.Clock >= -wrongClock && *n.Health.Clock <= wrongClock {
+		if n.Health.Clock == nil || *n.Health.Clock >= -maxClockSkew && *n.Health.Clock <= maxClockSkew {
 			continue
 		}
-		return fmt.Sprintf("The clock of %s is %s. Correct it and keep it synchronized with NTP.", n.ID, offset(*n.Health.Clock))
+		return fmt.Sprintf("The clock of %s is %s. Correct it and keep it synchronized with NTP.", n.ID, formatSkew(*n.Health.Clock))
 	}
 	return ""
 }
 
-func certificateEnds(c *Cluster) string {
+func certExpiry(c *Cluster) string {
 	for i := range c.Nodes {
 		switch n := &c.Nodes[i]; {
-		case n.Health.Cert == nil || *n.Health.Cert > certificateIn:
+		case n.Health.Cert == nil || *n.Health.Cert > certWarnSeconds:
 		case *n.Health.Cert <= 0:
-			return fmt.Sprintf("A certificate of %s has expired. %s", n.ID, renewal)
+			return fmt.Sprintf("A certificate of %s has expired. %s", n.ID, renewAdvice)
 		default:
-			return fmt.Sprintf("A certificate of %s expires in %s. %s", n.ID, span(*n.Health.Cert*second), renewal)
+			return fmt.Sprintf("A certificate of %s expires in %s. %s", n.ID, formatDuration(*n.Health.Cert*second), renewAdvice)
 		}
 	}
 	return ""
@@ -386,10 +386,10 @@ func certificateEnds(c *Cluster) string {
 
 func oldBackup(c *Cluster) string {
 	master := c.Find(c.Master)
-	if master == nil || master.Health.Backup == nil || *master.Health.Backup < lateBackup {
+	if master == nil || master.Health.Backup == nil || *master.Health.Backup < maxBackupAge {
 		return ""
 	}
-	return fmt.Sprintf("The last backup is %s old. Check the log of %s for the reason that backups fail.", span(*master.Health.Backup), master.ID)
+	return fmt.Sprintf("The last backup is %s old. Check the log of %s for the reason that backups fail.", formatDuration(*master.Health.Backup), master.ID)
 }
 
 func backupGap(c *Cluster) string {
@@ -399,12 +399,12 @@ func backupGap(c *Cluster) string {
 	}
 	gap := *master.Health.Gap
 	return fmt.Sprintf("The backups have a gap of %s, from %s to %s, because those log entries were deleted before they could be saved. Raise log-keep if the backup target may be down that long again.",
-		span(gap.To-gap.From), instant(gap.From), instant(gap.To))
+		formatDuration(gap.To-gap.From), formatTime(gap.From), formatTime(gap.To))
 }
 
 // responding describes how many voters respond.
-func answering(answer, all int) string {
-	return fmt.Sprintf("%d of %d nodes responding", answer, all)
+func responding(up, all int) string {
+	return fmt.Sprintf("%d of %d nodes responding", up, all)
 }
 
 func failures(n int) string {
@@ -414,8 +414,8 @@ func failures(n int) string {
 	return fmt.Sprintf("%d node failures", n)
 }
 
-// list joins names: "n1, n2 or n3".
-func list(names []string, last string) string {
+// joinNames joins names: "n1, n2 or n3".
+func joinNames(names []string, last string) string {
 	if len(names) < 2 {
 		return strings.Join(names, "")
 	}
@@ -432,15 +432,15 @@ func sentence(text string) string {
 }
 
 // forDuration returns " for D", or "" if the duration is under a second.
-func since(ms int64) string {
+func forDuration(ms int64) string {
 	if ms < second {
 		return ""
 	}
-	return " for " + span(ms)
+	return " for " + formatDuration(ms)
 }
 
 // formatDuration formats ms in the largest unit that yields a value of at least 2.
-func span(ms int64) string {
+func formatDuration(ms int64) string {
 	d := time.Duration(ms) * time.Millisecond
 	for _, u := range []struct {
 		unit time.Duration
@@ -457,24 +457,24 @@ func span(ms int64) string {
 }
 
 // formatSkew formats a clock's offset from cluster time.
-func offset(ms int64) string {
+func formatSkew(ms int64) string {
 	// Round, so that an hour is not shown as 59 min.
 	ms = (ms + second*int64(cmp.Compare(ms, 0))/2) / second * second
 	if ms < 0 {
-		return span(-ms) + " behind"
+		return formatDuration(-ms) + " behind"
 	}
-	return span(ms) + " ahead"
+	return formatDuration(ms) + " ahead"
 }
 
-func free(n *Node) string {
+func formatFree(n *Node) string {
 	if n.Health.Free == nil {
 		return "too little space"
 	}
-	return size(*n.Health.Free) + " free"
+	return formatBytes(*n.Health.Free) + " free"
 }
 
 // formatBytes formats a size in decimal units.
-func size(bytes int64) string {
+func formatBytes(bytes int64) string {
 	const k = 1000
 	value, units := float64(bytes), []string{"B", "kB", "MB", "GB", "TB"}
 	for len(units) > 1 && value >= k {

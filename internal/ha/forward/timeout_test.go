@@ -15,26 +15,26 @@ import (
 // requests, as long as the peer keeps reading (P7).
 func TestLargeFrameSurvivesSlowNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		here, there := net.Pipe()
-		const pieces = 4
+		local, there := net.Pipe()
+		const chunks = 4
 		read := make(chan int, 1)
 		go func() {
 			total := 0
 			for {
-				<-time.After(writeBound / 2)
-				n, err := io.ReadFull(there, make([]byte, writePiece))
+				<-time.After(writeTimeout / 2)
+				n, err := io.ReadFull(there, make([]byte, writeChunk))
 				if total += n; err != nil {
 					read <- total
 					return
 				}
 			}
 		}()
-		n, err := bounded{here, writeBound}.Write(bytes.Repeat([]byte{'x'}, pieces*writePiece))
-		if n != pieces*writePiece || err != nil {
+		n, err := timeoutConn{local, writeTimeout}.Write(bytes.Repeat([]byte{'x'}, chunks*writeChunk))
+		if n != chunks*writeChunk || err != nil {
 			t.Errorf("%d bytes were written: %v", n, err)
 		}
-		_ = here.Close()
-		if got := <-read; got != pieces*writePiece {
+		_ = local.Close()
+		if got := <-read; got != chunks*writeChunk {
 			t.Errorf("%d bytes arrived", got)
 		}
 	})
@@ -42,13 +42,13 @@ func TestLargeFrameSurvivesSlowNetwork(t *testing.T) {
 
 func TestWriteTimesOutIfPeerDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		here, there := net.Pipe()
+		local, there := net.Pipe()
 		defer func() { _ = there.Close() }()
-		began := time.Now()
-		if _, err := (bounded{here, writeBound}).Write(make([]byte, writeBuffer)); err == nil {
+		start := time.Now()
+		if _, err := (timeoutConn{local, writeTimeout}).Write(make([]byte, writeBuffer)); err == nil {
 			t.Error("the write succeeded")
 		}
-		if took := time.Since(began); took != writeBound {
+		if took := time.Since(start); took != writeTimeout {
 			t.Errorf("timed out after %v", took)
 		}
 	})
