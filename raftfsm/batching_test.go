@@ -27,9 +27,9 @@ func lingering(c *batching) *batching {
 func TestSmallBatchesAccumulateWhileEntryInFlight(t *testing.T) {
 	var c batching
 	for _, tc := range []struct {
-		q      *partQueue
-		flying int
-		want   bool
+		q        *partQueue
+		inFlight int
+		want     bool
 	}{
 		{queueOf(), 0, false},
 		{queueOf(), 1, false},
@@ -38,8 +38,8 @@ func TestSmallBatchesAccumulateWhileEntryInFlight(t *testing.T) {
 		{queueOf(flushBytes - 1), 1, false},
 		{queueOf(flushBytes-1, 1), 1, true},
 	} {
-		if got := c.ready(tc.q, tc.flying); got != tc.want {
-			t.Errorf("%d bytes in %d parts with %d entries in flight: ready = %v", tc.q.bytes, len(tc.q.parts), tc.flying, got)
+		if got := c.ready(tc.q, tc.inFlight); got != tc.want {
+			t.Errorf("%d bytes in %d parts with %d entries in flight: ready = %v", tc.q.bytes, len(tc.q.parts), tc.inFlight, got)
 		}
 	}
 }

@@ -183,12 +183,12 @@ func TestEstablishLatencyCountsTowardClusterTime(t *testing.T) {
 // A node that has followed a live master keeps the master's time, however wrong its own wall clock
 // is (P4).
 func TestTrustedClockIgnoresTheWallClock(t *testing.T) {
-	for name, hear := range map[string]func(c *clock.Fake, s *clusterClock){
+	for name, learn := range map[string]func(c *clock.Fake, s *clusterClock){
 		"observed":    func(c *clock.Fake, s *clusterClock) { s.observeMaster(baseTime, c.Boot()) },
 		"from a peer": func(c *clock.Fake, s *clusterClock) { s.observePeer(baseTime, c.Boot()) },
 	} {
 		c, s := newTestClock()
-		hear(c, s)
+		learn(c, s)
 		c.Advance(time.Minute)
 		c.SetWall(baseTime + 86_400_000)
 		if off := s.establishingTime(walls(c, 3, 0, 0, 0)) - baseTime - 60_000; off != 0 {

@@ -165,7 +165,7 @@ func TestEstablishingEntryEvictsNothing(t *testing.T) {
 // An entry whose tick exhausts the work budget defers its requests but not its evictions, because
 // the proposing node executes those (P6).
 func TestEvictionsAreNeverDeferred(t *testing.T) {
-	const due = 60_000
+	const expiring = 60_000
 	r := newFSM(t)
 	entry := func(index uint64, data []byte) {
 		t.Helper()
@@ -184,7 +184,7 @@ func TestEvictionsAreNeverDeferred(t *testing.T) {
 	chosen, _ := store.NewEvictor(r.store, 1).Choose(wall, 1, 1, 1)
 	var reqs []command.Request
 	var expired []store.ExpiredKey
-	for i := range due {
+	for i := range expiring {
 		reqs = append(reqs, setUntil(fmt.Sprint(i), wall+1))
 		expired = append(expired, store.ExpiredKey{Key: fmt.Sprint(i), Deadline: wall + 1})
 	}
@@ -194,7 +194,7 @@ func TestEvictionsAreNeverDeferred(t *testing.T) {
 		index++
 	}
 	entry(index, raftfsm.SweepEntry(wall+1, expired, chosen...))
-	if n := r.fsm.Stats(); n.Expired != due || n.Evicted != 1 {
+	if n := r.fsm.Stats(); n.Expired != expiring || n.Evicted != 1 {
 		t.Errorf("%d keys expired and %d were evicted", n.Expired, n.Evicted)
 	}
 }

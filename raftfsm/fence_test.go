@@ -31,9 +31,9 @@ func TestFenceRejectsClientWrites(t *testing.T) {
 		t.Error("a waiter is still blocked on a fenced cluster")
 	}
 	got := outcomes(r.submit(write, script, transaction(nil, write)))
-	for _, answer := range got {
-		if !strings.Contains(answer, "READONLY") || !strings.Contains(answer, "b:1, b:2") {
-			t.Errorf("got %q", answer)
+	for _, reply := range got {
+		if !strings.Contains(reply, "READONLY") || !strings.Contains(reply, "b:1, b:2") {
+			t.Errorf("got %q", reply)
 		}
 	}
 	twin := newFSMWithTable(t, r.table)

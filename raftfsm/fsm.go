@@ -259,8 +259,8 @@ func (f *FSM) deliver(p *proposal, t *part, step func(full *command.Exec) resp.V
 			f.cur.reader = f.cur.origin
 		}
 		if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
-			reply, due := f.applier.readInline(&r.Call, f.timestamp)
-			f.cur.sawExpired = f.cur.sawExpired || due
+			reply, sawExpired := f.applier.readInline(&r.Call, f.timestamp)
+			f.cur.sawExpired = f.cur.sawExpired || sawExpired
 			t.batch.End(i, command.Replied, reply)
 		} else {
 			before := f.applier.work

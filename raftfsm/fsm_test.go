@@ -103,8 +103,8 @@ func TestExecComparesWatchedVersions(t *testing.T) {
 	r.submit(set("absent", "x"))
 	wantOutcomes(t, r.submit(transaction(w, incr("k"))), aborted)
 
-	r.submit(setUntil("due", r.fsm.Instant()+1000))
-	w = watch("due")
+	r.submit(setUntil("expiring", r.fsm.Instant()+1000))
+	w = watch("expiring")
 	r.clock.Advance(time.Second)
 	wantOutcomes(t, r.submit(transaction(w, incr("k"))), aborted)
 	if r.value("k") != "2" {

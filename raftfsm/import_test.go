@@ -137,7 +137,7 @@ func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	r := newImportRig(t)
 	end := r.fsm.Instant() + 100
 	until := fmt.Sprint(end)
-	wantOutcomes(t, r.submit(r.step(1, "set kept v pxat "+until, "set prolonged v pxat "+until, "set due v pxat "+until)), ok)
+	wantOutcomes(t, r.submit(r.step(1, "set kept v pxat "+until, "set prolonged v pxat "+until, "set expiring v pxat "+until)), ok)
 	r.clock.Advance(time.Second)
 	if err := r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "kept", Deadline: end}}); err != nil {
 		t.Fatal(err)
@@ -156,7 +156,7 @@ func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	done := *r.store.Import()
 	done.Phase = store.ImportDone
 	wantOutcomes(t, r.submit(r.request("", command.ImportSet(done.Change, &done))), ok)
-	if expired, _ := r.store.Due(nil, r.fsm.Instant(), 10); len(expired) != 1 || expired[0].Key != "due" {
+	if expired, _ := r.store.Due(nil, r.fsm.Instant(), 10); len(expired) != 1 || expired[0].Key != "expiring" {
 		t.Errorf("%v are expired after the import, want only the key whose TTL was not extended", expired)
 	}
 	r.replay(r.table)

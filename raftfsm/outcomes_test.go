@@ -59,17 +59,17 @@ func TestStepDownDuringApply(t *testing.T) {
 	inside := batch(set("a", "1"), r.pause, incr("n"), get("a"))
 	r.prop.Submit(inside)
 	<-r.paused
-	behind, waiting := batch(set("b", fat)), batch(set("c", "1"))
-	r.prop.Submit(behind)
+	second, waiting := batch(set("b", fat)), batch(set("c", "1"))
+	r.prop.Submit(second)
 	eventually(t, "the second entry is in flight", func() bool { return r.prop.Stats().Flying == 2 && r.loop.Waiting() == 1 })
 	r.prop.Submit(waiting)
 
 	r.prop.StepDown()
-	waitDone(t, behind)
+	waitDone(t, second)
 	waitDone(t, waiting)
-	wantOutcomes(t, behind, doubt)
-	wantOutcomes(t, waiting, refused)
-	wantOutcomes(t, r.submit(incr("n")), refused)
+	wantOutcomes(t, second, doubt)
+	wantOutcomes(t, waiting, rejected)
+	wantOutcomes(t, r.submit(incr("n")), rejected)
 	select {
 	case <-inside.Done():
 		t.Fatal("the batch completed before its entry was applied")
@@ -106,7 +106,7 @@ func TestBatchRemainderDoesNotCrossTerms(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := outcomes(long)
-	if got[1023] != ":1023\r\n" || got[1024] != refused || got[1500] != refused {
+	if got[1023] != ":1023\r\n" || got[1024] != rejected || got[1500] != rejected {
 		t.Fatalf("%q %q %q", got[1023], got[1024], got[1500])
 	}
 	wantOutcomes(t, r.submit(incr("n")), ":1024\r\n")
@@ -130,7 +130,7 @@ func TestStepDownAbandonsEstablish(t *testing.T) {
 	if r.prop.Established() != 0 {
 		t.Fatal("the gate is open")
 	}
-	wantOutcomes(t, r.submit(set("k", "v")), refused)
+	wantOutcomes(t, r.submit(set("k", "v")), rejected)
 	r.establish(1)
 	wantOutcomes(t, r.submit(set("k", "v")), ok)
 }
@@ -167,7 +167,7 @@ func TestStepDownWhileRaftIsBlocked(t *testing.T) {
 	waitDone(t, handed)
 	waitDone(t, waiting)
 	wantOutcomes(t, handed, doubt)
-	wantOutcomes(t, waiting, refused)
+	wantOutcomes(t, waiting, rejected)
 	for range 2 {
 		ended := make(chan error, 1)
 		go func() { ended <- r.prop.Establish(t.Context(), 1) }()

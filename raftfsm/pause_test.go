@@ -44,7 +44,7 @@ func TestPauseDrainsProposer(t *testing.T) {
 	wantOutcomes(t, second, ":2\r\n")
 	entries := len(r.loop.Log())
 	during := r.submit(incr("a"))
-	wantOutcomes(t, during, refused)
+	wantOutcomes(t, during, rejected)
 	if err := r.prop.Pause(t.Context()); !errors.Is(err, raftfsm.ErrRefused) {
 		t.Errorf("nested pause: %v", err)
 	}

@@ -150,7 +150,7 @@ func (p *Proposer) Submit(b *command.Batch) {
 	all := part{batch: b, to: len(b.Requests), total: len(b.Requests)}
 	size, largest := all.measure()
 	if err := p.admit(b, largest); err != nil {
-		p.stats.refused.Add(uint64(all.to))
+		p.stats.rejected.Add(uint64(all.to))
 		all.end(command.Refused, resp.Err(err))
 		return
 	}
@@ -488,7 +488,7 @@ func (p *Proposer) end(f *proposal, o command.Outcome) {
 	if o == command.InDoubt {
 		p.stats.inDoubt.Add(uint64(f.requests()))
 	} else {
-		p.stats.refused.Add(uint64(f.requests()))
+		p.stats.rejected.Add(uint64(f.requests()))
 	}
 	f.end(o)
 	for i := range f.parts {
@@ -498,7 +498,7 @@ func (p *Proposer) end(f *proposal, o command.Outcome) {
 
 func (p *Proposer) reject(t part) {
 	if t.from < t.to {
-		p.stats.refused.Add(uint64(t.to - t.from))
+		p.stats.rejected.Add(uint64(t.to - t.from))
 		t.end(command.Refused, outcomeReply(command.Refused))
 	}
 }
@@ -571,7 +571,7 @@ type ProposerStats struct {
 }
 
 type proposerStats struct {
-	entries, bytes, requests, refused, inDoubt, timeouts, ticks atomic.Uint64
+	entries, bytes, requests, rejected, inDoubt, timeouts, ticks atomic.Uint64
 }
 
 // Stats returns the Proposer's statistics.
@@ -583,7 +583,7 @@ func (p *Proposer) Stats() ProposerStats {
 		Entries:  p.stats.entries.Load(),
 		Bytes:    p.stats.bytes.Load(),
 		Requests: p.stats.requests.Load(),
-		Refused:  p.stats.refused.Load(),
+		Refused:  p.stats.rejected.Load(),
 		InDoubt:  p.stats.inDoubt.Load(),
 		Timeouts: p.stats.timeouts.Load(),
 		Ticks:    p.stats.ticks.Load(),

@@ -22,7 +22,7 @@ import (
 
 func TestEverythingIsRejectedBeforeEstablish(t *testing.T) {
 	r := newRig(t)
-	wantOutcomes(t, r.submit(set("k", "v"), get("k")), refused, refused)
+	wantOutcomes(t, r.submit(set("k", "v"), get("k")), rejected, rejected)
 	for name, err := range map[string]error{
 		"expire":   r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", Deadline: 1}}),
 		"member":   r.prop.PutMember(t.Context(), store.Member{ID: "n1"}),
@@ -44,7 +44,7 @@ func TestEstablishOpensTheGateForItsTermOnly(t *testing.T) {
 	if err := r.prop.Establish(t.Context(), 7); !errors.Is(err, raftfsm.ErrRefused) {
 		t.Fatalf("establishing term 7 while Raft is in term 1: %v", err)
 	}
-	wantOutcomes(t, r.submit(set("k", "v")), refused)
+	wantOutcomes(t, r.submit(set("k", "v")), rejected)
 	r.establish(1)
 	r.establish(1) // idempotent
 	wantOutcomes(t, r.submit(set("k", "v")), ok)
@@ -82,7 +82,7 @@ func TestCanceledEstablishLeavesGateClosed(t *testing.T) {
 	if err := r.fsm.WaitApplied(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
-	wantOutcomes(t, r.submit(set("k", "v")), refused)
+	wantOutcomes(t, r.submit(set("k", "v")), rejected)
 	r.establish(1)
 	wantOutcomes(t, r.submit(set("k", "v")), ok)
 }
@@ -95,10 +95,10 @@ func TestOutcomeForEachRaftError(t *testing.T) {
 		want   string
 		closes bool // the error closes the gate
 	}{
-		{raft.ErrNotLeader, refused, true},
-		{raft.ErrEnqueueTimeout, refused, false},
-		{raft.ErrLeadershipTransferInProgress, refused, false},
-		{raft.ErrRaftShutdown, refused, true},
+		{raft.ErrNotLeader, rejected, true},
+		{raft.ErrEnqueueTimeout, rejected, false},
+		{raft.ErrLeadershipTransferInProgress, rejected, false},
+		{raft.ErrRaftShutdown, rejected, true},
 		{raft.ErrLeadershipLost, doubt, true},
 		{raft.ErrAbortedByRestore, doubt, true},
 		{errors.New("disk I/O error"), doubt, true},
@@ -110,7 +110,7 @@ func TestOutcomeForEachRaftError(t *testing.T) {
 			t.Errorf("%v: executed", c.err)
 		}
 		if c.closes {
-			eventually(t, "the gate is closed", func() bool { return outcomes(r.submit(set("k", "v")))[0] == refused })
+			eventually(t, "the gate is closed", func() bool { return outcomes(r.submit(set("k", "v")))[0] == rejected })
 			r.establish(r.loop.Elect())
 		}
 		wantOutcomes(t, r.submit(set("k", "v")), ok)
@@ -139,7 +139,7 @@ func TestHaltedFSMLeavesRequestsInDoubt(t *testing.T) {
 	// As if from a newer release.
 	r.loop.Apply(raftfsm.Entry(1, 1, req(&command.Spec{Name: "future"}, "k")), 0)
 	wantOutcomes(t, r.submit(set("k", "v")), doubt)
-	eventually(t, "the gate is closed", func() bool { return outcomes(r.submit(set("k", "v")))[0] == refused })
+	eventually(t, "the gate is closed", func() bool { return outcomes(r.submit(set("k", "v")))[0] == rejected })
 	if !errors.Is(r.fatal, raftfsm.ErrNewerEntry) {
 		t.Fatal(r.fatal)
 	}
@@ -204,11 +204,11 @@ func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 	waitDone(t, unsent)
 	wantOutcomes(t, sent[0], doubt, doubt)
 	wantOutcomes(t, sent[1], doubt)
-	wantOutcomes(t, unsent, refused)
+	wantOutcomes(t, unsent, rejected)
 	if err := <-expire; !errors.Is(err, raftfsm.ErrRefused) {
 		t.Fatal(err)
 	}
-	wantOutcomes(t, r.submit(set("d", "1")), refused)
+	wantOutcomes(t, r.submit(set("d", "1")), rejected)
 
 	r.loop.Release() // the in-doubt entries are applied after all
 	r.establish(r.loop.Elect())
@@ -247,7 +247,7 @@ func TestRejectedRequestIsNotOvertaken(t *testing.T) {
 	for _, c := range []struct {
 		err   error
 		first string
-	}{{raft.ErrEnqueueTimeout, refused}, {raft.ErrLeadershipTransferInProgress, refused}} {
+	}{{raft.ErrEnqueueTimeout, rejected}, {raft.ErrLeadershipTransferInProgress, rejected}} {
 		r := newMaster(t)
 		var reqs []command.Request
 		for range 3000 {
@@ -256,7 +256,7 @@ func TestRejectedRequestIsNotOvertaken(t *testing.T) {
 		r.loop.Fail(c.err)
 		b := r.submit(reqs...)
 		for i, e := range outcomes(b) {
-			if e != refused {
+			if e != rejected {
 				t.Fatalf("request %d: %q", i, e)
 			}
 		}
@@ -275,7 +275,7 @@ func TestRemainderOfInDoubtBatchIsRejected(t *testing.T) {
 	}
 	r.loop.Fail(raft.ErrLeadershipLost)
 	got := outcomes(r.submit(reqs...))
-	if got[0] != doubt || got[1023] != doubt || got[1024] != refused || got[1499] != refused {
+	if got[0] != doubt || got[1023] != doubt || got[1024] != rejected || got[1499] != rejected {
 		t.Fatalf("%q %q %q %q", got[0], got[1023], got[1024], got[1499])
 	}
 }
@@ -320,7 +320,7 @@ func TestEntriesStayWithinTheirLimits(t *testing.T) {
 // A request too large for the log store is rejected along with its whole batch.
 func TestOversizedRequestIsRejected(t *testing.T) {
 	r := newMaster(t)
-	tooBig := "refused " + wire(resp.Err(resp.ErrEntryTooBig))
+	tooBig := "rejected " + wire(resp.Err(resp.ErrEntryTooBig))
 	wantOutcomes(t, r.submit(set("a", "1"), set("k", strings.Repeat("x", 61<<20))), tooBig, tooBig)
 	wantOutcomes(t, r.submit(get("a")), null)
 }
@@ -328,7 +328,7 @@ func TestOversizedRequestIsRejected(t *testing.T) {
 // A command that the FSM could not apply is rejected before it can halt every node.
 func TestUnreplicableCommandIsRejected(t *testing.T) {
 	r := newMaster(t)
-	internal := "refused " + wire(resp.Err(resp.ErrInternal))
+	internal := "rejected " + wire(resp.Err(resp.ErrInternal))
 	copied := *raftfsm.SpecSet // not the spec that Lookup returns
 	for _, bad := range []command.Request{
 		req(raftfsm.SpecPing), req(raftfsm.SpecSub), req(&copied, "k", "v"), req(&command.Spec{Name: "future", Do: raftfsm.SpecSet.Do}, "k", "v"),
@@ -393,7 +393,7 @@ func TestEverythingIsRejectedAfterRunReturns(t *testing.T) {
 		prop = r.prop
 	})
 	r.t = t
-	wantOutcomes(t, r.submit(set("k", "v")), refused)
+	wantOutcomes(t, r.submit(set("k", "v")), rejected)
 	if err := prop.Establish(t.Context(), 1); !errors.Is(err, raftfsm.ErrRefused) {
 		t.Fatal(err)
 	}
@@ -472,7 +472,7 @@ func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 	r.establish(1)
 	wantOutcomes(t, r.submit(set("k", "v")), ok)
 	r.loop.Fail(raft.ErrNotLeader)
-	wantOutcomes(t, r.submit(set("k", "w")), refused)
+	wantOutcomes(t, r.submit(set("k", "w")), rejected)
 	eventually(t, "the gate is closed", func() bool { return r.prop.Established() == 0 })
 }
 

@@ -234,7 +234,7 @@ func outcomes(b *command.Batch) []string {
 		case command.Replied:
 			out = append(out, wire(r.Reply))
 		case command.Refused:
-			out = append(out, "refused "+wire(r.Reply))
+			out = append(out, "rejected "+wire(r.Reply))
 		case command.InDoubt:
 			out = append(out, "doubt "+wire(r.Reply))
 		default:
@@ -253,11 +253,11 @@ func wantOutcomes(tb testing.TB, b *command.Batch, want ...string) {
 }
 
 const (
-	refused = "refused -READONLY You can't write against a read only replica.\r\n"
-	doubt   = "doubt -INDOUBT leadership was lost on the way; the command may or may not have been executed\r\n"
-	late    = "doubt -INDOUBT no majority has confirmed the command in time; it may or may not have been executed\r\n"
-	ok      = "+OK\r\n"
-	null    = "$-1\r\n"
+	rejected = "rejected -READONLY You can't write against a read only replica.\r\n"
+	doubt    = "doubt -INDOUBT leadership was lost on the way; the command may or may not have been executed\r\n"
+	late     = "doubt -INDOUBT no majority has confirmed the command in time; it may or may not have been executed\r\n"
+	ok       = "+OK\r\n"
+	null     = "$-1\r\n"
 )
 
 // value returns the value of a key in database 0, or null.

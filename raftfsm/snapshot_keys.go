@@ -30,7 +30,7 @@ const (
 
 // keyWriter encodes keys as records.
 type keyWriter struct {
-	// Receives each record; cmd is valid only during the call.
+	// put receives each record; cmd is valid only during the call.
 	put  func(kind byte, version uint64, cmd []byte)
 	cmd  []byte   // buffer for the current record's command
 	args [][]byte // pending element arguments

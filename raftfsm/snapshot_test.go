@@ -140,7 +140,7 @@ func TestNewerSnapshotHaltsFSM(t *testing.T) {
 	encoded := old.snapshot()
 
 	corrupt := newFSM(t)
-	mustReject(t, corrupt, encoded[:len(encoded)-1], "damaged", raftfsm.ErrBadSnapshot)
+	mustReject(t, corrupt, encoded[:len(encoded)-1], "corrupt", raftfsm.ErrBadSnapshot)
 	if corrupt.fatal != nil {
 		t.Fatalf("a corrupt snapshot halted the FSM: %v", corrupt.fatal)
 	}

@@ -57,7 +57,7 @@ func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 	if twin.fsm.Digest() != r.fsm.Digest() || !bytes.Equal(twin.snapshot(), encoded) {
 		t.Fatal("the restored state differs")
 	}
-	due := func(s *store.Store, now int64) string {
+	expire := func(s *store.Store, now int64) string {
 		expired, _ := s.Due(nil, now, 1000)
 		s.Update(now, 1, func(tx *store.Tx) {
 			for _, v := range expired {
@@ -67,7 +67,7 @@ func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 		return fmt.Sprintf("%d expired keys, digest %x", len(expired), s.Digest())
 	}
 	for _, now := range []int64{until - 1, until, until + 20, until + 50} {
-		if got, want := due(twin.store, now), due(r.store, now); got != want {
+		if got, want := expire(twin.store, now), expire(r.store, now); got != want {
 			t.Errorf("at %d: %s, want %s", now-until, got, want)
 		}
 	}

@@ -275,10 +275,10 @@ func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
 
 // action is one step of a random scenario: some requests, a blocking command or an operation.
 type action struct {
-	seq   uint64 // waiter to create or cancel
-	lines []string
-	ends  bool
-	term  bool // start a new term
+	seq    uint64 // waiter to create or cancel
+	lines  []string
+	cancel bool
+	term   bool // start a new term
 }
 
 func randomActions(rnd *rand.Rand, length int) (actions []action) {
@@ -293,7 +293,7 @@ func randomActions(rnd *rand.Rand, length int) (actions []action) {
 		case 4:
 			actions = append(actions, action{seq: seq, lines: []string{"BLMPOP 0 2 " + key() + " " + key() + " LEFT COUNT 2"}})
 		case 5:
-			actions = append(actions, action{seq: 1 + rnd.Uint64N(seq), ends: true})
+			actions = append(actions, action{seq: 1 + rnd.Uint64N(seq), cancel: true})
 		case 6:
 			if rnd.IntN(10) == 0 {
 				actions = append(actions, action{term: true})
@@ -317,7 +317,7 @@ func (r *waitRig) play(actions []action, full func() bool, pause func()) (seen [
 		switch {
 		case a.term:
 			r.elect()
-		case a.ends:
+		case a.cancel:
 			if err := r.prop.EndWaits(r.t.Context(), store.WaitID{Process: 1 + a.seq%3, Seq: a.seq}); err != nil {
 				r.t.Fatal(err)
 			}

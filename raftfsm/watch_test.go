@@ -63,27 +63,27 @@ func TestWatcherIsNotifiedBeforeReply(t *testing.T) {
 	}
 	b := batch(set("a", "1"), get("a"), req(raftfsm.SpecIncr, "a"), set("n", "1"), set("a", "2"))
 	b.Origin = 7
-	answered := 0
+	replied := 0
 	w.on = func() {
 		for i := range b.Requests {
 			if b.Requests[i].Outcome != command.Pending {
-				answered++
+				replied++
 			}
 		}
 		w.on = nil
 	}
 	r.prop.Submit(b)
 	waitDone(t, b)
-	if answered != 0 {
-		t.Errorf("%d requests completed before the watcher was first notified", answered)
+	if replied != 0 {
+		t.Errorf("%d requests completed before the watcher was first notified", replied)
 	}
 	check("a batch", "7 set(a)", "7 set(n)", "7 set(a)")
 
 	r.submit(transaction(nil, set("x", "1"), set("y", "1")))
 	check("a transaction without an origin", "0 set(x)", "0 set(y)")
 
-	r.submit(setUntil("due", r.fsm.Instant()+1000))
-	check("a key with a TTL", "0 set(due)")
+	r.submit(setUntil("expiring", r.fsm.Instant()+1000))
+	check("a key with a TTL", "0 set(expiring)")
 
 	w.mu.Lock()
 	w.watching, w.polls = false, 0

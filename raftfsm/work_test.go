@@ -75,11 +75,11 @@ func TestReadsInTransactionsHaveNoSideEffects(t *testing.T) {
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)
 	end := r.fsm.Instant() + 1000
-	r.submit(requestWithNumber(t, table, "set due v pxat", end))
+	r.submit(requestWithNumber(t, table, "set expiring v pxat", end))
 	before := r.replay(table).fsm.Digest()
 	r.clock.Advance(2 * 1e9)
 
-	reads := calls(t, table, "get due", "exists due", "get a", "randomkey", "keys *", "getrange a 0 x")
+	reads := calls(t, table, "get expiring", "exists expiring", "get a", "randomkey", "keys *", "getrange a 0 x")
 	b := r.submit(transaction(nil, slices.Concat(calls(t, table, "set a 1"), reads, calls(t, table, "incr a"), reads[2:3])...))
 	wantOutcomes(t, b, "*9\r\n"+ok+null+":0\r\n$1\r\n1\r\n$1\r\na\r\n*1\r\n$1\r\na\r\n-ERR value is not an integer or out of range\r\n:2\r\n$1\r\n2\r\n")
 	r.fsm.View(0, func(rd *store.Reader) {
@@ -173,14 +173,14 @@ func TestShortButSlowCommandsCountAsWork(t *testing.T) {
 			all = append(all, calls(t, table, lines...)...)
 		}
 		b := r.submit(transaction(nil, all...))
-		refused := 0
+		rejected := 0
 		for _, v := range b.Requests[0].Reply.Elems() {
 			if wire(v) == tooMuch {
-				refused++
+				rejected++
 			}
 		}
-		if refused < len(all)/2 {
-			t.Errorf("%q: only %d of %d were rejected", lines, refused, len(all))
+		if rejected < len(all)/2 {
+			t.Errorf("%q: only %d of %d were rejected", lines, rejected, len(all))
 		}
 	}
 }
@@ -228,16 +228,16 @@ func TestReadWorkPerTransactionIsLimited(t *testing.T) {
 		queue = append(queue, call(t, table, "keys *"))
 	}
 	reply := r.submit(transaction(nil, append(queue, calls(t, table, "set b 1")...)...)).Requests[0].Reply.Elems()
-	answered := 0
+	replied := 0
 	for _, v := range reply[1 : 2*limit+1] {
 		if !v.IsError() && len(v.Elems()) == keys+1 {
-			answered++
+			replied++
 		} else if wire(v) != tooMuch {
 			t.Fatalf("KEYS returned %.60s", wire(v))
 		}
 	}
-	if answered == 0 || answered > limit {
-		t.Errorf("%d of %d KEYS commands succeeded", answered, 2*limit)
+	if replied == 0 || replied > limit {
+		t.Errorf("%d of %d KEYS commands succeeded", replied, 2*limit)
 	}
 	if wire(reply[2*limit+1]) != ok || r.value("b") != "1" {
 		t.Error("the cost of the reads prevented a write")
@@ -311,7 +311,7 @@ func TestDeferredRequestsAreRejectedOnLeadershipLoss(t *testing.T) {
 	r.loop.Fail(raft.ErrNotLeader)
 	r.loop.Release()
 	waitDone(t, b)
-	wantOutcomes(t, b, ":1\r\n", refused, refused)
+	wantOutcomes(t, b, ":1\r\n", rejected, rejected)
 	if r.value("n") != null {
 		t.Error("a rejected request was executed")
 	}

@@ -31,11 +31,11 @@ type Config struct {
 	Fail     func(error)            // stops the node; may be called a few times
 	Check    func(cmd []byte) error // returns an error if this release cannot apply cmd
 	Appended func(took time.Duration)
-	// Called if more than one append in a thousand is slow.
+	// Slow is called if more than one append in a thousand is slow.
 	Slow func(took time.Duration)
-	// Called before Raft adopts a configuration.
+	// Configuration is called before Raft adopts a configuration.
 	Configuration func(index uint64, c raft.Configuration)
-	// Called before the entries from first on are removed.
+	// Cut is called before the entries from first on are removed.
 	Cut func(first uint64)
 	// Oldest returns the first entry to retain on disk even if Raft no longer needs it; see
 	// retention.go. If it is nil, no extra entries are retained.

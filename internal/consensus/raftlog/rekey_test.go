@@ -217,7 +217,7 @@ func TestFailedRekeyChangesNothing(t *testing.T) {
 	dir := filled(t, WAL, nil)
 	// The pattern is valid.
 	states, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", "state.bin"))
-	must(t, os.WriteFile(states[0], []byte("damaged"), 0o600))
+	must(t, os.WriteFile(states[0], []byte("corrupt"), 0o600))
 	before := mustFiles(t, filepath.Dir(dir))
 	if _, err := Rekey(Rekeying{Dir: dir, SegmentBytes: segmentBytes, New: testKey, Log: hclog.NewNullLogger()}); err == nil {
 		t.Fatal("a corrupt snapshot was copied")

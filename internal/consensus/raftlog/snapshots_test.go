@@ -36,7 +36,7 @@ func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 	for name, end := range map[string]func() error{
 		"finished": begin(1).Close,
 		"canceled": begin(2).Cancel,
-		"refused": func() error {
+		"rejected": func() error {
 			if sink, err := s.Create(99, 3, 1, raft.Configuration{}, 1, trans); err == nil {
 				t.Errorf("created snapshot %v with an unknown version", sink.ID())
 			}

@@ -156,7 +156,7 @@ func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.
 
 // Panicked logs the location of a panic in a forwarded read.
 func (e *Executor) Panicked(c *command.Call) {
-	e.cfg.Log.Error("forwarded read panicked", "cmd", c.Spec.FullName(), "place", crash.Place())
+	e.cfg.Log.Error("forwarded read panicked", "cmd", c.Spec.FullName(), "location", crash.Place())
 }
 
 // Ran does nothing, because the client's node records the command statistics.

@@ -47,11 +47,11 @@ type RelayConfig struct {
 	// Versions returns the versions of keys for WATCH.
 	Versions func(ctx context.Context, db int, keys [][]byte) ([]uint64, error)
 
-	// Waits until index is applied locally.
+	// Applied waits until index is applied locally.
 	Applied func(ctx context.Context, index uint64) error
-	// Returns the master's ID, or "" if unknown.
+	// Master returns the master's ID, or "" if unknown.
 	Master func() string
-	// Reports an ongoing or recent handover from this node.
+	// HandingOver reports an ongoing or recent handover from this node.
 	HandingOver func() bool
 	Dial        func(ctx context.Context, id string) (net.Conn, error)
 	DialBound   time.Duration   // a master unreachable for this long will soon be replaced

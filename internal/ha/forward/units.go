@@ -394,11 +394,11 @@ func (d *decoder) expiredKeys() ([]store.ExpiredKey, error) {
 	var list []store.ExpiredKey
 	for range d.Count() {
 		v := store.ExpiredKey{DB: d.db(), Key: d.Text()}
-		deadline, size := binary.Varint(d.Rest)
+		expireTime, size := binary.Varint(d.Rest)
 		if size <= 0 || d.Bad {
 			return nil, errUnit
 		}
-		v.Deadline, d.Rest = deadline, d.Rest[size:]
+		v.Deadline, d.Rest = expireTime, d.Rest[size:]
 		list = append(list, v)
 	}
 	if !d.Done() {

@@ -47,7 +47,7 @@ type Handover struct {
 	Step    Step
 	To      string // the successor
 	Aborted bool   // FAILOVER ABORT was called in time
-	// The node is shutting down, so it does not resume as master if the handover fails.
+	// Leaving is set during shutdown: the node does not resume as master if the handover fails.
 	Leaving bool
 }
 

@@ -32,7 +32,7 @@ type Node struct {
 	Role    string `json:"role"` // Master, Replica, Learner or Down
 	Votes   bool   `json:"votes"`
 	Answers bool   `json:"answers"`
-	// Since its last response, or since the reporting node started.
+	// Silent is the time since its last response, or since the reporting node started.
 	Silent  int64  `json:"silent-ms"`
 	Address string `json:"address"` // data port address; "" if unknown
 	Version string `json:"version"` // "" if unknown
@@ -63,7 +63,7 @@ type Health struct {
 	Free  *int64 `json:"disk-free"`      // free bytes for the data directory; nil if unknown
 	Low   bool   `json:"disk-low"`       // free space is below the threshold
 	Clock *int64 `json:"clock-ahead-ms"` // wall clock minus cluster time; nil if unknown
-	// Time to the first expiry; nil if unknown or without TLS.
+	// Cert is the time until its first certificate expires; nil if unknown or without TLS.
 	Cert *int64 `json:"certificate-ends-s"`
 
 	// SlowSync is the sync latency in ms if the disk is too slow for election-timeout, otherwise 0.
