@@ -35,7 +35,7 @@ func writeSome(t testing.TB, master *member, n int) {
 }
 
 // digestsOf is RAFT DIGEST of a node.
-func (m *member) digests() adminapi.DigestStatus { return m.node.audit.Digests() }
+func (m *member) digests() adminapi.DigestStatus { return m.node.digests.Digests() }
 
 // P6: nodes that agree say so, on every node, and nobody raises an alarm.
 func TestCheckpointsAgree(t *testing.T) {
@@ -61,7 +61,7 @@ func TestCheckpointsAgree(t *testing.T) {
 			t.Errorf("RAFT DIGEST answers %v", reply)
 		}
 		for _, m := range all {
-			if m.node.audit.Stats().Differs || strings.Contains(m.log.String(), "digests differ") {
+			if m.node.digests.Stats().Differs || strings.Contains(m.log.String(), "digests differ") {
 				always.Errorf("%s raises an alarm", m.cfg.NodeID)
 			}
 		}
@@ -100,7 +100,7 @@ func TestOddNodeStops(t *testing.T) {
 				writeSome(t, master, 100)
 				testkit.Eventually(t, soon, "the others agree", func() error {
 					for _, m := range rest {
-						if s := m.digests(); s.Verdict != adminapi.VerdictAgree || m.node.audit.Stats().Differs {
+						if s := m.digests(); s.Verdict != adminapi.VerdictAgree || m.node.digests.Stats().Differs {
 							return fmt.Errorf("%s: %+v", m.cfg.NodeID, s)
 						}
 					}
@@ -124,7 +124,7 @@ func TestTwoDigestsRaiseAnAlarm(t *testing.T) {
 		for _, m := range others(all, gone) {
 			testkit.Eventually(t, soon, m.cfg.NodeID+" raises an alarm", func() error {
 				s := m.digests()
-				return testkit.Check(s.Verdict == adminapi.VerdictDiffer && m.node.audit.Stats().Differs &&
+				return testkit.Check(s.Verdict == adminapi.VerdictDiffer && m.node.digests.Stats().Differs &&
 					strings.Contains(m.log.String(), "digests differ"), "%+v", s)
 			})
 		}

@@ -18,11 +18,11 @@ import (
 )
 
 // defaultNodeID is the ID of a standalone node without a node-id directive.
-const loneNode = "n1"
+const defaultNodeID = "n1"
 
 // maxHostInID is the maximum length of the host name in a generated ID. The suffix is kept, because
 // that is where the pods of a StatefulSet differ.
-const drawnHost = 40
+const maxHostInID = 40
 
 // nodeID returns the configured or stored node ID, or generates one from the host name and the run
 // ID. A node that loses its data directory therefore gets a new ID.
@@ -38,7 +38,7 @@ func nodeID(c *config.Config) (string, error) {
 		return "", err
 	}
 	host, _ := os.Hostname() // the host name is optional
-	return drawnID(host, run), nil
+	return generateID(host, run), nil
 }
 
 var errRedisClusterFiles = errors.New("cluster-enabled is set, but nothing names the other " +
@@ -51,15 +51,15 @@ var errRedisClusterFiles = errors.New("cluster-enabled is set, but nothing names
 // must generate one. It changes nothing.
 func fixedNodeID(c *config.Config) (string, error) {
 	switch id := cmp.Or(c.NodeID, cluster.StoredID(c.Dir)); {
-	case id != "" || len(c.Join) > 0 || c.ReplicaOf != "" || together(c):
+	case id != "" || len(c.Join) > 0 || c.ReplicaOf != "" || needsPeerToBootstrap(c):
 		return id, nil
 	case c.ClusterEnabled:
 		return "", errRedisClusterFiles
 	}
-	return loneNode, nil
+	return defaultNodeID, nil
 }
 
-func drawnID(host, run string) string {
+func generateID(host, run string) string {
 	host, _, _ = strings.Cut(host, ".")
 	host = strings.Map(func(r rune) rune {
 		if r == '-' || r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {
@@ -67,13 +67,13 @@ func drawnID(host, run string) string {
 		}
 		return -1
 	}, host)
-	return cmp.Or(host[max(0, len(host)-drawnHost):], "node") + "-" + run[:8]
+	return cmp.Or(host[max(0, len(host)-maxHostInID):], "node") + "-" + run[:8]
 }
 
 // needsPeerToBootstrap reports whether an empty node must not bootstrap a cluster alone. That is
 // the case if its sentinel.conf has several machines monitor a non-local master: this node may be
 // the original master that has lost its disk, while the others still have the data.
-func together(c *config.Config) bool {
+func needsPeerToBootstrap(c *config.Config) bool {
 	host, _, err := net.SplitHostPort(c.Monitor.Addr)
 	return err == nil && len(c.Peers) == 0 && len(c.Join) == 0 && c.ReplicaOf == "" && c.Monitor.Quorum >= 2 && !registry.IsLocalHost(host)
 }
@@ -93,7 +93,7 @@ func raftAnnounce(c *config.Config) string {
 }
 
 // findRedisFiles returns the files that Redis left in the data directory, newest first.
-func foreignFiles(s *config.Settings) (found []string) {
+func findRedisFiles(s *config.Settings) (found []string) {
 	dir := s.Config().Dir
 	for _, directive := range []string{"dbfilename", "appendfilename", "appenddirname"} {
 		for _, set := range s.Get(directive) {
@@ -104,13 +104,13 @@ func foreignFiles(s *config.Settings) (found []string) {
 		}
 	}
 	slices.SortStableFunc(found, func(a, b string) int {
-		return written(filepath.Join(dir, b)).Compare(written(filepath.Join(dir, a)))
+		return lastModified(filepath.Join(dir, b)).Compare(lastModified(filepath.Join(dir, a)))
 	})
 	return found
 }
 
 // lastModified returns the modification time of a file, or of the newest file in a directory.
-func written(path string) (last time.Time) {
+func lastModified(path string) (last time.Time) {
 	inside, _ := filepath.Glob(filepath.Join(path, "*")) // fails only if path contains brackets
 	for _, path := range append(inside, path) {
 		if info, err := os.Stat(path); err == nil && info.ModTime().After(last) {
@@ -126,16 +126,16 @@ func importCommand(c *config.Config, file string) string {
 	if abs, err := filepath.Abs(path); err == nil {
 		path = abs
 	}
-	return "holdfast import --from-file " + path + ownServer(c)
+	return "holdfast import --from-file " + path + serverFlags(c)
 }
 
 // followCommand returns the command line that starts a live import from a Redis server.
 func followCommand(c *config.Config, redis string) string {
-	return "holdfast import start --from " + redis + ownServer(c)
+	return "holdfast import start --from " + redis + serverFlags(c)
 }
 
 // serverFlags returns the flags that point "holdfast import" at this node.
-func ownServer(c *config.Config) string {
+func serverFlags(c *config.Config) string {
 	port, secure := c.Port, ""
 	if port == 0 {
 		port, secure = c.TLS.Port, " --tls"

@@ -48,7 +48,7 @@ func TestNodeKeepsTheIDItHasDrawn(t *testing.T) {
 		t.Error("it has the same id in an empty directory")
 	}
 	for host, want := range map[string]string{"web-2.example": "web-2-01234567", "": "node-01234567", strings.Repeat("x", 90): strings.Repeat("x", 40) + "-01234567"} {
-		if got := drawnID(host, "0123456789"); got != want {
+		if got := generateID(host, "0123456789"); got != want {
 			t.Errorf("%q gives %s", host, got)
 		}
 	}
@@ -68,7 +68,7 @@ func TestOnlyAWatchedFirstMasterWaitsForASecondNode(t *testing.T) {
 		"a replica":            {config.Config{Monitor: watched, ReplicaOf: "10.0.0.1 6379"}, false},
 		"with a list of nodes": {config.Config{Monitor: watched, Peers: []config.Peer{{ID: "a", Addr: "b:1"}}}, false},
 	} {
-		if got := together(&tc.c); got != tc.want {
+		if got := needsPeerToBootstrap(&tc.c); got != tc.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

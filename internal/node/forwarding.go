@@ -16,9 +16,9 @@ const forwardKind = "forward1"
 // the other nodes' relays.
 func (n *Node) openRelay(table *command.Table) error {
 	executor := forward.NewExecutor(forward.ExecutorConfig{
-		FSM: n.fsm, Proposer: n.proposer, Timeouts: &n.monitor.Timeouts, Log: n.log,
+		FSM: n.fsm, Proposer: n.proposer, Timeouts: &n.scripts.Timeouts, Log: n.log,
 		Confirm: n.raft.Confirm, Role: n.roles.Role, ServingTerm: n.roles.ServingTerm,
-		NoMemory: n.memory.Refusal, Throttled: n.monitor.Throttled, Denied: n.deniedInScript,
+		NoMemory: n.memory.Refusal, Throttled: n.scripts.Throttled, Denied: n.deniedInScript,
 	})
 	n.relay = forward.NewRelay(forward.RelayConfig{
 		Self:        n.settings.Config().NodeID,
@@ -31,8 +31,8 @@ func (n *Node) openRelay(table *command.Table) error {
 		Master:      n.masterID,
 		HandingOver: n.roles.HandingOver,
 		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return n.raft.Dial(ctx, id, forwardKind) },
-		DialBound:   n.masterBound(),
-		Timeouts:    &n.monitor.Timeouts,
+		DialBound:   n.masterTimeout(),
+		Timeouts:    &n.scripts.Timeouts,
 	})
 	server := forward.NewServer(forward.Config{
 		Master:       executor,
@@ -42,11 +42,11 @@ func (n *Node) openRelay(table *command.Table) error {
 		Acked:        n.replication.CountAcked,
 		Conceal:      n.raft.Conceal,
 		HoldAnswers:  n.roles.HoldAnswers,
-		HandOver:     func(to string) error { return n.handovers.Request(to, n.bound()) },
+		HandOver:     func(to string) error { return n.handovers.Request(to, n.commitTimeout()) },
 		Order:        n.order,
 		Disconnected: n.endWaitsOf,
 		Log:          n.log,
-		Timeouts:     &n.monitor.Timeouts,
+		Timeouts:     &n.scripts.Timeouts,
 	})
 	return n.raft.Handle(forwardKind, server.Serve)
 }

@@ -9,10 +9,10 @@ import (
 
 // group is a set of goroutines that stop together.
 type group struct {
-	ctx   context.Context
-	stop  context.CancelFunc
-	ended func() // called when any goroutine returns
-	wg    sync.WaitGroup
+	ctx    context.Context
+	stop   context.CancelFunc
+	onExit func() // called when any goroutine returns
+	wg     sync.WaitGroup
 
 	mu   sync.Mutex
 	errs []error // guarded by mu
@@ -20,8 +20,8 @@ type group struct {
 
 // newGroup returns a group that stops when ctx is canceled. onExit is called when any goroutine
 // returns, even without an error, because the goroutines depend on each other.
-func newGroup(ctx context.Context, ended func()) *group {
-	g := &group{ended: ended}
+func newGroup(ctx context.Context, onExit func()) *group {
+	g := &group{onExit: onExit}
 	g.ctx, g.stop = context.WithCancel(ctx)
 	return g
 }
@@ -34,7 +34,7 @@ func (g *group) start(name string, run func(ctx context.Context) error) {
 			g.errs = append(g.errs, fmt.Errorf("%s: %w", name, err))
 			g.mu.Unlock()
 		}
-		g.ended()
+		g.onExit()
 	})
 }
 

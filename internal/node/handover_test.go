@@ -115,7 +115,7 @@ func TestSentAwayClientsAreNotSentBack(t *testing.T) {
 				if addr, err := masterOf(m.sentinel()); err != nil || addr != to.data() {
 					t.Errorf("%s: %v: it names %s, want %s", m.node.members.Self().ID, err, addr, to.data())
 				}
-				if took := testkit.Now() - began; took < old.node.masterBound()/4 {
+				if took := testkit.Now() - began; took < old.node.masterTimeout()/4 {
 					t.Errorf("%s has answered after %v: nothing was held back", m.node.members.Self().ID, took)
 				}
 			})
@@ -135,7 +135,7 @@ func TestHeldAnswersCome(t *testing.T) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
 		m := others(all, old)[0]
-		term, long := m.node.raft.View().LeaderTerm, m.node.masterBound()*3/4
+		term, long := m.node.raft.View().LeaderTerm, m.node.masterTimeout()*3/4
 		ask := func(held uint64) (waited time.Duration) {
 			began := testkit.Now()
 			m.node.roles.HoldAnswers(held)

@@ -66,7 +66,7 @@ func (c *Config) logger() *slog.Logger {
 
 // listeners returns all listeners supplied by the caller.
 func (c *Config) listeners() []net.Listener {
-	return slices.Concat(c.Data.given, c.Sentinel.given, c.Metrics.given, c.Raft)
+	return slices.Concat(c.Data.listeners, c.Sentinel.listeners, c.Metrics.listeners, c.Raft)
 }
 
 // CloseListeners closes the listeners in c. It is for callers that fail before they reach Open.
@@ -107,24 +107,24 @@ func (i *Instance) Close() error {
 // Done returns a channel that is closed when the node has stopped. Close returns the cause.
 func (i *Instance) Done() <-chan struct{} { return i.done }
 
-var errEnded = errors.New("the node has stopped")
+var errStopped = errors.New("the node has stopped")
 
 // Ready returns nil if the node has caught up with its cluster and a master is known.
 func (i *Instance) Ready(ctx context.Context) error {
 	select {
 	case <-i.done:
-		return errEnded
+		return errStopped
 	default:
 		return i.node.status.Ready(ctx)
 	}
 }
 
-const readyPause = 5 * time.Millisecond
+const readyPollInterval = 5 * time.Millisecond
 
 // WaitReady blocks until Ready returns nil. If ctx is canceled or the node stops first, the error
 // explains why the node was not ready.
 func (i *Instance) WaitReady(ctx context.Context) error {
-	every := time.NewTicker(readyPause)
+	every := time.NewTicker(readyPollInterval)
 	defer every.Stop()
 	for {
 		err := i.Ready(ctx)
@@ -135,7 +135,7 @@ func (i *Instance) WaitReady(ctx context.Context) error {
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", ctx.Err(), err)
 		case <-i.done:
-			return errors.Join(errEnded, i.err)
+			return errors.Join(errStopped, i.err)
 		case <-every.C:
 		}
 	}
@@ -159,10 +159,10 @@ func (i *Instance) Dial(ctx context.Context) (net.Conn, error) {
 }
 
 // Handler returns the HTTP handler of the metrics port.
-func (i *Instance) Handler() http.Handler { return adminhttp.Handler(i.node.page()) }
+func (i *Instance) Handler() http.Handler { return adminhttp.Handler(i.node.httpConfig()) }
 
 // Importer returns the node's importer, for the tests of that package.
-func (i *Instance) Importer() *importer.Importer { return i.node.imports }
+func (i *Instance) Importer() *importer.Importer { return i.node.importer }
 
 // DataAddr returns the first address of the data port, or else of tls-port, or nil.
 func (i *Instance) DataAddr() net.Addr { return first(i.node.sockets.data, i.node.sockets.dataTLS) }

@@ -75,7 +75,7 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 		return false, fmt.Errorf("nothing was changed: %w", err)
 	}
 	if !n.retarget(next.ReplicaOf) {
-		n.stopping.restart(next)
+		n.stopper.restart(next)
 	}
 	return false, nil
 }
@@ -154,7 +154,7 @@ func (j joiner) Lead() error {
 // directives are those in force, with the node's id only if it was given one.
 func (n *Node) directives() *config.Config {
 	c := *n.settings.Config()
-	c.NodeID = n.givenID
+	c.NodeID = n.configuredID
 	return &c
 }
 

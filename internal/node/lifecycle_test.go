@@ -128,16 +128,16 @@ func TestShutProposerIsOpenedAgain(t *testing.T) {
 func TestLargestEntriesTravelWithTicks(t *testing.T) {
 	t.Parallel()
 	m := single(t, "max-entry-bytes", "2mb", "proto-max-bulk-len", "2mb")
-	victims := make([]store.ExpiredKey, 500)
-	for i := range victims {
-		victims[i] = store.ExpiredKey{Key: "gone" + itoa(i), Deadline: 1}
+	keys := make([]store.ExpiredKey, 500)
+	for i := range keys {
+		keys[i] = store.ExpiredKey{Key: "gone" + itoa(i), Deadline: 1}
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop()
 	wg.Go(func() {
-		for m.node.proposer.Expire(ctx, victims) == nil { // they are gone already
+		for m.node.proposer.Expire(ctx, keys) == nil { // they are gone already
 		}
 	})
 	c := m.dial()
@@ -159,8 +159,8 @@ func TestFailureOfAPartStopsTheNode(t *testing.T) {
 	c := m.dial()
 	c.MustDo(t, "SET", "k", "v")
 	reason := errors.New("the reason")
-	m.node.stopping.fail(reason)
-	m.node.stopping.fail(errors.New("another"))
+	m.node.stopper.fail(reason)
+	m.node.stopper.fail(errors.New("another"))
 	if err := m.wait(soon); !errors.Is(err, reason) || !errors.Is(err, errState) {
 		t.Errorf("the node ended with %v", err)
 	}

@@ -20,8 +20,8 @@ import (
 // Endpoint selects where a node listens for one of its ports. The zero value follows the
 // directives.
 type Endpoint struct {
-	mode  endpointMode
-	given []net.Listener
+	mode      endpointMode
+	listeners []net.Listener
 }
 
 type endpointMode uint8
@@ -30,7 +30,7 @@ const (
 	byDirective endpointMode = iota
 	disabled
 	anyPort
-	given
+	supplied
 )
 
 // Disabled returns an Endpoint that does not listen.
@@ -42,7 +42,9 @@ func AnyPort() Endpoint { return Endpoint{mode: anyPort} }
 // Listeners returns an Endpoint that serves the given listeners, which Open closes even if it
 // fails. The first one determines the advertised address, unless the announce directives override
 // it.
-func Listeners(listeners ...net.Listener) Endpoint { return Endpoint{mode: given, given: listeners} }
+func Listeners(listeners ...net.Listener) Endpoint {
+	return Endpoint{mode: supplied, listeners: listeners}
+}
 
 // sockets holds a node's client listeners.
 type sockets struct {
@@ -54,11 +56,11 @@ type sockets struct {
 	unix                net.Listener // nil without unixsocket
 	inProcess           *listen.InProcess
 	outage              *listen.InProcess // Sentinel connections accepted without a quorum
-	given               []net.Listener    // supplied by the caller, for any port
+	supplied            []net.Listener    // supplied by the caller, for any port
 }
 
 func (s *sockets) all() []net.Listener {
-	list := slices.Concat(s.data, s.sentinel, s.metrics, s.dataTLS, s.sentinelTLS, s.cluster, s.clusterTLS, s.given)
+	list := slices.Concat(s.data, s.sentinel, s.metrics, s.dataTLS, s.sentinelTLS, s.cluster, s.clusterTLS, s.supplied)
 	if s.unix != nil {
 		list = append(list, s.unix)
 	}
@@ -110,14 +112,14 @@ func (n *Node) listen(cfg *Config) error {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}
-	places := listen.NewHandshakes(limits.MaxHandshakes())
+	handshakes := listen.NewHandshakes(limits.MaxHandshakes())
 	for _, list := range [][]net.Listener{s.dataTLS, s.clusterTLS} {
 		for i, l := range list {
-			list[i] = listen.NewSecure(l, n.certs.Data.Clients, places, n.log)
+			list[i] = listen.NewSecure(l, n.certs.Data.Clients, handshakes, n.log)
 		}
 	}
 	for i, l := range s.sentinelTLS {
-		s.sentinelTLS[i] = listen.NewSecure(quorumListener{l, n.roles.HasQuorum, n.advertiser.CheckClient, nil}, n.certs.Sentinel.Clients, places, n.log)
+		s.sentinelTLS[i] = listen.NewSecure(quorumListener{l, n.roles.HasQuorum, n.advertiser.CheckClient, nil}, n.certs.Sentinel.Clients, handshakes, n.log)
 	}
 	if c.UnixSocket != "" {
 		var err error
@@ -142,8 +144,8 @@ func (e *Endpoint) listen(addrs []config.BindAddress, port int) ([]net.Listener,
 	switch e.mode {
 	case disabled:
 		return nil, nil
-	case given:
-		return e.given, nil
+	case supplied:
+		return e.listeners, nil
 	case anyPort:
 		return listen.AnyPort(context.Background(), addrs)
 	case byDirective:
@@ -157,8 +159,8 @@ func (e *Endpoint) listen(addrs []config.BindAddress, port int) ([]net.Listener,
 // hostOf returns the IP address of the first caller-supplied listener, or "" if there is none or
 // the address is a wildcard.
 func hostOf(e *Endpoint) string {
-	if e.mode == given && len(e.given) > 0 {
-		if addr, ok := e.given[0].Addr().(*net.TCPAddr); ok && len(addr.IP) > 0 && !addr.IP.IsUnspecified() {
+	if e.mode == supplied && len(e.listeners) > 0 {
+		if addr, ok := e.listeners[0].Addr().(*net.TCPAddr); ok && len(addr.IP) > 0 && !addr.IP.IsUnspecified() {
 			ip := net.IPAddr{IP: addr.IP, Zone: addr.Zone}
 			return ip.String()
 		}
@@ -182,7 +184,7 @@ type listener struct {
 }
 
 // servedListeners pairs each open listener with the function that serves it.
-func (n *Node) served() []listener {
+func (n *Node) servedListeners() []listener {
 	var list []listener
 	add := func(name string, serve func(ctx context.Context, l net.Listener) error, socks ...net.Listener) {
 		for _, l := range socks {
@@ -206,12 +208,12 @@ func (n *Node) served() []listener {
 	}
 	add("sentinel port without quorum", n.outage.Serve, n.sockets.outage)
 	add("sentinel-tls-port", n.sentinel.Serve, n.sockets.sentinelTLS...)
-	add("metrics port", adminhttp.New(n.page()).Run, n.sockets.metrics...)
+	add("metrics port", adminhttp.New(n.httpConfig()).Run, n.sockets.metrics...)
 	return list
 }
 
 // httpConfig returns the configuration of the metrics port's handler.
-func (n *Node) page() adminhttp.Config {
+func (n *Node) httpConfig() adminhttp.Config {
 	return adminhttp.Config{
 		Metrics: n.status.Registry(), Status: n.status.Page, TLS: n.metricsTLS(), Ready: n.status.Ready, Leader: n.status.VerifyMaster, Log: n.log,
 	}

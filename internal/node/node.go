@@ -46,10 +46,10 @@ type Node struct {
 	core
 	front
 
-	log      *slog.Logger
-	version  string
-	settings *config.Settings
-	givenID  string // configured node-id; "" if the ID was stored or generated
+	log          *slog.Logger
+	version      string
+	settings     *config.Settings
+	configuredID string // configured node-id; "" if the ID was stored or generated
 	// replicaOf is the replicaof directive at startup. REPLICAOF later changes the one in settings.
 	replicaOf string
 	clock     clock.Clock
@@ -63,12 +63,12 @@ type Node struct {
 	membership *membership.Manager
 	events     *discovery.Events
 	timings    *monitor.Timings
-	delays     *latency.Events // for LATENCY
-	ticking    chan struct{}   // wakes the proposer to check for expired keys
-	reaping    chan struct{}   // wakes reapWaiters
-	stopping   *stopping
-	rewriting  sync.Mutex // held while configuration files are written
-	settling   sync.Mutex // held while replicated settings change
+	latency    *latency.Events // for LATENCY
+	tickDue    chan struct{}   // wakes the proposer to check for expired keys
+	reapDue    chan struct{}   // wakes reapWaiters
+	stopper    *stopper
+	rewriteMu  sync.Mutex // held while configuration files are written
+	settingsMu sync.Mutex // held while replicated settings change
 }
 
 // core holds the replicated state and the components that modify or observe it.
@@ -78,19 +78,19 @@ type core struct {
 	proposer    *raftfsm.Proposer
 	raft        *cluster.Node
 	relay       *forward.Relay // routes client commands to the master's Proposer
-	audit       *digestcheck.Auditor
+	digests     *digestcheck.Auditor
 	snapshots   *pitr.Snapshots
 	table       *command.Table
 	restored    chan struct{} // wakes precompileScripts
-	monitor     *limits.ScriptMonitor
+	scripts     *limits.ScriptMonitor
 	wallClocks  *registry.WallClocks
 	advertiser  *registry.Advertiser
 	members     *registry.Registry
 	users       *users.Manager
-	imports     *importer.Importer
+	importer    *importer.Importer
 	backups     *pitr.Scheduler
-	fatal       *crashloop.Handler
-	past        *pitr.Feed
+	crashLoop   *crashloop.Handler
+	backupFeed  *pitr.Feed
 	replication registry.Replication
 	upstream    *psyncserver.Upstream // serves PSYNC to Redis replicas and standbys
 	certs       certs.Ports
@@ -123,7 +123,7 @@ type front struct {
 // REPLICAOF it returns a RestartError.
 func (n *Node) serve(ctx context.Context) error {
 	err := errors.Join(n.run(ctx), n.close())
-	if next := n.stopping.next.Load(); next != nil && err == nil {
+	if next := n.stopper.next.Load(); next != nil && err == nil {
 		return n.restart(next)
 	}
 	return err
@@ -143,21 +143,21 @@ func open(cfg *Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		log:       cfg.logger(),
-		version:   cfg.Version,
-		settings:  config.NewSettings(c),
-		givenID:   given,
-		replicaOf: c.ReplicaOf,
-		clock:     cmp.Or[clock.Clock](cfg.Clock, clock.System{}),
+		log:          cfg.logger(),
+		version:      cfg.Version,
+		settings:     config.NewSettings(c),
+		configuredID: given,
+		replicaOf:    c.ReplicaOf,
+		clock:        cmp.Or[clock.Clock](cfg.Clock, clock.System{}),
 	}
-	n.delays = latency.NewEvents(func() int64 { return n.clock.WallMilli() / 1000 })
-	n.timings = monitor.NewTimings(n.delays)
-	if files := foreignFiles(n.settings); len(files) > 0 {
+	n.latency = latency.NewEvents(func() int64 { return n.clock.WallMilli() / 1000 })
+	n.timings = monitor.NewTimings(n.latency)
+	if files := findRedisFiles(n.settings); len(files) > 0 {
 		n.log.Info("ignoring Redis data files in the data directory; "+
 			"to import their keys, run: "+importCommand(c, files[0]), "dir", c.Dir, "files", files)
 	}
 	n.supervisor = cfg.Supervisor
-	n.sockets.given = cfg.listeners()
+	n.sockets.supplied = cfg.listeners()
 	if err := n.build(cfg); err != nil {
 		return nil, errors.Join(err, n.close())
 	}
@@ -168,8 +168,8 @@ func open(cfg *Config) (*Node, error) {
 func (n *Node) build(cfg *Config) error {
 	c := n.settings.Config()
 	n.started = n.clock.Boot()
-	n.ticking, n.reaping = make(chan struct{}, 1), make(chan struct{}, 1)
-	n.buildParts(c)
+	n.tickDue, n.reapDue = make(chan struct{}, 1), make(chan struct{}, 1)
+	n.buildInMemory(c)
 	n.memory = limits.NewMemory(n.log, n.settings, n.state, cfg.OwnsProcess, func() bool { return n.roles.State().View.Crowded })
 	var err error
 	if n.certs, err = certs.OpenPorts(n.settings, n.clock, n.log); err != nil {
@@ -185,7 +185,7 @@ func (n *Node) build(cfg *Config) error {
 	if err := errors.Join(usersErr, err, n.openScripts(table)); err != nil {
 		return err
 	}
-	n.imports = n.newImporter(table)
+	n.importer = n.newImporter(table)
 	if err := n.openState(c, cfg.Raft, table); err != nil {
 		return err
 	}
@@ -223,12 +223,12 @@ func (n *Node) build(cfg *Config) error {
 }
 
 // buildInMemory creates the components that need neither the disk nor the network.
-func (n *Node) buildParts(c *config.Config) {
+func (n *Node) buildInMemory(c *config.Config) {
 	n.state = store.New(c.Databases)
 	n.advertiser = registry.NewAdvertiser(n.log, n.settings)
 	n.members = registry.New(n.advertiser, n.settings, n.clock)
 	n.roles = failover.NewRoles(failover.RolesConfig{Settings: n.settings, Clock: n.clock, Store: n.state, Members: n.members})
-	n.monitor = limits.NewScriptMonitor(n.log, n.roles.IsMaster)
+	n.scripts = limits.NewScriptMonitor(n.log, n.roles.IsMaster)
 	n.hub, n.channels = pubsub.NewHub(hubLimits(c)), pubsub.NewHub(channelLimits(c))
 	n.messages = notify.New(n.channels, n.closeTracking)
 	n.upstream = psyncserver.New(psyncserver.Config{
@@ -242,10 +242,10 @@ func (n *Node) buildParts(c *config.Config) {
 	})
 	n.tracked = tracking.New(tracking.Limits{})
 	n.waits = respserver.NewWaits(respserver.WaitsConfig{
-		Process: n.processID, End: n.endWait, Timeouts: &n.monitor.Timeouts,
+		Process: n.processID, End: n.endWait, Timeouts: &n.scripts.Timeouts,
 	})
 	n.files = limits.ClientFiles()
-	n.stopping = newStopping(n.log)
+	n.stopper = newStopper(n.log)
 	n.settingsCheck = registry.NewSettingsCheck(n.log, n.members, replicated(c), func() string { return n.raft.Secret() })
 	n.options = discovery.NewOptions(n.settings, n.hub)
 	n.events = discovery.NewEvents(n.settings, n.members, n.hub, n.clock)
@@ -258,30 +258,30 @@ func (n *Node) close() error {
 		return nil
 	}
 	var err error
-	if n.past != nil {
-		err = n.past.Close()
+	if n.backupFeed != nil {
+		err = n.backupFeed.Close()
 	}
 	err = errors.Join(err, n.raft.Close())
-	if err != nil || n.fatal.Guard == nil { // the state machine may still be running
+	if err != nil || n.crashLoop.Guard == nil { // the state machine may still be running
 		return err
 	}
-	return n.fatal.Close()
+	return n.crashLoop.Close()
 }
 
 // commitTimeout returns how long the node waits for its own proposals to commit.
-func (n *Node) bound() time.Duration { return n.settings.Config().CommitTimeout() }
+func (n *Node) commitTimeout() time.Duration { return n.settings.Config().CommitTimeout() }
 
 // withTimeout is like context.WithTimeout for waits that depend on a state machine. The timeout is
 // paused while a script runs on any node.
 func (n *Node) withTimeout(
 	ctx context.Context, d time.Duration,
 ) (context.Context, context.CancelFunc) {
-	return n.monitor.Timeouts.WithTimeout(ctx, d)
+	return n.scripts.Timeouts.WithTimeout(ctx, d)
 }
 
 // masterTimeout returns how long a node may still be reported as master after its last
 // confirmation.
-func (n *Node) masterBound() time.Duration { return n.settings.Config().MasterTimeout() }
+func (n *Node) masterTimeout() time.Duration { return n.settings.Config().MasterTimeout() }
 
 // run runs the components until ctx is canceled, SHUTDOWN is received, or a component fails. A
 // master then hands over to another node. The client-facing servers stop first, so that their last
@@ -291,37 +291,37 @@ func (n *Node) run(ctx context.Context) error {
 	defer stop()
 	inner := newGroup(context.WithoutCancel(ctx), stop)
 	inner.start("raft", n.raft.Run)
-	inner.start("fatal requests", n.fatal.Run)
+	inner.start("fatal requests", n.crashLoop.Run)
 	inner.start("proposer", n.proposer.Run)
 	inner.start("messages", n.messages.Run)
-	inner.start("ticks", func(ctx context.Context) error { return n.proposer.RunTicks(ctx, n.ticking) })
+	inner.start("ticks", func(ctx context.Context) error { return n.proposer.RunTicks(ctx, n.tickDue) })
 	inner.start("establish", n.controller.RunEstablisher)
 	inner.start("roles", n.runRoles)
 	inner.start("member sync", n.memberSync.Run)
 	inner.start("waiters", n.reapWaiters)
 	inner.start("users", n.users.Run)
 	inner.start("scripts", n.precompileScripts)
-	inner.start("imports", n.imports.Run)
-	inner.start("fences", n.imports.ReconcileFences)
+	inner.start("imports", n.importer.Run)
+	inner.start("fences", n.importer.ReconcileFences)
 	inner.start("backups", n.backups.Run)
 	inner.start("advertiser", n.advertiser.Run)
 	inner.start("events", func(ctx context.Context) error { return n.events.Run(ctx, n.discovery.StableView) })
 	inner.start("status", n.status.Run)
 	inner.start("wall clocks", func(ctx context.Context) error { return n.wallClocks.Run(ctx, n.roles.IsMaster) })
-	inner.start("audit", n.audit.Run)
+	inner.start("audit", n.digests.Run)
 	inner.start("memory", n.memory.Run)
-	inner.start("stopping", n.stopping.wait)
+	inner.start("stopping", n.stopper.wait)
 	for port, k := range n.certs.All() {
 		inner.start(port+" port certificates", k.Run)
 	}
 	outer := newGroup(context.WithoutCancel(ctx), stop)
-	for _, l := range n.served() {
+	for _, l := range n.servedListeners() {
 		outer.start(l.name, func(ctx context.Context) error { return l.serve(ctx, l.Listener) })
 	}
 	<-ctx.Done()
 	n.log.Info("stopping")
 	// A failed node may hold corrupt data and must not serve it.
-	if !inner.failed() && !n.stopping.now.Load() {
+	if !inner.failed() && !n.stopper.now.Load() {
 		n.handovers.BeforeShutdown() //nolint:contextcheck // runs after ctx is canceled, with its own timeouts
 	}
 	err := outer.wait()

@@ -53,7 +53,7 @@ func Restore(
 ) (report string, err error) {
 	own := *cfg
 	if own.NodeID == "" && len(own.Peers) == 0 { // generating an ID would write to the new directory
-		own.NodeID = cmp.Or(cluster.StoredID(t.Dir), loneNode)
+		own.NodeID = cmp.Or(cluster.StoredID(t.Dir), defaultNodeID)
 	}
 	o, err := offline(cfg, log)
 	if err != nil {

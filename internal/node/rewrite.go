@@ -19,8 +19,8 @@ func (c configCommand) Rewrite() error {
 	if directives.File == "" {
 		return errNoFile
 	}
-	c.n.rewriting.Lock()
-	defer c.n.rewriting.Unlock()
+	c.n.rewriteMu.Lock()
+	defer c.n.rewriteMu.Unlock()
 	users := c.n.state.Users()
 	if c.n.roles.Role().Loading {
 		users = nil // they may be stale

@@ -21,7 +21,7 @@ func (n *Node) openUsers(table *command.Table, configured users.Configured) {
 	}
 	n.users = users.New(users.Config{
 		Configured: configured, Settings: n.settings, Table: table, Store: n.state, FSM: n.fsm,
-		Proposer: n.proposer, Timeouts: &n.monitor.Timeouts, Log: n.log,
+		Proposer: n.proposer, Timeouts: &n.scripts.Timeouts, Log: n.log,
 		Loading: func() bool { return n.roles.Role().Loading },
 		CallMaster: func(ctx context.Context, args []string) (uint64, error) {
 			return n.orderMaster(ctx, append([]string{orderUsers}, args...)...)
@@ -42,30 +42,30 @@ func (n *Node) openDiscovery() {
 // openFailover builds the components that change the node's role, and subscribes the components
 // that react to it.
 func (n *Node) openFailover() {
-	timeouts := &n.monitor.Timeouts
+	timeouts := &n.scripts.Timeouts
 	n.controller = failover.NewController(failover.ControllerConfig{
 		Roles: n.roles, Raft: n.raft, Gate: n.proposer, Clients: n.data, Timeouts: timeouts, Log: n.log,
-		SetRoute: n.relay.SetRoute, GateClosed: n.waits.Deposed, Stop: n.stopping.fail,
+		SetRoute: n.relay.SetRoute, GateClosed: n.waits.Deposed, Stop: n.stopper.fail,
 		ClusterTime: n.fsm.Instant, AwaitTime: n.wallClocks.Await, SeedUsers: n.users.Seed,
 	})
 	n.handovers = failover.NewHandovers(failover.HandoverConfig{
 		Roles: n.roles, Raft: n.raft, Proposer: n.proposer, Relay: n.relay, Clients: n.data,
-		Delays: n.delays, Timeouts: timeouts, Log: n.log,
+		Delays: n.latency, Timeouts: timeouts, Log: n.log,
 	})
 	n.roles.Subscribe(n.closeStaleConns, n.reapOnPeerLoss, n.status.Refresh, func(_, cur *failover.State) {
-		n.monitor.SetRemote(slices.ContainsFunc(cur.View.Peers, func(p cluster.PeerView) bool {
+		n.scripts.SetRemote(slices.ContainsFunc(cur.View.Peers, func(p cluster.PeerView) bool {
 			return p.Contact && p.Script
 		}))
 		n.settingsCheck.Compare(&cur.View)
 		n.discovery.Notify()
 		n.events.Notify()
 		n.users.Notify()
-		n.imports.Refresh()
+		n.importer.Refresh()
 		n.backups.Refresh()
 	})
 	n.roles.OnTick(func() {
 		if n.state.Waiting() > 0 {
-			wake.Notify(n.reaping)
+			wake.Notify(n.reapDue)
 		}
 	})
 	n.memberSync = failover.NewMemberSync(failover.MemberSyncConfig{
@@ -88,10 +88,10 @@ func (n *Node) openMembership() {
 func (n *Node) openMonitor() error {
 	n.status = monitor.New(monitor.Config{
 		Settings: n.settings, Clock: n.clock, Log: n.log, Started: n.started, Timings: n.timings,
-		Store: n.state, FSM: n.fsm, Proposer: n.proposer, Raft: n.raft, CrashLoop: n.fatal, Digests: n.audit,
+		Store: n.state, FSM: n.fsm, Proposer: n.proposer, Raft: n.raft, CrashLoop: n.crashLoop, Digests: n.digests,
 		Roles: n.roles, Relay: n.relay, Discovery: n.discovery, Members: n.members, Advertiser: n.advertiser,
 		SettingsCheck: n.settingsCheck, WallClocks: n.wallClocks, Replication: n.replication,
-		Importer: n.imports, Upstream: n.upstream, Backups: n.backups, Memory: n.memory, Scripts: n.monitor,
+		Importer: n.importer, Upstream: n.upstream, Backups: n.backups, Memory: n.memory, Scripts: n.scripts,
 		Certs: &n.certs, Saves: n.snapshots.Status, FailedHandshakes: n.sockets.failedHandshakes,
 	})
 	return n.raft.Handle(monitor.Kind, n.status.Serve)
@@ -100,7 +100,7 @@ func (n *Node) openMonitor() error {
 // runRoles runs the failover controller. Afterwards the peers' scripts are no longer tracked, so they
 // must not keep the timeouts paused.
 func (n *Node) runRoles(ctx context.Context) error {
-	defer n.monitor.SetRemote(false)
+	defer n.scripts.SetRemote(false)
 	return n.controller.Run(ctx)
 }
 
@@ -112,7 +112,7 @@ func (n *Node) closeStaleConns(prev, cur *failover.State) {
 			n.relay.Disconnect(p.ID)
 		}
 	}
-	if n.roles.Forwards() && n.tracked.Watching() && cur.CutOff(n.clock.Boot(), n.masterBound()) {
+	if n.roles.Forwards() && n.tracked.Watching() && cur.CutOff(n.clock.Boot(), n.masterTimeout()) {
 		n.data.CloseCaching()
 	}
 	switch had, has := prev.View.Quorum, cur.View.Quorum; {

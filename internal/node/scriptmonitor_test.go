@@ -15,8 +15,8 @@ func TestWatchdogDoesNotWaitForAScript(t *testing.T) {
 	n := unstarted(t)
 	n.controller.Refresh(cluster.View{})
 	n.state.Update(1, 0, func(*store.Tx) {
-		started := n.monitor.ScriptStarted()
-		defer n.monitor.ScriptEnded(command.ScriptRun{Started: started})
+		started := n.scripts.ScriptStarted()
+		defer n.scripts.ScriptEnded(command.ScriptRun{Started: started})
 		testkit.Within(t, soon, "the checks", func() {
 			_, err := n.status.Registry().Gather()
 			if err = errors.Join(err, n.status.Alive(soon)); err != nil {

@@ -12,7 +12,7 @@ import (
 // openScripts checks the script limits and starts monitoring the scripts of table.
 func (n *Node) openScripts(table *command.Table) error {
 	n.table, n.restored = table, make(chan struct{}, 1)
-	table.MonitorScripts(n.monitor)
+	table.MonitorScripts(n.scripts)
 	return n.memory.CheckScripts(n.settings.Config())
 }
 
@@ -21,7 +21,7 @@ func (n *Node) followScriptLimits(old, now *config.Config) {
 	if old.ScriptTimeLimit == now.ScriptTimeLimit && old.ScriptMemoryLimit == now.ScriptMemoryLimit {
 		return
 	}
-	n.monitor.Unthrottle()
+	n.scripts.Unthrottle()
 	if err := n.memory.CheckScripts(now); err != nil { // the master has more memory
 		n.log.Warn("a script can exhaust this node's memory", "err", err)
 	}

@@ -63,7 +63,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 	if err != nil {
 		return fmt.Errorf("Sentinel command table: %w", err)
 	}
-	if names := stillScripted(data, cfg.Renamed); len(names) > 0 {
+	if names := scriptableRenamed(data, cfg.Renamed); len(names) > 0 {
 		n.log.Warn("scripts can still call renamed commands by their original names; block them with ACL rules such as -flushall", "commands", strings.Join(names, " "))
 	}
 	dataTuning, sentinelTuning := n.tunings(cfg)
@@ -72,7 +72,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 		RunID: n.members.Self().RunID, NodeID: n.members.Self().ID, Port: cmp.Or(cfg.Port, cfg.TLS.Port),
 	}
 	self.ClusterPort = cmp.Or(cfg.ClusterPorts())
-	n.data = respserver.New(n.dataPort(cfg, data, self, dataTuning))
+	n.data = respserver.New(n.dataPortConfig(cfg, data, self, dataTuning))
 	self.Port = cmp.Or(cfg.SentinelPort, cfg.SentinelTLS.Port)
 	port := respserver.Config{
 		Table:    sentinel,
@@ -80,7 +80,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 		Sentinel: true,
 		Tuning:   sentinelTuning,
 		Hub:      n.hub,
-		Shutdown: n.stopping.shutdown,
+		Shutdown: n.stopper.shutdown,
 		Info:     n.discovery,
 		Clock:    n.clock,
 		Log:      n.log,
@@ -97,7 +97,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 }
 
 // scriptableRenamed returns the renamed commands that scripts can still call, unlike in Redis.
-func stillScripted(table *command.Table, renamed []config.Rename) (names []string) {
+func scriptableRenamed(table *command.Table, renamed []config.Rename) (names []string) {
 	for _, r := range renamed {
 		if s := table.ByName(r.From); s != nil && s.Scriptable() {
 			names = append(names, r.From)
@@ -110,18 +110,18 @@ func stillScripted(table *command.Table, renamed []config.Rename) (names []strin
 func (n *Node) adminConfig() adminapi.Config {
 	return adminapi.Config{
 		Members:    n.membership,
-		Digests:    n.audit,
-		Backup:     n.past,
-		Importer:   n.imports,
-		Standby:    n.imports.Standby(),
+		Digests:    n.digests,
+		Backup:     n.backupFeed,
+		Importer:   n.importer,
+		Standby:    n.importer.Standby(),
 		Failover:   n.handovers.Failover,
 		StatusJSON: n.status.JSON,
-		Skip:       n.fatal.SkipRequest,
+		Skip:       n.crashLoop.SkipRequest,
 	}
 }
 
 // dataPortConfig returns the configuration of the data port's server.
-func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserver.Identity, tuning respserver.Tuning) respserver.Config {
+func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self respserver.Identity, tuning respserver.Tuning) respserver.Config {
 	return respserver.Config{
 		Table:       table,
 		Renamed:     cfg.Renamed,
@@ -132,7 +132,7 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 		Confirm:     n.raft,
 		Fresh:       n.relay,
 		Passed:      n.relay,
-		Data:        state{n.fsm, n.relay},
+		Data:        dataSource{n.fsm, n.relay},
 		Roles:       n.roles,
 		Replication: n.replication,
 		Shard:       &n.cluster,
@@ -146,15 +146,15 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 		Hub:         n.channels,
 		Messages:    n.messages,
 		Tracking:    n.tracked,
-		Delays:      n.delays,
+		Delays:      n.latency,
 		Waits:       n.waits,
-		Shutdown:    n.stopping.shutdown,
-		WriteGuard:  n.imports.Barred,
+		Shutdown:    n.stopper.shutdown,
+		WriteGuard:  n.importer.Barred,
 		Outage:      n.status.Outage,
 		NoMemory:    n.memory.Refusal,
 		Level:       n.fsm.Level,
-		Timeouts:    &n.monitor.Timeouts,
-		Throttled:   n.monitor.Throttled,
+		Timeouts:    &n.scripts.Timeouts,
+		Throttled:   n.scripts.Throttled,
 		SizeOf:      raftfsm.SizeOf,
 		Clock:       n.clock,
 		Log:         n.log,
@@ -170,14 +170,14 @@ func (n *Node) dataPort(cfg *config.Config, table *command.Table, self respserve
 const sentinelBudget = 32 << 20
 
 // dataSource is the data port's view of the state machine.
-type state struct {
+type dataSource struct {
 	*raftfsm.FSM
 	relay *forward.Relay
 }
 
-var _ respserver.Data = state{}
+var _ respserver.Data = dataSource{}
 
 // Expire commits the deletion of expired keys.
-func (s state) Expire(ctx context.Context, victims []store.ExpiredKey) error {
-	return s.relay.Expire(ctx, victims)
+func (s dataSource) Expire(ctx context.Context, keys []store.ExpiredKey) error {
+	return s.relay.Expire(ctx, keys)
 }

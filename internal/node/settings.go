@@ -109,7 +109,7 @@ const requirePass = "requirepass"
 // in force on this node. The master gets the values of the list even if this node has them already:
 // it may have others, which this node has yet to apply.
 func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []config.Setting) error {
-	ctx, cancel := n.withTimeout(ctx, n.bound())
+	ctx, cancel := n.withTimeout(ctx, n.commitTimeout())
 	defer cancel()
 	if i := slices.IndexFunc(list, func(s config.Setting) bool { return s.Name == requirePass }); i >= 0 {
 		if len(list) > 1 {
@@ -140,8 +140,8 @@ func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []conf
 // putSettings changes replicated settings, if this node is the master. The log has all of them in one
 // unit. So a change begins when the one before has ended: otherwise it would take that back.
 func (n *Node) putSettings(ctx context.Context, list []config.Setting) error {
-	n.settling.Lock()
-	defer n.settling.Unlock()
+	n.settingsMu.Lock()
+	defer n.settingsMu.Unlock()
 	next, err := n.settings.Preview(list)
 	if err == nil {
 		err = n.checkScriptMemory(next)

@@ -28,15 +28,15 @@ import (
 
 // openState builds the state machine, the Raft node and the Proposer. If listeners is nil, the node
 // listens on raft-port.
-func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.Table) error {
-	n.fatal = crashloop.New(table.ByName, n.log, n.stopping.fail)
+func (n *Node) openState(cfg *config.Config, listeners []net.Listener, table *command.Table) error {
+	n.crashLoop = crashloop.New(table.ByName, n.log, n.stopper.fail)
 	n.fsm = raftfsm.New(raftfsm.Config{
 		Store:  n.state,
 		Lookup: table.ByName,
 		Clock:  n.clock,
 		Log:    n.log,
 		Sink:   n,
-		Guard:  n.fatal,
+		Guard:  n.crashLoop,
 		Watch:  []raftfsm.Watcher{respserver.NewChanges(n.tracked), n.messages},
 		Settle: func(s store.Settings) { n.messages.Select(s.NotifyEvents) },
 		Waits:  n.waits,
@@ -44,35 +44,35 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 			n.data.CalledByScript(by, c, reply, work)
 		},
 		Denied:    n.deniedInScript,
-		Fatal:     n.stopping.fail,
-		Restoring: n.restoring,
+		Fatal:     n.stopper.fail,
+		Restoring: n.beforeRestore,
 		ClusterID: n.clusterID,
 		Clocks:    func() raftfsm.Clocks { return n.wallClocks.Voters() },
 
 		Checkpoints: raftfsm.Checkpoints{Every: uint64(cfg.DigestEvery), Take: func(index uint64, freeze func() *store.Frozen) {
 			if !n.roles.Role().Loading { // digests are not compared while catching up
-				n.audit.Take(index, freeze)
+				n.digests.Take(index, freeze)
 			}
 		}},
 	})
 	n.snapshots = pitr.NewSnapshots(n.clock, n.fsm, func(ctx context.Context) error { return n.raft.Snapshot(ctx) })
 	n.wallClocks = registry.NewWallClocks(n.log, cfg.NodeID, n.clock, n.fsm, func() cluster.Clocks { return n.raft.Clocks() })
 	c := n.clusterConfig(cfg)
-	if own != nil {
-		c.Listen = func() ([]net.Listener, error) { return own, nil }
+	if listeners != nil {
+		c.Listen = func() ([]net.Listener, error) { return listeners, nil }
 	}
 	var err error
 	if n.raft, err = cluster.Open(c); err != nil {
 		return fmt.Errorf("open cluster node: %w", err)
 	}
-	if err := n.fatal.Open(n.raft, cfg.Dir); err != nil {
+	if err := n.crashLoop.Open(n.raft, cfg.Dir); err != nil {
 		return err
 	}
-	n.stopping.save = n.snapshots.Save
+	n.stopper.save = n.snapshots.Save
 	n.replication = registry.NewReplication(n.raft, n.fsm, n.members)
 	n.roles.Reset(n.clusterID() != "")
-	n.audit = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Bound: n.bound(), Stop: n.stopping.fail, Log: n.log})
-	if err := n.raft.Handle(digestcheck.Kind, n.audit.Serve); err != nil {
+	n.digests = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Bound: n.commitTimeout(), Stop: n.stopper.fail, Log: n.log})
+	if err := n.raft.Handle(digestcheck.Kind, n.digests.Serve); err != nil {
 		return errors.Join(err, n.raft.Close())
 	}
 	n.proposer = n.newProposer(cfg)
@@ -81,9 +81,9 @@ func (n *Node) openState(cfg *config.Config, own []net.Listener, table *command.
 
 // openBackups builds the components that read the log for backups.
 func (n *Node) openBackups(table *command.Table, w backup.Writer) {
-	log := &pitr.Log{Raft: n.raft, FSM: n.fsm, Table: table, Skipped: n.fatal.Skipped}
+	log := &pitr.Log{Raft: n.raft, FSM: n.fsm, Table: table, Skipped: n.crashLoop.Skipped}
 	w.Release, w.Log = n.version, n.log
-	n.past = pitr.NewFeed(log)
+	n.backupFeed = pitr.NewFeed(log)
 	n.backups = pitr.NewScheduler(pitr.SchedulerConfig{
 		Source: log, Writer: w, Settings: n.settings, Clock: n.clock, Log: n.log,
 		IsMaster: n.roles.IsMaster,
@@ -98,8 +98,8 @@ func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
 		NodeID:    cfg.NodeID,
 		ClusterID: n.clusterID,
 		Settings:  replicated(cfg),
-		Timeouts:  &n.monitor.Timeouts,
-		Throttled: n.monitor.Throttled,
+		Timeouts:  &n.scripts.Timeouts,
+		Throttled: n.scripts.Throttled,
 		Alone:     func() bool { return n.roles.Role().Alone },
 		Health:    func() map[string]store.Health { return n.memberSync.HealthAtElection() },
 		Short:     func() (memory, disk bool) { return n.memory.Refusal() != nil, n.roles.Role().DiskShort },
@@ -128,7 +128,7 @@ func (n *Node) bootstrapConfig(cfg *config.Config) cluster.Config {
 		Dir:               cfg.Dir,
 		EncryptionKeyFile: cfg.EncryptionKeyFile,
 		Announce:          raftAnnounce(cfg),
-		Together:          together(cfg),
+		Together:          needsPeerToBootstrap(cfg),
 		Join:              cfg.Join,
 		Secret:            cfg.ClusterSecret,
 		Password:          cfg.NodePassword(),
@@ -156,15 +156,15 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	c.Log.DatasetBytes = n.state.Used // pings to peers block on this call
 	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
 	c.Space = cluster.SpaceConfig{Mark: lowDisk, Reserve: diskReserve}
-	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, source{n}, n.clock, n.log
+	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, clusterSource{n}, n.clock, n.log
 	c.Observe = n.timings.Observe(func(took time.Duration, err error) {
-		n.fatal.SnapshotTaken()
+		n.crashLoop.SnapshotTaken()
 		n.snapshots.Observe(took, err)
 	})
-	c.Gossip = n.fatal
+	c.Gossip = n.crashLoop
 	c.Renew = func() { n.relay.Renew() }
 	c.Flip = flip(n.state)
-	c.ScriptRunning = n.monitor.Running
+	c.ScriptRunning = n.scripts.Running
 	if cfg.NodesUseTLS() {
 		c.TLS = n.certs.Data
 	}
@@ -172,7 +172,7 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	c.Observe.Beat = func() {
 		n.roles.Beat()
 		n.wallClocks.Beat()
-		wake.Notify(n.ticking)
+		wake.Notify(n.tickDue)
 		n.memory.Beat()
 	}
 	c.Observe.Seen = n.advertiser.Notify
@@ -185,25 +185,25 @@ const (
 )
 
 // clusterSource reports this node's state to package cluster.
-type source struct{ n *Node }
+type clusterSource struct{ n *Node }
 
-var _ cluster.Source = source{}
+var _ cluster.Source = clusterSource{}
 
 // Established returns the term in which this node serves as master, or 0. A leader that is not
 // serving must not be reported as master.
-func (s source) Established() uint64 { return s.n.roles.ServingTerm() }
+func (s clusterSource) Established() uint64 { return s.n.roles.ServingTerm() }
 
 // Applied returns the index of the last applied entry.
-func (s source) Applied() uint64 { return s.n.fsm.Applied() }
+func (s clusterSource) Applied() uint64 { return s.n.fsm.Applied() }
 
 // Info returns this node's encoded member record.
-func (s source) Info() []byte { return s.n.members.Encode(s.n.settingsCheck.Hashes()) }
+func (s clusterSource) Info() []byte { return s.n.members.Encode(s.n.settingsCheck.Hashes()) }
 
 // Time returns the current cluster time in ms, and whether it is known.
-func (s source) Time() (instant int64, known bool) { return s.n.fsm.Instant(), s.n.fsm.TimeKnown() }
+func (s clusterSource) Time() (now int64, known bool) { return s.n.fsm.Instant(), s.n.fsm.TimeKnown() }
 
 // Crowded reports whether this node is low on memory.
-func (s source) Crowded() bool { return s.n.state.Crowded() }
+func (s clusterSource) Crowded() bool { return s.n.state.Crowded() }
 
 // storedTimes reads cluster time from entries and snapshots.
 type storedTimes struct{}
@@ -218,7 +218,7 @@ var _ raftfsm.Sink = (*Node)(nil)
 // Applied runs on the state machine's goroutine after each entry is applied. The entry's effects
 // are in place before its proposer is notified.
 func (n *Node) Applied(u raftfsm.Update) {
-	n.fatal.Reached(u.Term, u.Index)
+	n.crashLoop.Reached(u.Term, u.Index)
 	if u.Restored {
 		n.closeTracking() // clients that connected during the restore
 		wake.Notify(n.restored)
@@ -238,7 +238,7 @@ func (n *Node) Applied(u raftfsm.Update) {
 
 // beforeRestore runs before a snapshot replaces the state. It disconnects tracking clients and
 // subscribers, which would miss the skipped invalidations and messages.
-func (n *Node) restoring() {
+func (n *Node) beforeRestore() {
 	n.log.Info("restoring snapshot")
 	n.messages.Skip()
 	n.closeTracking()

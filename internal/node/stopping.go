@@ -15,23 +15,23 @@ import (
 )
 
 // stopper stops a node from within, on SHUTDOWN, REPLICAOF or a fatal error.
-type stopping struct {
-	log    *slog.Logger
-	save   func(ctx context.Context) error // takes a snapshot
-	failed chan error
-	asked  chan struct{}
-	now    atomic.Bool                   // SHUTDOWN NOW: skip the handover
-	next   atomic.Pointer[config.Config] // configuration to restart with after REPLICAOF, or nil
+type stopper struct {
+	log       *slog.Logger
+	save      func(ctx context.Context) error // takes a snapshot
+	failed    chan error
+	requested chan struct{}
+	now       atomic.Bool                   // SHUTDOWN NOW: skip the handover
+	next      atomic.Pointer[config.Config] // configuration to restart with after REPLICAOF, or nil
 }
 
-func newStopping(log *slog.Logger) *stopping {
-	return &stopping{log: log, failed: make(chan error, 1), asked: make(chan struct{}, 1)}
+func newStopper(log *slog.Logger) *stopper {
+	return &stopper{log: log, failed: make(chan error, 1), requested: make(chan struct{}, 1)}
 }
 
 var errState = errors.New("the state machine cannot continue")
 
 // fail stops the node.
-func (s *stopping) fail(err error) {
+func (s *stopper) fail(err error) {
 	select {
 	case s.failed <- fmt.Errorf("%w: %w", errState, err):
 	default: // already stopping
@@ -39,11 +39,11 @@ func (s *stopping) fail(err error) {
 }
 
 // wait blocks until the node must stop. It returns the cause if that is a failure.
-func (s *stopping) wait(ctx context.Context) error {
+func (s *stopper) wait(ctx context.Context) error {
 	select {
 	case err := <-s.failed:
 		return err
-	case <-s.asked:
+	case <-s.requested:
 		if next := s.next.Load(); next != nil {
 			s.log.Info("REPLICAOF received: restarting", "replicaof", next.ReplicaOf)
 			return nil
@@ -56,9 +56,9 @@ func (s *stopping) wait(ctx context.Context) error {
 }
 
 // restart stops the node so that it can be reopened with next.
-func (s *stopping) restart(next *config.Config) {
+func (s *stopper) restart(next *config.Config) {
 	s.next.Store(next)
-	wake.Notify(s.asked)
+	wake.Notify(s.requested)
 }
 
 // saveTimeout limits the snapshot taken by SHUTDOWN SAVE.
@@ -66,7 +66,7 @@ const saveTimeout = 5 * time.Minute
 
 // shutdown implements SHUTDOWN, which acts like SIGTERM. It takes a snapshot only on request,
 // because the log already holds all data.
-func (s *stopping) shutdown(mode respserver.ShutdownMode) error {
+func (s *stopper) shutdown(mode respserver.ShutdownMode) error {
 	if mode.Abort {
 		return resp.ErrNoShutdown
 	}
@@ -79,6 +79,6 @@ func (s *stopping) shutdown(mode respserver.ShutdownMode) error {
 		}
 	}
 	s.now.Store(mode.Now)
-	wake.Notify(s.asked)
+	wake.Notify(s.requested)
 	return nil
 }

@@ -63,7 +63,7 @@ func TestScriptsCallRenamedCommands(t *testing.T) {
 	for _, name := range []string{"flushall", "config", "keys", "shutdown", "object", "acl", "debug", "nonsense"} {
 		renamed = append(renamed, config.Rename{From: name})
 	}
-	if got := stillScripted(tables(t)["data"], renamed); !slices.Equal(got, []string{"flushall", "keys", "object"}) {
+	if got := scriptableRenamed(tables(t)["data"], renamed); !slices.Equal(got, []string{"flushall", "keys", "object"}) {
 		t.Errorf("scripts can call %v", got)
 	}
 }

@@ -15,7 +15,7 @@ func TestSnapshotClosesTrackingClients(t *testing.T) {
 	m := single(t)
 	plain := m.dial()
 	for what, happens := range map[string]func(){
-		"before the state is replaced": m.node.restoring,
+		"before the state is replaced": m.node.beforeRestore,
 		"after it was":                 func() { m.node.Applied(raftfsm.Update{Restored: true}) },
 	} {
 		tracks, subscribed := m.dial(), m.dial()

@@ -47,7 +47,7 @@ func (n *Node) endWaitsOf(peer string) {
 	if p == nil || p.Process == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), n.masterBound())
+	ctx, cancel := context.WithTimeout(context.Background(), n.masterTimeout())
 	defer cancel()
 	// An error needs no retry: a new master starts without blocked calls, and endWaits
 	// covers a peer that stays silent.
@@ -59,12 +59,12 @@ func (n *Node) reapOnPeerLoss(prev, cur *failover.State) {
 	for i := range cur.View.Peers {
 		p := &cur.View.Peers[i]
 		if was := prev.View.Peer(p.ID); cur.Master() && n.isDown(p) && (was == nil || !n.isDown(was)) {
-			wake.Notify(n.reaping)
+			wake.Notify(n.reapDue)
 		}
 	}
 }
 
-func (n *Node) isDown(p *cluster.PeerView) bool { return !p.Contact && p.Age >= n.masterBound() }
+func (n *Node) isDown(p *cluster.PeerView) bool { return !p.Contact && p.Age >= n.masterTimeout() }
 
 // reapWaiters calls endWaits on demand until ctx is canceled.
 func (n *Node) reapWaiters(ctx context.Context) error {
@@ -72,7 +72,7 @@ func (n *Node) reapWaiters(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-n.reaping:
+		case <-n.reapDue:
 			n.endWaits(ctx)
 		}
 	}
@@ -83,7 +83,7 @@ func (n *Node) reapWaiters(ctx context.Context) error {
 // master also removes those of dead processes.
 func (n *Node) endWaits(ctx context.Context) {
 	v := n.raft.View()
-	ctx, cancel := context.WithTimeout(ctx, n.masterBound()) // the next run handles the rest
+	ctx, cancel := context.WithTimeout(ctx, n.masterTimeout()) // the next run handles the rest
 	defer cancel()
 	gone := map[uint64]bool{}
 	for _, id := range n.state.WaitIDs() {
