@@ -15,8 +15,8 @@ const (
 	benchLife  = 30 * 60_000
 )
 
-// benchKeys is the number of keys in benchmarks: 100,000, or STORE_BENCH_KEYS (10000000 takes about
-// 8 GB).
+// benchKeys returns the number of keys to benchmark with: STORE_BENCH_KEYS, or 100,000 by default.
+// Ten million keys need about 8 GB.
 func benchKeys(b *testing.B) int {
 	b.Helper()
 	n, err := strconv.Atoi(os.Getenv("STORE_BENCH_KEYS"))
@@ -28,7 +28,7 @@ func benchKeys(b *testing.B) int {
 
 func benchKey(dst []byte, i int) []byte { return fmt.Appendf(dst[:0], "session:%016x", i) }
 
-// sessions is a store of n keys with values of 512 bytes and deadlines.
+// sessions returns a store with n keys that have 512-byte values and TTLs.
 func sessions(tb testing.TB, n int) *store.Store {
 	tb.Helper()
 	s := store.New(16)
@@ -42,7 +42,7 @@ func sessions(tb testing.TB, n int) *store.Store {
 	return s
 }
 
-// onKeys runs op on random keys of a filled store.
+// onKeys runs op on random keys of a populated store.
 func onKeys(b *testing.B, op func(s *store.Store, key []byte)) {
 	b.Helper()
 	n := benchKeys(b)
@@ -56,7 +56,7 @@ func onKeys(b *testing.B, op func(s *store.Store, key []byte)) {
 	}
 }
 
-// each runs op on random keys of a filled store, one Update per call.
+// updateKeys runs op on random keys of a populated store, with one Update per call.
 func each(b *testing.B, op func(tx *store.Tx, key []byte)) {
 	b.Helper()
 	onKeys(b, func(s *store.Store, key []byte) {
@@ -67,15 +67,15 @@ func each(b *testing.B, op func(tx *store.Tx, key []byte)) {
 	})
 }
 
-// BenchmarkSet overwrites a value, as each request of a session does. The only allocation is the
-// new value.
+// BenchmarkSet overwrites a value, as each request of a session does. The new value is the only
+// allocation.
 func BenchmarkSet(b *testing.B) {
 	each(b, func(tx *store.Tx, key []byte) {
 		tx.Set(key, store.StringValue(make([]byte, benchValue)), benchLife*2)
 	})
 }
 
-// BenchmarkSetDeadline is EXPIRE of a sliding session.
+// BenchmarkSetExpireTime measures the EXPIRE of a sliding session.
 func BenchmarkSetDeadline(b *testing.B) {
 	each(b, func(tx *store.Tx, key []byte) { tx.SetDeadline(tx.Find(key), benchLife*2) })
 }
@@ -96,7 +96,7 @@ func BenchmarkGet(b *testing.B) {
 	})
 }
 
-// BenchmarkScan is a SCAN step with COUNT 10. The cost must not depend on the number of keys.
+// BenchmarkScan measures a SCAN step with COUNT 10, which must not depend on the number of keys.
 func BenchmarkScan(b *testing.B) {
 	for _, n := range []int{100, 10_000, benchKeys(b)} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -110,7 +110,7 @@ func BenchmarkScan(b *testing.B) {
 	}
 }
 
-// BenchmarkRandom is RANDOMKEY. The cost must not depend on the number of keys.
+// BenchmarkRandom measures RANDOMKEY, which must not depend on the number of keys.
 func BenchmarkRandom(b *testing.B) {
 	for _, n := range []int{100, 10_000, benchKeys(b)} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -124,7 +124,7 @@ func BenchmarkRandom(b *testing.B) {
 	}
 }
 
-// BenchmarkLoad is restoring one record.
+// BenchmarkLoad measures restoring one record.
 func BenchmarkLoad(b *testing.B) {
 	s := sessions(b, 0)
 	key := make([]byte, 0, 64)
@@ -135,7 +135,7 @@ func BenchmarkLoad(b *testing.B) {
 	}
 }
 
-// Overwriting a key allocates only the value, and changing a deadline allocates nothing.
+// Overwriting a key allocates only the value, and changing its expire time does not allocate.
 func TestOverwritingAllocatesNothing(t *testing.T) {
 	s := sessions(t, 1000)
 	key, value := benchKey(nil, 7), store.StringValue(make([]byte, benchValue))
@@ -154,17 +154,17 @@ func TestOverwritingAllocatesNothing(t *testing.T) {
 		}
 	}
 	find := func(r *store.Reader) { r.Find(key) }
-	if n := testing.AllocsPerRun(100, func() { s.View(1, 0, find) }); n > 0.5 { // the pool may be emptied
+	// A GC may empty the pool.
+	if n := testing.AllocsPerRun(100, func() { s.View(1, 0, find) }); n > 0.5 {
 		t.Errorf("View: %v allocations, want 0", n)
 	}
 }
 
-// Databases without keys cost little.
 func TestEmptyDatabasesAreCheap(t *testing.T) {
 	before := liveBytes()
 	s := store.New(16)
 	if grown := liveBytes() - before; grown > 16_384 {
-		t.Errorf("16 empty databases take %d bytes", grown)
+		t.Errorf("16 empty databases use %d bytes", grown)
 	}
 	s.Stats(1)
 }

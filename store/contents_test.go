@@ -13,20 +13,19 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// element is one of a collection in the model. The name of a list's item is its position, with
-// leading zeros.
+// element models an element of a collection. A list item is named by its zero-padded index.
 type element struct {
-	text     string // the value of a field, the item, or the score
-	deadline int64  // of a field
+	text     string // field value, list item, or score
+	deadline int64  // hash fields only
 }
 
-// elements are those of a collection by name. They are never changed, only replaced.
+// elements models a collection, by element name. It is copied on write.
 type elements map[string]element
 
-// order are the names of all elements in the order of their bytes.
+// sortedNames returns the element names in byte order.
 func (m elements) order() []string { return slices.Sorted(maps.Keys(m)) }
 
-// due is the earliest deadline of an element, 0 if none has one.
+// nextExpiry returns the earliest expire time of an element, or 0 if there is none.
 func (m elements) due() (due int64) {
 	for _, el := range m {
 		if el.deadline != 0 && (due == 0 || el.deadline < due) {
@@ -36,22 +35,22 @@ func (m elements) due() (due int64) {
 	return due
 }
 
-// without are the elements that have not expired at now.
+// withoutExpired returns the elements that have not expired at now.
 func (m elements) without(now int64) elements {
 	left := maps.Clone(m)
 	maps.DeleteFunc(left, func(_ string, el element) bool { return el.deadline != 0 && el.deadline <= now })
 	return left
 }
 
-// modelKey is a key in the model.
+// modelKey models a key.
 type modelKey struct {
 	typ      store.Type
-	value    string   // of a string
-	elements elements // of a collection
+	value    string   // for a string
+	elements elements // for a collection
 	deadline int64
 }
 
-// wake is the first deadline of the key or of one of its fields, 0 for none.
+// nextExpiry returns the earliest expire time of the key or its fields, or 0 if there is none.
 func (k *modelKey) wake() int64 {
 	if due := k.elements.due(); due != 0 && (k.deadline == 0 || due < k.deadline) {
 		return due
@@ -59,13 +58,13 @@ func (k *modelKey) wake() int64 {
 	return k.deadline
 }
 
-// at is what a reader sees at now.
+// at returns the key as a reader sees it at now, and whether it exists.
 func (k modelKey) at(now int64) (modelKey, bool) {
 	k.elements = k.elements.without(now)
 	return k, (k.deadline == 0 || k.deadline > now) && (k.typ == store.TypeString || len(k.elements) > 0)
 }
 
-// is reports whether the value has the contents of the key.
+// matches reports whether v has the same contents as the key.
 func (k *modelKey) is(v store.Value) bool {
 	text, m := contentsOf(v)
 	return v.Type() == k.typ && text == k.value && maps.Equal(m, k.elements)
@@ -103,7 +102,7 @@ func contentsOf(v store.Value) (string, elements) {
 
 func position(i int) string { return fmt.Sprintf("%08d", i) }
 
-// builder changes a collection of some type.
+// builder modifies a collection of any type.
 type builder struct {
 	typ    store.Type
 	hash   collection.Hash
@@ -119,7 +118,7 @@ func newBuilder(typ store.Type, b collection.Body, seed uint64) *builder {
 	}
 }
 
-// put adds an element, or replaces the one of that name.
+// put adds or replaces an element.
 func (b *builder) put(name string, el element) {
 	switch b.typ {
 	case store.TypeHash:
@@ -138,7 +137,7 @@ func (b *builder) put(name string, el element) {
 	}
 }
 
-// drop removes the element of that name; of a list the last one.
+// drop removes the named element, or the last item of a list.
 func (b *builder) drop(name string) {
 	switch b.typ {
 	case store.TypeHash:
@@ -165,7 +164,7 @@ func (b *builder) value() store.Value {
 	}
 }
 
-// rebuilt is a value with the same contents that has come about in another way.
+// rebuilt returns a value with the same contents as v, built in a different order.
 func rebuilt(v store.Value, seed uint64, rnd *rand.Rand) store.Value {
 	text, m := contentsOf(v)
 	if m == nil {
@@ -209,7 +208,7 @@ func rebuild(tb testing.TB, view *store.Frozen, databases int, rnd *rand.Rand) *
 	return built
 }
 
-// randomElement is one that fits any type.
+// randomElement returns a random element for a collection of the given type.
 func randomElement(rnd *rand.Rand, typ store.Type, now int64) (name string, el element) {
 	name = fmt.Sprint("e", rnd.IntN(150))
 	switch typ {
@@ -222,18 +221,18 @@ func randomElement(rnd *rand.Rand, typ store.Type, now int64) (name string, el e
 		el.text = fmt.Sprint(rnd.Uint32())
 	case store.TypeSortedSet:
 		el.text = fmt.Sprint(rnd.IntN(10))
-	default: // a member of a set is its name
+	default: // a set member has only a name
 	}
 	return name, el
 }
 
-// changeElements makes random changes to a collection of the store and of the model.
+// changeElements applies the same random changes to a collection and to its model.
 func (p *pair) changeElements(b *builder, m elements) elements {
 	m = maps.Clone(m)
 	if m == nil {
 		m = elements{}
 	}
-	several := []int{1, 5, 100}[p.rnd.IntN(3)] // a hundred make a tree of blocks
+	several := []int{1, 5, 100}[p.rnd.IntN(3)] // 100 elements need a multi-block tree
 	adds := p.rnd.IntN(3) > 0
 	for range several {
 		name, el := randomElement(p.rnd, b.typ, p.now)
@@ -254,8 +253,8 @@ func (p *pair) changeElements(b *builder, m elements) elements {
 	return m
 }
 
-// Savepoints may be nested, with changes of the databases and of the system in between. UndoTo
-// leaves exactly what was there at the savepoint.
+// UndoTo restores the exact state at a savepoint, including with nested savepoints and changes to
+// the databases and the system state.
 func TestUndoToGoesBackToTheSavepoint(t *testing.T) {
 	s := filled(t, 200)
 	state := func(tx *store.Tx) string {
@@ -291,15 +290,15 @@ func TestUndoToGoesBackToTheSavepoint(t *testing.T) {
 		}
 	})
 	if len(events) != 1 {
-		t.Errorf("events %v, want the first", events)
+		t.Errorf("events %v, want only the first", events)
 	}
 	if err := s.CheckInvariants(); err != nil {
 		t.Error(err)
 	}
 }
 
-// P7. Fields that are due are left out of a large hash once, not for each read that comes before
-// their removal.
+// P7: expired fields of a large hash are filtered out once, not by every read that precedes their
+// removal.
 func TestDueFieldsAreLeftOutOnce(t *testing.T) {
 	const fields = 10_000
 	s := store.New(1)

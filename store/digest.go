@@ -1,15 +1,14 @@
 package store
 
-// The digest is a multiset hash: each key has a hash of its state, and the digest is the sum
-// of these hashes modulo 2^64. So each change updates it cheaply, and the order of the
-// changes does not matter.
+// The digest is a multiset hash: the sum, modulo 2^64, of one hash per key. It can therefore be
+// updated incrementally, and does not depend on the order of changes.
 
-// digest is the hash of one key with its state.
+// digest returns the hash of the key and its state.
 func (e *Entry) digest() uint64 {
 	return mixAll(e.hash, e.sum, uint64(e.value.typ), uint64(e.deadline), e.version)
 }
 
-// removalDigest is the hash of the last removal in a shard; 0 if there was none.
+// removalDigest returns the hash of the last removal in a shard, or 0 if there was none.
 func removalDigest(shard int, op uint64) uint64 {
 	if op == 0 {
 		return 0
@@ -17,14 +16,14 @@ func removalDigest(shard int, op uint64) uint64 {
 	return mixAll(uint64(shard), op)
 }
 
-// digest is the hash of a database at its place.
+// digest returns the hash of the database at index db.
 func (d *database) digest(db int) uint64 {
 	return mixAll(uint64(db), d.epoch, d.keys.digest, d.keys.removalsDigest, uint64(d.keys.len))
 }
 
-// Digest is a hash of the databases, the calls that wait and the system state; access times are
-// left out. Replicas with equal state have equal digests. It takes the shared lock, and its cost
-// does not depend on the number of keys.
+// Digest returns a hash of the databases, the waiters and the system state, excluding access times.
+// Replicas with equal state have equal digests. It takes the shared lock, and its cost does not
+// depend on the number of keys.
 func (s *Store) Digest() uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -39,13 +38,12 @@ func (s *Store) digestLocked() uint64 {
 	return sum
 }
 
-// recomputeStep is how many keys Recompute reads between two calls of goOn.
+// recomputeStep is the number of keys that Recompute reads between calls of its callback.
 const recomputeStep = 4096
 
-// Recompute computes the digest of the view from its contents alone. It differs from Digest
-// if memory was corrupted, or if the sums that are kept up to date are wrong. It calls goOn
-// now and then, and returns its error. It reads the keys with Each, so either of the two can
-// be called once for a view.
+// Recompute computes the view's digest from scratch. The result differs from Digest if memory is
+// corrupt or the incremental sums are wrong. Recompute calls check periodically and stops if it
+// returns an error. It consumes the view, as Each does, so only one of the two may be called.
 func (f *Frozen) Recompute(goOn func() error) (uint64, error) {
 	system := f.system
 	if system.Shared != nil {
@@ -83,7 +81,8 @@ func (f *Frozen) Recompute(goOn func() error) (uint64, error) {
 	return sum, nil
 }
 
-// digest computes the hash of a key from its contents: Entry.digest, unless memory is damaged.
+// digest computes the hash of a record from scratch. It equals Entry.digest unless memory is
+// corrupt.
 func (s *seeds) digest(rec *Record) uint64 {
 	return mixAll(s.hash([]byte(rec.Key)), rec.Value.recomputedSum(s.value), uint64(rec.Value.typ), uint64(rec.Deadline), rec.Version)
 }

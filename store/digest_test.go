@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// base is the system state that the stores of these tests share.
+// base returns the system state used by these tests.
 func base() store.System {
 	return store.System{
 		ClusterID: "c", HashSeed: [2]uint64{3, 4}, Stamp: 1000, Ops: 500,
@@ -19,8 +19,8 @@ func base() store.System {
 	}
 }
 
-// loaded returns a store with that system state and some records and sides, after edit has changed
-// them.
+// loaded returns a store loaded with the base state, some records and database metadata, after edit
+// has modified them.
 func loaded(edit func(sys *store.System, records []store.Record, sides []store.Side)) *store.Store {
 	sys := base()
 	records := []store.Record{
@@ -52,7 +52,7 @@ func TestDigestCoversAllState(t *testing.T) {
 		"value":    func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Value = text("x") },
 		"key":      func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Key = "c" },
 		"deadline": func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Deadline++ },
-		"no end":   func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Deadline = 0 },
+		"no TTL":   func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Deadline = 0 },
 		"version":  func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Version++ },
 		"missing":  func(_ *store.System, rs []store.Record, _ []store.Side) { rs[2].DB = -1 },
 		"database": func(_ *store.System, rs []store.Record, _ []store.Side) { rs[2].DB = 1 },
@@ -117,8 +117,8 @@ func TestDigestCoversAllState(t *testing.T) {
 	}
 }
 
-// The sum of a value does not depend on how it was appended, for sizes around the borders of
-// blocks.
+// The checksum of a value does not depend on how it was appended, for sizes around block
+// boundaries.
 func TestDigestOfAppendedValuesEqualsThatOfWholeOnes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, size := range []int{0, 1, 4095, 4096, 4097, 8192, 20_000} {
@@ -143,19 +143,18 @@ func TestDigestOfAppendedValuesEqualsThatOfWholeOnes(t *testing.T) {
 	}
 }
 
-// The sum of a value depends on the order of its blocks.
 func TestDigestDependsOnTheOrderOfBlocks(t *testing.T) {
 	a, b := strings.Repeat("a", 4096), strings.Repeat("b", 4096)
 	ab, ba := loaded(nil), loaded(nil)
 	command(ab, func(tx *store.Tx) { tx.Set([]byte("k"), text(a+b), 0) })
 	command(ba, func(tx *store.Tx) { tx.Set([]byte("k"), text(b+a), 0) })
 	if ab.Digest() == ba.Digest() {
-		t.Error("exchanged blocks do not show")
+		t.Error("swapping two blocks does not change the digest")
 	}
 }
 
-// Two stores with the same changes stay equal, whatever is read in between, and however their keys
-// got into their tables.
+// Two stores that apply the same changes stay equal, regardless of interleaved reads and of the
+// order in which their keys were loaded.
 func TestTwinsStayEqual(t *testing.T) {
 	for seed := range uint64(3) {
 		a, b := newPair(t, seed, 50), newPair(t, seed, 50)
@@ -163,7 +162,7 @@ func TestTwinsStayEqual(t *testing.T) {
 			a.run()
 			b.run()
 			if i%7 == 0 {
-				b.checkDue() // moves the index of deadlines, draws nothing
+				b.checkDue() // advances the TTL index without consuming random numbers
 				b.store.View(b.now, 0, func(r *store.Reader) { r.Scan(0, 100, func(e *store.Entry) { r.Find([]byte(e.Key())) }) })
 			}
 			if i%50 == 0 {
@@ -178,7 +177,7 @@ func TestTwinsStayEqual(t *testing.T) {
 	}
 }
 
-// LoadRecord takes the last of two records with one name.
+// Of two records with the same key, LoadRecord keeps the last.
 func TestLoadRecordReplaces(t *testing.T) {
 	s := store.New(1)
 	s.LoadRecord(store.Record{Key: "k", Value: text("old"), Deadline: 5, Version: 1})
@@ -190,11 +189,11 @@ func TestLoadRecordReplaces(t *testing.T) {
 	}
 }
 
-// goOn does not stop Recompute.
+// neverStop is a Recompute callback that never fails.
 func goOn() error { return nil }
 
-// The recomputed digest is equal to the one that is kept up to date, after any changes, and
-// although the store changes meanwhile.
+// The recomputed digest equals the incremental one after any changes, even if the store is modified
+// after the freeze.
 func TestRecomputedDigestIsTheKeptOne(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 6))
 	s := store.New(3)
@@ -228,19 +227,19 @@ func TestRecomputedDigestIsTheKeptOne(t *testing.T) {
 		got, err := view.Recompute(goOn)
 		view.Release()
 		if err != nil || got != want || view.Digest() != want {
-			t.Fatalf("round %d: recomputed %x, %v; kept %x, of the view %x", round, got, err, want, view.Digest())
+			t.Fatalf("round %d: recomputed %x, %v; store digest %x, view digest %x", round, got, err, want, view.Digest())
 		}
 	}
 }
 
-// Recompute stops at an error of goOn, and a view returns its keys once.
+// Recompute stops at a callback error, and a view can be read only once.
 func TestRecomputeEnds(t *testing.T) {
 	view := filled(t, 20_000).Freeze()
 	defer view.Release()
 	asked := 0
 	stop := errors.New("enough")
 	if _, err := view.Recompute(func() error { asked++; return stop }); !errors.Is(err, stop) || asked != 1 {
-		t.Errorf("asked %d times, ended with %v", asked, err)
+		t.Errorf("callback ran %d times, error %v", asked, err)
 	}
 	if _, err := view.Recompute(goOn); err == nil {
 		t.Error("a view was read twice")

@@ -6,66 +6,65 @@ import (
 	"github.com/holdfast/holdfast/ttl"
 )
 
-// The memory of a key beside its own bytes and those of its value. These numbers bring the
-// size of keys of 33 bytes with values of 10 to 512 within 3 % of what the heap grows by
-// (TestSizeIsCloseToReality).
+// entryOverhead is the memory used per key in addition to the key and value bytes: the size class
+// of Entry (144), a bucket, and allocation rounding. It is calibrated to within 3% of the heap
+// growth for 33-byte keys with values of 10 to 512 bytes; see TestSizeTracksHeapGrowth.
 const (
-	// entryOverhead is the size class of Entry (144), a bucket, and the rounding of key and value.
 	entryOverhead = 176
 )
 
-// Entry is a key with its value, deadline and version. The store's lock guards it: use it
-// only inside the View or Update that returned it. What Value returns may outlive the lock.
+// Entry is a key with its value, expire time and version. It is guarded by the store's lock, so it
+// must be used only inside the View or Update that returned it. The result of Value may outlive the
+// lock.
 type Entry struct {
-	hash  uint64
-	next  *Entry    // in the same bucket
-	home  *keyspace // the keyspace that holds it; nil once removed
-	key   string
-	state // all that a command can change
-	// timer is armed exactly while wake() > 0. It is part of the entry, so that a garbage collection has
-	// less to visit.
+	hash uint64
+	next *Entry    // next entry in the bucket
+	home *keyspace // nil once the entry is removed
+	key  string
+	state
+	// timer is armed if and only if nextExpiry() > 0. It is stored inline to give the garbage
+	// collector fewer objects to scan.
 	timer entryTimer
-	use   atomic.Int64 // a use
+	use   atomic.Int64 // holds an accessInfo
 }
 
 type entryTimer = ttl.Timer[*Entry]
 
-// state is the part of an entry that commands change. All of it is replicated.
+// state is the mutable, replicated part of an entry.
 type state struct {
 	value    Value
-	sum      uint64 // value.sum
-	deadline int64  // ms, 0 for none
+	sum      uint64 // cached checksum of value
+	deadline int64  // in ms; 0 if the key has no TTL
 	version  uint64
 }
 
 // Key returns the name of the key.
 func (e *Entry) Key() string { return e.key }
 
-// Value returns the value, which stays valid and unchanged outside the lock.
+// Value returns the value, which remains valid and immutable after the lock is released.
 func (e *Entry) Value() Value { return e.value.clipped() }
 
-// Deadline is the instant at which the key expires, in ms of cluster time; 0 for never.
+// ExpireTime returns the cluster time (ms) at which the key expires, or 0 if it has no TTL.
 func (e *Entry) Deadline() int64 { return e.deadline }
 
-// Version is the operation that last changed the key.
+// Version returns the number of the operation that last changed the key.
 func (e *Entry) Version() uint64 { return e.version }
 
-// Size is the memory that the key and its value take, in bytes, as MEMORY USAGE reports it.
-// It depends on key and value only, so it is the same on every node.
+// Size returns the memory usage of the key and its value in bytes, as reported by MEMORY USAGE. It
+// depends only on the contents, so it is the same on every node.
 func (e *Entry) Size() int64 {
 	return entryOverhead + int64(len(e.key)) + e.value.memory()
 }
 
-// wake is the instant at which something of the entry ends: the key or the first of its fields. 0
-// is never.
+// nextExpiry returns the time at which the key or its first field expires, or 0 if nothing does.
 func (e *Entry) wake() int64 {
-	if !e.value.timed { // nearly always
+	if !e.value.timed { // the common case
 		return e.deadline
 	}
 	return e.firstEnd()
 }
 
-// firstEnd is wake for a hash whose fields have deadlines.
+// nextHashExpiry is the slow path of nextExpiry, for hashes with field TTLs.
 func (e *Entry) firstEnd() int64 {
 	if due := e.value.due(); e.deadline == 0 || due < e.deadline {
 		return due
@@ -73,11 +72,11 @@ func (e *Entry) firstEnd() int64 {
 	return e.deadline
 }
 
-// wakes reports whether the key or a field of it has expired at now.
+// anyExpired reports whether the key or any of its fields has expired at now.
 func (e *Entry) wakes(now int64) bool {
 	wake := e.wake()
 	return wake != 0 && wake <= now
 }
 
-// due reports whether the key has expired at now.
+// expired reports whether the key has expired at now.
 func (e *Entry) due(now int64) bool { return e.deadline != 0 && e.deadline <= now }

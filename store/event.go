@@ -1,18 +1,18 @@
 package store
 
-// Class is the class of a keyspace event, as notify-keyspace-events names them.
+// Class is a keyspace event class, as configured by notify-keyspace-events.
 type Class uint16
 
-// Event is one keyspace event, or a message that was published at its place among the events.
+// Event is a keyspace event, or a pub/sub message that is delivered in order with the events.
 type Event struct {
 	Class  Class
-	Name   string // of a message, its text
+	Name   string // for a message, the payload
 	DB     int
-	Key    string // of a message, its channel
-	Number uint64 // of a message; 0 for events
+	Key    string // for a message, the channel
+	Number uint64 // the message number; 0 for keyspace events
 }
 
-// The classes of this release.
+// Event classes, with their notify-keyspace-events letters.
 const (
 	ClassGeneric   Class = 1 << iota // g
 	ClassString                      // $
@@ -21,20 +21,20 @@ const (
 	ClassSet                         // s
 	ClassHash                        // h
 	ClassSortedSet                   // z
-	ClassNew                         // n; like the next one recorded only while the setting asks for it
-	ClassMissed                      // m
-	// ClassFlushed says that any key of the database may have changed. It names no key, and
+	ClassNew                         // n; recorded only if enabled
+	ClassMissed                      // m; recorded only if enabled
+	// ClassFlushed signals that any key in the database may have changed. It carries no key, and
 	// clients cannot subscribe to it.
 	ClassFlushed
-	// Messages to the subscribers of a channel, and of a shard channel.
+	// Pub/sub messages for regular and shard channels.
 	ClassMessage
 	ClassShardMessage
 	ClassEvicted // e
 )
 
-// ExpiredKey is a key that must be removed, or some of its fields, because they have expired.
+// ExpiredKey identifies a key that has expired, or has expired fields, and is awaiting removal.
 type ExpiredKey struct {
 	DB       int
 	Key      string
-	Deadline int64 // the first that has passed, ms of cluster time
+	Deadline int64 // the earliest one that has passed, in ms of cluster time
 }

@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// EvictedKey is a key that is removed because memory is short, as it was when it was chosen. Its name
-// can be long, and may be a secret; the hash and the version name it as well.
+// EvictedKey identifies a key that was selected for eviction. It uses the hash and version instead
+// of the key name, which may be long or secret.
 type EvictedKey struct {
 	DB            int
 	Hash, Version uint64
 }
 
-// Evict removes the key and records the event, unless the key has changed since it was chosen. It
-// uses the key's database, not the selected one.
+// Evict removes the key and records the event, unless the key has changed since it was selected. It
+// uses the database v.DB, not the selected one.
 func (tx *Tx) Evict(v EvictedKey) bool {
 	e := tx.store.dbs[v.DB].keys.findVersion(v.Hash, v.Version)
 	if e == nil || tx.holds() {
@@ -25,13 +25,13 @@ func (tx *Tx) Evict(v EvictedKey) bool {
 	return true
 }
 
-// policy is a maxmemory-policy that evicts.
+// policy is a maxmemory-policy other than noeviction.
 type policy struct {
-	volatile bool // only keys with a deadline
+	volatile bool // evict only keys with a TTL
 	order    order
 }
 
-// order says which keys go first.
+// order determines which keys are evicted first.
 type order uint8
 
 const (
@@ -51,32 +51,32 @@ var policies = map[string]policy{
 	"volatile-ttl":    {volatile: true, order: firstDeadline},
 }
 
-// ByFrequency reports whether the policy evicts the keys that are used least often.
+// UsesLFU reports whether the policy evicts the least frequently used keys.
 func (s *Settings) ByFrequency() bool { return policies[s.Policy].order == minFrequent }
 
-// Pressure says how what the keys take compares with Settings.MaxMemory.
+// Pressure describes the size of the dataset relative to Settings.MaxMemory.
 type Pressure int32
 
-// The pressures.
+// Memory pressure levels.
 const (
-	NoPressure  Pressure = iota // less than the limit, or there is none
-	MustEvict                   // more: keys are evicted
-	OutOfMemory                 // more, and the policy does not allow to evict any
+	NoPressure  Pressure = iota // within the limit, or no limit is set
+	MustEvict                   // over the limit; keys must be evicted
+	OutOfMemory                 // over the limit, and the policy allows no eviction
 )
 
-// Pressure is that after the last Update. It is one atomic load, and safe for concurrent use.
+// Pressure returns the memory pressure as of the last Update. It is lock-free.
 func (s *Store) Pressure() Pressure { return Pressure(s.memory.pressure.Load()) }
 
-// MaxMemory is Settings.MaxMemory after the last Update. It is one atomic load, and safe for concurrent
-// use. Who sees a new limit sees the pressure that follows from it.
+// MaxMemory returns Settings.MaxMemory as of the last Update. It is lock-free. A caller that
+// observes a new limit also observes the resulting Pressure.
 func (s *Store) MaxMemory() int64 { return s.memory.limit.Load() }
 
-// Used is what keys and values take after the last Update, bytes: the sum of Entry.Size. It is one atomic
-// load, and so does not wait for an Update that takes long.
+// Used returns the sum of Entry.Size as of the last Update. It is lock-free, so it does not block
+// behind a slow Update.
 func (s *Store) Used() int64 { return s.used.Load() }
 
-// SetCeiling sets the size of keys and values from which on Crowded says so. Unlike Settings.MaxMemory
-// it is this node's own.
+// SetCeiling sets the dataset size above which AboveCeiling returns true. Unlike
+// Settings.MaxMemory, the ceiling is local to this node.
 func (s *Store) SetCeiling(bytes int64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -84,19 +84,19 @@ func (s *Store) SetCeiling(bytes int64) {
 	s.weigh()
 }
 
-// Crowded reports whether keys and values take more than the ceiling. It is one atomic load, and safe
-// for concurrent use.
+// AboveCeiling reports whether the dataset size exceeds the ceiling. It is lock-free.
 func (s *Store) Crowded() bool { return s.memory.aboveCeiling.Load() }
 
-// weigh updates what Used, Pressure and Crowded say. Only what changes is written of the latter:
-// connections on all processors read it.
+// updatePressure refreshes Used, Pressure and AboveCeiling. The latter two are written only when
+// they change, because connections read them from every CPU.
 func (s *Store) weigh() {
 	s.used.Store(*s.total)
 	if crowded := *s.total > s.memory.ceiling.Load(); s.memory.aboveCeiling.Load() != crowded {
 		s.memory.aboveCeiling.Store(crowded)
 	}
 	now, most := NoPressure, s.sys.Settings.MaxMemory
-	if most > 0 && *s.total > most && !s.sys.Import.Follows() { // a Redis that is followed evicts by itself
+	// During an import, the source evicts.
+	if most > 0 && *s.total > most && !s.sys.Import.Follows() {
 		now = OutOfMemory
 		if p, evicts := policies[s.sys.Settings.Policy]; evicts &&
 			slices.ContainsFunc(s.dbs, func(d database) bool { return d.keys.evictable(p) > 0 }) {
@@ -111,7 +111,7 @@ func (s *Store) weigh() {
 	}
 }
 
-// addUp makes total anew.
+// recountTotal recomputes total from the keyspaces.
 func (s *Store) addUp() {
 	*s.total = 0
 	for i := range s.dbs {
@@ -119,7 +119,7 @@ func (s *Store) addUp() {
 	}
 }
 
-// evictable is how many keys a policy may evict.
+// evictable returns the number of keys that p may evict.
 func (s *Store) evictable(p policy) (n int) {
 	for i := range s.dbs {
 		n += s.dbs[i].keys.evictable(p)
@@ -134,43 +134,43 @@ func (ks *keyspace) evictable(p policy) int {
 	return ks.len
 }
 
-// Evictor chooses the keys to evict. As Redis does, it looks at a few random keys for each that it
-// chooses, and keeps the best of them for the next choices (redis.io/docs/reference/eviction). It is
-// for one goroutine.
+// Evictor selects keys to evict. Like Redis, it samples a few random keys per eviction and keeps
+// the best candidates in a pool (redis.io/docs/reference/eviction). It is not safe for concurrent
+// use.
 type Evictor struct {
 	store  *Store
 	rng    uint64
 	policy policy
-	pool   []sampled // the best is the last
+	pool   []sampled // sorted by score, best candidate last
 	chosen map[EvictedKey]struct{}
-	steps  int // places that Choose has looked at
+	steps  int // buckets visited by the current call of Choose
 }
 
-// sampled is a key that was looked at.
+// candidate is a sampled key.
 type sampled struct {
 	EvictedKey
 	size  int64
-	score int64 // the key with the highest is evicted first
+	score int64 // higher scores are evicted first
 }
 
 const (
 	poolSize = 16
-	// maxSamples bounds how many keys are looked at for each.
+	// maxSamples limits the number of keys sampled per eviction.
 	maxSamples = 64
-	// chooseTries is how often new keys are looked at if all of them were chosen before.
+	// chooseTries limits how often sampling is repeated when it finds only keys already chosen.
 	chooseTries = 8
-	// stepsAtOnce is how many places are looked at under one hold of the lock, for some 50 µs, and
-	// maxSteps how many for one Choose.
+	// stepsPerLock is the number of buckets visited per lock acquisition (about 50 µs), and
+	// maxSteps the number per call of Choose.
 	stepsAtOnce = 256
 	maxSteps    = 1 << 15
 )
 
-// NewEvictor returns an Evictor for the store. Its choice depends on seed.
+// NewEvictor returns an Evictor for s that samples keys using the given random seed.
 func NewEvictor(s *Store, seed uint64) *Evictor {
 	return &Evictor{store: s, rng: seed, chosen: map[EvictedKey]struct{}{}}
 }
 
-// Excess is by how many bytes the keys exceed Settings.MaxMemory, 0 if they do not.
+// Excess returns the number of bytes by which the dataset exceeds Settings.MaxMemory, or 0.
 func (v *Evictor) Excess() int64 {
 	s := v.store
 	s.mu.RLock()
@@ -181,9 +181,10 @@ func (v *Evictor) Excess() int64 {
 	return max(0, *s.total-s.sys.Settings.MaxMemory)
 }
 
-// Choose returns keys that take need bytes together, and what they take. It may return fewer, but at
-// least one if the policy may evict any, and at most limit. now is an instant in ms of cluster time,
-// and samples is maxmemory-samples. The shared lock is taken several times, each for a bounded time.
+// Choose selects up to limit keys that total need bytes, and returns them with their total size. It
+// may fall short of need, but returns at least one key if the policy allows any eviction. now is
+// the cluster time in ms, and samples is maxmemory-samples. Choose takes the shared lock
+// repeatedly, each time only briefly.
 func (v *Evictor) Choose(now, need int64, limit, samples int) (list []EvictedKey, size int64) {
 	clear(v.chosen)
 	v.steps = 0
@@ -203,13 +204,13 @@ func (v *Evictor) Choose(now, need int64, limit, samples int) (list []EvictedKey
 	return list, size
 }
 
-// next chooses a key.
+// next selects one key.
 func (v *Evictor) next(now int64, samples int) (best sampled, found bool) {
 	p, evicts := policies[v.store.sys.Settings.Policy]
 	if !evicts {
 		return best, false
 	}
-	if p != v.policy { // the scores mean something else
+	if p != v.policy { // scores are not comparable across policies
 		v.pool, v.policy = v.pool[:0], p
 	}
 	if samples = min(samples, maxSamples); p.order == atRandom {
@@ -230,8 +231,8 @@ func (v *Evictor) next(now int64, samples int) (best sampled, found bool) {
 	return best, false
 }
 
-// stands reports whether a key has neither changed nor been used since it was looked at, which may
-// be long ago.
+// isCurrent reports whether a candidate has been neither modified nor accessed since it was
+// sampled, which may have been long ago.
 func (v *Evictor) stands(s *sampled, now int64) bool {
 	if s.DB >= len(v.store.dbs) {
 		return false
@@ -240,8 +241,8 @@ func (v *Evictor) stands(s *sampled, now int64) bool {
 	return e != nil && v.score(e, now) >= s.score
 }
 
-// look looks at n keys of a database, and reports whether there are any to evict. The databases take
-// turns, by the number of their keys.
+// sample adds up to n keys of one database to the pool, and reports whether any key is evictable.
+// The database is chosen at random, weighted by its number of evictable keys.
 func (v *Evictor) look(now int64, n int) bool {
 	all := v.store.evictable(v.policy)
 	if all == 0 {
@@ -266,7 +267,8 @@ func (v *Evictor) look(now int64, n int) bool {
 	return true
 }
 
-// consider puts a key into the pool if it was not chosen yet and is better than others there.
+// consider adds a key to the pool unless it is already chosen or worse than all keys in a full
+// pool.
 func (v *Evictor) consider(db int, e *Entry, now int64) {
 	id := EvictedKey{DB: db, Hash: e.hash, Version: e.version}
 	if _, again := v.chosen[id]; again || slices.ContainsFunc(v.pool, func(s sampled) bool { return s.EvictedKey == id }) {
@@ -282,7 +284,7 @@ func (v *Evictor) consider(db int, e *Entry, now int64) {
 	}
 }
 
-// score is how much a key deserves to be evicted.
+// score ranks a key for eviction; the highest score is evicted first.
 func (v *Evictor) score(e *Entry, now int64) int64 {
 	const idleBits = 48
 	u := use(e.use.Load())
@@ -290,7 +292,7 @@ func (v *Evictor) score(e *Entry, now int64) int64 {
 	switch v.policy.order {
 	case minRecent:
 		return idle
-	case minFrequent: // of equal ones that which was not used for longer
+	case minFrequent: // ties are broken by idle time
 		return int64(maxFrequency-v.store.memory.lfu.of(u, now))<<idleBits | idle
 	case firstDeadline:
 		return -e.deadline
@@ -299,7 +301,7 @@ func (v *Evictor) score(e *Entry, now int64) int64 {
 	return 0
 }
 
-// random is the next number of a sequence that follows from the seed.
+// random returns the next pseudorandom number.
 func (v *Evictor) random() uint64 {
 	v.rng += golden
 	return mix(v.rng)

@@ -13,7 +13,7 @@ import (
 
 const evictNow = 1_700_000_000_000
 
-// limited returns a store with a policy in which keys may take most bytes.
+// limited returns a store with the given maxmemory-policy and maxmemory.
 func limited(policy string, most int64) *store.Store {
 	s := store.New(3)
 	limit(s, policy, most)
@@ -26,7 +26,7 @@ func limit(s *store.Store, policy string, most int64) {
 	})
 }
 
-// write sets a key in database db at an instant; a deadline of 0 is none.
+// write sets a key in database db at time now. An expire time of 0 means no TTL.
 func write(s *store.Store, now int64, db int, key string, deadline int64) {
 	s.Update(now, 1, func(tx *store.Tx) {
 		tx.Begin(db)
@@ -34,8 +34,8 @@ func write(s *store.Store, now int64, db int, key string, deadline int64) {
 	})
 }
 
-// evict has the evictor choose keys that take need bytes, removes them, and returns their names with
-// the numbers of their databases.
+// evict chooses and evicts keys totaling need bytes. It returns their names, prefixed with their
+// database.
 func evict(s *store.Store, now, need int64, samples int) (names []string) {
 	chosen, _ := store.NewEvictor(s, 7).Choose(now, need, math.MaxInt, samples)
 	events := s.Update(now, 1, func(tx *store.Tx) {
@@ -52,14 +52,14 @@ func evict(s *store.Store, now, need int64, samples int) (names []string) {
 	return names
 }
 
-// Each policy evicts the keys that it is for. A tenth of them are good victims; with as many samples
-// nearly all that are evicted are among those.
+// Each policy evicts the keys it targets. A tenth of the keys are good candidates, and with enough
+// samples nearly all evicted keys are among them.
 func TestPoliciesEvictWhatTheyAreFor(t *testing.T) {
 	const keys, hour = 2000, 3_600_000
 	for _, policy := range []string{"allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"} {
 		s := limited(policy, 1)
 		for i := range keys {
-			// Keys "good…" are old, rarely used, and end soon. Half of all keys have a deadline.
+			// The "good" keys are old, rarely used, and expire soon. Half of all keys have a TTL.
 			name, at, life := "other", int64(evictNow), int64(2*hour)
 			if i%10 < 2 {
 				name, at, life = "good", evictNow-hour, hour/2
@@ -91,13 +91,13 @@ func TestPoliciesEvictWhatTheyAreFor(t *testing.T) {
 			}
 		}
 		if len(got) < 40 || !strings.HasSuffix(policy, "random") && good < len(got)*9/10 {
-			t.Errorf("%s evicted %d keys, of which %d are good victims", policy, len(got), good)
+			t.Errorf("%s evicted %d keys, of which %d are good candidates", policy, len(got), good)
 		}
 	}
 }
 
-// A few keys with a deadline are found among very many without one, and among hashes of which only
-// fields have one.
+// A few keys with a TTL are found among many without one, and among hashes that have only field
+// TTLs.
 func TestFewKeysWithADeadlineAreFound(t *testing.T) {
 	s := limited("volatile-lru", 1)
 	for i := range 5000 {
@@ -120,11 +120,11 @@ func TestFewKeysWithADeadlineAreFound(t *testing.T) {
 		t.Errorf("evicted %v, want %v", got, want)
 	}
 	if s.Pressure() != store.OutOfMemory {
-		t.Error("keys without a deadline can be evicted")
+		t.Error("keys without a TTL are considered evictable")
 	}
 }
 
-// A key that was looked at long ago, and used since, is not the least recently used one.
+// A key that was accessed after being sampled is no longer treated as least recently used.
 func TestKeysThatWereUsedSinceStay(t *testing.T) {
 	const keys, hour = 12, 3_600_000
 	s := limited("allkeys-lru", 1)
@@ -132,7 +132,7 @@ func TestKeysThatWereUsedSinceStay(t *testing.T) {
 		write(s, evictNow-hour, 0, fmt.Sprint("old", i), 0)
 	}
 	evictor := store.NewEvictor(s, 1)
-	evictor.Choose(evictNow, 1, 1, 64) // looks at all of them
+	evictor.Choose(evictNow, 1, 1, 64) // samples all of them
 	for i := range 1000 {
 		write(s, evictNow, 0, fmt.Sprint("new", i), 0)
 	}
@@ -146,20 +146,20 @@ func TestKeysThatWereUsedSinceStay(t *testing.T) {
 	s.View(evictNow+hour, 0, func(r *store.Reader) {
 		for i := range keys {
 			if name := fmt.Sprint("old", i); get(r, name) != "v" {
-				t.Errorf("%s was used a moment ago and is evicted", name)
+				t.Errorf("%s was evicted despite a recent access", name)
 			}
 		}
 	})
 }
 
-// A key that was written after it had been chosen stays.
+// A key that is written after being chosen is not evicted.
 func TestChangedKeysAreNotEvicted(t *testing.T) {
 	s := limited("allkeys-lru", 1)
 	write(s, evictNow, 0, "a", 0)
 	write(s, evictNow, 0, "b", 0)
 	chosen, size := store.NewEvictor(s, 1).Choose(evictNow, math.MaxInt64, 10, 5)
 	if len(chosen) != 2 || size != s.Used() {
-		t.Fatalf("chose %d keys of %d bytes, all are %d", len(chosen), size, s.Used())
+		t.Fatalf("chose %d keys of %d bytes, want all %d bytes", len(chosen), size, s.Used())
 	}
 	write(s, evictNow, 0, "a", 0)
 	s.Update(evictNow, 1, func(tx *store.Tx) {
@@ -170,12 +170,12 @@ func TestChangedKeysAreNotEvicted(t *testing.T) {
 	})
 	s.View(evictNow, 0, func(r *store.Reader) {
 		if get(r, "a") != "v" || get(r, "b") != "<none>" {
-			t.Errorf("left are a=%s, b=%s", get(r, "a"), get(r, "b"))
+			t.Errorf("remaining keys: a=%s, b=%s", get(r, "a"), get(r, "b"))
 		}
 	})
 }
 
-// The pressure follows what keys take, whatever changes that, and what the policy allows.
+// Pressure tracks the dataset size and the policy through every kind of change.
 func TestPressureFollowsTheData(t *testing.T) {
 	s := store.New(2)
 	want := func(what string, p store.Pressure) {
@@ -184,7 +184,7 @@ func TestPressureFollowsTheData(t *testing.T) {
 			t.Errorf("%s: pressure %d, want %d", what, got, p)
 		}
 		if got := s.Stats(1).UsedBytes; got != s.Used() {
-			t.Errorf("%s: keys take %d bytes, their sum is %d", what, s.Used(), got)
+			t.Errorf("%s: Used = %d, want %d", what, s.Used(), got)
 		}
 	}
 	write(s, evictNow, 1, "a", 0)
@@ -192,11 +192,11 @@ func TestPressureFollowsTheData(t *testing.T) {
 	limit(s, "", s.Used()-1)
 	want("with noeviction", store.OutOfMemory)
 	limit(s, "volatile-lru", s.Used()-1)
-	want("without keys that end", store.OutOfMemory)
+	want("without expiring keys", store.OutOfMemory)
 	write(s, evictNow, 1, "b", evictNow+1000)
-	want("with one that ends", store.MustEvict)
+	want("with an expiring key", store.MustEvict)
 	limit(s, "allkeys-lru", s.Used()-1)
-	want("all keys may go", store.MustEvict)
+	want("with allkeys-lru", store.MustEvict)
 	s.Update(evictNow, 1, func(tx *store.Tx) {
 		tx.Begin(1)
 		tx.FlushAll()
@@ -208,7 +208,7 @@ func TestPressureFollowsTheData(t *testing.T) {
 
 	s.SetCeiling(100)
 	if s.Crowded() {
-		t.Error("an empty store is crowded")
+		t.Error("an empty store is above the ceiling")
 	}
 	write(s, evictNow, 0, "c", 0)
 	if !s.Crowded() {
@@ -216,12 +216,12 @@ func TestPressureFollowsTheData(t *testing.T) {
 	}
 	s.SetCeiling(math.MaxInt64)
 	if s.Crowded() {
-		t.Error("crowded below any ceiling")
+		t.Error("AboveCeiling is true with the maximum ceiling")
 	}
 }
 
-// The frequency of a key grows with the seconds in which it is used, ever more slowly, and falls when
-// it is not used.
+// The LFU counter grows ever more slowly with each second in which a key is accessed, and decays
+// while the key is idle.
 func TestFrequencyFollowsUse(t *testing.T) {
 	s := store.New(1)
 	write(s, evictNow, 0, "k", 0)
@@ -235,27 +235,27 @@ func TestFrequencyFollowsUse(t *testing.T) {
 		}
 	}
 	if n := frequency(evictNow); n != 5 {
-		t.Errorf("that of a new key is %d", n)
+		t.Errorf("new key: frequency %d, want 5", n)
 	}
 	use(evictNow, evictNow+900, 1)
 	if n := frequency(evictNow); n != 5 {
-		t.Errorf("after many uses in one second it is %d", n)
+		t.Errorf("after many accesses in one second: frequency %d, want 5", n)
 	}
 	s.TuneFrequency(1, 1)
 	use(evictNow+1000, evictNow+50_000, 1000)
 	busy := frequency(evictNow + 50_000)
 	if busy < 9 || busy > 30 {
-		t.Errorf("after 49 seconds of use it is %d", busy)
+		t.Errorf("after 49 seconds of accesses: frequency %d, want 9 to 30", busy)
 	}
 	if n := frequency(evictNow + 50_000 + 3*60_000); n != busy-3 {
-		t.Errorf("three minutes later it is %d, was %d", n, busy)
+		t.Errorf("three minutes later: frequency %d, was %d", n, busy)
 	}
 	s.TuneFrequency(0, 0)
 	if n := frequency(evictNow + 50_000 + 3*60_000); n != busy {
-		t.Errorf("without decay it is %d, was %d", n, busy)
+		t.Errorf("without decay: frequency %d, want %d", n, busy)
 	}
 	use(evictNow+60_000, evictNow+70_000, 1000)
 	if n := frequency(evictNow); n != busy+10 {
-		t.Errorf("with growth in each second it went from %d to %d in ten", busy, n)
+		t.Errorf("with log factor 0, ten accesses raised the frequency from %d to %d", busy, n)
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"unsafe"
 )
 
-// EntrySize is the size of an Entry, bytes.
+// EntrySize is the size of an Entry in bytes.
 const EntrySize = unsafe.Sizeof(Entry{})
 
-// CheckInvariants checks that tables, the index of deadlines and sums are consistent.
+// CheckInvariants checks that the tables, the TTL index and the checksums are consistent.
 func (s *Store) CheckInvariants() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -21,7 +21,7 @@ func (s *Store) CheckInvariants() error {
 	return nil
 }
 
-// FreezeInPieces is Freeze for a store without views, as if it had as many keys as need 2^bits pieces.
+// FreezeInChunks is like Freeze but forces 2^bits chunks. The store must have no other views.
 func (s *Store) FreezeInPieces(bits int) *Frozen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -32,7 +32,7 @@ func (s *Store) FreezeInPieces(bits int) *Frozen {
 	return f
 }
 
-// KeptEvents is the room for events that is kept, with what is in it.
+// EventBuffer returns the retained event buffer, up to its capacity.
 func (s *Store) KeptEvents() []Event { return s.tx.events[:cap(s.tx.events)] }
 
 func (ks *keyspace) check(sd *seeds) error {
@@ -51,7 +51,7 @@ func (ks *keyspace) check(sd *seeds) error {
 			return fmt.Errorf("shard %d: %w", i, err)
 		}
 		if occupied := ks.table.occupied[i/groupSize]>>(i%groupSize)&1 == 1; occupied != (sh.len > 0) {
-			return fmt.Errorf("shard %d has %d keys, its bit says %v", i, sh.len, occupied)
+			return fmt.Errorf("shard %d has %d keys, but its occupancy bit is %v", i, sh.len, occupied)
 		}
 		found := 0
 		for b := range sh.buckets {
@@ -67,13 +67,13 @@ func (ks *keyspace) check(sd *seeds) error {
 			}
 		}
 		if found != sh.len {
-			return fmt.Errorf("shard %d has %d keys, says %d", i, found, sh.len)
+			return fmt.Errorf("shard %d has %d keys, but len is %d", i, found, sh.len)
 		}
 		groups[i/groupSize] += found
 		n += found
 	}
 	if n != ks.len || expiring != ks.expiring || digest != ks.digest || groups != ks.table.groupLen {
-		return fmt.Errorf("%d keys, %d expiring, digest %x; said to be %d, %d, %x",
+		return fmt.Errorf("%d keys, %d expiring, digest %x; recorded as %d, %d, %x",
 			n, expiring, digest, ks.len, ks.expiring, ks.digest)
 	}
 	return nil
@@ -91,13 +91,13 @@ func (ks *keyspace) checkEntry(sd *seeds, e *Entry, shard, bucket int) error {
 	armed := e.timer.Deadline() == e.wake()
 	switch {
 	case e.hash != sd.hash([]byte(e.key)) || shardOf(e.hash) != shard || ks.table.shards[shard].bucketOf(e.hash) != bucket:
-		return fmt.Errorf("stands at the wrong place for hash %x", e.hash)
+		return fmt.Errorf("is in the wrong bucket for hash %x", e.hash)
 	case e.home != ks:
-		return fmt.Errorf("is not at home")
+		return fmt.Errorf("points to the wrong keyspace")
 	case e.sum != e.value.recomputedSum(sd.value):
-		return fmt.Errorf("sum %x does not belong to the value", e.sum)
+		return fmt.Errorf("checksum %x does not match the value", e.sum)
 	case e.wake() != 0 && !armed, e.wake() == 0 && e.timer.Deadline() != 0:
-		return fmt.Errorf("deadline %d is not the timer's", e.deadline)
+		return fmt.Errorf("expire time %d does not match the timer", e.deadline)
 	}
 	return nil
 }

@@ -4,9 +4,9 @@ package store
 
 import "slices"
 
-// Flip changes one bit of a key's value without updating any checksum, as broken memory
-// would. It reports whether there was a value to change. Values returned earlier stay as
-// they are.
+// Flip simulates memory corruption by flipping one bit of a key's value without updating any
+// checksum. It reports whether the key had a non-empty value. Values returned earlier are
+// unaffected.
 func (s *Store) Flip(db int, key []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

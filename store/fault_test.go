@@ -9,16 +9,16 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// After a bit was flipped, reads return the changed value. The digest of the live store does not
-// change, but the recomputed one does, and that of a store rebuilt from the contents. Values that
-// were returned earlier do not change.
+// After a bit flip, reads return the corrupt value. The incremental digest is unchanged, but
+// recomputing it or rebuilding the store exposes the corruption. Values returned earlier are
+// unaffected.
 func TestFlipIsSeenByRebuildingOnly(t *testing.T) {
 	s := filled(t, 10)
 	var before []byte
 	s.View(1, 0, func(r *store.Reader) { before = r.Find([]byte("key:3")).Value().Bytes() })
 	digest := s.Digest()
 	if !s.Flip(0, []byte("key:3")) || s.Flip(0, []byte("absent")) {
-		t.Fatal("Flip is wrong about whether it has found something")
+		t.Fatal("Flip misreports whether the key exists")
 	}
 	s.View(1, 0, func(r *store.Reader) {
 		if got := get(r, "key:3"); got == "value:3" || len(got) != len("value:3") {
@@ -30,12 +30,12 @@ func TestFlipIsSeenByRebuildingOnly(t *testing.T) {
 	}
 	audited := s.Freeze()
 	if found, err := audited.Recompute(goOn); err != nil || found == digest || audited.Digest() != digest {
-		t.Errorf("recomputed %x, %v; kept %x", found, err, audited.Digest())
+		t.Errorf("recomputed %x, %v; incremental %x", found, err, audited.Digest())
 	}
 	audited.Release()
 	view := s.Freeze()
 	defer view.Release()
 	if s.Digest() != digest || rebuild(t, view, 2, rand.New(rand.NewPCG(1, 2))).Digest() == digest {
-		t.Error("the flip shows in the wrong digest")
+		t.Error("the flip must change the rebuilt digest, and only that")
 	}
 }

@@ -7,37 +7,37 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/codec"
 )
 
-// Fence keeps clients from writing to a cluster whose sessions are in another one. It never changes: each
-// change makes another one.
+// Fence blocks client writes to a cluster whose sessions have moved to another cluster. It is
+// immutable: every change creates a new Fence.
 type Fence struct {
-	// Number grows by one with each change. A change names the number before it, so that one which
-	// arrives late does nothing.
+	// Number is incremented by every change. A change names the number it is based on, so a stale
+	// change has no effect.
 	Number uint64
-	Where  string // addresses of the other cluster, for people; "" while there is no fence
-	// Cluster is the id of the other cluster, "" if an operator has set the fence.
+	Where  string // human-readable addresses of the other cluster; "" if the fence is lifted
+	// Cluster is the ID of the other cluster, or "" if an operator set the fence.
 	Cluster string
-	// Mark is how the other cluster names a state that had the same keys as this one has: see Import. "" if there
-	// is none.
+	// Mark identifies a state of the other cluster that had the same keys as this one, or is empty.
+	// See StandbyState.Mark.
 	Mark string
-	// At is until when the keys here have everything that was written to the sessions: ms of cluster time, 0 if
-	// nobody knows.
+	// CompleteUntil is the cluster time (ms) up to which this cluster has all session writes, or 0
+	// if unknown.
 	At    int64
-	Ahead int64 // see Import; of a standby that has stopped
-	// Forked: the other cluster has taken over on its own, so it may lack writes that were accepted here.
+	Ahead int64 // of a stopped standby; see StandbyState.ClockSkew
+	// Forked is set if the other cluster took over unilaterally and may lack writes accepted here.
 	Forked bool
-	Moves  uint64 // see Import.Moves; that of the other cluster
+	Moves  uint64 // the other cluster's StandbyState.Moves
 }
 
-// Stands reports whether clients cannot write. Nil does not stand.
+// IsActive reports whether the fence blocks writes. A nil Fence does not.
 func (f *Fence) Stands() bool { return f != nil && f.Where != "" }
 
-// MaxFenceText bounds the texts of a Fence together, in bytes. A standby that has stopped has what its import
-// had.
+// MaxFenceBytes limits the total length of the strings in a Fence. It matches the import limit
+// because a stopped standby copies these strings from its Import.
 const MaxFenceText = MaxImportText
 
-var errFence = errors.New("the record of a fence is malformed")
+var errFence = errors.New("malformed fence record")
 
-// Encode is the fence as ParseFence reads it, "" for nil.
+// Encode serializes the fence for ParseFence. A nil Fence encodes as "".
 func (f *Fence) Encode() string {
 	if f == nil {
 		return ""
@@ -47,10 +47,10 @@ func (f *Fence) Encode() string {
 	return string(codec.AppendBytes(codec.AppendBytes(codec.AppendBytes(b, f.Where), f.Cluster), f.Mark))
 }
 
-// ParseFence reads what Encode has returned.
+// ParseFence parses the output of Fence.Encode.
 func ParseFence(text string) (*Fence, error) {
 	if text == "" {
-		return nil, nil //nolint:nilnil // no fence is a value of its own
+		return nil, nil //nolint:nilnil // nil means no fence
 	}
 	r := codec.Reader{Rest: []byte(text)}
 	f := &Fence{Number: r.Uvarint(), Moves: r.Uvarint(), At: r.Int64(), Ahead: r.Int64(), Forked: r.Byte() == 1, Where: r.Text(), Cluster: r.Text(), Mark: r.Text()}
@@ -60,14 +60,13 @@ func ParseFence(text string) (*Fence, error) {
 	return f, nil
 }
 
-// Fence is the fence after the last Update, nil if there never was one. It is one atomic load, and safe for
-// concurrent use.
+// Fence returns the fence as of the last Update, or nil if none was ever set. It is lock-free.
 func (s *Store) Fence() *Fence { return s.published.fence.Load() }
 
-// Fence is the fence, nil if there never was one.
+// Fence returns the fence, or nil if none was ever set.
 func (r *Reader) Fence() *Fence { return r.store.sys.Fence }
 
-// SetFence replaces the fence. The caller does not change next afterwards.
+// SetFence replaces the fence. The caller must not modify next afterward.
 func (tx *Tx) SetFence(next *Fence) {
 	tx.undo.keepSystem(tx.store.sys)
 	tx.store.sys.Fence = next

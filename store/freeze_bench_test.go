@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// latencies are durations to be summed up.
+// latencies is a sample of durations.
 type latencies []time.Duration
 
 func (l latencies) String() string {
@@ -27,9 +27,9 @@ func (l latencies) quantile(share float64) time.Duration {
 	return l[min(len(l)-1, int(share*float64(len(l))))]
 }
 
-// freezeLoad measures how freezes delay commands. In each round it freezes the store, and updates
-// random keys while the view is read like a snapshot. At first nearly every Update is the first
-// change of its piece.
+// freezeLoad measures how freezes delay commands. Each round freezes the store and updates random
+// keys while the view is read as for a snapshot. Initially, nearly every Update is the first write
+// to its chunk.
 func freezeLoad(tb testing.TB, keys, rounds int) (freezes, firstTouches, updates latencies) {
 	tb.Helper()
 	s := sessions(tb, keys)
@@ -49,7 +49,7 @@ func freezeLoad(tb testing.TB, keys, rounds int) (freezes, firstTouches, updates
 		began := time.Now()
 		view := s.Freeze()
 		freezes = append(freezes, time.Since(began))
-		for range 2000 { // before anything is read: nearly all of them copy a piece
+		for range 2000 { // nothing has been read yet, so nearly every update copies a chunk
 			firstTouches = append(firstTouches, update())
 		}
 		var reader sync.WaitGroup
@@ -79,9 +79,9 @@ func freezeLoad(tb testing.TB, keys, rounds int) (freezes, firstTouches, updates
 	return freezes, firstTouches, updates
 }
 
-// A freeze, and each first change of a piece after it, takes at most 1 ms (p99.9) with 1,000,000
-// keys of 512 bytes. FREEZE_KEYS=1000000 tests this bound. The default has fewer keys and no bound,
-// because the machine may be busy.
+// With 1,000,000 keys of 512 bytes, a freeze and the first write to each chunk take at most 1 ms
+// (p99.9). Set FREEZE_KEYS=1000000 to check this. By default the test uses fewer keys and checks no
+// limit, because the machine may be busy.
 func TestFreezeCost(t *testing.T) {
 	keys, err := strconv.Atoi(os.Getenv("FREEZE_KEYS"))
 	judge := err == nil

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
-// Record is one key of a frozen view. It stays valid.
+// Record is one key of a frozen view. It remains valid after the view is released.
 type Record struct {
 	DB       int
 	Key      string
@@ -19,7 +19,8 @@ type Record struct {
 	Version  uint64
 }
 
-// Live reports whether the key is there at now, ms: it has not expired, nor have all of its fields.
+// Live reports whether the key exists at now (ms): neither the key nor all of its fields have
+// expired.
 func (r *Record) Live(now int64) bool {
 	if r.Deadline != 0 && r.Deadline <= now {
 		return false
@@ -27,8 +28,8 @@ func (r *Record) Live(now int64) bool {
 	return !r.Value.timed || r.Value.due() > now || r.Value.without(now, 0).elements > 0
 }
 
-// Later returns the record without the fields that are due at now, ms, and with all deadlines so many ms
-// later. seed is the state's System.ValueSeed.
+// ExtendTTLs returns a copy of the record without the fields that have expired at now, and with all
+// expire times postponed by the given number of ms. seed is System.ValueSeed.
 func (r Record) Later(now, by int64, seed uint64) Record {
 	later := func(deadline int64) int64 {
 		if deadline == 0 {
@@ -53,15 +54,15 @@ func (r Record) Later(now, by int64, seed uint64) Record {
 	return r
 }
 
-// Side is the state of a database beside its keys. A snapshot must contain it.
+// DBMeta is the state of a database other than its keys. Snapshots must include it.
 type Side struct {
 	Epoch uint64
-	// Removals has the youngest version that was removed, by shard; trailing zeros left out.
+	// Removals holds the highest removed version of each shard, without trailing zeros.
 	Removals []uint64
 }
 
-// Frozen is a view of the whole store at the instant of Freeze. Reading it takes the store's
-// lock only to copy some hundred keys at a time. It is for one goroutine, which must release it.
+// Frozen is a point-in-time view of the entire store. Reading it holds the store's lock only while
+// copying a few hundred keys at a time. It is not safe for concurrent use, and must be released.
 type Frozen struct {
 	store   *Store
 	system  System
@@ -69,50 +70,49 @@ type Frozen struct {
 	digest  uint64
 	now     int64
 	waiters []*Waiter
-	parts   []*frozenPart // by database
+	parts   []*frozenPart // indexed by database
 	user    *acl.User     // the last result of User
 
 	unloaded bool
 }
 
-// frozenPart is the view of one database. The store's lock guards the fields from next on:
-// the view's goroutine changes them under the shared lock, changes of the keyspace do so
-// under the exclusive one.
+// frozenDB is the frozen view of one database. The store's lock guards next and copies: the view's
+// goroutine modifies them under the shared lock, and keyspace writes under the exclusive lock.
 type frozenPart struct {
-	number   uint64 // of the freeze
+	number   uint64 // sequence number of the freeze
 	keys     *keyspace
 	len      int
 	epoch    uint64
-	removals []uint64 // read only
+	removals []uint64 // read-only
 	used     bool     // Each was called
 
-	next   int              // the first piece that Each has not read
-	copies map[int][]record // the old contents of pieces that changed before Each has read them
+	next   int              // first chunk that Each has not read
+	copies map[int][]record // old contents of chunks that changed before Each read them
 }
 
-// pieces are ranges of hashes, each within a shard. What changes under a view is copied for it piece by piece: so a
-// change costs about the same, however many keys there are.
+// chunks divides a keyspace into hash ranges, each within one shard. Copy-on-write for frozen views
+// works one chunk at a time, so the cost of a write barely depends on the number of keys.
 type pieces struct {
-	bits int // of the hash that number a piece
-	// copiedAt has, by piece, the number of the youngest freeze that needs no copy any more: the piece has changed
-	// since, and was copied for the views that needed it.
+	bits int // number of hash bits that select a chunk
+	// copiedAt holds, for each chunk, the number of the latest freeze that has already been served:
+	// the chunk changed after that freeze and was copied for all views that needed it.
 	copiedAt []uint64
 }
 
-// pieceLen is how many keys a piece has at most on average, up to 16 million keys.
+// chunkLen is the maximum average number of keys per chunk, for up to 16 million keys.
 const pieceLen = 256
 
-// piecesFor divides a keyspace with n keys.
+// newChunks returns the chunks for a keyspace of n keys.
 func piecesFor(n int) pieces {
 	p := pieces{bits: shardBits + min(bits.Len(uint(n/(shardCount*pieceLen))), 4)}
 	p.copiedAt = make([]uint64, 1<<p.bits)
 	return p
 }
 
-// of is the piece that has the keys of this hash.
+// of returns the index of the chunk that contains hash.
 func (p *pieces) of(hash uint64) int { return int(hash >> (64 - p.bits)) }
 
-// record is the copy of an entry.
+// record is a copy of an entry.
 type record struct {
 	key      string
 	value    Value
@@ -120,8 +120,8 @@ type record struct {
 	version  uint64
 }
 
-// Freeze returns a view of the present state. It takes the exclusive lock for a time that does
-// not depend on the number of keys. Several views may exist at the same time.
+// Freeze returns a view of the current state. It holds the exclusive lock for a time that does not
+// depend on the number of keys. Several views may exist at once.
 func (s *Store) Freeze() *Frozen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,29 +149,29 @@ func (s *Store) freeze() *Frozen {
 	return f
 }
 
-// System is the system state at the freeze.
+// System returns the system state as of the freeze.
 func (f *Frozen) System() System { return f.system }
 
-// Now is the instant by which a listing leaves out expired keys, ms of cluster time: the
-// largest applied stamp, unless At has set a later one.
+// Now returns the cluster time (ms) that listings use to filter out expired keys: the latest
+// applied timestamp, unless AdvanceTo has set a later one.
 func (f *Frozen) Now() int64 { return f.now }
 
-// At sets Now to a later instant and returns f.
+// AdvanceTo moves Now forward to now, if that is later, and returns f.
 func (f *Frozen) At(now int64) *Frozen {
 	f.now = max(f.now, now)
 	return f
 }
 
-// Digest is the digest of the store at the freeze.
+// Digest returns the store's digest as of the freeze.
 func (f *Frozen) Digest() uint64 { return f.digest }
 
-// Databases is how many databases there were at the freeze.
+// Databases returns the number of databases.
 func (f *Frozen) Databases() int { return len(f.parts) }
 
-// Len is the number of keys of database db at the freeze.
+// Len returns the number of keys in database db.
 func (f *Frozen) Len(db int) int { return f.parts[db].len }
 
-// Side is the side state of database db at the freeze.
+// DBMeta returns the metadata of database db.
 func (f *Frozen) Side(db int) Side {
 	part := f.parts[db]
 	n := len(part.removals)
@@ -181,11 +181,11 @@ func (f *Frozen) Side(db int) Side {
 	return Side{Epoch: part.epoch, Removals: slices.Clone(part.removals[:n])}
 }
 
-var errUsed = errors.New("store: a frozen view returns the keys of a database only once")
+var errUsed = errors.New("store: database of frozen view was already read")
 
-// Each calls fn with every key of database db, in the order of the keyed hash and outside the
-// lock. It stops at the first error of fn and returns it. It frees what it has read, so it
-// works once for each database.
+// Each calls fn, without holding the lock, for every key of database db in hash order. It stops at
+// the first error from fn and returns it. Each frees the keys as it goes, so it can be called only
+// once per database.
 func (f *Frozen) Each(db int, fn func(rec Record) error) error {
 	part := f.parts[db]
 	if part.used {
@@ -205,13 +205,13 @@ func (f *Frozen) Each(db int, fn func(rec Record) error) error {
 				return err
 			}
 		}
-		clear(batch) // hold no value longer than needed
+		clear(batch) // do not retain the values
 	}
 	return nil
 }
 
-// take appends the records of the next piece with keys to batch, and reports whether it was
-// the last.
+// readChunk appends the records of the next non-empty chunk to batch, and reports whether it was
+// the last chunk.
 func (f *Frozen) take(part *frozenPart, batch []record) (records []record, done bool) {
 	f.store.mu.RLock()
 	defer f.store.mu.RUnlock()
@@ -219,7 +219,7 @@ func (f *Frozen) take(part *frozenPart, batch []record) (records []record, done 
 	for part.next < len(copiedAt) && len(batch) == 0 {
 		i := part.next
 		part.next++
-		if copiedAt[i] < part.number { // unchanged since
+		if copiedAt[i] < part.number { // unchanged since the freeze
 			batch = part.keys.appendRecords(batch, i)
 		} else if copied, ok := part.copies[i]; ok {
 			batch = append(batch, copied...)
@@ -229,7 +229,7 @@ func (f *Frozen) take(part *frozenPart, batch []record) (records []record, done 
 	return batch, part.next == len(copiedAt)
 }
 
-// Release ends the view. It may be called again. It takes the exclusive lock for a moment.
+// Release frees the view. It is idempotent, and briefly takes the exclusive lock.
 func (f *Frozen) Release() {
 	f.store.mu.Lock()
 	defer f.store.mu.Unlock()
@@ -243,7 +243,8 @@ func (f *Frozen) Release() {
 	}
 }
 
-// beforeChange copies the piece with the keys of this hash, which is about to change, for the views that still need it.
+// beforeChange must be called before the key with this hash changes. It copies the key's chunk for
+// the views that have not read it yet.
 func (ks *keyspace) beforeChange(hash uint64) {
 	if len(ks.parts) != 0 {
 		ks.copyPiece(ks.pieces.of(hash))
@@ -270,7 +271,7 @@ func (ks *keyspace) copyPiece(i int) {
 	*copiedAt = ks.parts[len(ks.parts)-1].number
 }
 
-// appendRecords copies the entries of piece i in order.
+// appendRecords appends copies of the entries of chunk i to dst, in order.
 func (ks *keyspace) appendRecords(dst []record, i int) []record {
 	rest := 64 - ks.pieces.bits
 	first := uint64(i) << rest
@@ -283,7 +284,7 @@ func (ks *keyspace) appendRecords(dst []record, i int) []record {
 	var room [16]*Entry
 	for b := from; b < to; b++ {
 		for _, e := range sh.inOrder(room[:0], b, b+1) {
-			if ks.pieces.of(e.hash) == i { // a bucket may be larger than a piece
+			if ks.pieces.of(e.hash) == i { // a bucket may span several chunks
 				dst = append(dst, record{key: e.key, value: e.value.clipped(), deadline: e.deadline, version: e.version})
 			}
 		}

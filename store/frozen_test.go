@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// readAll returns all records of a view's database, in order.
+// readAll returns all records in a database of the view, in order.
 func readAll(tb testing.TB, view *store.Frozen, db int) (records []store.Record) {
 	tb.Helper()
 	err := view.Each(db, func(rec store.Record) error {
@@ -25,7 +25,7 @@ func readAll(tb testing.TB, view *store.Frozen, db int) (records []store.Record)
 	return records
 }
 
-// Each has the same order as Scan, whatever a view copies at once.
+// Each yields keys in the same order as Scan, for any chunk size.
 func TestEachGoesInTheOrderOfScan(t *testing.T) {
 	for _, bits := range []int{12, 13, 16} {
 		s := filled(t, 5000)
@@ -41,13 +41,13 @@ func TestEachGoesInTheOrderOfScan(t *testing.T) {
 			got = append(got, rec.Key)
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("%d bits: %d keys in another order than Scan's %d", bits, len(got), len(want))
+			t.Errorf("%d bits: order of Each (%d keys) differs from Scan (%d keys)", bits, len(got), len(want))
 		}
 		view.Release()
 	}
 }
 
-// A view returns an error of its reader at once, and its keys only once.
+// Each stops at the first callback error, and can be called only once.
 func TestEachStopsAtTheReadersError(t *testing.T) {
 	s := filled(t, 100)
 	view := s.Freeze()
@@ -62,12 +62,12 @@ func TestEachStopsAtTheReadersError(t *testing.T) {
 		t.Errorf("Each = %v after %d records", err, seen)
 	}
 	if err := view.Each(0, func(store.Record) error { return nil }); err == nil {
-		t.Error("a second Each found something to give")
+		t.Error("a second Each succeeded")
 	}
 }
 
-// Each view shows the store as it was at its freeze, whichever view is read or released first, and
-// after flushes and swaps.
+// Each view shows the store as of its freeze, regardless of flushes, swaps, and the order in which
+// views are read or released.
 func TestViewsOfSeveralInstants(t *testing.T) {
 	s := filled(t, 100)
 	type instant struct {
@@ -124,7 +124,7 @@ func TestViewsAfterReplace(t *testing.T) {
 	}
 }
 
-// An undone command that has caused copies damages neither the view nor the store.
+// Undoing a command that triggered copy-on-write corrupts neither the view nor the store.
 func TestUndoUnderAView(t *testing.T) {
 	s := filled(t, 200)
 	view := s.Freeze()
@@ -142,7 +142,8 @@ func TestUndoUnderAView(t *testing.T) {
 	}
 }
 
-// Side has what WATCH needs of removed keys: a rebuilt store returns the same versions.
+// DBMeta preserves what WATCH needs to know about removed keys, so a rebuilt store returns the same
+// versions.
 func TestSideKeepsVersionsOfRemovedKeys(t *testing.T) {
 	s := filled(t, 3000)
 	deleteKeys(s, 0, 1000)
@@ -165,19 +166,18 @@ func TestSideKeepsVersionsOfRemovedKeys(t *testing.T) {
 	built := rebuild(t, view, 2, rand.New(rand.NewPCG(1, 2)))
 	for db := range 2 {
 		if !slices.Equal(versions(built, db), want[db]) {
-			t.Errorf("database %d: the rebuilt store gives other versions", db)
+			t.Errorf("database %d: the rebuilt store returns different versions", db)
 		}
 	}
 	for db := range 2 {
 		side := view.Side(db)
 		if n := len(side.Removals); n > 0 && side.Removals[n-1] == 0 {
-			t.Error("trailing zeros were not left out")
+			t.Error("trailing zeros were not trimmed")
 		}
 	}
 }
 
-// Readers, a writer and freezes run concurrently without races, and every view is complete. Run it
-// with -race.
+// Readers, a writer and freezes run concurrently, and every view is complete. Run with -race.
 func TestConcurrentUse(t *testing.T) {
 	const keys = 2000
 	s := filled(t, keys)
@@ -204,7 +204,7 @@ func TestConcurrentUse(t *testing.T) {
 		for !stop.Load() {
 			view := s.Freeze()
 			if got := len(readAll(t, view, 0)); got != view.Len(0) {
-				t.Errorf("view gives %d keys, has %d", got, view.Len(0))
+				t.Errorf("view yields %d keys, want %d", got, view.Len(0))
 			}
 			view.Side(0)
 			view.Release()

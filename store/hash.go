@@ -2,25 +2,25 @@ package store
 
 import "github.com/dchest/siphash"
 
-// seeds are the keys of the hashes, derived from System.HashSeed.
+// seeds holds the hash keys, which are derived from System.HashSeed.
 type seeds struct {
-	key   [2]uint64 // of the hash of keys
-	value uint64    // of the sums of values
+	key   [2]uint64 // for hashing keys
+	value uint64    // for value checksums
 }
 
 func newSeeds(hashSeed [2]uint64) seeds {
 	return seeds{key: hashSeed, value: mix(mix(hashSeed[0]) + hashSeed[1])}
 }
 
-// hash is the keyed hash of a key, which determines its place in every keyspace.
+// hash returns the keyed hash of a key, which determines its position in any keyspace.
 func (s *seeds) hash(key []byte) uint64 { return siphash.Hash(s.key[0], s.key[1], key) }
 
 // golden is 2^64 divided by the golden ratio, the usual odd increment of a Weyl sequence.
 const golden = 0x9e3779b97f4a7c15
 
-// mix is a bijection in which every bit of x moves about half the bits of the
-// result: the finalizer of splitmix64 (Steele, Lea and Flood, "Fast splittable
-// pseudorandom number generators", 2014) in Stafford's variant 13.
+// mix is a bijection in which each bit of x affects about half the bits of the result: the
+// splitmix64 finalizer (Steele, Lea and Flood, "Fast splittable pseudorandom number generators",
+// 2014), Stafford's variant 13.
 func mix(x uint64) uint64 {
 	x += golden
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
@@ -28,7 +28,7 @@ func mix(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// mixAll is a hash of a few words that depends on their order.
+// mixAll returns an order-dependent hash of a few words.
 func mixAll(words ...uint64) uint64 {
 	h := uint64(len(words))
 	for _, w := range words {

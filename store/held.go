@@ -1,40 +1,41 @@
 package store
 
-// A script can run for much longer than a command, so its work does not bound its memory. This file
-// counts the memory that the changes of a script hold until it ends: new values, and the records
-// for undo, journals and events. Old values are not counted, because they were in memory before.
-// Like work, the result is the same on every node.
+// A script can run much longer than a command, so its work limit does not bound its memory. This
+// file accounts for the memory that a script's changes hold until it finishes: new values, undo
+// records, journal records and events. Old values are not counted because they were already in
+// memory. Like work, the result is the same on every node.
 
 // Nominal sizes in bytes, including the spare capacity of the slices.
 const (
 	recordBytes = 320 // an undo record and a journal record
 	eventBytes  = 80
-	// trackedBytes is the size from which a value is credited when the script replaces it.
+	// trackedBytes is the minimum size of a value that is credited back when the script replaces
+	// it.
 	trackedBytes = 128
 )
 
 // listEndWork is less than the work of adding or removing an element far from both ends of a list.
 const listEndWork = 10_000
 
-// holdings is the memory account of the scripts of one Update.
+// heldMemory tracks the memory held by the scripts of one Update.
 type holdings struct {
-	active bool  // the running command consists of other commands: see Tx.Next
-	bytes  int64 // of values, keys and messages
+	active bool  // the running command has nested commands; see Tx.BeginNested
+	bytes  int64 // values, keys and messages
 	values map[*Entry]heldValue
 }
 
 // heldValue splits the size of an entry's current value.
 type heldValue struct {
-	owned  int64 // counted in holdings.bytes
+	owned  int64 // counted in heldMemory.bytes
 	shared int64 // still shared with the collection that Undo would restore
 }
 
-// Held returns the bytes that the changes of this Update's scripts hold.
+// HeldBytes returns the memory held by the changes of this Update's scripts.
 func (tx *Tx) Held() int64 {
 	return tx.held.bytes + recordBytes*int64(len(tx.undo.changes)) + eventBytes*int64(len(tx.events))
 }
 
-// hold accounts for memory that stays allocated until the Update ends.
+// hold accounts for memory that stays allocated until the Update returns.
 func (tx *Tx) hold(bytes int) {
 	if tx.held.active {
 		tx.held.bytes += int64(bytes)
@@ -48,8 +49,8 @@ func (tx *Tx) holdNew(e *Entry, v Value) {
 	}
 }
 
-// holdChanged accounts for a value that was derived from the current value of e. A change of a
-// large collection copies only some blocks; the command's work is an estimate of their size.
+// holdChanged accounts for a value derived from the current value of e. Modifying a large
+// collection copies only some blocks, whose size is estimated from the command's work.
 func (tx *Tx) holdChanged(e *Entry, v Value) {
 	if !tx.held.active {
 		return
@@ -63,7 +64,7 @@ func (tx *Tx) holdChanged(e *Entry, v Value) {
 		}
 		copied := tx.work - tx.started
 		if v.typ == TypeList && v.elements != e.value.elements && copied < listEndWork {
-			copied = 0 // the same blocks at the ends change again and again
+			copied = 0 // pushes and pops keep rewriting the same blocks
 		}
 		shared = max(shared-max(before-v.memory(), 0)-copied, 0)
 	}

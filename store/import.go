@@ -56,77 +56,81 @@ type StandbyState struct {
 	Forked  bool // the standby was promoted while the source may still have been accepting writes
 }
 
-// FencedServer is a Redis or another cluster that may refuse writes, with its state before that.
+// FencedServer is a Redis server or a cluster that may have been made read-only, with its previous
+// settings.
 type FencedServer struct {
-	// Addr is the address of a Redis, or a comma-separated list of addresses of a cluster, whose
-	// master may change.
+	// Addr is the address of a Redis server or, because a cluster's master may change, a
+	// comma-separated list of its node addresses.
 	Addr string
-	// Replicas and Lag are the former min-slaves-to-write and min-slaves-max-lag of a Redis.
+	// Replicas and Lag are a Redis server's previous min-slaves-to-write and min-slaves-max-lag.
 	Replicas, Lag string
-	Cluster       string // the ID of a cluster; "" for a Redis
-	Number        uint64 // of the cluster's former fence
+	Cluster       string // cluster ID; "" for a Redis server
+	Number        uint64 // number of the cluster's previous fence
 }
 
-// UnawareCluster is a cluster whose sessions moved away while it was unreachable. It accepts writes
-// when it returns, until it is told.
+// UnfencedCluster is a cluster whose sessions moved away while it was unreachable. When it comes
+// back, it accepts writes until it is fenced.
 type UnawareCluster struct {
 	ID    string
 	Nodes []string // some of its addresses
-	Since int64    // it may lack the writes after this cluster time, ms
+	Since int64    // it may lack writes after this cluster time (ms)
 }
 
-// ImportWay is how the keys come here. The numbers are part of the format of the log.
+// ImportMode is how keys are transferred. The values are part of the log format.
 type ImportWay uint8
 
-// The ways.
+// Import modes.
 const (
-	ImportStream  ImportWay = 0 // Source sends every change, as to its replicas
-	ImportScan    ImportWay = 1 // all keys of Source are read again and again
-	ImportCluster ImportWay = 2 // so are those of the Redis Cluster to which Source belongs
-	ImportStandby ImportWay = 3 // as ImportStream; Source belongs to a cluster of Holdfast whose standby this one is
+	ImportStream  ImportWay = 0 // replicate from Source with PSYNC
+	ImportScan    ImportWay = 1 // scan all keys of Source repeatedly
+	ImportCluster ImportWay = 2 // like ImportScan, for the Redis Cluster that Source belongs to
+	ImportStandby ImportWay = 3 // like ImportStream, as the standby of another Holdfast cluster
 )
 
-// ImportPhase is how far an import has come. The numbers are part of the format of the log.
+// ImportPhase is the progress of an import. The values are part of the log format.
 type ImportPhase uint8
 
-// The phases, in their usual order.
+// Import phases, in their usual order.
 const (
-	ImportCopying   ImportPhase = 1 // the keys are not complete
-	ImportFollowing ImportPhase = 2 // every write of Source comes here
-	ImportFenced    ImportPhase = 3 // the cut-over is under way: Source is to refuse writes
-	ImportStopped   ImportPhase = 4 // something cannot be taken over
-	ImportTaken     ImportPhase = 5 // the cluster takes the writes, and Source may still have clients
+	ImportCopying   ImportPhase = 1 // the initial copy is incomplete
+	ImportFollowing ImportPhase = 2 // all writes of Source are being applied
+	ImportFenced    ImportPhase = 3 // cutover in progress: Source is being made read-only
+	ImportStopped   ImportPhase = 4 // stopped by data that cannot be imported
+	ImportTaken     ImportPhase = 5 // this cluster accepts writes; Source may still have clients
 	ImportDone      ImportPhase = 6
-	ImportAborted   ImportPhase = 7 // the import is over, but see IsOver
+	ImportAborted   ImportPhase = 7 // see IsOver
 )
 
-// Follows reports whether the keys are those of the Redis, which alone may change them: clients cannot
-// write here, and no key expires or is evicted before the Redis says so. Nil does not follow.
+// IsFollowing reports whether the source owns the keys. While it does, clients cannot write here,
+// and keys expire or are evicted only when the source removes them. It is false for a nil Import.
 func (i *Import) Follows() bool { return i != nil && i.Phase < ImportTaken }
 
-// IsOver reports whether nothing is left to do after an import has been aborted. If there was a Redis, that has the
-// sessions, and applications may lead here already: clients cannot write before an operator says so.
+// IsOver reports whether an aborted import needs no further action. An import from Redis is never
+// over: Redis still has the sessions but applications may already point here, so writes stay
+// blocked until an operator allows them.
 func (i *Import) IsOver() bool { return i.Phase == ImportAborted && len(i.Fence) == 0 && i.IsStandby() }
 
-// Reclaims reports whether a fenced cluster takes over from the one that has its sessions. Nil does not.
+// Reclaims reports whether this import takes the sessions back from the cluster that set f. It is
+// false for a nil Import.
 func (i *Import) Reclaims(f *Fence) bool {
 	return i.IsStandby() && i.Phase == ImportTaken && i.Cluster == f.Cluster && i.Standby.Moves == f.Moves+1
 }
 
-// Streams reports whether Source sends every change.
+// Streams reports whether the source sends a replication stream.
 func (i *Import) Streams() bool { return i.Way == ImportStream || i.Way == ImportStandby }
 
-// IsStandby reports whether the cluster is the standby of another one, or was that last. Nil is none.
+// IsStandby reports whether this cluster is, or most recently was, the standby of another. It is
+// false for a nil Import.
 func (i *Import) IsStandby() bool { return i != nil && i.Way == ImportStandby }
 
-// MaxImportText bounds the encoded texts and lists of an Import. Its other numbers grow with every
-// step and do not count: what was accepted once must always be readable, or no snapshot could be
-// restored.
+// MaxImportBytes limits the encoded strings and lists of an Import. The counters are excluded
+// because they grow with every step, and a record that was once accepted must stay parsable for
+// snapshots to be restorable.
 const MaxImportText = 16 << 10
 
-var errImport = errors.New("the record of an import is malformed")
+var errImport = errors.New("malformed import record")
 
-// Encode is the import as ParseImport reads it, "" for nil.
+// Encode serializes the import for ParseImport. A nil Import encodes as "".
 func (i *Import) Encode() string {
 	if i == nil {
 		return ""
@@ -162,7 +166,7 @@ func appendTexts(b []byte, list []string) []byte {
 	return b
 }
 
-// readList reads a count and that many elements.
+// readList reads a count followed by that many elements.
 func readList[T any](r *codec.Reader, element func() T) (list []T) {
 	for n := r.Count(); n > 0 && !r.Bad; n-- {
 		list = append(list, element())
@@ -170,10 +174,10 @@ func readList[T any](r *codec.Reader, element func() T) (list []T) {
 	return list
 }
 
-// ParseImport reads what Encode has returned.
+// ParseImport parses the output of Import.Encode.
 func ParseImport(text string) (*Import, error) {
 	if text == "" {
-		return nil, nil //nolint:nilnil // no import is a value of its own
+		return nil, nil //nolint:nilnil // nil means no import
 	}
 	r := codec.Reader{Rest: []byte(text)}
 	i := &Import{Change: r.Uvarint(), Standby: StandbyState{Moves: r.Uvarint()}}
@@ -199,26 +203,25 @@ func ParseImport(text string) (*Import, error) {
 	return i, nil
 }
 
-// Import is the import after the last Update, nil if there never was one. It is one atomic load, and
-// safe for concurrent use.
+// Import returns the import as of the last Update, or nil if there is none. It is lock-free.
 func (s *Store) Import() *Import { return s.published.imported.Load() }
 
-// Import is the import, nil if there never was one.
+// Import returns the import, or nil if there is none.
 func (r *Reader) Import() *Import { return r.store.sys.Import }
 
-// SetImport replaces the import; nil for none. The caller does not change next afterwards.
+// SetImport replaces the import; nil clears it. The caller must not modify next afterward.
 func (tx *Tx) SetImport(next *Import) {
 	tx.undo.keepSystem(tx.store.sys)
 	tx.store.sys.Import = next
 }
 
-// Passed reports whether a deadline (ms) has come for what changes keys. While the cluster follows a
-// Redis none has: the Redis removes the key itself, and may prolong it before.
+// HasPassed reports whether writes must treat an expire time (ms) as passed. It is always false
+// during an import, because the source removes the key itself and may extend its TTL first.
 func (r *Reader) Passed(deadline int64) bool { return deadline <= r.now && !r.holds() }
 
-// holds reports whether expired keys stay until a Redis says that they are gone. Reads inside View do not
-// show them, as on a replica of Redis.
+// defersExpiry reports whether expired keys are kept until the import source deletes them. Reads
+// inside View still hide such keys, as on a Redis replica.
 func (r *Reader) holds() bool { return r.tx != nil && r.store.sys.Import.Follows() }
 
-// expired reports whether a key that was found, or a field of it, has expired.
+// expired reports whether e or any of its fields must be treated as expired.
 func (r *Reader) expired(e *Entry) bool { return e.wakes(r.now) && !r.holds() }

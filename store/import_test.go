@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P1: the numbers of an import grow after its texts were accepted. A snapshot with it must be readable
-// nevertheless, or no node could start again.
+// P1: the counters of an import keep growing after its strings were accepted. The record must
+// remain parsable, or no node could restore its snapshot.
 func TestGrownImportsCanBeRead(t *testing.T) {
 	i := store.Import{Phase: store.ImportStopped, Source: "old:6379", Problem: strings.Repeat("x", store.MaxImportText-18)}
 	if _, err := store.ParseImport(i.Encode()); err != nil {
@@ -23,11 +23,11 @@ func TestGrownImportsCanBeRead(t *testing.T) {
 	}
 	i.Problem += "x"
 	if _, err := store.ParseImport(i.Encode()); err == nil {
-		t.Error("longer texts are accepted")
+		t.Error("ParseImport accepted strings above the size limit")
 	}
 }
 
-// The lists of an import survive encoding, whatever their texts contain.
+// The lists of an import survive encoding, whatever their strings contain.
 func TestImportListsRoundTrip(t *testing.T) {
 	i := store.Import{
 		Phase: store.ImportFenced, Sentinel: []string{"a:1", "with space"},
@@ -42,7 +42,7 @@ func TestImportListsRoundTrip(t *testing.T) {
 	}
 	for n := 1; n < len(text); n++ {
 		if _, err := store.ParseImport(text[:n]); err == nil {
-			t.Errorf("the first %d bytes are accepted", n)
+			t.Errorf("ParseImport accepted a record truncated to %d bytes", n)
 		}
 	}
 }

@@ -2,28 +2,30 @@ package store
 
 import "slices"
 
-// Journal gets what changes in a store, so that others can repeat it elsewhere.
+// Journal receives the changes made to a store, so that they can be replayed elsewhere.
 type Journal interface {
-	// Changed gets the changes of one Update, in order. They belong to the journal. It is called under
-	// the exclusive lock: it must be quick, and must not use the store.
+	// Changed receives the changes of one Update, in order, and takes ownership of the slice. It is
+	// called under the exclusive lock, so it must be fast and must not use the store.
 	Changed(changes []Change)
-	// Lost says that Replace has put another state into place. It is called like Changed.
+	// Lost signals that Replace or Unload has discarded the state that the changes applied to. It
+	// is called under the same conditions as Changed.
 	Lost()
 }
 
-// ChangeKind is what a Change is about.
+// ChangeKind is the kind of a Change.
 type ChangeKind uint8
 
-// The kinds of changes.
+// Kinds of changes.
 const (
-	ChangedKey       ChangeKind = iota // Key of database DB had the value Before, and has After
-	ChangedAll                         // all keys of database DB are gone
-	ChangedPlaces                      // databases DB and Other have changed places
-	ChangedLibraries                   // the libraries of functions were Libraries[0], and are Libraries[1]
-	Published                          // Text was sent to the channel Key; Class is that of the message
+	ChangedKey    ChangeKind = iota // Key in database DB changed from Before to After
+	ChangedAll                      // database DB was flushed
+	ChangedPlaces                   // databases DB and Other were swapped
+	// Function libraries changed from Libraries[0] to Libraries[1].
+	ChangedLibraries
+	Published // Text was published to channel Key as a message of Class
 )
 
-// Change is one change of the data, or a message at its place among the changes.
+// Change is one modification of the data, or a pub/sub message in order with the modifications.
 type Change struct {
 	Kind          ChangeKind
 	Class         Class
@@ -33,14 +35,15 @@ type Change struct {
 	Libraries     [2]*Scripts
 }
 
-// Content is what a key has. The zero Content is that of no key.
+// Content is the value and expire time of a key. The zero Content means that the key is absent.
 type Content struct {
 	Value    Value
-	Deadline int64 // ms of cluster time; 0 for none
+	Deadline int64 // in ms of cluster time; 0 for none
 }
 
-// Record returns a view as Freeze does. j gets each later change until EndRecord. begin is called at
-// the instant of the view, like Journal.Changed. A journal may begin several times.
+// StartJournal returns a frozen view and sends every later change to j until StopJournal. begin is
+// called under the exclusive lock at the time of the freeze. StartJournal may be called repeatedly
+// for the same journal.
 func (s *Store) Record(j Journal, begin func()) *Frozen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,14 +54,14 @@ func (s *Store) Record(j Journal, begin func()) *Frozen {
 	return s.freeze()
 }
 
-// EndRecord ends what Record has begun. Afterwards j is not called any more.
+// StopJournal unregisters j. No method of j is called after it returns.
 func (s *Store) EndRecord(j Journal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.journals = slices.DeleteFunc(s.journals, func(other Journal) bool { return other == j })
 }
 
-// report gives the changes of an Update to the journals.
+// flushJournals delivers the changes of an Update to the journals.
 func (tx *Tx) report() {
 	if len(tx.changes) == 0 {
 		return
@@ -72,20 +75,20 @@ func (tx *Tx) report() {
 	tx.changes = nil
 }
 
-// merges lets the changes that scripts make to an entry share one Change. Otherwise the journal would
-// keep every intermediate value in memory.
+// merges coalesces the changes that scripts make to an entry into one Change. Otherwise the journal
+// would retain every intermediate value.
 type merges struct {
-	last        map[*Entry]int // the position in Tx.changes of an entry's last change
+	last        map[*Entry]int // index in Tx.changes of each entry's last change
 	overwritten []overwritten  // for UndoTo
 }
 
-// overwritten is what Change.After was at a savepoint.
+// overwritten is the value of Change.After at a savepoint.
 type overwritten struct {
 	at    int
 	after Content
 }
 
-// changed notes the change of a key for the journals. e still has its previous state.
+// journalChange records a key change for the journals. e must still have its previous state.
 func (tx *Tx) changed(keys *keyspace, e *Entry, before, after Content) {
 	m := &tx.merges
 	if at, ok := m.last[e]; ok && after.Value.typ != TypeNone {

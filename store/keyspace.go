@@ -6,67 +6,66 @@ import (
 	"github.com/holdfast/holdfast/ttl"
 )
 
-// The top bits of the keyed hash divide a keyspace into shards. Each shard is a chained hash
-// table of its own, so that it grows quickly.
+// The top bits of the keyed hash divide a keyspace into shards. Each shard is a separate chained
+// hash table, which keeps resizes short.
 const (
 	shardBits  = 12
 	shardCount = 1 << shardBits
 	shardShift = 64 - shardBits
-	groupSize  = 64 // shards per word of the occupancy bitmap, and per count for Random
+	groupSize  = 64 // shards per occupancy word and per key count used by Random
 )
 
-// keyspace holds the keys of one database. SWAPDB moves it to another number, so it knows
-// neither that number nor the store.
+// keyspace holds the keys of one database. It refers to neither the database index nor the store,
+// because SWAPDB moves it to another index.
 type keyspace struct {
-	table    *table // nil until there is a key
+	table    *table // nil until the first key is added
 	deadline *ttl.Index[*Entry]
 	len      int
-	expiring int    // keys with a deadline
-	bytes    int64  // the sum of the entries' sizes
-	total    *int64 // that sum for all keyspaces of the store
-	digest   uint64 // the sum of the entries' digests
+	expiring int    // number of keys with a TTL
+	bytes    int64  // sum of the entry sizes
+	total    *int64 // sum of bytes over all keyspaces of the store
+	digest   uint64 // sum of the entry digests
 
-	// youngest is the largest version of any key or removal. It follows from what a snapshot
-	// contains, so it is the same after a restore.
+	// maxVersion is the highest version of any key or removal. It is derived from data that
+	// snapshots contain, so it is the same after a restore.
 	youngest uint64
 
-	// removals has, by shard, the youngest version of a removed key; nil until there was one.
-	// While a freeze shares it, it is copied before a change.
+	// removals holds the highest removed version of each shard, and is nil until the first removal.
+	// It is copied on write while a frozen view shares it.
 	removals       []uint64
 	removalsShared bool
-	removalsDigest uint64 // the sum over the shards
+	removalsDigest uint64 // sum over all shards
 
-	parts  []*frozenPart // the unreleased freezes of this keyspace
-	pieces pieces        // while there are any
+	parts  []*frozenPart // unreleased frozen views of this keyspace
+	pieces pieces        // set only while there are frozen views
 }
 
-// table takes 160 KB, so only a keyspace with keys has one.
+// table occupies 160 KB, so it is allocated only for keyspaces that have keys.
 type table struct {
 	shards        [shardCount]shard
-	occupied      [shardCount / groupSize]uint64 // a bit for every shard that has keys
-	groupLen      [shardCount / groupSize]int    // the number of keys in groupSize shards
-	groupExpiring [shardCount / groupSize]int    // how many of them have a deadline
+	occupied      [shardCount / groupSize]uint64 // one bit per non-empty shard
+	groupLen      [shardCount / groupSize]int    // keys per group of shards
+	groupExpiring [shardCount / groupSize]int    // keys with a TTL per group of shards
 }
 
-// shard is a chained hash table. Its buckets are in the order of the hash: each one covers an
-// equal range of the shard's hashes.
+// shard is a chained hash table. Its buckets are in hash order: each covers an equal range of the
+// shard's hashes.
 type shard struct {
-	buckets  []*Entry // a power of two, about as many as keys; nil without keys
+	buckets  []*Entry // length is a power of two close to len; nil if empty
 	len      int
-	expiring int // keys with a deadline
+	expiring int // number of keys with a TTL
 }
 
-// newKeyspace returns an empty keyspace, which takes little memory. The sizes of its entries are added
-// to total.
+// newKeyspace returns an empty keyspace that adds the sizes of its entries to total.
 func newKeyspace(total *int64) *keyspace { return &keyspace{total: total} }
 
-// shardOf is the number of the shard that holds the keys of this hash.
+// shardOf returns the index of the shard for hash.
 func shardOf(hash uint64) int { return int(hash >> shardShift) }
 
-// bucketBits is the number of hash bits, after those of the shard, that choose a bucket.
+// bucketBits returns the number of hash bits, following the shard bits, that select a bucket.
 func (sh *shard) bucketBits() int { return bits.TrailingZeros(uint(len(sh.buckets))) }
 
-// bucketOf is the number of the bucket for a hash; the shard must have buckets.
+// bucketOf returns the index of the bucket for hash. The shard must not be empty.
 func (sh *shard) bucketOf(hash uint64) int {
 	return int(hash << shardBits >> (64 - sh.bucketBits()))
 }
@@ -87,7 +86,7 @@ func (ks *keyspace) find(hash uint64, key []byte) *Entry {
 	return e
 }
 
-// findVersion returns the entry whose key has this hash, if it still has this version, or nil.
+// findVersion returns the entry with the given hash and version, or nil.
 func (ks *keyspace) findVersion(hash, version uint64) *Entry {
 	if ks.len == 0 {
 		return nil
@@ -103,7 +102,7 @@ func (ks *keyspace) findVersion(hash, version uint64) *Entry {
 	return e
 }
 
-// link adds an entry that is in no keyspace. Its key must be absent.
+// link adds an entry that belongs to no keyspace. Its key must be absent.
 func (ks *keyspace) link(e *Entry) {
 	if ks.table == nil {
 		ks.table = new(table)
@@ -120,7 +119,7 @@ func (ks *keyspace) link(e *Entry) {
 	ks.count(e)
 }
 
-// unlink removes an entry of this keyspace.
+// unlink removes an entry from the keyspace.
 func (ks *keyspace) unlink(e *Entry) {
 	i := shardOf(e.hash)
 	sh := &ks.table.shards[i]
@@ -138,7 +137,7 @@ func (ks *keyspace) unlink(e *Entry) {
 	ks.len--
 }
 
-// assign gives an entry of this keyspace another state.
+// assign replaces the state of an entry in the keyspace.
 func (ks *keyspace) assign(e *Entry, st state) {
 	ks.beforeChange(e.hash)
 	ks.uncount(e)
@@ -147,8 +146,8 @@ func (ks *keyspace) assign(e *Entry, st state) {
 	ks.count(e)
 }
 
-// arm sets the timer of an entry to the first instant at which something of it ends. An index
-// without other timers starts at now, ms.
+// arm sets the timer of an entry to its next expiry. If the index is empty, it is first advanced to
+// now (ms).
 func (ks *keyspace) arm(e *Entry, now int64) {
 	wake := e.wake()
 	if wake == 0 {
@@ -161,7 +160,7 @@ func (ks *keyspace) arm(e *Entry, now int64) {
 		ks.deadline = ttl.New[*Entry]()
 	}
 	if ks.deadline.Len() == 0 {
-		ks.deadline.Advance(now, 1) // an empty index moves at once
+		ks.deadline.Advance(now, 1) // an empty index advances in one step
 	}
 	e.timer.Item = e
 	ks.deadline.Arm(&e.timer, max(wake, 1))
@@ -194,7 +193,7 @@ func (ks *keyspace) countExpiring(e *Entry, n int) {
 	ks.table.groupExpiring[i/groupSize] += n
 }
 
-// removal is the entry of the shard in removals, 0 if there is none.
+// removal returns the highest removed version of a shard, or 0.
 func (ks *keyspace) removal(shard int) uint64 {
 	if ks.removals == nil {
 		return 0
@@ -216,7 +215,7 @@ func (ks *keyspace) setRemoval(shard int, op uint64) {
 	ks.youngest = max(ks.youngest, op)
 }
 
-// nextOccupied returns the first shard with keys from i on, or shardCount.
+// nextOccupied returns the first non-empty shard at or after i, or shardCount.
 func (ks *keyspace) nextOccupied(i int) int {
 	for i < shardCount {
 		word := ks.table.occupied[i/groupSize] >> (i % groupSize)
@@ -228,7 +227,7 @@ func (ks *keyspace) nextOccupied(i int) int {
 	return shardCount
 }
 
-// insert links an absent entry and grows the table at a load above 1.
+// insert links a new entry, and grows the table if the load factor exceeds 1.
 func (sh *shard) insert(e *Entry) {
 	sh.len++
 	if sh.len > len(sh.buckets) {
@@ -238,7 +237,7 @@ func (sh *shard) insert(e *Entry) {
 	e.next, *head = *head, e
 }
 
-// remove unlinks an entry and shrinks the table at a load below a quarter.
+// remove unlinks an entry, and shrinks the table if the load factor falls below 1/4.
 func (sh *shard) remove(e *Entry) {
 	at := &sh.buckets[sh.bucketOf(e.hash)]
 	for *at != e {
@@ -254,7 +253,7 @@ func (sh *shard) remove(e *Entry) {
 	}
 }
 
-// resize moves the entries to n buckets.
+// resize rehashes the entries into n buckets.
 func (sh *shard) resize(n int) {
 	old := sh.buckets
 	sh.buckets = make([]*Entry, n)

@@ -5,16 +5,16 @@ import (
 	"slices"
 )
 
-// LoadSystem sets the system state of a new store, and keeps the maps of sys. A restore calls
-// it first, then LoadSide and LoadRecord in any order, before it shares the store.
+// LoadSystem sets the system state of a new store and takes ownership of the maps in sys. A restore
+// calls it first, then LoadDBMeta and LoadRecord in any order, before sharing the store.
 func (s *Store) LoadSystem(sys System) {
 	s.sys = sys
 	s.seeds = newSeeds(sys.HashSeed)
 	s.showSystem()
 }
 
-// LoadShared sets the shared records, after LoadSystem. An error says that one is malformed, or that
-// they exceed their limits.
+// LoadShared sets the shared records. It must be called after LoadSystem. It fails if a record is
+// malformed or the records exceed their limits.
 func (s *Store) LoadShared(list iter.Seq2[SharedID, Shared]) error {
 	records := (*SharedRecords)(nil).copied()
 	var changes []SharedChange
@@ -37,7 +37,7 @@ func (s *Store) LoadShared(list iter.Seq2[SharedID, Shared]) error {
 	return nil
 }
 
-// LoadSide sets the side state of database db, which must be valid.
+// LoadDBMeta sets the metadata of database db, which must be valid.
 func (s *Store) LoadSide(db int, side Side) {
 	s.dbs[db].epoch = side.Epoch
 	for shard, op := range side.Removals[:min(len(side.Removals), shardCount)] {
@@ -47,8 +47,8 @@ func (s *Store) LoadSide(db int, side Side) {
 	}
 }
 
-// LoadRecord adds a key to database rec.DB, which must be valid. It replaces a key of the
-// same name. The store owns rec.Value afterwards.
+// LoadRecord adds a key to database rec.DB, which must be valid, replacing any key of the same
+// name. The store takes ownership of rec.Value.
 func (s *Store) LoadRecord(rec Record) {
 	e, keys := s.entryOf(&rec), s.dbs[rec.DB].keys
 	if old := keys.find(e.hash, []byte(rec.Key)); old != nil {
@@ -59,8 +59,8 @@ func (s *Store) LoadRecord(rec Record) {
 	keys.arm(e, s.sys.Stamp)
 }
 
-// SumRecord adds a key to the digest as LoadRecord would, without keeping it. Afterwards the store
-// may be used only for Digest.
+// DigestRecord adds a key to the digest as LoadRecord would, but does not store it. Afterward the
+// store may be used only for Digest.
 func (s *Store) SumRecord(rec Record) {
 	keys := s.dbs[rec.DB].keys
 	keys.digest += s.entryOf(&rec).digest()
@@ -73,11 +73,12 @@ func (s *Store) entryOf(rec *Record) *Entry {
 	}}
 }
 
-// Unload drops all keys to make room for the state that Replace will install. Users and the rest of
-// the system state stay in force. Until Replace, Unloaded is true and Update must not be called.
+// Unload drops all keys to free memory for the state that Replace will install. Users and the rest
+// of the system state remain in effect. Until Replace, Unloaded returns true and Update must not be
+// called.
 //
-// The result reports whether a frozen view still holds the old keys. It keeps them in memory itself
-// for as long as it is reachable.
+// The returned function reports whether a frozen view still holds the old keys. It also references
+// them itself, so the caller should not retain it.
 func (s *Store) Unload() (pinned func() bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,11 +96,12 @@ func (s *Store) Unload() (pinned func() bool) {
 	}
 }
 
-// Unloaded reports whether the keys are missing because of Unload. It is one atomic load.
+// Unloaded reports whether the keys have been dropped by Unload. It is lock-free.
 func (s *Store) Unloaded() bool { return s.published.unloaded.Load() }
 
-// Unloaded reports whether this reader sees an unloaded store. Its results must then not be shown.
+// Unloaded reports whether the store is unloaded, in which case the reader's results are invalid.
 func (r *Reader) Unloaded() bool { return r.store.Unloaded() }
 
-// Unloaded reports whether the view is of an unloaded store. Its contents must then not be shown.
+// Unloaded reports whether the view is of an unloaded store, in which case its contents are
+// invalid.
 func (f *Frozen) Unloaded() bool { return f.unloaded }

@@ -7,16 +7,16 @@ package store
 // The commands of a request share MaxWork. Its scripts share a separate limit, within which each
 // command of a script may again use MaxWork.
 type Meter struct {
-	work    int64 // so far
-	limit   int64 // the value of work at which the running command has to stop
-	outer   int64 // the same for the request, or for the running script
-	started int64 // the value of work when the running command of a script started
+	work    int64 // charged so far
+	limit   int64 // value of work at which the running command must stop
+	outer   int64 // the same limit for the request or the running script
+	started int64 // value of work when the script's current command started
 	// scriptWork is the work of finished scripts, and scriptReplies the memory of their replies.
 	scriptWork, scriptReplies int64
 	trial                     bool // see Store.TryView
 }
 
-// newMeter returns the meter of a request with a limit on work.
+// newMeter returns a meter for a request with the given work limit.
 func newMeter(limit int64) Meter { return Meter{limit: limit, outer: limit} }
 
 // Spend charges work. Call it before doing the work, and stop if Left is negative.
@@ -29,20 +29,20 @@ func (m *Meter) SpendTime(work int64) {
 	m.limit = min(m.limit+work, m.outer)
 }
 
-// Left returns the work that the running command or script may still do.
+// Left returns the remaining work budget of the running command or script.
 func (m *Meter) Left() int64 { return m.limit - m.work }
 
 // Work returns the work of the request so far. It excludes charges beyond the limit, because that
-// work was refused.
+// work was never done.
 func (m *Meter) Work() int64 { return min(m.work, m.outer) }
 
-// Trial reports whether the request runs with a reduced limit and is repeated if it exceeds it.
+// IsTrial reports whether the request runs with a reduced limit and is retried if it exceeds it.
 // See Store.TryView.
 func (m *Meter) Trial() bool { return m.trial }
 
-// RunScript calls run with Left set to the work limit for scripts, minus the work of earlier scripts of
-// the request. Its work does not count toward the request's other commands. run is passed the memory
-// of the earlier scripts' replies, and returns that of its own, in bytes.
+// RunScript calls run with Left set to limit minus the work of the request's earlier scripts. The
+// script's work is not charged to the request's other commands. run receives the size in bytes of
+// the earlier scripts' replies, and returns the size of its own reply.
 func (m *Meter) RunScript(limit int64, run func(earlierReplies int64) (reply int64)) {
 	left, start := m.Left(), m.work
 	m.outer = start + limit - m.scriptWork
@@ -61,7 +61,7 @@ func (m *Meter) BeginCommand() {
 	m.started, m.limit = m.work, min(m.outer, m.work+MaxWork)
 }
 
-// EndCommand reports whether the command has exceeded MaxWork before the script's own limit.
+// EndCommand reports whether the command exceeded MaxWork before reaching the script's limit.
 func (m *Meter) EndCommand() (exceeded bool) {
 	exceeded = m.work > m.limit && m.limit < m.outer
 	if exceeded {

@@ -18,8 +18,8 @@ const modelDBs = 3
 // model behaves like a Store but uses plain maps.
 type model struct {
 	dbs [modelDBs]map[string]modelKey
-	// changes counts the changes of each key that ever existed, and epochs those of each database
-	// as a whole. Unchanged must notice all of them.
+	// changes counts the changes to every key that ever existed, and epochs the changes to each
+	// database as a whole. Unchanged must detect all of them.
 	changes [modelDBs]map[string]int
 	epochs  [modelDBs]int
 	members map[string]store.Member
@@ -58,8 +58,8 @@ func (m *model) remove(db int, key string) bool {
 	return ok
 }
 
-// touch looks up a key inside Update: an expired one is removed with an event, and so are expired
-// fields.
+// touch models a lookup inside Update, which removes an expired key or expired fields and records
+// the events.
 func (m *model) touch(db int, key string, now int64) (modelKey, bool) {
 	k, ok := m.dbs[db][key]
 	if ok && k.deadline != 0 && k.deadline <= now {
@@ -81,24 +81,24 @@ func (m *model) touch(db int, key string, now int64) (modelKey, bool) {
 	return modelKey{}, false
 }
 
-// changeMark changes whenever the key or its database changes.
+// changeMark returns a token that changes whenever the key or its database does.
 func (m *model) changeMark(db int, key string) string {
 	return fmt.Sprint(m.changes[db][key], m.epochs[db])
 }
 
-// pair is a Store and its model, which get the same random commands.
+// pair is a Store and its model, which receive the same random commands.
 type pair struct {
 	t      *testing.T
 	rnd    *rand.Rand
 	store  *store.Store
 	model  *model
 	now    int64
-	keys   int // how many different keys there may be
+	keys   int // number of distinct key names
 	frozen []frozenPair
 	watch  []watched
 }
 
-// frozenPair is a view with a copy of the model from the same instant.
+// frozenPair is a view and a copy of the model taken at the same time.
 type frozenPair struct {
 	view  *store.Frozen
 	model *model
@@ -133,7 +133,7 @@ func (p *pair) randomDeadline() int64 {
 	}
 }
 
-// run runs one Update of a few commands on both sides, and undoes some of them.
+// run applies one Update of a few commands to the store and the model, undoing some of them.
 func (p *pair) run() {
 	p.t.Helper()
 	p.now += p.rnd.Int64N(20)
@@ -164,7 +164,7 @@ func (p *pair) run() {
 	}
 }
 
-// steps are a few of them, some of which are undone to a savepoint.
+// steps performs a few steps, rolling some of them back to a savepoint.
 func (p *pair) steps(tx *store.Tx, db, depth int) {
 	for range 1 + p.rnd.IntN(4) {
 		if depth == 3 || p.rnd.IntN(5) > 0 {
@@ -180,7 +180,7 @@ func (p *pair) steps(tx *store.Tx, db, depth int) {
 	}
 }
 
-// step is one random change or read.
+// step performs one random write or read.
 func (p *pair) step(tx *store.Tx, db int) {
 	key := p.randomKey()
 	switch p.rnd.IntN(40) {
@@ -211,10 +211,10 @@ func (p *pair) step(tx *store.Tx, db int) {
 	case 6:
 		if e := tx.Random(p.rnd.Uint64()); e != nil {
 			if _, ok := p.model.dbs[db][e.Key()]; !ok {
-				p.t.Fatalf("Random gave %q, which is not there", e.Key())
+				p.t.Fatalf("Random returned the missing key %q", e.Key())
 			}
 		}
-		for name := range maps.Clone(p.model.dbs[db]) { // remove all expired keys that are left
+		for name := range maps.Clone(p.model.dbs[db]) { // remove the remaining expired keys
 			tx.Peek([]byte(name))
 			p.model.touch(db, name, p.now)
 		}
@@ -241,7 +241,7 @@ func (p *pair) flush(db int) {
 	p.flushed("flush", db)
 }
 
-// flushed expects the event that any key of database db may have changed.
+// flushed expects a ClassFlushed event for database db.
 func (p *pair) flushed(name string, db int) {
 	p.model.events = append(p.model.events, store.Event{Class: store.ClassFlushed, Name: name, DB: db})
 }
@@ -257,13 +257,13 @@ func (p *pair) swap(a, b int) {
 	}
 }
 
-// scan must visit every live key once. It removes the expired ones.
+// scan checks that Scan visits every live key once and removes the expired ones.
 func (p *pair) scan(tx *store.Tx, db int) {
 	met := map[string]bool{}
 	for cursor := uint64(0); ; {
 		cursor = tx.Scan(cursor, 1+p.rnd.IntN(5), func(e *store.Entry) {
 			if met[e.Key()] {
-				p.t.Fatalf("Scan met %q twice", e.Key())
+				p.t.Fatalf("Scan visited %q twice", e.Key())
 			}
 			met[e.Key()] = true
 		})
@@ -273,7 +273,7 @@ func (p *pair) scan(tx *store.Tx, db int) {
 	}
 	for key := range maps.Clone(p.model.dbs[db]) {
 		if _, live := p.model.touch(db, key, p.now); live != met[key] {
-			p.t.Fatalf("Scan met %q: %v, want %v", key, met[key], live)
+			p.t.Fatalf("Scan visited %q: %v, want %v", key, met[key], live)
 		}
 	}
 }
@@ -293,7 +293,7 @@ func (p *pair) expire(tx *store.Tx, db int, key string) {
 	}
 }
 
-// change changes the value of a key, or moves its deadline.
+// change modifies the value or the expire time of a key.
 func (p *pair) change(tx *store.Tx, db int, key string) {
 	e := tx.Find([]byte(key))
 	k, live := p.model.touch(db, key, p.now)
@@ -346,7 +346,7 @@ func (p *pair) set(tx *store.Tx, db int, key string) {
 		deadline = 0
 	case deadline != 0 && deadline <= p.now:
 		if e != nil {
-			p.t.Fatal("Set with a past deadline gave an entry")
+			p.t.Fatal("Set with a past expire time returned an entry")
 		}
 		p.model.remove(db, key)
 		return
@@ -354,11 +354,11 @@ func (p *pair) set(tx *store.Tx, db int, key string) {
 	k.deadline = deadline
 	p.model.put(db, key, k)
 	if e.Key() != key || !k.is(e.Value()) || e.Deadline() != deadline || e.Version() != p.model.ops {
-		p.t.Fatalf("Set gave %q %v %d %d", e.Key(), e.Value(), e.Deadline(), e.Version())
+		p.t.Fatalf("Set returned %q %v %d %d", e.Key(), e.Value(), e.Deadline(), e.Version())
 	}
 }
 
-// check compares everything that can be read.
+// check compares all observable state with the model.
 func (p *pair) check() {
 	p.t.Helper()
 	if err := p.store.CheckInvariants(); err != nil {
@@ -377,11 +377,11 @@ func (p *pair) check() {
 		if got := stats.Databases[db]; got.Keys != len(want) || got.Expiring != expiring {
 			p.t.Fatalf("database %d has %+v, want %d keys, %d expiring", db, got, len(want), expiring)
 		}
-		p.store.View(0, db, func(r *store.Reader) { // at 0 nothing is due
+		p.store.View(0, db, func(r *store.Reader) { // nothing has expired at time 0
 			for key, k := range want {
 				e := r.Peek([]byte(key))
 				if e == nil || !k.is(e.Value()) || e.Deadline() != k.deadline {
-					p.t.Fatalf("key %q is not as it should be, want %+v", key, k)
+					p.t.Fatalf("key %q differs from the model, want %+v", key, k)
 				}
 				bytesUsed += e.Size()
 			}
@@ -395,7 +395,7 @@ func (p *pair) check() {
 	p.checkWatched()
 }
 
-// checkHidden checks that readers do not see expired keys, and report them.
+// checkHidden checks that readers hide and report expired keys.
 func (p *pair) checkHidden(db int) {
 	key := p.randomKey()
 	k, ok := p.model.dbs[db][key]
@@ -404,18 +404,18 @@ func (p *pair) checkHidden(db int) {
 	victims := p.store.View(p.now, db, func(r *store.Reader) {
 		e := r.Find([]byte(key))
 		if found := e != nil; found != (ok && live) || found && !left.is(e.Value()) {
-			p.t.Fatalf("Find(%s) found %v, is there %v, due %v", key, found, ok, due)
+			p.t.Fatalf("Find(%s) found %v, exists %v, expired %v", key, found, ok, due)
 		}
 	})
 	if due != slices.Equal(victims, []store.ExpiredKey{{DB: db, Key: key, Deadline: k.wake()}}) {
-		p.t.Fatalf("victims %v, key due %v", victims, due)
+		p.t.Fatalf("reported expired keys %v; key expired: %v", victims, due)
 	}
 }
 
 func (p *pair) checkDue() {
 	victims, done := p.store.Due(nil, p.now, 1<<20)
 	if !done {
-		p.t.Fatal("Due did not get through")
+		p.t.Fatal("Expired did not finish")
 	}
 	due := 0
 	for _, keys := range p.model.dbs {
@@ -426,16 +426,16 @@ func (p *pair) checkDue() {
 		}
 	}
 	if len(victims) != due {
-		p.t.Fatalf("Due returned %d, want %d", len(victims), due)
+		p.t.Fatalf("Expired returned %d, want %d", len(victims), due)
 	}
 	for _, v := range victims {
 		if k, ok := p.model.dbs[v.DB][v.Key]; !ok || k.wake() != v.Deadline || k.wake() > p.now {
-			p.t.Fatalf("Due returned %v, the model has %v", v, k)
+			p.t.Fatalf("Expired returned %v, the model has %v", v, k)
 		}
 	}
 }
 
-// thaw reads a frozen view while it changes the store.
+// thaw reads a frozen view while modifying the store.
 func (p *pair) thaw(f frozenPair) {
 	p.t.Helper()
 	defer f.view.Release()
@@ -456,7 +456,7 @@ func (p *pair) thaw(f frozenPair) {
 			return nil
 		})
 		if err != nil || len(left) != 0 {
-			p.t.Fatalf("Each ended with %v and without %v", err, left)
+			p.t.Fatalf("Each returned %v and missed %v", err, left)
 		}
 	}
 	if got := f.view.System(); got.Ops != f.model.ops || !maps.Equal(got.Members, f.model.members) {
@@ -464,8 +464,8 @@ func (p *pair) thaw(f frozenPair) {
 	}
 }
 
-// A Store agrees with plain maps after any mixture of commands, undone ones included, while frozen
-// views are read late, and with restores in between.
+// A Store matches a map-based model after any sequence of commands, undos, delayed reads of frozen
+// views, and restores.
 func TestStoreAgreesWithPlainMaps(t *testing.T) {
 	testkit.NoRace(t)
 	for _, keys := range []int{1, 3, 40, 1000} {
@@ -500,8 +500,7 @@ func TestStoreAgreesWithPlainMaps(t *testing.T) {
 	}
 }
 
-// flushBoth flushes the store and one that was rebuilt from a view. Both must have the same state
-// afterwards.
+// flushBoth flushes the store and a copy rebuilt from a view, and checks that their digests match.
 func (p *pair) flushBoth() {
 	p.t.Helper()
 	view := p.store.Freeze()
@@ -515,7 +514,7 @@ func (p *pair) flushBoth() {
 	}
 }
 
-// restore replaces the store by one that was rebuilt from a view and must have the same digest.
+// restore replaces the store with a copy rebuilt from a view, which must have the same digest.
 func (p *pair) restore() {
 	p.t.Helper()
 	view := p.store.Freeze()
@@ -528,7 +527,7 @@ func (p *pair) restore() {
 	view.Release()
 }
 
-// filled returns a store with n keys key:0, key:1 … in database 0.
+// filled returns a store with the keys key:0 to key:n-1 in database 0.
 func filled(tb testing.TB, n int) *store.Store {
 	tb.Helper()
 	s := store.New(2)

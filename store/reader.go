@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
-// maxVictims bounds what one View reports: a few ticks' worth.
+// maxExpiredPerView limits the expired keys that one View reports to a few ticks' worth.
 const maxVictims = 1024
 
 // Reader reads the store. It is valid only inside View or Update. Keys that have expired at Now
@@ -36,22 +36,22 @@ type userCache struct {
 	user  *acl.User
 }
 
-// Now is the instant of the reads, ms of cluster time.
+// Now returns the cluster time (ms) at which the reads take place.
 func (r *Reader) Now() int64 { return r.now }
 
-// DB is the selected database.
+// DB returns the selected database.
 func (r *Reader) DB() int { return r.db }
 
-// Use selects another database; db must be valid.
+// Select selects database db, which must be valid.
 func (r *Reader) Use(db int) { r.db = db }
 
-// Databases is how many databases there are.
+// Databases returns the number of databases.
 func (r *Reader) Databases() int { return len(r.store.dbs) }
 
-// Unseen says whether the next reads leave no marks of access, as clients with CLIENT NO-TOUCH want.
+// SetNoTouch controls whether subsequent reads leave access times unchanged (CLIENT NO-TOUCH).
 func (r *Reader) Unseen(on bool) { r.noTouch = on }
 
-// Find returns the live entry of key in the selected database, or nil. It counts as an access.
+// Find returns the live entry for key in the selected database, or nil. It counts as an access.
 func (r *Reader) Find(key []byte) *Entry {
 	e := r.Peek(key)
 	if e != nil {
@@ -64,10 +64,10 @@ func (r *Reader) Find(key []byte) *Entry {
 	return e
 }
 
-// Peek is Find without counting as an access.
+// Peek is like Find but does not count as an access.
 func (r *Reader) Peek(key []byte) *Entry { return r.lookup(r.store.seeds.hash(key), key) }
 
-// lookup is Peek with the key's hash.
+// lookup is like Peek with a precomputed hash.
 func (r *Reader) lookup(hash uint64, key []byte) *Entry {
 	e := r.keys().find(hash, key)
 	if e != nil && r.expired(e) {
@@ -76,11 +76,11 @@ func (r *Reader) lookup(hash uint64, key []byte) *Entry {
 	return e
 }
 
-// Len is the number of keys of the selected database, expired ones included.
+// Len returns the number of keys in the selected database, including expired ones.
 func (r *Reader) Len() int { return r.keys().len }
 
-// Random64 returns a random number. Inside Update it comes from a generator seeded by the log
-// entry, so it is the same on every node. Inside View it is this node's own.
+// Random64 returns a random number. Inside Update the generator is seeded by the log entry, so
+// every node gets the same number. Inside View it is local to this node.
 func (r *Reader) Random64() uint64 {
 	if r.tx == nil {
 		return mix(uint64(r.now) + golden*r.store.views.randoms.Add(1))
@@ -93,14 +93,14 @@ func (r *Reader) Random64() uint64 {
 // System returns a copy of the replicated system state.
 func (r *Reader) System() System { return r.store.sys }
 
-// Level is the apply level of the cluster.
+// Level returns the apply level of the cluster.
 func (r *Reader) Level() int { return max(r.store.sys.Level, 1) }
 
-// keys is the keyspace of the selected database.
+// keys returns the keyspace of the selected database.
 func (r *Reader) keys() *keyspace { return r.store.dbs[r.db].keys }
 
-// meetDue handles a key of the selected database that a read has met when it, or some of its
-// fields, had expired. It returns the key without these fields; nil if nothing is left.
+// handleExpired is called when a read finds a key that has expired or has expired fields. It
+// returns the entry without those fields, or nil if nothing is left.
 func (r *Reader) meetDue(e *Entry) *Entry {
 	if r.tx != nil {
 		return r.tx.expire(r.db, e)
@@ -114,15 +114,15 @@ func (r *Reader) meetDue(e *Entry) *Entry {
 	return r.restOf(e)
 }
 
-// rest is what is left of a hash without its fields that were due at an instant. That is kept for
-// other reads until the removal of the fields is committed: of a large hash it takes milliseconds.
+// prunedHash caches a hash without the fields that had expired at now. Pruning a large hash takes
+// milliseconds, so reads share the result until the removal is committed.
 type rest struct {
-	version, sum uint64 // of the hash
+	version, sum uint64 // of the original hash
 	now          int64
 	entry        *Entry
 }
 
-// restOf is the entry without its fields that are due; nil if nothing is left.
+// withoutExpired returns the entry without its expired fields, or nil if nothing is left.
 func (r *Reader) restOf(e *Entry) *Entry {
 	place := &r.store.views.pruned[e.hash%uint64(len(r.store.views.pruned))]
 	kept := place.Load()
@@ -140,7 +140,7 @@ func (r *Reader) restOf(e *Entry) *Entry {
 	return kept.entry
 }
 
-// forget frees what restOf has kept of an entry that changes.
+// dropPruned evicts the cached prunedHash of an entry that is about to change.
 func (s *Store) forget(e *Entry) {
 	if place := &s.views.pruned[e.hash%uint64(len(s.views.pruned))]; e.value.timed && place.Load() != nil {
 		place.Store(nil)
@@ -150,21 +150,21 @@ func (s *Store) forget(e *Entry) {
 // Used returns the total size of all keys and values in bytes, including the changes so far.
 func (r *Reader) Used() int64 { return *r.store.total }
 
-// Hash is a handle of the hash at e, which is empty if e is nil. e must hold a hash. The handle may
-// outlive the lock.
+// Hash returns a handle to the hash at e, or to an empty hash if e is nil. e must hold a hash. The
+// handle may outlive the lock.
 func (r *Reader) Hash(e *Entry) collection.Hash {
 	return collection.HashOf(e.body(), r.store.seeds.value)
 }
 
-// List is a handle of the list at e: see Hash.
+// List is like Hash, for a list.
 func (r *Reader) List(e *Entry) collection.List {
 	return collection.ListOf(e.body(), r.store.seeds.value)
 }
 
-// Set is a handle of the set at e: see Hash.
+// Set is like Hash, for a set.
 func (r *Reader) Set(e *Entry) collection.Set { return collection.SetOf(e.body(), r.store.seeds.value) }
 
-// SortedSet is a handle of the sorted set at e: see Hash.
+// SortedSet is like Hash, for a sorted set.
 func (r *Reader) SortedSet(e *Entry) collection.SortedSet {
 	return collection.SortedSetOf(e.body(), r.store.seeds.value)
 }

@@ -6,33 +6,32 @@ import (
 	"slices"
 )
 
-// Keys are ordered by hash, then by their bytes. Scan and Random depend on this order only, not
-// on the sizes of tables: those follow from earlier inserts, and inside Update all nodes must
-// get the same result.
+// Keys are ordered by hash, then bytewise. Scan and Random depend only on this order and not on
+// table sizes, because table sizes reflect a node's insertion history and all nodes must get the
+// same result inside Update.
 
-// A cursor is the top bits of the smallest hash that is still to be visited.
+// A cursor is the top bits of the smallest hash that has not been visited yet.
 const (
 	cursorBits = 44
 	cursorEnd  = uint64(1) << cursorBits
 )
 
-// position is the cursor at which an entry stands.
+// position returns the cursor that points to the entry.
 func (e *Entry) position() uint64 { return e.hash >> (64 - cursorBits) }
 
-// Scan calls fn with the live entries of the selected database from cursor on, in the order of
-// the keyed hash. It returns the cursor for the next call, 0 at the end. It visits count
-// entries, expired ones included, and more if several share a cursor. The cost is O(count).
+// Scan calls fn for the live entries of the selected database in hash order, starting at cursor. It
+// returns the next cursor, or 0 at the end. It visits count entries, including expired ones, and
+// more if several share a cursor. The cost is O(count).
 //
-// Cursors are below 2^44, hold no state, and mean the same on every node with the same hash
-// seed, whatever was inserted or removed: an iteration visits a key that exists from its first
-// call to its last exactly once. Inside Update fn may change anything; Scan skips the entries
-// that fn has removed.
+// Cursors are stateless, below 2^44, and valid on every node with the same hash seed regardless of
+// inserts and removals. A key that exists throughout an iteration is visited exactly once. Inside
+// Update, fn may make any change; Scan skips the entries that fn has removed.
 func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 	count = max(count, 1)
 	bucket := r.scratch[:0]
-	r.scratch = nil // fn may scan too
+	r.scratch = nil // fn may call Scan too
 	defer func() {
-		clear(bucket[:cap(bucket)]) // hold no entry
+		clear(bucket[:cap(bucket)]) // do not retain entries
 		r.scratch = bucket[:0]
 	}()
 	seen, last := 0, cursorEnd
@@ -44,7 +43,7 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 		from := cursor
 		bucket, cursor = keys.bucketAt(bucket[:0], cursor)
 		for _, e := range bucket {
-			if e.position() < from || e.home == nil { // visited before, or removed by fn
+			if e.position() < from || e.home == nil { // already visited, or removed by fn
 				continue
 			}
 			if seen >= count && e.position() != last {
@@ -63,9 +62,9 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 	return 0
 }
 
-// bucketAt appends the entries of the bucket that covers the position to dst, in order. If that
-// shard has no keys, it takes the first bucket of the next shard with keys. It returns the
-// position where the bucket ends, cursorEnd for the last. The keyspace must have keys.
+// bucketAt appends the entries of the bucket that covers pos to dst, in order. If that shard is
+// empty, it uses the first bucket of the next non-empty shard. It returns the position at which the
+// bucket ends, or cursorEnd for the last bucket. The keyspace must not be empty.
 func (ks *keyspace) bucketAt(dst []*Entry, pos uint64) ([]*Entry, uint64) {
 	at := int(pos >> (cursorBits - shardBits))
 	i := ks.nextOccupied(at)
@@ -77,7 +76,7 @@ func (ks *keyspace) bucketAt(dst []*Entry, pos uint64) ([]*Entry, uint64) {
 	}
 	sh := &ks.table.shards[i]
 	b := sh.bucketOf(pos << (64 - cursorBits))
-	width := cursorBits - shardBits - sh.bucketBits() // of a bucket, in bits of the position
+	width := cursorBits - shardBits - sh.bucketBits() // bucket width in cursor bits
 	return sh.inOrder(dst, b, b+1), (pos>>width + 1) << width
 }
 
@@ -95,19 +94,19 @@ func (sh *shard) inOrder(dst []*Entry, from, to int) []*Entry {
 	return dst
 }
 
-// compareEntries is the order of the keys.
+// compareEntries defines the key order.
 func compareEntries(a, b *Entry) int {
 	return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.key, b.key))
 }
 
 const (
-	randomTries = 100 // expired keys that Random draws before it scans for a live one
-	randomScan  = 512 // entries that it scans then
+	randomTries = 100 // expired keys that Random picks before it falls back to a scan
+	randomScan  = 512 // entries visited by that scan
 )
 
-// Random returns a live entry chosen by rnd, or nil if there is none. All are about equally
-// likely, and every node chooses the same one for the same state and rnd. The expected cost is
-// O(1): among hundreds of expired keys that wait for their removal it may return nil.
+// Random returns a live entry selected by rnd, or nil if there is none. The distribution is roughly
+// uniform, and every node selects the same entry for the same state and rnd. The expected cost is
+// O(1), so Random may return nil if hundreds of expired keys are awaiting removal.
 func (r *Reader) Random(rnd uint64) *Entry {
 	for range randomTries {
 		keys := r.keys()
@@ -131,14 +130,14 @@ func (r *Reader) Random(rnd uint64) *Entry {
 	return found
 }
 
-// random chooses an entry. The keyspace must have keys.
+// random selects an entry. The keyspace must not be empty.
 func (ks *keyspace) random(rnd uint64) *Entry {
 	sh := ks.table.draw(rnd, ks.len, &ks.table.groupLen, func(sh *shard) int { return sh.len })
 	return sh.random(mix(rnd))
 }
 
-// draw chooses a shard, each as likely as it has keys. There are all of these, groups has how many are
-// in groupSize shards, and in says how many are in one.
+// randomShard selects a shard with probability proportional to its key count. total is the overall
+// count, groups holds the count per group of shards, and count returns the count of one shard.
 func (t *table) draw(rnd uint64, all int, groups *[shardCount / groupSize]int, in func(sh *shard) int) *shard {
 	rank, _ := bits.Mul64(rnd, uint64(all))
 	left, group := int(rank), 0
@@ -154,12 +153,13 @@ func (t *table) draw(rnd uint64, all int, groups *[shardCount / groupSize]int, i
 	return &t.shards[i]
 }
 
-// randomDepth is how many entries of a stripe can be chosen. One stripe in a million has more.
+// randomDepth is the number of entries per stripe that can be selected. One stripe in a million has
+// more.
 const randomDepth = 8
 
-// random draws places until it finds one with an entry. A place is a stripe of hashes and a
-// number within it. There are as many stripes as keys, rounded up to a power of two, so a
-// stripe is one or more whole buckets.
+// random uses rejection sampling: it picks a stripe of hashes and an index within the stripe until
+// it hits an entry. The number of stripes is the number of keys rounded up to a power of two, so a
+// stripe consists of whole buckets.
 func (sh *shard) random(rnd uint64) *Entry {
 	var stripe [2 * randomDepth]*Entry
 	perStripe := len(sh.buckets) >> bits.Len(uint(sh.len-1))
@@ -174,16 +174,16 @@ func (sh *shard) random(rnd uint64) *Entry {
 	}
 }
 
-// randomExpiring chooses one of the keys with a deadline; there must be some. All are about equally
-// likely. Unlike random, the choice depends on the sizes of the tables. steps is how many places it
-// has looked at: at most those of one shard, if few of its keys have a deadline.
+// randomExpiring selects a key with a TTL, roughly uniformly; there must be at least one. Unlike
+// random, the result depends on table sizes. steps is the number of buckets visited, which is at
+// most the size of one shard.
 func (ks *keyspace) randomExpiring(rnd uint64) (e *Entry, steps int) {
 	sh := ks.table.draw(rnd, ks.expiring, &ks.table.groupExpiring, func(sh *shard) int { return sh.expiring })
 	return sh.randomExpiring(mix(rnd))
 }
 
-// randomExpiring begins at a random bucket and takes any key with a deadline of the first one that
-// has some.
+// randomExpiring scans from a random bucket to the first one that has keys with a TTL, and returns
+// one of those keys.
 func (sh *shard) randomExpiring(rnd uint64) (found *Entry, steps int) {
 	for at := int(rnd >> 32); found == nil; at++ {
 		met := uint64(0)
@@ -191,7 +191,7 @@ func (sh *shard) randomExpiring(rnd uint64) (found *Entry, steps int) {
 			if e.deadline == 0 {
 				continue
 			}
-			if met++; mix(rnd+met)%met == 0 { // each of them with the same chance
+			if met++; mix(rnd+met)%met == 0 { // reservoir sampling
 				found = e
 			}
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// scanAll runs a whole iteration and returns how often it has visited each key. next returns the
-// store for each step, which it may change.
+// scanAll runs a full iteration and returns the number of visits per key. next returns the store
+// for each step, and may modify it.
 func scanAll(tb testing.TB, next func() *store.Store, count int) map[string]int {
 	tb.Helper()
 	met := map[string]int{}
@@ -25,7 +25,7 @@ func scanAll(tb testing.TB, next func() *store.Store, count int) map[string]int 
 			return met
 		}
 		if cursor >= 1<<44 {
-			tb.Fatalf("cursor %d does not fit a double", cursor)
+			tb.Fatalf("cursor %d exceeds 44 bits", cursor)
 		}
 	}
 }
@@ -48,8 +48,8 @@ func deleteKeys(s *store.Store, from, to int) {
 	})
 }
 
-// An iteration visits a key that exists all the time exactly once, while the keyspace grows to many
-// times its size and shrinks again.
+// A key that exists throughout an iteration is visited exactly once, even while the keyspace grows
+// and shrinks many times over.
 func TestScanVisitsLastingKeysOnceWhileTablesResize(t *testing.T) {
 	testkit.NoRace(t)
 	const lasting, growth = 500, 40_000
@@ -75,13 +75,13 @@ func TestScanVisitsLastingKeysOnceWhileTablesResize(t *testing.T) {
 		}, count)
 		for i := range lasting {
 			if key := fmt.Sprintf("key:%d", i); met[key] != 1 {
-				t.Fatalf("count %d: %s met %d times", count, key, met[key])
+				t.Fatalf("count %d: %s visited %d times", count, key, met[key])
 			}
 		}
 	}
 }
 
-// A cursor of one node works on another whose tables have other sizes, as after a failover.
+// A cursor from one node works on another with different table sizes, as after a failover.
 func TestScanGoesOnAtAnotherStore(t *testing.T) {
 	const shared = 300
 	small, big := filled(t, shared), filled(t, 30_000)
@@ -93,13 +93,12 @@ func TestScanGoesOnAtAnotherStore(t *testing.T) {
 	}, 10)
 	for i := range shared {
 		if key := fmt.Sprintf("key:%d", i); met[key] != 1 {
-			t.Errorf("%s met %d times", key, met[key])
+			t.Errorf("%s visited %d times", key, met[key])
 		}
 	}
 }
 
-// The results of Scan and Random depend on the keys only, and not on the changes that have led to
-// them.
+// The results of Scan and Random depend only on the keys, not on the history of changes.
 func TestIterationDoesNotDependOnHistory(t *testing.T) {
 	straight, detour := filled(t, 1000), filled(t, 0)
 	setKeys(detour, 0, 20_000)
@@ -124,7 +123,7 @@ func TestIterationDoesNotDependOnHistory(t *testing.T) {
 	}
 }
 
-// Scan visits at most count entries, in large tables and in nearly empty ones.
+// Scan visits at most count entries, in both large and nearly empty tables.
 func TestScanKeepsToCount(t *testing.T) {
 	for _, keys := range []int{1, 10, 300, 20_000} {
 		s := filled(t, keys)
@@ -133,21 +132,21 @@ func TestScanKeepsToCount(t *testing.T) {
 				met := 0
 				cursor := r.Scan(0, count, func(*store.Entry) { met++ })
 				if want := min(count, keys); met != want || (cursor == 0) != (keys <= count) {
-					t.Errorf("%d keys, count %d: met %d, cursor %d", keys, count, met, cursor)
+					t.Errorf("%d keys, count %d: visited %d, cursor %d", keys, count, met, cursor)
 				}
 			}
 			if met := 0; r.Scan(1<<44, 10, func(*store.Entry) { met++ }) != 0 || met != 0 {
-				t.Error("a cursor past the end met something")
+				t.Error("a cursor past the end visited keys")
 			}
 			if r.Scan(^uint64(0), 10, func(*store.Entry) {}) != 0 {
-				t.Error("a wild cursor did not end the iteration")
+				t.Error("an out-of-range cursor did not end the iteration")
 			}
 		})
 	}
 }
 
-// fn may remove its key and the next one, and may scan itself. The scan skips removed keys and no
-// others.
+// The callback may remove the current and the next key, and may call Scan. Only removed keys are
+// skipped.
 func TestScanAllowsChangesByItsCallback(t *testing.T) {
 	s := filled(t, 5000)
 	s.Update(1, 0, func(tx *store.Tx) {
@@ -164,18 +163,18 @@ func TestScanAllowsChangesByItsCallback(t *testing.T) {
 			inner := 0
 			tx.Scan(0, 10, func(*store.Entry) { inner++ })
 			if least := min(10, tx.Len()); inner != least {
-				t.Fatalf("inner scan met %d, want %d", inner, least)
+				t.Fatalf("inner scan visited %d, want %d", inner, least)
 			}
 			tx.Delete([]byte(e.Key()))
 			tx.Delete([]byte(next[e.Key()]))
 		})
 		if !slices.Equal(met, want) || tx.Len() != 0 {
-			t.Errorf("met %d keys, want %d; %d left", len(met), len(want), tx.Len())
+			t.Errorf("visited %d keys, want %d; %d left", len(met), len(want), tx.Len())
 		}
 	})
 }
 
-// Every key is chosen by Random about equally often.
+// Random selects every key about equally often.
 func TestRandomIsFair(t *testing.T) {
 	for _, keys := range []int{1, 2, 5, 64, 6000} {
 		s := filled(t, keys)
@@ -191,7 +190,7 @@ func TestRandomIsFair(t *testing.T) {
 			least = min(least, chosen[fmt.Sprintf("key:%d", i)])
 		}
 		if limit := 50 - 6*bits.Len(uint(keys)); least < max(limit, 10) {
-			t.Errorf("%d keys, 50 draws each: one was chosen only %d times", keys, least)
+			t.Errorf("%d keys, 50 picks per key: one was chosen only %d times", keys, least)
 		}
 	}
 }
@@ -214,19 +213,19 @@ func TestRandomPassesOverDueKeys(t *testing.T) {
 			}
 		})
 		if len(victims) > 1024 {
-			t.Fatalf("%d victims reported", len(victims))
+			t.Fatalf("%d expired keys reported", len(victims))
 		}
 	}
 	s.Update(10, 0, func(tx *store.Tx) {
 		tx.Begin(0)
 		tx.Delete([]byte("live"))
 		if e := tx.Random(1); e != nil {
-			t.Errorf("Random gave the due key %q", e.Key())
+			t.Errorf("Random returned the expired key %q", e.Key())
 		}
 	})
 }
 
-// The mean life is right even for the latest possible deadlines.
+// The average TTL is correct even for the largest expire times.
 func TestAverageLifeOfVeryLongLives(t *testing.T) {
 	s := store.New(1)
 	const never = math.MaxInt64
@@ -237,6 +236,6 @@ func TestAverageLifeOfVeryLongLives(t *testing.T) {
 	})
 	const now = 5000
 	if got := s.Stats(now).Databases[0].AverageLife; got < never-now-64 || got > never-now {
-		t.Errorf("the mean of equal lives of %d is %d", int64(never-now), got)
+		t.Errorf("all TTLs are %d, but the average is %d", int64(never-now), got)
 	}
 }

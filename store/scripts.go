@@ -10,54 +10,55 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// ScriptKind is what a text of Scripts is.
+// ScriptKind is the kind of an item in Scripts.
 type ScriptKind uint8
 
-// The kinds. The numbers are part of the format of snapshots.
+// Script kinds. The values are part of the snapshot format.
 const (
-	// ScriptLoaded is a script of SCRIPT LOAD. Its name is its SHA-1 in lower-case hex digits.
+	// ScriptLoaded is a script added by SCRIPT LOAD. Its name is its SHA-1 in lower-case hex.
 	ScriptLoaded ScriptKind = iota
-	// ScriptRecent is the same for a script that only EVAL has brought.
+	// ScriptRecent is like ScriptLoaded, for a script that was only cached by EVAL.
 	ScriptRecent
-	// ScriptLibrary is the code of a library of functions.
+	// ScriptLibrary is the source code of a function library.
 	ScriptLibrary
 	// ScriptFunction is a function. Its text is the name of its library.
 	ScriptFunction
 	scriptKinds
 )
 
-// Limits of the scripts.
+// Script limits.
 const (
-	// MaxRecentScripts is how many scripts are kept that only EVAL has brought.
+	// MaxRecentScripts is the maximum number of scripts cached by EVAL.
 	MaxRecentScripts = 500
-	// MaxScriptBytes bounds the memory of the texts of one kind, and so each name and each text. Each
-	// node must have room for all of them as compiled code: see script.MaxKeptBytes.
+	// MaxScriptBytes limits the total size of the scripts of one kind, and therefore of each name
+	// and source. Every node must be able to cache all of them in compiled form.
 	MaxScriptBytes = 4 << 20
-	// scriptOverhead is the memory that a text takes beside its bytes, about.
+	// scriptOverhead is the approximate memory used per script in addition to its name and source.
 	scriptOverhead = 128
-	placeSize      = 8 // bytes of a text in a list, which each change copies
-	// scriptRests is how many uses of others leave a recent script at its place. So a script that is
-	// in use changes nothing most of the time, and is never the oldest one.
+	placeSize      = 8 // bytes per list element; every change copies the list
+	// refreshAfterUses is the number of uses of other scripts after which using a recent script
+	// updates its LRU position. Most uses of a hot script therefore change no state, yet it never
+	// becomes the oldest.
 	scriptRests = MaxRecentScripts / 2
 )
 
-// Scripts are the scripts and functions that a cluster knows. They never change, and are safe for
-// concurrent use. Nil has none.
+// Scripts holds the scripts and functions of a cluster. It is immutable and safe for concurrent
+// use. A nil Scripts is empty.
 type Scripts struct {
 	kinds [scriptKinds]scriptList
-	uses  uint64 // the number of the last use of a recent script that counted
+	uses  uint64 // LRU clock of the recent scripts
 }
 
-// scriptList are the texts of one kind, ordered by name.
+// scriptList holds the scripts of one kind, sorted by name.
 type scriptList struct {
 	texts  []*scriptText
 	bytes  int
-	digest uint64 // the sum of the texts' hashes
+	digest uint64 // sum of the script hashes
 }
 
 type scriptText struct {
 	name, text string
-	used       uint64 // the number of its last use that counted, of a recent script; 0 for others
+	used       uint64 // LRU timestamp of a recent script; otherwise 0
 	sum        uint64
 }
 
@@ -74,12 +75,12 @@ func (t *scriptText) digest(kind ScriptKind) uint64 {
 
 func (t *scriptText) size() int { return len(t.name) + len(t.text) + scriptOverhead }
 
-// search is the place of a name, and whether it is there.
+// search returns the index of name, or its insertion point, and whether it was found.
 func (l *scriptList) search(name string) (at int, found bool) {
 	return slices.BinarySearchFunc(l.texts, name, func(t *scriptText, name string) int { return cmp.Compare(t.name, name) })
 }
 
-// with is the list with a text at a place, instead of the one there if it replaces that.
+// with returns a copy of the list with t inserted or replaced at the given index.
 func (l scriptList) with(at int, t *scriptText, replaces bool) scriptList {
 	end := at
 	if replaces {
@@ -91,7 +92,7 @@ func (l scriptList) with(at int, t *scriptText, replaces bool) scriptList {
 	return l.count(t, 1)
 }
 
-// only is the list of the texts that are to be kept.
+// filter returns a list of the scripts for which keep returns true.
 func (l *scriptList) only(keep func(t *scriptText) bool) (kept scriptList) {
 	kept.texts = make([]*scriptText, 0, len(l.texts))
 	for _, t := range l.texts {
@@ -109,7 +110,7 @@ func (l scriptList) count(t *scriptText, by int) scriptList {
 	return l
 }
 
-// Get is the text with a name.
+// Get returns the text stored under name.
 func (s *Scripts) Get(kind ScriptKind, name string) (text string, known bool) {
 	if s == nil {
 		return "", false
@@ -122,7 +123,7 @@ func (s *Scripts) Get(kind ScriptKind, name string) (text string, known bool) {
 	return l.texts[at].text, true
 }
 
-// All are the texts of a kind, by name and in the order of the names.
+// All iterates over the names and texts of one kind, sorted by name.
 func (s *Scripts) All(kind ScriptKind) iter.Seq2[string, string] {
 	return func(yield func(name, text string) bool) {
 		if s == nil {
@@ -136,7 +137,7 @@ func (s *Scripts) All(kind ScriptKind) iter.Seq2[string, string] {
 	}
 }
 
-// Len is the number of texts of a kind.
+// Len returns the number of scripts of one kind.
 func (s *Scripts) Len(kind ScriptKind) int {
 	if s == nil {
 		return 0
@@ -144,7 +145,7 @@ func (s *Scripts) Len(kind ScriptKind) int {
 	return len(s.kinds[kind].texts)
 }
 
-// Bytes is the memory that the texts of a kind take.
+// Bytes returns the memory used by the scripts of one kind.
 func (s *Scripts) Bytes(kind ScriptKind) int64 {
 	if s == nil {
 		return 0
@@ -152,17 +153,17 @@ func (s *Scripts) Bytes(kind ScriptKind) int64 {
 	return int64(s.kinds[kind].bytes)
 }
 
-// digest is a hash of all texts.
+// digest returns a hash of all scripts.
 func (s *Scripts) digest(seed uint64) (sum uint64) {
 	for kind := range s.kinds {
-		if l := &s.kinds[kind]; len(l.texts) > 0 { // none is the same as nil
+		if l := &s.kinds[kind]; len(l.texts) > 0 { // an empty list must hash like nil
 			sum += mixAll(seed, uint64(kind), l.digest, uint64(len(l.texts)))
 		}
 	}
 	return sum
 }
 
-// recomputed is a copy whose hashes are computed from the texts.
+// recomputed returns a copy whose hashes are computed from scratch.
 func (s *Scripts) recomputed() *Scripts {
 	next := *s
 	for kind := range next.kinds {
@@ -175,14 +176,14 @@ func (s *Scripts) recomputed() *Scripts {
 	return &next
 }
 
-// Script is a text with everything that a snapshot needs of it.
+// Script is the snapshot representation of a script.
 type Script struct {
 	Kind       ScriptKind
 	Name, Text string
-	Used       uint64 // orders the recent scripts; 0 for others
+	Used       uint64 // LRU timestamp of a recent script; otherwise 0
 }
 
-// Each yields all texts, ordered by kind and name.
+// Each iterates over all scripts, sorted by kind and name.
 func (s *Scripts) Each() iter.Seq[Script] {
 	return func(yield func(x Script) bool) {
 		if s == nil {
@@ -198,9 +199,10 @@ func (s *Scripts) Each() iter.Seq[Script] {
 	}
 }
 
-var errScripts = errors.New("the scripts are malformed")
+var errScripts = errors.New("malformed script list")
 
-// LoadScripts sets the texts, which come in the order of Each, after LoadSystem.
+// LoadScripts sets the scripts, which must be in the order of Each. It must be called after
+// LoadSystem.
 func (s *Store) LoadScripts(list []Script) error {
 	var all Scripts
 	for i := range list {
@@ -221,10 +223,10 @@ func (s *Store) LoadScripts(list []Script) error {
 	return nil
 }
 
-// Scripts are the scripts and functions that the cluster knows.
+// Scripts returns the cluster's scripts and functions.
 func (r *Reader) Scripts() *Scripts { return r.store.sys.Scripts }
 
-// libraries is a hash of the libraries.
+// libraryDigest returns a hash of the libraries.
 func (s *Scripts) libraries() uint64 {
 	if s == nil {
 		return 0
@@ -232,7 +234,7 @@ func (s *Scripts) libraries() uint64 {
 	return s.kinds[ScriptLibrary].digest
 }
 
-// scripts is a copy of the scripts, to be changed.
+// copyScripts returns a copy of the scripts that the caller may modify.
 func (tx *Tx) scripts() (s Scripts) {
 	if now := tx.store.sys.Scripts; now != nil {
 		s = *now
@@ -248,7 +250,8 @@ func (tx *Tx) setScripts(s Scripts) {
 	tx.store.sys.Scripts = &s
 }
 
-// PutScript keeps a text of any kind but ScriptRecent, and reports whether there is room for it.
+// PutScript stores a script of any kind except ScriptRecent. It returns false if that would exceed
+// MaxScriptBytes.
 func (tx *Tx) PutScript(kind ScriptKind, name, text string) bool {
 	s := tx.scripts()
 	l := &s.kinds[kind]
@@ -262,8 +265,8 @@ func (tx *Tx) PutScript(kind ScriptKind, name, text string) bool {
 	return true
 }
 
-// UseScript notes that EVAL or EVALSHA has used a script that nobody has loaded. The last
-// MaxRecentScripts stay, as far as there is room for them.
+// UseScript records that EVAL or EVALSHA ran a script that was not added by SCRIPT LOAD. The
+// MaxRecentScripts most recently used scripts are retained, subject to MaxScriptBytes.
 func (tx *Tx) UseScript(name, text string) {
 	now := tx.store.sys.Scripts
 	if now != nil {
@@ -288,12 +291,12 @@ func (tx *Tx) UseScript(name, text string) {
 	tx.setScripts(s)
 }
 
-// oldest is the text whose last use is the longest ago.
+// oldest returns the least recently used script.
 func (l *scriptList) oldest() *scriptText {
 	return slices.MinFunc(l.texts, func(a, b *scriptText) int { return cmp.Compare(a.used, b.used) })
 }
 
-// DropLibrary forgets a library and its functions, and reports whether it was there.
+// DropLibrary deletes a library and its functions, and reports whether it existed.
 func (tx *Tx) DropLibrary(name string) bool {
 	if _, known := tx.store.sys.Scripts.Get(ScriptLibrary, name); !known {
 		return false
@@ -307,14 +310,14 @@ func (tx *Tx) DropLibrary(name string) bool {
 	return true
 }
 
-// DropScripts forgets all texts of some kinds.
+// DropScripts deletes all scripts of the given kinds.
 func (tx *Tx) DropScripts(kinds ...ScriptKind) {
 	s := tx.scripts()
 	for _, kind := range kinds {
 		s.kinds[kind] = scriptList{}
 	}
 	if len(s.kinds[ScriptRecent].texts) == 0 {
-		s.uses = 0 // as in a state that was restored
+		s.uses = 0 // match a state restored from a snapshot
 	}
 	tx.setScripts(s)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// use has a store note the use of scripts.
+// use records a use of each named script.
 func use(s *store.Store, names ...string) {
 	s.Update(1, 1, func(tx *store.Tx) {
 		tx.Begin(0)
@@ -19,7 +19,6 @@ func use(s *store.Store, names ...string) {
 	})
 }
 
-// scriptsOf are the scripts that a store knows.
 func scriptsOf(s *store.Store) (all *store.Scripts) {
 	s.View(1, 0, func(r *store.Reader) { all = r.Scripts() })
 	return all
@@ -27,8 +26,7 @@ func scriptsOf(s *store.Store) (all *store.Scripts) {
 
 func number(i int) string { return fmt.Sprintf("%040d", i) }
 
-// Of the scripts that nobody has loaded the last 500 stay, and one that is in use stays however many
-// others come.
+// The 500 most recent EVAL scripts are retained, and a script in regular use is never evicted.
 func TestRecentScriptsStay(t *testing.T) {
 	s := store.New(1)
 	for i := range 2000 {
@@ -39,16 +37,16 @@ func TestRecentScriptsStay(t *testing.T) {
 	}
 	known := scriptsOf(s)
 	if n := known.Len(store.ScriptRecent); n != store.MaxRecentScripts {
-		t.Errorf("%d scripts stay", n)
+		t.Errorf("%d scripts retained", n)
 	}
 	for name, want := range map[string]bool{"hot": true, number(1999): true, number(1600): true, number(1400): false, number(0): false} {
 		if _, found := known.Get(store.ScriptRecent, name); found != want {
-			t.Errorf("%s is known: %v", name, found)
+			t.Errorf("%s is cached: %v", name, found)
 		}
 	}
 }
 
-// The memory of scripts is bounded, whatever their number and sizes.
+// Script memory is limited, regardless of the number and size of the scripts.
 func TestScriptsHaveRoom(t *testing.T) {
 	s := store.New(1)
 	const large = store.MaxScriptBytes / 4
@@ -67,12 +65,12 @@ func TestScriptsHaveRoom(t *testing.T) {
 		t.Errorf("%d loaded and %d recent scripts", loaded, recent)
 	}
 	if _, found := known.Get(store.ScriptRecent, number(9)); !found {
-		t.Error("the last one is not there")
+		t.Error("the most recent script is missing")
 	}
 }
 
-// Whatever happens to scripts can be undone, and a store that is built of the same texts has the same
-// digest and goes on in the same way.
+// Every change to the scripts can be undone. A store loaded with the same scripts has the same
+// digest and evolves identically.
 func TestScriptsAreUndoneAndRestored(t *testing.T) {
 	s := store.New(1)
 	use(s, "a", "b")
@@ -83,13 +81,13 @@ func TestScriptsAreUndoneAndRestored(t *testing.T) {
 		tx.PutScript(store.ScriptFunction, "f", "lib")
 		tx.UseScript("c", "return 'c'")
 		if tx.DropLibrary("none") || !tx.DropLibrary("lib") {
-			t.Error("a library is not dropped, or one that is not there")
+			t.Error("DropLibrary misreports whether the library existed")
 		}
 		tx.DropScripts(store.ScriptRecent)
 		tx.Undo()
 	})
 	if s.Digest() != before {
-		t.Error("an undone change has an effect")
+		t.Error("the digest changed despite Undo")
 	}
 	s.Update(1, 1, func(tx *store.Tx) {
 		tx.PutScript(store.ScriptLibrary, "lib", "code")
@@ -98,7 +96,7 @@ func TestScriptsAreUndoneAndRestored(t *testing.T) {
 	frozen := s.Freeze()
 	defer frozen.Release()
 	if found, err := frozen.Recompute(func() error { return nil }); err != nil || found != s.Digest() {
-		t.Errorf("the digest of the contents is %x, not %x: %v", found, s.Digest(), err)
+		t.Errorf("recomputed digest %x, want %x: %v", found, s.Digest(), err)
 	}
 	built := store.New(1)
 	built.LoadSystem(frozen.System())
@@ -109,6 +107,6 @@ func TestScriptsAreUndoneAndRestored(t *testing.T) {
 		use(x, "c", "a")
 	}
 	if s.Digest() != built.Digest() {
-		t.Error("a restored store goes on in another way")
+		t.Error("the restored store diverged from the original")
 	}
 }

@@ -11,54 +11,54 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// SharedKind is what a shared record is about.
+// SharedKind is the kind of a shared record.
 type SharedKind uint8
 
-// The kinds. The numbers are part of the format of snapshots.
+// Shared record kinds. The values are part of the snapshot format.
 const (
-	SharedUser SharedKind = 1 // the rules of a user; see UserRecord
+	SharedUser SharedKind = 1 // a user's ACL rules; see UserRecord
 )
 
-// SharedID names a shared record.
+// SharedID identifies a shared record.
 type SharedID struct {
 	Kind SharedKind
 	Name string
 }
 
-// Shared is a record that all nodes have the same of, beside the keys: a user, for example.
+// Shared is a replicated record stored outside the keyspace, such as a user.
 type Shared struct {
 	Version  uint64 // the operation that wrote it
-	Contents string // what it means depends on the kind
-	// Deleted says that there was such a record. So an old file does not bring it back.
+	Contents string // the format depends on the kind
+	// Deleted marks a tombstone, which prevents a stale file from resurrecting the record.
 	Deleted bool
 }
 
-// Limits of the shared records together. A change that exceeds them is refused.
+// Limits on shared records. A change that exceeds them is rejected.
 const (
 	MaxShared         = 10_000   // records
-	MaxSharedBytes    = 64 << 20 // of their names and contents
+	MaxSharedBytes    = 64 << 20 // total size of names and contents
 	MaxSharedName     = 1 << 10
 	MaxSharedContents = 4 << 20
-	// maxSharedDeleted is how many deletions are remembered. The oldest are forgotten first.
+	// maxSharedDeleted is the number of tombstones retained. The oldest are dropped first.
 	maxSharedDeleted = 1_000
 )
 
-// Errors of a change of shared records.
+// Errors returned when a change exceeds the limits on shared records.
 var (
-	ErrSharedFull = errors.New("there are too many shared records")
-	ErrSharedSize = errors.New("the record is too large")
+	ErrSharedFull = errors.New("too many shared records")
+	ErrSharedSize = errors.New("shared record is too large")
 )
 
-// SharedRecords are the shared records of a cluster. They never change, and are safe for concurrent
-// use. Nil has no records.
+// SharedRecords holds the shared records of a cluster. It is immutable and safe for concurrent use.
+// A nil SharedRecords is empty.
 type SharedRecords struct {
 	byID    map[SharedID]Shared
-	digest  uint64 // the sum of the records' hashes
+	digest  uint64 // sum of the record hashes
 	bytes   int
 	deleted int
 }
 
-// Get is the record with this id.
+// Get returns the record with the given ID.
 func (s *SharedRecords) Get(id SharedID) (rec Shared, known bool) {
 	if s == nil {
 		return rec, false
@@ -67,7 +67,7 @@ func (s *SharedRecords) Get(id SharedID) (rec Shared, known bool) {
 	return rec, known
 }
 
-// Len is the number of records, deletions included.
+// Len returns the number of records, including tombstones.
 func (s *SharedRecords) Len() int {
 	if s == nil {
 		return 0
@@ -75,7 +75,7 @@ func (s *SharedRecords) Len() int {
 	return len(s.byID)
 }
 
-// All are the records in the order of their kinds and names, deletions included.
+// All iterates over the records, including tombstones, sorted by kind and name.
 func (s *SharedRecords) All() iter.Seq2[SharedID, Shared] {
 	return func(yield func(SharedID, Shared) bool) {
 		if s == nil {
@@ -92,7 +92,7 @@ func (s *SharedRecords) All() iter.Seq2[SharedID, Shared] {
 	}
 }
 
-// copied is a copy that may be changed until it is shared.
+// clone returns a copy that may be modified until it is published.
 func (s *SharedRecords) copied() *SharedRecords {
 	if s == nil {
 		return &SharedRecords{byID: map[SharedID]Shared{}}
@@ -103,7 +103,7 @@ func (s *SharedRecords) copied() *SharedRecords {
 	return &next
 }
 
-// put writes a record, unless there is a younger one. Only copied gives the right to it.
+// put stores a record unless a newer version exists. s must be an unpublished clone.
 func (s *SharedRecords) put(id SharedID, rec Shared) error {
 	if len(id.Name) > MaxSharedName || len(rec.Contents) > MaxSharedContents {
 		return ErrSharedSize
@@ -124,7 +124,7 @@ func (s *SharedRecords) put(id SharedID, rec Shared) error {
 	return nil
 }
 
-// full reports whether there are more records than allowed.
+// overLimit reports whether the records exceed MaxShared or MaxSharedBytes.
 func (s *SharedRecords) full() bool {
 	return len(s.byID)-s.deleted > MaxShared || s.bytes > MaxSharedBytes
 }
@@ -138,7 +138,7 @@ func (s *SharedRecords) drop(id SharedID, rec Shared) {
 	}
 }
 
-// forget forgets the oldest deletions if there are too many.
+// pruneTombstones drops the oldest tombstones in excess of maxSharedDeleted.
 func (s *SharedRecords) forget() {
 	if s.deleted <= maxSharedDeleted {
 		return
@@ -164,7 +164,7 @@ func (r *Shared) digest(id SharedID) uint64 {
 	return mix(xxh3.Hash(appendString(b, r.Contents)))
 }
 
-// recompute is the digest computed from the records.
+// recompute computes the digest from scratch.
 func (s *SharedRecords) recompute() (sum uint64) {
 	for id, rec := range s.All() {
 		sum += rec.digest(id)
@@ -172,15 +172,15 @@ func (s *SharedRecords) recompute() (sum uint64) {
 	return sum
 }
 
-// SharedChange is a new text of a shared record, or its deletion.
+// SharedChange updates or deletes a shared record.
 type SharedChange struct {
 	ID       SharedID
 	Contents string
 	Deleted  bool
 }
 
-// Share writes shared records, all or none. The first call, which may be without changes, also
-// begins to keep users: from then on System.Users is not nil.
+// PutShared applies the changes atomically. The first call, even one without changes, also enables
+// replicated users: from then on System.Users is not nil.
 func (tx *Tx) Share(changes ...SharedChange) error {
 	s := tx.store
 	next, users := s.sys.Shared.copied(), s.sys.Users

@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// userNames are the users of a store in order, or "none kept".
+// userNames returns the sorted user names of a store, or "uninitialized".
 func userNames(s *store.Store) string {
 	if s.Users() == nil {
-		return "none kept"
+		return "uninitialized"
 	}
 	var names []string
 	for u := range s.Users().All() {
@@ -22,8 +22,8 @@ func userNames(s *store.Store) string {
 	return strings.Join(names, " ")
 }
 
-// Shared records are written all or none. The first call begins to keep users, unless it fails or is
-// undone. Others see the users when the command is over.
+// Shared records are written atomically. The first call initializes the users unless it fails or is
+// undone. Other goroutines see the users once the Update completes.
 func TestSharedRecordsAreWrittenAllOrNone(t *testing.T) {
 	s := store.New(1)
 	a, b := store.UserRecord(acl.New("a")), store.UserRecord(acl.New("b"))
@@ -36,12 +36,12 @@ func TestSharedRecordsAreWrittenAllOrNone(t *testing.T) {
 		if err := tx.Share(a, wrong); err == nil || tx.KeepsUsers() {
 			t.Errorf("a malformed record: %v", err)
 		}
-		if err := tx.Share(a); err != nil || tx.User("a") == nil || userNames(s) != "none kept" {
-			t.Errorf("%v; others see %s", err, userNames(s))
+		if err := tx.Share(a); err != nil || tx.User("a") == nil || userNames(s) != "uninitialized" {
+			t.Errorf("%v; published users: %s", err, userNames(s))
 		}
 		tx.Undo()
 	})
-	if got := userNames(s); got != "none kept" {
+	if got := userNames(s); got != "uninitialized" {
 		t.Errorf("after an undone command: %s", got)
 	}
 	before := s.Digest()
@@ -63,7 +63,7 @@ func TestSharedRecordsAreWrittenAllOrNone(t *testing.T) {
 	}
 }
 
-// P7: there is a limit for the records and for their deletions. The oldest deletions are forgotten.
+// P7: both records and tombstones are limited in number. The oldest tombstones are dropped.
 func TestSharedRecordsHaveLimits(t *testing.T) {
 	s := store.New(1)
 	share := func(from, to int, change func(name string) store.SharedChange) (err error) {
@@ -79,7 +79,7 @@ func TestSharedRecordsHaveLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := share(store.MaxShared, store.MaxShared+1, user); !errors.Is(err, store.ErrSharedFull) {
-		t.Errorf("one more than the most: %v", err)
+		t.Errorf("one record over the limit: %v", err)
 	}
 	known := func(name string) (known bool) {
 		s.View(0, 0, func(r *store.Reader) {
@@ -93,16 +93,16 @@ func TestSharedRecordsHaveLimits(t *testing.T) {
 		}
 	}
 	if known("u00000") || !known("u01199") || !known("u00200") {
-		t.Errorf("of 1,200 deletions the first is known: %v, a later one: %v, the last: %v", known("u00000"), known("u00200"), known("u01199"))
+		t.Errorf("of 1,200 tombstones, retained the first: %v, a later one: %v, the last: %v", known("u00000"), known("u00200"), known("u01199"))
 	}
 	f := s.Freeze()
 	defer f.Release()
 	if sum, err := f.Recompute(func() error { return nil }); err != nil || sum != f.Digest() {
-		t.Errorf("computed again the digest is %x, %v, not %x", sum, err, f.Digest())
+		t.Errorf("recomputed digest %x, %v; want %x", sum, err, f.Digest())
 	}
 }
 
-// A user who was deleted and created again is another one, however soon. Changes make no other user.
+// A user that is deleted and recreated gets a new creation version. Modifying a user preserves it.
 func TestUsersAreBornOnce(t *testing.T) {
 	s := store.New(1)
 	share := func(changes ...store.SharedChange) uint64 {
@@ -119,10 +119,10 @@ func TestUsersAreBornOnce(t *testing.T) {
 	a := store.UserRecord(acl.New("a"))
 	first := share(a)
 	if again := share(a); first == 0 || again != first {
-		t.Errorf("born in %d, and in %d after a change", first, again)
+		t.Errorf("creation version %d became %d after a modification", first, again)
 	}
 	share(store.NoUser("a"))
 	if next := share(a); next <= first {
-		t.Errorf("born in %d, and then in %d", first, next)
+		t.Errorf("creation version %d, then %d after recreation", first, next)
 	}
 }

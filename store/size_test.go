@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// liveBytes returns the size of the heap after two collections, which empty pools as well.
+// liveBytes returns the heap size after two collections, which also empty sync.Pools.
 func liveBytes() int64 {
 	runtime.GC()
 	runtime.GC()
@@ -20,15 +20,15 @@ func liveBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// An Entry fills its size class. One byte more would cost each key 16.
+// An Entry exactly fills its size class. One more byte would cost 16 bytes per key.
 func TestEntryFillsItsSizeClass(t *testing.T) {
 	if store.EntrySize != 144 {
 		t.Errorf("an Entry has %d bytes, want 144", store.EntrySize)
 	}
 }
 
-// The sum of all sizes is within a tenth of what the heap grows by, for keys and values such as
-// those of sessions, with and without deadlines.
+// The accounted size is within 10% of the heap growth for typical session keys and values, with and
+// without TTLs.
 func TestSizeIsCloseToReality(t *testing.T) {
 	testkit.NoRace(t)
 	for _, tt := range []struct{ keys, value int }{{100_000, 10}, {100_000, 100}, {150_000, 100}, {60_000, 512}} {
@@ -42,7 +42,7 @@ func TestSizeIsCloseToReality(t *testing.T) {
 				})
 			}
 			grown, said := liveBytes()-before, s.Stats(1).UsedBytes
-			t.Logf("%d keys, value %d, deadline %d: %.3f of reality, %.1f bytes a key missing",
+			t.Logf("%d keys, value %d, expire time %d: accounted/actual %.3f, %.1f bytes per key unaccounted",
 				tt.keys, tt.value, deadline, float64(said)/float64(grown), float64(grown-said)/float64(tt.keys))
 			if said < grown*9/10 || said > grown*11/10 {
 				t.Errorf("accounted %d bytes, the heap grew by %d", said, grown)
@@ -52,15 +52,15 @@ func TestSizeIsCloseToReality(t *testing.T) {
 	}
 }
 
-// The same is true of collections, whose elements were changed one by one.
+// The accounted size of collections built one element at a time is within 10% of the heap growth.
 func TestSizeOfCollectionsIsCloseToReality(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it makes a million changes")
+		t.Skip("performs a million writes")
 	}
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for typ := store.TypeHash; typ <= store.TypeSortedSet; typ++ {
 		for _, n := range []int{10, 1000, 10_000} {
-			s := filled(t, 1) // its tables are there
+			s := filled(t, 1) // preallocates the tables
 			before, empty := liveBytes(), s.Stats(1).UsedBytes
 			keys := 20_000 / n
 			for range 2 * n * keys {
@@ -82,7 +82,7 @@ func TestSizeOfCollectionsIsCloseToReality(t *testing.T) {
 				})
 			}
 			grown, said := liveBytes()-before, s.Stats(1).UsedBytes-empty
-			t.Logf("%s of %d elements: %.3f of reality", typ, n, float64(said)/float64(grown))
+			t.Logf("%s of %d elements: accounted/actual %.3f", typ, n, float64(said)/float64(grown))
 			if said < grown*9/10 || said > grown*11/10 {
 				t.Errorf("accounted %d bytes, the heap grew by %d", said, grown)
 			}

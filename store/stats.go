@@ -1,24 +1,24 @@
 package store
 
-// Stats are figures for INFO and metrics.
+// Stats holds statistics for INFO and metrics.
 type Stats struct {
-	Databases []DBStats // by index
+	Databases []DBStats // indexed by database
 	UsedBytes int64     // the sum of Entry.Size
 	Scripts   *Scripts
 }
 
-// DBStats are the figures of one database.
+// DBStats holds the statistics of one database.
 type DBStats struct {
 	Keys, Expiring int
-	// AverageLife is the mean time to the deadline in a sample of the expiring keys, ms.
+	// AverageTTL is the mean TTL, in ms, of a sample of the expiring keys.
 	AverageLife int64
 }
 
-// lifeSample is the largest number of keys in that sample.
+// ttlSampleSize is the target size of the sample for AverageTTL.
 const lifeSample = 64
 
-// Stats returns the figures at the instant now (ms). It takes the shared lock
-// for a time that does not depend on the number of keys.
+// Stats returns the statistics at time now (ms). It holds the shared lock for a time that does not
+// depend on the number of keys.
 func (s *Store) Stats(now int64) Stats {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -31,7 +31,7 @@ func (s *Store) Stats(now int64) Stats {
 	return st
 }
 
-// averageLife takes its sample from a place that changes with now.
+// averageTTL estimates the mean TTL from a sample whose start position is derived from now.
 func (ks *keyspace) averageLife(now int64) int64 {
 	if ks.expiring == 0 {
 		return 0
@@ -44,7 +44,7 @@ func (ks *keyspace) averageLife(now int64) int64 {
 	for _, e := range sample {
 		if e.deadline > now {
 			expiring++
-			mean += (e.deadline - now - mean) / expiring // a sum could be too large
+			mean += (e.deadline - now - mean) / expiring // running mean; a sum could overflow
 		}
 	}
 	return mean

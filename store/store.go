@@ -1,13 +1,11 @@
-// Package store holds the keys and the replicated system state of one node: typed values,
-// versions, deadlines, events, memory accounting, frozen views and digests. It is
-// deterministic: its state follows from the changes made to it. It knows no clock, no socket
-// and no goroutine.
+// Package store holds the keys and the replicated system state of one node: typed values, versions,
+// TTLs, keyspace events, memory accounting, frozen views and digests. It is deterministic: it uses
+// no clock, network or goroutines, and its state depends only on the changes applied to it.
 //
-// A keyspace is a hash table divided into shards. Keys are ordered by a keyed hash, so that a
-// position in it (a SCAN cursor) means the same on every node, whatever was inserted or removed
-// before. A Tx keeps what it overwrites until the next command begins, so that a command can be
-// undone. A Frozen shares the keyspaces; the first change of a shard after a freeze copies that
-// shard for it.
+// A keyspace is a sharded hash table. Keys are ordered by a keyed hash, so a SCAN cursor is valid
+// on every node regardless of earlier inserts and removals. A Tx retains what it overwrites until
+// the next command begins, so that a command can be undone. A Frozen view shares the keyspaces with
+// the store, which copies each chunk of keys on its first write after the freeze.
 package store
 
 import (
@@ -69,24 +67,24 @@ type memoryState struct {
 	lfu          frequency
 }
 
-// content is what Replace exchanges.
+// content is the state that Replace swaps out.
 type content struct {
 	dbs     []database
-	total   *int64 // the sizes of all entries
+	total   *int64 // sum of all entry sizes
 	sys     System
-	seeds   seeds // of sys.HashSeed
+	seeds   seeds // derived from sys.HashSeed
 	waiters waiters
 }
 
-// database is a numbered place for a keyspace.
+// database is the numbered slot that holds a keyspace.
 type database struct {
 	keys *keyspace
-	// epoch is the operation that last swapped the database, or the youngest version that a
-	// flush has removed.
+	// epoch is the operation that last swapped the database, or the highest version removed by a
+	// flush.
 	epoch uint64
 }
 
-// New returns an empty store with the given number of databases, at least 1.
+// New returns an empty store with the given number of databases, which must be at least 1.
 func New(databases int) *Store {
 	s := &Store{}
 	s.dbs, s.total = make([]database, databases), new(int64)
@@ -102,15 +100,14 @@ func New(databases int) *Store {
 	return s
 }
 
-// OnMiss has fn called with events of ClassMissed: the keys that a View has looked for in vain. It
-// is called on the goroutine of the View, with no lock held. OnMiss must be called before the store
-// is shared.
+// OnMiss registers fn to receive the key miss events of each View. fn is called on the View's
+// goroutine with no lock held. OnMiss must be called before the store is shared.
 func (s *Store) OnMiss(fn func(events []Event)) { s.views.onMiss = fn }
 
-// View runs fn with a Reader at the instant now (ms), with database db selected, under the
-// shared lock. fn must not block. View returns the expired keys that the reads have met: they
-// were absent to these reads, but their removal is not yet committed. It returns at most 1024,
-// and may return a key twice.
+// View calls fn under the shared lock with a Reader at time now (ms) and database db selected. fn
+// must not block. View returns the expired keys that the reads encountered: they appeared absent,
+// but their removal is not committed yet. The result has at most 1024 keys and may contain
+// duplicates.
 func (s *Store) View(now int64, db int, fn func(r *Reader)) []ExpiredKey {
 	victims, _ := s.view(now, db, newMeter(MaxWork), fn)
 	return victims
@@ -138,10 +135,10 @@ func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (victims []
 	return r.seen.expired, !r.trial || r.Left() >= 0
 }
 
-// Update runs fn with a Tx at the stamp (ms, never below an earlier one) and with the seed of a
-// log entry, under the exclusive lock. It returns the keyspace events of the changes, in order,
-// which are valid until the next Update. If fn panics, Update undoes the present command and panics
-// again.
+// Update calls fn under the exclusive lock with a Tx that uses the timestamp (ms) and random seed
+// of a log entry. The store's time never moves backward. Update returns the resulting keyspace
+// events in order; they are valid until the next Update. If fn panics, Update undoes the current
+// command and propagates the panic.
 func (s *Store) Update(stamp int64, seed uint64, fn func(tx *Tx)) []Event {
 	s.mu.Lock()
 	tx := &s.tx
@@ -162,19 +159,19 @@ func (s *Store) Update(stamp int64, seed uint64, fn func(tx *Tx)) []Event {
 	return tx.events
 }
 
-// stepsPerCall bounds the work of one Due or Advance. A step takes about 100 ns, so the lock is
-// held for well below a millisecond.
+// stepsPerCall limits the work of one call of Expired or Advance. A step takes about 100 ns, so the
+// lock is held for well under a millisecond.
 const stepsPerCall = 4096
 
-// Due appends at most limit keys that have expired at now (ms) to dst. Each call begins with
-// another database. done reports that there are no more. Due takes the exclusive lock for a
-// bounded time: a call may return few or no keys with done false while the index of deadlines
-// has much to sort. The next call returns keys again that were not removed meanwhile.
+// Expired appends to dst up to limit keys that have expired at now (ms). Each call starts with a
+// different database. done reports whether there are no more such keys. Expired holds the exclusive
+// lock only briefly, so it may return few or no keys, with done false, while the TTL index catches
+// up. Keys are returned again by later calls until they are removed.
 func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (victims []ExpiredKey, done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sys.Import.Follows() {
-		return dst, true // a Redis says when they go
+		return dst, true // during an import, the source expires keys
 	}
 	s.expiry.turn++
 	done = true
@@ -194,12 +191,12 @@ func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (victims []ExpiredKe
 			}
 		}
 		s.expiry.timers = timers
-		clear(s.expiry.timers) // hold no entry
+		clear(s.expiry.timers) // do not retain entries
 	}
 	return dst, done
 }
 
-// stepsPerIndex shares the work of a call among the databases with deadlines.
+// stepsPerIndex divides the budget of a call among the databases that have keys with TTLs.
 func (s *Store) stepsPerIndex() int {
 	sharing := 0
 	for i := range s.dbs {
@@ -210,9 +207,9 @@ func (s *Store) stepsPerIndex() int {
 	return stepsPerCall / max(sharing, 1)
 }
 
-// Advance moves the indexes of deadlines towards now (ms), as Due does on a master, so that a
-// follower is ready to become master. It takes the exclusive lock for a bounded time, and
-// reports whether it has reached now. If not, call it again soon.
+// Advance moves the TTL indexes toward now (ms), as Expired does on the master, so that a follower
+// is ready to take over. It holds the exclusive lock only briefly, and reports whether the indexes
+// have reached now. If not, the caller should retry soon.
 func (s *Store) Advance(now int64) (done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -226,8 +223,8 @@ func (s *Store) Advance(now int64) (done bool) {
 	return done
 }
 
-// Replace takes over the state of built, which must not be used afterwards. Frozen views of the
-// old state stay valid.
+// Replace installs the state of built, which must not be used afterward. Frozen views of the old
+// state remain valid.
 func (s *Store) Replace(built *Store) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -236,7 +233,7 @@ func (s *Store) Replace(built *Store) {
 	}
 	s.content = built.content
 	s.published.unloaded.Store(false)
-	s.freezes = max(s.freezes, built.freezes) // the numbers of freezes only grow
+	s.freezes = max(s.freezes, built.freezes) // freeze numbers must not decrease
 	built.content = content{}
 	s.countWaiters()
 	s.showSystem()

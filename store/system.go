@@ -10,58 +10,60 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 )
 
-// System is the replicated state beside the keys. Its maps are replaced, never changed in place,
-// so a copy of the struct stays as it is. Do not write to the maps of a copy.
+// System is the replicated state other than the keys. Its maps are copied on write, so a copy of
+// the struct is a stable snapshot. Callers must not modify the maps.
 type System struct {
-	ClusterID string            // chosen at formation
-	HashSeed  [2]uint64         // of the keyed hash; set once, while there are no keys
-	Stamp     int64             // largest applied stamp, ms
+	ClusterID string            // chosen at bootstrap
+	HashSeed  [2]uint64         // seeds the keyed hash; set once, while there are no keys
+	Stamp     int64             // latest applied timestamp, in ms
 	Ops       uint64            // operation counter: the last version used
 	Settings  Settings          // replicated settings
-	Members   map[string]Member // by node id
-	// Level is the apply level of the cluster. 0 counts as 1: it was never raised.
+	Members   map[string]Member // by node ID
+	// Level is the apply level of the cluster. Zero means that it was never raised, and counts as
+	// 1.
 	Level int
-	// Health is the state of the nodes as Sentinel clients see it, by node id. It is empty
-	// until a master has recorded it.
+	// Health is the state of each node as reported to Sentinel clients, by node ID. It is empty
+	// until a master records it.
 	Health map[string]Health
-	// Shared are the shared records. They are nil until the first master has added its users.
+	// Shared holds the shared records. It is nil until the first master has added its users.
 	Shared *SharedRecords
-	// Users follow from the shared records, and are nil with them.
+	// Users is derived from Shared, and is nil if Shared is.
 	Users *acl.Users
-	// Scripts are the scripts and functions.
+	// Scripts holds the scripts and functions.
 	Scripts *Scripts
-	// Import is the Redis whose data the cluster takes over or has taken over; nil for none.
+	// Import is the current or most recent import, or nil.
 	Import *Import
-	// Fence keeps clients from writing; nil if there never was one.
+	// Fence blocks client writes while it is active. It is nil if none was ever set.
 	Fence *Fence
 }
 
-// Health is the state of a node as a master has recorded it.
+// Health is the state of a node as recorded by the master.
 type Health struct {
-	Down bool // it does not answer
-	// Deposed: it was the master when it was found to be Down, and has been Down since.
+	Down bool // the node is not responding
+	// Deposed is set if the node was the master when it went down and has been down since.
 	Deposed bool
-	Process uint64 // a random number of the node's process; 0 if the node was never heard of
+	Process uint64 // random ID of the node's process; 0 if the node was never seen
 }
 
-// Settings are the settings that change what apply does; equal on all nodes.
+// Settings holds the settings that affect how entries are applied. They are equal on all nodes.
 type Settings struct {
 	Databases     int
-	MaxEntryBytes int64 // the largest value
+	MaxEntryBytes int64 // maximum size of a value
 	MaxBulkBytes  int64 // proto-max-bulk-len, at most MaxEntryBytes
-	// NotifyEvents is notify-keyspace-events: the letters of the events that subscribers get.
+	// NotifyEvents is the value of notify-keyspace-events.
 	NotifyEvents string
-	// MaxMemory is what keys and values may take, bytes; 0 for any number. Policy is what happens
-	// beyond it: a word of maxmemory-policy, or "" for noeviction.
+	// MaxMemory limits the size of keys and values in bytes; 0 means unlimited. Policy is the value
+	// of maxmemory-policy, or "" for noeviction.
 	MaxMemory int64
 	Policy    string
 	// ScriptTimeLimitMilli is script-time-limit in nominal milliseconds, and ScriptMemoryBytes is
-	// script-memory-limit. Zero stands for the default: use ScriptMilli and ScriptMemory.
+	// script-memory-limit. Zero selects the default, so read them through ScriptMilli and
+	// ScriptMemory.
 	ScriptTimeLimitMilli int64
 	ScriptMemoryBytes    int64
 }
 
-// Defaults of the script limits.
+// Default script limits.
 const (
 	defaultScriptMilli  = 1000
 	defaultScriptMemory = 64 << 20
@@ -73,22 +75,22 @@ func (s Settings) ScriptMilli() int64 { return cmp.Or(s.ScriptTimeLimitMilli, de
 // ScriptMemory returns the memory limit of a script in bytes.
 func (s Settings) ScriptMemory() int64 { return cmp.Or(s.ScriptMemoryBytes, defaultScriptMemory) }
 
-// Member is what clients can learn about a node.
+// Member is the information about a node that is visible to clients.
 type Member struct {
 	ID           string
-	RunID        string // 40 hex digits, made at the first start
+	RunID        string // 40 hex digits, generated at first start
 	DataHost     string
 	DataPort     int
 	SentinelHost string
 	SentinelPort int
 	Version      string
-	Level        int // the highest apply level it supports
+	Level        int // highest apply level that the node supports
 }
 
-// ValueSeed is the seed of the collections in a store with this state.
+// ValueSeed returns the hash seed for collections in a store with this state.
 func (s *System) ValueSeed() uint64 { return newSeeds(s.HashSeed).value }
 
-// forChange returns a copy of s whose maps may be written to. They are never nil.
+// clone returns a copy of s with writable, non-nil maps.
 func (s System) forChange() System {
 	members := make(map[string]Member, len(s.Members)+1)
 	maps.Copy(members, s.Members)
@@ -98,7 +100,7 @@ func (s System) forChange() System {
 	return s
 }
 
-// digest is a hash of all fields.
+// digest returns a hash of all fields.
 func (s *System) digest(seed uint64) uint64 {
 	b := appendString(nil, s.ClusterID)
 	for _, n := range []uint64{
@@ -119,7 +121,7 @@ func (s *System) digest(seed uint64) uint64 {
 		for _, n := range []int{m.DataPort, m.SentinelPort, m.Level} {
 			b = binary.LittleEndian.AppendUint64(b, uint64(n))
 		}
-		sum += mix(xxh3.HashSeed(b, seed)) // a sum, because maps have no order
+		sum += mix(xxh3.HashSeed(b, seed)) // a sum, because maps are unordered
 	}
 	for id, h := range s.Health {
 		b = appendString(append(b[:0], "health"...), id)

@@ -2,19 +2,19 @@ package store
 
 import "strings"
 
-// KeepDeadline has Tx.Set keep the deadline of an existing key.
+// KeepTTL makes Tx.Set preserve the expire time of an existing key.
 const KeepDeadline = -1
 
-// Tx changes the store. It is valid inside Update only.
+// Tx modifies the store. It is valid only inside Update.
 type Tx struct {
 	Reader
-	op     uint64 // the version of the changes; 0 until Begin or the first change
-	rng    uint64 // the state of Random64
+	op     uint64 // version of the changes; 0 until Begin or the first change
+	rng    uint64 // state of Random64
 	events []Event
-	last   *Entry // the entry changed last, which the next event is likely about
+	last   *Entry // most recently changed entry; likely the subject of the next event
 	undo   undo
 	held   holdings
-	// records says that there are journals, which get changes.
+	// journaling is set if any journal is registered.
 	records bool
 	changes []Change
 	merges  merges
@@ -23,16 +23,16 @@ type Tx struct {
 // open prepares tx for one Update.
 func (tx *Tx) open(now int64, seed uint64) {
 	tx.Meter, tx.now, tx.rng = newMeter(MaxWork), now, seed
-	clear(tx.events) // free the keys
+	clear(tx.events) // release the key strings
 	tx.events = tx.events[:0]
 	tx.records = len(tx.store.journals) > 0
 	tx.start(0)
 }
 
-// maxKeptEvents is the room for events that is kept for the next Update: 56 KB.
+// maxRetainedEvents is the largest event buffer (56 KB) that is reused by the next Update.
 const maxKeptEvents = 1024
 
-// close frees everything that was used during the Update. A few events stay: the caller reads them.
+// close releases the memory used during the Update. The events stay valid for the caller.
 func (tx *Tx) close() {
 	tx.report()
 	tx.undo.reset()
@@ -42,28 +42,28 @@ func (tx *Tx) close() {
 	}
 }
 
-// start has Undo undo the changes from here on.
+// start sets the point that Undo returns to.
 func (tx *Tx) start(db int) {
 	tx.undo.reset()
 	tx.op, tx.db, tx.held.active, tx.merges.overwritten = 0, db, false, nil
 	tx.undo.start = tx.Savepoint()
 }
 
-// Begin starts one command with database db selected. The changes that follow have a version of
-// their own, and Undo undoes them.
+// Begin starts a command with database db selected. The changes that follow get a new version, and
+// Undo reverts them.
 func (tx *Tx) Begin(db int) {
 	tx.start(db)
 	tx.version()
 }
 
-// Next starts a command within the present one, with database db selected. The changes that follow
-// have a version of their own. Undo undoes them together with those before.
+// BeginNested starts a command within the current one, with database db selected. The changes that
+// follow get a new version. Undo reverts them together with the rest of the outer command.
 func (tx *Tx) Next(db int) {
 	tx.op, tx.db, tx.held.active = 0, db, true
 	tx.version()
 }
 
-// version returns the version of the changes. Without a Begin the first call makes a new one.
+// version returns the version of the changes, allocating one if there was no Begin.
 func (tx *Tx) version() uint64 {
 	if tx.op == 0 {
 		tx.store.sys.Ops++
@@ -72,9 +72,9 @@ func (tx *Tx) version() uint64 {
 	return tx.op
 }
 
-// Set gives key the value v and a deadline (ms of cluster time; 0 for none, or KeepDeadline) and
-// returns its entry. It copies key and owns v afterwards. With a deadline that has passed it
-// removes the key instead, without an event, and returns nil.
+// Set stores v at key and returns the entry. expireTime is a cluster time in ms, 0 for no TTL, or
+// KeepTTL. Set copies key and takes ownership of v. If expireTime has passed, Set instead removes
+// the key, without an event, and returns nil.
 func (tx *Tx) Set(key []byte, v Value, deadline int64) *Entry {
 	e := tx.set(key, v, deadline)
 	if e != nil {
@@ -83,8 +83,8 @@ func (tx *Tx) Set(key []byte, v Value, deadline int64) *Entry {
 	return e
 }
 
-// Move removes e and gives its value and deadline to key in database db, replacing what is there.
-// Unlike Delete and Set, it does not count the value as new memory.
+// Move moves the value and TTL of e to key in database db, overwriting any existing key. Unlike
+// Delete followed by Set, it does not count the value as new memory.
 func (tx *Tx) Move(e *Entry, db int, key []byte) {
 	selected := tx.db
 	tx.remove(e)
@@ -120,8 +120,7 @@ func (tx *Tx) set(key []byte, v Value, deadline int64) *Entry {
 	return e
 }
 
-// Append appends a copy of suffix to the string of e, in amortized O(len(suffix)). e must hold a
-// string.
+// Append appends a copy of suffix to e, which must hold a string, in amortized O(len(suffix)).
 func (tx *Tx) Append(e *Entry, suffix []byte) {
 	tx.work += int64(len(suffix)) / 2
 	st := e.state
@@ -134,8 +133,9 @@ func (tx *Tx) Append(e *Entry, suffix []byte) {
 	tx.assign(e, st)
 }
 
-// Replace gives e another value and keeps its deadline. An empty collection removes the key
-// instead. The work is that of a small value: who changes much of a collection spends the rest.
+// Replace sets the value of e and preserves its TTL. An empty collection removes the key instead.
+// Replace charges the work of a small value; a caller that changes much of a collection must charge
+// the rest.
 func (tx *Tx) Replace(e *Entry, v Value) {
 	if v.typ != TypeString && v.elements == 0 {
 		tx.remove(e)
@@ -148,9 +148,9 @@ func (tx *Tx) Replace(e *Entry, v Value) {
 	tx.assign(e, st)
 }
 
-// SetDeadline changes only the deadline of e; 0 for none. It is O(1), and allocates nothing if
-// the key had a deadline before. A key with a deadline at or before Now stays until it is next
-// looked up or returned by Due.
+// SetExpireTime sets the expire time of e; 0 removes the TTL. It is O(1), and does not allocate if
+// the key already had a TTL. A key with an expire time at or before Now remains until it is next
+// looked up or returned by Store.Expired.
 func (tx *Tx) SetDeadline(e *Entry, deadline int64) {
 	st := e.state
 	st.deadline = deadline
@@ -158,7 +158,7 @@ func (tx *Tx) SetDeadline(e *Entry, deadline int64) {
 	tx.assign(e, st)
 }
 
-// Delete removes key from the selected database and reports whether it was there.
+// Delete removes key from the selected database and reports whether it existed.
 func (tx *Tx) Delete(key []byte) bool {
 	e := tx.Peek(key)
 	if e == nil {
@@ -168,8 +168,8 @@ func (tx *Tx) Delete(key []byte) bool {
 	return true
 }
 
-// Expire removes the victim, or its fields that are due, and records the event, if its deadline is
-// still the same and has passed at Now. It reports whether it did. It uses the victim's database,
+// Expire removes the key or its expired fields and records the event, provided that the expire time
+// is unchanged and has passed. It reports whether it removed anything. It uses the database v.DB,
 // not the selected one.
 func (tx *Tx) Expire(v ExpiredKey) bool {
 	key := []byte(v.Key)
@@ -181,7 +181,7 @@ func (tx *Tx) Expire(v ExpiredKey) bool {
 	return true
 }
 
-// Flush empties database db, in O(1), and records an event of ClassFlushed.
+// Flush empties database db in O(1) and records a ClassFlushed event.
 func (tx *Tx) Flush(db int) {
 	tx.keepDatabases()
 	tx.work += KeyWork
@@ -201,15 +201,15 @@ func (tx *Tx) Flush(db int) {
 	tx.flushed("flush", db)
 }
 
-// FlushAll is Flush of every database.
+// FlushAll flushes every database.
 func (tx *Tx) FlushAll() {
 	for db := range tx.store.dbs {
 		tx.Flush(db)
 	}
 }
 
-// Swap exchanges databases a and b, in O(1). It changes the version of every key of both, and
-// records an event of ClassFlushed for each.
+// Swap exchanges databases a and b in O(1). It changes the version of every key in both, and
+// records a ClassFlushed event for each database.
 func (tx *Tx) Swap(a, b int) {
 	if a == b {
 		return
@@ -225,21 +225,22 @@ func (tx *Tx) Swap(a, b int) {
 	tx.flushed("swap", b)
 }
 
-// keepDatabases keeps the databases for Undo before the first of them is replaced.
+// saveDatabases saves the databases for Undo before one of them is replaced.
 func (tx *Tx) keepDatabases() {
 	if tx.undo.keepDatabases(tx.store.dbs) {
 		tx.work += databaseWork * int64(len(tx.store.dbs))
 	}
-	// Later changes must stay after this one, so the journal keeps the current values too.
+	// Later changes must not be merged into earlier ones, so the journal retains the current
+	// values.
 	tx.merges.last, tx.held.values = nil, nil
 }
 
-// flushed records that any key of database db may have changed.
+// notifyFlushed records that any key in database db may have changed.
 func (tx *Tx) flushed(name string, db int) {
 	tx.events = append(tx.events, Event{Class: ClassFlushed, Name: name, DB: db})
 }
 
-// Notify records a keyspace event about a key of the selected database.
+// Notify records a keyspace event for a key in the selected database.
 func (tx *Tx) Notify(class Class, name string, key []byte) {
 	var text string
 	if tx.last != nil && tx.last.key == string(key) {
@@ -251,12 +252,12 @@ func (tx *Tx) Notify(class Class, name string, key []byte) {
 	tx.events = append(tx.events, Event{Class: class, Name: name, DB: tx.db, Key: text})
 }
 
-// Noted is how many events the Update has recorded so far.
+// EventCount returns the number of events that the Update has recorded so far.
 func (tx *Tx) Noted() int { return len(tx.events) }
 
-// Publish records a message to the subscribers of a channel, ClassMessage or ClassShardMessage. It
-// is no part of the state. The result is the number of the message, which is the same on all nodes:
-// later messages have higher ones.
+// Publish records a pub/sub message of class ClassMessage or ClassShardMessage. The message is not
+// part of the state. Publish returns the message number, which increases monotonically and is the
+// same on all nodes.
 func (tx *Tx) Publish(class Class, channel, message []byte) (number uint64) {
 	tx.work += int64(len(channel) + len(message))
 	tx.hold(recordBytes + len(channel) + len(message))
@@ -269,9 +270,9 @@ func (tx *Tx) Publish(class Class, channel, message []byte) (number uint64) {
 	return number
 }
 
-// ChangeSystem changes the replicated system state through fn, which may write to the maps of s
-// but must not keep them. Undo undoes it. The stamp and the operation counter never decrease,
-// and the hash seed can only change while there are no keys.
+// ChangeSystem calls fn to modify the system state. fn may write to the maps of s but must not
+// retain them. Undo reverts the change. The timestamp and the operation counter never decrease, and
+// the hash seed can change only while there are no keys.
 func (tx *Tx) ChangeSystem(fn func(s *System)) {
 	s := tx.store
 	old := s.sys
@@ -286,9 +287,9 @@ func (tx *Tx) ChangeSystem(fn func(s *System)) {
 	s.sys = next
 }
 
-// reseed gives the keyed hash another seed and reports whether it could: there must be no keys.
-// Under the new seed the shards of old removals mean nothing, so databases that had some get a
-// new epoch instead.
+// reseed changes the hash seed and reports whether it succeeded, which requires that there are no
+// keys. Per-shard removals are meaningless under the new seed, so databases that have any get a new
+// epoch instead.
 func (tx *Tx) reseed(seed [2]uint64) bool {
 	s := tx.store
 	for i := range s.dbs {
@@ -305,8 +306,8 @@ func (tx *Tx) reseed(seed [2]uint64) bool {
 	return true
 }
 
-// expire removes an expired entry of database db, or its fields that are due, and records the
-// event. It returns the entry if that is still there.
+// expire removes an expired entry of database db, or its expired fields, and records the event. It
+// returns the entry if it still exists.
 func (tx *Tx) expire(db int, e *Entry) *Entry {
 	if e.due(tx.now) {
 		tx.remove(e)
@@ -324,7 +325,6 @@ func (tx *Tx) expire(db int, e *Entry) *Entry {
 	return nil
 }
 
-// insert links a new entry.
 func (tx *Tx) insert(keys *keyspace, e *Entry) {
 	if tx.records {
 		tx.changed(keys, e, Content{}, e.content())
@@ -339,13 +339,13 @@ func (tx *Tx) insert(keys *keyspace, e *Entry) {
 	}
 }
 
-// assign gives an entry another state.
+// assign replaces the state of an entry.
 func (tx *Tx) assign(e *Entry, st state) {
 	if tx.records {
 		tx.changed(e.home, e, e.content(), st.content())
 	}
 	tx.store.forget(e)
-	if e.version <= tx.undo.ops { // otherwise a record since the last savepoint restores the entry
+	if e.version <= tx.undo.ops { // otherwise an undo record since the savepoint covers the entry
 		tx.undo.add(change{kind: assigned, entry: e, keys: e.home, state: e.state})
 	}
 	e.home.assign(e, st)

@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// text returns a new string value.
 func text(s string) store.Value { return store.StringValue([]byte(s)) }
 
 // get returns the value of a key, or "<none>".
@@ -23,7 +22,7 @@ func get(r *store.Reader, key string) string {
 	return string(e.Value().Bytes())
 }
 
-// command runs fn as one command at stamp 1000, database 0 selected.
+// command runs fn as one command at timestamp 1000 in database 0.
 func command(s *store.Store, fn func(tx *store.Tx)) []store.Event {
 	return s.Update(1000, 1, func(tx *store.Tx) {
 		tx.Begin(0)
@@ -31,12 +30,12 @@ func command(s *store.Store, fn func(tx *store.Tx)) []store.Event {
 	})
 }
 
-// Two keys with the same value do not see what is appended to the other.
+// Appending to one of two keys that share a value does not affect the other.
 func TestAppendDoesNotReachCopies(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
 		src := tx.Set([]byte("src"), text("a"), 0)
-		tx.Append(src, []byte(strings.Repeat("b", 100))) // has spare capacity from here on
+		tx.Append(src, []byte(strings.Repeat("b", 100))) // src now has spare capacity
 		dst := tx.Set([]byte("dst"), src.Value(), 0)
 		tx.Append(src, []byte("S"))
 		tx.Append(dst, []byte("D"))
@@ -44,16 +43,16 @@ func TestAppendDoesNotReachCopies(t *testing.T) {
 		tx.Append(dst, []byte("d"))
 		want := "a" + strings.Repeat("b", 100)
 		if got := get(&tx.Reader, "src"); got != want+"Ss" {
-			t.Errorf("src ends %q", got[len(want):])
+			t.Errorf("src ends in %q", got[len(want):])
 		}
 		if got := get(&tx.Reader, "dst"); got != want+"Dd" {
-			t.Errorf("dst ends %q", got[len(want):])
+			t.Errorf("dst ends in %q", got[len(want):])
 		}
 	})
 }
 
-// Bytes that a reader or a frozen view has kept never change, even if appends are undone and
-// repeated.
+// Bytes obtained from a reader or a frozen view never change, even if appends are undone and
+// redone.
 func TestKeptBytesNeverChange(t *testing.T) {
 	s := store.New(1)
 	rnd := rand.New(rand.NewPCG(1, 1))
@@ -86,10 +85,10 @@ func TestKeptBytesNeverChange(t *testing.T) {
 	}
 	for i, k := range all {
 		if !bytes.Equal(k.bytes, k.copy) {
-			t.Fatalf("kept value %d was %q, is %q", i, k.copy, k.bytes)
+			t.Fatalf("retained value %d was %q, is %q", i, k.copy, k.bytes)
 		}
 		if cap(k.bytes) != len(k.bytes) {
-			t.Fatalf("kept value %d has room to grow into", i)
+			t.Fatalf("retained value %d has spare capacity", i)
 		}
 	}
 }
@@ -107,41 +106,41 @@ func TestSetDoesNotGrowIntoTheGivenSlice(t *testing.T) {
 	}
 }
 
-// Set with a deadline in the past removes the key without an event.
+// Set with an expire time in the past removes the key without an event.
 func TestSetWithPastDeadlineRemoves(t *testing.T) {
 	s := store.New(1)
 	for _, deadline := range []int64{1000, 999, 1, -5} {
 		command(s, func(tx *store.Tx) { tx.Set([]byte("k"), text("v"), 0) })
 		events := command(s, func(tx *store.Tx) {
 			if e := tx.Set([]byte("k"), text("w"), deadline); e != nil {
-				t.Errorf("deadline %d: Set gave an entry", deadline)
+				t.Errorf("expire time %d: Set returned an entry", deadline)
 			}
 			if got := get(&tx.Reader, "k"); got != "<none>" {
-				t.Errorf("deadline %d: key is %q", deadline, got)
+				t.Errorf("expire time %d: key is %q", deadline, got)
 			}
 		})
 		if len(events) != 0 {
-			t.Errorf("deadline %d: events %v", deadline, events)
+			t.Errorf("expire time %d: events %v", deadline, events)
 		}
 	}
 }
 
-// KeepDeadline keeps the deadline of a key; a new key gets none.
+// KeepTTL preserves the expire time of an existing key, and gives a new key none.
 func TestSetKeepsDeadline(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
 		tx.Set([]byte("old"), text("v"), 5000)
 		if got := tx.Set([]byte("old"), text("w"), store.KeepDeadline).Deadline(); got != 5000 {
-			t.Errorf("old key: deadline %d, want 5000", got)
+			t.Errorf("old key: expire time %d, want 5000", got)
 		}
 		if got := tx.Set([]byte("new"), text("w"), store.KeepDeadline).Deadline(); got != 0 {
-			t.Errorf("new key: deadline %d, want 0", got)
+			t.Errorf("new key: expire time %d, want 0", got)
 		}
 	})
 }
 
-// Any access inside Update removes a key that has expired at the stamp, and records the event, even
-// before the first command.
+// Any access inside Update, even before the first command, removes an expired key and records the
+// event.
 func TestDueKeyIsRemovedOnTouch(t *testing.T) {
 	touches := map[string]func(tx *store.Tx){
 		"Find":    func(tx *store.Tx) { tx.Find([]byte("k")) },
@@ -167,14 +166,14 @@ func TestDueKeyIsRemovedOnTouch(t *testing.T) {
 				t.Errorf("%s: the version is still %d", name, got)
 			}
 			if e := r.Peek([]byte("k")); e != nil && e.Deadline() != 0 {
-				t.Errorf("%s: the due key is still there", name)
+				t.Errorf("%s: the expired key still exists", name)
 			}
 		})
 	}
 }
 
-// Expire removes a victim only if its deadline is unchanged and has passed. The selected database
-// does not matter.
+// Expire removes a key only if its expire time is unchanged and has passed, regardless of the
+// selected database.
 func TestExpireChecksTheDeadline(t *testing.T) {
 	s := store.New(2)
 	s.Update(1, 0, func(tx *store.Tx) {
@@ -188,7 +187,7 @@ func TestExpireChecksTheDeadline(t *testing.T) {
 		want   bool
 	}{
 		{"another database", 100, store.ExpiredKey{DB: 0, Key: "k", Deadline: 100}, false},
-		{"another deadline", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 99}, false},
+		{"another expire time", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 99}, false},
 		{"another key", 100, store.ExpiredKey{DB: 1, Key: "l", Deadline: 100}, false},
 		{"due", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 100}, true},
 		{"gone", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 100}, false},
@@ -207,12 +206,11 @@ func TestExpireChecksTheDeadline(t *testing.T) {
 		tx.Begin(0)
 		tx.Set([]byte("later"), text("v"), 300)
 		if tx.Expire(store.ExpiredKey{DB: 0, Key: "later", Deadline: 300}) {
-			t.Error("Expire removed a key before its deadline")
+			t.Error("Expire removed a key before its expire time")
 		}
 	})
 }
 
-// The stamp of the state never decreases.
 func TestStampNeverDecreases(t *testing.T) {
 	s := store.New(1)
 	s.Update(2000, 0, func(*store.Tx) {})
@@ -223,7 +221,7 @@ func TestStampNeverDecreases(t *testing.T) {
 	})
 }
 
-// A panic in a command undoes that command only, releases the lock and continues.
+// A panic undoes only the current command, releases the lock, and propagates.
 func TestPanicUndoesTheCommand(t *testing.T) {
 	s := store.New(1)
 	var digest uint64
@@ -251,12 +249,12 @@ func TestPanicUndoesTheCommand(t *testing.T) {
 	command(twin, func(tx *store.Tx) { tx.Set([]byte("first"), text("v"), 0) })
 	command(twin, func(*store.Tx) {})
 	if digest != twin.Digest() {
-		t.Error("the digest remembers the undone command")
+		t.Error("the undone command affected the digest")
 	}
 }
 
-// P7. The memory that one huge command needs for its events is freed at once, and the keys in them
-// with the next command.
+// P7: the event buffer of a huge command is freed immediately, and the keys in a small buffer are
+// released by the next command.
 func TestEventsAreFreed(t *testing.T) {
 	s := store.New(1)
 	for _, n := range []int{10, 20_000, 500, 0} {
@@ -266,12 +264,12 @@ func TestEventsAreFreed(t *testing.T) {
 			}
 		})
 		if room := len(s.KeptEvents()); room > 1024 {
-			t.Errorf("after %d events there is room for %d", n, room)
+			t.Errorf("after %d events the buffer capacity is %d", n, room)
 		}
 	}
 	for _, e := range s.KeptEvents() {
 		if e != (store.Event{}) {
-			t.Fatalf("%+v is kept", e)
+			t.Fatalf("%+v is retained", e)
 		}
 	}
 }
@@ -294,7 +292,7 @@ func TestUndoLeavesNoTrace(t *testing.T) {
 			random = tx.Random64()
 		})
 		if victims, done := s.Due(nil, 5000, 10); len(victims) != 1 || !done {
-			t.Errorf("undone %v: due %v, %v", undone, victims, done)
+			t.Errorf("undone %v: expired %v, %v", undone, victims, done)
 		}
 		return s.Digest(), s.Stats(0).UsedBytes, events, random
 	}
@@ -305,7 +303,7 @@ func TestUndoLeavesNoTrace(t *testing.T) {
 	}
 }
 
-// everything makes one change of each kind.
+// changeEverything makes one change of each kind.
 func everything(tx *store.Tx) {
 	tx.Random64()
 	tx.Set([]byte("new"), text("v"), 2000)
@@ -329,7 +327,7 @@ func everything(tx *store.Tx) {
 	tx.Set([]byte("under another seed"), text("v"), 0)
 }
 
-// A copy of the system state stays as it is when the state changes.
+// A copy of the system state is unaffected by later changes.
 func TestSystemCopiesStay(t *testing.T) {
 	s := store.New(1)
 	add := func(id string) {
@@ -353,14 +351,14 @@ func TestSystemCopiesStay(t *testing.T) {
 	})
 }
 
-// ChangeSystem decreases neither the stamp nor the operation counter.
+// ChangeSystem cannot decrease the timestamp or the operation counter.
 func TestChangeSystemDecreasesNothing(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
 		tx.Begin(0)
 		tx.ChangeSystem(func(sys *store.System) { sys.Stamp, sys.Ops = 0, 0 })
 		if sys := tx.System(); sys.Stamp != 1000 || sys.Ops != 2 {
-			t.Errorf("stamp %d, operations %d, want 1000 and 2", sys.Stamp, sys.Ops)
+			t.Errorf("timestamp %d, operations %d, want 1000 and 2", sys.Stamp, sys.Ops)
 		}
 	})
 }
@@ -393,7 +391,7 @@ func TestHashSeedIsSetWhileEmpty(t *testing.T) {
 	}
 }
 
-// The numbers of Random64 follow from the seed of the entry.
+// Random64 is determined by the seed of the log entry.
 func TestRandom64FollowsTheSeed(t *testing.T) {
 	draw := func(seed uint64) (a, b uint64) {
 		store.New(1).Update(1, seed, func(tx *store.Tx) { a, b = tx.Random64(), tx.Random64() })
@@ -403,11 +401,11 @@ func TestRandom64FollowsTheSeed(t *testing.T) {
 	a2, b2 := draw(5)
 	a3, _ := draw(6)
 	if a1 != a2 || b1 != b2 || a1 == b1 || a1 == a3 {
-		t.Errorf("drew %d %d, %d %d, and %d with another seed", a1, b1, a2, b2, a3)
+		t.Errorf("got %d %d, %d %d, and %d with another seed", a1, b1, a2, b2, a3)
 	}
 }
 
-// Find counts as an access, once a second. Peek does not, and an older instant changes nothing.
+// Find records an access at most once per second. Peek does not, and an earlier time is ignored.
 func TestAccessIsRecorded(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) { tx.Set([]byte("k"), text("v"), 0) })
@@ -437,7 +435,7 @@ func TestAccessIsRecorded(t *testing.T) {
 	}
 }
 
-// Due takes turns: a database with many expired keys does not delay the others.
+// Expired rotates among the databases, so one with many expired keys does not starve the others.
 func TestDueIsFairAmongDatabases(t *testing.T) {
 	s := store.New(4)
 	s.Update(1, 0, func(tx *store.Tx) {
@@ -472,7 +470,7 @@ func TestDueIsFairAmongDatabases(t *testing.T) {
 	}
 }
 
-// Repeated calls of Advance reach the instant, and then Due need not sort any more.
+// Repeated calls of Advance reach the target time, after which Expired has no catching up to do.
 func TestAdvanceReachesTheInstant(t *testing.T) {
 	s := store.New(2)
 	s.Update(1, 0, func(tx *store.Tx) {
@@ -484,18 +482,18 @@ func TestAdvanceReachesTheInstant(t *testing.T) {
 	calls := 1
 	for ; !s.Advance(110_000); calls++ {
 		if calls > 100 {
-			t.Fatal("Advance does not get there")
+			t.Fatal("Advance did not reach the target time")
 		}
 	}
 	if calls < 3 {
-		t.Errorf("20,000 deadlines sorted in %d calls: the lock is held too long", calls)
+		t.Errorf("20,000 timers processed in %d calls: the lock is held too long", calls)
 	}
 	if victims, done := s.Due(nil, 110_000, 500); len(victims) != 500 || done {
-		t.Errorf("after it one call returned %d, done %v; want 500, false", len(victims), done)
+		t.Errorf("after Advance, Expired returned %d, done %v; want 500, false", len(victims), done)
 	}
 }
 
-// The deadlines of a restored store are sorted for the stamp of its state.
+// The TTL index of a restored store starts at the timestamp of its state.
 func TestRestoredDeadlinesNeedNoSorting(t *testing.T) {
 	const stamp = 1_700_000_000_000
 	s := store.New(1)
@@ -504,11 +502,11 @@ func TestRestoredDeadlinesNeedNoSorting(t *testing.T) {
 		s.LoadRecord(store.Record{Key: fmt.Sprint("k", i), Value: text("v"), Deadline: stamp + 600_000 + int64(i)})
 	}
 	if !s.Advance(stamp + 1) {
-		t.Error("one call of Advance did not get there")
+		t.Error("one call of Advance did not reach the target time")
 	}
 }
 
-// A View returns at most 1024 victims.
+// A View reports at most 1024 expired keys.
 func TestVictimsAreBounded(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
@@ -517,9 +515,9 @@ func TestVictimsAreBounded(t *testing.T) {
 		}
 	})
 	victims := s.View(2000, 0, func(r *store.Reader) {
-		r.Scan(0, 10_000, func(*store.Entry) { t.Error("met a due key") })
+		r.Scan(0, 10_000, func(*store.Entry) { t.Error("Scan visited an expired key") })
 	})
 	if len(victims) != 1024 {
-		t.Errorf("%d victims, want 1024", len(victims))
+		t.Errorf("%d expired keys, want 1024", len(victims))
 	}
 }

@@ -2,30 +2,30 @@ package store
 
 import "slices"
 
-// undo is what a command has overwritten.
+// undo is the undo log of a command.
 type undo struct {
 	changes []change // in order
 	start   Savepoint
-	// The numbers of changes up to the last copy of the databases, and of the system. Between two
-	// savepoints one copy of each is enough.
+	// The length of changes after the last copy of the databases and of the system state. One copy
+	// of each suffices between two savepoints.
 	databases, system int
-	last              int    // the number of changes at the last savepoint
-	ops               uint64 // the operation counter at the last savepoint
+	last              int    // length of changes at the last savepoint
+	ops               uint64 // operation counter at the last savepoint
 }
 
-// change is one change, of an entry as a rule.
+// change is one undo record, usually for a single entry.
 type change struct {
 	kind  changeKind
 	entry *Entry
 	keys  *keyspace
-	// The values before the change:
-	state    state  // of an assigned entry
-	removal  uint64 // of a removed entry's shard
-	youngest uint64 // of keys
-	whole    *whole // of the databases or the system
+	// Previous values:
+	state    state  // for an assigned entry
+	removal  uint64 // for the shard of a removed entry
+	youngest uint64 // for keys
+	whole    *whole // for the databases or the system state
 }
 
-// whole is what is copied as a whole before its first change.
+// savedCopy holds state that is copied in full before its first change.
 type whole struct {
 	databases []database
 	system    *System
@@ -37,10 +37,10 @@ const (
 	inserted changeKind = iota
 	assigned
 	removed
-	exchanged // databases or the system
+	exchanged // the databases or the system state
 )
 
-// maxKeptChanges is the largest list of changes whose memory is kept for the next command: 100 KB.
+// maxRetainedChanges is the largest undo buffer (100 KB) that is reused by the next command.
 const maxKeptChanges = 1024
 
 func (u *undo) add(c change) {
@@ -50,7 +50,7 @@ func (u *undo) add(c change) {
 	u.changes = append(u.changes, c)
 }
 
-// keepSystem keeps what ChangeSystem is about to change.
+// saveSystem saves the system state before it changes.
 func (u *undo) keepSystem(sys System) {
 	if u.system <= u.last {
 		u.add(change{kind: exchanged, whole: &whole{system: &sys}})
@@ -58,7 +58,7 @@ func (u *undo) keepSystem(sys System) {
 	}
 }
 
-// keepDatabases keeps the databases before one of them is replaced, and reports whether that was
+// saveDatabases saves the databases before one of them is replaced, and reports whether a copy was
 // needed.
 func (u *undo) keepDatabases(dbs []database) bool {
 	if u.databases > u.last {
@@ -69,7 +69,7 @@ func (u *undo) keepDatabases(dbs []database) bool {
 	return true
 }
 
-// reset forgets the changes.
+// reset discards all undo records.
 func (u *undo) reset() {
 	if len(u.changes) == 0 {
 		return
@@ -80,22 +80,22 @@ func (u *undo) reset() {
 	}
 }
 
-// cut forgets the changes but the first n.
+// truncate discards all but the first n undo records.
 func (u *undo) cut(n int) {
-	clear(u.changes[n:]) // free values and keyspaces
+	clear(u.changes[n:]) // release values and keyspaces
 	u.changes = u.changes[:n]
 	u.databases, u.system, u.last = min(u.databases, n), min(u.system, n), n
 }
 
-// Savepoint is a moment within a command. UndoTo goes back to it.
+// Savepoint marks a point within a command that UndoTo can return to.
 type Savepoint struct {
 	changes, events, recorded, merged int
 	held                              int64
 	ops, op, rng                      uint64
 }
 
-// Savepoint returns the present moment. It is valid until the command ends, or until UndoTo goes
-// back to an earlier one.
+// Savepoint returns a savepoint for the current state. It is valid until the command completes or
+// UndoTo returns to an earlier savepoint.
 func (tx *Tx) Savepoint() Savepoint {
 	tx.undo.last, tx.undo.ops = len(tx.undo.changes), tx.store.sys.Ops
 	return Savepoint{
@@ -104,7 +104,7 @@ func (tx *Tx) Savepoint() Savepoint {
 	}
 }
 
-// UndoTo undoes every change and event since the savepoint.
+// UndoTo reverts every change and event since the savepoint.
 func (tx *Tx) UndoTo(p Savepoint) {
 	u := &tx.undo
 	for i := len(u.changes) - 1; i >= p.changes; i-- {
@@ -120,15 +120,14 @@ func (tx *Tx) UndoTo(p Savepoint) {
 	tx.last = nil
 }
 
-// Undo undoes every change and event since Begin, for instance after a panic in the command.
-// Without a Begin it undoes those of the Update. Later changes get a new version, even without
-// another Begin.
+// Undo reverts every change and event since Begin, or since the start of the Update if there was no
+// Begin. Later changes get a new version even without another Begin.
 func (tx *Tx) Undo() {
 	tx.UndoTo(tx.undo.start)
 	tx.start(tx.db)
 }
 
-// takeBack undoes one change. All later ones must have been undone.
+// revert undoes one change. All later changes must have been undone.
 func (tx *Tx) takeBack(c *change) {
 	switch c.kind {
 	case exchanged:
@@ -144,7 +143,7 @@ func (tx *Tx) takeBack(c *change) {
 	case inserted:
 		c.keys.unlink(c.entry)
 	case assigned:
-		// A reader may have kept the longer value, so its tail must not be reused.
+		// A reader may still hold the longer value, so its tail must not be reused.
 		c.state.value = c.state.value.clipped()
 		c.keys.assign(c.entry, c.state)
 	case removed:

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 )
 
-// UserRecord is the shared record of a user. Its contents are the rules that acl.User.Rules returns,
-// each with its length before it. Another text of the same rules is another state: it needs a new
-// apply level.
+// UserRecord returns the shared record for a user. It contains the length-prefixed rules from
+// acl.User.Rules. The encoding is part of the replicated state, so changing how rules are spelled
+// requires a new apply level.
 func UserRecord(u *acl.User) SharedChange {
 	var b []byte
 	for _, rule := range u.Rules() {
@@ -19,14 +19,14 @@ func UserRecord(u *acl.User) SharedChange {
 	return SharedChange{ID: SharedID{SharedUser, u.Name()}, Contents: string(b)}
 }
 
-// NoUser is the record that a user was deleted.
+// UserTombstone returns the record that deletes a user.
 func NoUser(name string) SharedChange {
 	return SharedChange{ID: SharedID{SharedUser, name}, Deleted: true}
 }
 
-var errUser = errors.New("the record of a user is malformed")
+var errUser = errors.New("malformed user record")
 
-// parseUser is the user of a record.
+// parseUser decodes a user record.
 func parseUser(name, contents string) (*acl.User, error) {
 	var rules []string
 	for b := []byte(contents); len(b) > 0; {
@@ -44,10 +44,10 @@ func parseUser(name, contents string) (*acl.User, error) {
 	return u, nil
 }
 
-// firstUsers are the users of a cluster in which nobody has changed any.
+// initialUsers returns the users of a cluster before any have been changed.
 func firstUsers() *acl.Users { return acl.Join(acl.Default()) }
 
-// users are those of before, after changes of the records.
+// users returns the users that result from applying changes to before.
 func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.Users, error) {
 	after := make([]*acl.User, 0, before.Len()+len(changes))
 	changed := make(map[string]bool, len(changes))
@@ -81,12 +81,13 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 	return acl.Join(after...), nil
 }
 
-// Users are the users of the cluster. It is nil until the cluster keeps some: then nothing is checked.
-// They are in force for everything that begins after the change of a user was answered. It costs one
-// atomic load.
+// Users returns the cluster's users, or nil if they have not been initialized, in which case no
+// permissions are checked. A change to a user applies to every command that starts after the change
+// was acknowledged. Users is lock-free.
 func (s *Store) Users() *acl.Users { return s.published.users.Load() }
 
-// showSystem has Users, Import and Fence return what the state has. The caller holds the exclusive lock.
+// publishSystem makes the current system state visible to Users, Import, Fence and Ops. The caller
+// must hold the exclusive lock.
 func (s *Store) showSystem() {
 	if now := s.sys.Users; s.published.users.Load() != now {
 		s.published.users.Store(now)
@@ -104,8 +105,7 @@ func (s *Store) showSystem() {
 // received all changes up to that operation.
 func (s *Store) Ops() uint64 { return s.published.ops.Load() }
 
-// User is the user with this name, nil if there is none. Repeated for one user it costs a few
-// nanoseconds.
+// User returns the named user, or nil. Repeated lookups of the same user take a few nanoseconds.
 func (r *Reader) User(name string) *acl.User {
 	if u := r.lastUser.user; u != nil && r.lastUser.users == r.store.sys.Users && u.Name() == name {
 		return u
@@ -115,8 +115,8 @@ func (r *Reader) User(name string) *acl.User {
 	return r.lastUser.user
 }
 
-// Shows reports whether the user that User has found last may learn the name of a key. It is true if
-// there was none.
+// CanSeeKey reports whether the user last returned by User may learn the name of a key. It returns
+// true if that user is nil.
 func (r *Reader) Shows(key string) bool {
 	if r.lastUser.user == nil {
 		return true
@@ -126,13 +126,13 @@ func (r *Reader) Shows(key string) bool {
 	return sees
 }
 
-// User is like that of a Reader.
+// User is like Reader.User.
 func (f *Frozen) User(name string) *acl.User {
 	f.user = f.system.Users.Find(name)
 	return f.user
 }
 
-// Shows is like that of a Reader.
+// CanSeeKey is like Reader.CanSeeKey.
 func (f *Frozen) Shows(key string) bool {
 	if f.user == nil {
 		return true
@@ -141,5 +141,6 @@ func (f *Frozen) Shows(key string) bool {
 	return sees
 }
 
-// KeepsUsers reports whether the cluster has users: then each command needs the permission of one.
+// HasUsers reports whether the cluster's users are initialized, and thus whether permissions are
+// enforced.
 func (r *Reader) KeepsUsers() bool { return r.store.sys.Users != nil }

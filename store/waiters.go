@@ -10,57 +10,59 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// A call that waits for elements, such as BLPOP, is part of the replicated state. So every node
-// knows whose turn it is when there are some.
+// Blocked calls such as BLPOP are part of the replicated state, so every node agrees on which
+// waiter is served when elements arrive.
 
-// WaitID names a call that waits: the process that serves the client, by a random number that is
-// not 0, and the call's place among those of that process, from 1 on.
+// WaitID identifies a waiter. Process is the nonzero random ID of the process that serves the
+// client, and Seq numbers that process's waiters from 1.
 type WaitID struct{ Process, Seq uint64 }
 
-// Waiter is a call that waits for a value of some type at one of its keys. It is never changed.
+// Waiter is a blocked call that waits for a value of a given type at one of its keys. It is
+// immutable.
 type Waiter struct {
 	ID      WaitID
-	Since   uint64 // the operation at which it began to wait, set by Tx.Wait; the first is served first
+	Since   uint64 // operation at which it blocked, set by Tx.Wait; lowest is served first
 	DB      int
 	Type    Type
-	Keys    []string // each once
+	Keys    []string // without duplicates
 	User    string
 	Command string // canonical name
 	Args    [][]byte
 }
 
-// Place is where calls wait: at a key that may have a value of some type.
+// WaitKey identifies a queue of waiters: a key and the value type they wait for.
 type Place struct {
 	DB   int
 	Type Type
 	Key  string
 }
 
-// Limits of the calls that wait, in the whole cluster.
+// Cluster-wide limits on waiters.
 const (
 	MaxWaiters     = 100_000
-	MaxWaiterBytes = 32 << 20 // of their keys and arguments, with an estimate of the rest
-	// WaiterShare is what a call may always take, so that large ones keep nobody else from waiting.
+	MaxWaiterBytes = 32 << 20 // keys and arguments, plus estimated overhead
+	// WaiterAllowance is the size up to which a waiter is exempt from MaxWaiterBytes, so that large
+	// waiters cannot lock out small ones.
 	WaiterShare = 1 << 10
 
 	waiterOverhead = 300
-	wordOverhead   = 100 // of a key or an argument
+	wordOverhead   = 100 // per key or argument
 )
 
-// ErrWaiters refuses a call that would exceed the limits.
-var ErrWaiters = errors.New("store: too many calls wait")
+// ErrTooManyWaiters is returned for a waiter that would exceed the limits.
+var ErrWaiters = errors.New("store: too many blocked clients")
 
-// waiters are all calls that wait.
+// waiters indexes all blocked calls.
 type waiters struct {
 	byID    map[WaitID]*Waiter
-	byPlace map[Place][]*Waiter // in the order of Since
-	digest  uint64              // the sum of their hashes
+	byPlace map[Place][]*Waiter // sorted by Since
+	digest  uint64              // sum of the waiter hashes
 	bytes   int64
 }
 
 func (w *Waiter) place(key string) Place { return Place{DB: w.DB, Type: w.Type, Key: key} }
 
-// size is about how much memory a call takes, in bytes.
+// size returns the approximate memory usage of the waiter in bytes.
 func (w *Waiter) size() int64 {
 	size := waiterOverhead + len(w.User) + len(w.Command) + wordOverhead*(len(w.Keys)+len(w.Args))
 	for _, key := range w.Keys {
@@ -72,7 +74,7 @@ func (w *Waiter) size() int64 {
 	return int64(size)
 }
 
-// hash is a checksum of all that does not follow from the rest.
+// hash returns a checksum of the fields that cannot be derived from the others.
 func (w *Waiter) hash() uint64 {
 	b := make([]byte, 0, 256)
 	for _, n := range []uint64{w.ID.Process, w.ID.Seq, w.Since, uint64(w.DB)} {
@@ -107,7 +109,7 @@ func (ws *waiters) remove(w *Waiter) {
 		switch {
 		case len(queue) == 1:
 			delete(ws.byPlace, p)
-		case at == 0: // the usual one, in O(1)
+		case at == 0: // the common case, in O(1)
 			queue[0] = nil
 			ws.byPlace[p] = queue[1:]
 		default:
@@ -118,7 +120,7 @@ func (ws *waiters) remove(w *Waiter) {
 	ws.bytes -= w.size()
 }
 
-// list are all calls, in no order.
+// list returns all waiters in unspecified order.
 func (ws *waiters) list() []*Waiter {
 	if len(ws.byID) == 0 {
 		return nil
@@ -130,8 +132,8 @@ func (ws *waiters) list() []*Waiter {
 	return all
 }
 
-// Wait has a call wait from the present operation on. The store owns w and what it points to. Undo
-// does not undo this, so nothing that may fail can follow in the same operation.
+// Wait registers w as of the current operation, and takes ownership of the memory it references.
+// Undo does not revert this, so nothing that can fail may follow in the same operation.
 func (tx *Tx) Wait(w Waiter) error {
 	ws := &tx.store.waiters
 	size := w.size()
@@ -144,7 +146,7 @@ func (tx *Tx) Wait(w Waiter) error {
 	return nil
 }
 
-// EndWait removes a call that waits, and reports whether there was one. Undo does not undo it.
+// EndWait removes a waiter and reports whether it existed. Undo does not revert this.
 func (tx *Tx) EndWait(id WaitID) bool {
 	ws := &tx.store.waiters
 	w := ws.byID[id]
@@ -155,8 +157,8 @@ func (tx *Tx) EndWait(id WaitID) bool {
 	return w != nil
 }
 
-// EndWaits is EndWait for all calls of a process, or for all there are if process is 0. It returns
-// them in no order.
+// EndWaits removes all waiters of a process, or of all processes if process is 0. It returns their
+// IDs in unspecified order.
 func (tx *Tx) EndWaits(process uint64) (ended []WaitID) {
 	for id := range tx.store.waiters.byID {
 		if process == 0 || id.Process == process {
@@ -169,8 +171,8 @@ func (tx *Tx) EndWaits(process uint64) (ended []WaitID) {
 	return ended
 }
 
-// NextWaiter is the call whose turn it is at a place. It is nil if none waits there, or if the key
-// has no value of the type. It selects the database of the place.
+// NextWaiter returns the first waiter queued at p, or nil if there is none or the key holds no
+// value of the awaited type. It selects database p.DB.
 func (tx *Tx) NextWaiter(p Place) *Waiter {
 	tx.Use(p.DB)
 	queue := tx.store.waiters.byPlace[p]
@@ -183,12 +185,12 @@ func (tx *Tx) NextWaiter(p Place) *Waiter {
 	return queue[0]
 }
 
-// Waiting is how many calls wait. It is one atomic load.
+// WaiterCount returns the number of waiters. It is lock-free.
 func (s *Store) Waiting() int { return int(s.published.waiters.Load()) }
 
 func (s *Store) countWaiters() { s.published.waiters.Store(int64(len(s.waiters.byID))) }
 
-// WaitIDs are the names of the calls that wait, in no order.
+// WaitIDs returns the IDs of all waiters in unspecified order.
 func (s *Store) WaitIDs() []WaitID {
 	if s.Waiting() == 0 {
 		return nil
@@ -198,9 +200,9 @@ func (s *Store) WaitIDs() []WaitID {
 	return slices.AppendSeq(make([]WaitID, 0, len(s.waiters.byID)), maps.Keys(s.waiters.byID))
 }
 
-// Awaited returns the places among the keys of events at which calls wait for what is there now,
-// each once and in the order of the events. If nobody waits it is one atomic load. work is what the
-// search has cost beyond a look at each key: after SWAPDB there may be many places.
+// ReadyKeys returns the keys in events whose waiters can now be served, in event order and without
+// duplicates. It is lock-free if there are no waiters. work is the cost beyond one lookup per
+// event, which can be large after SWAPDB.
 func (s *Store) Awaited(events []Event) (places []Place, work int64) {
 	if s.Waiting() == 0 {
 		return nil, 0
@@ -233,7 +235,7 @@ func (s *Store) Awaited(events []Event) (places []Place, work int64) {
 	return places, work
 }
 
-// typeAt is the type of the value at a key.
+// typeAt returns the type of the value at a key.
 func (s *Store) typeAt(db int, key string) Type {
 	if e := s.dbs[db].keys.find(s.seeds.hash([]byte(key)), []byte(key)); e != nil {
 		return e.value.typ
@@ -241,8 +243,8 @@ func (s *Store) typeAt(db int, key string) Type {
 	return TypeNone
 }
 
-// awaitedIn are the places of a database at which calls wait for what is there, those first whose
-// first call has waited longest.
+// readyKeysIn returns the keys of a database whose waiters can be served, starting with the key
+// that has the oldest waiter.
 func (s *Store) awaitedIn(db int) (places []Place) {
 	all := s.waiters.byPlace
 	for p := range all {
@@ -256,13 +258,13 @@ func (s *Store) awaitedIn(db int) (places []Place) {
 	return places
 }
 
-// Waiters are the calls that waited at the freeze, in the order in which they came.
+// Waiters returns the waiters as of the freeze, oldest first.
 func (f *Frozen) Waiters() []*Waiter {
 	slices.SortFunc(f.waiters, func(a, b *Waiter) int { return cmp.Compare(a.Since, b.Since) })
 	return f.waiters
 }
 
-// LoadWaiter adds a call that waits to a new store, in the order of Frozen.Waiters.
+// LoadWaiter adds a waiter to a new store. Waiters must be loaded in the order of Frozen.Waiters.
 func (s *Store) LoadWaiter(w Waiter) {
 	s.waiters.add(&w)
 	s.countWaiters()

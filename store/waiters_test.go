@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// waiter is a call that waits for lists.
+// waiter returns a waiter for lists.
 func waiter(seq uint64, db int, keys ...string) store.Waiter {
 	return store.Waiter{ID: store.WaitID{Process: 1, Seq: seq}, DB: db, Type: store.TypeList, Keys: keys, Command: "blpop"}
 }
@@ -21,7 +21,7 @@ func change(s *store.Store, db int, fn func(tx *store.Tx)) []store.Event {
 	})
 }
 
-// put gives a key a list of one element.
+// put stores a one-element list at key.
 func put(tx *store.Tx, key string) {
 	l := tx.List(nil)
 	l.Insert(0, []byte("x"))
@@ -29,8 +29,8 @@ func put(tx *store.Tx, key string) {
 	tx.Notify(store.ClassList, "rpush", []byte(key))
 }
 
-// Those that wait are found by what has changed: where a key has the right type now, each place
-// once, in the order of the changes, and after SWAPDB in the order of the first calls.
+// ReadyKeys returns each changed key that now holds the awaited type, once and in event order.
+// After SWAPDB, keys are ordered by their oldest waiter.
 func TestAwaitedPlacesFollowFromEvents(t *testing.T) {
 	s := store.New(2)
 	for seq, w := range []store.Waiter{waiter(1, 0, "b", "a"), waiter(2, 0, "a"), waiter(3, 0, "c"), waiter(4, 1, "a")} {
@@ -39,7 +39,7 @@ func TestAwaitedPlacesFollowFromEvents(t *testing.T) {
 				t.Fatalf("call %d: %v", seq+1, err)
 			}
 			if err := tx.Wait(w); !errors.Is(err, store.ErrWaiters) {
-				t.Errorf("the same call twice: %v", err)
+				t.Errorf("duplicate waiter: %v", err)
 			}
 		})
 	}
@@ -88,9 +88,9 @@ func TestAwaitedPlacesFollowFromEvents(t *testing.T) {
 		}
 	}
 	if got := next("b"); got != 0 {
-		t.Errorf("call %d waits at b after it was served at a", got)
+		t.Errorf("waiter %d is still queued at b after being served at a", got)
 	}
 	if s.Waiting() != 2 {
-		t.Errorf("%d wait, want 2", s.Waiting())
+		t.Errorf("%d waiters, want 2", s.Waiting())
 	}
 }

@@ -1,13 +1,12 @@
 package store
 
-// warmMost is how many keys are read at the same time.
+// prefetchBatch is the number of keys prefetched together.
 const warmMost = 64
 
-// Warm brings the memory that a lookup of the keys needs into the processor's caches. A lookup
-// is a chain of four or five reads, each of which waits for the one before. Warm makes one
-// stage of these reads for all keys before the next stage, so the processor waits for many at
-// the same time. Call it just before several keys of the selected database are looked up. It
-// skips nil keys.
+// Prefetch loads the memory needed to look up keys into the CPU caches. A lookup is a chain of four
+// or five dependent reads. Prefetch performs each stage for all keys before moving to the next, so
+// that the cache misses overlap. Call it just before looking up several keys in the selected
+// database. Nil keys are allowed.
 func (r *Reader) Warm(keys [][]byte) {
 	ks := r.keys()
 	if ks.len == 0 {
@@ -26,7 +25,7 @@ func (r *Reader) Warm(keys [][]byte) {
 	}
 }
 
-// heads sets into to the first entries of the buckets for the hashes.
+// heads stores the first entry of each hash's bucket in into.
 func (ks *keyspace) heads(hashes []uint64, into []*Entry) {
 	for i, hash := range hashes {
 		into[i] = nil
@@ -36,14 +35,14 @@ func (ks *keyspace) heads(hashes []uint64, into []*Entry) {
 	}
 }
 
-// touch reads the entries, and the beginning of their keys and values. Its result depends on
-// all of them, so that the compiler keeps the reads.
+// touchEntries reads the entries and the first bytes of their keys and values. The result depends
+// on all of these reads, so that the compiler cannot eliminate them.
 //
 //go:noinline
 func touch(entries []*Entry) (sum uint64) {
 	for _, e := range entries {
 		if e != nil {
-			sum += e.hash + uint64(e.value.size) // in two cache lines
+			sum += e.hash + uint64(e.value.size) // spans two cache lines
 		}
 	}
 	for _, e := range entries {

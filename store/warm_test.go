@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Warm changes nothing, for any keys and any number of them.
+// Prefetch has no side effects, for any number of keys.
 func TestWarmChangesNothing(t *testing.T) {
 	s := New(2)
 	var keys [][]byte
@@ -20,14 +20,15 @@ func TestWarmChangesNothing(t *testing.T) {
 			r.Use(1)
 			r.Warm(keys)
 		}); len(met) > 0 {
-			t.Fatalf("met %d due keys", len(met))
+			t.Fatalf("Prefetch reported %d expired keys", len(met))
 		}
 	}
 	warm() // an empty keyspace
 	s.Update(1, 1, func(tx *Tx) {
 		tx.Set([]byte(""), StringValue([]byte("empty key")), 0)
 		for i, key := range keys {
-			tx.Set(key, StringValue(make([]byte, i%3*100)), int64(i%2)*40) // half of them are due
+			// Half of them have expired.
+			tx.Set(key, StringValue(make([]byte, i%3*100)), int64(i%2)*40)
 		}
 	})
 	before := s.Digest()
@@ -37,7 +38,7 @@ func TestWarmChangesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkWarm looks up 50 keys that are in no cache of the processor, with and without Warm.
+// BenchmarkPrefetch looks up 50 keys that are not in the CPU cache, with and without Prefetch.
 func BenchmarkWarm(b *testing.B) {
 	const all = 1_000_000
 	s := New(1)

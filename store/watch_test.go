@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A watched key that is absent does not change with older keys of its shard. It has changed if it
-// was created since, even if it was removed again.
+// A watched absent key is unaffected by the removal of older keys in its shard. It counts as
+// changed if it was created in the meantime, even if it was removed again.
 func TestAbsentKeyChangesByItselfOnly(t *testing.T) {
 	const older = 20_000
 	name := []byte("absent")
@@ -25,12 +25,12 @@ func TestAbsentKeyChangesByItselfOnly(t *testing.T) {
 		}, true},
 		{"the database is flushed", func(tx *store.Tx) { tx.Flush(0) }, true},
 		{"all are flushed, twice", func(tx *store.Tx) { tx.FlushAll(); tx.FlushAll() }, true},
-		{"it is made", func(tx *store.Tx) { tx.Set(name, text("v"), 0) }, false},
-		{"it is made and removed", func(tx *store.Tx) { tx.Set(name, text("v"), 0); tx.Delete(name) }, false},
-		{"it is made and flushed", func(tx *store.Tx) { tx.Set(name, text("v"), 0); tx.FlushAll(); tx.FlushAll() }, false},
-		{"it is made, removed and flushed", func(tx *store.Tx) { tx.Set(name, text("v"), 0); tx.Delete(name); tx.Flush(0) }, false},
-		{"it is made and the databases are swapped", func(tx *store.Tx) { tx.Set(name, text("v"), 0); tx.Swap(0, 1) }, false},
-		{"it is made, which is undone, and all is flushed", func(tx *store.Tx) {
+		{"created", func(tx *store.Tx) { tx.Set(name, text("v"), 0) }, false},
+		{"created and removed", func(tx *store.Tx) { tx.Set(name, text("v"), 0); tx.Delete(name) }, false},
+		{"created and flushed", func(tx *store.Tx) { tx.Set(name, text("v"), 0); tx.FlushAll(); tx.FlushAll() }, false},
+		{"created, removed and flushed", func(tx *store.Tx) { tx.Set(name, text("v"), 0); tx.Delete(name); tx.Flush(0) }, false},
+		{"created and databases swapped", func(tx *store.Tx) { tx.Set(name, text("v"), 0); tx.Swap(0, 1) }, false},
+		{"created, undone and flushed", func(tx *store.Tx) {
 			tx.Begin(0)
 			tx.Set(name, text("v"), 0)
 			tx.Undo()
@@ -55,7 +55,7 @@ func TestAbsentKeyChangesByItselfOnly(t *testing.T) {
 	}
 }
 
-// watched is a version as WATCH keeps it, with the changeMark of the key at that time.
+// watched is a version recorded by WATCH, with the key's changeMark at that time.
 type watched struct {
 	db      int
 	key     string
@@ -63,14 +63,14 @@ type watched struct {
 	mark    string
 }
 
-// checkWatched checks that Unchanged notices every change of a watched key, and watches another
+// checkWatched checks that Unchanged detects every change to a watched key, then watches another
 // key.
 func (p *pair) checkWatched() {
 	for _, w := range p.watch {
 		changed, unchanged := p.model.changeMark(w.db, w.key) != w.mark, false
 		p.store.View(0, w.db, func(r *store.Reader) { unchanged = r.Unchanged([]byte(w.key), w.version) })
 		if changed && unchanged {
-			p.t.Fatalf("key %q changed since version %x, and nobody noticed", w.key, w.version)
+			p.t.Fatalf("key %q changed since version %x, but Unchanged returned true", w.key, w.version)
 		}
 	}
 	if len(p.watch) > 20 {

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P6. The work of a command follows from the state only: it is the same on a node that has restored
-// a snapshot.
+// P6: the work of a command depends only on the state, so it is the same on a node that has
+// restored a snapshot.
 func TestWorkIsTheSameAfterARestore(t *testing.T) {
 	s := store.New(3)
 	emptied := func(tx *store.Tx) {
@@ -47,13 +47,12 @@ func TestWorkIsTheSameAfterARestore(t *testing.T) {
 			})
 		}
 		if cost[0] != cost[1] || cost[0] < c.least {
-			t.Errorf("%s costs %d, after a restore %d; want %d at least", name, cost[0], cost[1], c.least)
+			t.Errorf("%s costs %d, after a restore %d; want at least %d", name, cost[0], cost[1], c.least)
 		}
 	}
 }
 
-// P8. A large hash stays usable while some of its fields reach their deadlines: to remove these is little
-// work, for the command that meets them and for a read.
+// P8: removing a few expired fields from a large hash is cheap, both for a write and for a read.
 func TestFewDueFieldsAreLittleWork(t *testing.T) {
 	const fields, due = 50_000, 10
 	s := store.New(1)
@@ -74,15 +73,15 @@ func TestFewDueFieldsAreLittleWork(t *testing.T) {
 			t.Errorf("%s finds %d fields", who, n)
 		}
 		if cost := store.MaxWork - r.Left(); cost > fields {
-			t.Errorf("it costs %s %d", who, cost)
+			t.Errorf("%s costs %d", who, cost)
 		}
 	}
 	s.View(2000, 0, func(r *store.Reader) { look("a read", r) })
 	s.Update(2000, 1, func(tx *store.Tx) { look("a command", &tx.Reader) })
 }
 
-// P6. A Reader beside a transaction sees its changes so far and has no effect on it: it removes no
-// expired key, and uses neither its random numbers nor its work.
+// P6: an inline reader sees the transaction's changes so far and has no effect on it: it removes no
+// expired keys and consumes neither its random numbers nor its work.
 func TestReadsBesideATransactionHaveNoEffect(t *testing.T) {
 	run := func(beside bool) (uint64, uint64, int64, int) {
 		s := store.New(2)
@@ -94,11 +93,11 @@ func TestReadsBesideATransactionHaveNoEffect(t *testing.T) {
 			tx.Set([]byte("k"), text("v"), 0)
 			if r := tx.Beside(store.MaxWork); beside {
 				if r.DB() != 1 || get(r, "k") != "v" {
-					t.Error("what was changed is not seen")
+					t.Error("the inline reader does not see the transaction's changes")
 				}
 				r.Use(0)
 				if get(r, "due") != get(r, "none") || r.Random(r.Random64()) != nil || r.Scan(0, 10, func(*store.Entry) {}) != 0 {
-					t.Error("a due key is seen")
+					t.Error("the inline reader sees an expired key")
 				}
 				r.Spend(1000)
 			}

@@ -1,10 +1,10 @@
-// Package ttl is the index of deadlines: a hierarchical timing wheel that finds the items that
-// are due. It knows no clock and no keys: callers pass the instants, and items are opaque.
+// Package ttl implements a hierarchical timing wheel that finds expired items. It has no clock and
+// no notion of keys: callers pass in the time, and items are opaque.
 //
-// The wheel is scheme 7 of G. Varghese and T. Lauck, "Hashed and Hierarchical Timing Wheels"
-// (SOSP 1987). The level of a timer is the highest byte in which its deadline differs from the
-// wheel's instant. Two things are added. A timer that gets a later deadline stays in its slot
-// until that slot comes up. Bitmaps of occupied slots let the wheel skip empty time.
+// The wheel is scheme 7 of G. Varghese and T. Lauck, "Hashed and Hierarchical Timing Wheels" (SOSP
+// 1987). The level of a timer is the highest byte in which its deadline differs from the wheel's
+// time. There are two additions: a timer whose deadline is extended stays in its slot until the
+// wheel reaches that slot, and occupancy bitmaps let the wheel skip empty slots.
 package ttl
 
 import "math/bits"
@@ -16,57 +16,56 @@ const (
 	wordSlots = 64            // slots per word of an occupancy bitmap
 )
 
-// Timer is the place of one item in an Index. The zero Timer is not armed. A Timer belongs to at
-// most one Index and must not be copied while armed. The lock of the Index guards it, too.
+// Timer represents one item in an Index. The zero Timer is not armed. A Timer belongs to at most
+// one Index, is guarded by the same lock as that Index, and must not be copied while armed.
 type Timer[T any] struct {
 	Item T // set by the owner before the first Arm
 
 	next *Timer[T]
-	link **Timer[T] // what points to this timer: a list's head or another's next; nil if not armed
-	// at is the start of the timer's slot, ms; 0 in the due list. at <= deadline, so that the
-	// slot never comes up too late.
+	link **Timer[T] // the list head or next field that points to this timer; nil if not armed
+	// at is the start of the timer's slot in ms, or 0 in the due list. at <= deadline, so the slot
+	// is never reached too late.
 	at       int64
-	deadline int64 // the real deadline, ms; 0 if not armed
+	deadline int64 // in ms; 0 if not armed
 }
 
-// Deadline is the instant for which the timer is armed, in ms, or 0.
+// Deadline returns the time (ms) at which the timer fires, or 0 if it is not armed.
 func (t *Timer[T]) Deadline() int64 { return t.deadline }
 
-// Index is a set of armed timers, coarsely ordered by deadline. Arming, re-arming and disarming
-// are O(1) and allocate nothing, except for the slots of a level when it is first used. A later
-// deadline only changes a number. Create an Index with New. It is not safe for concurrent use.
+// Index is a set of armed timers, coarsely ordered by deadline. Arming, re-arming and disarming are
+// O(1) and allocate only when a level is first used. Extending a deadline is a single store. Create
+// an Index with New. It is not safe for concurrent use.
 //
-// Invariants: every timer whose slot starts at or before now is in passing or in due. Every slot
-// of level n with its bit set is after now, and agrees with now in all bytes above n. Hence the
-// lowest level with a bit set has the earliest slot. A bit may stay set after the last timer has
-// left its slot.
+// Invariants: every timer whose slot starts at or before now is in cascading or in due. Every slot
+// of level n whose bit is set is after now and agrees with now in all bytes above n, so the lowest
+// level with a bit set holds the earliest slot. A bit may stay set after its slot has become empty.
 type Index[T any] struct {
-	now     int64 // the position of the wheel, ms; at most goal
-	goal    int64 // the latest instant passed by a caller, ms
+	now     int64 // position of the wheel in ms; at most target
+	goal    int64 // latest time passed by a caller, in ms
 	armed   int   // number of armed timers
 	wheel   [levels]*level[T]
-	passing *Timer[T]  // timers of the slot that came up last, not yet sorted again
-	due     *Timer[T]  // timers found due, oldest first; some may have been re-armed since
-	dueTail **Timer[T] // the last next of due, or &due
+	passing *Timer[T]  // timers of the most recently reached slot, not yet redistributed
+	due     *Timer[T]  // expired timers, oldest first; some may have been re-armed since
+	dueTail **Timer[T] // the last next field of the due list, or &due
 }
 
-// level is one wheel: the lists of its slots, and a bit for each slot that may be occupied.
+// level is one wheel: a timer list per slot, and a bit for each slot that may be occupied.
 type level[T any] struct {
 	occupied [slots / wordSlots]uint64
 	slot     [slots]*Timer[T]
 }
 
-// New returns an empty index at the instant 0.
+// New returns an empty index at time 0.
 func New[T any]() *Index[T] {
 	x := &Index[T]{}
 	x.dueTail = &x.due
 	return x
 }
 
-// Len is the number of armed timers.
+// Len returns the number of armed timers.
 func (x *Index[T]) Len() int { return x.armed }
 
-// Arm sets the deadline of t, in ms. It must be above 0; t may be armed already.
+// Arm sets the deadline of t in ms, which must be positive. t may already be armed.
 func (x *Index[T]) Arm(t *Timer[T], deadline int64) {
 	switch {
 	case t.link == nil:
@@ -91,9 +90,9 @@ func (x *Index[T]) Disarm(t *Timer[T]) {
 	x.armed--
 }
 
-// Advance moves the wheel towards now, in ms, in at most budget steps. A step visits a slot or
-// moves a timer; empty time takes none. Advance returns the steps left: if there are any, the
-// wheel has reached now. The wheel never moves back.
+// Advance moves the wheel toward now (ms) in at most budget steps. A step visits an occupied slot
+// or moves one timer. Advance returns the unused steps; a positive result means that the wheel has
+// reached now. The wheel never moves backward.
 func (x *Index[T]) Advance(now int64, budget int) (left int) {
 	x.goal = max(x.goal, now)
 	if x.armed == 0 {
@@ -116,13 +115,12 @@ func (x *Index[T]) Advance(now int64, budget int) (left int) {
 	return budget
 }
 
-// Due moves the wheel towards now, in ms, as Advance does. It appends to dst at most limit timers
-// whose deadline is at or before the position reached, the oldest first. All this takes at most
-// budget steps; returning a timer is one, too. The timers stay armed, and later calls return them
-// again until they are disarmed. The second result reports whether the wheel has reached now and
-// all due timers were returned.
+// Due advances the wheel like Advance, and appends to dst up to limit timers whose deadline is at
+// or before the position reached, oldest first. It takes at most budget steps, counting one per
+// returned timer. The timers stay armed and are returned again until they are disarmed. The second
+// result reports whether the wheel has reached now and all due timers were returned.
 func (x *Index[T]) Due(dst []*Timer[T], now int64, limit, budget int) ([]*Timer[T], bool) {
-	kept := min(limit, budget/2) // for returning timers
+	kept := min(limit, budget/2) // reserved for returning timers
 	left := x.Advance(now, budget-kept)
 	reached := left > 0
 	left += kept
@@ -143,7 +141,7 @@ func (x *Index[T]) Due(dst []*Timer[T], now int64, limit, budget int) ([]*Timer[
 	return dst, reached
 }
 
-// place puts an unlinked timer into the slot of its deadline.
+// insert puts an unlinked timer into the slot for its deadline.
 func (x *Index[T]) place(t *Timer[T]) {
 	if t.deadline <= x.now {
 		t.at = 0
@@ -191,7 +189,7 @@ func (x *Index[T]) nextSlot() (n, slot int, start int64) {
 	return levels, 0, 0
 }
 
-// enter moves the wheel to the start of a slot and moves the slot's timers to passing.
+// enter moves the wheel to the start of a slot and moves that slot's timers to cascading.
 func (x *Index[T]) enter(n, slot int, start int64) {
 	l := x.wheel[n]
 	x.now = start
@@ -202,7 +200,7 @@ func (x *Index[T]) enter(n, slot int, start int64) {
 	}
 }
 
-// clear clears the bits of all slots. The index must have no timers.
+// clear resets the occupancy bitmaps. The index must be empty.
 func (x *Index[T]) clear() {
 	for _, l := range x.wheel {
 		if l != nil {

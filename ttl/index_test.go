@@ -9,15 +9,15 @@ import (
 	"github.com/holdfast/holdfast/ttl"
 )
 
-const plenty = math.MaxInt // of limit and budget
+const plenty = math.MaxInt // effectively no limit or budget
 
-// wheel is an Index and a plain map, which must agree.
+// wheel pairs an Index with a map-based model.
 type wheel struct {
 	t      *testing.T
 	index  *ttl.Index[int]
 	timers []*ttl.Timer[int]
-	model  map[int]int64 // deadline by number, armed ones only
-	now    int64         // the latest instant handed in
+	model  map[int]int64 // deadlines of the armed timers
+	now    int64         // latest time passed to the index
 }
 
 func newWheel(t *testing.T, timers int) *wheel {
@@ -39,7 +39,7 @@ func (w *wheel) disarm(i int) {
 	delete(w.model, i)
 }
 
-// due calls Due and checks what must hold for every result.
+// due calls Due and checks the invariants of its result.
 func (w *wheel) due(now int64, limit, budget int) ([]*ttl.Timer[int], bool) {
 	w.t.Helper()
 	w.now = max(w.now, now)
@@ -72,8 +72,8 @@ func (w *wheel) dueInModel() []int {
 	return due
 }
 
-// deadlineNear returns a random deadline at a distance that is special to a wheel: within a slot,
-// within a level, far above, in the past, or at the borders of bytes.
+// deadlineNear returns a random deadline that exercises the wheel's edge cases: within a slot or
+// level, far in the future, in the past, or at a byte boundary.
 func deadlineNear(rnd *rand.Rand, now int64) int64 {
 	spread := int64(1) << rnd.IntN(44)
 	switch rnd.IntN(8) {
@@ -90,7 +90,7 @@ func deadlineNear(rnd *rand.Rand, now int64) int64 {
 	}
 }
 
-// An index agrees with a plain map after any mixture of Arm, Disarm and Due with any bounds.
+// An index matches a map-based model after any sequence of Arm, Disarm and Due, with any limits.
 func TestIndexAgreesWithPlainMap(t *testing.T) {
 	for _, timers := range []int{1, 2, 30, 1000} {
 		for seed := range uint64(12) {
@@ -122,7 +122,7 @@ func TestIndexAgreesWithPlainMap(t *testing.T) {
 					now += rnd.Int64N(1 << rnd.IntN(30))
 				default:
 					if due, done := w.due(now-rnd.Int64N(5), plenty, plenty); !done {
-						t.Fatalf("seed %d: not done without bounds, got %d", seed, len(due))
+						t.Fatalf("seed %d: not done despite unlimited budget, got %d", seed, len(due))
 					}
 				}
 				if w.index.Len() != len(w.model) {
@@ -133,7 +133,7 @@ func TestIndexAgreesWithPlainMap(t *testing.T) {
 	}
 }
 
-// However small the budget, repeated calls reach every due timer.
+// Repeated calls return every due timer, however small the budget.
 func TestSmallBudgetsReachEverything(t *testing.T) {
 	for _, budget := range []int{2, 3, 7, 64} {
 		w := newWheel(t, 500)
@@ -158,7 +158,7 @@ func TestSmallBudgetsReachEverything(t *testing.T) {
 	}
 }
 
-// Due returns a timer exactly from the millisecond of its deadline on.
+// A timer is due from the exact millisecond of its deadline.
 func TestDueIsExactToTheMillisecond(t *testing.T) {
 	for _, distance := range []int64{1, 2, 255, 256, 257, 65_535, 65_536, 1 << 24, 30 * 60_000, 1 << 32, 400 * 24 * 3_600_000, 1 << 61} {
 		w := newWheel(t, 1)
@@ -174,7 +174,6 @@ func TestDueIsExactToTheMillisecond(t *testing.T) {
 	}
 }
 
-// The largest int64 does not overflow.
 func TestFarDeadlinesDoNotOverflow(t *testing.T) {
 	w := newWheel(t, 4)
 	for i, deadline := range []int64{1 << 62, 1<<62 - 1, math.MaxInt64, 1} {
@@ -184,11 +183,11 @@ func TestFarDeadlinesDoNotOverflow(t *testing.T) {
 		t.Errorf("at 1<<62-1: got %d, done %v; want 2, true", len(due), done)
 	}
 	if due, done := w.due(math.MaxInt64, plenty, plenty); len(due) != 4 || !done {
-		t.Errorf("at the end: got %d, done %v; want 4, true", len(due), done)
+		t.Errorf("at MaxInt64: got %d, done %v; want 4, true", len(due), done)
 	}
 }
 
-// The wheel skips empty time: a year takes a few steps only.
+// The wheel skips empty slots, so advancing by a year takes only a few steps.
 func TestEmptyTimeIsSkipped(t *testing.T) {
 	w := newWheel(t, 1)
 	const start, year = 1_700_000_000_000, 365 * 24 * 3_600_000
@@ -198,30 +197,30 @@ func TestEmptyTimeIsSkipped(t *testing.T) {
 		t.Errorf("a year with one timer took %d steps", 64-left)
 	}
 	w.arm(0, start+2*year)
-	w.disarm(0) // its slot is still marked
+	w.disarm(0) // its occupancy bit stays set
 	if left := w.index.Advance(start+3*year, 1); left != 1 {
-		t.Errorf("an empty index needed steps")
+		t.Errorf("advancing an empty index consumed budget")
 	}
 }
 
-// A timer that is re-armed often, as that of a sliding session, takes a step only when its slot
-// comes up.
+// A frequently re-armed timer, as used by a sliding session, costs steps only when the wheel
+// reaches its slot.
 func TestSlidingDeadlineCostsFewSteps(t *testing.T) {
 	w := newWheel(t, 1)
 	const life = 30 * 60_000
 	now, steps := int64(1_700_000_000_000), 0
 	w.due(now, 0, 1)
-	for range 1_000_000 { // one request a second for eleven days
+	for range 1_000_000 { // one request per second for eleven days
 		w.arm(0, now+life)
 		steps += 100 - w.index.Advance(now, 100)
 		now += 1000
 	}
 	if slots := 1_000_000_000 / life; steps > 6*slots {
-		t.Errorf("%d steps for %d lives", steps, slots)
+		t.Errorf("%d steps for %d TTL periods", steps, slots)
 	}
 }
 
-// Due returns timers again that were not disarmed, the oldest first. They do not stop the wheel.
+// Timers that are not disarmed are returned again, oldest first, and do not stall the wheel.
 func TestArmedTimersAreReturnedAgainInOrder(t *testing.T) {
 	w := newWheel(t, 100)
 	for i := range w.timers {
@@ -230,7 +229,7 @@ func TestArmedTimersAreReturnedAgainInOrder(t *testing.T) {
 	for range 2 {
 		due, done := w.due(5000, 10, plenty)
 		if done {
-			t.Fatal("done with 90 timers left out")
+			t.Fatal("Due reported done with 90 timers remaining")
 		}
 		items := make([]int, 0, len(due))
 		for _, timer := range due {
@@ -242,7 +241,7 @@ func TestArmedTimersAreReturnedAgainInOrder(t *testing.T) {
 	}
 }
 
-// A due timer that gets a later deadline is not returned before that.
+// A due timer that is re-armed is not returned before its new deadline.
 func TestDueTimerMayBeRearmed(t *testing.T) {
 	w := newWheel(t, 2)
 	w.arm(0, 100)
@@ -257,7 +256,7 @@ func TestDueTimerMayBeRearmed(t *testing.T) {
 	}
 }
 
-// An instant before an earlier one does not move the wheel back.
+// Passing an earlier time does not move the wheel backward.
 func TestTimeDoesNotGoBack(t *testing.T) {
 	w := newWheel(t, 1)
 	w.due(1000, plenty, plenty)
@@ -279,12 +278,12 @@ func TestDisarmIsIdempotent(t *testing.T) {
 	}
 }
 
-// Arming, moving either way and disarming allocate nothing.
+// Arming, moving a deadline in either direction, and disarming do not allocate.
 func TestRearmingAllocatesNothing(t *testing.T) {
 	index := ttl.New[int]()
 	var timer ttl.Timer[int]
 	now := int64(1_700_000_000_000)
-	index.Arm(&timer, now+1) // the levels are there
+	index.Arm(&timer, now+1) // allocate the level
 	index.Arm(&timer, now+2)
 	dst := make([]*ttl.Timer[int], 0, 8)
 	step := func() {
@@ -304,7 +303,7 @@ func TestRearmingAllocatesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkSlide is the cost of each request of a sliding session.
+// BenchmarkSlide measures the per-request cost of a sliding session.
 func BenchmarkSlide(b *testing.B) {
 	const sessions, life = 100_000, 30 * 60_000
 	index := ttl.New[int]()
@@ -317,14 +316,14 @@ func BenchmarkSlide(b *testing.B) {
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		index.Arm(&timers[i%sessions], now+life)
-		if i%100 == 0 { // 100,000 requests a second
+		if i%100 == 0 { // 100,000 requests per second
 			now++
 			index.Advance(now, 4096)
 		}
 	}
 }
 
-// BenchmarkExpire arms timers, has them come due and disarms them.
+// BenchmarkExpire measures collecting due timers and re-arming them.
 func BenchmarkExpire(b *testing.B) {
 	const timers = 100_000
 	index := ttl.New[int]()

@@ -30,8 +30,8 @@ const (
 	auditScript  = "return ARGV"
 )
 
-// auditHuge returns the size of a huge argument, value or element in bytes. CPU time needs larger ones
-// than allocations to stand out.
+// auditHuge returns the size in bytes of a huge argument, value or element. Measuring CPU time
+// needs larger inputs than measuring allocations.
 func auditHuge() int {
 	if testing.Short() {
 		return 128 << 10
@@ -111,7 +111,7 @@ func newAudit(t *testing.T) *audit {
 	return a
 }
 
-// numbered repeats words n times, with the number of the repetition in place of %d.
+// numbered repeats args n times, replacing %d with the repetition number.
 func numbered(n int, words ...string) (list []string) {
 	for i := range n {
 		for _, w := range words {
@@ -130,8 +130,8 @@ func (a *audit) do(t *testing.T, args ...string) resp.Value {
 	return reply
 }
 
-// load creates the fixtures: for each type a small value, one with huge elements, one with only a
-// huge element, and one with many elements. Their keys begin with the group of their commands.
+// load creates the fixtures for each type: a small value, one with huge elements, one with a single
+// huge element, and one with many elements. Each key is prefixed with its command group.
 func (a *audit) load(t *testing.T) {
 	t.Helper()
 	huge := a.generator.HugeText()
@@ -248,7 +248,7 @@ func (a *audit) command(t *testing.T, spec *command.Spec) {
 				continue
 			}
 			if check("alone", args, 1); spec.Do.Check(byteArgs(args)) != nil {
-				continue // it is refused before it reaches the store
+				continue // rejected before it reaches the store
 			}
 			check("in a transaction", args, auditRepeats)
 			if spec.Scriptable() {

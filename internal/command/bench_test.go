@@ -11,8 +11,8 @@ import (
 // sink keeps results alive.
 var sink resp.Value
 
-// Finding a command, checking and reading or applying it allocate at most the
-// copy of the value and the list of the events, which grows for a second one.
+// Looking up, checking and executing a common command allocates at most a copy of the value and the
+// event list, which grows for a second event.
 func TestCommonCommandsHardlyAllocate(t *testing.T) {
 	table := dataTable(t)
 	for _, c := range []struct {
@@ -40,8 +40,8 @@ func TestCommonCommandsHardlyAllocate(t *testing.T) {
 	}
 }
 
-// runner looks up, checks and runs commands on a store, one at a time, inside
-// Update, as the state machine does, without allocating by itself.
+// runner returns a function that looks up, checks and executes one command inside Update, as the
+// state machine does. The function itself does not allocate.
 func runner(tb testing.TB, table *command.Table, st *store.Store) func(args [][]byte) resp.Value {
 	tb.Helper()
 	var spec *command.Spec

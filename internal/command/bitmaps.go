@@ -12,8 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// BitmapSpecs are the commands of redis.io/commands/?group=bitmap. Bit 0 is the highest of the
-// first byte.
+// BitmapSpecs returns the bitmap commands. Bit 0 is the most significant bit of the first byte.
 func BitmapSpecs() []*Spec {
 	return grouped("bitmap", slices.Concat(bitSpecs(), bitFieldSpecs())...)
 }
@@ -23,43 +22,43 @@ func bitSpecs() []*Spec {
 		{
 			Name: "setbit", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "2.2.0",
 			Complexity: "O(N) in the length of the string",
-			Summary:    "Sets or clears a bit of the string at a key, filling with zero bytes up to it.", Syntax: "key offset value",
+			Summary:    "Sets one bit of a string to 0 or 1, padding the string with zero bytes if needed.", Syntax: "key offset value",
 			Do: growing(parseSetBit, setBit, func(op bitOp) int64 { return op.offset / 8 }),
 		},
 		{
 			Name: "getbit", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.2.0", Complexity: "O(1)",
-			Summary: "Returns a bit of the string at a key.", Syntax: "key offset",
+			Summary: "Returns the bit at an offset in a string.", Syntax: "key offset",
 			Do: Reads(parseBit, getBit),
 		},
 		{
-			Name: "bitcount", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "2.6.0", Complexity: "O(N) in the number of bytes looked at",
-			Summary: "Counts the bits that are 1 in a string or a part of it.", Syntax: "key [start end [BYTE | BIT]]",
+			Name: "bitcount", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "2.6.0", Complexity: "O(N) in the number of bytes examined",
+			Summary: "Counts the set bits in a string, optionally within a range.", Syntax: "key [start end [BYTE | BIT]]",
 			Do: Reads(parseBitCount, bitCount),
 		},
 		{
-			Name: "bitpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.7", Complexity: "O(N) in the number of bytes looked at",
-			Summary: "Returns the position of the first bit that is 1, or 0, in a string or a part of it.",
+			Name: "bitpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.7", Complexity: "O(N) in the number of bytes examined",
+			Summary: "Returns the offset of the first 1 or 0 bit in a string, optionally within a range.",
 			Syntax:  "key bit [start [end [BYTE | BIT]]]",
 			Do:      Reads(parseBitPos, bitPos),
 		},
 		{
 			Name: "bitop", Arity: -4, Flags: FlagDenyOOM, Since: "2.6.0", Complexity: "O(N) in the lengths of the strings",
 			Keys:    []Keys{{Flags: KeyOW | KeyUpdate, First: 2, Step: 1}, {Flags: KeyRO | KeyAccess, First: 3, Last: -1, Step: 1}},
-			Summary: "Combines strings bit by bit with AND, OR, XOR, NOT, DIFF, DIFF1, ANDOR or ONE, and keeps the result.",
+			Summary: "Applies a bitwise AND, OR, XOR, NOT, DIFF, DIFF1, ANDOR or ONE to strings and stores the result in a key.",
 			Syntax:  "operation destkey key [key ...]",
 			Do:      Writes(parseBitwise, combineBits),
 		},
 	}
 }
 
-// bitOp is about one bit of the string at key.
+// bitOp addresses one bit of the string at key.
 type bitOp struct {
 	key    []byte
 	offset int64
 	on     bool
 }
 
-// parseBitOffset refuses offsets beyond the longest string.
+// parseBitOffset parses a bit offset, rejecting any beyond the maximum string length.
 func parseBitOffset(text []byte) (int64, error) {
 	n, ok := decimal.Parse(text)
 	if !ok || n < 0 || n >= 8*maxString {
@@ -86,7 +85,7 @@ func parseSetBit(args [][]byte) (bitOp, error) {
 	return op, nil
 }
 
-// bitAt is bit i of b, which ends with any number of zeros.
+// bitAt returns bit i of b. Bits past the end are 0.
 func bitAt(b []byte, i int64) byte {
 	if i/8 >= int64(len(b)) {
 		return 0
@@ -126,21 +125,21 @@ func getBit(r *store.Reader, op bitOp) resp.Value {
 	return resp.Int(int64(bitAt(b, op.offset)))
 }
 
-// bitsOp looks for bits in a part of the string at key.
+// bitsOp is a BITCOUNT or BITPOS over a range of the string at key.
 type bitsOp struct {
-	rangeOp       // of units
-	unit    int64 // bits in each: 8 or 1
-	open    bool  // the call has no end
-	bit     byte  // what BITPOS looks for
+	rangeOp       // in multiples of unit
+	unit    int64 // bits per range unit: 8 or 1
+	open    bool  // no end was specified
+	bit     byte  // the bit that BITPOS searches for
 }
 
-// bits is the part in b: the bits [from, to).
+// bits returns the range as bit offsets [from, to) in b.
 func (op *bitsOp) bits(b []byte) (from, to int64) {
 	from, to = op.within(int64(len(b)) * 8 / op.unit)
 	return from * op.unit, to * op.unit
 }
 
-// parseUnit reads the unit of positions.
+// parseUnit parses BYTE or BIT and returns its size in bits.
 func parseUnit(word []byte) (int64, error) {
 	switch {
 	case is(word, "byte"):
@@ -222,7 +221,8 @@ func parseBitPos(args [][]byte) (bitsOp, error) {
 	return op, err
 }
 
-// bitPos answers -1 if the bit is not there. Without an end, a string goes on with zeros.
+// bitPos replies -1 if the bit is not found. If no end is specified, the string is treated as
+// padded with zeros.
 func bitPos(r *store.Reader, op bitsOp) resp.Value {
 	e, err := findString(r, op.key)
 	if err != nil || e == nil {
@@ -231,7 +231,7 @@ func bitPos(r *store.Reader, op bitsOp) resp.Value {
 	b := e.Value().Bytes()
 	from, to := op.bits(b)
 	r.Spend((to - from) / 8)
-	none := uint64(0) // 64 bits without the one that is looked for
+	none := uint64(0) // a word that lacks the wanted bit
 	if op.bit == 0 {
 		none = math.MaxUint64
 	}
@@ -251,13 +251,13 @@ func bitPos(r *store.Reader, op bitsOp) resp.Value {
 	return resp.Int(-1)
 }
 
-// bitwiseOp combines the strings at keys and keeps the result at to.
+// bitwiseOp combines the strings at keys and stores the result in the key named by to.
 type bitwiseOp struct {
 	to      []byte
 	keys    [][]byte
-	combine func(dst, b []byte) // dst is not shorter than b
-	last    func(dst, b []byte) // instead of combine, for the last key; nil for combine
-	one     bool                // keep the bits that one string has
+	combine func(dst, b []byte) // len(dst) >= len(b)
+	last    func(dst, b []byte) // if not nil, replaces combine for the last key
+	one     bool                // keep the bits set in exactly one string
 }
 
 func parseBitwise(args [][]byte) (bitwiseOp, error) {
@@ -282,7 +282,7 @@ func parseBitwise(args [][]byte) (bitwiseOp, error) {
 		if len(op.keys) < 2 {
 			return op, resp.BitKeys(strings.ToUpper(kind))
 		}
-		if kind != "diff" { // the first string comes last
+		if kind != "diff" { // process the first string last
 			op.keys = append(slices.Clone(op.keys[1:]), op.keys[0])
 			op.combine, op.last = orBits, diffBits
 		}
@@ -320,7 +320,7 @@ func diffBits(dst, b []byte) {
 	}
 }
 
-// oneBits returns a function that leaves in dst, of the given length, the bits that one string has.
+// oneBits returns a combine function that leaves in dst the bits set in exactly one string.
 func oneBits(length int) func(dst, b []byte) {
 	several := make([]byte, length)
 	return func(dst, b []byte) {

@@ -8,41 +8,41 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// bitFieldSpecs are the commands that use a string as numbers of any width.
+// bitFieldSpecs returns the commands that treat a string as integers of arbitrary width.
 func bitFieldSpecs() []*Spec {
 	const perField = "O(N) in the number of operations"
 	return []*Spec{
 		{
 			Name: "bitfield", Arity: -2, Flags: FlagDenyOOM, Since: "3.2.0", Complexity: perField,
 			Keys:    []Keys{{Flags: KeyRW | KeyAccess | KeyUpdate | KeyVariableFlags, First: 1, Step: 1, Vary: bitFieldKeyFlags}},
-			Summary: "Reads, sets and increments numbers of any width in the string at a key.",
+			Summary: "Reads, sets and increments integers of arbitrary bit width within a string.",
 			Syntax: "key [<GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] " +
 				"<SET encoding offset value | INCRBY encoding offset increment>> ...]",
 			Do: growing(parseBitField, bitField, func(op bitFieldOp) int64 { return op.length }),
 		},
 		{
 			Name: "bitfield_ro", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.0.0", Complexity: perField,
-			Summary: "Reads numbers of any width from the string at a key.", Syntax: "key [GET encoding offset [GET encoding offset ...]]",
+			Summary: "Reads integers of arbitrary bit width from a string.", Syntax: "key [GET encoding offset [GET encoding offset ...]]",
 			Do: Reads(parseBitFieldRO, bitFieldRO),
 		},
 	}
 }
 
-// numberWork is the price of one operation of BITFIELD.
+// bitFieldWork is the cost of one BITFIELD operation.
 const numberWork = 300
 
-// bitFieldOp is a series of operations on numbers in the string at key.
+// bitFieldOp is a sequence of operations on integers within the string at key.
 type bitFieldOp struct {
 	key    []byte
 	fields []bitNumber
-	length int64 // bytes that the string needs; 0 if nothing is written
+	length int64 // required string length in bytes; 0 if nothing is written
 }
 
-// bitNumber is an operation on one number in a string.
+// bitNumber is an operation on one integer within a string.
 type bitNumber struct {
-	offset int64 // of its first bit
-	value  int64 // to set, or to add
-	bits   uint8 // up to 64, or 63 without a sign
+	offset int64 // in bits
+	value  int64 // new value or increment
+	bits   uint8 // up to 64 if signed, 63 if unsigned
 	signed bool
 	do     fieldTask
 	flow   overflow
@@ -56,13 +56,13 @@ const (
 	fieldAdd
 )
 
-// overflow is what happens to a number that is too large or too small.
+// overflow is the OVERFLOW mode.
 type overflow uint8
 
 const (
-	flowWrap overflow = iota // it loses its highest bits
-	flowSat                  // it becomes the largest or the smallest
-	flowFail                 // the number stays as it was
+	flowWrap overflow = iota // discard the high bits
+	flowSat                  // clamp to the minimum or maximum
+	flowFail                 // leave the integer unchanged
 )
 
 func bitFieldKeyFlags(args [][]byte) KeyFlags {
@@ -103,7 +103,8 @@ func parseBitField(args [][]byte) (bitFieldOp, error) {
 	return op, nil
 }
 
-// parseField reads the operation at the beginning of words, of which it has n.
+// parseField parses the operation at the start of args, and returns the number of arguments
+// consumed.
 func parseField(words [][]byte) (f bitNumber, n int, err error) {
 	switch {
 	case is(words[0], "get") && len(words) > 2:
@@ -124,7 +125,7 @@ func parseField(words [][]byte) (f bitNumber, n int, err error) {
 	return f, n, err
 }
 
-// parseType reads a type such as u8 or i64.
+// parseType parses a type such as u8 or i64.
 func (f *bitNumber) parseType(text []byte) error {
 	if len(text) == 0 || text[0] != 'i' && text[0] != 'u' {
 		return resp.ErrFieldType
@@ -138,7 +139,7 @@ func (f *bitNumber) parseType(text []byte) error {
 	return nil
 }
 
-// parsePlace reads an offset in bits or, after a #, in numbers of this width.
+// parseOffset parses an offset in bits or, with a # prefix, in multiples of the type's width.
 func (f *bitNumber) parsePlace(text []byte) error {
 	width := int64(1)
 	if len(text) > 0 && text[0] == '#' {
@@ -152,7 +153,7 @@ func (f *bitNumber) parsePlace(text []byte) error {
 	return err
 }
 
-// cut is the number that the lowest bits of n are.
+// truncate interprets the low bits of n as an integer of f's type.
 func (f *bitNumber) cut(n uint64) int64 {
 	n <<= 64 - f.bits
 	if f.signed {
@@ -176,7 +177,7 @@ func (f *bitNumber) write(b []byte, n int64) {
 	}
 }
 
-// next is the number after old, and whether it is right: otherwise it was too large or too small.
+// next returns the result of applying the operation to old. ok is false if it overflowed.
 func (f *bitNumber) next(old int64) (n int64, right bool) {
 	high := f.cut(math.MaxUint64)
 	low := int64(0)

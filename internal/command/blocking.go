@@ -7,65 +7,64 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Commands that wait for elements differ from those that do not by their timeout, and by nothing
-// else.
+// Blocking commands reuse the implementation of their non-blocking counterparts and add only a
+// timeout.
 
 const perKeyAndElement = "O(N+M) in the numbers of keys and of elements returned"
 
-// popsAnyKey is where the keys of a command are that ends in a timeout.
+// blockingPopKeys returns the key specification for "key [key ...] timeout".
 func popsAnyKey() []Keys {
 	return []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 1, Last: -2, Step: 1}}
 }
 
-// popsCountedKeys is where the keys of a command are that begins with a timeout and a number of
-// keys.
+// blockingMPopKeys returns the key specification for "timeout numkeys key [key ...]".
 func popsCountedKeys() []Keys {
 	return []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 2, KeyNum: 1, Step: 1}}
 }
 
-// waitingListSpecs are the commands that wait for elements of lists.
+// blockingListSpecs returns the blocking list commands.
 func waitingListSpecs() []*Spec {
 	moves := twoKeys(KeyRW|KeyAccess|KeyDelete, KeyRW|KeyInsert)
 	return []*Spec{
 		{
 			Name: "blpop", Arity: -3, Flags: FlagNoScript | FlagBlocking, Keys: popsAnyKey(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
-			Summary: "Takes the leftmost element of the first list that exists, and waits until there is one.", Syntax: "key [key ...] timeout",
+			Summary: "Pops the head element of the first non-empty list, blocking until one is available.", Syntax: "key [key ...] timeout",
 			Do: Waits(-1, parseAnyPop(firstEnd), popNamed, waitForAny(store.TypeList)),
 		},
 		{
 			Name: "brpop", Arity: -3, Flags: FlagNoScript | FlagBlocking, Keys: popsAnyKey(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
-			Summary: "Takes the rightmost element of the first list that exists, and waits until there is one.", Syntax: "key [key ...] timeout",
+			Summary: "Pops the tail element of the first non-empty list, blocking until one is available.", Syntax: "key [key ...] timeout",
 			Do: Waits(-1, parseAnyPop(lastEnd), popNamed, waitForAny(store.TypeList)),
 		},
 		{
 			Name: "blmpop", Arity: -5, Flags: FlagBlocking | FlagMovableKeys, Keys: popsCountedKeys(), Since: "7.0.0", Complexity: perKeyAndElement,
-			Summary: "Takes elements from an end of the first list that exists, and waits until there is one.",
+			Summary: "Pops elements from either end of the first non-empty list, blocking until one is available.",
 			Syntax:  "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
 			Do:      Waits(1, parseCountedPop("left", "right"), lmpop, waitForCounted(store.TypeList)),
 		},
 		{
 			Name: "blmove", Arity: 6, Flags: FlagDenyOOM | FlagNoScript | FlagBlocking, Keys: moves, Since: "6.2.0", Complexity: "O(1)",
-			Summary: "Takes an element from an end of a list and adds it to an end of another, and waits until there is one.",
+			Summary: "Moves an element from one list to another and returns it, blocking until one is available.",
 			Syntax:  "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
 			Do:      Waits(-1, parseLMove, lmove, waitForSource),
 		},
 		{
 			Name: "brpoplpush", Arity: 4, Flags: FlagDenyOOM | FlagNoScript | FlagBlocking, Keys: moves, Since: "2.2.0", Complexity: "O(1)",
 			Deprecated: "6.2.0", ReplacedBy: "`BLMOVE` with the `RIGHT` and `LEFT` arguments",
-			Summary: "Takes the rightmost element of a list and adds it to the left end of another, and waits until there is one.",
+			Summary: "Moves the tail element of a list to the head of another, blocking until one is available.",
 			Syntax:  "source destination timeout",
 			Do:      Waits(-1, parseRPopLPush, lmove, waitForSource),
 		},
 	}
 }
 
-// waitingMemberSpecs are the commands that wait for members of sorted sets.
+// blockingSortedSetSpecs returns the blocking sorted set commands.
 func waitingMemberSpecs() []*Spec {
 	pop := func(name, which string, from end) *Spec {
 		return &Spec{
 			Name: name, Arity: -3, Flags: FlagNoScript | FlagBlocking | FlagFast, Keys: popsAnyKey(), Since: "5.0.0",
 			Complexity: "O(log(N)) in the size of the sorted set",
-			Summary:    "Removes and returns the member with the " + which + " score of the first sorted set that exists, and waits until there is one.",
+			Summary:    "Pops the " + which + "-scoring member of the first non-empty sorted set, blocking until one is available.",
 			Syntax:     "key [key ...] timeout",
 			Do:         Waits(-1, parseAnyPop(from), popNamedMember, waitForAny(store.TypeSortedSet)),
 		}
@@ -75,21 +74,21 @@ func waitingMemberSpecs() []*Spec {
 		pop("bzpopmax", "highest", lastEnd),
 		{
 			Name: "bzmpop", Arity: -5, Flags: FlagBlocking | FlagMovableKeys, Keys: popsCountedKeys(), Since: "7.0.0", Complexity: perKeyAndElement,
-			Summary: "Removes and returns members at an end of the first sorted set that exists, and waits until there is one.",
+			Summary: "Pops the lowest- or highest-scoring members of the first non-empty sorted set, blocking until one is available.",
 			Syntax:  "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]",
 			Do:      Waits(1, parseCountedPop("min", "max"), zmpop, waitForCounted(store.TypeSortedSet)),
 		},
 	}
 }
 
-// parseAnyPop reads key [key ...] timeout.
+// parseAnyPop parses "key [key ...] timeout".
 func parseAnyPop(from end) func(args [][]byte) (mpopOp, error) {
 	return func(args [][]byte) (mpopOp, error) {
 		return mpopOp{keys: args[1 : len(args)-1], from: from, count: 1}, nil
 	}
 }
 
-// parseCountedPop reads timeout numkeys key [key ...] end [COUNT count].
+// parseCountedPop parses "timeout numkeys key [key ...] end [COUNT count]".
 func parseCountedPop(first, last string) func(args [][]byte) (mpopOp, error) {
 	return func(args [][]byte) (mpopOp, error) { return parseMPop(args[2:], first, last) }
 }
@@ -114,7 +113,7 @@ func waitForSource(args [][]byte, op lmoveOp) Wait {
 	return Wait{Type: store.TypeList, Keys: [][]byte{op.from}, Alone: func([]byte) [][]byte { return args }}
 }
 
-// popNamed takes one item and returns it behind the key.
+// popWithKey pops one item and replies with the key and the item.
 func popNamed(tx *store.Tx, op mpopOp) resp.Value {
 	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeList)
 	if err != nil || e == nil {
@@ -123,7 +122,7 @@ func popNamed(tx *store.Tx, op mpopOp) resp.Value {
 	return resp.Array(resp.Bulk(own(key)), popItem(tx, e, key, op.from))
 }
 
-// popNamedMember removes one member and returns it with its score behind the key.
+// popMemberWithKey pops one member and replies with the key, the member and its score.
 func popNamedMember(tx *store.Tx, op mpopOp) resp.Value {
 	key, popped, err := popMembers(tx, op)
 	if err != nil || key == nil {

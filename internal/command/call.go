@@ -8,60 +8,62 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Call is a command with its arguments: what a client sends or queues, what another node
-// forwards, and what the log holds.
+// Call is a command with its arguments, as sent or queued by a client, forwarded by another node,
+// or stored in the log.
 //
-// Read, ReadFrozen and Write run every command that sees the state, whichever way it comes.
+// Every command that accesses the state runs through Read, ReadFrozen or Write.
 type Call struct {
 	Spec *Spec
-	DB   int      // the database that the command finds selected
-	Args [][]byte // the whole command, its name first
-	// User is the name of the user who calls it. The node that runs the command checks that this user
-	// may do so. Empty is the server itself, which may do everything.
+	DB   int      // selected database
+	Args [][]byte // all arguments, starting with the command name
+	// User is the calling user, whose permissions are checked by the node that executes the
+	// command. Empty means the server itself, which is unrestricted.
 	User string
-	// Short says that memory was short at the node that proposed the call. Then commands that may
-	// need more of it are refused, also within a script.
+	// LowMemory is set if the proposing node was out of memory. Commands that may allocate more are
+	// then rejected, including within scripts.
 	Short bool
-	// Clustered says of a call that runs a script that its client uses Redis Cluster: the keys that the
-	// script touches must be in one slot.
+	// ClusterMode is set for a script call from a Redis Cluster client. All keys that the script
+	// touches must then be in one slot.
 	Clustered bool
-	// Unseen reads do not count as use of a key. It is not passed on to other nodes.
+	// NoTouch keeps reads from updating access times. It is not forwarded to other nodes.
 	Unseen bool
-	// Before says of a command that a script calls how many words the script's commands before it had.
+	// PriorArgs is, for a command called by a script, the total argument count of the script's
+	// earlier commands.
 	Before int32
 }
 
-// Observer is who runs a call. It has what this package must not know: a log, counters, a clock.
+// Observer is notified as calls execute. It provides what this package must not depend on: logging,
+// metrics and a clock.
 type Observer interface {
-	// Panicked is called while a call panics. The reply is an error then.
+	// Panicked is called while recovering from a panic in c. The call then replies with an error.
 	Panicked(c *Call)
-	// Ran is called after command i of a transaction. work is what it has cost, in the unit of package
-	// store. The observer may note in Exec.Ran how long that took.
+	// Ran is called after command i of a transaction, with the work that it cost (see store.Meter).
+	// The observer may record the elapsed time with Exec.SetDuration.
 	Ran(x *Exec, i int, work int64)
-	// Called is called after a command that a script has called. work is as in Ran. Nothing may be kept
-	// of c.
+	// Called is called after each command that a script calls. work is as for Ran. It must not
+	// retain c.
 	Called(c *Call, reply resp.Value, work int64)
 	// Denied is called when a script calls a command that its user may not run. why and object are
 	// the results of Spec.Denies. It must not retain c or object.
 	Denied(c *Call, why acl.Denial, object []byte)
 }
 
-// Unobserved is an Observer for calls that nobody accounts for.
+// NopObserver is an Observer that does nothing.
 type Unobserved struct{}
 
-// Panicked does nothing: the reply says it.
+// Panicked implements Observer.
 func (Unobserved) Panicked(*Call) {}
 
-// Ran does nothing.
+// Ran implements Observer.
 func (Unobserved) Ran(*Exec, int, int64) {}
 
-// Called does nothing.
+// Called implements Observer.
 func (Unobserved) Called(*Call, resp.Value, int64) {}
 
-// Denied does nothing.
+// Denied implements Observer.
 func (Unobserved) Denied(*Call, acl.Denial, []byte) {}
 
-// Read runs a read. What the reads cost that share r, those of a transaction, is bounded together.
+// Read executes a read command. Reads that share r, as in a transaction, share one work limit.
 func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 	if c.DB >= r.Databases() {
 		return resp.Err(resp.ErrDBIndex)
@@ -77,15 +79,15 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 	r.Use(c.DB)
 	r.Unseen(c.Unseen)
 	if reply = c.run(r, nil, o); r.Trial() && r.Left() < 0 {
-		return resp.None // it runs again with its full limits
+		return resp.None // the caller retries with the full limit
 	}
 	return reply
 }
 
-// run runs the body of the command. tx is nil for a read, otherwise r belongs to it.
+// run executes the command's handler. tx is nil for a read; otherwise r is its Reader.
 //
-// Every command passes here, and is charged for its arguments and for the data that it adds. The
-// store charges for keys and values. A command has to charge only for work that grows with
+// Every command passes through here and is charged for its arguments and for the data that it adds.
+// The store charges for keys and values. A handler only has to charge for work that grows with
 // something else; the cost audit (audit_test.go) finds omissions.
 func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	before, used := r.Work(), r.Used()
@@ -94,7 +96,7 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	}
 	var reply resp.Value
 	switch do := &c.Spec.Do; {
-	case do.Script != nil && r.Trial(): // its commands are reported, so it must not run twice
+	case do.Script != nil && r.Trial(): // its commands are observed, so it must not run twice
 		r.Spend(store.MaxWork)
 	case do.Script != nil:
 		return do.Script(newWithin(c, r, tx, o), c.Args)
@@ -110,10 +112,10 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	if r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
-	return reply.AtMost(r.Work() - before) // the rest is shared with the store
+	return reply.AtMost(r.Work() - before) // the remainder is shared with the store
 }
 
-// WantsFrozen reports whether ReadFrozen must run the call instead of Read.
+// WantsFrozen reports whether the call must be executed with ReadFrozen instead of Read.
 func (c *Call) WantsFrozen(r *store.Reader) bool {
 	if c.Spec.Do.Frozen == nil || c.DB >= r.Databases() {
 		return false
@@ -122,7 +124,7 @@ func (c *Call) WantsFrozen(r *store.Reader) bool {
 	return r.Len() >= c.Spec.Do.FrozenFrom
 }
 
-// ReadFrozen runs a read that may take long. Writes go on meanwhile.
+// ReadFrozen executes a potentially slow read on a frozen view, without blocking writes.
 func (c *Call) ReadFrozen(f *store.Frozen, o Observer) (reply resp.Value) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -135,7 +137,8 @@ func (c *Call) ReadFrozen(f *store.Frozen, o Observer) (reply resp.Value) {
 	return c.Spec.Do.Frozen(f, c.DB, c.Args)
 }
 
-// Write runs a command of the log. If it panics or costs too much, its changes are undone.
+// Write executes a command from the log. Its changes are undone if it panics or exceeds the work
+// limit.
 func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 	if c.DB >= tx.Databases() {
 		return resp.Err(resp.ErrDBIndex)
@@ -166,9 +169,8 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 	return reply
 }
 
-// Shortage returns the error for a command that adds data although memory was short when it was
-// proposed, and nil for all others. The connection has checked this too, but possibly before the
-// commands ahead of it had taken the memory.
+// CheckMemory returns an error if the command adds data and memory was low when it was proposed.
+// The connection checks this too, but possibly before earlier commands had consumed the memory.
 func (c *Call) Shortage(r *store.Reader) error {
 	if !c.Short || !c.Spec.Has(FlagDenyOOM) {
 		return nil
@@ -179,22 +181,23 @@ func (c *Call) Shortage(r *store.Reader) error {
 	return resp.ErrMemoryLimit
 }
 
-// panicked reports a panic that is being recovered.
+// panicked reports a recovered panic and returns the error reply.
 func (c *Call) panicked(o Observer) resp.Value {
 	o.Panicked(c)
 	return resp.Err(resp.ErrInternal)
 }
 
-// Exec is the body of a transaction: its commands run as one unit unless a watched key has changed.
+// Exec is the body of a transaction. Its commands execute as one unit unless a watched key has
+// changed.
 type Exec struct {
 	Queue []Call
 	Watch []Watched
-	// Ran is how long the commands of Queue have run on the node that answers. It is 0 for those that were
-	// too quick to be measured, and nil if all were.
+	// Durations holds the execution time of each queued command on the replying node. An element is
+	// 0 if the command was too fast to measure, and the slice is nil if all were.
 	Ran []time.Duration
 }
 
-// Note sets how long command i has run, unless took is 0.
+// SetDuration records the execution time of command i, unless it is 0.
 func (x *Exec) Note(i int, took time.Duration) {
 	if took == 0 {
 		return
@@ -205,7 +208,7 @@ func (x *Exec) Note(i int, took time.Duration) {
 	x.Ran[i] = took
 }
 
-// RanFor is what Note has set for command i, or 0.
+// Duration returns the recorded execution time of command i, or 0.
 func (x *Exec) RanFor(i int) time.Duration {
 	if x.Ran == nil {
 		return 0
@@ -213,15 +216,15 @@ func (x *Exec) RanFor(i int) time.Duration {
 	return x.Ran[i]
 }
 
-// Watched is a key as WATCH saw it: the transaction runs only if the version in the database is
-// still the same when EXEC is applied.
+// Watched is a key and its version at the time of WATCH. The transaction executes only if the
+// version is unchanged when EXEC is applied.
 type Watched struct {
 	DB      int
 	Key     []byte
 	Version uint64
 }
 
-// Read runs a transaction of reads.
+// Read executes a read-only transaction.
 func (x *Exec) Read(r *store.Reader, o Observer) resp.Value {
 	for i := range x.Watch {
 		w := &x.Watch[i]
@@ -229,7 +232,7 @@ func (x *Exec) Read(r *store.Reader, o Observer) resp.Value {
 			return resp.NullArray
 		}
 		r.Use(w.DB)
-		r.Peek(w.Key) // a due key counts as changed, once its removal is committed
+		r.Peek(w.Key) // an expired key counts as changed once its removal is committed
 		if !r.Unchanged(w.Key, w.Version) {
 			return resp.NullArray
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// witness keeps the places of panics.
+// recorder is an Observer that records panic locations and work.
 type witness []string
 
 func (w *witness) Panicked(c *command.Call) { *w = append(*w, c.Spec.Name+" "+crash.Place()) }
@@ -29,8 +29,8 @@ func (w *witness) Denied(*command.Call, acl.Denial, []byte) {}
 
 func panics(args [][]byte) resp.Value { return resp.Bulk(args[len(args)]) }
 
-// A call that panics is answered with an error on every route, its place in the code is reported,
-// and a write leaves nothing behind.
+// On every route, a call that panics replies with an error and its source location is reported. A
+// write leaves no changes behind.
 func TestCallsSurviveAPanic(t *testing.T) {
 	args := func(args [][]byte) ([][]byte, error) { return args, nil }
 	read := &command.Spec{Name: "read", Do: command.Reads(args, func(_ *store.Reader, a [][]byte) resp.Value { return panics(a) })}
@@ -50,15 +50,15 @@ func TestCallsSurviveAPanic(t *testing.T) {
 	st.Update(1, 1, func(tx *store.Tx) { got = append(got, wr.Write(tx, &w)) })
 	for i, v := range got {
 		if !v.IsError() || string(v.Bytes()) != string(resp.ErrInternal) {
-			t.Errorf("call %d is answered with %q", i, v.Bytes())
+			t.Errorf("call %d replied %q, want an internal error", i, v.Bytes())
 		}
 	}
 	if len(w) != len(got) {
-		t.Fatalf("%d calls have panicked, reported are %q", len(got), []string(w))
+		t.Fatalf("%d calls panicked, but the reports are %q", len(got), []string(w))
 	}
 	for i, name := range []string{"read", "read", "write"} {
 		if !strings.HasPrefix(w[i], name+" ") || !strings.Contains(w[i], "command_test.panics") || !strings.Contains(w[i], "call_test.go:") {
-			t.Errorf("the place is reported as %q", w[i])
+			t.Errorf("wrong panic location: %q", w[i])
 		}
 	}
 	st.View(1, 0, func(rd *store.Reader) {
@@ -68,7 +68,7 @@ func TestCallsSurviveAPanic(t *testing.T) {
 	})
 }
 
-// Whatever runs a call, a database that does not exist is an error.
+// A nonexistent database is an error on every execution path.
 func TestCallsOfMissingDatabases(t *testing.T) {
 	st, table := newStore(), dataTable(t)
 	c := command.Call{Spec: table.ByName("get"), DB: 99, Args: byteArgs([]string{"GET", "k"})}
@@ -84,12 +84,13 @@ func TestCallsOfMissingDatabases(t *testing.T) {
 	c.Spec = table.ByName("keys")
 	st.View(1, 0, func(r *store.Reader) {
 		if c.WantsFrozen(r) {
-			t.Error("a frozen view would be asked for the database")
+			t.Error("WantsFrozen is true for a nonexistent database")
 		}
 	})
 }
 
-// FUNCTION LIST may have to compile all libraries. It does that on a frozen view, and answers the same.
+// FUNCTION LIST may have to compile all libraries, so it runs on a frozen view, with the same
+// result.
 func TestFunctionsAreListedOutsideTheLock(t *testing.T) {
 	m := newMemory(t, 2)
 	ask(t, m, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() end)")
@@ -98,7 +99,7 @@ func TestFunctionsAreListedOutsideTheLock(t *testing.T) {
 	var want resp.Value
 	m.store.View(m.now, 0, func(r *store.Reader) {
 		if want = c.Read(r, m); !c.WantsFrozen(r) {
-			t.Error("it does not ask for a frozen view")
+			t.Error("WantsFrozen = false, want true")
 		}
 	})
 	f := m.store.Freeze()
@@ -108,8 +109,8 @@ func TestFunctionsAreListedOutsideTheLock(t *testing.T) {
 	}
 }
 
-// After a restart nobody waits until the first call of a script or function has compiled it, if that was
-// done beside the log.
+// After CompileScripts, the first call of a restored script or function does not have to compile
+// it.
 func TestRestoredScriptsAreCompiledBefore(t *testing.T) {
 	long := strings.Repeat("\nif false then f(1, 2) end", 3000)
 	library := "#!lua name=l" + long + "\nredis.register_function('f', function() return 1 end)"
@@ -123,12 +124,12 @@ func TestRestoredScriptsAreCompiledBefore(t *testing.T) {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			if reply := ask(t, m, call...); reply.String() != ":1" {
-				t.Fatalf("%s answers %s", call[0], reply)
+				t.Fatalf("%s replied %s", call[0], reply)
 			}
 			runtime.ReadMemStats(&after)
 			return after.TotalAlloc - before.TotalAlloc
 		}
-		m.table = dataTable(t) // has compiled nothing
+		m.table = dataTable(t) // a new table has an empty compile cache
 		compiles := allocates()
 		m.table = dataTable(t)
 		m.table.CompileScripts(f.System().Scripts, func() bool { return true })

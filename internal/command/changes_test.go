@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// content is what a client can see of a key, but for how long ago it was used.
+// content is the client-visible state of a key, except for its idle time.
 type content struct {
 	typ      store.Type
 	hash     uint64 // of the value
 	deadline int64
 }
 
-// everything is all keys of a store by "database/name".
+// allKeys returns all keys of a store, indexed by "database/name".
 func everything(s *store.Store) map[string]content {
 	all := map[string]content{}
 	for db := range limits.Databases {
@@ -36,8 +36,8 @@ func everything(s *store.Store) map[string]content {
 	return all
 }
 
-// Whatever a command changes, an event names the key, or says that the whole database
-// is another: who follows the events knows of every change.
+// Every change produces an event for the key or a flush event for its database, so a consumer of
+// the events misses nothing.
 func TestEveryChangeHasAnEvent(t *testing.T) {
 	const steps = 30_000
 	seed := rand.Uint64()

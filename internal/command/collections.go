@@ -6,36 +6,36 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// What commands pay for elements of collections: see store.Work.
+// Work charged for collection elements. See store.Meter.
 const (
-	changeWork = 2000 // an element that is written, or looked for and removed, by itself
-	manyWork   = 400  // one of several that are changed together
-	blockWork  = 2500 // a block that is copied for them
-	readWork   = 50   // one that is read in order
-	searchWork = 700  // one that is looked for
-	valueWork  = 200  // a reply that is made of one, with its memory
+	changeWork = 2000 // writing, or finding and removing, a single element
+	manyWork   = 400  // changing one element of a batch
+	blockWork  = 2500 // copying a block for a batch
+	readWork   = 50   // reading an element sequentially
+	searchWork = 700  // searching for an element
+	valueWork  = 200  // building the reply for an element, including its memory
 )
 
-// changesWork is the price of n changes, made together, of the collection at e; nil is a new one.
-// They copy at most as many blocks as there are.
+// changesWork returns the cost of a batch of n changes to the collection at e, or to a new one if e
+// is nil. A batch copies each block at most once.
 func changesWork(e *store.Entry, n int) int64 {
 	blocks := 0
 	if e != nil && e.Value().Len() > blockElements {
 		blocks = e.Value().Len()/(blockElements/2) + int(e.Size()/blockBytes)
 	}
-	if e != nil && e.Value().Len() == 1 { // a large element of a sorted set gets indexed
+	if e != nil && e.Value().Len() == 1 { // a large sorted set element may get indexed
 		return manyWork*int64(n) + copyWork(int(e.Size()))
 	}
 	return manyWork*int64(n) + blockWork*int64(min(n, blocks))
 }
 
-// The most that a block of a collection has: see package collection.
+// Block limits, as in package collection.
 const (
 	blockElements = 64
 	blockBytes    = 4096
 )
 
-// namesOp is about elements of the collection at key.
+// namesOp names elements of the collection at key.
 type namesOp struct {
 	key   []byte
 	names [][]byte
@@ -43,8 +43,8 @@ type namesOp struct {
 
 func parseNames(args [][]byte) (namesOp, error) { return namesOp{key: args[1], names: args[2:]}, nil }
 
-// eachName is an array with an answer for each name. What else than a search an answer costs is
-// paid by answer.
+// eachName returns an array with the result of reply for each name. It charges for the searches;
+// reply must charge for anything else.
 func eachName(r *store.Reader, names [][]byte, answer func(name []byte) resp.Value) resp.Value {
 	if r.Spend(searchWork * int64(len(names))); r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
@@ -58,7 +58,7 @@ func eachName(r *store.Reader, names [][]byte, answer func(name []byte) resp.Val
 	return resp.Array(list...)
 }
 
-// lengthOf answers the number of elements of a collection.
+// lengthOf returns a handler that replies with the number of elements in a collection.
 func lengthOf(t store.Type) func(r *store.Reader, key []byte) resp.Value {
 	return func(r *store.Reader, key []byte) resp.Value {
 		e, err := find(r, key, t)
@@ -69,9 +69,9 @@ func lengthOf(t store.Type) func(r *store.Reader, key []byte) resp.Value {
 	}
 }
 
-// keep gives a key the collection that a command has made of it, and records the event. e is the
-// entry before, nil if there was none. An empty collection removes the key.
-func keep(tx *store.Tx, e *store.Entry, key []byte, t store.Type, b collection.Body, event string) { //nolint:revive // all of it differs from call to call
+// storeCollection stores a modified collection at key and records the event. e is the previous
+// entry, or nil. An empty collection removes the key.
+func keep(tx *store.Tx, e *store.Entry, key []byte, t store.Type, b collection.Body, event string) { //nolint:revive // every argument varies between callers
 	switch {
 	case e != nil:
 		tx.Replace(e, store.CollectionValue(t, b))
@@ -84,7 +84,7 @@ func keep(tx *store.Tx, e *store.Entry, key []byte, t store.Type, b collection.B
 	}
 }
 
-// classOf is the class of the events about values of a type.
+// classOf returns the event class for a value type.
 func classOf(t store.Type) store.Class {
 	switch t {
 	case store.TypeHash:
@@ -100,8 +100,8 @@ func classOf(t store.Type) store.Class {
 	return store.ClassString
 }
 
-// keepResult gives key the collection that a command has made, in place of whatever the key had,
-// and records the event. An empty collection removes the key. The reply is the number of elements.
+// storeResult overwrites key with a new collection, records the event, and replies with the number
+// of elements. An empty collection removes the key.
 func keepResult(tx *store.Tx, key []byte, t store.Type, b collection.Body, event string) resp.Value {
 	if b.Len == 0 {
 		remove(tx, key)

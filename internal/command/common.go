@@ -5,7 +5,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// grouped sets the group that the specs have in common.
+// grouped sets the group of the specs and their subcommands.
 func grouped(group string, specs ...*Spec) []*Spec {
 	for _, s := range specs {
 		s.Group = group
@@ -16,8 +16,8 @@ func grouped(group string, specs ...*Spec) []*Spec {
 	return specs
 }
 
-// oneKey, everyKey and twoKeys are the usual places of keys: the first argument, all arguments, and
-// the first two with flags of their own.
+// oneKey, everyKey and twoKeys return the common key specifications: the first argument, all
+// arguments, and the first two arguments with separate flags.
 func oneKey(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 1, Step: 1}} }
 
 func everyKey(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 1, Last: -1, Step: 1}} }
@@ -26,7 +26,7 @@ func twoKeys(first, second KeyFlags) []Keys {
 	return []Keys{{Flags: first, First: 1, Step: 1}, {Flags: second, First: 2, Step: 1}}
 }
 
-// Tips that several commands share.
+// perShard, allShards and nondeterministic return common command tips.
 func perShard(response string) []string {
 	return []string{"request_policy:multi_shard", "response_policy:" + response}
 }
@@ -37,21 +37,22 @@ func allShards(response string) []string {
 
 func varying() []string { return []string{"nondeterministic_output"} }
 
-// none is the operation of a command without arguments.
+// none is the parsed form of a command without arguments.
 type none struct{}
 
 func parseNone([][]byte) (none, error) { return none{}, nil }
 
-// parseKey is the operation of a command whose only argument is a key.
+// parseKey parses a command whose only argument is a key.
 func parseKey(args [][]byte) ([]byte, error) { return args[1], nil }
 
-// parseSubKey is parseKey for a subcommand.
+// parseSubKey is like parseKey, for a subcommand.
 func parseSubKey(args [][]byte) ([]byte, error) { return args[2], nil }
 
-// parseKeys is the operation of a command whose arguments are all keys.
+// parseKeys parses a command whose arguments are all keys.
 func parseKeys(args [][]byte) ([][]byte, error) { return args[1:], nil }
 
-// find is the entry of a key that must hold a value of type t; nil if there is none.
+// find returns the entry for key, or nil if it does not exist. It fails if the value is not of type
+// t.
 func find(r *store.Reader, key []byte, t store.Type) (*store.Entry, error) {
 	e := r.Find(key)
 	if e != nil && e.Value().Type() != t {
@@ -60,8 +61,8 @@ func find(r *store.Reader, key []byte, t store.Type) (*store.Entry, error) {
 	return e, nil
 }
 
-// findFirst finds the first of the keys that exists; e is nil if none does. A key of another type
-// before it is an error.
+// findFirst returns the first key that exists, or a nil entry if none does. It fails if that key is
+// not of type t.
 func findFirst(r *store.Reader, keys [][]byte, t store.Type) (key []byte, e *store.Entry, err error) {
 	for _, key := range keys {
 		if e, err := find(r, key, t); e != nil || err != nil {
@@ -71,12 +72,12 @@ func findFirst(r *store.Reader, keys [][]byte, t store.Type) (key []byte, e *sto
 	return nil, nil, nil
 }
 
-// findString is find for a string.
+// findString is like find, for a string.
 func findString(r *store.Reader, key []byte) (*store.Entry, error) {
 	return find(r, key, store.TypeString)
 }
 
-// stringAt are the bytes of the string at key, none if there is no key.
+// stringAt returns the string at key, or nil if the key does not exist.
 func stringAt(r *store.Reader, key []byte) ([]byte, error) {
 	e, err := findString(r, key)
 	if err != nil || e == nil {
@@ -85,7 +86,7 @@ func stringAt(r *store.Reader, key []byte) ([]byte, error) {
 	return e.Value().Bytes(), nil
 }
 
-// bulk is the string of e as a reply, null if e is nil.
+// bulk returns the string at e as a reply, or null if e is nil.
 func bulk(e *store.Entry) resp.Value {
 	if e == nil {
 		return resp.Null
@@ -93,10 +94,10 @@ func bulk(e *store.Entry) resp.Value {
 	return bulkBytes(e.Value().Bytes())
 }
 
-// emptyBulk is a bulk string without bytes; resp.Bulk makes null of nil.
+// emptyBulk is the empty bulk string. resp.Bulk would turn nil into null.
 var emptyBulk = resp.Bulk([]byte{})
 
-// bulkBytes is b as a bulk string, also if it is nil.
+// bulkBytes returns b as a bulk string, even if b is nil.
 func bulkBytes(b []byte) resp.Value {
 	if len(b) == 0 {
 		return emptyBulk
@@ -104,7 +105,7 @@ func bulkBytes(b []byte) resp.Value {
 	return resp.Bulk(b)
 }
 
-// setString gives key a string, which it owns, and records the event.
+// setString stores value at key, taking ownership of it, and records the event.
 func setString(tx *store.Tx, key, value []byte, deadline int64, event string) {
 	tx.Set(key, store.StringValue(value), deadline)
 	tx.Notify(store.ClassString, event, key)
@@ -119,7 +120,7 @@ func remove(tx *store.Tx, key []byte) bool {
 	return true
 }
 
-// errOr is the error as a reply, or v if there is none.
+// errOr returns err as a reply, or v if err is nil.
 func errOr(err error, v resp.Value) resp.Value {
 	if err != nil {
 		return resp.Err(err)

@@ -8,18 +8,18 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// databaseSpecs are the commands about whole databases.
+// databaseSpecs returns the commands that operate on entire databases.
 func databaseSpecs() []*Spec {
-	const flushing = "O(1); freeing the memory goes on in the background"
+	const flushing = "O(1); memory is freed in the background"
 	return []*Spec{
 		{
 			Name: "dbsize", Arity: 1, Flags: FlagFast, Since: "1.0.0", Tips: allShards("agg_sum"), Complexity: "O(1)",
-			Summary: "Counts the keys of the selected database.",
+			Summary: "Counts the keys in the selected database.",
 			Do:      Reads(parseNone, dbSize),
 		},
 		{
 			Name: "flushdb", Arity: -1, Since: "1.0.0", Tips: allShards("all_succeeded"), Complexity: flushing,
-			Summary: "Deletes all keys of the selected database.", Syntax: "[ASYNC | SYNC]",
+			Summary: "Deletes every key in the selected database.", Syntax: "[ASYNC | SYNC]",
 			Do: Writes(parseFlush, func(tx *store.Tx, _ none) resp.Value {
 				tx.Flush(tx.DB())
 				return resp.OK
@@ -27,7 +27,7 @@ func databaseSpecs() []*Spec {
 		},
 		{
 			Name: "flushall", Arity: -1, Since: "1.0.0", Tips: allShards("all_succeeded"), Complexity: flushing,
-			Summary: "Deletes all keys of all databases.", Syntax: "[ASYNC | SYNC]",
+			Summary: "Deletes every key in every database.", Syntax: "[ASYNC | SYNC]",
 			Do: Writes(parseFlush, func(tx *store.Tx, _ none) resp.Value {
 				tx.FlushAll()
 				return resp.OK
@@ -35,7 +35,7 @@ func databaseSpecs() []*Spec {
 		},
 		{
 			Name: "swapdb", Arity: 3, Flags: FlagFast, Since: "4.0.0", Complexity: "O(1)",
-			Summary: "Exchanges two databases.", Syntax: "index1 index2",
+			Summary: "Swaps the contents of two databases.", Syntax: "index1 index2",
 			Do:        Writes(parseSwap, swap),
 			Clustered: func([][]byte) error { return resp.ErrClusterSwap },
 		},
@@ -44,8 +44,7 @@ func databaseSpecs() []*Spec {
 
 func dbSize(r *store.Reader, _ none) resp.Value { return resp.Int(int64(r.Len())) }
 
-// parseFlush reads the option, which makes no difference: flushing exchanges
-// pointers either way.
+// parseFlush accepts ASYNC and SYNC. They behave the same, because a flush only swaps pointers.
 func parseFlush(args [][]byte) (none, error) {
 	if len(args) == 1 || len(args) == 2 && (is(args[1], "async") || is(args[1], "sync")) {
 		return none{}, nil
@@ -53,7 +52,6 @@ func parseFlush(args [][]byte) (none, error) {
 	return none{}, resp.ErrSyntax
 }
 
-// swapOp exchanges two databases.
 type swapOp struct{ a, b int64 }
 
 func parseSwap(args [][]byte) (swapOp, error) {

@@ -12,8 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// Whatever comes, the commands on a store answer as the real server does, in both protocols, and
-// the same events happen.
+// Random commands produce the same replies and events as on a real Redis server, in both protocols.
 func TestRandomCommandsAnswerAsRedis(t *testing.T) {
 	rounds := 40
 	if testing.Short() {
@@ -32,7 +31,7 @@ func TestRandomCommandsAnswerAsRedis(t *testing.T) {
 	}
 }
 
-// difference runs commands on an empty store and on the empty server, and returns the first
+// difference runs commands on an empty store and an empty server, and describes the first
 // difference.
 func difference(t *testing.T, server *testkit.Redis, commands [][]string, proto int) string {
 	t.Helper()
@@ -56,7 +55,7 @@ func difference(t *testing.T, server *testkit.Redis, commands [][]string, proto 
 	return ""
 }
 
-// Sums of floating-point numbers are written as the real server writes them.
+// INCRBYFLOAT formats sums exactly as a real Redis server does.
 func TestRandomFloatsAddAsInRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
 	ours := newMemory(t, 2)
@@ -77,7 +76,7 @@ func TestRandomFloatsAddAsInRedis(t *testing.T) {
 	for range 3_000 {
 		a, b := number(), number()
 		for _, args := range [][]string{{"SET", "f", a}, {"INCRBYFLOAT", "f", b}, {"INCRBYFLOAT", "f", "0.1"}} {
-			want, _ := client.Do(args...) // an error is a reply to compare as well
+			want, _ := client.Do(args...) // error replies are compared too
 			if got := ask(t, ours, args...); got.String() != want.String() {
 				t.Fatalf("seed %d: %q + %q: %q\n got %s\nwant %s", seed, a, b, args, got, want)
 			}

@@ -9,19 +9,19 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// drawWork is the price of a random position.
+// randomWork is the cost of picking one random index.
 const drawWork = 200
 
-// drawOp is one call of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
+// randomOp is a call of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
 type drawOp struct {
 	key    []byte
-	single bool  // without a count: one element, or null
-	count  int64 // below 0 the elements may repeat
-	pairs  bool  // with what belongs to each element
+	single bool  // no count was given: reply with one element or null
+	count  int64 // if negative, elements may repeat
+	pairs  bool  // include each element's value or score
 }
 
-// reply is what the call returns of a collection of n elements. at returns the name of the element
-// at a position, and what the call returns with it if that is wanted. Both must never change.
+// reply returns the reply for a collection of n elements. at returns the name of the element at an
+// index and its value or score. Both must be immutable.
 func (op *drawOp) reply(r *store.Reader, n int, at func(i int) (name []byte, with resp.Value)) resp.Value {
 	if op.single {
 		if n == 0 {
@@ -48,7 +48,8 @@ func (op *drawOp) reply(r *store.Reader, n int, at func(i int) (name []byte, wit
 	})
 }
 
-// parseDraw reads a call. pairs is the word for more than names, empty if there is none.
+// parseRandom returns a parser for a randomOp. pairs is the option that requests values or scores,
+// or "" if the command has none.
 func parseDraw(pairs string) func(args [][]byte) (drawOp, error) {
 	return func(args [][]byte) (drawOp, error) {
 		op := drawOp{key: args[1], single: len(args) == 2}
@@ -77,11 +78,11 @@ func parseDraw(pairs string) func(args [][]byte) (drawOp, error) {
 	}
 }
 
-// maxPairs is the largest count of pairs that Redis accepts.
+// maxPairs is the largest count that Redis accepts with WITHVALUES or WITHSCORES.
 const maxPairs = 1<<62 - 1
 
-// draw draws count positions in a collection of n elements, all of them different, or -count that
-// may repeat. If there are no more than count it returns all in order, which costs nothing.
+// randomIndexes picks count distinct indexes below n or, if count is negative, -count indexes that
+// may repeat. If count >= n, it returns all indexes in order at no cost.
 func draw(r *store.Reader, n int, count int64) (positions iter.Seq[int], drawn int, err error) {
 	if n == 0 || count >= int64(n) {
 		return func(yield func(int) bool) {
@@ -103,7 +104,7 @@ func draw(r *store.Reader, n int, count int64) (positions iter.Seq[int], drawn i
 		}
 		return slices.Values(list), len(list), nil
 	}
-	// Floyd's algorithm: each subset is as likely as any other.
+	// Floyd's algorithm: every subset is equally likely.
 	taken := make(map[int]struct{}, times)
 	for last := n - int(times); last < n; last++ {
 		i := int(r.Random64() % uint64(last+1))

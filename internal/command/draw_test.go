@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// HRANDFIELD with a count returns so many different fields, each as likely as another, and with a
-// negative count so many that may repeat.
+// HRANDFIELD with a positive count returns that many distinct fields, chosen uniformly. With a
+// negative count, fields may repeat.
 func TestRandomFieldsAreDifferentAndFair(t *testing.T) {
 	m := newMemory(t, 3)
 	const fields, rounds = 200, 500
@@ -32,21 +32,21 @@ func TestRandomFieldsAreDifferentAndFair(t *testing.T) {
 	want := float64(rounds * 50 / fields)
 	for name, n := range drawn {
 		if math.Abs(float64(n)-want) > want/2 { // five standard deviations
-			t.Errorf("%s was drawn %d times, want about %v", name, n, want)
+			t.Errorf("%s was returned %d times, want about %v", name, n, want)
 		}
 	}
 	if n := len(ask(t, m, "HRANDFIELD", "h", "-1000").Elems); n != 1000 || len(drawn) != fields {
-		t.Errorf("%d fields with repetitions, want 1000; %d different ones, want %d", n, len(drawn), fields)
+		t.Errorf("%d fields with repetitions, want 1000; %d distinct fields, want %d", n, len(drawn), fields)
 	}
 }
 
-// A short request for an endless reply is refused.
+// A short request for an enormous reply is rejected.
 func TestRandomFieldsAreBounded(t *testing.T) {
 	m := newMemory(t, 3)
 	ask(t, m, "HSET", "h", "f", "v")
 	for _, count := range []int64{-1_000_000_000, math.MinInt64 + 1} {
 		if r := ask(t, m, "HRANDFIELD", "h", strconv.FormatInt(count, 10)); r.Type != '-' {
-			t.Errorf("%d fields are %d elements", count, len(r.Elems))
+			t.Errorf("count %d: got %d elements, want an error", count, len(r.Elems))
 		}
 	}
 }

@@ -1,6 +1,6 @@
 package command
 
-// Parts that tests outside the package try directly.
+// Internals exported for external tests.
 var (
 	ParseFloat  = parseFloat
 	FloatText   = floatText

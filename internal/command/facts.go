@@ -2,8 +2,8 @@ package command
 
 import "math"
 
-// flagWords are the flags that COMMAND INFO shows, in its order. WRITE and READONLY come first and
-// follow from the route.
+// flagNames lists the flags shown by COMMAND INFO, in its order. "write" and "readonly" precede
+// them and are derived from the route.
 var flagWords = [...]struct {
 	flag Flags
 	word string
@@ -26,7 +26,7 @@ var flagWords = [...]struct {
 	{FlagAllowBusy, "allow_busy"},
 }
 
-// keyFlagWords are the flags of key specifications by bit.
+// keyFlagNames lists the key specification flags, indexed by bit.
 var keyFlagWords = [...]string{
 	"RO", "RW", "OW", "RM", "access", "update", "insert", "delete", "not_key", "incomplete", "variable_flags",
 }
@@ -39,7 +39,7 @@ func (s *Spec) IsReadOnly() bool {
 	return s.Do.Route == RouteRead && !s.Has(FlagWriteReply) && !s.Has(FlagUnmarked)
 }
 
-// FlagNames are the flags in the words and the order of COMMAND INFO.
+// FlagNames returns the flags as shown by COMMAND INFO.
 func (s *Spec) FlagNames() []string {
 	var words []string
 	switch {
@@ -56,7 +56,7 @@ func (s *Spec) FlagNames() []string {
 	return words
 }
 
-// Names are the words for the flags in f, in the order of COMMAND INFO.
+// Names returns the flags as shown by COMMAND INFO.
 func (f KeyFlags) Names() []string { return bitWords(uint32(f), keyFlagWords[:]) }
 
 func bitWords(bits uint32, words []string) []string {
@@ -69,13 +69,13 @@ func bitWords(bits uint32, words []string) []string {
 	return names
 }
 
-// KeyRange is how COMMAND INFO described keys before there were key specifications: the positions
-// of the first and the last key, the last one counted from the end if negative, and the distance
-// between two. All are 0 if the keys are in no such range.
+// KeyRange is the legacy key description in COMMAND INFO: the positions of the first and last key,
+// and the step between keys. A negative Last counts from the end. All fields are 0 if the keys do
+// not form such a range.
 type KeyRange struct{ First, Last, Step int }
 
-// KeyRange derives the range from the key specifications. It is that of a single one, or the range
-// that several adjacent ones of step 1 have together.
+// KeyRange derives the legacy range from a single key specification, or from adjacent ones with a
+// step of 1.
 func (s *Spec) KeyRange() KeyRange {
 	if len(s.Keys) == 1 && s.Keys[0].isRange() {
 		k := s.Keys[0]

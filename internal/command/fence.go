@@ -9,7 +9,8 @@ import (
 
 const fenceSetName = "fenceset"
 
-// Barred is why clients cannot write to a cluster, nil if they can.
+// CheckWritable returns the error for client writes if an import or a fence blocks them, and nil
+// otherwise.
 func Barred(i *store.Import, f *store.Fence) error {
 	switch {
 	case i.Follows() && i.IsStandby():
@@ -24,8 +25,9 @@ func Barred(i *store.Import, f *store.Fence) error {
 	return nil
 }
 
-// FenceSet are the arguments of the operation that puts next in place of the fence with a number, which is 0
-// if there never was one. Number of next does not matter, and At only if it is forked. Moves is the least that there were.
+// FenceSet returns the arguments of the internal operation that replaces the fence with next,
+// provided that the current fence has the given number (0 if none was ever set). next.Number is
+// ignored, as is next.CompleteUntil unless next.Forked is set. next.Moves is a lower bound.
 func FenceSet(number uint64, next *store.Fence) [][]byte {
 	return [][]byte{[]byte(fenceSetName), strconv.AppendUint(nil, number, 10), []byte(next.Encode())}
 }
@@ -53,9 +55,9 @@ func fenceSet(in *Within, args [][]byte) resp.Value {
 	}
 	next.Moves = max(next.Moves, moves)
 	switch {
-	case next.Forked: // the instant is by another clock, or by hand
+	case next.Forked: // the time comes from another clock or from an operator
 		next.At = min(next.At, in.r.Now())
-	case now.Stands(): // nobody has written here since
+	case now.Stands(): // no writes have been accepted since then
 		next.At = now.At
 	default:
 		next.At = in.r.Now()
@@ -64,7 +66,7 @@ func fenceSet(in *Within, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// setFence puts next in place of the fence.
+// setFence installs next with the next fence number.
 func (w *Within) setFence(next *store.Fence) {
 	if now := w.r.Fence(); now != nil {
 		next.Number = now.Number

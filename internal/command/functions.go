@@ -11,28 +11,28 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// callSpecs are the commands that call functions.
+// callSpecs returns FCALL and FCALL_RO.
 func (x *scripting) callSpecs() []*Spec {
 	const syntax = "function numkeys [key [key ...]] [arg [arg ...]]"
 	const complexity = "Depends on the function that is executed."
 	return []*Spec{
 		{
 			Name: "fcall", Arity: -3, Flags: scriptFlags | FlagMayReplicate, Keys: scriptKeys(KeyRW | KeyAccess | KeyUpdate),
-			Since: "7.0.0", Complexity: complexity, Summary: "Calls a function.", Syntax: syntax,
+			Since: "7.0.0", Complexity: complexity, Summary: "Executes a function from a loaded library.", Syntax: syntax,
 			Do: scripts(RouteReplicated, parseFunctionCall, x.callFunction),
 		},
 		{
 			Name: "fcall_ro", Arity: -3, Flags: scriptFlags, Keys: scriptKeys(KeyRO | KeyAccess),
-			Since: "7.0.0", Complexity: complexity, Summary: "Calls a function that only reads.", Syntax: syntax,
+			Since: "7.0.0", Complexity: complexity, Summary: "Executes a read-only function from a loaded library.", Syntax: syntax,
 			Do: scripts(RouteRead, parseFunctionCall, x.callFunction),
 		},
 	}
 }
 
-// functionSpecs are the commands about libraries of functions.
+// functionSpecs returns FUNCTION and its subcommands.
 func (x *scripting) functionSpecs() []*Spec {
 	functions := &Spec{
-		Name: "function", Arity: -2, Since: "7.0.0", Complexity: "Depends on subcommand.", Summary: "Keeps functions.",
+		Name: "function", Arity: -2, Since: "7.0.0", Complexity: "Depends on subcommand.", Summary: "Manages function libraries.",
 	}
 	writes := func(name string, arity int, flags Flags, summary, syntax string, do Handler) *Spec {
 		return &Spec{
@@ -48,23 +48,23 @@ func (x *scripting) functionSpecs() []*Spec {
 		}
 	}
 	stats := reads("stats", 2, []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"},
-		"Counts the functions.", "", Reads(parseNone, functionStats))
+		"Returns the number of loaded libraries and functions.", "", Reads(parseNone, functionStats))
 	stats.Flags |= FlagAllowBusy
 	functions.Sub = []*Spec{
-		writes("delete", 3, 0, "Deletes a library.", "library-name", Writes(parseSubKey, deleteLibrary)),
-		reads("dump", 2, nil, "Returns all libraries in a form that FUNCTION RESTORE reads, also that of Redis.", "", Reads(parseNone, dumpFunctions)),
-		writes("flush", -2, 0, "Deletes all libraries.", "[ASYNC | SYNC]",
+		writes("delete", 3, 0, "Removes a library together with its functions.", "library-name", Writes(parseSubKey, deleteLibrary)),
+		reads("dump", 2, nil, "Serializes all libraries for FUNCTION RESTORE, in a Redis-compatible format.", "", Reads(parseNone, dumpFunctions)),
+		writes("flush", -2, 0, "Removes every library.", "[ASYNC | SYNC]",
 			Writes(parseFlushMode(resp.ErrFunctionFlush), func(tx *store.Tx, _ none) resp.Value {
 				tx.DropScripts(store.ScriptLibrary, store.ScriptFunction)
 				return resp.OK
 			})),
 		HelpSpec(functions, "7.0.0"),
-		killSpec("7.0.0", "Always answers NOTBUSY: only script-time-limit stops a function."),
-		reads("list", -2, []string{"nondeterministic_output_order"}, "Describes the libraries.", "[LIBRARYNAME library-name-pattern] [WITHCODE]",
+		killSpec("7.0.0", "Always replies NOTBUSY, because only script-time-limit can stop a function."),
+		reads("list", -2, []string{"nondeterministic_output_order"}, "Lists the loaded libraries and their functions.", "[LIBRARYNAME library-name-pattern] [WITHCODE]",
 			x.functionList()),
-		writes("load", -3, FlagDenyOOM, "Keeps a library of functions.", "[REPLACE] function-code",
+		writes("load", -3, FlagDenyOOM, "Loads a function library from source code.", "[REPLACE] function-code",
 			Writes(parseFunctionLoad, x.loadLibrary)),
-		writes("restore", -3, FlagDenyOOM, "Keeps the libraries that FUNCTION DUMP has returned here or in Redis.",
+		writes("restore", -3, FlagDenyOOM, "Loads libraries from a FUNCTION DUMP payload created by Holdfast or Redis.",
 			"serialized-value [FLUSH | APPEND | REPLACE]",
 			Writes(parseFunctionRestore, x.restoreFunctions)),
 		stats,
@@ -80,7 +80,6 @@ func parseFunctionCall(args [][]byte) (scriptCall, error) {
 	return c, err
 }
 
-// callFunction calls a function.
 func (x *scripting) callFunction(in *Within, c scriptCall) resp.Value {
 	name := string(c.script)
 	library, known := in.r.Scripts().Get(store.ScriptFunction, strings.ToLower(name))
@@ -94,7 +93,7 @@ func (x *scripting) callFunction(in *Within, c scriptCall) resp.Value {
 	}
 	in.Spend(cachedWork(l.Size()))
 	f := l.Find(name)
-	if f == nil { // letters that are in no name can have a lower case that is
+	if f == nil { // some non-ASCII letters lowercase to ASCII
 		return resp.Err(resp.ErrNoFunction)
 	}
 	if err := in.accept(f.Flags); err != nil {
@@ -103,11 +102,11 @@ func (x *scripting) callFunction(in *Within, c scriptCall) resp.Value {
 	return in.bounded(func() (resp.Value, error) { return x.engine.Call(in, l, f, c.keys, c.args) })
 }
 
-// librariesOp is libraries to be kept.
+// librariesOp holds libraries to be stored.
 type librariesOp struct {
 	codes   []string
-	replace bool // those that are there
-	flush   bool // first delete all others
+	replace bool // overwrite existing libraries
+	flush   bool // delete all libraries first
 }
 
 func parseFunctionLoad(args [][]byte) (op librariesOp, err error) {
@@ -158,8 +157,8 @@ func (x *scripting) restoreFunctions(tx *store.Tx, op librariesOp) resp.Value {
 	return resp.OK
 }
 
-// keepLibraries keeps libraries, all or none, and returns the name of the last one. known is the error
-// about one that is there.
+// storeLibraries stores the libraries atomically and returns the name of the last one. errExists is
+// the error for a library that already exists.
 func (x *scripting) keepLibraries(tx *store.Tx, op librariesOp, known resp.Naming) (name string, err error) {
 	before := tx.Savepoint()
 	if op.flush {
@@ -213,7 +212,7 @@ func deleteLibrary(tx *store.Tx, name []byte) resp.Value {
 	return resp.OK
 }
 
-// functionListOp says which libraries to list, and how.
+// functionListOp holds the options of FUNCTION LIST.
 type functionListOp struct {
 	pattern  []byte // nil for all
 	withCode bool
@@ -236,7 +235,8 @@ func parseFunctionList(args [][]byte) (op functionListOp, err error) {
 	return op, nil
 }
 
-// functionList runs FUNCTION LIST. After a restart that has to compile the libraries, which takes long.
+// functionList returns the handler for FUNCTION LIST. It runs on a frozen view, because after a
+// restart it has to compile the libraries, which is slow.
 func (x *scripting) functionList() Handler {
 	h := Reads(parseFunctionList, func(r *store.Reader, op functionListOp) resp.Value {
 		return x.listFunctions(r.Scripts(), matcher{pattern: op.pattern, left: matchWork, reader: r}, op)
@@ -273,10 +273,10 @@ func (x *scripting) listFunctions(kept *store.Scripts, m matcher, op functionLis
 	return m.reply(resp.Array(list...))
 }
 
-// describeWork is the price of describing a library or a function.
+// describeWork is the cost of describing a library or a function.
 const describeWork = 1000
 
-// engineName is how Redis names the only engine.
+// engineName is Redis's name for the Lua engine.
 const engineName = "LUA"
 
 func describe(functions []script.Function) resp.Value {

@@ -12,10 +12,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// FuzzCommands throws any arguments at every command: nothing panics, what Check
-// accepts runs and answers something a client can read, what it refuses Apply
-// refuses as well, and a refused or failed command leaves the state as it was.
-// The arguments are separated by newlines.
+// FuzzCommands runs every command with arbitrary newline-separated arguments. Nothing may panic,
+// every reply must be valid RESP, Apply must reject whatever Check rejects, and a failed command
+// must leave the state unchanged.
 func FuzzCommands(f *testing.F) {
 	table := dataTable(f)
 	for _, path := range scripts(f) {
@@ -52,20 +51,21 @@ func FuzzCommands(f *testing.F) {
 		before := contents(m.store)
 		reply := m.carryOut(spec, 0, args)
 		if refused != nil && !reply.IsError() {
-			t.Fatalf("%q is refused (%v) but runs", args, refused)
+			t.Fatalf("%q fails Check (%v) but executes", args, refused)
 		}
-		if reply.IsError() && contents(m.store) != before && spec.Do.Script == nil { // a script keeps what it did before its error
+		// A script's writes before an error are not rolled back.
+		if reply.IsError() && contents(m.store) != before && spec.Do.Script == nil {
 			t.Fatalf("%q fails with %s but changes the state", args, reply.Bytes())
 		}
 		for _, proto := range []int{2, 3} {
 			if r, err := script.FromValue(reply, proto); err != nil || r.Type == 0 {
-				t.Fatalf("%q answers %q: %v", args, reply.Append(nil, proto), err)
+				t.Fatalf("%q replied %q: %v", args, reply.Append(nil, proto), err)
 			}
 		}
 	})
 }
 
-// contents shows all keys with their values and deadlines.
+// contents formats all keys with their values and expire times.
 func contents(st *store.Store) string {
 	frozen := st.Freeze()
 	defer frozen.Release()
@@ -79,8 +79,7 @@ func contents(st *store.Store) string {
 	return b.String()
 }
 
-// FuzzKeys throws any arguments at any key specification that Join accepts: the
-// keys found are among the arguments.
+// FuzzKeys checks that any key specification accepted by Join yields only valid argument indexes.
 func FuzzKeys(f *testing.F) {
 	f.Add(int8(1), int8(0), uint8(1), uint8(0), "", "a b c")
 	f.Add(int8(2), int8(0), uint8(1), uint8(1), "", "eval s 2 a b")

@@ -11,35 +11,35 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// GeoSpecs are the commands of redis.io/commands/?group=geo. They keep positions in sorted sets:
-// the score of a member is the code of its position.
+// GeoSpecs returns the geospatial commands. They store positions in sorted sets, with each member's
+// geohash as its score.
 func GeoSpecs() []*Spec {
 	return grouped("geo", slices.Concat(positionSpecs(), geoSearchSpecs())...)
 }
 
-// positionSpecs are the commands about members that they name.
+// positionSpecs returns the commands that operate on individual members.
 func positionSpecs() []*Spec {
 	const perMember = "O(log(N)) for each member"
 	return []*Spec{
 		{
 			Name: "geoadd", Arity: -5, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyUpdate), Since: "3.2.0", Complexity: perMember,
-			Summary: "Gives members of a sorted set their positions on the earth, creating it if missing.",
+			Summary: "Sets the longitude and latitude of members in a geospatial index, creating the key if needed.",
 			Syntax:  "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]",
 			Do:      Writes(parseGeoAdd, zadd),
 		},
 		{
 			Name: "geopos", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "3.2.0", Complexity: perMember,
-			Summary: "Returns the longitudes and latitudes of members.", Syntax: "key member [member ...]",
+			Summary: "Returns the coordinates of members of a geospatial index.", Syntax: "key member [member ...]",
 			Do: Reads(parseNames, geoOf(resp.NullArray, coordinates)),
 		},
 		{
 			Name: "geohash", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "3.2.0", Complexity: perMember,
-			Summary: "Returns the positions of members as texts, as on geohash.org.", Syntax: "key member [member ...]",
+			Summary: "Returns the positions of members as standard geohash strings.", Syntax: "key member [member ...]",
 			Do: Reads(parseNames, geoOf(resp.Null, func(p geohash.Point) resp.Value { return resp.Bulk(geohash.Text(p)) })),
 		},
 		{
 			Name: "geodist", Arity: -4, Keys: oneKey(KeyRO | KeyAccess), Since: "3.2.0", Complexity: "O(log(N))",
-			Summary: "Returns how far two members are from each other.", Syntax: "key member1 member2 [M | KM | FT | MI]",
+			Summary: "Computes the distance between two members of a geospatial index.", Syntax: "key member1 member2 [M | KM | FT | MI]",
 			Do: Reads(parseGeoDist, geoDist),
 		},
 	}
@@ -72,7 +72,7 @@ func parseGeoAdd(args [][]byte) (zaddOp, error) {
 	return op, nil
 }
 
-// parsePoint reads a position that can be encoded.
+// parsePoint parses coordinates and checks that they can be encoded.
 func parsePoint(lon, lat []byte) (p geohash.Point, err error) {
 	var okLon, okLat bool
 	p.Lon, okLon = parseDouble(lon)
@@ -86,8 +86,8 @@ func parsePoint(lon, lat []byte) (p geohash.Point, err error) {
 	return p, nil
 }
 
-// pointOf is the position that a score stands for. Any score stands for one: it becomes a whole
-// number as in C on amd64.
+// pointOf decodes a score into a position. Any score is accepted, and is converted to an integer as
+// in C on amd64.
 func pointOf(score float64) geohash.Point {
 	switch {
 	case score >= 1<<64:
@@ -100,7 +100,7 @@ func pointOf(score float64) geohash.Point {
 	return geohash.Decode(uint64(int64(score)))
 }
 
-// coordinates is a position as a reply, with as many digits as Redis writes.
+// coordinates returns a position as a reply, with the same precision as Redis.
 func coordinates(p geohash.Point) resp.Value {
 	number := func(f float64) resp.Value {
 		text := bytes.TrimRight(strconv.AppendFloat(nil, f, 'f', 17, 64), "0")
@@ -109,7 +109,8 @@ func coordinates(p geohash.Point) resp.Value {
 	return resp.Array(number(p.Lon), number(p.Lat))
 }
 
-// geoOf answers what show makes of the positions of members, and missing for those that are none.
+// geoOf returns a handler that replies with format applied to each member's position, or with
+// missing if the member does not exist.
 func geoOf(missing resp.Value, show func(p geohash.Point) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
 	return func(r *store.Reader, op namesOp) resp.Value {
 		e, err := find(r, op.key, store.TypeSortedSet)
@@ -126,10 +127,9 @@ func geoOf(missing resp.Value, show func(p geohash.Point) resp.Value) func(r *st
 	}
 }
 
-// geoDistOp asks for the distance between two members.
 type geoDistOp struct {
 	key, from, to []byte
-	unit          float64 // metres
+	unit          float64 // in meters
 }
 
 func parseGeoDist(args [][]byte) (geoDistOp, error) {
@@ -144,7 +144,7 @@ func parseGeoDist(args [][]byte) (geoDistOp, error) {
 	return op, err
 }
 
-// parseLengthUnit reads a unit of length and returns how many metres it is.
+// parseLengthUnit parses a unit of length and returns its size in meters.
 func parseLengthUnit(word []byte) (float64, error) {
 	switch {
 	case is(word, "m"):
@@ -173,7 +173,7 @@ func geoDist(r *store.Reader, op geoDistOp) resp.Value {
 	return distance(geohash.Distance(pointOf(from), pointOf(to)) / op.unit)
 }
 
-// distance is a length as a reply.
+// distance formats a distance as a reply.
 func distance(length float64) resp.Value {
 	return resp.Bulk(strconv.AppendFloat(nil, length, 'f', 4, 64))
 }

@@ -10,22 +10,21 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// geoWork is the price of a position whose distance is measured. For a rectangle that is done twice
-// or more.
+// geoWork is the cost of one distance calculation. A box search needs at least two per member.
 const geoWork = 500
 
-// geoSearchSpecs are the commands that search for members near a position.
+// geoSearchSpecs returns the commands that search for members within an area.
 func geoSearchSpecs() []*Spec {
 	const (
-		cost    = "O(N+log(M)) with N members around the area and M members in all"
+		cost    = "O(N+log(M)) with N members near the area and M members in total"
 		unit    = " <M | KM | FT | MI>"
 		order   = " [ASC | DESC]"
 		count   = " [COUNT count [ANY]]"
 		with    = " [WITHCOORD] [WITHDIST] [WITHHASH]"
 		area    = "<FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius" + unit + " | BYBOX width height" + unit + ">"
-		circle  = "Returns the members within a distance of a position."
-		around  = "Returns the members within a distance of a member."
-		storing = " Or stores them."
+		circle  = "Finds the members within a radius of a coordinate."
+		around  = "Finds the members within a radius of another member."
+		storing = " Can store the result in a key."
 	)
 	read, result := oneKey(KeyRO|KeyAccess), KeyOW|KeyUpdate
 	stores := func(first int) []Keys {
@@ -48,12 +47,12 @@ func geoSearchSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "geosearch", Arity: -7, Keys: read, Since: "6.2.0", Complexity: cost,
-			Summary: "Returns the members in a circle or a rectangle.", Syntax: "key " + area + order + count + with,
+			Summary: "Finds the members within a circular or rectangular area.", Syntax: "key " + area + order + count + with,
 			Do: Reads(geoForm{area: true}.parse, geoSearch),
 		},
 		{
 			Name: "geosearchstore", Arity: -8, Flags: FlagDenyOOM, Keys: twoKeys(result, KeyRO|KeyAccess), Since: "6.2.0", Complexity: cost,
-			Summary: "Stores the members in a circle or a rectangle under another key.",
+			Summary: "Finds the members within a circular or rectangular area and stores them in a key.",
 			Syntax:  "destination source " + area + order + count + " [STOREDIST]",
 			Do: Writes(func(args [][]byte) (geoSearchOp, error) {
 				op, err := geoForm{area: true, store: alwaysStore}.parse(slices.Concat(args[:1], args[2:]))
@@ -76,42 +75,42 @@ func geoSearchSpecs() []*Spec {
 	}
 }
 
-// geoForm is what the name of a command says about its arguments.
+// geoForm describes the argument syntax of one search command.
 type geoForm struct {
-	area   bool // options describe the area; otherwise it is a circle, which comes first
-	member bool // the centre of the circle is a member
+	area   bool // options describe the area; otherwise a circle follows the key
+	member bool // the circle is centered on a member
 	store  storeMode
 }
 
-// storeMode says whether a search stores its results.
+// storeMode specifies whether a search stores its results.
 type storeMode uint8
 
 const (
 	noStore     storeMode = iota
-	mayStore              // with the option STORE key or STOREDIST key
-	alwaysStore           // with the distances, if STOREDIST says so
+	mayStore              // with STORE key or STOREDIST key
+	alwaysStore           // STOREDIST stores distances as scores
 )
 
-// geoSearchOp searches for members near a position.
+// geoSearchOp is a parsed search command.
 type geoSearchOp struct {
 	key    []byte
 	area   geohash.Area
-	unit   float64 // of distances in the reply, metres
-	member []byte  // whose position is the centre, if around is set
-	// around and placed say that there is a centre, shaped that there are a form and a size.
+	unit   float64 // of distances in the reply, in meters
+	member []byte  // the center, if fromMember is set
+	// Whether the center was given as a member or as coordinates, and whether a shape was given.
 	around, placed, shaped bool
 
 	order order
-	count int64 // how many members are wanted, 0 for all
-	any   bool  // these need not be the nearest
+	count int64 // maximum number of results; 0 for all
+	any   bool  // the results need not be the nearest
 
 	withDist, withHash, withCoord bool
 
-	destination   []byte // where the members are stored; nil if they are returned
-	storeDistance bool   // their scores are their distances
+	destination   []byte // nil if the results are returned
+	storeDistance bool   // store distances as scores
 }
 
-// order is that of the members in a reply.
+// order is the sort order of the results.
 type order uint8
 
 const (
@@ -120,7 +119,7 @@ const (
 	farthestFirst
 )
 
-// parse reads a call: the key, the circle unless options describe the area, and the options.
+// parse parses the key, the circle unless options describe the area, and the options.
 func (f geoForm) parse(args [][]byte) (geoSearchOp, error) {
 	op := geoSearchOp{key: args[1], unit: 1}
 	options := args[2:]
@@ -163,7 +162,7 @@ func (f geoForm) parse(args [][]byte) (geoSearchOp, error) {
 	return op, nil
 }
 
-// circle reads the centre and the radius, and returns how many words these are.
+// parseCircle parses the center and the radius, and returns the number of arguments consumed.
 func (op *geoSearchOp) circle(args [][]byte, member bool) (taken int, err error) {
 	if member {
 		op.member, op.around, taken = args[0], true, 1
@@ -207,8 +206,8 @@ func (op *geoSearchOp) box(width, height, unit []byte) (err error) {
 	return err
 }
 
-// option reads an option that all searches have, and returns how many words it has; 0 if it is
-// none.
+// parseOption parses an option common to all searches. It returns the number of arguments consumed,
+// or 0 if the option is not recognized.
 func (op *geoSearchOp) option(options [][]byte) (taken int, err error) {
 	switch word := options[0]; {
 	case is(word, "withdist"):
@@ -234,7 +233,7 @@ func (op *geoSearchOp) option(options [][]byte) (taken int, err error) {
 	return 1, nil
 }
 
-// areaOption is option for those that describe the area.
+// parseAreaOption is like parseOption, for the options that describe the area.
 func (op *geoSearchOp) areaOption(options [][]byte) (taken int, err error) {
 	isBox := op.shaped && op.area.Box
 	switch word, left := options[0], len(options)-1; {
@@ -253,8 +252,8 @@ func (op *geoSearchOp) areaOption(options [][]byte) (taken int, err error) {
 	return 0, nil
 }
 
-// storeOption is option for those that say where the results are stored. Any other word is an
-// error, and so is a second key: the key specifications do not find it.
+// parseStoreOption is like parseOption, for STORE and STOREDIST. Any other option is an error. So
+// is a second destination, because the key specifications would not find it.
 func (op *geoSearchOp) storeOption(options [][]byte, mode storeMode) (taken int, err error) {
 	distances := is(options[0], "storedist")
 	switch {
@@ -268,15 +267,15 @@ func (op *geoSearchOp) storeOption(options [][]byte, mode storeMode) (taken int,
 	return 0, resp.ErrSyntax
 }
 
-// nearby is a member that a search has found.
+// geoResult is a member found by a search.
 type nearby struct {
 	collection.Member
 	at       geohash.Point
-	distance float64 // from the centre, metres
-	order    int     // in which it was found
+	distance float64 // from the center, in meters
+	order    int     // order of discovery
 }
 
-// search finds the members. Their names alias what never changes.
+// search returns the matching members. Their names alias immutable memory.
 func (op *geoSearchOp) search(r *store.Reader) ([]nearby, error) {
 	e, err := find(r, op.key, store.TypeSortedSet)
 	if err != nil || e == nil {
@@ -348,7 +347,7 @@ func geoSearch(r *store.Reader, op geoSearchOp) resp.Value {
 	})
 }
 
-// reply is a member as a reply, with what else is wanted.
+// reply formats a result with the requested attributes.
 func (op *geoSearchOp) reply(n *nearby) resp.Value {
 	name := bulkBytes(n.Name)
 	if !op.withDist && !op.withHash && !op.withCoord {

@@ -8,27 +8,27 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// HashSpecs are the commands of redis.io/commands/?group=hash.
+// HashSpecs returns the hash commands.
 func HashSpecs() []*Spec {
 	return grouped("hash", slices.Concat(
 		hashWrites(), hashCounters(), hashReads(), hashSearches(), fieldLifeSpecs(), fieldExpireSpecs(), fieldTakeSpecs(),
 	)...)
 }
 
-// perField is the complexity of commands that name fields.
+// perField is the complexity of commands that take a list of fields.
 const perField = "O(N) in the number of fields"
 
 func hashWrites() []*Spec {
 	return []*Spec{
 		{
 			Name: "hset", Arity: -4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.0.0", Complexity: perField,
-			Summary: "Gives fields of a hash their values, creating it if missing.", Syntax: "key field value [field value ...]",
+			Summary: "Sets one or more fields of a hash, creating the key if needed.", Syntax: "key field value [field value ...]",
 			Do: Writes(parseFields("hset"), hset),
 		},
 		{
 			Name: "hmset", Arity: -4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.0.0", Complexity: perField,
 			Deprecated: "4.0.0", ReplacedBy: "`HSET` with multiple field-value pairs",
-			Summary: "Gives fields of a hash their values, creating it if missing.", Syntax: "key field value [field value ...]",
+			Summary: "Sets one or more fields of a hash, creating the key if needed.", Syntax: "key field value [field value ...]",
 			Do: Writes(parseFields("hmset"), func(tx *store.Tx, op fieldsOp) resp.Value {
 				if reply := hset(tx, op); reply.IsError() {
 					return reply
@@ -38,12 +38,12 @@ func hashWrites() []*Spec {
 		},
 		{
 			Name: "hsetnx", Arity: 4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "2.0.0", Complexity: "O(1)",
-			Summary: "Gives a field of a hash a value if it does not exist.", Syntax: "key field value",
+			Summary: "Sets a hash field unless it already exists.", Syntax: "key field value",
 			Do: Writes(parseFields("hsetnx"), hsetnx),
 		},
 		{
 			Name: "hdel", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyDelete), Since: "2.0.0", Complexity: perField,
-			Summary: "Deletes fields of a hash, and the key with the last one.", Syntax: "key field [field ...]",
+			Summary: "Deletes fields from a hash. The key is deleted when the hash becomes empty.", Syntax: "key field [field ...]",
 			Do: Writes(parseNames, hdel),
 		},
 	}
@@ -59,39 +59,39 @@ func hashReads() []*Spec {
 	return []*Spec{
 		{
 			Name: "hget", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.0.0", Complexity: "O(1)",
-			Summary: "Returns the value of a field of a hash.", Syntax: "key field",
+			Summary: "Returns the value of a hash field.", Syntax: "key field",
 			Do: Reads(parseNames, ofField(valueOf)),
 		},
 		{
 			Name: "hmget", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.0.0", Complexity: perField,
-			Summary: "Returns the values of fields of a hash.", Syntax: "key field [field ...]",
+			Summary: "Returns the values of the specified hash fields.", Syntax: "key field [field ...]",
 			Do: Reads(parseNames, hmget),
 		},
 		{
 			Name: "hexists", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "2.0.0", Complexity: "O(1)",
-			Summary: "Reports whether a hash has a field.", Syntax: "key field",
+			Summary: "Checks whether a hash contains a field.", Syntax: "key field",
 			Do: Reads(parseNames, ofField(func(_ collection.Field, found bool) resp.Value { return resp.Flag(found) })),
 		},
 		{
 			Name: "hstrlen", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "3.2.0", Complexity: "O(1)",
-			Summary: "Returns the number of bytes of the value of a field.", Syntax: "key field",
+			Summary: "Returns the length in bytes of a hash field's value.", Syntax: "key field",
 			Do: Reads(parseNames, ofField(func(f collection.Field, _ bool) resp.Value { return resp.Int(int64(len(f.Value))) })),
 		},
 		{
 			Name: "hlen", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "2.0.0", Complexity: "O(1)",
-			Summary: "Returns the number of fields of a hash.", Syntax: "key",
+			Summary: "Counts the fields in a hash.", Syntax: "key",
 			Do: Reads(parseKey, lengthOf(store.TypeHash)),
 		},
-		whole(Spec{Name: "hgetall", Summary: "Returns all fields of a hash with their values."}, resp.KindMap, true, true),
-		whole(Spec{Name: "hkeys", Summary: "Returns the names of all fields of a hash."}, resp.KindArray, true, false),
-		whole(Spec{Name: "hvals", Summary: "Returns the values of all fields of a hash."}, resp.KindArray, false, true),
+		whole(Spec{Name: "hgetall", Summary: "Returns every field of a hash with its value."}, resp.KindMap, true, true),
+		whole(Spec{Name: "hkeys", Summary: "Returns the field names of a hash."}, resp.KindArray, true, false),
+		whole(Spec{Name: "hvals", Summary: "Returns the field values of a hash."}, resp.KindArray, false, true),
 	}
 }
 
-// fieldsOp gives fields of the hash at key new values.
+// fieldsOp sets fields of the hash at key.
 type fieldsOp struct {
 	key   []byte
-	pairs [][]byte // field, value, field, value …
+	pairs [][]byte // alternating fields and values
 }
 
 func parseFields(command string) func(args [][]byte) (fieldsOp, error) {
@@ -145,7 +145,7 @@ func hsetnx(tx *store.Tx, op fieldsOp) resp.Value {
 	return hset(tx, op)
 }
 
-// ofField answers from one field of a hash. found is false if it does not exist.
+// ofField returns a handler that computes its reply from one hash field, which may not exist.
 func ofField(answer func(f collection.Field, found bool) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
 	return func(r *store.Reader, op namesOp) resp.Value {
 		e, err := find(r, op.key, store.TypeHash)
@@ -157,7 +157,7 @@ func ofField(answer func(f collection.Field, found bool) resp.Value) func(r *sto
 	}
 }
 
-// valueOf is the value of a field, null if it does not exist.
+// valueOf returns the value of a field, or null if it does not exist.
 func valueOf(f collection.Field, found bool) resp.Value {
 	if !found {
 		return resp.Null
@@ -174,7 +174,7 @@ func hmget(r *store.Reader, op namesOp) resp.Value {
 	return eachName(r, op.names, func(name []byte) resp.Value { return valueOf(h.Get(name)) })
 }
 
-// wholeHash answers the names or the values of all fields, or both.
+// wholeHash returns a handler that replies with all field names, all values, or both.
 func wholeHash(kind resp.Kind, names, values bool) func(r *store.Reader, key []byte) resp.Value {
 	return func(r *store.Reader, key []byte) resp.Value {
 		e, err := find(r, key, store.TypeHash)

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// hashCounters are the commands that treat values of fields as numbers.
+// hashCounters returns the commands that treat field values as numbers.
 func hashCounters() []*Spec {
 	counter := func(s Spec, do Handler) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Complexity = 4, FlagDenyOOM|FlagFast, oneKey(KeyRW|KeyAccess|KeyUpdate), "O(1)"
@@ -18,16 +18,15 @@ func hashCounters() []*Spec {
 	return []*Spec{
 		counter(Spec{
 			Name: "hincrby", Since: "2.0.0", Syntax: "key field increment",
-			Summary: "Adds a number to the integer in a field of a hash; a missing field counts as 0.",
+			Summary: "Adds an integer to the value of a hash field. A missing field starts at 0.",
 		}, Writes(parseAddField, hincrby)),
 		counter(Spec{
 			Name: "hincrbyfloat", Since: "2.6.0", Syntax: "key field number",
-			Summary: "Adds a floating-point number to the one in a field of a hash; a missing field counts as 0.",
+			Summary: "Adds a floating-point number to the value of a hash field. A missing field starts at 0.",
 		}, Writes(parseAddFieldFloat, hincrbyfloat)),
 	}
 }
 
-// addFieldOp adds to the integer in a field.
 type addFieldOp struct {
 	key, field []byte
 	by         int64
@@ -59,7 +58,6 @@ func hincrby(tx *store.Tx, op addFieldOp) resp.Value {
 	return resp.Int(n)
 }
 
-// addFieldFloatOp adds to the floating-point number in a field.
 type addFieldFloatOp struct {
 	key, field []byte
 	by         *big.Float

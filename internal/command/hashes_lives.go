@@ -7,19 +7,19 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// What the commands about the deadlines of fields reply for each field.
+// Per-field replies of the field expiration commands.
 const (
 	noField         = -2
 	noFieldDeadline = -1
-	fieldUnchanged  = 0 // a condition does not hold
+	fieldUnchanged  = 0 // a condition was not met
 	fieldChanged    = 1
-	fieldRemoved    = 2 // the new deadline has passed
+	fieldRemoved    = 2 // the new expire time is in the past
 )
 
-// maxFieldDeadline is the latest deadline of a field in Redis, ms.
+// maxFieldExpireTime is the latest field expire time that Redis supports, in ms.
 const maxFieldDeadline = 1<<46 - 1
 
-// fieldLifeSpecs are the commands that show how long fields last, and HPERSIST.
+// fieldTTLSpecs returns the commands that query field TTLs, and HPERSIST.
 func fieldLifeSpecs() []*Spec {
 	named := func(s Spec, do Handler) *Spec {
 		s.Arity, s.Since, s.Newer, s.Complexity, s.Syntax = -5, "7.4.0", true, perField, "key FIELDS numfields field [field ...]"
@@ -31,16 +31,16 @@ func fieldLifeSpecs() []*Spec {
 		return named(s, Reads(parseFieldNames, func(r *store.Reader, op namesOp) resp.Value { return fieldLives(r, op, u) }))
 	}
 	return []*Spec{
-		life(Spec{Name: "httl", Summary: "Returns the seconds until the deadlines of fields."}, varying(), lifeSeconds),
-		life(Spec{Name: "hpttl", Summary: "Returns the milliseconds until the deadlines of fields."}, varying(), lifeMillis),
-		life(Spec{Name: "hexpiretime", Summary: "Returns the deadlines of fields in Unix seconds."}, nil, instantSeconds),
-		life(Spec{Name: "hpexpiretime", Summary: "Returns the deadlines of fields in Unix milliseconds."}, nil, instantMillis),
-		named(Spec{Name: "hpersist", Keys: oneKey(KeyRW | KeyUpdate), Summary: "Removes the deadlines of fields."},
+		life(Spec{Name: "httl", Summary: "Returns the remaining TTL of hash fields in seconds."}, varying(), lifeSeconds),
+		life(Spec{Name: "hpttl", Summary: "Returns the remaining TTL of hash fields in milliseconds."}, varying(), lifeMillis),
+		life(Spec{Name: "hexpiretime", Summary: "Returns when hash fields expire, as Unix time in seconds."}, nil, instantSeconds),
+		life(Spec{Name: "hpexpiretime", Summary: "Returns when hash fields expire, as Unix time in milliseconds."}, nil, instantMillis),
+		named(Spec{Name: "hpersist", Keys: oneKey(KeyRW | KeyUpdate), Summary: "Removes the TTL from hash fields."},
 			Writes(parseFieldNames, hpersist)),
 	}
 }
 
-// parseFieldNames reads a call with FIELDS, a number and so many names behind the key.
+// parseFieldNames parses "key FIELDS numfields field [field ...]".
 func parseFieldNames(args [][]byte) (namesOp, error) {
 	if !is(args[2], "fields") {
 		return namesOp{}, resp.ErrFieldsWord
@@ -52,7 +52,7 @@ func parseFieldNames(args [][]byte) (namesOp, error) {
 	return namesOp{key: args[1], names: args[4:]}, err
 }
 
-// fieldLives is how long fields last, or until when. Whole seconds are rounded up.
+// fieldTTLs replies with the TTL or expire time of each field. Seconds are rounded up.
 func fieldLives(r *store.Reader, op namesOp, u unit) resp.Value {
 	e, err := find(r, op.key, store.TypeHash)
 	if err != nil {
@@ -88,8 +88,8 @@ func hpersist(tx *store.Tx, op namesOp) resp.Value {
 	})
 }
 
-// changeFields answers what change returns for each of the fields that exist, and missing for the
-// others. Then it keeps what has changed. event is about new deadlines.
+// changeFields replies with the result of change for each field that exists, and with missing for
+// the others. It then stores the modified hash. event is the event name for changed TTLs.
 func changeFields(
 	tx *store.Tx, op namesOp, event string, missing resp.Value, change func(c *fieldChange, name []byte, f collection.Field) resp.Value,
 ) resp.Value {
@@ -110,15 +110,15 @@ func changeFields(
 	return reply
 }
 
-// fieldChange changes the deadlines of fields.
+// fieldChange accumulates changes to the fields of a hash.
 type fieldChange struct {
 	tx               *store.Tx
 	hash             collection.Hash
 	changed, removed bool
 }
 
-// setDeadline gives the field of that name and value a deadline, 0 for none, or removes it if the
-// deadline has passed. value must not alias the hash.
+// setExpireTime stores a field with an expire time (0 for none), or removes the field if that time
+// has passed. value must not alias the hash.
 func (c *fieldChange) setDeadline(name, value []byte, deadline int64) {
 	if deadline != 0 && c.tx.Passed(deadline) {
 		c.delete(name)
@@ -129,14 +129,13 @@ func (c *fieldChange) setDeadline(name, value []byte, deadline int64) {
 	c.changed = true
 }
 
-// delete removes the field of that name.
 func (c *fieldChange) delete(name []byte) {
 	c.tx.Spend(changeWork)
 	c.hash.Delete(name)
 	c.removed = true
 }
 
-// keep stores the hash if it has changed. event is about new deadlines.
+// commit stores the hash if it has changed. event is the event name for changed TTLs.
 func (c *fieldChange) keep(e *store.Entry, key []byte, event string) {
 	switch {
 	case c.removed:
@@ -146,7 +145,7 @@ func (c *fieldChange) keep(e *store.Entry, key []byte, event string) {
 	}
 }
 
-// fieldExpireSpecs are the commands that set the deadlines of fields.
+// fieldExpireSpecs returns the commands that set field TTLs.
 func fieldExpireSpecs() []*Spec {
 	expiring := func(s Spec, number string, u unit) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Complexity = -6, FlagFast, oneKey(KeyRW|KeyUpdate), perField
@@ -155,14 +154,14 @@ func fieldExpireSpecs() []*Spec {
 		return &s
 	}
 	return []*Spec{
-		expiring(Spec{Name: "hexpire", Summary: "Gives fields of a hash a life in seconds."}, "seconds", lifeSeconds),
-		expiring(Spec{Name: "hpexpire", Summary: "Gives fields of a hash a life in milliseconds."}, "milliseconds", lifeMillis),
-		expiring(Spec{Name: "hexpireat", Summary: "Gives fields of a hash a deadline in Unix seconds."}, "unix-time-seconds", instantSeconds),
-		expiring(Spec{Name: "hpexpireat", Summary: "Gives fields of a hash a deadline in Unix milliseconds."}, "unix-time-milliseconds", instantMillis),
+		expiring(Spec{Name: "hexpire", Summary: "Sets the TTL of hash fields in seconds."}, "seconds", lifeSeconds),
+		expiring(Spec{Name: "hpexpire", Summary: "Sets the TTL of hash fields in milliseconds."}, "milliseconds", lifeMillis),
+		expiring(Spec{Name: "hexpireat", Summary: "Makes hash fields expire at a Unix time in seconds."}, "unix-time-seconds", instantSeconds),
+		expiring(Spec{Name: "hpexpireat", Summary: "Makes hash fields expire at a Unix time in milliseconds."}, "unix-time-milliseconds", instantMillis),
 	}
 }
 
-// fieldExpireOp sets the deadlines of fields.
+// fieldExpireOp is a call of the HEXPIRE family.
 type fieldExpireOp struct {
 	namesOp
 	until moment
@@ -190,7 +189,7 @@ func parseFieldExpire(command string, u unit) func(args [][]byte) (fieldExpireOp
 	}
 }
 
-// parseFieldMoment reads the number of a deadline for fields.
+// parseFieldExpiry parses the TTL or expire time for hash fields.
 func parseFieldMoment(command string, text []byte, u unit) (moment, error) {
 	if n, ok := decimal.Parse(text); ok && n < 0 {
 		return moment{}, resp.ErrPastExpire
@@ -198,7 +197,7 @@ func parseFieldMoment(command string, text []byte, u unit) (moment, error) {
 	return parseMoment(command, text, u, true)
 }
 
-// fieldDeadline is the moment as the deadline of fields; 0 without a moment.
+// resolveForField is like resolve, but enforces the range of field expire times.
 func (m *moment) fieldDeadline(now int64) (int64, error) {
 	deadline, err := m.deadline(now)
 	switch {
@@ -210,9 +209,9 @@ func (m *moment) fieldDeadline(now int64) (int64, error) {
 	return max(deadline, 1), nil
 }
 
-// parseFieldOptions reads options in any order and, among them, FIELDS with a number and so many
-// fields, each of width words. option takes the words of an option from the beginning of args and
-// returns how many, 0 for an unknown one. badNumber is the error for the number.
+// parseFieldOptions parses options in any order, including "FIELDS numfields" followed by fields of
+// width arguments each. option parses one option from the start of args and returns the number of
+// arguments consumed, or 0 if it is unknown. badNumber is the error for an invalid numfields.
 func parseFieldOptions(
 	args [][]byte, width int, badNumber error, option func(args [][]byte) (taken int, err error),
 ) (fields [][]byte, err error) {
@@ -240,7 +239,7 @@ func parseFieldOptions(
 	return fields, nil
 }
 
-// parseFieldList reads a number and so many fields.
+// parseFieldList parses numfields followed by that many fields.
 func parseFieldList(args [][]byte, width int, badNumber error) ([][]byte, error) {
 	if len(args) == 0 {
 		return nil, resp.ErrArguments

@@ -6,19 +6,19 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// hashSearches are the commands that return some fields, whichever they are.
+// hashScanSpecs returns HSCAN and HRANDFIELD.
 func hashSearches() []*Spec {
 	return []*Spec{
 		{
-			Name: "hscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: varying(), Complexity: "O(COUNT) for a call",
-			Summary: "Lists some of the fields of a hash and a cursor to go on from.",
+			Name: "hscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: varying(), Complexity: "O(COUNT) per call",
+			Summary: "Iterates over the fields of a hash with a cursor.",
 			Syntax:  "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
 			Do:      Reads(parseElementScan("novalues"), hscan),
 		},
 		{
 			Name: "hrandfield", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Tips: varying(),
 			Complexity: "O(N) in the number of fields returned",
-			Summary:    "Returns random fields of a hash, with their values if wanted.", Syntax: "key [count [WITHVALUES]]",
+			Summary:    "Returns random fields of a hash, optionally with their values.", Syntax: "key [count [WITHVALUES]]",
 			Do: Reads(parseDraw("withvalues"), hrandfield),
 		},
 	}

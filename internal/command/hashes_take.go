@@ -8,28 +8,28 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// fieldTakeSpecs are the commands that read or set fields and change their deadlines, or delete
-// them.
+// fieldGetExSpecs returns the commands that read or set fields while changing their TTLs or
+// deleting them.
 func fieldTakeSpecs() []*Spec {
 	const lives = "EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds"
 	return []*Spec{
 		{
 			Name: "hgetdel", Arity: -5, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "8.0.0", Newer: true,
 			Complexity: perField,
-			Summary:    "Returns the values of fields of a hash and deletes the fields.", Syntax: "key FIELDS numfields field [field ...]",
+			Summary:    "Deletes hash fields and returns their values.", Syntax: "key FIELDS numfields field [field ...]",
 			Do: Writes(parseFieldNames, hgetdel),
 		},
 		{
 			Name: "hgetex", Arity: -5, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "8.0.0", Newer: true,
 			Complexity: perField,
-			Summary:    "Returns the values of fields of a hash and gives the fields another deadline, or none.",
+			Summary:    "Returns the values of hash fields and optionally sets or removes their TTL.",
 			Syntax:     "key [" + lives + " | PERSIST] FIELDS numfields field [field ...]",
 			Do:         Writes(parseFieldGetEx, hgetex),
 		},
 		{
 			Name: "hsetex", Arity: -6, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "8.0.0", Newer: true,
 			Complexity: perField,
-			Summary:    "Gives fields of a hash their values and a deadline.",
+			Summary:    "Sets hash fields, optionally with a TTL.",
 			Syntax:     "key [FNX | FXX] [" + lives + " | KEEPTTL] FIELDS numfields field value [field value ...]",
 			Do:         Writes(parseFieldSetEx, hsetex),
 		},
@@ -44,14 +44,14 @@ func hgetdel(tx *store.Tx, op namesOp) resp.Value {
 	})
 }
 
-// fieldLife is what HGETEX and HSETEX do with the deadlines of fields.
+// fieldTTLOption is the TTL option of HGETEX or HSETEX.
 type fieldLife struct {
 	until moment
-	stay  bool // PERSIST of HGETEX, KEEPTTL of HSETEX
+	stay  bool // PERSIST for HGETEX, KEEPTTL for HSETEX
 }
 
-// option reads EX, PX, EXAT, PXAT or the word for stay: see parseFieldOptions. twice is the error
-// for a second one.
+// parseOption parses EX, PX, EXAT, PXAT or keyword, as a callback of parseFieldOptions. errTwice is
+// the error for a second TTL option.
 func (l *fieldLife) option(command string, args [][]byte, stay string, twice error) (taken int, err error) {
 	u := deadlineUnit(args[0])
 	switch {
@@ -69,7 +69,6 @@ func (l *fieldLife) option(command string, args [][]byte, stay string, twice err
 	return 2, err
 }
 
-// fieldGetExOp is one call of HGETEX.
 type fieldGetExOp struct {
 	namesOp
 	fieldLife
@@ -104,11 +103,10 @@ func hgetex(tx *store.Tx, op fieldGetExOp) resp.Value {
 	})
 }
 
-// fieldSetExOp is one call of HSETEX.
 type fieldSetExOp struct {
 	fieldsOp
 	fieldLife
-	flags setFlags // setNew: if none of the fields exists; setExisting: if all do
+	flags setFlags // setNew: only if no field exists; setExisting: only if all do
 }
 
 func parseFieldSetEx(args [][]byte) (op fieldSetExOp, err error) {
@@ -152,7 +150,7 @@ func hsetex(tx *store.Tx, op fieldSetExOp) resp.Value {
 	}
 	for pair := range slices.Chunk(op.pairs, 2) {
 		if tx.Left() < 0 {
-			break // it will be undone
+			break // the command will be undone
 		}
 		if op.stay {
 			f, _ := c.hash.Get(pair[0])

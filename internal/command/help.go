@@ -6,9 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Help is the reply of a container's HELP subcommand, in the form Redis gives
-// it: a headline, then each subcommand with its arguments and, indented, what it
-// does. Its texts are the summaries of the specs.
+// Help returns the reply to a container's HELP subcommand in Redis's format: a heading, then the
+// syntax and the indented summary of each subcommand.
 func Help(container *Spec) resp.Value {
 	lines := []resp.Value{resp.Simple(strings.ToUpper(container.Name) + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")}
 	if container.Do.Route != 0 {

@@ -6,39 +6,39 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// HyperLogLogSpecs are the commands of redis.io/commands/?group=hyperloglog.
+// HyperLogLogSpecs returns the HyperLogLog commands.
 func HyperLogLogSpecs() []*Spec {
 	return grouped("hyperloglog", []*Spec{
 		{
 			Name: "pfadd", Arity: -2, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "2.8.9",
 			Complexity: "O(N) in the number of elements",
-			Summary:    "Adds elements to a HyperLogLog, creating it if missing.", Syntax: "key [element ...]",
+			Summary:    "Adds elements to a HyperLogLog, creating the key if needed.", Syntax: "key [element ...]",
 			Do: Writes(parseNames, pfadd),
 		},
 		{
 			Name: "pfcount", Arity: -2, Flags: FlagMayReplicate, Keys: everyKey(KeyRW | KeyAccess), Since: "2.8.9",
 			Complexity: "O(N) in the number of keys, with a large constant",
-			Summary:    "Estimates how many different elements were added to HyperLogLogs.", Syntax: "key [key ...]",
+			Summary:    "Estimates the number of distinct elements in the union of one or more HyperLogLogs.", Syntax: "key [key ...]",
 			Do: Reads(parseKeys, pfcount),
 		},
 		{
 			Name: "pfmerge", Arity: -2, Flags: FlagDenyOOM, Since: "2.8.9",
 			Keys:       []Keys{{Flags: KeyRW | KeyAccess | KeyInsert, First: 1, Step: 1}, {Flags: KeyRO | KeyAccess, First: 2, Last: -1, Step: 1}},
 			Complexity: "O(N) in the number of keys, with a large constant",
-			Summary:    "Adds the elements of HyperLogLogs to another one.", Syntax: "destkey sourcekey [sourcekey ...]",
+			Summary:    "Merges HyperLogLogs into a destination key.", Syntax: "destkey sourcekey [sourcekey ...]",
 			Do: Writes(parseKeys, pfmerge),
 		},
 	}...)
 }
 
-// What a sketch costs: see store.Work.
+// Work charged for sketches. See store.Meter.
 const (
 	sketchWork      = 40_000  // reading all registers
-	sketchMergeWork = 400_000 // changing them all
-	sketchAddWork   = 50      // adding an element, and 1 for each byte of a sparse sketch
+	sketchMergeWork = 400_000 // updating all registers
+	sketchAddWork   = 50      // adding an element, plus 1 per byte of a sparse sketch
 )
 
-// findSketch is the sketch at a key with its entry; both are nil if there is none.
+// findSketch returns the entry and the sketch at key. Both are nil if the key does not exist.
 func findSketch(r *store.Reader, key []byte) (*store.Entry, *hyperloglog.Sketch, error) {
 	e, err := findString(r, key)
 	if e == nil || err != nil {
@@ -51,7 +51,7 @@ func findSketch(r *store.Reader, key []byte) (*store.Entry, *hyperloglog.Sketch,
 	return e, s, nil
 }
 
-// keepSketch gives a key a sketch that has changed.
+// storeSketch stores a modified sketch at key.
 func keepSketch(tx *store.Tx, key []byte, s *hyperloglog.Sketch) {
 	setString(tx, key, own(s.Bytes()), store.KeepDeadline, "pfadd")
 }
@@ -85,7 +85,7 @@ func pfadd(tx *store.Tx, op namesOp) resp.Value {
 	return resp.Flag(changed)
 }
 
-// unionOf is what is known about the elements of the sketches at those of the keys that exist.
+// unionOf returns the union of the sketches at keys, ignoring missing keys.
 func unionOf(r *store.Reader, keys [][]byte) (*hyperloglog.Union, error) {
 	u := new(hyperloglog.Union)
 	for _, key := range keys {
@@ -103,7 +103,7 @@ func unionOf(r *store.Reader, keys [][]byte) (*hyperloglog.Union, error) {
 	return u, nil
 }
 
-// pfcount never changes a key. Redis notes the estimate for a single one in it.
+// pfcount never modifies a key, whereas Redis caches the estimate in it.
 func pfcount(r *store.Reader, keys [][]byte) resp.Value {
 	if len(keys) > 1 {
 		u, err := unionOf(r, keys)

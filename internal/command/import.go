@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Effect is a command that a Redis has carried out, as it passes it on to its replicas.
+// Effect is a command from the replication stream of an import source.
 type Effect struct {
-	DB   int // selected there
+	DB   int // database selected at the source
 	Args [][]byte
 }
 
-// Progress is how far the keys of an import have come: see store.Import.
+// Progress is the position of an import. See store.Import.
 type Progress struct {
 	Offset   int64
 	DB       int
@@ -24,41 +24,41 @@ type Progress struct {
 	Complete int64
 }
 
-// Names of operations of the server itself.
+// Names of internal operations.
 const (
 	importStepName = "importstep"
 	importSetName  = "importset"
 )
 
-// importSpecs are the operations about the data of other servers. Those that change an import carry out
-// effects and change the record of the import together, or do nothing. Their first argument is
-// store.Import.Change of the record before.
+// importSpecs returns the internal operations for imports and fences. The import operations apply
+// their effects and update the import record atomically. Their first argument is the
+// store.Import.Version that they are based on.
 func importSpecs() []*Spec {
 	spec := func(name string, arity int, summary, syntax string, run func(in *Within, args [][]byte) resp.Value) *Spec {
 		return &Spec{
 			Name: name, Arity: arity, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0",
-			Summary: summary, Complexity: "That of the commands together", Syntax: syntax,
+			Summary: summary, Complexity: "The sum of the embedded commands", Syntax: syntax,
 			Do: Handler{Route: RouteReplicated, Check: func([][]byte) error { return nil }, Script: run},
 		}
 	}
 	return []*Spec{
-		spec(importStepName, -6, "Carries out what a Redis has done, and notes how far that is.",
+		spec(importStepName, -6, "Applies commands from the import source and records the progress.",
 			"change offset db keys complete [db count arg [arg ...] ...]", importStep),
-		spec(importSetName, -3, "Changes the record of an import.", "change record [db count arg [arg ...] ...]", importSet),
-		spec(fenceSetName, 3, "Changes the fence that keeps clients from writing.", "number record", fenceSet),
+		spec(importSetName, -3, "Replaces the import record.", "change record [db count arg [arg ...] ...]", importSet),
+		spec(fenceSetName, 3, "Sets or lifts the fence that blocks client writes.", "number record", fenceSet),
 	}
 }
 
-// ImportStep are the arguments of the operation that carries out effects and notes how far the import
-// has come with them.
+// ImportStep returns the arguments of the operation that applies effects and records the resulting
+// progress.
 func ImportStep(change uint64, p Progress, effects ...Effect) [][]byte {
 	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 	args := [][]byte{[]byte(importStepName), strconv.AppendUint(nil, change, 10), number(p.Offset), number(int64(p.DB)), number(p.Keys), number(p.Complete)}
 	return appendEffects(args, effects)
 }
 
-// ImportSet are the arguments of the operation that carries out effects and puts next in place of the
-// record. Change of next does not matter. Nil ends the import.
+// ImportSet returns the arguments of the operation that applies effects and replaces the import
+// record with next. next.Version is ignored. A nil next clears the import.
 func ImportSet(change uint64, next *store.Import, effects ...Effect) [][]byte {
 	args := [][]byte{[]byte(importSetName), strconv.AppendUint(nil, change, 10), []byte(next.Encode())}
 	return appendEffects(args, effects)
@@ -105,7 +105,7 @@ func importSet(in *Within, args [][]byte) resp.Value {
 	if !isChange(args[1], now) {
 		return resp.Err(resp.ErrImportMoved)
 	}
-	fenced := in.r.Fence().Stands() // the sessions are elsewhere, and the keys here are old
+	fenced := in.r.Fence().Stands() // the sessions have moved, so the local keys are stale
 	if !now.Follows() && next.Follows() && !fenced && in.hasData() {
 		return resp.Err(resp.ErrImportFull)
 	}
@@ -116,12 +116,13 @@ func importSet(in *Within, args [][]byte) resp.Value {
 	case fenced && (next.Follows() || next.Reclaims(in.r.Fence())):
 		in.setFence(&store.Fence{})
 	case now.IsStandby() && now.Follows() && (next == nil || next.Phase == store.ImportAborted):
-		// The keys grow old from now on. Applications that still write here must not notice that by losses.
+		// The keys become stale from now on. Fence the cluster so that applications that still
+		// write here get errors instead of losing data.
 		in.setFence(&store.Fence{Where: cmp.Or(strings.Join(now.Sentinel, " "), now.Source), Cluster: now.Cluster, Mark: now.Standby.Mark, At: now.Complete, Ahead: now.Standby.Ahead, Moves: now.Standby.Moves})
 	}
 	switch {
 	case next == nil:
-	case now == nil: // higher than in any step of an earlier import that may still be on its way
+	case now == nil: // exceed the version of any in-flight step of an earlier import
 		next.Change = in.r.System().Ops
 	default:
 		next.Change = now.Change + 1
@@ -130,13 +131,13 @@ func importSet(in *Within, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// isChange reports whether a step was made for the present record.
+// isCurrentVersion reports whether arg is the version of the current import record.
 func isChange(arg []byte, now *store.Import) bool {
 	change, err := strconv.ParseUint(string(arg), 10, 64)
 	return err == nil && (now == nil && change == 0 || now != nil && change == now.Change)
 }
 
-// hasData reports whether there are keys or functions.
+// hasData reports whether the store has any keys or function libraries.
 func (w *Within) hasData() bool {
 	for db := range w.r.Databases() {
 		if w.r.Use(db); w.r.Len() > 0 {
@@ -146,15 +147,16 @@ func (w *Within) hasData() bool {
 	return w.r.Scripts().Len(store.ScriptLibrary) > 0
 }
 
-// effectsWork is what the effects of an operation may cost together. The Redis has carried them out already, so
-// who sends them must find another way for those that cost more.
+// effectsWork is the work limit for all effects of one operation. The source has already executed
+// them, so the importer must transfer more expensive changes some other way.
 const effectsWork = 2 * store.MaxWork
 
-// carryOutAll carries out effects. If one fails nothing of them is left.
+// applyEffects applies encoded effects. If one fails, all are undone.
 func (w *Within) carryOutAll(args [][]byte) error {
 	const more = effectsWork - store.MaxWork
 	w.r.Spend(-more)
-	defer func() { w.r.Spend(min(more, w.r.Left())) }() // the operation as a whole never costs too much
+	// Keep the operation as a whole within its limit.
+	defer func() { w.r.Spend(min(more, w.r.Left())) }()
 	for len(args) > 0 {
 		e, rest, err := cutEffect(args)
 		if err == nil {
@@ -169,7 +171,7 @@ func (w *Within) carryOutAll(args [][]byte) error {
 	return nil
 }
 
-// cutEffect is the first of encoded effects.
+// cutEffect decodes the first effect in args.
 func cutEffect(args [][]byte) (e Effect, rest [][]byte, err error) {
 	if len(args) < 3 {
 		return e, nil, resp.ErrSyntax
@@ -182,24 +184,24 @@ func cutEffect(args [][]byte) (e Effect, rest [][]byte, err error) {
 	return Effect{DB: int(min(db, maxEffectDB)), Args: args[2 : 2+n]}, args[2+n:], nil
 }
 
-// maxEffectDB is above the number of every database.
+// maxEffectDB exceeds every valid database index.
 const maxEffectDB = 1 << 20
 
-// effect carries out a command of a Redis, as the server itself. What only reads there does nothing:
-// Redis passes on PFCOUNT, for example, because it may change what the key remembers.
+// applyEffect executes a command from the source without permission checks. Commands that are reads
+// here are ignored: Redis replicates PFCOUNT, for example, because it updates the cached estimate.
 func (w *Within) effect(e *Effect) error {
 	if e.DB >= w.r.Databases() {
 		return resp.ErrDBIndex
 	}
 	spec, err := w.outer.Spec.table.Lookup(e.Args)
 	switch {
-	case spec == nil || spec.Level > w.r.Level(): // other nodes may not know it
+	case spec == nil || spec.Level > w.r.Level(): // other nodes may not support it
 		return resp.ImportUnknown.Of(string(e.Args[0]))
 	case err != nil:
 		return err
 	case !spec.Do.Logged():
 		return nil
-	case spec.Has(FlagAdmin): // no Redis passes these on, and they could make users here
+	case spec.Has(FlagAdmin): // Redis never replicates these, and they could create users here
 		return resp.ImportUnknown.Of(spec.FullName())
 	}
 	if err := spec.Do.Check(e.Args); err != nil {

@@ -4,12 +4,11 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Replies of COMMAND and its subcommands, built from a table. Their shapes are
-// those of redis.io/commands/command and its neighbours; where Redis has no
-// order (it walks a hash table) the order is that of names.
+// This file builds the replies of COMMAND and its subcommands, in the format documented at
+// redis.io/commands/command. Where Redis's order is unspecified, commands are sorted by name.
 
-// info is the reply of COMMAND and COMMAND INFO: of all commands, or of those
-// named, null in the place of each name that is unknown.
+// info returns the reply to COMMAND INFO for the named commands, with null for unknown names, or
+// for all commands if names is empty.
 func (t *Table) info(names [][]byte) resp.Value {
 	list := make([]resp.Value, 0, max(len(names), t.Len()))
 	for _, name := range names {
@@ -28,7 +27,7 @@ func (t *Table) info(names [][]byte) resp.Value {
 	return resp.Array(list...)
 }
 
-// info is one command as COMMAND INFO describes it.
+// info returns the COMMAND INFO entry of the command.
 func (s *Spec) info() resp.Value {
 	keys := make([]resp.Value, len(s.Keys))
 	for i := range s.Keys {
@@ -53,8 +52,8 @@ func (s *Spec) info() resp.Value {
 	)
 }
 
-// subInfo is the subcommands as COMMAND INFO describes them: an array, or if
-// there are none an empty set, as Redis has it.
+// subInfo returns the COMMAND INFO entries of the subcommands. As in Redis, the result is an array,
+// or an empty set if there are none.
 func (s *Spec) subInfo() resp.Value {
 	if len(s.Sub) == 0 {
 		return resp.Set()
@@ -66,7 +65,7 @@ func (s *Spec) subInfo() resp.Value {
 	return resp.Array(subs...)
 }
 
-// info is one key specification as COMMAND INFO describes it.
+// info returns the COMMAND INFO entry of the key specification.
 func (k *Keys) info() resp.Value {
 	begin := typed("index", field{"index", int64(k.First)})
 	if k.Keyword != "" {
@@ -86,8 +85,8 @@ func (k *Keys) info() resp.Value {
 	)
 }
 
-// docs is the reply of COMMAND DOCS: of all commands, or of those named; names
-// that are unknown are left out.
+// docs returns the reply to COMMAND DOCS for the named commands, omitting unknown names, or for all
+// commands if names is empty.
 func (t *Table) docs(names [][]byte) resp.Value {
 	var pairs []resp.Value
 	add := func(s *Spec) {
@@ -107,7 +106,7 @@ func (t *Table) docs(names [][]byte) resp.Value {
 	return resp.Map(pairs...)
 }
 
-// docs is one command as COMMAND DOCS describes it.
+// docs returns the COMMAND DOCS entry of the command.
 func (s *Spec) docs() resp.Value {
 	list := []field{{"summary", s.Summary}, {"since", s.Since}, {"group", s.Group}}
 	if s.Complexity != "" {
@@ -143,7 +142,7 @@ func argumentList(args []Argument) resp.Value {
 	return resp.Array(list...)
 }
 
-// docs is one argument as COMMAND DOCS describes it.
+// docs returns the COMMAND DOCS entry of the argument.
 func (a *Argument) docs() resp.Value {
 	list := []field{{"name", a.Name}, {"type", a.Type}}
 	if a.Key >= 0 {
@@ -171,8 +170,8 @@ func (a *Argument) docs() resp.Value {
 	return fields(list...)
 }
 
-// list is the reply of COMMAND LIST: the canonical names, subcommands included,
-// for which keep says so.
+// list returns the reply to COMMAND LIST: the canonical names of the commands and subcommands for
+// which keep returns true.
 func (t *Table) list(keep func(s *Spec) bool) resp.Value {
 	var names []resp.Value
 	for s := range t.Each() {
@@ -183,8 +182,8 @@ func (t *Table) list(keep func(s *Spec) bool) resp.Value {
 	return resp.Array(names...)
 }
 
-// keys is the reply of COMMAND GETKEYS, and with flags of COMMAND
-// GETKEYSANDFLAGS: the keys of the given call.
+// keys returns the reply to COMMAND GETKEYS for a call or, if flags is set, to COMMAND
+// GETKEYSANDFLAGS.
 func (t *Table) keys(call [][]byte, flags bool) resp.Value {
 	s := t.find(call)
 	if s != nil && s.subs != nil && len(call) > 1 {
@@ -211,13 +210,13 @@ func (t *Table) keys(call [][]byte, flags bool) resp.Value {
 	return resp.Array(found...)
 }
 
-// field is an entry of a map: a string, an int64 or a resp.Value under a name.
+// field is a map entry whose value is a string, an int64 or a resp.Value.
 type field struct {
 	name  string
 	value any
 }
 
-// fields is a map of fields.
+// fields returns a map reply.
 func fields(list ...field) resp.Value {
 	pairs := make([]resp.Value, 0, 2*len(list))
 	for _, f := range list {
@@ -234,12 +233,12 @@ func fields(list ...field) resp.Value {
 	return resp.Map(pairs...)
 }
 
-// typed is one half of a key specification.
+// typed returns the begin_search or find_keys part of a key specification.
 func typed(kind string, spec ...field) resp.Value {
 	return fields(field{"type", kind}, field{"spec", fields(spec...)})
 }
 
-// wordSet is a set of words, each as kind makes it.
+// stringSet returns a set reply with each string encoded by encode.
 func wordSet(words []string, kind func(word string) resp.Value) resp.Value {
 	list := make([]resp.Value, len(words))
 	for i, word := range words {

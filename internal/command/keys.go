@@ -7,7 +7,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// DataSpecs are all commands that read or change keys. ofMemory are further subcommands of MEMORY.
+// DataSpecs returns all commands that read or modify keys. memorySubs are additional subcommands of
+// MEMORY.
 func DataSpecs(ofMemory ...*Spec) []*Spec {
 	return withTestLevel(slices.Concat(
 		StringSpecs(), KeySpecs(ofMemory...), HashSpecs(), ListSpecs(), SetSpecs(), SortedSetSpecs(), GeoSpecs(), BitmapSpecs(),
@@ -15,9 +16,8 @@ func DataSpecs(ofMemory ...*Spec) []*Spec {
 	))
 }
 
-// KeySpecs are the commands of redis.io/commands/?group=generic that this release has, and those of
-// the group server that concern whole databases or show values. ofMemory are further subcommands of
-// MEMORY.
+// KeySpecs returns the generic commands, and the server commands that operate on databases or
+// inspect values. memorySubs are additional subcommands of MEMORY.
 func KeySpecs(ofMemory ...*Spec) []*Spec {
 	return slices.Concat(
 		grouped("generic", slices.Concat(presenceSpecs(), lifeSpecs(), expireSpecs(), moveSpecs(), dumpSpecs(), scanSpecs())...),
@@ -26,34 +26,34 @@ func KeySpecs(ofMemory ...*Spec) []*Spec {
 	)
 }
 
-// presenceSpecs are the commands about the existence of keys.
+// existenceSpecs returns the commands that check for or delete keys.
 func presenceSpecs() []*Spec {
 	const perKey = "O(N) in the number of keys"
 	return []*Spec{
 		{
 			Name: "del", Arity: -2, Keys: everyKey(KeyRM | KeyDelete), Since: "1.0.0", Tips: perShard("agg_sum"), Complexity: perKey,
-			Summary: "Deletes keys.", Syntax: "key [key ...]",
+			Summary: "Deletes the specified keys.", Syntax: "key [key ...]",
 			Do: Writes(parseKeys, del),
 		},
 		{
 			Name: "unlink", Arity: -2, Flags: FlagFast, Keys: everyKey(KeyRM | KeyDelete), Since: "4.0.0",
 			Tips: perShard("agg_sum"), Complexity: perKey,
-			Summary: "Deletes keys.", Syntax: "key [key ...]",
+			Summary: "Deletes the specified keys. Equivalent to DEL.", Syntax: "key [key ...]",
 			Do: Writes(parseKeys, del),
 		},
 		{
 			Name: "exists", Arity: -2, Flags: FlagFast, Keys: everyKey(KeyRO), Since: "1.0.0", Tips: perShard("agg_sum"), Complexity: perKey,
-			Summary: "Counts the keys that exist, each as often as it is named.", Syntax: "key [key ...]",
+			Summary: "Counts how many of the specified keys exist. A repeated key is counted each time.", Syntax: "key [key ...]",
 			Do: Reads(parseKeys, counting((*store.Reader).Peek)),
 		},
 		{
 			Name: "touch", Arity: -2, Flags: FlagFast, Keys: everyKey(KeyRO), Since: "3.2.1", Tips: perShard("agg_sum"), Complexity: perKey,
-			Summary: "Counts the keys that exist and notes the access to them.", Syntax: "key [key ...]",
+			Summary: "Updates the last access time of keys and counts those that exist.", Syntax: "key [key ...]",
 			Do: Reads(parseKeys, counting((*store.Reader).Find)),
 		},
 		{
 			Name: "type", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
-			Summary: "Returns the type of the value at a key.", Syntax: "key",
+			Summary: "Returns the data type of a key.", Syntax: "key",
 			Do: Reads(parseKey, typeOf),
 		},
 	}
@@ -63,7 +63,7 @@ func del(tx *store.Tx, keys [][]byte) resp.Value {
 	removed := int64(0)
 	for _, key := range keys {
 		if tx.Left() < 0 {
-			break // it will be undone
+			break // the command will be undone
 		}
 		if remove(tx, key) {
 			removed++
@@ -72,7 +72,7 @@ func del(tx *store.Tx, keys [][]byte) resp.Value {
 	return resp.Int(removed)
 }
 
-// counting counts the keys that look finds.
+// countKeys returns a handler that counts the keys found by lookup.
 func counting(look func(r *store.Reader, key []byte) *store.Entry) func(r *store.Reader, keys [][]byte) resp.Value {
 	return func(r *store.Reader, keys [][]byte) resp.Value {
 		found := int64(0)

@@ -11,25 +11,25 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// dumpSpecs are the commands that copy values between servers.
+// dumpSpecs returns DUMP and RESTORE.
 func dumpSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "dump", Arity: 2, Keys: oneKey(KeyRO | KeyAccess), Since: "2.6.0", Tips: varying(), Complexity: "O(N) in the size of the value",
-			Summary: "Returns the value at a key in a form that RESTORE reads, also that of Redis.", Syntax: "key",
+			Summary: "Serializes the value of a key for RESTORE, in a Redis-compatible format.", Syntax: "key",
 			Do: Reads(parseKey, dump),
 		},
 		{
 			Name: "restore", Arity: -4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0",
 			Complexity: "O(N) in the size of the value",
-			Summary:    "Gives a key the value that DUMP has returned here or in Redis.",
+			Summary:    "Creates a key from a DUMP payload created by Holdfast or Redis.",
 			Syntax:     "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
 			Do:         restoreHandler(),
 		},
 	}
 }
 
-// dumpKinds are the types as package rdb names them.
+// dumpKinds maps value types to RDB kinds.
 var dumpKinds = [...]rdb.Kind{
 	store.TypeString: rdb.String, store.TypeHash: rdb.Hash, store.TypeList: rdb.List, store.TypeSet: rdb.Set,
 	store.TypeSortedSet: rdb.SortedSet,
@@ -47,7 +47,7 @@ func dump(r *store.Reader, key []byte) resp.Value {
 	return resp.Bulk(Payload(v, int(e.Size())))
 }
 
-// Payload is what DUMP returns for a value. room is about its size in bytes.
+// DumpPayload serializes a value as DUMP does. sizeHint is its approximate size in bytes.
 func Payload(v store.Value, room int) []byte {
 	var hash collection.Hash
 	if v.Type() == store.TypeHash {
@@ -80,16 +80,15 @@ func Payload(v store.Value, room int) []byte {
 	return w.Payload()
 }
 
-// restoreOp gives a key a value that was dumped.
 type restoreOp struct {
 	key, payload []byte
 	until        moment
 	replace      bool
 	idle         int64 // seconds since the last access
-	frequency    int64 // of accesses, as OBJECT FREQ shows it
+	frequency    int64 // LFU counter, as shown by OBJECT FREQ
 }
 
-// longPayload is the size from which RESTORE may take milliseconds.
+// heavyPayload is the payload size above which RESTORE may take milliseconds.
 const longPayload = 32 << 10
 
 func restoreHandler() Handler {
@@ -101,7 +100,7 @@ func restoreHandler() Handler {
 func parseRestore(args [][]byte) (op restoreOp, err error) {
 	op = restoreOp{key: args[1], payload: args[3]}
 	u := lifeMillis
-	hint := "" // IDLETIME or FREQ, of which only one may be given
+	hint := "" // IDLETIME and FREQ are mutually exclusive
 	for i := 4; i < len(args); i++ {
 		switch hasValue := i+1 < len(args); {
 		case is(args[i], "replace"):
@@ -164,8 +163,8 @@ func restore(tx *store.Tx, op restoreOp) resp.Value {
 	return resp.OK
 }
 
-// restored is the value of a payload. It is an empty hash if all its fields are due. What is
-// compressed may take as much memory as a client could send at once.
+// decodePayload returns the value in a payload, which is an empty hash if all its fields have
+// expired. Compressed data may expand up to proto-max-bulk-len.
 func restored(tx *store.Tx, payload []byte) (store.Value, error) {
 	room := min(tx.Left(), tx.System().Settings.MaxBulkBytes)
 	r, err := rdb.NewReader(payload, room)
@@ -190,7 +189,7 @@ func restored(tx *store.Tx, payload []byte) (store.Value, error) {
 			}
 		}
 	})
-	tx.Spend(room - r.Room()) // whatever it was good for
+	tx.Spend(room - r.Room()) // charge for decompression even if decoding failed
 	switch {
 	case fault != nil:
 		return store.Value{}, fault
@@ -202,10 +201,11 @@ func restored(tx *store.Tx, payload []byte) (store.Value, error) {
 	return v, nil
 }
 
-// loadWork are the prices of an element of a new collection.
+// loadWork is the cost of loading one element into a new collection, by kind.
 var loadWork = [...]int64{rdb.String: 0, rdb.List: 100, rdb.Set: 250, rdb.SortedSet: 600, rdb.Hash: 250}
 
-// loaded is a new value of these elements. unique is false if two of a hash or a set have one name.
+// loadValue builds a value from elements. unique is false if a hash, set or sorted set has
+// duplicate names.
 func loaded(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v store.Value, unique bool) {
 	names := mapped(elements, func(e *rdb.Element) []byte { return e.Name })
 	switch kind {
@@ -240,7 +240,7 @@ func loaded(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v sto
 	return v, true
 }
 
-// mapped is a sequence with fn applied to each element.
+// mapped returns a sequence that applies fn to each element of seq.
 func mapped[A, B any](seq iter.Seq[A], fn func(A) B) iter.Seq[B] {
 	return func(yield func(B) bool) {
 		for a := range seq {

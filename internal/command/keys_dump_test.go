@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Values go through DUMP and RESTORE from Redis to this store and back, and from this store to
-// Redis, without a change: all types and sizes, in each of Redis's encodings.
+// Values of all types, sizes and Redis encodings survive DUMP and RESTORE from Redis to the store
+// and back, and from the store to Redis.
 func TestValuesTravelBetweenRedisAndTheStore(t *testing.T) {
 	server := startOracle(t)
 	client := testkit.MustDial(t, server.Addr())
@@ -50,11 +50,11 @@ func TestValuesTravelBetweenRedisAndTheStore(t *testing.T) {
 	}
 }
 
-// P7: a payload that stands for much more than its size is refused, and so is one with more
-// elements than a command may write.
+// P7: a payload is rejected if it decompresses to far more than its size, or has more elements than
+// a command may write.
 func TestSmallPayloadsMakeNoLargeValues(t *testing.T) {
 	m := newMemory(t, 2)
-	// Each item is a text of 264 a's for each 3 bytes.
+	// Every 3 compressed bytes of an item expand to 264 a's.
 	const copies = 8000
 	packed := append([]byte{0, 'a'}, bytes.Repeat([]byte{0xe0, 0xff, 0x00}, copies)...)
 	size := 1 + 264*copies
@@ -65,23 +65,23 @@ func TestSmallPayloadsMakeNoLargeValues(t *testing.T) {
 	for items, want := range map[int]string{5: "+OK", 50: "-" + string(resp.ErrTooBig)} {
 		body := append([]byte{1, byte(items)}, bytes.Repeat(item, items)...)
 		if got := ask(t, m, "RESTORE", fmt.Sprint("list", items), "0", string(footed(body))).String(); got != want {
-			t.Errorf("%d bytes for %d are answered %s, want %s", len(body), items*size, got, want)
+			t.Errorf("%d bytes expanding to %d: got %s, want %s", len(body), items*size, got, want)
 		}
 	}
-	// What was unpacked in vain has its price, too: here a list of texts is expected.
+	// Decompression is charged even if the result is invalid: here a listpack is expected.
 	if reply, work := workOf(t, m, "RESTORE", "hash", "0", string(footed(append([]byte{16}, item...)))); !reply.IsError() || work < int64(size) {
-		t.Errorf("damaged contents: work %d, want %d at least, %s", work, size, reply.Bytes())
+		t.Errorf("corrupt payload: work %d, want at least %d, %s", work, size, reply.Bytes())
 	}
 	body := binary.BigEndian.AppendUint32([]byte{2, 0x80}, 1<<20)
 	for i := range 1 << 20 {
 		body = binary.BigEndian.AppendUint32(append(body, 4), uint32(i))
 	}
 	if got, want := ask(t, m, "RESTORE", "set", "0", string(footed(body))).String(), "-"+string(resp.ErrWork); got != want {
-		t.Errorf("a set of a million members is answered %s, want %s", got, want)
+		t.Errorf("a set of a million members: got %s, want %s", got, want)
 	}
 }
 
-// Payloads of Redis 8.8 are accepted.
+// Payloads from Redis 8.8 are accepted.
 func TestNewestPayloadsAreAccepted(t *testing.T) {
 	m := newMemory(t, 2)
 	library := "#!lua name=l\nredis.register_function('f', function() return 1 end)"
@@ -89,7 +89,7 @@ func TestNewestPayloadsAreAccepted(t *testing.T) {
 	functions := string(versioned(append([]byte{245, 0x40, byte(len(library))}, library...), 14))
 	for _, args := range [][]string{{"RESTORE", "k", "0", value}, {"FUNCTION", "RESTORE", functions}} {
 		if got := ask(t, m, args...).String(); got != "+OK" {
-			t.Errorf("%s is answered %s", args[0], got)
+			t.Errorf("%s: got %s, want +OK", args[0], got)
 		}
 	}
 }
@@ -102,24 +102,24 @@ func TestExtremeRankAndScore(t *testing.T) {
 	ask(t, m, "RPUSH", "l", "x")
 	got := ask(t, m, "LPOS", "l", "x", "RANK", "-9223372036854775808").String()
 	if want := "-" + string(resp.ErrCountRange); got != want {
-		t.Errorf("LPOS is answered %s, want %s", got, want)
+		t.Errorf("LPOS: got %s, want %s", got, want)
 	}
 	if got := ask(t, m, "ZADD", "z", "NX", "INCR", "-inf", "x").String(); got != "$null" {
-		t.Errorf("ZADD is answered %s, want null", got)
+		t.Errorf("ZADD: got %s, want null", got)
 	}
 }
 
-// footed is a payload with this body.
+// withFooter appends a version 9 footer to a payload body.
 func footed(body []byte) []byte { return versioned(body, 9) }
 
-// versioned is a payload with this body and version.
+// withVersion appends a footer with the given version to a payload body.
 func versioned(body []byte, version byte) []byte {
 	body = append(body, version, 0)
 	sum := ^crc64.Update(^uint64(0), crc64.MakeTable(0x95ac9329ac4bc9b5), body)
 	return binary.LittleEndian.AppendUint64(body, sum)
 }
 
-// word draws a text: often a number, sometimes long, and then sometimes easy to compress.
+// randomString returns a string that is often a number, and sometimes long and compressible.
 func word(rnd *rand.Rand) string {
 	switch rnd.IntN(10) {
 	case 0:

@@ -7,20 +7,20 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The limits of Redis's compact encodings, as its default configuration has them.
+// Limits of Redis's compact encodings in its default configuration.
 const (
-	embeddedMax      = 44  // bytes of a string that is kept beside its object header
-	packedWord       = 64  // bytes of an element in a listpack
-	packedFields     = 512 // fields of a hash in a listpack
-	packedMembers    = 128 // members of a sorted set in a listpack
-	packedIntegers   = 512 // members of a set that are all integers
+	embeddedMax      = 44  // bytes in an embstr string
+	packedWord       = 64  // bytes per listpack element
+	packedFields     = 512 // fields in a listpack hash
+	packedMembers    = 128 // members in a listpack sorted set
+	packedIntegers   = 512 // members in an intset
 	encodingPacked   = "listpack"
 	encodingTable    = "hashtable"
 	encodingSkipList = "skiplist"
 )
 
-// encodingOf is the encoding that Redis 7.0 chooses for a new value with these contents. It does
-// not depend on how the value came about.
+// encodingOf returns the encoding that Redis 7.0 would choose for a new value with these contents,
+// regardless of the value's history.
 func encodingOf(r *store.Reader, e *store.Entry) resp.Value {
 	v := e.Value()
 	r.Spend(readWork * int64(min(v.Len(), packedFields)))

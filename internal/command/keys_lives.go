@@ -5,13 +5,13 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Replies for keys without a life or a deadline.
+// Replies for a missing key and for a key without a TTL.
 const (
 	noKey      = -2
 	noDeadline = -1
 )
 
-// lifeSpecs are the commands that show how long keys last, and PERSIST.
+// ttlSpecs returns the commands that query key TTLs, and PERSIST.
 func lifeSpecs() []*Spec {
 	life := func(s Spec, tips []string, u unit) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Tips = 2, FlagFast, oneKey(KeyRO|KeyAccess), tips
@@ -20,19 +20,19 @@ func lifeSpecs() []*Spec {
 		return &s
 	}
 	return []*Spec{
-		life(Spec{Name: "ttl", Since: "1.0.0", Summary: "Returns the seconds until the deadline of a key."}, varying(), lifeSeconds),
-		life(Spec{Name: "pttl", Since: "2.6.0", Summary: "Returns the milliseconds until the deadline of a key."}, varying(), lifeMillis),
-		life(Spec{Name: "expiretime", Since: "7.0.0", Summary: "Returns the deadline of a key in Unix seconds."}, nil, instantSeconds),
-		life(Spec{Name: "pexpiretime", Since: "7.0.0", Summary: "Returns the deadline of a key in Unix milliseconds."}, nil, instantMillis),
+		life(Spec{Name: "ttl", Since: "1.0.0", Summary: "Returns the remaining TTL of a key in seconds."}, varying(), lifeSeconds),
+		life(Spec{Name: "pttl", Since: "2.6.0", Summary: "Returns the remaining TTL of a key in milliseconds."}, varying(), lifeMillis),
+		life(Spec{Name: "expiretime", Since: "7.0.0", Summary: "Returns when a key expires, as Unix time in seconds."}, nil, instantSeconds),
+		life(Spec{Name: "pexpiretime", Since: "7.0.0", Summary: "Returns when a key expires, as Unix time in milliseconds."}, nil, instantMillis),
 		{
 			Name: "persist", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.2.0", Complexity: "O(1)",
-			Summary: "Removes the deadline of a key.", Syntax: "key",
+			Summary: "Removes the TTL from a key.", Syntax: "key",
 			Do: Writes(parseKey, persist),
 		},
 	}
 }
 
-// lifeOf is how long a key lasts, or until when. Whole seconds are rounded.
+// ttlOf replies with the TTL or expire time of a key. Seconds are rounded to the nearest.
 func lifeOf(r *store.Reader, key []byte, u unit) resp.Value {
 	e := r.Peek(key)
 	if e == nil {
@@ -56,8 +56,7 @@ func persist(tx *store.Tx, key []byte) resp.Value {
 	return resp.Flag(e != nil && persistEntry(tx, e, key))
 }
 
-// persistEntry removes the deadline of e, records the event, and reports whether there was a
-// deadline.
+// persistEntry removes the TTL of e, records the event, and reports whether e had a TTL.
 func persistEntry(tx *store.Tx, e *store.Entry, key []byte) bool {
 	if e.Deadline() == 0 {
 		return false
@@ -67,18 +66,18 @@ func persistEntry(tx *store.Tx, e *store.Entry, key []byte) bool {
 	return true
 }
 
-// expireEntry sets the deadline of e, or removes e if the deadline has passed, and records the
+// expireEntry sets the expire time of e, or removes e if that time has passed, and records the
 // event.
 func expireEntry(tx *store.Tx, e *store.Entry, key []byte, deadline int64) {
 	if tx.Passed(deadline) {
 		remove(tx, key)
 		return
 	}
-	tx.SetDeadline(e, max(deadline, 1)) // during an import none has passed, not even one before 1970
+	tx.SetDeadline(e, max(deadline, 1)) // during an import, even times before 1970 get here
 	tx.Notify(store.ClassGeneric, "expire", key)
 }
 
-// expireSpecs are the commands that set the deadlines of keys.
+// expireSpecs returns the commands that set key TTLs.
 func expireSpecs() []*Spec {
 	expiring := func(s Spec, number string, u unit) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Complexity = -3, FlagFast, oneKey(KeyRW|KeyUpdate), "O(1)"
@@ -87,24 +86,24 @@ func expireSpecs() []*Spec {
 		return &s
 	}
 	return []*Spec{
-		expiring(Spec{Name: "expire", Since: "1.0.0", Summary: "Gives a key a life in seconds."}, "seconds", lifeSeconds),
-		expiring(Spec{Name: "pexpire", Since: "2.6.0", Summary: "Gives a key a life in milliseconds."}, "milliseconds", lifeMillis),
-		expiring(Spec{Name: "expireat", Since: "1.2.0", Summary: "Gives a key a deadline in Unix seconds."}, "unix-time-seconds", instantSeconds),
-		expiring(Spec{Name: "pexpireat", Since: "2.6.0", Summary: "Gives a key a deadline in Unix milliseconds."}, "unix-time-milliseconds", instantMillis),
+		expiring(Spec{Name: "expire", Since: "1.0.0", Summary: "Sets the TTL of a key in seconds."}, "seconds", lifeSeconds),
+		expiring(Spec{Name: "pexpire", Since: "2.6.0", Summary: "Sets the TTL of a key in milliseconds."}, "milliseconds", lifeMillis),
+		expiring(Spec{Name: "expireat", Since: "1.2.0", Summary: "Makes a key expire at a Unix time in seconds."}, "unix-time-seconds", instantSeconds),
+		expiring(Spec{Name: "pexpireat", Since: "2.6.0", Summary: "Makes a key expire at a Unix time in milliseconds."}, "unix-time-milliseconds", instantMillis),
 	}
 }
 
-// expireFlags are the conditions of the EXPIRE family.
+// expireFlags holds the conditions of the EXPIRE family.
 type expireFlags uint8
 
 const (
-	expireNew     expireFlags = 1 << iota // NX: only a key without deadline
-	expireOld                             // XX: only a key with one
-	expireLater                           // GT: only to a later one; none is the latest
-	expireEarlier                         // LT: only to an earlier one
+	expireNew     expireFlags = 1 << iota // NX: only if the key has no TTL
+	expireOld                             // XX: only if it has one
+	expireLater                           // GT: only if later; no TTL counts as infinite
+	expireEarlier                         // LT: only if earlier
 )
 
-// expireFlag is the condition of that name, 0 if there is none.
+// expireFlag returns the named condition, or 0 if the name is unknown.
 func expireFlag(word []byte) expireFlags {
 	switch {
 	case is(word, "nx"):
@@ -119,14 +118,14 @@ func expireFlag(word []byte) expireFlags {
 	return 0
 }
 
-// expireOp sets the deadline of a key.
+// expireOp is a call of the EXPIRE family.
 type expireOp struct {
 	key   []byte
 	until moment
 	flags expireFlags
 }
 
-// parseExpire reads the conditions first, which gives the order of the errors.
+// parseExpire parses the conditions before the time, so that errors are reported in Redis's order.
 func parseExpire(command string, u unit) func(args [][]byte) (expireOp, error) {
 	return func(args [][]byte) (expireOp, error) {
 		op := expireOp{key: args[1]}
@@ -162,8 +161,8 @@ func expire(tx *store.Tx, op expireOp) resp.Value {
 	return resp.One
 }
 
-// allow reports whether the conditions let a key change its deadline from old to deadline; old is 0
-// if it has none.
+// allow reports whether the conditions permit changing an expire time from old, which is 0 if there
+// is none, to expireTime.
 func (f expireFlags) allow(old, deadline int64) bool {
 	switch {
 	case f&expireNew != 0 && old != 0,

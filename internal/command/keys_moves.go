@@ -8,24 +8,24 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// moveSpecs are the commands that move values to other keys.
+// moveSpecs returns the commands that rename, copy or move keys.
 func moveSpecs() []*Spec {
 	from := KeyRW | KeyAccess | KeyDelete
 	return []*Spec{
 		{
 			Name: "rename", Arity: 3, Keys: twoKeys(from, KeyOW|KeyUpdate), Since: "1.0.0", Complexity: "O(1)",
-			Summary: "Gives a value another key, with its deadline, in place of what is there.", Syntax: "key newkey",
+			Summary: "Renames a key, preserving its TTL and replacing any existing destination.", Syntax: "key newkey",
 			Do: Writes(parseRename, rename),
 		},
 		{
 			Name: "renamenx", Arity: 3, Flags: FlagFast, Keys: twoKeys(from, KeyOW|KeyInsert), Since: "1.0.0", Complexity: "O(1)",
-			Summary: "Gives a value another key, with its deadline, if that does not exist.", Syntax: "key newkey",
+			Summary: "Renames a key, preserving its TTL, unless the destination exists.", Syntax: "key newkey",
 			Do: Writes(parseRename, renameNX),
 		},
 		{
 			Name: "copy", Arity: -3, Flags: FlagDenyOOM, Keys: twoKeys(KeyRO|KeyAccess, KeyOW|KeyUpdate), Since: "6.2.0",
 			Complexity: "O(N) in the size of the value",
-			Summary:    "Copies a value with its deadline to another key.",
+			Summary:    "Copies the value and TTL of a key to another key.",
 			Syntax:     "source destination [DB destination-db] [REPLACE]",
 			Do:         Writes(parseCopy, copyKey),
 			Clustered: func(args [][]byte) error {
@@ -37,14 +37,13 @@ func moveSpecs() []*Spec {
 		},
 		{
 			Name: "move", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.0.0", Complexity: "O(1)",
-			Summary: "Moves a key to another database if it does not exist there.", Syntax: "key db",
+			Summary: "Moves a key to another database unless it already exists there.", Syntax: "key db",
 			Do:        Writes(parseMove, move),
 			Clustered: func([][]byte) error { return resp.ErrClusterMove },
 		},
 	}
 }
 
-// renameOp moves the value of one key to another.
 type renameOp struct{ from, to []byte }
 
 func parseRename(args [][]byte) (renameOp, error) { return renameOp{from: args[1], to: args[2]}, nil }
@@ -70,7 +69,7 @@ func renameNX(tx *store.Tx, op renameOp) resp.Value {
 	return resp.One
 }
 
-// carryOut moves the value of e. A key that is renamed to itself stays as it is.
+// apply renames e. Renaming a key to itself has no effect.
 func (op *renameOp) carryOut(tx *store.Tx, e *store.Entry) {
 	if string(op.from) == string(op.to) {
 		return
@@ -80,13 +79,12 @@ func (op *renameOp) carryOut(tx *store.Tx, e *store.Entry) {
 	tx.Notify(store.ClassGeneric, "rename_to", op.to)
 }
 
-// sameDB stands for the selected database in a copyOp.
+// sameDB denotes the selected database in a copyOp.
 const sameDB = -1
 
-// copyOp copies the value of one key to another.
 type copyOp struct {
 	from, to []byte
-	db       int64 // of the copy, or sameDB
+	db       int64 // destination database, or sameDB
 	replace  bool
 }
 
@@ -110,7 +108,7 @@ func parseCopy(args [][]byte) (copyOp, error) {
 	return op, nil
 }
 
-// parseDB reads the number of a database. It may be too high.
+// parseDB parses a database index. The caller must check the upper bound.
 func parseDB(text []byte) (int64, error) {
 	n, ok := decimal.Parse(text)
 	switch {
@@ -151,7 +149,6 @@ func copyKey(tx *store.Tx, op copyOp) resp.Value {
 	return resp.One
 }
 
-// moveOp moves a key to another database.
 type moveOp struct {
 	key []byte
 	db  int64

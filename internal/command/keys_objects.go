@@ -6,11 +6,11 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// introspectionSpecs are OBJECT, and MEMORY with further subcommands.
+// introspectionSpecs returns OBJECT, and MEMORY with the given additional subcommands.
 func introspectionSpecs(ofMemory []*Spec) []*Spec {
 	object := &Spec{
 		Name: "object", Arity: -2, Group: "generic", Since: "2.2.3", Complexity: "Depends on subcommand.",
-		Summary: "Looks at how values are kept.",
+		Summary: "Inspects the internals of values.",
 	}
 	look := func(name, since, summary string, run func(r *store.Reader, e *store.Entry) resp.Value) *Spec {
 		return &Spec{
@@ -20,11 +20,11 @@ func introspectionSpecs(ofMemory []*Spec) []*Spec {
 		}
 	}
 	object.Sub = []*Spec{
-		look("encoding", "2.2.3", "Names the encoding Redis would choose for the value at a key.", encodingOf),
-		look("freq", "4.0.0", "Shows how often a key is used, if that is counted.",
+		look("encoding", "2.2.3", "Returns the encoding that Redis would use for the value of a key.", encodingOf),
+		look("freq", "4.0.0", "Returns the LFU access counter of a key. Requires an LFU eviction policy.",
 			frequencyOf),
-		look("idletime", "2.2.3", "Shows the seconds since the last access to a key on this node.", idleTime),
-		look("refcount", "2.2.3", "Shows how many references the value at a key has.",
+		look("idletime", "2.2.3", "Returns the seconds since a key was last accessed on this node.", idleTime),
+		look("refcount", "2.2.3", "Returns the reference count of a value, which is always 1.",
 			func(*store.Reader, *store.Entry) resp.Value { return resp.One }),
 		HelpSpec(object, "6.2.0"),
 	}
@@ -32,13 +32,13 @@ func introspectionSpecs(ofMemory []*Spec) []*Spec {
 
 	memory := &Spec{
 		Name: "memory", Arity: -2, Group: "server", Since: "4.0.0", Complexity: "Depends on subcommand.",
-		Summary: "Looks at the use of memory.",
+		Summary: "Inspects memory usage.",
 	}
 	memory.Sub = append([]*Spec{
 		HelpSpec(memory, "4.0.0"),
 		{
 			Name: "usage", Arity: -3, Group: "server", Since: "4.0.0", Complexity: "O(1)", PerNode: true,
-			Summary: "Returns how many bytes a key and its value take.", Syntax: "key [SAMPLES count]",
+			Summary: "Returns the memory used by a key and its value, in bytes.", Syntax: "key [SAMPLES count]",
 			Keys: []Keys{{Flags: KeyRO, First: 2, Step: 1}},
 			Do: Reads(parseMemoryUsage, atEntry(func(_ *store.Reader, e *store.Entry) resp.Value {
 				return resp.Int(e.Size())
@@ -48,7 +48,7 @@ func introspectionSpecs(ofMemory []*Spec) []*Spec {
 	return []*Spec{object, memory}
 }
 
-// HelpSpec is the HELP subcommand of a container.
+// HelpSpec returns the HELP subcommand of a container.
 func HelpSpec(container *Spec, since string) *Spec {
 	return &Spec{
 		Name: "help", Arity: 2, Flags: FlagLoading | FlagStale, Group: container.Group, Since: since, Complexity: "O(1)",
@@ -57,8 +57,8 @@ func HelpSpec(container *Spec, since string) *Spec {
 	}
 }
 
-// atEntry runs look on the entry of a key, and answers null if there is none. That is no access to
-// the key.
+// atEntry returns a handler that calls inspect on a key's entry, or replies null if the key does
+// not exist. It does not count as an access.
 func atEntry(look func(r *store.Reader, e *store.Entry) resp.Value) func(r *store.Reader, key []byte) resp.Value {
 	return func(r *store.Reader, key []byte) resp.Value {
 		e := r.Peek(key)
@@ -69,8 +69,8 @@ func atEntry(look func(r *store.Reader, e *store.Entry) resp.Value) func(r *stor
 	}
 }
 
-// idleTime and frequencyOf are the node's own figures. As in Redis only one of them is shown: that by
-// which keys are evicted.
+// idleTime and frequencyOf report node-local statistics. As in Redis, only the one that the
+// eviction policy uses is available.
 func idleTime(r *store.Reader, e *store.Entry) resp.Value {
 	if byFrequency(r) {
 		return resp.Err(resp.ErrLFU)
@@ -90,7 +90,7 @@ func byFrequency(r *store.Reader) bool {
 	return sys.Settings.ByFrequency()
 }
 
-// parseMemoryUsage checks the number of samples. The answer is always exact, so it changes nothing.
+// parseMemoryUsage validates and ignores SAMPLES, because the result is always exact.
 func parseMemoryUsage(args [][]byte) ([]byte, error) {
 	for i := 3; i < len(args); i += 2 {
 		if !is(args[i], "samples") || i+1 == len(args) {

@@ -10,54 +10,54 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// scanSpecs are the commands that search for keys. They name only keys that one of the user's patterns is
-// for: the names of keys may be tokens.
+// scanSpecs returns the commands that enumerate keys. They return only keys that match the user's
+// ACL patterns, because key names may be secret tokens.
 func scanSpecs() []*Spec {
 	return []*Spec{
 		{
-			Name: "keys", Arity: 2, Since: "1.0.0", Complexity: "O(N) in the number of keys of the database",
+			Name: "keys", Arity: 2, Since: "1.0.0", Complexity: "O(N) in the number of keys in the database",
 			Tips:    []string{"request_policy:all_shards", "nondeterministic_output_order"},
-			Summary: "Lists all keys that match a pattern.", Syntax: "pattern",
+			Summary: "Lists all keys that match a glob-style pattern.", Syntax: "pattern",
 			Do: keysHandler(),
 		},
 		{
-			Name: "scan", Arity: -2, Since: "2.8.0", Complexity: "O(COUNT) for a call",
+			Name: "scan", Arity: -2, Since: "2.8.0", Complexity: "O(COUNT) per call",
 			Tips:    []string{"nondeterministic_output", "request_policy:special"},
-			Summary: "Lists some of the keys and a cursor to go on from.",
+			Summary: "Iterates over the keys of the selected database with a cursor.",
 			Syntax:  "cursor [MATCH pattern] [COUNT count] [TYPE type]",
 			Do:      searching(Reads(parseScan, scan)),
 		},
 		{
 			Name: "randomkey", Arity: 1, Since: "1.0.0", Complexity: "O(1)",
 			Tips:    []string{"request_policy:all_shards", "nondeterministic_output"},
-			Summary: "Names a key, any key.",
+			Summary: "Returns the name of a random key.",
 			Do:      Reads(parseNone, randomKey),
 		},
 	}
 }
 
-// keysPerStep is how many keys KEYS asks the store for at once.
+// keysPerStep is the number of keys that KEYS requests per Scan call.
 const keysPerStep = 1024
 
-// keysHandler runs KEYS, on a frozen view where the caller has one.
+// keysHandler returns the handler for KEYS, which uses a frozen view for large databases.
 func keysHandler() Handler {
 	parse := func(args [][]byte) ([]byte, error) { return args[1], nil }
 	h := Reads(parse, keys)
 	h.Frozen = func(f *store.Frozen, db int, args [][]byte) resp.Value { return frozenKeys(f, db, args[1]) }
-	h.FrozenFrom = 1000 // with fewer keys it does not hold up writes for long
+	h.FrozenFrom = 1000 // smaller databases do not block writes for long
 	return searching(h)
 }
 
-// searching marks a handler whose calls look at many keys.
+// alwaysHeavy marks a handler whose calls visit many keys.
 func searching(h Handler) Handler {
 	h.Heavy = func([][]byte) bool { return true }
 	return h
 }
 
-// nameWork is the price of adding a name to the reply of KEYS.
+// nameWork is the cost of adding a name to the reply of KEYS.
 const nameWork = 50
 
-// nameList is a reply with names of keys. It shares the names with the store.
+// nameList returns an array reply of key names, which share memory with the store.
 func nameList(names []string) resp.Value {
 	const stringBytes = 16
 	return resp.Made(resp.KindArray, len(names), mapped(slices.Values(names), resp.BulkString)).AtMost(stringBytes * int64(cap(names)))
@@ -79,7 +79,7 @@ func keys(r *store.Reader, pattern []byte) resp.Value {
 	}
 }
 
-// frozenKeys lists the keys of a frozen view that are not due at its instant.
+// frozenKeys returns the matching live keys of a frozen view.
 func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	now := f.Now()
 	var list []string
@@ -99,20 +99,20 @@ func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	return nameList(list)
 }
 
-// What matching a pattern may cost. Otherwise a long pattern and long keys could hold the lock for
-// long. A call may take a tenth of a second. Usual keys never need what each may cost.
+// Limits on pattern matching, which keep long patterns and keys from holding the lock for too long.
+// A call may take about 100 ms, plus a per-key allowance that typical keys never exhaust.
 const (
 	matchWork   = 1 << 24
 	matchPerKey = 1 << 12
-	// matchStepWork is the price of one step.
+	// matchStepWork is the cost of one matching step.
 	matchStepWork = 3
 )
 
-// matcher matches names against a pattern. Its work is bounded; after that, reply is an error.
+// matcher matches names against a pattern within a work limit.
 type matcher struct {
 	pattern []byte
 	left    glob.Work
-	reader  *store.Reader // whose work it is; nil if that is not counted
+	reader  *store.Reader // charged for the work; nil if unmetered
 }
 
 func (m *matcher) matches(name string) bool {
@@ -128,10 +128,10 @@ func (m *matcher) matches(name string) bool {
 	return matched
 }
 
-// tired reports whether a bound was reached. Then nothing matches any more.
+// exhausted reports whether a limit was reached, after which nothing matches.
 func (m *matcher) tired() bool { return m.left <= 0 || m.reader != nil && m.reader.Left() < 0 }
 
-// reply is v, or an error if v is incomplete because a bound was reached.
+// reply returns v, or an error if v is incomplete because a limit was reached.
 func (m *matcher) reply(v resp.Value) resp.Value {
 	switch {
 	case m.left <= 0:
@@ -142,9 +142,9 @@ func (m *matcher) reply(v resp.Value) resp.Value {
 	return v
 }
 
-// scanOp is one call of SCAN or, within a collection, of its relatives.
+// scanOp is a call of SCAN, HSCAN, SSCAN or ZSCAN.
 type scanOp struct {
-	key      []byte // of the collection
+	key      []byte // the collection, except for SCAN
 	cursor   uint64
 	count    int
 	pattern  []byte // nil for any name
@@ -153,15 +153,15 @@ type scanOp struct {
 }
 
 const (
-	// scanCount is how many keys or elements a call looks at if it has no COUNT.
+	// defaultScanCount is the number of keys or elements visited if COUNT is absent.
 	scanCount = 10
-	// scanMost is how many it looks at whatever COUNT says: that holds the lock for some milliseconds.
+	// maxScanCount caps COUNT, which limits the time under the lock to a few milliseconds.
 	scanMost = 10_000
 )
 
 func parseScan(args [][]byte) (scanOp, error) { return parseScanOptions(args[1:], "type") }
 
-// parseElementScan reads HSCAN, SSCAN and ZSCAN. own is an option that only this command has.
+// parseElementScan parses HSCAN, SSCAN or ZSCAN. extra is an option specific to the command.
 func parseElementScan(own string) func(args [][]byte) (scanOp, error) {
 	return func(args [][]byte) (scanOp, error) {
 		op, err := parseScanOptions(args[2:], own)
@@ -170,7 +170,7 @@ func parseElementScan(own string) func(args [][]byte) (scanOp, error) {
 	}
 }
 
-// parseScanOptions reads a cursor and the options behind it.
+// parseScanOptions parses a cursor and the options that follow it.
 func parseScanOptions(args [][]byte, own string) (scanOp, error) {
 	cursor, ok := parseCursor(args[0])
 	if !ok {
@@ -190,7 +190,8 @@ func parseScanOptions(args [][]byte, own string) (scanOp, error) {
 		switch arg := args[i]; {
 		case is(option, "match"):
 			if op.pattern = arg; string(arg) == "*" {
-				op.pattern = nil // it matches the empty name, too, which no other pattern with a star does
+				// Unlike other patterns with a star, it also matches the empty name.
+				op.pattern = nil
 			}
 		case own == "type" && is(option, own):
 			op.typ = arg
@@ -210,8 +211,8 @@ func parseScanOptions(args [][]byte, own string) (scanOp, error) {
 	return op, nil
 }
 
-// parseCursor reads a cursor as leniently as Redis does with C's strtoul: a sign is allowed, and no
-// digits at all are 0.
+// parseCursor parses a cursor as leniently as strtoul does in Redis: a sign is allowed, and an
+// empty string is 0.
 func parseCursor(text []byte) (uint64, bool) {
 	if len(text) == 0 {
 		return 0, true
@@ -241,7 +242,7 @@ func scan(r *store.Reader, op scanOp) resp.Value {
 	return p.reply(next)
 }
 
-// page is what a call of SCAN or of its relatives finds.
+// page collects the results of one scan call.
 type page struct {
 	matcher
 	list []resp.Value
@@ -251,7 +252,7 @@ func (op *scanOp) page(r *store.Reader) page {
 	return page{matcher: matcher{pattern: op.pattern, left: matchWork, reader: r}}
 }
 
-// has reports whether the call shows the element of that name.
+// includes reports whether the named element belongs in the reply, and charges for it.
 func (p *page) has(name []byte) bool {
 	if p.reader.Spend(readWork); p.pattern != nil {
 		if p.reader.Spend(copyWork(len(name))); !p.matches(string(name)) {
@@ -262,7 +263,7 @@ func (p *page) has(name []byte) bool {
 	return true
 }
 
-// reply is the page with the cursor of the next one.
+// reply returns the page with the next cursor.
 func (p *page) reply(next uint64) resp.Value {
 	return p.matcher.reply(resp.Array(resp.Bulk(strconv.AppendUint(nil, next, 10)), resp.Array(p.list...)))
 }
@@ -271,7 +272,7 @@ func (op *scanOp) ofType(e *store.Entry) bool {
 	return op.typ == nil || equalFold(op.typ, e.Value().Type().String())
 }
 
-// randomDraws is how many keys RANDOMKEY draws until the user may learn the name of one.
+// randomKeyTries is the number of keys that RANDOMKEY tries to find one that the user may see.
 const randomDraws = 1000
 
 func randomKey(r *store.Reader, _ none) resp.Value {

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// SortSpecs are SORT and SORT_RO.
+// SortSpecs returns SORT and SORT_RO.
 func SortSpecs() []*Spec {
 	const complexity = "O(N*log(N)) in the number of elements, O(N) if they are not sorted"
 	const syntax = "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]"
@@ -21,20 +21,20 @@ func SortSpecs() []*Spec {
 	return grouped("generic",
 		&Spec{
 			Name: "sort", Arity: -2, Flags: FlagDenyOOM | FlagMovableKeys, Keys: []Keys{source, derived, target}, Since: "1.0.0",
-			Complexity: complexity, Summary: "Sorts the elements of a list, a set or a sorted set.",
+			Complexity: complexity, Summary: "Sorts the elements of a list, set or sorted set, and returns or stores them.",
 			Syntax: syntax + " [STORE destination]",
 			Do:     Writes(parseSort, sortInto), Clustered: sortClustered,
 		},
 		&Spec{
 			Name: "sort_ro", Arity: -2, Flags: FlagMovableKeys, Keys: []Keys{source, derived}, Since: "7.0.0",
-			Complexity: complexity, Summary: "Sorts the elements of a list, a set or a sorted set, and never keeps them.",
+			Complexity: complexity, Summary: "Read-only variant of SORT, without the STORE option.",
 			Syntax: syntax,
 			Do:     Reads(parseSortRead, sortRead), Clustered: sortClustered,
 		},
 	)
 }
 
-// sortValues is how many words belong to an option of SORT.
+// sortOptionArgs returns the number of arguments that a SORT option takes.
 func sortValues(option []byte) int {
 	switch {
 	case is(option, "limit"):
@@ -45,8 +45,8 @@ func sortValues(option []byte) int {
 	return 0
 }
 
-// sortOption finds the value of one of the options: the first pattern that is for more than one
-// key, or the last key to store to.
+// sortOption returns a function that locates the value of one of the options: the first pattern
+// that can refer to multiple keys, or the last STORE destination.
 func sortOption(options ...string) func(args [][]byte) int {
 	return func(args [][]byte) (found int) {
 		for i := 2; i < len(args); i += 1 + sortValues(args[i]) {
@@ -64,7 +64,7 @@ func sortOption(options ...string) func(args [][]byte) int {
 	}
 }
 
-// sortClustered refuses patterns, which may lead to keys of any slot.
+// checkSortCluster rejects patterns in cluster mode, because they may refer to keys in any slot.
 func sortClustered(args [][]byte) error {
 	switch pos := sortOption("by", "get")(args); {
 	case pos == 0:
@@ -75,15 +75,14 @@ func sortClustered(args [][]byte) error {
 	return resp.ErrClusterSortBy
 }
 
-// sortOp is one call of SORT.
 type sortOp struct {
 	key           []byte
-	by            []byte   // what the elements are sorted by; nil for themselves
-	unsorted      bool     // they keep their order
-	gets          [][]byte // what is returned of each; none for itself
-	offset, count int64    // of the elements that are returned; a count below 0 is all
+	by            []byte   // BY pattern; nil sorts by the elements themselves
+	unsorted      bool     // skip sorting
+	gets          [][]byte // GET patterns; if empty, the elements are returned
+	offset, count int64    // LIMIT; a negative count means all
 	desc, alpha   bool
-	store         []byte // where the result is kept; nil if it is returned
+	store         []byte // destination key; nil if the result is returned
 }
 
 func parseSort(args [][]byte) (sortOp, error) {
@@ -102,7 +101,7 @@ func parseSort(args [][]byte) (sortOp, error) {
 	return op, nil
 }
 
-// set sets one option.
+// set applies one option.
 func (op *sortOp) set(option []byte, values [][]byte) error {
 	switch {
 	case is(option, "asc"):
@@ -164,14 +163,14 @@ func sortInto(tx *store.Tx, op sortOp) resp.Value {
 	return keepResult(tx, op.store, store.TypeList, l.Body(), "sortstore")
 }
 
-// What SORT pays: see store.Work.
+// Work charged by SORT. See store.Meter.
 const (
-	sortWork   = 300 // an element that is sorted
-	digitWork  = 15  // a byte that is read as part of a number
-	deriveWork = 600 // a key whose name is made of an element
+	sortWork   = 300 // per element sorted
+	digitWork  = 15  // per byte parsed as a number
+	deriveWork = 600 // per key name derived from an element
 )
 
-// result is what the call returns or keeps. What is missing is nil.
+// result returns the values to reply with or store. Missing values are nil.
 func (op *sortOp) result(r *store.Reader) ([][]byte, error) {
 	e := r.Find(op.key)
 	if e == nil {
@@ -181,7 +180,7 @@ func (op *sortOp) result(r *store.Reader) ([][]byte, error) {
 	case store.TypeString, store.TypeHash, store.TypeNone:
 		return nil, resp.ErrWrongType
 	case store.TypeSet:
-		if op.unsorted && op.store != nil { // what is kept needs an order that does not depend on a hash
+		if op.unsorted && op.store != nil { // the stored order must not depend on the hash seed
 			op.unsorted, op.alpha, op.by = false, true, nil
 		}
 	case store.TypeList, store.TypeSortedSet:
@@ -202,7 +201,7 @@ func (op *sortOp) result(r *store.Reader) ([][]byte, error) {
 	return values, nil
 }
 
-// choose returns the elements that LIMIT leaves, in the order that the call wants.
+// choose returns the elements selected by LIMIT, in the requested order.
 func (op *sortOp) choose(r *store.Reader, e *store.Entry) ([][]byte, error) {
 	size := int64(e.Value().Len())
 	from := min(max(op.offset, 0), size)
@@ -231,8 +230,8 @@ func (op *sortOp) choose(r *store.Reader, e *store.Entry) ([][]byte, error) {
 	return list, nil
 }
 
-// elements are those of the value at e from a position on. If they are not sorted, DESC reverses
-// lists and sorted sets.
+// elements iterates over the value at e, starting at index from. If sorting is skipped, DESC
+// reverses lists and sorted sets.
 func (op *sortOp) elements(r *store.Reader, e *store.Entry, from int) iter.Seq[[]byte] {
 	reversed := op.unsorted && op.desc
 	switch e.Value().Type() {
@@ -257,15 +256,15 @@ func (op *sortOp) elements(r *store.Reader, e *store.Entry, from int) iter.Seq[[
 	}
 }
 
-// weighed is an element with what it is sorted by.
+// sortItem is an element with its sort key.
 type weighed struct {
 	element []byte
 	number  float64
-	text    []byte // nil if it is missing
-	place   int    // before it is sorted
+	text    []byte // nil if missing
+	place   int    // before sorting
 }
 
-// sorted are all elements of the value at e, sorted.
+// sorted returns all elements of the value at e in sorted order.
 func (op *sortOp) sorted(r *store.Reader, e *store.Entry) ([][]byte, error) {
 	if r.Spend(sortWork*int64(e.Value().Len()) + e.Size()); r.Left() < 0 {
 		return nil, resp.ErrWork
@@ -295,7 +294,7 @@ func (op *sortOp) sorted(r *store.Reader, e *store.Entry) ([][]byte, error) {
 	return op.ordered(list), nil
 }
 
-// ordered are the elements in the order that the call wants.
+// sortItems sorts the items and returns their elements.
 func (op *sortOp) ordered(list []weighed) [][]byte {
 	order, sign := compareNumbers, 1
 	if op.alpha {
@@ -304,7 +303,7 @@ func (op *sortOp) ordered(list []weighed) [][]byte {
 	if op.desc {
 		sign = -1
 	}
-	places := make([]*weighed, len(list)) // they move more quickly
+	places := make([]*weighed, len(list)) // pointers are cheaper to swap
 	for i := range list {
 		places[i] = &list[i]
 	}
@@ -328,7 +327,7 @@ func compareNumbers(a, b *weighed) int {
 	return bytes.Compare(a.element, b.element)
 }
 
-// compareTexts puts elements whose text is missing first.
+// compareAlpha sorts elements with a missing sort key first.
 func compareTexts(a, b *weighed) int {
 	switch {
 	case a.text == nil && b.text != nil:
@@ -339,8 +338,8 @@ func compareTexts(a, b *weighed) int {
 	return bytes.Compare(a.text, b.text)
 }
 
-// sortNumber reads a number as leniently as Redis does here: spaces may be before it, a zero byte
-// ends it, and no text is 0.
+// sortNumber parses a number as leniently as Redis's SORT: leading spaces are skipped, a NUL byte
+// terminates it, and an empty string is 0.
 func sortNumber(text []byte) (float64, bool) {
 	text, _, _ = bytes.Cut(text, []byte{0})
 	if len(text) == 0 {
@@ -349,9 +348,9 @@ func sortNumber(text []byte) (float64, bool) {
 	return parseDouble(bytes.TrimLeft(text, " \t\n\v\f\r"))
 }
 
-// derived is the string at the key whose name is the pattern with the element in the place of its
-// first *, or that of a field: "user_*->name". It is nil if there is none. "#" is the element
-// itself.
+// lookupPattern substitutes element for the first * in pattern and returns the string at that key,
+// or the hash field for a pattern like "user_*->name". It returns nil if there is none. The pattern
+// "#" yields the element itself.
 func derived(r *store.Reader, pattern, element []byte) []byte {
 	if string(pattern) == "#" {
 		r.Spend(int64(len(element)))

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// large is a store with a collection of each type, of n elements. The keys are hash, list, set and
+// large returns a store with an n-element collection of each type, at the keys hash, list, set and
 // zset.
 func large(t *testing.T) (m *memory, n int) {
 	t.Helper()
@@ -42,7 +42,7 @@ func large(t *testing.T) (m *memory, n int) {
 
 func elementName(i int) []byte { return fmt.Appendf(nil, "%016x", i) }
 
-// quickest is the least processor time that fn takes in several attempts.
+// minCPUTime returns the lowest CPU time that fn takes over several attempts.
 func quickest(tb testing.TB, attempts int, fn func()) time.Duration {
 	tb.Helper()
 	best := time.Hour
@@ -52,8 +52,8 @@ func quickest(tb testing.TB, attempts int, fn func()) time.Duration {
 	return best
 }
 
-// Commands about single elements take less than 20 µs, however large the collection is. The test
-// accepts five times as much, because other work slows the processor down.
+// Single-element commands take less than 20 µs, however large the collection. The test allows five
+// times that to tolerate a loaded machine.
 func TestElementsOfLargeValuesAreNear(t *testing.T) {
 	m, n := large(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -82,8 +82,8 @@ func TestElementsOfLargeValuesAreNear(t *testing.T) {
 	}
 }
 
-// Nobody waits for a large value to be copied, renamed, removed, expired, frozen or read as a
-// whole.
+// Copying, renaming, deleting, expiring, freezing or fully reading a large value does not block
+// other commands.
 func TestLargeValuesHoldUpNobody(t *testing.T) {
 	m, n := large(t)
 	const most = 5 * time.Millisecond
@@ -113,7 +113,7 @@ func TestLargeValuesHoldUpNobody(t *testing.T) {
 		m.now += 10
 		victims, _ := m.store.Due(nil, m.now, 10)
 		if took := quickest(t, 1, func() { m.update(func(tx *store.Tx) { tx.Expire(victims[0]) }) }); took > 5*most {
-			t.Errorf("the end of the %s takes %v", key, took)
+			t.Errorf("expiring the %s takes %v", key, took)
 		}
 	}
 	for command, key := range map[string]string{"HGETALL": "hash", "SMEMBERS": "set"} {
@@ -123,14 +123,14 @@ func TestLargeValuesHoldUpNobody(t *testing.T) {
 		}
 		ask(t, m, "DEL", key)
 		elements := 0
-		for range reply.All() { // nobody holds the lock now
+		for range reply.All() { // iterates without holding the lock
 			elements++
 		}
 		if elements < n {
-			t.Errorf("%s has %d elements, want %d at least", command, elements, n)
+			t.Errorf("%s has %d elements, want at least %d", command, elements, n)
 		}
 	}
 	if got := script.Render(ask(t, m, "EXISTS", "hash", "set")); got != ":0" {
-		t.Errorf("EXISTS says %s", got)
+		t.Errorf("EXISTS = %s, want :0", got)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A string grows up to the smaller of the two limits, to the byte, and not beyond.
+// A string can grow exactly up to the smaller of the two size limits.
 func TestStringsGrowUpToTheLimits(t *testing.T) {
 	m := newMemory(t, 2)
 	const limit = 3 << 20
@@ -49,8 +49,7 @@ func TestStringsGrowUpToTheLimits(t *testing.T) {
 	}
 }
 
-// Values are copies: what happens to the memory of a command afterwards, and to
-// one of two copies of a key, changes nothing.
+// Stored values are unaffected by later changes to the command's buffers or to a copy of the key.
 func TestValuesAreCopies(t *testing.T) {
 	m := newMemory(t, 2)
 	args := byteArgs([]string{"SET", "key", "value"})
@@ -72,8 +71,8 @@ func TestValuesAreCopies(t *testing.T) {
 	}
 }
 
-// A whole scan returns every key that was there all the time, once or more, and
-// ends, whatever is added and removed meanwhile.
+// A full scan terminates and returns every permanent key at least once, despite concurrent inserts
+// and deletes.
 func TestScanReturnsEveryKeyThatStays(t *testing.T) {
 	m := newMemory(t, 2)
 	for i := range 3_000 {
@@ -88,7 +87,7 @@ func TestScanReturnsEveryKeyThatStays(t *testing.T) {
 		}
 		cursor = string(r.Elems[0].Text)
 		if n, err := strconv.ParseUint(cursor, 10, 64); err != nil || n >= 1<<44 {
-			t.Fatalf("cursor %s is no number below 2^44", cursor)
+			t.Fatalf("cursor %s is not a number below 2^44", cursor)
 		}
 		if calls++; cursor == "0" {
 			break
@@ -96,7 +95,7 @@ func TestScanReturnsEveryKeyThatStays(t *testing.T) {
 		ask(t, m, "SET", "comes:"+strconv.Itoa(calls), "v")
 		ask(t, m, "DEL", "comes:"+strconv.Itoa(calls/2))
 		if calls > 3_000 {
-			t.Fatal("the scan does not end")
+			t.Fatal("the scan does not terminate")
 		}
 	}
 	if len(seen) != 3_000 {
@@ -104,7 +103,7 @@ func TestScanReturnsEveryKeyThatStays(t *testing.T) {
 	}
 }
 
-// KEYS returns the same from the store and from a frozen view, without keys that are due.
+// KEYS returns the same live keys from the store and from a frozen view.
 func TestKeysOnAFrozenViewAreTheSame(t *testing.T) {
 	m := newMemory(t, 2)
 	for i := range 500 {
@@ -139,8 +138,8 @@ func names(v resp.Value) []string {
 	return out
 }
 
-// P7. However many keys a call of SCAN asks for, it looks at a bounded number of them while it
-// holds the lock, and the next call continues there.
+// P7: whatever the COUNT, one SCAN call visits a limited number of keys while holding the lock, and
+// the next call continues from there.
 func TestScanLooksAtABoundedNumberOfKeys(t *testing.T) {
 	const keys = 25_000
 	m := newMemory(t, 2)
@@ -152,7 +151,7 @@ func TestScanLooksAtABoundedNumberOfKeys(t *testing.T) {
 		page := ask(t, m, "SCAN", cursor, "COUNT", "9223372036854775807")
 		cursor = string(page.Elems[0].Text)
 		if n := len(page.Elems[1].Elems); n > 10_000 {
-			t.Fatalf("a call looked at %d keys", n)
+			t.Fatalf("one call returned %d keys", n)
 		} else {
 			seen += n
 		}
@@ -163,9 +162,9 @@ func TestScanLooksAtABoundedNumberOfKeys(t *testing.T) {
 	}
 }
 
-// P7. A pattern that takes very long to match, as one that is almost found at
-// every byte of a long key, is refused before it holds up anybody; what is long
-// but easy is not, and no number of usual keys is too large.
+// P7: a pathological pattern, such as one that almost matches at every byte of a long key, is
+// rejected before it blocks other commands. Long but cheap patterns, and any number of typical
+// keys, are accepted.
 func TestPatternsMayNotHoldTheLock(t *testing.T) {
 	m := newMemory(t, 2)
 	ask(t, m, "SET", strings.Repeat("a", 1<<16), "v")
@@ -176,7 +175,7 @@ func TestPatternsMayNotHoldTheLock(t *testing.T) {
 			{"KEYS", pattern}, {"SCAN", "0", "MATCH", pattern}, {"COMMAND", "LIST", "FILTERBY", "PATTERN", "*[" + strings.Repeat("b", 1<<20) + "]"},
 		} {
 			if got := ask(t, m, args...); got.Err() == nil || !strings.Contains(got.String(), "pattern") {
-				t.Errorf("%s with a hard pattern answers %.60s", args[0], got)
+				t.Errorf("%s with a pathological pattern replied %.60s", args[0], got)
 			}
 		}
 	}
@@ -194,11 +193,11 @@ func TestPatternsMayNotHoldTheLock(t *testing.T) {
 	defer frozen.Release()
 	keys := dataTable(t).ByName("keys")
 	if got := keys.Do.Frozen(frozen, 0, byteArgs([]string{"KEYS", hard})); !got.IsError() {
-		t.Error("a frozen view is searched for ever")
+		t.Error("matching on a frozen view has no work limit")
 	}
 }
 
-// RANDOMKEY names keys that exist, and all of them in the long run, even at one instant.
+// RANDOMKEY eventually returns every key, even if time does not advance.
 func TestRandomKeyNamesEveryKeyInTheLongRun(t *testing.T) {
 	m := newMemory(t, 2)
 	for i := range 20 {
@@ -209,11 +208,11 @@ func TestRandomKeyNamesEveryKeyInTheLongRun(t *testing.T) {
 		seen[string(ask(t, m, "RANDOMKEY").Text)] = true
 	}
 	if len(seen) != 20 {
-		t.Errorf("%d of 20 keys were named: %v", len(seen), seen)
+		t.Errorf("%d of 20 keys were returned: %v", len(seen), seen)
 	}
 }
 
-// OBJECT IDLETIME counts from the last access; looking at a key is none.
+// OBJECT IDLETIME counts from the last access. Inspecting a key's metadata is not an access.
 func TestIdleTimeCountsFromTheLastAccess(t *testing.T) {
 	m := newMemory(t, 2)
 	ask(t, m, "SET", "k", "v")
@@ -238,12 +237,12 @@ func TestIdleTimeCountsFromTheLastAccess(t *testing.T) {
 	}
 }
 
-// A floating-point number that was written is read as itself again.
+// Floating-point numbers round-trip through parsing and formatting.
 func TestFloatsAreReadAsTheyWereWritten(t *testing.T) {
 	for _, text := range []string{"0", "1", "-1", "0.5", "3.25", "-2.125", "1000000000000000000000", "0.00000000000000001", "0.1", "1234.75"} {
 		n, ok := command.ParseFloat([]byte(text))
 		if !ok || string(command.FloatText(n)) != text {
-			t.Errorf("%s: read %v, written %s", text, ok, command.FloatText(n))
+			t.Errorf("%s: parsed %v, formatted as %s", text, ok, command.FloatText(n))
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// ListSpecs are the commands of redis.io/commands/?group=list.
+// ListSpecs returns the list commands.
 func ListSpecs() []*Spec {
 	return grouped("list", slices.Concat(listEndSpecs(), listReads(), listWrites(), waitingListSpecs())...)
 }
@@ -20,22 +20,22 @@ func listReads() []*Spec {
 	return []*Spec{
 		{
 			Name: "llen", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
-			Summary: "Returns the number of elements of a list.", Syntax: "key",
+			Summary: "Counts the elements in a list.", Syntax: "key",
 			Do: Reads(parseKey, lengthOf(store.TypeList)),
 		},
 		{
 			Name: "lrange", Arity: 4, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(N) in the number of elements returned",
-			Summary: "Returns the elements of a list between two positions.", Syntax: "key start stop",
+			Summary: "Returns the elements of a list between two indexes, inclusive.", Syntax: "key start stop",
 			Do: Reads(parseRange, lrange),
 		},
 		{
 			Name: "lindex", Arity: 3, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(log N)",
-			Summary: "Returns the element at a position of a list.", Syntax: "key index",
+			Summary: "Returns the element at an index in a list.", Syntax: "key index",
 			Do: Reads(parseIndex, lindex),
 		},
 		{
-			Name: "lpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "6.0.6", Complexity: "O(N) in the number of elements looked at",
-			Summary: "Returns the positions of the elements of a list that equal one.",
+			Name: "lpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "6.0.6", Complexity: "O(N) in the number of elements examined",
+			Summary: "Finds the indexes at which an element occurs in a list.",
 			Syntax:  "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
 			Do:      Reads(parseLPos, lpos),
 		},
@@ -46,30 +46,30 @@ func listWrites() []*Spec {
 	return []*Spec{
 		{
 			Name: "lset", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyUpdate), Since: "1.0.0", Complexity: "O(log N)",
-			Summary: "Replaces the element at a position of a list.", Syntax: "key index element",
+			Summary: "Replaces the element at an index in a list.", Syntax: "key index element",
 			Do: Writes(parseIndex, lset),
 		},
 		{
 			Name: "linsert", Arity: 5, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyInsert), Since: "2.2.0",
 			Complexity: "O(N) in the number of elements before the pivot",
-			Summary:    "Adds an element before or after the first one that equals the pivot.", Syntax: "key <BEFORE | AFTER> pivot element",
+			Summary:    "Inserts an element into a list before or after the first occurrence of a pivot.", Syntax: "key <BEFORE | AFTER> pivot element",
 			Do: Writes(parseLInsert, linsert),
 		},
 		{
-			Name: "lrem", Arity: 4, Keys: oneKey(KeyRW | KeyDelete), Since: "1.0.0", Complexity: "O(N) in the number of elements looked at",
-			Summary: "Removes elements that equal one, and the key with the last one.", Syntax: "key count element",
+			Name: "lrem", Arity: 4, Keys: oneKey(KeyRW | KeyDelete), Since: "1.0.0", Complexity: "O(N) in the number of elements examined",
+			Summary: "Removes occurrences of an element from a list. The key is deleted when the list becomes empty.", Syntax: "key count element",
 			Do: Writes(parseIndex, lrem),
 		},
 		{
 			Name: "ltrim", Arity: 4, Keys: oneKey(KeyRW | KeyDelete), Since: "1.0.0", Complexity: "O(log N)",
-			Summary: "Removes the elements that are not between two positions, and the key with the last one.", Syntax: "key start stop",
+			Summary: "Trims a list to a range of indexes. The key is deleted when the list becomes empty.", Syntax: "key start stop",
 			Do: Writes(parseRange, ltrim),
 		},
 	}
 }
 
-// within makes positions of a range of n elements, [from, to), of the numbers of a command.
-// Negative numbers count from the end, and stop is part of the range.
+// listRange converts inclusive start and stop indexes, which count from the end if negative, to a
+// range [from, to) within n elements.
 func within(start, stop int64, n int) (from, to int) {
 	last := int64(n) - 1
 	if start < 0 {
@@ -95,14 +95,15 @@ func lrange(r *store.Reader, op rangeOp) resp.Value {
 	return listed(l.From(from), to-from)
 }
 
-// indexOp is about one place of the list at key, or for LREM about the number of elements.
+// indexOp addresses one index of the list at key. For LREM, index is the count.
 type indexOp struct {
 	key   []byte
 	index int64
 	item  []byte // nil if the command has none
 }
 
-// parseIndex refuses a wrong number whether or not the key exists. Redis looks for the key first.
+// parseIndex rejects an invalid index even if the key does not exist, whereas Redis looks up the
+// key first.
 func parseIndex(args [][]byte) (indexOp, error) {
 	index, err := resp.ParseInt(args[2])
 	op := indexOp{key: args[1], index: index}
@@ -112,8 +113,8 @@ func parseIndex(args [][]byte) (indexOp, error) {
 	return op, err
 }
 
-// in is the position in a list of n elements, and whether there is an element. A negative index
-// counts from the end.
+// resolve returns the absolute index in a list of n elements, and whether it is in range. A
+// negative index counts from the end.
 func (op *indexOp) in(n int) (i int, found bool) {
 	at := op.index
 	if at < 0 {
@@ -151,7 +152,7 @@ func lset(tx *store.Tx, op indexOp) resp.Value {
 	return resp.OK
 }
 
-// linsertOp adds item to the list at key, beside the first one that equals pivot.
+// linsertOp inserts item next to the first occurrence of pivot in the list at key.
 type linsertOp struct {
 	key, pivot, item []byte
 	after            bool
@@ -186,7 +187,7 @@ func linsert(tx *store.Tx, op linsertOp) resp.Value {
 	return resp.Int(int64(l.Len()))
 }
 
-// lrem removes the first op.index items that equal op.item; the last ones if it is negative, and
+// lrem removes the first op.index occurrences of op.item, the last ones if op.index is negative, or
 // all if it is 0.
 func lrem(tx *store.Tx, op indexOp) resp.Value {
 	e, err := find(&tx.Reader, op.key, store.TypeList)
@@ -205,7 +206,7 @@ func lrem(tx *store.Tx, op indexOp) resp.Value {
 		}
 	}
 	l.DeleteFunc(from, func(item []byte) (gone, more bool) {
-		tx.Spend(readWork + int64(len(item))) // those that stay may be copied
+		tx.Spend(readWork + int64(len(item))) // the remaining items may be copied
 		gone = bytes.Equal(item, op.item)
 		if gone {
 			removed++
@@ -232,7 +233,7 @@ func ltrim(tx *store.Tx, op rangeOp) resp.Value {
 	return resp.OK
 }
 
-// equal are the positions of the items that equal one, among the first most from an end of the
+// occurrences iterates over the indexes of want among the first limit items from one end of the
 // list.
 func equal(r *store.Reader, l *collection.List, one []byte, from end, most int) iter.Seq[int] {
 	return func(yield func(int) bool) {
@@ -257,14 +258,13 @@ func equal(r *store.Reader, l *collection.List, one []byte, from end, most int) 
 	}
 }
 
-// lposOp looks for the items of a list that equal one.
 type lposOp struct {
 	key, item []byte
 	from      end
-	rank      int64 // of the first match that counts, 1 for the first
+	rank      int64 // first match to return, counting from 1
 	many      bool  // the reply is an array
-	count     int64 // of matches to return, 0 for all
-	most      int64 // items to look at
+	count     int64 // matches to return; 0 for all
+	most      int64 // items to examine
 }
 
 func parseLPos(args [][]byte) (lposOp, error) {

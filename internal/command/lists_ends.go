@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// listEndSpecs are the commands that add and take items at the ends of lists.
+// pushPopSpecs returns the commands that push and pop at the ends of lists.
 func listEndSpecs() []*Spec {
 	push := func(name, since, summary string, at end, create bool) *Spec {
 		return &Spec{
@@ -27,43 +27,43 @@ func listEndSpecs() []*Spec {
 	}
 	moves := twoKeys(KeyRW|KeyAccess|KeyDelete, KeyRW|KeyInsert)
 	return []*Spec{
-		push("lpush", "1.0.0", "Adds elements to the left end of a list, creating it if missing.", firstEnd, true),
-		push("rpush", "1.0.0", "Adds elements to the right end of a list, creating it if missing.", lastEnd, true),
-		push("lpushx", "2.2.0", "Adds elements to the left end of a list that exists.", firstEnd, false),
-		push("rpushx", "2.2.0", "Adds elements to the right end of a list that exists.", lastEnd, false),
-		pop("lpop", "Takes elements from the left end of a list, and deletes the key with the last one.", firstEnd),
-		pop("rpop", "Takes elements from the right end of a list, and deletes the key with the last one.", lastEnd),
+		push("lpush", "1.0.0", "Pushes elements onto the head of a list, creating the key if needed.", firstEnd, true),
+		push("rpush", "1.0.0", "Pushes elements onto the tail of a list, creating the key if needed.", lastEnd, true),
+		push("lpushx", "2.2.0", "Pushes elements onto the head of an existing list.", firstEnd, false),
+		push("rpushx", "2.2.0", "Pushes elements onto the tail of an existing list.", lastEnd, false),
+		pop("lpop", "Pops elements from the head of a list. The key is deleted when the list becomes empty.", firstEnd),
+		pop("rpop", "Pops elements from the tail of a list. The key is deleted when the list becomes empty.", lastEnd),
 		{
 			Name: "lmpop", Arity: -4, Flags: FlagMovableKeys, Since: "7.0.0", Complexity: "O(N+M) in the numbers of keys and of elements returned",
 			Keys:    []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 1, KeyNum: 1, Step: 1}},
-			Summary: "Takes elements from an end of the first list that exists.",
+			Summary: "Pops elements from either end of the first non-empty list.",
 			Syntax:  "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
 			Do:      Writes(func(args [][]byte) (mpopOp, error) { return parseMPop(args[1:], "left", "right") }, lmpop),
 		},
 		{
 			Name: "lmove", Arity: 5, Flags: FlagDenyOOM, Keys: moves, Since: "6.2.0", Complexity: "O(1)",
-			Summary: "Takes an element from an end of a list and adds it to an end of another, or of the same.",
+			Summary: "Moves an element from either end of a list to either end of the same or another list, and returns it.",
 			Syntax:  "source destination <LEFT | RIGHT> <LEFT | RIGHT>",
 			Do:      Writes(parseLMove, lmove),
 		},
 		{
 			Name: "rpoplpush", Arity: 3, Flags: FlagDenyOOM, Keys: moves, Since: "1.2.0", Complexity: "O(1)",
 			Deprecated: "6.2.0", ReplacedBy: "`LMOVE` with the `RIGHT` and `LEFT` arguments",
-			Summary: "Takes the rightmost element of a list and adds it to the left end of another.", Syntax: "source destination",
+			Summary: "Moves the tail element of a list to the head of another, and returns it.", Syntax: "source destination",
 			Do: Writes(parseRPopLPush, lmove),
 		},
 	}
 }
 
-// end is an end of a sequence.
+// end is one end of a list or sorted set.
 type end uint8
 
 const (
-	firstEnd end = iota // the left end of a list, the lowest score of a sorted set
-	lastEnd             // the right end, the highest score
+	firstEnd end = iota // the head of a list, or the lowest score
+	lastEnd             // the tail of a list, or the highest score
 )
 
-// parseEnd reads a word that is one of two, for the first end and for the last.
+// parseEnd parses one of the two keywords that name the first and the last end.
 func parseEnd(word []byte, first, last string) (end, error) {
 	switch {
 	case is(word, first):
@@ -74,12 +74,12 @@ func parseEnd(word []byte, first, last string) (end, error) {
 	return 0, resp.ErrSyntax
 }
 
-// pushed and popped are the names of the events at an end of a list.
+// pushEvent and popEvent return the event names for this end of a list.
 func (at end) pushed() string { return [...]string{"lpush", "rpush"}[at] }
 
 func (at end) popped() string { return [...]string{"lpop", "rpop"}[at] }
 
-// item is the item of a list at this end.
+// item returns the item at this end of a list.
 func (at end) item(l *collection.List) []byte {
 	if at == firstEnd {
 		return l.At(0)
@@ -87,7 +87,7 @@ func (at end) item(l *collection.List) []byte {
 	return l.At(l.Len() - 1)
 }
 
-// items are the items of a list from this end on.
+// items iterates over a list starting at this end.
 func (at end) items(l *collection.List) iter.Seq[[]byte] {
 	if at == firstEnd {
 		return l.From(0)
@@ -95,8 +95,7 @@ func (at end) items(l *collection.List) iter.Seq[[]byte] {
 	return l.Back(l.Len() - 1)
 }
 
-// pushedInOrder are the items of a new list to which these are added at this end, one after the
-// other.
+// pushedInOrder returns the contents of an empty list after pushing items onto this end in order.
 func (at end) pushedInOrder(items [][]byte) iter.Seq[[]byte] {
 	if at == lastEnd {
 		return slices.Values(items)
@@ -110,7 +109,7 @@ func (at end) pushedInOrder(items [][]byte) iter.Seq[[]byte] {
 	}
 }
 
-// add adds a copy of item at this end.
+// push adds a copy of item at this end.
 func (at end) add(l *collection.List, item []byte) {
 	if at == firstEnd {
 		l.Insert(0, item)
@@ -119,7 +118,7 @@ func (at end) add(l *collection.List, item []byte) {
 	}
 }
 
-// cut removes n items at this end.
+// drop removes n items from this end.
 func (at end) cut(l *collection.List, n int) {
 	if at == firstEnd {
 		l.Delete(0, n)
@@ -128,11 +127,11 @@ func (at end) cut(l *collection.List, n int) {
 	}
 }
 
-// pushWork is the price of an item at an end of a list.
+// pushWork is the cost of pushing one item.
 const pushWork = 400
 
-// push adds items to an end of a list, one after the other. If the list does not exist, create
-// decides.
+// push returns a handler that pushes items onto one end of a list. A missing list is created only
+// if create is set.
 func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
 	return func(tx *store.Tx, op namesOp) resp.Value {
 		e, err := find(&tx.Reader, op.key, store.TypeList)
@@ -155,14 +154,14 @@ func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
 	}
 }
 
-// popOp takes elements from the collection at key: one, or up to count as an array.
+// popOp pops one element from the collection at key or, if many is set, up to count as an array.
 type popOp struct {
 	key   []byte
 	many  bool
 	count int64
 }
 
-// parsePop reads key [count]. more is the error for more arguments.
+// parsePop parses "key [count]". errExtra is the error for additional arguments.
 func parsePop(more error) func(args [][]byte) (popOp, error) {
 	return func(args [][]byte) (op popOp, err error) {
 		op = popOp{key: args[1], many: len(args) > 2, count: 1}
@@ -195,21 +194,20 @@ func pop(from end) func(tx *store.Tx, op popOp) resp.Value {
 	}
 }
 
-// popItem removes the item at an end of the list at e and returns it.
+// popItem pops one item from the list at e.
 func popItem(tx *store.Tx, e *store.Entry, key []byte, from end) resp.Value {
 	before := from.take(tx, e, key, 1)
 	return bulkBytes(from.item(&before))
 }
 
-// popItems removes up to n items from an end of the list at e. It returns them as an array, the one
-// at the end first.
+// popItems pops up to n items from the list at e, and returns them as an array in pop order.
 func popItems(tx *store.Tx, e *store.Entry, key []byte, from end, n int64) resp.Value {
 	count := int(min(n, int64(e.Value().Len())))
 	before := from.take(tx, e, key, count)
 	return listed(from.items(&before), count)
 }
 
-// take removes n items at this end of the list at e, and returns the list as it was.
+// pop removes n items from this end of the list at e, and returns the list as it was before.
 func (at end) take(tx *store.Tx, e *store.Entry, key []byte, n int) collection.List {
 	before, l := tx.List(e), tx.List(e)
 	tx.Spend(changeWork)
@@ -218,7 +216,7 @@ func (at end) take(tx *store.Tx, e *store.Entry, key []byte, n int) collection.L
 	return before
 }
 
-// listed are the first n of the items as an array. These must never change.
+// itemArray returns the first n items as an array reply. The items must be immutable.
 func listed(items iter.Seq[[]byte], n int) resp.Value {
 	return resp.Made(resp.KindArray, n, func(yield func(resp.Value) bool) {
 		left := n
@@ -231,15 +229,15 @@ func listed(items iter.Seq[[]byte], n int) resp.Value {
 	})
 }
 
-// mpopOp takes up to count elements from an end of the first of several collections that exists.
+// mpopOp pops up to count elements from the first non-empty collection among keys.
 type mpopOp struct {
 	keys  [][]byte
 	from  end
 	count int64
 }
 
-// parseMPop reads numkeys key [key ...] end [COUNT count], where first and last are the words for
-// the ends.
+// parseMPop parses "numkeys key [key ...] end [COUNT count]", where end is the keyword first or
+// last.
 func parseMPop(args [][]byte, first, last string) (mpopOp, error) {
 	n, err := parseFrom(1, args[0], resp.ErrNumKeys)
 	if err != nil {
@@ -276,7 +274,7 @@ func lmpop(tx *store.Tx, op mpopOp) resp.Value {
 	return resp.Array(resp.Bulk(own(key)), popItems(tx, e, key, op.from, op.count))
 }
 
-// lmoveOp takes an item from an end of one list and adds it to an end of another, or of the same.
+// lmoveOp pops an item from one list and pushes it onto the same or another list.
 type lmoveOp struct {
 	from, to  []byte
 	take, put end
@@ -295,7 +293,7 @@ func parseRPopLPush(args [][]byte) (lmoveOp, error) {
 	return lmoveOp{from: args[1], to: args[2], take: lastEnd, put: firstEnd}, nil
 }
 
-// lmove returns the item, or null if there is none.
+// lmove replies with the moved item, or null if the source is empty.
 func lmove(tx *store.Tx, op lmoveOp) resp.Value {
 	source, err := find(&tx.Reader, op.from, store.TypeList)
 	if err != nil || source == nil {

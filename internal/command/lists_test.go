@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P7. What a command does to many elements or bytes counts as its work, so that a transaction of
-// such commands ends in time.
+// P7: commands are charged for the elements and bytes that they process, so a transaction of such
+// commands has a limited running time.
 func TestSearchesCountTheirWork(t *testing.T) {
 	const items, size = 20_000, 1 << 20
 	m := newMemory(t, 2)
@@ -36,7 +36,7 @@ func TestSearchesCountTheirWork(t *testing.T) {
 		"LCS none b LEN":             size,
 		"SORT l BY none GET none":    items * 100,
 		"SORT l BY none GET #":       items * 100,
-		"SINTER one same same same":  4 * size, // equal names are compared to the end
+		"SINTER one same same same":  4 * size, // equal names are compared in full
 		"SDIFF one same same same":   4 * size,
 		"ZUNION 3 one same scored":   3 * size,
 		"ZINTER 3 one same scored":   3 * size,
@@ -48,7 +48,7 @@ func TestSearchesCountTheirWork(t *testing.T) {
 	}
 }
 
-// workOf carries out a command and returns the reply, and the work beside that for its keys.
+// workOf executes a command and returns its reply and its work, excluding the charge for its keys.
 func workOf(t *testing.T, m *memory, line ...string) (reply resp.Value, work int64) {
 	t.Helper()
 	args := byteArgs(line)
@@ -68,14 +68,15 @@ func workOf(t *testing.T, m *memory, line ...string) (reply resp.Value, work int
 	return reply, work
 }
 
-// Commands with 100,000 elements are no attack: applications load and remove their data with them.
+// Commands with 100,000 elements stay within the work limit, because applications use them for bulk
+// loads and deletes.
 func TestLargeCommandsAreNotTooMuchWork(t *testing.T) {
 	const n = 100_000
 	m := newMemory(t, 2)
 	fill(t, m, "SADD set", "old", 3*n)
 	for _, c := range []struct {
 		command string
-		value   bool // each element has a number before it, or behind it
+		value   bool // each element is paired with a score or value
 	}{{"SADD set", false}, {"SREM set", false}, {"RPUSH list", false}, {"LPUSH list", false}, {"HSET hash", true}, {"HDEL hash", false}, {"ZADD zset", true}, {"ZREM zset", false}, {"PFADD sketch", false}} {
 		args := strings.Fields(c.command)
 		for i := range n {
@@ -89,8 +90,8 @@ func TestLargeCommandsAreNotTooMuchWork(t *testing.T) {
 	}
 }
 
-// P7. A few words that make a long string are known before the command runs, so that such commands
-// take turns with others.
+// P7: short commands that create long strings are identified as heavy before they run, so that they
+// are interleaved with other commands.
 func TestFarOffsetsAreHeavy(t *testing.T) {
 	table := dataTable(t)
 	for line, heavy := range map[string]bool{
@@ -101,7 +102,7 @@ func TestFarOffsetsAreHeavy(t *testing.T) {
 		"BITFIELD k SET u8 #30000000 1":   true,
 		"BITFIELD k INCRBY u8 #3000 1":    false,
 		"BITFIELD k GET u8 #30000000":     false,
-		"BITFIELD k SET u8 #30000000 one": false, // it will be refused
+		"BITFIELD k SET u8 #30000000 one": false, // will be rejected
 	} {
 		args := byteArgs(strings.Fields(line))
 		spec, err := table.Lookup(args)

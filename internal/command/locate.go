@@ -2,16 +2,16 @@ package command
 
 import "github.com/holdfast/holdfast/internal/redis/decimal"
 
-// KeyAt is a key among the arguments of a call.
+// KeyAt locates a key among the arguments of a call.
 type KeyAt struct {
-	Pos   int // its position; the command's name is at 0
+	Pos   int // argument index; the command name is at 0
 	Flags KeyFlags
 }
 
-// KeysOf appends to dst the keys of a call, in the order of the key specifications, and returns the
-// extended slice. args is the whole command with a right number of arguments. A specification that
-// the arguments contradict, such as with a count of keys that is too large, has no keys. Arguments
-// at the places of keys that are no keys are left out.
+// KeysOf appends the keys of a call to dst, in the order of the key specifications, and returns the
+// extended slice. args is the entire command and must have a valid arity. A specification that does
+// not match the arguments, for example because numkeys is too large, yields no keys. Specifications
+// with KeyNotKey are skipped.
 func (s *Spec) KeysOf(dst []KeyAt, args [][]byte) []KeyAt {
 	for i := range s.Keys {
 		k := &s.Keys[i]
@@ -30,7 +30,7 @@ func (s *Spec) KeysOf(dst []KeyAt, args [][]byte) []KeyAt {
 	return dst
 }
 
-// countsKeys reports whether the arguments have as many keys as they say.
+// hasValidNumKeys reports whether every numkeys argument is consistent with the arguments.
 func (s *Spec) countsKeys(args [][]byte) bool {
 	for i := range s.Keys {
 		if k := &s.Keys[i]; k.KeyNum > 0 {
@@ -42,8 +42,8 @@ func (s *Spec) countsKeys(args [][]byte) bool {
 	return true
 }
 
-// NamesAllKeys reports whether a call touches keys, and no others than those of KeysOf. It is false for
-// FLUSHALL, for example, for scripts, and for SORT with patterns.
+// NamesAllKeys reports whether a call accesses keys, and only those returned by KeysOf. It is false
+// for FLUSHALL, scripts, and SORT with patterns, for example.
 func (s *Spec) NamesAllKeys(args [][]byte) bool {
 	for i := range s.Keys {
 		if k := &s.Keys[i]; k.Derived && k.Search(args) > 0 {
@@ -63,8 +63,8 @@ func (s *Spec) HasKeys() bool {
 	return false
 }
 
-// span is where the keys of a call are: every step-th argument from first to last. last is below
-// first if there are none.
+// span locates the keys of a call: every step-th argument from first to last. last < first if there
+// are none.
 func (k *Keys) span(args [][]byte) (first, last, step int) {
 	if k.Search != nil {
 		if pos := k.Search(args); pos > 0 && !k.Derived {
@@ -99,7 +99,7 @@ func (k *Keys) span(args [][]byte) (first, last, step int) {
 	return first, last, step
 }
 
-// begin is the position from which the specification counts.
+// begin returns the argument index at which the specification starts.
 func (k *Keys) begin(args [][]byte) (pos int, ok bool) {
 	if k.Keyword == "" {
 		return k.First, true

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// Keys are found wherever a key specification can say they are, and never
-// outside the arguments, whatever these are.
+// KeysOf supports every kind of key specification, and never returns an index outside the
+// arguments.
 func TestKeysOfFollowsEveryKindOfSpecification(t *testing.T) {
 	ro := command.KeyRO
 	one := command.Keys{Flags: ro, First: 1, Step: 1}
@@ -54,7 +54,7 @@ func TestKeysOfFollowsEveryKindOfSpecification(t *testing.T) {
 	}
 }
 
-// A call's own flags stand in for those of the specification where they vary.
+// Per-call flags replace the specification's flags if those are variable.
 func TestKeysOfVariesTheFlagsOfSet(t *testing.T) {
 	set := dataTable(t).ByName("set")
 	for line, want := range map[string]command.KeyFlags{
@@ -69,7 +69,7 @@ func TestKeysOfVariesTheFlagsOfSet(t *testing.T) {
 	}
 }
 
-// The range of keys that old clients know follows from the key specifications.
+// The legacy key range is derived from the key specifications.
 func TestKeyRangeFollowsFromSpecifications(t *testing.T) {
 	at := func(first, last, step int) command.Keys { return command.Keys{First: first, Last: last, Step: step} }
 	for _, c := range []struct {
@@ -93,7 +93,7 @@ func TestKeyRangeFollowsFromSpecifications(t *testing.T) {
 	}
 }
 
-// What COMMAND DOCS says of arguments is read off the syntax.
+// The arguments in COMMAND DOCS are derived from the syntax string.
 func TestArgumentsAreReadOffTheSyntax(t *testing.T) {
 	for syntax, want := range map[string]string{
 		"":                              "",
@@ -125,7 +125,7 @@ func TestArgumentsAreReadOffTheSyntax(t *testing.T) {
 	}
 }
 
-// sketch shows arguments on one line.
+// formatArguments formats arguments on one line.
 func sketch(args []command.Argument) string {
 	parts := make([]string, len(args))
 	for i, a := range args {

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// unit is the unit of a number that is a life or an instant.
+// timeUnit is the unit of a TTL or expire time argument.
 type unit uint8
 
 const (
@@ -21,16 +21,17 @@ func (u unit) inSeconds() bool { return u == lifeSeconds || u == instantSeconds 
 
 func (u unit) isLife() bool { return u == lifeSeconds || u == lifeMillis }
 
-// moment is a deadline as a command gives it: an instant of cluster time, or a life that begins
-// when the command is applied. The zero moment is none.
+// expiry is an expiration as specified by a command: either an absolute cluster time, or a TTL
+// relative to when the command is applied. The zero value means that none was specified.
 type moment struct {
 	milli   int64
 	isLife  bool
 	given   bool
-	command string // whose error it is if the deadline is beyond all numbers
+	command string // named in the error if the expire time overflows
 }
 
-// parseMoment reads a number of units. Only the EXPIRE family accepts negative ones.
+// parseExpiry parses a TTL or expire time. Zero and negative values are accepted only if lenient is
+// set, as for the EXPIRE family.
 func parseMoment(command string, text []byte, u unit, lenient bool) (moment, error) {
 	n, err := resp.ParseInt(text)
 	if err != nil {
@@ -48,7 +49,8 @@ func parseMoment(command string, text []byte, u unit, lenient bool) (moment, err
 	return moment{milli: n, isLife: u.isLife(), given: true, command: command}, nil
 }
 
-// deadline is the moment as an instant, if the command is applied at now; 0 without a moment.
+// resolve returns the absolute expire time for a command applied at now, or 0 if none was
+// specified.
 func (m *moment) deadline(now int64) (int64, error) {
 	switch {
 	case !m.given:
@@ -61,8 +63,8 @@ func (m *moment) deadline(now int64) (int64, error) {
 	return m.milli + now, nil
 }
 
-// notifyDeadline records the event of a new deadline. If the deadline has passed already, the key
-// was removed, which counts as an expiry.
+// notifyExpire records the event for a new TTL. If the expire time has already passed, the key was
+// removed, which counts as an expiration.
 func notifyDeadline(tx *store.Tx, key []byte, deadline int64) {
 	tx.Notify(store.ClassGeneric, "expire", key)
 	if tx.Passed(deadline) {

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// Settled returns commands that do the same as one of Redis 8.4 or Valkey 9, and that Holdfast has. Any
-// other command is returned as it is. The command has succeeded in Redis, so its conditions do not matter.
+// RewriteNewer translates a command replicated by Redis 8.4 or Valkey 9 into equivalent commands
+// that Holdfast supports. Other commands are returned unchanged. Conditions are dropped, because
+// the command has already succeeded at the source.
 func Settled(args [][]byte) [][][]byte {
 	switch strings.ToLower(string(args[0])) {
 	case "delex": // key [condition]
@@ -18,7 +19,7 @@ func Settled(args [][]byte) [][][]byte {
 		if len(args) > 3 {
 			return [][][]byte{append(args[:3:3], unconditional(args[3:])...)}
 		}
-	case "msetex": // number, keys and values, [condition] [options]
+	case "msetex": // numkeys key value [key value ...] [condition] [options]
 		n, err := strconv.Atoi(string(args[min(1, len(args)-1)]))
 		if err != nil || n < 1 || n > (len(args)-2)/2 {
 			break
@@ -33,13 +34,13 @@ func Settled(args [][]byte) [][][]byte {
 	return [][][]byte{args}
 }
 
-// unconditional are the options of a command that sets strings, without the conditions.
+// withoutConditions returns the options of a SET-like command without its conditions.
 func unconditional(options [][]byte) (rest [][]byte) {
 	for i := 0; i < len(options); i++ {
 		switch strings.ToLower(string(options[i])) {
 		case "nx", "xx":
 		case "ifeq", "ifne", "ifdeq", "ifdne":
-			i++ // with a value
+			i++ // skip the comparison value
 		default:
 			rest = append(rest, options[i])
 		}

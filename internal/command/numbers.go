@@ -12,25 +12,25 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Two kinds of floating-point numbers are read here. Scores and places are doubles. INCRBYFLOAT
-// calculates as Redis on amd64 does, in the 80-bit format of the x87: a mantissa of 64 bits,
-// rounded to even, and binary exponents up to 2^14. The result is written with at most 17 decimals.
+// This file parses two kinds of floating-point numbers. Scores and coordinates are doubles.
+// INCRBYFLOAT uses the 80-bit x87 format, like Redis on amd64: a 64-bit mantissa, rounding to even,
+// and binary exponents up to 2^14. Its result has at most 17 decimals.
 const (
 	floatMantissa = 64
-	floatMaxExp   = 1 << 14        // of a mantissa in [0.5, 1)
-	floatMinExp   = 4 - 64 - 1<<14 // that of the smallest subnormal number
+	floatMaxExp   = 1 << 14        // for a mantissa in [0.5, 1)
+	floatMinExp   = 4 - 64 - 1<<14 // exponent of the smallest subnormal number
 	floatDecimals = 17
-	floatMaxText  = 5*1024 - 1 // longer texts are no numbers
-	floatWork     = 100        // the price of a byte that is read or written as a number
+	floatMaxText  = 5*1024 - 1 // longer strings are rejected
+	floatWork     = 100        // cost per byte parsed or formatted
 )
 
-// keptFloat reads a number that a key or a field has.
+// parseStoredFloat parses the value of a key or field, and charges for it.
 func keptFloat(tx *store.Tx, text []byte) (*big.Float, bool) {
 	tx.Spend(floatWork * int64(min(len(text), floatMaxText)))
 	return parseFloat(text)
 }
 
-// floatSum is the sum of two numbers as a text.
+// floatSum returns a + b in decimal form.
 func floatSum(tx *store.Tx, a, b *big.Float) ([]byte, error) {
 	if a.IsInf() || b.IsInf() {
 		return nil, resp.ErrNaN
@@ -44,8 +44,8 @@ func floatSum(tx *store.Tx, a, b *big.Float) ([]byte, error) {
 	return text, nil
 }
 
-// parseFloat reads a number in any form that C's strtold accepts, except "nan" and numbers that are
-// too large or too small for the format.
+// parseFloat accepts the same syntax as C's strtold, but rejects "nan" and numbers that overflow or
+// underflow.
 func parseFloat(b []byte) (*big.Float, bool) {
 	if len(b) == 0 || len(b) > floatMaxText {
 		return nil, false
@@ -78,7 +78,7 @@ func parseFloat(b []byte) (*big.Float, bool) {
 	return n, true
 }
 
-// onlyZeros reports whether the mantissa of a number is 0 as it is written.
+// onlyZeros reports whether the mantissa of a number is literally zero.
 func onlyZeros(digits []byte, base int) bool {
 	exponent := "eE"
 	if base == 16 {
@@ -90,7 +90,7 @@ func onlyZeros(digits []byte, base int) bool {
 	return len(bytes.Trim(digits, "0.")) == 0
 }
 
-// floatText writes n without exponent and without zeros at the end.
+// formatFloat formats n without an exponent or trailing zeros.
 func floatText(n *big.Float) []byte {
 	text := n.Append(make([]byte, 0, 32), 'f', floatDecimals)
 	text = bytes.TrimRight(text, "0")
@@ -101,20 +101,20 @@ func floatText(n *big.Float) []byte {
 	return text
 }
 
-// parseDouble reads a number in any form that C's strtod accepts, except "nan", numbers that are
-// too large or too small for the format, and spaces.
+// parseDouble accepts the same syntax as C's strtod, but rejects "nan", spaces, and numbers that
+// overflow or underflow.
 func parseDouble(text []byte) (float64, bool) {
 	f, exact, ok := readDouble(text)
 	return f, ok && exact
 }
 
-// readDouble reads a number in any form that C's strtod accepts, except "nan" and spaces. It is not
-// exact if a number that is too large became infinite, or one that is too small became 0.
+// readDouble is like parseDouble, but accepts numbers that overflow to infinity or underflow to 0,
+// and reports them as not exact.
 func readDouble(text []byte) (f float64, exact, ok bool) {
 	digits, base := bytes.TrimLeft(text, "+-"), 10
 	if len(digits) > 1 && digits[0] == '0' && lower(digits[1]) == 'x' {
 		digits, base = digits[2:], 16
-		if !bytes.ContainsAny(digits, "pP") { // Go wants an exponent
+		if !bytes.ContainsAny(digits, "pP") { // strconv requires an exponent
 			text = append(bytes.Clone(text), "p0"...)
 		}
 	}
@@ -128,10 +128,10 @@ func readDouble(text []byte) (f float64, exact, ok bool) {
 	return f, err == nil && (f != 0 || onlyZeros(digits, base)), true
 }
 
-// intText is n as the bytes of a value.
+// formatInt returns n in decimal form.
 func intText(n int64) []byte { return strconv.AppendInt(make([]byte, 0, 20), n, 10) }
 
-// parseFrom reads an integer that is not below least. err is the error for everything else.
+// parseAtLeast parses an integer of at least minValue, and returns err for any other input.
 func parseFrom(least int64, text []byte, err error) (int64, error) {
 	n, ok := decimal.Parse(text)
 	if !ok || n < least {
@@ -140,7 +140,7 @@ func parseFrom(least int64, text []byte, err error) (int64, error) {
 	return n, nil
 }
 
-// parseUpTo reads an integer from 0 to most. err is the error for other integers.
+// parseUpTo parses an integer from 0 to maxValue, and returns err for any other integer.
 func parseUpTo(most int64, text []byte, err error) (int64, error) {
 	n, notInteger := resp.ParseInt(text)
 	if notInteger != nil {

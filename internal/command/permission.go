@@ -6,10 +6,10 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// permit returns why u, the user of the call, may not make it. kept says that the cluster keeps users:
-// until then nothing is checked. A user without restrictions costs a few nanoseconds. The caller
-// looks u up even for the server itself: what it reads from then shows it all keys.
-// Matching the user's patterns is charged to m.
+// permit returns an error if u, the call's user, may not make the call. Nothing is checked unless
+// hasUsers is set. An unrestricted user costs a few nanoseconds; pattern matching is charged to m.
+// Callers must look up u even for the server itself, because the lookup also resets which keys the
+// reader may see.
 func (c *Call) permit(u *acl.User, kept bool, m *store.Meter) error {
 	if c.User == "" || !kept || u != nil && u.Permits(c.Spec.acl) {
 		return nil
@@ -20,13 +20,13 @@ func (c *Call) permit(u *acl.User, kept bool, m *store.Meter) error {
 	return c.Spec.Refusal(c.Spec.denies(u, c.Args, m))
 }
 
-// Permit returns nil if u may call the command with these arguments, which must have the right
-// number. Otherwise the error is the one to answer. Nil is a user who was deleted, and may do nothing.
+// Permit returns nil if u may call the command with these arguments, which must have a valid arity,
+// and otherwise the error reply. A nil u is a deleted user and has no permissions.
 func (s *Spec) Permit(u *acl.User, args [][]byte) error {
 	return s.Refusal(s.Denies(u, args))
 }
 
-// Refusal is the answer to a call that Denies denies, or nil.
+// DenialError converts the result of Denies to an error reply, or nil.
 func (s *Spec) Refusal(d acl.Denial, object []byte) error {
 	switch d {
 	case acl.Permitted:
@@ -42,13 +42,13 @@ func (s *Spec) Refusal(d acl.Denial, object []byte) error {
 	return resp.CommandDenied(s.FullName())
 }
 
-// Denies returns what of a call u may not do, and the key, the channel or the option that is the
-// reason. It aliases args.
+// Denies returns why u may not make a call, and the key, channel or option responsible. object
+// aliases args.
 func (s *Spec) Denies(u *acl.User, args [][]byte) (denial acl.Denial, object []byte) {
 	return s.denies(u, args, new(store.Meter))
 }
 
-// denies is Denies, and charges m for it.
+// denies is like Denies, but charges the work to m.
 func (s *Spec) denies(u *acl.User, args [][]byte, m *store.Meter) (denial acl.Denial, object []byte) {
 	switch {
 	case u == nil:
@@ -56,7 +56,7 @@ func (s *Spec) denies(u *acl.User, args [][]byte, m *store.Meter) (denial acl.De
 	case u.Permits(s.acl):
 		return acl.Permitted, nil
 	}
-	const few = 8 // keys, for which nothing is allocated
+	const few = 8 // keys that can be checked without allocating
 	var places [few]KeyAt
 	var room [few]acl.Key
 	call := acl.Call{Command: s.acl, Args: args, Keys: room[:0], Patterns: s.Channels == ChannelPatterns}
@@ -92,7 +92,7 @@ func (s *Spec) denies(u *acl.User, args [][]byte, m *store.Meter) (denial acl.De
 	return denial, object
 }
 
-// use is what permission a command needs for a key.
+// use returns the permissions that a command needs for a key with these flags.
 func (f KeyFlags) use() (u acl.Use) {
 	if f&KeyAccess != 0 {
 		u |= acl.Read
@@ -103,5 +103,5 @@ func (f KeyFlags) use() (u acl.Use) {
 	return u
 }
 
-// ACL is the command as rules of users name it.
+// ACL returns the command's identity in ACL rules.
 func (s *Spec) ACL() acl.Command { return s.acl }

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// What COMMAND says of the commands on data is what the real server says, so that clients that ask
-// see no difference, and redis-cli hints at the same while one types.
+// COMMAND describes the data commands as a real Redis server does, so client libraries see no
+// difference and redis-cli shows the same hints.
 func TestCommandsAreDescribedAsByRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
 	ours := newMemory(t, 2)
@@ -20,8 +20,8 @@ func TestCommandsAreDescribedAsByRedis(t *testing.T) {
 		func(args ...string) testkit.Reply { return client.MustDo(t, args...) }, reference.Data)
 }
 
-// Errors about names and numbers of arguments are those of the real server, to the byte, however
-// odd the names. Of long arguments they show less than Redis; see resp.UnknownCommand.
+// Unknown-command and arity errors match Redis byte for byte, even for unusual names. Long
+// arguments are truncated earlier than in Redis; see resp.UnknownCommand.
 func TestLookupErrorsEqualRedis(t *testing.T) {
 	long := strings.Repeat("a", 200)
 	client := testkit.MustDial(t, startOracle(t).Addr())
@@ -59,7 +59,7 @@ func TestLookupErrorsEqualRedis(t *testing.T) {
 	} {
 		want, err := client.Do(args...)
 		if err == nil {
-			t.Fatalf("%q is right to Redis", args)
+			t.Fatalf("Redis accepted %q", args)
 		}
 		if got := ask(t, ours, args...); got.String() != want.String() {
 			t.Errorf("%q\n got %s\nwant %s", args, got, want)
@@ -77,7 +77,7 @@ func ask(tb testing.TB, s script.Session, args ...string) testkit.Reply {
 	return r
 }
 
-// Every command has all that documents and clients show of it.
+// Every command has all the metadata shown in the documentation and to clients.
 func TestSpecsAreComplete(t *testing.T) {
 	for spec := range dataTable(t).Each() {
 		for part, text := range map[string]string{
@@ -88,7 +88,7 @@ func TestSpecsAreComplete(t *testing.T) {
 			}
 		}
 		if !strings.HasSuffix(spec.Summary, ".") {
-			t.Errorf("%s: summary %q is no sentence", spec.FullName(), spec.Summary)
+			t.Errorf("%s: summary %q does not end in a period", spec.FullName(), spec.Summary)
 		}
 		if _, err := spec.Arguments(); err != nil {
 			t.Errorf("%s: %v", spec.FullName(), err)

@@ -9,45 +9,45 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Outcome is how a request ended.
+// Outcome is the result of a request.
 type Outcome uint8
 
-// The endings of a request. One of them, other than Pending, is set before Batch.Done delivers.
+// Request outcomes. Every request has an outcome other than Pending by the time Batch.Done fires.
 const (
-	Pending Outcome = iota // on its way
-	Replied                // Reply holds the answer of the command
+	Pending Outcome = iota // in flight
+	Replied                // executed; Reply holds the command's reply
 	Refused                // not executed, and never will be; Reply holds the error
 	InDoubt                // may or may not have been executed; Reply holds resp.ErrInDoubt
-	// Waiting is the ending of a request with a Wait that has found nothing. The call waits in the
-	// replicated state, and this node learns there how that ends.
+	// Waiting means that a blocking request found no data and is now a waiter in the replicated
+	// state, from which this node learns the final result.
 	Waiting
 )
 
-// Request is one unit on its way through the log: a command of route Write or Replicated, an EXEC,
-// or a read that runs beside the entry of the requests around it.
+// Request is one unit submitted to the log: a command with RouteWrite or RouteReplicated, an EXEC,
+// or an inline read between such requests.
 //
-// The submitter lends Args, Exec and what they point to until the batch is done, and must not
-// change them before. If it stops waiting earlier, it must not use their memory again.
+// The submitter must not modify Args, Exec or the memory they reference until the batch is done. If
+// it stops waiting earlier, it must never reuse that memory.
 type Request struct {
-	Call       // of an EXEC: EXEC itself
-	Exec *Exec // not nil only for an EXEC
-	// Wait lets a command wait that can, under this name. It is zero for all others. Such a request is
-	// alone in its batch.
+	Call       // for a transaction, the EXEC command itself
+	Exec *Exec // set only for a transaction
+	// Wait, if nonzero, allows a blocking command to become a waiter with this ID. Such a request
+	// must be alone in its batch.
 	Wait store.WaitID
-	// Cached says that the client keeps what scripts of the request read, and wants to hear of changes.
+	// Tracked is set if the client caches what the request's scripts read, and needs invalidations.
 	Cached bool
 
-	Reply   resp.Value // the answer, once Outcome says there is one
+	Reply   resp.Value // valid once Outcome is set
 	Outcome Outcome
-	// Ran is how long the command has run on this node, 0 if it was too quick to be measured. For a
-	// transaction it leaves out what Exec.Ran has.
+	// Duration is the execution time on this node, or 0 if it was too short to measure. For a
+	// transaction it excludes the times in Exec.Durations.
 	Ran time.Duration
 }
 
-// MayWait reports whether the request has a Wait.
+// MayWait reports whether the request may block.
 func (r *Request) MayWait() bool { return r.Wait != store.WaitID{} }
 
-// Any reports whether does holds for the call, or for one of those of an EXEC.
+// Any reports whether pred holds for the call or, for a transaction, for any queued call.
 func (r *Request) Any(does func(c *Call) bool) bool {
 	if r.Exec == nil {
 		return does(&r.Call)
@@ -60,36 +60,36 @@ func (r *Request) Any(does func(c *Call) bool) bool {
 	return false
 }
 
-// Heavy reports whether the arguments show that a request may hold up others for some milliseconds.
-// A read beside an entry does not.
+// Heavy reports whether the arguments indicate that the request may delay others by milliseconds.
+// Inline reads never do.
 func (r *Request) Heavy() bool {
 	if r.Exec == nil {
 		return r.Spec.Do.Route != RouteRead && r.Spec.Do.Heavy != nil && r.Spec.Do.Heavy(r.Args)
 	}
 	return slices.ContainsFunc(r.Exec.Queue, func(q Call) bool {
-		// Only the master runs a read-only script, so its work cannot end the entry.
+		// Only the master runs a read-only script, so its work cannot be used to cut the entry
+		// short.
 		readScript := q.RunsScript() && q.Spec.Do.Route == RouteRead
 		return readScript || q.Spec.Do.Heavy != nil && q.Spec.Do.Heavy(q.Args)
 	})
 }
 
-// MaxHeld is how much memory, in bytes, the replies of a batch may hold before its remaining
-// requests are refused with resp.ErrPutOff. The connection submits those again after it has sent
-// the replies.
+// MaxBatchReplyBytes limits the memory held by the replies of a batch. Beyond it, the remaining
+// requests are rejected, and the connection resubmits them after sending the replies.
 const MaxHeld = 16 << 20
 
-// Batch is what one connection submits at once: the writes of a pipeline and the reads between
-// them, in order. A Batch has one submitter at a time, who may reuse it after Done delivered.
+// Batch is a sequence of requests that one connection submits together: the writes of a pipeline
+// and the reads between them. It has one submitter at a time, which may reuse it after Done fires.
 type Batch struct {
 	Requests []Request
-	// Abandoned, if not nil, reports whether the client has ended its connection: then a batch that
-	// must wait need not be carried out. Once true, it stays true. It is safe for concurrent use
-	// until the batch is done, and belongs to the submitter, like Requests.
+	// Abandoned, if not nil, reports whether the client has disconnected, in which case a delayed
+	// batch need not be executed. Once true, it stays true. It must be safe for concurrent use
+	// until the batch is done. Like Requests, it is owned by the submitter.
 	Abandoned func() bool
-	// Origin is the connection on this node that submits the batch, 0 for none.
+	// Origin is the ID of the local connection that submits the batch, or 0.
 	Origin int64
-	// Elsewhere says that this node is a replica that serves reads only. The batch, which changes
-	// users, goes to the master.
+	// ToMaster is set if this node is a read-only replica and the batch, which changes users, must
+	// be forwarded to the master.
 	Elsewhere bool
 
 	left atomic.Int32
@@ -99,25 +99,24 @@ type Batch struct {
 // NewBatch returns an empty batch.
 func NewBatch() *Batch { return &Batch{done: make(chan struct{}, 1)} }
 
-// Reset empties the batch for reuse. It must not be on its way.
+// Reset empties the batch for reuse. The batch must not be in flight.
 func (b *Batch) Reset() {
 	clear(b.Requests)
 	b.Requests = b.Requests[:0]
 }
 
-// Shares reports whether a request changes what the nodes share beside the keys, such as users. Scripts
-// cannot.
+// ChangesShared reports whether any request changes replicated state other than keys, such as
+// users. Scripts cannot.
 func (b *Batch) Shares() bool {
 	shares := func(c *Call) bool { return c.Spec.Do.Route == RouteReplicated && c.Spec.Do.Script == nil }
 	return slices.ContainsFunc(b.Requests, func(r Request) bool { return r.Any(shares) })
 }
 
-// Start marks the batch as submitted. The Submitter calls it once, before the first request can
-// end.
+// Start marks the batch as submitted. It must be called once, before any request can complete.
 func (b *Batch) Start() { b.left.Store(int32(len(b.Requests))) }
 
-// End ends request i. Each request is ended exactly once. Several goroutines may end different
-// ones. The last ending delivers Done.
+// Complete sets the outcome of request i. It must be called exactly once per request, and may be
+// called concurrently for different requests. The last call fires Done.
 func (b *Batch) End(i int, o Outcome, reply resp.Value) {
 	b.Requests[i].Reply, b.Requests[i].Outcome = reply, o
 	if b.left.Add(-1) == 0 {
@@ -125,5 +124,5 @@ func (b *Batch) End(i int, o Outcome, reply resp.Value) {
 	}
 }
 
-// Done delivers once when every request of the batch has ended.
+// Done returns a channel that receives one value when all requests have completed.
 func (b *Batch) Done() <-chan struct{} { return b.done }

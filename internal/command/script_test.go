@@ -17,17 +17,16 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-var rewrite = flag.Bool("rewrite", false, "take the replies of the real redis-server over into testdata")
+var rewrite = flag.Bool("rewrite", false, "update testdata with the replies of a real redis-server")
 
-// Each script gets from the commands on a store, in both protocols, exactly the
-// replies and events it wants.
+// Each test script produces exactly its expected replies and events on a store, in both protocols.
 func TestScriptsAgainstTheStore(t *testing.T) {
 	for _, path := range scripts(t) {
 		s := parsed(t, path)
 		for _, proto := range []int{2, 3} {
 			t.Run(s.Name+"/"+strconv.Itoa(proto), func(t *testing.T) {
 				if s.Socket || s.Proto != 0 && s.Proto != proto {
-					t.Skip("the script is about connections, or about the other protocol")
+					t.Skip("the script requires real connections or the other protocol")
 				}
 				s.Run(t, newMemory(t, proto), script.Options{Proto: proto})
 			})
@@ -35,8 +34,7 @@ func TestScriptsAgainstTheStore(t *testing.T) {
 	}
 }
 
-// The same scripts get the same from the real redis-server: what they want is
-// not our own idea.
+// The same scripts pass against a real redis-server, which validates their expectations.
 func TestScriptsAgainstRedis(t *testing.T) {
 	server := startOracle(t)
 	open := func(proto int) (script.Session, error) { return script.DialWatched(server.Addr(), proto) }
@@ -50,7 +48,7 @@ func TestScriptsAgainstRedis(t *testing.T) {
 		for _, proto := range []int{2, 3} {
 			t.Run(s.Name+"/"+strconv.Itoa(proto), func(t *testing.T) {
 				if s.Proto != 0 && s.Proto != proto {
-					t.Skip("the script is about the other protocol")
+					t.Skip("the script requires the other protocol")
 				}
 				session, err := script.DialWatched(server.Addr(), proto)
 				if err != nil {
@@ -63,7 +61,7 @@ func TestScriptsAgainstRedis(t *testing.T) {
 	}
 }
 
-// Every data command is in a script.
+// Every data command is covered by a test script.
 func TestEveryCommandHasAScript(t *testing.T) {
 	table := dataTable(t)
 	played := map[string]bool{}
@@ -76,7 +74,7 @@ func TestEveryCommandHasAScript(t *testing.T) {
 	}
 	for spec := range table.Each() {
 		if spec.Do.Route != 0 && !played[spec.FullName()] {
-			t.Errorf("no script plays %s", spec.FullName())
+			t.Errorf("no script covers %s", spec.FullName())
 		}
 	}
 }
@@ -95,16 +93,16 @@ func parsed(tb testing.TB, path string) *script.Script {
 	return s
 }
 
-// startOracle starts the real redis-server, or skips the test where it is missing.
+// startOracle starts a real redis-server, or skips the test if it is not installed.
 func startOracle(tb testing.TB) *testkit.Redis {
 	tb.Helper()
 	if _, err := exec.LookPath("redis-server"); err != nil {
-		tb.Skip("redis-server is not installed: nothing to compare with")
+		tb.Skip("redis-server is not installed")
 	}
 	return testkit.StartRedis(tb, "--notify-keyspace-events", "KEA", "--enable-debug-command", "yes")
 }
 
-// dataTable is the table of the commands of this package.
+// dataTable returns a table of this package's commands.
 func dataTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	var table *command.Table
@@ -123,10 +121,10 @@ func byteArgs(args []string) [][]byte {
 	return out
 }
 
-// limits are the settings of the stores under test.
+// limits holds the settings of the stores under test.
 var limits = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, ScriptTimeLimitMilli: 21}
 
-// newStore is a store with the usual settings.
+// newStore returns a store configured with limits.
 func newStore() *store.Store {
 	s := store.New(limits.Databases)
 	s.Update(1, 1, func(tx *store.Tx) {
@@ -136,8 +134,8 @@ func newStore() *store.Store {
 	return s
 }
 
-// memory is a session with a store instead of a server: what a node does with a
-// command, without network, log and time.
+// memory is a test session that executes commands directly on a store, without a network, log or
+// real clock.
 type memory struct {
 	table  *command.Table
 	store  *store.Store
@@ -158,13 +156,14 @@ func newMemory(tb testing.TB, proto int) *memory {
 	return &memory{table: dataTable(tb), store: newStore(), proto: proto, now: 1_800_000_000_000, db: map[string]int{}}
 }
 
-// Do runs a command as a confirmed read or as an applied write.
+// Do executes a command and returns its reply.
 func (m *memory) Do(conn string, args []string) (testkit.Reply, error) {
 	return script.FromValue(m.run(conn, byteArgs(args)), m.proto)
 }
 
 func (m *memory) run(conn string, args [][]byte) resp.Value {
-	if len(args) == 2 && strings.EqualFold(string(args[0]), "select") { // a command of the connection
+	// Normally handled by the connection.
+	if len(args) == 2 && strings.EqualFold(string(args[0]), "select") {
 		db, _ := strconv.Atoi(string(args[1]))
 		m.db[conn] = db
 		return resp.OK
@@ -179,25 +178,25 @@ func (m *memory) run(conn string, args [][]byte) resp.Value {
 	return m.carryOut(spec, m.db[conn], args)
 }
 
-// carryOut runs a command by its route.
+// dispatch executes a command according to its route.
 func (m *memory) carryOut(spec *command.Spec, db int, args [][]byte) resp.Value {
 	switch spec.Do.Route {
 	case command.RouteRead:
 		return m.read(spec, db, args)
 	case command.RouteLocal:
 		return spec.Do.Local(nil, args)
-	default: // through the log
+	default: // writes
 	}
 	var reply resp.Value
 	c := command.Call{Spec: spec, DB: db, Args: args}
 	m.update(func(tx *store.Tx) { reply = c.Write(tx, m) })
 	if spec.Do.Wait != nil && reply.Kind() == resp.KindNull {
-		return resp.NullArray // the time is up
+		return resp.NullArray // as if it had timed out
 	}
 	return reply
 }
 
-// read runs a read; due keys it meets are removed before it answers.
+// read executes a read, removing any expired keys that it encounters before replying.
 func (m *memory) read(spec *command.Spec, db int, args [][]byte) resp.Value {
 	var reply resp.Value
 	c := command.Call{Spec: spec, DB: db, Args: args}
@@ -215,32 +214,30 @@ func (m *memory) read(spec *command.Spec, db int, args [][]byte) resp.Value {
 	}
 }
 
-// Panicked ends the test: no command may panic.
+// Panicked fails the test, because no command may panic.
 func (m *memory) Panicked(c *command.Call) { panic("panic in " + c.Spec.FullName()) }
 
-// Ran is for transactions.
 func (m *memory) Ran(*command.Exec, int, int64) {}
 
-// Called is for scripts.
 func (m *memory) Called(*command.Call, resp.Value, int64) {}
 
 func (m *memory) Denied(*command.Call, acl.Denial, []byte) {}
 
 func (m *memory) update(fn func(tx *store.Tx)) {
 	for _, e := range m.store.Update(m.now, uint64(m.now), fn) {
-		if e.Class != store.ClassFlushed { // no client gets it
+		if e.Class != store.ClassFlushed { // not visible to clients
 			m.events = append(m.events, e.Name+"("+e.Key+")")
 		}
 	}
 }
 
-// Pass moves the clock.
+// Pass advances the clock.
 func (m *memory) Pass(d time.Duration) error {
 	m.now += d.Milliseconds()
 	return nil
 }
 
-// Events are the events since the last call.
+// Events returns the events since the last call.
 func (m *memory) Events() ([]string, error) {
 	events := slices.Clone(m.events)
 	m.events = m.events[:0]

@@ -9,26 +9,26 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// RedisVersion is the Redis whose behaviour clients and scripts are offered. Scripts see it, so
-// another one needs a new apply level.
+// RedisVersion is the Redis version reported to clients and scripts. Scripts can read it, so
+// changing it requires a new apply level.
 const RedisVersion = "7.2.4"
 
-// ScriptSpecs are the commands that run and keep scripts and functions.
+// ScriptSpecs returns the commands that run and manage scripts and functions.
 func ScriptSpecs() []*Spec {
 	x := &scripting{engine: script.New(RedisVersion)}
 	return grouped("scripting", slices.Concat(x.runSpecs(), x.keepSpecs(), x.callSpecs(), x.functionSpecs())...)
 }
 
-// scripting has the bodies of the commands.
+// scripting implements the scripting commands.
 type scripting struct{ engine *script.Engine }
 
-// scriptFlags are the flags of all commands that run scripts.
+// scriptFlags holds the flags common to all commands that run scripts.
 const scriptFlags = FlagNoScript | FlagStale | FlagSkipMonitor | FlagNoMandatoryKeys | FlagMovableKeys
 
-// scriptKeys is where the keys of such a command are.
+// scriptKeys returns the key specification of a command that runs a script.
 func scriptKeys(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 2, KeyNum: 1, Step: 1}} }
 
-// runSpecs are the commands that run scripts.
+// runSpecs returns the EVAL family.
 func (x *scripting) runSpecs() []*Spec {
 	const byText, byName = "script numkeys [key [key ...]] [arg [arg ...]]", "sha1 numkeys [key [key ...]] [arg [arg ...]]"
 	spec := func(name, since, syntax, summary string, parse func(args [][]byte) (scriptCall, error), run runsScript) *Spec {
@@ -44,22 +44,22 @@ func (x *scripting) runSpecs() []*Spec {
 		s.Do.Route = RouteRead
 		return s
 	}
-	eval := spec("eval", "2.6.0", byText, "Runs a script.", parseScriptCall, x.eval)
+	eval := spec("eval", "2.6.0", byText, "Runs a Lua script.", parseScriptCall, x.eval)
 	eval.Do.compile = x.compile
-	evalRO := reads(spec("eval_ro", "7.0.0", byText, "Runs a script that only reads.", parseScriptCall, x.eval))
+	evalRO := reads(spec("eval_ro", "7.0.0", byText, "Runs a read-only Lua script.", parseScriptCall, x.eval))
 	eval.Do.scriptText, evalRO.Do.scriptText = true, true
 	return []*Spec{
 		eval,
-		spec("evalsha", "2.6.0", byName, "Runs a script that is known, by its SHA-1.", parseShaCall, x.evalSha),
+		spec("evalsha", "2.6.0", byName, "Runs a cached Lua script, identified by its SHA-1.", parseShaCall, x.evalSha),
 		evalRO,
-		reads(spec("evalsha_ro", "7.0.0", byName, "Runs a script that is known and only reads, by its SHA-1.", parseShaCall, x.evalSha)),
+		reads(spec("evalsha_ro", "7.0.0", byName, "Runs a cached read-only Lua script, identified by its SHA-1.", parseShaCall, x.evalSha)),
 	}
 }
 
-// runsScript is the body of a command that runs a script.
+// scriptRunner is the body of a command that runs a script.
 type runsScript func(in *Within, c scriptCall) resp.Value
 
-// scripts is a handler of a command that runs a script.
+// scriptHandler returns the handler for a command that runs a script.
 func scripts(route Route, parse func(args [][]byte) (scriptCall, error), run runsScript) Handler {
 	return Handler{Route: route, Check: checkOf(parse), Script: func(in *Within, args [][]byte) resp.Value {
 		c, err := parse(args)
@@ -70,9 +70,9 @@ func scripts(route Route, parse func(args [][]byte) (scriptCall, error), run run
 	}}
 }
 
-// scriptCall is a call of a script.
+// scriptCall holds the arguments of a script or function call.
 type scriptCall struct {
-	script     []byte // its text, its SHA-1, or the name of a function
+	script     []byte // source code, SHA-1, or function name
 	keys, args [][]byte
 }
 
@@ -90,7 +90,7 @@ func parseScriptCall(args [][]byte) (scriptCall, error) {
 	return scriptCall{script: args[1], keys: rest[:n], args: rest[n:]}, nil
 }
 
-// SHADigits is the length of a script's name, a SHA-1 in hex digits.
+// SHADigits is the length of a script's SHA-1 in hex.
 const SHADigits = 40
 
 func parseShaCall(args [][]byte) (scriptCall, error) {
@@ -100,14 +100,14 @@ func parseShaCall(args [][]byte) (scriptCall, error) {
 	return parseScriptCall(args)
 }
 
-// compileWork is the price of compiling a byte of a script.
+// compileWork is the cost of compiling one byte of a script.
 const compileWork = 100
 
-// cachedWork is the price of using compiled code of some size. It limits how often a request can
-// make a node compile code again that its cache has dropped.
+// cachedWork returns the cost of using compiled code of the given size. It limits how often a
+// request can force a node to recompile code that was evicted from its cache.
 func cachedWork(size int) int64 { return int64(size) / 2 }
 
-// eval runs a script by its text.
+// eval runs a script given as source code.
 func (x *scripting) eval(in *Within, c scriptCall) resp.Value {
 	name := script.SHA1(c.script)
 	in.Spend(int64(len(c.script)))
@@ -119,7 +119,7 @@ func (x *scripting) eval(in *Within, c scriptCall) resp.Value {
 	return x.run(in, name, text, loaded, c)
 }
 
-// evalSha runs a script by its SHA-1.
+// evalSha runs a script identified by its SHA-1.
 func (x *scripting) evalSha(in *Within, c scriptCall) resp.Value {
 	var buf [maxName]byte
 	name := string(fold(&buf, c.script))
@@ -130,7 +130,8 @@ func (x *scripting) evalSha(in *Within, c scriptCall) resp.Value {
 	return x.run(in, name, text, loaded, c)
 }
 
-// knownScript is the text of a script by its SHA-1, and whether SCRIPT LOAD has brought it.
+// lookupScript returns the source of the script with the given SHA-1, and whether it was added by
+// SCRIPT LOAD.
 func knownScript(s *store.Scripts, name string) (text string, loaded, known bool) {
 	if text, known = s.Get(store.ScriptLoaded, name); known {
 		return text, true, true
@@ -139,9 +140,9 @@ func knownScript(s *store.Scripts, name string) (text string, loaded, known bool
 	return text, false, known
 }
 
-// CompileScripts compiles the scripts and libraries of a state that was restored, while goOn is true. They
-// run without that, but then others wait until the first call of each has compiled it. It may take
-// seconds.
+// CompileScripts precompiles the scripts and libraries of a restored state for as long as proceed
+// returns true, which may take seconds. This is optional, but otherwise the first call of each
+// script blocks other commands while it compiles.
 func (t *Table) CompileScripts(kept *store.Scripts, goOn func() bool) {
 	if eval := t.ByName("eval"); eval != nil {
 		eval.Do.compile(kept, goOn)
@@ -155,10 +156,11 @@ func (x *scripting) compile(kept *store.Scripts, goOn func() bool) {
 		}
 		switch s.Kind {
 		case store.ScriptLoaded, store.ScriptRecent:
-			_, _ = x.engine.Compile(s.Name, s.Text) // its caller gets the error
+			// The error is reported when the script is called.
+			_, _ = x.engine.Compile(s.Name, s.Text)
 		case store.ScriptLibrary:
 			_, _ = x.engine.Library(s.Text)
-		default: // functions are in their libraries
+		default: // functions are compiled with their libraries
 		}
 	}
 }

@@ -8,14 +8,15 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// release deletes a lock if the caller has it.
+// release deletes a lock if the caller holds it.
 const release = `if redis.call("get",KEYS[1]) == ARGV[1] then
     return redis.call("del",KEYS[1])
 else
     return 0
 end`
 
-// A lock is taken and released: by DEL, and by the script that all libraries have for it.
+// BenchmarkRelease acquires a lock and releases it, with DEL and with the script that lock
+// libraries use.
 func BenchmarkRelease(b *testing.B) {
 	for _, c := range []struct {
 		name string
@@ -42,7 +43,7 @@ func BenchmarkRelease(b *testing.B) {
 				})
 				m.store.Update(m.now, 1, func(tx *store.Tx) {
 					if reply := call.Write(tx, m); reply.Int64() != 1 {
-						b.Fatalf("it answers %s", reply.Append(nil, 2))
+						b.Fatalf("got %s, want 1", reply.Append(nil, 2))
 					}
 				})
 			}

@@ -8,48 +8,48 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// everyNode are the tips of commands that concern the scripts of all nodes.
+// allNodesTips returns the command tips for commands that affect the scripts of all nodes.
 func everyNode() []string {
 	return []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 }
 
-// keepSpecs are the commands about known scripts.
+// cacheSpecs returns SCRIPT and its subcommands.
 func (x *scripting) keepSpecs() []*Spec {
 	scripts := &Spec{
-		Name: "script", Arity: -2, Since: "2.6.0", Complexity: "Depends on subcommand.", Summary: "Keeps scripts.",
+		Name: "script", Arity: -2, Since: "2.6.0", Complexity: "Depends on subcommand.", Summary: "Manages the script cache.",
 	}
 	exists := Reads(parseScriptNames, scriptsExist)
 	scripts.Sub = []*Spec{
 		{
 			Name: "debug", Arity: 3, Flags: FlagNoScript, Since: "3.2.0", Complexity: "O(1)",
-			Summary: "Is refused: scripts cannot be debugged here.", Syntax: "<YES | SYNC | NO>",
+			Summary: "Always returns an error, because script debugging is not supported.", Syntax: "<YES | SYNC | NO>",
 			Do: Locally(func(Conn, [][]byte) resp.Value { return resp.Err(resp.ErrScriptDebug) }),
 		},
 		{
-			Name: "exists", Arity: -3, Flags: FlagNoScript | FlagUnmarked, Since: "2.6.0", Complexity: "O(N) in the number of scripts asked for",
+			Name: "exists", Arity: -3, Flags: FlagNoScript | FlagUnmarked, Since: "2.6.0", Complexity: "O(N) in the number of scripts specified",
 			Tips:    []string{"request_policy:all_shards", "response_policy:agg_logical_and"},
-			Summary: "Says which scripts are known.", Syntax: "sha1 [sha1 ...]", Do: exists,
+			Summary: "Checks which of the specified scripts are in the script cache.", Syntax: "sha1 [sha1 ...]", Do: exists,
 		},
 		{
 			Name: "flush", Arity: -2, Flags: FlagNoScript, Since: "2.6.0", Complexity: "O(1)", Tips: everyNode(),
-			Summary: "Forgets all scripts.", Syntax: "[ASYNC | SYNC]",
+			Summary: "Empties the script cache.", Syntax: "[ASYNC | SYNC]",
 			Do: Replicates(parseFlushMode(resp.ErrScriptFlush), func(tx *store.Tx, _ none) resp.Value {
 				tx.DropScripts(store.ScriptLoaded, store.ScriptRecent)
 				return resp.OK
 			}),
 		},
 		HelpSpec(scripts, "5.0.0"),
-		killSpec("2.6.0", "Always answers NOTBUSY: only script-time-limit stops a script."),
+		killSpec("2.6.0", "Always replies NOTBUSY, because only script-time-limit can stop a script."),
 		{
 			Name: "load", Arity: 3, Flags: FlagNoScript | FlagStale, Since: "2.6.0", Complexity: "O(N) in the length of the script",
-			Tips: everyNode(), Summary: "Keeps a script for EVALSHA.", Syntax: "script",
+			Tips: everyNode(), Summary: "Adds a script to the script cache and returns its SHA-1.", Syntax: "script",
 			Do: Replicates(parseSubKey, x.load),
 		},
 	}
 	return []*Spec{scripts}
 }
 
-// killSpec is the subcommand KILL of SCRIPT and of FUNCTION. It stops nothing, because all
+// killSpec returns the KILL subcommand of SCRIPT or FUNCTION. It never kills anything, because all
 // nodes would have to stop the script at the same instruction.
 func killSpec(since, summary string) *Spec {
 	return &Spec{
@@ -59,7 +59,7 @@ func killSpec(since, summary string) *Spec {
 	}
 }
 
-// parseFlushMode reads [ASYNC | SYNC], which makes no difference here.
+// parseFlushMode accepts and ignores [ASYNC | SYNC].
 func parseFlushMode(wrong error) func(args [][]byte) (none, error) {
 	return func(args [][]byte) (none, error) {
 		if len(args) > 3 || len(args) == 3 && !is(args[2], "async") && !is(args[2], "sync") {
@@ -69,8 +69,8 @@ func parseFlushMode(wrong error) func(args [][]byte) (none, error) {
 	}
 }
 
-// load keeps a script. If the loaded scripts need too much memory already, it is kept as one that EVAL
-// has brought.
+// load stores a script. If loaded scripts are at their memory limit, it goes into the evictable
+// EVAL cache instead.
 func (x *scripting) load(tx *store.Tx, text []byte) resp.Value {
 	name := script.SHA1(text)
 	tx.Spend(int64(len(text)))

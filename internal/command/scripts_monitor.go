@@ -18,7 +18,7 @@ type ScriptMonitor interface {
 	ScriptEnded(run ScriptRun)
 }
 
-// ScriptRun describes a script that has ended.
+// ScriptRun describes a finished script.
 type ScriptRun struct {
 	Call       *Call // valid only during ScriptEnded
 	Started    time.Duration
@@ -30,7 +30,7 @@ type ScriptRun struct {
 // MonitorScripts reports the scripts of t's commands to m. Call it before t is used.
 func (t *Table) MonitorScripts(m ScriptMonitor) { t.monitor = m }
 
-// monitored runs a script and reports it to the table's ScriptMonitor.
+// runMonitored runs a script and reports it to the table's ScriptMonitor.
 func (w *Within) monitored(run runsScript, c scriptCall) resp.Value {
 	if m := w.outer.Spec.table.monitor; m != nil {
 		started := m.ScriptStarted()

@@ -8,27 +8,27 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// SetSpecs are the commands of redis.io/commands/?group=set.
+// SetSpecs returns the set commands.
 func SetSpecs() []*Spec {
 	return grouped("set", slices.Concat(setWrites(), setReads(), setMerges(), setDraws())...)
 }
 
 func setWrites() []*Spec {
-	const perMember = "O(N) in the number of members named"
+	const perMember = "O(N) in the number of members specified"
 	return []*Spec{
 		{
 			Name: "sadd", Arity: -3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "1.0.0", Complexity: perMember,
-			Summary: "Adds members to a set, creating it if missing.", Syntax: "key member [member ...]",
+			Summary: "Adds members to a set, creating the key if needed.", Syntax: "key member [member ...]",
 			Do: Writes(parseNames, changeMembers((*collection.Set).AddAll, "sadd")),
 		},
 		{
 			Name: "srem", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyDelete), Since: "1.0.0", Complexity: perMember,
-			Summary: "Removes members of a set, and the key with the last one.", Syntax: "key member [member ...]",
+			Summary: "Removes members from a set. The key is deleted when the set becomes empty.", Syntax: "key member [member ...]",
 			Do: Writes(parseNames, changeMembers((*collection.Set).DeleteAll, "srem")),
 		},
 		{
 			Name: "smove", Arity: 4, Flags: FlagFast, Keys: twoKeys(KeyRW|KeyAccess|KeyDelete, KeyRW|KeyInsert), Since: "1.0.0", Complexity: "O(1)",
-			Summary: "Moves a member from one set to another.", Syntax: "source destination member",
+			Summary: "Atomically moves a member between two sets.", Syntax: "source destination member",
 			Do: Writes(parseSMove, smove),
 		},
 	}
@@ -39,28 +39,28 @@ func setReads() []*Spec {
 		{
 			Name: "smembers", Arity: 2, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(N) in the size of the set",
 			Tips:    []string{"nondeterministic_output_order"},
-			Summary: "Returns all members of a set.", Syntax: "key",
+			Summary: "Lists the members of a set.", Syntax: "key",
 			Do: Reads(parseKey, smembers),
 		},
 		{
 			Name: "sismember", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
-			Summary: "Says whether a set has a member.", Syntax: "key member",
+			Summary: "Checks whether a set contains a member.", Syntax: "key member",
 			Do: Reads(parseNames, sismember),
 		},
 		{
-			Name: "smismember", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Complexity: "O(N) in the number of members named",
-			Summary: "Says of each of several members whether a set has it.", Syntax: "key member [member ...]",
+			Name: "smismember", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Complexity: "O(N) in the number of members specified",
+			Summary: "Checks whether a set contains each of the specified members.", Syntax: "key member [member ...]",
 			Do: Reads(parseNames, smismember),
 		},
 		{
 			Name: "scard", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
-			Summary: "Returns the number of members of a set.", Syntax: "key",
+			Summary: "Counts the members of a set.", Syntax: "key",
 			Do: Reads(parseKey, lengthOf(store.TypeSet)),
 		},
 	}
 }
 
-// changeMembers adds members or removes them, and answers how many.
+// changeMembers returns a handler that adds or removes members and replies with their number.
 func changeMembers(change func(s *collection.Set, names [][]byte) int, event string) func(tx *store.Tx, op namesOp) resp.Value {
 	return func(tx *store.Tx, op namesOp) resp.Value {
 		e, err := find(&tx.Reader, op.key, store.TypeSet)
@@ -79,7 +79,6 @@ func changeMembers(change func(s *collection.Set, names [][]byte) int, event str
 	}
 }
 
-// smoveOp moves a member.
 type smoveOp struct{ from, to, member []byte }
 
 func parseSMove(args [][]byte) (smoveOp, error) {
@@ -116,7 +115,7 @@ func smembers(r *store.Reader, key []byte) resp.Value {
 	return wholeSet(r.Set(e))
 }
 
-// wholeSet answers all members of a set, which must never change.
+// wholeSet returns all members of a set as a reply. The set must not be modified afterward.
 func wholeSet(s collection.Set) resp.Value {
 	return resp.Made(resp.KindSet, s.Len(), func(yield func(resp.Value) bool) {
 		for member := range s.All() {

@@ -8,24 +8,24 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// setDraws are the commands that return some members, whichever they are.
+// setRandomSpecs returns SPOP, SRANDMEMBER and SSCAN.
 func setDraws() []*Spec {
 	const perReturned = "O(N) in the number of members returned"
 	return []*Spec{
 		{
 			Name: "spop", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "1.0.0", Tips: varying(),
 			Complexity: perReturned,
-			Summary:    "Takes random members from a set, and deletes the key with the last one.", Syntax: "key [count]",
+			Summary:    "Pops random members from a set. The key is deleted when the set becomes empty.", Syntax: "key [count]",
 			Do: Writes(parsePop(resp.ErrSyntax), spop),
 		},
 		{
 			Name: "srandmember", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Tips: varying(), Complexity: perReturned,
-			Summary: "Returns random members of a set.", Syntax: "key [count]",
+			Summary: "Returns random members of a set without removing them.", Syntax: "key [count]",
 			Do: Reads(parseDraw(""), srandmember),
 		},
 		{
-			Name: "sscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: varying(), Complexity: "O(COUNT) for a call",
-			Summary: "Lists some of the members of a set and a cursor to go on from.", Syntax: "key cursor [MATCH pattern] [COUNT count]",
+			Name: "sscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: varying(), Complexity: "O(COUNT) per call",
+			Summary: "Iterates over the members of a set with a cursor.", Syntax: "key cursor [MATCH pattern] [COUNT count]",
 			Do: Reads(parseElementScan(""), sscan),
 		},
 	}
@@ -65,7 +65,7 @@ func spop(tx *store.Tx, op popOp) resp.Value {
 	})
 }
 
-// withoutAt is the set at e without the members at some positions.
+// withoutAt returns the set at e without the members at the given indexes.
 func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
 	s, gone := tx.Reader.Set(e), slices.Sorted(slices.Values(positions))
 	rebuildWork := mergeWork*int64(s.Len()) + copyWork(int(e.Size()))

@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// setMerges are the unions, intersections and differences of sets.
+// setMerges returns the commands for set union, intersection and difference.
 func setMerges() []*Spec {
-	const perMember, perKey = "O(N) in the number of all members", "O(N*M) in the size of the smallest set and the number of keys"
+	const perMember, perKey = "O(N) in the total number of members", "O(N*M) in the size of the smallest set and the number of keys"
 	read := func(m setMerge, s Spec) *Spec {
 		s.Arity, s.Keys, s.Since, s.Syntax = -2, everyKey(KeyRO|KeyAccess), "1.0.0", "key [key ...]"
 		s.Tips = []string{"nondeterministic_output_order"}
@@ -26,25 +26,25 @@ func setMerges() []*Spec {
 		return &s
 	}
 	return []*Spec{
-		read(union, Spec{Name: "sunion", Complexity: perMember, Summary: "Returns the members that any of several sets has."}),
-		read(intersection, Spec{Name: "sinter", Complexity: perKey, Summary: "Returns the members that all of several sets have."}),
-		read(difference, Spec{Name: "sdiff", Complexity: perMember, Summary: "Returns the members that only the first of several sets has."}),
-		write(union, Spec{Name: "sunionstore", Complexity: perMember, Summary: "Keeps the members that any of several sets has."}, KeyOW|KeyUpdate),
-		write(intersection, Spec{Name: "sinterstore", Complexity: perKey, Summary: "Keeps the members that all of several sets have."}, KeyRW|KeyUpdate),
-		write(difference, Spec{Name: "sdiffstore", Complexity: perMember, Summary: "Keeps the members that only the first of several sets has."}, KeyOW|KeyUpdate),
+		read(union, Spec{Name: "sunion", Complexity: perMember, Summary: "Computes the union of sets."}),
+		read(intersection, Spec{Name: "sinter", Complexity: perKey, Summary: "Computes the intersection of sets."}),
+		read(difference, Spec{Name: "sdiff", Complexity: perMember, Summary: "Returns the members of the first set that are in none of the others."}),
+		write(union, Spec{Name: "sunionstore", Complexity: perMember, Summary: "Computes the union of sets and stores it in a key."}, KeyOW|KeyUpdate),
+		write(intersection, Spec{Name: "sinterstore", Complexity: perKey, Summary: "Computes the intersection of sets and stores it in a key."}, KeyRW|KeyUpdate),
+		write(difference, Spec{Name: "sdiffstore", Complexity: perMember, Summary: "Subtracts sets from the first set and stores the result in a key."}, KeyOW|KeyUpdate),
 		{
 			Name: "sintercard", Arity: -3, Flags: FlagMovableKeys, Since: "7.0.0", Complexity: perKey,
 			Keys:    []Keys{{Flags: KeyRO | KeyAccess, First: 1, KeyNum: 1, Step: 1}},
-			Summary: "Counts the members that all of several sets have.", Syntax: "numkeys key [key ...] [LIMIT limit]",
+			Summary: "Counts the members in the intersection of sets.", Syntax: "numkeys key [key ...] [LIMIT limit]",
 			Do: Reads(parseInterCard, sintercard),
 		},
 	}
 }
 
-// setMerge is a way to make one set of several.
+// setMerge is a union, intersection or difference.
 type setMerge struct {
 	merge func(sets []collection.Set) iter.Seq[[]byte]
-	// within returns those of the sets that have all members of the result.
+	// superset returns input sets that together contain the entire result.
 	within func(sets []collection.Set) []collection.Set
 }
 
@@ -57,10 +57,10 @@ var (
 	difference = setMerge{collection.Difference, func(sets []collection.Set) []collection.Set { return sets[:1] }}
 )
 
-// mergeWork is the price of a member that is merged: see store.Work.
+// mergeWork is the cost of merging one member.
 const mergeWork = 100
 
-// members are the members of the result for the sets at keys. The work is paid before.
+// members iterates over the result for the sets at keys. The work is charged up front.
 func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], error) {
 	sets := make([]collection.Set, len(keys))
 	for i, key := range keys {
@@ -70,7 +70,7 @@ func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], err
 		}
 		sets[i] = r.Set(e)
 	}
-	most, size := int64(0), int64(0) // members of the result, and their bytes
+	most, size := int64(0), int64(0) // upper bounds on the result's members and bytes
 	for _, s := range m.within(sets) {
 		b := s.Body()
 		most += int64(b.Len)
@@ -109,7 +109,7 @@ func (m setMerge) write(event string) func(tx *store.Tx, keys [][]byte) resp.Val
 	}
 }
 
-// interCardOp counts the members of an intersection, up to a limit; 0 is none.
+// interCardOp counts the members of an intersection, up to limit unless that is 0.
 type interCardOp struct {
 	keys  [][]byte
 	limit int64

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// fill adds n elements that begin with a text, by a command such as "SADD key".
+// fill adds n elements with the given prefix, using a command such as "SADD key".
 func fill(t *testing.T, m *memory, command, text string, n int) {
 	t.Helper()
 	const atOnce = 10_000
@@ -28,8 +28,8 @@ func fill(t *testing.T, m *memory, command, text string, n int) {
 	}
 }
 
-// P7. What takes too long is refused by its size, before it holds the lock. What looks alike and is
-// quick is not.
+// P7: slow merges and sorts are rejected based on their size, before they hold the lock for long.
+// Similar but fast ones are accepted.
 func TestLongMergesAndSortsAreRefused(t *testing.T) {
 	const large = 300_000
 	m := newMemory(t, 2)
@@ -64,18 +64,18 @@ func TestLongMergesAndSortsAreRefused(t *testing.T) {
 	}
 }
 
-// Each member is drawn by SPOP and SRANDMEMBER as often as any other, and never twice.
+// SPOP picks members uniformly and never returns the same one twice.
 func TestMembersAreDrawnFairly(t *testing.T) {
 	const members, rounds = 20, 3000
 	m := newMemory(t, 2)
 	drawn := map[string]int{}
 	for range rounds {
-		m.now++ // another seed
+		m.now++ // changes the random seed
 		fill(t, m, "SADD set", "", members)
 		some := ask(t, m, "SPOP", "set", "3").Strings()
 		some = append(some, string(ask(t, m, "SPOP", "set").Text))
 		if left := ask(t, m, "SCARD", "set").Int(); left != members-4 || len(slices.Compact(slices.Sorted(slices.Values(some)))) != 4 {
-			t.Fatalf("%q were drawn, %d are left", some, left)
+			t.Fatalf("popped %q, %d members left", some, left)
 		}
 		for _, name := range some {
 			drawn[name]++
@@ -83,12 +83,12 @@ func TestMembersAreDrawnFairly(t *testing.T) {
 	}
 	for name, n := range drawn {
 		if want := rounds * 4 / members; n < want*3/4 || n > want*5/4 {
-			t.Errorf("%s was drawn %d times, not about %d", name, n, want)
+			t.Errorf("%s was popped %d times, want about %d", name, n, want)
 		}
 	}
 }
 
-// What SPOP returns is no member any more, and all others still are, whatever the sizes.
+// SPOP removes exactly the members that it returns, for any set size and count.
 func TestOnlyWhatIsPoppedIsGone(t *testing.T) {
 	for _, c := range []struct{ members, popped int }{{50, 3}, {5000, 1}, {5000, 40}, {5000, 4000}} {
 		m := newMemory(t, 2)
@@ -97,12 +97,12 @@ func TestOnlyWhatIsPoppedIsGone(t *testing.T) {
 		left := ask(t, m, "SMEMBERS", "set").Strings()
 		all := slices.Sorted(slices.Values(slices.Concat(popped, left)))
 		if len(popped) != c.popped || len(slices.Compact(all)) != c.members {
-			t.Errorf("%d of %d: %d popped, %d left, %d in all", c.popped, c.members, len(popped), len(left), len(all))
+			t.Errorf("%d of %d: %d popped, %d left, %d in total", c.popped, c.members, len(popped), len(left), len(all))
 		}
 	}
 }
 
-// Sets and lists of many blocks answer as those of the real server.
+// Multi-block sets and lists produce the same replies as on a real Redis server.
 func TestLargeSetsAnswerAsRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
 	ours := newMemory(t, 2)

@@ -6,14 +6,15 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Slots is the number of hash slots of a Redis Cluster.
+// Slots is the number of hash slots in Redis Cluster.
 const Slots = 16384
 
-// NoSlot is in the place of a slot where there is no key.
+// NoSlot is the slot of a call without keys.
 const NoSlot = -1
 
-// SlotOf is the slot of a key or of a shard channel: the checksum of what stands between the first
-// "{" and the next "}", or of the whole name if there is nothing (redis.io/docs/reference/cluster-spec).
+// SlotOf returns the hash slot of a key or shard channel. If the name has a non-empty hash tag
+// between the first "{" and the next "}", only the tag is hashed
+// (redis.io/docs/reference/cluster-spec).
 func SlotOf(name []byte) int {
 	if open := bytes.IndexByte(name, '{'); open >= 0 {
 		if size := bytes.IndexByte(name[open+1:], '}'); size > 0 {
@@ -23,7 +24,7 @@ func SlotOf(name []byte) int {
 	return int(crc16(name)) % Slots
 }
 
-// crc16 is the CRC that is known as XMODEM: polynomial 0x1021, beginning with 0.
+// crc16 computes CRC-16/XMODEM: polynomial 0x1021, initial value 0.
 func crc16(b []byte) (sum uint16) {
 	for _, c := range b {
 		sum = sum<<8 ^ crc16Table[byte(sum>>8)^c]
@@ -44,7 +45,8 @@ var crc16Table = func() (table [256]uint16) {
 	return table
 }()
 
-// SameSlot joins the slots of two parts of a request. Each may be NoSlot.
+// SameSlot returns the common slot of two parts of a request, either of which may be NoSlot, or an
+// error if they differ.
 func SameSlot(a, b int) (slot int, err error) {
 	switch {
 	case a == NoSlot:
@@ -55,8 +57,8 @@ func SameSlot(a, b int) (slot int, err error) {
 	return a, resp.ErrCrossSlot
 }
 
-// Slot is the slot of the keys and shard channels of a call, NoSlot if it has none. The error says
-// that they are in several slots. args must have a right number.
+// Slot returns the slot of a call's keys and shard channels, or NoSlot if it has none. It fails if
+// they span several slots. args must have a valid arity.
 func (s *Spec) Slot(args [][]byte) (slot int, err error) {
 	slot = NoSlot
 	for i := range s.Keys {

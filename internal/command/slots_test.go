@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// The slots are those of redis-server. Of a key with braces only what stands between them counts.
+// Slots match those of redis-server, including for keys with hash tags.
 func TestSlotsAreThoseOfRedis(t *testing.T) {
 	for key, want := range map[string]int{
 		"": 0, "123456789": 12739, "foo": 12182, "bar": 5061, "somekey": 11058, "foo{hash_tag}": 2515, "bar{hash_tag}": 2515,
@@ -21,7 +21,7 @@ func TestSlotsAreThoseOfRedis(t *testing.T) {
 	}
 }
 
-// The slot of a call is that of all its keys, if there is one.
+// The slot of a call is the slot shared by all its keys.
 func TestSlotsOfCalls(t *testing.T) {
 	table, err := command.Join(command.DataSpecs(), command.PublishSpecs())
 	if err != nil {
@@ -37,7 +37,7 @@ func TestSlotsOfCalls(t *testing.T) {
 		{[]string{"mset", "foo", "1", "bar", "2"}, 12182, resp.ErrCrossSlot},
 		{[]string{"zunionstore", "foo", "1", "{foo}1"}, 12182, nil},
 		{[]string{"zunionstore", "foo", "1", "bar"}, 12182, resp.ErrCrossSlot},
-		{[]string{"zunionstore", "foo", "x", "bar"}, 12182, nil}, // how many keys there are is not known
+		{[]string{"zunionstore", "foo", "x", "bar"}, 12182, nil}, // numkeys is invalid
 		{[]string{"spublish", "bar", "x"}, 5061, nil},
 		{[]string{"publish", "bar", "x"}, command.NoSlot, nil},
 		{[]string{"dbsize"}, command.NoSlot, nil},
@@ -52,7 +52,7 @@ func TestSlotsOfCalls(t *testing.T) {
 	}
 }
 
-// Clients of Redis Cluster may not use a second database, nor patterns that lead to other keys.
+// Redis Cluster clients may not use other databases, or patterns that refer to other keys.
 func TestCallsThatNeedMoreThanOneShard(t *testing.T) {
 	table := dataTable(t)
 	for call, want := range map[string]error{

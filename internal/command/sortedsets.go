@@ -9,34 +9,34 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// SortedSetSpecs are the commands of redis.io/commands/?group=sorted-set.
+// SortedSetSpecs returns the sorted set commands.
 func SortedSetSpecs() []*Spec {
 	return grouped("sorted-set", slices.Concat(memberWrites(), memberReads(), rangeReads(), rangeWrites(), memberPops(), memberSearches(), combinations(), waitingMemberSpecs())...)
 }
 
-// memberWrites are the commands that change members that they name.
+// memberWrites returns the commands that modify individual members.
 func memberWrites() []*Spec {
 	return []*Spec{
 		{
 			Name: "zadd", Arity: -4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "1.2.0",
-			Complexity: "O(log(N)) for each member", Summary: "Gives members of a sorted set their scores, creating it if missing.",
+			Complexity: "O(log(N)) for each member", Summary: "Adds members to a sorted set or updates their scores, creating the key if needed.",
 			Syntax: "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
 			Do:     Writes(parseZAdd, zadd),
 		},
 		{
 			Name: "zincrby", Arity: 4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.2.0",
-			Complexity: "O(log(N))", Summary: "Adds to the score of a member; a missing member counts as 0.", Syntax: "key increment member",
+			Complexity: "O(log(N))", Summary: "Adds a number to the score of a sorted set member. A missing member starts at 0.", Syntax: "key increment member",
 			Do: Writes(parseZIncrBy, zadd),
 		},
 		{
 			Name: "zrem", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyDelete), Since: "1.2.0", Complexity: "O(log(N)) for each member",
-			Summary: "Removes members of a sorted set, and the key with the last one.", Syntax: "key member [member ...]",
+			Summary: "Removes members from a sorted set. The key is deleted when the set becomes empty.", Syntax: "key member [member ...]",
 			Do: Writes(parseNames, zrem),
 		},
 	}
 }
 
-// memberReads are the commands that read members that they name.
+// memberReads returns the commands that read individual members.
 func memberReads() []*Spec {
 	rank := func(name, summary string, reverse bool) *Spec {
 		return &Spec{
@@ -48,32 +48,32 @@ func memberReads() []*Spec {
 	return []*Spec{
 		{
 			Name: "zscore", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "1.2.0", Complexity: "O(log(N))",
-			Summary: "Returns the score of a member of a sorted set.", Syntax: "key member",
+			Summary: "Returns the score of a sorted set member.", Syntax: "key member",
 			Do: Reads(parseNames, zscore),
 		},
 		{
 			Name: "zmscore", Arity: -3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0",
-			Complexity: "O(log(N)) for each member", Summary: "Returns the scores of several members of a sorted set.", Syntax: "key member [member ...]",
+			Complexity: "O(log(N)) for each member", Summary: "Returns the scores of the specified sorted set members.", Syntax: "key member [member ...]",
 			Do: Reads(parseNames, zmscore),
 		},
 		{
 			Name: "zcard", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.2.0", Complexity: "O(1)",
-			Summary: "Returns the number of members of a sorted set.", Syntax: "key",
+			Summary: "Counts the members of a sorted set.", Syntax: "key",
 			Do: Reads(parseKey, lengthOf(store.TypeSortedSet)),
 		},
-		rank("zrank", "Returns how many members of a sorted set stand before one.", false),
-		rank("zrevrank", "Returns how many members of a sorted set stand behind one.", true),
+		rank("zrank", "Returns the rank of a sorted set member, counting from the lowest score.", false),
+		rank("zrevrank", "Returns the rank of a sorted set member, counting from the highest score.", true),
 	}
 }
 
-// zaddOp gives members of the sorted set at key scores, or adds to them.
+// zaddOp sets or increments the scores of members of the sorted set at key.
 type zaddOp struct {
 	key []byte
-	// nx adds new members only, xx changes old ones only. gt and lt change a score only if it becomes
-	// greater or less.
+	// nx only adds new members, and xx only updates existing ones. gt and lt update a score only if
+	// it increases or decreases, respectively.
 	nx, xx, gt, lt bool
-	changed        bool // the reply counts the members that changed, too
-	increment      bool // the only member's score is added to the one it has
+	changed        bool // CH: the reply also counts updated members
+	increment      bool // INCR: add to the score of the single member
 	members        []collection.Member
 }
 
@@ -129,7 +129,7 @@ func parseZIncrBy(args [][]byte) (zaddOp, error) {
 	return zaddOp{key: args[1], increment: true, members: []collection.Member{{Name: args[3], Score: by}}}, nil
 }
 
-// permits reports whether a member may get a score. old is the one that it has if it is found.
+// permits reports whether the options allow setting score. old is the current score, if found.
 func (op *zaddOp) permits(score, old float64, found bool) bool {
 	if !found {
 		return !op.xx
@@ -159,18 +159,18 @@ func zadd(tx *store.Tx, op zaddOp) resp.Value {
 	return resp.Int(int64(added))
 }
 
-// inBoth is how often a sorted set has each member: in the order of the scores, and in that of the
-// names.
+// copiesPerMember is the number of times a sorted set stores each member: once by score and once by
+// name.
 const inBoth = 2
 
-// zincr adds to the score of the only member of op and returns the new one, null if it is not
-// permitted.
+// zincr increments the score of op's single member. It replies with the new score, or null if the
+// options prevent the update.
 func zincr(tx *store.Tx, e *store.Entry, op *zaddOp) resp.Value {
 	z, m := tx.SortedSet(e), op.members[0]
 	old, found := z.Score(m.Name)
 	m.Score += old
 	switch {
-	case found && op.nx: // even if there is no sum
+	case found && op.nx: // even if the sum is NaN
 		return resp.Null
 	case math.IsNaN(m.Score):
 		return resp.Err(resp.ErrScoreNaN)
@@ -180,7 +180,7 @@ func zincr(tx *store.Tx, e *store.Entry, op *zaddOp) resp.Value {
 		z.Set(m)
 		keep(tx, e, op.key, store.TypeSortedSet, z.Body(), "zincr")
 	}
-	return resp.Double(m.Score + 0) // never -0
+	return resp.Double(m.Score + 0) // normalize -0
 }
 
 func zrem(tx *store.Tx, op namesOp) resp.Value {
@@ -217,7 +217,7 @@ func zmscore(r *store.Reader, op namesOp) resp.Value {
 	return eachName(r, op.names, func(name []byte) resp.Value { return scoreOf(&z, name) })
 }
 
-// scoreOf is the score of a member as a reply, null if it is none.
+// scoreOf returns the score of a member as a reply, or null if it does not exist.
 func scoreOf(z *collection.SortedSet, name []byte) resp.Value {
 	score, found := z.Score(name)
 	if !found {
@@ -226,7 +226,6 @@ func scoreOf(z *collection.SortedSet, name []byte) resp.Value {
 	return resp.Double(score)
 }
 
-// zrankOp asks for the position of a member.
 type zrankOp struct {
 	key, name []byte
 	withScore bool
@@ -245,7 +244,8 @@ func parseZRank(command string) func(args [][]byte) (zrankOp, error) {
 	}
 }
 
-// zrank answers the position of a member, counted from the highest score if reverse is set.
+// zrank returns a handler that replies with a member's rank, counted from the highest score if
+// reverse is set.
 func zrank(reverse bool) func(r *store.Reader, op zrankOp) resp.Value {
 	return func(r *store.Reader, op zrankOp) resp.Value {
 		e, err := find(r, op.key, store.TypeSortedSet)

@@ -12,14 +12,14 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// combinations are the commands that make one sorted set of several.
+// combineSpecs returns the commands for sorted set union, intersection and difference.
 func combinations() []*Spec {
 	const (
 		weights   = " [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]"
 		union     = "O(N)+O(M*log(M)) with N members in all sets and M in the result"
 		inter     = "O(N*K)+O(M*log(M)) with N members in the smallest of K sets and M in the result"
 		diff      = "O(N*K)+O(M*log(M)) with N members in the first of K sets and M in the result"
-		plainSets = "Members of plain sets have the score 1."
+		plainSets = "Members of plain sets have a score of 1."
 	)
 	from := func(first int) Keys { return Keys{Flags: KeyRO | KeyAccess, First: first, KeyNum: 1, Step: 1} }
 	read := func(name string, f combineForm, s Spec) *Spec {
@@ -42,62 +42,61 @@ func combinations() []*Spec {
 	return []*Spec{
 		read("zunion", unions, Spec{
 			Since: "6.2.0", Complexity: union, Syntax: weights + " [WITHSCORES]",
-			Summary: "Returns the members that any of several sorted sets has. " + plainSets,
+			Summary: "Computes the union of sorted sets. " + plainSets,
 		}),
 		read("zinter", inters, Spec{
 			Since: "6.2.0", Complexity: inter, Syntax: weights + " [WITHSCORES]",
-			Summary: "Returns the members that all of several sorted sets have. " + plainSets,
+			Summary: "Computes the intersection of sorted sets. " + plainSets,
 		}),
 		read("zdiff", diffs, Spec{
 			Since: "6.2.0", Complexity: diff, Syntax: " [WITHSCORES]",
-			Summary: "Returns the members of a sorted set that no other of several has.",
+			Summary: "Returns the members of the first sorted set that are in none of the others.",
 		}),
 		write("zunionstore", unions, Spec{
 			Since: "2.0.0", Complexity: union, Syntax: weights,
-			Summary: "Stores the members that any of several sorted sets has. " + plainSets,
+			Summary: "Computes the union of sorted sets and stores it in a key. " + plainSets,
 		}),
 		write("zinterstore", inters, Spec{
 			Since: "2.0.0", Complexity: inter, Syntax: weights,
-			Summary: "Stores the members that all of several sorted sets have. " + plainSets,
+			Summary: "Computes the intersection of sorted sets and stores it in a key. " + plainSets,
 		}),
 		write("zdiffstore", diffs, Spec{
-			Since: "6.2.0", Complexity: diff, Summary: "Stores the members of a sorted set that no other of several has.",
+			Since: "6.2.0", Complexity: diff, Summary: "Subtracts sorted sets from the first one and stores the result in a key.",
 		}),
 		{
 			Name: "zintercard", Arity: -3, Flags: FlagMovableKeys, Keys: []Keys{from(1)}, Since: "7.0.0",
-			Complexity: "O(N*K) with N members in the smallest of K sets", Summary: "Counts the members that all of several sorted sets have.",
+			Complexity: "O(N*K) with N members in the smallest of K sets", Summary: "Counts the members in the intersection of sorted sets.",
 			Syntax: "numkeys key [key ...] [LIMIT limit]",
 			Do:     Reads(combineForm{command: "zintercard", count: true}.parse, zinterCard),
 		},
 	}
 }
 
-// combineOp makes one sorted set of several.
+// combineOp is a union, intersection or difference of sorted sets.
 type combineOp struct {
 	combination
-	destination []byte // where the result is stored; nil if it is returned
+	destination []byte // nil if the result is returned
 	keys        [][]byte
-	weights     []float64 // of the keys; nil if all are 1
-	aggregate   aggregate // what becomes of the scores that a member has in several sets
-	counted     bool      // each score counts as 1
+	weights     []float64 // one per key; nil if all are 1
+	aggregate   aggregate // combines a member's scores from several sets
+	counted     bool      // AGGREGATE COUNT: every score is treated as 1
 	withScores  bool
-	limit       int64 // of ZINTERCARD: counting ends there; 0 for none
+	limit       int64 // LIMIT of ZINTERCARD; 0 for none
 }
 
-// combination is how the members are chosen. in begins with the smallest set, unless it is
-// subtract: then with the one from which others are subtracted.
+// combination computes the members of the result. It may reorder in.
 type combination func(r *store.Reader, in []source, a aggregate) []collection.Member
 
-// combineForm is what the name of a command says about its options.
+// combineForm describes the argument syntax of one command.
 type combineForm struct {
 	command string
 	combination
-	weighted bool // scores can have weights
-	store    bool // the result is stored under the first key
-	count    bool // the members are only counted
+	weighted bool // accepts WEIGHTS and AGGREGATE
+	store    bool // the first key is the destination
+	count    bool // only counts the members
 }
 
-// parse reads numkeys key [key ...] and the options behind them.
+// parse parses "numkeys key [key ...]" and the options that follow.
 func (f combineForm) parse(args [][]byte) (combineOp, error) {
 	op := combineOp{combination: f.combination, aggregate: addScores}
 	args = args[1:]
@@ -124,7 +123,7 @@ func (f combineForm) parse(args [][]byte) (combineOp, error) {
 	return op, nil
 }
 
-// option reads the first of the options and returns how many words it has.
+// parseOption parses the first option and returns the number of arguments consumed.
 func (f combineForm) option(op *combineOp, options [][]byte) (taken int, err error) {
 	switch word := options[0]; {
 	case f.weighted && is(word, "weights") && len(options) > len(op.keys):
@@ -153,7 +152,7 @@ func (f combineForm) option(op *combineOp, options [][]byte) (taken int, err err
 	return 0, resp.ErrSyntax
 }
 
-// aggregate makes one score of two.
+// aggregate combines two scores.
 type aggregate func(a, b float64) float64
 
 func parseAggregate(word []byte) (aggregate, error) {
@@ -178,7 +177,7 @@ func parseAggregate(word []byte) (aggregate, error) {
 	return nil, resp.ErrSyntax
 }
 
-// addScores adds two scores. Infinities with different signs cancel each other out, as in Redis.
+// addScores adds two scores. As in Redis, opposite infinities sum to 0.
 func addScores(a, b float64) float64 { return orZero(a + b) }
 
 func orZero(score float64) float64 {
@@ -188,17 +187,17 @@ func orZero(score float64) float64 {
 	return score
 }
 
-// source is a sorted set that is combined with others, or a set: its members have the score 1. The
-// products of scores and weights are rounded before they are added, on every processor.
+// source is one input of a combination: a sorted set, or a plain set whose members have a score of
+// 1. Weighted scores are rounded before they are added, so the result is the same on every CPU.
 type source struct {
 	n       int
-	sorted  collection.SortedSet // if plain is nil
+	sorted  collection.SortedSet // used if plain is nil
 	plain   *collection.Set
 	weight  float64
-	counted bool // each score counts as 1
+	counted bool // every score is treated as 1
 }
 
-// sources finds the sets that op combines. A missing key is an empty one.
+// sources looks up the inputs of op. A missing key is an empty set.
 func (op *combineOp) sources(r *store.Reader) ([]source, error) {
 	in := make([]source, len(op.keys))
 	for i, key := range op.keys {
@@ -221,8 +220,7 @@ func (op *combineOp) sources(r *store.Reader) ([]source, error) {
 	return in, nil
 }
 
-// smallestFirst sorts sets by size. Redis adds scores in this order, on which the last digit
-// depends.
+// smallestFirst sorts the inputs by size. Redis adds scores in this order, which affects rounding.
 func smallestFirst(in []source) {
 	slices.SortStableFunc(in, func(a, b source) int { return cmp.Compare(a.n, b.n) })
 }
@@ -240,7 +238,7 @@ func (s *source) all() iter.Seq[collection.Member] {
 	}
 }
 
-// score is the weighted score of a member. It may be NaN.
+// score returns the weighted score of a member, which may be NaN.
 func (s *source) score(name []byte) (score float64, found bool) {
 	score = 1
 	if s.plain == nil {
@@ -251,7 +249,7 @@ func (s *source) score(name []byte) (score float64, found bool) {
 	return s.weighted(score), found
 }
 
-// weighted is what a score in the set counts. It may be NaN.
+// weighted applies the weight to a score. The result may be NaN.
 func (s *source) weighted(score float64) float64 {
 	if s.counted {
 		score = 1
@@ -259,14 +257,14 @@ func (s *source) weighted(score float64) float64 {
 	return float64(s.weight * score)
 }
 
-// uniteWork is the price of a member that is put together with those of other sets.
+// uniteWork is the cost of adding one member to a union.
 const uniteWork = 400
 
-// unite returns the members that any set has.
+// unite returns the union of the inputs.
 func unite(r *store.Reader, in []source, a aggregate) []collection.Member {
 	smallestFirst(in)
 	var all []collection.Member
-	places := map[string]int{} // in all
+	places := map[string]int{} // indexes into all
 	for i := range in {
 		for m := range in[i].all() {
 			if r.Spend(uniteWork + int64(len(m.Name))); r.Left() < 0 {
@@ -286,7 +284,7 @@ func unite(r *store.Reader, in []source, a aggregate) []collection.Member {
 	return all
 }
 
-// intersect returns the members that all sets have.
+// intersect returns the intersection of the inputs.
 func intersect(r *store.Reader, in []source, a aggregate) []collection.Member {
 	var common []collection.Member
 	eachCommon(r, in, func(m collection.Member) bool {
@@ -301,8 +299,8 @@ func intersect(r *store.Reader, in []source, a aggregate) []collection.Member {
 	return common
 }
 
-// eachCommon sorts the sets and calls fn with the members of the smallest that all others have,
-// until it returns false.
+// eachCommon sorts the inputs by size and calls fn for each member of the smallest that is in all
+// others, until fn returns false.
 func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool) {
 	smallestFirst(in)
 	for m := range in[0].all() {
@@ -319,7 +317,7 @@ func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool)
 	}
 }
 
-// subtract returns the members of the first set that no other has.
+// subtract returns the members of the first input that are in none of the others.
 func subtract(r *store.Reader, in []source, _ aggregate) []collection.Member {
 	var left []collection.Member
 	for m := range in[0].all() {
@@ -337,7 +335,7 @@ func subtract(r *store.Reader, in []source, _ aggregate) []collection.Member {
 	return left
 }
 
-// result is the combined members in no order. Their names alias what never changes.
+// result returns the combined members in unspecified order. Their names alias immutable memory.
 func (op *combineOp) result(r *store.Reader) ([]collection.Member, error) {
 	in, err := op.sources(r)
 	if err != nil {

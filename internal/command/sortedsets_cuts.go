@@ -9,19 +9,20 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// cut is a place in a sorted set: before the member at the position that it returns, or behind all.
+// rangeBound resolves one end of a range in a sorted set. It returns the index of the first member
+// after the bound, or Len() if there is none.
 type cut func(z *collection.SortedSet) int
 
-// lowest and highest are the ends of a sorted set.
+// lowest and highest are the bounds at the ends of a sorted set.
 func lowest(*collection.SortedSet) int { return 0 }
 
 func highest(z *collection.SortedSet) int { return z.Len() }
 
-// parseCut reads one end of a range. The cut is behind the members at that end if behind is set,
-// otherwise before them.
+// boundParser parses one end of a range. The bound lies after the matching members if upper is set,
+// and before them otherwise.
 type parseCut func(text []byte, behind bool) (cut, error)
 
-// cutAtRank reads the position of a member, counted from the end if it is negative.
+// parseRankBound parses a rank, which counts from the end if negative.
 func cutAtRank(text []byte, behind bool) (cut, error) {
 	rank, err := resp.ParseInt(text)
 	return func(z *collection.SortedSet) int {
@@ -36,8 +37,8 @@ func cutAtRank(text []byte, behind bool) (cut, error) {
 	}, err
 }
 
-// cutAtScore reads a score, which is outside the range if it begins with a parenthesis. As in Redis
-// with C's strtod, spaces may stand before it, and no digits at all are 0.
+// parseScoreBound parses a score, which is exclusive if prefixed with "(". As with strtod in Redis,
+// leading spaces are allowed and an empty string is 0.
 func cutAtScore(text []byte, behind bool) (cut, error) {
 	text, outside := bytes.CutPrefix(text, []byte("("))
 	score := 0.0
@@ -47,7 +48,7 @@ func cutAtScore(text []byte, behind bool) (cut, error) {
 			return nil, resp.ErrScoreRange
 		}
 	}
-	if outside != behind { // before the next higher score
+	if outside != behind { // the bound lies before the next higher score
 		if math.IsInf(score, 1) {
 			return highest, nil
 		}
@@ -56,9 +57,9 @@ func cutAtScore(text []byte, behind bool) (cut, error) {
 	return func(z *collection.SortedSet) int { return z.Search(score, nil) }, nil
 }
 
-// cutAtName reads a name after a bracket, or after a parenthesis if it is outside the range; "-"
-// and "+" are before and behind all names. The members are taken to have one score. If they do not,
-// the range is among those with the lowest, where Redis promises nothing.
+// parseLexBound parses a name prefixed with "[" (inclusive) or "(" (exclusive), or "-" or "+" for
+// the ends. All members are assumed to have the same score. Otherwise Redis's result is
+// unspecified, and here the range applies to the members with the lowest score.
 func cutAtName(text []byte, behind bool) (cut, error) {
 	switch {
 	case string(text) == "-":
@@ -69,7 +70,7 @@ func cutAtName(text []byte, behind bool) (cut, error) {
 		return nil, resp.ErrNameRange
 	}
 	name, outside := text[1:], text[0] == '('
-	if outside != behind { // before the next name
+	if outside != behind { // the bound lies before the next name
 		name = append(bytes.Clone(name), 0)
 	}
 	return func(z *collection.SortedSet) int {
@@ -80,18 +81,18 @@ func cutAtName(text []byte, behind bool) (cut, error) {
 	}, nil
 }
 
-// mirrored counts a cut from the other end.
+// mirrored returns a bound that counts from the opposite end.
 func mirrored(c cut) cut { return func(z *collection.SortedSet) int { return z.Len() - c(z) } }
 
-// selection is a part of a sorted set, in order or reversed.
+// selection is a range of a sorted set, in ascending or descending order.
 type selection struct {
-	from, to cut // whatever the order, from is the end with the lower scores
+	from, to cut // from is the low end, even if reverse is set
 	reverse  bool
-	offset   int64 // so many members are left out; if negative, all
-	count    int64 // at most so many follow; if negative, all
+	offset   int64 // members to skip; if negative, all
+	count    int64 // maximum number of members; if negative, unlimited
 }
 
-// members are the selected ones of z, which must not change any more.
+// members returns the selected members of z, which must not be modified afterward.
 func (s *selection) members(z collection.SortedSet) run {
 	from, to := s.from(&z), s.to(&z)
 	n := int64(to - from)
@@ -109,7 +110,7 @@ func (s *selection) members(z collection.SortedSet) run {
 	return r
 }
 
-// run is a run of members of a sorted set that does not change, the higher ones first if reverse is
+// memberSpan is a contiguous range of an immutable sorted set, in descending order if reverse is
 // set.
 type run struct {
 	set      collection.SortedSet
@@ -136,7 +137,7 @@ func (r run) all() iter.Seq[collection.Member] {
 	}
 }
 
-// memberNames are n members as a reply. They must never change.
+// memberNames returns the names of n members as a reply. The members must be immutable.
 func memberNames(n int, all iter.Seq[collection.Member]) resp.Value {
 	return resp.Made(resp.KindArray, n, func(yield func(resp.Value) bool) {
 		for m := range all {
@@ -147,8 +148,8 @@ func memberNames(n int, all iter.Seq[collection.Member]) resp.Value {
 	})
 }
 
-// memberPairs are n members with their scores as a reply: each with its score if kind is KindPairs,
-// all in one array if it is KindArray. They must never change.
+// memberPairs returns n members and their scores as a reply, as pairs for KindPairs or flat for
+// KindArray. The members must be immutable.
 func memberPairs(kind resp.Kind, n int, all iter.Seq[collection.Member]) resp.Value {
 	return resp.Made(kind, 2*n, func(yield func(resp.Value) bool) {
 		for m := range all {
@@ -159,8 +160,8 @@ func memberPairs(kind resp.Kind, n int, all iter.Seq[collection.Member]) resp.Va
 	})
 }
 
-// memberArrays are n members as a reply, each with its score in an array of its own in both
-// versions of the protocol. They must never change.
+// memberArrays returns n members as [member, score] arrays in both RESP2 and RESP3. The members
+// must be immutable.
 func memberArrays(n int, all iter.Seq[collection.Member]) resp.Value {
 	return resp.Made(resp.KindArray, n, func(yield func(resp.Value) bool) {
 		for m := range all {

@@ -5,7 +5,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// memberPops are the commands that remove the members with the lowest or the highest scores.
+// memberPops returns the commands that pop the lowest- or highest-scoring members.
 func memberPops() []*Spec {
 	pop := func(name, summary string, from end) *Spec {
 		return &Spec{
@@ -15,20 +15,20 @@ func memberPops() []*Spec {
 		}
 	}
 	return []*Spec{
-		pop("zpopmin", "Removes and returns the members with the lowest scores.", firstEnd),
-		pop("zpopmax", "Removes and returns the members with the highest scores.", lastEnd),
+		pop("zpopmin", "Pops the members with the lowest scores from a sorted set.", firstEnd),
+		pop("zpopmax", "Pops the members with the highest scores from a sorted set.", lastEnd),
 		{
 			Name: "zmpop", Arity: -4, Flags: FlagMovableKeys, Keys: []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 1, KeyNum: 1, Step: 1}},
 			Since: "7.0.0", Complexity: "O(K)+O(log(N)+M) with K keys and M members removed",
-			Summary: "Removes and returns the members with the lowest or the highest scores of the first sorted set that exists.",
+			Summary: "Pops the lowest- or highest-scoring members of the first non-empty sorted set.",
 			Syntax:  "numkeys key [key ...] <MIN | MAX> [COUNT count]",
 			Do:      Writes(func(args [][]byte) (mpopOp, error) { return parseMPop(args[1:], "min", "max") }, zmpop),
 		},
 	}
 }
 
-// zpop removes members at an end of a sorted set. With a count each is returned with its score in
-// RESP3.
+// zpop returns a handler that pops members from one end of a sorted set. With a count, the RESP3
+// reply consists of [member, score] pairs.
 func zpop(from end) func(tx *store.Tx, op popOp) resp.Value {
 	return func(tx *store.Tx, op popOp) resp.Value {
 		_, popped, err := popMembers(tx, mpopOp{keys: [][]byte{op.key}, from: from, count: op.count})
@@ -51,8 +51,8 @@ func zmpop(tx *store.Tx, op mpopOp) resp.Value {
 	return resp.Array(resp.Bulk(own(key)), memberArrays(popped.n, popped.all()))
 }
 
-// popMembers carries out op. It returns the key that had members, nil if there is none, and those
-// that it has removed.
+// popMembers executes op. It returns the key that it popped from, or nil if none exists, and the
+// popped members.
 func popMembers(tx *store.Tx, op mpopOp) (key []byte, popped run, err error) {
 	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeSortedSet)
 	if err != nil || e == nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// rangeReads are the commands that return or count a range of members.
+// rangeReads returns the commands that return or count a range of members.
 func rangeReads() []*Spec {
 	const (
 		perMember = "O(log(N)+M) with M members returned"
@@ -26,37 +26,37 @@ func rangeReads() []*Spec {
 	}
 	return []*Spec{
 		read("zrange", rangeForm{}, Spec{
-			Since: "1.2.0", TextBounds: true, Summary: "Returns the members of a sorted set in a range of ranks, scores or names.",
+			Since: "1.2.0", TextBounds: true, Summary: "Returns the members of a sorted set in a rank, score or lexicographic range.",
 			Syntax: "key start stop [BYSCORE | BYLEX] [REV]" + limit + " [WITHSCORES]",
 		}),
 		read("zrevrange", rangeForm{kind: rankRange, reverse: true}, Spec{
 			Since: "1.2.0", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` argument",
-			Summary: "Returns the members in a range of ranks that count from the highest score.", Syntax: "key start stop [WITHSCORES]",
+			Summary: "Returns the members of a sorted set in a rank range, highest score first.", Syntax: "key start stop [WITHSCORES]",
 		}),
 		read("zrangebyscore", rangeForm{kind: scoreRange}, Spec{
 			Since: "1.0.5", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `BYSCORE` argument",
-			Summary: "Returns the members whose scores are in a range.", Syntax: "key min max [WITHSCORES]" + limit,
+			Summary: "Returns the members of a sorted set in a score range, lowest score first.", Syntax: "key min max [WITHSCORES]" + limit,
 		}),
 		read("zrevrangebyscore", rangeForm{kind: scoreRange, reverse: true}, Spec{
 			Since: "2.2.0", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` and `BYSCORE` arguments",
-			Summary: "Returns the members whose scores are in a range, the highest first.", Syntax: "key max min [WITHSCORES]" + limit,
+			Summary: "Returns the members of a sorted set in a score range, highest score first.", Syntax: "key max min [WITHSCORES]" + limit,
 		}),
 		read("zrangebylex", rangeForm{kind: nameRange}, Spec{
 			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `BYLEX` argument", TextBounds: true,
-			Summary: "Returns the members in a range of names, if all have the same score.", Syntax: "key min max" + limit,
+			Summary: "Returns the members of a sorted set in a lexicographic range. Assumes equal scores.", Syntax: "key min max" + limit,
 		}),
 		read("zrevrangebylex", rangeForm{kind: nameRange, reverse: true}, Spec{
 			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` and `BYLEX` arguments", TextBounds: true,
-			Summary: "Returns the members in a range of names, the last first, if all have the same score.", Syntax: "key max min" + limit,
+			Summary: "Returns the members of a sorted set in a lexicographic range, in descending order. Assumes equal scores.", Syntax: "key max min" + limit,
 		}),
-		count("zcount", scoreRange, Spec{Since: "2.0.0", Summary: "Counts the members whose scores are in a range."}),
+		count("zcount", scoreRange, Spec{Since: "2.0.0", Summary: "Counts the members of a sorted set in a score range."}),
 		count("zlexcount", nameRange, Spec{
-			Since: "2.8.9", TextBounds: true, Summary: "Counts the members in a range of names, if all have the same score.",
+			Since: "2.8.9", TextBounds: true, Summary: "Counts the members of a sorted set in a lexicographic range. Assumes equal scores.",
 		}),
 	}
 }
 
-// rangeWrites are the commands that remove or store a range of members.
+// rangeWrites returns the commands that remove or store a range of members.
 func rangeWrites() []*Spec {
 	remove := func(name string, kind rangeKind, s Spec) *Spec {
 		s.Name, s.Arity, s.Keys, s.Complexity = name, 4, oneKey(KeyRW|KeyDelete), "O(log(N)+M) with M members removed"
@@ -65,36 +65,36 @@ func rangeWrites() []*Spec {
 	}
 	return []*Spec{
 		remove("zremrangebyrank", rankRange, Spec{
-			Since: "2.0.0", Summary: "Removes the members in a range of ranks, and the key with the last one.", Syntax: "key start stop",
+			Since: "2.0.0", Summary: "Removes the members in a rank range. The key is deleted when the sorted set becomes empty.", Syntax: "key start stop",
 		}),
 		remove("zremrangebyscore", scoreRange, Spec{
-			Since: "1.2.0", Summary: "Removes the members whose scores are in a range, and the key with the last one.", Syntax: "key min max",
+			Since: "1.2.0", Summary: "Removes the members in a score range. The key is deleted when the sorted set becomes empty.", Syntax: "key min max",
 		}),
 		remove("zremrangebylex", nameRange, Spec{
 			Since: "2.8.9", TextBounds: true,
-			Summary: "Removes the members in a range of names, if all have the same score, and the key with the last one.", Syntax: "key min max",
+			Summary: "Removes the members in a lexicographic range. Assumes equal scores. The key is deleted when the sorted set becomes empty.", Syntax: "key min max",
 		}),
 		{
 			Name: "zrangestore", Arity: -5, Flags: FlagDenyOOM, Keys: twoKeys(KeyOW|KeyUpdate, KeyRO|KeyAccess), Since: "6.2.0",
 			Complexity: "O(log(N)+M) with M members stored", TextBounds: true,
-			Summary: "Stores the members of a sorted set in a range of ranks, scores or names under another key.",
+			Summary: "Copies a rank, score or lexicographic range of a sorted set to another key.",
 			Syntax:  "dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]",
 			Do:      Writes(parseZRangeStore, zrangeStore),
 		},
 	}
 }
 
-// rangeKind is what a range is of.
+// rangeKind specifies how the bounds of a range are interpreted.
 type rangeKind uint8
 
 const (
-	anyRange   rangeKind = iota // the options say it, otherwise it is of ranks
-	rankRange                   // positions
-	scoreRange                  // scores
-	nameRange                   // names of members that have the same score
+	anyRange rangeKind = iota // determined by the options; ranks by default
+	rankRange
+	scoreRange
+	nameRange // names of members with equal scores
 )
 
-// cut reads one end of a range of the kind.
+// boundParser returns the parser for the bounds of this kind of range.
 func (k rangeKind) cut() parseCut {
 	switch k {
 	case scoreRange:
@@ -106,21 +106,21 @@ func (k rangeKind) cut() parseCut {
 	return cutAtRank
 }
 
-// rangeForm is what the name of a command says about its range.
+// rangeForm describes the argument syntax of one range command.
 type rangeForm struct {
 	kind    rangeKind
-	reverse bool // the highest first
-	store   bool // the members are stored
+	reverse bool // descending order
+	store   bool // the result is stored
 }
 
-// zrangeOp is about a range of members of the sorted set at key.
+// zrangeOp selects a range of the sorted set at key.
 type zrangeOp struct {
 	key []byte
 	selection
 	withScores bool
 }
 
-// parse reads a call: key, two ends, options.
+// parse parses the key, the two bounds, and the options.
 func (f rangeForm) parse(args [][]byte) (zrangeOp, error) {
 	op := zrangeOp{key: args[1], selection: selection{count: -1}}
 	free := f.kind == anyRange
@@ -151,15 +151,15 @@ func (f rangeForm) parse(args [][]byte) (zrangeOp, error) {
 	case f.kind <= rankRange && op.count != -1:
 		return op, resp.ErrRankLimit
 	case f.kind <= rankRange:
-		op.offset = 0 // as in Redis, LIMIT 5 -1 is no error and does nothing
+		op.offset = 0 // as in Redis, LIMIT 5 -1 is accepted and ignored
 	case f.kind == nameRange && op.withScores:
 		return op, resp.ErrNamesScores
 	}
 	return op, op.between(args[2], args[3], f)
 }
 
-// between sets the two ends of the range. If it is reversed, the higher one comes first, except
-// that ranks count from the other end.
+// parseBounds parses the two bounds. In a reversed range the upper bound comes first, except for
+// ranks, which instead count from the highest score.
 func (s *selection) between(first, last []byte, f rangeForm) (err error) {
 	at := f.kind.cut()
 	s.reverse = f.reverse
@@ -199,7 +199,7 @@ func zcount(r *store.Reader, op zrangeOp) resp.Value {
 	return resp.Int(int64(op.members(r.SortedSet(e)).n))
 }
 
-// removeRange removes the members in a range.
+// removeRange returns a handler that removes the members in a range.
 func removeRange(event string) func(tx *store.Tx, op zrangeOp) resp.Value {
 	return func(tx *store.Tx, op zrangeOp) resp.Value {
 		e, err := find(&tx.Reader, op.key, store.TypeSortedSet)
@@ -212,11 +212,11 @@ func removeRange(event string) func(tx *store.Tx, op zrangeOp) resp.Value {
 	}
 }
 
-// pruneWork is the price of a member of a sorted set from which many are removed.
+// pruneWork is the cost per member of a sorted set when a large range is removed from it.
 const pruneWork = 45
 
-// remove removes the members of the run from the sorted set at e, which the run is of. The run
-// stays as it is.
+// remove removes the span's members from the sorted set at e, from which the span was taken. The
+// span remains valid.
 func (r run) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
 	if r.n == 0 {
 		return
@@ -225,10 +225,11 @@ func (r run) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
 	if r.reverse {
 		from -= r.n - 1
 	}
-	// What is cheapest is done: something about each that goes, each that stays, or every member.
+	// DeleteRange picks the cheapest strategy: per removed member, per remaining member, or a full
+	// scan.
 	all, gone := int64(r.set.Len()), int64(r.n)
 	if tx.Spend(min(changesWork(e, r.n), changeWork*(all-gone+1), pruneWork*all)); tx.Left() < 0 {
-		return // it will be undone
+		return // the command will be undone
 	}
 	z := tx.SortedSet(e)
 	z.DeleteRange(from, from+r.n)
@@ -239,7 +240,7 @@ func (r run) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
 	keep(tx, e, key, store.TypeSortedSet, rest, event)
 }
 
-// zrangeStoreOp stores a range of members under another key.
+// zrangeStoreOp stores a range of members in another key.
 type zrangeStoreOp struct {
 	destination []byte
 	zrangeOp
@@ -258,14 +259,13 @@ func zrangeStore(tx *store.Tx, op zrangeStoreOp) resp.Value {
 	return keepMembers(tx, op.destination, op.members(tx.SortedSet(e)).all(), "zrangestore")
 }
 
-// keepMembers gives key a sorted set of the members, in place of whatever the key had: see
-// keepResult. No two members have one name.
+// storeMembers is like storeResult, for a sorted set of members with distinct names.
 func keepMembers(tx *store.Tx, key []byte, members iter.Seq[collection.Member], event string) resp.Value {
 	z := tx.SortedSet(nil)
 	z.Load(func(yield func(collection.Member) bool) {
 		for m := range members {
 			if tx.Spend(loadWork[rdb.SortedSet] + 3*int64(len(m.Name))); tx.Left() < 0 || !yield(m) {
-				return // it will be undone
+				return // the command will be undone
 			}
 		}
 	})

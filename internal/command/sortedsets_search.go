@@ -6,19 +6,19 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// memberSearches are the commands that return some members, whichever they are.
+// memberScanSpecs returns ZSCAN and ZRANDMEMBER.
 func memberSearches() []*Spec {
 	return []*Spec{
 		{
-			Name: "zscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: varying(), Complexity: "O(COUNT) for a call",
-			Summary: "Lists some of the members of a sorted set with their scores, and a cursor to go on from.",
+			Name: "zscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: varying(), Complexity: "O(COUNT) per call",
+			Summary: "Iterates over the members and scores of a sorted set with a cursor.",
 			Syntax:  "key cursor [MATCH pattern] [COUNT count]",
 			Do:      Reads(parseElementScan(""), zscan),
 		},
 		{
 			Name: "zrandmember", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Tips: varying(),
 			Complexity: "O(M*log(N)) with M members returned",
-			Summary:    "Returns random members of a sorted set, with their scores if wanted.", Syntax: "key [count [WITHSCORES]]",
+			Summary:    "Returns random members of a sorted set, optionally with their scores.", Syntax: "key [count [WITHSCORES]]",
 			Do: Reads(parseDraw("withscores"), zrandMember),
 		},
 	}

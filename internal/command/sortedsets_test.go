@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A rate limiter that was not cleaned for long is cleaned by one command.
+// One command can clear a rate limiter's large backlog within the work limit.
 func TestMuchOfASortedSetIsRemovedAtOnce(t *testing.T) {
 	const n = 120_000
 	m := newMemory(t, 2)
@@ -29,12 +29,12 @@ func TestMuchOfASortedSetIsRemovedAtOnce(t *testing.T) {
 		{n/2 - 10, []string{"ZREMRANGEBYSCORE", "limiter", "-inf", "inf"}},
 	} {
 		if reply, work := workOf(t, m, c.args...); reply.Int64() != c.want || work > store.MaxWork {
-			t.Errorf("%s answers %d for %d units of work, want %d", c.args[0], reply.Int64(), work, c.want)
+			t.Errorf("%s replied %d for %d units of work, want %d", c.args[0], reply.Int64(), work, c.want)
 		}
 	}
 }
 
-// Numbers have the forms of C, which applications may have written.
+// Scores accept C's number syntax, which applications may rely on.
 func TestFloatsAreReadAsByC(t *testing.T) {
 	for text, want := range map[string]float64{
 		"1": 1, "+1.5": 1.5, "-.5": -0.5, "5.": 5, "1e3": 1000, "0x10": 16, "0X1p4": 16, "0x.8": 0.5, "1e-320": 1e-320, "0e999": 0, "-0x0": 0,

@@ -1,8 +1,8 @@
-// Package command describes commands. A Spec says everything about one command, once; dispatch,
-// refusals, the replies of COMMAND, metrics, documents and tests are derived from it. The package
-// also has the data commands, one file for each group, and runs them (Call). It is deterministic:
-// it knows no clock, no socket and no goroutine, and what a command does depends only on the store
-// and its arguments.
+// Package command defines and executes commands. A Spec is the single description of a command,
+// from which dispatch, validation, the COMMAND replies, metrics, documentation and tests are
+// derived. The package also implements the data commands, with files named by command group, and
+// executes them through Call. It is deterministic: it uses no clock, network or goroutines, and the
+// result of a command depends only on the store and the arguments.
 package command
 
 import (
@@ -11,56 +11,56 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Route is where a command runs. Each command has exactly one.
+// Route specifies where a command executes.
 type Route uint8
 
-// The routes.
+// Command routes.
 const (
-	// RouteRead reads this node's state.
+	// RouteRead reads the local node's state.
 	RouteRead Route = iota + 1
-	// RouteWrite goes through the log and runs on every node.
+	// RouteWrite goes through the log and executes on every node.
 	RouteWrite
-	// RouteLocal concerns this connection or this node.
+	// RouteLocal affects only the connection or the local node.
 	RouteLocal
-	// RouteReplicated goes through the log, but Redis does not call it a write.
+	// RouteReplicated goes through the log, although Redis does not flag it as a write.
 	RouteReplicated
 )
 
-// Flags are facts about a command that do not follow from others, in the words of COMMAND INFO.
-// WRITE and READONLY follow from the route.
+// Flags holds the properties of a command, named as in COMMAND INFO. "write" and "readonly" are
+// derived from the route instead.
 type Flags uint32
 
-// The flags.
+// Command flags.
 const (
-	FlagDenyOOM     Flags = 1 << iota // may grow memory: refused when there is none
-	FlagAdmin                         // for operators
-	FlagPubSub                        // about channels
-	FlagNoScript                      // not from a script
-	FlagBlocking                      // may wait
+	FlagDenyOOM     Flags = 1 << iota // may increase memory usage; rejected when out of memory
+	FlagAdmin                         // administrative command
+	FlagPubSub                        // pub/sub command
+	FlagNoScript                      // not allowed in scripts
+	FlagBlocking                      // may block
 	FlagLoading                       // allowed while the node is loading
 	FlagStale                         // allowed on a replica without a master
-	FlagFast                          // constant or logarithmic cost; such reads can run beside an entry
+	FlagFast                          // O(1) or O(log N); such reads can run inline
 	FlagNoAuth                        // allowed before AUTH
-	FlagNoMulti                       // not inside MULTI
+	FlagNoMulti                       // not allowed inside MULTI
 	FlagMovableKeys                   // keys cannot be found by position alone
-	FlagSkipMonitor                   // MONITOR shows it before it runs, not afterwards
+	FlagSkipMonitor                   // MONITOR shows it before it runs instead of after
 	FlagSkipSlowlog                   // not recorded by SLOWLOG
 	FlagNoAsyncLoading
 	FlagNoMandatoryKeys
 	FlagAllowBusy
-	FlagMayReplicate // CLIENT PAUSE … WRITE holds it up; COMMAND does not show it
+	FlagMayReplicate // paused by CLIENT PAUSE WRITE; not shown by COMMAND
 	FlagSubscribed   // allowed on a RESP2 connection in subscribed mode
-	FlagQueueless    // runs at once inside MULTI instead of being queued (EXEC, DISCARD, WATCH …)
-	FlagInternal     // no client can call it: an operation of the server itself
-	FlagWriteReply   // a Local or Read command that Redis itself marks as write
-	FlagSystem       // not for applications; only COMMAND DOCS shows it
-	FlagUnmarked     // a Read command that Redis does not mark as readonly
+	FlagQueueless    // executes immediately inside MULTI (EXEC, DISCARD, WATCH, ...)
+	FlagInternal     // internal operation that clients cannot call
+	FlagWriteReply   // a local or read command that Redis flags as write
+	FlagSystem       // not meant for applications; shown only by COMMAND DOCS
+	FlagUnmarked     // a read command that Redis does not flag as readonly
 )
 
-// KeyFlags are what a command does with a key, in the words of key specifications.
+// KeyFlags describes how a command accesses a key, named as in Redis key specifications.
 type KeyFlags uint16
 
-// The key flags.
+// Key flags.
 const (
 	KeyRO KeyFlags = 1 << iota
 	KeyRW
@@ -75,134 +75,133 @@ const (
 	KeyVariableFlags
 )
 
-// Keys is one key specification: where keys begin and how to find them.
+// Keys is a key specification: it describes where a call's keys are among its arguments.
 type Keys struct {
 	Flags KeyFlags
-	// First is the position of the first key; the command's name is at 0. Last is the position of
-	// the last key relative to First, or from the end if it is negative (-1 is the last argument).
-	// Step is the distance between two.
+	// First is the index of the first key; the command name is at 0. Last is the index of the last
+	// key relative to First or, if negative, to the end (-1 is the last argument). Step is the
+	// distance between keys.
 	First, Last, Step int
-	// KeyNum, if above 0, says that the argument at First is the number of keys, and that they
-	// begin at First+KeyNum.
+	// KeyNum, if positive, means that the argument at First is the number of keys, and that the
+	// keys start at First+KeyNum.
 	KeyNum int
-	// Keyword, if not empty, says that the keys follow this word, which is searched from position
-	// First on (backwards if First is negative).
+	// Keyword, if not empty, precedes the keys. The search for it starts at First, and runs
+	// backward if First is negative.
 	Keyword string
-	// Search, if not nil, returns the position of the only key, 0 for none. COMMAND INFO calls such a
-	// place unknown.
+	// Search, if not nil, returns the index of the single key, or 0 if there is none. COMMAND INFO
+	// reports such a specification as "unknown".
 	Search func(args [][]byte) int
-	// Derived says that Search finds a pattern from which the names of the keys are made. The user
-	// must be permitted to use all keys.
+	// Derived means that Search finds a pattern from which key names are derived. The user then
+	// needs permission for all keys.
 	Derived bool
-	// Vary, set together with KeyVariableFlags, returns what a call with these arguments does with
-	// its keys. Flags are then the most that any call does.
+	// Vary must be set together with KeyVariableFlags. It returns the flags for a specific call,
+	// and Flags is then the superset for all calls.
 	Vary func(args [][]byte) KeyFlags
 }
 
-// Channels says which arguments of a command are channels that its user must be permitted.
+// Channels specifies which arguments of a command are channels subject to ACL checks.
 type Channels uint8
 
-// What arguments can be.
+// Channel argument layouts.
 const (
 	NoChannels      Channels = iota
-	OneChannel               // the first one
-	ManyChannels             // all
-	ChannelPatterns          // all are patterns of channels
+	OneChannel               // the first argument
+	ManyChannels             // all arguments
+	ChannelPatterns          // all arguments, as patterns
 )
 
-// Spec is everything about one command. Specs are built once at start, joined into a Table, and
-// never changed afterwards.
+// Spec describes one command. Specs are built at startup and joined into a Table, after which they
+// are immutable.
 type Spec struct {
-	Name       string   // lower case; of a subcommand its own word only
-	Arity      int      // as Redis counts: name included, negative for "at least"
-	Flags      Flags    // see Flags
-	Keys       []Keys   // where its keys are
-	Channels   Channels // which channels it uses
-	Tips       []string // command tips as COMMAND INFO shows them
-	Group      string   // "string", "generic", "connection", "server", "transactions" …
-	Since      string   // the Redis version that introduced it
+	Name       string // lower case; for a subcommand, without the container's name
+	Arity      int    // as in Redis: includes the name; negative for a minimum
+	Flags      Flags
+	Keys       []Keys
+	Channels   Channels
+	Tips       []string // command tips for COMMAND INFO
+	Group      string   // "string", "generic", "connection", "server", ...
+	Since      string   // the Redis version that introduced the command
 	Complexity string
-	Summary    string // one sentence of our own
-	Syntax     string // the arguments after the name, as documents show them
-	TextBounds bool   // the ends of its range are no plain numbers
-	PerNode    bool   // the reply depends on the node: scripts cannot call it
-	Newer      bool   // not in redis-server 7.0.15: its script carries a documented transcript
-	Deprecated string // the Redis version that deprecated it, empty if none did
-	ReplacedBy string // what Redis recommends in place of a deprecated command
+	Summary    string // original text, not copied from Redis
+	Syntax     string // the arguments after the name, as shown in the documentation
+	TextBounds bool   // range bounds may be strings instead of numbers
+	PerNode    bool   // the reply depends on the node, so scripts cannot call it
+	Newer      bool   // not in redis-server 7.0.15; tested against documented replies
+	Deprecated string // the Redis version that deprecated it, if any
+	ReplacedBy string // the replacement that Redis recommends if deprecated
 	Sub        []*Spec
-	Do         Handler // how it runs; zero for a container of subcommands
-	// Clustered returns why clients of Redis Cluster may not make a call, although its keys are in one
-	// slot. It is nil if they may make any.
+	Do         Handler // zero for a pure container of subcommands
+	// ClusterCheck, if not nil, returns an error for calls that Redis Cluster clients may not make
+	// even though their keys are in one slot.
 	Clustered func(args [][]byte) error
 
-	// Secret reports whether the argument at i may be a password, which is shown nowhere. It is nil if none
-	// can be.
+	// Secret, if not nil, reports whether argument i may be a password and must be redacted.
 	Secret func(args [][]byte, i int) bool
 
 	// Level is the apply level that introduced the command, or 0 if it has always existed. Below
-	// that level the command is refused, also in scripts, because some nodes may not know it.
+	// that level the command is rejected, including in scripts, because some nodes may not support
+	// it.
 	Level int
 
 	table  *Table           // set by Join
 	acl    acl.Command      // set by Join
 	parent *Spec            // set by Join
-	subs   map[string]*Spec // Sub by name, set by Join
-	// replies returns the command's part of COMMAND INFO and COMMAND DOCS. They are built once and
-	// shared, because a short request can ask for them thousands of times. Set by Join.
+	subs   map[string]*Spec // Sub by name; set by Join
+	// replies returns the command's entries for COMMAND INFO and COMMAND DOCS. They are built once
+	// and shared, because a short request can ask for them thousands of times. Set by Join.
 	replies func() (info, docs resp.Value)
 }
 
-// Conn is what a Local handler may ask of its connection.
+// Conn is the connection as seen by a RouteLocal handler.
 type Conn interface {
-	ID() int64        // unique within the node's life
+	ID() int64        // unique for the lifetime of the process
 	Proto() int       // 2 or 3
 	DB() int          // selected database
-	User() string     // authenticated user, "default" unless AUTH said otherwise
-	CloseUnanswered() // close without another reply once the current batch is flushed
+	User() string     // authenticated user; "default" unless changed by AUTH
+	CloseUnanswered() // close after flushing the current batch, without a further reply
 }
 
-// Handler is the body of a command for its route, built by Reads, Writes, Replicates or Locally.
-// Its functions are safe for concurrent use and keep no reference to the arguments.
+// Handler implements a command for its route. Create one with Reads, Writes, Replicates or Locally.
+// Its functions are safe for concurrent use and do not retain their arguments.
 type Handler struct {
 	Route Route
-	// Check refuses malformed arguments before anything is submitted. The number of arguments is
-	// right. Check is pure and never panics.
+	// Check rejects malformed arguments before anything is submitted. The arity has already been
+	// checked. Check is pure and never panics.
 	Check func(args [][]byte) error
-	// Prepare returns the arguments with which the command is kept, passed on and run: passwords are
-	// hashed, and what depends on settings of this node is written out. The slice is a new one if
-	// anything changes. It is nil for commands that have neither.
+	// Prepare, if not nil, returns the arguments to queue, forward and execute: it hashes passwords
+	// and makes node-local settings explicit. It returns a new slice if anything changes.
 	Prepare func(args [][]byte, allChannels bool) [][]byte
-	// Heavy reports whether the arguments show that a call may hold up others for some
-	// milliseconds; nil if no call does.
+	// Heavy, if not nil, reports whether the arguments indicate that a call may delay others by
+	// milliseconds.
 	Heavy func(args [][]byte) bool
-	// Read answers from the state. It is set for RouteRead.
+	// Read computes the reply from the state. It is set for RouteRead.
 	Read func(r *store.Reader, args [][]byte) resp.Value
-	// Frozen answers from a frozen view, outside the lock. Reads that may take long have it in addition
-	// to Read. It is used if the database has FrozenFrom keys or more.
+	// Frozen computes the reply from a frozen view, without holding the lock. Potentially slow
+	// reads set it in addition to Read. It is used if the database has at least FrozenMinKeys keys.
 	Frozen     func(f *store.Frozen, db int, args [][]byte) resp.Value
 	FrozenFrom int
-	// Apply changes the state and answers. It is set for RouteWrite and RouteReplicated.
+	// Apply modifies the state and returns the reply. It is set for RouteWrite and RouteReplicated.
 	Apply func(tx *store.Tx, args [][]byte) resp.Value
-	// Script runs a script, whose commands in carries out. It is set instead of Read or Apply.
+	// Script runs a script whose commands are executed by sc. It is set instead of Read or Apply.
 	Script func(in *Within, args [][]byte) resp.Value
-	// scriptText says that the first argument is the text of the script, not its name.
+	// scriptSource is set if the first argument is the script's source code, not its name.
 	scriptText bool
-	// Wait describes what a call waits for that Apply has answered with null. It is nil for commands
-	// that never wait.
+	// Wait describes what a call blocks on after Apply has replied null. It is nil for non-blocking
+	// commands.
 	Wait func(args [][]byte) Wait
-	// Local answers for this connection or node. It is set for RouteLocal.
+	// Local executes the command on the connection or node. It is set for RouteLocal.
 	Local func(c Conn, args [][]byte) resp.Value
-	// InScript answers when a script calls a Local command. It may select another database. Without it
-	// scripts cannot call the command.
+	// InScript executes a RouteLocal command on behalf of a script, and may select another
+	// database. If it is nil, scripts cannot call the command.
 	InScript func(r *store.Reader, args [][]byte) resp.Value
-	// compile is for Table.CompileScripts. EVAL has it.
+	// compile implements Table.CompileScripts. It is set only for EVAL.
 	compile func(kept *store.Scripts, goOn func() bool)
 }
 
-// Logged reports whether the command can be in the log.
+// Logged reports whether the command can appear in the log.
 func (h *Handler) Logged() bool { return h.Apply != nil || h.Script != nil && h.Route != RouteRead }
 
-// Reads is a handler of route Read. parse is pure, and run answers what it parsed.
+// Reads returns a RouteRead handler that passes the result of parse, which must be pure, to run.
 func Reads[T any](parse func(args [][]byte) (T, error), run func(r *store.Reader, op T) resp.Value) Handler {
 	return Handler{
 		Route: RouteRead,
@@ -217,7 +216,7 @@ func Reads[T any](parse func(args [][]byte) (T, error), run func(r *store.Reader
 	}
 }
 
-// Writes is a handler of route Write. parse is pure, and apply runs on every node.
+// Writes returns a RouteWrite handler. parse must be pure, and apply runs on every node.
 func Writes[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value) Handler {
 	return Handler{
 		Route: RouteWrite,
@@ -232,14 +231,14 @@ func Writes[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx
 	}
 }
 
-// Replicates is Writes for a command that Redis does not call a write.
+// Replicates is like Writes, for a command that Redis does not flag as a write.
 func Replicates[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value) Handler {
 	h := Writes(parse, apply)
 	h.Route = RouteReplicated
 	return h
 }
 
-// Locally is a handler of route Local.
+// Locally returns a RouteLocal handler.
 func Locally(run func(c Conn, args [][]byte) resp.Value) Handler {
 	return Handler{Route: RouteLocal, Check: func([][]byte) error { return nil }, Local: run}
 }
@@ -251,8 +250,8 @@ func checkOf[T any](parse func(args [][]byte) (T, error)) func(args [][]byte) er
 	}
 }
 
-// FirstKey is the first key among args, or nil if there is none or it has no fixed position. It
-// aliases args.
+// FirstKey returns the first key in args, or nil if there is none or it has no fixed position. The
+// result aliases args.
 func (s *Spec) FirstKey(args [][]byte) []byte {
 	if len(s.Keys) == 0 {
 		return nil
@@ -264,7 +263,7 @@ func (s *Spec) FirstKey(args [][]byte) []byte {
 	return args[k.First]
 }
 
-// FullName is the name as COMMAND shows it: "get", "client|list".
+// FullName returns the canonical name, such as "get" or "client|list".
 func (s *Spec) FullName() string {
 	if s.parent == nil {
 		return s.Name

@@ -8,43 +8,43 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// StringSpecs are the commands of redis.io/commands/?group=string.
+// StringSpecs returns the string commands.
 func StringSpecs() []*Spec {
 	return grouped("string", slices.Concat(
 		stringReads(), setSpecs(), takeSpecs(), counterSpecs(), growSpecs(), lcsSpecs(),
 	)...)
 }
 
-// stringReads are the commands that only read strings.
+// stringReads returns the read-only string commands.
 func stringReads() []*Spec {
 	const cut = "O(N) in the number of bytes returned"
 	part := Reads(parseRange, getRange)
 	return []*Spec{
 		{
 			Name: "get", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: "O(1)",
-			Summary: "Returns the string at a key.", Syntax: "key",
+			Summary: "Returns the string stored at a key.", Syntax: "key",
 			Do: Reads(parseKey, get),
 		},
 		{
 			Name: "mget", Arity: -2, Flags: FlagFast, Keys: everyKey(KeyRO | KeyAccess), Since: "1.0.0",
 			Tips: []string{"request_policy:multi_shard"}, Complexity: "O(N) in the number of keys",
-			Summary: "Returns the strings at several keys at once.", Syntax: "key [key ...]",
+			Summary: "Returns the strings stored at multiple keys.", Syntax: "key [key ...]",
 			Do: Reads(parseKeys, mget),
 		},
 		{
 			Name: "strlen", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "2.2.0", Complexity: "O(1)",
-			Summary: "Returns the number of bytes of the string at a key.", Syntax: "key",
+			Summary: "Returns the length of a string in bytes.", Syntax: "key",
 			Do: Reads(parseKey, strlen),
 		},
 		{
 			Name: "getrange", Arity: 4, Keys: oneKey(KeyRO | KeyAccess), Since: "2.4.0", Complexity: cut,
-			Summary: "Returns a part of the string at a key.", Syntax: "key start end",
+			Summary: "Returns the substring between two byte offsets, inclusive.", Syntax: "key start end",
 			Do: part,
 		},
 		{
 			Name: "substr", Arity: 4, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: cut,
 			Deprecated: "2.0.0", ReplacedBy: "`GETRANGE`",
-			Summary: "Returns a part of the string at a key.", Syntax: "key start end",
+			Summary: "Returns the substring between two byte offsets, inclusive.", Syntax: "key start end",
 			Do: part,
 		},
 	}
@@ -78,7 +78,7 @@ func strlen(r *store.Reader, key []byte) resp.Value {
 	return resp.Int(int64(len(e.Value().Bytes())))
 }
 
-// rangeOp is a part of a string, or of a list; negative positions count from the end.
+// rangeOp is an inclusive range of a string or list. Negative indexes count from the end.
 type rangeOp struct {
 	key        []byte
 	start, end int64
@@ -90,8 +90,8 @@ func parseRange(args [][]byte) (rangeOp, error) {
 	return rangeOp{key: args[1], start: start, end: end}, cmp.Or(err, err2)
 }
 
-// within is the part of n bytes, or bits: [from, to). An end before the beginning counts as the
-// first byte.
+// resolve converts the range to [from, to) within n bytes or bits. An end that lies before the
+// start of the string is clamped to the first byte.
 func (op *rangeOp) within(n int64) (from, to int64) {
 	start, end := op.start, op.end
 	if start < 0 {
@@ -107,8 +107,8 @@ func (op *rangeOp) within(n int64) (from, to int64) {
 	return start, end + 1
 }
 
-// reversed reports whether both positions count from the end, in the wrong order. GETRANGE and
-// BITCOUNT find nothing then, also where within finds the first byte.
+// reversed reports whether both indexes are negative and in the wrong order. GETRANGE and BITCOUNT
+// then return an empty result, even where resolve would yield the first byte.
 func (op *rangeOp) reversed() bool { return op.start < 0 && op.end < 0 && op.start > op.end }
 
 func getRange(r *store.Reader, op rangeOp) resp.Value {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// counterSpecs are the commands that treat strings as numbers.
+// counterSpecs returns the commands that treat strings as numbers.
 func counterSpecs() []*Spec {
 	counter := func(s Spec, do Handler) *Spec {
 		s.Flags, s.Keys = FlagDenyOOM|FlagFast, oneKey(KeyRW|KeyAccess|KeyUpdate)
@@ -18,28 +18,27 @@ func counterSpecs() []*Spec {
 	return []*Spec{
 		counter(Spec{
 			Name: "incr", Arity: 2, Since: "1.0.0", Syntax: "key",
-			Summary: "Adds one to the integer at a key; a missing key counts as 0.",
+			Summary: "Adds 1 to the integer stored at a key. A missing key starts at 0.",
 		}, Writes(parseStep(1), add)),
 		counter(Spec{
 			Name: "decr", Arity: 2, Since: "1.0.0", Syntax: "key",
-			Summary: "Subtracts one from the integer at a key; a missing key counts as 0.",
+			Summary: "Subtracts 1 from the integer stored at a key. A missing key starts at 0.",
 		}, Writes(parseStep(-1), add)),
 		counter(Spec{
 			Name: "incrby", Arity: 3, Since: "1.0.0", Syntax: "key increment",
-			Summary: "Adds a number to the integer at a key; a missing key counts as 0.",
+			Summary: "Adds an amount to the integer stored at a key. A missing key starts at 0.",
 		}, Writes(parseIncrBy, add)),
 		counter(Spec{
 			Name: "decrby", Arity: 3, Since: "1.0.0", Syntax: "key decrement",
-			Summary: "Subtracts a number from the integer at a key; a missing key counts as 0.",
+			Summary: "Subtracts an amount from the integer stored at a key. A missing key starts at 0.",
 		}, Writes(parseDecrBy, add)),
 		counter(Spec{
 			Name: "incrbyfloat", Arity: 3, Since: "2.6.0", Syntax: "key number",
-			Summary: "Adds a floating-point number to the one at a key; a missing key counts as 0.",
+			Summary: "Adds a floating-point amount to the number stored at a key. A missing key starts at 0.",
 		}, Writes(parseAddFloat, addFloat)),
 	}
 }
 
-// addOp adds to a counter.
 type addOp struct {
 	key []byte
 	by  int64
@@ -81,7 +80,7 @@ func add(tx *store.Tx, op addOp) resp.Value {
 	return resp.Int(n)
 }
 
-// sum is a + b if a number of 64 bits has room for it.
+// checkedAdd returns a + b, or an error on overflow.
 func sum(a, b int64) (int64, error) {
 	if (b > 0 && a > math.MaxInt64-b) || (b < 0 && a < math.MinInt64-b) {
 		return 0, resp.ErrOverflow
@@ -89,7 +88,6 @@ func sum(a, b int64) (int64, error) {
 	return a + b, nil
 }
 
-// addFloatOp adds to a floating-point counter.
 type addFloatOp struct {
 	key []byte
 	by  *big.Float

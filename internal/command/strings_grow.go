@@ -7,28 +7,29 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// growSpecs are the commands that change part of a string.
+// growSpecs returns the commands that modify part of a string.
 func growSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "append", Arity: 3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "2.0.0",
 			Complexity: "O(N) in the number of bytes appended, amortized",
-			Summary:    "Adds bytes to the end of the string at a key, creating it if missing.", Syntax: "key value",
+			Summary:    "Appends a value to a string, creating the key if needed.", Syntax: "key value",
 			Do: Writes(parseAppend, appendString),
 		},
 		{
 			Name: "setrange", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.2.0",
 			Complexity: "O(N) in the length of the string",
-			Summary:    "Overwrites a part of the string at a key, filling with zero bytes up to it.", Syntax: "key offset value",
+			Summary:    "Overwrites a string starting at an offset, padding it with zero bytes if needed.", Syntax: "key offset value",
 			Do: growing(parseSetRange, setRange, func(op setRangeOp) int64 { return op.offset }),
 		},
 	}
 }
 
-// anyLimit is a length that every setting allows, so that most commands need not read the settings.
+// alwaysFits is a length that every configuration allows, so most commands need not read the
+// settings.
 const anyLimit = 1 << 20
 
-// fits reports whether a string may become n bytes long.
+// fits reports whether a string may grow to n bytes.
 func fits(tx *store.Tx, n int64) bool {
 	if n <= anyLimit {
 		return true
@@ -37,7 +38,6 @@ func fits(tx *store.Tx, n int64) bool {
 	return n <= min(settings.MaxBulkBytes, settings.MaxEntryBytes)
 }
 
-// keyValueOp is a key and a value for it.
 type keyValueOp struct{ key, value []byte }
 
 func parseAppend(args [][]byte) (keyValueOp, error) {
@@ -65,10 +65,9 @@ func appendString(tx *store.Tx, op keyValueOp) resp.Value {
 	return resp.Int(length)
 }
 
-// maxString is the length that no string exceeds, whatever the settings are, as in Redis.
+// maxString is the maximum string length regardless of settings, as in Redis.
 const maxString = 512 << 20
 
-// setRangeOp overwrites a part of a string.
 type setRangeOp struct {
 	keyValueOp
 	offset int64
@@ -89,10 +88,11 @@ func parseSetRange(args [][]byte) (setRangeOp, error) {
 	return setRangeOp{keyValueOp: keyValueOp{key: args[1], value: value}, offset: offset}, nil
 }
 
-// farOut is the number of bytes from which on a few words make a long string.
+// heavyOffset is the byte offset above which a short command creates an expensive string.
 const farOut = 1 << 20
 
-// growing is Writes for a command that may fill a string with zeros up to the byte that far names.
+// paddingWrites is like Writes, for a command that may zero-pad a string up to the byte offset
+// returned by offset.
 func growing[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value, far func(op T) int64) Handler {
 	h := Writes(parse, apply)
 	h.Heavy = func(args [][]byte) bool {
@@ -124,8 +124,8 @@ func setRange(tx *store.Tx, op setRangeOp) resp.Value {
 	return resp.Int(length)
 }
 
-// resized returns a copy of b of the given length, which is not below that of b. Go fills new
-// memory with zero bytes unless it is copied over as a whole: for long values that matters.
+// resized returns a copy of b padded to length, which must be at least len(b). Cloning avoids
+// zeroing the new memory first, which matters for long values.
 func resized(tx *store.Tx, b []byte, length int64) []byte {
 	tx.Spend(copyWork(int(length)))
 	if length == int64(len(b)) {

@@ -10,19 +10,18 @@ func lcsSpecs() []*Spec {
 	return []*Spec{{
 		Name: "lcs", Arity: -3, Keys: []Keys{{Flags: KeyRO | KeyAccess, First: 1, Last: 1, Step: 1}}, Since: "7.0.0",
 		Complexity: "O(N*M) in the lengths of the strings",
-		Summary:    "Finds the longest string whose bytes are in both strings in the same order.",
+		Summary:    "Computes the longest common subsequence of two strings.",
 		Syntax:     "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]",
 		Do:         Reads(parseLCS, commonSubsequence),
 	}}
 }
 
-// lcsOp is one call of LCS.
 type lcsOp struct {
 	a, b       []byte // the keys
 	onlyLength bool
-	places     bool  // reply where the runs of the subsequence are
-	least      int64 // length of the runs to reply
-	lengths    bool  // of the runs, in addition
+	places     bool  // IDX: reply with the positions of the matches
+	least      int64 // MINMATCHLEN
+	lengths    bool  // WITHMATCHLEN
 }
 
 func parseLCS(args [][]byte) (lcsOp, error) {
@@ -52,15 +51,14 @@ func parseLCS(args [][]byte) (lcsOp, error) {
 }
 
 const (
-	// lcsMost is the largest product of the lengths: that of Redis, which needs 4 bytes for each pair
-	// of bytes, and allows itself 512 MB. Here a pair takes a bit, and a row of the table a word or
-	// more.
+	// lcsMaxCells limits the product of the lengths. It matches Redis, which uses 4 bytes per cell
+	// and allows 512 MB. Here a cell uses one bit, and a table row at least one word.
 	lcsMost = 512 << 20 / 4
 
-	// What LCS pays: see store.Work.
-	lcsByte = 5 // a byte of a string
-	lcsWord = 4 // a word of the table
-	lcsKept = 8 // one that is kept, in addition
+	// Work charged by LCS. See store.Meter.
+	lcsByte = 5 // per input byte
+	lcsWord = 4 // per word of the table
+	lcsKept = 8 // extra per word if the table is stored
 )
 
 func commonSubsequence(r *store.Reader, op lcsOp) resp.Value {
@@ -99,7 +97,7 @@ func commonSubsequence(r *store.Reader, op lcsOp) resp.Value {
 	return resp.Bulk(text)
 }
 
-// matches shows where the runs are, by their first and last bytes.
+// matches returns the first and last offset of each match in both strings.
 func (op *lcsOp) matches(runs []lcs.Run) resp.Value {
 	list := []resp.Value{}
 	for _, run := range runs {

@@ -5,76 +5,76 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// setSpecs are the commands that set strings, whatever the key had before.
+// setSpecs returns the commands that set strings, overwriting any existing value.
 func setSpecs() []*Spec {
 	const perKey = "O(N) in the number of keys"
 	return []*Spec{
 		{
 			Name: "set", Arity: -3, Flags: FlagDenyOOM, Since: "1.0.0", Complexity: "O(1)",
 			Keys:    []Keys{{Flags: KeyRW | KeyAccess | KeyUpdate | KeyVariableFlags, First: 1, Step: 1, Vary: setKeyFlags}},
-			Summary: "Gives a key a string, with a deadline and under conditions if wanted.",
+			Summary: "Stores a string at a key, with optional TTL and existence conditions.",
 			Syntax: "key value [NX | XX] [GET] " +
 				"[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
 			Do: Writes(parseSet, set),
 		},
 		{
 			Name: "setnx", Arity: 3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyOW | KeyInsert), Since: "1.0.0", Complexity: "O(1)",
-			Summary: "Gives a key a string if it does not exist.", Syntax: "key value",
+			Summary: "Stores a string at a key unless the key already exists.", Syntax: "key value",
 			Do: Writes(parseSetNX, setNX),
 		},
 		{
 			Name: "setex", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.0.0", Complexity: "O(1)",
-			Summary: "Gives a key a string and a life in seconds.", Syntax: "key seconds value",
+			Summary: "Sets a string value with a TTL in seconds.", Syntax: "key seconds value",
 			Do: Writes(parseSetLife("setex", lifeSeconds), set),
 		},
 		{
 			Name: "psetex", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0", Complexity: "O(1)",
-			Summary: "Gives a key a string and a life in milliseconds.", Syntax: "key milliseconds value",
+			Summary: "Sets a string value with a TTL in milliseconds.", Syntax: "key milliseconds value",
 			Do: Writes(parseSetLife("psetex", lifeMillis), set),
 		},
 		{
 			Name: "getset", Arity: 3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.0.0",
 			Complexity: "O(1)", Deprecated: "6.2.0", ReplacedBy: "`SET` with the `!GET` argument",
-			Summary: "Gives a key a string and returns the one it had.", Syntax: "key value",
+			Summary: "Stores a string at a key and returns the previous value.", Syntax: "key value",
 			Do: Writes(parseGetSet, set),
 		},
 		{
 			Name: "mset", Arity: -3, Flags: FlagDenyOOM, Keys: pairs(KeyOW | KeyUpdate), Since: "1.0.1",
 			Tips: perShard("all_succeeded"), Complexity: perKey,
-			Summary: "Gives several keys their strings at once.", Syntax: "key value [key value ...]",
+			Summary: "Atomically stores strings at multiple keys.", Syntax: "key value [key value ...]",
 			Do: Writes(parsePairs("mset"), mset),
 		},
 		{
 			Name: "msetnx", Arity: -3, Flags: FlagDenyOOM, Keys: pairs(KeyOW | KeyInsert), Since: "1.0.1",
 			Tips: perShard("agg_min"), Complexity: perKey,
-			Summary: "Gives several keys their strings if none of them exists.", Syntax: "key value [key value ...]",
+			Summary: "Atomically stores strings at multiple keys if none of the keys exists.", Syntax: "key value [key value ...]",
 			Do: Writes(parsePairs("msetnx"), msetNX),
 		},
 	}
 }
 
-// pairs is the place of keys that alternate with values.
+// pairs returns the key specification for alternating keys and values.
 func pairs(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 1, Last: -1, Step: 2}} }
 
-// setFlags are the options of SET, except those for the deadline.
+// setFlags holds the options of SET other than the expire time.
 type setFlags uint8
 
 const (
 	setNew      setFlags = 1 << iota // NX
 	setExisting                      // XX
-	setGet                           // GET: reply what was there
+	setGet                           // GET
 	setKeep                          // KEEPTTL
 )
 
-// setOp is what SET and its relatives do.
+// setOp is a call of SET or one of its variants.
 type setOp struct {
 	key, value []byte
 	until      moment
 	flags      setFlags
 }
 
-// parseSet reads the options in any order, and at the end the number of the deadline. That gives
-// the order of the errors.
+// parseSet accepts options in any order. It parses the expire time last, so that errors are
+// reported in Redis's order.
 func parseSet(args [][]byte) (setOp, error) {
 	op := setOp{key: args[1], value: args[2]}
 	var number []byte
@@ -110,7 +110,7 @@ func parseSet(args [][]byte) (setOp, error) {
 	return op, err
 }
 
-// deadlineUnit is the unit of the number after an option of SET or GETEX, 0 if no number follows.
+// expiryUnit returns the unit of an EX, PX, EXAT or PXAT option, or 0 for any other option.
 func deadlineUnit(option []byte) unit {
 	switch {
 	case is(option, "ex"):
@@ -125,7 +125,7 @@ func deadlineUnit(option []byte) unit {
 	return 0
 }
 
-// setKeyFlags are the key flags of a call of SET: with GET it also reads the key.
+// setKeyFlags returns the key flags for a call of SET, which also reads the key if GET is given.
 func setKeyFlags(args [][]byte) KeyFlags {
 	for i := 3; i < len(args); i++ {
 		if is(args[i], "get") {
@@ -150,8 +150,8 @@ func parseSetNX(args [][]byte) (setOp, error) {
 	return setOp{key: args[1], value: args[2], flags: setNew}, nil
 }
 
-// set runs SET, SETEX, PSETEX and GETSET. A deadline that is too large for a number is an error
-// even if the conditions do not hold.
+// set executes SET, SETEX, PSETEX and GETSET. An expire time that overflows is an error even if the
+// conditions are not met.
 func set(tx *store.Tx, op setOp) resp.Value {
 	deadline, err := op.deadline(tx.Now())
 	if err != nil {
@@ -171,7 +171,7 @@ func set(tx *store.Tx, op setOp) resp.Value {
 	return reply
 }
 
-// setNX is set with a number for a reply.
+// setNX is like set, but replies with an integer.
 func setNX(tx *store.Tx, op setOp) resp.Value {
 	if tx.Find(op.key) != nil {
 		return resp.Zero
@@ -180,8 +180,8 @@ func setNX(tx *store.Tx, op setOp) resp.Value {
 	return resp.One
 }
 
-// look reads the key, for GET and the conditions. It returns the reply, and whether the command
-// ends with it.
+// checkExisting looks up the key for GET, NX and XX. It returns the reply, and whether the command
+// is done without writing.
 func (op *setOp) look(tx *store.Tx) (reply resp.Value, done bool) {
 	old := tx.Find(op.key)
 	if op.flags&setGet == 0 {
@@ -196,12 +196,12 @@ func (op *setOp) look(tx *store.Tx) (reply resp.Value, done bool) {
 	return bulk(old), !op.meets(old)
 }
 
-// meets reports whether the conditions hold for e, which is nil if the key does not exist.
+// meets reports whether NX and XX are satisfied. old is nil if the key does not exist.
 func (op *setOp) meets(old *store.Entry) bool {
 	return (op.flags&setNew == 0 || old == nil) && (op.flags&setExisting == 0 || old != nil)
 }
 
-// deadline is the deadline for store.Tx.Set.
+// expireTime returns the expire time to pass to store.Tx.Set.
 func (op *setOp) deadline(now int64) (int64, error) {
 	if op.flags&setKeep != 0 {
 		return store.KeepDeadline, nil
@@ -209,7 +209,7 @@ func (op *setOp) deadline(now int64) (int64, error) {
 	return op.until.deadline(now)
 }
 
-// parsePairs reads keys that alternate with values.
+// parsePairs parses alternating keys and values.
 func parsePairs(command string) func(args [][]byte) ([][]byte, error) {
 	return func(args [][]byte) ([][]byte, error) {
 		if len(args)%2 == 0 {

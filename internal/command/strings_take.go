@@ -5,17 +5,17 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// takeSpecs are the commands that return a string and change its deadline, or delete it.
+// getExSpecs returns the commands that read a string and then change its TTL or delete it.
 func takeSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "getdel", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "6.2.0", Complexity: "O(1)",
-			Summary: "Returns the string at a key and deletes the key.", Syntax: "key",
+			Summary: "Deletes a key and returns the string that it held.", Syntax: "key",
 			Do: Writes(parseKey, getDel),
 		},
 		{
 			Name: "getex", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "6.2.0", Complexity: "O(1)",
-			Summary: "Returns the string at a key and gives the key another deadline, or none.",
+			Summary: "Returns the string stored at a key and optionally sets or removes its TTL.",
 			Syntax:  "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
 			Do:      Writes(parseGetEx, getEx),
 		},
@@ -34,15 +34,15 @@ func getDel(tx *store.Tx, key []byte) resp.Value {
 	return reply
 }
 
-// getExOp is one call of GETEX. Without until and persist it only reads.
+// getExOp is a call of GETEX. Without expiry and persist, it only reads.
 type getExOp struct {
 	key     []byte
 	until   moment
 	persist bool
 }
 
-// parseGetEx refuses a number that cannot be a deadline, whether or not the key exists. Redis looks
-// for the key first and answers null if there is none.
+// parseGetEx rejects an invalid expire time even if the key does not exist, whereas Redis looks up
+// the key first and replies null.
 func parseGetEx(args [][]byte) (getExOp, error) {
 	op := getExOp{key: args[1]}
 	var number []byte

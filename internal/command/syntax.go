@@ -8,22 +8,21 @@ import (
 	"strings"
 )
 
-// Argument is one argument of a command as COMMAND DOCS shows it, derived from the syntax.
+// Argument describes an argument for COMMAND DOCS. It is derived from Spec.Syntax.
 type Argument struct {
-	Name     string // its name in the syntax
-	Type     string // string integer double key pattern unix-time pure-token oneof block
-	Token    string // the literal word before it, or the word it is; empty for none
-	Key      int    // the key specification it belongs to, -1 for none
+	Name     string
+	Type     string // string, integer, double, key, pattern, unix-time, pure-token, oneof or block
+	Token    string // the keyword that precedes or constitutes the argument, if any
+	Key      int    // index of its key specification, or -1
 	Optional bool
 	Multiple bool
-	Tokens   bool       // the literal word is repeated, too
-	Args     []Argument // of oneof and block
+	Tokens   bool       // the keyword is repeated with each value
+	Args     []Argument // for oneof and block
 }
 
-// errSyntaxText says that Spec.Syntax cannot be read.
-var errSyntaxText = errors.New("its syntax has brackets that do not match")
+var errSyntaxText = errors.New("syntax has unbalanced brackets")
 
-// argumentTypes are the types of arguments that are no plain strings, by their names.
+// argumentTypes maps argument names to their types. The default is string.
 var argumentTypes = map[string]string{
 	"seconds": "integer", "milliseconds": "integer", "increment": "integer", "decrement": "integer",
 	"offset": "integer", "start": "integer", "end": "integer", "count": "integer", "cursor": "integer",
@@ -38,9 +37,9 @@ var argumentTypes = map[string]string{
 	"unix-time-seconds": "unix-time", "unix-time-milliseconds": "unix-time",
 }
 
-// Arguments reads the syntax. Words in capitals are literal, other words are names of arguments.
-// [a] is optional, <a | b> and [a | b] are a choice. A bracket that ends with ... repeats what it
-// contains, or what is before it if that is the same.
+// Arguments parses Spec.Syntax. Upper-case words are keywords, and other words are argument names.
+// [a] is optional, and <a | b> and [a | b] are alternatives. A bracket that ends in "..." repeats
+// its contents, and is merged with the preceding arguments if those are the same.
 func (s *Spec) Arguments() ([]Argument, error) {
 	p := syntaxParser{words: syntaxWords(s.Syntax), textBounds: s.TextBounds}
 	args := p.sequence()
@@ -60,8 +59,8 @@ func (s *Spec) Arguments() ([]Argument, error) {
 	return args, nil
 }
 
-// markKeys finds the key specifications of arguments. The first of args is at pos. Behind an
-// optional one no place is known.
+// markKeys links arguments to their key specifications. args[0] is at index pos. Indexes are
+// unknown after an optional argument.
 func (s *Spec) markKeys(args []Argument, pos int) {
 	for i := range args {
 		a := &args[i]
@@ -86,7 +85,7 @@ func (s *Spec) markKeys(args []Argument, pos int) {
 	}
 }
 
-// markOption finds the key specification of the value of an option.
+// markOption links the value of an option to its key specification.
 func (s *Spec) markOption(a *Argument) {
 	call := [][]byte{nil, nil, []byte(a.Token), []byte("*")}
 	at := slices.IndexFunc(s.Keys, func(k Keys) bool {
@@ -100,7 +99,7 @@ func (s *Spec) markOption(a *Argument) {
 	}
 }
 
-// syntaxWords cuts a syntax into words and brackets.
+// tokenize splits a syntax string into words and brackets.
 func syntaxWords(text string) []string {
 	for _, mark := range []string{"[", "]", "<", ">", "|"} {
 		text = strings.ReplaceAll(text, mark, " "+mark+" ")
@@ -108,15 +107,15 @@ func syntaxWords(text string) []string {
 	return strings.Fields(text)
 }
 
-// syntaxParser reads a syntax word by word.
+// syntaxParser is a recursive descent parser for Spec.Syntax.
 type syntaxParser struct {
-	words []string // what is left
-	bad   bool     // a bracket was left open
-	// textBounds says that the ends of a range are strings: see Spec.
+	words []string // remaining input
+	bad   bool     // a bracket was not closed
+	// lexBounds is Spec.LexBounds.
 	textBounds bool
 }
 
-// sequence reads arguments up to a closing bracket, a bar or the end.
+// sequence parses arguments up to a closing bracket, a bar, or the end of the input.
 func (p *syntaxParser) sequence() []Argument {
 	var args []Argument
 	for len(p.words) > 0 && !slices.Contains([]string{"]", ">", "|"}, p.words[0]) {
@@ -142,7 +141,7 @@ func (p *syntaxParser) sequence() []Argument {
 	return args
 }
 
-// optional reads what a square bracket contains and adds it to what is before it.
+// optional parses the contents of square brackets and appends them to before.
 func (p *syntaxParser) optional(before []Argument) []Argument {
 	a := p.group("]")
 	if a.Multiple {
@@ -160,7 +159,7 @@ func (p *syntaxParser) optional(before []Argument) []Argument {
 	return append(before, a)
 }
 
-// group reads the alternatives up to the closing bracket as one argument.
+// group parses the alternatives up to the closing bracket into one argument.
 func (p *syntaxParser) group(closing string) Argument {
 	alternatives := []Argument{asOne(p.sequence())}
 	for len(p.words) > 0 && p.words[0] == "|" {
@@ -178,12 +177,12 @@ func (p *syntaxParser) group(closing string) Argument {
 	return Argument{Name: alternatives[0].Name, Type: "oneof", Key: -1, Args: alternatives}
 }
 
-// hasValue reports whether the next word is the value of the literal word before it.
+// hasValue reports whether the next token is the value of the preceding keyword.
 func (p *syntaxParser) hasValue() bool {
 	return len(p.words) > 0 && (p.words[0] == "<" || !slices.Contains([]string{"[", "]", ">", "|", "..."}, p.words[0]) && !isLiteral(p.words[0]))
 }
 
-// value reads the value of a literal word.
+// value parses the value of a keyword.
 func (p *syntaxParser) value() Argument {
 	word := p.words[0]
 	p.words = p.words[1:]
@@ -193,7 +192,7 @@ func (p *syntaxParser) value() Argument {
 	return p.argument(word)
 }
 
-// repeated makes the last n arguments one that may be given several times.
+// repeated merges the last n arguments into one repeatable argument.
 func repeated(args []Argument, n int) []Argument {
 	if n == 0 {
 		return args
@@ -204,7 +203,7 @@ func repeated(args []Argument, n int) []Argument {
 	return append(args[:first], one)
 }
 
-// asOne is args as a single argument.
+// asOne returns args as a single argument.
 func asOne(args []Argument) Argument {
 	switch len(args) {
 	case 0:
@@ -226,14 +225,13 @@ func (p *syntaxParser) argument(word string) Argument {
 	return Argument{Name: word, Type: cmp.Or(argumentTypes[word], "string"), Key: -1}
 }
 
-// sameArgument reports whether again is the same as before. It need not repeat the literal word of
-// that.
+// sameArgument reports whether again repeats before. The keyword may be omitted in the repetition.
 func sameArgument(again, before Argument) bool {
 	return again.Name == before.Name && again.Type == before.Type && len(again.Args) == len(before.Args) &&
 		(again.Token == before.Token || again.Token == "")
 }
 
-// isLiteral reports whether a word of a syntax is typed as it is.
+// isLiteral reports whether a token is a keyword.
 func isLiteral(word string) bool {
 	return strings.ToUpper(word) == word && strings.ToLower(word) != word
 }

@@ -13,21 +13,20 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// maxName is longer than any command's name.
+// maxName is the maximum length of a command name.
 const maxName = 48
 
-// Table is the commands of a server. It is immutable and safe for concurrent use.
+// Table is the command table of a server. It is immutable and safe for concurrent use.
 type Table struct {
-	top    map[string]*Spec // what a client can call, by the first word
-	full   map[string]*Spec // everything, by canonical name
-	sorted []*Spec          // what is in top, by name
+	top    map[string]*Spec // top-level commands that clients can call
+	full   map[string]*Spec // all specs, by canonical name
+	sorted []*Spec          // the values of top, sorted by name
 
-	monitor ScriptMonitor // nil for none
+	monitor ScriptMonitor // may be nil
 }
 
-// Join makes a table of lists of specs, which it owns from then on: each list
-// belongs to one table. An error names every spec that contradicts itself or
-// has the name of another.
+// Join builds a table from lists of specs and takes ownership of them, so a list cannot be shared
+// between tables. The error lists every spec that is inconsistent or has a duplicate name.
 func Join(lists ...[]*Spec) (*Table, error) {
 	t := &Table{top: map[string]*Spec{}, full: map[string]*Spec{}}
 	var faults []error
@@ -40,7 +39,7 @@ func Join(lists ...[]*Spec) (*Table, error) {
 
 func byName(a, b *Spec) int { return cmp.Compare(a.Name, b.Name) }
 
-// add adds a spec with its subcommands and returns what is wrong with them.
+// add adds a spec with its subcommands, and returns their validation errors.
 func (t *Table) add(s *Spec) []error {
 	faults := t.register(s)
 	if !s.Has(FlagInternal) {
@@ -52,7 +51,7 @@ func (t *Table) add(s *Spec) []error {
 	s.subs = make(map[string]*Spec, len(s.Sub))
 	for _, sub := range s.Sub {
 		if sub.parent != nil && sub.parent != s {
-			faults = append(faults, fmt.Errorf("command %s: a subcommand of %s too", sub.FullName(), s.Name))
+			faults = append(faults, fmt.Errorf("command %s: also a subcommand of %s", sub.FullName(), s.Name))
 		}
 		sub.parent = s
 		faults = append(faults, t.register(sub)...)
@@ -66,7 +65,7 @@ func (t *Table) register(s *Spec) []error {
 	name := s.FullName()
 	var faults []error
 	if t.full[name] != nil {
-		faults = append(faults, fmt.Errorf("command %s: there are two", name))
+		faults = append(faults, fmt.Errorf("command %s: duplicate name", name))
 	}
 	t.full[name] = s
 	s.table = t
@@ -78,17 +77,17 @@ func (t *Table) register(s *Spec) []error {
 	return faults
 }
 
-// validate returns what is wrong with the spec by itself.
+// validate checks the spec for internal consistency.
 func (s *Spec) validate() error {
 	switch {
 	case s.Name == "" || len(s.Name) > maxName:
-		return errors.New("its name is empty or too long")
+		return errors.New("name is empty or too long")
 	case s.Name != lowerName(s.Name):
-		return errors.New("its name is not in lower case")
+		return errors.New("name is not lower case")
 	case s.Arity == 0:
-		return errors.New("it has no arity")
+		return errors.New("missing arity")
 	case s.parent != nil && s.Arity > -2 && s.Arity < 2:
-		return errors.New("its arity leaves no room for the container's name")
+		return errors.New("arity does not include the container's name")
 	}
 	if err := s.Do.validate(len(s.Sub) > 0); err != nil {
 		return err
@@ -102,7 +101,7 @@ func (s *Spec) validate() error {
 	return err
 }
 
-// validate returns an error if the handler lacks what its route needs, or has more.
+// validate checks that the handler has exactly the functions that its route requires.
 func (h *Handler) validate(container bool) error {
 	complete := false
 	switch h.Route {
@@ -110,7 +109,7 @@ func (h *Handler) validate(container bool) error {
 		if container && h.Check == nil && h.Read == nil && h.Apply == nil && h.Local == nil && h.Script == nil {
 			return nil
 		}
-		return errors.New("it has no handler")
+		return errors.New("missing handler")
 	case RouteRead:
 		complete = (h.Read != nil) != (h.Script != nil) && h.Apply == nil && h.Local == nil
 	case RouteWrite, RouteReplicated:
@@ -119,25 +118,25 @@ func (h *Handler) validate(container bool) error {
 		complete = h.Local != nil && h.Read == nil && h.Frozen == nil && h.Apply == nil && h.Script == nil
 	}
 	if !complete || h.Check == nil {
-		return errors.New("its handler does not fit its route")
+		return errors.New("handler does not match the route")
 	}
 	return nil
 }
 
-// validate returns what is wrong with the key specification.
+// validate checks the key specification for internal consistency.
 func (k *Keys) validate() error {
 	if k.Search == nil && (k.Step < 1 || k.First == 0 || (k.First < 0 && k.Keyword == "")) {
-		return errors.New("a key specification begins nowhere")
+		return errors.New("key specification has an invalid start or step")
 	}
 	if (k.Vary != nil) != (k.Flags&KeyVariableFlags != 0) {
-		return errors.New("a key specification varies without saying so, or says so and does not")
+		return errors.New("key specification must set Vary and KeyVariableFlags together")
 	}
 	return nil
 }
 
-// Lookup finds the command, or the subcommand, that args call, and checks the number of arguments.
-// args begin with the name and are not empty. The error is the one to answer. The spec is nil then,
-// unless only the number is wrong. Lookup allocates only if it refuses.
+// Lookup returns the command or subcommand called by args, which must start with the command name,
+// and checks its arity. The error is the reply for the client. The spec is nil on error unless only
+// the arity is wrong. Lookup allocates only on error.
 func (t *Table) Lookup(args [][]byte) (*Spec, error) {
 	s := t.find(args)
 	if s == nil {
@@ -157,19 +156,19 @@ func (t *Table) Lookup(args [][]byte) (*Spec, error) {
 	return s, nil
 }
 
-// find is the command or container of the first word, or nil.
+// find returns the command or container named by args[0], or nil.
 func (t *Table) find(args [][]byte) *Spec {
 	var buf [maxName]byte
 	return t.top[string(fold(&buf, args[0]))]
 }
 
-// sub is the subcommand of that name, in any case, or nil.
+// sub returns the named subcommand, ignoring case, or nil.
 func (s *Spec) sub(name []byte) *Spec {
 	var buf [maxName]byte
 	return s.subs[string(fold(&buf, name))]
 }
 
-// fold writes name in lower case to buf; a name that is too long becomes empty.
+// fold writes name to buf in lower case. It returns nil if name is too long.
 func fold(buf *[maxName]byte, name []byte) []byte {
 	if len(name) > maxName {
 		return nil
@@ -185,7 +184,7 @@ func lowerName(name string) string {
 	return string(fold(&buf, []byte(name)))
 }
 
-// Accepts reports whether a call may have n arguments, the name included.
+// Accepts reports whether a call may have n arguments, including the name.
 func (s *Spec) Accepts(n int) bool {
 	if s.Arity < 0 {
 		return n >= -s.Arity
@@ -193,8 +192,8 @@ func (s *Spec) Accepts(n int) bool {
 	return n == s.Arity
 }
 
-// Matches reports whether Lookup would find this command for args, and no error. It is always false
-// for subcommands, and for commands that have some.
+// Matches reports whether Lookup would return this command for args without error. It is always
+// false for containers and subcommands.
 func (s *Spec) Matches(args [][]byte) bool {
 	name := args[0]
 	if len(name) != len(s.Name) || s.parent != nil || s.subs != nil || s.Do.Route == 0 || !s.Accepts(len(args)) {
@@ -208,16 +207,14 @@ func (s *Spec) Matches(args [][]byte) bool {
 	return true
 }
 
-// ByName is the command of that canonical name ("get", "client|list"), internal
-// operations included, or nil.
+// ByName returns the command with a canonical name such as "get" or "client|list", including
+// internal operations, or nil.
 func (t *Table) ByName(canonical string) *Spec { return t.full[canonical] }
 
-// All yields the commands and containers a client can call in the order of
-// their names, without subcommands.
+// All iterates over the top-level commands that clients can call, sorted by name.
 func (t *Table) All() iter.Seq[*Spec] { return slices.Values(t.sorted) }
 
-// Each yields what a client can call in the order of names: All with each
-// container's subcommands, sorted, after it.
+// Each is like All, but follows each container with its subcommands, sorted by name.
 func (t *Table) Each() iter.Seq[*Spec] {
 	return func(yield func(*Spec) bool) {
 		for _, s := range t.sorted {
@@ -233,11 +230,10 @@ func (t *Table) Each() iter.Seq[*Spec] {
 	}
 }
 
-// Len is the number of commands and containers a client can call.
+// Len returns the number of top-level commands that clients can call.
 func (t *Table) Len() int { return len(t.sorted) }
 
-// named is the command of a canonical name in any case, or nil; internal
-// operations are not found.
+// named is like ByName, but ignores case and excludes internal operations.
 func (t *Table) named(name []byte) *Spec {
 	var buf [maxName]byte
 	s := t.full[string(fold(&buf, name))]

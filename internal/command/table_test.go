@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// reads, writes and local are handlers for specs that are only looked at.
+// reads, writes and local return placeholder handlers for specs that are never executed.
 func reads() command.Handler {
 	return command.Reads(func([][]byte) (int, error) { return 0, nil }, func(*store.Reader, int) resp.Value { return resp.OK })
 }
@@ -24,7 +24,7 @@ func local() command.Handler {
 	return command.Locally(func(command.Conn, [][]byte) resp.Value { return resp.OK })
 }
 
-// Whatever is wrong with a list of specs, Join names the command and the fault.
+// Join reports each kind of invalid spec with the command name and the problem.
 func TestJoinRefusesSpecsThatContradictThemselves(t *testing.T) {
 	good := func() *command.Spec { return &command.Spec{Name: "good", Arity: 2, Do: reads()} }
 	with := func(change func(s *command.Spec)) []*command.Spec {
@@ -33,19 +33,19 @@ func TestJoinRefusesSpecsThatContradictThemselves(t *testing.T) {
 		return []*command.Spec{s}
 	}
 	for fault, list := range map[string][]*command.Spec{
-		"there are two":      {good(), good()},
-		"empty or too long":  with(func(s *command.Spec) { s.Name = "" }),
-		"not in lower case":  with(func(s *command.Spec) { s.Name = "Good" }),
-		"no arity":           with(func(s *command.Spec) { s.Arity = 0 }),
-		"no handler":         with(func(s *command.Spec) { s.Do = command.Handler{} }),
-		"not fit its route":  with(func(s *command.Spec) { s.Do.Route = command.RouteWrite }),
-		"fit its route":      with(func(s *command.Spec) { s.Do.Check = nil }),
-		"begins nowhere":     with(func(s *command.Spec) { s.Keys = []command.Keys{{Flags: command.KeyRO, First: 1}} }),
-		"begins":             with(func(s *command.Spec) { s.Keys = []command.Keys{{Flags: command.KeyRO, First: -1, Step: 1}} }),
-		"varies":             with(func(s *command.Spec) { s.Keys = []command.Keys{{Flags: command.KeyVariableFlags, First: 1, Step: 1}} }),
-		"brackets":           with(func(s *command.Spec) { s.Syntax = "key [x" }),
-		"leaves no room":     {{Name: "box", Arity: -2, Sub: []*command.Spec{{Name: "sub", Arity: 1, Do: local()}}}},
-		"box|sub: there are": {{Name: "box", Arity: -2, Sub: []*command.Spec{{Name: "sub", Arity: 2, Do: local()}, {Name: "sub", Arity: 2, Do: local()}}}},
+		"duplicate name":        {good(), good()},
+		"empty or too long":     with(func(s *command.Spec) { s.Name = "" }),
+		"not lower case":        with(func(s *command.Spec) { s.Name = "Good" }),
+		"missing arity":         with(func(s *command.Spec) { s.Arity = 0 }),
+		"missing handler":       with(func(s *command.Spec) { s.Do = command.Handler{} }),
+		"not match the route":   with(func(s *command.Spec) { s.Do.Route = command.RouteWrite }),
+		"match the route":       with(func(s *command.Spec) { s.Do.Check = nil }),
+		"invalid start or step": with(func(s *command.Spec) { s.Keys = []command.Keys{{Flags: command.KeyRO, First: 1}} }),
+		"invalid start":         with(func(s *command.Spec) { s.Keys = []command.Keys{{Flags: command.KeyRO, First: -1, Step: 1}} }),
+		"set Vary":              with(func(s *command.Spec) { s.Keys = []command.Keys{{Flags: command.KeyVariableFlags, First: 1, Step: 1}} }),
+		"brackets":              with(func(s *command.Spec) { s.Syntax = "key [x" }),
+		"container's name":      {{Name: "box", Arity: -2, Sub: []*command.Spec{{Name: "sub", Arity: 1, Do: local()}}}},
+		"box|sub: duplicate":    {{Name: "box", Arity: -2, Sub: []*command.Spec{{Name: "sub", Arity: 2, Do: local()}, {Name: "sub", Arity: 2, Do: local()}}}},
 	} {
 		_, err := command.Join(list)
 		if err == nil || !strings.Contains(err.Error(), fault) {
@@ -53,11 +53,11 @@ func TestJoinRefusesSpecsThatContradictThemselves(t *testing.T) {
 		}
 	}
 	if _, err := command.Join([]*command.Spec{good()}, nil); err != nil {
-		t.Errorf("a good list is refused: %v", err)
+		t.Errorf("Join rejected a valid list: %v", err)
 	}
 }
 
-// A subcommand belongs to one container.
+// A subcommand belongs to only one container.
 func TestJoinRefusesASharedSubcommand(t *testing.T) {
 	sub := &command.Spec{Name: "sub", Arity: 2, Do: local()}
 	_, err := command.Join([]*command.Spec{
@@ -69,7 +69,7 @@ func TestJoinRefusesASharedSubcommand(t *testing.T) {
 	}
 }
 
-// boxes is a table with a container that is no command, one that is, and an
+// containerTable returns a table with a pure container, a container that is also a command, and an
 // internal operation.
 func boxes(tb testing.TB) *command.Table {
 	tb.Helper()
@@ -88,8 +88,7 @@ func boxes(tb testing.TB) *command.Table {
 	return table
 }
 
-// Lookup finds in any case what a client may call, with the right number of
-// arguments, and nothing else.
+// Lookup is case-insensitive, checks the arity, and finds only commands that clients may call.
 func TestLookupFindsWhatAClientMayCall(t *testing.T) {
 	table := boxes(t)
 	for line, want := range map[string]string{
@@ -131,7 +130,7 @@ func TestLookupFindsWhatAClientMayCall(t *testing.T) {
 	}
 }
 
-// The log's commands are found by canonical name, internal operations too.
+// ByName finds commands and internal operations by canonical name.
 func TestByNameFindsEverythingByCanonicalName(t *testing.T) {
 	table := boxes(t)
 	for _, name := range []string{"box", "box|zeta", "box|alpha", "both|sub", "hidden", "plain"} {
@@ -146,7 +145,7 @@ func TestByNameFindsEverythingByCanonicalName(t *testing.T) {
 	}
 }
 
-// Iteration follows the names and leaves internal operations out.
+// Iteration is sorted by name and omits internal operations.
 func TestIterationIsInTheOrderOfNames(t *testing.T) {
 	table := boxes(t)
 	var top, all []string
@@ -164,12 +163,11 @@ func TestIterationIsInTheOrderOfNames(t *testing.T) {
 	}
 	for s := range table.Each() {
 		if s.Name == "box" {
-			break // ending early is allowed
+			break // breaking early must not panic
 		}
 	}
 }
 
-// Looking a command up costs no memory.
 func TestLookupDoesNotAllocate(t *testing.T) {
 	table := boxes(t)
 	for _, line := range []string{"PLAIN x", "box ALPHA"} {
@@ -180,7 +178,7 @@ func TestLookupDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// Flags that follow from the route need not be written down.
+// Flags implied by the route need not be declared.
 func TestImpliedFlags(t *testing.T) {
 	for _, c := range []struct {
 		spec  command.Spec

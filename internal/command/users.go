@@ -12,8 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// userSpec is the frame of a command that changes users. They belong to the container ACL, and their
-// arguments begin behind both words.
+// userSpec returns an ACL subcommand that modifies users.
 func userSpec(name, syntax, summary, complexity string, do Handler) *Spec {
 	return &Spec{
 		Name: name, Arity: -3, Flags: FlagAdmin | FlagNoScript | FlagLoading | FlagStale, Group: "server", Since: "6.0.0",
@@ -21,27 +20,28 @@ func userSpec(name, syntax, summary, complexity string, do Handler) *Spec {
 	}
 }
 
-// ACLSetUser is the subcommand SETUSER of ACL.
+// ACLSetUser returns the ACL SETUSER subcommand.
 func ACLSetUser() *Spec {
 	do := Replicates(parseSetUser, setUser)
 	do.Prepare = prepareRules
-	s := userSpec("setuser", "username [rule [rule ...]]", "Creates a user, or changes what a user may do.",
+	s := userSpec("setuser", "username [rule [rule ...]]", "Creates a user or changes its ACL rules.",
 		"O(N) in the number of rules", do)
 	s.Secret = func([][]byte, int) bool { return true }
 	return s
 }
 
-// ACLDelUser is the subcommand DELUSER of ACL.
+// ACLDelUser returns the ACL DELUSER subcommand.
 func ACLDelUser() *Spec {
-	return userSpec("deluser", "username [username ...]", "Deletes users.", "O(N) in the number of users",
+	return userSpec("deluser", "username [username ...]", "Deletes the specified users.", "O(N) in the number of users",
 		Replicates(parseDelUser, delUser))
 }
 
-// allChannelsIfNew is a rule that SETUSER may have in front: if it creates the user, this one may use
-// all channels.
+// allChannelsIfNew is an internal first rule of SETUSER that grants access to all channels if the
+// user is being created.
 const allChannelsIfNew = "allchannels-if-new"
 
-// prepareRules puts hashes in place of the passwords of SETUSER. allChannels is acl-pubsub-default.
+// prepareRules replaces the passwords in a SETUSER call with hashes. allChannels is
+// acl-pubsub-default.
 func prepareRules(args [][]byte, allChannels bool) [][]byte {
 	rules := make([]string, len(args)-3)
 	for i, rule := range args[3:] {
@@ -57,14 +57,14 @@ func prepareRules(args [][]byte, allChannels bool) [][]byte {
 	return prepared
 }
 
-// userRules are rules for one user.
+// userRules holds the rules for one user.
 type userRules struct {
 	name        string
 	rules       []string
-	allChannels bool // if the user is new
+	allChannels bool // applies only to a new user
 }
 
-// parseUserRules checks what does not depend on the present rules of the user.
+// parseUserRules validates the rules as far as possible without the user's current state.
 func parseUserRules(name []byte, rules [][]byte) (userRules, error) {
 	op := userRules{name: string(name)}
 	if err := acl.CheckName(op.name); err != nil {
@@ -77,7 +77,7 @@ func parseUserRules(name []byte, rules [][]byte) (userRules, error) {
 			return op, resp.ErrPlainPassword
 		}
 		op.rules = append(op.rules, rule)
-		if !strings.HasPrefix(rule, "!") { // it removes a password that only the state has
+		if !strings.HasPrefix(rule, "!") { // password removal depends on the current state
 			lasting = append(lasting, rule)
 		}
 	}
@@ -96,7 +96,7 @@ func parseSetUser(args [][]byte) (userRules, error) {
 	return op, err
 }
 
-// ruleWork is the price of parsing or rewriting an ACL rule.
+// ruleWork is the cost of parsing or rewriting an ACL rule.
 const ruleWork = 500
 
 func setUser(tx *store.Tx, op userRules) resp.Value {
@@ -120,7 +120,7 @@ func setUser(tx *store.Tx, op userRules) resp.Value {
 	return share(tx, store.UserRecord(u))
 }
 
-// share writes records of users, all or none.
+// putUsers writes user records atomically.
 func share(tx *store.Tx, records ...store.SharedChange) resp.Value {
 	switch err := tx.Share(records...); {
 	case errors.Is(err, store.ErrSharedFull), errors.Is(err, store.ErrSharedSize):
@@ -160,30 +160,29 @@ func delUser(tx *store.Tx, names []string) resp.Value {
 	return resp.Int(int64(len(records)))
 }
 
-// What ShareUsers does with users that the cluster has.
+// Modes of ShareUsers.
 const (
-	// UsersMissing leaves them. It adds only users of whom there is no record: nobody has set or
-	// deleted them.
+	// UsersAddMissing adds only users that have no record, that is, were never set or deleted.
 	UsersMissing = "missing"
-	// UsersOnly replaces all users by those given. A missing "default" becomes what it is at first.
+	// UsersReplace replaces all users. If "default" is not given, it is reset to its initial rules.
 	UsersOnly = "only"
 )
 
-// shareUsersName is the name of an operation of the server itself.
+// shareUsersName is the name of the internal operation behind ShareUsers.
 const shareUsersName = "shareusers"
 
-// InternalSpecs are the operations of the server itself that travel like commands.
+// InternalSpecs returns the server's internal operations, which go through the log like commands.
 func InternalSpecs() []*Spec {
 	return append(importSpecs(), &Spec{
 		Name: shareUsersName, Arity: -2, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0",
-		Summary: "Gives the cluster the users of a file.", Complexity: "O(N) in the number of users",
+		Summary: "Loads users from a config or ACL file into the cluster.", Complexity: "O(N) in the number of users",
 		Syntax: "<MISSING | ONLY> [name count rule [rule ...]]", Do: Replicates(parseShareUsers, shareUsers),
 	})
 }
 
-// ShareUsers are the arguments of the operation that gives the cluster some users. The first one,
-// which may have none, begins to keep users: nothing else does, so that there is no moment at which
-// the cluster has users but not those of its first master.
+// ShareUsers returns the arguments of the operation that adds users to the cluster. Only the first
+// such operation, which may have no users, initializes the cluster's users, so permissions are
+// never enforced before the first master's users exist.
 func ShareUsers(mode string, users []*acl.User) []string {
 	args := []string{shareUsersName, mode}
 	for _, u := range users {
@@ -193,7 +192,7 @@ func ShareUsers(mode string, users []*acl.User) []string {
 	return args
 }
 
-// sharedUsers are the users of a ShareUsers.
+// sharedUsers is a parsed ShareUsers operation.
 type sharedUsers struct {
 	only  bool
 	users []*acl.User
@@ -229,7 +228,8 @@ func shareUsers(tx *store.Tx, op sharedUsers) resp.Value {
 	var records []store.SharedChange
 	shared, given := tx.System().Shared, map[string]bool{}
 	if op.only {
-		op.users = append([]*acl.User{acl.Default()}, op.users...) // one that is given comes later, and stays
+		// An explicit default user comes later and wins.
+		op.users = append([]*acl.User{acl.Default()}, op.users...)
 	}
 	for _, u := range op.users {
 		given[u.Name()] = true

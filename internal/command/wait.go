@@ -8,22 +8,22 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Wait is what a call waits for that has found nothing.
+// Wait describes what a blocked call is waiting for.
 type Wait struct {
-	Type store.Type // of the values that it takes elements of
-	Keys [][]byte   // where it looks for them
-	// Timeout is how long it waits, 0 for ever. It runs on the node that serves the client.
+	Type store.Type // value type to pop from
+	Keys [][]byte   // keys to watch
+	// Timeout is the maximum time to block, or 0 for no limit. The client's node enforces it.
 	Timeout time.Duration
-	// Alone returns the same call for one of the keys alone.
+	// ForKey returns the same call restricted to one of the keys.
 	Alone func(key []byte) [][]byte
 }
 
-// Waits is Writes for a command that waits until there is something to take at one of its keys.
-// apply takes it, or answers null if there is nothing. The timeout is the argument at a position,
-// or that far from the end if it is negative. wait says all else of a call that parse accepts.
+// Waits is like Writes, for a command that blocks until one of its keys has data. apply pops the
+// data, or replies null if there is none. timeout is the index of the timeout argument, counted
+// from the end if negative. wait describes the rest of a call that parse has accepted.
 //
-// The node that serves a client decides whether the call waits: see Request.Wait. In a transaction
-// it does not.
+// The client's node decides whether a call may block; see Request.Wait. Calls in a transaction
+// never do.
 func Waits[T any](timeout int, parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value, wait func(args [][]byte, op T) Wait) Handler {
 	timeoutOf := func(args [][]byte) (time.Duration, error) { return parseTimeout(args[(timeout+len(args))%len(args)]) }
 	h := Writes(func(args [][]byte) (T, error) {
@@ -34,7 +34,7 @@ func Waits[T any](timeout int, parse func(args [][]byte) (T, error), apply func(
 		return op, err
 	}, apply)
 	h.Wait = func(args [][]byte) Wait {
-		op, _ := parse(args) // it was accepted before
+		op, _ := parse(args) // already validated
 		w := wait(args, op)
 		w.Timeout, _ = timeoutOf(args)
 		return w
@@ -42,11 +42,11 @@ func Waits[T any](timeout int, parse func(args [][]byte) (T, error), apply func(
 	return h
 }
 
-// maxTimeout is a timeout that nobody will see the end of.
+// maxTimeout caps timeouts at a value that is effectively infinite.
 const maxTimeout = 100 * 365 * 24 * time.Hour
 
-// parseTimeout reads a timeout in seconds, which may have a fraction. As in Redis it is rounded up
-// to milliseconds, and one that has no room in 64 bits counts as negative.
+// parseTimeout parses a timeout in fractional seconds. As in Redis, it is rounded up to
+// milliseconds, and a value that overflows 64 bits counts as negative.
 func parseTimeout(arg []byte) (time.Duration, error) {
 	seconds, ok := parseFloat(arg)
 	if !ok {
@@ -62,7 +62,7 @@ func parseTimeout(arg []byte) (time.Duration, error) {
 	return time.Duration(min(ms, maxTimeout.Milliseconds())) * time.Millisecond, nil
 }
 
-// Waiter is the call as one that waits. It shares no memory with c.
+// Waiter returns the call as a store.Waiter, which shares no memory with c.
 func (c *Call) Waiter(id store.WaitID) store.Waiter {
 	args := make([][]byte, len(c.Args))
 	for i, a := range c.Args {

@@ -10,26 +10,26 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// scriptCallWork is what each command of a script costs besides its own work.
+// scriptCallWork is the overhead of each command that a script calls.
 const scriptCallWork = 500
 
-// Within runs the commands that a script calls. All of them pass Call. It is valid while the script
-// runs.
+// ScriptContext executes the commands that a script calls, all of which go through its Call method.
+// It is valid only while the script runs.
 type Within struct {
 	r        *store.Reader
-	tx       *store.Tx // nil if the script runs among the reads
-	outer    *Call     // the script's
-	inner    Call      // the present one of the script; here so that it need not be allocated
+	tx       *store.Tx // nil if the script runs as a read
+	outer    *Call     // the call that runs the script
+	inner    Call      // the script's current command; stored here to avoid an allocation
 	observer Observer
-	db       int   // that the script has selected
-	wrote    bool  // the script has called a command that writes
-	readOnly bool  // it cannot call such commands
-	allowOOM bool  // it may call any command if memory is short
-	slot     int   // of the keys so far, if the client uses Redis Cluster
-	anySlot  bool  // each command of such a client may have another one
-	overrun  bool  // one of its commands has exceeded store.MaxWork
-	memory   int64 // its memory limit, in bytes
-	words    int32 // of the commands so far
+	db       int   // database selected by the script
+	wrote    bool  // the script has called a write command
+	readOnly bool  // write commands are rejected
+	allowOOM bool  // commands are allowed even when out of memory
+	slot     int   // slot of the keys so far, in cluster mode
+	anySlot  bool  // in cluster mode, each command may use a different slot
+	overrun  bool  // a command has exceeded store.MaxWork
+	memory   int64 // memory limit in bytes
+	words    int32 // total arguments of the commands so far
 
 	abort resp.Error // why the script was aborted, for the ScriptMonitor
 }
@@ -39,14 +39,14 @@ var _ script.Host = (*Within)(nil)
 func newWithin(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Within {
 	w := &Within{r: r, tx: tx, outer: c, observer: o, db: c.DB}
 	if c.Clustered {
-		w.slot, _ = c.Spec.Slot(c.Args) // the node of the client has refused keys of several slots
+		w.slot, _ = c.Spec.Slot(c.Args) // the client's node has already rejected cross-slot keys
 	}
 	return w
 }
 
-// Call carries out a command with the script's user and database. The reply is an error if the
-// command is refused, or fails. If the script's work is used up Left is below 0 afterwards, and the
-// script must be undone.
+// Call executes a command with the script's user and database. The reply is an error if the command
+// is rejected or fails. If the script's work budget is exhausted, Left is negative afterward and
+// the script must be rolled back.
 func (w *Within) Call(args [][]byte) resp.Value {
 	w.r.Spend(scriptCallWork)
 	w.inner = Call{DB: w.db, Args: args, User: w.outer.User, Before: w.words}
@@ -56,7 +56,8 @@ func (w *Within) Call(args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	if err := c.Spec.Do.Check(args); err != nil {
-		return resp.Err(err) // before the command gets a version: the nodes must agree on those to come
+		// Fail before allocating a version, so that all nodes agree on later versions.
+		return resp.Err(err)
 	}
 	before := w.r.Work()
 	w.r.BeginCommand()
@@ -66,7 +67,7 @@ func (w *Within) Call(args [][]byte) resp.Value {
 	return reply
 }
 
-// carryOut runs a command that is permitted.
+// execute runs a command that has passed all checks.
 func (w *Within) carryOut(c *Call) resp.Value {
 	if w.tx != nil {
 		w.tx.Next(w.db)
@@ -77,13 +78,12 @@ func (w *Within) carryOut(c *Call) resp.Value {
 	reply := c.run(w.r, w.tx, w.observer)
 	w.db = w.r.DB()
 	if c.Spec.Publishes() && !reply.IsError() {
-		return resp.Zero // how many have got the message depends on the node
+		return resp.Zero // the receiver count depends on the node
 	}
 	return reply
 }
 
-// find sets the command that the arguments call, unless a script cannot call it. The refusals come in
-// the order of Redis.
+// resolve looks up c.Spec and checks that the script may call it. The checks are in Redis's order.
 func (w *Within) find(c *Call) error {
 	spec, err := w.outer.Spec.table.Lookup(c.Args)
 	switch {
@@ -124,7 +124,7 @@ func (s *Spec) Scriptable() bool {
 
 func (w *Within) barred() error { return Barred(w.r.Import(), w.r.Fence()) }
 
-// stay returns why a client of Redis Cluster may not have its script make a call.
+// checkSlot returns an error if a script may not make the call in cluster mode.
 func (w *Within) stay(c *Call) error {
 	slot, err := c.Spec.Slot(c.Args)
 	if err != nil {
@@ -141,7 +141,7 @@ func (w *Within) stay(c *Call) error {
 	return nil
 }
 
-// permit returns why the script's user may not make a call, and reports that denial to o.
+// permit returns an error if the script's user may not make a call, and reports the denial to o.
 func (w *Within) permit(c *Call, o Observer) error {
 	u := w.r.User(c.User)
 	if c.User == "" || !w.r.KeepsUsers() {
@@ -163,7 +163,7 @@ func (w *Within) permit(c *Call, o Observer) error {
 	return resp.ErrScriptUser
 }
 
-// Permits reports whether the script's user may call a command, and whether there is such a command.
+// Permits reports whether the script's user may call a command, and whether the command exists.
 func (w *Within) Permits(args [][]byte) (permitted, known bool) {
 	spec, err := w.outer.Spec.table.Lookup(args)
 	if err != nil || spec.Level > w.r.Level() {
@@ -173,7 +173,7 @@ func (w *Within) Permits(args [][]byte) (permitted, known bool) {
 	return w.permit(&Call{Spec: spec, Args: args, User: w.outer.User}, Unobserved{}) == nil, true
 }
 
-// accept takes over what a script has declared, and returns why it cannot run here.
+// applyFlags applies the flags that a script declares, and returns an error if it cannot run here.
 func (w *Within) accept(f script.Flags) error {
 	reads := w.outer.Spec.Do.Route == RouteRead
 	w.readOnly = reads
@@ -217,7 +217,7 @@ func (w *Within) MemoryLeft() int64 {
 	return w.memory - w.tx.Held()
 }
 
-// bounded runs a script within the limits of the cluster, and rolls it back if it exceeds one. The
+// runLimited runs a script within the cluster's limits, and rolls it back if it exceeds one. The
 // scripts of a transaction share these limits.
 func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
 	var reply resp.Value

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A script may do what its user may do, whatever keys it declares, and learns that from acl_check_cmd.
+// A script has its user's permissions regardless of the keys that it declares, and can query them
+// with acl_check_cmd.
 func TestScriptsHaveThePermissionsOfTheirUser(t *testing.T) {
 	m := newMemory(t, 2)
 	u, err := acl.New("u").With("on", "nopass", "~a*", "+@all", "-del")
@@ -42,34 +43,34 @@ func TestScriptsHaveThePermissionsOfTheirUser(t *testing.T) {
 		var reply resp.Value
 		m.update(func(tx *store.Tx) { reply = c.Write(tx, m) })
 		if got := string(reply.Bytes()); got != want {
-			t.Errorf("%s answers %q, want %q", text, got, want)
+			t.Errorf("%s replied %q, want %q", text, got, want)
 		}
 	}
 }
 
-// Names of functions are the same in either case, but only as far as they can be names.
+// Function names are case-insensitive for ASCII letters only.
 func TestFunctionsAreFoundInAnyCase(t *testing.T) {
 	m := newMemory(t, 2)
 	m.run("c1", byteArgs([]string{"FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('i', function() return 'found' end)"}))
 	for name, want := range map[string]string{"i": "found", "I": "found", "\u0130": string(resp.ErrNoFunction)} {
 		if reply := m.run("c1", byteArgs([]string{"FCALL", name, "0"})); string(reply.Bytes()) != want {
-			t.Errorf("FCALL %s answers %s, want %s", name, reply.Bytes(), want)
+			t.Errorf("FCALL %s replied %s, want %s", name, reply.Bytes(), want)
 		}
 	}
 }
 
-// A command in a script that is too much work ends the script, even if that would catch the error.
+// Exceeding the work limit aborts a script, even inside pcall.
 func TestTooMuchWorkIsNotCaught(t *testing.T) {
 	m := newMemory(t, 2)
 	keys := strings.Repeat(" 'k',", 50) + " 'k'"
 	text := "redis.call('set', 'left', '1') while true do redis.pcall('mget'," + keys + ") end"
 	if reply := m.run("c1", byteArgs([]string{"EVAL", text, "0"})); string(reply.Bytes()) != string(resp.ErrScriptWork) {
-		t.Errorf("it answers %s", reply.Append(nil, 2))
+		t.Errorf("EVAL replied %s", reply.Append(nil, 2))
 	}
 	if reply := m.run("c1", byteArgs([]string{"EXISTS", "left"})); reply.Int64() != 0 {
-		t.Error("the script has left something behind")
+		t.Error("the script was not rolled back")
 	}
 	if reply := m.run("c1", byteArgs([]string{"EVAL_RO", "while true do end", "0"})); string(reply.Bytes()) != string(resp.ErrScriptWork) {
-		t.Errorf("EVAL_RO answers %s", reply.Append(nil, 2))
+		t.Errorf("EVAL_RO replied %s", reply.Append(nil, 2))
 	}
 }

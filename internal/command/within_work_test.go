@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Scripts as job queues and session libraries ship them.
+// Scripts modeled on those of job queues and session libraries.
 const (
 	moveDueJobs = `local due = redis.call('zrangebyscore', 'delayed', '-inf', '+inf')
 		redis.call('zremrangebyrank', 'delayed', 0, #due - 1)
@@ -30,7 +30,7 @@ const (
 		until cursor == '0' return n`
 )
 
-// withJobs returns a store with due jobs of 600 bytes in the sorted set "delayed".
+// withJobs returns a store with 600-byte jobs in the sorted set "delayed".
 func withJobs(tb testing.TB, jobs int) *memory {
 	tb.Helper()
 	m, args := newMemory(tb, 2), []string{"ZADD", "delayed"}
@@ -83,8 +83,8 @@ func TestScriptsDeleteByPatternInLargeDatabasesWithDefaultSettings(t *testing.T)
 	m.evalInt(t, 100_000, deleteByKeys, "sess:1?????")
 }
 
-// P7: what a script adds to the store counts toward its memory limit, and so do its undo records and
-// events. Values that it replaces, and data that it only moves or changes a little, do not.
+// P7: the data that a script adds counts toward its memory limit, as do its undo records and
+// events. Values that it replaces, moves or modifies slightly do not.
 func TestChangesCountTowardTheScriptMemoryLimit(t *testing.T) {
 	const limit = 8 << 20
 	m := withJobs(t, 3*limit/600)
@@ -115,8 +115,8 @@ func TestChangesCountTowardTheScriptMemoryLimit(t *testing.T) {
 	}
 }
 
-// P7: the scripts of a transaction share both limits, and a command within a script has the limit of
-// any other command.
+// P7: the scripts of a transaction share both limits, and a command within a script has the same
+// limit as any other command.
 func TestScriptLimitsApplyToTheWholeRequest(t *testing.T) {
 	m := newMemory(t, 2)
 	m.setScriptLimits(200, 8<<20)
@@ -199,7 +199,7 @@ func BenchmarkScriptCalibration(b *testing.B) {
 	}
 }
 
-// P7: matching keys against the patterns of a user counts as work, also within a script.
+// P7: matching keys against a user's ACL patterns is charged as work, including within a script.
 func TestPermissionChecksAreCharged(t *testing.T) {
 	m := newMemory(t, 2)
 	table, err := command.Join(command.DataSpecs(), command.InternalSpecs())

@@ -1,6 +1,6 @@
 package command
 
-// is reports whether arg is word, which is in lower case. The case of arg does not matter.
+// is reports whether arg equals the lower-case keyword, ignoring the case of arg.
 func is(arg []byte, word string) bool {
 	if len(arg) != len(word) {
 		return false
@@ -13,7 +13,7 @@ func is(arg []byte, word string) bool {
 	return true
 }
 
-// equalFold reports whether arg and word are equal, apart from the case of ASCII letters.
+// equalFold reports whether arg and keyword are equal, ignoring ASCII case.
 func equalFold(arg []byte, word string) bool {
 	if len(arg) != len(word) {
 		return false
@@ -33,5 +33,5 @@ func lower(c byte) byte {
 	return c
 }
 
-// own is a copy of b that a value can keep: never nil, no larger than needed.
+// clone returns a copy of b that is never nil and has no spare capacity.
 func own(b []byte) []byte { return append(make([]byte, 0, len(b)), b...) }

@@ -2,14 +2,14 @@ package command
 
 import "github.com/holdfast/holdfast/store"
 
-// argumentWork is the price of an argument, excluding its bytes.
+// argumentWork is the cost of an argument, excluding its bytes.
 const argumentWork = 8
 
-// copyWork is the price of copying, hashing or comparing n bytes.
+// copyWork returns the cost of copying, hashing or comparing n bytes.
 func copyWork(n int) int64 { return int64(n) / 2 }
 
-// Work returns the minimum cost of a call in the unit of store.Meter: a price for each argument and
-// its bytes, and for each key. More is charged while the command runs.
+// Work returns the minimum cost of a call in store.Meter units, based on its arguments, their
+// bytes, and its keys. More is charged while the command runs.
 func (s *Spec) Work(args [][]byte) int64 {
 	bytes := 0
 	for _, arg := range args {
@@ -18,14 +18,14 @@ func (s *Spec) Work(args [][]byte) int64 {
 	return argumentWork*int64(len(args)) + int64(bytes) + s.keyWork(args)
 }
 
-// keyWork is the price of the keys that a call names, counting at least one key.
+// keyWork returns the cost of the keys in a call, counting at least one.
 func (s *Spec) keyWork(args [][]byte) int64 {
 	keys, price := 0, int64(store.KeyWork)
 	if s.Do.Route == RouteRead || len(s.Keys) > 0 && s.Keys[0].Flags&KeyRM != 0 {
 		price = store.LookWork
 	}
 	if len(s.Keys) == 1 && s.Keys[0].Last == 0 && s.Keys[0].KeyNum == 0 {
-		return price // the most frequent commands have one key
+		return price // fast path for single-key commands
 	}
 	for i := range s.Keys {
 		if first, last, step := s.Keys[i].span(args); last >= first {

@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// processorTime is what this process has used so far: other work on the machine does not count.
+// cpuTime returns the CPU time used by this process so far, which excludes other load on the
+// machine.
 func processorTime(tb testing.TB) time.Duration {
 	tb.Helper()
 	var u syscall.Rusage
@@ -23,9 +24,9 @@ func processorTime(tb testing.TB) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkWork shows what a unit of work takes, in nanoseconds: see store.Work. About 1 is fair. A
-// command with much more can hold up others for longer than it should; one with much less is
-// refused although it would be quick.
+// BenchmarkWork reports nanoseconds per unit of work (see store.Meter), which should be about 1. A
+// command with a much higher ratio can block others for too long; one with a much lower ratio is
+// rejected although it would be fast.
 func BenchmarkWork(b *testing.B) {
 	const large, many = 300_000, 50_000
 	m := newMemory(b, 2)
@@ -36,7 +37,7 @@ func BenchmarkWork(b *testing.B) {
 		}
 	}
 	name := func(i int) string { return fmt.Sprintf("%016x", uint64(i)*0x9e3779b97f4a7c15) }
-	// with is a command with n more arguments, or pairs of them.
+	// with appends the arguments that more returns for n consecutive indexes.
 	with := func(from, n int, more func(i int) []string, args ...string) []string {
 		args = slices.Clip(args)
 		for i := from; i < from+n; i++ {

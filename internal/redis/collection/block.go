@@ -7,29 +7,29 @@ import (
 	"unsafe"
 )
 
-// A block is a run of elements, each with its length before it as a varint.
+// A block is a sequence of elements, each prefixed with its length as a varint.
 
-// Limits of a block. A larger element has a block of its own.
+// Block limits. An element larger than maxBytes gets its own block.
 const (
 	maxElements = 64
 	maxBytes    = 4096
 )
 
-// fits reports whether n elements, which take size bytes with their lengths, fit into one block.
+// fits reports whether n elements with a packed size of size bytes fit into one block.
 func fits(n, size int) bool { return n <= 1 || n <= maxElements && size <= maxBytes }
 
-// element is an element in pieces, so that none is copied before its place is known.
+// element is an element given as separate parts, so that it is copied only once, into its block.
 type element [3][]byte
 
 func (e *element) size() int { return len(e[0]) + len(e[1]) + len(e[2]) }
 
-// packedSize is the number of bytes that the element takes in a block.
+// packedSize returns the size of the element in a block, including the length prefix.
 func (e *element) packedSize() int {
 	n := e.size()
 	return (bits.Len(uint(n)|1)+6)/7 + n
 }
 
-// pack writes the element to dst, which has its packed size.
+// pack writes the element to dst, whose length must be packedSize.
 func (e *element) pack(dst []byte) {
 	dst = dst[binary.PutUvarint(dst, uint64(e.size())):]
 	for _, piece := range e {
@@ -37,7 +37,7 @@ func (e *element) pack(dst []byte) {
 	}
 }
 
-// overlaps reports whether a piece of the element lies in the memory of block.
+// overlaps reports whether any part of the element aliases block.
 func (e *element) overlaps(block []byte) bool {
 	from := uintptr(unsafe.Pointer(unsafe.SliceData(block))) //nolint:gosec // addresses are only compared
 	for _, piece := range e {
@@ -49,10 +49,10 @@ func (e *element) overlaps(block []byte) bool {
 	return false
 }
 
-// newBlock is the memory for a block of a size, with some room to grow. All blocks come from here.
+// newBlock allocates a block of the given size with spare capacity.
 func newBlock(size, room int) []byte { return slices.Grow([]byte(nil), size+room)[:size] }
 
-// first returns the first element of a block and the rest of it.
+// first returns the first element of a block and the remainder.
 func first(block []byte) (elem, rest []byte) {
 	n, size := uint64(block[0]), 1
 	if n >= 0x80 {
@@ -62,7 +62,7 @@ func first(block []byte) (elem, rest []byte) {
 	return block[size:end:end], block[end:]
 }
 
-// skip is the number of bytes that the first n elements of a block take.
+// skip returns the size in bytes of the first n elements of a block.
 func skip(block []byte, n int) int {
 	rest := block
 	for range n {
@@ -71,10 +71,11 @@ func skip(block []byte, n int) int {
 	return len(block) - len(rest)
 }
 
-// starts are the places of the elements of a block.
+// offsets holds the start offsets of a block's elements.
 type starts [maxElements]uint16
 
-// read finds the places of n elements. A block of several is at most maxBytes long.
+// read records the offsets of n elements. They fit in 16 bits because a block with several elements
+// is at most maxBytes long.
 func (s *starts) read(block []byte, n int) {
 	rest := block
 	for i := range n {
@@ -83,7 +84,7 @@ func (s *starts) read(block []byte, n int) {
 	}
 }
 
-// at is element i of the block.
+// at returns element i of the block.
 func (s *starts) at(block []byte, i int) []byte {
 	elem, _ := first(block[s[i]:])
 	return elem

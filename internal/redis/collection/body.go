@@ -4,26 +4,26 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Body is what a collection consists of. It never changes, and is safe for concurrent use. The zero
-// Body is empty.
+// Body is the contents of a collection. It is immutable and safe for concurrent use. The zero Body
+// is empty.
 type Body struct {
-	// Block has all elements if one block has room for them.
+	// Block holds the elements if they fit into one block.
 	Block []byte
-	// Tree is nil if there is only the block.
+	// Tree holds the elements otherwise.
 	Tree *Tree
 	// Len is the number of elements.
 	Len int
-	// Timed says that fields have deadlines.
+	// HasTTLs is set if any hash field has a TTL.
 	Timed bool
 }
 
-// Tree is a collection of several blocks.
+// Tree is the contents of a multi-block collection.
 type Tree struct {
 	elements subtree
-	named    subtree // of a sorted set: the elements in the order of their names' hashes
+	named    subtree // for a sorted set, the same elements ordered by name hash
 }
 
-// Size is the memory that the elements take, in bytes. It depends on the contents only.
+// Size returns the memory used by the elements in bytes. It depends only on the contents.
 func (b *Body) Size() int64 {
 	if b.Tree == nil {
 		return int64(len(b.Block))
@@ -31,12 +31,12 @@ func (b *Body) Size() int64 {
 	return b.Tree.elements.memory() + b.Tree.named.memory()
 }
 
-// memory is what a tree with these elements takes on average: blocks are up to an eighth larger
-// than what is in them, and nodes take 4 bytes for each element.
+// memory returns the average size of a tree with these elements: blocks have up to 1/8 spare
+// capacity, and nodes use 4 bytes per element.
 func (s *summary) memory() int64 { return int64(s.bytes) + int64(s.bytes)/16 + 4*int64(s.n) }
 
-// Hash is a hash of the contents. All collections of one kind with the same seed and equal contents
-// have the same.
+// Hash returns a hash of the contents. Collections with the same kind, seed and contents have the
+// same hash.
 func (b *Body) Hash(seed uint64) uint64 {
 	if b.Tree == nil {
 		return xxh3.HashSeed(b.Block, seed)
@@ -44,7 +44,7 @@ func (b *Body) Hash(seed uint64) uint64 {
 	return b.Tree.elements.hash
 }
 
-// Recompute computes Hash from the contents alone. It differs from Hash if memory was corrupted.
+// Recompute computes the hash from scratch. It differs from Hash if memory is corrupt.
 func (b *Body) Recompute(seed uint64) uint64 {
 	if b.Tree == nil {
 		return xxh3.HashSeed(b.Block, seed)
@@ -58,7 +58,7 @@ func (b *Body) Recompute(seed uint64) uint64 {
 	return sum.hash
 }
 
-// open is the tree of a body.
+// open returns a mutable tree backed by b.
 func open(b Body, k kind, seed uint64) tree {
 	t := tree{kind: k, seed: seed}
 	if b.Tree != nil {
@@ -69,14 +69,14 @@ func open(b Body, k kind, seed uint64) tree {
 	return t
 }
 
-// end ends the changes and returns the whole tree.
+// seal completes the pending changes and returns the root.
 func (t *tree) end() subtree {
 	t.finish()
 	t.owner, t.top.own = nil, false
 	return t.top
 }
 
-// body ends the changes and returns the result.
+// body completes the pending changes and returns the result.
 func (t *tree) body() Body {
 	top := t.end()
 	b := Body{Len: top.n, Timed: top.due != 0}
@@ -88,17 +88,17 @@ func (t *tree) body() Body {
 	return b
 }
 
-// Scan cursors are the top bits of a name's hash.
+// A scan cursor is the top bits of a name's hash.
 const (
 	cursorBits  = 44
 	cursorShift = 64 - cursorBits
 )
 
-// small is the number of elements that a scan always returns at once, as Redis does.
+// smallScan is the size up to which a scan returns all elements in one call, as Redis does.
 const small = maxElements
 
-// scan calls fn with the elements from cursor on, in the order of their names' hashes. It visits
-// count of them, and more if several share a cursor. It returns the next cursor, 0 at the end.
+// scan calls fn for the elements in name hash order, starting at cursor. It visits count elements,
+// and more if several share a cursor. It returns the next cursor, or 0 at the end.
 func (t *tree) scan(cursor uint64, count int, fn func(elem []byte)) (next uint64) {
 	if cursor >= 1<<cursorBits {
 		return 0

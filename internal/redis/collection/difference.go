@@ -6,12 +6,12 @@ import (
 	"unsafe"
 )
 
-// Collections that have come from each other share most of their blocks. So what differs between two
-// of them is found in a time that depends on the difference, and hardly on their sizes.
+// Versions of a collection share most of their blocks, so the cost of diffing two versions depends
+// on the size of the difference and barely on the size of the collection.
 
-// HashChanges calls gone with the names of the fields that only the first hash has, and set with the
-// fields of the second one that are not the same in the first. old is then the field there, or the
-// zero Field. Both hashes have one seed.
+// HashChanges calls removed for each field that exists only in before, and set for each field of
+// after that is new or changed. old is the previous field, or the zero Field. Both hashes must have
+// the same seed.
 func HashChanges(before, after *Hash, gone func(name []byte), set func(old, f Field)) {
 	differences(&before.t, &after.t, func(old, now []byte) {
 		switch {
@@ -25,8 +25,8 @@ func HashChanges(before, after *Hash, gone func(name []byte), set func(old, f Fi
 	})
 }
 
-// SetChanges calls gone with the members that only the first set has, and came with those that only
-// the second one has. Both sets have one seed.
+// SetChanges calls removed for each member that exists only in before, and added for each that
+// exists only in after. Both sets must have the same seed.
 func SetChanges(before, after *Set, gone, came func(name []byte)) {
 	differences(&before.t, &after.t, func(old, now []byte) {
 		if now == nil {
@@ -37,8 +37,8 @@ func SetChanges(before, after *Set, gone, came func(name []byte)) {
 	})
 }
 
-// SortedSetChanges calls gone with the members that only the first sorted set has, and came with those
-// that only the second one has. A member with another score counts as another member.
+// SortedSetChanges calls removed for each member that exists only in before, and added for each
+// that exists only in after. A member whose score changed is reported to both.
 func SortedSetChanges(before, after *SortedSet, gone, came func(m Member)) {
 	differences(&before.t, &after.t, func(old, now []byte) {
 		if now == nil {
@@ -49,11 +49,12 @@ func SortedSetChanges(before, after *SortedSet, gone, came func(m Member)) {
 	})
 }
 
-// CommonItems is how many items two lists have in common at their beginnings and, behind these, at
-// their ends.
+// CommonItems returns the lengths of the common prefix and suffix of two lists. The two do not
+// overlap.
 func CommonItems(a, b *List) (first, last int) {
 	most := min(a.Len(), b.Len())
-	// What the lists share comes first: the rest may be equal by chance, and must not be counted twice.
+	// Count shared subtrees first: other items may be equal by chance, and must not be counted
+	// twice.
 	first = a.t.common(&b.t, most, false, true)
 	last = a.t.common(&b.t, most-first, true, true)
 	first = a.t.common(&b.t, most-last, false, false)
@@ -61,9 +62,8 @@ func CommonItems(a, b *List) (first, last int) {
 	return first, last
 }
 
-// common is how many elements two trees have in common at their beginnings, or at their ends if back
-// is set, but not more than most. With shared it compares no elements, and counts only subtrees that
-// both have.
+// common returns the length of the common prefix of two trees, or of the common suffix if back is
+// set, up to limit. If shared is set, it counts only shared subtrees and compares no elements.
 func (t *tree) common(o *tree, most int, back, shared bool) (n int) {
 	a, b := t.run(back), o.run(back)
 	for n < most {
@@ -79,9 +79,9 @@ func (t *tree) common(o *tree, most int, back, shared bool) (n int) {
 	return min(n, most)
 }
 
-// differences calls fn with the elements that are not the same in two trees, in their order, which is
-// not that of a list. Elements that differ in their contents only come together; otherwise one of
-// them is nil.
+// differences calls fn, in order, for the elements that differ between two trees, which must not be
+// lists. Elements with the same name and sort key are passed as a pair; otherwise one argument is
+// nil.
 func differences(before, after *tree, fn func(old, now []byte)) {
 	a, b := before.run(false), after.run(false)
 	for {
@@ -121,11 +121,11 @@ func differences(before, after *tree, fn func(old, now []byte)) {
 	}
 }
 
-// run is what is left of a tree, from its beginning or from its end.
+// diffIter iterates over a tree in either direction and can skip whole subtrees.
 type run struct {
 	back  bool
-	later [][]subtree // subtrees that were not entered; the last ones come first
-	elems [][]byte    // what is left of the block that was entered
+	later [][]subtree // stack of subtrees not yet entered
+	elems [][]byte    // remaining elements of the current block
 }
 
 func (t *tree) run(back bool) *run {
@@ -136,7 +136,7 @@ func (t *tree) run(back bool) *run {
 	return r
 }
 
-// next is the next subtree, or nil if there is none.
+// next returns the next subtree, or nil if there is none.
 func (r *run) next() *subtree {
 	for len(r.later) > 0 {
 		level := r.later[len(r.later)-1]
@@ -152,7 +152,7 @@ func (r *run) next() *subtree {
 	return nil
 }
 
-// leave leaves out the subtree that next has returned.
+// skip skips the subtree returned by next.
 func (r *run) leave() {
 	level := &r.later[len(r.later)-1]
 	if r.back {
@@ -162,7 +162,7 @@ func (r *run) leave() {
 	}
 }
 
-// enter enters the subtree that next has returned.
+// enter descends into the subtree returned by next.
 func (r *run) enter(s *subtree) {
 	r.leave()
 	if s.node != nil {
@@ -177,7 +177,8 @@ func (r *run) enter(s *subtree) {
 	}
 }
 
-// skipShared leaves out the subtrees that both have next, and returns how many elements these have.
+// skipShared advances both iterators past shared subtrees, and returns the number of elements
+// skipped.
 func (r *run) skipShared(o *run) (n int) {
 	for len(r.elems) == 0 && len(o.elems) == 0 {
 		a, b := r.next(), o.next()
@@ -204,7 +205,7 @@ func (r *run) skipShared(o *run) (n int) {
 	return n
 }
 
-// peek is the next element, or nil if there is none.
+// peek returns the next element, or nil if there is none.
 func (r *run) peek() []byte {
 	for len(r.elems) == 0 {
 		s := r.next()
@@ -219,7 +220,7 @@ func (r *run) peek() []byte {
 	return r.elems[0]
 }
 
-// drop leaves out the element that peek has returned.
+// drop consumes the element returned by peek.
 func (r *run) drop() {
 	if r.back {
 		r.elems = r.elems[:len(r.elems)-1]
@@ -228,7 +229,7 @@ func (r *run) drop() {
 	}
 }
 
-// is reports whether two subtrees are the same in memory.
+// identical reports whether two subtrees share the same memory.
 func (s *subtree) is(o *subtree) bool {
 	if s.node != nil || o.node != nil {
 		return s.node == o.node
@@ -236,7 +237,7 @@ func (s *subtree) is(o *subtree) bool {
 	return s.n == o.n && len(s.block) == len(o.block) && unsafe.SliceData(s.block) == unsafe.SliceData(o.block) //nolint:gosec // addresses are only compared
 }
 
-// height is the number of levels below the subtree.
+// height returns the number of levels below the subtree.
 func (s *subtree) height() (n int) {
 	for s.node != nil {
 		s, n = &s.node.kids[0], n+1

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
-// What differs between two sets that come from each other is found, whatever has happened in between.
+// SetChanges reports exactly the differences between two versions of a set.
 func TestChangesOfSetsAreComplete(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	set := collection.SetOf(collection.Body{}, 5)
@@ -29,12 +29,12 @@ func TestChangesOfSetsAreComplete(t *testing.T) {
 		old, now := collection.SetOf(before, 5), collection.SetOf(after, 5)
 		collection.SetChanges(&old, &now, func(name []byte) {
 			if now.Has(name) || !old.Has(name) || !model[string(name)] {
-				t.Fatalf("%s has not gone", name)
+				t.Fatalf("%s was wrongly reported as removed", name)
 			}
 			delete(model, string(name))
 		}, func(name []byte) {
 			if !now.Has(name) || old.Has(name) || !model[string(name)] {
-				t.Fatalf("%s has not come", name)
+				t.Fatalf("%s was wrongly reported as added", name)
 			}
 			delete(model, string(name))
 		})

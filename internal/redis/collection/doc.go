@@ -1,16 +1,15 @@
-// Package collection holds the values that consist of elements: hashes, lists, sets and sorted
-// sets. It knows no key, no command and no clock.
+// Package collection implements the aggregate value types: hashes, lists, sets and sorted sets. It
+// is independent of keys, commands and clocks.
 //
-// A collection is a sequence of elements in packed blocks. If one block has room for all of them,
-// there is nothing else. Otherwise the blocks are the leaves of a B+ tree whose subtrees know the
-// number of their elements, their bytes, a hash of their contents and the earliest deadline.
+// A collection is a sequence of elements in packed blocks. A small collection is a single block. In
+// a larger one, the blocks are the leaves of a B+ tree in which every subtree records its element
+// count, byte size, content hash and earliest expire time.
 //
-// What is kept (a Body) never changes: a change copies the blocks on its way to the root and shares
-// all others. So a copy of a collection costs nothing, and a long read needs no lock.
+// The stored form, Body, is immutable: a change copies the path from the affected block to the root
+// and shares the rest. Copying a collection is therefore free, and long reads need no lock.
 //
-// Hash, List, Set and SortedSet are handles of a Body. Their methods with a pointer receiver change
-// the handle only. The slices that a handle returns are valid until its next change, which may
-// still take them as arguments, and for ever if there is none. Do not copy a handle between a
-// change and the call of Body. Handles are not safe for concurrent use, but any number of them may
-// share a Body.
+// Hash, List, Set and SortedSet are handles to a Body, and their mutating methods affect only the
+// handle. Slices returned by a handle remain valid until its next change, and may be passed as
+// arguments to that change. Do not copy a handle between a change and the next call of Body. A
+// handle is not safe for concurrent use, but any number of handles may share a Body.
 package collection

@@ -9,22 +9,22 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// kind is the kind of a tree's elements, which determines their format and their order: by place,
-// and by name if the places are equal.
+// kind determines the format and order of a tree's elements. Elements are ordered by sort key, then
+// by name.
 type kind uint8
 
 const (
-	items   kind = iota // of a list, in the order of their positions
-	fields              // of a hash, by the keyed hash of their names
-	members             // of a set, by their keyed hash
-	scored              // of a sorted set, by score
-	named               // the same elements, by the keyed hash of their names
+	items   kind = iota // list items, in list order
+	fields              // hash fields, by name hash
+	members             // set members, by hash
+	scored              // sorted set members, by score
+	named               // sorted set members, by name hash
 )
 
-// scoreSize is the length of the score before the name of a sorted set's element.
+// scoreSize is the size of the score that precedes the name in a sorted set element.
 const scoreSize = 8
 
-// place is the first criterion of the order.
+// sortKey returns the primary sort key of an element.
 func (t *tree) place(elem []byte) uint64 {
 	switch t.kind {
 	case fields, members, named:
@@ -36,13 +36,13 @@ func (t *tree) place(elem []byte) uint64 {
 	return 0
 }
 
-// hash is the keyed hash of a name, or of its beginning: names are compared with each other anyway,
-// and a search must not take long because of a long one.
+// hash returns the keyed hash of a name. Only a prefix is hashed, so that long names do not slow
+// down searches; ties are resolved by comparing the names.
 func (t *tree) hash(name []byte) uint64 {
 	return xxh3.HashSeed(name[:min(len(name), maxBytes)], t.seed)
 }
 
-// name is the part of an element that names it.
+// name returns the name part of an element.
 func (k kind) name(elem []byte) []byte {
 	switch k {
 	case fields:
@@ -55,7 +55,7 @@ func (k kind) name(elem []byte) []byte {
 	return elem
 }
 
-// compare compares an element with one of the given place and name.
+// compare compares an element with the given sort key and name.
 func (t *tree) compare(elem []byte, place uint64, name []byte) int {
 	if c := cmp.Compare(t.place(elem), place); c != 0 {
 		return c
@@ -63,11 +63,11 @@ func (t *tree) compare(elem []byte, place uint64, name []byte) int {
 	return bytes.Compare(t.kind.name(elem), name)
 }
 
-// A field begins with the length of its name and a bit that says whether it has a deadline:
+// A hash field starts with the length of its name and a bit that indicates an expire time:
 //
-//	length<<1 | timed, [deadline,] name, value
+//	length<<1 | hasTTL, [expireTime,] name, value
 
-// fieldHead appends what stands before the name of a field.
+// appendFieldHeader appends the part of a field that precedes its name.
 func fieldHead(dst []byte, f *Field) []byte {
 	if f.Deadline == 0 {
 		return binary.AppendUvarint(dst, uint64(len(f.Name))<<1)
@@ -90,7 +90,7 @@ func splitField(elem []byte) (name, value []byte, deadline int64) {
 	return elem[:n:n], elem[n:], deadline
 }
 
-// deadline is that of an element, 0 if it has none.
+// expireTime returns the expire time of an element, or 0 if it has none.
 func (k kind) deadline(elem []byte) int64 {
 	if k != fields {
 		return 0
@@ -99,7 +99,7 @@ func (k kind) deadline(elem []byte) int64 {
 	return deadline
 }
 
-// placeOf is a number that is ordered as the scores are. -0 is 0.
+// scoreKey maps a score to a sort key with the same order. -0 maps to the same key as 0.
 func placeOf(score float64) uint64 {
 	bits := math.Float64bits(score + 0)
 	if bits>>63 != 0 {
@@ -108,7 +108,7 @@ func placeOf(score float64) uint64 {
 	return bits | 1<<63
 }
 
-// scoreAt is the score of that place.
+// scoreFromKey is the inverse of scoreKey.
 func scoreAt(place uint64) float64 {
 	if place>>63 == 0 {
 		return math.Float64frombits(^place)

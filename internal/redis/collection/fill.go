@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// fill gives an empty tree copies of elements that come in its order. That costs a small part of a
-// change for each.
+// fill bulk-loads an empty tree with copies of elems, which must be in tree order. It is much
+// cheaper than inserting them one at a time.
 func (t *tree) fill(elems iter.Seq[[]byte]) {
 	t.owner = new(byte)
 	level := t.blocksOf(elems)
@@ -26,7 +26,7 @@ func (t *tree) fill(elems iter.Seq[[]byte]) {
 	}
 }
 
-// blocksOf packs elements into full blocks.
+// packBlocks packs elements into full blocks.
 func (t *tree) blocksOf(elems iter.Seq[[]byte]) (blocks []subtree) {
 	var block []byte
 	n := 0

@@ -2,25 +2,25 @@ package collection
 
 import "iter"
 
-// Hash is a hash: fields with a value and, if wanted, a deadline. The zero Hash must not be used.
+// Hash maps field names to values with optional TTLs. The zero Hash must not be used.
 type Hash struct{ t tree }
 
 // Field is a field of a hash.
 type Field struct {
 	Name, Value []byte
-	Deadline    int64 // ms, 0 for none
+	Deadline    int64 // in ms; 0 for none
 }
 
-// HashOf is a handle of the hash that b is.
+// HashOf returns a handle to the hash stored in b.
 func HashOf(b Body, seed uint64) Hash { return Hash{open(b, fields, seed)} }
 
-// Body ends the changes and returns the result.
+// Body completes the pending changes and returns the result.
 func (h *Hash) Body() Body { return h.t.body() }
 
-// Len is the number of fields.
+// Len returns the number of fields.
 func (h *Hash) Len() int { return h.t.top.n }
 
-// Get returns the field of that name.
+// Get returns the named field.
 func (h *Hash) Get(name []byte) (f Field, found bool) {
 	_, elem := h.t.search(h.t.hash(name), name)
 	if elem == nil {
@@ -29,7 +29,7 @@ func (h *Hash) Get(name []byte) (f Field, found bool) {
 	return fieldOf(elem), true
 }
 
-// At is the field at a position from 0 to Len()-1.
+// At returns the field at index i, where 0 <= i < Len().
 func (h *Hash) At(i int) Field { return fieldOf(h.t.at(i)) }
 
 func fieldOf(elem []byte) (f Field) {
@@ -37,20 +37,20 @@ func fieldOf(elem []byte) (f Field) {
 	return f
 }
 
-// All are the fields in the order of the keyed hash of their names.
+// All iterates over the fields in name hash order.
 func (h *Hash) All() iter.Seq[Field] {
 	return func(yield func(Field) bool) {
 		h.t.top.forward(0, func(elem []byte) bool { return yield(fieldOf(elem)) })
 	}
 }
 
-// Scan calls fn with about count fields from cursor on, and returns the next cursor, 0 at the end.
-// A field that is there from the first call to the last is visited once, whatever else changes.
+// Scan calls fn for about count fields starting at cursor, and returns the next cursor, or 0 at the
+// end. A field that exists throughout an iteration is visited exactly once.
 func (h *Hash) Scan(cursor uint64, count int, fn func(f Field)) uint64 {
 	return h.t.scan(cursor, count, func(elem []byte) { fn(fieldOf(elem)) })
 }
 
-// Set adds a copy of f, or replaces the field of that name. It reports whether the field is new.
+// Set adds or replaces a field with a copy of f, and reports whether the field is new.
 func (h *Hash) Set(f Field) (added bool) {
 	i, old := h.t.search(h.t.hash(f.Name), f.Name)
 	var head [24]byte
@@ -63,7 +63,7 @@ func (h *Hash) Set(f Field) (added bool) {
 	return old == nil
 }
 
-// Delete removes the field of that name and reports whether it was there.
+// Delete removes the named field and reports whether it existed.
 func (h *Hash) Delete(name []byte) bool {
 	i, old := h.t.search(h.t.hash(name), name)
 	if old != nil {
@@ -72,11 +72,11 @@ func (h *Hash) Delete(name []byte) bool {
 	return old != nil
 }
 
-// Deadline is the earliest deadline of a field, 0 if none has one.
+// NextExpiry returns the earliest expire time of any field, or 0 if there is none.
 func (h *Hash) Deadline() int64 {
 	h.t.finish()
 	return h.t.top.due
 }
 
-// Expire removes the fields whose deadline is at or before now (ms). It is cheap if there are none.
+// Expire removes the fields that have expired at now (ms). It is cheap if there are none.
 func (h *Hash) Expire(now int64) { h.t.expire(now) }

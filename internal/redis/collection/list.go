@@ -2,27 +2,27 @@ package collection
 
 import "iter"
 
-// List is a list of items. The zero List must not be used.
+// List is a sequence of items. The zero List must not be used.
 type List struct{ t tree }
 
-// ListOf is a handle of the list that b is.
+// ListOf returns a handle to the list stored in b.
 func ListOf(b Body, seed uint64) List { return List{open(b, items, seed)} }
 
-// Body ends the changes and returns the result.
+// Body completes the pending changes and returns the result.
 func (l *List) Body() Body { return l.t.body() }
 
-// Len is the number of items.
+// Len returns the number of items.
 func (l *List) Len() int { return l.t.top.n }
 
-// At is the item at a position from 0 to Len()-1.
+// At returns the item at index i, where 0 <= i < Len().
 func (l *List) At(i int) []byte { return l.t.at(i) }
 
-// From are the items from a position on to the end.
+// From iterates forward from index i.
 func (l *List) From(i int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) { l.t.top.forward(i, yield) }
 }
 
-// Back are the items from a position back to the first.
+// Back iterates backward from index i.
 func (l *List) Back(i int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if l.Len() > 0 {
@@ -31,24 +31,24 @@ func (l *List) Back(i int) iter.Seq[[]byte] {
 	}
 }
 
-// Insert inserts a copy of item before position i; Len() is the end.
+// Insert inserts a copy of item before index i. An index of Len() appends.
 func (l *List) Insert(i int, item []byte) { l.t.splice(i, i, &element{item}) }
 
-// Set replaces the item at a position by a copy of item.
+// Set replaces the item at index i with a copy of item.
 func (l *List) Set(i int, item []byte) { l.t.splice(i, i+1, &element{item}) }
 
-// Delete removes the items at the positions [from, to). It costs O(log n), however many they are.
+// Delete removes the items in [from, to). It is O(log n) regardless of their number.
 func (l *List) Delete(from, to int) {
 	if from < to {
 		l.t.splice(from, to, nil)
 	}
 }
 
-// Fill gives an empty list copies of items.
+// Fill bulk-loads an empty list with copies of items.
 func (l *List) Fill(items iter.Seq[[]byte]) { l.t.fill(items) }
 
-// DeleteFunc removes the items for which fn returns gone. It begins at position from and ends when
-// fn does not want more. fn must not keep the item.
+// DeleteFunc calls fn for each item starting at index from, and deletes the item if remove is true.
+// It stops when more is false. fn must not retain the item.
 func (l *List) DeleteFunc(from int, fn func(item []byte) (gone, more bool)) {
 	at, more := 0, true
 	l.t.prune(func(s *summary) bool {

@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// Load gives an empty hash copies of fields, which may come in any order. That costs a small part
-// of calling Set for each. If two have one name it returns false, and the hash must not be used.
+// Load bulk-loads an empty hash with copies of fields, in any order. It is much cheaper than
+// calling Set for each. If a name occurs twice, Load returns false and the hash must not be used.
 func (h *Hash) Load(fields iter.Seq[Field]) (unique bool) {
 	l := loader{t: &h.t}
 	for f := range fields {
@@ -18,7 +18,7 @@ func (h *Hash) Load(fields iter.Seq[Field]) (unique bool) {
 	return l.fill()
 }
 
-// Load gives an empty set copies of members: see Hash.Load.
+// Load is like Hash.Load, for a set.
 func (s *Set) Load(members iter.Seq[[]byte]) (unique bool) {
 	l := loader{t: &s.t}
 	for name := range members {
@@ -27,8 +27,7 @@ func (s *Set) Load(members iter.Seq[[]byte]) (unique bool) {
 	return l.fill()
 }
 
-// Load gives an empty sorted set copies of members: see Hash.Load. It is quickest if they come in
-// order.
+// Load is like Hash.Load, for a sorted set. It is fastest if the members are already sorted.
 func (z *SortedSet) Load(members iter.Seq[Member]) (unique bool) {
 	l := loader{t: &z.t}
 	for m := range members {
@@ -50,22 +49,22 @@ func (z *SortedSet) Load(members iter.Seq[Member]) (unique bool) {
 	return true
 }
 
-// loader puts elements in order, and fills a tree with them or merges them into it.
+// loader sorts elements, and then fills a tree with them or merges them into it.
 type loader struct {
 	t     *tree
 	elems []loose
-	room  []byte // for the next elements
+	room  []byte // arena for the next elements
 }
 
-// loose is an element outside a block, or its name.
+// pending is an element that is not in a block yet.
 type loose struct {
 	place uint64
 	text  []byte
-	order uint32 // in which they were added
-	gone  bool   // merge removes the element of that name; the rest of text does not count
+	order uint32 // insertion order
+	gone  bool   // merge deletes the element with this name; the rest of data is ignored
 }
 
-// add adds an element that consists of pieces.
+// add adds a copy of the element made up of parts.
 func (l *loader) add(pieces ...[]byte) {
 	const least, most = 1 << 10, 64 << 10
 	size := 0
@@ -82,7 +81,7 @@ func (l *loader) add(pieces ...[]byte) {
 	l.keep(l.room[from:len(l.room):len(l.room)], false)
 }
 
-// keep adds an element that stays as it is until the loader has done its work.
+// addRef adds an element without copying it. It must not change until the loader is done.
 func (l *loader) keep(text []byte, gone bool) {
 	l.elems = append(l.elems, loose{place: l.t.place(text), text: text, order: uint32(len(l.elems)), gone: gone})
 }
@@ -98,7 +97,7 @@ func (l *loader) addMember(m *Member) {
 	l.add(score[:], m.Name)
 }
 
-// compare compares two elements by the order of the tree.
+// compare compares two elements in tree order.
 func (l *loader) compare(a, b *loose) int {
 	if a.place != b.place {
 		return cmp.Compare(a.place, b.place)
@@ -106,23 +105,22 @@ func (l *loader) compare(a, b *loose) int {
 	return bytes.Compare(l.t.kind.name(a.text), l.t.kind.name(b.text))
 }
 
-// sort puts the elements in the order of the tree, and those of one name in that in which they
-// came.
+// sort sorts the elements in tree order. Duplicates keep their insertion order.
 func (l *loader) sort() {
 	slices.SortFunc(l.elems, func(a, b loose) int {
-		if a.place != b.place { // nearly always
+		if a.place != b.place { // the common case
 			return cmp.Compare(a.place, b.place)
 		}
 		return cmp.Or(l.compare(&a, &b), cmp.Compare(a.order, b.order))
 	})
 }
 
-// repeats reports whether element i has the name of the one before.
+// isDuplicate reports whether element i has the same name as its predecessor.
 func (l *loader) repeats(i int) bool {
 	return i > 0 && i < len(l.elems) && l.compare(&l.elems[i-1], &l.elems[i]) == 0
 }
 
-// fill fills the tree and reports whether all elements are different.
+// fill fills the tree and reports whether all names were unique.
 func (l *loader) fill() bool {
 	l.sort()
 	for i := range l.elems {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Property: loading all elements at once makes the same collection as setting one after the other,
-// and names that repeat are noticed.
+// Bulk loading produces the same collection as inserting one element at a time, and detects
+// duplicate names.
 func TestLoadedCollectionsAreTheSame(t *testing.T) {
 	rnd := random(t)
 	for _, n := range []int{0, 1, 20, 64, 65, 3000} {
@@ -23,7 +23,7 @@ func TestLoadedCollectionsAreTheSame(t *testing.T) {
 		}
 		h2, s2, z2 := HashOf(Body{}, seed), SetOf(Body{}, seed), SortedSetOf(Body{}, seed)
 		if !h2.Load(slices.Values(fields)) || !s2.Load(slices.Values(names)) || !z2.Load(slices.Values(members)) {
-			t.Fatalf("%d different elements are taken for equal", n)
+			t.Fatalf("Load reported a duplicate among %d distinct elements", n)
 		}
 		for i := range min(n, 50) {
 			if rank, found := z2.Rank(members[i].Name); !found || string(z.At(rank).Name) != string(members[i].Name) {
@@ -44,7 +44,7 @@ func TestLoadedCollectionsAreTheSame(t *testing.T) {
 		last := Member{Name: names[0], Score: 1000}
 		if h3.Load(slices.Values(append(fields, Field{Name: names[0]}))) || s3.Load(slices.Values(append(names, names[0]))) ||
 			z3.Load(slices.Values(append(members, last))) {
-			t.Fatalf("a name that repeats among %d is not noticed", n)
+			t.Fatalf("Load missed a duplicate among %d elements", n)
 		}
 	}
 }

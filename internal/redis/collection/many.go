@@ -5,12 +5,13 @@ import (
 	"sort"
 )
 
-// Many changes are cheaper together: they are put in order, and each block is copied once.
+// Batched changes are cheaper than individual ones: they are sorted, so each block is copied only
+// once.
 
-// few is the number of changes up to which one after the other is quicker.
+// batchThreshold is the number of changes up to which applying them individually is faster.
 const few = 16
 
-// AddAll adds copies of names and returns how many are new.
+// AddAll adds copies of names and returns the number of new members.
 func (s *Set) AddAll(names [][]byte) (added int) {
 	before := s.Len()
 	if len(names) > few {
@@ -23,7 +24,7 @@ func (s *Set) AddAll(names [][]byte) (added int) {
 	return s.Len() - before
 }
 
-// DeleteAll removes members and returns how many were there.
+// DeleteAll removes members and returns how many existed.
 func (s *Set) DeleteAll(names [][]byte) (deleted int) {
 	before := s.Len()
 	if len(names) > few {
@@ -36,7 +37,7 @@ func (s *Set) DeleteAll(names [][]byte) (deleted int) {
 	return before - s.Len()
 }
 
-// mergeAll adds or removes elements of a set.
+// mergeAll adds set members, or removes them if remove is set.
 func (t *tree) mergeAll(names [][]byte, gone bool) {
 	l := loader{t: t, elems: make([]loose, 0, len(names))}
 	for _, name := range names {
@@ -45,7 +46,7 @@ func (t *tree) mergeAll(names [][]byte, gone bool) {
 	l.merge()
 }
 
-// SetAll is Set for several fields in turn: name, value, name, value … It returns how many are new.
+// SetAll sets fields from alternating names and values, and returns the number of new fields.
 func (h *Hash) SetAll(pairs [][]byte) (added int) {
 	before := h.Len()
 	if len(pairs) <= 2*few {
@@ -62,7 +63,7 @@ func (h *Hash) SetAll(pairs [][]byte) (added int) {
 	return h.Len() - before
 }
 
-// DeleteAll removes fields and returns how many were there.
+// DeleteAll removes fields and returns how many existed.
 func (h *Hash) DeleteAll(names [][]byte) (deleted int) {
 	before := h.Len()
 	if len(names) <= few {
@@ -80,9 +81,9 @@ func (h *Hash) DeleteAll(names [][]byte) (deleted int) {
 	return before - h.Len()
 }
 
-// SetAll gives members scores, one after the other. permits says whether one may get its score; old
-// is the score that it has if it is found. The results are how many members are new, and how often
-// one that was there got another score.
+// SetAll sets the scores of members in order, skipping those for which permits returns false.
+// permits receives the member's current score if it is found. SetAll returns the number of members
+// added and the number of score changes.
 func (z *SortedSet) SetAll(members []Member, permits func(score, old float64, found bool) bool) (added, changed int) {
 	set := func(m *Member, old float64, found bool) bool {
 		switch {
@@ -122,7 +123,7 @@ func (z *SortedSet) SetAll(members []Member, permits func(score, old float64, fo
 	return added, changed
 }
 
-// DeleteAll removes members and returns how many were there.
+// DeleteAll removes members and returns how many existed.
 func (z *SortedSet) DeleteAll(names [][]byte) (deleted int) {
 	before := z.Len()
 	if len(names) <= few {
@@ -139,9 +140,9 @@ func (z *SortedSet) DeleteAll(names [][]byte) (deleted int) {
 	return before - z.Len()
 }
 
-// replace gives the members of l other scores, or removes them. For each of them next gets the
-// element that it has, nil if there is none, and all those of its name in l. It returns the element
-// that the member has from now on, nil for none.
+// replace updates or removes the members named in l. For each name, next receives the current
+// element (or nil) and all of l's elements with that name, and returns the new element, or nil to
+// remove the member.
 func (z *SortedSet) replace(l *loader, next func(elem []byte, given []loose) []byte) {
 	if z.t.top.node == nil {
 		z.reindex(0, z.Len(), false)
@@ -155,7 +156,7 @@ func (z *SortedSet) replace(l *loader, next func(elem []byte, given []loose) []b
 		given := l.elems[from:to]
 		_, old := z.names.search(given[0].place, given[0].text[scoreSize:])
 		elem := next(old, given)
-		if string(elem) == string(old) { // no element is empty
+		if string(elem) == string(old) { // elements are never empty
 			continue
 		}
 		if old != nil {
@@ -175,8 +176,8 @@ func (z *SortedSet) replace(l *loader, next func(elem []byte, given []loose) []b
 	}
 }
 
-// merge adds the elements to the tree, where they replace those of their names, and removes the
-// ones that are gone. Of several with one name the last counts.
+// merge applies the pending inserts, replacements and deletions to the tree. If a name occurs more
+// than once, the last occurrence wins.
 func (l *loader) merge() {
 	if len(l.elems) == 0 {
 		return
@@ -195,15 +196,15 @@ func (l *loader) merge() {
 	l.t.settleTop()
 }
 
-// merge changes a subtree. The elements are in order, and all different. The result may be empty,
-// too small or too large.
+// merge applies sorted, distinct elements to a subtree. The result may be empty, underfull or
+// overfull.
 func (t *tree) merge(s *subtree, elems []loose) {
 	if s.node == nil {
 		t.mergeBlock(s, elems)
 		return
 	}
 	n := t.writable(s)
-	for len(elems) > 0 { // from the last subtree to the first, because a change moves those behind it
+	for len(elems) > 0 { // go backward, because a change shifts the later children
 		last := &elems[len(elems)-1]
 		i := t.kidOf(n, last.place, t.kind.name(last.text))
 		from := 0
@@ -219,9 +220,9 @@ func (t *tree) merge(s *subtree, elems []loose) {
 	s.count()
 }
 
-// mergeKid merges elements into a subtree and returns the nonempty subtrees that replace it. The
-// block of a single large element is not copied: the elements before and after it get blocks of
-// their own.
+// mergeChild merges elements into a subtree and returns the non-empty subtrees that replace it. A
+// block that holds a single large element is not copied: the elements before and after it get their
+// own blocks.
 func (t *tree) mergeKid(kid subtree, elems []loose) []subtree {
 	parts := []subtree{kid}
 	if kid.alone() {
@@ -267,8 +268,8 @@ func (t *tree) mergeBlock(s *subtree, elems []loose) {
 	s.summary, s.block, s.own = summary{n: n, bytes: len(block)}, block, true
 }
 
-// cut returns the elements of a block that stand before e and those behind it. found says that
-// there is one of its name between them.
+// splitAround returns the elements of a block before and after e. found reports whether an element
+// with e's name lies between them.
 func (t *tree) cut(block []byte, e *loose) (before, behind []byte, found bool) {
 	name := t.kind.name(e.text)
 	for rest := block; len(rest) > 0; {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Property: many changes at once have the results of the same ones in turn.
+// Batched changes have the same results as applying them individually.
 func TestManyChangesAreThoseInTurn(t *testing.T) {
 	rnd := random(t)
 	var hash, set, sorted Body
@@ -18,7 +18,7 @@ func TestManyChangesAreThoseInTurn(t *testing.T) {
 	}
 	for _, keys := range []int{10, 100, 100, 5000, 5000, 5000, 5000, 300, 300, 10, 10, 100_000} {
 		for range 10 {
-			deletes := rnd.IntN(keys) < hash.Len // the more there are, the likelier
+			deletes := rnd.IntN(keys) < hash.Len // more likely as the hash grows
 			count := 1 + rnd.IntN(min(keys, 3000))
 			names, pairs, members := make([][]byte, count), make([][]byte, 0, 2*count), make([]Member, count)
 			for i := range count { // some names repeat
@@ -67,13 +67,13 @@ func TestManyChangesAreThoseInTurn(t *testing.T) {
 				t.Fatalf("the index has %d members, want %d", sorted.Tree.named.n, sorted.Len)
 			}
 			if rank, found := z.Rank(names[0]); found && string(z.At(rank).Name) != string(names[0]) {
-				t.Fatalf("%q has rank %d, that of %q", names[0], rank, z.At(rank).Name)
+				t.Fatalf("%q has rank %d, which belongs to %q", names[0], rank, z.At(rank).Name)
 			}
 		}
 	}
 }
 
-// P7. A small element beside a large one is added and removed without copies of that.
+// P7: adding or removing a small element does not copy an adjacent large one.
 func TestLargeNeighboursAreNotCopied(t *testing.T) {
 	const large = 1 << 20
 	l := ListOf(Body{}, seed)
@@ -98,7 +98,7 @@ func TestLargeNeighboursAreNotCopied(t *testing.T) {
 	}
 }
 
-// Names that begin alike for longer than what is hashed are different all the same.
+// Names that differ only after the hashed prefix are still distinct.
 func TestLongNamesAreToldApart(t *testing.T) {
 	s := SetOf(Body{}, seed)
 	name := func(i int) []byte { return append(make([]byte, 2*maxBytes), byte(i)) }

@@ -7,13 +7,14 @@ import (
 	"slices"
 )
 
-// All sets with one seed have the same order. So several are merged in one pass, in which a member
-// costs a few nanoseconds.
+// All sets with the same seed have the same order, so they can be merged in a single pass at a few
+// nanoseconds per member.
 
-// Fill gives an empty set copies of members that come in the order of a set, each once.
+// Fill bulk-loads an empty set with copies of members, which must be distinct and in set order.
 func (s *Set) Fill(members iter.Seq[[]byte]) { s.t.fill(members) }
 
-// Union are the members of any of the sets, in the order of a set. All have the same seed.
+// Union iterates, in set order, over the members of any of the sets. All sets must have the same
+// seed.
 func Union(sets []Set) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		front := newFront(sets)
@@ -29,7 +30,7 @@ func Union(sets []Set) iter.Seq[[]byte] {
 	}
 }
 
-// Intersection are the members that all of the sets have: see Union.
+// Intersection is like Union, for the members common to all sets.
 func Intersection(sets []Set) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		walkers := make([]*walker, len(sets))
@@ -54,7 +55,8 @@ func Intersection(sets []Set) iter.Seq[[]byte] {
 	}
 }
 
-// passes takes walkers to the element of o. It returns the first that does not find it.
+// seekAll advances the walkers to o's element, and returns the first that does not contain it, or
+// nil.
 func passes(walkers []*walker, o *walker) *walker {
 	for _, w := range walkers {
 		if w.seek(o); w.done || w.compare(o) != 0 {
@@ -64,7 +66,7 @@ func passes(walkers []*walker, o *walker) *walker {
 	return nil
 }
 
-// Difference are the members of the first set that none of the others has: see Union.
+// Difference is like Union, for the members of the first set that are in none of the others.
 func Difference(sets []Set) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		front := newFront(sets[1:])
@@ -79,7 +81,7 @@ func Difference(sets []Set) iter.Seq[[]byte] {
 	}
 }
 
-// front is a heap of walkers by their elements. None of them is done.
+// walkerHeap is a min-heap of unfinished walkers, ordered by their current elements.
 type front []*walker
 
 var _ heap.Interface = (*front)(nil)
@@ -95,7 +97,7 @@ func newFront(sets []Set) front {
 	return f
 }
 
-// move has the walker at the least element go on.
+// advance applies step to the walker with the smallest element and restores the heap.
 func (f *front) move(on func(w *walker)) {
 	least := (*f)[0]
 	if on(least); least.done {
@@ -105,19 +107,19 @@ func (f *front) move(on func(w *walker)) {
 	}
 }
 
-// Len is the number of walkers.
+// Len implements heap.Interface.
 func (f *front) Len() int { return len(*f) }
 
-// Less compares two of them.
+// Less implements heap.Interface.
 func (f *front) Less(i, j int) bool { return (*f)[i].compare((*f)[j]) < 0 }
 
-// Swap exchanges two of them.
+// Swap implements heap.Interface.
 func (f *front) Swap(i, j int) { (*f)[i], (*f)[j] = (*f)[j], (*f)[i] }
 
-// Push is there for heap.Interface.
+// Push implements heap.Interface.
 func (f *front) Push(w any) { *f = append(*f, w.(*walker)) }
 
-// Pop removes the last one.
+// Pop implements heap.Interface.
 func (f *front) Pop() any {
 	last := len(*f) - 1
 	w := (*f)[last]

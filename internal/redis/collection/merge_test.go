@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// randomSets are up to five sets of very different sizes, with members in common, and models of
-// them.
+// randomSets returns up to five overlapping sets of very different sizes, and their models.
 func randomSets(rnd *rand.Rand) (sets []Set, models []map[string]bool) {
 	for range 1 + rnd.IntN(5) {
 		s, model := SetOf(Body{}, seed), map[string]bool{}
@@ -23,8 +22,8 @@ func randomSets(rnd *rand.Rand) (sets []Set, models []map[string]bool) {
 	return sets, models
 }
 
-// Unions, intersections and differences are those of sets of the language. What is filled with them
-// is the same as what members were added to.
+// Union, Intersection and Difference match a map-based model, and filling a set with their result
+// equals adding the members individually.
 func TestSetsAreMerged(t *testing.T) {
 	rnd := random(t)
 	for range 300 {
@@ -67,7 +66,7 @@ func TestSetsAreMerged(t *testing.T) {
 	}
 }
 
-// What was filled is a collection like any other: it can be changed, and its positions are right.
+// A bulk-loaded list can be modified and indexed like any other.
 func TestFilledListsCanBeChanged(t *testing.T) {
 	rnd := random(t)
 	for _, n := range []int{0, 1, 64, 65, 5000, 70_000} {
@@ -87,10 +86,10 @@ func TestFilledListsCanBeChanged(t *testing.T) {
 		b := l.Body()
 		check(t, fmt.Sprint(n, " changed"), b)
 		if again := ListOf(kept, seed); again.Len() != n {
-			t.Errorf("what was kept has %d items, want %d", again.Len(), n)
+			t.Errorf("the earlier version has %d items, want %d", again.Len(), n)
 		}
 		if !slices.EqualFunc(slices.Collect(l.From(0)), items, func(a, b []byte) bool { return string(a) == string(b) }) {
-			t.Errorf("%d items: others after changes", n)
+			t.Errorf("%d items: wrong contents after inserts", n)
 		}
 	}
 }

@@ -5,13 +5,13 @@ import "iter"
 // Set is a set of members. The zero Set must not be used.
 type Set struct{ t tree }
 
-// SetOf is a handle of the set that b is.
+// SetOf returns a handle to the set stored in b.
 func SetOf(b Body, seed uint64) Set { return Set{open(b, members, seed)} }
 
-// Body ends the changes and returns the result.
+// Body completes the pending changes and returns the result.
 func (s *Set) Body() Body { return s.t.body() }
 
-// Len is the number of members.
+// Len returns the number of members.
 func (s *Set) Len() int { return s.t.top.n }
 
 // Has reports whether name is a member.
@@ -20,18 +20,18 @@ func (s *Set) Has(name []byte) bool {
 	return found != nil
 }
 
-// At is the member at a position from 0 to Len()-1.
+// At returns the member at index i, where 0 <= i < Len().
 func (s *Set) At(i int) []byte { return s.t.at(i) }
 
-// All are the members in the order of their keyed hash.
+// All iterates over the members in hash order.
 func (s *Set) All() iter.Seq[[]byte] { return s.From(0) }
 
-// From are the members from a position on to the end.
+// From iterates forward from index i.
 func (s *Set) From(i int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) { s.t.top.forward(i, yield) }
 }
 
-// Scan calls fn with about count members from cursor on: see Hash.Scan.
+// Scan is like Hash.Scan, for set members.
 func (s *Set) Scan(cursor uint64, count int, fn func(name []byte)) uint64 {
 	return s.t.scan(cursor, count, fn)
 }
@@ -45,7 +45,7 @@ func (s *Set) Add(name []byte) bool {
 	return found == nil
 }
 
-// Delete removes a member and reports whether it was there.
+// Delete removes a member and reports whether it existed.
 func (s *Set) Delete(name []byte) bool {
 	i, found := s.t.search(s.t.hash(name), name)
 	if found != nil {
@@ -54,5 +54,5 @@ func (s *Set) Delete(name []byte) bool {
 	return found != nil
 }
 
-// DeleteAt removes the member at a position.
+// DeleteAt removes the member at index i.
 func (s *Set) DeleteAt(i int) { s.t.splice(i, i+1, nil) }

@@ -6,12 +6,11 @@ import (
 	"iter"
 )
 
-// SortedSet is a set whose members have scores, in the order of the scores and, for equal ones, of
-// the members' bytes. The zero SortedSet must not be used.
+// SortedSet is a set of members ordered by score, and bytewise for equal scores. The zero SortedSet
+// must not be used.
 type SortedSet struct {
 	t tree
-	// names has the same elements by their names, so that one is found without its score. It is
-	// empty while there is only one block.
+	// names indexes the same elements by name. It is empty while the set fits into one block.
 	names tree
 }
 
@@ -21,7 +20,7 @@ type Member struct {
 	Score float64 // not NaN; -0 becomes 0
 }
 
-// SortedSetOf is a handle of the sorted set that b is.
+// SortedSetOf returns a handle to the sorted set stored in b.
 func SortedSetOf(b Body, seed uint64) SortedSet {
 	z := SortedSet{t: open(b, scored, seed), names: tree{kind: named, seed: seed}}
 	if b.Tree != nil {
@@ -30,7 +29,7 @@ func SortedSetOf(b Body, seed uint64) SortedSet {
 	return z
 }
 
-// Body ends the changes and returns the result.
+// Body completes the pending changes and returns the result.
 func (z *SortedSet) Body() Body {
 	b := z.t.body()
 	if b.Tree != nil {
@@ -39,19 +38,19 @@ func (z *SortedSet) Body() Body {
 	return b
 }
 
-// Len is the number of members.
+// Len returns the number of members.
 func (z *SortedSet) Len() int { return z.t.top.n }
 
 func memberOf(elem []byte) Member {
 	return Member{Name: elem[scoreSize:], Score: scoreAt(binary.BigEndian.Uint64(elem))}
 }
 
-// spot is where a member is, or would be.
+// location is where a member is, or would be inserted.
 type spot struct {
 	found    bool
-	place    uint64 // of its score
+	place    uint64 // derived from the score
 	position int
-	named    int // the position in names, if there is an index
+	named    int // index in names, if that exists
 }
 
 func (z *SortedSet) find(name []byte) (s spot) {
@@ -89,23 +88,23 @@ func (z *SortedSet) Score(name []byte) (score float64, found bool) {
 	return memberOf(elem).Score, true
 }
 
-// Rank returns the position of a member.
+// Rank returns the index of a member.
 func (z *SortedSet) Rank(name []byte) (position int, found bool) {
 	s := z.find(name)
 	return s.position, s.found
 }
 
-// At is the member at a position from 0 to Len()-1.
+// At returns the member at index i, where 0 <= i < Len().
 func (z *SortedSet) At(i int) Member { return memberOf(z.t.at(i)) }
 
-// From are the members from a position on to the end.
+// From iterates forward from index i.
 func (z *SortedSet) From(i int) iter.Seq[Member] {
 	return func(yield func(Member) bool) {
 		z.t.top.forward(i, func(elem []byte) bool { return yield(memberOf(elem)) })
 	}
 }
 
-// Back are the members from a position back to the first.
+// Back iterates backward from index i.
 func (z *SortedSet) Back(i int) iter.Seq[Member] {
 	return func(yield func(Member) bool) {
 		if z.Len() > 0 {
@@ -114,20 +113,21 @@ func (z *SortedSet) Back(i int) iter.Seq[Member] {
 	}
 }
 
-// Search is the position of the first member that does not stand before one with the given score
-// and name; Len() if there is none. A nil name stands before all names.
+// Search returns the index of the first member at or after the given score and name, or Len() if
+// there is none. A nil name sorts before all names.
 func (z *SortedSet) Search(score float64, name []byte) int {
 	i, _ := z.t.search(placeOf(score), name)
 	return i
 }
 
-// Scan calls fn with about count members from cursor on: see Hash.Scan.
+// Scan is like Hash.Scan, for sorted set members.
 func (z *SortedSet) Scan(cursor uint64, count int, fn func(m Member)) uint64 {
 	if z.t.top.node != nil {
 		return z.names.scan(cursor, count, func(elem []byte) { fn(memberOf(elem)) })
 	}
 	z.t.top.forward(0, func(elem []byte) bool {
-		if z.names.place(elem)>>cursorShift >= cursor { // not 0 if the set was larger before
+		// Cursor is nonzero if the set has shrunk during the scan.
+		if z.names.place(elem)>>cursorShift >= cursor {
 			fn(memberOf(elem))
 		}
 		return true
@@ -135,7 +135,7 @@ func (z *SortedSet) Scan(cursor uint64, count int, fn func(m Member)) uint64 {
 	return 0
 }
 
-// Set gives a member a score, and adds a copy of its name if it is new. It reports whether it is.
+// Set sets a member's score, adding a copy of the member if needed, and reports whether it is new.
 func (z *SortedSet) Set(m Member) (added bool) {
 	old, place := z.find(m.Name), placeOf(m.Score)
 	if old.found && old.place == place {
@@ -144,7 +144,7 @@ func (z *SortedSet) Set(m Member) (added bool) {
 	var room [64]byte
 	after := old.named
 	if old.found {
-		m.Name = append(room[:0], m.Name...) // it may lie in what is removed now
+		m.Name = append(room[:0], m.Name...) // the name may alias the element being removed
 		z.t.change(&z.t.top, old.position, old.position+1, nil)
 		after++
 	}
@@ -159,7 +159,7 @@ func (z *SortedSet) Set(m Member) (added bool) {
 	return !old.found
 }
 
-// Delete removes a member and reports whether it was there.
+// Delete removes a member and reports whether it existed.
 func (z *SortedSet) Delete(name []byte) bool {
 	s := z.find(name)
 	if s.found {
@@ -168,17 +168,17 @@ func (z *SortedSet) Delete(name []byte) bool {
 	return s.found
 }
 
-// DeleteRange removes the members at the positions [from, to). Of a large set this takes some
-// microseconds for each, or some tens of nanoseconds for each member of the set if that is less.
+// DeleteRange removes the members in [from, to). In a large set this costs a few microseconds per
+// removed member or a few tens of nanoseconds per member of the set, whichever is less.
 func (z *SortedSet) DeleteRange(from, to int) {
 	if from >= to {
 		return
 	}
-	const many = 30 // a member of so many is in every other block of names
+	const many = 30 // one member in 30 touches every other block of names
 	gone, stay := to-from, z.Len()-(to-from)
 	switch {
 	case z.t.top.node == nil || stay < z.Len()/many:
-		z.names.top = subtree{} // what stays is indexed anew
+		z.names.top = subtree{} // rebuild the index from the remaining members
 	case gone < z.Len()/many:
 		z.reindex(from, gone, true)
 	default:
@@ -188,8 +188,8 @@ func (z *SortedSet) DeleteRange(from, to int) {
 	z.indexed()
 }
 
-// pruneNames removes the members at the positions [from, to) from the index. It looks at all
-// members, and knows those that go by their scores.
+// pruneNames removes the members in [from, to) from the name index. It scans the entire index and
+// identifies them by score and name.
 func (z *SortedSet) pruneNames(from, to int) {
 	low, high := z.t.at(from), z.t.at(to-1)
 	lowest, highest := binary.BigEndian.Uint64(low), binary.BigEndian.Uint64(high)
@@ -201,7 +201,8 @@ func (z *SortedSet) pruneNames(from, to int) {
 	})
 }
 
-// reindex adds n members from a position on to the index of names, or removes them if they are gone.
+// reindex adds n members starting at index from to the name index, or removes them if remove is
+// set.
 func (z *SortedSet) reindex(from, n int, gone bool) {
 	l := loader{t: &z.names, elems: make([]loose, 0, n)}
 	z.t.top.forward(from, func(elem []byte) bool {
@@ -211,8 +212,9 @@ func (z *SortedSet) reindex(from, n int, gone bool) {
 	l.merge()
 }
 
-// indexed reports whether there is an index of names after a change of the elements. If there is a
-// tree of blocks only now, it makes the index, and still reports false: the index is complete.
+// syncIndex is called after the elements have changed, and reports whether the caller must apply
+// the same change to the name index. It drops the index if the set fits into one block, and builds
+// it if the set has just outgrown one.
 func (z *SortedSet) indexed() bool {
 	if z.t.top.node == nil {
 		z.names.top, z.names.owner = subtree{}, nil

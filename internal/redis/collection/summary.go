@@ -2,21 +2,21 @@ package collection
 
 import "github.com/zeebo/xxh3"
 
-// summary is what is known about a run of elements. That of two runs follows from theirs.
+// summary aggregates a sequence of elements. The summaries of adjacent sequences can be combined.
 type summary struct {
-	n     int // elements
-	bytes int // with their lengths
-	// hash depends on the elements and their order, not on where the blocks are cut. It is the
-	// polynomial h0 + h1·B + h2·B² + …, so that H(ab) = H(a) + B^|a|·H(b).
+	n     int // number of elements
+	bytes int // including length prefixes
+	// hash depends on the elements and their order but not on block boundaries. It is the
+	// polynomial h0 + h1·B + h2·B² + …, so H(ab) = H(a) + B^|a|·H(b).
 	hash  uint64
 	power uint64 // B^n
-	due   int64  // the earliest deadline, 0 for none
+	due   int64  // earliest expire time; 0 for none
 }
 
-// base is B. It is odd, so that no power of it is 0.
+// base is B. It is odd, so none of its powers is 0.
 const base = 0x9e3779b97f4a7c15
 
-// add adds the summary of the run behind.
+// add extends s by the summary of the following sequence.
 func (s *summary) add(next *summary) {
 	if s.n == 0 {
 		*s = *next
@@ -29,7 +29,7 @@ func (s *summary) add(next *summary) {
 	s.due = earlier(s.due, next.due)
 }
 
-// earlier is the earlier of two deadlines, of which 0 is none.
+// earlier returns the earlier of two expire times, where 0 means none.
 func earlier(a, b int64) int64 {
 	if a == 0 || b != 0 && b < a {
 		return b
@@ -50,7 +50,7 @@ func (t *tree) summarize(block []byte, n int) summary {
 	return s
 }
 
-// earliest is the earliest deadline in a block.
+// earliest returns the earliest expire time in a block.
 func (t *tree) earliest(block []byte) (due int64) {
 	if t.kind != fields {
 		return 0

@@ -5,37 +5,38 @@ import (
 	"sort"
 )
 
-// maxKids is the largest number of subtrees of a node.
+// maxChildren is the maximum fan-out of a node.
 const maxKids = 16
 
-// tree is a sequence of elements that can be changed.
+// tree is a mutable sequence of elements.
 type tree struct {
 	kind kind
 	seed uint64
 	top  subtree
-	// owner is the identity of the present series of changes: the nodes that have it were made by
-	// them, and nobody else sees these nodes. It is nil before the first change of a node.
+	// owner identifies the current batch of changes. Nodes with this owner were created by the
+	// batch and are not shared, so they may be modified in place. It is nil until a node is first
+	// changed.
 	owner *byte
 }
 
-// subtree is a block, or a node with its subtrees. A change of it sets power to 0; then hash and
-// due are wrong until finish.
+// subtree is either a block or an inner node. Modifying it sets power to 0, which marks hash and
+// expiry as stale until finish.
 type subtree struct {
 	summary
-	place uint64 // of the first element; not set if this is the whole tree
-	block []byte // nil if there is a node
+	place uint64 // of the first element; not set for the root
+	block []byte // nil for an inner node
 	node  *node
-	own   bool // the block was made by the owner of the node or tree that holds it
+	own   bool // block was created by the owner of the enclosing node or tree
 }
 
-// node is an inner node. All its subtrees have the same height.
+// node is an inner node. All its children have the same height.
 type node struct {
 	owner *byte
 	kids  []subtree
 }
 
-// splice replaces the elements [from, to) by e, or removes them if e is nil. The cost is that of a
-// few blocks, however many elements go. e may have slices of this tree.
+// splice replaces the elements in [from, to) with e, or removes them if e is nil. It touches only a
+// few blocks, however many elements are removed. e may alias the tree.
 func (t *tree) splice(from, to int, e *element) {
 	if from == to && t.top.alone() {
 		t.raise()
@@ -44,7 +45,7 @@ func (t *tree) splice(from, to int, e *element) {
 	t.settleTop()
 }
 
-// change is splice in a subtree. The result may be empty, too small or too large.
+// change performs a splice within a subtree. The result may be empty, underfull or overfull.
 func (t *tree) change(s *subtree, from, to int, e *element) {
 	if s.node == nil {
 		s.changeBlock(from, to, e)
@@ -79,8 +80,8 @@ func (t *tree) change(s *subtree, from, to int, e *element) {
 	s.count()
 }
 
-// kidAt is the subtree that has the element at a position, or the last one, and the number of
-// elements before it.
+// childAt returns the index of the child that contains position, or of the last child, and the
+// number of elements before that child.
 func (n *node) kidAt(position int) (i, before int) {
 	for i < len(n.kids)-1 && position >= before+n.kids[i].n {
 		before += n.kids[i].n
@@ -89,7 +90,7 @@ func (n *node) kidAt(position int) (i, before int) {
 	return i, before
 }
 
-// writable is the node of s, which is copied first if others may see it.
+// writable returns the node of s, copying it first if it may be shared.
 func (t *tree) writable(s *subtree) *node {
 	if t.owner == nil {
 		t.owner = new(byte)
@@ -105,7 +106,7 @@ func (t *tree) writable(s *subtree) *node {
 	return s.node
 }
 
-// changeBlock is change in a block.
+// changeBlock performs a splice within a block.
 func (s *subtree) changeBlock(from, to int, e *element) {
 	a := skip(s.block, from)
 	b := a + skip(s.block[a:], to-from)
@@ -117,7 +118,8 @@ func (s *subtree) changeBlock(from, to int, e *element) {
 	block := s.block
 	switch {
 	case !s.own:
-		block = newBlock(size, min(max(len(block)-size, 0), maxBytes)) // what is removed often comes back changed
+		// A removed element is often reinserted with changes.
+		block = newBlock(size, min(max(len(block)-size, 0), maxBytes))
 	case size > cap(block): // more changes are likely
 		block = newBlock(size, size/2)
 	case e != nil && e.overlaps(block):
@@ -132,11 +134,11 @@ func (s *subtree) changeBlock(from, to int, e *element) {
 	s.summary, s.block, s.own = summary{n: n, bytes: size}, block, true
 }
 
-// alone reports whether the subtree is the block of a single large element. Such a block is not
-// copied for an element beside it.
+// isSingleLarge reports whether the subtree is a block holding one large element. Such a block is
+// not copied when an adjacent element is inserted.
 func (s *subtree) alone() bool { return s.node == nil && s.bytes > maxBytes }
 
-// count sets what must always be right of a node: the numbers of elements and bytes, and the place.
+// recount updates the node fields that must never be stale: element count, size and sort key.
 func (s *subtree) count() {
 	s.summary = summary{}
 	for i := range s.node.kids {
@@ -148,7 +150,7 @@ func (s *subtree) count() {
 	}
 }
 
-// large reports whether the subtree must be divided.
+// overfull reports whether the subtree must be split.
 func (s *subtree) large() bool {
 	if s.node == nil {
 		return !fits(s.n, s.bytes)
@@ -156,8 +158,8 @@ func (s *subtree) large() bool {
 	return len(s.node.kids) > maxKids
 }
 
-// settleTop makes the tree as high as it must be. Whether it is one block depends on the contents
-// only.
+// rebalanceRoot adjusts the height of the tree. Whether the result is a single block depends only
+// on the contents.
 func (t *tree) settleTop() {
 	for t.top.large() {
 		t.raise()
@@ -175,7 +177,7 @@ func (t *tree) settleTop() {
 	t.top = subtree{summary: summary{n: t.top.n, bytes: t.top.bytes}, block: block, own: true}
 }
 
-// raise puts a node above the top.
+// growRoot adds a level above the root.
 func (t *tree) raise() {
 	if t.owner == nil {
 		t.owner = new(byte)
@@ -185,8 +187,8 @@ func (t *tree) raise() {
 	t.top.count()
 }
 
-// settle divides those of the subtrees [from, to) of a writable node that have become too large,
-// and joins small neighbours.
+// rebalance splits the overfull children in [from, to) of a writable node, and joins small
+// neighbors.
 func (t *tree) settle(n *node, from, to int) {
 	for i := from; i < to; i++ {
 		for n.kids[i].large() {
@@ -208,7 +210,7 @@ func (t *tree) settle(n *node, from, to int) {
 	}
 }
 
-// divide cuts off and returns the second half of a subtree.
+// split removes and returns the second half of a subtree.
 func (t *tree) divide(s *subtree) (half subtree) {
 	if s.node != nil {
 		middle := len(s.node.kids) / 2
@@ -228,7 +230,7 @@ func (t *tree) divide(s *subtree) (half subtree) {
 	return half
 }
 
-// join adds b to a if both together are far from full.
+// join appends b to a, and reports true, if the result is at most three quarters full.
 func (t *tree) join(a, b *subtree) bool {
 	if a.node == nil {
 		if a.n+b.n > maxElements*3/4 || a.bytes+b.bytes > maxBytes*3/4 {
@@ -247,7 +249,7 @@ func (t *tree) join(a, b *subtree) bool {
 	return true
 }
 
-// finish completes the summaries after changes.
+// finish recomputes the stale summaries.
 func (t *tree) finish() {
 	if t.top.node != nil {
 		t.finishSubtree(&t.top)
@@ -274,14 +276,14 @@ func (t *tree) finishSubtree(s *subtree) {
 	}
 }
 
-// trim frees memory that changes have left unused.
+// trim releases excess capacity left by changes.
 func (s *subtree) trim() {
 	if s.own && cap(s.block)-len(s.block) > len(s.block)/8 {
 		s.block = slices.Clone(s.block)
 	}
 }
 
-// blocks calls fn with the blocks in order, and with their numbers of elements.
+// blocks calls fn for each block in order, with its element count.
 func (s *subtree) blocks(fn func(block []byte, n int)) {
 	if s.node == nil {
 		fn(s.block, s.n)
@@ -292,8 +294,8 @@ func (s *subtree) blocks(fn func(block []byte, n int)) {
 	}
 }
 
-// search returns the position of the first element that does not stand before one of the given
-// place and name. found is the element if it is that one, and otherwise nil.
+// search returns the index of the first element at or after the given sort key and name. found is
+// that element if it is an exact match, and nil otherwise.
 func (t *tree) search(place uint64, name []byte) (position int, found []byte) {
 	s := &t.top
 	for s.node != nil {
@@ -315,13 +317,12 @@ func (t *tree) search(place uint64, name []byte) (position int, found []byte) {
 	return position + i, found
 }
 
-// kidOf is the subtree that has the element of the place and name, or would have it: the last one
-// that does not begin behind it, or the first.
+// childFor returns the index of the child that would contain the given sort key and name.
 func (t *tree) kidOf(n *node, place uint64, name []byte) int {
 	return max(sort.Search(len(n.kids), func(i int) bool { return t.beginsBehind(&n.kids[i], place, name) })-1, 0)
 }
 
-// beginsBehind reports whether the first element of s stands behind that of the place and name.
+// startsAfter reports whether the first element of s sorts after the given sort key and name.
 func (t *tree) beginsBehind(s *subtree, place uint64, name []byte) bool {
 	if s.place != place {
 		return s.place > place
@@ -333,7 +334,7 @@ func (t *tree) beginsBehind(s *subtree, place uint64, name []byte) bool {
 	return t.compare(elem, place, name) > 0
 }
 
-// at is the element at a position, which must be there.
+// at returns the element at position, which must be valid.
 func (t *tree) at(position int) []byte {
 	s := &t.top
 	for s.node != nil {
@@ -345,8 +346,8 @@ func (t *tree) at(position int) []byte {
 	return elem
 }
 
-// forward calls fn with the elements from a position on until it returns false, and reports whether
-// it never did.
+// forward calls fn for the elements starting at index from. It stops and returns false as soon as
+// fn does.
 func (s *subtree) forward(from int, fn func(elem []byte) bool) bool {
 	if s.node != nil {
 		for i := range s.node.kids {
@@ -367,7 +368,7 @@ func (s *subtree) forward(from int, fn func(elem []byte) bool) bool {
 	return true
 }
 
-// backward is forward from a position to the first element.
+// backward is like forward, but iterates toward the first element.
 func (s *subtree) backward(from int, fn func(elem []byte) bool) bool {
 	if s.node != nil {
 		before := s.n
@@ -392,7 +393,7 @@ func (s *subtree) backward(from int, fn func(elem []byte) bool) bool {
 
 func (s *summary) isDue(now int64) bool { return s.due != 0 && s.due <= now }
 
-// expire removes the elements whose deadline is at or before now.
+// expire removes the elements that have expired at now.
 func (t *tree) expire(now int64) {
 	if t.finish(); !t.top.isDue(now) {
 		return
@@ -403,14 +404,14 @@ func (t *tree) expire(now int64) {
 	})
 }
 
-// prune removes the elements for which gone returns true. It asks about them in order, but only in
-// the subtrees for which may returns true.
+// prune removes the elements for which remove returns true. It visits them in order, skipping the
+// subtrees for which descend returns false.
 func (t *tree) prune(may func(s *summary) bool, gone func(elem []byte) bool) {
 	t.pruneIn(&t.top, may, gone)
 	t.settleTop()
 }
 
-// pruneIn is prune in a subtree. The result may be empty or too small.
+// pruneIn prunes a subtree. The result may be empty or underfull.
 func (t *tree) pruneIn(s *subtree, may func(s *summary) bool, gone func(elem []byte) bool) {
 	if !may(&s.summary) {
 		return
@@ -430,7 +431,7 @@ func (t *tree) pruneIn(s *subtree, may func(s *summary) bool, gone func(elem []b
 
 func (s *subtree) pruneBlock(gone func(elem []byte) bool) {
 	var left []byte
-	n, from := s.n, 0 // from is where the elements begin that are not in left yet
+	n, from := s.n, 0 // from is the offset of the first element not yet copied to kept
 	for rest := s.block; len(rest) > 0; {
 		at := len(s.block) - len(rest)
 		var elem []byte

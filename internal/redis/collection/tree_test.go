@@ -17,7 +17,7 @@ import (
 
 const seed = 7
 
-// check reports what is wrong inside a tree.
+// check verifies the structural invariants of a collection.
 func check(t *testing.T, name string, b Body) {
 	t.Helper()
 	if b.Tree == nil {
@@ -35,7 +35,7 @@ func check(t *testing.T, name string, b Body) {
 		t.Fatalf("%s: a tree of %d elements, %d bytes", name, b.Len, b.Tree.elements.bytes)
 	}
 	if b.Hash(seed) != b.Recompute(seed) {
-		t.Fatalf("%s: the hash is not that of the contents", name)
+		t.Fatalf("%s: the hash does not match the contents", name)
 	}
 }
 
@@ -66,7 +66,7 @@ func checkSubtree(t *testing.T, name string, s *subtree, top bool) (height int) 
 	return height + 1
 }
 
-// size is a random length, rarely a large one.
+// size returns a random length that is occasionally large.
 func size(rnd *rand.Rand) int {
 	switch rnd.IntN(100) {
 	case 0:
@@ -77,7 +77,7 @@ func size(rnd *rand.Rand) int {
 	return rnd.IntN(20)
 }
 
-// random is a source whose seed is printed if the test fails.
+// random returns a generator whose seed is logged.
 func random(t *testing.T) *rand.Rand {
 	t.Helper()
 	n := uint64(time.Now().UnixNano())
@@ -85,7 +85,7 @@ func random(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(n, 0))
 }
 
-// phases are how many keys there are at a time, so that trees grow and shrink.
+// phases returns a sequence of target sizes that makes trees grow and shrink.
 func phases() []int {
 	if testing.Short() {
 		return []int{30, 1000, 100, 3000, 60, 300, 3}
@@ -93,7 +93,7 @@ func phases() []int {
 	return []int{30, 3000, 100, 20000, 60, 500, 3}
 }
 
-// Property: a hash behaves as a map does, and what was kept does not change.
+// A hash matches a map-based model, and earlier versions do not change.
 func TestHashIsAMap(t *testing.T) {
 	rnd := random(t)
 	model := map[string]Field{}
@@ -134,7 +134,7 @@ func TestHashIsAMap(t *testing.T) {
 				if rnd.IntN(10) == 0 {
 					f.Deadline = 1 + rnd.Int64N(1000)
 				}
-				if h.Len() > 0 && rnd.IntN(10) == 0 { // a slice of the same handle
+				if h.Len() > 0 && rnd.IntN(10) == 0 { // aliases the handle
 					f.Value = h.At(rnd.IntN(h.Len())).Value
 				}
 				model[name] = Field{f.Name, bytes.Clone(f.Value), f.Deadline}
@@ -148,7 +148,7 @@ func TestHashIsAMap(t *testing.T) {
 					due = earlier(due, f.Deadline)
 				}
 				if h.Deadline() != due {
-					t.Fatalf("Deadline %d, want %d", h.Deadline(), due)
+					t.Fatalf("NextExpiry %d, want %d", h.Deadline(), due)
 				}
 				if due != 0 {
 					h.Expire(due)
@@ -164,7 +164,7 @@ func TestHashIsAMap(t *testing.T) {
 		}
 		old, before = body, maps.Clone(model)
 	}
-	// The same contents by another way are the same.
+	// The same contents inserted in a different order have the same hash and size.
 	other := HashOf(Body{}, seed)
 	for _, name := range slices.Sorted(maps.Keys(before)) {
 		other.Set(before[name])
@@ -174,7 +174,7 @@ func TestHashIsAMap(t *testing.T) {
 	}
 }
 
-// Property: a list behaves as a slice does.
+// A list matches a slice-based model.
 func TestListIsASlice(t *testing.T) {
 	rnd := random(t)
 	var model []string
@@ -196,7 +196,7 @@ func TestListIsASlice(t *testing.T) {
 					at = []int{0, len(model), len(model), at}[op]
 					l.Insert(at, []byte(item))
 					model = slices.Insert(model, at, item)
-				case at < len(model) && op == 4: // a slice of the same handle
+				case at < len(model) && op == 4: // aliases the handle
 					l.Insert(at, l.At(at))
 					model = slices.Insert(model, at, model[at])
 				case at < len(model) && op == 5:
@@ -236,7 +236,7 @@ func TestListIsASlice(t *testing.T) {
 	}
 }
 
-// deleteSome removes some of the items from a position on, from a list and from its model.
+// deleteSome removes the same items, starting at index from, from a list and its model.
 func deleteSome(rnd *rand.Rand, l *List, model []string, from int) []string {
 	every, most, n := 1+rnd.IntN(100), 1+rnd.IntN(len(model)), 0
 	some := func(item string) bool {
@@ -252,7 +252,7 @@ func deleteSome(rnd *rand.Rand, l *List, model []string, from int) []string {
 	return append(model[:from], rest...)
 }
 
-// Property: a sorted set has its members in order, and finds them by name and by score.
+// A sorted set keeps its members in order, and finds them by name and by score.
 func TestSortedSetIsInOrder(t *testing.T) {
 	rnd := random(t)
 	model := map[string]float64{}
@@ -277,7 +277,7 @@ func TestSortedSetIsInOrder(t *testing.T) {
 				case rnd.IntN(4) == 0:
 					z.Delete([]byte(name))
 					delete(model, name)
-				case z.Len() > 0 && rnd.IntN(4) == 0: // a slice of the same handle
+				case z.Len() > 0 && rnd.IntN(4) == 0: // aliases the handle
 					m := z.At(rnd.IntN(z.Len()))
 					m.Score += float64(rnd.IntN(5) - 2)
 					model[string(m.Name)] = m.Score
@@ -321,8 +321,7 @@ func TestSortedSetIsInOrder(t *testing.T) {
 	}
 }
 
-// Property: what was kept stays what it was, whatever becomes of it later. The model is another
-// persistent tree.
+// Earlier versions are unaffected by later changes. The model is a third-party persistent map.
 func TestEarlierValuesStay(t *testing.T) {
 	rnd := random(t)
 	type version struct {
@@ -366,8 +365,7 @@ func TestEarlierValuesStay(t *testing.T) {
 	}
 }
 
-// Property: a scan visits a member that stays exactly once, whatever is added and removed
-// meanwhile.
+// A scan visits each permanent member exactly once, despite concurrent inserts and deletes.
 func TestScanVisitsEachOnce(t *testing.T) {
 	rnd := random(t)
 	for _, stay := range []int{0, 1, 50, 64, 65, 1000} {
@@ -405,16 +403,16 @@ func TestScanVisitsEachOnce(t *testing.T) {
 	}
 }
 
-// Scores are ordered as numbers are.
+// Sort keys have the same order as their scores.
 func TestPlacesOfScores(t *testing.T) {
 	scores := []float64{math.Inf(-1), -math.MaxFloat64, -1, -math.SmallestNonzeroFloat64, 0, math.SmallestNonzeroFloat64, 1, 1.5, math.Inf(1)}
 	for i, score := range scores {
 		if got := scoreAt(placeOf(score)); got != score || i > 0 && placeOf(scores[i-1]) >= placeOf(score) {
-			t.Errorf("%v has place %x and comes back as %v", score, placeOf(score), got)
+			t.Errorf("%v has sort key %x, which decodes to %v", score, placeOf(score), got)
 		}
 	}
 	if placeOf(math.Copysign(0, -1)) != placeOf(0) {
-		t.Error("-0 and 0 have different places")
+		t.Error("-0 and 0 have different sort keys")
 	}
 }
 

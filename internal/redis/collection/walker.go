@@ -6,18 +6,18 @@ import (
 	"sort"
 )
 
-// walker goes through a tree in its order, which must not be that of a list.
+// walker iterates over a tree in order. It does not support lists.
 type walker struct {
 	tree  *tree
-	later [][]subtree // of each level from the top: the subtrees behind the present one
-	block []byte      // what is behind the element in its block
+	later [][]subtree // for each level, the subtrees after the current one
+	block []byte      // rest of the current block
 
-	elem  []byte // the present element
+	elem  []byte // current element
 	place uint64 // of elem
-	done  bool   // there is no element any more
+	done  bool   // the walker is exhausted
 }
 
-// walk returns a walker at the first element.
+// walk returns a walker positioned at the first element.
 func (t *tree) walk() *walker {
 	w := &walker{tree: t}
 	w.enter(&t.top)
@@ -25,7 +25,7 @@ func (t *tree) walk() *walker {
 	return w
 }
 
-// enter goes to the first block of s.
+// enter descends to the first block of s.
 func (w *walker) enter(s *subtree) {
 	for s.node != nil {
 		w.later = append(w.later, s.node.kids[1:])
@@ -34,7 +34,7 @@ func (w *walker) enter(s *subtree) {
 	w.block = s.block
 }
 
-// next goes to the next element.
+// next advances to the next element.
 func (w *walker) next() {
 	for len(w.block) == 0 {
 		last := len(w.later) - 1
@@ -53,7 +53,7 @@ func (w *walker) next() {
 	w.place = w.tree.place(w.elem)
 }
 
-// compare compares the elements of two walkers, which must be there.
+// compare compares the current elements of two unfinished walkers.
 func (w *walker) compare(o *walker) int {
 	if c := cmp.Compare(w.place, o.place); c != 0 {
 		return c
@@ -61,7 +61,7 @@ func (w *walker) compare(o *walker) int {
 	return bytes.Compare(w.elem, o.elem)
 }
 
-// seek goes forward to the first element that does not stand before that of o.
+// seek advances to the first element at or after o's current element.
 func (w *walker) seek(o *walker) {
 	if w.done || w.compare(o) >= 0 {
 		return
@@ -72,14 +72,14 @@ func (w *walker) seek(o *walker) {
 	}
 }
 
-// skip leaves out subtrees that end before a place.
+// skip skips the subtrees that end before a sort key.
 func (w *walker) skip(place uint64) {
 	for level := 0; level < len(w.later); level++ {
 		subtrees := w.later[level]
 		if len(subtrees) == 0 || subtrees[0].place >= place {
 			continue
 		}
-		// The last one that begins before the place may reach it.
+		// The last subtree that starts before the key may contain it.
 		i := sort.Search(len(subtrees), func(i int) bool { return subtrees[i].place >= place }) - 1
 		w.later = append(w.later[:level], subtrees[i+1:])
 		if s := &subtrees[i]; s.node != nil {
