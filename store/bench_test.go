@@ -12,7 +12,7 @@ import (
 
 const (
 	benchValue = 512
-	benchLife  = 30 * 60_000
+	benchTTL   = 30 * 60_000
 )
 
 // benchKeys returns the number of keys to benchmark with: STORE_BENCH_KEYS, or 100,000 by default.
@@ -36,7 +36,7 @@ func sessions(tb testing.TB, n int) *store.Store {
 	for i := range n {
 		s.LoadRecord(store.Record{
 			Key: string(benchKey(nil, i)), Value: store.StringValue(make([]byte, benchValue)),
-			Deadline: benchLife + int64(i), Version: 1,
+			Deadline: benchTTL + int64(i), Version: 1,
 		})
 	}
 	return s
@@ -57,7 +57,7 @@ func onKeys(b *testing.B, op func(s *store.Store, key []byte)) {
 }
 
 // updateKeys runs op on random keys of a populated store, with one Update per call.
-func each(b *testing.B, op func(tx *store.Tx, key []byte)) {
+func updateKeys(b *testing.B, op func(tx *store.Tx, key []byte)) {
 	b.Helper()
 	onKeys(b, func(s *store.Store, key []byte) {
 		s.Update(1, 0, func(tx *store.Tx) {
@@ -70,19 +70,19 @@ func each(b *testing.B, op func(tx *store.Tx, key []byte)) {
 // BenchmarkSet overwrites a value, as each request of a session does. The new value is the only
 // allocation.
 func BenchmarkSet(b *testing.B) {
-	each(b, func(tx *store.Tx, key []byte) {
-		tx.Set(key, store.StringValue(make([]byte, benchValue)), benchLife*2)
+	updateKeys(b, func(tx *store.Tx, key []byte) {
+		tx.Set(key, store.StringValue(make([]byte, benchValue)), benchTTL*2)
 	})
 }
 
 // BenchmarkSetExpireTime measures the EXPIRE of a sliding session.
-func BenchmarkSetDeadline(b *testing.B) {
-	each(b, func(tx *store.Tx, key []byte) { tx.SetDeadline(tx.Find(key), benchLife*2) })
+func BenchmarkSetExpireTime(b *testing.B) {
+	updateKeys(b, func(tx *store.Tx, key []byte) { tx.SetDeadline(tx.Find(key), benchTTL*2) })
 }
 
 // BenchmarkAppend grows values a little at a time.
 func BenchmarkAppend(b *testing.B) {
-	each(b, func(tx *store.Tx, key []byte) { tx.Append(tx.Find(key), []byte("more")) })
+	updateKeys(b, func(tx *store.Tx, key []byte) { tx.Append(tx.Find(key), []byte("more")) })
 }
 
 // BenchmarkGet reads one key per View.
@@ -131,7 +131,7 @@ func BenchmarkLoad(b *testing.B) {
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		key = benchKey(key, i)
-		s.LoadRecord(store.Record{Key: string(key), Value: store.StringValue(make([]byte, benchValue)), Deadline: benchLife, Version: 1})
+		s.LoadRecord(store.Record{Key: string(key), Value: store.StringValue(make([]byte, benchValue)), Deadline: benchTTL, Version: 1})
 	}
 }
 
@@ -140,8 +140,8 @@ func TestOverwritingAllocatesNothing(t *testing.T) {
 	s := sessions(t, 1000)
 	key, value := benchKey(nil, 7), store.StringValue(make([]byte, benchValue))
 	changes := map[string]func(tx *store.Tx){
-		"Set":         func(tx *store.Tx) { tx.Set(key, value, benchLife*2) },
-		"SetDeadline": func(tx *store.Tx) { tx.SetDeadline(tx.Find(key), benchLife*3) },
+		"Set":         func(tx *store.Tx) { tx.Set(key, value, benchTTL*2) },
+		"SetDeadline": func(tx *store.Tx) { tx.SetDeadline(tx.Find(key), benchTTL*3) },
 		"Undo":        func(tx *store.Tx) { tx.Set(key, value, 0); tx.Undo() },
 	}
 	for name, change := range changes {

@@ -15,57 +15,57 @@ import (
 
 // element models an element of a collection. A list item is named by its zero-padded index.
 type element struct {
-	text     string // field value, list item, or score
-	deadline int64  // hash fields only
+	text       string // field value, list item, or score
+	expireTime int64  // hash fields only
 }
 
 // elements models a collection, by element name. It is copied on write.
 type elements map[string]element
 
 // sortedNames returns the element names in byte order.
-func (m elements) order() []string { return slices.Sorted(maps.Keys(m)) }
+func (m elements) sortedNames() []string { return slices.Sorted(maps.Keys(m)) }
 
 // nextExpiry returns the earliest expire time of an element, or 0 if there is none.
-func (m elements) due() (due int64) {
+func (m elements) nextExpiry() (earliest int64) {
 	for _, el := range m {
-		if el.deadline != 0 && (due == 0 || el.deadline < due) {
-			due = el.deadline
+		if el.expireTime != 0 && (earliest == 0 || el.expireTime < earliest) {
+			earliest = el.expireTime
 		}
 	}
-	return due
+	return earliest
 }
 
 // withoutExpired returns the elements that have not expired at now.
-func (m elements) without(now int64) elements {
+func (m elements) withoutExpired(now int64) elements {
 	left := maps.Clone(m)
-	maps.DeleteFunc(left, func(_ string, el element) bool { return el.deadline != 0 && el.deadline <= now })
+	maps.DeleteFunc(left, func(_ string, el element) bool { return el.expireTime != 0 && el.expireTime <= now })
 	return left
 }
 
 // modelKey models a key.
 type modelKey struct {
-	typ      store.Type
-	value    string   // for a string
-	elements elements // for a collection
-	deadline int64
+	typ        store.Type
+	value      string   // for a string
+	elements   elements // for a collection
+	expireTime int64
 }
 
 // nextExpiry returns the earliest expire time of the key or its fields, or 0 if there is none.
-func (k *modelKey) wake() int64 {
-	if due := k.elements.due(); due != 0 && (k.deadline == 0 || due < k.deadline) {
-		return due
+func (k *modelKey) nextExpiry() int64 {
+	if earliest := k.elements.nextExpiry(); earliest != 0 && (k.expireTime == 0 || earliest < k.expireTime) {
+		return earliest
 	}
-	return k.deadline
+	return k.expireTime
 }
 
 // at returns the key as a reader sees it at now, and whether it exists.
 func (k modelKey) at(now int64) (modelKey, bool) {
-	k.elements = k.elements.without(now)
-	return k, (k.deadline == 0 || k.deadline > now) && (k.typ == store.TypeString || len(k.elements) > 0)
+	k.elements = k.elements.withoutExpired(now)
+	return k, (k.expireTime == 0 || k.expireTime > now) && (k.typ == store.TypeString || len(k.elements) > 0)
 }
 
 // matches reports whether v has the same contents as the key.
-func (k *modelKey) is(v store.Value) bool {
+func (k *modelKey) matches(v store.Value) bool {
 	text, m := contentsOf(v)
 	return v.Type() == k.typ && text == k.value && maps.Equal(m, k.elements)
 }
@@ -122,7 +122,7 @@ func newBuilder(typ store.Type, b collection.Body, seed uint64) *builder {
 func (b *builder) put(name string, el element) {
 	switch b.typ {
 	case store.TypeHash:
-		b.hash.Set(collection.Field{Name: []byte(name), Value: []byte(el.text), Deadline: el.deadline})
+		b.hash.Set(collection.Field{Name: []byte(name), Value: []byte(el.text), Deadline: el.expireTime})
 	case store.TypeList:
 		if i, _ := strconv.Atoi(name); i < b.list.Len() {
 			b.list.Set(i, []byte(el.text))
@@ -171,7 +171,7 @@ func rebuilt(v store.Value, seed uint64, rnd *rand.Rand) store.Value {
 		return store.StringValue([]byte(text))
 	}
 	b := newBuilder(v.Type(), collection.Body{}, seed)
-	names := m.order()
+	names := m.sortedNames()
 	if v.Type() != store.TypeList {
 		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	}
@@ -215,7 +215,7 @@ func randomElement(rnd *rand.Rand, typ store.Type, now int64) (name string, el e
 	case store.TypeHash:
 		el.text = string(bytes.Repeat([]byte{'v'}, rnd.IntN(40)))
 		if rnd.IntN(8) == 0 {
-			el.deadline = now + 1 + rnd.Int64N(100)
+			el.expireTime = now + 1 + rnd.Int64N(100)
 		}
 	case store.TypeList:
 		el.text = fmt.Sprint(rnd.Uint32())
@@ -244,7 +244,7 @@ func (p *pair) changeElements(b *builder, m elements) elements {
 			m[name] = el
 			continue
 		}
-		if names := m.order(); len(names) > 0 {
+		if names := m.sortedNames(); len(names) > 0 {
 			name = names[len(names)-1]
 			b.drop(name)
 			delete(m, name)
@@ -255,7 +255,7 @@ func (p *pair) changeElements(b *builder, m elements) elements {
 
 // UndoTo restores the exact state at a savepoint, including with nested savepoints and changes to
 // the databases and the system state.
-func TestUndoToGoesBackToTheSavepoint(t *testing.T) {
+func TestUndoToRestoresSavepoint(t *testing.T) {
 	s := filled(t, 200)
 	state := func(tx *store.Tx) string {
 		var members []string
@@ -299,7 +299,7 @@ func TestUndoToGoesBackToTheSavepoint(t *testing.T) {
 
 // P7: expired fields of a large hash are filtered out once, not by every read that precedes their
 // removal.
-func TestDueFieldsAreLeftOutOnce(t *testing.T) {
+func TestExpiredFieldsAreFilteredOnce(t *testing.T) {
 	const fields = 10_000
 	s := store.New(1)
 	set := func(last int64) {

@@ -5,7 +5,7 @@ package store
 
 // digest returns the hash of the key and its state.
 func (e *Entry) digest() uint64 {
-	return mixAll(e.hash, e.sum, uint64(e.value.typ), uint64(e.deadline), e.version)
+	return mixAll(e.hash, e.sum, uint64(e.value.typ), uint64(e.expireTime), e.version)
 }
 
 // removalDigest returns the hash of the last removal in a shard, or 0 if there was none.
@@ -44,7 +44,7 @@ const recomputeStep = 4096
 // Recompute computes the view's digest from scratch. The result differs from Digest if memory is
 // corrupt or the incremental sums are wrong. Recompute calls check periodically and stops if it
 // returns an error. It consumes the view, as Each does, so only one of the two may be called.
-func (f *Frozen) Recompute(goOn func() error) (uint64, error) {
+func (f *Frozen) Recompute(check func() error) (uint64, error) {
 	system := f.system
 	if system.Shared != nil {
 		shared := *system.Shared
@@ -59,14 +59,14 @@ func (f *Frozen) Recompute(goOn func() error) (uint64, error) {
 		sum += w.hash()
 	}
 	done := 0
-	for db, part := range f.parts {
+	for db, part := range f.dbs {
 		var keys, removals uint64
 		count := 0
 		err := f.Each(db, func(rec Record) error {
 			keys += f.seeds.digest(&rec)
 			count++
 			if done++; done%recomputeStep == 0 {
-				return goOn()
+				return check()
 			}
 			return nil
 		})

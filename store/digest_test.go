@@ -119,16 +119,16 @@ func TestDigestCoversAllState(t *testing.T) {
 
 // The checksum of a value does not depend on how it was appended, for sizes around block
 // boundaries.
-func TestDigestOfAppendedValuesEqualsThatOfWholeOnes(t *testing.T) {
+func TestDigestIsIndependentOfAppendHistory(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, size := range []int{0, 1, 4095, 4096, 4097, 8192, 20_000} {
 		whole := make([]byte, size)
 		for i := range whole {
 			whole[i] = byte(rnd.Uint32())
 		}
-		straight, pieces := loaded(nil), loaded(nil)
+		straight, appended := loaded(nil), loaded(nil)
 		command(straight, func(tx *store.Tx) { tx.Set([]byte("k"), store.StringValue(whole), 0) })
-		command(pieces, func(tx *store.Tx) {
+		command(appended, func(tx *store.Tx) {
 			e := tx.Set([]byte("k"), text(""), 0)
 			for at := 0; at < size; {
 				n := min(size-at, 1+rnd.IntN(5000))
@@ -137,13 +137,13 @@ func TestDigestOfAppendedValuesEqualsThatOfWholeOnes(t *testing.T) {
 			}
 			tx.Append(e, nil)
 		})
-		if straight.Digest() != pieces.Digest() {
+		if straight.Digest() != appended.Digest() {
 			t.Errorf("size %d: the digests differ", size)
 		}
 	}
 }
 
-func TestDigestDependsOnTheOrderOfBlocks(t *testing.T) {
+func TestDigestDependsOnBlockOrder(t *testing.T) {
 	a, b := strings.Repeat("a", 4096), strings.Repeat("b", 4096)
 	ab, ba := loaded(nil), loaded(nil)
 	command(ab, func(tx *store.Tx) { tx.Set([]byte("k"), text(a+b), 0) })
@@ -155,14 +155,14 @@ func TestDigestDependsOnTheOrderOfBlocks(t *testing.T) {
 
 // Two stores that apply the same changes stay equal, regardless of interleaved reads and of the
 // order in which their keys were loaded.
-func TestTwinsStayEqual(t *testing.T) {
+func TestReplicasWithSameChangesStayEqual(t *testing.T) {
 	for seed := range uint64(3) {
 		a, b := newPair(t, seed, 50), newPair(t, seed, 50)
 		for i := range 300 {
 			a.run()
 			b.run()
 			if i%7 == 0 {
-				b.checkDue() // advances the TTL index without consuming random numbers
+				b.checkExpired() // advances the TTL index without consuming random numbers
 				b.store.View(b.now, 0, func(r *store.Reader) { r.Scan(0, 100, func(e *store.Entry) { r.Find([]byte(e.Key())) }) })
 			}
 			if i%50 == 0 {
@@ -190,11 +190,11 @@ func TestLoadRecordReplaces(t *testing.T) {
 }
 
 // neverStop is a Recompute callback that never fails.
-func goOn() error { return nil }
+func neverStop() error { return nil }
 
 // The recomputed digest equals the incremental one after any changes, even if the store is modified
 // after the freeze.
-func TestRecomputedDigestIsTheKeptOne(t *testing.T) {
+func TestRecomputedDigestMatchesIncremental(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 6))
 	s := store.New(3)
 	sys := base()
@@ -224,7 +224,7 @@ func TestRecomputedDigestIsTheKeptOne(t *testing.T) {
 		}
 		view, want := s.Freeze(), s.Digest()
 		setKeys(s, 0, 50)
-		got, err := view.Recompute(goOn)
+		got, err := view.Recompute(neverStop)
 		view.Release()
 		if err != nil || got != want || view.Digest() != want {
 			t.Fatalf("round %d: recomputed %x, %v; store digest %x, view digest %x", round, got, err, want, view.Digest())
@@ -233,7 +233,7 @@ func TestRecomputedDigestIsTheKeptOne(t *testing.T) {
 }
 
 // Recompute stops at a callback error, and a view can be read only once.
-func TestRecomputeEnds(t *testing.T) {
+func TestRecomputeStopsOnError(t *testing.T) {
 	view := filled(t, 20_000).Freeze()
 	defer view.Release()
 	asked := 0
@@ -241,7 +241,7 @@ func TestRecomputeEnds(t *testing.T) {
 	if _, err := view.Recompute(func() error { asked++; return stop }); !errors.Is(err, stop) || asked != 1 {
 		t.Errorf("callback ran %d times, error %v", asked, err)
 	}
-	if _, err := view.Recompute(goOn); err == nil {
+	if _, err := view.Recompute(neverStop); err == nil {
 		t.Error("a view was read twice")
 	}
 }

@@ -9,33 +9,31 @@ import (
 // entryOverhead is the memory used per key in addition to the key and value bytes: the size class
 // of Entry (144), a bucket, and allocation rounding. It is calibrated to within 3% of the heap
 // growth for 33-byte keys with values of 10 to 512 bytes; see TestSizeTracksHeapGrowth.
-const (
-	entryOverhead = 176
-)
+const entryOverhead = 176
 
 // Entry is a key with its value, expire time and version. It is guarded by the store's lock, so it
 // must be used only inside the View or Update that returned it. The result of Value may outlive the
 // lock.
 type Entry struct {
-	hash uint64
-	next *Entry    // next entry in the bucket
-	home *keyspace // nil once the entry is removed
-	key  string
+	hash     uint64
+	next     *Entry    // next entry in the bucket
+	keyspace *keyspace // nil once the entry is removed
+	key      string
 	state
 	// timer is armed if and only if nextExpiry() > 0. It is stored inline to give the garbage
 	// collector fewer objects to scan.
-	timer entryTimer
-	use   atomic.Int64 // holds an accessInfo
+	timer  entryTimer
+	access atomic.Int64 // holds an accessInfo
 }
 
 type entryTimer = ttl.Timer[*Entry]
 
 // state is the mutable, replicated part of an entry.
 type state struct {
-	value    Value
-	sum      uint64 // cached checksum of value
-	deadline int64  // in ms; 0 if the key has no TTL
-	version  uint64
+	value      Value
+	sum        uint64 // cached checksum of value
+	expireTime int64  // in ms; 0 if the key has no TTL
+	version    uint64
 }
 
 // Key returns the name of the key.
@@ -45,7 +43,7 @@ func (e *Entry) Key() string { return e.key }
 func (e *Entry) Value() Value { return e.value.clipped() }
 
 // ExpireTime returns the cluster time (ms) at which the key expires, or 0 if it has no TTL.
-func (e *Entry) Deadline() int64 { return e.deadline }
+func (e *Entry) Deadline() int64 { return e.expireTime }
 
 // Version returns the number of the operation that last changed the key.
 func (e *Entry) Version() uint64 { return e.version }
@@ -57,26 +55,26 @@ func (e *Entry) Size() int64 {
 }
 
 // nextExpiry returns the time at which the key or its first field expires, or 0 if nothing does.
-func (e *Entry) wake() int64 {
-	if !e.value.timed { // the common case
-		return e.deadline
+func (e *Entry) nextExpiry() int64 {
+	if !e.value.hasTTLs { // the common case
+		return e.expireTime
 	}
-	return e.firstEnd()
+	return e.nextHashExpiry()
 }
 
 // nextHashExpiry is the slow path of nextExpiry, for hashes with field TTLs.
-func (e *Entry) firstEnd() int64 {
-	if due := e.value.due(); e.deadline == 0 || due < e.deadline {
-		return due
+func (e *Entry) nextHashExpiry() int64 {
+	if fieldExpiry := e.value.nextFieldExpiry(); e.expireTime == 0 || fieldExpiry < e.expireTime {
+		return fieldExpiry
 	}
-	return e.deadline
+	return e.expireTime
 }
 
 // anyExpired reports whether the key or any of its fields has expired at now.
-func (e *Entry) wakes(now int64) bool {
-	wake := e.wake()
-	return wake != 0 && wake <= now
+func (e *Entry) anyExpired(now int64) bool {
+	expiry := e.nextExpiry()
+	return expiry != 0 && expiry <= now
 }
 
 // expired reports whether the key has expired at now.
-func (e *Entry) due(now int64) bool { return e.deadline != 0 && e.deadline <= now }
+func (e *Entry) expired(now int64) bool { return e.expireTime != 0 && e.expireTime <= now }

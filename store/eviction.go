@@ -17,7 +17,7 @@ type EvictedKey struct {
 // uses the database v.DB, not the selected one.
 func (tx *Tx) Evict(v EvictedKey) bool {
 	e := tx.store.dbs[v.DB].keys.findVersion(v.Hash, v.Version)
-	if e == nil || tx.holds() {
+	if e == nil || tx.defersExpiry() {
 		return false
 	}
 	tx.remove(e)
@@ -35,24 +35,24 @@ type policy struct {
 type order uint8
 
 const (
-	atRandom order = iota
-	minRecent
-	minFrequent
-	firstDeadline
+	byRandom order = iota
+	byLRU
+	byLFU
+	byTTL
 )
 
 var policies = map[string]policy{
-	"allkeys-lru":     {order: minRecent},
-	"allkeys-lfu":     {order: minFrequent},
-	"allkeys-random":  {order: atRandom},
-	"volatile-lru":    {volatile: true, order: minRecent},
-	"volatile-lfu":    {volatile: true, order: minFrequent},
-	"volatile-random": {volatile: true, order: atRandom},
-	"volatile-ttl":    {volatile: true, order: firstDeadline},
+	"allkeys-lru":     {order: byLRU},
+	"allkeys-lfu":     {order: byLFU},
+	"allkeys-random":  {order: byRandom},
+	"volatile-lru":    {volatile: true, order: byLRU},
+	"volatile-lfu":    {volatile: true, order: byLFU},
+	"volatile-random": {volatile: true, order: byRandom},
+	"volatile-ttl":    {volatile: true, order: byTTL},
 }
 
 // UsesLFU reports whether the policy evicts the least frequently used keys.
-func (s *Settings) ByFrequency() bool { return policies[s.Policy].order == minFrequent }
+func (s *Settings) ByFrequency() bool { return policies[s.Policy].order == byLFU }
 
 // Pressure describes the size of the dataset relative to Settings.MaxMemory.
 type Pressure int32
@@ -81,7 +81,7 @@ func (s *Store) SetCeiling(bytes int64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	s.memory.ceiling.Store(bytes)
-	s.weigh()
+	s.updatePressure()
 }
 
 // AboveCeiling reports whether the dataset size exceeds the ceiling. It is lock-free.
@@ -89,30 +89,30 @@ func (s *Store) Crowded() bool { return s.memory.aboveCeiling.Load() }
 
 // updatePressure refreshes Used, Pressure and AboveCeiling. The latter two are written only when
 // they change, because connections read them from every CPU.
-func (s *Store) weigh() {
+func (s *Store) updatePressure() {
 	s.used.Store(*s.total)
-	if crowded := *s.total > s.memory.ceiling.Load(); s.memory.aboveCeiling.Load() != crowded {
-		s.memory.aboveCeiling.Store(crowded)
+	if above := *s.total > s.memory.ceiling.Load(); s.memory.aboveCeiling.Load() != above {
+		s.memory.aboveCeiling.Store(above)
 	}
-	now, most := NoPressure, s.sys.Settings.MaxMemory
+	pressure, maxMemory := NoPressure, s.sys.Settings.MaxMemory
 	// During an import, the source evicts.
-	if most > 0 && *s.total > most && !s.sys.Import.Follows() {
-		now = OutOfMemory
+	if maxMemory > 0 && *s.total > maxMemory && !s.sys.Import.Follows() {
+		pressure = OutOfMemory
 		if p, evicts := policies[s.sys.Settings.Policy]; evicts &&
 			slices.ContainsFunc(s.dbs, func(d database) bool { return d.keys.evictable(p) > 0 }) {
-			now = MustEvict
+			pressure = MustEvict
 		}
 	}
-	if s.Pressure() != now {
-		s.memory.pressure.Store(int32(now))
+	if s.Pressure() != pressure {
+		s.memory.pressure.Store(int32(pressure))
 	}
-	if s.MaxMemory() != most {
-		s.memory.limit.Store(most)
+	if s.MaxMemory() != maxMemory {
+		s.memory.limit.Store(maxMemory)
 	}
 }
 
 // recountTotal recomputes total from the keyspaces.
-func (s *Store) addUp() {
+func (s *Store) recountTotal() {
 	*s.total = 0
 	for i := range s.dbs {
 		*s.total += s.dbs[i].keys.bytes
@@ -141,13 +141,13 @@ type Evictor struct {
 	store  *Store
 	rng    uint64
 	policy policy
-	pool   []sampled // sorted by score, best candidate last
+	pool   []candidate // sorted by score, best candidate last
 	chosen map[EvictedKey]struct{}
 	steps  int // buckets visited by the current call of Choose
 }
 
 // candidate is a sampled key.
-type sampled struct {
+type candidate struct {
 	EvictedKey
 	size  int64
 	score int64 // higher scores are evicted first
@@ -161,8 +161,8 @@ const (
 	chooseTries = 8
 	// stepsPerLock is the number of buckets visited per lock acquisition (about 50 µs), and
 	// maxSteps the number per call of Choose.
-	stepsAtOnce = 256
-	maxSteps    = 1 << 15
+	stepsPerLock = 256
+	maxSteps     = 1 << 15
 )
 
 // NewEvictor returns an Evictor for s that samples keys using the given random seed.
@@ -192,8 +192,8 @@ func (v *Evictor) Choose(now, need int64, limit, samples int) (list []EvictedKey
 	wants := func(steps int) bool { return found && size < need && len(list) < limit && v.steps < steps }
 	for wants(maxSteps) {
 		v.store.mu.RLock()
-		for until := v.steps + stepsAtOnce; wants(until); {
-			var next sampled
+		for until := v.steps + stepsPerLock; wants(until); {
+			var next candidate
 			if next, found = v.next(now, samples); found {
 				v.chosen[next.EvictedKey] = struct{}{}
 				list, size = append(list, next.EvictedKey), size+next.size
@@ -205,7 +205,7 @@ func (v *Evictor) Choose(now, need int64, limit, samples int) (list []EvictedKey
 }
 
 // next selects one key.
-func (v *Evictor) next(now int64, samples int) (best sampled, found bool) {
+func (v *Evictor) next(now int64, samples int) (best candidate, found bool) {
 	p, evicts := policies[v.store.sys.Settings.Policy]
 	if !evicts {
 		return best, false
@@ -213,17 +213,17 @@ func (v *Evictor) next(now int64, samples int) (best sampled, found bool) {
 	if p != v.policy { // scores are not comparable across policies
 		v.pool, v.policy = v.pool[:0], p
 	}
-	if samples = min(samples, maxSamples); p.order == atRandom {
+	if samples = min(samples, maxSamples); p.order == byRandom {
 		samples = 1
 	}
 	for range chooseTries {
-		if !v.look(now, samples) {
+		if !v.sample(now, samples) {
 			return best, false
 		}
 		for len(v.pool) > 0 {
 			best = v.pool[len(v.pool)-1]
 			v.pool = v.pool[:len(v.pool)-1]
-			if v.stands(&best, now) {
+			if v.isCurrent(&best, now) {
 				return best, true
 			}
 		}
@@ -233,7 +233,7 @@ func (v *Evictor) next(now int64, samples int) (best sampled, found bool) {
 
 // isCurrent reports whether a candidate has been neither modified nor accessed since it was
 // sampled, which may have been long ago.
-func (v *Evictor) stands(s *sampled, now int64) bool {
+func (v *Evictor) isCurrent(s *candidate, now int64) bool {
 	if s.DB >= len(v.store.dbs) {
 		return false
 	}
@@ -243,7 +243,7 @@ func (v *Evictor) stands(s *sampled, now int64) bool {
 
 // sample adds up to n keys of one database to the pool, and reports whether any key is evictable.
 // The database is chosen at random, weighted by its number of evictable keys.
-func (v *Evictor) look(now int64, n int) bool {
+func (v *Evictor) sample(now int64, n int) bool {
 	all := v.store.evictable(v.policy)
 	if all == 0 {
 		return false
@@ -271,11 +271,11 @@ func (v *Evictor) look(now int64, n int) bool {
 // pool.
 func (v *Evictor) consider(db int, e *Entry, now int64) {
 	id := EvictedKey{DB: db, Hash: e.hash, Version: e.version}
-	if _, again := v.chosen[id]; again || slices.ContainsFunc(v.pool, func(s sampled) bool { return s.EvictedKey == id }) {
+	if _, again := v.chosen[id]; again || slices.ContainsFunc(v.pool, func(s candidate) bool { return s.EvictedKey == id }) {
 		return
 	}
-	key := sampled{EvictedKey: id, size: e.Size(), score: v.score(e, now)}
-	at, _ := slices.BinarySearchFunc(v.pool, key.score, func(s sampled, score int64) int { return cmp.Compare(s.score, score) })
+	key := candidate{EvictedKey: id, size: e.Size(), score: v.score(e, now)}
+	at, _ := slices.BinarySearchFunc(v.pool, key.score, func(s candidate, score int64) int { return cmp.Compare(s.score, score) })
 	if len(v.pool) < poolSize {
 		v.pool = slices.Insert(v.pool, at, key)
 	} else if at > 0 {
@@ -287,16 +287,16 @@ func (v *Evictor) consider(db int, e *Entry, now int64) {
 // score ranks a key for eviction; the highest score is evicted first.
 func (v *Evictor) score(e *Entry, now int64) int64 {
 	const idleBits = 48
-	u := use(e.use.Load())
+	u := accessInfo(e.access.Load())
 	idle := min(max(0, now-u.at()), 1<<idleBits-1)
 	switch v.policy.order {
-	case minRecent:
+	case byLRU:
 		return idle
-	case minFrequent: // ties are broken by idle time
-		return int64(maxFrequency-v.store.memory.lfu.of(u, now))<<idleBits | idle
-	case firstDeadline:
-		return -e.deadline
-	case atRandom:
+	case byLFU: // ties are broken by idle time
+		return int64(maxFrequency-v.store.memory.lfu.counter(u, now))<<idleBits | idle
+	case byTTL:
+		return -e.expireTime
+	case byRandom:
 	}
 	return 0
 }

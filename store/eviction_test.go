@@ -14,23 +14,23 @@ import (
 const evictNow = 1_700_000_000_000
 
 // limited returns a store with the given maxmemory-policy and maxmemory.
-func limited(policy string, most int64) *store.Store {
+func limited(policy string, maxMemory int64) *store.Store {
 	s := store.New(3)
-	limit(s, policy, most)
+	limit(s, policy, maxMemory)
 	return s
 }
 
-func limit(s *store.Store, policy string, most int64) {
+func limit(s *store.Store, policy string, maxMemory int64) {
 	s.Update(evictNow, 1, func(tx *store.Tx) {
-		tx.ChangeSystem(func(sys *store.System) { sys.Settings.Policy, sys.Settings.MaxMemory = policy, most })
+		tx.ChangeSystem(func(sys *store.System) { sys.Settings.Policy, sys.Settings.MaxMemory = policy, maxMemory })
 	})
 }
 
 // write sets a key in database db at time now. An expire time of 0 means no TTL.
-func write(s *store.Store, now int64, db int, key string, deadline int64) {
+func write(s *store.Store, now int64, db int, key string, expireTime int64) {
 	s.Update(now, 1, func(tx *store.Tx) {
 		tx.Begin(db)
-		tx.Set([]byte(key), text("v"), deadline)
+		tx.Set([]byte(key), text("v"), expireTime)
 	})
 }
 
@@ -54,21 +54,21 @@ func evict(s *store.Store, now, need int64, samples int) (names []string) {
 
 // Each policy evicts the keys it targets. A tenth of the keys are good candidates, and with enough
 // samples nearly all evicted keys are among them.
-func TestPoliciesEvictWhatTheyAreFor(t *testing.T) {
+func TestPoliciesEvictTheirTargetKeys(t *testing.T) {
 	const keys, hour = 2000, 3_600_000
 	for _, policy := range []string{"allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"} {
 		s := limited(policy, 1)
 		for i := range keys {
 			// The "good" keys are old, rarely used, and expire soon. Half of all keys have a TTL.
-			name, at, life := "other", int64(evictNow), int64(2*hour)
+			name, at, ttl := "other", int64(evictNow), int64(2*hour)
 			if i%10 < 2 {
-				name, at, life = "good", evictNow-hour, hour/2
+				name, at, ttl = "good", evictNow-hour, hour/2
 			}
-			deadline := int64(0)
+			expireTime := int64(0)
 			if i%2 == 0 {
-				name, deadline = name+"-volatile", evictNow+life
+				name, expireTime = name+"-volatile", evictNow+ttl
 			}
-			write(s, at, i%2, fmt.Sprint(name, i), deadline)
+			write(s, at, i%2, fmt.Sprint(name, i), expireTime)
 		}
 		s.View(evictNow+2000, 0, func(r *store.Reader) {
 			for i := range 2 {
@@ -98,7 +98,7 @@ func TestPoliciesEvictWhatTheyAreFor(t *testing.T) {
 
 // A few keys with a TTL are found among many without one, and among hashes that have only field
 // TTLs.
-func TestFewKeysWithADeadlineAreFound(t *testing.T) {
+func TestEvictorFindsRareVolatileKeys(t *testing.T) {
 	s := limited("volatile-lru", 1)
 	for i := range 5000 {
 		write(s, evictNow, 0, fmt.Sprint("lasting", i), 0)
@@ -125,7 +125,7 @@ func TestFewKeysWithADeadlineAreFound(t *testing.T) {
 }
 
 // A key that was accessed after being sampled is no longer treated as least recently used.
-func TestKeysThatWereUsedSinceStay(t *testing.T) {
+func TestKeysAccessedAfterSamplingAreNotEvicted(t *testing.T) {
 	const keys, hour = 12, 3_600_000
 	s := limited("allkeys-lru", 1)
 	for i := range keys {
@@ -176,7 +176,7 @@ func TestChangedKeysAreNotEvicted(t *testing.T) {
 }
 
 // Pressure tracks the dataset size and the policy through every kind of change.
-func TestPressureFollowsTheData(t *testing.T) {
+func TestPressureTracksDatasetSize(t *testing.T) {
 	s := store.New(2)
 	want := func(what string, p store.Pressure) {
 		t.Helper()
@@ -222,7 +222,7 @@ func TestPressureFollowsTheData(t *testing.T) {
 
 // The LFU counter grows ever more slowly with each second in which a key is accessed, and decays
 // while the key is idle.
-func TestFrequencyFollowsUse(t *testing.T) {
+func TestLFUCounterGrowsAndDecays(t *testing.T) {
 	s := store.New(1)
 	write(s, evictNow, 0, "k", 0)
 	frequency := func(now int64) (n int) {

@@ -22,18 +22,18 @@ func (s *Store) CheckInvariants() error {
 }
 
 // FreezeInChunks is like Freeze but forces 2^bits chunks. The store must have no other views.
-func (s *Store) FreezeInPieces(bits int) *Frozen {
+func (s *Store) FreezeInChunks(bits int) *Frozen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := s.freeze()
-	for _, part := range f.parts {
-		part.keys.pieces = pieces{bits: bits, copiedAt: make([]uint64, 1<<bits)}
+	for _, part := range f.dbs {
+		part.keys.chunks = chunks{bits: bits, copiedAt: make([]uint64, 1<<bits)}
 	}
 	return f
 }
 
 // EventBuffer returns the retained event buffer, up to its capacity.
-func (s *Store) KeptEvents() []Event { return s.tx.events[:cap(s.tx.events)] }
+func (s *Store) EventBuffer() []Event { return s.tx.events[:cap(s.tx.events)] }
 
 func (ks *keyspace) check(sd *seeds) error {
 	if ks.table == nil {
@@ -58,7 +58,7 @@ func (ks *keyspace) check(sd *seeds) error {
 			for e := sh.buckets[b]; e != nil; e = e.next {
 				found++
 				digest += e.digest()
-				if e.deadline != 0 {
+				if e.expireTime != 0 {
 					expiring++
 				}
 				if err := ks.checkEntry(sd, e, i, b); err != nil {
@@ -88,16 +88,16 @@ func (sh *shard) checkSize() error {
 }
 
 func (ks *keyspace) checkEntry(sd *seeds, e *Entry, shard, bucket int) error {
-	armed := e.timer.Deadline() == e.wake()
+	armed := e.timer.Deadline() == e.nextExpiry()
 	switch {
 	case e.hash != sd.hash([]byte(e.key)) || shardOf(e.hash) != shard || ks.table.shards[shard].bucketOf(e.hash) != bucket:
 		return fmt.Errorf("is in the wrong bucket for hash %x", e.hash)
-	case e.home != ks:
+	case e.keyspace != ks:
 		return fmt.Errorf("points to the wrong keyspace")
 	case e.sum != e.value.recomputedSum(sd.value):
 		return fmt.Errorf("checksum %x does not match the value", e.sum)
-	case e.wake() != 0 && !armed, e.wake() == 0 && e.timer.Deadline() != 0:
-		return fmt.Errorf("expire time %d does not match the timer", e.deadline)
+	case e.nextExpiry() != 0 && !armed, e.nextExpiry() == 0 && e.timer.Deadline() != 0:
+		return fmt.Errorf("expire time %d does not match the timer", e.expireTime)
 	}
 	return nil
 }

@@ -17,6 +17,6 @@ func (s *Store) Flip(db int, key []byte) bool {
 	damaged := slices.Clone(e.value.Bytes())
 	damaged[len(damaged)/2] ^= 1
 	e.value.data = &damaged[0]
-	e.value.room = e.value.size
+	e.value.capacity = e.value.size
 	return true
 }

@@ -12,7 +12,7 @@ import (
 // After a bit flip, reads return the corrupt value. The incremental digest is unchanged, but
 // recomputing it or rebuilding the store exposes the corruption. Values returned earlier are
 // unaffected.
-func TestFlipIsSeenByRebuildingOnly(t *testing.T) {
+func TestFlipIsDetectedOnlyByRecomputing(t *testing.T) {
 	s := filled(t, 10)
 	var before []byte
 	s.View(1, 0, func(r *store.Reader) { before = r.Find([]byte("key:3")).Value().Bytes() })
@@ -29,7 +29,7 @@ func TestFlipIsSeenByRebuildingOnly(t *testing.T) {
 		t.Errorf("a value that was returned before became %q", before)
 	}
 	audited := s.Freeze()
-	if found, err := audited.Recompute(goOn); err != nil || found == digest || audited.Digest() != digest {
+	if found, err := audited.Recompute(neverStop); err != nil || found == digest || audited.Digest() != digest {
 		t.Errorf("recomputed %x, %v; incremental %x", found, err, audited.Digest())
 	}
 	audited.Release()

@@ -68,6 +68,6 @@ func (r *Reader) Fence() *Fence { return r.store.sys.Fence }
 
 // SetFence replaces the fence. The caller must not modify next afterward.
 func (tx *Tx) SetFence(next *Fence) {
-	tx.undo.keepSystem(tx.store.sys)
+	tx.undo.saveSystem(tx.store.sys)
 	tx.store.sys.Fence = next
 }

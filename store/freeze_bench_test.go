@@ -38,17 +38,17 @@ func freezeLoad(tb testing.TB, keys, rounds int) (freezes, firstTouches, updates
 	update := func() time.Duration {
 		key = benchKey(key, rnd.IntN(keys))
 		value := store.StringValue(make([]byte, benchValue))
-		began := time.Now()
+		start := time.Now()
 		s.Update(1, 0, func(tx *store.Tx) {
 			tx.Begin(0)
-			tx.Set(key, value, benchLife*2)
+			tx.Set(key, value, benchTTL*2)
 		})
-		return time.Since(began)
+		return time.Since(start)
 	}
 	for range rounds {
-		began := time.Now()
+		start := time.Now()
 		view := s.Freeze()
-		freezes = append(freezes, time.Since(began))
+		freezes = append(freezes, time.Since(start))
 		for range 2000 { // nothing has been read yet, so nearly every update copies a chunk
 			firstTouches = append(firstTouches, update())
 		}
@@ -84,14 +84,14 @@ func freezeLoad(tb testing.TB, keys, rounds int) (freezes, firstTouches, updates
 // limit, because the machine may be busy.
 func TestFreezeCost(t *testing.T) {
 	keys, err := strconv.Atoi(os.Getenv("FREEZE_KEYS"))
-	judge := err == nil
+	enforce := err == nil
 	rounds := 20
-	if !judge {
+	if !enforce {
 		keys, rounds = 20_000, 2
 	}
 	freezes, firstTouches, updates := freezeLoad(t, keys, rounds)
 	t.Logf("%d keys\nfreeze                  %v\nfirst touches           %v\nupdates during reading  %v", keys, freezes, firstTouches, updates)
-	if !judge {
+	if !enforce {
 		return
 	}
 	for name, l := range map[string]latencies{"freeze": freezes, "first touches": firstTouches, "updates": updates} {

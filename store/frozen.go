@@ -25,23 +25,23 @@ func (r *Record) Live(now int64) bool {
 	if r.Deadline != 0 && r.Deadline <= now {
 		return false
 	}
-	return !r.Value.timed || r.Value.due() > now || r.Value.without(now, 0).elements > 0
+	return !r.Value.hasTTLs || r.Value.nextFieldExpiry() > now || r.Value.withoutExpired(now, 0).elements > 0
 }
 
 // ExtendTTLs returns a copy of the record without the fields that have expired at now, and with all
 // expire times postponed by the given number of ms. seed is System.ValueSeed.
 func (r Record) Later(now, by int64, seed uint64) Record {
-	later := func(deadline int64) int64 {
-		if deadline == 0 {
+	later := func(expireTime int64) int64 {
+		if expireTime == 0 {
 			return 0
 		}
-		return min(deadline, math.MaxInt64-by) + by
+		return min(expireTime, math.MaxInt64-by) + by
 	}
 	r.Deadline = later(r.Deadline)
-	if !r.Value.timed {
+	if !r.Value.hasTTLs {
 		return r
 	}
-	before, after := collection.HashOf(r.Value.without(now, seed).Body(), seed), collection.HashOf(collection.Body{}, seed)
+	before, after := collection.HashOf(r.Value.withoutExpired(now, seed).Body(), seed), collection.HashOf(collection.Body{}, seed)
 	after.Load(func(yield func(collection.Field) bool) {
 		for f := range before.All() {
 			f.Deadline = later(f.Deadline)
@@ -70,15 +70,15 @@ type Frozen struct {
 	digest  uint64
 	now     int64
 	waiters []*Waiter
-	parts   []*frozenPart // indexed by database
-	user    *acl.User     // the last result of User
+	dbs     []*frozenDB // indexed by database
+	user    *acl.User   // the last result of User
 
 	unloaded bool
 }
 
 // frozenDB is the frozen view of one database. The store's lock guards next and copies: the view's
 // goroutine modifies them under the shared lock, and keyspace writes under the exclusive lock.
-type frozenPart struct {
+type frozenDB struct {
 	number   uint64 // sequence number of the freeze
 	keys     *keyspace
 	len      int
@@ -92,7 +92,7 @@ type frozenPart struct {
 
 // chunks divides a keyspace into hash ranges, each within one shard. Copy-on-write for frozen views
 // works one chunk at a time, so the cost of a write barely depends on the number of keys.
-type pieces struct {
+type chunks struct {
 	bits int // number of hash bits that select a chunk
 	// copiedAt holds, for each chunk, the number of the latest freeze that has already been served:
 	// the chunk changed after that freeze and was copied for all views that needed it.
@@ -100,24 +100,24 @@ type pieces struct {
 }
 
 // chunkLen is the maximum average number of keys per chunk, for up to 16 million keys.
-const pieceLen = 256
+const chunkLen = 256
 
 // newChunks returns the chunks for a keyspace of n keys.
-func piecesFor(n int) pieces {
-	p := pieces{bits: shardBits + min(bits.Len(uint(n/(shardCount*pieceLen))), 4)}
+func newChunks(n int) chunks {
+	p := chunks{bits: shardBits + min(bits.Len(uint(n/(shardCount*chunkLen))), 4)}
 	p.copiedAt = make([]uint64, 1<<p.bits)
 	return p
 }
 
 // of returns the index of the chunk that contains hash.
-func (p *pieces) of(hash uint64) int { return int(hash >> (64 - p.bits)) }
+func (p *chunks) of(hash uint64) int { return int(hash >> (64 - p.bits)) }
 
 // record is a copy of an entry.
 type record struct {
-	key      string
-	value    Value
-	deadline int64
-	version  uint64
+	key        string
+	value      Value
+	expireTime int64
+	version    uint64
 }
 
 // Freeze returns a view of the current state. It holds the exclusive lock for a time that does not
@@ -130,21 +130,21 @@ func (s *Store) Freeze() *Frozen {
 
 func (s *Store) freeze() *Frozen {
 	s.freezes++
-	f := &Frozen{store: s, system: s.sys, seeds: s.seeds, digest: s.digestLocked(), now: s.sys.Stamp, waiters: s.waiters.list(), parts: make([]*frozenPart, len(s.dbs))}
+	f := &Frozen{store: s, system: s.sys, seeds: s.seeds, digest: s.digestLocked(), now: s.sys.Stamp, waiters: s.waiters.list(), dbs: make([]*frozenDB, len(s.dbs))}
 	f.unloaded = s.Unloaded()
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
-		f.parts[i] = &frozenPart{
+		f.dbs[i] = &frozenDB{
 			number: s.freezes, keys: keys, len: keys.len, epoch: s.dbs[i].epoch, removals: keys.removals,
 		}
 		keys.removalsShared = keys.removals != nil
 		if keys.len == 0 {
 			continue
 		}
-		if len(keys.parts) == 0 {
-			keys.pieces = piecesFor(keys.len)
+		if len(keys.views) == 0 {
+			keys.chunks = newChunks(keys.len)
 		}
-		keys.parts = append(keys.parts, f.parts[i])
+		keys.views = append(keys.views, f.dbs[i])
 	}
 	return f
 }
@@ -166,14 +166,14 @@ func (f *Frozen) At(now int64) *Frozen {
 func (f *Frozen) Digest() uint64 { return f.digest }
 
 // Databases returns the number of databases.
-func (f *Frozen) Databases() int { return len(f.parts) }
+func (f *Frozen) Databases() int { return len(f.dbs) }
 
 // Len returns the number of keys in database db.
-func (f *Frozen) Len(db int) int { return f.parts[db].len }
+func (f *Frozen) Len(db int) int { return f.dbs[db].len }
 
 // DBMeta returns the metadata of database db.
 func (f *Frozen) Side(db int) Side {
-	part := f.parts[db]
+	part := f.dbs[db]
 	n := len(part.removals)
 	for n > 0 && part.removals[n-1] == 0 {
 		n--
@@ -187,7 +187,7 @@ var errUsed = errors.New("store: database of frozen view was already read")
 // the first error from fn and returns it. Each frees the keys as it goes, so it can be called only
 // once per database.
 func (f *Frozen) Each(db int, fn func(rec Record) error) error {
-	part := f.parts[db]
+	part := f.dbs[db]
 	if part.used {
 		return errUsed
 	}
@@ -197,10 +197,10 @@ func (f *Frozen) Each(db int, fn func(rec Record) error) error {
 	}
 	var batch []record
 	for done := false; !done; {
-		batch, done = f.take(part, batch[:0])
+		batch, done = f.readChunk(part, batch[:0])
 		for i := range batch {
 			r := &batch[i]
-			err := fn(Record{DB: db, Key: r.key, Value: r.value, Deadline: r.deadline, Version: r.version})
+			err := fn(Record{DB: db, Key: r.key, Value: r.value, Deadline: r.expireTime, Version: r.version})
 			if err != nil {
 				return err
 			}
@@ -212,10 +212,10 @@ func (f *Frozen) Each(db int, fn func(rec Record) error) error {
 
 // readChunk appends the records of the next non-empty chunk to batch, and reports whether it was
 // the last chunk.
-func (f *Frozen) take(part *frozenPart, batch []record) (records []record, done bool) {
+func (f *Frozen) readChunk(part *frozenDB, batch []record) (records []record, done bool) {
 	f.store.mu.RLock()
 	defer f.store.mu.RUnlock()
-	copiedAt := part.keys.pieces.copiedAt
+	copiedAt := part.keys.chunks.copiedAt
 	for part.next < len(copiedAt) && len(batch) == 0 {
 		i := part.next
 		part.next++
@@ -233,12 +233,12 @@ func (f *Frozen) take(part *frozenPart, batch []record) (records []record, done 
 func (f *Frozen) Release() {
 	f.store.mu.Lock()
 	defer f.store.mu.Unlock()
-	for _, part := range f.parts {
+	for _, part := range f.dbs {
 		keys := part.keys
-		keys.parts = slices.DeleteFunc(keys.parts, func(p *frozenPart) bool { return p == part })
+		keys.views = slices.DeleteFunc(keys.views, func(p *frozenDB) bool { return p == part })
 		part.copies, part.used = nil, true
-		if len(keys.parts) == 0 {
-			keys.pieces = pieces{}
+		if len(keys.views) == 0 {
+			keys.chunks = chunks{}
 		}
 	}
 }
@@ -246,15 +246,15 @@ func (f *Frozen) Release() {
 // beforeChange must be called before the key with this hash changes. It copies the key's chunk for
 // the views that have not read it yet.
 func (ks *keyspace) beforeChange(hash uint64) {
-	if len(ks.parts) != 0 {
-		ks.copyPiece(ks.pieces.of(hash))
+	if len(ks.views) != 0 {
+		ks.copyChunk(ks.chunks.of(hash))
 	}
 }
 
-func (ks *keyspace) copyPiece(i int) {
-	copiedAt := &ks.pieces.copiedAt[i]
+func (ks *keyspace) copyChunk(i int) {
+	copiedAt := &ks.chunks.copiedAt[i]
 	var copied []record
-	for _, part := range ks.parts {
+	for _, part := range ks.views {
 		if part.number <= *copiedAt || i < part.next {
 			continue
 		}
@@ -268,12 +268,12 @@ func (ks *keyspace) copyPiece(i int) {
 		}
 		part.copies[i] = copied
 	}
-	*copiedAt = ks.parts[len(ks.parts)-1].number
+	*copiedAt = ks.views[len(ks.views)-1].number
 }
 
 // appendRecords appends copies of the entries of chunk i to dst, in order.
 func (ks *keyspace) appendRecords(dst []record, i int) []record {
-	rest := 64 - ks.pieces.bits
+	rest := 64 - ks.chunks.bits
 	first := uint64(i) << rest
 	sh := &ks.table.shards[shardOf(first)]
 	if sh.len == 0 {
@@ -281,11 +281,11 @@ func (ks *keyspace) appendRecords(dst []record, i int) []record {
 	}
 	from, to := sh.bucketOf(first), sh.bucketOf(first|(1<<rest-1))+1
 	dst = slices.Grow(dst, to-from)
-	var room [16]*Entry
+	var buf [16]*Entry
 	for b := from; b < to; b++ {
-		for _, e := range sh.inOrder(room[:0], b, b+1) {
-			if ks.pieces.of(e.hash) == i { // a bucket may span several chunks
-				dst = append(dst, record{key: e.key, value: e.value.clipped(), deadline: e.deadline, version: e.version})
+		for _, e := range sh.inOrder(buf[:0], b, b+1) {
+			if ks.chunks.of(e.hash) == i { // a bucket may span several chunks
+				dst = append(dst, record{key: e.key, value: e.value.clipped(), expireTime: e.expireTime, version: e.version})
 			}
 		}
 	}

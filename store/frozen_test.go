@@ -26,14 +26,14 @@ func readAll(tb testing.TB, view *store.Frozen, db int) (records []store.Record)
 }
 
 // Each yields keys in the same order as Scan, for any chunk size.
-func TestEachGoesInTheOrderOfScan(t *testing.T) {
+func TestEachMatchesScanOrder(t *testing.T) {
 	for _, bits := range []int{12, 13, 16} {
 		s := filled(t, 5000)
 		var want []string
 		s.View(1, 0, func(r *store.Reader) {
 			r.Scan(0, 10_000, func(e *store.Entry) { want = append(want, e.Key()) })
 		})
-		view := s.FreezeInPieces(bits)
+		view := s.FreezeInChunks(bits)
 		setKeys(s, 4000, 9000) // some keys are read from copies
 		deleteKeys(s, 0, 2000)
 		var got []string
@@ -48,7 +48,7 @@ func TestEachGoesInTheOrderOfScan(t *testing.T) {
 }
 
 // Each stops at the first callback error, and can be called only once.
-func TestEachStopsAtTheReadersError(t *testing.T) {
+func TestEachStopsOnError(t *testing.T) {
 	s := filled(t, 100)
 	view := s.Freeze()
 	defer view.Release()
@@ -68,17 +68,17 @@ func TestEachStopsAtTheReadersError(t *testing.T) {
 
 // Each view shows the store as of its freeze, regardless of flushes, swaps, and the order in which
 // views are read or released.
-func TestViewsOfSeveralInstants(t *testing.T) {
+func TestMultipleViewsAreIndependent(t *testing.T) {
 	s := filled(t, 100)
-	type instant struct {
+	type snapshot struct {
 		view   *store.Frozen
 		lens   [2]int
 		digest uint64
 	}
-	var instants []instant
+	var snapshots []snapshot
 	freeze := func() {
 		stats := s.Stats(0)
-		instants = append(instants, instant{s.Freeze(), [2]int{stats.Databases[0].Keys, stats.Databases[1].Keys}, s.Digest()})
+		snapshots = append(snapshots, snapshot{s.Freeze(), [2]int{stats.Databases[0].Keys, stats.Databases[1].Keys}, s.Digest()})
 	}
 	freeze()
 	setKeys(s, 100, 300)
@@ -92,8 +92,8 @@ func TestViewsOfSeveralInstants(t *testing.T) {
 	setKeys(s, 0, 7)
 	s.Replace(filled(t, 3))
 	freeze()
-	rand.New(rand.NewPCG(1, 2)).Shuffle(len(instants), func(i, j int) { instants[i], instants[j] = instants[j], instants[i] })
-	for _, in := range instants {
+	rand.New(rand.NewPCG(1, 2)).Shuffle(len(snapshots), func(i, j int) { snapshots[i], snapshots[j] = snapshots[j], snapshots[i] })
+	for _, in := range snapshots {
 		built := rebuild(t, in.view, 2, rand.New(rand.NewPCG(1, 2)))
 		if got := built.Stats(0); got.Databases[0].Keys != in.lens[0] || got.Databases[1].Keys != in.lens[1] {
 			t.Errorf("view has %d and %d keys, want %v", got.Databases[0].Keys, got.Databases[1].Keys, in.lens)
@@ -125,13 +125,13 @@ func TestViewsAfterReplace(t *testing.T) {
 }
 
 // Undoing a command that triggered copy-on-write corrupts neither the view nor the store.
-func TestUndoUnderAView(t *testing.T) {
+func TestUndoWithOpenView(t *testing.T) {
 	s := filled(t, 200)
 	view := s.Freeze()
 	defer view.Release()
 	s.Update(1, 0, func(tx *store.Tx) {
 		tx.Begin(1)
-		everything(tx)
+		changeEverything(tx)
 		tx.Undo()
 	})
 	if got, want := s.Digest(), view.Digest(); got != want {
@@ -144,7 +144,7 @@ func TestUndoUnderAView(t *testing.T) {
 
 // DBMeta preserves what WATCH needs to know about removed keys, so a rebuilt store returns the same
 // versions.
-func TestSideKeepsVersionsOfRemovedKeys(t *testing.T) {
+func TestDBMetaPreservesVersionsOfRemovedKeys(t *testing.T) {
 	s := filled(t, 3000)
 	deleteKeys(s, 0, 1000)
 	command(s, func(tx *store.Tx) { tx.Flush(1) })

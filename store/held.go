@@ -18,7 +18,7 @@ const (
 const listEndWork = 10_000
 
 // heldMemory tracks the memory held by the scripts of one Update.
-type holdings struct {
+type heldMemory struct {
 	active bool  // the running command has nested commands; see Tx.BeginNested
 	bytes  int64 // values, keys and messages
 	values map[*Entry]heldValue
@@ -71,7 +71,7 @@ func (tx *Tx) holdChanged(e *Entry, v Value) {
 	tx.held.set(e, heldValue{owned: max(v.memory()-shared, 0), shared: shared})
 }
 
-func (h *holdings) set(e *Entry, v heldValue) {
+func (h *heldMemory) set(e *Entry, v heldValue) {
 	old, known := h.values[e]
 	h.bytes += v.owned - old.owned
 	if !known && v.owned+v.shared < trackedBytes {

@@ -143,7 +143,7 @@ func (i *Import) Encode() string {
 	for _, text := range []string{i.Source, i.Name, i.Cluster, i.History, i.Standby.Mark, i.Problem} {
 		b = codec.AppendBytes(b, text)
 	}
-	b = appendTexts(b, i.Sentinel)
+	b = appendStrings(b, i.Sentinel)
 	b = binary.AppendUvarint(b, uint64(len(i.Fence)))
 	for _, f := range i.Fence {
 		for _, text := range []string{f.Addr, f.Replicas, f.Lag, f.Cluster} {
@@ -153,12 +153,12 @@ func (i *Import) Encode() string {
 	}
 	b = binary.AppendUvarint(b, uint64(len(i.Standby.Unaware)))
 	for _, u := range i.Standby.Unaware {
-		b = binary.AppendUvarint(appendTexts(codec.AppendBytes(b, u.ID), u.Nodes), uint64(u.Since))
+		b = binary.AppendUvarint(appendStrings(codec.AppendBytes(b, u.ID), u.Nodes), uint64(u.Since))
 	}
 	return string(b)
 }
 
-func appendTexts(b []byte, list []string) []byte {
+func appendStrings(b []byte, list []string) []byte {
 	b = binary.AppendUvarint(b, uint64(len(list)))
 	for _, text := range list {
 		b = codec.AppendBytes(b, text)
@@ -211,17 +211,17 @@ func (r *Reader) Import() *Import { return r.store.sys.Import }
 
 // SetImport replaces the import; nil clears it. The caller must not modify next afterward.
 func (tx *Tx) SetImport(next *Import) {
-	tx.undo.keepSystem(tx.store.sys)
+	tx.undo.saveSystem(tx.store.sys)
 	tx.store.sys.Import = next
 }
 
 // HasPassed reports whether writes must treat an expire time (ms) as passed. It is always false
 // during an import, because the source removes the key itself and may extend its TTL first.
-func (r *Reader) Passed(deadline int64) bool { return deadline <= r.now && !r.holds() }
+func (r *Reader) Passed(expireTime int64) bool { return expireTime <= r.now && !r.defersExpiry() }
 
 // defersExpiry reports whether expired keys are kept until the import source deletes them. Reads
 // inside View still hide such keys, as on a Redis replica.
-func (r *Reader) holds() bool { return r.tx != nil && r.store.sys.Import.Follows() }
+func (r *Reader) defersExpiry() bool { return r.tx != nil && r.store.sys.Import.Follows() }
 
 // expired reports whether e or any of its fields must be treated as expired.
-func (r *Reader) expired(e *Entry) bool { return e.wakes(r.now) && !r.holds() }
+func (r *Reader) expired(e *Entry) bool { return e.anyExpired(r.now) && !r.defersExpiry() }

@@ -11,7 +11,7 @@ import (
 
 // P1: the counters of an import keep growing after its strings were accepted. The record must
 // remain parsable, or no node could restore its snapshot.
-func TestGrownImportsCanBeRead(t *testing.T) {
+func TestImportWithLargeCountersIsParsable(t *testing.T) {
 	i := store.Import{Phase: store.ImportStopped, Source: "old:6379", Problem: strings.Repeat("x", store.MaxImportText-18)}
 	if _, err := store.ParseImport(i.Encode()); err != nil {
 		t.Fatal(err)

@@ -62,7 +62,7 @@ func (s *Store) EndRecord(j Journal) {
 }
 
 // flushJournals delivers the changes of an Update to the journals.
-func (tx *Tx) report() {
+func (tx *Tx) flushJournals() {
 	if len(tx.changes) == 0 {
 		return
 	}
@@ -89,7 +89,7 @@ type overwritten struct {
 }
 
 // journalChange records a key change for the journals. e must still have its previous state.
-func (tx *Tx) changed(keys *keyspace, e *Entry, before, after Content) {
+func (tx *Tx) journalChange(keys *keyspace, e *Entry, before, after Content) {
 	m := &tx.merges
 	if at, ok := m.last[e]; ok && after.Value.typ != TypeNone {
 		if e.version <= tx.undo.ops {
@@ -119,4 +119,6 @@ func (tx *Tx) unmerge(n int) {
 	tx.merges = merges{overwritten: tx.merges.overwritten[:n]}
 }
 
-func (st *state) content() Content { return Content{Value: st.value.clipped(), Deadline: st.deadline} }
+func (st *state) content() Content {
+	return Content{Value: st.value.clipped(), Deadline: st.expireTime}
+}

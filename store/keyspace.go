@@ -19,7 +19,7 @@ const (
 // because SWAPDB moves it to another index.
 type keyspace struct {
 	table    *table // nil until the first key is added
-	deadline *ttl.Index[*Entry]
+	timers   *ttl.Index[*Entry]
 	len      int
 	expiring int    // number of keys with a TTL
 	bytes    int64  // sum of the entry sizes
@@ -28,7 +28,7 @@ type keyspace struct {
 
 	// maxVersion is the highest version of any key or removal. It is derived from data that
 	// snapshots contain, so it is the same after a restore.
-	youngest uint64
+	maxVersion uint64
 
 	// removals holds the highest removed version of each shard, and is nil until the first removal.
 	// It is copied on write while a frozen view shares it.
@@ -36,8 +36,8 @@ type keyspace struct {
 	removalsShared bool
 	removalsDigest uint64 // sum over all shards
 
-	parts  []*frozenPart // unreleased frozen views of this keyspace
-	pieces pieces        // set only while there are frozen views
+	views  []*frozenDB // unreleased frozen views of this keyspace
+	chunks chunks      // set only while there are frozen views
 }
 
 // table occupies 160 KB, so it is allocated only for keyspaces that have keys.
@@ -111,11 +111,11 @@ func (ks *keyspace) link(e *Entry) {
 	sh := &ks.table.shards[i]
 	ks.beforeChange(e.hash)
 	sh.insert(e)
-	e.home = ks
+	e.keyspace = ks
 	ks.table.occupied[i/groupSize] |= 1 << (i % groupSize)
 	ks.table.groupLen[i/groupSize]++
 	ks.len++
-	ks.youngest = max(ks.youngest, e.version)
+	ks.maxVersion = max(ks.maxVersion, e.version)
 	ks.count(e)
 }
 
@@ -126,10 +126,10 @@ func (ks *keyspace) unlink(e *Entry) {
 	ks.beforeChange(e.hash)
 	ks.uncount(e)
 	if e.timer.Deadline() != 0 {
-		ks.deadline.Disarm(&e.timer)
+		ks.timers.Disarm(&e.timer)
 	}
 	sh.remove(e)
-	e.home = nil
+	e.keyspace = nil
 	if sh.len == 0 {
 		ks.table.occupied[i/groupSize] &^= 1 << (i % groupSize)
 	}
@@ -142,28 +142,28 @@ func (ks *keyspace) assign(e *Entry, st state) {
 	ks.beforeChange(e.hash)
 	ks.uncount(e)
 	e.state = st
-	ks.youngest = max(ks.youngest, st.version)
+	ks.maxVersion = max(ks.maxVersion, st.version)
 	ks.count(e)
 }
 
 // arm sets the timer of an entry to its next expiry. If the index is empty, it is first advanced to
 // now (ms).
 func (ks *keyspace) arm(e *Entry, now int64) {
-	wake := e.wake()
-	if wake == 0 {
+	expiry := e.nextExpiry()
+	if expiry == 0 {
 		if e.timer.Deadline() != 0 {
-			ks.deadline.Disarm(&e.timer)
+			ks.timers.Disarm(&e.timer)
 		}
 		return
 	}
-	if ks.deadline == nil {
-		ks.deadline = ttl.New[*Entry]()
+	if ks.timers == nil {
+		ks.timers = ttl.New[*Entry]()
 	}
-	if ks.deadline.Len() == 0 {
-		ks.deadline.Advance(now, 1) // an empty index advances in one step
+	if ks.timers.Len() == 0 {
+		ks.timers.Advance(now, 1) // an empty index advances in one step
 	}
 	e.timer.Item = e
-	ks.deadline.Arm(&e.timer, max(wake, 1))
+	ks.timers.Arm(&e.timer, max(expiry, 1))
 }
 
 func (ks *keyspace) count(e *Entry) {
@@ -171,7 +171,7 @@ func (ks *keyspace) count(e *Entry) {
 	ks.bytes += size
 	*ks.total += size
 	ks.digest += e.digest()
-	if e.deadline != 0 {
+	if e.expireTime != 0 {
 		ks.countExpiring(e, 1)
 	}
 }
@@ -181,7 +181,7 @@ func (ks *keyspace) uncount(e *Entry) {
 	ks.bytes -= size
 	*ks.total -= size
 	ks.digest -= e.digest()
-	if e.deadline != 0 {
+	if e.expireTime != 0 {
 		ks.countExpiring(e, -1)
 	}
 }
@@ -212,7 +212,7 @@ func (ks *keyspace) setRemoval(shard int, op uint64) {
 	ks.removalsShared = false
 	ks.removalsDigest += removalDigest(shard, op) - removalDigest(shard, ks.removals[shard])
 	ks.removals[shard] = op
-	ks.youngest = max(ks.youngest, op)
+	ks.maxVersion = max(ks.maxVersion, op)
 }
 
 // nextOccupied returns the first non-empty shard at or after i, or shardCount.

@@ -10,13 +10,13 @@ import (
 func (s *Store) LoadSystem(sys System) {
 	s.sys = sys
 	s.seeds = newSeeds(sys.HashSeed)
-	s.showSystem()
+	s.publishSystem()
 }
 
 // LoadShared sets the shared records. It must be called after LoadSystem. It fails if a record is
 // malformed or the records exceed their limits.
 func (s *Store) LoadShared(list iter.Seq2[SharedID, Shared]) error {
-	records := (*SharedRecords)(nil).copied()
+	records := (*SharedRecords)(nil).clone()
 	var changes []SharedChange
 	for id, rec := range list {
 		if err := records.put(id, rec); err != nil {
@@ -24,16 +24,16 @@ func (s *Store) LoadShared(list iter.Seq2[SharedID, Shared]) error {
 		}
 		changes = append(changes, SharedChange{ID: id})
 	}
-	records.forget()
-	if records.full() {
+	records.pruneTombstones()
+	if records.overLimit() {
 		return ErrSharedFull
 	}
-	users, err := records.users(firstUsers(), changes)
+	users, err := records.users(initialUsers(), changes)
 	if err != nil {
 		return err
 	}
 	s.sys.Shared, s.sys.Users = records, users
-	s.showSystem()
+	s.publishSystem()
 	return nil
 }
 
@@ -69,7 +69,7 @@ func (s *Store) SumRecord(rec Record) {
 
 func (s *Store) entryOf(rec *Record) *Entry {
 	return &Entry{hash: s.seeds.hash([]byte(rec.Key)), key: rec.Key, state: state{
-		value: rec.Value, sum: rec.Value.sum(s.seeds.value), deadline: rec.Deadline, version: rec.Version,
+		value: rec.Value, sum: rec.Value.sum(s.seeds.value), expireTime: rec.Deadline, version: rec.Version,
 	}}
 }
 
@@ -88,11 +88,11 @@ func (s *Store) Unload() (pinned func() bool) {
 	old, empty := s.dbs, New(len(s.dbs))
 	s.dbs, s.total = empty.dbs, empty.total
 	s.published.unloaded.Store(true)
-	s.weigh()
+	s.updatePressure()
 	return func() bool {
 		s.mu.RLock()
 		defer s.mu.RUnlock()
-		return slices.ContainsFunc(old, func(d database) bool { return len(d.keys.parts) > 0 })
+		return slices.ContainsFunc(old, func(d database) bool { return len(d.keys.views) > 0 })
 	}
 }
 

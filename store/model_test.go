@@ -62,12 +62,12 @@ func (m *model) remove(db int, key string) bool {
 // the events.
 func (m *model) touch(db int, key string, now int64) (modelKey, bool) {
 	k, ok := m.dbs[db][key]
-	if ok && k.deadline != 0 && k.deadline <= now {
+	if ok && k.expireTime != 0 && k.expireTime <= now {
 		m.remove(db, key)
 		m.events = append(m.events, store.Event{Class: store.ClassExpired, Name: "expired", DB: db, Key: key})
 		return modelKey{}, false
 	}
-	if due := k.elements.due(); due == 0 || due > now {
+	if earliest := k.elements.nextExpiry(); earliest == 0 || earliest > now {
 		return k, ok
 	}
 	m.events = append(m.events, store.Event{Class: store.ClassHash, Name: "hexpired", DB: db, Key: key})
@@ -259,32 +259,32 @@ func (p *pair) swap(a, b int) {
 
 // scan checks that Scan visits every live key once and removes the expired ones.
 func (p *pair) scan(tx *store.Tx, db int) {
-	met := map[string]bool{}
+	visited := map[string]bool{}
 	for cursor := uint64(0); ; {
 		cursor = tx.Scan(cursor, 1+p.rnd.IntN(5), func(e *store.Entry) {
-			if met[e.Key()] {
+			if visited[e.Key()] {
 				p.t.Fatalf("Scan visited %q twice", e.Key())
 			}
-			met[e.Key()] = true
+			visited[e.Key()] = true
 		})
 		if cursor == 0 {
 			break
 		}
 	}
 	for key := range maps.Clone(p.model.dbs[db]) {
-		if _, live := p.model.touch(db, key, p.now); live != met[key] {
-			p.t.Fatalf("Scan visited %q: %v, want %v", key, met[key], live)
+		if _, live := p.model.touch(db, key, p.now); live != visited[key] {
+			p.t.Fatalf("Scan visited %q: %v, want %v", key, visited[key], live)
 		}
 	}
 }
 
 func (p *pair) expire(tx *store.Tx, db int, key string) {
 	k, ok := p.model.dbs[db][key]
-	v := store.ExpiredKey{DB: db, Key: key, Deadline: k.wake()}
+	v := store.ExpiredKey{DB: db, Key: key, Deadline: k.nextExpiry()}
 	if p.rnd.IntN(4) == 0 {
 		v.Deadline--
 	}
-	want := ok && k.wake() != 0 && k.wake() == v.Deadline && k.wake() <= p.now
+	want := ok && k.nextExpiry() != 0 && k.nextExpiry() == v.Deadline && k.nextExpiry() <= p.now
 	if got := tx.Expire(v); got != want {
 		p.t.Fatalf("Expire(%v) = %v, want %v", v, got, want)
 	}
@@ -305,8 +305,8 @@ func (p *pair) change(tx *store.Tx, db int, key string) {
 	}
 	switch {
 	case p.rnd.IntN(2) == 0:
-		k.deadline = max(p.randomDeadline(), 0)
-		tx.SetDeadline(e, k.deadline)
+		k.expireTime = max(p.randomDeadline(), 0)
+		tx.SetDeadline(e, k.expireTime)
 	case k.typ == store.TypeString:
 		suffix := fmt.Sprint(p.rnd.IntN(1000))
 		tx.Append(e, []byte(suffix))
@@ -325,7 +325,7 @@ func (p *pair) change(tx *store.Tx, db int, key string) {
 }
 
 func (p *pair) set(tx *store.Tx, db int, key string) {
-	k, deadline := modelKey{typ: store.TypeString, value: fmt.Sprint("value", p.rnd.Uint32())}, p.randomDeadline()
+	k, expireTime := modelKey{typ: store.TypeString, value: fmt.Sprint("value", p.rnd.Uint32())}, p.randomDeadline()
 	v := store.StringValue([]byte(k.value))
 	if typ := store.TypeString + store.Type(p.rnd.IntN(8)); typ > store.TypeString && typ <= store.TypeSortedSet {
 		sys := tx.System()
@@ -338,22 +338,22 @@ func (p *pair) set(tx *store.Tx, db int, key string) {
 		k, v = modelKey{typ: typ, elements: elements{name: el}}, b.value()
 	}
 	old, live := p.model.touch(db, key, p.now)
-	e := tx.Set([]byte(key), v, deadline)
+	e := tx.Set([]byte(key), v, expireTime)
 	switch {
-	case deadline == store.KeepDeadline && live:
-		deadline = old.deadline
-	case deadline == store.KeepDeadline:
-		deadline = 0
-	case deadline != 0 && deadline <= p.now:
+	case expireTime == store.KeepDeadline && live:
+		expireTime = old.expireTime
+	case expireTime == store.KeepDeadline:
+		expireTime = 0
+	case expireTime != 0 && expireTime <= p.now:
 		if e != nil {
 			p.t.Fatal("Set with a past expire time returned an entry")
 		}
 		p.model.remove(db, key)
 		return
 	}
-	k.deadline = deadline
+	k.expireTime = expireTime
 	p.model.put(db, key, k)
-	if e.Key() != key || !k.is(e.Value()) || e.Deadline() != deadline || e.Version() != p.model.ops {
+	if e.Key() != key || !k.matches(e.Value()) || e.Deadline() != expireTime || e.Version() != p.model.ops {
 		p.t.Fatalf("Set returned %q %v %d %d", e.Key(), e.Value(), e.Deadline(), e.Version())
 	}
 }
@@ -370,7 +370,7 @@ func (p *pair) check() {
 		want := p.model.dbs[db]
 		expiring := 0
 		for _, k := range want {
-			if k.deadline != 0 {
+			if k.expireTime != 0 {
 				expiring++
 			}
 		}
@@ -380,7 +380,7 @@ func (p *pair) check() {
 		p.store.View(0, db, func(r *store.Reader) { // nothing has expired at time 0
 			for key, k := range want {
 				e := r.Peek([]byte(key))
-				if e == nil || !k.is(e.Value()) || e.Deadline() != k.deadline {
+				if e == nil || !k.matches(e.Value()) || e.Deadline() != k.expireTime {
 					p.t.Fatalf("key %q differs from the model, want %+v", key, k)
 				}
 				bytesUsed += e.Size()
@@ -391,7 +391,7 @@ func (p *pair) check() {
 	if stats.UsedBytes != bytesUsed {
 		p.t.Fatalf("UsedBytes = %d, the sizes add up to %d", stats.UsedBytes, bytesUsed)
 	}
-	p.checkDue()
+	p.checkExpired()
 	p.checkWatched()
 }
 
@@ -399,37 +399,37 @@ func (p *pair) check() {
 func (p *pair) checkHidden(db int) {
 	key := p.randomKey()
 	k, ok := p.model.dbs[db][key]
-	due := ok && k.wake() != 0 && k.wake() <= p.now
+	isExpired := ok && k.nextExpiry() != 0 && k.nextExpiry() <= p.now
 	left, live := k.at(p.now)
-	victims := p.store.View(p.now, db, func(r *store.Reader) {
+	expired := p.store.View(p.now, db, func(r *store.Reader) {
 		e := r.Find([]byte(key))
-		if found := e != nil; found != (ok && live) || found && !left.is(e.Value()) {
-			p.t.Fatalf("Find(%s) found %v, exists %v, expired %v", key, found, ok, due)
+		if found := e != nil; found != (ok && live) || found && !left.matches(e.Value()) {
+			p.t.Fatalf("Find(%s) found %v, exists %v, expired %v", key, found, ok, isExpired)
 		}
 	})
-	if due != slices.Equal(victims, []store.ExpiredKey{{DB: db, Key: key, Deadline: k.wake()}}) {
-		p.t.Fatalf("reported expired keys %v; key expired: %v", victims, due)
+	if isExpired != slices.Equal(expired, []store.ExpiredKey{{DB: db, Key: key, Deadline: k.nextExpiry()}}) {
+		p.t.Fatalf("reported expired keys %v; key expired: %v", expired, isExpired)
 	}
 }
 
-func (p *pair) checkDue() {
-	victims, done := p.store.Due(nil, p.now, 1<<20)
+func (p *pair) checkExpired() {
+	expired, done := p.store.Due(nil, p.now, 1<<20)
 	if !done {
 		p.t.Fatal("Expired did not finish")
 	}
-	due := 0
+	want := 0
 	for _, keys := range p.model.dbs {
 		for _, k := range keys {
-			if wake := k.wake(); wake != 0 && wake <= p.now {
-				due++
+			if expiry := k.nextExpiry(); expiry != 0 && expiry <= p.now {
+				want++
 			}
 		}
 	}
-	if len(victims) != due {
-		p.t.Fatalf("Expired returned %d, want %d", len(victims), due)
+	if len(expired) != want {
+		p.t.Fatalf("Expired returned %d, want %d", len(expired), want)
 	}
-	for _, v := range victims {
-		if k, ok := p.model.dbs[v.DB][v.Key]; !ok || k.wake() != v.Deadline || k.wake() > p.now {
+	for _, v := range expired {
+		if k, ok := p.model.dbs[v.DB][v.Key]; !ok || k.nextExpiry() != v.Deadline || k.nextExpiry() > p.now {
 			p.t.Fatalf("Expired returned %v, the model has %v", v, k)
 		}
 	}
@@ -446,7 +446,7 @@ func (p *pair) thaw(f frozenPair) {
 		}
 		err := f.view.Each(db, func(rec store.Record) error {
 			k, ok := left[rec.Key]
-			if _, live := k.at(p.now); !ok || rec.DB != db || !k.is(rec.Value) || rec.Deadline != k.deadline || rec.Live(p.now) != live {
+			if _, live := k.at(p.now); !ok || rec.DB != db || !k.matches(rec.Value) || rec.Deadline != k.expireTime || rec.Live(p.now) != live {
 				p.t.Fatalf("frozen record %+v, want %+v, %v", rec, k, ok)
 			}
 			delete(left, rec.Key)
@@ -466,7 +466,7 @@ func (p *pair) thaw(f frozenPair) {
 
 // A Store matches a map-based model after any sequence of commands, undos, delayed reads of frozen
 // views, and restores.
-func TestStoreAgreesWithPlainMaps(t *testing.T) {
+func TestStoreMatchesModel(t *testing.T) {
 	testkit.NoRace(t)
 	for _, keys := range []int{1, 3, 40, 1000} {
 		for seed := range uint64(4) {

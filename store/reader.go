@@ -8,7 +8,7 @@ import (
 )
 
 // maxExpiredPerView limits the expired keys that one View reports to a few ticks' worth.
-const maxVictims = 1024
+const maxExpiredPerView = 1024
 
 // Reader reads the store. It is valid only inside View or Update. Keys that have expired at Now
 // appear absent; inside Update, a lookup also removes such a key and records the event.
@@ -71,7 +71,7 @@ func (r *Reader) Peek(key []byte) *Entry { return r.lookup(r.store.seeds.hash(ke
 func (r *Reader) lookup(hash uint64, key []byte) *Entry {
 	e := r.keys().find(hash, key)
 	if e != nil && r.expired(e) {
-		return r.meetDue(e)
+		return r.handleExpired(e)
 	}
 	return e
 }
@@ -101,49 +101,49 @@ func (r *Reader) keys() *keyspace { return r.store.dbs[r.db].keys }
 
 // handleExpired is called when a read finds a key that has expired or has expired fields. It
 // returns the entry without those fields, or nil if nothing is left.
-func (r *Reader) meetDue(e *Entry) *Entry {
+func (r *Reader) handleExpired(e *Entry) *Entry {
 	if r.tx != nil {
 		return r.tx.expire(r.db, e)
 	}
-	if len(r.seen.expired) < maxVictims && !r.store.sys.Import.Follows() {
-		r.seen.expired = append(r.seen.expired, ExpiredKey{DB: r.db, Key: e.key, Deadline: e.wake()})
+	if len(r.seen.expired) < maxExpiredPerView && !r.store.sys.Import.Follows() {
+		r.seen.expired = append(r.seen.expired, ExpiredKey{DB: r.db, Key: e.key, Deadline: e.nextExpiry()})
 	}
-	if e.due(r.now) {
+	if e.expired(r.now) {
 		return nil
 	}
-	return r.restOf(e)
+	return r.withoutExpired(e)
 }
 
 // prunedHash caches a hash without the fields that had expired at now. Pruning a large hash takes
 // milliseconds, so reads share the result until the removal is committed.
-type rest struct {
+type prunedHash struct {
 	version, sum uint64 // of the original hash
 	now          int64
 	entry        *Entry
 }
 
 // withoutExpired returns the entry without its expired fields, or nil if nothing is left.
-func (r *Reader) restOf(e *Entry) *Entry {
-	place := &r.store.views.pruned[e.hash%uint64(len(r.store.views.pruned))]
-	kept := place.Load()
-	if kept == nil || kept.entry.key != e.key || kept.version != e.version || kept.sum != e.sum || kept.now > r.now || kept.entry.wakes(r.now) {
-		left := &Entry{hash: e.hash, key: e.key, state: e.state}
-		left.value = e.value.without(r.now, r.store.seeds.value)
-		r.work += expiryWork(e.value, left.value)
-		left.use.Store(e.use.Load())
-		kept = &rest{version: e.version, sum: e.sum, now: r.now, entry: left}
-		place.Store(kept)
+func (r *Reader) withoutExpired(e *Entry) *Entry {
+	slot := &r.store.views.pruned[e.hash%uint64(len(r.store.views.pruned))]
+	cached := slot.Load()
+	if cached == nil || cached.entry.key != e.key || cached.version != e.version || cached.sum != e.sum || cached.now > r.now || cached.entry.anyExpired(r.now) {
+		pruned := &Entry{hash: e.hash, key: e.key, state: e.state}
+		pruned.value = e.value.withoutExpired(r.now, r.store.seeds.value)
+		r.work += expiryWork(e.value, pruned.value)
+		pruned.access.Store(e.access.Load())
+		cached = &prunedHash{version: e.version, sum: e.sum, now: r.now, entry: pruned}
+		slot.Store(cached)
 	}
-	if kept.entry.value.elements == 0 {
+	if cached.entry.value.elements == 0 {
 		return nil
 	}
-	return kept.entry
+	return cached.entry
 }
 
 // dropPruned evicts the cached prunedHash of an entry that is about to change.
-func (s *Store) forget(e *Entry) {
-	if place := &s.views.pruned[e.hash%uint64(len(s.views.pruned))]; e.value.timed && place.Load() != nil {
-		place.Store(nil)
+func (s *Store) dropPruned(e *Entry) {
+	if slot := &s.views.pruned[e.hash%uint64(len(s.views.pruned))]; e.value.hasTTLs && slot.Load() != nil {
+		slot.Store(nil)
 	}
 }
 

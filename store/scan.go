@@ -43,7 +43,7 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 		from := cursor
 		bucket, cursor = keys.bucketAt(bucket[:0], cursor)
 		for _, e := range bucket {
-			if e.position() < from || e.home == nil { // already visited, or removed by fn
+			if e.position() < from || e.keyspace == nil { // already visited, or removed by fn
 				continue
 			}
 			if seen >= count && e.position() != last {
@@ -52,7 +52,7 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 			seen, last = seen+1, e.position()
 			r.SpendTime(scanWork)
 			if r.expired(e) {
-				e = r.meetDue(e)
+				e = r.handleExpired(e)
 			}
 			if e != nil {
 				fn(e)
@@ -115,7 +115,7 @@ func (r *Reader) Random(rnd uint64) *Entry {
 		}
 		e := keys.random(rnd)
 		if r.expired(e) {
-			e = r.meetDue(e)
+			e = r.handleExpired(e)
 		}
 		if e != nil {
 			return e
@@ -132,22 +132,22 @@ func (r *Reader) Random(rnd uint64) *Entry {
 
 // random selects an entry. The keyspace must not be empty.
 func (ks *keyspace) random(rnd uint64) *Entry {
-	sh := ks.table.draw(rnd, ks.len, &ks.table.groupLen, func(sh *shard) int { return sh.len })
+	sh := ks.table.randomShard(rnd, ks.len, &ks.table.groupLen, func(sh *shard) int { return sh.len })
 	return sh.random(mix(rnd))
 }
 
 // randomShard selects a shard with probability proportional to its key count. total is the overall
 // count, groups holds the count per group of shards, and count returns the count of one shard.
-func (t *table) draw(rnd uint64, all int, groups *[shardCount / groupSize]int, in func(sh *shard) int) *shard {
-	rank, _ := bits.Mul64(rnd, uint64(all))
+func (t *table) randomShard(rnd uint64, total int, groups *[shardCount / groupSize]int, count func(sh *shard) int) *shard {
+	rank, _ := bits.Mul64(rnd, uint64(total))
 	left, group := int(rank), 0
 	for left >= groups[group] {
 		left -= groups[group]
 		group++
 	}
 	i := group * groupSize
-	for left >= in(&t.shards[i]) {
-		left -= in(&t.shards[i])
+	for left >= count(&t.shards[i]) {
+		left -= count(&t.shards[i])
 		i++
 	}
 	return &t.shards[i]
@@ -165,10 +165,10 @@ func (sh *shard) random(rnd uint64) *Entry {
 	perStripe := len(sh.buckets) >> bits.Len(uint(sh.len-1))
 	depth := uint64(min(sh.len, randomDepth))
 	for ; ; rnd += golden {
-		draw := mix(rnd)
-		at := int(draw>>32) & (len(sh.buckets)/perStripe - 1) * perStripe
+		pick := mix(rnd)
+		at := int(pick>>32) & (len(sh.buckets)/perStripe - 1) * perStripe
 		entries := sh.inOrder(stripe[:0], at, at+perStripe)
-		if n, _ := bits.Mul64(draw<<32, depth); int(n) < len(entries) {
+		if n, _ := bits.Mul64(pick<<32, depth); int(n) < len(entries) {
 			return entries[n]
 		}
 	}
@@ -178,7 +178,7 @@ func (sh *shard) random(rnd uint64) *Entry {
 // random, the result depends on table sizes. steps is the number of buckets visited, which is at
 // most the size of one shard.
 func (ks *keyspace) randomExpiring(rnd uint64) (e *Entry, steps int) {
-	sh := ks.table.draw(rnd, ks.expiring, &ks.table.groupExpiring, func(sh *shard) int { return sh.expiring })
+	sh := ks.table.randomShard(rnd, ks.expiring, &ks.table.groupExpiring, func(sh *shard) int { return sh.expiring })
 	return sh.randomExpiring(mix(rnd))
 }
 
@@ -186,12 +186,12 @@ func (ks *keyspace) randomExpiring(rnd uint64) (e *Entry, steps int) {
 // one of those keys.
 func (sh *shard) randomExpiring(rnd uint64) (found *Entry, steps int) {
 	for at := int(rnd >> 32); found == nil; at++ {
-		met := uint64(0)
+		seen := uint64(0)
 		for e := sh.buckets[at&(len(sh.buckets)-1)]; e != nil; e = e.next {
-			if e.deadline == 0 {
+			if e.expireTime == 0 {
 				continue
 			}
-			if met++; mix(rnd+met)%met == 0 { // reservoir sampling
+			if seen++; mix(rnd+seen)%seen == 0 { // reservoir sampling
 				found = e
 			}
 		}

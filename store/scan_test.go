@@ -16,13 +16,13 @@ import (
 // for each step, and may modify it.
 func scanAll(tb testing.TB, next func() *store.Store, count int) map[string]int {
 	tb.Helper()
-	met := map[string]int{}
+	visited := map[string]int{}
 	for cursor := uint64(0); ; {
 		next().View(1, 0, func(r *store.Reader) {
-			cursor = r.Scan(cursor, count, func(e *store.Entry) { met[e.Key()]++ })
+			cursor = r.Scan(cursor, count, func(e *store.Entry) { visited[e.Key()]++ })
 		})
 		if cursor == 0 {
-			return met
+			return visited
 		}
 		if cursor >= 1<<44 {
 			tb.Fatalf("cursor %d exceeds 44 bits", cursor)
@@ -50,21 +50,21 @@ func deleteKeys(s *store.Store, from, to int) {
 
 // A key that exists throughout an iteration is visited exactly once, even while the keyspace grows
 // and shrinks many times over.
-func TestScanVisitsLastingKeysOnceWhileTablesResize(t *testing.T) {
+func TestScanVisitsKeysOnceDuringResizes(t *testing.T) {
 	testkit.NoRace(t)
-	const lasting, growth = 500, 40_000
+	const permanent, growth = 500, 40_000
 	for _, count := range []int{1, 7, 100} {
-		s := filled(t, lasting)
+		s := filled(t, permanent)
 		rnd := rand.New(rand.NewPCG(1, uint64(count)))
-		grown := lasting
-		met := scanAll(t, func() *store.Store {
+		grown := permanent
+		visited := scanAll(t, func() *store.Store {
 			switch rnd.IntN(4) {
 			case 0:
 				to := min(growth, grown*2)
 				setKeys(s, grown, to)
 				grown = to
 			case 1:
-				to := max(lasting, grown/3)
+				to := max(permanent, grown/3)
 				deleteKeys(s, to, grown)
 				grown = to
 			}
@@ -73,27 +73,27 @@ func TestScanVisitsLastingKeysOnceWhileTablesResize(t *testing.T) {
 			}
 			return s
 		}, count)
-		for i := range lasting {
-			if key := fmt.Sprintf("key:%d", i); met[key] != 1 {
-				t.Fatalf("count %d: %s visited %d times", count, key, met[key])
+		for i := range permanent {
+			if key := fmt.Sprintf("key:%d", i); visited[key] != 1 {
+				t.Fatalf("count %d: %s visited %d times", count, key, visited[key])
 			}
 		}
 	}
 }
 
 // A cursor from one node works on another with different table sizes, as after a failover.
-func TestScanGoesOnAtAnotherStore(t *testing.T) {
+func TestScanCursorWorksOnAnotherStore(t *testing.T) {
 	const shared = 300
 	small, big := filled(t, shared), filled(t, 30_000)
 	deleteKeys(big, 20_000, 30_000)
 	turn := 0
-	met := scanAll(t, func() *store.Store {
+	visited := scanAll(t, func() *store.Store {
 		turn++
 		return []*store.Store{small, big}[turn%2]
 	}, 10)
 	for i := range shared {
-		if key := fmt.Sprintf("key:%d", i); met[key] != 1 {
-			t.Errorf("%s visited %d times", key, met[key])
+		if key := fmt.Sprintf("key:%d", i); visited[key] != 1 {
+			t.Errorf("%s visited %d times", key, visited[key])
 		}
 	}
 }
@@ -124,18 +124,18 @@ func TestIterationDoesNotDependOnHistory(t *testing.T) {
 }
 
 // Scan visits at most count entries, in both large and nearly empty tables.
-func TestScanKeepsToCount(t *testing.T) {
+func TestScanRespectsCount(t *testing.T) {
 	for _, keys := range []int{1, 10, 300, 20_000} {
 		s := filled(t, keys)
 		s.View(1, 0, func(r *store.Reader) {
 			for _, count := range []int{1, 10, 100} {
-				met := 0
-				cursor := r.Scan(0, count, func(*store.Entry) { met++ })
-				if want := min(count, keys); met != want || (cursor == 0) != (keys <= count) {
-					t.Errorf("%d keys, count %d: visited %d, cursor %d", keys, count, met, cursor)
+				visited := 0
+				cursor := r.Scan(0, count, func(*store.Entry) { visited++ })
+				if want := min(count, keys); visited != want || (cursor == 0) != (keys <= count) {
+					t.Errorf("%d keys, count %d: visited %d, cursor %d", keys, count, visited, cursor)
 				}
 			}
-			if met := 0; r.Scan(1<<44, 10, func(*store.Entry) { met++ }) != 0 || met != 0 {
+			if visited := 0; r.Scan(1<<44, 10, func(*store.Entry) { visited++ }) != 0 || visited != 0 {
 				t.Error("a cursor past the end visited keys")
 			}
 			if r.Scan(^uint64(0), 10, func(*store.Entry) {}) != 0 {
@@ -147,11 +147,11 @@ func TestScanKeepsToCount(t *testing.T) {
 
 // The callback may remove the current and the next key, and may call Scan. Only removed keys are
 // skipped.
-func TestScanAllowsChangesByItsCallback(t *testing.T) {
+func TestScanCallbackMayModifyStore(t *testing.T) {
 	s := filled(t, 5000)
 	s.Update(1, 0, func(tx *store.Tx) {
 		tx.Begin(0)
-		var order, want, met []string
+		var order, want, visited []string
 		tx.Scan(0, 5000, func(e *store.Entry) { order = append(order, e.Key()) })
 		next := map[string]string{}
 		for i := 0; i < len(order); i += 2 {
@@ -159,23 +159,23 @@ func TestScanAllowsChangesByItsCallback(t *testing.T) {
 			next[order[i]] = order[i+1]
 		}
 		tx.Scan(0, 5000, func(e *store.Entry) {
-			met = append(met, e.Key())
+			visited = append(visited, e.Key())
 			inner := 0
 			tx.Scan(0, 10, func(*store.Entry) { inner++ })
-			if least := min(10, tx.Len()); inner != least {
-				t.Fatalf("inner scan visited %d, want %d", inner, least)
+			if minimum := min(10, tx.Len()); inner != minimum {
+				t.Fatalf("inner scan visited %d, want %d", inner, minimum)
 			}
 			tx.Delete([]byte(e.Key()))
 			tx.Delete([]byte(next[e.Key()]))
 		})
-		if !slices.Equal(met, want) || tx.Len() != 0 {
-			t.Errorf("visited %d keys, want %d; %d left", len(met), len(want), tx.Len())
+		if !slices.Equal(visited, want) || tx.Len() != 0 {
+			t.Errorf("visited %d keys, want %d; %d left", len(visited), len(want), tx.Len())
 		}
 	})
 }
 
 // Random selects every key about equally often.
-func TestRandomIsFair(t *testing.T) {
+func TestRandomIsUniform(t *testing.T) {
 	for _, keys := range []int{1, 2, 5, 64, 6000} {
 		s := filled(t, keys)
 		rnd := rand.New(rand.NewPCG(3, 4))
@@ -185,18 +185,18 @@ func TestRandomIsFair(t *testing.T) {
 				chosen[r.Random(rnd.Uint64()).Key()]++
 			}
 		})
-		least := 50 * keys
+		minimum := 50 * keys
 		for i := range keys {
-			least = min(least, chosen[fmt.Sprintf("key:%d", i)])
+			minimum = min(minimum, chosen[fmt.Sprintf("key:%d", i)])
 		}
-		if limit := 50 - 6*bits.Len(uint(keys)); least < max(limit, 10) {
-			t.Errorf("%d keys, 50 picks per key: one was chosen only %d times", keys, least)
+		if limit := 50 - 6*bits.Len(uint(keys)); minimum < max(limit, 10) {
+			t.Errorf("%d keys, 50 picks per key: one was chosen only %d times", keys, minimum)
 		}
 	}
 }
 
 // Random finds the only live key among expired ones, and returns nil if none is live.
-func TestRandomPassesOverDueKeys(t *testing.T) {
+func TestRandomSkipsExpiredKeys(t *testing.T) {
 	s := store.New(1)
 	s.Update(1, 0, func(tx *store.Tx) {
 		tx.Begin(0)
@@ -207,13 +207,13 @@ func TestRandomPassesOverDueKeys(t *testing.T) {
 	})
 	rnd := rand.New(rand.NewPCG(5, 6))
 	for range 50 {
-		victims := s.View(10, 0, func(r *store.Reader) {
+		expired := s.View(10, 0, func(r *store.Reader) {
 			if e := r.Random(rnd.Uint64()); e == nil || e.Key() != "live" {
 				t.Fatal("Random did not find the live key")
 			}
 		})
-		if len(victims) > 1024 {
-			t.Fatalf("%d expired keys reported", len(victims))
+		if len(expired) > 1024 {
+			t.Fatalf("%d expired keys reported", len(expired))
 		}
 	}
 	s.Update(10, 0, func(tx *store.Tx) {
@@ -226,7 +226,7 @@ func TestRandomPassesOverDueKeys(t *testing.T) {
 }
 
 // The average TTL is correct even for the largest expire times.
-func TestAverageLifeOfVeryLongLives(t *testing.T) {
+func TestAverageTTLDoesNotOverflow(t *testing.T) {
 	s := store.New(1)
 	const never = math.MaxInt64
 	command(s, func(tx *store.Tx) {

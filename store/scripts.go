@@ -35,11 +35,11 @@ const (
 	MaxScriptBytes = 4 << 20
 	// scriptOverhead is the approximate memory used per script in addition to its name and source.
 	scriptOverhead = 128
-	placeSize      = 8 // bytes per list element; every change copies the list
+	pointerSize    = 8 // bytes per list element; every change copies the list
 	// refreshAfterUses is the number of uses of other scripts after which using a recent script
 	// updates its LRU position. Most uses of a hot script therefore change no state, yet it never
 	// becomes the oldest.
-	scriptRests = MaxRecentScripts / 2
+	refreshAfterUses = MaxRecentScripts / 2
 )
 
 // Scripts holds the scripts and functions of a cluster. It is immutable and safe for concurrent
@@ -93,7 +93,7 @@ func (l scriptList) with(at int, t *scriptText, replaces bool) scriptList {
 }
 
 // filter returns a list of the scripts for which keep returns true.
-func (l *scriptList) only(keep func(t *scriptText) bool) (kept scriptList) {
+func (l *scriptList) filter(keep func(t *scriptText) bool) (kept scriptList) {
 	kept.texts = make([]*scriptText, 0, len(l.texts))
 	for _, t := range l.texts {
 		if keep(t) {
@@ -227,7 +227,7 @@ func (s *Store) LoadScripts(list []Script) error {
 func (r *Reader) Scripts() *Scripts { return r.store.sys.Scripts }
 
 // libraryDigest returns a hash of the libraries.
-func (s *Scripts) libraries() uint64 {
+func (s *Scripts) libraryDigest() uint64 {
 	if s == nil {
 		return 0
 	}
@@ -235,16 +235,16 @@ func (s *Scripts) libraries() uint64 {
 }
 
 // copyScripts returns a copy of the scripts that the caller may modify.
-func (tx *Tx) scripts() (s Scripts) {
-	if now := tx.store.sys.Scripts; now != nil {
-		s = *now
+func (tx *Tx) copyScripts() (s Scripts) {
+	if current := tx.store.sys.Scripts; current != nil {
+		s = *current
 	}
 	return s
 }
 
 func (tx *Tx) setScripts(s Scripts) {
-	tx.undo.keepSystem(tx.store.sys)
-	if before := tx.store.sys.Scripts; tx.records && before.libraries() != s.libraries() {
+	tx.undo.saveSystem(tx.store.sys)
+	if before := tx.store.sys.Scripts; tx.journaling && before.libraryDigest() != s.libraryDigest() {
 		tx.changes = append(tx.changes, Change{Kind: ChangedLibraries, Libraries: [2]*Scripts{before, &s}})
 	}
 	tx.store.sys.Scripts = &s
@@ -253,11 +253,11 @@ func (tx *Tx) setScripts(s Scripts) {
 // PutScript stores a script of any kind except ScriptRecent. It returns false if that would exceed
 // MaxScriptBytes.
 func (tx *Tx) PutScript(kind ScriptKind, name, text string) bool {
-	s := tx.scripts()
+	s := tx.copyScripts()
 	l := &s.kinds[kind]
 	at, known := l.search(name)
 	t := newScriptText(kind, name, text, 0)
-	tx.Spend(int64(t.size() + placeSize*len(l.texts)))
+	tx.Spend(int64(t.size() + pointerSize*len(l.texts)))
 	if *l = l.with(at, t, known); l.bytes > MaxScriptBytes {
 		return false
 	}
@@ -268,17 +268,17 @@ func (tx *Tx) PutScript(kind ScriptKind, name, text string) bool {
 // UseScript records that EVAL or EVALSHA ran a script that was not added by SCRIPT LOAD. The
 // MaxRecentScripts most recently used scripts are retained, subject to MaxScriptBytes.
 func (tx *Tx) UseScript(name, text string) {
-	now := tx.store.sys.Scripts
-	if now != nil {
-		l := &now.kinds[ScriptRecent]
-		if at, known := l.search(name); known && now.uses-l.texts[at].used < scriptRests {
+	current := tx.store.sys.Scripts
+	if current != nil {
+		l := &current.kinds[ScriptRecent]
+		if at, known := l.search(name); known && current.uses-l.texts[at].used < refreshAfterUses {
 			return
 		}
 	}
-	s := tx.scripts()
+	s := tx.copyScripts()
 	l := &s.kinds[ScriptRecent]
 	t := newScriptText(ScriptRecent, name, text, s.uses+1)
-	tx.Spend(int64(t.size() + placeSize*len(l.texts)))
+	tx.Spend(int64(t.size() + pointerSize*len(l.texts)))
 	if t.size() > MaxScriptBytes {
 		return
 	}
@@ -286,7 +286,7 @@ func (tx *Tx) UseScript(name, text string) {
 	*l, s.uses = l.with(at, t, known), t.used
 	for len(l.texts) > MaxRecentScripts || l.bytes > MaxScriptBytes {
 		oldest := l.oldest()
-		*l = l.only(func(t *scriptText) bool { return t != oldest })
+		*l = l.filter(func(t *scriptText) bool { return t != oldest })
 	}
 	tx.setScripts(s)
 }
@@ -301,18 +301,18 @@ func (tx *Tx) DropLibrary(name string) bool {
 	if _, known := tx.store.sys.Scripts.Get(ScriptLibrary, name); !known {
 		return false
 	}
-	s := tx.scripts()
+	s := tx.copyScripts()
 	functions, libraries := &s.kinds[ScriptFunction], &s.kinds[ScriptLibrary]
-	tx.Spend(int64(placeSize * (len(functions.texts) + len(libraries.texts))))
-	*functions = functions.only(func(t *scriptText) bool { return t.text != name })
-	*libraries = libraries.only(func(t *scriptText) bool { return t.name != name })
+	tx.Spend(int64(pointerSize * (len(functions.texts) + len(libraries.texts))))
+	*functions = functions.filter(func(t *scriptText) bool { return t.text != name })
+	*libraries = libraries.filter(func(t *scriptText) bool { return t.name != name })
 	tx.setScripts(s)
 	return true
 }
 
 // DropScripts deletes all scripts of the given kinds.
 func (tx *Tx) DropScripts(kinds ...ScriptKind) {
-	s := tx.scripts()
+	s := tx.copyScripts()
 	for _, kind := range kinds {
 		s.kinds[kind] = scriptList{}
 	}

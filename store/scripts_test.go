@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// use records a use of each named script.
-func use(s *store.Store, names ...string) {
+// useScripts records a use of each named script.
+func useScripts(s *store.Store, names ...string) {
 	s.Update(1, 1, func(tx *store.Tx) {
 		tx.Begin(0)
 		for _, name := range names {
@@ -27,12 +27,12 @@ func scriptsOf(s *store.Store) (all *store.Scripts) {
 func number(i int) string { return fmt.Sprintf("%040d", i) }
 
 // The 500 most recent EVAL scripts are retained, and a script in regular use is never evicted.
-func TestRecentScriptsStay(t *testing.T) {
+func TestRecentScriptsAreRetained(t *testing.T) {
 	s := store.New(1)
 	for i := range 2000 {
-		use(s, number(i))
+		useScripts(s, number(i))
 		if i%100 == 0 {
-			use(s, "hot")
+			useScripts(s, "hot")
 		}
 	}
 	known := scriptsOf(s)
@@ -47,7 +47,7 @@ func TestRecentScriptsStay(t *testing.T) {
 }
 
 // Script memory is limited, regardless of the number and size of the scripts.
-func TestScriptsHaveRoom(t *testing.T) {
+func TestScriptMemoryIsLimited(t *testing.T) {
 	s := store.New(1)
 	const large = store.MaxScriptBytes / 4
 	s.Update(1, 1, func(tx *store.Tx) {
@@ -73,7 +73,7 @@ func TestScriptsHaveRoom(t *testing.T) {
 // digest and evolves identically.
 func TestScriptsAreUndoneAndRestored(t *testing.T) {
 	s := store.New(1)
-	use(s, "a", "b")
+	useScripts(s, "a", "b")
 	before := s.Digest()
 	s.Update(1, 1, func(tx *store.Tx) {
 		tx.Begin(0)
@@ -104,7 +104,7 @@ func TestScriptsAreUndoneAndRestored(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, x := range []*store.Store{s, built} {
-		use(x, "c", "a")
+		useScripts(x, "c", "a")
 	}
 	if s.Digest() != built.Digest() {
 		t.Error("the restored store diverged from the original")

@@ -93,7 +93,7 @@ func (s *SharedRecords) All() iter.Seq2[SharedID, Shared] {
 }
 
 // clone returns a copy that may be modified until it is published.
-func (s *SharedRecords) copied() *SharedRecords {
+func (s *SharedRecords) clone() *SharedRecords {
 	if s == nil {
 		return &SharedRecords{byID: map[SharedID]Shared{}}
 	}
@@ -125,7 +125,7 @@ func (s *SharedRecords) put(id SharedID, rec Shared) error {
 }
 
 // overLimit reports whether the records exceed MaxShared or MaxSharedBytes.
-func (s *SharedRecords) full() bool {
+func (s *SharedRecords) overLimit() bool {
 	return len(s.byID)-s.deleted > MaxShared || s.bytes > MaxSharedBytes
 }
 
@@ -139,7 +139,7 @@ func (s *SharedRecords) drop(id SharedID, rec Shared) {
 }
 
 // pruneTombstones drops the oldest tombstones in excess of maxSharedDeleted.
-func (s *SharedRecords) forget() {
+func (s *SharedRecords) pruneTombstones() {
 	if s.deleted <= maxSharedDeleted {
 		return
 	}
@@ -183,9 +183,9 @@ type SharedChange struct {
 // replicated users: from then on System.Users is not nil.
 func (tx *Tx) Share(changes ...SharedChange) error {
 	s := tx.store
-	next, users := s.sys.Shared.copied(), s.sys.Users
+	next, users := s.sys.Shared.clone(), s.sys.Users
 	if users == nil {
-		users = firstUsers()
+		users = initialUsers()
 	}
 	for i := range changes {
 		c := &changes[i]
@@ -195,15 +195,15 @@ func (tx *Tx) Share(changes ...SharedChange) error {
 			return err
 		}
 	}
-	next.forget()
-	if next.full() {
+	next.pruneTombstones()
+	if next.overLimit() {
 		return ErrSharedFull
 	}
 	users, err := next.users(users, changes)
 	if err != nil {
 		return err
 	}
-	tx.undo.keepSystem(s.sys)
+	tx.undo.saveSystem(s.sys)
 	s.sys.Shared, s.sys.Users = next, users
 	return nil
 }

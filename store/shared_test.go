@@ -24,7 +24,7 @@ func userNames(s *store.Store) string {
 
 // Shared records are written atomically. The first call initializes the users unless it fails or is
 // undone. Other goroutines see the users once the Update completes.
-func TestSharedRecordsAreWrittenAllOrNone(t *testing.T) {
+func TestSharedRecordsAreWrittenAtomically(t *testing.T) {
 	s := store.New(1)
 	a, b := store.UserRecord(acl.New("a")), store.UserRecord(acl.New("b"))
 	huge := store.SharedChange{ID: store.SharedID{Kind: store.SharedUser, Name: "c"}, Contents: strings.Repeat("x", store.MaxSharedContents+1)}
@@ -103,7 +103,7 @@ func TestSharedRecordsHaveLimits(t *testing.T) {
 }
 
 // A user that is deleted and recreated gets a new creation version. Modifying a user preserves it.
-func TestUsersAreBornOnce(t *testing.T) {
+func TestRecreatedUserGetsNewIdentity(t *testing.T) {
 	s := store.New(1)
 	share := func(changes ...store.SharedChange) uint64 {
 		command(s, func(tx *store.Tx) {

@@ -29,23 +29,23 @@ func TestEntryFillsItsSizeClass(t *testing.T) {
 
 // The accounted size is within 10% of the heap growth for typical session keys and values, with and
 // without TTLs.
-func TestSizeIsCloseToReality(t *testing.T) {
+func TestSizeTracksHeapGrowth(t *testing.T) {
 	testkit.NoRace(t)
 	for _, tt := range []struct{ keys, value int }{{100_000, 10}, {100_000, 100}, {150_000, 100}, {60_000, 512}} {
-		for _, deadline := range []int64{0, 1_000_000} {
+		for _, expireTime := range []int64{0, 1_000_000} {
 			before := liveBytes()
 			s := store.New(1)
 			for i := range tt.keys {
 				s.Update(1, 0, func(tx *store.Tx) {
 					tx.Begin(0)
-					tx.Set(fmt.Appendf(nil, "session:%08x:%016x", i, i*i), store.StringValue(make([]byte, tt.value)), deadline)
+					tx.Set(fmt.Appendf(nil, "session:%08x:%016x", i, i*i), store.StringValue(make([]byte, tt.value)), expireTime)
 				})
 			}
-			grown, said := liveBytes()-before, s.Stats(1).UsedBytes
+			grown, accounted := liveBytes()-before, s.Stats(1).UsedBytes
 			t.Logf("%d keys, value %d, expire time %d: accounted/actual %.3f, %.1f bytes per key unaccounted",
-				tt.keys, tt.value, deadline, float64(said)/float64(grown), float64(grown-said)/float64(tt.keys))
-			if said < grown*9/10 || said > grown*11/10 {
-				t.Errorf("accounted %d bytes, the heap grew by %d", said, grown)
+				tt.keys, tt.value, expireTime, float64(accounted)/float64(grown), float64(grown-accounted)/float64(tt.keys))
+			if accounted < grown*9/10 || accounted > grown*11/10 {
+				t.Errorf("accounted %d bytes, the heap grew by %d", accounted, grown)
 			}
 			runtime.KeepAlive(s)
 		}
@@ -53,7 +53,7 @@ func TestSizeIsCloseToReality(t *testing.T) {
 }
 
 // The accounted size of collections built one element at a time is within 10% of the heap growth.
-func TestSizeOfCollectionsIsCloseToReality(t *testing.T) {
+func TestCollectionSizeTracksHeapGrowth(t *testing.T) {
 	if testing.Short() {
 		t.Skip("performs a million writes")
 	}
@@ -81,10 +81,10 @@ func TestSizeOfCollectionsIsCloseToReality(t *testing.T) {
 					tx.Set(key, b.value(), 0)
 				})
 			}
-			grown, said := liveBytes()-before, s.Stats(1).UsedBytes-empty
-			t.Logf("%s of %d elements: accounted/actual %.3f", typ, n, float64(said)/float64(grown))
-			if said < grown*9/10 || said > grown*11/10 {
-				t.Errorf("accounted %d bytes, the heap grew by %d", said, grown)
+			grown, accounted := liveBytes()-before, s.Stats(1).UsedBytes-empty
+			t.Logf("%s of %d elements: accounted/actual %.3f", typ, n, float64(accounted)/float64(grown))
+			if accounted < grown*9/10 || accounted > grown*11/10 {
+				t.Errorf("accounted %d bytes, the heap grew by %d", accounted, grown)
 			}
 			runtime.KeepAlive(s)
 		}

@@ -15,7 +15,7 @@ type DBStats struct {
 }
 
 // ttlSampleSize is the target size of the sample for AverageTTL.
-const lifeSample = 64
+const ttlSampleSize = 64
 
 // Stats returns the statistics at time now (ms). It holds the shared lock for a time that does not
 // depend on the number of keys.
@@ -26,25 +26,25 @@ func (s *Store) Stats(now int64) Stats {
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
 		st.UsedBytes += keys.bytes
-		st.Databases[i] = DBStats{Keys: keys.len, Expiring: keys.expiring, AverageLife: keys.averageLife(now)}
+		st.Databases[i] = DBStats{Keys: keys.len, Expiring: keys.expiring, AverageLife: keys.averageTTL(now)}
 	}
 	return st
 }
 
 // averageTTL estimates the mean TTL from a sample whose start position is derived from now.
-func (ks *keyspace) averageLife(now int64) int64 {
+func (ks *keyspace) averageTTL(now int64) int64 {
 	if ks.expiring == 0 {
 		return 0
 	}
 	var mean, expiring int64
 	var sample []*Entry
-	for pos := mix(uint64(now)) >> (64 - cursorBits); pos < cursorEnd && len(sample) < lifeSample; {
+	for pos := mix(uint64(now)) >> (64 - cursorBits); pos < cursorEnd && len(sample) < ttlSampleSize; {
 		sample, pos = ks.bucketAt(sample, pos)
 	}
 	for _, e := range sample {
-		if e.deadline > now {
+		if e.expireTime > now {
 			expiring++
-			mean += (e.deadline - now - mean) / expiring // running mean; a sum could overflow
+			mean += (e.expireTime - now - mean) / expiring // running mean; a sum could overflow
 		}
 	}
 	return mean

@@ -55,7 +55,7 @@ type viewState struct {
 	readers sync.Pool
 	randoms atomic.Uint64        // counts calls of Random64
 	onMiss  func(events []Event) // see OnMiss
-	pruned  [8]atomic.Pointer[rest]
+	pruned  [8]atomic.Pointer[prunedHash]
 }
 
 // memoryState holds the memory limits and the eviction state.
@@ -64,7 +64,7 @@ type memoryState struct {
 	limit        atomic.Int64 // see MaxMemory
 	ceiling      atomic.Int64
 	aboveCeiling atomic.Bool
-	lfu          frequency
+	lfu          lfuParams
 }
 
 // content is the state that Replace swaps out.
@@ -109,17 +109,17 @@ func (s *Store) OnMiss(fn func(events []Event)) { s.views.onMiss = fn }
 // but their removal is not committed yet. The result has at most 1024 keys and may contain
 // duplicates.
 func (s *Store) View(now int64, db int, fn func(r *Reader)) []ExpiredKey {
-	victims, _ := s.view(now, db, newMeter(MaxWork), fn)
-	return victims
+	expired, _ := s.view(now, db, newMeter(MaxWork), fn)
+	return expired
 }
 
 // TryView is View with a work limit of about two milliseconds. If fn exceeds it, ok is false and
 // the caller must discard what fn has computed.
-func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (victims []ExpiredKey, ok bool) {
+func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (expired []ExpiredKey, ok bool) {
 	return s.view(now, db, Meter{limit: trialWork, outer: trialWork, trial: true}, fn)
 }
 
-func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (victims []ExpiredKey, ok bool) {
+func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (expired []ExpiredKey, ok bool) {
 	r := s.views.readers.Get().(*Reader)
 	r.Meter, r.now, r.db, r.noTouch = m, now, db, false
 	s.mu.RLock()
@@ -150,8 +150,8 @@ func (s *Store) Update(stamp int64, seed uint64, fn func(tx *Tx)) []Event {
 			tx.Undo()
 		}
 		tx.close()
-		s.showSystem()
-		s.weigh()
+		s.publishSystem()
+		s.updatePressure()
 		s.mu.Unlock()
 	}()
 	fn(tx)
@@ -167,7 +167,7 @@ const stepsPerCall = 4096
 // different database. done reports whether there are no more such keys. Expired holds the exclusive
 // lock only briefly, so it may return few or no keys, with done false, while the TTL index catches
 // up. Keys are returned again by later calls until they are removed.
-func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (victims []ExpiredKey, done bool) {
+func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (expired []ExpiredKey, done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sys.Import.Follows() {
@@ -178,7 +178,7 @@ func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (victims []ExpiredKe
 	budget := s.stepsPerIndex()
 	for i := range s.dbs {
 		db := (s.expiry.turn + i) % len(s.dbs)
-		index := s.dbs[db].keys.deadline
+		index := s.dbs[db].keys.timers
 		if index == nil {
 			continue
 		}
@@ -187,7 +187,7 @@ func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (victims []ExpiredKe
 		limit -= len(timers)
 		for _, t := range timers {
 			if t.Deadline() <= now { // the index may be ahead of now
-				dst = append(dst, ExpiredKey{DB: db, Key: t.Item.key, Deadline: t.Item.wake()})
+				dst = append(dst, ExpiredKey{DB: db, Key: t.Item.key, Deadline: t.Item.nextExpiry()})
 			}
 		}
 		s.expiry.timers = timers
@@ -200,7 +200,7 @@ func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (victims []ExpiredKe
 func (s *Store) stepsPerIndex() int {
 	sharing := 0
 	for i := range s.dbs {
-		if index := s.dbs[i].keys.deadline; index != nil && index.Len() > 0 {
+		if index := s.dbs[i].keys.timers; index != nil && index.Len() > 0 {
 			sharing++
 		}
 	}
@@ -216,7 +216,7 @@ func (s *Store) Advance(now int64) (done bool) {
 	done = true
 	budget := s.stepsPerIndex()
 	for i := range s.dbs {
-		if index := s.dbs[i].keys.deadline; index != nil {
+		if index := s.dbs[i].keys.timers; index != nil {
 			done = index.Advance(now, budget) > 0 && done
 		}
 	}
@@ -236,6 +236,6 @@ func (s *Store) Replace(built *Store) {
 	s.freezes = max(s.freezes, built.freezes) // freeze numbers must not decrease
 	built.content = content{}
 	s.countWaiters()
-	s.showSystem()
-	s.weigh()
+	s.publishSystem()
+	s.updatePressure()
 }

@@ -91,7 +91,7 @@ type Member struct {
 func (s *System) ValueSeed() uint64 { return newSeeds(s.HashSeed).value }
 
 // clone returns a copy of s with writable, non-nil maps.
-func (s System) forChange() System {
+func (s System) clone() System {
 	members := make(map[string]Member, len(s.Members)+1)
 	maps.Copy(members, s.Members)
 	health := make(map[string]Health, len(s.Health)+1)

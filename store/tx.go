@@ -13,11 +13,11 @@ type Tx struct {
 	events []Event
 	last   *Entry // most recently changed entry; likely the subject of the next event
 	undo   undo
-	held   holdings
+	held   heldMemory
 	// journaling is set if any journal is registered.
-	records bool
-	changes []Change
-	merges  merges
+	journaling bool
+	changes    []Change
+	merges     merges
 }
 
 // open prepares tx for one Update.
@@ -25,19 +25,19 @@ func (tx *Tx) open(now int64, seed uint64) {
 	tx.Meter, tx.now, tx.rng = newMeter(MaxWork), now, seed
 	clear(tx.events) // release the key strings
 	tx.events = tx.events[:0]
-	tx.records = len(tx.store.journals) > 0
+	tx.journaling = len(tx.store.journals) > 0
 	tx.start(0)
 }
 
 // maxRetainedEvents is the largest event buffer (56 KB) that is reused by the next Update.
-const maxKeptEvents = 1024
+const maxRetainedEvents = 1024
 
 // close releases the memory used during the Update. The events stay valid for the caller.
 func (tx *Tx) close() {
-	tx.report()
+	tx.flushJournals()
 	tx.undo.reset()
-	tx.last, tx.held, tx.merges = nil, holdings{}, merges{}
-	if cap(tx.events) > maxKeptEvents {
+	tx.last, tx.held, tx.merges = nil, heldMemory{}, merges{}
+	if cap(tx.events) > maxRetainedEvents {
 		tx.events = nil
 	}
 }
@@ -75,8 +75,8 @@ func (tx *Tx) version() uint64 {
 // Set stores v at key and returns the entry. expireTime is a cluster time in ms, 0 for no TTL, or
 // KeepTTL. Set copies key and takes ownership of v. If expireTime has passed, Set instead removes
 // the key, without an event, and returns nil.
-func (tx *Tx) Set(key []byte, v Value, deadline int64) *Entry {
-	e := tx.set(key, v, deadline)
+func (tx *Tx) Set(key []byte, v Value, expireTime int64) *Entry {
+	e := tx.set(key, v, expireTime)
 	if e != nil {
 		tx.holdNew(e, v)
 	}
@@ -89,27 +89,27 @@ func (tx *Tx) Move(e *Entry, db int, key []byte) {
 	selected := tx.db
 	tx.remove(e)
 	tx.db = db
-	moved := tx.set(key, e.Value(), e.deadline)
+	moved := tx.set(key, e.Value(), e.expireTime)
 	delete(tx.held.values, moved)
 	tx.db = selected
 }
 
-func (tx *Tx) set(key []byte, v Value, deadline int64) *Entry {
+func (tx *Tx) set(key []byte, v Value, expireTime int64) *Entry {
 	hash := tx.store.seeds.hash(key)
 	e := tx.lookup(hash, key)
 	switch {
-	case deadline == KeepDeadline && e != nil:
-		deadline = e.deadline
-	case deadline == KeepDeadline:
-		deadline = 0
-	case deadline != 0 && tx.Passed(deadline):
+	case expireTime == KeepDeadline && e != nil:
+		expireTime = e.expireTime
+	case expireTime == KeepDeadline:
+		expireTime = 0
+	case expireTime != 0 && tx.Passed(expireTime):
 		if e != nil {
 			tx.remove(e)
 		}
 		return nil
 	}
-	tx.work += v.price()
-	st := state{value: v, sum: v.sum(tx.store.seeds.value), deadline: deadline, version: tx.version()}
+	tx.work += v.storeWork()
+	st := state{value: v, sum: v.sum(tx.store.seeds.value), expireTime: expireTime, version: tx.version()}
 	if e == nil {
 		e = &Entry{hash: hash, key: string(key), state: st}
 		tx.insert(tx.keys(), e)
@@ -124,9 +124,9 @@ func (tx *Tx) set(key []byte, v Value, deadline int64) *Entry {
 func (tx *Tx) Append(e *Entry, suffix []byte) {
 	tx.work += int64(len(suffix)) / 2
 	st := e.state
-	longer := append(e.value.withRoom(), suffix...)
+	longer := append(e.value.withCapacity(), suffix...)
 	st.value = StringValue(longer)
-	st.value.room = uint32(cap(longer))
+	st.value.capacity = uint32(cap(longer))
 	st.sum = st.value.extendedSum(e.sum, int(e.value.size), tx.store.seeds.value)
 	st.version = tx.version()
 	tx.holdNew(e, st.value)
@@ -142,7 +142,7 @@ func (tx *Tx) Replace(e *Entry, v Value) {
 		return
 	}
 	tx.holdChanged(e, v)
-	tx.work += v.price()
+	tx.work += v.storeWork()
 	st := e.state
 	st.value, st.sum, st.version = v, v.sum(tx.store.seeds.value), tx.version()
 	tx.assign(e, st)
@@ -151,9 +151,9 @@ func (tx *Tx) Replace(e *Entry, v Value) {
 // SetExpireTime sets the expire time of e; 0 removes the TTL. It is O(1), and does not allocate if
 // the key already had a TTL. A key with an expire time at or before Now remains until it is next
 // looked up or returned by Store.Expired.
-func (tx *Tx) SetDeadline(e *Entry, deadline int64) {
+func (tx *Tx) SetDeadline(e *Entry, expireTime int64) {
 	st := e.state
-	st.deadline = deadline
+	st.expireTime = expireTime
 	st.version = tx.version()
 	tx.assign(e, st)
 }
@@ -174,7 +174,7 @@ func (tx *Tx) Delete(key []byte) bool {
 func (tx *Tx) Expire(v ExpiredKey) bool {
 	key := []byte(v.Key)
 	e := tx.store.dbs[v.DB].keys.find(tx.store.seeds.hash(key), key)
-	if e == nil || e.wake() != v.Deadline || !tx.expired(e) {
+	if e == nil || e.nextExpiry() != v.Deadline || !tx.expired(e) {
 		return false
 	}
 	tx.expire(v.DB, e)
@@ -183,22 +183,22 @@ func (tx *Tx) Expire(v ExpiredKey) bool {
 
 // Flush empties database db in O(1) and records a ClassFlushed event.
 func (tx *Tx) Flush(db int) {
-	tx.keepDatabases()
+	tx.saveDatabases()
 	tx.work += KeyWork
 	old := &tx.store.dbs[db]
 	if old.keys.len > 0 || old.keys.removalsDigest != 0 {
 		tx.work += tableWork
 		tx.hold(tableWork)
 	}
-	if tx.records && old.keys.len > 0 {
+	if tx.journaling && old.keys.len > 0 {
 		tx.changes = append(tx.changes, Change{Kind: ChangedAll, DB: db})
 	}
 	tx.version()
-	epoch := max(old.epoch, old.keys.youngest)
+	epoch := max(old.epoch, old.keys.maxVersion)
 	*tx.store.total -= old.keys.bytes
 	*old = database{keys: newKeyspace(tx.store.total), epoch: epoch}
 	tx.last = nil
-	tx.flushed("flush", db)
+	tx.notifyFlushed("flush", db)
 }
 
 // FlushAll flushes every database.
@@ -215,19 +215,19 @@ func (tx *Tx) Swap(a, b int) {
 		return
 	}
 	dbs := tx.store.dbs
-	tx.keepDatabases()
+	tx.saveDatabases()
 	dbs[a].keys, dbs[b].keys = dbs[b].keys, dbs[a].keys
 	dbs[a].epoch, dbs[b].epoch = tx.version(), tx.version()
-	if tx.records {
+	if tx.journaling {
 		tx.changes = append(tx.changes, Change{Kind: ChangedPlaces, DB: a, Other: b})
 	}
-	tx.flushed("swap", a)
-	tx.flushed("swap", b)
+	tx.notifyFlushed("swap", a)
+	tx.notifyFlushed("swap", b)
 }
 
 // saveDatabases saves the databases for Undo before one of them is replaced.
-func (tx *Tx) keepDatabases() {
-	if tx.undo.keepDatabases(tx.store.dbs) {
+func (tx *Tx) saveDatabases() {
+	if tx.undo.saveDatabases(tx.store.dbs) {
 		tx.work += databaseWork * int64(len(tx.store.dbs))
 	}
 	// Later changes must not be merged into earlier ones, so the journal retains the current
@@ -236,7 +236,7 @@ func (tx *Tx) keepDatabases() {
 }
 
 // notifyFlushed records that any key in database db may have changed.
-func (tx *Tx) flushed(name string, db int) {
+func (tx *Tx) notifyFlushed(name string, db int) {
 	tx.events = append(tx.events, Event{Class: ClassFlushed, Name: name, DB: db})
 }
 
@@ -264,7 +264,7 @@ func (tx *Tx) Publish(class Class, channel, message []byte) (number uint64) {
 	number = tx.version()
 	event := Event{Class: class, Name: string(message), Key: string(channel), Number: number}
 	tx.events = append(tx.events, event)
-	if tx.records {
+	if tx.journaling {
 		tx.changes = append(tx.changes, Change{Kind: Published, Class: class, Key: event.Key, Text: event.Name})
 	}
 	return number
@@ -276,8 +276,8 @@ func (tx *Tx) Publish(class Class, channel, message []byte) (number uint64) {
 func (tx *Tx) ChangeSystem(fn func(s *System)) {
 	s := tx.store
 	old := s.sys
-	tx.undo.keepSystem(old)
-	next := old.forChange()
+	tx.undo.saveSystem(old)
+	next := old.clone()
 	fn(&next)
 	next.Stamp = max(next.Stamp, old.Stamp)
 	if next.HashSeed != old.HashSeed && !tx.reseed(next.HashSeed) {
@@ -309,16 +309,16 @@ func (tx *Tx) reseed(seed [2]uint64) bool {
 // expire removes an expired entry of database db, or its expired fields, and records the event. It
 // returns the entry if it still exists.
 func (tx *Tx) expire(db int, e *Entry) *Entry {
-	if e.due(tx.now) {
+	if e.expired(tx.now) {
 		tx.remove(e)
 		tx.events = append(tx.events, Event{Class: ClassExpired, Name: "expired", DB: db, Key: e.key})
 		return nil
 	}
-	rest := e.value.without(tx.now, tx.store.seeds.value)
+	rest := e.value.withoutExpired(tx.now, tx.store.seeds.value)
 	tx.work += expiryWork(e.value, rest)
 	tx.Replace(e, rest)
 	tx.events = append(tx.events, Event{Class: ClassHash, Name: "hexpired", DB: db, Key: e.key})
-	if e.home != nil {
+	if e.keyspace != nil {
 		return e
 	}
 	tx.events = append(tx.events, Event{Class: ClassGeneric, Name: "del", DB: db, Key: e.key})
@@ -326,8 +326,8 @@ func (tx *Tx) expire(db int, e *Entry) *Entry {
 }
 
 func (tx *Tx) insert(keys *keyspace, e *Entry) {
-	if tx.records {
-		tx.changed(keys, e, Content{}, e.content())
+	if tx.journaling {
+		tx.journalChange(keys, e, Content{}, e.content())
 	}
 	tx.hold(entryOverhead + len(e.key))
 	tx.undo.add(change{kind: inserted, entry: e, keys: keys})
@@ -341,25 +341,25 @@ func (tx *Tx) insert(keys *keyspace, e *Entry) {
 
 // assign replaces the state of an entry.
 func (tx *Tx) assign(e *Entry, st state) {
-	if tx.records {
-		tx.changed(e.home, e, e.content(), st.content())
+	if tx.journaling {
+		tx.journalChange(e.keyspace, e, e.content(), st.content())
 	}
-	tx.store.forget(e)
+	tx.store.dropPruned(e)
 	if e.version <= tx.undo.ops { // otherwise an undo record since the savepoint covers the entry
-		tx.undo.add(change{kind: assigned, entry: e, keys: e.home, state: e.state})
+		tx.undo.add(change{kind: assigned, entry: e, keys: e.keyspace, state: e.state})
 	}
-	e.home.assign(e, st)
-	e.home.arm(e, tx.store.sys.Stamp)
+	e.keyspace.assign(e, st)
+	e.keyspace.arm(e, tx.store.sys.Stamp)
 	tx.last = e
 }
 
 // remove removes an entry and records the removal in its shard.
 func (tx *Tx) remove(e *Entry) {
-	if tx.records {
-		tx.changed(e.home, e, e.content(), Content{})
+	if tx.journaling {
+		tx.journalChange(e.keyspace, e, e.content(), Content{})
 	}
-	tx.store.forget(e)
-	keys, shard := e.home, shardOf(e.hash)
+	tx.store.dropPruned(e)
+	keys, shard := e.keyspace, shardOf(e.hash)
 	tx.work += removeWork
 	tx.version()
 	before := keys.removal(shard)

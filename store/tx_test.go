@@ -31,7 +31,7 @@ func command(s *store.Store, fn func(tx *store.Tx)) []store.Event {
 }
 
 // Appending to one of two keys that share a value does not affect the other.
-func TestAppendDoesNotReachCopies(t *testing.T) {
+func TestAppendDoesNotAffectCopies(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
 		src := tx.Set([]byte("src"), text("a"), 0)
@@ -53,7 +53,7 @@ func TestAppendDoesNotReachCopies(t *testing.T) {
 
 // Bytes obtained from a reader or a frozen view never change, even if appends are undone and
 // redone.
-func TestKeptBytesNeverChange(t *testing.T) {
+func TestReturnedBytesAreImmutable(t *testing.T) {
 	s := store.New(1)
 	rnd := rand.New(rand.NewPCG(1, 1))
 	command(s, func(tx *store.Tx) { tx.Set([]byte("k"), text(""), 0) })
@@ -94,7 +94,7 @@ func TestKeptBytesNeverChange(t *testing.T) {
 }
 
 // Append does not write into the spare capacity of a value that was passed to Set.
-func TestSetDoesNotGrowIntoTheGivenSlice(t *testing.T) {
+func TestAppendDoesNotOverwriteCallersBuffer(t *testing.T) {
 	s := store.New(1)
 	buf := []byte("valueREST")
 	command(s, func(tx *store.Tx) {
@@ -107,26 +107,26 @@ func TestSetDoesNotGrowIntoTheGivenSlice(t *testing.T) {
 }
 
 // Set with an expire time in the past removes the key without an event.
-func TestSetWithPastDeadlineRemoves(t *testing.T) {
+func TestSetWithPastExpireTimeRemovesKey(t *testing.T) {
 	s := store.New(1)
-	for _, deadline := range []int64{1000, 999, 1, -5} {
+	for _, expireTime := range []int64{1000, 999, 1, -5} {
 		command(s, func(tx *store.Tx) { tx.Set([]byte("k"), text("v"), 0) })
 		events := command(s, func(tx *store.Tx) {
-			if e := tx.Set([]byte("k"), text("w"), deadline); e != nil {
-				t.Errorf("expire time %d: Set returned an entry", deadline)
+			if e := tx.Set([]byte("k"), text("w"), expireTime); e != nil {
+				t.Errorf("expire time %d: Set returned an entry", expireTime)
 			}
 			if got := get(&tx.Reader, "k"); got != "<none>" {
-				t.Errorf("expire time %d: key is %q", deadline, got)
+				t.Errorf("expire time %d: key is %q", expireTime, got)
 			}
 		})
 		if len(events) != 0 {
-			t.Errorf("expire time %d: events %v", deadline, events)
+			t.Errorf("expire time %d: events %v", expireTime, events)
 		}
 	}
 }
 
 // KeepTTL preserves the expire time of an existing key, and gives a new key none.
-func TestSetKeepsDeadline(t *testing.T) {
+func TestSetWithKeepTTL(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
 		tx.Set([]byte("old"), text("v"), 5000)
@@ -141,7 +141,7 @@ func TestSetKeepsDeadline(t *testing.T) {
 
 // Any access inside Update, even before the first command, removes an expired key and records the
 // event.
-func TestDueKeyIsRemovedOnTouch(t *testing.T) {
+func TestExpiredKeyIsRemovedOnAccess(t *testing.T) {
 	touches := map[string]func(tx *store.Tx){
 		"Find":    func(tx *store.Tx) { tx.Find([]byte("k")) },
 		"Peek":    func(tx *store.Tx) { tx.Peek([]byte("k")) },
@@ -174,7 +174,7 @@ func TestDueKeyIsRemovedOnTouch(t *testing.T) {
 
 // Expire removes a key only if its expire time is unchanged and has passed, regardless of the
 // selected database.
-func TestExpireChecksTheDeadline(t *testing.T) {
+func TestExpireChecksExpireTime(t *testing.T) {
 	s := store.New(2)
 	s.Update(1, 0, func(tx *store.Tx) {
 		tx.Begin(1)
@@ -183,7 +183,7 @@ func TestExpireChecksTheDeadline(t *testing.T) {
 	tests := []struct {
 		name   string
 		stamp  int64
-		victim store.ExpiredKey
+		key store.ExpiredKey
 		want   bool
 	}{
 		{"another database", 100, store.ExpiredKey{DB: 0, Key: "k", Deadline: 100}, false},
@@ -196,7 +196,7 @@ func TestExpireChecksTheDeadline(t *testing.T) {
 		var got bool
 		events := s.Update(tt.stamp, 0, func(tx *store.Tx) {
 			tx.Begin(0)
-			got = tx.Expire(tt.victim)
+			got = tx.Expire(tt.key)
 		})
 		if got != tt.want || len(events) != map[bool]int{true: 1, false: 0}[tt.want] {
 			t.Errorf("%s: Expire = %v, events %v", tt.name, got, events)
@@ -211,7 +211,7 @@ func TestExpireChecksTheDeadline(t *testing.T) {
 	})
 }
 
-func TestStampNeverDecreases(t *testing.T) {
+func TestTimestampNeverDecreases(t *testing.T) {
 	s := store.New(1)
 	s.Update(2000, 0, func(*store.Tx) {})
 	s.Update(1500, 0, func(tx *store.Tx) {
@@ -263,11 +263,11 @@ func TestEventsAreFreed(t *testing.T) {
 				tx.Notify(store.ClassString, "set", []byte("k"))
 			}
 		})
-		if room := len(s.KeptEvents()); room > 1024 {
-			t.Errorf("after %d events the buffer capacity is %d", n, room)
+		if capacity := len(s.EventBuffer()); capacity > 1024 {
+			t.Errorf("after %d events the buffer capacity is %d", n, capacity)
 		}
 	}
-	for _, e := range s.KeptEvents() {
+	for _, e := range s.EventBuffer() {
 		if e != (store.Event{}) {
 			t.Fatalf("%+v is retained", e)
 		}
@@ -284,15 +284,15 @@ func TestUndoLeavesNoTrace(t *testing.T) {
 			tx.Notify(store.ClassString, "set", []byte("key:1"))
 			if undone {
 				tx.Begin(1)
-				everything(tx)
+				changeEverything(tx)
 				tx.Undo()
 			}
 			tx.Begin(0)
 			tx.Delete([]byte("key:2"))
 			random = tx.Random64()
 		})
-		if victims, done := s.Due(nil, 5000, 10); len(victims) != 1 || !done {
-			t.Errorf("undone %v: expired %v, %v", undone, victims, done)
+		if expired, done := s.Due(nil, 5000, 10); len(expired) != 1 || !done {
+			t.Errorf("undone %v: expired %v, %v", undone, expired, done)
 		}
 		return s.Digest(), s.Stats(0).UsedBytes, events, random
 	}
@@ -304,7 +304,7 @@ func TestUndoLeavesNoTrace(t *testing.T) {
 }
 
 // changeEverything makes one change of each kind.
-func everything(tx *store.Tx) {
+func changeEverything(tx *store.Tx) {
 	tx.Random64()
 	tx.Set([]byte("new"), text("v"), 2000)
 	tx.Use(0)
@@ -328,7 +328,7 @@ func everything(tx *store.Tx) {
 }
 
 // A copy of the system state is unaffected by later changes.
-func TestSystemCopiesStay(t *testing.T) {
+func TestSystemCopiesAreStable(t *testing.T) {
 	s := store.New(1)
 	add := func(id string) {
 		command(s, func(tx *store.Tx) {
@@ -352,7 +352,7 @@ func TestSystemCopiesStay(t *testing.T) {
 }
 
 // ChangeSystem cannot decrease the timestamp or the operation counter.
-func TestChangeSystemDecreasesNothing(t *testing.T) {
+func TestChangeSystemKeepsCountersMonotonic(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
 		tx.Begin(0)
@@ -364,7 +364,7 @@ func TestChangeSystemDecreasesNothing(t *testing.T) {
 }
 
 // The hash seed can change only while there are no keys. WATCH still works after a change.
-func TestHashSeedIsSetWhileEmpty(t *testing.T) {
+func TestHashSeedChangesOnlyWhileEmpty(t *testing.T) {
 	s := store.New(1)
 	seed := func(n uint64) (got [2]uint64) {
 		command(s, func(tx *store.Tx) {
@@ -392,7 +392,7 @@ func TestHashSeedIsSetWhileEmpty(t *testing.T) {
 }
 
 // Random64 is determined by the seed of the log entry.
-func TestRandom64FollowsTheSeed(t *testing.T) {
+func TestRandom64IsDeterministic(t *testing.T) {
 	draw := func(seed uint64) (a, b uint64) {
 		store.New(1).Update(1, seed, func(tx *store.Tx) { a, b = tx.Random64(), tx.Random64() })
 		return a, b
@@ -410,7 +410,7 @@ func TestAccessIsRecorded(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) { tx.Set([]byte("k"), text("v"), 0) })
 	digest := s.Digest()
-	look := func(now int64, find bool) (accessed int64) {
+	read := func(now int64, find bool) (accessed int64) {
 		s.View(now, 0, func(r *store.Reader) {
 			if e := r.Peek([]byte("k")); find {
 				e = r.Find([]byte("k"))
@@ -426,7 +426,7 @@ func TestAccessIsRecorded(t *testing.T) {
 		find bool
 		want int64
 	}{{2500, false, 1000}, {1999, true, 1000}, {2000, true, 2000}, {1200, true, 2000}} {
-		if got := look(tt.now, tt.find); got != tt.want {
+		if got := read(tt.now, tt.find); got != tt.want {
 			t.Errorf("at %d, Find %v: accessed %d, want %d", tt.now, tt.find, got, tt.want)
 		}
 	}
@@ -436,7 +436,7 @@ func TestAccessIsRecorded(t *testing.T) {
 }
 
 // Expired rotates among the databases, so one with many expired keys does not starve the others.
-func TestDueIsFairAmongDatabases(t *testing.T) {
+func TestExpiredIsFairAcrossDatabases(t *testing.T) {
 	s := store.New(4)
 	s.Update(1, 0, func(tx *store.Tx) {
 		for db := range 4 {
@@ -447,18 +447,18 @@ func TestDueIsFairAmongDatabases(t *testing.T) {
 		}
 	})
 	found := map[int]int{}
-	var victims []store.ExpiredKey
+	var expired []store.ExpiredKey
 	for range 16 {
-		victims, _ = s.Due(victims[:0], 50, 100)
-		if len(victims) > 100 {
-			t.Fatalf("got %d, limit 100", len(victims))
+		expired, _ = s.Due(expired[:0], 50, 100)
+		if len(expired) > 100 {
+			t.Fatalf("got %d, limit 100", len(expired))
 		}
-		for _, v := range victims {
+		for _, v := range expired {
 			found[v.DB]++
 		}
 		s.Update(50, 0, func(tx *store.Tx) {
 			tx.Begin(0)
-			for _, v := range victims {
+			for _, v := range expired {
 				tx.Expire(v)
 			}
 		})
@@ -471,7 +471,7 @@ func TestDueIsFairAmongDatabases(t *testing.T) {
 }
 
 // Repeated calls of Advance reach the target time, after which Expired has no catching up to do.
-func TestAdvanceReachesTheInstant(t *testing.T) {
+func TestAdvanceReachesTargetTime(t *testing.T) {
 	s := store.New(2)
 	s.Update(1, 0, func(tx *store.Tx) {
 		tx.Begin(1)
@@ -488,13 +488,13 @@ func TestAdvanceReachesTheInstant(t *testing.T) {
 	if calls < 3 {
 		t.Errorf("20,000 timers processed in %d calls: the lock is held too long", calls)
 	}
-	if victims, done := s.Due(nil, 110_000, 500); len(victims) != 500 || done {
-		t.Errorf("after Advance, Expired returned %d, done %v; want 500, false", len(victims), done)
+	if expired, done := s.Due(nil, 110_000, 500); len(expired) != 500 || done {
+		t.Errorf("after Advance, Expired returned %d, done %v; want 500, false", len(expired), done)
 	}
 }
 
 // The TTL index of a restored store starts at the timestamp of its state.
-func TestRestoredDeadlinesNeedNoSorting(t *testing.T) {
+func TestRestoredTTLIndexIsCurrent(t *testing.T) {
 	const stamp = 1_700_000_000_000
 	s := store.New(1)
 	s.LoadSystem(store.System{Stamp: stamp})
@@ -507,17 +507,17 @@ func TestRestoredDeadlinesNeedNoSorting(t *testing.T) {
 }
 
 // A View reports at most 1024 expired keys.
-func TestVictimsAreBounded(t *testing.T) {
+func TestViewLimitsReportedExpiredKeys(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
 		for i := range 5000 {
 			tx.Set(fmt.Appendf(nil, "k%d", i), text("v"), 2000)
 		}
 	})
-	victims := s.View(2000, 0, func(r *store.Reader) {
+	expired := s.View(2000, 0, func(r *store.Reader) {
 		r.Scan(0, 10_000, func(*store.Entry) { t.Error("Scan visited an expired key") })
 	})
-	if len(victims) != 1024 {
-		t.Errorf("%d expired keys, want 1024", len(victims))
+	if len(expired) != 1024 {
+		t.Errorf("%d expired keys, want 1024", len(expired))
 	}
 }

@@ -19,14 +19,14 @@ type change struct {
 	entry *Entry
 	keys  *keyspace
 	// Previous values:
-	state    state  // for an assigned entry
-	removal  uint64 // for the shard of a removed entry
-	youngest uint64 // for keys
-	whole    *whole // for the databases or the system state
+	state      state      // for an assigned entry
+	removal    uint64     // for the shard of a removed entry
+	maxVersion uint64     // for keys
+	saved      *savedCopy // for the databases or the system state
 }
 
 // savedCopy holds state that is copied in full before its first change.
-type whole struct {
+type savedCopy struct {
 	databases []database
 	system    *System
 }
@@ -37,34 +37,34 @@ const (
 	inserted changeKind = iota
 	assigned
 	removed
-	exchanged // the databases or the system state
+	replaced // the databases or the system state
 )
 
 // maxRetainedChanges is the largest undo buffer (100 KB) that is reused by the next command.
-const maxKeptChanges = 1024
+const maxRetainedChanges = 1024
 
 func (u *undo) add(c change) {
 	if c.keys != nil {
-		c.youngest = c.keys.youngest
+		c.maxVersion = c.keys.maxVersion
 	}
 	u.changes = append(u.changes, c)
 }
 
 // saveSystem saves the system state before it changes.
-func (u *undo) keepSystem(sys System) {
+func (u *undo) saveSystem(sys System) {
 	if u.system <= u.last {
-		u.add(change{kind: exchanged, whole: &whole{system: &sys}})
+		u.add(change{kind: replaced, saved: &savedCopy{system: &sys}})
 		u.system = len(u.changes)
 	}
 }
 
 // saveDatabases saves the databases before one of them is replaced, and reports whether a copy was
 // needed.
-func (u *undo) keepDatabases(dbs []database) bool {
+func (u *undo) saveDatabases(dbs []database) bool {
 	if u.databases > u.last {
 		return false
 	}
-	u.add(change{kind: exchanged, whole: &whole{databases: slices.Clone(dbs)}})
+	u.add(change{kind: replaced, saved: &savedCopy{databases: slices.Clone(dbs)}})
 	u.databases = len(u.changes)
 	return true
 }
@@ -74,14 +74,14 @@ func (u *undo) reset() {
 	if len(u.changes) == 0 {
 		return
 	}
-	u.cut(0)
-	if cap(u.changes) > maxKeptChanges {
+	u.truncate(0)
+	if cap(u.changes) > maxRetainedChanges {
 		u.changes = nil
 	}
 }
 
 // truncate discards all but the first n undo records.
-func (u *undo) cut(n int) {
+func (u *undo) truncate(n int) {
 	clear(u.changes[n:]) // release values and keyspaces
 	u.changes = u.changes[:n]
 	u.databases, u.system, u.last = min(u.databases, n), min(u.system, n), n
@@ -108,9 +108,9 @@ func (tx *Tx) Savepoint() Savepoint {
 func (tx *Tx) UndoTo(p Savepoint) {
 	u := &tx.undo
 	for i := len(u.changes) - 1; i >= p.changes; i-- {
-		tx.takeBack(&u.changes[i])
+		tx.revert(&u.changes[i])
 	}
-	u.cut(p.changes)
+	u.truncate(p.changes)
 	u.ops, tx.held.bytes, tx.held.values = p.ops, p.held, nil
 	tx.unmerge(p.merged)
 	tx.store.sys.Ops, tx.op, tx.rng = p.ops, p.op, p.rng
@@ -128,16 +128,16 @@ func (tx *Tx) Undo() {
 }
 
 // revert undoes one change. All later changes must have been undone.
-func (tx *Tx) takeBack(c *change) {
+func (tx *Tx) revert(c *change) {
 	switch c.kind {
-	case exchanged:
-		if c.whole.system != nil {
-			tx.store.sys = *c.whole.system
+	case replaced:
+		if c.saved.system != nil {
+			tx.store.sys = *c.saved.system
 			tx.store.seeds = newSeeds(tx.store.sys.HashSeed)
 		}
-		if c.whole.databases != nil {
-			copy(tx.store.dbs, c.whole.databases)
-			tx.store.addUp()
+		if c.saved.databases != nil {
+			copy(tx.store.dbs, c.saved.databases)
+			tx.store.recountTotal()
 		}
 		return
 	case inserted:
@@ -153,5 +153,5 @@ func (tx *Tx) takeBack(c *change) {
 	if c.kind != inserted {
 		c.keys.arm(c.entry, tx.store.sys.Stamp)
 	}
-	c.keys.youngest = c.youngest
+	c.keys.maxVersion = c.maxVersion
 }

@@ -45,7 +45,7 @@ func parseUser(name, contents string) (*acl.User, error) {
 }
 
 // initialUsers returns the users of a cluster before any have been changed.
-func firstUsers() *acl.Users { return acl.Join(acl.Default()) }
+func initialUsers() *acl.Users { return acl.Join(acl.Default()) }
 
 // users returns the users that result from applying changes to before.
 func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.Users, error) {
@@ -64,11 +64,11 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 			if err != nil {
 				return nil, err
 			}
-			born := rec.Version
+			created := rec.Version
 			if old := before.Find(id.Name); old != nil {
-				born = old.Born()
+				created = old.Born()
 			}
-			after = append(after, u.BornIn(born))
+			after = append(after, u.BornIn(created))
 		case id.Name == acl.DefaultName:
 			after = append(after, acl.Default())
 		}
@@ -88,15 +88,15 @@ func (s *Store) Users() *acl.Users { return s.published.users.Load() }
 
 // publishSystem makes the current system state visible to Users, Import, Fence and Ops. The caller
 // must hold the exclusive lock.
-func (s *Store) showSystem() {
-	if now := s.sys.Users; s.published.users.Load() != now {
-		s.published.users.Store(now)
+func (s *Store) publishSystem() {
+	if current := s.sys.Users; s.published.users.Load() != current {
+		s.published.users.Store(current)
 	}
-	if now := s.sys.Import; s.published.imported.Load() != now {
-		s.published.imported.Store(now)
+	if current := s.sys.Import; s.published.imported.Load() != current {
+		s.published.imported.Store(current)
 	}
-	if now := s.sys.Fence; s.published.fence.Load() != now {
-		s.published.fence.Store(now)
+	if current := s.sys.Fence; s.published.fence.Load() != current {
+		s.published.fence.Store(current)
 	}
 	s.published.ops.Store(s.sys.Ops)
 }

@@ -32,25 +32,25 @@ type Value struct {
 	// only inside an Entry, where Append grows into the spare bytes, so values are clipped when
 	// they leave an Entry. Using two 32-bit numbers instead of a slice keeps Entry in its size
 	// class.
-	data       *byte
-	size, room uint32
-	tree       *collection.Tree // for a multi-block collection
-	elements   uint32           // number of elements in a collection
-	typ        Type
-	timed      bool // the hash has fields with TTLs
+	data           *byte
+	size, capacity uint32
+	tree           *collection.Tree // for a multi-block collection
+	elements       uint32           // number of elements in a collection
+	typ            Type
+	hasTTLs        bool // the hash has fields with TTLs
 }
 
 // StringValue returns a string value that takes ownership of b, which must be shorter than 4 GiB
 // and must not be modified afterward.
 func StringValue(b []byte) Value {
 	n := uint32(len(b))
-	return Value{typ: TypeString, data: unsafe.SliceData(b), size: n, room: n} //nolint:gosec // data has n bytes
+	return Value{typ: TypeString, data: unsafe.SliceData(b), size: n, capacity: n} //nolint:gosec // data has n bytes
 }
 
 // CollectionValue returns a collection value of type t.
 func CollectionValue(t Type, b collection.Body) Value {
 	v := StringValue(b.Block)
-	v.typ, v.tree, v.elements, v.timed = t, b.Tree, uint32(b.Len), b.Timed
+	v.typ, v.tree, v.elements, v.hasTTLs = t, b.Tree, uint32(b.Len), b.Timed
 	return v
 }
 
@@ -61,11 +61,11 @@ func (v Value) Type() Type { return v.typ }
 func (v Value) Bytes() []byte { return unsafe.Slice(v.data, v.size)[:v.size:v.size] } //nolint:gosec // data has size bytes
 
 // withCapacity returns the bytes including their spare capacity.
-func (v Value) withRoom() []byte { return unsafe.Slice(v.data, v.room)[:v.size] } //nolint:gosec // data has capacity bytes
+func (v Value) withCapacity() []byte { return unsafe.Slice(v.data, v.capacity)[:v.size] } //nolint:gosec // data has capacity bytes
 
 // Body returns the contents of a collection value.
 func (v Value) Body() collection.Body {
-	return collection.Body{Block: v.Bytes(), Tree: v.tree, Len: int(v.elements), Timed: v.timed}
+	return collection.Body{Block: v.Bytes(), Tree: v.tree, Len: int(v.elements), Timed: v.hasTTLs}
 }
 
 // Identical reports whether two values share the same memory. Identical values are equal, but equal
@@ -80,7 +80,7 @@ func (v Value) Len() int { return int(v.elements) }
 // clipped returns the value without spare capacity, so that no two values grow into the same
 // memory.
 func (v Value) clipped() Value {
-	v.room = v.size
+	v.capacity = v.size
 	return v
 }
 
@@ -98,7 +98,7 @@ func (v *Value) treeMemory() int64 {
 }
 
 // storeWork returns the work of storing the value. Most of a tree is already in memory.
-func (v Value) price() int64 {
+func (v Value) storeWork() int64 {
 	if v.tree == nil {
 		return int64(v.size) / 2
 	}
@@ -106,8 +106,8 @@ func (v Value) price() int64 {
 }
 
 // nextFieldExpiry returns the earliest expire time of a hash field, or 0 if there is none.
-func (v Value) due() int64 {
-	if !v.timed {
+func (v Value) nextFieldExpiry() int64 {
+	if !v.hasTTLs {
 		return 0
 	}
 	h := collection.HashOf(v.Body(), 0)
@@ -115,7 +115,7 @@ func (v Value) due() int64 {
 }
 
 // withoutExpired returns the hash without the fields that have expired at now.
-func (v Value) without(now int64, seed uint64) Value {
+func (v Value) withoutExpired(now int64, seed uint64) Value {
 	h := collection.HashOf(v.Body(), seed)
 	h.Expire(now)
 	return CollectionValue(TypeHash, h.Body())

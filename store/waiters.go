@@ -46,7 +46,7 @@ const (
 	WaiterShare = 1 << 10
 
 	waiterOverhead = 300
-	wordOverhead   = 100 // per key or argument
+	argOverhead    = 100 // per key or argument
 )
 
 // ErrTooManyWaiters is returned for a waiter that would exceed the limits.
@@ -54,17 +54,17 @@ var ErrWaiters = errors.New("store: too many blocked clients")
 
 // waiters indexes all blocked calls.
 type waiters struct {
-	byID    map[WaitID]*Waiter
-	byPlace map[Place][]*Waiter // sorted by Since
-	digest  uint64              // sum of the waiter hashes
-	bytes   int64
+	byID   map[WaitID]*Waiter
+	byKey  map[Place][]*Waiter // sorted by Since
+	digest uint64              // sum of the waiter hashes
+	bytes  int64
 }
 
-func (w *Waiter) place(key string) Place { return Place{DB: w.DB, Type: w.Type, Key: key} }
+func (w *Waiter) waitKey(key string) Place { return Place{DB: w.DB, Type: w.Type, Key: key} }
 
 // size returns the approximate memory usage of the waiter in bytes.
 func (w *Waiter) size() int64 {
-	size := waiterOverhead + len(w.User) + len(w.Command) + wordOverhead*(len(w.Keys)+len(w.Args))
+	size := waiterOverhead + len(w.User) + len(w.Command) + argOverhead*(len(w.Keys)+len(w.Args))
 	for _, key := range w.Keys {
 		size += len(key)
 	}
@@ -89,12 +89,12 @@ func (w *Waiter) hash() uint64 {
 
 func (ws *waiters) add(w *Waiter) {
 	if ws.byID == nil {
-		ws.byID, ws.byPlace = map[WaitID]*Waiter{}, map[Place][]*Waiter{}
+		ws.byID, ws.byKey = map[WaitID]*Waiter{}, map[Place][]*Waiter{}
 	}
 	ws.byID[w.ID] = w
 	for _, key := range w.Keys {
-		p := w.place(key)
-		ws.byPlace[p] = append(ws.byPlace[p], w)
+		p := w.waitKey(key)
+		ws.byKey[p] = append(ws.byKey[p], w)
 	}
 	ws.digest += w.hash()
 	ws.bytes += w.size()
@@ -103,17 +103,17 @@ func (ws *waiters) add(w *Waiter) {
 func (ws *waiters) remove(w *Waiter) {
 	delete(ws.byID, w.ID)
 	for _, key := range w.Keys {
-		p := w.place(key)
-		queue := ws.byPlace[p]
+		p := w.waitKey(key)
+		queue := ws.byKey[p]
 		at, _ := slices.BinarySearchFunc(queue, w.Since, func(x *Waiter, since uint64) int { return cmp.Compare(x.Since, since) })
 		switch {
 		case len(queue) == 1:
-			delete(ws.byPlace, p)
+			delete(ws.byKey, p)
 		case at == 0: // the common case, in O(1)
 			queue[0] = nil
-			ws.byPlace[p] = queue[1:]
+			ws.byKey[p] = queue[1:]
 		default:
-			ws.byPlace[p] = slices.Delete(queue, at, at+1)
+			ws.byKey[p] = slices.Delete(queue, at, at+1)
 		}
 	}
 	ws.digest -= w.hash()
@@ -175,7 +175,7 @@ func (tx *Tx) EndWaits(process uint64) (ended []WaitID) {
 // value of the awaited type. It selects database p.DB.
 func (tx *Tx) NextWaiter(p Place) *Waiter {
 	tx.Use(p.DB)
-	queue := tx.store.waiters.byPlace[p]
+	queue := tx.store.waiters.byKey[p]
 	if len(queue) == 0 {
 		return nil
 	}
@@ -203,7 +203,7 @@ func (s *Store) WaitIDs() []WaitID {
 // ReadyKeys returns the keys in events whose waiters can now be served, in event order and without
 // duplicates. It is lock-free if there are no waiters. work is the cost beyond one lookup per
 // event, which can be large after SWAPDB.
-func (s *Store) Awaited(events []Event) (places []Place, work int64) {
+func (s *Store) Awaited(events []Event) (ready []Place, work int64) {
 	if s.Waiting() == 0 {
 		return nil, 0
 	}
@@ -213,26 +213,26 @@ func (s *Store) Awaited(events []Event) (places []Place, work int64) {
 	add := func(p Place) {
 		if !seen[p] {
 			seen[p] = true
-			places = append(places, p)
+			ready = append(ready, p)
 		}
 	}
 	for i := range events {
 		e := &events[i]
 		if e.Class != ClassFlushed {
-			if p := (Place{DB: e.DB, Type: s.typeAt(e.DB, e.Key), Key: e.Key}); len(s.waiters.byPlace[p]) > 0 {
+			if p := (Place{DB: e.DB, Type: s.typeAt(e.DB, e.Key), Key: e.Key}); len(s.waiters.byKey[p]) > 0 {
 				add(p)
 			}
 			continue
 		}
 		if !swapped[e.DB] && s.dbs[e.DB].keys.len > 0 {
 			swapped[e.DB] = true
-			work += LookWork * int64(len(s.waiters.byPlace))
-			for _, p := range s.awaitedIn(e.DB) {
+			work += LookWork * int64(len(s.waiters.byKey))
+			for _, p := range s.readyKeysIn(e.DB) {
 				add(p)
 			}
 		}
 	}
-	return places, work
+	return ready, work
 }
 
 // typeAt returns the type of the value at a key.
@@ -245,17 +245,17 @@ func (s *Store) typeAt(db int, key string) Type {
 
 // readyKeysIn returns the keys of a database whose waiters can be served, starting with the key
 // that has the oldest waiter.
-func (s *Store) awaitedIn(db int) (places []Place) {
-	all := s.waiters.byPlace
+func (s *Store) readyKeysIn(db int) (ready []Place) {
+	all := s.waiters.byKey
 	for p := range all {
 		if p.DB == db && s.typeAt(db, p.Key) == p.Type {
-			places = append(places, p)
+			ready = append(ready, p)
 		}
 	}
-	slices.SortFunc(places, func(a, b Place) int {
+	slices.SortFunc(ready, func(a, b Place) int {
 		return cmp.Or(cmp.Compare(all[a][0].Since, all[b][0].Since), cmp.Compare(a.Key, b.Key))
 	})
-	return places
+	return ready
 }
 
 // Waiters returns the waiters as of the freeze, oldest first.

@@ -31,7 +31,7 @@ func put(tx *store.Tx, key string) {
 
 // ReadyKeys returns each changed key that now holds the awaited type, once and in event order.
 // After SWAPDB, keys are ordered by their oldest waiter.
-func TestAwaitedPlacesFollowFromEvents(t *testing.T) {
+func TestReadyKeysAreDerivedFromEvents(t *testing.T) {
 	s := store.New(2)
 	for seq, w := range []store.Waiter{waiter(1, 0, "b", "a"), waiter(2, 0, "a"), waiter(3, 0, "c"), waiter(4, 1, "a")} {
 		change(s, w.DB, func(tx *store.Tx) {
@@ -46,8 +46,8 @@ func TestAwaitedPlacesFollowFromEvents(t *testing.T) {
 	check := func(what string, events []store.Event, want ...string) {
 		t.Helper()
 		var got []string
-		places, _ := s.Awaited(events)
-		for _, p := range places {
+		ready, _ := s.Awaited(events)
+		for _, p := range ready {
 			got = append(got, fmt.Sprint(p.DB, p.Key))
 		}
 		if !slices.Equal(got, want) {

@@ -1,7 +1,7 @@
 package store
 
 // prefetchBatch is the number of keys prefetched together.
-const warmMost = 64
+const prefetchBatch = 64
 
 // Prefetch loads the memory needed to look up keys into the CPU caches. A lookup is a chain of four
 // or five dependent reads. Prefetch performs each stage for all keys before moving to the next, so
@@ -12,15 +12,15 @@ func (r *Reader) Warm(keys [][]byte) {
 	if ks.len == 0 {
 		return
 	}
-	var hashes [warmMost]uint64
-	var heads [warmMost]*Entry
+	var hashes [prefetchBatch]uint64
+	var heads [prefetchBatch]*Entry
 	for len(keys) > 0 {
-		n := min(len(keys), warmMost)
+		n := min(len(keys), prefetchBatch)
 		for i, key := range keys[:n] {
 			hashes[i] = r.store.seeds.hash(key)
 		}
 		ks.heads(hashes[:n], heads[:n])
-		touch(heads[:n])
+		touchEntries(heads[:n])
 		keys = keys[n:]
 	}
 }
@@ -39,7 +39,7 @@ func (ks *keyspace) heads(hashes []uint64, into []*Entry) {
 // on all of these reads, so that the compiler cannot eliminate them.
 //
 //go:noinline
-func touch(entries []*Entry) (sum uint64) {
+func touchEntries(entries []*Entry) (sum uint64) {
 	for _, e := range entries {
 		if e != nil {
 			sum += e.hash + uint64(e.value.size) // spans two cache lines

@@ -6,21 +6,21 @@ import (
 )
 
 // Prefetch has no side effects, for any number of keys.
-func TestWarmChangesNothing(t *testing.T) {
+func TestPrefetchHasNoSideEffects(t *testing.T) {
 	s := New(2)
 	var keys [][]byte
 	for i := range 500 {
 		keys = append(keys, fmt.Append(nil, i))
 	}
 	warm := func() {
-		if met := s.View(50, 0, func(r *Reader) {
+		if visited := s.View(50, 0, func(r *Reader) {
 			r.Warm(nil)
 			r.Warm(keys[:1])
 			r.Warm(append([][]byte{nil, {}}, keys...))
 			r.Use(1)
 			r.Warm(keys)
-		}); len(met) > 0 {
-			t.Fatalf("Prefetch reported %d expired keys", len(met))
+		}); len(visited) > 0 {
+			t.Fatalf("Prefetch reported %d expired keys", len(visited))
 		}
 	}
 	warm() // an empty keyspace
@@ -39,7 +39,7 @@ func TestWarmChangesNothing(t *testing.T) {
 }
 
 // BenchmarkPrefetch looks up 50 keys that are not in the CPU cache, with and without Prefetch.
-func BenchmarkWarm(b *testing.B) {
+func BenchmarkPrefetch(b *testing.B) {
 	const all = 1_000_000
 	s := New(1)
 	value := make([]byte, 512)

@@ -34,11 +34,11 @@ func (r *Reader) Unchanged(key []byte, version uint64) bool {
 		return max(r.store.dbs[r.db].epoch, e.version) == version
 	}
 	// If the key was created and removed in the meantime, lastRemoval returns a later operation.
-	return version&absent != 0 && r.lost(hash) <= version&^absent
+	return version&absent != 0 && r.lastRemoval(hash) <= version&^absent
 }
 
 // lastRemoval returns an upper bound on the version of any removed key with this hash in the
 // selected database.
-func (r *Reader) lost(hash uint64) uint64 {
+func (r *Reader) lastRemoval(hash uint64) uint64 {
 	return max(r.store.dbs[r.db].epoch, r.keys().removal(shardOf(hash)))
 }

@@ -9,7 +9,7 @@ import (
 
 // A watched absent key is unaffected by the removal of older keys in its shard. It counts as
 // changed if it was created in the meantime, even if it was removed again.
-func TestAbsentKeyChangesByItselfOnly(t *testing.T) {
+func TestWatchOfAbsentKeyIgnoresOlderKeys(t *testing.T) {
 	const older = 20_000
 	name := []byte("absent")
 	tests := []struct {

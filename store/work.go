@@ -13,17 +13,17 @@ const (
 	// treeWork covers the blocks and nodes copied by a change to a large collection.
 	treeWork = 4 << 10
 
-	fieldWork    = 20        // per field of a hash in which most fields expire
-	dueWork      = 1000      // per expired field, if there are few
-	scanWork     = 200       // per key visited by Scan
-	removeWork   = 300       // per key removed
-	tableWork    = 256 << 10 // for the new tables of a flushed database
-	databaseWork = 64        // per database saved for Undo
+	fieldWork        = 20        // per field of a hash in which most fields expire
+	expiredFieldWork = 1000      // per expired field, if there are few
+	scanWork         = 200       // per key visited by Scan
+	removeWork       = 300       // per key removed
+	tableWork        = 256 << 10 // for the new tables of a flushed database
+	databaseWork     = 64        // per database saved for Undo
 )
 
 // expiryWork returns the cost of removing the expired fields from a hash.
 func expiryWork(before, after Value) int64 {
-	return min(fieldWork*int64(before.elements), dueWork*int64(before.elements-after.elements))
+	return min(fieldWork*int64(before.elements), expiredFieldWork*int64(before.elements-after.elements))
 }
 
 // InlineReader returns a Reader that sees the changes so far and is valid as long as tx. It has no

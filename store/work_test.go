@@ -53,7 +53,7 @@ func TestWorkIsTheSameAfterARestore(t *testing.T) {
 }
 
 // P8: removing a few expired fields from a large hash is cheap, both for a write and for a read.
-func TestFewDueFieldsAreLittleWork(t *testing.T) {
+func TestExpiringFewFieldsIsCheap(t *testing.T) {
 	const fields, due = 50_000, 10
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
@@ -67,7 +67,7 @@ func TestFewDueFieldsAreLittleWork(t *testing.T) {
 		}
 		tx.Set([]byte("h"), store.CollectionValue(store.TypeHash, h.Body()), 0)
 	})
-	look := func(who string, r *store.Reader) {
+	read := func(who string, r *store.Reader) {
 		t.Helper()
 		if n := r.Find([]byte("h")).Value().Len(); n != fields-due {
 			t.Errorf("%s finds %d fields", who, n)
@@ -76,14 +76,14 @@ func TestFewDueFieldsAreLittleWork(t *testing.T) {
 			t.Errorf("%s costs %d", who, cost)
 		}
 	}
-	s.View(2000, 0, func(r *store.Reader) { look("a read", r) })
-	s.Update(2000, 1, func(tx *store.Tx) { look("a command", &tx.Reader) })
+	s.View(2000, 0, func(r *store.Reader) { read("a read", r) })
+	s.Update(2000, 1, func(tx *store.Tx) { read("a command", &tx.Reader) })
 }
 
 // P6: an inline reader sees the transaction's changes so far and has no effect on it: it removes no
 // expired keys and consumes neither its random numbers nor its work.
-func TestReadsBesideATransactionHaveNoEffect(t *testing.T) {
-	run := func(beside bool) (uint64, uint64, int64, int) {
+func TestInlineReadsHaveNoSideEffects(t *testing.T) {
+	run := func(inline bool) (uint64, uint64, int64, int) {
 		s := store.New(2)
 		s.Update(1, 1, func(tx *store.Tx) { tx.Set([]byte("due"), text("v"), 5) })
 		var number uint64
@@ -91,7 +91,7 @@ func TestReadsBesideATransactionHaveNoEffect(t *testing.T) {
 		events := s.Update(10, 2, func(tx *store.Tx) {
 			tx.Begin(1)
 			tx.Set([]byte("k"), text("v"), 0)
-			if r := tx.Beside(store.MaxWork); beside {
+			if r := tx.Beside(store.MaxWork); inline {
 				if r.DB() != 1 || get(r, "k") != "v" {
 					t.Error("the inline reader does not see the transaction's changes")
 				}

@@ -40,13 +40,13 @@ func (t *Timer[T]) Deadline() int64 { return t.deadline }
 // of level n whose bit is set is after now and agrees with now in all bytes above n, so the lowest
 // level with a bit set holds the earliest slot. A bit may stay set after its slot has become empty.
 type Index[T any] struct {
-	now     int64 // position of the wheel in ms; at most target
-	goal    int64 // latest time passed by a caller, in ms
-	armed   int   // number of armed timers
-	wheel   [levels]*level[T]
-	passing *Timer[T]  // timers of the most recently reached slot, not yet redistributed
-	due     *Timer[T]  // expired timers, oldest first; some may have been re-armed since
-	dueTail **Timer[T] // the last next field of the due list, or &due
+	now       int64 // position of the wheel in ms; at most target
+	target    int64 // latest time passed by a caller, in ms
+	armed     int   // number of armed timers
+	wheel     [levels]*level[T]
+	cascading *Timer[T]  // timers of the most recently reached slot, not yet redistributed
+	due       *Timer[T]  // expired timers, oldest first; some may have been re-armed since
+	dueTail   **Timer[T] // the last next field of the due list, or &due
 }
 
 // level is one wheel: a timer list per slot, and a bit for each slot that may be occupied.
@@ -77,7 +77,7 @@ func (x *Index[T]) Arm(t *Timer[T], deadline int64) {
 		x.unlink(t)
 	}
 	t.deadline = deadline
-	x.place(t)
+	x.insert(t)
 }
 
 // Disarm removes t from the index. It does nothing if t is not armed.
@@ -94,20 +94,20 @@ func (x *Index[T]) Disarm(t *Timer[T]) {
 // or moves one timer. Advance returns the unused steps; a positive result means that the wheel has
 // reached now. The wheel never moves backward.
 func (x *Index[T]) Advance(now int64, budget int) (left int) {
-	x.goal = max(x.goal, now)
+	x.target = max(x.target, now)
 	if x.armed == 0 {
 		x.clear()
-		x.now = x.goal
+		x.now = x.target
 	}
 	for ; budget > 0; budget-- {
-		if t := x.passing; t != nil {
+		if t := x.cascading; t != nil {
 			x.unlink(t)
-			x.place(t)
+			x.insert(t)
 			continue
 		}
 		n, slot, start := x.nextSlot()
-		if n == levels || start > x.goal {
-			x.now = x.goal
+		if n == levels || start > x.target {
+			x.now = x.target
 			break
 		}
 		x.enter(n, slot, start)
@@ -120,10 +120,10 @@ func (x *Index[T]) Advance(now int64, budget int) (left int) {
 // returned timer. The timers stay armed and are returned again until they are disarmed. The second
 // result reports whether the wheel has reached now and all due timers were returned.
 func (x *Index[T]) Due(dst []*Timer[T], now int64, limit, budget int) ([]*Timer[T], bool) {
-	kept := min(limit, budget/2) // reserved for returning timers
-	left := x.Advance(now, budget-kept)
+	reserved := min(limit, budget/2) // reserved for returning timers
+	left := x.Advance(now, budget-reserved)
 	reached := left > 0
-	left += kept
+	left += reserved
 	for t := x.due; t != nil; left-- {
 		if limit == 0 || left == 0 {
 			return dst, false
@@ -131,7 +131,7 @@ func (x *Index[T]) Due(dst []*Timer[T], now int64, limit, budget int) ([]*Timer[
 		next := t.next
 		if t.deadline > x.now {
 			x.unlink(t)
-			x.place(t)
+			x.insert(t)
 		} else {
 			dst = append(dst, t)
 			limit--
@@ -142,7 +142,7 @@ func (x *Index[T]) Due(dst []*Timer[T], now int64, limit, budget int) ([]*Timer[
 }
 
 // insert puts an unlinked timer into the slot for its deadline.
-func (x *Index[T]) place(t *Timer[T]) {
+func (x *Index[T]) insert(t *Timer[T]) {
 	if t.deadline <= x.now {
 		t.at = 0
 		t.next, t.link = nil, x.dueTail
@@ -194,9 +194,9 @@ func (x *Index[T]) enter(n, slot int, start int64) {
 	l := x.wheel[n]
 	x.now = start
 	l.occupied[slot/wordSlots] &^= 1 << (slot % wordSlots)
-	x.passing, l.slot[slot] = l.slot[slot], nil
-	if x.passing != nil {
-		x.passing.link = &x.passing
+	x.cascading, l.slot[slot] = l.slot[slot], nil
+	if x.cascading != nil {
+		x.cascading.link = &x.cascading
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/ttl"
 )
 
-const plenty = math.MaxInt // effectively no limit or budget
+const unlimited = math.MaxInt // effectively no limit or budget
 
 // wheel pairs an Index with a map-based model.
 type wheel struct {
@@ -91,7 +91,7 @@ func deadlineNear(rnd *rand.Rand, now int64) int64 {
 }
 
 // An index matches a map-based model after any sequence of Arm, Disarm and Due, with any limits.
-func TestIndexAgreesWithPlainMap(t *testing.T) {
+func TestIndexMatchesModel(t *testing.T) {
 	for _, timers := range []int{1, 2, 30, 1000} {
 		for seed := range uint64(12) {
 			w := newWheel(t, timers)
@@ -121,7 +121,7 @@ func TestIndexAgreesWithPlainMap(t *testing.T) {
 				case 8:
 					now += rnd.Int64N(1 << rnd.IntN(30))
 				default:
-					if due, done := w.due(now-rnd.Int64N(5), plenty, plenty); !done {
+					if due, done := w.due(now-rnd.Int64N(5), unlimited, unlimited); !done {
 						t.Fatalf("seed %d: not done despite unlimited budget, got %d", seed, len(due))
 					}
 				}
@@ -134,7 +134,7 @@ func TestIndexAgreesWithPlainMap(t *testing.T) {
 }
 
 // Repeated calls return every due timer, however small the budget.
-func TestSmallBudgetsReachEverything(t *testing.T) {
+func TestSmallBudgetsMakeProgress(t *testing.T) {
 	for _, budget := range []int{2, 3, 7, 64} {
 		w := newWheel(t, 500)
 		rnd := rand.New(rand.NewPCG(1, uint64(budget)))
@@ -163,12 +163,12 @@ func TestDueIsExactToTheMillisecond(t *testing.T) {
 	for _, distance := range []int64{1, 2, 255, 256, 257, 65_535, 65_536, 1 << 24, 30 * 60_000, 1 << 32, 400 * 24 * 3_600_000, 1 << 61} {
 		w := newWheel(t, 1)
 		const start = 1_700_000_000_123
-		w.due(start, plenty, plenty)
+		w.due(start, unlimited, unlimited)
 		w.arm(0, start+distance)
-		if due, done := w.due(start+distance-1, plenty, plenty); len(due) != 0 || !done {
+		if due, done := w.due(start+distance-1, unlimited, unlimited); len(due) != 0 || !done {
 			t.Errorf("distance %d: got %d one ms early, done %v", distance, len(due), done)
 		}
-		if due, done := w.due(start+distance, plenty, plenty); len(due) != 1 || !done {
+		if due, done := w.due(start+distance, unlimited, unlimited); len(due) != 1 || !done {
 			t.Errorf("distance %d: got %d at the deadline, done %v", distance, len(due), done)
 		}
 	}
@@ -179,16 +179,16 @@ func TestFarDeadlinesDoNotOverflow(t *testing.T) {
 	for i, deadline := range []int64{1 << 62, 1<<62 - 1, math.MaxInt64, 1} {
 		w.arm(i, deadline)
 	}
-	if due, done := w.due(1<<62-1, plenty, plenty); len(due) != 2 || !done {
+	if due, done := w.due(1<<62-1, unlimited, unlimited); len(due) != 2 || !done {
 		t.Errorf("at 1<<62-1: got %d, done %v; want 2, true", len(due), done)
 	}
-	if due, done := w.due(math.MaxInt64, plenty, plenty); len(due) != 4 || !done {
+	if due, done := w.due(math.MaxInt64, unlimited, unlimited); len(due) != 4 || !done {
 		t.Errorf("at MaxInt64: got %d, done %v; want 4, true", len(due), done)
 	}
 }
 
 // The wheel skips empty slots, so advancing by a year takes only a few steps.
-func TestEmptyTimeIsSkipped(t *testing.T) {
+func TestEmptySlotsAreSkipped(t *testing.T) {
 	w := newWheel(t, 1)
 	const start, year = 1_700_000_000_000, 365 * 24 * 3_600_000
 	w.due(start, 0, 1)
@@ -207,15 +207,15 @@ func TestEmptyTimeIsSkipped(t *testing.T) {
 // reaches its slot.
 func TestSlidingDeadlineCostsFewSteps(t *testing.T) {
 	w := newWheel(t, 1)
-	const life = 30 * 60_000
+	const ttlMillis = 30 * 60_000
 	now, steps := int64(1_700_000_000_000), 0
 	w.due(now, 0, 1)
 	for range 1_000_000 { // one request per second for eleven days
-		w.arm(0, now+life)
+		w.arm(0, now+ttlMillis)
 		steps += 100 - w.index.Advance(now, 100)
 		now += 1000
 	}
-	if slots := 1_000_000_000 / life; steps > 6*slots {
+	if slots := 1_000_000_000 / ttlMillis; steps > 6*slots {
 		t.Errorf("%d steps for %d TTL periods", steps, slots)
 	}
 }
@@ -227,7 +227,7 @@ func TestArmedTimersAreReturnedAgainInOrder(t *testing.T) {
 		w.arm(i, int64(1000+10*i))
 	}
 	for range 2 {
-		due, done := w.due(5000, 10, plenty)
+		due, done := w.due(5000, 10, unlimited)
 		if done {
 			t.Fatal("Due reported done with 90 timers remaining")
 		}
@@ -246,22 +246,22 @@ func TestDueTimerMayBeRearmed(t *testing.T) {
 	w := newWheel(t, 2)
 	w.arm(0, 100)
 	w.arm(1, 100)
-	w.due(200, plenty, plenty)
+	w.due(200, unlimited, unlimited)
 	w.arm(0, 300)
-	if due, _ := w.due(200, plenty, plenty); len(due) != 1 || due[0].Item != 1 {
+	if due, _ := w.due(200, unlimited, unlimited); len(due) != 1 || due[0].Item != 1 {
 		t.Errorf("after re-arming one of two: got %d", len(due))
 	}
-	if due, _ := w.due(300, plenty, plenty); len(due) != 2 {
+	if due, _ := w.due(300, unlimited, unlimited); len(due) != 2 {
 		t.Errorf("at the later deadline: got %d, want 2", len(due))
 	}
 }
 
 // Passing an earlier time does not move the wheel backward.
-func TestTimeDoesNotGoBack(t *testing.T) {
+func TestWheelDoesNotMoveBackward(t *testing.T) {
 	w := newWheel(t, 1)
-	w.due(1000, plenty, plenty)
+	w.due(1000, unlimited, unlimited)
 	w.arm(0, 900)
-	if due, done := w.due(500, plenty, plenty); len(due) != 1 || !done {
+	if due, done := w.due(500, unlimited, unlimited); len(due) != 1 || !done {
 		t.Errorf("got %d, done %v; want 1, true", len(due), done)
 	}
 }
@@ -305,17 +305,17 @@ func TestRearmingAllocatesNothing(t *testing.T) {
 
 // BenchmarkSlide measures the per-request cost of a sliding session.
 func BenchmarkSlide(b *testing.B) {
-	const sessions, life = 100_000, 30 * 60_000
+	const sessions, ttlMillis = 100_000, 30 * 60_000
 	index := ttl.New[int]()
 	timers := make([]ttl.Timer[int], sessions)
 	now := int64(1_700_000_000_000)
 	index.Advance(now, 1)
 	for i := range timers {
-		index.Arm(&timers[i], now+life+int64(i))
+		index.Arm(&timers[i], now+ttlMillis+int64(i))
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		index.Arm(&timers[i%sessions], now+life)
+		index.Arm(&timers[i%sessions], now+ttlMillis)
 		if i%100 == 0 { // 100,000 requests per second
 			now++
 			index.Advance(now, 4096)

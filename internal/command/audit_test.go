@@ -112,9 +112,9 @@ func newAudit(t *testing.T) *audit {
 }
 
 // numbered repeats args n times, replacing %d with the repetition number.
-func numbered(n int, words ...string) (list []string) {
+func numbered(n int, argv ...string) (list []string) {
 	for i := range n {
-		for _, w := range words {
+		for _, w := range argv {
 			list = append(list, strings.ReplaceAll(w, "%d", strconv.Itoa(i)))
 		}
 	}
@@ -139,7 +139,7 @@ func (a *audit) load(t *testing.T) {
 		"list": {"RPUSH", "%d"}, "set": {"SADD", "%d"}, "hash": {"HSET", "%d", "%d"},
 		"sorted-set": {"ZADD", "1", "%d"}, "geo": {"GEOADD", "1.%d", "1.%d", "%d"}, "hyperloglog": {"PFADD", "%d"},
 	} {
-		fill := func(key string, words []string) { a.do(t, append([]string{add[0], group + key}, words...)...) }
+		fill := func(key string, argv []string) { a.do(t, append([]string{add[0], group + key}, argv...)...) }
 		hugeElement := func(suffix string) []string {
 			return append(numbered(1, add[1:len(add)-1]...), huge+suffix)
 		}
@@ -153,7 +153,7 @@ func (a *audit) load(t *testing.T) {
 	a.do(t, append([]string{"HEXPIRE", "hash:expiring", "1000", "FIELDS", "1000"}, numbered(1000, "%d")...)...)
 	a.do(t, "MSET", "string:small", "1", "string:huge", huge, "string:digits", "1."+strings.Repeat("1", auditHuge()), huge, "1")
 	users := command.ShareUsers(command.UsersMissing, nil)
-	a.carryOut(a.table.ByName(users[0]), 0, byteArgs(users))
+	a.dispatch(a.table.ByName(users[0]), 0, byteArgs(users))
 	a.do(t, "SCRIPT", "LOAD", auditScript)
 	a.do(t, "FUNCTION", "LOAD", auditLibrary)
 	a.do(t, "FUNCTION", "LOAD", "#!lua name=huge\nredis.register_function('g', function() end) --"+huge)
@@ -262,12 +262,12 @@ func (a *audit) command(t *testing.T, spec *command.Spec) {
 }
 
 func abbreviated(args []string) string {
-	var words []string
+	var argv []string
 	for _, arg := range args[:min(len(args), 12)] {
 		if len(arg) > 30 {
 			arg = fmt.Sprintf("%.8q…(%d bytes)", arg, len(arg))
 		}
-		words = append(words, arg)
+		argv = append(argv, arg)
 	}
-	return fmt.Sprintf("%s (%d arguments)", strings.Join(words, " "), len(args))
+	return fmt.Sprintf("%s (%d arguments)", strings.Join(argv, " "), len(args))
 }

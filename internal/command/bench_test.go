@@ -13,7 +13,7 @@ var sink resp.Value
 
 // Looking up, checking and executing a common command allocates at most a copy of the value and the
 // event list, which grows for a second event.
-func TestCommonCommandsHardlyAllocate(t *testing.T) {
+func TestCommonCommandAllocations(t *testing.T) {
 	table := dataTable(t)
 	for _, c := range []struct {
 		args  []string
@@ -69,12 +69,12 @@ func runner(tb testing.TB, table *command.Table, st *store.Store) func(args [][]
 	}
 }
 
-func benchmarkCommand(b *testing.B, words ...string) {
+func benchmarkCommand(b *testing.B, argv ...string) {
 	b.Helper()
 	st := newStore()
 	run := runner(b, dataTable(b), st)
 	run(byteArgs([]string{"SET", "key", "v", "EX", "5"}))
-	args := byteArgs(words)
+	args := byteArgs(argv)
 	b.ReportAllocs()
 	for b.Loop() {
 		sink = run(args)

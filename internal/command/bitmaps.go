@@ -23,7 +23,7 @@ func bitSpecs() []*Spec {
 			Name: "setbit", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "2.2.0",
 			Complexity: "O(N) in the length of the string",
 			Summary:    "Sets one bit of a string to 0 or 1, padding the string with zero bytes if needed.", Syntax: "key offset value",
-			Do: growing(parseSetBit, setBit, func(op bitOp) int64 { return op.offset / 8 }),
+			Do: paddingWrites(parseSetBit, setBit, func(op bitOp) int64 { return op.offset / 8 }),
 		},
 		{
 			Name: "getbit", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "2.2.0", Complexity: "O(1)",
@@ -129,13 +129,13 @@ func getBit(r *store.Reader, op bitOp) resp.Value {
 type bitsOp struct {
 	rangeOp       // in multiples of unit
 	unit    int64 // bits per range unit: 8 or 1
-	open    bool  // no end was specified
+	noEnd   bool  // no end was specified
 	bit     byte  // the bit that BITPOS searches for
 }
 
 // bits returns the range as bit offsets [from, to) in b.
 func (op *bitsOp) bits(b []byte) (from, to int64) {
-	from, to = op.within(int64(len(b)) * 8 / op.unit)
+	from, to = op.resolve(int64(len(b)) * 8 / op.unit)
 	return from * op.unit, to * op.unit
 }
 
@@ -194,7 +194,7 @@ func bitCount(r *store.Reader, op bitsOp) resp.Value {
 }
 
 func parseBitPos(args [][]byte) (bitsOp, error) {
-	op := bitsOp{rangeOp: rangeOp{key: args[1], end: -1}, unit: 8, open: len(args) < 5}
+	op := bitsOp{rangeOp: rangeOp{key: args[1], end: -1}, unit: 8, noEnd: len(args) < 5}
 	bit, err := resp.ParseInt(args[2])
 	switch {
 	case err != nil:
@@ -245,7 +245,7 @@ func bitPos(r *store.Reader, op bitsOp) resp.Value {
 			i++
 		}
 	}
-	if op.open && op.bit == 0 && from < to {
+	if op.noEnd && op.bit == 0 && from < to {
 		return resp.Int(to)
 	}
 	return resp.Int(-1)

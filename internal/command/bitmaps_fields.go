@@ -18,7 +18,7 @@ func bitFieldSpecs() []*Spec {
 			Summary: "Reads, sets and increments integers of arbitrary bit width within a string.",
 			Syntax: "key [<GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] " +
 				"<SET encoding offset value | INCRBY encoding offset increment>> ...]",
-			Do: growing(parseBitField, bitField, func(op bitFieldOp) int64 { return op.length }),
+			Do: paddingWrites(parseBitField, bitField, func(op bitFieldOp) int64 { return op.length }),
 		},
 		{
 			Name: "bitfield_ro", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRO | KeyAccess), Since: "6.0.0", Complexity: perField,
@@ -29,7 +29,7 @@ func bitFieldSpecs() []*Spec {
 }
 
 // bitFieldWork is the cost of one BITFIELD operation.
-const numberWork = 300
+const bitFieldWork = 300
 
 // bitFieldOp is a sequence of operations on integers within the string at key.
 type bitFieldOp struct {
@@ -44,14 +44,14 @@ type bitNumber struct {
 	value  int64 // new value or increment
 	bits   uint8 // up to 64 if signed, 63 if unsigned
 	signed bool
-	do     fieldTask
+	do     bitFieldAction
 	flow   overflow
 }
 
-type fieldTask uint8
+type bitFieldAction uint8
 
 const (
-	fieldGet fieldTask = iota
+	fieldGet bitFieldAction = iota
 	fieldSet
 	fieldAdd
 )
@@ -60,9 +60,9 @@ const (
 type overflow uint8
 
 const (
-	flowWrap overflow = iota // discard the high bits
-	flowSat                  // clamp to the minimum or maximum
-	flowFail                 // leave the integer unchanged
+	overflowWrap overflow = iota // discard the high bits
+	overflowSat                  // clamp to the minimum or maximum
+	overflowFail                 // leave the integer unchanged
 )
 
 func bitFieldKeyFlags(args [][]byte) KeyFlags {
@@ -73,23 +73,23 @@ func bitFieldKeyFlags(args [][]byte) KeyFlags {
 }
 
 func parseBitField(args [][]byte) (bitFieldOp, error) {
-	op, flow := bitFieldOp{key: args[1]}, flowWrap
-	for words := args[2:]; len(words) > 0; {
-		if is(words[0], "overflow") && len(words) > 1 {
+	op, flow := bitFieldOp{key: args[1]}, overflowWrap
+	for rest := args[2:]; len(rest) > 0; {
+		if is(rest[0], "overflow") && len(rest) > 1 {
 			switch {
-			case is(words[1], "wrap"):
-				flow = flowWrap
-			case is(words[1], "sat"):
-				flow = flowSat
-			case is(words[1], "fail"):
-				flow = flowFail
+			case is(rest[1], "wrap"):
+				flow = overflowWrap
+			case is(rest[1], "sat"):
+				flow = overflowSat
+			case is(rest[1], "fail"):
+				flow = overflowFail
 			default:
 				return bitFieldOp{}, resp.ErrFieldFlow
 			}
-			words = words[2:]
+			rest = rest[2:]
 			continue
 		}
-		f, n, err := parseField(words)
+		f, n, err := parseField(rest)
 		if err != nil {
 			return bitFieldOp{}, err
 		}
@@ -98,29 +98,29 @@ func parseBitField(args [][]byte) (bitFieldOp, error) {
 		if f.do != fieldGet {
 			op.length = max(op.length, (f.offset+int64(f.bits)-1)/8+1)
 		}
-		words = words[n:]
+		rest = rest[n:]
 	}
 	return op, nil
 }
 
 // parseField parses the operation at the start of args, and returns the number of arguments
 // consumed.
-func parseField(words [][]byte) (f bitNumber, n int, err error) {
+func parseField(args [][]byte) (f bitNumber, n int, err error) {
 	switch {
-	case is(words[0], "get") && len(words) > 2:
+	case is(args[0], "get") && len(args) > 2:
 		f.do, n = fieldGet, 3
-	case is(words[0], "set") && len(words) > 3:
+	case is(args[0], "set") && len(args) > 3:
 		f.do, n = fieldSet, 4
-	case is(words[0], "incrby") && len(words) > 3:
+	case is(args[0], "incrby") && len(args) > 3:
 		f.do, n = fieldAdd, 4
 	default:
 		return bitNumber{}, 0, resp.ErrSyntax
 	}
-	if err = f.parseType(words[1]); err != nil {
+	if err = f.parseType(args[1]); err != nil {
 		return bitNumber{}, 0, err
 	}
-	if err = f.parsePlace(words[2]); err == nil && f.do != fieldGet {
-		f.value, err = resp.ParseInt(words[3])
+	if err = f.parseOffset(args[2]); err == nil && f.do != fieldGet {
+		f.value, err = resp.ParseInt(args[3])
 	}
 	return f, n, err
 }
@@ -140,7 +140,7 @@ func (f *bitNumber) parseType(text []byte) error {
 }
 
 // parseOffset parses an offset in bits or, with a # prefix, in multiples of the type's width.
-func (f *bitNumber) parsePlace(text []byte) error {
+func (f *bitNumber) parseOffset(text []byte) error {
 	width := int64(1)
 	if len(text) > 0 && text[0] == '#' {
 		text, width = text[1:], int64(f.bits)
@@ -154,7 +154,7 @@ func (f *bitNumber) parsePlace(text []byte) error {
 }
 
 // truncate interprets the low bits of n as an integer of f's type.
-func (f *bitNumber) cut(n uint64) int64 {
+func (f *bitNumber) truncate(n uint64) int64 {
 	n <<= 64 - f.bits
 	if f.signed {
 		return int64(n) >> (64 - f.bits)
@@ -167,7 +167,7 @@ func (f *bitNumber) read(b []byte) int64 {
 	for i := range int64(f.bits) {
 		n = n<<1 | uint64(bitAt(b, f.offset+i))
 	}
-	return f.cut(n)
+	return f.truncate(n)
 }
 
 func (f *bitNumber) write(b []byte, n int64) {
@@ -178,11 +178,11 @@ func (f *bitNumber) write(b []byte, n int64) {
 }
 
 // next returns the result of applying the operation to old. ok is false if it overflowed.
-func (f *bitNumber) next(old int64) (n int64, right bool) {
-	high := f.cut(math.MaxUint64)
+func (f *bitNumber) next(old int64) (n int64, ok bool) {
+	high := f.truncate(math.MaxUint64)
 	low := int64(0)
 	if f.signed {
-		low = f.cut(1 << (f.bits - 1))
+		low = f.truncate(1 << (f.bits - 1))
 		high = -1 - low
 	}
 	n = f.value
@@ -194,8 +194,8 @@ func (f *bitNumber) next(old int64) (n int64, right bool) {
 	switch {
 	case !above && !below:
 		return n, true
-	case f.flow != flowSat:
-		return f.cut(uint64(n)), false
+	case f.flow != overflowSat:
+		return f.truncate(uint64(n)), false
 	case above:
 		return high, false
 	}
@@ -210,7 +210,7 @@ func bitField(tx *store.Tx, op bitFieldOp) resp.Value {
 	if op.length == 0 {
 		return readFields(&tx.Reader, old, op.fields)
 	}
-	if tx.Spend(numberWork * int64(len(op.fields))); tx.Left() < 0 {
+	if tx.Spend(bitFieldWork * int64(len(op.fields))); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
 	length := max(int64(len(old)), op.length)
@@ -226,8 +226,8 @@ func bitField(tx *store.Tx, op bitFieldOp) resp.Value {
 		if f.do == fieldGet {
 			continue
 		}
-		n, right := f.next(was)
-		if !right && f.flow == flowFail {
+		n, ok := f.next(was)
+		if !ok && f.flow == overflowFail {
 			replies[i] = resp.Null
 			continue
 		}
@@ -244,7 +244,7 @@ func bitField(tx *store.Tx, op bitFieldOp) resp.Value {
 }
 
 func readFields(r *store.Reader, b []byte, fields []bitNumber) resp.Value {
-	if r.Spend(numberWork * int64(len(fields))); r.Left() < 0 {
+	if r.Spend(bitFieldWork * int64(len(fields))); r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
 	replies := make([]resp.Value, len(fields))

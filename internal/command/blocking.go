@@ -13,31 +13,31 @@ import (
 const perKeyAndElement = "O(N+M) in the numbers of keys and of elements returned"
 
 // blockingPopKeys returns the key specification for "key [key ...] timeout".
-func popsAnyKey() []Keys {
+func blockingPopKeys() []Keys {
 	return []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 1, Last: -2, Step: 1}}
 }
 
 // blockingMPopKeys returns the key specification for "timeout numkeys key [key ...]".
-func popsCountedKeys() []Keys {
+func blockingMPopKeys() []Keys {
 	return []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 2, KeyNum: 1, Step: 1}}
 }
 
 // blockingListSpecs returns the blocking list commands.
-func waitingListSpecs() []*Spec {
+func blockingListSpecs() []*Spec {
 	moves := twoKeys(KeyRW|KeyAccess|KeyDelete, KeyRW|KeyInsert)
 	return []*Spec{
 		{
-			Name: "blpop", Arity: -3, Flags: FlagNoScript | FlagBlocking, Keys: popsAnyKey(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
+			Name: "blpop", Arity: -3, Flags: FlagNoScript | FlagBlocking, Keys: blockingPopKeys(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
 			Summary: "Pops the head element of the first non-empty list, blocking until one is available.", Syntax: "key [key ...] timeout",
-			Do: Waits(-1, parseAnyPop(firstEnd), popNamed, waitForAny(store.TypeList)),
+			Do: Waits(-1, parseAnyPop(firstEnd), popWithKey, waitForAny(store.TypeList)),
 		},
 		{
-			Name: "brpop", Arity: -3, Flags: FlagNoScript | FlagBlocking, Keys: popsAnyKey(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
+			Name: "brpop", Arity: -3, Flags: FlagNoScript | FlagBlocking, Keys: blockingPopKeys(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
 			Summary: "Pops the tail element of the first non-empty list, blocking until one is available.", Syntax: "key [key ...] timeout",
-			Do: Waits(-1, parseAnyPop(lastEnd), popNamed, waitForAny(store.TypeList)),
+			Do: Waits(-1, parseAnyPop(lastEnd), popWithKey, waitForAny(store.TypeList)),
 		},
 		{
-			Name: "blmpop", Arity: -5, Flags: FlagBlocking | FlagMovableKeys, Keys: popsCountedKeys(), Since: "7.0.0", Complexity: perKeyAndElement,
+			Name: "blmpop", Arity: -5, Flags: FlagBlocking | FlagMovableKeys, Keys: blockingMPopKeys(), Since: "7.0.0", Complexity: perKeyAndElement,
 			Summary: "Pops elements from either end of the first non-empty list, blocking until one is available.",
 			Syntax:  "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
 			Do:      Waits(1, parseCountedPop("left", "right"), lmpop, waitForCounted(store.TypeList)),
@@ -59,21 +59,21 @@ func waitingListSpecs() []*Spec {
 }
 
 // blockingSortedSetSpecs returns the blocking sorted set commands.
-func waitingMemberSpecs() []*Spec {
+func blockingSortedSetSpecs() []*Spec {
 	pop := func(name, which string, from end) *Spec {
 		return &Spec{
-			Name: name, Arity: -3, Flags: FlagNoScript | FlagBlocking | FlagFast, Keys: popsAnyKey(), Since: "5.0.0",
+			Name: name, Arity: -3, Flags: FlagNoScript | FlagBlocking | FlagFast, Keys: blockingPopKeys(), Since: "5.0.0",
 			Complexity: "O(log(N)) in the size of the sorted set",
 			Summary:    "Pops the " + which + "-scoring member of the first non-empty sorted set, blocking until one is available.",
 			Syntax:     "key [key ...] timeout",
-			Do:         Waits(-1, parseAnyPop(from), popNamedMember, waitForAny(store.TypeSortedSet)),
+			Do:         Waits(-1, parseAnyPop(from), popMemberWithKey, waitForAny(store.TypeSortedSet)),
 		}
 	}
 	return []*Spec{
 		pop("bzpopmin", "lowest", firstEnd),
 		pop("bzpopmax", "highest", lastEnd),
 		{
-			Name: "bzmpop", Arity: -5, Flags: FlagBlocking | FlagMovableKeys, Keys: popsCountedKeys(), Since: "7.0.0", Complexity: perKeyAndElement,
+			Name: "bzmpop", Arity: -5, Flags: FlagBlocking | FlagMovableKeys, Keys: blockingMPopKeys(), Since: "7.0.0", Complexity: perKeyAndElement,
 			Summary: "Pops the lowest- or highest-scoring members of the first non-empty sorted set, blocking until one is available.",
 			Syntax:  "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]",
 			Do:      Waits(1, parseCountedPop("min", "max"), zmpop, waitForCounted(store.TypeSortedSet)),
@@ -114,19 +114,19 @@ func waitForSource(args [][]byte, op lmoveOp) Wait {
 }
 
 // popWithKey pops one item and replies with the key and the item.
-func popNamed(tx *store.Tx, op mpopOp) resp.Value {
+func popWithKey(tx *store.Tx, op mpopOp) resp.Value {
 	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeList)
 	if err != nil || e == nil {
 		return errOr(err, resp.NullArray)
 	}
-	return resp.Array(resp.Bulk(own(key)), popItem(tx, e, key, op.from))
+	return resp.Array(resp.Bulk(clone(key)), popItem(tx, e, key, op.from))
 }
 
 // popMemberWithKey pops one member and replies with the key, the member and its score.
-func popNamedMember(tx *store.Tx, op mpopOp) resp.Value {
+func popMemberWithKey(tx *store.Tx, op mpopOp) resp.Value {
 	key, popped, err := popMembers(tx, op)
 	if err != nil || key == nil {
 		return errOr(err, resp.NullArray)
 	}
-	return resp.Array(append([]resp.Value{resp.Bulk(own(key))}, memberPairs(resp.KindArray, popped.n, popped.all()).Elems()...)...)
+	return resp.Array(append([]resp.Value{resp.Bulk(clone(key))}, memberPairs(resp.KindArray, popped.n, popped.all()).Elems()...)...)
 }

@@ -99,7 +99,7 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	case do.Script != nil && r.Trial(): // its commands are observed, so it must not run twice
 		r.Spend(store.MaxWork)
 	case do.Script != nil:
-		return do.Script(newWithin(c, r, tx, o), c.Args)
+		return do.Script(newScriptContext(c, r, tx, o), c.Args)
 	case do.Apply != nil:
 		reply = do.Apply(tx, c.Args)
 		// A copy of a value can share memory with the original, but not after a restart.

@@ -15,23 +15,23 @@ import (
 )
 
 // recorder is an Observer that records panic locations and work.
-type witness []string
+type recorder []string
 
-func (w *witness) Panicked(c *command.Call) { *w = append(*w, c.Spec.Name+" "+crash.Place()) }
+func (w *recorder) Panicked(c *command.Call) { *w = append(*w, c.Spec.Name+" "+crash.Place()) }
 
-func (w *witness) Ran(x *command.Exec, i int, work int64) {
+func (w *recorder) Ran(x *command.Exec, i int, work int64) {
 	*w = append(*w, x.Queue[i].Spec.Name+" "+strconv.FormatInt(work, 10))
 }
 
-func (w *witness) Called(*command.Call, resp.Value, int64) {}
+func (w *recorder) Called(*command.Call, resp.Value, int64) {}
 
-func (w *witness) Denied(*command.Call, acl.Denial, []byte) {}
+func (w *recorder) Denied(*command.Call, acl.Denial, []byte) {}
 
 func panics(args [][]byte) resp.Value { return resp.Bulk(args[len(args)]) }
 
 // On every route, a call that panics replies with an error and its source location is reported. A
 // write leaves no changes behind.
-func TestCallsSurviveAPanic(t *testing.T) {
+func TestCallsRecoverFromPanics(t *testing.T) {
 	args := func(args [][]byte) ([][]byte, error) { return args, nil }
 	read := &command.Spec{Name: "read", Do: command.Reads(args, func(_ *store.Reader, a [][]byte) resp.Value { return panics(a) })}
 	read.Do.Frozen = func(_ *store.Frozen, _ int, a [][]byte) resp.Value { return panics(a) }
@@ -40,7 +40,7 @@ func TestCallsSurviveAPanic(t *testing.T) {
 		return panics(a)
 	})}
 	st := newStore()
-	var w witness
+	var w recorder
 	var got []resp.Value
 	r, wr := command.Call{Spec: read, Args: byteArgs([]string{"read"})}, command.Call{Spec: write, Args: byteArgs([]string{"write"})}
 	st.View(1, 0, func(rd *store.Reader) { got = append(got, r.Read(rd, &w)) })
@@ -69,7 +69,7 @@ func TestCallsSurviveAPanic(t *testing.T) {
 }
 
 // A nonexistent database is an error on every execution path.
-func TestCallsOfMissingDatabases(t *testing.T) {
+func TestCallsRejectNonexistentDatabases(t *testing.T) {
 	st, table := newStore(), dataTable(t)
 	c := command.Call{Spec: table.ByName("get"), DB: 99, Args: byteArgs([]string{"GET", "k"})}
 	x := command.Exec{Queue: []command.Call{c}, Watch: []command.Watched{{DB: 99, Key: []byte("k")}}}
@@ -111,7 +111,7 @@ func TestFunctionsAreListedOutsideTheLock(t *testing.T) {
 
 // After CompileScripts, the first call of a restored script or function does not have to compile
 // it.
-func TestRestoredScriptsAreCompiledBefore(t *testing.T) {
+func TestRestoredScriptsArePrecompiled(t *testing.T) {
 	long := strings.Repeat("\nif false then f(1, 2) end", 3000)
 	library := "#!lua name=l" + long + "\nredis.register_function('f', function() return 1 end)"
 	m := newMemory(t, 2)

@@ -18,7 +18,7 @@ type content struct {
 }
 
 // allKeys returns all keys of a store, indexed by "database/name".
-func everything(s *store.Store) map[string]content {
+func allKeys(s *store.Store) map[string]content {
 	all := map[string]content{}
 	for db := range limits.Databases {
 		s.View(0, db, func(r *store.Reader) {
@@ -43,7 +43,7 @@ func TestEveryChangeHasAnEvent(t *testing.T) {
 	seed := rand.Uint64()
 	d := dice.New(seed)
 	m := newMemory(t, 2)
-	before := everything(m.store)
+	before := allKeys(m.store)
 	for range steps {
 		args := d.Command()
 		spec, err := m.table.Lookup(byteArgs(args))
@@ -59,7 +59,7 @@ func TestEveryChangeHasAnEvent(t *testing.T) {
 			reported[fmt.Sprint(e.DB, "/", e.Key)] = e.Class != store.ClassFlushed
 			flushed[e.DB] = flushed[e.DB] || e.Class == store.ClassFlushed
 		}
-		after := everything(m.store)
+		after := allKeys(m.store)
 		for _, one := range []map[string]content{before, after} {
 			for key := range one {
 				var db int

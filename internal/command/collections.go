@@ -45,13 +45,13 @@ func parseNames(args [][]byte) (namesOp, error) { return namesOp{key: args[1], n
 
 // eachName returns an array with the result of reply for each name. It charges for the searches;
 // reply must charge for anything else.
-func eachName(r *store.Reader, names [][]byte, answer func(name []byte) resp.Value) resp.Value {
+func eachName(r *store.Reader, names [][]byte, reply func(name []byte) resp.Value) resp.Value {
 	if r.Spend(searchWork * int64(len(names))); r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
 	list := make([]resp.Value, len(names))
 	for i, name := range names {
-		if list[i] = answer(name); r.Left() < 0 {
+		if list[i] = reply(name); r.Left() < 0 {
 			return resp.Err(resp.ErrWork)
 		}
 	}
@@ -71,7 +71,7 @@ func lengthOf(t store.Type) func(r *store.Reader, key []byte) resp.Value {
 
 // storeCollection stores a modified collection at key and records the event. e is the previous
 // entry, or nil. An empty collection removes the key.
-func keep(tx *store.Tx, e *store.Entry, key []byte, t store.Type, b collection.Body, event string) { //nolint:revive // every argument varies between callers
+func storeCollection(tx *store.Tx, e *store.Entry, key []byte, t store.Type, b collection.Body, event string) { //nolint:revive // every argument varies between callers
 	switch {
 	case e != nil:
 		tx.Replace(e, store.CollectionValue(t, b))
@@ -102,7 +102,7 @@ func classOf(t store.Type) store.Class {
 
 // storeResult overwrites key with a new collection, records the event, and replies with the number
 // of elements. An empty collection removes the key.
-func keepResult(tx *store.Tx, key []byte, t store.Type, b collection.Body, event string) resp.Value {
+func storeResult(tx *store.Tx, key []byte, t store.Type, b collection.Body, event string) resp.Value {
 	if b.Len == 0 {
 		remove(tx, key)
 		return resp.Zero

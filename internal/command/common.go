@@ -35,7 +35,7 @@ func allShards(response string) []string {
 	return []string{"request_policy:all_shards", "response_policy:" + response}
 }
 
-func varying() []string { return []string{"nondeterministic_output"} }
+func nondeterministic() []string { return []string{"nondeterministic_output"} }
 
 // none is the parsed form of a command without arguments.
 type none struct{}
@@ -106,8 +106,8 @@ func bulkBytes(b []byte) resp.Value {
 }
 
 // setString stores value at key, taking ownership of it, and records the event.
-func setString(tx *store.Tx, key, value []byte, deadline int64, event string) {
-	tx.Set(key, store.StringValue(value), deadline)
+func setString(tx *store.Tx, key, value []byte, expireTime int64, event string) {
+	tx.Set(key, store.StringValue(value), expireTime)
 	tx.Notify(store.ClassString, event, key)
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // Random commands produce the same replies and events as on a real Redis server, in both protocols.
-func TestRandomCommandsAnswerAsRedis(t *testing.T) {
+func TestRandomCommandsMatchRedis(t *testing.T) {
 	rounds := 40
 	if testing.Short() {
 		rounds = 4
@@ -56,7 +56,7 @@ func difference(t *testing.T, server *testkit.Redis, commands [][]string, proto 
 }
 
 // INCRBYFLOAT formats sums exactly as a real Redis server does.
-func TestRandomFloatsAddAsInRedis(t *testing.T) {
+func TestRandomFloatSumsMatchRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
 	ours := newMemory(t, 2)
 	seed := rand.Uint64()

@@ -10,10 +10,10 @@ import (
 )
 
 // randomWork is the cost of picking one random index.
-const drawWork = 200
+const randomWork = 200
 
 // randomOp is a call of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
-type drawOp struct {
+type randomOp struct {
 	key    []byte
 	single bool  // no count was given: reply with one element or null
 	count  int64 // if negative, elements may repeat
@@ -22,7 +22,7 @@ type drawOp struct {
 
 // reply returns the reply for a collection of n elements. at returns the name of the element at an
 // index and its value or score. Both must be immutable.
-func (op *drawOp) reply(r *store.Reader, n int, at func(i int) (name []byte, with resp.Value)) resp.Value {
+func (op *randomOp) reply(r *store.Reader, n int, at func(i int) (name []byte, with resp.Value)) resp.Value {
 	if op.single {
 		if n == 0 {
 			return resp.Null
@@ -30,15 +30,15 @@ func (op *drawOp) reply(r *store.Reader, n int, at func(i int) (name []byte, wit
 		name, _ := at(int(r.Random64() % uint64(n)))
 		return bulkBytes(name)
 	}
-	positions, drawn, err := draw(r, n, op.count)
+	positions, picked, err := randomIndexes(r, n, op.count)
 	if err != nil {
 		return resp.Err(err)
 	}
 	kind := resp.KindArray
 	if op.pairs {
-		kind, drawn = resp.KindPairs, 2*drawn
+		kind, picked = resp.KindPairs, 2*picked
 	}
-	return resp.Made(kind, drawn, func(yield func(resp.Value) bool) {
+	return resp.Made(kind, picked, func(yield func(resp.Value) bool) {
 		for i := range positions {
 			name, with := at(i)
 			if !yield(bulkBytes(name)) || op.pairs && !yield(with) {
@@ -50,29 +50,29 @@ func (op *drawOp) reply(r *store.Reader, n int, at func(i int) (name []byte, wit
 
 // parseRandom returns a parser for a randomOp. pairs is the option that requests values or scores,
 // or "" if the command has none.
-func parseDraw(pairs string) func(args [][]byte) (drawOp, error) {
-	return func(args [][]byte) (drawOp, error) {
-		op := drawOp{key: args[1], single: len(args) == 2}
+func parseRandom(pairs string) func(args [][]byte) (randomOp, error) {
+	return func(args [][]byte) (randomOp, error) {
+		op := randomOp{key: args[1], single: len(args) == 2}
 		if op.single {
 			return op, nil
 		}
 		n, err := resp.ParseInt(args[2])
 		switch {
 		case err != nil:
-			return drawOp{}, err
+			return randomOp{}, err
 		case n == math.MinInt64:
-			return drawOp{}, resp.ErrCountRange
+			return randomOp{}, resp.ErrCountRange
 		}
 		op.count = n
 		if len(args) == 3 {
 			return op, nil
 		}
 		if len(args) > 4 || pairs == "" || !is(args[3], pairs) {
-			return drawOp{}, resp.ErrSyntax
+			return randomOp{}, resp.ErrSyntax
 		}
 		op.pairs = true
 		if n < -maxPairs || n > maxPairs {
-			return drawOp{}, resp.ErrOutOfRange
+			return randomOp{}, resp.ErrOutOfRange
 		}
 		return op, nil
 	}
@@ -83,7 +83,7 @@ const maxPairs = 1<<62 - 1
 
 // randomIndexes picks count distinct indexes below n or, if count is negative, -count indexes that
 // may repeat. If count >= n, it returns all indexes in order at no cost.
-func draw(r *store.Reader, n int, count int64) (positions iter.Seq[int], drawn int, err error) {
+func randomIndexes(r *store.Reader, n int, count int64) (positions iter.Seq[int], picked int, err error) {
 	if n == 0 || count >= int64(n) {
 		return func(yield func(int) bool) {
 			for i := range n {
@@ -94,7 +94,7 @@ func draw(r *store.Reader, n int, count int64) (positions iter.Seq[int], drawn i
 		}, n, nil
 	}
 	times := max(count, -count)
-	if r.Spend(min(times, store.MaxWork) * drawWork); r.Left() < 0 {
+	if r.Spend(min(times, store.MaxWork) * randomWork); r.Left() < 0 {
 		return nil, 0, resp.ErrWork
 	}
 	list := make([]int, 0, times)
@@ -105,13 +105,13 @@ func draw(r *store.Reader, n int, count int64) (positions iter.Seq[int], drawn i
 		return slices.Values(list), len(list), nil
 	}
 	// Floyd's algorithm: every subset is equally likely.
-	taken := make(map[int]struct{}, times)
+	seen := make(map[int]struct{}, times)
 	for last := n - int(times); last < n; last++ {
 		i := int(r.Random64() % uint64(last+1))
-		if _, again := taken[i]; again {
+		if _, again := seen[i]; again {
 			i = last
 		}
-		taken[i] = struct{}{}
+		seen[i] = struct{}{}
 		list = append(list, i)
 	}
 	return slices.Values(list), len(list), nil

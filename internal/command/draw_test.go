@@ -9,13 +9,13 @@ import (
 
 // HRANDFIELD with a positive count returns that many distinct fields, chosen uniformly. With a
 // negative count, fields may repeat.
-func TestRandomFieldsAreDifferentAndFair(t *testing.T) {
+func TestRandomFieldsAreDistinctAndUniform(t *testing.T) {
 	m := newMemory(t, 3)
 	const fields, rounds = 200, 500
 	for i := range fields {
 		ask(t, m, "HSET", "h", fmt.Sprint("f", i), "")
 	}
-	drawn := map[string]int{}
+	picked := map[string]int{}
 	for range rounds {
 		seen := map[string]bool{}
 		for _, name := range ask(t, m, "HRANDFIELD", "h", "50").Strings() {
@@ -23,20 +23,20 @@ func TestRandomFieldsAreDifferentAndFair(t *testing.T) {
 				t.Fatalf("%s is returned twice", name)
 			}
 			seen[name] = true
-			drawn[name]++
+			picked[name]++
 		}
 		if len(seen) != 50 {
 			t.Fatalf("%d fields, want 50", len(seen))
 		}
 	}
 	want := float64(rounds * 50 / fields)
-	for name, n := range drawn {
+	for name, n := range picked {
 		if math.Abs(float64(n)-want) > want/2 { // five standard deviations
 			t.Errorf("%s was returned %d times, want about %v", name, n, want)
 		}
 	}
-	if n := len(ask(t, m, "HRANDFIELD", "h", "-1000").Elems); n != 1000 || len(drawn) != fields {
-		t.Errorf("%d fields with repetitions, want 1000; %d distinct fields, want %d", n, len(drawn), fields)
+	if n := len(ask(t, m, "HRANDFIELD", "h", "-1000").Elems); n != 1000 || len(picked) != fields {
+		t.Errorf("%d fields with repetitions, want 1000; %d distinct fields, want %d", n, len(picked), fields)
 	}
 }
 

@@ -3,7 +3,7 @@ package command
 // Internals exported for external tests.
 var (
 	ParseFloat  = parseFloat
-	FloatText   = floatText
+	FormatFloat = formatFloat
 	ParseCursor = parseCursor
 	ParseDouble = parseDouble
 )

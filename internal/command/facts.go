@@ -4,7 +4,7 @@ import "math"
 
 // flagNames lists the flags shown by COMMAND INFO, in its order. "write" and "readonly" precede
 // them and are derived from the route.
-var flagWords = [...]struct {
+var flagNames = [...]struct {
 	flag Flags
 	word string
 }{
@@ -27,7 +27,7 @@ var flagWords = [...]struct {
 }
 
 // keyFlagNames lists the key specification flags, indexed by bit.
-var keyFlagWords = [...]string{
+var keyFlagNames = [...]string{
 	"RO", "RW", "OW", "RM", "access", "update", "insert", "delete", "not_key", "incomplete", "variable_flags",
 }
 
@@ -41,32 +41,32 @@ func (s *Spec) IsReadOnly() bool {
 
 // FlagNames returns the flags as shown by COMMAND INFO.
 func (s *Spec) FlagNames() []string {
-	var words []string
+	var names []string
 	switch {
 	case s.IsWrite():
-		words = append(words, "write")
+		names = append(names, "write")
 	case s.IsReadOnly():
-		words = append(words, "readonly")
+		names = append(names, "readonly")
 	}
-	for _, f := range flagWords {
+	for _, f := range flagNames {
 		if s.Has(f.flag) {
-			words = append(words, f.word)
-		}
-	}
-	return words
-}
-
-// Names returns the flags as shown by COMMAND INFO.
-func (f KeyFlags) Names() []string { return bitWords(uint32(f), keyFlagWords[:]) }
-
-func bitWords(bits uint32, words []string) []string {
-	var names []string
-	for i, word := range words {
-		if bits&(1<<i) != 0 {
-			names = append(names, word)
+			names = append(names, f.word)
 		}
 	}
 	return names
+}
+
+// Names returns the flags as shown by COMMAND INFO.
+func (f KeyFlags) Names() []string { return bitNames(uint32(f), keyFlagNames[:]) }
+
+func bitNames(bits uint32, names []string) []string {
+	var result []string
+	for i, word := range names {
+		if bits&(1<<i) != 0 {
+			result = append(result, word)
+		}
+	}
+	return result
 }
 
 // KeyRange is the legacy key description in COMMAND INFO: the positions of the first and last key,

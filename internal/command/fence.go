@@ -32,7 +32,7 @@ func FenceSet(number uint64, next *store.Fence) [][]byte {
 	return [][]byte{[]byte(fenceSetName), strconv.AppendUint(nil, number, 10), []byte(next.Encode())}
 }
 
-func fenceSet(in *Within, args [][]byte) resp.Value {
+func fenceSet(sc *ScriptContext, args [][]byte) resp.Value {
 	next, err := store.ParseFence(string(args[2]))
 	if err != nil {
 		return resp.Err(err)
@@ -41,12 +41,12 @@ func fenceSet(in *Within, args [][]byte) resp.Value {
 	if err != nil || next == nil {
 		return resp.Err(resp.ErrSyntax)
 	}
-	now := in.r.Fence()
-	if now == nil {
-		now = &store.Fence{}
+	current := sc.r.Fence()
+	if current == nil {
+		current = &store.Fence{}
 	}
-	i := in.r.Import()
-	if now.Number != number || i.Follows() {
+	i := sc.r.Import()
+	if current.Number != number || i.Follows() {
 		return resp.Err(resp.ErrFenceMoved)
 	}
 	moves := uint64(1)
@@ -56,21 +56,21 @@ func fenceSet(in *Within, args [][]byte) resp.Value {
 	next.Moves = max(next.Moves, moves)
 	switch {
 	case next.Forked: // the time comes from another clock or from an operator
-		next.At = min(next.At, in.r.Now())
-	case now.Stands(): // no writes have been accepted since then
-		next.At = now.At
+		next.At = min(next.At, sc.r.Now())
+	case current.Stands(): // no writes have been accepted since then
+		next.At = current.At
 	default:
-		next.At = in.r.Now()
+		next.At = sc.r.Now()
 	}
-	in.setFence(next)
+	sc.setFence(next)
 	return resp.OK
 }
 
 // setFence installs next with the next fence number.
-func (w *Within) setFence(next *store.Fence) {
-	if now := w.r.Fence(); now != nil {
-		next.Number = now.Number
+func (sc *ScriptContext) setFence(next *store.Fence) {
+	if current := sc.r.Fence(); current != nil {
+		next.Number = current.Number
 	}
 	next.Number++
-	w.tx.SetFence(next)
+	sc.tx.SetFence(next)
 }

@@ -19,12 +19,12 @@ func (x *scripting) callSpecs() []*Spec {
 		{
 			Name: "fcall", Arity: -3, Flags: scriptFlags | FlagMayReplicate, Keys: scriptKeys(KeyRW | KeyAccess | KeyUpdate),
 			Since: "7.0.0", Complexity: complexity, Summary: "Executes a function from a loaded library.", Syntax: syntax,
-			Do: scripts(RouteReplicated, parseFunctionCall, x.callFunction),
+			Do: scriptHandler(RouteReplicated, parseFunctionCall, x.callFunction),
 		},
 		{
 			Name: "fcall_ro", Arity: -3, Flags: scriptFlags, Keys: scriptKeys(KeyRO | KeyAccess),
 			Since: "7.0.0", Complexity: complexity, Summary: "Executes a read-only function from a loaded library.", Syntax: syntax,
-			Do: scripts(RouteRead, parseFunctionCall, x.callFunction),
+			Do: scriptHandler(RouteRead, parseFunctionCall, x.callFunction),
 		},
 	}
 }
@@ -80,26 +80,26 @@ func parseFunctionCall(args [][]byte) (scriptCall, error) {
 	return c, err
 }
 
-func (x *scripting) callFunction(in *Within, c scriptCall) resp.Value {
+func (x *scripting) callFunction(sc *ScriptContext, c scriptCall) resp.Value {
 	name := string(c.script)
-	library, known := in.r.Scripts().Get(store.ScriptFunction, strings.ToLower(name))
+	library, known := sc.r.Scripts().Get(store.ScriptFunction, strings.ToLower(name))
 	if !known {
 		return resp.Err(resp.ErrNoFunction)
 	}
-	code, _ := in.r.Scripts().Get(store.ScriptLibrary, library)
+	code, _ := sc.r.Scripts().Get(store.ScriptLibrary, library)
 	l, err := x.engine.Library(code)
 	if err != nil {
 		return resp.Err(err)
 	}
-	in.Spend(cachedWork(l.Size()))
+	sc.Spend(cachedWork(l.Size()))
 	f := l.Find(name)
 	if f == nil { // some non-ASCII letters lowercase to ASCII
 		return resp.Err(resp.ErrNoFunction)
 	}
-	if err := in.accept(f.Flags); err != nil {
+	if err := sc.applyFlags(f.Flags); err != nil {
 		return resp.Err(err)
 	}
-	return in.bounded(func() (resp.Value, error) { return x.engine.Call(in, l, f, c.keys, c.args) })
+	return sc.runLimited(func() (resp.Value, error) { return x.engine.Call(sc, l, f, c.keys, c.args) })
 }
 
 // librariesOp holds libraries to be stored.
@@ -121,7 +121,7 @@ func parseFunctionLoad(args [][]byte) (op librariesOp, err error) {
 }
 
 func (x *scripting) loadLibrary(tx *store.Tx, op librariesOp) resp.Value {
-	name, err := x.keepLibraries(tx, op, resp.LibraryKnown)
+	name, err := x.storeLibraries(tx, op, resp.LibraryKnown)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -151,7 +151,7 @@ func parseFunctionRestore(args [][]byte) (op librariesOp, err error) {
 }
 
 func (x *scripting) restoreFunctions(tx *store.Tx, op librariesOp) resp.Value {
-	if _, err := x.keepLibraries(tx, op, resp.LibraryKnownToo); err != nil {
+	if _, err := x.storeLibraries(tx, op, resp.LibraryKnownToo); err != nil {
 		return resp.Err(err)
 	}
 	return resp.OK
@@ -159,13 +159,13 @@ func (x *scripting) restoreFunctions(tx *store.Tx, op librariesOp) resp.Value {
 
 // storeLibraries stores the libraries atomically and returns the name of the last one. errExists is
 // the error for a library that already exists.
-func (x *scripting) keepLibraries(tx *store.Tx, op librariesOp, known resp.Naming) (name string, err error) {
+func (x *scripting) storeLibraries(tx *store.Tx, op librariesOp, errExists resp.Naming) (name string, err error) {
 	before := tx.Savepoint()
 	if op.flush {
 		tx.DropScripts(store.ScriptLibrary, store.ScriptFunction)
 	}
 	for _, code := range op.codes {
-		if name, err = x.keepLibrary(tx, code, op.replace, known); err != nil {
+		if name, err = x.storeLibrary(tx, code, op.replace, errExists); err != nil {
 			tx.UndoTo(before)
 			return "", err
 		}
@@ -173,7 +173,7 @@ func (x *scripting) keepLibraries(tx *store.Tx, op librariesOp, known resp.Namin
 	return name, nil
 }
 
-func (x *scripting) keepLibrary(tx *store.Tx, code string, replace bool, known resp.Naming) (name string, err error) {
+func (x *scripting) storeLibrary(tx *store.Tx, code string, replace bool, errExists resp.Naming) (name string, err error) {
 	if tx.Spend(compileWork * int64(len(code))); tx.Left() < 0 {
 		return "", resp.ErrWork
 	}
@@ -185,7 +185,7 @@ func (x *scripting) keepLibrary(tx *store.Tx, code string, replace bool, known r
 		return "", err
 	}
 	if _, exists := tx.Scripts().Get(store.ScriptLibrary, l.Name); exists && !replace {
-		return "", known.Of(l.Name)
+		return "", errExists.Of(l.Name)
 	}
 	tx.DropLibrary(l.Name)
 	fits := tx.PutScript(store.ScriptLibrary, l.Name, code)
@@ -251,9 +251,9 @@ func (x *scripting) functionList() Handler {
 	return h
 }
 
-func (x *scripting) listFunctions(kept *store.Scripts, m matcher, op functionListOp) resp.Value {
+func (x *scripting) listFunctions(stored *store.Scripts, m matcher, op functionListOp) resp.Value {
 	var list []resp.Value
-	for name, code := range kept.All(store.ScriptLibrary) {
+	for name, code := range stored.All(store.ScriptLibrary) {
 		if op.pattern != nil && !glob.MatchFoldWithin(&m.left, m.pattern, name) {
 			continue
 		}

@@ -17,7 +17,7 @@ import (
 // must leave the state unchanged.
 func FuzzCommands(f *testing.F) {
 	table := dataTable(f)
-	for _, path := range scripts(f) {
+	for _, path := range scriptPaths(f) {
 		for _, args := range parsed(f, path).Commands() {
 			f.Add([]byte(strings.Join(args, "\n")))
 		}
@@ -35,8 +35,8 @@ func FuzzCommands(f *testing.F) {
 			return
 		}
 		spec.KeysOf(nil, args)
-		refused := spec.Do.Check(args)
-		if refused != nil && spec.Do.Route == command.RouteLocal {
+		rejected := spec.Do.Check(args)
+		if rejected != nil && spec.Do.Route == command.RouteLocal {
 			return
 		}
 		m := &memory{table: table, store: newStore(), proto: 3, now: 1_800_000_000_000, db: map[string]int{}}
@@ -49,9 +49,9 @@ func FuzzCommands(f *testing.F) {
 			tx.Set([]byte("0"), store.StringValue([]byte("0")), 0)
 		})
 		before := contents(m.store)
-		reply := m.carryOut(spec, 0, args)
-		if refused != nil && !reply.IsError() {
-			t.Fatalf("%q fails Check (%v) but executes", args, refused)
+		reply := m.dispatch(spec, 0, args)
+		if rejected != nil && !reply.IsError() {
+			t.Fatalf("%q fails Check (%v) but executes", args, rejected)
 		}
 		// A script's writes before an error are not rolled back.
 		if reply.IsError() && contents(m.store) != before && spec.Do.Script == nil {

@@ -111,7 +111,7 @@ func coordinates(p geohash.Point) resp.Value {
 
 // geoOf returns a handler that replies with format applied to each member's position, or with
 // missing if the member does not exist.
-func geoOf(missing resp.Value, show func(p geohash.Point) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
+func geoOf(missing resp.Value, format func(p geohash.Point) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
 	return func(r *store.Reader, op namesOp) resp.Value {
 		e, err := find(r, op.key, store.TypeSortedSet)
 		if err != nil {
@@ -120,7 +120,7 @@ func geoOf(missing resp.Value, show func(p geohash.Point) resp.Value) func(r *st
 		z := r.SortedSet(e)
 		return eachName(r, op.names, func(name []byte) resp.Value {
 			if score, found := z.Score(name); found {
-				return show(pointOf(score))
+				return format(pointOf(score))
 			}
 			return missing
 		})

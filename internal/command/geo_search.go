@@ -98,7 +98,7 @@ type geoSearchOp struct {
 	unit   float64 // of distances in the reply, in meters
 	member []byte  // the center, if fromMember is set
 	// Whether the center was given as a member or as coordinates, and whether a shape was given.
-	around, placed, shaped bool
+	fromMember, fromLonLat, hasShape bool
 
 	order order
 	count int64 // maximum number of results; 0 for all
@@ -124,24 +124,24 @@ func (f geoForm) parse(args [][]byte) (geoSearchOp, error) {
 	op := geoSearchOp{key: args[1], unit: 1}
 	options := args[2:]
 	if !f.area {
-		taken, err := op.circle(options, f.member)
+		consumed, err := op.parseCircle(options, f.member)
 		if err != nil {
 			return op, err
 		}
-		options = options[taken:]
+		options = options[consumed:]
 	}
 	for len(options) > 0 {
-		taken, err := op.option(options)
-		if taken == 0 && err == nil && f.area {
-			taken, err = op.areaOption(options)
+		consumed, err := op.parseOption(options)
+		if consumed == 0 && err == nil && f.area {
+			consumed, err = op.parseAreaOption(options)
 		}
-		if taken == 0 && err == nil {
-			taken, err = op.storeOption(options, f.store)
+		if consumed == 0 && err == nil {
+			consumed, err = op.parseStoreOption(options, f.store)
 		}
 		if err != nil {
 			return op, err
 		}
-		options = options[taken:]
+		options = options[consumed:]
 	}
 	with := op.withDist || op.withHash || op.withCoord
 	switch {
@@ -149,9 +149,9 @@ func (f geoForm) parse(args [][]byte) (geoSearchOp, error) {
 		return op, resp.ErrGeoSearch
 	case with && op.destination != nil:
 		return op, resp.ErrGeoRadius
-	case !op.around && !op.placed:
+	case !op.fromMember && !op.fromLonLat:
 		return op, resp.NoCenter(args[0])
-	case !op.shaped:
+	case !op.hasShape:
 		return op, resp.NoArea(args[0])
 	case op.any && op.count == 0:
 		return op, resp.ErrAnyCount
@@ -163,20 +163,20 @@ func (f geoForm) parse(args [][]byte) (geoSearchOp, error) {
 }
 
 // parseCircle parses the center and the radius, and returns the number of arguments consumed.
-func (op *geoSearchOp) circle(args [][]byte, member bool) (taken int, err error) {
+func (op *geoSearchOp) parseCircle(args [][]byte, member bool) (consumed int, err error) {
 	if member {
-		op.member, op.around, taken = args[0], true, 1
+		op.member, op.fromMember, consumed = args[0], true, 1
 	} else {
 		op.area.Center, err = parsePoint(args[0], args[1])
-		op.placed, taken = true, 2
+		op.fromLonLat, consumed = true, 2
 	}
 	if err == nil {
-		err = op.radius(args[taken], args[taken+1])
+		err = op.parseRadius(args[consumed], args[consumed+1])
 	}
-	return taken + 2, err
+	return consumed + 2, err
 }
 
-func (op *geoSearchOp) radius(length, unit []byte) (err error) {
+func (op *geoSearchOp) parseRadius(length, unit []byte) (err error) {
 	radius, ok := parseDouble(length)
 	switch {
 	case !ok:
@@ -185,11 +185,11 @@ func (op *geoSearchOp) radius(length, unit []byte) (err error) {
 		return resp.ErrRadiusSign
 	}
 	op.unit, err = parseLengthUnit(unit)
-	op.area.Radius, op.shaped = radius*op.unit, true
+	op.area.Radius, op.hasShape = radius*op.unit, true
 	return err
 }
 
-func (op *geoSearchOp) box(width, height, unit []byte) (err error) {
+func (op *geoSearchOp) parseBox(width, height, unit []byte) (err error) {
 	w, ok := parseDouble(width)
 	if !ok {
 		return resp.ErrWidth
@@ -202,13 +202,13 @@ func (op *geoSearchOp) box(width, height, unit []byte) (err error) {
 		return resp.ErrBoxSign
 	}
 	op.unit, err = parseLengthUnit(unit)
-	op.area.Width, op.area.Height, op.area.Box, op.shaped = w*op.unit, h*op.unit, true, true
+	op.area.Width, op.area.Height, op.area.Box, op.hasShape = w*op.unit, h*op.unit, true, true
 	return err
 }
 
 // parseOption parses an option common to all searches. It returns the number of arguments consumed,
 // or 0 if the option is not recognized.
-func (op *geoSearchOp) option(options [][]byte) (taken int, err error) {
+func (op *geoSearchOp) parseOption(options [][]byte) (consumed int, err error) {
 	switch word := options[0]; {
 	case is(word, "withdist"):
 		op.withDist = true
@@ -234,27 +234,27 @@ func (op *geoSearchOp) option(options [][]byte) (taken int, err error) {
 }
 
 // parseAreaOption is like parseOption, for the options that describe the area.
-func (op *geoSearchOp) areaOption(options [][]byte) (taken int, err error) {
-	isBox := op.shaped && op.area.Box
+func (op *geoSearchOp) parseAreaOption(options [][]byte) (consumed int, err error) {
+	isBox := op.hasShape && op.area.Box
 	switch word, left := options[0], len(options)-1; {
-	case is(word, "frommember") && left >= 1 && !op.placed:
-		op.member, op.around = options[1], true
+	case is(word, "frommember") && left >= 1 && !op.fromLonLat:
+		op.member, op.fromMember = options[1], true
 		return 2, nil
-	case is(word, "fromlonlat") && left >= 2 && !op.around:
+	case is(word, "fromlonlat") && left >= 2 && !op.fromMember:
 		op.area.Center, err = parsePoint(options[1], options[2])
-		op.placed = true
+		op.fromLonLat = true
 		return 3, err
 	case is(word, "byradius") && left >= 2 && !isBox:
-		return 3, op.radius(options[1], options[2])
-	case is(word, "bybox") && left >= 3 && (!op.shaped || isBox):
-		return 4, op.box(options[1], options[2], options[3])
+		return 3, op.parseRadius(options[1], options[2])
+	case is(word, "bybox") && left >= 3 && (!op.hasShape || isBox):
+		return 4, op.parseBox(options[1], options[2], options[3])
 	}
 	return 0, nil
 }
 
 // parseStoreOption is like parseOption, for STORE and STOREDIST. Any other option is an error. So
 // is a second destination, because the key specifications would not find it.
-func (op *geoSearchOp) storeOption(options [][]byte, mode storeMode) (taken int, err error) {
+func (op *geoSearchOp) parseStoreOption(options [][]byte, mode storeMode) (consumed int, err error) {
 	distances := is(options[0], "storedist")
 	switch {
 	case mode == alwaysStore && distances:
@@ -268,7 +268,7 @@ func (op *geoSearchOp) storeOption(options [][]byte, mode storeMode) (taken int,
 }
 
 // geoResult is a member found by a search.
-type nearby struct {
+type geoResult struct {
 	collection.Member
 	at       geohash.Point
 	distance float64 // from the center, in meters
@@ -276,25 +276,25 @@ type nearby struct {
 }
 
 // search returns the matching members. Their names alias immutable memory.
-func (op *geoSearchOp) search(r *store.Reader) ([]nearby, error) {
+func (op *geoSearchOp) search(r *store.Reader) ([]geoResult, error) {
 	e, err := find(r, op.key, store.TypeSortedSet)
 	if err != nil || e == nil {
 		return nil, err
 	}
 	z := r.SortedSet(e)
-	if op.around {
+	if op.fromMember {
 		score, found := z.Score(op.member)
 		if !found {
 			return nil, resp.ErrGeoMember
 		}
 		op.area.Center = pointOf(score)
 	}
-	found := op.within(r, &z)
+	found := op.membersInArea(r, &z)
 	if r.Left() < 0 {
 		return nil, resp.ErrWork
 	}
 	if op.order != anyOrder {
-		slices.SortFunc(found, func(a, b nearby) int {
+		slices.SortFunc(found, func(a, b geoResult) int {
 			switch {
 			case a.distance == b.distance:
 				return a.order - b.order
@@ -310,23 +310,23 @@ func (op *geoSearchOp) search(r *store.Reader) ([]nearby, error) {
 	return found, nil
 }
 
-// within returns the members in the area.
-func (op *geoSearchOp) within(r *store.Reader, z *collection.SortedSet) (found []nearby) {
-	price := int64(geoWork)
+// membersInArea returns the members in the area.
+func (op *geoSearchOp) membersInArea(r *store.Reader, z *collection.SortedSet) (found []geoResult) {
+	cost := int64(geoWork)
 	if op.area.Box {
-		price *= 2
+		cost *= 2
 	}
 	for _, codes := range op.area.Ranges() {
 		for m := range z.From(z.Search(float64(codes.From), nil)) {
 			if m.Score >= float64(codes.To) {
 				break
 			}
-			if r.Spend(price); r.Left() < 0 || op.any && int64(len(found)) == op.count {
+			if r.Spend(cost); r.Left() < 0 || op.any && int64(len(found)) == op.count {
 				return found
 			}
 			at := pointOf(m.Score)
 			if distance, inside := op.area.Distance(at); inside {
-				found = append(found, nearby{Member: m, at: at, distance: distance, order: len(found)})
+				found = append(found, geoResult{Member: m, at: at, distance: distance, order: len(found)})
 			}
 		}
 	}
@@ -348,7 +348,7 @@ func geoSearch(r *store.Reader, op geoSearchOp) resp.Value {
 }
 
 // reply formats a result with the requested attributes.
-func (op *geoSearchOp) reply(n *nearby) resp.Value {
+func (op *geoSearchOp) reply(n *geoResult) resp.Value {
 	name := bulkBytes(n.Name)
 	if !op.withDist && !op.withHash && !op.withCoord {
 		return name
@@ -376,7 +376,7 @@ func geoSearchStore(event string) func(tx *store.Tx, op geoSearchOp) resp.Value 
 		if err != nil {
 			return resp.Err(err)
 		}
-		return keepMembers(tx, op.destination, func(yield func(collection.Member) bool) {
+		return storeMembers(tx, op.destination, func(yield func(collection.Member) bool) {
 			for i := range found {
 				m := found[i].Member
 				if op.storeDistance {

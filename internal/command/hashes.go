@@ -11,7 +11,7 @@ import (
 // HashSpecs returns the hash commands.
 func HashSpecs() []*Spec {
 	return grouped("hash", slices.Concat(
-		hashWrites(), hashCounters(), hashReads(), hashSearches(), fieldLifeSpecs(), fieldExpireSpecs(), fieldTakeSpecs(),
+		hashWrites(), hashCounters(), hashReads(), hashScanSpecs(), fieldTTLSpecs(), fieldExpireSpecs(), fieldGetExSpecs(),
 	)...)
 }
 
@@ -113,7 +113,7 @@ func hset(tx *store.Tx, op fieldsOp) resp.Value {
 	}
 	h := tx.Hash(e)
 	added := h.SetAll(op.pairs)
-	keep(tx, e, op.key, store.TypeHash, h.Body(), "hset")
+	storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hset")
 	return resp.Int(int64(added))
 }
 
@@ -128,7 +128,7 @@ func hdel(tx *store.Tx, op namesOp) resp.Value {
 	h := tx.Hash(e)
 	removed := h.DeleteAll(op.names)
 	if removed > 0 {
-		keep(tx, e, op.key, store.TypeHash, h.Body(), "hdel")
+		storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hdel")
 	}
 	return resp.Int(int64(removed))
 }
@@ -146,14 +146,14 @@ func hsetnx(tx *store.Tx, op fieldsOp) resp.Value {
 }
 
 // ofField returns a handler that computes its reply from one hash field, which may not exist.
-func ofField(answer func(f collection.Field, found bool) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
+func ofField(reply func(f collection.Field, found bool) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
 	return func(r *store.Reader, op namesOp) resp.Value {
 		e, err := find(r, op.key, store.TypeHash)
 		if err != nil {
 			return resp.Err(err)
 		}
 		h := r.Hash(e)
-		return answer(h.Get(op.names[0]))
+		return reply(h.Get(op.names[0]))
 	}
 }
 

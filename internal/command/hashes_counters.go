@@ -50,11 +50,11 @@ func hincrby(tx *store.Tx, op addFieldOp) resp.Value {
 			return resp.Err(resp.ErrHashInteger)
 		}
 	}
-	if n, err = sum(n, op.by); err != nil {
+	if n, err = checkedAdd(n, op.by); err != nil {
 		return resp.Err(err)
 	}
-	h.Set(collection.Field{Name: op.field, Value: intText(n), Deadline: f.Deadline})
-	keep(tx, e, op.key, store.TypeHash, h.Body(), "hincrby")
+	h.Set(collection.Field{Name: op.field, Value: formatInt(n), Deadline: f.Deadline})
+	storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hincrby")
 	return resp.Int(n)
 }
 
@@ -84,7 +84,7 @@ func hincrbyfloat(tx *store.Tx, op addFieldFloatOp) resp.Value {
 	n := new(big.Float)
 	if found {
 		var ok bool
-		if n, ok = keptFloat(tx, f.Value); !ok {
+		if n, ok = parseStoredFloat(tx, f.Value); !ok {
 			return resp.Err(resp.ErrHashFloat)
 		}
 	}
@@ -93,6 +93,6 @@ func hincrbyfloat(tx *store.Tx, op addFieldFloatOp) resp.Value {
 		return resp.Err(err)
 	}
 	h.Set(collection.Field{Name: op.field, Value: text, Deadline: f.Deadline})
-	keep(tx, e, op.key, store.TypeHash, h.Body(), "hincrbyfloat")
+	storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hincrbyfloat")
 	return resp.Bulk(text)
 }

@@ -9,32 +9,32 @@ import (
 
 // Per-field replies of the field expiration commands.
 const (
-	noField         = -2
-	noFieldDeadline = -1
-	fieldUnchanged  = 0 // a condition was not met
-	fieldChanged    = 1
-	fieldRemoved    = 2 // the new expire time is in the past
+	noField        = -2
+	noFieldTTL     = -1
+	fieldUnchanged = 0 // a condition was not met
+	fieldChanged   = 1
+	fieldRemoved   = 2 // the new expire time is in the past
 )
 
 // maxFieldExpireTime is the latest field expire time that Redis supports, in ms.
-const maxFieldDeadline = 1<<46 - 1
+const maxFieldExpireTime = 1<<46 - 1
 
 // fieldTTLSpecs returns the commands that query field TTLs, and HPERSIST.
-func fieldLifeSpecs() []*Spec {
+func fieldTTLSpecs() []*Spec {
 	named := func(s Spec, do Handler) *Spec {
 		s.Arity, s.Since, s.Newer, s.Complexity, s.Syntax = -5, "7.4.0", true, perField, "key FIELDS numfields field [field ...]"
 		s.Flags, s.Do = FlagFast, do
 		return &s
 	}
-	life := func(s Spec, tips []string, u unit) *Spec {
+	query := func(s Spec, tips []string, u timeUnit) *Spec {
 		s.Keys, s.Tips = oneKey(KeyRO|KeyAccess), tips
-		return named(s, Reads(parseFieldNames, func(r *store.Reader, op namesOp) resp.Value { return fieldLives(r, op, u) }))
+		return named(s, Reads(parseFieldNames, func(r *store.Reader, op namesOp) resp.Value { return fieldTTLs(r, op, u) }))
 	}
 	return []*Spec{
-		life(Spec{Name: "httl", Summary: "Returns the remaining TTL of hash fields in seconds."}, varying(), lifeSeconds),
-		life(Spec{Name: "hpttl", Summary: "Returns the remaining TTL of hash fields in milliseconds."}, varying(), lifeMillis),
-		life(Spec{Name: "hexpiretime", Summary: "Returns when hash fields expire, as Unix time in seconds."}, nil, instantSeconds),
-		life(Spec{Name: "hpexpiretime", Summary: "Returns when hash fields expire, as Unix time in milliseconds."}, nil, instantMillis),
+		query(Spec{Name: "httl", Summary: "Returns the remaining TTL of hash fields in seconds."}, nondeterministic(), ttlSeconds),
+		query(Spec{Name: "hpttl", Summary: "Returns the remaining TTL of hash fields in milliseconds."}, nondeterministic(), ttlMillis),
+		query(Spec{Name: "hexpiretime", Summary: "Returns when hash fields expire, as Unix time in seconds."}, nil, unixSeconds),
+		query(Spec{Name: "hpexpiretime", Summary: "Returns when hash fields expire, as Unix time in milliseconds."}, nil, unixMillis),
 		named(Spec{Name: "hpersist", Keys: oneKey(KeyRW | KeyUpdate), Summary: "Removes the TTL from hash fields."},
 			Writes(parseFieldNames, hpersist)),
 	}
@@ -45,7 +45,7 @@ func parseFieldNames(args [][]byte) (namesOp, error) {
 	if !is(args[2], "fields") {
 		return namesOp{}, resp.ErrFieldsWord
 	}
-	n, err := parseFrom(1, args[3], resp.ErrFieldsCount)
+	n, err := parseAtLeast(1, args[3], resp.ErrFieldsCount)
 	if err == nil && n != int64(len(args)-4) {
 		err = resp.ErrFieldsMatch
 	}
@@ -53,7 +53,7 @@ func parseFieldNames(args [][]byte) (namesOp, error) {
 }
 
 // fieldTTLs replies with the TTL or expire time of each field. Seconds are rounded up.
-func fieldLives(r *store.Reader, op namesOp, u unit) resp.Value {
+func fieldTTLs(r *store.Reader, op namesOp, u timeUnit) resp.Value {
 	e, err := find(r, op.key, store.TypeHash)
 	if err != nil {
 		return resp.Err(err)
@@ -65,10 +65,10 @@ func fieldLives(r *store.Reader, op namesOp, u unit) resp.Value {
 		case !found:
 			return resp.Int(noField)
 		case f.Deadline == 0:
-			return resp.Int(noFieldDeadline)
+			return resp.Int(noFieldTTL)
 		}
 		n := f.Deadline
-		if u.isLife() {
+		if u.isRelative() {
 			n -= r.Now()
 		}
 		if u.inSeconds() {
@@ -81,9 +81,9 @@ func fieldLives(r *store.Reader, op namesOp, u unit) resp.Value {
 func hpersist(tx *store.Tx, op namesOp) resp.Value {
 	return changeFields(tx, op, "hpersist", resp.Int(noField), func(c *fieldChange, name []byte, f collection.Field) resp.Value {
 		if f.Deadline == 0 {
-			return resp.Int(noFieldDeadline)
+			return resp.Int(noFieldTTL)
 		}
-		c.setDeadline(name, own(f.Value), 0)
+		c.setExpireTime(name, clone(f.Value), 0)
 		return resp.Int(fieldChanged)
 	})
 }
@@ -106,7 +106,7 @@ func changeFields(
 		tx.Spend(copyWork(len(f.Value)))
 		return change(&c, name, f)
 	})
-	c.keep(e, op.key, event)
+	c.commit(e, op.key, event)
 	return reply
 }
 
@@ -119,13 +119,13 @@ type fieldChange struct {
 
 // setExpireTime stores a field with an expire time (0 for none), or removes the field if that time
 // has passed. value must not alias the hash.
-func (c *fieldChange) setDeadline(name, value []byte, deadline int64) {
-	if deadline != 0 && c.tx.Passed(deadline) {
+func (c *fieldChange) setExpireTime(name, value []byte, expireTime int64) {
+	if expireTime != 0 && c.tx.Passed(expireTime) {
 		c.delete(name)
 		return
 	}
 	c.tx.Spend(changeWork + int64(len(value)))
-	c.hash.Set(collection.Field{Name: name, Value: value, Deadline: deadline})
+	c.hash.Set(collection.Field{Name: name, Value: value, Deadline: expireTime})
 	c.changed = true
 }
 
@@ -136,45 +136,45 @@ func (c *fieldChange) delete(name []byte) {
 }
 
 // commit stores the hash if it has changed. event is the event name for changed TTLs.
-func (c *fieldChange) keep(e *store.Entry, key []byte, event string) {
+func (c *fieldChange) commit(e *store.Entry, key []byte, event string) {
 	switch {
 	case c.removed:
-		keep(c.tx, e, key, store.TypeHash, c.hash.Body(), "hdel")
+		storeCollection(c.tx, e, key, store.TypeHash, c.hash.Body(), "hdel")
 	case c.changed:
-		keep(c.tx, e, key, store.TypeHash, c.hash.Body(), event)
+		storeCollection(c.tx, e, key, store.TypeHash, c.hash.Body(), event)
 	}
 }
 
 // fieldExpireSpecs returns the commands that set field TTLs.
 func fieldExpireSpecs() []*Spec {
-	expiring := func(s Spec, number string, u unit) *Spec {
+	expiring := func(s Spec, number string, u timeUnit) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Complexity = -6, FlagFast, oneKey(KeyRW|KeyUpdate), perField
 		s.Since, s.Newer, s.Syntax = "7.4.0", true, "key "+number+" [NX | XX | GT | LT] FIELDS numfields field [field ...]"
 		s.Do = Writes(parseFieldExpire(s.Name, u), hexpire)
 		return &s
 	}
 	return []*Spec{
-		expiring(Spec{Name: "hexpire", Summary: "Sets the TTL of hash fields in seconds."}, "seconds", lifeSeconds),
-		expiring(Spec{Name: "hpexpire", Summary: "Sets the TTL of hash fields in milliseconds."}, "milliseconds", lifeMillis),
-		expiring(Spec{Name: "hexpireat", Summary: "Makes hash fields expire at a Unix time in seconds."}, "unix-time-seconds", instantSeconds),
-		expiring(Spec{Name: "hpexpireat", Summary: "Makes hash fields expire at a Unix time in milliseconds."}, "unix-time-milliseconds", instantMillis),
+		expiring(Spec{Name: "hexpire", Summary: "Sets the TTL of hash fields in seconds."}, "seconds", ttlSeconds),
+		expiring(Spec{Name: "hpexpire", Summary: "Sets the TTL of hash fields in milliseconds."}, "milliseconds", ttlMillis),
+		expiring(Spec{Name: "hexpireat", Summary: "Makes hash fields expire at a Unix time in seconds."}, "unix-time-seconds", unixSeconds),
+		expiring(Spec{Name: "hpexpireat", Summary: "Makes hash fields expire at a Unix time in milliseconds."}, "unix-time-milliseconds", unixMillis),
 	}
 }
 
 // fieldExpireOp is a call of the HEXPIRE family.
 type fieldExpireOp struct {
 	namesOp
-	until moment
-	flags expireFlags
+	expiry expiry
+	flags  expireFlags
 }
 
-func parseFieldExpire(command string, u unit) func(args [][]byte) (fieldExpireOp, error) {
+func parseFieldExpire(command string, u timeUnit) func(args [][]byte) (fieldExpireOp, error) {
 	return func(args [][]byte) (op fieldExpireOp, err error) {
 		op.key = args[1]
-		if op.until, err = parseFieldMoment(command, args[2], u); err != nil {
+		if op.expiry, err = parseFieldExpiry(command, args[2], u); err != nil {
 			return op, err
 		}
-		op.names, err = parseFieldOptions(args[3:], 1, resp.ErrNumFields, func(args [][]byte) (taken int, err error) {
+		op.names, err = parseFieldOptions(args[3:], 1, resp.ErrNumFields, func(args [][]byte) (consumed int, err error) {
 			flag := expireFlag(args[0])
 			switch {
 			case flag == 0:
@@ -190,48 +190,48 @@ func parseFieldExpire(command string, u unit) func(args [][]byte) (fieldExpireOp
 }
 
 // parseFieldExpiry parses the TTL or expire time for hash fields.
-func parseFieldMoment(command string, text []byte, u unit) (moment, error) {
+func parseFieldExpiry(command string, text []byte, u timeUnit) (expiry, error) {
 	if n, ok := decimal.Parse(text); ok && n < 0 {
-		return moment{}, resp.ErrPastExpire
+		return expiry{}, resp.ErrPastExpire
 	}
-	return parseMoment(command, text, u, true)
+	return parseExpiry(command, text, u, true)
 }
 
 // resolveForField is like resolve, but enforces the range of field expire times.
-func (m *moment) fieldDeadline(now int64) (int64, error) {
-	deadline, err := m.deadline(now)
+func (m *expiry) resolveForField(now int64) (int64, error) {
+	expireTime, err := m.resolve(now)
 	switch {
 	case err != nil || !m.given:
 		return 0, err
-	case deadline > maxFieldDeadline:
+	case expireTime > maxFieldExpireTime:
 		return 0, resp.ExpireTime(m.command)
 	}
-	return max(deadline, 1), nil
+	return max(expireTime, 1), nil
 }
 
 // parseFieldOptions parses options in any order, including "FIELDS numfields" followed by fields of
 // width arguments each. option parses one option from the start of args and returns the number of
 // arguments consumed, or 0 if it is unknown. badNumber is the error for an invalid numfields.
 func parseFieldOptions(
-	args [][]byte, width int, badNumber error, option func(args [][]byte) (taken int, err error),
+	args [][]byte, width int, badNumber error, option func(args [][]byte) (consumed int, err error),
 ) (fields [][]byte, err error) {
 	for len(args) > 0 {
-		taken := 0
+		consumed := 0
 		switch {
 		case !is(args[0], "fields"):
-			if taken, err = option(args); err == nil && taken == 0 {
+			if consumed, err = option(args); err == nil && consumed == 0 {
 				err = resp.UnknownArgument(args[0])
 			}
 		case fields != nil:
 			err = resp.ErrFieldsTwice
 		default:
 			fields, err = parseFieldList(args[1:], width, badNumber)
-			taken = 2 + len(fields)
+			consumed = 2 + len(fields)
 		}
 		if err != nil {
 			return nil, err
 		}
-		args = args[taken:]
+		args = args[consumed:]
 	}
 	if fields == nil {
 		return nil, resp.ErrFieldsWord
@@ -244,7 +244,7 @@ func parseFieldList(args [][]byte, width int, badNumber error) ([][]byte, error)
 	if len(args) == 0 {
 		return nil, resp.ErrArguments
 	}
-	n, err := parseFrom(1, args[0], badNumber)
+	n, err := parseAtLeast(1, args[0], badNumber)
 	switch {
 	case err != nil:
 		return nil, err
@@ -255,16 +255,16 @@ func parseFieldList(args [][]byte, width int, badNumber error) ([][]byte, error)
 }
 
 func hexpire(tx *store.Tx, op fieldExpireOp) resp.Value {
-	deadline, err := op.until.fieldDeadline(tx.Now())
+	expireTime, err := op.expiry.resolveForField(tx.Now())
 	if err != nil {
 		return resp.Err(err)
 	}
 	return changeFields(tx, op.namesOp, "hexpire", resp.Int(noField), func(c *fieldChange, name []byte, f collection.Field) resp.Value {
-		if !op.flags.allow(f.Deadline, deadline) {
+		if !op.flags.allow(f.Deadline, expireTime) {
 			return resp.Int(fieldUnchanged)
 		}
-		c.setDeadline(name, own(f.Value), deadline)
-		if tx.Passed(deadline) {
+		c.setExpireTime(name, clone(f.Value), expireTime)
+		if tx.Passed(expireTime) {
 			return resp.Int(fieldRemoved)
 		}
 		return resp.Int(fieldChanged)

@@ -10,8 +10,8 @@ import (
 
 // fieldGetExSpecs returns the commands that read or set fields while changing their TTLs or
 // deleting them.
-func fieldTakeSpecs() []*Spec {
-	const lives = "EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds"
+func fieldGetExSpecs() []*Spec {
+	const ttlOptions = "EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds"
 	return []*Spec{
 		{
 			Name: "hgetdel", Arity: -5, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "8.0.0", Newer: true,
@@ -23,14 +23,14 @@ func fieldTakeSpecs() []*Spec {
 			Name: "hgetex", Arity: -5, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "8.0.0", Newer: true,
 			Complexity: perField,
 			Summary:    "Returns the values of hash fields and optionally sets or removes their TTL.",
-			Syntax:     "key [" + lives + " | PERSIST] FIELDS numfields field [field ...]",
+			Syntax:     "key [" + ttlOptions + " | PERSIST] FIELDS numfields field [field ...]",
 			Do:         Writes(parseFieldGetEx, hgetex),
 		},
 		{
 			Name: "hsetex", Arity: -6, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "8.0.0", Newer: true,
 			Complexity: perField,
 			Summary:    "Sets hash fields, optionally with a TTL.",
-			Syntax:     "key [FNX | FXX] [" + lives + " | KEEPTTL] FIELDS numfields field value [field value ...]",
+			Syntax:     "key [FNX | FXX] [" + ttlOptions + " | KEEPTTL] FIELDS numfields field value [field value ...]",
 			Do:         Writes(parseFieldSetEx, hsetex),
 		},
 	}
@@ -38,66 +38,66 @@ func fieldTakeSpecs() []*Spec {
 
 func hgetdel(tx *store.Tx, op namesOp) resp.Value {
 	return changeFields(tx, op, "", resp.Null, func(c *fieldChange, name []byte, f collection.Field) resp.Value {
-		value := own(f.Value)
+		value := clone(f.Value)
 		c.delete(name)
 		return resp.Bulk(value)
 	})
 }
 
 // fieldTTLOption is the TTL option of HGETEX or HSETEX.
-type fieldLife struct {
-	until moment
-	stay  bool // PERSIST for HGETEX, KEEPTTL for HSETEX
+type fieldTTLOption struct {
+	expiry  expiry
+	keyword bool // PERSIST for HGETEX, KEEPTTL for HSETEX
 }
 
 // parseOption parses EX, PX, EXAT, PXAT or keyword, as a callback of parseFieldOptions. errTwice is
 // the error for a second TTL option.
-func (l *fieldLife) option(command string, args [][]byte, stay string, twice error) (taken int, err error) {
-	u := deadlineUnit(args[0])
+func (l *fieldTTLOption) parseOption(command string, args [][]byte, keyword string, errTwice error) (consumed int, err error) {
+	u := expiryUnit(args[0])
 	switch {
-	case u == 0 && !is(args[0], stay):
+	case u == 0 && !is(args[0], keyword):
 		return 0, nil
-	case l.stay || l.until.given:
-		return 0, twice
+	case l.keyword || l.expiry.given:
+		return 0, errTwice
 	case u == 0:
-		l.stay = true
+		l.keyword = true
 		return 1, nil
 	case len(args) == 1:
 		return 0, resp.ErrNoExpireTime
 	}
-	l.until, err = parseFieldMoment(command, args[1], u)
+	l.expiry, err = parseFieldExpiry(command, args[1], u)
 	return 2, err
 }
 
 type fieldGetExOp struct {
 	namesOp
-	fieldLife
+	fieldTTLOption
 }
 
 func parseFieldGetEx(args [][]byte) (op fieldGetExOp, err error) {
 	op.key = args[1]
 	op.names, err = parseFieldOptions(args[2:], 1, resp.ErrFieldsNumber, func(args [][]byte) (int, error) {
-		return op.option("hgetex", args, "persist", resp.ErrGetLives)
+		return op.parseOption("hgetex", args, "persist", resp.ErrGetLives)
 	})
 	return op, err
 }
 
 func hgetex(tx *store.Tx, op fieldGetExOp) resp.Value {
-	deadline, err := op.until.fieldDeadline(tx.Now())
+	expireTime, err := op.expiry.resolveForField(tx.Now())
 	if err != nil {
 		return resp.Err(err)
 	}
-	if !op.until.given && !op.stay {
+	if !op.expiry.given && !op.keyword {
 		return hmget(&tx.Reader, op.namesOp)
 	}
 	event := "hexpire"
-	if op.stay {
+	if op.keyword {
 		event = "hpersist"
 	}
 	return changeFields(tx, op.namesOp, event, resp.Null, func(c *fieldChange, name []byte, f collection.Field) resp.Value {
-		value := own(f.Value)
-		if op.until.given || f.Deadline != 0 {
-			c.setDeadline(name, value, deadline)
+		value := clone(f.Value)
+		if op.expiry.given || f.Deadline != 0 {
+			c.setExpireTime(name, value, expireTime)
 		}
 		return resp.Bulk(value)
 	})
@@ -105,7 +105,7 @@ func hgetex(tx *store.Tx, op fieldGetExOp) resp.Value {
 
 type fieldSetExOp struct {
 	fieldsOp
-	fieldLife
+	fieldTTLOption
 	flags setFlags // setNew: only if no field exists; setExisting: only if all do
 }
 
@@ -115,7 +115,7 @@ func parseFieldSetEx(args [][]byte) (op fieldSetExOp, err error) {
 		fresh := is(args[0], "fnx")
 		switch {
 		case !fresh && !is(args[0], "fxx"):
-			return op.option("hsetex", args, "keepttl", resp.ErrSetLives)
+			return op.parseOption("hsetex", args, "keepttl", resp.ErrSetLives)
 		case op.flags != 0:
 			return 0, resp.ErrFieldExists
 		case fresh:
@@ -129,7 +129,7 @@ func parseFieldSetEx(args [][]byte) (op fieldSetExOp, err error) {
 }
 
 func hsetex(tx *store.Tx, op fieldSetExOp) resp.Value {
-	deadline, err := op.until.fieldDeadline(tx.Now())
+	expireTime, err := op.expiry.resolveForField(tx.Now())
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -152,17 +152,17 @@ func hsetex(tx *store.Tx, op fieldSetExOp) resp.Value {
 		if tx.Left() < 0 {
 			break // the command will be undone
 		}
-		if op.stay {
+		if op.keyword {
 			f, _ := c.hash.Get(pair[0])
-			deadline = f.Deadline
+			expireTime = f.Deadline
 		}
-		c.setDeadline(pair[0], pair[1], deadline)
+		c.setExpireTime(pair[0], pair[1], expireTime)
 	}
-	if !op.until.given {
-		c.keep(e, op.key, "hset")
+	if !op.expiry.given {
+		c.commit(e, op.key, "hset")
 		return resp.One
 	}
 	tx.Notify(store.ClassHash, "hset", op.key)
-	c.keep(e, op.key, "hexpire")
+	c.commit(e, op.key, "hexpire")
 	return resp.One
 }

@@ -52,8 +52,8 @@ func findSketch(r *store.Reader, key []byte) (*store.Entry, *hyperloglog.Sketch,
 }
 
 // storeSketch stores a modified sketch at key.
-func keepSketch(tx *store.Tx, key []byte, s *hyperloglog.Sketch) {
-	setString(tx, key, own(s.Bytes()), store.KeepDeadline, "pfadd")
+func storeSketch(tx *store.Tx, key []byte, s *hyperloglog.Sketch) {
+	setString(tx, key, clone(s.Bytes()), store.KeepDeadline, "pfadd")
 }
 
 func pfadd(tx *store.Tx, op namesOp) resp.Value {
@@ -66,11 +66,11 @@ func pfadd(tx *store.Tx, op namesOp) resp.Value {
 		s = hyperloglog.New()
 	}
 	for _, element := range op.names {
-		price := int64(sketchAddWork)
+		cost := int64(sketchAddWork)
 		if !s.Dense() {
-			price += int64(len(s.Bytes()))
+			cost += int64(len(s.Bytes()))
 		}
-		if tx.Spend(price + int64(len(element))); tx.Left() < 0 {
+		if tx.Spend(cost + int64(len(element))); tx.Left() < 0 {
 			return resp.Err(resp.ErrWork)
 		}
 		raised, err := s.Add(element)
@@ -80,7 +80,7 @@ func pfadd(tx *store.Tx, op namesOp) resp.Value {
 		changed = changed || raised
 	}
 	if changed {
-		keepSketch(tx, op.key, s)
+		storeSketch(tx, op.key, s)
 	}
 	return resp.Flag(changed)
 }
@@ -140,6 +140,6 @@ func pfmerge(tx *store.Tx, keys [][]byte) resp.Value {
 	if s.Merge(u) != nil {
 		return resp.Err(resp.ErrBadSketch)
 	}
-	keepSketch(tx, keys[0], s)
+	storeSketch(tx, keys[0], s)
 	return resp.OK
 }

@@ -34,7 +34,7 @@ const (
 // their effects and update the import record atomically. Their first argument is the
 // store.Import.Version that they are based on.
 func importSpecs() []*Spec {
-	spec := func(name string, arity int, summary, syntax string, run func(in *Within, args [][]byte) resp.Value) *Spec {
+	spec := func(name string, arity int, summary, syntax string, run func(sc *ScriptContext, args [][]byte) resp.Value) *Spec {
 		return &Spec{
 			Name: name, Arity: arity, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0",
 			Summary: summary, Complexity: "The sum of the embedded commands", Syntax: syntax,
@@ -73,8 +73,8 @@ func appendEffects(args [][]byte, effects []Effect) [][]byte {
 	return args
 }
 
-func importStep(in *Within, args [][]byte) resp.Value {
-	now := in.r.Import()
+func importStep(sc *ScriptContext, args [][]byte) resp.Value {
+	current := sc.r.Import()
 	var p [4]int64
 	for i := range p {
 		n, ok := decimal.Parse(args[2+i])
@@ -83,68 +83,68 @@ func importStep(in *Within, args [][]byte) resp.Value {
 		}
 		p[i] = n
 	}
-	if !now.Follows() || !isChange(args[1], now) {
+	if !current.Follows() || !isCurrentVersion(args[1], current) {
 		return resp.Err(resp.ErrImportMoved)
 	}
-	if err := in.carryOutAll(args[6:]); err != nil {
+	if err := sc.applyEffects(args[6:]); err != nil {
 		return resp.Err(err)
 	}
-	next := *now
+	next := *current
 	next.Change++
 	next.Offset, next.DB, next.Keys, next.Complete = p[0], int(p[1]), p[2], p[3]
-	in.tx.SetImport(&next)
+	sc.tx.SetImport(&next)
 	return resp.OK
 }
 
-func importSet(in *Within, args [][]byte) resp.Value {
-	now := in.r.Import()
+func importSet(sc *ScriptContext, args [][]byte) resp.Value {
+	current := sc.r.Import()
 	next, err := store.ParseImport(string(args[2]))
 	if err != nil {
 		return resp.Err(err)
 	}
-	if !isChange(args[1], now) {
+	if !isCurrentVersion(args[1], current) {
 		return resp.Err(resp.ErrImportMoved)
 	}
-	fenced := in.r.Fence().Stands() // the sessions have moved, so the local keys are stale
-	if !now.Follows() && next.Follows() && !fenced && in.hasData() {
+	fenced := sc.r.Fence().Stands() // the sessions have moved, so the local keys are stale
+	if !current.Follows() && next.Follows() && !fenced && sc.hasData() {
 		return resp.Err(resp.ErrImportFull)
 	}
-	if err := in.carryOutAll(args[3:]); err != nil {
+	if err := sc.applyEffects(args[3:]); err != nil {
 		return resp.Err(err)
 	}
 	switch {
-	case fenced && (next.Follows() || next.Reclaims(in.r.Fence())):
-		in.setFence(&store.Fence{})
-	case now.IsStandby() && now.Follows() && (next == nil || next.Phase == store.ImportAborted):
+	case fenced && (next.Follows() || next.Reclaims(sc.r.Fence())):
+		sc.setFence(&store.Fence{})
+	case current.IsStandby() && current.Follows() && (next == nil || next.Phase == store.ImportAborted):
 		// The keys become stale from now on. Fence the cluster so that applications that still
 		// write here get errors instead of losing data.
-		in.setFence(&store.Fence{Where: cmp.Or(strings.Join(now.Sentinel, " "), now.Source), Cluster: now.Cluster, Mark: now.Standby.Mark, At: now.Complete, Ahead: now.Standby.Ahead, Moves: now.Standby.Moves})
+		sc.setFence(&store.Fence{Where: cmp.Or(strings.Join(current.Sentinel, " "), current.Source), Cluster: current.Cluster, Mark: current.Standby.Mark, At: current.Complete, Ahead: current.Standby.Ahead, Moves: current.Standby.Moves})
 	}
 	switch {
 	case next == nil:
-	case now == nil: // exceed the version of any in-flight step of an earlier import
-		next.Change = in.r.System().Ops
+	case current == nil: // exceed the version of any in-flight step of an earlier import
+		next.Change = sc.r.System().Ops
 	default:
-		next.Change = now.Change + 1
+		next.Change = current.Change + 1
 	}
-	in.tx.SetImport(next)
+	sc.tx.SetImport(next)
 	return resp.OK
 }
 
 // isCurrentVersion reports whether arg is the version of the current import record.
-func isChange(arg []byte, now *store.Import) bool {
+func isCurrentVersion(arg []byte, current *store.Import) bool {
 	change, err := strconv.ParseUint(string(arg), 10, 64)
-	return err == nil && (now == nil && change == 0 || now != nil && change == now.Change)
+	return err == nil && (current == nil && change == 0 || current != nil && change == current.Change)
 }
 
 // hasData reports whether the store has any keys or function libraries.
-func (w *Within) hasData() bool {
-	for db := range w.r.Databases() {
-		if w.r.Use(db); w.r.Len() > 0 {
+func (sc *ScriptContext) hasData() bool {
+	for db := range sc.r.Databases() {
+		if sc.r.Use(db); sc.r.Len() > 0 {
 			return true
 		}
 	}
-	return w.r.Scripts().Len(store.ScriptLibrary) > 0
+	return sc.r.Scripts().Len(store.ScriptLibrary) > 0
 }
 
 // effectsWork is the work limit for all effects of one operation. The source has already executed
@@ -152,18 +152,18 @@ func (w *Within) hasData() bool {
 const effectsWork = 2 * store.MaxWork
 
 // applyEffects applies encoded effects. If one fails, all are undone.
-func (w *Within) carryOutAll(args [][]byte) error {
+func (sc *ScriptContext) applyEffects(args [][]byte) error {
 	const more = effectsWork - store.MaxWork
-	w.r.Spend(-more)
+	sc.r.Spend(-more)
 	// Keep the operation as a whole within its limit.
-	defer func() { w.r.Spend(min(more, w.r.Left())) }()
+	defer func() { sc.r.Spend(min(more, sc.r.Left())) }()
 	for len(args) > 0 {
 		e, rest, err := cutEffect(args)
 		if err == nil {
-			err = w.effect(&e)
+			err = sc.applyEffect(&e)
 		}
 		if err != nil {
-			w.tx.Undo()
+			sc.tx.Undo()
 			return err
 		}
 		args = rest
@@ -189,13 +189,13 @@ const maxEffectDB = 1 << 20
 
 // applyEffect executes a command from the source without permission checks. Commands that are reads
 // here are ignored: Redis replicates PFCOUNT, for example, because it updates the cached estimate.
-func (w *Within) effect(e *Effect) error {
-	if e.DB >= w.r.Databases() {
+func (sc *ScriptContext) applyEffect(e *Effect) error {
+	if e.DB >= sc.r.Databases() {
 		return resp.ErrDBIndex
 	}
-	spec, err := w.outer.Spec.table.Lookup(e.Args)
+	spec, err := sc.outer.Spec.table.Lookup(e.Args)
 	switch {
-	case spec == nil || spec.Level > w.r.Level(): // other nodes may not support it
+	case spec == nil || spec.Level > sc.r.Level(): // other nodes may not support it
 		return resp.ImportUnknown.Of(string(e.Args[0]))
 	case err != nil:
 		return err
@@ -207,9 +207,9 @@ func (w *Within) effect(e *Effect) error {
 	if err := spec.Do.Check(e.Args); err != nil {
 		return err
 	}
-	w.tx.Next(e.DB)
-	w.inner = Call{Spec: spec, DB: e.DB, Args: e.Args}
-	if reply := w.inner.run(w.r, w.tx, w.observer); reply.IsError() {
+	sc.tx.Next(e.DB)
+	sc.inner = Call{Spec: spec, DB: e.DB, Args: e.Args}
+	if reply := sc.inner.run(sc.r, sc.tx, sc.observer); reply.IsError() {
 		return resp.Error(reply.Bytes())
 	}
 	return nil

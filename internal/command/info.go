@@ -46,7 +46,7 @@ func (s *Spec) info() resp.Value {
 		resp.Int(int64(r.Last)),
 		resp.Int(int64(r.Step)),
 		simpleSet(categories),
-		wordSet(s.Tips, resp.BulkString),
+		stringSet(s.Tips, resp.BulkString),
 		resp.Set(keys...),
 		s.subInfo(),
 	)
@@ -196,12 +196,12 @@ func (t *Table) keys(call [][]byte, flags bool) resp.Value {
 		return resp.Err(resp.ErrNoKeys)
 	case !s.Accepts(len(call)):
 		return resp.Err(resp.ErrGetKeysArity)
-	case !s.Has(FlagNoMandatoryKeys) && !s.countsKeys(call):
+	case !s.Has(FlagNoMandatoryKeys) && !s.hasValidNumKeys(call):
 		return resp.Err(resp.ErrGetKeysArgs)
 	}
 	var found []resp.Value
 	for _, k := range s.KeysOf(nil, call) {
-		key := resp.Bulk(own(call[k.Pos]))
+		key := resp.Bulk(clone(call[k.Pos]))
 		if flags {
 			key = resp.Array(key, simpleSet(k.Flags.Names()))
 		}
@@ -239,12 +239,12 @@ func typed(kind string, spec ...field) resp.Value {
 }
 
 // stringSet returns a set reply with each string encoded by encode.
-func wordSet(words []string, kind func(word string) resp.Value) resp.Value {
-	list := make([]resp.Value, len(words))
-	for i, word := range words {
-		list[i] = kind(word)
+func stringSet(names []string, encode func(word string) resp.Value) resp.Value {
+	list := make([]resp.Value, len(names))
+	for i, word := range names {
+		list[i] = encode(word)
 	}
 	return resp.Set(list...)
 }
 
-func simpleSet(words []string) resp.Value { return wordSet(words, resp.Simple) }
+func simpleSet(names []string) resp.Value { return stringSet(names, resp.Simple) }

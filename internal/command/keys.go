@@ -9,25 +9,25 @@ import (
 
 // DataSpecs returns all commands that read or modify keys. memorySubs are additional subcommands of
 // MEMORY.
-func DataSpecs(ofMemory ...*Spec) []*Spec {
+func DataSpecs(memorySubs ...*Spec) []*Spec {
 	return withTestLevel(slices.Concat(
-		StringSpecs(), KeySpecs(ofMemory...), HashSpecs(), ListSpecs(), SetSpecs(), SortedSetSpecs(), GeoSpecs(), BitmapSpecs(),
+		StringSpecs(), KeySpecs(memorySubs...), HashSpecs(), ListSpecs(), SetSpecs(), SortedSetSpecs(), GeoSpecs(), BitmapSpecs(),
 		HyperLogLogSpecs(), SortSpecs(), ScriptSpecs(),
 	))
 }
 
 // KeySpecs returns the generic commands, and the server commands that operate on databases or
 // inspect values. memorySubs are additional subcommands of MEMORY.
-func KeySpecs(ofMemory ...*Spec) []*Spec {
+func KeySpecs(memorySubs ...*Spec) []*Spec {
 	return slices.Concat(
-		grouped("generic", slices.Concat(presenceSpecs(), lifeSpecs(), expireSpecs(), moveSpecs(), dumpSpecs(), scanSpecs())...),
+		grouped("generic", slices.Concat(existenceSpecs(), ttlSpecs(), expireSpecs(), moveSpecs(), dumpSpecs(), scanSpecs())...),
 		grouped("server", databaseSpecs()...),
-		introspectionSpecs(ofMemory),
+		introspectionSpecs(memorySubs),
 	)
 }
 
 // existenceSpecs returns the commands that check for or delete keys.
-func presenceSpecs() []*Spec {
+func existenceSpecs() []*Spec {
 	const perKey = "O(N) in the number of keys"
 	return []*Spec{
 		{
@@ -44,12 +44,12 @@ func presenceSpecs() []*Spec {
 		{
 			Name: "exists", Arity: -2, Flags: FlagFast, Keys: everyKey(KeyRO), Since: "1.0.0", Tips: perShard("agg_sum"), Complexity: perKey,
 			Summary: "Counts how many of the specified keys exist. A repeated key is counted each time.", Syntax: "key [key ...]",
-			Do: Reads(parseKeys, counting((*store.Reader).Peek)),
+			Do: Reads(parseKeys, countKeys((*store.Reader).Peek)),
 		},
 		{
 			Name: "touch", Arity: -2, Flags: FlagFast, Keys: everyKey(KeyRO), Since: "3.2.1", Tips: perShard("agg_sum"), Complexity: perKey,
 			Summary: "Updates the last access time of keys and counts those that exist.", Syntax: "key [key ...]",
-			Do: Reads(parseKeys, counting((*store.Reader).Find)),
+			Do: Reads(parseKeys, countKeys((*store.Reader).Find)),
 		},
 		{
 			Name: "type", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRO), Since: "1.0.0", Complexity: "O(1)",
@@ -73,11 +73,11 @@ func del(tx *store.Tx, keys [][]byte) resp.Value {
 }
 
 // countKeys returns a handler that counts the keys found by lookup.
-func counting(look func(r *store.Reader, key []byte) *store.Entry) func(r *store.Reader, keys [][]byte) resp.Value {
+func countKeys(lookup func(r *store.Reader, key []byte) *store.Entry) func(r *store.Reader, keys [][]byte) resp.Value {
 	return func(r *store.Reader, keys [][]byte) resp.Value {
 		found := int64(0)
 		for _, key := range keys {
-			if look(r, key) != nil {
+			if lookup(r, key) != nil {
 				found++
 			}
 		}

@@ -15,7 +15,7 @@ import (
 func dumpSpecs() []*Spec {
 	return []*Spec{
 		{
-			Name: "dump", Arity: 2, Keys: oneKey(KeyRO | KeyAccess), Since: "2.6.0", Tips: varying(), Complexity: "O(N) in the size of the value",
+			Name: "dump", Arity: 2, Keys: oneKey(KeyRO | KeyAccess), Since: "2.6.0", Tips: nondeterministic(), Complexity: "O(N) in the size of the value",
 			Summary: "Serializes the value of a key for RESTORE, in a Redis-compatible format.", Syntax: "key",
 			Do: Reads(parseKey, dump),
 		},
@@ -48,12 +48,12 @@ func dump(r *store.Reader, key []byte) resp.Value {
 }
 
 // DumpPayload serializes a value as DUMP does. sizeHint is its approximate size in bytes.
-func Payload(v store.Value, room int) []byte {
+func Payload(v store.Value, sizeHint int) []byte {
 	var hash collection.Hash
 	if v.Type() == store.TypeHash {
 		hash = collection.HashOf(v.Body(), 0)
 	}
-	w := rdb.NewWriter(dumpKinds[v.Type()], v.Len(), room, hash.Deadline())
+	w := rdb.NewWriter(dumpKinds[v.Type()], v.Len(), sizeHint, hash.Deadline())
 	switch v.Type() {
 	case store.TypeHash:
 		for f := range hash.All() {
@@ -82,31 +82,31 @@ func Payload(v store.Value, room int) []byte {
 
 type restoreOp struct {
 	key, payload []byte
-	until        moment
+	expiry       expiry
 	replace      bool
 	idle         int64 // seconds since the last access
 	frequency    int64 // LFU counter, as shown by OBJECT FREQ
 }
 
 // heavyPayload is the payload size above which RESTORE may take milliseconds.
-const longPayload = 32 << 10
+const heavyPayload = 32 << 10
 
 func restoreHandler() Handler {
 	h := Writes(parseRestore, restore)
-	h.Heavy = func(args [][]byte) bool { return len(args[3]) > longPayload }
+	h.Heavy = func(args [][]byte) bool { return len(args[3]) > heavyPayload }
 	return h
 }
 
 func parseRestore(args [][]byte) (op restoreOp, err error) {
 	op = restoreOp{key: args[1], payload: args[3]}
-	u := lifeMillis
+	u := ttlMillis
 	hint := "" // IDLETIME and FREQ are mutually exclusive
 	for i := 4; i < len(args); i++ {
 		switch hasValue := i+1 < len(args); {
 		case is(args[i], "replace"):
 			op.replace = true
 		case is(args[i], "absttl"):
-			u = instantMillis
+			u = unixMillis
 		case is(args[i], "idletime") && hasValue && hint != "freq":
 			i++
 			hint = "idletime"
@@ -128,7 +128,7 @@ func parseRestore(args [][]byte) (op restoreOp, err error) {
 		return restoreOp{}, err
 	}
 	if n > 0 {
-		op.until = moment{milli: n, isLife: u.isLife(), given: true, command: "restore"}
+		op.expiry = expiry{milli: n, relative: u.isRelative(), given: true, command: "restore"}
 	}
 	if rdb.Check(op.payload) != nil {
 		return restoreOp{}, resp.ErrPayload
@@ -137,22 +137,22 @@ func parseRestore(args [][]byte) (op restoreOp, err error) {
 }
 
 func restore(tx *store.Tx, op restoreOp) resp.Value {
-	deadline, err := op.until.deadline(tx.Now())
+	expireTime, err := op.expiry.resolve(tx.Now())
 	if err != nil {
 		return resp.Err(err)
 	}
 	if tx.Find(op.key) != nil && !op.replace {
 		return resp.Err(resp.ErrBusyKey)
 	}
-	v, err := restored(tx, op.payload)
+	v, err := decodePayload(tx, op.payload)
 	if err != nil {
 		return resp.Err(err)
 	}
-	if deadline != 0 && tx.Passed(deadline) || v.Type() != store.TypeString && v.Len() == 0 {
+	if expireTime != 0 && tx.Passed(expireTime) || v.Type() != store.TypeString && v.Len() == 0 {
 		remove(tx, op.key)
 		return resp.OK
 	}
-	e := tx.Set(op.key, v, deadline)
+	e := tx.Set(op.key, v, expireTime)
 	tx.Notify(store.ClassGeneric, "restore", op.key)
 	if op.idle > 0 {
 		e.SetAccessed(tx.Now() - min(op.idle, tx.Now()/1000)*1000)
@@ -165,19 +165,19 @@ func restore(tx *store.Tx, op restoreOp) resp.Value {
 
 // decodePayload returns the value in a payload, which is an empty hash if all its fields have
 // expired. Compressed data may expand up to proto-max-bulk-len.
-func restored(tx *store.Tx, payload []byte) (store.Value, error) {
-	room := min(tx.Left(), tx.System().Settings.MaxBulkBytes)
-	r, err := rdb.NewReader(payload, room)
+func decodePayload(tx *store.Tx, payload []byte) (store.Value, error) {
+	limit := min(tx.Left(), tx.System().Settings.MaxBulkBytes)
+	r, err := rdb.NewReader(payload, limit)
 	if err != nil {
 		return store.Value{}, resp.ErrPayloadData
 	}
 	var fault error
-	v, unique := loaded(tx, r.Kind(), func(yield func(*rdb.Element) bool) {
+	v, unique := loadValue(tx, r.Kind(), func(yield func(*rdb.Element) bool) {
 		for e := range r.Elements() {
 			size := int64(len(e.Name) + len(e.Value))
 			tx.Spend(loadWork[r.Kind()] + size)
 			switch {
-			case e.Deadline > maxFieldDeadline:
+			case e.Deadline > maxFieldExpireTime:
 				fault = resp.ErrPayloadData
 			case !fits(tx, size):
 				fault = resp.ErrTooBig
@@ -189,7 +189,7 @@ func restored(tx *store.Tx, payload []byte) (store.Value, error) {
 			}
 		}
 	})
-	tx.Spend(room - r.Room()) // charge for decompression even if decoding failed
+	tx.Spend(limit - r.Room()) // charge for decompression even if decoding failed
 	switch {
 	case fault != nil:
 		return store.Value{}, fault
@@ -206,7 +206,7 @@ var loadWork = [...]int64{rdb.String: 0, rdb.List: 100, rdb.Set: 250, rdb.Sorted
 
 // loadValue builds a value from elements. unique is false if a hash, set or sorted set has
 // duplicate names.
-func loaded(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v store.Value, unique bool) {
+func loadValue(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v store.Value, unique bool) {
 	names := mapped(elements, func(e *rdb.Element) []byte { return e.Name })
 	switch kind {
 	case rdb.List:
@@ -235,7 +235,7 @@ func loaded(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v sto
 	case rdb.String:
 	}
 	for text := range names {
-		v = store.StringValue(own(text))
+		v = store.StringValue(clone(text))
 	}
 	return v, true
 }

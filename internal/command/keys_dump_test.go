@@ -15,7 +15,7 @@ import (
 
 // Values of all types, sizes and Redis encodings survive DUMP and RESTORE from Redis to the store
 // and back, and from the store to Redis.
-func TestValuesTravelBetweenRedisAndTheStore(t *testing.T) {
+func TestDumpRoundTripsThroughRedis(t *testing.T) {
 	server := startOracle(t)
 	client := testkit.MustDial(t, server.Addr())
 	seed := rand.Uint64()
@@ -52,7 +52,7 @@ func TestValuesTravelBetweenRedisAndTheStore(t *testing.T) {
 
 // P7: a payload is rejected if it decompresses to far more than its size, or has more elements than
 // a command may write.
-func TestSmallPayloadsMakeNoLargeValues(t *testing.T) {
+func TestRestoreRejectsOversizedPayloads(t *testing.T) {
 	m := newMemory(t, 2)
 	// Every 3 compressed bytes of an item expand to 264 a's.
 	const copies = 8000
@@ -64,19 +64,19 @@ func TestSmallPayloadsMakeNoLargeValues(t *testing.T) {
 	item = append(item, packed...)
 	for items, want := range map[int]string{5: "+OK", 50: "-" + string(resp.ErrTooBig)} {
 		body := append([]byte{1, byte(items)}, bytes.Repeat(item, items)...)
-		if got := ask(t, m, "RESTORE", fmt.Sprint("list", items), "0", string(footed(body))).String(); got != want {
+		if got := ask(t, m, "RESTORE", fmt.Sprint("list", items), "0", string(withFooter(body))).String(); got != want {
 			t.Errorf("%d bytes expanding to %d: got %s, want %s", len(body), items*size, got, want)
 		}
 	}
 	// Decompression is charged even if the result is invalid: here a listpack is expected.
-	if reply, work := workOf(t, m, "RESTORE", "hash", "0", string(footed(append([]byte{16}, item...)))); !reply.IsError() || work < int64(size) {
+	if reply, work := workOf(t, m, "RESTORE", "hash", "0", string(withFooter(append([]byte{16}, item...)))); !reply.IsError() || work < int64(size) {
 		t.Errorf("corrupt payload: work %d, want at least %d, %s", work, size, reply.Bytes())
 	}
 	body := binary.BigEndian.AppendUint32([]byte{2, 0x80}, 1<<20)
 	for i := range 1 << 20 {
 		body = binary.BigEndian.AppendUint32(append(body, 4), uint32(i))
 	}
-	if got, want := ask(t, m, "RESTORE", "set", "0", string(footed(body))).String(), "-"+string(resp.ErrWork); got != want {
+	if got, want := ask(t, m, "RESTORE", "set", "0", string(withFooter(body))).String(), "-"+string(resp.ErrWork); got != want {
 		t.Errorf("a set of a million members: got %s, want %s", got, want)
 	}
 }
@@ -85,8 +85,8 @@ func TestSmallPayloadsMakeNoLargeValues(t *testing.T) {
 func TestNewestPayloadsAreAccepted(t *testing.T) {
 	m := newMemory(t, 2)
 	library := "#!lua name=l\nredis.register_function('f', function() return 1 end)"
-	value := string(versioned([]byte("\x00\x05hello"), 14))
-	functions := string(versioned(append([]byte{245, 0x40, byte(len(library))}, library...), 14))
+	value := string(withVersion([]byte("\x00\x05hello"), 14))
+	functions := string(withVersion(append([]byte{245, 0x40, byte(len(library))}, library...), 14))
 	for _, args := range [][]string{{"RESTORE", "k", "0", value}, {"FUNCTION", "RESTORE", functions}} {
 		if got := ask(t, m, args...).String(); got != "+OK" {
 			t.Errorf("%s: got %s, want +OK", args[0], got)
@@ -110,17 +110,17 @@ func TestExtremeRankAndScore(t *testing.T) {
 }
 
 // withFooter appends a version 9 footer to a payload body.
-func footed(body []byte) []byte { return versioned(body, 9) }
+func withFooter(body []byte) []byte { return withVersion(body, 9) }
 
 // withVersion appends a footer with the given version to a payload body.
-func versioned(body []byte, version byte) []byte {
+func withVersion(body []byte, version byte) []byte {
 	body = append(body, version, 0)
 	sum := ^crc64.Update(^uint64(0), crc64.MakeTable(0x95ac9329ac4bc9b5), body)
 	return binary.LittleEndian.AppendUint64(body, sum)
 }
 
 // randomString returns a string that is often a number, and sometimes long and compressible.
-func word(rnd *rand.Rand) string {
+func randomString(rnd *rand.Rand) string {
 	switch rnd.IntN(10) {
 	case 0:
 		b := make([]byte, rnd.IntN(300))
@@ -134,18 +134,18 @@ func word(rnd *rand.Rand) string {
 	return fmt.Sprint("w", rnd.IntN(10000))
 }
 
-func words(rnd *rand.Rand, n int, command ...string) []string {
+func randomArgs(rnd *rand.Rand, n int, command ...string) []string {
 	for range n {
-		command = append(command, word(rnd))
+		command = append(command, randomString(rnd))
 	}
 	return command
 }
 
-func hashOf(rnd *rand.Rand, n int) []string { return words(rnd, 2*n, "HSET", "k") }
+func hashOf(rnd *rand.Rand, n int) []string { return randomArgs(rnd, 2*n, "HSET", "k") }
 
-func listOf(rnd *rand.Rand, n int) []string { return words(rnd, n, "RPUSH", "k") }
+func listOf(rnd *rand.Rand, n int) []string { return randomArgs(rnd, n, "RPUSH", "k") }
 
-func setOf(rnd *rand.Rand, n int) []string { return words(rnd, n, "SADD", "k") }
+func setOf(rnd *rand.Rand, n int) []string { return randomArgs(rnd, n, "SADD", "k") }
 
 func numbersOf(rnd *rand.Rand, n int) []string {
 	args := []string{"SADD", "k"}
@@ -160,7 +160,7 @@ func sortedSetOf(rnd *rand.Rand, n int) []string {
 	args := []string{"ZADD", "k"}
 	for range n {
 		score := []string{"1", "-2.5", "inf", "-inf", strconv.FormatFloat(rnd.NormFloat64(), 'g', -1, 64), "1e300"}[rnd.IntN(6)]
-		args = append(args, score, word(rnd))
+		args = append(args, score, randomString(rnd))
 	}
 	return args
 }
@@ -168,7 +168,7 @@ func sortedSetOf(rnd *rand.Rand, n int) []string {
 func stringOf(rnd *rand.Rand, n int) []string {
 	text := ""
 	for range n {
-		text += word(rnd)
+		text += randomString(rnd)
 	}
 	return []string{"SET", "k", text}
 }

@@ -10,7 +10,7 @@ import (
 // Limits of Redis's compact encodings in its default configuration.
 const (
 	embeddedMax      = 44  // bytes in an embstr string
-	packedWord       = 64  // bytes per listpack element
+	packedElement    = 64  // bytes per listpack element
 	packedFields     = 512 // fields in a listpack hash
 	packedMembers    = 128 // members in a listpack sorted set
 	packedIntegers   = 512 // members in an intset
@@ -56,7 +56,7 @@ func encodingOfHash(h collection.Hash) string {
 		return encodingTable
 	}
 	for f := range h.All() {
-		if len(f.Name) > packedWord || len(f.Value) > packedWord {
+		if len(f.Name) > packedElement || len(f.Value) > packedElement {
 			return encodingTable
 		}
 	}
@@ -80,7 +80,7 @@ func encodingOfSortedSet(z collection.SortedSet) string {
 		return encodingSkipList
 	}
 	for m := range z.From(0) {
-		if len(m.Name) > packedWord {
+		if len(m.Name) > packedElement {
 			return encodingSkipList
 		}
 	}

@@ -7,23 +7,23 @@ import (
 
 // Replies for a missing key and for a key without a TTL.
 const (
-	noKey      = -2
-	noDeadline = -1
+	noKey = -2
+	noTTL = -1
 )
 
 // ttlSpecs returns the commands that query key TTLs, and PERSIST.
-func lifeSpecs() []*Spec {
-	life := func(s Spec, tips []string, u unit) *Spec {
+func ttlSpecs() []*Spec {
+	query := func(s Spec, tips []string, u timeUnit) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Tips = 2, FlagFast, oneKey(KeyRO|KeyAccess), tips
 		s.Complexity, s.Syntax = "O(1)", "key"
-		s.Do = Reads(parseKey, func(r *store.Reader, key []byte) resp.Value { return lifeOf(r, key, u) })
+		s.Do = Reads(parseKey, func(r *store.Reader, key []byte) resp.Value { return ttlOf(r, key, u) })
 		return &s
 	}
 	return []*Spec{
-		life(Spec{Name: "ttl", Since: "1.0.0", Summary: "Returns the remaining TTL of a key in seconds."}, varying(), lifeSeconds),
-		life(Spec{Name: "pttl", Since: "2.6.0", Summary: "Returns the remaining TTL of a key in milliseconds."}, varying(), lifeMillis),
-		life(Spec{Name: "expiretime", Since: "7.0.0", Summary: "Returns when a key expires, as Unix time in seconds."}, nil, instantSeconds),
-		life(Spec{Name: "pexpiretime", Since: "7.0.0", Summary: "Returns when a key expires, as Unix time in milliseconds."}, nil, instantMillis),
+		query(Spec{Name: "ttl", Since: "1.0.0", Summary: "Returns the remaining TTL of a key in seconds."}, nondeterministic(), ttlSeconds),
+		query(Spec{Name: "pttl", Since: "2.6.0", Summary: "Returns the remaining TTL of a key in milliseconds."}, nondeterministic(), ttlMillis),
+		query(Spec{Name: "expiretime", Since: "7.0.0", Summary: "Returns when a key expires, as Unix time in seconds."}, nil, unixSeconds),
+		query(Spec{Name: "pexpiretime", Since: "7.0.0", Summary: "Returns when a key expires, as Unix time in milliseconds."}, nil, unixMillis),
 		{
 			Name: "persist", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.2.0", Complexity: "O(1)",
 			Summary: "Removes the TTL from a key.", Syntax: "key",
@@ -33,16 +33,16 @@ func lifeSpecs() []*Spec {
 }
 
 // ttlOf replies with the TTL or expire time of a key. Seconds are rounded to the nearest.
-func lifeOf(r *store.Reader, key []byte, u unit) resp.Value {
+func ttlOf(r *store.Reader, key []byte, u timeUnit) resp.Value {
 	e := r.Peek(key)
 	if e == nil {
 		return resp.Int(noKey)
 	}
 	n := e.Deadline()
 	if n == 0 {
-		return resp.Int(noDeadline)
+		return resp.Int(noTTL)
 	}
-	if u.isLife() {
+	if u.isRelative() {
 		n = max(n-r.Now(), 0)
 	}
 	if u.inSeconds() {
@@ -68,28 +68,28 @@ func persistEntry(tx *store.Tx, e *store.Entry, key []byte) bool {
 
 // expireEntry sets the expire time of e, or removes e if that time has passed, and records the
 // event.
-func expireEntry(tx *store.Tx, e *store.Entry, key []byte, deadline int64) {
-	if tx.Passed(deadline) {
+func expireEntry(tx *store.Tx, e *store.Entry, key []byte, expireTime int64) {
+	if tx.Passed(expireTime) {
 		remove(tx, key)
 		return
 	}
-	tx.SetDeadline(e, max(deadline, 1)) // during an import, even times before 1970 get here
+	tx.SetDeadline(e, max(expireTime, 1)) // during an import, even times before 1970 get here
 	tx.Notify(store.ClassGeneric, "expire", key)
 }
 
 // expireSpecs returns the commands that set key TTLs.
 func expireSpecs() []*Spec {
-	expiring := func(s Spec, number string, u unit) *Spec {
+	expiring := func(s Spec, number string, u timeUnit) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Complexity = -3, FlagFast, oneKey(KeyRW|KeyUpdate), "O(1)"
 		s.Syntax = "key " + number + " [NX | XX | GT | LT]"
 		s.Do = Writes(parseExpire(s.Name, u), expire)
 		return &s
 	}
 	return []*Spec{
-		expiring(Spec{Name: "expire", Since: "1.0.0", Summary: "Sets the TTL of a key in seconds."}, "seconds", lifeSeconds),
-		expiring(Spec{Name: "pexpire", Since: "2.6.0", Summary: "Sets the TTL of a key in milliseconds."}, "milliseconds", lifeMillis),
-		expiring(Spec{Name: "expireat", Since: "1.2.0", Summary: "Makes a key expire at a Unix time in seconds."}, "unix-time-seconds", instantSeconds),
-		expiring(Spec{Name: "pexpireat", Since: "2.6.0", Summary: "Makes a key expire at a Unix time in milliseconds."}, "unix-time-milliseconds", instantMillis),
+		expiring(Spec{Name: "expire", Since: "1.0.0", Summary: "Sets the TTL of a key in seconds."}, "seconds", ttlSeconds),
+		expiring(Spec{Name: "pexpire", Since: "2.6.0", Summary: "Sets the TTL of a key in milliseconds."}, "milliseconds", ttlMillis),
+		expiring(Spec{Name: "expireat", Since: "1.2.0", Summary: "Makes a key expire at a Unix time in seconds."}, "unix-time-seconds", unixSeconds),
+		expiring(Spec{Name: "pexpireat", Since: "2.6.0", Summary: "Makes a key expire at a Unix time in milliseconds."}, "unix-time-milliseconds", unixMillis),
 	}
 }
 
@@ -120,13 +120,13 @@ func expireFlag(word []byte) expireFlags {
 
 // expireOp is a call of the EXPIRE family.
 type expireOp struct {
-	key   []byte
-	until moment
-	flags expireFlags
+	key    []byte
+	expiry expiry
+	flags  expireFlags
 }
 
 // parseExpire parses the conditions before the time, so that errors are reported in Redis's order.
-func parseExpire(command string, u unit) func(args [][]byte) (expireOp, error) {
+func parseExpire(command string, u timeUnit) func(args [][]byte) (expireOp, error) {
 	return func(args [][]byte) (expireOp, error) {
 		op := expireOp{key: args[1]}
 		for _, arg := range args[3:] {
@@ -143,32 +143,32 @@ func parseExpire(command string, u unit) func(args [][]byte) (expireOp, error) {
 			return expireOp{}, resp.ErrGTConflict
 		}
 		var err error
-		op.until, err = parseMoment(command, args[2], u, true)
+		op.expiry, err = parseExpiry(command, args[2], u, true)
 		return op, err
 	}
 }
 
 func expire(tx *store.Tx, op expireOp) resp.Value {
-	deadline, err := op.until.deadline(tx.Now())
+	expireTime, err := op.expiry.resolve(tx.Now())
 	if err != nil {
 		return resp.Err(err)
 	}
 	e := tx.Find(op.key)
-	if e == nil || !op.flags.allow(e.Deadline(), deadline) {
+	if e == nil || !op.flags.allow(e.Deadline(), expireTime) {
 		return resp.Zero
 	}
-	expireEntry(tx, e, op.key, deadline)
+	expireEntry(tx, e, op.key, expireTime)
 	return resp.One
 }
 
 // allow reports whether the conditions permit changing an expire time from old, which is 0 if there
 // is none, to expireTime.
-func (f expireFlags) allow(old, deadline int64) bool {
+func (f expireFlags) allow(old, expireTime int64) bool {
 	switch {
 	case f&expireNew != 0 && old != 0,
 		f&expireOld != 0 && old == 0,
-		f&expireLater != 0 && (old == 0 || deadline <= old),
-		f&expireEarlier != 0 && old != 0 && deadline >= old:
+		f&expireLater != 0 && (old == 0 || expireTime <= old),
+		f&expireEarlier != 0 && old != 0 && expireTime >= old:
 		return false
 	}
 	return true

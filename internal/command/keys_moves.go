@@ -53,7 +53,7 @@ func rename(tx *store.Tx, op renameOp) resp.Value {
 	if e == nil {
 		return resp.Err(resp.ErrNoSuchKey)
 	}
-	op.carryOut(tx, e)
+	op.apply(tx, e)
 	return resp.OK
 }
 
@@ -65,12 +65,12 @@ func renameNX(tx *store.Tx, op renameOp) resp.Value {
 	if tx.Find(op.to) != nil {
 		return resp.Zero
 	}
-	op.carryOut(tx, e)
+	op.apply(tx, e)
 	return resp.One
 }
 
 // apply renames e. Renaming a key to itself has no effect.
-func (op *renameOp) carryOut(tx *store.Tx, e *store.Entry) {
+func (op *renameOp) apply(tx *store.Tx, e *store.Entry) {
 	if string(op.from) == string(op.to) {
 		return
 	}
@@ -138,13 +138,13 @@ func copyKey(tx *store.Tx, op copyOp) resp.Value {
 	if e == nil {
 		return resp.Zero
 	}
-	value, deadline := e.Value(), e.Deadline()
+	value, expireTime := e.Value(), e.Deadline()
 	tx.Use(there)
 	defer tx.Use(here)
 	if !op.replace && tx.Find(op.to) != nil {
 		return resp.Zero
 	}
-	tx.Set(op.to, value, deadline)
+	tx.Set(op.to, value, expireTime)
 	tx.Notify(store.ClassGeneric, "copy_to", op.to)
 	return resp.One
 }

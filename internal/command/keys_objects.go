@@ -7,24 +7,24 @@ import (
 )
 
 // introspectionSpecs returns OBJECT, and MEMORY with the given additional subcommands.
-func introspectionSpecs(ofMemory []*Spec) []*Spec {
+func introspectionSpecs(memorySubs []*Spec) []*Spec {
 	object := &Spec{
 		Name: "object", Arity: -2, Group: "generic", Since: "2.2.3", Complexity: "Depends on subcommand.",
 		Summary: "Inspects the internals of values.",
 	}
-	look := func(name, since, summary string, run func(r *store.Reader, e *store.Entry) resp.Value) *Spec {
+	inspect := func(name, since, summary string, run func(r *store.Reader, e *store.Entry) resp.Value) *Spec {
 		return &Spec{
 			Name: name, Arity: 3, Group: "generic", Since: since, Complexity: "O(1)", Summary: summary, Syntax: "key",
-			Tips: varying(), Keys: []Keys{{Flags: KeyRO, First: 2, Step: 1}},
+			Tips: nondeterministic(), Keys: []Keys{{Flags: KeyRO, First: 2, Step: 1}},
 			Do: Reads(parseSubKey, atEntry(run)),
 		}
 	}
 	object.Sub = []*Spec{
-		look("encoding", "2.2.3", "Returns the encoding that Redis would use for the value of a key.", encodingOf),
-		look("freq", "4.0.0", "Returns the LFU access counter of a key. Requires an LFU eviction policy.",
+		inspect("encoding", "2.2.3", "Returns the encoding that Redis would use for the value of a key.", encodingOf),
+		inspect("freq", "4.0.0", "Returns the LFU access counter of a key. Requires an LFU eviction policy.",
 			frequencyOf),
-		look("idletime", "2.2.3", "Returns the seconds since a key was last accessed on this node.", idleTime),
-		look("refcount", "2.2.3", "Returns the reference count of a value, which is always 1.",
+		inspect("idletime", "2.2.3", "Returns the seconds since a key was last accessed on this node.", idleTime),
+		inspect("refcount", "2.2.3", "Returns the reference count of a value, which is always 1.",
 			func(*store.Reader, *store.Entry) resp.Value { return resp.One }),
 		HelpSpec(object, "6.2.0"),
 	}
@@ -44,7 +44,7 @@ func introspectionSpecs(ofMemory []*Spec) []*Spec {
 				return resp.Int(e.Size())
 			})),
 		},
-	}, ofMemory...)
+	}, memorySubs...)
 	return []*Spec{object, memory}
 }
 
@@ -59,13 +59,13 @@ func HelpSpec(container *Spec, since string) *Spec {
 
 // atEntry returns a handler that calls inspect on a key's entry, or replies null if the key does
 // not exist. It does not count as an access.
-func atEntry(look func(r *store.Reader, e *store.Entry) resp.Value) func(r *store.Reader, key []byte) resp.Value {
+func atEntry(inspect func(r *store.Reader, e *store.Entry) resp.Value) func(r *store.Reader, key []byte) resp.Value {
 	return func(r *store.Reader, key []byte) resp.Value {
 		e := r.Peek(key)
 		if e == nil {
 			return resp.Null
 		}
-		return look(r, e)
+		return inspect(r, e)
 	}
 }
 

@@ -25,7 +25,7 @@ func scanSpecs() []*Spec {
 			Tips:    []string{"nondeterministic_output", "request_policy:special"},
 			Summary: "Iterates over the keys of the selected database with a cursor.",
 			Syntax:  "cursor [MATCH pattern] [COUNT count] [TYPE type]",
-			Do:      searching(Reads(parseScan, scan)),
+			Do:      alwaysHeavy(Reads(parseScan, scan)),
 		},
 		{
 			Name: "randomkey", Arity: 1, Since: "1.0.0", Complexity: "O(1)",
@@ -45,11 +45,11 @@ func keysHandler() Handler {
 	h := Reads(parse, keys)
 	h.Frozen = func(f *store.Frozen, db int, args [][]byte) resp.Value { return frozenKeys(f, db, args[1]) }
 	h.FrozenFrom = 1000 // smaller databases do not block writes for long
-	return searching(h)
+	return alwaysHeavy(h)
 }
 
 // alwaysHeavy marks a handler whose calls visit many keys.
-func searching(h Handler) Handler {
+func alwaysHeavy(h Handler) Handler {
 	h.Heavy = func([][]byte) bool { return true }
 	return h
 }
@@ -73,7 +73,7 @@ func keys(r *store.Reader, pattern []byte) resp.Value {
 				list = append(list, e.Key())
 			}
 		})
-		if cursor == 0 || m.tired() {
+		if cursor == 0 || m.exhausted() {
 			return m.reply(nameList(list))
 		}
 	}
@@ -88,7 +88,7 @@ func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 		if rec.Live(now) && m.matches(rec.Key) && f.Shows(rec.Key) {
 			list = append(list, rec.Key)
 		}
-		if m.tired() {
+		if m.exhausted() {
 			return resp.ErrPattern
 		}
 		return nil
@@ -116,7 +116,7 @@ type matcher struct {
 }
 
 func (m *matcher) matches(name string) bool {
-	if m.tired() {
+	if m.exhausted() {
 		return false
 	}
 	m.left += matchPerKey
@@ -129,14 +129,14 @@ func (m *matcher) matches(name string) bool {
 }
 
 // exhausted reports whether a limit was reached, after which nothing matches.
-func (m *matcher) tired() bool { return m.left <= 0 || m.reader != nil && m.reader.Left() < 0 }
+func (m *matcher) exhausted() bool { return m.left <= 0 || m.reader != nil && m.reader.Left() < 0 }
 
 // reply returns v, or an error if v is incomplete because a limit was reached.
 func (m *matcher) reply(v resp.Value) resp.Value {
 	switch {
 	case m.left <= 0:
 		return resp.Err(resp.ErrPattern)
-	case m.tired():
+	case m.exhausted():
 		return resp.Err(resp.ErrWork)
 	}
 	return v
@@ -154,32 +154,32 @@ type scanOp struct {
 
 const (
 	// defaultScanCount is the number of keys or elements visited if COUNT is absent.
-	scanCount = 10
+	defaultScanCount = 10
 	// maxScanCount caps COUNT, which limits the time under the lock to a few milliseconds.
-	scanMost = 10_000
+	maxScanCount = 10_000
 )
 
 func parseScan(args [][]byte) (scanOp, error) { return parseScanOptions(args[1:], "type") }
 
 // parseElementScan parses HSCAN, SSCAN or ZSCAN. extra is an option specific to the command.
-func parseElementScan(own string) func(args [][]byte) (scanOp, error) {
+func parseElementScan(extra string) func(args [][]byte) (scanOp, error) {
 	return func(args [][]byte) (scanOp, error) {
-		op, err := parseScanOptions(args[2:], own)
+		op, err := parseScanOptions(args[2:], extra)
 		op.key = args[1]
 		return op, err
 	}
 }
 
 // parseScanOptions parses a cursor and the options that follow it.
-func parseScanOptions(args [][]byte, own string) (scanOp, error) {
+func parseScanOptions(args [][]byte, extra string) (scanOp, error) {
 	cursor, ok := parseCursor(args[0])
 	if !ok {
 		return scanOp{}, resp.ErrCursor
 	}
-	op := scanOp{cursor: cursor, count: scanCount}
+	op := scanOp{cursor: cursor, count: defaultScanCount}
 	for i := 1; i < len(args); i++ {
 		option := args[i]
-		if own == "novalues" && is(option, own) {
+		if extra == "novalues" && is(option, extra) {
 			op.noValues = true
 			continue
 		}
@@ -193,7 +193,7 @@ func parseScanOptions(args [][]byte, own string) (scanOp, error) {
 				// Unlike other patterns with a star, it also matches the empty name.
 				op.pattern = nil
 			}
-		case own == "type" && is(option, own):
+		case extra == "type" && is(option, extra):
 			op.typ = arg
 		case is(option, "count"):
 			n, err := resp.ParseInt(arg)
@@ -203,7 +203,7 @@ func parseScanOptions(args [][]byte, own string) (scanOp, error) {
 			if n < 1 {
 				return scanOp{}, resp.ErrSyntax
 			}
-			op.count = int(min(n, scanMost))
+			op.count = int(min(n, maxScanCount))
 		default:
 			return scanOp{}, resp.ErrSyntax
 		}
@@ -253,7 +253,7 @@ func (op *scanOp) page(r *store.Reader) page {
 }
 
 // includes reports whether the named element belongs in the reply, and charges for it.
-func (p *page) has(name []byte) bool {
+func (p *page) includes(name []byte) bool {
 	if p.reader.Spend(readWork); p.pattern != nil {
 		if p.reader.Spend(copyWork(len(name))); !p.matches(string(name)) {
 			return false
@@ -273,10 +273,10 @@ func (op *scanOp) ofType(e *store.Entry) bool {
 }
 
 // randomKeyTries is the number of keys that RANDOMKEY tries to find one that the user may see.
-const randomDraws = 1000
+const randomKeyTries = 1000
 
 func randomKey(r *store.Reader, _ none) resp.Value {
-	for range randomDraws {
+	for range randomKeyTries {
 		e := r.Random(r.Random64())
 		if e == nil {
 			break

@@ -23,19 +23,19 @@ func SortSpecs() []*Spec {
 			Name: "sort", Arity: -2, Flags: FlagDenyOOM | FlagMovableKeys, Keys: []Keys{source, derived, target}, Since: "1.0.0",
 			Complexity: complexity, Summary: "Sorts the elements of a list, set or sorted set, and returns or stores them.",
 			Syntax: syntax + " [STORE destination]",
-			Do:     Writes(parseSort, sortInto), Clustered: sortClustered,
+			Do:     Writes(parseSort, sortInto), Clustered: checkSortCluster,
 		},
 		&Spec{
 			Name: "sort_ro", Arity: -2, Flags: FlagMovableKeys, Keys: []Keys{source, derived}, Since: "7.0.0",
 			Complexity: complexity, Summary: "Read-only variant of SORT, without the STORE option.",
 			Syntax: syntax,
-			Do:     Reads(parseSortRead, sortRead), Clustered: sortClustered,
+			Do:     Reads(parseSortRead, sortRead), Clustered: checkSortCluster,
 		},
 	)
 }
 
 // sortOptionArgs returns the number of arguments that a SORT option takes.
-func sortValues(option []byte) int {
+func sortOptionArgs(option []byte) int {
 	switch {
 	case is(option, "limit"):
 		return 2
@@ -49,7 +49,7 @@ func sortValues(option []byte) int {
 // that can refer to multiple keys, or the last STORE destination.
 func sortOption(options ...string) func(args [][]byte) int {
 	return func(args [][]byte) (found int) {
-		for i := 2; i < len(args); i += 1 + sortValues(args[i]) {
+		for i := 2; i < len(args); i += 1 + sortOptionArgs(args[i]) {
 			if i+1 == len(args) || !slices.ContainsFunc(options, func(option string) bool { return is(args[i], option) }) {
 				continue
 			}
@@ -65,7 +65,7 @@ func sortOption(options ...string) func(args [][]byte) int {
 }
 
 // checkSortCluster rejects patterns in cluster mode, because they may refer to keys in any slot.
-func sortClustered(args [][]byte) error {
+func checkSortCluster(args [][]byte) error {
 	switch pos := sortOption("by", "get")(args); {
 	case pos == 0:
 		return nil
@@ -89,7 +89,7 @@ func parseSort(args [][]byte) (sortOp, error) {
 	op := sortOp{key: args[1], count: -1}
 	for i := 2; i < len(args); {
 		option := args[i]
-		n := sortValues(option)
+		n := sortOptionArgs(option)
 		if i+n >= len(args) {
 			return sortOp{}, resp.ErrSyntax
 		}
@@ -160,7 +160,7 @@ func sortInto(tx *store.Tx, op sortOp) resp.Value {
 	}
 	l := tx.List(nil)
 	l.Fill(slices.Values(list))
-	return keepResult(tx, op.store, store.TypeList, l.Body(), "sortstore")
+	return storeResult(tx, op.store, store.TypeList, l.Body(), "sortstore")
 }
 
 // Work charged by SORT. See store.Meter.
@@ -193,7 +193,7 @@ func (op *sortOp) result(r *store.Reader) ([][]byte, error) {
 	for _, element := range chosen {
 		for _, pattern := range op.gets {
 			r.Spend(valueWork)
-			if values = append(values, derived(r, pattern, element)); r.Left() < 0 {
+			if values = append(values, lookupPattern(r, pattern, element)); r.Left() < 0 {
 				return nil, resp.ErrWork
 			}
 		}
@@ -257,11 +257,11 @@ func (op *sortOp) elements(r *store.Reader, e *store.Entry, from int) iter.Seq[[
 }
 
 // sortItem is an element with its sort key.
-type weighed struct {
+type sortItem struct {
 	element []byte
 	number  float64
 	text    []byte // nil if missing
-	place   int    // before sorting
+	index   int    // before sorting
 }
 
 // sorted returns all elements of the value at e in sorted order.
@@ -269,12 +269,12 @@ func (op *sortOp) sorted(r *store.Reader, e *store.Entry) ([][]byte, error) {
 	if r.Spend(sortWork*int64(e.Value().Len()) + e.Size()); r.Left() < 0 {
 		return nil, resp.ErrWork
 	}
-	list := make([]weighed, 0, e.Value().Len())
+	list := make([]sortItem, 0, e.Value().Len())
 	numbers := true
 	for element := range op.elements(r, e, 0) {
-		w := weighed{element: element, text: element, place: len(list)}
+		w := sortItem{element: element, text: element, index: len(list)}
 		if op.by != nil {
-			if w.text = derived(r, op.by, element); r.Left() < 0 {
+			if w.text = lookupPattern(r, op.by, element); r.Left() < 0 {
 				return nil, resp.ErrWork
 			}
 		}
@@ -291,36 +291,36 @@ func (op *sortOp) sorted(r *store.Reader, e *store.Entry) ([][]byte, error) {
 	if !numbers {
 		return nil, resp.ErrWeights
 	}
-	return op.ordered(list), nil
+	return op.sortItems(list), nil
 }
 
 // sortItems sorts the items and returns their elements.
-func (op *sortOp) ordered(list []weighed) [][]byte {
+func (op *sortOp) sortItems(list []sortItem) [][]byte {
 	order, sign := compareNumbers, 1
 	if op.alpha {
-		order = compareTexts
+		order = compareAlpha
 	}
 	if op.desc {
 		sign = -1
 	}
-	places := make([]*weighed, len(list)) // pointers are cheaper to swap
+	items := make([]*sortItem, len(list)) // pointers are cheaper to swap
 	for i := range list {
-		places[i] = &list[i]
+		items[i] = &list[i]
 	}
-	slices.SortFunc(places, func(a, b *weighed) int {
+	slices.SortFunc(items, func(a, b *sortItem) int {
 		if c := order(a, b); c != 0 {
 			return sign * c
 		}
-		return a.place - b.place
+		return a.index - b.index
 	})
 	elements := make([][]byte, len(list))
-	for i, w := range places {
+	for i, w := range items {
 		elements[i] = w.element
 	}
 	return elements
 }
 
-func compareNumbers(a, b *weighed) int {
+func compareNumbers(a, b *sortItem) int {
 	if a.number != b.number {
 		return cmp.Compare(a.number, b.number)
 	}
@@ -328,7 +328,7 @@ func compareNumbers(a, b *weighed) int {
 }
 
 // compareAlpha sorts elements with a missing sort key first.
-func compareTexts(a, b *weighed) int {
+func compareAlpha(a, b *sortItem) int {
 	switch {
 	case a.text == nil && b.text != nil:
 		return -1
@@ -351,21 +351,21 @@ func sortNumber(text []byte) (float64, bool) {
 // lookupPattern substitutes element for the first * in pattern and returns the string at that key,
 // or the hash field for a pattern like "user_*->name". It returns nil if there is none. The pattern
 // "#" yields the element itself.
-func derived(r *store.Reader, pattern, element []byte) []byte {
+func lookupPattern(r *store.Reader, pattern, element []byte) []byte {
 	if string(pattern) == "#" {
 		r.Spend(int64(len(element)))
 		return element
 	}
 	r.Spend(copyWork(len(pattern)))
-	before, behind, ok := bytes.Cut(pattern, []byte("*"))
+	before, after, ok := bytes.Cut(pattern, []byte("*"))
 	if !ok {
 		return nil
 	}
 	var field []byte
-	if at := bytes.Index(behind, []byte("->")); at >= 0 && at+2 < len(behind) {
-		behind, field = behind[:at], behind[at+2:]
+	if at := bytes.Index(after, []byte("->")); at >= 0 && at+2 < len(after) {
+		after, field = after[:at], after[at+2:]
 	}
-	key := slices.Concat(before, element, behind)
+	key := slices.Concat(before, element, after)
 	r.Spend(deriveWork + int64(len(key)))
 	e := r.Find(key)
 	var text []byte

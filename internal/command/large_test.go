@@ -43,7 +43,7 @@ func large(t *testing.T) (m *memory, n int) {
 func elementName(i int) []byte { return fmt.Appendf(nil, "%016x", i) }
 
 // minCPUTime returns the lowest CPU time that fn takes over several attempts.
-func quickest(tb testing.TB, attempts int, fn func()) time.Duration {
+func minCPUTime(tb testing.TB, attempts int, fn func()) time.Duration {
 	tb.Helper()
 	best := time.Hour
 	for range attempts {
@@ -54,10 +54,10 @@ func quickest(tb testing.TB, attempts int, fn func()) time.Duration {
 
 // Single-element commands take less than 20 µs, however large the collection. The test allows five
 // times that to tolerate a loaded machine.
-func TestElementsOfLargeValuesAreNear(t *testing.T) {
+func TestElementAccessInLargeValuesIsFast(t *testing.T) {
 	m, n := large(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
-	const batch, most = 200, 5 * 20 * time.Microsecond
+	const batch, limit = 200, 5 * 20 * time.Microsecond
 	for name, args := range map[string]func(i int) []string{
 		"HGET":   func(i int) []string { return []string{"HGET", "hash", string(elementName(i))} },
 		"HSET":   func(i int) []string { return []string{"HSET", "hash", string(elementName(i)), "v"} },
@@ -68,7 +68,7 @@ func TestElementsOfLargeValuesAreNear(t *testing.T) {
 		},
 		"ZRANK": func(i int) []string { return []string{"ZRANK", "zset", string(elementName(i))} },
 	} {
-		took := quickest(t, 50, func() {
+		took := minCPUTime(t, 50, func() {
 			for range batch {
 				if reply := m.run("c", byteArgs(args(rnd.IntN(n)))); reply.IsError() {
 					t.Fatal(string(reply.Bytes()))
@@ -76,7 +76,7 @@ func TestElementsOfLargeValuesAreNear(t *testing.T) {
 			}
 		}) / batch
 		t.Logf("%s: %v", name, took)
-		if took > most {
+		if took > limit {
 			t.Errorf("%s takes %v with %d elements", name, took, n)
 		}
 	}
@@ -84,9 +84,9 @@ func TestElementsOfLargeValuesAreNear(t *testing.T) {
 
 // Copying, renaming, deleting, expiring, freezing or fully reading a large value does not block
 // other commands.
-func TestLargeValuesHoldUpNobody(t *testing.T) {
+func TestLargeValuesDoNotBlockOtherCommands(t *testing.T) {
 	m, n := large(t)
-	const most = 5 * time.Millisecond
+	const limit = 5 * time.Millisecond
 	for _, key := range []string{"hash", "list", "set", "zset"} {
 		for _, c := range []struct {
 			what          string
@@ -99,26 +99,26 @@ func TestLargeValuesHoldUpNobody(t *testing.T) {
 			best := time.Hour
 			for range 5 {
 				ask(t, m, c.prepare...)
-				best = min(best, quickest(t, 1, func() { ask(t, m, c.then...) }))
+				best = min(best, minCPUTime(t, 1, func() { ask(t, m, c.then...) }))
 			}
-			if best > most {
+			if best > limit {
 				t.Errorf("%s the %s takes %v", c.what, key, best)
 			}
 		}
-		if took := quickest(t, 5, func() { m.store.Freeze().Release() }); took > most {
+		if took := minCPUTime(t, 5, func() { m.store.Freeze().Release() }); took > limit {
 			t.Errorf("a freeze takes %v", took)
 		}
 		ask(t, m, "COPY", key, "copy", "REPLACE")
 		ask(t, m, "PEXPIRE", "copy", "10")
 		m.now += 10
-		victims, _ := m.store.Due(nil, m.now, 10)
-		if took := quickest(t, 1, func() { m.update(func(tx *store.Tx) { tx.Expire(victims[0]) }) }); took > 5*most {
+		expired, _ := m.store.Due(nil, m.now, 10)
+		if took := minCPUTime(t, 1, func() { m.update(func(tx *store.Tx) { tx.Expire(expired[0]) }) }); took > 5*limit {
 			t.Errorf("expiring the %s takes %v", key, took)
 		}
 	}
 	for command, key := range map[string]string{"HGETALL": "hash", "SMEMBERS": "set"} {
 		reply := m.run("c", byteArgs([]string{command, key}))
-		if took := quickest(t, 5, func() { m.run("c", byteArgs([]string{command, key})) }); took > most {
+		if took := minCPUTime(t, 5, func() { m.run("c", byteArgs([]string{command, key})) }); took > limit {
 			t.Errorf("%s holds the lock for %v", command, took)
 		}
 		ask(t, m, "DEL", key)

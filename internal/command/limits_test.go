@@ -73,7 +73,7 @@ func TestValuesAreCopies(t *testing.T) {
 
 // A full scan terminates and returns every permanent key at least once, despite concurrent inserts
 // and deletes.
-func TestScanReturnsEveryKeyThatStays(t *testing.T) {
+func TestScanReturnsEveryPermanentKey(t *testing.T) {
 	m := newMemory(t, 2)
 	for i := range 3_000 {
 		ask(t, m, "SET", "stays:"+strconv.Itoa(i), "v")
@@ -104,7 +104,7 @@ func TestScanReturnsEveryKeyThatStays(t *testing.T) {
 }
 
 // KEYS returns the same live keys from the store and from a frozen view.
-func TestKeysOnAFrozenViewAreTheSame(t *testing.T) {
+func TestKeysOnFrozenViewMatchesStore(t *testing.T) {
 	m := newMemory(t, 2)
 	for i := range 500 {
 		ask(t, m, "SET", fmt.Sprintf("k%03d", i), "v")
@@ -140,7 +140,7 @@ func names(v resp.Value) []string {
 
 // P7: whatever the COUNT, one SCAN call visits a limited number of keys while holding the lock, and
 // the next call continues from there.
-func TestScanLooksAtABoundedNumberOfKeys(t *testing.T) {
+func TestScanCapsCount(t *testing.T) {
 	const keys = 25_000
 	m := newMemory(t, 2)
 	for i := range keys {
@@ -165,7 +165,7 @@ func TestScanLooksAtABoundedNumberOfKeys(t *testing.T) {
 // P7: a pathological pattern, such as one that almost matches at every byte of a long key, is
 // rejected before it blocks other commands. Long but cheap patterns, and any number of typical
 // keys, are accepted.
-func TestPatternsMayNotHoldTheLock(t *testing.T) {
+func TestPathologicalPatternsAreRejected(t *testing.T) {
 	m := newMemory(t, 2)
 	ask(t, m, "SET", strings.Repeat("a", 1<<16), "v")
 	hard := "*" + strings.Repeat("a", 1<<14) + "b"
@@ -198,7 +198,7 @@ func TestPatternsMayNotHoldTheLock(t *testing.T) {
 }
 
 // RANDOMKEY eventually returns every key, even if time does not advance.
-func TestRandomKeyNamesEveryKeyInTheLongRun(t *testing.T) {
+func TestRandomKeyEventuallyReturnsEveryKey(t *testing.T) {
 	m := newMemory(t, 2)
 	for i := range 20 {
 		ask(t, m, "SET", strconv.Itoa(i), "v")
@@ -238,11 +238,11 @@ func TestIdleTimeCountsFromTheLastAccess(t *testing.T) {
 }
 
 // Floating-point numbers round-trip through parsing and formatting.
-func TestFloatsAreReadAsTheyWereWritten(t *testing.T) {
+func TestFloatsRoundTrip(t *testing.T) {
 	for _, text := range []string{"0", "1", "-1", "0.5", "3.25", "-2.125", "1000000000000000000000", "0.00000000000000001", "0.1", "1234.75"} {
 		n, ok := command.ParseFloat([]byte(text))
-		if !ok || string(command.FloatText(n)) != text {
-			t.Errorf("%s: parsed %v, formatted as %s", text, ok, command.FloatText(n))
+		if !ok || string(command.FormatFloat(n)) != text {
+			t.Errorf("%s: parsed %v, formatted as %s", text, ok, command.FormatFloat(n))
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // ListSpecs returns the list commands.
 func ListSpecs() []*Spec {
-	return grouped("list", slices.Concat(listEndSpecs(), listReads(), listWrites(), waitingListSpecs())...)
+	return grouped("list", slices.Concat(pushPopSpecs(), listReads(), listWrites(), blockingListSpecs())...)
 }
 
 func listReads() []*Spec {
@@ -70,7 +70,7 @@ func listWrites() []*Spec {
 
 // listRange converts inclusive start and stop indexes, which count from the end if negative, to a
 // range [from, to) within n elements.
-func within(start, stop int64, n int) (from, to int) {
+func listRange(start, stop int64, n int) (from, to int) {
 	last := int64(n) - 1
 	if start < 0 {
 		start = max(start+last+1, 0)
@@ -91,8 +91,8 @@ func lrange(r *store.Reader, op rangeOp) resp.Value {
 		return resp.Err(err)
 	}
 	l := r.List(e)
-	from, to := within(op.start, op.end, l.Len())
-	return listed(l.From(from), to-from)
+	from, to := listRange(op.start, op.end, l.Len())
+	return itemArray(l.From(from), to-from)
 }
 
 // indexOp addresses one index of the list at key. For LREM, index is the count.
@@ -115,7 +115,7 @@ func parseIndex(args [][]byte) (indexOp, error) {
 
 // resolve returns the absolute index in a list of n elements, and whether it is in range. A
 // negative index counts from the end.
-func (op *indexOp) in(n int) (i int, found bool) {
+func (op *indexOp) resolve(n int) (i int, found bool) {
 	at := op.index
 	if at < 0 {
 		at += int64(n)
@@ -129,7 +129,7 @@ func lindex(r *store.Reader, op indexOp) resp.Value {
 		return resp.Err(err)
 	}
 	l := r.List(e)
-	i, found := op.in(l.Len())
+	i, found := op.resolve(l.Len())
 	if !found {
 		return resp.Null
 	}
@@ -142,13 +142,13 @@ func lset(tx *store.Tx, op indexOp) resp.Value {
 		return errOr(err, resp.Err(resp.ErrNoSuchKey))
 	}
 	l := tx.List(e)
-	i, found := op.in(l.Len())
+	i, found := op.resolve(l.Len())
 	if !found {
 		return resp.Err(resp.ErrIndex)
 	}
 	tx.Spend(changeWork)
 	l.Set(i, op.item)
-	keep(tx, e, op.key, store.TypeList, l.Body(), "lset")
+	storeCollection(tx, e, op.key, store.TypeList, l.Body(), "lset")
 	return resp.OK
 }
 
@@ -172,7 +172,7 @@ func linsert(tx *store.Tx, op linsertOp) resp.Value {
 		return errOr(err, resp.Zero)
 	}
 	l, at := tx.List(e), -1
-	for at = range equal(&tx.Reader, &l, op.pivot, firstEnd, l.Len()) {
+	for at = range occurrences(&tx.Reader, &l, op.pivot, firstEnd, l.Len()) {
 		break
 	}
 	if at < 0 {
@@ -183,7 +183,7 @@ func linsert(tx *store.Tx, op linsertOp) resp.Value {
 	}
 	tx.Spend(changeWork)
 	l.Insert(at, op.item)
-	keep(tx, e, op.key, store.TypeList, l.Body(), "linsert")
+	storeCollection(tx, e, op.key, store.TypeList, l.Body(), "linsert")
 	return resp.Int(int64(l.Len()))
 }
 
@@ -194,27 +194,27 @@ func lrem(tx *store.Tx, op indexOp) resp.Value {
 	if err != nil || e == nil {
 		return errOr(err, resp.Zero)
 	}
-	l, from, most, removed := tx.List(e), 0, op.index, int64(0)
-	if most <= 0 {
-		most = math.MaxInt64
+	l, from, limit, removed := tx.List(e), 0, op.index, int64(0)
+	if limit <= 0 {
+		limit = math.MaxInt64
 	}
 	if left := op.index; left < 0 {
-		for from = range equal(&tx.Reader, &l, op.item, lastEnd, l.Len()) {
+		for from = range occurrences(&tx.Reader, &l, op.item, lastEnd, l.Len()) {
 			if left++; left == 0 {
 				break
 			}
 		}
 	}
-	l.DeleteFunc(from, func(item []byte) (gone, more bool) {
+	l.DeleteFunc(from, func(item []byte) (remove, more bool) {
 		tx.Spend(readWork + int64(len(item))) // the remaining items may be copied
-		gone = bytes.Equal(item, op.item)
-		if gone {
+		remove = bytes.Equal(item, op.item)
+		if remove {
 			removed++
 		}
-		return gone, removed < most && tx.Left() >= 0
+		return remove, removed < limit && tx.Left() >= 0
 	})
 	if removed > 0 {
-		keep(tx, e, op.key, store.TypeList, l.Body(), "lrem")
+		storeCollection(tx, e, op.key, store.TypeList, l.Body(), "lrem")
 	}
 	return resp.Int(removed)
 }
@@ -225,35 +225,35 @@ func ltrim(tx *store.Tx, op rangeOp) resp.Value {
 		return errOr(err, resp.OK)
 	}
 	l := tx.List(e)
-	from, to := within(op.start, op.end, l.Len())
+	from, to := listRange(op.start, op.end, l.Len())
 	tx.Spend(2 * changeWork)
 	l.Delete(to, l.Len())
 	l.Delete(0, from)
-	keep(tx, e, op.key, store.TypeList, l.Body(), "ltrim")
+	storeCollection(tx, e, op.key, store.TypeList, l.Body(), "ltrim")
 	return resp.OK
 }
 
 // occurrences iterates over the indexes of want among the first limit items from one end of the
 // list.
-func equal(r *store.Reader, l *collection.List, one []byte, from end, most int) iter.Seq[int] {
+func occurrences(r *store.Reader, l *collection.List, want []byte, from end, limit int) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		looked := 0
+		examined := 0
 		for item := range from.items(l) {
-			if looked == most || r.Left() < 0 {
+			if examined == limit || r.Left() < 0 {
 				return
 			}
 			r.Spend(readWork)
-			if len(item) == len(one) {
+			if len(item) == len(want) {
 				r.Spend(int64(len(item)))
 			}
-			at := looked
+			at := examined
 			if from == lastEnd {
-				at = l.Len() - 1 - looked
+				at = l.Len() - 1 - examined
 			}
-			if bytes.Equal(item, one) && !yield(at) {
+			if bytes.Equal(item, want) && !yield(at) {
 				return
 			}
-			looked++
+			examined++
 		}
 	}
 }
@@ -264,23 +264,23 @@ type lposOp struct {
 	rank      int64 // first match to return, counting from 1
 	many      bool  // the reply is an array
 	count     int64 // matches to return; 0 for all
-	most      int64 // items to examine
+	maxLen    int64 // items to examine
 }
 
 func parseLPos(args [][]byte) (lposOp, error) {
-	op := lposOp{key: args[1], item: args[2], rank: 1, count: 1, most: math.MaxInt64}
+	op := lposOp{key: args[1], item: args[2], rank: 1, count: 1, maxLen: math.MaxInt64}
 	for i := 3; i < len(args); i += 2 {
 		if i+1 == len(args) {
 			return lposOp{}, resp.ErrSyntax
 		}
-		if err := op.option(args[i], args[i+1]); err != nil {
+		if err := op.parseOption(args[i], args[i+1]); err != nil {
 			return lposOp{}, err
 		}
 	}
 	return op, nil
 }
 
-func (op *lposOp) option(name, number []byte) (err error) {
+func (op *lposOp) parseOption(name, number []byte) (err error) {
 	switch {
 	case is(name, "rank"):
 		op.from = firstEnd
@@ -292,10 +292,10 @@ func (op *lposOp) option(name, number []byte) (err error) {
 		}
 	case is(name, "count"):
 		op.many = true
-		op.count, err = parseFrom(0, number, resp.ErrMinusCount)
+		op.count, err = parseAtLeast(0, number, resp.ErrMinusCount)
 	case is(name, "maxlen"):
-		if op.most, err = parseFrom(0, number, resp.ErrMinusMaxLen); op.most == 0 {
-			op.most = math.MaxInt64
+		if op.maxLen, err = parseAtLeast(0, number, resp.ErrMinusMaxLen); op.maxLen == 0 {
+			op.maxLen = math.MaxInt64
 		}
 	default:
 		return resp.ErrSyntax
@@ -312,7 +312,7 @@ func lpos(r *store.Reader, op lposOp) resp.Value {
 		return resp.Err(err)
 	}
 	l, found, rank := r.List(e), []resp.Value{}, int64(0)
-	for i := range equal(r, &l, op.item, op.from, int(min(op.most, int64(l.Len())))) {
+	for i := range occurrences(r, &l, op.item, op.from, int(min(op.maxLen, int64(l.Len())))) {
 		if rank++; rank < op.rank {
 			continue
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // pushPopSpecs returns the commands that push and pop at the ends of lists.
-func listEndSpecs() []*Spec {
+func pushPopSpecs() []*Spec {
 	push := func(name, since, summary string, at end, create bool) *Spec {
 		return &Spec{
 			Name: name, Arity: -3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: since,
@@ -75,9 +75,9 @@ func parseEnd(word []byte, first, last string) (end, error) {
 }
 
 // pushEvent and popEvent return the event names for this end of a list.
-func (at end) pushed() string { return [...]string{"lpush", "rpush"}[at] }
+func (at end) pushEvent() string { return [...]string{"lpush", "rpush"}[at] }
 
-func (at end) popped() string { return [...]string{"lpop", "rpop"}[at] }
+func (at end) popEvent() string { return [...]string{"lpop", "rpop"}[at] }
 
 // item returns the item at this end of a list.
 func (at end) item(l *collection.List) []byte {
@@ -110,7 +110,7 @@ func (at end) pushedInOrder(items [][]byte) iter.Seq[[]byte] {
 }
 
 // push adds a copy of item at this end.
-func (at end) add(l *collection.List, item []byte) {
+func (at end) push(l *collection.List, item []byte) {
 	if at == firstEnd {
 		l.Insert(0, item)
 	} else {
@@ -119,7 +119,7 @@ func (at end) add(l *collection.List, item []byte) {
 }
 
 // drop removes n items from this end.
-func (at end) cut(l *collection.List, n int) {
+func (at end) drop(l *collection.List, n int) {
 	if at == firstEnd {
 		l.Delete(0, n)
 	} else {
@@ -146,10 +146,10 @@ func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
 			l.Fill(at.pushedInOrder(op.names))
 		} else {
 			for _, item := range op.names {
-				at.add(&l, item)
+				at.push(&l, item)
 			}
 		}
-		keep(tx, e, op.key, store.TypeList, l.Body(), at.pushed())
+		storeCollection(tx, e, op.key, store.TypeList, l.Body(), at.pushEvent())
 		return resp.Int(int64(l.Len()))
 	}
 }
@@ -162,14 +162,14 @@ type popOp struct {
 }
 
 // parsePop parses "key [count]". errExtra is the error for additional arguments.
-func parsePop(more error) func(args [][]byte) (popOp, error) {
+func parsePop(errExtra error) func(args [][]byte) (popOp, error) {
 	return func(args [][]byte) (op popOp, err error) {
 		op = popOp{key: args[1], many: len(args) > 2, count: 1}
 		if len(args) > 3 {
-			return op, more
+			return op, errExtra
 		}
 		if op.many {
-			op.count, err = parseFrom(0, args[2], resp.ErrNotPositive)
+			op.count, err = parseAtLeast(0, args[2], resp.ErrNotPositive)
 		}
 		return op, err
 	}
@@ -196,28 +196,28 @@ func pop(from end) func(tx *store.Tx, op popOp) resp.Value {
 
 // popItem pops one item from the list at e.
 func popItem(tx *store.Tx, e *store.Entry, key []byte, from end) resp.Value {
-	before := from.take(tx, e, key, 1)
+	before := from.pop(tx, e, key, 1)
 	return bulkBytes(from.item(&before))
 }
 
 // popItems pops up to n items from the list at e, and returns them as an array in pop order.
 func popItems(tx *store.Tx, e *store.Entry, key []byte, from end, n int64) resp.Value {
 	count := int(min(n, int64(e.Value().Len())))
-	before := from.take(tx, e, key, count)
-	return listed(from.items(&before), count)
+	before := from.pop(tx, e, key, count)
+	return itemArray(from.items(&before), count)
 }
 
 // pop removes n items from this end of the list at e, and returns the list as it was before.
-func (at end) take(tx *store.Tx, e *store.Entry, key []byte, n int) collection.List {
+func (at end) pop(tx *store.Tx, e *store.Entry, key []byte, n int) collection.List {
 	before, l := tx.List(e), tx.List(e)
 	tx.Spend(changeWork)
-	at.cut(&l, n)
-	keep(tx, e, key, store.TypeList, l.Body(), at.popped())
+	at.drop(&l, n)
+	storeCollection(tx, e, key, store.TypeList, l.Body(), at.popEvent())
 	return before
 }
 
 // itemArray returns the first n items as an array reply. The items must be immutable.
-func listed(items iter.Seq[[]byte], n int) resp.Value {
+func itemArray(items iter.Seq[[]byte], n int) resp.Value {
 	return resp.Made(resp.KindArray, n, func(yield func(resp.Value) bool) {
 		left := n
 		for item := range items {
@@ -239,7 +239,7 @@ type mpopOp struct {
 // parseMPop parses "numkeys key [key ...] end [COUNT count]", where end is the keyword first or
 // last.
 func parseMPop(args [][]byte, first, last string) (mpopOp, error) {
-	n, err := parseFrom(1, args[0], resp.ErrNumKeys)
+	n, err := parseAtLeast(1, args[0], resp.ErrNumKeys)
 	if err != nil {
 		return mpopOp{}, err
 	}
@@ -256,7 +256,7 @@ func parseMPop(args [][]byte, first, last string) (mpopOp, error) {
 	case len(options) == 1 || !is(options[0], "count"):
 		return mpopOp{}, resp.ErrSyntax
 	default:
-		if op.count, err = parseFrom(1, options[1], resp.ErrCount); err != nil {
+		if op.count, err = parseAtLeast(1, options[1], resp.ErrCount); err != nil {
 			return mpopOp{}, err
 		}
 		if len(options) > 2 {
@@ -271,7 +271,7 @@ func lmpop(tx *store.Tx, op mpopOp) resp.Value {
 	if err != nil || e == nil {
 		return errOr(err, resp.NullArray)
 	}
-	return resp.Array(resp.Bulk(own(key)), popItems(tx, e, key, op.from, op.count))
+	return resp.Array(resp.Bulk(clone(key)), popItems(tx, e, key, op.from, op.count))
 }
 
 // lmoveOp pops an item from one list and pushes it onto the same or another list.
@@ -306,16 +306,16 @@ func lmove(tx *store.Tx, op lmoveOp) resp.Value {
 	before, left := tx.List(source), tx.List(source)
 	item := op.take.item(&before)
 	tx.Spend(2*changeWork + copyWork(len(item)))
-	op.take.cut(&left, 1)
+	op.take.drop(&left, 1)
 	if source == target {
-		op.put.add(&left, item)
-		keep(tx, source, op.to, store.TypeList, left.Body(), op.put.pushed())
-		tx.Notify(store.ClassList, op.take.popped(), op.from)
+		op.put.push(&left, item)
+		storeCollection(tx, source, op.to, store.TypeList, left.Body(), op.put.pushEvent())
+		tx.Notify(store.ClassList, op.take.popEvent(), op.from)
 		return bulkBytes(item)
 	}
 	l := tx.List(target)
-	op.put.add(&l, item)
-	keep(tx, target, op.to, store.TypeList, l.Body(), op.put.pushed())
-	keep(tx, source, op.from, store.TypeList, left.Body(), op.take.popped())
+	op.put.push(&l, item)
+	storeCollection(tx, target, op.to, store.TypeList, l.Body(), op.put.pushEvent())
+	storeCollection(tx, source, op.from, store.TypeList, left.Body(), op.take.popEvent())
 	return bulkBytes(item)
 }

@@ -12,7 +12,7 @@ import (
 
 // P7: commands are charged for the elements and bytes that they process, so a transaction of such
 // commands has a limited running time.
-func TestSearchesCountTheirWork(t *testing.T) {
+func TestSearchesAreCharged(t *testing.T) {
 	const items, size = 20_000, 1 << 20
 	m := newMemory(t, 2)
 	ask(t, m, append([]string{"RPUSH", "l"}, slices.Repeat([]string{"item"}, items)...)...)
@@ -22,7 +22,7 @@ func TestSearchesCountTheirWork(t *testing.T) {
 	ask(t, m, "SADD", "same", strings.Repeat("m", size))
 	ask(t, m, "ZADD", "scored", "1", strings.Repeat("m", size))
 	ask(t, m, "PFADD", "sketch", "element")
-	for line, least := range map[string]int64{
+	for line, minWork := range map[string]int64{
 		"LPOS l other":               items * 50,
 		"LPOS l other RANK -1":       items * 50,
 		"LINSERT l AFTER other item": items * 50,
@@ -42,8 +42,8 @@ func TestSearchesCountTheirWork(t *testing.T) {
 		"ZINTER 3 one same scored":   3 * size,
 		"PFMERGE other sketch":       200_000,
 	} {
-		if _, work := workOf(t, m, strings.Fields(line)...); work < least {
-			t.Errorf("%s: work %d, want %d or more", line, work, least)
+		if _, work := workOf(t, m, strings.Fields(line)...); work < minWork {
+			t.Errorf("%s: work %d, want %d or more", line, work, minWork)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func workOf(t *testing.T, m *memory, line ...string) (reply resp.Value, work int
 
 // Commands with 100,000 elements stay within the work limit, because applications use them for bulk
 // loads and deletes.
-func TestLargeCommandsAreNotTooMuchWork(t *testing.T) {
+func TestBulkCommandsFitWorkLimit(t *testing.T) {
 	const n = 100_000
 	m := newMemory(t, 2)
 	fill(t, m, "SADD set", "old", 3*n)
@@ -92,7 +92,7 @@ func TestLargeCommandsAreNotTooMuchWork(t *testing.T) {
 
 // P7: short commands that create long strings are identified as heavy before they run, so that they
 // are interleaved with other commands.
-func TestFarOffsetsAreHeavy(t *testing.T) {
+func TestLargeOffsetsAreHeavy(t *testing.T) {
 	table := dataTable(t)
 	for line, heavy := range map[string]bool{
 		"SETRANGE k 30000000 x":           true,

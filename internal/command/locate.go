@@ -31,7 +31,7 @@ func (s *Spec) KeysOf(dst []KeyAt, args [][]byte) []KeyAt {
 }
 
 // hasValidNumKeys reports whether every numkeys argument is consistent with the arguments.
-func (s *Spec) countsKeys(args [][]byte) bool {
+func (s *Spec) hasValidNumKeys(args [][]byte) bool {
 	for i := range s.Keys {
 		if k := &s.Keys[i]; k.KeyNum > 0 {
 			if first, last, _ := k.span(args); last < first {

@@ -10,7 +10,7 @@ import (
 
 // KeysOf supports every kind of key specification, and never returns an index outside the
 // arguments.
-func TestKeysOfFollowsEveryKindOfSpecification(t *testing.T) {
+func TestKeysOfSupportsEverySpecification(t *testing.T) {
 	ro := command.KeyRO
 	one := command.Keys{Flags: ro, First: 1, Step: 1}
 	counted := command.Keys{Flags: ro, First: 2, KeyNum: 1, Step: 1}
@@ -70,7 +70,7 @@ func TestKeysOfVariesTheFlagsOfSet(t *testing.T) {
 }
 
 // The legacy key range is derived from the key specifications.
-func TestKeyRangeFollowsFromSpecifications(t *testing.T) {
+func TestKeyRangeIsDerivedFromSpecifications(t *testing.T) {
 	at := func(first, last, step int) command.Keys { return command.Keys{First: first, Last: last, Step: step} }
 	for _, c := range []struct {
 		keys []command.Keys
@@ -94,7 +94,7 @@ func TestKeyRangeFollowsFromSpecifications(t *testing.T) {
 }
 
 // The arguments in COMMAND DOCS are derived from the syntax string.
-func TestArgumentsAreReadOffTheSyntax(t *testing.T) {
+func TestArgumentsAreDerivedFromSyntax(t *testing.T) {
 	for syntax, want := range map[string]string{
 		"":                              "",
 		"value":                         "value:string",
@@ -117,7 +117,7 @@ func TestArgumentsAreReadOffTheSyntax(t *testing.T) {
 		args, err := spec.Arguments()
 		got := "error"
 		if err == nil {
-			got = sketch(args)
+			got = formatArguments(args)
 		}
 		if got != want {
 			t.Errorf("%q\n got %s\nwant %s", syntax, got, want)
@@ -126,7 +126,7 @@ func TestArgumentsAreReadOffTheSyntax(t *testing.T) {
 }
 
 // formatArguments formats arguments on one line.
-func sketch(args []command.Argument) string {
+func formatArguments(args []command.Argument) string {
 	parts := make([]string, len(args))
 	for i, a := range args {
 		s := a.Name + ":" + a.Type
@@ -140,7 +140,7 @@ func sketch(args []command.Argument) string {
 			s += "*"
 		}
 		if len(a.Args) > 0 {
-			s += "(" + sketch(a.Args) + ")"
+			s += "(" + formatArguments(a.Args) + ")"
 		}
 		parts[i] = s
 	}

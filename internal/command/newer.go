@@ -17,14 +17,14 @@ func Settled(args [][]byte) [][][]byte {
 		}
 	case "set": // key value [condition] [options]
 		if len(args) > 3 {
-			return [][][]byte{append(args[:3:3], unconditional(args[3:])...)}
+			return [][][]byte{append(args[:3:3], withoutConditions(args[3:])...)}
 		}
 	case "msetex": // numkeys key value [key value ...] [condition] [options]
 		n, err := strconv.Atoi(string(args[min(1, len(args)-1)]))
 		if err != nil || n < 1 || n > (len(args)-2)/2 {
 			break
 		}
-		options := unconditional(args[2+2*n:])
+		options := withoutConditions(args[2+2*n:])
 		var all [][][]byte
 		for pair := range slices.Chunk(args[2:2+2*n], 2) {
 			all = append(all, slices.Concat([][]byte{[]byte("SET")}, pair, options))
@@ -35,7 +35,7 @@ func Settled(args [][]byte) [][][]byte {
 }
 
 // withoutConditions returns the options of a SET-like command without its conditions.
-func unconditional(options [][]byte) (rest [][]byte) {
+func withoutConditions(options [][]byte) (rest [][]byte) {
 	for i := 0; i < len(options); i++ {
 		switch strings.ToLower(string(options[i])) {
 		case "nx", "xx":

@@ -25,7 +25,7 @@ const (
 )
 
 // parseStoredFloat parses the value of a key or field, and charges for it.
-func keptFloat(tx *store.Tx, text []byte) (*big.Float, bool) {
+func parseStoredFloat(tx *store.Tx, text []byte) (*big.Float, bool) {
 	tx.Spend(floatWork * int64(min(len(text), floatMaxText)))
 	return parseFloat(text)
 }
@@ -39,7 +39,7 @@ func floatSum(tx *store.Tx, a, b *big.Float) ([]byte, error) {
 	if sum.MantExp(nil) > floatMaxExp {
 		return nil, resp.ErrNaN
 	}
-	text := floatText(sum)
+	text := formatFloat(sum)
 	tx.Spend(floatWork * int64(len(text)))
 	return text, nil
 }
@@ -91,7 +91,7 @@ func onlyZeros(digits []byte, base int) bool {
 }
 
 // formatFloat formats n without an exponent or trailing zeros.
-func floatText(n *big.Float) []byte {
+func formatFloat(n *big.Float) []byte {
 	text := n.Append(make([]byte, 0, 32), 'f', floatDecimals)
 	text = bytes.TrimRight(text, "0")
 	text = bytes.TrimSuffix(text, []byte("."))
@@ -129,24 +129,24 @@ func readDouble(text []byte) (f float64, exact, ok bool) {
 }
 
 // formatInt returns n in decimal form.
-func intText(n int64) []byte { return strconv.AppendInt(make([]byte, 0, 20), n, 10) }
+func formatInt(n int64) []byte { return strconv.AppendInt(make([]byte, 0, 20), n, 10) }
 
 // parseAtLeast parses an integer of at least minValue, and returns err for any other input.
-func parseFrom(least int64, text []byte, err error) (int64, error) {
+func parseAtLeast(minValue int64, text []byte, err error) (int64, error) {
 	n, ok := decimal.Parse(text)
-	if !ok || n < least {
+	if !ok || n < minValue {
 		return 0, err
 	}
 	return n, nil
 }
 
 // parseUpTo parses an integer from 0 to maxValue, and returns err for any other integer.
-func parseUpTo(most int64, text []byte, err error) (int64, error) {
+func parseUpTo(maxValue int64, text []byte, err error) (int64, error) {
 	n, notInteger := resp.ParseInt(text)
 	if notInteger != nil {
 		return 0, notInteger
 	}
-	if n < 0 || n > most {
+	if n < 0 || n > maxValue {
 		return 0, err
 	}
 	return n, nil

@@ -10,8 +10,8 @@ import (
 // hasUsers is set. An unrestricted user costs a few nanoseconds; pattern matching is charged to m.
 // Callers must look up u even for the server itself, because the lookup also resets which keys the
 // reader may see.
-func (c *Call) permit(u *acl.User, kept bool, m *store.Meter) error {
-	if c.User == "" || !kept || u != nil && u.Permits(c.Spec.acl) {
+func (c *Call) permit(u *acl.User, hasUsers bool, m *store.Meter) error {
+	if c.User == "" || !hasUsers || u != nil && u.Permits(c.Spec.acl) {
 		return nil
 	}
 	if m.Left() < 0 {
@@ -57,10 +57,10 @@ func (s *Spec) denies(u *acl.User, args [][]byte, m *store.Meter) (denial acl.De
 		return acl.Permitted, nil
 	}
 	const few = 8 // keys that can be checked without allocating
-	var places [few]KeyAt
-	var room [few]acl.Key
-	call := acl.Call{Command: s.acl, Args: args, Keys: room[:0], Patterns: s.Channels == ChannelPatterns}
-	for _, k := range s.KeysOf(places[:0], args) {
+	var keyBuf [few]KeyAt
+	var aclBuf [few]acl.Key
+	call := acl.Call{Command: s.acl, Args: args, Keys: aclBuf[:0], Patterns: s.Channels == ChannelPatterns}
+	for _, k := range s.KeysOf(keyBuf[:0], args) {
 		call.Keys = append(call.Keys, acl.Key{Name: args[k.Pos], Use: k.Flags.use()})
 	}
 	var option []byte

@@ -12,7 +12,7 @@ import (
 
 // COMMAND describes the data commands as a real Redis server does, so client libraries see no
 // difference and redis-cli shows the same hints.
-func TestCommandsAreDescribedAsByRedis(t *testing.T) {
+func TestCommandInfoMatchesRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
 	ours := newMemory(t, 2)
 	reference.Compare(t, ours.table,
@@ -22,7 +22,7 @@ func TestCommandsAreDescribedAsByRedis(t *testing.T) {
 
 // Unknown-command and arity errors match Redis byte for byte, even for unusual names. Long
 // arguments are truncated earlier than in Redis; see resp.UnknownCommand.
-func TestLookupErrorsEqualRedis(t *testing.T) {
+func TestLookupErrorsMatchRedis(t *testing.T) {
 	long := strings.Repeat("a", 200)
 	client := testkit.MustDial(t, startOracle(t).Addr())
 	ours := newMemory(t, 2)

@@ -48,12 +48,12 @@ type Request struct {
 func (r *Request) MayWait() bool { return r.Wait != store.WaitID{} }
 
 // Any reports whether pred holds for the call or, for a transaction, for any queued call.
-func (r *Request) Any(does func(c *Call) bool) bool {
+func (r *Request) Any(pred func(c *Call) bool) bool {
 	if r.Exec == nil {
-		return does(&r.Call)
+		return pred(&r.Call)
 	}
 	for i := range r.Exec.Queue {
-		if does(&r.Exec.Queue[i]) {
+		if pred(&r.Exec.Queue[i]) {
 			return true
 		}
 	}

@@ -21,7 +21,7 @@ var rewrite = flag.Bool("rewrite", false, "update testdata with the replies of a
 
 // Each test script produces exactly its expected replies and events on a store, in both protocols.
 func TestScriptsAgainstTheStore(t *testing.T) {
-	for _, path := range scripts(t) {
+	for _, path := range scriptPaths(t) {
 		s := parsed(t, path)
 		for _, proto := range []int{2, 3} {
 			t.Run(s.Name+"/"+strconv.Itoa(proto), func(t *testing.T) {
@@ -38,7 +38,7 @@ func TestScriptsAgainstTheStore(t *testing.T) {
 func TestScriptsAgainstRedis(t *testing.T) {
 	server := startOracle(t)
 	open := func(proto int) (script.Session, error) { return script.DialWatched(server.Addr(), proto) }
-	for _, path := range scripts(t) {
+	for _, path := range scriptPaths(t) {
 		if *rewrite {
 			if err := script.Update(path, open); err != nil {
 				t.Fatal(err)
@@ -64,22 +64,22 @@ func TestScriptsAgainstRedis(t *testing.T) {
 // Every data command is covered by a test script.
 func TestEveryCommandHasAScript(t *testing.T) {
 	table := dataTable(t)
-	played := map[string]bool{}
-	for _, path := range scripts(t) {
+	covered := map[string]bool{}
+	for _, path := range scriptPaths(t) {
 		for _, args := range parsed(t, path).Commands() {
 			if spec, err := table.Lookup(byteArgs(args)); err == nil {
-				played[spec.FullName()] = true
+				covered[spec.FullName()] = true
 			}
 		}
 	}
 	for spec := range table.Each() {
-		if spec.Do.Route != 0 && !played[spec.FullName()] {
+		if spec.Do.Route != 0 && !covered[spec.FullName()] {
 			t.Errorf("no script covers %s", spec.FullName())
 		}
 	}
 }
 
-func scripts(tb testing.TB) []string {
+func scriptPaths(tb testing.TB) []string {
 	tb.Helper()
 	return script.Paths(tb, "testdata")
 }
@@ -175,11 +175,11 @@ func (m *memory) run(conn string, args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	return m.carryOut(spec, m.db[conn], args)
+	return m.dispatch(spec, m.db[conn], args)
 }
 
 // dispatch executes a command according to its route.
-func (m *memory) carryOut(spec *command.Spec, db int, args [][]byte) resp.Value {
+func (m *memory) dispatch(spec *command.Spec, db int, args [][]byte) resp.Value {
 	switch spec.Do.Route {
 	case command.RouteRead:
 		return m.read(spec, db, args)
@@ -201,13 +201,13 @@ func (m *memory) read(spec *command.Spec, db int, args [][]byte) resp.Value {
 	var reply resp.Value
 	c := command.Call{Spec: spec, DB: db, Args: args}
 	for {
-		victims := m.store.View(m.now, db, func(r *store.Reader) { reply = c.Read(r, m) })
-		if len(victims) == 0 {
+		expired := m.store.View(m.now, db, func(r *store.Reader) { reply = c.Read(r, m) })
+		if len(expired) == 0 {
 			return reply
 		}
 		m.update(func(tx *store.Tx) {
 			tx.Begin(0)
-			for _, v := range victims {
+			for _, v := range expired {
 				tx.Expire(v)
 			}
 		})

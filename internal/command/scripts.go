@@ -16,7 +16,7 @@ const RedisVersion = "7.2.4"
 // ScriptSpecs returns the commands that run and manage scripts and functions.
 func ScriptSpecs() []*Spec {
 	x := &scripting{engine: script.New(RedisVersion)}
-	return grouped("scripting", slices.Concat(x.runSpecs(), x.keepSpecs(), x.callSpecs(), x.functionSpecs())...)
+	return grouped("scripting", slices.Concat(x.runSpecs(), x.cacheSpecs(), x.callSpecs(), x.functionSpecs())...)
 }
 
 // scripting implements the scripting commands.
@@ -31,11 +31,11 @@ func scriptKeys(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 2, KeyNum: 
 // runSpecs returns the EVAL family.
 func (x *scripting) runSpecs() []*Spec {
 	const byText, byName = "script numkeys [key [key ...]] [arg [arg ...]]", "sha1 numkeys [key [key ...]] [arg [arg ...]]"
-	spec := func(name, since, syntax, summary string, parse func(args [][]byte) (scriptCall, error), run runsScript) *Spec {
+	spec := func(name, since, syntax, summary string, parse func(args [][]byte) (scriptCall, error), run scriptRunner) *Spec {
 		return &Spec{
 			Name: name, Arity: -3, Flags: scriptFlags | FlagMayReplicate, Keys: scriptKeys(KeyRW | KeyAccess | KeyUpdate),
 			Since: since, Complexity: "Depends on the script that is executed.",
-			Summary: summary, Syntax: syntax, Do: scripts(RouteReplicated, parse, run),
+			Summary: summary, Syntax: syntax, Do: scriptHandler(RouteReplicated, parse, run),
 		}
 	}
 	reads := func(s *Spec) *Spec {
@@ -47,7 +47,7 @@ func (x *scripting) runSpecs() []*Spec {
 	eval := spec("eval", "2.6.0", byText, "Runs a Lua script.", parseScriptCall, x.eval)
 	eval.Do.compile = x.compile
 	evalRO := reads(spec("eval_ro", "7.0.0", byText, "Runs a read-only Lua script.", parseScriptCall, x.eval))
-	eval.Do.scriptText, evalRO.Do.scriptText = true, true
+	eval.Do.scriptSource, evalRO.Do.scriptSource = true, true
 	return []*Spec{
 		eval,
 		spec("evalsha", "2.6.0", byName, "Runs a cached Lua script, identified by its SHA-1.", parseShaCall, x.evalSha),
@@ -57,16 +57,16 @@ func (x *scripting) runSpecs() []*Spec {
 }
 
 // scriptRunner is the body of a command that runs a script.
-type runsScript func(in *Within, c scriptCall) resp.Value
+type scriptRunner func(sc *ScriptContext, c scriptCall) resp.Value
 
 // scriptHandler returns the handler for a command that runs a script.
-func scripts(route Route, parse func(args [][]byte) (scriptCall, error), run runsScript) Handler {
-	return Handler{Route: route, Check: checkOf(parse), Script: func(in *Within, args [][]byte) resp.Value {
+func scriptHandler(route Route, parse func(args [][]byte) (scriptCall, error), run scriptRunner) Handler {
+	return Handler{Route: route, Check: checkOf(parse), Script: func(sc *ScriptContext, args [][]byte) resp.Value {
 		c, err := parse(args)
 		if err != nil {
 			return resp.Err(err)
 		}
-		return in.monitored(run, c)
+		return sc.runMonitored(run, c)
 	}}
 }
 
@@ -108,31 +108,31 @@ const compileWork = 100
 func cachedWork(size int) int64 { return int64(size) / 2 }
 
 // eval runs a script given as source code.
-func (x *scripting) eval(in *Within, c scriptCall) resp.Value {
+func (x *scripting) eval(sc *ScriptContext, c scriptCall) resp.Value {
 	name := script.SHA1(c.script)
-	in.Spend(int64(len(c.script)))
-	text, loaded, known := knownScript(in.r.Scripts(), name)
+	sc.Spend(int64(len(c.script)))
+	text, loaded, known := lookupScript(sc.r.Scripts(), name)
 	if !known {
-		in.Spend(compileWork * int64(len(c.script)))
+		sc.Spend(compileWork * int64(len(c.script)))
 		text = string(c.script)
 	}
-	return x.run(in, name, text, loaded, c)
+	return x.run(sc, name, text, loaded, c)
 }
 
 // evalSha runs a script identified by its SHA-1.
-func (x *scripting) evalSha(in *Within, c scriptCall) resp.Value {
+func (x *scripting) evalSha(sc *ScriptContext, c scriptCall) resp.Value {
 	var buf [maxName]byte
 	name := string(fold(&buf, c.script))
-	text, loaded, known := knownScript(in.r.Scripts(), name)
+	text, loaded, known := lookupScript(sc.r.Scripts(), name)
 	if !known {
 		return resp.Err(resp.ErrNoScript)
 	}
-	return x.run(in, name, text, loaded, c)
+	return x.run(sc, name, text, loaded, c)
 }
 
 // lookupScript returns the source of the script with the given SHA-1, and whether it was added by
 // SCRIPT LOAD.
-func knownScript(s *store.Scripts, name string) (text string, loaded, known bool) {
+func lookupScript(s *store.Scripts, name string) (text string, loaded, known bool) {
 	if text, known = s.Get(store.ScriptLoaded, name); known {
 		return text, true, true
 	}
@@ -143,15 +143,15 @@ func knownScript(s *store.Scripts, name string) (text string, loaded, known bool
 // CompileScripts precompiles the scripts and libraries of a restored state for as long as proceed
 // returns true, which may take seconds. This is optional, but otherwise the first call of each
 // script blocks other commands while it compiles.
-func (t *Table) CompileScripts(kept *store.Scripts, goOn func() bool) {
+func (t *Table) CompileScripts(stored *store.Scripts, proceed func() bool) {
 	if eval := t.ByName("eval"); eval != nil {
-		eval.Do.compile(kept, goOn)
+		eval.Do.compile(stored, proceed)
 	}
 }
 
-func (x *scripting) compile(kept *store.Scripts, goOn func() bool) {
-	for s := range kept.Each() {
-		if !goOn() {
+func (x *scripting) compile(stored *store.Scripts, proceed func() bool) {
+	for s := range stored.Each() {
+		if !proceed() {
 			return
 		}
 		switch s.Kind {
@@ -165,20 +165,20 @@ func (x *scripting) compile(kept *store.Scripts, goOn func() bool) {
 	}
 }
 
-func (x *scripting) run(in *Within, name, text string, loaded bool, c scriptCall) resp.Value {
-	if in.Left() < 0 {
+func (x *scripting) run(sc *ScriptContext, name, text string, loaded bool, c scriptCall) resp.Value {
+	if sc.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
 	s, err := x.engine.Compile(name, text)
 	if err != nil {
 		return resp.Err(err)
 	}
-	in.Spend(cachedWork(s.Size()))
-	if in.tx != nil && !loaded {
-		in.tx.UseScript(name, text)
+	sc.Spend(cachedWork(s.Size()))
+	if sc.tx != nil && !loaded {
+		sc.tx.UseScript(name, text)
 	}
-	if err := in.accept(s.Flags); err != nil {
+	if err := sc.applyFlags(s.Flags); err != nil {
 		return resp.Err(err)
 	}
-	return in.bounded(func() (resp.Value, error) { return x.engine.Run(in, s, c.keys, c.args) })
+	return sc.runLimited(func() (resp.Value, error) { return x.engine.Run(sc, s, c.keys, c.args) })
 }

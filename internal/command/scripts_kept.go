@@ -9,12 +9,12 @@ import (
 )
 
 // allNodesTips returns the command tips for commands that affect the scripts of all nodes.
-func everyNode() []string {
+func allNodesTips() []string {
 	return []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 }
 
 // cacheSpecs returns SCRIPT and its subcommands.
-func (x *scripting) keepSpecs() []*Spec {
+func (x *scripting) cacheSpecs() []*Spec {
 	scripts := &Spec{
 		Name: "script", Arity: -2, Since: "2.6.0", Complexity: "Depends on subcommand.", Summary: "Manages the script cache.",
 	}
@@ -31,7 +31,7 @@ func (x *scripting) keepSpecs() []*Spec {
 			Summary: "Checks which of the specified scripts are in the script cache.", Syntax: "sha1 [sha1 ...]", Do: exists,
 		},
 		{
-			Name: "flush", Arity: -2, Flags: FlagNoScript, Since: "2.6.0", Complexity: "O(1)", Tips: everyNode(),
+			Name: "flush", Arity: -2, Flags: FlagNoScript, Since: "2.6.0", Complexity: "O(1)", Tips: allNodesTips(),
 			Summary: "Empties the script cache.", Syntax: "[ASYNC | SYNC]",
 			Do: Replicates(parseFlushMode(resp.ErrScriptFlush), func(tx *store.Tx, _ none) resp.Value {
 				tx.DropScripts(store.ScriptLoaded, store.ScriptRecent)
@@ -42,7 +42,7 @@ func (x *scripting) keepSpecs() []*Spec {
 		killSpec("2.6.0", "Always replies NOTBUSY, because only script-time-limit can stop a script."),
 		{
 			Name: "load", Arity: 3, Flags: FlagNoScript | FlagStale, Since: "2.6.0", Complexity: "O(N) in the length of the script",
-			Tips: everyNode(), Summary: "Adds a script to the script cache and returns its SHA-1.", Syntax: "script",
+			Tips: allNodesTips(), Summary: "Adds a script to the script cache and returns its SHA-1.", Syntax: "script",
 			Do: Replicates(parseSubKey, x.load),
 		},
 	}
@@ -74,7 +74,7 @@ func parseFlushMode(wrong error) func(args [][]byte) (none, error) {
 func (x *scripting) load(tx *store.Tx, text []byte) resp.Value {
 	name := script.SHA1(text)
 	tx.Spend(int64(len(text)))
-	if _, loaded, _ := knownScript(tx.Scripts(), name); loaded {
+	if _, loaded, _ := lookupScript(tx.Scripts(), name); loaded {
 		return resp.BulkString(name)
 	}
 	if tx.Spend(compileWork * int64(len(text))); tx.Left() < 0 {
@@ -99,7 +99,7 @@ func parseScriptNames(args [][]byte) (names []string, err error) {
 func scriptsExist(r *store.Reader, names []string) resp.Value {
 	list := make([]resp.Value, len(names))
 	for i, name := range names {
-		_, _, known := knownScript(r.Scripts(), name)
+		_, _, known := lookupScript(r.Scripts(), name)
 		list[i] = resp.Flag(known)
 	}
 	return resp.Array(list...)

@@ -31,14 +31,14 @@ type ScriptRun struct {
 func (t *Table) MonitorScripts(m ScriptMonitor) { t.monitor = m }
 
 // runMonitored runs a script and reports it to the table's ScriptMonitor.
-func (w *Within) monitored(run runsScript, c scriptCall) resp.Value {
-	if m := w.outer.Spec.table.monitor; m != nil {
+func (sc *ScriptContext) runMonitored(run scriptRunner, c scriptCall) resp.Value {
+	if m := sc.outer.Spec.table.monitor; m != nil {
 		started := m.ScriptStarted()
 		defer func() {
-			m.ScriptEnded(ScriptRun{w.outer, started, w.tx != nil, w.abort})
+			m.ScriptEnded(ScriptRun{sc.outer, started, sc.tx != nil, sc.abort})
 		}()
 	}
-	return run(w, c)
+	return run(sc, c)
 }
 
 // RunsScript reports whether the call runs a script or a function.
@@ -47,7 +47,7 @@ func (c *Call) RunsScript() bool { return c.Spec.Do.Script != nil }
 // ScriptName returns the SHA-1 of the script or the name of the function that the call runs, in
 // lower case. RunsScript must be true.
 func (c *Call) ScriptName() string {
-	if c.Spec.Do.scriptText {
+	if c.Spec.Do.scriptSource {
 		return script.SHA1(c.Args[1])
 	}
 	return strings.ToLower(string(c.Args[1]))

@@ -10,7 +10,7 @@ import (
 
 // SetSpecs returns the set commands.
 func SetSpecs() []*Spec {
-	return grouped("set", slices.Concat(setWrites(), setReads(), setMerges(), setDraws())...)
+	return grouped("set", slices.Concat(setWrites(), setReads(), setMerges(), setRandomSpecs())...)
 }
 
 func setWrites() []*Spec {
@@ -73,7 +73,7 @@ func changeMembers(change func(s *collection.Set, names [][]byte) int, event str
 		s := tx.Reader.Set(e)
 		changed := change(&s, op.names)
 		if changed > 0 {
-			keep(tx, e, op.key, store.TypeSet, s.Body(), event)
+			storeCollection(tx, e, op.key, store.TypeSet, s.Body(), event)
 		}
 		return resp.Int(int64(changed))
 	}
@@ -100,9 +100,9 @@ func smove(tx *store.Tx, op smoveOp) resp.Value {
 	}
 	tx.Spend(2 * changeWork)
 	source.Delete(op.member)
-	keep(tx, from, op.from, store.TypeSet, source.Body(), "srem")
+	storeCollection(tx, from, op.from, store.TypeSet, source.Body(), "srem")
 	if target.Add(op.member) {
-		keep(tx, to, op.to, store.TypeSet, target.Body(), "sadd")
+		storeCollection(tx, to, op.to, store.TypeSet, target.Body(), "sadd")
 	}
 	return resp.One
 }

@@ -9,22 +9,22 @@ import (
 )
 
 // setRandomSpecs returns SPOP, SRANDMEMBER and SSCAN.
-func setDraws() []*Spec {
+func setRandomSpecs() []*Spec {
 	const perReturned = "O(N) in the number of members returned"
 	return []*Spec{
 		{
-			Name: "spop", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "1.0.0", Tips: varying(),
+			Name: "spop", Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "1.0.0", Tips: nondeterministic(),
 			Complexity: perReturned,
 			Summary:    "Pops random members from a set. The key is deleted when the set becomes empty.", Syntax: "key [count]",
 			Do: Writes(parsePop(resp.ErrSyntax), spop),
 		},
 		{
-			Name: "srandmember", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Tips: varying(), Complexity: perReturned,
+			Name: "srandmember", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Tips: nondeterministic(), Complexity: perReturned,
 			Summary: "Returns random members of a set without removing them.", Syntax: "key [count]",
-			Do: Reads(parseDraw(""), srandmember),
+			Do: Reads(parseRandom(""), srandmember),
 		},
 		{
-			Name: "sscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: varying(), Complexity: "O(COUNT) per call",
+			Name: "sscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: nondeterministic(), Complexity: "O(COUNT) per call",
 			Summary: "Iterates over the members of a set with a cursor.", Syntax: "key cursor [MATCH pattern] [COUNT count]",
 			Do: Reads(parseElementScan(""), sscan),
 		},
@@ -43,16 +43,16 @@ func spop(tx *store.Tx, op popOp) resp.Value {
 	}
 	before := tx.Reader.Set(e)
 	if op.count >= int64(before.Len()) && op.many {
-		keep(tx, e, op.key, store.TypeSet, collection.Body{}, "spop")
+		storeCollection(tx, e, op.key, store.TypeSet, collection.Body{}, "spop")
 		return wholeSet(before)
 	}
-	drawn, n, err := draw(&tx.Reader, before.Len(), op.count)
+	picked, n, err := randomIndexes(&tx.Reader, before.Len(), op.count)
 	if err != nil {
 		return resp.Err(err)
 	}
-	positions := slices.Collect(drawn)
+	positions := slices.Collect(picked)
 	rest := withoutAt(tx, e, positions)
-	keep(tx, e, op.key, store.TypeSet, rest.Body(), "spop")
+	storeCollection(tx, e, op.key, store.TypeSet, rest.Body(), "spop")
 	if !op.many {
 		return bulkBytes(before.At(positions[0]))
 	}
@@ -67,11 +67,11 @@ func spop(tx *store.Tx, op popOp) resp.Value {
 
 // withoutAt returns the set at e without the members at the given indexes.
 func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
-	s, gone := tx.Reader.Set(e), slices.Sorted(slices.Values(positions))
+	s, removed := tx.Reader.Set(e), slices.Sorted(slices.Values(positions))
 	rebuildWork := mergeWork*int64(s.Len()) + copyWork(int(e.Size()))
-	if work := changeWork * int64(len(gone)); work < rebuildWork {
+	if work := changeWork * int64(len(removed)); work < rebuildWork {
 		tx.Spend(work)
-		for _, i := range slices.Backward(gone) {
+		for _, i := range slices.Backward(removed) {
 			s.DeleteAt(i)
 		}
 		return s
@@ -80,8 +80,8 @@ func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
 	rest, i := tx.Reader.Set(nil), 0
 	rest.Fill(func(yield func([]byte) bool) {
 		for member := range s.All() {
-			if len(gone) > 0 && gone[0] == i {
-				gone = gone[1:]
+			if len(removed) > 0 && removed[0] == i {
+				removed = removed[1:]
 			} else if !yield(member) {
 				return
 			}
@@ -91,7 +91,7 @@ func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
 	return rest
 }
 
-func srandmember(r *store.Reader, op drawOp) resp.Value {
+func srandmember(r *store.Reader, op randomOp) resp.Value {
 	e, err := find(r, op.key, store.TypeSet)
 	if err != nil {
 		return resp.Err(err)
@@ -108,7 +108,7 @@ func sscan(r *store.Reader, op scanOp) resp.Value {
 	s := r.Set(e)
 	p := op.page(r)
 	next := s.Scan(op.cursor, op.count, func(member []byte) {
-		if p.has(member) {
+		if p.includes(member) {
 			p.list = append(p.list, bulkBytes(member))
 		}
 	})

@@ -45,14 +45,14 @@ func setMerges() []*Spec {
 type setMerge struct {
 	merge func(sets []collection.Set) iter.Seq[[]byte]
 	// superset returns input sets that together contain the entire result.
-	within func(sets []collection.Set) []collection.Set
+	superset func(sets []collection.Set) []collection.Set
 }
 
 var (
 	union        = setMerge{collection.Union, func(sets []collection.Set) []collection.Set { return sets }}
 	intersection = setMerge{collection.Intersection, func(sets []collection.Set) []collection.Set {
-		least := slices.MinFunc(sets, func(a, b collection.Set) int { return cmp.Compare(a.Len(), b.Len()) })
-		return []collection.Set{least}
+		smallest := slices.MinFunc(sets, func(a, b collection.Set) int { return cmp.Compare(a.Len(), b.Len()) })
+		return []collection.Set{smallest}
 	}}
 	difference = setMerge{collection.Difference, func(sets []collection.Set) []collection.Set { return sets[:1] }}
 )
@@ -70,16 +70,16 @@ func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], err
 		}
 		sets[i] = r.Set(e)
 	}
-	most, size := int64(0), int64(0) // upper bounds on the result's members and bytes
-	for _, s := range m.within(sets) {
+	limit, size := int64(0), int64(0) // upper bounds on the result's members and bytes
+	for _, s := range m.superset(sets) {
 		b := s.Body()
-		most += int64(b.Len)
+		limit += int64(b.Len)
 		size += b.Size()
 	}
 	r.Spend(size)
 	for i := range sets {
 		b := sets[i].Body()
-		r.Spend(min(mergeWork*int64(b.Len)+b.Size(), searchWork*most+size))
+		r.Spend(min(mergeWork*int64(b.Len)+b.Size(), searchWork*limit+size))
 	}
 	if r.Left() < 0 {
 		return nil, resp.ErrWork
@@ -105,7 +105,7 @@ func (m setMerge) write(event string) func(tx *store.Tx, keys [][]byte) resp.Val
 		}
 		s := tx.Reader.Set(nil)
 		s.Fill(members)
-		return keepResult(tx, keys[0], store.TypeSet, s.Body(), event)
+		return storeResult(tx, keys[0], store.TypeSet, s.Body(), event)
 	}
 }
 
@@ -116,7 +116,7 @@ type interCardOp struct {
 }
 
 func parseInterCard(args [][]byte) (interCardOp, error) {
-	n, err := parseFrom(1, args[1], resp.ErrNumKeys)
+	n, err := parseAtLeast(1, args[1], resp.ErrNumKeys)
 	switch {
 	case err != nil:
 		return interCardOp{}, err
@@ -128,7 +128,7 @@ func parseInterCard(args [][]byte) (interCardOp, error) {
 		if len(options) == 1 || !is(options[0], "limit") {
 			return interCardOp{}, resp.ErrSyntax
 		}
-		if op.limit, err = parseFrom(0, options[1], resp.ErrLimit); err != nil {
+		if op.limit, err = parseAtLeast(0, options[1], resp.ErrLimit); err != nil {
 			return interCardOp{}, err
 		}
 	}

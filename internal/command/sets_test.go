@@ -16,10 +16,10 @@ import (
 // fill adds n elements with the given prefix, using a command such as "SADD key".
 func fill(t *testing.T, m *memory, command, text string, n int) {
 	t.Helper()
-	const atOnce = 10_000
-	for from := 0; from < n; from += atOnce {
+	const batchSize = 10_000
+	for from := 0; from < n; from += batchSize {
 		args := strings.Fields(command)
-		for i := from; i < min(from+atOnce, n); i++ {
+		for i := from; i < min(from+batchSize, n); i++ {
 			args = append(args, text+strconv.Itoa(i))
 		}
 		if r := ask(t, m, args...); r.Err() != nil {
@@ -30,7 +30,7 @@ func fill(t *testing.T, m *memory, command, text string, n int) {
 
 // P7: slow merges and sorts are rejected based on their size, before they hold the lock for long.
 // Similar but fast ones are accepted.
-func TestLongMergesAndSortsAreRefused(t *testing.T) {
+func TestSlowMergesAndSortsAreRejected(t *testing.T) {
 	const large = 300_000
 	m := newMemory(t, 2)
 	fill(t, m, "SADD large", "", large)
@@ -38,7 +38,7 @@ func TestLongMergesAndSortsAreRefused(t *testing.T) {
 	ask(t, m, "SET", "value", strings.Repeat("v", 1<<20))
 	fill(t, m, "RPUSH short", "", 200)
 	ask(t, m, append([]string{"RPUSH", "same"}, slices.Repeat([]string{""}, 200)...)...)
-	refused := "-" + resp.ErrWork.Error()
+	rejected := "-" + resp.ErrWork.Error()
 	for _, c := range []struct {
 		line string
 		done bool
@@ -58,17 +58,17 @@ func TestLongMergesAndSortsAreRefused(t *testing.T) {
 		{"SORT short BY key:" + strings.Repeat("k", 1<<20) + "*", false},
 	} {
 		got := script.Render(ask(t, m, strings.Fields(c.line)...))
-		if done := got != refused; done != c.done || done && strings.HasPrefix(got, "-") {
+		if done := got != rejected; done != c.done || done && strings.HasPrefix(got, "-") {
 			t.Errorf("%.60s: %.100s, done %t", c.line, got, c.done)
 		}
 	}
 }
 
 // SPOP picks members uniformly and never returns the same one twice.
-func TestMembersAreDrawnFairly(t *testing.T) {
+func TestSPopIsUniform(t *testing.T) {
 	const members, rounds = 20, 3000
 	m := newMemory(t, 2)
-	drawn := map[string]int{}
+	picked := map[string]int{}
 	for range rounds {
 		m.now++ // changes the random seed
 		fill(t, m, "SADD set", "", members)
@@ -78,10 +78,10 @@ func TestMembersAreDrawnFairly(t *testing.T) {
 			t.Fatalf("popped %q, %d members left", some, left)
 		}
 		for _, name := range some {
-			drawn[name]++
+			picked[name]++
 		}
 	}
-	for name, n := range drawn {
+	for name, n := range picked {
 		if want := rounds * 4 / members; n < want*3/4 || n > want*5/4 {
 			t.Errorf("%s was popped %d times, want about %d", name, n, want)
 		}
@@ -89,7 +89,7 @@ func TestMembersAreDrawnFairly(t *testing.T) {
 }
 
 // SPOP removes exactly the members that it returns, for any set size and count.
-func TestOnlyWhatIsPoppedIsGone(t *testing.T) {
+func TestSPopRemovesOnlyReturnedMembers(t *testing.T) {
 	for _, c := range []struct{ members, popped int }{{50, 3}, {5000, 1}, {5000, 40}, {5000, 4000}} {
 		m := newMemory(t, 2)
 		fill(t, m, "SADD set", "", c.members)
@@ -103,7 +103,7 @@ func TestOnlyWhatIsPoppedIsGone(t *testing.T) {
 }
 
 // Multi-block sets and lists produce the same replies as on a real Redis server.
-func TestLargeSetsAnswerAsRedis(t *testing.T) {
+func TestLargeSetsMatchRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
 	ours := newMemory(t, 2)
 	seed := rand.Uint64()

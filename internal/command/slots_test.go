@@ -10,7 +10,7 @@ import (
 )
 
 // Slots match those of redis-server, including for keys with hash tags.
-func TestSlotsAreThoseOfRedis(t *testing.T) {
+func TestSlotsMatchRedis(t *testing.T) {
 	for key, want := range map[string]int{
 		"": 0, "123456789": 12739, "foo": 12182, "bar": 5061, "somekey": 11058, "foo{hash_tag}": 2515, "bar{hash_tag}": 2515,
 		"hash_tag": 2515, "{}foo": 9500, "foo{}{bar}": 8363, "foo{{bar}}zap": 4015, "{bar": 4015, "foo{bar}{zap}": 5061, "foo{bar": 15278,
@@ -53,7 +53,7 @@ func TestSlotsOfCalls(t *testing.T) {
 }
 
 // Redis Cluster clients may not use other databases, or patterns that refer to other keys.
-func TestCallsThatNeedMoreThanOneShard(t *testing.T) {
+func TestClusterModeRejectsCrossShardCalls(t *testing.T) {
 	table := dataTable(t)
 	for call, want := range map[string]error{
 		"swapdb 0 0": resp.ErrClusterSwap, "move foo 0": resp.ErrClusterMove, "copy foo bar DB 0": nil, "copy foo bar DB 1": resp.ErrClusterCopy,

@@ -11,7 +11,7 @@ import (
 
 // SortedSetSpecs returns the sorted set commands.
 func SortedSetSpecs() []*Spec {
-	return grouped("sorted-set", slices.Concat(memberWrites(), memberReads(), rangeReads(), rangeWrites(), memberPops(), memberSearches(), combinations(), waitingMemberSpecs())...)
+	return grouped("sorted-set", slices.Concat(memberWrites(), memberReads(), rangeReads(), rangeWrites(), memberPops(), memberScanSpecs(), combineSpecs(), blockingSortedSetSpecs())...)
 }
 
 // memberWrites returns the commands that modify individual members.
@@ -142,7 +142,7 @@ func zadd(tx *store.Tx, op zaddOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	if tx.Spend(changesWork(e, inBoth*len(op.members))); tx.Left() < 0 {
+	if tx.Spend(changesWork(e, copiesPerMember*len(op.members))); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
 	if op.increment {
@@ -151,7 +151,7 @@ func zadd(tx *store.Tx, op zaddOp) resp.Value {
 	z := tx.SortedSet(e)
 	added, changed := z.SetAll(op.members, op.permits)
 	if added+changed > 0 {
-		keep(tx, e, op.key, store.TypeSortedSet, z.Body(), "zadd")
+		storeCollection(tx, e, op.key, store.TypeSortedSet, z.Body(), "zadd")
 	}
 	if op.changed {
 		added += changed
@@ -161,7 +161,7 @@ func zadd(tx *store.Tx, op zaddOp) resp.Value {
 
 // copiesPerMember is the number of times a sorted set stores each member: once by score and once by
 // name.
-const inBoth = 2
+const copiesPerMember = 2
 
 // zincr increments the score of op's single member. It replies with the new score, or null if the
 // options prevent the update.
@@ -178,7 +178,7 @@ func zincr(tx *store.Tx, e *store.Entry, op *zaddOp) resp.Value {
 		return resp.Null
 	case !found || m.Score != old:
 		z.Set(m)
-		keep(tx, e, op.key, store.TypeSortedSet, z.Body(), "zincr")
+		storeCollection(tx, e, op.key, store.TypeSortedSet, z.Body(), "zincr")
 	}
 	return resp.Double(m.Score + 0) // normalize -0
 }
@@ -188,13 +188,13 @@ func zrem(tx *store.Tx, op namesOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	if tx.Spend(changesWork(e, inBoth*len(op.names))); tx.Left() < 0 {
+	if tx.Spend(changesWork(e, copiesPerMember*len(op.names))); tx.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
 	z := tx.SortedSet(e)
 	removed := z.DeleteAll(op.names)
 	if removed > 0 {
-		keep(tx, e, op.key, store.TypeSortedSet, z.Body(), "zrem")
+		storeCollection(tx, e, op.key, store.TypeSortedSet, z.Body(), "zrem")
 	}
 	return resp.Int(int64(removed))
 }

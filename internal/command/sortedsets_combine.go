@@ -13,7 +13,7 @@ import (
 )
 
 // combineSpecs returns the commands for sorted set union, intersection and difference.
-func combinations() []*Spec {
+func combineSpecs() []*Spec {
 	const (
 		weights   = " [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]"
 		union     = "O(N)+O(M*log(M)) with N members in all sets and M in the result"
@@ -114,17 +114,17 @@ func (f combineForm) parse(args [][]byte) (combineOp, error) {
 	}
 	op.keys = args[1 : n+1]
 	for options := args[n+1:]; len(options) > 0; {
-		taken, err := f.option(&op, options)
+		consumed, err := f.parseOption(&op, options)
 		if err != nil {
 			return op, err
 		}
-		options = options[taken:]
+		options = options[consumed:]
 	}
 	return op, nil
 }
 
 // parseOption parses the first option and returns the number of arguments consumed.
-func (f combineForm) option(op *combineOp, options [][]byte) (taken int, err error) {
+func (f combineForm) parseOption(op *combineOp, options [][]byte) (consumed int, err error) {
 	switch word := options[0]; {
 	case f.weighted && is(word, "weights") && len(options) > len(op.keys):
 		op.weights = make([]float64, len(op.keys))
@@ -146,7 +146,7 @@ func (f combineForm) option(op *combineOp, options [][]byte) (taken int, err err
 		op.withScores = true
 		return 1, nil
 	case f.count && is(word, "limit") && len(options) > 1:
-		op.limit, err = parseFrom(0, options[1], resp.ErrLimit)
+		op.limit, err = parseAtLeast(0, options[1], resp.ErrLimit)
 		return 2, err
 	}
 	return 0, resp.ErrSyntax
@@ -264,19 +264,19 @@ const uniteWork = 400
 func unite(r *store.Reader, in []source, a aggregate) []collection.Member {
 	smallestFirst(in)
 	var all []collection.Member
-	places := map[string]int{} // indexes into all
+	indexes := map[string]int{} // indexes into all
 	for i := range in {
 		for m := range in[i].all() {
 			if r.Spend(uniteWork + int64(len(m.Name))); r.Left() < 0 {
 				return nil
 			}
 			score := orZero(in[i].weighted(m.Score))
-			if at, known := places[string(m.Name)]; known {
+			if at, known := indexes[string(m.Name)]; known {
 				all[at].Score = a(all[at].Score, score)
 				continue
 			}
 			if len(in) > 1 {
-				places[string(m.Name)] = len(all)
+				indexes[string(m.Name)] = len(all)
 			}
 			all = append(all, collection.Member{Name: m.Name, Score: score})
 		}
@@ -368,7 +368,7 @@ func combineStore(event string) func(tx *store.Tx, op combineOp) resp.Value {
 		if err != nil {
 			return resp.Err(err)
 		}
-		return keepMembers(tx, op.destination, slices.Values(members), event)
+		return storeMembers(tx, op.destination, slices.Values(members), event)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 // rangeBound resolves one end of a range in a sorted set. It returns the index of the first member
 // after the bound, or Len() if there is none.
-type cut func(z *collection.SortedSet) int
+type rangeBound func(z *collection.SortedSet) int
 
 // lowest and highest are the bounds at the ends of a sorted set.
 func lowest(*collection.SortedSet) int { return 0 }
@@ -20,17 +20,17 @@ func highest(z *collection.SortedSet) int { return z.Len() }
 
 // boundParser parses one end of a range. The bound lies after the matching members if upper is set,
 // and before them otherwise.
-type parseCut func(text []byte, behind bool) (cut, error)
+type boundParser func(text []byte, upper bool) (rangeBound, error)
 
 // parseRankBound parses a rank, which counts from the end if negative.
-func cutAtRank(text []byte, behind bool) (cut, error) {
+func parseRankBound(text []byte, upper bool) (rangeBound, error) {
 	rank, err := resp.ParseInt(text)
 	return func(z *collection.SortedSet) int {
 		n, at := int64(z.Len()), rank
 		if at < 0 {
 			at += n
 		}
-		if behind && at < n {
+		if upper && at < n {
 			at++
 		}
 		return int(min(max(at, 0), n))
@@ -39,8 +39,8 @@ func cutAtRank(text []byte, behind bool) (cut, error) {
 
 // parseScoreBound parses a score, which is exclusive if prefixed with "(". As with strtod in Redis,
 // leading spaces are allowed and an empty string is 0.
-func cutAtScore(text []byte, behind bool) (cut, error) {
-	text, outside := bytes.CutPrefix(text, []byte("("))
+func parseScoreBound(text []byte, upper bool) (rangeBound, error) {
+	text, exclusive := bytes.CutPrefix(text, []byte("("))
 	score := 0.0
 	if len(text) > 0 {
 		var ok bool
@@ -48,7 +48,7 @@ func cutAtScore(text []byte, behind bool) (cut, error) {
 			return nil, resp.ErrScoreRange
 		}
 	}
-	if outside != behind { // the bound lies before the next higher score
+	if exclusive != upper { // the bound lies before the next higher score
 		if math.IsInf(score, 1) {
 			return highest, nil
 		}
@@ -60,7 +60,7 @@ func cutAtScore(text []byte, behind bool) (cut, error) {
 // parseLexBound parses a name prefixed with "[" (inclusive) or "(" (exclusive), or "-" or "+" for
 // the ends. All members are assumed to have the same score. Otherwise Redis's result is
 // unspecified, and here the range applies to the members with the lowest score.
-func cutAtName(text []byte, behind bool) (cut, error) {
+func parseLexBound(text []byte, upper bool) (rangeBound, error) {
 	switch {
 	case string(text) == "-":
 		return lowest, nil
@@ -69,8 +69,8 @@ func cutAtName(text []byte, behind bool) (cut, error) {
 	case len(text) == 0 || text[0] != '[' && text[0] != '(':
 		return nil, resp.ErrNameRange
 	}
-	name, outside := text[1:], text[0] == '('
-	if outside != behind { // the bound lies before the next name
+	name, exclusive := text[1:], text[0] == '('
+	if exclusive != upper { // the bound lies before the next name
 		name = append(bytes.Clone(name), 0)
 	}
 	return func(z *collection.SortedSet) int {
@@ -82,28 +82,30 @@ func cutAtName(text []byte, behind bool) (cut, error) {
 }
 
 // mirrored returns a bound that counts from the opposite end.
-func mirrored(c cut) cut { return func(z *collection.SortedSet) int { return z.Len() - c(z) } }
+func mirrored(c rangeBound) rangeBound {
+	return func(z *collection.SortedSet) int { return z.Len() - c(z) }
+}
 
 // selection is a range of a sorted set, in ascending or descending order.
 type selection struct {
-	from, to cut // from is the low end, even if reverse is set
+	from, to rangeBound // from is the low end, even if reverse is set
 	reverse  bool
 	offset   int64 // members to skip; if negative, all
 	count    int64 // maximum number of members; if negative, unlimited
 }
 
 // members returns the selected members of z, which must not be modified afterward.
-func (s *selection) members(z collection.SortedSet) run {
+func (s *selection) members(z collection.SortedSet) memberSpan {
 	from, to := s.from(&z), s.to(&z)
 	n := int64(to - from)
 	if s.offset < 0 || s.offset >= n {
-		return run{}
+		return memberSpan{}
 	}
 	n -= s.offset
 	if s.count >= 0 {
 		n = min(n, s.count)
 	}
-	r := run{set: z, first: from + int(s.offset), n: int(n), reverse: s.reverse}
+	r := memberSpan{set: z, first: from + int(s.offset), n: int(n), reverse: s.reverse}
 	if s.reverse {
 		r.first = to - 1 - int(s.offset)
 	}
@@ -112,13 +114,13 @@ func (s *selection) members(z collection.SortedSet) run {
 
 // memberSpan is a contiguous range of an immutable sorted set, in descending order if reverse is
 // set.
-type run struct {
+type memberSpan struct {
 	set      collection.SortedSet
 	first, n int
 	reverse  bool
 }
 
-func (r run) all() iter.Seq[collection.Member] {
+func (r memberSpan) all() iter.Seq[collection.Member] {
 	return func(yield func(collection.Member) bool) {
 		if r.n == 0 {
 			return

@@ -48,15 +48,15 @@ func zmpop(tx *store.Tx, op mpopOp) resp.Value {
 	if err != nil || key == nil {
 		return errOr(err, resp.NullArray)
 	}
-	return resp.Array(resp.Bulk(own(key)), memberArrays(popped.n, popped.all()))
+	return resp.Array(resp.Bulk(clone(key)), memberArrays(popped.n, popped.all()))
 }
 
 // popMembers executes op. It returns the key that it popped from, or nil if none exists, and the
 // popped members.
-func popMembers(tx *store.Tx, op mpopOp) (key []byte, popped run, err error) {
+func popMembers(tx *store.Tx, op mpopOp) (key []byte, popped memberSpan, err error) {
 	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeSortedSet)
 	if err != nil || e == nil {
-		return nil, run{}, err
+		return nil, memberSpan{}, err
 	}
 	whole := selection{from: lowest, to: highest, reverse: op.from == lastEnd, count: op.count}
 	popped = whole.members(tx.SortedSet(e))

@@ -41,16 +41,16 @@ func rangeReads() []*Spec {
 			Since: "2.2.0", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` and `BYSCORE` arguments",
 			Summary: "Returns the members of a sorted set in a score range, highest score first.", Syntax: "key max min [WITHSCORES]" + limit,
 		}),
-		read("zrangebylex", rangeForm{kind: nameRange}, Spec{
+		read("zrangebylex", rangeForm{kind: lexRange}, Spec{
 			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `BYLEX` argument", TextBounds: true,
 			Summary: "Returns the members of a sorted set in a lexicographic range. Assumes equal scores.", Syntax: "key min max" + limit,
 		}),
-		read("zrevrangebylex", rangeForm{kind: nameRange, reverse: true}, Spec{
+		read("zrevrangebylex", rangeForm{kind: lexRange, reverse: true}, Spec{
 			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` and `BYLEX` arguments", TextBounds: true,
 			Summary: "Returns the members of a sorted set in a lexicographic range, in descending order. Assumes equal scores.", Syntax: "key max min" + limit,
 		}),
 		count("zcount", scoreRange, Spec{Since: "2.0.0", Summary: "Counts the members of a sorted set in a score range."}),
-		count("zlexcount", nameRange, Spec{
+		count("zlexcount", lexRange, Spec{
 			Since: "2.8.9", TextBounds: true, Summary: "Counts the members of a sorted set in a lexicographic range. Assumes equal scores.",
 		}),
 	}
@@ -70,7 +70,7 @@ func rangeWrites() []*Spec {
 		remove("zremrangebyscore", scoreRange, Spec{
 			Since: "1.2.0", Summary: "Removes the members in a score range. The key is deleted when the sorted set becomes empty.", Syntax: "key min max",
 		}),
-		remove("zremrangebylex", nameRange, Spec{
+		remove("zremrangebylex", lexRange, Spec{
 			Since: "2.8.9", TextBounds: true,
 			Summary: "Removes the members in a lexicographic range. Assumes equal scores. The key is deleted when the sorted set becomes empty.", Syntax: "key min max",
 		}),
@@ -91,19 +91,19 @@ const (
 	anyRange rangeKind = iota // determined by the options; ranks by default
 	rankRange
 	scoreRange
-	nameRange // names of members with equal scores
+	lexRange // names of members with equal scores
 )
 
 // boundParser returns the parser for the bounds of this kind of range.
-func (k rangeKind) cut() parseCut {
+func (k rangeKind) boundParser() boundParser {
 	switch k {
 	case scoreRange:
-		return cutAtScore
-	case nameRange:
-		return cutAtName
+		return parseScoreBound
+	case lexRange:
+		return parseLexBound
 	case anyRange, rankRange:
 	}
-	return cutAtRank
+	return parseRankBound
 }
 
 // rangeForm describes the argument syntax of one range command.
@@ -142,7 +142,7 @@ func (f rangeForm) parse(args [][]byte) (zrangeOp, error) {
 		case f.kind == anyRange && is(arg, "byscore"):
 			f.kind = scoreRange
 		case f.kind == anyRange && is(arg, "bylex"):
-			f.kind = nameRange
+			f.kind = lexRange
 		default:
 			return op, resp.ErrSyntax
 		}
@@ -152,16 +152,16 @@ func (f rangeForm) parse(args [][]byte) (zrangeOp, error) {
 		return op, resp.ErrRankLimit
 	case f.kind <= rankRange:
 		op.offset = 0 // as in Redis, LIMIT 5 -1 is accepted and ignored
-	case f.kind == nameRange && op.withScores:
+	case f.kind == lexRange && op.withScores:
 		return op, resp.ErrNamesScores
 	}
-	return op, op.between(args[2], args[3], f)
+	return op, op.parseBounds(args[2], args[3], f)
 }
 
 // parseBounds parses the two bounds. In a reversed range the upper bound comes first, except for
 // ranks, which instead count from the highest score.
-func (s *selection) between(first, last []byte, f rangeForm) (err error) {
-	at := f.kind.cut()
+func (s *selection) parseBounds(first, last []byte, f rangeForm) (err error) {
+	at := f.kind.boundParser()
 	s.reverse = f.reverse
 	mirror := f.reverse && f.kind <= rankRange
 	if f.reverse && !mirror {
@@ -217,7 +217,7 @@ const pruneWork = 45
 
 // remove removes the span's members from the sorted set at e, from which the span was taken. The
 // span remains valid.
-func (r run) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
+func (r memberSpan) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
 	if r.n == 0 {
 		return
 	}
@@ -227,17 +227,17 @@ func (r run) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
 	}
 	// DeleteRange picks the cheapest strategy: per removed member, per remaining member, or a full
 	// scan.
-	all, gone := int64(r.set.Len()), int64(r.n)
-	if tx.Spend(min(changesWork(e, r.n), changeWork*(all-gone+1), pruneWork*all)); tx.Left() < 0 {
+	all, removed := int64(r.set.Len()), int64(r.n)
+	if tx.Spend(min(changesWork(e, r.n), changeWork*(all-removed+1), pruneWork*all)); tx.Left() < 0 {
 		return // the command will be undone
 	}
 	z := tx.SortedSet(e)
 	z.DeleteRange(from, from+r.n)
 	rest := z.Body()
-	if 2*gone > all { // the index of the remaining members may have been rebuilt
+	if 2*removed > all { // the index of the remaining members may have been rebuilt
 		tx.Spend(copyWork(int(rest.Size())))
 	}
-	keep(tx, e, key, store.TypeSortedSet, rest, event)
+	storeCollection(tx, e, key, store.TypeSortedSet, rest, event)
 }
 
 // zrangeStoreOp stores a range of members in another key.
@@ -256,11 +256,11 @@ func zrangeStore(tx *store.Tx, op zrangeStoreOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	return keepMembers(tx, op.destination, op.members(tx.SortedSet(e)).all(), "zrangestore")
+	return storeMembers(tx, op.destination, op.members(tx.SortedSet(e)).all(), "zrangestore")
 }
 
 // storeMembers is like storeResult, for a sorted set of members with distinct names.
-func keepMembers(tx *store.Tx, key []byte, members iter.Seq[collection.Member], event string) resp.Value {
+func storeMembers(tx *store.Tx, key []byte, members iter.Seq[collection.Member], event string) resp.Value {
 	z := tx.SortedSet(nil)
 	z.Load(func(yield func(collection.Member) bool) {
 		for m := range members {
@@ -269,5 +269,5 @@ func keepMembers(tx *store.Tx, key []byte, members iter.Seq[collection.Member], 
 			}
 		}
 	})
-	return keepResult(tx, key, store.TypeSortedSet, z.Body(), event)
+	return storeResult(tx, key, store.TypeSortedSet, z.Body(), event)
 }

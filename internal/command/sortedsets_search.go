@@ -7,19 +7,19 @@ import (
 )
 
 // memberScanSpecs returns ZSCAN and ZRANDMEMBER.
-func memberSearches() []*Spec {
+func memberScanSpecs() []*Spec {
 	return []*Spec{
 		{
-			Name: "zscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: varying(), Complexity: "O(COUNT) per call",
+			Name: "zscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: nondeterministic(), Complexity: "O(COUNT) per call",
 			Summary: "Iterates over the members and scores of a sorted set with a cursor.",
 			Syntax:  "key cursor [MATCH pattern] [COUNT count]",
 			Do:      Reads(parseElementScan(""), zscan),
 		},
 		{
-			Name: "zrandmember", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Tips: varying(),
+			Name: "zrandmember", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Tips: nondeterministic(),
 			Complexity: "O(M*log(N)) with M members returned",
 			Summary:    "Returns random members of a sorted set, optionally with their scores.", Syntax: "key [count [WITHSCORES]]",
-			Do: Reads(parseDraw("withscores"), zrandMember),
+			Do: Reads(parseRandom("withscores"), zrandMember),
 		},
 	}
 }
@@ -32,14 +32,14 @@ func zscan(r *store.Reader, op scanOp) resp.Value {
 	z := r.SortedSet(e)
 	p := op.page(r)
 	next := z.Scan(op.cursor, op.count, func(m collection.Member) {
-		if p.has(m.Name) {
+		if p.includes(m.Name) {
 			p.list = append(p.list, bulkBytes(m.Name), resp.Bulk(resp.AppendDouble(nil, m.Score)))
 		}
 	})
 	return p.reply(next)
 }
 
-func zrandMember(r *store.Reader, op drawOp) resp.Value {
+func zrandMember(r *store.Reader, op randomOp) resp.Value {
 	e, err := find(r, op.key, store.TypeSortedSet)
 	if err != nil {
 		return resp.Err(err)

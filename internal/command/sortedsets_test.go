@@ -10,7 +10,7 @@ import (
 )
 
 // One command can clear a rate limiter's large backlog within the work limit.
-func TestMuchOfASortedSetIsRemovedAtOnce(t *testing.T) {
+func TestLargeRangeRemovalFitsWorkLimit(t *testing.T) {
 	const n = 120_000
 	m := newMemory(t, 2)
 	var members []string
@@ -35,7 +35,7 @@ func TestMuchOfASortedSetIsRemovedAtOnce(t *testing.T) {
 }
 
 // Scores accept C's number syntax, which applications may rely on.
-func TestFloatsAreReadAsByC(t *testing.T) {
+func TestParseDoubleAcceptsCSyntax(t *testing.T) {
 	for text, want := range map[string]float64{
 		"1": 1, "+1.5": 1.5, "-.5": -0.5, "5.": 5, "1e3": 1000, "0x10": 16, "0X1p4": 16, "0x.8": 0.5, "1e-320": 1e-320, "0e999": 0, "-0x0": 0,
 	} {

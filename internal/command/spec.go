@@ -183,9 +183,9 @@ type Handler struct {
 	// Apply modifies the state and returns the reply. It is set for RouteWrite and RouteReplicated.
 	Apply func(tx *store.Tx, args [][]byte) resp.Value
 	// Script runs a script whose commands are executed by sc. It is set instead of Read or Apply.
-	Script func(in *Within, args [][]byte) resp.Value
+	Script func(sc *ScriptContext, args [][]byte) resp.Value
 	// scriptSource is set if the first argument is the script's source code, not its name.
-	scriptText bool
+	scriptSource bool
 	// Wait describes what a call blocks on after Apply has replied null. It is nil for non-blocking
 	// commands.
 	Wait func(args [][]byte) Wait
@@ -195,7 +195,7 @@ type Handler struct {
 	// database. If it is nil, scripts cannot call the command.
 	InScript func(r *store.Reader, args [][]byte) resp.Value
 	// compile implements Table.CompileScripts. It is set only for EVAL.
-	compile func(kept *store.Scripts, goOn func() bool)
+	compile func(stored *store.Scripts, proceed func() bool)
 }
 
 // Logged reports whether the command can appear in the log.

@@ -11,13 +11,13 @@ import (
 // StringSpecs returns the string commands.
 func StringSpecs() []*Spec {
 	return grouped("string", slices.Concat(
-		stringReads(), setSpecs(), takeSpecs(), counterSpecs(), growSpecs(), lcsSpecs(),
+		stringReads(), setSpecs(), getExSpecs(), counterSpecs(), growSpecs(), lcsSpecs(),
 	)...)
 }
 
 // stringReads returns the read-only string commands.
 func stringReads() []*Spec {
-	const cut = "O(N) in the number of bytes returned"
+	const perByte = "O(N) in the number of bytes returned"
 	part := Reads(parseRange, getRange)
 	return []*Spec{
 		{
@@ -37,12 +37,12 @@ func stringReads() []*Spec {
 			Do: Reads(parseKey, strlen),
 		},
 		{
-			Name: "getrange", Arity: 4, Keys: oneKey(KeyRO | KeyAccess), Since: "2.4.0", Complexity: cut,
+			Name: "getrange", Arity: 4, Keys: oneKey(KeyRO | KeyAccess), Since: "2.4.0", Complexity: perByte,
 			Summary: "Returns the substring between two byte offsets, inclusive.", Syntax: "key start end",
 			Do: part,
 		},
 		{
-			Name: "substr", Arity: 4, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: cut,
+			Name: "substr", Arity: 4, Keys: oneKey(KeyRO | KeyAccess), Since: "1.0.0", Complexity: perByte,
 			Deprecated: "2.0.0", ReplacedBy: "`GETRANGE`",
 			Summary: "Returns the substring between two byte offsets, inclusive.", Syntax: "key start end",
 			Do: part,
@@ -92,7 +92,7 @@ func parseRange(args [][]byte) (rangeOp, error) {
 
 // resolve converts the range to [from, to) within n bytes or bits. An end that lies before the
 // start of the string is clamped to the first byte.
-func (op *rangeOp) within(n int64) (from, to int64) {
+func (op *rangeOp) resolve(n int64) (from, to int64) {
 	start, end := op.start, op.end
 	if start < 0 {
 		start = max(start+n, 0)
@@ -119,6 +119,6 @@ func getRange(r *store.Reader, op rangeOp) resp.Value {
 	if op.reversed() {
 		return emptyBulk
 	}
-	from, to := op.within(int64(len(b)))
+	from, to := op.resolve(int64(len(b)))
 	return bulkBytes(b[from:to])
 }

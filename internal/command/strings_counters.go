@@ -73,15 +73,15 @@ func add(tx *store.Tx, op addOp) resp.Value {
 			return resp.Err(err)
 		}
 	}
-	if n, err = sum(n, op.by); err != nil {
+	if n, err = checkedAdd(n, op.by); err != nil {
 		return resp.Err(err)
 	}
-	setString(tx, op.key, intText(n), store.KeepDeadline, "incrby")
+	setString(tx, op.key, formatInt(n), store.KeepDeadline, "incrby")
 	return resp.Int(n)
 }
 
 // checkedAdd returns a + b, or an error on overflow.
-func sum(a, b int64) (int64, error) {
+func checkedAdd(a, b int64) (int64, error) {
 	if (b > 0 && a > math.MaxInt64-b) || (b < 0 && a < math.MinInt64-b) {
 		return 0, resp.ErrOverflow
 	}
@@ -109,7 +109,7 @@ func addFloat(tx *store.Tx, op addFloatOp) resp.Value {
 	sum := new(big.Float)
 	if e != nil {
 		var ok bool
-		if sum, ok = keptFloat(tx, e.Value().Bytes()); !ok {
+		if sum, ok = parseStoredFloat(tx, e.Value().Bytes()); !ok {
 			return resp.Err(resp.ErrNotFloat)
 		}
 	}

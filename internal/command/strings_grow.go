@@ -20,18 +20,18 @@ func growSpecs() []*Spec {
 			Name: "setrange", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.2.0",
 			Complexity: "O(N) in the length of the string",
 			Summary:    "Overwrites a string starting at an offset, padding it with zero bytes if needed.", Syntax: "key offset value",
-			Do: growing(parseSetRange, setRange, func(op setRangeOp) int64 { return op.offset }),
+			Do: paddingWrites(parseSetRange, setRange, func(op setRangeOp) int64 { return op.offset }),
 		},
 	}
 }
 
 // alwaysFits is a length that every configuration allows, so most commands need not read the
 // settings.
-const anyLimit = 1 << 20
+const alwaysFits = 1 << 20
 
 // fits reports whether a string may grow to n bytes.
 func fits(tx *store.Tx, n int64) bool {
-	if n <= anyLimit {
+	if n <= alwaysFits {
 		return true
 	}
 	settings := tx.System().Settings
@@ -57,7 +57,7 @@ func appendString(tx *store.Tx, op keyValueOp) resp.Value {
 		return resp.Err(resp.ErrTooBig)
 	}
 	if e == nil {
-		tx.Set(op.key, store.StringValue(own(op.value)), 0)
+		tx.Set(op.key, store.StringValue(clone(op.value)), 0)
 	} else {
 		tx.Append(e, op.value)
 	}
@@ -89,15 +89,15 @@ func parseSetRange(args [][]byte) (setRangeOp, error) {
 }
 
 // heavyOffset is the byte offset above which a short command creates an expensive string.
-const farOut = 1 << 20
+const heavyOffset = 1 << 20
 
 // paddingWrites is like Writes, for a command that may zero-pad a string up to the byte offset
 // returned by offset.
-func growing[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value, far func(op T) int64) Handler {
+func paddingWrites[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value, offset func(op T) int64) Handler {
 	h := Writes(parse, apply)
 	h.Heavy = func(args [][]byte) bool {
 		op, err := parse(args)
-		return err == nil && far(op) > farOut
+		return err == nil && offset(op) > heavyOffset
 	}
 	return h
 }

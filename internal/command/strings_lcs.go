@@ -17,11 +17,11 @@ func lcsSpecs() []*Spec {
 }
 
 type lcsOp struct {
-	a, b       []byte // the keys
-	onlyLength bool
-	places     bool  // IDX: reply with the positions of the matches
-	least      int64 // MINMATCHLEN
-	lengths    bool  // WITHMATCHLEN
+	a, b        []byte // the keys
+	onlyLength  bool
+	indexes     bool  // IDX: reply with the positions of the matches
+	minMatchLen int64 // MINMATCHLEN
+	lengths     bool  // WITHMATCHLEN
 }
 
 func parseLCS(args [][]byte) (lcsOp, error) {
@@ -31,20 +31,20 @@ func parseLCS(args [][]byte) (lcsOp, error) {
 		case is(args[i], "len"):
 			op.onlyLength = true
 		case is(args[i], "idx"):
-			op.places = true
+			op.indexes = true
 		case is(args[i], "withmatchlen"):
 			op.lengths = true
 		case is(args[i], "minmatchlen") && i+1 < len(args):
 			i++
 			var err error
-			if op.least, err = resp.ParseInt(args[i]); err != nil {
+			if op.minMatchLen, err = resp.ParseInt(args[i]); err != nil {
 				return lcsOp{}, err
 			}
 		default:
 			return lcsOp{}, resp.ErrSyntax
 		}
 	}
-	if op.onlyLength && op.places {
+	if op.onlyLength && op.indexes {
 		return lcsOp{}, resp.ErrLCSReply
 	}
 	return op, nil
@@ -53,12 +53,12 @@ func parseLCS(args [][]byte) (lcsOp, error) {
 const (
 	// lcsMaxCells limits the product of the lengths. It matches Redis, which uses 4 bytes per cell
 	// and allows 512 MB. Here a cell uses one bit, and a table row at least one word.
-	lcsMost = 512 << 20 / 4
+	lcsMaxCells = 512 << 20 / 4
 
 	// Work charged by LCS. See store.Meter.
-	lcsByte = 5 // per input byte
-	lcsWord = 4 // per word of the table
-	lcsKept = 8 // extra per word if the table is stored
+	lcsByte   = 5 // per input byte
+	lcsWord   = 4 // per word of the table
+	lcsStored = 8 // extra per word if the table is stored
 )
 
 func commonSubsequence(r *store.Reader, op lcsOp) resp.Value {
@@ -67,14 +67,14 @@ func commonSubsequence(r *store.Reader, op lcsOp) resp.Value {
 	if errA != nil || errB != nil {
 		return resp.Err(resp.ErrLCSType)
 	}
-	if int64(len(a)+1)*int64(len(b)+1) > lcsMost {
+	if int64(len(a)+1)*int64(len(b)+1) > lcsMaxCells {
 		return resp.Err(resp.ErrLCSLong)
 	}
-	price := int64(lcsWord)
+	cost := int64(lcsWord)
 	if !op.onlyLength {
-		price += lcsKept
+		cost += lcsStored
 	}
-	if r.Spend(lcsByte*int64(len(a)+len(b)) + price*int64(lcs.Words(len(a), len(b)))); r.Left() < 0 {
+	if r.Spend(lcsByte*int64(len(a)+len(b)) + cost*int64(lcs.Words(len(a), len(b)))); r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
 	if op.onlyLength {
@@ -85,7 +85,7 @@ func commonSubsequence(r *store.Reader, op lcsOp) resp.Value {
 	for _, run := range runs {
 		length += run.Len
 	}
-	if op.places {
+	if op.indexes {
 		return resp.Map(resp.BulkString("matches"), op.matches(runs), resp.BulkString("len"), resp.Int(int64(length)))
 	}
 	text := make([]byte, length)
@@ -101,7 +101,7 @@ func commonSubsequence(r *store.Reader, op lcsOp) resp.Value {
 func (op *lcsOp) matches(runs []lcs.Run) resp.Value {
 	list := []resp.Value{}
 	for _, run := range runs {
-		if int64(run.Len) < op.least {
+		if int64(run.Len) < op.minMatchLen {
 			continue
 		}
 		part := func(from int) resp.Value {

@@ -25,12 +25,12 @@ func setSpecs() []*Spec {
 		{
 			Name: "setex", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.0.0", Complexity: "O(1)",
 			Summary: "Sets a string value with a TTL in seconds.", Syntax: "key seconds value",
-			Do: Writes(parseSetLife("setex", lifeSeconds), set),
+			Do: Writes(parseSetEx("setex", ttlSeconds), set),
 		},
 		{
 			Name: "psetex", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0", Complexity: "O(1)",
 			Summary: "Sets a string value with a TTL in milliseconds.", Syntax: "key milliseconds value",
-			Do: Writes(parseSetLife("psetex", lifeMillis), set),
+			Do: Writes(parseSetEx("psetex", ttlMillis), set),
 		},
 		{
 			Name: "getset", Arity: 3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.0.0",
@@ -69,7 +69,7 @@ const (
 // setOp is a call of SET or one of its variants.
 type setOp struct {
 	key, value []byte
-	until      moment
+	expiry     expiry
 	flags      setFlags
 }
 
@@ -78,10 +78,10 @@ type setOp struct {
 func parseSet(args [][]byte) (setOp, error) {
 	op := setOp{key: args[1], value: args[2]}
 	var number []byte
-	var kind unit
+	var kind timeUnit
 	for i := 3; i < len(args); i++ {
 		arg := args[i]
-		if u := deadlineUnit(arg); u != 0 {
+		if u := expiryUnit(arg); u != 0 {
 			if (kind != 0 && kind != u) || op.flags&setKeep != 0 || i+1 == len(args) {
 				return setOp{}, resp.ErrSyntax
 			}
@@ -106,21 +106,21 @@ func parseSet(args [][]byte) (setOp, error) {
 		return op, nil
 	}
 	var err error
-	op.until, err = parseMoment("set", number, kind, false)
+	op.expiry, err = parseExpiry("set", number, kind, false)
 	return op, err
 }
 
 // expiryUnit returns the unit of an EX, PX, EXAT or PXAT option, or 0 for any other option.
-func deadlineUnit(option []byte) unit {
+func expiryUnit(option []byte) timeUnit {
 	switch {
 	case is(option, "ex"):
-		return lifeSeconds
+		return ttlSeconds
 	case is(option, "px"):
-		return lifeMillis
+		return ttlMillis
 	case is(option, "exat"):
-		return instantSeconds
+		return unixSeconds
 	case is(option, "pxat"):
-		return instantMillis
+		return unixMillis
 	}
 	return 0
 }
@@ -135,10 +135,10 @@ func setKeyFlags(args [][]byte) KeyFlags {
 	return KeyOW | KeyUpdate
 }
 
-func parseSetLife(command string, u unit) func(args [][]byte) (setOp, error) {
+func parseSetEx(command string, u timeUnit) func(args [][]byte) (setOp, error) {
 	return func(args [][]byte) (setOp, error) {
-		until, err := parseMoment(command, args[2], u, false)
-		return setOp{key: args[1], value: args[3], until: until}, err
+		expiry, err := parseExpiry(command, args[2], u, false)
+		return setOp{key: args[1], value: args[3], expiry: expiry}, err
 	}
 }
 
@@ -153,20 +153,20 @@ func parseSetNX(args [][]byte) (setOp, error) {
 // set executes SET, SETEX, PSETEX and GETSET. An expire time that overflows is an error even if the
 // conditions are not met.
 func set(tx *store.Tx, op setOp) resp.Value {
-	deadline, err := op.deadline(tx.Now())
+	expireTime, err := op.expireTime(tx.Now())
 	if err != nil {
 		return resp.Err(err)
 	}
 	reply := resp.OK
 	if op.flags&(setGet|setNew|setExisting) != 0 {
 		var done bool
-		if reply, done = op.look(tx); done {
+		if reply, done = op.checkExisting(tx); done {
 			return reply
 		}
 	}
-	setString(tx, op.key, own(op.value), deadline, "set")
-	if op.until.given {
-		notifyDeadline(tx, op.key, deadline)
+	setString(tx, op.key, clone(op.value), expireTime, "set")
+	if op.expiry.given {
+		notifyExpire(tx, op.key, expireTime)
 	}
 	return reply
 }
@@ -176,13 +176,13 @@ func setNX(tx *store.Tx, op setOp) resp.Value {
 	if tx.Find(op.key) != nil {
 		return resp.Zero
 	}
-	setString(tx, op.key, own(op.value), 0, "set")
+	setString(tx, op.key, clone(op.value), 0, "set")
 	return resp.One
 }
 
 // checkExisting looks up the key for GET, NX and XX. It returns the reply, and whether the command
 // is done without writing.
-func (op *setOp) look(tx *store.Tx) (reply resp.Value, done bool) {
+func (op *setOp) checkExisting(tx *store.Tx) (reply resp.Value, done bool) {
 	old := tx.Find(op.key)
 	if op.flags&setGet == 0 {
 		if !op.meets(old) {
@@ -202,11 +202,11 @@ func (op *setOp) meets(old *store.Entry) bool {
 }
 
 // expireTime returns the expire time to pass to store.Tx.Set.
-func (op *setOp) deadline(now int64) (int64, error) {
+func (op *setOp) expireTime(now int64) (int64, error) {
 	if op.flags&setKeep != 0 {
 		return store.KeepDeadline, nil
 	}
-	return op.until.deadline(now)
+	return op.expiry.resolve(now)
 }
 
 // parsePairs parses alternating keys and values.
@@ -221,7 +221,7 @@ func parsePairs(command string) func(args [][]byte) ([][]byte, error) {
 
 func mset(tx *store.Tx, pairs [][]byte) resp.Value {
 	for i := 0; i < len(pairs); i += 2 {
-		setString(tx, pairs[i], own(pairs[i+1]), 0, "set")
+		setString(tx, pairs[i], clone(pairs[i+1]), 0, "set")
 	}
 	return resp.OK
 }

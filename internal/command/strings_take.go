@@ -6,7 +6,7 @@ import (
 )
 
 // getExSpecs returns the commands that read a string and then change its TTL or delete it.
-func takeSpecs() []*Spec {
+func getExSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "getdel", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "6.2.0", Complexity: "O(1)",
@@ -37,7 +37,7 @@ func getDel(tx *store.Tx, key []byte) resp.Value {
 // getExOp is a call of GETEX. Without expiry and persist, it only reads.
 type getExOp struct {
 	key     []byte
-	until   moment
+	expiry  expiry
 	persist bool
 }
 
@@ -46,9 +46,9 @@ type getExOp struct {
 func parseGetEx(args [][]byte) (getExOp, error) {
 	op := getExOp{key: args[1]}
 	var number []byte
-	var kind unit
+	var kind timeUnit
 	for i := 2; i < len(args); i++ {
-		u := deadlineUnit(args[i])
+		u := expiryUnit(args[i])
 		switch {
 		case u != 0 && (kind == 0 || kind == u) && !op.persist && i+1 < len(args):
 			i++
@@ -63,7 +63,7 @@ func parseGetEx(args [][]byte) (getExOp, error) {
 		return op, nil
 	}
 	var err error
-	op.until, err = parseMoment("getex", number, kind, false)
+	op.expiry, err = parseExpiry("getex", number, kind, false)
 	return op, err
 }
 
@@ -79,12 +79,12 @@ func getEx(tx *store.Tx, op getExOp) resp.Value {
 	switch {
 	case op.persist:
 		persistEntry(tx, e, op.key)
-	case op.until.given:
-		deadline, err := op.until.deadline(tx.Now())
+	case op.expiry.given:
+		expireTime, err := op.expiry.resolve(tx.Now())
 		if err != nil {
 			return resp.Err(err)
 		}
-		expireEntry(tx, e, op.key, deadline)
+		expireEntry(tx, e, op.key, expireTime)
 	}
 	return reply
 }

@@ -20,7 +20,7 @@ type Argument struct {
 	Args     []Argument // for oneof and block
 }
 
-var errSyntaxText = errors.New("syntax has unbalanced brackets")
+var errUnbalanced = errors.New("syntax has unbalanced brackets")
 
 // argumentTypes maps argument names to their types. The default is string.
 var argumentTypes = map[string]string{
@@ -41,10 +41,10 @@ var argumentTypes = map[string]string{
 // [a] is optional, and <a | b> and [a | b] are alternatives. A bracket that ends in "..." repeats
 // its contents, and is merged with the preceding arguments if those are the same.
 func (s *Spec) Arguments() ([]Argument, error) {
-	p := syntaxParser{words: syntaxWords(s.Syntax), textBounds: s.TextBounds}
+	p := syntaxParser{tokens: tokenize(s.Syntax), lexBounds: s.TextBounds}
 	args := p.sequence()
-	if p.bad || len(p.words) > 0 {
-		return nil, errSyntaxText
+	if p.bad || len(p.tokens) > 0 {
+		return nil, errUnbalanced
 	}
 	pos := 1
 	if s.parent != nil {
@@ -100,7 +100,7 @@ func (s *Spec) markOption(a *Argument) {
 }
 
 // tokenize splits a syntax string into words and brackets.
-func syntaxWords(text string) []string {
+func tokenize(text string) []string {
 	for _, mark := range []string{"[", "]", "<", ">", "|"} {
 		text = strings.ReplaceAll(text, mark, " "+mark+" ")
 	}
@@ -109,18 +109,18 @@ func syntaxWords(text string) []string {
 
 // syntaxParser is a recursive descent parser for Spec.Syntax.
 type syntaxParser struct {
-	words []string // remaining input
-	bad   bool     // a bracket was not closed
+	tokens []string // remaining input
+	bad    bool     // a bracket was not closed
 	// lexBounds is Spec.LexBounds.
-	textBounds bool
+	lexBounds bool
 }
 
 // sequence parses arguments up to a closing bracket, a bar, or the end of the input.
 func (p *syntaxParser) sequence() []Argument {
 	var args []Argument
-	for len(p.words) > 0 && !slices.Contains([]string{"]", ">", "|"}, p.words[0]) {
-		word := p.words[0]
-		p.words = p.words[1:]
+	for len(p.tokens) > 0 && !slices.Contains([]string{"]", ">", "|"}, p.tokens[0]) {
+		word := p.tokens[0]
+		p.tokens = p.tokens[1:]
 		switch {
 		case word == "[":
 			args = p.optional(args)
@@ -162,15 +162,15 @@ func (p *syntaxParser) optional(before []Argument) []Argument {
 // group parses the alternatives up to the closing bracket into one argument.
 func (p *syntaxParser) group(closing string) Argument {
 	alternatives := []Argument{asOne(p.sequence())}
-	for len(p.words) > 0 && p.words[0] == "|" {
-		p.words = p.words[1:]
+	for len(p.tokens) > 0 && p.tokens[0] == "|" {
+		p.tokens = p.tokens[1:]
 		alternatives = append(alternatives, asOne(p.sequence()))
 	}
-	if len(p.words) == 0 || p.words[0] != closing {
+	if len(p.tokens) == 0 || p.tokens[0] != closing {
 		p.bad = true
 		return Argument{Key: -1}
 	}
-	p.words = p.words[1:]
+	p.tokens = p.tokens[1:]
 	if len(alternatives) == 1 {
 		return alternatives[0]
 	}
@@ -179,13 +179,13 @@ func (p *syntaxParser) group(closing string) Argument {
 
 // hasValue reports whether the next token is the value of the preceding keyword.
 func (p *syntaxParser) hasValue() bool {
-	return len(p.words) > 0 && (p.words[0] == "<" || !slices.Contains([]string{"[", "]", ">", "|", "..."}, p.words[0]) && !isLiteral(p.words[0]))
+	return len(p.tokens) > 0 && (p.tokens[0] == "<" || !slices.Contains([]string{"[", "]", ">", "|", "..."}, p.tokens[0]) && !isLiteral(p.tokens[0]))
 }
 
 // value parses the value of a keyword.
 func (p *syntaxParser) value() Argument {
-	word := p.words[0]
-	p.words = p.words[1:]
+	word := p.tokens[0]
+	p.tokens = p.tokens[1:]
 	if word == "<" {
 		return p.group(">")
 	}
@@ -219,7 +219,7 @@ func asOne(args []Argument) Argument {
 }
 
 func (p *syntaxParser) argument(word string) Argument {
-	if p.textBounds && slices.Contains([]string{"start", "stop", "min", "max"}, word) {
+	if p.lexBounds && slices.Contains([]string{"start", "stop", "min", "max"}, word) {
 		return Argument{Name: word, Type: "string", Key: -1}
 	}
 	return Argument{Name: word, Type: cmp.Or(argumentTypes[word], "string"), Key: -1}

@@ -29,52 +29,52 @@ type Table struct {
 // between tables. The error lists every spec that is inconsistent or has a duplicate name.
 func Join(lists ...[]*Spec) (*Table, error) {
 	t := &Table{top: map[string]*Spec{}, full: map[string]*Spec{}}
-	var faults []error
+	var errs []error
 	for _, s := range slices.Concat(lists...) {
-		faults = append(faults, t.add(s)...)
+		errs = append(errs, t.add(s)...)
 	}
 	t.sorted = slices.SortedFunc(maps.Values(t.top), byName)
-	return t, errors.Join(faults...)
+	return t, errors.Join(errs...)
 }
 
 func byName(a, b *Spec) int { return cmp.Compare(a.Name, b.Name) }
 
 // add adds a spec with its subcommands, and returns their validation errors.
 func (t *Table) add(s *Spec) []error {
-	faults := t.register(s)
+	errs := t.register(s)
 	if !s.Has(FlagInternal) {
 		t.top[s.Name] = s
 	}
 	if len(s.Sub) == 0 {
-		return faults
+		return errs
 	}
 	s.subs = make(map[string]*Spec, len(s.Sub))
 	for _, sub := range s.Sub {
 		if sub.parent != nil && sub.parent != s {
-			faults = append(faults, fmt.Errorf("command %s: also a subcommand of %s", sub.FullName(), s.Name))
+			errs = append(errs, fmt.Errorf("command %s: also a subcommand of %s", sub.FullName(), s.Name))
 		}
 		sub.parent = s
-		faults = append(faults, t.register(sub)...)
+		errs = append(errs, t.register(sub)...)
 		s.subs[sub.Name] = sub
 	}
-	return faults
+	return errs
 }
 
 // register adds one spec under its canonical name.
 func (t *Table) register(s *Spec) []error {
 	name := s.FullName()
-	var faults []error
+	var errs []error
 	if t.full[name] != nil {
-		faults = append(faults, fmt.Errorf("command %s: duplicate name", name))
+		errs = append(errs, fmt.Errorf("command %s: duplicate name", name))
 	}
 	t.full[name] = s
 	s.table = t
 	s.replies = sync.OnceValues(func() (info, docs resp.Value) { return s.info().AtMost(0), s.docs().AtMost(0) })
 	s.acl = acl.Lookup(name)
 	if err := s.validate(); err != nil {
-		faults = append(faults, fmt.Errorf("command %s: %w", name, err))
+		errs = append(errs, fmt.Errorf("command %s: %w", name, err))
 	}
-	return faults
+	return errs
 }
 
 // validate checks the spec for internal consistency.

@@ -25,7 +25,7 @@ func local() command.Handler {
 }
 
 // Join reports each kind of invalid spec with the command name and the problem.
-func TestJoinRefusesSpecsThatContradictThemselves(t *testing.T) {
+func TestJoinRejectsInvalidSpecs(t *testing.T) {
 	good := func() *command.Spec { return &command.Spec{Name: "good", Arity: 2, Do: reads()} }
 	with := func(change func(s *command.Spec)) []*command.Spec {
 		s := good()
@@ -58,7 +58,7 @@ func TestJoinRefusesSpecsThatContradictThemselves(t *testing.T) {
 }
 
 // A subcommand belongs to only one container.
-func TestJoinRefusesASharedSubcommand(t *testing.T) {
+func TestJoinRejectsSharedSubcommand(t *testing.T) {
 	sub := &command.Spec{Name: "sub", Arity: 2, Do: local()}
 	_, err := command.Join([]*command.Spec{
 		{Name: "a", Arity: -2, Sub: []*command.Spec{sub}},
@@ -71,7 +71,7 @@ func TestJoinRefusesASharedSubcommand(t *testing.T) {
 
 // containerTable returns a table with a pure container, a container that is also a command, and an
 // internal operation.
-func boxes(tb testing.TB) *command.Table {
+func containerTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	table, err := command.Join([]*command.Spec{
 		{Name: "box", Arity: -2, Sub: []*command.Spec{
@@ -89,8 +89,8 @@ func boxes(tb testing.TB) *command.Table {
 }
 
 // Lookup is case-insensitive, checks the arity, and finds only commands that clients may call.
-func TestLookupFindsWhatAClientMayCall(t *testing.T) {
-	table := boxes(t)
+func TestLookupFindsClientCommands(t *testing.T) {
+	table := containerTable(t)
 	for line, want := range map[string]string{
 		"plain x":                      "plain",
 		"PlAiN x":                      "plain",
@@ -132,7 +132,7 @@ func TestLookupFindsWhatAClientMayCall(t *testing.T) {
 
 // ByName finds commands and internal operations by canonical name.
 func TestByNameFindsEverythingByCanonicalName(t *testing.T) {
-	table := boxes(t)
+	table := containerTable(t)
 	for _, name := range []string{"box", "box|zeta", "box|alpha", "both|sub", "hidden", "plain"} {
 		if s := table.ByName(name); s == nil || s.FullName() != name {
 			t.Errorf("%s is not found", name)
@@ -146,8 +146,8 @@ func TestByNameFindsEverythingByCanonicalName(t *testing.T) {
 }
 
 // Iteration is sorted by name and omits internal operations.
-func TestIterationIsInTheOrderOfNames(t *testing.T) {
-	table := boxes(t)
+func TestIterationIsSortedByName(t *testing.T) {
+	table := containerTable(t)
 	var top, all []string
 	for s := range table.All() {
 		top = append(top, s.FullName())
@@ -169,7 +169,7 @@ func TestIterationIsInTheOrderOfNames(t *testing.T) {
 }
 
 func TestLookupDoesNotAllocate(t *testing.T) {
-	table := boxes(t)
+	table := containerTable(t)
 	for _, line := range []string{"PLAIN x", "box ALPHA"} {
 		args := byteArgs(strings.Fields(line))
 		if n := testing.AllocsPerRun(100, func() { _, _ = table.Lookup(args) }); n != 0 {

@@ -70,7 +70,7 @@ func parseUserRules(name []byte, rules [][]byte) (userRules, error) {
 	if err := acl.CheckName(op.name); err != nil {
 		return op, err
 	}
-	var lasting []string
+	var stateless []string
 	for _, r := range rules {
 		rule := string(r)
 		if acl.Hashed(rule) != rule {
@@ -78,10 +78,10 @@ func parseUserRules(name []byte, rules [][]byte) (userRules, error) {
 		}
 		op.rules = append(op.rules, rule)
 		if !strings.HasPrefix(rule, "!") { // password removal depends on the current state
-			lasting = append(lasting, rule)
+			stateless = append(stateless, rule)
 		}
 	}
-	_, err := acl.New(op.name).With(lasting...)
+	_, err := acl.New(op.name).With(stateless...)
 	return op, err
 }
 
@@ -117,11 +117,11 @@ func setUser(tx *store.Tx, op userRules) resp.Value {
 	for _, rule := range slices.Concat(op.rules, u.Rules()) {
 		tx.Spend(ruleWork + int64(len(rule)))
 	}
-	return share(tx, store.UserRecord(u))
+	return putUsers(tx, store.UserRecord(u))
 }
 
 // putUsers writes user records atomically.
-func share(tx *store.Tx, records ...store.SharedChange) resp.Value {
+func putUsers(tx *store.Tx, records ...store.SharedChange) resp.Value {
 	switch err := tx.Share(records...); {
 	case errors.Is(err, store.ErrSharedFull), errors.Is(err, store.ErrSharedSize):
 		return resp.Err(resp.ErrTooManyUsers)
@@ -154,7 +154,7 @@ func delUser(tx *store.Tx, names []string) resp.Value {
 		}
 		seen[name] = true
 	}
-	if reply := share(tx, records...); reply.IsError() {
+	if reply := putUsers(tx, records...); reply.IsError() {
 		return reply
 	}
 	return resp.Int(int64(len(records)))
@@ -242,5 +242,5 @@ func shareUsers(tx *store.Tx, op sharedUsers) resp.Value {
 			records = append(records, store.NoUser(id.Name))
 		}
 	}
-	return share(tx, records...)
+	return putUsers(tx, records...)
 }

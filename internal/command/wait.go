@@ -66,7 +66,7 @@ func parseTimeout(arg []byte) (time.Duration, error) {
 func (c *Call) Waiter(id store.WaitID) store.Waiter {
 	args := make([][]byte, len(c.Args))
 	for i, a := range c.Args {
-		args[i] = own(a)
+		args[i] = clone(a)
 	}
 	wait := c.Spec.Do.Wait(args)
 	w := store.Waiter{ID: id, DB: c.DB, Type: wait.Type, User: c.User, Command: c.Spec.FullName(), Args: args}

@@ -15,7 +15,7 @@ const scriptCallWork = 500
 
 // ScriptContext executes the commands that a script calls, all of which go through its Call method.
 // It is valid only while the script runs.
-type Within struct {
+type ScriptContext struct {
 	r        *store.Reader
 	tx       *store.Tx // nil if the script runs as a read
 	outer    *Call     // the call that runs the script
@@ -29,54 +29,54 @@ type Within struct {
 	anySlot  bool  // in cluster mode, each command may use a different slot
 	overrun  bool  // a command has exceeded store.MaxWork
 	memory   int64 // memory limit in bytes
-	words    int32 // total arguments of the commands so far
+	argCount int32 // total arguments of the commands so far
 
 	abort resp.Error // why the script was aborted, for the ScriptMonitor
 }
 
-var _ script.Host = (*Within)(nil)
+var _ script.Host = (*ScriptContext)(nil)
 
-func newWithin(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Within {
-	w := &Within{r: r, tx: tx, outer: c, observer: o, db: c.DB}
+func newScriptContext(c *Call, r *store.Reader, tx *store.Tx, o Observer) *ScriptContext {
+	sc := &ScriptContext{r: r, tx: tx, outer: c, observer: o, db: c.DB}
 	if c.Clustered {
-		w.slot, _ = c.Spec.Slot(c.Args) // the client's node has already rejected cross-slot keys
+		sc.slot, _ = c.Spec.Slot(c.Args) // the client's node has already rejected cross-slot keys
 	}
-	return w
+	return sc
 }
 
 // Call executes a command with the script's user and database. The reply is an error if the command
 // is rejected or fails. If the script's work budget is exhausted, Left is negative afterward and
 // the script must be rolled back.
-func (w *Within) Call(args [][]byte) resp.Value {
-	w.r.Spend(scriptCallWork)
-	w.inner = Call{DB: w.db, Args: args, User: w.outer.User, Before: w.words}
-	w.words += int32(len(args))
-	c := &w.inner
-	if err := w.find(c); err != nil {
+func (sc *ScriptContext) Call(args [][]byte) resp.Value {
+	sc.r.Spend(scriptCallWork)
+	sc.inner = Call{DB: sc.db, Args: args, User: sc.outer.User, Before: sc.argCount}
+	sc.argCount += int32(len(args))
+	c := &sc.inner
+	if err := sc.resolve(c); err != nil {
 		return resp.Err(err)
 	}
 	if err := c.Spec.Do.Check(args); err != nil {
 		// Fail before allocating a version, so that all nodes agree on later versions.
 		return resp.Err(err)
 	}
-	before := w.r.Work()
-	w.r.BeginCommand()
-	reply := w.carryOut(c)
-	w.overrun = w.r.EndCommand()
-	w.observer.Called(c, reply, w.r.Work()-before)
+	before := sc.r.Work()
+	sc.r.BeginCommand()
+	reply := sc.execute(c)
+	sc.overrun = sc.r.EndCommand()
+	sc.observer.Called(c, reply, sc.r.Work()-before)
 	return reply
 }
 
 // execute runs a command that has passed all checks.
-func (w *Within) carryOut(c *Call) resp.Value {
-	if w.tx != nil {
-		w.tx.Next(w.db)
+func (sc *ScriptContext) execute(c *Call) resp.Value {
+	if sc.tx != nil {
+		sc.tx.Next(sc.db)
 	} else {
-		w.r.Use(w.db)
+		sc.r.Use(sc.db)
 	}
-	w.wrote = w.wrote || c.Spec.IsWrite()
-	reply := c.run(w.r, w.tx, w.observer)
-	w.db = w.r.DB()
+	sc.wrote = sc.wrote || c.Spec.IsWrite()
+	reply := c.run(sc.r, sc.tx, sc.observer)
+	sc.db = sc.r.DB()
 	if c.Spec.Publishes() && !reply.IsError() {
 		return resp.Zero // the receiver count depends on the node
 	}
@@ -84,10 +84,10 @@ func (w *Within) carryOut(c *Call) resp.Value {
 }
 
 // resolve looks up c.Spec and checks that the script may call it. The checks are in Redis's order.
-func (w *Within) find(c *Call) error {
-	spec, err := w.outer.Spec.table.Lookup(c.Args)
+func (sc *ScriptContext) resolve(c *Call) error {
+	spec, err := sc.outer.Spec.table.Lookup(c.Args)
 	switch {
-	case spec == nil || spec.Level > w.r.Level():
+	case spec == nil || spec.Level > sc.r.Level():
 		return resp.ErrScriptUnknown
 	case err != nil:
 		return resp.ErrScriptArity
@@ -95,21 +95,21 @@ func (w *Within) find(c *Call) error {
 		return resp.ErrScriptCommand
 	}
 	c.Spec = spec
-	if err := w.permit(c, w.observer); err != nil {
+	if err := sc.permit(c, sc.observer); err != nil {
 		return err
 	}
 	writes := spec.IsWrite() || spec.Has(FlagMayReplicate)
 	switch {
-	case writes && w.readOnly:
+	case writes && sc.readOnly:
 		return resp.ErrScriptWrites
-	case writes && w.tx == nil:
+	case writes && sc.tx == nil:
 		return resp.ErrReadOnly
-	case spec.IsWrite() && w.outer.User != "" && w.barred() != nil:
-		return w.barred()
-	case w.outer.Short && spec.Has(FlagDenyOOM) && !w.wrote && !w.allowOOM:
+	case spec.IsWrite() && sc.outer.User != "" && sc.checkWritable() != nil:
+		return sc.checkWritable()
+	case sc.outer.Short && spec.Has(FlagDenyOOM) && !sc.wrote && !sc.allowOOM:
 		return resp.ErrOOM
-	case w.outer.Clustered:
-		return w.stay(c)
+	case sc.outer.Clustered:
+		return sc.checkSlot(c)
 	}
 	return nil
 }
@@ -122,16 +122,16 @@ func (s *Spec) Scriptable() bool {
 	return !s.Has(FlagNoScript) && !s.PerNode && (s.Do.Route != RouteLocal || s.Do.InScript != nil)
 }
 
-func (w *Within) barred() error { return Barred(w.r.Import(), w.r.Fence()) }
+func (sc *ScriptContext) checkWritable() error { return Barred(sc.r.Import(), sc.r.Fence()) }
 
 // checkSlot returns an error if a script may not make the call in cluster mode.
-func (w *Within) stay(c *Call) error {
+func (sc *ScriptContext) checkSlot(c *Call) error {
 	slot, err := c.Spec.Slot(c.Args)
 	if err != nil {
 		return resp.ErrScriptElsewhere
 	}
-	if !w.anySlot {
-		if w.slot, err = SameSlot(w.slot, slot); err != nil {
+	if !sc.anySlot {
+		if sc.slot, err = SameSlot(sc.slot, slot); err != nil {
 			return resp.ErrScriptSlots
 		}
 	}
@@ -142,12 +142,12 @@ func (w *Within) stay(c *Call) error {
 }
 
 // permit returns an error if the script's user may not make a call, and reports the denial to o.
-func (w *Within) permit(c *Call, o Observer) error {
-	u := w.r.User(c.User)
-	if c.User == "" || !w.r.KeepsUsers() {
+func (sc *ScriptContext) permit(c *Call, o Observer) error {
+	u := sc.r.User(c.User)
+	if c.User == "" || !sc.r.KeepsUsers() {
 		return nil
 	}
-	denial, object := c.Spec.denies(u, c.Args, &w.r.Meter)
+	denial, object := c.Spec.denies(u, c.Args, &sc.r.Meter)
 	if denial != acl.Permitted {
 		o.Denied(c, denial, object)
 	}
@@ -164,84 +164,84 @@ func (w *Within) permit(c *Call, o Observer) error {
 }
 
 // Permits reports whether the script's user may call a command, and whether the command exists.
-func (w *Within) Permits(args [][]byte) (permitted, known bool) {
-	spec, err := w.outer.Spec.table.Lookup(args)
-	if err != nil || spec.Level > w.r.Level() {
+func (sc *ScriptContext) Permits(args [][]byte) (permitted, known bool) {
+	spec, err := sc.outer.Spec.table.Lookup(args)
+	if err != nil || spec.Level > sc.r.Level() {
 		return false, false
 	}
-	w.r.Spend(spec.Work(args))
-	return w.permit(&Call{Spec: spec, Args: args, User: w.outer.User}, Unobserved{}) == nil, true
+	sc.r.Spend(spec.Work(args))
+	return sc.permit(&Call{Spec: spec, Args: args, User: sc.outer.User}, Unobserved{}) == nil, true
 }
 
 // applyFlags applies the flags that a script declares, and returns an error if it cannot run here.
-func (w *Within) accept(f script.Flags) error {
-	reads := w.outer.Spec.Do.Route == RouteRead
-	w.readOnly = reads
-	w.anySlot = f&(script.Undeclared|script.AllowCrossSlotKeys) != 0
+func (sc *ScriptContext) applyFlags(f script.Flags) error {
+	reads := sc.outer.Spec.Do.Route == RouteRead
+	sc.readOnly = reads
+	sc.anySlot = f&(script.Undeclared|script.AllowCrossSlotKeys) != 0
 	if f&script.Undeclared != 0 {
 		return nil
 	}
-	w.readOnly, w.allowOOM = f&script.NoWrites != 0, f&script.AllowOOM != 0
+	sc.readOnly, sc.allowOOM = f&script.NoWrites != 0, f&script.AllowOOM != 0
 	switch {
-	case w.outer.Clustered && f&script.NoCluster != 0:
+	case sc.outer.Clustered && f&script.NoCluster != 0:
 		return resp.ErrScriptNoCluster
-	case w.readOnly:
+	case sc.readOnly:
 		return nil
 	case reads:
 		return resp.ErrScriptNotRead
-	case w.tx == nil:
+	case sc.tx == nil:
 		return resp.ErrScriptReplica
-	case w.outer.Short && !w.allowOOM:
+	case sc.outer.Short && !sc.allowOOM:
 		return resp.ErrScriptOOM
 	}
 	return nil
 }
 
 // Spend charges work to the script.
-func (w *Within) Spend(work int64) { w.r.Spend(work) }
+func (sc *ScriptContext) Spend(work int64) { sc.r.Spend(work) }
 
 // Left returns the script's remaining work.
-func (w *Within) Left() int64 { return w.r.Left() }
+func (sc *ScriptContext) Left() int64 { return sc.r.Left() }
 
 // Random64 returns the seed for the script's random numbers.
-func (w *Within) Random64() uint64 { return w.r.Random64() }
+func (sc *ScriptContext) Random64() uint64 { return sc.r.Random64() }
 
 // MemoryLeft returns the script's memory limit minus what its changes hold.
-func (w *Within) MemoryLeft() int64 {
+func (sc *ScriptContext) MemoryLeft() int64 {
 	switch {
-	case w.overrun:
+	case sc.overrun:
 		return -1 // aborts the script
-	case w.tx == nil:
-		return w.memory
+	case sc.tx == nil:
+		return sc.memory
 	}
-	return w.memory - w.tx.Held()
+	return sc.memory - sc.tx.Held()
 }
 
 // runLimited runs a script within the cluster's limits, and rolls it back if it exceeds one. The
 // scripts of a transaction share these limits.
-func (w *Within) bounded(run func() (resp.Value, error)) resp.Value {
+func (sc *ScriptContext) runLimited(run func() (resp.Value, error)) resp.Value {
 	var reply resp.Value
 	var err error
 	const workPerMilli = 1_000_000
-	settings := w.r.System().Settings
-	w.r.RunScript(settings.ScriptMilli()*workPerMilli, func(earlierReplies int64) int64 {
-		w.memory = settings.ScriptMemory() - earlierReplies
+	settings := sc.r.System().Settings
+	sc.r.RunScript(settings.ScriptMilli()*workPerMilli, func(earlierReplies int64) int64 {
+		sc.memory = settings.ScriptMemory() - earlierReplies
 		reply, err = run()
 		return reply.Memory()
 	})
 	if err == nil {
 		return reply
 	}
-	if w.tx != nil {
-		w.tx.Undo()
+	if sc.tx != nil {
+		sc.tx.Undo()
 	}
 	switch {
-	case w.overrun:
-		w.abort = resp.ErrScriptCommandWork
+	case sc.overrun:
+		sc.abort = resp.ErrScriptCommandWork
 	case errors.Is(err, script.ErrMemory):
-		w.abort = resp.ErrScriptMemory
+		sc.abort = resp.ErrScriptMemory
 	default:
-		w.abort = resp.ErrScriptWork
+		sc.abort = resp.ErrScriptWork
 	}
-	return resp.Err(w.abort)
+	return resp.Err(sc.abort)
 }

@@ -49,7 +49,7 @@ func TestScriptsHaveThePermissionsOfTheirUser(t *testing.T) {
 }
 
 // Function names are case-insensitive for ASCII letters only.
-func TestFunctionsAreFoundInAnyCase(t *testing.T) {
+func TestFunctionNamesAreCaseInsensitive(t *testing.T) {
 	m := newMemory(t, 2)
 	m.run("c1", byteArgs([]string{"FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('i', function() return 'found' end)"}))
 	for name, want := range map[string]string{"i": "found", "I": "found", "\u0130": string(resp.ErrNoFunction)} {
@@ -60,7 +60,7 @@ func TestFunctionsAreFoundInAnyCase(t *testing.T) {
 }
 
 // Exceeding the work limit aborts a script, even inside pcall.
-func TestTooMuchWorkIsNotCaught(t *testing.T) {
+func TestWorkLimitCannotBeCaught(t *testing.T) {
 	m := newMemory(t, 2)
 	keys := strings.Repeat(" 'k',", 50) + " 'k'"
 	text := "redis.call('set', 'left', '1') while true do redis.pcall('mget'," + keys + ") end"

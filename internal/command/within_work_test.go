@@ -212,7 +212,7 @@ func TestPermissionChecksAreCharged(t *testing.T) {
 		t.Fatal(err)
 	}
 	users := command.ShareUsers(command.UsersMissing, []*acl.User{user})
-	m.carryOut(table.ByName(users[0]), 0, byteArgs(users))
+	m.dispatch(table.ByName(users[0]), 0, byteArgs(users))
 	key := strings.Repeat("k", 10_000)
 	for _, args := range [][]string{{"del", key}, {"eval", "redis.call('del', ARGV[1])", "0", key}} {
 		m.update(func(tx *store.Tx) {

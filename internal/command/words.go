@@ -1,12 +1,12 @@
 package command
 
 // is reports whether arg equals the lower-case keyword, ignoring the case of arg.
-func is(arg []byte, word string) bool {
-	if len(arg) != len(word) {
+func is(arg []byte, keyword string) bool {
+	if len(arg) != len(keyword) {
 		return false
 	}
 	for i, c := range arg {
-		if lower(c) != word[i] {
+		if lower(c) != keyword[i] {
 			return false
 		}
 	}
@@ -14,12 +14,12 @@ func is(arg []byte, word string) bool {
 }
 
 // equalFold reports whether arg and keyword are equal, ignoring ASCII case.
-func equalFold(arg []byte, word string) bool {
-	if len(arg) != len(word) {
+func equalFold(arg []byte, keyword string) bool {
+	if len(arg) != len(keyword) {
 		return false
 	}
 	for i, c := range arg {
-		if lower(c) != lower(word[i]) {
+		if lower(c) != lower(keyword[i]) {
 			return false
 		}
 	}
@@ -34,4 +34,4 @@ func lower(c byte) byte {
 }
 
 // clone returns a copy of b that is never nil and has no spare capacity.
-func own(b []byte) []byte { return append(make([]byte, 0, len(b)), b...) }
+func clone(b []byte) []byte { return append(make([]byte, 0, len(b)), b...) }

@@ -20,17 +20,17 @@ func (s *Spec) Work(args [][]byte) int64 {
 
 // keyWork returns the cost of the keys in a call, counting at least one.
 func (s *Spec) keyWork(args [][]byte) int64 {
-	keys, price := 0, int64(store.KeyWork)
+	keys, cost := 0, int64(store.KeyWork)
 	if s.Do.Route == RouteRead || len(s.Keys) > 0 && s.Keys[0].Flags&KeyRM != 0 {
-		price = store.LookWork
+		cost = store.LookWork
 	}
 	if len(s.Keys) == 1 && s.Keys[0].Last == 0 && s.Keys[0].KeyNum == 0 {
-		return price // fast path for single-key commands
+		return cost // fast path for single-key commands
 	}
 	for i := range s.Keys {
 		if first, last, step := s.Keys[i].span(args); last >= first {
 			keys += (last-first)/step + 1
 		}
 	}
-	return price * int64(max(keys, 1))
+	return cost * int64(max(keys, 1))
 }

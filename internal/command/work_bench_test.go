@@ -15,7 +15,7 @@ import (
 
 // cpuTime returns the CPU time used by this process so far, which excludes other load on the
 // machine.
-func processorTime(tb testing.TB) time.Duration {
+func cpuTime(tb testing.TB) time.Duration {
 	tb.Helper()
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -173,19 +173,19 @@ func BenchmarkWork(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			words, work, began := byteArgs(args), int64(0), processorTime(b)
+			argv, work, start := byteArgs(args), int64(0), cpuTime(b)
 			best := time.Hour
 			for b.Loop() {
 				m.update(func(tx *store.Tx) {
 					tx.Begin(0)
-					tx.Spend(spec.Work(words))
-					at := processorTime(b)
+					tx.Spend(spec.Work(argv))
+					at := cpuTime(b)
 					if spec.Do.Apply != nil {
-						sink = spec.Do.Apply(tx, words)
+						sink = spec.Do.Apply(tx, argv)
 					} else {
-						sink = spec.Do.Read(&tx.Reader, words)
+						sink = spec.Do.Read(&tx.Reader, argv)
 					}
-					best = min(best, processorTime(b)-at)
+					best = min(best, cpuTime(b)-at)
 					work = store.MaxWork - tx.Left()
 					tx.Undo()
 				})
@@ -193,7 +193,7 @@ func BenchmarkWork(b *testing.B) {
 			if sink.IsError() {
 				b.Logf("%s", sink.Bytes())
 			}
-			took := processorTime(b) - began
+			took := cpuTime(b) - start
 			b.ReportMetric(float64(took)/float64(b.N)/float64(work), "ns/unit")
 			b.ReportMetric(float64(best)/1e6, "ms")
 			b.ReportMetric(float64(best)/float64(work), "best/unit")

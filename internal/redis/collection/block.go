@@ -32,17 +32,17 @@ func (e *element) packedSize() int {
 // pack writes the element to dst, whose length must be packedSize.
 func (e *element) pack(dst []byte) {
 	dst = dst[binary.PutUvarint(dst, uint64(e.size())):]
-	for _, piece := range e {
-		dst = dst[copy(dst, piece):]
+	for _, part := range e {
+		dst = dst[copy(dst, part):]
 	}
 }
 
 // overlaps reports whether any part of the element aliases block.
 func (e *element) overlaps(block []byte) bool {
 	from := uintptr(unsafe.Pointer(unsafe.SliceData(block))) //nolint:gosec // addresses are only compared
-	for _, piece := range e {
-		at := uintptr(unsafe.Pointer(unsafe.SliceData(piece))) //nolint:gosec // addresses are only compared
-		if len(piece) > 0 && at >= from && at < from+uintptr(cap(block)) {
+	for _, part := range e {
+		at := uintptr(unsafe.Pointer(unsafe.SliceData(part))) //nolint:gosec // addresses are only compared
+		if len(part) > 0 && at >= from && at < from+uintptr(cap(block)) {
 			return true
 		}
 	}
@@ -50,7 +50,7 @@ func (e *element) overlaps(block []byte) bool {
 }
 
 // newBlock allocates a block of the given size with spare capacity.
-func newBlock(size, room int) []byte { return slices.Grow([]byte(nil), size+room)[:size] }
+func newBlock(size, spare int) []byte { return slices.Grow([]byte(nil), size+spare)[:size] }
 
 // first returns the first element of a block and the remainder.
 func first(block []byte) (elem, rest []byte) {
@@ -72,11 +72,11 @@ func skip(block []byte, n int) int {
 }
 
 // offsets holds the start offsets of a block's elements.
-type starts [maxElements]uint16
+type offsets [maxElements]uint16
 
 // read records the offsets of n elements. They fit in 16 bits because a block with several elements
 // is at most maxBytes long.
-func (s *starts) read(block []byte, n int) {
+func (s *offsets) read(block []byte, n int) {
 	rest := block
 	for i := range n {
 		s[i] = uint16(len(block) - len(rest))
@@ -85,7 +85,7 @@ func (s *starts) read(block []byte, n int) {
 }
 
 // at returns element i of the block.
-func (s *starts) at(block []byte, i int) []byte {
+func (s *offsets) at(block []byte, i int) []byte {
 	elem, _ := first(block[s[i]:])
 	return elem
 }

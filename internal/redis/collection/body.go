@@ -62,28 +62,28 @@ func (b *Body) Recompute(seed uint64) uint64 {
 func open(b Body, k kind, seed uint64) tree {
 	t := tree{kind: k, seed: seed}
 	if b.Tree != nil {
-		t.top = b.Tree.elements
+		t.root = b.Tree.elements
 		return t
 	}
-	t.top = subtree{summary: summary{n: b.Len, bytes: len(b.Block)}, block: b.Block}
+	t.root = subtree{summary: summary{n: b.Len, bytes: len(b.Block)}, block: b.Block}
 	return t
 }
 
 // seal completes the pending changes and returns the root.
-func (t *tree) end() subtree {
+func (t *tree) seal() subtree {
 	t.finish()
-	t.owner, t.top.own = nil, false
-	return t.top
+	t.owner, t.root.owned = nil, false
+	return t.root
 }
 
 // body completes the pending changes and returns the result.
 func (t *tree) body() Body {
-	top := t.end()
-	b := Body{Len: top.n, Timed: top.due != 0}
-	if top.node == nil {
-		b.Block = top.block
+	root := t.seal()
+	b := Body{Len: root.n, Timed: root.expiry != 0}
+	if root.node == nil {
+		b.Block = root.block
 	} else {
-		b.Tree = &Tree{elements: top}
+		b.Tree = &Tree{elements: root}
 	}
 	return b
 }
@@ -95,7 +95,7 @@ const (
 )
 
 // smallScan is the size up to which a scan returns all elements in one call, as Redis does.
-const small = maxElements
+const smallScan = maxElements
 
 // scan calls fn for the elements in name hash order, starting at cursor. It visits count elements,
 // and more if several share a cursor. It returns the next cursor, or 0 at the end.
@@ -103,13 +103,13 @@ func (t *tree) scan(cursor uint64, count int, fn func(elem []byte)) (next uint64
 	if cursor >= 1<<cursorBits {
 		return 0
 	}
-	if t.top.n <= small {
-		count = small
+	if t.root.n <= smallScan {
+		count = smallScan
 	}
 	from, _ := t.search(cursor<<cursorShift, nil)
 	seen, last := 0, uint64(1<<cursorBits)
-	t.top.forward(from, func(elem []byte) bool {
-		at := t.place(elem) >> cursorShift
+	t.root.forward(from, func(elem []byte) bool {
+		at := t.sortKey(elem) >> cursorShift
 		if seen >= max(count, 1) && at != last {
 			next = at
 			return false

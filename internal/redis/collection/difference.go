@@ -12,11 +12,11 @@ import (
 // HashChanges calls removed for each field that exists only in before, and set for each field of
 // after that is new or changed. old is the previous field, or the zero Field. Both hashes must have
 // the same seed.
-func HashChanges(before, after *Hash, gone func(name []byte), set func(old, f Field)) {
+func HashChanges(before, after *Hash, removed func(name []byte), set func(old, f Field)) {
 	differences(&before.t, &after.t, func(old, now []byte) {
 		switch {
 		case now == nil:
-			gone(fields.name(old))
+			removed(fields.name(old))
 		case old == nil:
 			set(Field{}, fieldOf(now))
 		default:
@@ -27,24 +27,24 @@ func HashChanges(before, after *Hash, gone func(name []byte), set func(old, f Fi
 
 // SetChanges calls removed for each member that exists only in before, and added for each that
 // exists only in after. Both sets must have the same seed.
-func SetChanges(before, after *Set, gone, came func(name []byte)) {
+func SetChanges(before, after *Set, removed, added func(name []byte)) {
 	differences(&before.t, &after.t, func(old, now []byte) {
 		if now == nil {
-			gone(old)
+			removed(old)
 		} else {
-			came(now)
+			added(now)
 		}
 	})
 }
 
 // SortedSetChanges calls removed for each member that exists only in before, and added for each
 // that exists only in after. A member whose score changed is reported to both.
-func SortedSetChanges(before, after *SortedSet, gone, came func(m Member)) {
+func SortedSetChanges(before, after *SortedSet, removed, added func(m Member)) {
 	differences(&before.t, &after.t, func(old, now []byte) {
 		if now == nil {
-			gone(memberOf(old))
+			removed(memberOf(old))
 		} else {
-			came(memberOf(now))
+			added(memberOf(now))
 		}
 	})
 }
@@ -52,21 +52,21 @@ func SortedSetChanges(before, after *SortedSet, gone, came func(m Member)) {
 // CommonItems returns the lengths of the common prefix and suffix of two lists. The two do not
 // overlap.
 func CommonItems(a, b *List) (first, last int) {
-	most := min(a.Len(), b.Len())
+	limit := min(a.Len(), b.Len())
 	// Count shared subtrees first: other items may be equal by chance, and must not be counted
 	// twice.
-	first = a.t.common(&b.t, most, false, true)
-	last = a.t.common(&b.t, most-first, true, true)
-	first = a.t.common(&b.t, most-last, false, false)
-	last = a.t.common(&b.t, most-first, true, false)
+	first = a.t.common(&b.t, limit, false, true)
+	last = a.t.common(&b.t, limit-first, true, true)
+	first = a.t.common(&b.t, limit-last, false, false)
+	last = a.t.common(&b.t, limit-first, true, false)
 	return first, last
 }
 
 // common returns the length of the common prefix of two trees, or of the common suffix if back is
 // set, up to limit. If shared is set, it counts only shared subtrees and compares no elements.
-func (t *tree) common(o *tree, most int, back, shared bool) (n int) {
-	a, b := t.run(back), o.run(back)
-	for n < most {
+func (t *tree) common(o *tree, limit int, back, shared bool) (n int) {
+	a, b := t.newDiffIter(back), o.newDiffIter(back)
+	for n < limit {
 		n += a.skipShared(b)
 		x, y := a.peek(), b.peek()
 		if shared || x == nil || y == nil || !bytes.Equal(x, y) {
@@ -76,14 +76,14 @@ func (t *tree) common(o *tree, most int, back, shared bool) (n int) {
 		b.drop()
 		n++
 	}
-	return min(n, most)
+	return min(n, limit)
 }
 
 // differences calls fn, in order, for the elements that differ between two trees, which must not be
 // lists. Elements with the same name and sort key are passed as a pair; otherwise one argument is
 // nil.
 func differences(before, after *tree, fn func(old, now []byte)) {
-	a, b := before.run(false), after.run(false)
+	a, b := before.newDiffIter(false), after.newDiffIter(false)
 	for {
 		a.skipShared(b)
 		old, now := a.peek(), b.peek()
@@ -100,7 +100,7 @@ func differences(before, after *tree, fn func(old, now []byte)) {
 			b.drop()
 			continue
 		default:
-			if order = cmp.Compare(before.place(old), after.place(now)); order == 0 {
+			if order = cmp.Compare(before.sortKey(old), after.sortKey(now)); order == 0 {
 				order = bytes.Compare(before.kind.name(old), after.kind.name(now))
 			}
 		}
@@ -122,27 +122,27 @@ func differences(before, after *tree, fn func(old, now []byte)) {
 }
 
 // diffIter iterates over a tree in either direction and can skip whole subtrees.
-type run struct {
+type diffIter struct {
 	back  bool
-	later [][]subtree // stack of subtrees not yet entered
+	stack [][]subtree // stack of subtrees not yet entered
 	elems [][]byte    // remaining elements of the current block
 }
 
-func (t *tree) run(back bool) *run {
-	r := &run{back: back}
-	if t.top.n > 0 {
-		r.later = [][]subtree{{t.top}}
+func (t *tree) newDiffIter(back bool) *diffIter {
+	r := &diffIter{back: back}
+	if t.root.n > 0 {
+		r.stack = [][]subtree{{t.root}}
 	}
 	return r
 }
 
 // next returns the next subtree, or nil if there is none.
-func (r *run) next() *subtree {
-	for len(r.later) > 0 {
-		level := r.later[len(r.later)-1]
+func (r *diffIter) next() *subtree {
+	for len(r.stack) > 0 {
+		level := r.stack[len(r.stack)-1]
 		switch {
 		case len(level) == 0:
-			r.later = r.later[:len(r.later)-1]
+			r.stack = r.stack[:len(r.stack)-1]
 		case r.back:
 			return &level[len(level)-1]
 		default:
@@ -153,8 +153,8 @@ func (r *run) next() *subtree {
 }
 
 // skip skips the subtree returned by next.
-func (r *run) leave() {
-	level := &r.later[len(r.later)-1]
+func (r *diffIter) skip() {
+	level := &r.stack[len(r.stack)-1]
 	if r.back {
 		*level = (*level)[:len(*level)-1]
 	} else {
@@ -163,10 +163,10 @@ func (r *run) leave() {
 }
 
 // enter descends into the subtree returned by next.
-func (r *run) enter(s *subtree) {
-	r.leave()
+func (r *diffIter) enter(s *subtree) {
+	r.skip()
 	if s.node != nil {
-		r.later = append(r.later, s.node.kids)
+		r.stack = append(r.stack, s.node.children)
 		return
 	}
 	r.elems = r.elems[:0]
@@ -179,16 +179,16 @@ func (r *run) enter(s *subtree) {
 
 // skipShared advances both iterators past shared subtrees, and returns the number of elements
 // skipped.
-func (r *run) skipShared(o *run) (n int) {
+func (r *diffIter) skipShared(o *diffIter) (n int) {
 	for len(r.elems) == 0 && len(o.elems) == 0 {
 		a, b := r.next(), o.next()
 		if a == nil || b == nil {
 			break
 		}
-		if a.is(b) {
+		if a.identical(b) {
 			n += a.n
-			r.leave()
-			o.leave()
+			r.skip()
+			o.skip()
 			continue
 		}
 		high, other := a.height(), b.height()
@@ -206,7 +206,7 @@ func (r *run) skipShared(o *run) (n int) {
 }
 
 // peek returns the next element, or nil if there is none.
-func (r *run) peek() []byte {
+func (r *diffIter) peek() []byte {
 	for len(r.elems) == 0 {
 		s := r.next()
 		if s == nil {
@@ -221,7 +221,7 @@ func (r *run) peek() []byte {
 }
 
 // drop consumes the element returned by peek.
-func (r *run) drop() {
+func (r *diffIter) drop() {
 	if r.back {
 		r.elems = r.elems[:len(r.elems)-1]
 	} else {
@@ -230,7 +230,7 @@ func (r *run) drop() {
 }
 
 // identical reports whether two subtrees share the same memory.
-func (s *subtree) is(o *subtree) bool {
+func (s *subtree) identical(o *subtree) bool {
 	if s.node != nil || o.node != nil {
 		return s.node == o.node
 	}
@@ -240,7 +240,7 @@ func (s *subtree) is(o *subtree) bool {
 // height returns the number of levels below the subtree.
 func (s *subtree) height() (n int) {
 	for s.node != nil {
-		s, n = &s.node.kids[0], n+1
+		s, n = &s.node.children[0], n+1
 	}
 	return n
 }

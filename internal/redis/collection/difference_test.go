@@ -9,7 +9,7 @@ import (
 )
 
 // SetChanges reports exactly the differences between two versions of a set.
-func TestChangesOfSetsAreComplete(t *testing.T) {
+func TestSetChangesReportsAllDifferences(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	set := collection.SetOf(collection.Body{}, 5)
 	for range 300 {

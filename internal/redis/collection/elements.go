@@ -25,7 +25,7 @@ const (
 const scoreSize = 8
 
 // sortKey returns the primary sort key of an element.
-func (t *tree) place(elem []byte) uint64 {
+func (t *tree) sortKey(elem []byte) uint64 {
 	switch t.kind {
 	case fields, members, named:
 		return t.hash(t.kind.name(elem))
@@ -56,8 +56,8 @@ func (k kind) name(elem []byte) []byte {
 }
 
 // compare compares an element with the given sort key and name.
-func (t *tree) compare(elem []byte, place uint64, name []byte) int {
-	if c := cmp.Compare(t.place(elem), place); c != 0 {
+func (t *tree) compare(elem []byte, key uint64, name []byte) int {
+	if c := cmp.Compare(t.sortKey(elem), key); c != 0 {
 		return c
 	}
 	return bytes.Compare(t.kind.name(elem), name)
@@ -68,7 +68,7 @@ func (t *tree) compare(elem []byte, place uint64, name []byte) int {
 //	length<<1 | hasTTL, [expireTime,] name, value
 
 // appendFieldHeader appends the part of a field that precedes its name.
-func fieldHead(dst []byte, f *Field) []byte {
+func appendFieldHeader(dst []byte, f *Field) []byte {
 	if f.Deadline == 0 {
 		return binary.AppendUvarint(dst, uint64(len(f.Name))<<1)
 	}
@@ -76,31 +76,31 @@ func fieldHead(dst []byte, f *Field) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(f.Deadline))
 }
 
-func splitField(elem []byte) (name, value []byte, deadline int64) {
+func splitField(elem []byte) (name, value []byte, expireTime int64) {
 	n, size := uint64(elem[0]), 1
 	if n >= 0x80 {
 		n, size = binary.Uvarint(elem)
 	}
 	elem = elem[size:]
 	if n&1 != 0 {
-		deadline = int64(binary.BigEndian.Uint64(elem))
+		expireTime = int64(binary.BigEndian.Uint64(elem))
 		elem = elem[8:]
 	}
 	n >>= 1
-	return elem[:n:n], elem[n:], deadline
+	return elem[:n:n], elem[n:], expireTime
 }
 
 // expireTime returns the expire time of an element, or 0 if it has none.
-func (k kind) deadline(elem []byte) int64 {
+func (k kind) expireTime(elem []byte) int64 {
 	if k != fields {
 		return 0
 	}
-	_, _, deadline := splitField(elem)
-	return deadline
+	_, _, expireTime := splitField(elem)
+	return expireTime
 }
 
 // scoreKey maps a score to a sort key with the same order. -0 maps to the same key as 0.
-func placeOf(score float64) uint64 {
+func scoreKey(score float64) uint64 {
 	bits := math.Float64bits(score + 0)
 	if bits>>63 != 0 {
 		return ^bits
@@ -109,9 +109,9 @@ func placeOf(score float64) uint64 {
 }
 
 // scoreFromKey is the inverse of scoreKey.
-func scoreAt(place uint64) float64 {
-	if place>>63 == 0 {
-		return math.Float64frombits(^place)
+func scoreFromKey(key uint64) float64 {
+	if key>>63 == 0 {
+		return math.Float64frombits(^key)
 	}
-	return math.Float64frombits(place &^ (1 << 63))
+	return math.Float64frombits(key &^ (1 << 63))
 }

@@ -9,30 +9,30 @@ import (
 // cheaper than inserting them one at a time.
 func (t *tree) fill(elems iter.Seq[[]byte]) {
 	t.owner = new(byte)
-	level := t.blocksOf(elems)
+	level := t.packBlocks(elems)
 	for len(level) > 1 {
 		var above []subtree
-		for kids := range slices.Chunk(level, maxKids) {
-			s := subtree{place: kids[0].place, node: &node{owner: t.owner, kids: slices.Clone(kids)}}
-			for i := range kids {
-				s.add(&kids[i].summary)
+		for children := range slices.Chunk(level, maxChildren) {
+			s := subtree{sortKey: children[0].sortKey, node: &node{owner: t.owner, children: slices.Clone(children)}}
+			for i := range children {
+				s.add(&children[i].summary)
 			}
 			above = append(above, s)
 		}
 		level = above
 	}
 	if len(level) == 1 {
-		t.top = level[0]
+		t.root = level[0]
 	}
 }
 
 // packBlocks packs elements into full blocks.
-func (t *tree) blocksOf(elems iter.Seq[[]byte]) (blocks []subtree) {
+func (t *tree) packBlocks(elems iter.Seq[[]byte]) (blocks []subtree) {
 	var block []byte
 	n := 0
 	end := func() {
 		elem, _ := first(block)
-		blocks = append(blocks, subtree{summary: t.summarize(block, n), place: t.place(elem), block: append(newBlock(len(block), 0)[:0], block...), own: true})
+		blocks = append(blocks, subtree{summary: t.summarize(block, n), sortKey: t.sortKey(elem), block: append(newBlock(len(block), 0)[:0], block...), owned: true})
 		block, n = block[:0], 0
 	}
 	for elem := range elems {

@@ -18,7 +18,7 @@ func HashOf(b Body, seed uint64) Hash { return Hash{open(b, fields, seed)} }
 func (h *Hash) Body() Body { return h.t.body() }
 
 // Len returns the number of fields.
-func (h *Hash) Len() int { return h.t.top.n }
+func (h *Hash) Len() int { return h.t.root.n }
 
 // Get returns the named field.
 func (h *Hash) Get(name []byte) (f Field, found bool) {
@@ -40,7 +40,7 @@ func fieldOf(elem []byte) (f Field) {
 // All iterates over the fields in name hash order.
 func (h *Hash) All() iter.Seq[Field] {
 	return func(yield func(Field) bool) {
-		h.t.top.forward(0, func(elem []byte) bool { return yield(fieldOf(elem)) })
+		h.t.root.forward(0, func(elem []byte) bool { return yield(fieldOf(elem)) })
 	}
 }
 
@@ -54,7 +54,7 @@ func (h *Hash) Scan(cursor uint64, count int, fn func(f Field)) uint64 {
 func (h *Hash) Set(f Field) (added bool) {
 	i, old := h.t.search(h.t.hash(f.Name), f.Name)
 	var head [24]byte
-	e := element{fieldHead(head[:0], &f), f.Name, f.Value}
+	e := element{appendFieldHeader(head[:0], &f), f.Name, f.Value}
 	if old != nil {
 		h.t.splice(i, i+1, &e)
 	} else {
@@ -75,7 +75,7 @@ func (h *Hash) Delete(name []byte) bool {
 // NextExpiry returns the earliest expire time of any field, or 0 if there is none.
 func (h *Hash) Deadline() int64 {
 	h.t.finish()
-	return h.t.top.due
+	return h.t.root.expiry
 }
 
 // Expire removes the fields that have expired at now (ms). It is cheap if there are none.

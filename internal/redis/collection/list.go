@@ -12,21 +12,21 @@ func ListOf(b Body, seed uint64) List { return List{open(b, items, seed)} }
 func (l *List) Body() Body { return l.t.body() }
 
 // Len returns the number of items.
-func (l *List) Len() int { return l.t.top.n }
+func (l *List) Len() int { return l.t.root.n }
 
 // At returns the item at index i, where 0 <= i < Len().
 func (l *List) At(i int) []byte { return l.t.at(i) }
 
 // From iterates forward from index i.
 func (l *List) From(i int) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) { l.t.top.forward(i, yield) }
+	return func(yield func([]byte) bool) { l.t.root.forward(i, yield) }
 }
 
 // Back iterates backward from index i.
 func (l *List) Back(i int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if l.Len() > 0 {
-			l.t.top.backward(i, yield)
+			l.t.root.backward(i, yield)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func (l *List) Fill(items iter.Seq[[]byte]) { l.t.fill(items) }
 
 // DeleteFunc calls fn for each item starting at index from, and deletes the item if remove is true.
 // It stops when more is false. fn must not retain the item.
-func (l *List) DeleteFunc(from int, fn func(item []byte) (gone, more bool)) {
+func (l *List) DeleteFunc(from int, fn func(item []byte) (remove, more bool)) {
 	at, more := 0, true
 	l.t.prune(func(s *summary) bool {
 		if at+s.n <= from {
@@ -57,11 +57,11 @@ func (l *List) DeleteFunc(from int, fn func(item []byte) (gone, more bool)) {
 			return false
 		}
 		return more
-	}, func(item []byte) (gone bool) {
+	}, func(item []byte) (remove bool) {
 		at++
 		if at > from && more {
-			gone, more = fn(item)
+			remove, more = fn(item)
 		}
-		return gone
+		return remove
 	})
 }

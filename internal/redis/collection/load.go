@@ -38,13 +38,13 @@ func (z *SortedSet) Load(members iter.Seq[Member]) (unique bool) {
 	}
 	l.t = &z.names
 	for i := range l.elems {
-		l.elems[i].place = z.names.place(l.elems[i].text)
+		l.elems[i].sortKey = z.names.sortKey(l.elems[i].data)
 	}
 	if !l.fill() {
 		return false
 	}
-	if z.t.top.node == nil {
-		z.names.top = subtree{}
+	if z.t.root.node == nil {
+		z.names.root = subtree{}
 	}
 	return true
 }
@@ -52,71 +52,71 @@ func (z *SortedSet) Load(members iter.Seq[Member]) (unique bool) {
 // loader sorts elements, and then fills a tree with them or merges them into it.
 type loader struct {
 	t     *tree
-	elems []loose
-	room  []byte // arena for the next elements
+	elems []pending
+	arena []byte // arena for the next elements
 }
 
 // pending is an element that is not in a block yet.
-type loose struct {
-	place uint64
-	text  []byte
-	order uint32 // insertion order
-	gone  bool   // merge deletes the element with this name; the rest of data is ignored
+type pending struct {
+	sortKey uint64
+	data    []byte
+	order   uint32 // insertion order
+	deleted bool   // merge deletes the element with this name; the rest of data is ignored
 }
 
 // add adds a copy of the element made up of parts.
-func (l *loader) add(pieces ...[]byte) {
-	const least, most = 1 << 10, 64 << 10
+func (l *loader) add(parts ...[]byte) {
+	const minArena, maxArena = 1 << 10, 64 << 10
 	size := 0
-	for _, p := range pieces {
+	for _, p := range parts {
 		size += len(p)
 	}
-	if size > cap(l.room)-len(l.room) {
-		l.room = make([]byte, 0, max(size, min(2*cap(l.room), most), least))
+	if size > cap(l.arena)-len(l.arena) {
+		l.arena = make([]byte, 0, max(size, min(2*cap(l.arena), maxArena), minArena))
 	}
-	from := len(l.room)
-	for _, p := range pieces {
-		l.room = append(l.room, p...)
+	from := len(l.arena)
+	for _, p := range parts {
+		l.arena = append(l.arena, p...)
 	}
-	l.keep(l.room[from:len(l.room):len(l.room)], false)
+	l.addRef(l.arena[from:len(l.arena):len(l.arena)], false)
 }
 
 // addRef adds an element without copying it. It must not change until the loader is done.
-func (l *loader) keep(text []byte, gone bool) {
-	l.elems = append(l.elems, loose{place: l.t.place(text), text: text, order: uint32(len(l.elems)), gone: gone})
+func (l *loader) addRef(data []byte, remove bool) {
+	l.elems = append(l.elems, pending{sortKey: l.t.sortKey(data), data: data, order: uint32(len(l.elems)), deleted: remove})
 }
 
 func (l *loader) addField(f *Field) {
 	var head [24]byte
-	l.add(fieldHead(head[:0], f), f.Name, f.Value)
+	l.add(appendFieldHeader(head[:0], f), f.Name, f.Value)
 }
 
 func (l *loader) addMember(m *Member) {
 	var score [scoreSize]byte
-	binary.BigEndian.PutUint64(score[:], placeOf(m.Score))
+	binary.BigEndian.PutUint64(score[:], scoreKey(m.Score))
 	l.add(score[:], m.Name)
 }
 
 // compare compares two elements in tree order.
-func (l *loader) compare(a, b *loose) int {
-	if a.place != b.place {
-		return cmp.Compare(a.place, b.place)
+func (l *loader) compare(a, b *pending) int {
+	if a.sortKey != b.sortKey {
+		return cmp.Compare(a.sortKey, b.sortKey)
 	}
-	return bytes.Compare(l.t.kind.name(a.text), l.t.kind.name(b.text))
+	return bytes.Compare(l.t.kind.name(a.data), l.t.kind.name(b.data))
 }
 
 // sort sorts the elements in tree order. Duplicates keep their insertion order.
 func (l *loader) sort() {
-	slices.SortFunc(l.elems, func(a, b loose) int {
-		if a.place != b.place { // the common case
-			return cmp.Compare(a.place, b.place)
+	slices.SortFunc(l.elems, func(a, b pending) int {
+		if a.sortKey != b.sortKey { // the common case
+			return cmp.Compare(a.sortKey, b.sortKey)
 		}
 		return cmp.Or(l.compare(&a, &b), cmp.Compare(a.order, b.order))
 	})
 }
 
 // isDuplicate reports whether element i has the same name as its predecessor.
-func (l *loader) repeats(i int) bool {
+func (l *loader) isDuplicate(i int) bool {
 	return i > 0 && i < len(l.elems) && l.compare(&l.elems[i-1], &l.elems[i]) == 0
 }
 
@@ -124,13 +124,13 @@ func (l *loader) repeats(i int) bool {
 func (l *loader) fill() bool {
 	l.sort()
 	for i := range l.elems {
-		if l.repeats(i) {
+		if l.isDuplicate(i) {
 			return false
 		}
 	}
 	l.t.fill(func(yield func([]byte) bool) {
 		for i := range l.elems {
-			if !yield(l.elems[i].text) {
+			if !yield(l.elems[i].data) {
 				return
 			}
 		}

@@ -8,7 +8,7 @@ import (
 
 // Bulk loading produces the same collection as inserting one element at a time, and detects
 // duplicate names.
-func TestLoadedCollectionsAreTheSame(t *testing.T) {
+func TestLoadMatchesIndividualInserts(t *testing.T) {
 	rnd := random(t)
 	for _, n := range []int{0, 1, 20, 64, 65, 3000} {
 		fields, members, names := make([]Field, n), make([]Member, n), make([][]byte, n)

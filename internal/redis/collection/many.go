@@ -9,12 +9,12 @@ import (
 // once.
 
 // batchThreshold is the number of changes up to which applying them individually is faster.
-const few = 16
+const batchThreshold = 16
 
 // AddAll adds copies of names and returns the number of new members.
 func (s *Set) AddAll(names [][]byte) (added int) {
 	before := s.Len()
-	if len(names) > few {
+	if len(names) > batchThreshold {
 		s.t.mergeAll(names, false)
 		return s.Len() - before
 	}
@@ -27,7 +27,7 @@ func (s *Set) AddAll(names [][]byte) (added int) {
 // DeleteAll removes members and returns how many existed.
 func (s *Set) DeleteAll(names [][]byte) (deleted int) {
 	before := s.Len()
-	if len(names) > few {
+	if len(names) > batchThreshold {
 		s.t.mergeAll(names, true)
 		return before - s.Len()
 	}
@@ -38,10 +38,10 @@ func (s *Set) DeleteAll(names [][]byte) (deleted int) {
 }
 
 // mergeAll adds set members, or removes them if remove is set.
-func (t *tree) mergeAll(names [][]byte, gone bool) {
-	l := loader{t: t, elems: make([]loose, 0, len(names))}
+func (t *tree) mergeAll(names [][]byte, remove bool) {
+	l := loader{t: t, elems: make([]pending, 0, len(names))}
 	for _, name := range names {
-		l.keep(name, gone)
+		l.addRef(name, remove)
 	}
 	l.merge()
 }
@@ -49,7 +49,7 @@ func (t *tree) mergeAll(names [][]byte, gone bool) {
 // SetAll sets fields from alternating names and values, and returns the number of new fields.
 func (h *Hash) SetAll(pairs [][]byte) (added int) {
 	before := h.Len()
-	if len(pairs) <= 2*few {
+	if len(pairs) <= 2*batchThreshold {
 		for pair := range slices.Chunk(pairs, 2) {
 			h.Set(Field{Name: pair[0], Value: pair[1]})
 		}
@@ -66,7 +66,7 @@ func (h *Hash) SetAll(pairs [][]byte) (added int) {
 // DeleteAll removes fields and returns how many existed.
 func (h *Hash) DeleteAll(names [][]byte) (deleted int) {
 	before := h.Len()
-	if len(names) <= few {
+	if len(names) <= batchThreshold {
 		for _, name := range names {
 			h.Delete(name)
 		}
@@ -75,7 +75,7 @@ func (h *Hash) DeleteAll(names [][]byte) (deleted int) {
 	l := loader{t: &h.t}
 	for _, name := range names {
 		l.addField(&Field{Name: name})
-		l.elems[len(l.elems)-1].gone = true
+		l.elems[len(l.elems)-1].deleted = true
 	}
 	l.merge()
 	return before - h.Len()
@@ -96,7 +96,7 @@ func (z *SortedSet) SetAll(members []Member, permits func(score, old float64, fo
 		}
 		return true
 	}
-	if len(members) <= few {
+	if len(members) <= batchThreshold {
 		for i := range members {
 			if old, found := z.Score(members[i].Name); set(&members[i], old, found) {
 				z.Set(members[i])
@@ -104,18 +104,18 @@ func (z *SortedSet) SetAll(members []Member, permits func(score, old float64, fo
 		}
 		return added, changed
 	}
-	l := loader{t: &z.names, elems: make([]loose, 0, len(members))}
+	l := loader{t: &z.names, elems: make([]pending, 0, len(members))}
 	for i := range members {
 		l.addMember(&members[i])
 	}
-	z.replace(&l, func(elem []byte, given []loose) []byte {
+	z.replace(&l, func(elem []byte, given []pending) []byte {
 		for i := range given {
-			old, m := Member{}, memberOf(given[i].text)
+			old, m := Member{}, memberOf(given[i].data)
 			if elem != nil {
 				old = memberOf(elem)
 			}
 			if set(&m, old.Score, elem != nil) {
-				elem = given[i].text
+				elem = given[i].data
 			}
 		}
 		return elem
@@ -126,53 +126,53 @@ func (z *SortedSet) SetAll(members []Member, permits func(score, old float64, fo
 // DeleteAll removes members and returns how many existed.
 func (z *SortedSet) DeleteAll(names [][]byte) (deleted int) {
 	before := z.Len()
-	if len(names) <= few {
+	if len(names) <= batchThreshold {
 		for _, name := range names {
 			z.Delete(name)
 		}
 		return before - z.Len()
 	}
-	l := loader{t: &z.names, elems: make([]loose, 0, len(names))}
+	l := loader{t: &z.names, elems: make([]pending, 0, len(names))}
 	for _, name := range names {
 		l.addMember(&Member{Name: name})
 	}
-	z.replace(&l, func([]byte, []loose) []byte { return nil })
+	z.replace(&l, func([]byte, []pending) []byte { return nil })
 	return before - z.Len()
 }
 
 // replace updates or removes the members named in l. For each name, next receives the current
 // element (or nil) and all of l's elements with that name, and returns the new element, or nil to
 // remove the member.
-func (z *SortedSet) replace(l *loader, next func(elem []byte, given []loose) []byte) {
-	if z.t.top.node == nil {
+func (z *SortedSet) replace(l *loader, next func(elem []byte, given []pending) []byte) {
+	if z.t.root.node == nil {
 		z.reindex(0, z.Len(), false)
 	}
 	l.sort()
 	names, scores := loader{t: &z.names}, loader{t: &z.t}
 	for from, to := 0, 0; to < len(l.elems); from = to {
-		for to++; l.repeats(to); {
+		for to++; l.isDuplicate(to); {
 			to++
 		}
 		given := l.elems[from:to]
-		_, old := z.names.search(given[0].place, given[0].text[scoreSize:])
+		_, old := z.names.search(given[0].sortKey, given[0].data[scoreSize:])
 		elem := next(old, given)
 		if string(elem) == string(old) { // elements are never empty
 			continue
 		}
 		if old != nil {
-			scores.keep(old, true)
+			scores.addRef(old, true)
 		}
 		if elem != nil {
-			scores.keep(elem, false)
-			names.keep(elem, false)
+			scores.addRef(elem, false)
+			names.addRef(elem, false)
 		} else {
-			names.keep(old, true)
+			names.addRef(old, true)
 		}
 	}
 	names.merge()
 	scores.merge()
-	if z.t.top.node == nil {
-		z.names.top, z.names.owner = subtree{}, nil
+	if z.t.root.node == nil {
+		z.names.root, z.names.owner = subtree{}, nil
 	}
 }
 
@@ -185,20 +185,20 @@ func (l *loader) merge() {
 	l.sort()
 	last := l.elems[:0]
 	for i := range l.elems {
-		if !l.repeats(i + 1) {
+		if !l.isDuplicate(i + 1) {
 			last = append(last, l.elems[i])
 		}
 	}
-	if l.t.top.alone() {
-		l.t.raise()
+	if l.t.root.isSingleLarge() {
+		l.t.growRoot()
 	}
-	l.t.merge(&l.t.top, last)
-	l.t.settleTop()
+	l.t.merge(&l.t.root, last)
+	l.t.rebalanceRoot()
 }
 
 // merge applies sorted, distinct elements to a subtree. The result may be empty, underfull or
 // overfull.
-func (t *tree) merge(s *subtree, elems []loose) {
+func (t *tree) merge(s *subtree, elems []pending) {
 	if s.node == nil {
 		t.mergeBlock(s, elems)
 		return
@@ -206,33 +206,33 @@ func (t *tree) merge(s *subtree, elems []loose) {
 	n := t.writable(s)
 	for len(elems) > 0 { // go backward, because a change shifts the later children
 		last := &elems[len(elems)-1]
-		i := t.kidOf(n, last.place, t.kind.name(last.text))
+		i := t.childFor(n, last.sortKey, t.kind.name(last.data))
 		from := 0
 		if i > 0 {
 			from = sort.Search(len(elems), func(j int) bool {
-				return !t.beginsBehind(&n.kids[i], elems[j].place, t.kind.name(elems[j].text))
+				return !t.startsAfter(&n.children[i], elems[j].sortKey, t.kind.name(elems[j].data))
 			})
 		}
-		changed := t.mergeKid(n.kids[i], elems[from:])
-		n.kids, elems = slices.Replace(n.kids, i, i+1, changed...), elems[:from]
-		t.settle(n, i, i+len(changed))
+		changed := t.mergeChild(n.children[i], elems[from:])
+		n.children, elems = slices.Replace(n.children, i, i+1, changed...), elems[:from]
+		t.rebalance(n, i, i+len(changed))
 	}
-	s.count()
+	s.recount()
 }
 
 // mergeChild merges elements into a subtree and returns the non-empty subtrees that replace it. A
 // block that holds a single large element is not copied: the elements before and after it get their
 // own blocks.
-func (t *tree) mergeKid(kid subtree, elems []loose) []subtree {
-	parts := []subtree{kid}
-	if kid.alone() {
-		large, _ := first(kid.block)
-		at, found := slices.BinarySearchFunc(elems, large, func(e loose, large []byte) int {
-			return -t.compare(large, e.place, t.kind.name(e.text))
+func (t *tree) mergeChild(child subtree, elems []pending) []subtree {
+	parts := []subtree{child}
+	if child.isSingleLarge() {
+		large, _ := first(child.block)
+		at, found := slices.BinarySearchFunc(elems, large, func(e pending, large []byte) int {
+			return -t.compare(large, e.sortKey, t.kind.name(e.data))
 		})
 		parts = make([]subtree, 3)
 		if !found {
-			parts[1] = kid
+			parts[1] = child
 		}
 		t.mergeBlock(&parts[0], elems[:at])
 		t.mergeBlock(&parts[2], elems[at:])
@@ -242,44 +242,44 @@ func (t *tree) mergeKid(kid subtree, elems []loose) []subtree {
 	return slices.DeleteFunc(parts, func(s subtree) bool { return s.n == 0 })
 }
 
-func (t *tree) mergeBlock(s *subtree, elems []loose) {
+func (t *tree) mergeBlock(s *subtree, elems []pending) {
 	size := len(s.block)
 	for i := range elems {
-		if !elems[i].gone {
-			size += (&element{elems[i].text}).packedSize()
+		if !elems[i].deleted {
+			size += (&element{elems[i].data}).packedSize()
 		}
 	}
 	block := newBlock(size, 0)[:0]
 	n, rest := s.n, s.block
 	for i := range elems {
-		before, behind, found := t.cut(rest, &elems[i])
-		block, rest = append(block, before...), behind
+		before, after, found := t.splitAround(rest, &elems[i])
+		block, rest = append(block, before...), after
 		if found {
 			n--
 		}
-		if !elems[i].gone {
-			e, at := element{elems[i].text}, len(block)
+		if !elems[i].deleted {
+			e, at := element{elems[i].data}, len(block)
 			block = block[:at+e.packedSize()]
 			e.pack(block[at:])
 			n++
 		}
 	}
 	block = append(block, rest...)
-	s.summary, s.block, s.own = summary{n: n, bytes: len(block)}, block, true
+	s.summary, s.block, s.owned = summary{n: n, bytes: len(block)}, block, true
 }
 
 // splitAround returns the elements of a block before and after e. found reports whether an element
 // with e's name lies between them.
-func (t *tree) cut(block []byte, e *loose) (before, behind []byte, found bool) {
-	name := t.kind.name(e.text)
+func (t *tree) splitAround(block []byte, e *pending) (before, after []byte, found bool) {
+	name := t.kind.name(e.data)
 	for rest := block; len(rest) > 0; {
 		elem, next := first(rest)
-		if c := t.compare(elem, e.place, name); c >= 0 {
-			before, behind = block[:len(block)-len(rest)], rest
+		if c := t.compare(elem, e.sortKey, name); c >= 0 {
+			before, after = block[:len(block)-len(rest)], rest
 			if c == 0 {
-				behind = next
+				after = next
 			}
-			return before, behind, c == 0
+			return before, after, c == 0
 		}
 		rest = next
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // Batched changes have the same results as applying them individually.
-func TestManyChangesAreThoseInTurn(t *testing.T) {
+func TestBatchesMatchIndividualChanges(t *testing.T) {
 	rnd := random(t)
 	var hash, set, sorted Body
 	same := func(what string, ours, want Body) {
@@ -74,7 +74,7 @@ func TestManyChangesAreThoseInTurn(t *testing.T) {
 }
 
 // P7: adding or removing a small element does not copy an adjacent large one.
-func TestLargeNeighboursAreNotCopied(t *testing.T) {
+func TestLargeNeighborsAreNotCopied(t *testing.T) {
 	const large = 1 << 20
 	l := ListOf(Body{}, seed)
 	l.Insert(0, make([]byte, large))
@@ -99,7 +99,7 @@ func TestLargeNeighboursAreNotCopied(t *testing.T) {
 }
 
 // Names that differ only after the hashed prefix are still distinct.
-func TestLongNamesAreToldApart(t *testing.T) {
+func TestLongNamesWithCommonPrefixAreDistinct(t *testing.T) {
 	s := SetOf(Body{}, seed)
 	name := func(i int) []byte { return append(make([]byte, 2*maxBytes), byte(i)) }
 	for i := range 100 {

@@ -17,14 +17,14 @@ func (s *Set) Fill(members iter.Seq[[]byte]) { s.t.fill(members) }
 // seed.
 func Union(sets []Set) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		front := newFront(sets)
-		for len(front) > 0 {
-			least := *front[0]
-			if !yield(least.elem) {
+		walkers := newWalkerHeap(sets)
+		for len(walkers) > 0 {
+			smallest := *walkers[0]
+			if !yield(smallest.elem) {
 				return
 			}
-			for len(front) > 0 && front[0].compare(&least) == 0 {
-				front.move((*walker).next)
+			for len(walkers) > 0 && walkers[0].compare(&smallest) == 0 {
+				walkers.advance((*walker).next)
 			}
 		}
 	}
@@ -37,27 +37,27 @@ func Intersection(sets []Set) iter.Seq[[]byte] {
 		for i := range sets {
 			walkers[i] = sets[i].t.walk()
 		}
-		slices.SortStableFunc(walkers, func(a, b *walker) int { return cmp.Compare(a.tree.top.n, b.tree.top.n) })
-		least := walkers[0]
-		for !least.done {
-			if ahead := passes(walkers[1:], least); ahead != nil {
+		slices.SortStableFunc(walkers, func(a, b *walker) int { return cmp.Compare(a.tree.root.n, b.tree.root.n) })
+		smallest := walkers[0]
+		for !smallest.done {
+			if ahead := seekAll(walkers[1:], smallest); ahead != nil {
 				if ahead.done {
 					return
 				}
-				least.seek(ahead)
+				smallest.seek(ahead)
 				continue
 			}
-			if !yield(least.elem) {
+			if !yield(smallest.elem) {
 				return
 			}
-			least.next()
+			smallest.next()
 		}
 	}
 }
 
 // seekAll advances the walkers to o's element, and returns the first that does not contain it, or
 // nil.
-func passes(walkers []*walker, o *walker) *walker {
+func seekAll(walkers []*walker, o *walker) *walker {
 	for _, w := range walkers {
 		if w.seek(o); w.done || w.compare(o) != 0 {
 			return w
@@ -69,12 +69,12 @@ func passes(walkers []*walker, o *walker) *walker {
 // Difference is like Union, for the members of the first set that are in none of the others.
 func Difference(sets []Set) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		front := newFront(sets[1:])
+		walkers := newWalkerHeap(sets[1:])
 		for w := sets[0].t.walk(); !w.done; w.next() {
-			for len(front) > 0 && front[0].compare(w) < 0 {
-				front.move(func(o *walker) { o.seek(w) })
+			for len(walkers) > 0 && walkers[0].compare(w) < 0 {
+				walkers.advance(func(o *walker) { o.seek(w) })
 			}
-			if (len(front) == 0 || front[0].compare(w) != 0) && !yield(w.elem) {
+			if (len(walkers) == 0 || walkers[0].compare(w) != 0) && !yield(w.elem) {
 				return
 			}
 		}
@@ -82,12 +82,12 @@ func Difference(sets []Set) iter.Seq[[]byte] {
 }
 
 // walkerHeap is a min-heap of unfinished walkers, ordered by their current elements.
-type front []*walker
+type walkerHeap []*walker
 
-var _ heap.Interface = (*front)(nil)
+var _ heap.Interface = (*walkerHeap)(nil)
 
-func newFront(sets []Set) front {
-	f := make(front, 0, len(sets))
+func newWalkerHeap(sets []Set) walkerHeap {
+	f := make(walkerHeap, 0, len(sets))
 	for i := range sets {
 		if w := sets[i].t.walk(); !w.done {
 			f = append(f, w)
@@ -98,9 +98,9 @@ func newFront(sets []Set) front {
 }
 
 // advance applies step to the walker with the smallest element and restores the heap.
-func (f *front) move(on func(w *walker)) {
-	least := (*f)[0]
-	if on(least); least.done {
+func (f *walkerHeap) advance(step func(w *walker)) {
+	smallest := (*f)[0]
+	if step(smallest); smallest.done {
 		heap.Pop(f)
 	} else {
 		heap.Fix(f, 0)
@@ -108,19 +108,19 @@ func (f *front) move(on func(w *walker)) {
 }
 
 // Len implements heap.Interface.
-func (f *front) Len() int { return len(*f) }
+func (f *walkerHeap) Len() int { return len(*f) }
 
 // Less implements heap.Interface.
-func (f *front) Less(i, j int) bool { return (*f)[i].compare((*f)[j]) < 0 }
+func (f *walkerHeap) Less(i, j int) bool { return (*f)[i].compare((*f)[j]) < 0 }
 
 // Swap implements heap.Interface.
-func (f *front) Swap(i, j int) { (*f)[i], (*f)[j] = (*f)[j], (*f)[i] }
+func (f *walkerHeap) Swap(i, j int) { (*f)[i], (*f)[j] = (*f)[j], (*f)[i] }
 
 // Push implements heap.Interface.
-func (f *front) Push(w any) { *f = append(*f, w.(*walker)) }
+func (f *walkerHeap) Push(w any) { *f = append(*f, w.(*walker)) }
 
 // Pop implements heap.Interface.
-func (f *front) Pop() any {
+func (f *walkerHeap) Pop() any {
 	last := len(*f) - 1
 	w := (*f)[last]
 	*f = (*f)[:last]

@@ -24,7 +24,7 @@ func randomSets(rnd *rand.Rand) (sets []Set, models []map[string]bool) {
 
 // Union, Intersection and Difference match a map-based model, and filling a set with their result
 // equals adding the members individually.
-func TestSetsAreMerged(t *testing.T) {
+func TestSetOperationsMatchModel(t *testing.T) {
 	rnd := random(t)
 	for range 300 {
 		sets, models := randomSets(rnd)

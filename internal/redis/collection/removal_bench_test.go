@@ -17,12 +17,12 @@ func BenchmarkDeleteRange(b *testing.B) {
 		z.Set(Member{Name: name[:], Score: float64(i)})
 	}
 	body := z.Body()
-	for _, gone := range []int{1, 100, 1000, 10_000, 100_000, 600_000, 999_000} {
-		b.Run(fmt.Sprint(gone), func(b *testing.B) {
+	for _, removed := range []int{1, 100, 1000, 10_000, 100_000, 600_000, 999_000} {
+		b.Run(fmt.Sprint(removed), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				z := SortedSetOf(body, seed)
-				z.DeleteRange(0, gone)
+				z.DeleteRange(0, removed)
 				z.Body()
 			}
 		})

@@ -12,7 +12,7 @@ func SetOf(b Body, seed uint64) Set { return Set{open(b, members, seed)} }
 func (s *Set) Body() Body { return s.t.body() }
 
 // Len returns the number of members.
-func (s *Set) Len() int { return s.t.top.n }
+func (s *Set) Len() int { return s.t.root.n }
 
 // Has reports whether name is a member.
 func (s *Set) Has(name []byte) bool {
@@ -28,7 +28,7 @@ func (s *Set) All() iter.Seq[[]byte] { return s.From(0) }
 
 // From iterates forward from index i.
 func (s *Set) From(i int) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) { s.t.top.forward(i, yield) }
+	return func(yield func([]byte) bool) { s.t.root.forward(i, yield) }
 }
 
 // Scan is like Hash.Scan, for set members.

@@ -24,7 +24,7 @@ type Member struct {
 func SortedSetOf(b Body, seed uint64) SortedSet {
 	z := SortedSet{t: open(b, scored, seed), names: tree{kind: named, seed: seed}}
 	if b.Tree != nil {
-		z.names.top = b.Tree.named
+		z.names.root = b.Tree.named
 	}
 	return z
 }
@@ -33,31 +33,31 @@ func SortedSetOf(b Body, seed uint64) SortedSet {
 func (z *SortedSet) Body() Body {
 	b := z.t.body()
 	if b.Tree != nil {
-		b.Tree.named = z.names.end()
+		b.Tree.named = z.names.seal()
 	}
 	return b
 }
 
 // Len returns the number of members.
-func (z *SortedSet) Len() int { return z.t.top.n }
+func (z *SortedSet) Len() int { return z.t.root.n }
 
 func memberOf(elem []byte) Member {
-	return Member{Name: elem[scoreSize:], Score: scoreAt(binary.BigEndian.Uint64(elem))}
+	return Member{Name: elem[scoreSize:], Score: scoreFromKey(binary.BigEndian.Uint64(elem))}
 }
 
 // location is where a member is, or would be inserted.
-type spot struct {
+type location struct {
 	found    bool
-	place    uint64 // derived from the score
+	sortKey  uint64 // derived from the score
 	position int
 	named    int // index in names, if that exists
 }
 
-func (z *SortedSet) find(name []byte) (s spot) {
-	if z.t.top.node == nil {
-		z.t.top.forward(0, func(elem []byte) bool {
+func (z *SortedSet) find(name []byte) (s location) {
+	if z.t.root.node == nil {
+		z.t.root.forward(0, func(elem []byte) bool {
 			if s.found = string(elem[scoreSize:]) == string(name); s.found {
-				s.place = binary.BigEndian.Uint64(elem)
+				s.sortKey = binary.BigEndian.Uint64(elem)
 				return false
 			}
 			s.position++
@@ -67,17 +67,17 @@ func (z *SortedSet) find(name []byte) (s spot) {
 	}
 	named, elem := z.names.search(z.names.hash(name), name)
 	if s.named = named; elem != nil {
-		s.found, s.place = true, binary.BigEndian.Uint64(elem)
-		s.position, _ = z.t.search(s.place, name)
+		s.found, s.sortKey = true, binary.BigEndian.Uint64(elem)
+		s.position, _ = z.t.search(s.sortKey, name)
 	}
 	return s
 }
 
 // Score returns the score of a member.
 func (z *SortedSet) Score(name []byte) (score float64, found bool) {
-	if z.t.top.node == nil {
+	if z.t.root.node == nil {
 		if s := z.find(name); s.found {
-			return scoreAt(s.place), true
+			return scoreFromKey(s.sortKey), true
 		}
 		return 0, false
 	}
@@ -100,7 +100,7 @@ func (z *SortedSet) At(i int) Member { return memberOf(z.t.at(i)) }
 // From iterates forward from index i.
 func (z *SortedSet) From(i int) iter.Seq[Member] {
 	return func(yield func(Member) bool) {
-		z.t.top.forward(i, func(elem []byte) bool { return yield(memberOf(elem)) })
+		z.t.root.forward(i, func(elem []byte) bool { return yield(memberOf(elem)) })
 	}
 }
 
@@ -108,7 +108,7 @@ func (z *SortedSet) From(i int) iter.Seq[Member] {
 func (z *SortedSet) Back(i int) iter.Seq[Member] {
 	return func(yield func(Member) bool) {
 		if z.Len() > 0 {
-			z.t.top.backward(i, func(elem []byte) bool { return yield(memberOf(elem)) })
+			z.t.root.backward(i, func(elem []byte) bool { return yield(memberOf(elem)) })
 		}
 	}
 }
@@ -116,18 +116,18 @@ func (z *SortedSet) Back(i int) iter.Seq[Member] {
 // Search returns the index of the first member at or after the given score and name, or Len() if
 // there is none. A nil name sorts before all names.
 func (z *SortedSet) Search(score float64, name []byte) int {
-	i, _ := z.t.search(placeOf(score), name)
+	i, _ := z.t.search(scoreKey(score), name)
 	return i
 }
 
 // Scan is like Hash.Scan, for sorted set members.
 func (z *SortedSet) Scan(cursor uint64, count int, fn func(m Member)) uint64 {
-	if z.t.top.node != nil {
+	if z.t.root.node != nil {
 		return z.names.scan(cursor, count, func(elem []byte) { fn(memberOf(elem)) })
 	}
-	z.t.top.forward(0, func(elem []byte) bool {
+	z.t.root.forward(0, func(elem []byte) bool {
 		// Cursor is nonzero if the set has shrunk during the scan.
-		if z.names.place(elem)>>cursorShift >= cursor {
+		if z.names.sortKey(elem)>>cursorShift >= cursor {
 			fn(memberOf(elem))
 		}
 		return true
@@ -137,23 +137,23 @@ func (z *SortedSet) Scan(cursor uint64, count int, fn func(m Member)) uint64 {
 
 // Set sets a member's score, adding a copy of the member if needed, and reports whether it is new.
 func (z *SortedSet) Set(m Member) (added bool) {
-	old, place := z.find(m.Name), placeOf(m.Score)
-	if old.found && old.place == place {
+	old, key := z.find(m.Name), scoreKey(m.Score)
+	if old.found && old.sortKey == key {
 		return false
 	}
-	var room [64]byte
+	var buf [64]byte
 	after := old.named
 	if old.found {
-		m.Name = append(room[:0], m.Name...) // the name may alias the element being removed
-		z.t.change(&z.t.top, old.position, old.position+1, nil)
+		m.Name = append(buf[:0], m.Name...) // the name may alias the element being removed
+		z.t.change(&z.t.root, old.position, old.position+1, nil)
 		after++
 	}
 	var score [scoreSize]byte
-	binary.BigEndian.PutUint64(score[:], place)
+	binary.BigEndian.PutUint64(score[:], key)
 	e := element{score[:], m.Name}
-	i, _ := z.t.search(place, m.Name)
+	i, _ := z.t.search(key, m.Name)
 	z.t.splice(i, i, &e)
-	if z.indexed() {
+	if z.syncIndex() {
 		z.names.splice(old.named, after, &e)
 	}
 	return !old.found
@@ -175,17 +175,17 @@ func (z *SortedSet) DeleteRange(from, to int) {
 		return
 	}
 	const many = 30 // one member in 30 touches every other block of names
-	gone, stay := to-from, z.Len()-(to-from)
+	removed, remaining := to-from, z.Len()-(to-from)
 	switch {
-	case z.t.top.node == nil || stay < z.Len()/many:
-		z.names.top = subtree{} // rebuild the index from the remaining members
-	case gone < z.Len()/many:
-		z.reindex(from, gone, true)
+	case z.t.root.node == nil || remaining < z.Len()/many:
+		z.names.root = subtree{} // rebuild the index from the remaining members
+	case removed < z.Len()/many:
+		z.reindex(from, removed, true)
 	default:
 		z.pruneNames(from, to)
 	}
 	z.t.splice(from, to, nil)
-	z.indexed()
+	z.syncIndex()
 }
 
 // pruneNames removes the members in [from, to) from the name index. It scans the entire index and
@@ -194,19 +194,19 @@ func (z *SortedSet) pruneNames(from, to int) {
 	low, high := z.t.at(from), z.t.at(to-1)
 	lowest, highest := binary.BigEndian.Uint64(low), binary.BigEndian.Uint64(high)
 	z.names.prune(func(*summary) bool { return true }, func(elem []byte) bool {
-		place := binary.BigEndian.Uint64(elem)
-		return place >= lowest && place <= highest &&
-			(place > lowest || bytes.Compare(elem[scoreSize:], low[scoreSize:]) >= 0) &&
-			(place < highest || bytes.Compare(elem[scoreSize:], high[scoreSize:]) <= 0)
+		key := binary.BigEndian.Uint64(elem)
+		return key >= lowest && key <= highest &&
+			(key > lowest || bytes.Compare(elem[scoreSize:], low[scoreSize:]) >= 0) &&
+			(key < highest || bytes.Compare(elem[scoreSize:], high[scoreSize:]) <= 0)
 	})
 }
 
 // reindex adds n members starting at index from to the name index, or removes them if remove is
 // set.
-func (z *SortedSet) reindex(from, n int, gone bool) {
-	l := loader{t: &z.names, elems: make([]loose, 0, n)}
-	z.t.top.forward(from, func(elem []byte) bool {
-		l.keep(elem, gone)
+func (z *SortedSet) reindex(from, n int, remove bool) {
+	l := loader{t: &z.names, elems: make([]pending, 0, n)}
+	z.t.root.forward(from, func(elem []byte) bool {
+		l.addRef(elem, remove)
 		return len(l.elems) < n
 	})
 	l.merge()
@@ -215,12 +215,12 @@ func (z *SortedSet) reindex(from, n int, gone bool) {
 // syncIndex is called after the elements have changed, and reports whether the caller must apply
 // the same change to the name index. It drops the index if the set fits into one block, and builds
 // it if the set has just outgrown one.
-func (z *SortedSet) indexed() bool {
-	if z.t.top.node == nil {
-		z.names.top, z.names.owner = subtree{}, nil
+func (z *SortedSet) syncIndex() bool {
+	if z.t.root.node == nil {
+		z.names.root, z.names.owner = subtree{}, nil
 		return false
 	}
-	if z.names.top.n > 0 {
+	if z.names.root.n > 0 {
 		return true
 	}
 	z.reindex(0, z.Len(), false)

@@ -8,9 +8,9 @@ type summary struct {
 	bytes int // including length prefixes
 	// hash depends on the elements and their order but not on block boundaries. It is the
 	// polynomial h0 + h1·B + h2·B² + …, so H(ab) = H(a) + B^|a|·H(b).
-	hash  uint64
-	power uint64 // B^n
-	due   int64  // earliest expire time; 0 for none
+	hash   uint64
+	power  uint64 // B^n
+	expiry int64  // earliest expire time; 0 for none
 }
 
 // base is B. It is odd, so none of its powers is 0.
@@ -26,7 +26,7 @@ func (s *summary) add(next *summary) {
 	s.power *= next.power
 	s.n += next.n
 	s.bytes += next.bytes
-	s.due = earlier(s.due, next.due)
+	s.expiry = earlier(s.expiry, next.expiry)
 }
 
 // earlier returns the earlier of two expire times, where 0 means none.
@@ -45,20 +45,20 @@ func (t *tree) summarize(block []byte, n int) summary {
 		elem, rest = first(rest)
 		s.hash += s.power * xxh3.HashSeed(elem, t.seed)
 		s.power *= base
-		s.due = earlier(s.due, t.kind.deadline(elem))
+		s.expiry = earlier(s.expiry, t.kind.expireTime(elem))
 	}
 	return s
 }
 
 // earliest returns the earliest expire time in a block.
-func (t *tree) earliest(block []byte) (due int64) {
+func (t *tree) earliest(block []byte) (expiry int64) {
 	if t.kind != fields {
 		return 0
 	}
 	for rest := block; len(rest) > 0; {
 		var elem []byte
 		elem, rest = first(rest)
-		due = earlier(due, t.kind.deadline(elem))
+		expiry = earlier(expiry, t.kind.expireTime(elem))
 	}
-	return due
+	return expiry
 }

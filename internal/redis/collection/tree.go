@@ -6,13 +6,13 @@ import (
 )
 
 // maxChildren is the maximum fan-out of a node.
-const maxKids = 16
+const maxChildren = 16
 
 // tree is a mutable sequence of elements.
 type tree struct {
 	kind kind
 	seed uint64
-	top  subtree
+	root subtree
 	// owner identifies the current batch of changes. Nodes with this owner were created by the
 	// batch and are not shared, so they may be modified in place. It is nil until a node is first
 	// changed.
@@ -23,26 +23,26 @@ type tree struct {
 // expiry as stale until finish.
 type subtree struct {
 	summary
-	place uint64 // of the first element; not set for the root
-	block []byte // nil for an inner node
-	node  *node
-	own   bool // block was created by the owner of the enclosing node or tree
+	sortKey uint64 // of the first element; not set for the root
+	block   []byte // nil for an inner node
+	node    *node
+	owned   bool // block was created by the owner of the enclosing node or tree
 }
 
 // node is an inner node. All its children have the same height.
 type node struct {
-	owner *byte
-	kids  []subtree
+	owner    *byte
+	children []subtree
 }
 
 // splice replaces the elements in [from, to) with e, or removes them if e is nil. It touches only a
 // few blocks, however many elements are removed. e may alias the tree.
 func (t *tree) splice(from, to int, e *element) {
-	if from == to && t.top.alone() {
-		t.raise()
+	if from == to && t.root.isSingleLarge() {
+		t.growRoot()
 	}
-	t.change(&t.top, from, to, e)
-	t.settleTop()
+	t.change(&t.root, from, to, e)
+	t.rebalanceRoot()
 }
 
 // change performs a splice within a subtree. The result may be empty, underfull or overfull.
@@ -52,39 +52,39 @@ func (t *tree) change(s *subtree, from, to int, e *element) {
 		return
 	}
 	n := t.writable(s)
-	first, before := n.kidAt(from)
+	first, before := n.childAt(from)
 	from, to = from-before, to-before
-	if from == to && n.kids[first].alone() {
-		n.kids = slices.Insert(n.kids, first+from, subtree{own: true})
-		n.kids[first+from].changeBlock(0, 0, e)
-		t.settle(n, first, first+2)
-		s.count()
+	if from == to && n.children[first].isSingleLarge() {
+		n.children = slices.Insert(n.children, first+from, subtree{owned: true})
+		n.children[first+from].changeBlock(0, 0, e)
+		t.rebalance(n, first, first+2)
+		s.recount()
 		return
 	}
 	for i := first; ; {
-		kid := &n.kids[i]
-		size := kid.n
+		child := &n.children[i]
+		size := child.n
 		if e == nil && from == 0 && to >= size {
-			n.kids = slices.Delete(n.kids, i, i+1)
+			n.children = slices.Delete(n.children, i, i+1)
 		} else {
-			t.change(kid, from, min(to, size), e)
+			t.change(child, from, min(to, size), e)
 			e = nil
 			i++
 		}
 		from, to = 0, to-size
-		if to <= 0 || i == len(n.kids) {
-			t.settle(n, first, i)
+		if to <= 0 || i == len(n.children) {
+			t.rebalance(n, first, i)
 			break
 		}
 	}
-	s.count()
+	s.recount()
 }
 
 // childAt returns the index of the child that contains position, or of the last child, and the
 // number of elements before that child.
-func (n *node) kidAt(position int) (i, before int) {
-	for i < len(n.kids)-1 && position >= before+n.kids[i].n {
-		before += n.kids[i].n
+func (n *node) childAt(position int) (i, before int) {
+	for i < len(n.children)-1 && position >= before+n.children[i].n {
+		before += n.children[i].n
 		i++
 	}
 	return i, before
@@ -96,12 +96,12 @@ func (t *tree) writable(s *subtree) *node {
 		t.owner = new(byte)
 	}
 	if s.node.owner != t.owner {
-		kids := make([]subtree, len(s.node.kids), len(s.node.kids)+1)
-		copy(kids, s.node.kids)
-		for i := range kids {
-			kids[i].own = false
+		children := make([]subtree, len(s.node.children), len(s.node.children)+1)
+		copy(children, s.node.children)
+		for i := range children {
+			children[i].owned = false
 		}
-		s.node = &node{owner: t.owner, kids: kids}
+		s.node = &node{owner: t.owner, children: children}
 	}
 	return s.node
 }
@@ -117,7 +117,7 @@ func (s *subtree) changeBlock(from, to int, e *element) {
 	size := len(s.block) - (b - a) + added
 	block := s.block
 	switch {
-	case !s.own:
+	case !s.owned:
 		// A removed element is often reinserted with changes.
 		block = newBlock(size, min(max(len(block)-size, 0), maxBytes))
 	case size > cap(block): // more changes are likely
@@ -131,78 +131,78 @@ func (s *subtree) changeBlock(from, to int, e *element) {
 	if e != nil {
 		e.pack(block[a : a+added])
 	}
-	s.summary, s.block, s.own = summary{n: n, bytes: size}, block, true
+	s.summary, s.block, s.owned = summary{n: n, bytes: size}, block, true
 }
 
 // isSingleLarge reports whether the subtree is a block holding one large element. Such a block is
 // not copied when an adjacent element is inserted.
-func (s *subtree) alone() bool { return s.node == nil && s.bytes > maxBytes }
+func (s *subtree) isSingleLarge() bool { return s.node == nil && s.bytes > maxBytes }
 
 // recount updates the node fields that must never be stale: element count, size and sort key.
-func (s *subtree) count() {
+func (s *subtree) recount() {
 	s.summary = summary{}
-	for i := range s.node.kids {
-		s.n += s.node.kids[i].n
-		s.bytes += s.node.kids[i].bytes
+	for i := range s.node.children {
+		s.n += s.node.children[i].n
+		s.bytes += s.node.children[i].bytes
 	}
 	if s.n > 0 {
-		s.place = s.node.kids[0].place
+		s.sortKey = s.node.children[0].sortKey
 	}
 }
 
 // overfull reports whether the subtree must be split.
-func (s *subtree) large() bool {
+func (s *subtree) overfull() bool {
 	if s.node == nil {
 		return !fits(s.n, s.bytes)
 	}
-	return len(s.node.kids) > maxKids
+	return len(s.node.children) > maxChildren
 }
 
 // rebalanceRoot adjusts the height of the tree. Whether the result is a single block depends only
 // on the contents.
-func (t *tree) settleTop() {
-	for t.top.large() {
-		t.raise()
+func (t *tree) rebalanceRoot() {
+	for t.root.overfull() {
+		t.growRoot()
 	}
-	for t.top.node != nil && len(t.top.node.kids) == 1 {
-		n := t.top.node
-		t.top = n.kids[0]
-		t.top.own = t.top.own && n.owner == t.owner
+	for t.root.node != nil && len(t.root.node.children) == 1 {
+		n := t.root.node
+		t.root = n.children[0]
+		t.root.owned = t.root.owned && n.owner == t.owner
 	}
-	if t.top.node == nil || !fits(t.top.n, t.top.bytes) {
+	if t.root.node == nil || !fits(t.root.n, t.root.bytes) {
 		return
 	}
-	block := newBlock(t.top.bytes, 0)[:0]
-	t.top.blocks(func(part []byte, _ int) { block = append(block, part...) })
-	t.top = subtree{summary: summary{n: t.top.n, bytes: t.top.bytes}, block: block, own: true}
+	block := newBlock(t.root.bytes, 0)[:0]
+	t.root.blocks(func(part []byte, _ int) { block = append(block, part...) })
+	t.root = subtree{summary: summary{n: t.root.n, bytes: t.root.bytes}, block: block, owned: true}
 }
 
 // growRoot adds a level above the root.
-func (t *tree) raise() {
+func (t *tree) growRoot() {
 	if t.owner == nil {
 		t.owner = new(byte)
 	}
-	t.top = subtree{node: &node{owner: t.owner, kids: append(make([]subtree, 0, 2), t.top)}}
-	t.settle(t.top.node, 0, 1)
-	t.top.count()
+	t.root = subtree{node: &node{owner: t.owner, children: append(make([]subtree, 0, 2), t.root)}}
+	t.rebalance(t.root.node, 0, 1)
+	t.root.recount()
 }
 
 // rebalance splits the overfull children in [from, to) of a writable node, and joins small
 // neighbors.
-func (t *tree) settle(n *node, from, to int) {
+func (t *tree) rebalance(n *node, from, to int) {
 	for i := from; i < to; i++ {
-		for n.kids[i].large() {
-			n.kids = slices.Insert(n.kids, i+1, t.divide(&n.kids[i]))
+		for n.children[i].overfull() {
+			n.children = slices.Insert(n.children, i+1, t.split(&n.children[i]))
 			to++
 		}
-		if s := &n.kids[i]; s.node == nil {
+		if s := &n.children[i]; s.node == nil {
 			elem, _ := first(s.block)
-			s.place = t.place(elem)
+			s.sortKey = t.sortKey(elem)
 		}
 	}
-	for i := max(from, 1); i <= min(to, len(n.kids)-1); {
-		if t.join(&n.kids[i-1], &n.kids[i]) {
-			n.kids = slices.Delete(n.kids, i, i+1)
+	for i := max(from, 1); i <= min(to, len(n.children)-1); {
+		if t.join(&n.children[i-1], &n.children[i]) {
+			n.children = slices.Delete(n.children, i, i+1)
 			to--
 		} else {
 			i++
@@ -211,13 +211,13 @@ func (t *tree) settle(n *node, from, to int) {
 }
 
 // split removes and returns the second half of a subtree.
-func (t *tree) divide(s *subtree) (half subtree) {
+func (t *tree) split(s *subtree) (half subtree) {
 	if s.node != nil {
-		middle := len(s.node.kids) / 2
-		half.node = &node{owner: t.owner, kids: slices.Clone(s.node.kids[middle:])}
-		s.node.kids = slices.Clone(s.node.kids[:middle])
-		s.count()
-		half.count()
+		middle := len(s.node.children) / 2
+		half.node = &node{owner: t.owner, children: slices.Clone(s.node.children[middle:])}
+		s.node.children = slices.Clone(s.node.children[:middle])
+		s.recount()
+		half.recount()
 		return half
 	}
 	left, at := 0, 0
@@ -225,7 +225,7 @@ func (t *tree) divide(s *subtree) (half subtree) {
 		at += skip(s.block[at:], 1)
 		left++
 	}
-	half = subtree{summary: summary{n: s.n - left, bytes: s.bytes - at}, block: slices.Clone(s.block[at:]), own: true}
+	half = subtree{summary: summary{n: s.n - left, bytes: s.bytes - at}, block: slices.Clone(s.block[at:]), owned: true}
 	s.summary, s.block = summary{n: left, bytes: at}, slices.Clone(s.block[:at])
 	return half
 }
@@ -237,26 +237,26 @@ func (t *tree) join(a, b *subtree) bool {
 			return false
 		}
 		a.summary = summary{n: a.n + b.n, bytes: a.bytes + b.bytes}
-		a.block, a.own = slices.Concat(a.block, b.block), true
+		a.block, a.owned = slices.Concat(a.block, b.block), true
 		return true
 	}
-	if len(a.node.kids)+len(b.node.kids) > maxKids*3/4 {
+	if len(a.node.children)+len(b.node.children) > maxChildren*3/4 {
 		return false
 	}
 	n := t.writable(a)
-	n.kids = append(n.kids, t.writable(b).kids...)
-	a.count()
+	n.children = append(n.children, t.writable(b).children...)
+	a.recount()
 	return true
 }
 
 // finish recomputes the stale summaries.
 func (t *tree) finish() {
-	if t.top.node != nil {
-		t.finishSubtree(&t.top)
+	if t.root.node != nil {
+		t.finishSubtree(&t.root)
 		return
 	}
-	t.top.trim()
-	t.top.due = t.earliest(t.top.block)
+	t.root.trim()
+	t.root.expiry = t.earliest(t.root.block)
 }
 
 func (t *tree) finishSubtree(s *subtree) {
@@ -269,16 +269,16 @@ func (t *tree) finishSubtree(s *subtree) {
 		return
 	}
 	s.summary = summary{}
-	for i := range s.node.kids {
-		kid := &s.node.kids[i]
-		t.finishSubtree(kid)
-		s.add(&kid.summary)
+	for i := range s.node.children {
+		child := &s.node.children[i]
+		t.finishSubtree(child)
+		s.add(&child.summary)
 	}
 }
 
 // trim releases excess capacity left by changes.
 func (s *subtree) trim() {
-	if s.own && cap(s.block)-len(s.block) > len(s.block)/8 {
+	if s.owned && cap(s.block)-len(s.block) > len(s.block)/8 {
 		s.block = slices.Clone(s.block)
 	}
 }
@@ -289,28 +289,28 @@ func (s *subtree) blocks(fn func(block []byte, n int)) {
 		fn(s.block, s.n)
 		return
 	}
-	for i := range s.node.kids {
-		s.node.kids[i].blocks(fn)
+	for i := range s.node.children {
+		s.node.children[i].blocks(fn)
 	}
 }
 
 // search returns the index of the first element at or after the given sort key and name. found is
 // that element if it is an exact match, and nil otherwise.
-func (t *tree) search(place uint64, name []byte) (position int, found []byte) {
-	s := &t.top
+func (t *tree) search(key uint64, name []byte) (position int, found []byte) {
+	s := &t.root
 	for s.node != nil {
-		kids := s.node.kids
-		i := t.kidOf(s.node, place, name)
+		children := s.node.children
+		i := t.childFor(s.node, key, name)
 		for j := range i {
-			position += kids[j].n
+			position += children[j].n
 		}
-		s = &kids[i]
+		s = &children[i]
 	}
-	var at starts
+	var at offsets
 	at.read(s.block, s.n)
-	i := sort.Search(s.n, func(i int) bool { return t.compare(at.at(s.block, i), place, name) >= 0 })
+	i := sort.Search(s.n, func(i int) bool { return t.compare(at.at(s.block, i), key, name) >= 0 })
 	if i < s.n {
-		if elem := at.at(s.block, i); t.compare(elem, place, name) == 0 {
+		if elem := at.at(s.block, i); t.compare(elem, key, name) == 0 {
 			found = elem
 		}
 	}
@@ -318,29 +318,29 @@ func (t *tree) search(place uint64, name []byte) (position int, found []byte) {
 }
 
 // childFor returns the index of the child that would contain the given sort key and name.
-func (t *tree) kidOf(n *node, place uint64, name []byte) int {
-	return max(sort.Search(len(n.kids), func(i int) bool { return t.beginsBehind(&n.kids[i], place, name) })-1, 0)
+func (t *tree) childFor(n *node, key uint64, name []byte) int {
+	return max(sort.Search(len(n.children), func(i int) bool { return t.startsAfter(&n.children[i], key, name) })-1, 0)
 }
 
 // startsAfter reports whether the first element of s sorts after the given sort key and name.
-func (t *tree) beginsBehind(s *subtree, place uint64, name []byte) bool {
-	if s.place != place {
-		return s.place > place
+func (t *tree) startsAfter(s *subtree, key uint64, name []byte) bool {
+	if s.sortKey != key {
+		return s.sortKey > key
 	}
 	for s.node != nil {
-		s = &s.node.kids[0]
+		s = &s.node.children[0]
 	}
 	elem, _ := first(s.block)
-	return t.compare(elem, place, name) > 0
+	return t.compare(elem, key, name) > 0
 }
 
 // at returns the element at position, which must be valid.
 func (t *tree) at(position int) []byte {
-	s := &t.top
+	s := &t.root
 	for s.node != nil {
-		i, before := s.node.kidAt(position)
+		i, before := s.node.childAt(position)
 		position -= before
-		s = &s.node.kids[i]
+		s = &s.node.children[i]
 	}
 	elem, _ := first(s.block[skip(s.block, position):])
 	return elem
@@ -350,12 +350,12 @@ func (t *tree) at(position int) []byte {
 // fn does.
 func (s *subtree) forward(from int, fn func(elem []byte) bool) bool {
 	if s.node != nil {
-		for i := range s.node.kids {
-			kid := &s.node.kids[i]
-			if from < kid.n && !kid.forward(max(from, 0), fn) {
+		for i := range s.node.children {
+			child := &s.node.children[i]
+			if from < child.n && !child.forward(max(from, 0), fn) {
 				return false
 			}
-			from -= kid.n
+			from -= child.n
 		}
 		return true
 	}
@@ -372,16 +372,16 @@ func (s *subtree) forward(from int, fn func(elem []byte) bool) bool {
 func (s *subtree) backward(from int, fn func(elem []byte) bool) bool {
 	if s.node != nil {
 		before := s.n
-		for i := len(s.node.kids) - 1; i >= 0; i-- {
-			kid := &s.node.kids[i]
-			before -= kid.n
-			if from >= before && !kid.backward(min(from-before, kid.n-1), fn) {
+		for i := len(s.node.children) - 1; i >= 0; i-- {
+			child := &s.node.children[i]
+			before -= child.n
+			if from >= before && !child.backward(min(from-before, child.n-1), fn) {
 				return false
 			}
 		}
 		return true
 	}
-	var at starts
+	var at offsets
 	at.read(s.block, s.n)
 	for i := from; i >= 0; i-- {
 		if !fn(at.at(s.block, i)) {
@@ -391,60 +391,60 @@ func (s *subtree) backward(from int, fn func(elem []byte) bool) bool {
 	return true
 }
 
-func (s *summary) isDue(now int64) bool { return s.due != 0 && s.due <= now }
+func (s *summary) hasExpired(now int64) bool { return s.expiry != 0 && s.expiry <= now }
 
 // expire removes the elements that have expired at now.
 func (t *tree) expire(now int64) {
-	if t.finish(); !t.top.isDue(now) {
+	if t.finish(); !t.root.hasExpired(now) {
 		return
 	}
-	t.prune(func(s *summary) bool { return s.isDue(now) }, func(elem []byte) bool {
-		deadline := t.kind.deadline(elem)
-		return deadline != 0 && deadline <= now
+	t.prune(func(s *summary) bool { return s.hasExpired(now) }, func(elem []byte) bool {
+		expireTime := t.kind.expireTime(elem)
+		return expireTime != 0 && expireTime <= now
 	})
 }
 
 // prune removes the elements for which remove returns true. It visits them in order, skipping the
 // subtrees for which descend returns false.
-func (t *tree) prune(may func(s *summary) bool, gone func(elem []byte) bool) {
-	t.pruneIn(&t.top, may, gone)
-	t.settleTop()
+func (t *tree) prune(descend func(s *summary) bool, remove func(elem []byte) bool) {
+	t.pruneIn(&t.root, descend, remove)
+	t.rebalanceRoot()
 }
 
 // pruneIn prunes a subtree. The result may be empty or underfull.
-func (t *tree) pruneIn(s *subtree, may func(s *summary) bool, gone func(elem []byte) bool) {
-	if !may(&s.summary) {
+func (t *tree) pruneIn(s *subtree, descend func(s *summary) bool, remove func(elem []byte) bool) {
+	if !descend(&s.summary) {
 		return
 	}
 	if s.node == nil {
-		s.pruneBlock(gone)
+		s.pruneBlock(remove)
 		return
 	}
 	n := t.writable(s)
-	for i := range n.kids {
-		t.pruneIn(&n.kids[i], may, gone)
+	for i := range n.children {
+		t.pruneIn(&n.children[i], descend, remove)
 	}
-	n.kids = slices.DeleteFunc(n.kids, func(kid subtree) bool { return kid.n == 0 })
-	t.settle(n, 0, len(n.kids))
-	s.count()
+	n.children = slices.DeleteFunc(n.children, func(child subtree) bool { return child.n == 0 })
+	t.rebalance(n, 0, len(n.children))
+	s.recount()
 }
 
-func (s *subtree) pruneBlock(gone func(elem []byte) bool) {
-	var left []byte
+func (s *subtree) pruneBlock(remove func(elem []byte) bool) {
+	var kept []byte
 	n, from := s.n, 0 // from is the offset of the first element not yet copied to kept
 	for rest := s.block; len(rest) > 0; {
 		at := len(s.block) - len(rest)
 		var elem []byte
-		if elem, rest = first(rest); gone(elem) {
-			if left == nil {
-				left = newBlock(at+len(rest), 0)[:0]
+		if elem, rest = first(rest); remove(elem) {
+			if kept == nil {
+				kept = newBlock(at+len(rest), 0)[:0]
 			}
-			left = append(left, s.block[from:at]...)
+			kept = append(kept, s.block[from:at]...)
 			n, from = n-1, len(s.block)-len(rest)
 		}
 	}
 	if n < s.n {
-		left = append(left, s.block[from:]...)
-		s.summary, s.block, s.own = summary{n: n, bytes: len(left)}, left, true
+		kept = append(kept, s.block[from:]...)
+		s.summary, s.block, s.owned = summary{n: n, bytes: len(kept)}, kept, true
 	}
 }

@@ -39,7 +39,7 @@ func check(t *testing.T, name string, b Body) {
 	}
 }
 
-func checkSubtree(t *testing.T, name string, s *subtree, top bool) (height int) {
+func checkSubtree(t *testing.T, name string, s *subtree, root bool) (height int) {
 	t.Helper()
 	var sum summary
 	if s.node == nil {
@@ -48,17 +48,17 @@ func checkSubtree(t *testing.T, name string, s *subtree, top bool) (height int) 
 		}
 		return 0
 	}
-	if n := len(s.node.kids); n > maxKids || n == 0 || top && n == 1 {
+	if n := len(s.node.children); n > maxChildren || n == 0 || root && n == 1 {
 		t.Fatalf("%s: a node has %d subtrees", name, n)
 	}
-	for i := range s.node.kids {
-		kid := &s.node.kids[i]
-		h := checkSubtree(t, name, kid, false)
+	for i := range s.node.children {
+		child := &s.node.children[i]
+		h := checkSubtree(t, name, child, false)
 		if i > 0 && h != height {
 			t.Fatalf("%s: subtrees of different height", name)
 		}
 		height = h
-		sum.add(&kid.summary)
+		sum.add(&child.summary)
 	}
 	if sum != s.summary {
 		t.Fatalf("%s: summary %+v, want %+v", name, s.summary, sum)
@@ -94,7 +94,7 @@ func phases() []int {
 }
 
 // A hash matches a map-based model, and earlier versions do not change.
-func TestHashIsAMap(t *testing.T) {
+func TestHashMatchesModel(t *testing.T) {
 	rnd := random(t)
 	model := map[string]Field{}
 	var body, old Body
@@ -142,17 +142,17 @@ func TestHashIsAMap(t *testing.T) {
 					t.Fatalf("Set(%q) is %v", name, known)
 				}
 			}
-			due := int64(0)
+			expiry := int64(0)
 			if step%50 == 0 {
 				for _, f := range model {
-					due = earlier(due, f.Deadline)
+					expiry = earlier(expiry, f.Deadline)
 				}
-				if h.Deadline() != due {
-					t.Fatalf("NextExpiry %d, want %d", h.Deadline(), due)
+				if h.Deadline() != expiry {
+					t.Fatalf("NextExpiry %d, want %d", h.Deadline(), expiry)
 				}
-				if due != 0 {
-					h.Expire(due)
-					maps.DeleteFunc(model, func(_ string, f Field) bool { return f.Deadline == due })
+				if expiry != 0 {
+					h.Expire(expiry)
+					maps.DeleteFunc(model, func(_ string, f Field) bool { return f.Deadline == expiry })
 				}
 			}
 			body = h.Body()
@@ -175,20 +175,20 @@ func TestHashIsAMap(t *testing.T) {
 }
 
 // A list matches a slice-based model.
-func TestListIsASlice(t *testing.T) {
+func TestListMatchesModel(t *testing.T) {
 	rnd := random(t)
 	var model []string
 	var body Body
-	for phase, most := range phases() {
-		for step := range max(most, 300) {
+	for phase, limit := range phases() {
+		for step := range max(limit, 300) {
 			l := ListOf(body, seed)
 			for range 1 + rnd.IntN(4) {
 				item := fmt.Sprint(step, string(make([]byte, size(rnd))))
 				at := rnd.IntN(len(model) + 1)
 				switch op := rnd.IntN(8); {
-				case len(model) > most && op == 0:
+				case len(model) > limit && op == 0:
 					model = deleteSome(rnd, &l, model, at)
-				case len(model) > most:
+				case len(model) > limit:
 					to := min(at+rnd.IntN(len(model)), len(model))
 					l.Delete(at, to)
 					model = slices.Delete(model, at, to)
@@ -238,9 +238,9 @@ func TestListIsASlice(t *testing.T) {
 
 // deleteSome removes the same items, starting at index from, from a list and its model.
 func deleteSome(rnd *rand.Rand, l *List, model []string, from int) []string {
-	every, most, n := 1+rnd.IntN(100), 1+rnd.IntN(len(model)), 0
+	every, limit, n := 1+rnd.IntN(100), 1+rnd.IntN(len(model)), 0
 	some := func(item string) bool {
-		if n < most && len(item)%every == 0 {
+		if n < limit && len(item)%every == 0 {
 			n++
 			return true
 		}
@@ -248,26 +248,26 @@ func deleteSome(rnd *rand.Rand, l *List, model []string, from int) []string {
 	}
 	rest := slices.DeleteFunc(slices.Clone(model[from:]), some)
 	n = 0
-	l.DeleteFunc(from, func(item []byte) (gone, more bool) { return some(string(item)), n < most })
+	l.DeleteFunc(from, func(item []byte) (remove, more bool) { return some(string(item)), n < limit })
 	return append(model[:from], rest...)
 }
 
 // A sorted set keeps its members in order, and finds them by name and by score.
-func TestSortedSetIsInOrder(t *testing.T) {
+func TestSortedSetMatchesModel(t *testing.T) {
 	rnd := random(t)
 	model := map[string]float64{}
 	var body Body
-	for phase, most := range phases() {
-		for range max(most*2, 300) {
+	for phase, limit := range phases() {
+		for range max(limit*2, 300) {
 			z := SortedSetOf(body, seed)
 			for range 1 + rnd.IntN(4) {
-				name := fmt.Sprint("m", rnd.IntN(2*most))
+				name := fmt.Sprint("m", rnd.IntN(2*limit))
 				old, known := model[name]
 				if got, found := z.Score([]byte(name)); found != known || got != old {
 					t.Fatalf("Score(%q) is %v, %v, want %v, %v", name, got, found, old, known)
 				}
 				switch {
-				case len(model) > most:
+				case len(model) > limit:
 					from := rnd.IntN(z.Len())
 					to := min(from+1+rnd.IntN(100), z.Len())
 					for i := from; i < to; i++ {
@@ -322,7 +322,7 @@ func TestSortedSetIsInOrder(t *testing.T) {
 }
 
 // Earlier versions are unaffected by later changes. The model is a third-party persistent map.
-func TestEarlierValuesStay(t *testing.T) {
+func TestEarlierVersionsAreImmutable(t *testing.T) {
 	rnd := random(t)
 	type version struct {
 		body   Body
@@ -330,7 +330,7 @@ func TestEarlierValuesStay(t *testing.T) {
 		ranked *immutable.SortedMap[string, float64] // by score and name
 	}
 	ranked := func(name string, score float64) string {
-		return string(binary.BigEndian.AppendUint64(nil, placeOf(score))) + name
+		return string(binary.BigEndian.AppendUint64(nil, scoreKey(score))) + name
 	}
 	now := version{scores: immutable.NewSortedMap[string, float64](nil), ranked: immutable.NewSortedMap[string, float64](nil)}
 	var all []version
@@ -404,14 +404,14 @@ func TestScanVisitsEachOnce(t *testing.T) {
 }
 
 // Sort keys have the same order as their scores.
-func TestPlacesOfScores(t *testing.T) {
+func TestScoreKeysPreserveOrder(t *testing.T) {
 	scores := []float64{math.Inf(-1), -math.MaxFloat64, -1, -math.SmallestNonzeroFloat64, 0, math.SmallestNonzeroFloat64, 1, 1.5, math.Inf(1)}
 	for i, score := range scores {
-		if got := scoreAt(placeOf(score)); got != score || i > 0 && placeOf(scores[i-1]) >= placeOf(score) {
-			t.Errorf("%v has sort key %x, which decodes to %v", score, placeOf(score), got)
+		if got := scoreFromKey(scoreKey(score)); got != score || i > 0 && scoreKey(scores[i-1]) >= scoreKey(score) {
+			t.Errorf("%v has sort key %x, which decodes to %v", score, scoreKey(score), got)
 		}
 	}
-	if placeOf(math.Copysign(0, -1)) != placeOf(0) {
+	if scoreKey(math.Copysign(0, -1)) != scoreKey(0) {
 		t.Error("-0 and 0 have different sort keys")
 	}
 }

@@ -9,18 +9,18 @@ import (
 // walker iterates over a tree in order. It does not support lists.
 type walker struct {
 	tree  *tree
-	later [][]subtree // for each level, the subtrees after the current one
+	stack [][]subtree // for each level, the subtrees after the current one
 	block []byte      // rest of the current block
 
-	elem  []byte // current element
-	place uint64 // of elem
-	done  bool   // the walker is exhausted
+	elem    []byte // current element
+	sortKey uint64 // of elem
+	done    bool   // the walker is exhausted
 }
 
 // walk returns a walker positioned at the first element.
 func (t *tree) walk() *walker {
 	w := &walker{tree: t}
-	w.enter(&t.top)
+	w.enter(&t.root)
 	w.next()
 	return w
 }
@@ -28,8 +28,8 @@ func (t *tree) walk() *walker {
 // enter descends to the first block of s.
 func (w *walker) enter(s *subtree) {
 	for s.node != nil {
-		w.later = append(w.later, s.node.kids[1:])
-		s = &s.node.kids[0]
+		w.stack = append(w.stack, s.node.children[1:])
+		s = &s.node.children[0]
 	}
 	w.block = s.block
 }
@@ -37,25 +37,25 @@ func (w *walker) enter(s *subtree) {
 // next advances to the next element.
 func (w *walker) next() {
 	for len(w.block) == 0 {
-		last := len(w.later) - 1
+		last := len(w.stack) - 1
 		if last < 0 {
 			w.done = true
 			return
 		}
-		subtrees := w.later[last]
-		w.later = w.later[:last]
+		subtrees := w.stack[last]
+		w.stack = w.stack[:last]
 		if len(subtrees) > 0 {
-			w.later = append(w.later, subtrees[1:])
+			w.stack = append(w.stack, subtrees[1:])
 			w.enter(&subtrees[0])
 		}
 	}
 	w.elem, w.block = first(w.block)
-	w.place = w.tree.place(w.elem)
+	w.sortKey = w.tree.sortKey(w.elem)
 }
 
 // compare compares the current elements of two unfinished walkers.
 func (w *walker) compare(o *walker) int {
-	if c := cmp.Compare(w.place, o.place); c != 0 {
+	if c := cmp.Compare(w.sortKey, o.sortKey); c != 0 {
 		return c
 	}
 	return bytes.Compare(w.elem, o.elem)
@@ -66,24 +66,24 @@ func (w *walker) seek(o *walker) {
 	if w.done || w.compare(o) >= 0 {
 		return
 	}
-	w.skip(o.place)
+	w.skip(o.sortKey)
 	for !w.done && w.compare(o) < 0 {
 		w.next()
 	}
 }
 
 // skip skips the subtrees that end before a sort key.
-func (w *walker) skip(place uint64) {
-	for level := 0; level < len(w.later); level++ {
-		subtrees := w.later[level]
-		if len(subtrees) == 0 || subtrees[0].place >= place {
+func (w *walker) skip(key uint64) {
+	for level := 0; level < len(w.stack); level++ {
+		subtrees := w.stack[level]
+		if len(subtrees) == 0 || subtrees[0].sortKey >= key {
 			continue
 		}
 		// The last subtree that starts before the key may contain it.
-		i := sort.Search(len(subtrees), func(i int) bool { return subtrees[i].place >= place }) - 1
-		w.later = append(w.later[:level], subtrees[i+1:])
+		i := sort.Search(len(subtrees), func(i int) bool { return subtrees[i].sortKey >= key }) - 1
+		w.stack = append(w.stack[:level], subtrees[i+1:])
 		if s := &subtrees[i]; s.node != nil {
-			w.later = append(w.later, s.node.kids)
+			w.stack = append(w.stack, s.node.children)
 		} else {
 			w.block = s.block
 			w.next()
