@@ -140,9 +140,9 @@ func TestOverwritingAllocatesNothing(t *testing.T) {
 	s := sessions(t, 1000)
 	key, value := benchKey(nil, 7), store.StringValue(make([]byte, benchValue))
 	changes := map[string]func(tx *store.Tx){
-		"Set":         func(tx *store.Tx) { tx.Set(key, value, benchTTL*2) },
-		"SetDeadline": func(tx *store.Tx) { tx.SetDeadline(tx.Find(key), benchTTL*3) },
-		"Undo":        func(tx *store.Tx) { tx.Set(key, value, 0); tx.Undo() },
+		"Set":           func(tx *store.Tx) { tx.Set(key, value, benchTTL*2) },
+		"SetExpireTime": func(tx *store.Tx) { tx.SetDeadline(tx.Find(key), benchTTL*3) },
+		"Undo":          func(tx *store.Tx) { tx.Set(key, value, 0); tx.Undo() },
 	}
 	for name, change := range changes {
 		run := func(tx *store.Tx) {

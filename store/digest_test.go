@@ -49,14 +49,14 @@ func loaded(edit func(sys *store.System, records []store.Record, sides []store.S
 func TestDigestCoversAllState(t *testing.T) {
 	type edit = func(sys *store.System, rs []store.Record, sides []store.Side)
 	edits := map[string]edit{
-		"value":    func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Value = text("x") },
-		"key":      func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Key = "c" },
-		"deadline": func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Deadline++ },
-		"no TTL":   func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Deadline = 0 },
-		"version":  func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Version++ },
-		"missing":  func(_ *store.System, rs []store.Record, _ []store.Side) { rs[2].DB = -1 },
-		"database": func(_ *store.System, rs []store.Record, _ []store.Side) { rs[2].DB = 1 },
-		"swapped":  func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].DB, rs[1].DB, rs[2].DB = 1, 0, 1 },
+		"value":       func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Value = text("x") },
+		"key":         func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Key = "c" },
+		"expire time": func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Deadline++ },
+		"no TTL":      func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Deadline = 0 },
+		"version":     func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Version++ },
+		"missing":     func(_ *store.System, rs []store.Record, _ []store.Side) { rs[2].DB = -1 },
+		"database":    func(_ *store.System, rs []store.Record, _ []store.Side) { rs[2].DB = 1 },
+		"swapped":     func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].DB, rs[1].DB, rs[2].DB = 1, 0, 1 },
 		"exchanged": func(_ *store.System, rs []store.Record, _ []store.Side) {
 			rs[0].Value, rs[2].Value = rs[2].Value, rs[0].Value
 		},
@@ -65,7 +65,7 @@ func TestDigestCoversAllState(t *testing.T) {
 		"bucket":        func(_ *store.System, _ []store.Record, sd []store.Side) { sd[0].Removals = []uint64{5} },
 		"cluster":       func(s *store.System, _ []store.Record, _ []store.Side) { s.ClusterID = "d" },
 		"seed":          func(s *store.System, _ []store.Record, _ []store.Side) { s.HashSeed[1]++ },
-		"stamp":         func(s *store.System, _ []store.Record, _ []store.Side) { s.Stamp++ },
+		"timestamp":     func(s *store.System, _ []store.Record, _ []store.Side) { s.Stamp++ },
 		"operations":    func(s *store.System, _ []store.Record, _ []store.Side) { s.Ops++ },
 		"databases":     func(s *store.System, _ []store.Record, _ []store.Side) { s.Settings.Databases++ },
 		"entry size":    func(s *store.System, _ []store.Record, _ []store.Side) { s.Settings.MaxEntryBytes++ },
@@ -236,10 +236,10 @@ func TestRecomputedDigestMatchesIncremental(t *testing.T) {
 func TestRecomputeStopsOnError(t *testing.T) {
 	view := filled(t, 20_000).Freeze()
 	defer view.Release()
-	asked := 0
+	calls := 0
 	stop := errors.New("enough")
-	if _, err := view.Recompute(func() error { asked++; return stop }); !errors.Is(err, stop) || asked != 1 {
-		t.Errorf("callback ran %d times, error %v", asked, err)
+	if _, err := view.Recompute(func() error { calls++; return stop }); !errors.Is(err, stop) || calls != 1 {
+		t.Errorf("callback ran %d times, error %v", calls, err)
 	}
 	if _, err := view.Recompute(neverStop); err == nil {
 		t.Error("a view was read twice")

@@ -14,9 +14,9 @@ func (s *Store) Flip(db int, key []byte) bool {
 	if e == nil || e.value.size == 0 {
 		return false
 	}
-	damaged := slices.Clone(e.value.Bytes())
-	damaged[len(damaged)/2] ^= 1
-	e.value.data = &damaged[0]
+	corrupt := slices.Clone(e.value.Bytes())
+	corrupt[len(corrupt)/2] ^= 1
+	e.value.data = &corrupt[0]
 	e.value.capacity = e.value.size
 	return true
 }

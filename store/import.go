@@ -22,14 +22,14 @@ type Import struct {
 	Sentinel []string
 	Name     string
 	Cluster  string // on a standby, the ID of the source cluster
-	// ReplicationID identifies the source's replication stream. Offset is the number of stream bytes
-	// applied so far, and DB is the database selected at that offset.
+	// ReplicationID identifies the source's replication stream. Offset is the number of stream
+	// bytes applied so far, and DB is the database selected at that offset.
 	History string
 	Offset  int64
 	DB      int
 	Keys    int64 // keys copied so far, or by the last full copy
-	// CompleteUntil is the cluster time (ms) up to which all writes of the source have been applied,
-	// or 0 until the initial copy is complete. It is a lower bound.
+	// CompleteUntil is the cluster time (ms) up to which all writes of the source have been
+	// applied, or 0 until the initial copy is complete. It is a lower bound.
 	Complete int64
 	// Fence lists the source's servers that a cutover may have made read-only. They must be made
 	// writable again unless this cluster takes over.

@@ -118,7 +118,7 @@ func newPair(t *testing.T, seed uint64, keys int) *pair {
 
 func (p *pair) randomKey() string { return fmt.Sprintf("key:%d", p.rnd.IntN(p.keys)) }
 
-func (p *pair) randomDeadline() int64 {
+func (p *pair) randomExpireTime() int64 {
 	switch p.rnd.IntN(6) {
 	case 0, 1:
 		return 0
@@ -305,7 +305,7 @@ func (p *pair) change(tx *store.Tx, db int, key string) {
 	}
 	switch {
 	case p.rnd.IntN(2) == 0:
-		k.expireTime = max(p.randomDeadline(), 0)
+		k.expireTime = max(p.randomExpireTime(), 0)
 		tx.SetDeadline(e, k.expireTime)
 	case k.typ == store.TypeString:
 		suffix := fmt.Sprint(p.rnd.IntN(1000))
@@ -325,7 +325,7 @@ func (p *pair) change(tx *store.Tx, db int, key string) {
 }
 
 func (p *pair) set(tx *store.Tx, db int, key string) {
-	k, expireTime := modelKey{typ: store.TypeString, value: fmt.Sprint("value", p.rnd.Uint32())}, p.randomDeadline()
+	k, expireTime := modelKey{typ: store.TypeString, value: fmt.Sprint("value", p.rnd.Uint32())}, p.randomExpireTime()
 	v := store.StringValue([]byte(k.value))
 	if typ := store.TypeString + store.Type(p.rnd.IntN(8)); typ > store.TypeString && typ <= store.TypeSortedSet {
 		sys := tx.System()

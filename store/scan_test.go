@@ -201,7 +201,7 @@ func TestRandomSkipsExpiredKeys(t *testing.T) {
 	s.Update(1, 0, func(tx *store.Tx) {
 		tx.Begin(0)
 		for i := range 300 {
-			tx.Set(fmt.Appendf(nil, "due:%d", i), store.StringValue(nil), 10)
+			tx.Set(fmt.Appendf(nil, "expired:%d", i), store.StringValue(nil), 10)
 		}
 		tx.Set([]byte("live"), store.StringValue(nil), 0)
 	})

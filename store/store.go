@@ -139,10 +139,10 @@ func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (expired []
 // of a log entry. The store's time never moves backward. Update returns the resulting keyspace
 // events in order; they are valid until the next Update. If fn panics, Update undoes the current
 // command and propagates the panic.
-func (s *Store) Update(stamp int64, seed uint64, fn func(tx *Tx)) []Event {
+func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 	s.mu.Lock()
 	tx := &s.tx
-	s.sys.Stamp = max(s.sys.Stamp, stamp)
+	s.sys.Stamp = max(s.sys.Stamp, timestamp)
 	tx.open(s.sys.Stamp, seed)
 	finished := false
 	defer func() {

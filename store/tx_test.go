@@ -181,20 +181,20 @@ func TestExpireChecksExpireTime(t *testing.T) {
 		tx.Set([]byte("k"), text("v"), 100)
 	})
 	tests := []struct {
-		name   string
-		stamp  int64
-		key store.ExpiredKey
-		want   bool
+		name      string
+		timestamp int64
+		key       store.ExpiredKey
+		want      bool
 	}{
 		{"another database", 100, store.ExpiredKey{DB: 0, Key: "k", Deadline: 100}, false},
 		{"another expire time", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 99}, false},
 		{"another key", 100, store.ExpiredKey{DB: 1, Key: "l", Deadline: 100}, false},
-		{"due", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 100}, true},
-		{"gone", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 100}, false},
+		{"expired", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 100}, true},
+		{"already removed", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 100}, false},
 	}
 	for _, tt := range tests {
 		var got bool
-		events := s.Update(tt.stamp, 0, func(tx *store.Tx) {
+		events := s.Update(tt.timestamp, 0, func(tx *store.Tx) {
 			tx.Begin(0)
 			got = tx.Expire(tt.key)
 		})
@@ -393,13 +393,13 @@ func TestHashSeedChangesOnlyWhileEmpty(t *testing.T) {
 
 // Random64 is determined by the seed of the log entry.
 func TestRandom64IsDeterministic(t *testing.T) {
-	draw := func(seed uint64) (a, b uint64) {
+	generate := func(seed uint64) (a, b uint64) {
 		store.New(1).Update(1, seed, func(tx *store.Tx) { a, b = tx.Random64(), tx.Random64() })
 		return a, b
 	}
-	a1, b1 := draw(5)
-	a2, b2 := draw(5)
-	a3, _ := draw(6)
+	a1, b1 := generate(5)
+	a2, b2 := generate(5)
+	a3, _ := generate(6)
 	if a1 != a2 || b1 != b2 || a1 == b1 || a1 == a3 {
 		t.Errorf("got %d %d, %d %d, and %d with another seed", a1, b1, a2, b2, a3)
 	}
@@ -495,13 +495,13 @@ func TestAdvanceReachesTargetTime(t *testing.T) {
 
 // The TTL index of a restored store starts at the timestamp of its state.
 func TestRestoredTTLIndexIsCurrent(t *testing.T) {
-	const stamp = 1_700_000_000_000
+	const timestamp = 1_700_000_000_000
 	s := store.New(1)
-	s.LoadSystem(store.System{Stamp: stamp})
+	s.LoadSystem(store.System{Stamp: timestamp})
 	for i := range 20_000 {
-		s.LoadRecord(store.Record{Key: fmt.Sprint("k", i), Value: text("v"), Deadline: stamp + 600_000 + int64(i)})
+		s.LoadRecord(store.Record{Key: fmt.Sprint("k", i), Value: text("v"), Deadline: timestamp + 600_000 + int64(i)})
 	}
-	if !s.Advance(stamp + 1) {
+	if !s.Advance(timestamp + 1) {
 		t.Error("one call of Advance did not reach the target time")
 	}
 }

@@ -28,8 +28,8 @@ func TestWorkIsTheSameAfterARestore(t *testing.T) {
 	defer view.Release()
 	restored := rebuild(t, view, 3, rand.New(rand.NewPCG(1, 2)))
 	for name, c := range map[string]struct {
-		fn    func(tx *store.Tx)
-		least int64
+		fn      func(tx *store.Tx)
+		minWork int64
 	}{
 		"append": {func(tx *store.Tx) { tx.Append(tx.Find([]byte("key:1")), make([]byte, 5000)) }, 2500},
 		"set":    {func(tx *store.Tx) { tx.Set([]byte("key:2"), store.StringValue(make([]byte, 7000)), 0) }, 3500},
@@ -46,21 +46,21 @@ func TestWorkIsTheSameAfterARestore(t *testing.T) {
 				tx.Undo()
 			})
 		}
-		if cost[0] != cost[1] || cost[0] < c.least {
-			t.Errorf("%s costs %d, after a restore %d; want at least %d", name, cost[0], cost[1], c.least)
+		if cost[0] != cost[1] || cost[0] < c.minWork {
+			t.Errorf("%s costs %d, after a restore %d; want at least %d", name, cost[0], cost[1], c.minWork)
 		}
 	}
 }
 
 // P8: removing a few expired fields from a large hash is cheap, both for a write and for a read.
 func TestExpiringFewFieldsIsCheap(t *testing.T) {
-	const fields, due = 50_000, 10
+	const fields, expired = 50_000, 10
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
 		h := tx.Hash(nil)
 		for i := range fields {
 			f := collection.Field{Name: fmt.Append(nil, i)}
-			if i < due {
+			if i < expired {
 				f.Deadline = 2000
 			}
 			h.Set(f)
@@ -69,7 +69,7 @@ func TestExpiringFewFieldsIsCheap(t *testing.T) {
 	})
 	read := func(who string, r *store.Reader) {
 		t.Helper()
-		if n := r.Find([]byte("h")).Value().Len(); n != fields-due {
+		if n := r.Find([]byte("h")).Value().Len(); n != fields-expired {
 			t.Errorf("%s finds %d fields", who, n)
 		}
 		if cost := store.MaxWork - r.Left(); cost > fields {
@@ -85,7 +85,7 @@ func TestExpiringFewFieldsIsCheap(t *testing.T) {
 func TestInlineReadsHaveNoSideEffects(t *testing.T) {
 	run := func(inline bool) (uint64, uint64, int64, int) {
 		s := store.New(2)
-		s.Update(1, 1, func(tx *store.Tx) { tx.Set([]byte("due"), text("v"), 5) })
+		s.Update(1, 1, func(tx *store.Tx) { tx.Set([]byte("expired"), text("v"), 5) })
 		var number uint64
 		var left int64
 		events := s.Update(10, 2, func(tx *store.Tx) {
@@ -96,7 +96,7 @@ func TestInlineReadsHaveNoSideEffects(t *testing.T) {
 					t.Error("the inline reader does not see the transaction's changes")
 				}
 				r.Use(0)
-				if get(r, "due") != get(r, "none") || r.Random(r.Random64()) != nil || r.Scan(0, 10, func(*store.Entry) {}) != 0 {
+				if get(r, "expired") != get(r, "none") || r.Random(r.Random64()) != nil || r.Scan(0, 10, func(*store.Entry) {}) != 0 {
 					t.Error("the inline reader sees an expired key")
 				}
 				r.Spend(1000)

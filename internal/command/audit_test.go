@@ -39,8 +39,8 @@ func auditHuge() int {
 	return 900 << 10
 }
 
-// P7: no command uses much more memory or CPU time than it is charged for, whether it runs alone, in
-// a transaction or in a script.
+// P7: no command uses much more memory or CPU time than it is charged for, whether it runs alone,
+// in a transaction or in a script.
 func TestCostAudit(t *testing.T) {
 	a := newAudit(t)
 	for spec := range a.table.Each() {

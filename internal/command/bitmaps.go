@@ -140,11 +140,11 @@ func (op *bitsOp) bits(b []byte) (from, to int64) {
 }
 
 // parseUnit parses BYTE or BIT and returns its size in bits.
-func parseUnit(word []byte) (int64, error) {
+func parseUnit(arg []byte) (int64, error) {
 	switch {
-	case is(word, "byte"):
+	case is(arg, "byte"):
 		return 8, nil
-	case is(word, "bit"):
+	case is(arg, "bit"):
 		return 1, nil
 	}
 	return 0, resp.ErrSyntax

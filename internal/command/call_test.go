@@ -63,7 +63,7 @@ func TestCallsRecoverFromPanics(t *testing.T) {
 	}
 	st.View(1, 0, func(rd *store.Reader) {
 		if rd.Len() != 0 {
-			t.Error("the write has left a key behind")
+			t.Error("the write was not rolled back")
 		}
 	})
 }

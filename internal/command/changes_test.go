@@ -12,9 +12,9 @@ import (
 
 // content is the client-visible state of a key, except for its idle time.
 type content struct {
-	typ      store.Type
-	hash     uint64 // of the value
-	deadline int64
+	typ        store.Type
+	hash       uint64 // of the value
+	expireTime int64
 }
 
 // allKeys returns all keys of a store, indexed by "database/name".

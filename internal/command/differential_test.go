@@ -40,16 +40,16 @@ func difference(t *testing.T, server *testkit.Redis, commands [][]string, proto 
 		t.Fatal(err)
 	}
 	defer oracle.End()
-	ours := newMemory(t, proto)
+	mem := newMemory(t, proto)
 	for _, args := range commands {
-		got, want := ask(t, ours, args...), ask(t, oracle, args...)
-		ourEvents, _ := ours.Events()
+		got, want := ask(t, mem, args...), ask(t, oracle, args...)
+		gotEvents, _ := mem.Events()
 		events, err := oracle.Events()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !dice.Agree(args, got, want) || !slices.Equal(ourEvents, events) {
-			return fmt.Sprintf(" got %s %q\nwant %s %q", dice.Outcome(args, got), ourEvents, dice.Outcome(args, want), events)
+		if !dice.Agree(args, got, want) || !slices.Equal(gotEvents, events) {
+			return fmt.Sprintf(" got %s %q\nwant %s %q", dice.Outcome(args, got), gotEvents, dice.Outcome(args, want), events)
 		}
 	}
 	return ""
@@ -58,7 +58,7 @@ func difference(t *testing.T, server *testkit.Redis, commands [][]string, proto 
 // INCRBYFLOAT formats sums exactly as a real Redis server does.
 func TestRandomFloatSumsMatchRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
-	ours := newMemory(t, 2)
+	mem := newMemory(t, 2)
 	seed := rand.Uint64()
 	d := dice.New(seed)
 	number := func() string {
@@ -77,7 +77,7 @@ func TestRandomFloatSumsMatchRedis(t *testing.T) {
 		a, b := number(), number()
 		for _, args := range [][]string{{"SET", "f", a}, {"INCRBYFLOAT", "f", b}, {"INCRBYFLOAT", "f", "0.1"}} {
 			want, _ := client.Do(args...) // error replies are compared too
-			if got := ask(t, ours, args...); got.String() != want.String() {
+			if got := ask(t, mem, args...); got.String() != want.String() {
 				t.Fatalf("seed %d: %q + %q: %q\n got %s\nwant %s", seed, a, b, args, got, want)
 			}
 		}

@@ -6,7 +6,7 @@ import "math"
 // them and are derived from the route.
 var flagNames = [...]struct {
 	flag Flags
-	word string
+	name string
 }{
 	{FlagDenyOOM, "denyoom"},
 	{FlagAdmin, "admin"},
@@ -50,7 +50,7 @@ func (s *Spec) FlagNames() []string {
 	}
 	for _, f := range flagNames {
 		if s.Has(f.flag) {
-			names = append(names, f.word)
+			names = append(names, f.name)
 		}
 	}
 	return names
@@ -61,9 +61,9 @@ func (f KeyFlags) Names() []string { return bitNames(uint32(f), keyFlagNames[:])
 
 func bitNames(bits uint32, names []string) []string {
 	var result []string
-	for i, word := range names {
+	for i, name := range names {
 		if bits&(1<<i) != 0 {
-			result = append(result, word)
+			result = append(result, name)
 		}
 	}
 	return result

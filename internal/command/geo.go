@@ -145,15 +145,15 @@ func parseGeoDist(args [][]byte) (geoDistOp, error) {
 }
 
 // parseLengthUnit parses a unit of length and returns its size in meters.
-func parseLengthUnit(word []byte) (float64, error) {
+func parseLengthUnit(arg []byte) (float64, error) {
 	switch {
-	case is(word, "m"):
+	case is(arg, "m"):
 		return 1, nil
-	case is(word, "km"):
+	case is(arg, "km"):
 		return 1000, nil
-	case is(word, "ft"):
+	case is(arg, "ft"):
 		return 0.3048, nil
-	case is(word, "mi"):
+	case is(arg, "mi"):
 		return 1609.34, nil
 	}
 	return 0, resp.ErrUnit

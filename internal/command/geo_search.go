@@ -209,20 +209,20 @@ func (op *geoSearchOp) parseBox(width, height, unit []byte) (err error) {
 // parseOption parses an option common to all searches. It returns the number of arguments consumed,
 // or 0 if the option is not recognized.
 func (op *geoSearchOp) parseOption(options [][]byte) (consumed int, err error) {
-	switch word := options[0]; {
-	case is(word, "withdist"):
+	switch option := options[0]; {
+	case is(option, "withdist"):
 		op.withDist = true
-	case is(word, "withhash"):
+	case is(option, "withhash"):
 		op.withHash = true
-	case is(word, "withcoord"):
+	case is(option, "withcoord"):
 		op.withCoord = true
-	case is(word, "any"):
+	case is(option, "any"):
 		op.any = true
-	case is(word, "asc"):
+	case is(option, "asc"):
 		op.order = nearestFirst
-	case is(word, "desc"):
+	case is(option, "desc"):
 		op.order = farthestFirst
-	case is(word, "count") && len(options) > 1:
+	case is(option, "count") && len(options) > 1:
 		if op.count, err = resp.ParseInt(options[1]); err == nil && op.count <= 0 {
 			err = resp.ErrGeoCount
 		}
@@ -236,17 +236,17 @@ func (op *geoSearchOp) parseOption(options [][]byte) (consumed int, err error) {
 // parseAreaOption is like parseOption, for the options that describe the area.
 func (op *geoSearchOp) parseAreaOption(options [][]byte) (consumed int, err error) {
 	isBox := op.hasShape && op.area.Box
-	switch word, left := options[0], len(options)-1; {
-	case is(word, "frommember") && left >= 1 && !op.fromLonLat:
+	switch option, left := options[0], len(options)-1; {
+	case is(option, "frommember") && left >= 1 && !op.fromLonLat:
 		op.member, op.fromMember = options[1], true
 		return 2, nil
-	case is(word, "fromlonlat") && left >= 2 && !op.fromMember:
+	case is(option, "fromlonlat") && left >= 2 && !op.fromMember:
 		op.area.Center, err = parsePoint(options[1], options[2])
 		op.fromLonLat = true
 		return 3, err
-	case is(word, "byradius") && left >= 2 && !isBox:
+	case is(option, "byradius") && left >= 2 && !isBox:
 		return 3, op.parseRadius(options[1], options[2])
-	case is(word, "bybox") && left >= 3 && (!op.hasShape || isBox):
+	case is(option, "bybox") && left >= 3 && (!op.hasShape || isBox):
 		return 4, op.parseBox(options[1], options[2], options[3])
 	}
 	return 0, nil

@@ -239,10 +239,10 @@ func typed(kind string, spec ...field) resp.Value {
 }
 
 // stringSet returns a set reply with each string encoded by encode.
-func stringSet(names []string, encode func(word string) resp.Value) resp.Value {
+func stringSet(names []string, encode func(name string) resp.Value) resp.Value {
 	list := make([]resp.Value, len(names))
-	for i, word := range names {
-		list[i] = encode(word)
+	for i, name := range names {
+		list[i] = encode(name)
 	}
 	return resp.Set(list...)
 }

@@ -100,22 +100,22 @@ func restoreHandler() Handler {
 func parseRestore(args [][]byte) (op restoreOp, err error) {
 	op = restoreOp{key: args[1], payload: args[3]}
 	u := ttlMillis
-	hint := "" // IDLETIME and FREQ are mutually exclusive
+	accessOption := "" // IDLETIME and FREQ are mutually exclusive
 	for i := 4; i < len(args); i++ {
 		switch hasValue := i+1 < len(args); {
 		case is(args[i], "replace"):
 			op.replace = true
 		case is(args[i], "absttl"):
 			u = unixMillis
-		case is(args[i], "idletime") && hasValue && hint != "freq":
+		case is(args[i], "idletime") && hasValue && accessOption != "freq":
 			i++
-			hint = "idletime"
+			accessOption = "idletime"
 			if op.idle, err = parseUpTo(math.MaxInt64, args[i], resp.ErrIdleTime); err != nil {
 				return restoreOp{}, err
 			}
-		case is(args[i], "freq") && hasValue && hint != "idletime":
+		case is(args[i], "freq") && hasValue && accessOption != "idletime":
 			i++
-			hint = "freq"
+			accessOption = "freq"
 			if op.frequency, err = parseUpTo(255, args[i], resp.ErrFrequency); err != nil {
 				return restoreOp{}, err
 			}

@@ -31,13 +31,13 @@ func TestDumpRoundTripsThroughRedis(t *testing.T) {
 		for _, size := range []int{1, 5, 100, 700, 5000} {
 			for _, value := range []func(*rand.Rand, int) []string{hashOf, listOf, setOf, numbersOf, sortedSetOf, stringOf} {
 				args := value(rnd, size)
-				ours := newMemory(t, 2)
+				mem := newMemory(t, 2)
 				client.MustDo(t, "FLUSHALL")
 				client.MustDo(t, args...)
-				ask(t, ours, "RESTORE", "back", "0", string(client.MustDo(t, "DUMP", "k").Text))
-				ask(t, ours, args...)
+				ask(t, mem, "RESTORE", "back", "0", string(client.MustDo(t, "DUMP", "k").Text))
+				ask(t, mem, args...)
 				for _, key := range []string{"k", "back"} {
-					if r := client.MustDo(t, "RESTORE", key+"2", "0", string(ask(t, ours, "DUMP", key).Text)); r.Err() != nil {
+					if r := client.MustDo(t, "RESTORE", key+"2", "0", string(ask(t, mem, "DUMP", key).Text)); r.Err() != nil {
 						t.Fatal(r)
 					}
 				}

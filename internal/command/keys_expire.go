@@ -104,15 +104,15 @@ const (
 )
 
 // expireFlag returns the named condition, or 0 if the name is unknown.
-func expireFlag(word []byte) expireFlags {
+func expireFlag(arg []byte) expireFlags {
 	switch {
-	case is(word, "nx"):
+	case is(arg, "nx"):
 		return expireNew
-	case is(word, "xx"):
+	case is(arg, "xx"):
 		return expireOld
-	case is(word, "gt"):
+	case is(arg, "gt"):
 		return expireLater
-	case is(word, "lt"):
+	case is(arg, "lt"):
 		return expireEarlier
 	}
 	return 0

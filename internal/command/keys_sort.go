@@ -27,7 +27,7 @@ func SortSpecs() []*Spec {
 		},
 		&Spec{
 			Name: "sort_ro", Arity: -2, Flags: FlagMovableKeys, Keys: []Keys{source, derived}, Since: "7.0.0",
-			Complexity: complexity, Summary: "Read-only variant of SORT, without the STORE option.",
+			Complexity: complexity, Summary: "Sorts the elements of a list, set or sorted set without storing them.",
 			Syntax: syntax,
 			Do:     Reads(parseSortRead, sortRead), Clustered: checkSortCluster,
 		},

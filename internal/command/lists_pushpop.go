@@ -64,11 +64,11 @@ const (
 )
 
 // parseEnd parses one of the two keywords that name the first and the last end.
-func parseEnd(word []byte, first, last string) (end, error) {
+func parseEnd(arg []byte, first, last string) (end, error) {
 	switch {
-	case is(word, first):
+	case is(arg, first):
 		return firstEnd, nil
-	case is(word, last):
+	case is(arg, last):
 		return lastEnd, nil
 	}
 	return 0, resp.ErrSyntax

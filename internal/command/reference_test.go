@@ -14,9 +14,9 @@ import (
 // difference and redis-cli shows the same hints.
 func TestCommandInfoMatchesRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
-	ours := newMemory(t, 2)
-	reference.Compare(t, ours.table,
-		func(args ...string) testkit.Reply { return ask(t, ours, args...) },
+	mem := newMemory(t, 2)
+	reference.Compare(t, mem.table,
+		func(args ...string) testkit.Reply { return ask(t, mem, args...) },
 		func(args ...string) testkit.Reply { return client.MustDo(t, args...) }, reference.Data)
 }
 
@@ -25,7 +25,7 @@ func TestCommandInfoMatchesRedis(t *testing.T) {
 func TestLookupErrorsMatchRedis(t *testing.T) {
 	long := strings.Repeat("a", 200)
 	client := testkit.MustDial(t, startOracle(t).Addr())
-	ours := newMemory(t, 2)
+	mem := newMemory(t, 2)
 	for _, args := range [][]string{
 		{"nosuch"},
 		{"nosuch", "a", "b"},
@@ -61,7 +61,7 @@ func TestLookupErrorsMatchRedis(t *testing.T) {
 		if err == nil {
 			t.Fatalf("Redis accepted %q", args)
 		}
-		if got := ask(t, ours, args...); got.String() != want.String() {
+		if got := ask(t, mem, args...); got.String() != want.String() {
 			t.Errorf("%q\n got %s\nwant %s", args, got, want)
 		}
 	}

@@ -142,8 +142,8 @@ func TestScriptLimitsApplyToTheWholeRequest(t *testing.T) {
 	}
 }
 
-// The memory that a script no longer holds is available to the next one, so that a transaction can add
-// many jobs with one script each. Changes at the ends of a large list hold little memory.
+// The memory that a script no longer holds is available to the next one, so that a transaction can
+// add many jobs with one script each. Changes at the ends of a large list hold little memory.
 func TestSmallChangesFitTheScriptMemoryLimit(t *testing.T) {
 	const addJob = `local id = redis.call('incr', 'id') redis.call('hset', id, 'data', ('x'):rep(100))
 		redis.call('lpush', 'wait', id) return redis.call('zadd', 'priority', 1, id)`
@@ -162,8 +162,8 @@ func TestSmallChangesFitTheScriptMemoryLimit(t *testing.T) {
 	m.evalInt(t, 0, `for i = 1, 15000 do redis.call('rpush', 'wait', i) redis.call('rpop', 'wait') end return 0`)
 }
 
-// BenchmarkScriptCalibration reports the CPU time of typical scripts per nominal time, which should be
-// between 1/3 and 3.
+// BenchmarkScriptCalibration reports the CPU time of typical scripts per nominal time, which should
+// be between 1/3 and 3.
 func BenchmarkScriptCalibration(b *testing.B) {
 	jobs, sessions := withJobs(b, 20_000), withSessions(b, 500_000)
 	for _, c := range []struct {

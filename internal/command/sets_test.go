@@ -105,7 +105,7 @@ func TestSPopRemovesOnlyReturnedMembers(t *testing.T) {
 // Multi-block sets and lists produce the same replies as on a real Redis server.
 func TestLargeSetsMatchRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
-	ours := newMemory(t, 2)
+	mem := newMemory(t, 2)
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 3))
 	fixed := []string{
@@ -126,7 +126,7 @@ func TestLargeSetsMatchRedis(t *testing.T) {
 		rnd.Shuffle(len(lines), func(i, j int) { lines[i], lines[j] = lines[j], lines[i] })
 		for _, line := range lines {
 			args := strings.Fields(line)
-			got, want := ask(t, ours, args...), client.MustDo(t, args...)
+			got, want := ask(t, mem, args...), client.MustDo(t, args...)
 			if !dice.Agree(args, got, want) {
 				t.Fatalf("seed %d: %.80s: %d elements, want %d\n got %.300s\nwant %.300s", seed, line, len(got.Elems), len(want.Elems), got, want)
 			}

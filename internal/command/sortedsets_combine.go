@@ -125,8 +125,8 @@ func (f combineForm) parse(args [][]byte) (combineOp, error) {
 
 // parseOption parses the first option and returns the number of arguments consumed.
 func (f combineForm) parseOption(op *combineOp, options [][]byte) (consumed int, err error) {
-	switch word := options[0]; {
-	case f.weighted && is(word, "weights") && len(options) > len(op.keys):
+	switch arg := options[0]; {
+	case f.weighted && is(arg, "weights") && len(options) > len(op.keys):
 		op.weights = make([]float64, len(op.keys))
 		for i := range op.weights {
 			var ok bool
@@ -135,17 +135,17 @@ func (f combineForm) parseOption(op *combineOp, options [][]byte) (consumed int,
 			}
 		}
 		return 1 + len(op.keys), nil
-	case f.weighted && is(word, "aggregate") && len(options) > 1:
+	case f.weighted && is(arg, "aggregate") && len(options) > 1:
 		if op.counted = is(options[1], "count"); op.counted {
 			op.aggregate = addScores
 			return 2, nil
 		}
 		op.aggregate, err = parseAggregate(options[1])
 		return 2, err
-	case !f.store && !f.count && is(word, "withscores"):
+	case !f.store && !f.count && is(arg, "withscores"):
 		op.withScores = true
 		return 1, nil
-	case f.count && is(word, "limit") && len(options) > 1:
+	case f.count && is(arg, "limit") && len(options) > 1:
 		op.limit, err = parseAtLeast(0, options[1], resp.ErrLimit)
 		return 2, err
 	}
@@ -155,18 +155,18 @@ func (f combineForm) parseOption(op *combineOp, options [][]byte) (consumed int,
 // aggregate combines two scores.
 type aggregate func(a, b float64) float64
 
-func parseAggregate(word []byte) (aggregate, error) {
+func parseAggregate(arg []byte) (aggregate, error) {
 	switch {
-	case is(word, "sum"):
+	case is(arg, "sum"):
 		return addScores, nil
-	case is(word, "min"):
+	case is(arg, "min"):
 		return func(a, b float64) float64 {
 			if b < a {
 				return b
 			}
 			return a
 		}, nil
-	case is(word, "max"):
+	case is(arg, "max"):
 		return func(a, b float64) float64 {
 			if b > a {
 				return b

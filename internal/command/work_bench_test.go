@@ -72,7 +72,7 @@ func BenchmarkWork(b *testing.B) {
 	do("SET", "thin", "abcd")
 	do(with(0, 1500, one, "PFADD", "sparse")...)
 	do(with(0, many, one, "PFADD", "dense")...)
-	do("SET", "damaged", "HYLL\x01\x00\x00\x00"+strings.Repeat("\x80", 8)+strings.Repeat("\x80", 16384))
+	do("SET", "corrupt", "HYLL\x01\x00\x00\x00"+strings.Repeat("\x80", 8)+strings.Repeat("\x80", 16384))
 	huge := strings.Repeat("h", 10<<20)
 	do("HSET", "hhuge", huge, "v")
 	do("ZADD", "zhuge", "1", huge)
@@ -140,12 +140,12 @@ func BenchmarkWork(b *testing.B) {
 		{"PFCOUNT", "sparse"},
 		{"PFMERGE", "new", "sparse"},
 		{"PFMERGE", "new", "dense"},
-		{"PFMERGE", "new", "damaged"},
-		{"PFMERGE", "sparse", "damaged"},
+		{"PFMERGE", "new", "corrupt"},
+		{"PFMERGE", "sparse", "corrupt"},
 		with(0, many, one, "PFADD", "new"),
 		with(0, 1000, one, "PFADD", "new"),
 		with(0, many, one, "PFADD", "dense"),
-		with(0, many, one, "PFADD", "damaged"),
+		with(0, many, one, "PFADD", "corrupt"),
 		{"DUMP", "set"},
 		{"DUMP", "hash"},
 		{"RESTORE", "new", "0", dumped("set")},

@@ -10,10 +10,10 @@ import (
 func TestBatchesMatchIndividualChanges(t *testing.T) {
 	rnd := random(t)
 	var hash, set, sorted Body
-	same := func(what string, ours, want Body) {
+	same := func(what string, got, want Body) {
 		t.Helper()
-		if check(t, what, ours); ours.Len != want.Len || ours.Hash(seed) != want.Hash(seed) || ours.Size() != want.Size() {
-			t.Fatalf("the %s differs: %d elements, want %d", what, ours.Len, want.Len)
+		if check(t, what, got); got.Len != want.Len || got.Hash(seed) != want.Hash(seed) || got.Size() != want.Size() {
+			t.Fatalf("the %s differs: %d elements, want %d", what, got.Len, want.Len)
 		}
 	}
 	for _, keys := range []int{10, 100, 100, 5000, 5000, 5000, 5000, 300, 300, 10, 10, 100_000} {
