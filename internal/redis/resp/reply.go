@@ -3,7 +3,8 @@ package resp
 import (
 	"bufio"
 	"io"
-	"strconv"
+
+	"github.com/tidwall/redcon"
 
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 )
@@ -18,17 +19,16 @@ func ReadReply(r *bufio.Reader, most int) (Value, error) {
 
 // AppendRequest appends a command as clients send it.
 func AppendRequest(dst []byte, args ...string) []byte {
-	list := make([]Value, len(args))
-	for i, a := range args {
-		list[i] = BulkString(a)
+	dst = redcon.AppendArray(dst, len(args))
+	for _, arg := range args {
+		dst = redcon.AppendBulkString(dst, arg)
 	}
-	return Array(list...).Append(dst, 2)
+	return dst
 }
 
 // AppendBulk appends a bulk string, such as a word of a command.
 func AppendBulk[T ~[]byte | ~string](dst []byte, b T) []byte {
-	dst = append(strconv.AppendInt(append(dst, '$'), int64(len(b)), 10), '\r', '\n')
-	return append(append(dst, b...), '\r', '\n')
+	return redcon.AppendBulk(dst, []byte(b)) // the compiler elides the copy of a string
 }
 
 // replyReader reads one reply of a limited size.

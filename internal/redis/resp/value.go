@@ -275,7 +275,7 @@ func (v Value) append2(dst []byte) []byte {
 	case KindNull:
 		return redcon.AppendNull(dst)
 	case KindNullArray:
-		return append(dst, "*-1\r\n"...)
+		return redcon.AppendArray(dst, -1)
 	case KindBool:
 		return redcon.AppendInt(dst, v.num)
 	case KindDouble:
@@ -326,19 +326,20 @@ func (v Value) append3(dst []byte) []byte {
 
 // AppendHead appends what stands before the elements of an aggregate.
 func (v Value) AppendHead(dst []byte, proto int) []byte {
+	if proto < 3 {
+		return redcon.AppendArray(dst, v.many.n)
+	}
 	mark, n := byte('*'), v.many.n
-	if proto >= 3 {
-		switch v.kind {
-		case KindMap:
-			mark, n = '%', n/2
-		case KindSet:
-			mark = '~'
-		case KindPush:
-			mark = '>'
-		case KindPairs:
-			n /= 2
-		default: // an array
-		}
+	switch v.kind {
+	case KindMap:
+		mark, n = '%', n/2
+	case KindSet:
+		mark = '~'
+	case KindPush:
+		mark = '>'
+	case KindPairs:
+		n /= 2
+	default: // an array
 	}
 	return append(strconv.AppendInt(append(dst, mark), int64(n), 10), '\r', '\n')
 }
