@@ -59,7 +59,7 @@ func document() string {
 		if d.Default != "" {
 			value = "`" + d.Default + "`"
 		}
-		fmt.Fprintf(&b, "\n\n%s · default %s · at run time: %s", d.Kind(), value, yesNo(d.Mutable))
+		fmt.Fprintf(&b, "\n\n%s · default %s · at run time: %s", d.Kind(), value, redisconf.FormatBool(d.Mutable))
 		if d.Replicated {
 			b.WriteString(" · cluster")
 		}
@@ -119,13 +119,6 @@ func reasons() (list []reason) {
 		list[i].names = append(list[i].names, "`"+d.Name+"`")
 	}
 	return list
-}
-
-func yesNo(b bool) string {
-	if b {
-		return "yes"
-	}
-	return "no"
 }
 
 // docs/configuration.md matches the directive table.

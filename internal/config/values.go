@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/redis/decimal"
+	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
 // Value errors, in Redis's wording where Redis has an equivalent.
@@ -158,12 +159,7 @@ func boolKind(field func(c *Config) *bool) kind {
 			}
 			return false, errYesNo
 		},
-		format: func(v bool) string {
-			if v {
-				return "yes"
-			}
-			return "no"
-		},
+		format: redisconf.FormatBool,
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/internal/redis/redisconf"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -63,21 +64,14 @@ func (a api) raftMembers(Conn, [][]byte) resp.Value {
 			resp.BulkString("id"), resp.BulkString(m.ID),
 			resp.BulkString("addr"), resp.BulkString(m.Addr),
 			resp.BulkString("role"), resp.BulkString(m.Role),
-			resp.BulkString("self"), resp.BulkString(yesNo(m.Self)),
-			resp.BulkString("contact"), resp.BulkString(yesNo(m.Contact)),
+			resp.BulkString("self"), resp.BulkString(redisconf.FormatBool(m.Self)),
+			resp.BulkString("contact"), resp.BulkString(redisconf.FormatBool(m.Contact)),
 			resp.BulkString("last-contact-ms"), resp.Int(m.Age),
 			resp.BulkString("applied"), resp.Int(int64(m.Applied)),
 			resp.BulkString("acked"), resp.Int(int64(m.Acked)),
 		))
 	}
 	return resp.Array(list...)
-}
-
-func yesNo(b bool) string {
-	if b {
-		return "yes"
-	}
-	return "no"
 }
 
 func (a api) changeMember(c Conn, kind ChangeKind, args [][]byte) resp.Value {

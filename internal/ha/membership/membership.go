@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/mastership"
 	"github.com/holdfast/holdfast/internal/ha/registry"
+	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/raftfsm"
 )
@@ -66,12 +67,12 @@ func (m *Manager) Status() []adminapi.Pair {
 		{Name: "waiting", Value: v.Waiting},
 		{Name: "term", Value: number(v.Term)},
 		{Name: "leader", Value: v.Leader},
-		{Name: "established", Value: flag(v.IsLeader)},
-		{Name: "vote", Value: flag(slices.Contains(v.Voters, v.Self))},
+		{Name: "established", Value: decimal.FormatBool(v.IsLeader)},
+		{Name: "vote", Value: decimal.FormatBool(slices.Contains(v.Voters, v.Self))},
 		{Name: "voters", Value: strconv.Itoa(len(v.Voters))},
 		{Name: "members", Value: strconv.Itoa(len(v.Members))},
-		{Name: "quorum", Value: flag(v.Quorum)},
-		{Name: "ready", Value: flag(v.Ready)},
+		{Name: "quorum", Value: decimal.FormatBool(v.Quorum)},
+		{Name: "ready", Value: decimal.FormatBool(v.Ready)},
 		{Name: "last-index", Value: number(s.LastIndex)},
 		{Name: "commit-index", Value: number(s.CommitIndex)},
 		{Name: "applied-index", Value: number(m.cfg.FSM.Applied())},
@@ -202,11 +203,4 @@ func (m *Manager) changeSelf(ctx context.Context, c *adminapi.MemberChange) erro
 		return fmt.Errorf("nothing was changed: %w", ctx.Err())
 	}
 	return m.cfg.CallMaster(ctx, c) // do not wait for the entry: this node may never receive it
-}
-
-func flag(b bool) string {
-	if b {
-		return "1"
-	}
-	return "0"
 }

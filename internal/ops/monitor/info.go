@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/security/certs"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/respserver"
@@ -59,9 +60,9 @@ func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) 
 		{Name: "raft_state", Value: v.State},
 		{Name: "raft_term", Value: strconv.FormatUint(v.Term, 10)},
 		{Name: "raft_leader_id", Value: v.Leader},
-		{Name: "raft_established", Value: flag(v.IsLeader)},
-		{Name: "raft_ready", Value: flag(v.Ready)},
-		{Name: "raft_quorum", Value: flag(v.Quorum)},
+		{Name: "raft_established", Value: decimal.FormatBool(v.IsLeader)},
+		{Name: "raft_ready", Value: decimal.FormatBool(v.Ready)},
+		{Name: "raft_quorum", Value: decimal.FormatBool(v.Quorum)},
 		{Name: "raft_applied_index", Value: strconv.FormatUint(fsm.Applied(), 10)},
 		{Name: "raft_digest", Value: strconv.FormatUint(digest, 16)},
 		{Name: "raft_apply_level", Value: strconv.Itoa(fsm.Level())},
@@ -72,7 +73,7 @@ func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) 
 		p := &v.Peers[i]
 		lines = append(lines, respserver.Pair{
 			Name:  "raft_peer" + strconv.Itoa(i),
-			Value: "id=" + p.ID + ",addr=" + p.Addr + ",contact=" + flag(p.Contact) + ",applied=" + strconv.FormatUint(p.Applied, 10),
+			Value: "id=" + p.ID + ",addr=" + p.Addr + ",contact=" + decimal.FormatBool(p.Contact) + ",applied=" + strconv.FormatUint(p.Applied, 10),
 		})
 	}
 	return lines
@@ -95,11 +96,4 @@ func tlsInfo(p *certs.Ports) (lines []respserver.Pair) {
 		}
 	}
 	return lines
-}
-
-func flag(b bool) string {
-	if b {
-		return "1"
-	}
-	return "0"
 }

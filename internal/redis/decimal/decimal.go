@@ -31,3 +31,11 @@ func Parse[T string | []byte](text T) (n int64, ok bool) {
 	}
 	return int64(u), true
 }
+
+// FormatBool returns "1" or "0", as in INFO fields.
+func FormatBool(b bool) string {
+	if b {
+		return "1"
+	}
+	return "0"
+}

@@ -142,3 +142,11 @@ func quote(word string) string {
 	}
 	return `"` + b.String() + `"`
 }
+
+// FormatBool returns "yes" or "no".
+func FormatBool(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}
