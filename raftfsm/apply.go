@@ -290,8 +290,7 @@ func (a *applier) evict(tx *store.Tx, keys []store.EvictedKey) {
 	}
 }
 
-// establish releases the previous master's waiters and, in a new cluster, initializes the system
-// state.
+// establish releases the previous master's waiters and initializes a new cluster's system state.
 func (a *applier) establish(tx *store.Tx, e establishment) {
 	tx.Begin(0)
 	a.endWaits(tx, store.WaitID{})

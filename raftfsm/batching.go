@@ -48,8 +48,7 @@ func (c *batching) ready(q *partQueue, inFlight int) bool {
 	case clock.Mono() < c.until:
 		return false
 	}
-	// These clients do not send their next request right after a reply, so lingering only adds
-	// latency. Back off.
+	// These clients do not follow up promptly, so lingering only adds latency. Back off.
 	c.backoff = min(2*c.backoff+1, maxSkips)
 	c.expected, c.skips = 0, c.backoff
 	return true

@@ -31,8 +31,7 @@ func (c *Checkpoints) crossed(before, index uint64, used func() int64) bool {
 	return before/every != index/every
 }
 
-// checkpoint calls Take if the entry just applied is a checkpoint. before is the index of the
-// previous entry.
+// checkpoint calls Take if the current entry is a checkpoint. before is the previous entry's index.
 func (f *FSM) checkpoint(before uint64) {
 	suspect := f.cur.panicked
 	f.cur.panicked = false

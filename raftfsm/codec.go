@@ -9,8 +9,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// appendInt appends n as an unsigned varint. It is meant for small values; a negative one takes ten
-// bytes.
+// appendInt appends n as an unsigned varint. A negative value takes ten bytes.
 func appendInt[T ~int | ~int64](dst []byte, n T) []byte {
 	return binary.AppendUvarint(dst, uint64(n))
 }

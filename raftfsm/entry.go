@@ -339,8 +339,7 @@ func newEntryDecoder(lookup func(name string) *command.Spec) *entryDecoder {
 	return &entryDecoder{lookup: lookup, names: map[string]cachedSpec{}, users: map[string]string{}}
 }
 
-// decode decodes an entry. The units alias both the decoder and data. An error wraps ErrNewerEntry
-// or ErrBadEntry.
+// decode decodes an entry. The units alias both the decoder and data.
 func (x *entryDecoder) decode(data []byte) (entryHeader, []unit, error) {
 	x.release()
 	d := decode(data)

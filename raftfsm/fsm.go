@@ -81,8 +81,7 @@ type Config struct {
 	// same conditions as Called. origin is the connection ID, or 0 if another node forwarded the
 	// script.
 	Denied func(origin int64, c *command.Call, why acl.Denial, object []byte)
-	// Fatal is called once, on the FSM goroutine, if the FSM cannot apply further entries. The node
-	// must then stop.
+	// Fatal is called once, on the FSM goroutine, if the FSM halts. The node must then stop.
 	Fatal func(err error)
 	// Restoring is called after a snapshot has been verified and before it replaces the state.
 	Restoring func()
@@ -317,8 +316,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	return reply
 }
 
-// report counts events and passes them to the watchers. origin is the local connection that caused
-// them, or 0.
+// report counts events and notifies the watchers. origin is the local connection, or 0.
 func (f *FSM) report(origin int64, events []store.Event) {
 	if len(events) == 0 {
 		return
@@ -409,8 +407,7 @@ func (f *FSM) panicked(c *command.Call) {
 	f.cfg.Log.Error("command panicked and was rolled back", "cmd", c.Spec.FullName(), "location", crash.Place(), "index", f.cur.index)
 }
 
-// Applied returns the index of the last applied log entry, ignoring entries that Raft does not pass
-// to the FSM.
+// Applied returns the index of the last applied entry, ignoring Raft's internal entries.
 func (f *FSM) Applied() uint64 { return f.applied.index.Load() }
 
 // RepliedIndex returns an index that covers every reply this node has sent. Requests complete while
@@ -460,8 +457,7 @@ func (f *FSM) Freeze() *store.Frozen {
 	return view.At(f.time.now())
 }
 
-// Digest returns a checksum of the logical state. It is equal on nodes that applied the same
-// entries.
+// Digest returns a checksum of the logical state, equal on nodes that applied the same entries.
 func (f *FSM) Digest() uint64 { return f.cfg.Store.Digest() }
 
 func (f *FSM) system() (sys store.System) {

@@ -150,8 +150,7 @@ func (p *Proposer) dropDisconnected(f *proposal) {
 	}
 }
 
-// newTicks splits keys into ticks, each small enough to share an entry unless a single key is too
-// large.
+// newTicks splits keys into ticks that can share an entry, unless a single key is too large.
 func newTicks(keys []store.ExpiredKey) []*op {
 	var ticks []*op
 	for len(keys) > 0 {

@@ -27,8 +27,7 @@ type part struct {
 	batch    *command.Batch
 	from, to int // requests [from, to)
 	total    int // batch length, cached because the submitter reuses the batch once it completes
-	// limit is the maximum number of requests per entry if they are known to be expensive, and 0
-	// otherwise.
+	// limit caps the requests per entry if they are known to be expensive; otherwise it is 0.
 	limit int
 	// truncated is set if the entry's work budget ran out within the part; to is then the index of
 	// the first request that was not applied.

@@ -24,8 +24,7 @@ import (
 
 // Applier is the part of Raft that the Proposer uses.
 type Applier interface {
-	// Apply submits an entry to Raft, waiting at most timeout for it to be enqueued; see
-	// raft.Raft.Apply.
+	// Apply submits an entry, waiting at most timeout to enqueue it; see raft.Raft.Apply.
 	Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture
 }
 
@@ -391,8 +390,7 @@ func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
 	return data, units
 }
 
-// launch marks f as sent and starts its timeout. It returns false if the gate has closed since f
-// was built.
+// launch marks f as sent and starts its timeout, or returns false if the gate has since closed.
 func (p *Proposer) launch(f *proposal) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -462,8 +460,7 @@ func outcomeOf(err error, index uint64) command.Outcome {
 	}
 }
 
-// fail abandons f and completes it with outcome o. It returns false if f was already claimed or
-// abandoned.
+// fail abandons f with outcome o. It returns false if f was already claimed or abandoned.
 func (p *Proposer) fail(f *proposal, o command.Outcome) bool {
 	if !f.abandon() {
 		return false

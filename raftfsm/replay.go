@@ -36,8 +36,7 @@ type Replay struct {
 	removed map[dbKey]bool // keys that stay removed
 }
 
-// ReplayOptions selects the point in time and the keys that a Replay recovers. The functions may be
-// nil.
+// ReplayOptions selects the point in time and the keys to recover. The functions may be nil.
 type Wanted struct {
 	At  int64                 // target time: cluster time in ms
 	Key func(key string) bool // reports whether to recover key

@@ -47,8 +47,7 @@ func (w *keyWriter) database(db int) {
 	w.record(recordSelect, 0, "SELECT", strconv.Itoa(db))
 }
 
-// record writes the command "name first args...". It runs for every key in a snapshot, so it must
-// not allocate.
+// record writes the command "name first args...". It runs for every key, so it must not allocate.
 func (w *keyWriter) record(kind byte, version uint64, name, first string, args ...[]byte) {
 	w.cmd = append(strconv.AppendInt(append(w.cmd[:0], '*'), int64(2+len(args)), 10), '\r', '\n')
 	w.cmd = resp.AppendBulk(resp.AppendBulk(w.cmd, name), first)
@@ -236,8 +235,7 @@ func (k *keyReader) extend(args [][]byte) (err error) {
 	return nil
 }
 
-// skipOversized adds a command to the key's size and reports whether the key is too large to
-// verify.
+// skipOversized counts a command's size and reports whether the key is too large to verify.
 func (k *keyReader) skipOversized(args [][]byte) bool {
 	if k.oversized == nil {
 		return false

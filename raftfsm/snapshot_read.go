@@ -158,8 +158,7 @@ func (d *decoder) close(kind byte) error {
 	return nil
 }
 
-// visitor receives the contents of a snapshot in order. Any function may be nil; an error stops the
-// read.
+// visitor receives a snapshot's contents in order. Functions may be nil; an error stops the read.
 type visitor struct {
 	head   func(h snapshotHeader) error
 	system func(sys store.System) error
@@ -171,8 +170,7 @@ type visitor struct {
 	waiter func(id store.WaitID, c *command.Call, since uint64) error
 	lookup func(name string) *command.Spec
 	side   func(db int, s store.Side) error
-	// command receives each raw data command, valid only during the call. key receives each rebuilt
-	// key.
+	// command receives each raw command, valid only during the call, and key each rebuilt key.
 	command func(cmd []byte) error
 	key     func(rec store.Record) error
 	// oversized, if set, is called instead of key for a collection whose elements exceed
@@ -181,8 +179,7 @@ type visitor struct {
 	trailer   func(digest uint64) error
 }
 
-// readSnapshot reads and verifies a snapshot, passing its contents to v. They are complete only if
-// it returns nil.
+// readSnapshot verifies a snapshot and passes its contents to v. On error they are incomplete.
 func readSnapshot(r io.Reader, v visitor) error {
 	b, err := openSnapshot(r)
 	if err != nil {
@@ -476,8 +473,7 @@ func (b *blockReader) readRecord() (kind byte, version uint64, cmd []byte, err e
 	return kind, version, cmd, err
 }
 
-// parseCommand splits a RESP command into arguments that alias cmd. It accepts exactly what
-// keyWriter writes.
+// parseCommand splits a command written by keyWriter into arguments that alias cmd.
 func parseCommand(cmd []byte, args [][]byte) ([][]byte, error) {
 	n, cmd, ok := parseLength(cmd, '*')
 	if !ok || n > cap(args) {

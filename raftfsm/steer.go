@@ -17,8 +17,7 @@ const (
 	// tolerance is the largest difference between clocks that agree. Cluster time starts correcting
 	// such a difference immediately. A larger one means that a clock is wrong or has stepped.
 	tolerance = time.Second
-	// slewDivisor limits slewing to a tenth of the elapsed time, so that TTLs run at most 10% fast
-	// or slow meanwhile.
+	// slewDivisor limits slewing to 10% of the elapsed time, which bounds the effect on TTLs.
 	slewDivisor = 10
 	// slewPeriod is the time over which a small difference is corrected. It is long so that noise
 	// in individual readings barely moves cluster time.

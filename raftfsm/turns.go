@@ -16,8 +16,7 @@ import (
 // slowApply is the apply time after which an entry is assumed to be expensive.
 const slowApply = 10 * time.Millisecond
 
-// turns is the Proposer's state for scheduling around expensive requests. It is guarded by the
-// Proposer's lock.
+// turns is the scheduling state for expensive requests. It is guarded by the Proposer's lock.
 type turns struct {
 	congested bool // the last entry, not counting a turn, exhausted its work budget
 	owed      int  // parts at the head of the queue that get the next entry to themselves

@@ -24,8 +24,7 @@ type endedWait struct {
 	reply   resp.Value
 }
 
-// wait runs a blocking command. If no data is available, it registers a waiter and returns
-// resp.None.
+// wait runs a blocking command. If it finds no data, wait registers a waiter and returns resp.None.
 func (a *applier) wait(tx *store.Tx, u *unit) resp.Value {
 	reply := a.write(tx, &u.cmd)
 	if reply.Kind() != resp.KindNull && reply.Kind() != resp.KindNullArray {

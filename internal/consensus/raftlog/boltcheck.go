@@ -121,8 +121,7 @@ func (p *boltPages) visit(id uint64) error {
 	return p.elements(page[:(overflow+1)*p.size])
 }
 
-// elements checks a page or inline bucket: keys must be sorted, and keys and values must be
-// contiguous.
+// elements checks that a page or inline bucket has sorted keys and contiguous keys and values.
 func (p *boltPages) elements(page []byte) error {
 	kind, count := binary.NativeEndian.Uint16(page[8:]), int(binary.NativeEndian.Uint16(page[10:]))
 	if kind != boltBranch && kind != boltLeaf {

@@ -50,8 +50,7 @@ func Check(e *raft.Log, index uint64) error {
 	return nil
 }
 
-// checkSigned verifies an entry before it is appended. The leader's new entries have no checksum
-// yet.
+// checkSigned verifies an entry to be appended. The leader's new entries have no checksum yet.
 func checkSigned(e *raft.Log) error {
 	if len(e.Extensions) == 0 {
 		return nil

@@ -39,8 +39,7 @@ func Clean(dir string) error {
 	return errors.Join(errs...)
 }
 
-// DetectFiles reports whether the Raft directory contains a stable store (term and vote) and a log
-// of any kind.
+// DetectFiles reports whether the Raft directory has a stable store and a log of any kind.
 func Found(dir string) (vote, log bool, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {

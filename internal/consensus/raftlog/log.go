@@ -40,8 +40,7 @@ type Config struct {
 	// Oldest returns the first entry to retain on disk even if Raft no longer needs it; see
 	// retention.go. If it is nil, no extra entries are retained.
 	Oldest func() uint64
-	// TrimBatch is the number of old entries removed at a time, or 0 for all. Appends are blocked
-	// during each batch.
+	// TrimBatch is the number of entries removed at a time (0 for all). Each batch blocks appends.
 	AtOnce uint64
 
 	// A leader that cannot commit alone replicates entries before they reach its own disk. Without

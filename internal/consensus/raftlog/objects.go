@@ -17,8 +17,7 @@ import (
 // member is the format version, and the last member is a checksum of all preceding bytes.
 const sumMember = `"sum": "`
 
-// WriteObject atomically and durably replaces the file at path with v, which must have a "format"
-// member.
+// WriteObject atomically and durably writes v, which must have a "format" member, to path.
 func WriteObject(path string, v any) error {
 	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {

@@ -88,8 +88,7 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //n
 
 var errStopped = errors.New("the node is shutting down")
 
-// Stop makes the snapshots in progress fail at their next write, because Raft's shutdown waits for
-// them.
+// Stop fails the snapshots in progress at their next write, because Raft's shutdown waits for them.
 func (s *Snapshots) Stop() { s.stopped.Store(true) }
 
 // cleanLocked removes incomplete and deleted snapshots that are no longer in use.
@@ -135,8 +134,7 @@ type reader struct {
 // Reopen returns a new reader for the same snapshot. The caller must close it.
 func (r *reader) Reopen() (io.ReadCloser, error) { return r.store.Peek(r.meta) }
 
-// Close closes the reader. Raft calls it again after the FSM has; the second call returns an error
-// and has no effect.
+// Close closes the reader. Raft calls it again after the FSM, which harmlessly returns an error.
 func (r *reader) Close() error { return errors.Join(r.ReadCloser.Close(), r.release()) }
 
 // decrypt returns a reader for the plaintext of a snapshot.

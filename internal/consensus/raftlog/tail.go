@@ -28,8 +28,7 @@ const (
 	sectorSize = 512 // smallest sector size of any disk
 )
 
-// checkTail returns an error if the newest segment is corrupt. It zeroes the remains of a torn
-// write.
+// checkTail returns an error if the newest segment is corrupt, and zeroes any torn write.
 func (s *segments) checkTail(info types.SegmentInfo) error {
 	path := filepath.Join(s.dir, segment.FileName(info))
 	data, err := os.ReadFile(path) //nolint:gosec // in the data directory

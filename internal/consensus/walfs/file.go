@@ -152,8 +152,7 @@ func (f *file) read(p []byte, at int64) error {
 	return err
 }
 
-// keepTail moves a partial last block to the front of the buffer, because the next write starts in
-// it.
+// keepTail moves a partial last block to the front of the buffer, where the next write continues.
 func (f *file) keepTail(first, end int64) {
 	f.tailAt = -1
 	if end%block == 0 {

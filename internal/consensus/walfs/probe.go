@@ -18,8 +18,7 @@ const probeName = "try"
 // support, or returns "" if there are none. The log works without them, but more slowly.
 func (d *FS) Unavailable() string { return strings.Join(d.unavailable, "; ") }
 
-// probe detects unavailable features. It ignores a full disk, which the first log write will
-// report.
+// probe detects unavailable features. It leaves reporting a full disk to the first log write.
 func (d *FS) probe() error {
 	path := filepath.Join(d.path, probeName)
 	if err := os.RemoveAll(path); err != nil {

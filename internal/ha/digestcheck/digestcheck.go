@@ -78,8 +78,7 @@ func (a *Auditor) Take(index uint64, freeze func() *store.Frozen) {
 }
 
 const (
-	// exchangePeriod is the retry interval for peers whose digest for the last checkpoint is
-	// missing.
+	// exchangePeriod is the retry interval for peers whose latest digest is missing.
 	exchangePeriod = time.Second
 	// maxExchanges limits the number of attempts per checkpoint.
 	maxExchanges = 60

@@ -22,8 +22,7 @@ type verdict struct {
 	outvoted bool
 }
 
-// judge compares the computed digest of node self, which need not be a voter, with those of its
-// peers.
+// judge compares the computed digest of self, which need not be a voter, with its peers' digests.
 func judge(self string, own digests, others map[string]digests, voters []string) verdict {
 	var v verdict
 	votes := map[uint64]int{}
@@ -56,8 +55,7 @@ func judge(self string, own digests, others map[string]digests, voters []string)
 // recent holds one node's digests at its last checkpoints, oldest first.
 type recent []digests
 
-// maxRecent is the number of checkpoints stored per node. A node that lags by more cannot be
-// compared.
+// maxRecent is the number of checkpoints stored per node, and so the largest comparable lag.
 const maxRecent = 8
 
 // add inserts d, replacing any entry with the same index.

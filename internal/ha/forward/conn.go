@@ -343,8 +343,7 @@ func emptyBody(dst []byte) []byte { return dst }
 // started. The master confirms its leadership first.
 func (c *Conn) Index(ctx context.Context) (uint64, error) { return c.number(ctx, reqIndex, emptyBody) }
 
-// Expire asks the master to commit the removal of expired keys, and returns its applied index
-// afterward.
+// Expire asks the master to commit the removal of expired keys, and returns the resulting index.
 func (c *Conn) Expire(ctx context.Context, keys []store.ExpiredKey) (uint64, error) {
 	return c.number(ctx, reqExpire, func(dst []byte) []byte { return appendExpiredKeys(dst, keys) })
 }

@@ -204,11 +204,11 @@ func (e *Executor) Index(ctx context.Context) (uint64, error) {
 	return readIndex(e.cfg.ServingTerm, e.cfg.FSM.Answered, func() error { return e.cfg.Confirm(ctx) })
 }
 
-// readIndex returns the result of answered if confirm succeeds and the serving term has not changed
+// readIndex returns the result of replied if confirm succeeds and the serving term has not changed
 // meanwhile. An index read before that term could miss writes acknowledged by the previous master.
-func readIndex(serving, answered func() uint64, confirm func() error) (uint64, error) {
+func readIndex(serving, replied func() uint64, confirm func() error) (uint64, error) {
 	term := serving()
-	index := answered()
+	index := replied()
 	if err := confirm(); err != nil {
 		return 0, err
 	}

@@ -46,9 +46,9 @@ func TestForwardedReadsSurviveAPanic(t *testing.T) {
 
 // P2: a read index taken before this node's current term as master may miss writes acknowledged by
 // the previous master, so it is rejected.
-func TestIndexOfAnEarlierTermIsRefused(t *testing.T) {
+func TestIndexFromEarlierTermIsRejected(t *testing.T) {
 	var term, applied uint64
-	serving, answered := func() uint64 { return term }, func() uint64 { return applied }
+	serving, replied := func() uint64 { return term }, func() uint64 { return applied }
 	for _, test := range []struct {
 		name     string
 		from, to uint64
@@ -59,7 +59,7 @@ func TestIndexOfAnEarlierTermIsRefused(t *testing.T) {
 		{"same term", 3, 3, nil},
 	} {
 		term, applied = test.from, 10
-		index, err := readIndex(serving, answered, func() error {
+		index, err := readIndex(serving, replied, func() error {
 			term, applied = test.to, 12
 			return nil
 		})

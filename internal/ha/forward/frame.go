@@ -55,8 +55,7 @@ func appendHead(dst []byte, kind byte, id uint64, n int) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, kind), id)
 }
 
-// readFrame reads a frame with a body of at most limit bytes. It allocates memory only as the bytes
-// arrive.
+// readFrame reads a frame with a body of at most limit bytes, allocating only as data arrives.
 func readFrame(r *bufio.Reader, limit int) (frame, error) {
 	var head [headLen]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {

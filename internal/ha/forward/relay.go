@@ -143,8 +143,7 @@ func (r *Relay) SetRoute(to Route) {
 	}
 }
 
-// dropIfAbandoned completes a parked batch if its client has disconnected, and reports whether it
-// did.
+// dropIfAbandoned completes a parked batch and returns true if its client has disconnected.
 func dropIfAbandoned(b *command.Batch) bool {
 	b.Start()
 	d := delivery{batch: b, total: len(b.Requests)}
@@ -203,8 +202,7 @@ func (r *Relay) wrote(index uint64) {
 // Written returns a log index that covers every forwarded command that has completed.
 func (r *Relay) Written() uint64 { return r.written.Load() }
 
-// Acknowledged returns the number of replicas that have the log up to index, according to the
-// master.
+// Acknowledged returns the master's count of the replicas that have the log up to index.
 func (r *Relay) Acknowledged(ctx context.Context, index uint64) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
 	defer cancel()

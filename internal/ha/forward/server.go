@@ -21,8 +21,7 @@ import (
 type Master interface {
 	// Submit proposes a batch, like respserver's Submitter.
 	Submit(b *command.Batch)
-	// Index confirms leadership with a quorum and returns a log index that covers every reply sent
-	// before the call.
+	// Index confirms leadership and returns a log index that covers all earlier replies.
 	Index(ctx context.Context) (uint64, error)
 	// Expire commits the removal of expired keys and returns the resulting log index.
 	Expire(ctx context.Context, keys []store.ExpiredKey) (uint64, error)
@@ -43,11 +42,9 @@ type Config struct {
 	// meant for the client.
 	HandOver func(target string) error
 	Conceal  func(on bool) // hides or reveals that this node is the master
-	// HoldAnswers briefly delays replies to master queries until a master with a later term is
-	// known.
+	// HoldAnswers briefly delays master queries until the master of a later term is known.
 	HoldAnswers func(term uint64)
-	// Execute runs an administrative request and returns a log index that covers it. Errors are as
-	// for HandOver.
+	// Execute runs an administrative request and returns its log index. Errors are as for HandOver.
 	Order func(ctx context.Context, args []string) (uint64, error)
 	// Disconnected is called when the last connection from a node has closed, and again once the
 	// requests from that connection have finished. It may block.
@@ -83,8 +80,7 @@ func (s *Server) addConns(peer string, delta int) int {
 }
 
 const (
-	// maxOpen and maxOpenBytes limit the outstanding requests per connection. Reading pauses at the
-	// limit.
+	// Reading from a connection pauses while its outstanding requests reach either limit.
 	maxOpen        = 4096
 	maxOpenBytes   = 256 << 20
 	requestTimeout = 5 * time.Second // for requests other than units and administrative requests
@@ -282,8 +278,7 @@ func (p *peerConn) reply(id uint64, a response) {
 	}
 }
 
-// send writes a response. The caller holds p.write, so only one large response is encoded at a
-// time.
+// send writes a response. The caller holds p.write, so large responses are encoded one at a time.
 func (p *peerConn) send(id uint64, a *response) error {
 	if a.large != nil {
 		w := bufio.NewWriterSize(p.out, writeBuffer)

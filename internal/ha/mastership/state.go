@@ -79,8 +79,7 @@ type State struct {
 	MistakenUntil time.Duration // clients may mistake this node for the master until then
 }
 
-// Start returns the initial state of a node. restarted indicates that the node was already a
-// cluster member.
+// Start returns a node's initial state. restarted is true if it was already a cluster member.
 func Start(self string, restarted bool) State { return State{Self: self, Restarted: restarted} }
 
 // Master reports whether the node serves clients as the master.
@@ -98,8 +97,7 @@ func (s *State) ServingTerm() uint64 {
 // held until the Moving step and then forwarded to the new master.
 func (s *State) HandingOver() bool { return s.Handover.Step >= Pausing }
 
-// MistakenForMaster reports whether clients may still expect this node to be the master although it
-// is not.
+// MistakenForMaster reports whether clients may wrongly expect this node to be the master.
 func (s *State) Sought(now time.Duration) bool {
 	return !s.Master() && (s.Restarted || now < s.MistakenUntil)
 }

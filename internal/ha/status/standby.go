@@ -92,8 +92,7 @@ func standbyClockAhead(c *Cluster) string {
 	return fmt.Sprintf("This standby's clock is %s of the primary at %s, so sessions would expire early after a promotion. Correct the clocks of both clusters.", formatSkew(c.Standby.Ahead), c.Standby.Other)
 }
 
-// healthyAdvice returns the advice if there is no problem. If the cluster is read-only, that comes
-// first.
+// healthyAdvice describes a healthy cluster, mentioning first whether it is read-only.
 func (c *Cluster) healthyAdvice() string {
 	text := "Healthy: "
 	if c.Standby != nil {

@@ -69,11 +69,9 @@ type Health struct {
 	// SlowSync is the sync latency in ms if the disk is too slow for election-timeout, otherwise 0.
 	SlowSync int64 `json:"slow-sync-ms"`
 
-	// Restorable is how far back point-in-time recovery can go with the node's files; nil if
-	// unknown.
+	// Restorable is how far back the node's files allow point-in-time recovery; nil if unknown.
 	Past *int64 `json:"restorable-ms"`
-	// Backup is the age of the last backup in ms; nil unless the node is the master and makes
-	// backups.
+	// Backup is the age of the last backup in ms; nil unless the node is a master with backups.
 	Backup *int64 `json:"backup-age-ms"`
 	// Gap is the most recent gap in the backups; nil unless the node is the master and a gap ended
 	// within the last day.

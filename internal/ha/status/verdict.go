@@ -137,8 +137,8 @@ func (c *Cluster) expiredCerts() []string {
 	return c.nodeIDs(func(n *Node) bool { return n.Health.Cert != nil && *n.Health.Cert <= 0 })
 }
 
-// remedy returns the advice for unresponsive nodes: start, unless an expired certificate is the
-// likely cause.
+// remedy returns the given advice to start nodes, unless an expired certificate is the likely
+// cause.
 func (c *Cluster) remedy(start string) string {
 	if expired := c.expiredCerts(); len(expired) > 0 {
 		return "A certificate of " + joinNames(expired, "and") + " has expired, so the nodes cannot connect to each other. " + renewAdvice
