@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// accessReason is why a command or a login was refused.
+// denialReason is the reason that ACL LOG reports for a denied command or login.
 type accessReason uint8
 
 const (
@@ -19,7 +19,7 @@ const (
 	deniedKey
 	deniedChannel
 	deniedLogin
-	accessReasons // how many there are
+	accessReasons // number of reasons
 )
 
 func (r accessReason) String() string {
@@ -37,54 +37,54 @@ func reasonOf(d acl.Denial) accessReason {
 	return deniedCommand
 }
 
-// refusedAccess is what happened.
+// aclDenial describes a denied command or login.
 type refusedAccess struct {
 	reason accessReason
 	object []byte // the command, key or channel
 	user   string
-	known  bool // there is such a user
+	known  bool // the user exists
 }
 
-// accessLog remembers refused commands and logins for ACL LOG. It contains no values, and of long
-// keys only the beginning. It is safe for concurrent use.
+// aclLog records denied commands and logins for ACL LOG. It stores no values, and only a prefix of
+// long keys. It is safe for concurrent use.
 type accessLog struct {
-	counts    [accessReasons]atomic.Int64       // since the start
-	described atomic.Pointer[clientDescription] // the last client whose script was denied
+	counts    [accessReasons]atomic.Int64       // since startup
+	described atomic.Pointer[clientDescription] // cached for denials in scripts
 
 	mu struct {
 		sync.Mutex
-		entries list.List // of *accessEntry, the last one first
-		made    int64     // number of entries since the start
+		entries list.List // of *aclLogEntry, newest first
+		made    int64     // entries created since startup
 	}
 }
 
-// accessEntry stands for refusals that are alike and follow each other.
+// aclLogEntry aggregates similar denials that occur close together.
 type accessEntry struct {
 	accessKind
 	id, count        int64
-	client           string // as CLIENT LIST shows the last one
-	created, updated int64  // ms since the epoch
+	client           string // CLIENT LIST line of the latest client
+	created, updated int64  // Unix milliseconds
 }
 
-// accessKind is what refusals of one entry have in common.
+// aclLogKey holds the fields by which denials are grouped.
 type accessKind struct {
 	reason                accessReason
 	context, object, user string
 }
 
 const (
-	// accessGroup is how long, in ms, a refusal is counted with one before it, and accessSearched
-	// among how many entries that one is searched, as in Redis.
+	// As in Redis, a denial is merged into a matching entry among the newest aclLogSearchDepth, if
+	// that entry was updated within aclLogGroupMillis.
 	accessGroup    = 60_000
 	accessSearched = 10
 )
 
-// scriptContext is the context in ACL LOG of denials inside scripts and functions.
+// scriptContext is the ACL LOG context of denials inside scripts and functions.
 const scriptContext = "lua"
 
-// DeniedInScript records in ACL LOG and its counters that a script called a command that its user
-// may not run. origin is the id of the script's client, or 0 if another node forwarded the script.
-// It is safe for concurrent use.
+// RecordScriptDenial records in ACL LOG that a script called a command that its user may not run.
+// origin is the ID of the script's client, or 0 if another node forwarded the script. It is safe
+// for concurrent use.
 func (s *Server) DeniedInScript(origin int64, c *command.Call, why acl.Denial, object []byte) {
 	if why == acl.DeniedCommand {
 		object = []byte(c.Spec.FullName())
@@ -93,7 +93,7 @@ func (s *Server) DeniedInScript(origin int64, c *command.Call, why acl.Denial, o
 	s.diag.access.add(s, s.client(origin), scriptContext, &refusal)
 }
 
-// note adds a refusal of c. It must be called on the goroutine of c.
+// record adds a denial for c. It must be called on c's goroutine.
 func (l *accessLog) note(c *client, a *refusedAccess) {
 	context := "toplevel"
 	if c.tx != nil || c.inExec() {
@@ -102,7 +102,7 @@ func (l *accessLog) note(c *client, a *refusedAccess) {
 	l.add(c.srv, c, context, a)
 }
 
-// add counts and logs a refusal. c is nil if the client is not connected to this node.
+// add counts and logs a denial. c is nil if the client is not connected to this node.
 func (l *accessLog) add(s *Server, c *client, context string, a *refusedAccess) {
 	l.counts[a.reason].Add(1)
 	most := s.tuning().AccessLog
@@ -115,7 +115,7 @@ func (l *accessLog) add(s *Server, c *client, context string, a *refusedAccess) 
 	}
 	kind := accessKind{reason: a.reason, context: context, object: string(object), user: a.user}
 	if !a.known {
-		kind.user = string(resp.Beginning([]byte(a.user))) // it may be a password in the wrong place
+		kind.user = string(resp.Beginning([]byte(a.user))) // may be a misplaced password
 	}
 	now := s.cfg.Clock.WallMilli()
 	info := l.describe(c, context, now)
@@ -128,21 +128,21 @@ func (l *accessLog) add(s *Server, c *client, context string, a *refusedAccess) 
 		l.mu.made++
 	}
 	l.mu.entries.MoveToFront(place)
-	e := place.Value.(*accessEntry) //nolint:forcetypeassert // the list has nothing else
+	e := place.Value.(*accessEntry) //nolint:forcetypeassert // only type in the list
 	e.count, e.updated, e.client = e.count+1, now, info
 	for l.mu.entries.Len() > most {
 		l.mu.entries.Remove(l.mu.entries.Back())
 	}
 }
 
-// clientDescription is a line of CLIENT LIST and the time, in ms, when it was built.
+// clientDescription is a CLIENT LIST line with its creation time in milliseconds.
 type clientDescription struct {
 	id, at int64
 	text   string
 }
 
-// describe returns the client-info of a refusal. A script can be denied a million times while
-// others wait for it, so its client is described once per millisecond.
+// describe returns the client-info field of a denial. A script can be denied a million times while
+// it blocks other clients, so its client is described at most once per millisecond.
 func (l *accessLog) describe(c *client, context string, now int64) string {
 	if c == nil {
 		return ""
@@ -160,14 +160,14 @@ func (l *accessLog) describe(c *client, context string, now int64) string {
 	return d.text
 }
 
-// findLocked returns the entry to which such a refusal belongs, or nil.
+// findLocked returns the entry to merge a denial into, or nil.
 func (l *accessLog) findLocked(kind *accessKind, now int64) *list.Element {
 	place := l.mu.entries.Front()
 	for range accessSearched {
 		if place == nil {
 			return nil
 		}
-		if e := place.Value.(*accessEntry); e.accessKind == *kind && now-e.updated <= accessGroup { //nolint:forcetypeassert // the list has nothing else
+		if e := place.Value.(*accessEntry); e.accessKind == *kind && now-e.updated <= accessGroup { //nolint:forcetypeassert // only type in the list
 			return place
 		}
 		place = place.Next()
@@ -181,13 +181,13 @@ func (l *accessLog) clear() {
 	l.mu.entries.Init()
 }
 
-// show returns the last entries as ACL LOG answers them.
+// latest returns the newest entries in the reply format of ACL LOG.
 func (l *accessLog) show(most, now int64) []resp.Value {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	shown := []resp.Value{}
 	for place := l.mu.entries.Front(); place != nil && int64(len(shown)) < most; place = place.Next() {
-		e := place.Value.(*accessEntry) //nolint:forcetypeassert // the list has nothing else
+		e := place.Value.(*accessEntry) //nolint:forcetypeassert // only type in the list
 		shown = append(shown, resp.Map(
 			resp.BulkString("count"), resp.Int(e.count),
 			resp.BulkString("reason"), resp.BulkString(e.reason.String()),

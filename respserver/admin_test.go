@@ -30,12 +30,12 @@ func (f *fakeMembers) ChangeSecret(_ context.Context, secret string) ([]string, 
 
 func TestRaftSnapshot(t *testing.T) { start(t).dial(t).want("RAFT SNAPSHOT", "OK") }
 
-// constant are users that never change.
+// staticUsers is a fixed set of users.
 type constant struct{ users *acl.Users }
 
 func (c constant) Users() *acl.Users { return c.users }
 
-// P7: who may not change the secret leaves nothing of it in the refusal, in ACL LOG or in CLIENT LIST.
+// P7: A denied RAFT SECRET does not leak the secret in the error, ACL LOG or CLIENT LIST.
 func TestRefusedSecretIsNotShown(t *testing.T) {
 	f := &fakeMembers{}
 	user, err := acl.Default().With("-raft|secret")
@@ -49,13 +49,13 @@ func TestRefusedSecretIsNotShown(t *testing.T) {
 			t.Errorf("%s: %s", line, got)
 		}
 		if strings.HasPrefix(line, "RAFT") && !strings.HasPrefix(got, "!NOPERM") {
-			t.Errorf("it is not refused: %s", got)
+			t.Errorf("got %s, want NOPERM", got)
 		}
 	}
 }
 
-// FAILOVER ABORT cancels a handover that RAFT waits for. The outcome is known then: nothing was
-// changed, and the connection stays.
+// If FAILOVER ABORT cancels the handover that a RAFT command waits for, the outcome is known and
+// the connection stays open.
 func TestAbortedHandoverIsNotInDoubt(t *testing.T) {
 	f := &fakeMembers{err: fmt.Errorf("nothing was changed: %w", context.Canceled)}
 	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)
@@ -63,8 +63,8 @@ func TestAbortedHandoverIsNotInDoubt(t *testing.T) {
 	p.want("RAFT TRANSFER", "!ERR nothing was changed: context canceled")
 }
 
-// P5: a change that may still be made is answered as a write whose outcome is unknown,
-// and ends the connection.
+// P5: A membership change that is in doubt gets the same reply as such a write, and closes the
+// connection.
 func TestUnknownChangeIsInDoubt(t *testing.T) {
 	f := &fakeMembers{err: resp.ErrInDoubt}
 	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)
@@ -72,7 +72,7 @@ func TestUnknownChangeIsInDoubt(t *testing.T) {
 	p.wantClosed()
 }
 
-// fakeImporter follows a Redis or not.
+// fakeImporter blocks writes between Start and Abort.
 type fakeImporter struct{ follows bool }
 
 func (f *fakeImporter) Barred() error {
@@ -100,7 +100,7 @@ func (f *fakeImporter) Abort(context.Context) (string, error) {
 	return "", nil
 }
 
-// P1: while the cluster follows a Redis clients can read and not write, and they hear why.
+// P1: During an import, clients can read, and writes fail with an explanation.
 func TestNobodyWritesWhileTheClusterFollowsARedis(t *testing.T) {
 	f := &fakeImporter{}
 	p := start(t, withAdmin(t, adminapi.Config{Importer: f}), func(c *respserver.Config) { c.WriteGuard = f.Barred }).dial(t)

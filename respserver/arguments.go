@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// layout says what the arguments of a command are. It is read off the syntax that documents show.
+// argLayout names the arguments of a command. It is derived from the documented syntax.
 type layout struct {
-	places  []string            // what stands behind the name, up to the first option
-	options map[string][]string // the words of the command, in upper case, with what follows each
+	places  []string            // arguments before the first option
+	options map[string][]string // upper-case keywords and the arguments that follow each
 }
 
-// Arguments with these names are numbers or words that belong to the request, not to the data. But what
-// stands in the place of a word may be anything.
+// Arguments with these names are numbers or keywords rather than user data. A client may still send
+// anything in place of a keyword.
 var (
 	countNames = []string{
 		"bit", "count", "cursor", "db", "destination-db", "end", "index", "index1", "index2", "len", "limit", "milliseconds", "num-matches", "numfields",
@@ -26,7 +26,7 @@ var (
 	wordNames = []string{"category", "command", "command-name", "encoding", "event", "function", "operation", "parameter", "section"}
 )
 
-// topicNames are arguments that may contain the name of a key.
+// channelArgs are arguments that may contain a key name.
 var topicNames = []string{"channel", "pattern", "shardchannel"}
 
 func layoutOf(s *command.Spec) layout {
@@ -46,19 +46,19 @@ func layoutOf(s *command.Spec) layout {
 	return l
 }
 
-// redacted stands for a password, as in Redis.
+// redacted replaces passwords, as in Redis.
 const redacted = "(redacted)"
 
-// Names of arguments that no syntax has.
+// Pseudo argument names that do not occur in any syntax.
 const (
-	itsName = "NAME"   // of the command
-	itsWord = "OPTION" // a word of the syntax
+	itsName = "NAME"   // command or subcommand name
+	itsWord = "OPTION" // keyword
 	itsKey  = "KEY"
-	maxWord = 32 // bytes; no word of a syntax has more
+	maxWord = 32 // bytes
 )
 
-// shown returns what SLOWLOG and MONITOR show of the first n arguments of a command, each up to most bytes.
-// what is the value of shown-arguments.
+// formatArgs formats the first n arguments for SLOWLOG and MONITOR, truncating each to maxBytes.
+// mode is the value of the shown-arguments directive.
 func (e *entry) shown(args [][]byte, n, most int, what string) []string {
 	names := e.namesOf(args[:min(n, len(args))])
 	for _, k := range e.spec.KeysOf(nil, args) {
@@ -72,7 +72,8 @@ func (e *entry) shown(args [][]byte, n, most int, what string) []string {
 		switch {
 		case name != itsName && e.spec.Secret != nil && e.spec.Secret(args, i):
 			text = []byte(redacted)
-		case what == config.ArgumentsAll, what == config.ArgumentsKeys && name == itsKey, harmless(name, text): // as it is
+		// Shown verbatim.
+		case what == config.ArgumentsAll, what == config.ArgumentsKeys && name == itsKey, harmless(name, text):
 		case name == itsKey, slices.Contains(topicNames, name):
 			text = resp.Beginning(text)
 		case slices.Contains(wordNames, name):
@@ -85,7 +86,7 @@ func (e *entry) shown(args [][]byte, n, most int, what string) []string {
 	return texts
 }
 
-// shortened cuts a long argument, as Redis does.
+// truncateArg truncates a long argument in the same format as Redis.
 func shortened(text []byte, most int) string {
 	if len(text) <= most {
 		return string(text)
@@ -93,7 +94,7 @@ func shortened(text []byte, most int) string {
 	return string(text[:most]) + fmt.Sprintf("... (%d more bytes)", len(text)-most)
 }
 
-// namesOf returns what each argument is, "" where the syntax does not say it.
+// argNames returns the syntax name of each argument, or "" where it is unknown.
 func (e *entry) namesOf(args [][]byte) []string {
 	names := make([]string, len(args))
 	following := e.layout.places
@@ -111,7 +112,7 @@ func (e *entry) namesOf(args [][]byte) []string {
 	return names
 }
 
-// harmless reports whether an argument is a word or a number that contains no data.
+// isHarmless reports whether an argument is a keyword, number or hash that reveals no user data.
 func harmless(name string, arg []byte) bool {
 	switch {
 	case name == itsName, name == itsWord:

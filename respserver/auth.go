@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// users are the present users of this port.
+// users returns the current ACL users of this port.
 func (s *Server) users() *acl.Users {
 	if s.cfg.Users != nil {
 		return s.cfg.Users.Users()
@@ -18,25 +18,25 @@ func (s *Server) users() *acl.Users {
 	return s.tuning().Users
 }
 
-// open reports whether clients need no password: they are the user "default" from the start.
+// isPasswordless reports whether clients are logged in as the default user without a password.
 func open(users *acl.Users) bool {
 	u := users.Find(acl.DefaultName)
 	return u != nil && u.On() && u.NoPass()
 }
 
-// login is as whom a client was let in, and what that rests on. It never changes.
+// login records the user and the credentials that a client authenticated with. It is immutable.
 type login struct {
 	name string
-	hash string // of the password; "" if none was given
-	born uint64 // acl.User.Born
-	// sure says that this node had the newest users. While it starts, or has no contact with the master,
-	// it may have old ones.
+	hash string // password hash; empty if no password was given
+	born uint64 // creation ID of the acl.User
+	// upToDate is true if the node had the latest users at login. They may be stale while the node
+	// is starting or has no contact with the master.
 	sure bool
 }
 
-// holds reports whether the login is still good with these users. Like in Redis a client stays logged
-// in when its password changes, and when its user is switched off. But the new user must not let in
-// whoever knew the password of a deleted one, or one that was changed before the login.
+// isValid reports whether the login is still valid for users. As in Redis, a client stays logged in
+// when its password changes or its user is disabled. But a login must not survive if the user was
+// deleted and re-created, or if the password had already been changed before the login.
 func (l *login) holds(users *acl.Users) bool {
 	u := users.Find(l.name)
 	if u == nil || users.IsInterim() {
@@ -45,14 +45,13 @@ func (l *login) holds(users *acl.Users) bool {
 	return l.sure && u.Born() == l.born || u.On() && u.Accepts(l.hash)
 }
 
-// identity is as whom the client is served. It belongs to the session.
+// identity is the user that a session runs as.
 type identity struct {
 	*login
-	users *acl.Users // in which user was found
-	user  *acl.User  // nil once the user was deleted
+	users *acl.Users // set in which user was looked up
+	user  *acl.User  // nil once the user is deleted
 }
 
-// become has the client served as a user.
 func (c *client) become(users *acl.Users, name, hash string) {
 	l := &login{name: name, hash: hash, sure: c.knows(users)}
 	u := users.Find(name)
@@ -63,14 +62,14 @@ func (c *client) become(users *acl.Users, name, hash string) {
 	c.card.login.Store(l)
 }
 
-// knows reports whether users are the newest, if they were read after the role.
+// hasLatestUsers reports whether users is up to date. It must have been loaded after the role.
 func (c *client) knows(users *acl.Users) bool {
 	r := &c.state.role
 	return !users.IsInterim() && (c.srv.cfg.Roles == nil || !r.Loading && (r.Master || r.LinkUp))
 }
 
-// recognize looks the client's user up if the users have changed. The connection ends if the login does
-// not hold any more.
+// refreshUser looks up the client's user again if the users have changed, and closes the connection
+// if the login is no longer valid.
 func (c *client) recognize() {
 	who, users := &c.sess.who, c.srv.users()
 	if users == who.users && (who.sure || !c.knows(users)) {
@@ -87,15 +86,16 @@ func (c *client) recognize() {
 	}
 }
 
-// authenticate logs the client in, or answers for it after a pause.
+// authenticate logs the client in. On failure it returns an error after a delay.
 func (c *client) authenticate(name, password []byte) error {
-	c.settle() // the commands before this one may be about the user, and belong to the old one
+	c.settle() // earlier commands run as the old user, and may modify the new one
 	users, user, hash := c.srv.users(), string(name), acl.Hash(string(password))
 	if !admits(users, user, hash) {
 		c.srv.diag.access.note(c, &refusedAccess{reason: deniedLogin, object: c.now.call.Args[0], user: user, known: users.Find(user) != nil})
 		c.delayRefusal()
 		now := c.srv.users()
-		if now == users || !admits(now, user, hash) { // the user may have arrived meanwhile
+		// The user may have been replicated during the delay.
+		if now == users || !admits(now, user, hash) {
 			return resp.ErrWrongPass
 		}
 		users = now
@@ -103,15 +103,16 @@ func (c *client) authenticate(name, password []byte) error {
 	c.failures = 0
 	c.sess.authorized = true
 	c.become(users, user, hash)
-	c.recognize() // they may have changed since
+	c.recognize() // the users may have changed again
 	c.limit()
 	return nil
 }
 
-// nobody has a password, so that an unknown name is refused as late as a known one.
+// dummyUser has a password so that rejecting an unknown user takes as long as rejecting a known
+// one.
 var nobody, _ = acl.Default().With(acl.Hashed(">nobody"))
 
-// admits reports whether the password with this hash is right for the user with this name.
+// checkPassword reports whether the named user is enabled and has the given password hash.
 func admits(users *acl.Users, name, hash string) bool {
 	u := users.Find(name)
 	if u == nil {
@@ -121,12 +122,12 @@ func admits(users *acl.Users, name, hash string) bool {
 	return u.Accepts(hash) && u.On()
 }
 
-// The reply to a failed login waits, longer each time, so that passwords cannot be guessed quickly.
-// Only the connection itself waits.
+// The reply to a failed login is delayed with exponential backoff to slow down password guessing.
+// Other connections are not affected.
 const (
 	firstDelay   = 30 * time.Millisecond
 	longestDelay = time.Second
-	// delayStep is how soon a waiting connection notices that it is to be closed.
+	// delayStep is how often a delayed connection checks whether it should close.
 	delayStep = 50 * time.Millisecond
 )
 
@@ -143,15 +144,14 @@ func (c *client) delayRefusal() {
 	}
 }
 
-// Trusted reports whether the client may stop the node, hold up others, or lead them elsewhere: it
-// has given a password, or it is on this machine. A Sentinel port often has no password, and not
-// everybody who reaches it may do that.
+// Trusted reports whether the client may stop the node, or block or redirect other clients. That
+// requires a password or a local connection, because the Sentinel port often has no password.
 func (c *client) Trusted() bool {
 	u := c.sess.who.user
 	return c.sess.authorized && u != nil && !u.NoPass() || c.sock.SameMachine()
 }
 
-// dismiss closes the connections that dismissed is about.
+// closeRevoked closes the connections whose login or permissions have been revoked.
 func (s *Server) dismiss(users *acl.Users) {
 	for _, c := range s.clients() {
 		if c.card.authorized.Load() {
@@ -160,7 +160,7 @@ func (s *Server) dismiss(users *acl.Users) {
 	}
 }
 
-// mayWatch reports whether u may have what MONITOR shows, or PSYNC, if the client has asked for that.
+// streamsAllowed reports whether u may run the client's active MONITOR or PSYNC, if any.
 func (k *card) mayWatch(u *acl.User) bool {
 	for _, asked := range []*entry{k.monitors.Load(), k.follows.Load()} {
 		if asked != nil && !u.Permits(asked.spec.ACL()) {
@@ -170,7 +170,7 @@ func (k *card) mayWatch(u *acl.User) bool {
 	return true
 }
 
-// mayHear reports whether u may be subscribed to what the client is subscribed to.
+// subscriptionsAllowed reports whether u may hold all of the client's subscriptions.
 func (k *card) mayHear(u *acl.User) bool {
 	s := k.topics.Load()
 	if s == nil || u.Unrestricted() {

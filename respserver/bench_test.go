@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// BenchmarkPipelinedReads is what a GET in a long pipeline costs, from the socket and back to it.
+// BenchmarkPipelinedReads measures the socket-to-socket cost of a GET in a long pipeline.
 func BenchmarkPipelinedReads(b *testing.B) {
 	const together = 48
 	w := startWhole(b)

@@ -7,24 +7,24 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
-// card is what other connections may see of a client, in CLIENT LIST for example.
+// clientInfo is the client state that other goroutines may read, for example for CLIENT LIST.
 type card struct {
 	db, proto  atomic.Int32
-	last       atomic.Pointer[entry] // the last command
+	last       atomic.Pointer[entry] // most recent command
 	subs       [pubsub.Kinds]atomic.Int32
-	changes    atomic.Bool // it waits for a change of the membership; see Retired
+	changes    atomic.Bool // waiting for a membership change; see WaitDrained
 	authorized atomic.Bool
-	delayed    atomic.Bool // its login has failed, and it waits for the answer
-	readOnly   atomic.Bool // READONLY: replicas may answer its reads
+	delayed    atomic.Bool // waiting out the delay after a failed login
+	readOnly   atomic.Bool // READONLY: replicas may serve reads
 	login      atomic.Pointer[login]
 	topics     atomic.Pointer[pubsub.Subscriber]
-	monitors   atomic.Pointer[entry] // MONITOR, while it shows commands
-	follows    atomic.Pointer[entry] // PSYNC, once it follows as a replica of Redis
+	monitors   atomic.Pointer[entry] // the MONITOR command, while active
+	follows    atomic.Pointer[entry] // the PSYNC command, once the client is a Redis replica
 
 	tx struct {
-		multi   atomic.Int32 // commands queued since MULTI, -1 without one
-		queued  atomic.Int64 // bytes of them
-		watched atomic.Int64 // bytes of the keys that it watches, 0 for none
+		multi   atomic.Int32 // commands queued since MULTI; -1 outside a transaction
+		queued  atomic.Int64 // size of the queued commands
+		watched atomic.Int64 // size of the watched keys
 	}
 	mu struct {
 		sync.Mutex
@@ -32,7 +32,7 @@ type card struct {
 	}
 }
 
-// particulars are what a client says about itself, and what it holds.
+// clientAttrs holds the client's self-reported attributes and its memory usage.
 type particulars struct {
 	name, libName, libVer string
 	noEvict, noTouch      bool
@@ -51,24 +51,23 @@ func (k *card) update(fn func(p *particulars)) {
 	fn(&k.mu.particulars)
 }
 
-// subscriptions is the number of channels and patterns that the client is subscribed to.
+// subscriptions returns the number of channel and pattern subscriptions.
 func (k *card) subscriptions() int {
 	return int(k.subs[pubsub.ToChannel].Load() + k.subs[pubsub.ToPattern].Load())
 }
 
-// subscribed reports whether the client counts as one of class pubsub.
+// subscribed reports whether the client is in the pubsub class.
 func (k *card) subscribed() bool { return k.subscriptions() > 0 || k.subs[pubsub.ToShard].Load() > 0 }
 
-// listens reports whether the client gets messages without asking.
+// isListening reports whether the client is subscribed or in MONITOR mode.
 func (k *card) listens() bool { return k.subscribed() || k.monitors.Load() != nil }
 
-// engaged reports whether a transaction has begun or keys are watched: the client is
-// about to send more.
+// inTransaction reports whether the client has sent MULTI or WATCH, so more commands will follow.
 func (k *card) engaged() bool { return k.tx.multi.Load() >= 0 || k.tx.watched.Load() > 0 }
 
-// introduces reports whether the last command was about the connection itself, such as AUTH, or a
-// PING that tests it. Clients send the command that they need the connection for right after that,
-// and many libraries do not repeat it if the connection is closed.
+// inHandshake reports whether the last command was a connection command such as AUTH or PING.
+// Clients send their actual command right afterwards, and many libraries do not retry it if the
+// connection closes.
 func (k *card) introduces() bool {
 	e := k.last.Load()
 	return e != nil && e.spec.ACL().In("connection")

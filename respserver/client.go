@@ -16,77 +16,78 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// client is one connection. Unless a field says otherwise it belongs to the connection's goroutine.
+// client is one connection. Unless noted otherwise, its fields are owned by the connection's
+// goroutine.
 type client struct {
 	srv     *Server
 	sock    *clientconn.Socket
 	id      int64
 	cluster bool // connected through a Redis Cluster port
 
-	life    lifecycle         // decides when the connection ends
-	in      input             // reads what the client sends
-	replies replies           // encodes what it is answered
-	out     clientconn.Output // sends that
-	pushes  pushes            // sends it messages
-	state   localState        // shows its commands the state of this node
-	record  recorder          // accounts for its commands
-	card    card              // shows it to others
+	life    lifecycle         // controls when the connection closes
+	in      input             // reads requests
+	replies replies           // encodes replies
+	out     clientconn.Output // sends encoded replies
+	pushes  pushes            // delivers push messages
+	state   localState        // read access to the node's state
+	record  recorder          // records command statistics
+	card    card              // state visible to other goroutines
 
 	sess session
-	seg  segment      // the commands that are carried out next
-	tx   *transaction // since MULTI, nil before
-	seen watchList    // the keys of WATCH
+	seg  segment      // commands awaiting execution
+	tx   *transaction // nil outside MULTI
+	seen watchList
 
-	follows psyncserver.Request // what it said of itself as a replica of Redis
+	follows psyncserver.Request // REPLCONF and PSYNC parameters of a Redis replica
 
-	now   step          // the Local command that runs now; its entry is nil once a step counts it
-	idled time.Duration // for how long that command has only waited
+	now   step          // running local command; its entry is nil if the segment will count it
+	idled time.Duration // time that the running command has spent blocked
 
-	led      bool  // it came in search of the master; see Role.Sought
-	misled   bool  // it did, and got READONLY: it closes
-	failures uint8 // logins that failed since the last right one; see delayRefusal
+	led      bool  // connected while the node was mistaken for the master; see Role
+	misled   bool  // such a client got READONLY and must be disconnected
+	failures uint8 // consecutive failed logins; see delayAuthFailure
 }
 
 var _ adminapi.Conn = (*client)(nil)
 
-// session is what a client has chosen for its connection.
+// session holds the connection settings that RESET clears.
 type session struct {
 	db         int
 	who        identity
 	authorized bool
 	muted      muteMode
-	track      tracker // what CLIENT TRACKING asked for
-	unseen     bool    // its reads do not count as use of a key
-	tuned      *Tuning // what the reader's limits come from
+	track      tracker // CLIENT TRACKING state
+	unseen     bool    // reads do not update key access statistics
+	tuned      *Tuning // source of the reader's current limits
 }
 
-// muteMode is what CLIENT REPLY asked for.
+// muteMode is the CLIENT REPLY mode.
 type muteMode uint8
 
 const (
 	muteOff  muteMode = iota
 	muteOn            // no replies
-	muteSkip          // the next command is not answered
+	muteSkip          // no reply to the next command
 )
 
 func now() time.Duration { return clock.Mono() }
 
-// ID is unique within the server's life.
+// ID returns the client ID, which is unique for the server's lifetime.
 func (c *client) ID() int64 { return c.id }
 
-// Proto is the protocol version, 2 or 3.
+// Proto returns the protocol version, 2 or 3.
 func (c *client) Proto() int { return c.replies.proto }
 
-// DB is the selected database.
+// DB returns the selected database.
 func (c *client) DB() int { return c.sess.db }
 
-// User is the authenticated user.
+// User returns the name of the authenticated user.
 func (c *client) User() string { return c.sess.who.name }
 
 // Secure reports whether the client uses TLS.
 func (c *client) Secure() bool { return c.sock.Secure() }
 
-// CloseUnanswered ends the connection behind the replies to the commands before this one.
+// CloseUnanswered closes the connection after the replies to earlier commands are sent.
 func (c *client) CloseUnanswered() { c.life.ending = true }
 
 // Context implements adminapi.Conn.
@@ -108,7 +109,7 @@ func (c *client) setProto(proto int) {
 	c.card.proto.Store(int32(proto))
 }
 
-// reset puts the connection into the state it has after the accept.
+// reset restores the state of a new connection.
 func (c *client) reset() {
 	c.endTransaction()
 	c.pushes.end()
@@ -124,8 +125,8 @@ func (c *client) reset() {
 	c.limit()
 }
 
-// limit bounds what this client may send from now on, by the present parameters. Everybody is let in
-// if "default" needs no password.
+// applyLimits applies the current request limits. It also authorizes the client if the default user
+// needs no password.
 func (c *client) limit() {
 	c.sess.tuned = c.srv.tuning()
 	c.record.slowFrom = c.sess.tuned.slowFrom
@@ -136,11 +137,11 @@ func (c *client) limit() {
 	c.in.rd.SetLimits(l)
 }
 
-// serve carries out what the client sends, until the connection ends.
+// serve executes the client's commands until the connection closes.
 //
-// The node's role is read before it is known whether the pipeline may be carried out. A node that
-// ceases to be master closes its connections first and changes its role afterwards. So what was
-// sent to the master is never read from a replica.
+// The role is loaded before checking whether the pipeline may run. A node that steps down closes
+// its connections first and publishes its new role afterwards, so a command sent to the master is
+// never served by a replica.
 func (c *client) serve() {
 	defer c.finish()
 	c.sock.KeepAlive(c.srv.tuning().KeepAlive)
@@ -166,12 +167,12 @@ func (c *client) serve() {
 	}
 }
 
-// refuseInput answers a broken protocol. Other errors of the connection end it silently.
+// handleReadError replies to a protocol error. Other read errors get no reply.
 func (c *client) refuseInput(err error) {
 	broken, ok := errors.AsType[resp.Error](err)
 	if !ok {
 		if errors.Is(err, resp.ErrQueryLimit) {
-			c.srv.cfg.Log.Warn("closing a client that exceeded client-query-buffer-limit", "client", c.id)
+			c.srv.cfg.Log.Warn("closing client: client-query-buffer-limit exceeded", "client", c.id)
 		}
 		return
 	}
@@ -179,17 +180,17 @@ func (c *client) refuseInput(err error) {
 	c.replies.turn.Lock()
 	defer c.replies.turn.Unlock()
 	c.replies.write(resp.Err(broken), false)
-	_ = c.replies.flush() // the connection ends either way
+	_ = c.replies.flush() // the connection is closing anyway
 }
 
-// carryOut carries out one pipeline and sends its replies.
+// runPipeline executes one pipeline and sends its replies.
 func (c *client) carryOut(cmds []resp.Command) error {
 	c.replies.turn.Lock()
 	defer c.replies.turn.Unlock()
 	if c.sess.tuned != c.srv.tuning() {
 		c.limit()
 	}
-	c.pushes.sendInvalidations() // those of earlier reads come before the replies
+	c.pushes.sendInvalidations() // invalidations for earlier reads precede the replies
 	for i := range cmds {
 		c.handle(cmds[i].Args)
 		if c.sess.track.caching && c.tx == nil {
@@ -214,10 +215,10 @@ func (c *client) carryOut(cmds []resp.Command) error {
 	return c.replies.flush()
 }
 
-// closeBound is how long the last replies may take to leave before the connection is closed.
+// closeTimeout limits how long a closing connection may take to send its last replies.
 const closeBound = time.Second
 
-// finish ends a connection for good, whatever ended its loop.
+// finish closes the connection and releases its resources. It also recovers from panics.
 func (c *client) finish() {
 	c.srv.contain(c.id, &c.life, recover())
 	c.pushes.end()
@@ -234,7 +235,7 @@ func (c *client) finish() {
 	c.srv.forget(c)
 }
 
-// contain logs a panic that was recovered while a client was served, and closes the connection.
+// handlePanic logs a panic recovered while serving a client, and closes the connection.
 func (s *Server) contain(id int64, l *lifecycle, p any) {
 	if p == nil {
 		return
@@ -244,8 +245,8 @@ func (s *Server) contain(id int64, l *lifecycle, p any) {
 	l.close()
 }
 
-// withoutContents describes the value of a panic. What the runtime says never contains requests or
-// keys. Of anything else only the type is logged.
+// redactPanic describes a panic value without revealing user data. Runtime errors never contain
+// requests or keys; any other value is reduced to its type.
 func withoutContents(p any) string {
 	if err, ok := p.(runtime.Error); ok {
 		return err.Error()

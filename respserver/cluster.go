@@ -8,18 +8,18 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Clients of Redis Cluster come through ports of their own, see ServeCluster. There they find one
-// database and one shard, which owns all slots. A node that is not the master sends them to it.
+// Redis Cluster clients connect through separate ports; see ServeCluster. They see one database and
+// a single shard that owns all slots. Nodes other than the master redirect them with MOVED.
 
-// Shard knows where clients of Redis Cluster find the master.
+// Shard locates the master for Redis Cluster clients.
 type Shard interface {
-	// MasterAddr is the address of the master, host:port, "" if none is known. While a master is
-	// elected or announced it waits for that one, for a bounded time. secure is for clients with TLS.
+	// MasterAddr returns the master's host:port, or "" if it is unknown. It waits for a limited
+	// time while a master is being elected or advertised. secure selects the TLS port.
 	MasterAddr(secure bool) string
 }
 
-// refuseElsewhere: the keys are in several slots, or the master has them. It concerns clients of Redis
-// Cluster only.
+// checkSlot rejects a Redis Cluster client's command if its keys span several slots, and redirects
+// it if it must run on the master.
 func refuseElsewhere(c *client, e *entry, args [][]byte) error {
 	if !c.cluster {
 		return nil
@@ -28,16 +28,16 @@ func refuseElsewhere(c *client, e *entry, args [][]byte) error {
 	if err != nil || slot == command.NoSlot || c.state.role.serves() && !c.seg.lost || c.readsHere(e) {
 		return err
 	}
-	c.settle() // replies to earlier commands must not wait for a master
+	c.settle() // earlier replies must not wait for a master to be found
 	err = c.moved(slot)
 	if c.state.role = c.srv.cfg.Roles.Role(); c.state.role.serves() {
-		return nil // this node has become the master meanwhile
+		return nil // this node became master in the meantime
 	}
 	return err
 }
 
-// refuseClustered: a client of Redis Cluster has one database, and its commands find no keys by
-// patterns.
+// checkClusterRules rejects commands that Redis Cluster forbids, such as those that use other
+// databases or access keys by pattern.
 func refuseClustered(c *client, e *entry, args [][]byte) error {
 	if !c.cluster {
 		return nil
@@ -45,7 +45,7 @@ func refuseClustered(c *client, e *entry, args [][]byte) error {
 	return e.spec.Clustered(args)
 }
 
-// slot is that of the keys of a command, or of all commands of the transaction that it ends.
+// slot returns the hash slot of a command's keys, or of the whole transaction for EXEC.
 func (c *client) slot(e *entry, args [][]byte) (int, error) {
 	switch {
 	case !e.commits:
@@ -56,8 +56,8 @@ func (c *client) slot(e *entry, args [][]byte) (int, error) {
 	return c.tx.slot, c.tx.crossed
 }
 
-// slotOf is the slot of the keys of a command. A script may touch keys that it does not name, and any
-// slot leads to the master.
+// slotOf returns the hash slot of a command's keys. A script without declared keys gets slot 0,
+// because it may still access keys and any slot redirects to the master.
 func slotOf(e *entry, args [][]byte) (int, error) {
 	slot, err := e.spec.Slot(args)
 	if slot == command.NoSlot && e.spec.Do.Script != nil {
@@ -66,8 +66,8 @@ func slotOf(e *entry, args [][]byte) (int, error) {
 	return slot, err
 }
 
-// readsHere reports whether a replica carries out the command. Clients want that after READONLY, and
-// for shard channels.
+// replicaMayServe reports whether a replica may execute the command, which is the case for shard
+// channel commands and for reads after READONLY.
 func (c *client) readsHere(e *entry) bool {
 	switch {
 	case e.spec.Has(command.FlagPubSub):
@@ -80,7 +80,7 @@ func (c *client) readsHere(e *entry) bool {
 	return !e.spec.IsWrite()
 }
 
-// moved is the error that sends the client to the master.
+// movedError returns the error that redirects the client to the master.
 func (c *client) moved(slot int) error {
 	if addr := c.srv.cfg.Shard.MasterAddr(c.Secure()); addr != "" {
 		return resp.Moved(slot, addr)
@@ -88,8 +88,8 @@ func (c *client) moved(slot int) error {
 	return resp.ErrClusterDown
 }
 
-// redirected is what a client of Redis Cluster gets in place of an error by which this node has
-// refused a command because it is not the master any more. Such a command was not carried out.
+// redirectReply returns the reply of s for a Redis Cluster client. If the command was rejected
+// without being executed because the node is no longer master, the error becomes a redirection.
 func (c *client) redirected(s *step) resp.Value {
 	if !s.void {
 		return s.reply
@@ -101,7 +101,7 @@ func (c *client) redirected(s *step) resp.Value {
 	if s.tx != nil {
 		slot = s.tx.slot
 	} else if s.call.entry != nil {
-		slot, _ = slotOf(s.call.entry, s.call.Args) // it was checked before
+		slot, _ = slotOf(s.call.entry, s.call.Args) // already validated
 	}
 	if slot == command.NoSlot {
 		return s.reply
@@ -109,8 +109,7 @@ func (c *client) redirected(s *step) resp.Value {
 	return resp.Err(c.moved(slot))
 }
 
-// redirects reports whether an error is for the library of a client of Redis Cluster, which reads its
-// first word.
+// isRedirect reports whether err has a prefix that Redis Cluster client libraries act on.
 func redirects(err error) bool {
 	switch code, _, _ := strings.Cut(err.Error(), " "); code {
 	case "MOVED", "CROSSSLOT", "CLUSTERDOWN":
@@ -119,13 +118,12 @@ func redirects(err error) bool {
 	return false
 }
 
-// stays reports whether the connection can stay open when this node ceases to be the master: the
-// client is sent to the next one by MOVED. Three kinds of clients must go. One that reads from replicas
-// could take an older state for a newer one. A command that may wait for ever must end. And who keeps
-// what it has read must not do so on a node that is cut off; but after a planned move this node still
-// reports what changes.
+// survivesStepDown reports whether the connection may stay open when the node stops being master,
+// because MOVED will redirect the client. There are three exceptions. A READONLY client could see
+// an older state after a newer one. A blocked command might never return. A caching client would
+// miss invalidations on a partitioned node, although it still receives them after a handover.
 func (c *client) stays() bool {
-	if c.card.follows.Load() != nil { // it needs no master
+	if c.card.follows.Load() != nil { // Redis replicas do not need the master
 		return true
 	}
 	if !c.cluster || c.card.readOnly.Load() || c.life.is(stateBlocked) {

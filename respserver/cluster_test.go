@@ -15,11 +15,10 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// fakeShard says where the master is.
 type fakeShard struct {
 	addr  atomic.Pointer[string]
 	asked atomic.Int64
-	found func() // called when it is asked; nil for nothing
+	found func() // optional hook called by MasterAddr
 }
 
 func (s *fakeShard) MasterAddr(secure bool) string {
@@ -34,7 +33,7 @@ func (s *fakeShard) MasterAddr(secure bool) string {
 	return addr
 }
 
-// newFakeShard has the master at 10.0.0.2:700.
+// newFakeShard returns a shard whose master is at 10.0.0.2:700.
 func newFakeShard() *fakeShard {
 	s := &fakeShard{}
 	s.moveTo("10.0.0.2:700")
@@ -43,7 +42,7 @@ func newFakeShard() *fakeShard {
 
 func (s *fakeShard) moveTo(addr string) { s.addr.Store(&addr) }
 
-// startCluster serves clients of Redis Cluster on the first port and others on the second one.
+// startCluster starts a server with a Redis Cluster port and a regular port.
 func startCluster(tb testing.TB) (clients, others *rig, shard *fakeShard) {
 	tb.Helper()
 	shard = newFakeShard()
@@ -55,7 +54,7 @@ func startCluster(tb testing.TB) (clients, others *rig, shard *fakeShard) {
 	return serveCluster(tb, others), others, shard
 }
 
-// serveCluster opens another port of a server, for clients of Redis Cluster.
+// serveCluster adds a Redis Cluster port to a running server.
 func serveCluster(tb testing.TB, others *rig) *rig {
 	tb.Helper()
 	ln, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
@@ -70,7 +69,7 @@ func serveCluster(tb testing.TB, others *rig) *rig {
 			tb.Errorf("ServeCluster: %v", err)
 		}
 	}()
-	tb.Cleanup(func() { // both end together
+	tb.Cleanup(func() { // both listeners must stop together
 		cancel()
 		others.cancel()
 		clients.stop(tb)
@@ -85,8 +84,8 @@ const (
 	noShards = "!ERR This instance has cluster support disabled"
 )
 
-// P8: a replica sends clients of Redis Cluster to the master, and reads for them after READONLY. Other
-// clients never see a redirection.
+// P8: A replica redirects Redis Cluster clients to the master, but serves their reads after
+// READONLY. Other clients are never redirected.
 func TestReplicasSendClusterClientsToTheMaster(t *testing.T) {
 	clients, others, shard := startCluster(t)
 	clients.node.setRole(respserver.Role{LinkUp: true})
@@ -124,11 +123,11 @@ func TestReplicasSendClusterClientsToTheMaster(t *testing.T) {
 	clients.dial(t).want("GET foo", "!CLUSTERDOWN The cluster is down")
 	clients.node.setRole(respserver.Role{Forward: true})
 	if asked := shard.asked.Load(); clients.dial(t).do("SET foo 1") != "OK" || shard.asked.Load() != asked {
-		t.Error("a node that forwards sends clients away")
+		t.Error("a forwarding node redirected a client")
 	}
 }
 
-// P8: a client that asks while a new master is elected waits. If this node is elected, it answers.
+// P8: A command sent during an election waits, and is served if this node wins.
 func TestClusterClientsWaitForTheNextMaster(t *testing.T) {
 	clients, _, shard := startCluster(t)
 	shard.found = func() { clients.node.setRole(respserver.Role{Master: true}) }
@@ -138,8 +137,7 @@ func TestClusterClientsWaitForTheNextMaster(t *testing.T) {
 	p.wantAll("null", "OK", "1")
 }
 
-// Keys in several slots are refused as strictly as in Redis: in one command, and in all of a
-// transaction.
+// As in Redis, the keys of a command or of a whole transaction must be in one slot.
 func TestClusterClientsUseOneSlotAtATime(t *testing.T) {
 	clients, _, _ := startCluster(t)
 	play(t, clients.dial(t), []exchange{
@@ -163,7 +161,7 @@ func TestClusterClientsUseOneSlotAtATime(t *testing.T) {
 	})
 }
 
-// There is one database, and INFO and HELLO say what the client has found.
+// The Redis Cluster port has one database, and INFO and HELLO report cluster mode.
 func TestClusterClientsFindACluster(t *testing.T) {
 	clients, others, _ := startCluster(t)
 	p := clients.dial(t)
@@ -183,15 +181,14 @@ func TestClusterClientsFindACluster(t *testing.T) {
 		}
 	}
 	if info := others.dial(t).do("INFO"); !strings.Contains(info, "redis_mode:standalone\r\n") || !strings.Contains(info, "cluster_enabled:0\r\n") {
-		t.Error("INFO shows a cluster to other clients")
+		t.Error("INFO reports cluster mode on the regular port")
 	}
 	if hello := p.do("HELLO 2"); !strings.Contains(hello, "mode cluster") {
-		t.Errorf("HELLO answers %s", hello)
+		t.Errorf("HELLO returned %s", hello)
 	}
 }
 
-// Keys are counted by slot. What was written before is counted; expired keys, and those of other
-// databases, are not.
+// Slot counts include earlier writes and exclude other databases.
 func TestKeysOfASlot(t *testing.T) {
 	clients, others, _ := startCluster(t)
 	other := others.dial(t)
@@ -216,12 +213,12 @@ func TestKeysOfASlot(t *testing.T) {
 	p := clients.dial(t)
 	p.send("CLUSTER GETKEYSINSLOT 12182 1")
 	if v := p.read(); v.Len() != 1 {
-		t.Errorf("one key was wanted, got %s", show(v))
+		t.Errorf("got %s, want one key", show(v))
 	}
 }
 
-// P5, P8: when this node ceases to be the master, connections of cluster clients stay open. What it
-// refuses is sent to the next master. Those that read from replicas are closed, as others are.
+// P5, P8: When the node steps down, Redis Cluster clients stay connected and are redirected to the
+// next master. READONLY clients are closed like regular clients.
 func TestClusterClientsStayWhenTheMasterChanges(t *testing.T) {
 	clients, others, _ := startCluster(t)
 	stays, reads, other := clients.dial(t), clients.dial(t), others.dial(t)
@@ -235,9 +232,9 @@ func TestClusterClientsStayWhenTheMasterChanges(t *testing.T) {
 	stays.want("EXEC", movedFoo)
 	clients.Retire()
 	stays.want("SET foo 2", movedFoo)
-	clients.dial(t).want("GET foo", "1") // a new one is served, too
+	clients.dial(t).want("GET foo", "1") // new connections are served too
 	if !clients.Retired(t.Context(), quiet, nil) {
-		t.Error("it waits for clients that stay")
+		t.Error("the drain waits for clients that may stay connected")
 	}
 	reads.wantClosed()
 	other.wantClosed()
@@ -253,13 +250,13 @@ func TestClusterClientsStayWhenTheMasterChanges(t *testing.T) {
 	stays.want("GET foo", movedFoo)
 }
 
-// A node that stops sends clients to the next master for as long as they send commands, and closes
-// their connections then. Libraries learn of that master a moment after the first MOVED.
+// A stopping node redirects clients for as long as they send commands and only then closes them,
+// because libraries switch masters shortly after the first MOVED.
 func TestClusterClientsLeaveWithTheAddress(t *testing.T) {
 	clients, _, _ := startCluster(t)
 	clients.node.setRole(respserver.Role{LinkUp: true})
 	p := clients.dial(t)
-	p.want("GET foo", movedFoo) // Leave waits only for clients that are there
+	p.want("GET foo", movedFoo) // the drain waits only for connected clients
 	ctx, cancel := context.WithTimeout(t.Context(), testBound)
 	defer cancel()
 	gone := make(chan struct{})
@@ -267,7 +264,7 @@ func TestClusterClientsLeaveWithTheAddress(t *testing.T) {
 		clients.Leave(ctx)
 		close(gone)
 	}()
-	for open := true; open; { // the first commands may come before Leave
+	for open := true; open; { // the first commands may precede the drain
 		p.want("GET foo", movedFoo)
 		p.want("GET foo", movedFoo)
 		_, err := p.tryRead(2 * time.Second)
@@ -275,19 +272,19 @@ func TestClusterClientsLeaveWithTheAddress(t *testing.T) {
 	}
 	<-gone
 	if ctx.Err() != nil {
-		t.Error("it waits for a client that has gone")
+		t.Error("the drain waits for a disconnected client")
 	}
 }
 
-// startWholeCluster is startWhole with a port for clients of Redis Cluster.
+// startFullStackCluster is like startFullStack, but adds a Redis Cluster port.
 func startWholeCluster(t *testing.T) (w *whole, clients *rig) {
 	t.Helper()
 	w = startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Shard = newFakeShard() })
 	return w, serveCluster(t, w.rig)
 }
 
-// P2: a script may read keys that it does not name, and a replica may have old values. So it sends the
-// client to the master, unless that wants to read from replicas.
+// P2: A script may read undeclared keys, which may be stale on a replica. Replicas therefore
+// redirect scripts unless the client has sent READONLY.
 func TestReplicasSendScriptsToTheMaster(t *testing.T) {
 	w, clients := startWholeCluster(t)
 	p := clients.dial(t)
@@ -297,8 +294,8 @@ func TestReplicasSendScriptsToTheMaster(t *testing.T) {
 	play(t, p, []exchange{{script, "!MOVED 0 10.0.0.2:700"}, {"READONLY", "OK"}, {script, "1"}})
 }
 
-// P8: a command that begins to wait just after the master has changed ends, too: on a node that is cut off
-// it would wait for ever.
+// P8: A command that blocks just after the node stepped down is also terminated, because it would
+// wait forever on a partitioned node.
 func TestClusterClientsDoNotWaitAtAFormerMaster(t *testing.T) {
 	w, clients := startWholeCluster(t)
 	p := clients.dial(t)

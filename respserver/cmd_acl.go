@@ -13,32 +13,32 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// aclSpec is ACL with the given ways to change users.
+// aclSpec returns the ACL command, including the given subcommands for modifying users.
 func aclSpec(changes ...*command.Spec) *command.Spec {
 	const admin = command.FlagAdmin
-	const perUser = "O(N), N being the number of users."
+	const perUser = "O(N) where N is the number of users"
 	sub := func(name string, arity int, flags command.Flags, syntax, summary string, do body) *command.Spec {
 		return documented(serverSpec(name, arity, command.FlagNoScript|flagsAnytime|flags, "6.0.0", do), syntax, summary)
 	}
-	cat := sub("cat", -2, 0, "[categoryname]", "Lists the categories of commands, or the commands of one.", aclCat)
+	cat := sub("cat", -2, 0, "[categoryname]", "Lists the ACL categories, or the commands in a category.", aclCat)
 	cat.Complexity = "O(1) since the categories and commands are a fixed set."
 	dryRun := sub("dryrun", -4, admin, "username command [arg [arg ...]]", "Checks whether a user may run a command.", aclDryRun)
 	dryRun.Since = "7.0.0"
 	container := &command.Spec{
 		Name: "acl", Arity: -2, Group: "server", Since: "6.0.0", Complexity: dependsOnSubcommand,
-		Summary: "Holds the commands about users.",
+		Summary: "A container for access control list commands.",
 	}
 	container.Sub = append([]*command.Spec{
 		cat,
 		dryRun,
-		sub("genpass", -2, 0, "[bits]", "Makes up a password.", aclGenPass),
-		sub("getuser", 3, admin, "username", "Describes a user.", aclGetUser),
+		sub("genpass", -2, 0, "[bits]", "Generates a random password.", aclGenPass),
+		sub("getuser", 3, admin, "username", "Returns the ACL rules of a user.", aclGetUser),
 		sub("list", 2, admin, "", "Returns the rules of all users.", aclList),
-		sub("load", 2, admin, "", "Replaces the users by those of the file of users.", aclLoad),
-		sub("log", -2, admin, "[count | RESET]", "Returns the last commands and logins that were refused to users.", aclLog),
-		sub("save", 2, admin, "", "Writes the users into the file of users.", aclSave),
+		sub("load", 2, admin, "", "Reloads the users from the ACL file.", aclLoad),
+		sub("log", -2, admin, "[count | RESET]", "Lists recently denied commands and failed logins.", aclLog),
+		sub("save", 2, admin, "", "Saves the users to the ACL file.", aclSave),
 		sub("users", 2, admin, "", "Returns the names of all users.", aclUsers),
-		sub("whoami", 2, 0, "", "Returns the user of this connection.", aclWhoAmI),
+		sub("whoami", 2, 0, "", "Returns the connection's authenticated username.", aclWhoAmI),
 	}, changes...)
 	for _, s := range container.Sub {
 		switch s.Name {
@@ -50,11 +50,10 @@ func aclSpec(changes ...*command.Spec) *command.Spec {
 	return container
 }
 
-// fixedUsers are the commands that would change the users of a port that has them from its
-// configuration.
+// fixedUserSpecs returns SETUSER and DELUSER for a port whose users are fixed by the configuration.
 func fixedUsers() []*command.Spec {
 	sub := func(name, syntax string, do body) *command.Spec {
-		return documented(serverSpec(name, -3, flagsAdmin, "6.0.0", do), syntax, "Refused: the users of this port are in the configuration.")
+		return documented(serverSpec(name, -3, flagsAdmin, "6.0.0", do), syntax, "Not supported: this port's users are defined in the configuration.")
 	}
 	refuse := func(command.Conn, [][]byte) resp.Value { return resp.Err(resp.ErrFixedUsers) }
 	return []*command.Spec{
@@ -63,7 +62,7 @@ func fixedUsers() []*command.Spec {
 	}
 }
 
-// refuseDelUser answers as Redis does if there is nothing to delete.
+// rejectDelUser fails unless there is nothing to delete, in which case it replies as Redis does.
 func refuseDelUser(conn command.Conn, args [][]byte) resp.Value {
 	users := conn.(*client).srv.users()
 	for _, name := range args[2:] {
@@ -146,7 +145,7 @@ func aclCat(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Array(bulks(names)...)
 }
 
-// Bits of the passwords that ACL GENPASS makes.
+// Default and maximum length of ACL GENPASS passwords, in bits.
 const (
 	passwordBits    = 256
 	passwordBitsMax = 4096
@@ -169,11 +168,11 @@ func aclGenPass(_ command.Conn, args [][]byte) resp.Value {
 	}
 	digits := (bits + 3) / 4
 	random := make([]byte, (digits+1)/2)
-	_, _ = rand.Read(random) // never fails, or ends the process
+	_, _ = rand.Read(random) // never returns an error
 	return resp.BulkString(hex.EncodeToString(random)[:digits])
 }
 
-// aclDryRun answers with a text, not with an error, if the user may not run the command.
+// aclDryRun reports a denial as a string rather than as an error.
 func aclDryRun(conn command.Conn, args [][]byte) resp.Value {
 	srv := conn.(*client).srv
 	u := srv.users().Find(string(args[2]))
@@ -204,8 +203,8 @@ func aclDryRun(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// channelTable has the commands about channels that not every port serves. Rules about channels can be
-// tried with them everywhere.
+// channelTable holds the Pub/Sub commands that some ports do not serve, so that ACL DRYRUN can
+// check channel rules on every port.
 var channelTable = sync.OnceValue(func() *command.Table {
 	spec := func(name string, arity int, channels command.Channels) *command.Spec {
 		s := serverSpec(name, arity, command.FlagPubSub, "7.0.0", func(_ command.Conn, args [][]byte) resp.Value {
@@ -214,7 +213,7 @@ var channelTable = sync.OnceValue(func() *command.Table {
 		s.Channels = channels
 		return s
 	}
-	table, _ := command.Join([]*command.Spec{ // the specs are right, as tests show
+	table, _ := command.Join([]*command.Spec{ // the specs are static and covered by tests
 		spec("publish", 3, command.OneChannel), spec("spublish", 3, command.OneChannel), spec("ssubscribe", -2, command.ManyChannels),
 	})
 	return table
@@ -232,7 +231,7 @@ func useFile(conn command.Conn, act func(UserFile, context.Context) error) resp.
 	return c.ask(func(ctx context.Context) error { return act(c.srv.cfg.UserFile, ctx) })
 }
 
-// accessShown is how many entries ACL LOG shows if no number is given.
+// defaultACLLogCount is the number of entries that ACL LOG returns by default.
 const accessShown = 10
 
 func aclLog(conn command.Conn, args [][]byte) resp.Value {

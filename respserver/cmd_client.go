@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// word reports whether arg is the word w in any case.
+// isKeyword reports whether arg equals w, ignoring case.
 func word(arg []byte, w string) bool { return strings.EqualFold(string(arg), w) }
 
 func clientID(conn command.Conn, _ [][]byte) resp.Value { return resp.Int(conn.ID()) }
@@ -29,11 +29,12 @@ func clientSetName(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// maxLabel bounds what a client says about itself, in bytes: it is kept as long as the connection lasts.
+// maxLabel limits the bytes in a client or library name, which is stored for the connection's
+// lifetime.
 const maxLabel = 1 << 10
 
-// checkLabel returns why b cannot stand in a line of CLIENT LIST: it is too long, or has spaces or control
-// characters, which is the error special.
+// checkLabel checks that b can appear in a CLIENT LIST line. It returns special if b contains
+// spaces or non-printable characters.
 func checkLabel(b []byte, special error) error {
 	switch {
 	case len(b) > maxLabel:
@@ -62,7 +63,6 @@ func clientSetInfo(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// onOff reads the argument of a switch.
 func onOff(arg []byte) (on bool, err error) {
 	switch {
 	case word(arg, "ON"):
@@ -73,19 +73,17 @@ func onOff(arg []byte) (on bool, err error) {
 	return false, resp.ErrSyntax
 }
 
-// noEvict is shown in CLIENT LIST and changes nothing else: the bounds that all clients share hold for
-// everybody.
+// noEvict only sets a flag in CLIENT LIST, because the shared memory limits apply to all clients.
 func noEvict(conn command.Conn, args [][]byte) resp.Value {
 	return switchFlag(conn, args[2], func(p *particulars) *bool { return &p.noEvict })
 }
 
-// noTouch concerns reads. Writes count as use of a key on every node.
+// noTouch affects only reads. Writes update a key's access statistics on every node.
 func noTouch(conn command.Conn, args [][]byte) resp.Value {
 	conn.(*client).sess.unseen = word(args[2], "ON")
 	return switchFlag(conn, args[2], func(p *particulars) *bool { return &p.noTouch })
 }
 
-// switchFlag sets a flag to ON or OFF.
 func switchFlag(conn command.Conn, arg []byte, flag func(p *particulars) *bool) resp.Value {
 	on, err := onOff(arg)
 	if err != nil {
@@ -95,7 +93,7 @@ func switchFlag(conn command.Conn, arg []byte, flag func(p *particulars) *bool) 
 	return resp.OK
 }
 
-// clientReply switches replies. Only ON is answered, even while they are off.
+// clientReply implements CLIENT REPLY. Only ON gets a reply, even if replies were off.
 func clientReply(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	switch {
@@ -135,39 +133,38 @@ func clientUnblock(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Flag(target != nil && target.life.unblock(why))
 }
 
-// clientSpec is CLIENT with its subcommands.
 func clientSpec() *command.Spec {
 	const admin = command.FlagAdmin
 	const each = "O(N) where N is the number of client connections"
 	list := documented(clientSub("list", -2, admin, "2.4.0", clientList),
-		"[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]", "Lists the connections.")
+		"[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]", "Lists the open connections.")
 	list.Complexity, list.Tips = each, []string{"nondeterministic_output"}
 	kill := documented(clientSub("kill", -3, admin, "2.4.0", clientKill),
-		"<ip:port | filter value [filter value ...]>", "Closes connections.")
+		"<ip:port | filter value [filter value ...]>", "Closes the matching connections.")
 	kill.Complexity = each
-	info := documented(clientSub("info", 2, 0, "6.2.0", clientInfo), "", "Describes this connection.")
+	info := documented(clientSub("info", 2, 0, "6.2.0", clientInfo), "", "Returns information about the connection.")
 	info.Tips = []string{"nondeterministic_output"}
 	unblock := documented(clientSub("unblock", -3, admin, "5.0.0", clientUnblock),
-		"client-id [TIMEOUT | ERROR]", "Wakes a blocked connection.")
+		"client-id [TIMEOUT | ERROR]", "Unblocks a blocked client.")
 	unblock.Complexity = "O(log N) where N is the number of client connections"
 	setInfo := documented(clientSub("setinfo", 4, 0, "7.2.0", clientSetInfo),
-		"<LIB-NAME libname | LIB-VER libver>", "Notes what the client library says about itself.")
+		"<LIB-NAME libname | LIB-VER libver>", "Sets the name or version of the connection's client library.")
 	setInfo.Newer = true
 	touch := documented(clientSub("no-touch", 3, 0, "7.2.0", noTouch),
-		"<ON | OFF>", "Says that commands of this connection should not count as use of a key.")
+		"<ON | OFF>", "Controls whether the connection's commands affect LRU and LFU statistics.")
 	touch.Newer = true
 	container := &command.Spec{
 		Name: "client", Arity: -2, Group: "connection", Since: "2.4.0", Complexity: dependsOnSubcommand,
-		Summary: "Holds the commands about connections.",
+		Summary: "A container for client connection commands.",
 		Sub: append([]*command.Spec{
-			documented(clientSub("getname", 2, 0, "2.6.9", clientGetName), "", "Returns the name of this connection."),
-			documented(clientSub("id", 2, 0, "5.0.0", clientID), "", "Returns the id of this connection."),
+			documented(clientSub("getname", 2, 0, "2.6.9", clientGetName), "", "Returns the connection name."),
+			documented(clientSub("id", 2, 0, "5.0.0", clientID), "", "Returns the connection's client ID."),
 			info, kill, list,
-			documented(clientSub("no-evict", 3, admin, "7.0.0", noEvict), "<ON | OFF>", "Says that this connection should not be evicted."),
+			documented(clientSub("no-evict", 3, admin, "7.0.0", noEvict), "<ON | OFF>", "Sets the connection's no-evict flag."),
 			touch,
-			documented(clientSub("reply", 3, 0, "3.2.0", clientReply), "<ON | OFF | SKIP>", "Switches the replies to this connection."),
+			documented(clientSub("reply", 3, 0, "3.2.0", clientReply), "<ON | OFF | SKIP>", "Controls whether the server replies to commands."),
 			setInfo,
-			documented(clientSub("setname", 3, 0, "2.6.9", clientSetName), "connection-name", "Names this connection."),
+			documented(clientSub("setname", 3, 0, "2.6.9", clientSetName), "connection-name", "Sets the connection name."),
 			unblock, pauseSpec(), unpauseSpec(),
 		}, trackingSpecs()...),
 	}
@@ -175,7 +172,6 @@ func clientSpec() *command.Spec {
 	return container
 }
 
-// clientSub is the frame of a subcommand of CLIENT.
 func clientSub(name string, arity int, flags command.Flags, since string, do body) *command.Spec {
 	return connectionSpec(name, arity, command.FlagNoScript|flagsAnytime|flags, since, do)
 }

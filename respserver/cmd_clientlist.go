@@ -13,15 +13,15 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// clientClass is a class of connections, as CLIENT LIST TYPE names it.
+// clientClass is a client type, as in CLIENT LIST TYPE.
 type clientClass uint8
 
 const (
 	classAny clientClass = iota
 	classNormal
 	classPubSub
-	classReplica // of Redis; nodes have a port of their own
-	classMaster  // which has no connection here
+	classReplica // Redis replicas only; Holdfast nodes use the Raft port
+	classMaster  // never matches a connection
 )
 
 func parseClass(arg []byte) (clientClass, error) {
@@ -48,7 +48,6 @@ func (k *card) class() clientClass {
 	return classNormal
 }
 
-// clientList answers CLIENT LIST.
 func clientList(conn command.Conn, args [][]byte) resp.Value {
 	keep, err := parseList(args)
 	if err != nil {
@@ -70,7 +69,7 @@ func clientList(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Verbatim(text.String())
 }
 
-// parseList reads the options of CLIENT LIST into a filter.
+// parseListFilter parses the options of CLIENT LIST.
 func parseList(args [][]byte) (keep func(*client) bool, err error) {
 	switch {
 	case len(args) == 2:
@@ -99,14 +98,13 @@ func clientInfo(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Verbatim(text.String())
 }
 
-// seconds are whole seconds since the given tick.
+// secondsSince returns the whole seconds elapsed since the given tick.
 func (s *Server) seconds(since int64) int64 {
 	return (s.tick.Load() - since) * int64(clientconn.TickPeriod) / int64(time.Second)
 }
 
-// describe writes the line of CLIENT LIST. u is what the client holds, and gathered the bytes of
-// replies before this one that were not sent. Other connections call it too: it reads only what is
-// safe for that.
+// describeClient writes c's CLIENT LIST line. u is its memory usage, and buffered the size of its
+// unflushed replies. It may be called from any goroutine.
 func describe(w *strings.Builder, c *client, u usage, gathered int) {
 	last := "NULL"
 	if e := c.card.last.Load(); e != nil {
@@ -114,11 +112,11 @@ func describe(w *strings.Builder, c *client, u usage, gathered int) {
 	}
 	said := c.card.read()
 	pieces, pending := c.out.Queued()
-	events := "r" // it waits for requests, and perhaps for room for replies
+	events := "r" // always readable; writable only while output is pending
 	if pending > 0 {
 		events = "rw"
 	}
-	redir := int64(-1) // who gets the client's invalidations, 0 for itself
+	redir := int64(-1) // recipient of invalidations; 0 for the client itself
 	options, broken, tracks := c.srv.tracking.Tracking(c.id)
 	if tracks {
 		redir = options.Redirect
@@ -148,7 +146,7 @@ func describe(w *strings.Builder, c *client, u usage, gathered int) {
 		events, last, c.card.login.Load().name, redir, c.card.proto.Load(), said.libName, said.libVer)
 }
 
-// flagLetter is a letter in the flags of CLIENT LIST, which is shown if on.
+// flagLetter is one letter of the flags field of CLIENT LIST.
 type flagLetter struct {
 	on     bool
 	letter byte
@@ -167,13 +165,13 @@ func flagLetters(all []flagLetter) string {
 	return string(shown)
 }
 
-// killFilter says which connections CLIENT KILL closes.
+// killFilter selects the connections that CLIENT KILL closes.
 type killFilter struct {
 	id          int64 // 0 for any
 	class       clientClass
 	addr, laddr string
 	user        string // "" for any
-	maxAge      int64  // s; 0 for any
+	maxAge      int64  // seconds; 0 for any
 	skipMe      bool
 }
 
@@ -191,8 +189,8 @@ func (k *killFilter) matches(c, caller *client) bool {
 	return true
 }
 
-// clientKill answers CLIENT KILL: the old form names one address and says
-// whether it was there, the new one counts.
+// clientKill implements CLIENT KILL. The old form takes one address and fails if no client matches;
+// the new form returns the number of closed connections.
 func clientKill(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	if len(args) == 3 {
@@ -212,8 +210,8 @@ func clientKill(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Int(k.apply(c))
 }
 
-// apply closes the connections that match and counts them. The caller's own is closed behind the
-// reply.
+// apply closes the matching connections and returns their number. The caller's own connection is
+// closed after the reply.
 func (k *killFilter) apply(caller *client) (n int64) {
 	for _, c := range caller.srv.clients() {
 		if !k.matches(c, caller) {

@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// clusterGroup has the commands that only clients of Redis Cluster may call. Others send them, too, to
-// find out what a server is.
+// clusterGroup is the group of commands reserved for Redis Cluster clients. Other clients also send
+// them to detect the server type.
 const clusterGroup = "cluster"
 
-func asking(command.Conn, [][]byte) resp.Value { return resp.OK } // no slot ever moves
+func asking(command.Conn, [][]byte) resp.Value { return resp.OK } // slots never migrate
 
-// setReadOnly is READONLY and READWRITE: whether replicas may answer the client's reads.
+// setReadOnly returns the handler of READONLY or READWRITE.
 func setReadOnly(allowed bool) body {
 	return func(conn command.Conn, _ [][]byte) resp.Value {
 		conn.(*client).card.readOnly.Store(allowed)
@@ -28,7 +28,6 @@ func keySlot(_ command.Conn, args [][]byte) resp.Value {
 	return resp.Int(int64(command.SlotOf(args[2])))
 }
 
-// countKeysInSlot answers with the number of keys in a slot.
 func countKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 	slot, err := resp.ParseInt(args[2])
 	switch {
@@ -40,7 +39,6 @@ func countKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 	return conn.(*client).state.lookThrough(func(counts []int) resp.Value { return resp.Int(int64(counts[slot])) })
 }
 
-// getKeysInSlot lists some of the keys in a slot.
 func getKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	slot, err := resp.ParseInt(args[2])
@@ -77,26 +75,24 @@ func getKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 	})
 }
 
-// census is how many keys are in each slot. To look through the keys takes as long as there are keys, so
-// one client at a time does it. The others use the counts, and so do later ones until the state changes:
-// tools ask for one slot after the other. A client that writes between its questions waits, so that they
-// keep no processor busy.
+// slotCounts caches the number of keys in each slot. Counting scans the whole keyspace, so only one
+// client scans at a time, and the result is reused until the state changes, because tools query
+// slot after slot. Scans are rate limited so that a client that writes between queries cannot keep
+// a CPU busy.
 type census struct {
-	turn  chan struct{} // holds a token while somebody looks through the keys
-	rest  time.Duration // until this instant of clock.Mono nobody does it again
-	index uint64        // of the log: keys shows what it had changed up to there
-	keys  []int         // by slot, never changed; nil before the first census
+	turn  chan struct{} // held during a scan
+	rest  time.Duration // earliest start of the next scan, by clock.Mono
+	index uint64        // log index that keys reflects
+	keys  []int         // by slot; immutable; nil before the first scan
 }
 
-// restFactor is how many times as long as a look through the keys the pause after it is.
+// scanPauseFactor is the ratio of the pause after a scan to the duration of the scan.
 const restFactor = 4
 
-// looked notes from when to when somebody has looked through the keys.
 func (s *census) looked(from, to time.Duration) { s.rest = to + restFactor*(to-from) }
 
-// lookThrough answers with what fn returns for the number of keys that database 0 has in each slot, or
-// with an error if this node does not know the newest state. No other client looks through the keys
-// meanwhile.
+// withSlotCounts calls fn with the per-slot key counts of database 0 while holding the scan lock,
+// and returns its reply. It returns an error reply if the local state is stale.
 func (l *localState) lookThrough(fn func(counts []int) resp.Value) resp.Value {
 	if !l.fresh() {
 		return errMasterDownReply
@@ -122,7 +118,7 @@ func (l *localState) lookThrough(fn func(counts []int) resp.Value) resp.Value {
 	return fn(s.keys)
 }
 
-// countKeys is how many keys database 0 has in each slot, nil while the keys are unloaded.
+// countKeys returns the per-slot key counts of database 0, or nil if the keyspace is not loaded.
 func countKeys(d Data) []int {
 	f := d.Freeze()
 	defer f.Release()
@@ -137,10 +133,10 @@ func countKeys(d Data) []int {
 	return counts
 }
 
-// errEnough ends eachKey.
-var errEnough = errors.New("enough keys")
+// errStopScan stops eachKey early.
+var errEnough = errors.New("stop scan")
 
-// eachKey calls fn with the live keys of database 0, until it returns an error.
+// eachKey calls fn for each unexpired key in database 0 until fn returns an error.
 func eachKey(f *store.Frozen, fn func(key string) error) {
 	now := f.Now()
 	_ = f.Each(0, func(rec store.Record) error {
@@ -148,10 +144,10 @@ func eachKey(f *store.Frozen, fn func(key string) error) {
 			return nil
 		}
 		return fn(rec.Key)
-	}) // the error is errEnough
+	}) // can only be errStopScan
 }
 
-// ClusterSpecs are the commands of Redis Cluster. more are the subcommands of CLUSTER about nodes.
+// ClusterSpecs returns the Redis Cluster commands, with more as additional CLUSTER subcommands.
 func ClusterSpecs(more ...*command.Spec) []*command.Spec {
 	spec := func(name string, flags command.Flags, do body, summary string) *command.Spec {
 		s := documented(serverSpec(name, 1, flags, "3.0.0", do), "", summary)
@@ -161,27 +157,27 @@ func ClusterSpecs(more ...*command.Spec) []*command.Spec {
 	const anytime = flagsAnytime | command.FlagFast
 	cluster := &command.Spec{
 		Name: "cluster", Arity: -2, Group: clusterGroup, Since: "3.0.0", Complexity: dependsOnSubcommand,
-		Summary: "Shows the nodes and the keys to clients of Redis Cluster.",
+		Summary: "A container for Redis Cluster commands.",
 	}
 	sub := func(name, syntax, complexity string, do body, summary string) *command.Spec {
 		s := documented(spec(name, command.FlagStale, do, summary), syntax, summary)
 		s.Arity, s.Complexity = 3, complexity
 		return s
 	}
-	get := sub("getkeysinslot", "slot count", "O(N) in the number of keys", getKeysInSlot, "Lists some of the keys in a slot.")
+	get := sub("getkeysinslot", "slot count", "O(N) in the number of keys", getKeysInSlot, "Returns up to count key names from a hash slot.")
 	get.Arity = 4
 	get.Tips = []string{"nondeterministic_output"}
 	help := command.HelpSpec(cluster, "5.0.0")
 	help.Group = clusterGroup
 	cluster.Sub = append([]*command.Spec{
-		sub("keyslot", "key", "O(N) where N is the number of bytes in the key", keySlot, "Returns the slot of a key."),
-		sub("countkeysinslot", "slot", "O(N) in the number of keys, O(1) until one changes", countKeysInSlot, "Counts the keys in a slot."),
+		sub("keyslot", "key", "O(N) where N is the number of bytes in the key", keySlot, "Returns the hash slot of a key."),
+		sub("countkeysinslot", "slot", "O(N) in the number of keys, O(1) until one changes", countKeysInSlot, "Returns the number of keys in a hash slot."),
 		get, help,
 	}, more...)
 	return []*command.Spec{
 		cluster,
-		spec("asking", command.FlagFast, asking, "Answers OK: no slot ever moves."),
-		spec("readonly", anytime, setReadOnly(true), "Lets replicas answer the reads of this connection."),
-		spec("readwrite", anytime, setReadOnly(false), "Ends READONLY: replicas send this connection to the master."),
+		spec("asking", command.FlagFast, asking, "Always returns OK, because slots never migrate."),
+		spec("readonly", anytime, setReadOnly(true), "Allows replicas to serve the connection's reads."),
+		spec("readwrite", anytime, setReadOnly(false), "Reverts READONLY, so that replicas redirect the connection to the master."),
 	}
 }

@@ -10,23 +10,23 @@ import (
 )
 
 func configSpec() *command.Spec {
-	get := documented(serverSpec("get", -3, flagsAdmin, "2.0.0", configGet), "parameter [parameter ...]", "Returns settings by name or pattern.")
+	get := documented(serverSpec("get", -3, flagsAdmin, "2.0.0", configGet), "parameter [parameter ...]", "Returns the configuration parameters that match the given patterns.")
 	get.Complexity = "O(N) when N is the number of configuration parameters provided"
-	set := documented(serverSpec("set", -4, flagsAdmin, "2.0.0", configSet), "parameter value [parameter value ...]", "Changes settings.")
+	set := documented(serverSpec("set", -4, flagsAdmin, "2.0.0", configSet), "parameter value [parameter value ...]", "Sets configuration parameters at runtime.")
 	set.Complexity, set.Tips = get.Complexity, []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 	set.Secret = func(args [][]byte, i int) bool { return i%2 == 1 && config.IsSecret(string(args[i-1])) }
-	reset := documented(serverSpec("resetstat", 2, flagsAdmin, "2.0.0", configResetStat), "", "Sets the counters of INFO back.")
-	rewrite := documented(serverSpec("rewrite", 2, flagsAdmin, "2.8.0", configRewrite), "", "Writes changed settings into the configuration file.")
+	reset := documented(serverSpec("resetstat", 2, flagsAdmin, "2.0.0", configResetStat), "", "Resets the statistics reported by INFO.")
+	rewrite := documented(serverSpec("rewrite", 2, flagsAdmin, "2.8.0", configRewrite), "", "Saves changed parameters to the configuration file.")
 	container := &command.Spec{
 		Name: "config", Arity: -2, Group: "server", Since: "2.0.0", Complexity: dependsOnSubcommand,
-		Summary: "Holds the commands about settings.", Sub: []*command.Spec{get, set, reset, rewrite},
+		Summary: "A container for server configuration commands.", Sub: []*command.Spec{get, set, reset, rewrite},
 	}
 	container.Sub = append(container.Sub, command.HelpSpec(container, "5.0.0"))
 	return container
 }
 
 func configGet(conn command.Conn, args [][]byte) resp.Value {
-	// Each pattern is matched against every directive. Naming all of them takes about 10 KiB.
+	// Each pattern is matched against every directive. Listing all directives takes about 10 KiB.
 	const maxPatterns, maxPatternBytes = 1024, 16 << 10
 	size := 0
 	for _, pattern := range args[2:] {
@@ -46,7 +46,7 @@ func configGet(conn command.Conn, args [][]byte) resp.Value {
 			}
 			seen[name] = true
 			if strings.EqualFold(name, string(pattern)) {
-				name = string(pattern) // Redis repeats a name as it was asked for
+				name = string(pattern) // Redis echoes the name as the client spelled it
 			}
 			pairs = append(pairs, resp.BulkString(name), resp.BulkString(p.Value))
 		}
@@ -54,7 +54,7 @@ func configGet(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Map(pairs...)
 }
 
-// configSet changes all settings that are named, or none.
+// configSet changes either all of the named parameters or none.
 func configSet(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	if len(args)%2 != 0 {
@@ -67,8 +67,8 @@ func configSet(conn command.Conn, args [][]byte) resp.Value {
 	return c.ask(func(ctx context.Context) error { return c.srv.cfg.Settings.Set(ctx, pairs) })
 }
 
-// ask carries out a change that may need the master, in the name of the client's user. It waits until
-// the client has gone.
+// runChange runs a change that may involve the master, on behalf of the client's user. The change
+// is canceled if the client disconnects.
 func (c *client) ask(change func(ctx context.Context) error) resp.Value {
 	c.life.waits.Store(c.srv.waitTick.Load())
 	defer c.life.waits.Store(0)

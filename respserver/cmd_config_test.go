@@ -12,7 +12,7 @@ import (
 
 // CONFIG SET stops waiting for the cluster when its client has disconnected.
 func TestConfigSetEndsWithItsClient(t *testing.T) {
-	const soon = 5 * time.Second // before the bound of a command
+	const soon = 5 * time.Second // shorter than the command timeout
 	waits, ended := make(chan struct{}), make(chan struct{})
 	r := start(t, func(c *respserver.Config) {
 		c.Settings = doubtful{c.Settings, func(ctx context.Context) error {
@@ -29,11 +29,11 @@ func TestConfigSetEndsWithItsClient(t *testing.T) {
 	select {
 	case <-ended:
 	case <-time.After(soon):
-		t.Error("it is still waiting")
+		t.Error("CONFIG SET was not canceled")
 	}
 }
 
-// A client that has only ended its side of the connection gets the reply.
+// A client that has only closed its write side still gets the reply.
 func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 	r := start(t, func(c *respserver.Config) {
 		c.Settings = doubtful{c.Settings, func(ctx context.Context) error {
@@ -53,7 +53,7 @@ func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 	p.wantAll("OK")
 }
 
-// P7. CONFIG GET refuses patterns that would take long to match against all directives.
+// P7: CONFIG GET rejects patterns that would be slow to match against all directives.
 func TestConfigGetBoundsItsPatterns(t *testing.T) {
 	p := start(t).dial(t)
 	refusal := "!" + string(resp.ErrConfigPatterns)

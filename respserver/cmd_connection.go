@@ -40,7 +40,7 @@ func pingInScript(_ *store.Reader, args [][]byte) resp.Value {
 	return resp.Err(resp.Arity("ping"))
 }
 
-// bulkCopy is a reply that may outlive the pipeline its bytes came with.
+// bulkCopy returns a reply with a copy of b, so that it can outlive the pipeline's buffer.
 func bulkCopy(b []byte) resp.Value { return resp.BulkString(string(b)) }
 
 func echo(_ command.Conn, args [][]byte) resp.Value { return bulkCopy(args[1]) }
@@ -50,7 +50,7 @@ func quit(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.OK
 }
 
-// resetConn is answered even if replies were off, since it switches them on again.
+// resetConn replies even if replies were off, because RESET turns them back on.
 func resetConn(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	c.settle()
@@ -111,9 +111,9 @@ func auth(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// greeting is what HELLO asks for.
+// helloArgs holds the arguments of HELLO.
 type greeting struct {
-	proto          int // 0 to leave it
+	proto          int // 0 leaves the version unchanged
 	user, password []byte
 	auth           bool
 	name           []byte
@@ -149,8 +149,8 @@ func parseHello(args [][]byte) (greeting, error) {
 	return g, nil
 }
 
-// hello answers in the protocol it switches to. It settles first, because the replies to the
-// commands before it belong to the old protocol.
+// hello replies in the newly selected protocol. It runs the pending segment first, because earlier
+// replies must use the old protocol.
 func hello(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	c.settle()
@@ -178,7 +178,7 @@ func hello(conn command.Conn, args [][]byte) resp.Value {
 	return introduction(c)
 }
 
-// mode is what kind of server the client has found.
+// mode returns the server mode that HELLO and INFO report to this client.
 func (c *client) mode() string {
 	switch {
 	case c.srv.cfg.Sentinel:
@@ -189,7 +189,7 @@ func (c *client) mode() string {
 	return "standalone"
 }
 
-// introduction is the reply of HELLO. A Sentinel has no role.
+// helloReply returns the reply to HELLO. Sentinels report no role.
 func introduction(c *client) resp.Value {
 	reply := []resp.Value{
 		resp.BulkString("server"), resp.BulkString("redis"),
@@ -208,7 +208,7 @@ func introduction(c *client) resp.Value {
 	return resp.Map(append(reply, resp.BulkString("modules"), resp.Array())...)
 }
 
-// ConnectionSpecs are the commands about a connection itself.
+// ConnectionSpecs returns the connection management commands.
 func ConnectionSpecs() []*command.Spec {
 	const fast = command.FlagFast
 	const always = command.FlagNoScript | command.FlagLoading | command.FlagStale | fast | command.FlagNoAuth | command.FlagAllowBusy
@@ -220,16 +220,16 @@ func ConnectionSpecs() []*command.Spec {
 	echoSpec.Do.InScript = func(_ *store.Reader, args [][]byte) resp.Value { return echo(nil, args) }
 	echoSpec.Syntax, echoSpec.Summary = "message", "Returns the message."
 	quitSpec := connectionSpec("quit", -1, always|command.FlagSubscribed|command.FlagQueueless, "1.0.0", quit)
-	quitSpec.Summary = "Closes the connection after the replies before it."
+	quitSpec.Summary = "Closes the connection after pending replies are sent."
 	resetSpec := connectionSpec("reset", 1, always|command.FlagSubscribed|command.FlagQueueless, "6.2.0", resetConn)
-	resetSpec.Summary = "Puts the connection into the state of a new one."
+	resetSpec.Summary = "Resets the connection to its initial state."
 	authSpec := connectionSpec("auth", -2, always, "1.0.0", auth)
 	authSpec.Syntax, authSpec.Summary = "[username] password", "Authenticates the connection."
 	authSpec.Complexity = "O(N) where N is the number of passwords defined for the user"
 	authSpec.Secret = func([][]byte, int) bool { return true }
 	helloSpec := connectionSpec("hello", -1, always, "6.0.0", hello)
 	helloSpec.Syntax = "[protover [AUTH username password] [SETNAME clientname]]"
-	helloSpec.Summary = "Chooses the protocol version and introduces both sides."
+	helloSpec.Summary = "Negotiates the protocol version and returns server information."
 	helloSpec.Secret = func(args [][]byte, i int) bool { return word(args[i-1], "AUTH") || i > 2 && word(args[i-2], "AUTH") }
 	selectSpec := connectionSpec(selectName, 2, command.FlagLoading|command.FlagStale|fast, "1.0.0", selectCommand)
 	selectSpec.Do.InScript = selectInScript
@@ -239,6 +239,6 @@ func ConnectionSpecs() []*command.Spec {
 		}
 		return nil
 	}
-	selectSpec.Syntax, selectSpec.Summary = "index", "Selects the database of the commands that follow."
+	selectSpec.Syntax, selectSpec.Summary = "index", "Changes the selected database."
 	return []*command.Spec{pingSpec, echoSpec, quitSpec, resetSpec, authSpec, helloSpec, selectSpec, clientSpec()}
 }

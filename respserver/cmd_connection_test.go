@@ -10,10 +10,10 @@ import (
 // withPassword sets requirepass.
 func withPassword(c *respserver.Config) { c.Tuning.Users = respserver.PortUsers("sesame") }
 
-// exchange is one command with its reply as show writes it.
+// exchange is a command and its expected reply, as formatted by formatReply.
 type exchange struct{ line, reply string }
 
-// play sends the commands one by one over one connection.
+// runExchanges sends the commands one by one and checks each reply.
 func play(t *testing.T, p *peer, list []exchange) {
 	t.Helper()
 	for _, x := range list {
@@ -23,8 +23,7 @@ func play(t *testing.T, p *peer, list []exchange) {
 
 const noAuth = "!NOAUTH Authentication required."
 
-// Before AUTH only the commands that authenticate are served, and RESET goes
-// back to that state.
+// Before AUTH, only authentication commands are served. RESET returns to that state.
 func TestPasswordGuardsEverything(t *testing.T) {
 	p := start(t, withPassword).dial(t)
 	play(t, p, []exchange{
@@ -47,7 +46,7 @@ func TestPasswordGuardsEverything(t *testing.T) {
 	p.wantClosed()
 }
 
-// HELLO authenticates, names and switches in one go, or does nothing at all.
+// HELLO either authenticates, sets the name and switches the protocol, or does none of these.
 func TestHelloIsAllOrNothing(t *testing.T) {
 	p := start(t, withPassword).dial(t)
 	const refused = "!NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> " +
@@ -68,14 +67,14 @@ func TestHelloIsAllOrNothing(t *testing.T) {
 	})
 }
 
-// Replies before a HELLO of the same pipeline keep the old protocol.
+// Replies that precede HELLO in a pipeline use the old protocol.
 func TestHelloSwitchesInItsPlace(t *testing.T) {
 	p := start(t).dial(t)
 	p.send("GET none", "SET a 1", "CONFIG GET timeout", "HELLO 3", "CONFIG GET timeout")
 	p.wantAll("null", "OK", "[timeout 0]", "{server redis version 7.2.4 proto :3 id :1 mode standalone role master modules []}", "{timeout 0}")
 }
 
-// A password that is set later leaves those in who are in.
+// Setting a password does not log out connected clients.
 func TestTuneKeepsAuthenticatedClients(t *testing.T) {
 	r := start(t)
 	old := r.dial(t)
@@ -87,8 +86,8 @@ func TestTuneKeepsAuthenticatedClients(t *testing.T) {
 	r.dial(t).want("AUTH x", "!ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")
 }
 
-// Before AUTH a command may have 10 arguments of 16 KiB; after AUTH, even one
-// that came in the same packet, the normal limits hold.
+// Before AUTH, a command is limited to 10 arguments of 16 KiB. The normal limits apply right after
+// AUTH, even within the same packet.
 func TestUnauthenticatedRequestsAreSmall(t *testing.T) {
 	r := start(t, withPassword)
 	p := r.dial(t)
@@ -106,7 +105,7 @@ func TestUnauthenticatedRequestsAreSmall(t *testing.T) {
 	p.wantAll("OK", "OK", "["+strings.TrimSpace(strings.Repeat("null ", 100))+"]")
 }
 
-// After QUIT nothing is carried out.
+// Commands after QUIT are not executed.
 func TestQuitEndsThePipeline(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -116,7 +115,7 @@ func TestQuitEndsThePipeline(t *testing.T) {
 	r.dial(t).want("GET a", "1")
 }
 
-// RESET undoes what the connection has chosen.
+// RESET restores all connection settings.
 func TestResetForgetsEverything(t *testing.T) {
 	p := start(t).dial(t)
 	play(t, p, []exchange{
@@ -135,7 +134,7 @@ func TestResetForgetsEverything(t *testing.T) {
 	})
 }
 
-// CLIENT REPLY silences what it says, and no more.
+// CLIENT REPLY suppresses exactly the requested replies.
 func TestClientReply(t *testing.T) {
 	p := start(t).dial(t)
 	p.send("CLIENT REPLY SKIP", "SET a 1", "GET a", "CLIENT REPLY OFF", "GET a", "INCR a", "NOSUCH", "CLIENT REPLY SKIP", "GET a",
@@ -143,7 +142,7 @@ func TestClientReply(t *testing.T) {
 	p.wantAll("1", "OK", "2", "!ERR syntax error")
 }
 
-// A line of CLIENT LIST shows what Redis's does.
+// CLIENT LIST has the same fields as in Redis.
 func TestClientListDescribesConnections(t *testing.T) {
 	r := start(t)
 	p, q := r.dial(t), r.dial(t)
@@ -177,7 +176,8 @@ func TestClientListDescribesConnections(t *testing.T) {
 	}
 }
 
-// CLIENT KILL closes those that match every filter, and spares the caller unless SKIPME is no.
+// CLIENT KILL closes the clients that match every filter, and spares the caller unless SKIPME is
+// no.
 func TestClientKillFilters(t *testing.T) {
 	for _, test := range []struct{ filter, reply string }{
 		{"ID 2", ":1"},
@@ -210,14 +210,14 @@ func TestClientKillFilters(t *testing.T) {
 	}
 }
 
-// The old form names an address; a connection that kills itself is answered first.
+// The old form takes an address. A client that kills itself still gets the reply.
 func TestClientKillByAddress(t *testing.T) {
 	r := start(t)
 	p, q := r.dial(t), r.dial(t)
 	q.want("PING", "PONG")
 	p.want("CLIENT KILL "+q.conn.LocalAddr().String(), "OK")
 	q.wantClosed()
-	eventually(t, "it is forgotten", func() bool { return r.Stats().Connected == 1 })
+	eventually(t, "the client is unregistered", func() bool { return r.Stats().Connected == 1 })
 	p.want("CLIENT KILL 1.2.3.4:5", "!ERR No such client")
 	p.send("CLIENT KILL TYPE normal SKIPME no", "PING")
 	p.wantAll(":1")

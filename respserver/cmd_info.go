@@ -17,19 +17,19 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// infoSection is one section of INFO, written as "# Title" and lines of "name:value".
+// infoSection is one section of INFO: a "# Title" heading followed by "name:value" lines.
 type infoSection struct {
-	name  string // as it is asked for
-	title string // empty if write writes the heading too
-	extra bool   // not part of what INFO shows without arguments
+	name  string // argument that selects the section
+	title string // empty if write emits the heading itself
+	extra bool   // omitted from the default output
 	write func(r *report)
 }
 
-// report is an answer of INFO being written.
+// infoReport builds an INFO reply.
 type report struct {
 	c    *client
 	text strings.Builder
-	info Info // asked of the node once, when the first section needs it
+	info Info // fetched from the node on first use
 	have bool
 }
 
@@ -43,7 +43,6 @@ func (r *report) pairs(list []Pair) {
 	}
 }
 
-// node is what only the node knows.
 func (r *report) node() *Info {
 	if !r.have {
 		r.info, r.have = *r.c.srv.info(), true
@@ -51,7 +50,7 @@ func (r *report) node() *Info {
 	return &r.info
 }
 
-// info is what only the node knows, nothing if there is no node.
+// info returns the node's part of INFO, which is empty without Config.Info.
 func (s *Server) info() *Info {
 	if s.cfg.Info == nil {
 		return &Info{}
@@ -60,7 +59,7 @@ func (s *Server) info() *Info {
 	return &i
 }
 
-// dataSections are the sections of the data port in the order they are shown.
+// dataSections returns the sections of the data port in output order.
 func dataSections() []infoSection {
 	return []infoSection{
 		{name: "server", title: "Server", write: (*report).server},
@@ -81,8 +80,7 @@ func dataSections() []infoSection {
 	}
 }
 
-// wanted reports whether INFO was asked for a section. Sections that do not exist are no error, as
-// in Redis.
+// isRequested reports whether args select section s. As in Redis, unknown sections are ignored.
 func wanted(s infoSection, args [][]byte) bool {
 	if len(args) == 0 {
 		return !s.extra
@@ -98,8 +96,8 @@ func wanted(s infoSection, args [][]byte) bool {
 	})
 }
 
-// info answers INFO: with a verbatim text on the data port, and with a bulk string on the Sentinel
-// port whatever the protocol, as Sentinel does.
+// info replies with a verbatim string on the data port. On the Sentinel port it uses a bulk string
+// in both protocols, as Redis Sentinel does.
 func info(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	r := report{c: c}
@@ -126,7 +124,7 @@ func info(conn command.Conn, args [][]byte) resp.Value {
 }
 
 func infoSpec() *command.Spec {
-	s := documented(serverSpec("info", -1, flagsAnytime, "1.0.0", info), "[section [section ...]]", "Returns figures about this node.")
+	s := documented(serverSpec("info", -1, flagsAnytime, "1.0.0", info), "[section [section ...]]", "Returns information and statistics about the node.")
 	s.PerNode = true
 	s.Tips = []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"}
 	return s
@@ -179,7 +177,7 @@ func (r *report) server() {
 	r.pairs(r.node().More)
 }
 
-// osName is the system, its release and the machine, as uname reports them.
+// osName returns the OS name, release and architecture as reported by uname.
 func osName() string {
 	var u unix.Utsname
 	if err := unix.Uname(&u); err != nil {
@@ -203,7 +201,7 @@ func (r *report) clients() {
 	r.line("pending_output_bytes", st.Buffers.Pending)
 }
 
-// human shows a number of bytes as Redis does.
+// humanBytes formats a byte count as Redis does.
 func human(n int64) string {
 	const step = 1024
 	v := float64(n)
@@ -260,7 +258,7 @@ func (r *report) memory() {
 	r.line("lazyfree_pending_objects", 0)
 }
 
-// residentBytes is the memory of the process as the kernel counts it, 0 if that is unknown.
+// residentBytes returns the resident set size of the process, or 0 if it is unknown.
 func residentBytes() int64 {
 	b, err := os.ReadFile("/proc/self/statm")
 	if err != nil {

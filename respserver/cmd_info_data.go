@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
-// flag is a truth value as INFO shows it.
 func flag(b bool) int {
 	if b {
 		return 1
@@ -40,7 +39,7 @@ func (r *report) persistence() {
 	r.line("rdb_last_bgsave_time_sec", st.LastSeconds)
 	r.line("rdb_current_bgsave_time_sec", -1)
 	r.line("rdb_saves", st.Saves)
-	r.line("aof_enabled", 1) // the log is on disk before a write is answered
+	r.line("aof_enabled", 1) // writes are durable before they are acknowledged
 	r.line("aof_rewrite_in_progress", 0)
 	r.line("aof_rewrite_scheduled", 0)
 	r.line("aof_last_bgrewrite_status", status)
@@ -94,10 +93,10 @@ func (r *report) stats() {
 	r.line("internal_errors", st.Panics)
 }
 
-// noReplID stands where Redis shows the identity of a replication stream that it does not have.
+// noReplID is the placeholder for an absent replication ID, as in Redis.
 var noReplID = strings.Repeat("0", 40)
 
-// replication says master only if that was confirmed after the client asked.
+// replication reports the master role only if leadership was confirmed after the request arrived.
 func (r *report) replication() {
 	s := r.c.srv
 	role := r.c.state.confirmedRole()
@@ -128,8 +127,8 @@ func (r *report) replication() {
 	r.followers()
 }
 
-// followers are the lines about replicas of Redis, and about clusters that follow this one. Clients look
-// for replicas to read from in the lines above, and must not find these.
+// psyncReplicas writes the fields for Redis replicas and standby clusters. They use separate field
+// names because clients search the standard fields for replicas to read from.
 func (r *report) followers() {
 	if r.c.srv.cfg.Upstream == nil {
 		return
@@ -159,7 +158,7 @@ func (r *report) followers() {
 	}
 }
 
-// replicas are the lines about replicas that answer.
+// replicas writes the fields for reachable replicas.
 func (r *report) replicas() {
 	up := r.c.srv.replicas()
 	r.line("connected_slaves", len(up))
@@ -169,7 +168,7 @@ func (r *report) replicas() {
 	}
 }
 
-// replicas are those that answer.
+// replicas returns the reachable replicas.
 func (s *Server) replicas() []ReplicaState {
 	if s.cfg.Replication == nil {
 		return nil
@@ -183,7 +182,7 @@ func (s *Server) replicas() []ReplicaState {
 	return up
 }
 
-// master are the lines about the master of this replica.
+// master writes the fields that describe this replica's master.
 func (r *report) master(role Role, index uint64) {
 	status := "down"
 	if role.LinkUp {

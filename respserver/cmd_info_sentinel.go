@@ -2,8 +2,8 @@ package respserver
 
 import "strings"
 
-// sentinelSections are the sections of INFO on the Sentinel port, with the fields of a real
-// Sentinel in its order.
+// sentinelSections returns the INFO sections of the Sentinel port, with the same fields and order
+// as Redis Sentinel.
 func sentinelSections() []infoSection {
 	return []infoSection{
 		{name: "server", title: "Server", write: func(r *report) { r.likeSentinel((*report).server, sentinelServerFields) }},
@@ -14,9 +14,8 @@ func sentinelSections() []infoSection {
 	}
 }
 
-// Fields of INFO of redis-sentinel 7.0.15 in its order, without those about the C compiler. A value
-// behind an equals sign is for a field that the data port does not show: it counts what does not
-// happen here.
+// INFO fields of redis-sentinel 7.0.15 in order, except those about the C compiler. "name=value"
+// supplies a constant for a field that the data port lacks because it does not apply to Holdfast.
 const (
 	sentinelServerFields = `redis_version redis_git_sha1 redis_git_dirty redis_build_id redis_mode os arch_bits monotonic_clock
 		multiplexing_api process_id process_supervised run_id tcp_port server_time_usec uptime_in_seconds uptime_in_days
@@ -37,7 +36,7 @@ const (
 		reply_buffer_expands=0`
 )
 
-// likeSentinel writes what write does, with the fields in the given order. Further ones follow.
+// reorder emits the output of write with the fields in the given order, followed by any others.
 func (r *report) likeSentinel(write func(r *report), order string) {
 	own := report{c: r.c, info: r.info, have: r.have}
 	write(&own)

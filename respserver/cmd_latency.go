@@ -48,8 +48,8 @@ func latencyDoctor(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.Verbatim(diagnose(conn.(*client).srv.cfg.Delays))
 }
 
-// latencyHistogram answers how the times of commands are spread: for each that was called the number of
-// calls, and how many of them took at most so many microseconds. The bounds are those of Redis.
+// latencyHistogram returns the call count and cumulative latency histogram, in microseconds, of
+// each command that has been called. The bucket bounds match those of Redis.
 func latencyHistogram(conn command.Conn, args [][]byte) resp.Value {
 	s := conn.(*client).srv
 	var list []resp.Value
@@ -70,10 +70,11 @@ func latencyHistogram(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Map(list...)
 }
 
-// boundShown is a bound as Redis shows it: its histograms have 128 steps between a number and its double.
+// redisBucketBound converts a bucket bound to the value that Redis reports. Its histograms have 128
+// sub-buckets per power of two.
 func boundShown(most time.Duration) time.Duration { return most + most/128 - 1 }
 
-// chosen are the named commands, with the subcommands of containers, or all if none is named.
+// selectEntries returns the named commands and their subcommands, or all if names is empty.
 func (t *table) chosen(names [][]byte) []*entry {
 	if len(names) == 0 {
 		return t.sorted
@@ -100,19 +101,19 @@ func latencySpec() *command.Spec {
 		s.Tips, s.PerNode = []string{"nondeterministic_output", "request_policy:all_nodes", "response_policy:special"}, true
 		return s
 	}
-	histogram := documented(sub("histogram", -2, latencyHistogram), "[command [command ...]]", "Returns how the times of commands are spread.")
+	histogram := documented(sub("histogram", -2, latencyHistogram), "[command [command ...]]", "Returns the cumulative latency distribution of commands.")
 	histogram.Since, histogram.Complexity = "7.0.0", "O(N) where N is the number of commands with latency information being retrieved."
-	reset := documented(sub("reset", -2, latencyReset), "[event [event ...]]", "Forgets the delays of events, all if none is named.")
+	reset := documented(sub("reset", -2, latencyReset), "[event [event ...]]", "Resets the latency samples of the given events, or of all events.")
 	reset.Tips = []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 	container := &command.Spec{
 		Name: "latency", Arity: -2, Group: "server", Since: "2.8.13", Complexity: dependsOnSubcommand,
-		Summary: "Holds the commands about what took long.",
+		Summary: "A container for latency diagnostics commands.",
 		Sub: []*command.Spec{
-			documented(sub("doctor", 2, latencyDoctor), "", "Explains the delays and what to do about them."),
-			documented(sub("graph", 3, latencyGraph), "event", "Draws the delays of an event."),
+			documented(sub("doctor", 2, latencyDoctor), "", "Returns a latency analysis with advice."),
+			documented(sub("graph", 3, latencyGraph), "event", "Returns a latency graph for an event."),
 			histogram,
-			documented(sub("history", 3, latencyHistory), "event", "Returns the delays of an event."),
-			documented(sub("latest", 2, latencyLatest), "", "Returns the last delay of each event, and the longest one."),
+			documented(sub("history", 3, latencyHistory), "event", "Returns the latency samples of an event."),
+			documented(sub("latest", 2, latencyLatest), "", "Returns the latest and maximum latency of each event."),
 			reset,
 		},
 	}

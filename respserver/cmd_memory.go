@@ -12,24 +12,24 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Memory are the limits of memory.
+// MemoryLimits holds the node's memory limits.
 type Memory struct {
 	Max    int64  // maxmemory
 	Policy string // maxmemory-policy
-	Limit  int64  // memory-limit, or that of the machine; 0 for none
+	Limit  int64  // memory-limit, or the host's limit; 0 for none
 }
 
-// footprint is what the process and the data take, bytes.
+// footprint is the memory usage of the process and the dataset, in bytes.
 type footprint struct {
-	heap     int64 // allocated, garbage included
-	used     int64 // without garbage, as of the last collection: what Redis calls used memory
-	peak     int64 // the most that the heap has taken from the system
-	resident int64 // of the process, as the kernel counts it
+	heap     int64 // allocated, including garbage
+	used     int64 // live as of the last GC; reported as used_memory
+	peak     int64 // peak heap memory obtained from the OS
+	resident int64 // resident set size
 	data     int64 // keys and values
-	clients  int64 // what clients have sent or not read yet
+	clients  int64 // buffered requests and replies
 	keys     int
 	limits   Memory
-	// What scripts and functions take, and how many there are of them and of libraries.
+	// Memory used by scripts and functions, and their counts.
 	scripts, functions                       int64
 	scriptCount, functionCount, libraryCount int
 }
@@ -53,23 +53,22 @@ func (s *Server) footprint(info *Info) footprint {
 	return f
 }
 
-// live is what the last garbage collection has left, bytes.
+// liveHeap returns the bytes that survived the last garbage collection.
 func live() int64 {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(samples)
 	return int64(samples[0].Value.Uint64())
 }
 
-// overhead is what is in use beside the data.
+// overhead returns the memory in use that is not part of the dataset.
 func (f *footprint) overhead() int64 { return f.used - f.data }
 
-// share is a part of the whole in percent.
 func share(part, whole int64) float64 { return 100 * float64(part) / float64(max(whole, 1)) }
 
-// ratio is that of the process to its heap.
+// fragmentation returns the ratio of resident memory to allocated heap.
 func (f *footprint) ratio() float64 { return float64(f.resident) / float64(max(f.heap, 1)) }
 
-// memoryStats answers MEMORY STATS. What only Redis's allocator knows is that of the heap.
+// memoryStats implements MEMORY STATS. Fields specific to Redis's allocator describe the Go heap.
 func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	info := c.srv.cfg.Info.Info()
@@ -88,7 +87,7 @@ func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
 	number("lua.caches", f.scripts)
 	number("functions.caches", f.functions)
 	for i, db := range info.Store.Databases {
-		if db.Keys > 0 { // the tables are part of what the keys take
+		if db.Keys > 0 { // hash tables are counted as part of the dataset
 			pairs = append(pairs, resp.BulkString(fmt.Sprintf("db.%d", i)), resp.Map(
 				resp.BulkString("overhead.hashtable.main"), resp.Zero,
 				resp.BulkString("overhead.hashtable.expires"), resp.Zero,
@@ -115,7 +114,6 @@ func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.Map(pairs...)
 }
 
-// memoryDoctor answers MEMORY DOCTOR: what an operator may want to change.
 func memoryDoctor(conn command.Conn, _ [][]byte) resp.Value {
 	const (
 		near      = 90 // percent of a limit
@@ -132,24 +130,24 @@ func memoryDoctor(conn command.Conn, _ [][]byte) resp.Value {
 		}
 	}
 	add(f.limits.Max > 0 && share(f.data, f.limits.Max) > near,
-		"Keys and values take %s of maxmemory, which is %s. Its policy is %s.", human(f.data), human(f.limits.Max), f.limits.Policy)
+		"The dataset uses %s, close to maxmemory (%s). The eviction policy is %s.", human(f.data), human(f.limits.Max), f.limits.Policy)
 	add(f.limits.Limit > 0 && share(f.resident, f.limits.Limit) > near,
-		"The process takes %s, and its limit is %s. When it needs more than three quarters for other things than garbage, data is refused.", human(f.resident), human(f.limits.Limit))
+		"The process uses %s of its %s limit. New data is rejected once live memory exceeds three quarters of the limit.", human(f.resident), human(f.limits.Limit))
 	add(f.limits.Max == 0 && f.limits.Limit == 0,
-		"There is no limit of memory. If the data outgrows the machine, the process is killed. Set maxmemory or memory-limit.")
+		"No memory limit is set, so the process will be killed if the dataset outgrows the host. Set maxmemory or memory-limit.")
 	add(f.clients > f.data && f.clients > smallHeap,
-		"Clients have sent %s that is not carried out yet, or have not read it. CLIENT LIST shows which ones.", human(f.clients))
+		"Client buffers hold %s of pending requests and unread replies. Use CLIENT LIST to find the clients.", human(f.clients))
 	add(f.resident > smallHeap && f.resident > doubled*(f.data+f.clients),
-		"The process takes %s, more than twice what keys, values and clients need. MEMORY PURGE frees garbage.", human(f.resident))
+		"The process uses %s, more than twice the size of the dataset and client buffers. MEMORY PURGE releases unused memory.", human(f.resident))
 	if len(advice) == 0 {
-		return resp.Verbatim("Nothing to report: memory is within its limits.\n")
+		return resp.Verbatim("No memory issues detected.\n")
 	}
-	return resp.Verbatim("This is worth a look:\n\n" + strings.Join(advice, "\n") + "\n")
+	return resp.Verbatim("Possible memory issues:\n\n" + strings.Join(advice, "\n") + "\n")
 }
 
-// memoryPurge answers MEMORY PURGE: it collects garbage and gives free memory back to the system. That
-// stops nobody else, but takes seconds of processor time if there is much data. So it happens once a
-// minute at most, however often clients ask.
+// memoryPurge runs a garbage collection and returns free memory to the OS. That does not block
+// other clients, but costs seconds of CPU time with a large dataset, so it runs at most once a
+// minute.
 func memoryPurge(conn command.Conn, _ [][]byte) resp.Value {
 	if srv := conn.(*client).srv; srv.bounds.purge.due(srv.tick.Load()) {
 		debug.FreeOSMemory()
@@ -157,7 +155,7 @@ func memoryPurge(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.OK
 }
 
-// mallocStats answers MEMORY MALLOC-STATS with the figures of Go's allocator.
+// mallocStats implements MEMORY MALLOC-STATS with the statistics of Go's allocator.
 func mallocStats(command.Conn, [][]byte) resp.Value {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -182,18 +180,18 @@ func mallocStats(command.Conn, [][]byte) resp.Value {
 	return resp.Verbatim(b.String())
 }
 
-// MemorySpecs are the subcommands of MEMORY that look at the process.
+// MemorySpecs returns the MEMORY subcommands that inspect the process.
 func MemorySpecs() []*command.Spec {
 	sub := func(name, summary string, do body) *command.Spec {
 		s := documented(serverSpec(name, 2, 0, "4.0.0", do), "", summary)
 		s.PerNode, s.Tips = true, []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"}
 		return s
 	}
-	doctor := sub("doctor", "Says what an operator should know about memory.", memoryDoctor)
-	purge := sub("purge", "Frees garbage.", memoryPurge)
+	doctor := sub("doctor", "Reports memory problems and suggests remedies.", memoryDoctor)
+	purge := sub("purge", "Returns unused memory to the operating system.", memoryPurge)
 	purge.Tips = []string{"request_policy:all_shards", "response_policy:all_succeeded"}
 	return []*command.Spec{
-		doctor, purge, sub("malloc-stats", "Shows figures of the allocator.", mallocStats),
-		sub("stats", "Shows what takes memory.", memoryStats),
+		doctor, purge, sub("malloc-stats", "Returns allocator statistics.", mallocStats),
+		sub("stats", "Returns details about memory usage.", memoryStats),
 	}
 }

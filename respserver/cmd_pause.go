@@ -9,23 +9,20 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// pausing holds up the commands of all connections (redis.io/commands/client-pause). It is safe for
-// concurrent use.
+// pauseGate implements CLIENT PAUSE for all connections. It is safe for concurrent use.
 type pausing struct {
-	current atomic.Pointer[pause] // nil for none
-	mu      sync.Mutex            // held to replace current
+	current atomic.Pointer[pause] // nil if not paused
+	mu      sync.Mutex            // serializes updates of current
 }
 
-// pause is one pause. It never changes; changed is closed when another one, or none, has taken its
-// place.
+// pause is an immutable CLIENT PAUSE request. changed is closed when it is replaced or lifted.
 type pause struct {
-	until   time.Duration // by now
-	all     bool          // not only commands that may be replicated
+	until   time.Duration // monotonic time
+	all     bool          // pause reads as well as writes
 	changed chan struct{}
 }
 
-// begin pauses until the given moment. A pause that is under way becomes neither shorter nor
-// weaker.
+// begin pauses clients until the given time. It never shortens or weakens an active pause.
 func (p *pausing) begin(until time.Duration, all bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -50,24 +47,24 @@ func (p *pausing) replace(old, next *pause) {
 	}
 }
 
-// holds reports whether a command must wait. writes says that it may change something.
+// blocks reports whether a command must wait. writes is true if the command may modify data.
 func (p *pause) holds(writes bool) bool {
 	return p != nil && (p.all || writes) && now() < p.until
 }
 
-// mayWrite reports whether a command may change something that other nodes have, too.
+// mayWrite reports whether a command may modify replicated state.
 func (c *client) mayWrite(e *entry) bool {
 	return e.spec.Do.Route == command.RouteWrite || e.spec.Has(command.FlagMayReplicate) || e.commits && c.tx != nil && c.tx.log
 }
 
-// wait waits as long as commands are held. It is false if the connection ends, which woken or ended say.
+// wait blocks while the pause applies. It returns false if the connection is closing.
 func (p *pausing) wait(writes bool, woken <-chan wakeup, ended <-chan struct{}) bool {
 	for at := p.current.Load(); at.holds(writes); at = p.current.Load() {
 		t := time.NewTimer(at.until - now())
 		select {
 		case <-t.C:
 		case <-at.changed:
-		case why := <-woken: // CLIENT UNBLOCK does not end a pause
+		case why := <-woken: // CLIENT UNBLOCK does not lift a pause
 			if why.ends() {
 				return false
 			}
@@ -79,11 +76,11 @@ func (p *pausing) wait(writes bool, woken <-chan wakeup, ended <-chan struct{}) 
 	return true
 }
 
-// awaitPause waits as long as commands such as e are paused. It is false if the connection has
-// ended meanwhile.
+// awaitPause blocks while commands like e are paused. It returns false if the connection is
+// closing.
 func (c *client) awaitPause(e *entry) bool {
 	at := c.srv.pausing.current.Load()
-	if at == nil { // so it is nearly always
+	if at == nil { // fast path
 		return true
 	}
 	writes := c.mayWrite(e)
@@ -91,10 +88,10 @@ func (c *client) awaitPause(e *entry) bool {
 		return true
 	}
 	c.settle()
-	if c.replies.flush() != nil { // what was answered before need not wait
+	if c.replies.flush() != nil { // do not delay earlier replies
 		return false
 	}
-	c.replies.turn.Unlock() // messages are sent meanwhile
+	c.replies.turn.Unlock() // allow push messages while blocked
 	defer c.replies.turn.Lock()
 	woken, unblocked := c.life.block()
 	defer unblocked()
@@ -105,11 +102,11 @@ func (c *client) awaitPause(e *entry) bool {
 
 func pauseSpec() *command.Spec {
 	return documented(clientSub("pause", -3, command.FlagAdmin, "2.9.50", clientPause),
-		"timeout [WRITE | ALL]", "Holds up the commands of all connections for some milliseconds.")
+		"timeout [WRITE | ALL]", "Suspends command processing for all clients for the given milliseconds.")
 }
 
 func unpauseSpec() *command.Spec {
-	s := documented(clientSub("unpause", 2, command.FlagAdmin, "6.2.0", clientUnpause), "", "Ends a pause.")
+	s := documented(clientSub("unpause", 2, command.FlagAdmin, "6.2.0", clientUnpause), "", "Resumes processing commands from paused clients.")
 	s.Complexity = "O(N) Where N is the number of paused clients"
 	return s
 }
@@ -131,7 +128,7 @@ func clientPause(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// maxPause keeps the end of a pause within what a Duration can hold.
+// maxPause prevents the end time of a pause from overflowing a Duration.
 const maxPause = 100 * 365 * 24 * time.Hour
 
 func clientUnpause(conn command.Conn, _ [][]byte) resp.Value {

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A pause of writes holds up on the data port what it holds up in redis-server: writes, also those in a
-// transaction, and messages. Everything else is answered meanwhile.
+// CLIENT PAUSE WRITE blocks the same commands as in redis-server: writes, including queued ones,
+// and PUBLISH. Other commands are still served.
 func TestPausesHoldUpWhatRedisHoldsUp(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startWhole(t)
 	lines := []string{
@@ -27,7 +27,7 @@ func TestPausesHoldUpWhatRedisHoldsUp(t *testing.T) {
 		last := dialPeer(t, addr)
 		last.want("PING", "PONG")
 		const writers = 6
-		testkit.Eventually(t, testBound, "the writers wait", func() error {
+		testkit.Eventually(t, testBound, "the writers are blocked", func() error {
 			list = list[:0]
 			for line := range strings.Lines(admin.do("CLIENT LIST")) {
 				if _, name, _ := strings.Cut(line, " name=n"); strings.Contains(line, " flags=b ") || strings.Contains(line, " flags=xb ") {
@@ -35,7 +35,7 @@ func TestPausesHoldUpWhatRedisHoldsUp(t *testing.T) {
 				}
 			}
 			slices.Sort(list)
-			return testkit.Check(len(list) == writers, "%d clients wait: %q", len(list), list)
+			return testkit.Check(len(list) == writers, "%d clients are blocked: %q", len(list), list)
 		})
 		admin.want("CLIENT UNPAUSE", "OK")
 		for _, p := range others {
@@ -44,6 +44,6 @@ func TestPausesHoldUpWhatRedisHoldsUp(t *testing.T) {
 		return list
 	}
 	if got, want := held(w.addr), held(redis.Addr()); !slices.Equal(got, want) {
-		t.Errorf("held up are %q, want %q", got, want)
+		t.Errorf("blocked commands are %q, want %q", got, want)
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// reached puts the number of subscribers of this node that have got a message in the place of the
-// message's number, which the log has answered. Other replies stay as they are. A client that is a
-// subscriber itself gets the message first.
+// publishReply replaces the message sequence number that the log returns for a publish command with
+// the number of local receivers. Other replies are returned unchanged. A publisher that is also
+// subscribed receives the message before the reply.
 func (c *client) reached(q *call, reply resp.Value) resp.Value {
 	if !q.Spec.Publishes() || reply.Kind() != resp.KindInt {
 		return reply
@@ -27,8 +27,8 @@ func (c *client) reached(q *call, reply resp.Value) resp.Value {
 	return resp.Int(int64(receivers))
 }
 
-// listTopics answers with the channels of a kind that have subscribers here. Like the names of
-// keys, those of channels may be secret: users get those that they may subscribe to.
+// listTopics returns a handler that lists the channels with local subscribers. Channel names may be
+// as sensitive as key names, so users see only those that they may subscribe to.
 func listTopics(kind pubsub.Kind) body {
 	return func(conn command.Conn, args [][]byte) resp.Value {
 		c := conn.(*client)
@@ -53,7 +53,7 @@ func listTopics(kind pubsub.Kind) body {
 	}
 }
 
-// countSubscribers answers with the number of subscribers here of each channel that is named.
+// countSubscribers returns a handler that counts the local subscribers of the given channels.
 func countSubscribers(kind pubsub.Kind) body {
 	return func(conn command.Conn, args [][]byte) resp.Value {
 		hub := conn.(*client).srv.cfg.Hub
@@ -69,23 +69,23 @@ func countPatterns(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.Int(int64(conn.(*client).srv.cfg.Hub.Len(pubsub.ToPattern)))
 }
 
-// PubSubSpecs are the commands about subscriptions that a Sentinel port lacks: PUBSUB, SSUBSCRIBE
-// and SUNSUBSCRIBE. A server with them needs Config.Hub.
+// PubSubSpecs returns the Pub/Sub commands that the Sentinel port lacks: PUBSUB, SSUBSCRIBE and
+// SUNSUBSCRIBE. They require Config.Hub.
 func PubSubSpecs() []*command.Spec {
 	sub := func(name string, arity int, since string, do body, complexity string) *command.Spec {
 		s := serverSpec(name, arity, command.FlagPubSub|flagsAnytime, since, do)
 		s.Group, s.Complexity = "pubsub", complexity
 		return s
 	}
-	const each, named = "O(N) in the number of channels with subscribers", "O(N) in the number of channels named"
+	const each, named = "O(N) in the number of channels with subscribers", "O(N) in the number of requested channels"
 	container := &command.Spec{
 		Name: "pubsub", Arity: -2, Group: "pubsub", Since: "2.8.0", Complexity: dependsOnSubcommand,
-		Summary: "Holds the commands that show the subscriptions of a node.",
+		Summary: "A container for Pub/Sub introspection commands.",
 		Sub: []*command.Spec{
 			documented(sub("channels", -2, "2.8.0", listTopics(pubsub.ToChannel), each), "[pattern]", "Lists the channels with subscribers."),
-			documented(sub("numpat", 2, "2.8.0", countPatterns, "O(1)"), "", "Counts the different patterns with subscribers."),
+			documented(sub("numpat", 2, "2.8.0", countPatterns, "O(1)"), "", "Returns the number of unique pattern subscriptions."),
 			documented(sub("numsub", -2, "2.8.0", countSubscribers(pubsub.ToChannel), named),
-				"[channel [channel ...]]", "Counts the subscribers of channels, without those of patterns."),
+				"[channel [channel ...]]", "Counts the subscribers of channels, excluding pattern subscribers."),
 			documented(sub("shardchannels", -2, "7.0.0", listTopics(pubsub.ToShard), each), "[pattern]", "Lists the shard channels with subscribers."),
 			documented(sub("shardnumsub", -2, "7.0.0", countSubscribers(pubsub.ToShard), named),
 				"[shardchannel [shardchannel ...]]", "Counts the subscribers of shard channels."),
@@ -103,8 +103,8 @@ func PubSubSpecs() []*command.Spec {
 	subscribe.Channels = command.ManyChannels
 	return []*command.Spec{
 		container,
-		documented(subscribe, "shardchannel [shardchannel ...]", "Subscribes this connection to shard channels."),
+		documented(subscribe, "shardchannel [shardchannel ...]", "Subscribes to shard channels."),
 		documented(shard("sunsubscribe", -1, shards.unsubscribe),
-			"[shardchannel [shardchannel ...]]", "Ends subscriptions to shard channels, all of them if none is named."),
+			"[shardchannel [shardchannel ...]]", "Unsubscribes from the given shard channels, or from all of them."),
 	}
 }

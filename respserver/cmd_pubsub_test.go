@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// PUBLISH answers how many subscriptions have got the message, also within a pipeline and a
-// transaction. Subscribers get messages in the order of the commands.
+// PUBLISH returns the number of receiving subscriptions, also in pipelines and transactions.
+// Messages are delivered in command order.
 func TestPublishCountsWhoHasGotTheMessage(t *testing.T) {
 	w := startWhole(t)
 	sub, p := w.dial(t), w.dial(t)
@@ -32,8 +32,8 @@ func TestPublishCountsWhoHasGotTheMessage(t *testing.T) {
 	})
 }
 
-// A RESP3 client that is a subscriber itself gets a message before the reply to what it has sent
-// later, so that a PING shows that all messages have arrived.
+// A RESP3 subscriber receives a message before the reply to any later command, so PING can confirm
+// that all messages have arrived.
 func TestMessagesComeBeforeLaterReplies(t *testing.T) {
 	w := startWhole(t)
 	sub, p := w.dial(t), w.dial(t)
@@ -46,7 +46,7 @@ func TestMessagesComeBeforeLaterReplies(t *testing.T) {
 	}
 }
 
-// A RESP3 client that waits for replicas gets its messages meanwhile.
+// A RESP3 client receives messages while it is blocked in WAIT.
 func TestMessagesDoNotWaitForWait(t *testing.T) {
 	w := startWhole(t)
 	sub, p := w.dial(t), w.dial(t)
@@ -54,15 +54,15 @@ func TestMessagesDoNotWaitForWait(t *testing.T) {
 	sub.want("SUBSCRIBE a", "<subscribe a :1>")
 	sub.want("SET k v", "OK")
 	sub.send("WAIT 9 0")
-	eventually(t, "it waits", func() bool { return w.Stats().Blocked == 1 })
+	eventually(t, "the client is blocked", func() bool { return w.Stats().Blocked == 1 })
 	p.want("PUBLISH a text", ":1")
 	sub.wantAll("<message a text>")
 	p.want("CLIENT UNBLOCK 1", ":1")
 	sub.wantAll(":0")
 }
 
-// A node that has not caught up since its start still applies old messages. It refuses subscribers
-// and closes the connection: many libraries subscribe again only on a new one.
+// A loading node is still applying old messages, so it rejects subscribers. It also closes the
+// connection, because many libraries resubscribe only after reconnecting.
 func TestSubscribersWaitUntilTheNodeHasCaughtUp(t *testing.T) {
 	w := startWhole(t)
 	p := w.dial(t)
@@ -72,7 +72,7 @@ func TestSubscribersWaitUntilTheNodeHasCaughtUp(t *testing.T) {
 	p.wantClosed()
 }
 
-// P7: the names of channels may be secret, as those of keys. Users see those that they may
+// P7: Channel names may be as sensitive as key names, so users see only those that they may
 // subscribe to.
 func TestChannelsAreShownToThoseWhoMaySubscribe(t *testing.T) {
 	w := startWhole(t)
@@ -86,7 +86,7 @@ func TestChannelsAreShownToThoseWhoMaySubscribe(t *testing.T) {
 	p.want("PUBSUB CHANNELS t*", "[]")
 }
 
-// settling calls a function once before it settles.
+// hookedMessages calls a one-shot hook before Settle.
 type settling struct {
 	respserver.Messages
 	before atomic.Pointer[func()]
@@ -99,8 +99,8 @@ func (s *settling) Settle(ctx context.Context) error {
 	return s.Messages.Settle(ctx)
 }
 
-// P7: if the permission for a channel is taken away while a client subscribes to it, the client
-// gets no message from there.
+// P7: A client receives no messages from a channel if its permission is revoked while SUBSCRIBE
+// runs.
 func TestPermissionIsTakenAwayDuringASubscription(t *testing.T) {
 	var messages settling
 	w := startWhole(t, func(cfg *respserver.Config, _ *raftfsm.ProposerConfig) {

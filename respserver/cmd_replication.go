@@ -12,26 +12,26 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// The commands with which replicas of Redis talk to their master. Holdfast's nodes replicate on
-// another port. What is here tells a node that is started with replicaof where that port is, and
-// lets servers of Redis follow this node: see package upstream.
+// This file implements the commands that Redis replicas send to their master. Holdfast nodes
+// replicate over the Raft port instead. The commands let a node started with replicaof discover
+// that port, and let Redis servers replicate from this node; see package psyncserver.
 
-// ContactOption is the option of REPLCONF with which a node asks another one for its Contact. Its
-// value is the version of the answer that the node understands. Redis refuses unknown options, and
-// changes nothing.
+// ContactOption is the REPLCONF option with which a node requests another node's Contact. Its value
+// is the reply version that the requester understands. Redis rejects unknown options without side
+// effects.
 const ContactOption = "holdfast-node"
 
-// Contact is how other nodes find a node.
+// Contact holds the information that other nodes need to reach a node and its cluster.
 type Contact struct {
 	ID      string
 	RunID   string   // as in INFO
-	Cluster string   // "" while it belongs to none
-	Addr    string   // host:port of its raft port, "" if it has none
-	Members []string // the same of the other members of its cluster
-	Follows string   // "host port" of its own replicaof while it belongs to no cluster
+	Cluster string   // cluster ID; empty if the node has not joined one
+	Addr    string   // Raft address; empty if there is none
+	Members []string // Raft addresses of the other members
+	Follows string   // "host port" from the node's replicaof, until it joins a cluster
 }
 
-// reply is the contact as names and values. Later releases may add some.
+// reply encodes the contact as name-value pairs. Later releases may add fields.
 func (c *Contact) reply() resp.Value {
 	members := make([]resp.Value, len(c.Members))
 	for i, m := range c.Members {
@@ -47,7 +47,7 @@ func (c *Contact) reply() resp.Value {
 	)
 }
 
-// ParseContact reads the answer of another node.
+// ParseContact parses another node's reply to ContactOption.
 func ParseContact(v resp.Value) (c Contact, err error) {
 	list := v.Elems()
 	for i := 0; i+1 < len(list); i += 2 {
@@ -70,12 +70,12 @@ func ParseContact(v resp.Value) (c Contact, err error) {
 		}
 	}
 	if c.ID == "" {
-		return Contact{}, errors.New("the answer is not that of a node")
+		return Contact{}, errors.New("reply is not from a Holdfast node")
 	}
 	return c, nil
 }
 
-// replconf answers other nodes, and notes what a replica of Redis says of itself.
+// replconf serves contact requests from other nodes and records the options of Redis replicas.
 func replconf(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	if len(args)%2 == 0 {
@@ -98,7 +98,7 @@ func replconf(conn command.Conn, args [][]byte) resp.Value {
 			if err != nil {
 				return resp.Err(err)
 			}
-			c.follows.Port = strconv.FormatInt(port, 10) // INFO shows it
+			c.follows.Port = strconv.FormatInt(port, 10) // reported by INFO
 		case "holdfast-since":
 			c.follows.Since = c.srv.operationOf(value)
 		case "holdfast-clock":
@@ -119,7 +119,7 @@ func replconf(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// streamMark names the state of a cluster behind an operation, for another cluster that follows this one.
+// streamMark returns the mark of the state after operation op, for standby clusters.
 func streamMark(r Replication, op uint64) string {
 	if r == nil {
 		return ""
@@ -127,7 +127,7 @@ func streamMark(r Replication, op uint64) string {
 	return adminapi.StreamMark(r.History(), op)
 }
 
-// operationOf is the operation that a mark names, or 0 if that was in another history.
+// parseStreamMark returns the operation in a mark, or 0 if it belongs to another history.
 func (s *Server) operationOf(mark string) uint64 {
 	_, number, _ := strings.Cut(mark, "-")
 	op, err := strconv.ParseUint(number, 10, 64)
@@ -137,7 +137,7 @@ func (s *Server) operationOf(mark string) uint64 {
 	return op
 }
 
-// replicaOf joins the cluster of another node, as the directive replicaof does at the first start.
+// replicaOf joins another node's cluster, like the replicaof directive on first start.
 func replicaOf(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	joiner := c.srv.cfg.Joiner
@@ -164,7 +164,8 @@ func replicaOf(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// psync answers PSYNC and SYNC. The connection belongs to the replica when the replies before are sent.
+// psync implements PSYNC and SYNC. Replication takes over the connection once earlier replies are
+// sent.
 func psync(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	role := &c.state.role
@@ -187,7 +188,7 @@ func psync(conn command.Conn, args [][]byte) resp.Value {
 	return resp.None
 }
 
-// lead serves a client that has sent PSYNC, until one of them ends the connection.
+// serveReplica streams to a client that has sent PSYNC until either side disconnects.
 func (c *client) lead() {
 	c.pushes.end()
 	c.out.Drain(closeBound)
@@ -198,7 +199,7 @@ func (c *client) lead() {
 	c.srv.mu.Unlock()
 	defer context.AfterFunc(serves, cancel)()
 	c.life.beginBlocked()
-	go func() { // CLIENT KILL, or a change of users
+	go func() { // handles CLIENT KILL and ACL changes
 		for {
 			select {
 			case why := <-c.life.wake:
@@ -212,20 +213,20 @@ func (c *client) lead() {
 	}()
 	c.follows.Addr = c.sock.RemoteAddr()
 	if err := c.srv.cfg.Upstream.Serve(ctx, c.sock, &c.follows); err != nil {
-		c.srv.cfg.Log.Info("a replica of Redis has left", "addr", c.follows.Addr, "reason", err)
+		c.srv.cfg.Log.Info("Redis replica disconnected", "addr", c.follows.Addr, "reason", err)
 	}
 }
 
-// replicationSpecs are the commands of replicas of Redis.
 func replicationSpecs() []*command.Spec {
 	const syncing = command.FlagAdmin | command.FlagNoScript | command.FlagNoAsyncLoading | command.FlagNoMulti
 	conf := documented(serverSpec("replconf", -1, flagsAdmin|command.FlagAllowBusy|command.FlagSystem, "3.0.0", replconf),
-		"", "Tells another node where the raft port is.")
-	after := documented(serverSpec("psync", -3, syncing, "2.8.0", psync), "replicationid offset", "Sends a replica of Redis all changes from an offset on, or all keys first.")
-	sync := documented(serverSpec("sync", 1, syncing, "1.0.0", psync), "", "Sends a replica of Redis all keys, and then all changes.")
+		"", "An internal command for configuring replication and discovering the Raft address.")
+	after := documented(serverSpec("psync", -3, syncing, "2.8.0", psync), "replicationid offset", "Streams changes to a Redis replica from an offset, after a full sync if necessary.")
+	sync := documented(serverSpec("sync", 1, syncing, "1.0.0", psync), "", "Sends the dataset to a Redis replica, then streams changes.")
 	const syntax = "<host port | NO ONE>"
-	const summary = "Makes an empty node join the cluster of another node, or bootstrap one."
-	of := documented(serverSpec("replicaof", 3, flagsAdmin, "5.0.0", replicaOf), syntax, summary) // also while the node waits for a cluster
+	const summary = "Makes an empty node join another node's cluster, or bootstrap a new one."
+	// Allowed while the node has no cluster yet.
+	of := documented(serverSpec("replicaof", 3, flagsAdmin, "5.0.0", replicaOf), syntax, summary)
 	slave := documented(serverSpec("slaveof", 3, flagsAdmin, "1.0.0", replicaOf), syntax, summary)
 	slave.Deprecated, slave.ReplacedBy = "5.0.0", "`REPLICAOF`"
 	return []*command.Spec{conf, after, sync, of, slave}

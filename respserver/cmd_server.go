@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// role answers ROLE. See confirmedRole for when it says master.
+// role implements ROLE. See confirmedRole for when it reports master.
 func role(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	r := c.state.confirmedRole()
@@ -40,12 +40,12 @@ func role(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.Array(resp.BulkString("master"), resp.Int(offset), resp.Array(list...))
 }
 
-// timeCommand answers cluster time, which is kept in milliseconds.
+// timeCommand returns cluster time, which has millisecond resolution.
 func timeCommand(conn command.Conn, _ [][]byte) resp.Value {
 	return timeReply(conn.(*client).srv.cfg.Data.Time())
 }
 
-// timeReply is an instant, in ms, as seconds and microseconds.
+// timeReply formats Unix milliseconds as seconds and microseconds.
 func timeReply(ms int64) resp.Value {
 	return resp.Array(resp.BulkInt(ms/1000), resp.BulkInt(ms%1000*1000))
 }
@@ -54,7 +54,7 @@ func lastSave(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.Int(conn.(*client).srv.cfg.Persist.Status().LastUnix)
 }
 
-// bgSave begins a snapshot. SCHEDULE is accepted, since nothing keeps one from beginning now.
+// bgSave starts a snapshot. SCHEDULE is ignored, because no other background job can defer one.
 func bgSave(conn command.Conn, args [][]byte) resp.Value {
 	s := conn.(*client).srv
 	switch {
@@ -69,7 +69,7 @@ func bgSave(conn command.Conn, args [][]byte) resp.Value {
 	s.tasks.jobs.Go(func() {
 		defer s.tasks.saving.Store(false)
 		if err := s.cfg.Persist.Save(jobs); err != nil {
-			s.cfg.Log.Error("cannot make a snapshot", "err", err)
+			s.cfg.Log.Error("snapshot failed", "err", err)
 		}
 	})
 	return resp.Simple("Background saving started")
@@ -84,7 +84,7 @@ func (c *client) Save() resp.Value {
 	}
 	defer c.srv.tasks.saving.Store(false)
 	if err := c.srv.cfg.Persist.Save(c.life.ctx); err != nil {
-		c.srv.cfg.Log.Error("cannot make a snapshot", "err", err)
+		c.srv.cfg.Log.Error("snapshot failed", "err", err)
 		return resp.Err(resp.ErrSaveFailed)
 	}
 	return resp.OK
@@ -113,7 +113,7 @@ func parseShutdown(args [][]byte) (mode ShutdownMode, err error) {
 	return mode, nil
 }
 
-// shutdown has the node end the process. As in Redis there is no reply when it ends.
+// shutdown stops the node. As in Redis, there is no reply on success.
 func shutdown(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	mode, err := parseShutdown(args[1:])
@@ -127,7 +127,7 @@ func shutdown(conn command.Conn, args [][]byte) resp.Value {
 		if known, ok := errors.AsType[resp.Error](err); ok {
 			return resp.Err(known)
 		}
-		c.srv.cfg.Log.Error("cannot shut down", "err", err)
+		c.srv.cfg.Log.Error("shutdown failed", "err", err)
 		return resp.Err(resp.ErrShutdown)
 	}
 	if mode.Abort {
@@ -137,7 +137,7 @@ func shutdown(conn command.Conn, args [][]byte) resp.Value {
 	return resp.None
 }
 
-// debugCommand has one subcommand, SLEEP, which holds up this connection only.
+// debugCommand supports only DEBUG SLEEP, which blocks just the calling connection.
 func debugCommand(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	allowed := c.srv.tuning().DebugCommand
@@ -163,11 +163,9 @@ func debugCommand(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// maxSleep is how long DEBUG SLEEP may take.
 const maxSleep = time.Hour
 
-// Outcome is the reply to a change that ended with err, or when ctx ended the wait for it: then its
-// Outcome is unknown. An unknown outcome ends the connection, as that of a write does.
+// Outcome implements adminapi.Conn. As with writes, an outcome in doubt closes the connection.
 func (c *client) Outcome(ctx context.Context, err error) resp.Value {
 	switch {
 	case err == nil:
@@ -179,21 +177,21 @@ func (c *client) Outcome(ctx context.Context, err error) resp.Value {
 	return resp.Err(err)
 }
 
-// ServerSpecs are the commands about the server as a whole. COMMAND is in package command.
+// ServerSpecs returns the server management commands, except COMMAND; see package command.
 func ServerSpecs() []*command.Spec {
 	info := infoSpec()
 	role := documented(serverSpec("role", 1, flagsAnytime|command.FlagNoScript|command.FlagFast, "2.8.12", role),
-		"", "Returns the role of this node and its view of replication.")
-	clock := documented(serverSpec("time", 1, flagsAnytime|command.FlagFast, "2.6.0", timeCommand), "", "Returns the time of the cluster.")
+		"", "Returns the node's replication role and state.")
+	clock := documented(serverSpec("time", 1, flagsAnytime|command.FlagFast, "2.6.0", timeCommand), "", "Returns the cluster time.")
 	clock.Tips = []string{"nondeterministic_output"}
 	clock.Do.InScript = func(r *store.Reader, _ [][]byte) resp.Value { return timeReply(r.Now()) }
-	lastSave := documented(serverSpec("lastsave", 1, flagsAnytime|command.FlagFast, "1.0.0", lastSave), "", "Returns when the last snapshot was finished.")
+	lastSave := documented(serverSpec("lastsave", 1, flagsAnytime|command.FlagFast, "1.0.0", lastSave), "", "Returns the Unix timestamp of the last completed snapshot.")
 	lastSave.Tips, lastSave.PerNode = []string{"nondeterministic_output"}, true
 	const saving = command.FlagAdmin | command.FlagNoScript | command.FlagNoAsyncLoading
-	bgSave := documented(serverSpec("bgsave", -1, saving, "1.0.0", bgSave), "[SCHEDULE]", "Begins a snapshot.")
-	save := documented(serverSpec("save", 1, saving|command.FlagNoMulti, "1.0.0", save), "", "Makes a snapshot.")
+	bgSave := documented(serverSpec("bgsave", -1, saving, "1.0.0", bgSave), "[SCHEDULE]", "Takes a snapshot in the background.")
+	save := documented(serverSpec("save", 1, saving|command.FlagNoMulti, "1.0.0", save), "", "Takes a snapshot and waits for it to complete.")
 	save.Complexity = "O(N) where N is the total number of keys in all databases"
-	debugSpec := documented(serverSpec("debug", -2, flagsAdmin|command.FlagSystem, "1.0.0", debugCommand), "SLEEP seconds", "Holds up this connection, for tests.")
+	debugSpec := documented(serverSpec("debug", -2, flagsAdmin|command.FlagSystem, "1.0.0", debugCommand), "SLEEP seconds", "Blocks the connection for the given time. Intended for testing.")
 	debugSpec.Complexity = dependsOnSubcommand
 	list := []*command.Spec{
 		info, role, clock, lastSave, bgSave, save, shutdownSpec(), debugSpec, configSpec(),
@@ -207,7 +205,7 @@ func ServerSpecs() []*command.Spec {
 
 func shutdownSpec() *command.Spec {
 	s := documented(serverSpec("shutdown", -1, flagsAdmin|command.FlagNoMulti|command.FlagAllowBusy, "1.0.0", shutdown),
-		"[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "Ends this node.")
+		"[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "Shuts down the node.")
 	s.Complexity = "O(N) when saving, where N is the total number of keys in all databases when saving data, otherwise O(1)"
 	return s
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// twoReplicas are replicas of which one has acknowledged everything up to acked.
+// twoReplicas sets up two reachable replicas, one of which has acknowledged index acked.
 func (n *fakeNode) twoReplicas(acked uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -23,8 +23,7 @@ func (n *fakeNode) twoReplicas(acked uint64) {
 	}
 }
 
-// A node calls itself master only if that was confirmed after the question:
-// in ROLE, INFO and HELLO alike.
+// ROLE, INFO and HELLO report master only after confirming leadership.
 func TestMasterIsConfirmed(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(5)
@@ -41,7 +40,7 @@ func TestMasterIsConfirmed(t *testing.T) {
 		t.Errorf("INFO replication: %s", got)
 	}
 	if n := r.node.confirms.Load(); n != 3 {
-		t.Errorf("%d confirmations for three answers", n)
+		t.Errorf("%d confirmations for three replies", n)
 	}
 
 	r.node.loseTerm(errNotMaster)
@@ -60,13 +59,13 @@ func TestMasterIsConfirmed(t *testing.T) {
 	r.node.setRole(respserver.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true, Loading: true})
 	p.want("ROLE", "[slave 10.0.0.1 :6380 sync :7]")
 	r.node.setRole(respserver.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true, NamedUntil: time.Nanosecond})
-	p.want("ROLE", "[slave  :0 connect :7]") // known once, but too long ago to be named
+	p.want("ROLE", "[slave  :0 connect :7]") // the master's address is too old to report
 	if got := p.do("INFO replication"); !strings.Contains(got, "master_host:\r\nmaster_port:0\r\nmaster_link_status:down\r\n") {
 		t.Errorf("INFO replication: %s", got)
 	}
 }
 
-// INFO shows the sections that are asked for.
+// INFO returns the requested sections.
 func TestInfoSections(t *testing.T) {
 	p := start(t).dial(t)
 	p.want("SET a 1", "OK")
@@ -110,13 +109,13 @@ func TestInfoSections(t *testing.T) {
 	}
 }
 
-// WAIT counts the replicas that have everything this connection wrote.
+// WAIT counts the replicas that have all of the connection's writes.
 func TestWait(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
 	p := r.dial(t)
 	play(t, p, []exchange{
-		{"WAIT 2 0", ":2"}, // nothing written: everybody has it
+		{"WAIT 2 0", ":2"}, // no writes yet, so all replicas count
 		{"SET a 1", "OK"},
 		{"WAIT 0 0", ":0"},
 		{"WAIT 1 20", ":0"},
@@ -128,7 +127,7 @@ func TestWait(t *testing.T) {
 		{"WAITAOF 0 -1 0", "!ERR value is out of range, must be positive"},
 		{"MULTI", "OK"},
 		{"WAIT 1 0", "QUEUED"},
-		{"EXEC", "[:0]"}, // inside EXEC nothing waits
+		{"EXEC", "[:0]"}, // WAIT does not block inside EXEC
 	})
 	p.send("WAIT 1 0", "PING")
 	eventually(t, "the connection is blocked", func() bool { return r.Stats().Blocked == 1 })
@@ -143,7 +142,7 @@ func TestWait(t *testing.T) {
 	}
 }
 
-// What was answered before a command that blocks is sent before it blocks.
+// Earlier replies are flushed before a command blocks.
 func TestRepliesDoNotWaitForWait(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
@@ -154,7 +153,7 @@ func TestRepliesDoNotWaitForWait(t *testing.T) {
 	p.wantAll(":1")
 }
 
-// A blocked connection can be woken by others, and is when the master steps down.
+// A blocked client is woken by CLIENT UNBLOCK and when the master steps down.
 func TestBlockedConnectionsCanBeWoken(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
@@ -181,8 +180,8 @@ func TestBlockedConnectionsCanBeWoken(t *testing.T) {
 	other.wantClosed()
 }
 
-// A client that goes away while it is blocked leaves nothing behind, and what it
-// sends meanwhile is carried out afterwards.
+// A client that disconnects while blocked is cleaned up. Commands sent while blocked run
+// afterwards.
 func TestBlockedClientMayGoAway(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
@@ -192,14 +191,14 @@ func TestBlockedClientMayGoAway(t *testing.T) {
 	eventually(t, "the connection is blocked", func() bool { return r.Stats().Blocked == 1 })
 	gone.send("SET a 2")
 	_ = gone.conn.Close()
-	eventually(t, "it is gone", func() bool { return r.Stats().Connected <= 1 })
+	eventually(t, "the client is unregistered", func() bool { return r.Stats().Connected <= 1 })
 
 	p.want("SET b 1", "OK")
 	p.send("WAIT 1 0")
 	eventually(t, "the connection is blocked", func() bool { return r.Stats().Blocked == 1 })
 	var long []byte
 	for range 1000 {
-		long = append(long, encode("INCR b")...) // more than is read ahead
+		long = append(long, encode("INCR b")...) // exceeds the read-ahead buffer
 	}
 	p.sendBytes(long)
 	r.node.twoReplicas(r.node.Index())
@@ -209,7 +208,7 @@ func TestBlockedClientMayGoAway(t *testing.T) {
 	}
 }
 
-// SHUTDOWN hands what was asked for to the node and says nothing more.
+// SHUTDOWN passes its options to the node and sends no reply on success.
 func TestShutdown(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -230,7 +229,7 @@ func TestShutdown(t *testing.T) {
 	}
 }
 
-// CONFIG reads and changes settings of the node, all of them or none.
+// CONFIG reads the node's settings and changes them atomically.
 func TestConfig(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -269,7 +268,7 @@ func TestSaves(t *testing.T) {
 		defer r.node.mu.Unlock()
 		return r.node.mu.saves
 	}
-	eventually(t, "the snapshot is made", func() bool { return saves() == 2 })
+	eventually(t, "the snapshot is taken", func() bool { return saves() == 2 })
 	p.want("BGSAVE NOW", "!ERR syntax error")
 	p.want("LASTSAVE", ":1000")
 	r.node.mu.Lock()
@@ -278,8 +277,7 @@ func TestSaves(t *testing.T) {
 	eventually(t, "SAVE fails", func() bool { return p.do("SAVE") == "!ERR the snapshot failed, see the log of the node" })
 }
 
-// TIME is the time of the cluster; DEBUG is refused unless allowed; the commands
-// of Redis Cluster say that this is none.
+// TIME returns cluster time, DEBUG must be enabled, and Redis Cluster commands are rejected.
 func TestSmallServerCommands(t *testing.T) {
 	r := start(t)
 	r.node.clock.SetWall(1_234_567)
@@ -305,7 +303,6 @@ func TestSmallServerCommands(t *testing.T) {
 	p.wantClosed()
 }
 
-// COMMAND describes this table.
 func TestCommandDescribesTheTable(t *testing.T) {
 	p := start(t).dial(t)
 	names := slices.DeleteFunc(strings.Fields(strings.Trim(p.do("COMMAND LIST"), "[]")), func(n string) bool { return strings.Contains(n, "|") })
@@ -318,7 +315,7 @@ func TestCommandDescribesTheTable(t *testing.T) {
 	}
 }
 
-// The figures of a moment look back a second or two.
+// The instantaneous_* fields reflect recent activity.
 func TestInstantaneousFigures(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)

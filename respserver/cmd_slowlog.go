@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// slowShown is how many entries SLOWLOG GET returns unless it is told.
+// defaultSlowLogCount is the number of entries that SLOWLOG GET returns by default.
 const slowShown = 10
 
 func slowLogGet(conn command.Conn, args [][]byte) resp.Value {
@@ -54,16 +54,16 @@ func slowLogSpec() *command.Spec {
 		s.Tips, s.PerNode = append([]string{everywhere}, tips...), true
 		return s
 	}
-	get := documented(sub("get", -2, slowLogGet, "nondeterministic_output"), "[count]", "Returns the last slow commands, with where their time went.")
+	get := documented(sub("get", -2, slowLogGet, "nondeterministic_output"), "[count]", "Returns recent slow log entries, each with a time breakdown.")
 	get.Complexity = "O(N) where N is the number of entries returned"
-	reset := documented(sub("reset", 2, slowLogReset, "response_policy:all_succeeded"), "", "Forgets the slow commands.")
+	reset := documented(sub("reset", 2, slowLogReset, "response_policy:all_succeeded"), "", "Clears the slow log.")
 	reset.Complexity = "O(N) where N is the number of entries in the slowlog"
 	container := &command.Spec{
 		Name: "slowlog", Arity: -2, Group: "server", Since: "2.2.12", Complexity: dependsOnSubcommand,
-		Summary: "Holds the commands about slow commands.",
+		Summary: "A container for slow log commands.",
 		Sub: []*command.Spec{
 			get,
-			documented(sub("len", 2, slowLogLen, "response_policy:agg_sum", "nondeterministic_output"), "", "Returns how many slow commands are remembered."),
+			documented(sub("len", 2, slowLogLen, "response_policy:agg_sum", "nondeterministic_output"), "", "Returns the number of entries in the slow log."),
 			reset,
 		},
 	}

@@ -6,22 +6,21 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// topicKind is one of the ways to subscribe.
+// topicKind is a type of subscription: channel, pattern or shard channel.
 type topicKind struct {
 	pubsub.Kind
 
-	add, drop, message string // the first words of answers and messages
+	add, drop, message string // first element of confirmations and messages
 }
 
-// topicKinds are all, by kind.
 var topicKinds = [pubsub.Kinds]topicKind{
 	{pubsub.ToChannel, "subscribe", "unsubscribe", "message"},
 	{pubsub.ToPattern, "psubscribe", "punsubscribe", "pmessage"},
 	{pubsub.ToShard, "ssubscribe", "sunsubscribe", "smessage"},
 }
 
-// subscriber is the client's queue of messages. The first call makes it, with the goroutine that
-// empties it.
+// subscriber returns the client's message queue. The first call creates the queue and starts its
+// delivery goroutine.
 func (p *pushes) subscriber(audience pubsub.Audience) *pubsub.Subscriber {
 	if p.sub == nil {
 		var s *pubsub.Subscriber
@@ -34,8 +33,7 @@ func (p *pushes) subscriber(audience pubsub.Audience) *pubsub.Subscriber {
 	return p.sub
 }
 
-// overflowed ends the connection of a subscriber that the hub has closed. It is safe for concurrent
-// use.
+// onOverflow disconnects a subscriber that the hub has dropped. It is safe for concurrent use.
 func (p *pushes) overflowed(s *pubsub.Subscriber) {
 	if s.Exhausted() && p.srv.bounds.patterns.due(p.srv.tick.Load()) {
 		p.srv.cfg.Log.Warn("closing a subscriber whose patterns take too long to match; "+
@@ -45,8 +43,8 @@ func (p *pushes) overflowed(s *pubsub.Subscriber) {
 	p.replies.closeSlow()
 }
 
-// deliver encodes the messages that wait, before what is answered later. If the client's user may
-// not read them any more, the connection ends instead.
+// deliver encodes the queued messages ahead of any later reply. If the client's user may no longer
+// read them, it closes the connection instead.
 func (p *pushes) deliver(s *pubsub.Subscriber, spare []pubsub.Message) []pubsub.Message {
 	messages := s.Take(spare)
 	if !p.hears() {
@@ -64,16 +62,16 @@ func (p *pushes) deliver(s *pubsub.Subscriber, spare []pubsub.Message) []pubsub.
 	return messages
 }
 
-// subscribe answers once per channel. The subscriptions begin behind everything that this node has
-// applied.
+// subscribe sends one confirmation per channel. The client receives only messages that the node has
+// not applied yet.
 func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	switch {
 	case k.Kind == pubsub.ToShard && c.inExec():
 		return resp.Err(resp.ErrShardInExec)
 	case c.state.role.Loading:
-		// Messages from before the start are still being applied. Many libraries would not subscribe
-		// again on this connection.
+		// Messages from before the restart are still being applied. Close the connection, because
+		// many libraries would not retry the subscription on it.
 		c.CloseUnanswered()
 		return resp.Err(resp.ErrLoading)
 	case !c.receive():
@@ -84,7 +82,7 @@ func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 		audience = pubsub.Secure
 	}
 	sub := c.pushes.subscriber(audience)
-	c.pushes.heard = nil // the user's rules may have changed since this command was permitted
+	c.pushes.heard = nil // the ACL rules may have changed since the command was checked
 	for _, name := range args[1:] {
 		sub.Join(k.Kind, string(name))
 		k.confirm(c, k.add, bulkCopy(name))
@@ -92,8 +90,8 @@ func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 	return resp.None
 }
 
-// unsubscribe answers once per channel, whether the client was subscribed to it or not. Without
-// arguments it ends all subscriptions of its kind, and answers once if there are none.
+// unsubscribe sends one confirmation per channel, whether or not the client was subscribed. Without
+// arguments it removes all subscriptions of its kind, and confirms once if there are none.
 func (k *topicKind) unsubscribe(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	names := args[1:]
@@ -111,15 +109,15 @@ func (k *topicKind) unsubscribe(conn command.Conn, args [][]byte) resp.Value {
 	for _, name := range names {
 		if c.pushes.sub != nil {
 			c.pushes.sub.Leave(k.Kind, string(name))
-			c.pushes.deliver(c.pushes.sub, nil) // the client may not expect messages behind the answer
+			c.pushes.deliver(c.pushes.sub, nil) // no message may follow the confirmation
 		}
 		k.confirm(c, k.drop, bulkCopy(name))
 	}
 	return resp.None
 }
 
-// receive writes the messages to the client of everything that this node has applied. So they come
-// before the reply to a command that came later. It returns false if the connection ends.
+// syncMessages delivers all messages that the node has applied, so that they precede the reply to a
+// later command. It returns false if the connection is closing.
 func (c *client) receive() bool {
 	if m := c.srv.cfg.Messages; m != nil && !c.state.wait(m.Settle) {
 		return false
@@ -130,9 +128,8 @@ func (c *client) receive() bool {
 	return true
 }
 
-// confirm answers one name of a command, even while replies are off, as in Redis. The answer has
-// the number of subscriptions that the client has now: to channels and patterns together, or to
-// shard channels.
+// confirm sends the confirmation for one name, even if replies are off, as in Redis. It includes
+// the client's subscription count: channels plus patterns, or shard channels.
 func (k *topicKind) confirm(c *client, what string, name resp.Value) {
 	if c.pushes.sub != nil {
 		c.card.subs[k.Kind].Store(int32(c.pushes.sub.Len(k.Kind)))
@@ -149,7 +146,7 @@ func (k *topicKind) confirm(c *client, what string, name resp.Value) {
 	c.replies.write(v, false)
 }
 
-// unsubscribeAll ends the subscriptions without an answer.
+// unsubscribeAll removes all subscriptions without sending confirmations.
 func (p *pushes) unsubscribeAll() {
 	if p.sub == nil {
 		return
@@ -162,7 +159,6 @@ func (p *pushes) unsubscribeAll() {
 	}
 }
 
-// subscribeSpec is the frame of a command about subscriptions.
 func subscribeSpec(name string, arity int, do body, complexity string) *command.Spec {
 	const flags = command.FlagPubSub | command.FlagNoScript | command.FlagSubscribed | flagsAnytime
 	s := serverSpec(name, arity, flags, "2.0.0", do)
@@ -170,7 +166,7 @@ func subscribeSpec(name string, arity int, do body, complexity string) *command.
 	return s
 }
 
-// SubscribeSpecs are SUBSCRIBE, PSUBSCRIBE and their opposites. A server with them needs
+// SubscribeSpecs returns SUBSCRIBE, PSUBSCRIBE, UNSUBSCRIBE and PUNSUBSCRIBE. They require
 // Config.Hub.
 func SubscribeSpecs() []*command.Spec {
 	channels, patterns := &topicKinds[pubsub.ToChannel], &topicKinds[pubsub.ToPattern]
@@ -179,11 +175,11 @@ func SubscribeSpecs() []*command.Spec {
 	psubscribe := subscribeSpec("psubscribe", -2, patterns.subscribe, "O(N) in the number of patterns")
 	psubscribe.Channels = command.ChannelPatterns
 	return []*command.Spec{
-		documented(subscribe, "channel [channel ...]", "Subscribes this connection to channels."),
+		documented(subscribe, "channel [channel ...]", "Subscribes to channels."),
 		documented(subscribeSpec("unsubscribe", -1, channels.unsubscribe, "O(N) in the number of channels"),
-			"[channel [channel ...]]", "Ends subscriptions to channels, all of them if none is named."),
-		documented(psubscribe, "pattern [pattern ...]", "Subscribes this connection to all channels whose names match."),
+			"[channel [channel ...]]", "Unsubscribes from the given channels, or from all of them."),
+		documented(psubscribe, "pattern [pattern ...]", "Subscribes to the channels that match the given patterns."),
 		documented(subscribeSpec("punsubscribe", -1, patterns.unsubscribe, "O(N) in the number of patterns"),
-			"[pattern [pattern ...]]", "Ends subscriptions to patterns, all of them if none is named."),
+			"[pattern [pattern ...]]", "Unsubscribes from the given patterns, or from all of them."),
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// sentinelRig is a Sentinel port: its table, no data.
+// startSentinelPort starts a server with the Sentinel command table and no data.
 func sentinelRig(t *testing.T, changes ...func(*respserver.Config)) (*rig, *pubsub.Hub) {
 	t.Helper()
 	hub := pubsub.NewHub(pubsub.Limits{})
@@ -41,8 +41,8 @@ func (sentinelFacts) Info() respserver.Info {
 	return respserver.Info{Sentinel: func(bool) string { return "# Sentinel\r\nsentinel_masters:1\r\n" }}
 }
 
-// A RESP2 connection with subscriptions gets arrays. It may only send commands whose replies differ
-// from messages.
+// A subscribed RESP2 client receives messages as arrays, and may send only commands whose replies
+// cannot be mistaken for messages.
 func TestSubscribeInRESP2(t *testing.T) {
 	r, hub := sentinelRig(t)
 	p := r.dial(t)
@@ -73,7 +73,7 @@ func TestSubscribeInRESP2(t *testing.T) {
 	})
 }
 
-// A RESP3 connection gets pushes between the replies of other commands.
+// A RESP3 client receives push messages between other replies.
 func TestSubscribeInRESP3(t *testing.T) {
 	r, hub := sentinelRig(t)
 	p := r.dial(t)
@@ -89,8 +89,7 @@ func TestSubscribeInRESP3(t *testing.T) {
 	}
 }
 
-// Messages come in order, none is lost, and none comes after UNSUBSCRIBE has
-// been answered.
+// Messages arrive in order and without loss, and none follows the UNSUBSCRIBE confirmation.
 func TestMessagesKeepTheirOrder(t *testing.T) {
 	r, hub := sentinelRig(t)
 	p := r.dial(t)
@@ -121,7 +120,7 @@ func TestMessagesKeepTheirOrder(t *testing.T) {
 	p.want("PING", "PONG")
 }
 
-// A subscriber that does not read is closed; the others get everything.
+// A subscriber that does not read is closed without affecting the others.
 func TestSlowSubscriberIsClosed(t *testing.T) {
 	r, hub := sentinelRig(t, func(c *respserver.Config) { c.Tuning.PubSubOutput.Hard = 1 << 20 })
 	hub.SetLimits(pubsub.Limits{Bytes: 1 << 20})
@@ -140,8 +139,8 @@ func TestSlowSubscriberIsClosed(t *testing.T) {
 	}
 }
 
-// P7. A subscriber whose pattern is too expensive is disconnected, the log says why, and the others
-// get the message.
+// P7: A subscriber whose pattern is too expensive is disconnected, the reason is logged, and the
+// others get the message.
 func TestExpensiveSubscriberIsClosed(t *testing.T) {
 	var log strings.Builder // written by Publish, on this goroutine
 	r, hub := sentinelRig(t, func(c *respserver.Config) {
@@ -160,18 +159,17 @@ func TestExpensiveSubscriberIsClosed(t *testing.T) {
 	}
 }
 
-// Subscribers are closed with the other clients.
 func TestCloseClientsClosesSubscribers(t *testing.T) {
 	r, hub := sentinelRig(t)
 	p := r.dial(t)
 	p.want("SUBSCRIBE a", "[subscribe a :1]")
 	r.CloseClients()
 	p.wantClosed()
-	eventually(t, "the subscription ends", func() bool { return hub.Members(pubsub.ToChannel, "a") == 0 })
+	eventually(t, "the subscription is removed", func() bool { return hub.Members(pubsub.ToChannel, "a") == 0 })
 }
 
-// The Sentinel port has the commands of a Sentinel and no others, and what client
-// libraries send to every connection.
+// The Sentinel port serves only Sentinel's commands and those that client libraries send on
+// connect.
 func TestSentinelPort(t *testing.T) {
 	r, _ := sentinelRig(t, withPassword)
 	p := r.dial(t)
@@ -207,7 +205,7 @@ func TestSentinelPort(t *testing.T) {
 	}
 }
 
-// A data port without a hub has no SUBSCRIBE, and no trouble with it.
+// A data port works without a hub, except for SUBSCRIBE.
 func TestServerWithoutHub(t *testing.T) {
 	r := start(t, func(c *respserver.Config) {
 		c.Hub = nil

@@ -9,24 +9,22 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Each change is compared with all prefixes, so their number and length are bounded. Redis has no
-// such bounds.
+// Every change is compared with every prefix, so unlike Redis we limit their number and length.
 const (
 	maxPrefix   = 512 // bytes
 	maxPrefixes = 1024
 )
 
-// trackingMax bounds the invalidations that wait for all clients, and their prefixes, in bytes.
+// maxTrackingBytes limits the memory of all clients' queued invalidations and prefixes.
 const trackingMax = 256 << 20
 
-// trackingCall is a parsed CLIENT TRACKING.
+// trackingArgs holds the parsed options of CLIENT TRACKING.
 type trackingCall struct {
 	redirected bool
 	want       trackOptions
 	prefixes   []string
 }
 
-// clientTracking answers CLIENT TRACKING (redis.io/commands/client-tracking).
 func clientTracking(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	var call trackingCall
@@ -53,13 +51,14 @@ func clientTracking(conn command.Conn, args [][]byte) resp.Value {
 			return resp.Err(resp.ErrRedirectNone)
 		}
 	}
-	c.pushes.openInbox() // if the connection has ended it needs none
+	c.pushes.openInbox() // a failure means the connection is closed and needs no inbox
 	c.sess.track.start(call.want, call.prefixes)
 	return resp.OK
 }
 
-// partner is the connection with an id, if it may get the invalidations of c. Who gets many that it does not
-// expect is closed, so that must not happen to other users. For c there is no such connection then.
+// redirectTarget returns the connection with the given ID, or nil if it may not receive c's
+// invalidations. A flood of unexpected invalidations gets a connection closed, so a restricted user
+// must not redirect them to another user.
 func (c *client) partner(id int64) *client {
 	target, u := c.srv.client(id), c.sess.who.user
 	if target == nil || target.card.login.Load().name != c.User() && (u == nil || !u.Unrestricted()) {
@@ -68,8 +67,8 @@ func (c *client) partner(id int64) *client {
 	return target
 }
 
-// learns reports whether u may have the names of all keys with these prefixes, or of all keys if there
-// are none: tokens are often part of a name.
+// canSeeKeyNames reports whether u may see the names of all keys with the given prefixes, or of all
+// keys if there are none. Key names often contain tokens.
 func learns(u *acl.User, prefixes []string) bool {
 	if len(prefixes) == 0 {
 		return u.Covers("")
@@ -77,7 +76,7 @@ func learns(u *acl.User, prefixes []string) bool {
 	return !slices.ContainsFunc(prefixes, func(p string) bool { return !u.Covers(p) })
 }
 
-// parse reads the options; exists reports whether there is a connection.
+// parse parses the options. exists reports whether a client ID is a valid redirect target.
 func (t *trackingCall) parse(options [][]byte, exists func(id int64) bool) error {
 	for i := 0; i < len(options); i++ {
 		more := i+1 < len(options)
@@ -120,8 +119,8 @@ func (t *trackingCall) redirectTo(arg []byte, exists func(id int64) bool) error 
 	return nil
 }
 
-// refuse says why options contradict each other, or how the client tracks already, in the order in
-// which Redis looks.
+// validate checks the options against each other and against the client's current tracking state,
+// in the same order as Redis.
 func (t *trackingCall) refuse(was *trackOptions, prefixes []string) error {
 	want := &t.want
 	switch {
@@ -141,7 +140,7 @@ func (t *trackingCall) refuse(was *trackOptions, prefixes []string) error {
 	return nil
 }
 
-// refusePrefixes says why prefixes cannot be added to those that the client has.
+// checkPrefixes checks that prefixes can be added to the client's existing ones.
 func refusePrefixes(prefixes, have []string) error {
 	if len(have)+len(prefixes) > maxPrefixes {
 		return resp.ErrTooManyPrefixes
@@ -160,8 +159,7 @@ func refusePrefixes(prefixes, have []string) error {
 	return nil
 }
 
-// clientCaching answers CLIENT CACHING: the next command or transaction is an exception from OPTIN
-// or OPTOUT.
+// clientCaching overrides OPTIN or OPTOUT for the next command or transaction.
 func clientCaching(conn command.Conn, args [][]byte) resp.Value {
 	t := &conn.(*client).sess.track
 	switch {
@@ -182,7 +180,6 @@ func clientCaching(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// clientTrackingInfo answers CLIENT TRACKINGINFO.
 func clientTrackingInfo(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	t := &c.sess.track
@@ -212,8 +209,8 @@ func clientTrackingInfo(conn command.Conn, _ [][]byte) resp.Value {
 	)
 }
 
-// clientGetRedir answers which connection gets this one's invalidations, 0 for itself, -1 if it
-// does not track.
+// clientGetRedir returns the ID of the client that receives this connection's invalidations: 0 if
+// they are not redirected, -1 if tracking is off.
 func clientGetRedir(conn command.Conn, _ [][]byte) resp.Value {
 	t := &conn.(*client).sess.track
 	if !t.on {
@@ -222,16 +219,16 @@ func clientGetRedir(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.Int(t.redirect)
 }
 
-// trackingSpecs are the subcommands of CLIENT about tracking.
+// trackingSpecs returns the CLIENT subcommands for client-side caching.
 func trackingSpecs() []*command.Spec {
 	track := documented(clientSub("tracking", -3, 0, "6.0.0", clientTracking),
 		"<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
-		"Switches messages about changes of keys that this connection has read.")
+		"Controls invalidation messages for client-side caching.")
 	track.Complexity = "O(1). Some options may introduce additional complexity."
 	return slices.Clip([]*command.Spec{
-		documented(clientSub("caching", 3, 0, "6.0.0", clientCaching), "<YES | NO>", "Says whether the keys of the next command are tracked."),
-		documented(clientSub("getredir", 2, 0, "6.0.0", clientGetRedir), "", "Returns the connection that gets this one's invalidations."),
+		documented(clientSub("caching", 3, 0, "6.0.0", clientCaching), "<YES | NO>", "Controls whether the keys of the next command are tracked."),
+		documented(clientSub("getredir", 2, 0, "6.0.0", clientGetRedir), "", "Returns the ID of the client that receives the connection's invalidations."),
 		track,
-		documented(clientSub("trackinginfo", 2, 0, "6.2.0", clientTrackingInfo), "", "Returns how this connection tracks keys."),
+		documented(clientSub("trackinginfo", 2, 0, "6.2.0", clientTrackingInfo), "", "Returns the connection's tracking settings."),
 	})
 }

@@ -33,8 +33,8 @@ func discard(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.OK
 }
 
-// exec plans the transaction as one step, which is answered when the segment is settled. It answers
-// itself if there is nothing to carry out.
+// exec adds the transaction to the segment as a single step, which is answered when the segment
+// runs. It replies directly if the transaction neither reads nor writes the state.
 func exec(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	t := c.tx
@@ -57,7 +57,7 @@ func exec(conn command.Conn, _ [][]byte) resp.Value {
 	s.tx, s.kind = t, stepExec
 	switch {
 	case t.log || reads && c.forwardsReads():
-		// There was room when the commands were queued.
+		// Memory or disk space may have run out since the commands were queued.
 		if err := c.state.role.Shortage(c.srv.cfg.NoMemory, &command.Request{Exec: &t.exec}); err != nil {
 			return resp.Err(resp.ExecAborted(err))
 		}
@@ -70,15 +70,15 @@ func exec(conn command.Conn, _ [][]byte) resp.Value {
 		s.reply = resp.Array()
 		return c.finishExec(&s, 0, nil)
 	}
-	c.now.call.entry = nil // the step counts the command
+	c.now.call.entry = nil // the segment counts the command
 	c.plan(&s, s.kind == stepExec)
-	if t.locals { // they may change what the commands after EXEC mean
+	if t.locals { // local commands may affect the commands after EXEC
 		c.settle()
 	}
 	return resp.None
 }
 
-// watch remembers the versions of keys.
+// watch records the current versions of the keys.
 func watch(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	if c.tx != nil {
@@ -91,7 +91,7 @@ func watch(conn command.Conn, args [][]byte) resp.Value {
 		return resp.Err(resp.ErrTooManyWatched)
 	}
 	names = copyArgs(names, size)
-	var versions []uint64 // the same on all nodes
+	var versions []uint64 // identical on all nodes
 	var known bool
 	if c.forwardsReads() {
 		known = c.state.wait(func(ctx context.Context) (err error) {
@@ -119,7 +119,7 @@ func unwatch(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.OK
 }
 
-// TransactionSpecs are MULTI, EXEC, DISCARD, WATCH and UNWATCH.
+// TransactionSpecs returns MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 func TransactionSpecs() []*command.Spec {
 	const common = command.FlagNoScript | command.FlagLoading | command.FlagStale
 	const fast = common | command.FlagFast | command.FlagAllowBusy
@@ -130,18 +130,18 @@ func TransactionSpecs() []*command.Spec {
 		}
 	}
 	multi := spec("multi", 1, fast|command.FlagQueueless, multi)
-	multi.Since, multi.Summary = "1.2.0", "Begins a transaction: the commands that follow are kept for EXEC."
+	multi.Since, multi.Summary = "1.2.0", "Starts a transaction. Subsequent commands are queued until EXEC."
 	exec := spec(execName, 1, common|command.FlagSkipSlowlog|command.FlagQueueless, exec)
-	exec.Since, exec.Summary = "1.2.0", "Carries out the queued commands as one unit, unless a watched key has changed."
+	exec.Since, exec.Summary = "1.2.0", "Executes the queued commands atomically, unless a watched key has changed."
 	exec.Complexity = "Depends on commands in the transaction"
 	discard := spec("discard", 1, fast|command.FlagQueueless, discard)
-	discard.Since, discard.Summary = "2.0.0", "Drops the queued commands and the watched keys."
+	discard.Since, discard.Summary = "2.0.0", "Discards the transaction and unwatches all keys."
 	discard.Complexity = "O(N), when N is the number of queued commands"
 	watch := spec("watch", -2, fast|command.FlagQueueless, watch)
-	watch.Since, watch.Summary = "2.2.0", "Has the next EXEC refuse if one of the keys changes before it."
+	watch.Since, watch.Summary = "2.2.0", "Watches keys, so that the next EXEC aborts if any of them changes."
 	watch.Complexity, watch.Syntax = "O(1) for every key.", "key [key ...]"
 	watch.Keys = []command.Keys{{Flags: command.KeyRO, First: 1, Last: -1, Step: 1}}
 	unwatch := spec("unwatch", 1, fast, unwatch)
-	unwatch.Since, unwatch.Summary = "2.2.0", "Forgets the watched keys."
+	unwatch.Since, unwatch.Summary = "2.2.0", "Unwatches all keys."
 	return []*command.Spec{multi, exec, discard, watch, unwatch}
 }

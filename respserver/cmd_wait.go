@@ -16,29 +16,28 @@ func waitSpecs() []*command.Spec {
 		return s
 	}
 	replicas := documented(frame("wait", 3, "3.0.0", waitCommand), "numreplicas timeout",
-		"Waits until replicas have this connection's writes.")
+		"Blocks until replicas have acknowledged the connection's writes.")
 	logs := documented(frame("waitaof", 4, "7.2.0", waitAOF), "numlocal numreplicas timeout",
-		"Waits until this connection's writes are on disk here and on replicas.")
+		"Blocks until the connection's writes are on disk locally and on replicas.")
 	logs.Newer = true
 	return []*command.Spec{replicas, logs}
 }
 
-// WAIT asks what the replicas have acknowledged: soon at first, since most follow within a moment,
-// and then less and less often. If a replica is down, thousands of clients may wait for it.
+// WAIT polls for acknowledgments with backoff: quickly at first, because most replicas respond
+// promptly, then less often, because thousands of clients may be waiting for a failed replica.
 const (
 	firstPoll = 200 * time.Microsecond
 	waitPoll  = 5 * time.Millisecond
 	lastPoll  = time.Second
-	lateBy    = 16 // a reply comes at most this part of the wait too late
+	lateBy    = 16 // polling delays a reply by at most this fraction (1/n) of the wait
 )
 
-// nextPoll is the pause before the next question of a client that has waited for some time. The last pause
-// was every.
+// nextPoll returns the next poll interval, given the previous one and the time waited so far.
 func nextPoll(every, waited time.Duration) time.Duration {
 	return min(2*every, max(waitPoll, waited/lateBy), lastPoll)
 }
 
-// parseTimeout reads a timeout in ms, 0 for ever.
+// parseTimeout parses a timeout in milliseconds. Zero means no timeout.
 func parseTimeout(arg []byte) (time.Duration, error) {
 	ms, err := resp.ParseInt(arg)
 	switch {
@@ -50,9 +49,8 @@ func parseTimeout(arg []byte) (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
-// waitCommand answers how many replicas have acknowledged everything that this connection has
-// written. It waits for the log index that this node has reached. That covers the connection's
-// writes, since all of them were answered.
+// waitCommand returns the number of replicas that have acknowledged all of the connection's writes.
+// It waits for the node's applied index, which covers those writes because all have completed.
 func waitCommand(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	want, err := resp.ParseInt(args[1])
@@ -66,8 +64,7 @@ func waitCommand(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Int(n)
 }
 
-// waitAOF is WAIT for logs that are fsynced. Here every acknowledgement means that, this node's
-// included.
+// waitAOF implements WAITAOF. Every acknowledgment, including the local one, implies an fsync.
 func waitAOF(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	local, err := resp.ParseInt(args[1])
@@ -91,7 +88,7 @@ func waitAOF(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Array(resp.One, resp.Int(n))
 }
 
-// written is a log index that covers all writes of a client with the given role that were answered.
+// writtenIndex returns a log index that covers all completed writes of a client served in role.
 func (s *Server) written(role *Role) (index uint64) {
 	if s.cfg.Replication != nil {
 		index = s.cfg.Replication.Index()
@@ -102,8 +99,8 @@ func (s *Server) written(role *Role) (index uint64) {
 	return index
 }
 
-// acknowledged is the number of replicas whose log has reached index. If this node forwards, the
-// master says so; it is 0 if the master does not answer.
+// ackCount returns the number of replicas whose log has reached index. A forwarding node queries
+// the master, and returns 0 if that fails.
 func (s *Server) acknowledged(ctx context.Context, role *Role, index uint64) (n int64) {
 	if role.Forward {
 		n, err := s.cfg.Passed.Acknowledged(ctx, index)
@@ -120,7 +117,7 @@ func (s *Server) acknowledged(ctx context.Context, role *Role, index uint64) (n 
 	return n
 }
 
-// waitFor is awaitReplicas with a timeout as the client gave it. A replica refuses with notMaster.
+// waitFor parses the timeout and calls awaitReplicas. On a replica it returns notMaster.
 func waitFor(c *client, want int64, timeout []byte, notMaster error) (n int64, refusal error) {
 	bound, err := parseTimeout(timeout)
 	switch {
@@ -132,10 +129,10 @@ func waitFor(c *client, want int64, timeout []byte, notMaster error) (n int64, r
 	return awaitReplicas(c, want, bound)
 }
 
-// awaitReplicas waits until want replicas have acknowledged the connection's writes, but no longer
-// than timeout, 0 for ever. Inside EXEC it does not wait.
+// awaitReplicas waits until want replicas have acknowledged the connection's writes, or until a
+// nonzero timeout expires. Inside EXEC it does not block.
 func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, refusal error) {
-	index := uint64(0) // it has written nothing
+	index := uint64(0) // nothing written
 	if c.seg.wrote {
 		index = c.srv.written(&c.state.role)
 	}
@@ -149,10 +146,10 @@ func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, refus
 		defer t.Stop()
 		expired = t.C
 	}
-	if c.replies.flush() != nil { // what was answered before need not wait
+	if c.replies.flush() != nil { // do not delay earlier replies
 		return n, nil
 	}
-	c.replies.turn.Unlock() // messages are sent meanwhile
+	c.replies.turn.Unlock() // allow push messages while blocked
 	defer c.replies.turn.Lock()
 	every := firstPoll
 	poll := time.NewTimer(every)
@@ -179,7 +176,7 @@ func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, refus
 	return n, nil
 }
 
-// reply is what a command that was woken answers, nil to answer as if its time was up.
+// reply returns the error for a woken command, or nil if it should reply as on a timeout.
 func (w wakeup) reply() error {
 	switch w {
 	case wakeTimeout:

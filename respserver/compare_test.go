@@ -14,13 +14,13 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// What a client announces before AUTH is refused in the words of redis-server, however
-// large it is.
+// Oversized requests before AUTH get the same errors as from redis-server, whatever their size.
 func TestSizesBeforeAuthAreRefusedAsByRedis(t *testing.T) {
 	redis := testkit.StartRedis(t)
 	dialPeer(t, redis.Addr()).want("CONFIG SET requirepass secret", "OK")
 	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
-		c.Users, c.Tuning.Users, c.Tuning.Requests.MaxBulk = nil, respserver.PortUsers("secret"), 32<<20 // as by default
+		// The default.
+		c.Users, c.Tuning.Users, c.Tuning.Requests.MaxBulk = nil, respserver.PortUsers("secret"), 32<<20
 	})
 	for _, header := range []string{
 		"*10\r\n$16385\r\n", "*1\r\n$100000000\r\n", "*1\r\n$536870912\r\n", "*1\r\n$536870913\r\n", "*1\r\n$-1\r\n", "*1\r\n$x\r\n",
@@ -35,8 +35,8 @@ func TestSizesBeforeAuthAreRefusedAsByRedis(t *testing.T) {
 	}
 }
 
-// INFO commandstats counts what was carried out, what failed and what was refused as
-// redis-server does, also for commands that were only refused.
+// INFO commandstats counts executed, failed and rejected calls as redis-server does, including for
+// commands that were only ever rejected.
 func TestCommandsAreCountedAsByRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startWhole(t)
 	stats := func(addr string) (lines []string) {
@@ -58,9 +58,8 @@ func TestCommandsAreCountedAsByRedis(t *testing.T) {
 	}
 }
 
-// figures are what CLIENT LIST shows of the memory of each named client: the bytes that
-// arrived and are no command yet, and of the others only the sign, since they depend on how
-// a server keeps things.
+// clientMemory summarizes the CLIENT LIST memory fields of each named client. It keeps qbuf exact
+// and reduces the others to their sign, because they depend on the implementation.
 func figures(p *peer) string {
 	var clients []string
 	for line := range strings.Lines(p.do("CLIENT LIST")) {
@@ -86,8 +85,8 @@ func figures(p *peer) string {
 	return strings.Join(clients, "\n")
 }
 
-// CLIENT LIST shows what each client holds, where redis-server does: of commands that have
-// not ended, of transactions, and of replies that nobody reads.
+// Like redis-server, CLIENT LIST reports the memory of partial commands, transactions and unread
+// replies.
 func TestMemoryOfClientsIsShownAsByRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startWhole(t)
 	play := func(addr string) *peer {
@@ -108,7 +107,7 @@ func TestMemoryOfClientsIsShownAsByRedis(t *testing.T) {
 		return p
 	}
 	ours, theirs := play(w.addr), play(redis.Addr())
-	testkit.Eventually(t, testBound, "the same figures", func() error {
+	testkit.Eventually(t, testBound, "the memory fields match", func() error {
 		got, want := figures(ours), figures(theirs)
 		return testkit.Check(got == want, "got\n%s\nwant\n%s", got, want)
 	})
@@ -116,16 +115,16 @@ func TestMemoryOfClientsIsShownAsByRedis(t *testing.T) {
 		p.send("PING", "CLIENT INFO")
 		p.wantAll("PONG")
 		if own := show(p.read()); !strings.Contains(own, " obl=7 ") {
-			t.Errorf("a reply that was not sent is missing: %s", own)
+			t.Errorf("obl does not include the buffered reply: %s", own)
 		}
 	}
-	if st := w.Stats(); st.Buffers.MaxInput < 700_000 || st.Buffers.MaxOutput < 10_000_000 { // Redis takes these figures once a second
+	// Not compared: Redis samples these once a second.
+	if st := w.Stats(); st.Buffers.MaxInput < 700_000 || st.Buffers.MaxOutput < 10_000_000 {
 		t.Errorf("INFO shows buffers of %d and %d bytes", st.Buffers.MaxInput, st.Buffers.MaxOutput)
 	}
 }
 
-// A reply that is larger than the hard limit ends the connection where it does with
-// redis-server, and nothing of it is sent.
+// As in redis-server, a reply above the hard limit closes the connection without being sent.
 func TestRepliesAboveTheHardLimitEndAsInRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--client-output-buffer-limit", "normal 100000 0 0")
 	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.NormalOutput.Hard = 100_000 })
@@ -147,8 +146,8 @@ func TestRepliesAboveTheHardLimitEndAsInRedis(t *testing.T) {
 	}
 }
 
-// WATCH of a key that is not there fails EXEC only if it was made since, as with
-// redis-server: what becomes of other keys does not matter.
+// As in redis-server, watching a missing key aborts EXEC only if that key was created in the
+// meantime.
 func TestAbsentKeysAreWatchedAsByRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startWhole(t)
 	for _, reads := range []bool{false, true} {

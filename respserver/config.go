@@ -17,143 +17,142 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Config is what a Server is built from. On the Sentinel port Submit, Confirm,
-// Data, Roles and the others that serve data stay nil: its table has no command
-// that asks for them.
+// Config configures a Server. On the Sentinel port, Submit, Confirm, Data, Roles and the other data
+// dependencies are nil, because no command in its table uses them.
 type Config struct {
-	// Table are the commands of this port. Tables do not share specs, but two
-	// servers may share a table.
+	// Table holds the port's commands. Tables must not share specs, but servers may share a table.
 	Table *command.Table
-	// Renamed are commands that clients call by another name, or not at all.
+	// Renamed lists the commands that are renamed or disabled.
 	Renamed []config.Rename
-	// Identity is what INFO and HELLO say of the node.
+	// Identity describes the node in INFO and HELLO.
 	Identity Identity
-	// Sentinel: this is the Sentinel port.
+	// Sentinel is true for the Sentinel port.
 	Sentinel bool
-	// LocalReads leaves reads unconfirmed (read-mode local).
+	// LocalReads skips leadership confirmation for reads (read-mode local).
 	LocalReads bool
-	// Tuning is where the changeable parameters start; see Server.Tune.
+	// Runtime holds the initial runtime parameters; see Server.Reconfigure.
 	Tuning Tuning
 
 	Submit  Submitter
 	Confirm Confirmer
-	// Fresh lets reads be answered: it returns nil once this node's state holds all
-	// that had been answered by the master when the call began. On the master it is
-	// what Confirm is, and the default.
+	// ReadBarrier returns nil once the local state includes every write that the master had
+	// acknowledged before the call. It defaults to Confirm, which is equivalent on the master.
 	Fresh       Confirmer
-	Passed      Passed // needed if a Role may say Forward
+	Passed      Passed // required if Role.Forward can be set
 	Data        Data
 	Roles       Roles
 	Replication Replication
-	Shard       Shard // needed by ServeCluster
+	Shard       Shard // required by ServeCluster
 	Persist     Persister
 	Settings    Settings
-	Users       Users    // nil: this port has users of its own, those of Tuning
-	UserFile    UserFile // nil if there is none
+	Users       Users    // if nil, Runtime.Users is used
+	UserFile    UserFile // nil without an ACL file
 	Joiner      Joiner
-	Upstream    *psyncserver.Upstream // serves replicas of Redis; nil for none
+	Upstream    *psyncserver.Upstream // serves Redis replicas; may be nil
 	Info        InfoSource
-	Hub         *pubsub.Hub // for SUBSCRIBE
-	Messages    Messages    // needed for PUBLISH; nil if the log brings nothing to Hub
-	// Tracking is the table that NewChanges reports to; nil for one that gets no reports.
+	Hub         *pubsub.Hub // required for SUBSCRIBE
+	Messages    Messages    // required for PUBLISH; nil if the log does not feed Hub
+	// Tracking is the table that an Invalidator updates. If nil, the server creates one that is
+	// never updated.
 	Tracking *tracking.Table
-	// Delays are what LATENCY shows; nil for those of commands only. The server sets the threshold.
+	// Latency holds the events that LATENCY reports. If nil, only command events are recorded. The
+	// server sets the threshold.
 	Delays *latency.Events
 
-	// Shutdown does what SHUTDOWN asked for, and is called once per command. If it returns
-	// nil the connection ends without a reply; with Abort a nil cancels one.
+	// Shutdown implements SHUTDOWN and is called once per command. If it returns nil, the
+	// connection closes without a reply, unless mode.Abort is set to cancel a shutdown.
 	Shutdown func(mode ShutdownMode) error
 
-	// Waits are the calls that wait for elements. If it is nil, no call waits.
+	// Waiters tracks blocked commands such as BLPOP. If nil, they never block.
 	Waits *Waits
 
 	// WriteGuard returns an error while clients must not write because another server is the
 	// primary. It is called for every write and must be cheap. It may be nil.
 	WriteGuard func() error
-	// Outage is why no master is known, "" if one is. Errors that follow from that say it. It may be called
-	// for every command; nil gives no reasons.
+	// Outage returns the reason why no master is known, or "". The reason is appended to errors
+	// caused by the outage. It may be called for every command, and may be nil.
 	Outage func() string
-	// NoMemory is why a master takes no data at this moment, nil if it does. It is called for every
-	// command that adds some: it must be cheap. If it is nil, there is always memory.
+	// CheckMemory returns an error if the master has no memory for more data. It is called for
+	// every command that adds data and must be cheap. It may be nil.
 	NoMemory func() error
 
-	// Level is the apply level of the cluster: later commands are refused. If it is nil, none is.
+	// Level returns the cluster's apply level. Commands that need a higher level are rejected. It
+	// may be nil.
 	Level func() int
 
-	// SizeOf is the size of the log entry a request would make; Tuning says which
-	// are too large. No SizeOf, no refusal.
+	// SizeOf returns the size of a request's log entry, for enforcing MaxEntryBytes. If nil, the
+	// limit is not enforced.
 	SizeOf func(r *command.Request) int
 
-	// CommandBound is how long the log or a confirmation may keep a connection
-	// waiting before it is given up and closed. It is a second line: both have
-	// bounds of their own, which should be shorter. 0 means 15 s.
+	// CommandTimeout limits how long a connection waits for the log or a confirmation before it is
+	// closed. It is a backstop: both have their own timeouts, which should be shorter. The default
+	// is 15s.
 	CommandBound time.Duration
-	// Timeouts is the clock of CommandBound and of the other waits for the log; nil for real time.
+	// Timeouts is the clock for CommandTimeout and other waits for the log. Nil means real time.
 	Timeouts *clock.Pausable
 	// Throttled, if set, reports whether a read must not run yet. The connection retries it.
 	Throttled func(c *command.Call) bool
-	// WriteBound is how long a client may leave replies unread, not taking a
-	// single byte, before it is closed. 0 means 60 s.
+	// WriteTimeout is how long a client with pending replies may read nothing before it is
+	// disconnected. The default is 60s.
 	WriteBound time.Duration
-	// PendingBudget bounds the memory that replies to all slow readers
-	// together take before further ones wait. If the waiting connections hold as much
-	// again, some are closed: see evictStalled. 0 means 512 MiB.
+	// PendingBudget limits the total memory of replies queued for slow readers; beyond it, their
+	// connections stall. If the stalled connections hold as much again, some are closed; see
+	// evictStalled. The default is 512 MiB.
 	PendingBudget int64
-	// RequestBudget bounds the memory that all clients together take by what they have
-	// sent and was not carried out: unfinished commands, transactions before EXEC, watched
-	// keys. Beyond it those that take most are closed. 0 means 512 MiB.
+	// RequestBudget limits the total memory of unexecuted requests: partial commands, queued
+	// transactions and watched keys. Beyond it, the largest consumers are disconnected. The default
+	// is 512 MiB.
 	RequestBudget int64
 
-	Clock clock.Clock  // nil for the machine's
-	Log   *slog.Logger // nil for none
+	Clock clock.Clock  // defaults to the system clock
+	Log   *slog.Logger // nil disables logging
 }
 
-// Identity is what stays the same while a node runs.
+// Identity holds the facts about a node that do not change while it runs.
 type Identity struct {
-	Version      string // Holdfast's
-	RedisVersion string // whose behaviour is offered
-	RunID        string // 40 hex digits, of this node
+	Version      string // Holdfast version
+	RedisVersion string // emulated Redis version
+	RunID        string // 40 hex digits
 	NodeID       string
-	Port         int // of this server
-	ClusterPort  int // of it, for clients of Redis Cluster
+	Port         int
+	ClusterPort  int // port for Redis Cluster clients
 	ConfigFile   string
-	Supervised   string // by whom the process is watched; "" for nobody
+	Supervised   string // process supervisor; empty if there is none
 }
 
-// Tuning are the parameters that can change while the server runs.
+// RuntimeConfig holds the parameters that can change while the server runs.
 type Tuning struct {
-	// Users are those of a server without Config.Users; nil for "default" without a password.
+	// Users applies if Config.Users is nil. Nil means only the default user, without a password.
 	Users *acl.Users
-	// AccessLog is how many refusals ACL LOG remembers.
+	// ACLLogMaxLen is the maximum number of ACL LOG entries.
 	AccessLog int
-	// AllChannels lets users that are created use all channels unless their rules say otherwise.
+	// AllChannels grants new users access to all channels by default.
 	AllChannels bool
-	// Databases is the number of databases; 0 counts as 1.
+	// Databases is the number of databases. Zero means 1.
 	Databases int
-	// MaxEntryBytes is the size of log entries above which a request is refused.
+	// MaxEntryBytes is the maximum size of a request's log entry.
 	MaxEntryBytes int
-	// MaxClients is how many connections are served at once; 0 for 10,000.
+	// MaxClients is the maximum number of connections. Zero means 10,000.
 	MaxClients int
-	// Timeout is how long a normal connection may stay idle; 0 for ever.
+	// Timeout is the idle timeout of normal clients. Zero disables it.
 	Timeout time.Duration
-	// KeepAlive is the TCP keepalive period; 0 switches it off.
+	// KeepAlive is the TCP keepalive period. Zero disables it.
 	KeepAlive time.Duration
-	// Protected refuses peers beyond this machine while "default" needs no password.
+	// Protected rejects remote clients while the default user needs no password.
 	Protected bool
-	// Requests bounds what a client may send; what is 0 is as in resp.DefaultLimits.
+	// Requests limits request sizes. Zero fields default to resp.DefaultLimits.
 	Requests resp.Limits
-	// NormalOutput and PubSubOutput bound what may wait for a slow reader.
+	// NormalOutput and PubSubOutput limit the output queued for a slow reader.
 	NormalOutput, PubSubOutput clientconn.OutputLimit
-	// TrackingKeys is how many keys are remembered for clients that track; 0 for any
-	// number.
+	// TrackingKeys is the maximum number of keys in the tracking table. Zero means no limit.
 	TrackingKeys int
-	// DebugCommand allows DEBUG: "yes", "local" or anything else for no.
+	// DebugCommand enables DEBUG if it is "yes" or "local".
 	DebugCommand string
-	// ReplicaPriority is what INFO of a replica shows as slave_priority.
+	// ReplicaPriority is reported by INFO as slave_priority.
 	ReplicaPriority int
-	// Watching is what the server remembers of commands.
+	// Diagnostics configures SLOWLOG, LATENCY and MONITOR.
 	Watching config.Watching
-	slowFrom time.Duration // see minNoted
+	slowFrom time.Duration // derived from Diagnostics
 }
 
 const (
@@ -164,7 +163,6 @@ const (
 	defaultRequestBudget = 512 << 20
 )
 
-// withDefaults fills what was left open.
 func (c Config) withDefaults() Config {
 	c.Clock = cmp.Or(c.Clock, clock.Clock(clock.System{}))
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))

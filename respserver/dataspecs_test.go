@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// dataSpecs are a few data commands, so that these tests depend on the server only.
+// dataSpecs returns a few minimal data commands, so that these tests depend only on the server.
 func dataSpecs() []*command.Spec {
 	raw := func(args [][]byte) ([][]byte, error) { return args, nil }
 	key := func(flags command.KeyFlags, last int) []command.Keys {

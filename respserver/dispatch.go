@@ -7,13 +7,14 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// handle decides what becomes of one command: it is refused, queued, run at once, or planned as a
-// step of the segment.
+// handle dispatches one command: it is rejected, queued in a transaction, run immediately, or added
+// to the segment.
 func (c *client) handle(args [][]byte) {
 	muted := c.sess.muted.next()
 	e, err := c.lookup(args)
 	if err == nil && e.spec.Do.Prepare != nil {
-		args = e.spec.Do.Prepare(args, c.srv.tuning().AllChannels) // nothing behind this line sees a password
+		// Hashes passwords, so later code never sees them.
+		args = e.spec.Do.Prepare(args, c.srv.tuning().AllChannels)
 	}
 	if err == nil {
 		err = refuse(c, e, args)
@@ -39,8 +40,8 @@ func (c *client) handle(args [][]byte) {
 	c.route(&s)
 }
 
-// lookup is the entry of a command, or nil if it is unknown, and what is wrong with its words. Most
-// commands are the same as the one before, and need no search.
+// lookup returns the command's entry, or nil if it is unknown, and any name or arity error. Most
+// commands repeat the previous one, which avoids the table lookup.
 func (c *client) lookup(args [][]byte) (*entry, error) {
 	if e := c.card.last.Load(); e != nil && c.srv.names == nil && e.spec.Matches(args) {
 		return e, nil
@@ -51,7 +52,7 @@ func (c *client) lookup(args [][]byte) (*entry, error) {
 	return e, err
 }
 
-// route runs a command at once, or plans it, by its route.
+// route runs a local command immediately and adds any other command to the segment.
 func (c *client) route(s *step) {
 	switch c.routeOf(s.call.Spec) {
 	case command.RouteLocal:
@@ -65,7 +66,7 @@ func (c *client) route(s *step) {
 	}
 }
 
-// checked reports whether the arguments of a command are well formed, and answers it otherwise.
+// checkArgs reports whether a command's arguments are valid, and replies with an error if not.
 func (c *client) checked(s *step) bool {
 	if s.call.Spec.Do.Check == nil {
 		return true
@@ -80,8 +81,8 @@ func (c *client) checked(s *step) bool {
 	return false
 }
 
-// routeOf is where a command runs that is not part of a transaction. A replica runs scripts among its
-// reads: they may do anything but write.
+// routeOf returns the route of a command outside a transaction. A replica runs scripts as reads,
+// which fail if they try to write.
 func (c *client) routeOf(s *command.Spec) command.Route {
 	if s.Do.Script != nil && !c.state.role.serves() {
 		return command.RouteRead
@@ -89,7 +90,6 @@ func (c *client) routeOf(s *command.Spec) command.Route {
 	return s.Do.Route
 }
 
-// callOf is a command as it is carried out for the client.
 func (c *client) callOf(e *entry, args [][]byte) command.Call {
 	return command.Call{
 		Spec: e.spec, DB: c.sess.db, Args: args, User: c.sess.who.name, Unseen: c.sess.unseen && !e.touches,
@@ -97,7 +97,7 @@ func (c *client) callOf(e *entry, args [][]byte) command.Call {
 	}
 }
 
-// planLogged plans a command that goes through the log.
+// addLogStep adds a command that goes through the log to the segment.
 func (c *client) planLogged(s *step) {
 	s.kind, s.tracked = stepLog, s.call.Spec.Do.Script != nil && c.sess.track.reads()
 	if err := refuseSize(c, s); err != nil {
@@ -111,7 +111,7 @@ func (c *client) planLogged(s *step) {
 	c.plan(s, false)
 }
 
-// next reports whether the next command gets no reply.
+// next reports whether the next command's reply is suppressed, and consumes a pending SKIP.
 func (m *muteMode) next() bool {
 	now := *m
 	if now == muteSkip {
@@ -120,7 +120,7 @@ func (m *muteMode) next() bool {
 	return now != muteOff
 }
 
-// reject answers a command that is not carried out; e is nil for an unknown one.
+// reject replies with err to a command that is not executed. e is nil for an unknown command.
 func (c *client) reject(e *entry, err error, muted bool) {
 	if e != nil {
 		e.rejected.Add(1)
@@ -140,8 +140,8 @@ func (c *client) reject(e *entry, err error, muted bool) {
 	c.answer(c.explained(reply), muted)
 }
 
-// explained is a reply to a command that this node has refused. If that is so because there is no master,
-// the reply says why there is none. Clients look at the first word of such an error.
+// withOutageReason appends the cause of an outage to READONLY and MASTERDOWN errors. That is safe
+// because clients match only on the error prefix.
 func (c *client) explained(reply resp.Value) resp.Value {
 	if c.srv.cfg.Outage == nil || !reply.IsError() {
 		return reply
@@ -156,7 +156,7 @@ func (c *client) explained(reply resp.Value) resp.Value {
 	return reply
 }
 
-// answer gives a reply in its turn: now, or when the segment is settled.
+// sendReply writes v in command order: immediately, or after the replies of the pending segment.
 func (c *client) answer(v resp.Value, muted bool) {
 	if len(c.seg.steps) > 0 && !c.seg.settling {
 		c.seg.steps = append(c.seg.steps, step{reply: v, muted: muted})
@@ -165,8 +165,8 @@ func (c *client) answer(v resp.Value, muted bool) {
 	c.replies.write(v, muted)
 }
 
-// runLocal runs a Local command and answers it. A command that may take long, or change what the
-// commands before it mean, first settles the segment.
+// runLocal runs a local command and replies. If the command may be slow or may affect earlier
+// commands, the pending segment runs first.
 func (c *client) runLocal(s *step) {
 	prompt := s.call.Spec.Flags&(command.FlagFast|command.FlagQueueless) != 0 || s.call.entry.prompt
 	if !prompt && !c.settleBefore(s.call.entry, s.muted) {
@@ -182,21 +182,21 @@ func (c *client) runLocal(s *step) {
 const (
 	// maxLocalArgs limits the arguments of a command whose reply grows with each of them.
 	maxLocalArgs = 16 << 10
-	// maxLocalReplies limits the memory of the replies to the Local commands of a transaction.
+	// maxLocalReplies limits the reply memory of all local commands in a transaction.
 	maxLocalReplies = 4 << 20
 )
 
-// collectsReplies reports whether a Local command may build a reply for each argument before it
-// sends any. WATCH has a single reply, and SUBSCRIBE and its relatives send theirs one by one,
-// except in a transaction.
+// collectsReplies reports whether a local command may build a reply for each argument before it
+// sends any. WATCH has a single reply, and the subscription commands send theirs one by one, except
+// in a transaction.
 func (c *client) collectsReplies(s *command.Spec) bool {
 	return !s.Has(command.FlagQueueless) && (!s.Has(command.FlagSubscribed) || c.inExec())
 }
 
-// local calls the body of a Local command. All of them are run here, also those of transactions. A
-// panic ends the connection: part of its state may have changed.
+// callLocal calls the handler of a local command, inside or outside a transaction. A panic closes
+// the connection, because its state may be inconsistent.
 func (c *client) local(s *step) resp.Value {
-	c.record.endStreak() // it may show counts
+	c.record.endStreak() // the command may report statistics
 	outer, idled := c.now, c.idled
 	c.now, c.idled = *s, 0
 	began := now()

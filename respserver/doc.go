@@ -1,57 +1,52 @@
-// Package respserver speaks the Redis protocol with clients. It has the commands that concern a
-// connection or the server; all others it gets as a list of command.Spec. The log, the state and
-// the cluster it knows only through the interfaces in interfaces.go.
+// Package respserver serves the Redis protocol. It implements the connection and server commands,
+// and receives all others as a command.Table. It reaches the log, the state and the cluster only
+// through the interfaces in Config.
 //
-// # Where things are
+// # Files
 //
-//   - server.go accepts connections and checks their time limits, client.go serves one of them.
-//     socket.go hides what kind of connection it is; lifecycle.go decides when it ends.
-//   - input.go reads what the client sends. dispatch.go, refuse.go, segment.go and transaction.go
-//     carry out the commands, and localstate.go shows them the state of this node. reply.go encodes
-//     the replies, and output.go sends them.
-//   - recorder.go sees every command that was carried out. tally.go counts them, slowlog.go and
-//     monitor.go keep and show them.
-//   - auth.go knows who a client is and what it may do.
-//   - cmd_*.go have the bodies of commands and their specs.
-//   - pushes.go sends a client the messages that come from cmd_subscribe.go, monitor.go and
-//     tracking.go.
-//   - eviction.go closes clients that take too much, retire.go those of a master that hands over.
+//   - server.go accepts connections and enforces timeouts. client.go serves one connection, and
+//     lifecycle.go controls when it closes. Package clientconn does the I/O.
+//   - input.go reads requests. dispatch.go, prechecks.go, segment.go and transaction.go execute
+//     them, using localstate.go for reads. reply.go encodes the replies.
+//   - recorder.go passes each executed command to commandstats.go, slowlog.go and monitor.go.
+//   - auth.go authenticates clients, and acllog.go records denials.
+//   - cmd_*.go contain the command handlers and their specs.
+//   - pushes.go delivers Pub/Sub messages, MONITOR output and invalidations.
+//   - eviction.go closes clients that use too many resources. drain.go drains connections during a
+//     handover.
 //
-// # One connection
+// # Pipelines and segments
 //
-// Each connection has one goroutine. It reads whatever the client has pipelined, plans the commands
-// in order, and flushes once. Consecutive commands that can be carried out together form a segment:
+// Each connection has one goroutine, which reads a whole pipeline, dispatches its commands in
+// order, and flushes once. Consecutive commands that can execute together form a segment:
 //
-//   - reads only: one confirmation for all of them, then they run under one view of the store, in
-//     bounded chunks;
-//   - writes, with O(1) reads between them: one command.Batch, submitted before anything of it is
-//     awaited. The reads run beside the entry.
+//   - A segment of reads needs one leadership confirmation. The reads then run in bounded chunks,
+//     each under one view of the store.
+//   - A segment of writes, possibly mixed with O(1) reads, is submitted as one command.Batch. The
+//     reads run inline while the log entry is applied.
 //
-// A segment is settled when the pipeline ends, or when a command comes that must wait its turn: a
-// long read after a write, a write after a long read, or a Local command that is neither fast nor
-// about a transaction. To settle means to carry it out and to encode its replies. Replies are
-// always encoded in the order of the commands.
+// A segment runs at the end of the pipeline, or when the next command cannot join it: a long read
+// after a write, a write after a long read, or a local command that is neither fast nor part of
+// transaction control. Replies are always encoded in command order.
 //
-// # Tracking
+// # Client-side caching
 //
-// Keys that a client tracks are noted in a tracking.Table before they are read, but after the state
-// is known to hold what was written before. The state machine reports to the table what each unit
-// has changed before the unit is answered. Invalidations wait in the inbox of the client. They are
-// sent before reads are carried out or behind the last reply of a pipeline, never between a read
-// and its reply. So if a reply lacks a change, the invalidation for it comes behind that reply.
+// Tracked keys are added to a tracking.Table after the read barrier and before they are read. The
+// state machine reports each unit's changes to the table before the unit is acknowledged.
+// Invalidations queue in the client's inbox and are sent either before reads execute or after the
+// last reply of a pipeline, never between a read and its reply. So if a reply does not reflect a
+// change, the invalidation for that change follows the reply.
 //
 // # Goroutines and locks
 //
-// A connection has further goroutines while it needs them: one writes while the client reads more
-// slowly than it is answered, one sends published messages, one sends invalidations, and one reads
-// ahead while a command is blocked. One goroutine per server checks time limits.
+// A connection starts more goroutines on demand: one writes to a slow reader, one delivers
+// published messages, one delivers invalidations, and one reads ahead while a command is blocked.
+// One goroutine per server enforces timeouts.
 //
-// A connection's turn lock is held while a pipeline is carried out, so that messages come between
-// the replies of two pipelines and never inside one. No other lock is held while calling out of the
-// package.
+// A connection's reply lock is held while a pipeline executes, so that push messages appear only
+// between pipelines. No other lock is held while calling out of the package.
 //
 // # Time
 //
-// All time limits of connections are counted in ticks of the server, so that a command sets no
-// timers and no deadlines.
+// Connection timeouts are counted in server ticks, so that commands need no timers or deadlines.
 package respserver

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/latency"
 )
 
-// Events that a node notes, beside those of commands.
+// Latency events that the node records in addition to the command events.
 const (
 	DelayLog      = "log-sync"
 	DelaySnapshot = "snapshot"
@@ -17,65 +17,65 @@ const (
 	DelayHandover = "handover"
 )
 
-// advice says what an event is, and what to do about it.
+// advice describes a latency event and its remedy.
 type advice struct{ event, means, todo string }
 
 var advices = []advice{
 	{
-		"command", "a command took long, from when the node had read it to its reply",
-		"SLOWLOG GET shows which commands these are, and whether they ran or waited. Let large ones read or change less at a time: SCAN instead of KEYS, ranges instead of whole collections.",
+		"command", "a command was slow, measured from reading the request to the reply",
+		"SLOWLOG GET shows the slow commands and whether they were running or waiting. Process less data per command: use SCAN instead of KEYS, and ranges instead of whole collections.",
 	},
 	{
-		"fast-command", "a command took long that has little to do",
-		"It has waited for something else. Look at the other events, at the load of the processors, and at commands that run for long.",
+		"fast-command", "a normally fast command was slow",
+		"The command was waiting for something else. Check the other events, the CPU load, and any long-running commands.",
 	},
 	{
-		DelayLog, "a write to this node's log took long, the sync to the disk included",
-		"The disk is slow or busy. Give the data directory a local SSD of its own, and look for other programs that write to it. The master waits for the fastest majority, so one slow disk of three does no harm unless it is the master's.",
+		DelayLog, "a write to the local log was slow, including its fsync",
+		"The disk is slow or busy. Put the data directory on a dedicated local SSD, and check for other processes that write to it. The master waits only for the fastest quorum, so one slow disk out of three is harmless unless it is the master's.",
 	},
 	{
 		DelaySnapshot, "a snapshot was written",
-		"Commands go on meanwhile. Only if they are slow at the same times, the disk or the processors are too busy.",
+		"Snapshots do not block commands. If commands are slow at the same times, the disk or the CPU is overloaded.",
 	},
 	{
-		DelayConfirm, "other nodes took long to confirm this one as master, which reads wait for",
-		"The network between the nodes, or one of them, is slow. With read-mode lease most reads need no message to the others.",
+		DelayConfirm, "leadership confirmation was slow, which delays reads",
+		"A peer or the network between the nodes is slow. With read-mode lease, most reads need no round trip to other nodes.",
 	},
 	{
-		DelayMaster, "this node knew no master, so clients had to wait",
-		"The log of the node says why the master has changed. Look whether a node was killed, had no processor time, or lost its network.",
+		DelayMaster, "no master was known, so clients had to wait",
+		"The node's log shows why the master changed. Check whether a node was killed, starved of CPU, or cut off from the network.",
 	},
 	{
-		DelayHandover, "clients waited while another node took over as planned",
-		"It needs no attention below a second.",
+		DelayHandover, "clients waited during a planned handover to another node",
+		"Pauses shorter than a second need no action.",
 	},
 }
 
-// diagnose explains delays to an operator.
+// latencyReport returns the text of LATENCY DOCTOR.
 func diagnose(delays *latency.Events) string {
 	names := delays.Names()
 	threshold := delays.Threshold()
 	switch {
 	case len(names) == 0 && threshold == 0:
-		return "Delays are not recorded. CONFIG SET latency-monitor-threshold 100 records those of 100 ms and more.\n"
+		return "Latency monitoring is disabled. Use CONFIG SET latency-monitor-threshold 100 to record spikes of 100 ms or more.\n"
 	case len(names) == 0:
-		return fmt.Sprintf("No delay of %d ms or more was recorded.\n", threshold.Milliseconds())
+		return fmt.Sprintf("No latency spike of %d ms or more was recorded.\n", threshold.Milliseconds())
 	}
 	var text strings.Builder
 	for i, name := range names {
 		samples, worst := delays.History(name)
 		if len(samples) == 0 {
-			continue // it was reset at this moment
+			continue // reset concurrently
 		}
 		sum, last := time.Duration(0), samples[len(samples)-1]
 		for _, s := range samples {
 			sum += s.Took
 		}
-		fmt.Fprintf(&text, "%d. %s: %d delays, %d ms on average, the longest %d ms, the last one at %s.\n",
+		fmt.Fprintf(&text, "%d. %s: %d spikes, average %d ms, maximum %d ms, latest at %s.\n",
 			i+1, name, len(samples), (sum / time.Duration(len(samples))).Milliseconds(), worst.Milliseconds(), time.Unix(last.Second, 0).UTC().Format(time.RFC3339))
 		for _, a := range advices {
 			if a.event == name {
-				fmt.Fprintf(&text, "   This means: %s.\n   %s\n", a.means, a.todo)
+				fmt.Fprintf(&text, "   Meaning: %s.\n   %s\n", a.means, a.todo)
 			}
 		}
 	}

@@ -11,45 +11,44 @@ import (
 )
 
 const (
-	// smallRequest is what every client may hold, whatever others do: commands that authenticate or
-	// ask for the master fit.
+	// smallRequest is the request memory that any client may use regardless of the budget. It is
+	// enough to authenticate or to query the master's address.
 	smallRequest = 2 << 10
-	// freedShare is the part of the budget for requests that is freed at once, and evictedAtOnce
-	// the number of connections that make room at once, so that the clients are not looked through
-	// for each one that comes.
+	// Eviction works in batches to avoid scanning all clients each time: it frees an extra
+	// 1/freedFraction of the request budget, or up to evictBatch connection slots.
 	freedShare, evictedAtOnce = 16, 16
-	// alarmPause is how often, in ticks, the log warns of the same thing.
+	// rateLimitTicks is the minimum interval between two events of a rateLimiter.
 	alarmPause = int64(time.Minute / clientconn.TickPeriod)
 )
 
-// alarm limits a warning, or something else that costs much, that clients can cause.
-type alarm struct{ last atomic.Int64 } // the tick of the last one, 0 for none
+// rateLimiter limits how often clients can trigger a warning or an expensive operation.
+type alarm struct{ last atomic.Int64 } // tick of the last event; 0 for none
 
-// due reports whether to warn now.
+// allow reports whether the event may happen now, and records it if so.
 func (a *alarm) due(tick int64) bool {
 	last := a.last.Load()
 	return (last == 0 || tick-last >= alarmPause) && a.last.CompareAndSwap(last, tick)
 }
 
-// bounds is what a server knows of all its clients together.
+// sharedLimits holds the state of the limits that apply across all clients.
 type bounds struct {
-	requests atomic.Int64 // memory of what they have sent and was not carried out
-	freeing  sync.Mutex   // held by freeRequests and evictStalled
+	requests atomic.Int64 // total memory of unexecuted requests
+	freeing  sync.Mutex   // serializes evictForRequests and evictStalled
 
 	http, memory, unread, crowded, patterns alarm
 	purge                                   alarm // for MEMORY PURGE
 }
 
-// freeRequests closes clients until requests take a little less memory than they may: first those
-// that have not given the password, then those that hold most. Clients that hold less than half of
-// the average stay.
+// evictForRequests closes clients until request memory is somewhat below the budget.
+// Unauthenticated clients go first, then the largest consumers. Clients that use less than half the
+// average are spared.
 func (s *Server) freeRequests() {
 	s.bounds.freeing.Lock()
 	defer s.bounds.freeing.Unlock()
 	total := s.bounds.requests.Load()
 	excess := total - s.cfg.RequestBudget
 	if excess <= 0 {
-		return // another connection was quicker
+		return // another connection already freed enough
 	}
 	excess += s.cfg.RequestBudget / freedShare
 	all := s.clients()
@@ -57,7 +56,7 @@ func (s *Server) freeRequests() {
 	chosen := inOrder(all, func(c *client) (rank int64, may bool) {
 		size := c.in.requests.Load()
 		if !c.card.authorized.Load() {
-			return -size - total, size > small // before all others
+			return -size - total, size > small // ahead of all authenticated clients
 		}
 		return -size, size > small
 	})
@@ -70,14 +69,14 @@ func (s *Server) freeRequests() {
 		s.stats.evicted.Add(1)
 	}
 	if s.bounds.memory.due(s.tick.Load()) {
-		s.cfg.Log.Warn("closing clients: their unfinished commands take too much memory", "bytes", total)
+		s.cfg.Log.Warn("closing clients: pending requests exceed the memory budget", "bytes", total)
 	}
 }
 
-// evictStalled closes clients that do not read their replies until the memory that the rest hold is
-// within the budget. Clients that have not read for a second go first, and among equals those that
-// hold the most. Clients that are reading may hold three times the budget. The last client always
-// stays, so that a single reply of any size can be delivered.
+// evictStalled closes clients that do not read their replies until the memory held by the rest is
+// within the budget. Clients that have read nothing for a second go first, and among those the
+// largest. Clients that are still reading may hold three times the budget. The last client is
+// always spared, so that a single reply of any size can be delivered.
 func (s *Server) evictStalled() {
 	const readingFactor, idleRank = 3, -1 << 60
 	s.bounds.freeing.Lock()
@@ -106,14 +105,14 @@ func (s *Server) evictStalled() {
 		stalled[0].client.life.close()
 		s.stats.evicted.Add(1)
 		if s.bounds.unread.due(s.tick.Load()) {
-			s.cfg.Log.Warn("closing clients: their unread replies use too much memory", "budget", s.cfg.PendingBudget)
+			s.cfg.Log.Warn("closing clients: unread replies exceed the memory budget", "budget", s.cfg.PendingBudget)
 		}
 	}
 }
 
-// makeRoom closes some connections in favour of a new one, those that have been idle for longest,
-// and reports whether there were any. They are those of clients that have not given the password;
-// on a Sentinel port without a password, those of clients that are not subscribed.
+// evictIdle closes the longest-idle connections to admit a new one, and reports whether it closed
+// any. Only unauthenticated clients are eligible, and on a passwordless Sentinel port also clients
+// without subscriptions.
 func (s *Server) makeRoom() bool {
 	open := s.cfg.Sentinel && open(s.users())
 	idle := inOrder(s.clients(), func(c *client) (rank int64, may bool) {
@@ -126,20 +125,20 @@ func (s *Server) makeRoom() bool {
 		s.stats.evicted.Add(1)
 	}
 	if s.bounds.crowded.due(s.tick.Load()) {
-		s.cfg.Log.Warn("there are as many clients as maxclients allows", "closed", len(chosen))
+		s.cfg.Log.Warn("maxclients limit reached", "closed", len(chosen))
 	}
 	return len(chosen) > 0
 }
 
-// candidate is a client that may be closed.
+// candidate is a client that is eligible for eviction.
 type candidate struct {
 	client *client
 	rank   int64
 }
 
-// inOrder returns the clients that may be closed, the lowest rank first. Those whose commands are
-// being carried out may not: they give their memory back soon. Nothing is under way for those whose
-// login has failed.
+// rankCandidates returns the eligible clients, lowest rank first. Clients that are executing
+// commands are skipped because they will soon release their memory, unless they are only waiting
+// out a failed login.
 func inOrder(all []*client, judge func(c *client) (rank int64, may bool)) []candidate {
 	var list []candidate
 	for _, c := range all {

@@ -12,13 +12,13 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// unfinished is a SET of a value of that size without its last byte.
+// partialSet returns a SET command with a value of the given size, cut off before its last byte.
 func unfinished(size int) []byte {
 	head := fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$%d\r\n", size)
 	return append([]byte(head), bytes.Repeat([]byte{'x'}, size-1)...)
 }
 
-// flood has many clients send the same. The server may close them meanwhile.
+// flood sends the same bytes from many clients, which the server may close in the meantime.
 func flood(t *testing.T, r *rig, clients int, what []byte) []*peer {
 	t.Helper()
 	list := make([]*peer, clients)
@@ -29,8 +29,8 @@ func flood(t *testing.T, r *rig, clients int, what []byte) []*peer {
 	return list
 }
 
-// P7: what clients before AUTH have sent and not finished is bounded for all of them
-// together, and harms neither who has authenticated nor who is about to.
+// P7: Partial commands of unauthenticated clients have a shared memory limit, and affect neither
+// authenticated clients nor new logins.
 func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
 	const budget = 4 << 20
 	r := start(t, withPassword, func(c *respserver.Config) { c.RequestBudget = budget })
@@ -38,15 +38,14 @@ func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
 	p.want("AUTH sesame", "OK")
 	p.sendBytes(unfinished(1 << 20))
 	flood(t, r, 100, append([]byte("*10\r\n"), bytes.Repeat([]byte("$16384\r\n"+string(bytes.Repeat([]byte{'x'}, 16384))+"\r\n"), 9)...))
-	eventually(t, "strangers are closed", func() bool { return r.Stats().Closed.Evicted >= 80 })
+	eventually(t, "unauthenticated clients are evicted", func() bool { return r.Stats().Closed.Evicted >= 80 })
 	r.dial(t).want("AUTH sesame", "OK")
 	p.sendBytes([]byte("x\r\n"))
 	p.wantAll("OK")
 }
 
-// P7: what authenticated clients have sent and not finished is bounded as well: the one
-// that holds most is closed, be it an unfinished command or a transaction, and those that
-// hold little are not.
+// P7: Request memory of authenticated clients is limited too. The largest consumer is evicted,
+// whether it holds a partial command or a transaction, and small ones are spared.
 func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
 	for name, hold := range map[string]func(p *peer){
 		"command": func(p *peer) { p.sendBytes(unfinished(3 << 20)) },
@@ -64,10 +63,10 @@ func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
 			small, large := r.dial(t), r.dial(t)
 			small.sendBytes(unfinished(100_000))
 			hold(large)
-			eventually(t, "it is read", func() bool { return r.Stats().Net.In >= 3<<20 })
+			eventually(t, "the request is read", func() bool { return r.Stats().Net.In >= 3<<20 })
 			largest := r.dial(t)
 			_, _ = largest.conn.Write(unfinished(7 << 20))
-			eventually(t, "one is closed", func() bool { return r.Stats().Closed.Evicted == 1 && r.Stats().Connected == 2 })
+			eventually(t, "one client is evicted", func() bool { return r.Stats().Closed.Evicted == 1 && r.Stats().Connected == 2 })
 			largest.wantClosed()
 			small.sendBytes([]byte("x\r\n"))
 			small.wantAll("OK")
@@ -75,7 +74,7 @@ func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
 	}
 }
 
-// Memory that was given back counts no more, however a request ended.
+// Request memory is released whether the request completes or the client disconnects.
 func TestFinishedRequestsTakeNothing(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.RequestBudget = 4 << 20 })
 	for i := range 10 {
@@ -84,15 +83,15 @@ func TestFinishedRequestsTakeNothing(t *testing.T) {
 		p.wantAll("OK")
 		p.sendBytes(unfinished(1 << 20))
 		_ = p.conn.Close()
-		eventually(t, "connection "+strconv.Itoa(i)+" has ended", func() bool { return r.Stats().Connected == 0 })
+		eventually(t, "connection "+strconv.Itoa(i)+" is closed", func() bool { return r.Stats().Connected == 0 })
 	}
 	if n := r.Stats().Closed.Evicted; n != 0 {
 		t.Errorf("%d clients were closed", n)
 	}
 }
 
-// P7: who connects and does not authenticate keeps nobody out: the one that has been idle
-// for longest gives way. Among clients that have, the last one is refused, as in Redis.
+// P7: At maxclients, the longest-idle unauthenticated clients are evicted to admit new ones. If all
+// clients are authenticated, the new one is rejected, as in Redis.
 func TestStrangersGiveWay(t *testing.T) {
 	const most = 20
 	r := start(t, withPassword, func(c *respserver.Config) { c.Tuning.MaxClients = most })
@@ -111,7 +110,7 @@ func TestStrangersGiveWay(t *testing.T) {
 	}
 }
 
-// P7: on a Sentinel port without a password who is idle gives way, but for subscribers.
+// P7: On a passwordless Sentinel port, idle clients other than subscribers are evicted.
 func TestIdleClientsOfAnOpenSentinelPortGiveWay(t *testing.T) {
 	const most = 20
 	r, _ := sentinelRig(t, func(c *respserver.Config) {
@@ -125,8 +124,8 @@ func TestIdleClientsOfAnOpenSentinelPortGiveWay(t *testing.T) {
 	sub.want("PING", "[pong ]")
 }
 
-// P7: the replies that wait for clients that do not read are bounded for all clients together, even
-// before they are encoded. A single client still receives a reply that exceeds the budget.
+// P7: Unread replies have a shared memory limit, which includes replies that are not encoded yet. A
+// single client can still receive a reply that exceeds the budget.
 func TestUnreadRepliesOfAllClientsAreBounded(t *testing.T) {
 	const budget, size, clients = 2 << 20, 12 << 20, 5
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
@@ -136,11 +135,11 @@ func TestUnreadRepliesOfAllClientsAreBounded(t *testing.T) {
 	flood(t, r, clients, slices.Concat(encode("MULTI"), resp.AppendRequest(nil, "ECHO", strings.Repeat("x", size)), encode("EXEC")))
 	eventually(t, "all but one are closed", func() bool { return r.Stats().Closed.Evicted == clients-1 })
 	if got := p.do("GET a"); len(got) != size {
-		t.Errorf("a client that reads got %d bytes", len(got))
+		t.Errorf("a reading client got %d bytes", len(got))
 	}
 }
 
-// Values that are shared with the store do not count as memory of the clients that wait for them.
+// Values shared with the store do not count toward the memory of the clients that read them.
 func TestReadersOfALargeValueAreNotClosed(t *testing.T) {
 	const budget, size, clients = 4 << 20, 12 << 20, 6
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
@@ -156,7 +155,7 @@ func TestReadersOfALargeValueAreNotClosed(t *testing.T) {
 	}
 }
 
-// P7: a reply that repeats small, nested elements is encoded piece by piece as the client reads it.
+// P7: A reply that repeats small, nested elements is encoded incrementally as the client reads it.
 func TestNestedRepliesAreEncodedInPieces(t *testing.T) {
 	const budget = 1 << 20
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })

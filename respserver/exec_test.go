@@ -12,14 +12,14 @@ import (
 
 const execAbort = "!EXECABORT Transaction discarded because of previous errors."
 
-// A transaction with a write is one request, its reads included.
+// A transaction with a write is a single request, including its reads.
 func TestExecWithWritesIsOneEntry(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.send("MULTI", "SET a 1", "GET a", "KEYS *", "INCR a", "EXEC", "GET a")
 	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "QUEUED", "[OK 1 :1 :2]", "2")
 	if got := r.node.batchSizes(); !slices.Equal(got, []int{2}) {
-		t.Errorf("batches of %v, want the EXEC with the GET behind it", got)
+		t.Errorf("batches of %v, want one with EXEC and GET", got)
 	}
 }
 
@@ -34,8 +34,8 @@ func TestPipelinedTransactionsTravelTogether(t *testing.T) {
 	}
 }
 
-// A transaction of reads is a read: one confirmation, nothing in the log, and
-// on a replica neither.
+// A read-only transaction bypasses the log. It needs one confirmation on the master and none on a
+// replica.
 func TestExecWithReadsIsARead(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -51,7 +51,7 @@ func TestExecWithReadsIsARead(t *testing.T) {
 	p.send(lines...)
 	p.wantAll(replies...)
 	if c := r.node.confirms.Load(); c != 1 {
-		t.Error("a replica asked for a confirmation")
+		t.Error("a replica requested a confirmation")
 	}
 	r.node.setRole(respserver.Role{Master: true})
 	r.node.loseTerm(errNotMaster)
@@ -59,8 +59,8 @@ func TestExecWithReadsIsARead(t *testing.T) {
 	p.wantAll(append(slices.Clone(replies[:4]), masterDown)...)
 }
 
-// Local commands take their places among the replies, and do not run if the
-// transaction does not.
+// Replies of local commands appear in command order, and local commands do not run if the
+// transaction is aborted.
 func TestLocalCommandsInsideMulti(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -78,7 +78,7 @@ func TestLocalCommandsInsideMulti(t *testing.T) {
 	p.wantAll("OK", "QUEUED", "QUEUED", "[OK PONG]", "null", "OK", "OK", "[]")
 }
 
-// On a replica a write is refused when it is queued, and the EXEC with it.
+// A replica rejects a write when it is queued, which aborts EXEC.
 func TestMultiOnReplica(t *testing.T) {
 	r := start(t)
 	r.node.setRole(respserver.Role{LinkUp: true})
@@ -87,7 +87,7 @@ func TestMultiOnReplica(t *testing.T) {
 	p.wantAll("OK", readOnly, "QUEUED", execAbort, "null")
 }
 
-// What EXEC, DISCARD and errors leave behind.
+// Checks the transaction state after EXEC, DISCARD and errors.
 func TestMultiBookkeeping(t *testing.T) {
 	p := start(t).dial(t)
 	play(t, p, []exchange{
@@ -122,8 +122,7 @@ func TestMultiBookkeeping(t *testing.T) {
 	})
 }
 
-// WATCH sees changes by anybody, by flushes of due keys too, and EXEC, DISCARD
-// and UNWATCH forget it.
+// WATCH detects changes by any client and by expiration. EXEC and UNWATCH clear it.
 func TestWatch(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -136,7 +135,7 @@ func TestWatch(t *testing.T) {
 		{"the same value", func(_ *rig, _, other *peer) { other.want("SET a 1", "OK") }, "null[]"},
 		{"another key", func(_ *rig, _, other *peer) { other.want("SET z 2", "OK") }, "[1]"},
 		{"unwatch", func(_ *rig, p, other *peer) { other.want("SET a 1", "OK"); p.want("UNWATCH", "OK") }, "[1]"},
-		{"the key comes due", func(r *rig, _, _ *peer) { r.node.clock.Advance(time.Minute) }, "null[]"},
+		{"the key expires", func(r *rig, _, _ *peer) { r.node.clock.Advance(time.Minute) }, "null[]"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			for _, write := range []string{"", "SET b 1"} {
@@ -161,14 +160,14 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// WATCH sees the writes before it in its pipeline.
+// WATCH runs after the preceding writes of its pipeline.
 func TestWatchWaitsItsTurn(t *testing.T) {
 	p := start(t).dial(t)
 	p.send("SET a 1", "WATCH a", "MULTI", "INCR a", "EXEC", "GET a")
 	p.wantAll("OK", "OK", "OK", "QUEUED", "[:2]", "2")
 }
 
-// The queue is bounded, and what is queued is a copy.
+// The queue has a size limit and holds copies of the arguments.
 func TestQueueIsBoundedAndCopied(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.Tuning.MaxEntryBytes = 10_000 })
 	p := r.dial(t)
@@ -188,7 +187,7 @@ func TestQueueIsBoundedAndCopied(t *testing.T) {
 	p.want("EXEC", execAbort)
 }
 
-// An EXEC whose entry ends INDOUBT says so, once.
+// An EXEC that is in doubt gets a single INDOUBT reply.
 func TestExecInDoubt(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)

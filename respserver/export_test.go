@@ -2,7 +2,7 @@ package respserver
 
 import "github.com/holdfast/holdfast/internal/redis/acl"
 
-// PortUsers are the users of a port that has only "default". Its password may be empty, for none.
+// PortUsers returns a user set with only the default user. An empty password means none.
 func PortUsers(password string) *acl.Users {
 	u := acl.Default()
 	if password == "" {

@@ -15,29 +15,28 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// verdict is what a client knows of a write.
+// writeOutcome is the result of a write as seen by the client.
 type verdict uint8
 
 const (
-	unheard verdict = iota // the connection ended first
+	unheard verdict = iota // the connection closed first
 	done
 	refused
 	inTheDark
 )
 
-// diary is what one client wrote, each key once, and how that was answered.
+// writeHistory records one client's writes, each to a distinct key, and their outcomes.
 type diary struct {
 	keys     []string
 	verdicts []verdict
-	wrong    string // what must never happen
+	wrong    string // description of a violated invariant, if any
 }
 
-// write sends pipelines of writes of all kinds until the connection ends, and
-// notes what became of each.
+// write sends random pipelines until the connection closes, and records the outcome of each write.
 func (d *diary) write(p *peer, name string, rnd *rand.Rand) {
 	for n := 0; ; n++ {
 		var lines []string
-		var writes []int // which of the replies are about a write
+		var writes []int // indexes of the replies to writes
 		replies := 0
 		for range 1 + rnd.IntN(8) {
 			key := fmt.Sprintf("%s:%d:%d", name, n, replies)
@@ -72,7 +71,7 @@ func (d *diary) write(p *peer, name string, rnd *rand.Rand) {
 	}
 }
 
-// hear reads the replies to one pipeline and reports whether all came.
+// readReplies reads the replies to one pipeline and reports whether the connection is still usable.
 func (d *diary) hear(p *peer, replies int, writes []int) bool {
 	first, ended := len(d.verdicts)-len(writes), false
 	for i := range replies {
@@ -93,9 +92,9 @@ func (d *diary) hear(p *peer, replies int, writes []int) bool {
 	}
 	if ended {
 		if v, err := p.tryRead(testBound); err == nil {
-			d.wrong = "the connection continues after an unknown outcome: " + show(v)
+			d.wrong = "got a reply after an unknown outcome: " + show(v)
 		} else if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() {
-			d.wrong = "after an unknown outcome the connection stays"
+			d.wrong = "the connection stayed open after an unknown outcome"
 		}
 	}
 	return !ended
@@ -112,10 +111,8 @@ func verdictOf(v resp.Value) verdict {
 	}
 }
 
-// Whatever happens to the leadership and to entries: what was answered stands, what
-// was refused never happened, and after an unknown outcome nothing more is
-// executed for that connection, which is closed. Clients write random pipelines
-// and transactions meanwhile.
+// Under random leadership and log faults, acknowledged writes persist and rejected writes never
+// happen. After an unknown outcome, the connection executes nothing more and is closed.
 func TestEveryEndingIsHonest(t *testing.T) {
 	rounds := 12
 	if testing.Short() {
@@ -133,7 +130,7 @@ func TestEveryEndingIsHonest(t *testing.T) {
 			clients.Go(func() { diaries[i].write(p, fmt.Sprintf("r%dc%d", round, i), own) })
 		}
 		before := w.Stats().Commands
-		eventually(t, "the clients are at work", func() bool { return w.Stats().Commands > before+500 })
+		eventually(t, "the clients are running", func() bool { return w.Stats().Commands > before+500 })
 		for range rnd.IntN(4) {
 			w.loop.Fail([]error{raft.ErrEnqueueTimeout, raft.ErrLeadershipTransferInProgress}[rnd.IntN(2)])
 		}
@@ -143,10 +140,10 @@ func TestEveryEndingIsHonest(t *testing.T) {
 		case 0:
 			w.loop.Lose(rnd.IntN(2) == 0)
 			w.stepDown()
-		case 1: // the node notices first
+		case 1: // the node steps down before Raft reports the loss
 			w.stepDown()
 			w.loop.Lose(rnd.IntN(2) == 0)
-		default: // nobody else was elected
+		default: // no other node was elected
 			w.stepDown()
 		}
 		w.loop.Release()
@@ -162,14 +159,14 @@ func TestEveryEndingIsHonest(t *testing.T) {
 				counts[d.verdicts[k]]++
 				got := judge.do("GET " + key)
 				if (d.verdicts[k] == done && got != "1") || (d.verdicts[k] == refused && got != "null") {
-					t.Fatalf("seed %d: client %d knows %d of %s, which is %s", seed, i, d.verdicts[k], key, got)
+					t.Fatalf("seed %d: client %d saw outcome %d for %s, whose value is %s", seed, i, d.verdicts[k], key, got)
 				}
 			}
 		}
 		_ = judge.conn.Close()
 	}
-	t.Logf("done %d, refused %d, in doubt %d, unheard %d", counts[done], counts[refused], counts[inTheDark], counts[unheard])
+	t.Logf("done %d, rejected %d, in doubt %d, unanswered %d", counts[done], counts[refused], counts[inTheDark], counts[unheard])
 	if counts[done] == 0 || counts[inTheDark] == 0 {
-		t.Errorf("endings %v: the faults met nobody", counts)
+		t.Errorf("outcomes %v: the faults affected no client", counts)
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A client that goes away while it is blocked leaves nothing behind, however much
-// it has sent meanwhile: more than is read ahead hides the end of the connection.
+// A client that disconnects while blocked is cleaned up, even if the EOF follows more input than
+// the read-ahead buffer holds.
 func TestBlockedClientMayGoAwayAfterSendingMuch(t *testing.T) {
 	if !detectsHangUpBehindData {
 		t.Skip("requires POLLRDHUP")
@@ -36,14 +36,13 @@ func TestBlockedClientMayGoAwayAfterSendingMuch(t *testing.T) {
 			eventually(t, "the connection is blocked", func() bool { return r.Stats().Blocked == 1 })
 			p.sendBytes(bytes.Repeat(encode("INCR a"), 5000))
 			leave(p)
-			eventually(t, "it is gone", func() bool { return r.Stats().Connected == 0 })
+			eventually(t, "the client is unregistered", func() bool { return r.Stats().Connected == 0 })
 			r.dial(t).want("GET a", "1")
 		})
 	}
 }
 
-// What a connection watches is bounded in number and size, and a key watched
-// again costs nothing more.
+// Watched keys are limited in number and size, and watching a key again uses no more memory.
 func TestWatchedKeysAreBounded(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.Tuning.MaxEntryBytes = 10_000 })
 	p := r.dial(t)
@@ -60,8 +59,7 @@ func TestWatchedKeysAreBounded(t *testing.T) {
 	p.want("WATCH "+strings.Repeat("y", 6000), "OK")
 }
 
-// A key that was watched, changed, and watched again has changed, and so has one
-// that was watched in another database.
+// Watching a key again, in the same or another database, does not hide a change.
 func TestWatchingAgainForgetsNothing(t *testing.T) {
 	r := start(t)
 	p, other := r.dial(t), r.dial(t)
@@ -78,11 +76,11 @@ func TestWatchingAgainForgetsNothing(t *testing.T) {
 	p.wantAll("OK", "QUEUED", "null[]")
 }
 
-// Long replies of one pipeline are not gathered: each is encoded and let go before
-// the next read runs, so that asking again and again takes no more memory.
+// Each large reply of a pipeline is encoded and released before the next read runs, so repeating
+// the command does not increase memory use.
 func TestLongRepliesAreNotGathered(t *testing.T) {
 	const keys, times = 10_000, 40
-	var live []int // replies not yet collected when a further read ran
+	var live []int // number of uncollected replies at each read
 	var mu sync.Mutex
 	alive := 0
 	remaining := func() int {
@@ -98,7 +96,7 @@ func TestLongRepliesAreNotGathered(t *testing.T) {
 				values[i] = resp.BulkString("0123456789012345678901234567890123456789")
 			}
 			runtime.GC()
-			// A cleanup runs in a goroutine of its own, some time after the collection.
+			// Cleanups run asynchronously after the collection.
 			for began := time.Now(); remaining() > times/4 && time.Since(began) < time.Second; runtime.GC() {
 				runtime.Gosched()
 			}
@@ -136,7 +134,7 @@ func TestLongRepliesAreNotGathered(t *testing.T) {
 	}
 }
 
-// When the password is taken away nobody is locked out any more, as in Redis.
+// As in Redis, removing the password admits clients that are already connected.
 func TestTakingThePasswordAwayLetsEverybodyIn(t *testing.T) {
 	r := start(t, withPassword)
 	p := r.dial(t)
@@ -147,7 +145,7 @@ func TestTakingThePasswordAwayLetsEverybodyIn(t *testing.T) {
 	p.want("GET a", "null")
 }
 
-// logBuffer collects what is logged.
+// logBuffer is a concurrency-safe buffer for log output.
 type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -165,8 +163,7 @@ func (b *logBuffer) text() string {
 	return b.buf.String()
 }
 
-// Neither keys nor values nor passwords are logged, shown to others or counted by
-// name, whatever goes wrong.
+// Keys, values and passwords never appear in logs, CLIENT LIST, INFO or metrics, even after errors.
 func TestNoContentsInLogsListsAndMetrics(t *testing.T) {
 	const secret = "swordfish"
 	fault := &command.Spec{
@@ -204,7 +201,7 @@ func TestNoContentsInLogsListsAndMetrics(t *testing.T) {
 		}
 		for _, line := range []string{"CLIENT LIST", "INFO everything"} {
 			if got := watcher.do(line); strings.Contains(got, secret) || strings.Contains(got, "sesame") {
-				t.Errorf("%s shows contents: %s", line, got)
+				t.Errorf("%s leaks user data: %s", line, got)
 			}
 		}
 	}
@@ -233,13 +230,13 @@ func TestNoContentsInLogsListsAndMetrics(t *testing.T) {
 	}
 }
 
-// An unknown outcome of CONFIG SET ends the connection like that of any write:
-// nothing later is carried out.
+// As with any write, an unknown outcome of CONFIG SET closes the connection, and later commands are
+// not executed.
 func TestConfigSetInDoubt(t *testing.T) {
 	for name, answer := range map[string]func(context.Context) error{
-		"the setting is in doubt":    func(context.Context) error { return resp.ErrInDoubt },
-		"the answer does not come":   func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
-		"the doubt is wrapped in it": func(context.Context) error { return fmt.Errorf("databases: %w", resp.ErrInDoubt) },
+		"in doubt":      func(context.Context) error { return resp.ErrInDoubt },
+		"timeout":       func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+		"wrapped error": func(context.Context) error { return fmt.Errorf("databases: %w", resp.ErrInDoubt) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := start(t, func(c *respserver.Config) {
@@ -262,7 +259,7 @@ type doubtful struct {
 
 func (d doubtful) Set(ctx context.Context, _ []respserver.Pair) error { return d.answer(ctx) }
 
-// RESET does not make WAIT forget what the connection has written.
+// WAIT still covers the connection's earlier writes after RESET.
 func TestWaitAfterReset(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)

@@ -5,20 +5,20 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// input is what a client sends. Its memory is counted before more is read. Unless a comment says
-// otherwise, it belongs to the connection's goroutine.
+// input reads a client's requests, and accounts for their memory before each read. Unless noted
+// otherwise, it is owned by the connection's goroutine.
 type input struct {
 	srv  *Server
 	sock *clientconn.Socket
 	life *lifecycle
 	card *card
-	rd   *resp.Reader // of the input itself
+	rd   *resp.Reader // reads from this input
 
-	requests clientconn.Account // memory of what was not carried out yet; safe for concurrent use
-	shown    usage              // as the card has it
+	requests clientconn.Account // memory of unexecuted requests; safe for concurrent use
+	shown    usage              // last value published to info
 }
 
-// Read reads from the connection. It is for rd.
+// Read implements io.Reader for rd.
 func (in *input) Read(p []byte) (int, error) {
 	in.charge()
 	n, err := in.sock.Read(p)
@@ -29,7 +29,7 @@ func (in *input) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// charge counts the memory that the client's requests take now.
+// charge updates the client's request memory, and evicts clients if the budget is exceeded.
 func (in *input) charge() {
 	size := in.memory()
 	in.show(usage{Usage: in.rd.Usage(), memory: size})
@@ -44,18 +44,17 @@ func (in *input) charge() {
 	}
 }
 
-// usage is the memory of commands that a client has sent and that were not carried out yet, in
-// bytes. CLIENT LIST and INFO show it.
+// usage is the memory of a client's unexecuted requests in bytes, for CLIENT LIST and INFO.
 type usage struct {
 	resp.Usage
 	memory int64 // including queued commands and watched keys
 }
 
-// input is the memory of the requests alone.
+// input returns the memory of the request buffers alone.
 func (u *usage) input() int64 { return int64(u.Query + u.Args + u.Free) }
 
-// show publishes u for other connections. It is called for every read of the connection, and nearly
-// always nothing has changed.
+// publish makes u visible to other connections. It runs on every read and u rarely changes, so it
+// avoids taking the lock when it can.
 func (in *input) show(u usage) {
 	if u == in.shown {
 		return
@@ -64,7 +63,7 @@ func (in *input) show(u usage) {
 	in.card.update(func(p *particulars) { p.usage = u })
 }
 
-// present is the usage while a command of the client itself runs, which has args.
+// currentUsage returns the usage while the client runs the command args.
 func (in *input) present(args [][]byte) usage {
 	u := usage{Usage: in.rd.Usage(), memory: in.memory()}
 	u.Args = 0
@@ -74,7 +73,7 @@ func (in *input) present(args [][]byte) usage {
 	return u
 }
 
-// memory is what the server keeps of the client's requests.
+// memory returns the total memory retained for the client's requests.
 func (in *input) memory() int64 {
 	return int64(in.rd.Memory()) + in.card.tx.queued.Load() + in.card.tx.watched.Load()
 }

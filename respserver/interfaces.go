@@ -9,108 +9,108 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Submitter takes batches to the log. It ends every request of a batch exactly once, within a bound
-// of its own.
+// Submitter submits batches to the log. It must complete every request of a batch exactly once,
+// within its own timeout.
 type Submitter interface {
 	Submit(b *command.Batch)
 }
 
-// Confirmer proves that this node is still the master.
+// Confirmer confirms that the node is still the master.
 type Confirmer interface {
-	// Confirm returns nil if this node was the established master at an instant after the call
-	// began.
+	// Confirm returns nil if the node was the established master at some point after the call
+	// started.
 	Confirm(ctx context.Context) error
 }
 
-// Passed answers for commands that this node has passed on to the master.
+// Forwarder provides the state of commands that the node has forwarded to the master.
 type Passed interface {
-	// Written is a log index that covers every command that was passed on and answered.
+	// Written returns a log index that covers every completed forwarded command.
 	Written() uint64
-	// Versions are what the master would have WATCH remember of keys.
+	// Versions returns the master's versions of keys, for WATCH.
 	Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, error)
-	// Acknowledged is how many replicas the master knows to have the log up to index.
+	// Acknowledged returns the number of replicas that have acknowledged index to the master.
 	Acknowledged(ctx context.Context, index uint64) (int64, error)
 }
 
-// Data is this node's state.
+// Data provides access to the node's state.
 type Data interface {
-	// View runs fn at the present read instant with database db selected, and returns the due keys
-	// that its reads met. It may call fn twice, and may wait for other expensive reads.
+	// View runs fn at the current read time with database db selected, and returns the expired keys
+	// that fn encountered. It may call fn twice, and may wait for other expensive reads.
 	View(db int, fn func(r *store.Reader)) []store.ExpiredKey
 	// ViewFrozen runs fn with a frozen view of the current state. It may wait for other such calls.
 	ViewFrozen(fn func(view *store.Frozen))
-	// Time is the present cluster time in ms, the wall clock's until it is known.
+	// Time returns the cluster time in milliseconds, or the wall clock time until that is known.
 	Time() int64
-	// Freeze is a view of the present state; the caller releases it.
+	// Freeze returns a frozen view of the current state, which the caller must release.
 	Freeze() *store.Frozen
-	// Expire returns nil once the removal of the victims is committed and applied here.
+	// Expire returns nil once the deletion of the keys is committed and applied locally.
 	Expire(ctx context.Context, victims []store.ExpiredKey) error
 }
 
-// Pair is a name and its value: a setting, or a line of INFO.
+// Pair is a named value: a configuration parameter or an INFO field.
 type Pair = config.Setting
 
-// Settings are the parameters that CONFIG shows and changes.
+// Settings backs the CONFIG command. Errors are sent to the client with the prefix "ERR ", unless
+// they are of type resp.Error.
 type Settings interface {
-	// Get returns the settings whose names match the glob pattern in any case, sorted by name.
+	// Get returns the settings that match a case-insensitive glob pattern, sorted by name.
 	Get(pattern string) []Pair
-	// Set changes all of the settings or none. If ctx ends before, the outcome is unknown. The client
-	// gets "ERR " and the text of the error, unless that is a resp.Error.
+	// Set changes either all of the settings or none. If ctx is canceled first, the outcome is
+	// unknown.
 	Set(ctx context.Context, pairs []Pair) error
-	// Rewrite writes what Set has changed into the configuration file. The client gets the error as
-	// that of Set.
+	// Rewrite saves the changes made by Set to the configuration file.
 	Rewrite() error
 }
 
-// Users knows who may do what.
+// Users provides the ACL users.
 type Users interface {
-	// Users is the present set. It is another one after each change, and has a change before the
-	// command that made it is answered here. It is called for every command: it must be one atomic
-	// load.
+	// Users returns the current set. Each change produces a new set, which must be visible before
+	// the command that made the change is answered on this node. Users is called for every command
+	// and must be a single atomic load.
 	Users() *acl.Users
 }
 
-// UserFile is the file of users that ACL LOAD and ACL SAVE are about. The client gets "ERR " and the
-// text of an error, unless that is a resp.Error. If ctx ends before, the outcome is unknown.
+// UserFile backs ACL LOAD and ACL SAVE. Errors are sent to the client as for Settings. If ctx is
+// canceled first, the outcome is unknown.
 type UserFile interface {
-	// Load makes the users of the file those of the cluster, all or none.
+	// Load atomically replaces the cluster's users with those in the file.
 	Load(ctx context.Context) error
-	// Save writes the cluster's users into the file.
+	// Save writes the cluster's users to the file.
 	Save(ctx context.Context) error
 }
 
-// Caller is the user whose command needs something of the master. This node may not know yet that the
-// user must not do that any more.
+// Caller identifies the user and command behind a request to the master. The master needs it
+// because this node may not know yet that the permission was revoked.
 type Caller struct{ User, Command string }
 
 type callerKey struct{}
 
-// CallerOf is whose command a context belongs to that Settings or a UserFile was given. It is not known
-// for what the node does by itself.
+// CallerFromContext returns the Caller of a context passed to Settings or UserFile. There is none
+// for operations that the node initiates itself.
 func CallerOf(ctx context.Context) (c Caller, known bool) {
 	c, known = ctx.Value(callerKey{}).(Caller)
 	return c, known
 }
 
-// SaveStatus is what is known of snapshots.
+// SaveStatus describes the node's snapshots.
 type SaveStatus struct {
-	LastUnix    int64 // s since the epoch, of the last one; the node's start before the first
-	LastOK      bool  // whether the last one succeeded
-	LastSeconds int   // how long it took; -1 before the first
-	Running     bool  // one is being made
-	Saves       int64 // how many were made since the start
-	Changes     int64 // commands applied since the last one
+	LastUnix    int64 // Unix time of the last snapshot; startup time before the first
+	LastOK      bool  // the last snapshot succeeded
+	LastSeconds int   // duration of the last snapshot; -1 before the first
+	Running     bool  // a snapshot is in progress
+	Saves       int64 // snapshots since startup
+	Changes     int64 // commands applied since the last snapshot
 }
 
-// Persister makes snapshots.
+// Persister takes snapshots.
 type Persister interface {
-	// Save makes a snapshot and waits for it.
+	// Save takes a snapshot and waits for it to complete.
 	Save(ctx context.Context) error
-	// Status is cheap.
+	// Status must be cheap.
 	Status() SaveStatus
 }
 
-// InfoSource has what INFO shows and only the node knows.
+// InfoSource provides the node's part of INFO.
 type InfoSource interface {
 	Info() Info
 }
@@ -118,42 +118,40 @@ type InfoSource interface {
 // Info is the part of INFO that does not come from the server itself.
 type Info struct {
 	Store   store.Stats
-	Expired int64 // keys removed since their deadline had come, since the start
-	Evicted int64 // keys removed because memory was short, since the start
+	Expired int64 // keys expired since startup
+	Evicted int64 // keys evicted since startup
 	Memory  Memory
-	Raft    []Pair // the lines of "# Raft"
-	TLS     []Pair // the lines of "# TLS"
-	More    []Pair // further lines of "# Server", such as settings that differ from the cluster's
-	// Sentinel writes the section "# Sentinel", heading included, on that port, for clients that use
-	// TLS or for the others.
+	Raft    []Pair // fields of the Raft section
+	TLS     []Pair // fields of the TLS section
+	More    []Pair // additional fields of the Server section
+	// Sentinel returns the Sentinel section, including its heading, for TLS or plaintext clients.
 	Sentinel func(tls bool) string
 }
 
-// ShutdownMode is what SHUTDOWN asked for.
+// ShutdownMode holds the options of SHUTDOWN.
 type ShutdownMode struct {
 	NoSave, Save, Now, Force, Abort bool
 }
 
-// Messages brings the messages of the log to the subscribers of this node.
+// Messages delivers published messages from the log to local subscribers.
 type Messages interface {
-	// Settle returns nil once the subscribers have got everything that this node has applied when the
-	// call began.
+	// Settle returns nil once subscribers have received all messages applied before the call.
 	Settle(ctx context.Context) error
-	// Receivers is how many subscriptions of this node have got the message with a number, which is
-	// applied here.
+	// Receivers returns the number of local subscriptions that received the message with the given
+	// sequence number. The message must already be applied locally.
 	Receivers(ctx context.Context, number uint64) (int, error)
 }
 
-// Joiner brings nodes together that know each other's data ports only.
+// Joiner lets a node join a cluster given only the data port of a member.
 type Joiner interface {
-	// Contact is how other nodes find this one. It is cheap.
+	// Contact returns the node's contact information. It must be cheap.
 	Contact() Contact
-	// Follow has this node join the cluster whose node answers on a data port. It does so only if
-	// that loses no data. When it returns nil the node may be about to close its clients and to
-	// restart. already says that both nodes are in the same cluster, so nothing was done. The
-	// client gets "ERR " and the text of an error.
+	// Follow joins the cluster of the node at the given data port, provided that no data is lost.
+	// On success the node may be about to close its clients and restart. already is true if both
+	// nodes were in the same cluster, so nothing was done. Errors are sent to the client with the
+	// prefix "ERR ".
 	Follow(ctx context.Context, host string, port int) (already bool, err error)
-	// Lead handles REPLICAOF NO ONE. It returns nil if this node is the master or waits for the
-	// other nodes that it needs to become one, and otherwise the reason why it stays a replica.
+	// Lead implements REPLICAOF NO ONE. It returns nil if the node is the master or is waiting for
+	// the peers that it needs to become master, and otherwise the reason why it remains a replica.
 	Lead() error
 }

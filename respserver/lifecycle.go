@@ -10,46 +10,47 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// The states of a connection, as bits.
+// Connection state flags.
 const (
-	stateBusy    = 1 << iota // a pipeline is being carried out
-	stateClosing             // to be closed as soon as it is not busy
-	stateBlocked             // busy with a command that may wait for ever, such as WAIT
+	stateBusy    = 1 << iota // executing a pipeline
+	stateClosing             // close as soon as it is not busy
+	stateBlocked             // in a command that may block indefinitely, such as WAIT
 	stateClosed
 )
 
-// lifecycle decides when a connection ends. Others end a connection only through it, so that
-// commands under way are answered first. Except for ending, it is safe for concurrent use.
+// lifecycle controls when a connection closes. Other goroutines close a connection only through it,
+// so that in-flight commands are answered first. Except for the closing field, it is safe for
+// concurrent use.
 type lifecycle struct {
 	sock      *clientconn.Socket
-	born      int64 // the tick of the accept
+	born      int64 // tick at which the connection was accepted
 	bits      atomic.Uint32
-	since     atomic.Int64 // the tick at which it last became idle or busy, or sent something
-	pipelines atomic.Int64 // that were begun
-	waits     atomic.Int64 // the waitTick since which it waits for the log or a confirmation, or 0
+	since     atomic.Int64 // tick of the last read or idle/busy transition
+	pipelines atomic.Int64 // number of pipelines started
+	waits     atomic.Int64 // waitTick at which a wait for the log or a confirmation started, or 0
 	ctx       context.Context
 	cancel    context.CancelFunc
-	wake      chan wakeup // to a blocked command
+	wake      chan wakeup // wakes a blocked command
 	asleep    atomic.Bool // see sleep
-	rousing   sync.Mutex  // held to change asleep, and to interrupt the sleep
+	rousing   sync.Mutex  // guards changes of asleep and interrupting the sleep
 
-	// ending says that no further command is carried out, and the connection closes. It belongs to
-	// the connection's goroutine.
+	// closing means that no further command runs and the connection will close. It is owned by the
+	// connection's goroutine.
 	ending bool
 }
 
-// wakeup is why a blocked command is woken.
+// wakeup is the reason why a blocked command is woken.
 type wakeup uint8
 
 const (
-	wakeTimeout wakeup = iota // CLIENT UNBLOCK … TIMEOUT: answer as if the time was up
+	wakeTimeout wakeup = iota // CLIENT UNBLOCK … TIMEOUT: reply as on a timeout
 	wakeError                 // CLIENT UNBLOCK … ERROR
-	wakeClosing               // the connection is to be closed
-	wakeGone                  // the client has closed it
-	wakeNobody                // it was not woken: it has ended
+	wakeClosing               // the server is closing the connection
+	wakeGone                  // the client has disconnected
+	wakeNobody                // the command completed without being woken
 )
 
-// ends reports whether the connection ends too.
+// closes reports whether the connection closes as well.
 func (w wakeup) ends() bool { return w == wakeClosing || w == wakeGone }
 
 func (l *lifecycle) init(ctx context.Context, sock *clientconn.Socket, tick int64) {
@@ -61,21 +62,21 @@ func (l *lifecycle) init(ctx context.Context, sock *clientconn.Socket, tick int6
 
 func (l *lifecycle) is(state uint32) bool { return l.bits.Load()&state != 0 }
 
-// begin marks the connection busy; false if it is to be closed instead.
+// begin marks the connection busy. It returns false if the connection should close instead.
 func (l *lifecycle) begin(tick int64) bool {
 	l.since.Store(tick)
 	l.pipelines.Add(1)
 	return l.bits.Or(stateBusy)&(stateClosing|stateClosed) == 0
 }
 
-// end marks it idle; false if it is to be closed now.
+// end marks the connection idle. It returns false if the connection should close now.
 func (l *lifecycle) end(tick int64) bool {
 	l.since.Store(tick)
 	return l.bits.And(^uint32(stateBusy))&(stateClosing|stateClosed) == 0
 }
 
-// closeAfterReply closes the connection: at once if it is idle, otherwise when the commands under
-// way were answered.
+// closeAfterReply closes the connection immediately if it is idle, and otherwise after the
+// in-flight commands are answered.
 func (l *lifecycle) closeAfterReply() {
 	old := l.bits.Or(stateClosing)
 	if old&stateBusy == 0 {
@@ -87,15 +88,15 @@ func (l *lifecycle) closeAfterReply() {
 	}
 }
 
-// wakeToClose has the connection's own goroutine close it, which can take its time. If it is busy
-// that happens after the reply.
+// closeGracefully makes the connection's own goroutine close it, which allows a lingering close. A
+// busy connection replies first.
 func (l *lifecycle) wakeToClose() {
 	if l.bits.Or(stateClosing)&stateBusy == 0 {
 		l.sock.Interrupt()
 	}
 }
 
-// close closes the connection at once.
+// close closes the connection immediately.
 func (l *lifecycle) close() {
 	if l.bits.Or(stateClosed)&stateClosed != 0 {
 		return
@@ -104,11 +105,11 @@ func (l *lifecycle) close() {
 	l.sock.Close()
 }
 
-// block begins a wait that has no bound of its own. woken delivers when somebody ends the wait, or
-// when the connection has ended. The caller calls unblocked when the wait is over.
+// block starts a wait without a timeout. woken receives a value when the wait is interrupted or the
+// client disconnects. The caller must call unblocked when the wait is over.
 //
-// The connection is read meanwhile: a client that went away must not keep a command waiting for
-// ever.
+// A goroutine reads ahead in the meantime, so that a disconnected client cannot leave a command
+// blocked forever.
 func (l *lifecycle) block() (woken <-chan wakeup, unblocked func()) {
 	l.beginBlocked()
 	done := make(chan struct{})
@@ -126,10 +127,9 @@ func (l *lifecycle) block() (woken <-chan wakeup, unblocked func()) {
 	}
 }
 
-// beginBlocked marks the connection blocked.
 func (l *lifecycle) beginBlocked() {
 	select {
-	case <-l.wake: // left from a wait that ended by itself
+	case <-l.wake: // discard a stale wakeup from an earlier wait
 	default:
 	}
 	if l.bits.Or(stateBlocked)&stateClosing != 0 {
@@ -137,9 +137,9 @@ func (l *lifecycle) beginBlocked() {
 	}
 }
 
-// sleep is block without another goroutine: the caller itself reads ahead. It returns when rouse or
-// unblock is called, after the timeout if that is not 0, or when the connection has ended. It may
-// also return without a reason. over reports whether rouse was called before for a reason.
+// sleep is like block, but reads ahead on the calling goroutine. It returns when interruptSleep or
+// unblock is called, a nonzero timeout expires, or the client disconnects, and may also return
+// spuriously. done reports whether the awaited event has already happened.
 func (l *lifecycle) sleep(timeout time.Duration, over func() bool) (woken <-chan wakeup, unblocked func()) {
 	if timeout > 0 {
 		l.sock.ReadUntil(clock.In(timeout))
@@ -160,7 +160,6 @@ func (l *lifecycle) setAsleep(on bool) {
 	l.asleep.Store(on)
 }
 
-// rouse ends sleep.
 func (l *lifecycle) rouse() {
 	l.rousing.Lock()
 	defer l.rousing.Unlock()
@@ -169,12 +168,12 @@ func (l *lifecycle) rouse() {
 	}
 }
 
-// goneAfter is how long a client that has ended its side of the connection is still served. It may
-// have sent everything and read the reply, which usually takes milliseconds.
+// halfCloseGrace is how long a client is still served after closing its write side. It may be
+// waiting to read the reply, which usually takes milliseconds.
 const goneAfter = time.Second
 
-// untilGone returns a context that ends when the client has disconnected. Call stop before the
-// reply.
+// untilDisconnect returns a context that is canceled when the client disconnects. Call stop before
+// replying.
 func (l *lifecycle) untilGone() (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(l.ctx)
 	woken, unblocked := l.block()
@@ -213,7 +212,7 @@ func (l *lifecycle) unblock(why wakeup) bool {
 	return true
 }
 
-// idleFor is for how many ticks the connection has been idle, or -1 if it is not.
+// idleFor returns the number of ticks that the connection has been idle, or -1 if it is busy.
 func (l *lifecycle) idleFor(tick int64) int64 {
 	if l.is(stateBusy) {
 		return -1
@@ -221,8 +220,8 @@ func (l *lifecycle) idleFor(tick int64) int64 {
 	return tick - l.since.Load()
 }
 
-// waitsFor is for how many ticks it has been waiting for the log or a confirmation, 0 if it does
-// not wait.
+// waitingFor returns the number of ticks spent in the current wait for the log or a confirmation,
+// or 0 if there is none.
 func (l *lifecycle) waitsFor(tick int64) int64 {
 	since := l.waits.Load()
 	if since == 0 {

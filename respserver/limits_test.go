@@ -18,12 +18,12 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// memoryListener hands out connections that exist in memory only.
+// memoryListener accepts in-memory connections.
 type memoryListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
-	faults chan error // delivered by Accept before anything else
+	faults chan error // returned by Accept before any connection
 }
 
 func newMemoryListener() *memoryListener {
@@ -51,7 +51,7 @@ func (l *memoryListener) Close() error {
 
 func (l *memoryListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// from is a connection with a peer's address of the test's choice.
+// addrConn is a connection with a fake remote address.
 type from struct {
 	net.Conn
 	addr net.Addr
@@ -59,7 +59,7 @@ type from struct {
 
 func (f from) RemoteAddr() net.Addr { return f.addr }
 
-// serveMemory serves in-memory connections; dial makes one that comes from addr.
+// serveMemory serves in-memory connections. dial opens one with the remote address addr.
 func serveMemory(t *testing.T, changes ...func(*respserver.Config)) (l *memoryListener, srv *respserver.Server, dial func(addr string) *peer) {
 	t.Helper()
 	n := newFakeNode()
@@ -87,13 +87,13 @@ func serveMemory(t *testing.T, changes ...func(*respserver.Config)) (l *memoryLi
 	}
 }
 
-// Without a password and explicit addresses only this machine is served.
+// In protected mode without a password, only local clients are served.
 func TestProtectedMode(t *testing.T) {
 	protected := func(c *respserver.Config) { c.Tuning.Protected = true }
 	_, srv, dial := serveMemory(t, protected)
 	p := dial("10.0.0.9:1234")
 	if got := show(p.read()); !strings.HasPrefix(got, "!DENIED ") {
-		t.Errorf("a stranger got %s", got)
+		t.Errorf("a remote client got %s", got)
 	}
 	p.wantClosed()
 	dial("127.0.0.1:1234").want("PING", "PONG")
@@ -105,7 +105,7 @@ func TestProtectedMode(t *testing.T) {
 	dial("10.0.0.9:1234").want("AUTH sesame", "OK")
 }
 
-// A listener that fails for a moment is not given up.
+// The server keeps accepting after temporary listener errors.
 func TestAcceptErrorsPass(t *testing.T) {
 	l, _, dial := serveMemory(t)
 	dial("127.0.0.1:1").want("PING", "PONG")
@@ -126,26 +126,27 @@ func TestMaxClients(t *testing.T) {
 	over.wantClosed()
 	a.want("QUIT", "OK")
 	a.wantClosed()
-	eventually(t, "a place is free", func() bool { return r.Stats().Connected == 1 })
+	eventually(t, "a connection slot is free", func() bool { return r.Stats().Connected == 1 })
 	r.dial(t).want("PING", "PONG")
 	if st := r.Stats(); st.Refused != 1 || st.Received != 4 {
 		t.Errorf("%+v", st)
 	}
 }
 
-// Connections that stay idle are closed, except those with subscriptions.
+// Idle connections are closed, except for subscribers.
 func TestIdleTimeout(t *testing.T) {
 	r := start(t)
 	p, sub := r.dial(t), r.dial(t)
 	sub.want("SUBSCRIBE a", "[subscribe a :1]")
 	p.want("PING", "PONG")
-	r.Tune(respserver.Tuning{Timeout: 200 * time.Millisecond}) // not before both have said what they are
+	// Only after the subscription is in place.
+	r.Tune(respserver.Tuning{Timeout: 200 * time.Millisecond})
 	p.wantClosed()
-	r.dial(t).wantClosed() // and the other one is idle for longer than that
+	r.dial(t).wantClosed() // so the subscriber has been idle for longer than the timeout
 	sub.want("PING", "[pong ]")
 }
 
-// A client that sends byte by byte is served like any other, and disturbs nobody.
+// A client that sends byte by byte is served normally and does not delay others.
 func TestSlowSender(t *testing.T) {
 	r := start(t)
 	slow, quick := r.dial(t), r.dial(t)
@@ -171,10 +172,11 @@ func TestPipelineBeforeTheFirstRead(t *testing.T) {
 		}
 	}
 	p.wantAll("PONG")
-	eventually(t, "nothing is pending", func() bool { return r.Stats().Buffers.Pending == 0 }) // counted behind the write
+	// Updated after the write.
+	eventually(t, "nothing is pending", func() bool { return r.Stats().Buffers.Pending == 0 })
 }
 
-// slowReader asks for far more than it reads, which is nothing.
+// slowReader sends a request with large replies and never reads them.
 func slowReader(t *testing.T, r *rig, request []byte) {
 	t.Helper()
 	p := r.dial(t)
@@ -182,8 +184,8 @@ func slowReader(t *testing.T, r *rig, request []byte) {
 	p.sendBytes(request)
 }
 
-// A client that does not read is closed when its limit is exceeded, or when it
-// has not read for too long; until then what waits for it is bounded.
+// A client that does not read is closed when it exceeds its output limit or the write timeout.
+// Until then, its pending output is bounded.
 func TestSlowReaders(t *testing.T) {
 	for name, limit := range map[string]func(*respserver.Config){
 		"hard limit": func(c *respserver.Config) { c.Tuning.NormalOutput.Hard = 8 << 20 },
@@ -222,12 +224,13 @@ func TestSlowReaders(t *testing.T) {
 	}
 }
 
-// Somebody who has not authenticated cannot make replies pile up.
+// Unauthenticated clients cannot accumulate pending replies.
 func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 	r := start(t, withPassword, func(c *respserver.Config) { c.WriteBound = 600 * time.Millisecond })
-	_, dial := serveUnix(t, r) // over TCP a client whose kernel is full of replies may be unable to send, too
+	// Over TCP, a full receive buffer may also stop the client from sending.
+	_, dial := serveUnix(t, r)
 	p := dial()
-	go func() { // blocks as soon as the server reads no more
+	go func() { // blocks once the server stops reading
 		_ = p.conn.SetWriteDeadline(time.Now().Add(testBound))
 		_, _ = p.conn.Write(bytes.Repeat(encode("PING"), 2_000_000))
 	}()
@@ -242,7 +245,7 @@ func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 	}
 }
 
-// Broken requests are answered, and their connection closed; others go on.
+// A malformed request gets an error and closes only its own connection.
 func TestBrokenRequests(t *testing.T) {
 	r := start(t)
 	other := r.dial(t)
@@ -259,7 +262,7 @@ func TestBrokenRequests(t *testing.T) {
 		p.sendBytes([]byte(test.bytes))
 		p.wantAll(test.reply)
 		if test.reply == "PONG" {
-			_ = p.conn.(interface{ CloseWrite() error }).CloseWrite() // half open
+			_ = p.conn.(interface{ CloseWrite() error }).CloseWrite() // half-close
 		}
 		p.wantClosed()
 		other.want("PING", "PONG")
@@ -269,14 +272,13 @@ func TestBrokenRequests(t *testing.T) {
 	}
 }
 
-// Commands on one line, as typed by a person, are commands.
 func TestInlineCommands(t *testing.T) {
 	p := start(t).dial(t)
 	p.sendBytes([]byte("\r\nset a \"two words\"\r\nGET a\r\n"))
 	p.wantAll("OK", "two words")
 }
 
-// No bytes whatever bring the server down.
+// Random input cannot crash the server.
 func TestNoiseHarmsOnlyItsSender(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 2))
@@ -295,19 +297,19 @@ func TestNoiseHarmsOnlyItsSender(t *testing.T) {
 		_ = p.conn.Close()
 	}
 	r.dial(t).want("PING", "PONG")
-	eventually(t, "all are gone", func() bool { return r.Stats().Connected <= 1 })
+	eventually(t, "all clients are unregistered", func() bool { return r.Stats().Connected <= 1 })
 	if st := r.Stats(); st.Panics != 0 {
 		t.Errorf("seed %d: %+v", seed, st)
 	}
 }
 
-// A connection that does nothing costs little.
+// An idle connection uses little memory.
 func TestIdleConnectionsAreCheap(t *testing.T) {
 	const n, most = 2000, 24 << 10
 	_, srv, dial := serveMemory(t)
 	measure := func() int64 {
 		var m runtime.MemStats
-		for range 3 { // what earlier tests have left may go in the second round only
+		for range 3 { // garbage from earlier tests may take several cycles to be freed
 			runtime.GC()
 		}
 		runtime.ReadMemStats(&m)
@@ -326,7 +328,7 @@ func TestIdleConnectionsAreCheap(t *testing.T) {
 	}
 }
 
-// Serve ends with its context: connections are closed, what is under way is answered.
+// When its context is canceled, Serve answers in-flight commands and closes all connections.
 func TestServeEndsWithItsContext(t *testing.T) {
 	r := start(t)
 	p, idle := r.dial(t), r.dial(t)
@@ -340,12 +342,13 @@ func TestServeEndsWithItsContext(t *testing.T) {
 	p.wantAll("OK")
 	p.wantClosed()
 	r.stop(t)
-	if err := r.ln.SetDeadline(time.Now()); !errors.Is(err, net.ErrClosed) { // another process may have the port by now
+	// Dialing would be unreliable: another process may reuse the port.
+	if err := r.ln.SetDeadline(time.Now()); !errors.Is(err, net.ErrClosed) {
 		t.Error("the port is still open")
 	}
 }
 
-// The limits of requests that are left open are Redis's.
+// Unset request limits default to those of Redis.
 func TestRequestLimits(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.Tuning.Requests = resp.Limits{MaxBulk: 100, MaxArgs: 5} })
 	p := r.dial(t)
@@ -358,7 +361,7 @@ func TestRequestLimits(t *testing.T) {
 	p.wantClosed()
 }
 
-// P7: what clients say about themselves is kept, so it is short.
+// P7: Client and library names are stored per connection, so their length is limited.
 func TestLabelsAreShort(t *testing.T) {
 	p := start(t).dial(t)
 	const tooLong = "!ERR a client can say no more than 1024 bytes about itself"

@@ -6,27 +6,28 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// localState is the state of this node, as the commands of one client read it. It belongs to the
+// localState gives one client's commands read access to the node's state. It is owned by the
 // connection's goroutine.
 type localState struct {
 	srv  *Server
 	life *lifecycle
-	role Role // of this node, as of the beginning of the pipeline
+	role Role // the node's role at the start of the pipeline
 }
 
-// confirms reports whether reads must show everything that the master has answered before. A
-// replica, and a node in read-mode local, answers from what it has.
+// isLinearizable reports whether reads must reflect every write that the master has acknowledged.
+// Replicas, and nodes in read-mode local, serve possibly stale reads.
 func (l *localState) confirms() bool { return l.role.serves() && !l.srv.cfg.LocalReads }
 
-// fresh reports whether the state of this node is as new as the next reads need it.
+// awaitReadBarrier waits until the local state is recent enough for the next reads, and reports
+// whether it succeeded.
 func (l *localState) fresh() bool { return !l.confirms() || l.wait(l.srv.cfg.Fresh.Confirm) }
 
-// expireRounds is how often reads are run again because they met due keys.
+// maxExpireRounds limits how often reads are retried because they encountered expired keys.
 const expireRounds = 16
 
-// view runs fn, which reads, and reports whether its results may be shown. The removal of due keys
-// that fn has met must be committed before: a later master could still show them. fn then runs
-// again.
+// view runs the reads in fn and reports whether their results may be returned. If fn encounters
+// expired keys, their deletion is committed first and fn runs again, because a later master might
+// otherwise still return them.
 func (l *localState) view(db int, fn func(r *store.Reader)) bool {
 	victims := l.srv.cfg.Data.View(db, fn)
 	for round := 0; len(victims) > 0 && l.confirms(); round++ {
@@ -39,8 +40,8 @@ func (l *localState) view(db int, fn func(r *store.Reader)) bool {
 	return true
 }
 
-// wait reports whether ask succeeds, which waits for the log or another node. If that takes too
-// long the housekeeping ends the wait, and the connection ends.
+// wait calls fn, which waits for the log or another node, and reports whether it succeeded. If it
+// takes too long, housekeep cancels it and the connection closes.
 func (l *localState) wait(ask func(ctx context.Context) error) bool {
 	l.life.waits.Store(l.srv.waitTick.Load())
 	err := ask(l.life.ctx)
@@ -51,11 +52,10 @@ func (l *localState) wait(ask func(ctx context.Context) error) bool {
 	return err == nil
 }
 
-// noMemory is why this master takes no data, nil if it does.
 func (l *localState) noMemory() error { return l.role.noMemory(l.srv.cfg.NoMemory) }
 
-// confirmedRole is the present role, as the client sees it. This node calls itself master only if
-// that was confirmed after the client asked. Otherwise it is a replica that has lost its master.
+// confirmedRole returns the role to report to the client. The node claims to be master only if
+// leadership is confirmed during the call; otherwise it reports a replica without a master.
 func (l *localState) confirmedRole() Role {
 	if l.srv.cfg.Roles == nil {
 		return Role{}

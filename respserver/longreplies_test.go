@@ -2,8 +2,8 @@ package respserver_test
 
 import "testing"
 
-// Scripts of one pipeline are carried out once each and in order, also if their replies are so long that
-// the rest is put off.
+// Pipelined scripts run once each and in order, even if large replies defer the rest of the
+// pipeline.
 func TestLongRepliesOfScriptsAreAllSent(t *testing.T) {
 	const calls, size = 6, 9_000_000
 	p := startWhole(t).dial(t)

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// A master without memory refuses what adds data before the log, and whatever is queued after MULTI.
-// What reads or removes passes. EXEC fails if it was queued before and adds data. All this is as in
-// Redis.
+// As in Redis, a master that is out of memory rejects commands that add data, and any command
+// queued after MULTI. Reads and deletions succeed. EXEC fails if an earlier queued command adds
+// data. Rejected commands never reach the log.
 func TestDataIsRefusedWithoutMemory(t *testing.T) {
 	const oom = "!OOM command not allowed when used memory > 'maxmemory'."
 	var short atomic.Bool

@@ -10,7 +10,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// gather collects the metrics of a server: values by name, or name{label}.
+// gather returns a server's metric values, keyed by name or name{label}.
 func gather(t *testing.T, r *rig) map[string]float64 {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
@@ -48,7 +48,7 @@ func value(kind dto.MetricType, m *dto.Metric) float64 {
 	}
 }
 
-// Metrics count what happened, under names of commands that exist only.
+// Metrics count commands correctly, and only known commands appear as labels.
 func TestMetrics(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -80,12 +80,11 @@ func TestMetrics(t *testing.T) {
 	}
 	for name := range got {
 		if strings.Contains(strings.ToLower(name), "nosuch") {
-			t.Errorf("a client made the label of %s", name)
+			t.Errorf("client input appears in the label of %s", name)
 		}
 	}
 }
 
-// A refusal counts as a rejected call of its command.
 func TestRejectedCallsAreCounted(t *testing.T) {
 	r := start(t, withPassword)
 	r.dial(t).want("GET a", noAuth)
@@ -94,8 +93,8 @@ func TestRejectedCallsAreCounted(t *testing.T) {
 	}
 }
 
-// P7: errors that scripts make up do not hide this server's figures, and no label has what may be secret.
-// Codes of their own are counted.
+// P7: Script errors can neither break the metrics nor leak data into labels. Custom error codes are
+// counted.
 func TestScriptsPutNoDataIntoLabels(t *testing.T) {
 	w := startWhole(t)
 	p := w.dial(t)
@@ -103,7 +102,7 @@ func TestScriptsPutNoDataIntoLabels(t *testing.T) {
 		`return{err='\255\254\32x'}`, "return{err=KEYS[1]..'\\32is\\32locked'}", "return{err=''}", "return{err=string.rep('A',100000)}", "return{err='LOCKED\\32by\\32another'}",
 	} {
 		if got := p.do("EVAL " + script + " 1 5ecret"); !strings.HasPrefix(got, "!") {
-			t.Errorf("%s answers %s", script, got)
+			t.Errorf("%s returned %s", script, got)
 		}
 	}
 	codes := map[string]float64{}

@@ -9,23 +9,22 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Commands are shown to MONITOR as messages on a channel of a hub that has no other one. So a client that
-// reads too slowly is closed as a subscriber is, and nothing is done while nobody looks.
+// MONITOR output is published on the only channel of a dedicated hub. Slow readers are therefore
+// disconnected like slow subscribers, and there is no cost while no client is monitoring.
 const monitorChannel = "commands"
 
-// Bounds for MONITOR.
+// MONITOR limits.
 const (
-	monitorArgs    = 1 << 10 // arguments of a command
-	monitorBytes   = 4 << 10 // of an argument
+	monitorArgs    = 1 << 10 // arguments per command
+	monitorBytes   = 4 << 10 // bytes per argument
 	monitorQueue   = 16 << 20
-	monitorsQueues = 64 << 20 // of all clients together
+	monitorsQueues = 64 << 20 // total for all clients
 )
 
 func newMonitors() *pubsub.Hub {
 	return pubsub.NewHub(pubsub.Limits{Bytes: monitorQueue, Total: monitorsQueues})
 }
 
-// monitorCommand has all commands shown to the client that are carried out from now on.
 func monitorCommand(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	if c.inExec() {
@@ -35,11 +34,11 @@ func monitorCommand(conn command.Conn, _ [][]byte) resp.Value {
 		return resp.None
 	}
 	c.pushes.startMonitor(c.now.call.entry)
-	return resp.OK // it comes before the first line, which waits for the turn
+	return resp.OK // precedes the first line, which needs the reply lock
 }
 
-// startMonitor has the client get the commands that are carried out. by is the command that asks
-// for that.
+// startMonitor subscribes the client to executed commands. cmd is the MONITOR command, for later
+// ACL checks.
 func (p *pushes) startMonitor(by *entry) {
 	s := p.srv.diag.monitors.Subscriber(pubsub.Plain, p.replies.closeSlow)
 	p.monitor = s
@@ -48,7 +47,7 @@ func (p *pushes) startMonitor(by *entry) {
 	s.Join(pubsub.ToChannel, monitorChannel)
 }
 
-// writeLines encodes the lines that wait, unless the client's user may not see them any more.
+// writeLines encodes the queued lines, unless the client's user may no longer see them.
 func (p *pushes) writeLines(s *pubsub.Subscriber) {
 	lines := s.Take(nil)
 	if !p.hears() {
@@ -59,7 +58,6 @@ func (p *pushes) writeLines(s *pubsub.Subscriber) {
 	}
 }
 
-// endMonitor ends MONITOR.
 func (p *pushes) endMonitor() {
 	if p.monitor != nil {
 		p.monitor.Close()
@@ -68,7 +66,7 @@ func (p *pushes) endMonitor() {
 	}
 }
 
-// showMonitors shows a command, unless it is for administrators. from is the address of its client.
+// feedMonitors publishes a non-admin command to monitoring clients. from is the sender's address.
 func (s *Server) showMonitors(db int, from string, q *call) {
 	if q.Spec.Has(command.FlagAdmin) {
 		return
@@ -87,7 +85,7 @@ func (s *Server) showMonitors(db int, from string, q *call) {
 	s.diag.monitors.Publish(monitorChannel, line)
 }
 
-// appendQuoted appends text in quotes, with escapes for what is not printable, as Redis does.
+// appendQuoted appends text in quotes, escaping non-printable bytes as Redis does.
 func appendQuoted(dst []byte, text string) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')
@@ -115,5 +113,5 @@ func appendQuoted(dst []byte, text string) []byte {
 }
 
 func monitorSpec() *command.Spec {
-	return documented(serverSpec("monitor", 1, flagsAdmin, "1.0.0", monitorCommand), "", "Shows all commands that clients of this node send.")
+	return documented(serverSpec("monitor", 1, flagsAdmin, "1.0.0", monitorCommand), "", "Streams the commands that the node receives from clients.")
 }

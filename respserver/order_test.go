@@ -5,11 +5,10 @@ import (
 	"testing"
 )
 
-// Replies stand where their commands stood, also those of commands that change
-// how the connection is answered.
+// Replies stay in command order, even around commands that change the reply mode.
 func TestRepliesOfModeChangesStandInTheirPlaces(t *testing.T) {
 	for name, c := range map[string]struct{ pipeline, replies []string }{
-		"RESET ends silence": {
+		"RESET turns replies back on": {
 			[]string{"CLIENT REPLY OFF", "PING", "RESET", "PING"},
 			[]string{"RESET", "PONG"},
 		},
@@ -33,7 +32,7 @@ func TestRepliesOfModeChangesStandInTheirPlaces(t *testing.T) {
 			[]string{"MULTI", "SUBSCRIBE a b", "EXEC", "PING"},
 			[]string{"OK", "QUEUED", "[[subscribe a :1]]", "[subscribe b :2]", "[pong ]"},
 		},
-		"SUBSCRIBE inside an EXEC that writes, behind a write": {
+		"SUBSCRIBE inside an EXEC that writes, after a write": {
 			[]string{"SET k 1", "MULTI", "SUBSCRIBE a b", "INCR k", "EXEC", "PING"},
 			[]string{"OK", "OK", "QUEUED", "QUEUED", "[[subscribe a :1] :2]", "[subscribe b :2]", "[pong ]"},
 		},
@@ -41,7 +40,7 @@ func TestRepliesOfModeChangesStandInTheirPlaces(t *testing.T) {
 			[]string{"CLIENT REPLY OFF", "SUBSCRIBE a", "UNSUBSCRIBE a", "CLIENT REPLY ON"},
 			[]string{"[subscribe a :1]", "[unsubscribe a :0]", "OK"},
 		},
-		"what is subscribed to is not skipped": {
+		"subscription confirmations are not skipped": {
 			[]string{"CLIENT REPLY SKIP", "SUBSCRIBE a", "UNSUBSCRIBE a"},
 			[]string{"[subscribe a :1]", "[unsubscribe a :0]"},
 		},
@@ -103,8 +102,8 @@ func TestRepliesOfModeChangesStandInTheirPlaces(t *testing.T) {
 	}
 }
 
-// inProto is a reply as the protocol shows it: what is subscribed to is pushed in
-// RESP3, and a PING there is answered as ever.
+// inProto converts an expected RESP2 reply to the given protocol. In RESP3, confirmations are push
+// messages and PING replies normally while subscribed.
 func inProto(reply, proto string) string {
 	if proto == "2" {
 		return reply
@@ -120,8 +119,8 @@ func inProto(reply, proto string) string {
 	return reply
 }
 
-// A web page or a server-side request cannot be made to send commands: what looks
-// like HTTP is not answered, nothing of it is carried out, and what came before is.
+// To prevent cross-protocol scripting, an HTTP request is neither answered nor executed. Earlier
+// commands are unaffected.
 func TestHTTPIsNoClient(t *testing.T) {
 	for name, request := range map[string]string{
 		"POST":            "POST / HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\nSET a 1\r\n",

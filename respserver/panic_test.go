@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// faultySpecs are reads that panic: FAULTY beside an entry or in a view, FAULTYALL in a frozen view
+// faultySpecs returns reads that panic: FAULTY inline or in a view, and FAULTYALL in a frozen view
 // if there are many keys.
 func faultySpecs() []*command.Spec {
 	args := func(args [][]byte) ([][]byte, error) { return args, nil }
@@ -30,8 +30,8 @@ func faultySpecs() []*command.Spec {
 	return []*command.Spec{faulty, all}
 }
 
-// A read that panics is answered with an error whichever way it takes, its place in the code is
-// logged, and nothing else is concerned.
+// On every execution path, a read that panics gets an error reply, its source location is logged,
+// and other commands are unaffected.
 func TestReadsThatPanicAreAnswered(t *testing.T) {
 	const internal = "!ERR internal error"
 	var log logBuffer
@@ -59,9 +59,9 @@ func TestReadsThatPanicAreAnswered(t *testing.T) {
 	p.want("FAULTYALL", internal)
 	p.want("GET k", "x")
 	if text := log.text(); strings.Count(text, "panic_test.go:") != 5 {
-		t.Errorf("five reads have panicked outside of the log: %s", text)
+		t.Errorf("want five logged panics, got: %s", text)
 	}
 	if in := w.fsm.Stats().Panics; in != 2 {
-		t.Errorf("%d reads have panicked beside entries, want 2", in)
+		t.Errorf("%d inline reads panicked, want 2", in)
 	}
 }

@@ -8,26 +8,25 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 )
 
-// pushes sends a client what it gets without asking for it each time: messages of channels, the
-// lines of MONITOR, and invalidations of tracked keys. Unless a comment says otherwise, it belongs
-// to who holds the turn of the replies.
+// pushes delivers unsolicited output to a client: Pub/Sub messages, MONITOR lines and
+// invalidations. Unless noted otherwise, it is guarded by the reply lock.
 type pushes struct {
 	srv     *Server
-	id      int64 // of the client
+	id      int64 // client ID
 	life    *lifecycle
 	card    *card
 	replies *replies
 
 	sub     *pubsub.Subscriber // nil before the first SUBSCRIBE
-	monitor *pubsub.Subscriber // nil unless the client monitors
-	heard   *acl.Users         // see hears
+	monitor *pubsub.Subscriber // nil unless in MONITOR mode
+	heard   *acl.Users         // last user set checked by isAuthorized
 
-	inbox atomic.Pointer[tracking.Inbox] // of invalidations; nil until one may come
-	taken []tracking.Message             // from it; reused
+	inbox atomic.Pointer[tracking.Inbox] // queued invalidations; nil until needed
+	taken []tracking.Message             // reused buffer for inbox messages
 }
 
-// start has messages sent between the pipelines. Each time ready delivers, encode writes those that
-// wait; that ends when ready is closed.
+// start starts a goroutine that delivers messages between pipelines. It calls encode each time
+// ready is signaled, and exits when ready is closed.
 func (p *pushes) start(ready <-chan struct{}, encode func()) {
 	send := func() error {
 		p.replies.turn.Lock()
@@ -46,8 +45,8 @@ func (p *pushes) start(ready <-chan struct{}, encode func()) {
 	})
 }
 
-// hears reports whether the client may have messages by the present users. If not, the connection
-// ends.
+// isAuthorized reports whether the current ACL rules let the client receive its messages. If not,
+// it closes the connection.
 func (p *pushes) hears() bool {
 	users := p.srv.users()
 	if users != p.heard && p.dismissed(users) {
@@ -57,9 +56,8 @@ func (p *pushes) hears() bool {
 	return true
 }
 
-// dismissed reports whether the client's login does not hold any more, or its user may not have the
-// messages any more that the client asked for. The connection ends then. It is safe for concurrent
-// use.
+// closeIfRevoked closes the connection and returns true if the client's login is no longer valid,
+// or its user may no longer receive the requested messages. It is safe for concurrent use.
 func (p *pushes) dismissed(users *acl.Users) bool {
 	if l := p.card.login.Load(); l.holds(users) {
 		u := users.Find(l.name)
@@ -71,7 +69,7 @@ func (p *pushes) dismissed(users *acl.Users) bool {
 	return true
 }
 
-// end ends the subscriptions and MONITOR, without an answer.
+// stop cancels all subscriptions and MONITOR without sending confirmations.
 func (p *pushes) end() {
 	p.unsubscribeAll()
 	p.endMonitor()

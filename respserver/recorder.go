@@ -8,22 +8,22 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// recorder accounts for the commands of a client: in the counts of INFO, in SLOWLOG and LATENCY,
-// and to the clients that monitor. It belongs to the connection's goroutine.
+// recorder reports a client's commands to INFO, SLOWLOG, LATENCY and MONITOR. It is owned by the
+// connection's goroutine.
 type recorder struct {
 	srv  *Server
 	sock *clientconn.Socket
 	card *card
 
 	tally    *tally
-	streak   streak        // of calls that are not in tally yet
-	ran      int64         // commands carried out in this pipeline
-	slowFrom time.Duration // see Tuning; as of the beginning of the pipeline
+	streak   streak        // calls not yet added to shard
+	ran      int64         // commands executed in the current pipeline
+	slowFrom time.Duration // copied from RuntimeConfig at the start of the pipeline
 }
 
-// count accounts for a command of the client, with its reply and its share of the time that
-// commands took together. Every command that was carried out passes here, also those of a
-// transaction. Behind it noteSlow gets those that may have taken long.
+// count records an executed command, given its reply and its share of the segment's time. Every
+// executed command passes through here, including those in transactions. The caller then passes
+// potentially slow ones to recordSlow.
 func (r *recorder) count(q *call, reply resp.Value, share time.Duration) {
 	r.ran++
 	if q.entry != r.streak.entry || share != r.streak.took {
@@ -42,7 +42,7 @@ func (r *recorder) count(q *call, reply resp.Value, share time.Duration) {
 	r.streak.looked(q.entry.lookups, reply)
 }
 
-// countAlone accounts for a command that has run by itself.
+// countSingle records a command that ran outside a segment.
 func (r *recorder) countAlone(q *call, reply resp.Value, took time.Duration) {
 	r.count(q, reply, took)
 	r.endStreak()
@@ -51,18 +51,18 @@ func (r *recorder) countAlone(q *call, reply resp.Value, took time.Duration) {
 	}
 }
 
-// endStreak adds what was counted to the counts that everybody sees.
+// flush adds the batched counts to the server's statistics.
 func (r *recorder) endStreak() { r.tally.add(&r.streak) }
 
-// noteSlow records a command if it took long, and sets w to 0: the commands behind it have not
-// waited for the same again.
+// recordSlow records a command if it was slow. It zeroes w, so that the same wait is not attributed
+// to the following commands.
 func (r *recorder) noteSlow(q *call, w *spent) {
 	r.srv.noteSlow(q, w, func() (from, name string) { return r.sock.RemoteAddr(), r.card.read().name })
 	w.waited, w.running = 0, 0
 }
 
-// showEarly shows a command to the clients that monitor before it runs, if it is a script or may
-// wait. All others are shown when they have run.
+// monitorEarly feeds scripts and blocking commands to MONITOR before they run. Other commands are
+// fed after they have run.
 func (r *recorder) showEarly(q *call) {
 	if r.srv.diag.monitors.Active() && (q.Spec.Do.Wait != nil || q.Spec.Has(command.FlagSkipMonitor)) {
 		r.show(q)
@@ -70,10 +70,9 @@ func (r *recorder) showEarly(q *call) {
 	}
 }
 
-// show shows a command to the clients that monitor.
 func (r *recorder) show(q *call) {
 	db, from := q.DB, r.sock.RemoteAddr()
-	if q.Spec.Do.Route == command.RouteLocal { // as after SELECT
+	if q.Spec.Do.Route == command.RouteLocal { // SELECT is reported with the new database
 		db = int(r.card.db.Load())
 	}
 	if r.sock.OnUnixSocket() {

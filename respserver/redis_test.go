@@ -15,8 +15,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// author draws pipelines and knows as much of their effect as it takes to count
-// the replies.
+// pipelineGen generates random pipelines, tracking just enough state to count their replies.
 type author struct {
 	*rand.Rand
 	multi, last, silent bool
@@ -26,8 +25,7 @@ func (d *author) of(words ...string) string { return words[d.IntN(len(words))] }
 
 func (d *author) key() string { return d.of("a", "b", "c") }
 
-// line draws a command that is answered once, unless it is of the last pipeline
-// of a connection.
+// line returns a command with exactly one reply, except in the last pipeline of a connection.
 func (d *author) line() string {
 	switch n := d.IntN(20); {
 	case n < 8:
@@ -46,7 +44,8 @@ func (d *author) line() string {
 		"CLIENT LIST ID x", "AUTH x", "AUTH default x", "AUTH nobody x", "AUTH a b c", "WAIT 0 0", "WAIT x 0", "READONLY", "NOSUCH a b", "post-office",
 		"CONFIG WHAT", "SHUTDOWN what", "BGSAVE what", "DEBUG", "LASTSAVE x")
 	if d.multi && strings.HasPrefix(line, "HELLO") {
-		return "PING" // what stands before it in the reply of EXEC changes its form here
+		// Unlike in Redis, HELLO would change the encoding of earlier elements of the EXEC reply.
+		return "PING"
 	}
 	return line
 }
@@ -58,8 +57,7 @@ func (d *author) data() string {
 		"EXPIRE "+k+" 1000", "TTL "+k, "RENAME "+k+" b", "GETRANGE "+k+" 0 0", "SETRANGE "+k+" 2 y", "TYPE "+k, "MOVE "+k+" 1")
 }
 
-// transaction draws more commands that end a transaction than begin one: most of
-// them are not in any.
+// transaction favors commands that end a transaction, so that most commands run outside one.
 func (d *author) transaction() string {
 	line := d.of("MULTI", "MULTI", "MULTI", "EXEC", "EXEC", "DISCARD", "WATCH "+d.key(), "WATCH "+d.key(), "WATCH", "UNWATCH", "EXEC x", "RESET", "MULTI x", "QUIT")
 	switch line {
@@ -75,8 +73,8 @@ func (d *author) transaction() string {
 	return line
 }
 
-// pipeline draws up to n commands. The last one of a connection ends in a way that
-// is heard whatever became of it.
+// pipeline returns up to n commands. The last pipeline of a connection ends with a marker that is
+// answered in any connection state.
 func (d *author) pipeline(n int, last bool) (lines []string) {
 	d.last = last
 	for range 1 + d.IntN(n) {
@@ -89,11 +87,10 @@ func (d *author) pipeline(n int, last bool) (lines []string) {
 	return lines
 }
 
-// individual is what distinguishes two servers and two connections in the greeting.
+// variableFields matches the fields of HELLO that differ between servers and connections.
 var individual = regexp.MustCompile(`version [0-9.]+|id :[0-9]+`)
 
-// replies reads n replies, or all up to the end of the connection or the last word
-// if n is 0.
+// replies reads n replies. If n is 0, it reads until the end marker or until the connection closes.
 func (p *peer) replies(n int) (list []string) {
 	p.tb.Helper()
 	for n == 0 || len(list) < n {
@@ -112,8 +109,8 @@ func (p *peer) replies(n int) (list []string) {
 	return list
 }
 
-// Random pipelines of all kinds of commands, on two connections that get in each
-// other's way, are answered as redis-server answers them, reply for reply.
+// Random pipelines on two interfering connections get exactly the same replies as from
+// redis-server.
 func TestPipelinesAgreeWithRedis(t *testing.T) {
 	rounds := 200
 	if testing.Short() {
@@ -129,7 +126,8 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 		for i := range ours {
 			ours[i], theirs[i], authors[i] = w.dial(t), dialPeer(t, redis.Addr()), &author{Rand: rnd}
 		}
-		for _, addr := range []string{w.addr, redis.Addr()} { // not in the pipelines: it makes EXEC fail more often than in Redis
+		// Kept out of the pipelines, because it aborts EXEC more often than in Redis.
+		for _, addr := range []string{w.addr, redis.Addr()} {
 			dialPeer(t, addr).want("FLUSHALL", "OK")
 		}
 		var said []string
@@ -167,8 +165,8 @@ func dialPeer(tb testing.TB, addr string) *peer {
 	return &peer{tb: tb, conn: conn}
 }
 
-// Each command of connections and servers answers as redis-server does, right and
-// wrong, in both protocols: every line on a connection of its own.
+// Valid and invalid connection and server commands get the same replies as from redis-server, in
+// both protocols. Each case uses a new connection.
 func TestCommandsAnswerAsRedisDoes(t *testing.T) {
 	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
 	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.DebugCommand = "yes" })
@@ -384,8 +382,7 @@ func TestCommandsAnswerAsRedisDoes(t *testing.T) {
 	}
 }
 
-// Each command that the Sentinel port shares with a real Sentinel is answered as by
-// one, and those a Sentinel does not have are unknown, but for QUIT.
+// The Sentinel port replies like Redis Sentinel, and supports no additional commands except QUIT.
 func TestSentinelPortAnswersAsSentinelDoes(t *testing.T) {
 	sentinel := testkit.StartSentinel(t, testkit.StartRedis(t), "mymaster")
 	r, _ := sentinelRig(t)
@@ -499,7 +496,8 @@ func TestSentinelPortAnswersAsSentinelDoes(t *testing.T) {
 	} {
 		for _, proto := range []string{"2", "3"} {
 			ours, theirs := r.dial(t), dialPeer(t, sentinel.Addr())
-			for _, p := range []*peer{ours, theirs} { // before: a real Sentinel that closes a connection drops unsent replies
+			// HELLO goes first, because Redis Sentinel drops unsent replies on close.
+			for _, p := range []*peer{ours, theirs} {
 				p.send("HELLO " + proto)
 				p.read()
 				p.send(append(slices.Clone(pipeline), "PING the-end")...)

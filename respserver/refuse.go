@@ -8,13 +8,12 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// refusal is one reason not to carry out a command. It returns nil or the error that answers the
-// command. args are the whole command.
+// A precheck returns an error reply if a command must not be executed, and nil otherwise. args
+// includes the command name.
 type refusal func(c *client, e *entry, args [][]byte) error
 
-// refusals in the order in which they are tried, with the commands that each concerns. Lookup has
-// refused unknown commands and wrong numbers of arguments before. A command that is refused after MULTI
-// makes EXEC fail.
+// prechecks lists the checks in order, each with the commands that it applies to. Lookup has
+// already rejected unknown commands and arity errors. A rejection after MULTI makes EXEC fail.
 var refusals = [...]struct {
 	refuse   refusal
 	concerns func(*command.Spec) bool // nil for all commands
@@ -42,7 +41,7 @@ var refusals = [...]struct {
 	{refuseClustered, func(s *command.Spec) bool { return s.Clustered != nil }},
 }
 
-// refusalsOf are the refusals that concern a command.
+// prechecksFor returns the checks that apply to a command.
 func refusalsOf(s *command.Spec) []refusal {
 	var of []refusal
 	for _, r := range refusals {
@@ -53,7 +52,6 @@ func refusalsOf(s *command.Spec) []refusal {
 	return of
 }
 
-// refuse tries all refusals that concern the command.
 func refuse(c *client, e *entry, args [][]byte) error {
 	for _, r := range e.refusals {
 		if err := r(c, e, args); err != nil {
@@ -63,7 +61,6 @@ func refuse(c *client, e *entry, args [][]byte) error {
 	return nil
 }
 
-// refuseUnauthenticated: there is a password, and the client has not given it.
 func refuseUnauthenticated(c *client, e *entry, _ [][]byte) error {
 	c.recognize()
 	if c.sess.authorized || e.spec.Has(command.FlagNoAuth) {
@@ -72,7 +69,8 @@ func refuseUnauthenticated(c *client, e *entry, _ [][]byte) error {
 	return resp.ErrNoAuth
 }
 
-// refuseSubscribed: a subscribed RESP2 client could take the reply for a message.
+// checkSubscribed rejects commands from a subscribed RESP2 client, which could mistake the reply
+// for a message.
 func refuseSubscribed(c *client, e *entry, _ [][]byte) error {
 	if c.pushes.sub == nil || c.replies.proto > 2 || !c.card.subscribed() {
 		return nil
@@ -80,7 +78,6 @@ func refuseSubscribed(c *client, e *entry, _ [][]byte) error {
 	return resp.Subscribed(e.name)
 }
 
-// refuseInMulti: the command cannot be part of a transaction.
 func refuseInMulti(c *client, _ *entry, _ [][]byte) error {
 	if c.tx == nil {
 		return nil
@@ -88,12 +85,12 @@ func refuseInMulti(c *client, _ *entry, _ [][]byte) error {
 	return resp.ErrNotInMulti
 }
 
-// refusePermission: the user may not do this. The node that executes the command checks that again,
-// by the users at the place of the command in the log.
+// checkPermission enforces the user's ACL rules. The executing node checks again, against the users
+// at the command's position in the log.
 func refusePermission(c *client, e *entry, args [][]byte) error {
 	u := c.sess.who.user
 	if u == nil || u.Permits(e.spec.ACL()) {
-		return nil // nobody is left for AUTH and the like
+		return nil // u is nil only for commands that need no login, such as AUTH
 	}
 	denial, object := e.spec.Denies(u, args)
 	if denial == acl.Permitted {
@@ -106,9 +103,8 @@ func refusePermission(c *client, e *entry, args [][]byte) error {
 	return e.spec.Refusal(denial, object)
 }
 
-// refuseLoading: the state of this node has not caught up since its start, or is being replaced by
-// a snapshot. It may not know the cluster's users yet, so nobody who has logged in here may change
-// them.
+// checkLoading rejects commands while the state is catching up after startup or being replaced by a
+// snapshot. The node may not have the cluster's users yet, so clients must not modify users either.
 func refuseLoading(c *client, _ *entry, _ [][]byte) error {
 	if !c.state.role.Loading {
 		return nil
@@ -116,8 +112,8 @@ func refuseLoading(c *client, _ *entry, _ [][]byte) error {
 	return resp.ErrLoading
 }
 
-// refuseLost: an earlier command of the connection ended INDOUBT. No later one may be carried out,
-// and the client learns that this one was not.
+// checkInDoubt rejects every command that follows one with an INDOUBT outcome. The error tells the
+// client that this command was not executed.
 func refuseLost(c *client, _ *entry, _ [][]byte) error {
 	if !c.seg.lost {
 		return nil
@@ -125,9 +121,10 @@ func refuseLost(c *client, _ *entry, _ [][]byte) error {
 	return resp.ErrReadOnly
 }
 
-// refuseReplica: only the master can write, and a node that forwards to it. Every node takes changes
-// of users: in Redis each has its own, and tools make them everywhere. A transaction with a script
-// would go to the master, too, where the script could write.
+// checkReplica rejects writes unless the node is the master or forwards to it. ACL changes are
+// accepted everywhere, because Redis keeps users per server and tools update every node. Scripts in
+// a transaction are rejected, because the transaction would run on the master, where they could
+// write.
 func refuseReplica(c *client, e *entry, _ [][]byte) error {
 	if c.state.role.serves() || e.spec.Do.Route != command.RouteWrite && c.tx == nil {
 		return nil
@@ -135,7 +132,6 @@ func refuseReplica(c *client, e *entry, _ [][]byte) error {
 	return resp.ErrReadOnly
 }
 
-// refuseBarred: another server takes the writes.
 func refuseBarred(c *client, _ *entry, _ [][]byte) error {
 	if c.srv.cfg.WriteGuard == nil {
 		return nil
@@ -143,8 +139,8 @@ func refuseBarred(c *client, _ *entry, _ [][]byte) error {
 	return c.srv.cfg.WriteGuard()
 }
 
-// refuseLevel: an earlier release in the cluster does not know the command. The log, or a master of that
-// release, would refuse the commands around it as well.
+// checkLevel rejects commands that an older release in the cluster does not support. Otherwise the
+// log, or a master running that release, would reject the adjacent commands too.
 func refuseLevel(c *client, e *entry, _ [][]byte) error {
 	if c.srv.cfg.Level == nil || e.spec.Level <= c.srv.cfg.Level() {
 		return nil
@@ -152,21 +148,20 @@ func refuseLevel(c *client, e *entry, _ [][]byte) error {
 	return resp.ErrLevel
 }
 
-// refuseMemory: there is no memory for what the command adds. As in Redis a transaction then takes no
-// command at all, because its queue takes memory, too.
+// checkMemory rejects commands that add data when memory is exhausted. As in Redis, no command can
+// be queued in a transaction then, because the queue uses memory too.
 func refuseMemory(c *client, e *entry, args [][]byte) error {
 	if !e.spec.Has(command.FlagDenyOOM) && (c.tx == nil || e.spec.Has(command.FlagQueueless)) {
 		return nil
 	}
 	err := c.state.noMemory()
-	if err != nil && c.seg.log > 0 { // the commands before it in the pipeline may remove data
+	if err != nil && c.seg.log > 0 { // earlier commands in the pipeline may free memory
 		c.settle()
 		err = cmp.Or(refuseLost(c, e, args), c.state.noMemory())
 	}
 	return err
 }
 
-// refuseDisk: the disks may have no room for what the command writes.
 func refuseDisk(c *client, e *entry, _ [][]byte) error {
 	if c.state.role.NoRoom(e.spec) {
 		return resp.ErrDisk
@@ -174,21 +169,21 @@ func refuseDisk(c *client, e *entry, _ [][]byte) error {
 	return nil
 }
 
-// refuseHTTP ends the connection if its next command looks like an HTTP request, and reports
-// whether it did. As in Redis nothing that follows is carried out. Otherwise a web page, or a
-// server that can be made to fetch an address, could send commands in the body of a request.
+// rejectHTTP closes the connection if a command looks like an HTTP request, and reports whether it
+// did. As in Redis, no later command is executed. This prevents cross-protocol scripting, in which
+// a web page or an SSRF attack sends commands in a request body.
 func refuseHTTP(c *client, name []byte) bool {
 	if !word(name, "POST") && !word(name, "HOST:") {
 		return false
 	}
 	if c.srv.bounds.http.due(c.srv.tick.Load()) {
-		c.srv.cfg.Log.Warn("closing a client that sent an HTTP request: this may be an attempt to send commands through a browser", "address", c.sock.RemoteAddr())
+		c.srv.cfg.Log.Warn("closing client that sent an HTTP request: possible cross-protocol scripting attack", "address", c.sock.RemoteAddr())
 	}
 	c.CloseUnanswered()
 	return true
 }
 
-// refuseSize: the log entry would be too large.
+// checkEntrySize rejects a command whose log entry would be too large.
 func refuseSize(c *client, s *step) error {
 	cfg := &c.srv.cfg
 	if cfg.SizeOf == nil {

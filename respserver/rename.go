@@ -8,11 +8,11 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// names are the names that clients use for renamed commands, in lower case, with the real ones. A
-// name that no longer means anything has "".
+// renameMap maps the lower-case name that clients use to a command's real name. Disabled names map
+// to "".
 type names map[string]string
 
-// newNames returns nil if no command is renamed.
+// newRenameMap returns nil if no command is renamed.
 func newNames(renamed []config.Rename) names {
 	if len(renamed) == 0 {
 		return nil
@@ -21,7 +21,7 @@ func newNames(renamed []config.Rename) names {
 	for _, r := range renamed {
 		n[r.From] = ""
 	}
-	for _, r := range renamed { // a new name may be the old one of another command
+	for _, r := range renamed { // a new name may be another command's old name
 		if r.To != "" {
 			n[r.To] = r.From
 		}
@@ -29,8 +29,8 @@ func newNames(renamed []config.Rename) names {
 	return n
 }
 
-// lookup finds the command that args call, and gives it its real name: other nodes know that one
-// only.
+// lookup finds the command for args. It replaces an alias in args[0] with the real name, because
+// other nodes recognize only real names.
 func (s *Server) lookup(args [][]byte) (*command.Spec, error) {
 	if s.names != nil {
 		switch name, renamed := s.names[strings.ToLower(string(args[0]))]; {

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// Renamed commands have their new name only, in any case and also within a transaction. One without a
-// name is unknown. A new name can be the old one of another command.
+// A renamed command is available only under its new name, case-insensitively and in transactions.
+// An empty name disables it. A new name may be another command's old name.
 func TestRenamedCommands(t *testing.T) {
 	p := start(t, func(c *respserver.Config) {
 		c.Renamed = []config.Rename{{From: "get", To: "fetch"}, {From: "echo", To: "get"}, {From: "time", To: ""}}

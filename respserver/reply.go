@@ -9,40 +9,40 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// replies encodes what a client is answered, and the messages that it gets, and sends them within
-// the limits of its class. Unless a comment says otherwise, it belongs to who holds turn.
+// replyWriter encodes a client's replies and push messages, and sends them within the output limits
+// of its class. Unless noted otherwise, it is guarded by mu.
 type replies struct {
 	srv  *Server
 	life *lifecycle
 	card *card
-	id   int64 // of the client
+	id   int64 // client ID
 	out  *clientconn.Output
 
-	turn   sync.Mutex   // held while a pipeline is carried out, and while a message is pushed
+	turn   sync.Mutex   // the reply lock: held while executing a pipeline or pushing messages
 	proto  int          // 2 or 3
-	failed error        // of the connection: nothing is written any more
-	late   []resp.Value // what follows the reply of the EXEC that runs now
+	failed error        // once set, nothing more is written
+	late   []resp.Value // replies that follow the running EXEC's reply
 }
 
-// write encodes a reply whose bytes may be overwritten after the pipeline.
+// write encodes a reply that may alias the pipeline's buffer.
 func (r *replies) write(v resp.Value, muted bool) {
 	if !muted {
 		r.put(v, false)
 	}
 }
 
-// passAt is the size from which a value of the store is sent from where it is, without a copy.
+// zeroCopyThreshold is the size from which stored values are sent without being copied.
 const passAt = 64 << 10
 
-// markBytes is about what a reply takes on the wire besides its text: the type, a digit, and line ends.
+// framingBytes approximates the wire overhead of a reply: the type byte, a digit and line endings.
 const markBytes = 5
 
-// firstBuffer is how much of a reply Redis does not count for the output limits.
+// staticBufferSize is the part of a reply that Redis does not count toward the output limits.
 const firstBuffer = 16 << 10
 
-// put encodes a reply. If the reply alone is above the hard limit of the client's output, the
-// connection ends without it, as in Redis. shared says that its bytes never change, as those of
-// values of the store; what came with a request is overwritten by the next.
+// put encodes a reply. As in Redis, a reply that exceeds the hard output limit on its own closes
+// the connection without being sent. shared means that the reply's bytes are immutable, as stored
+// values are; request bytes are overwritten by the next request.
 func (r *replies) put(v resp.Value, shared bool) {
 	if (len(v.Bytes()) > firstBuffer || v.Len() > 0) && r.failed == nil {
 		hard := r.limit().Hard
@@ -56,8 +56,8 @@ func (r *replies) put(v resp.Value, shared bool) {
 	r.out.Unsent = others
 }
 
-// encode encodes a reply or a part of it, and sends what was encoded if that is much. After an
-// error nothing is written any more.
+// encode encodes a reply or an element, and flushes once the buffer is large. It does nothing after
+// an error.
 func (r *replies) encode(v resp.Value, shared bool) {
 	if r.failed != nil {
 		return
@@ -66,7 +66,7 @@ func (r *replies) encode(v resp.Value, shared bool) {
 	case shared && v.Kind() == resp.KindBulk && len(v.Bytes()) >= passAt:
 		r.pass(v.Bytes())
 	case v.Len() > 0 && v.Size(markBytes, clientconn.FlushThreshold) > clientconn.FlushThreshold:
-		// The elements may be shared, so the whole encoding can be any multiple of their memory.
+		// Elements may share memory, so the encoding can be arbitrarily larger than the reply.
 		r.out.Buf = v.AppendHead(r.out.Buf, r.proto)
 		i := 0
 		for e := range v.All() {
@@ -82,7 +82,7 @@ func (r *replies) encode(v resp.Value, shared bool) {
 	}
 }
 
-// pass sends a bulk string without copying it.
+// writeZeroCopy sends a bulk string without copying it.
 func (r *replies) pass(b []byte) {
 	r.out.Buf = append(strconv.AppendInt(append(r.out.Buf, '$'), int64(len(b)), 10), '\r', '\n')
 	if r.flush() != nil {
@@ -90,12 +90,12 @@ func (r *replies) pass(b []byte) {
 	}
 	own := r.out.Buf
 	r.out.Buf = b
-	_ = r.flush() // it does not keep b, even if it fails
+	_ = r.flush() // never reuses b as its buffer, even on failure
 	r.out.Buf = append(own, '\r', '\n')
 }
 
-// flush sends what was encoded, as far as the client takes it. After an error nothing is written
-// any more, and every flush returns the error.
+// flush sends the encoded replies. After an error nothing more is written, and every flush returns
+// that error.
 func (r *replies) flush() error {
 	if r.failed != nil {
 		return r.failed
@@ -111,7 +111,7 @@ func (r *replies) flush() error {
 	return r.failed
 }
 
-// sendLate sends what must follow the reply of an EXEC.
+// sendDeferred sends the replies that must follow an EXEC reply.
 func (r *replies) sendLate() {
 	if len(r.late) == 0 {
 		return
@@ -124,7 +124,7 @@ func (r *replies) sendLate() {
 	r.late, r.out.Unsent = nil, others
 }
 
-// limit is the output limit of the client's class. It is safe for concurrent use.
+// limit returns the output limit of the client's class. It is safe for concurrent use.
 func (r *replies) limit() clientconn.OutputLimit {
 	t := r.srv.tuning()
 	if r.card.listens() {
@@ -133,15 +133,15 @@ func (r *replies) limit() clientconn.OutputLimit {
 	return t.NormalOutput
 }
 
-// overflow closes a client for which too much waits.
+// overflow closes a client that has exceeded its output limit.
 func (r *replies) overflow() {
 	r.failed = clientconn.ErrOutputLimit
-	r.srv.cfg.Log.Warn("closing a client: its output buffer limit is exceeded", "client", r.id)
+	r.srv.cfg.Log.Warn("closing client: output buffer limit exceeded", "client", r.id)
 	r.closeSlow()
 }
 
-// closeSlow closes a client that does not read fast enough. It does not wait for anything, and is
-// safe for concurrent use.
+// closeSlow closes a client that reads too slowly. It does not block and is safe for concurrent
+// use.
 func (r *replies) closeSlow() {
 	r.srv.stats.tooSlow.Add(1)
 	r.life.close()

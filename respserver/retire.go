@@ -9,17 +9,17 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// When this node hands over its mastership, its clients must connect to the new master. To lose no
-// command, this node closes a connection right after a reply. Most clients wait for a reply before
-// they send the next command, so none is under way then.
+// During a handover, clients must reconnect to the new master. To avoid losing commands, the node
+// closes each connection right after a reply. Most clients wait for a reply before they send the
+// next command, so none is in flight at that point.
 
-// retirePolls is how often Retired checks the connections within its quiet time.
+// drainPolls is how often WaitDrained checks the connections per quiet period.
 const retirePolls = 4
 
-// Retire begins to send clients away. From now on a connection is closed as soon as all its commands
-// are answered. It stays open while it has a transaction or watched keys, and after a command about
-// the connection itself. New connections are accepted and left waiting. Clients of Redis Cluster are
-// served as before if they can stay: see Leave.
+// StartDrain starts draining connections. Each is closed as soon as all its commands are answered,
+// unless it has an open transaction or watched keys, or has just sent a connection command. New
+// connections are accepted but held. Redis Cluster clients are still served where possible; see
+// DrainClusterClients.
 func (s *Server) Retire() {
 	s.mu.Lock()
 	s.mu.hold = true
@@ -27,10 +27,10 @@ func (s *Server) Retire() {
 	s.drain.retiring.Store(true)
 }
 
-// Retired closes connections that have been idle for quiet. It returns true when none is left, or
-// false when ctx ends. Connections that wait since Retire do not count, nor do those whose command
-// changes the membership: that waits for the end of the handover. seen is an earlier result of
-// IdleTimes, or nil.
+// WaitDrained closes connections that have been idle for the quiet period. It returns true when
+// none is left, or false if ctx is canceled. It ignores held connections, and those running a
+// membership change, which itself waits for the handover. seen is an earlier result of IdleTimes,
+// or nil.
 func (s *Server) Retired(ctx context.Context, quiet time.Duration, seen IdleTimes) bool {
 	for {
 		var left int
@@ -43,17 +43,17 @@ func (s *Server) Retired(ctx context.Context, quiet time.Duration, seen IdleTime
 	}
 }
 
-// ledOn is how long a client of Redis Cluster sends nothing once it uses another master. Most learn
-// of that one a moment after the first MOVED, and send more commands here until then.
+// clusterQuietPeriod is the idle time after which a Redis Cluster client is assumed to use the new
+// master. Most clients switch shortly after the first MOVED and keep sending commands until then.
 const ledOn = 300 * time.Millisecond
 
-// Leave sends away the clients of Redis Cluster that Retire has left, because this node stops. MOVED
-// answers their commands. A connection that has sent some, and then none for a moment, is closed.
-// Leave returns when all are gone, or when ctx ends.
+// DrainClusterClients drains the Redis Cluster clients that StartDrain leaves connected, before the
+// node stops. Their commands get MOVED, and a connection is closed once it has sent a command and
+// then gone idle. It returns when all are closed or ctx is canceled.
 func (s *Server) Leave(ctx context.Context) {
 	seen := s.IdleTimes()
 	for c, t := range seen {
-		t.since = math.MaxInt64 // it does not know the new master
+		t.since = math.MaxInt64 // the client has not been redirected yet
 		seen[c] = t
 	}
 	s.drain.leaving.Store(true)
@@ -61,16 +61,16 @@ func (s *Server) Leave(ctx context.Context) {
 	s.Retired(ctx, ledOn, seen)
 }
 
-// IdleTimes are since when each connection has been idle.
+// IdleTimes records when each connection became idle.
 type IdleTimes map[*client]idleTime
 
 type idleTime struct {
-	pipelines int64 // that the connection had begun; if there are more now, it was not idle
+	pipelines int64 // pipelines started so far; an increase means the connection was active
 	since     time.Duration
 }
 
-// IdleTimes returns a first result for Retired: each connection counts as idle from now on, until it
-// begins a pipeline.
+// IdleTimes returns a baseline for WaitDrained, in which each connection counts as idle from now
+// until it starts a pipeline.
 func (s *Server) IdleTimes() IdleTimes {
 	seen, at := make(IdleTimes), now()
 	for _, c := range s.clients() {
@@ -79,9 +79,9 @@ func (s *Server) IdleTimes() IdleTimes {
 	return seen
 }
 
-// closeIdle closes the connections that have been idle for long enough. It returns those to look at
-// again, and how many there are beside those that change the membership. A connection with unsent
-// replies is not idle: closing it would make the client repeat the command.
+// closeIdle closes the connections that have been idle for long enough. It returns those to check
+// again, and the number still open, excluding those running a membership change. A connection with
+// unsent replies is not idle, because closing it would make the client repeat the command.
 func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes, left int) {
 	next = make(IdleTimes)
 	at := now()
@@ -95,7 +95,7 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 		before, known := seen[c]
 		pipelines := c.life.pipelines.Load()
 		switch {
-		case c.life.asleep.Load(): // it waits for elements, perhaps for ever; nothing is taken for it
+		case c.life.asleep.Load(): // blocked, possibly forever; no element has been consumed for it
 			next[c] = idleTime{pipelines, at}
 			c.life.closeAfterReply()
 		case !known || pipelines != before.pipelines || c.life.is(stateBusy) || c.card.engaged() || c.out.Busy():
@@ -109,14 +109,13 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 	return next, left
 }
 
-// retires reports whether the connection must be closed behind the replies that are about to be
-// sent.
+// shouldDrain reports whether the connection must close after the replies about to be sent.
 func (c *client) retires() bool {
 	return c.srv.drain.retiring.Load() && !c.stays() && !c.card.engaged() && !c.card.introduces() && c.in.rd.Buffered() == 0 && !c.sock.Unread()
 }
 
-// Release closes the connections that wait since Retire. Nothing that they have sent was carried
-// out. Later ones are served.
+// CloseHeld closes the connections held since StartDrain without executing any of their commands.
+// Later connections are served normally.
 func (s *Server) Release() {
 	s.mu.Lock()
 	held := s.mu.held
@@ -132,13 +131,13 @@ func (s *Server) Release() {
 	}
 }
 
-// Stay ends what Retire has begun.
+// StopDrain undoes StartDrain.
 func (s *Server) Stay() {
 	s.drain.retiring.Store(false)
 	s.Release()
 }
 
-// holdBack keeps a new connection waiting, if Retire was called; otherwise it returns false.
+// holdIfDraining holds a new connection if StartDrain was called, and reports whether it did.
 func (s *Server) holdBack(sock *clientconn.Socket) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,14 +147,14 @@ func (s *Server) holdBack(sock *clientconn.Socket) bool {
 	return s.mu.hold
 }
 
-// linger drops what the client still sends after CloseWrite, until it has seen the end, but for no
-// longer than closeBound or than the server serves. A connection that is closed with bytes unread
-// is reset, and the client might get an error in place of the last reply.
+// linger discards input after CloseWrite until the client disconnects, closeTimeout expires or the
+// server stops. Closing a socket with unread data resets the connection, which could make the
+// client lose the last reply.
 func (s *Server) linger(sock *clientconn.Socket) {
 	s.mu.Lock()
 	serves := s.mu.serves
 	s.mu.Unlock()
 	defer context.AfterFunc(serves, sock.Close)()
 	defer time.AfterFunc(closeBound, sock.Close).Stop()
-	sock.Discard() // Close ends it
+	sock.Discard() // returns on Close
 }

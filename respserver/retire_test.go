@@ -19,8 +19,7 @@ import (
 
 const quiet = 20 * time.Millisecond
 
-// P8: clients that are sent away get the reply they wait for, and the end of the
-// connection behind it; idle ones get the end.
+// P8: During a drain, busy clients are closed after their reply, and idle ones are closed directly.
 func TestRetiringClosesBehindReplies(t *testing.T) {
 	r := start(t)
 	busy, idle := r.dial(t), r.dial(t)
@@ -34,18 +33,18 @@ func TestRetiringClosesBehindReplies(t *testing.T) {
 	idle.wantClosed()
 	select {
 	case <-gone:
-		t.Error("a connection was closed whose command is under way")
+		t.Error("a connection was closed with a command in flight")
 	default:
 	}
 	r.node.release(command.Replied)
 	busy.wantAll("OK")
 	busy.wantClosed()
 	if !<-gone {
-		t.Error("it says that some are left")
+		t.Error("the drain did not complete")
 	}
 }
 
-// What a client has sent in addition is answered before its connection is closed.
+// Commands that have already arrived are answered before the connection closes.
 func TestRetiringAnswersWhatHasArrived(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -53,7 +52,7 @@ func TestRetiringAnswersWhatHasArrived(t *testing.T) {
 	p.send("SET a 1")
 	r.node.awaitHeld(t)
 	p.send("SET a 2")
-	eventually(t, "it has arrived", p.arrived)
+	eventually(t, "the command has arrived", p.arrived)
 	r.Retire()
 	r.node.setHold(false)
 	r.node.release(command.Replied)
@@ -61,7 +60,8 @@ func TestRetiringAnswersWhatHasArrived(t *testing.T) {
 	p.wantClosed()
 }
 
-// P8: the same goes for what a client has sent while one of its commands was blocked.
+// P8: Commands that were read ahead while the client was blocked are answered before the connection
+// closes.
 func TestRetiringAnswersWhatWasReadAhead(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
@@ -80,8 +80,7 @@ func TestRetiringAnswersWhatWasReadAhead(t *testing.T) {
 	p.wantClosed()
 }
 
-// P8: a client that reads slowly gets all of its replies before its connection is closed
-// as idle.
+// P8: A slow reader receives all of its replies before it is closed as idle.
 func TestRetiringLetsSlowReadersFinish(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -90,7 +89,7 @@ func TestRetiringLetsSlowReadersFinish(t *testing.T) {
 	for range times {
 		p.send("GET a")
 	}
-	eventually(t, "all is executed", func() bool { return r.Stats().Commands == times+1 && r.Stats().Buffers.Pending > 0 })
+	eventually(t, "all commands are executed", func() bool { return r.Stats().Commands == times+1 && r.Stats().Buffers.Pending > 0 })
 	r.Retire()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*quiet)
 	defer cancel()
@@ -104,13 +103,12 @@ func TestRetiringLetsSlowReadersFinish(t *testing.T) {
 		}
 	}
 	if !r.Retired(t.Context(), quiet, nil) {
-		t.Error("it says that some are left")
+		t.Error("the drain did not complete")
 	}
 	p.wantClosed()
 }
 
-// A transaction that has been begun, and keys that are watched, keep a connection until
-// it has been carried out.
+// An open transaction or watched keys keep the connection open until EXEC.
 func TestRetiringWaitsForTransactions(t *testing.T) {
 	for name, first := range map[string]string{"begun": "MULTI", "watched": "WATCH a"} {
 		t.Run(name, func(t *testing.T) {
@@ -133,38 +131,38 @@ func TestRetiringWaitsForTransactions(t *testing.T) {
 	}
 }
 
-// Connections that come meanwhile wait; nothing of theirs is carried out. Once it is
-// over clients are served as before.
+// Connections accepted during a drain are held, and none of their commands is executed. After the
+// drain, clients are served normally.
 func TestRetiringKeepsNewcomersWaiting(t *testing.T) {
 	r := start(t)
 	r.Retire()
 	p := r.dial(t)
 	p.send("SET a 1")
 	r.dial(t)
-	eventually(t, "the connection before the last one waits", func() bool { return r.Stats().Received == 2 })
+	eventually(t, "the first connection is held", func() bool { return r.Stats().Received == 2 })
 	if _, err := p.tryRead(5 * quiet); !errors.Is(err, context.DeadlineExceeded) && !timedOut(err) {
-		t.Errorf("it was answered: %v", err)
+		t.Errorf("a held connection got a reply: %v", err)
 	}
 	if !r.Retired(t.Context(), quiet, nil) {
-		t.Error("who waits counts")
+		t.Error("the drain waits for held connections")
 	}
 	r.Release()
 	p.wantClosed()
 	if n := len(r.node.batchSizes()); n != 0 {
-		t.Errorf("%d batches were carried out", n)
+		t.Errorf("%d batches were executed", n)
 	}
 	late := r.dial(t)
 	late.want("PING", "PONG")
 	late.want("SET a 1", "OK")
-	late.wantClosed() // behind its reply
+	late.wantClosed() // after its reply
 	r.Stay()
 	p = r.dial(t)
 	p.want("SET a 1", "OK")
 	p.want("GET a", "1")
 }
 
-// P8: after AUTH, HELLO, SELECT or PING a client sends what it wants the connection for. The
-// connection is closed behind that, or when nothing comes.
+// P8: After AUTH, HELLO, SELECT or PING, a client sends its actual command. The connection is
+// closed only after that command, or when it goes idle.
 func TestRetiringLetsClientsIntroduceThemselves(t *testing.T) {
 	r := start(t)
 	p, silent := r.dial(t), r.dial(t)
@@ -180,17 +178,17 @@ func TestRetiringLetsClientsIntroduceThemselves(t *testing.T) {
 	p.wantClosed()
 	silent.want("PING", "PONG")
 	if !r.Retired(t.Context(), quiet, nil) {
-		t.Error("clients are left")
+		t.Error("the drain did not complete")
 	}
 	silent.wantClosed()
 }
 
-// P8: clients that are sent away see the end of the connection and no reset, even if they send
-// something at that very moment, or have waited with a command unread. None of that is carried out,
-// and the server does not wait for such clients.
+// P8: Drained clients see EOF rather than a reset, even if they are sending at the time or were
+// held with an unread command. Those commands are not executed, and the server does not wait for
+// such clients.
 func TestSentAwayClientsSeeNoReset(t *testing.T) {
-	// The server is patient for goodbye, a second, with clients that it sends away: what
-	// comes later is judged in another try. A reset before that is not excused.
+	// The server lingers for only one second, so an attempt that takes too long is retried. A reset
+	// within that time is a failure.
 	testkit.Tries(t, 5, func(try testing.TB) {
 		const prompt = time.Second / 2
 		r := start(try)
@@ -201,10 +199,10 @@ func TestSentAwayClientsSeeNoReset(t *testing.T) {
 		held = r.dial(try)
 		held.send("AUTH secret")
 		r.dial(try)
-		eventually(try, "the connection before the last one waits", func() bool { return r.Stats().Received == 4 })
+		eventually(try, "the third connection is held", func() bool { return r.Stats().Received == 4 })
 		began := time.Now()
 		if !r.Retired(t.Context(), quiet, r.IdleTimes()) {
-			t.Fatal("clients are left")
+			t.Fatal("the drain did not complete")
 		}
 		r.Release()
 		var faults []error
@@ -217,7 +215,7 @@ func TestSentAwayClientsSeeNoReset(t *testing.T) {
 			t.Errorf("%d batches were carried out", n)
 		}
 		if took := time.Since(began); took > prompt {
-			try.Fatalf("%v are too long to judge by; seen: %v", took, faults)
+			try.Fatalf("inconclusive after %v; errors: %v", took, faults)
 		}
 		for _, err := range faults {
 			t.Error(err)
@@ -230,19 +228,18 @@ func TestSentAwayClientsSeeNoReset(t *testing.T) {
 	})
 }
 
-// seeTheEnd sends commands before and after it has read the end of the connection, which
-// would fail after a reset.
+// expectEOF sends commands before and after reading EOF, which would fail after a reset.
 func (p *peer) seeTheEnd() error {
 	commands := bytes.Repeat(encode("SET a 1"), 3)
 	_ = p.conn.SetWriteDeadline(time.Now().Add(testBound))
 	_, before := p.conn.Write(commands)
 	v, end := p.tryRead(testBound)
 	if before != nil || !errors.Is(end, io.EOF) {
-		return fmt.Errorf("sending: %v; read %s, %v, want the end", before, show(v), end) //nolint:errorlint // only shown
+		return fmt.Errorf("sending: %v; read %s, %v, want EOF", before, show(v), end) //nolint:errorlint // not inspected
 	}
 	for range 3 {
 		if _, err := p.conn.Write(commands); err != nil {
-			return fmt.Errorf("sending behind the end: %w", err)
+			return fmt.Errorf("sending after EOF: %w", err)
 		}
 	}
 	return nil
@@ -253,7 +250,7 @@ func timedOut(err error) bool {
 	return ok && timeout.Timeout()
 }
 
-// passed is a master that is asked.
+// fakeForwarder is a Forwarder that returns fixed errors.
 type passed struct{ versions, acked error }
 
 func (p passed) Written() uint64 { return 9 }
@@ -266,7 +263,7 @@ func (p passed) Acknowledged(_ context.Context, index uint64) (int64, error) {
 	return int64(index), p.acked
 }
 
-// forwarding makes the fake node one that passes on to the master.
+// withForwarding makes the fake node forward commands to the master.
 func forwarding(p passed) func(*respserver.Config) {
 	return func(c *respserver.Config) {
 		c.Passed = p
@@ -274,8 +271,8 @@ func forwarding(p passed) func(*respserver.Config) {
 	}
 }
 
-// narrow is a way to the master on which the replies of a batch have room for so many;
-// that of the key huge has none.
+// limitedSubmitter answers only the first few requests of each batch, and rejects the rest as too
+// large. The key "huge" is always too large.
 type narrow struct {
 	*fakeNode
 	room int
@@ -292,8 +289,8 @@ func (n narrow) Submit(b *command.Batch) {
 	}
 }
 
-// Reads that a client sends together are answered whatever they come to together; only one
-// whose own reply is too long is refused.
+// Forwarded reads succeed whatever their combined reply size. Only a read whose own reply is too
+// large is rejected.
 func TestReadsPassedOnNeedNotFitTogether(t *testing.T) {
 	r := start(t, forwarding(passed{}), func(c *respserver.Config) { c.Submit = narrow{c.Submit.(*fakeNode), 2} })
 	p := r.dial(t)
@@ -303,24 +300,23 @@ func TestReadsPassedOnNeedNotFitTogether(t *testing.T) {
 	p.wantAll("1", "1", "1", tooBig, "!ERR unknown command 'NOSUCH', with args beginning with: ", "1", "1", "1", tooBig, "PONG")
 }
 
-// A node that passes on takes writes, and sends reads, too, on their way; it says that
-// it is a replica.
+// A forwarding node sends both writes and reads to the master, but reports itself as a replica.
 func TestForwardingNodePassesReadsAndWritesOn(t *testing.T) {
 	r := start(t, forwarding(passed{}))
 	p := r.dial(t)
 	p.want("SET a 1", "OK")
 	p.want("GET a", "1")
 	if n, views := len(r.node.batchSizes()), r.node.views.Load(); n != 2 || views != 0 {
-		t.Errorf("%d batches, %d reads of the own state", n, views)
+		t.Errorf("%d batches, %d local reads", n, views)
 	}
 	if got := p.do("ROLE"); !strings.HasPrefix(got, "[slave m :1 connected") {
-		t.Errorf("ROLE says %s", got)
+		t.Errorf("ROLE returned %s", got)
 	}
 	if got := p.do("INFO replication"); !strings.Contains(got, "role:slave") || !strings.Contains(got, "master_failover_state:no-failover") {
-		t.Errorf("INFO says %s", got)
+		t.Errorf("INFO returned %s", got)
 	}
 	for _, unit := range []struct{ first, reply string }{{"PING", "[1 PONG 1]"}, {"WATCH a b", "null[]"}} {
-		p.do(unit.first) // a has been written: the master returns an old version
+		p.do(unit.first) // a has been written, so the fake master's version is stale
 		p.want("MULTI", "OK")
 		p.want("GET a", "QUEUED")
 		p.want("PING", "QUEUED")
@@ -330,25 +326,24 @@ func TestForwardingNodePassesReadsAndWritesOn(t *testing.T) {
 	p.want("WAIT 3 0", ":9")
 }
 
-// If the master cannot be asked nothing is watched, and nobody counts as having
-// acknowledged.
+// If the master is unreachable, WATCH fails and WAIT counts no replicas.
 func TestForwardingNodeWithoutMaster(t *testing.T) {
 	r := start(t, forwarding(passed{errNotMaster, errNotMaster}))
 	p := r.dial(t)
 	if got := p.do("WATCH a"); !strings.HasPrefix(got, "!MASTERDOWN") {
-		t.Errorf("WATCH answers %s", got)
+		t.Errorf("WATCH returned %s", got)
 	}
 	p.want("SET a 1", "OK")
 	p.want("WAIT 1 10", ":0")
 	r.node.setRole(respserver.Role{Forward: true, HandingOver: true})
 	if got := p.do("INFO replication"); !strings.Contains(got, "master_failover_state:failover-in-progress") {
-		t.Errorf("INFO says %s", got)
+		t.Errorf("INFO returned %s", got)
 	}
 }
 
-// P8: a proxy that has not noticed a failover leads clients to the former master. They are closed
-// behind the first READONLY, and so look for the master again. Everything they have sent is
-// answered before.
+// P8: A proxy that has not noticed a failover routes clients to the former master. They are closed
+// after the first READONLY error, so that they rediscover the master. All commands already sent are
+// answered.
 func TestClientsOfTheFormerMasterAreClosed(t *testing.T) {
 	r := start(t)
 	r.node.setRole(respserver.Role{Sought: true})

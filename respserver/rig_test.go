@@ -21,11 +21,11 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// testBound is how long a test waits for what has to happen.
+// testTimeout is how long a test waits for an expected event.
 const testBound = 20 * time.Second
 
-// fakeNode stands for the log, the cluster and the state of a node: writes are
-// applied as soon as they are submitted, unless they are held.
+// fakeNode stands in for the log, the cluster and the state. It applies writes on submission,
+// unless they are held.
 type fakeNode struct {
 	store *store.Store
 	clock clock.Fake
@@ -35,16 +35,16 @@ type fakeNode struct {
 	views    atomic.Int64
 	batches  atomic.Int64
 	expires  atomic.Int64
-	ready    chan struct{} // one token per batch that is held
+	ready    chan struct{} // one token per held batch
 	index    atomic.Uint64
 
 	mu struct {
 		sync.Mutex
-		lost     error // what Confirm answers
-		stuck    bool  // Confirm does not answer
+		lost     error // returned by Confirm
+		stuck    bool  // Confirm blocks
 		held     []*command.Batch
 		hold     bool
-		outcome  command.Outcome // of all requests, if not Pending
+		outcome  command.Outcome // forced outcome of all requests, unless Pending
 		sizes    []int           // requests per batch
 		replicas []respserver.ReplicaState
 		settings map[string]string
@@ -166,7 +166,7 @@ func (n *fakeNode) Expire(_ context.Context, victims []store.ExpiredKey) error {
 	return nil
 }
 
-// Submit ends the batch at once, or keeps it.
+// Submit completes the batch immediately, or holds it.
 func (n *fakeNode) Submit(b *command.Batch) {
 	b.Start()
 	n.batches.Add(1)
@@ -228,14 +228,14 @@ func applyOne(tx *store.Tx, s *command.Spec, db int, args [][]byte) resp.Value {
 	return s.Do.Apply(tx, args)
 }
 
-// setHold makes batches wait from now on.
+// setHold controls whether new batches are held.
 func (n *fakeNode) setHold(hold bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.hold = hold
 }
 
-// setOutcome makes requests end so from now on; Pending for applying them.
+// setOutcome forces the outcome of later requests. Pending applies them normally.
 func (n *fakeNode) setOutcome(o command.Outcome) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -252,7 +252,7 @@ func (n *fakeNode) awaitHeld(tb testing.TB) {
 	}
 }
 
-// release ends the batches that are held.
+// release completes the held batches.
 func (n *fakeNode) release(o command.Outcome) {
 	n.mu.Lock()
 	held := n.mu.held
@@ -269,7 +269,7 @@ func (n *fakeNode) batchSizes() []int {
 	return n.mu.sizes
 }
 
-// rig is a server on a loopback port over a fake node.
+// testServer is a server on a loopback port, backed by a fake node.
 type rig struct {
 	*respserver.Server
 	node   *fakeNode
@@ -319,7 +319,7 @@ func adminTable(tb testing.TB, admin *adminapi.Config) *command.Table {
 	return t
 }
 
-// start serves the data port; changes adjust the configuration.
+// start starts a data port server, applying changes to its configuration.
 func start(tb testing.TB, changes ...func(*respserver.Config)) *rig {
 	tb.Helper()
 	n := newFakeNode()
@@ -350,22 +350,22 @@ func serve(tb testing.TB, n *fakeNode, cfg respserver.Config) *rig {
 	return r
 }
 
-// stop ends the server and waits for it.
+// stop stops the server and waits for it.
 func (r *rig) stop(tb testing.TB) {
 	tb.Helper()
 	r.cancel()
 	select {
 	case <-r.done:
 	case <-time.After(testBound):
-		tb.Error("the server does not stop")
+		tb.Error("the server did not stop")
 	}
 }
 
-// peer is a client that sends bytes and reads replies.
+// peer is a minimal test client.
 type peer struct {
 	tb   testing.TB
 	conn net.Conn
-	buf  []byte // read and not yet decoded
+	buf  []byte // received but not yet decoded
 }
 
 func (r *rig) dial(tb testing.TB) *peer {
@@ -379,7 +379,7 @@ func (r *rig) dial(tb testing.TB) *peer {
 	return &peer{tb: tb, conn: conn}
 }
 
-// encode is a command as bytes; line is split at spaces.
+// encode returns the RESP encoding of a space-separated command.
 func encode(line string) []byte {
 	words := strings.Fields(line)
 	out := []byte("*" + strconv.Itoa(len(words)) + "\r\n")
@@ -407,7 +407,7 @@ func (p *peer) sendBytes(b []byte) {
 	}
 }
 
-// read is the next reply.
+// read returns the next reply.
 func (p *peer) read() resp.Value {
 	p.tb.Helper()
 	v, err := p.tryRead(testBound)
@@ -433,14 +433,14 @@ func (p *peer) tryRead(bound time.Duration) (resp.Value, error) {
 	}
 }
 
-// do sends one command and shows its reply.
+// do sends one command and returns its formatted reply.
 func (p *peer) do(line string) string {
 	p.tb.Helper()
 	p.send(line)
 	return show(p.read())
 }
 
-// want sends one command and compares its reply.
+// want sends one command and checks its reply.
 func (p *peer) want(line, reply string) {
 	p.tb.Helper()
 	if got := p.do(line); got != reply {
@@ -448,7 +448,7 @@ func (p *peer) want(line, reply string) {
 	}
 }
 
-// wantAll reads replies to what was sent before.
+// wantAll checks the replies to commands sent earlier.
 func (p *peer) wantAll(replies ...string) {
 	p.tb.Helper()
 	for i, want := range replies {
@@ -458,8 +458,7 @@ func (p *peer) wantAll(replies ...string) {
 	}
 }
 
-// wantClosed reads until the server closes the connection, and fails if it
-// sends anything before or does not.
+// wantClosed checks that the server closes the connection without sending anything more.
 func (p *peer) wantClosed() {
 	p.tb.Helper()
 	v, err := p.tryRead(testBound)
@@ -472,8 +471,8 @@ func (p *peer) wantClosed() {
 	}
 }
 
-// show is a reply on one line: errors as !text, strings as they are, arrays in [],
-// maps in {}, pushes in <>.
+// formatReply renders a reply on one line: errors as !text, strings verbatim, arrays in [], maps in
+// {} and pushes in <>.
 func show(v resp.Value) string {
 	list := func(open, shut string) string {
 		var parts []string
@@ -504,7 +503,7 @@ func show(v resp.Value) string {
 	}
 }
 
-// eventually waits for a condition that other goroutines bring about.
+// eventually polls until ok returns true, and fails the test on timeout.
 func eventually(tb testing.TB, what string, ok func() bool) {
 	tb.Helper()
 	t := time.NewTicker(time.Millisecond)
@@ -514,8 +513,8 @@ func eventually(tb testing.TB, what string, ok func() bool) {
 		select {
 		case <-t.C:
 		case <-limit:
-			if !ok() { // the machine may have stood still
-				tb.Fatalf("never came true: %s", what)
+			if !ok() { // check again in case the process was suspended
+				tb.Fatalf("timed out waiting until %s", what)
 			}
 			return
 		}

@@ -7,43 +7,44 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Place is where a node serves clients.
+// Endpoint is an address at which a node serves clients.
 type Place struct {
 	Host          string
-	Port, TLSPort int // TLSPort is for clients that use TLS, 0 for the same
+	Port, TLSPort int // if TLSPort is 0, TLS clients use Port
 }
 
-// Role is what this node believes to be at one instant.
+// Role is a snapshot of the node's view of its own role.
 type Role struct {
-	// Master: this node is the established leader, as far as it knows. Clients see that only after
-	// a confirmation.
+	// Master is true if the node believes it is the established leader. Clients are told so only
+	// after a confirmation.
 	Master bool
-	// Loading: the state has not caught up since the start, or a snapshot is being installed.
+	// Loading is true while the state catches up after startup or a snapshot is being installed.
 	Loading bool
-	// MasterHost and MasterPort are where the master serves clients; empty and 0 if unknown.
-	// MasterTLSPort is for those that use TLS, 0 for the same.
+	// MasterHost and MasterPort are the master's client address, or zero if unknown. If
+	// MasterTLSPort is 0, TLS clients use MasterPort.
 	MasterHost                string
 	MasterPort, MasterTLSPort int
-	// MasterCluster is the same for clients of Redis Cluster.
+	// MasterCluster is the master's address for Redis Cluster clients.
 	MasterCluster Place
-	// NamedUntil is the instant, by clock.Boot, until which the master may be named; 0 for no
-	// limit.
+	// MasterValidUntil is the clock.Boot time until which the master's address may be reported.
+	// Zero means no limit.
 	NamedUntil time.Duration
-	// Alone: no other node can become master. A command waits for the log for as long as it takes.
+	// Alone is true if no other node can become master. Commands then wait for the log
+	// indefinitely.
 	Alone bool
-	// DiskShort: a disk has too little space, so this master refuses what adds to the data set.
-	// DiskFull: it refuses all writes.
+	// With DiskLow, the master rejects writes that grow the dataset. With DiskFull, it rejects all
+	// writes.
 	DiskShort, DiskFull bool
-	// LinkUp: this replica has recently heard from the master.
+	// LinkUp is true if this replica has recently heard from the master.
 	LinkUp bool
-	// Forward: this node is not the master and serves clients as if it was. Submit passes batches
-	// on to the master, also batches of reads only, and Fresh and Passed ask the master.
+	// Forward is true if the node serves clients on behalf of the master. Submit then forwards all
+	// batches, including read-only ones, and ReadBarrier and Forwarder query the master.
 	Forward bool
-	// HandingOver: this node hands over its leadership, or has just done so.
+	// HandingOver is true during and shortly after a handover from this node.
 	HandingOver bool
-	// Sought: this node was the master a moment ago, and a proxy may still lead clients here. A
-	// connection that begins now is closed behind the first READONLY, so that the client looks
-	// again.
+	// MistakenForMaster is true if the node was recently master, so a proxy may still route clients
+	// to it. Connections accepted in this state are closed after their first READONLY error, so
+	// that the client rediscovers the master.
 	Sought bool
 }
 
@@ -60,17 +61,17 @@ func (c *client) placeOf(data, cluster Place) (host string, port int) {
 	return at.Host, at.Port
 }
 
-// masterFor is where the client of a connection finds the master.
+// masterAddr returns the master's address for client c.
 func (r *Role) masterFor(c *client) (host string, port int) {
 	return c.placeOf(Place{r.MasterHost, r.MasterPort, r.MasterTLSPort}, r.MasterCluster)
 }
 
-// serves reports whether clients may write here, and read the newest state.
+// actsAsMaster reports whether clients can write and read the latest state through this node.
 func (r *Role) serves() bool { return r.Master || r.Forward }
 
-// NoRoom reports whether the disks have too little space for a command. Commands that Redis refuses
-// when memory is short are refused first. The others pass for longer, so that clients can make
-// space.
+// LacksDiskSpace reports whether there is too little disk space for a command. Commands that Redis
+// rejects when out of memory are rejected first; the others remain available for longer, so that
+// clients can free space.
 func (r *Role) NoRoom(s *command.Spec) bool {
 	if s.Do.Route != command.RouteWrite && s.Do.Route != command.RouteReplicated {
 		return false
@@ -78,8 +79,7 @@ func (r *Role) NoRoom(s *command.Spec) bool {
 	return r.DiskFull || r.DiskShort && s.Has(command.FlagDenyOOM)
 }
 
-// noMemory is why this node takes no data, nil if it does. Only a master refuses any: ask is its
-// reason, and may be nil.
+// checkMemory returns the result of check on the master, and nil on other nodes or if check is nil.
 func (r *Role) noMemory(ask func() error) error {
 	if !r.Master || ask == nil {
 		return nil
@@ -87,7 +87,8 @@ func (r *Role) noMemory(ask func() error) error {
 	return ask()
 }
 
-// Shortage is why this node has no room for a request, nil if it has. noMemory is Config.NoMemory.
+// CheckCapacity returns an error if the node lacks the memory or disk space for a request.
+// checkMemory is Config.CheckMemory.
 func (r *Role) Shortage(noMemory func() error, q *command.Request) error {
 	refusal := r.noMemory(noMemory)
 	switch {
@@ -99,35 +100,35 @@ func (r *Role) Shortage(noMemory func() error, q *command.Request) error {
 	return nil
 }
 
-// Roles knows the present role.
+// Roles provides the node's current role.
 type Roles interface {
-	Role() Role // called once per pipeline: it must be cheap
+	Role() Role // called once per pipeline; must be cheap
 }
 
-// ReplicaState is a replica as the master sees it.
+// ReplicaState is the master's view of a replica.
 type ReplicaState struct {
 	Host    string
 	Port    int
-	TLSPort int    // for clients that use TLS, 0 for the same
-	Cluster Place  // for clients of Redis Cluster
-	Acked   uint64 // the log index up to which it has acknowledged entries, fsynced
-	Lag     int    // whole seconds since it last answered
-	Up      bool   // it answers
+	TLSPort int    // if 0, TLS clients use Port
+	Cluster Place  // address for Redis Cluster clients
+	Acked   uint64 // highest log index that the replica has fsynced and acknowledged
+	Lag     int    // seconds since the last response
+	Up      bool   // the replica is reachable
 }
 
-// placeFor is where the client of a connection finds the replica.
+// addrFor returns the replica's address for client c.
 func (r *ReplicaState) placeFor(c *client) (host string, port int) {
 	return c.placeOf(Place{r.Host, r.Port, r.TLSPort}, r.Cluster)
 }
 
-// Replication knows how far the log has come.
+// Replication reports replication progress.
 type Replication interface {
-	// Index is the log index that this node's state has reached. It covers everything that was
-	// answered before the call. It is cheap.
+	// Index returns the node's applied index, which covers every command answered before the call.
+	// It must be cheap.
 	Index() uint64
-	// History is the identity of the replicated history: 40 hex digits, the same on all nodes of a
-	// cluster; empty while there is none.
+	// History returns the replication ID: 40 hex digits shared by all nodes of a cluster, or "" if
+	// there is none yet.
 	History() string
-	// Replicas are the other members with a data port, in a stable order.
+	// Replicas returns the other members that have a data port, in a stable order.
 	Replicas() []ReplicaState
 }

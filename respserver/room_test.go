@@ -7,7 +7,8 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// What removes something passes longer than what adds to the data set, and a read always.
+// As the disk fills up, writes that add data are rejected before deletions. Reads are never
+// rejected.
 func TestRemovalsPassLonger(t *testing.T) {
 	low := respserver.Role{Master: true, DiskShort: true}
 	full := respserver.Role{Master: true, DiskShort: true, DiskFull: true}
@@ -27,10 +28,10 @@ func TestRemovalsPassLonger(t *testing.T) {
 	} {
 		spec := specOf(t, tt.name)
 		if got := low.NoRoom(spec); got != tt.refusedLow {
-			t.Errorf("%s on a low disk is refused: %t", tt.name, got)
+			t.Errorf("%s rejected on a low disk: %t", tt.name, got)
 		}
 		if got := full.NoRoom(spec); got != tt.refusedFull {
-			t.Errorf("%s on a full disk is refused: %t", tt.name, got)
+			t.Errorf("%s rejected on a full disk: %t", tt.name, got)
 		}
 	}
 }
@@ -42,6 +43,6 @@ func specOf(t *testing.T, name string) *command.Spec {
 			return s
 		}
 	}
-	t.Fatalf("there is no command %s", name)
+	t.Fatalf("unknown command %s", name)
 	return nil
 }

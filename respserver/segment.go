@@ -10,39 +10,39 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// stepKind is what is left to do for a step.
+// stepKind is how a step will be executed.
 type stepKind uint8
 
 const (
-	stepAnswered stepKind = iota // nothing: reply is there
-	stepLog                      // it goes through the log as a request of the batch
-	stepRead                     // it reads the state, in a view or beside the log
-	stepFrozen                   // it reads a frozen view
-	stepExec                     // it is a transaction of reads
+	stepAnswered stepKind = iota // already has its reply
+	stepLog                      // goes through the log as a request of the batch
+	stepRead                     // reads the state, in a view or inline
+	stepFrozen                   // reads a frozen view
+	stepExec                     // read-only transaction
 )
 
-// call is a command of a client, with the table entry that counts it.
+// call is a client's command together with its table entry.
 type call struct {
 	command.Call
 	entry *entry
-	shown bool // to MONITOR, before it has run
+	shown bool // already fed to MONITOR
 }
 
 // step is one command of a segment.
 type step struct {
-	call  call         // the entry is nil if the reply is not that of a command: an error, or QUEUED
-	tx    *transaction // of EXEC
+	call  call         // call.entry is nil if the step is only a reply, such as an error or QUEUED
+	tx    *transaction // set for EXEC
 	reply resp.Value
 	kind  stepKind
-	muted bool          // the reply is not sent
-	void  bool          // the reply is an error of this node, in place of what the command would answer
-	ran   time.Duration // 0 if that was too short to be measured
+	muted bool          // the reply is suppressed
+	void  bool          // the node replied with an error in place of the command's result
+	ran   time.Duration // execution time; 0 if too short to measure
 
-	tracked bool  // the client gets an invalidation when a key that the step reads changes
-	wait    *wait // of a command that may wait; nil for all others
+	tracked bool  // the keys that the step reads are tracked for invalidation
+	wait    *wait // set for blocking commands
 }
 
-// request is the step as it goes through the log.
+// request converts the step to a log request.
 func (s *step) request() command.Request {
 	r := command.Request{Call: s.call.Call}
 	if s.tx != nil {
@@ -55,66 +55,64 @@ func (s *step) request() command.Request {
 	return r
 }
 
-// cached reports whether the client gets an invalidation when a key changes that the step reads.
+// isTracked reports whether the keys that the step or its transaction reads are tracked.
 func (s *step) cached() bool { return s.tracked || s.tx != nil && s.tx.tracked }
 
-// segment gathers consecutive commands that are carried out together. If it has writes, its reads
-// are short, and run beside the log entry of the writes. The arguments of the steps belong to the
-// reader, which overwrites them after the pipeline.
+// segment collects consecutive commands that execute together. If it contains writes, its reads are
+// short and run inline with the log entry. The steps' arguments alias the reader's buffer, which is
+// overwritten after the pipeline.
 type segment struct {
 	srv   *Server
-	id    int64 // of the client
+	id    int64 // client ID
 	state *localState
 	track *tracker
 
-	lost  bool // a command ended INDOUBT: nothing later is submitted
-	wrote bool // the client has written something, for WAIT
+	lost  bool // a command is in doubt, so nothing more may be submitted
+	wrote bool // the client has written, for WAIT
 
 	steps    []step
 	batch    *command.Batch  // nil until the first write
-	probe    command.Request // is being measured; here so that it need not be allocated
-	log      int             // steps of kind stepLog
-	reads    int             // steps of the other kinds that are not answered
-	long     bool            // one of the reads must not run beside an entry
+	probe    command.Request // scratch space for checkEntrySize, to avoid an allocation
+	log      int             // number of steps of kind stepLog
+	reads    int             // number of other unanswered steps
+	long     bool            // one of the reads must not run inline
 	settling bool
 
 	timing struct {
-		began    time.Duration // when the first step came, or the last replies were encoded
-		running  time.Duration // when reads began to run since then, 0 if none did
-		measured time.Duration // what steps have run since then, as far as they say it
-		reason   reason        // why steps wait before they run
-		laps     latency.Laps  // of the reads
+		began    time.Duration // when the first step was added, or replies were last encoded
+		running  time.Duration // when reads started running after that; 0 if they did not
+		measured time.Duration // sum of the execution times that steps have reported since
+		reason   reason        // what the steps wait for before they run
+		laps     latency.Laps  // times the reads
 	}
 	cursor struct {
-		view     func(*store.Reader) // runs steps[from:to]; bound once
+		view     func(*store.Reader) // runs steps[from:to]; bound once to avoid allocations
 		from, to int
-		keys     [][]byte // of warm; reused
-		reader   int64    // the client if it keeps what the running read reads, otherwise 0
+		keys     [][]byte // reused by prefetch
+		reader   int64    // client ID if the running read is tracked; otherwise 0
 	}
 }
 
 const (
-	// besideArgs is how many arguments a read may have that runs beside an entry, where it holds up
-	// the state machine.
+	// maxInlineArgs limits the arguments of an inline read, which blocks the state machine.
 	besideArgs = 64
-	// viewReads is how many reads share a view, and viewArgs how many arguments they may have
-	// together: writes wait meanwhile.
+	// maxViewReads and maxViewArgs limit the reads that share a view, because a view blocks writes.
 	viewReads = 128
 	viewArgs  = 4096
-	// keptSteps is how many steps a connection keeps room for.
+	// maxRetainedSteps limits the step capacity that a connection retains.
 	keptSteps = 128
-	// warmFrom is how many reads in one view are worth prefetching their keys for.
+	// minPrefetchReads is the number of reads in a view from which prefetching keys pays off.
 	warmFrom = 4
 )
 
-// Replies made once.
+// Preallocated replies.
 var (
 	errInDoubtReply    = resp.Err(resp.ErrInDoubt)
 	errMasterDownReply = resp.Err(resp.ErrMasterDown)
 	errLoadingReply    = resp.Err(resp.ErrLoading)
 )
 
-// add appends a step that has yet to be carried out.
+// add appends a step that has yet to be executed.
 func (g *segment) add(s *step) {
 	if g.log+g.reads == 0 {
 		g.timing.began = now()
@@ -127,9 +125,9 @@ func (g *segment) add(s *step) {
 	g.reads++
 }
 
-// clear empties the segment and forgets the commands.
+// clear empties the segment and drops its references to the commands.
 func (g *segment) clear() {
-	if cap(g.steps) > 2*keptSteps { // append makes more room than it needs
+	if cap(g.steps) > 2*keptSteps { // append overallocates
 		g.steps = nil
 	} else {
 		clear(g.steps)
@@ -138,7 +136,7 @@ func (g *segment) clear() {
 	g.log, g.reads, g.long = 0, 0, false
 }
 
-// fail answers all steps from the one at from on that are not answered yet.
+// fail sets the reply of all unanswered steps in steps[from:to].
 func (g *segment) fail(from, to int, reply resp.Value) {
 	for i := from; i < to; i++ {
 		if s := &g.steps[i]; s.kind != stepAnswered {
@@ -147,8 +145,8 @@ func (g *segment) fail(from, to int, reply resp.Value) {
 	}
 }
 
-// chunk is the end of the steps that share a view with the one at from. A read that is not known to
-// be fast has a view of its own.
+// chunkEnd returns the end of the run of steps that share a view with steps[from]. A read that is
+// not known to be fast gets its own view.
 func (g *segment) chunk(from int) int {
 	args := 0
 	for i := from; i < len(g.steps); i++ {
@@ -167,7 +165,7 @@ func (g *segment) chunk(from int) int {
 // the same steps.
 func (g *segment) run(r *store.Reader) {
 	g.timing.running, g.timing.measured = g.timing.laps.Begin(), 0
-	if r.Unloaded() { // since the pipeline began
+	if r.Unloaded() { // the keyspace was unloaded after the pipeline started
 		g.fail(g.cursor.from, g.cursor.to, errLoadingReply)
 		return
 	}
@@ -200,23 +198,23 @@ var _ command.Observer = (*segment)(nil)
 // Panicked is called by a read that panics.
 func (g *segment) Panicked(c *command.Call) { g.srv.panicked(c) }
 
-// Called accounts for a command that a script among the reads has called.
+// Called records a command called by a read-only script.
 func (g *segment) Called(c *command.Call, reply resp.Value, work int64) {
 	g.srv.CalledByScript(g.cursor.reader, c, reply, work)
 }
 
-// Denied records an ACL denial inside a script among the reads.
+// Denied records an ACL denial inside a read-only script.
 func (g *segment) Denied(c *command.Call, why acl.Denial, object []byte) {
 	g.srv.DeniedInScript(g.id, c, why, object)
 }
 
-// Ran measures a read of a transaction.
+// Ran records the execution time of a read in a transaction.
 func (g *segment) Ran(x *command.Exec, i int, work int64) {
 	x.Note(i, g.timing.laps.End(work))
 	g.timing.measured += x.RanFor(i)
 }
 
-// warm prefetches the keys that steps[from:to] read from the database that r has selected.
+// prefetch prefetches the keys that steps[from:to] read from r's selected database.
 func (g *segment) warm(r *store.Reader) {
 	keys := g.cursor.keys[:0]
 	for i := g.cursor.from; i < g.cursor.to; i++ {
@@ -246,7 +244,7 @@ func (g *segment) runFrozen() {
 	}
 }
 
-// submit submits the steps from the one at from on as one batch, and waits for its end.
+// submit submits steps[from:] as one batch and waits for it to complete.
 func (g *segment) submit(from int) {
 	g.track.remember(g.steps[from:])
 	if g.batch == nil {
@@ -267,7 +265,8 @@ func (g *segment) submit(from int) {
 	g.srv.cfg.Submit.Submit(b)
 	select {
 	case <-b.Done():
-	case <-life.ctx.Done(): // the batch still uses its memory and that of the arguments: the connection must end
+	// The batch still references the arguments, so the connection must close.
+	case <-life.ctx.Done():
 		g.batch, g.lost = nil, true
 		g.fail(from, len(g.steps), errInDoubtReply)
 		return
@@ -294,8 +293,9 @@ func (g *segment) submit(from int) {
 	}
 }
 
-// crowdedOut is the first step behind the one at from that must be submitted again: the replies before it
-// took too much memory, or left no room for its own when the master answered reads together.
+// firstRetry returns the index of the first step after from that must be resubmitted, because it
+// was throttled or earlier replies left no memory for its own. It returns len(steps) if there is
+// none.
 func (g *segment) crowdedOut(from int) int {
 	for i := from + 1; i < len(g.steps); i++ {
 		s := &g.steps[i]
@@ -309,8 +309,8 @@ func (g *segment) crowdedOut(from int) int {
 	return len(g.steps)
 }
 
-// plan makes a step part of the segment. If it cannot run together with the steps before it, those
-// are settled first: a long read would hold up the log. long says that the step is one.
+// addStep adds a step to the segment. A long read would block the log, so it never shares a segment
+// with writes; the pending steps run first instead. long is true if s is such a read.
 func (c *client) plan(s *step, long bool) {
 	g := &c.seg
 	if (long && g.log > 0 || g.long && s.kind == stepLog) && !c.settleBefore(s.call.entry, s.muted) {
@@ -320,8 +320,8 @@ func (c *client) plan(s *step, long bool) {
 	g.long = g.long || long
 }
 
-// settleBefore settles the segment for a command that must wait for the commands before it, and
-// refuses that command if the connection was lost meanwhile.
+// runSegmentBefore runs the segment for a command that must wait for its predecessors. If one of
+// them ends in doubt, it rejects the command and returns false.
 func (c *client) settleBefore(e *entry, muted bool) bool {
 	c.settle()
 	if err := refuseLost(c, e, nil); err != nil {
@@ -331,7 +331,7 @@ func (c *client) settleBefore(e *entry, muted bool) bool {
 	return true
 }
 
-// settle carries out the segment and encodes its replies.
+// runSegment executes the segment and encodes its replies.
 func (c *client) settle() {
 	g := &c.seg
 	if len(g.steps) == 0 || g.settling {
@@ -352,17 +352,17 @@ func (c *client) settle() {
 	g.settling = false
 }
 
-// forwardsReads reports whether reads are forwarded to the master like writes. It answers them
-// sooner than this node could prove that its own state is fresh.
+// forwardsReads reports whether reads are forwarded to the master like writes, which is faster than
+// a local read barrier.
 //
-// A client that tracks keys is answered here. The master may have applied less than this node: it
-// could answer with a value whose invalidation was already sent.
+// Tracking clients are always served locally. The master may have applied fewer entries than this
+// node, so it could return a value whose invalidation has already been sent.
 func (c *client) forwardsReads() bool {
 	return c.state.role.Forward && !c.srv.cfg.LocalReads && !c.sess.track.on
 }
 
-// settleLog submits the segment and encodes the replies. What was refused because replies had no room
-// beside each other is submitted again.
+// runViaLog submits the segment and encodes the replies. It resubmits steps that were rejected
+// because the batch's replies used too much memory.
 func (c *client) settleLog() {
 	g := &c.seg
 	for from, to := 0, 0; to < len(g.steps) && (from == 0 || c.replies.failed == nil); from = to {
@@ -379,8 +379,8 @@ func (c *client) settleLog() {
 	}
 }
 
-// settleReads runs the reads of the segment. The replies of one view are encoded before the next
-// view begins, so that long replies do not pile up.
+// runReads executes a read-only segment. It encodes each view's replies before opening the next
+// view, so that large replies do not accumulate.
 func (c *client) settleReads() {
 	g := &c.seg
 	if !c.state.fresh() {
@@ -389,7 +389,7 @@ func (c *client) settleReads() {
 		return
 	}
 	if c.sess.track.on {
-		c.pushes.sendInvalidations() // the reads show these changes: an invalidation behind them would be wrong
+		c.pushes.sendInvalidations() // the reads already reflect these changes, so invalidate first
 		c.sess.track.remember(g.steps)
 	}
 	for g.cursor.to = 0; g.cursor.to < len(g.steps) && c.replies.failed == nil; {
@@ -413,8 +413,9 @@ func (c *client) readChunk() {
 	}
 }
 
-// share divides the time since the last replies were encoded among n steps. If all of it is slowFrom
-// or more, slow says where it went, without what is measured; otherwise slow is nil.
+// splitElapsed divides the time since replies were last encoded among n steps. If the total reaches
+// slowThreshold, slow breaks it down, excluding individually measured execution times; otherwise
+// slow is nil.
 func (g *segment) share(n int, slowFrom time.Duration) (each time.Duration, slow *spent) {
 	if n == 0 {
 		return 0, nil
@@ -440,8 +441,8 @@ func (g *segment) replyMemory(from, to int) (bytes int64) {
 	return bytes
 }
 
-// encode writes the replies of steps[from:to] and counts the commands. They share the time since
-// the last ones were encoded. What they have waited together is noted once, with the first of them.
+// encode writes the replies of steps[from:to] and records the commands, which share the time since
+// replies were last encoded. Their common wait is attributed only to the first.
 func (c *client) encode(from, to int) {
 	g := &c.seg
 	share, slow := g.share(min(g.log+g.reads, to-from), c.record.slowFrom)
@@ -477,6 +478,6 @@ func (c *client) encode(from, to int) {
 	c.out.Unsent = 0
 	c.record.endStreak()
 	if to-from < len(g.steps) {
-		clear(g.steps[from:to]) // the rest may take long
+		clear(g.steps[from:to]) // free memory early, because the remaining steps may be slow
 	}
 }

@@ -23,9 +23,9 @@ const (
 	loading    = "!LOADING Redis is loading the dataset in memory"
 )
 
-// All writes of a pipeline are submitted at once, with the short reads between
-// them; a pipeline of reads costs one confirmation, and one view for the short
-// reads in a row: one that may take long has a view of its own.
+// A pipeline's writes and the short reads between them are submitted as one batch. A read-only
+// pipeline needs one confirmation; consecutive short reads share a view, and each long read gets
+// its own.
 func TestPipelineTravelsTogether(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -35,7 +35,7 @@ func TestPipelineTravelsTogether(t *testing.T) {
 		t.Errorf("batches of %v requests, want one of 6", got)
 	}
 	if n := r.node.confirms.Load(); n != 0 {
-		t.Errorf("%d confirmations for reads that rode beside an entry", n)
+		t.Errorf("%d confirmations for inline reads", n)
 	}
 	p.send("GET a", "GET b", "MGET a b", "KEYS *", "GET a")
 	p.wantAll("2", "null", "[2 null]", ":1", "2")
@@ -44,8 +44,7 @@ func TestPipelineTravelsTogether(t *testing.T) {
 	}
 }
 
-// A read with many arguments does not hold up the state machine: it waits its turn instead of
-// running beside an entry.
+// A read with many arguments does not run inline, where it would block the state machine.
 func TestLongReadsDoNotRunBesideEntries(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -56,7 +55,7 @@ func TestLongReadsDoNotRunBesideEntries(t *testing.T) {
 	}
 }
 
-// A random pipeline gets the replies of a map, whatever is carried out together.
+// Random pipelines get the same replies as a map-based model, however the commands are grouped.
 func TestPipelineAgreesWithModel(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 1))
@@ -77,7 +76,7 @@ func TestPipelineAgreesWithModel(t *testing.T) {
 	}
 }
 
-// modelCommand is a random command and what it must answer.
+// modelCommand returns a random command and its expected reply.
 func modelCommand(rnd *rand.Rand, model map[string]string) (line, reply string) {
 	key := string(rune('a' + rnd.IntN(4)))
 	get := func(k string) string {
@@ -107,7 +106,7 @@ func modelCommand(rnd *rand.Rand, model map[string]string) (line, reply string) 
 	return "GET " + key, get(key)
 }
 
-// A replica answers reads from what it has, without asking anybody, and refuses writes.
+// A replica serves reads locally without confirmation, and rejects writes.
 func TestReplicaReadsLocallyAndRefusesWrites(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -120,8 +119,8 @@ func TestReplicaReadsLocallyAndRefusesWrites(t *testing.T) {
 	}
 }
 
-// A master without space for its log refuses writes before the log, and an EXEC with
-// writes even if they were queued before; it reads on, and writes as soon as there is space.
+// A master that is low on disk space rejects writes before they reach the log, including an EXEC of
+// writes queued earlier. It keeps serving reads, and accepts writes again once there is space.
 func TestWritesAreRefusedWithoutDiskSpace(t *testing.T) {
 	const misconf = "!MISCONF Too little disk space is left for the log. Commands that may modify the data set are refused until there is more. See the log of the nodes."
 	r := start(t)
@@ -143,7 +142,7 @@ func TestWritesAreRefusedWithoutDiskSpace(t *testing.T) {
 	q.want("GET a", "5")
 }
 
-// A master that cannot confirm its term answers no read, but the connection stays.
+// A master that cannot confirm leadership fails reads but keeps the connection open.
 func TestUnconfirmedReadsAreRefused(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -154,7 +153,6 @@ func TestUnconfirmedReadsAreRefused(t *testing.T) {
 	p.want("GET a", "null")
 }
 
-// In read-mode local a master confirms nothing.
 func TestLocalReadsAreNotConfirmed(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.LocalReads = true })
 	p := r.dial(t)
@@ -166,7 +164,7 @@ func TestLocalReadsAreNotConfirmed(t *testing.T) {
 	}
 }
 
-// A node that has not caught up serves only what needs no state.
+// A loading node serves only commands that need no state.
 func TestLoadingNodeRefuses(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -178,8 +176,8 @@ func TestLoadingNodeRefuses(t *testing.T) {
 	}
 }
 
-// A read that meets a due key answers only when its removal is committed; on a
-// replica it says the same without waiting for anybody.
+// On the master, a read of an expired key replies only after the deletion is committed. A replica
+// reports the key as missing without deleting it.
 func TestDueKeysAreRemovedBeforeTheyAreMissed(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -189,7 +187,7 @@ func TestDueKeysAreRemovedBeforeTheyAreMissed(t *testing.T) {
 	p.send("GET b", "GET a", "MGET a b")
 	p.wantAll("2", "null", "[null 2]")
 	if n := r.node.expires.Load(); n != 1 {
-		t.Errorf("%d removals for one due key", n)
+		t.Errorf("%d deletions for one expired key", n)
 	}
 	p.want("KEYS *", ":1")
 
@@ -198,11 +196,11 @@ func TestDueKeysAreRemovedBeforeTheyAreMissed(t *testing.T) {
 	r.node.setRole(respserver.Role{LinkUp: true})
 	p.want("GET c", "null")
 	if n := r.node.expires.Load(); n != 1 {
-		t.Error("a replica had a key removed")
+		t.Error("a replica deleted a key")
 	}
 }
 
-// Reads over a whole big database leave the lock and run on a frozen view.
+// Scans of a large database run on a frozen view instead of holding the lock.
 func TestBigEnumerationsRunFrozen(t *testing.T) {
 	p := start(t).dial(t)
 	var lines []string
@@ -219,7 +217,7 @@ func TestBigEnumerationsRunFrozen(t *testing.T) {
 	p.wantAll("frozen 1001", "v")
 }
 
-// A write that would not fit into the log is refused before it, an EXEC too.
+// A write or transaction that exceeds the entry size limit is rejected before it reaches the log.
 func TestEntriesThatAreTooBigAreRefused(t *testing.T) {
 	r := start(t, func(c *respserver.Config) {
 		c.Tuning.MaxEntryBytes = 1000
@@ -246,8 +244,8 @@ func TestEntriesThatAreTooBigAreRefused(t *testing.T) {
 		"OK", tooBig, "QUEUED", "!EXECABORT Transaction discarded because of previous errors.")
 }
 
-// After an unknown outcome nothing later is submitted: what was read already is
-// refused for certain, and the connection closes.
+// After an unknown outcome nothing more is submitted. Commands already received are rejected, and
+// the connection closes.
 func TestInDoubtEndsTheConnection(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -260,7 +258,7 @@ func TestInDoubtEndsTheConnection(t *testing.T) {
 	}
 }
 
-// A definite refusal by the log leaves the connection open.
+// A definite rejection by the log leaves the connection open.
 func TestRefusedWritesLeaveTheConnection(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -271,18 +269,18 @@ func TestRefusedWritesLeaveTheConnection(t *testing.T) {
 	p.want("GET a", "null")
 }
 
-// When the master steps down idle connections close at once, and one with
-// commands under way when these have got their endings.
+// When the master steps down, idle connections close immediately, and busy ones after their
+// in-flight commands complete.
 func TestCloseClientsAnswersWhatIsUnderWay(t *testing.T) {
 	r := start(t)
 	idle, half, busy := r.dial(t), r.dial(t), r.dial(t)
 	idle.want("PING", "PONG")
 	half.want("PING", "PONG")
-	half.sendBytes([]byte("*3\r\n$3\r\nSET\r\n$1\r\nx")) // the rest never comes
+	half.sendBytes([]byte("*3\r\n$3\r\nSET\r\n$1\r\nx")) // the rest is never sent
 	r.node.setHold(true)
 	busy.send("SET a 1", "SET a 2")
 	r.node.awaitHeld(t)
-	busy.send("SET a 3") // read after the end, and never executed
+	busy.send("SET a 3") // arrives too late and is never executed
 
 	r.CloseClients()
 	idle.wantClosed()
@@ -291,14 +289,14 @@ func TestCloseClientsAnswersWhatIsUnderWay(t *testing.T) {
 	busy.wantAll(inDoubt, inDoubt)
 	busy.wantClosed()
 	if got := r.node.batchSizes(); len(got) != 1 {
-		t.Errorf("batches %v after the end", got)
+		t.Errorf("batches %v after the close", got)
 	}
 	r.node.setHold(false)
 	eventually(t, "no connection is left", func() bool { return r.Stats().Connected == 0 })
 	r.dial(t).want("PING", "PONG")
 }
 
-// Commands that the log never answers do not hang a connection for ever.
+// A command that the log never completes does not hang its connection forever.
 func TestStuckCommandsAreGivenUp(t *testing.T) {
 	short := func(c *respserver.Config) { c.CommandBound = 100 * time.Millisecond }
 	t.Run("write", func(t *testing.T) {
@@ -323,8 +321,7 @@ func TestStuckCommandsAreGivenUp(t *testing.T) {
 	})
 }
 
-// Where no other node can become master a command waits for the log for as long as it
-// takes, as in Redis.
+// If no other node can become master, a command waits for the log indefinitely, as in Redis.
 func TestCommandsOfALoneMasterWait(t *testing.T) {
 	const bound = 100 * time.Millisecond
 	r := start(t, func(c *respserver.Config) { c.CommandBound, c.Tuning.Timeout = bound, 2*bound })
@@ -333,12 +330,12 @@ func TestCommandsOfALoneMasterWait(t *testing.T) {
 	r.node.setHold(true)
 	p.send("SET a 1")
 	r.node.awaitHeld(t)
-	r.dial(t).wantClosed() // it has been idle for longer than the bound
+	r.dial(t).wantClosed() // the idle timeout exceeds the command timeout
 	r.node.release(command.Pending)
 	p.wantAll("OK")
 }
 
-// A command is not given up while the clock of timeouts is paused.
+// A command does not time out while the timeout clock is paused.
 func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
 	const bound = 100 * time.Millisecond
 	var timeouts clock.Pausable
@@ -350,12 +347,12 @@ func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
 	r.node.setHold(true)
 	p.send("SET a 1")
 	r.node.awaitHeld(t)
-	r.dial(t).wantClosed() // it has been idle for longer than the bound
+	r.dial(t).wantClosed() // the idle timeout exceeds the command timeout
 	r.node.release(command.Pending)
 	p.wantAll("OK")
 }
 
-// A fault in a command's code ends its connection only.
+// A panic in a command handler closes only its own connection.
 func TestPanicEndsOneConnection(t *testing.T) {
 	fault := &command.Spec{
 		Name: "fault", Arity: 1, Group: "server",
@@ -377,7 +374,7 @@ func TestPanicEndsOneConnection(t *testing.T) {
 	}
 }
 
-// CloseUnanswered sends what was answered before, and nothing after.
+// CloseUnanswered sends earlier replies but no later ones.
 func TestCloseUnanswered(t *testing.T) {
 	bye := &command.Spec{
 		Name: "bye", Arity: 1, Group: "server",

@@ -7,10 +7,9 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// SentinelPortSpecs are the commands of the Sentinel port except COMMAND, and SENTINEL, ROLE and
-// PUBLISH, which are in sentinelapi. The table is that of a Redis 7.2 Sentinel, which has no
-// SELECT, ECHO, RESET, MULTI or CONFIG. QUIT is added, because the health checks of many proxies
-// end with it.
+// SentinelPortSpecs returns the commands of the Sentinel port, except COMMAND and those in package
+// sentinelapi. They match Redis Sentinel 7.2, which has no SELECT, ECHO, RESET, MULTI or CONFIG.
+// QUIT is added because many proxies end their health checks with it.
 func SentinelPortSpecs() []*command.Spec {
 	keep := map[string]bool{"ping": true, "auth": true, "hello": true, "quit": true}
 	specs := []*command.Spec{infoSpec(), shutdownSpec(), aclSpec(fixedUsers()...), sentinelClientSpec()}
@@ -30,15 +29,14 @@ func SentinelPortSpecs() []*command.Spec {
 	return append(specs, SubscribeSpecs()...)
 }
 
-// notForStrangers are the commands, by their containers, that harm other clients, or show them or the hashes
-// of their passwords.
+// trustedOnly lists, by container, the commands that can disrupt other clients or reveal client
+// details or password hashes.
 var notForStrangers = map[string][]string{
 	"shutdown": {"shutdown"},
 	"client":   {"kill", "list", "pause", "unblock", "unpause"},
 	"acl":      {"dryrun", "getuser", "list", "log", "users"},
 }
 
-// forTrusted refuses clients that are not trusted.
 func forTrusted(do body) body {
 	return func(conn command.Conn, args [][]byte) resp.Value {
 		if !conn.(*client).Trusted() {
@@ -48,7 +46,7 @@ func forTrusted(do body) body {
 	}
 }
 
-// sentinelClientSpec is CLIENT as a Sentinel has it: without NO-TOUCH.
+// sentinelClientSpec returns CLIENT without NO-TOUCH, as in Redis Sentinel.
 func sentinelClientSpec() *command.Spec {
 	s := clientSpec()
 	s.Sub = slices.DeleteFunc(s.Sub, func(sub *command.Spec) bool { return sub.Name == "no-touch" })

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// withPublish adds a PUBLISH that may be replicated.
+// withPublish adds a fake PUBLISH command with the may-replicate flag.
 func withPublish(t *testing.T) func(*respserver.Config) {
 	t.Helper()
 	return func(c *respserver.Config) {
@@ -29,8 +29,8 @@ func withPublish(t *testing.T) func(*respserver.Config) {
 	}
 }
 
-// A pause holds up the commands of all connections until its time is over, the one
-// that asked for it included, and what was answered before is not held back.
+// CLIENT PAUSE blocks all clients, including the caller, until it expires. Earlier replies are
+// still sent.
 func TestPauseHoldsUpAllConnections(t *testing.T) {
 	r, _ := sentinelRig(t)
 	a, b := r.dial(t), r.dial(t)
@@ -42,12 +42,12 @@ func TestPauseHoldsUpAllConnections(t *testing.T) {
 	b.wantAll("PONG")
 	a.wantAll("PONG")
 	if took := time.Since(began); took < pause {
-		t.Errorf("the pause was over after %v", took)
+		t.Errorf("the pause lasted only %v", took)
 	}
 }
 
-// CLIENT PAUSE … WRITE holds up what may be replicated, and UNPAUSE ends it. A longer or stronger
-// pause is not cut short by another.
+// CLIENT PAUSE WRITE blocks commands that may be replicated until CLIENT UNPAUSE. A shorter pause
+// does not override a longer one.
 func TestPauseOfWritesEndsByUnpause(t *testing.T) {
 	r, _ := sentinelRig(t, withPublish(t))
 	a, b := r.dial(t), r.dial(t)
@@ -55,9 +55,9 @@ func TestPauseOfWritesEndsByUnpause(t *testing.T) {
 	a.want("CLIENT PAUSE 1 WRITE", "OK")
 	b.send("PING", "PUBLISH x y")
 	b.wantAll("PONG")
-	eventually(t, "the publisher waits", func() bool { return r.Stats().Blocked == 1 })
+	eventually(t, "the publisher is blocked", func() bool { return r.Stats().Blocked == 1 })
 	id := b.conn.LocalAddr().String()
-	a.want("CLIENT UNBLOCK 2", ":1") // which ends no pause
+	a.want("CLIENT UNBLOCK 2", ":1") // does not lift the pause
 	if list := a.do("CLIENT LIST"); !regexp.MustCompile(`addr=` + regexp.QuoteMeta(id) + ` .* flags=b `).MatchString(list) {
 		t.Errorf("the publisher is not blocked:\n%s", list)
 	}
@@ -65,8 +65,7 @@ func TestPauseOfWritesEndsByUnpause(t *testing.T) {
 	b.wantAll(":1")
 }
 
-// A paused connection ends when it is closed by somebody, by its client, or with the
-// server, and nothing of it is carried out.
+// A paused connection can be closed by the client or the server, and its command is not executed.
 func TestPausedConnectionsEnd(t *testing.T) {
 	r, _ := sentinelRig(t)
 	admin, paused, gone := r.dial(t), r.dial(t), r.dial(t)
@@ -74,22 +73,22 @@ func TestPausedConnectionsEnd(t *testing.T) {
 	admin.wantAll("OK")
 	paused.send("CLIENT SETNAME x")
 	gone.send("CLIENT SETNAME y")
-	eventually(t, "both wait", func() bool { return r.Stats().Blocked == 2 })
+	eventually(t, "both clients are blocked", func() bool { return r.Stats().Blocked == 2 })
 	_ = gone.conn.Close()
-	eventually(t, "the one that left is gone", func() bool { return r.Stats().Connected == 2 })
+	eventually(t, "the disconnected client is unregistered", func() bool { return r.Stats().Connected == 2 })
 	r.CloseClients()
 	paused.wantClosed()
-	eventually(t, "all are gone", func() bool { return r.Stats().Connected == 0 })
+	eventually(t, "all clients are unregistered", func() bool { return r.Stats().Connected == 0 })
 }
 
-// stranger is a connection from another machine.
+// remoteConn appears to come from another host.
 type stranger struct{ net.Conn }
 
 func (stranger) RemoteAddr() net.Addr {
 	return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 5}
 }
 
-// strangers makes every connection one from another machine.
+// remoteListener wraps every connection in a remoteConn.
 type strangers struct{ net.Listener }
 
 func (l strangers) Accept() (net.Conn, error) {
@@ -100,8 +99,8 @@ func (l strangers) Accept() (net.Conn, error) {
 	return stranger{c}, nil
 }
 
-// P7: while the port has no password, a client of another machine can neither stop the node nor hold up
-// others, and does not learn who they are; with the password it can.
+// P7: Without a password, a remote client can neither stop the node nor disrupt or list other
+// clients. After authenticating, it can.
 func TestStrangersNeitherStopNorPause(t *testing.T) {
 	n := newFakeNode()
 	change := func(c *respserver.Config) { c.Shutdown = baseConfig(n).Shutdown }
@@ -133,12 +132,12 @@ func TestStrangersNeitherStopNorPause(t *testing.T) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if want := []respserver.ShutdownMode{{Abort: true}, {NoSave: true}}; !slices.Equal(n.mu.shutdown, want) {
-		t.Errorf("SHUTDOWN was asked for as %+v, want %+v", n.mu.shutdown, want)
+		t.Errorf("got shutdown requests %+v, want %+v", n.mu.shutdown, want)
 	}
 }
 
-// P7: strangers can ask to track keys, of which this port has none. That takes no more memory than their replies
-// may.
+// P7: Any client can enable tracking on the Sentinel port, although it has no keys. The memory for
+// that is limited to the reply budget.
 func TestTrackingOnASentinelPortTakesLittle(t *testing.T) {
 	r, _ := sentinelRig(t, func(c *respserver.Config) { c.PendingBudget = 64 << 10 })
 	var lines []string
@@ -149,8 +148,8 @@ func TestTrackingOnASentinelPortTakesLittle(t *testing.T) {
 	eventually(t, "the connection is closed", func() bool { return r.Stats().Connected == 0 })
 }
 
-// With a password ACL shows its hash, as Redis does, and no longer "nopass". Before the client has
-// given the password nothing is shown.
+// As in Redis, ACL reports the password hash instead of "nopass", and only to authenticated
+// clients.
 func TestACLShowsTheOnlyUser(t *testing.T) {
 	r, _ := sentinelRig(t, withPassword)
 	p := r.dial(t)
@@ -174,8 +173,8 @@ func TestACLShowsTheOnlyUser(t *testing.T) {
 	}
 }
 
-// INFO has all fields of a real Sentinel in its order, the compiler's left out, and
-// Holdfast's own behind them.
+// INFO has Redis Sentinel's fields in the same order, except for the compiler fields, followed by
+// Holdfast's additions.
 func TestSentinelInfoIsInTheOrderOfSentinel(t *testing.T) {
 	r, _ := sentinelRig(t)
 	text := r.dial(t).do("INFO")
@@ -199,19 +198,19 @@ func TestSentinelInfoIsInTheOrderOfSentinel(t *testing.T) {
 		"reply_buffer_expands", "# CPU", "used_cpu_sys", "# Sentinel", "sentinel_masters",
 	} {
 		if i := index(name); i <= last {
-			t.Errorf("%s stands too early", name)
+			t.Errorf("%s is out of order", name)
 		} else {
 			last = i
 		}
 	}
 	slices.Sort(order)
 	if n := len(order); len(slices.Compact(order)) != n {
-		t.Error("a field is there twice")
+		t.Error("duplicate field")
 	}
 }
 
-// The health checks of proxies end with QUIT, on the Sentinel port as well: it is answered
-// before the connection closes, to clients without a password, too.
+// Proxy health checks end with QUIT, so the Sentinel port answers it before closing, even without
+// authentication.
 func TestSentinelPortAnswersQuit(t *testing.T) {
 	r, _ := sentinelRig(t, func(c *respserver.Config) { c.Tuning.Users = respserver.PortUsers("secret") })
 	p := r.dial(t)

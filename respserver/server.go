@@ -18,17 +18,17 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// stopBound is how long a server that stops waits for commands under way.
+// stopTimeout is how long a stopping server waits for in-flight commands.
 const stopBound = 2 * time.Second
 
-// Server serves one table of commands on any number of listeners. It is safe for concurrent use.
+// Server serves one command table on any number of listeners. It is safe for concurrent use.
 type Server struct {
 	cfg      Config
 	table    *table
 	names    names // nil if no command is renamed
 	tune     atomic.Pointer[Tuning]
-	tick     atomic.Int64 // counts the rounds of housekeep
-	waitTick atomic.Int64 // like tick, but by Config.Timeouts
+	tick     atomic.Int64 // advanced by housekeep
+	waitTick atomic.Int64 // like tick, but follows Config.Timeouts
 	outputs  *clientconn.Pool
 	bounds   bounds
 	tracking *tracking.Table
@@ -41,29 +41,30 @@ type Server struct {
 		monitors *pubsub.Hub // see monitorChannel
 	}
 	tasks struct {
-		conns   sync.WaitGroup // connections, and what sends messages to them
-		jobs    sync.WaitGroup // housekeeping, snapshots
-		arrived chan struct{}  // holds one token after a client came, for housekeep
-		saving  atomic.Bool    // SAVE or BGSAVE is at work
+		conns   sync.WaitGroup // connection and delivery goroutines
+		jobs    sync.WaitGroup // housekeeping and snapshots
+		arrived chan struct{}  // wakes housekeep when a client connects
+		saving  atomic.Bool    // SAVE or BGSAVE is in progress
 	}
 	drain struct {
-		retiring atomic.Bool // see Retire
-		leaving  atomic.Bool // see Leave
+		retiring atomic.Bool // see StartDrain
+		leaving  atomic.Bool // see DrainClusterClients
 	}
 	mu struct {
 		sync.Mutex
-		clients            map[int64]*client
-		hold               bool                 // new connections wait; see Retire
-		held               []*clientconn.Socket // those that do
-		serving            int                  // calls of Serve
-		ending             chan struct{}        // closed when the last of them is over; nil unless it ends
-		serves             context.Context      // ends with the last call of Serve
-		jobs               context.Context      // ends when the connections have ended, too
+		clients map[int64]*client
+		hold    bool // new connections are held; see StartDrain
+		held    []*clientconn.Socket
+		serving int // number of active Serve calls
+		// Non-nil while the server is stopping; closed when it has stopped.
+		ending             chan struct{}
+		serves             context.Context // canceled when the last Serve call starts to stop
+		jobs               context.Context // canceled once the connections have closed too
 		endServes, endJobs context.CancelFunc
 	}
 }
 
-// New returns a server that serves nobody yet.
+// New returns a server that is ready for Serve.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg.withDefaults(), table: newTable(cfg.Table), names: newNames(cfg.Renamed)}
 	s.stats.started = now()
@@ -81,15 +82,15 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// Tune replaces the changeable parameters. Connections that are authenticated stay so when the
-// password changes, as in Redis.
+// Reconfigure replaces the runtime parameters. As in Redis, authenticated connections stay
+// authenticated when the password changes.
 func (s *Server) Tune(t Tuning) {
 	t = t.withDefaults()
 	s.tune.Store(&t)
 	s.diag.slow.trim(t.Watching.SlowKept)
 	s.cfg.Delays.SetThreshold(t.Watching.Threshold)
 	most := int64(trackingMax)
-	if s.cfg.Sentinel { // nothing changes there that could be tracked, but everybody may ask for it
+	if s.cfg.Sentinel { // has no keys to track, but anyone can enable tracking
 		most = s.cfg.PendingBudget
 	}
 	s.tracking.SetLimits(tracking.Limits{
@@ -99,12 +100,12 @@ func (s *Server) Tune(t Tuning) {
 
 func (s *Server) tuning() *Tuning { return s.tune.Load() }
 
-// Serve accepts connections until ctx ends or the listener fails. Then it closes the listener and
-// the connections, those with commands under way after these were answered. It returns nil when ctx
-// ended.
+// Serve accepts connections until ctx is canceled or the listener fails. It then closes the
+// listener and the connections, letting in-flight commands finish first. It returns nil if ctx was
+// canceled.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error { return s.serve(ctx, ln, false) }
 
-// ServeCluster is Serve for clients of Redis Cluster. It needs Config.Shard.
+// ServeCluster is like Serve, but for Redis Cluster clients. It requires Config.Shard.
 func (s *Server) ServeCluster(ctx context.Context, ln net.Listener) error {
 	return s.serve(ctx, ln, true)
 }
@@ -114,19 +115,19 @@ func (s *Server) serve(ctx context.Context, ln net.Listener, cluster bool) error
 	defer cancel()
 	s.enter(ctx)
 	defer s.leave()
-	stop := context.AfterFunc(ctx, func() { _ = ln.Close() }) // makes Accept return
+	stop := context.AfterFunc(ctx, func() { _ = ln.Close() }) // unblocks Accept
 	defer stop()
 
 	err := s.accept(ctx, ln, cluster)
 	if ctx.Err() != nil {
 		err = nil
 	}
-	_ = ln.Close() // closed twice at worst
+	_ = ln.Close() // may already be closed
 	return err
 }
 
-// enter counts a call of Serve. The first one starts the housekeeping, once the server has stopped
-// if it has served before.
+// enter registers a Serve call. The first one starts housekeeping, after waiting for any previous
+// shutdown to complete.
 func (s *Server) enter(ctx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,7 +147,7 @@ func (s *Server) enter(ctx context.Context) {
 	s.tasks.jobs.Go(func() { s.housekeep(jobs) })
 }
 
-// leave ends the connections with the last call of Serve and waits for them.
+// leave unregisters a Serve call. The last one closes all connections and waits for them.
 func (s *Server) leave() {
 	s.mu.Lock()
 	s.mu.serving--
@@ -177,8 +178,8 @@ func (s *Server) leave() {
 	close(ending)
 }
 
-// Some errors of Accept pass by themselves: no descriptors, or a connection that ended while it
-// waited. The server tries again after a pause that grows.
+// Accept errors may be temporary, such as descriptor exhaustion or an aborted connection, so the
+// server retries with exponential backoff.
 const (
 	acceptPause    = 5 * time.Millisecond
 	acceptPauseMax = time.Second
@@ -196,7 +197,7 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) erro
 		if errors.Is(err, net.ErrClosed) {
 			return err
 		}
-		s.cfg.Log.Warn("cannot accept a connection", "err", err, "pause", pause)
+		s.cfg.Log.Warn("accept failed", "err", err, "pause", pause)
 		if !clock.Pause(ctx, pause) {
 			return nil
 		}
@@ -204,7 +205,7 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) erro
 	}
 }
 
-// admit starts serving a connection, or refuses it.
+// admit starts serving a connection, or rejects it.
 func (s *Server) admit(ctx context.Context, sock *clientconn.Socket, cluster bool) {
 	s.stats.received.Add(1)
 	if refusal := s.refuseSocket(sock); refusal != nil {
@@ -232,7 +233,7 @@ func (s *Server) refuseSocket(sock *clientconn.Socket) error {
 	return nil
 }
 
-// newClient registers a connection. Its goroutine unregisters it.
+// newClient creates and registers a client. The client's goroutine unregisters it.
 func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster bool) *client {
 	c := &client{srv: s, sock: sock, id: s.stats.lastID.Add(1), cluster: cluster}
 	c.record = recorder{srv: s, sock: sock, card: &c.card, tally: &s.stats.tallies[c.id%int64(len(s.stats.tallies))]}
@@ -264,14 +265,14 @@ func (s *Server) forget(c *client) {
 	s.mu.Unlock()
 }
 
-// client is the connection with the given id, or nil.
+// client returns the client with the given ID, or nil.
 func (s *Server) client(id int64) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.clients[id]
 }
 
-// clients are the present clients, in no order.
+// clients returns the connected clients in no particular order.
 func (s *Server) clients() []*client { return s.appendClients(nil) }
 
 func (s *Server) appendClients(dst []*client) []*client {
@@ -284,9 +285,9 @@ func (s *Server) appendClients(dst []*client) []*client {
 	return dst
 }
 
-// CloseClients closes the connections, because this node is no longer the master: an idle one at
-// once, one with commands under way when these were answered. It does not wait for that. Bytes that
-// arrive afterwards are never executed. Clients of Redis Cluster stay if they can.
+// CloseClients closes the connections after the node has stopped being master: idle ones
+// immediately, busy ones after their in-flight commands are answered. It does not wait. Input that
+// arrives later is never executed. Redis Cluster clients stay connected where possible.
 func (s *Server) CloseClients() {
 	for _, c := range s.clients() {
 		if !c.stays() {
@@ -295,17 +296,16 @@ func (s *Server) CloseClients() {
 	}
 }
 
-// quietTicks is how long a server without clients still ticks, until its figures per second are
-// 0.
+// quietTicks is how long a server without clients keeps ticking, so that its rates decay to 0.
 const quietTicks = 2 * ratePoints
 
-// housekeep checks the time limits of all connections. While there are none it sleeps.
+// housekeep enforces the timeouts of all connections. It sleeps while there are none.
 func (s *Server) housekeep(ctx context.Context) {
 	t := time.NewTicker(clientconn.TickPeriod)
 	defer t.Stop()
 	var all []*client
 	known := s.users()
-	counted := s.cfg.Timeouts.Now() // the time that waitTick covers
+	counted := s.cfg.Timeouts.Now() // time up to which waitTick has advanced
 	for quiet := 0; ; quiet++ {
 		if quiet > quietTicks {
 			t.Stop()
@@ -343,11 +343,10 @@ func (s *Server) housekeep(ctx context.Context) {
 	}
 }
 
-// check applies the time limits to one connection.
 func (s *Server) check(c *client, tick int64, t *Tuning) {
 	waited := c.life.waitsFor(s.waitTick.Load())
 	if waited > clientconn.Ticks(s.cfg.CommandBound) && !s.cfg.Roles.Role().Alone {
-		s.cfg.Log.Warn("giving up a command: no answer from the log or the cluster in time", "client", c.id)
+		s.cfg.Log.Warn("abandoning command: timed out waiting for the log or the cluster", "client", c.id)
 		c.life.cancel()
 	}
 	if c.life.is(stateBlocked) && !c.life.asleep.Load() && c.sock.HungUp() {
@@ -361,9 +360,9 @@ func (s *Server) check(c *client, tick int64, t *Tuning) {
 	if c.life.is(stateClosing) {
 		bound = min(bound, closeBound)
 	}
-	// One that is closed was counted, if that was the reason; its goroutine may be late.
+	// Skip closed connections whose goroutine has not exited yet, to avoid counting them twice.
 	if !c.life.is(stateClosed) && c.out.Busy() && c.out.TooSlow(tick, c.replies.limit(), clientconn.Ticks(bound)) {
-		s.cfg.Log.Info("closing a client that does not read its replies", "client", c.id)
+		s.cfg.Log.Info("closing client: replies not read in time", "client", c.id)
 		c.replies.closeSlow()
 	}
 }

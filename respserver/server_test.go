@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// The walking core: reads, writes and greetings over a socket.
 func TestServerAnswersReadsAndWrites(t *testing.T) {
 	p := start(t).dial(t)
 	p.want("PING", "PONG")
@@ -20,7 +19,7 @@ func TestServerAnswersReadsAndWrites(t *testing.T) {
 	p.want("GET b", "null")
 }
 
-// Replies come in the order of the commands, whatever is carried out together.
+// Replies are in command order, however the commands are grouped.
 func TestPipelineKeepsOrder(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -28,15 +27,14 @@ func TestPipelineKeepsOrder(t *testing.T) {
 	p.wantAll("null", "OK", "1", "PONG", ":2", ":1", "OK", "!ERR unknown command 'NOSUCH', with args beginning with: 'x' ",
 		"5", "OK", "null", "!ERR wrong number of arguments for 'set' command", ":1")
 	if got := r.node.batches.Load(); got != 2 {
-		t.Errorf("%d batches for two runs of writes, divided by a long read", got)
+		t.Errorf("%d batches for two runs of writes, separated by a long read", got)
 	}
 	if got := r.node.confirms.Load(); got != 1 {
-		t.Errorf("%d confirmations for one read that does not ride", got)
+		t.Errorf("%d confirmations for one non-inline read", got)
 	}
 }
 
-// A reply far larger than what the server may keep for a client is sent in
-// parts, and arrives whole.
+// A reply far larger than the pending budget is sent in chunks and arrives intact.
 func TestHugeRepliesAreSentInParts(t *testing.T) {
 	const values = 20
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = 1 << 20 })

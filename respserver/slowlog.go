@@ -10,27 +10,27 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// spent is where the time of a command went, from when it was planned to its reply.
+// timeBreakdown splits a command's time from dispatch to reply into waiting and running.
 type spent struct {
 	waited  time.Duration
-	reason  reason // of waited
+	reason  reason
 	running time.Duration
 }
 
-// reason is what a command has waited for.
+// waitReason identifies what a command waited for.
 type reason uint8
 
 const (
-	forLog          reason = iota // until a majority had the entry on disk and this node applied it
-	forConfirmation               // until this node was confirmed as master
-	forMaster                     // until the master had answered for this node
+	forLog          reason = iota // the entry to be committed and applied locally
+	forConfirmation               // leadership confirmation
+	forMaster                     // the master's response to a forwarded request
 )
 
 func (r reason) String() string { return [...]string{"log", "confirmation", "master"}[r] }
 
 func (w *spent) total() time.Duration { return w.waited + w.running }
 
-// String is how SLOWLOG shows it, in the place of an argument.
+// String returns the pseudo-argument that SLOWLOG appends to the command.
 func (w *spent) String() string {
 	if w.waited == 0 {
 		return fmt.Sprintf("(running %d us)", w.running.Microseconds())
@@ -38,24 +38,24 @@ func (w *spent) String() string {
 	return fmt.Sprintf("(%v %d us, running %d us)", w.reason, w.waited.Microseconds(), w.running.Microseconds())
 }
 
-// slowLog remembers slow commands for SLOWLOG. It is safe for concurrent use.
+// slowLog stores slow commands for SLOWLOG. It is safe for concurrent use.
 type slowLog struct {
 	mu struct {
 		sync.Mutex
-		entries []slowEntry // the oldest first
-		made    int64       // since the start
+		entries []slowEntry // oldest first
+		made    int64       // entries created since startup
 	}
 }
 
-// slowEntry is one command. It never changes.
+// slowEntry is an immutable slow log entry.
 type slowEntry struct {
-	id, second   int64 // second since the epoch
+	id, second   int64 // second is Unix time
 	took         time.Duration
-	args         []string // as they are shown; the last one says where the time went
+	args         []string // formatted for display; the last one is the time breakdown
 	client, name string
 }
 
-// minNoted is the time from which on a command is recorded as slow, by any of the two records.
+// minSlowThreshold returns the lower of the SLOWLOG and LATENCY thresholds that are enabled.
 func minNoted(w *config.Watching) time.Duration {
 	const never = 1<<63 - 1
 	least := time.Duration(never)
@@ -68,7 +68,7 @@ func minNoted(w *config.Watching) time.Duration {
 	return least
 }
 
-// noteSlow records a command if it took long. who returns the address and the name of its client.
+// recordSlow records a command if it was slow. clientID returns the client's address and name.
 func (s *Server) noteSlow(q *call, w *spent, who func() (from, name string)) {
 	event := "command"
 	if q.Spec.Has(command.FlagFast) {
@@ -84,17 +84,17 @@ func (s *Server) noteSlow(q *call, w *spent, who func() (from, name string)) {
 	s.diag.slow.add(t.SlowKept, e)
 }
 
-// Scripts run while nothing else can be written, and to show a command can take longer than to run it. So
-// MONITOR and SLOWLOG show the first scriptWords words of a script's commands, about, and each command that
-// takes scriptPause or longer.
+// Scripts block all writes, and formatting a command can take longer than running it. MONITOR and
+// SLOWLOG therefore see a script's commands only up to about maxScriptArgs arguments in total, plus
+// any command that takes at least slowScriptCall.
 const (
 	scriptWords = 1000
 	scriptPause = time.Millisecond
 )
 
-// CalledByScript accounts for a command that a script of a client has called. Its time follows from the work,
-// of which a unit takes about a nanosecond. reader is the connection if its client keeps what the script
-// reads, otherwise 0. It is safe for concurrent use.
+// RecordScriptCall records a command called by a client's script. Its duration is estimated from
+// work, at about one nanosecond per unit. reader is the client ID if the script's reads are
+// tracked, and otherwise 0. It is safe for concurrent use.
 func (s *Server) CalledByScript(reader int64, c *command.Call, reply resp.Value, work int64) {
 	if reader != 0 {
 		rememberCall(s.tracking, reader, c)
@@ -118,7 +118,7 @@ func (s *Server) CalledByScript(reader int64, c *command.Call, reply resp.Value,
 	}
 }
 
-// slowArgs are the arguments as SLOWLOG shows them: not too many, and not too long.
+// slowArgs formats args for SLOWLOG, limiting their number and length.
 func (e *entry) slowArgs(args [][]byte, t *config.Watching) []string {
 	most := t.SlowArgs
 	if len(args) > most {
@@ -131,7 +131,7 @@ func (e *entry) slowArgs(args [][]byte, t *config.Watching) []string {
 	return texts
 }
 
-// add adds an entry, and drops the oldest ones beyond most.
+// add appends an entry and drops the oldest ones beyond limit.
 func (l *slowLog) add(most int, e slowEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -147,7 +147,6 @@ func (l *slowLog) trim(most int) {
 	l.trimLocked(most)
 }
 
-// trimLocked drops the oldest entries beyond most.
 func (l *slowLog) trimLocked(most int) {
 	if over := len(l.mu.entries) - most; over > 0 {
 		clear(l.mu.entries[:over])
@@ -155,11 +154,11 @@ func (l *slowLog) trimLocked(most int) {
 	}
 }
 
-// SlowStats are figures of SLOWLOG.
+// SlowStats describes the slow log.
 type SlowStats struct {
-	Kept int           // entries
-	Last int64         // id of the last one, -1 before the first
-	Took time.Duration // by the last one, 0 if it was forgotten
+	Kept int           // number of entries
+	Last int64         // ID of the latest entry; -1 before the first
+	Took time.Duration // duration of the latest entry; 0 if the log is empty
 }
 
 func (l *slowLog) stats() SlowStats {
@@ -172,7 +171,7 @@ func (l *slowLog) stats() SlowStats {
 	return st
 }
 
-// latest returns the last entries, the newest first, and how many there are.
+// latest returns up to limit entries, newest first, and the total number of entries.
 func (l *slowLog) latest(most int) (entries []slowEntry, all int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// watching has a server remember commands as change says, and otherwise all of them.
+// withDiagnostics makes SLOWLOG record every command, then applies change.
 func watching(change func(w *config.Watching)) func(*respserver.Config, *raftfsm.ProposerConfig) {
 	return func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		c.Tuning.Watching = config.Default().Watching
@@ -23,8 +23,8 @@ func watching(change func(w *config.Watching)) func(*respserver.Config, *raftfsm
 	}
 }
 
-// slowCommands are the commands of SLOWLOG, the oldest first. With own the last argument of each is left
-// out, which Redis does not have.
+// slowCommands returns the SLOWLOG entries, oldest first. If own is set, it strips the time
+// breakdown that Holdfast appends.
 func slowCommands(p *peer, own bool) (lines []string) {
 	p.tb.Helper()
 	p.send("SLOWLOG GET -1")
@@ -44,8 +44,8 @@ func slowCommands(p *peer, own bool) (lines []string) {
 	return lines
 }
 
-// SLOWLOG remembers the commands that redis-server remembers, with the same arguments if values may be
-// shown. Passwords are left out by both.
+// With shown-arguments set to all, SLOWLOG records the same commands and arguments as redis-server.
+// Both omit passwords.
 func TestSlowCommandsAreRememberedAsByRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--slowlog-log-slower-than", "0", "--slowlog-max-len", "1000")
 	w := startWhole(t, watching(func(w *config.Watching) { w.Arguments, w.SlowKept = config.ArgumentsAll, 1000 }))
@@ -69,7 +69,7 @@ func TestSlowCommandsAreRememberedAsByRedis(t *testing.T) {
 	}
 }
 
-// The subcommands of SLOWLOG answer as redis-server does.
+// SLOWLOG, LATENCY and MONITOR reply like redis-server.
 func TestSlowLogAnswersAsRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startWhole(t, watching(func(w *config.Watching) { w.SlowerThan = time.Hour }))
 	for _, line := range []string{
@@ -92,10 +92,10 @@ func TestSlowLogAnswersAsRedis(t *testing.T) {
 	}
 }
 
-// monitored is a line of MONITOR: the time, and then what the test compares.
+// monitorLine matches a line of MONITOR output, capturing the database and the arguments.
 var monitored = regexp.MustCompile(`^\d+\.\d{6} \[(\d+ )[^\]]*\] (.*)$`)
 
-// MONITOR shows the commands that redis-server shows, in the same form and order.
+// MONITOR reports the same commands as redis-server, in the same format and order.
 func TestMonitorShowsWhatRedisShows(t *testing.T) {
 	redis := testkit.StartRedis(t)
 	w := startWhole(t, watching(func(w *config.Watching) { w.Arguments = config.ArgumentsAll }))
@@ -114,7 +114,7 @@ func TestMonitorShowsWhatRedisShows(t *testing.T) {
 		for !slices.Contains(lines, `3 "PING" "the-end"`) {
 			parts := monitored.FindStringSubmatch(show(m.read()))
 			if parts == nil {
-				t.Fatal("a line of MONITOR has another form")
+				t.Fatal("malformed MONITOR line")
 			}
 			lines = append(lines, parts[1]+parts[2])
 		}
@@ -125,8 +125,8 @@ func TestMonitorShowsWhatRedisShows(t *testing.T) {
 	}
 }
 
-// By default neither SLOWLOG nor MONITOR shows values, tails of keys, or anything else that may be secret.
-// Names, options and counts are shown.
+// By default, SLOWLOG and MONITOR redact values, key suffixes and other potentially sensitive
+// arguments. Command names, options and counts are shown.
 func TestArgumentsThatMayBeSecretAreLeftOut(t *testing.T) {
 	w := startWhole(t, watching(func(*config.Watching) {}))
 	m, p := w.dial(t), w.dial(t)
@@ -165,8 +165,7 @@ func TestArgumentsThatMayBeSecretAreLeftOut(t *testing.T) {
 	}
 }
 
-// An entry says where the time went: what a write has waited for the log, a read for the confirmation, and
-// how long a command has run.
+// An entry splits the command's time into waiting and running.
 func TestSlowCommandsSayWhereTheTimeWent(t *testing.T) {
 	const least = 20 * time.Millisecond
 	w := startWhole(t, watching(func(w *config.Watching) { w.SlowerThan, w.Threshold = least, least }),
@@ -187,23 +186,23 @@ func TestSlowCommandsSayWhereTheTimeWent(t *testing.T) {
 	w.loop.Release()
 	p.wantAll("OK", "OK")
 	if got := last(); !regexp.MustCompile(`^\[SET a \(1 bytes\) \(log \d{5,} us, running \d{1,4} us\)\]`).MatchString(got) {
-		t.Errorf("a write that has waited for the log: %s", got)
+		t.Errorf("wrong breakdown for a write that waited for the log: %s", got)
 	}
 	p.want("DEBUG SLEEP 0.03", "OK")
 	if got := last(); !regexp.MustCompile(`^\[DEBUG SLEEP \(4 bytes\) \(running \d{5,} us\)\]`).MatchString(got) {
-		t.Errorf("a command that has run: %s", got)
+		t.Errorf("wrong breakdown for a long-running command: %s", got)
 	}
 	if got := p.do("LATENCY LATEST"); !strings.Contains(got, "[command :") {
-		t.Errorf("LATENCY LATEST says %s", got)
+		t.Errorf("LATENCY LATEST returned %s", got)
 	}
 	for _, command := range []string{"LATENCY HISTORY command", "LATENCY GRAPH command", "LATENCY DOCTOR"} {
 		if got := p.do(command); len(got) < 5 {
-			t.Errorf("%s says %q", command, got)
+			t.Errorf("%s returned %q", command, got)
 		}
 	}
 }
 
-// A client that does not read what MONITOR sends is closed, and nobody else notices.
+// A monitoring client that does not read is closed without affecting other clients.
 func TestSlowMonitorsAreClosed(t *testing.T) {
 	w := startWhole(t, watching(func(w *config.Watching) { w.Arguments = config.ArgumentsAll }),
 		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.PubSubOutput.Hard = 1 << 20 })
@@ -216,10 +215,11 @@ func TestSlowMonitorsAreClosed(t *testing.T) {
 		}
 		p.want(line, line[5:])
 	}
-	t.Error("a client that never reads is still there")
+	t.Error("a client that never reads was not closed")
 }
 
-// MONITOR holds up a script for a bounded time: nothing else can be written while the script runs.
+// MONITOR reports only a script's first commands, because formatting them prolongs the script and
+// so blocks writes.
 func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
 	w := startWhole(t, watching(func(*config.Watching) {}))
 	m, p := w.dial(t), w.dial(t)
@@ -230,11 +230,11 @@ func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
 	for ; !strings.HasSuffix(show(m.read()), `"PING"`); lines++ {
 	}
 	if lines != 501 {
-		t.Errorf("MONITOR shows %d lines of a script with 4,000 commands, want its own and 500", lines)
+		t.Errorf("MONITOR shows %d lines of a script with 4,000 commands, want 501", lines)
 	}
 }
 
-// While nobody monitors, and again when nobody does any more, MONITOR costs nothing. RESET ends it.
+// CLIENT LIST flags monitoring clients, and RESET leaves MONITOR mode.
 func TestMonitorEnds(t *testing.T) {
 	w := startWhole(t, watching(func(*config.Watching) {}))
 	m, p := w.dial(t), w.dial(t)

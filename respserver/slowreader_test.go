@@ -25,8 +25,7 @@ func flushBytes(t *testing.T, c *client, n int) {
 	}
 }
 
-// A client that is closed for not reading is counted once, however late its own
-// goroutine is to see to the end.
+// A slow client is counted once, however long its goroutine takes to exit.
 func TestSlowClientIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, _ := net.Pipe()
@@ -74,7 +73,7 @@ func TestReadingIsNotIdling(t *testing.T) {
 			s.check(c, tick, limits)
 		}
 		if closed(here) {
-			t.Error("closed less than a second after it had read the last piece")
+			t.Error("closed less than a second after reading the last chunk")
 		}
 		for range 3 {
 			tick++

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// scrambled is a connection on top of another one. Like TLS it takes what has arrived from the
-// kernel and hands it out in smaller pieces, here of one command or less.
+// scrambledConn wraps a connection. Like TLS, it buffers input from the kernel and returns it in
+// smaller chunks, here at most one command each.
 type scrambled struct {
 	net.Conn
 	plain []byte
@@ -21,7 +21,7 @@ type scrambled struct {
 
 func (s *scrambled) NetConn() net.Conn { return s.Conn }
 
-// CloseWrite says so to the other end in some way of its own, as that of TLS does.
+// CloseWrite stands in for an in-band close notification, as in TLS.
 func (s *scrambled) CloseWrite() error { return nil }
 
 func (s *scrambled) Write(p []byte) (int, error) { return s.Conn.Write(scramble(p)) }
@@ -48,7 +48,7 @@ func scramble(p []byte) []byte {
 	return out
 }
 
-// wrapping makes every connection one that wraps another.
+// wrappingListener wraps every accepted connection.
 type wrapping struct {
 	net.Listener
 	wrap func(net.Conn) net.Conn
@@ -62,7 +62,7 @@ func (l wrapping) Accept() (net.Conn, error) {
 	return l.wrap(c), nil
 }
 
-// onWrappedConnections runs a test with clients on connections that wrap others.
+// onWrappedConnections runs test once for each kind of wrapped connection.
 func onWrappedConnections(t *testing.T, test func(r *rig, p *peer)) {
 	t.Helper()
 	certified := httptest.NewTLSServer(nil)
@@ -93,8 +93,8 @@ func onWrappedConnections(t *testing.T, test func(r *rig, p *peer)) {
 	}
 }
 
-// P8: commands that a wrapper has taken from the kernel are answered before the connection is
-// closed, be it because clients are sent away or because they are idle.
+// P8: Commands buffered inside a wrapper are answered before a drain or the idle timeout closes the
+// connection.
 func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 	onWrappedConnections(t, func(r *rig, p *peer) {
 		r.node.setHold(true)
@@ -103,12 +103,12 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 		p.send("SET a 2")
 		p.send("SET a 3")
 		p.send("GET a")
-		eventually(p.tb, "they have arrived", p.arrived)
+		eventually(p.tb, "the commands have arrived", p.arrived)
 		idle := r.dial(p.tb)
 		tuning := baseConfig(r.node).Tuning
 		tuning.Timeout = time.Millisecond
 		r.Tune(tuning)
-		idle.wantClosed() // so the time limit was applied to both
+		idle.wantClosed() // proves that the timeout was checked for both clients
 		r.Retire()
 		r.node.setHold(false)
 		r.node.release(command.Replied)
@@ -117,8 +117,8 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 	})
 }
 
-// A client that has left does not keep a blocked command waiting, though the wrapper and the kernel
-// hold more of its bytes than are read ahead.
+// A disconnect unblocks a command even if the wrapper and the kernel hold more input than the
+// read-ahead buffer.
 func TestHungUpBehindAWrapper(t *testing.T) {
 	if !detectsHangUpBehindData {
 		t.Skip("requires POLLRDHUP")
@@ -130,6 +130,6 @@ func TestHungUpBehindAWrapper(t *testing.T) {
 		eventually(p.tb, "the connection is blocked", func() bool { return r.Stats().Blocked == 1 })
 		p.send("SET a " + strings.Repeat("x", 100<<10))
 		_ = p.conn.Close()
-		eventually(p.tb, "the connection has ended", func() bool { return r.Stats().Connected == 0 })
+		eventually(p.tb, "the connection is closed", func() bool { return r.Stats().Connected == 0 })
 	})
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// state is something that a connection can be doing when it is closed.
+// connState is a state that a connection can be in when it is closed.
 type state struct {
 	enter   func(t *testing.T, r *rig, p *peer)
-	leave   func(r *rig) // ends what the connection waits for, once somebody closes it; nil if it waits for nothing
-	answers []string     // what is answered before the end
+	leave   func(r *rig) // completes what the connection waits for after the close; may be nil
+	answers []string     // replies expected before EOF
 	unread  bool         // the client does not read
-	setUp   func(r *rig) // before the connection is made
+	setUp   func(r *rig) // runs before connecting
 }
 
 func states() map[string]state {
@@ -40,7 +40,7 @@ func states() map[string]state {
 				t.Helper()
 				p.send("SET a 1", "WAIT 2 0", "SET a 2")
 				p.wantAll("OK")
-				eventually(t, "it is blocked", func() bool { return r.Stats().Blocked == 1 })
+				eventually(t, "the client is blocked", func() bool { return r.Stats().Blocked == 1 })
 			},
 			answers: []string{"!UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"},
 		},
@@ -62,15 +62,15 @@ func states() map[string]state {
 				t.Helper()
 				p.want("SET a "+strings.Repeat("v", 1<<20), "OK")
 				p.sendBytes(bytes.Repeat(encode("GET a"), 400))
-				eventually(t, "much is pending", func() bool { return r.Stats().Buffers.Pending > 8<<20 })
+				eventually(t, "much output is pending", func() bool { return r.Stats().Buffers.Pending > 8<<20 })
 			},
 			unread: true,
 		},
 	}
 }
 
-// Whatever a connection is doing and however it is closed: commands under way are answered, nothing
-// later is executed, and the connection ends soon and leaves nothing behind.
+// In every state and for every way of closing, in-flight commands are answered, later ones are not
+// executed, and the connection is cleaned up promptly.
 func TestConnectionsEndInEveryState(t *testing.T) {
 	closers := map[string]func(r *rig, other *peer, id string){
 		"CLIENT KILL ID": func(_ *rig, other *peer, id string) { other.want("CLIENT KILL ID "+id, ":1") },
@@ -105,21 +105,20 @@ func TestConnectionsEndInEveryState(t *testing.T) {
 					p.wantAll(s.answers...)
 					p.wantClosed()
 				}
-				eventually(t, "the connection has ended and left nothing behind", func() bool {
+				eventually(t, "the connection is cleaned up", func() bool {
 					st := r.Stats()
 					return st.Connected <= 1 && st.Blocked == 0 && st.PubSub == 0 && st.Buffers.Pending == 0
 				})
 				after := r.dial(t)
 				if got := after.do("GET a"); got == "2" {
-					t.Error("a command behind the end was executed")
+					t.Error("a command was executed after the close")
 				}
 			})
 		}
 	}
 }
 
-// Somebody who wakes a blocked connection again and again changes nothing of the
-// order and number of its replies.
+// Repeated CLIENT UNBLOCK calls do not change the order or number of a client's replies.
 func TestWakingKeepsRepliesInOrder(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
@@ -152,8 +151,8 @@ func TestWakingKeepsRepliesInOrder(t *testing.T) {
 	}
 }
 
-// maxclients, as it is changed: who is served stays, and a place that was left is
-// free again, whatever the connection was doing.
+// A closed connection frees its slot, whatever its state. Lowering maxclients does not disconnect
+// existing clients.
 func TestMaxClientsFollowsEndings(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.Tuning.MaxClients = 3 })
 	r.node.twoReplicas(0)
@@ -169,7 +168,7 @@ func TestMaxClientsFollowsEndings(t *testing.T) {
 		for _, p := range []*peer{a, b, c} {
 			_ = p.conn.Close()
 		}
-		eventually(t, "all places are free", func() bool { return r.Stats().Connected == 0 })
+		eventually(t, "all connection slots are free", func() bool { return r.Stats().Connected == 0 })
 	}
 	p := r.dial(t)
 	p.want("PING", "PONG")

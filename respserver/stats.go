@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/crash"
 )
 
-// Stats are figures of the server since its start or the last CONFIG RESETSTAT.
+// Stats holds the server's statistics since startup or the last CONFIG RESETSTAT.
 type Stats struct {
 	Connected, Blocked, PubSub int
 	Received, Refused          int64 // connections
@@ -42,7 +42,7 @@ type DisconnectStats struct {
 	Evicted int64 // closed to free memory or a connection slot
 }
 
-// Stats returns the present figures.
+// Stats returns the current statistics.
 func (s *Server) Stats() Stats {
 	all := s.crowd()
 	st := Stats{
@@ -58,18 +58,18 @@ func (s *Server) Stats() Stats {
 	return st
 }
 
-// crowd is what Stats says of the clients themselves.
+// clientStats holds the statistics that are aggregated over all clients.
 type crowd struct {
-	tick                       int64 // at which they were counted
+	tick                       int64 // when they were collected
 	connected, blocked, pubSub int
 	input, output              int64
 }
 
-// crowdedFrom is how many clients are not counted anew for each question: after a failover all of them connect,
-// and some libraries begin with INFO.
+// minClientsForCache is the number of clients from which clientStats is cached for a tick. After a
+// failover all clients reconnect together, and some libraries start by sending INFO.
 const crowdedFrom = 500
 
-// crowd counts the clients. If there are many the figures may be a tick old.
+// clientStats aggregates over all clients. With many clients, the result may be one tick old.
 func (s *Server) crowd() *crowd {
 	all := &crowd{tick: s.tick.Load()}
 	if last := s.stats.counted.Load(); last != nil && last.tick == all.tick && last.connected >= crowdedFrom {
@@ -117,10 +117,10 @@ func (n *serverStats) reset() {
 	}
 }
 
-// ratePoints is how many rounds of the housekeeping the present rates cover.
+// ratePoints is the number of ticks over which rates are averaged.
 const ratePoints = 16
 
-// rates are sliding means over the last rounds, for the instantaneous figures of INFO.
+// rates computes the moving averages for the instantaneous_* fields of INFO.
 type rates struct {
 	mu     sync.Mutex
 	points [ratePoints]ratePoint
@@ -129,7 +129,7 @@ type rates struct {
 
 type ratePoint struct{ tick, commands, in, out int64 }
 
-// sample records the counters of one round.
+// sample records the counters for one tick.
 func (n *serverStats) sample(tick, out int64) {
 	r := &n.rate
 	r.mu.Lock()
@@ -138,7 +138,7 @@ func (n *serverStats) sample(tick, out int64) {
 	r.next++
 }
 
-// perSecond are the commands, and the bytes in and out, per second.
+// perSecond returns the rates of commands, input bytes and output bytes.
 func (r *rates) perSecond() (commands, in, out float64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -156,14 +156,14 @@ func (r *rates) perSecond() (commands, in, out float64) {
 }
 
 const (
-	// errorCodes is how many codes are counted apart. This program has far fewer.
-	errorCodes = 64
-	// longestCode is how many letters a code can have.
+	// maxErrorCodes limits the distinct codes that are counted. Holdfast itself uses far fewer.
+	errorCodes  = 64
 	longestCode = 16
 )
 
-// codeOf is the code of an error, its first word. Scripts answer with any text, also with keys, values
-// and bytes that no label of a metric can have: what does not look like a code counts as ERR.
+// errorCode returns the first word of an error. Scripts can return arbitrary errors, containing
+// user data or bytes that are invalid in a metric label, so anything that does not look like a code
+// counts as ERR.
 func codeOf(err resp.Error) string {
 	code, _, _ := strings.Cut(string(err), " ")
 	if code == "" || len(code) > longestCode || strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
@@ -172,7 +172,7 @@ func codeOf(err resp.Error) string {
 	return code
 }
 
-// errorCounts counts error replies by their code.
+// errorCounts counts error replies by code.
 type errorCounts struct {
 	sum atomic.Int64
 	mu  struct {
@@ -193,18 +193,17 @@ func (n *errorCounts) count(err resp.Error) {
 		if len(n.mu.byCode) == errorCodes {
 			return
 		}
-		code = strings.Clone(code) // without the text behind it
+		code = strings.Clone(code) // do not retain the whole message
 	}
 	n.mu.byCode[code]++
 }
 
-// codeCount is how often one code was answered.
 type codeCount struct {
 	code string
 	n    int64
 }
 
-// list is sorted by code.
+// list returns the counts sorted by code.
 func (n *errorCounts) list() []codeCount {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -223,8 +222,8 @@ func (n *errorCounts) reset() {
 	clear(n.mu.byCode)
 }
 
-// panicked counts and logs a read that panics.
+// recordPanic counts and logs a panic in a read command.
 func (s *Server) panicked(c *command.Call) {
 	s.stats.panics.Add(1)
-	s.cfg.Log.Error("a read panicked", "cmd", c.Spec.FullName(), "place", crash.Place())
+	s.cfg.Log.Error("read command panicked", "cmd", c.Spec.FullName(), "location", crash.Place())
 }

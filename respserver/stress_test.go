@@ -17,8 +17,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// countReplies sends pipelines of INCR until the connection is closed, and
-// returns how many were answered.
+// countReplies sends INCR pipelines until the connection closes, and returns the number of replies.
 func countReplies(p *peer, key string, depth int) (answered int) {
 	request := bytes.Repeat(encode("INCR "+key), depth)
 	for {
@@ -33,7 +32,7 @@ func countReplies(p *peer, key string, depth int) (answered int) {
 			answered++
 		}
 	}
-	for { // what was answered before the end
+	for { // drain the remaining replies
 		if _, err := p.tryRead(testBound); err != nil {
 			return answered
 		}
@@ -41,8 +40,7 @@ func countReplies(p *peer, key string, depth int) (answered int) {
 	}
 }
 
-// Closing all clients loses no answer: whatever was carried out was answered,
-// and nothing that came later was carried out.
+// CloseClients loses no replies: exactly the answered commands were executed.
 func TestCloseClientsLosesNoAnswer(t *testing.T) {
 	r := start(t)
 	const clients = 8
@@ -54,13 +52,13 @@ func TestCloseClientsLosesNoAnswer(t *testing.T) {
 			p.want("PING", "PONG")
 			wg.Go(func() { answered[i] = countReplies(p, key(round, i), 1+i) })
 		}
-		eventually(t, "all have written", func() bool { return r.node.batches.Load() > int64(200*(round+1)) })
+		eventually(t, "all clients have written", func() bool { return r.node.batches.Load() > int64(200*(round+1)) })
 		r.CloseClients()
 		wg.Wait()
 		p := r.dial(t)
 		for i, n := range answered {
 			if got := p.do("GET " + key(round, i)); got != strconv.Itoa(n) && (n > 0 || got != "null") {
-				t.Errorf("round %d client %d: %s carried out, %d answered", round, i, got, n)
+				t.Errorf("round %d client %d: %s executed, %d answered", round, i, got, n)
 			}
 		}
 		p.want("QUIT", "OK")
@@ -69,7 +67,7 @@ func TestCloseClientsLosesNoAnswer(t *testing.T) {
 
 func key(round, i int) string { return fmt.Sprintf("k%d-%d", round, i) }
 
-// Connections come and go while others list and kill them.
+// Clients connect and disconnect concurrently with CLIENT LIST and CLIENT KILL.
 func TestComingAndGoing(t *testing.T) {
 	r := start(t)
 	var wg sync.WaitGroup
@@ -84,7 +82,7 @@ func TestComingAndGoing(t *testing.T) {
 				}
 				p := r.dial(t)
 				p.send("CLIENT SETNAME x", "SUBSCRIBE a", "UNSUBSCRIBE a", "MULTI", "SET a 1", "EXEC")
-				_, _ = p.tryRead(testBound) // it may have been killed
+				_, _ = p.tryRead(testBound) // the client may have been killed
 				_ = p.conn.Close()
 			}
 		})
@@ -104,7 +102,7 @@ func TestComingAndGoing(t *testing.T) {
 	admin.want("PING", "PONG")
 }
 
-// A connection without a descriptor of its own gets large replies too.
+// A connection without a file descriptor can receive large replies.
 func TestConnectionWithoutDescriptor(t *testing.T) {
 	_, srv, dial := serveMemory(t)
 	p := dial("127.0.0.1:1")
@@ -115,22 +113,22 @@ func TestConnectionWithoutDescriptor(t *testing.T) {
 		p.send("GET a", "PING", "GET a")
 		p.wantAll(value, "PONG", value)
 	}
-	eventually(t, "nothing waits", func() bool { return srv.Stats().Buffers.Pending == 0 })
+	eventually(t, "no output is pending", func() bool { return srv.Stats().Buffers.Pending == 0 })
 }
 
-// Limits that change hold for connections that are there.
+// Changed request limits apply to existing connections.
 func TestTuneChangesRequestLimits(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a "+strings.Repeat("v", 200), "OK")
 	r.Tune(respserver.Tuning{Requests: resp.Limits{MaxBulk: 100}})
-	p.want("PING", "PONG") // the limits of the next command
+	p.want("PING", "PONG") // applies the new limits to the next command
 	p.send("SET a " + strings.Repeat("v", 200))
 	p.wantAll("!ERR Protocol error: invalid bulk length")
 	p.wantClosed()
 }
 
-// One server serves several listeners; connections live as long as one of them.
+// Connections stay open as long as the server has at least one listener.
 func TestSeveralListeners(t *testing.T) {
 	l, srv, dial := serveMemory(t)
 	var lc net.ListenConfig
@@ -145,7 +143,7 @@ func TestSeveralListeners(t *testing.T) {
 	dial("127.0.0.1:1").want("GET a", "1")
 	_ = ln.Close()
 	if err := <-second; err == nil {
-		t.Error("a listener that failed was no error")
+		t.Error("Serve returned nil after its listener failed")
 	}
 	p.want("GET a", "1")
 	if srv.Stats().Connected != 2 {
@@ -154,7 +152,7 @@ func TestSeveralListeners(t *testing.T) {
 	_ = l
 }
 
-// A real unix socket serves like any other, and counts as local.
+// Unix socket clients are served normally and count as local.
 func TestUnixSocket(t *testing.T) {
 	n := newFakeNode()
 	cfg := baseConfig(n)
@@ -183,7 +181,7 @@ func TestUnixSocket(t *testing.T) {
 	<-done
 }
 
-// FuzzConnection: no bytes whatever make a connection panic, hang, or stay.
+// FuzzConnection checks that no input makes a connection panic, hang or leak.
 func FuzzConnection(f *testing.F) {
 	n := newFakeNode()
 	cfg := baseConfig(n)
@@ -226,13 +224,13 @@ func FuzzConnection(f *testing.F) {
 			}
 		}
 		if st := srv.Stats(); st.Panics != 0 {
-			t.Fatal("a panic")
+			t.Fatal("the server panicked")
 		}
 	})
 }
 
-// Calls of Serve may begin while the last of those before ends. That happens when a node is stopped
-// right after its start.
+// A Serve call may start while the previous one is stopping, which happens when a node is stopped
+// right after startup.
 func TestServersMayEndWhileTheyBegin(t *testing.T) {
 	cfg := baseConfig(newFakeNode())
 	cfg.Table = dataTable(t)

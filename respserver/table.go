@@ -6,35 +6,34 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// entry is a command with the counters that INFO commandstats and the metrics show. CONFIG
-// RESETSTAT sets them to 0.
+// entry is a command's spec, with precomputed properties and counters.
 type entry struct {
 	spec    *command.Spec
-	name    string // as COMMAND shows it: "get", "client|list"
+	name    string // full name, such as "get" or "client|list"
 	lookups lookupKind
-	selects bool // it is SELECT: a transaction must know the database before EXEC
-	commits bool // it is EXEC: a refusal ends the transaction
-	prompt  bool // it is CLIENT CACHING: it need not wait for the commands before it
-	touches bool // it is TOUCH: it counts as use of a key in any case
-	cluster bool // it is for clients of Redis Cluster only
-	index   int  // in table.sorted, and in each tally
+	selects bool // a transaction must track the database before EXEC
+	commits bool // rejecting EXEC discards the transaction
+	prompt  bool // CLIENT CACHING need not wait for earlier commands
+	touches bool // TOUCH updates access statistics even with NO-TOUCH
+	cluster bool // available only to Redis Cluster clients
+	index   int  // position in table.sorted and in each statShard
 	layout  layout
 
-	refusals []refusal // that concern the command
+	refusals []refusal
 
-	failed, rejected atomic.Int64 // the other counts are in tallies
+	failed, rejected atomic.Int64 // the other counters are in the stat shards
 }
 
-// lookupKind is how the reply of a command shows which keys were found.
+// lookupKind describes how keyspace hits and misses are derived from a command's reply.
 type lookupKind uint8
 
 const (
-	lookupNone lookupKind = iota // not at all
+	lookupNone lookupKind = iota // not counted
 	lookupOne                    // null is a miss
 	lookupMany                   // one element per key, null for a miss
 )
 
-// table finds commands with their counters.
+// table maps command specs to their entries.
 type table struct {
 	*command.Table
 	entries map[*command.Spec]*entry
@@ -55,8 +54,8 @@ func newTable(specs *command.Table) *table {
 	return t
 }
 
-// lookupKindOf derives the kind from the key specification: only commands that return the value of
-// a key show whether it was found.
+// lookupKindOf derives the kind from the key spec. Only commands that return a key's value reveal
+// whether the key was found.
 func lookupKindOf(s *command.Spec) lookupKind {
 	if s.Do.Route != command.RouteRead || len(s.Keys) != 1 || s.Keys[0].Flags&command.KeyAccess == 0 {
 		return lookupNone

@@ -9,22 +9,22 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// tally has the counts that nearly every command changes. A server has several, and each connection uses
-// one of them, so that processors seldom wait for each other. Who shows counts adds them up.
+// statShard holds the counters that nearly every command updates. Connections are spread over
+// several shards to reduce contention, and readers sum them.
 type tally struct {
 	calls        []atomic.Pointer[callCounts] // by entry.index; nil before the first call
 	hits, misses atomic.Int64
 
-	_ [64]byte // the next tally is in another cache line
+	_ [64]byte // prevents false sharing
 }
 
-// callCounts are those of one command.
+// callCounts holds the counters of one command.
 type callCounts struct {
 	nanos  atomic.Int64
 	spread latency.Histogram
 }
 
-// maxTallies bounds the memory of the histograms.
+// maxStatShards limits the memory used by histograms.
 const maxTallies = 16
 
 func newTallies(commands int) []tally {
@@ -35,15 +35,15 @@ func newTallies(commands int) []tally {
 	return all
 }
 
-// streak are calls of one command that follow each other, and took equally long. They are counted at once.
+// callRun batches consecutive calls of the same command with the same duration.
 type streak struct {
-	entry        *entry // nil without a call
+	entry        *entry // nil if the run is empty
 	took         time.Duration
 	calls        int64
 	hits, misses int64
 }
 
-// add counts a streak and ends it.
+// add adds a run to the counters and resets it.
 func (t *tally) add(s *streak) {
 	if s.entry == nil {
 		return
@@ -56,7 +56,7 @@ func (t *tally) add(s *streak) {
 			n = p.Load()
 		}
 	}
-	if n != nil { // otherwise it was reset at this moment
+	if n != nil { // nil after a concurrent reset
 		n.nanos.Add(int64(s.took) * s.calls)
 		n.spread.Add(s.took, s.calls)
 	}
@@ -69,7 +69,7 @@ func (t *tally) add(s *streak) {
 	*s = streak{}
 }
 
-// looked counts keys that were found and missed, as far as the reply shows it.
+// countLookups counts the keyspace hits and misses that the reply reveals.
 func (s *streak) looked(kind lookupKind, reply resp.Value) {
 	switch {
 	case kind == lookupNone:
@@ -96,17 +96,16 @@ func (t *tally) reset() {
 	}
 }
 
-// callStats are the counts of one command.
+// callStats holds the statistics of one command, summed over all shards.
 type callStats struct {
 	calls, failed, rejected int64
 	took                    time.Duration
-	spread                  *latency.Distribution // nil without a call
+	spread                  *latency.Distribution // nil if never called
 }
 
-// none reports whether the command was never called.
+// isEmpty reports whether the command was never called.
 func (c *callStats) none() bool { return c.calls == 0 && c.rejected == 0 }
 
-// callsOf adds up the counts of a command.
 func (s *Server) callsOf(e *entry) callStats {
 	c := callStats{failed: e.failed.Load(), rejected: e.rejected.Load()}
 	for i := range s.stats.tallies {
@@ -124,8 +123,8 @@ func (s *Server) callsOf(e *entry) callStats {
 	return c
 }
 
-// Served is how many commands were carried out, and how long they took together. Both may have been
-// reset by CONFIG RESETSTAT.
+// CommandTotals returns the number of executed commands and their total duration. CONFIG RESETSTAT
+// resets both.
 func (s *Server) Served() (commands int64, took time.Duration) {
 	for i := range s.stats.tallies {
 		for j := range s.stats.tallies[i].calls {
@@ -137,7 +136,7 @@ func (s *Server) Served() (commands int64, took time.Duration) {
 	return s.stats.commands.Load(), took
 }
 
-// lookups adds up the keys that were found and missed.
+// lookups returns the total keyspace hits and misses.
 func (s *Server) lookups() (hits, misses int64) {
 	for i := range s.stats.tallies {
 		hits += s.stats.tallies[i].hits.Load()

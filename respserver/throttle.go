@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// A script that was aborted recently is refused with resp.ErrScriptThrottled by the node that would
-// run it. The client's connection then retries it, so the wait occupies no queue and no timeout.
+// The executing node rejects a recently aborted script with resp.ErrScriptThrottled. The client's
+// connection then retries it, so the wait occupies no queue and counts toward no timeout.
 
 // The pause between two attempts doubles from minThrottlePause to maxThrottlePause.
 const (
@@ -17,14 +17,14 @@ const (
 
 var errThrottledReply = resp.Err(resp.ErrScriptThrottled)
 
-// throttled reports whether the step was refused because it, or a later step of its batch, runs a
+// throttled reports whether the step was rejected because it, or a later step of its batch, runs a
 // throttled script.
 func (s *step) throttled() bool {
 	return s.void && s.reply.IsError() && resp.Error(s.reply.Bytes()) == resp.ErrScriptThrottled
 }
 
-// refuseThrottled reports whether the read s must not run now, and sets its reply if so. A script
-// that was aborted and is about to be repeated because it met due keys keeps its error.
+// rejectThrottled reports whether the read s must not run now, and sets its reply if so. An aborted
+// script that is being rerun because it encountered expired keys keeps its original error.
 func (g *segment) refuseThrottled(s *step) bool {
 	if g.srv.cfg.Throttled == nil || s.tx == nil && !s.call.RunsScript() {
 		return false
@@ -39,7 +39,7 @@ func (g *segment) refuseThrottled(s *step) bool {
 }
 
 // retryThrottled calls attempt until steps[from] is no longer throttled. It returns false if the
-// connection is ending first; the step then keeps its refusal.
+// connection starts closing first, in which case the step keeps its error.
 func (c *client) retryThrottled(from int, attempt func()) bool {
 	s := &c.seg.steps[from]
 	for pause := minThrottlePause; s.throttled(); pause = min(2*pause, maxThrottlePause) {
@@ -53,8 +53,8 @@ func (c *client) retryThrottled(from int, attempt func()) bool {
 	return true
 }
 
-// backOff waits for d, and then for the end of a CLIENT PAUSE that has begun meanwhile.
-// It returns false if the connection is ending.
+// backOff waits for d, and then for any CLIENT PAUSE that has started in the meantime. It returns
+// false if the connection is closing.
 func (c *client) backOff(d time.Duration) bool {
 	woken, unblocked := c.life.block()
 	defer unblocked()

@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
-// transport has servers and clients use TLS, if its fields are set.
+// transport makes test servers and clients use TLS if its fields are set.
 type transport struct{ server, client *tls.Config }
 
-// secured is that of all tests.
+// testTransport is used by all tests.
 var secured transport
 
 // listen adds TLS to a listener.
@@ -37,7 +37,7 @@ func (s *transport) wrap(tb testing.TB, conn net.Conn) net.Conn {
 	return secure
 }
 
-// closeWrite ends the client's side of the connection, below TLS too.
+// closeWrite shuts down the client's write side, at both the TLS and TCP layers.
 func (p *peer) closeWrite() {
 	conn := p.conn
 	if secure, ok := conn.(*tls.Conn); ok {
@@ -47,7 +47,7 @@ func (p *peer) closeWrite() {
 	_ = conn.(*net.TCPConn).CloseWrite()
 }
 
-// secure has the rest of a test use TLS.
+// useTLS enables TLS for the rest of the test.
 func secure(t *testing.T) {
 	t.Helper()
 	ca := authority.New(t)
@@ -60,8 +60,8 @@ func secure(t *testing.T) {
 	t.Cleanup(func() { secured.server, secured.client = nil, nil })
 }
 
-// P8: with TLS clients see the same as without it: while a planned handover sends them away, while they
-// track keys, and when they are slow, send much ahead, or end one side of the connection.
+// P8: Reruns the tests for draining, tracking, slow clients, pipelining and half-closed connections
+// over TLS.
 func TestClientsWithTLSAreServedTheSame(t *testing.T) {
 	secure(t)
 	for name, test := range map[string]func(t *testing.T){
@@ -93,7 +93,7 @@ func TestClientsWithTLSAreServedTheSame(t *testing.T) {
 		"waiting":            TestWaitsEnd,
 		"gone while waiting": TestClientsThatGoAwayTakeNothing,
 		"elements":           TestElementsGoToOneClientEach,
-		"the end":            TestServeEndsWithItsContext,
+		"shutdown":           TestServeEndsWithItsContext,
 	} {
 		t.Run(name, test)
 	}

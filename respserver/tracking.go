@@ -9,24 +9,25 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// invalidateChannel is the channel on which clients in RESP2 get invalidations.
+// invalidateChannel is the channel on which RESP2 clients receive invalidations.
 const invalidateChannel = "__redis__:invalidate"
 
-// tracker is CLIENT TRACKING for one connection. It belongs to the connection's goroutine.
+// tracker is a connection's CLIENT TRACKING state. It is owned by the connection's goroutine.
 type tracker struct {
 	table *tracking.Table
-	id    int64 // of the connection
+	id    int64 // client ID
 	trackOptions
-	caching bool // CLIENT CACHING was given, for the next command or transaction
+	caching bool // CLIENT CACHING applies to the next command or transaction
 }
 
 // trackOptions are the options of CLIENT TRACKING.
 type trackOptions struct {
 	on, broadcast, optIn, optOut, noLoop bool
-	redirect                             int64 // who gets the invalidations, 0 for the connection itself
+	// Recipient of invalidations; 0 for the connection itself.
+	redirect int64
 }
 
-// start tracks from now on. The inbox that gets the invalidations must be open.
+// start enables tracking. The recipient's inbox must already be open.
 func (t *tracker) start(o trackOptions, prefixes []string) {
 	t.trackOptions, t.caching = o, false
 	t.on = true
@@ -40,7 +41,7 @@ func (t *tracker) stop() {
 	}
 }
 
-// reads reports whether the keys of a command that reads must be remembered.
+// tracksReads reports whether the keys of the next read must be added to the tracking table.
 func (t *tracker) reads() bool {
 	switch {
 	case !t.on || t.broadcast:
@@ -53,12 +54,12 @@ func (t *tracker) reads() bool {
 	return true
 }
 
-// covers reports whether the client gets an invalidation when what it reads now changes.
+// covers reports whether the client will receive invalidations for the keys that it reads now.
 func (t *tracker) covers() bool { return t.on && (t.broadcast || t.reads()) }
 
-// remember notes the keys that steps are about to read. From here on an invalidation follows each
-// change of them, behind the replies of this pipeline. Which other keys a script reads is known when it
-// does so: see CalledByScript.
+// remember tracks the keys that steps are about to read. Every later change to them causes an
+// invalidation, which follows this pipeline's replies. Undeclared keys that a script reads are
+// tracked by RecordScriptCall.
 func (t *tracker) remember(steps []step) {
 	if !t.on {
 		return
@@ -75,15 +76,15 @@ func (t *tracker) remember(steps []step) {
 	}
 }
 
-// rememberCall notes the keys that a call reads for connection id. A script of it may have made the call.
+// rememberCall tracks the keys that a call, possibly from a script, reads for client id.
 func rememberCall(table *tracking.Table, id int64, q *command.Call) {
 	if keys := keysRead(q); len(keys) > 0 {
 		table.Read(id, keys)
 	}
 }
 
-// invalidate reports the keys as changed that a command of a transaction has read, if the client
-// began to track within that transaction: the command ran before that.
+// invalidate invalidates the keys read by a transaction's command if tracking was enabled within
+// that transaction, because the command ran before tracking took effect.
 func (t *tracker) invalidate(tx *transaction, q *command.Call) {
 	if tx.covered || !t.covers() {
 		return
@@ -95,8 +96,7 @@ func (t *tracker) invalidate(tx *transaction, q *command.Call) {
 	t.table.Stale(t.id, names)
 }
 
-// keysRead are the keys of a call of a command that only reads, or those that the caller of a script has
-// named.
+// keysRead returns the keys of a read-only command, or the declared keys of a script.
 func keysRead(q *command.Call) [][]byte {
 	if !q.Spec.IsReadOnly() && q.Spec.Do.Script == nil {
 		return nil
@@ -108,16 +108,16 @@ func keysRead(q *command.Call) [][]byte {
 	return keys
 }
 
-// endCaching ends what CLIENT CACHING asked for behind the command, or the transaction, that
-// followed it. Further commands of CLIENT may stand between.
+// endCaching clears CLIENT CACHING after the command or transaction that it applied to. Other
+// CLIENT commands may come in between.
 func (t *tracker) endCaching(name []byte) {
 	if !word(name, "CLIENT") {
 		t.caching = false
 	}
 }
 
-// openInbox has invalidations sent to the connection, which may be another's. It reports false if
-// the connection has ended.
+// openInbox starts delivering invalidations to the connection, and may be called by another client.
+// It returns false if the connection is closed.
 func (p *pushes) openInbox() bool {
 	in, opened := p.srv.tracking.Open(p.id, p.replies.closeSlow)
 	if !opened {
@@ -125,15 +125,15 @@ func (p *pushes) openInbox() bool {
 	}
 	p.inbox.Store(in)
 	p.start(in.Ready(), p.sendInvalidations)
-	if p.life.is(stateClosed) { // finish may have found no inbox
+	if p.life.is(stateClosed) { // finish may have run before the inbox existed
 		p.srv.tracking.Forget(p.id)
 		return false
 	}
 	return true
 }
 
-// sendInvalidations encodes the invalidations that wait. The caller holds the turn, and no read
-// waits for its reply: the invalidation for a change must come behind a reply that lacks the
+// sendInvalidations encodes the queued invalidations. The caller must hold the reply lock, and no
+// read may be awaiting its reply, because an invalidation must follow any reply that predates the
 // change.
 func (p *pushes) sendInvalidations() {
 	in := p.inbox.Load()
@@ -145,16 +145,15 @@ func (p *pushes) sendInvalidations() {
 		return
 	}
 	for i := range p.taken {
-		// As in Redis they come whatever the client is subscribed to, and whether replies are off
-		// or not.
+		// As in Redis, invalidations ignore the client's subscribed channels and CLIENT REPLY mode.
 		if v := invalidation(&p.taken[i], p.replies.proto, p.card.subscribed()); v.Kind() != resp.KindNone {
 			p.replies.write(v, false)
 		}
 	}
 }
 
-// invalidation is a message as the client gets it; resp.None if it cannot. In RESP2 only a
-// subscribed connection can, and only about the reads of another one.
+// invalidation returns the push message for m, or resp.None if the client cannot receive it. A
+// RESP2 client must be subscribed, and receives only redirected invalidations.
 func invalidation(m *tracking.Message, proto int, subscribed bool) resp.Value {
 	if m.Lost != 0 {
 		if proto < 3 {
@@ -179,8 +178,8 @@ func invalidation(m *tracking.Message, proto int, subscribed bool) resp.Value {
 	return resp.None
 }
 
-// CloseTracking closes the connections that were ever subscribed or may get invalidations, as
-// CloseClients does. It is for changes of the state that cannot be reported key by key.
+// CloseTracking closes, like CloseClients, the connections that have ever subscribed or may receive
+// invalidations. Use it after state changes that cannot be reported key by key.
 func (s *Server) CloseTracking() {
 	for _, c := range s.clients() {
 		if c.pushes.inbox.Load() != nil || c.card.topics.Load() != nil {
@@ -199,21 +198,21 @@ func (s *Server) CloseCaching() {
 	}
 }
 
-// Changes reports to a table of tracked keys what the log has changed. It is for one goroutine,
-// except Watching.
+// Invalidator reports the log's key changes to a tracking table. Only Watching is safe for
+// concurrent use.
 type Changes struct {
 	table   *tracking.Table
-	pending []tracking.Change // reused
+	pending []tracking.Change // reused buffer
 }
 
-// NewChanges returns the way from the log to table.
+// NewInvalidator returns an Invalidator for table.
 func NewChanges(table *tracking.Table) *Changes { return &Changes{table: table} }
 
-// Watching reports whether any connection tracks. It is one atomic load.
+// Watching reports whether any client has tracking enabled. It is a single atomic load.
 func (w *Changes) Watching() bool { return w.table.Watching() }
 
-// Changed reports the events of one unit, after it was applied and before it is answered. origin is
-// the connection that submitted it here, 0 if it came from elsewhere.
+// Changed reports the events of one unit, after it is applied and before it is answered. origin is
+// the ID of the local client that submitted the unit, or 0.
 func (w *Changes) Changed(origin int64, events []store.Event) {
 	flushed := false
 	for i := range events {
@@ -227,7 +226,8 @@ func (w *Changes) Changed(origin int64, events []store.Event) {
 			continue
 		case store.ClassMessage, store.ClassShardMessage:
 			continue
-		case store.ClassExpired, store.ClassEvicted: // nobody's change, though a client may have come across it
+		// Not attributed to a client, even if its command triggered it.
+		case store.ClassExpired, store.ClassEvicted:
 			w.pending = append(w.pending, tracking.Change{Key: e.Key})
 		default:
 			w.pending = append(w.pending, tracking.Change{Key: e.Key, Origin: origin})
@@ -237,7 +237,7 @@ func (w *Changes) Changed(origin int64, events []store.Event) {
 	w.send()
 }
 
-// keptChanges is the room for changes that is kept.
+// maxRetainedChanges limits the capacity of the reused buffer.
 const keptChanges = 1024
 
 func (w *Changes) send() {
@@ -250,7 +250,7 @@ func (w *Changes) send() {
 	}
 }
 
-// overlapping is the first of the prefixes that begins with p, or with which p begins.
+// findOverlap returns the first of prefixes that is a prefix of p or starts with p.
 func overlapping(p string, prefixes []string) (other string, found bool) {
 	at := slices.IndexFunc(prefixes, func(q string) bool {
 		n := min(len(p), len(q))

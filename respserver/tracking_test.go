@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// three is a connection in RESP3.
+// dialRESP3 opens a connection and switches it to RESP3.
 func (r *rig) three(tb testing.TB) *peer {
 	tb.Helper()
 	p := r.dial(tb)
@@ -23,8 +23,8 @@ func (r *rig) three(tb testing.TB) *peer {
 	return p
 }
 
-// The invalidation for a change that is applied while the pipeline of a reader is under way comes
-// behind the replies of that pipeline, whether they show the change or not.
+// If a change is applied while a reader's pipeline is in flight, the invalidation follows the
+// pipeline's replies, whether or not they reflect the change.
 func TestInvalidationsComeBehindTheReply(t *testing.T) {
 	w := startWhole(t)
 	a, b := w.three(t), w.dial(t)
@@ -33,16 +33,15 @@ func TestInvalidationsComeBehindTheReply(t *testing.T) {
 	w.loop.Hold()
 	b.send("SET k 2")
 	w.waiting(t, 1)
-	a.send("GET k", "SET mine 1", "GET other") // beside an entry behind the change
-	eventually(t, "the reader's commands wait", func() bool { return w.proposer.Stats().Queued == 1 })
+	a.send("GET k", "SET mine 1", "GET other") // inline reads, ordered after the change
+	eventually(t, "the reader's commands are queued", func() bool { return w.proposer.Stats().Queued == 1 })
 	w.loop.Release()
 	b.wantAll("OK")
 	a.wantAll("2", "OK", "1", "<invalidate [k]>")
 }
 
-// Clients get invalidations for all keys that a script has read, whether its call has named them or not:
-// from the log, among the reads, and in a transaction. Redis 7.0 sends them for those that were named, and
-// later ones for those that were read.
+// All keys that a script reads are tracked, declared or not, whether it runs through the log, as a
+// read or in a transaction. Redis 7.0 tracks the declared keys; later versions track the keys read.
 func TestKeysReadByScriptsAreInvalidated(t *testing.T) {
 	w := startWhole(t)
 	a, b := w.three(t), w.dial(t)
@@ -50,7 +49,7 @@ func TestKeysReadByScriptsAreInvalidated(t *testing.T) {
 	a.want("CLIENT TRACKING ON OPTIN", "OK")
 	for _, script := range []string{"EVAL", "EVAL_RO"} {
 		read := script + " return(redis.call('get','k')) 0"
-		a.want(read, "1") // is not cached
+		a.want(read, "1") // not tracked
 		b.want("SET k 1", "OK")
 		a.send("CLIENT CACHING YES", read)
 		a.wantAll("OK", "1")
@@ -65,8 +64,8 @@ func TestKeysReadByScriptsAreInvalidated(t *testing.T) {
 	}
 }
 
-// An invalidation that waits when a pipeline comes is sent before its replies. So a client that
-// knows of a change from another client has the invalidation before the next reply.
+// A queued invalidation is sent before the replies to the next pipeline. A client that learns of a
+// change from another client therefore has the invalidation before its next reply.
 func TestAcknowledgedChangesAreInvalidated(t *testing.T) {
 	w := startWhole(t)
 	a, b := w.three(t), w.dial(t)
@@ -80,8 +79,8 @@ func TestAcknowledgedChangesAreInvalidated(t *testing.T) {
 	}
 }
 
-// The connection that gets another one's invalidations ends. The other one gets a message with the
-// next change, and CLIENT shows it.
+// If the redirect target disconnects, the tracking client is notified on the next change, and
+// CLIENT reports the broken redirection.
 func TestBrokenRedirection(t *testing.T) {
 	w := startWhole(t)
 	a, b, target := w.three(t), w.dial(t), w.dial(t)
@@ -89,7 +88,7 @@ func TestBrokenRedirection(t *testing.T) {
 	a.want("CLIENT TRACKING ON REDIRECT "+id, "OK")
 	a.want("CLIENT GETREDIR", ":"+id)
 	_ = target.conn.Close()
-	eventually(t, "the target is gone", func() bool { return b.do("CLIENT LIST ID "+id) == "" })
+	eventually(t, "the target is unregistered", func() bool { return b.do("CLIENT LIST ID "+id) == "" })
 	a.want("GET k", "null")
 	b.want("SET k 1", "OK")
 	a.wantAll("<tracking-redir-broken :" + id + ">")
@@ -104,21 +103,21 @@ func TestBrokenRedirection(t *testing.T) {
 	a.wantAll("<invalidate [k]>")
 }
 
-// A client gets invalidations while a command of it waits.
+// A blocked client still receives invalidations.
 func TestWaitingClientsGetInvalidations(t *testing.T) {
 	w := startWhole(t)
 	a, b := w.three(t), w.dial(t)
 	a.want("CLIENT TRACKING ON", "OK")
 	a.send("GET k", "WAIT 5 0")
 	a.wantAll("null")
-	eventually(t, "it waits", func() bool { return w.Stats().Blocked == 1 })
+	eventually(t, "the client is blocked", func() bool { return w.Stats().Blocked == 1 })
 	b.want("SET k 1", "OK")
 	a.wantAll("<invalidate [k]>")
 	b.want("CLIENT UNBLOCK "+strings.TrimPrefix(idOf(a, b), ":"), ":1")
 	a.wantAll(":0")
 }
 
-// idOf is the id of the connection that blocks.
+// blockedClientID returns the ID of the blocked tracking client.
 func idOf(_, asking *peer) string {
 	asking.tb.Helper()
 	for line := range strings.Lines(asking.do("CLIENT LIST")) {
@@ -127,12 +126,12 @@ func idOf(_, asking *peer) string {
 			return id
 		}
 	}
-	asking.tb.Fatal("nobody who tracks is blocked")
+	asking.tb.Fatal("no tracking client is blocked")
 	return ""
 }
 
-// A client that does not read its invalidations is closed by the output limit of class pubsub. The
-// client that writes is served meanwhile.
+// A client that does not read its invalidations is closed by the pubsub output limit, without
+// blocking the writer.
 func TestSlowTrackingClientIsCutOff(t *testing.T) {
 	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		c.Tuning.PubSubOutput = clientconn.OutputLimit{Hard: 64 << 10}
@@ -147,8 +146,8 @@ func TestSlowTrackingClientIsCutOff(t *testing.T) {
 	b.want("GET "+key, "1")
 }
 
-// A snapshot that is restored closes the connections that expect to be informed of changes, and no
-// others.
+// CloseTracking, which runs after a snapshot restore, closes only the connections that expect
+// change notifications.
 func TestRestoringClosesWhoTracks(t *testing.T) {
 	w := startWhole(t)
 	tracks, subscribed, target, redirects, plain := w.three(t), w.dial(t), w.dial(t), w.dial(t), w.dial(t)
@@ -160,10 +159,10 @@ func TestRestoringClosesWhoTracks(t *testing.T) {
 		p.wantClosed()
 	}
 	plain.want("PING", "PONG")
-	eventually(t, "nobody tracks", func() bool { return !w.tracked.Watching() })
+	eventually(t, "no client is tracking", func() bool { return !w.tracked.Watching() })
 }
 
-// RESET and the end of a connection end its tracking; figures show who tracks.
+// The statistics reflect tracking clients. RESET and disconnecting both stop tracking.
 func TestTrackingEnds(t *testing.T) {
 	w := startWhole(t)
 	a, b := w.three(t), w.three(t)
@@ -171,7 +170,7 @@ func TestTrackingEnds(t *testing.T) {
 	b.want("CLIENT TRACKING ON BCAST PREFIX x PREFIX y", "OK")
 	a.want("MGET k l", "[null null]")
 	if st := w.Stats().Tracking; st.Clients != 2 || st.Keys != 2 || st.Items != 2 || st.Prefixes != 2 {
-		t.Errorf("figures %+v", st)
+		t.Errorf("tracking stats %+v", st)
 	}
 	text := a.do("INFO everything")
 	for _, line := range []string{"tracking_clients:2", "tracking_total_keys:2", "tracking_total_items:2", "tracking_total_prefixes:2"} {
@@ -182,10 +181,10 @@ func TestTrackingEnds(t *testing.T) {
 	a.want("RESET", "RESET")
 	a.want("CLIENT GETREDIR", ":-1")
 	_ = b.conn.Close()
-	eventually(t, "nobody tracks", func() bool { st := w.Stats().Tracking; return st.Clients == 0 && st.Keys == 0 && st.Prefixes == 0 })
+	eventually(t, "no client is tracking", func() bool { st := w.Stats().Tracking; return st.Clients == 0 && st.Keys == 0 && st.Prefixes == 0 })
 }
 
-// What a client may have broadcast is bounded.
+// Broadcast prefixes are limited in length and number.
 func TestPrefixesAreBounded(t *testing.T) {
 	w := startWhole(t)
 	a := w.three(t)
@@ -199,8 +198,8 @@ func TestPrefixesAreBounded(t *testing.T) {
 	a.want("CLIENT GETREDIR", ":-1")
 }
 
-// CLIENT TRACKING inside a transaction concerns what stands behind it, although it runs
-// after the transaction: what was read there is taken back at once.
+// CLIENT TRACKING inside a transaction applies to the commands after it, although it runs last. The
+// keys that they read are therefore invalidated immediately.
 func TestTrackingSwitchedOnInATransaction(t *testing.T) {
 	w := startWhole(t)
 	a := w.three(t)
@@ -211,7 +210,7 @@ func TestTrackingSwitchedOnInATransaction(t *testing.T) {
 	}
 }
 
-// reader is a client with a cache: it keeps what it reads until it gets an invalidation.
+// cachingClient caches the values that it reads until they are invalidated.
 type reader struct {
 	*peer
 	cache  map[string]string
@@ -220,7 +219,7 @@ type reader struct {
 	noLoop bool
 }
 
-// next reads one reply and forgets what is invalidated before it.
+// next returns the next reply, applying any invalidations that precede it.
 func (r *reader) next() resp.Value {
 	for {
 		v := r.read()
@@ -239,7 +238,7 @@ func (r *reader) next() resp.Value {
 
 func (r *reader) key() string { return "k" + strconv.Itoa(r.rnd.IntN(8)) }
 
-// turn is one pipeline of reads, own changes and transactions.
+// runPipeline sends one random pipeline of reads, writes and transactions.
 func (r *reader) turn() {
 	var lines []string
 	var took []func(v resp.Value)
@@ -280,13 +279,13 @@ func (r *reader) turn() {
 				took[len(took)-1] = keep(k)
 			}
 		case 3:
-			add("KEYS k*", skip) // a long read, and so a segment of its own
+			add("KEYS k*", skip) // a long read, which starts a new segment
 			if r.optIn {
 				add("CLIENT CACHING YES", skip)
 			}
 			add("GET "+k, keep(k))
 		case 4:
-			add("EVAL return(redis.call('get','"+k+"')) 0", keep(k)) // the call does not name the key
+			add("EVAL return(redis.call('get','"+k+"')) 0", keep(k)) // undeclared key
 		case 5:
 			add("EVAL_RO return(redis.call('get','"+k+"')) 0", keep(k))
 		default:
@@ -299,9 +298,8 @@ func (r *reader) turn() {
 	}
 }
 
-// Caches of clients that track in every mode are never stale: when all writers are
-// done, whatever a client still keeps once it has asked for anything is the present
-// value.
+// In every tracking mode, once the writers have finished and a client has completed one more round
+// trip, its cache holds only current values.
 func TestCachesAreNeverStale(t *testing.T) {
 	const turns = 40
 	rounds := 15
@@ -340,7 +338,7 @@ func TestCachesAreNeverStale(t *testing.T) {
 		}
 		group.Wait()
 		truth := w.dial(t)
-		eventually(t, "no key ends any more", func() bool {
+		eventually(t, "all keys with a TTL have expired", func() bool {
 			lives := 0
 			for i := range 8 {
 				if truth.do("PTTL k" + strconv.Itoa(i))[:2] != ":-" {
@@ -355,13 +353,13 @@ func TestCachesAreNeverStale(t *testing.T) {
 			for k, v := range r.cache {
 				kept++
 				if now := truth.do("GET " + k); now != v {
-					t.Fatalf("round %d: mode %q keeps %s = %s, which is %s", round, modes[indexOf(readers, r)], k, v, now)
+					t.Fatalf("round %d: mode %q caches %s = %s, want %s", round, modes[indexOf(readers, r)], k, v, now)
 				}
 			}
 		}
 	}
 	if kept == 0 {
-		t.Error("nobody ever kept anything")
+		t.Error("no client cached anything")
 	}
 }
 
@@ -374,7 +372,7 @@ func indexOf(all []*reader, r *reader) int {
 	return -1
 }
 
-// randomWrites sends one pipeline of changes and reads its replies.
+// randomWrites sends one pipeline of random writes and reads the replies.
 func randomWrites(p *peer, rnd *rand.Rand) {
 	var lines []string
 	for range 1 + rnd.IntN(3) {
@@ -403,8 +401,8 @@ func randomWrites(p *peer, rnd *rand.Rand) {
 	}
 }
 
-// On a node that passes commands on, what a tracking client reads is answered from this
-// node's own state once that is fresh, never by the master, also between writes.
+// A forwarding node serves a tracking client's reads locally after a read barrier, even between
+// writes. It never forwards them.
 func TestTrackedReadsAreNotPassedOn(t *testing.T) {
 	r := start(t, forwarding(passed{}))
 	a, plain := r.three(t), r.three(t)
@@ -412,15 +410,15 @@ func TestTrackedReadsAreNotPassedOn(t *testing.T) {
 	before := r.node.confirms.Load()
 	a.want("GET k", "null")
 	if r.node.batches.Load() != 0 || r.node.confirms.Load() == before {
-		t.Errorf("%d batches were passed on, asked %d times whether the state is fresh", r.node.batches.Load(), r.node.confirms.Load()-before)
+		t.Errorf("%d batches forwarded, %d read barriers", r.node.batches.Load(), r.node.confirms.Load()-before)
 	}
 	a.send("SET k 1", "GET k", "SET l 1", "MULTI", "GET k", "EXEC")
 	a.wantAll("OK", "1", "OK", "OK", "QUEUED", "[1]")
 	if sizes := r.node.batchSizes(); len(sizes) != 2 || sizes[0] != 1 || sizes[1] != 1 {
-		t.Errorf("batches of %v requests were passed on, want the two writes alone", sizes)
+		t.Errorf("batches of %v requests forwarded, want only the two writes", sizes)
 	}
 	plain.want("GET k", "1")
 	if n := r.node.batches.Load(); n != 3 {
-		t.Errorf("%d batches, want the read of the client that does not track as the third", n)
+		t.Errorf("%d batches, want 3, including the untracked read", n)
 	}
 }

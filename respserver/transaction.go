@@ -10,42 +10,43 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// transaction is what was queued since MULTI. If one of its commands goes through the log, they all
-// are one log entry. Otherwise EXEC is a read: everything runs in one view.
+// transaction holds the commands queued since MULTI. If any of them goes through the log, they all
+// form one log entry. Otherwise EXEC is a read, and they all run in one view.
 //
-// Local commands run when the others have been answered, in their own order; then their replies are
-// put in place. They do not run if the transaction is not carried out. A queued SELECT already
-// decides which database the commands after it find.
+// Local commands run in order after the others have completed, and their replies are merged into
+// place. They do not run if the transaction is aborted. A queued SELECT determines the database of
+// the following commands as soon as it is queued.
 type transaction struct {
-	queue   []call       // with copies of the arguments
-	exec    command.Exec // what EXEC runs: the commands that are not Local
-	db      int          // the database that the next command will find selected
+	queue   []call       // owns copies of the arguments
+	exec    command.Exec // the non-local commands, as run by EXEC
+	db      int          // database of the next queued command
 	size    int          // memory of the queue, in bytes
-	broken  bool         // EXEC will refuse; the queue is not kept
-	log     bool         // a command goes through the log
-	reads   bool         // a command reads the state
-	locals  bool         // a command is Local
-	covered bool         // the client gets an invalidation when what it reads changes
-	tracked bool         // the keys that it reads must be remembered for that
-	slot    int          // of all keys, for clients of Redis Cluster; command.NoSlot if there are none
-	crossed error        // the keys are in several slots
+	broken  bool         // EXEC will fail, so commands are no longer stored
+	log     bool         // some command goes through the log
+	reads   bool         // some command reads the state
+	locals  bool         // some command is local
+	covered bool         // the client receives invalidations for the keys that it reads
+	tracked bool         // those keys must be added to the tracking table
+	// Hash slot of all keys, for Redis Cluster clients; command.NoSlot without keys.
+	slot    int
+	crossed error // set if the keys span several slots
 }
 
-// The memory a queued command takes beside its bytes, about.
+// Approximate memory overhead of a queued command and of each argument, in bytes.
 const (
 	queuedOverhead = 64
 	argOverhead    = 24
-	// queueMax bounds a queue where no entry size does.
+	// defaultQueueLimit limits the queue if MaxEntryBytes is not set.
 	queueMax = 64 << 20
 )
 
-// spoil makes EXEC refuse, and frees the queue.
+// abort makes EXEC fail and frees the queue.
 func (t *transaction) spoil() {
 	t.broken = true
 	t.queue, t.size = nil, 0
 }
 
-// add queues a command. Its arguments are copied: the reader overwrites them.
+// add queues a command. It copies the arguments, because the reader overwrites them.
 func (t *transaction) add(q call, databases int) {
 	size := queuedSize(q.Args)
 	q.DB, q.Args = t.db, copyArgs(q.Args, size)
@@ -85,7 +86,7 @@ func copyArgs(args [][]byte, size int) [][]byte {
 	return copies
 }
 
-// queue keeps a command for EXEC. As in Redis its arguments are not checked before that.
+// queue queues a command for EXEC. As in Redis, its arguments are not validated until then.
 func (c *client) queue(s *step) {
 	t := c.tx
 	if !t.broken {
@@ -95,7 +96,7 @@ func (c *client) queue(s *step) {
 		}
 		t.add(s.call, c.srv.tuning().Databases)
 		if c.cluster && t.crossed == nil {
-			slot, _ := s.call.Spec.Slot(s.call.Args) // it was checked before
+			slot, _ := s.call.Spec.Slot(s.call.Args) // already validated
 			t.slot, t.crossed = command.SameSlot(t.slot, slot)
 		}
 		c.card.tx.queued.Store(int64(t.size))
@@ -104,7 +105,7 @@ func (c *client) queue(s *step) {
 	c.answer(resp.Queued, s.muted)
 }
 
-// queueLimit bounds the memory of a transaction, and that of watched keys.
+// queueLimit returns the memory limit for a transaction's queue, and for its watched keys.
 func (t *Tuning) queueLimit() int {
 	if t.MaxEntryBytes > 0 {
 		return t.MaxEntryBytes
@@ -112,7 +113,7 @@ func (t *Tuning) queueLimit() int {
 	return queueMax
 }
 
-// endTransaction forgets the transaction and the watched keys.
+// endTransaction discards the transaction and unwatches all keys.
 func (c *client) endTransaction() {
 	c.tx = nil
 	c.card.tx.multi.Store(-1)
@@ -121,14 +122,15 @@ func (c *client) endTransaction() {
 	c.card.tx.watched.Store(0)
 }
 
-// finishExec puts the replies to a transaction in order, and runs its Local commands. s.reply has an
-// element for each of the other commands, unless the transaction was not carried out.
+// finishExec runs a transaction's local commands and assembles the EXEC reply. s.reply has one
+// element per non-local command, unless the transaction was not executed.
 //
-// SUBSCRIBE gives several replies. The first one takes the place of the command, the others follow
-// the reply of EXEC. If EXEC is not answered, they all do: SUBSCRIBE is always answered.
+// SUBSCRIBE produces several replies. The first takes the command's position and the rest follow
+// the EXEC reply. If the EXEC reply is suppressed, all of them are sent separately, because
+// SUBSCRIBE always replies.
 //
-// took is the time of the transaction. If that was long slow says where it went, but for the commands that
-// were measured.
+// elapsed is the duration of the transaction. If it was slow, slow breaks it down, excluding
+// individually measured commands.
 func (c *client) finishExec(s *step, took time.Duration, slow *spent) resp.Value {
 	t := s.tx
 	if s.reply.Kind() != resp.KindArray {
@@ -140,7 +142,7 @@ func (c *client) finishExec(s *step, took time.Duration, slow *spent) resp.Value
 		all = make([]resp.Value, len(t.queue))
 	}
 	settling, room := c.seg.settling, int64(maxLocalReplies)
-	c.seg.settling = true // a Local command must not settle the segment of its own EXEC
+	c.seg.settling = true // a local command must not rerun the segment that contains its EXEC
 	for i := range t.queue {
 		q := &t.queue[i]
 		if q.Spec.Do.Route == command.RouteLocal {
@@ -164,10 +166,10 @@ func (c *client) finishExec(s *step, took time.Duration, slow *spent) resp.Value
 	return resp.Array(all...)
 }
 
-// localInExec runs a Local command of a transaction and returns its reply. room is the memory that
-// the replies of the remaining ones may hold; once it is used up, they are refused.
+// localInExec runs a local command of a transaction and returns its reply. budget is the memory
+// left for local replies; once it is exhausted, further local commands are rejected.
 func (c *client) localInExec(q *call, muted bool, room *int64) resp.Value {
-	// The user's rules may have changed since MULTI, and by the transaction itself.
+	// The user's rules may have changed since MULTI, possibly by this transaction.
 	err := cmp.Or(refuseUnauthenticated(c, q.entry, q.Args), refusePermission(c, q.entry, q.Args))
 	if err == nil && *room < 0 {
 		err = resp.ErrWork
@@ -190,25 +192,25 @@ func (c *client) localInExec(q *call, muted bool, room *int64) resp.Value {
 	return reply
 }
 
-// inExec reports whether the command that runs now is one of a transaction.
+// inExec reports whether the running command is part of a transaction.
 func (c *client) inExec() bool { return c.seg.settling }
 
 const (
-	// maxWatched bounds the number of watched keys. Their size is bounded like that of a queue,
-	// since EXEC takes them to the log.
+	// maxWatched limits the number of watched keys. Their total size has the same limit as the
+	// queue, because EXEC writes them to the log.
 	maxWatched = 100_000
-	// searchWatched is among how many watched keys one is searched before it is watched again.
+	// watchSearchDepth is the number of watched keys that are searched for a duplicate.
 	searchWatched = 64
 )
 
-// watchList are the keys of WATCH, with the versions they had then.
+// watchList holds the watched keys and their versions at the time of WATCH.
 type watchList struct {
 	keys []command.Watched
 	size int // memory of the keys, in bytes
 }
 
-// missing returns those of keys that are not watched yet, as far as a short search shows, and the
-// memory that they take. The version that WATCH saw first is the one that counts.
+// missing returns the keys that a bounded search does not find in the list, and their memory size.
+// The version from the first WATCH of a key is the one that counts.
 func (w *watchList) missing(db int, keys [][]byte) (names [][]byte, size int) {
 	for _, k := range keys {
 		known := slices.ContainsFunc(w.keys[:min(len(w.keys), searchWatched)], func(w command.Watched) bool {

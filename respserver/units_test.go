@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// randomReply is a reply of any kind, nested at most depth levels.
+// randomReply returns a reply of any kind, nested at most depth levels.
 func randomReply(rnd *rand.Rand, depth int) resp.Value {
 	if depth > 0 && rnd.IntN(2) == 0 {
 		list := make([]resp.Value, 2*rnd.IntN(4))
@@ -32,7 +32,7 @@ func randomReply(rnd *rand.Rand, depth int) resp.Value {
 	return scalars[rnd.IntN(len(scalars))]
 }
 
-// A reply sent in parts is, byte for byte, the reply sent whole.
+// Encoding a reply element by element produces the same bytes as encoding it whole.
 func TestPartsMakeTheWhole(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 3))
@@ -53,22 +53,21 @@ func TestPartsMakeTheWhole(t *testing.T) {
 	}
 }
 
-// P7: clients that wait for a replica that is down ask less and less often, and hear of it nearly in time when
-// it is back.
+// P7: WAIT polls a failed replica less and less often, but still notices its recovery promptly.
 func TestWaitingCostsLittle(t *testing.T) {
 	questions, every := 0, firstPoll
 	for waited := time.Duration(0); waited < 10*time.Minute; waited += every {
 		questions++
 		if every = nextPoll(every, waited); every > max(waitPoll, waited/lateBy) {
-			t.Fatalf("after %v it asks in %v", waited, every)
+			t.Fatalf("after waiting %v, the poll interval is %v", waited, every)
 		}
 	}
 	if questions > 1000 {
-		t.Errorf("%d questions in ten minutes", questions)
+		t.Errorf("%d polls in ten minutes", questions)
 	}
 }
 
-// P8: if very many clients ask for INFO at the same time, as after a failover, they are not counted for each.
+// P8: With many clients, as after a failover, the client statistics are cached within a tick.
 func TestManyClientsAreCountedNowAndThen(t *testing.T) {
 	table, err := command.Join(ConnectionSpecs())
 	if err != nil {
@@ -82,7 +81,7 @@ func TestManyClientsAreCountedNowAndThen(t *testing.T) {
 		}
 	}
 	if got := s.Stats().Connected; got != crowdedFrom {
-		t.Errorf("%d clients are counted in the same tick, want those before", got)
+		t.Errorf("%d clients are counted in the same tick, want the cached count", got)
 	}
 	s.tick.Add(1)
 	if got := s.Stats().Connected; got != 2*crowdedFrom {
@@ -90,7 +89,6 @@ func TestManyClientsAreCountedNowAndThen(t *testing.T) {
 	}
 }
 
-// Sizes are shown as Redis shows them.
 func TestHuman(t *testing.T) {
 	for n, want := range map[int64]string{
 		0: "0B", 1023: "1023B", 1024: "1.00K", 1536: "1.50K", 1 << 20: "1.00M", 5 << 30: "5.00G", 3 << 40: "3.00T", 1 << 52: "4096.00T",
@@ -101,11 +99,11 @@ func TestHuman(t *testing.T) {
 	}
 }
 
-// Rates are means over the last rounds, and survive a reset of the counters.
+// Rates are averaged over recent ticks and stay non-negative after a counter reset.
 func TestRates(t *testing.T) {
 	var n serverStats
 	if c, _, _ := n.rate.perSecond(); c != 0 {
-		t.Errorf("%v before the first round", c)
+		t.Errorf("%v before the first sample", c)
 	}
 	for tick := range int64(100) {
 		n.commands.Add(7)
@@ -126,7 +124,7 @@ func TestRates(t *testing.T) {
 	}
 }
 
-// Error codes are counted apart, but no client can make up any number of them.
+// Errors are counted by code, but clients cannot create an unlimited number of codes.
 func TestErrorCodesAreBounded(t *testing.T) {
 	var n errorCounts
 	n.count("ERR a")
@@ -146,7 +144,7 @@ func TestErrorCodesAreBounded(t *testing.T) {
 	}
 }
 
-// Numbers are accepted in their one shortest form.
+// Integers are accepted only in canonical form.
 func TestParseInt(t *testing.T) {
 	for text, ok := range map[string]bool{
 		"0": true, "-1": true, "9223372036854775807": true, "-9223372036854775808": true,
@@ -158,7 +156,7 @@ func TestParseInt(t *testing.T) {
 	}
 }
 
-// newLife is the lifecycle of a connection in memory, and the other end.
+// newLifecycle returns the lifecycle of an in-memory connection, and the client's end.
 func newLife(t *testing.T) (*lifecycle, net.Conn) {
 	t.Helper()
 	ours, theirs := net.Pipe()
@@ -176,28 +174,28 @@ func closed(conn net.Conn) bool {
 	return err != nil && (!ok || !late.Timeout())
 }
 
-// An idle connection closes at once; a busy one when it has done, and it begins nothing new.
+// An idle connection closes immediately. A busy one closes when it finishes its pipeline.
 func TestCloseAfterReply(t *testing.T) {
 	l, peer := newLife(t)
 	l.closeAfterReply()
 	if !closed(peer) || l.begin(1) || l.ctx.Err() == nil {
-		t.Error("an idle connection goes on")
+		t.Error("an idle connection stayed open")
 	}
 
 	l, peer = newLife(t)
 	if !l.begin(1) {
-		t.Fatal("a new connection may not begin")
+		t.Fatal("a new connection cannot start a pipeline")
 	}
 	l.closeAfterReply()
 	if closed(peer) || l.ctx.Err() != nil {
 		t.Error("a busy connection was closed")
 	}
 	if l.end(2) {
-		t.Error("a closing connection goes on")
+		t.Error("a closing connection stayed open")
 	}
 }
 
-// A blocked connection is woken, also if that was asked for before it blocked.
+// A blocked connection is woken, even if the close was requested before it blocked.
 func TestUnblock(t *testing.T) {
 	l, _ := newLife(t)
 	l.begin(1)
@@ -211,12 +209,12 @@ func TestUnblock(t *testing.T) {
 	if why := <-woken; why != wakeError {
 		t.Errorf("woken by %v", why)
 	}
-	l.unblock(wakeTimeout) // nobody takes this one
+	l.unblock(wakeTimeout) // never received
 	unblocked()
 	woken, unblocked = l.block()
 	select {
 	case why := <-woken:
-		t.Errorf("woken by %v of an earlier wait", why)
+		t.Errorf("woken by %v from an earlier wait", why)
 	default:
 	}
 	l.closeAfterReply()
@@ -231,7 +229,7 @@ func TestUnblock(t *testing.T) {
 	unblocked()
 }
 
-// Time limits count from the last change.
+// Idle and wait times are measured from the last state change.
 func TestLifeTimes(t *testing.T) {
 	l, _ := newLife(t)
 	l.begin(10)
@@ -243,15 +241,15 @@ func TestLifeTimes(t *testing.T) {
 		t.Errorf("idle for %d", got)
 	}
 	if got := l.waitsFor(25); got != 0 {
-		t.Errorf("waits for %d", got)
+		t.Errorf("waiting for %d", got)
 	}
 	l.waits.Store(21)
 	if got := l.waitsFor(25); got != 4 {
-		t.Errorf("waits for %d", got)
+		t.Errorf("waiting for %d", got)
 	}
 }
 
-// Options of SHUTDOWN exclude each other as in Redis.
+// SHUTDOWN options are mutually exclusive as in Redis.
 func TestParseShutdown(t *testing.T) {
 	for _, test := range []struct {
 		args []string
@@ -277,10 +275,10 @@ func TestParseShutdown(t *testing.T) {
 	}
 }
 
-// Whoever asks for the keys in slots again and again uses a fifth of a processor, however many keys there are.
+// Repeated slot scans use at most a fifth of a CPU, regardless of the number of keys.
 func TestLooksThroughTheKeysAreFollowedByAPause(t *testing.T) {
 	var s census
 	if s.looked(10*time.Second, 11*time.Second); s.rest != 15*time.Second {
-		t.Errorf("after a second the pause ends at %v", s.rest)
+		t.Errorf("after a one-second scan the pause ends at %v", s.rest)
 	}
 }

@@ -13,8 +13,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// serveUnix lets a server serve a unix socket as well. It returns the path and a
-// function that connects to it.
+// serveUnix adds a Unix socket listener to a server, and returns its path and a dial function.
 func serveUnix(t *testing.T, r *rig) (path string, dial func() *peer) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "s")
@@ -41,8 +40,8 @@ func serveUnix(t *testing.T, r *rig) (path string, dial func() *peer) {
 	}
 }
 
-// Clients on a unix socket are of this machine: they pass protected mode and
-// enable-debug-command local. They are shown, and closed, by the socket's path.
+// Unix socket clients count as local for protected mode and enable-debug-command. CLIENT LIST and
+// CLIENT KILL identify them by the socket path.
 func TestUnixSocketClients(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.Tuning.Protected, c.Tuning.DebugCommand = true, "local" })
 	path, dial := serveUnix(t, r)
@@ -54,7 +53,7 @@ func TestUnixSocketClients(t *testing.T) {
 	list := show(other.read())
 	for _, want := range []string{" addr=" + path + ":0 laddr=" + path + ":0 ", " flags=U ", " flags=N "} {
 		if !strings.Contains(list, want) {
-			t.Errorf("CLIENT LIST says %q, want %q", list, want)
+			t.Errorf("CLIENT LIST returned %q, want %q", list, want)
 		}
 	}
 	other.want("CLIENT KILL ADDR "+path+":0", ":1")
@@ -62,8 +61,8 @@ func TestUnixSocketClients(t *testing.T) {
 	other.want("PING", "PONG")
 }
 
-// A blocked client on a unix socket that goes away is noticed, even if the end of the
-// connection stands behind more than is read ahead.
+// A blocked Unix socket client's disconnect is detected, even if the EOF follows more input than
+// the read-ahead buffer holds.
 func TestBlockedUnixClientMayGoAway(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
@@ -77,12 +76,11 @@ func TestBlockedUnixClientMayGoAway(t *testing.T) {
 		if err := leave(p.conn.(*net.UnixConn)); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "it is gone", func() bool { return r.Stats().Connected == 0 })
+		eventually(t, "the client is unregistered", func() bool { return r.Stats().Connected == 0 })
 	}
 }
 
-// After a long time without any client the time limits of the next one count from its
-// arrival.
+// After a long period without clients, the next client's idle time is measured from its arrival.
 func TestTimeLimitsAfterSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 5 * time.Second

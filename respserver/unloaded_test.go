@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// A pipeline that passed the LOADING check before the keys were dropped for a snapshot never reports
-// them as missing. The role of the fake node stays as it was, which models that race.
+// If the keyspace is unloaded for a snapshot after a pipeline has passed the LOADING check, its
+// reads must not report keys as missing. The fake node's role stays unchanged to model that race.
 func TestReadsOfAnUnloadedStoreAnswerLoading(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)

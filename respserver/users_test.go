@@ -24,7 +24,7 @@ import (
 
 const wrongPass = "!WRONGPASS invalid username-password pair or user is disabled."
 
-// The commands about users, and what they allow, are answered as the script has it.
+// Runs the ACL script that is also checked against redis-server.
 func TestUsersAreServedAsRedisServesThem(t *testing.T) {
 	s, err := script.Parse("../integration/testdata/acl.txt")
 	if err != nil {
@@ -41,8 +41,8 @@ func TestUsersAreServedAsRedisServesThem(t *testing.T) {
 	}
 }
 
-// P7: once a change of rules is answered, subscribers get nothing that it forbids. Those who may read
-// on stay.
+// P7: Once an ACL change is acknowledged, subscribers receive nothing that it forbids. Those that
+// still have permission stay connected.
 func TestSubscriptionsEndWithThePermission(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Hub = hub })
@@ -70,8 +70,7 @@ func TestSubscriptionsEndWithThePermission(t *testing.T) {
 	}
 }
 
-// P7: nobody can have the connection of another user get invalidations, which it does not expect and may not
-// read. Who may do everything can.
+// P7: Only unrestricted users can redirect invalidations to another user's connection.
 func TestInvalidationsGoToTheOwnUser(t *testing.T) {
 	w := startWhole(t)
 	admin, p, same := w.dial(t), w.dial(t), w.dial(t)
@@ -84,8 +83,8 @@ func TestInvalidationsGoToTheOwnUser(t *testing.T) {
 	admin.want(redirect+strings.TrimPrefix(p.do("CLIENT ID"), ":"), "OK")
 }
 
-// P7: CLIENT TRACKING with BCAST gives the names of keys away, which may be tokens. Users get those that
-// their patterns permit, and only for as long as they do.
+// P7: CLIENT TRACKING BCAST reveals key names, which may be tokens. It is limited to the user's key
+// patterns, and stops when they are revoked.
 func TestNamesOfKeysAreForThoseWhoMayUseThem(t *testing.T) {
 	w := startWhole(t)
 	admin := w.dial(t)
@@ -110,7 +109,8 @@ func TestNamesOfKeysAreForThoseWhoMayUseThem(t *testing.T) {
 	p.wantClosed()
 }
 
-// P7: the same holds for commands that search for keys, in a view, a transaction and a frozen view.
+// P7: Key enumeration is limited to the user's key patterns in views, transactions and frozen
+// views.
 func TestSearchesShowTheKeysOfTheUser(t *testing.T) {
 	w := startWhole(t)
 	admin := w.dial(t)
@@ -132,7 +132,7 @@ func TestSearchesShowTheKeysOfTheUser(t *testing.T) {
 	mine(p.do("EXEC"))
 	for range 50 {
 		if key := p.do("RANDOMKEY"); key != "shop:1" && key != "cart:1" {
-			t.Fatalf("RANDOMKEY answers %s", key)
+			t.Fatalf("RANDOMKEY returned %s", key)
 		}
 	}
 	var many strings.Builder
@@ -142,12 +142,12 @@ func TestSearchesShowTheKeysOfTheUser(t *testing.T) {
 	admin.want("MSET"+many.String(), "OK")
 	mine(p.do("KEYS *"))
 	if all := admin.do("KEYS *"); strings.Count(all, "other:") != 2000 {
-		t.Errorf("the others see %d of 2000 keys", strings.Count(all, "other:"))
+		t.Errorf("an unrestricted user sees %d of 2000 keys", strings.Count(all, "other:"))
 	}
 }
 
-// A failed login is answered late, later each time, and holds up nobody else: neither a right one from
-// the same address, nor the commands of those who are logged in.
+// Failed logins are delayed with backoff. The delay affects neither valid logins from the same
+// address nor authenticated clients.
 func TestFailedLoginsDelayThemselvesOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, srv, dial := serveMemory(t, withPassword)
@@ -184,11 +184,11 @@ func TestFailedLoginsDelayThemselvesOnly(t *testing.T) {
 	})
 }
 
-// A flood of bad logins, each on a new connection so that none waits long, leaves the commands of a
-// client quick. This measures the machine, too: it is for the long form.
+// A flood of failed logins, each on a new connection to avoid the backoff, does not slow down other
+// clients. The result depends on the machine, so short mode skips it.
 func TestFloodOfBadLogins(t *testing.T) {
 	if testing.Short() || testkit.UnderRace {
-		t.Skip("measures")
+		t.Skip("timing-sensitive")
 	}
 	r := start(t, withPassword)
 	p := r.dial(t)
@@ -212,12 +212,12 @@ func TestFloodOfBadLogins(t *testing.T) {
 	}
 	slices.Sort(took)
 	if p99 := took[len(took)*99/100]; p99 > 10*time.Millisecond {
-		t.Errorf("99 of 100 commands took up to %v", p99)
+		t.Errorf("p99 latency is %v", p99)
 	}
 	t.Logf("median %v, p99 %v, %d connections", took[len(took)/2], took[len(took)*99/100], r.Stats().Received)
 }
 
-// attempt fails to log in on a new connection.
+// failLogin attempts an invalid login on a new connection.
 func attempt(addr string) {
 	conn, err := net.DialTimeout("tcp", addr, testBound)
 	if err != nil {
@@ -228,7 +228,8 @@ func attempt(addr string) {
 	_, _ = conn.Read(make([]byte, 100))
 }
 
-// FuzzBeforeLogin: whatever a client sends that knows no password, it learns nothing and harms nobody.
+// FuzzBeforeLogin checks that an unauthenticated client can neither obtain data nor disrupt the
+// server.
 func FuzzBeforeLogin(f *testing.F) {
 	for _, lines := range [][]string{
 		{"AUTH x"},
@@ -256,9 +257,10 @@ func FuzzBeforeLogin(f *testing.F) {
 			for len(replies) > 0 {
 				v, n, err := decode.Reply(replies)
 				if err != nil {
-					t.Fatalf("%q is no reply: %v", replies, err)
+					t.Fatalf("%q is not a valid reply: %v", replies, err)
 				}
-				if got := show(v); got != "OK" && got != "RESET" && !v.IsError() { // of QUIT and RESET
+				// Replies to QUIT and RESET.
+				if got := show(v); got != "OK" && got != "RESET" && !v.IsError() {
 					t.Fatalf("a client without a password got %s", got)
 				}
 				replies = replies[n:]
@@ -271,9 +273,9 @@ func FuzzBeforeLogin(f *testing.F) {
 	})
 }
 
-// allReplies sends a request and returns what is answered until nothing more comes.
+// allReplies sends a request and returns all bytes received in response.
 func allReplies(conn net.Conn, request []byte) []byte {
-	go func() { _, _ = conn.Write(request) }() // an error shows in the replies
+	go func() { _, _ = conn.Write(request) }() // a failure shows up in the replies
 	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
 	replies, err := io.ReadAll(conn)
 	if errors.Is(err, io.ErrClosedPipe) {
@@ -282,13 +284,13 @@ func allReplies(conn net.Conn, request []byte) []byte {
 	return replies
 }
 
-// changing is a source of users that a test replaces.
+// swappableUsers is a user set that tests can replace.
 type changing struct{ atomic.Pointer[acl.Users] }
 
 func (c *changing) Users() *acl.Users { return c.Load() }
 
-// P7: a node that starts has the users of its configuration until it knows those of the cluster. Who
-// was let in by the former stays only if the cluster has that user with the same password.
+// P7: A starting node uses its configured users until it has the cluster's. A login from that
+// period survives only if the cluster has the same user and password.
 func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 	interim, secret := respserver.PortUsers("").Interim(), respserver.PortUsers("secret")
 	users := new(changing)
@@ -305,12 +307,12 @@ func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 	friend.want("AUTH secret", "OK")
 	users.Store(secret)
 	friend.want("GET a", "b")
-	users.Store(respserver.PortUsers("another")) // as in Redis this ends no login
+	users.Store(respserver.PortUsers("another")) // as in Redis, a password change logs out no one
 	friend.want("GET a", "b")
 }
 
-// P7: a node has old users while it starts, and while it is cut off from the master. A password that was
-// changed meanwhile gives nobody a login that lasts. Right logins last as in Redis.
+// P7: A node has stale users while it is starting or partitioned from the master. A login with an
+// outdated password is revoked once the node catches up. Valid logins persist, as in Redis.
 func TestOldPasswordsGiveNoLastingLogin(t *testing.T) {
 	for _, behind := range []respserver.Role{{Loading: true}, {}} {
 		users := new(changing)
@@ -331,9 +333,9 @@ func TestOldPasswordsGiveNoLastingLogin(t *testing.T) {
 	}
 }
 
-// P7: who was logged in as a deleted user is not logged in as a new one of the same name.
+// P7: A login as a deleted user does not carry over to a new user with the same name.
 func TestUsersWhoAreCreatedAgainAreOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // no time passes between the two changes and the command
+	synctest.Test(t, func(t *testing.T) { // no tick runs between the changes and the next command
 		users := new(changing)
 		shop := func(born uint64, rules ...string) *acl.Users {
 			u, err := acl.New("shop").With(append(rules, "on", "~*", "+@all")...)

@@ -11,54 +11,53 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Waits are the calls of this node's clients that may wait for elements, such as BLPOP. The log
-// decides how a call ends, and the state machine of this node reports it here. It is safe for
+// Waiters tracks the blocking commands, such as BLPOP, of this node's clients. The log determines
+// how each one completes, and the local state machine reports the result here. It is safe for
 // concurrent use.
 type Waits struct {
 	cfg WaitsConfig
 
 	mu struct {
 		sync.Mutex
-		last uint64 // Seq of the last call
+		last uint64 // most recently assigned Seq
 		open map[store.WaitID]*wait
 	}
 }
 
-// WaitsConfig is what Waits are built of. Both functions are required.
+// WaitersConfig configures Waiters. Both functions are required.
 type WaitsConfig struct {
-	// Process is the random number of this process. It is never 0.
+	// Process returns the random, nonzero ID of this process.
 	Process func() uint64
-	// End has the log end a call that waits. The call may have ended before. After an error it may
-	// wait still.
+	// End cancels a waiter through the log. The waiter may already have completed. After an error
+	// it may still be blocked.
 	End func(ctx context.Context, id store.WaitID) error
-	// Timeouts is the clock that limits the attempts to end a call; nil for real time.
+	// Timeouts is the clock that limits cancellation attempts. Nil means real time.
 	Timeouts *clock.Pausable
 }
 
-// NewWaits returns an empty list.
+// NewWaiters returns an empty set of waiters.
 func NewWaits(cfg WaitsConfig) *Waits {
 	w := &Waits{cfg: cfg}
 	w.mu.open = map[store.WaitID]*wait{}
 	return w
 }
 
-// wait is one call.
+// waiter is one blocking command.
 type wait struct {
 	id    store.WaitID
-	ended chan ending // has room for the only one
-	rouse func()      // called when there is an ending
-	waits bool        // it is known to wait; guarded by the lock of Waits
-	stop  func()      // ends the attempts to end the call; nil if there are none
+	ended chan ending // buffered for the single result
+	rouse func()      // called after the result is sent
+	waits bool        // known to be blocked; guarded by Waiters.mu
+	stop  func()      // stops cancellation attempts; nil if there are none
 }
 
-// ending is how a call that waited has ended: Replied, Refused if it has taken nothing and never
-// will, or InDoubt.
+// waitResult is the result of a blocking command. The outcome is Replied, InDoubt, or Refused if
+// the command has not consumed an element and never will.
 type ending struct {
 	outcome command.Outcome
 	reply   resp.Value
 }
 
-// begin registers a call that may wait.
 func (w *Waits) begin(rouse func()) *wait {
 	process := w.cfg.Process()
 	w.mu.Lock()
@@ -69,14 +68,13 @@ func (w *Waits) begin(rouse func()) *wait {
 	return x
 }
 
-// forget ends the interest in a call.
 func (w *Waits) forget(x *wait) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.mu.open, x.id)
 }
 
-// Ended reports how a call has ended, of whichever node. It is for the state machine.
+// Ended is called by the state machine when a waiter of any node completes.
 func (w *Waits) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
 	w.mu.Lock()
 	x := w.mu.open[id]
@@ -87,11 +85,11 @@ func (w *Waits) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
 	}
 }
 
-// Lost ends all calls in doubt: this node has missed a part of the log.
+// Lost completes all waiters as in doubt, because the node has skipped part of the log.
 func (w *Waits) Lost() { w.lose(func(*wait) bool { return true }) }
 
-// Deposed ends the calls that wait in doubt: this node is no longer the master. Those that are on
-// their way may still reach the next one.
+// Deposed completes the blocked waiters as in doubt, because the node is no longer master. Waiters
+// that are still being submitted may reach the next master.
 func (w *Waits) Deposed() { w.lose(func(x *wait) bool { return x.waits }) }
 
 func (w *Waits) lose(which func(x *wait) bool) {
@@ -109,21 +107,20 @@ func (w *Waits) lose(which func(x *wait) bool) {
 	}
 }
 
-// Has reports whether a client of this node is there that waits for the end of a call.
+// Has reports whether a local client is waiting for the given waiter to complete.
 func (w *Waits) Has(id store.WaitID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.mu.open[id] != nil
 }
 
-// enter notes that a call waits.
 func (w *Waits) enter(x *wait) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	x.waits = true
 }
 
-// end is called once, when x is not open any more.
+// complete must be called once, after x has been unregistered.
 func (x *wait) end(e ending) {
 	x.ended <- e
 	x.rouse()
@@ -132,7 +129,8 @@ func (x *wait) end(e ending) {
 	}
 }
 
-// leave has the log end a call. It tries again until that succeeds, or until the call has ended.
+// cancel cancels a waiter through the log, retrying until it succeeds, the waiter completes or
+// cancelTimeout expires.
 func (w *Waits) leave(x *wait) {
 	ctx, cancel := w.cfg.Timeouts.WithTimeout(context.Background(), leaveBound)
 	defer cancel()
@@ -147,12 +145,12 @@ func (w *Waits) leave(x *wait) {
 }
 
 const (
-	// leaveBound is how long a call may take to end that was told to.
+	// cancelTimeout limits how long canceling a waiter may take.
 	leaveBound = 2 * time.Second
-	leavePause = 20 * time.Millisecond // between two attempts
+	leavePause = 20 * time.Millisecond
 )
 
-// runWaiting carries out a command that may wait. What the client sends behind it waits too.
+// runBlocking executes a blocking command. The client's later commands wait for it.
 func (c *client) runWaiting(s *step) {
 	if !c.settleBefore(s.call.entry, s.muted) {
 		return
@@ -164,12 +162,12 @@ func (c *client) runWaiting(s *step) {
 	c.settle()
 }
 
-// await waits until the call of a step has ended, if the log has not answered it.
+// await waits for a blocking step to complete, unless the log has already answered it.
 func (c *client) await(s *step) {
 	x := s.wait
 	defer c.srv.cfg.Waits.forget(x)
 	switch {
-	case c.seg.lost: // it may wait nevertheless
+	case c.seg.lost: // the waiter may have been registered anyway
 		c.srv.endWait(x)
 		return
 	case s.reply.Kind() != resp.KindNone:
@@ -177,7 +175,7 @@ func (c *client) await(s *step) {
 	}
 	c.srv.cfg.Waits.enter(x)
 	began := now()
-	if c.replies.flush() != nil { // what was answered before need not wait
+	if c.replies.flush() != nil { // do not delay earlier replies
 		c.srv.endWait(x)
 		return
 	}
@@ -190,10 +188,11 @@ func (c *client) await(s *step) {
 		s.reply = resp.NullArray
 	case e.outcome == command.Refused && why == wakeError:
 		s.reply = errUnblockedReply
-	default: // the client is gone, or must ask the new master
+	default: // the client has disconnected, or must retry on the new master
 		c.life.ending = true
 	}
-	if e.outcome == command.InDoubt && !c.state.role.Master { // the next master ends the calls of the last one
+	// A former master's waiters are canceled by its successor.
+	if e.outcome == command.InDoubt && !c.state.role.Master {
 		c.srv.endWait(x)
 	}
 	c.life.ending = c.life.ending || why.ends()
@@ -201,16 +200,17 @@ func (c *client) await(s *step) {
 
 var errUnblockedReply = resp.Err(resp.ErrUnblocked)
 
-// sleep waits until a call has ended, for no longer than timeout, 0 for ever. why says what has
-// ended it early, if that is the outcome. The goroutine of the connection sleeps in a read: so a
-// client that waits costs nothing. Messages are sent meanwhile.
+// sleep waits until x completes or a nonzero timeout expires. If the wait was interrupted, why is
+// the reason. The connection's goroutine sleeps in a read, so a blocked client needs no extra
+// goroutine. Push messages are still delivered.
 func (c *client) sleep(x *wait, timeout time.Duration) (e ending, why wakeup) {
 	c.replies.turn.Unlock()
 	defer c.replies.turn.Lock()
 	until := now() + timeout
 	woken, unblocked := c.life.sleep(timeout, func() bool {
 		if role := c.srv.cfg.Roles.Role(); !role.serves() {
-			c.life.unblock(wakeClosing) // when the master changed this client did not wait yet: see stays
+			// The client was not blocked yet at the role change; see survivesStepDown.
+			c.life.unblock(wakeClosing)
 		}
 		return len(x.ended) > 0
 	})
@@ -234,14 +234,14 @@ func (c *client) sleep(x *wait, timeout time.Duration) (e ending, why wakeup) {
 	bound, cancel := c.srv.cfg.Timeouts.WithTimeout(context.Background(), leaveBound)
 	defer cancel()
 	select {
-	case e = <-x.ended: // an element may have come first
+	case e = <-x.ended: // an element may have arrived first
 	case <-bound.Done():
 		e.outcome = command.InDoubt
 	}
 	return e, why
 }
 
-// endWait has the log end a call. It does not wait for that.
+// cancelWaiter cancels x asynchronously.
 func (s *Server) endWait(x *wait) {
 	s.tasks.conns.Go(func() { s.cfg.Waits.leave(x) })
 }

@@ -11,22 +11,21 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// blocks sends a command that waits, and returns when it does. There must be n clients that wait
-// then.
+// sendBlocking sends a blocking command and waits until n clients are blocked.
 func (p *peer) blocks(r *rig, n int, line string) {
 	p.tb.Helper()
 	p.send(line)
-	eventually(p.tb, line+" waits", func() bool { return r.Stats().Blocked == n })
+	eventually(p.tb, line+" is blocked", func() bool { return r.Stats().Blocked == n })
 }
 
-// scene is some clients that wait, and what another one does then.
+// blockingCase is a set of blocked clients and the commands that another client then sends.
 type scene struct {
-	waiting []string // a command for each client, in order
+	waiting []string // one command per client, in order
 	does    []string
 }
 
-// Clients that wait get the same elements as with redis-server, in the same order: the first client
-// first, and after the whole of a transaction.
+// Blocked clients receive the same elements as from redis-server: in FIFO order, and only after a
+// transaction has finished.
 func TestWaitingClientsAreServedAsByRedis(t *testing.T) {
 	scenes := []scene{
 		{[]string{"BLPOP k 0"}, []string{"RPUSH k a b"}},
@@ -66,8 +65,7 @@ func TestWaitingClientsAreServedAsByRedis(t *testing.T) {
 	}
 }
 
-// play returns the replies: those of the clients that have waited, in order, and those of the one
-// that did not, with what is left in the end.
+// run returns the active client's replies, the blocked clients' replies, and the final key types.
 func (s *scene) play(t *testing.T, addr, proto string) (seen []string) {
 	t.Helper()
 	actor := dialPeer(t, addr)
@@ -85,16 +83,17 @@ func (s *scene) play(t *testing.T, addr, proto string) (seen []string) {
 		defer func() { _ = p.conn.Close() }()
 		p.do("HELLO " + proto)
 		p.send(line)
-		eventually(t, line+" waits", func() bool { return blocked() == fmt.Sprint(i+1) })
+		eventually(t, line+" is blocked", func() bool { return blocked() == fmt.Sprint(i+1) })
 		waiting = append(waiting, p)
 	}
 	for _, line := range s.does {
 		seen = append(seen, actor.do(line))
 	}
-	for line := range strings.Lines(actor.do("CLIENT LIST")) { // those that still wait get a reply, too
+	// Force a reply from clients that are still blocked.
+	for line := range strings.Lines(actor.do("CLIENT LIST")) {
 		if strings.Contains(line, "flags=b") {
 			id, _, _ := strings.Cut(strings.TrimPrefix(line, "id="), " ")
-			actor.do("CLIENT UNBLOCK " + id + " ERROR") // it may have been served a moment ago
+			actor.do("CLIENT UNBLOCK " + id + " ERROR") // the client may just have been served
 		}
 	}
 	for _, p := range waiting {
@@ -106,8 +105,8 @@ func (s *scene) play(t *testing.T, addr, proto string) (seen []string) {
 	return seen
 }
 
-// A call that waits ends with its time, and so does CLIENT UNBLOCK end it. What the client has sent
-// behind it waits too.
+// A blocking command returns on timeout or CLIENT UNBLOCK. Later commands of the client wait for
+// it.
 func TestWaitsEnd(t *testing.T) {
 	w := startWhole(t)
 	p, q := w.dial(t), w.dial(t)
@@ -118,8 +117,8 @@ func TestWaitsEnd(t *testing.T) {
 		{"", "null[]"}, {" TIMEOUT", "null[]"}, {" ERROR", "!UNBLOCKED client unblocked via CLIENT UNBLOCK"},
 	} {
 		p.send("SET before 1", "BLMOVE k m LEFT LEFT 0", "INCR behind")
-		p.wantAll("OK") // before the wait is over
-		eventually(t, "it waits", func() bool { return w.Stats().Blocked == 1 })
+		p.wantAll("OK") // sent while still blocked
+		eventually(t, "the client is blocked", func() bool { return w.Stats().Blocked == 1 })
 		if list := q.do("CLIENT LIST ID 1"); !strings.Contains(list, "flags=b ") || !strings.Contains(list, "cmd=blmove ") {
 			t.Errorf("CLIENT LIST shows %s", list)
 		}
@@ -132,11 +131,11 @@ func TestWaitsEnd(t *testing.T) {
 	q.want("RPUSH k x", ":1")
 	q.want("EXISTS k", ":1")
 	if n := w.kept.Waiting(); n != 0 {
-		t.Errorf("%d calls wait in the state", n)
+		t.Errorf("%d waiters remain in the store", n)
 	}
 }
 
-// A client that waits has no goroutine more than an idle one.
+// A blocked client uses no more goroutines than an idle one.
 func TestWaitingCostsNoGoroutine(t *testing.T) {
 	w := startWhole(t)
 	const clients = 50
@@ -150,25 +149,24 @@ func TestWaitingCostsNoGoroutine(t *testing.T) {
 	for i, p := range all {
 		p.blocks(w.rig, i+1, "BLPOP k 100")
 	}
-	eventually(t, "no goroutine is left that has helped", func() bool { return runtime.NumGoroutine() < idle+clients/5 })
+	eventually(t, "the temporary goroutines have exited", func() bool { return runtime.NumGoroutine() < idle+clients/5 })
 }
 
-// Nothing is taken for a client that has gone: its call leaves the state.
+// A disconnected client's waiter is removed and consumes no element.
 func TestClientsThatGoAwayTakeNothing(t *testing.T) {
 	w := startWhole(t)
 	q := w.dial(t)
-	for _, much := range []int{0, 100, 100_000} { // sent behind the command
+	for _, much := range []int{0, 100, 100_000} { // bytes sent after the command
 		p := w.dial(t)
 		p.blocks(w.rig, 1, "BLPOP k 0")
 		p.sendBytes([]byte(strings.Repeat("x", much)))
 		_ = p.conn.Close()
-		eventually(t, "the call ends", func() bool { return w.kept.Waiting() == 0 })
+		eventually(t, "the waiter is removed", func() bool { return w.kept.Waiting() == 0 })
 		q.want("RPUSH k x", ":1")
 		q.want("LPOP k", "x")
 	}
 }
 
-// CLIENT KILL closes a client that waits.
 func TestWaitingClientsCanBeKilled(t *testing.T) {
 	w := startWhole(t)
 	p, q := w.dial(t), w.dial(t)
@@ -180,7 +178,8 @@ func TestWaitingClientsCanBeKilled(t *testing.T) {
 	q.want("EXISTS k", ":1")
 }
 
-// P5: when the master changes, clients that wait are closed, and their calls take nothing later.
+// P5: When the master steps down, blocked clients are closed, and their waiters consume no elements
+// later.
 func TestClientsThatWaitAreClosedWithTheMaster(t *testing.T) {
 	w := startWhole(t)
 	p := w.dial(t)
@@ -193,7 +192,7 @@ func TestClientsThatWaitAreClosedWithTheMaster(t *testing.T) {
 	q.want("LPOP k", "x")
 }
 
-// A client that waits gets messages: here that a key has changed which it has read.
+// A blocked client still receives push messages, in this case an invalidation.
 func TestClientsThatWaitGetMessages(t *testing.T) {
 	w := startWhole(t)
 	p, q := w.dial(t), w.dial(t)
@@ -207,7 +206,8 @@ func TestClientsThatWaitGetMessages(t *testing.T) {
 	p.wantAll("[k x]")
 }
 
-// P7: who has lost the permission since is refused when it is served, and the element stays.
+// P7: A waiter whose permission was revoked while it was blocked gets an error and consumes no
+// element.
 func TestPermissionIsCheckedWhenAClientIsServed(t *testing.T) {
 	w := startWhole(t)
 	p, q := w.dial(t), w.dial(t)
@@ -220,7 +220,8 @@ func TestPermissionIsCheckedWhenAClientIsServed(t *testing.T) {
 	q.want("LPOP k", "x")
 }
 
-// Many clients wait and leave at once, and every element goes to one of them.
+// While many clients block and time out concurrently, each element is delivered at most once and
+// none is lost.
 func TestElementsGoToOneClientEach(t *testing.T) {
 	w := startWhole(t)
 	const clients, rounds = 50, 20
@@ -276,21 +277,21 @@ func TestElementsGoToOneClientEach(t *testing.T) {
 		}
 	}
 	if taken != pushed {
-		t.Errorf("%d elements were pushed, and %d are left or were taken", pushed, taken)
+		t.Errorf("%d elements were pushed, but %d were popped or remain", pushed, taken)
 	}
 }
 
-// P8: a client that waits does not hold up a handover. Nothing is taken for it.
+// P8: A blocked client does not delay a handover, and consumes no element.
 func TestRetiringClosesClientsThatWait(t *testing.T) {
 	w := startWhole(t)
 	p := w.dial(t)
 	p.blocks(w.rig, 1, "BLPOP k 0")
 	w.Retire()
 	if !w.Retired(t.Context(), quiet, nil) {
-		t.Error("a client is left")
+		t.Error("the drain did not complete")
 	}
 	p.wantClosed()
 	if n := w.kept.Waiting(); n != 0 {
-		t.Errorf("%d calls wait", n)
+		t.Errorf("%d waiters remain", n)
 	}
 }

@@ -25,8 +25,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// whole is a server over the real state machine and the real way to the log, on
-// a raft that loses its leadership on demand.
+// fullStack is a server with the real state machine and Proposer, on a fake Raft that can lose
+// leadership on demand.
 type whole struct {
 	*rig
 	fsm      *raftfsm.FSM
@@ -39,13 +39,11 @@ type whole struct {
 	role     atomic.Pointer[respserver.Role]
 }
 
-// Role is the role that the test has given the node.
 func (w *whole) Role() respserver.Role { return *w.role.Load() }
 
-// Users are those of the state machine.
 func (w *whole) Users() *acl.Users { return w.kept.Users() }
 
-// Confirm holds while the node is established and raft's leader says so.
+// Confirm succeeds while the node is established in the current Raft term.
 func (w *whole) Confirm(context.Context) error {
 	if term := w.proposer.Established(); term == 0 || term != w.loop.Term() {
 		return errNotMaster
@@ -58,7 +56,7 @@ type wholeState struct {
 	*raftfsm.Proposer
 }
 
-// wholeTable is the table of the data port, subscriptions included.
+// fullTable returns the complete command table of the data port.
 func wholeTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	var t *command.Table
@@ -71,7 +69,7 @@ func wholeTable(tb testing.TB) *command.Table {
 	return t
 }
 
-// startWhole serves the master of term 1.
+// startFullStack starts a server that is master in term 1.
 func startWhole(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.ProposerConfig)) *whole {
 	tb.Helper()
 	table := wholeTable(tb)
@@ -109,7 +107,7 @@ func startWhole(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.Prop
 	w.proposer = raftfsm.NewProposer(prop)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { _ = w.proposer.Run(ctx) }) // nil, always
+	running.Go(func() { _ = w.proposer.Run(ctx) }) // always returns nil
 	running.Go(func() { _ = w.feed.Run(ctx) })
 	tb.Cleanup(func() {
 		cancel()
@@ -123,7 +121,7 @@ func startWhole(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.Prop
 	return w
 }
 
-// keepUsers begins to keep users, as the first master does.
+// initUsers initializes the replicated users, as the first master does.
 func (w *whole) keepUsers(tb testing.TB, table *command.Table) {
 	tb.Helper()
 	var args [][]byte
@@ -143,8 +141,7 @@ type deaf struct{}
 
 func (deaf) Applied(raftfsm.Update) {}
 
-// establish makes the node master of raft's present term, trying again if raft
-// refuses the entry.
+// establish makes the node master of the current term, retrying if Raft rejects the entry.
 func (w *whole) establish(tb testing.TB) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testBound)
@@ -153,7 +150,7 @@ func (w *whole) establish(tb testing.TB) {
 	w.role.Store(&respserver.Role{Master: true})
 }
 
-// stepDown ends the node's time as master as the node does.
+// stepDown follows the same sequence as a real node that loses leadership.
 func (w *whole) stepDown() {
 	w.CloseClients()
 	w.proposer.StepDown()
@@ -162,22 +159,22 @@ func (w *whole) stepDown() {
 	w.CloseClients()
 }
 
-// again makes the node master of a next term.
+// reelect makes the node master of a new term.
 func (w *whole) again(tb testing.TB) {
 	tb.Helper()
 	w.loop.Elect()
 	w.establish(tb)
 }
 
-// waiting waits until raft holds n entries.
+// awaitHeld waits until Raft holds n entries.
 func (w *whole) waiting(tb testing.TB, n int) {
 	tb.Helper()
 	eventually(tb, "raft holds the entries", func() bool { return w.loop.Waiting() == n })
 }
 
-// If leadership is lost while an entry is on its way, its commands end in doubt, and the reads
-// beside it too. Commands behind it are not executed, and the connection closes. The next term
-// decides whether the entry was executed.
+// If leadership is lost while an entry is in flight, its commands and inline reads are in doubt.
+// Later commands are not executed, and the connection closes. The next term decides whether the
+// entry commits.
 func TestLossWithAnEntryOnItsWay(t *testing.T) {
 	for _, committed := range []bool{true, false} {
 		for _, proto := range []string{"2", "3"} {
@@ -205,8 +202,8 @@ func TestLossWithAnEntryOnItsWay(t *testing.T) {
 	}
 }
 
-// Stepping down ends everything at once: what raft holds is in doubt, what waits
-// behind it is refused, idle connections and subscribers are closed.
+// On step-down, entries that Raft holds are in doubt, queued requests are rejected, and idle
+// connections and subscribers are closed.
 func TestStepDownEndsEverythingAtOnce(t *testing.T) {
 	w := startWhole(t)
 	idle, listener, tx := w.dial(t), w.dial(t), w.dial(t)
@@ -224,7 +221,7 @@ func TestStepDownEndsEverythingAtOnce(t *testing.T) {
 		p.send("INCR unsent", "GET unsent", "MULTI", "INCR unsent", "EXEC")
 		unsent = append(unsent, p)
 	}
-	eventually(t, "the others wait", func() bool { return w.proposer.Stats().Queued == len(unsent) })
+	eventually(t, "the other requests are queued", func() bool { return w.proposer.Stats().Queued == len(unsent) })
 	w.stepDown()
 	sent.wantAll(inDoubt, inDoubt)
 	sent.wantClosed()
@@ -242,13 +239,13 @@ func TestStepDownEndsEverythingAtOnce(t *testing.T) {
 	replica.want("GET unsent", "null")
 	replica.want("ROLE", "[slave  :0 connect :0]")
 	w.again(t)
-	replica.want("SET a 1", "OK") // a connection to a replica that becomes master serves on
+	replica.want("SET a 1", "OK") // connections to a replica survive its promotion
 }
 
-// What raft refuses for certain is refused for certain, in order, and nothing
-// behind it was executed before it; the connection may go on.
+// When Raft definitely rejects an entry, its commands are rejected in order, later commands do not
+// overtake them, and the connection stays open.
 func TestRefusalsOfRaftAreDefinite(t *testing.T) {
-	for name, fault := range map[string]error{"the queue is full": raft.ErrEnqueueTimeout, "a transfer is under way": raft.ErrLeadershipTransferInProgress} {
+	for name, fault := range map[string]error{"the queue is full": raft.ErrEnqueueTimeout, "a transfer is in progress": raft.ErrLeadershipTransferInProgress} {
 		t.Run(name, func(t *testing.T) {
 			w := startWhole(t)
 			p := w.dial(t)
@@ -263,8 +260,8 @@ func TestRefusalsOfRaftAreDefinite(t *testing.T) {
 	}
 }
 
-// An entry that raft forgets leaves its commands in doubt after a while, and ends
-// the connection.
+// If Raft never completes an entry, its commands are in doubt after a timeout and the connection
+// closes.
 func TestForgottenEntries(t *testing.T) {
 	forgetful := &forgetfulRaft{ended: make(chan struct{})}
 	t.Cleanup(func() { close(forgetful.ended) })
@@ -279,11 +276,11 @@ func TestForgottenEntries(t *testing.T) {
 	p.wantClosed()
 }
 
-// forgetfulRaft takes entries and does nothing with them.
+// droppingRaft accepts entries but never applies them.
 type forgetfulRaft struct {
 	raftfsm.Applier
 	forgets atomic.Bool
-	ended   chan struct{} // resolves what was forgotten
+	ended   chan struct{} // closed to resolve the dropped entries' futures
 }
 
 func (f *forgetfulRaft) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
@@ -305,8 +302,7 @@ func (f forgotten) Error() error {
 	return raft.ErrRaftShutdown
 }
 
-// A transaction in doubt changes nothing of its connection: its Local commands did
-// not run.
+// A transaction that is in doubt does not run its local commands.
 func TestTransactionInDoubtRunsNoLocals(t *testing.T) {
 	w := startWhole(t)
 	p := w.dial(t)
@@ -322,8 +318,7 @@ func TestTransactionInDoubtRunsNoLocals(t *testing.T) {
 	}
 }
 
-// Transactions see what others have changed between WATCH and EXEC wherever it
-// came from, and nothing else.
+// EXEC is aborted by exactly those commands that modify a watched key.
 func TestWatchOverTheLog(t *testing.T) {
 	w := startWhole(t)
 	for name, change := range map[string]struct {
@@ -331,9 +326,9 @@ func TestWatchOverTheLog(t *testing.T) {
 		hit bool
 	}{
 		"set": {"SET k 2", true}, "set to the same": {"SET k 1", true}, "deleted": {"DEL k", true}, "another key": {"SET other 1", false},
-		"deadline": {"PEXPIRE k 100000", true}, "read": {"GET k", false}, "flushed": {"FLUSHDB", true}, "renamed onto": {"RENAME k2 k", true},
+		"new TTL": {"PEXPIRE k 100000", true}, "read": {"GET k", false}, "flushed": {"FLUSHDB", true}, "renamed onto": {"RENAME k2 k", true},
 		"swapped": {"SWAPDB 0 1", true}, "moved": {"MOVE k 1", true}, "touched": {"TOUCH k", false}, "failed": {"INCRBY k x", false},
-		"copied over": {"COPY k2 k REPLACE", true}, "copied from": {"COPY k k3", false}, "persisted in vain": {"PERSIST k", false},
+		"copied over": {"COPY k2 k REPLACE", true}, "copied from": {"COPY k k3", false}, "no-op PERSIST": {"PERSIST k", false},
 		"not set": {"SET k 9 NX", false}, "flushed elsewhere": {"FLUSHALL", true},
 	} {
 		for _, body := range []string{"SET result 1", "GET k2"} {
@@ -350,13 +345,12 @@ func TestWatchOverTheLog(t *testing.T) {
 	}
 }
 
-// Reads of a pipeline see the writes before them and not those behind, however
-// they are carried out.
+// However they are grouped, the reads of a pipeline see all earlier writes and no later ones.
 func TestReadsNeverOvertakeWrites(t *testing.T) {
 	w := startWhole(t)
 	p := w.dial(t)
 	var lines, want []string
-	for i := range 1500 { // more than one pipeline, one batch and one entry take
+	for i := range 1500 { // spans several pipelines, batches and entries
 		n := strings.Repeat("x", i%7)
 		lines = append(lines, "GETRANGE k 0 -1", "SET k "+n+"v", "GET k")
 		if i == 0 {
@@ -378,7 +372,7 @@ func TestReadsNeverOvertakeWrites(t *testing.T) {
 	p.wantAll(want...)
 }
 
-// Writes that a node refuses because there is no master say why there is none.
+// READONLY errors during an outage include its cause.
 func TestRefusalsSayWhyThereIsNoMaster(t *testing.T) {
 	var why atomic.Pointer[string]
 	why.Store(new(""))

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// FAILOVER hands on what was asked for, once it is well formed.
+// FAILOVER passes only well-formed requests to the node.
 func TestFailoverCommand(t *testing.T) {
 	var asked []adminapi.FailoverRequest
 	var answer error
@@ -27,7 +27,7 @@ func TestFailoverCommand(t *testing.T) {
 	}
 	for i := range want {
 		if i >= len(asked) || asked[i] != want[i] {
-			t.Errorf("asked for %+v, want %+v", asked, want)
+			t.Errorf("got requests %+v, want %+v", asked, want)
 			break
 		}
 	}
@@ -37,6 +37,6 @@ func TestFailoverCommand(t *testing.T) {
 	answer = resp.ErrFailoverBusy
 	p.want("FAILOVER", "!"+string(resp.ErrFailoverBusy))
 	if len(asked) != 5 {
-		t.Errorf("asked %d times", len(asked))
+		t.Errorf("got %d requests, want 5", len(asked))
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// fakeMembers is a membership that notes every change and ends it as end has said.
+// fakeMembers records every change and returns the error set by setErr.
 type fakeMembers struct {
 	mu        sync.Mutex
 	changes   []adminapi.MemberChange
@@ -59,8 +59,7 @@ func (f *fakeMembers) end(err error) {
 	f.err = err
 }
 
-// RAFT shows what the node knows and hands over each change as it was asked for. If the node
-// refuses one, its reason stands after ERR.
+// RAFT reports the node's status and passes changes on unmodified. Errors get the prefix ERR.
 func TestRaftShowsAndChangesMembers(t *testing.T) {
 	f := &fakeMembers{}
 	p := newConn(t, adminapi.Config{Members: f, StatusJSON: func(context.Context) []byte { return []byte("{}") }})
@@ -88,14 +87,14 @@ func TestRaftShowsAndChangesMembers(t *testing.T) {
 	if !slices.Equal(f.transfers, []string{"", "n2"}) {
 		t.Errorf("transfers: %q", f.transfers)
 	}
-	f.end(errors.New("n9 is no member"))
-	p.want("RAFT TRANSFER n9", "!ERR n9 is no member")
+	f.end(errors.New("n9 is not a member"))
+	p.want("RAFT TRANSFER n9", "!ERR n9 is not a member")
 	p.want("RAFT TRANSFER n2 n9", "!"+resp.Arity("raft|transfer").Error())
-	p.want("RAFT REMOVE n9", "!ERR n9 is no member")
+	p.want("RAFT REMOVE n9", "!ERR n9 is not a member")
 	p.want("RAFT SNAPSHOT", "OK")
 }
 
-// RAFT SECRET takes a secret or the configured one, and says which nodes do not have it yet.
+// RAFT SECRET takes an optional secret, and lists the nodes that have not received it yet.
 func TestRaftSecret(t *testing.T) {
 	f := &fakeMembers{}
 	p := newConn(t, adminapi.Config{Members: f})

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// fakeStandby answers with what it was asked.
+// fakeStandby echoes its arguments in errors.
 type fakeStandby struct{}
 
 func (fakeStandby) Follow(_ context.Context, from []string, discard bool) error {
@@ -26,7 +26,7 @@ func (fakeStandby) Promote(_ context.Context, say adminapi.PromoteOptions) error
 	return fmt.Errorf("promote %d %v", say.Since, say.Early)
 }
 
-func (fakeStandby) Stop(context.Context) (string, error) { return "look there", nil }
+func (fakeStandby) Stop(context.Context) (string, error) { return "with a warning", nil }
 
 func (fakeStandby) Fence(_ context.Context, o adminapi.FenceRequest) error {
 	if o.After == nil {
@@ -35,7 +35,7 @@ func (fakeStandby) Fence(_ context.Context, o adminapi.FenceRequest) error {
 	return fmt.Errorf("fence %v %s%s %d %v %d", o.Addrs, o.Cluster, o.Mark, *o.After, o.Forked, o.Since)
 }
 
-// P7: the orders about a standby are read as they are written, and nothing else is.
+// P7: STANDBY accepts exactly the documented syntax.
 func TestOrdersForAStandby(t *testing.T) {
 	p := newConn(t, adminapi.Config{Standby: fakeStandby{}})
 	for line, want := range map[string]string{
@@ -53,7 +53,7 @@ func TestOrdersForAStandby(t *testing.T) {
 		"STANDBY PROMOTE EARLY SINCE":                      "!" + resp.ErrSyntax.Error(),
 		"STANDBY PROMOTE SINCE yesterday":                  "!" + resp.ErrSyntax.Error(),
 		"STANDBY PROMOTE SINCE":                            "!" + resp.ErrSyntax.Error(),
-		"STANDBY STOP":                                     "OK, but look there",
+		"STANDBY STOP":                                     "OK, but with a warning",
 		"STANDBY FENCE a:1":                                "!ERR any",
 		"STANDBY FENCE a:1,b:2 CLUSTER id AFTER 7 FORKED":  "!ERR fence [a:1 b:2] id 7 true 0",
 		"STANDBY FENCE a:1 CLUSTER a<b":                    "!" + resp.ErrSyntax.Error(),
@@ -71,7 +71,7 @@ func TestOrdersForAStandby(t *testing.T) {
 		p.want(line, want)
 	}
 
-	// A cluster names its nodes to another one as they are called, however long that is.
+	// A full list of maximum-length host names is accepted.
 	longest := strings.Repeat("h", 253) + ":65535"
 	list := strings.Repeat(longest+",", adminapi.MaxNodes-1) + longest
 	p.want("STANDBY FENCE "+list+" AFTER 7", "!ERR fence ["+strings.ReplaceAll(list, ",", " ")+"]  7 false 0")

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// ErrOutputLimit closes a client for which too much waits.
+// ErrOutputLimit means that a client's pending output exceeds its hard limit.
 var ErrOutputLimit = errors.New("client-output-buffer-limit exceeded")
 
 // OutputLimit is one class of client-output-buffer-limit.
@@ -23,33 +23,33 @@ const TickPeriod = 100 * time.Millisecond
 func Ticks(d time.Duration) int64 { return int64((d + TickPeriod - 1) / TickPeriod) }
 
 const (
-	keptOutput     = 16 << 10  // the largest reply buffer an idle connection keeps
-	FlushThreshold = 256 << 10 // replies of one pipeline are sent in pieces of about this size
-	writeChunk     = 256 << 10 // bytes after which a slow reader counts as alive
-	MaxPending     = 128 << 20 // bytes for one slow reader after which its commands wait
-	directWrite    = 16 << 10  // what is sent at once if the socket cannot say what it has room for
-	MinPending     = 64 << 10  // what may wait for any client, whatever the server's budget
+	keptOutput     = 16 << 10  // largest buffer that an idle connection retains
+	FlushThreshold = 256 << 10 // buffer size at which the caller should flush mid-pipeline
+	writeChunk     = 256 << 10 // bytes that a slow reader must consume to count as progress
+	MaxPending     = 128 << 20 // pending bytes per client above which Flush should block
+	directWrite    = 16 << 10  // largest inline write if non-blocking writes are unsupported
+	MinPending     = 64 << 10  // pending bytes allowed per client regardless of the pool's budget
 )
 
-// Output sends the replies of a connection. They are gathered in buf; flush sends what the client
-// takes without waiting, and leaves the rest to a goroutine. So the connection still reads:
-// clients may send a long pipeline before they read the first reply. Once too much waits, flush
-// waits too.
+// Output sends the replies of a connection. The caller appends to Buf; Flush writes as much as it
+// can without blocking and hands the rest to a writer goroutine. The connection can therefore keep
+// reading, which matters because clients may send a long pipeline before they read any reply. Flush
+// blocks once too much output is pending.
 //
-// Buf and flush belong to the goroutine that holds the client's turn.
+// The caller must serialize access to Buf, Unsent and Flush.
 type Output struct {
 	sock *Socket
 	Buf  []byte
-	// unsent is the memory of the replies that the connection has built and not yet encoded.
+	// Unsent is the memory held by replies that are built but not yet encoded.
 	Unsent int64
 
-	direct   atomic.Bool   // the connection's own goroutine is in a write that may wait
-	writing  atomic.Bool   // the writing goroutine runs
-	pending  Account       // bytes that it has not written
-	stalled  Account       // the memory that the connection holds while flush waits; otherwise 0
-	progress atomic.Int64  // the server's tick when it last wrote a chunk
-	over     atomic.Int64  // the tick since which pending is above the soft limit, 0 if it is not
-	room     chan struct{} // holds one token after it wrote something or failed
+	direct   atomic.Bool   // Flush is in a write that may block
+	writing  atomic.Bool   // the writer goroutine is running
+	pending  Account       // bytes queued for the writer
+	stalled  Account       // memory held while Flush is blocked; otherwise 0
+	progress atomic.Int64  // tick of the last write progress
+	over     atomic.Int64  // tick at which pending exceeded the soft limit; 0 if below
+	room     chan struct{} // signaled when the writer makes progress or fails
 	pool     *Pool
 
 	mu struct {
@@ -59,13 +59,13 @@ type Output struct {
 	}
 }
 
-// Pool is what the outputs of a server share.
+// Pool holds the counters and the memory budget shared by the outputs of a server.
 type Pool struct {
-	tick    *atomic.Int64 // the server's
-	pending atomic.Int64  // bytes that wait for slow readers
+	tick    *atomic.Int64 // the server's current tick
+	pending atomic.Int64  // bytes queued for slow readers
 	sent    atomic.Int64  // bytes written
-	stalled atomic.Int64  // memory of the connections whose flush waits
-	budget  int64         // of pending, and of stalled
+	stalled atomic.Int64  // memory held by connections blocked in Flush
+	budget  int64         // applies separately to pending and to stalled
 	evict   func()        // called when stalled exceeds the budget
 }
 
@@ -87,7 +87,7 @@ func (p *Pool) Sent() int64 { return p.sent.Load() }
 // ResetSent resets the count of written bytes.
 func (p *Pool) ResetSent() { p.sent.Store(0) }
 
-// Account is one client's part of a sum over all clients.
+// Account tracks one client's share of a server-wide total.
 type Account struct {
 	own atomic.Int64
 	sum *atomic.Int64
@@ -99,10 +99,10 @@ func (a *Account) Init(sum *atomic.Int64) { a.sum = sum }
 // Load returns the client's share.
 func (a *Account) Load() int64 { return a.own.Load() }
 
-// add changes the client's part by n and returns it with the sum.
+// add adds n and returns the client's new share and the new total.
 func (a *Account) add(n int64) (own, sum int64) { return a.own.Add(n), a.sum.Add(n) }
 
-// Set returns by how much the client's part has grown.
+// Set sets the client's share to n and returns the change.
 func (a *Account) Set(n int64) (grown int64) {
 	grown = n - a.own.Swap(n)
 	a.sum.Add(grown)
@@ -115,8 +115,8 @@ func (o *Output) Init(sock *Socket, pool *Pool) {
 	o.pending.sum, o.stalled.sum = &pool.pending, &pool.stalled
 }
 
-// Flush sends what was gathered, and keeps the buffer only if it is small. limit is that of the
-// client's class; most is how much may be pending before flush waits.
+// Flush sends Buf, and reuses it only if it is small. It returns ErrOutputLimit if the pending
+// output exceeds limit.Hard, and blocks while more than maxPending bytes are pending.
 func (o *Output) Flush(limit OutputLimit, most int64) error {
 	if len(o.Buf) == 0 {
 		return nil
@@ -139,7 +139,7 @@ func (o *Output) Flush(limit OutputLimit, most int64) error {
 	return nil
 }
 
-// sendNow returns how many bytes of buf it could write without a long wait.
+// sendNow writes as much of Buf as it can without a long wait, and returns the byte count.
 func (o *Output) sendNow() (n int, err error) {
 	switch {
 	case o.sock.patient():
@@ -153,9 +153,9 @@ func (o *Output) sendNow() (n int, err error) {
 	return o.sock.Write(o.Buf)
 }
 
-// enqueue hands the buffer to the writing goroutine and waits while too much is pending.
+// enqueue hands Buf to the writer goroutine and blocks while too much output is pending.
 func (o *Output) enqueue(limit OutputLimit, most int64) error {
-	// A larger buffer is a value that is passed without a copy. If a reply owns it, unsent has it.
+	// A larger buffer is a zero-copy value. If a reply owns it, Unsent already counts it.
 	n, held := int64(len(o.Buf)), int64(min(cap(o.Buf), 2*FlushThreshold))+o.Unsent
 	o.mu.Lock()
 	if err := o.mu.err; err != nil {
@@ -171,7 +171,7 @@ func (o *Output) enqueue(limit OutputLimit, most int64) error {
 		if o.room == nil {
 			o.room = make(chan struct{}, 1)
 		}
-		o.writing.Store(true) // last: who sees it may wait for room
+		o.writing.Store(true) // must be set last, because observers may wait on the channel
 		go o.write()
 	}
 	o.mu.Unlock()
@@ -184,13 +184,13 @@ func (o *Output) enqueue(limit OutputLimit, most int64) error {
 	return o.stall(held, most)
 }
 
-// full reports whether flush must wait, given the bytes pending for this client and for all.
+// isFull reports whether Flush must block, given the client's and the total pending bytes.
 func (o *Output) full(own, total, most int64) bool {
 	return own > most || total > o.pool.budget && own > MinPending
 }
 
-// stall waits until the client has read enough. held is the memory that the connection keeps
-// meanwhile and that the budget of pending bytes therefore does not limit.
+// stall blocks until the client has read enough. held is the memory that the connection retains in
+// the meantime, which the budget for pending bytes does not cover.
 func (o *Output) stall(held, most int64) error {
 	o.stalled.Set(held)
 	defer o.stalled.Set(0)
@@ -199,15 +199,15 @@ func (o *Output) stall(held, most int64) error {
 	}
 	for {
 		<-o.room
-		own, total := o.pending.add(0) // before the error: abandon sets that first, then frees the bytes
+		// Load before err: abandon sets err first, then clears pending.
+		own, total := o.pending.add(0)
 		if err := o.err(); err != nil || !o.full(own, total, most) {
 			return err
 		}
 	}
 }
 
-// Queued is what the writing goroutine has not written, in pieces and bytes. It is safe for
-// concurrent use.
+// Queued returns the number of buffers and bytes not yet written. It is safe for concurrent use.
 func (o *Output) Queued() (pieces int, bytes int64) {
 	bytes = o.pending.Load()
 	if bytes == 0 {
@@ -215,7 +215,7 @@ func (o *Output) Queued() (pieces int, bytes int64) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.mu.queue) + 1, bytes // one of them is being written
+	return len(o.mu.queue) + 1, bytes // plus the buffer being written
 }
 
 // Pending returns the number of queued bytes.
@@ -224,7 +224,7 @@ func (o *Output) Pending() int64 { return o.pending.Load() }
 // Stalled returns the memory that the connection holds while blocked in Flush, and 0 otherwise.
 func (o *Output) Stalled() int64 { return o.stalled.Load() }
 
-// ReleaseStalled stops charging that memory to the pool. Call it when evicting the connection.
+// ReleaseStalled stops charging the stalled memory to the pool. Call it when evicting a client.
 func (o *Output) ReleaseStalled() { o.stalled.Set(0) }
 
 // LastProgress returns the tick at which a blocking write last started or made progress.
@@ -236,7 +236,7 @@ func (o *Output) err() error {
 	return o.mu.err
 }
 
-// write sends the queue until it is empty or the connection ends.
+// write sends the queued buffers until none is left or the connection fails.
 func (o *Output) write() {
 	for {
 		o.mu.Lock()
@@ -258,7 +258,7 @@ func (o *Output) write() {
 	}
 }
 
-// writePiece writes a piece, which is empty if only the socket holds something.
+// writeBuffer writes one queued buffer. An empty buffer only flushes the socket.
 func (o *Output) writePiece(piece []byte) error {
 	for {
 		n, err := o.sock.Write(piece[:min(len(piece), writeChunk)])
@@ -272,8 +272,8 @@ func (o *Output) writePiece(piece []byte) error {
 	}
 }
 
-// abandon drops what waits. writing stays set, so that the next flush calls enqueue, which returns
-// the error.
+// abandon drops the queue. It leaves writing set, so that the next Flush calls enqueue, which
+// returns the error.
 func (o *Output) abandon(err error) {
 	o.mu.Lock()
 	o.mu.err = err
@@ -285,8 +285,8 @@ func (o *Output) abandon(err error) {
 
 func (o *Output) signal() { wake.Notify(o.room) }
 
-// Drain waits until nothing is pending, the connection has failed, or closeBound is over. A flush
-// that waits at the same time takes tokens from room too, so the last one is passed on.
+// Drain waits until nothing is pending, the connection fails or the timeout expires. It may consume
+// the signal that a blocked Flush is waiting for, so it signals again before returning.
 func (o *Output) Drain(timeout time.Duration) {
 	if !o.writing.Load() {
 		return
@@ -303,11 +303,11 @@ func (o *Output) Drain(timeout time.Duration) {
 	}
 }
 
-// Busy reports whether something waits for the client to read.
+// Busy reports whether output is waiting for the client to read.
 func (o *Output) Busy() bool { return o.writing.Load() || o.direct.Load() }
 
-// TooSlow reports whether writing has made no progress for bound ticks, or more than the soft limit
-// has been pending for too long.
+// TooSlow reports whether writing has made no progress for timeout ticks, or the pending output has
+// exceeded the soft limit for too long.
 func (o *Output) TooSlow(tick int64, l OutputLimit, bound int64) bool {
 	if tick-o.progress.Load() > bound {
 		return true

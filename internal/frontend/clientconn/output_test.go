@@ -11,8 +11,7 @@ import (
 	"time"
 )
 
-// newOutput is the output of one side of a connection in memory, which has no
-// buffer at all, and the other side.
+// newOutput returns an Output on an unbuffered in-memory connection, its pool and the client's end.
 func newOutput(t *testing.T) (*Output, *Pool, net.Conn) {
 	t.Helper()
 	here, there := net.Pipe()
@@ -24,7 +23,7 @@ func newOutput(t *testing.T) (*Output, *Pool, net.Conn) {
 	return o, all, there
 }
 
-// hand gives n bytes to the output, more than it sends by itself at once.
+// flushBytes flushes n bytes, which should be more than an inline write can send.
 func (o *Output) hand(t *testing.T, n int) {
 	t.Helper()
 	o.Buf = bytes.Repeat([]byte{'x'}, n)
@@ -33,8 +32,7 @@ func (o *Output) hand(t *testing.T, n int) {
 	}
 }
 
-// The soft limit counts the time for which too much has been waiting without a
-// break: a client that was slow once is not closed for being slow again later.
+// The soft limit applies to continuous excess only, so separate slow periods do not add up.
 func TestSoftLimitForgetsAfterABreak(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, all, there := newOutput(t)
@@ -44,7 +42,7 @@ func TestSoftLimitForgetsAfterABreak(t *testing.T) {
 			o.hand(t, 200<<10)
 			for range 5 { // half a second
 				if all.tick.Add(1); o.TooSlow(all.tick.Load(), limit, never) {
-					t.Fatal("closed before the time was over")
+					t.Fatal("too slow before the soft limit period elapsed")
 				}
 			}
 			if _, err := io.ReadFull(there, make([]byte, 200<<10)); err != nil {
@@ -52,26 +50,25 @@ func TestSoftLimitForgetsAfterABreak(t *testing.T) {
 			}
 			synctest.Wait()
 			if o.Busy() {
-				t.Fatal("something waits although all was read")
+				t.Fatal("still busy after everything was read")
 			}
 			all.tick.Add(1000)
 		}
 		o.hand(t, 200<<10)
 		for range Ticks(limit.SoftFor) + 1 {
 			if all.tick.Add(1); o.TooSlow(all.tick.Load(), limit, never) {
-				t.Fatal("closed before the time was over")
+				t.Fatal("too slow before the soft limit period elapsed")
 			}
 		}
 		if all.tick.Add(1); !o.TooSlow(all.tick.Load(), limit, never) {
-			t.Error("not closed although too much has waited too long")
+			t.Error("not too slow after the soft limit period elapsed")
 		}
 	})
 }
 
-// A flush that waits for room is woken when there is some, also while the end of the connection
-// waits for the last bytes to leave.
+// A blocked Flush returns even if Drain is waiting concurrently.
 func TestEndingWakesWhoWaitsForRoom(t *testing.T) {
-	for _, how := range []string{"all is read", "the connection breaks", "the time is up"} {
+	for _, how := range []string{"all is read", "the connection breaks", "timeout"} {
 		t.Run(how, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				o, _, there := newOutput(t)
@@ -105,21 +102,21 @@ func TestEndingWakesWhoWaitsForRoom(t *testing.T) {
 						t.Errorf("flush: %v", err)
 					}
 				default:
-					t.Error("flush is still waiting")
+					t.Error("Flush is still blocked")
 				}
 			})
 		})
 	}
 }
 
-// The same if the writer's last two signals come as one goroutine each would
-// have it: the piece before the error wakes one of the two, the error the other.
+// Flush also returns if it consumes the writer's last progress signal and Drain consumes the error
+// signal.
 func TestEndingPassesTheLastSignalOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, _, _ := newOutput(t)
 		o.room = make(chan struct{}, 1)
 		o.pending.Set(100)
-		o.writing.Store(true) // by a writer that is this test
+		o.writing.Store(true) // the test acts as the writer
 		flushed := make(chan error, 1)
 		go func() {
 			o.Buf = []byte("more")
@@ -140,17 +137,16 @@ func TestEndingPassesTheLastSignalOn(t *testing.T) {
 		select {
 		case err := <-flushed:
 			if err == nil {
-				t.Error("flush succeeds on a broken connection")
+				t.Error("Flush succeeded on a broken connection")
 			}
 		default:
-			t.Error("flush is still waiting")
+			t.Error("Flush is still blocked")
 			o.signal()
 		}
 	})
 }
 
-// What is pending is accounted for whatever way the connection ends, for one
-// client and for all of them.
+// A failed connection releases its pending bytes, both in its own account and in the pool.
 func TestPendingIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, all, there := newOutput(t)
@@ -160,30 +156,30 @@ func TestPendingIsGivenBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := o.pending.Load(); n != all.pending.Load() || n < 310<<10 {
-			t.Errorf("%d and %d bytes are pending", n, all.pending.Load())
+			t.Errorf("pending bytes: client %d, pool %d", n, all.pending.Load())
 		}
 		_ = there.Close()
 		synctest.Wait()
 		if a, b := o.pending.Load(), all.pending.Load(); a != 0 || b != 0 {
-			t.Errorf("%d and %d bytes are pending after the end", a, b)
+			t.Errorf("pending bytes after close: client %d, pool %d", a, b)
 		}
 		o.Buf = []byte("more")
 		if err := o.Flush(OutputLimit{}, MaxPending); err == nil {
-			t.Error("flush after the end succeeds")
+			t.Error("Flush succeeded after close")
 		}
 		if all.pending.Load() != 0 {
-			t.Error("what could not be sent is pending")
+			t.Error("unsent bytes are still counted as pending")
 		}
 	})
 }
 
-// The hard limit is one of what waits, not of what is sent.
+// The hard limit applies to pending bytes, not to the total sent.
 func TestHardLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, _, there := newOutput(t)
 		go func() { _, _ = io.Copy(io.Discard, there) }()
 		limit := OutputLimit{Hard: 100 << 10}
-		for range 50 { // half a MiB in all
+		for range 50 { // half a MiB in total
 			o.Buf = make([]byte, 10<<10)
 			if err := o.Flush(limit, MaxPending); err != nil {
 				t.Fatal(err)

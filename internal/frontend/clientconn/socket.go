@@ -14,30 +14,30 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
-// Socket is the connection to a client. Everything that depends on what kind of connection that
-// is stands here: a TCP or unix socket, one in memory, or one that wraps another, as TLS does.
+// Socket is a client connection over TCP, a Unix socket or an in-memory pipe, possibly wrapped by
+// another protocol such as TLS.
 //
-// A wrapper may hold bytes that the client has sent and that the kernel no longer has. Only the
-// wrapper can be asked for them. Whether the client has hung up, only the kernel knows.
+// A wrapper may buffer input that the kernel no longer holds, so checks for unread input must
+// consult the wrapper. Only the kernel can report a hang-up.
 type Socket struct {
 	conn    net.Conn
-	inner   net.Conn      // what conn wraps, or conn itself
-	kernel  *rawio.Socket // of inner; nil if that is in memory
+	inner   net.Conn      // innermost connection; conn itself if not wrapped
+	kernel  *rawio.Socket // raw access to inner; nil for in-memory connections
 	wrapped bool
-	secure  bool     // it uses TLS
-	below   retainer // what TLS writes to; nil if that waits for the client, as a plain wrapper does
+	secure  bool     // uses TLS
+	below   retainer // write buffer underneath TLS; nil if writes to conn may block
 
-	ahead []byte // what ReadAhead has read and Read has not returned
-	ended error  // what ended ReadAhead; Read returns it behind ahead
+	ahead []byte // buffered by ReadAhead, not yet returned by Read
+	ended error  // error from ReadAhead; Read returns it once ahead is empty
 }
 
-// wrapper is a connection on top of another one. A tls.Conn is one.
+// wrapper is a connection layered on another one, such as a tls.Conn.
 type wrapper interface{ NetConn() net.Conn }
 
-// retainer is a connection that takes every write at once, and keeps what the kernel does not take
-// until Flush.
+// bufferedConn is a connection whose writes never block. It buffers whatever the kernel does not
+// accept until Flush.
 type retainer interface {
-	Held() bool // something waits for Flush
+	Held() bool // reports whether data is buffered
 	Flush() error
 }
 
@@ -56,18 +56,18 @@ func NewSocket(conn net.Conn) *Socket {
 		s.inner, s.wrapped = w.NetConn(), true
 	}
 	if sc, ok := s.inner.(syscall.Conn); ok {
-		s.kernel, _ = rawio.NewSocket(sc) // fails if the connection has ended
+		s.kernel, _ = rawio.NewSocket(sc) // fails if the connection is closed
 	}
 	return s
 }
 
-// direct reports whether conn is the kernel's socket, so that bytes can go past package net.
+// isRaw reports whether conn is an unwrapped kernel socket, so that I/O can bypass package net.
 func (s *Socket) direct() bool { return s.kernel != nil && !s.wrapped }
 
 // Secure reports whether the connection uses TLS.
 func (s *Socket) Secure() bool { return s.secure }
 
-// Read waits for bytes of the client.
+// Read implements io.Reader. It first returns any input buffered by ReadAhead.
 func (s *Socket) Read(p []byte) (int, error) {
 	switch {
 	case len(s.ahead) > 0:
@@ -84,7 +84,7 @@ func (s *Socket) Read(p []byte) (int, error) {
 	return s.conn.Read(p)
 }
 
-// Write writes all of p, and what Held reports, however long that takes.
+// Write blocks until it has written p and any data buffered by earlier writes.
 func (s *Socket) Write(p []byte) (n int, err error) {
 	if s.below == nil {
 		return s.conn.Write(p)
@@ -101,14 +101,14 @@ func (s *Socket) Write(p []byte) (n int, err error) {
 	}
 }
 
-// recordSize is what TLS encrypts at a time.
+// recordSize is the maximum payload of a TLS record.
 const recordSize = 16 << 10
 
-// patient reports whether TryWrite can be used.
+// canTryWrite reports whether the connection supports tryWrite.
 func (s *Socket) patient() bool { return s.below != nil || s.direct() }
 
-// tryWrite writes what can be written without waiting. If Held reports true afterwards, the rest must
-// be written by Write, even if there is none.
+// tryWrite writes as much of p as it can without blocking. If hasBuffered reports true afterwards,
+// the caller must call Write, even if nothing is left of p.
 func (s *Socket) tryWrite(p []byte) (n int, err error) {
 	if s.below == nil {
 		return s.kernel.TryWrite(p)
@@ -121,16 +121,16 @@ func (s *Socket) tryWrite(p []byte) (n int, err error) {
 	return n, err
 }
 
-// held reports whether the kernel has not taken everything that TryWrite has written.
+// hasBuffered reports whether data accepted by tryWrite has yet to reach the kernel.
 func (s *Socket) held() bool { return s.below != nil && s.below.Held() }
 
 const (
-	aheadMax   = 4 << 10 // bytes that ReadAhead keeps
-	aheadPiece = 256     // and reads at once: many clients may wait
+	aheadMax   = 4 << 10 // bytes that ReadAhead buffers
+	aheadPiece = 256     // bytes per read; small because many clients may be blocked
 )
 
-// ReadAhead reads until Interrupt is called, aheadMax bytes are there, or the connection ends,
-// which it reports. It may run in place of Read only.
+// ReadAhead buffers input until Interrupt is called, the buffer is full or the connection closes,
+// and reports whether it closed. It must not run concurrently with Read.
 func (s *Socket) ReadAhead() (ended bool) {
 	buf := make([]byte, aheadPiece)
 	for len(s.ahead) < aheadMax {
@@ -147,17 +147,18 @@ func (s *Socket) ReadAhead() (ended bool) {
 	return false
 }
 
-// Interrupt makes reads return at once, with what a wrapper holds or with an error, until Resume.
-func (s *Socket) Interrupt() { _ = s.conn.SetReadDeadline(time.Unix(1, 0)) } // fails at the end
+// Interrupt makes reads non-blocking until Resume: they return a wrapper's buffered data or a
+// timeout error.
+func (s *Socket) Interrupt() { _ = s.conn.SetReadDeadline(time.Unix(1, 0)) } // fails only if closed
 
-// ReadUntil makes reads return an error from an instant on, until Resume.
-func (s *Socket) ReadUntil(t time.Time) { _ = s.conn.SetReadDeadline(t) } // as above
+// SetReadDeadline makes reads fail from time t until Resume.
+func (s *Socket) ReadUntil(t time.Time) { _ = s.conn.SetReadDeadline(t) } // fails only if closed
 
-// Resume lets reads wait again.
-func (s *Socket) Resume() { _ = s.conn.SetReadDeadline(time.Time{}) } // as above
+// Resume clears the read deadline.
+func (s *Socket) Resume() { _ = s.conn.SetReadDeadline(time.Time{}) } // fails only if closed
 
-// Unread reports whether the client has sent something that Read has not returned. Only the
-// goroutine that reads may ask.
+// HasUnread reports whether the client has sent data that Read has not returned yet. Only the
+// reading goroutine may call it.
 func (s *Socket) Unread() bool {
 	if s.wrapped && len(s.ahead) == 0 && s.ended == nil {
 		s.Interrupt()
@@ -167,8 +168,8 @@ func (s *Socket) Unread() bool {
 	return len(s.ahead) > 0 || s.Arrived()
 }
 
-// Arrived reports whether the kernel has bytes that were not read. While Read waits that is all
-// there can be. It is safe for concurrent use.
+// Readable reports whether the kernel holds unread data. While Read is blocked, there is no unread
+// data anywhere else. It is safe for concurrent use.
 func (s *Socket) Arrived() (some bool) {
 	s.control(func(fd uintptr) {
 		n, err := peek(fd)
@@ -184,32 +185,30 @@ func peek(fd uintptr) (int, error) {
 	return n, err
 }
 
-// HungUp reports whether the client has ended its side of the connection, even if unread bytes
-// stand before the end. It is safe for concurrent use.
+// HungUp reports whether the client has closed its side of the connection. On Linux this works even
+// if unread data remains. It is safe for concurrent use.
 func (s *Socket) HungUp() (gone bool) {
 	ended := s.control(func(fd uintptr) { gone = peerClosed(fd) })
 	return gone || ended
 }
 
-// Cork holds back what is written from now on until CloseWrite or Close, so that the client gets
-// the last reply and the end of the connection at once.
+// Cork delays further output until CloseWrite or Close, so that the client receives the last reply
+// and the EOF together.
 func (s *Socket) Cork() { s.control(cork) }
 
-// Descriptor is the number of the connection's file, or -1 if it has none.
+// Descriptor returns the connection's file descriptor, or -1 if it has none.
 func (s *Socket) Descriptor() (n int) {
 	n = -1
 	s.control(func(fd uintptr) { n = int(fd) })
 	return n
 }
 
-// control calls fn with the descriptor, if there is one. It reports whether the connection has
-// ended.
+// control calls fn with the file descriptor, if any, and reports whether the connection is closed.
 func (s *Socket) control(fn func(fd uintptr)) (ended bool) {
 	return s.kernel != nil && s.kernel.Control(fn) != nil
 }
 
-// CloseWrite ends our side of the connection; false if the connection can only be closed as a
-// whole.
+// CloseWrite shuts down the write side of the connection and reports whether it succeeded.
 func (s *Socket) CloseWrite() bool {
 	for conn := s.conn; ; {
 		half, ok := conn.(interface{ CloseWrite() error })
@@ -224,39 +223,39 @@ func (s *Socket) CloseWrite() bool {
 	}
 }
 
-// Discard drops what the client sends until it ends the connection, or Close is called.
+// Discard drops input until the client disconnects or Close is called.
 func (s *Socket) Discard() {
 	s.Resume()
-	_, _ = io.Copy(io.Discard, s.conn) // whatever ends it
+	_, _ = io.Copy(io.Discard, s.conn) // any error means the connection is done
 }
 
-// Close ends the connection, and what waits for it. It may be called again.
-func (s *Socket) Close() { _ = s.conn.Close() } // nobody is left to get the error
+// Close closes the connection and interrupts blocked I/O. It is idempotent.
+func (s *Socket) Close() { _ = s.conn.Close() } // the caller cannot act on an error
 
-// KeepAlive has the kernel probe an idle peer after period and, like Redis, three times more
-// within another period.
+// KeepAlive configures TCP keepalive as Redis does: probing starts after period, with three probes
+// within another period. Zero disables it.
 func (s *Socket) KeepAlive(period time.Duration) {
 	if tcp, ok := s.inner.(*net.TCPConn); ok {
 		interval := max(period/3, time.Second)
 		cfg := net.KeepAliveConfig{Enable: period > 0, Idle: period, Interval: interval, Count: 3}
-		_ = tcp.SetKeepAliveConfig(cfg) // without it a dead peer is found later
+		_ = tcp.SetKeepAliveConfig(cfg) // best effort
 	}
 }
 
-// SameMachine reports whether the client is on this machine.
+// IsLocal reports whether the client runs on the same host.
 func (s *Socket) SameMachine() bool {
 	addr, ok := s.conn.RemoteAddr().(*net.TCPAddr)
 	return !ok || addr.IP.IsLoopback()
 }
 
-// OnUnixSocket reports whether the client uses a unix socket.
+// IsUnix reports whether the connection uses a Unix socket.
 func (s *Socket) OnUnixSocket() bool {
 	_, ok := s.conn.LocalAddr().(*net.UnixAddr)
 	return ok
 }
 
-// RemoteAddr is where the client comes from, as Redis shows it. For a unix socket that is the
-// path of the socket, since the client's end has no name.
+// RemoteAddr returns the client's address in Redis's format. The client end of a Unix socket is
+// unnamed, so the socket path is used instead.
 func (s *Socket) RemoteAddr() string {
 	if s.OnUnixSocket() {
 		return s.LocalAddr()
@@ -264,10 +263,10 @@ func (s *Socket) RemoteAddr() string {
 	return showAddr(s.conn.RemoteAddr())
 }
 
-// LocalAddr is the address that the client connected to, as Redis shows it.
+// LocalAddr returns the address that the client connected to, in Redis's format.
 func (s *Socket) LocalAddr() string { return showAddr(s.conn.LocalAddr()) }
 
-// showAddr appends the port 0 to the path of a unix socket.
+// formatAddr formats a as Redis does, with port 0 appended to Unix socket paths.
 func showAddr(a net.Addr) string {
 	switch {
 	case a == nil:
