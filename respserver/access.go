@@ -12,21 +12,21 @@ import (
 )
 
 // denialReason is the reason that ACL LOG reports for a denied command or login.
-type accessReason uint8
+type denialReason uint8
 
 const (
-	deniedCommand accessReason = iota
+	deniedCommand denialReason = iota
 	deniedKey
 	deniedChannel
 	deniedLogin
-	accessReasons // number of reasons
+	numDenialReasons // number of reasons
 )
 
-func (r accessReason) String() string {
-	return [accessReasons]string{"command", "key", "channel", "auth"}[r]
+func (r denialReason) String() string {
+	return [numDenialReasons]string{"command", "key", "channel", "auth"}[r]
 }
 
-func reasonOf(d acl.Denial) accessReason {
+func reasonOf(d acl.Denial) denialReason {
 	switch d {
 	case acl.DeniedKey, acl.DeniedAllKeys:
 		return deniedKey
@@ -38,45 +38,45 @@ func reasonOf(d acl.Denial) accessReason {
 }
 
 // aclDenial describes a denied command or login.
-type refusedAccess struct {
-	reason accessReason
-	object []byte // the command, key or channel
-	user   string
-	known  bool // the user exists
+type aclDenial struct {
+	reason     denialReason
+	object     []byte // the command, key or channel
+	user       string
+	userExists bool // the user exists
 }
 
 // aclLog records denied commands and logins for ACL LOG. It stores no values, and only a prefix of
 // long keys. It is safe for concurrent use.
-type accessLog struct {
-	counts    [accessReasons]atomic.Int64       // since startup
-	described atomic.Pointer[clientDescription] // cached for denials in scripts
+type aclLog struct {
+	counts     [numDenialReasons]atomic.Int64    // since startup
+	lastClient atomic.Pointer[clientDescription] // cached for denials in scripts
 
 	mu struct {
 		sync.Mutex
 		entries list.List // of *aclLogEntry, newest first
-		made    int64     // entries created since startup
+		created int64     // entries created since startup
 	}
 }
 
 // aclLogEntry aggregates similar denials that occur close together.
-type accessEntry struct {
-	accessKind
+type aclLogEntry struct {
+	aclLogKey
 	id, count        int64
 	client           string // CLIENT LIST line of the latest client
 	created, updated int64  // Unix milliseconds
 }
 
 // aclLogKey holds the fields by which denials are grouped.
-type accessKind struct {
-	reason                accessReason
+type aclLogKey struct {
+	reason                denialReason
 	context, object, user string
 }
 
 const (
 	// As in Redis, a denial is merged into a matching entry among the newest aclLogSearchDepth, if
 	// that entry was updated within aclLogGroupMillis.
-	accessGroup    = 60_000
-	accessSearched = 10
+	aclLogGroupMillis = 60_000
+	aclLogSearchDepth = 10
 )
 
 // scriptContext is the ACL LOG context of denials inside scripts and functions.
@@ -89,12 +89,12 @@ func (s *Server) DeniedInScript(origin int64, c *command.Call, why acl.Denial, o
 	if why == acl.DeniedCommand {
 		object = []byte(c.Spec.FullName())
 	}
-	refusal := refusedAccess{reason: reasonOf(why), object: object, user: c.User, known: true}
-	s.diag.access.add(s, s.client(origin), scriptContext, &refusal)
+	rejection := aclDenial{reason: reasonOf(why), object: object, user: c.User, userExists: true}
+	s.diag.aclLog.add(s, s.client(origin), scriptContext, &rejection)
 }
 
 // record adds a denial for c. It must be called on c's goroutine.
-func (l *accessLog) note(c *client, a *refusedAccess) {
+func (l *aclLog) record(c *client, a *aclDenial) {
 	context := "toplevel"
 	if c.tx != nil || c.inExec() {
 		context = "multi"
@@ -103,18 +103,18 @@ func (l *accessLog) note(c *client, a *refusedAccess) {
 }
 
 // add counts and logs a denial. c is nil if the client is not connected to this node.
-func (l *accessLog) add(s *Server, c *client, context string, a *refusedAccess) {
+func (l *aclLog) add(s *Server, c *client, context string, a *aclDenial) {
 	l.counts[a.reason].Add(1)
-	most := s.tuning().AccessLog
-	if most <= 0 {
+	limit := s.runtimeConfig().AccessLog
+	if limit <= 0 {
 		return
 	}
 	object := a.object
 	if a.reason == deniedKey || a.reason == deniedChannel {
 		object = resp.Beginning(object)
 	}
-	kind := accessKind{reason: a.reason, context: context, object: string(object), user: a.user}
-	if !a.known {
+	kind := aclLogKey{reason: a.reason, context: context, object: string(object), user: a.user}
+	if !a.userExists {
 		kind.user = string(resp.Beginning([]byte(a.user))) // may be a misplaced password
 	}
 	now := s.cfg.Clock.WallMilli()
@@ -122,15 +122,15 @@ func (l *accessLog) add(s *Server, c *client, context string, a *refusedAccess) 
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	place := l.findLocked(&kind, now)
-	if place == nil {
-		place = l.mu.entries.PushFront(&accessEntry{accessKind: kind, id: l.mu.made, created: now})
-		l.mu.made++
+	elem := l.findLocked(&kind, now)
+	if elem == nil {
+		elem = l.mu.entries.PushFront(&aclLogEntry{aclLogKey: kind, id: l.mu.created, created: now})
+		l.mu.created++
 	}
-	l.mu.entries.MoveToFront(place)
-	e := place.Value.(*accessEntry) //nolint:forcetypeassert // only type in the list
+	l.mu.entries.MoveToFront(elem)
+	e := elem.Value.(*aclLogEntry) //nolint:forcetypeassert // only type in the list
 	e.count, e.updated, e.client = e.count+1, now, info
-	for l.mu.entries.Len() > most {
+	for l.mu.entries.Len() > limit {
 		l.mu.entries.Remove(l.mu.entries.Back())
 	}
 }
@@ -143,51 +143,51 @@ type clientDescription struct {
 
 // describe returns the client-info field of a denial. A script can be denied a million times while
 // it blocks other clients, so its client is described at most once per millisecond.
-func (l *accessLog) describe(c *client, context string, now int64) string {
+func (l *aclLog) describe(c *client, context string, now int64) string {
 	if c == nil {
 		return ""
 	}
-	last := l.described.Load()
+	last := l.lastClient.Load()
 	if context == scriptContext && last != nil && last.id == c.id && last.at == now {
 		return last.text
 	}
 	var info strings.Builder
-	describe(&info, c, c.card.read().usage, 0)
+	describeClient(&info, c, c.info.attrs().usage, 0)
 	d := &clientDescription{c.id, now, strings.TrimSuffix(info.String(), "\n")}
 	if context == scriptContext {
-		l.described.Store(d)
+		l.lastClient.Store(d)
 	}
 	return d.text
 }
 
 // findLocked returns the entry to merge a denial into, or nil.
-func (l *accessLog) findLocked(kind *accessKind, now int64) *list.Element {
-	place := l.mu.entries.Front()
-	for range accessSearched {
-		if place == nil {
+func (l *aclLog) findLocked(kind *aclLogKey, now int64) *list.Element {
+	elem := l.mu.entries.Front()
+	for range aclLogSearchDepth {
+		if elem == nil {
 			return nil
 		}
-		if e := place.Value.(*accessEntry); e.accessKind == *kind && now-e.updated <= accessGroup { //nolint:forcetypeassert // only type in the list
-			return place
+		if e := elem.Value.(*aclLogEntry); e.aclLogKey == *kind && now-e.updated <= aclLogGroupMillis { //nolint:forcetypeassert // only type in the list
+			return elem
 		}
-		place = place.Next()
+		elem = elem.Next()
 	}
 	return nil
 }
 
-func (l *accessLog) clear() {
+func (l *aclLog) clear() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.entries.Init()
 }
 
 // latest returns the newest entries in the reply format of ACL LOG.
-func (l *accessLog) show(most, now int64) []resp.Value {
+func (l *aclLog) latest(limit, now int64) []resp.Value {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	shown := []resp.Value{}
-	for place := l.mu.entries.Front(); place != nil && int64(len(shown)) < most; place = place.Next() {
-		e := place.Value.(*accessEntry) //nolint:forcetypeassert // only type in the list
+	for elem := l.mu.entries.Front(); elem != nil && int64(len(shown)) < limit; elem = elem.Next() {
+		e := elem.Value.(*aclLogEntry) //nolint:forcetypeassert // only type in the list
 		shown = append(shown, resp.Map(
 			resp.BulkString("count"), resp.Int(e.count),
 			resp.BulkString("reason"), resp.BulkString(e.reason.String()),

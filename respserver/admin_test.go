@@ -31,9 +31,9 @@ func (f *fakeMembers) ChangeSecret(_ context.Context, secret string) ([]string, 
 func TestRaftSnapshot(t *testing.T) { start(t).dial(t).want("RAFT SNAPSHOT", "OK") }
 
 // staticUsers is a fixed set of users.
-type constant struct{ users *acl.Users }
+type staticUsers struct{ users *acl.Users }
 
-func (c constant) Users() *acl.Users { return c.users }
+func (c staticUsers) Users() *acl.Users { return c.users }
 
 // P7: A denied RAFT SECRET does not leak the secret in the error, ACL LOG or CLIENT LIST.
 func TestRefusedSecretIsNotShown(t *testing.T) {
@@ -42,7 +42,7 @@ func TestRefusedSecretIsNotShown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := start(t, withAdmin(t, adminapi.Config{Members: f}), func(c *respserver.Config) { c.Users = constant{acl.Join(user)} }).dial(t)
+	p := start(t, withAdmin(t, adminapi.Config{Members: f}), func(c *respserver.Config) { c.Users = staticUsers{acl.Join(user)} }).dial(t)
 	for _, line := range []string{"RAFT SECRET planted", "CLIENT LIST", "ACL LOG"} {
 		got := p.do(line)
 		if strings.Contains(got, "planted") || len(f.secrets) > 0 {

@@ -11,26 +11,26 @@ import (
 )
 
 // argLayout names the arguments of a command. It is derived from the documented syntax.
-type layout struct {
-	places  []string            // arguments before the first option
-	options map[string][]string // upper-case keywords and the arguments that follow each
+type argLayout struct {
+	positional []string            // arguments before the first option
+	options    map[string][]string // upper-case keywords and the arguments that follow each
 }
 
 // Arguments with these names are numbers or keywords rather than user data. A client may still send
 // anything in place of a keyword.
 var (
-	countNames = []string{
+	numericArgs = []string{
 		"bit", "count", "cursor", "db", "destination-db", "end", "index", "index1", "index2", "len", "limit", "milliseconds", "num-matches", "numfields",
 		"numkeys", "numlocal", "numreplicas", "offset", "rank", "seconds", "start", "stop", "timeout", "ttl", "unix-time-milliseconds", "unix-time-seconds",
 	}
-	wordNames = []string{"category", "command", "command-name", "encoding", "event", "function", "operation", "parameter", "section"}
+	keywordArgs = []string{"category", "command", "command-name", "encoding", "event", "function", "operation", "parameter", "section"}
 )
 
 // channelArgs are arguments that may contain a key name.
-var topicNames = []string{"channel", "pattern", "shardchannel"}
+var channelArgs = []string{"channel", "pattern", "shardchannel"}
 
-func layoutOf(s *command.Spec) layout {
-	l := layout{options: map[string][]string{}}
+func parseLayout(s *command.Spec) argLayout {
+	l := argLayout{options: map[string][]string{}}
 	last := ""
 	for _, name := range strings.FieldsFunc(s.Syntax, func(r rune) bool { return strings.ContainsRune("[]<>|. ", r) }) {
 		switch {
@@ -38,7 +38,7 @@ func layoutOf(s *command.Spec) layout {
 			last = name
 			l.options[name] = nil
 		case last == "":
-			l.places = append(l.places, name)
+			l.positional = append(l.positional, name)
 		default:
 			l.options[last] = append(l.options[last], name)
 		}
@@ -51,60 +51,60 @@ const redacted = "(redacted)"
 
 // Pseudo argument names that do not occur in any syntax.
 const (
-	itsName = "NAME"   // command or subcommand name
-	itsWord = "OPTION" // keyword
-	itsKey  = "KEY"
-	maxWord = 32 // bytes
+	argCommand    = "NAME"   // command or subcommand name
+	argKeyword    = "OPTION" // keyword
+	argKey        = "KEY"
+	maxKeywordLen = 32 // bytes
 )
 
 // formatArgs formats the first n arguments for SLOWLOG and MONITOR, truncating each to maxBytes.
 // mode is the value of the shown-arguments directive.
-func (e *entry) shown(args [][]byte, n, most int, what string) []string {
-	names := e.namesOf(args[:min(n, len(args))])
+func (e *entry) formatArgs(args [][]byte, n, maxBytes int, mode string) []string {
+	names := e.argNames(args[:min(n, len(args))])
 	for _, k := range e.spec.KeysOf(nil, args) {
 		if k.Pos < len(names) {
-			names[k.Pos] = itsKey
+			names[k.Pos] = argKey
 		}
 	}
-	texts := make([]string, len(names))
+	strs := make([]string, len(names))
 	for i, name := range names {
 		text := args[i]
 		switch {
-		case name != itsName && e.spec.Secret != nil && e.spec.Secret(args, i):
+		case name != argCommand && e.spec.Secret != nil && e.spec.Secret(args, i):
 			text = []byte(redacted)
 		// Shown verbatim.
-		case what == config.ArgumentsAll, what == config.ArgumentsKeys && name == itsKey, harmless(name, text):
-		case name == itsKey, slices.Contains(topicNames, name):
+		case mode == config.ArgumentsAll, mode == config.ArgumentsKeys && name == argKey, isHarmless(name, text):
+		case name == argKey, slices.Contains(channelArgs, name):
 			text = resp.Beginning(text)
-		case slices.Contains(wordNames, name):
+		case slices.Contains(keywordArgs, name):
 			text = resp.OptionName(text)
 		default:
 			text = fmt.Appendf(nil, "(%d bytes)", len(text))
 		}
-		texts[i] = shortened(text, most)
+		strs[i] = truncateArg(text, maxBytes)
 	}
-	return texts
+	return strs
 }
 
 // truncateArg truncates a long argument in the same format as Redis.
-func shortened(text []byte, most int) string {
-	if len(text) <= most {
+func truncateArg(text []byte, limit int) string {
+	if len(text) <= limit {
 		return string(text)
 	}
-	return string(text[:most]) + fmt.Sprintf("... (%d more bytes)", len(text)-most)
+	return string(text[:limit]) + fmt.Sprintf("... (%d more bytes)", len(text)-limit)
 }
 
 // argNames returns the syntax name of each argument, or "" where it is unknown.
-func (e *entry) namesOf(args [][]byte) []string {
+func (e *entry) argNames(args [][]byte) []string {
 	names := make([]string, len(args))
-	following := e.layout.places
+	following := e.layout.positional
 	for i, arg := range args {
 		if i == 0 || i == 1 && strings.Contains(e.name, "|") {
-			names[i] = itsName
+			names[i] = argCommand
 			continue
 		}
-		if next, option := e.layout.options[strings.ToUpper(string(arg[:min(len(arg), maxWord)]))]; option {
-			names[i], following = itsWord, next
+		if next, option := e.layout.options[strings.ToUpper(string(arg[:min(len(arg), maxKeywordLen)]))]; option {
+			names[i], following = argKeyword, next
 		} else if len(following) > 0 {
 			names[i], following = following[0], following[1:]
 		}
@@ -113,11 +113,11 @@ func (e *entry) namesOf(args [][]byte) []string {
 }
 
 // isHarmless reports whether an argument is a keyword, number or hash that reveals no user data.
-func harmless(name string, arg []byte) bool {
+func isHarmless(name string, arg []byte) bool {
 	switch {
-	case name == itsName, name == itsWord:
+	case name == argCommand, name == argKeyword:
 		return true
-	case slices.Contains(countNames, name):
+	case slices.Contains(numericArgs, name):
 		_, err := resp.ParseInt(arg)
 		return err == nil
 	}

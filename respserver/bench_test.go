@@ -12,7 +12,7 @@ import (
 // BenchmarkPipelinedReads measures the socket-to-socket cost of a GET in a long pipeline.
 func BenchmarkPipelinedReads(b *testing.B) {
 	const together = 48
-	w := startWhole(b)
+	w := startFullStack(b)
 	conn, err := net.Dial("tcp", w.addr)
 	if err != nil {
 		b.Fatal(err)
@@ -20,7 +20,7 @@ func BenchmarkPipelinedReads(b *testing.B) {
 	defer conn.Close()
 	value := strings.Repeat("v", 64)
 	reply := make([]byte, together*len("$64\r\n"+value+"\r\n"))
-	ask := func(request []byte, reply []byte) {
+	fn := func(request []byte, reply []byte) {
 		if _, err := conn.Write(request); err != nil {
 			b.Fatal(err)
 		}
@@ -28,13 +28,13 @@ func BenchmarkPipelinedReads(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	ask(testkit.AppendCommand(nil, "SET", "key", value), reply[:len("+OK\r\n")])
+	fn(testkit.AppendCommand(nil, "SET", "key", value), reply[:len("+OK\r\n")])
 	var pipeline []byte
 	for range together {
 		pipeline = testkit.AppendCommand(pipeline, "GET", "key")
 	}
 	for b.Loop() {
-		ask(pipeline, reply)
+		fn(pipeline, reply)
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*together), "ns/GET")
 }

@@ -7,19 +7,19 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
-// clientInfo is the client state that other goroutines may read, for example for CLIENT LIST.
-type card struct {
-	db, proto  atomic.Int32
-	last       atomic.Pointer[entry] // most recent command
-	subs       [pubsub.Kinds]atomic.Int32
-	changes    atomic.Bool // waiting for a membership change; see WaitDrained
-	authorized atomic.Bool
-	delayed    atomic.Bool // waiting out the delay after a failed login
-	readOnly   atomic.Bool // READONLY: replicas may serve reads
-	login      atomic.Pointer[login]
-	topics     atomic.Pointer[pubsub.Subscriber]
-	monitors   atomic.Pointer[entry] // the MONITOR command, while active
-	follows    atomic.Pointer[entry] // the PSYNC command, once the client is a Redis replica
+// clientInfoCommand is the client state that other goroutines may read, for example for CLIENT LIST.
+type clientInfo struct {
+	db, proto       atomic.Int32
+	last            atomic.Pointer[entry] // most recent command
+	subs            [pubsub.Kinds]atomic.Int32
+	changingMembers atomic.Bool // waiting for a membership change; see WaitDrained
+	authorized      atomic.Bool
+	authDelayed     atomic.Bool // waiting out the delay after a failed login
+	readOnly        atomic.Bool // READONLY: replicas may serve reads
+	login           atomic.Pointer[login]
+	topics          atomic.Pointer[pubsub.Subscriber]
+	monitors        atomic.Pointer[entry] // the MONITOR command, while active
+	psync           atomic.Pointer[entry] // the PSYNC command, once the client is a Redis replica
 
 	tx struct {
 		multi   atomic.Int32 // commands queued since MULTI; -1 outside a transaction
@@ -28,47 +28,49 @@ type card struct {
 	}
 	mu struct {
 		sync.Mutex
-		particulars
+		clientAttrs
 	}
 }
 
 // clientAttrs holds the client's self-reported attributes and its memory usage.
-type particulars struct {
+type clientAttrs struct {
 	name, libName, libVer string
 	noEvict, noTouch      bool
 	usage                 usage
 }
 
-func (k *card) read() particulars {
+func (k *clientInfo) attrs() clientAttrs {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.mu.particulars
+	return k.mu.clientAttrs
 }
 
-func (k *card) update(fn func(p *particulars)) {
+func (k *clientInfo) update(fn func(p *clientAttrs)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	fn(&k.mu.particulars)
+	fn(&k.mu.clientAttrs)
 }
 
 // subscriptions returns the number of channel and pattern subscriptions.
-func (k *card) subscriptions() int {
+func (k *clientInfo) subscriptions() int {
 	return int(k.subs[pubsub.ToChannel].Load() + k.subs[pubsub.ToPattern].Load())
 }
 
 // subscribed reports whether the client is in the pubsub class.
-func (k *card) subscribed() bool { return k.subscriptions() > 0 || k.subs[pubsub.ToShard].Load() > 0 }
+func (k *clientInfo) subscribed() bool {
+	return k.subscriptions() > 0 || k.subs[pubsub.ToShard].Load() > 0
+}
 
 // isListening reports whether the client is subscribed or in MONITOR mode.
-func (k *card) listens() bool { return k.subscribed() || k.monitors.Load() != nil }
+func (k *clientInfo) isListening() bool { return k.subscribed() || k.monitors.Load() != nil }
 
 // inTransaction reports whether the client has sent MULTI or WATCH, so more commands will follow.
-func (k *card) engaged() bool { return k.tx.multi.Load() >= 0 || k.tx.watched.Load() > 0 }
+func (k *clientInfo) inTransaction() bool { return k.tx.multi.Load() >= 0 || k.tx.watched.Load() > 0 }
 
 // inHandshake reports whether the last command was a connection command such as AUTH or PING.
 // Clients send their actual command right afterwards, and many libraries do not retry it if the
 // connection closes.
-func (k *card) introduces() bool {
+func (k *clientInfo) inHandshake() bool {
 	e := k.last.Load()
 	return e != nil && e.spec.ACL().In("connection")
 }

@@ -24,28 +24,28 @@ type client struct {
 	id      int64
 	cluster bool // connected through a Redis Cluster port
 
-	life    lifecycle         // controls when the connection closes
+	lc      lifecycle         // controls when the connection closes
 	in      input             // reads requests
-	replies replies           // encodes replies
+	replies replyWriter       // encodes replies
 	out     clientconn.Output // sends encoded replies
 	pushes  pushes            // delivers push messages
 	state   localState        // read access to the node's state
 	record  recorder          // records command statistics
-	card    card              // state visible to other goroutines
+	info    clientInfo        // state visible to other goroutines
 
-	sess session
-	seg  segment      // commands awaiting execution
-	tx   *transaction // nil outside MULTI
-	seen watchList
+	sess    session
+	seg     segment      // commands awaiting execution
+	tx      *transaction // nil outside MULTI
+	watched watchList
 
-	follows psyncserver.Request // REPLCONF and PSYNC parameters of a Redis replica
+	replica psyncserver.Request // REPLCONF and PSYNC parameters of a Redis replica
 
-	now   step          // running local command; its entry is nil if the segment will count it
-	idled time.Duration // time that the running command has spent blocked
+	current    step          // running local command; its entry is nil if the segment will count it
+	blockedFor time.Duration // time that the running command has spent blocked
 
-	led      bool  // connected while the node was mistaken for the master; see Role
-	misled   bool  // such a client got READONLY and must be disconnected
-	failures uint8 // consecutive failed logins; see delayAuthFailure
+	misrouted    bool  // connected while the node was mistaken for the master; see Role
+	disconnect   bool  // such a client got READONLY and must be disconnected
+	authFailures uint8 // consecutive failed logins; see delayAuthFailure
 }
 
 var _ adminapi.Conn = (*client)(nil)
@@ -53,12 +53,12 @@ var _ adminapi.Conn = (*client)(nil)
 // session holds the connection settings that RESET clears.
 type session struct {
 	db         int
-	who        identity
+	identity   identity
 	authorized bool
 	muted      muteMode
 	track      tracker // CLIENT TRACKING state
-	unseen     bool    // reads do not update key access statistics
-	tuned      *Tuning // source of the reader's current limits
+	noTouch    bool    // reads do not update key access statistics
+	runtime    *Tuning // source of the reader's current limits
 }
 
 // muteMode is the CLIENT REPLY mode.
@@ -82,57 +82,57 @@ func (c *client) Proto() int { return c.replies.proto }
 func (c *client) DB() int { return c.sess.db }
 
 // User returns the name of the authenticated user.
-func (c *client) User() string { return c.sess.who.name }
+func (c *client) User() string { return c.sess.identity.name }
 
 // Secure reports whether the client uses TLS.
 func (c *client) Secure() bool { return c.sock.Secure() }
 
 // CloseUnanswered closes the connection after the replies to earlier commands are sent.
-func (c *client) CloseUnanswered() { c.life.ending = true }
+func (c *client) CloseUnanswered() { c.lc.closing = true }
 
 // Context implements adminapi.Conn.
-func (c *client) Context() context.Context { return c.life.ctx }
+func (c *client) Context() context.Context { return c.lc.ctx }
 
 // KeepDuringHandover implements adminapi.Conn.
 func (c *client) KeepDuringHandover() (release func()) {
-	c.card.changes.Store(true)
-	return func() { c.card.changes.Store(false) }
+	c.info.changingMembers.Store(true)
+	return func() { c.info.changingMembers.Store(false) }
 }
 
 func (c *client) selectDB(db int) {
 	c.sess.db = db
-	c.card.db.Store(int32(db))
+	c.info.db.Store(int32(db))
 }
 
 func (c *client) setProto(proto int) {
 	c.replies.proto = proto
-	c.card.proto.Store(int32(proto))
+	c.info.proto.Store(int32(proto))
 }
 
 // reset restores the state of a new connection.
 func (c *client) reset() {
 	c.endTransaction()
-	c.pushes.end()
+	c.pushes.stop()
 	c.sess.track.stop()
 	c.sess = session{track: tracker{table: c.srv.tracking, id: c.id}}
 	c.setProto(2)
 	c.selectDB(0)
-	c.card.readOnly.Store(false)
-	c.card.update(func(p *particulars) {
+	c.info.readOnly.Store(false)
+	c.info.update(func(p *clientAttrs) {
 		p.name, p.noEvict, p.noTouch = "", false, false
 	})
-	c.become(c.srv.users(), acl.DefaultName, "")
-	c.limit()
+	c.setUser(c.srv.users(), acl.DefaultName, "")
+	c.applyLimits()
 }
 
 // applyLimits applies the current request limits. It also authorizes the client if the default user
 // needs no password.
-func (c *client) limit() {
-	c.sess.tuned = c.srv.tuning()
-	c.record.slowFrom = c.sess.tuned.slowFrom
-	c.sess.authorized = c.sess.authorized || open(c.sess.who.users)
-	c.card.authorized.Store(c.sess.authorized)
-	l := c.sess.tuned.Requests
+func (c *client) applyLimits() {
+	c.sess.runtime = c.srv.runtimeConfig()
+	c.record.slowThreshold = c.sess.runtime.slowThreshold
+	c.sess.authorized = c.sess.authorized || isPasswordless(c.sess.identity.users)
+	c.info.authorized.Store(c.sess.authorized)
+	l := c.sess.runtime.Requests
 	l.Unauthenticated = !c.sess.authorized
 	c.in.rd.SetLimits(l)
 }
@@ -144,31 +144,31 @@ func (c *client) limit() {
 // never served by a replica.
 func (c *client) serve() {
 	defer c.finish()
-	c.sock.KeepAlive(c.srv.tuning().KeepAlive)
+	c.sock.KeepAlive(c.srv.runtimeConfig().KeepAlive)
 	for {
 		cmds, err := c.in.rd.ReadPipeline()
 		if c.srv.cfg.Roles != nil {
 			c.state.role = c.srv.cfg.Roles.Role()
 		}
-		if !c.life.begin(c.srv.tick.Load()) {
+		if !c.lc.begin(c.srv.tick.Load()) {
 			return
 		}
 		if err != nil {
-			c.refuseInput(err)
+			c.handleReadError(err)
 			return
 		}
-		err = c.carryOut(cmds)
-		if err == nil && c.card.follows.Load() != nil {
-			c.lead()
+		err = c.runPipeline(cmds)
+		if err == nil && c.info.psync.Load() != nil {
+			c.serveReplica()
 		}
-		if err != nil || c.life.ending || !c.life.end(c.srv.tick.Load()) {
+		if err != nil || c.lc.closing || !c.lc.end(c.srv.tick.Load()) {
 			return
 		}
 	}
 }
 
 // handleReadError replies to a protocol error. Other read errors get no reply.
-func (c *client) refuseInput(err error) {
+func (c *client) handleReadError(err error) {
 	broken, ok := errors.AsType[resp.Error](err)
 	if !ok {
 		if errors.Is(err, resp.ErrQueryLimit) {
@@ -177,18 +177,18 @@ func (c *client) refuseInput(err error) {
 		return
 	}
 	c.srv.stats.errors.count(broken)
-	c.replies.turn.Lock()
-	defer c.replies.turn.Unlock()
+	c.replies.mu.Lock()
+	defer c.replies.mu.Unlock()
 	c.replies.write(resp.Err(broken), false)
 	_ = c.replies.flush() // the connection is closing anyway
 }
 
 // runPipeline executes one pipeline and sends its replies.
-func (c *client) carryOut(cmds []resp.Command) error {
-	c.replies.turn.Lock()
-	defer c.replies.turn.Unlock()
-	if c.sess.tuned != c.srv.tuning() {
-		c.limit()
+func (c *client) runPipeline(cmds []resp.Command) error {
+	c.replies.mu.Lock()
+	defer c.replies.mu.Unlock()
+	if c.sess.runtime != c.srv.runtimeConfig() {
+		c.applyLimits()
 	}
 	c.pushes.sendInvalidations() // invalidations for earlier reads precede the replies
 	for i := range cmds {
@@ -196,58 +196,58 @@ func (c *client) carryOut(cmds []resp.Command) error {
 		if c.sess.track.caching && c.tx == nil {
 			c.sess.track.endCaching(cmds[i].Args[0])
 		}
-		if c.life.ending || c.replies.failed != nil {
+		if c.lc.closing || c.replies.err != nil {
 			break
 		}
 	}
-	c.settle()
+	c.runSegment()
 	c.pushes.sendInvalidations()
-	c.srv.stats.commands.Add(c.record.ran)
-	c.record.ran = 0
-	if c.replies.failed != nil {
-		return c.replies.failed
+	c.srv.stats.commands.Add(c.record.executed)
+	c.record.executed = 0
+	if c.replies.err != nil {
+		return c.replies.err
 	}
-	c.life.ending = c.life.ending || c.seg.lost
-	if c.misled || c.retires() {
-		c.life.ending = true
+	c.lc.closing = c.lc.closing || c.seg.inDoubt
+	if c.disconnect || c.shouldDrain() {
+		c.lc.closing = true
 		c.sock.Cork()
 	}
 	return c.replies.flush()
 }
 
 // closeTimeout limits how long a closing connection may take to send its last replies.
-const closeBound = time.Second
+const closeTimeout = time.Second
 
 // finish closes the connection and releases its resources. It also recovers from panics.
 func (c *client) finish() {
-	c.srv.contain(c.id, &c.life, recover())
-	c.pushes.end()
-	c.out.Drain(closeBound)
-	if (c.misled || c.srv.drain.retiring.Load()) && c.sock.CloseWrite() {
-		c.srv.forget(c)
+	c.srv.handlePanic(c.id, &c.lc, recover())
+	c.pushes.stop()
+	c.out.Drain(closeTimeout)
+	if (c.disconnect || c.srv.drain.active.Load()) && c.sock.CloseWrite() {
+		c.srv.unregister(c)
 		c.srv.linger(c.sock)
 	}
-	c.life.close()
+	c.lc.close()
 	c.in.requests.Set(0)
 	if c.pushes.inbox.Load() != nil {
 		c.srv.tracking.Forget(c.id)
 	}
-	c.srv.forget(c)
+	c.srv.unregister(c)
 }
 
 // handlePanic logs a panic recovered while serving a client, and closes the connection.
-func (s *Server) contain(id int64, l *lifecycle, p any) {
+func (s *Server) handlePanic(id int64, l *lifecycle, p any) {
 	if p == nil {
 		return
 	}
 	s.stats.panics.Add(1)
-	s.cfg.Log.Error("panic while serving a client", "client", id, "panic", withoutContents(p), "stack", string(debug.Stack()))
+	s.cfg.Log.Error("panic while serving a client", "client", id, "panic", redactPanic(p), "stack", string(debug.Stack()))
 	l.close()
 }
 
 // redactPanic describes a panic value without revealing user data. Runtime errors never contain
 // requests or keys; any other value is reduced to its type.
-func withoutContents(p any) string {
+func redactPanic(p any) string {
 	if err, ok := p.(runtime.Error); ok {
 		return err.Error()
 	}

@@ -20,17 +20,17 @@ type Shard interface {
 
 // checkSlot rejects a Redis Cluster client's command if its keys span several slots, and redirects
 // it if it must run on the master.
-func refuseElsewhere(c *client, e *entry, args [][]byte) error {
+func checkSlot(c *client, e *entry, args [][]byte) error {
 	if !c.cluster {
 		return nil
 	}
 	slot, err := c.slot(e, args)
-	if err != nil || slot == command.NoSlot || c.state.role.serves() && !c.seg.lost || c.readsHere(e) {
+	if err != nil || slot == command.NoSlot || c.state.role.actsAsMaster() && !c.seg.inDoubt || c.replicaMayServe(e) {
 		return err
 	}
-	c.settle() // earlier replies must not wait for a master to be found
-	err = c.moved(slot)
-	if c.state.role = c.srv.cfg.Roles.Role(); c.state.role.serves() {
+	c.runSegment() // earlier replies must not wait for a master to be found
+	err = c.movedError(slot)
+	if c.state.role = c.srv.cfg.Roles.Role(); c.state.role.actsAsMaster() {
 		return nil // this node became master in the meantime
 	}
 	return err
@@ -38,7 +38,7 @@ func refuseElsewhere(c *client, e *entry, args [][]byte) error {
 
 // checkClusterRules rejects commands that Redis Cluster forbids, such as those that use other
 // databases or access keys by pattern.
-func refuseClustered(c *client, e *entry, args [][]byte) error {
+func checkClusterRules(c *client, e *entry, args [][]byte) error {
 	if !c.cluster {
 		return nil
 	}
@@ -48,12 +48,12 @@ func refuseClustered(c *client, e *entry, args [][]byte) error {
 // slot returns the hash slot of a command's keys, or of the whole transaction for EXEC.
 func (c *client) slot(e *entry, args [][]byte) (int, error) {
 	switch {
-	case !e.commits:
+	case !e.isExec:
 		return slotOf(e, args)
 	case c.tx == nil:
 		return command.NoSlot, nil
 	}
-	return c.tx.slot, c.tx.crossed
+	return c.tx.slot, c.tx.slotErr
 }
 
 // slotOf returns the hash slot of a command's keys. A script without declared keys gets slot 0,
@@ -68,20 +68,20 @@ func slotOf(e *entry, args [][]byte) (int, error) {
 
 // replicaMayServe reports whether a replica may execute the command, which is the case for shard
 // channel commands and for reads after READONLY.
-func (c *client) readsHere(e *entry) bool {
+func (c *client) replicaMayServe(e *entry) bool {
 	switch {
 	case e.spec.Has(command.FlagPubSub):
 		return true
-	case !c.card.readOnly.Load():
+	case !c.info.readOnly.Load():
 		return false
-	case e.commits:
+	case e.isExec:
 		return !slices.ContainsFunc(c.tx.queue, func(q call) bool { return q.Spec.IsWrite() })
 	}
 	return !e.spec.IsWrite()
 }
 
 // movedError returns the error that redirects the client to the master.
-func (c *client) moved(slot int) error {
+func (c *client) movedError(slot int) error {
 	if addr := c.srv.cfg.Shard.MasterAddr(c.Secure()); addr != "" {
 		return resp.Moved(slot, addr)
 	}
@@ -90,8 +90,8 @@ func (c *client) moved(slot int) error {
 
 // redirectReply returns the reply of s for a Redis Cluster client. If the command was rejected
 // without being executed because the node is no longer master, the error becomes a redirection.
-func (c *client) redirected(s *step) resp.Value {
-	if !s.void {
+func (c *client) redirectReply(s *step) resp.Value {
+	if !s.rejected {
 		return s.reply
 	}
 	if text := resp.Error(s.reply.Bytes()); text != resp.ErrReadOnly && text != resp.ErrMasterDown {
@@ -106,11 +106,11 @@ func (c *client) redirected(s *step) resp.Value {
 	if slot == command.NoSlot {
 		return s.reply
 	}
-	return resp.Err(c.moved(slot))
+	return resp.Err(c.movedError(slot))
 }
 
 // isRedirect reports whether err has a prefix that Redis Cluster client libraries act on.
-func redirects(err error) bool {
+func isRedirect(err error) bool {
 	switch code, _, _ := strings.Cut(err.Error(), " "); code {
 	case "MOVED", "CROSSSLOT", "CLUSTERDOWN":
 		return true
@@ -122,12 +122,12 @@ func redirects(err error) bool {
 // because MOVED will redirect the client. There are three exceptions. A READONLY client could see
 // an older state after a newer one. A blocked command might never return. A caching client would
 // miss invalidations on a partitioned node, although it still receives them after a handover.
-func (c *client) stays() bool {
-	if c.card.follows.Load() != nil { // Redis replicas do not need the master
+func (c *client) survivesStepDown() bool {
+	if c.info.psync.Load() != nil { // Redis replicas do not need the master
 		return true
 	}
-	if !c.cluster || c.card.readOnly.Load() || c.life.is(stateBlocked) {
+	if !c.cluster || c.info.readOnly.Load() || c.lc.is(stateBlocked) {
 		return false
 	}
-	return c.pushes.inbox.Load() == nil || c.srv.drain.retiring.Load()
+	return c.pushes.inbox.Load() == nil || c.srv.drain.active.Load()
 }

@@ -16,15 +16,15 @@ import (
 )
 
 type fakeShard struct {
-	addr  atomic.Pointer[string]
-	asked atomic.Int64
-	found func() // optional hook called by MasterAddr
+	addr   atomic.Pointer[string]
+	calls  atomic.Int64
+	onCall func() // optional hook called by MasterAddr
 }
 
 func (s *fakeShard) MasterAddr(secure bool) string {
-	s.asked.Add(1)
-	if s.found != nil {
-		s.found()
+	s.calls.Add(1)
+	if s.onCall != nil {
+		s.onCall()
 	}
 	addr := *s.addr.Load()
 	if secure && addr != "" {
@@ -43,7 +43,7 @@ func newFakeShard() *fakeShard {
 func (s *fakeShard) moveTo(addr string) { s.addr.Store(&addr) }
 
 // startCluster starts a server with a Redis Cluster port and a regular port.
-func startCluster(tb testing.TB) (clients, others *rig, shard *fakeShard) {
+func startCluster(tb testing.TB) (clients, others *testServer, shard *fakeShard) {
 	tb.Helper()
 	shard = newFakeShard()
 	others = start(tb, func(c *respserver.Config) {
@@ -55,17 +55,17 @@ func startCluster(tb testing.TB) (clients, others *rig, shard *fakeShard) {
 }
 
 // serveCluster adds a Redis Cluster port to a running server.
-func serveCluster(tb testing.TB, others *rig) *rig {
+func serveCluster(tb testing.TB, others *testServer) *testServer {
 	tb.Helper()
 	ln, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	clients := &rig{Server: others.Server, node: others.node, addr: ln.Addr().String(), cancel: cancel, done: make(chan struct{})}
+	clients := &testServer{Server: others.Server, node: others.node, addr: ln.Addr().String(), cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(clients.done)
-		if err := clients.ServeCluster(ctx, secured.listen(ln)); err != nil {
+		if err := clients.ServeCluster(ctx, testTransport.listen(ln)); err != nil {
 			tb.Errorf("ServeCluster: %v", err)
 		}
 	}()
@@ -78,10 +78,10 @@ func serveCluster(tb testing.TB, others *rig) *rig {
 }
 
 const (
-	movedFoo = "!MOVED 12182 10.0.0.2:700"
-	notHere  = "!READONLY You can't write against a read only replica."
-	crossed  = "!CROSSSLOT Keys in request don't hash to the same slot"
-	noShards = "!ERR This instance has cluster support disabled"
+	movedFoo        = "!MOVED 12182 10.0.0.2:700"
+	readOnlyErr     = "!READONLY You can't write against a read only replica."
+	crossSlot       = "!CROSSSLOT Keys in request don't hash to the same slot"
+	clusterDisabled = "!ERR This instance has cluster support disabled"
 )
 
 // P8: A replica redirects Redis Cluster clients to the master, but serves their reads after
@@ -89,7 +89,7 @@ const (
 func TestReplicasSendClusterClientsToTheMaster(t *testing.T) {
 	clients, others, shard := startCluster(t)
 	clients.node.setRole(respserver.Role{LinkUp: true})
-	play(t, clients.dial(t), []exchange{
+	runExchanges(t, clients.dial(t), []exchange{
 		{"GET foo", movedFoo},
 		{"SET foo 1", movedFoo},
 		{"ASKING", "OK"},
@@ -109,20 +109,20 @@ func TestReplicasSendClusterClientsToTheMaster(t *testing.T) {
 		{"GET foo", movedFoo},
 		{"EXEC", "!EXECABORT Transaction discarded because of previous errors."},
 	})
-	play(t, others.dial(t), []exchange{
+	runExchanges(t, others.dial(t), []exchange{
 		{"GET foo", "null"},
-		{"SET foo 1", notHere},
-		{"READONLY", noShards},
-		{"ASKING", noShards},
-		{"CLUSTER KEYSLOT foo", noShards},
-		{"CLUSTER COUNTKEYSINSLOT 1", noShards},
+		{"SET foo 1", readOnlyErr},
+		{"READONLY", clusterDisabled},
+		{"ASKING", clusterDisabled},
+		{"CLUSTER KEYSLOT foo", clusterDisabled},
+		{"CLUSTER COUNTKEYSINSLOT 1", clusterDisabled},
 		{"MGET foo bar", "[null null]"},
 		{"SELECT 1", "OK"},
 	})
 	shard.moveTo("")
 	clients.dial(t).want("GET foo", "!CLUSTERDOWN The cluster is down")
 	clients.node.setRole(respserver.Role{Forward: true})
-	if asked := shard.asked.Load(); clients.dial(t).do("SET foo 1") != "OK" || shard.asked.Load() != asked {
+	if asked := shard.calls.Load(); clients.dial(t).do("SET foo 1") != "OK" || shard.calls.Load() != asked {
 		t.Error("a forwarding node redirected a client")
 	}
 }
@@ -130,7 +130,7 @@ func TestReplicasSendClusterClientsToTheMaster(t *testing.T) {
 // P8: A command sent during an election waits, and is served if this node wins.
 func TestClusterClientsWaitForTheNextMaster(t *testing.T) {
 	clients, _, shard := startCluster(t)
-	shard.found = func() { clients.node.setRole(respserver.Role{Master: true}) }
+	shard.onCall = func() { clients.node.setRole(respserver.Role{Master: true}) }
 	clients.node.setRole(respserver.Role{})
 	p := clients.dial(t)
 	p.send("GET foo", "SET foo 1", "GET foo")
@@ -140,23 +140,23 @@ func TestClusterClientsWaitForTheNextMaster(t *testing.T) {
 // As in Redis, the keys of a command or of a whole transaction must be in one slot.
 func TestClusterClientsUseOneSlotAtATime(t *testing.T) {
 	clients, _, _ := startCluster(t)
-	play(t, clients.dial(t), []exchange{
-		{"MGET foo bar", crossed},
+	runExchanges(t, clients.dial(t), []exchange{
+		{"MGET foo bar", crossSlot},
 		{"MGET foo {foo}bar", "[null null]"},
 		{"MULTI", "OK"},
 		{"SET foo 1", "QUEUED"},
 		{"PING", "QUEUED"},
 		{"SET bar 1", "QUEUED"},
-		{"EXEC", crossed},
+		{"EXEC", crossSlot},
 		{"EXEC", "!ERR EXEC without MULTI"},
 		{"MULTI", "OK"},
 		{"SET foo 1", "QUEUED"},
 		{"SET {foo}2 1", "QUEUED"},
 		{"EXEC", "[OK OK]"},
 		{"MULTI", "OK"},
-		{"MGET foo bar", crossed},
+		{"MGET foo bar", crossSlot},
 		{"EXEC", "!EXECABORT Transaction discarded because of previous errors."},
-		{"WATCH foo bar", crossed},
+		{"WATCH foo bar", crossSlot},
 		{"GET foo", "1"},
 	})
 }
@@ -165,7 +165,7 @@ func TestClusterClientsUseOneSlotAtATime(t *testing.T) {
 func TestClusterClientsFindACluster(t *testing.T) {
 	clients, others, _ := startCluster(t)
 	p := clients.dial(t)
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"SELECT 0", "OK"},
 		{"SELECT 1", "!ERR SELECT is not allowed in cluster mode"},
 		{"SELECT 99", "!ERR SELECT is not allowed in cluster mode"},
@@ -192,8 +192,8 @@ func TestClusterClientsFindACluster(t *testing.T) {
 func TestKeysOfASlot(t *testing.T) {
 	clients, others, _ := startCluster(t)
 	other := others.dial(t)
-	play(t, other, []exchange{{"SELECT 1", "OK"}, {"SET foo 1", "OK"}})
-	play(t, clients.dial(t), []exchange{
+	runExchanges(t, other, []exchange{{"SELECT 1", "OK"}, {"SET foo 1", "OK"}})
+	runExchanges(t, clients.dial(t), []exchange{
 		{"CLUSTER COUNTKEYSINSLOT 12182", ":0"},
 		{"CLUSTER GETKEYSINSLOT 12182 10", "[]"},
 		{"SET foo 1", "OK"},
@@ -213,7 +213,7 @@ func TestKeysOfASlot(t *testing.T) {
 	p := clients.dial(t)
 	p.send("CLUSTER GETKEYSINSLOT 12182 1")
 	if v := p.read(); v.Len() != 1 {
-		t.Errorf("got %s, want one key", show(v))
+		t.Errorf("got %s, want one key", formatReply(v))
 	}
 }
 
@@ -233,7 +233,7 @@ func TestClusterClientsStayWhenTheMasterChanges(t *testing.T) {
 	clients.Retire()
 	stays.want("SET foo 2", movedFoo)
 	clients.dial(t).want("GET foo", "1") // new connections are served too
-	if !clients.Retired(t.Context(), quiet, nil) {
+	if !clients.Retired(t.Context(), quietPeriod, nil) {
 		t.Error("the drain waits for clients that may stay connected")
 	}
 	reads.wantClosed()
@@ -257,7 +257,7 @@ func TestClusterClientsLeaveWithTheAddress(t *testing.T) {
 	clients.node.setRole(respserver.Role{LinkUp: true})
 	p := clients.dial(t)
 	p.want("GET foo", movedFoo) // the drain waits only for connected clients
-	ctx, cancel := context.WithTimeout(t.Context(), testBound)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	gone := make(chan struct{})
 	go func() {
@@ -277,31 +277,31 @@ func TestClusterClientsLeaveWithTheAddress(t *testing.T) {
 }
 
 // startFullStackCluster is like startFullStack, but adds a Redis Cluster port.
-func startWholeCluster(t *testing.T) (w *whole, clients *rig) {
+func startFullStackCluster(t *testing.T) (w *fullStack, clients *testServer) {
 	t.Helper()
-	w = startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Shard = newFakeShard() })
-	return w, serveCluster(t, w.rig)
+	w = startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Shard = newFakeShard() })
+	return w, serveCluster(t, w.testServer)
 }
 
 // P2: A script may read undeclared keys, which may be stale on a replica. Replicas therefore
 // redirect scripts unless the client has sent READONLY.
 func TestReplicasSendScriptsToTheMaster(t *testing.T) {
-	w, clients := startWholeCluster(t)
+	w, clients := startFullStackCluster(t)
 	p := clients.dial(t)
 	const script = "EVAL return(redis.call('get','foo')) 0"
-	play(t, p, []exchange{{"SET foo 1", "OK"}, {script, "1"}})
+	runExchanges(t, p, []exchange{{"SET foo 1", "OK"}, {script, "1"}})
 	w.stepDown()
-	play(t, p, []exchange{{script, "!MOVED 0 10.0.0.2:700"}, {"READONLY", "OK"}, {script, "1"}})
+	runExchanges(t, p, []exchange{{script, "!MOVED 0 10.0.0.2:700"}, {"READONLY", "OK"}, {script, "1"}})
 }
 
 // P8: A command that blocks just after the node stepped down is also terminated, because it would
 // wait forever on a partitioned node.
 func TestClusterClientsDoNotWaitAtAFormerMaster(t *testing.T) {
-	w, clients := startWholeCluster(t)
+	w, clients := startFullStackCluster(t)
 	p := clients.dial(t)
 	w.loop.Hold()
 	p.send("BLPOP k 0")
-	w.waiting(t, 1)
+	w.awaitHeld(t, 1)
 	w.role.Store(&respserver.Role{})
 	w.CloseClients()
 	w.loop.Release()

@@ -17,8 +17,8 @@ import (
 func aclSpec(changes ...*command.Spec) *command.Spec {
 	const admin = command.FlagAdmin
 	const perUser = "O(N) where N is the number of users"
-	sub := func(name string, arity int, flags command.Flags, syntax, summary string, do body) *command.Spec {
-		return documented(serverSpec(name, arity, command.FlagNoScript|flagsAnytime|flags, "6.0.0", do), syntax, summary)
+	sub := func(name string, arity int, flags command.Flags, syntax, summary string, do handler) *command.Spec {
+		return withDocs(serverSpec(name, arity, command.FlagNoScript|flagsAnytime|flags, "6.0.0", do), syntax, summary)
 	}
 	cat := sub("cat", -2, 0, "[categoryname]", "Lists the ACL categories, or the commands in a category.", aclCat)
 	cat.Complexity = "O(1) since the categories and commands are a fixed set."
@@ -51,19 +51,19 @@ func aclSpec(changes ...*command.Spec) *command.Spec {
 }
 
 // fixedUserSpecs returns SETUSER and DELUSER for a port whose users are fixed by the configuration.
-func fixedUsers() []*command.Spec {
-	sub := func(name, syntax string, do body) *command.Spec {
-		return documented(serverSpec(name, -3, flagsAdmin, "6.0.0", do), syntax, "Not supported: this port's users are defined in the configuration.")
+func fixedUserSpecs() []*command.Spec {
+	sub := func(name, syntax string, do handler) *command.Spec {
+		return withDocs(serverSpec(name, -3, flagsAdmin, "6.0.0", do), syntax, "Not supported: this port's users are defined in the configuration.")
 	}
 	refuse := func(command.Conn, [][]byte) resp.Value { return resp.Err(resp.ErrFixedUsers) }
 	return []*command.Spec{
 		sub("setuser", "username [rule [rule ...]]", refuse),
-		sub("deluser", "username [username ...]", refuseDelUser),
+		sub("deluser", "username [username ...]", rejectDelUser),
 	}
 }
 
 // rejectDelUser fails unless there is nothing to delete, in which case it replies as Redis does.
-func refuseDelUser(conn command.Conn, args [][]byte) resp.Value {
+func rejectDelUser(conn command.Conn, args [][]byte) resp.Value {
 	users := conn.(*client).srv.users()
 	for _, name := range args[2:] {
 		switch {
@@ -116,9 +116,9 @@ func describeSelector(s *acl.Selector) []resp.Value {
 	return bulks([]string{"commands", s.Commands, "keys", s.Keys, "channels", s.Channels})
 }
 
-func bulks(texts []string) []resp.Value {
-	list := make([]resp.Value, len(texts))
-	for i, text := range texts {
+func bulks(strs []string) []resp.Value {
+	list := make([]resp.Value, len(strs))
+	for i, text := range strs {
 		list[i] = resp.BulkString(text)
 	}
 	return list
@@ -228,25 +228,25 @@ func useFile(conn command.Conn, act func(UserFile, context.Context) error) resp.
 	if c.srv.cfg.UserFile == nil {
 		return resp.Err(resp.ErrNoACLFile)
 	}
-	return c.ask(func(ctx context.Context) error { return act(c.srv.cfg.UserFile, ctx) })
+	return c.runChange(func(ctx context.Context) error { return act(c.srv.cfg.UserFile, ctx) })
 }
 
 // defaultACLLogCount is the number of entries that ACL LOG returns by default.
-const accessShown = 10
+const defaultACLLogCount = 10
 
 func aclLog(conn command.Conn, args [][]byte) resp.Value {
-	srv, most := conn.(*client).srv, int64(accessShown)
+	srv, limit := conn.(*client).srv, int64(defaultACLLogCount)
 	switch {
 	case len(args) > 3:
 		return resp.Err(resp.SubcommandArity("acl", args[1]))
-	case len(args) == 3 && word(args[2], "RESET"):
-		srv.diag.access.clear()
+	case len(args) == 3 && isKeyword(args[2], "RESET"):
+		srv.diag.aclLog.clear()
 		return resp.OK
 	case len(args) == 3:
 		var err error
-		if most, err = resp.ParseInt(args[2]); err != nil {
+		if limit, err = resp.ParseInt(args[2]); err != nil {
 			return resp.Err(err)
 		}
 	}
-	return resp.Array(srv.diag.access.show(most, srv.cfg.Clock.WallMilli())...)
+	return resp.Array(srv.diag.aclLog.latest(limit, srv.cfg.Clock.WallMilli())...)
 }

@@ -9,12 +9,12 @@ import (
 )
 
 // isKeyword reports whether arg equals w, ignoring case.
-func word(arg []byte, w string) bool { return strings.EqualFold(string(arg), w) }
+func isKeyword(arg []byte, w string) bool { return strings.EqualFold(string(arg), w) }
 
 func clientID(conn command.Conn, _ [][]byte) resp.Value { return resp.Int(conn.ID()) }
 
 func clientGetName(conn command.Conn, _ [][]byte) resp.Value {
-	name := conn.(*client).card.read().name
+	name := conn.(*client).info.attrs().name
 	if name == "" {
 		return resp.Null
 	}
@@ -25,7 +25,7 @@ func clientSetName(conn command.Conn, args [][]byte) resp.Value {
 	if err := checkLabel(args[2], resp.ErrClientName); err != nil {
 		return resp.Err(err)
 	}
-	conn.(*client).card.update(func(p *particulars) { p.name = string(args[2]) })
+	conn.(*client).info.update(func(p *clientAttrs) { p.name = string(args[2]) })
 	return resp.OK
 }
 
@@ -46,28 +46,28 @@ func checkLabel(b []byte, special error) error {
 }
 
 func clientSetInfo(conn command.Conn, args [][]byte) resp.Value {
-	var set func(p *particulars)
+	var set func(p *clientAttrs)
 	option := strings.ToLower(string(args[2]))
 	switch option {
 	case "lib-name":
-		set = func(p *particulars) { p.libName = string(args[3]) }
+		set = func(p *clientAttrs) { p.libName = string(args[3]) }
 	case "lib-ver":
-		set = func(p *particulars) { p.libVer = string(args[3]) }
+		set = func(p *clientAttrs) { p.libVer = string(args[3]) }
 	default:
 		return resp.Err(resp.UnrecognizedOption.Of(resp.OptionName(args[2])))
 	}
 	if err := checkLabel(args[3], resp.SpecialCharacters(option)); err != nil {
 		return resp.Err(err)
 	}
-	conn.(*client).card.update(set)
+	conn.(*client).info.update(set)
 	return resp.OK
 }
 
-func onOff(arg []byte) (on bool, err error) {
+func parseOnOff(arg []byte) (on bool, err error) {
 	switch {
-	case word(arg, "ON"):
+	case isKeyword(arg, "ON"):
 		return true, nil
-	case word(arg, "OFF"):
+	case isKeyword(arg, "OFF"):
 		return false, nil
 	}
 	return false, resp.ErrSyntax
@@ -75,21 +75,21 @@ func onOff(arg []byte) (on bool, err error) {
 
 // noEvict only sets a flag in CLIENT LIST, because the shared memory limits apply to all clients.
 func noEvict(conn command.Conn, args [][]byte) resp.Value {
-	return switchFlag(conn, args[2], func(p *particulars) *bool { return &p.noEvict })
+	return switchFlag(conn, args[2], func(p *clientAttrs) *bool { return &p.noEvict })
 }
 
 // noTouch affects only reads. Writes update a key's access statistics on every node.
 func noTouch(conn command.Conn, args [][]byte) resp.Value {
-	conn.(*client).sess.unseen = word(args[2], "ON")
-	return switchFlag(conn, args[2], func(p *particulars) *bool { return &p.noTouch })
+	conn.(*client).sess.noTouch = isKeyword(args[2], "ON")
+	return switchFlag(conn, args[2], func(p *clientAttrs) *bool { return &p.noTouch })
 }
 
-func switchFlag(conn command.Conn, arg []byte, flag func(p *particulars) *bool) resp.Value {
-	on, err := onOff(arg)
+func switchFlag(conn command.Conn, arg []byte, flag func(p *clientAttrs) *bool) resp.Value {
+	on, err := parseOnOff(arg)
 	if err != nil {
 		return resp.Err(err)
 	}
-	conn.(*client).card.update(func(p *particulars) { *flag(p) = on })
+	conn.(*client).info.update(func(p *clientAttrs) { *flag(p) = on })
 	return resp.OK
 }
 
@@ -97,15 +97,15 @@ func switchFlag(conn command.Conn, arg []byte, flag func(p *particulars) *bool) 
 func clientReply(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	switch {
-	case word(args[2], "ON"):
+	case isKeyword(args[2], "ON"):
 		c.sess.muted = muteOff
 		if c.inExec() {
 			return resp.OK
 		}
 		c.replies.write(resp.OK, false)
-	case word(args[2], "OFF"):
+	case isKeyword(args[2], "OFF"):
 		c.sess.muted = muteOn
-	case word(args[2], "SKIP"):
+	case isKeyword(args[2], "SKIP"):
 		if c.sess.muted != muteOn {
 			c.sess.muted = muteSkip
 		}
@@ -120,9 +120,9 @@ func clientUnblock(conn command.Conn, args [][]byte) resp.Value {
 	switch {
 	case len(args) > 4:
 		return resp.Err(resp.SubcommandArity("client", args[1]))
-	case len(args) == 4 && word(args[3], "ERROR"):
+	case len(args) == 4 && isKeyword(args[3], "ERROR"):
 		why = wakeError
-	case len(args) == 4 && !word(args[3], "TIMEOUT"):
+	case len(args) == 4 && !isKeyword(args[3], "TIMEOUT"):
 		return resp.Err(resp.ErrUnblockReason)
 	}
 	id, err := resp.ParseInt(args[2])
@@ -130,41 +130,41 @@ func clientUnblock(conn command.Conn, args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	target := conn.(*client).srv.client(id)
-	return resp.Flag(target != nil && target.life.unblock(why))
+	return resp.Flag(target != nil && target.lc.unblock(why))
 }
 
 func clientSpec() *command.Spec {
 	const admin = command.FlagAdmin
 	const each = "O(N) where N is the number of client connections"
-	list := documented(clientSub("list", -2, admin, "2.4.0", clientList),
+	list := withDocs(clientSub("list", -2, admin, "2.4.0", clientList),
 		"[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]", "Lists the open connections.")
 	list.Complexity, list.Tips = each, []string{"nondeterministic_output"}
-	kill := documented(clientSub("kill", -3, admin, "2.4.0", clientKill),
+	kill := withDocs(clientSub("kill", -3, admin, "2.4.0", clientKill),
 		"<ip:port | filter value [filter value ...]>", "Closes the matching connections.")
 	kill.Complexity = each
-	info := documented(clientSub("info", 2, 0, "6.2.0", clientInfo), "", "Returns information about the connection.")
+	info := withDocs(clientSub("info", 2, 0, "6.2.0", clientInfoCommand), "", "Returns information about the connection.")
 	info.Tips = []string{"nondeterministic_output"}
-	unblock := documented(clientSub("unblock", -3, admin, "5.0.0", clientUnblock),
+	unblock := withDocs(clientSub("unblock", -3, admin, "5.0.0", clientUnblock),
 		"client-id [TIMEOUT | ERROR]", "Unblocks a blocked client.")
 	unblock.Complexity = "O(log N) where N is the number of client connections"
-	setInfo := documented(clientSub("setinfo", 4, 0, "7.2.0", clientSetInfo),
+	setInfo := withDocs(clientSub("setinfo", 4, 0, "7.2.0", clientSetInfo),
 		"<LIB-NAME libname | LIB-VER libver>", "Sets the name or version of the connection's client library.")
 	setInfo.Newer = true
-	touch := documented(clientSub("no-touch", 3, 0, "7.2.0", noTouch),
+	touch := withDocs(clientSub("no-touch", 3, 0, "7.2.0", noTouch),
 		"<ON | OFF>", "Controls whether the connection's commands affect LRU and LFU statistics.")
 	touch.Newer = true
 	container := &command.Spec{
 		Name: "client", Arity: -2, Group: "connection", Since: "2.4.0", Complexity: dependsOnSubcommand,
 		Summary: "A container for client connection commands.",
 		Sub: append([]*command.Spec{
-			documented(clientSub("getname", 2, 0, "2.6.9", clientGetName), "", "Returns the connection name."),
-			documented(clientSub("id", 2, 0, "5.0.0", clientID), "", "Returns the connection's client ID."),
+			withDocs(clientSub("getname", 2, 0, "2.6.9", clientGetName), "", "Returns the connection name."),
+			withDocs(clientSub("id", 2, 0, "5.0.0", clientID), "", "Returns the connection's client ID."),
 			info, kill, list,
-			documented(clientSub("no-evict", 3, admin, "7.0.0", noEvict), "<ON | OFF>", "Sets the connection's no-evict flag."),
+			withDocs(clientSub("no-evict", 3, admin, "7.0.0", noEvict), "<ON | OFF>", "Sets the connection's no-evict flag."),
 			touch,
-			documented(clientSub("reply", 3, 0, "3.2.0", clientReply), "<ON | OFF | SKIP>", "Controls whether the server replies to commands."),
+			withDocs(clientSub("reply", 3, 0, "3.2.0", clientReply), "<ON | OFF | SKIP>", "Controls whether the server replies to commands."),
 			setInfo,
-			documented(clientSub("setname", 3, 0, "2.6.9", clientSetName), "connection-name", "Sets the connection name."),
+			withDocs(clientSub("setname", 3, 0, "2.6.9", clientSetName), "connection-name", "Sets the connection name."),
 			unblock, pauseSpec(), unpauseSpec(),
 		}, trackingSpecs()...),
 	}
@@ -172,6 +172,6 @@ func clientSpec() *command.Spec {
 	return container
 }
 
-func clientSub(name string, arity int, flags command.Flags, since string, do body) *command.Spec {
+func clientSub(name string, arity int, flags command.Flags, since string, do handler) *command.Spec {
 	return connectionSpec(name, arity, command.FlagNoScript|flagsAnytime|flags, since, do)
 }

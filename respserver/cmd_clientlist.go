@@ -38,8 +38,8 @@ func parseClass(arg []byte) (clientClass, error) {
 	return classAny, resp.ClientType.Of(arg)
 }
 
-func (k *card) class() clientClass {
-	if k.follows.Load() != nil {
+func (k *clientInfo) class() clientClass {
+	if k.psync.Load() != nil {
 		return classReplica
 	}
 	if k.subscribed() {
@@ -49,7 +49,7 @@ func (k *card) class() clientClass {
 }
 
 func clientList(conn command.Conn, args [][]byte) resp.Value {
-	keep, err := parseList(args)
+	keep, err := parseListFilter(args)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -61,23 +61,23 @@ func clientList(conn command.Conn, args [][]byte) resp.Value {
 		switch {
 		case !keep(c):
 		case c == caller:
-			describe(&text, c, c.in.present(args), len(c.out.Buf))
+			describeClient(&text, c, c.in.currentUsage(args), len(c.out.Buf))
 		default:
-			describe(&text, c, c.card.read().usage, 0)
+			describeClient(&text, c, c.info.attrs().usage, 0)
 		}
 	}
 	return resp.Verbatim(text.String())
 }
 
 // parseListFilter parses the options of CLIENT LIST.
-func parseList(args [][]byte) (keep func(*client) bool, err error) {
+func parseListFilter(args [][]byte) (keep func(*client) bool, err error) {
 	switch {
 	case len(args) == 2:
 		return func(*client) bool { return true }, nil
-	case len(args) == 4 && word(args[2], "TYPE"):
+	case len(args) == 4 && isKeyword(args[2], "TYPE"):
 		class, err := parseClass(args[3])
-		return func(c *client) bool { return c.card.class() == class }, err
-	case len(args) > 3 && word(args[2], "ID"):
+		return func(c *client) bool { return c.info.class() == class }, err
+	case len(args) > 3 && isKeyword(args[2], "ID"):
 		ids := make(map[int64]bool, len(args)-3)
 		for _, a := range args[3:] {
 			id, err := resp.ParseInt(a)
@@ -91,27 +91,27 @@ func parseList(args [][]byte) (keep func(*client) bool, err error) {
 	return nil, resp.ErrSyntax
 }
 
-func clientInfo(conn command.Conn, args [][]byte) resp.Value {
+func clientInfoCommand(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	var text strings.Builder
-	describe(&text, c, c.in.present(args), len(c.out.Buf))
+	describeClient(&text, c, c.in.currentUsage(args), len(c.out.Buf))
 	return resp.Verbatim(text.String())
 }
 
 // secondsSince returns the whole seconds elapsed since the given tick.
-func (s *Server) seconds(since int64) int64 {
+func (s *Server) secondsSince(since int64) int64 {
 	return (s.tick.Load() - since) * int64(clientconn.TickPeriod) / int64(time.Second)
 }
 
 // describeClient writes c's CLIENT LIST line. u is its memory usage, and buffered the size of its
 // unflushed replies. It may be called from any goroutine.
-func describe(w *strings.Builder, c *client, u usage, gathered int) {
+func describeClient(w *strings.Builder, c *client, u usage, buffered int) {
 	last := "NULL"
-	if e := c.card.last.Load(); e != nil {
+	if e := c.info.last.Load(); e != nil {
 		last = e.name
 	}
-	said := c.card.read()
-	pieces, pending := c.out.Queued()
+	attrs := c.info.attrs()
+	chunks, pending := c.out.Queued()
 	events := "r" // always readable; writable only while output is pending
 	if pending > 0 {
 		events = "rw"
@@ -122,28 +122,28 @@ func describe(w *strings.Builder, c *client, u usage, gathered int) {
 		redir = options.Redirect
 	}
 	flags := flagLetters([]flagLetter{
-		{c.card.monitors.Load() != nil, 'O'},
-		{c.card.follows.Load() != nil, 'S'},
-		{c.card.subscribed(), 'P'},
-		{c.card.tx.multi.Load() >= 0, 'x'},
-		{c.life.is(stateBlocked) && c.card.follows.Load() == nil, 'b'},
+		{c.info.monitors.Load() != nil, 'O'},
+		{c.info.psync.Load() != nil, 'S'},
+		{c.info.subscribed(), 'P'},
+		{c.info.tx.multi.Load() >= 0, 'x'},
+		{c.lc.is(stateBlocked) && c.info.psync.Load() == nil, 'b'},
 		{tracks, 't'},
 		{broken, 'R'},
 		{options.Broadcast, 'B'},
-		{c.life.is(stateClosing), 'c'},
-		{c.sock.OnUnixSocket(), 'U'},
-		{c.card.readOnly.Load(), 'r'},
-		{said.noEvict, 'e'},
-		{said.noTouch, 'T'},
+		{c.lc.is(stateClosing), 'c'},
+		{c.sock.IsUnix(), 'U'},
+		{c.info.readOnly.Load(), 'r'},
+		{attrs.noEvict, 'e'},
+		{attrs.noTouch, 'T'},
 	})
 	fmt.Fprintf(w, "id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d "+
 		"qbuf=%d qbuf-free=%d argv-mem=%d multi-mem=%d rbs=0 rbp=0 obl=%d oll=%d omem=%d tot-mem=%d events=%s cmd=%s user=%s "+
 		"redir=%d resp=%d lib-name=%s lib-ver=%s\n",
-		c.id, c.sock.RemoteAddr(), c.sock.LocalAddr(), c.sock.Descriptor(), said.name,
-		c.srv.seconds(c.life.born), c.srv.seconds(c.life.since.Load()), flags,
-		c.card.db.Load(), c.card.subs[pubsub.ToChannel].Load(), c.card.subs[pubsub.ToPattern].Load(), c.card.subs[pubsub.ToShard].Load(), c.card.tx.multi.Load(),
-		u.Query, u.Free, u.Args, c.card.tx.queued.Load(), gathered, pieces, pending, u.memory+int64(gathered)+pending,
-		events, last, c.card.login.Load().name, redir, c.card.proto.Load(), said.libName, said.libVer)
+		c.id, c.sock.RemoteAddr(), c.sock.LocalAddr(), c.sock.Descriptor(), attrs.name,
+		c.srv.secondsSince(c.lc.created), c.srv.secondsSince(c.lc.lastActive.Load()), flags,
+		c.info.db.Load(), c.info.subs[pubsub.ToChannel].Load(), c.info.subs[pubsub.ToPattern].Load(), c.info.subs[pubsub.ToShard].Load(), c.info.tx.multi.Load(),
+		u.Query, u.Free, u.Args, c.info.tx.queued.Load(), buffered, chunks, pending, u.memory+int64(buffered)+pending,
+		events, last, c.info.login.Load().name, redir, c.info.proto.Load(), attrs.libName, attrs.libVer)
 }
 
 // flagLetter is one letter of the flags field of CLIENT LIST.
@@ -178,11 +178,11 @@ type killFilter struct {
 func (k *killFilter) matches(c, caller *client) bool {
 	switch {
 	case k.id != 0 && c.id != k.id,
-		k.class != classAny && c.card.class() != k.class,
+		k.class != classAny && c.info.class() != k.class,
 		k.addr != "" && c.sock.RemoteAddr() != k.addr,
 		k.laddr != "" && c.sock.LocalAddr() != k.laddr,
-		k.user != "" && c.card.login.Load().name != k.user,
-		k.maxAge != 0 && c.srv.seconds(c.life.born) < k.maxAge,
+		k.user != "" && c.info.login.Load().name != k.user,
+		k.maxAge != 0 && c.srv.secondsSince(c.lc.created) < k.maxAge,
 		k.skipMe && c == caller:
 		return false
 	}
@@ -222,7 +222,7 @@ func (k *killFilter) apply(caller *client) (n int64) {
 			c.CloseUnanswered()
 			continue
 		}
-		c.life.closeAfterReply()
+		c.lc.closeAfterReply()
 	}
 	return n
 }
@@ -260,10 +260,10 @@ func (k *killFilter) option(name, value []byte) (err error) {
 			return resp.ErrMaxAge
 		}
 	case "SKIPME":
-		if !word(value, "YES") && !word(value, "NO") {
+		if !isKeyword(value, "YES") && !isKeyword(value, "NO") {
 			return resp.ErrSyntax
 		}
-		k.skipMe = word(value, "YES")
+		k.skipMe = isKeyword(value, "YES")
 	default:
 		return resp.ErrSyntax
 	}

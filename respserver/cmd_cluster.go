@@ -17,9 +17,9 @@ const clusterGroup = "cluster"
 func asking(command.Conn, [][]byte) resp.Value { return resp.OK } // slots never migrate
 
 // setReadOnly returns the handler of READONLY or READWRITE.
-func setReadOnly(allowed bool) body {
+func setReadOnly(allowed bool) handler {
 	return func(conn command.Conn, _ [][]byte) resp.Value {
-		conn.(*client).card.readOnly.Store(allowed)
+		conn.(*client).info.readOnly.Store(allowed)
 		return resp.OK
 	}
 }
@@ -36,7 +36,7 @@ func countKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 	case slot < 0 || slot >= command.Slots:
 		return resp.Err(resp.ErrSlot)
 	}
-	return conn.(*client).state.lookThrough(func(counts []int) resp.Value { return resp.Int(int64(counts[slot])) })
+	return conn.(*client).state.withSlotCounts(func(counts []int) resp.Value { return resp.Int(int64(counts[slot])) })
 }
 
 func getKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
@@ -45,16 +45,16 @@ func getKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	most, err := resp.ParseInt(args[3])
+	limit, err := resp.ParseInt(args[3])
 	switch {
 	case err != nil:
 		return resp.Err(err)
-	case slot < 0 || slot >= command.Slots || most < 0:
+	case slot < 0 || slot >= command.Slots || limit < 0:
 		return resp.Err(resp.ErrSlotOrCount)
 	}
-	return c.state.lookThrough(func(counts []int) resp.Value {
+	return c.state.withSlotCounts(func(counts []int) resp.Value {
 		names := []resp.Value{}
-		if most = min(most, int64(counts[slot])); most > 0 {
+		if limit = min(limit, int64(counts[slot])); limit > 0 {
 			f := c.srv.cfg.Data.Freeze()
 			defer f.Release()
 			if f.Unloaded() {
@@ -65,8 +65,8 @@ func getKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 				if command.SlotOf([]byte(key)) == int(slot) && f.Shows(key) {
 					names = append(names, resp.BulkString(key))
 				}
-				if int64(len(names)) == most {
-					return errEnough
+				if int64(len(names)) == limit {
+					return errStopScan
 				}
 				return nil
 			})
@@ -79,36 +79,36 @@ func getKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 // client scans at a time, and the result is reused until the state changes, because tools query
 // slot after slot. Scans are rate limited so that a client that writes between queries cannot keep
 // a CPU busy.
-type census struct {
-	turn  chan struct{} // held during a scan
-	rest  time.Duration // earliest start of the next scan, by clock.Mono
-	index uint64        // log index that keys reflects
-	keys  []int         // by slot; immutable; nil before the first scan
+type slotCounts struct {
+	sem      chan struct{} // held during a scan
+	nextScan time.Duration // earliest start of the next scan, by clock.Mono
+	index    uint64        // log index that keys reflects
+	keys     []int         // by slot; immutable; nil before the first scan
 }
 
 // scanPauseFactor is the ratio of the pause after a scan to the duration of the scan.
-const restFactor = 4
+const scanPauseFactor = 4
 
-func (s *census) looked(from, to time.Duration) { s.rest = to + restFactor*(to-from) }
+func (s *slotCounts) recordScan(from, to time.Duration) { s.nextScan = to + scanPauseFactor*(to-from) }
 
 // withSlotCounts calls fn with the per-slot key counts of database 0 while holding the scan lock,
 // and returns its reply. It returns an error reply if the local state is stale.
-func (l *localState) lookThrough(fn func(counts []int) resp.Value) resp.Value {
-	if !l.fresh() {
+func (l *localState) withSlotCounts(fn func(counts []int) resp.Value) resp.Value {
+	if !l.awaitReadBarrier() {
 		return errMasterDownReply
 	}
-	s, index := &l.srv.stats.census, l.srv.cfg.Replication.Index()
+	s, index := &l.srv.stats.slots, l.srv.cfg.Replication.Index()
 	select {
-	case s.turn <- struct{}{}:
-	case <-l.life.ctx.Done():
+	case s.sem <- struct{}{}:
+	case <-l.lc.ctx.Done():
 		return errMasterDownReply
 	}
-	defer func() { <-s.turn }()
-	if !clock.Pause(l.life.ctx, s.rest-clock.Mono()) {
+	defer func() { <-s.sem }()
+	if !clock.Pause(l.lc.ctx, s.nextScan-clock.Mono()) {
 		return errMasterDownReply
 	}
-	began := clock.Mono()
-	defer func() { s.looked(began, clock.Mono()) }()
+	started := clock.Mono()
+	defer func() { s.recordScan(started, clock.Mono()) }()
 	if s.keys == nil || s.index < index {
 		s.index, s.keys = index, countKeys(l.srv.cfg.Data)
 	}
@@ -134,7 +134,7 @@ func countKeys(d Data) []int {
 }
 
 // errStopScan stops eachKey early.
-var errEnough = errors.New("stop scan")
+var errStopScan = errors.New("stop scan")
 
 // eachKey calls fn for each unexpired key in database 0 until fn returns an error.
 func eachKey(f *store.Frozen, fn func(key string) error) {
@@ -149,8 +149,8 @@ func eachKey(f *store.Frozen, fn func(key string) error) {
 
 // ClusterSpecs returns the Redis Cluster commands, with more as additional CLUSTER subcommands.
 func ClusterSpecs(more ...*command.Spec) []*command.Spec {
-	spec := func(name string, flags command.Flags, do body, summary string) *command.Spec {
-		s := documented(serverSpec(name, 1, flags, "3.0.0", do), "", summary)
+	spec := func(name string, flags command.Flags, do handler, summary string) *command.Spec {
+		s := withDocs(serverSpec(name, 1, flags, "3.0.0", do), "", summary)
 		s.Group = clusterGroup
 		return s
 	}
@@ -159,8 +159,8 @@ func ClusterSpecs(more ...*command.Spec) []*command.Spec {
 		Name: "cluster", Arity: -2, Group: clusterGroup, Since: "3.0.0", Complexity: dependsOnSubcommand,
 		Summary: "A container for Redis Cluster commands.",
 	}
-	sub := func(name, syntax, complexity string, do body, summary string) *command.Spec {
-		s := documented(spec(name, command.FlagStale, do, summary), syntax, summary)
+	sub := func(name, syntax, complexity string, do handler, summary string) *command.Spec {
+		s := withDocs(spec(name, command.FlagStale, do, summary), syntax, summary)
 		s.Arity, s.Complexity = 3, complexity
 		return s
 	}

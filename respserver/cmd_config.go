@@ -10,13 +10,13 @@ import (
 )
 
 func configSpec() *command.Spec {
-	get := documented(serverSpec("get", -3, flagsAdmin, "2.0.0", configGet), "parameter [parameter ...]", "Returns the configuration parameters that match the given patterns.")
+	get := withDocs(serverSpec("get", -3, flagsAdmin, "2.0.0", configGet), "parameter [parameter ...]", "Returns the configuration parameters that match the given patterns.")
 	get.Complexity = "O(N) when N is the number of configuration parameters provided"
-	set := documented(serverSpec("set", -4, flagsAdmin, "2.0.0", configSet), "parameter value [parameter value ...]", "Sets configuration parameters at runtime.")
+	set := withDocs(serverSpec("set", -4, flagsAdmin, "2.0.0", configSet), "parameter value [parameter value ...]", "Sets configuration parameters at runtime.")
 	set.Complexity, set.Tips = get.Complexity, []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 	set.Secret = func(args [][]byte, i int) bool { return i%2 == 1 && config.IsSecret(string(args[i-1])) }
-	reset := documented(serverSpec("resetstat", 2, flagsAdmin, "2.0.0", configResetStat), "", "Resets the statistics reported by INFO.")
-	rewrite := documented(serverSpec("rewrite", 2, flagsAdmin, "2.8.0", configRewrite), "", "Saves changed parameters to the configuration file.")
+	reset := withDocs(serverSpec("resetstat", 2, flagsAdmin, "2.0.0", configResetStat), "", "Resets the statistics reported by INFO.")
+	rewrite := withDocs(serverSpec("rewrite", 2, flagsAdmin, "2.8.0", configRewrite), "", "Saves changed parameters to the configuration file.")
 	container := &command.Spec{
 		Name: "config", Arity: -2, Group: "server", Since: "2.0.0", Complexity: dependsOnSubcommand,
 		Summary: "A container for server configuration commands.", Sub: []*command.Spec{get, set, reset, rewrite},
@@ -64,17 +64,17 @@ func configSet(conn command.Conn, args [][]byte) resp.Value {
 	for i := 2; i < len(args); i += 2 {
 		pairs = append(pairs, Pair{Name: strings.ToLower(string(args[i])), Value: string(args[i+1])})
 	}
-	return c.ask(func(ctx context.Context) error { return c.srv.cfg.Settings.Set(ctx, pairs) })
+	return c.runChange(func(ctx context.Context) error { return c.srv.cfg.Settings.Set(ctx, pairs) })
 }
 
 // runChange runs a change that may involve the master, on behalf of the client's user. The change
 // is canceled if the client disconnects.
-func (c *client) ask(change func(ctx context.Context) error) resp.Value {
-	c.life.waits.Store(c.srv.waitTick.Load())
-	defer c.life.waits.Store(0)
-	ctx, stop := c.life.untilGone()
+func (c *client) runChange(change func(ctx context.Context) error) resp.Value {
+	c.lc.waitStart.Store(c.srv.waitTick.Load())
+	defer c.lc.waitStart.Store(0)
+	ctx, stop := c.lc.untilDisconnect()
 	defer stop()
-	by := Caller{User: c.User(), Command: c.now.call.entry.name}
+	by := Caller{User: c.User(), Command: c.current.call.entry.name}
 	return c.Outcome(ctx, change(context.WithValue(ctx, callerKey{}, by)))
 }
 
@@ -83,8 +83,8 @@ func configResetStat(conn command.Conn, _ [][]byte) resp.Value {
 	s.stats.reset()
 	s.outputs.ResetSent()
 	s.stats.errors.reset()
-	for i := range s.stats.tallies {
-		s.stats.tallies[i].reset()
+	for i := range s.stats.shards {
+		s.stats.shards[i].reset()
 	}
 	for _, e := range s.table.sorted {
 		e.reset()

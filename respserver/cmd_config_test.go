@@ -15,7 +15,7 @@ func TestConfigSetEndsWithItsClient(t *testing.T) {
 	const soon = 5 * time.Second // shorter than the command timeout
 	waits, ended := make(chan struct{}), make(chan struct{})
 	r := start(t, func(c *respserver.Config) {
-		c.Settings = doubtful{c.Settings, func(ctx context.Context) error {
+		c.Settings = stubSettings{c.Settings, func(ctx context.Context) error {
 			close(waits)
 			<-ctx.Done()
 			close(ended)
@@ -36,7 +36,7 @@ func TestConfigSetEndsWithItsClient(t *testing.T) {
 // A client that has only closed its write side still gets the reply.
 func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 	r := start(t, func(c *respserver.Config) {
-		c.Settings = doubtful{c.Settings, func(ctx context.Context) error {
+		c.Settings = stubSettings{c.Settings, func(ctx context.Context) error {
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
@@ -56,8 +56,8 @@ func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 // P7: CONFIG GET rejects patterns that would be slow to match against all directives.
 func TestConfigGetBoundsItsPatterns(t *testing.T) {
 	p := start(t).dial(t)
-	refusal := "!" + string(resp.ErrConfigPatterns)
+	rejection := "!" + string(resp.ErrConfigPatterns)
 	p.want("CONFIG GET"+strings.Repeat(" x", 1024), "[]")
-	p.want("CONFIG GET"+strings.Repeat(" x", 1025), refusal)
-	p.want("CONFIG GET *["+strings.Repeat("x", 16<<10), refusal)
+	p.want("CONFIG GET"+strings.Repeat(" x", 1025), rejection)
+	p.want("CONFIG GET *["+strings.Repeat("x", 16<<10), rejection)
 }

@@ -16,9 +16,9 @@ func ping(conn command.Conn, args [][]byte) resp.Value {
 	switch {
 	case len(args) > 2:
 		return resp.Err(resp.Arity("ping"))
-	case c.pushes.sub != nil && !c.receive():
+	case c.pushes.sub != nil && !c.syncMessages():
 		return errInDoubtReply
-	case c.replies.proto == 2 && c.card.subscribed():
+	case c.replies.proto == 2 && c.info.subscribed():
 		text := resp.BulkString("")
 		if len(args) == 2 {
 			text = bulkCopy(args[1])
@@ -53,7 +53,7 @@ func quit(conn command.Conn, _ [][]byte) resp.Value {
 // resetConn replies even if replies were off, because RESET turns them back on.
 func resetConn(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
-	c.settle()
+	c.runSegment()
 	reply, silent := resp.Simple("RESET"), c.sess.muted == muteOn
 	c.reset()
 	if silent {
@@ -76,7 +76,7 @@ func parseDB(arg []byte, databases int) (int, error) {
 
 func selectCommand(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
-	db, err := parseDB(args[1], c.srv.tuning().Databases)
+	db, err := parseDB(args[1], c.srv.runtimeConfig().Databases)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -112,7 +112,7 @@ func auth(conn command.Conn, args [][]byte) resp.Value {
 }
 
 // helloArgs holds the arguments of HELLO.
-type greeting struct {
+type helloArgs struct {
 	proto          int // 0 leaves the version unchanged
 	user, password []byte
 	auth           bool
@@ -120,8 +120,8 @@ type greeting struct {
 	setName        bool
 }
 
-func parseHello(args [][]byte) (greeting, error) {
-	var g greeting
+func parseHello(args [][]byte) (helloArgs, error) {
+	var g helloArgs
 	if len(args) == 1 {
 		return g, nil
 	}
@@ -153,7 +153,7 @@ func parseHello(args [][]byte) (greeting, error) {
 // replies must use the old protocol.
 func hello(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
-	c.settle()
+	c.runSegment()
 	g, err := parseHello(args)
 	if err != nil {
 		return resp.Err(err)
@@ -170,12 +170,12 @@ func hello(conn command.Conn, args [][]byte) resp.Value {
 		return resp.Err(resp.ErrHelloNoAuth)
 	}
 	if g.setName {
-		c.card.update(func(p *particulars) { p.name = string(g.name) })
+		c.info.update(func(p *clientAttrs) { p.name = string(g.name) })
 	}
 	if g.proto != 0 {
 		c.setProto(g.proto)
 	}
-	return introduction(c)
+	return helloReply(c)
 }
 
 // mode returns the server mode that HELLO and INFO report to this client.
@@ -190,7 +190,7 @@ func (c *client) mode() string {
 }
 
 // helloReply returns the reply to HELLO. Sentinels report no role.
-func introduction(c *client) resp.Value {
+func helloReply(c *client) resp.Value {
 	reply := []resp.Value{
 		resp.BulkString("server"), resp.BulkString("redis"),
 		resp.BulkString("version"), resp.BulkString(c.srv.cfg.Identity.RedisVersion),
@@ -230,7 +230,9 @@ func ConnectionSpecs() []*command.Spec {
 	helloSpec := connectionSpec("hello", -1, always, "6.0.0", hello)
 	helloSpec.Syntax = "[protover [AUTH username password] [SETNAME clientname]]"
 	helloSpec.Summary = "Negotiates the protocol version and returns server information."
-	helloSpec.Secret = func(args [][]byte, i int) bool { return word(args[i-1], "AUTH") || i > 2 && word(args[i-2], "AUTH") }
+	helloSpec.Secret = func(args [][]byte, i int) bool {
+		return isKeyword(args[i-1], "AUTH") || i > 2 && isKeyword(args[i-2], "AUTH")
+	}
 	selectSpec := connectionSpec(selectName, 2, command.FlagLoading|command.FlagStale|fast, "1.0.0", selectCommand)
 	selectSpec.Do.InScript = selectInScript
 	selectSpec.Clustered = func(args [][]byte) error {

@@ -14,7 +14,7 @@ func withPassword(c *respserver.Config) { c.Tuning.Users = respserver.PortUsers(
 type exchange struct{ line, reply string }
 
 // runExchanges sends the commands one by one and checks each reply.
-func play(t *testing.T, p *peer, list []exchange) {
+func runExchanges(t *testing.T, p *peer, list []exchange) {
 	t.Helper()
 	for _, x := range list {
 		p.want(x.line, x.reply)
@@ -26,7 +26,7 @@ const noAuth = "!NOAUTH Authentication required."
 // Before AUTH, only authentication commands are served. RESET returns to that state.
 func TestPasswordGuardsEverything(t *testing.T) {
 	p := start(t, withPassword).dial(t)
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"PING", noAuth},
 		{"GET a", noAuth},
 		{"CLIENT ID", noAuth},
@@ -51,7 +51,7 @@ func TestHelloIsAllOrNothing(t *testing.T) {
 	p := start(t, withPassword).dial(t)
 	const refused = "!NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> " +
 		"option can be used to authenticate the client and select the RESP protocol version at the same time"
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"HELLO", refused},
 		{"HELLO 3", refused},
 		{"HELLO 3 SETNAME me", refused},
@@ -118,7 +118,7 @@ func TestQuitEndsThePipeline(t *testing.T) {
 // RESET restores all connection settings.
 func TestResetForgetsEverything(t *testing.T) {
 	p := start(t).dial(t)
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"SET k zero", "OK"},
 		{"SELECT 3", "OK"},
 		{"CLIENT SETNAME me", "OK"},
@@ -194,16 +194,16 @@ func TestClientKillFilters(t *testing.T) {
 			r := start(t)
 			p := r.dial(t)
 			p.want("PING", "PONG")
-			victims := []*peer{r.dial(t), r.dial(t)}
-			for _, v := range victims {
+			expired := []*peer{r.dial(t), r.dial(t)}
+			for _, v := range expired {
 				v.want("PING", "PONG")
 			}
 			p.want("CLIENT KILL "+strings.ReplaceAll(test.filter, "here", r.addr), test.reply)
 			if test.reply == ":2" || test.reply == ":1" {
-				victims[0].wantClosed()
+				expired[0].wantClosed()
 			}
 			if test.reply != ":2" {
-				victims[1].want("PING", "PONG")
+				expired[1].want("PING", "PONG")
 			}
 			p.want("PING", "PONG")
 		})

@@ -22,30 +22,30 @@ type infoSection struct {
 	name  string // argument that selects the section
 	title string // empty if write emits the heading itself
 	extra bool   // omitted from the default output
-	write func(r *report)
+	write func(r *infoReport)
 }
 
 // infoReport builds an INFO reply.
-type report struct {
-	c    *client
-	text strings.Builder
-	info Info // fetched from the node on first use
-	have bool
+type infoReport struct {
+	c      *client
+	text   strings.Builder
+	info   Info // fetched from the node on first use
+	loaded bool
 }
 
-func (r *report) line(name string, value any) {
+func (r *infoReport) line(name string, value any) {
 	fmt.Fprintf(&r.text, "%s:%v\r\n", name, value)
 }
 
-func (r *report) pairs(list []Pair) {
+func (r *infoReport) pairs(list []Pair) {
 	for _, p := range list {
 		r.line(p.Name, p.Value)
 	}
 }
 
-func (r *report) node() *Info {
-	if !r.have {
-		r.info, r.have = *r.c.srv.info(), true
+func (r *infoReport) node() *Info {
+	if !r.loaded {
+		r.info, r.loaded = *r.c.srv.info(), true
 	}
 	return &r.info
 }
@@ -62,26 +62,26 @@ func (s *Server) info() *Info {
 // dataSections returns the sections of the data port in output order.
 func dataSections() []infoSection {
 	return []infoSection{
-		{name: "server", title: "Server", write: (*report).server},
-		{name: "clients", title: "Clients", write: (*report).clients},
-		{name: "memory", title: "Memory", write: (*report).memory},
-		{name: "persistence", title: "Persistence", write: (*report).persistence},
-		{name: "stats", title: "Stats", write: (*report).stats},
-		{name: "replication", title: "Replication", write: (*report).replication},
-		{name: "cpu", title: "CPU", write: (*report).cpu},
-		{name: "modules", title: "Modules", write: func(*report) {}},
-		{name: "commandstats", title: "Commandstats", extra: true, write: (*report).commandStats},
-		{name: "errorstats", title: "Errorstats", write: (*report).errorStats},
-		{name: "latencystats", title: "Latencystats", extra: true, write: (*report).latencyStats},
-		{name: "cluster", title: "Cluster", write: func(r *report) { r.line("cluster_enabled", flag(r.c.cluster)) }},
-		{name: "keyspace", title: "Keyspace", write: (*report).keyspace},
-		{name: "tls", title: "TLS", write: func(r *report) { r.pairs(r.node().TLS) }},
-		{name: "raft", title: "Raft", write: func(r *report) { r.pairs(r.node().Raft) }},
+		{name: "server", title: "Server", write: (*infoReport).server},
+		{name: "clients", title: "Clients", write: (*infoReport).clients},
+		{name: "memory", title: "Memory", write: (*infoReport).memory},
+		{name: "persistence", title: "Persistence", write: (*infoReport).persistence},
+		{name: "stats", title: "Stats", write: (*infoReport).stats},
+		{name: "replication", title: "Replication", write: (*infoReport).replication},
+		{name: "cpu", title: "CPU", write: (*infoReport).cpu},
+		{name: "modules", title: "Modules", write: func(*infoReport) {}},
+		{name: "commandstats", title: "Commandstats", extra: true, write: (*infoReport).commandStats},
+		{name: "errorstats", title: "Errorstats", write: (*infoReport).errorStats},
+		{name: "latencystats", title: "Latencystats", extra: true, write: (*infoReport).latencyStats},
+		{name: "cluster", title: "Cluster", write: func(r *infoReport) { r.line("cluster_enabled", boolToInt(r.c.cluster)) }},
+		{name: "keyspace", title: "Keyspace", write: (*infoReport).keyspace},
+		{name: "tls", title: "TLS", write: func(r *infoReport) { r.pairs(r.node().TLS) }},
+		{name: "raft", title: "Raft", write: func(r *infoReport) { r.pairs(r.node().Raft) }},
 	}
 }
 
 // isRequested reports whether args select section s. As in Redis, unknown sections are ignored.
-func wanted(s infoSection, args [][]byte) bool {
+func isRequested(s infoSection, args [][]byte) bool {
 	if len(args) == 0 {
 		return !s.extra
 	}
@@ -100,13 +100,13 @@ func wanted(s infoSection, args [][]byte) bool {
 // in both protocols, as Redis Sentinel does.
 func info(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
-	r := report{c: c}
+	r := infoReport{c: c}
 	sections := dataSections()
 	if c.srv.cfg.Sentinel {
 		sections = sentinelSections()
 	}
 	for _, s := range sections {
-		if !wanted(s, args[1:]) {
+		if !isRequested(s, args[1:]) {
 			continue
 		}
 		if r.text.Len() > 0 {
@@ -124,19 +124,19 @@ func info(conn command.Conn, args [][]byte) resp.Value {
 }
 
 func infoSpec() *command.Spec {
-	s := documented(serverSpec("info", -1, flagsAnytime, "1.0.0", info), "[section [section ...]]", "Returns information and statistics about the node.")
+	s := withDocs(serverSpec("info", -1, flagsAnytime, "1.0.0", info), "[section [section ...]]", "Returns information and statistics about the node.")
 	s.PerNode = true
 	s.Tips = []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"}
 	return s
 }
 
-func (r *report) sentinel() {
+func (r *infoReport) sentinel() {
 	if write := r.node().Sentinel; write != nil {
 		r.text.WriteString(write(r.c.Secure()))
 	}
 }
 
-func (r *report) server() {
+func (r *infoReport) server() {
 	s := r.c.srv
 	id := &s.cfg.Identity
 	up := int64((now() - s.stats.started) / time.Second)
@@ -187,11 +187,11 @@ func osName() string {
 		unix.ByteSliceToString(u.Machine[:])
 }
 
-func (r *report) clients() {
+func (r *infoReport) clients() {
 	st := r.c.srv.Stats()
 	r.line("connected_clients", st.Connected)
 	r.line("cluster_connections", 0)
-	r.line("maxclients", r.c.srv.tuning().MaxClients)
+	r.line("maxclients", r.c.srv.runtimeConfig().MaxClients)
 	r.line("client_recent_max_input_buffer", st.Buffers.MaxInput)
 	r.line("client_recent_max_output_buffer", st.Buffers.MaxOutput)
 	r.line("blocked_clients", st.Blocked)
@@ -202,7 +202,7 @@ func (r *report) clients() {
 }
 
 // humanBytes formats a byte count as Redis does.
-func human(n int64) string {
+func humanBytes(n int64) string {
 	const step = 1024
 	v := float64(n)
 	if n < step {
@@ -217,34 +217,34 @@ func human(n int64) string {
 	return ""
 }
 
-func (r *report) memory() {
+func (r *infoReport) memory() {
 	f := r.c.srv.footprint(r.node())
 	r.line("used_memory", f.used)
-	r.line("used_memory_human", human(f.used))
+	r.line("used_memory_human", humanBytes(f.used))
 	r.line("used_memory_rss", f.resident)
-	r.line("used_memory_rss_human", human(f.resident))
+	r.line("used_memory_rss_human", humanBytes(f.resident))
 	r.line("used_memory_peak", f.peak)
-	r.line("used_memory_peak_human", human(f.peak))
-	r.line("used_memory_peak_perc", fmt.Sprintf("%.2f%%", share(f.used, f.peak)))
+	r.line("used_memory_peak_human", humanBytes(f.peak))
+	r.line("used_memory_peak_perc", fmt.Sprintf("%.2f%%", percent(f.used, f.peak)))
 	r.line("used_memory_overhead", f.overhead())
 	r.line("used_memory_startup", 0)
 	r.line("used_memory_dataset", f.data)
-	r.line("used_memory_dataset_perc", fmt.Sprintf("%.2f%%", share(f.data, f.used)))
+	r.line("used_memory_dataset_perc", fmt.Sprintf("%.2f%%", percent(f.data, f.used)))
 	r.line("total_system_memory", systemMemory())
-	r.line("total_system_memory_human", human(systemMemory()))
+	r.line("total_system_memory_human", humanBytes(systemMemory()))
 	r.line("used_memory_scripts_eval", f.scripts)
 	r.line("number_of_cached_scripts", f.scriptCount)
 	r.line("number_of_functions", f.functionCount)
 	r.line("number_of_libraries", f.libraryCount)
 	r.line("used_memory_functions", f.functions)
 	r.line("used_memory_scripts", f.scripts+f.functions)
-	r.line("used_memory_scripts_human", human(f.scripts+f.functions))
+	r.line("used_memory_scripts_human", humanBytes(f.scripts+f.functions))
 	r.line("maxmemory", f.limits.Max)
-	r.line("maxmemory_human", human(f.limits.Max))
+	r.line("maxmemory_human", humanBytes(f.limits.Max))
 	r.line("maxmemory_policy", f.limits.Policy)
 	r.line("memory_limit", f.limits.Limit)
-	r.line("memory_limit_human", human(f.limits.Limit))
-	r.line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", f.ratio()))
+	r.line("memory_limit_human", humanBytes(f.limits.Limit))
+	r.line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", f.fragmentation()))
 	r.line("mem_fragmentation_bytes", f.resident-f.heap)
 	r.line("mem_not_counted_for_evict", f.overhead())
 	r.line("mem_replication_backlog", 0)
@@ -275,10 +275,10 @@ func residentBytes() int64 {
 	return pages * int64(os.Getpagesize())
 }
 
-func (r *report) cpu() {
-	seconds := func(who int) (sys, user string) {
+func (r *infoReport) cpu() {
+	seconds := func(clientID int) (sys, user string) {
 		var u unix.Rusage
-		if err := unix.Getrusage(who, &u); err != nil {
+		if err := unix.Getrusage(clientID, &u); err != nil {
 			return "0", "0"
 		}
 		text := func(t unix.Timeval) string { return fmt.Sprintf("%d.%06d", t.Sec, t.Usec) }

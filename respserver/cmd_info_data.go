@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
-func flag(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-func (r *report) persistence() {
+func (r *infoReport) persistence() {
 	loading := false
 	if roles := r.c.srv.cfg.Roles; roles != nil {
 		loading = roles.Role().Loading
@@ -30,10 +30,10 @@ func (r *report) persistence() {
 	if !st.LastOK {
 		status = "err"
 	}
-	r.line("loading", flag(loading))
+	r.line("loading", boolToInt(loading))
 	r.line("async_loading", 0)
 	r.line("rdb_changes_since_last_save", st.Changes)
-	r.line("rdb_bgsave_in_progress", flag(st.Running))
+	r.line("rdb_bgsave_in_progress", boolToInt(st.Running))
 	r.line("rdb_last_save_time", st.LastUnix)
 	r.line("rdb_last_bgsave_status", status)
 	r.line("rdb_last_bgsave_time_sec", st.LastSeconds)
@@ -46,7 +46,7 @@ func (r *report) persistence() {
 	r.line("aof_last_write_status", "ok")
 }
 
-func (r *report) stats() {
+func (r *infoReport) stats() {
 	s := r.c.srv
 	st := s.Stats()
 	ops, in, out := s.stats.rate.perSecond()
@@ -86,8 +86,8 @@ func (r *report) stats() {
 	r.line("tracking_total_prefixes", st.Tracking.Prefixes)
 	r.line("unexpected_error_replies", 0)
 	r.line("total_error_replies", st.Errors)
-	for reason, name := range [accessReasons]string{deniedLogin: "auth", deniedCommand: "cmd", deniedKey: "key", deniedChannel: "channel"} {
-		r.line("acl_access_denied_"+name, r.c.srv.diag.access.counts[reason].Load())
+	for reason, name := range [numDenialReasons]string{deniedLogin: "auth", deniedCommand: "cmd", deniedKey: "key", deniedChannel: "channel"} {
+		r.line("acl_access_denied_"+name, r.c.srv.diag.aclLog.counts[reason].Load())
 	}
 	r.line("client_output_buffer_limit_disconnections", st.Closed.TooSlow)
 	r.line("internal_errors", st.Panics)
@@ -97,7 +97,7 @@ func (r *report) stats() {
 var noReplID = strings.Repeat("0", 40)
 
 // replication reports the master role only if leadership was confirmed after the request arrived.
-func (r *report) replication() {
+func (r *infoReport) replication() {
 	s := r.c.srv
 	role := r.c.state.confirmedRole()
 	index, history := uint64(0), ""
@@ -124,12 +124,12 @@ func (r *report) replication() {
 	r.line("repl_backlog_size", 0)
 	r.line("repl_backlog_first_byte_offset", 0)
 	r.line("repl_backlog_histlen", 0)
-	r.followers()
+	r.psyncReplicas()
 }
 
 // psyncReplicas writes the fields for Redis replicas and standby clusters. They use separate field
 // names because clients search the standard fields for replicas to read from.
-func (r *report) followers() {
+func (r *infoReport) psyncReplicas() {
 	if r.c.srv.cfg.Upstream == nil {
 		return
 	}
@@ -159,11 +159,11 @@ func (r *report) followers() {
 }
 
 // replicas writes the fields for reachable replicas.
-func (r *report) replicas() {
+func (r *infoReport) replicas() {
 	up := r.c.srv.replicas()
 	r.line("connected_slaves", len(up))
 	for i := range up {
-		host, port := up[i].placeFor(r.c)
+		host, port := up[i].addrFor(r.c)
 		r.line(fmt.Sprintf("slave%d", i), fmt.Sprintf("ip=%s,port=%d,state=online,offset=%d,lag=%d", host, port, up[i].Acked, up[i].Lag))
 	}
 }
@@ -183,65 +183,65 @@ func (s *Server) replicas() []ReplicaState {
 }
 
 // master writes the fields that describe this replica's master.
-func (r *report) master(role Role, index uint64) {
+func (r *infoReport) master(role Role, index uint64) {
 	status := "down"
 	if role.LinkUp {
 		status = "up"
 	}
-	host, port := role.masterFor(r.c)
+	host, port := role.masterAddr(r.c)
 	r.line("role", "slave")
 	r.line("master_host", host)
 	r.line("master_port", port)
 	r.line("master_link_status", status)
-	r.line("master_last_io_seconds_ago", flag(role.LinkUp)-1)
-	r.line("master_sync_in_progress", flag(role.Loading))
+	r.line("master_last_io_seconds_ago", boolToInt(role.LinkUp)-1)
+	r.line("master_sync_in_progress", boolToInt(role.Loading))
 	r.line("slave_read_repl_offset", index)
 	r.line("slave_repl_offset", index)
 	if !role.LinkUp {
 		r.line("master_link_down_since_seconds", -1)
 	}
-	r.line("slave_priority", r.c.srv.tuning().ReplicaPriority)
+	r.line("slave_priority", r.c.srv.runtimeConfig().ReplicaPriority)
 	r.line("slave_read_only", 1)
 	r.line("replica_announced", 1)
 }
 
-func (r *report) commandStats() {
+func (r *infoReport) commandStats() {
 	for _, e := range r.c.srv.table.sorted {
-		n := r.c.srv.callsOf(e)
-		if n.none() {
+		n := r.c.srv.callStats(e)
+		if n.isEmpty() {
 			continue
 		}
-		usec := n.took.Microseconds()
+		usec := n.elapsed.Microseconds()
 		r.line("cmdstat_"+e.name, fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
 			n.calls, usec, float64(usec)/float64(max(n.calls, 1)), n.rejected, n.failed))
 	}
 }
 
-func (r *report) latencyStats() {
-	t := &r.c.srv.tuning().Watching
+func (r *infoReport) latencyStats() {
+	t := &r.c.srv.runtimeConfig().Watching
 	if !t.Distribution {
 		return
 	}
 	for _, e := range r.c.srv.table.sorted {
-		n := r.c.srv.callsOf(e)
+		n := r.c.srv.callStats(e)
 		if n.calls == 0 {
 			continue
 		}
 		parts := make([]string, len(t.Percentiles))
 		for i, p := range t.Percentiles {
-			parts[i] = fmt.Sprintf("p%g=%.3f", p, float64(n.spread.Percentile(p))/float64(time.Microsecond))
+			parts[i] = fmt.Sprintf("p%g=%.3f", p, float64(n.histogram.Percentile(p))/float64(time.Microsecond))
 		}
 		r.line("latency_percentiles_usec_"+e.name, strings.Join(parts, ","))
 	}
 }
 
-func (r *report) errorStats() {
+func (r *infoReport) errorStats() {
 	for _, e := range r.c.srv.stats.errors.list() {
 		r.line("errorstat_"+e.code, fmt.Sprintf("count=%d", e.n))
 	}
 }
 
-func (r *report) keyspace() {
+func (r *infoReport) keyspace() {
 	for i, db := range r.node().Store.Databases {
 		if db.Keys > 0 {
 			r.line(fmt.Sprintf("db%d", i), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", db.Keys, db.Expiring, db.AverageLife))

@@ -6,11 +6,11 @@ import "strings"
 // as Redis Sentinel.
 func sentinelSections() []infoSection {
 	return []infoSection{
-		{name: "server", title: "Server", write: func(r *report) { r.likeSentinel((*report).server, sentinelServerFields) }},
-		{name: "clients", title: "Clients", write: func(r *report) { r.likeSentinel((*report).clients, sentinelClientsFields) }},
-		{name: "stats", title: "Stats", write: func(r *report) { r.likeSentinel((*report).stats, sentinelStatsFields) }},
-		{name: "cpu", title: "CPU", write: (*report).cpu},
-		{name: "sentinel", write: (*report).sentinel},
+		{name: "server", title: "Server", write: func(r *infoReport) { r.reorder((*infoReport).server, sentinelServerFields) }},
+		{name: "clients", title: "Clients", write: func(r *infoReport) { r.reorder((*infoReport).clients, sentinelClientsFields) }},
+		{name: "stats", title: "Stats", write: func(r *infoReport) { r.reorder((*infoReport).stats, sentinelStatsFields) }},
+		{name: "cpu", title: "CPU", write: (*infoReport).cpu},
+		{name: "sentinel", write: (*infoReport).sentinel},
 	}
 }
 
@@ -37,10 +37,10 @@ const (
 )
 
 // reorder emits the output of write with the fields in the given order, followed by any others.
-func (r *report) likeSentinel(write func(r *report), order string) {
-	own := report{c: r.c, info: r.info, have: r.have}
+func (r *infoReport) reorder(write func(r *infoReport), order string) {
+	own := infoReport{c: r.c, info: r.info, loaded: r.loaded}
 	write(&own)
-	r.info, r.have = own.info, own.have
+	r.info, r.loaded = own.info, own.loaded
 	values := map[string]string{}
 	var names []string
 	for line := range strings.Lines(own.text.String()) {

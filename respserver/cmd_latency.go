@@ -17,10 +17,10 @@ func latencyHistory(conn command.Conn, args [][]byte) resp.Value {
 }
 
 func latencyLatest(conn command.Conn, _ [][]byte) resp.Value {
-	delays := conn.(*client).srv.cfg.Delays
+	events := conn.(*client).srv.cfg.Delays
 	var list []resp.Value
-	for _, name := range delays.Names() {
-		if samples, worst := delays.History(name); len(samples) > 0 {
+	for _, name := range events.Names() {
+		if samples, worst := events.History(name); len(samples) > 0 {
 			last := samples[len(samples)-1]
 			list = append(list, resp.Array(resp.BulkString(name), resp.Int(last.Second), resp.Int(last.Took.Milliseconds()), resp.Int(worst.Milliseconds())))
 		}
@@ -45,7 +45,7 @@ func latencyGraph(conn command.Conn, args [][]byte) resp.Value {
 }
 
 func latencyDoctor(conn command.Conn, _ [][]byte) resp.Value {
-	return resp.Verbatim(diagnose(conn.(*client).srv.cfg.Delays))
+	return resp.Verbatim(latencyReport(conn.(*client).srv.cfg.Delays))
 }
 
 // latencyHistogram returns the call count and cumulative latency histogram, in microseconds, of
@@ -53,14 +53,14 @@ func latencyDoctor(conn command.Conn, _ [][]byte) resp.Value {
 func latencyHistogram(conn command.Conn, args [][]byte) resp.Value {
 	s := conn.(*client).srv
 	var list []resp.Value
-	for _, e := range s.table.chosen(args[2:]) {
-		n := s.callsOf(e)
+	for _, e := range s.table.selectEntries(args[2:]) {
+		n := s.callStats(e)
 		if n.calls == 0 {
 			continue
 		}
 		var steps []resp.Value
-		for _, step := range n.spread.Steps() {
-			steps = append(steps, resp.Int(boundShown(step.Most).Microseconds()), resp.Int(step.Count))
+		for _, step := range n.histogram.Steps() {
+			steps = append(steps, resp.Int(redisBucketBound(step.Most).Microseconds()), resp.Int(step.Count))
 		}
 		list = append(list, resp.BulkString(e.name), resp.Map(
 			resp.BulkString("calls"), resp.Int(n.calls),
@@ -72,10 +72,10 @@ func latencyHistogram(conn command.Conn, args [][]byte) resp.Value {
 
 // redisBucketBound converts a bucket bound to the value that Redis reports. Its histograms have 128
 // sub-buckets per power of two.
-func boundShown(most time.Duration) time.Duration { return most + most/128 - 1 }
+func redisBucketBound(limit time.Duration) time.Duration { return limit + limit/128 - 1 }
 
 // selectEntries returns the named commands and their subcommands, or all if names is empty.
-func (t *table) chosen(names [][]byte) []*entry {
+func (t *table) selectEntries(names [][]byte) []*entry {
 	if len(names) == 0 {
 		return t.sorted
 	}
@@ -96,24 +96,24 @@ func (t *table) chosen(names [][]byte) []*entry {
 }
 
 func latencySpec() *command.Spec {
-	sub := func(name string, arity int, do body) *command.Spec {
+	sub := func(name string, arity int, do handler) *command.Spec {
 		s := serverSpec(name, arity, flagsAdmin, "2.8.13", do)
 		s.Tips, s.PerNode = []string{"nondeterministic_output", "request_policy:all_nodes", "response_policy:special"}, true
 		return s
 	}
-	histogram := documented(sub("histogram", -2, latencyHistogram), "[command [command ...]]", "Returns the cumulative latency distribution of commands.")
+	histogram := withDocs(sub("histogram", -2, latencyHistogram), "[command [command ...]]", "Returns the cumulative latency distribution of commands.")
 	histogram.Since, histogram.Complexity = "7.0.0", "O(N) where N is the number of commands with latency information being retrieved."
-	reset := documented(sub("reset", -2, latencyReset), "[event [event ...]]", "Resets the latency samples of the given events, or of all events.")
+	reset := withDocs(sub("reset", -2, latencyReset), "[event [event ...]]", "Resets the latency samples of the given events, or of all events.")
 	reset.Tips = []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 	container := &command.Spec{
 		Name: "latency", Arity: -2, Group: "server", Since: "2.8.13", Complexity: dependsOnSubcommand,
 		Summary: "A container for latency diagnostics commands.",
 		Sub: []*command.Spec{
-			documented(sub("doctor", 2, latencyDoctor), "", "Returns a latency analysis with advice."),
-			documented(sub("graph", 3, latencyGraph), "event", "Returns a latency graph for an event."),
+			withDocs(sub("doctor", 2, latencyDoctor), "", "Returns a latency analysis with advice."),
+			withDocs(sub("graph", 3, latencyGraph), "event", "Returns a latency graph for an event."),
 			histogram,
-			documented(sub("history", 3, latencyHistory), "event", "Returns the latency samples of an event."),
-			documented(sub("latest", 2, latencyLatest), "", "Returns the latest and maximum latency of each event."),
+			withDocs(sub("history", 3, latencyHistory), "event", "Returns the latency samples of an event."),
+			withDocs(sub("latest", 2, latencyLatest), "", "Returns the latest and maximum latency of each event."),
 			reset,
 		},
 	}

@@ -39,9 +39,9 @@ func (s *Server) footprint(info *Info) footprint {
 	runtime.ReadMemStats(&m)
 	f := footprint{
 		heap: int64(m.HeapAlloc), peak: int64(m.HeapSys), resident: residentBytes(), data: info.Store.UsedBytes,
-		clients: s.outputs.Pending() + s.bounds.requests.Load(), limits: info.Memory,
+		clients: s.outputs.Pending() + s.limits.requests.Load(), limits: info.Memory,
 	}
-	f.used = max(live(), f.data)
+	f.used = max(liveHeap(), f.data)
 	for _, db := range info.Store.Databases {
 		f.keys += db.Keys
 	}
@@ -54,7 +54,7 @@ func (s *Server) footprint(info *Info) footprint {
 }
 
 // liveHeap returns the bytes that survived the last garbage collection.
-func live() int64 {
+func liveHeap() int64 {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(samples)
 	return int64(samples[0].Value.Uint64())
@@ -63,10 +63,10 @@ func live() int64 {
 // overhead returns the memory in use that is not part of the dataset.
 func (f *footprint) overhead() int64 { return f.used - f.data }
 
-func share(part, whole int64) float64 { return 100 * float64(part) / float64(max(whole, 1)) }
+func percent(part, whole int64) float64 { return 100 * float64(part) / float64(max(whole, 1)) }
 
 // fragmentation returns the ratio of resident memory to allocated heap.
-func (f *footprint) ratio() float64 { return float64(f.resident) / float64(max(f.heap, 1)) }
+func (f *footprint) fragmentation() float64 { return float64(f.resident) / float64(max(f.heap, 1)) }
 
 // memoryStats implements MEMORY STATS. Fields specific to Redis's allocator describe the Go heap.
 func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
@@ -98,18 +98,18 @@ func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
 	number("keys.count", int64(f.keys))
 	number("keys.bytes-per-key", f.data/int64(max(f.keys, 1)))
 	number("dataset.bytes", f.data)
-	fraction("dataset.percentage", share(f.data, f.used))
-	fraction("peak.percentage", share(f.used, f.peak))
+	fraction("dataset.percentage", percent(f.data, f.used))
+	fraction("peak.percentage", percent(f.used, f.peak))
 	number("allocator.allocated", f.heap)
 	number("allocator.active", f.heap)
 	number("allocator.resident", f.resident)
 	fraction("allocator-fragmentation.ratio", 1)
 	number("allocator-fragmentation.bytes", 0)
-	fraction("allocator-rss.ratio", f.ratio())
+	fraction("allocator-rss.ratio", f.fragmentation())
 	number("allocator-rss.bytes", f.resident-f.heap)
 	fraction("rss-overhead.ratio", 1)
 	number("rss-overhead.bytes", 0)
-	fraction("fragmentation", f.ratio())
+	fraction("fragmentation", f.fragmentation())
 	number("fragmentation.bytes", f.resident-f.heap)
 	return resp.Map(pairs...)
 }
@@ -129,16 +129,16 @@ func memoryDoctor(conn command.Conn, _ [][]byte) resp.Value {
 			advice = append(advice, " * "+fmt.Sprintf(text, args...))
 		}
 	}
-	add(f.limits.Max > 0 && share(f.data, f.limits.Max) > near,
-		"The dataset uses %s, close to maxmemory (%s). The eviction policy is %s.", human(f.data), human(f.limits.Max), f.limits.Policy)
-	add(f.limits.Limit > 0 && share(f.resident, f.limits.Limit) > near,
-		"The process uses %s of its %s limit. New data is rejected once live memory exceeds three quarters of the limit.", human(f.resident), human(f.limits.Limit))
+	add(f.limits.Max > 0 && percent(f.data, f.limits.Max) > near,
+		"The dataset uses %s, close to maxmemory (%s). The eviction policy is %s.", humanBytes(f.data), humanBytes(f.limits.Max), f.limits.Policy)
+	add(f.limits.Limit > 0 && percent(f.resident, f.limits.Limit) > near,
+		"The process uses %s of its %s limit. New data is rejected once live memory exceeds three quarters of the limit.", humanBytes(f.resident), humanBytes(f.limits.Limit))
 	add(f.limits.Max == 0 && f.limits.Limit == 0,
 		"No memory limit is set, so the process will be killed if the dataset outgrows the host. Set maxmemory or memory-limit.")
 	add(f.clients > f.data && f.clients > smallHeap,
-		"Client buffers hold %s of pending requests and unread replies. Use CLIENT LIST to find the clients.", human(f.clients))
+		"Client buffers hold %s of pending requests and unread replies. Use CLIENT LIST to find the clients.", humanBytes(f.clients))
 	add(f.resident > smallHeap && f.resident > doubled*(f.data+f.clients),
-		"The process uses %s, more than twice the size of the dataset and client buffers. MEMORY PURGE releases unused memory.", human(f.resident))
+		"The process uses %s, more than twice the size of the dataset and client buffers. MEMORY PURGE releases unused memory.", humanBytes(f.resident))
 	if len(advice) == 0 {
 		return resp.Verbatim("No memory issues detected.\n")
 	}
@@ -149,7 +149,7 @@ func memoryDoctor(conn command.Conn, _ [][]byte) resp.Value {
 // other clients, but costs seconds of CPU time with a large dataset, so it runs at most once a
 // minute.
 func memoryPurge(conn command.Conn, _ [][]byte) resp.Value {
-	if srv := conn.(*client).srv; srv.bounds.purge.due(srv.tick.Load()) {
+	if srv := conn.(*client).srv; srv.limits.purge.allow(srv.tick.Load()) {
 		debug.FreeOSMemory()
 	}
 	return resp.OK
@@ -182,8 +182,8 @@ func mallocStats(command.Conn, [][]byte) resp.Value {
 
 // MemorySpecs returns the MEMORY subcommands that inspect the process.
 func MemorySpecs() []*command.Spec {
-	sub := func(name, summary string, do body) *command.Spec {
-		s := documented(serverSpec(name, 2, 0, "4.0.0", do), "", summary)
+	sub := func(name, summary string, do handler) *command.Spec {
+		s := withDocs(serverSpec(name, 2, 0, "4.0.0", do), "", summary)
 		s.PerNode, s.Tips = true, []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"}
 		return s
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // pauseGate implements CLIENT PAUSE for all connections. It is safe for concurrent use.
-type pausing struct {
+type pauseGate struct {
 	current atomic.Pointer[pause] // nil if not paused
 	mu      sync.Mutex            // serializes updates of current
 }
@@ -23,7 +23,7 @@ type pause struct {
 }
 
 // begin pauses clients until the given time. It never shortens or weakens an active pause.
-func (p *pausing) begin(until time.Duration, all bool) {
+func (p *pauseGate) begin(until time.Duration, all bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	next := &pause{until: until, all: all, changed: make(chan struct{})}
@@ -34,13 +34,13 @@ func (p *pausing) begin(until time.Duration, all bool) {
 	p.replace(old, next)
 }
 
-func (p *pausing) end() {
+func (p *pauseGate) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.replace(p.current.Load(), nil)
 }
 
-func (p *pausing) replace(old, next *pause) {
+func (p *pauseGate) replace(old, next *pause) {
 	p.current.Store(next)
 	if old != nil {
 		close(old.changed)
@@ -48,27 +48,27 @@ func (p *pausing) replace(old, next *pause) {
 }
 
 // blocks reports whether a command must wait. writes is true if the command may modify data.
-func (p *pause) holds(writes bool) bool {
+func (p *pause) blocks(writes bool) bool {
 	return p != nil && (p.all || writes) && now() < p.until
 }
 
 // mayWrite reports whether a command may modify replicated state.
 func (c *client) mayWrite(e *entry) bool {
-	return e.spec.Do.Route == command.RouteWrite || e.spec.Has(command.FlagMayReplicate) || e.commits && c.tx != nil && c.tx.log
+	return e.spec.Do.Route == command.RouteWrite || e.spec.Has(command.FlagMayReplicate) || e.isExec && c.tx != nil && c.tx.hasLogged
 }
 
 // wait blocks while the pause applies. It returns false if the connection is closing.
-func (p *pausing) wait(writes bool, woken <-chan wakeup, ended <-chan struct{}) bool {
-	for at := p.current.Load(); at.holds(writes); at = p.current.Load() {
+func (p *pauseGate) wait(writes bool, woken <-chan wakeup, result <-chan struct{}) bool {
+	for at := p.current.Load(); at.blocks(writes); at = p.current.Load() {
 		t := time.NewTimer(at.until - now())
 		select {
 		case <-t.C:
 		case <-at.changed:
 		case why := <-woken: // CLIENT UNBLOCK does not lift a pause
-			if why.ends() {
+			if why.closes() {
 				return false
 			}
-		case <-ended:
+		case <-result:
 			return false
 		}
 		t.Stop()
@@ -79,52 +79,52 @@ func (p *pausing) wait(writes bool, woken <-chan wakeup, ended <-chan struct{}) 
 // awaitPause blocks while commands like e are paused. It returns false if the connection is
 // closing.
 func (c *client) awaitPause(e *entry) bool {
-	at := c.srv.pausing.current.Load()
+	at := c.srv.pause.current.Load()
 	if at == nil { // fast path
 		return true
 	}
 	writes := c.mayWrite(e)
-	if !at.holds(writes) {
+	if !at.blocks(writes) {
 		return true
 	}
-	c.settle()
+	c.runSegment()
 	if c.replies.flush() != nil { // do not delay earlier replies
 		return false
 	}
-	c.replies.turn.Unlock() // allow push messages while blocked
-	defer c.replies.turn.Lock()
-	woken, unblocked := c.life.block()
+	c.replies.mu.Unlock() // allow push messages while blocked
+	defer c.replies.mu.Lock()
+	woken, unblocked := c.lc.block()
 	defer unblocked()
-	over := c.srv.pausing.wait(writes, woken, c.life.ctx.Done())
-	c.life.ending = c.life.ending || !over
+	over := c.srv.pause.wait(writes, woken, c.lc.ctx.Done())
+	c.lc.closing = c.lc.closing || !over
 	return over
 }
 
 func pauseSpec() *command.Spec {
-	return documented(clientSub("pause", -3, command.FlagAdmin, "2.9.50", clientPause),
+	return withDocs(clientSub("pause", -3, command.FlagAdmin, "2.9.50", clientPause),
 		"timeout [WRITE | ALL]", "Suspends command processing for all clients for the given milliseconds.")
 }
 
 func unpauseSpec() *command.Spec {
-	s := documented(clientSub("unpause", 2, command.FlagAdmin, "6.2.0", clientUnpause), "", "Resumes processing commands from paused clients.")
+	s := withDocs(clientSub("unpause", 2, command.FlagAdmin, "6.2.0", clientUnpause), "", "Resumes processing commands from paused clients.")
 	s.Complexity = "O(N) Where N is the number of paused clients"
 	return s
 }
 
 func clientPause(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
-	all := len(args) == 3 || word(args[3], "ALL")
+	all := len(args) == 3 || isKeyword(args[3], "ALL")
 	switch {
 	case len(args) > 4:
 		return resp.Err(resp.SubcommandArity("client", args[1]))
-	case !all && !word(args[3], "WRITE"):
+	case !all && !isKeyword(args[3], "WRITE"):
 		return resp.Err(resp.ErrPauseMode)
 	}
 	timeout, err := parseTimeout(args[2])
 	if err != nil {
 		return resp.Err(err)
 	}
-	c.srv.pausing.begin(now()+min(timeout, maxPause), all)
+	c.srv.pause.begin(now()+min(timeout, maxPause), all)
 	return resp.OK
 }
 
@@ -132,6 +132,6 @@ func clientPause(conn command.Conn, args [][]byte) resp.Value {
 const maxPause = 100 * 365 * 24 * time.Hour
 
 func clientUnpause(conn command.Conn, _ [][]byte) resp.Value {
-	conn.(*client).srv.pausing.end()
+	conn.(*client).srv.pause.end()
 	return resp.OK
 }

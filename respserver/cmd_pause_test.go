@@ -11,7 +11,7 @@ import (
 // CLIENT PAUSE WRITE blocks the same commands as in redis-server: writes, including queued ones,
 // and PUBLISH. Other commands are still served.
 func TestPausesHoldUpWhatRedisHoldsUp(t *testing.T) {
-	redis, w := testkit.StartRedis(t), startWhole(t)
+	redis, w := testkit.StartRedis(t), startFullStack(t)
 	lines := []string{
 		"PING", "GET a", "SET a 1", "GETEX a", "DEL a", "PUBLISH c x", "MULTI\nGET a\nEXEC", "MULTI\nSET a 1\nDISCARD", "CLIENT ID", "EXPIRE a 1", "CONFIG GET port",
 	}
@@ -27,7 +27,7 @@ func TestPausesHoldUpWhatRedisHoldsUp(t *testing.T) {
 		last := dialPeer(t, addr)
 		last.want("PING", "PONG")
 		const writers = 6
-		testkit.Eventually(t, testBound, "the writers are blocked", func() error {
+		testkit.Eventually(t, testTimeout, "the writers are blocked", func() error {
 			list = list[:0]
 			for line := range strings.Lines(admin.do("CLIENT LIST")) {
 				if _, name, _ := strings.Cut(line, " name=n"); strings.Contains(line, " flags=b ") || strings.Contains(line, " flags=xb ") {

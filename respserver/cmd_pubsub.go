@@ -12,7 +12,7 @@ import (
 // publishReply replaces the message sequence number that the log returns for a publish command with
 // the number of local receivers. Other replies are returned unchanged. A publisher that is also
 // subscribed receives the message before the reply.
-func (c *client) reached(q *call, reply resp.Value) resp.Value {
+func (c *client) publishReply(q *call, reply resp.Value) resp.Value {
 	if !q.Spec.Publishes() || reply.Kind() != resp.KindInt {
 		return reply
 	}
@@ -21,7 +21,7 @@ func (c *client) reached(q *call, reply resp.Value) resp.Value {
 		receivers, err = c.srv.cfg.Messages.Receivers(ctx, uint64(reply.Int64()))
 		return err
 	})
-	if !known || c.pushes.sub != nil && !c.receive() {
+	if !known || c.pushes.sub != nil && !c.syncMessages() {
 		return errInDoubtReply
 	}
 	return resp.Int(int64(receivers))
@@ -29,7 +29,7 @@ func (c *client) reached(q *call, reply resp.Value) resp.Value {
 
 // listTopics returns a handler that lists the channels with local subscribers. Channel names may be
 // as sensitive as key names, so users see only those that they may subscribe to.
-func listTopics(kind pubsub.Kind) body {
+func listTopics(kind pubsub.Kind) handler {
 	return func(conn command.Conn, args [][]byte) resp.Value {
 		c := conn.(*client)
 		names, complete := c.srv.cfg.Hub.Names(kind), true
@@ -42,7 +42,7 @@ func listTopics(kind pubsub.Kind) body {
 		if !complete {
 			return resp.Err(resp.ErrPattern)
 		}
-		if u := c.sess.who.user; u != nil && !u.Unrestricted() {
+		if u := c.sess.identity.user; u != nil && !u.Unrestricted() {
 			names = slices.DeleteFunc(names, func(name string) bool { return !u.Hears(name, false) })
 		}
 		list := make([]resp.Value, len(names))
@@ -54,7 +54,7 @@ func listTopics(kind pubsub.Kind) body {
 }
 
 // countSubscribers returns a handler that counts the local subscribers of the given channels.
-func countSubscribers(kind pubsub.Kind) body {
+func countSubscribers(kind pubsub.Kind) handler {
 	return func(conn command.Conn, args [][]byte) resp.Value {
 		hub := conn.(*client).srv.cfg.Hub
 		var pairs []resp.Value
@@ -72,7 +72,7 @@ func countPatterns(conn command.Conn, _ [][]byte) resp.Value {
 // PubSubSpecs returns the Pub/Sub commands that the Sentinel port lacks: PUBSUB, SSUBSCRIBE and
 // SUNSUBSCRIBE. They require Config.Hub.
 func PubSubSpecs() []*command.Spec {
-	sub := func(name string, arity int, since string, do body, complexity string) *command.Spec {
+	sub := func(name string, arity int, since string, do handler, complexity string) *command.Spec {
 		s := serverSpec(name, arity, command.FlagPubSub|flagsAnytime, since, do)
 		s.Group, s.Complexity = "pubsub", complexity
 		return s
@@ -82,18 +82,18 @@ func PubSubSpecs() []*command.Spec {
 		Name: "pubsub", Arity: -2, Group: "pubsub", Since: "2.8.0", Complexity: dependsOnSubcommand,
 		Summary: "A container for Pub/Sub introspection commands.",
 		Sub: []*command.Spec{
-			documented(sub("channels", -2, "2.8.0", listTopics(pubsub.ToChannel), each), "[pattern]", "Lists the channels with subscribers."),
-			documented(sub("numpat", 2, "2.8.0", countPatterns, "O(1)"), "", "Returns the number of unique pattern subscriptions."),
-			documented(sub("numsub", -2, "2.8.0", countSubscribers(pubsub.ToChannel), named),
+			withDocs(sub("channels", -2, "2.8.0", listTopics(pubsub.ToChannel), each), "[pattern]", "Lists the channels with subscribers."),
+			withDocs(sub("numpat", 2, "2.8.0", countPatterns, "O(1)"), "", "Returns the number of unique pattern subscriptions."),
+			withDocs(sub("numsub", -2, "2.8.0", countSubscribers(pubsub.ToChannel), named),
 				"[channel [channel ...]]", "Counts the subscribers of channels, excluding pattern subscribers."),
-			documented(sub("shardchannels", -2, "7.0.0", listTopics(pubsub.ToShard), each), "[pattern]", "Lists the shard channels with subscribers."),
-			documented(sub("shardnumsub", -2, "7.0.0", countSubscribers(pubsub.ToShard), named),
+			withDocs(sub("shardchannels", -2, "7.0.0", listTopics(pubsub.ToShard), each), "[pattern]", "Lists the shard channels with subscribers."),
+			withDocs(sub("shardnumsub", -2, "7.0.0", countSubscribers(pubsub.ToShard), named),
 				"[shardchannel [shardchannel ...]]", "Counts the subscribers of shard channels."),
 		},
 	}
 	container.Sub = append(container.Sub, command.HelpSpec(container, "6.2.0"))
 	shards := &topicKinds[pubsub.ToShard]
-	shard := func(name string, arity int, do body) *command.Spec {
+	shard := func(name string, arity int, do handler) *command.Spec {
 		s := subscribeSpec(name, arity, do, "O(N) in the number of channels")
 		s.Since = "7.0.0"
 		s.Keys = []command.Keys{{Flags: command.KeyNotKey, First: 1, Last: -1, Step: 1}}
@@ -103,8 +103,8 @@ func PubSubSpecs() []*command.Spec {
 	subscribe.Channels = command.ManyChannels
 	return []*command.Spec{
 		container,
-		documented(subscribe, "shardchannel [shardchannel ...]", "Subscribes to shard channels."),
-		documented(shard("sunsubscribe", -1, shards.unsubscribe),
+		withDocs(subscribe, "shardchannel [shardchannel ...]", "Subscribes to shard channels."),
+		withDocs(shard("sunsubscribe", -1, shards.unsubscribe),
 			"[shardchannel [shardchannel ...]]", "Unsubscribes from the given shard channels, or from all of them."),
 	}
 }

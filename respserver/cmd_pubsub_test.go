@@ -13,7 +13,7 @@ import (
 // PUBLISH returns the number of receiving subscriptions, also in pipelines and transactions.
 // Messages are delivered in command order.
 func TestPublishCountsWhoHasGotTheMessage(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	p.want("PUBLISH a 0", ":0")
 	sub.send("SUBSCRIBE a b", "PSUBSCRIBE a* *", "SSUBSCRIBE a")
@@ -22,7 +22,7 @@ func TestPublishCountsWhoHasGotTheMessage(t *testing.T) {
 	p.wantAll("OK", ":3", "v", ":1", ":1", ":0", "OK", "QUEUED", "QUEUED", "QUEUED", "[:2 v :3]")
 	sub.wantAll("[message a 1]", "[pmessage a* a 1]", "[pmessage * a 1]", "[pmessage * c 2]", "[smessage a 3]",
 		"[message b 5]", "[pmessage * b 5]", "[message a 6]", "[pmessage a* a 6]", "[pmessage * a 6]")
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"PUBSUB CHANNELS", "[a b]"},
 		{"PUBSUB CHANNELS b*", "[b]"},
 		{"PUBSUB NUMSUB a c", "[a :1 c :0]"},
@@ -35,7 +35,7 @@ func TestPublishCountsWhoHasGotTheMessage(t *testing.T) {
 // A RESP3 subscriber receives a message before the reply to any later command, so PING can confirm
 // that all messages have arrived.
 func TestMessagesComeBeforeLaterReplies(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	sub.do("HELLO 3")
 	sub.want("SUBSCRIBE a", "<subscribe a :1>")
@@ -48,7 +48,7 @@ func TestMessagesComeBeforeLaterReplies(t *testing.T) {
 
 // A RESP3 client receives messages while it is blocked in WAIT.
 func TestMessagesDoNotWaitForWait(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	sub.do("HELLO 3")
 	sub.want("SUBSCRIBE a", "<subscribe a :1>")
@@ -64,7 +64,7 @@ func TestMessagesDoNotWaitForWait(t *testing.T) {
 // A loading node is still applying old messages, so it rejects subscribers. It also closes the
 // connection, because many libraries resubscribe only after reconnecting.
 func TestSubscribersWaitUntilTheNodeHasCaughtUp(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	p := w.dial(t)
 	w.role.Store(&respserver.Role{Loading: true})
 	p.send("CLIENT REPLY ON", "SUBSCRIBE a", "CLIENT REPLY ON")
@@ -75,7 +75,7 @@ func TestSubscribersWaitUntilTheNodeHasCaughtUp(t *testing.T) {
 // P7: Channel names may be as sensitive as key names, so users see only those that they may
 // subscribe to.
 func TestChannelsAreShownToThoseWhoMaySubscribe(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	sub.send("SUBSCRIBE news token:1")
 	sub.wantAll("[subscribe news :1]", "[subscribe token:1 :2]")
@@ -87,12 +87,12 @@ func TestChannelsAreShownToThoseWhoMaySubscribe(t *testing.T) {
 }
 
 // hookedMessages calls a one-shot hook before Settle.
-type settling struct {
+type hookedMessages struct {
 	respserver.Messages
 	before atomic.Pointer[func()]
 }
 
-func (s *settling) Settle(ctx context.Context) error {
+func (s *hookedMessages) Settle(ctx context.Context) error {
 	if before := s.before.Swap(nil); before != nil {
 		(*before)()
 	}
@@ -102,8 +102,8 @@ func (s *settling) Settle(ctx context.Context) error {
 // P7: A client receives no messages from a channel if its permission is revoked while SUBSCRIBE
 // runs.
 func TestPermissionIsTakenAwayDuringASubscription(t *testing.T) {
-	var messages settling
-	w := startWhole(t, func(cfg *respserver.Config, _ *raftfsm.ProposerConfig) {
+	var messages hookedMessages
+	w := startFullStack(t, func(cfg *respserver.Config, _ *raftfsm.ProposerConfig) {
 		messages.Messages = cfg.Messages
 		cfg.Messages = &messages
 	})

@@ -91,26 +91,26 @@ func replconf(conn command.Conn, args [][]byte) resp.Value {
 			contact := c.srv.cfg.Joiner.Contact()
 			return contact.reply()
 		case "capa":
-			c.follows.Marked = c.follows.Marked || value == "eof"
-			c.follows.Lives = c.follows.Lives || value == psyncserver.CapaLives
+			c.replica.Marked = c.replica.Marked || value == "eof"
+			c.replica.Lives = c.replica.Lives || value == psyncserver.CapaLives
 		case "listening-port":
 			port, err := resp.ParseInt(args[i+1])
 			if err != nil {
 				return resp.Err(err)
 			}
-			c.follows.Port = strconv.FormatInt(port, 10) // reported by INFO
+			c.replica.Port = strconv.FormatInt(port, 10) // reported by INFO
 		case "holdfast-since":
-			c.follows.Since = c.srv.operationOf(value)
+			c.replica.Since = c.srv.parseStreamMark(value)
 		case "holdfast-clock":
 			now, err := resp.ParseInt(args[i+1])
 			if err != nil {
 				return resp.Err(err)
 			}
-			c.follows.Clock = now
+			c.replica.Clock = now
 		case "rdb-only":
-			c.follows.Once = value != "0"
+			c.replica.Once = value != "0"
 		case "rdb-filter-only":
-			c.follows.Functions = value == "functions"
+			c.replica.Functions = value == "functions"
 		case "ip-address", "version", "ack":
 		default:
 			return resp.Err(resp.UnknownReplconf(args[i]))
@@ -128,7 +128,7 @@ func streamMark(r Replication, op uint64) string {
 }
 
 // parseStreamMark returns the operation in a mark, or 0 if it belongs to another history.
-func (s *Server) operationOf(mark string) uint64 {
+func (s *Server) parseStreamMark(mark string) uint64 {
 	_, number, _ := strings.Cut(mark, "-")
 	op, err := strconv.ParseUint(number, 10, 64)
 	if err != nil || mark != streamMark(s.cfg.Replication, op) {
@@ -144,7 +144,7 @@ func replicaOf(conn command.Conn, args [][]byte) resp.Value {
 	switch {
 	case joiner == nil:
 		return resp.Err(resp.ErrInternal)
-	case word(args[1], "NO") && word(args[2], "ONE"):
+	case isKeyword(args[1], "NO") && isKeyword(args[2], "ONE"):
 		if err := joiner.Lead(); err != nil {
 			return resp.Err(err)
 		}
@@ -154,7 +154,7 @@ func replicaOf(conn command.Conn, args [][]byte) resp.Value {
 	if err != nil || port < 0 || port > 65535 {
 		return resp.Err(resp.ErrMasterPort)
 	}
-	already, err := joiner.Follow(c.life.ctx, string(args[1]), int(port))
+	already, err := joiner.Follow(c.lc.ctx, string(args[1]), int(port))
 	switch {
 	case err != nil:
 		return resp.Err(err)
@@ -175,35 +175,35 @@ func psync(conn command.Conn, args [][]byte) resp.Value {
 	case !role.Master && !role.LinkUp:
 		return resp.Err(resp.ErrNoMasterLink)
 	}
-	c.follows.Plain = len(args) == 1
+	c.replica.Plain = len(args) == 1
 	if len(args) > 2 && string(args[1]) != "?" {
 		offset, err := resp.ParseInt(args[2])
 		if err != nil {
 			return resp.Err(err)
 		}
-		c.follows.ID, c.follows.Offset = string(args[1]), offset
+		c.replica.ID, c.replica.Offset = string(args[1]), offset
 	}
-	c.card.follows.Store(c.now.call.entry)
+	c.info.psync.Store(c.current.call.entry)
 	c.CloseUnanswered()
 	return resp.None
 }
 
 // serveReplica streams to a client that has sent PSYNC until either side disconnects.
-func (c *client) lead() {
-	c.pushes.end()
-	c.out.Drain(closeBound)
-	ctx, cancel := context.WithCancel(c.life.ctx)
+func (c *client) serveReplica() {
+	c.pushes.stop()
+	c.out.Drain(closeTimeout)
+	ctx, cancel := context.WithCancel(c.lc.ctx)
 	defer cancel()
 	c.srv.mu.Lock()
-	serves := c.srv.mu.serves
+	serveCtx := c.srv.mu.serveCtx
 	c.srv.mu.Unlock()
-	defer context.AfterFunc(serves, cancel)()
-	c.life.beginBlocked()
+	defer context.AfterFunc(serveCtx, cancel)()
+	c.lc.beginBlocked()
 	go func() { // handles CLIENT KILL and ACL changes
 		for {
 			select {
-			case why := <-c.life.wake:
-				if why.ends() {
+			case why := <-c.lc.wake:
+				if why.closes() {
 					cancel()
 				}
 			case <-ctx.Done():
@@ -211,23 +211,23 @@ func (c *client) lead() {
 			}
 		}
 	}()
-	c.follows.Addr = c.sock.RemoteAddr()
-	if err := c.srv.cfg.Upstream.Serve(ctx, c.sock, &c.follows); err != nil {
-		c.srv.cfg.Log.Info("Redis replica disconnected", "addr", c.follows.Addr, "reason", err)
+	c.replica.Addr = c.sock.RemoteAddr()
+	if err := c.srv.cfg.Upstream.Serve(ctx, c.sock, &c.replica); err != nil {
+		c.srv.cfg.Log.Info("Redis replica disconnected", "addr", c.replica.Addr, "reason", err)
 	}
 }
 
 func replicationSpecs() []*command.Spec {
 	const syncing = command.FlagAdmin | command.FlagNoScript | command.FlagNoAsyncLoading | command.FlagNoMulti
-	conf := documented(serverSpec("replconf", -1, flagsAdmin|command.FlagAllowBusy|command.FlagSystem, "3.0.0", replconf),
+	conf := withDocs(serverSpec("replconf", -1, flagsAdmin|command.FlagAllowBusy|command.FlagSystem, "3.0.0", replconf),
 		"", "An internal command for configuring replication and discovering the Raft address.")
-	after := documented(serverSpec("psync", -3, syncing, "2.8.0", psync), "replicationid offset", "Streams changes to a Redis replica from an offset, after a full sync if necessary.")
-	sync := documented(serverSpec("sync", 1, syncing, "1.0.0", psync), "", "Sends the dataset to a Redis replica, then streams changes.")
+	after := withDocs(serverSpec("psync", -3, syncing, "2.8.0", psync), "replicationid offset", "Streams changes to a Redis replica from an offset, after a full sync if necessary.")
+	sync := withDocs(serverSpec("sync", 1, syncing, "1.0.0", psync), "", "Sends the dataset to a Redis replica, then streams changes.")
 	const syntax = "<host port | NO ONE>"
 	const summary = "Makes an empty node join another node's cluster, or bootstrap a new one."
 	// Allowed while the node has no cluster yet.
-	of := documented(serverSpec("replicaof", 3, flagsAdmin, "5.0.0", replicaOf), syntax, summary)
-	slave := documented(serverSpec("slaveof", 3, flagsAdmin, "1.0.0", replicaOf), syntax, summary)
+	of := withDocs(serverSpec("replicaof", 3, flagsAdmin, "5.0.0", replicaOf), syntax, summary)
+	slave := withDocs(serverSpec("slaveof", 3, flagsAdmin, "1.0.0", replicaOf), syntax, summary)
 	slave.Deprecated, slave.ReplacedBy = "5.0.0", "`REPLICAOF`"
 	return []*command.Spec{conf, after, sync, of, slave}
 }

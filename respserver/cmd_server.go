@@ -22,7 +22,7 @@ func role(conn command.Conn, _ [][]byte) resp.Value {
 	}
 	if !r.Master {
 		state := "connect"
-		host, port := r.masterFor(c)
+		host, port := r.masterAddr(c)
 		switch {
 		case r.Loading && r.LinkUp:
 			state = "sync"
@@ -34,7 +34,7 @@ func role(conn command.Conn, _ [][]byte) resp.Value {
 	up := c.srv.replicas()
 	list := make([]resp.Value, len(up))
 	for i := range up {
-		host, port := up[i].placeFor(c)
+		host, port := up[i].addrFor(c)
 		list[i] = resp.Array(resp.BulkString(host), resp.BulkInt(int64(port)), resp.BulkInt(int64(up[i].Acked)))
 	}
 	return resp.Array(resp.BulkString("master"), resp.Int(offset), resp.Array(list...))
@@ -58,7 +58,7 @@ func lastSave(conn command.Conn, _ [][]byte) resp.Value {
 func bgSave(conn command.Conn, args [][]byte) resp.Value {
 	s := conn.(*client).srv
 	switch {
-	case len(args) > 2 || (len(args) == 2 && !word(args[1], "SCHEDULE")):
+	case len(args) > 2 || (len(args) == 2 && !isKeyword(args[1], "SCHEDULE")):
 		return resp.Err(resp.ErrSyntax)
 	case s.cfg.Persist.Status().Running || !s.tasks.saving.CompareAndSwap(false, true):
 		return resp.Err(resp.ErrSaving)
@@ -83,7 +83,7 @@ func (c *client) Save() resp.Value {
 		return resp.Err(resp.ErrSaving)
 	}
 	defer c.srv.tasks.saving.Store(false)
-	if err := c.srv.cfg.Persist.Save(c.life.ctx); err != nil {
+	if err := c.srv.cfg.Persist.Save(c.lc.ctx); err != nil {
 		c.srv.cfg.Log.Error("snapshot failed", "err", err)
 		return resp.Err(resp.ErrSaveFailed)
 	}
@@ -140,11 +140,11 @@ func shutdown(conn command.Conn, args [][]byte) resp.Value {
 // debugCommand supports only DEBUG SLEEP, which blocks just the calling connection.
 func debugCommand(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
-	allowed := c.srv.tuning().DebugCommand
-	if allowed != "yes" && (allowed != "local" || !c.sock.SameMachine()) {
+	allowed := c.srv.runtimeConfig().DebugCommand
+	if allowed != "yes" && (allowed != "local" || !c.sock.IsLocal()) {
 		return resp.Err(resp.ErrNoDebug)
 	}
-	if !word(args[1], "SLEEP") || len(args) != 3 {
+	if !isKeyword(args[1], "SLEEP") || len(args) != 3 {
 		return resp.Err(resp.SubcommandArity("debug", args[1]))
 	}
 	seconds, err := strconv.ParseFloat(string(args[2]), 64)
@@ -153,12 +153,12 @@ func debugCommand(conn command.Conn, args [][]byte) resp.Value {
 	}
 	t := time.NewTimer(time.Duration(seconds * float64(time.Second)))
 	defer t.Stop()
-	woken, unblocked := c.life.block()
+	woken, unblocked := c.lc.block()
 	defer unblocked()
 	select {
 	case <-t.C:
 	case <-woken:
-	case <-c.life.ctx.Done():
+	case <-c.lc.ctx.Done():
 	}
 	return resp.OK
 }
@@ -171,7 +171,7 @@ func (c *client) Outcome(ctx context.Context, err error) resp.Value {
 	case err == nil:
 		return resp.OK
 	case errors.Is(err, resp.ErrInDoubt), errors.Is(err, ctx.Err()):
-		c.seg.lost = true
+		c.seg.inDoubt = true
 		return errInDoubtReply
 	}
 	return resp.Err(err)
@@ -180,18 +180,18 @@ func (c *client) Outcome(ctx context.Context, err error) resp.Value {
 // ServerSpecs returns the server management commands, except COMMAND; see package command.
 func ServerSpecs() []*command.Spec {
 	info := infoSpec()
-	role := documented(serverSpec("role", 1, flagsAnytime|command.FlagNoScript|command.FlagFast, "2.8.12", role),
+	role := withDocs(serverSpec("role", 1, flagsAnytime|command.FlagNoScript|command.FlagFast, "2.8.12", role),
 		"", "Returns the node's replication role and state.")
-	clock := documented(serverSpec("time", 1, flagsAnytime|command.FlagFast, "2.6.0", timeCommand), "", "Returns the cluster time.")
+	clock := withDocs(serverSpec("time", 1, flagsAnytime|command.FlagFast, "2.6.0", timeCommand), "", "Returns the cluster time.")
 	clock.Tips = []string{"nondeterministic_output"}
 	clock.Do.InScript = func(r *store.Reader, _ [][]byte) resp.Value { return timeReply(r.Now()) }
-	lastSave := documented(serverSpec("lastsave", 1, flagsAnytime|command.FlagFast, "1.0.0", lastSave), "", "Returns the Unix timestamp of the last completed snapshot.")
+	lastSave := withDocs(serverSpec("lastsave", 1, flagsAnytime|command.FlagFast, "1.0.0", lastSave), "", "Returns the Unix timestamp of the last completed snapshot.")
 	lastSave.Tips, lastSave.PerNode = []string{"nondeterministic_output"}, true
 	const saving = command.FlagAdmin | command.FlagNoScript | command.FlagNoAsyncLoading
-	bgSave := documented(serverSpec("bgsave", -1, saving, "1.0.0", bgSave), "[SCHEDULE]", "Takes a snapshot in the background.")
-	save := documented(serverSpec("save", 1, saving|command.FlagNoMulti, "1.0.0", save), "", "Takes a snapshot and waits for it to complete.")
+	bgSave := withDocs(serverSpec("bgsave", -1, saving, "1.0.0", bgSave), "[SCHEDULE]", "Takes a snapshot in the background.")
+	save := withDocs(serverSpec("save", 1, saving|command.FlagNoMulti, "1.0.0", save), "", "Takes a snapshot and waits for it to complete.")
 	save.Complexity = "O(N) where N is the total number of keys in all databases"
-	debugSpec := documented(serverSpec("debug", -2, flagsAdmin|command.FlagSystem, "1.0.0", debugCommand), "SLEEP seconds", "Blocks the connection for the given time. Intended for testing.")
+	debugSpec := withDocs(serverSpec("debug", -2, flagsAdmin|command.FlagSystem, "1.0.0", debugCommand), "SLEEP seconds", "Blocks the connection for the given time. Intended for testing.")
 	debugSpec.Complexity = dependsOnSubcommand
 	list := []*command.Spec{
 		info, role, clock, lastSave, bgSave, save, shutdownSpec(), debugSpec, configSpec(),
@@ -204,7 +204,7 @@ func ServerSpecs() []*command.Spec {
 }
 
 func shutdownSpec() *command.Spec {
-	s := documented(serverSpec("shutdown", -1, flagsAdmin|command.FlagNoMulti|command.FlagAllowBusy, "1.0.0", shutdown),
+	s := withDocs(serverSpec("shutdown", -1, flagsAdmin|command.FlagNoMulti|command.FlagAllowBusy, "1.0.0", shutdown),
 		"[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "Shuts down the node.")
 	s.Complexity = "O(N) when saving, where N is the total number of keys in all databases when saving data, otherwise O(1)"
 	return s

@@ -114,7 +114,7 @@ func TestWait(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
 	p := r.dial(t)
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"WAIT 2 0", ":2"}, // no writes yet, so all replicas count
 		{"SET a 1", "OK"},
 		{"WAIT 0 0", ":0"},
@@ -212,7 +212,7 @@ func TestBlockedClientMayGoAway(t *testing.T) {
 func TestShutdown(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"SHUTDOWN WHAT", "!ERR syntax error"},
 		{"SHUTDOWN SAVE NOSAVE", "!ERR syntax error"},
 		{"SHUTDOWN ABORT NOW", "!ERR syntax error"},
@@ -233,7 +233,7 @@ func TestShutdown(t *testing.T) {
 func TestConfig(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"CONFIG GET timeout", "[timeout 0]"},
 		{"CONFIG GET TIMEOUT nosuch timeout", "[TIMEOUT 0]"},
 		{"CONFIG GET *", "[databases 16 maxclients 10000 timeout 0]"},
@@ -282,7 +282,7 @@ func TestSmallServerCommands(t *testing.T) {
 	r := start(t)
 	r.node.clock.SetWall(1_234_567)
 	p := r.dial(t)
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"TIME", "[1234 567000]"},
 		{"READONLY", "!ERR This instance has cluster support disabled"},
 		{"READWRITE", "!ERR This instance has cluster support disabled"},

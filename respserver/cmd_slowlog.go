@@ -8,30 +8,30 @@ import (
 )
 
 // defaultSlowLogCount is the number of entries that SLOWLOG GET returns by default.
-const slowShown = 10
+const defaultSlowLogCount = 10
 
 func slowLogGet(conn command.Conn, args [][]byte) resp.Value {
-	most := int64(slowShown)
+	limit := int64(defaultSlowLogCount)
 	if len(args) > 3 {
 		return resp.Err(resp.SubcommandArity("slowlog", args[1]))
 	}
 	if len(args) == 3 {
 		var err error
-		if most, err = resp.ParseInt(args[2]); err != nil || most < -1 {
+		if limit, err = resp.ParseInt(args[2]); err != nil || limit < -1 {
 			return resp.Err(resp.ErrSlowLogCount)
 		}
-		if most == -1 {
-			most = math.MaxInt
+		if limit == -1 {
+			limit = math.MaxInt
 		}
 	}
-	entries, _ := conn.(*client).srv.diag.slow.latest(int(most))
+	entries, _ := conn.(*client).srv.diag.slow.latest(int(limit))
 	list := make([]resp.Value, len(entries))
 	for i, e := range entries {
-		words := make([]resp.Value, len(e.args))
+		args := make([]resp.Value, len(e.args))
 		for k, a := range e.args {
-			words[k] = resp.BulkString(a)
+			args[k] = resp.BulkString(a)
 		}
-		list[i] = resp.Array(resp.Int(e.id), resp.Int(e.second), resp.Int(e.took.Microseconds()), resp.Array(words...),
+		list[i] = resp.Array(resp.Int(e.id), resp.Int(e.second), resp.Int(e.elapsed.Microseconds()), resp.Array(args...),
 			resp.BulkString(e.client), resp.BulkString(e.name))
 	}
 	return resp.Array(list...)
@@ -49,21 +49,21 @@ func slowLogReset(conn command.Conn, _ [][]byte) resp.Value {
 
 func slowLogSpec() *command.Spec {
 	const everywhere = "request_policy:all_nodes"
-	sub := func(name string, arity int, do body, tips ...string) *command.Spec {
+	sub := func(name string, arity int, do handler, tips ...string) *command.Spec {
 		s := serverSpec(name, arity, command.FlagAdmin|flagsAnytime, "2.2.12", do)
 		s.Tips, s.PerNode = append([]string{everywhere}, tips...), true
 		return s
 	}
-	get := documented(sub("get", -2, slowLogGet, "nondeterministic_output"), "[count]", "Returns recent slow log entries, each with a time breakdown.")
+	get := withDocs(sub("get", -2, slowLogGet, "nondeterministic_output"), "[count]", "Returns recent slow log entries, each with a time breakdown.")
 	get.Complexity = "O(N) where N is the number of entries returned"
-	reset := documented(sub("reset", 2, slowLogReset, "response_policy:all_succeeded"), "", "Clears the slow log.")
+	reset := withDocs(sub("reset", 2, slowLogReset, "response_policy:all_succeeded"), "", "Clears the slow log.")
 	reset.Complexity = "O(N) where N is the number of entries in the slowlog"
 	container := &command.Spec{
 		Name: "slowlog", Arity: -2, Group: "server", Since: "2.2.12", Complexity: dependsOnSubcommand,
 		Summary: "A container for slow log commands.",
 		Sub: []*command.Spec{
 			get,
-			documented(sub("len", 2, slowLogLen, "response_policy:agg_sum", "nondeterministic_output"), "", "Returns the number of entries in the slow log."),
+			withDocs(sub("len", 2, slowLogLen, "response_policy:agg_sum", "nondeterministic_output"), "", "Returns the number of entries in the slow log."),
 			reset,
 		},
 	}

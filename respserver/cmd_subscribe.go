@@ -24,21 +24,21 @@ var topicKinds = [pubsub.Kinds]topicKind{
 func (p *pushes) subscriber(audience pubsub.Audience) *pubsub.Subscriber {
 	if p.sub == nil {
 		var s *pubsub.Subscriber
-		s = p.srv.cfg.Hub.Subscriber(audience, func() { p.overflowed(s) })
+		s = p.srv.cfg.Hub.Subscriber(audience, func() { p.onOverflow(s) })
 		var spare []pubsub.Message
 		p.start(s.Ready(), func() { spare = p.deliver(s, spare) })
 		p.sub = s
-		p.card.topics.Store(s)
+		p.info.topics.Store(s)
 	}
 	return p.sub
 }
 
 // onOverflow disconnects a subscriber that the hub has dropped. It is safe for concurrent use.
-func (p *pushes) overflowed(s *pubsub.Subscriber) {
-	if s.Exhausted() && p.srv.bounds.patterns.due(p.srv.tick.Load()) {
+func (p *pushes) onOverflow(s *pubsub.Subscriber) {
+	if s.Exhausted() && p.srv.limits.patterns.allow(p.srv.tick.Load()) {
 		p.srv.cfg.Log.Warn("closing a subscriber whose patterns take too long to match; "+
 			"use fewer patterns, or start them with a literal prefix",
-			"client", p.id, "user", p.card.login.Load().name)
+			"client", p.id, "user", p.info.login.Load().name)
 	}
 	p.replies.closeSlow()
 }
@@ -47,7 +47,7 @@ func (p *pushes) overflowed(s *pubsub.Subscriber) {
 // read them, it closes the connection instead.
 func (p *pushes) deliver(s *pubsub.Subscriber, spare []pubsub.Message) []pubsub.Message {
 	messages := s.Take(spare)
-	if !p.hears() {
+	if !p.isAuthorized() {
 		return messages
 	}
 	for i := range messages {
@@ -74,7 +74,7 @@ func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 		// many libraries would not retry the subscription on it.
 		c.CloseUnanswered()
 		return resp.Err(resp.ErrLoading)
-	case !c.receive():
+	case !c.syncMessages():
 		return errInDoubtReply
 	}
 	audience := pubsub.Plain
@@ -82,7 +82,7 @@ func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 		audience = pubsub.Secure
 	}
 	sub := c.pushes.subscriber(audience)
-	c.pushes.heard = nil // the ACL rules may have changed since the command was checked
+	c.pushes.checkedUsers = nil // the ACL rules may have changed since the command was checked
 	for _, name := range args[1:] {
 		sub.Join(k.Kind, string(name))
 		k.confirm(c, k.add, bulkCopy(name))
@@ -95,7 +95,7 @@ func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 func (k *topicKind) unsubscribe(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	names := args[1:]
-	if !c.receive() {
+	if !c.syncMessages() {
 		return errInDoubtReply
 	}
 	if len(names) == 0 && c.pushes.sub != nil {
@@ -118,7 +118,7 @@ func (k *topicKind) unsubscribe(conn command.Conn, args [][]byte) resp.Value {
 
 // syncMessages delivers all messages that the node has applied, so that they precede the reply to a
 // later command. It returns false if the connection is closing.
-func (c *client) receive() bool {
+func (c *client) syncMessages() bool {
 	if m := c.srv.cfg.Messages; m != nil && !c.state.wait(m.Settle) {
 		return false
 	}
@@ -132,15 +132,15 @@ func (c *client) receive() bool {
 // the client's subscription count: channels plus patterns, or shard channels.
 func (k *topicKind) confirm(c *client, what string, name resp.Value) {
 	if c.pushes.sub != nil {
-		c.card.subs[k.Kind].Store(int32(c.pushes.sub.Len(k.Kind)))
+		c.info.subs[k.Kind].Store(int32(c.pushes.sub.Len(k.Kind)))
 	}
-	n := c.card.subscriptions()
+	n := c.info.subscriptions()
 	if k.Kind == pubsub.ToShard {
-		n = int(c.card.subs[pubsub.ToShard].Load())
+		n = int(c.info.subs[pubsub.ToShard].Load())
 	}
 	v := resp.Push(resp.BulkString(what), name, resp.Int(int64(n)))
 	if c.inExec() {
-		c.replies.late = append(c.replies.late, v)
+		c.replies.deferred = append(c.replies.deferred, v)
 		return
 	}
 	c.replies.write(v, false)
@@ -153,13 +153,13 @@ func (p *pushes) unsubscribeAll() {
 	}
 	p.sub.Close()
 	p.sub = nil
-	p.card.topics.Store(nil)
-	for k := range p.card.subs {
-		p.card.subs[k].Store(0)
+	p.info.topics.Store(nil)
+	for k := range p.info.subs {
+		p.info.subs[k].Store(0)
 	}
 }
 
-func subscribeSpec(name string, arity int, do body, complexity string) *command.Spec {
+func subscribeSpec(name string, arity int, do handler, complexity string) *command.Spec {
 	const flags = command.FlagPubSub | command.FlagNoScript | command.FlagSubscribed | flagsAnytime
 	s := serverSpec(name, arity, flags, "2.0.0", do)
 	s.Group, s.Complexity = "pubsub", complexity
@@ -175,11 +175,11 @@ func SubscribeSpecs() []*command.Spec {
 	psubscribe := subscribeSpec("psubscribe", -2, patterns.subscribe, "O(N) in the number of patterns")
 	psubscribe.Channels = command.ChannelPatterns
 	return []*command.Spec{
-		documented(subscribe, "channel [channel ...]", "Subscribes to channels."),
-		documented(subscribeSpec("unsubscribe", -1, channels.unsubscribe, "O(N) in the number of channels"),
+		withDocs(subscribe, "channel [channel ...]", "Subscribes to channels."),
+		withDocs(subscribeSpec("unsubscribe", -1, channels.unsubscribe, "O(N) in the number of channels"),
 			"[channel [channel ...]]", "Unsubscribes from the given channels, or from all of them."),
-		documented(psubscribe, "pattern [pattern ...]", "Subscribes to the channels that match the given patterns."),
-		documented(subscribeSpec("punsubscribe", -1, patterns.unsubscribe, "O(N) in the number of patterns"),
+		withDocs(psubscribe, "pattern [pattern ...]", "Subscribes to the channels that match the given patterns."),
+		withDocs(subscribeSpec("punsubscribe", -1, patterns.unsubscribe, "O(N) in the number of patterns"),
 			"[pattern [pattern ...]]", "Unsubscribes from the given patterns, or from all of them."),
 	}
 }

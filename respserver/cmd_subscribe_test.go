@@ -13,12 +13,12 @@ import (
 )
 
 // startSentinelPort starts a server with the Sentinel command table and no data.
-func sentinelRig(t *testing.T, changes ...func(*respserver.Config)) (*rig, *pubsub.Hub) {
+func startSentinelPort(t *testing.T, changes ...func(*respserver.Config)) (*testServer, *pubsub.Hub) {
 	t.Helper()
 	hub := pubsub.NewHub(pubsub.Limits{})
 	n := newFakeNode()
 	base := baseConfig(n)
-	cfg := respserver.Config{Identity: base.Identity, Tuning: base.Tuning, Sentinel: true, Hub: hub, Info: sentinelFacts{}}
+	cfg := respserver.Config{Identity: base.Identity, Tuning: base.Tuning, Sentinel: true, Hub: hub, Info: sentinelInfo{}}
 	role := &command.Spec{
 		Name: "role", Arity: 1, Flags: command.FlagFast, Group: "server",
 		Do: command.Locally(func(command.Conn, [][]byte) resp.Value { return resp.Array(resp.BulkString("sentinel")) }),
@@ -35,16 +35,16 @@ func sentinelRig(t *testing.T, changes ...func(*respserver.Config)) (*rig, *pubs
 	return serve(t, n, cfg), hub
 }
 
-type sentinelFacts struct{}
+type sentinelInfo struct{}
 
-func (sentinelFacts) Info() respserver.Info {
+func (sentinelInfo) Info() respserver.Info {
 	return respserver.Info{Sentinel: func(bool) string { return "# Sentinel\r\nsentinel_masters:1\r\n" }}
 }
 
 // A subscribed RESP2 client receives messages as arrays, and may send only commands whose replies
 // cannot be mistaken for messages.
 func TestSubscribeInRESP2(t *testing.T) {
-	r, hub := sentinelRig(t)
+	r, hub := startSentinelPort(t)
 	p := r.dial(t)
 	p.send("SUBSCRIBE a b a", "PSUBSCRIBE [-+]sdown")
 	p.wantAll("[subscribe a :1]", "[subscribe b :2]", "[subscribe a :2]", "[psubscribe [-+]sdown :3]")
@@ -59,7 +59,7 @@ func TestSubscribeInRESP2(t *testing.T) {
 			p.wantAll("[pmessage [-+]sdown +sdown to +sdown]")
 		}
 	}
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"PING", "[pong ]"},
 		{"PING x", "[pong x]"},
 		{"CLIENT ID", "!ERR Can't execute 'client|id': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"},
@@ -75,7 +75,7 @@ func TestSubscribeInRESP2(t *testing.T) {
 
 // A RESP3 client receives push messages between other replies.
 func TestSubscribeInRESP3(t *testing.T) {
-	r, hub := sentinelRig(t)
+	r, hub := startSentinelPort(t)
 	p := r.dial(t)
 	p.want("HELLO 3", "{server redis version 7.2.4 proto :3 id :1 mode sentinel modules []}")
 	p.send("UNSUBSCRIBE x y", "SUBSCRIBE +switch-master", "PING")
@@ -91,7 +91,7 @@ func TestSubscribeInRESP3(t *testing.T) {
 
 // Messages arrive in order and without loss, and none follows the UNSUBSCRIBE confirmation.
 func TestMessagesKeepTheirOrder(t *testing.T) {
-	r, hub := sentinelRig(t)
+	r, hub := startSentinelPort(t)
 	p := r.dial(t)
 	p.want("SUBSCRIBE a", "[subscribe a :1]")
 	const n = 2000
@@ -106,7 +106,7 @@ func TestMessagesKeepTheirOrder(t *testing.T) {
 	p.send("UNSUBSCRIBE a", "PING")
 	next := n / 2
 	for {
-		got := show(p.read())
+		got := formatReply(p.read())
 		if got == "[unsubscribe a :0]" {
 			break
 		}
@@ -122,7 +122,7 @@ func TestMessagesKeepTheirOrder(t *testing.T) {
 
 // A subscriber that does not read is closed without affecting the others.
 func TestSlowSubscriberIsClosed(t *testing.T) {
-	r, hub := sentinelRig(t, func(c *respserver.Config) { c.Tuning.PubSubOutput.Hard = 1 << 20 })
+	r, hub := startSentinelPort(t, func(c *respserver.Config) { c.Tuning.PubSubOutput.Hard = 1 << 20 })
 	hub.SetLimits(pubsub.Limits{Bytes: 1 << 20})
 	slow, quick := r.dial(t), r.dial(t)
 	slow.want("SUBSCRIBE a", "[subscribe a :1]")
@@ -143,7 +143,7 @@ func TestSlowSubscriberIsClosed(t *testing.T) {
 // others get the message.
 func TestExpensiveSubscriberIsClosed(t *testing.T) {
 	var log strings.Builder // written by Publish, on this goroutine
-	r, hub := sentinelRig(t, func(c *respserver.Config) {
+	r, hub := startSentinelPort(t, func(c *respserver.Config) {
 		c.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	})
 	bad, good := r.dial(t), r.dial(t)
@@ -160,7 +160,7 @@ func TestExpensiveSubscriberIsClosed(t *testing.T) {
 }
 
 func TestCloseClientsClosesSubscribers(t *testing.T) {
-	r, hub := sentinelRig(t)
+	r, hub := startSentinelPort(t)
 	p := r.dial(t)
 	p.want("SUBSCRIBE a", "[subscribe a :1]")
 	r.CloseClients()
@@ -171,9 +171,9 @@ func TestCloseClientsClosesSubscribers(t *testing.T) {
 // The Sentinel port serves only Sentinel's commands and those that client libraries send on
 // connect.
 func TestSentinelPort(t *testing.T) {
-	r, _ := sentinelRig(t, withPassword)
+	r, _ := startSentinelPort(t, withPassword)
 	p := r.dial(t)
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"PING", noAuth},
 		{"AUTH sesame", "OK"},
 		{"HELLO", "[server redis version 7.2.4 proto :2 id :1 mode sentinel modules []]"},

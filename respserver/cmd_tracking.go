@@ -16,10 +16,10 @@ const (
 )
 
 // maxTrackingBytes limits the memory of all clients' queued invalidations and prefixes.
-const trackingMax = 256 << 20
+const maxTrackingBytes = 256 << 20
 
 // trackingArgs holds the parsed options of CLIENT TRACKING.
-type trackingCall struct {
+type trackingArgs struct {
 	redirected bool
 	want       trackOptions
 	prefixes   []string
@@ -27,11 +27,11 @@ type trackingCall struct {
 
 func clientTracking(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
-	var call trackingCall
-	if err := call.parse(args[3:], func(id int64) bool { return c.partner(id) != nil }); err != nil {
+	var call trackingArgs
+	if err := call.parse(args[3:], func(id int64) bool { return c.redirectTarget(id) != nil }); err != nil {
 		return resp.Err(err)
 	}
-	on, err := onOff(args[2])
+	on, err := parseOnOff(args[2])
 	switch {
 	case err != nil:
 		return resp.Err(err)
@@ -40,14 +40,14 @@ func clientTracking(conn command.Conn, args [][]byte) resp.Value {
 		return resp.OK
 	}
 	have, _, _ := c.srv.tracking.Tracking(c.id)
-	if err := call.refuse(&c.sess.track.trackOptions, have.Prefixes); err != nil {
+	if err := call.validate(&c.sess.track.trackOptions, have.Prefixes); err != nil {
 		return resp.Err(err)
 	}
-	if call.want.broadcast && !learns(c.sess.who.user, call.prefixes) {
+	if call.want.broadcast && !canSeeKeyNames(c.sess.identity.user, call.prefixes) {
 		return resp.Err(resp.ErrKeyDenied)
 	}
 	if id := call.want.redirect; id != 0 {
-		if target := c.partner(id); target == nil || !target.pushes.openInbox() {
+		if target := c.redirectTarget(id); target == nil || !target.pushes.openInbox() {
 			return resp.Err(resp.ErrRedirectNone)
 		}
 	}
@@ -59,9 +59,9 @@ func clientTracking(conn command.Conn, args [][]byte) resp.Value {
 // redirectTarget returns the connection with the given ID, or nil if it may not receive c's
 // invalidations. A flood of unexpected invalidations gets a connection closed, so a restricted user
 // must not redirect them to another user.
-func (c *client) partner(id int64) *client {
-	target, u := c.srv.client(id), c.sess.who.user
-	if target == nil || target.card.login.Load().name != c.User() && (u == nil || !u.Unrestricted()) {
+func (c *client) redirectTarget(id int64) *client {
+	target, u := c.srv.client(id), c.sess.identity.user
+	if target == nil || target.info.login.Load().name != c.User() && (u == nil || !u.Unrestricted()) {
 		return nil
 	}
 	return target
@@ -69,7 +69,7 @@ func (c *client) partner(id int64) *client {
 
 // canSeeKeyNames reports whether u may see the names of all keys with the given prefixes, or of all
 // keys if there are none. Key names often contain tokens.
-func learns(u *acl.User, prefixes []string) bool {
+func canSeeKeyNames(u *acl.User, prefixes []string) bool {
 	if len(prefixes) == 0 {
 		return u.Covers("")
 	}
@@ -77,7 +77,7 @@ func learns(u *acl.User, prefixes []string) bool {
 }
 
 // parse parses the options. exists reports whether a client ID is a valid redirect target.
-func (t *trackingCall) parse(options [][]byte, exists func(id int64) bool) error {
+func (t *trackingArgs) parse(options [][]byte, exists func(id int64) bool) error {
 	for i := 0; i < len(options); i++ {
 		more := i+1 < len(options)
 		switch name := strings.ToUpper(string(options[i])); {
@@ -104,7 +104,7 @@ func (t *trackingCall) parse(options [][]byte, exists func(id int64) bool) error
 	return nil
 }
 
-func (t *trackingCall) redirectTo(arg []byte, exists func(id int64) bool) error {
+func (t *trackingArgs) redirectTo(arg []byte, exists func(id int64) bool) error {
 	if t.redirected {
 		return resp.ErrRedirectTwice
 	}
@@ -121,7 +121,7 @@ func (t *trackingCall) redirectTo(arg []byte, exists func(id int64) bool) error 
 
 // validate checks the options against each other and against the client's current tracking state,
 // in the same order as Redis.
-func (t *trackingCall) refuse(was *trackOptions, prefixes []string) error {
+func (t *trackingArgs) validate(was *trackOptions, prefixes []string) error {
 	want := &t.want
 	switch {
 	case !want.broadcast && len(t.prefixes) > 0:
@@ -135,13 +135,13 @@ func (t *trackingCall) refuse(was *trackOptions, prefixes []string) error {
 	case want.optIn && was.optOut, want.optOut && was.optIn:
 		return resp.ErrSwitchOpt
 	case want.broadcast:
-		return refusePrefixes(t.prefixes, prefixes)
+		return checkPrefixes(t.prefixes, prefixes)
 	}
 	return nil
 }
 
 // checkPrefixes checks that prefixes can be added to the client's existing ones.
-func refusePrefixes(prefixes, have []string) error {
+func checkPrefixes(prefixes, have []string) error {
 	if len(have)+len(prefixes) > maxPrefixes {
 		return resp.ErrTooManyPrefixes
 	}
@@ -149,10 +149,10 @@ func refusePrefixes(prefixes, have []string) error {
 		if len(p) > maxPrefix {
 			return resp.ErrPrefixTooLong
 		}
-		if other, found := overlapping(p, have); found {
+		if other, found := findOverlap(p, have); found {
 			return resp.PrefixOverlap(p, "an existing", other)
 		}
-		if other, found := overlapping(p, prefixes[i+1:]); found {
+		if other, found := findOverlap(p, prefixes[i+1:]); found {
 			return resp.PrefixOverlap(p, "another provided", other)
 		}
 	}
@@ -165,11 +165,11 @@ func clientCaching(conn command.Conn, args [][]byte) resp.Value {
 	switch {
 	case !t.on:
 		return resp.Err(resp.ErrCaching)
-	case word(args[2], "YES"):
+	case isKeyword(args[2], "YES"):
 		if !t.optIn {
 			return resp.Err(resp.ErrCachingYes)
 		}
-	case word(args[2], "NO"):
+	case isKeyword(args[2], "NO"):
 		if !t.optOut {
 			return resp.Err(resp.ErrCachingNo)
 		}
@@ -221,14 +221,14 @@ func clientGetRedir(conn command.Conn, _ [][]byte) resp.Value {
 
 // trackingSpecs returns the CLIENT subcommands for client-side caching.
 func trackingSpecs() []*command.Spec {
-	track := documented(clientSub("tracking", -3, 0, "6.0.0", clientTracking),
+	track := withDocs(clientSub("tracking", -3, 0, "6.0.0", clientTracking),
 		"<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
 		"Controls invalidation messages for client-side caching.")
 	track.Complexity = "O(1). Some options may introduce additional complexity."
 	return slices.Clip([]*command.Spec{
-		documented(clientSub("caching", 3, 0, "6.0.0", clientCaching), "<YES | NO>", "Controls whether the keys of the next command are tracked."),
-		documented(clientSub("getredir", 2, 0, "6.0.0", clientGetRedir), "", "Returns the ID of the client that receives the connection's invalidations."),
+		withDocs(clientSub("caching", 3, 0, "6.0.0", clientCaching), "<YES | NO>", "Controls whether the keys of the next command are tracked."),
+		withDocs(clientSub("getredir", 2, 0, "6.0.0", clientGetRedir), "", "Returns the ID of the client that receives the connection's invalidations."),
 		track,
-		documented(clientSub("trackinginfo", 2, 0, "6.2.0", clientTrackingInfo), "", "Returns the connection's tracking settings."),
+		withDocs(clientSub("trackinginfo", 2, 0, "6.2.0", clientTrackingInfo), "", "Returns the connection's tracking settings."),
 	})
 }

@@ -20,7 +20,7 @@ func multi(conn command.Conn, _ [][]byte) resp.Value {
 		return resp.Err(resp.ErrNestedMulti)
 	}
 	c.tx = &transaction{db: c.sess.db, slot: command.NoSlot}
-	c.card.tx.multi.Store(0)
+	c.info.tx.multi.Store(0)
 	return resp.OK
 }
 
@@ -41,39 +41,39 @@ func exec(conn command.Conn, _ [][]byte) resp.Value {
 	if t == nil {
 		return resp.Err(resp.ErrExecNoMulti)
 	}
-	t.exec.Watch = c.seen.keys
+	t.exec.Watch = c.watched.keys
 	c.endTransaction()
-	if t.broken {
+	if t.aborted {
 		return resp.Err(resp.ErrExecAbort)
 	}
-	t.covered, t.tracked = c.sess.track.covers(), c.sess.track.reads()
+	t.covered, t.tracked = c.sess.track.covers(), c.sess.track.tracksReads()
 	for i := range t.queue {
 		if q := &t.queue[i]; q.Spec.Do.Route != command.RouteLocal {
 			t.exec.Queue = append(t.exec.Queue, q.Call)
 		}
 	}
-	reads := t.reads || len(t.exec.Watch) > 0
-	s := c.now
+	reads := t.hasReads || len(t.exec.Watch) > 0
+	s := c.current
 	s.tx, s.kind = t, stepExec
 	switch {
-	case t.log || reads && c.forwardsReads():
+	case t.hasLogged || reads && c.forwardsReads():
 		// Memory or disk space may have run out since the commands were queued.
 		if err := c.state.role.Shortage(c.srv.cfg.NoMemory, &command.Request{Exec: &t.exec}); err != nil {
 			return resp.Err(resp.ExecAborted(err))
 		}
 		s.kind = stepLog
-		if err := refuseSize(c, &s); err != nil {
+		if err := checkEntrySize(c, &s); err != nil {
 			return resp.Err(err)
 		}
 	case !reads:
-		c.settle()
+		c.runSegment()
 		s.reply = resp.Array()
 		return c.finishExec(&s, 0, nil)
 	}
-	c.now.call.entry = nil // the segment counts the command
-	c.plan(&s, s.kind == stepExec)
-	if t.locals { // local commands may affect the commands after EXEC
-		c.settle()
+	c.current.call.entry = nil // the segment counts the command
+	c.addStep(&s, s.kind == stepExec)
+	if t.hasLocals { // local commands may affect the commands after EXEC
+		c.runSegment()
 	}
 	return resp.None
 }
@@ -84,10 +84,10 @@ func watch(conn command.Conn, args [][]byte) resp.Value {
 	if c.tx != nil {
 		return resp.Err(resp.ErrWatchInMulti)
 	}
-	c.settle()
-	w := &c.seen
+	c.runSegment()
+	w := &c.watched
 	names, size := w.missing(c.sess.db, args[1:])
-	if len(w.keys)+len(names) > maxWatched || w.size+size > c.srv.tuning().queueLimit() {
+	if len(w.keys)+len(names) > maxWatched || w.size+size > c.srv.runtimeConfig().queueLimit() {
 		return resp.Err(resp.ErrTooManyWatched)
 	}
 	names = copyArgs(names, size)
@@ -99,7 +99,7 @@ func watch(conn command.Conn, args [][]byte) resp.Value {
 			return err
 		})
 	} else {
-		known = c.state.fresh() && c.state.view(c.sess.db, func(r *store.Reader) { versions = r.Versions(names) })
+		known = c.state.awaitReadBarrier() && c.state.view(c.sess.db, func(r *store.Reader) { versions = r.Versions(names) })
 	}
 	if !known || len(versions) != len(names) {
 		return errMasterDownReply
@@ -108,14 +108,14 @@ func watch(conn command.Conn, args [][]byte) resp.Value {
 		w.keys = append(w.keys, command.Watched{DB: c.sess.db, Key: k, Version: versions[i]})
 	}
 	w.size += size
-	c.card.tx.watched.Store(int64(w.size))
+	c.info.tx.watched.Store(int64(w.size))
 	return resp.OK
 }
 
 func unwatch(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
-	c.seen = watchList{}
-	c.card.tx.watched.Store(0)
+	c.watched = watchList{}
+	c.info.tx.watched.Store(0)
 	return resp.OK
 }
 

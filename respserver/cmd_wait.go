@@ -9,15 +9,15 @@ import (
 )
 
 func waitSpecs() []*command.Spec {
-	frame := func(name string, arity int, since string, do body) *command.Spec {
+	base := func(name string, arity int, since string, do handler) *command.Spec {
 		s := serverSpec(name, arity, command.FlagNoScript, since, do)
 		s.Group = "generic"
 		s.Tips = []string{"request_policy:all_shards", "response_policy:agg_min"}
 		return s
 	}
-	replicas := documented(frame("wait", 3, "3.0.0", waitCommand), "numreplicas timeout",
+	replicas := withDocs(base("wait", 3, "3.0.0", waitCommand), "numreplicas timeout",
 		"Blocks until replicas have acknowledged the connection's writes.")
-	logs := documented(frame("waitaof", 4, "7.2.0", waitAOF), "numlocal numreplicas timeout",
+	logs := withDocs(base("waitaof", 4, "7.2.0", waitAOF), "numlocal numreplicas timeout",
 		"Blocks until the connection's writes are on disk locally and on replicas.")
 	logs.Newer = true
 	return []*command.Spec{replicas, logs}
@@ -26,15 +26,15 @@ func waitSpecs() []*command.Spec {
 // WAIT polls for acknowledgments with backoff: quickly at first, because most replicas respond
 // promptly, then less often, because thousands of clients may be waiting for a failed replica.
 const (
-	firstPoll = 200 * time.Microsecond
-	waitPoll  = 5 * time.Millisecond
-	lastPoll  = time.Second
-	lateBy    = 16 // polling delays a reply by at most this fraction (1/n) of the wait
+	minPollInterval  = 200 * time.Microsecond
+	waitPoll         = 5 * time.Millisecond
+	maxPollInterval  = time.Second
+	pollDelayDivisor = 16 // polling delays a reply by at most this fraction (1/n) of the wait
 )
 
 // nextPoll returns the next poll interval, given the previous one and the time waited so far.
-func nextPoll(every, waited time.Duration) time.Duration {
-	return min(2*every, max(waitPoll, waited/lateBy), lastPoll)
+func nextPoll(interval, waited time.Duration) time.Duration {
+	return min(2*interval, max(waitPoll, waited/pollDelayDivisor), maxPollInterval)
 }
 
 // parseTimeout parses a timeout in milliseconds. Zero means no timeout.
@@ -89,7 +89,7 @@ func waitAOF(conn command.Conn, args [][]byte) resp.Value {
 }
 
 // writtenIndex returns a log index that covers all completed writes of a client served in role.
-func (s *Server) written(role *Role) (index uint64) {
+func (s *Server) writtenIndex(role *Role) (index uint64) {
 	if s.cfg.Replication != nil {
 		index = s.cfg.Replication.Index()
 	}
@@ -101,7 +101,7 @@ func (s *Server) written(role *Role) (index uint64) {
 
 // ackCount returns the number of replicas whose log has reached index. A forwarding node queries
 // the master, and returns 0 if that fails.
-func (s *Server) acknowledged(ctx context.Context, role *Role, index uint64) (n int64) {
+func (s *Server) ackCount(ctx context.Context, role *Role, index uint64) (n int64) {
 	if role.Forward {
 		n, err := s.cfg.Passed.Acknowledged(ctx, index)
 		if err != nil {
@@ -118,25 +118,25 @@ func (s *Server) acknowledged(ctx context.Context, role *Role, index uint64) (n 
 }
 
 // waitFor parses the timeout and calls awaitReplicas. On a replica it returns notMaster.
-func waitFor(c *client, want int64, timeout []byte, notMaster error) (n int64, refusal error) {
-	bound, err := parseTimeout(timeout)
+func waitFor(c *client, want int64, timeout []byte, notMaster error) (n int64, rejection error) {
+	d, err := parseTimeout(timeout)
 	switch {
 	case err != nil:
 		return 0, err
-	case !c.state.role.serves():
+	case !c.state.role.actsAsMaster():
 		return 0, notMaster
 	}
-	return awaitReplicas(c, want, bound)
+	return awaitReplicas(c, want, d)
 }
 
 // awaitReplicas waits until want replicas have acknowledged the connection's writes, or until a
 // nonzero timeout expires. Inside EXEC it does not block.
-func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, refusal error) {
+func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, rejection error) {
 	index := uint64(0) // nothing written
 	if c.seg.wrote {
-		index = c.srv.written(&c.state.role)
+		index = c.srv.writtenIndex(&c.state.role)
 	}
-	acknowledged := func() int64 { return c.srv.acknowledged(c.life.ctx, &c.state.role, index) }
+	acknowledged := func() int64 { return c.srv.ackCount(c.lc.ctx, &c.state.role, index) }
 	if n = acknowledged(); n >= want || c.inExec() {
 		return n, nil
 	}
@@ -149,27 +149,27 @@ func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, refus
 	if c.replies.flush() != nil { // do not delay earlier replies
 		return n, nil
 	}
-	c.replies.turn.Unlock() // allow push messages while blocked
-	defer c.replies.turn.Lock()
-	every := firstPoll
-	poll := time.NewTimer(every)
+	c.replies.mu.Unlock() // allow push messages while blocked
+	defer c.replies.mu.Lock()
+	interval := minPollInterval
+	poll := time.NewTimer(interval)
 	defer poll.Stop()
-	began := now()
-	defer func() { c.idled += now() - began }()
-	woken, unblocked := c.life.block()
+	started := now()
+	defer func() { c.blockedFor += now() - started }()
+	woken, unblocked := c.lc.block()
 	defer unblocked()
 	for n < want {
 		select {
 		case <-poll.C:
 			n = acknowledged()
-			every = nextPoll(every, now()-began)
-			poll.Reset(every)
+			interval = nextPoll(interval, now()-started)
+			poll.Reset(interval)
 		case <-expired:
 			return n, nil
 		case why := <-woken:
-			c.life.ending = c.life.ending || why.ends()
+			c.lc.closing = c.lc.closing || why.closes()
 			return n, why.reply()
-		case <-c.life.ctx.Done():
+		case <-c.lc.ctx.Done():
 			return n, resp.ErrForceUnblocked
 		}
 	}

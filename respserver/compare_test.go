@@ -18,7 +18,7 @@ import (
 func TestSizesBeforeAuthAreRefusedAsByRedis(t *testing.T) {
 	redis := testkit.StartRedis(t)
 	dialPeer(t, redis.Addr()).want("CONFIG SET requirepass secret", "OK")
-	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
+	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		// The default.
 		c.Users, c.Tuning.Users, c.Tuning.Requests.MaxBulk = nil, respserver.PortUsers("secret"), 32<<20
 	})
@@ -26,10 +26,10 @@ func TestSizesBeforeAuthAreRefusedAsByRedis(t *testing.T) {
 		"*10\r\n$16385\r\n", "*1\r\n$100000000\r\n", "*1\r\n$536870912\r\n", "*1\r\n$536870913\r\n", "*1\r\n$-1\r\n", "*1\r\n$x\r\n",
 		"*11\r\n", "*2147483647\r\n", "*2147483648\r\n", "*x\r\n",
 	} {
-		ours, theirs := w.dial(t), dialPeer(t, redis.Addr())
-		ours.sendBytes([]byte(header))
-		theirs.sendBytes([]byte(header))
-		if got, want := ours.replies(0), theirs.replies(0); !slices.Equal(got, want) {
+		holdfast, other := w.dial(t), dialPeer(t, redis.Addr())
+		holdfast.sendBytes([]byte(header))
+		other.sendBytes([]byte(header))
+		if got, want := holdfast.replies(0), other.replies(0); !slices.Equal(got, want) {
 			t.Errorf("%q: got %s, want %s", header, got, want)
 		}
 	}
@@ -38,7 +38,7 @@ func TestSizesBeforeAuthAreRefusedAsByRedis(t *testing.T) {
 // INFO commandstats counts executed, failed and rejected calls as redis-server does, including for
 // commands that were only ever rejected.
 func TestCommandsAreCountedAsByRedis(t *testing.T) {
-	redis, w := testkit.StartRedis(t), startWhole(t)
+	redis, w := testkit.StartRedis(t), startFullStack(t)
 	stats := func(addr string) (lines []string) {
 		p := dialPeer(t, addr)
 		p.want("CONFIG RESETSTAT", "OK")
@@ -60,7 +60,7 @@ func TestCommandsAreCountedAsByRedis(t *testing.T) {
 
 // clientMemory summarizes the CLIENT LIST memory fields of each named client. It keeps qbuf exact
 // and reduces the others to their sign, because they depend on the implementation.
-func figures(p *peer) string {
+func metricValues(p *peer) string {
 	var clients []string
 	for line := range strings.Lines(p.do("CLIENT LIST")) {
 		name := ""
@@ -88,7 +88,7 @@ func figures(p *peer) string {
 // Like redis-server, CLIENT LIST reports the memory of partial commands, transactions and unread
 // replies.
 func TestMemoryOfClientsIsShownAsByRedis(t *testing.T) {
-	redis, w := testkit.StartRedis(t), startWhole(t)
+	redis, w := testkit.StartRedis(t), startFullStack(t)
 	play := func(addr string) *peer {
 		p := dialPeer(t, addr)
 		p.want("CLIENT SETNAME asks", "OK")
@@ -106,15 +106,15 @@ func TestMemoryOfClientsIsShownAsByRedis(t *testing.T) {
 		}
 		return p
 	}
-	ours, theirs := play(w.addr), play(redis.Addr())
-	testkit.Eventually(t, testBound, "the memory fields match", func() error {
-		got, want := figures(ours), figures(theirs)
+	holdfast, other := play(w.addr), play(redis.Addr())
+	testkit.Eventually(t, testTimeout, "the memory fields match", func() error {
+		got, want := metricValues(holdfast), metricValues(other)
 		return testkit.Check(got == want, "got\n%s\nwant\n%s", got, want)
 	})
-	for _, p := range []*peer{ours, theirs} {
+	for _, p := range []*peer{holdfast, other} {
 		p.send("PING", "CLIENT INFO")
 		p.wantAll("PONG")
-		if own := show(p.read()); !strings.Contains(own, " obl=7 ") {
+		if own := formatReply(p.read()); !strings.Contains(own, " obl=7 ") {
 			t.Errorf("obl does not include the buffered reply: %s", own)
 		}
 	}
@@ -127,7 +127,7 @@ func TestMemoryOfClientsIsShownAsByRedis(t *testing.T) {
 // As in redis-server, a reply above the hard limit closes the connection without being sent.
 func TestRepliesAboveTheHardLimitEndAsInRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--client-output-buffer-limit", "normal 100000 0 0")
-	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.NormalOutput.Hard = 100_000 })
+	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.NormalOutput.Hard = 100_000 })
 	ends := func(addr string) (seen []string) {
 		p := dialPeer(t, addr)
 		for _, line := range []string{"SETRANGE a 14999 x", "SETRANGE b 79999 x", "SETRANGE c 199999 x"} {
@@ -149,7 +149,7 @@ func TestRepliesAboveTheHardLimitEndAsInRedis(t *testing.T) {
 // As in redis-server, watching a missing key aborts EXEC only if that key was created in the
 // meantime.
 func TestAbsentKeysAreWatchedAsByRedis(t *testing.T) {
-	redis, w := testkit.StartRedis(t), startWhole(t)
+	redis, w := testkit.StartRedis(t), startFullStack(t)
 	for _, reads := range []bool{false, true} {
 		for _, since := range []string{
 			"PING", "FLUSHALL", "FLUSHDB", "DEL other", "SET other 2", "SET absent 1", "SET absent 1\nDEL absent", "SET absent 1\nFLUSHALL",

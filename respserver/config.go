@@ -151,16 +151,16 @@ type Tuning struct {
 	// ReplicaPriority is reported by INFO as slave_priority.
 	ReplicaPriority int
 	// Diagnostics configures SLOWLOG, LATENCY and MONITOR.
-	Watching config.Watching
-	slowFrom time.Duration // derived from Diagnostics
+	Watching      config.Watching
+	slowThreshold time.Duration // derived from Diagnostics
 }
 
 const (
-	defaultMaxClients    = 10_000
-	defaultCommandBound  = 15 * time.Second
-	defaultWriteBound    = 60 * time.Second
-	defaultPendingBudget = 512 << 20
-	defaultRequestBudget = 512 << 20
+	defaultMaxClients     = 10_000
+	defaultCommandTimeout = 15 * time.Second
+	defaultWriteTimeout   = 60 * time.Second
+	defaultPendingBudget  = 512 << 20
+	defaultRequestBudget  = 512 << 20
 )
 
 func (c Config) withDefaults() Config {
@@ -170,8 +170,8 @@ func (c Config) withDefaults() Config {
 	if c.Delays == nil {
 		c.Delays = latency.NewEvents(func() int64 { return c.Clock.WallMilli() / 1000 })
 	}
-	c.CommandBound = cmp.Or(c.CommandBound, defaultCommandBound)
-	c.WriteBound = cmp.Or(c.WriteBound, defaultWriteBound)
+	c.CommandBound = cmp.Or(c.CommandBound, defaultCommandTimeout)
+	c.WriteBound = cmp.Or(c.WriteBound, defaultWriteTimeout)
 	c.PendingBudget = cmp.Or(c.PendingBudget, defaultPendingBudget)
 	c.RequestBudget = cmp.Or(c.RequestBudget, defaultRequestBudget)
 	return c
@@ -183,7 +183,7 @@ func (t Tuning) withDefaults() Tuning {
 	if t.Users == nil {
 		t.Users = acl.Join(acl.Default())
 	}
-	t.slowFrom = minNoted(&t.Watching)
+	t.slowThreshold = minSlowThreshold(&t.Watching)
 	redis := resp.DefaultLimits()
 	t.Requests.MaxBulk = cmp.Or(t.Requests.MaxBulk, redis.MaxBulk)
 	t.Requests.MaxArgs = cmp.Or(t.Requests.MaxArgs, redis.MaxArgs)

@@ -14,13 +14,13 @@ func (c *client) handle(args [][]byte) {
 	e, err := c.lookup(args)
 	if err == nil && e.spec.Do.Prepare != nil {
 		// Hashes passwords, so later code never sees them.
-		args = e.spec.Do.Prepare(args, c.srv.tuning().AllChannels)
+		args = e.spec.Do.Prepare(args, c.srv.runtimeConfig().AllChannels)
 	}
 	if err == nil {
-		err = refuse(c, e, args)
+		err = runPrechecks(c, e, args)
 	}
 	if err != nil {
-		if e != nil || !refuseHTTP(c, args[0]) {
+		if e != nil || !rejectHTTP(c, args[0]) {
 			c.reject(e, err, muted)
 		}
 		return
@@ -28,27 +28,27 @@ func (c *client) handle(args [][]byte) {
 	if !c.awaitPause(e) {
 		return
 	}
-	s := step{call: call{Call: c.callOf(e, args), entry: e}, muted: muted}
+	s := step{call: call{Call: c.newCall(e, args), entry: e}, muted: muted}
 	if c.tx != nil && !e.spec.Has(command.FlagQueueless) {
 		c.queue(&s)
 		return
 	}
-	if !c.checked(&s) {
+	if !c.checkArgs(&s) {
 		return
 	}
-	c.record.showEarly(&s.call)
+	c.record.monitorEarly(&s.call)
 	c.route(&s)
 }
 
 // lookup returns the command's entry, or nil if it is unknown, and any name or arity error. Most
 // commands repeat the previous one, which avoids the table lookup.
 func (c *client) lookup(args [][]byte) (*entry, error) {
-	if e := c.card.last.Load(); e != nil && c.srv.names == nil && e.spec.Matches(args) {
+	if e := c.info.last.Load(); e != nil && c.srv.renames == nil && e.spec.Matches(args) {
 		return e, nil
 	}
 	spec, err := c.srv.lookup(args)
 	e := c.srv.table.entries[spec]
-	c.card.last.Store(e)
+	c.info.last.Store(e)
 	return e, err
 }
 
@@ -58,16 +58,16 @@ func (c *client) route(s *step) {
 	case command.RouteLocal:
 		c.runLocal(s)
 	case command.RouteRead:
-		s.kind, s.tracked = stepRead, c.sess.track.reads()
+		s.kind, s.tracked = stepRead, c.sess.track.tracksReads()
 		alone := c.state.role.Forward && c.sess.track.on // see forwardsReads
-		c.plan(s, !s.call.Spec.Has(command.FlagFast) || len(s.call.Args) > besideArgs || alone)
+		c.addStep(s, !s.call.Spec.Has(command.FlagFast) || len(s.call.Args) > maxInlineArgs || alone)
 	default:
-		c.planLogged(s)
+		c.addLogStep(s)
 	}
 }
 
 // checkArgs reports whether a command's arguments are valid, and replies with an error if not.
-func (c *client) checked(s *step) bool {
+func (c *client) checkArgs(s *step) bool {
 	if s.call.Spec.Do.Check == nil {
 		return true
 	}
@@ -76,39 +76,39 @@ func (c *client) checked(s *step) bool {
 		return true
 	}
 	reply := resp.Err(err)
-	c.record.countAlone(&s.call, reply, 0)
-	c.answer(reply, s.muted)
+	c.record.countSingle(&s.call, reply, 0)
+	c.sendReply(reply, s.muted)
 	return false
 }
 
 // routeOf returns the route of a command outside a transaction. A replica runs scripts as reads,
 // which fail if they try to write.
 func (c *client) routeOf(s *command.Spec) command.Route {
-	if s.Do.Script != nil && !c.state.role.serves() {
+	if s.Do.Script != nil && !c.state.role.actsAsMaster() {
 		return command.RouteRead
 	}
 	return s.Do.Route
 }
 
-func (c *client) callOf(e *entry, args [][]byte) command.Call {
+func (c *client) newCall(e *entry, args [][]byte) command.Call {
 	return command.Call{
-		Spec: e.spec, DB: c.sess.db, Args: args, User: c.sess.who.name, Unseen: c.sess.unseen && !e.touches,
+		Spec: e.spec, DB: c.sess.db, Args: args, User: c.sess.identity.name, Unseen: c.sess.noTouch && !e.isTouch,
 		Clustered: c.cluster && e.spec.Do.Script != nil,
 	}
 }
 
 // addLogStep adds a command that goes through the log to the segment.
-func (c *client) planLogged(s *step) {
-	s.kind, s.tracked = stepLog, s.call.Spec.Do.Script != nil && c.sess.track.reads()
-	if err := refuseSize(c, s); err != nil {
+func (c *client) addLogStep(s *step) {
+	s.kind, s.tracked = stepLog, s.call.Spec.Do.Script != nil && c.sess.track.tracksReads()
+	if err := checkEntrySize(c, s); err != nil {
 		c.reject(s.call.entry, err, s.muted)
 		return
 	}
 	if s.call.Spec.Do.Wait != nil {
-		c.runWaiting(s)
+		c.runBlocking(s)
 		return
 	}
-	c.plan(s, false)
+	c.addStep(s, false)
 }
 
 // next reports whether the next command's reply is suppressed, and consumes a pending SKIP.
@@ -126,23 +126,23 @@ func (c *client) reject(e *entry, err error, muted bool) {
 		e.rejected.Add(1)
 	}
 	if c.tx != nil {
-		c.tx.spoil()
+		c.tx.abort()
 	}
-	c.misled = c.misled || c.led && errors.Is(err, resp.ErrReadOnly)
-	if e != nil && e.commits {
+	c.disconnect = c.disconnect || c.misrouted && errors.Is(err, resp.ErrReadOnly)
+	if e != nil && e.isExec {
 		c.endTransaction()
-		if !redirects(err) {
+		if !isRedirect(err) {
 			err = resp.ExecAborted(err)
 		}
 	}
 	reply := resp.Err(err)
 	c.srv.stats.errors.count(resp.Error(reply.Bytes()))
-	c.answer(c.explained(reply), muted)
+	c.sendReply(c.withOutageReason(reply), muted)
 }
 
 // withOutageReason appends the cause of an outage to READONLY and MASTERDOWN errors. That is safe
 // because clients match only on the error prefix.
-func (c *client) explained(reply resp.Value) resp.Value {
+func (c *client) withOutageReason(reply resp.Value) resp.Value {
 	if c.srv.cfg.Outage == nil || !reply.IsError() {
 		return reply
 	}
@@ -157,8 +157,8 @@ func (c *client) explained(reply resp.Value) resp.Value {
 }
 
 // sendReply writes v in command order: immediately, or after the replies of the pending segment.
-func (c *client) answer(v resp.Value, muted bool) {
-	if len(c.seg.steps) > 0 && !c.seg.settling {
+func (c *client) sendReply(v resp.Value, muted bool) {
+	if len(c.seg.steps) > 0 && !c.seg.executing {
 		c.seg.steps = append(c.seg.steps, step{reply: v, muted: muted})
 		return
 	}
@@ -168,14 +168,14 @@ func (c *client) answer(v resp.Value, muted bool) {
 // runLocal runs a local command and replies. If the command may be slow or may affect earlier
 // commands, the pending segment runs first.
 func (c *client) runLocal(s *step) {
-	prompt := s.call.Spec.Flags&(command.FlagFast|command.FlagQueueless) != 0 || s.call.entry.prompt
-	if !prompt && !c.settleBefore(s.call.entry, s.muted) {
+	prompt := s.call.Spec.Flags&(command.FlagFast|command.FlagQueueless) != 0 || s.call.entry.isCaching
+	if !prompt && !c.runSegmentBefore(s.call.entry, s.muted) {
 		return
 	}
-	if v := c.local(s); v.Kind() != resp.KindNone {
-		c.answer(v, s.muted)
+	if v := c.callLocal(s); v.Kind() != resp.KindNone {
+		c.sendReply(v, s.muted)
 	}
-	c.replies.sendLate()
+	c.replies.sendDeferred()
 }
 
 // Local commands are not metered, so these limits bound the replies that they build.
@@ -195,24 +195,24 @@ func (c *client) collectsReplies(s *command.Spec) bool {
 
 // callLocal calls the handler of a local command, inside or outside a transaction. A panic closes
 // the connection, because its state may be inconsistent.
-func (c *client) local(s *step) resp.Value {
-	c.record.endStreak() // the command may report statistics
-	outer, idled := c.now, c.idled
-	c.now, c.idled = *s, 0
-	began := now()
+func (c *client) callLocal(s *step) resp.Value {
+	c.record.flush() // the command may report statistics
+	outer, idled := c.current, c.blockedFor
+	c.current, c.blockedFor = *s, 0
+	started := now()
 	var v resp.Value
 	switch {
-	case s.call.entry.cluster && !c.cluster:
+	case s.call.entry.clusterOnly && !c.cluster:
 		v = resp.Err(resp.ErrNoCluster)
 	case len(s.call.Args) > maxLocalArgs && c.collectsReplies(s.call.Spec):
 		v = resp.Err(resp.ErrWork)
 	default:
 		v = s.call.Spec.Do.Local(c, s.call.Args)
 	}
-	if c.now.call.entry != nil {
-		took := max(now()-began-c.idled, 0)
-		c.record.countAlone(&s.call, v, took)
+	if c.current.call.entry != nil {
+		elapsed := max(now()-started-c.blockedFor, 0)
+		c.record.countSingle(&s.call, v, elapsed)
 	}
-	c.now, c.idled = outer, idled
+	c.current, c.blockedFor = outer, idled
 	return v
 }

@@ -18,9 +18,9 @@ const (
 )
 
 // advice describes a latency event and its remedy.
-type advice struct{ event, means, todo string }
+type advice struct{ event, meaning, remedy string }
 
-var advices = []advice{
+var eventAdvice = []advice{
 	{
 		"command", "a command was slow, measured from reading the request to the reply",
 		"SLOWLOG GET shows the slow commands and whether they were running or waiting. Process less data per command: use SCAN instead of KEYS, and ranges instead of whole collections.",
@@ -52,9 +52,9 @@ var advices = []advice{
 }
 
 // latencyReport returns the text of LATENCY DOCTOR.
-func diagnose(delays *latency.Events) string {
-	names := delays.Names()
-	threshold := delays.Threshold()
+func latencyReport(events *latency.Events) string {
+	names := events.Names()
+	threshold := events.Threshold()
 	switch {
 	case len(names) == 0 && threshold == 0:
 		return "Latency monitoring is disabled. Use CONFIG SET latency-monitor-threshold 100 to record spikes of 100 ms or more.\n"
@@ -63,7 +63,7 @@ func diagnose(delays *latency.Events) string {
 	}
 	var text strings.Builder
 	for i, name := range names {
-		samples, worst := delays.History(name)
+		samples, worst := events.History(name)
 		if len(samples) == 0 {
 			continue // reset concurrently
 		}
@@ -73,9 +73,9 @@ func diagnose(delays *latency.Events) string {
 		}
 		fmt.Fprintf(&text, "%d. %s: %d spikes, average %d ms, maximum %d ms, latest at %s.\n",
 			i+1, name, len(samples), (sum / time.Duration(len(samples))).Milliseconds(), worst.Milliseconds(), time.Unix(last.Second, 0).UTC().Format(time.RFC3339))
-		for _, a := range advices {
+		for _, a := range eventAdvice {
 			if a.event == name {
-				fmt.Fprintf(&text, "   Meaning: %s.\n   %s\n", a.means, a.todo)
+				fmt.Fprintf(&text, "   Meaning: %s.\n   %s\n", a.meaning, a.remedy)
 			}
 		}
 	}

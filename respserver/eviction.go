@@ -16,46 +16,46 @@ const (
 	smallRequest = 2 << 10
 	// Eviction works in batches to avoid scanning all clients each time: it frees an extra
 	// 1/freedFraction of the request budget, or up to evictBatch connection slots.
-	freedShare, evictedAtOnce = 16, 16
+	freedFraction, evictBatch = 16, 16
 	// rateLimitTicks is the minimum interval between two events of a rateLimiter.
-	alarmPause = int64(time.Minute / clientconn.TickPeriod)
+	rateLimitTicks = int64(time.Minute / clientconn.TickPeriod)
 )
 
 // rateLimiter limits how often clients can trigger a warning or an expensive operation.
-type alarm struct{ last atomic.Int64 } // tick of the last event; 0 for none
+type rateLimiter struct{ last atomic.Int64 } // tick of the last event; 0 for none
 
 // allow reports whether the event may happen now, and records it if so.
-func (a *alarm) due(tick int64) bool {
+func (a *rateLimiter) allow(tick int64) bool {
 	last := a.last.Load()
-	return (last == 0 || tick-last >= alarmPause) && a.last.CompareAndSwap(last, tick)
+	return (last == 0 || tick-last >= rateLimitTicks) && a.last.CompareAndSwap(last, tick)
 }
 
 // sharedLimits holds the state of the limits that apply across all clients.
-type bounds struct {
+type sharedLimits struct {
 	requests atomic.Int64 // total memory of unexecuted requests
-	freeing  sync.Mutex   // serializes evictForRequests and evictStalled
+	evicting sync.Mutex   // serializes evictForRequests and evictStalled
 
-	http, memory, unread, crowded, patterns alarm
-	purge                                   alarm // for MEMORY PURGE
+	http, memory, unread, maxClients, patterns rateLimiter
+	purge                                      rateLimiter // for MEMORY PURGE
 }
 
 // evictForRequests closes clients until request memory is somewhat below the budget.
 // Unauthenticated clients go first, then the largest consumers. Clients that use less than half the
 // average are spared.
-func (s *Server) freeRequests() {
-	s.bounds.freeing.Lock()
-	defer s.bounds.freeing.Unlock()
-	total := s.bounds.requests.Load()
+func (s *Server) evictForRequests() {
+	s.limits.evicting.Lock()
+	defer s.limits.evicting.Unlock()
+	total := s.limits.requests.Load()
 	excess := total - s.cfg.RequestBudget
 	if excess <= 0 {
 		return // another connection already freed enough
 	}
-	excess += s.cfg.RequestBudget / freedShare
+	excess += s.cfg.RequestBudget / freedFraction
 	all := s.clients()
 	small := total / int64(2*len(all)+1) // half of the average
-	chosen := inOrder(all, func(c *client) (rank int64, may bool) {
+	chosen := rankCandidates(all, func(c *client) (rank int64, may bool) {
 		size := c.in.requests.Load()
-		if !c.card.authorized.Load() {
+		if !c.info.authorized.Load() {
 			return -size - total, size > small // ahead of all authenticated clients
 		}
 		return -size, size > small
@@ -65,10 +65,10 @@ func (s *Server) freeRequests() {
 			break
 		}
 		excess += c.client.in.requests.Set(0)
-		c.client.life.closeAfterReply()
+		c.client.lc.closeAfterReply()
 		s.stats.evicted.Add(1)
 	}
-	if s.bounds.memory.due(s.tick.Load()) {
+	if s.limits.memory.allow(s.tick.Load()) {
 		s.cfg.Log.Warn("closing clients: pending requests exceed the memory budget", "bytes", total)
 	}
 }
@@ -79,8 +79,8 @@ func (s *Server) freeRequests() {
 // always spared, so that a single reply of any size can be delivered.
 func (s *Server) evictStalled() {
 	const readingFactor, idleRank = 3, -1 << 60
-	s.bounds.freeing.Lock()
-	defer s.bounds.freeing.Unlock()
+	s.limits.evicting.Lock()
+	defer s.limits.evicting.Unlock()
 	var stalled []candidate
 	for _, c := range s.clients() {
 		rank := -c.out.Stalled()
@@ -102,9 +102,9 @@ func (s *Server) evictStalled() {
 			return
 		}
 		stalled[0].client.out.ReleaseStalled()
-		stalled[0].client.life.close()
+		stalled[0].client.lc.close()
 		s.stats.evicted.Add(1)
-		if s.bounds.unread.due(s.tick.Load()) {
+		if s.limits.unread.allow(s.tick.Load()) {
 			s.cfg.Log.Warn("closing clients: unread replies exceed the memory budget", "budget", s.cfg.PendingBudget)
 		}
 	}
@@ -113,18 +113,18 @@ func (s *Server) evictStalled() {
 // evictIdle closes the longest-idle connections to admit a new one, and reports whether it closed
 // any. Only unauthenticated clients are eligible, and on a passwordless Sentinel port also clients
 // without subscriptions.
-func (s *Server) makeRoom() bool {
-	open := s.cfg.Sentinel && open(s.users())
-	idle := inOrder(s.clients(), func(c *client) (rank int64, may bool) {
-		return c.life.since.Load(), !c.card.authorized.Load() || open && !c.card.subscribed()
+func (s *Server) evictIdle() bool {
+	open := s.cfg.Sentinel && isPasswordless(s.users())
+	idle := rankCandidates(s.clients(), func(c *client) (rank int64, may bool) {
+		return c.lc.lastActive.Load(), !c.info.authorized.Load() || open && !c.info.subscribed()
 	})
-	chosen := idle[:min(len(idle), evictedAtOnce)]
+	chosen := idle[:min(len(idle), evictBatch)]
 	for _, c := range chosen {
-		c.client.life.close()
-		s.forget(c.client)
+		c.client.lc.close()
+		s.unregister(c.client)
 		s.stats.evicted.Add(1)
 	}
-	if s.bounds.crowded.due(s.tick.Load()) {
+	if s.limits.maxClients.allow(s.tick.Load()) {
 		s.cfg.Log.Warn("maxclients limit reached", "closed", len(chosen))
 	}
 	return len(chosen) > 0
@@ -139,10 +139,10 @@ type candidate struct {
 // rankCandidates returns the eligible clients, lowest rank first. Clients that are executing
 // commands are skipped because they will soon release their memory, unless they are only waiting
 // out a failed login.
-func inOrder(all []*client, judge func(c *client) (rank int64, may bool)) []candidate {
+func rankCandidates(all []*client, rankOf func(c *client) (rank int64, may bool)) []candidate {
 	var list []candidate
 	for _, c := range all {
-		if rank, may := judge(c); may && (!c.life.is(stateBusy) || c.card.delayed.Load()) {
+		if rank, may := rankOf(c); may && (!c.lc.is(stateBusy) || c.info.authDelayed.Load()) {
 			list = append(list, candidate{c, rank})
 		}
 	}

@@ -13,13 +13,13 @@ import (
 )
 
 // partialSet returns a SET command with a value of the given size, cut off before its last byte.
-func unfinished(size int) []byte {
+func partialSet(size int) []byte {
 	head := fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$%d\r\n", size)
 	return append([]byte(head), bytes.Repeat([]byte{'x'}, size-1)...)
 }
 
 // flood sends the same bytes from many clients, which the server may close in the meantime.
-func flood(t *testing.T, r *rig, clients int, what []byte) []*peer {
+func flood(t *testing.T, r *testServer, clients int, what []byte) []*peer {
 	t.Helper()
 	list := make([]*peer, clients)
 	for i := range list {
@@ -36,7 +36,7 @@ func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
 	r := start(t, withPassword, func(c *respserver.Config) { c.RequestBudget = budget })
 	p := r.dial(t)
 	p.want("AUTH sesame", "OK")
-	p.sendBytes(unfinished(1 << 20))
+	p.sendBytes(partialSet(1 << 20))
 	flood(t, r, 100, append([]byte("*10\r\n"), bytes.Repeat([]byte("$16384\r\n"+string(bytes.Repeat([]byte{'x'}, 16384))+"\r\n"), 9)...))
 	eventually(t, "unauthenticated clients are evicted", func() bool { return r.Stats().Closed.Evicted >= 80 })
 	r.dial(t).want("AUTH sesame", "OK")
@@ -48,12 +48,12 @@ func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
 // whether it holds a partial command or a transaction, and small ones are spared.
 func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
 	for name, hold := range map[string]func(p *peer){
-		"command": func(p *peer) { p.sendBytes(unfinished(3 << 20)) },
+		"command": func(p *peer) { p.sendBytes(partialSet(3 << 20)) },
 		"transaction": func(p *peer) {
 			p.send("MULTI")
 			p.wantAll("OK")
 			for range 3 {
-				p.sendBytes(append(unfinished(1<<20), "x\r\n"...))
+				p.sendBytes(append(partialSet(1<<20), "x\r\n"...))
 				p.wantAll("QUEUED")
 			}
 		},
@@ -61,11 +61,11 @@ func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := start(t, func(c *respserver.Config) { c.RequestBudget = 8 << 20 })
 			small, large := r.dial(t), r.dial(t)
-			small.sendBytes(unfinished(100_000))
+			small.sendBytes(partialSet(100_000))
 			hold(large)
 			eventually(t, "the request is read", func() bool { return r.Stats().Net.In >= 3<<20 })
 			largest := r.dial(t)
-			_, _ = largest.conn.Write(unfinished(7 << 20))
+			_, _ = largest.conn.Write(partialSet(7 << 20))
 			eventually(t, "one client is evicted", func() bool { return r.Stats().Closed.Evicted == 1 && r.Stats().Connected == 2 })
 			largest.wantClosed()
 			small.sendBytes([]byte("x\r\n"))
@@ -79,9 +79,9 @@ func TestFinishedRequestsTakeNothing(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.RequestBudget = 4 << 20 })
 	for i := range 10 {
 		p := r.dial(t)
-		p.sendBytes(append(unfinished(1<<20), "x\r\n"...))
+		p.sendBytes(append(partialSet(1<<20), "x\r\n"...))
 		p.wantAll("OK")
-		p.sendBytes(unfinished(1 << 20))
+		p.sendBytes(partialSet(1 << 20))
 		_ = p.conn.Close()
 		eventually(t, "connection "+strconv.Itoa(i)+" is closed", func() bool { return r.Stats().Connected == 0 })
 	}
@@ -93,13 +93,13 @@ func TestFinishedRequestsTakeNothing(t *testing.T) {
 // P7: At maxclients, the longest-idle unauthenticated clients are evicted to admit new ones. If all
 // clients are authenticated, the new one is rejected, as in Redis.
 func TestStrangersGiveWay(t *testing.T) {
-	const most = 20
-	r := start(t, withPassword, func(c *respserver.Config) { c.Tuning.MaxClients = most })
+	const limit = 20
+	r := start(t, withPassword, func(c *respserver.Config) { c.Tuning.MaxClients = limit })
 	p := r.dial(t)
 	p.want("AUTH sesame", "OK")
-	flood(t, r, 3*most, nil)
+	flood(t, r, 3*limit, nil)
 	var all []*peer
-	for range most - 1 {
+	for range limit - 1 {
 		c := r.dial(t)
 		c.want("AUTH sesame", "OK")
 		all = append(all, c)
@@ -112,13 +112,13 @@ func TestStrangersGiveWay(t *testing.T) {
 
 // P7: On a passwordless Sentinel port, idle clients other than subscribers are evicted.
 func TestIdleClientsOfAnOpenSentinelPortGiveWay(t *testing.T) {
-	const most = 20
-	r, _ := sentinelRig(t, func(c *respserver.Config) {
-		c.Tuning = respserver.Tuning{MaxClients: most, Requests: resp.Limits{MaxArgs: 10}}
+	const limit = 20
+	r, _ := startSentinelPort(t, func(c *respserver.Config) {
+		c.Tuning = respserver.Tuning{MaxClients: limit, Requests: resp.Limits{MaxArgs: 10}}
 	})
 	sub := r.dial(t)
 	sub.want("SUBSCRIBE a", "[subscribe a :1]")
-	for range 3 * most {
+	for range 3 * limit {
 		r.dial(t).want("PING", "PONG")
 	}
 	sub.want("PING", "[pong ]")
@@ -130,7 +130,7 @@ func TestUnreadRepliesOfAllClientsAreBounded(t *testing.T) {
 	const budget, size, clients = 2 << 20, 12 << 20, 5
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
 	p := r.dial(t)
-	p.sendBytes(append(unfinished(size), "x\r\n"...))
+	p.sendBytes(append(partialSet(size), "x\r\n"...))
 	p.wantAll("OK")
 	flood(t, r, clients, slices.Concat(encode("MULTI"), resp.AppendRequest(nil, "ECHO", strings.Repeat("x", size)), encode("EXEC")))
 	eventually(t, "all but one are closed", func() bool { return r.Stats().Closed.Evicted == clients-1 })
@@ -144,7 +144,7 @@ func TestReadersOfALargeValueAreNotClosed(t *testing.T) {
 	const budget, size, clients = 4 << 20, 12 << 20, 6
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
 	p := r.dial(t)
-	p.sendBytes(append(unfinished(size), "x\r\n"...))
+	p.sendBytes(append(partialSet(size), "x\r\n"...))
 	p.wantAll("OK")
 	readers := flood(t, r, clients, encode("GET a"))
 	eventually(t, "all replies are pending", func() bool { return r.Stats().Buffers.Pending > (clients-1)*size/2 })

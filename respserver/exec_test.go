@@ -90,7 +90,7 @@ func TestMultiOnReplica(t *testing.T) {
 // Checks the transaction state after EXEC, DISCARD and errors.
 func TestMultiBookkeeping(t *testing.T) {
 	p := start(t).dial(t)
-	play(t, p, []exchange{
+	runExchanges(t, p, []exchange{
 		{"EXEC", "!ERR EXEC without MULTI"},
 		{"DISCARD", "!ERR DISCARD without MULTI"},
 		{"EXEC x", "!EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command"},
@@ -126,16 +126,16 @@ func TestMultiBookkeeping(t *testing.T) {
 func TestWatch(t *testing.T) {
 	for _, test := range []struct {
 		name   string
-		before func(r *rig, p, other *peer)
+		before func(r *testServer, p, other *peer)
 		reply  string
 	}{
-		{"nothing happens", func(*rig, *peer, *peer) {}, "[1]"},
-		{"another writes", func(_ *rig, _, other *peer) { other.want("SET a 2", "OK") }, "null[]"},
-		{"own write", func(_ *rig, p, _ *peer) { p.want("SET a 2", "OK") }, "null[]"},
-		{"the same value", func(_ *rig, _, other *peer) { other.want("SET a 1", "OK") }, "null[]"},
-		{"another key", func(_ *rig, _, other *peer) { other.want("SET z 2", "OK") }, "[1]"},
-		{"unwatch", func(_ *rig, p, other *peer) { other.want("SET a 1", "OK"); p.want("UNWATCH", "OK") }, "[1]"},
-		{"the key expires", func(r *rig, _, _ *peer) { r.node.clock.Advance(time.Minute) }, "null[]"},
+		{"nothing happens", func(*testServer, *peer, *peer) {}, "[1]"},
+		{"another writes", func(_ *testServer, _, other *peer) { other.want("SET a 2", "OK") }, "null[]"},
+		{"own write", func(_ *testServer, p, _ *peer) { p.want("SET a 2", "OK") }, "null[]"},
+		{"the same value", func(_ *testServer, _, other *peer) { other.want("SET a 1", "OK") }, "null[]"},
+		{"another key", func(_ *testServer, _, other *peer) { other.want("SET z 2", "OK") }, "[1]"},
+		{"unwatch", func(_ *testServer, p, other *peer) { other.want("SET a 1", "OK"); p.want("UNWATCH", "OK") }, "[1]"},
+		{"the key expires", func(r *testServer, _, _ *peer) { r.node.clock.Advance(time.Minute) }, "null[]"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			for _, write := range []string{"", "SET b 1"} {

@@ -16,24 +16,24 @@ import (
 )
 
 // writeOutcome is the result of a write as seen by the client.
-type verdict uint8
+type writeOutcome uint8
 
 const (
-	unheard verdict = iota // the connection closed first
-	done
-	refused
-	inTheDark
+	unanswered writeOutcome = iota // the connection closed first
+	acknowledged
+	rejected
+	unknown
 )
 
 // writeHistory records one client's writes, each to a distinct key, and their outcomes.
-type diary struct {
-	keys     []string
-	verdicts []verdict
-	wrong    string // description of a violated invariant, if any
+type writeHistory struct {
+	keys      []string
+	outcomes  []writeOutcome
+	violation string // description of a violated invariant, if any
 }
 
 // write sends random pipelines until the connection closes, and records the outcome of each write.
-func (d *diary) write(p *peer, name string, rnd *rand.Rand) {
+func (d *writeHistory) write(p *peer, name string, rnd *rand.Rand) {
 	for n := 0; ; n++ {
 		var lines []string
 		var writes []int // indexes of the replies to writes
@@ -55,7 +55,7 @@ func (d *diary) write(p *peer, name string, rnd *rand.Rand) {
 				lines = append(lines, "SET "+key+" 1")
 				replies++
 			}
-			d.keys, d.verdicts = append(d.keys, key), append(d.verdicts, unheard)
+			d.keys, d.outcomes = append(d.keys, key), append(d.outcomes, unanswered)
 			writes = append(writes, replies-1)
 		}
 		var out []byte
@@ -65,17 +65,17 @@ func (d *diary) write(p *peer, name string, rnd *rand.Rand) {
 		if _, err := p.conn.Write(out); err != nil {
 			return
 		}
-		if !d.hear(p, replies, writes) {
+		if !d.readReplies(p, replies, writes) {
 			return
 		}
 	}
 }
 
 // readReplies reads the replies to one pipeline and reports whether the connection is still usable.
-func (d *diary) hear(p *peer, replies int, writes []int) bool {
-	first, ended := len(d.verdicts)-len(writes), false
+func (d *writeHistory) readReplies(p *peer, replies int, writes []int) bool {
+	first, ended := len(d.outcomes)-len(writes), false
 	for i := range replies {
-		v, err := p.tryRead(testBound)
+		v, err := p.tryRead(testTimeout)
 		if err != nil {
 			return false
 		}
@@ -83,31 +83,31 @@ func (d *diary) hear(p *peer, replies int, writes []int) bool {
 		if k < 0 {
 			continue
 		}
-		got := verdictOf(v)
-		if ended && got == done {
-			d.wrong = "executed after an unknown outcome: " + show(v)
+		got := outcomeOf(v)
+		if ended && got == acknowledged {
+			d.violation = "executed after an unknown outcome: " + formatReply(v)
 		}
-		ended = ended || got == inTheDark
-		d.verdicts[first+k] = got
+		ended = ended || got == unknown
+		d.outcomes[first+k] = got
 	}
 	if ended {
-		if v, err := p.tryRead(testBound); err == nil {
-			d.wrong = "got a reply after an unknown outcome: " + show(v)
+		if v, err := p.tryRead(testTimeout); err == nil {
+			d.violation = "got a reply after an unknown outcome: " + formatReply(v)
 		} else if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() {
-			d.wrong = "the connection stayed open after an unknown outcome"
+			d.violation = "the connection stayed open after an unknown outcome"
 		}
 	}
 	return !ended
 }
 
-func verdictOf(v resp.Value) verdict {
+func outcomeOf(v resp.Value) writeOutcome {
 	switch text := string(v.Bytes()); {
 	case !v.IsError():
-		return done
+		return acknowledged
 	case strings.HasPrefix(text, "INDOUBT "):
-		return inTheDark
+		return unknown
 	default:
-		return refused
+		return rejected
 	}
 }
 
@@ -118,16 +118,16 @@ func TestEveryEndingIsHonest(t *testing.T) {
 	if testing.Short() {
 		rounds = 4
 	}
-	w := startWhole(t)
+	w := startFullStack(t)
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 23))
-	counts := map[verdict]int{}
+	counts := map[writeOutcome]int{}
 	for round := range rounds {
-		diaries := make([]diary, 8)
+		histories := make([]writeHistory, 8)
 		var clients sync.WaitGroup
-		for i := range diaries {
+		for i := range histories {
 			p, own := w.dial(t), rand.New(rand.NewPCG(seed, uint64(round*100+i)))
-			clients.Go(func() { diaries[i].write(p, fmt.Sprintf("r%dc%d", round, i), own) })
+			clients.Go(func() { histories[i].write(p, fmt.Sprintf("r%dc%d", round, i), own) })
 		}
 		before := w.Stats().Commands
 		eventually(t, "the clients are running", func() bool { return w.Stats().Commands > before+500 })
@@ -148,25 +148,25 @@ func TestEveryEndingIsHonest(t *testing.T) {
 		}
 		w.loop.Release()
 		clients.Wait()
-		w.again(t)
-		judge := w.dial(t)
-		for i := range diaries {
-			d := &diaries[i]
-			if d.wrong != "" {
-				t.Errorf("seed %d: %s", seed, d.wrong)
+		w.reelect(t)
+		checker := w.dial(t)
+		for i := range histories {
+			d := &histories[i]
+			if d.violation != "" {
+				t.Errorf("seed %d: %s", seed, d.violation)
 			}
 			for k, key := range d.keys {
-				counts[d.verdicts[k]]++
-				got := judge.do("GET " + key)
-				if (d.verdicts[k] == done && got != "1") || (d.verdicts[k] == refused && got != "null") {
-					t.Fatalf("seed %d: client %d saw outcome %d for %s, whose value is %s", seed, i, d.verdicts[k], key, got)
+				counts[d.outcomes[k]]++
+				got := checker.do("GET " + key)
+				if (d.outcomes[k] == acknowledged && got != "1") || (d.outcomes[k] == rejected && got != "null") {
+					t.Fatalf("seed %d: client %d saw outcome %d for %s, whose value is %s", seed, i, d.outcomes[k], key, got)
 				}
 			}
 		}
-		_ = judge.conn.Close()
+		_ = checker.conn.Close()
 	}
-	t.Logf("done %d, rejected %d, in doubt %d, unanswered %d", counts[done], counts[refused], counts[inTheDark], counts[unheard])
-	if counts[done] == 0 || counts[inTheDark] == 0 {
+	t.Logf("done %d, rejected %d, in doubt %d, unanswered %d", counts[acknowledged], counts[rejected], counts[unknown], counts[unanswered])
+	if counts[acknowledged] == 0 || counts[unknown] == 0 {
 		t.Errorf("outcomes %v: the faults affected no client", counts)
 	}
 }

@@ -97,7 +97,7 @@ func TestLongRepliesAreNotGathered(t *testing.T) {
 			}
 			runtime.GC()
 			// Cleanups run asynchronously after the collection.
-			for began := time.Now(); remaining() > times/4 && time.Since(began) < time.Second; runtime.GC() {
+			for started := time.Now(); remaining() > times/4 && time.Since(started) < time.Second; runtime.GC() {
 				runtime.Gosched()
 			}
 			mu.Lock()
@@ -241,7 +241,7 @@ func TestConfigSetInDoubt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := start(t, func(c *respserver.Config) {
 				c.CommandBound = 500 * time.Millisecond
-				c.Settings = doubtful{c.Settings, answer}
+				c.Settings = stubSettings{c.Settings, answer}
 			})
 			p := r.dial(t)
 			p.send("SET a 1", "CONFIG SET timeout 5", "SET a 2", "GET a")
@@ -252,12 +252,12 @@ func TestConfigSetInDoubt(t *testing.T) {
 	}
 }
 
-type doubtful struct {
+type stubSettings struct {
 	respserver.Settings
 	answer func(context.Context) error
 }
 
-func (d doubtful) Set(ctx context.Context, _ []respserver.Pair) error { return d.answer(ctx) }
+func (d stubSettings) Set(ctx context.Context, _ []respserver.Pair) error { return d.answer(ctx) }
 
 // WAIT still covers the connection's earlier writes after RESET.
 func TestWaitAfterReset(t *testing.T) {

@@ -10,12 +10,12 @@ import (
 type input struct {
 	srv  *Server
 	sock *clientconn.Socket
-	life *lifecycle
-	card *card
+	lc   *lifecycle
+	info *clientInfo
 	rd   *resp.Reader // reads from this input
 
-	requests clientconn.Account // memory of unexecuted requests; safe for concurrent use
-	shown    usage              // last value published to info
+	requests  clientconn.Account // memory of unexecuted requests; safe for concurrent use
+	published usage              // last value published to info
 }
 
 // Read implements io.Reader for rd.
@@ -24,7 +24,7 @@ func (in *input) Read(p []byte) (int, error) {
 	n, err := in.sock.Read(p)
 	if n > 0 {
 		in.srv.stats.netIn.Add(int64(n))
-		in.life.since.Store(in.srv.tick.Load())
+		in.lc.lastActive.Store(in.srv.tick.Load())
 	}
 	return n, err
 }
@@ -32,15 +32,15 @@ func (in *input) Read(p []byte) (int, error) {
 // charge updates the client's request memory, and evicts clients if the budget is exceeded.
 func (in *input) charge() {
 	size := in.memory()
-	in.show(usage{Usage: in.rd.Usage(), memory: size})
+	in.publish(usage{Usage: in.rd.Usage(), memory: size})
 	if size <= smallRequest {
 		size = 0
 	}
 	if size == in.requests.Load() {
 		return
 	}
-	if in.requests.Set(size) > 0 && in.srv.bounds.requests.Load() > in.srv.cfg.RequestBudget {
-		in.srv.freeRequests()
+	if in.requests.Set(size) > 0 && in.srv.limits.requests.Load() > in.srv.cfg.RequestBudget {
+		in.srv.evictForRequests()
 	}
 }
 
@@ -55,16 +55,16 @@ func (u *usage) input() int64 { return int64(u.Query + u.Args + u.Free) }
 
 // publish makes u visible to other connections. It runs on every read and u rarely changes, so it
 // avoids taking the lock when it can.
-func (in *input) show(u usage) {
-	if u == in.shown {
+func (in *input) publish(u usage) {
+	if u == in.published {
 		return
 	}
-	in.shown = u
-	in.card.update(func(p *particulars) { p.usage = u })
+	in.published = u
+	in.info.update(func(p *clientAttrs) { p.usage = u })
 }
 
 // currentUsage returns the usage while the client runs the command args.
-func (in *input) present(args [][]byte) usage {
+func (in *input) currentUsage(args [][]byte) usage {
 	u := usage{Usage: in.rd.Usage(), memory: in.memory()}
 	u.Args = 0
 	for _, a := range args {
@@ -75,5 +75,5 @@ func (in *input) present(args [][]byte) usage {
 
 // memory returns the total memory retained for the client's requests.
 func (in *input) memory() int64 {
-	return int64(in.rd.Memory()) + in.card.tx.queued.Load() + in.card.tx.watched.Load()
+	return int64(in.rd.Memory()) + in.info.tx.queued.Load() + in.info.tx.watched.Load()
 }

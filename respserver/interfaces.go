@@ -44,7 +44,7 @@ type Data interface {
 	// Freeze returns a frozen view of the current state, which the caller must release.
 	Freeze() *store.Frozen
 	// Expire returns nil once the deletion of the keys is committed and applied locally.
-	Expire(ctx context.Context, victims []store.ExpiredKey) error
+	Expire(ctx context.Context, expired []store.ExpiredKey) error
 }
 
 // Pair is a named value: a configuration parameter or an INFO field.

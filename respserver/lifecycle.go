@@ -22,40 +22,40 @@ const (
 // so that in-flight commands are answered first. Except for the closing field, it is safe for
 // concurrent use.
 type lifecycle struct {
-	sock      *clientconn.Socket
-	born      int64 // tick at which the connection was accepted
-	bits      atomic.Uint32
-	since     atomic.Int64 // tick of the last read or idle/busy transition
-	pipelines atomic.Int64 // number of pipelines started
-	waits     atomic.Int64 // waitTick at which a wait for the log or a confirmation started, or 0
-	ctx       context.Context
-	cancel    context.CancelFunc
-	wake      chan wakeup // wakes a blocked command
-	asleep    atomic.Bool // see sleep
-	rousing   sync.Mutex  // guards changes of asleep and interrupting the sleep
+	sock       *clientconn.Socket
+	created    int64 // tick at which the connection was accepted
+	bits       atomic.Uint32
+	lastActive atomic.Int64 // tick of the last read or idle/busy transition
+	pipelines  atomic.Int64 // number of pipelines started
+	waitStart  atomic.Int64 // waitTick at which a wait for the log or a confirmation started, or 0
+	ctx        context.Context
+	cancel     context.CancelFunc
+	wake       chan wakeup // wakes a blocked command
+	asleep     atomic.Bool // see sleep
+	sleepMu    sync.Mutex  // guards changes of asleep and interrupting the sleep
 
 	// closing means that no further command runs and the connection will close. It is owned by the
 	// connection's goroutine.
-	ending bool
+	closing bool
 }
 
 // wakeup is the reason why a blocked command is woken.
 type wakeup uint8
 
 const (
-	wakeTimeout wakeup = iota // CLIENT UNBLOCK … TIMEOUT: reply as on a timeout
-	wakeError                 // CLIENT UNBLOCK … ERROR
-	wakeClosing               // the server is closing the connection
-	wakeGone                  // the client has disconnected
-	wakeNobody                // the command completed without being woken
+	wakeTimeout      wakeup = iota // CLIENT UNBLOCK … TIMEOUT: reply as on a timeout
+	wakeError                      // CLIENT UNBLOCK … ERROR
+	wakeClosing                    // the server is closing the connection
+	wakeDisconnected               // the client has disconnected
+	wakeNone                       // the command completed without being woken
 )
 
 // closes reports whether the connection closes as well.
-func (w wakeup) ends() bool { return w == wakeClosing || w == wakeGone }
+func (w wakeup) closes() bool { return w == wakeClosing || w == wakeDisconnected }
 
 func (l *lifecycle) init(ctx context.Context, sock *clientconn.Socket, tick int64) {
-	l.sock, l.born = sock, tick
-	l.since.Store(tick)
+	l.sock, l.created = sock, tick
+	l.lastActive.Store(tick)
 	l.ctx, l.cancel = context.WithCancel(ctx)
 	l.wake = make(chan wakeup, 1)
 }
@@ -64,14 +64,14 @@ func (l *lifecycle) is(state uint32) bool { return l.bits.Load()&state != 0 }
 
 // begin marks the connection busy. It returns false if the connection should close instead.
 func (l *lifecycle) begin(tick int64) bool {
-	l.since.Store(tick)
+	l.lastActive.Store(tick)
 	l.pipelines.Add(1)
 	return l.bits.Or(stateBusy)&(stateClosing|stateClosed) == 0
 }
 
 // end marks the connection idle. It returns false if the connection should close now.
 func (l *lifecycle) end(tick int64) bool {
-	l.since.Store(tick)
+	l.lastActive.Store(tick)
 	return l.bits.And(^uint32(stateBusy))&(stateClosing|stateClosed) == 0
 }
 
@@ -90,7 +90,7 @@ func (l *lifecycle) closeAfterReply() {
 
 // closeGracefully makes the connection's own goroutine close it, which allows a lingering close. A
 // busy connection replies first.
-func (l *lifecycle) wakeToClose() {
+func (l *lifecycle) closeGracefully() {
 	if l.bits.Or(stateClosing)&stateBusy == 0 {
 		l.sock.Interrupt()
 	}
@@ -116,7 +116,7 @@ func (l *lifecycle) block() (woken <-chan wakeup, unblocked func()) {
 	go func() {
 		defer close(done)
 		if ended := l.sock.ReadAhead(); ended {
-			l.unblock(wakeGone)
+			l.unblock(wakeDisconnected)
 		}
 	}()
 	return l.wake, func() {
@@ -142,12 +142,12 @@ func (l *lifecycle) beginBlocked() {
 // spuriously. done reports whether the awaited event has already happened.
 func (l *lifecycle) sleep(timeout time.Duration, over func() bool) (woken <-chan wakeup, unblocked func()) {
 	if timeout > 0 {
-		l.sock.ReadUntil(clock.In(timeout))
+		l.sock.SetReadDeadline(clock.In(timeout))
 	}
 	l.setAsleep(true)
 	l.beginBlocked()
 	if !over() && len(l.wake) == 0 && l.sock.ReadAhead() {
-		l.unblock(wakeGone)
+		l.unblock(wakeDisconnected)
 	}
 	l.setAsleep(false)
 	l.sock.Resume()
@@ -155,14 +155,14 @@ func (l *lifecycle) sleep(timeout time.Duration, over func() bool) (woken <-chan
 }
 
 func (l *lifecycle) setAsleep(on bool) {
-	l.rousing.Lock()
-	defer l.rousing.Unlock()
+	l.sleepMu.Lock()
+	defer l.sleepMu.Unlock()
 	l.asleep.Store(on)
 }
 
-func (l *lifecycle) rouse() {
-	l.rousing.Lock()
-	defer l.rousing.Unlock()
+func (l *lifecycle) interruptSleep() {
+	l.sleepMu.Lock()
+	defer l.sleepMu.Unlock()
 	if l.asleep.Load() {
 		l.sock.Interrupt()
 	}
@@ -170,11 +170,11 @@ func (l *lifecycle) rouse() {
 
 // halfCloseGrace is how long a client is still served after closing its write side. It may be
 // waiting to read the reply, which usually takes milliseconds.
-const goneAfter = time.Second
+const halfCloseGrace = time.Second
 
 // untilDisconnect returns a context that is canceled when the client disconnects. Call stop before
 // replying.
-func (l *lifecycle) untilGone() (ctx context.Context, stop func()) {
+func (l *lifecycle) untilDisconnect() (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(l.ctx)
 	woken, unblocked := l.block()
 	done := make(chan struct{})
@@ -185,8 +185,8 @@ func (l *lifecycle) untilGone() (ctx context.Context, stop func()) {
 			case <-ctx.Done():
 				return
 			case why := <-woken:
-				if why == wakeGone {
-					clock.Pause(ctx, goneAfter)
+				if why == wakeDisconnected {
+					clock.Pause(ctx, halfCloseGrace)
 					cancel()
 				}
 			}
@@ -208,7 +208,7 @@ func (l *lifecycle) unblock(why wakeup) bool {
 	case l.wake <- why:
 	default:
 	}
-	l.rouse()
+	l.interruptSleep()
 	return true
 }
 
@@ -217,13 +217,13 @@ func (l *lifecycle) idleFor(tick int64) int64 {
 	if l.is(stateBusy) {
 		return -1
 	}
-	return tick - l.since.Load()
+	return tick - l.lastActive.Load()
 }
 
 // waitingFor returns the number of ticks spent in the current wait for the log or a confirmation,
 // or 0 if there is none.
-func (l *lifecycle) waitsFor(tick int64) int64 {
-	since := l.waits.Load()
+func (l *lifecycle) waitingFor(tick int64) int64 {
+	since := l.waitStart.Load()
 	if since == 0 {
 		return 0
 	}

@@ -52,12 +52,12 @@ func (l *memoryListener) Close() error {
 func (l *memoryListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // addrConn is a connection with a fake remote address.
-type from struct {
+type addrConn struct {
 	net.Conn
 	addr net.Addr
 }
 
-func (f from) RemoteAddr() net.Addr { return f.addr }
+func (f addrConn) RemoteAddr() net.Addr { return f.addr }
 
 // serveMemory serves in-memory connections. dial opens one with the remote address addr.
 func serveMemory(t *testing.T, changes ...func(*respserver.Config)) (l *memoryListener, srv *respserver.Server, dial func(addr string) *peer) {
@@ -80,10 +80,10 @@ func serveMemory(t *testing.T, changes ...func(*respserver.Config)) (l *memoryLi
 		}
 	})
 	return l, srv, func(addr string) *peer {
-		ours, theirs := net.Pipe()
-		t.Cleanup(func() { _ = ours.Close() })
-		l.conns <- from{theirs, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))}
-		return &peer{tb: t, conn: ours}
+		holdfast, other := net.Pipe()
+		t.Cleanup(func() { _ = holdfast.Close() })
+		l.conns <- addrConn{other, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))}
+		return &peer{tb: t, conn: holdfast}
 	}
 }
 
@@ -92,7 +92,7 @@ func TestProtectedMode(t *testing.T) {
 	protected := func(c *respserver.Config) { c.Tuning.Protected = true }
 	_, srv, dial := serveMemory(t, protected)
 	p := dial("10.0.0.9:1234")
-	if got := show(p.read()); !strings.HasPrefix(got, "!DENIED ") {
+	if got := formatReply(p.read()); !strings.HasPrefix(got, "!DENIED ") {
 		t.Errorf("a remote client got %s", got)
 	}
 	p.wantClosed()
@@ -177,7 +177,7 @@ func TestPipelineBeforeTheFirstRead(t *testing.T) {
 }
 
 // slowReader sends a request with large replies and never reads them.
-func slowReader(t *testing.T, r *rig, request []byte) {
+func slowReader(t *testing.T, r *testServer, request []byte) {
 	t.Helper()
 	p := r.dial(t)
 	p.want("SET a "+strings.Repeat("v", 1<<20), "OK")
@@ -203,17 +203,17 @@ func TestSlowReaders(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := start(t, limit)
 			slowReader(t, r, request)
-			most := int64(0)
+			limit := int64(0)
 			eventually(t, "the slow reader is closed", func() bool {
 				st := r.Stats()
-				most = max(most, st.Buffers.Pending)
+				limit = max(limit, st.Buffers.Pending)
 				return st.Connected == 0
 			})
-			if most > 140<<20 {
-				t.Errorf("%d MiB were pending", most>>20)
+			if limit > 140<<20 {
+				t.Errorf("%d MiB were pending", limit>>20)
 			}
-			if name == "small budget" && most > 8<<20 {
-				t.Errorf("%d MiB were pending beyond a budget of 4", most>>20)
+			if name == "small budget" && limit > 8<<20 {
+				t.Errorf("%d MiB were pending beyond a budget of 4", limit>>20)
 			}
 			st := r.Stats()
 			if st.Closed.TooSlow != 1 || st.Buffers.Pending != 0 {
@@ -231,17 +231,17 @@ func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 	_, dial := serveUnix(t, r)
 	p := dial()
 	go func() { // blocks once the server stops reading
-		_ = p.conn.SetWriteDeadline(time.Now().Add(testBound))
+		_ = p.conn.SetWriteDeadline(time.Now().Add(testTimeout))
 		_, _ = p.conn.Write(bytes.Repeat(encode("PING"), 2_000_000))
 	}()
-	most := int64(0)
+	limit := int64(0)
 	eventually(t, "the slow reader is closed", func() bool {
 		st := r.Stats()
-		most = max(most, st.Buffers.Pending)
+		limit = max(limit, st.Buffers.Pending)
 		return st.Closed.TooSlow == 1
 	})
-	if most > 256<<10 {
-		t.Errorf("%d bytes were pending", most)
+	if limit > 256<<10 {
+		t.Errorf("%d bytes were pending", limit)
 	}
 }
 
@@ -283,7 +283,7 @@ func TestNoiseHarmsOnlyItsSender(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	r := start(t)
-	pieces := []string{
+	chunks := []string{
 		"*", "$", "\r\n", "3", "1", "0", "-1", "GET", "SET", "MULTI", "EXEC", "a", "*1\r\n$4\r\nEXEC\r\n", "*1\r\n$5\r\nMULTI\r\n",
 		"*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\n", "*2\r\n$9\r\nSUBSCRIBE\r\n$1\r\na\r\n", "\x00", "\xff", "\"", "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\nb\r\n",
 	}
@@ -291,7 +291,7 @@ func TestNoiseHarmsOnlyItsSender(t *testing.T) {
 		p := r.dial(t)
 		var noise []byte
 		for range rnd.IntN(40) {
-			noise = append(noise, pieces[rnd.IntN(len(pieces))]...)
+			noise = append(noise, chunks[rnd.IntN(len(chunks))]...)
 		}
 		p.sendBytes(noise)
 		_ = p.conn.Close()
@@ -305,7 +305,7 @@ func TestNoiseHarmsOnlyItsSender(t *testing.T) {
 
 // An idle connection uses little memory.
 func TestIdleConnectionsAreCheap(t *testing.T) {
-	const n, most = 2000, 24 << 10
+	const n, limit = 2000, 24 << 10
 	_, srv, dial := serveMemory(t)
 	measure := func() int64 {
 		var m runtime.MemStats
@@ -320,7 +320,7 @@ func TestIdleConnectionsAreCheap(t *testing.T) {
 		p := dial("127.0.0.1:1")
 		p.want("GET a", "null")
 	}
-	if got := (measure() - before) / n; got > most {
+	if got := (measure() - before) / n; got > limit {
 		t.Errorf("%d bytes for each idle connection, both ends included", got)
 	}
 	if st := srv.Stats(); st.Connected != n {
@@ -365,11 +365,11 @@ func TestRequestLimits(t *testing.T) {
 func TestLabelsAreShort(t *testing.T) {
 	p := start(t).dial(t)
 	const tooLong = "!ERR a client can say no more than 1024 bytes about itself"
-	most := strings.Repeat("x", 1024)
+	limit := strings.Repeat("x", 1024)
 	for _, command := range []string{"CLIENT SETNAME ", "CLIENT SETINFO LIB-NAME ", "CLIENT SETINFO LIB-VER "} {
-		p.want(command+most, "OK")
-		p.want(command+most+"x", tooLong)
+		p.want(command+limit, "OK")
+		p.want(command+limit+"x", tooLong)
 	}
-	p.want("HELLO 2 SETNAME "+most+"x", tooLong)
-	p.want("CLIENT GETNAME", most)
+	p.want("HELLO 2 SETNAME "+limit+"x", tooLong)
+	p.want("CLIENT GETNAME", limit)
 }

@@ -10,49 +10,51 @@ import (
 // connection's goroutine.
 type localState struct {
 	srv  *Server
-	life *lifecycle
+	lc   *lifecycle
 	role Role // the node's role at the start of the pipeline
 }
 
 // isLinearizable reports whether reads must reflect every write that the master has acknowledged.
 // Replicas, and nodes in read-mode local, serve possibly stale reads.
-func (l *localState) confirms() bool { return l.role.serves() && !l.srv.cfg.LocalReads }
+func (l *localState) isLinearizable() bool { return l.role.actsAsMaster() && !l.srv.cfg.LocalReads }
 
 // awaitReadBarrier waits until the local state is recent enough for the next reads, and reports
 // whether it succeeded.
-func (l *localState) fresh() bool { return !l.confirms() || l.wait(l.srv.cfg.Fresh.Confirm) }
+func (l *localState) awaitReadBarrier() bool {
+	return !l.isLinearizable() || l.wait(l.srv.cfg.Fresh.Confirm)
+}
 
 // maxExpireRounds limits how often reads are retried because they encountered expired keys.
-const expireRounds = 16
+const maxExpireRounds = 16
 
 // view runs the reads in fn and reports whether their results may be returned. If fn encounters
 // expired keys, their deletion is committed first and fn runs again, because a later master might
 // otherwise still return them.
 func (l *localState) view(db int, fn func(r *store.Reader)) bool {
-	victims := l.srv.cfg.Data.View(db, fn)
-	for round := 0; len(victims) > 0 && l.confirms(); round++ {
-		expire := func(ctx context.Context) error { return l.srv.cfg.Data.Expire(ctx, victims) }
-		if round == expireRounds || !l.wait(expire) {
+	expired := l.srv.cfg.Data.View(db, fn)
+	for round := 0; len(expired) > 0 && l.isLinearizable(); round++ {
+		expire := func(ctx context.Context) error { return l.srv.cfg.Data.Expire(ctx, expired) }
+		if round == maxExpireRounds || !l.wait(expire) {
 			return false
 		}
-		victims = l.srv.cfg.Data.View(db, fn)
+		expired = l.srv.cfg.Data.View(db, fn)
 	}
 	return true
 }
 
 // wait calls fn, which waits for the log or another node, and reports whether it succeeded. If it
 // takes too long, housekeep cancels it and the connection closes.
-func (l *localState) wait(ask func(ctx context.Context) error) bool {
-	l.life.waits.Store(l.srv.waitTick.Load())
-	err := ask(l.life.ctx)
-	l.life.waits.Store(0)
-	if err != nil && l.life.ctx.Err() != nil {
-		l.life.ending = true
+func (l *localState) wait(fn func(ctx context.Context) error) bool {
+	l.lc.waitStart.Store(l.srv.waitTick.Load())
+	err := fn(l.lc.ctx)
+	l.lc.waitStart.Store(0)
+	if err != nil && l.lc.ctx.Err() != nil {
+		l.lc.closing = true
 	}
 	return err == nil
 }
 
-func (l *localState) noMemory() error { return l.role.noMemory(l.srv.cfg.NoMemory) }
+func (l *localState) checkMemory() error { return l.role.checkMemory(l.srv.cfg.NoMemory) }
 
 // confirmedRole returns the role to report to the client. The node claims to be master only if
 // leadership is confirmed during the call; otherwise it reports a replica without a master.

@@ -6,7 +6,7 @@ import "testing"
 // pipeline.
 func TestLongRepliesOfScriptsAreAllSent(t *testing.T) {
 	const calls, size = 6, 9_000_000
-	p := startWhole(t).dial(t)
+	p := startFullStack(t).dial(t)
 	for range calls {
 		p.send("EVAL return{redis.call('incr','n'),('x'):rep(9e6)} 0")
 	}

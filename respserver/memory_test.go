@@ -15,7 +15,7 @@ func TestDataIsRefusedWithoutMemory(t *testing.T) {
 	const oom = "!OOM command not allowed when used memory > 'maxmemory'."
 	var short atomic.Bool
 	r := start(t, func(cfg *respserver.Config) {
-		cfg.Table = wholeTable(t)
+		cfg.Table = fullTable(t)
 		cfg.NoMemory = func() error {
 			if short.Load() {
 				return resp.ErrOOM

@@ -9,7 +9,7 @@ import (
 )
 
 // metricValues is the source of the unlabeled metrics.
-type figures struct {
+type metricValues struct {
 	stats Stats
 	mem   footprint
 }
@@ -18,7 +18,7 @@ type figures struct {
 type metric struct {
 	desc *prometheus.Desc
 	kind prometheus.ValueType
-	read func(s *figures) float64
+	read func(s *metricValues) float64
 }
 
 // collector exports a server's statistics to Prometheus, using redis_exporter's metric names where
@@ -28,8 +28,8 @@ type collector struct {
 	srv     *Server
 	metrics []metric
 
-	calls, seconds, spread, failed, rejected, errors *prometheus.Desc
-	delayed, delay                                   *prometheus.Desc
+	calls, seconds, histogram, failed, rejected, errors *prometheus.Desc
+	spikeTime, spikeDuration                            *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*collector)(nil)
@@ -44,58 +44,58 @@ func (s *Server) Collector() prometheus.Collector {
 		return prometheus.NewDesc(name, help, []string{"event_name"}, nil)
 	}
 	return &collector{
-		srv:      s,
-		delayed:  perEvent("redis_latency_spike_last", "Unix time of the event's latest latency spike."),
-		delay:    perEvent("redis_latency_spike_duration_seconds", "Duration of the event's latest latency spike."),
-		metrics:  serverMetrics(),
-		calls:    perCommand("redis_commands_total", "Calls per command."),
-		seconds:  perCommand("redis_commands_duration_seconds_total", "Total time from dispatch to reply per command, including log waits. Commands executed together share the time."),
-		spread:   perCommand("redis_commands_latencies_usec", "Histogram of the time from dispatch to reply per command, in microseconds."),
-		failed:   perCommand("redis_commands_failed_calls_total", "Commands that were executed and returned an error."),
-		rejected: perCommand("redis_commands_rejected_calls_total", "Commands that were rejected before execution."),
-		errors:   prometheus.NewDesc("redis_errors_total", "Error replies by error code.", []string{"err"}, nil),
+		srv:           s,
+		spikeTime:     perEvent("redis_latency_spike_last", "Unix time of the event's latest latency spike."),
+		spikeDuration: perEvent("redis_latency_spike_duration_seconds", "Duration of the event's latest latency spike."),
+		metrics:       serverMetrics(),
+		calls:         perCommand("redis_commands_total", "Calls per command."),
+		seconds:       perCommand("redis_commands_duration_seconds_total", "Total time from dispatch to reply per command, including log waits. Commands executed together share the time."),
+		histogram:     perCommand("redis_commands_latencies_usec", "Histogram of the time from dispatch to reply per command, in microseconds."),
+		failed:        perCommand("redis_commands_failed_calls_total", "Commands that were executed and returned an error."),
+		rejected:      perCommand("redis_commands_rejected_calls_total", "Commands that were rejected before execution."),
+		errors:        prometheus.NewDesc("redis_errors_total", "Error replies by error code.", []string{"err"}, nil),
 	}
 }
 
 func serverMetrics() []metric {
-	gauge := func(name, help string, read func(*figures) float64) metric {
+	gauge := func(name, help string, read func(*metricValues) float64) metric {
 		return metric{prometheus.NewDesc(name, help, nil, nil), prometheus.GaugeValue, read}
 	}
-	counter := func(name, help string, read func(*figures) float64) metric {
+	counter := func(name, help string, read func(*metricValues) float64) metric {
 		return metric{prometheus.NewDesc(name, help, nil, nil), prometheus.CounterValue, read}
 	}
 	return []metric{
-		gauge("redis_connected_clients", "Open client connections.", func(s *figures) float64 { return float64(s.stats.Connected) }),
-		gauge("redis_blocked_clients", "Clients waiting in a blocking command.", func(s *figures) float64 { return float64(s.stats.Blocked) }),
-		gauge("redis_pubsub_clients", "Connections with subscriptions.", func(s *figures) float64 { return float64(s.stats.PubSub) }),
-		gauge("redis_max_clients", "The value of maxclients.", func(s *figures) float64 { return float64(s.stats.MaxClients) }),
-		gauge("redis_config_maxclients", "The value of maxclients (alias of redis_max_clients).", func(s *figures) float64 { return float64(s.stats.MaxClients) }),
-		counter("redis_connections_received_total", "Connections accepted, including rejected ones.", func(s *figures) float64 { return float64(s.stats.Received) }),
-		counter("redis_rejected_connections_total", "Connections rejected by maxclients or protected-mode.", func(s *figures) float64 { return float64(s.stats.Refused) }),
+		gauge("redis_connected_clients", "Open client connections.", func(s *metricValues) float64 { return float64(s.stats.Connected) }),
+		gauge("redis_blocked_clients", "Clients waiting in a blocking command.", func(s *metricValues) float64 { return float64(s.stats.Blocked) }),
+		gauge("redis_pubsub_clients", "Connections with subscriptions.", func(s *metricValues) float64 { return float64(s.stats.PubSub) }),
+		gauge("redis_max_clients", "The value of maxclients.", func(s *metricValues) float64 { return float64(s.stats.MaxClients) }),
+		gauge("redis_config_maxclients", "The value of maxclients (alias of redis_max_clients).", func(s *metricValues) float64 { return float64(s.stats.MaxClients) }),
+		counter("redis_connections_received_total", "Connections accepted, including rejected ones.", func(s *metricValues) float64 { return float64(s.stats.Received) }),
+		counter("redis_rejected_connections_total", "Connections rejected by maxclients or protected-mode.", func(s *metricValues) float64 { return float64(s.stats.Refused) }),
 		counter("redis_evicted_clients_total", "Connections closed because of the client memory budgets or maxclients.",
-			func(s *figures) float64 { return float64(s.stats.Closed.Evicted) }),
-		counter("redis_commands_processed_total", "Commands executed.", func(s *figures) float64 { return float64(s.stats.Commands) }),
-		counter("redis_net_input_bytes_total", "Bytes received from clients.", func(s *figures) float64 { return float64(s.stats.Net.In) }),
-		counter("redis_net_output_bytes_total", "Bytes sent to clients.", func(s *figures) float64 { return float64(s.stats.Net.Out) }),
-		counter("redis_keyspace_hits_total", "Successful key lookups by read commands.", func(s *figures) float64 { return float64(s.stats.Keyspace.Hits) }),
-		counter("redis_keyspace_misses_total", "Failed key lookups by read commands.", func(s *figures) float64 { return float64(s.stats.Keyspace.Misses) }),
-		gauge("redis_tracking_clients", "Connections with CLIENT TRACKING ON.", func(s *figures) float64 { return float64(s.stats.Tracking.Clients) }),
-		gauge("redis_tracking_total_keys", "Keys in the tracking table.", func(s *figures) float64 { return float64(s.stats.Tracking.Keys) }),
-		gauge("redis_tracking_total_items", "Key-client pairs in the tracking table.", func(s *figures) float64 { return float64(s.stats.Tracking.Items) }),
-		gauge("redis_tracking_total_prefixes", "Prefixes tracked in broadcast mode.", func(s *figures) float64 { return float64(s.stats.Tracking.Prefixes) }),
-		gauge("redis_slowlog_length", "Entries in the slow log.", func(s *figures) float64 { return float64(s.stats.Slow.Kept) }),
-		gauge("redis_slowlog_last_id", "ID of the latest slow log entry, or -1 before the first.", func(s *figures) float64 { return float64(s.stats.Slow.Last) }),
-		gauge("redis_last_slow_execution_duration_seconds", "Duration of the latest slow log entry.", func(s *figures) float64 { return s.stats.Slow.Took.Seconds() }),
-		gauge("redis_memory_used_bytes", "Memory in use, excluding garbage (used_memory in INFO).", func(s *figures) float64 { return float64(s.mem.used) }),
-		gauge("redis_memory_used_peak_bytes", "Peak heap size, including garbage.", func(s *figures) float64 { return float64(s.mem.peak) }),
-		gauge("redis_memory_used_rss_bytes", "Resident set size of the process.", func(s *figures) float64 { return float64(s.mem.resident) }),
-		gauge("redis_memory_used_dataset_bytes", "Memory used by keys and values, which maxmemory limits.", func(s *figures) float64 { return float64(s.mem.data) }),
-		gauge("redis_memory_max_bytes", "The value of maxmemory, or 0 if unlimited.", func(s *figures) float64 { return float64(s.mem.limits.Max) }),
-		gauge("redis_mem_fragmentation_ratio", "Ratio of resident memory to allocated heap.", func(s *figures) float64 { return s.mem.ratio() }),
-		gauge("redis_total_system_memory_bytes", "Physical memory of the host.", func(*figures) float64 { return float64(systemMemory()) }),
-		gauge("holdfast_client_output_pending_bytes", "Bytes queued for slow readers.", func(s *figures) float64 { return float64(s.stats.Buffers.Pending) }),
-		counter("holdfast_clients_too_slow_total", "Connections closed because they read their replies too slowly.", func(s *figures) float64 { return float64(s.stats.Closed.TooSlow) }),
-		counter("holdfast_client_panics_total", "Panics in read commands and connection handlers.", func(s *figures) float64 { return float64(s.stats.Panics) }),
+			func(s *metricValues) float64 { return float64(s.stats.Closed.Evicted) }),
+		counter("redis_commands_processed_total", "Commands executed.", func(s *metricValues) float64 { return float64(s.stats.Commands) }),
+		counter("redis_net_input_bytes_total", "Bytes received from clients.", func(s *metricValues) float64 { return float64(s.stats.Net.In) }),
+		counter("redis_net_output_bytes_total", "Bytes sent to clients.", func(s *metricValues) float64 { return float64(s.stats.Net.Out) }),
+		counter("redis_keyspace_hits_total", "Successful key lookups by read commands.", func(s *metricValues) float64 { return float64(s.stats.Keyspace.Hits) }),
+		counter("redis_keyspace_misses_total", "Failed key lookups by read commands.", func(s *metricValues) float64 { return float64(s.stats.Keyspace.Misses) }),
+		gauge("redis_tracking_clients", "Connections with CLIENT TRACKING ON.", func(s *metricValues) float64 { return float64(s.stats.Tracking.Clients) }),
+		gauge("redis_tracking_total_keys", "Keys in the tracking table.", func(s *metricValues) float64 { return float64(s.stats.Tracking.Keys) }),
+		gauge("redis_tracking_total_items", "Key-client pairs in the tracking table.", func(s *metricValues) float64 { return float64(s.stats.Tracking.Items) }),
+		gauge("redis_tracking_total_prefixes", "Prefixes tracked in broadcast mode.", func(s *metricValues) float64 { return float64(s.stats.Tracking.Prefixes) }),
+		gauge("redis_slowlog_length", "Entries in the slow log.", func(s *metricValues) float64 { return float64(s.stats.Slow.Kept) }),
+		gauge("redis_slowlog_last_id", "ID of the latest slow log entry, or -1 before the first.", func(s *metricValues) float64 { return float64(s.stats.Slow.Last) }),
+		gauge("redis_last_slow_execution_duration_seconds", "Duration of the latest slow log entry.", func(s *metricValues) float64 { return s.stats.Slow.Took.Seconds() }),
+		gauge("redis_memory_used_bytes", "Memory in use, excluding garbage (used_memory in INFO).", func(s *metricValues) float64 { return float64(s.mem.used) }),
+		gauge("redis_memory_used_peak_bytes", "Peak heap size, including garbage.", func(s *metricValues) float64 { return float64(s.mem.peak) }),
+		gauge("redis_memory_used_rss_bytes", "Resident set size of the process.", func(s *metricValues) float64 { return float64(s.mem.resident) }),
+		gauge("redis_memory_used_dataset_bytes", "Memory used by keys and values, which maxmemory limits.", func(s *metricValues) float64 { return float64(s.mem.data) }),
+		gauge("redis_memory_max_bytes", "The value of maxmemory, or 0 if unlimited.", func(s *metricValues) float64 { return float64(s.mem.limits.Max) }),
+		gauge("redis_mem_fragmentation_ratio", "Ratio of resident memory to allocated heap.", func(s *metricValues) float64 { return s.mem.fragmentation() }),
+		gauge("redis_total_system_memory_bytes", "Physical memory of the host.", func(*metricValues) float64 { return float64(systemMemory()) }),
+		gauge("holdfast_client_output_pending_bytes", "Bytes queued for slow readers.", func(s *metricValues) float64 { return float64(s.stats.Buffers.Pending) }),
+		counter("holdfast_clients_too_slow_total", "Connections closed because they read their replies too slowly.", func(s *metricValues) float64 { return float64(s.stats.Closed.TooSlow) }),
+		counter("holdfast_client_panics_total", "Panics in read commands and connection handlers.", func(s *metricValues) float64 { return float64(s.stats.Panics) }),
 	}
 }
 
@@ -104,29 +104,29 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, m := range c.metrics {
 		ch <- m.desc
 	}
-	for _, d := range []*prometheus.Desc{c.calls, c.seconds, c.spread, c.failed, c.rejected, c.errors, c.delayed, c.delay} {
+	for _, d := range []*prometheus.Desc{c.calls, c.seconds, c.histogram, c.failed, c.rejected, c.errors, c.spikeTime, c.spikeDuration} {
 		ch <- d
 	}
 }
 
 // Collect implements prometheus.Collector. It omits commands that were never called.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	now := figures{stats: c.srv.Stats(), mem: c.srv.footprint(c.srv.info())}
+	now := metricValues{stats: c.srv.Stats(), mem: c.srv.footprint(c.srv.info())}
 	for _, m := range c.metrics {
 		ch <- prometheus.MustNewConstMetric(m.desc, m.kind, m.read(&now))
 	}
 	for _, e := range c.srv.table.sorted {
-		n := c.srv.callsOf(e)
-		if n.none() {
+		n := c.srv.callStats(e)
+		if n.isEmpty() {
 			continue
 		}
 		counter := func(d *prometheus.Desc, v float64) {
 			ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, v, e.name)
 		}
 		counter(c.calls, float64(n.calls))
-		counter(c.seconds, n.took.Seconds())
+		counter(c.seconds, n.elapsed.Seconds())
 		if n.calls > 0 {
-			ch <- prometheus.MustNewConstHistogram(c.spread, uint64(n.calls), float64(n.took.Microseconds()), bucketsOf(n.spread), e.name)
+			ch <- prometheus.MustNewConstHistogram(c.histogram, uint64(n.calls), float64(n.elapsed.Microseconds()), histogramBuckets(n.histogram), e.name)
 		}
 		counter(c.failed, float64(n.failed))
 		counter(c.rejected, float64(n.rejected))
@@ -134,32 +134,32 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	for _, e := range c.srv.stats.errors.list() {
 		ch <- prometheus.MustNewConstMetric(c.errors, prometheus.CounterValue, float64(e.n), e.code)
 	}
-	delays := c.srv.cfg.Delays
-	for _, name := range delays.Names() {
-		if samples, _ := delays.History(name); len(samples) > 0 {
+	events := c.srv.cfg.Delays
+	for _, name := range events.Names() {
+		if samples, _ := events.History(name); len(samples) > 0 {
 			last := samples[len(samples)-1]
-			ch <- prometheus.MustNewConstMetric(c.delayed, prometheus.GaugeValue, float64(last.Second), name)
-			ch <- prometheus.MustNewConstMetric(c.delay, prometheus.GaugeValue, last.Took.Seconds(), name)
+			ch <- prometheus.MustNewConstMetric(c.spikeTime, prometheus.GaugeValue, float64(last.Second), name)
+			ch <- prometheus.MustNewConstMetric(c.spikeDuration, prometheus.GaugeValue, last.Took.Seconds(), name)
 		}
 	}
 }
 
 // Latency histogram buckets double in size from 16 µs to 17 s.
 const (
-	shortestBound = 1 << 14 // ns
-	longestBound  = 1 << 34 // ns
+	minBucket = 1 << 14 // ns
+	maxBucket = 1 << 34 // ns
 )
 
 // histogramBuckets returns cumulative call counts by upper bound in microseconds. The bounds are a
 // subset of those in LATENCY HISTOGRAM, to match redis_exporter, but empty buckets are included.
-func bucketsOf(spread *latency.Distribution) map[float64]uint64 {
+func histogramBuckets(histogram *latency.Distribution) map[float64]uint64 {
 	buckets := map[float64]uint64{}
-	steps, count := spread.Steps(), int64(0)
-	for most := time.Duration(shortestBound); most <= longestBound; most *= 2 {
-		for len(steps) > 0 && steps[0].Most <= most {
+	steps, count := histogram.Steps(), int64(0)
+	for limit := time.Duration(minBucket); limit <= maxBucket; limit *= 2 {
+		for len(steps) > 0 && steps[0].Most <= limit {
 			count, steps = steps[0].Count, steps[1:]
 		}
-		buckets[float64(boundShown(most).Microseconds())] = uint64(count)
+		buckets[float64(redisBucketBound(limit).Microseconds())] = uint64(count)
 	}
 	return buckets
 }

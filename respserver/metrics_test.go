@@ -11,7 +11,7 @@ import (
 )
 
 // gather returns a server's metric values, keyed by name or name{label}.
-func gather(t *testing.T, r *rig) map[string]float64 {
+func gather(t *testing.T, r *testServer) map[string]float64 {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
 	if err := reg.Register(r.Collector()); err != nil {
@@ -96,7 +96,7 @@ func TestRejectedCallsAreCounted(t *testing.T) {
 // P7: Script errors can neither break the metrics nor leak data into labels. Custom error codes are
 // counted.
 func TestScriptsPutNoDataIntoLabels(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	p := w.dial(t)
 	for _, script := range []string{
 		`return{err='\255\254\32x'}`, "return{err=KEYS[1]..'\\32is\\32locked'}", "return{err=''}", "return{err=string.rep('A',100000)}", "return{err='LOCKED\\32by\\32another'}",
@@ -106,7 +106,7 @@ func TestScriptsPutNoDataIntoLabels(t *testing.T) {
 		}
 	}
 	codes := map[string]float64{}
-	for name, v := range gather(t, w.rig) {
+	for name, v := range gather(t, w.testServer) {
 		if code, found := strings.CutPrefix(name, "redis_errors_total"); found {
 			codes[code] = v
 		}

@@ -15,14 +15,14 @@ const monitorChannel = "commands"
 
 // MONITOR limits.
 const (
-	monitorArgs    = 1 << 10 // arguments per command
-	monitorBytes   = 4 << 10 // bytes per argument
-	monitorQueue   = 16 << 20
-	monitorsQueues = 64 << 20 // total for all clients
+	maxMonitorArgs       = 1 << 10 // arguments per command
+	maxMonitorArgBytes   = 4 << 10 // bytes per argument
+	maxMonitorQueue      = 16 << 20
+	maxMonitorQueueTotal = 64 << 20 // total for all clients
 )
 
 func newMonitors() *pubsub.Hub {
-	return pubsub.NewHub(pubsub.Limits{Bytes: monitorQueue, Total: monitorsQueues})
+	return pubsub.NewHub(pubsub.Limits{Bytes: maxMonitorQueue, Total: maxMonitorQueueTotal})
 }
 
 func monitorCommand(conn command.Conn, _ [][]byte) resp.Value {
@@ -33,16 +33,16 @@ func monitorCommand(conn command.Conn, _ [][]byte) resp.Value {
 	if c.pushes.monitor != nil {
 		return resp.None
 	}
-	c.pushes.startMonitor(c.now.call.entry)
+	c.pushes.startMonitor(c.current.call.entry)
 	return resp.OK // precedes the first line, which needs the reply lock
 }
 
 // startMonitor subscribes the client to executed commands. cmd is the MONITOR command, for later
 // ACL checks.
-func (p *pushes) startMonitor(by *entry) {
+func (p *pushes) startMonitor(cmd *entry) {
 	s := p.srv.diag.monitors.Subscriber(pubsub.Plain, p.replies.closeSlow)
 	p.monitor = s
-	p.card.monitors.Store(by)
+	p.info.monitors.Store(cmd)
 	p.start(s.Ready(), func() { p.writeLines(s) })
 	s.Join(pubsub.ToChannel, monitorChannel)
 }
@@ -50,7 +50,7 @@ func (p *pushes) startMonitor(by *entry) {
 // writeLines encodes the queued lines, unless the client's user may no longer see them.
 func (p *pushes) writeLines(s *pubsub.Subscriber) {
 	lines := s.Take(nil)
-	if !p.hears() {
+	if !p.isAuthorized() {
 		return
 	}
 	for i := range lines {
@@ -58,16 +58,16 @@ func (p *pushes) writeLines(s *pubsub.Subscriber) {
 	}
 }
 
-func (p *pushes) endMonitor() {
+func (p *pushes) stopMonitor() {
 	if p.monitor != nil {
 		p.monitor.Close()
 		p.monitor = nil
-		p.card.monitors.Store(nil)
+		p.info.monitors.Store(nil)
 	}
 }
 
 // feedMonitors publishes a non-admin command to monitoring clients. from is the sender's address.
-func (s *Server) showMonitors(db int, from string, q *call) {
+func (s *Server) feedMonitors(db int, from string, q *call) {
 	if q.Spec.Has(command.FlagAdmin) {
 		return
 	}
@@ -79,7 +79,7 @@ func (s *Server) showMonitors(db int, from string, q *call) {
 	}
 	line = append(strconv.AppendInt(append(line, " ["...), int64(db), 10), ' ')
 	line = append(append(line, from...), ']')
-	for _, arg := range q.entry.shown(q.Args, monitorArgs, monitorBytes, s.tuning().Watching.Arguments) {
+	for _, arg := range q.entry.formatArgs(q.Args, maxMonitorArgs, maxMonitorArgBytes, s.runtimeConfig().Watching.Arguments) {
 		line = appendQuoted(append(line, ' '), arg)
 	}
 	s.diag.monitors.Publish(monitorChannel, line)
@@ -113,5 +113,5 @@ func appendQuoted(dst []byte, text string) []byte {
 }
 
 func monitorSpec() *command.Spec {
-	return documented(serverSpec("monitor", 1, flagsAdmin, "1.0.0", monitorCommand), "", "Streams the commands that the node receives from clients.")
+	return withDocs(serverSpec("monitor", 1, flagsAdmin, "1.0.0", monitorCommand), "", "Streams the commands that the node receives from clients.")
 }

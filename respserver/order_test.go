@@ -85,7 +85,7 @@ func TestRepliesOfModeChangesStandInTheirPlaces(t *testing.T) {
 						p.wantClosed()
 						return
 					}
-					got := show(p.read())
+					got := formatReply(p.read())
 					if want == "hello-null" && strings.HasPrefix(got, "[{server redis") && strings.HasSuffix(got, " null]") {
 						continue
 					}
@@ -94,7 +94,7 @@ func TestRepliesOfModeChangesStandInTheirPlaces(t *testing.T) {
 					}
 				}
 				p.send("ECHO end")
-				if got := show(p.read()); got != "end" && !strings.HasPrefix(got, "!ERR Can't execute 'echo'") {
+				if got := formatReply(p.read()); got != "end" && !strings.HasPrefix(got, "!ERR Can't execute 'echo'") {
 					t.Errorf("after the pipeline: %s", got)
 				}
 			})
@@ -111,9 +111,9 @@ func inProto(reply, proto string) string {
 	if reply == "[pong ]" {
 		return "PONG"
 	}
-	for _, word := range []string{"subscribe", "unsubscribe"} {
+	for _, arg := range []string{"subscribe", "unsubscribe"} {
 		for _, tail := range []string{" a :0", " a :1", " b :2"} {
-			reply = strings.ReplaceAll(reply, "["+word+tail+"]", "<"+word+tail+">")
+			reply = strings.ReplaceAll(reply, "["+arg+tail+"]", "<"+arg+tail+">")
 		}
 	}
 	return reply

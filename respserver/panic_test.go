@@ -35,7 +35,7 @@ func faultySpecs() []*command.Spec {
 func TestReadsThatPanicAreAnswered(t *testing.T) {
 	const internal = "!ERR internal error"
 	var log logBuffer
-	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
+	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		c.Log = slog.New(slog.NewTextHandler(&log, nil))
 	})
 	p := w.dial(t)

@@ -13,32 +13,32 @@ import (
 type pushes struct {
 	srv     *Server
 	id      int64 // client ID
-	life    *lifecycle
-	card    *card
-	replies *replies
+	lc      *lifecycle
+	info    *clientInfo
+	replies *replyWriter
 
-	sub     *pubsub.Subscriber // nil before the first SUBSCRIBE
-	monitor *pubsub.Subscriber // nil unless in MONITOR mode
-	heard   *acl.Users         // last user set checked by isAuthorized
+	sub          *pubsub.Subscriber // nil before the first SUBSCRIBE
+	monitor      *pubsub.Subscriber // nil unless in MONITOR mode
+	checkedUsers *acl.Users         // last user set checked by isAuthorized
 
 	inbox atomic.Pointer[tracking.Inbox] // queued invalidations; nil until needed
-	taken []tracking.Message             // reused buffer for inbox messages
+	batch []tracking.Message             // reused buffer for inbox messages
 }
 
 // start starts a goroutine that delivers messages between pipelines. It calls encode each time
 // ready is signaled, and exits when ready is closed.
 func (p *pushes) start(ready <-chan struct{}, encode func()) {
 	send := func() error {
-		p.replies.turn.Lock()
-		defer p.replies.turn.Unlock()
+		p.replies.mu.Lock()
+		defer p.replies.mu.Unlock()
 		encode()
 		return p.replies.flush()
 	}
 	p.srv.tasks.conns.Go(func() {
-		defer func() { p.srv.contain(p.id, p.life, recover()) }()
+		defer func() { p.srv.handlePanic(p.id, p.lc, recover()) }()
 		for range ready {
 			if send() != nil {
-				p.life.close()
+				p.lc.close()
 				return
 			}
 		}
@@ -47,30 +47,30 @@ func (p *pushes) start(ready <-chan struct{}, encode func()) {
 
 // isAuthorized reports whether the current ACL rules let the client receive its messages. If not,
 // it closes the connection.
-func (p *pushes) hears() bool {
+func (p *pushes) isAuthorized() bool {
 	users := p.srv.users()
-	if users != p.heard && p.dismissed(users) {
+	if users != p.checkedUsers && p.closeIfRevoked(users) {
 		return false
 	}
-	p.heard = users
+	p.checkedUsers = users
 	return true
 }
 
 // closeIfRevoked closes the connection and returns true if the client's login is no longer valid,
 // or its user may no longer receive the requested messages. It is safe for concurrent use.
-func (p *pushes) dismissed(users *acl.Users) bool {
-	if l := p.card.login.Load(); l.holds(users) {
+func (p *pushes) closeIfRevoked(users *acl.Users) bool {
+	if l := p.info.login.Load(); l.isValid(users) {
 		u := users.Find(l.name)
-		if tracks, _, _ := p.srv.tracking.Tracking(p.id); p.card.mayHear(u) && p.card.mayWatch(u) && (!tracks.Broadcast || learns(u, tracks.Prefixes)) {
+		if tracks, _, _ := p.srv.tracking.Tracking(p.id); p.info.subscriptionsAllowed(u) && p.info.streamsAllowed(u) && (!tracks.Broadcast || canSeeKeyNames(u, tracks.Prefixes)) {
 			return false
 		}
 	}
-	p.life.closeAfterReply()
+	p.lc.closeAfterReply()
 	return true
 }
 
 // stop cancels all subscriptions and MONITOR without sending confirmations.
-func (p *pushes) end() {
+func (p *pushes) stop() {
 	p.unsubscribeAll()
-	p.endMonitor()
+	p.stopMonitor()
 }

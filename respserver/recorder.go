@@ -13,70 +13,70 @@ import (
 type recorder struct {
 	srv  *Server
 	sock *clientconn.Socket
-	card *card
+	info *clientInfo
 
-	tally    *tally
-	streak   streak        // calls not yet added to shard
-	ran      int64         // commands executed in the current pipeline
-	slowFrom time.Duration // copied from RuntimeConfig at the start of the pipeline
+	shard         *statShard
+	run           callRun       // calls not yet added to shard
+	executed      int64         // commands executed in the current pipeline
+	slowThreshold time.Duration // copied from RuntimeConfig at the start of the pipeline
 }
 
 // count records an executed command, given its reply and its share of the segment's time. Every
 // executed command passes through here, including those in transactions. The caller then passes
 // potentially slow ones to recordSlow.
 func (r *recorder) count(q *call, reply resp.Value, share time.Duration) {
-	r.ran++
-	if q.entry != r.streak.entry || share != r.streak.took {
-		r.endStreak()
-		r.streak.entry, r.streak.took = q.entry, share
+	r.executed++
+	if q.entry != r.run.entry || share != r.run.elapsed {
+		r.flush()
+		r.run.entry, r.run.elapsed = q.entry, share
 	}
-	r.streak.calls++
-	if r.srv.diag.monitors.Active() && !q.shown {
-		r.show(q)
+	r.run.calls++
+	if r.srv.diag.monitors.Active() && !q.monitored {
+		r.monitor(q)
 	}
 	if reply.IsError() {
 		q.entry.failed.Add(1)
 		r.srv.stats.errors.count(resp.Error(reply.Bytes()))
 		return
 	}
-	r.streak.looked(q.entry.lookups, reply)
+	r.run.countLookups(q.entry.lookups, reply)
 }
 
 // countSingle records a command that ran outside a segment.
-func (r *recorder) countAlone(q *call, reply resp.Value, took time.Duration) {
-	r.count(q, reply, took)
-	r.endStreak()
-	if took >= r.slowFrom {
-		r.noteSlow(q, &spent{running: took})
+func (r *recorder) countSingle(q *call, reply resp.Value, elapsed time.Duration) {
+	r.count(q, reply, elapsed)
+	r.flush()
+	if elapsed >= r.slowThreshold {
+		r.recordSlow(q, &timeBreakdown{running: elapsed})
 	}
 }
 
 // flush adds the batched counts to the server's statistics.
-func (r *recorder) endStreak() { r.tally.add(&r.streak) }
+func (r *recorder) flush() { r.shard.add(&r.run) }
 
 // recordSlow records a command if it was slow. It zeroes w, so that the same wait is not attributed
 // to the following commands.
-func (r *recorder) noteSlow(q *call, w *spent) {
-	r.srv.noteSlow(q, w, func() (from, name string) { return r.sock.RemoteAddr(), r.card.read().name })
+func (r *recorder) recordSlow(q *call, w *timeBreakdown) {
+	r.srv.recordSlow(q, w, func() (from, name string) { return r.sock.RemoteAddr(), r.info.attrs().name })
 	w.waited, w.running = 0, 0
 }
 
 // monitorEarly feeds scripts and blocking commands to MONITOR before they run. Other commands are
 // fed after they have run.
-func (r *recorder) showEarly(q *call) {
+func (r *recorder) monitorEarly(q *call) {
 	if r.srv.diag.monitors.Active() && (q.Spec.Do.Wait != nil || q.Spec.Has(command.FlagSkipMonitor)) {
-		r.show(q)
-		q.shown = true
+		r.monitor(q)
+		q.monitored = true
 	}
 }
 
-func (r *recorder) show(q *call) {
+func (r *recorder) monitor(q *call) {
 	db, from := q.DB, r.sock.RemoteAddr()
 	if q.Spec.Do.Route == command.RouteLocal { // SELECT is reported with the new database
-		db = int(r.card.db.Load())
+		db = int(r.info.db.Load())
 	}
-	if r.sock.OnUnixSocket() {
+	if r.sock.IsUnix() {
 		from = "unix:" + from
 	}
-	r.srv.showMonitors(db, from, q)
+	r.srv.feedMonitors(db, from, q)
 }

@@ -16,29 +16,29 @@ import (
 )
 
 // pipelineGen generates random pipelines, tracking just enough state to count their replies.
-type author struct {
+type pipelineGen struct {
 	*rand.Rand
 	multi, last, silent bool
 }
 
-func (d *author) of(words ...string) string { return words[d.IntN(len(words))] }
+func (d *pipelineGen) pick(args ...string) string { return args[d.IntN(len(args))] }
 
-func (d *author) key() string { return d.of("a", "b", "c") }
+func (d *pipelineGen) key() string { return d.pick("a", "b", "c") }
 
 // line returns a command with exactly one reply, except in the last pipeline of a connection.
-func (d *author) line() string {
+func (d *pipelineGen) line() string {
 	switch n := d.IntN(20); {
 	case n < 8:
 		return d.data()
 	case n < 14:
 		return d.transaction()
 	case n < 16:
-		return d.of("SUBSCRIBE ", "PSUBSCRIBE ", "UNSUBSCRIBE ", "PUNSUBSCRIBE ") + d.key()
+		return d.pick("SUBSCRIBE ", "PSUBSCRIBE ", "UNSUBSCRIBE ", "PUNSUBSCRIBE ") + d.key()
 	case n < 17 && d.last && !d.multi:
 		d.silent = true
-		return "CLIENT REPLY " + d.of("ON", "OFF", "SKIP", "maybe")
+		return "CLIENT REPLY " + d.pick("ON", "OFF", "SKIP", "maybe")
 	}
-	line := d.of("PING", "PING "+d.key(), "PING a b", "ECHO x", "ECHO", "HELLO", "HELLO 2", "HELLO 3", "HELLO 3", "HELLO 9", "HELLO x", "HELLO 3 BAD",
+	line := d.pick("PING", "PING "+d.key(), "PING a b", "ECHO x", "ECHO", "HELLO", "HELLO 2", "HELLO 3", "HELLO 3", "HELLO 9", "HELLO x", "HELLO 3 BAD",
 		"HELLO 2 SETNAME me", "CLIENT GETNAME", "CLIENT SETNAME me", "CLIENT SETNAME \x01", "CLIENT NO-EVICT on", "CLIENT NO-EVICT x", "CLIENT WHAT",
 		"CLIENT", "CLIENT GETREDIR", "CLIENT KILL ID 0", "CLIENT KILL 1.2.3.4:5", "CLIENT UNBLOCK 9999", "CLIENT REPLY ON", "CLIENT REPLY",
 		"CLIENT LIST ID x", "AUTH x", "AUTH default x", "AUTH nobody x", "AUTH a b c", "WAIT 0 0", "WAIT x 0", "READONLY", "NOSUCH a b", "post-office",
@@ -50,16 +50,16 @@ func (d *author) line() string {
 	return line
 }
 
-func (d *author) data() string {
+func (d *pipelineGen) data() string {
 	k := d.key()
-	return d.of("GET "+k, "GET "+k, "SET "+k+" 1", "SET "+k+" "+k, "SET "+k, "SET "+k+" 1 EX 0", "SET "+k+" 1 WHAT", "INCR "+k, "INCR "+k, "APPEND "+k+" x",
+	return d.pick("GET "+k, "GET "+k, "SET "+k+" 1", "SET "+k+" "+k, "SET "+k, "SET "+k+" 1 EX 0", "SET "+k+" 1 WHAT", "INCR "+k, "INCR "+k, "APPEND "+k+" x",
 		"MGET a b c", "MGET", "DEL "+k+" x", "EXISTS a b c", "DBSIZE", "STRLEN "+k, "SELECT 0", "SELECT 1", "SELECT 99", "SELECT x",
 		"EXPIRE "+k+" 1000", "TTL "+k, "RENAME "+k+" b", "GETRANGE "+k+" 0 0", "SETRANGE "+k+" 2 y", "TYPE "+k, "MOVE "+k+" 1")
 }
 
 // transaction favors commands that end a transaction, so that most commands run outside one.
-func (d *author) transaction() string {
-	line := d.of("MULTI", "MULTI", "MULTI", "EXEC", "EXEC", "DISCARD", "WATCH "+d.key(), "WATCH "+d.key(), "WATCH", "UNWATCH", "EXEC x", "RESET", "MULTI x", "QUIT")
+func (d *pipelineGen) transaction() string {
+	line := d.pick("MULTI", "MULTI", "MULTI", "EXEC", "EXEC", "DISCARD", "WATCH "+d.key(), "WATCH "+d.key(), "WATCH", "UNWATCH", "EXEC x", "RESET", "MULTI x", "QUIT")
 	switch line {
 	case "MULTI":
 		d.multi = true
@@ -75,7 +75,7 @@ func (d *author) transaction() string {
 
 // pipeline returns up to n commands. The last pipeline of a connection ends with a marker that is
 // answered in any connection state.
-func (d *author) pipeline(n int, last bool) (lines []string) {
+func (d *pipelineGen) pipeline(n int, last bool) (lines []string) {
 	d.last = last
 	for range 1 + d.IntN(n) {
 		lines = append(lines, d.line())
@@ -88,20 +88,20 @@ func (d *author) pipeline(n int, last bool) (lines []string) {
 }
 
 // variableFields matches the fields of HELLO that differ between servers and connections.
-var individual = regexp.MustCompile(`version [0-9.]+|id :[0-9]+`)
+var variableFields = regexp.MustCompile(`version [0-9.]+|id :[0-9]+`)
 
 // replies reads n replies. If n is 0, it reads until the end marker or until the connection closes.
 func (p *peer) replies(n int) (list []string) {
 	p.tb.Helper()
 	for n == 0 || len(list) < n {
-		v, err := p.tryRead(testBound)
+		v, err := p.tryRead(testTimeout)
 		if err != nil {
-			if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() {
+			if deferred, ok := errors.AsType[net.Error](err); ok && deferred.Timeout() {
 				return append(list, "nothing")
 			}
 			return append(list, "closed")
 		}
-		list = append(list, individual.ReplaceAllString(show(v), "N"))
+		list = append(list, variableFields.ReplaceAllString(formatReply(v), "N"))
 		if n == 0 && strings.Contains(list[len(list)-1], "the-end") {
 			break
 		}
@@ -117,39 +117,39 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 		rounds = 40
 	}
 	redis := testkit.StartRedis(t)
-	w := startWhole(t)
+	w := startFullStack(t)
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 17))
 	for round := range rounds {
-		var ours, theirs [2]*peer
-		var authors [2]*author
-		for i := range ours {
-			ours[i], theirs[i], authors[i] = w.dial(t), dialPeer(t, redis.Addr()), &author{Rand: rnd}
+		var holdfast, other [2]*peer
+		var gens [2]*pipelineGen
+		for i := range holdfast {
+			holdfast[i], other[i], gens[i] = w.dial(t), dialPeer(t, redis.Addr()), &pipelineGen{Rand: rnd}
 		}
 		// Kept out of the pipelines, because it aborts EXEC more often than in Redis.
 		for _, addr := range []string{w.addr, redis.Addr()} {
 			dialPeer(t, addr).want("FLUSHALL", "OK")
 		}
-		var said []string
+		var attrs []string
 		for turn := range 6 {
 			i := turn % 2
-			lines := authors[i].pipeline(12, turn >= 4)
-			said = append(said, "--- connection "+string(rune('1'+i)))
-			said = append(said, lines...)
+			lines := gens[i].pipeline(12, turn >= 4)
+			attrs = append(attrs, "--- connection "+string(rune('1'+i)))
+			attrs = append(attrs, lines...)
 			n := len(lines)
 			if turn >= 4 {
 				n = 0
 			}
-			ours[i].send(lines...)
-			theirs[i].send(lines...)
-			got, want := ours[i].replies(n), theirs[i].replies(n)
+			holdfast[i].send(lines...)
+			other[i].send(lines...)
+			got, want := holdfast[i].replies(n), other[i].replies(n)
 			if !slices.Equal(got, want) {
-				t.Fatalf("seed %d, round %d:\n%s\n\n got %s\nwant %s", seed, round, strings.Join(said, "\n"), strings.Join(got, " | "), strings.Join(want, " | "))
+				t.Fatalf("seed %d, round %d:\n%s\n\n got %s\nwant %s", seed, round, strings.Join(attrs, "\n"), strings.Join(got, " | "), strings.Join(want, " | "))
 			}
 		}
-		for i := range ours {
-			_ = ours[i].conn.Close()
-			_ = theirs[i].conn.Close()
+		for i := range holdfast {
+			_ = holdfast[i].conn.Close()
+			_ = other[i].conn.Close()
 		}
 	}
 }
@@ -157,7 +157,7 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 // dialPeer connects to any server.
 func dialPeer(tb testing.TB, addr string) *peer {
 	tb.Helper()
-	conn, err := (&net.Dialer{Timeout: testBound}).DialContext(context.Background(), "tcp", addr)
+	conn, err := (&net.Dialer{Timeout: testTimeout}).DialContext(context.Background(), "tcp", addr)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -169,7 +169,7 @@ func dialPeer(tb testing.TB, addr string) *peer {
 // both protocols. Each case uses a new connection.
 func TestCommandsAnswerAsRedisDoes(t *testing.T) {
 	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
-	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.DebugCommand = "yes" })
+	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.DebugCommand = "yes" })
 	for _, pipeline := range [][]string{
 		{"PING"},
 		{"PING hello"},
@@ -368,16 +368,16 @@ func TestCommandsAnswerAsRedisDoes(t *testing.T) {
 		{"COMMAND GETKEYS PING"},
 	} {
 		for _, proto := range []string{"HELLO 2", "HELLO 3"} {
-			ours, theirs := w.dial(t), dialPeer(t, redis.Addr())
+			holdfast, other := w.dial(t), dialPeer(t, redis.Addr())
 			lines := append([]string{proto}, pipeline...)
 			lines = append(lines, "RESET", "ECHO the-end")
-			ours.send(lines...)
-			theirs.send(lines...)
-			if got, want := ours.replies(0), theirs.replies(0); !slices.Equal(got, want) {
+			holdfast.send(lines...)
+			other.send(lines...)
+			if got, want := holdfast.replies(0), other.replies(0); !slices.Equal(got, want) {
 				t.Errorf("%s:\n got %s\nwant %s", strings.Join(lines, " | "), strings.Join(got, " | "), strings.Join(want, " | "))
 			}
-			_ = ours.conn.Close()
-			_ = theirs.conn.Close()
+			_ = holdfast.conn.Close()
+			_ = other.conn.Close()
 		}
 	}
 }
@@ -385,7 +385,7 @@ func TestCommandsAnswerAsRedisDoes(t *testing.T) {
 // The Sentinel port replies like Redis Sentinel, and supports no additional commands except QUIT.
 func TestSentinelPortAnswersAsSentinelDoes(t *testing.T) {
 	sentinel := testkit.StartSentinel(t, testkit.StartRedis(t), "mymaster")
-	r, _ := sentinelRig(t)
+	r, _ := startSentinelPort(t)
 	for _, pipeline := range [][]string{
 		{"PING"},
 		{"PING a"},
@@ -495,18 +495,18 @@ func TestSentinelPortAnswersAsSentinelDoes(t *testing.T) {
 		{"ACL SETUSER"},
 	} {
 		for _, proto := range []string{"2", "3"} {
-			ours, theirs := r.dial(t), dialPeer(t, sentinel.Addr())
+			holdfast, other := r.dial(t), dialPeer(t, sentinel.Addr())
 			// HELLO goes first, because Redis Sentinel drops unsent replies on close.
-			for _, p := range []*peer{ours, theirs} {
+			for _, p := range []*peer{holdfast, other} {
 				p.send("HELLO " + proto)
 				p.read()
 				p.send(append(slices.Clone(pipeline), "PING the-end")...)
 			}
-			if got, want := ours.replies(0), theirs.replies(0); !slices.Equal(got, want) {
+			if got, want := holdfast.replies(0), other.replies(0); !slices.Equal(got, want) {
 				t.Errorf("RESP%s, %s:\n got %s\nwant %s", proto, strings.Join(pipeline, " | "), strings.Join(got, " | "), strings.Join(want, " | "))
 			}
-			_ = ours.conn.Close()
-			_ = theirs.conn.Close()
+			_ = holdfast.conn.Close()
+			_ = other.conn.Close()
 		}
 	}
 }

@@ -10,50 +10,50 @@ import (
 
 // A precheck returns an error reply if a command must not be executed, and nil otherwise. args
 // includes the command name.
-type refusal func(c *client, e *entry, args [][]byte) error
+type precheck func(c *client, e *entry, args [][]byte) error
 
 // prechecks lists the checks in order, each with the commands that it applies to. Lookup has
 // already rejected unknown commands and arity errors. A rejection after MULTI makes EXEC fail.
-var refusals = [...]struct {
-	refuse   refusal
-	concerns func(*command.Spec) bool // nil for all commands
+var prechecks = [...]struct {
+	refuse    precheck
+	appliesTo func(*command.Spec) bool // nil for all commands
 }{
-	{refuseUnauthenticated, nil},
-	{refuseSubscribed, func(s *command.Spec) bool { return !s.Has(command.FlagSubscribed) }},
-	{refuseInMulti, func(s *command.Spec) bool { return s.Has(command.FlagNoMulti) }},
-	{refusePermission, nil},
-	{refuseElsewhere, nil},
-	{refuseLoading, func(s *command.Spec) bool {
+	{checkAuth, nil},
+	{checkSubscribed, func(s *command.Spec) bool { return !s.Has(command.FlagSubscribed) }},
+	{checkNotInMulti, func(s *command.Spec) bool { return s.Has(command.FlagNoMulti) }},
+	{checkPermission, nil},
+	{checkSlot, nil},
+	{checkLoading, func(s *command.Spec) bool {
 		return !s.Has(command.FlagLoading) || s.Do.Route == command.RouteReplicated
 	}},
-	{refuseLost, nil},
-	{refuseReplica, func(s *command.Spec) bool {
+	{checkInDoubt, nil},
+	{checkReplica, func(s *command.Spec) bool {
 		return s.Do.Route == command.RouteWrite || s.Do.Script != nil && s.Do.Route != command.RouteRead
 	}},
-	{refuseBarred, (*command.Spec).IsWrite},
-	{refuseLevel, func(s *command.Spec) bool { return s.Level != 0 }},
-	{refuseMemory, func(s *command.Spec) bool {
+	{checkWriteGuard, (*command.Spec).IsWrite},
+	{checkLevel, func(s *command.Spec) bool { return s.Level != 0 }},
+	{checkMemory, func(s *command.Spec) bool {
 		return s.Has(command.FlagDenyOOM) || !s.Has(command.FlagQueueless)
 	}},
-	{refuseDisk, func(s *command.Spec) bool {
+	{checkDisk, func(s *command.Spec) bool {
 		return s.Do.Route == command.RouteWrite || s.Do.Route == command.RouteReplicated
 	}},
-	{refuseClustered, func(s *command.Spec) bool { return s.Clustered != nil }},
+	{checkClusterRules, func(s *command.Spec) bool { return s.Clustered != nil }},
 }
 
 // prechecksFor returns the checks that apply to a command.
-func refusalsOf(s *command.Spec) []refusal {
-	var of []refusal
-	for _, r := range refusals {
-		if r.concerns == nil || r.concerns(s) {
+func prechecksFor(s *command.Spec) []precheck {
+	var of []precheck
+	for _, r := range prechecks {
+		if r.appliesTo == nil || r.appliesTo(s) {
 			of = append(of, r.refuse)
 		}
 	}
 	return of
 }
 
-func refuse(c *client, e *entry, args [][]byte) error {
-	for _, r := range e.refusals {
+func runPrechecks(c *client, e *entry, args [][]byte) error {
+	for _, r := range e.prechecks {
 		if err := r(c, e, args); err != nil {
 			return err
 		}
@@ -61,8 +61,8 @@ func refuse(c *client, e *entry, args [][]byte) error {
 	return nil
 }
 
-func refuseUnauthenticated(c *client, e *entry, _ [][]byte) error {
-	c.recognize()
+func checkAuth(c *client, e *entry, _ [][]byte) error {
+	c.refreshUser()
 	if c.sess.authorized || e.spec.Has(command.FlagNoAuth) {
 		return nil
 	}
@@ -71,14 +71,14 @@ func refuseUnauthenticated(c *client, e *entry, _ [][]byte) error {
 
 // checkSubscribed rejects commands from a subscribed RESP2 client, which could mistake the reply
 // for a message.
-func refuseSubscribed(c *client, e *entry, _ [][]byte) error {
-	if c.pushes.sub == nil || c.replies.proto > 2 || !c.card.subscribed() {
+func checkSubscribed(c *client, e *entry, _ [][]byte) error {
+	if c.pushes.sub == nil || c.replies.proto > 2 || !c.info.subscribed() {
 		return nil
 	}
 	return resp.Subscribed(e.name)
 }
 
-func refuseInMulti(c *client, _ *entry, _ [][]byte) error {
+func checkNotInMulti(c *client, _ *entry, _ [][]byte) error {
 	if c.tx == nil {
 		return nil
 	}
@@ -87,8 +87,8 @@ func refuseInMulti(c *client, _ *entry, _ [][]byte) error {
 
 // checkPermission enforces the user's ACL rules. The executing node checks again, against the users
 // at the command's position in the log.
-func refusePermission(c *client, e *entry, args [][]byte) error {
-	u := c.sess.who.user
+func checkPermission(c *client, e *entry, args [][]byte) error {
+	u := c.sess.identity.user
 	if u == nil || u.Permits(e.spec.ACL()) {
 		return nil // u is nil only for commands that need no login, such as AUTH
 	}
@@ -99,13 +99,13 @@ func refusePermission(c *client, e *entry, args [][]byte) error {
 	if denial == acl.DeniedCommand {
 		object = []byte(e.name)
 	}
-	c.srv.diag.access.note(c, &refusedAccess{reason: reasonOf(denial), object: object, user: u.Name(), known: true})
+	c.srv.diag.aclLog.record(c, &aclDenial{reason: reasonOf(denial), object: object, user: u.Name(), userExists: true})
 	return e.spec.Refusal(denial, object)
 }
 
 // checkLoading rejects commands while the state is catching up after startup or being replaced by a
 // snapshot. The node may not have the cluster's users yet, so clients must not modify users either.
-func refuseLoading(c *client, _ *entry, _ [][]byte) error {
+func checkLoading(c *client, _ *entry, _ [][]byte) error {
 	if !c.state.role.Loading {
 		return nil
 	}
@@ -114,8 +114,8 @@ func refuseLoading(c *client, _ *entry, _ [][]byte) error {
 
 // checkInDoubt rejects every command that follows one with an INDOUBT outcome. The error tells the
 // client that this command was not executed.
-func refuseLost(c *client, _ *entry, _ [][]byte) error {
-	if !c.seg.lost {
+func checkInDoubt(c *client, _ *entry, _ [][]byte) error {
+	if !c.seg.inDoubt {
 		return nil
 	}
 	return resp.ErrReadOnly
@@ -125,14 +125,14 @@ func refuseLost(c *client, _ *entry, _ [][]byte) error {
 // accepted everywhere, because Redis keeps users per server and tools update every node. Scripts in
 // a transaction are rejected, because the transaction would run on the master, where they could
 // write.
-func refuseReplica(c *client, e *entry, _ [][]byte) error {
-	if c.state.role.serves() || e.spec.Do.Route != command.RouteWrite && c.tx == nil {
+func checkReplica(c *client, e *entry, _ [][]byte) error {
+	if c.state.role.actsAsMaster() || e.spec.Do.Route != command.RouteWrite && c.tx == nil {
 		return nil
 	}
 	return resp.ErrReadOnly
 }
 
-func refuseBarred(c *client, _ *entry, _ [][]byte) error {
+func checkWriteGuard(c *client, _ *entry, _ [][]byte) error {
 	if c.srv.cfg.WriteGuard == nil {
 		return nil
 	}
@@ -141,7 +141,7 @@ func refuseBarred(c *client, _ *entry, _ [][]byte) error {
 
 // checkLevel rejects commands that an older release in the cluster does not support. Otherwise the
 // log, or a master running that release, would reject the adjacent commands too.
-func refuseLevel(c *client, e *entry, _ [][]byte) error {
+func checkLevel(c *client, e *entry, _ [][]byte) error {
 	if c.srv.cfg.Level == nil || e.spec.Level <= c.srv.cfg.Level() {
 		return nil
 	}
@@ -150,19 +150,19 @@ func refuseLevel(c *client, e *entry, _ [][]byte) error {
 
 // checkMemory rejects commands that add data when memory is exhausted. As in Redis, no command can
 // be queued in a transaction then, because the queue uses memory too.
-func refuseMemory(c *client, e *entry, args [][]byte) error {
+func checkMemory(c *client, e *entry, args [][]byte) error {
 	if !e.spec.Has(command.FlagDenyOOM) && (c.tx == nil || e.spec.Has(command.FlagQueueless)) {
 		return nil
 	}
-	err := c.state.noMemory()
-	if err != nil && c.seg.log > 0 { // earlier commands in the pipeline may free memory
-		c.settle()
-		err = cmp.Or(refuseLost(c, e, args), c.state.noMemory())
+	err := c.state.checkMemory()
+	if err != nil && c.seg.logSteps > 0 { // earlier commands in the pipeline may free memory
+		c.runSegment()
+		err = cmp.Or(checkInDoubt(c, e, args), c.state.checkMemory())
 	}
 	return err
 }
 
-func refuseDisk(c *client, e *entry, _ [][]byte) error {
+func checkDisk(c *client, e *entry, _ [][]byte) error {
 	if c.state.role.NoRoom(e.spec) {
 		return resp.ErrDisk
 	}
@@ -172,11 +172,11 @@ func refuseDisk(c *client, e *entry, _ [][]byte) error {
 // rejectHTTP closes the connection if a command looks like an HTTP request, and reports whether it
 // did. As in Redis, no later command is executed. This prevents cross-protocol scripting, in which
 // a web page or an SSRF attack sends commands in a request body.
-func refuseHTTP(c *client, name []byte) bool {
-	if !word(name, "POST") && !word(name, "HOST:") {
+func rejectHTTP(c *client, name []byte) bool {
+	if !isKeyword(name, "POST") && !isKeyword(name, "HOST:") {
 		return false
 	}
-	if c.srv.bounds.http.due(c.srv.tick.Load()) {
+	if c.srv.limits.http.allow(c.srv.tick.Load()) {
 		c.srv.cfg.Log.Warn("closing client that sent an HTTP request: possible cross-protocol scripting attack", "address", c.sock.RemoteAddr())
 	}
 	c.CloseUnanswered()
@@ -184,15 +184,15 @@ func refuseHTTP(c *client, name []byte) bool {
 }
 
 // checkEntrySize rejects a command whose log entry would be too large.
-func refuseSize(c *client, s *step) error {
+func checkEntrySize(c *client, s *step) error {
 	cfg := &c.srv.cfg
 	if cfg.SizeOf == nil {
 		return nil
 	}
-	c.seg.probe = s.request()
-	size := cfg.SizeOf(&c.seg.probe)
-	c.seg.probe = command.Request{}
-	if size > c.srv.tuning().MaxEntryBytes {
+	c.seg.sizeProbe = s.request()
+	size := cfg.SizeOf(&c.seg.sizeProbe)
+	c.seg.sizeProbe = command.Request{}
+	if size > c.srv.runtimeConfig().MaxEntryBytes {
 		return resp.ErrEntryTooBig
 	}
 	return nil

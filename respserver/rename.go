@@ -10,14 +10,14 @@ import (
 
 // renameMap maps the lower-case name that clients use to a command's real name. Disabled names map
 // to "".
-type names map[string]string
+type renameMap map[string]string
 
 // newRenameMap returns nil if no command is renamed.
-func newNames(renamed []config.Rename) names {
+func newRenameMap(renamed []config.Rename) renameMap {
 	if len(renamed) == 0 {
 		return nil
 	}
-	n := names{}
+	n := renameMap{}
 	for _, r := range renamed {
 		n[r.From] = ""
 	}
@@ -32,8 +32,8 @@ func newNames(renamed []config.Rename) names {
 // lookup finds the command for args. It replaces an alias in args[0] with the real name, because
 // other nodes recognize only real names.
 func (s *Server) lookup(args [][]byte) (*command.Spec, error) {
-	if s.names != nil {
-		switch name, renamed := s.names[strings.ToLower(string(args[0]))]; {
+	if s.renames != nil {
+		switch name, renamed := s.renames[strings.ToLower(string(args[0]))]; {
 		case renamed && name == "":
 			return nil, resp.UnknownCommand(args)
 		case renamed:

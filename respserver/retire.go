@@ -14,7 +14,7 @@ import (
 // next command, so none is in flight at that point.
 
 // drainPolls is how often WaitDrained checks the connections per quiet period.
-const retirePolls = 4
+const drainPolls = 4
 
 // StartDrain starts draining connections. Each is closed as soon as all its commands are answered,
 // unless it has an open transaction or watched keys, or has just sent a connection command. New
@@ -24,7 +24,7 @@ func (s *Server) Retire() {
 	s.mu.Lock()
 	s.mu.hold = true
 	s.mu.Unlock()
-	s.drain.retiring.Store(true)
+	s.drain.active.Store(true)
 }
 
 // WaitDrained closes connections that have been idle for the quiet period. It returns true when
@@ -37,7 +37,7 @@ func (s *Server) Retired(ctx context.Context, quiet time.Duration, seen IdleTime
 		if seen, left = s.closeIdle(seen, quiet); left == 0 {
 			return true
 		}
-		if !clock.Pause(ctx, quiet/retirePolls) {
+		if !clock.Pause(ctx, quiet/drainPolls) {
 			return false
 		}
 	}
@@ -45,7 +45,7 @@ func (s *Server) Retired(ctx context.Context, quiet time.Duration, seen IdleTime
 
 // clusterQuietPeriod is the idle time after which a Redis Cluster client is assumed to use the new
 // master. Most clients switch shortly after the first MOVED and keep sending commands until then.
-const ledOn = 300 * time.Millisecond
+const clusterQuietPeriod = 300 * time.Millisecond
 
 // DrainClusterClients drains the Redis Cluster clients that StartDrain leaves connected, before the
 // node stops. Their commands get MOVED, and a connection is closed once it has sent a command and
@@ -56,9 +56,9 @@ func (s *Server) Leave(ctx context.Context) {
 		t.since = math.MaxInt64 // the client has not been redirected yet
 		seen[c] = t
 	}
-	s.drain.leaving.Store(true)
-	s.drain.retiring.Store(true)
-	s.Retired(ctx, ledOn, seen)
+	s.drain.clusterClients.Store(true)
+	s.drain.active.Store(true)
+	s.Retired(ctx, clusterQuietPeriod, seen)
 }
 
 // IdleTimes records when each connection became idle.
@@ -74,7 +74,7 @@ type idleTime struct {
 func (s *Server) IdleTimes() IdleTimes {
 	seen, at := make(IdleTimes), now()
 	for _, c := range s.clients() {
-		seen[c] = idleTime{c.life.pipelines.Load(), at}
+		seen[c] = idleTime{c.lc.pipelines.Load(), at}
 	}
 	return seen
 }
@@ -86,32 +86,32 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 	next = make(IdleTimes)
 	at := now()
 	for _, c := range s.clients() {
-		if c.stays() && (!s.drain.leaving.Load() || c.card.follows.Load() != nil) {
+		if c.survivesStepDown() && (!s.drain.clusterClients.Load() || c.info.psync.Load() != nil) {
 			continue
 		}
-		if !c.card.changes.Load() {
+		if !c.info.changingMembers.Load() {
 			left++
 		}
 		before, known := seen[c]
-		pipelines := c.life.pipelines.Load()
+		pipelines := c.lc.pipelines.Load()
 		switch {
-		case c.life.asleep.Load(): // blocked, possibly forever; no element has been consumed for it
+		case c.lc.asleep.Load(): // blocked, possibly forever; no element has been consumed for it
 			next[c] = idleTime{pipelines, at}
-			c.life.closeAfterReply()
-		case !known || pipelines != before.pipelines || c.life.is(stateBusy) || c.card.engaged() || c.out.Busy():
+			c.lc.closeAfterReply()
+		case !known || pipelines != before.pipelines || c.lc.is(stateBusy) || c.info.inTransaction() || c.out.Busy():
 			next[c] = idleTime{pipelines, at}
-		case at-before.since < quiet || c.sock.Arrived():
+		case at-before.since < quiet || c.sock.Readable():
 			next[c] = before
 		default:
-			c.life.wakeToClose()
+			c.lc.closeGracefully()
 		}
 	}
 	return next, left
 }
 
 // shouldDrain reports whether the connection must close after the replies about to be sent.
-func (c *client) retires() bool {
-	return c.srv.drain.retiring.Load() && !c.stays() && !c.card.engaged() && !c.card.introduces() && c.in.rd.Buffered() == 0 && !c.sock.Unread()
+func (c *client) shouldDrain() bool {
+	return c.srv.drain.active.Load() && !c.survivesStepDown() && !c.info.inTransaction() && !c.info.inHandshake() && c.in.rd.Buffered() == 0 && !c.sock.HasUnread()
 }
 
 // CloseHeld closes the connections held since StartDrain without executing any of their commands.
@@ -133,12 +133,12 @@ func (s *Server) Release() {
 
 // StopDrain undoes StartDrain.
 func (s *Server) Stay() {
-	s.drain.retiring.Store(false)
+	s.drain.active.Store(false)
 	s.Release()
 }
 
 // holdIfDraining holds a new connection if StartDrain was called, and reports whether it did.
-func (s *Server) holdBack(sock *clientconn.Socket) bool {
+func (s *Server) holdIfDraining(sock *clientconn.Socket) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.hold {
@@ -152,9 +152,9 @@ func (s *Server) holdBack(sock *clientconn.Socket) bool {
 // client lose the last reply.
 func (s *Server) linger(sock *clientconn.Socket) {
 	s.mu.Lock()
-	serves := s.mu.serves
+	serveCtx := s.mu.serveCtx
 	s.mu.Unlock()
-	defer context.AfterFunc(serves, sock.Close)()
-	defer time.AfterFunc(closeBound, sock.Close).Stop()
+	defer context.AfterFunc(serveCtx, sock.Close)()
+	defer time.AfterFunc(closeTimeout, sock.Close).Stop()
 	sock.Discard() // returns on Close
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-const quiet = 20 * time.Millisecond
+const quietPeriod = 20 * time.Millisecond
 
 // P8: During a drain, busy clients are closed after their reply, and idle ones are closed directly.
 func TestRetiringClosesBehindReplies(t *testing.T) {
@@ -29,7 +29,7 @@ func TestRetiringClosesBehindReplies(t *testing.T) {
 	r.node.awaitHeld(t)
 	r.Retire()
 	gone := make(chan bool, 1)
-	go func() { gone <- r.Retired(t.Context(), quiet, nil) }()
+	go func() { gone <- r.Retired(t.Context(), quietPeriod, nil) }()
 	idle.wantClosed()
 	select {
 	case <-gone:
@@ -91,18 +91,18 @@ func TestRetiringLetsSlowReadersFinish(t *testing.T) {
 	}
 	eventually(t, "all commands are executed", func() bool { return r.Stats().Commands == times+1 && r.Stats().Buffers.Pending > 0 })
 	r.Retire()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*quiet)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*quietPeriod)
 	defer cancel()
-	if r.Retired(ctx, quiet, r.IdleTimes()) {
+	if r.Retired(ctx, quietPeriod, r.IdleTimes()) {
 		t.Error("the connection was closed before its replies were sent")
 	}
 	for i := range times {
-		v, err := p.tryRead(testBound)
+		v, err := p.tryRead(testTimeout)
 		if err != nil || len(v.Bytes()) != size {
 			t.Fatalf("reply %d: %d bytes, %v", i, len(v.Bytes()), err)
 		}
 	}
-	if !r.Retired(t.Context(), quiet, nil) {
+	if !r.Retired(t.Context(), quietPeriod, nil) {
 		t.Error("the drain did not complete")
 	}
 	p.wantClosed()
@@ -116,9 +116,9 @@ func TestRetiringWaitsForTransactions(t *testing.T) {
 			p := r.dial(t)
 			p.want(first, "OK")
 			r.Retire()
-			ctx, cancel := context.WithTimeout(t.Context(), 5*quiet)
+			ctx, cancel := context.WithTimeout(t.Context(), 5*quietPeriod)
 			defer cancel()
-			if r.Retired(ctx, quiet, r.IdleTimes()) {
+			if r.Retired(ctx, quietPeriod, r.IdleTimes()) {
 				t.Error("the connection was closed")
 			}
 			if first != "MULTI" {
@@ -140,10 +140,10 @@ func TestRetiringKeepsNewcomersWaiting(t *testing.T) {
 	p.send("SET a 1")
 	r.dial(t)
 	eventually(t, "the first connection is held", func() bool { return r.Stats().Received == 2 })
-	if _, err := p.tryRead(5 * quiet); !errors.Is(err, context.DeadlineExceeded) && !timedOut(err) {
+	if _, err := p.tryRead(5 * quietPeriod); !errors.Is(err, context.DeadlineExceeded) && !timedOut(err) {
 		t.Errorf("a held connection got a reply: %v", err)
 	}
-	if !r.Retired(t.Context(), quiet, nil) {
+	if !r.Retired(t.Context(), quietPeriod, nil) {
 		t.Error("the drain waits for held connections")
 	}
 	r.Release()
@@ -177,7 +177,7 @@ func TestRetiringLetsClientsIntroduceThemselves(t *testing.T) {
 	p.want("SET a 1", "OK")
 	p.wantClosed()
 	silent.want("PING", "PONG")
-	if !r.Retired(t.Context(), quiet, nil) {
+	if !r.Retired(t.Context(), quietPeriod, nil) {
 		t.Error("the drain did not complete")
 	}
 	silent.wantClosed()
@@ -200,42 +200,42 @@ func TestSentAwayClientsSeeNoReset(t *testing.T) {
 		held.send("AUTH secret")
 		r.dial(try)
 		eventually(try, "the third connection is held", func() bool { return r.Stats().Received == 4 })
-		began := time.Now()
-		if !r.Retired(t.Context(), quiet, r.IdleTimes()) {
+		started := time.Now()
+		if !r.Retired(t.Context(), quietPeriod, r.IdleTimes()) {
 			t.Fatal("the drain did not complete")
 		}
 		r.Release()
 		var faults []error
 		for name, p := range map[string]*peer{"idle": idle, "held": held} {
-			if err := p.seeTheEnd(); err != nil {
+			if err := p.expectEOF(); err != nil {
 				faults = append(faults, fmt.Errorf("%s: %w", name, err))
 			}
 		}
 		if n := len(r.node.batchSizes()); n != 0 {
 			t.Errorf("%d batches were carried out", n)
 		}
-		if took := time.Since(began); took > prompt {
-			try.Fatalf("inconclusive after %v; errors: %v", took, faults)
+		if elapsed := time.Since(started); elapsed > prompt {
+			try.Fatalf("inconclusive after %v; errors: %v", elapsed, faults)
 		}
 		for _, err := range faults {
 			t.Error(err)
 		}
-		began = time.Now()
+		started = time.Now()
 		r.stop(try)
-		if took := time.Since(began); took > prompt {
-			try.Errorf("the server took %v to stop", took)
+		if elapsed := time.Since(started); elapsed > prompt {
+			try.Errorf("the server took %v to stop", elapsed)
 		}
 	})
 }
 
 // expectEOF sends commands before and after reading EOF, which would fail after a reset.
-func (p *peer) seeTheEnd() error {
+func (p *peer) expectEOF() error {
 	commands := bytes.Repeat(encode("SET a 1"), 3)
-	_ = p.conn.SetWriteDeadline(time.Now().Add(testBound))
+	_ = p.conn.SetWriteDeadline(time.Now().Add(testTimeout))
 	_, before := p.conn.Write(commands)
-	v, end := p.tryRead(testBound)
+	v, end := p.tryRead(testTimeout)
 	if before != nil || !errors.Is(end, io.EOF) {
-		return fmt.Errorf("sending: %v; read %s, %v, want EOF", before, show(v), end) //nolint:errorlint // not inspected
+		return fmt.Errorf("sending: %v; read %s, %v, want EOF", before, formatReply(v), end) //nolint:errorlint // not inspected
 	}
 	for range 3 {
 		if _, err := p.conn.Write(commands); err != nil {
@@ -251,20 +251,20 @@ func timedOut(err error) bool {
 }
 
 // fakeForwarder is a Forwarder that returns fixed errors.
-type passed struct{ versions, acked error }
+type fakeForwarder struct{ versions, acked error }
 
-func (p passed) Written() uint64 { return 9 }
+func (p fakeForwarder) Written() uint64 { return 9 }
 
-func (p passed) Versions(_ context.Context, _ int, keys [][]byte) ([]uint64, error) {
+func (p fakeForwarder) Versions(_ context.Context, _ int, keys [][]byte) ([]uint64, error) {
 	return make([]uint64, len(keys)), p.versions
 }
 
-func (p passed) Acknowledged(_ context.Context, index uint64) (int64, error) {
+func (p fakeForwarder) Acknowledged(_ context.Context, index uint64) (int64, error) {
 	return int64(index), p.acked
 }
 
 // withForwarding makes the fake node forward commands to the master.
-func forwarding(p passed) func(*respserver.Config) {
+func withForwarding(p fakeForwarder) func(*respserver.Config) {
 	return func(c *respserver.Config) {
 		c.Passed = p
 		c.Roles.(*fakeNode).setRole(respserver.Role{Forward: true, MasterHost: "m", MasterPort: 1, LinkUp: true})
@@ -273,15 +273,15 @@ func forwarding(p passed) func(*respserver.Config) {
 
 // limitedSubmitter answers only the first few requests of each batch, and rejects the rest as too
 // large. The key "huge" is always too large.
-type narrow struct {
+type limitedSubmitter struct {
 	*fakeNode
-	room int
+	capacity int
 }
 
-func (n narrow) Submit(b *command.Batch) {
+func (n limitedSubmitter) Submit(b *command.Batch) {
 	b.Start()
 	for i := range len(b.Requests) {
-		if r := &b.Requests[i]; i >= n.room || string(r.Args[1]) == "huge" {
+		if r := &b.Requests[i]; i >= n.capacity || string(r.Args[1]) == "huge" {
 			b.End(i, command.Refused, resp.Err(resp.ErrReplyTooBig))
 		} else {
 			b.End(i, command.Replied, n.apply(r))
@@ -292,7 +292,7 @@ func (n narrow) Submit(b *command.Batch) {
 // Forwarded reads succeed whatever their combined reply size. Only a read whose own reply is too
 // large is rejected.
 func TestReadsPassedOnNeedNotFitTogether(t *testing.T) {
-	r := start(t, forwarding(passed{}), func(c *respserver.Config) { c.Submit = narrow{c.Submit.(*fakeNode), 2} })
+	r := start(t, withForwarding(fakeForwarder{}), func(c *respserver.Config) { c.Submit = limitedSubmitter{c.Submit.(*fakeNode), 2} })
 	p := r.dial(t)
 	p.want("SET a 1", "OK")
 	p.send("GET a", "GET a", "GET a", "GET huge", "NOSUCH", "GET a", "GET a", "GET a", "GET huge", "PING")
@@ -302,7 +302,7 @@ func TestReadsPassedOnNeedNotFitTogether(t *testing.T) {
 
 // A forwarding node sends both writes and reads to the master, but reports itself as a replica.
 func TestForwardingNodePassesReadsAndWritesOn(t *testing.T) {
-	r := start(t, forwarding(passed{}))
+	r := start(t, withForwarding(fakeForwarder{}))
 	p := r.dial(t)
 	p.want("SET a 1", "OK")
 	p.want("GET a", "1")
@@ -328,7 +328,7 @@ func TestForwardingNodePassesReadsAndWritesOn(t *testing.T) {
 
 // If the master is unreachable, WATCH fails and WAIT counts no replicas.
 func TestForwardingNodeWithoutMaster(t *testing.T) {
-	r := start(t, forwarding(passed{errNotMaster, errNotMaster}))
+	r := start(t, withForwarding(fakeForwarder{errNotMaster, errNotMaster}))
 	p := r.dial(t)
 	if got := p.do("WATCH a"); !strings.HasPrefix(got, "!MASTERDOWN") {
 		t.Errorf("WATCH returned %s", got)

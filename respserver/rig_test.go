@@ -22,7 +22,7 @@ import (
 )
 
 // testTimeout is how long a test waits for an expected event.
-const testBound = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 // fakeNode stands in for the log, the cluster and the state. It applies writes on submission,
 // unless they are held.
@@ -155,11 +155,11 @@ func (n *fakeNode) Time() int64 { return n.clock.WallMilli() }
 
 func (n *fakeNode) Freeze() *store.Frozen { return n.store.Freeze() }
 
-func (n *fakeNode) Expire(_ context.Context, victims []store.ExpiredKey) error {
+func (n *fakeNode) Expire(_ context.Context, expired []store.ExpiredKey) error {
 	n.expires.Add(1)
 	n.store.Update(n.clock.WallMilli(), 1, func(tx *store.Tx) {
 		tx.Begin(0)
-		for _, v := range victims {
+		for _, v := range expired {
 			tx.Expire(v)
 		}
 	})
@@ -247,7 +247,7 @@ func (n *fakeNode) awaitHeld(tb testing.TB) {
 	tb.Helper()
 	select {
 	case <-n.ready:
-	case <-time.After(testBound):
+	case <-time.After(testTimeout):
 		tb.Fatal("no batch was submitted")
 	}
 }
@@ -270,7 +270,7 @@ func (n *fakeNode) batchSizes() []int {
 }
 
 // testServer is a server on a loopback port, backed by a fake node.
-type rig struct {
+type testServer struct {
 	*respserver.Server
 	node   *fakeNode
 	ln     *net.TCPListener
@@ -320,7 +320,7 @@ func adminTable(tb testing.TB, admin *adminapi.Config) *command.Table {
 }
 
 // start starts a data port server, applying changes to its configuration.
-func start(tb testing.TB, changes ...func(*respserver.Config)) *rig {
+func start(tb testing.TB, changes ...func(*respserver.Config)) *testServer {
 	tb.Helper()
 	n := newFakeNode()
 	cfg := baseConfig(n)
@@ -331,7 +331,7 @@ func start(tb testing.TB, changes ...func(*respserver.Config)) *rig {
 	return serve(tb, n, cfg)
 }
 
-func serve(tb testing.TB, n *fakeNode, cfg respserver.Config) *rig {
+func serve(tb testing.TB, n *fakeNode, cfg respserver.Config) *testServer {
 	tb.Helper()
 	var lc net.ListenConfig
 	ln, err := lc.Listen(context.Background(), "tcp", "127.0.0.1:0")
@@ -339,10 +339,10 @@ func serve(tb testing.TB, n *fakeNode, cfg respserver.Config) *rig {
 		tb.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &rig{Server: respserver.New(cfg), node: n, ln: ln.(*net.TCPListener), addr: ln.Addr().String(), cancel: cancel, done: make(chan struct{})}
+	r := &testServer{Server: respserver.New(cfg), node: n, ln: ln.(*net.TCPListener), addr: ln.Addr().String(), cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(r.done)
-		if err := r.Serve(ctx, secured.listen(ln)); err != nil {
+		if err := r.Serve(ctx, testTransport.listen(ln)); err != nil {
 			tb.Errorf("Serve: %v", err)
 		}
 	}()
@@ -351,12 +351,12 @@ func serve(tb testing.TB, n *fakeNode, cfg respserver.Config) *rig {
 }
 
 // stop stops the server and waits for it.
-func (r *rig) stop(tb testing.TB) {
+func (r *testServer) stop(tb testing.TB) {
 	tb.Helper()
 	r.cancel()
 	select {
 	case <-r.done:
-	case <-time.After(testBound):
+	case <-time.After(testTimeout):
 		tb.Error("the server did not stop")
 	}
 }
@@ -368,22 +368,22 @@ type peer struct {
 	buf  []byte // received but not yet decoded
 }
 
-func (r *rig) dial(tb testing.TB) *peer {
+func (r *testServer) dial(tb testing.TB) *peer {
 	tb.Helper()
-	conn, err := (&net.Dialer{Timeout: testBound}).DialContext(context.Background(), "tcp", r.addr)
+	conn, err := (&net.Dialer{Timeout: testTimeout}).DialContext(context.Background(), "tcp", r.addr)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	conn = secured.wrap(tb, conn)
+	conn = testTransport.wrap(tb, conn)
 	tb.Cleanup(func() { _ = conn.Close() })
 	return &peer{tb: tb, conn: conn}
 }
 
 // encode returns the RESP encoding of a space-separated command.
 func encode(line string) []byte {
-	words := strings.Fields(line)
-	out := []byte("*" + strconv.Itoa(len(words)) + "\r\n")
-	for _, w := range words {
+	args := strings.Fields(line)
+	out := []byte("*" + strconv.Itoa(len(args)) + "\r\n")
+	for _, w := range args {
 		out = append(out, "$"+strconv.Itoa(len(w))+"\r\n"+w+"\r\n"...)
 	}
 	return out
@@ -401,7 +401,7 @@ func (p *peer) send(lines ...string) {
 
 func (p *peer) sendBytes(b []byte) {
 	p.tb.Helper()
-	_ = p.conn.SetWriteDeadline(time.Now().Add(testBound))
+	_ = p.conn.SetWriteDeadline(time.Now().Add(testTimeout))
 	if _, err := p.conn.Write(b); err != nil {
 		p.tb.Fatalf("send: %v", err)
 	}
@@ -410,7 +410,7 @@ func (p *peer) sendBytes(b []byte) {
 // read returns the next reply.
 func (p *peer) read() resp.Value {
 	p.tb.Helper()
-	v, err := p.tryRead(testBound)
+	v, err := p.tryRead(testTimeout)
 	if err != nil {
 		p.tb.Fatalf("read: %v", err)
 	}
@@ -419,17 +419,17 @@ func (p *peer) read() resp.Value {
 
 func (p *peer) tryRead(bound time.Duration) (resp.Value, error) {
 	_ = p.conn.SetReadDeadline(time.Now().Add(bound))
-	piece := make([]byte, 64<<10)
+	chunk := make([]byte, 64<<10)
 	for {
 		if v, n, err := decode.Reply(p.buf); err == nil {
 			p.buf = p.buf[n:]
 			return v, nil
 		}
-		n, err := p.conn.Read(piece)
+		n, err := p.conn.Read(chunk)
 		if err != nil {
 			return resp.None, err
 		}
-		p.buf = append(p.buf, piece[:n]...)
+		p.buf = append(p.buf, chunk[:n]...)
 	}
 }
 
@@ -437,7 +437,7 @@ func (p *peer) tryRead(bound time.Duration) (resp.Value, error) {
 func (p *peer) do(line string) string {
 	p.tb.Helper()
 	p.send(line)
-	return show(p.read())
+	return formatReply(p.read())
 }
 
 // want sends one command and checks its reply.
@@ -452,7 +452,7 @@ func (p *peer) want(line, reply string) {
 func (p *peer) wantAll(replies ...string) {
 	p.tb.Helper()
 	for i, want := range replies {
-		if got := show(p.read()); got != want {
+		if got := formatReply(p.read()); got != want {
 			p.tb.Errorf("reply %d\n got %s\nwant %s", i, got, want)
 		}
 	}
@@ -461,11 +461,11 @@ func (p *peer) wantAll(replies ...string) {
 // wantClosed checks that the server closes the connection without sending anything more.
 func (p *peer) wantClosed() {
 	p.tb.Helper()
-	v, err := p.tryRead(testBound)
+	v, err := p.tryRead(testTimeout)
 	var timeout net.Error
 	switch {
 	case err == nil:
-		p.tb.Errorf("got %s, want the connection closed", show(v))
+		p.tb.Errorf("got %s, want the connection closed", formatReply(v))
 	case errors.As(err, &timeout) && timeout.Timeout():
 		p.tb.Error("the connection is still open")
 	}
@@ -473,11 +473,11 @@ func (p *peer) wantClosed() {
 
 // formatReply renders a reply on one line: errors as !text, strings verbatim, arrays in [], maps in
 // {} and pushes in <>.
-func show(v resp.Value) string {
+func formatReply(v resp.Value) string {
 	list := func(open, shut string) string {
 		var parts []string
 		for _, e := range v.Elems() {
-			parts = append(parts, show(e))
+			parts = append(parts, formatReply(e))
 		}
 		return open + strings.Join(parts, " ") + shut
 	}
@@ -508,7 +508,7 @@ func eventually(tb testing.TB, what string, ok func() bool) {
 	tb.Helper()
 	t := time.NewTicker(time.Millisecond)
 	defer t.Stop()
-	limit := time.After(testBound)
+	limit := time.After(testTimeout)
 	for !ok() {
 		select {
 		case <-t.C:

@@ -48,9 +48,9 @@ type Role struct {
 	Sought bool
 }
 
-// placeOf returns the address at which another node serves clients of the same kind as c: its data
+// selectAddr returns the address at which another node serves clients of the same kind as c: its data
 // port or Redis Cluster port, with or without TLS.
-func (c *client) placeOf(data, cluster Place) (host string, port int) {
+func (c *client) selectAddr(data, cluster Place) (host string, port int) {
 	at := data
 	if c.cluster {
 		at = cluster
@@ -62,12 +62,12 @@ func (c *client) placeOf(data, cluster Place) (host string, port int) {
 }
 
 // masterAddr returns the master's address for client c.
-func (r *Role) masterFor(c *client) (host string, port int) {
-	return c.placeOf(Place{r.MasterHost, r.MasterPort, r.MasterTLSPort}, r.MasterCluster)
+func (r *Role) masterAddr(c *client) (host string, port int) {
+	return c.selectAddr(Place{r.MasterHost, r.MasterPort, r.MasterTLSPort}, r.MasterCluster)
 }
 
 // actsAsMaster reports whether clients can write and read the latest state through this node.
-func (r *Role) serves() bool { return r.Master || r.Forward }
+func (r *Role) actsAsMaster() bool { return r.Master || r.Forward }
 
 // LacksDiskSpace reports whether there is too little disk space for a command. Commands that Redis
 // rejects when out of memory are rejected first; the others remain available for longer, so that
@@ -80,20 +80,20 @@ func (r *Role) NoRoom(s *command.Spec) bool {
 }
 
 // checkMemory returns the result of check on the master, and nil on other nodes or if check is nil.
-func (r *Role) noMemory(ask func() error) error {
-	if !r.Master || ask == nil {
+func (r *Role) checkMemory(fn func() error) error {
+	if !r.Master || fn == nil {
 		return nil
 	}
-	return ask()
+	return fn()
 }
 
 // CheckCapacity returns an error if the node lacks the memory or disk space for a request.
 // checkMemory is Config.CheckMemory.
 func (r *Role) Shortage(noMemory func() error, q *command.Request) error {
-	refusal := r.noMemory(noMemory)
+	rejection := r.checkMemory(noMemory)
 	switch {
-	case refusal != nil && q.Any(func(c *command.Call) bool { return c.Spec.Has(command.FlagDenyOOM) }):
-		return refusal
+	case rejection != nil && q.Any(func(c *command.Call) bool { return c.Spec.Has(command.FlagDenyOOM) }):
+		return rejection
 	case q.Any(func(c *command.Call) bool { return r.NoRoom(c.Spec) }):
 		return resp.ErrDisk
 	}
@@ -117,8 +117,8 @@ type ReplicaState struct {
 }
 
 // addrFor returns the replica's address for client c.
-func (r *ReplicaState) placeFor(c *client) (host string, port int) {
-	return c.placeOf(Place{r.Host, r.Port, r.TLSPort}, r.Cluster)
+func (r *ReplicaState) addrFor(c *client) (host string, port int) {
+	return c.selectAddr(Place{r.Host, r.Port, r.TLSPort}, r.Cluster)
 }
 
 // Replication reports replication progress.

@@ -24,22 +24,22 @@ const (
 // call is a client's command together with its table entry.
 type call struct {
 	command.Call
-	entry *entry
-	shown bool // already fed to MONITOR
+	entry     *entry
+	monitored bool // already fed to MONITOR
 }
 
 // step is one command of a segment.
 type step struct {
-	call  call         // call.entry is nil if the step is only a reply, such as an error or QUEUED
-	tx    *transaction // set for EXEC
-	reply resp.Value
-	kind  stepKind
-	muted bool          // the reply is suppressed
-	void  bool          // the node replied with an error in place of the command's result
-	ran   time.Duration // execution time; 0 if too short to measure
+	call     call         // call.entry is nil if the step is only a reply, such as an error or QUEUED
+	tx       *transaction // set for EXEC
+	reply    resp.Value
+	kind     stepKind
+	muted    bool          // the reply is suppressed
+	rejected bool          // the node replied with an error in place of the command's result
+	runTime  time.Duration // execution time; 0 if too short to measure
 
-	tracked bool  // the keys that the step reads are tracked for invalidation
-	wait    *wait // set for blocking commands
+	tracked bool    // the keys that the step reads are tracked for invalidation
+	waiter  *waiter // set for blocking commands
 }
 
 // request converts the step to a log request.
@@ -48,15 +48,15 @@ func (s *step) request() command.Request {
 	if s.tx != nil {
 		r.Exec = &s.tx.exec
 	}
-	if s.wait != nil {
-		r.Wait = s.wait.id
+	if s.waiter != nil {
+		r.Wait = s.waiter.id
 	}
-	r.Cached = s.cached()
+	r.Cached = s.isTracked()
 	return r
 }
 
 // isTracked reports whether the keys that the step or its transaction reads are tracked.
-func (s *step) cached() bool { return s.tracked || s.tx != nil && s.tx.tracked }
+func (s *step) isTracked() bool { return s.tracked || s.tx != nil && s.tx.tracked }
 
 // segment collects consecutive commands that execute together. If it contains writes, its reads are
 // short and run inline with the log entry. The steps' arguments alias the reader's buffer, which is
@@ -67,22 +67,22 @@ type segment struct {
 	state *localState
 	track *tracker
 
-	lost  bool // a command is in doubt, so nothing more may be submitted
-	wrote bool // the client has written, for WAIT
+	inDoubt bool // a command is in doubt, so nothing more may be submitted
+	wrote   bool // the client has written, for WAIT
 
-	steps    []step
-	batch    *command.Batch  // nil until the first write
-	probe    command.Request // scratch space for checkEntrySize, to avoid an allocation
-	log      int             // number of steps of kind stepLog
-	reads    int             // number of other unanswered steps
-	long     bool            // one of the reads must not run inline
-	settling bool
+	steps       []step
+	batch       *command.Batch  // nil until the first write
+	sizeProbe   command.Request // scratch space for checkEntrySize, to avoid an allocation
+	logSteps    int             // number of steps of kind stepLog
+	readSteps   int             // number of other unanswered steps
+	hasLongRead bool            // one of the reads must not run inline
+	executing   bool
 
 	timing struct {
-		began    time.Duration // when the first step was added, or replies were last encoded
+		started  time.Duration // when the first step was added, or replies were last encoded
 		running  time.Duration // when reads started running after that; 0 if they did not
 		measured time.Duration // sum of the execution times that steps have reported since
-		reason   reason        // what the steps wait for before they run
+		reason   waitReason    // what the steps wait for before they run
 		laps     latency.Laps  // times the reads
 	}
 	cursor struct {
@@ -95,14 +95,14 @@ type segment struct {
 
 const (
 	// maxInlineArgs limits the arguments of an inline read, which blocks the state machine.
-	besideArgs = 64
+	maxInlineArgs = 64
 	// maxViewReads and maxViewArgs limit the reads that share a view, because a view blocks writes.
-	viewReads = 128
-	viewArgs  = 4096
+	maxViewReads = 128
+	maxViewArgs  = 4096
 	// maxRetainedSteps limits the step capacity that a connection retains.
-	keptSteps = 128
+	maxRetainedSteps = 128
 	// minPrefetchReads is the number of reads in a view from which prefetching keys pays off.
-	warmFrom = 4
+	minPrefetchReads = 4
 )
 
 // Preallocated replies.
@@ -114,47 +114,47 @@ var (
 
 // add appends a step that has yet to be executed.
 func (g *segment) add(s *step) {
-	if g.log+g.reads == 0 {
-		g.timing.began = now()
+	if g.logSteps+g.readSteps == 0 {
+		g.timing.started = now()
 	}
 	g.steps = append(g.steps, *s)
 	if s.kind == stepLog {
-		g.log++
+		g.logSteps++
 		return
 	}
-	g.reads++
+	g.readSteps++
 }
 
 // clear empties the segment and drops its references to the commands.
 func (g *segment) clear() {
-	if cap(g.steps) > 2*keptSteps { // append overallocates
+	if cap(g.steps) > 2*maxRetainedSteps { // append overallocates
 		g.steps = nil
 	} else {
 		clear(g.steps)
 		g.steps = g.steps[:0]
 	}
-	g.log, g.reads, g.long = 0, 0, false
+	g.logSteps, g.readSteps, g.hasLongRead = 0, 0, false
 }
 
 // fail sets the reply of all unanswered steps in steps[from:to].
 func (g *segment) fail(from, to int, reply resp.Value) {
 	for i := from; i < to; i++ {
 		if s := &g.steps[i]; s.kind != stepAnswered {
-			s.reply, s.kind, s.void = reply, stepAnswered, true
+			s.reply, s.kind, s.rejected = reply, stepAnswered, true
 		}
 	}
 }
 
 // chunkEnd returns the end of the run of steps that share a view with steps[from]. A read that is
 // not known to be fast gets its own view.
-func (g *segment) chunk(from int) int {
+func (g *segment) chunkEnd(from int) int {
 	args := 0
 	for i := from; i < len(g.steps); i++ {
 		if s := &g.steps[i]; s.call.entry != nil && !s.call.Spec.Has(command.FlagFast) {
 			return max(i, from+1)
 		}
 		args += len(g.steps[i].call.Args)
-		if i > from && (i-from >= viewReads || args > viewArgs) {
+		if i > from && (i-from >= maxViewReads || args > maxViewArgs) {
 			return i
 		}
 	}
@@ -169,16 +169,16 @@ func (g *segment) run(r *store.Reader) {
 		g.fail(g.cursor.from, g.cursor.to, errLoadingReply)
 		return
 	}
-	if g.cursor.to-g.cursor.from >= warmFrom {
-		g.warm(r)
+	if g.cursor.to-g.cursor.from >= minPrefetchReads {
+		g.prefetch(r)
 	}
 	for i := g.cursor.from; i < g.cursor.to; i++ {
 		s, before := &g.steps[i], r.Work()
-		if g.cursor.reader = 0; s.cached() {
+		if g.cursor.reader = 0; s.isTracked() {
 			g.cursor.reader = g.id
 		}
 		switch {
-		case s.kind == stepAnswered, g.refuseThrottled(s):
+		case s.kind == stepAnswered, g.rejectThrottled(s):
 			continue
 		case s.kind == stepExec:
 			s.reply = s.tx.exec.Read(r, g)
@@ -188,15 +188,15 @@ func (g *segment) run(r *store.Reader) {
 		default:
 			s.reply = s.call.Read(r, g)
 		}
-		s.ran = g.timing.laps.End(r.Work() - before)
-		g.timing.measured += s.ran
+		s.runTime = g.timing.laps.End(r.Work() - before)
+		g.timing.measured += s.runTime
 	}
 }
 
 var _ command.Observer = (*segment)(nil)
 
 // Panicked is called by a read that panics.
-func (g *segment) Panicked(c *command.Call) { g.srv.panicked(c) }
+func (g *segment) Panicked(c *command.Call) { g.srv.recordPanic(c) }
 
 // Called records a command called by a read-only script.
 func (g *segment) Called(c *command.Call, reply resp.Value, work int64) {
@@ -215,7 +215,7 @@ func (g *segment) Ran(x *command.Exec, i int, work int64) {
 }
 
 // prefetch prefetches the keys that steps[from:to] read from r's selected database.
-func (g *segment) warm(r *store.Reader) {
+func (g *segment) prefetch(r *store.Reader) {
 	keys := g.cursor.keys[:0]
 	for i := g.cursor.from; i < g.cursor.to; i++ {
 		if s := &g.steps[i]; s.kind == stepRead && s.call.DB == r.DB() {
@@ -249,25 +249,25 @@ func (g *segment) submit(from int) {
 	g.track.remember(g.steps[from:])
 	if g.batch == nil {
 		g.batch = command.NewBatch()
-		g.batch.Abandoned = g.state.life.sock.HungUp
+		g.batch.Abandoned = g.state.lc.sock.HungUp
 		g.batch.Origin = g.id
 	}
 	b := g.batch
-	b.Elsewhere = !g.state.role.serves()
+	b.Elsewhere = !g.state.role.actsAsMaster()
 	for i := from; i < len(g.steps); i++ {
 		if s := &g.steps[i]; s.kind != stepAnswered {
 			b.Requests = append(b.Requests, s.request())
 		}
 	}
-	life := g.state.life
-	life.waits.Store(g.srv.waitTick.Load())
-	defer life.waits.Store(0)
+	lc := g.state.lc
+	lc.waitStart.Store(g.srv.waitTick.Load())
+	defer lc.waitStart.Store(0)
 	g.srv.cfg.Submit.Submit(b)
 	select {
 	case <-b.Done():
 	// The batch still references the arguments, so the connection must close.
-	case <-life.ctx.Done():
-		g.batch, g.lost = nil, true
+	case <-lc.ctx.Done():
+		g.batch, g.inDoubt = nil, true
 		g.fail(from, len(g.steps), errInDoubtReply)
 		return
 	}
@@ -275,20 +275,20 @@ func (g *segment) submit(from int) {
 	for i := from; i < len(g.steps); i++ {
 		if s := &g.steps[i]; s.kind != stepAnswered {
 			r := &b.Requests[n]
-			s.reply, s.ran, s.void = r.Reply, r.Ran, r.Outcome == command.Refused
+			s.reply, s.runTime, s.rejected = r.Reply, r.Ran, r.Outcome == command.Refused
 			g.timing.measured += r.Ran
 			if r.Exec != nil {
 				for i := range r.Exec.Ran {
 					g.timing.measured += r.Exec.Ran[i]
 				}
 			}
-			g.lost = g.lost || r.Outcome == command.InDoubt
+			g.inDoubt = g.inDoubt || r.Outcome == command.InDoubt
 			n++
 		}
 	}
-	g.wrote = g.wrote || g.log > 0
+	g.wrote = g.wrote || g.logSteps > 0
 	b.Reset()
-	if cap(b.Requests) > keptSteps {
+	if cap(b.Requests) > maxRetainedSteps {
 		g.batch = nil
 	}
 }
@@ -296,13 +296,13 @@ func (g *segment) submit(from int) {
 // firstRetry returns the index of the first step after from that must be resubmitted, because it
 // was throttled or earlier replies left no memory for its own. It returns len(steps) if there is
 // none.
-func (g *segment) crowdedOut(from int) int {
+func (g *segment) firstRetry(from int) int {
 	for i := from + 1; i < len(g.steps); i++ {
 		s := &g.steps[i]
-		if s.kind == stepAnswered || !s.void || !s.reply.IsError() {
+		if s.kind == stepAnswered || !s.rejected || !s.reply.IsError() {
 			continue
 		}
-		if why := resp.Error(s.reply.Bytes()); s.throttled() || why == resp.ErrPutOff || why == resp.ErrReplyTooBig && g.log == 0 {
+		if why := resp.Error(s.reply.Bytes()); s.throttled() || why == resp.ErrPutOff || why == resp.ErrReplyTooBig && g.logSteps == 0 {
 			return i
 		}
 	}
@@ -311,20 +311,20 @@ func (g *segment) crowdedOut(from int) int {
 
 // addStep adds a step to the segment. A long read would block the log, so it never shares a segment
 // with writes; the pending steps run first instead. long is true if s is such a read.
-func (c *client) plan(s *step, long bool) {
+func (c *client) addStep(s *step, long bool) {
 	g := &c.seg
-	if (long && g.log > 0 || g.long && s.kind == stepLog) && !c.settleBefore(s.call.entry, s.muted) {
+	if (long && g.logSteps > 0 || g.hasLongRead && s.kind == stepLog) && !c.runSegmentBefore(s.call.entry, s.muted) {
 		return
 	}
 	g.add(s)
-	g.long = g.long || long
+	g.hasLongRead = g.hasLongRead || long
 }
 
 // runSegmentBefore runs the segment for a command that must wait for its predecessors. If one of
 // them ends in doubt, it rejects the command and returns false.
-func (c *client) settleBefore(e *entry, muted bool) bool {
-	c.settle()
-	if err := refuseLost(c, e, nil); err != nil {
+func (c *client) runSegmentBefore(e *entry, muted bool) bool {
+	c.runSegment()
+	if err := checkInDoubt(c, e, nil); err != nil {
 		c.reject(e, err, muted)
 		return false
 	}
@@ -332,24 +332,24 @@ func (c *client) settleBefore(e *entry, muted bool) bool {
 }
 
 // runSegment executes the segment and encodes its replies.
-func (c *client) settle() {
+func (c *client) runSegment() {
 	g := &c.seg
-	if len(g.steps) == 0 || g.settling {
+	if len(g.steps) == 0 || g.executing {
 		return
 	}
-	g.settling = true
-	if g.log > 0 || c.forwardsReads() {
+	g.executing = true
+	if g.logSteps > 0 || c.forwardsReads() {
 		g.timing.reason = forLog
 		if !c.state.role.Master {
 			g.timing.reason = forMaster
 		}
-		c.settleLog()
+		c.runViaLog()
 	} else {
 		g.timing.reason = forConfirmation
-		c.settleReads()
+		c.runReads()
 	}
 	g.clear()
-	g.settling = false
+	g.executing = false
 }
 
 // forwardsReads reports whether reads are forwarded to the master like writes, which is faster than
@@ -363,17 +363,17 @@ func (c *client) forwardsReads() bool {
 
 // runViaLog submits the segment and encodes the replies. It resubmits steps that were rejected
 // because the batch's replies used too much memory.
-func (c *client) settleLog() {
+func (c *client) runViaLog() {
 	g := &c.seg
-	for from, to := 0, 0; to < len(g.steps) && (from == 0 || c.replies.failed == nil); from = to {
+	for from, to := 0, 0; to < len(g.steps) && (from == 0 || c.replies.err == nil); from = to {
 		g.submit(from)
 		retried := c.retryThrottled(from, func() { g.submit(from) })
-		if s := &g.steps[from]; s.wait != nil {
+		if s := &g.steps[from]; s.waiter != nil {
 			c.await(s)
 		}
 		to = len(g.steps)
-		if !c.seg.lost && retried {
-			to = g.crowdedOut(from)
+		if !c.seg.inDoubt && retried {
+			to = g.firstRetry(from)
 		}
 		c.encode(from, to)
 	}
@@ -381,9 +381,9 @@ func (c *client) settleLog() {
 
 // runReads executes a read-only segment. It encodes each view's replies before opening the next
 // view, so that large replies do not accumulate.
-func (c *client) settleReads() {
+func (c *client) runReads() {
 	g := &c.seg
-	if !c.state.fresh() {
+	if !c.state.awaitReadBarrier() {
 		g.fail(0, len(g.steps), errMasterDownReply)
 		c.encode(0, len(g.steps))
 		return
@@ -392,8 +392,8 @@ func (c *client) settleReads() {
 		c.pushes.sendInvalidations() // the reads already reflect these changes, so invalidate first
 		c.sess.track.remember(g.steps)
 	}
-	for g.cursor.to = 0; g.cursor.to < len(g.steps) && c.replies.failed == nil; {
-		g.cursor.from, g.cursor.to = g.cursor.to, g.chunk(g.cursor.to)
+	for g.cursor.to = 0; g.cursor.to < len(g.steps) && c.replies.err == nil; {
+		g.cursor.from, g.cursor.to = g.cursor.to, g.chunkEnd(g.cursor.to)
 		c.readChunk()
 		if !c.retryThrottled(g.cursor.from, c.readChunk) {
 			g.cursor.to = len(g.steps)
@@ -416,20 +416,20 @@ func (c *client) readChunk() {
 // splitElapsed divides the time since replies were last encoded among n steps. If the total reaches
 // slowThreshold, slow breaks it down, excluding individually measured execution times; otherwise
 // slow is nil.
-func (g *segment) share(n int, slowFrom time.Duration) (each time.Duration, slow *spent) {
+func (g *segment) splitElapsed(n int, slowThreshold time.Duration) (each time.Duration, slow *timeBreakdown) {
 	if n == 0 {
 		return 0, nil
 	}
 	ended := now()
-	together := ended - g.timing.began
+	together := ended - g.timing.started
 	switch {
-	case together < slowFrom:
+	case together < slowThreshold:
 	case g.timing.running == 0:
-		slow = &spent{reason: g.timing.reason, waited: together - g.timing.measured}
+		slow = &timeBreakdown{reason: g.timing.reason, waited: together - g.timing.measured}
 	default:
-		slow = &spent{reason: g.timing.reason, waited: g.timing.running - g.timing.began, running: ended - g.timing.running - g.timing.measured}
+		slow = &timeBreakdown{reason: g.timing.reason, waited: g.timing.running - g.timing.started, running: ended - g.timing.running - g.timing.measured}
 	}
-	g.timing.began, g.timing.running, g.timing.measured = ended, 0, 0
+	g.timing.started, g.timing.running, g.timing.measured = ended, 0, 0
 	return together / time.Duration(n), slow
 }
 
@@ -445,7 +445,7 @@ func (g *segment) replyMemory(from, to int) (bytes int64) {
 // replies were last encoded. Their common wait is attributed only to the first.
 func (c *client) encode(from, to int) {
 	g := &c.seg
-	share, slow := g.share(min(g.log+g.reads, to-from), c.record.slowFrom)
+	share, slow := g.splitElapsed(min(g.logSteps+g.readSteps, to-from), c.record.slowThreshold)
 	c.out.Unsent = g.replyMemory(from, to)
 	for i := from; i < to; i++ {
 		s := &g.steps[i]
@@ -453,30 +453,30 @@ func (c *client) encode(from, to int) {
 			s.reply = c.finishExec(s, share, slow)
 		}
 		if c.cluster {
-			s.reply = c.redirected(s)
+			s.reply = c.redirectReply(s)
 		}
-		if s.void {
-			s.reply = c.explained(s.reply)
+		if s.rejected {
+			s.reply = c.withOutageReason(s.reply)
 		}
 		if s.call.entry != nil {
 			if s.call.Spec.Publishes() {
-				s.reply = c.reached(&s.call, s.reply)
+				s.reply = c.publishReply(&s.call, s.reply)
 			}
 			c.record.count(&s.call, s.reply, share)
 			if slow != nil {
-				slow.running += s.ran
-				c.record.noteSlow(&s.call, slow)
+				slow.running += s.runTime
+				c.record.recordSlow(&s.call, slow)
 			}
 		}
 		if !s.muted {
 			c.replies.put(s.reply, s.call.entry != nil)
 		}
 		if s.tx != nil {
-			c.replies.sendLate()
+			c.replies.sendDeferred()
 		}
 	}
 	c.out.Unsent = 0
-	c.record.endStreak()
+	c.record.flush()
 	if to-from < len(g.steps) {
 		clear(g.steps[from:to]) // free memory early, because the remaining steps may be slow
 	}

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	readOnly   = "!READONLY You can't write against a read only replica."
-	late       = "!INDOUBT no majority has confirmed the command in time; it may or may not have been executed"
-	inDoubt    = "!INDOUBT leadership was lost on the way; the command may or may not have been executed"
-	masterDown = "!MASTERDOWN No majority of the nodes has confirmed this read. It was not answered and can be repeated."
-	loading    = "!LOADING Redis is loading the dataset in memory"
+	readOnly       = "!READONLY You can't write against a read only replica."
+	inDoubtTimeout = "!INDOUBT no majority has confirmed the command in time; it may or may not have been executed"
+	inDoubt        = "!INDOUBT leadership was lost on the way; the command may or may not have been executed"
+	masterDown     = "!MASTERDOWN No majority of the nodes has confirmed this read. It was not answered and can be repeated."
+	loading        = "!LOADING Redis is loading the dataset in memory"
 )
 
 // A pipeline's writes and the short reads between them are submitted as one batch. A read-only
@@ -69,7 +69,7 @@ func TestPipelineAgreesWithModel(t *testing.T) {
 		}
 		p.send(lines...)
 		for i := range want {
-			if got := show(p.read()); got != want[i] {
+			if got := formatReply(p.read()); got != want[i] {
 				t.Fatalf("seed %d: %s\n got %s\nwant %s\nof %q", seed, lines[i], got, want[i], lines)
 			}
 		}

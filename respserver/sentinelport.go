@@ -12,7 +12,7 @@ import (
 // QUIT is added because many proxies end their health checks with it.
 func SentinelPortSpecs() []*command.Spec {
 	keep := map[string]bool{"ping": true, "auth": true, "hello": true, "quit": true}
-	specs := []*command.Spec{infoSpec(), shutdownSpec(), aclSpec(fixedUsers()...), sentinelClientSpec()}
+	specs := []*command.Spec{infoSpec(), shutdownSpec(), aclSpec(fixedUserSpecs()...), sentinelClientSpec()}
 	for _, s := range ConnectionSpecs() {
 		if keep[s.Name] {
 			s.Newer = s.Name == "quit"
@@ -21,8 +21,8 @@ func SentinelPortSpecs() []*command.Spec {
 	}
 	for _, s := range specs {
 		for _, sub := range append(slices.Clip(s.Sub), s) {
-			if slices.Contains(notForStrangers[s.Name], sub.Name) {
-				sub.Do.Local = forTrusted(sub.Do.Local)
+			if slices.Contains(trustedOnly[s.Name], sub.Name) {
+				sub.Do.Local = requireTrusted(sub.Do.Local)
 			}
 		}
 	}
@@ -31,13 +31,13 @@ func SentinelPortSpecs() []*command.Spec {
 
 // trustedOnly lists, by container, the commands that can disrupt other clients or reveal client
 // details or password hashes.
-var notForStrangers = map[string][]string{
+var trustedOnly = map[string][]string{
 	"shutdown": {"shutdown"},
 	"client":   {"kill", "list", "pause", "unblock", "unpause"},
 	"acl":      {"dryrun", "getuser", "list", "log", "users"},
 }
 
-func forTrusted(do body) body {
+func requireTrusted(do handler) handler {
 	return func(conn command.Conn, args [][]byte) resp.Value {
 		if !conn.(*client).Trusted() {
 			return resp.Err(resp.ErrUntrusted)

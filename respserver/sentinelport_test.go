@@ -32,24 +32,24 @@ func withPublish(t *testing.T) func(*respserver.Config) {
 // CLIENT PAUSE blocks all clients, including the caller, until it expires. Earlier replies are
 // still sent.
 func TestPauseHoldsUpAllConnections(t *testing.T) {
-	r, _ := sentinelRig(t)
+	r, _ := startSentinelPort(t)
 	a, b := r.dial(t), r.dial(t)
 	const pause = 150 * time.Millisecond
-	began := time.Now()
+	started := time.Now()
 	a.send("CLIENT ID", "CLIENT PAUSE 150", "PING")
 	a.wantAll(":1", "OK")
 	b.send("PING")
 	b.wantAll("PONG")
 	a.wantAll("PONG")
-	if took := time.Since(began); took < pause {
-		t.Errorf("the pause lasted only %v", took)
+	if elapsed := time.Since(started); elapsed < pause {
+		t.Errorf("the pause lasted only %v", elapsed)
 	}
 }
 
 // CLIENT PAUSE WRITE blocks commands that may be replicated until CLIENT UNPAUSE. A shorter pause
 // does not override a longer one.
 func TestPauseOfWritesEndsByUnpause(t *testing.T) {
-	r, _ := sentinelRig(t, withPublish(t))
+	r, _ := startSentinelPort(t, withPublish(t))
 	a, b := r.dial(t), r.dial(t)
 	a.want("CLIENT PAUSE 3600000 WRITE", "OK")
 	a.want("CLIENT PAUSE 1 WRITE", "OK")
@@ -67,7 +67,7 @@ func TestPauseOfWritesEndsByUnpause(t *testing.T) {
 
 // A paused connection can be closed by the client or the server, and its command is not executed.
 func TestPausedConnectionsEnd(t *testing.T) {
-	r, _ := sentinelRig(t)
+	r, _ := startSentinelPort(t)
 	admin, paused, gone := r.dial(t), r.dial(t), r.dial(t)
 	admin.send("CLIENT PAUSE 3600000")
 	admin.wantAll("OK")
@@ -82,21 +82,21 @@ func TestPausedConnectionsEnd(t *testing.T) {
 }
 
 // remoteConn appears to come from another host.
-type stranger struct{ net.Conn }
+type remoteConn struct{ net.Conn }
 
-func (stranger) RemoteAddr() net.Addr {
+func (remoteConn) RemoteAddr() net.Addr {
 	return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 5}
 }
 
 // remoteListener wraps every connection in a remoteConn.
-type strangers struct{ net.Listener }
+type remoteListener struct{ net.Listener }
 
-func (l strangers) Accept() (net.Conn, error) {
+func (l remoteListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return stranger{c}, nil
+	return remoteConn{c}, nil
 }
 
 // P7: Without a password, a remote client can neither stop the node nor disrupt or list other
@@ -104,14 +104,14 @@ func (l strangers) Accept() (net.Conn, error) {
 func TestStrangersNeitherStopNorPause(t *testing.T) {
 	n := newFakeNode()
 	change := func(c *respserver.Config) { c.Shutdown = baseConfig(n).Shutdown }
-	r, _ := sentinelRig(t, change)
+	r, _ := startSentinelPort(t, change)
 	var lc net.ListenConfig
 	ln, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	served := make(chan error, 1)
-	go func() { served <- r.Serve(t.Context(), strangers{ln}) }()
+	go func() { served <- r.Serve(t.Context(), remoteListener{ln}) }()
 	far := dialPeer(t, ln.Addr().String())
 	for _, line := range []string{
 		"SHUTDOWN", "SHUTDOWN ABORT", "CLIENT PAUSE 1000000", "CLIENT KILL TYPE pubsub", "CLIENT UNPAUSE", "CLIENT UNBLOCK 1", "CLIENT LIST",
@@ -139,7 +139,7 @@ func TestStrangersNeitherStopNorPause(t *testing.T) {
 // P7: Any client can enable tracking on the Sentinel port, although it has no keys. The memory for
 // that is limited to the reply budget.
 func TestTrackingOnASentinelPortTakesLittle(t *testing.T) {
-	r, _ := sentinelRig(t, func(c *respserver.Config) { c.PendingBudget = 64 << 10 })
+	r, _ := startSentinelPort(t, func(c *respserver.Config) { c.PendingBudget = 64 << 10 })
 	var lines []string
 	for i := range 400 {
 		lines = append(lines, fmt.Sprintf("CLIENT TRACKING ON BCAST PREFIX %0400d", i))
@@ -151,7 +151,7 @@ func TestTrackingOnASentinelPortTakesLittle(t *testing.T) {
 // As in Redis, ACL reports the password hash instead of "nopass", and only to authenticated
 // clients.
 func TestACLShowsTheOnlyUser(t *testing.T) {
-	r, _ := sentinelRig(t, withPassword)
+	r, _ := startSentinelPort(t, withPassword)
 	p := r.dial(t)
 	p.want("ACL LIST", noAuth)
 	p.want("AUTH default sesame", "OK")
@@ -176,7 +176,7 @@ func TestACLShowsTheOnlyUser(t *testing.T) {
 // INFO has Redis Sentinel's fields in the same order, except for the compiler fields, followed by
 // Holdfast's additions.
 func TestSentinelInfoIsInTheOrderOfSentinel(t *testing.T) {
-	r, _ := sentinelRig(t)
+	r, _ := startSentinelPort(t)
 	text := r.dial(t).do("INFO")
 	var order []string
 	for line := range strings.Lines(text) {
@@ -212,7 +212,7 @@ func TestSentinelInfoIsInTheOrderOfSentinel(t *testing.T) {
 // Proxy health checks end with QUIT, so the Sentinel port answers it before closing, even without
 // authentication.
 func TestSentinelPortAnswersQuit(t *testing.T) {
-	r, _ := sentinelRig(t, func(c *respserver.Config) { c.Tuning.Users = respserver.PortUsers("secret") })
+	r, _ := startSentinelPort(t, func(c *respserver.Config) { c.Tuning.Users = respserver.PortUsers("secret") })
 	p := r.dial(t)
 	p.sendBytes([]byte("QUIT\r\nPING\r\n"))
 	p.wantAll("OK")

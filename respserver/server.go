@@ -19,25 +19,25 @@ import (
 )
 
 // stopTimeout is how long a stopping server waits for in-flight commands.
-const stopBound = 2 * time.Second
+const stopTimeout = 2 * time.Second
 
 // Server serves one command table on any number of listeners. It is safe for concurrent use.
 type Server struct {
 	cfg      Config
 	table    *table
-	names    names // nil if no command is renamed
-	tune     atomic.Pointer[Tuning]
+	renames  renameMap // nil if no command is renamed
+	runtime  atomic.Pointer[Tuning]
 	tick     atomic.Int64 // advanced by housekeep
 	waitTick atomic.Int64 // like tick, but follows Config.Timeouts
 	outputs  *clientconn.Pool
-	bounds   bounds
+	limits   sharedLimits
 	tracking *tracking.Table
-	pausing  pausing // CLIENT PAUSE
+	pause    pauseGate // CLIENT PAUSE
 	stats    serverStats
 
 	diag struct {
 		slow     slowLog
-		access   accessLog   // ACL LOG
+		aclLog   aclLog   // ACL LOG
 		monitors *pubsub.Hub // see monitorChannel
 	}
 	tasks struct {
@@ -47,8 +47,8 @@ type Server struct {
 		saving  atomic.Bool    // SAVE or BGSAVE is in progress
 	}
 	drain struct {
-		retiring atomic.Bool // see StartDrain
-		leaving  atomic.Bool // see DrainClusterClients
+		active         atomic.Bool // see StartDrain
+		clusterClients atomic.Bool // see DrainClusterClients
 	}
 	mu struct {
 		sync.Mutex
@@ -57,21 +57,21 @@ type Server struct {
 		held    []*clientconn.Socket
 		serving int // number of active Serve calls
 		// Non-nil while the server is stopping; closed when it has stopped.
-		ending             chan struct{}
-		serves             context.Context // canceled when the last Serve call starts to stop
-		jobs               context.Context // canceled once the connections have closed too
-		endServes, endJobs context.CancelFunc
+		ending                  chan struct{}
+		serveCtx                context.Context // canceled when the last Serve call starts to stop
+		jobs                    context.Context // canceled once the connections have closed too
+		cancelServe, cancelJobs context.CancelFunc
 	}
 }
 
 // New returns a server that is ready for Serve.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg.withDefaults(), table: newTable(cfg.Table), names: newNames(cfg.Renamed)}
+	s := &Server{cfg: cfg.withDefaults(), table: newTable(cfg.Table), renames: newRenameMap(cfg.Renamed)}
 	s.stats.started = now()
 	s.mu.clients = make(map[int64]*client)
 	s.tasks.arrived = make(chan struct{}, 1)
-	s.stats.census.turn = make(chan struct{}, 1)
-	s.stats.tallies, s.diag.monitors = newTallies(len(s.table.sorted)), newMonitors()
+	s.stats.slots.sem = make(chan struct{}, 1)
+	s.stats.shards, s.diag.monitors = newStatShards(len(s.table.sorted)), newMonitors()
 	s.outputs = clientconn.NewPool(&s.tick, s.cfg.PendingBudget, s.evictStalled)
 	if s.tracking = s.cfg.Tracking; s.tracking == nil {
 		s.tracking = tracking.New(tracking.Limits{})
@@ -86,19 +86,19 @@ func New(cfg Config) *Server {
 // authenticated when the password changes.
 func (s *Server) Tune(t Tuning) {
 	t = t.withDefaults()
-	s.tune.Store(&t)
+	s.runtime.Store(&t)
 	s.diag.slow.trim(t.Watching.SlowKept)
 	s.cfg.Delays.SetThreshold(t.Watching.Threshold)
-	most := int64(trackingMax)
+	limit := int64(maxTrackingBytes)
 	if s.cfg.Sentinel { // has no keys to track, but anyone can enable tracking
-		most = s.cfg.PendingBudget
+		limit = s.cfg.PendingBudget
 	}
 	s.tracking.SetLimits(tracking.Limits{
-		Keys: t.TrackingKeys, QueueBytes: cmp.Or(t.PubSubOutput.Hard, clientconn.MaxPending), TotalBytes: most,
+		Keys: t.TrackingKeys, QueueBytes: cmp.Or(t.PubSubOutput.Hard, clientconn.MaxPending), TotalBytes: limit,
 	})
 }
 
-func (s *Server) tuning() *Tuning { return s.tune.Load() }
+func (s *Server) runtimeConfig() *Tuning { return s.runtime.Load() }
 
 // Serve accepts connections until ctx is canceled or the listener fails. It then closes the
 // listener and the connections, letting in-flight commands finish first. It returns nil if ctx was
@@ -141,9 +141,9 @@ func (s *Server) enter(ctx context.Context) {
 	if s.mu.serving > 1 {
 		return
 	}
-	jobs, endJobs := context.WithCancel(context.WithoutCancel(ctx))
-	s.mu.jobs, s.mu.endJobs = jobs, endJobs
-	s.mu.serves, s.mu.endServes = context.WithCancel(jobs)
+	jobs, cancelJobs := context.WithCancel(context.WithoutCancel(ctx))
+	s.mu.jobs, s.mu.cancelJobs = jobs, cancelJobs
+	s.mu.serveCtx, s.mu.cancelServe = context.WithCancel(jobs)
 	s.tasks.jobs.Go(func() { s.housekeep(jobs) })
 }
 
@@ -155,22 +155,22 @@ func (s *Server) leave() {
 		s.mu.Unlock()
 		return
 	}
-	endServes, endJobs, ending := s.mu.endServes, s.mu.endJobs, make(chan struct{})
+	cancelServe, cancelJobs, ending := s.mu.cancelServe, s.mu.cancelJobs, make(chan struct{})
 	s.mu.ending = ending
 	s.mu.Unlock()
-	endServes()
+	cancelServe()
 	s.Release()
 	for _, c := range s.clients() {
-		c.life.closeAfterReply()
+		c.lc.closeAfterReply()
 	}
-	t := s.cfg.Timeouts.AfterFunc(stopBound, func() {
+	t := s.cfg.Timeouts.AfterFunc(stopTimeout, func() {
 		for _, c := range s.clients() {
-			c.life.close()
+			c.lc.close()
 		}
 	})
 	defer t.Stop()
 	s.tasks.conns.Wait()
-	endJobs()
+	cancelJobs()
 	s.tasks.jobs.Wait()
 	s.mu.Lock()
 	s.mu.ending = nil
@@ -181,16 +181,16 @@ func (s *Server) leave() {
 // Accept errors may be temporary, such as descriptor exhaustion or an aborted connection, so the
 // server retries with exponential backoff.
 const (
-	acceptPause    = 5 * time.Millisecond
-	acceptPauseMax = time.Second
+	minAcceptBackoff = 5 * time.Millisecond
+	maxAcceptBackoff = time.Second
 )
 
 func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) error {
-	pause := acceptPause
+	pause := minAcceptBackoff
 	for {
 		conn, err := ln.Accept()
 		if err == nil {
-			pause = acceptPause
+			pause = minAcceptBackoff
 			s.admit(ctx, clientconn.NewSocket(conn), cluster)
 			continue
 		}
@@ -201,33 +201,33 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) erro
 		if !clock.Pause(ctx, pause) {
 			return nil
 		}
-		pause = min(2*pause, acceptPauseMax)
+		pause = min(2*pause, maxAcceptBackoff)
 	}
 }
 
 // admit starts serving a connection, or rejects it.
 func (s *Server) admit(ctx context.Context, sock *clientconn.Socket, cluster bool) {
 	s.stats.received.Add(1)
-	if refusal := s.refuseSocket(sock); refusal != nil {
+	if rejection := s.checkAdmission(sock); rejection != nil {
 		s.stats.refused.Add(1)
-		_, _ = sock.Write(resp.Err(refusal).Append(nil, 2)) // fits into an empty socket buffer
+		_, _ = sock.Write(resp.Err(rejection).Append(nil, 2)) // fits into an empty socket buffer
 		sock.Close()
 		return
 	}
-	if cluster || !s.holdBack(sock) {
+	if cluster || !s.holdIfDraining(sock) {
 		s.tasks.conns.Go(s.newClient(ctx, sock, cluster).serve)
 	}
 }
 
-func (s *Server) refuseSocket(sock *clientconn.Socket) error {
-	t := s.tuning()
+func (s *Server) checkAdmission(sock *clientconn.Socket) error {
+	t := s.runtimeConfig()
 	s.mu.Lock()
-	crowded := len(s.mu.clients)+len(s.mu.held) >= t.MaxClients
+	full := len(s.mu.clients)+len(s.mu.held) >= t.MaxClients
 	s.mu.Unlock()
 	switch {
-	case crowded && !s.makeRoom():
+	case full && !s.evictIdle():
 		return resp.ErrMaxClients
-	case t.Protected && open(s.users()) && !sock.SameMachine():
+	case t.Protected && isPasswordless(s.users()) && !sock.IsLocal():
 		return resp.ErrProtected
 	}
 	return nil
@@ -236,18 +236,18 @@ func (s *Server) refuseSocket(sock *clientconn.Socket) error {
 // newClient creates and registers a client. The client's goroutine unregisters it.
 func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster bool) *client {
 	c := &client{srv: s, sock: sock, id: s.stats.lastID.Add(1), cluster: cluster}
-	c.record = recorder{srv: s, sock: sock, card: &c.card, tally: &s.stats.tallies[c.id%int64(len(s.stats.tallies))]}
-	c.pushes = pushes{srv: s, id: c.id, life: &c.life, card: &c.card, replies: &c.replies}
-	c.state = localState{srv: s, life: &c.life}
+	c.record = recorder{srv: s, sock: sock, info: &c.info, shard: &s.stats.shards[c.id%int64(len(s.stats.shards))]}
+	c.pushes = pushes{srv: s, id: c.id, lc: &c.lc, info: &c.info, replies: &c.replies}
+	c.state = localState{srv: s, lc: &c.lc}
 	if s.cfg.Roles != nil {
 		c.state.role = s.cfg.Roles.Role()
-		c.led = c.state.role.Sought
+		c.misrouted = c.state.role.Sought
 	}
-	c.life.init(context.WithoutCancel(ctx), sock, s.tick.Load())
+	c.lc.init(context.WithoutCancel(ctx), sock, s.tick.Load())
 	c.out.Init(sock, s.outputs)
-	c.replies = replies{srv: s, life: &c.life, card: &c.card, id: c.id, out: &c.out}
-	c.in = input{srv: s, sock: sock, life: &c.life, card: &c.card}
-	c.in.requests.Init(&s.bounds.requests)
+	c.replies = replyWriter{srv: s, lc: &c.lc, info: &c.info, id: c.id, out: &c.out}
+	c.in = input{srv: s, sock: sock, lc: &c.lc, info: &c.info}
+	c.in.requests.Init(&s.limits.requests)
 	c.in.rd = resp.NewReader(&c.in, resp.Limits{})
 	c.seg = segment{srv: s, id: c.id, state: &c.state, track: &c.sess.track}
 	c.seg.cursor.view = c.seg.run
@@ -259,7 +259,7 @@ func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster
 	return c
 }
 
-func (s *Server) forget(c *client) {
+func (s *Server) unregister(c *client) {
 	s.mu.Lock()
 	delete(s.mu.clients, c.id)
 	s.mu.Unlock()
@@ -290,8 +290,8 @@ func (s *Server) appendClients(dst []*client) []*client {
 // arrives later is never executed. Redis Cluster clients stay connected where possible.
 func (s *Server) CloseClients() {
 	for _, c := range s.clients() {
-		if !c.stays() {
-			c.life.closeAfterReply()
+		if !c.survivesStepDown() {
+			c.lc.closeAfterReply()
 		}
 	}
 }
@@ -326,42 +326,42 @@ func (s *Server) housekeep(ctx context.Context) {
 			s.waitTick.Add(1)
 			counted = now - (now-counted)%clientconn.TickPeriod
 		}
-		tuning := s.tuning()
+		runtime := s.runtimeConfig()
 		s.stats.sample(tick, s.outputs.Sent())
 		all = s.appendClients(all[:0])
 		if len(all) > 0 {
 			quiet = 0
 		}
 		for _, c := range all {
-			s.check(c, tick, tuning)
+			s.enforceTimeouts(c, tick, runtime)
 		}
 		clear(all)
 		if users := s.users(); users != known {
-			s.dismiss(users)
+			s.closeRevoked(users)
 			known = users
 		}
 	}
 }
 
-func (s *Server) check(c *client, tick int64, t *Tuning) {
-	waited := c.life.waitsFor(s.waitTick.Load())
+func (s *Server) enforceTimeouts(c *client, tick int64, t *Tuning) {
+	waited := c.lc.waitingFor(s.waitTick.Load())
 	if waited > clientconn.Ticks(s.cfg.CommandBound) && !s.cfg.Roles.Role().Alone {
 		s.cfg.Log.Warn("abandoning command: timed out waiting for the log or the cluster", "client", c.id)
-		c.life.cancel()
+		c.lc.cancel()
 	}
-	if c.life.is(stateBlocked) && !c.life.asleep.Load() && c.sock.HungUp() {
-		c.life.unblock(wakeGone)
+	if c.lc.is(stateBlocked) && !c.lc.asleep.Load() && c.sock.HungUp() {
+		c.lc.unblock(wakeDisconnected)
 	}
 	idle := clientconn.Ticks(t.Timeout)
-	if idle > 0 && !c.card.listens() && c.life.idleFor(tick) > idle && c.out.LastProgress() < tick-idle {
-		c.life.closeAfterReply()
+	if idle > 0 && !c.info.isListening() && c.lc.idleFor(tick) > idle && c.out.LastProgress() < tick-idle {
+		c.lc.closeAfterReply()
 	}
 	bound := s.cfg.WriteBound
-	if c.life.is(stateClosing) {
-		bound = min(bound, closeBound)
+	if c.lc.is(stateClosing) {
+		bound = min(bound, closeTimeout)
 	}
 	// Skip closed connections whose goroutine has not exited yet, to avoid counting them twice.
-	if !c.life.is(stateClosed) && c.out.Busy() && c.out.TooSlow(tick, c.replies.limit(), clientconn.Ticks(bound)) {
+	if !c.lc.is(stateClosed) && c.out.Busy() && c.out.TooSlow(tick, c.replies.limit(), clientconn.Ticks(bound)) {
 		s.cfg.Log.Info("closing client: replies not read in time", "client", c.id)
 		c.replies.closeSlow()
 	}

@@ -46,7 +46,7 @@ func TestHugeRepliesAreSentInParts(t *testing.T) {
 		p.send("MULTI", "GET none", "MGET"+strings.Repeat(" a", values), "EXEC")
 		p.wantAll("OK", "QUEUED", "QUEUED")
 		reply := p.read().Elems()
-		if len(reply) != 2 || show(reply[0]) != "null" || len(reply[1].Elems()) != values {
+		if len(reply) != 2 || formatReply(reply[0]) != "null" || len(reply[1].Elems()) != values {
 			t.Fatalf("%d elements", len(reply))
 		}
 		for i, e := range reply[1].Elems() {

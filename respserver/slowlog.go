@@ -11,27 +11,27 @@ import (
 )
 
 // timeBreakdown splits a command's time from dispatch to reply into waiting and running.
-type spent struct {
+type timeBreakdown struct {
 	waited  time.Duration
-	reason  reason
+	reason  waitReason
 	running time.Duration
 }
 
 // waitReason identifies what a command waited for.
-type reason uint8
+type waitReason uint8
 
 const (
-	forLog          reason = iota // the entry to be committed and applied locally
-	forConfirmation               // leadership confirmation
-	forMaster                     // the master's response to a forwarded request
+	forLog          waitReason = iota // the entry to be committed and applied locally
+	forConfirmation                   // leadership confirmation
+	forMaster                         // the master's response to a forwarded request
 )
 
-func (r reason) String() string { return [...]string{"log", "confirmation", "master"}[r] }
+func (r waitReason) String() string { return [...]string{"log", "confirmation", "master"}[r] }
 
-func (w *spent) total() time.Duration { return w.waited + w.running }
+func (w *timeBreakdown) total() time.Duration { return w.waited + w.running }
 
 // String returns the pseudo-argument that SLOWLOG appends to the command.
-func (w *spent) String() string {
+func (w *timeBreakdown) String() string {
 	if w.waited == 0 {
 		return fmt.Sprintf("(running %d us)", w.running.Microseconds())
 	}
@@ -43,44 +43,44 @@ type slowLog struct {
 	mu struct {
 		sync.Mutex
 		entries []slowEntry // oldest first
-		made    int64       // entries created since startup
+		created int64       // entries created since startup
 	}
 }
 
 // slowEntry is an immutable slow log entry.
 type slowEntry struct {
 	id, second   int64 // second is Unix time
-	took         time.Duration
+	elapsed      time.Duration
 	args         []string // formatted for display; the last one is the time breakdown
 	client, name string
 }
 
 // minSlowThreshold returns the lower of the SLOWLOG and LATENCY thresholds that are enabled.
-func minNoted(w *config.Watching) time.Duration {
+func minSlowThreshold(w *config.Watching) time.Duration {
 	const never = 1<<63 - 1
-	least := time.Duration(never)
+	threshold := time.Duration(never)
 	if w.SlowerThan >= 0 && w.SlowKept > 0 {
-		least = w.SlowerThan
+		threshold = w.SlowerThan
 	}
 	if w.Threshold > 0 {
-		least = min(least, w.Threshold)
+		threshold = min(threshold, w.Threshold)
 	}
-	return least
+	return threshold
 }
 
 // recordSlow records a command if it was slow. clientID returns the client's address and name.
-func (s *Server) noteSlow(q *call, w *spent, who func() (from, name string)) {
+func (s *Server) recordSlow(q *call, w *timeBreakdown, clientID func() (from, name string)) {
 	event := "command"
 	if q.Spec.Has(command.FlagFast) {
 		event = "fast-command"
 	}
 	s.cfg.Delays.Note(event, w.total())
-	t := &s.tuning().Watching
+	t := &s.runtimeConfig().Watching
 	if t.SlowerThan < 0 || w.total() < t.SlowerThan || q.Spec.Has(command.FlagSkipSlowlog) {
 		return
 	}
-	e := slowEntry{second: s.cfg.Clock.WallMilli() / 1000, took: w.total(), args: append(q.entry.slowArgs(q.Args, t), w.String())}
-	e.client, e.name = who()
+	e := slowEntry{second: s.cfg.Clock.WallMilli() / 1000, elapsed: w.total(), args: append(q.entry.slowArgs(q.Args, t), w.String())}
+	e.client, e.name = clientID()
 	s.diag.slow.add(t.SlowKept, e)
 }
 
@@ -88,8 +88,8 @@ func (s *Server) noteSlow(q *call, w *spent, who func() (from, name string)) {
 // SLOWLOG therefore see a script's commands only up to about maxScriptArgs arguments in total, plus
 // any command that takes at least slowScriptCall.
 const (
-	scriptWords = 1000
-	scriptPause = time.Millisecond
+	maxScriptArgs  = 1000
+	slowScriptCall = time.Millisecond
 )
 
 // RecordScriptCall records a command called by a client's script. Its duration is estimated from
@@ -100,55 +100,55 @@ func (s *Server) CalledByScript(reader int64, c *command.Call, reply resp.Value,
 		rememberCall(s.tracking, reader, c)
 	}
 	q := call{Call: *c, entry: s.table.entries[c.Spec]}
-	k := streak{entry: q.entry, took: time.Duration(work), calls: 1}
+	k := callRun{entry: q.entry, elapsed: time.Duration(work), calls: 1}
 	if reply.IsError() {
 		q.entry.failed.Add(1)
 	} else {
-		k.looked(q.entry.lookups, reply)
+		k.countLookups(q.entry.lookups, reply)
 	}
-	s.stats.tallies[0].add(&k)
-	if c.Before >= scriptWords && k.took < scriptPause {
+	s.stats.shards[0].add(&k)
+	if c.Before >= maxScriptArgs && k.elapsed < slowScriptCall {
 		return
 	}
 	if s.diag.monitors.Active() {
-		s.showMonitors(c.DB, "lua", &q)
+		s.feedMonitors(c.DB, "lua", &q)
 	}
-	if w := (spent{running: time.Duration(work)}); w.running >= s.tuning().slowFrom {
-		s.noteSlow(&q, &w, func() (from, name string) { return "?:0", "" }) // as in Redis
+	if w := (timeBreakdown{running: time.Duration(work)}); w.running >= s.runtimeConfig().slowThreshold {
+		s.recordSlow(&q, &w, func() (from, name string) { return "?:0", "" }) // as in Redis
 	}
 }
 
 // slowArgs formats args for SLOWLOG, limiting their number and length.
 func (e *entry) slowArgs(args [][]byte, t *config.Watching) []string {
-	most := t.SlowArgs
-	if len(args) > most {
-		most--
+	limit := t.SlowArgs
+	if len(args) > limit {
+		limit--
 	}
-	texts := e.shown(args, most, t.SlowBytes, t.Arguments)
-	if left := len(args) - len(texts); left > 0 {
-		texts = append(texts, fmt.Sprintf("... (%d more arguments)", left))
+	strs := e.formatArgs(args, limit, t.SlowBytes, t.Arguments)
+	if left := len(args) - len(strs); left > 0 {
+		strs = append(strs, fmt.Sprintf("... (%d more arguments)", left))
 	}
-	return texts
+	return strs
 }
 
 // add appends an entry and drops the oldest ones beyond limit.
-func (l *slowLog) add(most int, e slowEntry) {
+func (l *slowLog) add(limit int, e slowEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e.id = l.mu.made
-	l.mu.made++
+	e.id = l.mu.created
+	l.mu.created++
 	l.mu.entries = append(l.mu.entries, e)
-	l.trimLocked(most)
+	l.trimLocked(limit)
 }
 
-func (l *slowLog) trim(most int) {
+func (l *slowLog) trim(limit int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.trimLocked(most)
+	l.trimLocked(limit)
 }
 
-func (l *slowLog) trimLocked(most int) {
-	if over := len(l.mu.entries) - most; over > 0 {
+func (l *slowLog) trimLocked(limit int) {
+	if over := len(l.mu.entries) - limit; over > 0 {
 		clear(l.mu.entries[:over])
 		l.mu.entries = l.mu.entries[over:]
 	}
@@ -164,19 +164,19 @@ type SlowStats struct {
 func (l *slowLog) stats() SlowStats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	st := SlowStats{Kept: len(l.mu.entries), Last: l.mu.made - 1}
+	st := SlowStats{Kept: len(l.mu.entries), Last: l.mu.created - 1}
 	if st.Kept > 0 {
-		st.Took = l.mu.entries[st.Kept-1].took
+		st.Took = l.mu.entries[st.Kept-1].elapsed
 	}
 	return st
 }
 
 // latest returns up to limit entries, newest first, and the total number of entries.
-func (l *slowLog) latest(most int) (entries []slowEntry, all int) {
+func (l *slowLog) latest(limit int) (entries []slowEntry, all int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all = len(l.mu.entries)
-	for i := all - 1; i >= max(all-most, 0); i-- {
+	for i := all - 1; i >= max(all-limit, 0); i-- {
 		entries = append(entries, l.mu.entries[i])
 	}
 	return entries, all

@@ -15,7 +15,7 @@ import (
 )
 
 // withDiagnostics makes SLOWLOG record every command, then applies change.
-func watching(change func(w *config.Watching)) func(*respserver.Config, *raftfsm.ProposerConfig) {
+func withDiagnostics(change func(w *config.Watching)) func(*respserver.Config, *raftfsm.ProposerConfig) {
 	return func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		c.Tuning.Watching = config.Default().Watching
 		c.Tuning.Watching.SlowerThan = 0
@@ -39,7 +39,7 @@ func slowCommands(p *peer, own bool) (lines []string) {
 		if own {
 			args = args[:len(args)-1]
 		}
-		lines = append(lines, show(resp.Array(args...))+" of "+string(f[5].Bytes()))
+		lines = append(lines, formatReply(resp.Array(args...))+" of "+string(f[5].Bytes()))
 	}
 	return lines
 }
@@ -48,7 +48,7 @@ func slowCommands(p *peer, own bool) (lines []string) {
 // Both omit passwords.
 func TestSlowCommandsAreRememberedAsByRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--slowlog-log-slower-than", "0", "--slowlog-max-len", "1000")
-	w := startWhole(t, watching(func(w *config.Watching) { w.Arguments, w.SlowKept = config.ArgumentsAll, 1000 }))
+	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.Arguments, w.SlowKept = config.ArgumentsAll, 1000 }))
 	long := strings.Repeat("x", 200)
 	play := func(addr string, own bool) []string {
 		p := dialPeer(t, addr)
@@ -71,7 +71,7 @@ func TestSlowCommandsAreRememberedAsByRedis(t *testing.T) {
 
 // SLOWLOG, LATENCY and MONITOR reply like redis-server.
 func TestSlowLogAnswersAsRedis(t *testing.T) {
-	redis, w := testkit.StartRedis(t), startWhole(t, watching(func(w *config.Watching) { w.SlowerThan = time.Hour }))
+	redis, w := testkit.StartRedis(t), startFullStack(t, withDiagnostics(func(w *config.Watching) { w.SlowerThan = time.Hour }))
 	for _, line := range []string{
 		"SLOWLOG", "SLOWLOG GET", "SLOWLOG GET 1", "SLOWLOG GET -1", "SLOWLOG GET -2", "SLOWLOG GET x", "SLOWLOG GET 1 2", "SLOWLOG LEN", "SLOWLOG LEN x", "SLOWLOG RESET",
 		"SLOWLOG WHAT", "LATENCY", "LATENCY LATEST", "LATENCY LATEST x", "LATENCY HISTORY", "LATENCY HISTORY command", "LATENCY RESET", "LATENCY RESET command other",
@@ -83,7 +83,7 @@ func TestSlowLogAnswersAsRedis(t *testing.T) {
 				p := dialPeer(t, addr)
 				p.do("HELLO " + proto)
 				p.send(append(strings.Split(line, "\n"), "PING the-end")...)
-				return slices.DeleteFunc(p.replies(0), func(reply string) bool { return monitored.MatchString(reply) })
+				return slices.DeleteFunc(p.replies(0), func(reply string) bool { return monitorLine.MatchString(reply) })
 			}
 			if got, want := answers(w.addr), answers(redis.Addr()); !slices.Equal(got, want) {
 				t.Errorf("RESP%s %s\n got %s\nwant %s", proto, line, strings.Join(got, " | "), strings.Join(want, " | "))
@@ -93,12 +93,12 @@ func TestSlowLogAnswersAsRedis(t *testing.T) {
 }
 
 // monitorLine matches a line of MONITOR output, capturing the database and the arguments.
-var monitored = regexp.MustCompile(`^\d+\.\d{6} \[(\d+ )[^\]]*\] (.*)$`)
+var monitorLine = regexp.MustCompile(`^\d+\.\d{6} \[(\d+ )[^\]]*\] (.*)$`)
 
 // MONITOR reports the same commands as redis-server, in the same format and order.
 func TestMonitorShowsWhatRedisShows(t *testing.T) {
 	redis := testkit.StartRedis(t)
-	w := startWhole(t, watching(func(w *config.Watching) { w.Arguments = config.ArgumentsAll }))
+	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.Arguments = config.ArgumentsAll }))
 	play := func(addr string) (lines []string) {
 		m, p := dialPeer(t, addr), dialPeer(t, addr)
 		m.want("MONITOR", "OK")
@@ -112,7 +112,7 @@ func TestMonitorShowsWhatRedisShows(t *testing.T) {
 			p.do(line)
 		}
 		for !slices.Contains(lines, `3 "PING" "the-end"`) {
-			parts := monitored.FindStringSubmatch(show(m.read()))
+			parts := monitorLine.FindStringSubmatch(formatReply(m.read()))
 			if parts == nil {
 				t.Fatal("malformed MONITOR line")
 			}
@@ -128,7 +128,7 @@ func TestMonitorShowsWhatRedisShows(t *testing.T) {
 // By default, SLOWLOG and MONITOR redact values, key suffixes and other potentially sensitive
 // arguments. Command names, options and counts are shown.
 func TestArgumentsThatMayBeSecretAreLeftOut(t *testing.T) {
-	w := startWhole(t, watching(func(*config.Watching) {}))
+	w := startFullStack(t, withDiagnostics(func(*config.Watching) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
 	p.do("SLOWLOG RESET")
@@ -151,15 +151,15 @@ func TestArgumentsThatMayBeSecretAreLeftOut(t *testing.T) {
 		p.do(line)
 		p.send("SLOWLOG GET 1")
 		args := p.read().Elems()[0].Elems()[3].Elems()
-		got := strings.Trim(show(resp.Array(args[:len(args)-1]...)), "[]")
+		got := strings.Trim(formatReply(resp.Array(args[:len(args)-1]...)), "[]")
 		if got != want {
 			t.Errorf("%s\n got %s\nwant %s", line, got, want)
 		}
 		var quoted []string
-		for word := range strings.FieldsSeq(strings.ReplaceAll(want, " bytes)", "_bytes)")) {
-			quoted = append(quoted, `"`+strings.ReplaceAll(word, "_bytes)", " bytes)")+`"`)
+		for arg := range strings.FieldsSeq(strings.ReplaceAll(want, " bytes)", "_bytes)")) {
+			quoted = append(quoted, `"`+strings.ReplaceAll(arg, "_bytes)", " bytes)")+`"`)
 		}
-		if parts := monitored.FindStringSubmatch(show(m.read())); parts == nil || parts[2] != strings.Join(quoted, " ") {
+		if parts := monitorLine.FindStringSubmatch(formatReply(m.read())); parts == nil || parts[2] != strings.Join(quoted, " ") {
 			t.Errorf("MONITOR shows %s\nwant %s", parts, quoted)
 		}
 	}
@@ -167,8 +167,8 @@ func TestArgumentsThatMayBeSecretAreLeftOut(t *testing.T) {
 
 // An entry splits the command's time into waiting and running.
 func TestSlowCommandsSayWhereTheTimeWent(t *testing.T) {
-	const least = 20 * time.Millisecond
-	w := startWhole(t, watching(func(w *config.Watching) { w.SlowerThan, w.Threshold = least, least }),
+	const threshold = 20 * time.Millisecond
+	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.SlowerThan, w.Threshold = threshold, threshold }),
 		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.DebugCommand = "yes" })
 	p := w.dial(t)
 	last := func() (line string) {
@@ -179,10 +179,10 @@ func TestSlowCommandsSayWhereTheTimeWent(t *testing.T) {
 		return entries[len(entries)-1]
 	}
 	w.loop.Hold()
-	began := time.Now()
+	started := time.Now()
 	p.send("SET a 1", "SET b 2")
-	w.waiting(t, 1)
-	eventually(t, "time passes", func() bool { return time.Since(began) > 2*least })
+	w.awaitHeld(t, 1)
+	eventually(t, "time passes", func() bool { return time.Since(started) > 2*threshold })
 	w.loop.Release()
 	p.wantAll("OK", "OK")
 	if got := last(); !regexp.MustCompile(`^\[SET a \(1 bytes\) \(log \d{5,} us, running \d{1,4} us\)\]`).MatchString(got) {
@@ -204,7 +204,7 @@ func TestSlowCommandsSayWhereTheTimeWent(t *testing.T) {
 
 // A monitoring client that does not read is closed without affecting other clients.
 func TestSlowMonitorsAreClosed(t *testing.T) {
-	w := startWhole(t, watching(func(w *config.Watching) { w.Arguments = config.ArgumentsAll }),
+	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.Arguments = config.ArgumentsAll }),
 		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.PubSubOutput.Hard = 1 << 20 })
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
@@ -221,13 +221,13 @@ func TestSlowMonitorsAreClosed(t *testing.T) {
 // MONITOR reports only a script's first commands, because formatting them prolongs the script and
 // so blocks writes.
 func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
-	w := startWhole(t, watching(func(*config.Watching) {}))
+	w := startFullStack(t, withDiagnostics(func(*config.Watching) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
 	p.do("EVAL while(redis.call('incr','n')<2000)do(redis.call)('get','a')end 0")
 	p.want("PING", "PONG")
 	lines := 0
-	for ; !strings.HasSuffix(show(m.read()), `"PING"`); lines++ {
+	for ; !strings.HasSuffix(formatReply(m.read()), `"PING"`); lines++ {
 	}
 	if lines != 501 {
 		t.Errorf("MONITOR shows %d lines of a script with 4,000 commands, want 501", lines)
@@ -236,7 +236,7 @@ func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
 
 // CLIENT LIST flags monitoring clients, and RESET leaves MONITOR mode.
 func TestMonitorEnds(t *testing.T) {
-	w := startWhole(t, watching(func(*config.Watching) {}))
+	w := startFullStack(t, withDiagnostics(func(*config.Watching) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
 	if got := p.do("CLIENT LIST"); !strings.Contains(got, " flags=O ") {

@@ -31,11 +31,11 @@ func TestSlowClientIsCountedOnce(t *testing.T) {
 		here, _ := net.Pipe()
 		s := New(Config{Table: new(command.Table), WriteBound: time.Second})
 		c := s.newClient(context.Background(), clientconn.NewSocket(here), false)
-		defer c.life.close()
+		defer c.lc.close()
 		flushBytes(t, c, 4*writeChunk)
 		for tick := range clientconn.Ticks(3 * time.Second) {
 			s.tick.Store(tick + 1)
-			s.check(c, tick+1, s.tuning())
+			s.enforceTimeouts(c, tick+1, s.runtimeConfig())
 		}
 		synctest.Wait()
 		if got := s.Stats(); got.Closed.TooSlow != 1 || !closed(here) {
@@ -50,17 +50,17 @@ func TestReadingIsNotIdling(t *testing.T) {
 		here, there := net.Pipe()
 		s := New(Config{Table: new(command.Table)})
 		c := s.newClient(context.Background(), clientconn.NewSocket(here), false)
-		defer c.life.close()
+		defer c.lc.close()
 		limits := &Tuning{Timeout: time.Second}
 		flushBytes(t, c, 4*writeChunk)
-		c.life.begin(1)
-		c.life.end(1)
+		c.lc.begin(1)
+		c.lc.end(1)
 		tick := int64(1)
 		for range 4 {
 			for range 8 {
 				tick++
 				s.tick.Store(tick)
-				s.check(c, tick, limits)
+				s.enforceTimeouts(c, tick, limits)
 			}
 			if _, err := io.ReadFull(there, make([]byte, writeChunk)); err != nil {
 				t.Fatalf("closed at tick %d: %v", tick, err)
@@ -70,7 +70,7 @@ func TestReadingIsNotIdling(t *testing.T) {
 		for range 9 {
 			tick++
 			s.tick.Store(tick)
-			s.check(c, tick, limits)
+			s.enforceTimeouts(c, tick, limits)
 		}
 		if closed(here) {
 			t.Error("closed less than a second after reading the last chunk")
@@ -78,7 +78,7 @@ func TestReadingIsNotIdling(t *testing.T) {
 		for range 3 {
 			tick++
 			s.tick.Store(tick)
-			s.check(c, tick, limits)
+			s.enforceTimeouts(c, tick, limits)
 		}
 		if !closed(here) {
 			t.Error("still open after more than a second of idleness")

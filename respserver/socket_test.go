@@ -14,19 +14,19 @@ import (
 
 // scrambledConn wraps a connection. Like TLS, it buffers input from the kernel and returns it in
 // smaller chunks, here at most one command each.
-type scrambled struct {
+type scrambledConn struct {
 	net.Conn
 	plain []byte
 }
 
-func (s *scrambled) NetConn() net.Conn { return s.Conn }
+func (s *scrambledConn) NetConn() net.Conn { return s.Conn }
 
 // CloseWrite stands in for an in-band close notification, as in TLS.
-func (s *scrambled) CloseWrite() error { return nil }
+func (s *scrambledConn) CloseWrite() error { return nil }
 
-func (s *scrambled) Write(p []byte) (int, error) { return s.Conn.Write(scramble(p)) }
+func (s *scrambledConn) Write(p []byte) (int, error) { return s.Conn.Write(scramble(p)) }
 
-func (s *scrambled) Read(p []byte) (int, error) {
+func (s *scrambledConn) Read(p []byte) (int, error) {
 	if len(s.plain) == 0 {
 		b := make([]byte, 64<<10)
 		n, err := s.Conn.Read(b)
@@ -49,12 +49,12 @@ func scramble(p []byte) []byte {
 }
 
 // wrappingListener wraps every accepted connection.
-type wrapping struct {
+type wrappingListener struct {
 	net.Listener
 	wrap func(net.Conn) net.Conn
 }
 
-func (l wrapping) Accept() (net.Conn, error) {
+func (l wrappingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -63,11 +63,11 @@ func (l wrapping) Accept() (net.Conn, error) {
 }
 
 // onWrappedConnections runs test once for each kind of wrapped connection.
-func onWrappedConnections(t *testing.T, test func(r *rig, p *peer)) {
+func onWrappedConnections(t *testing.T, test func(r *testServer, p *peer)) {
 	t.Helper()
 	certified := httptest.NewTLSServer(nil)
 	certified.Close()
-	scrambling := func(c net.Conn) net.Conn { return &scrambled{Conn: c} }
+	scrambling := func(c net.Conn) net.Conn { return &scrambledConn{Conn: c} }
 	for name, ends := range map[string]struct{ ours, theirs func(net.Conn) net.Conn }{
 		"scrambled": {scrambling, scrambling},
 		"TLS": {
@@ -83,7 +83,7 @@ func onWrappedConnections(t *testing.T, test func(r *rig, p *peer)) {
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			served := make(chan error, 1)
-			go func() { served <- r.Serve(ctx, wrapping{ln, ends.ours}) }()
+			go func() { served <- r.Serve(ctx, wrappingListener{ln, ends.ours}) }()
 			defer func() { cancel(); <-served }()
 			p := dialPeer(t, ln.Addr().String())
 			p.conn = ends.theirs(p.conn)
@@ -96,7 +96,7 @@ func onWrappedConnections(t *testing.T, test func(r *rig, p *peer)) {
 // P8: Commands buffered inside a wrapper are answered before a drain or the idle timeout closes the
 // connection.
 func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
-	onWrappedConnections(t, func(r *rig, p *peer) {
+	onWrappedConnections(t, func(r *testServer, p *peer) {
 		r.node.setHold(true)
 		p.send("SET a 1")
 		r.node.awaitHeld(p.tb)
@@ -105,9 +105,9 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 		p.send("GET a")
 		eventually(p.tb, "the commands have arrived", p.arrived)
 		idle := r.dial(p.tb)
-		tuning := baseConfig(r.node).Tuning
-		tuning.Timeout = time.Millisecond
-		r.Tune(tuning)
+		runtime := baseConfig(r.node).Tuning
+		runtime.Timeout = time.Millisecond
+		r.Tune(runtime)
 		idle.wantClosed() // proves that the timeout was checked for both clients
 		r.Retire()
 		r.node.setHold(false)
@@ -123,7 +123,7 @@ func TestHungUpBehindAWrapper(t *testing.T) {
 	if !detectsHangUpBehindData {
 		t.Skip("requires POLLRDHUP")
 	}
-	onWrappedConnections(t, func(r *rig, p *peer) {
+	onWrappedConnections(t, func(r *testServer, p *peer) {
 		r.node.twoReplicas(0)
 		p.want("SET a 1", "OK")
 		p.send("WAIT 1 0")

@@ -6,7 +6,7 @@ import (
 )
 
 // handler implements a local command.
-type body = func(command.Conn, [][]byte) resp.Value
+type handler = func(command.Conn, [][]byte) resp.Value
 
 // Common flag combinations.
 const (
@@ -17,20 +17,20 @@ const (
 const dependsOnSubcommand = "Depends on subcommand." // complexity of container commands
 
 // serverSpec returns the base spec of a local command in the server group.
-func serverSpec(name string, arity int, flags command.Flags, since string, do body) *command.Spec {
+func serverSpec(name string, arity int, flags command.Flags, since string, do handler) *command.Spec {
 	return &command.Spec{
 		Name: name, Arity: arity, Flags: flags, Since: since, Group: "server", Complexity: "O(1)", Do: command.Locally(do),
 	}
 }
 
 // connectionSpec returns the base spec of a local command in the connection group.
-func connectionSpec(name string, arity int, flags command.Flags, since string, do body) *command.Spec {
+func connectionSpec(name string, arity int, flags command.Flags, since string, do handler) *command.Spec {
 	s := serverSpec(name, arity, flags, since, do)
 	s.Group = "connection"
 	return s
 }
 
-func documented(s *command.Spec, syntax, summary string) *command.Spec {
+func withDocs(s *command.Spec, syntax, summary string) *command.Spec {
 	s.Syntax, s.Summary = syntax, summary
 	return s
 }

@@ -11,32 +11,32 @@ import (
 )
 
 // connState is a state that a connection can be in when it is closed.
-type state struct {
-	enter   func(t *testing.T, r *rig, p *peer)
-	leave   func(r *rig) // completes what the connection waits for after the close; may be nil
-	answers []string     // replies expected before EOF
-	unread  bool         // the client does not read
-	setUp   func(r *rig) // runs before connecting
+type connState struct {
+	enter   func(t *testing.T, r *testServer, p *peer)
+	leave   func(r *testServer) // completes what the connection waits for after the close; may be nil
+	answers []string            // replies expected before EOF
+	unread  bool                // the client does not read
+	setUp   func(r *testServer) // runs before connecting
 }
 
-func states() map[string]state {
-	return map[string]state{
-		"idle":           {enter: func(*testing.T, *rig, *peer) {}},
-		"half a command": {enter: func(_ *testing.T, _ *rig, p *peer) { p.sendBytes([]byte("*2\r\n$3\r\nGET\r\n$5\r\nab")) }},
-		"a transaction": {enter: func(_ *testing.T, _ *rig, p *peer) {
+func states() map[string]connState {
+	return map[string]connState{
+		"idle":           {enter: func(*testing.T, *testServer, *peer) {}},
+		"half a command": {enter: func(_ *testing.T, _ *testServer, p *peer) { p.sendBytes([]byte("*2\r\n$3\r\nGET\r\n$5\r\nab")) }},
+		"a transaction": {enter: func(_ *testing.T, _ *testServer, p *peer) {
 			p.send("WATCH a", "MULTI", "SET a 1")
 			p.wantAll("OK", "OK", "QUEUED")
 		}},
-		"subscribed": {enter: func(_ *testing.T, _ *rig, p *peer) {
+		"subscribed": {enter: func(_ *testing.T, _ *testServer, p *peer) {
 			p.send("SUBSCRIBE a b", "PSUBSCRIBE c*")
 			p.wantAll("[subscribe a :1]", "[subscribe b :2]", "[psubscribe c* :3]")
 		}},
-		"silent": {enter: func(_ *testing.T, _ *rig, p *peer) {
+		"silent": {enter: func(_ *testing.T, _ *testServer, p *peer) {
 			p.send("CLIENT REPLY OFF", "SET a 1")
 		}},
 		"blocked": {
-			setUp: func(r *rig) { r.node.twoReplicas(0) },
-			enter: func(t *testing.T, r *rig, p *peer) {
+			setUp: func(r *testServer) { r.node.twoReplicas(0) },
+			enter: func(t *testing.T, r *testServer, p *peer) {
 				t.Helper()
 				p.send("SET a 1", "WAIT 2 0", "SET a 2")
 				p.wantAll("OK")
@@ -45,20 +45,20 @@ func states() map[string]state {
 			answers: []string{"!UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"},
 		},
 		"waiting for the log": {
-			enter: func(t *testing.T, r *rig, p *peer) {
+			enter: func(t *testing.T, r *testServer, p *peer) {
 				t.Helper()
 				r.node.setHold(true)
 				p.send("SET a 1", "GET a", "KEYS *", "SET a 2")
 				r.node.awaitHeld(t)
 			},
-			leave: func(r *rig) {
+			leave: func(r *testServer) {
 				r.node.setHold(false)
 				r.node.release(command.InDoubt)
 			},
 			answers: []string{inDoubt, inDoubt, readOnly, readOnly},
 		},
 		"reading nothing": {
-			enter: func(t *testing.T, r *rig, p *peer) {
+			enter: func(t *testing.T, r *testServer, p *peer) {
 				t.Helper()
 				p.want("SET a "+strings.Repeat("v", 1<<20), "OK")
 				p.sendBytes(bytes.Repeat(encode("GET a"), 400))
@@ -72,18 +72,18 @@ func states() map[string]state {
 // In every state and for every way of closing, in-flight commands are answered, later ones are not
 // executed, and the connection is cleaned up promptly.
 func TestConnectionsEndInEveryState(t *testing.T) {
-	closers := map[string]func(r *rig, other *peer, id string){
-		"CLIENT KILL ID": func(_ *rig, other *peer, id string) { other.want("CLIENT KILL ID "+id, ":1") },
-		"CLIENT KILL TYPE": func(_ *rig, other *peer, _ string) {
+	closers := map[string]func(r *testServer, other *peer, id string){
+		"CLIENT KILL ID": func(_ *testServer, other *peer, id string) { other.want("CLIENT KILL ID "+id, ":1") },
+		"CLIENT KILL TYPE": func(_ *testServer, other *peer, _ string) {
 			other.do("CLIENT KILL TYPE normal")
 			other.do("CLIENT KILL TYPE pubsub")
 		},
-		"CloseClients": func(r *rig, _ *peer, _ string) { r.CloseClients() },
+		"CloseClients": func(r *testServer, _ *peer, _ string) { r.CloseClients() },
 		"the peer":     nil,
 	}
 	for what, s := range states() {
-		for who, closes := range closers {
-			t.Run(what+"/"+who, func(t *testing.T) {
+		for clientID, closes := range closers {
+			t.Run(what+"/"+clientID, func(t *testing.T) {
 				r := start(t)
 				if s.setUp != nil {
 					s.setUp(r)
@@ -135,7 +135,7 @@ func TestWakingKeepsRepliesInOrder(t *testing.T) {
 		defer close(done)
 		for i := range rounds {
 			p.wantAll(":" + fmt.Sprint(i+1))
-			if got := show(p.read()); got != ":0" && !strings.HasPrefix(got, "!UNBLOCKED client unblocked") {
+			if got := formatReply(p.read()); got != ":0" && !strings.HasPrefix(got, "!UNBLOCKED client unblocked") {
 				t.Errorf("WAIT: %s", got)
 			}
 			p.wantAll(fmt.Sprint(i))

@@ -44,9 +44,9 @@ type DisconnectStats struct {
 
 // Stats returns the current statistics.
 func (s *Server) Stats() Stats {
-	all := s.crowd()
+	all := s.clientStats()
 	st := Stats{
-		Connected: all.connected, Blocked: all.blocked, PubSub: all.pubSub, MaxClients: s.tuning().MaxClients,
+		Connected: all.connected, Blocked: all.blocked, PubSub: all.pubSub, MaxClients: s.runtimeConfig().MaxClients,
 		Received: s.stats.received.Load(), Refused: s.stats.refused.Load(),
 		Commands: s.stats.commands.Load(), Errors: s.stats.errors.sum.Load(), Panics: s.stats.panics.Load(),
 		Buffers:  BufferStats{Pending: s.outputs.Pending(), MaxInput: all.input, MaxOutput: all.output},
@@ -59,7 +59,7 @@ func (s *Server) Stats() Stats {
 }
 
 // clientStats holds the statistics that are aggregated over all clients.
-type crowd struct {
+type clientStats struct {
 	tick                       int64 // when they were collected
 	connected, blocked, pubSub int
 	input, output              int64
@@ -67,29 +67,29 @@ type crowd struct {
 
 // minClientsForCache is the number of clients from which clientStats is cached for a tick. After a
 // failover all clients reconnect together, and some libraries start by sending INFO.
-const crowdedFrom = 500
+const minClientsForCache = 500
 
 // clientStats aggregates over all clients. With many clients, the result may be one tick old.
-func (s *Server) crowd() *crowd {
-	all := &crowd{tick: s.tick.Load()}
-	if last := s.stats.counted.Load(); last != nil && last.tick == all.tick && last.connected >= crowdedFrom {
+func (s *Server) clientStats() *clientStats {
+	all := &clientStats{tick: s.tick.Load()}
+	if last := s.stats.clients.Load(); last != nil && last.tick == all.tick && last.connected >= minClientsForCache {
 		return last
 	}
 	for _, c := range s.clients() {
-		if c.card.follows.Load() != nil {
+		if c.info.psync.Load() != nil {
 			continue // as in Redis
 		}
 		all.connected++
-		if c.life.is(stateBlocked) {
+		if c.lc.is(stateBlocked) {
 			all.blocked++
 		}
-		if c.card.subscribed() {
+		if c.info.subscribed() {
 			all.pubSub++
 		}
-		u := c.card.read().usage
+		u := c.info.attrs().usage
 		all.input, all.output = max(all.input, u.input()), max(all.output, c.out.Pending())
 	}
-	s.stats.counted.Store(all)
+	s.stats.clients.Store(all)
 	return all
 }
 
@@ -106,9 +106,9 @@ type serverStats struct {
 
 	rate    rates
 	errors  errorCounts
-	tallies []tally
-	census  census
-	counted atomic.Pointer[crowd]
+	shards  []statShard
+	slots   slotCounts
+	clients atomic.Pointer[clientStats]
 }
 
 func (n *serverStats) reset() {
@@ -157,16 +157,16 @@ func (r *rates) perSecond() (commands, in, out float64) {
 
 const (
 	// maxErrorCodes limits the distinct codes that are counted. Holdfast itself uses far fewer.
-	errorCodes  = 64
-	longestCode = 16
+	maxErrorCodes   = 64
+	maxErrorCodeLen = 16
 )
 
 // errorCode returns the first word of an error. Scripts can return arbitrary errors, containing
 // user data or bytes that are invalid in a metric label, so anything that does not look like a code
 // counts as ERR.
-func codeOf(err resp.Error) string {
+func errorCode(err resp.Error) string {
 	code, _, _ := strings.Cut(string(err), " ")
-	if code == "" || len(code) > longestCode || strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
+	if code == "" || len(code) > maxErrorCodeLen || strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
 		return "ERR"
 	}
 	return code
@@ -183,14 +183,14 @@ type errorCounts struct {
 
 func (n *errorCounts) count(err resp.Error) {
 	n.sum.Add(1)
-	code := codeOf(err)
+	code := errorCode(err)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.mu.byCode == nil {
 		n.mu.byCode = make(map[string]int64)
 	}
 	if _, known := n.mu.byCode[code]; !known {
-		if len(n.mu.byCode) == errorCodes {
+		if len(n.mu.byCode) == maxErrorCodes {
 			return
 		}
 		code = strings.Clone(code) // do not retain the whole message
@@ -223,7 +223,7 @@ func (n *errorCounts) reset() {
 }
 
 // recordPanic counts and logs a panic in a read command.
-func (s *Server) panicked(c *command.Call) {
+func (s *Server) recordPanic(c *command.Call) {
 	s.stats.panics.Add(1)
 	s.cfg.Log.Error("read command panicked", "cmd", c.Spec.FullName(), "location", crash.Place())
 }

@@ -21,19 +21,19 @@ import (
 func countReplies(p *peer, key string, depth int) (answered int) {
 	request := bytes.Repeat(encode("INCR "+key), depth)
 	for {
-		_ = p.conn.SetWriteDeadline(time.Now().Add(testBound))
+		_ = p.conn.SetWriteDeadline(time.Now().Add(testTimeout))
 		if _, err := p.conn.Write(request); err != nil {
 			break
 		}
 		for range depth {
-			if _, err := p.tryRead(testBound); err != nil {
+			if _, err := p.tryRead(testTimeout); err != nil {
 				return answered
 			}
 			answered++
 		}
 	}
 	for { // drain the remaining replies
-		if _, err := p.tryRead(testBound); err != nil {
+		if _, err := p.tryRead(testTimeout); err != nil {
 			return answered
 		}
 		answered++
@@ -82,7 +82,7 @@ func TestComingAndGoing(t *testing.T) {
 				}
 				p := r.dial(t)
 				p.send("CLIENT SETNAME x", "SUBSCRIBE a", "UNSUBSCRIBE a", "MULTI", "SET a 1", "EXEC")
-				_, _ = p.tryRead(testBound) // the client may have been killed
+				_, _ = p.tryRead(testTimeout) // the client may have been killed
 				_ = p.conn.Close()
 			}
 		})
@@ -138,7 +138,7 @@ func TestSeveralListeners(t *testing.T) {
 	}
 	second := make(chan error, 1)
 	go func() { second <- srv.Serve(t.Context(), ln) }()
-	p := (&rig{addr: ln.Addr().String()}).dial(t)
+	p := (&testServer{addr: ln.Addr().String()}).dial(t)
 	p.want("SET a 1", "OK")
 	dial("127.0.0.1:1").want("GET a", "1")
 	_ = ln.Close()
@@ -204,18 +204,18 @@ func FuzzConnection(f *testing.F) {
 	f.Add([]byte("*1\r\n$5\r\nMULTI\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\nb\r\n*1\r\n$4\r\nEXEC\r\n"))
 	f.Add([]byte("SUBSCRIBE a\r\nHELLO 3\r\nRESET\r\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		ours, theirs := net.Pipe()
-		l.conns <- theirs
-		p := &peer{tb: t, conn: ours}
+		holdfast, other := net.Pipe()
+		l.conns <- other
+		p := &peer{tb: t, conn: holdfast}
 		go func() {
-			_ = ours.SetWriteDeadline(time.Now().Add(time.Second))
-			_, _ = ours.Write(data)
-			_, _ = ours.Write([]byte("\r\nQUIT\r\n"))
-			_, _ = ours.Write(encode("CLIENT KILL TYPE normal SKIPME no"))
-			_ = ours.Close()
+			_ = holdfast.SetWriteDeadline(time.Now().Add(time.Second))
+			_, _ = holdfast.Write(data)
+			_, _ = holdfast.Write([]byte("\r\nQUIT\r\n"))
+			_, _ = holdfast.Write(encode("CLIENT KILL TYPE normal SKIPME no"))
+			_ = holdfast.Close()
 		}()
 		for {
-			_, err := p.tryRead(testBound)
+			_, err := p.tryRead(testTimeout)
 			if slow, ok := errors.AsType[net.Error](err); ok && slow.Timeout() {
 				t.Fatal("the connection hangs")
 			}

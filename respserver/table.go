@@ -8,18 +8,18 @@ import (
 
 // entry is a command's spec, with precomputed properties and counters.
 type entry struct {
-	spec    *command.Spec
-	name    string // full name, such as "get" or "client|list"
-	lookups lookupKind
-	selects bool // a transaction must track the database before EXEC
-	commits bool // rejecting EXEC discards the transaction
-	prompt  bool // CLIENT CACHING need not wait for earlier commands
-	touches bool // TOUCH updates access statistics even with NO-TOUCH
-	cluster bool // available only to Redis Cluster clients
-	index   int  // position in table.sorted and in each statShard
-	layout  layout
+	spec        *command.Spec
+	name        string // full name, such as "get" or "client|list"
+	lookups     lookupKind
+	isSelect    bool // a transaction must track the database before EXEC
+	isExec      bool // rejecting EXEC discards the transaction
+	isCaching   bool // CLIENT CACHING need not wait for earlier commands
+	isTouch     bool // TOUCH updates access statistics even with NO-TOUCH
+	clusterOnly bool // available only to Redis Cluster clients
+	index       int  // position in table.sorted and in each statShard
+	layout      argLayout
 
-	refusals []refusal
+	prechecks []precheck
 
 	failed, rejected atomic.Int64 // the other counters are in the stat shards
 }
@@ -45,8 +45,8 @@ func newTable(specs *command.Table) *table {
 	for s := range specs.Each() {
 		name := s.FullName()
 		e := &entry{
-			spec: s, name: name, lookups: lookupKindOf(s), selects: name == selectName, commits: name == execName, prompt: name == cachingName,
-			touches: name == touchName, cluster: s.Group == clusterGroup, index: len(t.sorted), layout: layoutOf(s), refusals: refusalsOf(s),
+			spec: s, name: name, lookups: lookupKindOf(s), isSelect: name == selectName, isExec: name == execName, isCaching: name == cachingName,
+			isTouch: name == touchName, clusterOnly: s.Group == clusterGroup, index: len(t.sorted), layout: parseLayout(s), prechecks: prechecksFor(s),
 		}
 		t.entries[s] = e
 		t.sorted = append(t.sorted, e)

@@ -11,7 +11,7 @@ import (
 
 // statShard holds the counters that nearly every command updates. Connections are spread over
 // several shards to reduce contention, and readers sum them.
-type tally struct {
+type statShard struct {
 	calls        []atomic.Pointer[callCounts] // by entry.index; nil before the first call
 	hits, misses atomic.Int64
 
@@ -20,15 +20,15 @@ type tally struct {
 
 // callCounts holds the counters of one command.
 type callCounts struct {
-	nanos  atomic.Int64
-	spread latency.Histogram
+	nanos     atomic.Int64
+	histogram latency.Histogram
 }
 
 // maxStatShards limits the memory used by histograms.
-const maxTallies = 16
+const maxStatShards = 16
 
-func newTallies(commands int) []tally {
-	all := make([]tally, min(runtime.GOMAXPROCS(0), maxTallies))
+func newStatShards(commands int) []statShard {
+	all := make([]statShard, min(runtime.GOMAXPROCS(0), maxStatShards))
 	for i := range all {
 		all[i].calls = make([]atomic.Pointer[callCounts], commands)
 	}
@@ -36,15 +36,15 @@ func newTallies(commands int) []tally {
 }
 
 // callRun batches consecutive calls of the same command with the same duration.
-type streak struct {
+type callRun struct {
 	entry        *entry // nil if the run is empty
-	took         time.Duration
+	elapsed      time.Duration
 	calls        int64
 	hits, misses int64
 }
 
 // add adds a run to the counters and resets it.
-func (t *tally) add(s *streak) {
+func (t *statShard) add(s *callRun) {
 	if s.entry == nil {
 		return
 	}
@@ -57,8 +57,8 @@ func (t *tally) add(s *streak) {
 		}
 	}
 	if n != nil { // nil after a concurrent reset
-		n.nanos.Add(int64(s.took) * s.calls)
-		n.spread.Add(s.took, s.calls)
+		n.nanos.Add(int64(s.elapsed) * s.calls)
+		n.histogram.Add(s.elapsed, s.calls)
 	}
 	if s.hits > 0 {
 		t.hits.Add(s.hits)
@@ -66,11 +66,11 @@ func (t *tally) add(s *streak) {
 	if s.misses > 0 {
 		t.misses.Add(s.misses)
 	}
-	*s = streak{}
+	*s = callRun{}
 }
 
 // countLookups counts the keyspace hits and misses that the reply reveals.
-func (s *streak) looked(kind lookupKind, reply resp.Value) {
+func (s *callRun) countLookups(kind lookupKind, reply resp.Value) {
 	switch {
 	case kind == lookupNone:
 	case kind == lookupMany && reply.Kind() == resp.KindArray:
@@ -88,7 +88,7 @@ func (s *streak) looked(kind lookupKind, reply resp.Value) {
 	}
 }
 
-func (t *tally) reset() {
+func (t *statShard) reset() {
 	t.hits.Store(0)
 	t.misses.Store(0)
 	for i := range t.calls {
@@ -99,48 +99,48 @@ func (t *tally) reset() {
 // callStats holds the statistics of one command, summed over all shards.
 type callStats struct {
 	calls, failed, rejected int64
-	took                    time.Duration
-	spread                  *latency.Distribution // nil if never called
+	elapsed                 time.Duration
+	histogram               *latency.Distribution // nil if never called
 }
 
 // isEmpty reports whether the command was never called.
-func (c *callStats) none() bool { return c.calls == 0 && c.rejected == 0 }
+func (c *callStats) isEmpty() bool { return c.calls == 0 && c.rejected == 0 }
 
-func (s *Server) callsOf(e *entry) callStats {
+func (s *Server) callStats(e *entry) callStats {
 	c := callStats{failed: e.failed.Load(), rejected: e.rejected.Load()}
-	for i := range s.stats.tallies {
-		n := s.stats.tallies[i].calls[e.index].Load()
+	for i := range s.stats.shards {
+		n := s.stats.shards[i].calls[e.index].Load()
 		if n == nil {
 			continue
 		}
-		if c.spread == nil {
-			c.spread = new(latency.Distribution)
+		if c.histogram == nil {
+			c.histogram = new(latency.Distribution)
 		}
-		c.took += time.Duration(n.nanos.Load())
-		c.spread.Include(&n.spread)
-		c.calls = c.spread.Total
+		c.elapsed += time.Duration(n.nanos.Load())
+		c.histogram.Include(&n.histogram)
+		c.calls = c.histogram.Total
 	}
 	return c
 }
 
 // CommandTotals returns the number of executed commands and their total duration. CONFIG RESETSTAT
 // resets both.
-func (s *Server) Served() (commands int64, took time.Duration) {
-	for i := range s.stats.tallies {
-		for j := range s.stats.tallies[i].calls {
-			if n := s.stats.tallies[i].calls[j].Load(); n != nil {
-				took += time.Duration(n.nanos.Load())
+func (s *Server) Served() (commands int64, elapsed time.Duration) {
+	for i := range s.stats.shards {
+		for j := range s.stats.shards[i].calls {
+			if n := s.stats.shards[i].calls[j].Load(); n != nil {
+				elapsed += time.Duration(n.nanos.Load())
 			}
 		}
 	}
-	return s.stats.commands.Load(), took
+	return s.stats.commands.Load(), elapsed
 }
 
 // lookups returns the total keyspace hits and misses.
 func (s *Server) lookups() (hits, misses int64) {
-	for i := range s.stats.tallies {
-		hits += s.stats.tallies[i].hits.Load()
-		misses += s.stats.tallies[i].misses.Load()
+	for i := range s.stats.shards {
+		hits += s.stats.shards[i].hits.Load()
+		misses += s.stats.shards[i].misses.Load()
 	}
 	return hits, misses
 }

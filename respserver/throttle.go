@@ -20,12 +20,12 @@ var errThrottledReply = resp.Err(resp.ErrScriptThrottled)
 // throttled reports whether the step was rejected because it, or a later step of its batch, runs a
 // throttled script.
 func (s *step) throttled() bool {
-	return s.void && s.reply.IsError() && resp.Error(s.reply.Bytes()) == resp.ErrScriptThrottled
+	return s.rejected && s.reply.IsError() && resp.Error(s.reply.Bytes()) == resp.ErrScriptThrottled
 }
 
 // rejectThrottled reports whether the read s must not run now, and sets its reply if so. An aborted
 // script that is being rerun because it encountered expired keys keeps its original error.
-func (g *segment) refuseThrottled(s *step) bool {
+func (g *segment) rejectThrottled(s *step) bool {
 	if g.srv.cfg.Throttled == nil || s.tx == nil && !s.call.RunsScript() {
 		return false
 	}
@@ -33,7 +33,7 @@ func (g *segment) refuseThrottled(s *step) bool {
 		return false
 	}
 	if !s.reply.IsError() {
-		s.reply, s.void = errThrottledReply, true
+		s.reply, s.rejected = errThrottledReply, true
 	}
 	return true
 }
@@ -44,10 +44,10 @@ func (c *client) retryThrottled(from int, attempt func()) bool {
 	s := &c.seg.steps[from]
 	for pause := minThrottlePause; s.throttled(); pause = min(2*pause, maxThrottlePause) {
 		if c.replies.flush() != nil || !c.backOff(pause) {
-			c.life.ending = true
+			c.lc.closing = true
 			return false
 		}
-		s.reply, s.void = resp.None, false
+		s.reply, s.rejected = resp.None, false
 		attempt()
 	}
 	return true
@@ -56,18 +56,18 @@ func (c *client) retryThrottled(from int, attempt func()) bool {
 // backOff waits for d, and then for any CLIENT PAUSE that has started in the meantime. It returns
 // false if the connection is closing.
 func (c *client) backOff(d time.Duration) bool {
-	woken, unblocked := c.life.block()
+	woken, unblocked := c.lc.block()
 	defer unblocked()
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C:
 	case why := <-woken:
-		if why.ends() {
+		if why.closes() {
 			return false
 		}
-	case <-c.life.ctx.Done():
+	case <-c.lc.ctx.Done():
 		return false
 	}
-	return c.srv.pausing.wait(c.seg.log > 0, woken, c.life.ctx.Done())
+	return c.srv.pause.wait(c.seg.logSteps > 0, woken, c.lc.ctx.Done())
 }

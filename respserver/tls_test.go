@@ -14,7 +14,7 @@ import (
 type transport struct{ server, client *tls.Config }
 
 // testTransport is used by all tests.
-var secured transport
+var testTransport transport
 
 // listen adds TLS to a listener.
 func (s *transport) listen(l net.Listener) net.Listener {
@@ -48,22 +48,22 @@ func (p *peer) closeWrite() {
 }
 
 // useTLS enables TLS for the rest of the test.
-func secure(t *testing.T) {
+func useTLS(t *testing.T) {
 	t.Helper()
 	ca := authority.New(t)
 	pair, err := tls.X509KeyPair(ca.Issue(t, authority.Want{Names: []string{"127.0.0.1"}}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	secured.server = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
-	secured.client = ca.Client(t)
-	t.Cleanup(func() { secured.server, secured.client = nil, nil })
+	testTransport.server = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
+	testTransport.client = ca.Client(t)
+	t.Cleanup(func() { testTransport.server, testTransport.client = nil, nil })
 }
 
 // P8: Reruns the tests for draining, tracking, slow clients, pipelining and half-closed connections
 // over TLS.
 func TestClientsWithTLSAreServedTheSame(t *testing.T) {
-	secure(t)
+	useTLS(t)
 	for name, test := range map[string]func(t *testing.T){
 		"answers":            TestServerAnswersReadsAndWrites,
 		"order":              TestPipelineKeepsOrder,

@@ -42,7 +42,7 @@ func (t *tracker) stop() {
 }
 
 // tracksReads reports whether the keys of the next read must be added to the tracking table.
-func (t *tracker) reads() bool {
+func (t *tracker) tracksReads() bool {
 	switch {
 	case !t.on || t.broadcast:
 		return false
@@ -55,7 +55,7 @@ func (t *tracker) reads() bool {
 }
 
 // covers reports whether the client will receive invalidations for the keys that it reads now.
-func (t *tracker) covers() bool { return t.on && (t.broadcast || t.reads()) }
+func (t *tracker) covers() bool { return t.on && (t.broadcast || t.tracksReads()) }
 
 // remember tracks the keys that steps are about to read. Every later change to them causes an
 // invalidation, which follows this pipeline's replies. Undeclared keys that a script reads are
@@ -111,7 +111,7 @@ func keysRead(q *command.Call) [][]byte {
 // endCaching clears CLIENT CACHING after the command or transaction that it applied to. Other
 // CLIENT commands may come in between.
 func (t *tracker) endCaching(name []byte) {
-	if !word(name, "CLIENT") {
+	if !isKeyword(name, "CLIENT") {
 		t.caching = false
 	}
 }
@@ -125,7 +125,7 @@ func (p *pushes) openInbox() bool {
 	}
 	p.inbox.Store(in)
 	p.start(in.Ready(), p.sendInvalidations)
-	if p.life.is(stateClosed) { // finish may have run before the inbox existed
+	if p.lc.is(stateClosed) { // finish may have run before the inbox existed
 		p.srv.tracking.Forget(p.id)
 		return false
 	}
@@ -140,13 +140,13 @@ func (p *pushes) sendInvalidations() {
 	if in == nil {
 		return
 	}
-	p.taken = in.Take(p.taken)
-	if len(p.taken) > 0 && !p.hears() {
+	p.batch = in.Take(p.batch)
+	if len(p.batch) > 0 && !p.isAuthorized() {
 		return
 	}
-	for i := range p.taken {
+	for i := range p.batch {
 		// As in Redis, invalidations ignore the client's subscribed channels and CLIENT REPLY mode.
-		if v := invalidation(&p.taken[i], p.replies.proto, p.card.subscribed()); v.Kind() != resp.KindNone {
+		if v := invalidation(&p.batch[i], p.replies.proto, p.info.subscribed()); v.Kind() != resp.KindNone {
 			p.replies.write(v, false)
 		}
 	}
@@ -182,8 +182,8 @@ func invalidation(m *tracking.Message, proto int, subscribed bool) resp.Value {
 // invalidations. Use it after state changes that cannot be reported key by key.
 func (s *Server) CloseTracking() {
 	for _, c := range s.clients() {
-		if c.pushes.inbox.Load() != nil || c.card.topics.Load() != nil {
-			c.life.closeAfterReply()
+		if c.pushes.inbox.Load() != nil || c.info.topics.Load() != nil {
+			c.lc.closeAfterReply()
 		}
 	}
 }
@@ -193,7 +193,7 @@ func (s *Server) CloseTracking() {
 func (s *Server) CloseCaching() {
 	for _, c := range s.clients() {
 		if c.pushes.inbox.Load() != nil {
-			c.life.closeAfterReply()
+			c.lc.closeAfterReply()
 		}
 	}
 }
@@ -238,20 +238,20 @@ func (w *Changes) Changed(origin int64, events []store.Event) {
 }
 
 // maxRetainedChanges limits the capacity of the reused buffer.
-const keptChanges = 1024
+const maxRetainedChanges = 1024
 
 func (w *Changes) send() {
 	if len(w.pending) > 0 {
 		w.table.Changed(w.pending)
 	}
 	clear(w.pending)
-	if w.pending = w.pending[:0]; cap(w.pending) > keptChanges {
+	if w.pending = w.pending[:0]; cap(w.pending) > maxRetainedChanges {
 		w.pending = nil
 	}
 }
 
 // findOverlap returns the first of prefixes that is a prefix of p or starts with p.
-func overlapping(p string, prefixes []string) (other string, found bool) {
+func findOverlap(p string, prefixes []string) (other string, found bool) {
 	at := slices.IndexFunc(prefixes, func(q string) bool {
 		n := min(len(p), len(q))
 		return p[:n] == q[:n]

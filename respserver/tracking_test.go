@@ -15,7 +15,7 @@ import (
 )
 
 // dialRESP3 opens a connection and switches it to RESP3.
-func (r *rig) three(tb testing.TB) *peer {
+func (r *testServer) dialRESP3(tb testing.TB) *peer {
 	tb.Helper()
 	p := r.dial(tb)
 	p.send("HELLO 3")
@@ -26,13 +26,13 @@ func (r *rig) three(tb testing.TB) *peer {
 // If a change is applied while a reader's pipeline is in flight, the invalidation follows the
 // pipeline's replies, whether or not they reflect the change.
 func TestInvalidationsComeBehindTheReply(t *testing.T) {
-	w := startWhole(t)
-	a, b := w.three(t), w.dial(t)
+	w := startFullStack(t)
+	a, b := w.dialRESP3(t), w.dial(t)
 	b.want("MSET k 1 other 1", "OK")
 	a.want("CLIENT TRACKING ON", "OK")
 	w.loop.Hold()
 	b.send("SET k 2")
-	w.waiting(t, 1)
+	w.awaitHeld(t, 1)
 	a.send("GET k", "SET mine 1", "GET other") // inline reads, ordered after the change
 	eventually(t, "the reader's commands are queued", func() bool { return w.proposer.Stats().Queued == 1 })
 	w.loop.Release()
@@ -43,8 +43,8 @@ func TestInvalidationsComeBehindTheReply(t *testing.T) {
 // All keys that a script reads are tracked, declared or not, whether it runs through the log, as a
 // read or in a transaction. Redis 7.0 tracks the declared keys; later versions track the keys read.
 func TestKeysReadByScriptsAreInvalidated(t *testing.T) {
-	w := startWhole(t)
-	a, b := w.three(t), w.dial(t)
+	w := startFullStack(t)
+	a, b := w.dialRESP3(t), w.dial(t)
 	b.want("SET k 1", "OK")
 	a.want("CLIENT TRACKING ON OPTIN", "OK")
 	for _, script := range []string{"EVAL", "EVAL_RO"} {
@@ -67,8 +67,8 @@ func TestKeysReadByScriptsAreInvalidated(t *testing.T) {
 // A queued invalidation is sent before the replies to the next pipeline. A client that learns of a
 // change from another client therefore has the invalidation before its next reply.
 func TestAcknowledgedChangesAreInvalidated(t *testing.T) {
-	w := startWhole(t)
-	a, b := w.three(t), w.dial(t)
+	w := startFullStack(t)
+	a, b := w.dialRESP3(t), w.dial(t)
 	a.want("CLIENT TRACKING ON", "OK")
 	for i := range 200 {
 		a.send("GET k")
@@ -82,8 +82,8 @@ func TestAcknowledgedChangesAreInvalidated(t *testing.T) {
 // If the redirect target disconnects, the tracking client is notified on the next change, and
 // CLIENT reports the broken redirection.
 func TestBrokenRedirection(t *testing.T) {
-	w := startWhole(t)
-	a, b, target := w.three(t), w.dial(t), w.dial(t)
+	w := startFullStack(t)
+	a, b, target := w.dialRESP3(t), w.dial(t), w.dial(t)
 	id := strings.TrimPrefix(target.do("CLIENT ID"), ":")
 	a.want("CLIENT TRACKING ON REDIRECT "+id, "OK")
 	a.want("CLIENT GETREDIR", ":"+id)
@@ -105,20 +105,20 @@ func TestBrokenRedirection(t *testing.T) {
 
 // A blocked client still receives invalidations.
 func TestWaitingClientsGetInvalidations(t *testing.T) {
-	w := startWhole(t)
-	a, b := w.three(t), w.dial(t)
+	w := startFullStack(t)
+	a, b := w.dialRESP3(t), w.dial(t)
 	a.want("CLIENT TRACKING ON", "OK")
 	a.send("GET k", "WAIT 5 0")
 	a.wantAll("null")
 	eventually(t, "the client is blocked", func() bool { return w.Stats().Blocked == 1 })
 	b.want("SET k 1", "OK")
 	a.wantAll("<invalidate [k]>")
-	b.want("CLIENT UNBLOCK "+strings.TrimPrefix(idOf(a, b), ":"), ":1")
+	b.want("CLIENT UNBLOCK "+strings.TrimPrefix(blockedClientID(a, b), ":"), ":1")
 	a.wantAll(":0")
 }
 
 // blockedClientID returns the ID of the blocked tracking client.
-func idOf(_, asking *peer) string {
+func blockedClientID(_, asking *peer) string {
 	asking.tb.Helper()
 	for line := range strings.Lines(asking.do("CLIENT LIST")) {
 		if strings.Contains(line, " flags=bt ") || strings.Contains(line, " flags=tb ") {
@@ -133,10 +133,10 @@ func idOf(_, asking *peer) string {
 // A client that does not read its invalidations is closed by the pubsub output limit, without
 // blocking the writer.
 func TestSlowTrackingClientIsCutOff(t *testing.T) {
-	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
+	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		c.Tuning.PubSubOutput = clientconn.OutputLimit{Hard: 64 << 10}
 	})
-	a, b := w.three(t), w.dial(t)
+	a, b := w.dialRESP3(t), w.dial(t)
 	a.want("CLIENT TRACKING ON BCAST", "OK")
 	key := strings.Repeat("k", 8<<10)
 	for i := 0; w.Stats().Closed.TooSlow == 0 && i < 20_000; i++ {
@@ -149,8 +149,8 @@ func TestSlowTrackingClientIsCutOff(t *testing.T) {
 // CloseTracking, which runs after a snapshot restore, closes only the connections that expect
 // change notifications.
 func TestRestoringClosesWhoTracks(t *testing.T) {
-	w := startWhole(t)
-	tracks, subscribed, target, redirects, plain := w.three(t), w.dial(t), w.dial(t), w.dial(t), w.dial(t)
+	w := startFullStack(t)
+	tracks, subscribed, target, redirects, plain := w.dialRESP3(t), w.dial(t), w.dial(t), w.dial(t), w.dial(t)
 	tracks.want("CLIENT TRACKING ON", "OK")
 	subscribed.want("SUBSCRIBE c", "[subscribe c :1]")
 	redirects.want("CLIENT TRACKING ON REDIRECT "+strings.TrimPrefix(target.do("CLIENT ID"), ":"), "OK")
@@ -164,8 +164,8 @@ func TestRestoringClosesWhoTracks(t *testing.T) {
 
 // The statistics reflect tracking clients. RESET and disconnecting both stop tracking.
 func TestTrackingEnds(t *testing.T) {
-	w := startWhole(t)
-	a, b := w.three(t), w.three(t)
+	w := startFullStack(t)
+	a, b := w.dialRESP3(t), w.dialRESP3(t)
 	a.want("CLIENT TRACKING ON", "OK")
 	b.want("CLIENT TRACKING ON BCAST PREFIX x PREFIX y", "OK")
 	a.want("MGET k l", "[null null]")
@@ -186,8 +186,8 @@ func TestTrackingEnds(t *testing.T) {
 
 // Broadcast prefixes are limited in length and number.
 func TestPrefixesAreBounded(t *testing.T) {
-	w := startWhole(t)
-	a := w.three(t)
+	w := startFullStack(t)
+	a := w.dialRESP3(t)
 	a.want("CLIENT TRACKING ON BCAST PREFIX "+strings.Repeat("x", 513), "!"+string(resp.ErrPrefixTooLong))
 	var line strings.Builder
 	line.WriteString("CLIENT TRACKING ON BCAST")
@@ -201,8 +201,8 @@ func TestPrefixesAreBounded(t *testing.T) {
 // CLIENT TRACKING inside a transaction applies to the commands after it, although it runs last. The
 // keys that they read are therefore invalidated immediately.
 func TestTrackingSwitchedOnInATransaction(t *testing.T) {
-	w := startWhole(t)
-	a := w.three(t)
+	w := startFullStack(t)
+	a := w.dialRESP3(t)
 	for _, option := range []string{"", " BCAST"} {
 		a.send("MULTI", "GET before", "CLIENT TRACKING ON"+option, "GET k", "SET s 1", "EXEC")
 		a.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "QUEUED", "[null OK null OK]", "<invalidate [k]>")
@@ -211,7 +211,7 @@ func TestTrackingSwitchedOnInATransaction(t *testing.T) {
 }
 
 // cachingClient caches the values that it reads until they are invalidated.
-type reader struct {
+type cachingClient struct {
 	*peer
 	cache  map[string]string
 	rnd    *rand.Rand
@@ -220,7 +220,7 @@ type reader struct {
 }
 
 // next returns the next reply, applying any invalidations that precede it.
-func (r *reader) next() resp.Value {
+func (r *cachingClient) next() resp.Value {
 	for {
 		v := r.read()
 		if v.Kind() != resp.KindPush {
@@ -236,16 +236,18 @@ func (r *reader) next() resp.Value {
 	}
 }
 
-func (r *reader) key() string { return "k" + strconv.Itoa(r.rnd.IntN(8)) }
+func (r *cachingClient) key() string { return "k" + strconv.Itoa(r.rnd.IntN(8)) }
 
 // runPipeline sends one random pipeline of reads, writes and transactions.
-func (r *reader) turn() {
+func (r *cachingClient) runPipeline() {
 	var lines []string
-	var took []func(v resp.Value)
-	add := func(line string, take func(v resp.Value)) { lines, took = append(lines, line), append(took, take) }
+	var elapsed []func(v resp.Value)
+	add := func(line string, take func(v resp.Value)) {
+		lines, elapsed = append(lines, line), append(elapsed, take)
+	}
 	skip := func(resp.Value) {}
 	keep := func(k string) func(v resp.Value) {
-		return func(v resp.Value) { r.cache[k] = show(v) }
+		return func(v resp.Value) { r.cache[k] = formatReply(v) }
 	}
 	for range 1 + r.rnd.IntN(4) {
 		k, l := r.key(), r.key()
@@ -255,7 +257,7 @@ func (r *reader) turn() {
 		switch n := strconv.Itoa(r.rnd.IntN(1000)); r.rnd.IntN(10) {
 		case 0:
 			add("MGET "+k+" "+l, func(v resp.Value) {
-				r.cache[k], r.cache[l] = show(v.Elems()[0]), show(v.Elems()[1])
+				r.cache[k], r.cache[l] = formatReply(v.Elems()[0]), formatReply(v.Elems()[1])
 			})
 		case 1:
 			add("MULTI", skip)
@@ -263,7 +265,7 @@ func (r *reader) turn() {
 			add("SET "+l+" "+n, skip)
 			add("EXEC", func(v resp.Value) {
 				if k != l {
-					r.cache[k] = show(v.Elems()[0])
+					r.cache[k] = formatReply(v.Elems()[0])
 				}
 				delete(r.cache, l)
 			})
@@ -276,7 +278,7 @@ func (r *reader) turn() {
 			})
 			add("GET "+k, skip)
 			if !r.optIn {
-				took[len(took)-1] = keep(k)
+				elapsed[len(elapsed)-1] = keep(k)
 			}
 		case 3:
 			add("KEYS k*", skip) // a long read, which starts a new segment
@@ -293,7 +295,7 @@ func (r *reader) turn() {
 		}
 	}
 	r.send(lines...)
-	for _, take := range took {
+	for _, take := range elapsed {
 		take(r.next())
 	}
 }
@@ -306,13 +308,13 @@ func TestCachesAreNeverStale(t *testing.T) {
 	if testing.Short() {
 		rounds = 5
 	}
-	w := startWhole(t)
+	w := startFullStack(t)
 	modes := []string{"", " OPTIN", " NOLOOP", " BCAST", " BCAST NOLOOP PREFIX k", " OPTOUT"}
-	var readers []*reader
+	var readers []*cachingClient
 	for i, mode := range modes {
-		p := w.three(t)
+		p := w.dialRESP3(t)
 		p.want("CLIENT TRACKING ON"+mode, "OK")
-		readers = append(readers, &reader{
+		readers = append(readers, &cachingClient{
 			peer: p, cache: map[string]string{}, rnd: rand.New(rand.NewPCG(uint64(i), 5)),
 			optIn: mode == " OPTIN", noLoop: strings.Contains(mode, "NOLOOP"),
 		})
@@ -332,20 +334,20 @@ func TestCachesAreNeverStale(t *testing.T) {
 		for _, r := range readers {
 			group.Go(func() {
 				for range turns {
-					r.turn()
+					r.runPipeline()
 				}
 			})
 		}
 		group.Wait()
 		truth := w.dial(t)
 		eventually(t, "all keys with a TTL have expired", func() bool {
-			lives := 0
+			withTTL := 0
 			for i := range 8 {
 				if truth.do("PTTL k" + strconv.Itoa(i))[:2] != ":-" {
-					lives++
+					withTTL++
 				}
 			}
-			return lives == 0
+			return withTTL == 0
 		})
 		for _, r := range readers {
 			r.send("PING")
@@ -363,7 +365,7 @@ func TestCachesAreNeverStale(t *testing.T) {
 	}
 }
 
-func indexOf(all []*reader, r *reader) int {
+func indexOf(all []*cachingClient, r *cachingClient) int {
 	for i := range all {
 		if all[i] == r {
 			return i
@@ -404,8 +406,8 @@ func randomWrites(p *peer, rnd *rand.Rand) {
 // A forwarding node serves a tracking client's reads locally after a read barrier, even between
 // writes. It never forwards them.
 func TestTrackedReadsAreNotPassedOn(t *testing.T) {
-	r := start(t, forwarding(passed{}))
-	a, plain := r.three(t), r.three(t)
+	r := start(t, withForwarding(fakeForwarder{}))
+	a, plain := r.dialRESP3(t), r.dialRESP3(t)
 	a.want("CLIENT TRACKING ON", "OK")
 	before := r.node.confirms.Load()
 	a.want("GET k", "null")

@@ -17,19 +17,19 @@ import (
 // place. They do not run if the transaction is aborted. A queued SELECT determines the database of
 // the following commands as soon as it is queued.
 type transaction struct {
-	queue   []call       // owns copies of the arguments
-	exec    command.Exec // the non-local commands, as run by EXEC
-	db      int          // database of the next queued command
-	size    int          // memory of the queue, in bytes
-	broken  bool         // EXEC will fail, so commands are no longer stored
-	log     bool         // some command goes through the log
-	reads   bool         // some command reads the state
-	locals  bool         // some command is local
-	covered bool         // the client receives invalidations for the keys that it reads
-	tracked bool         // those keys must be added to the tracking table
+	queue     []call       // owns copies of the arguments
+	exec      command.Exec // the non-local commands, as run by EXEC
+	db        int          // database of the next queued command
+	size      int          // memory of the queue, in bytes
+	aborted   bool         // EXEC will fail, so commands are no longer stored
+	hasLogged bool         // some command goes through the log
+	hasReads  bool         // some command reads the state
+	hasLocals bool         // some command is local
+	covered   bool         // the client receives invalidations for the keys that it reads
+	tracked   bool         // those keys must be added to the tracking table
 	// Hash slot of all keys, for Redis Cluster clients; command.NoSlot without keys.
 	slot    int
-	crossed error // set if the keys span several slots
+	slotErr error // set if the keys span several slots
 }
 
 // Approximate memory overhead of a queued command and of each argument, in bytes.
@@ -37,12 +37,12 @@ const (
 	queuedOverhead = 64
 	argOverhead    = 24
 	// defaultQueueLimit limits the queue if MaxEntryBytes is not set.
-	queueMax = 64 << 20
+	defaultQueueLimit = 64 << 20
 )
 
 // abort makes EXEC fail and frees the queue.
-func (t *transaction) spoil() {
-	t.broken = true
+func (t *transaction) abort() {
+	t.aborted = true
 	t.queue, t.size = nil, 0
 }
 
@@ -53,16 +53,16 @@ func (t *transaction) add(q call, databases int) {
 	t.queue, t.size = append(t.queue, q), t.size+size
 	switch q.Spec.Do.Route {
 	case command.RouteRead:
-		t.reads = true
+		t.hasReads = true
 	case command.RouteLocal:
-		t.locals = true
-		if q.entry.selects {
+		t.hasLocals = true
+		if q.entry.isSelect {
 			if db, err := parseDB(q.Args[1], databases); err == nil {
 				t.db = db
 			}
 		}
 	default:
-		t.log = true
+		t.hasLogged = true
 	}
 }
 
@@ -89,20 +89,20 @@ func copyArgs(args [][]byte, size int) [][]byte {
 // queue queues a command for EXEC. As in Redis, its arguments are not validated until then.
 func (c *client) queue(s *step) {
 	t := c.tx
-	if !t.broken {
-		if t.size+queuedSize(s.call.Args) > c.srv.tuning().queueLimit() {
+	if !t.aborted {
+		if t.size+queuedSize(s.call.Args) > c.srv.runtimeConfig().queueLimit() {
 			c.reject(s.call.entry, resp.ErrEntryTooBig, s.muted)
 			return
 		}
-		t.add(s.call, c.srv.tuning().Databases)
-		if c.cluster && t.crossed == nil {
+		t.add(s.call, c.srv.runtimeConfig().Databases)
+		if c.cluster && t.slotErr == nil {
 			slot, _ := s.call.Spec.Slot(s.call.Args) // already validated
-			t.slot, t.crossed = command.SameSlot(t.slot, slot)
+			t.slot, t.slotErr = command.SameSlot(t.slot, slot)
 		}
-		c.card.tx.queued.Store(int64(t.size))
-		c.card.tx.multi.Store(int32(len(t.queue)))
+		c.info.tx.queued.Store(int64(t.size))
+		c.info.tx.multi.Store(int32(len(t.queue)))
 	}
-	c.answer(resp.Queued, s.muted)
+	c.sendReply(resp.Queued, s.muted)
 }
 
 // queueLimit returns the memory limit for a transaction's queue, and for its watched keys.
@@ -110,16 +110,16 @@ func (t *Tuning) queueLimit() int {
 	if t.MaxEntryBytes > 0 {
 		return t.MaxEntryBytes
 	}
-	return queueMax
+	return defaultQueueLimit
 }
 
 // endTransaction discards the transaction and unwatches all keys.
 func (c *client) endTransaction() {
 	c.tx = nil
-	c.card.tx.multi.Store(-1)
-	c.card.tx.queued.Store(0)
-	c.seen = watchList{}
-	c.card.tx.watched.Store(0)
+	c.info.tx.multi.Store(-1)
+	c.info.tx.queued.Store(0)
+	c.watched = watchList{}
+	c.info.tx.watched.Store(0)
 }
 
 // finishExec runs a transaction's local commands and assembles the EXEC reply. s.reply has one
@@ -131,47 +131,47 @@ func (c *client) endTransaction() {
 //
 // elapsed is the duration of the transaction. If it was slow, slow breaks it down, excluding
 // individually measured commands.
-func (c *client) finishExec(s *step, took time.Duration, slow *spent) resp.Value {
+func (c *client) finishExec(s *step, elapsed time.Duration, slow *timeBreakdown) resp.Value {
 	t := s.tx
 	if s.reply.Kind() != resp.KindArray {
 		return s.reply
 	}
 	replies := s.reply.Elems()
-	all, share, done := replies, took/time.Duration(max(len(t.queue), 1)), 0
-	if t.locals {
+	all, share, done := replies, elapsed/time.Duration(max(len(t.queue), 1)), 0
+	if t.hasLocals {
 		all = make([]resp.Value, len(t.queue))
 	}
-	settling, room := c.seg.settling, int64(maxLocalReplies)
-	c.seg.settling = true // a local command must not rerun the segment that contains its EXEC
+	executing, budget := c.seg.executing, int64(maxLocalReplies)
+	c.seg.executing = true // a local command must not rerun the segment that contains its EXEC
 	for i := range t.queue {
 		q := &t.queue[i]
 		if q.Spec.Do.Route == command.RouteLocal {
-			all[i] = c.localInExec(q, s.muted, &room)
+			all[i] = c.localInExec(q, s.muted, &budget)
 			continue
 		}
 		if len(replies) > 0 {
-			all[i], replies = c.reached(q, replies[0]), replies[1:]
+			all[i], replies = c.publishReply(q, replies[0]), replies[1:]
 			c.record.count(q, all[i], share)
 			if slow != nil {
 				slow.running += t.exec.RanFor(done)
-				c.record.noteSlow(q, slow)
+				c.record.recordSlow(q, slow)
 			}
 			done++
 		}
-		if t.locals {
+		if t.hasLocals {
 			c.sess.track.invalidate(t, &q.Call)
 		}
 	}
-	c.seg.settling = settling
+	c.seg.executing = executing
 	return resp.Array(all...)
 }
 
 // localInExec runs a local command of a transaction and returns its reply. budget is the memory
 // left for local replies; once it is exhausted, further local commands are rejected.
-func (c *client) localInExec(q *call, muted bool, room *int64) resp.Value {
+func (c *client) localInExec(q *call, muted bool, budget *int64) resp.Value {
 	// The user's rules may have changed since MULTI, possibly by this transaction.
-	err := cmp.Or(refuseUnauthenticated(c, q.entry, q.Args), refusePermission(c, q.entry, q.Args))
-	if err == nil && *room < 0 {
+	err := cmp.Or(checkAuth(c, q.entry, q.Args), checkPermission(c, q.entry, q.Args))
+	if err == nil && *budget < 0 {
 		err = resp.ErrWork
 	}
 	if err != nil {
@@ -179,28 +179,28 @@ func (c *client) localInExec(q *call, muted bool, room *int64) resp.Value {
 		c.record.count(q, reply, 0)
 		return reply
 	}
-	late := len(c.replies.late)
-	reply := c.local(&step{call: *q})
-	*room -= reply.Memory()
-	for _, v := range c.replies.late[late:] {
-		*room -= v.Memory()
+	late := len(c.replies.deferred)
+	reply := c.callLocal(&step{call: *q})
+	*budget -= reply.Memory()
+	for _, v := range c.replies.deferred[late:] {
+		*budget -= v.Memory()
 	}
-	if !muted && reply.Kind() == resp.KindNone && len(c.replies.late) > late {
-		reply = c.replies.late[late]
-		c.replies.late = slices.Delete(c.replies.late, late, late+1)
+	if !muted && reply.Kind() == resp.KindNone && len(c.replies.deferred) > late {
+		reply = c.replies.deferred[late]
+		c.replies.deferred = slices.Delete(c.replies.deferred, late, late+1)
 	}
 	return reply
 }
 
 // inExec reports whether the running command is part of a transaction.
-func (c *client) inExec() bool { return c.seg.settling }
+func (c *client) inExec() bool { return c.seg.executing }
 
 const (
 	// maxWatched limits the number of watched keys. Their total size has the same limit as the
 	// queue, because EXEC writes them to the log.
 	maxWatched = 100_000
 	// watchSearchDepth is the number of watched keys that are searched for a duplicate.
-	searchWatched = 64
+	watchSearchDepth = 64
 )
 
 // watchList holds the watched keys and their versions at the time of WATCH.
@@ -213,7 +213,7 @@ type watchList struct {
 // The version from the first WATCH of a key is the one that counts.
 func (w *watchList) missing(db int, keys [][]byte) (names [][]byte, size int) {
 	for _, k := range keys {
-		known := slices.ContainsFunc(w.keys[:min(len(w.keys), searchWatched)], func(w command.Watched) bool {
+		known := slices.ContainsFunc(w.keys[:min(len(w.keys), watchSearchDepth)], func(w command.Watched) bool {
 			return w.DB == db && bytes.Equal(w.Key, k)
 		})
 		if !known {

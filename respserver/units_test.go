@@ -55,15 +55,15 @@ func TestPartsMakeTheWhole(t *testing.T) {
 
 // P7: WAIT polls a failed replica less and less often, but still notices its recovery promptly.
 func TestWaitingCostsLittle(t *testing.T) {
-	questions, every := 0, firstPoll
-	for waited := time.Duration(0); waited < 10*time.Minute; waited += every {
-		questions++
-		if every = nextPoll(every, waited); every > max(waitPoll, waited/lateBy) {
-			t.Fatalf("after waiting %v, the poll interval is %v", waited, every)
+	polls, interval := 0, minPollInterval
+	for waited := time.Duration(0); waited < 10*time.Minute; waited += interval {
+		polls++
+		if interval = nextPoll(interval, waited); interval > max(waitPoll, waited/pollDelayDivisor) {
+			t.Fatalf("after waiting %v, the poll interval is %v", waited, interval)
 		}
 	}
-	if questions > 1000 {
-		t.Errorf("%d polls in ten minutes", questions)
+	if polls > 1000 {
+		t.Errorf("%d polls in ten minutes", polls)
 	}
 }
 
@@ -74,17 +74,17 @@ func TestManyClientsAreCountedNowAndThen(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := New(Config{Table: table})
-	for id := range int64(2 * crowdedFrom) {
+	for id := range int64(2 * minClientsForCache) {
 		s.mu.clients[id] = &client{}
-		if got := s.Stats().Connected; id < crowdedFrom && got != int(id)+1 {
+		if got := s.Stats().Connected; id < minClientsForCache && got != int(id)+1 {
 			t.Fatalf("%d of %d clients are counted", got, id+1)
 		}
 	}
-	if got := s.Stats().Connected; got != crowdedFrom {
+	if got := s.Stats().Connected; got != minClientsForCache {
 		t.Errorf("%d clients are counted in the same tick, want the cached count", got)
 	}
 	s.tick.Add(1)
-	if got := s.Stats().Connected; got != 2*crowdedFrom {
+	if got := s.Stats().Connected; got != 2*minClientsForCache {
 		t.Errorf("%d clients are counted later", got)
 	}
 }
@@ -93,7 +93,7 @@ func TestHuman(t *testing.T) {
 	for n, want := range map[int64]string{
 		0: "0B", 1023: "1023B", 1024: "1.00K", 1536: "1.50K", 1 << 20: "1.00M", 5 << 30: "5.00G", 3 << 40: "3.00T", 1 << 52: "4096.00T",
 	} {
-		if got := human(n); got != want {
+		if got := humanBytes(n); got != want {
 			t.Errorf("human(%d) = %s, want %s", n, got, want)
 		}
 	}
@@ -130,11 +130,11 @@ func TestErrorCodesAreBounded(t *testing.T) {
 	n.count("ERR a")
 	n.count("ERR b")
 	n.count("WRONGTYPE c")
-	for i := range 10 * errorCodes {
+	for i := range 10 * maxErrorCodes {
 		n.count(resp.Error("CODE" + string([]byte{'A' + byte(i/26), 'A' + byte(i%26)}) + " x"))
 	}
 	list := n.list()
-	if len(list) != errorCodes || n.sum.Load() != 3+10*errorCodes {
+	if len(list) != maxErrorCodes || n.sum.Load() != 3+10*maxErrorCodes {
 		t.Errorf("%d codes, %d errors", len(list), n.sum.Load())
 	}
 	for _, e := range list {
@@ -157,14 +157,14 @@ func TestParseInt(t *testing.T) {
 }
 
 // newLifecycle returns the lifecycle of an in-memory connection, and the client's end.
-func newLife(t *testing.T) (*lifecycle, net.Conn) {
+func newLifecycle(t *testing.T) (*lifecycle, net.Conn) {
 	t.Helper()
-	ours, theirs := net.Pipe()
-	t.Cleanup(func() { _ = theirs.Close() })
+	holdfast, other := net.Pipe()
+	t.Cleanup(func() { _ = other.Close() })
 	l := new(lifecycle)
-	l.init(context.Background(), clientconn.NewSocket(ours), 0)
+	l.init(context.Background(), clientconn.NewSocket(holdfast), 0)
 	t.Cleanup(l.close)
-	return l, theirs
+	return l, other
 }
 
 func closed(conn net.Conn) bool {
@@ -176,13 +176,13 @@ func closed(conn net.Conn) bool {
 
 // An idle connection closes immediately. A busy one closes when it finishes its pipeline.
 func TestCloseAfterReply(t *testing.T) {
-	l, peer := newLife(t)
+	l, peer := newLifecycle(t)
 	l.closeAfterReply()
 	if !closed(peer) || l.begin(1) || l.ctx.Err() == nil {
 		t.Error("an idle connection stayed open")
 	}
 
-	l, peer = newLife(t)
+	l, peer = newLifecycle(t)
 	if !l.begin(1) {
 		t.Fatal("a new connection cannot start a pipeline")
 	}
@@ -197,7 +197,7 @@ func TestCloseAfterReply(t *testing.T) {
 
 // A blocked connection is woken, even if the close was requested before it blocked.
 func TestUnblock(t *testing.T) {
-	l, _ := newLife(t)
+	l, _ := newLifecycle(t)
 	l.begin(1)
 	if l.unblock(wakeTimeout) {
 		t.Error("woken while not blocked")
@@ -231,7 +231,7 @@ func TestUnblock(t *testing.T) {
 
 // Idle and wait times are measured from the last state change.
 func TestLifeTimes(t *testing.T) {
-	l, _ := newLife(t)
+	l, _ := newLifecycle(t)
 	l.begin(10)
 	if l.idleFor(100) != -1 {
 		t.Error("idle while busy")
@@ -240,11 +240,11 @@ func TestLifeTimes(t *testing.T) {
 	if got := l.idleFor(25); got != 5 {
 		t.Errorf("idle for %d", got)
 	}
-	if got := l.waitsFor(25); got != 0 {
+	if got := l.waitingFor(25); got != 0 {
 		t.Errorf("waiting for %d", got)
 	}
-	l.waits.Store(21)
-	if got := l.waitsFor(25); got != 4 {
+	l.waitStart.Store(21)
+	if got := l.waitingFor(25); got != 4 {
 		t.Errorf("waiting for %d", got)
 	}
 }
@@ -277,8 +277,8 @@ func TestParseShutdown(t *testing.T) {
 
 // Repeated slot scans use at most a fifth of a CPU, regardless of the number of keys.
 func TestLooksThroughTheKeysAreFollowedByAPause(t *testing.T) {
-	var s census
-	if s.looked(10*time.Second, 11*time.Second); s.rest != 15*time.Second {
-		t.Errorf("after a one-second scan the pause ends at %v", s.rest)
+	var s slotCounts
+	if s.recordScan(10*time.Second, 11*time.Second); s.nextScan != 15*time.Second {
+		t.Errorf("after a one-second scan the pause ends at %v", s.nextScan)
 	}
 }

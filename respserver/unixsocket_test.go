@@ -14,7 +14,7 @@ import (
 )
 
 // serveUnix adds a Unix socket listener to a server, and returns its path and a dial function.
-func serveUnix(t *testing.T, r *rig) (path string, dial func() *peer) {
+func serveUnix(t *testing.T, r *testServer) (path string, dial func() *peer) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "s")
 	l, err := new(net.ListenConfig).Listen(t.Context(), "unix", path)
@@ -50,7 +50,7 @@ func TestUnixSocketClients(t *testing.T) {
 	p.want("DEBUG SLEEP 0", "OK")
 	other.want("GET a", "1")
 	other.send("CLIENT LIST TYPE normal")
-	list := show(other.read())
+	list := formatReply(other.read())
 	for _, want := range []string{" addr=" + path + ":0 laddr=" + path + ":0 ", " flags=U ", " flags=N "} {
 		if !strings.Contains(list, want) {
 			t.Errorf("CLIENT LIST returned %q, want %q", list, want)

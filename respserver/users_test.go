@@ -30,7 +30,7 @@ func TestUsersAreServedAsRedisServesThem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := startWhole(t)
+	w := startFullStack(t)
 	for _, proto := range []int{2, 3} {
 		session, err := script.Dial(w.addr, proto)
 		if err != nil {
@@ -45,7 +45,7 @@ func TestUsersAreServedAsRedisServesThem(t *testing.T) {
 // still have permission stay connected.
 func TestSubscriptionsEndWithThePermission(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
-	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Hub = hub })
+	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Hub = hub })
 	admin := w.dial(t)
 	for i, change := range []string{"resetchannels", "resetchannels &news", "clearselectors", "DEL", "off"} {
 		stays := i == 1 || i == 4
@@ -72,7 +72,7 @@ func TestSubscriptionsEndWithThePermission(t *testing.T) {
 
 // P7: Only unrestricted users can redirect invalidations to another user's connection.
 func TestInvalidationsGoToTheOwnUser(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	admin, p, same := w.dial(t), w.dial(t), w.dial(t)
 	admin.want("ACL SETUSER shop on >pw +@all ~session:*", "OK")
 	p.want("AUTH shop pw", "OK")
@@ -86,7 +86,7 @@ func TestInvalidationsGoToTheOwnUser(t *testing.T) {
 // P7: CLIENT TRACKING BCAST reveals key names, which may be tokens. It is limited to the user's key
 // patterns, and stops when they are revoked.
 func TestNamesOfKeysAreForThoseWhoMayUseThem(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	admin := w.dial(t)
 	admin.want("ACL SETUSER shop on >pw +@all ~session:* %R~cart* ~a?c*", "OK")
 	const noKey = "!NOPERM this user has no permissions to access one of the keys used as arguments"
@@ -112,7 +112,7 @@ func TestNamesOfKeysAreForThoseWhoMayUseThem(t *testing.T) {
 // P7: Key enumeration is limited to the user's key patterns in views, transactions and frozen
 // views.
 func TestSearchesShowTheKeysOfTheUser(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	admin := w.dial(t)
 	admin.want("ACL SETUSER shop on >pw +@all ~shop:* (%R~cart:* +get)", "OK")
 	admin.want("MSET shop:1 x cart:1 x other:1 x", "OK")
@@ -151,7 +151,7 @@ func TestSearchesShowTheKeysOfTheUser(t *testing.T) {
 func TestFailedLoginsDelayThemselvesOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, srv, dial := serveMemory(t, withPassword)
-		began := time.Now()
+		started := time.Now()
 		const many, at = 200, "10.0.0.9:1"
 		flood := make([]*peer, many)
 		for i := range flood {
@@ -165,14 +165,14 @@ func TestFailedLoginsDelayThemselvesOnly(t *testing.T) {
 			good.want("SET a 1", "OK")
 			_ = good.conn.Close()
 		}
-		if took := time.Since(began); took != 0 {
-			t.Errorf("others waited for %v", took)
+		if elapsed := time.Since(started); elapsed != 0 {
+			t.Errorf("others waited for %v", elapsed)
 		}
 		var waited []time.Duration
 		for range 8 {
 			flood[0].wantAll(wrongPass)
-			waited = append(waited, time.Since(began))
-			began = time.Now()
+			waited = append(waited, time.Since(started))
+			started = time.Now()
 			flood[0].send("AUTH wrong")
 		}
 		if !slices.IsSorted(waited) || waited[0] < 10*time.Millisecond || waited[7] != time.Second {
@@ -200,26 +200,26 @@ func TestFloodOfBadLogins(t *testing.T) {
 	for range 100 {
 		flood.Go(func() {
 			for !ended.Load() {
-				attempt(r.addr)
+				failLogin(r.addr)
 			}
 		})
 	}
-	took := make([]time.Duration, 5000)
-	for i := range took {
-		began := time.Now()
+	elapsed := make([]time.Duration, 5000)
+	for i := range elapsed {
+		started := time.Now()
 		p.want("GET a", "null")
-		took[i] = time.Since(began)
+		elapsed[i] = time.Since(started)
 	}
-	slices.Sort(took)
-	if p99 := took[len(took)*99/100]; p99 > 10*time.Millisecond {
+	slices.Sort(elapsed)
+	if p99 := elapsed[len(elapsed)*99/100]; p99 > 10*time.Millisecond {
 		t.Errorf("p99 latency is %v", p99)
 	}
-	t.Logf("median %v, p99 %v, %d connections", took[len(took)/2], took[len(took)*99/100], r.Stats().Received)
+	t.Logf("median %v, p99 %v, %d connections", elapsed[len(elapsed)/2], elapsed[len(elapsed)*99/100], r.Stats().Received)
 }
 
 // failLogin attempts an invalid login on a new connection.
-func attempt(addr string) {
-	conn, err := net.DialTimeout("tcp", addr, testBound)
+func failLogin(addr string) {
+	conn, err := net.DialTimeout("tcp", addr, testTimeout)
 	if err != nil {
 		return
 	}
@@ -260,7 +260,7 @@ func FuzzBeforeLogin(f *testing.F) {
 					t.Fatalf("%q is not a valid reply: %v", replies, err)
 				}
 				// Replies to QUIT and RESET.
-				if got := show(v); got != "OK" && got != "RESET" && !v.IsError() {
+				if got := formatReply(v); got != "OK" && got != "RESET" && !v.IsError() {
 					t.Fatalf("a client without a password got %s", got)
 				}
 				replies = replies[n:]
@@ -285,58 +285,58 @@ func allReplies(conn net.Conn, request []byte) []byte {
 }
 
 // swappableUsers is a user set that tests can replace.
-type changing struct{ atomic.Pointer[acl.Users] }
+type swappableUsers struct{ atomic.Pointer[acl.Users] }
 
-func (c *changing) Users() *acl.Users { return c.Load() }
+func (c *swappableUsers) Users() *acl.Users { return c.Load() }
 
 // P7: A starting node uses its configured users until it has the cluster's. A login from that
 // period survives only if the cluster has the same user and password.
 func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 	interim, secret := respserver.PortUsers("").Interim(), respserver.PortUsers("secret")
-	users := new(changing)
+	users := new(swappableUsers)
 	users.Store(interim)
 	r := start(t, func(c *respserver.Config) { c.Users = users })
-	stranger := r.dial(t)
-	stranger.want("SET a b", "OK")
+	anonymous := r.dial(t)
+	anonymous.want("SET a b", "OK")
 	users.Store(secret)
-	stranger.want("GET a", "!NOAUTH Authentication required.")
-	stranger.wantClosed()
+	anonymous.want("GET a", "!NOAUTH Authentication required.")
+	anonymous.wantClosed()
 
 	users.Store(secret.Interim())
-	friend := r.dial(t)
-	friend.want("AUTH secret", "OK")
+	valid := r.dial(t)
+	valid.want("AUTH secret", "OK")
 	users.Store(secret)
-	friend.want("GET a", "b")
+	valid.want("GET a", "b")
 	users.Store(respserver.PortUsers("another")) // as in Redis, a password change logs out no one
-	friend.want("GET a", "b")
+	valid.want("GET a", "b")
 }
 
 // P7: A node has stale users while it is starting or partitioned from the master. A login with an
 // outdated password is revoked once the node catches up. Valid logins persist, as in Redis.
 func TestOldPasswordsGiveNoLastingLogin(t *testing.T) {
 	for _, behind := range []respserver.Role{{Loading: true}, {}} {
-		users := new(changing)
+		users := new(swappableUsers)
 		users.Store(respserver.PortUsers("old"))
 		r := start(t, func(c *respserver.Config) { c.Users = users })
 		r.node.setRole(behind)
-		thief := r.dial(t)
-		thief.want("AUTH old", "OK")
+		stale := r.dial(t)
+		stale.want("AUTH old", "OK")
 		users.Store(respserver.PortUsers("new"))
-		friend := r.dial(t)
-		friend.want("AUTH new", "OK")
+		valid := r.dial(t)
+		valid.want("AUTH new", "OK")
 		r.node.setRole(respserver.Role{LinkUp: true})
-		thief.want("GET a", "!NOAUTH Authentication required.")
-		thief.wantClosed()
-		friend.want("GET a", "null")
+		stale.want("GET a", "!NOAUTH Authentication required.")
+		stale.wantClosed()
+		valid.want("GET a", "null")
 		users.Store(respserver.PortUsers("newer"))
-		friend.want("GET a", "null")
+		valid.want("GET a", "null")
 	}
 }
 
 // P7: A login as a deleted user does not carry over to a new user with the same name.
 func TestUsersWhoAreCreatedAgainAreOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // no tick runs between the changes and the next command
-		users := new(changing)
+		users := new(swappableUsers)
 		shop := func(born uint64, rules ...string) *acl.Users {
 			u, err := acl.New("shop").With(append(rules, "on", "~*", "+@all")...)
 			if err != nil {

@@ -20,7 +20,7 @@ type Waits struct {
 	mu struct {
 		sync.Mutex
 		last uint64 // most recently assigned Seq
-		open map[store.WaitID]*wait
+		open map[store.WaitID]*waiter
 	}
 }
 
@@ -38,37 +38,37 @@ type WaitsConfig struct {
 // NewWaiters returns an empty set of waiters.
 func NewWaits(cfg WaitsConfig) *Waits {
 	w := &Waits{cfg: cfg}
-	w.mu.open = map[store.WaitID]*wait{}
+	w.mu.open = map[store.WaitID]*waiter{}
 	return w
 }
 
 // waiter is one blocking command.
-type wait struct {
-	id    store.WaitID
-	ended chan ending // buffered for the single result
-	rouse func()      // called after the result is sent
-	waits bool        // known to be blocked; guarded by Waiters.mu
-	stop  func()      // stops cancellation attempts; nil if there are none
+type waiter struct {
+	id      store.WaitID
+	result  chan waitResult // buffered for the single result
+	wake    func()          // called after the result is sent
+	blocked bool            // known to be blocked; guarded by Waiters.mu
+	stop    func()          // stops cancellation attempts; nil if there are none
 }
 
 // waitResult is the result of a blocking command. The outcome is Replied, InDoubt, or Refused if
 // the command has not consumed an element and never will.
-type ending struct {
+type waitResult struct {
 	outcome command.Outcome
 	reply   resp.Value
 }
 
-func (w *Waits) begin(rouse func()) *wait {
+func (w *Waits) register(wake func()) *waiter {
 	process := w.cfg.Process()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.last++
-	x := &wait{id: store.WaitID{Process: process, Seq: w.mu.last}, ended: make(chan ending, 1), rouse: rouse}
+	x := &waiter{id: store.WaitID{Process: process, Seq: w.mu.last}, result: make(chan waitResult, 1), wake: wake}
 	w.mu.open[x.id] = x
 	return x
 }
 
-func (w *Waits) forget(x *wait) {
+func (w *Waits) unregister(x *waiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.mu.open, x.id)
@@ -81,19 +81,19 @@ func (w *Waits) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
 	delete(w.mu.open, id)
 	w.mu.Unlock()
 	if x != nil {
-		x.end(ending{o, reply})
+		x.complete(waitResult{o, reply})
 	}
 }
 
 // Lost completes all waiters as in doubt, because the node has skipped part of the log.
-func (w *Waits) Lost() { w.lose(func(*wait) bool { return true }) }
+func (w *Waits) Lost() { w.failInDoubt(func(*waiter) bool { return true }) }
 
 // Deposed completes the blocked waiters as in doubt, because the node is no longer master. Waiters
 // that are still being submitted may reach the next master.
-func (w *Waits) Deposed() { w.lose(func(x *wait) bool { return x.waits }) }
+func (w *Waits) Deposed() { w.failInDoubt(func(x *waiter) bool { return x.blocked }) }
 
-func (w *Waits) lose(which func(x *wait) bool) {
-	var lost []*wait
+func (w *Waits) failInDoubt(which func(x *waiter) bool) {
+	var lost []*waiter
 	w.mu.Lock()
 	for id, x := range w.mu.open {
 		if which(x) {
@@ -103,7 +103,7 @@ func (w *Waits) lose(which func(x *wait) bool) {
 	}
 	w.mu.Unlock()
 	for _, x := range lost {
-		x.end(ending{outcome: command.InDoubt})
+		x.complete(waitResult{outcome: command.InDoubt})
 	}
 }
 
@@ -114,16 +114,16 @@ func (w *Waits) Has(id store.WaitID) bool {
 	return w.mu.open[id] != nil
 }
 
-func (w *Waits) enter(x *wait) {
+func (w *Waits) markBlocked(x *waiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	x.waits = true
+	x.blocked = true
 }
 
 // complete must be called once, after x has been unregistered.
-func (x *wait) end(e ending) {
-	x.ended <- e
-	x.rouse()
+func (x *waiter) complete(e waitResult) {
+	x.result <- e
+	x.wake()
 	if x.stop != nil {
 		x.stop()
 	}
@@ -131,8 +131,8 @@ func (x *wait) end(e ending) {
 
 // cancel cancels a waiter through the log, retrying until it succeeds, the waiter completes or
 // cancelTimeout expires.
-func (w *Waits) leave(x *wait) {
-	ctx, cancel := w.cfg.Timeouts.WithTimeout(context.Background(), leaveBound)
+func (w *Waits) cancel(x *waiter) {
+	ctx, cancel := w.cfg.Timeouts.WithTimeout(context.Background(), cancelTimeout)
 	defer cancel()
 	w.mu.Lock()
 	if w.mu.open[x.id] != nil {
@@ -140,47 +140,47 @@ func (w *Waits) leave(x *wait) {
 	}
 	w.mu.Unlock()
 	for ctx.Err() == nil && w.cfg.End(ctx, x.id) != nil {
-		clock.Pause(ctx, leavePause)
+		clock.Pause(ctx, cancelRetryInterval)
 	}
 }
 
 const (
 	// cancelTimeout limits how long canceling a waiter may take.
-	leaveBound = 2 * time.Second
-	leavePause = 20 * time.Millisecond
+	cancelTimeout       = 2 * time.Second
+	cancelRetryInterval = 20 * time.Millisecond
 )
 
 // runBlocking executes a blocking command. The client's later commands wait for it.
-func (c *client) runWaiting(s *step) {
-	if !c.settleBefore(s.call.entry, s.muted) {
+func (c *client) runBlocking(s *step) {
+	if !c.runSegmentBefore(s.call.entry, s.muted) {
 		return
 	}
 	if c.srv.cfg.Waits != nil {
-		s.wait = c.srv.cfg.Waits.begin(c.life.rouse)
+		s.waiter = c.srv.cfg.Waits.register(c.lc.interruptSleep)
 	}
 	c.seg.add(s)
-	c.settle()
+	c.runSegment()
 }
 
 // await waits for a blocking step to complete, unless the log has already answered it.
 func (c *client) await(s *step) {
-	x := s.wait
-	defer c.srv.cfg.Waits.forget(x)
+	x := s.waiter
+	defer c.srv.cfg.Waits.unregister(x)
 	switch {
-	case c.seg.lost: // the waiter may have been registered anyway
-		c.srv.endWait(x)
+	case c.seg.inDoubt: // the waiter may have been registered anyway
+		c.srv.cancelWaiter(x)
 		return
 	case s.reply.Kind() != resp.KindNone:
 		return
 	}
-	c.srv.cfg.Waits.enter(x)
-	began := now()
+	c.srv.cfg.Waits.markBlocked(x)
+	started := now()
 	if c.replies.flush() != nil { // do not delay earlier replies
-		c.srv.endWait(x)
+		c.srv.cancelWaiter(x)
 		return
 	}
 	e, why := c.sleep(x, s.call.Spec.Do.Wait(s.call.Args).Timeout)
-	c.seg.timing.began += now() - began
+	c.seg.timing.started += now() - started
 	switch {
 	case e.outcome == command.Replied:
 		s.reply = e.reply
@@ -189,13 +189,13 @@ func (c *client) await(s *step) {
 	case e.outcome == command.Refused && why == wakeError:
 		s.reply = errUnblockedReply
 	default: // the client has disconnected, or must retry on the new master
-		c.life.ending = true
+		c.lc.closing = true
 	}
 	// A former master's waiters are canceled by its successor.
 	if e.outcome == command.InDoubt && !c.state.role.Master {
-		c.srv.endWait(x)
+		c.srv.cancelWaiter(x)
 	}
-	c.life.ending = c.life.ending || why.ends()
+	c.lc.closing = c.lc.closing || why.closes()
 }
 
 var errUnblockedReply = resp.Err(resp.ErrUnblocked)
@@ -203,16 +203,16 @@ var errUnblockedReply = resp.Err(resp.ErrUnblocked)
 // sleep waits until x completes or a nonzero timeout expires. If the wait was interrupted, why is
 // the reason. The connection's goroutine sleeps in a read, so a blocked client needs no extra
 // goroutine. Push messages are still delivered.
-func (c *client) sleep(x *wait, timeout time.Duration) (e ending, why wakeup) {
-	c.replies.turn.Unlock()
-	defer c.replies.turn.Lock()
+func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wakeup) {
+	c.replies.mu.Unlock()
+	defer c.replies.mu.Lock()
 	until := now() + timeout
-	woken, unblocked := c.life.sleep(timeout, func() bool {
-		if role := c.srv.cfg.Roles.Role(); !role.serves() {
+	woken, unblocked := c.lc.sleep(timeout, func() bool {
+		if role := c.srv.cfg.Roles.Role(); !role.actsAsMaster() {
 			// The client was not blocked yet at the role change; see survivesStepDown.
-			c.life.unblock(wakeClosing)
+			c.lc.unblock(wakeClosing)
 		}
-		return len(x.ended) > 0
+		return len(x.result) > 0
 	})
 	defer unblocked()
 	var expired <-chan time.Time
@@ -222,19 +222,19 @@ func (c *client) sleep(x *wait, timeout time.Duration) (e ending, why wakeup) {
 		expired = t.C
 	}
 	select {
-	case e = <-x.ended:
-		return e, wakeNobody
+	case e = <-x.result:
+		return e, wakeNone
 	case why = <-woken:
 	case <-expired:
 		why = wakeTimeout
-	case <-c.life.ctx.Done():
-		why = wakeGone
+	case <-c.lc.ctx.Done():
+		why = wakeDisconnected
 	}
-	c.srv.endWait(x)
-	bound, cancel := c.srv.cfg.Timeouts.WithTimeout(context.Background(), leaveBound)
+	c.srv.cancelWaiter(x)
+	bound, cancel := c.srv.cfg.Timeouts.WithTimeout(context.Background(), cancelTimeout)
 	defer cancel()
 	select {
-	case e = <-x.ended: // an element may have arrived first
+	case e = <-x.result: // an element may have arrived first
 	case <-bound.Done():
 		e.outcome = command.InDoubt
 	}
@@ -242,6 +242,6 @@ func (c *client) sleep(x *wait, timeout time.Duration) (e ending, why wakeup) {
 }
 
 // cancelWaiter cancels x asynchronously.
-func (s *Server) endWait(x *wait) {
-	s.tasks.conns.Go(func() { s.cfg.Waits.leave(x) })
+func (s *Server) cancelWaiter(x *waiter) {
+	s.tasks.conns.Go(func() { s.cfg.Waits.cancel(x) })
 }

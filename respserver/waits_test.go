@@ -12,22 +12,22 @@ import (
 )
 
 // sendBlocking sends a blocking command and waits until n clients are blocked.
-func (p *peer) blocks(r *rig, n int, line string) {
+func (p *peer) sendBlocking(r *testServer, n int, line string) {
 	p.tb.Helper()
 	p.send(line)
 	eventually(p.tb, line+" is blocked", func() bool { return r.Stats().Blocked == n })
 }
 
 // blockingCase is a set of blocked clients and the commands that another client then sends.
-type scene struct {
-	waiting []string // one command per client, in order
-	does    []string
+type blockingCase struct {
+	waiting  []string // one command per client, in order
+	commands []string
 }
 
 // Blocked clients receive the same elements as from redis-server: in FIFO order, and only after a
 // transaction has finished.
 func TestWaitingClientsAreServedAsByRedis(t *testing.T) {
-	scenes := []scene{
+	scenes := []blockingCase{
 		{[]string{"BLPOP k 0"}, []string{"RPUSH k a b"}},
 		{[]string{"BLPOP k 0", "BRPOP k 0", "BLPOP k 0"}, []string{"RPUSH k a b c d"}},
 		{[]string{"BLPOP k 0", "BLPOP k 0"}, []string{"RPUSH k a", "LPOP k", "RPUSH k b", "LPOP k", "RPUSH k c"}},
@@ -55,18 +55,18 @@ func TestWaitingClientsAreServedAsByRedis(t *testing.T) {
 		{[]string{"BLPOP k 0"}, []string{"MULTI", "BLPOP k 0", "BLMOVE k m LEFT LEFT 0", "BZPOPMIN k 0", "EXEC", "RPUSH k x"}},
 	}
 	redis := testkit.StartRedis(t)
-	w := startWhole(t)
+	w := startFullStack(t)
 	for _, proto := range []string{"2", "3"} {
 		for _, s := range scenes {
-			if got, want := s.play(t, w.addr, proto), s.play(t, redis.Addr(), proto); !slices.Equal(got, want) {
-				t.Errorf("RESP%s, %s; then %s:\n got %s\nwant %s", proto, strings.Join(s.waiting, ", "), strings.Join(s.does, ", "), got, want)
+			if got, want := s.run(t, w.addr, proto), s.run(t, redis.Addr(), proto); !slices.Equal(got, want) {
+				t.Errorf("RESP%s, %s; then %s:\n got %s\nwant %s", proto, strings.Join(s.waiting, ", "), strings.Join(s.commands, ", "), got, want)
 			}
 		}
 	}
 }
 
 // run returns the active client's replies, the blocked clients' replies, and the final key types.
-func (s *scene) play(t *testing.T, addr, proto string) (seen []string) {
+func (s *blockingCase) run(t *testing.T, addr, proto string) (seen []string) {
 	t.Helper()
 	actor := dialPeer(t, addr)
 	defer func() { _ = actor.conn.Close() }()
@@ -86,7 +86,7 @@ func (s *scene) play(t *testing.T, addr, proto string) (seen []string) {
 		eventually(t, line+" is blocked", func() bool { return blocked() == fmt.Sprint(i+1) })
 		waiting = append(waiting, p)
 	}
-	for _, line := range s.does {
+	for _, line := range s.commands {
 		seen = append(seen, actor.do(line))
 	}
 	// Force a reply from clients that are still blocked.
@@ -97,7 +97,7 @@ func (s *scene) play(t *testing.T, addr, proto string) (seen []string) {
 		}
 	}
 	for _, p := range waiting {
-		seen = append(seen, show(p.read()))
+		seen = append(seen, formatReply(p.read()))
 	}
 	for _, key := range []string{"a", "b", "c", "j", "k", "m"} {
 		seen = append(seen, actor.do("TYPE "+key))
@@ -108,7 +108,7 @@ func (s *scene) play(t *testing.T, addr, proto string) (seen []string) {
 // A blocking command returns on timeout or CLIENT UNBLOCK. Later commands of the client wait for
 // it.
 func TestWaitsEnd(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	q.want("CLIENT ID", ":2")
 	p.want("CLIENT ID", ":1")
@@ -130,14 +130,14 @@ func TestWaitsEnd(t *testing.T) {
 	}
 	q.want("RPUSH k x", ":1")
 	q.want("EXISTS k", ":1")
-	if n := w.kept.Waiting(); n != 0 {
+	if n := w.store.Waiting(); n != 0 {
 		t.Errorf("%d waiters remain in the store", n)
 	}
 }
 
 // A blocked client uses no more goroutines than an idle one.
 func TestWaitingCostsNoGoroutine(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	const clients = 50
 	var all []*peer
 	for range clients {
@@ -147,31 +147,31 @@ func TestWaitingCostsNoGoroutine(t *testing.T) {
 	}
 	idle := runtime.NumGoroutine()
 	for i, p := range all {
-		p.blocks(w.rig, i+1, "BLPOP k 100")
+		p.sendBlocking(w.testServer, i+1, "BLPOP k 100")
 	}
 	eventually(t, "the temporary goroutines have exited", func() bool { return runtime.NumGoroutine() < idle+clients/5 })
 }
 
 // A disconnected client's waiter is removed and consumes no element.
 func TestClientsThatGoAwayTakeNothing(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	q := w.dial(t)
 	for _, much := range []int{0, 100, 100_000} { // bytes sent after the command
 		p := w.dial(t)
-		p.blocks(w.rig, 1, "BLPOP k 0")
+		p.sendBlocking(w.testServer, 1, "BLPOP k 0")
 		p.sendBytes([]byte(strings.Repeat("x", much)))
 		_ = p.conn.Close()
-		eventually(t, "the waiter is removed", func() bool { return w.kept.Waiting() == 0 })
+		eventually(t, "the waiter is removed", func() bool { return w.store.Waiting() == 0 })
 		q.want("RPUSH k x", ":1")
 		q.want("LPOP k", "x")
 	}
 }
 
 func TestWaitingClientsCanBeKilled(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	p.want("CLIENT ID", ":1")
-	p.blocks(w.rig, 1, "BLPOP k 0")
+	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
 	q.want("CLIENT KILL ID 1", ":1")
 	p.wantClosed()
 	q.want("RPUSH k x", ":1")
@@ -181,12 +181,12 @@ func TestWaitingClientsCanBeKilled(t *testing.T) {
 // P5: When the master steps down, blocked clients are closed, and their waiters consume no elements
 // later.
 func TestClientsThatWaitAreClosedWithTheMaster(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	p := w.dial(t)
-	p.blocks(w.rig, 1, "BLPOP k 0")
+	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
 	w.stepDown()
 	p.wantClosed()
-	w.again(t)
+	w.reelect(t)
 	q := w.dial(t)
 	q.want("RPUSH k x", ":1")
 	q.want("LPOP k", "x")
@@ -194,12 +194,12 @@ func TestClientsThatWaitAreClosedWithTheMaster(t *testing.T) {
 
 // A blocked client still receives push messages, in this case an invalidation.
 func TestClientsThatWaitGetMessages(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	p.do("HELLO 3")
 	p.want("CLIENT TRACKING ON", "OK")
 	p.want("GET a", "null")
-	p.blocks(w.rig, 1, "BLPOP k 0")
+	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
 	q.want("SET a 1", "OK")
 	p.wantAll("<invalidate [a]>")
 	q.want("RPUSH k x", ":1")
@@ -209,11 +209,11 @@ func TestClientsThatWaitGetMessages(t *testing.T) {
 // P7: A waiter whose permission was revoked while it was blocked gets an error and consumes no
 // element.
 func TestPermissionIsCheckedWhenAClientIsServed(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	q.want("ACL SETUSER app on nopass ~* +@all", "OK")
 	p.want("AUTH app x", "OK")
-	p.blocks(w.rig, 1, "BLPOP k 0")
+	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
 	q.want("ACL SETUSER app -blpop", "OK")
 	q.want("RPUSH k x", ":1")
 	p.wantAll("!NOPERM this user has no permissions to run the 'blpop' command")
@@ -223,7 +223,7 @@ func TestPermissionIsCheckedWhenAClientIsServed(t *testing.T) {
 // While many clients block and time out concurrently, each element is delivered at most once and
 // none is lost.
 func TestElementsGoToOneClientEach(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	const clients, rounds = 50, 20
 	got := make(chan string, clients*rounds)
 	for i := range clients {
@@ -231,12 +231,12 @@ func TestElementsGoToOneClientEach(t *testing.T) {
 		go func() {
 			for range rounds {
 				p.send(fmt.Sprintf("BLPOP a%d b 0.%03d", i%3, 1+i%7))
-				v, err := p.tryRead(testBound)
+				v, err := p.tryRead(testTimeout)
 				if err != nil {
 					got <- err.Error()
 					return
 				}
-				got <- show(v)
+				got <- formatReply(v)
 			}
 			got <- "done"
 		}()
@@ -283,15 +283,15 @@ func TestElementsGoToOneClientEach(t *testing.T) {
 
 // P8: A blocked client does not delay a handover, and consumes no element.
 func TestRetiringClosesClientsThatWait(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	p := w.dial(t)
-	p.blocks(w.rig, 1, "BLPOP k 0")
+	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
 	w.Retire()
-	if !w.Retired(t.Context(), quiet, nil) {
+	if !w.Retired(t.Context(), quietPeriod, nil) {
 		t.Error("the drain did not complete")
 	}
 	p.wantClosed()
-	if n := w.kept.Waiting(); n != 0 {
+	if n := w.store.Waiting(); n != 0 {
 		t.Errorf("%d waiters remain", n)
 	}
 }

@@ -27,10 +27,10 @@ import (
 
 // fullStack is a server with the real state machine and Proposer, on a fake Raft that can lose
 // leadership on demand.
-type whole struct {
-	*rig
+type fullStack struct {
+	*testServer
 	fsm      *raftfsm.FSM
-	kept     *store.Store
+	store    *store.Store
 	loop     *loopback.Loop
 	proposer *raftfsm.Proposer
 	tracked  *tracking.Table
@@ -39,25 +39,25 @@ type whole struct {
 	role     atomic.Pointer[respserver.Role]
 }
 
-func (w *whole) Role() respserver.Role { return *w.role.Load() }
+func (w *fullStack) Role() respserver.Role { return *w.role.Load() }
 
-func (w *whole) Users() *acl.Users { return w.kept.Users() }
+func (w *fullStack) Users() *acl.Users { return w.store.Users() }
 
 // Confirm succeeds while the node is established in the current Raft term.
-func (w *whole) Confirm(context.Context) error {
+func (w *fullStack) Confirm(context.Context) error {
 	if term := w.proposer.Established(); term == 0 || term != w.loop.Term() {
 		return errNotMaster
 	}
 	return nil
 }
 
-type wholeState struct {
+type fullStackState struct {
 	*raftfsm.FSM
 	*raftfsm.Proposer
 }
 
 // fullTable returns the complete command table of the data port.
-func wholeTable(tb testing.TB) *command.Table {
+func fullTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	var t *command.Table
 	t, err := command.Join(command.DataSpecs(), command.InternalSpecs(), command.TableSpecs(func() *command.Table { return t }),
@@ -70,18 +70,18 @@ func wholeTable(tb testing.TB) *command.Table {
 }
 
 // startFullStack starts a server that is master in term 1.
-func startWhole(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.ProposerConfig)) *whole {
+func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.ProposerConfig)) *fullStack {
 	tb.Helper()
-	table := wholeTable(tb)
+	table := fullTable(tb)
 	quiet := slog.New(slog.DiscardHandler)
 	hub := pubsub.NewHub(pubsub.Limits{})
-	w := &whole{tracked: tracking.New(tracking.Limits{}), kept: store.New(16), feed: notify.New(hub, func() { tb.Error("a message was lost") })}
+	w := &fullStack{tracked: tracking.New(tracking.Limits{}), store: store.New(16), feed: notify.New(hub, func() { tb.Error("a message was lost") })}
 	w.waits = respserver.NewWaits(respserver.WaitsConfig{
 		Process: func() uint64 { return 7 },
 		End:     func(ctx context.Context, id store.WaitID) error { return w.proposer.EndWaits(ctx, id) },
 	})
 	w.fsm = raftfsm.New(raftfsm.Config{
-		Store: w.kept, Lookup: table.ByName, Clock: clock.System{}, Log: quiet, Sink: deaf{},
+		Store: w.store, Lookup: table.ByName, Clock: clock.System{}, Log: quiet, Sink: nopSink{},
 		Watch: []raftfsm.Watcher{respserver.NewChanges(w.tracked), w.feed},
 		Waits: w.waits,
 		Called: func(reader int64, c *command.Call, reply resp.Value, work int64) {
@@ -113,45 +113,45 @@ func startWhole(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.Prop
 		cancel()
 		running.Wait()
 	})
-	cfg.Table, cfg.Submit, cfg.Confirm, cfg.Roles, cfg.Data = table, w.proposer, w, w, wholeState{w.fsm, w.proposer}
+	cfg.Table, cfg.Submit, cfg.Confirm, cfg.Roles, cfg.Data = table, w.proposer, w, w, fullStackState{w.fsm, w.proposer}
 	cfg.Level, cfg.SizeOf, cfg.Tuning.MaxEntryBytes = w.fsm.Level, raftfsm.SizeOf, int(settings.MaxEntryBytes)
 	w.establish(tb)
-	w.keepUsers(tb, table)
-	w.rig = serve(tb, n, cfg)
+	w.initUsers(tb, table)
+	w.testServer = serve(tb, n, cfg)
 	return w
 }
 
 // initUsers initializes the replicated users, as the first master does.
-func (w *whole) keepUsers(tb testing.TB, table *command.Table) {
+func (w *fullStack) initUsers(tb testing.TB, table *command.Table) {
 	tb.Helper()
 	var args [][]byte
-	for _, word := range command.ShareUsers(command.UsersMissing, nil) {
-		args = append(args, []byte(word))
+	for _, arg := range command.ShareUsers(command.UsersMissing, nil) {
+		args = append(args, []byte(arg))
 	}
 	b := command.NewBatch()
 	b.Requests = []command.Request{{Call: command.Call{Spec: table.ByName(string(args[0])), Args: args}}}
 	w.proposer.Submit(b)
 	<-b.Done()
 	if r := b.Requests[0].Reply; r.IsError() {
-		tb.Fatal(show(r))
+		tb.Fatal(formatReply(r))
 	}
 }
 
-type deaf struct{}
+type nopSink struct{}
 
-func (deaf) Applied(raftfsm.Update) {}
+func (nopSink) Applied(raftfsm.Update) {}
 
 // establish makes the node master of the current term, retrying if Raft rejects the entry.
-func (w *whole) establish(tb testing.TB) {
+func (w *fullStack) establish(tb testing.TB) {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), testBound)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	eventually(tb, "the node is established", func() bool { return w.proposer.Establish(ctx, w.loop.Term()) == nil })
 	w.role.Store(&respserver.Role{Master: true})
 }
 
 // stepDown follows the same sequence as a real node that loses leadership.
-func (w *whole) stepDown() {
+func (w *fullStack) stepDown() {
 	w.CloseClients()
 	w.proposer.StepDown()
 	w.waits.Deposed()
@@ -160,14 +160,14 @@ func (w *whole) stepDown() {
 }
 
 // reelect makes the node master of a new term.
-func (w *whole) again(tb testing.TB) {
+func (w *fullStack) reelect(tb testing.TB) {
 	tb.Helper()
 	w.loop.Elect()
 	w.establish(tb)
 }
 
 // awaitHeld waits until Raft holds n entries.
-func (w *whole) waiting(tb testing.TB, n int) {
+func (w *fullStack) awaitHeld(tb testing.TB, n int) {
 	tb.Helper()
 	eventually(tb, "raft holds the entries", func() bool { return w.loop.Waiting() == n })
 }
@@ -178,20 +178,20 @@ func (w *whole) waiting(tb testing.TB, n int) {
 func TestLossWithAnEntryOnItsWay(t *testing.T) {
 	for _, committed := range []bool{true, false} {
 		for _, proto := range []string{"2", "3"} {
-			w := startWhole(t)
+			w := startFullStack(t)
 			p := w.dial(t)
 			p.do("HELLO " + proto)
 			p.want("SET a old", "OK")
 			w.loop.Hold()
 			p.send("SET a new", "GET a", "NOSUCH", "INCR n", "MULTI", "SET b 1", "EXEC", "KEYS *", "SET late 1", "PING")
-			w.waiting(t, 1)
+			w.awaitHeld(t, 1)
 			w.loop.Lose(committed)
 			p.wantAll(inDoubt, inDoubt, "!ERR unknown command 'NOSUCH', with args beginning with: ", inDoubt, "OK", "QUEUED", inDoubt,
 				readOnly, readOnly, readOnly)
 			p.wantClosed()
 			w.stepDown()
 			w.loop.Release()
-			w.again(t)
+			w.reelect(t)
 			q := w.dial(t)
 			if committed {
 				q.want("MGET a n b late", "[new 1 1 null]")
@@ -205,7 +205,7 @@ func TestLossWithAnEntryOnItsWay(t *testing.T) {
 // On step-down, entries that Raft holds are in doubt, queued requests are rejected, and idle
 // connections and subscribers are closed.
 func TestStepDownEndsEverythingAtOnce(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	idle, listener, tx := w.dial(t), w.dial(t), w.dial(t)
 	idle.want("PING", "PONG")
 	listener.want("SUBSCRIBE a", "[subscribe a :1]")
@@ -214,7 +214,7 @@ func TestStepDownEndsEverythingAtOnce(t *testing.T) {
 	w.loop.Hold()
 	sent := w.dial(t)
 	sent.send("INCR sent", "GET sent")
-	w.waiting(t, 1)
+	w.awaitHeld(t, 1)
 	var unsent []*peer
 	for range 3 {
 		p := w.dial(t)
@@ -238,7 +238,7 @@ func TestStepDownEndsEverythingAtOnce(t *testing.T) {
 	replica.want("SET a 1", readOnly)
 	replica.want("GET unsent", "null")
 	replica.want("ROLE", "[slave  :0 connect :0]")
-	w.again(t)
+	w.reelect(t)
 	replica.want("SET a 1", "OK") // connections to a replica survive its promotion
 }
 
@@ -247,7 +247,7 @@ func TestStepDownEndsEverythingAtOnce(t *testing.T) {
 func TestRefusalsOfRaftAreDefinite(t *testing.T) {
 	for name, fault := range map[string]error{"the queue is full": raft.ErrEnqueueTimeout, "a transfer is in progress": raft.ErrLeadershipTransferInProgress} {
 		t.Run(name, func(t *testing.T) {
-			w := startWhole(t)
+			w := startFullStack(t)
 			p := w.dial(t)
 			w.loop.Fail(fault)
 			p.send("SET a 1", "GET a", "WATCH a", "MULTI", "INCR b", "GET b", "EXEC")
@@ -263,52 +263,52 @@ func TestRefusalsOfRaftAreDefinite(t *testing.T) {
 // If Raft never completes an entry, its commands are in doubt after a timeout and the connection
 // closes.
 func TestForgottenEntries(t *testing.T) {
-	forgetful := &forgetfulRaft{ended: make(chan struct{})}
+	forgetful := &droppingRaft{ended: make(chan struct{})}
 	t.Cleanup(func() { close(forgetful.ended) })
-	w := startWhole(t, func(_ *respserver.Config, p *raftfsm.ProposerConfig) {
+	w := startFullStack(t, func(_ *respserver.Config, p *raftfsm.ProposerConfig) {
 		p.Timeout = 100 * time.Millisecond
 		forgetful.Applier, p.Applier = p.Applier, forgetful
 	})
 	p := w.dial(t)
-	forgetful.forgets.Store(true)
+	forgetful.drops.Store(true)
 	p.send("SELECT 2", "SET a 1", "ECHO x", "CLIENT REPLY OFF", "SET b 1")
-	p.wantAll("OK", late, "x", readOnly, readOnly)
+	p.wantAll("OK", inDoubtTimeout, "x", readOnly, readOnly)
 	p.wantClosed()
 }
 
 // droppingRaft accepts entries but never applies them.
-type forgetfulRaft struct {
+type droppingRaft struct {
 	raftfsm.Applier
-	forgets atomic.Bool
-	ended   chan struct{} // closed to resolve the dropped entries' futures
+	drops atomic.Bool
+	ended chan struct{} // closed to resolve the dropped entries' futures
 }
 
-func (f *forgetfulRaft) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
-	if f.forgets.Load() {
-		return forgotten{ended: f.ended}
+func (f *droppingRaft) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
+	if f.drops.Load() {
+		return droppedFuture{ended: f.ended}
 	}
 	return f.Applier.Apply(cmd, timeout)
 }
 
-type forgotten struct {
+type droppedFuture struct {
 	raft.ApplyFuture
 	ended chan struct{}
 }
 
-func (f forgotten) Index() uint64 { return 7 }
+func (f droppedFuture) Index() uint64 { return 7 }
 
-func (f forgotten) Error() error {
+func (f droppedFuture) Error() error {
 	<-f.ended
 	return raft.ErrRaftShutdown
 }
 
 // A transaction that is in doubt does not run its local commands.
 func TestTransactionInDoubtRunsNoLocals(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	p := w.dial(t)
 	w.loop.Hold()
 	p.send("MULTI", "SET a 1", "CLIENT SETNAME renamed", "SUBSCRIBE a", "HELLO 3", "EXEC")
-	w.waiting(t, 1)
+	w.awaitHeld(t, 1)
 	other := w.dial(t)
 	w.loop.Lose(false)
 	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "QUEUED", inDoubt)
@@ -320,7 +320,7 @@ func TestTransactionInDoubtRunsNoLocals(t *testing.T) {
 
 // EXEC is aborted by exactly those commands that modify a watched key.
 func TestWatchOverTheLog(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	for name, change := range map[string]struct {
 		by  string
 		hit bool
@@ -338,7 +338,7 @@ func TestWatchOverTheLog(t *testing.T) {
 			other.do(change.by)
 			p.send("MULTI", body, "EXEC")
 			p.wantAll("OK", "QUEUED")
-			if got := show(p.read()); (got == "null[]") != change.hit {
+			if got := formatReply(p.read()); (got == "null[]") != change.hit {
 				t.Errorf("%s, then EXEC of %s: %s", name, body, got)
 			}
 		}
@@ -347,7 +347,7 @@ func TestWatchOverTheLog(t *testing.T) {
 
 // However they are grouped, the reads of a pipeline see all earlier writes and no later ones.
 func TestReadsNeverOvertakeWrites(t *testing.T) {
-	w := startWhole(t)
+	w := startFullStack(t)
 	p := w.dial(t)
 	var lines, want []string
 	for i := range 1500 { // spans several pipelines, batches and entries
@@ -376,7 +376,7 @@ func TestReadsNeverOvertakeWrites(t *testing.T) {
 func TestRefusalsSayWhyThereIsNoMaster(t *testing.T) {
 	var why atomic.Pointer[string]
 	why.Store(new(""))
-	w := startWhole(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Outage = func() string { return *why.Load() } })
+	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Outage = func() string { return *why.Load() } })
 	w.stepDown()
 	p := w.dial(t)
 	p.want("SET k 1", readOnly)

@@ -10,12 +10,12 @@ import (
 
 // FAILOVER passes only well-formed requests to the node.
 func TestFailoverCommand(t *testing.T) {
-	var asked []adminapi.FailoverRequest
-	var answer error
+	var requests []adminapi.FailoverRequest
+	var result error
 	p := newConn(t, adminapi.Config{
 		Failover: func(f adminapi.FailoverRequest) error {
-			asked = append(asked, f)
-			return answer
+			requests = append(requests, f)
+			return result
 		},
 	})
 	p.want("FAILOVER", "OK")
@@ -26,17 +26,17 @@ func TestFailoverCommand(t *testing.T) {
 		{}, {Host: "h", Port: 7, Timeout: 1500 * time.Millisecond}, {Host: "h", Port: 7, Timeout: 20 * time.Millisecond}, {Abort: true},
 	}
 	for i := range want {
-		if i >= len(asked) || asked[i] != want[i] {
-			t.Errorf("got requests %+v, want %+v", asked, want)
+		if i >= len(requests) || requests[i] != want[i] {
+			t.Errorf("got requests %+v, want %+v", requests, want)
 			break
 		}
 	}
 	for _, line := range []string{"FAILOVER FORCE", "FAILOVER TO h 7 FORCE", "FAILOVER TIMEOUT 5 FORCE"} {
 		p.want(line, "!"+string(resp.ErrFailoverForce))
 	}
-	answer = resp.ErrFailoverBusy
+	result = resp.ErrFailoverBusy
 	p.want("FAILOVER", "!"+string(resp.ErrFailoverBusy))
-	if len(asked) != 5 {
-		t.Errorf("got %d requests, want 5", len(asked))
+	if len(requests) != 5 {
+		t.Errorf("got %d requests, want 5", len(requests))
 	}
 }

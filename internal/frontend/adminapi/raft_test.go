@@ -17,7 +17,7 @@ type fakeMembers struct {
 	changes   []adminapi.MemberChange
 	transfers []string
 	secrets   []string
-	waitsFor  []string
+	pending   []string
 	err       error
 }
 
@@ -50,10 +50,10 @@ func (f *fakeMembers) ChangeSecret(_ context.Context, secret string) ([]string, 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.secrets = append(f.secrets, secret)
-	return f.waitsFor, f.err
+	return f.pending, f.err
 }
 
-func (f *fakeMembers) end(err error) {
+func (f *fakeMembers) setErr(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.err = err
@@ -87,7 +87,7 @@ func TestRaftShowsAndChangesMembers(t *testing.T) {
 	if !slices.Equal(f.transfers, []string{"", "n2"}) {
 		t.Errorf("transfers: %q", f.transfers)
 	}
-	f.end(errors.New("n9 is not a member"))
+	f.setErr(errors.New("n9 is not a member"))
 	p.want("RAFT TRANSFER n9", "!ERR n9 is not a member")
 	p.want("RAFT TRANSFER n2 n9", "!"+resp.Arity("raft|transfer").Error())
 	p.want("RAFT REMOVE n9", "!ERR n9 is not a member")
@@ -100,12 +100,12 @@ func TestRaftSecret(t *testing.T) {
 	p := newConn(t, adminapi.Config{Members: f})
 	p.want("RAFT SECRET", "OK")
 	p.want("RAFT SECRET new", "OK")
-	f.waitsFor = []string{"n2", "n3"}
+	f.pending = []string{"n2", "n3"}
 	p.want("RAFT SECRET newer", "OK, but the old secret stays valid until these nodes have the new one: n2, n3")
 	p.want("RAFT SECRET a b", "!"+resp.Arity("raft|secret").Error())
 	if !slices.Equal(f.secrets, []string{"", "new", "newer"}) {
 		t.Errorf("secrets: %q", f.secrets)
 	}
-	f.end(errors.New("only the master can change it"))
+	f.setErr(errors.New("only the master can change it"))
 	p.want("RAFT SECRET new", "!ERR only the master can change it")
 }

@@ -22,8 +22,8 @@ func (fakeStandby) Status() []adminapi.Pair {
 	return []adminapi.Pair{{Name: "phase", Value: "none"}}
 }
 
-func (fakeStandby) Promote(_ context.Context, say adminapi.PromoteOptions) error {
-	return fmt.Errorf("promote %d %v", say.Since, say.Early)
+func (fakeStandby) Promote(_ context.Context, opts adminapi.PromoteOptions) error {
+	return fmt.Errorf("promote %d %v", opts.Since, opts.Early)
 }
 
 func (fakeStandby) Stop(context.Context) (string, error) { return "with a warning", nil }

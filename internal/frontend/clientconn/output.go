@@ -23,12 +23,12 @@ const TickPeriod = 100 * time.Millisecond
 func Ticks(d time.Duration) int64 { return int64((d + TickPeriod - 1) / TickPeriod) }
 
 const (
-	keptOutput     = 16 << 10  // largest buffer that an idle connection retains
-	FlushThreshold = 256 << 10 // buffer size at which the caller should flush mid-pipeline
-	writeChunk     = 256 << 10 // bytes that a slow reader must consume to count as progress
-	MaxPending     = 128 << 20 // pending bytes per client above which Flush should block
-	directWrite    = 16 << 10  // largest inline write if non-blocking writes are unsupported
-	MinPending     = 64 << 10  // pending bytes allowed per client regardless of the pool's budget
+	maxRetainedBuffer = 16 << 10  // largest buffer that an idle connection retains
+	FlushThreshold    = 256 << 10 // buffer size at which the caller should flush mid-pipeline
+	writeChunk        = 256 << 10 // bytes that a slow reader must consume to count as progress
+	MaxPending        = 128 << 20 // pending bytes per client above which Flush should block
+	maxInlineWrite    = 16 << 10  // largest inline write if non-blocking writes are unsupported
+	MinPending        = 64 << 10  // pending bytes allowed per client regardless of the pool's budget
 )
 
 // Output sends the replies of a connection. The caller appends to Buf; Flush writes as much as it
@@ -43,14 +43,14 @@ type Output struct {
 	// Unsent is the memory held by replies that are built but not yet encoded.
 	Unsent int64
 
-	direct   atomic.Bool   // Flush is in a write that may block
-	writing  atomic.Bool   // the writer goroutine is running
-	pending  Account       // bytes queued for the writer
-	stalled  Account       // memory held while Flush is blocked; otherwise 0
-	progress atomic.Int64  // tick of the last write progress
-	over     atomic.Int64  // tick at which pending exceeded the soft limit; 0 if below
-	room     chan struct{} // signaled when the writer makes progress or fails
-	pool     *Pool
+	inlineWrite   atomic.Bool   // Flush is in a write that may block
+	writing       atomic.Bool   // the writer goroutine is running
+	pending       Account       // bytes queued for the writer
+	stalled       Account       // memory held while Flush is blocked; otherwise 0
+	progress      atomic.Int64  // tick of the last write progress
+	overSoftSince atomic.Int64  // tick at which pending exceeded the soft limit; 0 if below
+	progressed    chan struct{} // signaled when the writer makes progress or fails
+	pool          *Pool
 
 	mu struct {
 		sync.Mutex
@@ -117,23 +117,23 @@ func (o *Output) Init(sock *Socket, pool *Pool) {
 
 // Flush sends Buf, and reuses it only if it is small. It returns ErrOutputLimit if the pending
 // output exceeds limit.Hard, and blocks while more than maxPending bytes are pending.
-func (o *Output) Flush(limit OutputLimit, most int64) error {
+func (o *Output) Flush(limit OutputLimit, maxPending int64) error {
 	if len(o.Buf) == 0 {
 		return nil
 	}
 	if o.writing.Load() {
-		return o.enqueue(limit, most)
+		return o.enqueue(limit, maxPending)
 	}
 	n, err := o.sendNow()
 	if err != nil {
 		return err
 	}
 	o.pool.sent.Add(int64(n))
-	if n < len(o.Buf) || o.sock.held() {
+	if n < len(o.Buf) || o.sock.hasBuffered() {
 		o.Buf = o.Buf[n:]
-		return o.enqueue(limit, most)
+		return o.enqueue(limit, maxPending)
 	}
-	if o.Buf = o.Buf[:0]; cap(o.Buf) > keptOutput {
+	if o.Buf = o.Buf[:0]; cap(o.Buf) > maxRetainedBuffer {
 		o.Buf = nil
 	}
 	return nil
@@ -142,19 +142,19 @@ func (o *Output) Flush(limit OutputLimit, most int64) error {
 // sendNow writes as much of Buf as it can without a long wait, and returns the byte count.
 func (o *Output) sendNow() (n int, err error) {
 	switch {
-	case o.sock.patient():
+	case o.sock.canTryWrite():
 		return o.sock.tryWrite(o.Buf)
-	case len(o.Buf) > directWrite:
+	case len(o.Buf) > maxInlineWrite:
 		return 0, nil
 	}
 	o.progress.Store(o.pool.tick.Load())
-	o.direct.Store(true)
-	defer o.direct.Store(false)
+	o.inlineWrite.Store(true)
+	defer o.inlineWrite.Store(false)
 	return o.sock.Write(o.Buf)
 }
 
 // enqueue hands Buf to the writer goroutine and blocks while too much output is pending.
-func (o *Output) enqueue(limit OutputLimit, most int64) error {
+func (o *Output) enqueue(limit OutputLimit, maxPending int64) error {
 	// A larger buffer is a zero-copy value. If a reply owns it, Unsent already counts it.
 	n, held := int64(len(o.Buf)), int64(min(cap(o.Buf), 2*FlushThreshold))+o.Unsent
 	o.mu.Lock()
@@ -166,10 +166,10 @@ func (o *Output) enqueue(limit OutputLimit, most int64) error {
 	o.Buf = nil
 	waiting, total := o.pending.add(n)
 	if !o.writing.Load() {
-		o.over.Store(0)
+		o.overSoftSince.Store(0)
 		o.progress.Store(o.pool.tick.Load())
-		if o.room == nil {
-			o.room = make(chan struct{}, 1)
+		if o.progressed == nil {
+			o.progressed = make(chan struct{}, 1)
 		}
 		o.writing.Store(true) // must be set last, because observers may wait on the channel
 		go o.write()
@@ -178,37 +178,37 @@ func (o *Output) enqueue(limit OutputLimit, most int64) error {
 	if limit.Hard > 0 && waiting > limit.Hard {
 		return ErrOutputLimit
 	}
-	if !o.full(waiting, total, most) {
+	if !o.isFull(waiting, total, maxPending) {
 		return nil
 	}
-	return o.stall(held, most)
+	return o.stall(held, maxPending)
 }
 
 // isFull reports whether Flush must block, given the client's and the total pending bytes.
-func (o *Output) full(own, total, most int64) bool {
-	return own > most || total > o.pool.budget && own > MinPending
+func (o *Output) isFull(own, total, maxPending int64) bool {
+	return own > maxPending || total > o.pool.budget && own > MinPending
 }
 
 // stall blocks until the client has read enough. held is the memory that the connection retains in
 // the meantime, which the budget for pending bytes does not cover.
-func (o *Output) stall(held, most int64) error {
+func (o *Output) stall(held, maxPending int64) error {
 	o.stalled.Set(held)
 	defer o.stalled.Set(0)
 	if o.pool.stalled.Load() > o.pool.budget {
 		o.pool.evict()
 	}
 	for {
-		<-o.room
+		<-o.progressed
 		// Load before err: abandon sets err first, then clears pending.
 		own, total := o.pending.add(0)
-		if err := o.err(); err != nil || !o.full(own, total, most) {
+		if err := o.err(); err != nil || !o.isFull(own, total, maxPending) {
 			return err
 		}
 	}
 }
 
 // Queued returns the number of buffers and bytes not yet written. It is safe for concurrent use.
-func (o *Output) Queued() (pieces int, bytes int64) {
+func (o *Output) Queued() (buffers int, bytes int64) {
 	bytes = o.pending.Load()
 	if bytes == 0 {
 		return 0, 0
@@ -247,11 +247,11 @@ func (o *Output) write() {
 			o.signal()
 			return
 		}
-		piece := o.mu.queue[0]
+		buf := o.mu.queue[0]
 		o.mu.queue[0] = nil
 		o.mu.queue = o.mu.queue[1:]
 		o.mu.Unlock()
-		if err := o.writePiece(piece); err != nil {
+		if err := o.writeBuffer(buf); err != nil {
 			o.abandon(err)
 			return
 		}
@@ -259,14 +259,14 @@ func (o *Output) write() {
 }
 
 // writeBuffer writes one queued buffer. An empty buffer only flushes the socket.
-func (o *Output) writePiece(piece []byte) error {
+func (o *Output) writeBuffer(buf []byte) error {
 	for {
-		n, err := o.sock.Write(piece[:min(len(piece), writeChunk)])
+		n, err := o.sock.Write(buf[:min(len(buf), writeChunk)])
 		o.pending.add(int64(-n))
 		o.pool.sent.Add(int64(n))
 		o.progress.Store(o.pool.tick.Load())
 		o.signal()
-		if piece = piece[n:]; err != nil || len(piece) == 0 {
+		if buf = buf[n:]; err != nil || len(buf) == 0 {
 			return err
 		}
 	}
@@ -283,7 +283,7 @@ func (o *Output) abandon(err error) {
 	o.signal()
 }
 
-func (o *Output) signal() { wake.Notify(o.room) }
+func (o *Output) signal() { wake.Notify(o.progressed) }
 
 // Drain waits until nothing is pending, the connection fails or the timeout expires. It may consume
 // the signal that a blocked Flush is waiting for, so it signals again before returning.
@@ -296,7 +296,7 @@ func (o *Output) Drain(timeout time.Duration) {
 	defer t.Stop()
 	for o.writing.Load() && o.err() == nil {
 		select {
-		case <-o.room:
+		case <-o.progressed:
 		case <-t.C:
 			return
 		}
@@ -304,20 +304,20 @@ func (o *Output) Drain(timeout time.Duration) {
 }
 
 // Busy reports whether output is waiting for the client to read.
-func (o *Output) Busy() bool { return o.writing.Load() || o.direct.Load() }
+func (o *Output) Busy() bool { return o.writing.Load() || o.inlineWrite.Load() }
 
 // TooSlow reports whether writing has made no progress for timeout ticks, or the pending output has
 // exceeded the soft limit for too long.
-func (o *Output) TooSlow(tick int64, l OutputLimit, bound int64) bool {
-	if tick-o.progress.Load() > bound {
+func (o *Output) TooSlow(tick int64, l OutputLimit, timeout int64) bool {
+	if tick-o.progress.Load() > timeout {
 		return true
 	}
 	if l.Soft == 0 || o.pending.Load() <= l.Soft {
-		o.over.Store(0)
+		o.overSoftSince.Store(0)
 		return false
 	}
-	if o.over.CompareAndSwap(0, tick) {
+	if o.overSoftSince.CompareAndSwap(0, tick) {
 		return false
 	}
-	return tick-o.over.Load() > Ticks(l.SoftFor)
+	return tick-o.overSoftSince.Load() > Ticks(l.SoftFor)
 }

@@ -14,17 +14,17 @@ import (
 // newOutput returns an Output on an unbuffered in-memory connection, its pool and the client's end.
 func newOutput(t *testing.T) (*Output, *Pool, net.Conn) {
 	t.Helper()
-	here, there := net.Pipe()
-	t.Cleanup(func() { _, _ = here.Close(), there.Close() })
-	all := &Pool{tick: new(atomic.Int64), budget: 512 << 20}
-	all.tick.Store(1)
+	server, client := net.Pipe()
+	t.Cleanup(func() { _, _ = server.Close(), client.Close() })
+	pool := &Pool{tick: new(atomic.Int64), budget: 512 << 20}
+	pool.tick.Store(1)
 	o := &Output{}
-	o.Init(NewSocket(here), all)
-	return o, all, there
+	o.Init(NewSocket(server), pool)
+	return o, pool, client
 }
 
 // flushBytes flushes n bytes, which should be more than an inline write can send.
-func (o *Output) hand(t *testing.T, n int) {
+func (o *Output) flushBytes(t *testing.T, n int) {
 	t.Helper()
 	o.Buf = bytes.Repeat([]byte{'x'}, n)
 	if err := o.Flush(OutputLimit{}, MaxPending); err != nil {
@@ -35,32 +35,32 @@ func (o *Output) hand(t *testing.T, n int) {
 // The soft limit applies to continuous excess only, so separate slow periods do not add up.
 func TestSoftLimitForgetsAfterABreak(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o, all, there := newOutput(t)
+		o, pool, client := newOutput(t)
 		limit := OutputLimit{Soft: 100 << 10, SoftFor: time.Second}
 		const never = 1 << 40
 		for range 2 {
-			o.hand(t, 200<<10)
+			o.flushBytes(t, 200<<10)
 			for range 5 { // half a second
-				if all.tick.Add(1); o.TooSlow(all.tick.Load(), limit, never) {
+				if pool.tick.Add(1); o.TooSlow(pool.tick.Load(), limit, never) {
 					t.Fatal("too slow before the soft limit period elapsed")
 				}
 			}
-			if _, err := io.ReadFull(there, make([]byte, 200<<10)); err != nil {
+			if _, err := io.ReadFull(client, make([]byte, 200<<10)); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
 			if o.Busy() {
 				t.Fatal("still busy after everything was read")
 			}
-			all.tick.Add(1000)
+			pool.tick.Add(1000)
 		}
-		o.hand(t, 200<<10)
+		o.flushBytes(t, 200<<10)
 		for range Ticks(limit.SoftFor) + 1 {
-			if all.tick.Add(1); o.TooSlow(all.tick.Load(), limit, never) {
+			if pool.tick.Add(1); o.TooSlow(pool.tick.Load(), limit, never) {
 				t.Fatal("too slow before the soft limit period elapsed")
 			}
 		}
-		if all.tick.Add(1); !o.TooSlow(all.tick.Load(), limit, never) {
+		if pool.tick.Add(1); !o.TooSlow(pool.tick.Load(), limit, never) {
 			t.Error("not too slow after the soft limit period elapsed")
 		}
 	})
@@ -71,30 +71,30 @@ func TestEndingWakesWhoWaitsForRoom(t *testing.T) {
 	for _, how := range []string{"all is read", "the connection breaks", "timeout"} {
 		t.Run(how, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				o, _, there := newOutput(t)
-				o.hand(t, 300<<10)
+				o, _, client := newOutput(t)
+				o.flushBytes(t, 300<<10)
 				flushed := make(chan error, 1)
 				go func() {
 					o.Buf = bytes.Repeat([]byte{'y'}, 300<<10)
 					flushed <- o.Flush(OutputLimit{}, 1)
 				}()
 				synctest.Wait()
-				ended := make(chan struct{})
+				closed := make(chan struct{})
 				go func() {
 					o.Drain(time.Second)
 					o.sock.Close()
-					close(ended)
+					close(closed)
 				}()
 				synctest.Wait()
 				switch how {
 				case "all is read":
-					if _, err := io.ReadFull(there, make([]byte, 600<<10)); err != nil {
+					if _, err := io.ReadFull(client, make([]byte, 600<<10)); err != nil {
 						t.Fatal(err)
 					}
 				case "the connection breaks":
-					_ = there.Close()
+					_ = client.Close()
 				}
-				<-ended
+				<-closed
 				synctest.Wait()
 				select {
 				case err := <-flushed:
@@ -114,7 +114,7 @@ func TestEndingWakesWhoWaitsForRoom(t *testing.T) {
 func TestEndingPassesTheLastSignalOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, _, _ := newOutput(t)
-		o.room = make(chan struct{}, 1)
+		o.progressed = make(chan struct{}, 1)
 		o.pending.Set(100)
 		o.writing.Store(true) // the test acts as the writer
 		flushed := make(chan error, 1)
@@ -123,17 +123,17 @@ func TestEndingPassesTheLastSignalOn(t *testing.T) {
 			flushed <- o.Flush(OutputLimit{}, 1)
 		}()
 		synctest.Wait()
-		ended := make(chan struct{})
+		closed := make(chan struct{})
 		go func() {
 			o.Drain(time.Second)
-			close(ended)
+			close(closed)
 		}()
 		synctest.Wait()
 		o.signal()
 		synctest.Wait()
 		o.abandon(io.ErrClosedPipe)
 		synctest.Wait()
-		<-ended
+		<-closed
 		select {
 		case err := <-flushed:
 			if err == nil {
@@ -149,25 +149,25 @@ func TestEndingPassesTheLastSignalOn(t *testing.T) {
 // A failed connection releases its pending bytes, both in its own account and in the pool.
 func TestPendingIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o, all, there := newOutput(t)
-		o.hand(t, 300<<10)
-		o.hand(t, 20<<10)
-		if _, err := io.ReadFull(there, make([]byte, 10)); err != nil {
+		o, pool, client := newOutput(t)
+		o.flushBytes(t, 300<<10)
+		o.flushBytes(t, 20<<10)
+		if _, err := io.ReadFull(client, make([]byte, 10)); err != nil {
 			t.Fatal(err)
 		}
-		if n := o.pending.Load(); n != all.pending.Load() || n < 310<<10 {
-			t.Errorf("pending bytes: client %d, pool %d", n, all.pending.Load())
+		if n := o.pending.Load(); n != pool.pending.Load() || n < 310<<10 {
+			t.Errorf("pending bytes: client %d, pool %d", n, pool.pending.Load())
 		}
-		_ = there.Close()
+		_ = client.Close()
 		synctest.Wait()
-		if a, b := o.pending.Load(), all.pending.Load(); a != 0 || b != 0 {
+		if a, b := o.pending.Load(), pool.pending.Load(); a != 0 || b != 0 {
 			t.Errorf("pending bytes after close: client %d, pool %d", a, b)
 		}
 		o.Buf = []byte("more")
 		if err := o.Flush(OutputLimit{}, MaxPending); err == nil {
 			t.Error("Flush succeeded after close")
 		}
-		if all.pending.Load() != 0 {
+		if pool.pending.Load() != 0 {
 			t.Error("unsent bytes are still counted as pending")
 		}
 	})
@@ -176,8 +176,8 @@ func TestPendingIsGivenBack(t *testing.T) {
 // The hard limit applies to pending bytes, not to the total sent.
 func TestHardLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o, _, there := newOutput(t)
-		go func() { _, _ = io.Copy(io.Discard, there) }()
+		o, _, client := newOutput(t)
+		go func() { _, _ = io.Copy(io.Discard, client) }()
 		limit := OutputLimit{Hard: 100 << 10}
 		for range 50 { // half a MiB in total
 			o.Buf = make([]byte, 10<<10)

@@ -20,15 +20,15 @@ import (
 // A wrapper may buffer input that the kernel no longer holds, so checks for unread input must
 // consult the wrapper. Only the kernel can report a hang-up.
 type Socket struct {
-	conn    net.Conn
-	inner   net.Conn      // innermost connection; conn itself if not wrapped
-	kernel  *rawio.Socket // raw access to inner; nil for in-memory connections
-	wrapped bool
-	secure  bool     // uses TLS
-	below   retainer // write buffer underneath TLS; nil if writes to conn may block
+	conn     net.Conn
+	inner    net.Conn      // innermost connection; conn itself if not wrapped
+	kernel   *rawio.Socket // raw access to inner; nil for in-memory connections
+	wrapped  bool
+	secure   bool         // uses TLS
+	writeBuf bufferedConn // write buffer underneath TLS; nil if writes to conn may block
 
-	ahead []byte // buffered by ReadAhead, not yet returned by Read
-	ended error  // error from ReadAhead; Read returns it once ahead is empty
+	ahead   []byte // buffered by ReadAhead, not yet returned by Read
+	readErr error  // error from ReadAhead; Read returns it once ahead is empty
 }
 
 // wrapper is a connection layered on another one, such as a tls.Conn.
@@ -36,7 +36,7 @@ type wrapper interface{ NetConn() net.Conn }
 
 // bufferedConn is a connection whose writes never block. It buffers whatever the kernel does not
 // accept until Flush.
-type retainer interface {
+type bufferedConn interface {
 	Held() bool // reports whether data is buffered
 	Flush() error
 }
@@ -46,8 +46,8 @@ func NewSocket(conn net.Conn) *Socket {
 	s := &Socket{conn: conn, inner: conn}
 	_, s.secure = conn.(*tls.Conn)
 	for {
-		if r, ok := s.inner.(retainer); ok {
-			s.below = r
+		if r, ok := s.inner.(bufferedConn); ok {
+			s.writeBuf = r
 		}
 		w, ok := s.inner.(wrapper)
 		if !ok {
@@ -62,7 +62,7 @@ func NewSocket(conn net.Conn) *Socket {
 }
 
 // isRaw reports whether conn is an unwrapped kernel socket, so that I/O can bypass package net.
-func (s *Socket) direct() bool { return s.kernel != nil && !s.wrapped }
+func (s *Socket) isRaw() bool { return s.kernel != nil && !s.wrapped }
 
 // Secure reports whether the connection uses TLS.
 func (s *Socket) Secure() bool { return s.secure }
@@ -76,9 +76,9 @@ func (s *Socket) Read(p []byte) (int, error) {
 			s.ahead = nil
 		}
 		return n, nil
-	case s.ended != nil:
-		return 0, s.ended
-	case s.direct():
+	case s.readErr != nil:
+		return 0, s.readErr
+	case s.isRaw():
 		return s.kernel.Read(p)
 	}
 	return s.conn.Read(p)
@@ -86,11 +86,11 @@ func (s *Socket) Read(p []byte) (int, error) {
 
 // Write blocks until it has written p and any data buffered by earlier writes.
 func (s *Socket) Write(p []byte) (n int, err error) {
-	if s.below == nil {
+	if s.writeBuf == nil {
 		return s.conn.Write(p)
 	}
 	for {
-		if err = s.below.Flush(); err != nil || n == len(p) {
+		if err = s.writeBuf.Flush(); err != nil || n == len(p) {
 			return n, err
 		}
 		var m int
@@ -105,15 +105,15 @@ func (s *Socket) Write(p []byte) (n int, err error) {
 const recordSize = 16 << 10
 
 // canTryWrite reports whether the connection supports tryWrite.
-func (s *Socket) patient() bool { return s.below != nil || s.direct() }
+func (s *Socket) canTryWrite() bool { return s.writeBuf != nil || s.isRaw() }
 
 // tryWrite writes as much of p as it can without blocking. If hasBuffered reports true afterwards,
 // the caller must call Write, even if nothing is left of p.
 func (s *Socket) tryWrite(p []byte) (n int, err error) {
-	if s.below == nil {
+	if s.writeBuf == nil {
 		return s.kernel.TryWrite(p)
 	}
-	for n < len(p) && err == nil && !s.below.Held() {
+	for n < len(p) && err == nil && !s.writeBuf.Held() {
 		var m int
 		m, err = s.conn.Write(p[n:min(len(p), n+recordSize)])
 		n += m
@@ -122,25 +122,25 @@ func (s *Socket) tryWrite(p []byte) (n int, err error) {
 }
 
 // hasBuffered reports whether data accepted by tryWrite has yet to reach the kernel.
-func (s *Socket) held() bool { return s.below != nil && s.below.Held() }
+func (s *Socket) hasBuffered() bool { return s.writeBuf != nil && s.writeBuf.Held() }
 
 const (
-	aheadMax   = 4 << 10 // bytes that ReadAhead buffers
-	aheadPiece = 256     // bytes per read; small because many clients may be blocked
+	maxReadAhead   = 4 << 10 // bytes that ReadAhead buffers
+	readAheadChunk = 256     // bytes per read; small because many clients may be blocked
 )
 
 // ReadAhead buffers input until Interrupt is called, the buffer is full or the connection closes,
 // and reports whether it closed. It must not run concurrently with Read.
-func (s *Socket) ReadAhead() (ended bool) {
-	buf := make([]byte, aheadPiece)
-	for len(s.ahead) < aheadMax {
-		n, err := s.conn.Read(buf[:min(len(buf), aheadMax-len(s.ahead))])
+func (s *Socket) ReadAhead() (closed bool) {
+	buf := make([]byte, readAheadChunk)
+	for len(s.ahead) < maxReadAhead {
+		n, err := s.conn.Read(buf[:min(len(buf), maxReadAhead-len(s.ahead))])
 		s.ahead = append(s.ahead, buf[:n]...)
 		if interrupted, ok := errors.AsType[net.Error](err); ok && interrupted.Timeout() {
 			return false
 		}
 		if err != nil {
-			s.ended = err
+			s.readErr = err
 			return true
 		}
 	}
@@ -152,30 +152,30 @@ func (s *Socket) ReadAhead() (ended bool) {
 func (s *Socket) Interrupt() { _ = s.conn.SetReadDeadline(time.Unix(1, 0)) } // fails only if closed
 
 // SetReadDeadline makes reads fail from time t until Resume.
-func (s *Socket) ReadUntil(t time.Time) { _ = s.conn.SetReadDeadline(t) } // fails only if closed
+func (s *Socket) SetReadDeadline(t time.Time) { _ = s.conn.SetReadDeadline(t) } // fails only if closed
 
 // Resume clears the read deadline.
 func (s *Socket) Resume() { _ = s.conn.SetReadDeadline(time.Time{}) } // fails only if closed
 
 // HasUnread reports whether the client has sent data that Read has not returned yet. Only the
 // reading goroutine may call it.
-func (s *Socket) Unread() bool {
-	if s.wrapped && len(s.ahead) == 0 && s.ended == nil {
+func (s *Socket) HasUnread() bool {
+	if s.wrapped && len(s.ahead) == 0 && s.readErr == nil {
 		s.Interrupt()
 		s.ReadAhead()
 		s.Resume()
 	}
-	return len(s.ahead) > 0 || s.Arrived()
+	return len(s.ahead) > 0 || s.Readable()
 }
 
 // Readable reports whether the kernel holds unread data. While Read is blocked, there is no unread
 // data anywhere else. It is safe for concurrent use.
-func (s *Socket) Arrived() (some bool) {
+func (s *Socket) Readable() (readable bool) {
 	s.control(func(fd uintptr) {
 		n, err := peek(fd)
-		some = err == nil && n > 0
+		readable = err == nil && n > 0
 	})
-	return some
+	return readable
 }
 
 // peek checks for one readable byte without blocking or consuming it.
@@ -187,9 +187,9 @@ func peek(fd uintptr) (int, error) {
 
 // HungUp reports whether the client has closed its side of the connection. On Linux this works even
 // if unread data remains. It is safe for concurrent use.
-func (s *Socket) HungUp() (gone bool) {
-	ended := s.control(func(fd uintptr) { gone = peerClosed(fd) })
-	return gone || ended
+func (s *Socket) HungUp() (hungUp bool) {
+	closed := s.control(func(fd uintptr) { hungUp = peerClosed(fd) })
+	return hungUp || closed
 }
 
 // Cork delays further output until CloseWrite or Close, so that the client receives the last reply
@@ -204,7 +204,7 @@ func (s *Socket) Descriptor() (n int) {
 }
 
 // control calls fn with the file descriptor, if any, and reports whether the connection is closed.
-func (s *Socket) control(fn func(fd uintptr)) (ended bool) {
+func (s *Socket) control(fn func(fd uintptr)) (closed bool) {
 	return s.kernel != nil && s.kernel.Control(fn) != nil
 }
 
@@ -243,13 +243,13 @@ func (s *Socket) KeepAlive(period time.Duration) {
 }
 
 // IsLocal reports whether the client runs on the same host.
-func (s *Socket) SameMachine() bool {
+func (s *Socket) IsLocal() bool {
 	addr, ok := s.conn.RemoteAddr().(*net.TCPAddr)
 	return !ok || addr.IP.IsLoopback()
 }
 
 // IsUnix reports whether the connection uses a Unix socket.
-func (s *Socket) OnUnixSocket() bool {
+func (s *Socket) IsUnix() bool {
 	_, ok := s.conn.LocalAddr().(*net.UnixAddr)
 	return ok
 }
@@ -257,17 +257,17 @@ func (s *Socket) OnUnixSocket() bool {
 // RemoteAddr returns the client's address in Redis's format. The client end of a Unix socket is
 // unnamed, so the socket path is used instead.
 func (s *Socket) RemoteAddr() string {
-	if s.OnUnixSocket() {
+	if s.IsUnix() {
 		return s.LocalAddr()
 	}
-	return showAddr(s.conn.RemoteAddr())
+	return formatAddr(s.conn.RemoteAddr())
 }
 
 // LocalAddr returns the address that the client connected to, in Redis's format.
-func (s *Socket) LocalAddr() string { return showAddr(s.conn.LocalAddr()) }
+func (s *Socket) LocalAddr() string { return formatAddr(s.conn.LocalAddr()) }
 
 // formatAddr formats a as Redis does, with port 0 appended to Unix socket paths.
-func showAddr(a net.Addr) string {
+func formatAddr(a net.Addr) string {
 	switch {
 	case a == nil:
 		return "?:0"
