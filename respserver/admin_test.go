@@ -36,7 +36,7 @@ type staticUsers struct{ users *acl.Users }
 func (c staticUsers) Users() *acl.Users { return c.users }
 
 // P7: A denied RAFT SECRET does not leak the secret in the error, ACL LOG or CLIENT LIST.
-func TestRefusedSecretIsNotShown(t *testing.T) {
+func TestDeniedSecretIsNotLeaked(t *testing.T) {
 	f := &fakeMembers{}
 	user, err := acl.Default().With("-raft|secret")
 	if err != nil {
@@ -101,7 +101,7 @@ func (f *fakeImporter) Abort(context.Context) (string, error) {
 }
 
 // P1: During an import, clients can read, and writes fail with an explanation.
-func TestNobodyWritesWhileTheClusterFollowsARedis(t *testing.T) {
+func TestWritesAreRejectedDuringImport(t *testing.T) {
 	f := &fakeImporter{}
 	p := start(t, withAdmin(t, adminapi.Config{Importer: f}), func(c *respserver.Config) { c.WriteGuard = f.Barred }).dial(t)
 	p.want("SET k v", "OK")

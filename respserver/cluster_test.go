@@ -86,7 +86,7 @@ const (
 
 // P8: A replica redirects Redis Cluster clients to the master, but serves their reads after
 // READONLY. Other clients are never redirected.
-func TestReplicasSendClusterClientsToTheMaster(t *testing.T) {
+func TestReplicaRedirectsClusterClients(t *testing.T) {
 	clients, others, shard := startCluster(t)
 	clients.node.setRole(respserver.Role{LinkUp: true})
 	runExchanges(t, clients.dial(t), []exchange{
@@ -138,7 +138,7 @@ func TestClusterClientsWaitForTheNextMaster(t *testing.T) {
 }
 
 // As in Redis, the keys of a command or of a whole transaction must be in one slot.
-func TestClusterClientsUseOneSlotAtATime(t *testing.T) {
+func TestCrossSlotCommandsAreRejected(t *testing.T) {
 	clients, _, _ := startCluster(t)
 	runExchanges(t, clients.dial(t), []exchange{
 		{"MGET foo bar", crossSlot},
@@ -162,7 +162,7 @@ func TestClusterClientsUseOneSlotAtATime(t *testing.T) {
 }
 
 // The Redis Cluster port has one database, and INFO and HELLO report cluster mode.
-func TestClusterClientsFindACluster(t *testing.T) {
+func TestClusterPortReportsClusterMode(t *testing.T) {
 	clients, others, _ := startCluster(t)
 	p := clients.dial(t)
 	runExchanges(t, p, []exchange{
@@ -189,7 +189,7 @@ func TestClusterClientsFindACluster(t *testing.T) {
 }
 
 // Slot counts include earlier writes and exclude other databases.
-func TestKeysOfASlot(t *testing.T) {
+func TestCountAndGetKeysInSlot(t *testing.T) {
 	clients, others, _ := startCluster(t)
 	other := others.dial(t)
 	runExchanges(t, other, []exchange{{"SELECT 1", "OK"}, {"SET foo 1", "OK"}})
@@ -219,7 +219,7 @@ func TestKeysOfASlot(t *testing.T) {
 
 // P5, P8: When the node steps down, Redis Cluster clients stay connected and are redirected to the
 // next master. READONLY clients are closed like regular clients.
-func TestClusterClientsStayWhenTheMasterChanges(t *testing.T) {
+func TestClusterClientsStayConnectedOnStepDown(t *testing.T) {
 	clients, others, _ := startCluster(t)
 	stays, reads, other := clients.dial(t), clients.dial(t), others.dial(t)
 	stays.want("SET foo 1", "OK")
@@ -252,7 +252,7 @@ func TestClusterClientsStayWhenTheMasterChanges(t *testing.T) {
 
 // A stopping node redirects clients for as long as they send commands and only then closes them,
 // because libraries switch masters shortly after the first MOVED.
-func TestClusterClientsLeaveWithTheAddress(t *testing.T) {
+func TestClusterClientsAreRedirectedBeforeShutdown(t *testing.T) {
 	clients, _, _ := startCluster(t)
 	clients.node.setRole(respserver.Role{LinkUp: true})
 	p := clients.dial(t)
@@ -285,7 +285,7 @@ func startFullStackCluster(t *testing.T) (w *fullStack, clients *testServer) {
 
 // P2: A script may read undeclared keys, which may be stale on a replica. Replicas therefore
 // redirect scripts unless the client has sent READONLY.
-func TestReplicasSendScriptsToTheMaster(t *testing.T) {
+func TestReplicaRedirectsScripts(t *testing.T) {
 	w, clients := startFullStackCluster(t)
 	p := clients.dial(t)
 	const script = "EVAL return(redis.call('get','foo')) 0"
@@ -296,7 +296,7 @@ func TestReplicasSendScriptsToTheMaster(t *testing.T) {
 
 // P8: A command that blocks just after the node stepped down is also terminated, because it would
 // wait forever on a partitioned node.
-func TestClusterClientsDoNotWaitAtAFormerMaster(t *testing.T) {
+func TestClusterClientsDoNotBlockOnFormerMaster(t *testing.T) {
 	w, clients := startFullStackCluster(t)
 	p := clients.dial(t)
 	w.loop.Hold()

@@ -35,7 +35,7 @@ func aclSpec(changes ...*command.Spec) *command.Spec {
 		sub("getuser", 3, admin, "username", "Returns the ACL rules of a user.", aclGetUser),
 		sub("list", 2, admin, "", "Returns the rules of all users.", aclList),
 		sub("load", 2, admin, "", "Reloads the users from the ACL file.", aclLoad),
-		sub("log", -2, admin, "[count | RESET]", "Lists recently denied commands and failed logins.", aclLog),
+		sub("log", -2, admin, "[count | RESET]", "Lists recently denied commands and failed logins.", aclLogCommand),
 		sub("save", 2, admin, "", "Saves the users to the ACL file.", aclSave),
 		sub("users", 2, admin, "", "Returns the names of all users.", aclUsers),
 		sub("whoami", 2, 0, "", "Returns the connection's authenticated username.", aclWhoAmI),
@@ -234,7 +234,7 @@ func useFile(conn command.Conn, act func(UserFile, context.Context) error) resp.
 // defaultACLLogCount is the number of entries that ACL LOG returns by default.
 const defaultACLLogCount = 10
 
-func aclLog(conn command.Conn, args [][]byte) resp.Value {
+func aclLogCommand(conn command.Conn, args [][]byte) resp.Value {
 	srv, limit := conn.(*client).srv, int64(defaultACLLogCount)
 	switch {
 	case len(args) > 3:

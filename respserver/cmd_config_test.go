@@ -11,7 +11,7 @@ import (
 )
 
 // CONFIG SET stops waiting for the cluster when its client has disconnected.
-func TestConfigSetEndsWithItsClient(t *testing.T) {
+func TestConfigSetIsCanceledOnDisconnect(t *testing.T) {
 	const soon = 5 * time.Second // shorter than the command timeout
 	waits, ended := make(chan struct{}), make(chan struct{})
 	r := start(t, func(c *respserver.Config) {
@@ -54,7 +54,7 @@ func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 }
 
 // P7: CONFIG GET rejects patterns that would be slow to match against all directives.
-func TestConfigGetBoundsItsPatterns(t *testing.T) {
+func TestConfigGetLimitsPatterns(t *testing.T) {
 	p := start(t).dial(t)
 	rejection := "!" + string(resp.ErrConfigPatterns)
 	p.want("CONFIG GET"+strings.Repeat(" x", 1024), "[]")

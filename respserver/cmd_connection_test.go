@@ -24,7 +24,7 @@ func runExchanges(t *testing.T, p *peer, list []exchange) {
 const noAuth = "!NOAUTH Authentication required."
 
 // Before AUTH, only authentication commands are served. RESET returns to that state.
-func TestPasswordGuardsEverything(t *testing.T) {
+func TestCommandsRequireAuth(t *testing.T) {
 	p := start(t, withPassword).dial(t)
 	runExchanges(t, p, []exchange{
 		{"PING", noAuth},
@@ -68,14 +68,14 @@ func TestHelloIsAllOrNothing(t *testing.T) {
 }
 
 // Replies that precede HELLO in a pipeline use the old protocol.
-func TestHelloSwitchesInItsPlace(t *testing.T) {
+func TestHelloAffectsOnlyLaterReplies(t *testing.T) {
 	p := start(t).dial(t)
 	p.send("GET none", "SET a 1", "CONFIG GET timeout", "HELLO 3", "CONFIG GET timeout")
 	p.wantAll("null", "OK", "[timeout 0]", "{server redis version 7.2.4 proto :3 id :1 mode standalone role master modules []}", "{timeout 0}")
 }
 
 // Setting a password does not log out connected clients.
-func TestTuneKeepsAuthenticatedClients(t *testing.T) {
+func TestReconfigureKeepsAuthenticatedClients(t *testing.T) {
 	r := start(t)
 	old := r.dial(t)
 	old.want("PING", "PONG")
@@ -116,7 +116,7 @@ func TestQuitEndsThePipeline(t *testing.T) {
 }
 
 // RESET restores all connection settings.
-func TestResetForgetsEverything(t *testing.T) {
+func TestResetRestoresDefaults(t *testing.T) {
 	p := start(t).dial(t)
 	runExchanges(t, p, []exchange{
 		{"SET k zero", "OK"},

@@ -10,7 +10,7 @@ import (
 
 // CLIENT PAUSE WRITE blocks the same commands as in redis-server: writes, including queued ones,
 // and PUBLISH. Other commands are still served.
-func TestPausesHoldUpWhatRedisHoldsUp(t *testing.T) {
+func TestWritePauseMatchesRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	lines := []string{
 		"PING", "GET a", "SET a 1", "GETEX a", "DEL a", "PUBLISH c x", "MULTI\nGET a\nEXEC", "MULTI\nSET a 1\nDISCARD", "CLIENT ID", "EXPIRE a 1", "CONFIG GET port",

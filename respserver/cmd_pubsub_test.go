@@ -12,7 +12,7 @@ import (
 
 // PUBLISH returns the number of receiving subscriptions, also in pipelines and transactions.
 // Messages are delivered in command order.
-func TestPublishCountsWhoHasGotTheMessage(t *testing.T) {
+func TestPublishReturnsReceiverCount(t *testing.T) {
 	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	p.want("PUBLISH a 0", ":0")
@@ -47,7 +47,7 @@ func TestMessagesComeBeforeLaterReplies(t *testing.T) {
 }
 
 // A RESP3 client receives messages while it is blocked in WAIT.
-func TestMessagesDoNotWaitForWait(t *testing.T) {
+func TestMessagesAreDeliveredDuringWait(t *testing.T) {
 	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	sub.do("HELLO 3")
@@ -63,7 +63,7 @@ func TestMessagesDoNotWaitForWait(t *testing.T) {
 
 // A loading node is still applying old messages, so it rejects subscribers. It also closes the
 // connection, because many libraries resubscribe only after reconnecting.
-func TestSubscribersWaitUntilTheNodeHasCaughtUp(t *testing.T) {
+func TestSubscribeIsRejectedWhileLoading(t *testing.T) {
 	w := startFullStack(t)
 	p := w.dial(t)
 	w.role.Store(&respserver.Role{Loading: true})
@@ -74,7 +74,7 @@ func TestSubscribersWaitUntilTheNodeHasCaughtUp(t *testing.T) {
 
 // P7: Channel names may be as sensitive as key names, so users see only those that they may
 // subscribe to.
-func TestChannelsAreShownToThoseWhoMaySubscribe(t *testing.T) {
+func TestPubSubChannelsRespectsACL(t *testing.T) {
 	w := startFullStack(t)
 	sub, p := w.dial(t), w.dial(t)
 	sub.send("SUBSCRIBE news token:1")
@@ -101,7 +101,7 @@ func (s *hookedMessages) Settle(ctx context.Context) error {
 
 // P7: A client receives no messages from a channel if its permission is revoked while SUBSCRIBE
 // runs.
-func TestPermissionIsTakenAwayDuringASubscription(t *testing.T) {
+func TestPermissionRevokedDuringSubscribe(t *testing.T) {
 	var messages hookedMessages
 	w := startFullStack(t, func(cfg *respserver.Config, _ *raftfsm.ProposerConfig) {
 		messages.Messages = cfg.Messages

@@ -143,7 +143,7 @@ func TestWait(t *testing.T) {
 }
 
 // Earlier replies are flushed before a command blocks.
-func TestRepliesDoNotWaitForWait(t *testing.T) {
+func TestRepliesAreFlushedBeforeWaitBlocks(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
 	p := r.dial(t)
@@ -182,7 +182,7 @@ func TestBlockedConnectionsCanBeWoken(t *testing.T) {
 
 // A client that disconnects while blocked is cleaned up. Commands sent while blocked run
 // afterwards.
-func TestBlockedClientMayGoAway(t *testing.T) {
+func TestBlockedClientDisconnect(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
 	gone, p := r.dial(t), r.dial(t)
@@ -316,7 +316,7 @@ func TestCommandDescribesTheTable(t *testing.T) {
 }
 
 // The instantaneous_* fields reflect recent activity.
-func TestInstantaneousFigures(t *testing.T) {
+func TestInstantaneousRates(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	eventually(t, "INFO shows commands per second", func() bool {

@@ -15,7 +15,7 @@ import (
 )
 
 // Oversized requests before AUTH get the same errors as from redis-server, whatever their size.
-func TestSizesBeforeAuthAreRefusedAsByRedis(t *testing.T) {
+func TestSizeLimitsBeforeAuthMatchRedis(t *testing.T) {
 	redis := testkit.StartRedis(t)
 	dialPeer(t, redis.Addr()).want("CONFIG SET requirepass secret", "OK")
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
@@ -37,7 +37,7 @@ func TestSizesBeforeAuthAreRefusedAsByRedis(t *testing.T) {
 
 // INFO commandstats counts executed, failed and rejected calls as redis-server does, including for
 // commands that were only ever rejected.
-func TestCommandsAreCountedAsByRedis(t *testing.T) {
+func TestCommandStatsMatchRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	stats := func(addr string) (lines []string) {
 		p := dialPeer(t, addr)
@@ -87,7 +87,7 @@ func metricValues(p *peer) string {
 
 // Like redis-server, CLIENT LIST reports the memory of partial commands, transactions and unread
 // replies.
-func TestMemoryOfClientsIsShownAsByRedis(t *testing.T) {
+func TestClientMemoryMatchesRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	play := func(addr string) *peer {
 		p := dialPeer(t, addr)
@@ -125,7 +125,7 @@ func TestMemoryOfClientsIsShownAsByRedis(t *testing.T) {
 }
 
 // As in redis-server, a reply above the hard limit closes the connection without being sent.
-func TestRepliesAboveTheHardLimitEndAsInRedis(t *testing.T) {
+func TestHardOutputLimitMatchesRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--client-output-buffer-limit", "normal 100000 0 0")
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.NormalOutput.Hard = 100_000 })
 	ends := func(addr string) (seen []string) {
@@ -148,7 +148,7 @@ func TestRepliesAboveTheHardLimitEndAsInRedis(t *testing.T) {
 
 // As in redis-server, watching a missing key aborts EXEC only if that key was created in the
 // meantime.
-func TestAbsentKeysAreWatchedAsByRedis(t *testing.T) {
+func TestWatchOfMissingKeyMatchesRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	for _, reads := range []bool{false, true} {
 		for _, since := range []string{

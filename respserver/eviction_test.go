@@ -75,7 +75,7 @@ func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
 }
 
 // Request memory is released whether the request completes or the client disconnects.
-func TestFinishedRequestsTakeNothing(t *testing.T) {
+func TestRequestMemoryIsReleased(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.RequestBudget = 4 << 20 })
 	for i := range 10 {
 		p := r.dial(t)
@@ -92,7 +92,7 @@ func TestFinishedRequestsTakeNothing(t *testing.T) {
 
 // P7: At maxclients, the longest-idle unauthenticated clients are evicted to admit new ones. If all
 // clients are authenticated, the new one is rejected, as in Redis.
-func TestStrangersGiveWay(t *testing.T) {
+func TestUnauthenticatedClientsAreEvictedAtMaxClients(t *testing.T) {
 	const limit = 20
 	r := start(t, withPassword, func(c *respserver.Config) { c.Tuning.MaxClients = limit })
 	p := r.dial(t)
@@ -111,7 +111,7 @@ func TestStrangersGiveWay(t *testing.T) {
 }
 
 // P7: On a passwordless Sentinel port, idle clients other than subscribers are evicted.
-func TestIdleClientsOfAnOpenSentinelPortGiveWay(t *testing.T) {
+func TestIdleClientsAreEvictedOnPasswordlessSentinelPort(t *testing.T) {
 	const limit = 20
 	r, _ := startSentinelPort(t, func(c *respserver.Config) {
 		c.Tuning = respserver.Tuning{MaxClients: limit, Requests: resp.Limits{MaxArgs: 10}}
@@ -156,7 +156,7 @@ func TestReadersOfALargeValueAreNotClosed(t *testing.T) {
 }
 
 // P7: A reply that repeats small, nested elements is encoded incrementally as the client reads it.
-func TestNestedRepliesAreEncodedInPieces(t *testing.T) {
+func TestNestedRepliesAreEncodedIncrementally(t *testing.T) {
 	const budget = 1 << 20
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = budget })
 	flood(t, r, 1, encode("COMMAND DOCS"+strings.Repeat(" client", 10_000)))

@@ -24,7 +24,7 @@ func TestExecWithWritesIsOneEntry(t *testing.T) {
 }
 
 // Several transactions of one pipeline are submitted together.
-func TestPipelinedTransactionsTravelTogether(t *testing.T) {
+func TestPipelinedTransactionsShareABatch(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.send("MULTI", "INCR a", "EXEC", "MULTI", "INCR a", "INCR a", "EXEC", "GET a")
@@ -161,7 +161,7 @@ func TestWatch(t *testing.T) {
 }
 
 // WATCH runs after the preceding writes of its pipeline.
-func TestWatchWaitsItsTurn(t *testing.T) {
+func TestWatchRunsAfterEarlierWrites(t *testing.T) {
 	p := start(t).dial(t)
 	p.send("SET a 1", "WATCH a", "MULTI", "INCR a", "EXEC", "GET a")
 	p.wantAll("OK", "OK", "OK", "QUEUED", "[:2]", "2")

@@ -113,7 +113,7 @@ func outcomeOf(v resp.Value) writeOutcome {
 
 // Under random leadership and log faults, acknowledged writes persist and rejected writes never
 // happen. After an unknown outcome, the connection executes nothing more and is closed.
-func TestEveryEndingIsHonest(t *testing.T) {
+func TestWriteOutcomesAreAccurateUnderFaults(t *testing.T) {
 	rounds := 12
 	if testing.Short() {
 		rounds = 4

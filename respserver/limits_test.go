@@ -106,7 +106,7 @@ func TestProtectedMode(t *testing.T) {
 }
 
 // The server keeps accepting after temporary listener errors.
-func TestAcceptErrorsPass(t *testing.T) {
+func TestAcceptErrorsAreRetried(t *testing.T) {
 	l, _, dial := serveMemory(t)
 	dial("127.0.0.1:1").want("PING", "PONG")
 	l.faults <- errors.New("too many open files")
@@ -246,7 +246,7 @@ func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 }
 
 // A malformed request gets an error and closes only its own connection.
-func TestBrokenRequests(t *testing.T) {
+func TestMalformedRequests(t *testing.T) {
 	r := start(t)
 	other := r.dial(t)
 	for _, test := range []struct{ bytes, reply string }{
@@ -279,7 +279,7 @@ func TestInlineCommands(t *testing.T) {
 }
 
 // Random input cannot crash the server.
-func TestNoiseHarmsOnlyItsSender(t *testing.T) {
+func TestRandomInputAffectsOnlyItsSender(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	r := start(t)
@@ -329,7 +329,7 @@ func TestIdleConnectionsAreCheap(t *testing.T) {
 }
 
 // When its context is canceled, Serve answers in-flight commands and closes all connections.
-func TestServeEndsWithItsContext(t *testing.T) {
+func TestServeStopsWhenContextIsCanceled(t *testing.T) {
 	r := start(t)
 	p, idle := r.dial(t), r.dial(t)
 	idle.want("PING", "PONG")
@@ -362,7 +362,7 @@ func TestRequestLimits(t *testing.T) {
 }
 
 // P7: Client and library names are stored per connection, so their length is limited.
-func TestLabelsAreShort(t *testing.T) {
+func TestClientLabelLengthIsLimited(t *testing.T) {
 	p := start(t).dial(t)
 	const tooLong = "!ERR a client can say no more than 1024 bytes about itself"
 	limit := strings.Repeat("x", 1024)

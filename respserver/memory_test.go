@@ -11,7 +11,7 @@ import (
 // As in Redis, a master that is out of memory rejects commands that add data, and any command
 // queued after MULTI. Reads and deletions succeed. EXEC fails if an earlier queued command adds
 // data. Rejected commands never reach the log.
-func TestDataIsRefusedWithoutMemory(t *testing.T) {
+func TestWritesAreRejectedWhenOutOfMemory(t *testing.T) {
 	const oom = "!OOM command not allowed when used memory > 'maxmemory'."
 	var short atomic.Bool
 	r := start(t, func(cfg *respserver.Config) {

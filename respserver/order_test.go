@@ -6,7 +6,7 @@ import (
 )
 
 // Replies stay in command order, even around commands that change the reply mode.
-func TestRepliesOfModeChangesStandInTheirPlaces(t *testing.T) {
+func TestReplyOrderAcrossModeChanges(t *testing.T) {
 	for name, c := range map[string]struct{ pipeline, replies []string }{
 		"RESET turns replies back on": {
 			[]string{"CLIENT REPLY OFF", "PING", "RESET", "PING"},
@@ -121,7 +121,7 @@ func inProto(reply, proto string) string {
 
 // To prevent cross-protocol scripting, an HTTP request is neither answered nor executed. Earlier
 // commands are unaffected.
-func TestHTTPIsNoClient(t *testing.T) {
+func TestHTTPRequestsAreRejected(t *testing.T) {
 	for name, request := range map[string]string{
 		"POST":            "POST / HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\nSET a 1\r\n",
 		"GET with a Host": "GET / HTTP/1.1\r\nHost: 127.0.0.1\r\nSET a 1\r\n",

@@ -167,7 +167,7 @@ func dialPeer(tb testing.TB, addr string) *peer {
 
 // Valid and invalid connection and server commands get the same replies as from redis-server, in
 // both protocols. Each case uses a new connection.
-func TestCommandsAnswerAsRedisDoes(t *testing.T) {
+func TestCommandRepliesMatchRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.DebugCommand = "yes" })
 	for _, pipeline := range [][]string{
@@ -383,7 +383,7 @@ func TestCommandsAnswerAsRedisDoes(t *testing.T) {
 }
 
 // The Sentinel port replies like Redis Sentinel, and supports no additional commands except QUIT.
-func TestSentinelPortAnswersAsSentinelDoes(t *testing.T) {
+func TestSentinelPortMatchesRedisSentinel(t *testing.T) {
 	sentinel := testkit.StartSentinel(t, testkit.StartRedis(t), "mymaster")
 	r, _ := startSentinelPort(t)
 	for _, pipeline := range [][]string{

@@ -26,7 +26,7 @@ const (
 // A pipeline's writes and the short reads between them are submitted as one batch. A read-only
 // pipeline needs one confirmation; consecutive short reads share a view, and each long read gets
 // its own.
-func TestPipelineTravelsTogether(t *testing.T) {
+func TestPipelineIsBatched(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.send("SET a 1", "GET a", "INCR a", "PING", "SELECT 1", "SET a 9", "GET a", "SELECT 0", "GET a")
@@ -45,7 +45,7 @@ func TestPipelineTravelsTogether(t *testing.T) {
 }
 
 // A read with many arguments does not run inline, where it would block the state machine.
-func TestLongReadsDoNotRunBesideEntries(t *testing.T) {
+func TestLongReadsDoNotRunInline(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.send("SET a 1", "MGET a"+strings.Repeat(" b", 100), "SET a 2")
@@ -107,7 +107,7 @@ func modelCommand(rnd *rand.Rand, model map[string]string) (line, reply string) 
 }
 
 // A replica serves reads locally without confirmation, and rejects writes.
-func TestReplicaReadsLocallyAndRefusesWrites(t *testing.T) {
+func TestReplicaReadsLocallyAndRejectsWrites(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a 1", "OK")
@@ -121,7 +121,7 @@ func TestReplicaReadsLocallyAndRefusesWrites(t *testing.T) {
 
 // A master that is low on disk space rejects writes before they reach the log, including an EXEC of
 // writes queued earlier. It keeps serving reads, and accepts writes again once there is space.
-func TestWritesAreRefusedWithoutDiskSpace(t *testing.T) {
+func TestWritesAreRejectedWithoutDiskSpace(t *testing.T) {
 	const misconf = "!MISCONF Too little disk space is left for the log. Commands that may modify the data set are refused until there is more. See the log of the nodes."
 	r := start(t)
 	p, q := r.dial(t), r.dial(t)
@@ -143,7 +143,7 @@ func TestWritesAreRefusedWithoutDiskSpace(t *testing.T) {
 }
 
 // A master that cannot confirm leadership fails reads but keeps the connection open.
-func TestUnconfirmedReadsAreRefused(t *testing.T) {
+func TestUnconfirmedReadsFail(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	r.node.loseTerm(errNotMaster)
@@ -165,7 +165,7 @@ func TestLocalReadsAreNotConfirmed(t *testing.T) {
 }
 
 // A loading node serves only commands that need no state.
-func TestLoadingNodeRefuses(t *testing.T) {
+func TestLoadingNodeRejectsCommands(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	r.node.setRole(respserver.Role{Loading: true})
@@ -178,7 +178,7 @@ func TestLoadingNodeRefuses(t *testing.T) {
 
 // On the master, a read of an expired key replies only after the deletion is committed. A replica
 // reports the key as missing without deleting it.
-func TestDueKeysAreRemovedBeforeTheyAreMissed(t *testing.T) {
+func TestExpiredKeysAreDeletedBeforeReply(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a 1 PX 100", "OK")
@@ -201,7 +201,7 @@ func TestDueKeysAreRemovedBeforeTheyAreMissed(t *testing.T) {
 }
 
 // Scans of a large database run on a frozen view instead of holding the lock.
-func TestBigEnumerationsRunFrozen(t *testing.T) {
+func TestLargeScansUseFrozenView(t *testing.T) {
 	p := start(t).dial(t)
 	var lines []string
 	for i := range 1000 {
@@ -218,7 +218,7 @@ func TestBigEnumerationsRunFrozen(t *testing.T) {
 }
 
 // A write or transaction that exceeds the entry size limit is rejected before it reaches the log.
-func TestEntriesThatAreTooBigAreRefused(t *testing.T) {
+func TestOversizedEntriesAreRejected(t *testing.T) {
 	r := start(t, func(c *respserver.Config) {
 		c.Tuning.MaxEntryBytes = 1000
 		c.SizeOf = func(r *command.Request) int {
@@ -246,7 +246,7 @@ func TestEntriesThatAreTooBigAreRefused(t *testing.T) {
 
 // After an unknown outcome nothing more is submitted. Commands already received are rejected, and
 // the connection closes.
-func TestInDoubtEndsTheConnection(t *testing.T) {
+func TestInDoubtClosesTheConnection(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	r.node.setOutcome(command.InDoubt)
@@ -259,7 +259,7 @@ func TestInDoubtEndsTheConnection(t *testing.T) {
 }
 
 // A definite rejection by the log leaves the connection open.
-func TestRefusedWritesLeaveTheConnection(t *testing.T) {
+func TestRejectedWritesKeepConnectionOpen(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	r.node.setOutcome(command.Refused)
@@ -271,7 +271,7 @@ func TestRefusedWritesLeaveTheConnection(t *testing.T) {
 
 // When the master steps down, idle connections close immediately, and busy ones after their
 // in-flight commands complete.
-func TestCloseClientsAnswersWhatIsUnderWay(t *testing.T) {
+func TestCloseClientsAnswersInFlightCommands(t *testing.T) {
 	r := start(t)
 	idle, half, busy := r.dial(t), r.dial(t), r.dial(t)
 	idle.want("PING", "PONG")
@@ -297,7 +297,7 @@ func TestCloseClientsAnswersWhatIsUnderWay(t *testing.T) {
 }
 
 // A command that the log never completes does not hang its connection forever.
-func TestStuckCommandsAreGivenUp(t *testing.T) {
+func TestStuckCommandsTimeOut(t *testing.T) {
 	short := func(c *respserver.Config) { c.CommandBound = 100 * time.Millisecond }
 	t.Run("write", func(t *testing.T) {
 		r := start(t, short)
@@ -322,7 +322,7 @@ func TestStuckCommandsAreGivenUp(t *testing.T) {
 }
 
 // If no other node can become master, a command waits for the log indefinitely, as in Redis.
-func TestCommandsOfALoneMasterWait(t *testing.T) {
+func TestSoleMasterHasNoCommandTimeout(t *testing.T) {
 	const bound = 100 * time.Millisecond
 	r := start(t, func(c *respserver.Config) { c.CommandBound, c.Tuning.Timeout = bound, 2*bound })
 	r.node.setRole(respserver.Role{Master: true, Alone: true})
@@ -353,7 +353,7 @@ func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
 }
 
 // A panic in a command handler closes only its own connection.
-func TestPanicEndsOneConnection(t *testing.T) {
+func TestPanicClosesOneConnection(t *testing.T) {
 	fault := &command.Spec{
 		Name: "fault", Arity: 1, Group: "server",
 		Do: command.Locally(func(command.Conn, [][]byte) resp.Value { panic("broken") }),

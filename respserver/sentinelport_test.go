@@ -31,7 +31,7 @@ func withPublish(t *testing.T) func(*respserver.Config) {
 
 // CLIENT PAUSE blocks all clients, including the caller, until it expires. Earlier replies are
 // still sent.
-func TestPauseHoldsUpAllConnections(t *testing.T) {
+func TestPauseBlocksAllConnections(t *testing.T) {
 	r, _ := startSentinelPort(t)
 	a, b := r.dial(t), r.dial(t)
 	const pause = 150 * time.Millisecond
@@ -48,7 +48,7 @@ func TestPauseHoldsUpAllConnections(t *testing.T) {
 
 // CLIENT PAUSE WRITE blocks commands that may be replicated until CLIENT UNPAUSE. A shorter pause
 // does not override a longer one.
-func TestPauseOfWritesEndsByUnpause(t *testing.T) {
+func TestUnpauseLiftsWritePause(t *testing.T) {
 	r, _ := startSentinelPort(t, withPublish(t))
 	a, b := r.dial(t), r.dial(t)
 	a.want("CLIENT PAUSE 3600000 WRITE", "OK")
@@ -66,7 +66,7 @@ func TestPauseOfWritesEndsByUnpause(t *testing.T) {
 }
 
 // A paused connection can be closed by the client or the server, and its command is not executed.
-func TestPausedConnectionsEnd(t *testing.T) {
+func TestPausedConnectionsCanBeClosed(t *testing.T) {
 	r, _ := startSentinelPort(t)
 	admin, paused, gone := r.dial(t), r.dial(t), r.dial(t)
 	admin.send("CLIENT PAUSE 3600000")
@@ -101,7 +101,7 @@ func (l remoteListener) Accept() (net.Conn, error) {
 
 // P7: Without a password, a remote client can neither stop the node nor disrupt or list other
 // clients. After authenticating, it can.
-func TestStrangersNeitherStopNorPause(t *testing.T) {
+func TestUntrustedClientsCannotStopOrPause(t *testing.T) {
 	n := newFakeNode()
 	change := func(c *respserver.Config) { c.Shutdown = baseConfig(n).Shutdown }
 	r, _ := startSentinelPort(t, change)
@@ -138,7 +138,7 @@ func TestStrangersNeitherStopNorPause(t *testing.T) {
 
 // P7: Any client can enable tracking on the Sentinel port, although it has no keys. The memory for
 // that is limited to the reply budget.
-func TestTrackingOnASentinelPortTakesLittle(t *testing.T) {
+func TestSentinelPortLimitsTrackingMemory(t *testing.T) {
 	r, _ := startSentinelPort(t, func(c *respserver.Config) { c.PendingBudget = 64 << 10 })
 	var lines []string
 	for i := range 400 {
@@ -175,7 +175,7 @@ func TestACLShowsTheOnlyUser(t *testing.T) {
 
 // INFO has Redis Sentinel's fields in the same order, except for the compiler fields, followed by
 // Holdfast's additions.
-func TestSentinelInfoIsInTheOrderOfSentinel(t *testing.T) {
+func TestSentinelInfoFieldOrder(t *testing.T) {
 	r, _ := startSentinelPort(t)
 	text := r.dial(t).do("INFO")
 	var order []string

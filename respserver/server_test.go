@@ -35,7 +35,7 @@ func TestPipelineKeepsOrder(t *testing.T) {
 }
 
 // A reply far larger than the pending budget is sent in chunks and arrives intact.
-func TestHugeRepliesAreSentInParts(t *testing.T) {
+func TestHugeRepliesAreSentInChunks(t *testing.T) {
 	const values = 20
 	r := start(t, func(c *respserver.Config) { c.PendingBudget = 1 << 20 })
 	p := r.dial(t)

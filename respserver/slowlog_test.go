@@ -46,7 +46,7 @@ func slowCommands(p *peer, own bool) (lines []string) {
 
 // With shown-arguments set to all, SLOWLOG records the same commands and arguments as redis-server.
 // Both omit passwords.
-func TestSlowCommandsAreRememberedAsByRedis(t *testing.T) {
+func TestSlowLogEntriesMatchRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--slowlog-log-slower-than", "0", "--slowlog-max-len", "1000")
 	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.Arguments, w.SlowKept = config.ArgumentsAll, 1000 }))
 	long := strings.Repeat("x", 200)
@@ -70,7 +70,7 @@ func TestSlowCommandsAreRememberedAsByRedis(t *testing.T) {
 }
 
 // SLOWLOG, LATENCY and MONITOR reply like redis-server.
-func TestSlowLogAnswersAsRedis(t *testing.T) {
+func TestSlowLogRepliesMatchRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startFullStack(t, withDiagnostics(func(w *config.Watching) { w.SlowerThan = time.Hour }))
 	for _, line := range []string{
 		"SLOWLOG", "SLOWLOG GET", "SLOWLOG GET 1", "SLOWLOG GET -1", "SLOWLOG GET -2", "SLOWLOG GET x", "SLOWLOG GET 1 2", "SLOWLOG LEN", "SLOWLOG LEN x", "SLOWLOG RESET",
@@ -96,7 +96,7 @@ func TestSlowLogAnswersAsRedis(t *testing.T) {
 var monitorLine = regexp.MustCompile(`^\d+\.\d{6} \[(\d+ )[^\]]*\] (.*)$`)
 
 // MONITOR reports the same commands as redis-server, in the same format and order.
-func TestMonitorShowsWhatRedisShows(t *testing.T) {
+func TestMonitorOutputMatchesRedis(t *testing.T) {
 	redis := testkit.StartRedis(t)
 	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.Arguments = config.ArgumentsAll }))
 	play := func(addr string) (lines []string) {
@@ -127,7 +127,7 @@ func TestMonitorShowsWhatRedisShows(t *testing.T) {
 
 // By default, SLOWLOG and MONITOR redact values, key suffixes and other potentially sensitive
 // arguments. Command names, options and counts are shown.
-func TestArgumentsThatMayBeSecretAreLeftOut(t *testing.T) {
+func TestSensitiveArgumentsAreRedacted(t *testing.T) {
 	w := startFullStack(t, withDiagnostics(func(*config.Watching) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
@@ -166,7 +166,7 @@ func TestArgumentsThatMayBeSecretAreLeftOut(t *testing.T) {
 }
 
 // An entry splits the command's time into waiting and running.
-func TestSlowCommandsSayWhereTheTimeWent(t *testing.T) {
+func TestSlowLogIncludesTimeBreakdown(t *testing.T) {
 	const threshold = 20 * time.Millisecond
 	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.SlowerThan, w.Threshold = threshold, threshold }),
 		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.DebugCommand = "yes" })
@@ -235,7 +235,7 @@ func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
 }
 
 // CLIENT LIST flags monitoring clients, and RESET leaves MONITOR mode.
-func TestMonitorEnds(t *testing.T) {
+func TestResetStopsMonitor(t *testing.T) {
 	w := startFullStack(t, withDiagnostics(func(*config.Watching) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")

@@ -119,7 +119,7 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 
 // A disconnect unblocks a command even if the wrapper and the kernel hold more input than the
 // read-ahead buffer.
-func TestHungUpBehindAWrapper(t *testing.T) {
+func TestDisconnectIsDetectedThroughWrapper(t *testing.T) {
 	if !detectsHangUpBehindData {
 		t.Skip("requires POLLRDHUP")
 	}

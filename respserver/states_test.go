@@ -71,7 +71,7 @@ func states() map[string]connState {
 
 // In every state and for every way of closing, in-flight commands are answered, later ones are not
 // executed, and the connection is cleaned up promptly.
-func TestConnectionsEndInEveryState(t *testing.T) {
+func TestConnectionsCloseInEveryState(t *testing.T) {
 	closers := map[string]func(r *testServer, other *peer, id string){
 		"CLIENT KILL ID": func(_ *testServer, other *peer, id string) { other.want("CLIENT KILL ID "+id, ":1") },
 		"CLIENT KILL TYPE": func(_ *testServer, other *peer, _ string) {
@@ -153,7 +153,7 @@ func TestWakingKeepsRepliesInOrder(t *testing.T) {
 
 // A closed connection frees its slot, whatever its state. Lowering maxclients does not disconnect
 // existing clients.
-func TestMaxClientsFollowsEndings(t *testing.T) {
+func TestClosedConnectionsFreeTheirSlots(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.Tuning.MaxClients = 3 })
 	r.node.twoReplicas(0)
 	for range 5 {

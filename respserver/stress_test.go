@@ -41,7 +41,7 @@ func countReplies(p *peer, key string, depth int) (answered int) {
 }
 
 // CloseClients loses no replies: exactly the answered commands were executed.
-func TestCloseClientsLosesNoAnswer(t *testing.T) {
+func TestCloseClientsLosesNoReplies(t *testing.T) {
 	r := start(t)
 	const clients = 8
 	for round := range 5 {
@@ -68,7 +68,7 @@ func TestCloseClientsLosesNoAnswer(t *testing.T) {
 func key(round, i int) string { return fmt.Sprintf("k%d-%d", round, i) }
 
 // Clients connect and disconnect concurrently with CLIENT LIST and CLIENT KILL.
-func TestComingAndGoing(t *testing.T) {
+func TestConnectionChurn(t *testing.T) {
 	r := start(t)
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
@@ -117,7 +117,7 @@ func TestConnectionWithoutDescriptor(t *testing.T) {
 }
 
 // Changed request limits apply to existing connections.
-func TestTuneChangesRequestLimits(t *testing.T) {
+func TestReconfigureChangesRequestLimits(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a "+strings.Repeat("v", 200), "OK")
@@ -231,7 +231,7 @@ func FuzzConnection(f *testing.F) {
 
 // A Serve call may start while the previous one is stopping, which happens when a node is stopped
 // right after startup.
-func TestServersMayEndWhileTheyBegin(t *testing.T) {
+func TestServeMayStartWhileStopping(t *testing.T) {
 	cfg := baseConfig(newFakeNode())
 	cfg.Table = dataTable(t)
 	srv := respserver.New(cfg)

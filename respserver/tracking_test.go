@@ -25,7 +25,7 @@ func (r *testServer) dialRESP3(tb testing.TB) *peer {
 
 // If a change is applied while a reader's pipeline is in flight, the invalidation follows the
 // pipeline's replies, whether or not they reflect the change.
-func TestInvalidationsComeBehindTheReply(t *testing.T) {
+func TestInvalidationsFollowTheReply(t *testing.T) {
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dial(t)
 	b.want("MSET k 1 other 1", "OK")
@@ -104,7 +104,7 @@ func TestBrokenRedirection(t *testing.T) {
 }
 
 // A blocked client still receives invalidations.
-func TestWaitingClientsGetInvalidations(t *testing.T) {
+func TestBlockedClientsReceiveInvalidations(t *testing.T) {
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dial(t)
 	a.want("CLIENT TRACKING ON", "OK")
@@ -132,7 +132,7 @@ func blockedClientID(_, asking *peer) string {
 
 // A client that does not read its invalidations is closed by the pubsub output limit, without
 // blocking the writer.
-func TestSlowTrackingClientIsCutOff(t *testing.T) {
+func TestSlowTrackingClientIsClosed(t *testing.T) {
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		c.Tuning.PubSubOutput = clientconn.OutputLimit{Hard: 64 << 10}
 	})
@@ -148,7 +148,7 @@ func TestSlowTrackingClientIsCutOff(t *testing.T) {
 
 // CloseTracking, which runs after a snapshot restore, closes only the connections that expect
 // change notifications.
-func TestRestoringClosesWhoTracks(t *testing.T) {
+func TestCloseTrackingClosesOnlyListeners(t *testing.T) {
 	w := startFullStack(t)
 	tracks, subscribed, target, redirects, plain := w.dialRESP3(t), w.dial(t), w.dial(t), w.dial(t), w.dial(t)
 	tracks.want("CLIENT TRACKING ON", "OK")
@@ -163,7 +163,7 @@ func TestRestoringClosesWhoTracks(t *testing.T) {
 }
 
 // The statistics reflect tracking clients. RESET and disconnecting both stop tracking.
-func TestTrackingEnds(t *testing.T) {
+func TestTrackingStopsOnResetAndDisconnect(t *testing.T) {
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dialRESP3(t)
 	a.want("CLIENT TRACKING ON", "OK")
@@ -405,7 +405,7 @@ func randomWrites(p *peer, rnd *rand.Rand) {
 
 // A forwarding node serves a tracking client's reads locally after a read barrier, even between
 // writes. It never forwards them.
-func TestTrackedReadsAreNotPassedOn(t *testing.T) {
+func TestTrackedReadsAreNotForwarded(t *testing.T) {
 	r := start(t, withForwarding(fakeForwarder{}))
 	a, plain := r.dialRESP3(t), r.dialRESP3(t)
 	a.want("CLIENT TRACKING ON", "OK")

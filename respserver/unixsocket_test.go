@@ -63,7 +63,7 @@ func TestUnixSocketClients(t *testing.T) {
 
 // A blocked Unix socket client's disconnect is detected, even if the EOF follows more input than
 // the read-ahead buffer holds.
-func TestBlockedUnixClientMayGoAway(t *testing.T) {
+func TestBlockedUnixClientDisconnect(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
 	_, dial := serveUnix(t, r)
@@ -81,7 +81,7 @@ func TestBlockedUnixClientMayGoAway(t *testing.T) {
 }
 
 // After a long period without clients, the next client's idle time is measured from its arrival.
-func TestTimeLimitsAfterSilence(t *testing.T) {
+func TestIdleTimeoutAfterQuietPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 5 * time.Second
 		_, srv, dial := serveMemory(t, func(c *respserver.Config) { c.Tuning.Timeout = limit })

@@ -25,7 +25,7 @@ import (
 const wrongPass = "!WRONGPASS invalid username-password pair or user is disabled."
 
 // Runs the ACL script that is also checked against redis-server.
-func TestUsersAreServedAsRedisServesThem(t *testing.T) {
+func TestACLScript(t *testing.T) {
 	s, err := script.Parse("../integration/testdata/acl.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +43,7 @@ func TestUsersAreServedAsRedisServesThem(t *testing.T) {
 
 // P7: Once an ACL change is acknowledged, subscribers receive nothing that it forbids. Those that
 // still have permission stay connected.
-func TestSubscriptionsEndWithThePermission(t *testing.T) {
+func TestRevokedSubscribersAreClosed(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Hub = hub })
 	admin := w.dial(t)
@@ -71,7 +71,7 @@ func TestSubscriptionsEndWithThePermission(t *testing.T) {
 }
 
 // P7: Only unrestricted users can redirect invalidations to another user's connection.
-func TestInvalidationsGoToTheOwnUser(t *testing.T) {
+func TestRedirectIsLimitedToSameUser(t *testing.T) {
 	w := startFullStack(t)
 	admin, p, same := w.dial(t), w.dial(t), w.dial(t)
 	admin.want("ACL SETUSER shop on >pw +@all ~session:*", "OK")
@@ -85,7 +85,7 @@ func TestInvalidationsGoToTheOwnUser(t *testing.T) {
 
 // P7: CLIENT TRACKING BCAST reveals key names, which may be tokens. It is limited to the user's key
 // patterns, and stops when they are revoked.
-func TestNamesOfKeysAreForThoseWhoMayUseThem(t *testing.T) {
+func TestBroadcastTrackingRespectsKeyPatterns(t *testing.T) {
 	w := startFullStack(t)
 	admin := w.dial(t)
 	admin.want("ACL SETUSER shop on >pw +@all ~session:* %R~cart* ~a?c*", "OK")
@@ -111,7 +111,7 @@ func TestNamesOfKeysAreForThoseWhoMayUseThem(t *testing.T) {
 
 // P7: Key enumeration is limited to the user's key patterns in views, transactions and frozen
 // views.
-func TestSearchesShowTheKeysOfTheUser(t *testing.T) {
+func TestKeyEnumerationRespectsKeyPatterns(t *testing.T) {
 	w := startFullStack(t)
 	admin := w.dial(t)
 	admin.want("ACL SETUSER shop on >pw +@all ~shop:* (%R~cart:* +get)", "OK")
@@ -148,7 +148,7 @@ func TestSearchesShowTheKeysOfTheUser(t *testing.T) {
 
 // Failed logins are delayed with backoff. The delay affects neither valid logins from the same
 // address nor authenticated clients.
-func TestFailedLoginsDelayThemselvesOnly(t *testing.T) {
+func TestFailedLoginDelaysOnlyItsConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, srv, dial := serveMemory(t, withPassword)
 		started := time.Now()
@@ -313,7 +313,7 @@ func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 
 // P7: A node has stale users while it is starting or partitioned from the master. A login with an
 // outdated password is revoked once the node catches up. Valid logins persist, as in Redis.
-func TestOldPasswordsGiveNoLastingLogin(t *testing.T) {
+func TestLoginWithStalePasswordIsRevoked(t *testing.T) {
 	for _, behind := range []respserver.Role{{Loading: true}, {}} {
 		users := new(swappableUsers)
 		users.Store(respserver.PortUsers("old"))
@@ -334,7 +334,7 @@ func TestOldPasswordsGiveNoLastingLogin(t *testing.T) {
 }
 
 // P7: A login as a deleted user does not carry over to a new user with the same name.
-func TestUsersWhoAreCreatedAgainAreOthers(t *testing.T) {
+func TestRecreatedUserDoesNotInheritLogins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // no tick runs between the changes and the next command
 		users := new(swappableUsers)
 		shop := func(born uint64, rules ...string) *acl.Users {

@@ -60,7 +60,7 @@ func (f *fakeMembers) setErr(err error) {
 }
 
 // RAFT reports the node's status and passes changes on unmodified. Errors get the prefix ERR.
-func TestRaftShowsAndChangesMembers(t *testing.T) {
+func TestRaftReportsAndChangesMembers(t *testing.T) {
 	f := &fakeMembers{}
 	p := newConn(t, adminapi.Config{Members: f, StatusJSON: func(context.Context) []byte { return []byte("{}") }})
 	p.want("RAFT STATUS", "[node n1 term 7]")

@@ -36,7 +36,7 @@ func (fakeStandby) Fence(_ context.Context, o adminapi.FenceRequest) error {
 }
 
 // P7: STANDBY accepts exactly the documented syntax.
-func TestOrdersForAStandby(t *testing.T) {
+func TestStandbyArgumentParsing(t *testing.T) {
 	p := newConn(t, adminapi.Config{Standby: fakeStandby{}})
 	for line, want := range map[string]string{
 		"STANDBY START a:1,[::1]:2":                        "!ERR follow [a:1 [::1]:2] false",

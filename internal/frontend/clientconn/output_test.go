@@ -33,7 +33,7 @@ func (o *Output) flushBytes(t *testing.T, n int) {
 }
 
 // The soft limit applies to continuous excess only, so separate slow periods do not add up.
-func TestSoftLimitForgetsAfterABreak(t *testing.T) {
+func TestSoftLimitTimerResetsWhenDrained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, pool, client := newOutput(t)
 		limit := OutputLimit{Soft: 100 << 10, SoftFor: time.Second}
@@ -67,7 +67,7 @@ func TestSoftLimitForgetsAfterABreak(t *testing.T) {
 }
 
 // A blocked Flush returns even if Drain is waiting concurrently.
-func TestEndingWakesWhoWaitsForRoom(t *testing.T) {
+func TestBlockedFlushReturnsDuringDrain(t *testing.T) {
 	for _, how := range []string{"all is read", "the connection breaks", "timeout"} {
 		t.Run(how, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestEndingWakesWhoWaitsForRoom(t *testing.T) {
 
 // Flush also returns if it consumes the writer's last progress signal and Drain consumes the error
 // signal.
-func TestEndingPassesTheLastSignalOn(t *testing.T) {
+func TestDrainForwardsLastSignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, _, _ := newOutput(t)
 		o.progressed = make(chan struct{}, 1)
@@ -147,7 +147,7 @@ func TestEndingPassesTheLastSignalOn(t *testing.T) {
 }
 
 // A failed connection releases its pending bytes, both in its own account and in the pool.
-func TestPendingIsGivenBack(t *testing.T) {
+func TestPendingBytesAreReleasedOnFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, pool, client := newOutput(t)
 		o.flushBytes(t, 300<<10)

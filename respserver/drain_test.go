@@ -20,7 +20,7 @@ import (
 const quietPeriod = 20 * time.Millisecond
 
 // P8: During a drain, busy clients are closed after their reply, and idle ones are closed directly.
-func TestRetiringClosesBehindReplies(t *testing.T) {
+func TestDrainClosesAfterReplies(t *testing.T) {
 	r := start(t)
 	busy, idle := r.dial(t), r.dial(t)
 	idle.want("PING", "PONG")
@@ -45,7 +45,7 @@ func TestRetiringClosesBehindReplies(t *testing.T) {
 }
 
 // Commands that have already arrived are answered before the connection closes.
-func TestRetiringAnswersWhatHasArrived(t *testing.T) {
+func TestDrainAnswersReceivedCommands(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	r.node.setHold(true)
@@ -62,7 +62,7 @@ func TestRetiringAnswersWhatHasArrived(t *testing.T) {
 
 // P8: Commands that were read ahead while the client was blocked are answered before the connection
 // closes.
-func TestRetiringAnswersWhatWasReadAhead(t *testing.T) {
+func TestDrainAnswersReadAheadCommands(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
 	p := r.dial(t)
@@ -81,7 +81,7 @@ func TestRetiringAnswersWhatWasReadAhead(t *testing.T) {
 }
 
 // P8: A slow reader receives all of its replies before it is closed as idle.
-func TestRetiringLetsSlowReadersFinish(t *testing.T) {
+func TestDrainLetsSlowReadersFinish(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	const times, size = 40, 1 << 20
@@ -109,7 +109,7 @@ func TestRetiringLetsSlowReadersFinish(t *testing.T) {
 }
 
 // An open transaction or watched keys keep the connection open until EXEC.
-func TestRetiringWaitsForTransactions(t *testing.T) {
+func TestDrainWaitsForTransactions(t *testing.T) {
 	for name, first := range map[string]string{"begun": "MULTI", "watched": "WATCH a"} {
 		t.Run(name, func(t *testing.T) {
 			r := start(t)
@@ -133,7 +133,7 @@ func TestRetiringWaitsForTransactions(t *testing.T) {
 
 // Connections accepted during a drain are held, and none of their commands is executed. After the
 // drain, clients are served normally.
-func TestRetiringKeepsNewcomersWaiting(t *testing.T) {
+func TestDrainHoldsNewConnections(t *testing.T) {
 	r := start(t)
 	r.Retire()
 	p := r.dial(t)
@@ -163,7 +163,7 @@ func TestRetiringKeepsNewcomersWaiting(t *testing.T) {
 
 // P8: After AUTH, HELLO, SELECT or PING, a client sends its actual command. The connection is
 // closed only after that command, or when it goes idle.
-func TestRetiringLetsClientsIntroduceThemselves(t *testing.T) {
+func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 	r := start(t)
 	p, silent := r.dial(t), r.dial(t)
 	p.want("PING", "PONG")
@@ -186,7 +186,7 @@ func TestRetiringLetsClientsIntroduceThemselves(t *testing.T) {
 // P8: Drained clients see EOF rather than a reset, even if they are sending at the time or were
 // held with an unread command. Those commands are not executed, and the server does not wait for
 // such clients.
-func TestSentAwayClientsSeeNoReset(t *testing.T) {
+func TestDrainedClientsSeeNoReset(t *testing.T) {
 	// The server lingers for only one second, so an attempt that takes too long is retried. A reset
 	// within that time is a failure.
 	testkit.Tries(t, 5, func(try testing.TB) {
@@ -291,7 +291,7 @@ func (n limitedSubmitter) Submit(b *command.Batch) {
 
 // Forwarded reads succeed whatever their combined reply size. Only a read whose own reply is too
 // large is rejected.
-func TestReadsPassedOnNeedNotFitTogether(t *testing.T) {
+func TestForwardedReadsAreRetriedWhenBatchIsTooLarge(t *testing.T) {
 	r := start(t, withForwarding(fakeForwarder{}), func(c *respserver.Config) { c.Submit = limitedSubmitter{c.Submit.(*fakeNode), 2} })
 	p := r.dial(t)
 	p.want("SET a 1", "OK")
@@ -301,7 +301,7 @@ func TestReadsPassedOnNeedNotFitTogether(t *testing.T) {
 }
 
 // A forwarding node sends both writes and reads to the master, but reports itself as a replica.
-func TestForwardingNodePassesReadsAndWritesOn(t *testing.T) {
+func TestForwardingNodeForwardsReadsAndWrites(t *testing.T) {
 	r := start(t, withForwarding(fakeForwarder{}))
 	p := r.dial(t)
 	p.want("SET a 1", "OK")

@@ -33,7 +33,7 @@ func randomReply(rnd *rand.Rand, depth int) resp.Value {
 }
 
 // Encoding a reply element by element produces the same bytes as encoding it whole.
-func TestPartsMakeTheWhole(t *testing.T) {
+func TestIncrementalEncodingMatchesWhole(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 3))
 	for range 500 {
@@ -54,7 +54,7 @@ func TestPartsMakeTheWhole(t *testing.T) {
 }
 
 // P7: WAIT polls a failed replica less and less often, but still notices its recovery promptly.
-func TestWaitingCostsLittle(t *testing.T) {
+func TestWaitPollingBacksOff(t *testing.T) {
 	polls, interval := 0, minPollInterval
 	for waited := time.Duration(0); waited < 10*time.Minute; waited += interval {
 		polls++
@@ -68,7 +68,7 @@ func TestWaitingCostsLittle(t *testing.T) {
 }
 
 // P8: With many clients, as after a failover, the client statistics are cached within a tick.
-func TestManyClientsAreCountedNowAndThen(t *testing.T) {
+func TestClientStatsAreCachedForManyClients(t *testing.T) {
 	table, err := command.Join(ConnectionSpecs())
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +89,7 @@ func TestManyClientsAreCountedNowAndThen(t *testing.T) {
 	}
 }
 
-func TestHuman(t *testing.T) {
+func TestHumanBytes(t *testing.T) {
 	for n, want := range map[int64]string{
 		0: "0B", 1023: "1023B", 1024: "1.00K", 1536: "1.50K", 1 << 20: "1.00M", 5 << 30: "5.00G", 3 << 40: "3.00T", 1 << 52: "4096.00T",
 	} {
@@ -230,7 +230,7 @@ func TestUnblock(t *testing.T) {
 }
 
 // Idle and wait times are measured from the last state change.
-func TestLifeTimes(t *testing.T) {
+func TestLifecycleTimers(t *testing.T) {
 	l, _ := newLifecycle(t)
 	l.begin(10)
 	if l.idleFor(100) != -1 {
@@ -276,7 +276,7 @@ func TestParseShutdown(t *testing.T) {
 }
 
 // Repeated slot scans use at most a fifth of a CPU, regardless of the number of keys.
-func TestLooksThroughTheKeysAreFollowedByAPause(t *testing.T) {
+func TestSlotScansAreRateLimited(t *testing.T) {
 	var s slotCounts
 	if s.recordScan(10*time.Second, 11*time.Second); s.nextScan != 15*time.Second {
 		t.Errorf("after a one-second scan the pause ends at %v", s.nextScan)

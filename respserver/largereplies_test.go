@@ -4,7 +4,7 @@ import "testing"
 
 // Pipelined scripts run once each and in order, even if large replies defer the rest of the
 // pipeline.
-func TestLongRepliesOfScriptsAreAllSent(t *testing.T) {
+func TestLargeScriptRepliesAreAllSent(t *testing.T) {
 	const calls, size = 6, 9_000_000
 	p := startFullStack(t).dial(t)
 	for range calls {

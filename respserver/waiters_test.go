@@ -26,7 +26,7 @@ type blockingCase struct {
 
 // Blocked clients receive the same elements as from redis-server: in FIFO order, and only after a
 // transaction has finished.
-func TestWaitingClientsAreServedAsByRedis(t *testing.T) {
+func TestBlockingCommandsMatchRedis(t *testing.T) {
 	scenes := []blockingCase{
 		{[]string{"BLPOP k 0"}, []string{"RPUSH k a b"}},
 		{[]string{"BLPOP k 0", "BRPOP k 0", "BLPOP k 0"}, []string{"RPUSH k a b c d"}},
@@ -107,7 +107,7 @@ func (s *blockingCase) run(t *testing.T, addr, proto string) (seen []string) {
 
 // A blocking command returns on timeout or CLIENT UNBLOCK. Later commands of the client wait for
 // it.
-func TestWaitsEnd(t *testing.T) {
+func TestBlockingCommandTimeoutAndUnblock(t *testing.T) {
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	q.want("CLIENT ID", ":2")
@@ -136,7 +136,7 @@ func TestWaitsEnd(t *testing.T) {
 }
 
 // A blocked client uses no more goroutines than an idle one.
-func TestWaitingCostsNoGoroutine(t *testing.T) {
+func TestBlockedClientNeedsNoExtraGoroutine(t *testing.T) {
 	w := startFullStack(t)
 	const clients = 50
 	var all []*peer
@@ -153,7 +153,7 @@ func TestWaitingCostsNoGoroutine(t *testing.T) {
 }
 
 // A disconnected client's waiter is removed and consumes no element.
-func TestClientsThatGoAwayTakeNothing(t *testing.T) {
+func TestDisconnectedWaiterConsumesNothing(t *testing.T) {
 	w := startFullStack(t)
 	q := w.dial(t)
 	for _, much := range []int{0, 100, 100_000} { // bytes sent after the command
@@ -167,7 +167,7 @@ func TestClientsThatGoAwayTakeNothing(t *testing.T) {
 	}
 }
 
-func TestWaitingClientsCanBeKilled(t *testing.T) {
+func TestBlockedClientsCanBeKilled(t *testing.T) {
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	p.want("CLIENT ID", ":1")
@@ -180,7 +180,7 @@ func TestWaitingClientsCanBeKilled(t *testing.T) {
 
 // P5: When the master steps down, blocked clients are closed, and their waiters consume no elements
 // later.
-func TestClientsThatWaitAreClosedWithTheMaster(t *testing.T) {
+func TestBlockedClientsAreClosedOnStepDown(t *testing.T) {
 	w := startFullStack(t)
 	p := w.dial(t)
 	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
@@ -193,7 +193,7 @@ func TestClientsThatWaitAreClosedWithTheMaster(t *testing.T) {
 }
 
 // A blocked client still receives push messages, in this case an invalidation.
-func TestClientsThatWaitGetMessages(t *testing.T) {
+func TestBlockedClientsReceivePushes(t *testing.T) {
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
 	p.do("HELLO 3")
@@ -282,7 +282,7 @@ func TestElementsGoToOneClientEach(t *testing.T) {
 }
 
 // P8: A blocked client does not delay a handover, and consumes no element.
-func TestRetiringClosesClientsThatWait(t *testing.T) {
+func TestDrainClosesBlockedClients(t *testing.T) {
 	w := startFullStack(t)
 	p := w.dial(t)
 	p.sendBlocking(w.testServer, 1, "BLPOP k 0")

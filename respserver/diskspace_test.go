@@ -9,7 +9,7 @@ import (
 
 // As the disk fills up, writes that add data are rejected before deletions. Reads are never
 // rejected.
-func TestRemovalsPassLonger(t *testing.T) {
+func TestDeletionsAreAllowedOnLowDisk(t *testing.T) {
 	low := respserver.Role{Master: true, DiskShort: true}
 	full := respserver.Role{Master: true, DiskShort: true, DiskFull: true}
 	for _, tt := range []struct {

@@ -19,7 +19,7 @@ import (
 
 // A client that disconnects while blocked is cleaned up, even if the EOF follows more input than
 // the read-ahead buffer holds.
-func TestBlockedClientMayGoAwayAfterSendingMuch(t *testing.T) {
+func TestBlockedClientDisconnectWithUnreadInput(t *testing.T) {
 	if !detectsHangUpBehindData {
 		t.Skip("requires POLLRDHUP")
 	}
@@ -60,7 +60,7 @@ func TestWatchedKeysAreBounded(t *testing.T) {
 }
 
 // Watching a key again, in the same or another database, does not hide a change.
-func TestWatchingAgainForgetsNothing(t *testing.T) {
+func TestRewatchDoesNotHideChanges(t *testing.T) {
 	r := start(t)
 	p, other := r.dial(t), r.dial(t)
 	p.want("WATCH a", "OK")
@@ -78,7 +78,7 @@ func TestWatchingAgainForgetsNothing(t *testing.T) {
 
 // Each large reply of a pipeline is encoded and released before the next read runs, so repeating
 // the command does not increase memory use.
-func TestLongRepliesAreNotGathered(t *testing.T) {
+func TestLargeRepliesDoNotAccumulate(t *testing.T) {
 	const keys, times = 10_000, 40
 	var live []int // number of uncollected replies at each read
 	var mu sync.Mutex
@@ -135,7 +135,7 @@ func TestLongRepliesAreNotGathered(t *testing.T) {
 }
 
 // As in Redis, removing the password admits clients that are already connected.
-func TestTakingThePasswordAwayLetsEverybodyIn(t *testing.T) {
+func TestRemovingPasswordAdmitsConnectedClients(t *testing.T) {
 	r := start(t, withPassword)
 	p := r.dial(t)
 	p.want("GET a", "!NOAUTH Authentication required.")
@@ -164,7 +164,7 @@ func (b *logBuffer) text() string {
 }
 
 // Keys, values and passwords never appear in logs, CLIENT LIST, INFO or metrics, even after errors.
-func TestNoContentsInLogsListsAndMetrics(t *testing.T) {
+func TestNoUserDataInLogsListsOrMetrics(t *testing.T) {
 	const secret = "swordfish"
 	fault := &command.Spec{
 		Name: "fault", Arity: -1, Group: "server",

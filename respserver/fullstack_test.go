@@ -175,7 +175,7 @@ func (w *fullStack) awaitHeld(tb testing.TB, n int) {
 // If leadership is lost while an entry is in flight, its commands and inline reads are in doubt.
 // Later commands are not executed, and the connection closes. The next term decides whether the
 // entry commits.
-func TestLossWithAnEntryOnItsWay(t *testing.T) {
+func TestLeadershipLossWithEntryInFlight(t *testing.T) {
 	for _, committed := range []bool{true, false} {
 		for _, proto := range []string{"2", "3"} {
 			w := startFullStack(t)
@@ -204,7 +204,7 @@ func TestLossWithAnEntryOnItsWay(t *testing.T) {
 
 // On step-down, entries that Raft holds are in doubt, queued requests are rejected, and idle
 // connections and subscribers are closed.
-func TestStepDownEndsEverythingAtOnce(t *testing.T) {
+func TestStepDownCompletesAllRequests(t *testing.T) {
 	w := startFullStack(t)
 	idle, listener, tx := w.dial(t), w.dial(t), w.dial(t)
 	idle.want("PING", "PONG")
@@ -244,7 +244,7 @@ func TestStepDownEndsEverythingAtOnce(t *testing.T) {
 
 // When Raft definitely rejects an entry, its commands are rejected in order, later commands do not
 // overtake them, and the connection stays open.
-func TestRefusalsOfRaftAreDefinite(t *testing.T) {
+func TestRaftRejectionsAreDefinite(t *testing.T) {
 	for name, fault := range map[string]error{"the queue is full": raft.ErrEnqueueTimeout, "a transfer is in progress": raft.ErrLeadershipTransferInProgress} {
 		t.Run(name, func(t *testing.T) {
 			w := startFullStack(t)
@@ -262,7 +262,7 @@ func TestRefusalsOfRaftAreDefinite(t *testing.T) {
 
 // If Raft never completes an entry, its commands are in doubt after a timeout and the connection
 // closes.
-func TestForgottenEntries(t *testing.T) {
+func TestDroppedEntriesTimeOut(t *testing.T) {
 	forgetful := &droppingRaft{ended: make(chan struct{})}
 	t.Cleanup(func() { close(forgetful.ended) })
 	w := startFullStack(t, func(_ *respserver.Config, p *raftfsm.ProposerConfig) {
@@ -373,7 +373,7 @@ func TestReadsNeverOvertakeWrites(t *testing.T) {
 }
 
 // READONLY errors during an outage include its cause.
-func TestRefusalsSayWhyThereIsNoMaster(t *testing.T) {
+func TestErrorsIncludeOutageReason(t *testing.T) {
 	var why atomic.Pointer[string]
 	why.Store(new(""))
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Outage = func() string { return *why.Load() } })
