@@ -75,7 +75,7 @@ func TestUnknownChangeIsInDoubt(t *testing.T) {
 // fakeImporter blocks writes between Start and Abort.
 type fakeImporter struct{ follows bool }
 
-func (f *fakeImporter) Barred() error {
+func (f *fakeImporter) checkWrite() error {
 	if f.follows {
 		return resp.ErrFollows
 	}
@@ -103,7 +103,7 @@ func (f *fakeImporter) Abort(context.Context) (string, error) {
 // P1: During an import, clients can read, and writes fail with an explanation.
 func TestWritesAreRejectedDuringImport(t *testing.T) {
 	f := &fakeImporter{}
-	p := start(t, withAdmin(t, adminapi.Config{Importer: f}), func(c *respserver.Config) { c.WriteGuard = f.Barred }).dial(t)
+	p := start(t, withAdmin(t, adminapi.Config{Importer: f}), func(c *respserver.Config) { c.WriteGuard = f.checkWrite }).dial(t)
 	p.want("SET k v", "OK")
 	p.want("IMPORT START old:1", "OK, but the source is {Addr:old:1 Name: Scan:false Cluster:false}")
 	p.want("IMPORT STATUS", "[phase following]")

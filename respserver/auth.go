@@ -162,8 +162,8 @@ func (s *Server) closeRevoked(users *acl.Users) {
 
 // streamsAllowed reports whether u may run the client's active MONITOR or PSYNC, if any.
 func (k *clientInfo) streamsAllowed(u *acl.User) bool {
-	for _, asked := range []*entry{k.monitors.Load(), k.psync.Load()} {
-		if asked != nil && !u.Permits(asked.spec.ACL()) {
+	for _, cmd := range []*entry{k.monitors.Load(), k.psync.Load()} {
+		if cmd != nil && !u.Permits(cmd.spec.ACL()) {
 			return false
 		}
 	}

@@ -7,7 +7,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
-// clientInfoCommand is the client state that other goroutines may read, for example for CLIENT LIST.
+// clientInfoCommand is the client state that other goroutines may read, for example for CLIENT
+// LIST.
 type clientInfo struct {
 	db, proto       atomic.Int32
 	last            atomic.Pointer[entry] // most recent command

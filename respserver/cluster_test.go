@@ -122,7 +122,7 @@ func TestReplicaRedirectsClusterClients(t *testing.T) {
 	shard.moveTo("")
 	clients.dial(t).want("GET foo", "!CLUSTERDOWN The cluster is down")
 	clients.node.setRole(respserver.Role{Forward: true})
-	if asked := shard.calls.Load(); clients.dial(t).do("SET foo 1") != "OK" || shard.calls.Load() != asked {
+	if before := shard.calls.Load(); clients.dial(t).do("SET foo 1") != "OK" || shard.calls.Load() != before {
 		t.Error("a forwarding node redirected a client")
 	}
 }

@@ -45,11 +45,11 @@ func (s *Server) footprint(info *Info) footprint {
 	for _, db := range info.Store.Databases {
 		f.keys += db.Keys
 	}
-	kept := info.Store.Scripts
-	f.scripts = kept.Bytes(store.ScriptLoaded) + kept.Bytes(store.ScriptRecent)
-	f.functions = kept.Bytes(store.ScriptLibrary) + kept.Bytes(store.ScriptFunction)
-	f.scriptCount = kept.Len(store.ScriptLoaded) + kept.Len(store.ScriptRecent)
-	f.functionCount, f.libraryCount = kept.Len(store.ScriptFunction), kept.Len(store.ScriptLibrary)
+	cached := info.Store.Scripts
+	f.scripts = cached.Bytes(store.ScriptLoaded) + cached.Bytes(store.ScriptRecent)
+	f.functions = cached.Bytes(store.ScriptLibrary) + cached.Bytes(store.ScriptFunction)
+	f.scriptCount = cached.Len(store.ScriptLoaded) + cached.Len(store.ScriptRecent)
+	f.functionCount, f.libraryCount = cached.Len(store.ScriptFunction), cached.Len(store.ScriptLibrary)
 	return f
 }
 

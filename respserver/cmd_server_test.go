@@ -80,9 +80,9 @@ func TestInfoSections(t *testing.T) {
 		return list
 	}
 	all := []string{"Server", "Clients", "Memory", "Persistence", "Stats", "Replication", "CPU", "Modules", "Commandstats", "Errorstats", "Latencystats", "Cluster", "Keyspace", "TLS", "Raft"}
-	usual := slices.DeleteFunc(slices.Clone(all), func(s string) bool { return s == "Commandstats" || s == "Latencystats" })
+	defaults := slices.DeleteFunc(slices.Clone(all), func(s string) bool { return s == "Commandstats" || s == "Latencystats" })
 	for line, want := range map[string][]string{
-		"INFO": usual, "INFO default": usual, "INFO all": all, "INFO EVERYTHING": all, "INFO default commandstats latencystats": all,
+		"INFO": defaults, "INFO default": defaults, "INFO all": all, "INFO EVERYTHING": all, "INFO default commandstats latencystats": all,
 		"INFO raft": {"Raft"}, "INFO keyspace CPU nosuch": {"CPU", "Keyspace"}, "INFO nosuch": nil,
 	} {
 		if got := titles(p.do(line)); !slices.Equal(got, want) {

@@ -26,10 +26,10 @@ func TestSizeLimitsBeforeAuthMatchRedis(t *testing.T) {
 		"*10\r\n$16385\r\n", "*1\r\n$100000000\r\n", "*1\r\n$536870912\r\n", "*1\r\n$536870913\r\n", "*1\r\n$-1\r\n", "*1\r\n$x\r\n",
 		"*11\r\n", "*2147483647\r\n", "*2147483648\r\n", "*x\r\n",
 	} {
-		holdfast, other := w.dial(t), dialPeer(t, redis.Addr())
+		holdfast, reference := w.dial(t), dialPeer(t, redis.Addr())
 		holdfast.sendBytes([]byte(header))
-		other.sendBytes([]byte(header))
-		if got, want := holdfast.replies(0), other.replies(0); !slices.Equal(got, want) {
+		reference.sendBytes([]byte(header))
+		if got, want := holdfast.replies(0), reference.replies(0); !slices.Equal(got, want) {
 			t.Errorf("%q: got %s, want %s", header, got, want)
 		}
 	}
@@ -48,8 +48,8 @@ func TestCommandStatsMatchRedis(t *testing.T) {
 		} {
 			p.do(line)
 		}
-		timeless := regexp.MustCompile(`usec=.*,rej`).ReplaceAllString(p.do("INFO commandstats"), "rej")
-		lines = strings.Split(timeless, "\r\n")
+		withoutTimes := regexp.MustCompile(`usec=.*,rej`).ReplaceAllString(p.do("INFO commandstats"), "rej")
+		lines = strings.Split(withoutTimes, "\r\n")
 		slices.Sort(lines)
 		return lines
 	}
@@ -106,12 +106,12 @@ func TestClientMemoryMatchesRedis(t *testing.T) {
 		}
 		return p
 	}
-	holdfast, other := play(w.addr), play(redis.Addr())
+	holdfast, reference := play(w.addr), play(redis.Addr())
 	testkit.Eventually(t, testTimeout, "the memory fields match", func() error {
-		got, want := metricValues(holdfast), metricValues(other)
+		got, want := metricValues(holdfast), metricValues(reference)
 		return testkit.Check(got == want, "got\n%s\nwant\n%s", got, want)
 	})
-	for _, p := range []*peer{holdfast, other} {
+	for _, p := range []*peer{holdfast, reference} {
 		p.send("PING", "CLIENT INFO")
 		p.wantAll("PONG")
 		if own := formatReply(p.read()); !strings.Contains(own, " obl=7 ") {

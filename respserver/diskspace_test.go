@@ -13,8 +13,8 @@ func TestDeletionsAreAllowedOnLowDisk(t *testing.T) {
 	low := respserver.Role{Master: true, DiskShort: true}
 	full := respserver.Role{Master: true, DiskShort: true, DiskFull: true}
 	for _, tt := range []struct {
-		name                    string
-		refusedLow, refusedFull bool
+		name                      string
+		rejectedLow, rejectedFull bool
 	}{
 		{"set", true, true},
 		{"incr", true, true},
@@ -27,10 +27,10 @@ func TestDeletionsAreAllowedOnLowDisk(t *testing.T) {
 		{"get", false, false},
 	} {
 		spec := specOf(t, tt.name)
-		if got := low.NoRoom(spec); got != tt.refusedLow {
+		if got := low.NoRoom(spec); got != tt.rejectedLow {
 			t.Errorf("%s rejected on a low disk: %t", tt.name, got)
 		}
-		if got := full.NoRoom(spec); got != tt.refusedFull {
+		if got := full.NoRoom(spec); got != tt.rejectedFull {
 			t.Errorf("%s rejected on a full disk: %t", tt.name, got)
 		}
 	}

@@ -197,7 +197,7 @@ func (c *client) collectsReplies(s *command.Spec) bool {
 // the connection, because its state may be inconsistent.
 func (c *client) callLocal(s *step) resp.Value {
 	c.record.flush() // the command may report statistics
-	outer, idled := c.current, c.blockedFor
+	outer, blockedFor := c.current, c.blockedFor
 	c.current, c.blockedFor = *s, 0
 	started := now()
 	var v resp.Value
@@ -213,6 +213,6 @@ func (c *client) callLocal(s *step) resp.Value {
 		elapsed := max(now()-started-c.blockedFor, 0)
 		c.record.countSingle(&s.call, v, elapsed)
 	}
-	c.current, c.blockedFor = outer, idled
+	c.current, c.blockedFor = outer, blockedFor
 	return v
 }

@@ -263,14 +263,14 @@ func TestRaftRejectionsAreDefinite(t *testing.T) {
 // If Raft never completes an entry, its commands are in doubt after a timeout and the connection
 // closes.
 func TestDroppedEntriesTimeOut(t *testing.T) {
-	forgetful := &droppingRaft{ended: make(chan struct{})}
-	t.Cleanup(func() { close(forgetful.ended) })
+	dropping := &droppingRaft{ended: make(chan struct{})}
+	t.Cleanup(func() { close(dropping.ended) })
 	w := startFullStack(t, func(_ *respserver.Config, p *raftfsm.ProposerConfig) {
 		p.Timeout = 100 * time.Millisecond
-		forgetful.Applier, p.Applier = p.Applier, forgetful
+		dropping.Applier, p.Applier = p.Applier, dropping
 	})
 	p := w.dial(t)
-	forgetful.drops.Store(true)
+	dropping.drops.Store(true)
 	p.send("SELECT 2", "SET a 1", "ECHO x", "CLIENT REPLY OFF", "SET b 1")
 	p.wantAll("OK", inDoubtTimeout, "x", readOnly, readOnly)
 	p.wantClosed()

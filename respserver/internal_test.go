@@ -159,12 +159,12 @@ func TestParseInt(t *testing.T) {
 // newLifecycle returns the lifecycle of an in-memory connection, and the client's end.
 func newLifecycle(t *testing.T) (*lifecycle, net.Conn) {
 	t.Helper()
-	holdfast, other := net.Pipe()
-	t.Cleanup(func() { _ = other.Close() })
+	serverEnd, clientEnd := net.Pipe()
+	t.Cleanup(func() { _ = clientEnd.Close() })
 	l := new(lifecycle)
-	l.init(context.Background(), clientconn.NewSocket(holdfast), 0)
+	l.init(context.Background(), clientconn.NewSocket(serverEnd), 0)
 	t.Cleanup(l.close)
-	return l, other
+	return l, clientEnd
 }
 
 func closed(conn net.Conn) bool {

@@ -80,10 +80,10 @@ func serveMemory(t *testing.T, changes ...func(*respserver.Config)) (l *memoryLi
 		}
 	})
 	return l, srv, func(addr string) *peer {
-		holdfast, other := net.Pipe()
-		t.Cleanup(func() { _ = holdfast.Close() })
-		l.conns <- addrConn{other, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))}
-		return &peer{tb: t, conn: holdfast}
+		clientEnd, serverEnd := net.Pipe()
+		t.Cleanup(func() { _ = clientEnd.Close() })
+		l.conns <- addrConn{serverEnd, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))}
+		return &peer{tb: t, conn: clientEnd}
 	}
 }
 

@@ -17,16 +17,16 @@ import (
 // if there are many keys.
 func faultySpecs() []*command.Spec {
 	args := func(args [][]byte) ([][]byte, error) { return args, nil }
-	mistake := func(args [][]byte) resp.Value { return resp.Bulk(args[len(args)]) }
+	crash := func(args [][]byte) resp.Value { return resp.Bulk(args[len(args)]) }
 	faulty := &command.Spec{
 		Name: "faulty", Arity: 2, Flags: command.FlagFast, Group: "string", Keys: []command.Keys{{Flags: command.KeyRO, First: 1, Step: 1}},
-		Do: command.Reads(args, func(_ *store.Reader, a [][]byte) resp.Value { return mistake(a) }),
+		Do: command.Reads(args, func(_ *store.Reader, a [][]byte) resp.Value { return crash(a) }),
 	}
 	all := &command.Spec{
 		Name: "faultyall", Arity: 1, Group: "generic",
-		Do: command.Reads(args, func(_ *store.Reader, a [][]byte) resp.Value { return mistake(a) }),
+		Do: command.Reads(args, func(_ *store.Reader, a [][]byte) resp.Value { return crash(a) }),
 	}
-	all.Do.Frozen = func(_ *store.Frozen, _ int, a [][]byte) resp.Value { return mistake(a) }
+	all.Do.Frozen = func(_ *store.Frozen, _ int, a [][]byte) resp.Value { return crash(a) }
 	return []*command.Spec{faulty, all}
 }
 

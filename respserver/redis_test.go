@@ -121,10 +121,10 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 17))
 	for round := range rounds {
-		var holdfast, other [2]*peer
+		var holdfast, reference [2]*peer
 		var gens [2]*pipelineGen
 		for i := range holdfast {
-			holdfast[i], other[i], gens[i] = w.dial(t), dialPeer(t, redis.Addr()), &pipelineGen{Rand: rnd}
+			holdfast[i], reference[i], gens[i] = w.dial(t), dialPeer(t, redis.Addr()), &pipelineGen{Rand: rnd}
 		}
 		// Kept out of the pipelines, because it aborts EXEC more often than in Redis.
 		for _, addr := range []string{w.addr, redis.Addr()} {
@@ -141,15 +141,15 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 				n = 0
 			}
 			holdfast[i].send(lines...)
-			other[i].send(lines...)
-			got, want := holdfast[i].replies(n), other[i].replies(n)
+			reference[i].send(lines...)
+			got, want := holdfast[i].replies(n), reference[i].replies(n)
 			if !slices.Equal(got, want) {
 				t.Fatalf("seed %d, round %d:\n%s\n\n got %s\nwant %s", seed, round, strings.Join(attrs, "\n"), strings.Join(got, " | "), strings.Join(want, " | "))
 			}
 		}
 		for i := range holdfast {
 			_ = holdfast[i].conn.Close()
-			_ = other[i].conn.Close()
+			_ = reference[i].conn.Close()
 		}
 	}
 }
@@ -368,16 +368,16 @@ func TestCommandRepliesMatchRedis(t *testing.T) {
 		{"COMMAND GETKEYS PING"},
 	} {
 		for _, proto := range []string{"HELLO 2", "HELLO 3"} {
-			holdfast, other := w.dial(t), dialPeer(t, redis.Addr())
+			holdfast, reference := w.dial(t), dialPeer(t, redis.Addr())
 			lines := append([]string{proto}, pipeline...)
 			lines = append(lines, "RESET", "ECHO the-end")
 			holdfast.send(lines...)
-			other.send(lines...)
-			if got, want := holdfast.replies(0), other.replies(0); !slices.Equal(got, want) {
+			reference.send(lines...)
+			if got, want := holdfast.replies(0), reference.replies(0); !slices.Equal(got, want) {
 				t.Errorf("%s:\n got %s\nwant %s", strings.Join(lines, " | "), strings.Join(got, " | "), strings.Join(want, " | "))
 			}
 			_ = holdfast.conn.Close()
-			_ = other.conn.Close()
+			_ = reference.conn.Close()
 		}
 	}
 }
@@ -495,18 +495,18 @@ func TestSentinelPortMatchesRedisSentinel(t *testing.T) {
 		{"ACL SETUSER"},
 	} {
 		for _, proto := range []string{"2", "3"} {
-			holdfast, other := r.dial(t), dialPeer(t, sentinel.Addr())
+			holdfast, reference := r.dial(t), dialPeer(t, sentinel.Addr())
 			// HELLO goes first, because Redis Sentinel drops unsent replies on close.
-			for _, p := range []*peer{holdfast, other} {
+			for _, p := range []*peer{holdfast, reference} {
 				p.send("HELLO " + proto)
 				p.read()
 				p.send(append(slices.Clone(pipeline), "PING the-end")...)
 			}
-			if got, want := holdfast.replies(0), other.replies(0); !slices.Equal(got, want) {
+			if got, want := holdfast.replies(0), reference.replies(0); !slices.Equal(got, want) {
 				t.Errorf("RESP%s, %s:\n got %s\nwant %s", proto, strings.Join(pipeline, " | "), strings.Join(got, " | "), strings.Join(want, " | "))
 			}
 			_ = holdfast.conn.Close()
-			_ = other.conn.Close()
+			_ = reference.conn.Close()
 		}
 	}
 }

@@ -48,8 +48,8 @@ type Role struct {
 	Sought bool
 }
 
-// selectAddr returns the address at which another node serves clients of the same kind as c: its data
-// port or Redis Cluster port, with or without TLS.
+// selectAddr returns the address at which another node serves clients of the same kind as c: its
+// data port or Redis Cluster port, with or without TLS.
 func (c *client) selectAddr(data, cluster Place) (host string, port int) {
 	at := data
 	if c.cluster {
@@ -89,8 +89,8 @@ func (r *Role) checkMemory(fn func() error) error {
 
 // CheckCapacity returns an error if the node lacks the memory or disk space for a request.
 // checkMemory is Config.CheckMemory.
-func (r *Role) Shortage(noMemory func() error, q *command.Request) error {
-	rejection := r.checkMemory(noMemory)
+func (r *Role) Shortage(checkMemory func() error, q *command.Request) error {
+	rejection := r.checkMemory(checkMemory)
 	switch {
 	case rejection != nil && q.Any(func(c *command.Call) bool { return c.Spec.Has(command.FlagDenyOOM) }):
 		return rejection

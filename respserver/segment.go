@@ -339,13 +339,13 @@ func (c *client) runSegment() {
 	}
 	g.executing = true
 	if g.logSteps > 0 || c.forwardsReads() {
-		g.timing.reason = forLog
+		g.timing.reason = waitLog
 		if !c.state.role.Master {
-			g.timing.reason = forMaster
+			g.timing.reason = waitMaster
 		}
 		c.runViaLog()
 	} else {
-		g.timing.reason = forConfirmation
+		g.timing.reason = waitConfirmation
 		c.runReads()
 	}
 	g.clear()

@@ -112,23 +112,23 @@ func TestUntrustedClientsCannotStopOrPause(t *testing.T) {
 	}
 	served := make(chan error, 1)
 	go func() { served <- r.Serve(t.Context(), remoteListener{ln}) }()
-	far := dialPeer(t, ln.Addr().String())
+	remote := dialPeer(t, ln.Addr().String())
 	for _, line := range []string{
 		"SHUTDOWN", "SHUTDOWN ABORT", "CLIENT PAUSE 1000000", "CLIENT KILL TYPE pubsub", "CLIENT UNPAUSE", "CLIENT UNBLOCK 1", "CLIENT LIST",
 		"ACL LIST", "ACL USERS", "ACL GETUSER default", "ACL LOG", "ACL LOG RESET", "ACL DRYRUN default PING",
 	} {
-		if got := far.do(line); !strings.HasPrefix(got, "!NOPERM ") {
+		if got := remote.do(line); !strings.HasPrefix(got, "!NOPERM ") {
 			t.Errorf("%s from another machine: %s", line, got)
 		}
 	}
 	near := r.dial(t)
 	near.want("SHUTDOWN ABORT", "!ERR No shutdown in progress.")
 	r.Tune(respserver.Tuning{Users: respserver.PortUsers("sesame")})
-	far = dialPeer(t, ln.Addr().String())
-	far.want("SHUTDOWN", noAuth)
-	far.want("AUTH sesame", "OK")
-	far.send("SHUTDOWN NOSAVE")
-	far.wantClosed()
+	remote = dialPeer(t, ln.Addr().String())
+	remote.want("SHUTDOWN", noAuth)
+	remote.want("AUTH sesame", "OK")
+	remote.send("SHUTDOWN NOSAVE")
+	remote.wantClosed()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if want := []respserver.ShutdownMode{{Abort: true}, {NoSave: true}}; !slices.Equal(n.mu.shutdown, want) {

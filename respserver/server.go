@@ -37,7 +37,7 @@ type Server struct {
 
 	diag struct {
 		slow     slowLog
-		aclLog   aclLog   // ACL LOG
+		aclLog   aclLog      // ACL LOG
 		monitors *pubsub.Hub // see monitorChannel
 	}
 	tasks struct {

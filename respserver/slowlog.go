@@ -21,9 +21,9 @@ type timeBreakdown struct {
 type waitReason uint8
 
 const (
-	forLog          waitReason = iota // the entry to be committed and applied locally
-	forConfirmation                   // leadership confirmation
-	forMaster                         // the master's response to a forwarded request
+	waitLog          waitReason = iota // the entry to be committed and applied locally
+	waitConfirmation                   // leadership confirmation
+	waitMaster                         // the master's response to a forwarded request
 )
 
 func (r waitReason) String() string { return [...]string{"log", "confirmation", "master"}[r] }

@@ -28,9 +28,9 @@ func flushBytes(t *testing.T, c *client, n int) {
 // A slow client is counted once, however long its goroutine takes to exit.
 func TestSlowClientIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		here, _ := net.Pipe()
+		serverEnd, _ := net.Pipe()
 		s := New(Config{Table: new(command.Table), WriteBound: time.Second})
-		c := s.newClient(context.Background(), clientconn.NewSocket(here), false)
+		c := s.newClient(context.Background(), clientconn.NewSocket(serverEnd), false)
 		defer c.lc.close()
 		flushBytes(t, c, 4*writeChunk)
 		for tick := range clientconn.Ticks(3 * time.Second) {
@@ -38,7 +38,7 @@ func TestSlowClientIsCountedOnce(t *testing.T) {
 			s.enforceTimeouts(c, tick+1, s.runtimeConfig())
 		}
 		synctest.Wait()
-		if got := s.Stats(); got.Closed.TooSlow != 1 || !closed(here) {
+		if got := s.Stats(); got.Closed.TooSlow != 1 || !closed(serverEnd) {
 			t.Errorf("counted %d times", got.Closed.TooSlow)
 		}
 	})
@@ -47,9 +47,9 @@ func TestSlowClientIsCountedOnce(t *testing.T) {
 // A client that reads a long reply for longer than the idle timeout is not idle.
 func TestReadingIsNotIdling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		here, there := net.Pipe()
+		serverEnd, clientEnd := net.Pipe()
 		s := New(Config{Table: new(command.Table)})
-		c := s.newClient(context.Background(), clientconn.NewSocket(here), false)
+		c := s.newClient(context.Background(), clientconn.NewSocket(serverEnd), false)
 		defer c.lc.close()
 		limits := &Tuning{Timeout: time.Second}
 		flushBytes(t, c, 4*writeChunk)
@@ -62,7 +62,7 @@ func TestReadingIsNotIdling(t *testing.T) {
 				s.tick.Store(tick)
 				s.enforceTimeouts(c, tick, limits)
 			}
-			if _, err := io.ReadFull(there, make([]byte, writeChunk)); err != nil {
+			if _, err := io.ReadFull(clientEnd, make([]byte, writeChunk)); err != nil {
 				t.Fatalf("closed at tick %d: %v", tick, err)
 			}
 			synctest.Wait()
@@ -72,7 +72,7 @@ func TestReadingIsNotIdling(t *testing.T) {
 			s.tick.Store(tick)
 			s.enforceTimeouts(c, tick, limits)
 		}
-		if closed(here) {
+		if closed(serverEnd) {
 			t.Error("closed less than a second after reading the last chunk")
 		}
 		for range 3 {
@@ -80,7 +80,7 @@ func TestReadingIsNotIdling(t *testing.T) {
 			s.tick.Store(tick)
 			s.enforceTimeouts(c, tick, limits)
 		}
-		if !closed(here) {
+		if !closed(serverEnd) {
 			t.Error("still open after more than a second of idleness")
 		}
 	})

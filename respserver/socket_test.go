@@ -65,13 +65,13 @@ func (l wrappingListener) Accept() (net.Conn, error) {
 // onWrappedConnections runs test once for each kind of wrapped connection.
 func onWrappedConnections(t *testing.T, test func(r *testServer, p *peer)) {
 	t.Helper()
-	certified := httptest.NewTLSServer(nil)
-	certified.Close()
+	tlsServer := httptest.NewTLSServer(nil)
+	tlsServer.Close()
 	scrambling := func(c net.Conn) net.Conn { return &scrambledConn{Conn: c} }
-	for name, ends := range map[string]struct{ ours, theirs func(net.Conn) net.Conn }{
+	for name, ends := range map[string]struct{ server, client func(net.Conn) net.Conn }{
 		"scrambled": {scrambling, scrambling},
 		"TLS": {
-			func(c net.Conn) net.Conn { return tls.Server(c, certified.TLS) },
+			func(c net.Conn) net.Conn { return tls.Server(c, tlsServer.TLS) },
 			func(c net.Conn) net.Conn { return tls.Client(c, &tls.Config{InsecureSkipVerify: true}) },
 		},
 	} {
@@ -83,10 +83,10 @@ func onWrappedConnections(t *testing.T, test func(r *testServer, p *peer)) {
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			served := make(chan error, 1)
-			go func() { served <- r.Serve(ctx, wrappingListener{ln, ends.ours}) }()
+			go func() { served <- r.Serve(ctx, wrappingListener{ln, ends.server}) }()
 			defer func() { cancel(); <-served }()
 			p := dialPeer(t, ln.Addr().String())
-			p.conn = ends.theirs(p.conn)
+			p.conn = ends.client(p.conn)
 			p.want("PING", "PONG")
 			test(r, p)
 		})

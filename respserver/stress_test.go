@@ -204,15 +204,15 @@ func FuzzConnection(f *testing.F) {
 	f.Add([]byte("*1\r\n$5\r\nMULTI\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\nb\r\n*1\r\n$4\r\nEXEC\r\n"))
 	f.Add([]byte("SUBSCRIBE a\r\nHELLO 3\r\nRESET\r\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		holdfast, other := net.Pipe()
-		l.conns <- other
-		p := &peer{tb: t, conn: holdfast}
+		clientEnd, serverEnd := net.Pipe()
+		l.conns <- serverEnd
+		p := &peer{tb: t, conn: clientEnd}
 		go func() {
-			_ = holdfast.SetWriteDeadline(time.Now().Add(time.Second))
-			_, _ = holdfast.Write(data)
-			_, _ = holdfast.Write([]byte("\r\nQUIT\r\n"))
-			_, _ = holdfast.Write(encode("CLIENT KILL TYPE normal SKIPME no"))
-			_ = holdfast.Close()
+			_ = clientEnd.SetWriteDeadline(time.Now().Add(time.Second))
+			_, _ = clientEnd.Write(data)
+			_, _ = clientEnd.Write([]byte("\r\nQUIT\r\n"))
+			_, _ = clientEnd.Write(encode("CLIENT KILL TYPE normal SKIPME no"))
+			_ = clientEnd.Close()
 		}()
 		for {
 			_, err := p.tryRead(testTimeout)

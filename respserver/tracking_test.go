@@ -319,7 +319,7 @@ func TestCachesAreNeverStale(t *testing.T) {
 			optIn: mode == " OPTIN", noLoop: strings.Contains(mode, "NOLOOP"),
 		})
 	}
-	kept := 0
+	cached := 0
 	for round := range rounds {
 		var group sync.WaitGroup
 		for i := range 3 {
@@ -353,14 +353,14 @@ func TestCachesAreNeverStale(t *testing.T) {
 			r.send("PING")
 			r.next()
 			for k, v := range r.cache {
-				kept++
+				cached++
 				if now := truth.do("GET " + k); now != v {
 					t.Fatalf("round %d: mode %q caches %s = %s, want %s", round, modes[indexOf(readers, r)], k, v, now)
 				}
 			}
 		}
 	}
-	if kept == 0 {
+	if cached == 0 {
 		t.Error("no client cached anything")
 	}
 }

@@ -64,6 +64,9 @@ func TestUnixSocketClients(t *testing.T) {
 // A blocked Unix socket client's disconnect is detected, even if the EOF follows more input than
 // the read-ahead buffer holds.
 func TestBlockedUnixClientDisconnect(t *testing.T) {
+	if !detectsHangUpBehindData {
+		t.Skip("requires POLLRDHUP")
+	}
 	r := start(t)
 	r.node.twoReplicas(0)
 	_, dial := serveUnix(t, r)

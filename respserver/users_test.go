@@ -118,18 +118,18 @@ func TestKeyEnumerationRespectsKeyPatterns(t *testing.T) {
 	admin.want("MSET shop:1 x cart:1 x other:1 x", "OK")
 	p := w.dial(t)
 	p.want("AUTH shop pw", "OK")
-	mine := func(reply string) {
+	checkVisible := func(reply string) {
 		t.Helper()
 		if !strings.Contains(reply, "shop:1") || !strings.Contains(reply, "cart:1") || strings.Contains(reply, "other") {
 			t.Errorf("the user sees %s", reply)
 		}
 	}
-	mine(p.do("KEYS *"))
-	mine(p.do("SCAN 0 COUNT 1000"))
+	checkVisible(p.do("KEYS *"))
+	checkVisible(p.do("SCAN 0 COUNT 1000"))
 	p.do("MULTI")
 	p.do("KEYS *")
 	p.do("SET shop:1 y")
-	mine(p.do("EXEC"))
+	checkVisible(p.do("EXEC"))
 	for range 50 {
 		if key := p.do("RANDOMKEY"); key != "shop:1" && key != "cart:1" {
 			t.Fatalf("RANDOMKEY returned %s", key)
@@ -140,7 +140,7 @@ func TestKeyEnumerationRespectsKeyPatterns(t *testing.T) {
 		many.WriteString(" other:" + strconv.Itoa(i) + " x")
 	}
 	admin.want("MSET"+many.String(), "OK")
-	mine(p.do("KEYS *"))
+	checkVisible(p.do("KEYS *"))
 	if all := admin.do("KEYS *"); strings.Count(all, "other:") != 2000 {
 		t.Errorf("an unrestricted user sees %d of 2000 keys", strings.Count(all, "other:"))
 	}
@@ -314,11 +314,11 @@ func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 // P7: A node has stale users while it is starting or partitioned from the master. A login with an
 // outdated password is revoked once the node catches up. Valid logins persist, as in Redis.
 func TestLoginWithStalePasswordIsRevoked(t *testing.T) {
-	for _, behind := range []respserver.Role{{Loading: true}, {}} {
+	for _, role := range []respserver.Role{{Loading: true}, {}} {
 		users := new(swappableUsers)
 		users.Store(respserver.PortUsers("old"))
 		r := start(t, func(c *respserver.Config) { c.Users = users })
-		r.node.setRole(behind)
+		r.node.setRole(role)
 		stale := r.dial(t)
 		stale.want("AUTH old", "OK")
 		users.Store(respserver.PortUsers("new"))

@@ -27,7 +27,7 @@ type blockingCase struct {
 // Blocked clients receive the same elements as from redis-server: in FIFO order, and only after a
 // transaction has finished.
 func TestBlockingCommandsMatchRedis(t *testing.T) {
-	scenes := []blockingCase{
+	cases := []blockingCase{
 		{[]string{"BLPOP k 0"}, []string{"RPUSH k a b"}},
 		{[]string{"BLPOP k 0", "BRPOP k 0", "BLPOP k 0"}, []string{"RPUSH k a b c d"}},
 		{[]string{"BLPOP k 0", "BLPOP k 0"}, []string{"RPUSH k a", "LPOP k", "RPUSH k b", "LPOP k", "RPUSH k c"}},
@@ -57,7 +57,7 @@ func TestBlockingCommandsMatchRedis(t *testing.T) {
 	redis := testkit.StartRedis(t)
 	w := startFullStack(t)
 	for _, proto := range []string{"2", "3"} {
-		for _, s := range scenes {
+		for _, s := range cases {
 			if got, want := s.run(t, w.addr, proto), s.run(t, redis.Addr(), proto); !slices.Equal(got, want) {
 				t.Errorf("RESP%s, %s; then %s:\n got %s\nwant %s", proto, strings.Join(s.waiting, ", "), strings.Join(s.commands, ", "), got, want)
 			}
@@ -156,10 +156,10 @@ func TestBlockedClientNeedsNoExtraGoroutine(t *testing.T) {
 func TestDisconnectedWaiterConsumesNothing(t *testing.T) {
 	w := startFullStack(t)
 	q := w.dial(t)
-	for _, much := range []int{0, 100, 100_000} { // bytes sent after the command
+	for _, extra := range []int{0, 100, 100_000} { // bytes sent after the command
 		p := w.dial(t)
 		p.sendBlocking(w.testServer, 1, "BLPOP k 0")
-		p.sendBytes([]byte(strings.Repeat("x", much)))
+		p.sendBytes([]byte(strings.Repeat("x", extra)))
 		_ = p.conn.Close()
 		eventually(t, "the waiter is removed", func() bool { return w.store.Waiting() == 0 })
 		q.want("RPUSH k x", ":1")
