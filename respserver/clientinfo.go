@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
-// clientInfoCommand is the client state that other goroutines may read, for example for CLIENT
+// clientInfo is the client state that other goroutines may read, for example for CLIENT
 // LIST.
 type clientInfo struct {
 	db, proto       atomic.Int32

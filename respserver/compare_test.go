@@ -60,7 +60,7 @@ func TestCommandStatsMatchRedis(t *testing.T) {
 
 // clientMemory summarizes the CLIENT LIST memory fields of each named client. It keeps qbuf exact
 // and reduces the others to their sign, because they depend on the implementation.
-func metricValues(p *peer) string {
+func clientMemory(p *peer) string {
 	var clients []string
 	for line := range strings.Lines(p.do("CLIENT LIST")) {
 		name := ""
@@ -108,7 +108,7 @@ func TestClientMemoryMatchesRedis(t *testing.T) {
 	}
 	holdfast, reference := play(w.addr), play(redis.Addr())
 	testkit.Eventually(t, testTimeout, "the memory fields match", func() error {
-		got, want := metricValues(holdfast), metricValues(reference)
+		got, want := clientMemory(holdfast), clientMemory(reference)
 		return testkit.Check(got == want, "got\n%s\nwant\n%s", got, want)
 	})
 	for _, p := range []*peer{holdfast, reference} {
