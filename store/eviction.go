@@ -119,7 +119,6 @@ func (s *Store) recountTotal() {
 	}
 }
 
-// evictable returns the number of keys that p may evict.
 func (s *Store) evictable(p policy) (n int) {
 	for i := range s.dbs {
 		n += s.dbs[i].keys.evictable(p)

@@ -59,10 +59,8 @@ type shard struct {
 // newKeyspace returns an empty keyspace that adds the sizes of its entries to total.
 func newKeyspace(total *int64) *keyspace { return &keyspace{total: total} }
 
-// shardOf returns the index of the shard for hash.
 func shardOf(hash uint64) int { return int(hash >> shardShift) }
 
-// bucketBits returns the number of hash bits, following the shard bits, that select a bucket.
 func (sh *shard) bucketBits() int { return bits.TrailingZeros(uint(len(sh.buckets))) }
 
 // bucketOf returns the index of the bucket for hash. The shard must not be empty.
@@ -119,7 +117,6 @@ func (ks *keyspace) link(e *Entry) {
 	ks.count(e)
 }
 
-// unlink removes an entry from the keyspace.
 func (ks *keyspace) unlink(e *Entry) {
 	i := shardOf(e.hash)
 	sh := &ks.table.shards[i]

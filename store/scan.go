@@ -94,7 +94,6 @@ func (sh *shard) inOrder(dst []*Entry, from, to int) []*Entry {
 	return dst
 }
 
-// compareEntries defines the key order.
 func compareEntries(a, b *Entry) int {
 	return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.key, b.key))
 }

@@ -226,7 +226,6 @@ func (s *Store) LoadScripts(list []Script) error {
 // Scripts returns the cluster's scripts and functions.
 func (r *Reader) Scripts() *Scripts { return r.store.sys.Scripts }
 
-// libraryDigest returns a hash of the libraries.
 func (s *Scripts) libraryDigest() uint64 {
 	if s == nil {
 		return 0
@@ -291,7 +290,6 @@ func (tx *Tx) UseScript(name, text string) {
 	tx.setScripts(s)
 }
 
-// oldest returns the least recently used script.
 func (l *scriptList) oldest() *scriptText {
 	return slices.MinFunc(l.texts, func(a, b *scriptText) int { return cmp.Compare(a.used, b.used) })
 }

@@ -235,7 +235,6 @@ func (tx *Tx) saveDatabases() {
 	tx.merges.last, tx.held.values = nil, nil
 }
 
-// notifyFlushed records that any key in database db may have changed.
 func (tx *Tx) notifyFlushed(name string, db int) {
 	tx.events = append(tx.events, Event{Class: ClassFlushed, Name: name, DB: db})
 }

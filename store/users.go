@@ -26,7 +26,6 @@ func NoUser(name string) SharedChange {
 
 var errUser = errors.New("malformed user record")
 
-// parseUser decodes a user record.
 func parseUser(name, contents string) (*acl.User, error) {
 	var rules []string
 	for b := []byte(contents); len(b) > 0; {

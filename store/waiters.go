@@ -157,7 +157,7 @@ func (tx *Tx) EndWait(id WaitID) bool {
 	return w != nil
 }
 
-// EndWaits removes all waiters of a process, or of all processes if process is 0. It returns their
+// EndWaits removes the waiters of a process, or all waiters if process is 0. It returns their
 // IDs in unspecified order.
 func (tx *Tx) EndWaits(process uint64) (ended []WaitID) {
 	for id := range tx.store.waiters.byID {
@@ -235,7 +235,6 @@ func (s *Store) Awaited(events []Event) (ready []Place, work int64) {
 	return ready, work
 }
 
-// typeAt returns the type of the value at a key.
 func (s *Store) typeAt(db int, key string) Type {
 	if e := s.dbs[db].keys.find(s.seeds.hash([]byte(key)), []byte(key)); e != nil {
 		return e.value.typ

@@ -28,7 +28,6 @@ func bitFieldSpecs() []*Spec {
 	}
 }
 
-// bitFieldWork is the cost of one BITFIELD operation.
 const bitFieldWork = 300
 
 // bitFieldOp is a sequence of operations on integers within the string at key.

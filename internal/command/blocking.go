@@ -22,7 +22,6 @@ func blockingMPopKeys() []Keys {
 	return []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 2, KeyNum: 1, Step: 1}}
 }
 
-// blockingListSpecs returns the blocking list commands.
 func blockingListSpecs() []*Spec {
 	moves := twoKeys(KeyRW|KeyAccess|KeyDelete, KeyRW|KeyInsert)
 	return []*Spec{
@@ -58,7 +57,6 @@ func blockingListSpecs() []*Spec {
 	}
 }
 
-// blockingSortedSetSpecs returns the blocking sorted set commands.
 func blockingSortedSetSpecs() []*Spec {
 	pop := func(name, which string, from end) *Spec {
 		return &Spec{

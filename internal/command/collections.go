@@ -84,7 +84,6 @@ func storeCollection(tx *store.Tx, e *store.Entry, key []byte, t store.Type, b c
 	}
 }
 
-// classOf returns the event class for a value type.
 func classOf(t store.Type) store.Class {
 	switch t {
 	case store.TypeHash:

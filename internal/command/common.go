@@ -45,7 +45,6 @@ func parseNone([][]byte) (none, error) { return none{}, nil }
 // parseKey parses a command whose only argument is a key.
 func parseKey(args [][]byte) ([]byte, error) { return args[1], nil }
 
-// parseSubKey is like parseKey, for a subcommand.
 func parseSubKey(args [][]byte) ([]byte, error) { return args[2], nil }
 
 // parseKeys parses a command whose arguments are all keys.
@@ -72,7 +71,6 @@ func findFirst(r *store.Reader, keys [][]byte, t store.Type) (key []byte, e *sto
 	return nil, nil, nil
 }
 
-// findString is like find, for a string.
 func findString(r *store.Reader, key []byte) (*store.Entry, error) {
 	return find(r, key, store.TypeString)
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// databaseSpecs returns the commands that operate on entire databases.
 func databaseSpecs() []*Spec {
 	const flushing = "O(1); memory is freed in the background"
 	return []*Spec{

@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// callSpecs returns FCALL and FCALL_RO.
 func (x *scripting) callSpecs() []*Spec {
 	const syntax = "function numkeys [key [key ...]] [arg [arg ...]]"
 	const complexity = "Depends on the function that is executed."
@@ -29,7 +28,6 @@ func (x *scripting) callSpecs() []*Spec {
 	}
 }
 
-// functionSpecs returns FUNCTION and its subcommands.
 func (x *scripting) functionSpecs() []*Spec {
 	functions := &Spec{
 		Name: "function", Arity: -2, Since: "7.0.0", Complexity: "Depends on subcommand.", Summary: "Manages function libraries.",
@@ -212,7 +210,6 @@ func deleteLibrary(tx *store.Tx, name []byte) resp.Value {
 	return resp.OK
 }
 
-// functionListOp holds the options of FUNCTION LIST.
 type functionListOp struct {
 	pattern  []byte // nil for all
 	withCode bool
@@ -273,7 +270,6 @@ func (x *scripting) listFunctions(stored *store.Scripts, m matcher, op functionL
 	return m.reply(resp.Array(list...))
 }
 
-// describeWork is the cost of describing a library or a function.
 const describeWork = 1000
 
 // engineName is Redis's name for the Lua engine.

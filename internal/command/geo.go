@@ -173,7 +173,6 @@ func geoDist(r *store.Reader, op geoDistOp) resp.Value {
 	return distance(geohash.Distance(pointOf(from), pointOf(to)) / op.unit)
 }
 
-// distance formats a distance as a reply.
 func distance(length float64) resp.Value {
 	return resp.Bulk(strconv.AppendFloat(nil, length, 'f', 4, 64))
 }

@@ -13,7 +13,6 @@ import (
 // geoWork is the cost of one distance calculation. A box search needs at least two per member.
 const geoWork = 500
 
-// geoSearchSpecs returns the commands that search for members within an area.
 func geoSearchSpecs() []*Spec {
 	const (
 		cost    = "O(N+log(M)) with N members near the area and M members in total"
@@ -91,7 +90,6 @@ const (
 	alwaysStore           // STOREDIST stores distances as scores
 )
 
-// geoSearchOp is a parsed search command.
 type geoSearchOp struct {
 	key    []byte
 	area   geohash.Area

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// hashCounters returns the commands that treat field values as numbers.
 func hashCounters() []*Spec {
 	counter := func(s Spec, do Handler) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Complexity = 4, FlagDenyOOM|FlagFast, oneKey(KeyRW|KeyAccess|KeyUpdate), "O(1)"

@@ -19,7 +19,6 @@ const (
 // maxFieldExpireTime is the latest field expire time that Redis supports, in ms.
 const maxFieldExpireTime = 1<<46 - 1
 
-// fieldTTLSpecs returns the commands that query field TTLs, and HPERSIST.
 func fieldTTLSpecs() []*Spec {
 	named := func(s Spec, do Handler) *Spec {
 		s.Arity, s.Since, s.Newer, s.Complexity, s.Syntax = -5, "7.4.0", true, perField, "key FIELDS numfields field [field ...]"
@@ -145,7 +144,6 @@ func (c *fieldChange) commit(e *store.Entry, key []byte, event string) {
 	}
 }
 
-// fieldExpireSpecs returns the commands that set field TTLs.
 func fieldExpireSpecs() []*Spec {
 	expiring := func(s Spec, number string, u timeUnit) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Complexity = -6, FlagFast, oneKey(KeyRW|KeyUpdate), perField
@@ -161,7 +159,6 @@ func fieldExpireSpecs() []*Spec {
 	}
 }
 
-// fieldExpireOp is a call of the HEXPIRE family.
 type fieldExpireOp struct {
 	namesOp
 	expiry expiry

@@ -6,7 +6,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// hashScanSpecs returns HSCAN and HRANDFIELD.
 func hashScanSpecs() []*Spec {
 	return []*Spec{
 		{

@@ -51,7 +51,6 @@ func findSketch(r *store.Reader, key []byte) (*store.Entry, *hyperloglog.Sketch,
 	return e, s, nil
 }
 
-// storeSketch stores a modified sketch at key.
 func storeSketch(tx *store.Tx, key []byte, s *hyperloglog.Sketch) {
 	setString(tx, key, clone(s.Bytes()), store.KeepDeadline, "pfadd")
 }

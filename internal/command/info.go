@@ -216,7 +216,6 @@ type field struct {
 	value any
 }
 
-// fields returns a map reply.
 func fields(list ...field) resp.Value {
 	pairs := make([]resp.Value, 0, 2*len(list))
 	for _, f := range list {

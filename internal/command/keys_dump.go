@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// dumpSpecs returns DUMP and RESTORE.
 func dumpSpecs() []*Spec {
 	return []*Spec{
 		{

@@ -11,7 +11,6 @@ const (
 	noTTL = -1
 )
 
-// ttlSpecs returns the commands that query key TTLs, and PERSIST.
 func ttlSpecs() []*Spec {
 	query := func(s Spec, tips []string, u timeUnit) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Tips = 2, FlagFast, oneKey(KeyRO|KeyAccess), tips
@@ -77,7 +76,6 @@ func expireEntry(tx *store.Tx, e *store.Entry, key []byte, expireTime int64) {
 	tx.Notify(store.ClassGeneric, "expire", key)
 }
 
-// expireSpecs returns the commands that set key TTLs.
 func expireSpecs() []*Spec {
 	expiring := func(s Spec, number string, u timeUnit) *Spec {
 		s.Arity, s.Flags, s.Keys, s.Complexity = -3, FlagFast, oneKey(KeyRW|KeyUpdate), "O(1)"
@@ -118,7 +116,6 @@ func expireFlag(arg []byte) expireFlags {
 	return 0
 }
 
-// expireOp is a call of the EXPIRE family.
 type expireOp struct {
 	key    []byte
 	expiry expiry

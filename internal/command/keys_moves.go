@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// moveSpecs returns the commands that rename, copy or move keys.
 func moveSpecs() []*Spec {
 	from := KeyRW | KeyAccess | KeyDelete
 	return []*Spec{

@@ -54,7 +54,6 @@ func alwaysHeavy(h Handler) Handler {
 	return h
 }
 
-// nameWork is the cost of adding a name to the reply of KEYS.
 const nameWork = 50
 
 // nameList returns an array reply of key names, which share memory with the store.

@@ -34,7 +34,6 @@ func SortSpecs() []*Spec {
 	)
 }
 
-// sortOptionArgs returns the number of arguments that a SORT option takes.
 func sortOptionArgs(option []byte) int {
 	switch {
 	case is(option, "limit"):

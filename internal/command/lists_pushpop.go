@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// pushPopSpecs returns the commands that push and pop at the ends of lists.
 func pushPopSpecs() []*Spec {
 	push := func(name, since, summary string, at end, create bool) *Spec {
 		return &Spec{
@@ -127,7 +126,6 @@ func (at end) drop(l *collection.List, n int) {
 	}
 }
 
-// pushWork is the cost of pushing one item.
 const pushWork = 400
 
 // push returns a handler that pushes items onto one end of a list. A missing list is created only

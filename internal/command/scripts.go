@@ -25,10 +25,8 @@ type scripting struct{ engine *script.Engine }
 // scriptFlags holds the flags common to all commands that run scripts.
 const scriptFlags = FlagNoScript | FlagStale | FlagSkipMonitor | FlagNoMandatoryKeys | FlagMovableKeys
 
-// scriptKeys returns the key specification of a command that runs a script.
 func scriptKeys(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 2, KeyNum: 1, Step: 1}} }
 
-// runSpecs returns the EVAL family.
 func (x *scripting) runSpecs() []*Spec {
 	const byText, byName = "script numkeys [key [key ...]] [arg [arg ...]]", "sha1 numkeys [key [key ...]] [arg [arg ...]]"
 	spec := func(name, since, syntax, summary string, parse func(args [][]byte) (scriptCall, error), run scriptRunner) *Spec {

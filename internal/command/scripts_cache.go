@@ -13,7 +13,6 @@ func allNodesTips() []string {
 	return []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 }
 
-// cacheSpecs returns SCRIPT and its subcommands.
 func (x *scripting) cacheSpecs() []*Spec {
 	scripts := &Spec{
 		Name: "script", Arity: -2, Since: "2.6.0", Complexity: "Depends on subcommand.", Summary: "Manages the script cache.",

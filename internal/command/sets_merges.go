@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// setMerges returns the commands for set union, intersection and difference.
 func setMerges() []*Spec {
 	const perMember, perKey = "O(N) in the total number of members", "O(N*M) in the size of the smallest set and the number of keys"
 	read := func(m setMerge, s Spec) *Spec {
@@ -57,7 +56,6 @@ var (
 	difference = setMerge{collection.Difference, func(sets []collection.Set) []collection.Set { return sets[:1] }}
 )
 
-// mergeWork is the cost of merging one member.
 const mergeWork = 100
 
 // members iterates over the result for the sets at keys. The work is charged up front.

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// setRandomSpecs returns SPOP, SRANDMEMBER and SSCAN.
 func setRandomSpecs() []*Spec {
 	const perReturned = "O(N) in the number of members returned"
 	return []*Spec{

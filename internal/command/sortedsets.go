@@ -14,7 +14,6 @@ func SortedSetSpecs() []*Spec {
 	return grouped("sorted-set", slices.Concat(memberWrites(), memberReads(), rangeReads(), rangeWrites(), memberPops(), memberScanSpecs(), combineSpecs(), blockingSortedSetSpecs())...)
 }
 
-// memberWrites returns the commands that modify individual members.
 func memberWrites() []*Spec {
 	return []*Spec{
 		{
@@ -36,7 +35,6 @@ func memberWrites() []*Spec {
 	}
 }
 
-// memberReads returns the commands that read individual members.
 func memberReads() []*Spec {
 	rank := func(name, summary string, reverse bool) *Spec {
 		return &Spec{

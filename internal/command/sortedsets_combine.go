@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// combineSpecs returns the commands for sorted set union, intersection and difference.
 func combineSpecs() []*Spec {
 	const (
 		weights   = " [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]"
@@ -257,10 +256,8 @@ func (s *source) weighted(score float64) float64 {
 	return float64(s.weight * score)
 }
 
-// uniteWork is the cost of adding one member to a union.
 const uniteWork = 400
 
-// unite returns the union of the inputs.
 func unite(r *store.Reader, in []source, a aggregate) []collection.Member {
 	smallestFirst(in)
 	var all []collection.Member
@@ -284,7 +281,6 @@ func unite(r *store.Reader, in []source, a aggregate) []collection.Member {
 	return all
 }
 
-// intersect returns the intersection of the inputs.
 func intersect(r *store.Reader, in []source, a aggregate) []collection.Member {
 	var common []collection.Member
 	eachCommon(r, in, func(m collection.Member) bool {

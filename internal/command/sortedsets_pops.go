@@ -5,7 +5,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// memberPops returns the commands that pop the lowest- or highest-scoring members.
 func memberPops() []*Spec {
 	pop := func(name, summary string, from end) *Spec {
 		return &Spec{

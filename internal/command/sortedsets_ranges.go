@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// rangeReads returns the commands that return or count a range of members.
 func rangeReads() []*Spec {
 	const (
 		perMember = "O(log(N)+M) with M members returned"
@@ -56,7 +55,6 @@ func rangeReads() []*Spec {
 	}
 }
 
-// rangeWrites returns the commands that remove or store a range of members.
 func rangeWrites() []*Spec {
 	remove := func(name string, kind rangeKind, s Spec) *Spec {
 		s.Name, s.Arity, s.Keys, s.Complexity = name, 4, oneKey(KeyRW|KeyDelete), "O(log(N)+M) with M members removed"

@@ -6,7 +6,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// memberScanSpecs returns ZSCAN and ZRANDMEMBER.
 func memberScanSpecs() []*Spec {
 	return []*Spec{
 		{

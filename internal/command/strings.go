@@ -15,7 +15,6 @@ func StringSpecs() []*Spec {
 	)...)
 }
 
-// stringReads returns the read-only string commands.
 func stringReads() []*Spec {
 	const perByte = "O(N) in the number of bytes returned"
 	part := Reads(parseRange, getRange)

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// counterSpecs returns the commands that treat strings as numbers.
 func counterSpecs() []*Spec {
 	counter := func(s Spec, do Handler) *Spec {
 		s.Flags, s.Keys = FlagDenyOOM|FlagFast, oneKey(KeyRW|KeyAccess|KeyUpdate)

@@ -203,7 +203,6 @@ func repeated(args []Argument, n int) []Argument {
 	return append(args[:first], one)
 }
 
-// asOne returns args as a single argument.
 func asOne(args []Argument) Argument {
 	switch len(args) {
 	case 0:

@@ -57,7 +57,6 @@ func prepareRules(args [][]byte, allChannels bool) [][]byte {
 	return prepared
 }
 
-// userRules holds the rules for one user.
 type userRules struct {
 	name        string
 	rules       []string
@@ -96,7 +95,6 @@ func parseSetUser(args [][]byte) (userRules, error) {
 	return op, err
 }
 
-// ruleWork is the cost of parsing or rewriting an ACL rule.
 const ruleWork = 500
 
 func setUser(tx *store.Tx, op userRules) resp.Value {
@@ -168,7 +166,6 @@ const (
 	UsersOnly = "only"
 )
 
-// shareUsersName is the name of the internal operation behind ShareUsers.
 const shareUsersName = "shareusers"
 
 // InternalSpecs returns the server's internal operations, which go through the log like commands.
@@ -192,7 +189,6 @@ func ShareUsers(mode string, users []*acl.User) []string {
 	return args
 }
 
-// sharedUsers is a parsed ShareUsers operation.
 type sharedUsers struct {
 	only  bool
 	users []*acl.User

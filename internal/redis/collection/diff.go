@@ -237,7 +237,6 @@ func (s *subtree) identical(o *subtree) bool {
 	return s.n == o.n && len(s.block) == len(o.block) && unsafe.SliceData(s.block) == unsafe.SliceData(o.block) //nolint:gosec // addresses are only compared
 }
 
-// height returns the number of levels below the subtree.
 func (s *subtree) height() (n int) {
 	for s.node != nil {
 		s, n = &s.node.children[0], n+1

@@ -37,7 +37,6 @@ func earlier(a, b int64) int64 {
 	return a
 }
 
-// summarize computes the summary of a block of n elements.
 func (t *tree) summarize(block []byte, n int) summary {
 	s := summary{n: n, bytes: len(block), power: 1}
 	for rest := block; len(rest) > 0; {
