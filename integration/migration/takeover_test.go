@@ -16,7 +16,7 @@ import (
 // ports with TLS and its own ACL user. No user is logged out when the master is killed.
 func TestStartFromRedisDeployment(t *testing.T) {
 	harness.Parallel(t)
-	if !harness.Sandbox(t) {
+	if !sandboxWithApplication(t) {
 		return
 	}
 	d := deploy(t)
@@ -33,7 +33,7 @@ func TestStartFromUsedRedisDeployment(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("long form only")
 	}
-	if !harness.Sandbox(t) {
+	if !sandboxWithApplication(t) {
 		return
 	}
 	d := deploy(t)
@@ -63,6 +63,16 @@ func TestStartFromUsedRedisDeployment(t *testing.T) {
 			t.Errorf("%s: Redis data files changed from %v to %v", deployedHosts[i], files, after)
 		}
 	}
+}
+
+// sandboxWithApplication is like harness.Sandbox but first installs the Express application's
+// packages, because the sandbox has no internet access.
+func sandboxWithApplication(t *testing.T) bool {
+	t.Helper()
+	if !testing.Short() {
+		testkit.InstallNode(t, harness.RepoPath("integration/clients/node"))
+	}
+	return harness.Sandbox(t)
 }
 
 // checkSessionsSurvive kills and restarts the master while the application is serving users. It
